@@ -57,13 +57,22 @@ var direction = []struct {
 	{"etcd/watching", nil, "it decides about messages of etcd, whatever the cell is made of"},
 	{"etcd/...", []string{"api", "coordinator", "coordinator/store", "etcd/...", "locks", "rights", "sessions"}, "it translates, and the node decides"},
 	{"rest", []string{"api", "coordinator", "coordinator/store"}, "it translates, and the node decides"},
-	{"cmd/...", []string{"cmd/...", "api", "sdk/...", "coordinator/...", "etcd/...", "rest", "raftnode/...", "locks", "sessions", "record", "rights/...", "internal/cluster/..."},
+	{"zookeeper/...", door("zookeeper/..."), "it translates, and the node decides"},
+	{"redis/...", door("redis/..."), "it translates, and the node decides"},
+	{"consul/...", door("consul/..."), "it translates, and the node decides"},
+	{"terraform", door(), "it translates, and the node decides"},
+	{"cmd/...", []string{"cmd/...", "api", "sdk/...", "coordinator/...", "etcd/...", "rest", "zookeeper/...", "redis/...", "consul/...", "terraform", "raftnode/...", "locks", "sessions", "record", "rights/...", "internal/cluster/..."},
 		"the command is the top of the tree, and tools for breaking things stay out of it"},
 	{"examples/...", []string{"examples/...", "sdk/...", "internal/cluster/...", "internal/surroundings"}, "an example shows what a user can do, and users have the client"},
 	{"chaos/check", nil, "a defect of Conch must not be a defect of its judge"},
 	{"chaos/...", []string{"..."}, "it may look at everything"},
 	{"bench/...", []string{"..."}, "it may look at everything"},
 	{"", nil, "the root has no code"},
+}
+
+// door lists what a door for clients of another system may import, with its own packages.
+func door(own ...string) []string {
+	return append(own, "api", "coordinator", "coordinator/clientport", "coordinator/store", "locks", "rights", "sessions")
 }
 
 // releasedPath has the released source. It breaks nothing, so that every test may

@@ -7931,13 +7931,16 @@ func (x *CellClock) GetMovedMs() int64 {
 }
 
 type PutOp struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`      // at most 1,562,624 bytes; below level 3 1 MiB
-	Session       uint64                 `protobuf:"varint,3,opt,name=session,proto3" json:"session,omitempty"` // the key is deleted in the revision that ends it
-	Prev          bool                   `protobuf:"varint,4,opt,name=prev,proto3" json:"prev,omitempty"`
-	KeepValue     bool                   `protobuf:"varint,5,opt,name=keep_value,json=keepValue,proto3" json:"keep_value,omitempty"`
-	KeepSession   bool                   `protobuf:"varint,6,opt,name=keep_session,json=keepSession,proto3" json:"keep_session,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Key         []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Value       []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`      // at most 1,562,624 bytes; below level 3 1 MiB
+	Session     uint64                 `protobuf:"varint,3,opt,name=session,proto3" json:"session,omitempty"` // the key is deleted in the revision that ends it
+	Prev        bool                   `protobuf:"varint,4,opt,name=prev,proto3" json:"prev,omitempty"`
+	KeepValue   bool                   `protobuf:"varint,5,opt,name=keep_value,json=keepValue,proto3" json:"keep_value,omitempty"`
+	KeepSession bool                   `protobuf:"varint,6,opt,name=keep_session,json=keepSession,proto3" json:"keep_session,omitempty"`
+	// A key whose value is a decimal number; 0 if it does not exist. The put appends that number to its own key as ten
+	// digits, and raises it by one, in the same revision. From level 4.
+	Counter       []byte `protobuf:"bytes,7,opt,name=counter,proto3" json:"counter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8012,6 +8015,13 @@ func (x *PutOp) GetKeepSession() bool {
 		return x.KeepSession
 	}
 	return false
+}
+
+func (x *PutOp) GetCounter() []byte {
+	if x != nil {
+		return x.Counter
+	}
+	return nil
 }
 
 type DeleteOp struct {
@@ -8374,6 +8384,7 @@ func (x *TxnRequest) GetAcked() uint64 {
 type PutResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Prev          *KeyValue              `protobuf:"bytes,1,opt,name=prev,proto3" json:"prev,omitempty"`
+	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"` // with its number, if the put has a counter
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8411,6 +8422,13 @@ func (*PutResult) Descriptor() ([]byte, []int) {
 func (x *PutResult) GetPrev() *KeyValue {
 	if x != nil {
 		return x.Prev
+	}
+	return nil
+}
+
+func (x *PutResult) GetKey() []byte {
+	if x != nil {
+		return x.Key
 	}
 	return nil
 }
@@ -12971,7 +12989,7 @@ const file_conch_proto_rawDesc = "" +
 	"\x05clock\x18\x05 \x01(\v2\x13.conch.v1.CellClockR\x05clock\"?\n" +
 	"\tCellClock\x12\x17\n" +
 	"\aunix_ms\x18\x01 \x01(\x03R\x06unixMs\x12\x19\n" +
-	"\bmoved_ms\x18\x02 \x01(\x03R\amovedMs\"\x9f\x01\n" +
+	"\bmoved_ms\x18\x02 \x01(\x03R\amovedMs\"\xb9\x01\n" +
 	"\x05PutOp\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +
@@ -12979,7 +12997,8 @@ const file_conch_proto_rawDesc = "" +
 	"\x04prev\x18\x04 \x01(\bR\x04prev\x12\x1d\n" +
 	"\n" +
 	"keep_value\x18\x05 \x01(\bR\tkeepValue\x12!\n" +
-	"\fkeep_session\x18\x06 \x01(\bR\vkeepSession\"M\n" +
+	"\fkeep_session\x18\x06 \x01(\bR\vkeepSession\x12\x18\n" +
+	"\acounter\x18\a \x01(\fR\acounter\"M\n" +
 	"\bDeleteOp\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1b\n" +
 	"\trange_end\x18\x02 \x01(\fR\brangeEnd\x12\x12\n" +
@@ -13018,9 +13037,10 @@ const file_conch_proto_rawDesc = "" +
 	"\afailure\x18\x04 \x03(\v2\f.conch.v1.OpR\afailure\x12\x18\n" +
 	"\asession\x18\x05 \x01(\x04R\asession\x12\x1a\n" +
 	"\bsequence\x18\x06 \x01(\x04R\bsequence\x12\x14\n" +
-	"\x05acked\x18\a \x01(\x04R\x05acked\"3\n" +
+	"\x05acked\x18\a \x01(\x04R\x05acked\"E\n" +
 	"\tPutResult\x12&\n" +
-	"\x04prev\x18\x01 \x01(\v2\x12.conch.v1.KeyValueR\x04prev\"R\n" +
+	"\x04prev\x18\x01 \x01(\v2\x12.conch.v1.KeyValueR\x04prev\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\"R\n" +
 	"\fDeleteResult\x12\x18\n" +
 	"\adeleted\x18\x01 \x01(\x04R\adeleted\x12(\n" +
 	"\x05prevs\x18\x02 \x03(\v2\x12.conch.v1.KeyValueR\x05prevs\"\xcb\x01\n" +

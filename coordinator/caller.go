@@ -32,6 +32,8 @@ type shown struct {
 	hash  [32]byte       // of the token's secret
 	by    *issuers.Token // of a trusted issuer; nil: it is none
 	bad   error          // why it could not be read
+	door  string         // the identity of a front's own work; empty: it is a client
+	keys  *rights.Held   // all that the door may do
 }
 
 // nothingShown is for clients without a credential.
@@ -103,7 +105,9 @@ func (c *caller) under(t *rights.Table, now int64) *standing {
 	}
 	s := &standing{table: t, shown: x, until: math.MaxInt64}
 	s.identity, s.credential, s.refusal = c.identify(x, t, now)
-	s.held = t.AtNode(s.identity)
+	if s.held = x.keys; s.held == nil {
+		s.held = t.AtNode(s.identity)
+	}
 	s.certified = s.refusal == nil && x == nothingShown && s.identity != rights.Anonymous
 	if x := t.Credential(s.credential); x != nil && x.Expires != 0 {
 		s.until = x.Expires
@@ -128,6 +132,9 @@ func (s *standing) lacks(list ...rights.Need) *denial {
 
 // identify finds the identity behind what was shown.
 func (c *caller) identify(x *shown, t *rights.Table, now int64) (identity, credential string, refusal *api.Error) {
+	if x.door != "" {
+		return x.door, "", nil
+	}
 	if x.bad != nil {
 		return rights.Anonymous, "", unauthenticated("%v", x.bad)
 	}

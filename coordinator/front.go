@@ -5,6 +5,8 @@ import (
 	"errors"
 	"net"
 	"net/http"
+
+	"github.com/conch-lock/conch/coordinator/clientport"
 )
 
 // Front is a further API on the client port, such as that of etcd. It serves its clients
@@ -18,6 +20,12 @@ type Front struct {
 	// Serve serves the connections that speak HTTP/2, each a [clientport.Conn], until the
 	// listener is closed. One front of a node may have it.
 	Serve func(l net.Listener) error
+	// Begins reports whether a connection with this first byte speaks the front's own protocol. Capital letters
+	// belong to HTTP and DRPC. nil: it has no such protocol.
+	Begins func(first byte) bool
+	// ServeConn serves such a connection from its first byte on, and returns when that is over or ctx ends. It calls
+	// Complete after each message and Rest when its memory is free. The port closes the connection afterwards.
+	ServeConn func(ctx context.Context, c *clientport.Conn)
 	// Stop ends all calls: in order while ctx lasts, and then at once. It returns when none is
 	// left. Clients of Serve must see that another node can go on.
 	Stop func(ctx context.Context)
@@ -44,6 +52,16 @@ func (fs fronts) http2() func(net.Listener) error {
 	for _, f := range fs {
 		if f.Serve != nil {
 			return f.Serve
+		}
+	}
+	return nil
+}
+
+// beginningWith returns what serves a connection with this first byte; nil: no front does.
+func (fs fronts) beginningWith(first byte) func(context.Context, *clientport.Conn) {
+	for _, f := range fs {
+		if f.Begins != nil && f.Begins(first) {
+			return f.ServeConn
 		}
 	}
 	return nil

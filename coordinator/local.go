@@ -32,6 +32,22 @@ type Caller struct {
 	login *caller // the result, if the credentials were read already
 }
 
+// Identify returns a caller whose credential has been read, for a client that sends many requests with it. Whether it is
+// valid is judged at each request.
+func (l *Local) Identify(ctx context.Context, who Caller) Caller {
+	who.login = nil
+	who.login = l.server.cell.login(ctx, who)
+	return who
+}
+
+// Door returns the caller for a front's own work, which has no client. Its identity is door/NAME, and it may read and
+// write the keys under a path, and nothing else.
+func (l *Local) Door(name, path string) Caller {
+	c := &caller{proof: &proof{alone: true}}
+	c.shown.Store(&shown{door: rights.Door + name, keys: rights.OnlyKeys(path)})
+	return Caller{login: c}
+}
+
 // Do sends a request, such as an [api.TxnRequest], and returns its answer, an
 // [api.TxnResponse]. If ctx ends first, the outcome is unknown.
 func (l *Local) Do(ctx context.Context, who Caller, request any) (any, *api.Error) {

@@ -20,7 +20,7 @@ func (s *Server) openMetrics(cfg clientport.Config) {
 	if s.cfg.MetricsListener == nil {
 		return
 	}
-	cfg.TLS, cfg.MaxConnections, cfg.HTTP2 = nil, metricsConnections, false
+	cfg.TLS, cfg.MaxConnections, cfg.HTTP2, cfg.Other = nil, metricsConnections, false, nil
 	cfg.Serve = func(context.Context, *clientport.Conn) {} // which closes the connection
 	l := clientport.Listen(s.cfg.MetricsListener, cfg)
 	s.ports = append(s.ports, l)

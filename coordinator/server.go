@@ -98,7 +98,7 @@ func (s *Server) start() error {
 	s.spareFiles(clientport.OpenFiles())
 	port := clientport.Config{
 		TLS: s.cfg.ClientTLS, MaxConnections: s.cfg.MaxConnections, WriteTimeout: s.cfg.WriteTimeout, IntakeBytes: s.cfg.intakeBytes, IntakeRest: s.cfg.intakeRest,
-		Log: s.log, Serve: s.cell.serveRPC, HTTP2: s.fronts.http2() != nil,
+		Log: s.log, Serve: s.cell.serveRPC, HTTP2: s.fronts.http2() != nil, Other: s.fronts.beginningWith,
 	}
 	s.listener = clientport.Listen(s.cfg.ClientListener, port)
 	s.metrics.registry.MustRegister(newCollector(s))

@@ -29,6 +29,8 @@ const (
 	Ended        Field = 37 // of a release or resignation: what ran under the grant has ended
 	AnyLock      Field = 70 // of a claim: it is for one of its locks, whichever is free first
 	UnderGrants  Field = 71 // of a claim: the grants that its caller keeps while it waits
+
+	Counters Field = 80 // of a transaction: the counters by which its puts number their keys
 )
 
 // levels has the level of each field. Two fields with one number do not compile.
@@ -50,6 +52,8 @@ var levels = [...]uint8{
 	Ended:        4,
 	AnyLock:      4,
 	UnderGrants:  4,
+
+	Counters: 4,
 }
 
 // Level is the first level of a cell that has the field; 0: this program does not know it.

@@ -70,6 +70,9 @@ func newHeld(rules []Rule) *Held {
 	return h
 }
 
+// OnlyKeys is the right to read and write the keys under a path.
+func OnlyKeys(path string) *Held { return newHeld([]Rule{{Keys, Read | Write, Under(path)}}) }
+
 func (h *Held) add(k Kind, v Verbs, names Range) {
 	for i := range h.names[k] {
 		if x := &h.names[k][i]; x.verb == v {

@@ -60,6 +60,9 @@ func Remedy(identity string) string {
 // Certified begins the names of identities that a certificate vouches for.
 const Certified = "cert/"
 
+// Door begins the names of the identities under which fronts do their own work.
+const Door = "door/"
+
 // CheckIdentity returns an error if a name cannot be that of an identity.
 func CheckIdentity(name string) error {
 	odd := func(c rune) bool { return !unicode.IsPrint(c) || c == utf8.RuneError }

@@ -29,6 +29,8 @@ type Config struct {
 	// HTTP2: there is a server of HTTP/2. Without it, such connections go to that of HTTP/1.1,
 	// which refuses them.
 	HTTP2 bool
+	// Other returns what serves a connection of another protocol, by its first byte; nil: it is HTTP/1.1. Other may be nil.
+	Other func(first byte) func(ctx context.Context, c *Conn)
 }
 
 // Listener is the client port. It accepts connections and detects their protocol by the
@@ -163,6 +165,12 @@ func (l *Listener) route(c *Conn) {
 	case talks == http2 && l.cfg.HTTP2:
 		c.streams = true
 		to = l.http2
+	case l.cfg.Other != nil:
+		if serve := l.cfg.Other(c.replay[0]); serve != nil {
+			defer func() { _ = c.Close() }()
+			serve(l.ctx, c)
+			return
+		}
 	}
 	select {
 	case to <- c:

@@ -25,6 +25,7 @@ const (
 )
 
 type devRequest struct {
+	doors      config.Doors
 	nodes      int
 	dataDir    string
 	listen     string
@@ -58,12 +59,16 @@ It runs on when its terminal is closed, and then needs SIGTERM to stop.`,
 	f.StringVar(&r.listen, "listen", defaultEndpoint, "`HOST:PORT` of the first node's clients")
 	f.StringSliceVar(&r.allowHosts, config.KeyAllowHost, nil, allowHostUsage)
 	f.StringSliceVar(&r.origins, config.KeyAllowOrigin, nil, allowOriginUsage)
+	doorFlags(f, &r.doors)
 	f.StringVar(&r.level, config.KeyLogLevel, "warn", "`LEVEL` of logs: debug, info, warn or error")
 	return c
 }
 
 // dev runs the cluster until a signal stops it.
 func (a *App) dev(ctx context.Context, r devRequest) error {
+	if err := r.doors.Check(); err != nil {
+		return err
+	}
 	h := host.New(ctx, a.start)
 	defer h.Close()
 	survivePipes()
@@ -165,7 +170,7 @@ func (r devRequest) specs() ([]host.Spec, error) {
 	var out []host.Spec
 	var cluster []config.Node
 	for i := range r.nodes {
-		s := host.Spec{Serve: config.Serve{Name: fmt.Sprintf("n%d", i+1), LogLevel: r.level, LogFormat: "text"}}
+		s := host.Spec{Serve: config.Serve{Name: fmt.Sprintf("n%d", i+1), Doors: r.doors, LogLevel: r.level, LogFormat: "text"}}
 		s.AllowHosts, s.AllowOrigins = append([]string{hostname}, r.allowHosts...), r.origins
 		var err error
 		if s.Client, err = listen(i); err == nil {

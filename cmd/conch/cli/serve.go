@@ -8,6 +8,7 @@ import (
 
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/host"
@@ -59,6 +60,7 @@ Settings come from flags, else from the environment, else from the TOML file of
 	f.StringVar(&s.AdvertisePeer, config.KeyAdvertisePeer, "", "`HOST:PORT` at which other nodes find this one (default: as in --initial-cluster)")
 	f.StringSliceVar(&s.AllowHosts, config.KeyAllowHost, nil, allowHostUsage)
 	f.StringSliceVar(&s.AllowOrigins, config.KeyAllowOrigin, nil, allowOriginUsage)
+	doorFlags(f, &s.Doors)
 	f.BoolVar(&s.AdminBySocket, config.KeyAdminSocket, false, "accept the first administrator only through the socket in --data-dir, or with a client certificate")
 	f.StringVar(&cluster, config.KeyInitialCluster, "", "all nodes with their peer addresses, `NAME=HOST:PORT` with commas between (default: this node alone)")
 	f.StringSliceVar(&s.FoundWithout, config.KeyFoundWithout, nil, "begin the cluster although this node of --initial-cluster, `NAME`, does not answer: only for one that is gone for good")
@@ -98,6 +100,13 @@ Settings come from flags, else from the environment, else from the TOML file of
 		return a.serve(ctx, s, settings)
 	})
 	return c
+}
+
+// doorFlags adds the flags that let clients of other systems in.
+func doorFlags(f *pflag.FlagSet, d *config.Doors) {
+	f.StringVar(&d.ZooKeeper, config.KeyZooKeeperCell, config.NoCell, "`CELL` that clients of ZooKeeper see on the client port: default, or none")
+	f.StringVar(&d.Redis, config.KeyRedisCell, config.NoCell, "`CELL` that lock libraries for Redis see on the client port: default, or none")
+	f.StringVar(&d.Consul, config.KeyConsulCell, config.NoCell, "`CELL` that Consul's clients of locks and keys see on the client port: default, or none")
 }
 
 const allowOriginUsage = "`ORIGIN` of another site whose pages may call this server from a browser, like https://app.example; * allows all"

@@ -28,6 +28,9 @@ const (
 	KeyAllowHost       = "allow-host"
 	KeyAllowOrigin     = "allow-origin"
 	KeyAdminSocket     = "admin-by-socket"
+	KeyZooKeeperCell   = "zookeeper-cell"
+	KeyRedisCell       = "redis-cell"
+	KeyConsulCell      = "consul-cell"
 	KeyInitialCluster  = "initial-cluster"
 	KeyFoundWithout    = "found-without"
 	KeyJoin            = "join"
@@ -77,6 +80,8 @@ type Serve struct {
 	AllowOrigins []string
 	// AdminBySocket: the first administrator comes through the socket in DataDir, or shows a certificate.
 	AdminBySocket bool
+	// Doors are the cells that clients of other systems see.
+	Doors Doors
 	// InitialCluster is all nodes of the cluster with their peer addresses,
 	// this one too: 1 to 15.
 	InitialCluster []Node
@@ -225,6 +230,9 @@ func (s Serve) Check() error {
 		if err := checkOrigin(origin); err != nil {
 			return err
 		}
+	}
+	if err := s.Doors.Check(); err != nil {
+		return err
 	}
 	if err := CheckLogLevel(s.LogLevel); err != nil {
 		return err

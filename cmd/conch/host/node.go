@@ -11,10 +11,14 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/certificates"
 	"github.com/conch-lock/conch/cmd/conch/config"
+	"github.com/conch-lock/conch/consul"
 	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/etcd"
+	"github.com/conch-lock/conch/redis"
 	"github.com/conch-lock/conch/rest"
+	"github.com/conch-lock/conch/terraform"
+	"github.com/conch-lock/conch/zookeeper"
 )
 
 // Node is a running node; *coordinator.Server is one.
@@ -82,7 +86,7 @@ func Start(s Spec) (Node, error) {
 		Settings: store.Settings{
 			QuotaBytes: int64(s.Settings.QuotaBytes), KeepMillis: s.Settings.HistoryAge.Milliseconds(), KeepRevisions: s.Settings.HistoryRevisions,
 		},
-		Fronts:   []func(*coordinator.Local) coordinator.Front{etcd.New, rest.New},
+		Fronts:   fronts(s.Doors),
 		Insecure: s.Insecure,
 		MaxLevel: s.MaxLevel, Version: s.Version, Log: s.Log, LogLevel: level,
 	}
@@ -100,6 +104,21 @@ func Start(s Spec) (Node, error) {
 		return nil, err // not server: a nil *Server would be a Node
 	}
 	return server, nil
+}
+
+// fronts are the APIs of a node beside its own.
+func fronts(d config.Doors) []func(*coordinator.Local) coordinator.Front {
+	list := []func(*coordinator.Local) coordinator.Front{etcd.New, rest.New, terraform.Front()}
+	if config.Opens(d.ZooKeeper) {
+		list = append(list, zookeeper.Front(d.ZooKeeper))
+	}
+	if config.Opens(d.Redis) {
+		list = append(list, redis.Front(d.Redis))
+	}
+	if config.Opens(d.Consul) {
+		list = append(list, consul.Front(d.Consul))
+	}
+	return list
 }
 
 func isReady(n Node) bool {

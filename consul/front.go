@@ -1,0 +1,13 @@
+// Package consul is a door for clients of another system.
+package consul
+
+import (
+	"context"
+
+	"github.com/conch-lock/conch/coordinator"
+)
+
+// Front returns the door for [coordinator.Config.Fronts].
+func Front(cell string) func(*coordinator.Local) coordinator.Front {
+	return func(*coordinator.Local) coordinator.Front { return coordinator.Front{Stop: func(context.Context) {}} }
+}
