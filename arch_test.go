@@ -57,6 +57,9 @@ var direction = []struct {
 	{"etcd/watching", nil, "it decides about messages of etcd, whatever the cell is made of"},
 	{"etcd/...", []string{"api", "coordinator", "coordinator/store", "etcd/...", "locks", "rights", "sessions"}, "it translates, and the node decides"},
 	{"rest", []string{"api", "coordinator", "coordinator/store"}, "it translates, and the node decides"},
+	{"internal/door/...", door("rights/password", "internal/surroundings"), "it asks the node for the doors, and the node decides"},
+	{"redis/resp", nil, "it is the wire format of Redis, whatever the commands mean"},
+	{"redis/script", []string{"redis/resp"}, "scripts reach nothing but the commands that they are given"},
 	{"zookeeper/...", door("zookeeper/..."), "it translates, and the node decides"},
 	{"redis/...", door("redis/..."), "it translates, and the node decides"},
 	{"consul/...", door("consul/..."), "it translates, and the node decides"},
@@ -72,7 +75,7 @@ var direction = []struct {
 
 // door lists what a door for clients of another system may import, with its own packages.
 func door(own ...string) []string {
-	return append(own, "api", "coordinator", "coordinator/clientport", "coordinator/store", "locks", "rights", "sessions")
+	return append(own, "api", "internal/door", "coordinator", "coordinator/clientport", "coordinator/store", "locks", "rights", "sessions")
 }
 
 // releasedPath has the released source. It breaks nothing, so that every test may

@@ -7938,9 +7938,12 @@ type PutOp struct {
 	Prev        bool                   `protobuf:"varint,4,opt,name=prev,proto3" json:"prev,omitempty"`
 	KeepValue   bool                   `protobuf:"varint,5,opt,name=keep_value,json=keepValue,proto3" json:"keep_value,omitempty"`
 	KeepSession bool                   `protobuf:"varint,6,opt,name=keep_session,json=keepSession,proto3" json:"keep_session,omitempty"`
-	// A key whose value is a decimal number; 0 if it does not exist. The put appends that number to its own key as ten
-	// digits, and raises it by one, in the same revision. From level 4.
-	Counter       []byte `protobuf:"bytes,7,opt,name=counter,proto3" json:"counter,omitempty"`
+	// A key that counts this put: its value, a decimal number, rises by one at the end of the transaction. An absent or
+	// empty one is 0. From level 4.
+	Counter []byte `protobuf:"bytes,7,opt,name=counter,proto3" json:"counter,omitempty"`
+	// Appends the count before this put to the key, in ten digits. It needs a counter. If that key exists, the
+	// transaction is refused with the cause DUPLICATE_KEY.
+	Numbered      bool `protobuf:"varint,8,opt,name=numbered,proto3" json:"numbered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8022,6 +8025,13 @@ func (x *PutOp) GetCounter() []byte {
 		return x.Counter
 	}
 	return nil
+}
+
+func (x *PutOp) GetNumbered() bool {
+	if x != nil {
+		return x.Numbered
+	}
+	return false
 }
 
 type DeleteOp struct {
@@ -8298,6 +8308,8 @@ type TxnRequest struct {
 	Session       uint64                 `protobuf:"varint,5,opt,name=session,proto3" json:"session,omitempty"`
 	Sequence      uint64                 `protobuf:"varint,6,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	Acked         uint64                 `protobuf:"varint,7,opt,name=acked,proto3" json:"acked,omitempty"`
+	Serializable  bool                   `protobuf:"varint,8,opt,name=serializable,proto3" json:"serializable,omitempty"` // one that writes nothing is answered from the state of this node, which may be late
+	Large         bool                   `protobuf:"varint,9,opt,name=large,proto3" json:"large,omitempty"`               // it may have 8,192 operations and compares. From level 4.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8381,10 +8393,24 @@ func (x *TxnRequest) GetAcked() uint64 {
 	return 0
 }
 
+func (x *TxnRequest) GetSerializable() bool {
+	if x != nil {
+		return x.Serializable
+	}
+	return false
+}
+
+func (x *TxnRequest) GetLarge() bool {
+	if x != nil {
+		return x.Large
+	}
+	return false
+}
+
 type PutResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Prev          *KeyValue              `protobuf:"bytes,1,opt,name=prev,proto3" json:"prev,omitempty"`
-	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"` // with its number, if the put has a counter
+	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"` // of a numbered put, with its number
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12989,7 +13015,7 @@ const file_conch_proto_rawDesc = "" +
 	"\x05clock\x18\x05 \x01(\v2\x13.conch.v1.CellClockR\x05clock\"?\n" +
 	"\tCellClock\x12\x17\n" +
 	"\aunix_ms\x18\x01 \x01(\x03R\x06unixMs\x12\x19\n" +
-	"\bmoved_ms\x18\x02 \x01(\x03R\amovedMs\"\xb9\x01\n" +
+	"\bmoved_ms\x18\x02 \x01(\x03R\amovedMs\"\xd5\x01\n" +
 	"\x05PutOp\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +
@@ -12998,7 +13024,8 @@ const file_conch_proto_rawDesc = "" +
 	"\n" +
 	"keep_value\x18\x05 \x01(\bR\tkeepValue\x12!\n" +
 	"\fkeep_session\x18\x06 \x01(\bR\vkeepSession\x12\x18\n" +
-	"\acounter\x18\a \x01(\fR\acounter\"M\n" +
+	"\acounter\x18\a \x01(\fR\acounter\x12\x1a\n" +
+	"\bnumbered\x18\b \x01(\bR\bnumbered\"M\n" +
 	"\bDeleteOp\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1b\n" +
 	"\trange_end\x18\x02 \x01(\fR\brangeEnd\x12\x12\n" +
@@ -13028,7 +13055,7 @@ const file_conch_proto_rawDesc = "" +
 	"\x03put\x18\x02 \x01(\v2\x0f.conch.v1.PutOpH\x00R\x03put\x12,\n" +
 	"\x06delete\x18\x03 \x01(\v2\x12.conch.v1.DeleteOpH\x00R\x06delete\x12(\n" +
 	"\x03txn\x18\x04 \x01(\v2\x14.conch.v1.TxnRequestH\x00R\x03txnB\x04\n" +
-	"\x02op\"\xeb\x01\n" +
+	"\x02op\"\xa5\x02\n" +
 	"\n" +
 	"TxnRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12-\n" +
@@ -13037,7 +13064,9 @@ const file_conch_proto_rawDesc = "" +
 	"\afailure\x18\x04 \x03(\v2\f.conch.v1.OpR\afailure\x12\x18\n" +
 	"\asession\x18\x05 \x01(\x04R\asession\x12\x1a\n" +
 	"\bsequence\x18\x06 \x01(\x04R\bsequence\x12\x14\n" +
-	"\x05acked\x18\a \x01(\x04R\x05acked\"E\n" +
+	"\x05acked\x18\a \x01(\x04R\x05acked\x12\"\n" +
+	"\fserializable\x18\b \x01(\bR\fserializable\x12\x14\n" +
+	"\x05large\x18\t \x01(\bR\x05large\"E\n" +
 	"\tPutResult\x12&\n" +
 	"\x04prev\x18\x01 \x01(\v2\x12.conch.v1.KeyValueR\x04prev\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\"R\n" +

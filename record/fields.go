@@ -30,7 +30,8 @@ const (
 	AnyLock      Field = 70 // of a claim: it is for one of its locks, whichever is free first
 	UnderGrants  Field = 71 // of a claim: the grants that its caller keeps while it waits
 
-	Counters Field = 80 // of a transaction: the counters by which its puts number their keys
+	TxnCounters Field = 80 // of a transaction: the counters of its puts
+	TxnLarge    Field = 81 // of a transaction: it may have more operations
 )
 
 // levels has the level of each field. Two fields with one number do not compile.
@@ -53,7 +54,8 @@ var levels = [...]uint8{
 	AnyLock:      4,
 	UnderGrants:  4,
 
-	Counters: 4,
+	TxnCounters: 4,
+	TxnLarge:    4,
 }
 
 // Level is the first level of a cell that has the field; 0: this program does not know it.
