@@ -68,6 +68,7 @@ const (
 	Code_CLAIM_EXPIRED     Code = 31 // the grant ended because it was held for at_most_ms
 	Code_UNAUTHENTICATED   Code = 32 // the credential is wrong, expired or revoked: connect with another one
 	Code_PERMISSION_DENIED Code = 33 // the client's identity lacks a right; the message names it
+	Code_DEADLOCK          Code = 34 // the claim could never be granted while its caller keeps the grants of `under`
 )
 
 // Enum value maps for Code.
@@ -107,6 +108,7 @@ var (
 		31: "CLAIM_EXPIRED",
 		32: "UNAUTHENTICATED",
 		33: "PERMISSION_DENIED",
+		34: "DEADLOCK",
 	}
 	Code_value = map[string]int32{
 		"OK":                0,
@@ -143,6 +145,7 @@ var (
 		"CLAIM_EXPIRED":     31,
 		"UNAUTHENTICATED":   32,
 		"PERMISSION_DENIED": 33,
+		"DEADLOCK":          34,
 	}
 )
 
@@ -717,7 +720,7 @@ func (x Compare_Target) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Compare_Target.Descriptor instead.
 func (Compare_Target) EnumDescriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{77, 0}
+	return file_conch_proto_rawDescGZIP(), []int{79, 0}
 }
 
 type Compare_Result int32
@@ -769,7 +772,7 @@ func (x Compare_Result) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Compare_Result.Descriptor instead.
 func (Compare_Result) EnumDescriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{77, 1}
+	return file_conch_proto_rawDescGZIP(), []int{79, 1}
 }
 
 // Error is a refusal or a failure, with what is known of the reason.
@@ -787,6 +790,8 @@ type Error struct {
 	Revision       uint64                 `protobuf:"varint,10,opt,name=revision,proto3" json:"revision,omitempty"`                                  // for COMPACTED, FUTURE_REVISION, LAGGING
 	LeaderEndpoint string                 `protobuf:"bytes,11,opt,name=leader_endpoint,json=leaderEndpoint,proto3" json:"leader_endpoint,omitempty"` // client address of the leader when known
 	Cause          Cause                  `protobuf:"varint,12,opt,name=cause,proto3,enum=conch.v1.Cause" json:"cause,omitempty"`
+	Circle         []*CircleStep          `protobuf:"bytes,13,rep,name=circle,proto3" json:"circle,omitempty"`                                  // of DEADLOCK: from a lock of the claim to one that its caller holds; of more than 8 the first 7 and the last
+	CircleLength   uint32                 `protobuf:"varint,14,opt,name=circle_length,json=circleLength,proto3" json:"circle_length,omitempty"` // how many steps there are
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -905,6 +910,97 @@ func (x *Error) GetCause() Cause {
 	return Cause_CAUSE_UNSPECIFIED
 }
 
+func (x *Error) GetCircle() []*CircleStep {
+	if x != nil {
+		return x.Circle
+	}
+	return nil
+}
+
+func (x *Error) GetCircleLength() uint32 {
+	if x != nil {
+		return x.CircleLength
+	}
+	return 0
+}
+
+// CircleStep is a lock in a deadlock, with the session that is in the way there. It is empty if the caller may not read the lock.
+type CircleStep struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Session       uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
+	Labels        map[string]string      `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Awaits        bool                   `protobuf:"varint,4,opt,name=awaits,proto3" json:"awaits,omitempty"` // the session does not hold the lock, but is ahead in its queue
+	Own           bool                   `protobuf:"varint,5,opt,name=own,proto3" json:"own,omitempty"`       // the caller holds the lock itself
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CircleStep) Reset() {
+	*x = CircleStep{}
+	mi := &file_conch_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CircleStep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CircleStep) ProtoMessage() {}
+
+func (x *CircleStep) ProtoReflect() protoreflect.Message {
+	mi := &file_conch_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CircleStep.ProtoReflect.Descriptor instead.
+func (*CircleStep) Descriptor() ([]byte, []int) {
+	return file_conch_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *CircleStep) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *CircleStep) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+func (x *CircleStep) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *CircleStep) GetAwaits() bool {
+	if x != nil {
+		return x.Awaits
+	}
+	return false
+}
+
+func (x *CircleStep) GetOwn() bool {
+	if x != nil {
+		return x.Own
+	}
+	return false
+}
+
 // ClientFrames carries what a client had ready to send: 1 to 1024 requests,
 // at most 4 MiB.
 type ClientFrames struct {
@@ -916,7 +1012,7 @@ type ClientFrames struct {
 
 func (x *ClientFrames) Reset() {
 	*x = ClientFrames{}
-	mi := &file_conch_proto_msgTypes[1]
+	mi := &file_conch_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -928,7 +1024,7 @@ func (x *ClientFrames) String() string {
 func (*ClientFrames) ProtoMessage() {}
 
 func (x *ClientFrames) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[1]
+	mi := &file_conch_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -941,7 +1037,7 @@ func (x *ClientFrames) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientFrames.ProtoReflect.Descriptor instead.
 func (*ClientFrames) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{1}
+	return file_conch_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ClientFrames) GetRequests() []*Request {
@@ -961,7 +1057,7 @@ type ServerFrames struct {
 
 func (x *ServerFrames) Reset() {
 	*x = ServerFrames{}
-	mi := &file_conch_proto_msgTypes[2]
+	mi := &file_conch_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -973,7 +1069,7 @@ func (x *ServerFrames) String() string {
 func (*ServerFrames) ProtoMessage() {}
 
 func (x *ServerFrames) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[2]
+	mi := &file_conch_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -986,7 +1082,7 @@ func (x *ServerFrames) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerFrames.ProtoReflect.Descriptor instead.
 func (*ServerFrames) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{2}
+	return file_conch_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ServerFrames) GetResponses() []*Response {
@@ -1052,7 +1148,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_conch_proto_msgTypes[3]
+	mi := &file_conch_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1064,7 +1160,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[3]
+	mi := &file_conch_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1077,7 +1173,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{3}
+	return file_conch_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Request) GetId() uint64 {
@@ -1772,7 +1868,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_conch_proto_msgTypes[4]
+	mi := &file_conch_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1784,7 +1880,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[4]
+	mi := &file_conch_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1797,7 +1893,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{4}
+	return file_conch_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Response) GetId() uint64 {
@@ -2482,7 +2578,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_conch_proto_msgTypes[5]
+	mi := &file_conch_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2494,7 +2590,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[5]
+	mi := &file_conch_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2507,7 +2603,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{5}
+	return file_conch_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Hello) GetCell() string {
@@ -2547,7 +2643,7 @@ type HelloResponse struct {
 
 func (x *HelloResponse) Reset() {
 	*x = HelloResponse{}
-	mi := &file_conch_proto_msgTypes[6]
+	mi := &file_conch_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2559,7 +2655,7 @@ func (x *HelloResponse) String() string {
 func (*HelloResponse) ProtoMessage() {}
 
 func (x *HelloResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[6]
+	mi := &file_conch_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2572,7 +2668,7 @@ func (x *HelloResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloResponse.ProtoReflect.Descriptor instead.
 func (*HelloResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{6}
+	return file_conch_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *HelloResponse) GetCell() string {
@@ -2635,7 +2731,7 @@ type AuthenticateRequest struct {
 
 func (x *AuthenticateRequest) Reset() {
 	*x = AuthenticateRequest{}
-	mi := &file_conch_proto_msgTypes[7]
+	mi := &file_conch_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2647,7 +2743,7 @@ func (x *AuthenticateRequest) String() string {
 func (*AuthenticateRequest) ProtoMessage() {}
 
 func (x *AuthenticateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[7]
+	mi := &file_conch_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2660,7 +2756,7 @@ func (x *AuthenticateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthenticateRequest.ProtoReflect.Descriptor instead.
 func (*AuthenticateRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{7}
+	return file_conch_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AuthenticateRequest) GetCell() string {
@@ -2687,7 +2783,7 @@ type AuthenticateResponse struct {
 
 func (x *AuthenticateResponse) Reset() {
 	*x = AuthenticateResponse{}
-	mi := &file_conch_proto_msgTypes[8]
+	mi := &file_conch_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2699,7 +2795,7 @@ func (x *AuthenticateResponse) String() string {
 func (*AuthenticateResponse) ProtoMessage() {}
 
 func (x *AuthenticateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[8]
+	mi := &file_conch_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2712,7 +2808,7 @@ func (x *AuthenticateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthenticateResponse.ProtoReflect.Descriptor instead.
 func (*AuthenticateResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{8}
+	return file_conch_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AuthenticateResponse) GetExpiresInMs() uint64 {
@@ -2740,7 +2836,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_conch_proto_msgTypes[9]
+	mi := &file_conch_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2752,7 +2848,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[9]
+	mi := &file_conch_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2765,7 +2861,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{9}
+	return file_conch_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LeaderHint) GetNode() string {
@@ -2799,7 +2895,7 @@ type OpenSessionRequest struct {
 
 func (x *OpenSessionRequest) Reset() {
 	*x = OpenSessionRequest{}
-	mi := &file_conch_proto_msgTypes[10]
+	mi := &file_conch_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2811,7 +2907,7 @@ func (x *OpenSessionRequest) String() string {
 func (*OpenSessionRequest) ProtoMessage() {}
 
 func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[10]
+	mi := &file_conch_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2824,7 +2920,7 @@ func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionRequest.ProtoReflect.Descriptor instead.
 func (*OpenSessionRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{10}
+	return file_conch_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *OpenSessionRequest) GetCell() string {
@@ -2880,7 +2976,7 @@ type OpenSessionResponse struct {
 
 func (x *OpenSessionResponse) Reset() {
 	*x = OpenSessionResponse{}
-	mi := &file_conch_proto_msgTypes[11]
+	mi := &file_conch_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2892,7 +2988,7 @@ func (x *OpenSessionResponse) String() string {
 func (*OpenSessionResponse) ProtoMessage() {}
 
 func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[11]
+	mi := &file_conch_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2905,7 +3001,7 @@ func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionResponse.ProtoReflect.Descriptor instead.
 func (*OpenSessionResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{11}
+	return file_conch_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *OpenSessionResponse) GetSession() uint64 {
@@ -2942,7 +3038,7 @@ type KeepAliveRequest struct {
 
 func (x *KeepAliveRequest) Reset() {
 	*x = KeepAliveRequest{}
-	mi := &file_conch_proto_msgTypes[12]
+	mi := &file_conch_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2954,7 +3050,7 @@ func (x *KeepAliveRequest) String() string {
 func (*KeepAliveRequest) ProtoMessage() {}
 
 func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[12]
+	mi := &file_conch_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2967,7 +3063,7 @@ func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveRequest.ProtoReflect.Descriptor instead.
 func (*KeepAliveRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{12}
+	return file_conch_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *KeepAliveRequest) GetCell() string {
@@ -2996,7 +3092,7 @@ type KeepAlive struct {
 
 func (x *KeepAlive) Reset() {
 	*x = KeepAlive{}
-	mi := &file_conch_proto_msgTypes[13]
+	mi := &file_conch_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3008,7 +3104,7 @@ func (x *KeepAlive) String() string {
 func (*KeepAlive) ProtoMessage() {}
 
 func (x *KeepAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[13]
+	mi := &file_conch_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3021,7 +3117,7 @@ func (x *KeepAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAlive.ProtoReflect.Descriptor instead.
 func (*KeepAlive) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{13}
+	return file_conch_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *KeepAlive) GetSession() uint64 {
@@ -3055,7 +3151,7 @@ type KeepAliveResponse struct {
 
 func (x *KeepAliveResponse) Reset() {
 	*x = KeepAliveResponse{}
-	mi := &file_conch_proto_msgTypes[14]
+	mi := &file_conch_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3067,7 +3163,7 @@ func (x *KeepAliveResponse) String() string {
 func (*KeepAliveResponse) ProtoMessage() {}
 
 func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[14]
+	mi := &file_conch_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3080,7 +3176,7 @@ func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveResponse.ProtoReflect.Descriptor instead.
 func (*KeepAliveResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{14}
+	return file_conch_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *KeepAliveResponse) GetAlive() []*KeepAlive {
@@ -3108,7 +3204,7 @@ type Alive struct {
 
 func (x *Alive) Reset() {
 	*x = Alive{}
-	mi := &file_conch_proto_msgTypes[15]
+	mi := &file_conch_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3120,7 +3216,7 @@ func (x *Alive) String() string {
 func (*Alive) ProtoMessage() {}
 
 func (x *Alive) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[15]
+	mi := &file_conch_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3133,7 +3229,7 @@ func (x *Alive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alive.ProtoReflect.Descriptor instead.
 func (*Alive) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{15}
+	return file_conch_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Alive) GetSessions() []*KeepAlive {
@@ -3153,7 +3249,7 @@ type CloseSessionRequest struct {
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_conch_proto_msgTypes[16]
+	mi := &file_conch_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3165,7 +3261,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[16]
+	mi := &file_conch_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3178,7 +3274,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{16}
+	return file_conch_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CloseSessionRequest) GetCell() string {
@@ -3204,7 +3300,7 @@ type CloseSessionResponse struct {
 
 func (x *CloseSessionResponse) Reset() {
 	*x = CloseSessionResponse{}
-	mi := &file_conch_proto_msgTypes[17]
+	mi := &file_conch_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3216,7 +3312,7 @@ func (x *CloseSessionResponse) String() string {
 func (*CloseSessionResponse) ProtoMessage() {}
 
 func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[17]
+	mi := &file_conch_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3229,7 +3325,7 @@ func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionResponse.ProtoReflect.Descriptor instead.
 func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{17}
+	return file_conch_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CloseSessionResponse) GetRevision() uint64 {
@@ -3252,7 +3348,7 @@ type EndSessionRequest struct {
 
 func (x *EndSessionRequest) Reset() {
 	*x = EndSessionRequest{}
-	mi := &file_conch_proto_msgTypes[18]
+	mi := &file_conch_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3264,7 +3360,7 @@ func (x *EndSessionRequest) String() string {
 func (*EndSessionRequest) ProtoMessage() {}
 
 func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[18]
+	mi := &file_conch_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3277,7 +3373,7 @@ func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndSessionRequest.ProtoReflect.Descriptor instead.
 func (*EndSessionRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{18}
+	return file_conch_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *EndSessionRequest) GetCell() string {
@@ -3317,7 +3413,7 @@ type EndSessionResponse struct {
 
 func (x *EndSessionResponse) Reset() {
 	*x = EndSessionResponse{}
-	mi := &file_conch_proto_msgTypes[19]
+	mi := &file_conch_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3329,7 +3425,7 @@ func (x *EndSessionResponse) String() string {
 func (*EndSessionResponse) ProtoMessage() {}
 
 func (x *EndSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[19]
+	mi := &file_conch_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3342,7 +3438,7 @@ func (x *EndSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndSessionResponse.ProtoReflect.Descriptor instead.
 func (*EndSessionResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{19}
+	return file_conch_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *EndSessionResponse) GetRevision() uint64 {
@@ -3366,7 +3462,7 @@ type AttachSessionRequest struct {
 
 func (x *AttachSessionRequest) Reset() {
 	*x = AttachSessionRequest{}
-	mi := &file_conch_proto_msgTypes[20]
+	mi := &file_conch_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3378,7 +3474,7 @@ func (x *AttachSessionRequest) String() string {
 func (*AttachSessionRequest) ProtoMessage() {}
 
 func (x *AttachSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[20]
+	mi := &file_conch_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3391,7 +3487,7 @@ func (x *AttachSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachSessionRequest.ProtoReflect.Descriptor instead.
 func (*AttachSessionRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{20}
+	return file_conch_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AttachSessionRequest) GetCell() string {
@@ -3431,7 +3527,7 @@ type AttachSessionResponse struct {
 
 func (x *AttachSessionResponse) Reset() {
 	*x = AttachSessionResponse{}
-	mi := &file_conch_proto_msgTypes[21]
+	mi := &file_conch_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3443,7 +3539,7 @@ func (x *AttachSessionResponse) String() string {
 func (*AttachSessionResponse) ProtoMessage() {}
 
 func (x *AttachSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[21]
+	mi := &file_conch_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3456,7 +3552,7 @@ func (x *AttachSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachSessionResponse.ProtoReflect.Descriptor instead.
 func (*AttachSessionResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{21}
+	return file_conch_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AttachSessionResponse) GetSession() uint64 {
@@ -3513,7 +3609,7 @@ type SessionEnded struct {
 
 func (x *SessionEnded) Reset() {
 	*x = SessionEnded{}
-	mi := &file_conch_proto_msgTypes[22]
+	mi := &file_conch_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3525,7 +3621,7 @@ func (x *SessionEnded) String() string {
 func (*SessionEnded) ProtoMessage() {}
 
 func (x *SessionEnded) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[22]
+	mi := &file_conch_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3538,7 +3634,7 @@ func (x *SessionEnded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionEnded.ProtoReflect.Descriptor instead.
 func (*SessionEnded) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{22}
+	return file_conch_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SessionEnded) GetSession() uint64 {
@@ -3588,7 +3684,7 @@ type SessionInfo struct {
 
 func (x *SessionInfo) Reset() {
 	*x = SessionInfo{}
-	mi := &file_conch_proto_msgTypes[23]
+	mi := &file_conch_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3600,7 +3696,7 @@ func (x *SessionInfo) String() string {
 func (*SessionInfo) ProtoMessage() {}
 
 func (x *SessionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[23]
+	mi := &file_conch_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3613,7 +3709,7 @@ func (x *SessionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionInfo.ProtoReflect.Descriptor instead.
 func (*SessionInfo) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{23}
+	return file_conch_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SessionInfo) GetId() uint64 {
@@ -3705,7 +3801,7 @@ type ListSessionsRequest struct {
 
 func (x *ListSessionsRequest) Reset() {
 	*x = ListSessionsRequest{}
-	mi := &file_conch_proto_msgTypes[24]
+	mi := &file_conch_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3717,7 +3813,7 @@ func (x *ListSessionsRequest) String() string {
 func (*ListSessionsRequest) ProtoMessage() {}
 
 func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[24]
+	mi := &file_conch_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3730,7 +3826,7 @@ func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsRequest.ProtoReflect.Descriptor instead.
 func (*ListSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{24}
+	return file_conch_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListSessionsRequest) GetCell() string {
@@ -3772,7 +3868,7 @@ type ListSessionsResponse struct {
 
 func (x *ListSessionsResponse) Reset() {
 	*x = ListSessionsResponse{}
-	mi := &file_conch_proto_msgTypes[25]
+	mi := &file_conch_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3784,7 +3880,7 @@ func (x *ListSessionsResponse) String() string {
 func (*ListSessionsResponse) ProtoMessage() {}
 
 func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[25]
+	mi := &file_conch_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3797,7 +3893,7 @@ func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsResponse.ProtoReflect.Descriptor instead.
 func (*ListSessionsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{25}
+	return file_conch_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListSessionsResponse) GetSessions() []*SessionInfo {
@@ -3832,7 +3928,7 @@ type ShowSessionRequest struct {
 
 func (x *ShowSessionRequest) Reset() {
 	*x = ShowSessionRequest{}
-	mi := &file_conch_proto_msgTypes[26]
+	mi := &file_conch_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3844,7 +3940,7 @@ func (x *ShowSessionRequest) String() string {
 func (*ShowSessionRequest) ProtoMessage() {}
 
 func (x *ShowSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[26]
+	mi := &file_conch_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3857,7 +3953,7 @@ func (x *ShowSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowSessionRequest.ProtoReflect.Descriptor instead.
 func (*ShowSessionRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{26}
+	return file_conch_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ShowSessionRequest) GetCell() string {
@@ -3891,7 +3987,7 @@ type ShowSessionResponse struct {
 
 func (x *ShowSessionResponse) Reset() {
 	*x = ShowSessionResponse{}
-	mi := &file_conch_proto_msgTypes[27]
+	mi := &file_conch_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3903,7 +3999,7 @@ func (x *ShowSessionResponse) String() string {
 func (*ShowSessionResponse) ProtoMessage() {}
 
 func (x *ShowSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[27]
+	mi := &file_conch_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3916,7 +4012,7 @@ func (x *ShowSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowSessionResponse.ProtoReflect.Descriptor instead.
 func (*ShowSessionResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{27}
+	return file_conch_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ShowSessionResponse) GetSession() *SessionInfo {
@@ -3946,7 +4042,7 @@ type ClaimItem struct {
 
 func (x *ClaimItem) Reset() {
 	*x = ClaimItem{}
-	mi := &file_conch_proto_msgTypes[28]
+	mi := &file_conch_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3958,7 +4054,7 @@ func (x *ClaimItem) String() string {
 func (*ClaimItem) ProtoMessage() {}
 
 func (x *ClaimItem) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[28]
+	mi := &file_conch_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3971,7 +4067,7 @@ func (x *ClaimItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimItem.ProtoReflect.Descriptor instead.
 func (*ClaimItem) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{28}
+	return file_conch_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ClaimItem) GetName() string {
@@ -4011,20 +4107,29 @@ type AcquireRequest struct {
 	Sequence    uint64                 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`           // from 1, rising within the session
 	Acked       uint64                 `protobuf:"varint,4,opt,name=acked,proto3" json:"acked,omitempty"`                 // every sequence up to this one was answered (QUEUED is an answer), and its reply may be forgotten
 	Items       []*ClaimItem           `protobuf:"bytes,5,rep,name=items,proto3" json:"items,omitempty"`                  // 1 to 64
-	Try         bool                   `protobuf:"varint,6,opt,name=try,proto3" json:"try,omitempty"`                     // do not wait: granted now or refused with HELD
+	Try         bool                   `protobuf:"varint,6,opt,name=try,proto3" json:"try,omitempty"`                     // do not wait: granted now or refused with HELD; behind locks that are only kept it is queued for 100 ms first
 	WaitMs      uint64                 `protobuf:"varint,7,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"` // decided by the cell; 0: for ever
 	Labels      map[string]string      `protobuf:"bytes,8,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	LockDelayMs uint64                 `protobuf:"varint,9,opt,name=lock_delay_ms,json=lockDelayMs,proto3" json:"lock_delay_ms,omitempty"` // on ending otherwise than by release, nobody else is granted for so long; at most 3,600,000
 	// From level 3 on; below it NOT_ENABLED. Servers of the first release ignore both, and their answer is without them.
-	AtLeastMs     uint64 `protobuf:"varint,10,opt,name=at_least_ms,json=atLeastMs,proto3" json:"at_least_ms,omitempty"` // keeps the lock from the next claim for this long after the grant, also when it is released sooner; an operator can break it; exclusive locks only; at most 3,600,000
-	AtMostMs      uint64 `protobuf:"varint,11,opt,name=at_most_ms,json=atMostMs,proto3" json:"at_most_ms,omitempty"`    // the cell ends the grant after so long, with CLAIM_EXPIRED; at most 31,536,000,000
+	AtLeastMs uint64 `protobuf:"varint,10,opt,name=at_least_ms,json=atLeastMs,proto3" json:"at_least_ms,omitempty"` // keeps the lock from the next claim for this long after the grant, also when it is released sooner; an operator can break it; exclusive locks only; at most 3,600,000
+	AtMostMs  uint64 `protobuf:"varint,11,opt,name=at_most_ms,json=atMostMs,proto3" json:"at_most_ms,omitempty"`    // the cell ends the grant after so long, with CLAIM_EXPIRED; at most 31,536,000,000
+	// One of the items instead of all: the first that is free. From level 4 on; below it NOT_ENABLED. Older servers ignore it:
+	// their answer has several names and no `any`.
+	Any bool `protobuf:"varint,12,opt,name=any,proto3" json:"any,omitempty"`
+	// The tokens of up to 64 grants that the caller keeps while it waits; of a block the first one. A claim that would close a circle
+	// of such callers is refused with DEADLOCK. Ignored below level 4.
+	Under []uint64 `protobuf:"varint,13,rep,packed,name=under,proto3" json:"under,omitempty"`
+	// The client would keep the lock between uses, and gives it back when a Contention says so. Only for one exclusive or shared
+	// lock, without at_least_ms and at_most_ms. Ignored below level 4, and in a call without a stream.
+	Keep          bool `protobuf:"varint,14,opt,name=keep,proto3" json:"keep,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AcquireRequest) Reset() {
 	*x = AcquireRequest{}
-	mi := &file_conch_proto_msgTypes[29]
+	mi := &file_conch_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4036,7 +4141,7 @@ func (x *AcquireRequest) String() string {
 func (*AcquireRequest) ProtoMessage() {}
 
 func (x *AcquireRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[29]
+	mi := &file_conch_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4049,7 +4154,7 @@ func (x *AcquireRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireRequest.ProtoReflect.Descriptor instead.
 func (*AcquireRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{29}
+	return file_conch_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AcquireRequest) GetCell() string {
@@ -4129,22 +4234,44 @@ func (x *AcquireRequest) GetAtMostMs() uint64 {
 	return 0
 }
 
+func (x *AcquireRequest) GetAny() bool {
+	if x != nil {
+		return x.Any
+	}
+	return false
+}
+
+func (x *AcquireRequest) GetUnder() []uint64 {
+	if x != nil {
+		return x.Under
+	}
+	return nil
+}
+
+func (x *AcquireRequest) GetKeep() bool {
+	if x != nil {
+		return x.Keep
+	}
+	return false
+}
+
 // Predecessor tells how the last holder ended.
 type Predecessor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
 	Session       uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
 	Ended         EndReason              `protobuf:"varint,3,opt,name=ended,proto3,enum=conch.v1.EndReason" json:"ended,omitempty"`
-	Value         []byte                 `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`   // elections: the last value it proclaimed
-	Reason        string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"` // what an operator who ended it gave as the reason
-	By            string                 `protobuf:"bytes,6,opt,name=by,proto3" json:"by,omitempty"`         // who that was, as the client stated it
+	Value         []byte                 `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`                           // the last value it proclaimed
+	Reason        string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`                         // what an operator who ended it gave as the reason
+	By            string                 `protobuf:"bytes,6,opt,name=by,proto3" json:"by,omitempty"`                                 // who that was, as the client stated it
+	LastToken     uint64                 `protobuf:"varint,7,opt,name=last_token,json=lastToken,proto3" json:"last_token,omitempty"` // of a kept lock: the newest token that it used, or the end of its block; 0: it was not kept
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Predecessor) Reset() {
 	*x = Predecessor{}
-	mi := &file_conch_proto_msgTypes[30]
+	mi := &file_conch_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4156,7 +4283,7 @@ func (x *Predecessor) String() string {
 func (*Predecessor) ProtoMessage() {}
 
 func (x *Predecessor) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[30]
+	mi := &file_conch_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4169,7 +4296,7 @@ func (x *Predecessor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Predecessor.ProtoReflect.Descriptor instead.
 func (*Predecessor) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{30}
+	return file_conch_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Predecessor) GetToken() uint64 {
@@ -4214,6 +4341,13 @@ func (x *Predecessor) GetBy() string {
 	return ""
 }
 
+func (x *Predecessor) GetLastToken() uint64 {
+	if x != nil {
+		return x.LastToken
+	}
+	return 0
+}
+
 type AcquireResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -4227,13 +4361,15 @@ type AcquireResponse struct {
 	Predecessor   *Predecessor           `protobuf:"bytes,9,opt,name=predecessor,proto3" json:"predecessor,omitempty"`
 	AtLeastMs     uint64                 `protobuf:"varint,10,opt,name=at_least_ms,json=atLeastMs,proto3" json:"at_least_ms,omitempty"` // as the cell keeps it; 0: none
 	AtMostMs      uint64                 `protobuf:"varint,11,opt,name=at_most_ms,json=atMostMs,proto3" json:"at_most_ms,omitempty"`    // for how long it may be held; granted: from now on; 0: without an end
+	Any           bool                   `protobuf:"varint,12,opt,name=any,proto3" json:"any,omitempty"`                                // queued: it waits for one of the names. Once it is granted, names has that one alone
+	Tokens        uint32                 `protobuf:"varint,13,opt,name=tokens,proto3" json:"tokens,omitempty"`                          // granted with keep: the size of its block of tokens, from token on; 0: the lock may not be kept
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AcquireResponse) Reset() {
 	*x = AcquireResponse{}
-	mi := &file_conch_proto_msgTypes[31]
+	mi := &file_conch_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4245,7 +4381,7 @@ func (x *AcquireResponse) String() string {
 func (*AcquireResponse) ProtoMessage() {}
 
 func (x *AcquireResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[31]
+	mi := &file_conch_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4258,7 +4394,7 @@ func (x *AcquireResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireResponse.ProtoReflect.Descriptor instead.
 func (*AcquireResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{31}
+	return file_conch_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AcquireResponse) GetSession() uint64 {
@@ -4338,6 +4474,20 @@ func (x *AcquireResponse) GetAtMostMs() uint64 {
 	return 0
 }
 
+func (x *AcquireResponse) GetAny() bool {
+	if x != nil {
+		return x.Any
+	}
+	return false
+}
+
+func (x *AcquireResponse) GetTokens() uint32 {
+	if x != nil {
+		return x.Tokens
+	}
+	return 0
+}
+
 // ClaimEvent tells the outcome of a claim or candidacy that was queued, or the
 // end of a grant that its session did not ask for.
 type ClaimEvent struct {
@@ -4354,7 +4504,7 @@ type ClaimEvent struct {
 
 func (x *ClaimEvent) Reset() {
 	*x = ClaimEvent{}
-	mi := &file_conch_proto_msgTypes[32]
+	mi := &file_conch_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4366,7 +4516,7 @@ func (x *ClaimEvent) String() string {
 func (*ClaimEvent) ProtoMessage() {}
 
 func (x *ClaimEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[32]
+	mi := &file_conch_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4379,7 +4529,7 @@ func (x *ClaimEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimEvent.ProtoReflect.Descriptor instead.
 func (*ClaimEvent) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{32}
+	return file_conch_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ClaimEvent) GetSession() uint64 {
@@ -4425,8 +4575,9 @@ func (x *ClaimEvent) GetLeads() *CampaignResponse {
 }
 
 // WatchContention has a stream told who waits for what one of its sessions holds, a lock or
-// a leadership: the answer is a Contention, and each change is pushed as another one, at most
-// ten times a second, until the grant ends. NOT_HOLDER: the claim holds nothing.
+// a leadership: the answer is a Contention, and each change is pushed as another one until the grant ends:
+// the first waiter of a lock at once, other changes at most ten times a second. NOT_HOLDER: the claim holds nothing.
+// The holder of a block of tokens is told of the first waiter without asking.
 type WatchContentionRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cell          string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
@@ -4438,7 +4589,7 @@ type WatchContentionRequest struct {
 
 func (x *WatchContentionRequest) Reset() {
 	*x = WatchContentionRequest{}
-	mi := &file_conch_proto_msgTypes[33]
+	mi := &file_conch_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4450,7 +4601,7 @@ func (x *WatchContentionRequest) String() string {
 func (*WatchContentionRequest) ProtoMessage() {}
 
 func (x *WatchContentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[33]
+	mi := &file_conch_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4463,7 +4614,7 @@ func (x *WatchContentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchContentionRequest.ProtoReflect.Descriptor instead.
 func (*WatchContentionRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{33}
+	return file_conch_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *WatchContentionRequest) GetCell() string {
@@ -4493,13 +4644,14 @@ type Contention struct {
 	Sequence      uint64                 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	Waiters       uint32                 `protobuf:"varint,3,opt,name=waiters,proto3" json:"waiters,omitempty"`                                                                                                     // of several locks: in the longest queue
 	FirstLabels   map[string]string      `protobuf:"bytes,4,rep,name=first_labels,json=firstLabels,proto3" json:"first_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // of the claim that is next in it
+	GiveBack      bool                   `protobuf:"varint,5,opt,name=give_back,json=giveBack,proto3" json:"give_back,omitempty"`                                                                                   // the lock may not be kept any more: release it now, or when it is next idle
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Contention) Reset() {
 	*x = Contention{}
-	mi := &file_conch_proto_msgTypes[34]
+	mi := &file_conch_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4511,7 +4663,7 @@ func (x *Contention) String() string {
 func (*Contention) ProtoMessage() {}
 
 func (x *Contention) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[34]
+	mi := &file_conch_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4524,7 +4676,7 @@ func (x *Contention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Contention.ProtoReflect.Descriptor instead.
 func (*Contention) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{34}
+	return file_conch_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Contention) GetSession() uint64 {
@@ -4555,14 +4707,21 @@ func (x *Contention) GetFirstLabels() map[string]string {
 	return nil
 }
 
+func (x *Contention) GetGiveBack() bool {
+	if x != nil {
+		return x.GiveBack
+	}
+	return false
+}
+
 type ReleaseRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cell          string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
 	Session       uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
 	Sequence      uint64                 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	Acked         uint64                 `protobuf:"varint,4,opt,name=acked,proto3" json:"acked,omitempty"`
-	Name          string                 `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"` // of any one lock of the claim; the claim ends as a whole
-	Token         uint64                 `protobuf:"varint,6,opt,name=token,proto3" json:"token,omitempty"`
+	Name          string                 `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`    // of any one lock of the claim; the claim ends as a whole
+	Token         uint64                 `protobuf:"varint,6,opt,name=token,proto3" json:"token,omitempty"` // of a block: the newest one that was used
 	Ended         bool                   `protobuf:"varint,7,opt,name=ended,proto3" json:"ended,omitempty"` // what ran under the grant has ended: if the grant was lost before, so is the lock delay of that lock
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4570,7 +4729,7 @@ type ReleaseRequest struct {
 
 func (x *ReleaseRequest) Reset() {
 	*x = ReleaseRequest{}
-	mi := &file_conch_proto_msgTypes[35]
+	mi := &file_conch_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4582,7 +4741,7 @@ func (x *ReleaseRequest) String() string {
 func (*ReleaseRequest) ProtoMessage() {}
 
 func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[35]
+	mi := &file_conch_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4595,7 +4754,7 @@ func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{35}
+	return file_conch_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ReleaseRequest) GetCell() string {
@@ -4656,7 +4815,7 @@ type ReleaseResponse struct {
 
 func (x *ReleaseResponse) Reset() {
 	*x = ReleaseResponse{}
-	mi := &file_conch_proto_msgTypes[36]
+	mi := &file_conch_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4668,7 +4827,7 @@ func (x *ReleaseResponse) String() string {
 func (*ReleaseResponse) ProtoMessage() {}
 
 func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[36]
+	mi := &file_conch_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4681,7 +4840,7 @@ func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{36}
+	return file_conch_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ReleaseResponse) GetRevision() uint64 {
@@ -4706,7 +4865,7 @@ type CancelClaimRequest struct {
 
 func (x *CancelClaimRequest) Reset() {
 	*x = CancelClaimRequest{}
-	mi := &file_conch_proto_msgTypes[37]
+	mi := &file_conch_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4718,7 +4877,7 @@ func (x *CancelClaimRequest) String() string {
 func (*CancelClaimRequest) ProtoMessage() {}
 
 func (x *CancelClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[37]
+	mi := &file_conch_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4731,7 +4890,7 @@ func (x *CancelClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelClaimRequest.ProtoReflect.Descriptor instead.
 func (*CancelClaimRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{37}
+	return file_conch_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CancelClaimRequest) GetCell() string {
@@ -4779,7 +4938,7 @@ type CancelClaimResponse struct {
 
 func (x *CancelClaimResponse) Reset() {
 	*x = CancelClaimResponse{}
-	mi := &file_conch_proto_msgTypes[38]
+	mi := &file_conch_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4791,7 +4950,7 @@ func (x *CancelClaimResponse) String() string {
 func (*CancelClaimResponse) ProtoMessage() {}
 
 func (x *CancelClaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[38]
+	mi := &file_conch_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4804,7 +4963,7 @@ func (x *CancelClaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelClaimResponse.ProtoReflect.Descriptor instead.
 func (*CancelClaimResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{38}
+	return file_conch_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CancelClaimResponse) GetWasGranted() bool {
@@ -4832,13 +4991,16 @@ type LockHolder struct {
 	Sequence      uint64                 `protobuf:"varint,7,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	AtMostMs      uint64                 `protobuf:"varint,8,opt,name=at_most_ms,json=atMostMs,proto3" json:"at_most_ms,omitempty"` // for how long it may still be held; 0: without an end
 	Identity      string                 `protobuf:"bytes,9,opt,name=identity,proto3" json:"identity,omitempty"`                    // that opened the session; empty: rights were off then, or the caller may not see the session
+	Kept          bool                   `protobuf:"varint,10,opt,name=kept,proto3" json:"kept,omitempty"`                          // it has a block of tokens, and may be keeping the lock without using it
+	Value         []byte                 `protobuf:"bytes,11,opt,name=value,proto3" json:"value,omitempty"`                         // that it has proclaimed
+	Waits         []*HolderWait          `protobuf:"bytes,12,rep,name=waits,proto3" json:"waits,omitempty"`                         // only in ShowLock: up to 3, of up to 16 holders
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LockHolder) Reset() {
 	*x = LockHolder{}
-	mi := &file_conch_proto_msgTypes[39]
+	mi := &file_conch_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4850,7 +5012,7 @@ func (x *LockHolder) String() string {
 func (*LockHolder) ProtoMessage() {}
 
 func (x *LockHolder) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[39]
+	mi := &file_conch_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4863,7 +5025,7 @@ func (x *LockHolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockHolder.ProtoReflect.Descriptor instead.
 func (*LockHolder) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{39}
+	return file_conch_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *LockHolder) GetSession() uint64 {
@@ -4929,6 +5091,104 @@ func (x *LockHolder) GetIdentity() string {
 	return ""
 }
 
+func (x *LockHolder) GetKept() bool {
+	if x != nil {
+		return x.Kept
+	}
+	return false
+}
+
+func (x *LockHolder) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *LockHolder) GetWaits() []*HolderWait {
+	if x != nil {
+		return x.Waits
+	}
+	return nil
+}
+
+// HolderWait is a claim that a holder waits for.
+type HolderWait struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"` // an empty one: the caller may not read that lock
+	Any           bool                   `protobuf:"varint,2,opt,name=any,proto3" json:"any,omitempty"`
+	SinceUnixMs   int64                  `protobuf:"varint,3,opt,name=since_unix_ms,json=sinceUnixMs,proto3" json:"since_unix_ms,omitempty"`
+	Session       uint64                 `protobuf:"varint,4,opt,name=session,proto3" json:"session,omitempty"`
+	Under         bool                   `protobuf:"varint,5,opt,name=under,proto3" json:"under,omitempty"` // it was made under this grant; otherwise it is only of the same session
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HolderWait) Reset() {
+	*x = HolderWait{}
+	mi := &file_conch_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HolderWait) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HolderWait) ProtoMessage() {}
+
+func (x *HolderWait) ProtoReflect() protoreflect.Message {
+	mi := &file_conch_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HolderWait.ProtoReflect.Descriptor instead.
+func (*HolderWait) Descriptor() ([]byte, []int) {
+	return file_conch_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *HolderWait) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+func (x *HolderWait) GetAny() bool {
+	if x != nil {
+		return x.Any
+	}
+	return false
+}
+
+func (x *HolderWait) GetSinceUnixMs() int64 {
+	if x != nil {
+		return x.SinceUnixMs
+	}
+	return 0
+}
+
+func (x *HolderWait) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+func (x *HolderWait) GetUnder() bool {
+	if x != nil {
+		return x.Under
+	}
+	return false
+}
+
 type LockWaiter struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -4946,7 +5206,7 @@ type LockWaiter struct {
 
 func (x *LockWaiter) Reset() {
 	*x = LockWaiter{}
-	mi := &file_conch_proto_msgTypes[40]
+	mi := &file_conch_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4958,7 +5218,7 @@ func (x *LockWaiter) String() string {
 func (*LockWaiter) ProtoMessage() {}
 
 func (x *LockWaiter) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[40]
+	mi := &file_conch_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4971,7 +5231,7 @@ func (x *LockWaiter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockWaiter.ProtoReflect.Descriptor instead.
 func (*LockWaiter) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{40}
+	return file_conch_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *LockWaiter) GetSession() uint64 {
@@ -5056,7 +5316,7 @@ type LockInfo struct {
 
 func (x *LockInfo) Reset() {
 	*x = LockInfo{}
-	mi := &file_conch_proto_msgTypes[41]
+	mi := &file_conch_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5068,7 +5328,7 @@ func (x *LockInfo) String() string {
 func (*LockInfo) ProtoMessage() {}
 
 func (x *LockInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[41]
+	mi := &file_conch_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5081,7 +5341,7 @@ func (x *LockInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockInfo.ProtoReflect.Descriptor instead.
 func (*LockInfo) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{41}
+	return file_conch_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *LockInfo) GetName() string {
@@ -5173,7 +5433,7 @@ type ListLocksRequest struct {
 
 func (x *ListLocksRequest) Reset() {
 	*x = ListLocksRequest{}
-	mi := &file_conch_proto_msgTypes[42]
+	mi := &file_conch_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5185,7 +5445,7 @@ func (x *ListLocksRequest) String() string {
 func (*ListLocksRequest) ProtoMessage() {}
 
 func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[42]
+	mi := &file_conch_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5198,7 +5458,7 @@ func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksRequest.ProtoReflect.Descriptor instead.
 func (*ListLocksRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{42}
+	return file_conch_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ListLocksRequest) GetCell() string {
@@ -5240,7 +5500,7 @@ type ListLocksResponse struct {
 
 func (x *ListLocksResponse) Reset() {
 	*x = ListLocksResponse{}
-	mi := &file_conch_proto_msgTypes[43]
+	mi := &file_conch_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5252,7 +5512,7 @@ func (x *ListLocksResponse) String() string {
 func (*ListLocksResponse) ProtoMessage() {}
 
 func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[43]
+	mi := &file_conch_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5265,7 +5525,7 @@ func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksResponse.ProtoReflect.Descriptor instead.
 func (*ListLocksResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{43}
+	return file_conch_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ListLocksResponse) GetLocks() []*LockInfo {
@@ -5299,7 +5559,7 @@ type ShowLockRequest struct {
 
 func (x *ShowLockRequest) Reset() {
 	*x = ShowLockRequest{}
-	mi := &file_conch_proto_msgTypes[44]
+	mi := &file_conch_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5311,7 +5571,7 @@ func (x *ShowLockRequest) String() string {
 func (*ShowLockRequest) ProtoMessage() {}
 
 func (x *ShowLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[44]
+	mi := &file_conch_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5324,7 +5584,7 @@ func (x *ShowLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowLockRequest.ProtoReflect.Descriptor instead.
 func (*ShowLockRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{44}
+	return file_conch_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ShowLockRequest) GetCell() string {
@@ -5352,7 +5612,7 @@ type ShowLockResponse struct {
 
 func (x *ShowLockResponse) Reset() {
 	*x = ShowLockResponse{}
-	mi := &file_conch_proto_msgTypes[45]
+	mi := &file_conch_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5364,7 +5624,7 @@ func (x *ShowLockResponse) String() string {
 func (*ShowLockResponse) ProtoMessage() {}
 
 func (x *ShowLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[45]
+	mi := &file_conch_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5377,7 +5637,7 @@ func (x *ShowLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowLockResponse.ProtoReflect.Descriptor instead.
 func (*ShowLockResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{45}
+	return file_conch_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ShowLockResponse) GetLock() *LockInfo {
@@ -5412,7 +5672,7 @@ type LockHistoryRequest struct {
 
 func (x *LockHistoryRequest) Reset() {
 	*x = LockHistoryRequest{}
-	mi := &file_conch_proto_msgTypes[46]
+	mi := &file_conch_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5424,7 +5684,7 @@ func (x *LockHistoryRequest) String() string {
 func (*LockHistoryRequest) ProtoMessage() {}
 
 func (x *LockHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[46]
+	mi := &file_conch_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5437,7 +5697,7 @@ func (x *LockHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockHistoryRequest.ProtoReflect.Descriptor instead.
 func (*LockHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{46}
+	return file_conch_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *LockHistoryRequest) GetCell() string {
@@ -5472,16 +5732,18 @@ type LockTenure struct {
 	FromUnixMs    int64                  `protobuf:"varint,7,opt,name=from_unix_ms,json=fromUnixMs,proto3" json:"from_unix_ms,omitempty"`
 	ToUnixMs      int64                  `protobuf:"varint,8,opt,name=to_unix_ms,json=toUnixMs,proto3" json:"to_unix_ms,omitempty"`
 	Ended         EndReason              `protobuf:"varint,9,opt,name=ended,proto3,enum=conch.v1.EndReason" json:"ended,omitempty"`
-	Reason        string                 `protobuf:"bytes,10,opt,name=reason,proto3" json:"reason,omitempty"`     // what an operator who ended it gave as the reason
-	By            string                 `protobuf:"bytes,11,opt,name=by,proto3" json:"by,omitempty"`             // who that was, as the client stated it
-	Identity      string                 `protobuf:"bytes,12,opt,name=identity,proto3" json:"identity,omitempty"` // as of a holder; also empty: the tenure began below level 4
+	Reason        string                 `protobuf:"bytes,10,opt,name=reason,proto3" json:"reason,omitempty"`                         // what an operator who ended it gave as the reason
+	By            string                 `protobuf:"bytes,11,opt,name=by,proto3" json:"by,omitempty"`                                 // who that was, as the client stated it
+	Identity      string                 `protobuf:"bytes,12,opt,name=identity,proto3" json:"identity,omitempty"`                     // as of a holder; also empty: the tenure began below level 4
+	LastToken     uint64                 `protobuf:"varint,13,opt,name=last_token,json=lastToken,proto3" json:"last_token,omitempty"` // as in Predecessor
+	Value         []byte                 `protobuf:"bytes,14,opt,name=value,proto3" json:"value,omitempty"`                           // the last that it proclaimed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LockTenure) Reset() {
 	*x = LockTenure{}
-	mi := &file_conch_proto_msgTypes[47]
+	mi := &file_conch_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5493,7 +5755,7 @@ func (x *LockTenure) String() string {
 func (*LockTenure) ProtoMessage() {}
 
 func (x *LockTenure) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[47]
+	mi := &file_conch_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5506,7 +5768,7 @@ func (x *LockTenure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockTenure.ProtoReflect.Descriptor instead.
 func (*LockTenure) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{47}
+	return file_conch_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *LockTenure) GetName() string {
@@ -5593,6 +5855,20 @@ func (x *LockTenure) GetIdentity() string {
 	return ""
 }
 
+func (x *LockTenure) GetLastToken() uint64 {
+	if x != nil {
+		return x.LastToken
+	}
+	return 0
+}
+
+func (x *LockTenure) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
 type LockHistoryResponse struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Tenures           []*LockTenure          `protobuf:"bytes,1,rep,name=tenures,proto3" json:"tenures,omitempty"`                                               // oldest first
@@ -5604,7 +5880,7 @@ type LockHistoryResponse struct {
 
 func (x *LockHistoryResponse) Reset() {
 	*x = LockHistoryResponse{}
-	mi := &file_conch_proto_msgTypes[48]
+	mi := &file_conch_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5616,7 +5892,7 @@ func (x *LockHistoryResponse) String() string {
 func (*LockHistoryResponse) ProtoMessage() {}
 
 func (x *LockHistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[48]
+	mi := &file_conch_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5629,7 +5905,7 @@ func (x *LockHistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockHistoryResponse.ProtoReflect.Descriptor instead.
 func (*LockHistoryResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{48}
+	return file_conch_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *LockHistoryResponse) GetTenures() []*LockTenure {
@@ -5666,7 +5942,7 @@ type BreakLockRequest struct {
 
 func (x *BreakLockRequest) Reset() {
 	*x = BreakLockRequest{}
-	mi := &file_conch_proto_msgTypes[49]
+	mi := &file_conch_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5678,7 +5954,7 @@ func (x *BreakLockRequest) String() string {
 func (*BreakLockRequest) ProtoMessage() {}
 
 func (x *BreakLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[49]
+	mi := &file_conch_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5691,7 +5967,7 @@ func (x *BreakLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakLockRequest.ProtoReflect.Descriptor instead.
 func (*BreakLockRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{49}
+	return file_conch_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *BreakLockRequest) GetCell() string {
@@ -5738,7 +6014,7 @@ type BreakLockResponse struct {
 
 func (x *BreakLockResponse) Reset() {
 	*x = BreakLockResponse{}
-	mi := &file_conch_proto_msgTypes[50]
+	mi := &file_conch_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5750,7 +6026,7 @@ func (x *BreakLockResponse) String() string {
 func (*BreakLockResponse) ProtoMessage() {}
 
 func (x *BreakLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[50]
+	mi := &file_conch_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5763,7 +6039,7 @@ func (x *BreakLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakLockResponse.ProtoReflect.Descriptor instead.
 func (*BreakLockResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{50}
+	return file_conch_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *BreakLockResponse) GetRevision() uint64 {
@@ -5784,7 +6060,7 @@ type CheckTokenRequest struct {
 
 func (x *CheckTokenRequest) Reset() {
 	*x = CheckTokenRequest{}
-	mi := &file_conch_proto_msgTypes[51]
+	mi := &file_conch_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5796,7 +6072,7 @@ func (x *CheckTokenRequest) String() string {
 func (*CheckTokenRequest) ProtoMessage() {}
 
 func (x *CheckTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[51]
+	mi := &file_conch_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5809,7 +6085,7 @@ func (x *CheckTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckTokenRequest.ProtoReflect.Descriptor instead.
 func (*CheckTokenRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{51}
+	return file_conch_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *CheckTokenRequest) GetCell() string {
@@ -5844,7 +6120,7 @@ type CheckTokenResponse struct {
 
 func (x *CheckTokenResponse) Reset() {
 	*x = CheckTokenResponse{}
-	mi := &file_conch_proto_msgTypes[52]
+	mi := &file_conch_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5856,7 +6132,7 @@ func (x *CheckTokenResponse) String() string {
 func (*CheckTokenResponse) ProtoMessage() {}
 
 func (x *CheckTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[52]
+	mi := &file_conch_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5869,7 +6145,7 @@ func (x *CheckTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckTokenResponse.ProtoReflect.Descriptor instead.
 func (*CheckTokenResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{52}
+	return file_conch_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CheckTokenResponse) GetCurrent() bool {
@@ -5920,7 +6196,7 @@ type CampaignRequest struct {
 
 func (x *CampaignRequest) Reset() {
 	*x = CampaignRequest{}
-	mi := &file_conch_proto_msgTypes[53]
+	mi := &file_conch_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5932,7 +6208,7 @@ func (x *CampaignRequest) String() string {
 func (*CampaignRequest) ProtoMessage() {}
 
 func (x *CampaignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[53]
+	mi := &file_conch_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5945,7 +6221,7 @@ func (x *CampaignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CampaignRequest.ProtoReflect.Descriptor instead.
 func (*CampaignRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{53}
+	return file_conch_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *CampaignRequest) GetCell() string {
@@ -6081,7 +6357,7 @@ type CampaignResponse struct {
 
 func (x *CampaignResponse) Reset() {
 	*x = CampaignResponse{}
-	mi := &file_conch_proto_msgTypes[54]
+	mi := &file_conch_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6093,7 +6369,7 @@ func (x *CampaignResponse) String() string {
 func (*CampaignResponse) ProtoMessage() {}
 
 func (x *CampaignResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[54]
+	mi := &file_conch_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6106,7 +6382,7 @@ func (x *CampaignResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CampaignResponse.ProtoReflect.Descriptor instead.
 func (*CampaignResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{54}
+	return file_conch_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *CampaignResponse) GetSession() uint64 {
@@ -6209,21 +6485,24 @@ func (x *CampaignResponse) GetAtMostMs() uint64 {
 // what acts for it, such as a command that runs under its token: it ends the
 // leadership as released, and the leader is told, with CLAIM_CANCELLED.
 type ProclaimRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Cell          string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
-	Session       uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
-	Sequence      uint64                 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	Acked         uint64                 `protobuf:"varint,4,opt,name=acked,proto3" json:"acked,omitempty"`
-	Name          string                 `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
-	Token         uint64                 `protobuf:"varint,6,opt,name=token,proto3" json:"token,omitempty"`
-	Value         []byte                 `protobuf:"bytes,7,opt,name=value,proto3" json:"value,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Cell     string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
+	Session  uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
+	Sequence uint64                 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	Acked    uint64                 `protobuf:"varint,4,opt,name=acked,proto3" json:"acked,omitempty"`
+	Name     string                 `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
+	Token    uint64                 `protobuf:"varint,6,opt,name=token,proto3" json:"token,omitempty"`
+	Value    []byte                 `protobuf:"bytes,7,opt,name=value,proto3" json:"value,omitempty"`
+	// The name is that of an exclusive lock which the session holds, and the value has at most 1 KiB. From level 4 on; below it
+	// NOT_ENABLED, and NOT_HOLDER from older servers.
+	Lock          bool `protobuf:"varint,8,opt,name=lock,proto3" json:"lock,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ProclaimRequest) Reset() {
 	*x = ProclaimRequest{}
-	mi := &file_conch_proto_msgTypes[55]
+	mi := &file_conch_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6235,7 +6514,7 @@ func (x *ProclaimRequest) String() string {
 func (*ProclaimRequest) ProtoMessage() {}
 
 func (x *ProclaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[55]
+	mi := &file_conch_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6248,7 +6527,7 @@ func (x *ProclaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProclaimRequest.ProtoReflect.Descriptor instead.
 func (*ProclaimRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{55}
+	return file_conch_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ProclaimRequest) GetCell() string {
@@ -6300,6 +6579,13 @@ func (x *ProclaimRequest) GetValue() []byte {
 	return nil
 }
 
+func (x *ProclaimRequest) GetLock() bool {
+	if x != nil {
+		return x.Lock
+	}
+	return false
+}
+
 type ProclaimResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -6309,7 +6595,7 @@ type ProclaimResponse struct {
 
 func (x *ProclaimResponse) Reset() {
 	*x = ProclaimResponse{}
-	mi := &file_conch_proto_msgTypes[56]
+	mi := &file_conch_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6321,7 +6607,7 @@ func (x *ProclaimResponse) String() string {
 func (*ProclaimResponse) ProtoMessage() {}
 
 func (x *ProclaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[56]
+	mi := &file_conch_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6334,7 +6620,7 @@ func (x *ProclaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProclaimResponse.ProtoReflect.Descriptor instead.
 func (*ProclaimResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{56}
+	return file_conch_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ProclaimResponse) GetRevision() uint64 {
@@ -6361,7 +6647,7 @@ type ResignRequest struct {
 
 func (x *ResignRequest) Reset() {
 	*x = ResignRequest{}
-	mi := &file_conch_proto_msgTypes[57]
+	mi := &file_conch_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6373,7 +6659,7 @@ func (x *ResignRequest) String() string {
 func (*ResignRequest) ProtoMessage() {}
 
 func (x *ResignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[57]
+	mi := &file_conch_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6386,7 +6672,7 @@ func (x *ResignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResignRequest.ProtoReflect.Descriptor instead.
 func (*ResignRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{57}
+	return file_conch_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ResignRequest) GetCell() string {
@@ -6461,7 +6747,7 @@ type ResignResponse struct {
 
 func (x *ResignResponse) Reset() {
 	*x = ResignResponse{}
-	mi := &file_conch_proto_msgTypes[58]
+	mi := &file_conch_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6473,7 +6759,7 @@ func (x *ResignResponse) String() string {
 func (*ResignResponse) ProtoMessage() {}
 
 func (x *ResignResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[58]
+	mi := &file_conch_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6486,7 +6772,7 @@ func (x *ResignResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResignResponse.ProtoReflect.Descriptor instead.
 func (*ResignResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{58}
+	return file_conch_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ResignResponse) GetRevision() uint64 {
@@ -6513,7 +6799,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_conch_proto_msgTypes[59]
+	mi := &file_conch_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6525,7 +6811,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[59]
+	mi := &file_conch_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6538,7 +6824,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{59}
+	return file_conch_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *TransferRequest) GetCell() string {
@@ -6614,7 +6900,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_conch_proto_msgTypes[60]
+	mi := &file_conch_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6626,7 +6912,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[60]
+	mi := &file_conch_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6639,7 +6925,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{60}
+	return file_conch_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *TransferResponse) GetRevision() uint64 {
@@ -6675,7 +6961,7 @@ type Candidate struct {
 
 func (x *Candidate) Reset() {
 	*x = Candidate{}
-	mi := &file_conch_proto_msgTypes[61]
+	mi := &file_conch_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6687,7 +6973,7 @@ func (x *Candidate) String() string {
 func (*Candidate) ProtoMessage() {}
 
 func (x *Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[61]
+	mi := &file_conch_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6700,7 +6986,7 @@ func (x *Candidate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Candidate.ProtoReflect.Descriptor instead.
 func (*Candidate) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{61}
+	return file_conch_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Candidate) GetSession() uint64 {
@@ -6799,7 +7085,7 @@ type Leader struct {
 
 func (x *Leader) Reset() {
 	*x = Leader{}
-	mi := &file_conch_proto_msgTypes[62]
+	mi := &file_conch_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6811,7 +7097,7 @@ func (x *Leader) String() string {
 func (*Leader) ProtoMessage() {}
 
 func (x *Leader) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[62]
+	mi := &file_conch_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6824,7 +7110,7 @@ func (x *Leader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leader.ProtoReflect.Descriptor instead.
 func (*Leader) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{62}
+	return file_conch_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Leader) GetSession() uint64 {
@@ -6925,7 +7211,7 @@ type ElectionInfo struct {
 
 func (x *ElectionInfo) Reset() {
 	*x = ElectionInfo{}
-	mi := &file_conch_proto_msgTypes[63]
+	mi := &file_conch_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6937,7 +7223,7 @@ func (x *ElectionInfo) String() string {
 func (*ElectionInfo) ProtoMessage() {}
 
 func (x *ElectionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[63]
+	mi := &file_conch_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6950,7 +7236,7 @@ func (x *ElectionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionInfo.ProtoReflect.Descriptor instead.
 func (*ElectionInfo) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{63}
+	return file_conch_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ElectionInfo) GetName() string {
@@ -7056,7 +7342,7 @@ type ListElectionsRequest struct {
 
 func (x *ListElectionsRequest) Reset() {
 	*x = ListElectionsRequest{}
-	mi := &file_conch_proto_msgTypes[64]
+	mi := &file_conch_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7068,7 +7354,7 @@ func (x *ListElectionsRequest) String() string {
 func (*ListElectionsRequest) ProtoMessage() {}
 
 func (x *ListElectionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[64]
+	mi := &file_conch_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7081,7 +7367,7 @@ func (x *ListElectionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListElectionsRequest.ProtoReflect.Descriptor instead.
 func (*ListElectionsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{64}
+	return file_conch_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ListElectionsRequest) GetCell() string {
@@ -7123,7 +7409,7 @@ type ListElectionsResponse struct {
 
 func (x *ListElectionsResponse) Reset() {
 	*x = ListElectionsResponse{}
-	mi := &file_conch_proto_msgTypes[65]
+	mi := &file_conch_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7135,7 +7421,7 @@ func (x *ListElectionsResponse) String() string {
 func (*ListElectionsResponse) ProtoMessage() {}
 
 func (x *ListElectionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[65]
+	mi := &file_conch_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7148,7 +7434,7 @@ func (x *ListElectionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListElectionsResponse.ProtoReflect.Descriptor instead.
 func (*ListElectionsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{65}
+	return file_conch_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ListElectionsResponse) GetElections() []*ElectionInfo {
@@ -7182,7 +7468,7 @@ type ShowElectionRequest struct {
 
 func (x *ShowElectionRequest) Reset() {
 	*x = ShowElectionRequest{}
-	mi := &file_conch_proto_msgTypes[66]
+	mi := &file_conch_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7194,7 +7480,7 @@ func (x *ShowElectionRequest) String() string {
 func (*ShowElectionRequest) ProtoMessage() {}
 
 func (x *ShowElectionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[66]
+	mi := &file_conch_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7207,7 +7493,7 @@ func (x *ShowElectionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowElectionRequest.ProtoReflect.Descriptor instead.
 func (*ShowElectionRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{66}
+	return file_conch_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ShowElectionRequest) GetCell() string {
@@ -7234,7 +7520,7 @@ type ShowElectionResponse struct {
 
 func (x *ShowElectionResponse) Reset() {
 	*x = ShowElectionResponse{}
-	mi := &file_conch_proto_msgTypes[67]
+	mi := &file_conch_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7246,7 +7532,7 @@ func (x *ShowElectionResponse) String() string {
 func (*ShowElectionResponse) ProtoMessage() {}
 
 func (x *ShowElectionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[67]
+	mi := &file_conch_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7259,7 +7545,7 @@ func (x *ShowElectionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowElectionResponse.ProtoReflect.Descriptor instead.
 func (*ShowElectionResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{67}
+	return file_conch_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ShowElectionResponse) GetElection() *ElectionInfo {
@@ -7287,7 +7573,7 @@ type ElectionHistoryRequest struct {
 
 func (x *ElectionHistoryRequest) Reset() {
 	*x = ElectionHistoryRequest{}
-	mi := &file_conch_proto_msgTypes[68]
+	mi := &file_conch_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7299,7 +7585,7 @@ func (x *ElectionHistoryRequest) String() string {
 func (*ElectionHistoryRequest) ProtoMessage() {}
 
 func (x *ElectionHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[68]
+	mi := &file_conch_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7312,7 +7598,7 @@ func (x *ElectionHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionHistoryRequest.ProtoReflect.Descriptor instead.
 func (*ElectionHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{68}
+	return file_conch_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ElectionHistoryRequest) GetCell() string {
@@ -7358,7 +7644,7 @@ type LeaderTenure struct {
 
 func (x *LeaderTenure) Reset() {
 	*x = LeaderTenure{}
-	mi := &file_conch_proto_msgTypes[69]
+	mi := &file_conch_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7370,7 +7656,7 @@ func (x *LeaderTenure) String() string {
 func (*LeaderTenure) ProtoMessage() {}
 
 func (x *LeaderTenure) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[69]
+	mi := &file_conch_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7383,7 +7669,7 @@ func (x *LeaderTenure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderTenure.ProtoReflect.Descriptor instead.
 func (*LeaderTenure) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{69}
+	return file_conch_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *LeaderTenure) GetName() string {
@@ -7495,7 +7781,7 @@ type ElectionHistoryResponse struct {
 
 func (x *ElectionHistoryResponse) Reset() {
 	*x = ElectionHistoryResponse{}
-	mi := &file_conch_proto_msgTypes[70]
+	mi := &file_conch_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7507,7 +7793,7 @@ func (x *ElectionHistoryResponse) String() string {
 func (*ElectionHistoryResponse) ProtoMessage() {}
 
 func (x *ElectionHistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[70]
+	mi := &file_conch_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7520,7 +7806,7 @@ func (x *ElectionHistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionHistoryResponse.ProtoReflect.Descriptor instead.
 func (*ElectionHistoryResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{70}
+	return file_conch_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ElectionHistoryResponse) GetTenures() []*LeaderTenure {
@@ -7558,7 +7844,7 @@ type KeyValue struct {
 
 func (x *KeyValue) Reset() {
 	*x = KeyValue{}
-	mi := &file_conch_proto_msgTypes[71]
+	mi := &file_conch_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7570,7 +7856,7 @@ func (x *KeyValue) String() string {
 func (*KeyValue) ProtoMessage() {}
 
 func (x *KeyValue) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[71]
+	mi := &file_conch_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7583,7 +7869,7 @@ func (x *KeyValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValue.ProtoReflect.Descriptor instead.
 func (*KeyValue) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{71}
+	return file_conch_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *KeyValue) GetKey() []byte {
@@ -7654,7 +7940,7 @@ type RangeRequest struct {
 
 func (x *RangeRequest) Reset() {
 	*x = RangeRequest{}
-	mi := &file_conch_proto_msgTypes[72]
+	mi := &file_conch_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7666,7 +7952,7 @@ func (x *RangeRequest) String() string {
 func (*RangeRequest) ProtoMessage() {}
 
 func (x *RangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[72]
+	mi := &file_conch_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7679,7 +7965,7 @@ func (x *RangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeRequest.ProtoReflect.Descriptor instead.
 func (*RangeRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{72}
+	return file_conch_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *RangeRequest) GetCell() string {
@@ -7814,7 +8100,7 @@ type RangeResponse struct {
 
 func (x *RangeResponse) Reset() {
 	*x = RangeResponse{}
-	mi := &file_conch_proto_msgTypes[73]
+	mi := &file_conch_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7826,7 +8112,7 @@ func (x *RangeResponse) String() string {
 func (*RangeResponse) ProtoMessage() {}
 
 func (x *RangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[73]
+	mi := &file_conch_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7839,7 +8125,7 @@ func (x *RangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeResponse.ProtoReflect.Descriptor instead.
 func (*RangeResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{73}
+	return file_conch_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *RangeResponse) GetKvs() []*KeyValue {
@@ -7888,7 +8174,7 @@ type CellClock struct {
 
 func (x *CellClock) Reset() {
 	*x = CellClock{}
-	mi := &file_conch_proto_msgTypes[74]
+	mi := &file_conch_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7900,7 +8186,7 @@ func (x *CellClock) String() string {
 func (*CellClock) ProtoMessage() {}
 
 func (x *CellClock) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[74]
+	mi := &file_conch_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7913,7 +8199,7 @@ func (x *CellClock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CellClock.ProtoReflect.Descriptor instead.
 func (*CellClock) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{74}
+	return file_conch_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *CellClock) GetUnixMs() int64 {
@@ -7950,7 +8236,7 @@ type PutOp struct {
 
 func (x *PutOp) Reset() {
 	*x = PutOp{}
-	mi := &file_conch_proto_msgTypes[75]
+	mi := &file_conch_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7962,7 +8248,7 @@ func (x *PutOp) String() string {
 func (*PutOp) ProtoMessage() {}
 
 func (x *PutOp) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[75]
+	mi := &file_conch_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7975,7 +8261,7 @@ func (x *PutOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutOp.ProtoReflect.Descriptor instead.
 func (*PutOp) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{75}
+	return file_conch_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *PutOp) GetKey() []byte {
@@ -8045,7 +8331,7 @@ type DeleteOp struct {
 
 func (x *DeleteOp) Reset() {
 	*x = DeleteOp{}
-	mi := &file_conch_proto_msgTypes[76]
+	mi := &file_conch_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8057,7 +8343,7 @@ func (x *DeleteOp) String() string {
 func (*DeleteOp) ProtoMessage() {}
 
 func (x *DeleteOp) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[76]
+	mi := &file_conch_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8070,7 +8356,7 @@ func (x *DeleteOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteOp.ProtoReflect.Descriptor instead.
 func (*DeleteOp) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{76}
+	return file_conch_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *DeleteOp) GetKey() []byte {
@@ -8108,7 +8394,7 @@ type Compare struct {
 
 func (x *Compare) Reset() {
 	*x = Compare{}
-	mi := &file_conch_proto_msgTypes[77]
+	mi := &file_conch_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8120,7 +8406,7 @@ func (x *Compare) String() string {
 func (*Compare) ProtoMessage() {}
 
 func (x *Compare) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[77]
+	mi := &file_conch_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8133,7 +8419,7 @@ func (x *Compare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compare.ProtoReflect.Descriptor instead.
 func (*Compare) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{77}
+	return file_conch_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Compare) GetTarget() Compare_Target {
@@ -8193,7 +8479,7 @@ type Op struct {
 
 func (x *Op) Reset() {
 	*x = Op{}
-	mi := &file_conch_proto_msgTypes[78]
+	mi := &file_conch_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8205,7 +8491,7 @@ func (x *Op) String() string {
 func (*Op) ProtoMessage() {}
 
 func (x *Op) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[78]
+	mi := &file_conch_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8218,7 +8504,7 @@ func (x *Op) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Op.ProtoReflect.Descriptor instead.
 func (*Op) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{78}
+	return file_conch_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Op) GetOp() isOp_Op {
@@ -8316,7 +8602,7 @@ type TxnRequest struct {
 
 func (x *TxnRequest) Reset() {
 	*x = TxnRequest{}
-	mi := &file_conch_proto_msgTypes[79]
+	mi := &file_conch_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8328,7 +8614,7 @@ func (x *TxnRequest) String() string {
 func (*TxnRequest) ProtoMessage() {}
 
 func (x *TxnRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[79]
+	mi := &file_conch_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8341,7 +8627,7 @@ func (x *TxnRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnRequest.ProtoReflect.Descriptor instead.
 func (*TxnRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{79}
+	return file_conch_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *TxnRequest) GetCell() string {
@@ -8417,7 +8703,7 @@ type PutResult struct {
 
 func (x *PutResult) Reset() {
 	*x = PutResult{}
-	mi := &file_conch_proto_msgTypes[80]
+	mi := &file_conch_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8429,7 +8715,7 @@ func (x *PutResult) String() string {
 func (*PutResult) ProtoMessage() {}
 
 func (x *PutResult) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[80]
+	mi := &file_conch_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8442,7 +8728,7 @@ func (x *PutResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutResult.ProtoReflect.Descriptor instead.
 func (*PutResult) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{80}
+	return file_conch_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *PutResult) GetPrev() *KeyValue {
@@ -8469,7 +8755,7 @@ type DeleteResult struct {
 
 func (x *DeleteResult) Reset() {
 	*x = DeleteResult{}
-	mi := &file_conch_proto_msgTypes[81]
+	mi := &file_conch_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8481,7 +8767,7 @@ func (x *DeleteResult) String() string {
 func (*DeleteResult) ProtoMessage() {}
 
 func (x *DeleteResult) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[81]
+	mi := &file_conch_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8494,7 +8780,7 @@ func (x *DeleteResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteResult.ProtoReflect.Descriptor instead.
 func (*DeleteResult) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{81}
+	return file_conch_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *DeleteResult) GetDeleted() uint64 {
@@ -8526,7 +8812,7 @@ type OpResult struct {
 
 func (x *OpResult) Reset() {
 	*x = OpResult{}
-	mi := &file_conch_proto_msgTypes[82]
+	mi := &file_conch_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8538,7 +8824,7 @@ func (x *OpResult) String() string {
 func (*OpResult) ProtoMessage() {}
 
 func (x *OpResult) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[82]
+	mi := &file_conch_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8551,7 +8837,7 @@ func (x *OpResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpResult.ProtoReflect.Descriptor instead.
 func (*OpResult) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{82}
+	return file_conch_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *OpResult) GetResult() isOpResult_Result {
@@ -8636,7 +8922,7 @@ type TxnResponse struct {
 
 func (x *TxnResponse) Reset() {
 	*x = TxnResponse{}
-	mi := &file_conch_proto_msgTypes[83]
+	mi := &file_conch_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8648,7 +8934,7 @@ func (x *TxnResponse) String() string {
 func (*TxnResponse) ProtoMessage() {}
 
 func (x *TxnResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[83]
+	mi := &file_conch_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8661,7 +8947,7 @@ func (x *TxnResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnResponse.ProtoReflect.Descriptor instead.
 func (*TxnResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{83}
+	return file_conch_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *TxnResponse) GetSucceeded() bool {
@@ -8695,7 +8981,7 @@ type CompactRequest struct {
 
 func (x *CompactRequest) Reset() {
 	*x = CompactRequest{}
-	mi := &file_conch_proto_msgTypes[84]
+	mi := &file_conch_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8707,7 +8993,7 @@ func (x *CompactRequest) String() string {
 func (*CompactRequest) ProtoMessage() {}
 
 func (x *CompactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[84]
+	mi := &file_conch_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8720,7 +9006,7 @@ func (x *CompactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactRequest.ProtoReflect.Descriptor instead.
 func (*CompactRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{84}
+	return file_conch_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *CompactRequest) GetCell() string {
@@ -8746,7 +9032,7 @@ type CompactResponse struct {
 
 func (x *CompactResponse) Reset() {
 	*x = CompactResponse{}
-	mi := &file_conch_proto_msgTypes[85]
+	mi := &file_conch_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8758,7 +9044,7 @@ func (x *CompactResponse) String() string {
 func (*CompactResponse) ProtoMessage() {}
 
 func (x *CompactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[85]
+	mi := &file_conch_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8771,7 +9057,7 @@ func (x *CompactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactResponse.ProtoReflect.Descriptor instead.
 func (*CompactResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{85}
+	return file_conch_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *CompactResponse) GetRevision() uint64 {
@@ -8801,7 +9087,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_conch_proto_msgTypes[86]
+	mi := &file_conch_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8813,7 +9099,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[86]
+	mi := &file_conch_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8826,7 +9112,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{86}
+	return file_conch_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *WatchRequest) GetCell() string {
@@ -8908,7 +9194,7 @@ type CancelWatchRequest struct {
 
 func (x *CancelWatchRequest) Reset() {
 	*x = CancelWatchRequest{}
-	mi := &file_conch_proto_msgTypes[87]
+	mi := &file_conch_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8920,7 +9206,7 @@ func (x *CancelWatchRequest) String() string {
 func (*CancelWatchRequest) ProtoMessage() {}
 
 func (x *CancelWatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[87]
+	mi := &file_conch_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8933,7 +9219,7 @@ func (x *CancelWatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelWatchRequest.ProtoReflect.Descriptor instead.
 func (*CancelWatchRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{87}
+	return file_conch_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *CancelWatchRequest) GetWatch() uint64 {
@@ -8957,7 +9243,7 @@ type WatchEvent struct {
 
 func (x *WatchEvent) Reset() {
 	*x = WatchEvent{}
-	mi := &file_conch_proto_msgTypes[88]
+	mi := &file_conch_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8969,7 +9255,7 @@ func (x *WatchEvent) String() string {
 func (*WatchEvent) ProtoMessage() {}
 
 func (x *WatchEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[88]
+	mi := &file_conch_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8982,7 +9268,7 @@ func (x *WatchEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEvent.ProtoReflect.Descriptor instead.
 func (*WatchEvent) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{88}
+	return file_conch_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *WatchEvent) GetDeleted() bool {
@@ -9024,7 +9310,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_conch_proto_msgTypes[89]
+	mi := &file_conch_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9036,7 +9322,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[89]
+	mi := &file_conch_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9049,7 +9335,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{89}
+	return file_conch_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *WatchResponse) GetEvents() []*WatchEvent {
@@ -9083,7 +9369,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_conch_proto_msgTypes[90]
+	mi := &file_conch_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9095,7 +9381,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[90]
+	mi := &file_conch_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9108,7 +9394,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{90}
+	return file_conch_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *StatusRequest) GetCell() string {
@@ -9144,7 +9430,7 @@ type Look struct {
 
 func (x *Look) Reset() {
 	*x = Look{}
-	mi := &file_conch_proto_msgTypes[91]
+	mi := &file_conch_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9156,7 +9442,7 @@ func (x *Look) String() string {
 func (*Look) ProtoMessage() {}
 
 func (x *Look) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[91]
+	mi := &file_conch_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9169,7 +9455,7 @@ func (x *Look) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Look.ProtoReflect.Descriptor instead.
 func (*Look) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{91}
+	return file_conch_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Look) GetWhat() string {
@@ -9265,7 +9551,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_conch_proto_msgTypes[92]
+	mi := &file_conch_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9277,7 +9563,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[92]
+	mi := &file_conch_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9290,7 +9576,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{92}
+	return file_conch_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *NodeStatus) GetName() string {
@@ -9481,7 +9767,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_conch_proto_msgTypes[93]
+	mi := &file_conch_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9493,7 +9779,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[93]
+	mi := &file_conch_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9506,7 +9792,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{93}
+	return file_conch_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *StatusResponse) GetCell() string {
@@ -9746,7 +10032,7 @@ type ConfigureRequest struct {
 
 func (x *ConfigureRequest) Reset() {
 	*x = ConfigureRequest{}
-	mi := &file_conch_proto_msgTypes[94]
+	mi := &file_conch_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9758,7 +10044,7 @@ func (x *ConfigureRequest) String() string {
 func (*ConfigureRequest) ProtoMessage() {}
 
 func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[94]
+	mi := &file_conch_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9771,7 +10057,7 @@ func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{94}
+	return file_conch_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ConfigureRequest) GetCell() string {
@@ -9814,7 +10100,7 @@ type ConfigureResponse struct {
 
 func (x *ConfigureResponse) Reset() {
 	*x = ConfigureResponse{}
-	mi := &file_conch_proto_msgTypes[95]
+	mi := &file_conch_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9826,7 +10112,7 @@ func (x *ConfigureResponse) String() string {
 func (*ConfigureResponse) ProtoMessage() {}
 
 func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[95]
+	mi := &file_conch_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9839,7 +10125,7 @@ func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{95}
+	return file_conch_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ConfigureResponse) GetQuotaBytes() uint64 {
@@ -9872,7 +10158,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_conch_proto_msgTypes[96]
+	mi := &file_conch_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9884,7 +10170,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[96]
+	mi := &file_conch_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9897,7 +10183,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{96}
+	return file_conch_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *HashRequest) GetCell() string {
@@ -9921,7 +10207,7 @@ type NodeHash struct {
 
 func (x *NodeHash) Reset() {
 	*x = NodeHash{}
-	mi := &file_conch_proto_msgTypes[97]
+	mi := &file_conch_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9933,7 +10219,7 @@ func (x *NodeHash) String() string {
 func (*NodeHash) ProtoMessage() {}
 
 func (x *NodeHash) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[97]
+	mi := &file_conch_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9946,7 +10232,7 @@ func (x *NodeHash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHash.ProtoReflect.Descriptor instead.
 func (*NodeHash) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{97}
+	return file_conch_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *NodeHash) GetName() string {
@@ -10001,7 +10287,7 @@ type HashResponse struct {
 
 func (x *HashResponse) Reset() {
 	*x = HashResponse{}
-	mi := &file_conch_proto_msgTypes[98]
+	mi := &file_conch_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10013,7 +10299,7 @@ func (x *HashResponse) String() string {
 func (*HashResponse) ProtoMessage() {}
 
 func (x *HashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[98]
+	mi := &file_conch_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10026,7 +10312,7 @@ func (x *HashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashResponse.ProtoReflect.Descriptor instead.
 func (*HashResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{98}
+	return file_conch_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *HashResponse) GetNodes() []*NodeHash {
@@ -10053,7 +10339,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_conch_proto_msgTypes[99]
+	mi := &file_conch_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10065,7 +10351,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[99]
+	mi := &file_conch_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10078,7 +10364,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{99}
+	return file_conch_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *TransferLeaderRequest) GetCell() string {
@@ -10104,7 +10390,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_conch_proto_msgTypes[100]
+	mi := &file_conch_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10116,7 +10402,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[100]
+	mi := &file_conch_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10129,7 +10415,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{100}
+	return file_conch_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *TransferLeaderResponse) GetLeader() string {
@@ -10153,7 +10439,7 @@ type ChangeMemberRequest struct {
 
 func (x *ChangeMemberRequest) Reset() {
 	*x = ChangeMemberRequest{}
-	mi := &file_conch_proto_msgTypes[101]
+	mi := &file_conch_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10165,7 +10451,7 @@ func (x *ChangeMemberRequest) String() string {
 func (*ChangeMemberRequest) ProtoMessage() {}
 
 func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[101]
+	mi := &file_conch_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10178,7 +10464,7 @@ func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMemberRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{101}
+	return file_conch_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ChangeMemberRequest) GetCell() string {
@@ -10233,7 +10519,7 @@ type ChangeMemberResponse struct {
 
 func (x *ChangeMemberResponse) Reset() {
 	*x = ChangeMemberResponse{}
-	mi := &file_conch_proto_msgTypes[102]
+	mi := &file_conch_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10245,7 +10531,7 @@ func (x *ChangeMemberResponse) String() string {
 func (*ChangeMemberResponse) ProtoMessage() {}
 
 func (x *ChangeMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[102]
+	mi := &file_conch_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10258,7 +10544,7 @@ func (x *ChangeMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMemberResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{102}
+	return file_conch_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ChangeMemberResponse) GetId() string {
@@ -10284,7 +10570,7 @@ type WhoAmIRequest struct {
 
 func (x *WhoAmIRequest) Reset() {
 	*x = WhoAmIRequest{}
-	mi := &file_conch_proto_msgTypes[103]
+	mi := &file_conch_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10296,7 +10582,7 @@ func (x *WhoAmIRequest) String() string {
 func (*WhoAmIRequest) ProtoMessage() {}
 
 func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[103]
+	mi := &file_conch_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10309,7 +10595,7 @@ func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIRequest.ProtoReflect.Descriptor instead.
 func (*WhoAmIRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{103}
+	return file_conch_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *WhoAmIRequest) GetCell() string {
@@ -10334,7 +10620,7 @@ type WhoAmIResponse struct {
 
 func (x *WhoAmIResponse) Reset() {
 	*x = WhoAmIResponse{}
-	mi := &file_conch_proto_msgTypes[104]
+	mi := &file_conch_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10346,7 +10632,7 @@ func (x *WhoAmIResponse) String() string {
 func (*WhoAmIResponse) ProtoMessage() {}
 
 func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[104]
+	mi := &file_conch_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10359,7 +10645,7 @@ func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIResponse.ProtoReflect.Descriptor instead.
 func (*WhoAmIResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{104}
+	return file_conch_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *WhoAmIResponse) GetIdentity() string {
@@ -10417,7 +10703,7 @@ type LoginProvider struct {
 
 func (x *LoginProvider) Reset() {
 	*x = LoginProvider{}
-	mi := &file_conch_proto_msgTypes[105]
+	mi := &file_conch_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10429,7 +10715,7 @@ func (x *LoginProvider) String() string {
 func (*LoginProvider) ProtoMessage() {}
 
 func (x *LoginProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[105]
+	mi := &file_conch_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10442,7 +10728,7 @@ func (x *LoginProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginProvider.ProtoReflect.Descriptor instead.
 func (*LoginProvider) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{105}
+	return file_conch_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *LoginProvider) GetName() string {
@@ -10487,7 +10773,7 @@ type RightsRole struct {
 
 func (x *RightsRole) Reset() {
 	*x = RightsRole{}
-	mi := &file_conch_proto_msgTypes[106]
+	mi := &file_conch_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10499,7 +10785,7 @@ func (x *RightsRole) String() string {
 func (*RightsRole) ProtoMessage() {}
 
 func (x *RightsRole) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[106]
+	mi := &file_conch_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10512,7 +10798,7 @@ func (x *RightsRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsRole.ProtoReflect.Descriptor instead.
 func (*RightsRole) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{106}
+	return file_conch_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *RightsRole) GetName() string {
@@ -10549,7 +10835,7 @@ type RightsGrant struct {
 
 func (x *RightsGrant) Reset() {
 	*x = RightsGrant{}
-	mi := &file_conch_proto_msgTypes[107]
+	mi := &file_conch_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10561,7 +10847,7 @@ func (x *RightsGrant) String() string {
 func (*RightsGrant) ProtoMessage() {}
 
 func (x *RightsGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[107]
+	mi := &file_conch_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10574,7 +10860,7 @@ func (x *RightsGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsGrant.ProtoReflect.Descriptor instead.
 func (*RightsGrant) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{107}
+	return file_conch_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *RightsGrant) GetIdentity() string {
@@ -10616,7 +10902,7 @@ type RightsIdentity struct {
 
 func (x *RightsIdentity) Reset() {
 	*x = RightsIdentity{}
-	mi := &file_conch_proto_msgTypes[108]
+	mi := &file_conch_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10628,7 +10914,7 @@ func (x *RightsIdentity) String() string {
 func (*RightsIdentity) ProtoMessage() {}
 
 func (x *RightsIdentity) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[108]
+	mi := &file_conch_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10641,7 +10927,7 @@ func (x *RightsIdentity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsIdentity.ProtoReflect.Descriptor instead.
 func (*RightsIdentity) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{108}
+	return file_conch_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *RightsIdentity) GetName() string {
@@ -10685,7 +10971,7 @@ type RightsCredential struct {
 
 func (x *RightsCredential) Reset() {
 	*x = RightsCredential{}
-	mi := &file_conch_proto_msgTypes[109]
+	mi := &file_conch_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10697,7 +10983,7 @@ func (x *RightsCredential) String() string {
 func (*RightsCredential) ProtoMessage() {}
 
 func (x *RightsCredential) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[109]
+	mi := &file_conch_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10710,7 +10996,7 @@ func (x *RightsCredential) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsCredential.ProtoReflect.Descriptor instead.
 func (*RightsCredential) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{109}
+	return file_conch_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *RightsCredential) GetId() string {
@@ -10792,7 +11078,7 @@ type RightsPassword struct {
 
 func (x *RightsPassword) Reset() {
 	*x = RightsPassword{}
-	mi := &file_conch_proto_msgTypes[110]
+	mi := &file_conch_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10804,7 +11090,7 @@ func (x *RightsPassword) String() string {
 func (*RightsPassword) ProtoMessage() {}
 
 func (x *RightsPassword) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[110]
+	mi := &file_conch_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10817,7 +11103,7 @@ func (x *RightsPassword) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsPassword.ProtoReflect.Descriptor instead.
 func (*RightsPassword) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{110}
+	return file_conch_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *RightsPassword) GetIdentity() string {
@@ -10879,7 +11165,7 @@ type RightsIssuer struct {
 
 func (x *RightsIssuer) Reset() {
 	*x = RightsIssuer{}
-	mi := &file_conch_proto_msgTypes[111]
+	mi := &file_conch_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10891,7 +11177,7 @@ func (x *RightsIssuer) String() string {
 func (*RightsIssuer) ProtoMessage() {}
 
 func (x *RightsIssuer) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[111]
+	mi := &file_conch_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10904,7 +11190,7 @@ func (x *RightsIssuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsIssuer.ProtoReflect.Descriptor instead.
 func (*RightsIssuer) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{111}
+	return file_conch_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *RightsIssuer) GetName() string {
@@ -10975,7 +11261,7 @@ type RightsRevocation struct {
 
 func (x *RightsRevocation) Reset() {
 	*x = RightsRevocation{}
-	mi := &file_conch_proto_msgTypes[112]
+	mi := &file_conch_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10987,7 +11273,7 @@ func (x *RightsRevocation) String() string {
 func (*RightsRevocation) ProtoMessage() {}
 
 func (x *RightsRevocation) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[112]
+	mi := &file_conch_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11000,7 +11286,7 @@ func (x *RightsRevocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsRevocation.ProtoReflect.Descriptor instead.
 func (*RightsRevocation) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{112}
+	return file_conch_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *RightsRevocation) GetIdentity() string {
@@ -11029,7 +11315,7 @@ type RightsRoleRule struct {
 
 func (x *RightsRoleRule) Reset() {
 	*x = RightsRoleRule{}
-	mi := &file_conch_proto_msgTypes[113]
+	mi := &file_conch_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11041,7 +11327,7 @@ func (x *RightsRoleRule) String() string {
 func (*RightsRoleRule) ProtoMessage() {}
 
 func (x *RightsRoleRule) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[113]
+	mi := &file_conch_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11054,7 +11340,7 @@ func (x *RightsRoleRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsRoleRule.ProtoReflect.Descriptor instead.
 func (*RightsRoleRule) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{113}
+	return file_conch_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *RightsRoleRule) GetRole() string {
@@ -11086,7 +11372,7 @@ type RightsAmounts struct {
 
 func (x *RightsAmounts) Reset() {
 	*x = RightsAmounts{}
-	mi := &file_conch_proto_msgTypes[114]
+	mi := &file_conch_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11098,7 +11384,7 @@ func (x *RightsAmounts) String() string {
 func (*RightsAmounts) ProtoMessage() {}
 
 func (x *RightsAmounts) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[114]
+	mi := &file_conch_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11111,7 +11397,7 @@ func (x *RightsAmounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsAmounts.ProtoReflect.Descriptor instead.
 func (*RightsAmounts) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{114}
+	return file_conch_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *RightsAmounts) GetSessions() uint64 {
@@ -11172,7 +11458,7 @@ type RightsQuota struct {
 
 func (x *RightsQuota) Reset() {
 	*x = RightsQuota{}
-	mi := &file_conch_proto_msgTypes[115]
+	mi := &file_conch_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11184,7 +11470,7 @@ func (x *RightsQuota) String() string {
 func (*RightsQuota) ProtoMessage() {}
 
 func (x *RightsQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[115]
+	mi := &file_conch_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11197,7 +11483,7 @@ func (x *RightsQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsQuota.ProtoReflect.Descriptor instead.
 func (*RightsQuota) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{115}
+	return file_conch_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *RightsQuota) GetIdentity() string {
@@ -11249,7 +11535,7 @@ type RightsItem struct {
 
 func (x *RightsItem) Reset() {
 	*x = RightsItem{}
-	mi := &file_conch_proto_msgTypes[116]
+	mi := &file_conch_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11261,7 +11547,7 @@ func (x *RightsItem) String() string {
 func (*RightsItem) ProtoMessage() {}
 
 func (x *RightsItem) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[116]
+	mi := &file_conch_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11274,7 +11560,7 @@ func (x *RightsItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsItem.ProtoReflect.Descriptor instead.
 func (*RightsItem) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{116}
+	return file_conch_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *RightsItem) GetItem() isRightsItem_Item {
@@ -11452,7 +11738,7 @@ type ListRightsRequest struct {
 
 func (x *ListRightsRequest) Reset() {
 	*x = ListRightsRequest{}
-	mi := &file_conch_proto_msgTypes[117]
+	mi := &file_conch_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11464,7 +11750,7 @@ func (x *ListRightsRequest) String() string {
 func (*ListRightsRequest) ProtoMessage() {}
 
 func (x *ListRightsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[117]
+	mi := &file_conch_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11477,7 +11763,7 @@ func (x *ListRightsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRightsRequest.ProtoReflect.Descriptor instead.
 func (*ListRightsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{117}
+	return file_conch_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ListRightsRequest) GetCell() string {
@@ -11526,7 +11812,7 @@ type ListRightsResponse struct {
 
 func (x *ListRightsResponse) Reset() {
 	*x = ListRightsResponse{}
-	mi := &file_conch_proto_msgTypes[118]
+	mi := &file_conch_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11538,7 +11824,7 @@ func (x *ListRightsResponse) String() string {
 func (*ListRightsResponse) ProtoMessage() {}
 
 func (x *ListRightsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[118]
+	mi := &file_conch_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11551,7 +11837,7 @@ func (x *ListRightsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRightsResponse.ProtoReflect.Descriptor instead.
 func (*ListRightsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{118}
+	return file_conch_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ListRightsResponse) GetItems() []*RightsItem {
@@ -11587,7 +11873,7 @@ type RightsChange struct {
 
 func (x *RightsChange) Reset() {
 	*x = RightsChange{}
-	mi := &file_conch_proto_msgTypes[119]
+	mi := &file_conch_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11599,7 +11885,7 @@ func (x *RightsChange) String() string {
 func (*RightsChange) ProtoMessage() {}
 
 func (x *RightsChange) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[119]
+	mi := &file_conch_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11612,7 +11898,7 @@ func (x *RightsChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsChange.ProtoReflect.Descriptor instead.
 func (*RightsChange) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{119}
+	return file_conch_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *RightsChange) GetItem() *RightsItem {
@@ -11639,7 +11925,7 @@ type ChangeRightsRequest struct {
 
 func (x *ChangeRightsRequest) Reset() {
 	*x = ChangeRightsRequest{}
-	mi := &file_conch_proto_msgTypes[120]
+	mi := &file_conch_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11651,7 +11937,7 @@ func (x *ChangeRightsRequest) String() string {
 func (*ChangeRightsRequest) ProtoMessage() {}
 
 func (x *ChangeRightsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[120]
+	mi := &file_conch_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11664,7 +11950,7 @@ func (x *ChangeRightsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRightsRequest.ProtoReflect.Descriptor instead.
 func (*ChangeRightsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{120}
+	return file_conch_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *ChangeRightsRequest) GetCell() string {
@@ -11690,7 +11976,7 @@ type ChangeRightsResponse struct {
 
 func (x *ChangeRightsResponse) Reset() {
 	*x = ChangeRightsResponse{}
-	mi := &file_conch_proto_msgTypes[121]
+	mi := &file_conch_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11702,7 +11988,7 @@ func (x *ChangeRightsResponse) String() string {
 func (*ChangeRightsResponse) ProtoMessage() {}
 
 func (x *ChangeRightsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[121]
+	mi := &file_conch_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11715,7 +12001,7 @@ func (x *ChangeRightsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRightsResponse.ProtoReflect.Descriptor instead.
 func (*ChangeRightsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{121}
+	return file_conch_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ChangeRightsResponse) GetRevision() uint64 {
@@ -11737,7 +12023,7 @@ type LoginRequest struct {
 
 func (x *LoginRequest) Reset() {
 	*x = LoginRequest{}
-	mi := &file_conch_proto_msgTypes[122]
+	mi := &file_conch_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11749,7 +12035,7 @@ func (x *LoginRequest) String() string {
 func (*LoginRequest) ProtoMessage() {}
 
 func (x *LoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[122]
+	mi := &file_conch_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11762,7 +12048,7 @@ func (x *LoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginRequest.ProtoReflect.Descriptor instead.
 func (*LoginRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{122}
+	return file_conch_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *LoginRequest) GetCell() string {
@@ -11797,7 +12083,7 @@ type LoginResponse struct {
 
 func (x *LoginResponse) Reset() {
 	*x = LoginResponse{}
-	mi := &file_conch_proto_msgTypes[123]
+	mi := &file_conch_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11809,7 +12095,7 @@ func (x *LoginResponse) String() string {
 func (*LoginResponse) ProtoMessage() {}
 
 func (x *LoginResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[123]
+	mi := &file_conch_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11822,7 +12108,7 @@ func (x *LoginResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginResponse.ProtoReflect.Descriptor instead.
 func (*LoginResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{123}
+	return file_conch_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *LoginResponse) GetToken() string {
@@ -11848,7 +12134,7 @@ type ReportRefusalsRequest struct {
 
 func (x *ReportRefusalsRequest) Reset() {
 	*x = ReportRefusalsRequest{}
-	mi := &file_conch_proto_msgTypes[124]
+	mi := &file_conch_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11860,7 +12146,7 @@ func (x *ReportRefusalsRequest) String() string {
 func (*ReportRefusalsRequest) ProtoMessage() {}
 
 func (x *ReportRefusalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[124]
+	mi := &file_conch_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11873,7 +12159,7 @@ func (x *ReportRefusalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRefusalsRequest.ProtoReflect.Descriptor instead.
 func (*ReportRefusalsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{124}
+	return file_conch_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ReportRefusalsRequest) GetCell() string {
@@ -11898,7 +12184,7 @@ type Refusals struct {
 
 func (x *Refusals) Reset() {
 	*x = Refusals{}
-	mi := &file_conch_proto_msgTypes[125]
+	mi := &file_conch_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11910,7 +12196,7 @@ func (x *Refusals) String() string {
 func (*Refusals) ProtoMessage() {}
 
 func (x *Refusals) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[125]
+	mi := &file_conch_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11923,7 +12209,7 @@ func (x *Refusals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusals.ProtoReflect.Descriptor instead.
 func (*Refusals) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{125}
+	return file_conch_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *Refusals) GetIdentity() string {
@@ -11979,7 +12265,7 @@ type ReportRefusalsResponse struct {
 
 func (x *ReportRefusalsResponse) Reset() {
 	*x = ReportRefusalsResponse{}
-	mi := &file_conch_proto_msgTypes[126]
+	mi := &file_conch_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11991,7 +12277,7 @@ func (x *ReportRefusalsResponse) String() string {
 func (*ReportRefusalsResponse) ProtoMessage() {}
 
 func (x *ReportRefusalsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[126]
+	mi := &file_conch_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12004,7 +12290,7 @@ func (x *ReportRefusalsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRefusalsResponse.ProtoReflect.Descriptor instead.
 func (*ReportRefusalsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{126}
+	return file_conch_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *ReportRefusalsResponse) GetNode() string {
@@ -12047,7 +12333,7 @@ type AuditRequest struct {
 
 func (x *AuditRequest) Reset() {
 	*x = AuditRequest{}
-	mi := &file_conch_proto_msgTypes[127]
+	mi := &file_conch_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12059,7 +12345,7 @@ func (x *AuditRequest) String() string {
 func (*AuditRequest) ProtoMessage() {}
 
 func (x *AuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[127]
+	mi := &file_conch_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12072,7 +12358,7 @@ func (x *AuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRequest.ProtoReflect.Descriptor instead.
 func (*AuditRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{127}
+	return file_conch_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *AuditRequest) GetCell() string {
@@ -12157,7 +12443,7 @@ type AuditEvent struct {
 
 func (x *AuditEvent) Reset() {
 	*x = AuditEvent{}
-	mi := &file_conch_proto_msgTypes[128]
+	mi := &file_conch_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12169,7 +12455,7 @@ func (x *AuditEvent) String() string {
 func (*AuditEvent) ProtoMessage() {}
 
 func (x *AuditEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[128]
+	mi := &file_conch_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12182,7 +12468,7 @@ func (x *AuditEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditEvent.ProtoReflect.Descriptor instead.
 func (*AuditEvent) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{128}
+	return file_conch_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *AuditEvent) GetNumber() uint64 {
@@ -12316,7 +12602,7 @@ type AuditResponse struct {
 
 func (x *AuditResponse) Reset() {
 	*x = AuditResponse{}
-	mi := &file_conch_proto_msgTypes[129]
+	mi := &file_conch_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12328,7 +12614,7 @@ func (x *AuditResponse) String() string {
 func (*AuditResponse) ProtoMessage() {}
 
 func (x *AuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[129]
+	mi := &file_conch_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12341,7 +12627,7 @@ func (x *AuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditResponse.ProtoReflect.Descriptor instead.
 func (*AuditResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{129}
+	return file_conch_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *AuditResponse) GetEvents() []*AuditEvent {
@@ -12376,7 +12662,7 @@ var File_conch_proto protoreflect.FileDescriptor
 
 const file_conch_proto_rawDesc = "" +
 	"\n" +
-	"\vconch.proto\x12\bconch.v1\"\xea\x03\n" +
+	"\vconch.proto\x12\bconch.v1\"\xbd\x04\n" +
 	"\x05Error\x12\"\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x0e.conch.v1.CodeR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x1a\n" +
@@ -12390,8 +12676,20 @@ const file_conch_proto_rawDesc = "" +
 	"\brevision\x18\n" +
 	" \x01(\x04R\brevision\x12'\n" +
 	"\x0fleader_endpoint\x18\v \x01(\tR\x0eleaderEndpoint\x12%\n" +
-	"\x05cause\x18\f \x01(\x0e2\x0f.conch.v1.CauseR\x05cause\x1a?\n" +
+	"\x05cause\x18\f \x01(\x0e2\x0f.conch.v1.CauseR\x05cause\x12,\n" +
+	"\x06circle\x18\r \x03(\v2\x14.conch.v1.CircleStepR\x06circle\x12#\n" +
+	"\rcircle_length\x18\x0e \x01(\rR\fcircleLength\x1a?\n" +
 	"\x11HolderLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd9\x01\n" +
+	"\n" +
+	"CircleStep\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\asession\x18\x02 \x01(\x04R\asession\x128\n" +
+	"\x06labels\x18\x03 \x03(\v2 .conch.v1.CircleStep.LabelsEntryR\x06labels\x12\x16\n" +
+	"\x06awaits\x18\x04 \x01(\bR\x06awaits\x12\x10\n" +
+	"\x03own\x18\x05 \x01(\bR\x03own\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"=\n" +
 	"\fClientFrames\x12-\n" +
@@ -12622,7 +12920,7 @@ const file_conch_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x0e.conch.v1.ModeR\x04mode\x12\x18\n" +
 	"\apermits\x18\x03 \x01(\rR\apermits\x12\x1a\n" +
-	"\bcapacity\x18\x04 \x01(\rR\bcapacity\"\xa1\x03\n" +
+	"\bcapacity\x18\x04 \x01(\rR\bcapacity\"\xdd\x03\n" +
 	"\x0eAcquireRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12\x1a\n" +
@@ -12636,17 +12934,22 @@ const file_conch_proto_rawDesc = "" +
 	"\vat_least_ms\x18\n" +
 	" \x01(\x04R\tatLeastMs\x12\x1c\n" +
 	"\n" +
-	"at_most_ms\x18\v \x01(\x04R\batMostMs\x1a9\n" +
+	"at_most_ms\x18\v \x01(\x04R\batMostMs\x12\x10\n" +
+	"\x03any\x18\f \x01(\bR\x03any\x12\x14\n" +
+	"\x05under\x18\r \x03(\x04R\x05under\x12\x12\n" +
+	"\x04keep\x18\x0e \x01(\bR\x04keep\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa6\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc5\x01\n" +
 	"\vPredecessor\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12)\n" +
 	"\x05ended\x18\x03 \x01(\x0e2\x13.conch.v1.EndReasonR\x05ended\x12\x14\n" +
 	"\x05value\x18\x04 \x01(\fR\x05value\x12\x16\n" +
 	"\x06reason\x18\x05 \x01(\tR\x06reason\x12\x0e\n" +
-	"\x02by\x18\x06 \x01(\tR\x02by\"\xf2\x02\n" +
+	"\x02by\x18\x06 \x01(\tR\x02by\x12\x1d\n" +
+	"\n" +
+	"last_token\x18\a \x01(\x04R\tlastToken\"\x9c\x03\n" +
 	"\x0fAcquireResponse\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12*\n" +
@@ -12660,7 +12963,9 @@ const file_conch_proto_rawDesc = "" +
 	"\vat_least_ms\x18\n" +
 	" \x01(\x04R\tatLeastMs\x12\x1c\n" +
 	"\n" +
-	"at_most_ms\x18\v \x01(\x04R\batMostMs\"\xec\x01\n" +
+	"at_most_ms\x18\v \x01(\x04R\batMostMs\x12\x10\n" +
+	"\x03any\x18\f \x01(\bR\x03any\x12\x16\n" +
+	"\x06tokens\x18\r \x01(\rR\x06tokens\"\xec\x01\n" +
 	"\n" +
 	"ClaimEvent\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x1a\n" +
@@ -12672,13 +12977,14 @@ const file_conch_proto_rawDesc = "" +
 	"\x16WatchContentionRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12\x1a\n" +
-	"\bsequence\x18\x03 \x01(\x04R\bsequence\"\xe6\x01\n" +
+	"\bsequence\x18\x03 \x01(\x04R\bsequence\"\x83\x02\n" +
 	"\n" +
 	"Contention\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\x18\n" +
 	"\awaiters\x18\x03 \x01(\rR\awaiters\x12H\n" +
-	"\ffirst_labels\x18\x04 \x03(\v2%.conch.v1.Contention.FirstLabelsEntryR\vfirstLabels\x1a>\n" +
+	"\ffirst_labels\x18\x04 \x03(\v2%.conch.v1.Contention.FirstLabelsEntryR\vfirstLabels\x12\x1b\n" +
+	"\tgive_back\x18\x05 \x01(\bR\bgiveBack\x1a>\n" +
 	"\x10FirstLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb0\x01\n" +
@@ -12701,7 +13007,7 @@ const file_conch_proto_rawDesc = "" +
 	"\x13CancelClaimResponse\x12\x1f\n" +
 	"\vwas_granted\x18\x01 \x01(\bR\n" +
 	"wasGranted\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"\xec\x02\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\xc2\x03\n" +
 	"\n" +
 	"LockHolder\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
@@ -12713,10 +13019,21 @@ const file_conch_proto_rawDesc = "" +
 	"\bsequence\x18\a \x01(\x04R\bsequence\x12\x1c\n" +
 	"\n" +
 	"at_most_ms\x18\b \x01(\x04R\batMostMs\x12\x1a\n" +
-	"\bidentity\x18\t \x01(\tR\bidentity\x1a9\n" +
+	"\bidentity\x18\t \x01(\tR\bidentity\x12\x12\n" +
+	"\x04kept\x18\n" +
+	" \x01(\bR\x04kept\x12\x14\n" +
+	"\x05value\x18\v \x01(\fR\x05value\x12*\n" +
+	"\x05waits\x18\f \x03(\v2\x14.conch.v1.HolderWaitR\x05waits\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf2\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x88\x01\n" +
+	"\n" +
+	"HolderWait\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\x12\x10\n" +
+	"\x03any\x18\x02 \x01(\bR\x03any\x12\"\n" +
+	"\rsince_unix_ms\x18\x03 \x01(\x03R\vsinceUnixMs\x12\x18\n" +
+	"\asession\x18\x04 \x01(\x04R\asession\x12\x14\n" +
+	"\x05under\x18\x05 \x01(\bR\x05under\"\xf2\x02\n" +
 	"\n" +
 	"LockWaiter\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x1a\n" +
@@ -12765,7 +13082,7 @@ const file_conch_proto_rawDesc = "" +
 	"\x12LockHistoryRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\rR\x05limit\"\xba\x03\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\"\xef\x03\n" +
 	"\n" +
 	"LockTenure\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -12783,7 +13100,10 @@ const file_conch_proto_rawDesc = "" +
 	"\x06reason\x18\n" +
 	" \x01(\tR\x06reason\x12\x0e\n" +
 	"\x02by\x18\v \x01(\tR\x02by\x12\x1a\n" +
-	"\bidentity\x18\f \x01(\tR\bidentity\x1a9\n" +
+	"\bidentity\x18\f \x01(\tR\bidentity\x12\x1d\n" +
+	"\n" +
+	"last_token\x18\r \x01(\x04R\tlastToken\x12\x14\n" +
+	"\x05value\x18\x0e \x01(\fR\x05value\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x90\x01\n" +
@@ -12844,7 +13164,7 @@ const file_conch_proto_rawDesc = "" +
 	"\rlock_delay_ms\x18\v \x01(\x04R\vlockDelayMs\x12\x1e\n" +
 	"\vat_least_ms\x18\f \x01(\x04R\tatLeastMs\x12\x1c\n" +
 	"\n" +
-	"at_most_ms\x18\r \x01(\x04R\batMostMs\"\xb1\x01\n" +
+	"at_most_ms\x18\r \x01(\x04R\batMostMs\"\xc5\x01\n" +
 	"\x0fProclaimRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12\x1a\n" +
@@ -12852,7 +13172,8 @@ const file_conch_proto_rawDesc = "" +
 	"\x05acked\x18\x04 \x01(\x04R\x05acked\x12\x12\n" +
 	"\x04name\x18\x05 \x01(\tR\x04name\x12\x14\n" +
 	"\x05token\x18\x06 \x01(\x04R\x05token\x12\x14\n" +
-	"\x05value\x18\a \x01(\fR\x05value\".\n" +
+	"\x05value\x18\a \x01(\fR\x05value\x12\x12\n" +
+	"\x04lock\x18\b \x01(\bR\x04lock\".\n" +
 	"\x10ProclaimResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\"\xd7\x01\n" +
 	"\rResignRequest\x12\x12\n" +
@@ -13398,7 +13719,7 @@ const file_conch_proto_rawDesc = "" +
 	"\x06events\x18\x01 \x03(\v2\x14.conch.v1.AuditEventR\x06events\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\fR\x04next\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x1a\n" +
-	"\brevision\x18\x04 \x01(\x04R\brevision*\xf2\x04\n" +
+	"\brevision\x18\x04 \x01(\x04R\brevision*\x80\x05\n" +
 	"\x04Code\x12\x06\n" +
 	"\x02OK\x10\x00\x12\x14\n" +
 	"\x10INVALID_ARGUMENT\x10\x01\x12\x13\n" +
@@ -13436,7 +13757,8 @@ const file_conch_proto_rawDesc = "" +
 	"\x0eMEMBER_REFUSED\x10\x1e\x12\x11\n" +
 	"\rCLAIM_EXPIRED\x10\x1f\x12\x13\n" +
 	"\x0fUNAUTHENTICATED\x10 \x12\x15\n" +
-	"\x11PERMISSION_DENIED\x10!*q\n" +
+	"\x11PERMISSION_DENIED\x10!\x12\f\n" +
+	"\bDEADLOCK\x10\"*q\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rDUPLICATE_KEY\x10\x01\x12\x17\n" +
@@ -13549,7 +13871,7 @@ func file_conch_proto_rawDescGZIP() []byte {
 }
 
 var file_conch_proto_enumTypes = make([]protoimpl.EnumInfo, 12)
-var file_conch_proto_msgTypes = make([]protoimpl.MessageInfo, 142)
+var file_conch_proto_msgTypes = make([]protoimpl.MessageInfo, 145)
 var file_conch_proto_goTypes = []any{
 	(Code)(0),                       // 0: conch.v1.Code
 	(Cause)(0),                      // 1: conch.v1.Cause
@@ -13564,417 +13886,423 @@ var file_conch_proto_goTypes = []any{
 	(Compare_Target)(0),             // 10: conch.v1.Compare.Target
 	(Compare_Result)(0),             // 11: conch.v1.Compare.Result
 	(*Error)(nil),                   // 12: conch.v1.Error
-	(*ClientFrames)(nil),            // 13: conch.v1.ClientFrames
-	(*ServerFrames)(nil),            // 14: conch.v1.ServerFrames
-	(*Request)(nil),                 // 15: conch.v1.Request
-	(*Response)(nil),                // 16: conch.v1.Response
-	(*Hello)(nil),                   // 17: conch.v1.Hello
-	(*HelloResponse)(nil),           // 18: conch.v1.HelloResponse
-	(*AuthenticateRequest)(nil),     // 19: conch.v1.AuthenticateRequest
-	(*AuthenticateResponse)(nil),    // 20: conch.v1.AuthenticateResponse
-	(*LeaderHint)(nil),              // 21: conch.v1.LeaderHint
-	(*OpenSessionRequest)(nil),      // 22: conch.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),     // 23: conch.v1.OpenSessionResponse
-	(*KeepAliveRequest)(nil),        // 24: conch.v1.KeepAliveRequest
-	(*KeepAlive)(nil),               // 25: conch.v1.KeepAlive
-	(*KeepAliveResponse)(nil),       // 26: conch.v1.KeepAliveResponse
-	(*Alive)(nil),                   // 27: conch.v1.Alive
-	(*CloseSessionRequest)(nil),     // 28: conch.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),    // 29: conch.v1.CloseSessionResponse
-	(*EndSessionRequest)(nil),       // 30: conch.v1.EndSessionRequest
-	(*EndSessionResponse)(nil),      // 31: conch.v1.EndSessionResponse
-	(*AttachSessionRequest)(nil),    // 32: conch.v1.AttachSessionRequest
-	(*AttachSessionResponse)(nil),   // 33: conch.v1.AttachSessionResponse
-	(*SessionEnded)(nil),            // 34: conch.v1.SessionEnded
-	(*SessionInfo)(nil),             // 35: conch.v1.SessionInfo
-	(*ListSessionsRequest)(nil),     // 36: conch.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),    // 37: conch.v1.ListSessionsResponse
-	(*ShowSessionRequest)(nil),      // 38: conch.v1.ShowSessionRequest
-	(*ShowSessionResponse)(nil),     // 39: conch.v1.ShowSessionResponse
-	(*ClaimItem)(nil),               // 40: conch.v1.ClaimItem
-	(*AcquireRequest)(nil),          // 41: conch.v1.AcquireRequest
-	(*Predecessor)(nil),             // 42: conch.v1.Predecessor
-	(*AcquireResponse)(nil),         // 43: conch.v1.AcquireResponse
-	(*ClaimEvent)(nil),              // 44: conch.v1.ClaimEvent
-	(*WatchContentionRequest)(nil),  // 45: conch.v1.WatchContentionRequest
-	(*Contention)(nil),              // 46: conch.v1.Contention
-	(*ReleaseRequest)(nil),          // 47: conch.v1.ReleaseRequest
-	(*ReleaseResponse)(nil),         // 48: conch.v1.ReleaseResponse
-	(*CancelClaimRequest)(nil),      // 49: conch.v1.CancelClaimRequest
-	(*CancelClaimResponse)(nil),     // 50: conch.v1.CancelClaimResponse
-	(*LockHolder)(nil),              // 51: conch.v1.LockHolder
-	(*LockWaiter)(nil),              // 52: conch.v1.LockWaiter
-	(*LockInfo)(nil),                // 53: conch.v1.LockInfo
-	(*ListLocksRequest)(nil),        // 54: conch.v1.ListLocksRequest
-	(*ListLocksResponse)(nil),       // 55: conch.v1.ListLocksResponse
-	(*ShowLockRequest)(nil),         // 56: conch.v1.ShowLockRequest
-	(*ShowLockResponse)(nil),        // 57: conch.v1.ShowLockResponse
-	(*LockHistoryRequest)(nil),      // 58: conch.v1.LockHistoryRequest
-	(*LockTenure)(nil),              // 59: conch.v1.LockTenure
-	(*LockHistoryResponse)(nil),     // 60: conch.v1.LockHistoryResponse
-	(*BreakLockRequest)(nil),        // 61: conch.v1.BreakLockRequest
-	(*BreakLockResponse)(nil),       // 62: conch.v1.BreakLockResponse
-	(*CheckTokenRequest)(nil),       // 63: conch.v1.CheckTokenRequest
-	(*CheckTokenResponse)(nil),      // 64: conch.v1.CheckTokenResponse
-	(*CampaignRequest)(nil),         // 65: conch.v1.CampaignRequest
-	(*CampaignResponse)(nil),        // 66: conch.v1.CampaignResponse
-	(*ProclaimRequest)(nil),         // 67: conch.v1.ProclaimRequest
-	(*ProclaimResponse)(nil),        // 68: conch.v1.ProclaimResponse
-	(*ResignRequest)(nil),           // 69: conch.v1.ResignRequest
-	(*ResignResponse)(nil),          // 70: conch.v1.ResignResponse
-	(*TransferRequest)(nil),         // 71: conch.v1.TransferRequest
-	(*TransferResponse)(nil),        // 72: conch.v1.TransferResponse
-	(*Candidate)(nil),               // 73: conch.v1.Candidate
-	(*Leader)(nil),                  // 74: conch.v1.Leader
-	(*ElectionInfo)(nil),            // 75: conch.v1.ElectionInfo
-	(*ListElectionsRequest)(nil),    // 76: conch.v1.ListElectionsRequest
-	(*ListElectionsResponse)(nil),   // 77: conch.v1.ListElectionsResponse
-	(*ShowElectionRequest)(nil),     // 78: conch.v1.ShowElectionRequest
-	(*ShowElectionResponse)(nil),    // 79: conch.v1.ShowElectionResponse
-	(*ElectionHistoryRequest)(nil),  // 80: conch.v1.ElectionHistoryRequest
-	(*LeaderTenure)(nil),            // 81: conch.v1.LeaderTenure
-	(*ElectionHistoryResponse)(nil), // 82: conch.v1.ElectionHistoryResponse
-	(*KeyValue)(nil),                // 83: conch.v1.KeyValue
-	(*RangeRequest)(nil),            // 84: conch.v1.RangeRequest
-	(*RangeResponse)(nil),           // 85: conch.v1.RangeResponse
-	(*CellClock)(nil),               // 86: conch.v1.CellClock
-	(*PutOp)(nil),                   // 87: conch.v1.PutOp
-	(*DeleteOp)(nil),                // 88: conch.v1.DeleteOp
-	(*Compare)(nil),                 // 89: conch.v1.Compare
-	(*Op)(nil),                      // 90: conch.v1.Op
-	(*TxnRequest)(nil),              // 91: conch.v1.TxnRequest
-	(*PutResult)(nil),               // 92: conch.v1.PutResult
-	(*DeleteResult)(nil),            // 93: conch.v1.DeleteResult
-	(*OpResult)(nil),                // 94: conch.v1.OpResult
-	(*TxnResponse)(nil),             // 95: conch.v1.TxnResponse
-	(*CompactRequest)(nil),          // 96: conch.v1.CompactRequest
-	(*CompactResponse)(nil),         // 97: conch.v1.CompactResponse
-	(*WatchRequest)(nil),            // 98: conch.v1.WatchRequest
-	(*CancelWatchRequest)(nil),      // 99: conch.v1.CancelWatchRequest
-	(*WatchEvent)(nil),              // 100: conch.v1.WatchEvent
-	(*WatchResponse)(nil),           // 101: conch.v1.WatchResponse
-	(*StatusRequest)(nil),           // 102: conch.v1.StatusRequest
-	(*Look)(nil),                    // 103: conch.v1.Look
-	(*NodeStatus)(nil),              // 104: conch.v1.NodeStatus
-	(*StatusResponse)(nil),          // 105: conch.v1.StatusResponse
-	(*ConfigureRequest)(nil),        // 106: conch.v1.ConfigureRequest
-	(*ConfigureResponse)(nil),       // 107: conch.v1.ConfigureResponse
-	(*HashRequest)(nil),             // 108: conch.v1.HashRequest
-	(*NodeHash)(nil),                // 109: conch.v1.NodeHash
-	(*HashResponse)(nil),            // 110: conch.v1.HashResponse
-	(*TransferLeaderRequest)(nil),   // 111: conch.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),  // 112: conch.v1.TransferLeaderResponse
-	(*ChangeMemberRequest)(nil),     // 113: conch.v1.ChangeMemberRequest
-	(*ChangeMemberResponse)(nil),    // 114: conch.v1.ChangeMemberResponse
-	(*WhoAmIRequest)(nil),           // 115: conch.v1.WhoAmIRequest
-	(*WhoAmIResponse)(nil),          // 116: conch.v1.WhoAmIResponse
-	(*LoginProvider)(nil),           // 117: conch.v1.LoginProvider
-	(*RightsRole)(nil),              // 118: conch.v1.RightsRole
-	(*RightsGrant)(nil),             // 119: conch.v1.RightsGrant
-	(*RightsIdentity)(nil),          // 120: conch.v1.RightsIdentity
-	(*RightsCredential)(nil),        // 121: conch.v1.RightsCredential
-	(*RightsPassword)(nil),          // 122: conch.v1.RightsPassword
-	(*RightsIssuer)(nil),            // 123: conch.v1.RightsIssuer
-	(*RightsRevocation)(nil),        // 124: conch.v1.RightsRevocation
-	(*RightsRoleRule)(nil),          // 125: conch.v1.RightsRoleRule
-	(*RightsAmounts)(nil),           // 126: conch.v1.RightsAmounts
-	(*RightsQuota)(nil),             // 127: conch.v1.RightsQuota
-	(*RightsItem)(nil),              // 128: conch.v1.RightsItem
-	(*ListRightsRequest)(nil),       // 129: conch.v1.ListRightsRequest
-	(*ListRightsResponse)(nil),      // 130: conch.v1.ListRightsResponse
-	(*RightsChange)(nil),            // 131: conch.v1.RightsChange
-	(*ChangeRightsRequest)(nil),     // 132: conch.v1.ChangeRightsRequest
-	(*ChangeRightsResponse)(nil),    // 133: conch.v1.ChangeRightsResponse
-	(*LoginRequest)(nil),            // 134: conch.v1.LoginRequest
-	(*LoginResponse)(nil),           // 135: conch.v1.LoginResponse
-	(*ReportRefusalsRequest)(nil),   // 136: conch.v1.ReportRefusalsRequest
-	(*Refusals)(nil),                // 137: conch.v1.Refusals
-	(*ReportRefusalsResponse)(nil),  // 138: conch.v1.ReportRefusalsResponse
-	(*AuditRequest)(nil),            // 139: conch.v1.AuditRequest
-	(*AuditEvent)(nil),              // 140: conch.v1.AuditEvent
-	(*AuditResponse)(nil),           // 141: conch.v1.AuditResponse
-	nil,                             // 142: conch.v1.Error.HolderLabelsEntry
-	nil,                             // 143: conch.v1.OpenSessionRequest.LabelsEntry
-	nil,                             // 144: conch.v1.SessionInfo.LabelsEntry
-	nil,                             // 145: conch.v1.AcquireRequest.LabelsEntry
-	nil,                             // 146: conch.v1.Contention.FirstLabelsEntry
-	nil,                             // 147: conch.v1.LockHolder.LabelsEntry
-	nil,                             // 148: conch.v1.LockWaiter.LabelsEntry
-	nil,                             // 149: conch.v1.LockTenure.LabelsEntry
-	nil,                             // 150: conch.v1.CampaignRequest.LabelsEntry
-	nil,                             // 151: conch.v1.Candidate.LabelsEntry
-	nil,                             // 152: conch.v1.Leader.LabelsEntry
-	nil,                             // 153: conch.v1.LeaderTenure.LabelsEntry
+	(*CircleStep)(nil),              // 13: conch.v1.CircleStep
+	(*ClientFrames)(nil),            // 14: conch.v1.ClientFrames
+	(*ServerFrames)(nil),            // 15: conch.v1.ServerFrames
+	(*Request)(nil),                 // 16: conch.v1.Request
+	(*Response)(nil),                // 17: conch.v1.Response
+	(*Hello)(nil),                   // 18: conch.v1.Hello
+	(*HelloResponse)(nil),           // 19: conch.v1.HelloResponse
+	(*AuthenticateRequest)(nil),     // 20: conch.v1.AuthenticateRequest
+	(*AuthenticateResponse)(nil),    // 21: conch.v1.AuthenticateResponse
+	(*LeaderHint)(nil),              // 22: conch.v1.LeaderHint
+	(*OpenSessionRequest)(nil),      // 23: conch.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),     // 24: conch.v1.OpenSessionResponse
+	(*KeepAliveRequest)(nil),        // 25: conch.v1.KeepAliveRequest
+	(*KeepAlive)(nil),               // 26: conch.v1.KeepAlive
+	(*KeepAliveResponse)(nil),       // 27: conch.v1.KeepAliveResponse
+	(*Alive)(nil),                   // 28: conch.v1.Alive
+	(*CloseSessionRequest)(nil),     // 29: conch.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),    // 30: conch.v1.CloseSessionResponse
+	(*EndSessionRequest)(nil),       // 31: conch.v1.EndSessionRequest
+	(*EndSessionResponse)(nil),      // 32: conch.v1.EndSessionResponse
+	(*AttachSessionRequest)(nil),    // 33: conch.v1.AttachSessionRequest
+	(*AttachSessionResponse)(nil),   // 34: conch.v1.AttachSessionResponse
+	(*SessionEnded)(nil),            // 35: conch.v1.SessionEnded
+	(*SessionInfo)(nil),             // 36: conch.v1.SessionInfo
+	(*ListSessionsRequest)(nil),     // 37: conch.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),    // 38: conch.v1.ListSessionsResponse
+	(*ShowSessionRequest)(nil),      // 39: conch.v1.ShowSessionRequest
+	(*ShowSessionResponse)(nil),     // 40: conch.v1.ShowSessionResponse
+	(*ClaimItem)(nil),               // 41: conch.v1.ClaimItem
+	(*AcquireRequest)(nil),          // 42: conch.v1.AcquireRequest
+	(*Predecessor)(nil),             // 43: conch.v1.Predecessor
+	(*AcquireResponse)(nil),         // 44: conch.v1.AcquireResponse
+	(*ClaimEvent)(nil),              // 45: conch.v1.ClaimEvent
+	(*WatchContentionRequest)(nil),  // 46: conch.v1.WatchContentionRequest
+	(*Contention)(nil),              // 47: conch.v1.Contention
+	(*ReleaseRequest)(nil),          // 48: conch.v1.ReleaseRequest
+	(*ReleaseResponse)(nil),         // 49: conch.v1.ReleaseResponse
+	(*CancelClaimRequest)(nil),      // 50: conch.v1.CancelClaimRequest
+	(*CancelClaimResponse)(nil),     // 51: conch.v1.CancelClaimResponse
+	(*LockHolder)(nil),              // 52: conch.v1.LockHolder
+	(*HolderWait)(nil),              // 53: conch.v1.HolderWait
+	(*LockWaiter)(nil),              // 54: conch.v1.LockWaiter
+	(*LockInfo)(nil),                // 55: conch.v1.LockInfo
+	(*ListLocksRequest)(nil),        // 56: conch.v1.ListLocksRequest
+	(*ListLocksResponse)(nil),       // 57: conch.v1.ListLocksResponse
+	(*ShowLockRequest)(nil),         // 58: conch.v1.ShowLockRequest
+	(*ShowLockResponse)(nil),        // 59: conch.v1.ShowLockResponse
+	(*LockHistoryRequest)(nil),      // 60: conch.v1.LockHistoryRequest
+	(*LockTenure)(nil),              // 61: conch.v1.LockTenure
+	(*LockHistoryResponse)(nil),     // 62: conch.v1.LockHistoryResponse
+	(*BreakLockRequest)(nil),        // 63: conch.v1.BreakLockRequest
+	(*BreakLockResponse)(nil),       // 64: conch.v1.BreakLockResponse
+	(*CheckTokenRequest)(nil),       // 65: conch.v1.CheckTokenRequest
+	(*CheckTokenResponse)(nil),      // 66: conch.v1.CheckTokenResponse
+	(*CampaignRequest)(nil),         // 67: conch.v1.CampaignRequest
+	(*CampaignResponse)(nil),        // 68: conch.v1.CampaignResponse
+	(*ProclaimRequest)(nil),         // 69: conch.v1.ProclaimRequest
+	(*ProclaimResponse)(nil),        // 70: conch.v1.ProclaimResponse
+	(*ResignRequest)(nil),           // 71: conch.v1.ResignRequest
+	(*ResignResponse)(nil),          // 72: conch.v1.ResignResponse
+	(*TransferRequest)(nil),         // 73: conch.v1.TransferRequest
+	(*TransferResponse)(nil),        // 74: conch.v1.TransferResponse
+	(*Candidate)(nil),               // 75: conch.v1.Candidate
+	(*Leader)(nil),                  // 76: conch.v1.Leader
+	(*ElectionInfo)(nil),            // 77: conch.v1.ElectionInfo
+	(*ListElectionsRequest)(nil),    // 78: conch.v1.ListElectionsRequest
+	(*ListElectionsResponse)(nil),   // 79: conch.v1.ListElectionsResponse
+	(*ShowElectionRequest)(nil),     // 80: conch.v1.ShowElectionRequest
+	(*ShowElectionResponse)(nil),    // 81: conch.v1.ShowElectionResponse
+	(*ElectionHistoryRequest)(nil),  // 82: conch.v1.ElectionHistoryRequest
+	(*LeaderTenure)(nil),            // 83: conch.v1.LeaderTenure
+	(*ElectionHistoryResponse)(nil), // 84: conch.v1.ElectionHistoryResponse
+	(*KeyValue)(nil),                // 85: conch.v1.KeyValue
+	(*RangeRequest)(nil),            // 86: conch.v1.RangeRequest
+	(*RangeResponse)(nil),           // 87: conch.v1.RangeResponse
+	(*CellClock)(nil),               // 88: conch.v1.CellClock
+	(*PutOp)(nil),                   // 89: conch.v1.PutOp
+	(*DeleteOp)(nil),                // 90: conch.v1.DeleteOp
+	(*Compare)(nil),                 // 91: conch.v1.Compare
+	(*Op)(nil),                      // 92: conch.v1.Op
+	(*TxnRequest)(nil),              // 93: conch.v1.TxnRequest
+	(*PutResult)(nil),               // 94: conch.v1.PutResult
+	(*DeleteResult)(nil),            // 95: conch.v1.DeleteResult
+	(*OpResult)(nil),                // 96: conch.v1.OpResult
+	(*TxnResponse)(nil),             // 97: conch.v1.TxnResponse
+	(*CompactRequest)(nil),          // 98: conch.v1.CompactRequest
+	(*CompactResponse)(nil),         // 99: conch.v1.CompactResponse
+	(*WatchRequest)(nil),            // 100: conch.v1.WatchRequest
+	(*CancelWatchRequest)(nil),      // 101: conch.v1.CancelWatchRequest
+	(*WatchEvent)(nil),              // 102: conch.v1.WatchEvent
+	(*WatchResponse)(nil),           // 103: conch.v1.WatchResponse
+	(*StatusRequest)(nil),           // 104: conch.v1.StatusRequest
+	(*Look)(nil),                    // 105: conch.v1.Look
+	(*NodeStatus)(nil),              // 106: conch.v1.NodeStatus
+	(*StatusResponse)(nil),          // 107: conch.v1.StatusResponse
+	(*ConfigureRequest)(nil),        // 108: conch.v1.ConfigureRequest
+	(*ConfigureResponse)(nil),       // 109: conch.v1.ConfigureResponse
+	(*HashRequest)(nil),             // 110: conch.v1.HashRequest
+	(*NodeHash)(nil),                // 111: conch.v1.NodeHash
+	(*HashResponse)(nil),            // 112: conch.v1.HashResponse
+	(*TransferLeaderRequest)(nil),   // 113: conch.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),  // 114: conch.v1.TransferLeaderResponse
+	(*ChangeMemberRequest)(nil),     // 115: conch.v1.ChangeMemberRequest
+	(*ChangeMemberResponse)(nil),    // 116: conch.v1.ChangeMemberResponse
+	(*WhoAmIRequest)(nil),           // 117: conch.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),          // 118: conch.v1.WhoAmIResponse
+	(*LoginProvider)(nil),           // 119: conch.v1.LoginProvider
+	(*RightsRole)(nil),              // 120: conch.v1.RightsRole
+	(*RightsGrant)(nil),             // 121: conch.v1.RightsGrant
+	(*RightsIdentity)(nil),          // 122: conch.v1.RightsIdentity
+	(*RightsCredential)(nil),        // 123: conch.v1.RightsCredential
+	(*RightsPassword)(nil),          // 124: conch.v1.RightsPassword
+	(*RightsIssuer)(nil),            // 125: conch.v1.RightsIssuer
+	(*RightsRevocation)(nil),        // 126: conch.v1.RightsRevocation
+	(*RightsRoleRule)(nil),          // 127: conch.v1.RightsRoleRule
+	(*RightsAmounts)(nil),           // 128: conch.v1.RightsAmounts
+	(*RightsQuota)(nil),             // 129: conch.v1.RightsQuota
+	(*RightsItem)(nil),              // 130: conch.v1.RightsItem
+	(*ListRightsRequest)(nil),       // 131: conch.v1.ListRightsRequest
+	(*ListRightsResponse)(nil),      // 132: conch.v1.ListRightsResponse
+	(*RightsChange)(nil),            // 133: conch.v1.RightsChange
+	(*ChangeRightsRequest)(nil),     // 134: conch.v1.ChangeRightsRequest
+	(*ChangeRightsResponse)(nil),    // 135: conch.v1.ChangeRightsResponse
+	(*LoginRequest)(nil),            // 136: conch.v1.LoginRequest
+	(*LoginResponse)(nil),           // 137: conch.v1.LoginResponse
+	(*ReportRefusalsRequest)(nil),   // 138: conch.v1.ReportRefusalsRequest
+	(*Refusals)(nil),                // 139: conch.v1.Refusals
+	(*ReportRefusalsResponse)(nil),  // 140: conch.v1.ReportRefusalsResponse
+	(*AuditRequest)(nil),            // 141: conch.v1.AuditRequest
+	(*AuditEvent)(nil),              // 142: conch.v1.AuditEvent
+	(*AuditResponse)(nil),           // 143: conch.v1.AuditResponse
+	nil,                             // 144: conch.v1.Error.HolderLabelsEntry
+	nil,                             // 145: conch.v1.CircleStep.LabelsEntry
+	nil,                             // 146: conch.v1.OpenSessionRequest.LabelsEntry
+	nil,                             // 147: conch.v1.SessionInfo.LabelsEntry
+	nil,                             // 148: conch.v1.AcquireRequest.LabelsEntry
+	nil,                             // 149: conch.v1.Contention.FirstLabelsEntry
+	nil,                             // 150: conch.v1.LockHolder.LabelsEntry
+	nil,                             // 151: conch.v1.LockWaiter.LabelsEntry
+	nil,                             // 152: conch.v1.LockTenure.LabelsEntry
+	nil,                             // 153: conch.v1.CampaignRequest.LabelsEntry
+	nil,                             // 154: conch.v1.Candidate.LabelsEntry
+	nil,                             // 155: conch.v1.Leader.LabelsEntry
+	nil,                             // 156: conch.v1.LeaderTenure.LabelsEntry
 }
 var file_conch_proto_depIdxs = []int32{
 	0,   // 0: conch.v1.Error.code:type_name -> conch.v1.Code
-	142, // 1: conch.v1.Error.holder_labels:type_name -> conch.v1.Error.HolderLabelsEntry
+	144, // 1: conch.v1.Error.holder_labels:type_name -> conch.v1.Error.HolderLabelsEntry
 	1,   // 2: conch.v1.Error.cause:type_name -> conch.v1.Cause
-	15,  // 3: conch.v1.ClientFrames.requests:type_name -> conch.v1.Request
-	16,  // 4: conch.v1.ServerFrames.responses:type_name -> conch.v1.Response
-	17,  // 5: conch.v1.Request.hello:type_name -> conch.v1.Hello
-	22,  // 6: conch.v1.Request.open_session:type_name -> conch.v1.OpenSessionRequest
-	24,  // 7: conch.v1.Request.keep_alive:type_name -> conch.v1.KeepAliveRequest
-	28,  // 8: conch.v1.Request.close_session:type_name -> conch.v1.CloseSessionRequest
-	30,  // 9: conch.v1.Request.end_session:type_name -> conch.v1.EndSessionRequest
-	32,  // 10: conch.v1.Request.attach_session:type_name -> conch.v1.AttachSessionRequest
-	36,  // 11: conch.v1.Request.list_sessions:type_name -> conch.v1.ListSessionsRequest
-	38,  // 12: conch.v1.Request.show_session:type_name -> conch.v1.ShowSessionRequest
-	41,  // 13: conch.v1.Request.acquire:type_name -> conch.v1.AcquireRequest
-	47,  // 14: conch.v1.Request.release:type_name -> conch.v1.ReleaseRequest
-	49,  // 15: conch.v1.Request.cancel_claim:type_name -> conch.v1.CancelClaimRequest
-	54,  // 16: conch.v1.Request.list_locks:type_name -> conch.v1.ListLocksRequest
-	56,  // 17: conch.v1.Request.show_lock:type_name -> conch.v1.ShowLockRequest
-	58,  // 18: conch.v1.Request.lock_history:type_name -> conch.v1.LockHistoryRequest
-	61,  // 19: conch.v1.Request.break_lock:type_name -> conch.v1.BreakLockRequest
-	63,  // 20: conch.v1.Request.check_token:type_name -> conch.v1.CheckTokenRequest
-	84,  // 21: conch.v1.Request.range:type_name -> conch.v1.RangeRequest
-	91,  // 22: conch.v1.Request.txn:type_name -> conch.v1.TxnRequest
-	96,  // 23: conch.v1.Request.compact:type_name -> conch.v1.CompactRequest
-	98,  // 24: conch.v1.Request.watch:type_name -> conch.v1.WatchRequest
-	99,  // 25: conch.v1.Request.cancel_watch:type_name -> conch.v1.CancelWatchRequest
-	102, // 26: conch.v1.Request.status:type_name -> conch.v1.StatusRequest
-	108, // 27: conch.v1.Request.hash:type_name -> conch.v1.HashRequest
-	111, // 28: conch.v1.Request.transfer_leader:type_name -> conch.v1.TransferLeaderRequest
-	65,  // 29: conch.v1.Request.campaign:type_name -> conch.v1.CampaignRequest
-	67,  // 30: conch.v1.Request.proclaim:type_name -> conch.v1.ProclaimRequest
-	69,  // 31: conch.v1.Request.resign:type_name -> conch.v1.ResignRequest
-	71,  // 32: conch.v1.Request.transfer:type_name -> conch.v1.TransferRequest
-	76,  // 33: conch.v1.Request.list_elections:type_name -> conch.v1.ListElectionsRequest
-	78,  // 34: conch.v1.Request.show_election:type_name -> conch.v1.ShowElectionRequest
-	80,  // 35: conch.v1.Request.election_history:type_name -> conch.v1.ElectionHistoryRequest
-	113, // 36: conch.v1.Request.change_member:type_name -> conch.v1.ChangeMemberRequest
-	106, // 37: conch.v1.Request.configure:type_name -> conch.v1.ConfigureRequest
-	45,  // 38: conch.v1.Request.watch_contention:type_name -> conch.v1.WatchContentionRequest
-	115, // 39: conch.v1.Request.who_am_i:type_name -> conch.v1.WhoAmIRequest
-	129, // 40: conch.v1.Request.list_rights:type_name -> conch.v1.ListRightsRequest
-	132, // 41: conch.v1.Request.change_rights:type_name -> conch.v1.ChangeRightsRequest
-	136, // 42: conch.v1.Request.report_refusals:type_name -> conch.v1.ReportRefusalsRequest
-	134, // 43: conch.v1.Request.login:type_name -> conch.v1.LoginRequest
-	139, // 44: conch.v1.Request.audit:type_name -> conch.v1.AuditRequest
-	19,  // 45: conch.v1.Request.authenticate:type_name -> conch.v1.AuthenticateRequest
-	12,  // 46: conch.v1.Response.error:type_name -> conch.v1.Error
-	18,  // 47: conch.v1.Response.hello:type_name -> conch.v1.HelloResponse
-	23,  // 48: conch.v1.Response.open_session:type_name -> conch.v1.OpenSessionResponse
-	27,  // 49: conch.v1.Response.alive:type_name -> conch.v1.Alive
-	29,  // 50: conch.v1.Response.close_session:type_name -> conch.v1.CloseSessionResponse
-	31,  // 51: conch.v1.Response.end_session:type_name -> conch.v1.EndSessionResponse
-	33,  // 52: conch.v1.Response.attach_session:type_name -> conch.v1.AttachSessionResponse
-	37,  // 53: conch.v1.Response.list_sessions:type_name -> conch.v1.ListSessionsResponse
-	39,  // 54: conch.v1.Response.show_session:type_name -> conch.v1.ShowSessionResponse
-	43,  // 55: conch.v1.Response.acquire:type_name -> conch.v1.AcquireResponse
-	48,  // 56: conch.v1.Response.release:type_name -> conch.v1.ReleaseResponse
-	50,  // 57: conch.v1.Response.cancel_claim:type_name -> conch.v1.CancelClaimResponse
-	55,  // 58: conch.v1.Response.list_locks:type_name -> conch.v1.ListLocksResponse
-	57,  // 59: conch.v1.Response.show_lock:type_name -> conch.v1.ShowLockResponse
-	60,  // 60: conch.v1.Response.lock_history:type_name -> conch.v1.LockHistoryResponse
-	62,  // 61: conch.v1.Response.break_lock:type_name -> conch.v1.BreakLockResponse
-	64,  // 62: conch.v1.Response.check_token:type_name -> conch.v1.CheckTokenResponse
-	85,  // 63: conch.v1.Response.range:type_name -> conch.v1.RangeResponse
-	95,  // 64: conch.v1.Response.txn:type_name -> conch.v1.TxnResponse
-	97,  // 65: conch.v1.Response.compact:type_name -> conch.v1.CompactResponse
-	101, // 66: conch.v1.Response.watch:type_name -> conch.v1.WatchResponse
-	105, // 67: conch.v1.Response.status:type_name -> conch.v1.StatusResponse
-	110, // 68: conch.v1.Response.hash:type_name -> conch.v1.HashResponse
-	112, // 69: conch.v1.Response.transfer_leader:type_name -> conch.v1.TransferLeaderResponse
-	44,  // 70: conch.v1.Response.claim:type_name -> conch.v1.ClaimEvent
-	34,  // 71: conch.v1.Response.session_ended:type_name -> conch.v1.SessionEnded
-	21,  // 72: conch.v1.Response.leader:type_name -> conch.v1.LeaderHint
-	66,  // 73: conch.v1.Response.campaign:type_name -> conch.v1.CampaignResponse
-	68,  // 74: conch.v1.Response.proclaim:type_name -> conch.v1.ProclaimResponse
-	70,  // 75: conch.v1.Response.resign:type_name -> conch.v1.ResignResponse
-	72,  // 76: conch.v1.Response.transfer:type_name -> conch.v1.TransferResponse
-	77,  // 77: conch.v1.Response.list_elections:type_name -> conch.v1.ListElectionsResponse
-	79,  // 78: conch.v1.Response.show_election:type_name -> conch.v1.ShowElectionResponse
-	82,  // 79: conch.v1.Response.election_history:type_name -> conch.v1.ElectionHistoryResponse
-	114, // 80: conch.v1.Response.change_member:type_name -> conch.v1.ChangeMemberResponse
-	107, // 81: conch.v1.Response.configure:type_name -> conch.v1.ConfigureResponse
-	46,  // 82: conch.v1.Response.contention:type_name -> conch.v1.Contention
-	116, // 83: conch.v1.Response.who_am_i:type_name -> conch.v1.WhoAmIResponse
-	130, // 84: conch.v1.Response.list_rights:type_name -> conch.v1.ListRightsResponse
-	133, // 85: conch.v1.Response.change_rights:type_name -> conch.v1.ChangeRightsResponse
-	138, // 86: conch.v1.Response.report_refusals:type_name -> conch.v1.ReportRefusalsResponse
-	135, // 87: conch.v1.Response.login:type_name -> conch.v1.LoginResponse
-	141, // 88: conch.v1.Response.audit:type_name -> conch.v1.AuditResponse
-	20,  // 89: conch.v1.Response.authenticate:type_name -> conch.v1.AuthenticateResponse
-	21,  // 90: conch.v1.HelloResponse.leader:type_name -> conch.v1.LeaderHint
-	143, // 91: conch.v1.OpenSessionRequest.labels:type_name -> conch.v1.OpenSessionRequest.LabelsEntry
-	25,  // 92: conch.v1.KeepAliveRequest.sessions:type_name -> conch.v1.KeepAlive
-	25,  // 93: conch.v1.KeepAliveResponse.alive:type_name -> conch.v1.KeepAlive
-	25,  // 94: conch.v1.Alive.sessions:type_name -> conch.v1.KeepAlive
-	43,  // 95: conch.v1.AttachSessionResponse.claims:type_name -> conch.v1.AcquireResponse
-	66,  // 96: conch.v1.AttachSessionResponse.candidacies:type_name -> conch.v1.CampaignResponse
-	44,  // 97: conch.v1.AttachSessionResponse.ended:type_name -> conch.v1.ClaimEvent
-	2,   // 98: conch.v1.SessionEnded.reason:type_name -> conch.v1.EndReason
-	144, // 99: conch.v1.SessionInfo.labels:type_name -> conch.v1.SessionInfo.LabelsEntry
-	35,  // 100: conch.v1.ListSessionsResponse.sessions:type_name -> conch.v1.SessionInfo
-	35,  // 101: conch.v1.ShowSessionResponse.session:type_name -> conch.v1.SessionInfo
-	3,   // 102: conch.v1.ClaimItem.mode:type_name -> conch.v1.Mode
-	40,  // 103: conch.v1.AcquireRequest.items:type_name -> conch.v1.ClaimItem
-	145, // 104: conch.v1.AcquireRequest.labels:type_name -> conch.v1.AcquireRequest.LabelsEntry
-	2,   // 105: conch.v1.Predecessor.ended:type_name -> conch.v1.EndReason
-	4,   // 106: conch.v1.AcquireResponse.state:type_name -> conch.v1.ClaimState
-	42,  // 107: conch.v1.AcquireResponse.predecessor:type_name -> conch.v1.Predecessor
-	43,  // 108: conch.v1.ClaimEvent.granted:type_name -> conch.v1.AcquireResponse
-	12,  // 109: conch.v1.ClaimEvent.error:type_name -> conch.v1.Error
-	66,  // 110: conch.v1.ClaimEvent.leads:type_name -> conch.v1.CampaignResponse
-	146, // 111: conch.v1.Contention.first_labels:type_name -> conch.v1.Contention.FirstLabelsEntry
-	147, // 112: conch.v1.LockHolder.labels:type_name -> conch.v1.LockHolder.LabelsEntry
-	148, // 113: conch.v1.LockWaiter.labels:type_name -> conch.v1.LockWaiter.LabelsEntry
-	3,   // 114: conch.v1.LockWaiter.mode:type_name -> conch.v1.Mode
-	3,   // 115: conch.v1.LockInfo.mode:type_name -> conch.v1.Mode
-	51,  // 116: conch.v1.LockInfo.holders:type_name -> conch.v1.LockHolder
-	52,  // 117: conch.v1.LockInfo.waiters:type_name -> conch.v1.LockWaiter
-	42,  // 118: conch.v1.LockInfo.last:type_name -> conch.v1.Predecessor
-	42,  // 119: conch.v1.LockInfo.ended:type_name -> conch.v1.Predecessor
-	53,  // 120: conch.v1.ListLocksResponse.locks:type_name -> conch.v1.LockInfo
-	53,  // 121: conch.v1.ShowLockResponse.lock:type_name -> conch.v1.LockInfo
-	149, // 122: conch.v1.LockTenure.labels:type_name -> conch.v1.LockTenure.LabelsEntry
-	2,   // 123: conch.v1.LockTenure.ended:type_name -> conch.v1.EndReason
-	59,  // 124: conch.v1.LockHistoryResponse.tenures:type_name -> conch.v1.LockTenure
-	150, // 125: conch.v1.CampaignRequest.labels:type_name -> conch.v1.CampaignRequest.LabelsEntry
-	4,   // 126: conch.v1.CampaignResponse.state:type_name -> conch.v1.ClaimState
-	42,  // 127: conch.v1.CampaignResponse.predecessor:type_name -> conch.v1.Predecessor
-	151, // 128: conch.v1.Candidate.labels:type_name -> conch.v1.Candidate.LabelsEntry
-	152, // 129: conch.v1.Leader.labels:type_name -> conch.v1.Leader.LabelsEntry
-	74,  // 130: conch.v1.ElectionInfo.leader:type_name -> conch.v1.Leader
-	73,  // 131: conch.v1.ElectionInfo.candidates:type_name -> conch.v1.Candidate
-	42,  // 132: conch.v1.ElectionInfo.last:type_name -> conch.v1.Predecessor
-	42,  // 133: conch.v1.ElectionInfo.ended:type_name -> conch.v1.Predecessor
-	75,  // 134: conch.v1.ListElectionsResponse.elections:type_name -> conch.v1.ElectionInfo
-	75,  // 135: conch.v1.ShowElectionResponse.election:type_name -> conch.v1.ElectionInfo
-	153, // 136: conch.v1.LeaderTenure.labels:type_name -> conch.v1.LeaderTenure.LabelsEntry
-	2,   // 137: conch.v1.LeaderTenure.ended:type_name -> conch.v1.EndReason
-	81,  // 138: conch.v1.ElectionHistoryResponse.tenures:type_name -> conch.v1.LeaderTenure
-	5,   // 139: conch.v1.RangeRequest.space:type_name -> conch.v1.Space
-	6,   // 140: conch.v1.RangeRequest.order:type_name -> conch.v1.Order
-	83,  // 141: conch.v1.RangeResponse.kvs:type_name -> conch.v1.KeyValue
-	86,  // 142: conch.v1.RangeResponse.clock:type_name -> conch.v1.CellClock
-	10,  // 143: conch.v1.Compare.target:type_name -> conch.v1.Compare.Target
-	11,  // 144: conch.v1.Compare.result:type_name -> conch.v1.Compare.Result
-	84,  // 145: conch.v1.Op.range:type_name -> conch.v1.RangeRequest
-	87,  // 146: conch.v1.Op.put:type_name -> conch.v1.PutOp
-	88,  // 147: conch.v1.Op.delete:type_name -> conch.v1.DeleteOp
-	91,  // 148: conch.v1.Op.txn:type_name -> conch.v1.TxnRequest
-	89,  // 149: conch.v1.TxnRequest.compares:type_name -> conch.v1.Compare
-	90,  // 150: conch.v1.TxnRequest.success:type_name -> conch.v1.Op
-	90,  // 151: conch.v1.TxnRequest.failure:type_name -> conch.v1.Op
-	83,  // 152: conch.v1.PutResult.prev:type_name -> conch.v1.KeyValue
-	83,  // 153: conch.v1.DeleteResult.prevs:type_name -> conch.v1.KeyValue
-	85,  // 154: conch.v1.OpResult.range:type_name -> conch.v1.RangeResponse
-	92,  // 155: conch.v1.OpResult.put:type_name -> conch.v1.PutResult
-	93,  // 156: conch.v1.OpResult.delete:type_name -> conch.v1.DeleteResult
-	95,  // 157: conch.v1.OpResult.txn:type_name -> conch.v1.TxnResponse
-	94,  // 158: conch.v1.TxnResponse.results:type_name -> conch.v1.OpResult
-	5,   // 159: conch.v1.WatchRequest.space:type_name -> conch.v1.Space
-	83,  // 160: conch.v1.WatchEvent.kv:type_name -> conch.v1.KeyValue
-	83,  // 161: conch.v1.WatchEvent.prev:type_name -> conch.v1.KeyValue
-	100, // 162: conch.v1.WatchResponse.events:type_name -> conch.v1.WatchEvent
-	104, // 163: conch.v1.StatusResponse.nodes:type_name -> conch.v1.NodeStatus
-	8,   // 164: conch.v1.StatusResponse.rights:type_name -> conch.v1.RightsMode
-	127, // 165: conch.v1.StatusResponse.quotas:type_name -> conch.v1.RightsQuota
-	121, // 166: conch.v1.StatusResponse.expiring:type_name -> conch.v1.RightsCredential
-	103, // 167: conch.v1.StatusResponse.looks:type_name -> conch.v1.Look
-	109, // 168: conch.v1.HashResponse.nodes:type_name -> conch.v1.NodeHash
-	7,   // 169: conch.v1.ChangeMemberRequest.change:type_name -> conch.v1.MemberChange
-	8,   // 170: conch.v1.WhoAmIResponse.mode:type_name -> conch.v1.RightsMode
-	117, // 171: conch.v1.WhoAmIResponse.providers:type_name -> conch.v1.LoginProvider
-	126, // 172: conch.v1.RightsQuota.limits:type_name -> conch.v1.RightsAmounts
-	126, // 173: conch.v1.RightsQuota.used:type_name -> conch.v1.RightsAmounts
-	126, // 174: conch.v1.RightsQuota.each:type_name -> conch.v1.RightsAmounts
-	8,   // 175: conch.v1.RightsItem.mode:type_name -> conch.v1.RightsMode
-	118, // 176: conch.v1.RightsItem.role:type_name -> conch.v1.RightsRole
-	119, // 177: conch.v1.RightsItem.grant:type_name -> conch.v1.RightsGrant
-	120, // 178: conch.v1.RightsItem.identity:type_name -> conch.v1.RightsIdentity
-	121, // 179: conch.v1.RightsItem.credential:type_name -> conch.v1.RightsCredential
-	127, // 180: conch.v1.RightsItem.quota:type_name -> conch.v1.RightsQuota
-	122, // 181: conch.v1.RightsItem.password:type_name -> conch.v1.RightsPassword
-	125, // 182: conch.v1.RightsItem.role_rule:type_name -> conch.v1.RightsRoleRule
-	123, // 183: conch.v1.RightsItem.issuer:type_name -> conch.v1.RightsIssuer
-	124, // 184: conch.v1.RightsItem.revocation:type_name -> conch.v1.RightsRevocation
-	9,   // 185: conch.v1.ListRightsRequest.items:type_name -> conch.v1.RightsItems
-	128, // 186: conch.v1.ListRightsResponse.items:type_name -> conch.v1.RightsItem
-	128, // 187: conch.v1.RightsChange.item:type_name -> conch.v1.RightsItem
-	131, // 188: conch.v1.ChangeRightsRequest.changes:type_name -> conch.v1.RightsChange
-	137, // 189: conch.v1.ReportRefusalsResponse.refusals:type_name -> conch.v1.Refusals
-	140, // 190: conch.v1.AuditResponse.events:type_name -> conch.v1.AuditEvent
-	13,  // 191: conch.v1.Conch.Stream:input_type -> conch.v1.ClientFrames
-	22,  // 192: conch.v1.Conch.OpenSession:input_type -> conch.v1.OpenSessionRequest
-	24,  // 193: conch.v1.Conch.KeepAlive:input_type -> conch.v1.KeepAliveRequest
-	28,  // 194: conch.v1.Conch.CloseSession:input_type -> conch.v1.CloseSessionRequest
-	30,  // 195: conch.v1.Conch.EndSession:input_type -> conch.v1.EndSessionRequest
-	36,  // 196: conch.v1.Conch.ListSessions:input_type -> conch.v1.ListSessionsRequest
-	38,  // 197: conch.v1.Conch.ShowSession:input_type -> conch.v1.ShowSessionRequest
-	41,  // 198: conch.v1.Conch.Acquire:input_type -> conch.v1.AcquireRequest
-	47,  // 199: conch.v1.Conch.Release:input_type -> conch.v1.ReleaseRequest
-	49,  // 200: conch.v1.Conch.CancelClaim:input_type -> conch.v1.CancelClaimRequest
-	54,  // 201: conch.v1.Conch.ListLocks:input_type -> conch.v1.ListLocksRequest
-	56,  // 202: conch.v1.Conch.ShowLock:input_type -> conch.v1.ShowLockRequest
-	58,  // 203: conch.v1.Conch.LockHistory:input_type -> conch.v1.LockHistoryRequest
-	61,  // 204: conch.v1.Conch.BreakLock:input_type -> conch.v1.BreakLockRequest
-	63,  // 205: conch.v1.Conch.CheckToken:input_type -> conch.v1.CheckTokenRequest
-	65,  // 206: conch.v1.Conch.Campaign:input_type -> conch.v1.CampaignRequest
-	67,  // 207: conch.v1.Conch.Proclaim:input_type -> conch.v1.ProclaimRequest
-	69,  // 208: conch.v1.Conch.Resign:input_type -> conch.v1.ResignRequest
-	71,  // 209: conch.v1.Conch.Transfer:input_type -> conch.v1.TransferRequest
-	76,  // 210: conch.v1.Conch.ListElections:input_type -> conch.v1.ListElectionsRequest
-	78,  // 211: conch.v1.Conch.ShowElection:input_type -> conch.v1.ShowElectionRequest
-	80,  // 212: conch.v1.Conch.ElectionHistory:input_type -> conch.v1.ElectionHistoryRequest
-	84,  // 213: conch.v1.Conch.Range:input_type -> conch.v1.RangeRequest
-	91,  // 214: conch.v1.Conch.Txn:input_type -> conch.v1.TxnRequest
-	96,  // 215: conch.v1.Conch.Compact:input_type -> conch.v1.CompactRequest
-	102, // 216: conch.v1.Conch.Status:input_type -> conch.v1.StatusRequest
-	108, // 217: conch.v1.Conch.Hash:input_type -> conch.v1.HashRequest
-	111, // 218: conch.v1.Conch.TransferLeader:input_type -> conch.v1.TransferLeaderRequest
-	106, // 219: conch.v1.Conch.Configure:input_type -> conch.v1.ConfigureRequest
-	113, // 220: conch.v1.Conch.ChangeMember:input_type -> conch.v1.ChangeMemberRequest
-	115, // 221: conch.v1.Conch.WhoAmI:input_type -> conch.v1.WhoAmIRequest
-	129, // 222: conch.v1.Conch.ListRights:input_type -> conch.v1.ListRightsRequest
-	132, // 223: conch.v1.Conch.ChangeRights:input_type -> conch.v1.ChangeRightsRequest
-	136, // 224: conch.v1.Conch.ReportRefusals:input_type -> conch.v1.ReportRefusalsRequest
-	134, // 225: conch.v1.Conch.Login:input_type -> conch.v1.LoginRequest
-	139, // 226: conch.v1.Conch.Audit:input_type -> conch.v1.AuditRequest
-	14,  // 227: conch.v1.Conch.Stream:output_type -> conch.v1.ServerFrames
-	23,  // 228: conch.v1.Conch.OpenSession:output_type -> conch.v1.OpenSessionResponse
-	26,  // 229: conch.v1.Conch.KeepAlive:output_type -> conch.v1.KeepAliveResponse
-	29,  // 230: conch.v1.Conch.CloseSession:output_type -> conch.v1.CloseSessionResponse
-	31,  // 231: conch.v1.Conch.EndSession:output_type -> conch.v1.EndSessionResponse
-	37,  // 232: conch.v1.Conch.ListSessions:output_type -> conch.v1.ListSessionsResponse
-	39,  // 233: conch.v1.Conch.ShowSession:output_type -> conch.v1.ShowSessionResponse
-	43,  // 234: conch.v1.Conch.Acquire:output_type -> conch.v1.AcquireResponse
-	48,  // 235: conch.v1.Conch.Release:output_type -> conch.v1.ReleaseResponse
-	50,  // 236: conch.v1.Conch.CancelClaim:output_type -> conch.v1.CancelClaimResponse
-	55,  // 237: conch.v1.Conch.ListLocks:output_type -> conch.v1.ListLocksResponse
-	57,  // 238: conch.v1.Conch.ShowLock:output_type -> conch.v1.ShowLockResponse
-	60,  // 239: conch.v1.Conch.LockHistory:output_type -> conch.v1.LockHistoryResponse
-	62,  // 240: conch.v1.Conch.BreakLock:output_type -> conch.v1.BreakLockResponse
-	64,  // 241: conch.v1.Conch.CheckToken:output_type -> conch.v1.CheckTokenResponse
-	66,  // 242: conch.v1.Conch.Campaign:output_type -> conch.v1.CampaignResponse
-	68,  // 243: conch.v1.Conch.Proclaim:output_type -> conch.v1.ProclaimResponse
-	70,  // 244: conch.v1.Conch.Resign:output_type -> conch.v1.ResignResponse
-	72,  // 245: conch.v1.Conch.Transfer:output_type -> conch.v1.TransferResponse
-	77,  // 246: conch.v1.Conch.ListElections:output_type -> conch.v1.ListElectionsResponse
-	79,  // 247: conch.v1.Conch.ShowElection:output_type -> conch.v1.ShowElectionResponse
-	82,  // 248: conch.v1.Conch.ElectionHistory:output_type -> conch.v1.ElectionHistoryResponse
-	85,  // 249: conch.v1.Conch.Range:output_type -> conch.v1.RangeResponse
-	95,  // 250: conch.v1.Conch.Txn:output_type -> conch.v1.TxnResponse
-	97,  // 251: conch.v1.Conch.Compact:output_type -> conch.v1.CompactResponse
-	105, // 252: conch.v1.Conch.Status:output_type -> conch.v1.StatusResponse
-	110, // 253: conch.v1.Conch.Hash:output_type -> conch.v1.HashResponse
-	112, // 254: conch.v1.Conch.TransferLeader:output_type -> conch.v1.TransferLeaderResponse
-	107, // 255: conch.v1.Conch.Configure:output_type -> conch.v1.ConfigureResponse
-	114, // 256: conch.v1.Conch.ChangeMember:output_type -> conch.v1.ChangeMemberResponse
-	116, // 257: conch.v1.Conch.WhoAmI:output_type -> conch.v1.WhoAmIResponse
-	130, // 258: conch.v1.Conch.ListRights:output_type -> conch.v1.ListRightsResponse
-	133, // 259: conch.v1.Conch.ChangeRights:output_type -> conch.v1.ChangeRightsResponse
-	138, // 260: conch.v1.Conch.ReportRefusals:output_type -> conch.v1.ReportRefusalsResponse
-	135, // 261: conch.v1.Conch.Login:output_type -> conch.v1.LoginResponse
-	141, // 262: conch.v1.Conch.Audit:output_type -> conch.v1.AuditResponse
-	227, // [227:263] is the sub-list for method output_type
-	191, // [191:227] is the sub-list for method input_type
-	191, // [191:191] is the sub-list for extension type_name
-	191, // [191:191] is the sub-list for extension extendee
-	0,   // [0:191] is the sub-list for field type_name
+	13,  // 3: conch.v1.Error.circle:type_name -> conch.v1.CircleStep
+	145, // 4: conch.v1.CircleStep.labels:type_name -> conch.v1.CircleStep.LabelsEntry
+	16,  // 5: conch.v1.ClientFrames.requests:type_name -> conch.v1.Request
+	17,  // 6: conch.v1.ServerFrames.responses:type_name -> conch.v1.Response
+	18,  // 7: conch.v1.Request.hello:type_name -> conch.v1.Hello
+	23,  // 8: conch.v1.Request.open_session:type_name -> conch.v1.OpenSessionRequest
+	25,  // 9: conch.v1.Request.keep_alive:type_name -> conch.v1.KeepAliveRequest
+	29,  // 10: conch.v1.Request.close_session:type_name -> conch.v1.CloseSessionRequest
+	31,  // 11: conch.v1.Request.end_session:type_name -> conch.v1.EndSessionRequest
+	33,  // 12: conch.v1.Request.attach_session:type_name -> conch.v1.AttachSessionRequest
+	37,  // 13: conch.v1.Request.list_sessions:type_name -> conch.v1.ListSessionsRequest
+	39,  // 14: conch.v1.Request.show_session:type_name -> conch.v1.ShowSessionRequest
+	42,  // 15: conch.v1.Request.acquire:type_name -> conch.v1.AcquireRequest
+	48,  // 16: conch.v1.Request.release:type_name -> conch.v1.ReleaseRequest
+	50,  // 17: conch.v1.Request.cancel_claim:type_name -> conch.v1.CancelClaimRequest
+	56,  // 18: conch.v1.Request.list_locks:type_name -> conch.v1.ListLocksRequest
+	58,  // 19: conch.v1.Request.show_lock:type_name -> conch.v1.ShowLockRequest
+	60,  // 20: conch.v1.Request.lock_history:type_name -> conch.v1.LockHistoryRequest
+	63,  // 21: conch.v1.Request.break_lock:type_name -> conch.v1.BreakLockRequest
+	65,  // 22: conch.v1.Request.check_token:type_name -> conch.v1.CheckTokenRequest
+	86,  // 23: conch.v1.Request.range:type_name -> conch.v1.RangeRequest
+	93,  // 24: conch.v1.Request.txn:type_name -> conch.v1.TxnRequest
+	98,  // 25: conch.v1.Request.compact:type_name -> conch.v1.CompactRequest
+	100, // 26: conch.v1.Request.watch:type_name -> conch.v1.WatchRequest
+	101, // 27: conch.v1.Request.cancel_watch:type_name -> conch.v1.CancelWatchRequest
+	104, // 28: conch.v1.Request.status:type_name -> conch.v1.StatusRequest
+	110, // 29: conch.v1.Request.hash:type_name -> conch.v1.HashRequest
+	113, // 30: conch.v1.Request.transfer_leader:type_name -> conch.v1.TransferLeaderRequest
+	67,  // 31: conch.v1.Request.campaign:type_name -> conch.v1.CampaignRequest
+	69,  // 32: conch.v1.Request.proclaim:type_name -> conch.v1.ProclaimRequest
+	71,  // 33: conch.v1.Request.resign:type_name -> conch.v1.ResignRequest
+	73,  // 34: conch.v1.Request.transfer:type_name -> conch.v1.TransferRequest
+	78,  // 35: conch.v1.Request.list_elections:type_name -> conch.v1.ListElectionsRequest
+	80,  // 36: conch.v1.Request.show_election:type_name -> conch.v1.ShowElectionRequest
+	82,  // 37: conch.v1.Request.election_history:type_name -> conch.v1.ElectionHistoryRequest
+	115, // 38: conch.v1.Request.change_member:type_name -> conch.v1.ChangeMemberRequest
+	108, // 39: conch.v1.Request.configure:type_name -> conch.v1.ConfigureRequest
+	46,  // 40: conch.v1.Request.watch_contention:type_name -> conch.v1.WatchContentionRequest
+	117, // 41: conch.v1.Request.who_am_i:type_name -> conch.v1.WhoAmIRequest
+	131, // 42: conch.v1.Request.list_rights:type_name -> conch.v1.ListRightsRequest
+	134, // 43: conch.v1.Request.change_rights:type_name -> conch.v1.ChangeRightsRequest
+	138, // 44: conch.v1.Request.report_refusals:type_name -> conch.v1.ReportRefusalsRequest
+	136, // 45: conch.v1.Request.login:type_name -> conch.v1.LoginRequest
+	141, // 46: conch.v1.Request.audit:type_name -> conch.v1.AuditRequest
+	20,  // 47: conch.v1.Request.authenticate:type_name -> conch.v1.AuthenticateRequest
+	12,  // 48: conch.v1.Response.error:type_name -> conch.v1.Error
+	19,  // 49: conch.v1.Response.hello:type_name -> conch.v1.HelloResponse
+	24,  // 50: conch.v1.Response.open_session:type_name -> conch.v1.OpenSessionResponse
+	28,  // 51: conch.v1.Response.alive:type_name -> conch.v1.Alive
+	30,  // 52: conch.v1.Response.close_session:type_name -> conch.v1.CloseSessionResponse
+	32,  // 53: conch.v1.Response.end_session:type_name -> conch.v1.EndSessionResponse
+	34,  // 54: conch.v1.Response.attach_session:type_name -> conch.v1.AttachSessionResponse
+	38,  // 55: conch.v1.Response.list_sessions:type_name -> conch.v1.ListSessionsResponse
+	40,  // 56: conch.v1.Response.show_session:type_name -> conch.v1.ShowSessionResponse
+	44,  // 57: conch.v1.Response.acquire:type_name -> conch.v1.AcquireResponse
+	49,  // 58: conch.v1.Response.release:type_name -> conch.v1.ReleaseResponse
+	51,  // 59: conch.v1.Response.cancel_claim:type_name -> conch.v1.CancelClaimResponse
+	57,  // 60: conch.v1.Response.list_locks:type_name -> conch.v1.ListLocksResponse
+	59,  // 61: conch.v1.Response.show_lock:type_name -> conch.v1.ShowLockResponse
+	62,  // 62: conch.v1.Response.lock_history:type_name -> conch.v1.LockHistoryResponse
+	64,  // 63: conch.v1.Response.break_lock:type_name -> conch.v1.BreakLockResponse
+	66,  // 64: conch.v1.Response.check_token:type_name -> conch.v1.CheckTokenResponse
+	87,  // 65: conch.v1.Response.range:type_name -> conch.v1.RangeResponse
+	97,  // 66: conch.v1.Response.txn:type_name -> conch.v1.TxnResponse
+	99,  // 67: conch.v1.Response.compact:type_name -> conch.v1.CompactResponse
+	103, // 68: conch.v1.Response.watch:type_name -> conch.v1.WatchResponse
+	107, // 69: conch.v1.Response.status:type_name -> conch.v1.StatusResponse
+	112, // 70: conch.v1.Response.hash:type_name -> conch.v1.HashResponse
+	114, // 71: conch.v1.Response.transfer_leader:type_name -> conch.v1.TransferLeaderResponse
+	45,  // 72: conch.v1.Response.claim:type_name -> conch.v1.ClaimEvent
+	35,  // 73: conch.v1.Response.session_ended:type_name -> conch.v1.SessionEnded
+	22,  // 74: conch.v1.Response.leader:type_name -> conch.v1.LeaderHint
+	68,  // 75: conch.v1.Response.campaign:type_name -> conch.v1.CampaignResponse
+	70,  // 76: conch.v1.Response.proclaim:type_name -> conch.v1.ProclaimResponse
+	72,  // 77: conch.v1.Response.resign:type_name -> conch.v1.ResignResponse
+	74,  // 78: conch.v1.Response.transfer:type_name -> conch.v1.TransferResponse
+	79,  // 79: conch.v1.Response.list_elections:type_name -> conch.v1.ListElectionsResponse
+	81,  // 80: conch.v1.Response.show_election:type_name -> conch.v1.ShowElectionResponse
+	84,  // 81: conch.v1.Response.election_history:type_name -> conch.v1.ElectionHistoryResponse
+	116, // 82: conch.v1.Response.change_member:type_name -> conch.v1.ChangeMemberResponse
+	109, // 83: conch.v1.Response.configure:type_name -> conch.v1.ConfigureResponse
+	47,  // 84: conch.v1.Response.contention:type_name -> conch.v1.Contention
+	118, // 85: conch.v1.Response.who_am_i:type_name -> conch.v1.WhoAmIResponse
+	132, // 86: conch.v1.Response.list_rights:type_name -> conch.v1.ListRightsResponse
+	135, // 87: conch.v1.Response.change_rights:type_name -> conch.v1.ChangeRightsResponse
+	140, // 88: conch.v1.Response.report_refusals:type_name -> conch.v1.ReportRefusalsResponse
+	137, // 89: conch.v1.Response.login:type_name -> conch.v1.LoginResponse
+	143, // 90: conch.v1.Response.audit:type_name -> conch.v1.AuditResponse
+	21,  // 91: conch.v1.Response.authenticate:type_name -> conch.v1.AuthenticateResponse
+	22,  // 92: conch.v1.HelloResponse.leader:type_name -> conch.v1.LeaderHint
+	146, // 93: conch.v1.OpenSessionRequest.labels:type_name -> conch.v1.OpenSessionRequest.LabelsEntry
+	26,  // 94: conch.v1.KeepAliveRequest.sessions:type_name -> conch.v1.KeepAlive
+	26,  // 95: conch.v1.KeepAliveResponse.alive:type_name -> conch.v1.KeepAlive
+	26,  // 96: conch.v1.Alive.sessions:type_name -> conch.v1.KeepAlive
+	44,  // 97: conch.v1.AttachSessionResponse.claims:type_name -> conch.v1.AcquireResponse
+	68,  // 98: conch.v1.AttachSessionResponse.candidacies:type_name -> conch.v1.CampaignResponse
+	45,  // 99: conch.v1.AttachSessionResponse.ended:type_name -> conch.v1.ClaimEvent
+	2,   // 100: conch.v1.SessionEnded.reason:type_name -> conch.v1.EndReason
+	147, // 101: conch.v1.SessionInfo.labels:type_name -> conch.v1.SessionInfo.LabelsEntry
+	36,  // 102: conch.v1.ListSessionsResponse.sessions:type_name -> conch.v1.SessionInfo
+	36,  // 103: conch.v1.ShowSessionResponse.session:type_name -> conch.v1.SessionInfo
+	3,   // 104: conch.v1.ClaimItem.mode:type_name -> conch.v1.Mode
+	41,  // 105: conch.v1.AcquireRequest.items:type_name -> conch.v1.ClaimItem
+	148, // 106: conch.v1.AcquireRequest.labels:type_name -> conch.v1.AcquireRequest.LabelsEntry
+	2,   // 107: conch.v1.Predecessor.ended:type_name -> conch.v1.EndReason
+	4,   // 108: conch.v1.AcquireResponse.state:type_name -> conch.v1.ClaimState
+	43,  // 109: conch.v1.AcquireResponse.predecessor:type_name -> conch.v1.Predecessor
+	44,  // 110: conch.v1.ClaimEvent.granted:type_name -> conch.v1.AcquireResponse
+	12,  // 111: conch.v1.ClaimEvent.error:type_name -> conch.v1.Error
+	68,  // 112: conch.v1.ClaimEvent.leads:type_name -> conch.v1.CampaignResponse
+	149, // 113: conch.v1.Contention.first_labels:type_name -> conch.v1.Contention.FirstLabelsEntry
+	150, // 114: conch.v1.LockHolder.labels:type_name -> conch.v1.LockHolder.LabelsEntry
+	53,  // 115: conch.v1.LockHolder.waits:type_name -> conch.v1.HolderWait
+	151, // 116: conch.v1.LockWaiter.labels:type_name -> conch.v1.LockWaiter.LabelsEntry
+	3,   // 117: conch.v1.LockWaiter.mode:type_name -> conch.v1.Mode
+	3,   // 118: conch.v1.LockInfo.mode:type_name -> conch.v1.Mode
+	52,  // 119: conch.v1.LockInfo.holders:type_name -> conch.v1.LockHolder
+	54,  // 120: conch.v1.LockInfo.waiters:type_name -> conch.v1.LockWaiter
+	43,  // 121: conch.v1.LockInfo.last:type_name -> conch.v1.Predecessor
+	43,  // 122: conch.v1.LockInfo.ended:type_name -> conch.v1.Predecessor
+	55,  // 123: conch.v1.ListLocksResponse.locks:type_name -> conch.v1.LockInfo
+	55,  // 124: conch.v1.ShowLockResponse.lock:type_name -> conch.v1.LockInfo
+	152, // 125: conch.v1.LockTenure.labels:type_name -> conch.v1.LockTenure.LabelsEntry
+	2,   // 126: conch.v1.LockTenure.ended:type_name -> conch.v1.EndReason
+	61,  // 127: conch.v1.LockHistoryResponse.tenures:type_name -> conch.v1.LockTenure
+	153, // 128: conch.v1.CampaignRequest.labels:type_name -> conch.v1.CampaignRequest.LabelsEntry
+	4,   // 129: conch.v1.CampaignResponse.state:type_name -> conch.v1.ClaimState
+	43,  // 130: conch.v1.CampaignResponse.predecessor:type_name -> conch.v1.Predecessor
+	154, // 131: conch.v1.Candidate.labels:type_name -> conch.v1.Candidate.LabelsEntry
+	155, // 132: conch.v1.Leader.labels:type_name -> conch.v1.Leader.LabelsEntry
+	76,  // 133: conch.v1.ElectionInfo.leader:type_name -> conch.v1.Leader
+	75,  // 134: conch.v1.ElectionInfo.candidates:type_name -> conch.v1.Candidate
+	43,  // 135: conch.v1.ElectionInfo.last:type_name -> conch.v1.Predecessor
+	43,  // 136: conch.v1.ElectionInfo.ended:type_name -> conch.v1.Predecessor
+	77,  // 137: conch.v1.ListElectionsResponse.elections:type_name -> conch.v1.ElectionInfo
+	77,  // 138: conch.v1.ShowElectionResponse.election:type_name -> conch.v1.ElectionInfo
+	156, // 139: conch.v1.LeaderTenure.labels:type_name -> conch.v1.LeaderTenure.LabelsEntry
+	2,   // 140: conch.v1.LeaderTenure.ended:type_name -> conch.v1.EndReason
+	83,  // 141: conch.v1.ElectionHistoryResponse.tenures:type_name -> conch.v1.LeaderTenure
+	5,   // 142: conch.v1.RangeRequest.space:type_name -> conch.v1.Space
+	6,   // 143: conch.v1.RangeRequest.order:type_name -> conch.v1.Order
+	85,  // 144: conch.v1.RangeResponse.kvs:type_name -> conch.v1.KeyValue
+	88,  // 145: conch.v1.RangeResponse.clock:type_name -> conch.v1.CellClock
+	10,  // 146: conch.v1.Compare.target:type_name -> conch.v1.Compare.Target
+	11,  // 147: conch.v1.Compare.result:type_name -> conch.v1.Compare.Result
+	86,  // 148: conch.v1.Op.range:type_name -> conch.v1.RangeRequest
+	89,  // 149: conch.v1.Op.put:type_name -> conch.v1.PutOp
+	90,  // 150: conch.v1.Op.delete:type_name -> conch.v1.DeleteOp
+	93,  // 151: conch.v1.Op.txn:type_name -> conch.v1.TxnRequest
+	91,  // 152: conch.v1.TxnRequest.compares:type_name -> conch.v1.Compare
+	92,  // 153: conch.v1.TxnRequest.success:type_name -> conch.v1.Op
+	92,  // 154: conch.v1.TxnRequest.failure:type_name -> conch.v1.Op
+	85,  // 155: conch.v1.PutResult.prev:type_name -> conch.v1.KeyValue
+	85,  // 156: conch.v1.DeleteResult.prevs:type_name -> conch.v1.KeyValue
+	87,  // 157: conch.v1.OpResult.range:type_name -> conch.v1.RangeResponse
+	94,  // 158: conch.v1.OpResult.put:type_name -> conch.v1.PutResult
+	95,  // 159: conch.v1.OpResult.delete:type_name -> conch.v1.DeleteResult
+	97,  // 160: conch.v1.OpResult.txn:type_name -> conch.v1.TxnResponse
+	96,  // 161: conch.v1.TxnResponse.results:type_name -> conch.v1.OpResult
+	5,   // 162: conch.v1.WatchRequest.space:type_name -> conch.v1.Space
+	85,  // 163: conch.v1.WatchEvent.kv:type_name -> conch.v1.KeyValue
+	85,  // 164: conch.v1.WatchEvent.prev:type_name -> conch.v1.KeyValue
+	102, // 165: conch.v1.WatchResponse.events:type_name -> conch.v1.WatchEvent
+	106, // 166: conch.v1.StatusResponse.nodes:type_name -> conch.v1.NodeStatus
+	8,   // 167: conch.v1.StatusResponse.rights:type_name -> conch.v1.RightsMode
+	129, // 168: conch.v1.StatusResponse.quotas:type_name -> conch.v1.RightsQuota
+	123, // 169: conch.v1.StatusResponse.expiring:type_name -> conch.v1.RightsCredential
+	105, // 170: conch.v1.StatusResponse.looks:type_name -> conch.v1.Look
+	111, // 171: conch.v1.HashResponse.nodes:type_name -> conch.v1.NodeHash
+	7,   // 172: conch.v1.ChangeMemberRequest.change:type_name -> conch.v1.MemberChange
+	8,   // 173: conch.v1.WhoAmIResponse.mode:type_name -> conch.v1.RightsMode
+	119, // 174: conch.v1.WhoAmIResponse.providers:type_name -> conch.v1.LoginProvider
+	128, // 175: conch.v1.RightsQuota.limits:type_name -> conch.v1.RightsAmounts
+	128, // 176: conch.v1.RightsQuota.used:type_name -> conch.v1.RightsAmounts
+	128, // 177: conch.v1.RightsQuota.each:type_name -> conch.v1.RightsAmounts
+	8,   // 178: conch.v1.RightsItem.mode:type_name -> conch.v1.RightsMode
+	120, // 179: conch.v1.RightsItem.role:type_name -> conch.v1.RightsRole
+	121, // 180: conch.v1.RightsItem.grant:type_name -> conch.v1.RightsGrant
+	122, // 181: conch.v1.RightsItem.identity:type_name -> conch.v1.RightsIdentity
+	123, // 182: conch.v1.RightsItem.credential:type_name -> conch.v1.RightsCredential
+	129, // 183: conch.v1.RightsItem.quota:type_name -> conch.v1.RightsQuota
+	124, // 184: conch.v1.RightsItem.password:type_name -> conch.v1.RightsPassword
+	127, // 185: conch.v1.RightsItem.role_rule:type_name -> conch.v1.RightsRoleRule
+	125, // 186: conch.v1.RightsItem.issuer:type_name -> conch.v1.RightsIssuer
+	126, // 187: conch.v1.RightsItem.revocation:type_name -> conch.v1.RightsRevocation
+	9,   // 188: conch.v1.ListRightsRequest.items:type_name -> conch.v1.RightsItems
+	130, // 189: conch.v1.ListRightsResponse.items:type_name -> conch.v1.RightsItem
+	130, // 190: conch.v1.RightsChange.item:type_name -> conch.v1.RightsItem
+	133, // 191: conch.v1.ChangeRightsRequest.changes:type_name -> conch.v1.RightsChange
+	139, // 192: conch.v1.ReportRefusalsResponse.refusals:type_name -> conch.v1.Refusals
+	142, // 193: conch.v1.AuditResponse.events:type_name -> conch.v1.AuditEvent
+	14,  // 194: conch.v1.Conch.Stream:input_type -> conch.v1.ClientFrames
+	23,  // 195: conch.v1.Conch.OpenSession:input_type -> conch.v1.OpenSessionRequest
+	25,  // 196: conch.v1.Conch.KeepAlive:input_type -> conch.v1.KeepAliveRequest
+	29,  // 197: conch.v1.Conch.CloseSession:input_type -> conch.v1.CloseSessionRequest
+	31,  // 198: conch.v1.Conch.EndSession:input_type -> conch.v1.EndSessionRequest
+	37,  // 199: conch.v1.Conch.ListSessions:input_type -> conch.v1.ListSessionsRequest
+	39,  // 200: conch.v1.Conch.ShowSession:input_type -> conch.v1.ShowSessionRequest
+	42,  // 201: conch.v1.Conch.Acquire:input_type -> conch.v1.AcquireRequest
+	48,  // 202: conch.v1.Conch.Release:input_type -> conch.v1.ReleaseRequest
+	50,  // 203: conch.v1.Conch.CancelClaim:input_type -> conch.v1.CancelClaimRequest
+	56,  // 204: conch.v1.Conch.ListLocks:input_type -> conch.v1.ListLocksRequest
+	58,  // 205: conch.v1.Conch.ShowLock:input_type -> conch.v1.ShowLockRequest
+	60,  // 206: conch.v1.Conch.LockHistory:input_type -> conch.v1.LockHistoryRequest
+	63,  // 207: conch.v1.Conch.BreakLock:input_type -> conch.v1.BreakLockRequest
+	65,  // 208: conch.v1.Conch.CheckToken:input_type -> conch.v1.CheckTokenRequest
+	67,  // 209: conch.v1.Conch.Campaign:input_type -> conch.v1.CampaignRequest
+	69,  // 210: conch.v1.Conch.Proclaim:input_type -> conch.v1.ProclaimRequest
+	71,  // 211: conch.v1.Conch.Resign:input_type -> conch.v1.ResignRequest
+	73,  // 212: conch.v1.Conch.Transfer:input_type -> conch.v1.TransferRequest
+	78,  // 213: conch.v1.Conch.ListElections:input_type -> conch.v1.ListElectionsRequest
+	80,  // 214: conch.v1.Conch.ShowElection:input_type -> conch.v1.ShowElectionRequest
+	82,  // 215: conch.v1.Conch.ElectionHistory:input_type -> conch.v1.ElectionHistoryRequest
+	86,  // 216: conch.v1.Conch.Range:input_type -> conch.v1.RangeRequest
+	93,  // 217: conch.v1.Conch.Txn:input_type -> conch.v1.TxnRequest
+	98,  // 218: conch.v1.Conch.Compact:input_type -> conch.v1.CompactRequest
+	104, // 219: conch.v1.Conch.Status:input_type -> conch.v1.StatusRequest
+	110, // 220: conch.v1.Conch.Hash:input_type -> conch.v1.HashRequest
+	113, // 221: conch.v1.Conch.TransferLeader:input_type -> conch.v1.TransferLeaderRequest
+	108, // 222: conch.v1.Conch.Configure:input_type -> conch.v1.ConfigureRequest
+	115, // 223: conch.v1.Conch.ChangeMember:input_type -> conch.v1.ChangeMemberRequest
+	117, // 224: conch.v1.Conch.WhoAmI:input_type -> conch.v1.WhoAmIRequest
+	131, // 225: conch.v1.Conch.ListRights:input_type -> conch.v1.ListRightsRequest
+	134, // 226: conch.v1.Conch.ChangeRights:input_type -> conch.v1.ChangeRightsRequest
+	138, // 227: conch.v1.Conch.ReportRefusals:input_type -> conch.v1.ReportRefusalsRequest
+	136, // 228: conch.v1.Conch.Login:input_type -> conch.v1.LoginRequest
+	141, // 229: conch.v1.Conch.Audit:input_type -> conch.v1.AuditRequest
+	15,  // 230: conch.v1.Conch.Stream:output_type -> conch.v1.ServerFrames
+	24,  // 231: conch.v1.Conch.OpenSession:output_type -> conch.v1.OpenSessionResponse
+	27,  // 232: conch.v1.Conch.KeepAlive:output_type -> conch.v1.KeepAliveResponse
+	30,  // 233: conch.v1.Conch.CloseSession:output_type -> conch.v1.CloseSessionResponse
+	32,  // 234: conch.v1.Conch.EndSession:output_type -> conch.v1.EndSessionResponse
+	38,  // 235: conch.v1.Conch.ListSessions:output_type -> conch.v1.ListSessionsResponse
+	40,  // 236: conch.v1.Conch.ShowSession:output_type -> conch.v1.ShowSessionResponse
+	44,  // 237: conch.v1.Conch.Acquire:output_type -> conch.v1.AcquireResponse
+	49,  // 238: conch.v1.Conch.Release:output_type -> conch.v1.ReleaseResponse
+	51,  // 239: conch.v1.Conch.CancelClaim:output_type -> conch.v1.CancelClaimResponse
+	57,  // 240: conch.v1.Conch.ListLocks:output_type -> conch.v1.ListLocksResponse
+	59,  // 241: conch.v1.Conch.ShowLock:output_type -> conch.v1.ShowLockResponse
+	62,  // 242: conch.v1.Conch.LockHistory:output_type -> conch.v1.LockHistoryResponse
+	64,  // 243: conch.v1.Conch.BreakLock:output_type -> conch.v1.BreakLockResponse
+	66,  // 244: conch.v1.Conch.CheckToken:output_type -> conch.v1.CheckTokenResponse
+	68,  // 245: conch.v1.Conch.Campaign:output_type -> conch.v1.CampaignResponse
+	70,  // 246: conch.v1.Conch.Proclaim:output_type -> conch.v1.ProclaimResponse
+	72,  // 247: conch.v1.Conch.Resign:output_type -> conch.v1.ResignResponse
+	74,  // 248: conch.v1.Conch.Transfer:output_type -> conch.v1.TransferResponse
+	79,  // 249: conch.v1.Conch.ListElections:output_type -> conch.v1.ListElectionsResponse
+	81,  // 250: conch.v1.Conch.ShowElection:output_type -> conch.v1.ShowElectionResponse
+	84,  // 251: conch.v1.Conch.ElectionHistory:output_type -> conch.v1.ElectionHistoryResponse
+	87,  // 252: conch.v1.Conch.Range:output_type -> conch.v1.RangeResponse
+	97,  // 253: conch.v1.Conch.Txn:output_type -> conch.v1.TxnResponse
+	99,  // 254: conch.v1.Conch.Compact:output_type -> conch.v1.CompactResponse
+	107, // 255: conch.v1.Conch.Status:output_type -> conch.v1.StatusResponse
+	112, // 256: conch.v1.Conch.Hash:output_type -> conch.v1.HashResponse
+	114, // 257: conch.v1.Conch.TransferLeader:output_type -> conch.v1.TransferLeaderResponse
+	109, // 258: conch.v1.Conch.Configure:output_type -> conch.v1.ConfigureResponse
+	116, // 259: conch.v1.Conch.ChangeMember:output_type -> conch.v1.ChangeMemberResponse
+	118, // 260: conch.v1.Conch.WhoAmI:output_type -> conch.v1.WhoAmIResponse
+	132, // 261: conch.v1.Conch.ListRights:output_type -> conch.v1.ListRightsResponse
+	135, // 262: conch.v1.Conch.ChangeRights:output_type -> conch.v1.ChangeRightsResponse
+	140, // 263: conch.v1.Conch.ReportRefusals:output_type -> conch.v1.ReportRefusalsResponse
+	137, // 264: conch.v1.Conch.Login:output_type -> conch.v1.LoginResponse
+	143, // 265: conch.v1.Conch.Audit:output_type -> conch.v1.AuditResponse
+	230, // [230:266] is the sub-list for method output_type
+	194, // [194:230] is the sub-list for method input_type
+	194, // [194:194] is the sub-list for extension type_name
+	194, // [194:194] is the sub-list for extension extendee
+	0,   // [0:194] is the sub-list for field type_name
 }
 
 func init() { file_conch_proto_init() }
@@ -13982,7 +14310,7 @@ func file_conch_proto_init() {
 	if File_conch_proto != nil {
 		return
 	}
-	file_conch_proto_msgTypes[3].OneofWrappers = []any{
+	file_conch_proto_msgTypes[4].OneofWrappers = []any{
 		(*Request_Hello)(nil),
 		(*Request_OpenSession)(nil),
 		(*Request_KeepAlive)(nil),
@@ -14025,7 +14353,7 @@ func file_conch_proto_init() {
 		(*Request_Audit)(nil),
 		(*Request_Authenticate)(nil),
 	}
-	file_conch_proto_msgTypes[4].OneofWrappers = []any{
+	file_conch_proto_msgTypes[5].OneofWrappers = []any{
 		(*Response_Hello)(nil),
 		(*Response_OpenSession)(nil),
 		(*Response_Alive)(nil),
@@ -14070,19 +14398,19 @@ func file_conch_proto_init() {
 		(*Response_Audit)(nil),
 		(*Response_Authenticate)(nil),
 	}
-	file_conch_proto_msgTypes[78].OneofWrappers = []any{
+	file_conch_proto_msgTypes[80].OneofWrappers = []any{
 		(*Op_Range)(nil),
 		(*Op_Put)(nil),
 		(*Op_Delete)(nil),
 		(*Op_Txn)(nil),
 	}
-	file_conch_proto_msgTypes[82].OneofWrappers = []any{
+	file_conch_proto_msgTypes[84].OneofWrappers = []any{
 		(*OpResult_Range)(nil),
 		(*OpResult_Put)(nil),
 		(*OpResult_Delete)(nil),
 		(*OpResult_Txn)(nil),
 	}
-	file_conch_proto_msgTypes[116].OneofWrappers = []any{
+	file_conch_proto_msgTypes[118].OneofWrappers = []any{
 		(*RightsItem_Mode)(nil),
 		(*RightsItem_Role)(nil),
 		(*RightsItem_Grant)(nil),
@@ -14100,7 +14428,7 @@ func file_conch_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conch_proto_rawDesc), len(file_conch_proto_rawDesc)),
 			NumEnums:      12,
-			NumMessages:   142,
+			NumMessages:   145,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -218,6 +218,7 @@ func (s *cellServer) output(out machine.Output) {
 	s.guard(s.gate.follow)
 	s.guard(func() { s.hashes.begin(out.Hashes) })
 	s.guard(func() { s.attachments.events(out.Events) })
+	s.guard(func() { s.contention.wanted(out.Wanted) })
 	s.guard(func() { s.streams.hub.Changes(out.Changes) })
 	if s.page != nil {
 		s.guard(func() { s.page.Changed(out.Changes) })

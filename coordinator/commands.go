@@ -55,10 +55,17 @@ func decodeAcquire(q *api.AcquireRequest) (*machine.Acquire, *api.Error) {
 		return nil, e
 	}
 	labels, e := labelsOf(q.GetLabels())
-	return &machine.Acquire{
+	op := &machine.Acquire{
 		Request: requestOf(q), Items: items, Try: q.GetTry(), Wait: q.GetWaitMs(), Delay: q.GetLockDelayMs(), Labels: labels,
-		Hold: holdOf(q),
-	}, e
+		Hold: holdOf(q), Any: q.GetAny() && len(items) > 1, Keep: q.GetKeep(),
+	}
+	if n := len(q.GetUnder()); n > locks.MaxUnder {
+		return nil, invalid("under: %d tokens: at most %d are allowed", n, locks.MaxUnder)
+	}
+	for _, t := range q.GetUnder() {
+		op.Under = append(op.Under, locks.Token(t))
+	}
+	return op, e
 }
 
 func encodeAcquire(s *cellServer, c *call, _ *machine.Acquire, p *machine.Reply) *api.Response {
@@ -148,6 +155,9 @@ func (s *cellServer) command(c *call, op machine.Op) {
 		s.refuse(c, e)
 		return
 	}
+	if a, ok := op.(*machine.Acquire); ok && c.stream == nil {
+		a.Keep = false // no notice would reach its client
+	}
 	if t, ok := op.(*machine.Txn); ok {
 		transactions{s.inspection}.run(c, t, func(t *machine.Txn, work int) { s.propose(c, t, work) })
 		return
@@ -184,6 +194,9 @@ func (s *cellServer) propose(c *call, op machine.Op, work int) {
 			if e.Code == api.Code_SESSION_NOT_FOUND && c.stream != nil && s.machine().Sessions().Get(id) == nil {
 				s.attachments.detach(c.stream, id)
 			}
+			if p.Code == machine.Deadlock {
+				nameCircle(e, &p, s.gate.knowsLock(c))
+			}
 			if p.Resource != 0 {
 				s.load.metrics.beyond(p.Key, p.Resource)
 			}
@@ -205,8 +218,12 @@ func (s *cellServer) propose(c *call, op machine.Op, work int) {
 func newIn(op machine.Op) string {
 	var h machine.Hold
 	switch o := op.(type) {
+	case *machine.Proclaim:
+		return "lock: "
 	case *machine.Acquire:
-		h = o.Hold
+		if h = o.Hold; o.Any {
+			return "any: "
+		}
 	case *machine.Campaign:
 		h = o.Hold
 	}
@@ -241,7 +258,10 @@ func claimOf(d *machine.Claimed, revision uint64) *api.AcquireResponse {
 	a := &api.AcquireResponse{
 		Session: uint64(d.ID.Session), Sequence: uint64(d.ID.Sequence), State: api.ClaimState_CLAIM_QUEUED,
 		Revision: revision, Position: uint32(d.Position), Names: make([]string, len(d.Names)),
-		AtLeastMs: millis(d.Least), AtMostMs: leftMillis(d.Left),
+		AtLeastMs: millis(d.Least), AtMostMs: leftMillis(d.Left), Any: d.Any,
+	}
+	if d.Kept {
+		a.Tokens = locks.Block
 	}
 	for i, n := range d.Names {
 		a.Names[i] = string(n)
@@ -267,7 +287,18 @@ func predecessorOf(t locks.Tenure) *api.Predecessor {
 		return nil
 	}
 	note := noteOf(t.Note)
-	return &api.Predecessor{Token: uint64(t.Token), Session: uint64(t.Session), Ended: api.EndReason(t.Ended), Value: []byte(t.Value), Reason: note.Reason, By: note.By}
+	return &api.Predecessor{
+		Token: uint64(t.Token), Session: uint64(t.Session), Ended: api.EndReason(t.Ended), Value: []byte(t.Value), Reason: note.Reason, By: note.By,
+		LastToken: lastToken(t),
+	}
+}
+
+// lastToken is the newest token of a tenure of a kept lock; 0 for others.
+func lastToken(t locks.Tenure) uint64 {
+	if !t.Kept() {
+		return 0
+	}
+	return uint64(t.Newest())
 }
 
 func decodeCampaign(q *api.CampaignRequest) (*machine.Campaign, *api.Error) {
@@ -296,7 +327,7 @@ func leadershipOf(q interface {
 }
 
 func decodeProclaim(q *api.ProclaimRequest) (*machine.Proclaim, *api.Error) {
-	return &machine.Proclaim{Leadership: leadershipOf(q), Value: q.GetValue()}, nil
+	return &machine.Proclaim{Leadership: leadershipOf(q), Value: q.GetValue(), OfLock: q.GetLock()}, nil
 }
 
 func encodeProclaim(_ *cellServer, _ *call, _ *machine.Proclaim, p *machine.Reply) *api.Response {

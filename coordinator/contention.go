@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
 )
@@ -9,9 +10,9 @@ import (
 // maxContended is how many grants a node looks after for their holders.
 const maxContended = 65_536
 
-// contention notifies holders of the queues behind their grants, if they have asked for it. It
-// compares these queues in every tick with the last notification, so a holder gets at most ten
-// messages a second, however busy the queue is.
+// contention notifies holders of the queues behind their grants, if they have asked for it or keep their lock.
+// The first waiter of a lock is reported with the entry that queues it. For other changes it compares the queues in every
+// tick with the last notification, so a holder gets few messages, however busy the queue is.
 type contention struct {
 	*loop
 	attachments *attachments
@@ -65,6 +66,27 @@ func (n *contention) queue(id locks.ClaimID) (waiters int, first *locks.Claim, h
 		}
 	}
 	return waiters, first, true
+}
+
+// wanted notifies holders of the first claims that wait behind them.
+func (n *contention) wanted(list []machine.Wanted) {
+	for _, w := range list {
+		st, g := n.attachments.streams[w.Claim.Session], n.grants[w.Claim]
+		asked := g != nil && g.stream == st
+		if st == nil || !w.Kept && (!asked || g.waiters > 0) {
+			continue
+		}
+		waiters, first, held := n.queue(w.Claim)
+		if !held || !w.Kept && waiters == 0 {
+			continue
+		}
+		if !asked {
+			g = &contended{}
+		}
+		r := g.tell(w.Claim, waiters, first)
+		r.GetContention().GiveBack = w.Kept
+		st.tell(r)
+	}
 }
 
 // sweep notifies holders whose queues have changed since the last notification.

@@ -155,7 +155,7 @@ func (h *lockTenures) event(e *store.Event) {
 		delete(h.open, t.Token)
 		x.ToRevision, x.ToUnixMs, x.Ended = e.Record.Mod, e.Millis, api.EndReason(t.Ended)
 		note := noteOf(t.Note)
-		x.Reason, x.By = note.Reason, note.By
+		x.Reason, x.By, x.LastToken, x.Value = note.Reason, note.By, lastToken(t), []byte(t.Value)
 		h.over = append(h.over, x)
 	}
 	if over := len(h.over) - 2*h.limit; over > 0 { // the newest are kept
@@ -180,6 +180,7 @@ func (h *lockTenures) complete() {
 			Name: h.name, Token: uint64(t.Token), Session: uint64(t.Session), Labels: t.Labels.Map(),
 			FromRevision: t.From, FromUnixMs: t.Since, ToRevision: t.To, ToUnixMs: t.Until,
 			Ended: api.EndReason(t.Ended), Reason: note.Reason, By: note.By, Identity: t.Identity,
+			LastToken: lastToken(t.Tenure), Value: []byte(t.Value),
 		})
 	}
 }
@@ -196,8 +197,12 @@ func (h *lockTenures) answer(compacted, revision uint64, see viewer) *api.Respon
 	}
 	slices.SortFunc(list, func(a, b *api.LockTenure) int { return cmp.Compare(a.Token, b.Token) })
 	list = list[max(0, len(list)-h.limit):]
-	for _, x := range list {
-		x.Identity = see(x.Identity)
+	for i, size := len(list)-1, 0; i >= 0; i-- {
+		list[i].Identity = see(list[i].Identity)
+		if size += list[i].SizeVT() + 8; size > maxPageBytes {
+			list = list[i+1:]
+			break
+		}
 	}
 	return &api.Response{Result: &api.Response_LockHistory{LockHistory: &api.LockHistoryResponse{
 		Tenures: list, CompactedRevision: compacted, Revision: revision,

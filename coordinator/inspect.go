@@ -116,6 +116,7 @@ func (in *inspection) showLock(c *call, q *api.ShowLockRequest) {
 		see := in.gate.viewer(c)
 		info := in.lockInfo(n, lock.Record(), rec.Mod, see)
 		info.WaiterCount = uint32(lock.Waiting())
+		addWaits(info, m.Locks(), in.gate.knowsLock(c))
 		lock.Waiters(func(w *locks.Claim, it locks.Item) bool {
 			info.Waiters = append(info.Waiters, in.waiterOf(w, it, len(info.Waiters)+1, see))
 			return len(info.Waiters) < maxShown
@@ -133,7 +134,7 @@ func (in *inspection) showLock(c *call, q *api.ShowLockRequest) {
 func usualHold(list []machine.PastTenure) uint64 {
 	var held []int64
 	for _, t := range list {
-		if t.Since != 0 {
+		if t.Since != 0 && !t.Kept() {
 			held = append(held, max(1, t.Until-t.Since))
 		}
 	}
@@ -171,7 +172,7 @@ func (in *inspection) lockInfo(n locks.Name, r locks.Record, mod uint64, see vie
 		info.Holders = append(info.Holders, &api.LockHolder{
 			Session: uint64(h.Claim.Session), Sequence: uint64(h.Claim.Sequence), Token: uint64(h.Token),
 			SinceUnixMs: h.Since, SinceRevision: h.Revision, Labels: h.Labels.Map(), Permits: h.Permits,
-			AtMostMs: in.left(h.Hold), Identity: see(in.opener(h.Identity, h.Claim)),
+			AtMostMs: in.left(h.Hold), Identity: see(in.opener(h.Identity, h.Claim)), Kept: h.Kept, Value: []byte(h.Value),
 		})
 	}
 	for _, t := range r.Ended {

@@ -45,7 +45,7 @@ func (t *lockTimes) observe(at locks.Step, c *locks.Claim, why locks.Why) {
 	of := t.of(string(c.First()))
 	if why == locks.NotEnded {
 		of.wait.Observe(secondsOf(at.Millis - c.Queued))
-	} else {
+	} else if !c.Kept() { // whose time includes idle time
 		of.hold.Observe(secondsOf(at.Millis - c.Since))
 	}
 }

@@ -265,6 +265,9 @@ func sentence(p *machine.Reply) string {
 	case machine.SequenceTooOld:
 		return fmt.Sprintf("the request took effect, but its reply was too large to keep: the limit is %d bytes", p.Limit)
 	case machine.NotHolder:
+		if p.Key != "" {
+			return fmt.Sprintf("lock %q is not held exclusively, so it can have no value", p.Key)
+		}
 		return "the token is not that of a current grant of this session"
 	case machine.TokenMismatch:
 		return "the token is not the current one"

@@ -49,6 +49,7 @@ func (f flush) Lock(l *locks.Lock) {
 }
 
 func (f flush) Granted(c *locks.Claim) { f.to.Granted(f.t.byID[c.ID]) }
+func (f flush) Wanted(*locks.Claim)    {}
 func (f flush) Settle(order uint64)    { f.to.Settle(order) }
 
 func (f flush) Queue(order uint64, claim []byte) {

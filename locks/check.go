@@ -94,11 +94,11 @@ func (t *Table) checkLock(l *Lock, now sessions.Time, waiting map[*Claim]bool) e
 			return err
 		}
 		switch {
-		case p.lock != l || p.claim.Token == 0 || p.claim.Token > *t.token || p.claim.Token > l.token:
+		case p.lock != l || p.claim.Token == 0 || p.claim.Token+Token(p.claim.Tokens()-1) > *t.token || p.claim.Token > l.token:
 			return fmt.Errorf("holder %v with token %d of at most %d", p.claim.ID, p.claim.Token, l.token)
 		case len(l.holders) > 1 && (p.item.Mode == Exclusive || p.item.Mode != l.holders[0].item.Mode || p.item.Capacity != l.holders[0].item.Capacity):
 			return fmt.Errorf("%d holders, one of them %v", len(l.holders), p.item.Mode)
-		case i > 0 && l.holders[i-1].claim.Token >= p.claim.Token:
+		case i > 0 && l.holders[i-1].claim.Token+Token(l.holders[i-1].claim.Tokens()) > p.claim.Token:
 			return fmt.Errorf("token %d after token %d", p.claim.Token, l.holders[i-1].claim.Token)
 		}
 	}

@@ -59,6 +59,34 @@ func (s *callers) forgetCaller(c *Claim) {
 	delete(s.keeps, c)
 }
 
+// Wait is a claim that the holder of a lock waits for.
+type Wait struct {
+	*Claim
+	// Under: its caller keeps the holder's grant meanwhile. Otherwise it is only known to be of the same session.
+	Under bool
+}
+
+// maxLookBack is how many of the newest claims of a session Awaited looks at.
+const maxLookBack = 64
+
+// Awaited returns up to most claims that a holder waits for: those that were made under its grant or, if there are none, the newest
+// ones of its session for other locks.
+func (t *Table) Awaited(holder *Claim, most int) (l []Wait) {
+	for _, c := range t.waits[holder.Token][:min(most, len(t.waits[holder.Token]))] {
+		l = append(l, Wait{c, true})
+	}
+	if len(l) > 0 {
+		return l
+	}
+	c := t.bySession[holder.ID.Session].last
+	for i := 0; c != nil && i < maxLookBack && len(l) < most; i, c = i+1, c.elder {
+		if !c.Granted() && c.First() != holder.First() {
+			l = append(l, Wait{Claim: c})
+		}
+	}
+	return l
+}
+
 // Link is a lock in a circle, with the session that is in the way there.
 type Link struct {
 	Name    Name

@@ -79,6 +79,9 @@ const (
 	// those of the holders. Both keep a lock's record below 1 MiB.
 	MaxHolders   = 1024
 	MaxHeldBytes = 512 << 10
+
+	// MaxValue is the largest value of a lock in bytes. It is small because the row of each reader that follows has a copy.
+	MaxValue = 1 << 10
 )
 
 // Check returns an error if the item is invalid.
@@ -112,7 +115,7 @@ type ClaimID struct {
 type Claim struct {
 	ID     ClaimID
 	Labels sessions.Labels
-	Value  string            // of a candidate; empty for a lock
+	Value  string            // of a candidate, or what the holder of a lock has proclaimed
 	Delay  sessions.Duration // how long the lock stays free after an end other than a release
 	Hold   *Hold             // nil: it holds its locks for as long as it likes
 
@@ -131,10 +134,11 @@ type Claim struct {
 	parts []part // one for each lock, sorted by name
 	one   [1]part
 
-	due            int32  // index among the deadlines, -1 for none
-	any            bool   // it waits for one of its locks, and not for all
-	sole           bool   // it has ended, and alone left its locks a delay of its own length
-	fresh          bool   // accepted in this step: it has no row, and its answer is on its way
+	due            int32 // index among the deadlines, -1 for none
+	any            bool  // it waits for one of its locks, and not for all
+	sole           bool  // it has ended, and alone left its locks a delay of its own length
+	fresh          bool  // accepted in this step: it has no row, and its answer is on its way
+	marks          marks
 	younger, elder *Claim // the session's next and previous claim, in order of acceptance
 }
 
@@ -206,6 +210,12 @@ func (c *Claim) append(b []byte, under []Token) []byte {
 	}
 	if len(under) > 0 {
 		block = record.AppendField(block, record.UnderGrants, AppendTokens(nil, under))
+	}
+	if c.marks&wantsBlock != 0 {
+		block = record.AppendField(block, record.KeepLock, "")
+	}
+	if c.Brief() {
+		block = record.AppendField(block, record.BriefWait, "")
 	}
 	switch {
 	case c.Hold != nil:
@@ -284,6 +294,10 @@ func readClaim(order uint64, row []byte) (c *Claim, under []Token, err error) {
 				c.any = true
 			case record.UnderGrants:
 				under = ReadTokens(value)
+			case record.KeepLock:
+				c.marks |= wantsBlock
+			case record.BriefWait:
+				c.marks |= brief
 			default:
 				return false
 			}

@@ -20,7 +20,13 @@
 // If one step frees several, they are offered in the order in which it freed them.
 //
 // A claim that does not want to wait is refused when it cannot be granted at
-// once; it never overtakes a waiting one.
+// once; it never overtakes a waiting one. If only kept locks are in its way, it waits for [Yield] first.
+//
+// A claim can ask to keep its lock between uses. It gets a [Block] of tokens instead of one if its session
+// released the lock last and no other claim waits. [Sink.Wanted] reports the first claim that waits behind it.
+//
+// A claim can name the grants that its caller keeps while it waits. It is refused if it would close a circle
+// of callers that wait for each other.
 //
 // Packages built on the table may rank claims, so that some stand before others
 // that were accepted earlier, and may choose which one is next when a lock is

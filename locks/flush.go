@@ -7,6 +7,8 @@ type Sink interface {
 	Lock(*Lock)
 	// Granted is called for each claim that had waited and is granted now.
 	Granted(*Claim)
+	// Wanted is called for each holder of a lock whose queue was empty, and has a claim now.
+	Wanted(*Claim)
 	// Queue and Settle write and remove the rows of waiting claims. The row is
 	// used again afterwards.
 	Queue(order uint64, row []byte)
@@ -33,6 +35,7 @@ func (t *Table) Flush(to Sink) {
 		t.row = c.append(t.row[:0], t.keeps[c])
 		to.Queue(c.Order, t.row)
 		c.markStale()
+		c.wanted(to)
 	}
 	for _, c := range t.granted {
 		to.Granted(c)

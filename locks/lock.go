@@ -37,8 +37,10 @@ type Tenure struct {
 	Token   Token
 	Session sessions.ID
 	Ended   Why
-	Value   string // the last value of a leader
-	Note    *Note  // of the operator who ended it; nil: none
+	// Used is how many tokens of its block the holder of a kept lock has used, or all if it has not said so; 0: it had no block.
+	Used  uint16
+	Value string // the last one that its holder proclaimed
+	Note  *Note  // of the operator who ended it; nil: none
 }
 
 // Note is what stands in the history about an end that the holder did not ask for.
@@ -72,6 +74,7 @@ type Holder struct {
 	Labels   sessions.Labels
 	Value    string
 	Hold     *Hold  // nil: no bounds
+	Kept     bool   // it has a Block of tokens
 	Identity string // that opened the session, as of level 4; empty: not known
 
 	// Predecessor is the last tenure that had ended when this one began. Only the records
@@ -301,9 +304,14 @@ func (l *Lock) ended(yield func(Tenure) bool) {
 	}
 }
 
-// find returns the place of a holder: they are in the order of their tokens.
+// find returns the place of the holder that has a token: they are in the order of their tokens.
 func (l *Lock) find(t Token) (at int, ok bool) {
-	return slices.BinarySearchFunc(l.holders, t, func(p *part, t Token) int { return cmp.Compare(p.claim.Token, t) })
+	return slices.BinarySearchFunc(l.holders, t, func(p *part, t Token) int {
+		if c := p.claim; c.Token <= t && t-c.Token < Token(c.Tokens()) {
+			return 0
+		}
+		return cmp.Compare(p.claim.Token, t)
+	})
 }
 
 // free reports whether the lock has neither holders nor a delay. Its record then matters only
@@ -327,7 +335,7 @@ func (p *part) holder() Holder {
 	return Holder{
 		Claim: c.ID, Order: c.Order, Token: c.Token, Revision: c.Revision, Since: c.Since,
 		Mode: p.item.Mode, Permits: p.item.Permits, Capacity: p.item.Capacity,
-		Delay: c.Delay, Labels: c.Labels, Value: c.Value, Hold: c.Hold, Predecessor: c.Predecessor,
+		Delay: c.Delay, Labels: c.Labels, Value: c.Value, Hold: c.Hold, Kept: c.Kept(), Predecessor: c.Predecessor,
 	}
 }
 
@@ -362,12 +370,18 @@ func (l *Lock) appendPast(b []byte) []byte {
 
 // append encodes a holder.
 func (p *part) append(b []byte, owners Owners) []byte {
-	c, mode, identity := p.claim, byte(p.item.Mode), ""
+	var memory [64]byte
+	c, mode, block := p.claim, byte(p.item.Mode), memory[:0]
 	if owners != nil {
-		identity = owners(c.ID.Session)
+		if identity := owners(c.ID.Session); identity != "" {
+			block = record.AppendField(block, record.Identity, identity)
+		}
 	}
-	if identity != "" {
-		mode |= identified
+	if c.Kept() {
+		block = appendTokenCount(block, Block)
+	}
+	if len(block) > 0 {
+		mode |= fielded
 	}
 	b = record.AppendUint(b, c.ID.Session)
 	b = record.AppendUint(b, c.ID.Sequence)
@@ -388,11 +402,11 @@ func (p *part) append(b []byte, owners Owners) []byte {
 	if p.item.Mode != Exclusive {
 		b = c.Predecessor.Append(b)
 	}
-	return record.AppendIdentity(b, identity)
+	return record.AppendBlock(b, block)
 }
 
-// identified is added to the mode of a holder that ends with an identity.
-const identified = 0x40
+// fielded is added to the mode of a holder, or the reason of a tenure's end, if it ends with a block of fields.
+const fielded = 0x40
 
 // noted is added to the reason of a tenure's end where a note follows.
 const noted = 0x80
@@ -401,23 +415,34 @@ const noted = 0x80
 func (t Tenure) Append(b []byte) []byte {
 	b = record.AppendUint(b, t.Token)
 	b = record.AppendUint(b, t.Session)
-	if t.Note == nil {
-		b = append(b, byte(t.Ended))
-		return record.AppendString(b, t.Value)
+	why := len(b)
+	b = record.AppendString(append(b, byte(t.Ended)), t.Value)
+	if t.Note != nil {
+		b[why] |= noted
+		b = record.AppendString(record.AppendString(b, t.Note.Reason), t.Note.By)
 	}
-	b = append(b, byte(t.Ended)|noted)
-	b = record.AppendString(b, t.Value)
-	b = record.AppendString(b, t.Note.Reason)
-	return record.AppendString(b, t.Note.By)
+	if t.Kept() {
+		b[why] |= fielded
+		b = record.AppendBlock(b, appendTokenCount(nil, t.Used))
+	}
+	return b
 }
 
 // ReadTenure reads what Append wrote.
 func ReadTenure(r *record.Reader) Tenure {
 	t := Tenure{Token: Token(r.Uint()), Session: sessions.ID(r.Uint())}
 	why := r.Byte()
-	t.Ended, t.Value = Why(why&^noted), r.String()
+	t.Ended, t.Value = Why(why&^(noted|fielded)), r.String()
 	if why&noted != 0 {
 		t.Note = &Note{Reason: r.String(), By: r.String()}
+	}
+	if why&fielded != 0 {
+		r.Block(func(f record.Field, value *record.Reader) bool {
+			if f == record.TokenBlock {
+				t.Used = readTokenCount(value)
+			}
+			return f == record.TokenBlock
+		})
 	}
 	return t
 }
@@ -489,15 +514,25 @@ func readHolder(r *record.Reader) Holder {
 	if mode&bounded != 0 {
 		h.Hold = ReadHold(r)
 	}
-	h.Mode, h.Permits, h.Capacity = Mode(mode&^(bounded|identified)), r.Uint32(), r.Uint32()
+	h.Mode, h.Permits, h.Capacity = Mode(mode&^(bounded|fielded)), r.Uint32(), r.Uint32()
 	h.Delay = readDuration(r)
 	h.Labels = sessions.ReadLabels(r)
 	h.Value = r.String()
 	if h.Mode != Exclusive {
 		h.Predecessor = ReadTenure(r)
 	}
-	if mode&identified != 0 {
-		h.Identity = r.Identity()
+	if mode&fielded != 0 {
+		r.Block(func(f record.Field, value *record.Reader) bool {
+			switch f {
+			case record.Identity:
+				h.Identity = value.Rest()
+			case record.TokenBlock:
+				h.Kept = readTokenCount(value) > 0
+			default:
+				return false
+			}
+			return true
+		})
 	}
 	return h
 }

@@ -16,6 +16,7 @@ import (
 type model struct {
 	claims  []*modelClaim
 	token   Token
+	ceiling Token
 	order   int
 	delayed map[Name]sessions.Time
 	last    map[Name]Tenure
@@ -29,6 +30,9 @@ type modelClaim struct {
 	token       Token
 	began       sessions.Time
 	predecessor Tenure
+	tokens      int  // that it was granted
+	used        int  // of them, as far as the table is told
+	brief       bool // it does not want to wait, and was queued
 }
 
 func (c *modelClaim) item(n Name) (Item, bool) {
@@ -98,8 +102,11 @@ func (m *model) grant(now sessions.Time) (granted []ClaimID) {
 				m.free(slices.DeleteFunc(slices.Clone(c.Items), func(o Item) bool { return o == it }))
 				c.Items, c.Any = []Item{it}, false
 			}
-			m.token++
-			c.token, c.predecessor = m.token, m.last[c.Items[0].Name]
+			c.token, c.predecessor, c.tokens, c.brief = m.token+1, m.last[c.Items[0].Name], 1, false
+			if was := c.predecessor; c.Keep && was.Session == c.ID.Session && was.Ended == Released && m.first(n) == nil && m.token+Block <= m.ceiling {
+				c.tokens = Block
+			}
+			m.token, c.used = m.token+Token(c.tokens), c.tokens
 			c.began, c.deadline = now, 0
 			if c.Most > 0 {
 				c.deadline = now + c.Most
@@ -126,7 +133,11 @@ func (m *model) remove(c *modelClaim, now sessions.Time, why Why) {
 		return
 	}
 	for _, it := range c.Items {
-		m.last[it.Name] = Tenure{Token: c.token, Session: c.ID.Session, Ended: why}
+		last := Tenure{Token: c.token, Session: c.ID.Session, Ended: why, Value: c.Value}
+		if c.tokens > 1 {
+			last.Used = uint16(c.used)
+		}
+		m.last[it.Name] = last
 		if why != Released && c.Delay > 0 {
 			m.delayed[it.Name] = max(m.delayed[it.Name], now+c.Delay)
 		}
@@ -134,6 +145,38 @@ func (m *model) remove(c *modelClaim, now sessions.Time, why Why) {
 			m.delayed[it.Name] = max(m.delayed[it.Name], c.began+c.Least)
 		}
 	}
+}
+
+// on lists the claims that hold a lock, and those that wait for it.
+func (m *model) on(n Name) (holders, waiters []*modelClaim) {
+	for _, c := range m.claims {
+		if _, ok := c.item(n); ok && c.token != 0 {
+			holders = append(holders, c)
+		} else if ok {
+			waiters = append(waiters, c)
+		}
+	}
+	return holders, waiters
+}
+
+// yields says whether a claim that does not want to wait is queued, because only kept locks are in its way.
+func (m *model) yields(q *modelClaim) bool {
+	open, kept := 0, 0
+	for _, it := range q.Items {
+		holders, waiters := m.on(it.Name)
+		switch {
+		case len(waiters) == 0 && m.beside(it):
+			open++
+		case len(holders) > 0 && m.delayed[it.Name] == 0 &&
+			!slices.ContainsFunc(holders, func(c *modelClaim) bool { return c.tokens == 1 }) &&
+			!slices.ContainsFunc(waiters[max(0, len(waiters)-1):], func(c *modelClaim) bool { return !c.brief }):
+			kept++
+		}
+	}
+	if q.Any {
+		return q.Try && open == 0 && kept > 0
+	}
+	return q.Try && kept > 0 && open+kept == len(q.Items)
 }
 
 // sole says whether a claim that is being broken is the only reason for the delays of its locks.
@@ -155,6 +198,7 @@ type recorder struct {
 	records map[Name][]byte
 	rows    map[uint64][]byte
 	granted []ClaimID
+	wanted  []ClaimID
 
 	spread  bool // holders get rows beside the records
 	holders map[heldBy][]byte
@@ -180,6 +224,7 @@ func (r *recorder) SetHolder(n Name, t Token, row []byte) {
 func (r *recorder) UnsetHolder(n Name, t Token) { delete(r.holders, heldBy{n, t}) }
 
 func (r *recorder) Granted(c *Claim)               { r.granted = append(r.granted, c.ID) }
+func (r *recorder) Wanted(c *Claim)                { r.wanted = append(r.wanted, c.ID) }
 func (r *recorder) Queue(order uint64, row []byte) { r.rows[order] = slices.Clone(row) }
 func (r *recorder) Settle(order uint64)            { delete(r.rows, order) }
 
@@ -229,7 +274,7 @@ func TestTableAgainstModel(t *testing.T) {
 		rise := rapid.IntRange(0, 60).Draw(rt, "rise") // from then on holders get rows
 		for i := range rapid.IntRange(1, 120).Draw(rt, "steps") {
 			w.sink.spread = i >= rise
-			switch rapid.IntRange(0, 13).Draw(rt, "step") {
+			switch rapid.IntRange(0, 16).Draw(rt, "step") {
 			default:
 				w.claim()
 			case 0, 1:
@@ -248,6 +293,10 @@ func TestTableAgainstModel(t *testing.T) {
 				w.dispose()
 			case 8:
 				w.endDelay()
+			case 9, 10:
+				w.again()
+			case 11:
+				w.proclaim()
 			}
 			w.check()
 		}

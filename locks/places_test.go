@@ -295,6 +295,7 @@ type discard struct{}
 
 func (discard) Lock(*Lock)           {}
 func (discard) Granted(*Claim)       {}
+func (discard) Wanted(*Claim)        {}
 func (discard) Queue(uint64, []byte) {}
 func (discard) Settle(uint64)        {}
 

@@ -41,8 +41,8 @@ func (r *Refusal) Error() string { return r.Message }
 // Unwrap gives the kind of the refusal.
 func (r *Refusal) Unwrap() error { return r.Err }
 
-// refuse returns why a request is refused; nil if it is accepted.
-func (t *Table) refuse(q Request) error {
+// refuse returns why a request is refused; nil if it is accepted. With yields it is queued although it does not want to wait.
+func (t *Table) refuse(q Request, yields bool) error {
 	if n := int(t.bySession[q.ID.Session].n); n >= t.limits.ClaimsOfSession {
 		return &Refusal{Err: ErrTooMany, Number: uint64(n), Limit: uint64(t.limits.ClaimsOfSession),
 			Message: fmt.Sprintf("session %d has %d claims, which is the limit", q.ID.Session, n)}
@@ -61,7 +61,7 @@ func (t *Table) refuse(q Request) error {
 			r.Number, r.Limit = uint64(l.capacity), uint64(it.Capacity)
 			return r
 		}
-		if q.Try && !l.open(it, q.weight()) {
+		if q.Try && !yields && !l.open(it, q.weight()) {
 			return t.refusal(l, ErrHeld, "")
 		}
 		if l.Waiting() >= t.limits.Waiters {

@@ -70,6 +70,9 @@ func (r *Restorer) hold(l *Lock, h *Holder) {
 		ID: h.Claim, Order: h.Order, Labels: h.Labels, Value: h.Value, Delay: h.Delay, Hold: h.Hold,
 		Token: h.Token, Revision: h.Revision, Since: h.Since, Predecessor: h.Predecessor, due: -1,
 	}
+	if h.Kept {
+		c.marks = hasBlock
+	}
 	c.one[0] = part{claim: c, lock: l, item: Item{Name: l.Name, Mode: h.Mode, Permits: h.Permits, Capacity: h.Capacity}}
 	c.parts = c.one[:]
 	r.held = append(r.held, c)

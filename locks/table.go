@@ -19,6 +19,7 @@ type Step struct {
 	Revision uint64 // that this step gets if it changes who holds a lock
 	Millis   int64  // wall time, for people
 	Note     *Note  // of an operator who requested it; nil: none
+	Ceiling  Token  // that no block of tokens may exceed
 }
 
 // Table is all locks that are held, awaited or delayed.
@@ -96,6 +97,7 @@ type Request struct {
 	Items  []Item
 	Any    bool    // one of them, whichever is free first, instead of all
 	Under  []Token // the grants that the caller keeps while it waits
+	Keep   bool    // the client would keep the lock between uses; only with one item, and without Any
 	Try    bool
 	Wait   sessions.Duration // 0: for ever
 	Delay  sessions.Duration
@@ -112,13 +114,20 @@ func (t *Table) Claim(at Step, q Request) (*Claim, error) {
 	if q.Any {
 		t.pick(&q)
 	}
-	if err := t.refuse(q); err != nil {
+	var m marks
+	if q.Keep {
+		m |= wantsBlock
+	}
+	if t.Yields(&q) {
+		m, q.Wait = m|brief, Yield
+	}
+	if err := t.refuse(q, m&brief != 0); err != nil {
 		return nil, err
 	}
 	if circle := t.circle(&q); circle != nil {
 		return nil, deadlock(circle)
 	}
-	c := &Claim{ID: q.ID, Labels: q.Labels, Value: q.Value, Delay: q.Delay, Hold: q.hold(), Rank: q.Rank, Queued: at.Millis, due: -1, any: q.Any}
+	c := &Claim{ID: q.ID, Labels: q.Labels, Value: q.Value, Delay: q.Delay, Hold: q.hold(), Rank: q.Rank, Queued: at.Millis, due: -1, any: q.Any, marks: m}
 	c.setItems(q.Items)
 	t.order++
 	c.Order = t.order
@@ -188,17 +197,16 @@ func (t *Table) grantable(c *Claim) bool {
 
 // grant moves a claim from its queues to the holders.
 func (t *Table) grant(at Step, c *Claim) {
-	*t.token++
-	c.Token, c.Revision, c.Since = *t.token, at.Revision, at.Millis
+	for i := range c.parts {
+		if l := c.parts[i].lock; !l.recalled {
+			t.recall(l)
+		}
+	}
+	t.draw(at, c)
+	c.Revision, c.Since, c.Predecessor = at.Revision, at.Millis, c.parts[0].lock.last
 	t.begin(at, c)
 	for i := range c.parts {
 		p := &c.parts[i]
-		if !p.lock.recalled {
-			t.recall(p.lock)
-		}
-		if i == 0 {
-			c.Predecessor = p.lock.last
-		}
 		if !c.any { // else choose has done it
 			p.lock.dequeue(p)
 		}
@@ -237,8 +245,14 @@ func (t *Table) withdraw(c *Claim) {
 }
 
 // end takes a granted claim from its locks.
-func (t *Table) end(at Step, c *Claim, why Why) {
+func (t *Table) end(at Step, c *Claim, why Why) { t.endAfter(at, c, why, c.Tokens()) }
+
+// endAfter is end for a claim that has used so many of its tokens.
+func (t *Table) endAfter(at Step, c *Claim, why Why, used int) {
 	tenure := Tenure{Token: c.Token, Session: c.ID.Session, Ended: why, Value: c.Value, Note: at.Note}
+	if c.Kept() {
+		tenure.Used = uint16(used)
+	}
 	if c.due >= 0 {
 		t.deadlines.Remove(c)
 	}
@@ -319,13 +333,13 @@ func (t *Table) Held(n Name, token Token) *Claim {
 	return nil
 }
 
-// Release ends the grant (n, token) of a session, with all its locks.
+// Release ends the grant (n, token) of a session, with all its locks. Of a block, token is the newest one that was used.
 func (t *Table) Release(at Step, id sessions.ID, n Name, token Token) (*Claim, error) {
 	c := t.Held(n, token)
 	if c == nil || c.ID.Session != id {
 		return nil, fmt.Errorf("lock %q, token %d, session %d: %w", n, token, id, ErrNotHolder)
 	}
-	t.end(at, c, Released)
+	t.endAfter(at, c, Released, int(token-c.Token)+1)
 	t.pump(at)
 	return c, nil
 }
@@ -432,6 +446,15 @@ func (t *Table) undelay(at Step, l *Lock) {
 	t.change(l)
 	t.touch(l)
 	t.pump(at)
+}
+
+// FirstToken returns the first token of a block, if token is of the block whose tenure has delayed the lock. Otherwise it
+// returns token.
+func (t *Table) FirstToken(n Name, token Token) Token {
+	if l := t.byName[n]; l != nil && l.delayed != 0 && l.last.Token <= token && token <= l.last.Newest() {
+		return l.last.Token
+	}
+	return token
 }
 
 // EndDelay ends the delay that a claim has left its locks, if it was [Claim.Sole]. So it is the holder's word that it cannot

@@ -33,6 +33,7 @@ func newWorld(t *rapid.T) *world {
 		t: t, model: model{delayed: map[Name]sessions.Time{}, last: map[Name]Tenure{}},
 		sink: recorder{records: map[Name][]byte{}, rows: map[uint64][]byte{}, holders: map[heldBy][]byte{}},
 	}
+	w.model.ceiling = rapid.SampledFrom([]Token{1 << 30, 1 << 30, 3 * Block}).Draw(t, "ceiling")
 	w.table = NewTable(testLimits, &w.token)
 	w.table.Recall = w.sink.recall
 	return w
@@ -40,7 +41,7 @@ func newWorld(t *rapid.T) *world {
 
 func (w *world) step() Step {
 	w.revision++
-	return Step{Now: w.now, Revision: w.revision, Millis: int64(w.now)}
+	return Step{Now: w.now, Revision: w.revision, Millis: int64(w.now), Ceiling: w.model.ceiling}
 }
 
 func (w *world) items() []Item {
@@ -83,12 +84,44 @@ func (w *world) claim() {
 	if own := w.some(func(c *modelClaim) bool { return c.token != 0 }); own != nil && rapid.Bool().Draw(w.t, "under") {
 		q.Under = []Token{own.token, 1 << 40} // the second one has ended
 	}
+	q.Keep = len(q.Items) == 1 && !q.Any && q.Items[0].Mode != Permits && q.Least+q.Most == 0 && rapid.Bool().Draw(w.t, "keep")
 	w.ask(q)
+}
+
+// again has a session use a lock twice, and ask to keep it.
+func (w *world) again() {
+	q := Request{
+		ID:    ClaimID{Session: sessions.ID(rapid.IntRange(1, 4).Draw(w.t, "session"))},
+		Items: []Item{{Name: rapid.SampledFrom(testNames).Draw(w.t, "name"), Mode: Mode(rapid.IntRange(0, 1).Draw(w.t, "mode"))}},
+		Delay: sessions.Duration(rapid.IntRange(0, 1).Draw(w.t, "delay") * 15), Keep: true,
+	}
+	for _, first := range []bool{true, false} {
+		w.sequence++
+		q.ID.Sequence = w.sequence
+		if c := w.ask(q); !first || c == nil || !c.Granted() {
+			return
+		}
+		w.releaseOf(w.model.claims[len(w.model.claims)-1])
+	}
+}
+
+// proclaim gives an exclusive grant a value.
+func (w *world) proclaim() {
+	c := w.some(func(c *modelClaim) bool {
+		return c.token != 0 && !slices.ContainsFunc(c.Items, func(it Item) bool { return it.Mode != Exclusive })
+	})
+	if c != nil {
+		c.Value = fmt.Sprint("at ", w.revision)
+		w.table.SetValue(w.table.Find(c.ID), c.Value)
+	}
 }
 
 // ask has both decide about a claim.
 func (w *world) ask(q Request) *Claim {
 	c := &modelClaim{Request: q, order: w.model.order + 1}
+	if c.brief = w.model.yields(c); c.brief {
+		c.Wait = Yield
+	}
 	want := w.refusal(c)
 	got, err := w.table.Claim(w.step(), q)
 	if errors.Is(want, ErrDeadlock) && err == nil && slices.ContainsFunc(append(w.model.claims, c), (*modelClaim).permits) {
@@ -101,14 +134,28 @@ func (w *world) ask(q Request) *Claim {
 		return nil
 	}
 	w.model.order++
-	if q.Wait > 0 {
-		c.deadline = w.now + q.Wait
+	if c.Wait > 0 {
+		c.deadline = w.now + c.Wait
 	}
 	w.model.claims = append(w.model.claims, c)
 	w.model.free(q.Items)
 	if granted := w.model.grant(w.now); len(granted) > 1 || len(granted) == 1 != got.Granted() {
 		w.t.Fatalf("claim %+v granted: %v, the model says %v", q, got.Granted(), granted)
 	}
+	var told []ClaimID // the holders behind which it is the only one that waits
+	for _, it := range c.Items {
+		if holders, waiters := w.model.on(it.Name); len(waiters) == 1 && waiters[0] == c {
+			for _, h := range holders {
+				told = append(told, h.ID)
+			}
+		}
+	}
+	w.table.Flush(&w.sink)
+	bySequence := func(a, b ClaimID) int { return int(a.Sequence) - int(b.Sequence) }
+	if !slices.Equal(slices.SortedFunc(slices.Values(w.sink.wanted), bySequence), slices.SortedFunc(slices.Values(told), bySequence)) {
+		w.t.Fatalf("claim %+v: the holders %v are told, the model says %v", q, w.sink.wanted, told)
+	}
+	w.sink.wanted = nil
 	return got
 }
 
@@ -141,7 +188,7 @@ func (w *world) refusal(c *modelClaim) error {
 				waiting++
 			}
 		}
-		if c.Try && (waiting > 0 || !m.beside(it)) {
+		if c.Try && !c.brief && (waiting > 0 || !m.beside(it)) {
 			return ErrHeld
 		}
 		if waiting >= testLimits.Waiters {
@@ -180,10 +227,14 @@ func (w *world) releaseOf(c *modelClaim) {
 	if _, err := w.table.Release(w.step(), c.ID.Session+1, it.Name, c.token); !errors.Is(err, ErrNotHolder) {
 		w.t.Fatalf("another session released %v: %v", c.ID, err)
 	}
-	if _, err := w.table.Release(w.step(), c.ID.Session, it.Name, c.token+1000); !errors.Is(err, ErrNotHolder) {
+	if _, err := w.table.Release(w.step(), c.ID.Session, it.Name, c.token+1<<20); !errors.Is(err, ErrNotHolder) {
 		w.t.Fatalf("%v was released with another token: %v", c.ID, err)
 	}
-	if _, err := w.table.Release(w.step(), c.ID.Session, it.Name, c.token); err != nil {
+	if next := w.table.Held(it.Name, c.token+Token(c.tokens)); next != nil && next.ID == c.ID {
+		w.t.Fatalf("%v holds %q with the token behind its own", c.ID, it.Name)
+	}
+	c.used = rapid.IntRange(1, c.tokens).Draw(w.t, "used")
+	if _, err := w.table.Release(w.step(), c.ID.Session, it.Name, c.token+Token(c.used-1)); err != nil {
 		w.t.Fatal(err)
 	}
 	w.model.remove(c, w.now, Released)
@@ -207,7 +258,7 @@ func (w *world) breakOne() {
 	if c == nil {
 		return
 	}
-	if _, err := w.table.Break(w.step(), c.Items[0].Name, c.token+1000); !errors.Is(err, ErrMismatch) {
+	if _, err := w.table.Break(w.step(), c.Items[0].Name, c.token+1<<20); !errors.Is(err, ErrMismatch) {
 		w.t.Fatalf("%v was broken with another token: %v", c.ID, err)
 	}
 	var err error
@@ -228,7 +279,8 @@ func (w *world) endDelay() {
 	}
 	n, m := w.broken.First(), &w.model
 	want := m.delayed[n] != 0 && m.last[n].Token == w.broken.Token
-	if ended := w.table.EndDelay(w.step(), n, w.broken.Token); ended != want {
+	token := w.table.FirstToken(n, w.broken.Token+Token(rapid.IntRange(0, w.broken.Tokens()-1).Draw(w.t, "of the block")))
+	if ended := w.table.EndDelay(w.step(), n, token); ended != want {
 		w.t.Fatalf("the delay of %q after token %d ended: %v, the model says %v", n, w.broken.Token, ended, want)
 	}
 	if want {
@@ -252,6 +304,9 @@ func (w *world) endSession() {
 // pass lets time pass, and what falls due happen.
 func (w *world) pass() {
 	w.now += sessions.Duration(rapid.IntRange(1, 25).Draw(w.t, "time"))
+	if rapid.IntRange(0, 4).Draw(w.t, "long") == 0 {
+		w.now += Yield
+	}
 	for {
 		due, ok := w.table.Due()
 		want, some := w.model.due()
@@ -336,6 +391,16 @@ func (w *world) check() {
 		w.t.Fatal(err)
 	}
 	w.compare(w.table)
+	if len(w.sink.wanted) > 0 {
+		w.t.Fatalf("the holders %v are told without a new claim", w.sink.wanted)
+	}
+	for _, a := range w.model.claims {
+		for _, b := range w.model.claims {
+			if a != b && a.token != 0 && a.token <= b.token && b.token < a.token+Token(a.tokens) {
+				w.t.Fatalf("token %d of %v is among the %d from %d on of %v", b.token, b.ID, a.tokens, a.token, a.ID)
+			}
+		}
+	}
 	if w.token != w.model.token {
 		w.t.Fatalf("token %d, the model says %d", w.token, w.model.token)
 	}
@@ -345,11 +410,11 @@ func (w *world) compare(t *Table) {
 	var got, want []string
 	for s := sessions.ID(1); s <= 4; s++ {
 		t.Claims(s, func(c *Claim) {
-			got = append(got, fmt.Sprint(c.ID, c.Items(), c.Any(), c.Token, c.Predecessor, c.Deadline))
+			got = append(got, fmt.Sprint(c.ID, c.Items(), c.Any(), c.Token, c.Predecessor, c.Deadline, c.Kept(), c.Brief(), c.Value))
 		})
 		for _, c := range w.model.claims {
 			if c.ID.Session == s {
-				want = append(want, fmt.Sprint(c.ID, c.Items, c.Any, c.token, c.predecessor, c.deadline))
+				want = append(want, fmt.Sprint(c.ID, c.Items, c.Any, c.token, c.predecessor, c.deadline, c.tokens > 1, c.brief, c.Value))
 			}
 		}
 	}

@@ -29,6 +29,10 @@ const (
 	Ended        Field = 37 // of a release or resignation: what ran under the grant has ended
 	AnyLock      Field = 70 // of a claim: it is for one of its locks, whichever is free first
 	UnderGrants  Field = 71 // of a claim: the grants that its caller keeps while it waits
+	KeepLock     Field = 72 // of a claim: its client would keep the lock between uses
+	BriefWait    Field = 73 // of a waiting claim: it does not want to wait, and its locks are kept
+	OfLock       Field = 74 // of a proclamation: the name is that of a lock
+	TokenBlock   Field = 75 // of a holder or tenure of a kept lock: how many tokens it has, or has used
 
 	TxnCounters Field = 80 // of a transaction: the counters of its puts
 	TxnLarge    Field = 81 // of a transaction: it may have more operations
@@ -53,6 +57,10 @@ var levels = [...]uint8{
 	Ended:        4,
 	AnyLock:      4,
 	UnderGrants:  4,
+	KeepLock:     4,
+	BriefWait:    4,
+	OfLock:       4,
+	TokenBlock:   4,
 
 	TxnCounters: 4,
 	TxnLarge:    4,

@@ -31,6 +31,9 @@ func Of(op machine.Op) Needs {
 	case *machine.Campaign:
 		return toLead(o.Session, o.Name)
 	case *machine.Proclaim:
+		if o.OfLock {
+			return toAcquire(&machine.Acquire{Request: o.Request, Items: []locks.Item{{Name: o.Name}}})
+		}
 		return toLead(o.Session, o.Name)
 	case *machine.Transfer:
 		return toLead(o.Session, o.Name)

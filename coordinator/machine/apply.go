@@ -126,7 +126,7 @@ func (m *Machine) once(op numbered, needed bool, f func() Reply) Reply {
 		if err != nil {
 			panic(fmt.Sprintf("machine: reply %d of session %d: %v", q.Sequence, q.Session, err))
 		}
-		if of.digest != 0 && m.digests && of.digest != m.digest(op) {
+		if of.digest != 0 && m.digests && !m.hasDigest(op, of.digest) {
 			return usedTwice(q)
 		}
 		return p

@@ -128,12 +128,12 @@ func (m *Machine) replaceRights(next *rights.Table, rows []rights.Row, err error
 }
 
 // endForbidden ends the waiting claims and candidacies for what their owners may no longer
-// acquire. What is held stays, because the holder may be at work. So do the claims of sessions
-// without an owner, which were opened while rights were off.
+// acquire. What is held stays, because the holder may be at work; a kept lock is asked back. The claims of sessions
+// without an owner, which were opened while rights were off, stay too.
 func (m *Machine) endForbidden() {
 	m.flush() // SessionsAfter reads the rows
 	held := map[string]*rights.Held{}
-	claims, candidates := m.waiting(m.SessionsAfter(0, math.MaxInt), func(s *sessions.Session, k rights.Kind, names ...locks.Name) bool {
+	forbidden := func(s *sessions.Session, k rights.Kind, names ...locks.Name) bool {
 		if s.Owner() == "" {
 			return false
 		}
@@ -147,7 +147,10 @@ func (m *Machine) endForbidden() {
 		return slices.ContainsFunc(names, func(n locks.Name) bool {
 			return !may.May(rights.Need{Kind: k, Verb: rights.Acquire, Names: rights.Exactly(string(n))})
 		})
-	})
+	}
+	all := m.SessionsAfter(0, math.MaxInt)
+	m.recallKept(all, forbidden)
+	claims, candidates := m.waiting(all, forbidden)
 	if len(claims)+len(candidates) == 0 {
 		return
 	}

@@ -202,10 +202,11 @@ func refuseLeader(err error) Reply {
 	return refuse(code, err)
 }
 
-// Proclaim replaces the value of the leader (Name, Token).
+// Proclaim replaces the value of the leader (Name, Token), or with OfLock that of the holder.
 type Proclaim struct {
 	Leadership
-	Value []byte
+	Value  []byte
+	OfLock bool
 }
 
 func (*Proclaim) kind() byte { return kindProclaim }
@@ -223,6 +224,9 @@ func (o *Proclaim) check() error {
 	if err := o.Leadership.check(); err != nil {
 		return err
 	}
+	if o.OfLock {
+		return o.checkOfLock()
+	}
 	return elections.CheckValue(o.Value)
 }
 
@@ -230,6 +234,9 @@ func (o *Proclaim) apply(m *Machine) Reply {
 	return o.once(m, o, false, func() Reply {
 		if p, full := m.full(); full {
 			return p
+		}
+		if o.OfLock {
+			return o.applyToLock(m)
 		}
 		var err error
 		m.change(func(at locks.Step) { err = m.elections.Proclaim(at, o.Session, o.Name, o.Token, o.Value) })

@@ -47,6 +47,40 @@ type Acquire struct {
 	Delay  uint64 // milliseconds
 	Labels sessions.Labels
 	Hold
+
+	// New in level 4; see [locks.Request].
+	Any   bool
+	Under []locks.Token
+	Keep  bool
+}
+
+func (o *Acquire) appendFields(block []byte) []byte {
+	if o.Any {
+		block = record.AppendField(block, record.AnyLock, "")
+	}
+	if len(o.Under) > 0 {
+		block = record.AppendField(block, record.UnderGrants, locks.AppendTokens(nil, o.Under))
+	}
+	if o.Keep {
+		block = record.AppendField(block, record.KeepLock, "")
+	}
+	return block
+}
+
+func (o *Acquire) readField(f record.Field, value *record.Reader) bool {
+	switch f {
+	case record.AnyLock:
+		o.Any = true
+	case record.UnderGrants:
+		if o.Under = locks.ReadTokens(value); len(o.Under) == 0 {
+			value.Fail("no grants of the caller: they are left out")
+		}
+	case record.KeepLock:
+		o.Keep = true
+	default:
+		return false
+	}
+	return true
 }
 
 func (*Acquire) kind() byte { return kindAcquire }
@@ -104,7 +138,19 @@ func (o *Acquire) check() error {
 	if err := o.Hold.check(); err != nil {
 		return err
 	}
+	if len(o.Under) > locks.MaxUnder {
+		return fmt.Errorf("under %d grants: at most %d are allowed", len(o.Under), locks.MaxUnder)
+	}
+	if o.Keep && (len(o.Items) > 1 || o.Any || o.Items[0].Mode == locks.Permits || !o.Hold.none()) {
+		return errors.New("keep: only a single exclusive or shared lock can be kept, without any and without bounds of how long it is held")
+	}
 	return o.Labels.Check()
+}
+
+// made reports whether a claim comes from this command. One for any of several locks is left with one of them when it is granted.
+func (o *Acquire) made(c *locks.Claim) bool {
+	items := c.Items()
+	return slices.Equal(items, o.Items) || o.Any && c.Granted() && len(items) == 1 && slices.Contains(o.Items, items[0])
 }
 
 // apply makes a claim. The answer to a repeated one is the state of the claim while there is one, and
@@ -112,7 +158,7 @@ func (o *Acquire) check() error {
 func (o *Acquire) apply(m *Machine) Reply {
 	id := locks.ClaimID{Session: o.Session, Sequence: o.Sequence}
 	if c := m.locks.Find(id); c != nil && m.sessions.Get(o.Session) != nil { // or the claim is about to end with its session
-		if m.digests && !slices.Equal(c.Items(), o.Items) {
+		if m.digests && !o.made(c) {
 			return usedTwice(o.Request)
 		}
 		return Reply{Claim: m.claimed(c)}
@@ -129,8 +175,12 @@ func (o *Acquire) apply(m *Machine) Reply {
 		least, most := o.bounds()
 		q := locks.Request{
 			ID: id, Items: o.Items, Try: o.Try, Labels: m.labelsOf(o.Session, o.Labels), Least: least, Most: most,
+			Any: o.Any, Keep: o.Keep,
 			Wait:  sessions.Duration(o.Wait) * sessions.Millisecond,
 			Delay: sessions.Duration(o.Delay) * sessions.Millisecond,
+		}
+		if len(o.Under) > 0 {
+			q.Under = slices.Compact(slices.Sorted(slices.Values(o.Under)))
 		}
 		if p, refused := m.beyondClaims(&q); refused {
 			return p
@@ -167,6 +217,12 @@ func refuseClaim(err error) Reply {
 		code = Held
 	case errors.Is(err, locks.ErrCapacity):
 		code = CapacityMismatch
+	case errors.Is(err, locks.ErrDeadlock):
+		p := Reply{Code: Deadlock, Circle: r.Circle, Number: uint64(len(r.Circle))}
+		if n := len(p.Circle); n > MaxCircle {
+			p.Circle = slices.Delete(p.Circle, MaxCircle-1, n-1)
+		}
+		return p
 	}
 	return Reply{
 		Code: code, Message: r.Message, Session: r.Holder, Token: r.Token, Since: r.Since,
@@ -206,9 +262,9 @@ func (o *Release) check() error {
 func (o *Release) apply(m *Machine) Reply {
 	held := m.locks.Held(o.Name, o.Token)
 	return m.once(o, held != nil && held.ID.Session == o.Session, func() Reply {
-		if bool(o.Ended) && held == nil && m.lost(o.Session, o.Token) {
+		if first := m.locks.FirstToken(o.Name, o.Token); bool(o.Ended) && held == nil && m.lost(o.Session, first) {
 			ended := false
-			m.change(func(at locks.Step) { ended = m.locks.EndDelay(at, o.Name, o.Token) })
+			m.change(func(at locks.Step) { ended = m.locks.EndDelay(at, o.Name, first) })
 			if ended {
 				return Reply{}
 			}

@@ -42,6 +42,19 @@ func (m *Machine) digest(op numbered) uint32 {
 	return sum(m.row)
 }
 
+// hasDigest reports whether a remembered reply with a digest can be the answer to a command. The outcome of a claim for any
+// of several locks has the digest of the one that it was granted.
+func (m *Machine) hasDigest(op numbered, digest uint32) bool {
+	if o, ok := op.(*Acquire); ok && o.Any {
+		for i := range o.Items {
+			if m.digestOf(kindAcquire, o.Items[i:i+1]) == digest {
+				return true
+			}
+		}
+	}
+	return m.digest(op) == digest
+}
+
 // digestOf is the digest of a claim of a kind, also of one that is over.
 func (s *shared) digestOf(kind byte, items []locks.Item) uint32 {
 	if !s.digests {

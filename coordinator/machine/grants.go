@@ -46,7 +46,7 @@ func (g *grants) recall(n locks.Name) (locks.Token, locks.Tenure) {
 // leader changed, they get one revision.
 func (g *grants) change(f func(at locks.Step)) {
 	g.tx.BeginRevision(g.millis)
-	f(locks.Step{Now: g.now, Revision: g.store.Revision() + 1, Millis: g.millis})
+	f(locks.Step{Now: g.now, Revision: g.store.Revision() + 1, Millis: g.millis, Ceiling: ceiling(g.millis)})
 	g.locks.Flush((*lockSink)(g))
 	g.elections.Flush((*electionSink)(g))
 	g.tx.EndRevision()
@@ -86,6 +86,10 @@ func (s *lockSink) Granted(c *locks.Claim) {
 	})
 }
 
+func (s *lockSink) Wanted(c *locks.Claim) {
+	s.out.Wanted = append(s.out.Wanted, Wanted{Claim: c.ID, Kept: c.Kept()})
+}
+
 func (s *lockSink) Queue(order uint64, row []byte) { s.tx.Set(tableClaim, s.key(order), row) }
 func (s *lockSink) Settle(order uint64)            { s.tx.Unset(tableClaim, s.key(order)) }
 
@@ -110,7 +114,7 @@ func (g *grants) claimed(c *locks.Claim) *Claimed {
 }
 
 func (g *grants) describe(d *Claimed, c *locks.Claim) {
-	d.ID, d.Granted = c.ID, c.Granted()
+	d.ID, d.Granted, d.Any, d.Kept = c.ID, c.Granted(), c.Any(), c.Kept()
 	d.Names = c.Names(d.one[:0])
 	if d.Granted {
 		d.Token, d.Revision, d.Since = c.Token, c.Revision, c.Since
@@ -174,7 +178,13 @@ func (g *grants) expireOne() {
 	}
 	var c *locks.Claim
 	g.change(func(at locks.Step) { _, c = g.locks.Expire(at) })
-	if c != nil {
+	switch {
+	case c == nil:
+	case c.Brief():
+		p := refuseClaim(g.locks.InTheWay(c))
+		p.Revision = g.store.Revision()
+		g.claimOver(kindAcquire, c, p)
+	default:
 		g.expired(kindAcquire, c, "the claim was not granted before its wait ended")
 	}
 }
@@ -203,6 +213,17 @@ func (g *grants) waiting(of []*sessions.Session, pick func(*sessions.Session, ri
 		})
 	}
 	return claims, candidates
+}
+
+// recallKept has sessions give back the locks that they keep, as far as pick chooses them.
+func (g *grants) recallKept(of []*sessions.Session, pick func(*sessions.Session, rights.Kind, ...locks.Name) bool) {
+	for _, s := range of {
+		g.locks.Claims(s.ID, func(c *locks.Claim) {
+			if c.Kept() && pick(s, rights.Locks, c.First()) {
+				(*lockSink)(g).Wanted(c)
+			}
+		})
+	}
 }
 
 // withdraw cancels waiting claims and candidacies without granting one of them: the latest claim goes

@@ -38,6 +38,7 @@ import (
 //	   issuers with the same URL, and those with whom people log in ([rights.Issuer.Apart])
 //	   claims without labels have those of their session ([Header])
 //	   wall time that the nodes agree on, and correct ([wallTime])
+//	   claims for any of several locks, under other grants, and for kept locks ([Acquire]); values of locks ([Proclaim])
 //
 // What an entry does at a level never changes once a program with that level is in use: a recorded log with
 // the hash of its state stays with each addition.
@@ -109,13 +110,15 @@ func Needs(op Op) Level {
 }
 
 // Fit reports whether a cell of a level can apply a command. To make it fit, it removes what the cell can do without: that
-// a holder has ended, the name of the operator if the history of that level has none, and what tells issuers with one URL
+// a holder has ended or would keep its lock, the grants of a claim's caller, the name of the operator if the history of that level has none, and what tells issuers with one URL
 // apart.
 func Fit(op Op, l Level) bool {
 	if Needs(op) <= l {
 		return true
 	}
 	switch o := op.(type) {
+	case *Acquire:
+		o.Under, o.Keep = nil, false
 	case *Release:
 		o.Ended = false
 	case *Resign:

@@ -98,6 +98,7 @@ func (m *Machine) Begin() {
 	clear(m.changes)
 	m.changes = m.changes[:0]
 	m.out.Results, m.out.Events, m.out.Hashes, m.out.Changes = again(m.out.Results), again(m.out.Events), m.out.Hashes[:0], nil
+	m.out.Wanted = again(m.out.Wanted)
 }
 
 // again empties a list and keeps its memory. If the last entries needed little of much memory, it

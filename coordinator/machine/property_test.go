@@ -246,7 +246,7 @@ func alike(first, again Op) bool {
 	switch a := first.(type) {
 	case *Acquire:
 		b, ok := again.(*Acquire)
-		return ok && slices.Equal(a.Items, b.Items)
+		return ok && (slices.Equal(a.Items, b.Items) || (a.Any || b.Any) && slices.ContainsFunc(a.Items, func(it locks.Item) bool { return slices.Contains(b.Items, it) }))
 	case *Campaign:
 		b, ok := again.(*Campaign)
 		return ok && a.Name == b.Name
@@ -286,12 +286,13 @@ func sameOutcome(first, again Reply) bool {
 		return spelt(first) == spelt(again)
 	}
 	if again.Claim == nil { // it has ended since
-		return again.Code == ClaimCancelled || again.Code == WaitTimedOut || again.Code == ClaimBroken || again.Code == ClaimTransferred || again.Code == ClaimExpired
+		return again.Code == ClaimCancelled || again.Code == WaitTimedOut || again.Code == ClaimBroken || again.Code == ClaimTransferred || again.Code == ClaimExpired ||
+			again.Code == Held && !first.Claim.Granted // it waited for a kept lock
 	}
 	a, b := *first.Claim, *again.Claim
 	a.Left, b.Left = 0, 0 // time passes
 	if !a.Granted {
-		return a.ID == b.ID && slices.Equal(a.Names, b.Names)
+		return a.ID == b.ID && (slices.Equal(a.Names, b.Names) || a.Any && b.Granted && len(b.Names) == 1 && slices.Contains(a.Names, b.Names[0]))
 	}
 	return fmt.Sprint(a) == fmt.Sprint(b)
 }

@@ -141,7 +141,11 @@ func (a *accounts) beyondClaims(q *locks.Request) (Reply, bool) {
 	if !a.authority.rights.Limits() {
 		return Reply{}, false
 	}
-	return a.beyondTurn(q.ID.Session, len(q.Items), a.grants.locks.Free(q), q.Try)
+	items, free := len(q.Items), a.grants.locks.Free(q) || a.grants.locks.Yields(q)
+	if q.Any && free {
+		items = 1
+	}
+	return a.beyondTurn(q.ID.Session, items, free, q.Try)
 }
 
 // beyondCandidacy is beyondClaims for a candidate.

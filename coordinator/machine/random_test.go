@@ -25,7 +25,8 @@ type writer struct {
 	led      []led
 	acked    map[sessions.ID]sessions.Sequence // what it claims to have
 	level    Level
-	lawless  bool // no rights are changed
+	released grant // the last one
+	lawless  bool  // no rights are changed
 }
 
 type grant struct {
@@ -113,6 +114,10 @@ func (w *writer) fresh() Op {
 	if w.level == Newest && !w.lawless && w.draw(30, "rights") == 0 {
 		return w.changeRights()
 	}
+	if n := len(w.granted); w.level >= 4 && n > 0 && w.draw(20, "value") == 0 {
+		g := w.granted[n-1-w.draw(min(n, 3), "grant")]
+		return &Proclaim{Leadership: Leadership{w.once(g.session), g.name, g.token}, Value: fmt.Append(nil, w.request), OfLock: true}
+	}
 	switch k := w.draw(34, "kind"); {
 	case k < 2 || w.opened == 0:
 		w.opened++
@@ -146,6 +151,9 @@ func (w *writer) fresh() Op {
 		if slices.ContainsFunc(o.Items, func(it locks.Item) bool { return it.Mode != locks.Exclusive }) {
 			o.Least = 0
 		}
+		if w.level >= 4 {
+			w.vary(o)
+		}
 		return o
 	case k < 16:
 		id := w.session()
@@ -153,7 +161,8 @@ func (w *writer) fresh() Op {
 		if n := len(w.granted); n > 0 && w.draw(8, "wrong") > 0 {
 			g := w.granted[n-1-w.draw(min(n, 12), "grant")]
 			o.Session, o.Name, o.Token = g.session, g.name, g.token
-			o.Request = w.once(g.session)
+			o.Request, w.released = w.once(g.session), g
+			o.Token += locks.Token(w.draw(4, "of a block") / 3)
 		}
 		o.Ended = w.ended()
 		return o
@@ -181,6 +190,22 @@ func (w *writer) fresh() Op {
 		return &Configure{QuotaBytes: MinQuota, KeepRevisions: uint64(w.draw(40, "revisions")), KeepMillis: 1000, Initial: w.draw(2, "initial") == 0}
 	}
 	return &Hash{}
+}
+
+// vary makes a claim one for any of its locks, one under a grant, or one to keep the lock that was released last.
+func (w *writer) vary(o *Acquire) {
+	if n := len(w.granted); n > 0 && w.draw(3, "under") == 0 {
+		o.Under = []locks.Token{w.granted[n-1-w.draw(min(n, 6), "grant")].token}
+	}
+	switch g := w.released; w.draw(4, "vary") {
+	case 0:
+		o.Any = true
+	case 1, 2:
+		if g.session != 0 {
+			o.Request, o.Hold, o.Keep = w.once(g.session), Hold{}, true
+			o.Items = []locks.Item{{Name: g.name, Mode: locks.Mode(w.draw(2, "mode"))}}
+		}
+	}
 }
 
 // hold draws bounds of a hold, which are malformed below level 3.
@@ -272,6 +297,9 @@ func kept(out Output) []string {
 			p, e.Reply = *e.Reply, nil
 		}
 		l = append(l, fmt.Sprintf("event %+v %s", e, spelt(p)))
+	}
+	for _, x := range out.Wanted {
+		l = append(l, fmt.Sprintf("wanted %+v", x))
 	}
 	for _, h := range out.Hashes {
 		l = append(l, fmt.Sprintf("hash %d %d %x", h.Index, h.Revision, sha256.Sum256(read(h.State))))

@@ -39,6 +39,12 @@ const (
 	counterGap   = 1 << 32
 )
 
+// ceiling is the token that no block may exceed at a wall time, because blocks could count faster than counterRate. Every renewed
+// cell continues above it, also with a clock that is far behind.
+func ceiling(millis int64) locks.Token {
+	return locks.Token(max(counterGap/2, uint64(max(0, millis/1000-counterEpoch))*counterRate))
+}
+
 // maxCounter is the largest counter of a state that can be renewed.
 const maxCounter = 1 << 62
 

@@ -37,6 +37,7 @@ const (
 	NotEnabled       Code = 28
 	ClaimExpired     Code = 31
 	PermissionDenied Code = 33
+	Deadlock         Code = 34
 
 	// Outdated: since the node judged the command, rights were restricted, or a transaction has far more to look at. It had no effect.
 	// The node judges it again; no client gets this code.
@@ -99,17 +100,23 @@ type Reply struct {
 	Resource      rights.Resource // refused: what that quota limits; 0: it was no quota
 	Cause         Cause           // refused with InvalidArgument; not remembered
 	Operator      *locks.Note     // the operator who ended a grant, and why
+	Circle        []locks.Link    // of a Deadlock: up to MaxCircle steps, the first ones and the last. Number counts all.
 
 	Txn *store.TxnResult
 
 	Audit []AuditEvent // that the command has added; a repeated one adds none
 }
 
+// MaxCircle is how many steps of a deadlock a refusal names.
+const MaxCircle = 8
+
 // Claimed is the state of a claim, waiting or granted.
 type Claimed struct {
 	ID          locks.ClaimID
 	Granted     bool
 	Election    bool // it is a candidacy, and Names has the one election
+	Any         bool // it waits for one of its locks
+	Kept        bool // it has a block of tokens, from Token on
 	Names       []locks.Name
 	Term        uint64 // of a leader
 	Token       locks.Token
@@ -142,6 +149,7 @@ const (
 	hasOperator
 	hasTxn
 	hasResource
+	hasCircle // level 4
 )
 
 // fielded is a flag in the byte of the code: the reply has the form of level 3.
@@ -188,6 +196,10 @@ func (p *Reply) append(b []byte, l Level) []byte {
 		b = appendTxnResult(b, p.Txn)
 	}
 	number(hasResource, uint64(p.Resource))
+	number(hasCircle, uint64(len(p.Circle)))
+	for i := range p.Circle {
+		b = p.Circle[i].Append(b)
+	}
 	binary.BigEndian.PutUint16(b[at:], has)
 	return b
 }
@@ -227,6 +239,9 @@ func readFields(code Code, r *record.Reader) Reply {
 		p.Txn = readTxnResult(r, 1)
 	}
 	p.Resource = rights.Resource(number(hasResource))
+	for range min(number(hasCircle), MaxCircle) {
+		p.Circle = append(p.Circle, locks.ReadLink(r))
+	}
 	return p
 }
 
@@ -304,6 +319,12 @@ type Event struct {
 	Reply    *Reply // ClaimGranted and ClaimOver; most events are keep-alives and have none
 }
 
+// Wanted is a grant behind which a claim has begun to wait, as the first one; or a kept lock that its holder may no longer acquire.
+type Wanted struct {
+	Claim locks.ClaimID
+	Kept  bool // its client has to give it back as soon as it is idle
+}
+
 // Pinned is the state at a Hash command. The caller hashes it while further entries are
 // applied, and must close State.
 type Pinned struct {
@@ -317,6 +338,7 @@ type Pinned struct {
 type Output struct {
 	Results []Result
 	Events  []Event
+	Wanted  []Wanted
 	Hashes  []Pinned
 	Changes []store.Event // of the revisioned spaces, for watchers
 }

@@ -23,8 +23,9 @@ import (
 //	    open NONCE ttl=MS [label=KEY:VALUE]
 //	    lease NONCE ttl=MS [id=SESSION]
 //	    close SESSION | end SESSION REASON
-//	    acquire SESSION SEQUENCE LOCK[:shared|:PERMITS/CAPACITY]… [try] [wait=MS] [delay=MS] [least=MS] [most=MS] [acked=N] [label=…]
+//	    acquire SESSION SEQUENCE LOCK[:shared|:PERMITS/CAPACITY]… [any] [keep] [under=TOKEN] [try] [wait=MS] [delay=MS] [least=MS] [most=MS] [acked=N] [label=…]
 //	    release SESSION SEQUENCE LOCK TOKEN [acked=N]
+//	    value SESSION SEQUENCE LOCK TOKEN VALUE
 //	    cancel SESSION SEQUENCE CLAIM [acked=N]
 //	    break LOCK TOKEN REASON
 //	    campaign SESSION SEQUENCE ELECTION VALUE [priority=N] [preempt] [tenure=MS] [aging=MS] [try] [wait=MS] [delay=MS] [least=MS] [most=MS] [acked=N]
@@ -169,6 +170,11 @@ func (s *script) entry(d *datadriven.TestData) string {
 	for _, e := range out.Events {
 		fmt.Fprintf(&l, "→ session %d: %s\n", e.Session, event(e))
 	}
+	for _, x := range out.Wanted {
+		if x.Kept {
+			fmt.Fprintf(&l, "→ session %d: claim %d: give it back\n", x.Claim.Session, x.Claim.Sequence)
+		}
+	}
 	return l.String()
 }
 
@@ -181,7 +187,7 @@ func number(s string) uint64 {
 func options(words []string) (rest []string, o map[string]string) {
 	o = map[string]string{}
 	for _, w := range words {
-		if key, value, ok := strings.Cut(w, "="); ok || w == "try" || w == "preempt" || w == "initial" || w == "ended" {
+		if key, value, ok := strings.Cut(w, "="); ok || w == "try" || w == "preempt" || w == "initial" || w == "ended" || w == "any" || w == "keep" {
 			o[key] = value
 		} else {
 			rest = append(rest, w)
@@ -222,6 +228,11 @@ func parse(words []string) Op {
 	case "acquire":
 		_, try := o["try"]
 		op := &Acquire{Request: request(), Try: try, Wait: number(o["wait"]), Delay: number(o["delay"]), Labels: labels, Hold: hold}
+		_, op.Any = o["any"]
+		_, op.Keep = o["keep"]
+		if t := number(o["under"]); t != 0 {
+			op.Under = []locks.Token{locks.Token(t)}
+		}
 		for _, x := range w[3:] {
 			op.Items = append(op.Items, item(x))
 		}
@@ -241,8 +252,8 @@ func parse(words []string) Op {
 		_, op.Try = o["try"]
 		_, op.Preempt = o["preempt"]
 		return op
-	case "proclaim":
-		return &Proclaim{Leadership: Leadership{request(), locks.Name(w[3]), locks.Token(at(4))}, Value: []byte(w[5])}
+	case "proclaim", "value":
+		return &Proclaim{Leadership: Leadership{request(), locks.Name(w[3]), locks.Token(at(4))}, Value: []byte(w[5]), OfLock: w[0] == "value"}
 	case "resign":
 		_, ended := o["ended"]
 		return &Resign{Ended: Ended(ended), Leadership: Leadership{request(), locks.Name(w[3]), locks.Token(at(4))}, Reason: strings.Join(w[5:], " ")}
@@ -289,7 +300,7 @@ var codes = map[Code]string{
 	WaitTimedOut: "WAIT_TIMED_OUT", ClaimCancelled: "CLAIM_CANCELLED", NotHolder: "NOT_HOLDER", TokenMismatch: "TOKEN_MISMATCH",
 	LimitReached: "LIMIT_REACHED", NoSpace: "NO_SPACE", Compacted: "COMPACTED", FutureRevision: "FUTURE_REVISION",
 	NotFound: "NOT_FOUND", CapacityMismatch: "CAPACITY_MISMATCH", ClaimBroken: "CLAIM_BROKEN",
-	ClaimTransferred: "CLAIM_TRANSFERRED", AgingMismatch: "AGING_MISMATCH", ClaimExpired: "CLAIM_EXPIRED",
+	ClaimTransferred: "CLAIM_TRANSFERRED", AgingMismatch: "AGING_MISMATCH", ClaimExpired: "CLAIM_EXPIRED", Deadlock: "DEADLOCK",
 }
 
 func reply(p Reply) string {
@@ -303,6 +314,9 @@ func reply(p Reply) string {
 	case p.Code != OK:
 		add(true, "%s: %s;", codes[p.Code], p.Message)
 		add(p.Session != 0, "held by session %d, token %d, since %d, labels %v, place %d;", p.Session, p.Token, p.Since, p.Labels, p.Position)
+		for _, step := range p.Circle {
+			add(true, "%q (%s);", step.Name, step.Who())
+		}
 	case p.Claim != nil:
 		add(true, "%s;", claimed(p.Claim))
 	case p.Txn != nil:
@@ -326,9 +340,15 @@ func claimed(c *Claimed) string {
 	if c.Election {
 		s += fmt.Sprintf(", term %d", c.Term)
 	}
+	if c.Kept {
+		s += ", a block"
+	}
 	if p := c.Predecessor; p.Token != 0 {
 		s += fmt.Sprintf(", after token %d of session %d (%v)", p.Token, p.Session, p.Ended)
-		if c.Election {
+		if p.Kept() {
+			s += fmt.Sprintf(" up to token %d", p.Newest())
+		}
+		if c.Election || p.Value != "" {
 			s += fmt.Sprintf(" with %q", p.Value)
 		}
 	}

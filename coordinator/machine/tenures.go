@@ -166,7 +166,8 @@ func (t *tenures) dropped(e *store.Event) {
 }
 
 // superseded reports whether a lock has had TenuresOfLock others since a change. Each change begins or ends a tenure, or ends a
-// delay; there is at most one delay for each end, and one begin for each end and each present holder.
+// delay; there is at most one delay for each end, and one begin for each end and each present holder. That does not hold for a
+// lock with values, which change any number of times.
 func (t *tenures) superseded(e *store.Event) bool {
 	now, ok := t.store.Get(store.Locks, e.Record.Key)
 	if !ok || now.Create != e.Record.Create || now.Version-e.Record.Version < 3*TenuresOfLock {
@@ -176,7 +177,14 @@ func (t *tenures) superseded(e *store.Event) bool {
 	if l := t.held.Get(locks.Name(e.Record.Key)); l != nil {
 		holders = l.Holders()
 	}
-	return now.Version-e.Record.Version >= uint64(3*TenuresOfLock+holders)
+	return now.Version-e.Record.Version >= uint64(3*TenuresOfLock+holders) && !t.valued(now)
+}
+
+// valued reports whether the holder of a lock has proclaimed a value, or the last one has.
+func (t *tenures) valued(rec store.Record) bool {
+	r := &t.leaving.now
+	t.row = append(t.row[:0], rec.Value...)
+	return r.Read(t.row) == nil && (r.Last.Value != "" || len(r.Holders) == 1 && r.Holders[0].Value != "")
 }
 
 // keep adds tenures to the row of a lock, and drops others that are too many.

@@ -46,7 +46,7 @@ func (c *catalogue) usual(r *lockRow) int64 {
 func median(tenures []machine.PastTenure) int64 {
 	var lasted []int64
 	for _, t := range tenures {
-		if t.Since != 0 {
+		if t.Since != 0 && !t.Kept() {
 			lasted = append(lasted, t.Until-t.Since)
 		}
 	}
