@@ -211,9 +211,10 @@ func keyValueOf(rec store.Record) *api.KeyValue {
 }
 
 func decodeTxn(q *api.TxnRequest) (*machine.Txn, *api.Error) {
-	ops := 0
+	ops := txnOps{most: store.Newest().Of(&store.Txn{Large: q.GetLarge()}).Ops}
 	t, e := storeTxn(q, 1, &ops)
-	return &machine.Txn{Request: requestOf(q), Txn: t}, e
+	t.Large = q.GetLarge()
+	return &machine.Txn{Request: requestOf(q), Txn: t, Serializable: q.GetSerializable()}, e
 }
 
 func encodeTxn(s *cellServer, c *call, _ *machine.Txn, p *machine.Reply) *api.Response {
@@ -221,13 +222,16 @@ func encodeTxn(s *cellServer, c *call, _ *machine.Txn, p *machine.Reply) *api.Re
 	return nil
 }
 
-func storeTxn(q *api.TxnRequest, depth int, ops *int) (t store.Txn, e *api.Error) {
+// txnOps counts the compares and operations of a transaction.
+type txnOps struct{ n, most int }
+
+func storeTxn(q *api.TxnRequest, depth int, ops *txnOps) (t store.Txn, e *api.Error) {
 	if depth > store.MaxDepth {
 		return t, because(api.Cause_TOO_MANY_OPERATIONS, "transactions nested more than %d deep, which is the limit", store.MaxDepth)
 	}
-	*ops += len(q.GetCompares()) + len(q.GetSuccess()) + len(q.GetFailure())
-	if *ops > store.MaxOps {
-		return t, because(api.Cause_TOO_MANY_OPERATIONS, "a transaction with %d compares and operations or more: at most %d are allowed", *ops, store.MaxOps)
+	ops.n += len(q.GetCompares()) + len(q.GetSuccess()) + len(q.GetFailure())
+	if ops.n > ops.most {
+		return t, because(api.Cause_TOO_MANY_OPERATIONS, "a transaction with %d compares and operations or more: at most %d are allowed", ops.n, ops.most)
 	}
 	for i, x := range q.GetCompares() {
 		if x.GetTarget() < api.Compare_VALUE || x.GetTarget() > api.Compare_HELD_LOCK ||
@@ -246,7 +250,7 @@ func storeTxn(q *api.TxnRequest, depth int, ops *int) (t store.Txn, e *api.Error
 	return t, e
 }
 
-func storeOps(list []*api.Op, depth int, ops *int) ([]store.Op, *api.Error) {
+func storeOps(list []*api.Op, depth int, ops *txnOps) ([]store.Op, *api.Error) {
 	var out []store.Op
 	for i, x := range list {
 		var op store.Op
@@ -262,6 +266,7 @@ func storeOps(list []*api.Op, depth int, ops *int) ([]store.Op, *api.Error) {
 			op.Put = &store.PutOp{
 				Key: string(p.GetKey()), Value: p.GetValue(), Session: p.GetSession(),
 				Prev: p.GetPrev(), KeepValue: p.GetKeepValue(), KeepSession: p.GetKeepSession(),
+				Counter: string(p.GetCounter()), Numbered: p.GetNumbered(),
 			}
 		case *api.Op_Delete:
 			d := x.Delete

@@ -54,6 +54,10 @@ func (ts transactions) run(c *call, op *machine.Txn, propose func(op *machine.Tx
 	r.then = func(read *store.TxnReading) {
 		ts.room(c, read.Returned(), func() { ts.answer(c, op, read.Result()) })
 	}
+	if op.Serializable && op.Session == 0 {
+		r.step(fewVisited)
+		return
+	}
 	ts.reads.then(c, func() {
 		if op.Session != 0 && ts.machine().Sessions().Get(op.Session) == nil {
 			ts.refuse(c, sessionNotFound(op.Session))
@@ -171,7 +175,7 @@ func (w *txnWriter) op(op store.Op, x *store.OpResult) *api.OpResult {
 		w.lists = append(w.lists, recordList{space, x.Range.Records, &r.Kvs})
 		return &api.OpResult{Result: &api.OpResult_Range{Range: r}}
 	case x.Put != nil:
-		p := &api.PutResult{}
+		p := &api.PutResult{Key: []byte(x.Put.Key)}
 		if x.Put.Prev.Exists() {
 			p.Prev = keyValueOf(x.Put.Prev)
 		}

@@ -108,7 +108,7 @@ func (n *Needs) txn(t *store.Txn) {
 			case x.Range != nil:
 				n.Rights = append(n.Rights, Look(x.Range.Space, x.Range.Key, x.Range.End))
 			case x.Put != nil:
-				n.write(x.Put.Key, "", x.Put.Prev)
+				n.put(x.Put)
 				if x.Put.Session != 0 {
 					n.Sessions = append(n.Sessions, Session{ID: sessions.ID(x.Put.Session), Takes: true})
 				}
@@ -118,6 +118,18 @@ func (n *Needs) txn(t *store.Txn) {
 				n.txn(x.Txn)
 			}
 		}
+	}
+}
+
+// put adds what a put needs for its key, whatever its number will be, and for its counter, which the number shows.
+func (n *Needs) put(p *store.PutOp) {
+	if p.Numbered {
+		n.write(p.Key+"0", p.Key+":", false)
+	} else {
+		n.write(p.Key, "", p.Prev)
+	}
+	if p.Counter != "" {
+		n.write(p.Counter, "", p.Numbered)
 	}
 }
 

@@ -255,6 +255,10 @@ func (w *writer) txn() Op {
 	if w.draw(3, "range") == 0 {
 		o.Txn.Failure[0] = store.Op{Delete: &store.DeleteOp{Key: key, End: "z"}}
 	}
+	if w.level >= 4 && w.draw(3, "counted") == 0 {
+		counted := &store.PutOp{Key: "y/q", Counter: []string{"y/count", "l"}[w.draw(2, "counter")], Numbered: w.draw(3, "numbered") > 0}
+		o.Txn.Failure, o.Txn.Large = append(o.Txn.Failure, store.Op{Put: counted}), w.draw(2, "large") == 0
+	}
 	if w.level >= 4 && w.draw(4, "light") == 0 {
 		o = o.WithoutRanges()
 	}

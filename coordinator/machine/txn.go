@@ -17,6 +17,8 @@ type Txn struct {
 	Txn store.Txn
 	// Digest is that of the request, if a node has changed it for the log; 0: it is as it was sent.
 	Digest uint32
+	// Serializable lets a node answer from its own state if nothing is written. It is not in the log.
+	Serializable bool
 }
 
 // WithoutRanges returns the transaction without its ranges, which still counts as the same request.
@@ -47,6 +49,12 @@ func (o *Txn) appendFields(block []byte) []byte {
 	if o.Digest != 0 {
 		block = appendDigest(block, o.Digest)
 	}
+	if counters := appendCounters(nil, &o.Txn); len(counters) > 0 {
+		block = record.AppendField(block, record.TxnCounters, counters)
+	}
+	if o.Txn.Large {
+		block = record.AppendField(block, record.TxnLarge, "")
+	}
 	return block
 }
 
@@ -56,6 +64,10 @@ func (o *Txn) readField(f record.Field, value *record.Reader) bool {
 		o.Txn.Most = int(min(value.Uint(), store.MaxVisited))
 	case record.Digest:
 		o.Digest = readDigest(value)
+	case record.TxnCounters:
+		readCounters(value, &o.Txn)
+	case record.TxnLarge:
+		o.Txn.Large = true
 	default:
 		return false
 	}
@@ -66,8 +78,10 @@ func (*Txn) kind() byte { return kindTxn }
 
 func (o *Txn) append(b []byte) []byte { return appendTxn(o.Request.append(b), &o.Txn) }
 
-func (o *Txn) read(r *record.Reader) { o.readWithin(r, store.Newest()) }
-func (o *Txn) check() error          { return o.checkWithin(store.Newest()) }
+// read allows what a large transaction may have, as the field that says so is read later. check refuses the others.
+func (o *Txn) read(r *record.Reader) { o.readWithin(r, store.Newest().Of(&store.Txn{Large: true})) }
+
+func (o *Txn) check() error { return o.checkWithin(store.Newest()) }
 
 // readWithin and checkWithin are read and check for the bounds of a level.
 func (o *Txn) readWithin(r *record.Reader, b store.Bounds) {
@@ -203,6 +217,7 @@ const (
 	opPut
 	opDelete
 	opTxn
+	opNumbered // only as a result
 )
 
 func appendOp(b []byte, op *store.Op) []byte {
@@ -316,6 +331,8 @@ func appendTxnResult(b []byte, t *store.TxnResult) []byte {
 			b = record.AppendBool(b, x.Range.More)
 			b = record.AppendUint(b, x.Range.Revision)
 			b = appendRecords(b, x.Range.Records)
+		case x.Put != nil && x.Put.Key != "":
+			b = record.AppendString(append(b, opNumbered), x.Put.Key)
 		case x.Put != nil:
 			b = appendRecords(append(b, opPut), []store.Record{x.Put.Prev})
 		case x.Delete != nil:
@@ -396,6 +413,8 @@ func readTxnResult(r *record.Reader, depth int) *store.TxnResult {
 			if l := readRecords(r); len(l) == 1 {
 				x.Put.Prev = l[0]
 			}
+		case opNumbered:
+			x.Put = &store.PutResult{Key: r.String()}
 		case opDelete:
 			x.Delete = &store.DeleteResult{Deleted: r.Uint()}
 			x.Delete.Prevs = readRecords(r)

@@ -22,6 +22,8 @@ type budget struct {
 	wide  bool // a chosen operation reads or deletes a range, or reads the past
 	parts int  // how many of them return or delete records
 
+	counted bool // a chosen put has a counter
+
 	puts []Record // that are put, in the order of their keys
 	gone []span   // that are deleted, in the order of their first key
 }
@@ -81,6 +83,7 @@ func (b *budget) note(op *Op) {
 		counts = !op.Range.CountOnly
 	case op.Put != nil:
 		counts = op.Put.Prev
+		b.counted = b.counted || op.Put.Counter != ""
 	case op.Delete != nil:
 		b.wide = b.wide || op.Delete.End != ""
 		counts = true
@@ -219,6 +222,8 @@ const (
 	MaxOps   = 512            // compares and operations of a transaction, nested ones included
 	MaxDepth = 16             // levels of transactions within a transaction, the outermost included
 
+	MaxLargeOps = 8192 // in place of MaxOps, for a transaction that is Large
+
 	// Of all compares and operations of a transaction together.
 	MaxVisited     = 1 << 20  // records that are compared, counted, read or deleted; of a past range also the changes since then
 	MaxReturned    = 2 << 20  // bytes of the records that are returned: their keys, their values, and recordOverhead each
@@ -242,6 +247,14 @@ func Newest() Bounds { return Bounds{MaxValue, MaxOps, MaxDepth} }
 
 // Released returns those of the first release.
 func Released() Bounds { return Bounds{1 << 20, 128, 4} }
+
+// Of returns the bounds for a transaction, which are wider if it is large.
+func (b Bounds) Of(txn *Txn) Bounds {
+	if txn.Large {
+		b.Ops = MaxLargeOps
+	}
+	return b
+}
 
 // Allow reports whether a transaction keeps to the bounds.
 func (b Bounds) Allow(txn *Txn) bool {

@@ -18,7 +18,7 @@ func (s *Store) Check() error {
 	c.walk()
 	c.chunks()
 	c.replay()
-	if err := s.paths.check(); err != nil {
+	if err := errors.Join(s.paths.check(), s.tallies.check(&s.rows)); err != nil {
 		c.fail("%v", err)
 	}
 	return errors.Join(c.errs...)

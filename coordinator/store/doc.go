@@ -51,6 +51,9 @@
 // A snapshot is walked in pieces while writes go on: the first change of a row
 // that the walk has not reached keeps the old row for the walk.
 //
+// A read that only counts the keys under a prefix with a slash at its end visits
+// them once. From then on the store keeps that count, outside of its state.
+//
 // # Reasons
 //
 //   - buntdb is a good ordered store in memory. Its file is not used: it has no

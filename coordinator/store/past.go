@@ -129,12 +129,13 @@ func (s *Store) past(space Space, key string, rev uint64, look func() bool) Reco
 // Reading answers a query as Range does, but in steps, between which the store may change. The
 // answer is that of the revision at which it began.
 type Reading struct {
-	s     *Store
-	past  *past // of the range, or of more
-	q     Query // from its Key on nothing has been read yet
-	pick  picker
-	lists *HolderLists // nil: not needed
-	ended bool         // there are no more records to take
+	s      *Store
+	past   *past // of the range, or of more
+	q      Query // from its Key on nothing has been read yet
+	pick   picker
+	lists  *HolderLists // nil: not needed
+	ended  bool         // there are no more records to take
+	prefix string       // whose count may come from the tallies; empty: none
 
 	visited int // records
 	changes int // that were looked at
@@ -149,7 +150,9 @@ func (s *Store) Read(q Query) (*Reading, error) {
 	if at.Revision == 0 {
 		at.Revision = s.revision
 	}
-	return s.read(q, pastOf(at.span()), nil), nil
+	r := s.read(q, pastOf(at.span()), nil)
+	r.tally()
+	return r, nil
 }
 
 // span is the query with the end of its range also for a single key.
@@ -198,8 +201,10 @@ func (r *Reading) Step(most int) (done bool, err error) {
 	if r.lists != nil && !r.lists.past.learn(r.s, look(&r.changes)) || !r.past.learn(r.s, look(&r.changes)) {
 		return false, nil
 	}
+	r.recall()
 	for r.pick.settle(r.ended, upTo-r.Work()) {
 		if r.ended {
+			r.remember()
 			return true, nil
 		}
 		all := r.past.goOn(r.s, &r.q, look(&r.visited), func(rec Record) bool {

@@ -33,6 +33,7 @@ type rows struct {
 	records   [spaces]uint64          // how many records each space has
 	taken     [spaces]int64           // their part of bytes
 	snapshots []*Snapshot             // those not closed
+	tallies   tallies                 // of keys under prefixes
 	closed    bool                    // see Close
 }
 
@@ -139,6 +140,9 @@ func (r *rows) resize(by int) {
 func (r *rows) account(key string, more, bytes int) {
 	if key[0] == tableRecords {
 		r.records[key[1]] += uint64(more)
+		if more != 0 && Space(key[1]) == Keys {
+			r.tallies.note(key[2:], more)
+		}
 		r.taken[key[1]] += int64(bytes)
 	}
 	r.resize(bytes)

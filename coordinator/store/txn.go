@@ -51,6 +51,10 @@ type PutOp struct {
 	Prev        bool   // return the record as it was before
 	KeepValue   bool   // leave the value as it is; the key exists
 	KeepSession bool   // leave the owner as it is; the key exists
+	// Counter is a key that counts the put: its value, a decimal number, rises by one after the last operation of the
+	// transaction. An absent or empty one is 0. No other operation may write it.
+	Counter  string
+	Numbered bool // the count before this put is appended to Key, in ten digits or more; that key does not exist
 }
 
 // DeleteOp deletes a key of the Keys space or a range of keys.
@@ -77,6 +81,8 @@ type Txn struct {
 
 	// Most is how many records it may look at before its first write; 0: MaxVisited. Only the outermost transaction has it.
 	Most int
+	// Large allows MaxLargeOps in place of MaxOps. Only the outermost transaction has it.
+	Large bool
 	// Held answers TargetHeldLock; nil: no lock is held. Only the outermost transaction has it.
 	Held func(lock string, token uint64) bool
 	// Alive reports whether a session that will own a key exists; nil: all do. Only the
@@ -102,6 +108,7 @@ type OpResult struct {
 // PutResult answers a PutOp.
 type PutResult struct {
 	Prev Record // if asked for
+	Key  string // of a numbered put, with its number
 }
 
 // DeleteResult answers a DeleteOp.
@@ -114,7 +121,8 @@ type DeleteResult struct {
 // refused is refused before the first write: on an error nothing has happened.
 // These errors do not depend on the state: ErrTooManyOps, ErrTooDeep, ErrInvalidOp,
 // ErrKeyBounds, ErrValueBounds, ErrSpace and ErrDuplicateKey. These do: ErrKeyNotFound
-// (to keep the value or owner of an absent key), ErrSessionAbsent, ErrFuture,
+// (to keep the value or owner of an absent key), ErrSessionAbsent, ErrFuture, ErrDuplicateKey and
+// ErrInvalidOp (of counters and numbered keys),
 // ErrCompacted, ErrPathKeys, ErrPathBytes, ErrOutgrown (past Most) and ErrTooLarge
 // (past MaxVisited, MaxReturned, MaxDeleted or MaxDropped).
 func (t *Tx) Txn(txn Txn) (TxnResult, error) {
@@ -124,8 +132,12 @@ func (t *Tx) Txn(txn Txn) (TxnResult, error) {
 	b := budget{t: t, most: txn.Most}
 	defer t.s.paths.forget()
 	way, err := t.choose(&b, &txn, &txn)
+	plain, counters := &txn, 0
+	if err == nil && b.counted {
+		plain, counters, err = t.count(&txn, way)
+	}
 	if err == nil && b.exhaustible() {
-		err = b.weigh(&txn, way)
+		err = b.weigh(plain, way)
 	}
 	if err == nil {
 		err = t.s.paths.room()
@@ -133,7 +145,9 @@ func (t *Tx) Txn(txn Txn) (TxnResult, error) {
 	if err != nil {
 		return TxnResult{}, fmt.Errorf("txn: %w", err)
 	}
-	return t.carryOut(&txn, way), nil
+	result := t.carryOut(plain, way)
+	result.Results = result.Results[:len(result.Results)-counters]
+	return result, nil
 }
 
 // way is the branch that a transaction takes, and the ways of the transactions nested in
@@ -171,7 +185,9 @@ func (t *Tx) choose(b *budget, root, txn *Txn) (way, error) {
 		case op.Range != nil:
 			err = t.s.checkQuery(*op.Range)
 		case op.Put != nil:
-			t.s.paths.grow(op.Put)
+			if !op.Put.unresolved() {
+				t.s.paths.grow(op.Put)
+			}
 			err = t.checkPut(root, op.Put)
 		case op.Txn != nil:
 			var n way
@@ -263,6 +279,9 @@ func (t *Tx) carryOutPut(op *PutOp) *PutResult {
 	prev := t.put(Keys, op.Key, value, session)
 	if !op.Prev {
 		prev = Record{}
+	}
+	if op.Numbered {
+		return &PutResult{Key: op.Key}
 	}
 	return &PutResult{Prev: prev}
 }

@@ -10,7 +10,7 @@ import (
 // checkTxn checks a transaction without the state.
 func checkTxn(txn *Txn, b Bounds) error {
 	ops := 0
-	if err := b.checkShape(txn, 1, &ops); err != nil {
+	if err := b.Of(txn).checkShape(txn, 1, &ops); err != nil {
 		return err
 	}
 	for _, branch := range [][]Op{txn.Success, txn.Failure} {
@@ -117,6 +117,9 @@ func (op *PutOp) check(b Bounds) error {
 	if op.KeepSession && op.Session != 0 {
 		return fmt.Errorf("put of key %q: %w: a session and to keep the session", op.Key, ErrInvalidOp)
 	}
+	if err := op.checkCounter(); err != nil {
+		return err
+	}
 	return checkWrite(Keys, op.Key, len(op.Value), b.Value)
 }
 
@@ -124,7 +127,8 @@ func (op *PutOp) check(b Bounds) error {
 // transactions go, and the ranges that it may delete.
 type writes struct {
 	puts map[string]struct{}
-	dels []*DeleteOp
+	gone map[string]struct{} // single keys
+	dels []*DeleteOp         // ranges
 }
 
 // put notes a key, unless it is written already.
@@ -132,6 +136,9 @@ func (w *writes) put(key string, except map[string]struct{}) error {
 	_, twice := w.puts[key]
 	if _, fine := except[key]; fine {
 		twice = false
+	}
+	if _, gone := w.gone[key]; gone {
+		twice = true
 	}
 	for _, d := range w.dels {
 		twice = twice || within(key, d.Key, d.End)
@@ -157,11 +164,15 @@ func (w *writes) putAll(keys, except map[string]struct{}) error {
 // also deleted by an operation of the same list or, for a nested transaction,
 // of one before it.
 func checkWrites(ops []Op) (writes, error) {
-	w := writes{puts: map[string]struct{}{}}
+	w := writes{puts: map[string]struct{}{}, gone: map[string]struct{}{}}
 	// 1. Deletes of this level.
 	for _, op := range ops {
-		if op.Delete != nil {
-			w.dels = append(w.dels, op.Delete)
+		switch d := op.Delete; {
+		case d == nil:
+		case d.End == "":
+			w.gone[d.Key] = struct{}{}
+		default:
+			w.dels = append(w.dels, d)
 		}
 	}
 	// 2. What nested ones write. Both ways of one may put the same key: only
@@ -185,10 +196,12 @@ func checkWrites(ops []Op) (writes, error) {
 			return w, err
 		}
 		w.dels = append(append(w.dels, success.dels...), failure.dels...)
+		maps.Copy(w.gone, success.gone)
+		maps.Copy(w.gone, failure.gone)
 	}
 	// 3. Puts of this level.
 	for _, op := range ops {
-		if op.Put != nil {
+		if op.Put != nil && !op.Put.unresolved() {
 			if err := w.put(op.Put.Key, nil); err != nil {
 				return w, err
 			}

@@ -16,6 +16,7 @@ type TxnReading struct {
 	held     map[*Compare]bool
 	made     []Event // what a completed transaction has changed, and the next operation does not see yet
 	complete bool
+	beside   bool // the log does not read the same again, so Work need not tell how long that takes
 
 	budget    budget
 	work      int // but for that of reading
@@ -50,7 +51,7 @@ const (
 
 // ReadTxn begins to read for a transaction that [CheckTxn] allows.
 func (s *Store) ReadTxn(txn *Txn) *TxnReading {
-	r := &TxnReading{s: s, txn: txn, held: map[*Compare]bool{}}
+	r := &TxnReading{s: s, txn: txn, held: map[*Compare]bool{}, beside: txn.ReadsOnly()}
 	r.begin()
 	return r
 }
@@ -82,7 +83,7 @@ func (r *TxnReading) hold(t *Txn) {
 
 // CompleteTxn begins to read the ranges that a result of the transaction lacks. ErrCompacted: that is too late.
 func (s *Store) CompleteTxn(txn *Txn, made *TxnResult) (*TxnReading, error) {
-	r := &TxnReading{s: s, txn: txn, revision: made.Revision, complete: true}
+	r := &TxnReading{s: s, txn: txn, revision: made.Revision, complete: true, beside: true}
 	if (&OpResult{Txn: made}).changes() > 0 {
 		r.revision-- // and then from one change to the next
 		r.made = s.ChangesAt(made.Revision)
@@ -276,6 +277,9 @@ func (r *TxnReading) read(q Query, upTo int) (done bool, err error) {
 			r.reading = r.s.read(q, pastOf(q.span()), nil)
 		} else {
 			r.reading = r.s.read(q, r.view(q.Space), r.view(Holders))
+		}
+		if r.beside {
+			r.reading.tally()
 		}
 	}
 	done, err = r.reading.Step(upTo - r.Work())

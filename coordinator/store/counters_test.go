@@ -1,0 +1,129 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+)
+
+// transact carries out a transaction in a revision of its own.
+func transact(s *Store, txn Txn) (TxnResult, error) {
+	tx := s.Begin()
+	defer tx.Commit()
+	tx.BeginRevision(1)
+	defer tx.EndRevision()
+	return tx.Txn(txn)
+}
+
+func numberedPut(key string) Op { return Op{Put: &PutOp{Key: key, Counter: "n", Numbered: true}} }
+
+func TestNumberedPuts(t *testing.T) {
+	s := New(Options{})
+	defer s.Close()
+	nested := &Txn{Compares: []Compare{{Target: TargetVersion, Key: "n", Number: 1}}, Success: []Op{numberedPut("never")}, Failure: []Op{numberedPut("q/b")}}
+	r, err := transact(s, Txn{Success: []Op{
+		numberedPut("q/a"), {Put: &PutOp{Key: "plain", Counter: "n"}}, {Txn: nested}, numberedPut("q/a"), {Range: &Query{Key: "q/", End: "q0"}},
+	}})
+	if err != nil || len(r.Results) != 5 {
+		t.Fatal(r, err)
+	}
+	got := []string{r.Results[0].Put.Key, r.Results[1].Put.Key, r.Results[2].Txn.Results[0].Put.Key, r.Results[3].Put.Key}
+	if want := []string{"q/a0000000000", "", "q/b0000000002", "q/a0000000003"}; !slices.Equal(got, want) || r.Results[2].Txn.Succeeded || r.Results[4].Range.Count != 3 {
+		t.Errorf("keys %q, want %q; %+v", got, want, r)
+	}
+	if n, _ := s.Get(Keys, "n"); n.Value != "4" || n.Version != 1 {
+		t.Errorf("the counter is %+v: it counts four puts, and is written once", n)
+	}
+	if err := s.Check(); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestNumberedPutsThatAreRefused(t *testing.T) {
+	s := New(Options{})
+	defer s.Close()
+	put := func(key, value string) Op { return Op{Put: &PutOp{Key: key, Value: []byte(value)}} }
+	if _, err := transact(s, Txn{Success: []Op{put("n", "7"), put("taken0000000007", ""), put("text", "seven"), put("last", "18446744073709551615")}}); err != nil {
+		t.Fatal(err)
+	}
+	s.Limit("small/", Usage{Keys: 1})
+	s.Count("small/", 10)
+	for name, c := range map[string]struct {
+		ops  []Op
+		want error
+	}{
+		"the key exists":         {[]Op{numberedPut("taken")}, ErrDuplicateKey},
+		"the key is put too":     {[]Op{numberedPut("q"), put("q0000000007", "")}, ErrDuplicateKey},
+		"the key is deleted":     {[]Op{numberedPut("q"), {Delete: &DeleteOp{Key: "q0", End: "r"}}}, ErrDuplicateKey},
+		"the counter is put":     {[]Op{numberedPut("q"), {Txn: &Txn{Success: []Op{put("n", "")}}}}, ErrDuplicateKey},
+		"the counter is deleted": {[]Op{numberedPut("q"), {Delete: &DeleteOp{Key: "n"}}}, ErrDuplicateKey},
+		"no counter":             {[]Op{{Put: &PutOp{Key: "q", Numbered: true}}}, ErrInvalidOp},
+		"no number":              {[]Op{{Put: &PutOp{Key: "q", Counter: "text"}}}, ErrInvalidOp},
+		"the last number":        {[]Op{{Put: &PutOp{Key: "q", Counter: "last"}}}, ErrInvalidOp},
+		"nothing to keep":        {[]Op{{Put: &PutOp{Key: "q", Counter: "n", Numbered: true, KeepValue: true}}}, ErrInvalidOp},
+		"no room for the number": {[]Op{numberedPut(string(make([]byte, MaxKey-5)))}, ErrKeyBounds},
+		"a quota of keys":        {[]Op{numberedPut("small/"), numberedPut("small/")}, ErrPathKeys},
+		"a quota of the counter": {[]Op{{Put: &PutOp{Key: "small/a", Counter: "small/n"}}}, ErrPathKeys},
+	} {
+		before := s.Revision()
+		if _, err := transact(s, Txn{Success: c.ops}); !errors.Is(err, c.want) || s.Revision() != before {
+			t.Errorf("%s: %v at revision %d, want %v at %d", name, err, s.Revision(), c.want, before)
+		}
+	}
+}
+
+func TestLargeTransaction(t *testing.T) {
+	s := New(Options{})
+	defer s.Close()
+	ops := slices.Repeat([]Op{numberedPut("q")}, MaxLargeOps)
+	for _, txn := range []Txn{{Success: ops[:MaxOps+1]}, {Success: ops, Failure: ops[:1], Large: true}} {
+		if _, err := transact(s, txn); !errors.Is(err, ErrTooManyOps) {
+			t.Errorf("%d operations, large %v: %v", len(txn.Success), txn.Large, err)
+		}
+	}
+	if _, err := transact(s, Txn{Success: ops, Large: true}); err != nil || s.Len(Keys) != MaxLargeOps+1 {
+		t.Errorf("%d keys: %v", s.Len(Keys), err)
+	}
+}
+
+// TestTallies: a count is right while keys come and go between its steps, and from the second one on it visits no key.
+func TestTallies(t *testing.T) {
+	s := New(Options{})
+	defer s.Close()
+	random := rand.New(rand.NewPCG(1, 2))
+	change := func() {
+		key := fmt.Sprintf("%s%d", []string{"d/", "d/", "d/e/", "d"}[random.IntN(4)], random.IntN(300))
+		op := Op{Put: &PutOp{Key: key}}
+		if random.IntN(3) == 0 {
+			op = Op{Delete: &DeleteOp{Key: key}}
+		}
+		if _, err := transact(s, Txn{Success: []Op{op}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for range 2000 {
+		change()
+	}
+	for i := range 100 {
+		prefix := []string{"d/", "d/e/"}[i%2]
+		q := Query{Key: prefix, End: PrefixEnd(prefix), CountOnly: true, Revision: s.Revision() - random.Uint64N(30)}
+		want, _ := s.Range(q)
+		r, err := s.Read(q)
+		for done := false; !done && err == nil; done, err = r.Step(10) {
+			change()
+		}
+		if err != nil || r.Result().Count != want.Count || (r.visited > 0) != (i < 2) {
+			t.Fatalf("count %d of %s: %d after %d visits, want %d: %v", i, prefix, r.Result().Count, r.visited, want.Count, err)
+		}
+	}
+	if err := s.Check(); err != nil {
+		t.Error(err)
+	}
+	// The log counts by visits, so the work of a transaction that writes must include them.
+	r := s.ReadTxn(&Txn{Success: []Op{{Put: &PutOp{Key: "k"}}, {Range: &Query{Key: "d/", End: "d0", CountOnly: true}}}})
+	if done, err := r.Step(MaxWork); !done || err != nil || r.Work() < minTally {
+		t.Errorf("work %d: %v, %v", r.Work(), done, err)
+	}
+}
