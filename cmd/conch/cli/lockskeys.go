@@ -14,13 +14,15 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// locksKeys lists the locks and elections that clients of etcd make of keys.
+// locksKeys lists the locks and elections that clients of etcd and ZooKeeper make of keys.
 func locksKeys() *cobra.Command {
 	return &cobra.Command{
-		Use: "keys [PREFIX]", Short: "List the locks that clients of etcd make of keys",
+		Use: "keys [PREFIX]", Short: "List the locks that clients of etcd and ZooKeeper make of keys",
 		Long: `Keys lists the locks and elections of programs that use the API of etcd. Each of them waits
-with a key NAME/SESSION, and the one with the oldest key holds the lock, or leads. They do not
-exclude the locks of conch locks ls.
+with a key NAME/SESSION, and the one with the oldest key holds the lock, or leads.
+
+It also lists the queues of ZooKeeper's recipes, which wait with ephemeral sequential nodes: the
+lock /a/b has the name zk/a/b/. Neither kind excludes the locks of conch locks ls.
 
 To take one away, end the session: conch sessions end ID.`,
 		Example: "  conch locks keys\n  conch locks keys jobs/ -o json",
@@ -39,20 +41,31 @@ To take one away, end the session: conch sessions end ID.`,
 
 // keyLocks finds the locks by the keys of sessions, and their holders by the age of the keys.
 func keyLocks(ctx context.Context, c cell, prefix string) (list []report.KeyLock, err error) {
-	names := map[string]bool{}
+	names := map[string]bool{} // true: it is one of ZooKeeper's clients
 	for page, err := range c.SessionPages(ctx) {
 		if err != nil {
 			return nil, err
 		}
 		for _, s := range page {
 			for _, key := range s.Keys {
-				if name, ok := locks.OfPlaceKey(key, sessions.ID(s.ID)); ok && strings.HasPrefix(name, prefix) {
-					names[name] = true
+				name, ofNodes := locks.OfNodeKey(key)
+				ok := ofNodes
+				if !ok {
+					name, ok = locks.OfPlaceKey(key, sessions.ID(s.ID))
+				}
+				if ok && strings.HasPrefix(name, prefix) {
+					names[name] = ofNodes
 				}
 			}
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(names)) {
+		if names[name] {
+			if list, err = appendNodeLock(ctx, c, list, name); err != nil {
+				return nil, err
+			}
+			continue
+		}
 		r, err := c.Range(ctx, sdk.Prefix(name+"/"), sdk.SortBy(sdk.ByCreateRevision, false), sdk.Limit(1))
 		if err != nil {
 			return nil, err
@@ -64,4 +77,29 @@ func keyLocks(ctx context.Context, c cell, prefix string) (list []report.KeyLock
 		list = append(list, report.KeyLock{Name: name, Session: first.Session, Revision: first.CreateRevision, Value: string(first.Value), Waiting: r.Count - 1})
 	}
 	return list, nil
+}
+
+// appendNodeLock appends a lock of ZooKeeper's clients, unless it is over.
+func appendNodeLock(ctx context.Context, c cell, list []report.KeyLock, name string) ([]report.KeyLock, error) {
+	var queue locks.NodeQueue
+	var first sdk.KeyValue
+	for span, more := sdk.Prefix(name+"/"), true; more; {
+		r, err := c.Range(ctx, span)
+		if err != nil {
+			return nil, err
+		}
+		for _, kv := range r.KVs {
+			if span.Key = kv.Key + "\x00"; queue.Add(kv.Key, uint64(kv.Session)) {
+				first = kv
+			}
+		}
+		more = r.More
+	}
+	waiting, ok := queue.Waiting()
+	if !ok {
+		return list, nil
+	}
+	return append(list, report.KeyLock{
+		Name: name, Session: first.Session, Revision: first.CreateRevision, Value: locks.NodeData(string(first.Value)), Waiting: uint64(waiting),
+	}), nil
 }

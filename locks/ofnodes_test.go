@@ -1,0 +1,33 @@
+package locks
+
+import "testing"
+
+func TestNodeQueue(t *testing.T) {
+	for _, c := range []struct {
+		names   []string
+		first   string
+		waiting int
+	}{
+		{[]string{"_c_b-lock-0000000007", "a__lock__0000000010", "config", "x1"}, "_c_b-lock-0000000007", 1},
+		{[]string{"a__READ__0000000004", "b__WRIT__0000000003", "c__READ__0000000002", "d__READ__0000000001"}, "d__READ__0000000001", 2},
+		{[]string{"a__rlock__0000000002", "b__lock__0000000001"}, "b__lock__0000000001", 1},
+		{[]string{"0000000000"}, "0000000000", 0},
+	} {
+		var q NodeQueue
+		first := ""
+		q.Add("zk/jobs//kept-0000000000", 0) // of no session
+		for _, name := range c.names {
+			if q.Add("zk/jobs//"+name, 1) {
+				first = name
+			}
+		}
+		if waiting, ok := q.Waiting(); !ok || first != c.first || waiting != c.waiting {
+			t.Errorf("%q: %s holds and %d wait, want %s and %d", c.names, first, waiting, c.first, c.waiting)
+		}
+	}
+	for key, want := range map[string]string{"zk/a/b//n0000000001": "zk/a/b/", "zk//0000000001": "zk/", "a//0000000001": "", "zk/a//1": "", "zk/a/0000000001": ""} {
+		if got, _ := OfNodeKey(key); got != want {
+			t.Errorf("%s is in the queue %q, want %q", key, got, want)
+		}
+	}
+}
