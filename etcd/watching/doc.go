@@ -13,5 +13,5 @@
 // Package reader is a model of such a client.
 //
 // The events of one revision are in one response, or in fragments if the client asks for them. Clients that read slowly get several
-// revisions in a response.
+// revisions in a response, up to 1 MiB.
 package watching

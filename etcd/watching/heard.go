@@ -144,7 +144,27 @@ func (s *Stream) send(out *Step, w *watch, more bool) {
 		s.held -= w.held
 		w.events, w.held = nil, 0
 	}
+	for n := w.fitting(events); n < len(events); n = w.fitting(events) {
+		last := revisionOf(events[n-1])
+		out.tell(last, &pb.WatchResponse{WatchId: w.id, Events: events[:n:n], Fragment: last == revisionOf(events[n])})
+		events = events[n:]
+	}
 	out.tell(max(revisionOf(events[len(events)-1]), w.upTo), &pb.WatchResponse{WatchId: w.id, Events: events, Fragment: more})
+}
+
+// fitting is how many of the events go into the next response.
+func (w *watch) fitting(events []*mvccpb.Event) (n int) {
+	bytes := 0
+	for i, e := range events {
+		bytes += eventExtra + len(e.GetKv().GetKey()) + len(e.GetKv().GetValue()) + len(e.GetPrevKv().GetKey()) + len(e.GetPrevKv().GetValue())
+		if bytes > maxResponse && n > 0 {
+			break
+		}
+		if w.fragments || i+1 == len(events) || revisionOf(events[i+1]) != revisionOf(e) {
+			n = i + 1
+		}
+	}
+	return n
 }
 
 func revisionOf(e *mvccpb.Event) uint64 { return uint64(e.GetKv().GetModRevision()) }

@@ -11,6 +11,13 @@ import (
 // maxRevision is how many bytes of one revision are put together for a watch without fragments.
 const maxRevision = 64 << 20
 
+// maxResponse is how many bytes of events a response has, but for one event, and for one revision without fragments. Clients
+// ask for fragments because their messages have a limit, which they have chosen by the size of etcd's largest request.
+const maxResponse = 1 << 20
+
+// eventExtra is what an event takes at most besides its keys and values.
+const eventExtra = 128
+
 // maxEnded is how many ids stay taken after their watches have ended.
 const maxEnded = 16_384
 

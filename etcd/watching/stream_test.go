@@ -61,3 +61,25 @@ func TestOrder(t *testing.T) {
 	want(s.Ask(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{}}}, 8), "0 at 8: canceled")
 	want(s.Hear([]Heard{{Watch: 1, Events: events(8, 1), Revision: 8}}, 8))
 }
+
+// TestSizes: what has gathered for a slow reader is cut between revisions, and within them for a watch with fragments.
+func TestSizes(t *testing.T) {
+	for fragments, want := range map[bool][]string{
+		true:  {"0 at 7: 2 events of more", "0 at 7: 2 events", "0 at 9: 2 events"},
+		false: {"0 at 6: 1 events", "0 at 7: 3 events", "0 at 9: 2 events"},
+	} {
+		s := New()
+		create := &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("k"), Fragment: fragments}}
+		s.Ask(&pb.WatchRequest{RequestUnion: create}, 5)
+		s.Hear([]Heard{{Watch: 1, Started: true, Revision: 5}}, 5)
+		var heard []Heard
+		for i, n := range []int{1, 3, 1, 1} {
+			h := Heard{Watch: 1, Events: events(uint64(6+i), n), Revision: uint64(6 + i)}
+			h.Events[0].Kv.Value = make([]byte, 400<<10) // of all
+			heard = append(heard, h)
+		}
+		if got := spell(s.Hear(heard, 9)); !slices.Equal(got, want) {
+			t.Errorf("fragments %t: %q, want %q", fragments, got, want)
+		}
+	}
+}

@@ -6,7 +6,12 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
 )
+
+// mostFragment is the size at which etcd cuts a response into fragments: that of its largest request. A client that asks
+// for fragments may accept no larger message.
+const mostFragment = 2 << 20
 
 // Client is a client with one stream of watches at a time.
 type Client struct {
@@ -132,6 +137,9 @@ func (c *Client) Take(r *pb.WatchResponse) error {
 		}
 		delete(c.open, w.ID)
 		return nil
+	}
+	if size := proto.Size(r); w.Request.GetFragment() && len(r.GetEvents()) > 1 && size > mostFragment {
+		return fmt.Errorf("%d bytes for a watch with fragments: %s", size, spell(r))
 	}
 	if c.part != nil {
 		r.Events = append(c.part.GetEvents(), r.GetEvents()...)
