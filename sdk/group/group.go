@@ -107,13 +107,28 @@ func (g *Group) Empty(ctx context.Context) error { return g.until(ctx, 0, none) 
 
 func none(members int) bool { return members == 0 }
 
-// until waits until a condition holds for the number of members, from a revision on; 0: from now on.
+// until waits until a condition holds for the number of members, from a revision on; 0: from now on. It only counts them.
 func (g *Group) until(ctx context.Context, revision uint64, condition func(members int) bool) error {
-	for members, err := range g.follow(ctx, revision) {
+	found, err := g.client.Range(ctx, sdk.Prefix(g.prefix()), sdk.AtRevision(revision), sdk.CountOnly())
+	if err != nil {
+		return g.fail("read", err)
+	}
+	members := int(found.Count)
+	if condition(members) {
+		return nil
+	}
+	for events, err := range g.changes(ctx, cmp.Or(revision, found.Revision)) {
 		if err != nil {
 			return err
 		}
-		if condition(len(members)) {
+		for _, e := range events {
+			if e.Deleted {
+				members--
+			} else if e.KV.CreateRevision == e.KV.ModRevision {
+				members++
+			}
+		}
+		if condition(members) {
 			return nil
 		}
 	}
@@ -124,30 +139,13 @@ func (g *Group) until(ctx context.Context, revision uint64, condition func(membe
 // It ends with an error, such as that of the context.
 func (g *Group) Members(ctx context.Context) iter.Seq2[[]Member, error] {
 	return func(yield func([]Member, error) bool) {
-		for here, err := range g.follow(ctx, 0) {
-			var members []Member
-			if err == nil {
-				members = inOrder(here)
-			}
-			if !yield(members, err) {
-				return
-			}
-		}
-	}
-}
-
-// follow yields the members by their keys from a revision on, and again after each change. They must not be changed, and are
-// those of the next change then.
-func (g *Group) follow(ctx context.Context, revision uint64) iter.Seq2[map[string]Member, error] {
-	return func(yield func(map[string]Member, error) bool) {
-		prefix, here := g.prefix(), make(map[string]Member)
-		keys := sdk.Prefix(prefix)
+		prefix, here, revision := g.prefix(), make(map[string]Member), uint64(0)
 		put := func(kv sdk.KeyValue) {
 			here[kv.Key] = Member{
 				Name: strings.TrimPrefix(kv.Key, prefix), Value: kv.Value, Session: kv.Session, Joined: kv.CreateRevision,
 			}
 		}
-		for page, err := range g.client.RangePages(ctx, keys, sdk.AtRevision(revision)) {
+		for page, err := range g.client.RangePages(ctx, sdk.Prefix(prefix)) {
 			if err != nil {
 				yield(nil, g.fail("read", err))
 				return
@@ -155,14 +153,34 @@ func (g *Group) follow(ctx context.Context, revision uint64) iter.Seq2[map[strin
 			for _, kv := range page.KVs {
 				put(kv)
 			}
-			if revision == 0 {
-				revision = page.Revision
-			}
+			revision = cmp.Or(revision, page.Revision)
 		}
-		if !yield(here, nil) {
+		if !yield(inOrder(here), nil) {
 			return
 		}
-		for batch, err := range g.client.Watch(ctx, keys, sdk.FromRevision(revision+1)) {
+		for events, err := range g.changes(ctx, revision) {
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			for _, e := range events {
+				if e.Deleted {
+					delete(here, e.KV.Key)
+				} else {
+					put(e.KV)
+				}
+			}
+			if !yield(inOrder(here), nil) {
+				return
+			}
+		}
+	}
+}
+
+// changes yields the events of the members after a revision, those of one revision at a time.
+func (g *Group) changes(ctx context.Context, after uint64) iter.Seq2[[]sdk.Event, error] {
+	return func(yield func([]sdk.Event, error) bool) {
+		for batch, err := range g.client.Watch(ctx, sdk.Prefix(g.prefix()), sdk.FromRevision(after+1)) {
 			if errors.Is(err, sdk.ErrLagging) {
 				continue // the rest follows
 			}
@@ -170,16 +188,15 @@ func (g *Group) follow(ctx context.Context, revision uint64) iter.Seq2[map[strin
 				yield(nil, g.fail("watch", err))
 				return
 			}
+			first := 0
 			for i, e := range batch.Events {
-				if e.Deleted {
-					delete(here, e.KV.Key)
-				} else {
-					put(e.KV)
+				if i+1 < len(batch.Events) && batch.Events[i+1].KV.ModRevision == e.KV.ModRevision {
+					continue
 				}
-				last := i+1 == len(batch.Events) || batch.Events[i+1].KV.ModRevision != e.KV.ModRevision
-				if last && !yield(here, nil) {
+				if !yield(batch.Events[first:i+1], nil) {
 					return
 				}
+				first = i + 1
 			}
 		}
 	}

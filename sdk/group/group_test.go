@@ -2,6 +2,8 @@ package group_test
 
 import (
 	"errors"
+	"fmt"
+	"runtime"
 	"testing"
 
 	"github.com/conch-lock/conch/sdk"
@@ -78,5 +80,41 @@ func TestMeetOthersThatHaveLeft(t *testing.T) {
 	}
 	if err := errors.Join(fast.Meet(t.Context(), 2), fast.Leave(t.Context()), slow.Meet(t.Context(), 2), slow.Part(t.Context())); err != nil {
 		t.Error(err)
+	}
+}
+
+// Each member of a barrier hears of each other one, so three times as many cost nine times as much at most. What is allocated
+// stands for the cost, since it does not depend on the machine.
+func TestCostOfABarrier(t *testing.T) {
+	client, err := dial(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	s, err := client.NewSession(t.Context(), sdk.WithTTL(sdk.MaxTTL))
+	if err != nil {
+		t.Fatal(err)
+	}
+	cost := func(n int) uint64 {
+		g, members := group.New(client, fmt.Sprint(t.Name(), n)), make([]*group.Member, n)
+		for i := range members {
+			if members[i], err = g.Join(t.Context(), s, fmt.Sprintf("%03d", i), nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		for _, m := range members {
+			if err := m.Meet(t.Context(), n); err != nil {
+				t.Fatal(err)
+			}
+		}
+		runtime.ReadMemStats(&after)
+		return after.TotalAlloc - before.TotalAlloc
+	}
+	few, many := cost(100), cost(300)
+	t.Logf("%d bytes for 100 members, %d for 300", few, many)
+	if many > 9*few {
+		t.Errorf("300 members cost %.1f times as much as 100", float64(many)/float64(few))
 	}
 }
