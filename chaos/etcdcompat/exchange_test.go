@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"reflect"
 	"slices"
 	"strings"
@@ -300,15 +301,18 @@ func TestClusterID(t *testing.T) {
 		header, _ := answer["header"].(map[string]any)
 		return header["cluster_id"]
 	}
-	first, second := own(t, 1), own(t, 1)
+	first := own(t, 1)
 	before := id(first)
-	if other := id(second); before == nil || before == other {
-		t.Errorf("two clusters have the ids %v and %v", before, other)
-	}
 	if err := errors.Join(first.KillAll(), first.Start(within(t))); err != nil {
 		t.Fatal(err)
 	}
 	if after := id(first); after != before {
 		t.Errorf("the id was %v before a restart, and is %v", before, after)
+	}
+	if err := errors.Join(first.KillAll(), os.RemoveAll(first.Nodes()[0].Data), first.Start(within(t))); err != nil {
+		t.Fatal(err)
+	}
+	if anew := id(first); anew == nil || anew == before {
+		t.Errorf("the id was %v, and is %v after a new beginning at the same addresses", before, anew)
 	}
 }
