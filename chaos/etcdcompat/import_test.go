@@ -191,23 +191,24 @@ func TestImportAgain(t *testing.T) {
 		t.Helper()
 		startImport(t, address, append(args, "--prefix", "again/")...).ends(t, 0, text)
 	}
-	for _, key := range []string{"a", "changed", "deleted", "leased", "twice", "z-last"} {
+	for _, key := range []string{"a", "changed", "deleted", "leased", "rewritten", "twice", "z-last"} {
 		set(from, key, "old")
 	}
-	run("6 keys")
-	// 1. Others use the cell already. One key gets a lease, and another one is deleted twice.
+	run("7 keys")
+	// 1. Others use the cell already. One key gets a lease, one is changed before it is deleted, and one is deleted twice.
+	set(from, "rewritten", "new")
 	set(to, "changed", "here")
 	set(to, "ours", "v")
 	owned := must[*clientv3.LeaseGrantResponse](t)(to.Grant(within(t), 600)).ID
 	set(to, "owned", "v", clientv3.WithLease(owned))
-	for _, key := range []string{"changed", "deleted", "twice", "z-last"} {
+	for _, key := range []string{"changed", "deleted", "rewritten", "twice", "z-last"} {
 		remove(key)
 	}
 	set(from, "twice", "new")
 	remove("twice")
 	set(from, "leased", "v", clientv3.WithLease(must[*clientv3.LeaseGrantResponse](t)(from.Grant(within(t), 600)).ID))
-	run("4 deleted", "--dry-run")
-	have("a changed deleted leased ours owned twice z-last")
+	run("5 deleted", "--dry-run")
+	have("a changed deleted leased ours owned rewritten twice z-last")
 	run("2 keys here are not in the etcd, such as again/changed")
 	have("a changed ours owned")
 	// 2. The etcd does not know any more what it had.
@@ -219,6 +220,32 @@ func TestImportAgain(t *testing.T) {
 	have("a changed compacted ours owned")
 	run("3 deleted", "--delete")
 	have("a owned")
+}
+
+// TestImportLongKeys: the longest key that fits is copied. A longer one is named for as long as the etcd has it.
+func TestImportLongKeys(t *testing.T) {
+	address := realEtcd(t)
+	from := dial(t, address)
+	to, _ := client(t)
+	longest := "long/" + strings.Repeat("k", 4096-len("long/"))
+	for _, key := range []string{longest, longest + "k"} {
+		must[*clientv3.PutResponse](t)(from.Put(within(t), key, "v"))
+	}
+	follow := func() *importer {
+		i := startImport(t, address, "--prefix", "long/", "--follow")
+		i.says(t, "every change follows")
+		return i
+	}
+	i := follow()
+	i.interrupt(t)
+	i.ends(t, 1, "not everything has arrived: some keys do not fit")
+	if got := must[*clientv3.GetResponse](t)(to.Get(within(t), longest)); got.Count != 1 {
+		t.Error("the longest key was not copied")
+	}
+	i = follow()
+	must[*clientv3.DeleteResponse](t)(from.Delete(within(t), longest+"k"))
+	i.interrupt(t)
+	i.ends(t, 0, "everything that was written to the etcd has arrived")
 }
 
 // TestImportEnds: a copy that follows the changes ends when it is interrupted, and says whether everything has arrived.

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
@@ -63,6 +65,7 @@ type changes struct {
 	heard     time.Time // when the etcd said something last
 	refused   bool      // it has ended the watch, and the user has not logged in again since
 	compacted int64     // with ErrCompacted
+	due       int64     // there are changes from this revision on that the etcd has not told yet; 0: none are known
 }
 
 // run reads streams until everything was read.
@@ -113,7 +116,7 @@ const (
 	// askEvery is how often the etcd is asked whether it has told everything.
 	askEvery = 100 * time.Millisecond
 	// enough is how many answers in a row say so. Versions before 3.4.25 and 3.5.8 answer also while events are on
-	// their way.
+	// their way, so the keys are compared as well: see [changes.arrived].
 	enough = 3
 )
 
@@ -131,7 +134,7 @@ func (c *changes) stream(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = s.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{
+	err = send(s, &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{
 		Key: c.Range.key, RangeEnd: c.Range.end, StartRevision: c.After + 1, PrevKv: true, ProgressNotify: true,
 	}}})
 	if err != nil {
@@ -154,6 +157,14 @@ func (c *changes) stream(ctx context.Context) error {
 	return c.read(ctx, s, incoming)
 }
 
+// send sends a request. If the stream has ended, Recv says why.
+func send(s pb.Watch_WatchClient, q *pb.WatchRequest) error {
+	if err := s.Send(q); !errors.Is(err, io.EOF) {
+		return err
+	}
+	return nil
+}
+
 // read handles what a stream tells, until it ends or everything was read.
 func (c *changes) read(ctx context.Context, s pb.Watch_WatchClient, incoming <-chan received) error {
 	ask := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}}
@@ -164,13 +175,15 @@ func (c *changes) read(ctx context.Context, s pb.Watch_WatchClient, incoming <-c
 			if r.err != nil {
 				return r.err
 			}
-			c.heard = time.Now()
-			everything, err := c.handle(r.told)
-			if err != nil {
-				return err
-			}
+			everything, err := c.handle(ctx, r.told)
 			if complete++; !everything {
 				complete = 0
+			}
+			if err == nil && complete >= enough {
+				err = c.arrived(ctx)
+			}
+			if c.heard = time.Now(); err != nil { // the time that this took was no silence of the etcd
+				return err
 			}
 		case <-last:
 			last = nil
@@ -182,16 +195,33 @@ func (c *changes) read(ctx context.Context, s pb.Watch_WatchClient, incoming <-c
 			if c.overdue() {
 				return errSilent
 			}
-			if err := s.Send(ask); err != nil {
+			if err := send(s, ask); err != nil {
 				return err
 			}
 			asking = time.After(askEvery)
 		}
-		if c.target >= 0 && (c.After >= c.target || complete >= enough) {
-			c.After = max(c.After, c.target)
+		if c.target >= 0 && c.After >= c.target {
 			return nil
 		}
 	}
+}
+
+// arrived moves on to the target if the keys there are those that were told: none is newer, and none is missing.
+func (c *changes) arrived(ctx context.Context) error {
+	if c.due > c.After {
+		return nil
+	}
+	changed, err := c.etcd.changed(ctx, c.Range, c.After, c.target)
+	switch {
+	case errors.Is(rpctypes.Error(err), rpctypes.ErrCompacted): // it would have ended a watch that is so far behind
+	case err != nil:
+		return err
+	case changed:
+		c.due = c.After + 1
+		return nil
+	}
+	c.After = max(c.After, c.target)
+	return nil
 }
 
 // finish finds out with which revision to end.
@@ -199,18 +229,24 @@ func (c *changes) finish(ctx context.Context) error {
 	if c.overdue(); c.target >= 0 { // notes when last had ended
 		return nil
 	}
-	now, err := c.etcd.now(ctx, c.Range)
-	if err == nil && now < c.After {
-		err = ErrOlder
-	}
+	now, err := c.now(ctx)
 	if err == nil {
 		c.target, c.heard = now, time.Now()
 	}
 	return err
 }
 
+// now returns the newest revision of the etcd, which must not be before what was read.
+func (c *changes) now(ctx context.Context) (int64, error) {
+	now, err := c.etcd.now(ctx, c.Range)
+	if err == nil && now < c.After {
+		err = ErrOlder
+	}
+	return now, err
+}
+
 // handle passes events on. It reports whether the etcd says that it has told everything up to the target.
-func (c *changes) handle(told *pb.WatchResponse) (everything bool, err error) {
+func (c *changes) handle(ctx context.Context, told *pb.WatchResponse) (everything bool, err error) {
 	now := told.GetHeader().GetRevision()
 	switch {
 	case told.GetCompactRevision() != 0:
@@ -219,8 +255,10 @@ func (c *changes) handle(told *pb.WatchResponse) (everything bool, err error) {
 	case told.GetCanceled():
 		return false, fmt.Errorf("%w: %s", errRefused, told.GetCancelReason())
 	case told.GetCreated():
-		c.refused = false
-		return false, nil
+		if c.refused = false; now < c.After { // a member that is behind, or a restored etcd whose next changes would be skipped
+			_, err = c.now(ctx)
+		}
+		return false, err
 	}
 	if n := len(told.GetEvents()); n > 0 {
 		if err := c.Each(told.GetEvents()); err != nil {

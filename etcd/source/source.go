@@ -196,3 +196,20 @@ func (e *Etcd) now(ctx context.Context, r Range) (int64, error) {
 	}
 	return got.GetHeader().GetRevision(), err
 }
+
+// changed reports whether the keys of a range differ between two revisions.
+func (e *Etcd) changed(ctx context.Context, r Range, from, to int64) (bool, error) {
+	var counts [2]int64
+	for i, revision := range [...]int64{max(from, 1), to} {
+		got, err := e.read(ctx, &pb.RangeRequest{Key: r.key, RangeEnd: r.end, Revision: revision, CountOnly: true})
+		if err != nil {
+			return false, err
+		}
+		counts[i] = got.GetCount()
+	}
+	if counts[0] != counts[1] {
+		return true, nil
+	}
+	got, err := e.read(ctx, &pb.RangeRequest{Key: r.key, RangeEnd: r.end, Revision: to, MinModRevision: from + 1, KeysOnly: true, Limit: 1})
+	return len(got.GetKvs()) > 0, err
+}

@@ -3,6 +3,8 @@ package cli
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
@@ -24,6 +26,13 @@ type copier struct {
 	ops   []sdk.Op
 	bytes int
 	keys  map[string]bool // that ops write: a transaction does so once
+	large map[string]bool // that do not fit as they are now
+}
+
+// result is what was copied.
+func (c *copier) result() report.Import {
+	c.TooLarge = slices.Sorted(maps.Keys(c.large))
+	return c.Import
 }
 
 // put copies a key, or notes why it is left out.
@@ -33,7 +42,7 @@ func (c *copier) put(ctx context.Context, kv *mvccpb.KeyValue) error {
 		c.Leased++
 		return nil
 	case len(kv.GetKey()) > maxKey || len(kv.GetValue()) > maxValue:
-		c.TooLarge = append(c.TooLarge, string(kv.GetKey()))
+		c.large[string(kv.GetKey())] = true
 		return nil
 	}
 	c.Keys++
@@ -43,11 +52,15 @@ func (c *copier) put(ctx context.Context, kv *mvccpb.KeyValue) error {
 
 // change copies an event. A key that gets a lease is left out from then on.
 func (c *copier) change(ctx context.Context, e *mvccpb.Event) error {
-	if e.GetType() == mvccpb.Event_DELETE || e.GetKv().GetLease() != 0 {
-		key := string(e.GetKv().GetKey())
-		return c.add(ctx, key, sdk.DeleteOp(sdk.One(key), false), 0)
+	key := string(e.GetKv().GetKey())
+	delete(c.large, key)
+	switch {
+	case e.GetType() != mvccpb.Event_DELETE && e.GetKv().GetLease() == 0:
+		return c.put(ctx, e.GetKv())
+	case len(key) > maxKey: // it was never copied
+		return nil
 	}
-	return c.put(ctx, e.GetKv())
+	return c.add(ctx, key, sdk.DeleteOp(sdk.One(key), false), 0)
 }
 
 func (c *copier) add(ctx context.Context, key string, op sdk.Op, size int) error {

@@ -78,10 +78,14 @@ anew. With --dry-run nothing is written, and what does not fit is named.`,
 // dial connects to the etcd.
 func (i etcdImport) dial(ctx context.Context, patience time.Duration) (*source.Etcd, error) {
 	cfg := source.Config{User: i.user, Patience: patience}
-	address, https := strings.CutPrefix(strings.TrimPrefix(i.from, "http://"), "https://")
+	address, https := strings.CutPrefix(strings.TrimPrefix(strings.TrimSuffix(i.from, "/"), "http://"), "https://")
 	switch cfg.Address = address; {
 	case address == "":
 		return nil, usage("--from is missing: the HOST:PORT of the etcd")
+	case strings.Contains(address, ","):
+		return nil, usage("--from %s: one HOST:PORT is allowed, of any member of the etcd", quote(i.from))
+	case i.user != "" && i.password == "":
+		return nil, usage("--from-password-file is missing: the file with the password of --from-user")
 	case https || i.cacert != "" || i.cert != "":
 		set, err := openCertificates(certificates.Files{
 			Cert: certificates.File{Flag: "--from-cert", Path: i.cert}, Key: certificates.File{Flag: "--from-key", Path: i.key},
@@ -112,16 +116,17 @@ func (i etcdImport) dial(ctx context.Context, patience time.Duration) (*source.E
 
 // run copies the keys, deletes what is no more, and then copies the changes if that is wanted.
 func (i etcdImport) run(ctx context.Context, a *App, from *source.Etcd, to cell) error {
-	last, stop := ctx, func() {}
+	last := ctx
 	if i.follow {
+		var stop func()
 		last, stop = untilStopped(ctx)
+		defer stop() // after told: the end of the command is no interruption
 		told := context.AfterFunc(last, func() {
 			a.say("interrupted: copying what was written to the etcd until now; interrupt again to stop at once")
 		})
 		defer told()
 	}
-	defer stop()
-	c := &copier{to: to, dry: i.dryRun}
+	c := &copier{to: to, dry: i.dryRun, large: map[string]bool{}}
 	keys, rest := source.Prefix(i.prefix), newSurplus(to, i.prefix, i.dryRun)
 	shown := a.newProgress("keys")
 	revision, err := from.Keys(ctx, keys, func(list []*mvccpb.KeyValue) error {
@@ -152,7 +157,7 @@ func (i etcdImport) run(ctx context.Context, a *App, from *source.Etcd, to cell)
 	}
 	c.Deleted = rest.deleted
 	if !i.follow {
-		return a.results().Imported(c.Import)
+		return a.results().Imported(c.result())
 	}
 	if last.Err() == nil {
 		a.say("copied up to revision %d of the etcd; every change follows until this is interrupted", revision)
@@ -169,8 +174,12 @@ func (i etcdImport) run(ctx context.Context, a *App, from *source.Etcd, to cell)
 		return fmt.Errorf("not everything has arrived: what was written to %s after revision %d may be missing: %w: "+
 			"leave the programs where they are, and run this again", i.from, c.Revision, err)
 	}
-	a.say("everything that was written to the etcd has arrived")
-	return a.results().Imported(c.Import)
+	if len(c.large) == 0 {
+		a.say("everything that was written to the etcd has arrived")
+	} else {
+		a.say("not everything has arrived: some keys do not fit")
+	}
+	return a.results().Imported(c.result())
 }
 
 // clean deletes keys that the etcd does not have any more, and says which ones stay.

@@ -13,19 +13,20 @@ import (
 )
 
 // surplus are keys here that the etcd does not have, among those of a prefix. One of them was copied earlier, and
-// deleted in the etcd since, if it still has the last value that the etcd had. Keys of sessions are none: they are
+// deleted in the etcd since, if it has a value that the etcd had. Keys of sessions are none: they are
 // never copied.
 type surplus struct {
 	to      cell
 	dry     bool
 	rest    sdk.KeyRange // not compared yet
+	ended   bool         // there is no rest
 	keys    map[string]bool
 	batch   []copied
 	bytes   int
 	deleted uint64
 }
 
-// copied is a key with the value that the etcd had last.
+// copied is a key with a value that the etcd had.
 type copied struct {
 	key   string
 	value []byte
@@ -38,15 +39,21 @@ func newSurplus(to cell, prefix string, dry bool) *surplus {
 // page compares the keys here with a page of those of the etcd; nil: there is none any more. Keys of leases count as
 // missing, as they are not copied.
 func (s *surplus) page(ctx context.Context, list []*mvccpb.KeyValue) error {
-	r := s.rest
-	if n := len(list); n > 0 {
-		r.End = string(list[n-1].GetKey()) + "\x00"
-		s.rest.Key = r.End
-	}
+	r, last := s.rest, ""
 	there := make(map[string]bool, len(list))
 	for _, kv := range list {
-		there[string(kv.GetKey())] = kv.GetLease() == 0
+		if len(kv.GetKey()) <= maxKey {
+			last = string(kv.GetKey())
+			there[last] = kv.GetLease() == 0
+		}
 	}
+	if s.ended || len(list) > 0 && last == "" {
+		return nil
+	}
+	if last != "" {
+		r.End = behind(last)
+	}
+	s.rest.Key, s.ended = r.End, r.End == s.rest.End
 	for here, err := range s.to.RangePages(ctx, r, sdk.KeysOnly()) {
 		if errors.Is(err, sdk.ErrPermissionDenied) { // who may only write cannot know
 			return nil
@@ -63,20 +70,29 @@ func (s *surplus) page(ctx context.Context, list []*mvccpb.KeyValue) error {
 	return nil
 }
 
-// history deletes what the etcd had until one of the events.
+// behind returns the end of a range whose last key is this one. An end is no longer than a key.
+func behind(key string) string {
+	if len(key) < maxKey {
+		return key + "\x00"
+	}
+	return sdk.Prefix(key).End
+}
+
+// history deletes what the etcd had until one of the events. It may have changed a key after the copy, and before it
+// deleted it.
 func (s *surplus) history(ctx context.Context, events []*mvccpb.Event) error {
 	for _, e := range events {
 		key, had := string(e.GetKv().GetKey()), e.GetPrevKv()
-		gone := e.GetType() == mvccpb.Event_DELETE || e.GetKv().GetLease() != 0
-		if !gone || !s.keys[key] || had == nil || had.GetLease() != 0 {
+		if !s.keys[key] || had == nil || had.GetLease() != 0 || len(had.GetValue()) > maxValue {
 			continue
 		}
-		if s.bytes += len(key) + len(had.GetValue()); len(s.batch) == surplusOps || s.bytes > copyBytes {
+		size := 4*len(key) + len(had.GetValue()) // the transaction names the key so often
+		if len(s.batch) == surplusOps || s.bytes+size > copyBytes {
 			if err := s.flush(ctx); err != nil {
 				return err
 			}
 		}
-		s.batch = append(s.batch, copied{key, had.GetValue()})
+		s.batch, s.bytes = append(s.batch, copied{key, had.GetValue()}), s.bytes+size
 	}
 	return nil
 }

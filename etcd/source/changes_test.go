@@ -1,0 +1,103 @@
+package source
+
+import (
+	"context"
+	"errors"
+	"net"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc"
+
+	"github.com/conch-lock/conch/internal/surroundings"
+)
+
+// old is an etcd with one key from revision 2, which answers requests for progress although a watch is behind, as
+// versions before 3.4.25 and 3.5.8 do.
+type old struct {
+	pb.UnimplementedKVServer
+	pb.UnimplementedWatchServer
+	revision int64
+	change   *mvccpb.Event // of the key; a watch gets it late. Nil: there is none
+}
+
+func (o *old) header() *pb.ResponseHeader { return &pb.ResponseHeader{Revision: o.revision} }
+
+// Range implements [pb.KVServer].
+func (o *old) Range(_ context.Context, q *pb.RangeRequest) (*pb.RangeResponse, error) {
+	r, kv := &pb.RangeResponse{Header: o.header(), Count: 1}, &mvccpb.KeyValue{ModRevision: 2}
+	if o.change != nil && (q.GetRevision() == 0 || q.GetRevision() >= o.change.GetKv().GetModRevision()) {
+		if kv = o.change.GetKv(); o.change.GetType() == mvccpb.Event_DELETE {
+			r.Count = 0
+		}
+	}
+	if r.Count > 0 && !q.GetCountOnly() && kv.GetModRevision() >= q.GetMinModRevision() {
+		r.Kvs = append(r.Kvs, kv)
+	}
+	return r, nil
+}
+
+// Watch implements [pb.WatchServer].
+func (o *old) Watch(s pb.Watch_WatchServer) error {
+	for n := 0; ; n++ {
+		if _, err := s.Recv(); err != nil {
+			return err
+		}
+		r := &pb.WatchResponse{Header: o.header(), Created: n == 0}
+		if n == enough+2 && o.change != nil {
+			r.Events = append(r.Events, o.change)
+		} else if n > 0 {
+			r.WatchId = -1
+		}
+		if err := s.Send(r); err != nil {
+			return err
+		}
+	}
+}
+
+func (o *old) dial(t *testing.T) *Etcd {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := grpc.NewServer()
+	pb.RegisterKVServer(server, o)
+	pb.RegisterWatchServer(server, o)
+	go func() { _ = server.Serve(l) }() // until Stop
+	t.Cleanup(server.Stop)
+	e, err := Dial(Config{Address: l.Addr().String(), Patience: surroundings.Patience})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = e.Close() })
+	return e
+}
+
+// TestEarlyProgress: the reading ends when the changes have come, not when the etcd says so.
+func TestEarlyProgress(t *testing.T) {
+	kv := &mvccpb.KeyValue{Key: []byte("k"), ModRevision: 5}
+	for name, change := range map[string]*mvccpb.Event{"none": nil, "put": {Kv: kv}, "delete": {Type: mvccpb.Event_DELETE, Kv: kv}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			last, interrupt := context.WithCancel(t.Context())
+			interrupt()
+			told := false
+			each := func([]*mvccpb.Event) error { told = true; return nil }
+			revision, err := (&old{revision: 9, change: change}).dial(t).Changes(t.Context(), last, Follow{Range: Prefix("k"), After: 3, Each: each})
+			if err != nil || revision != 9 || told != (change != nil) {
+				t.Errorf("up to revision %d, a change was told: %t, %v", revision, told, err)
+			}
+		})
+	}
+}
+
+// TestRestored: an etcd that has lost revisions is noticed when the watch begins. Later it has them again, with other changes.
+func TestRestored(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), surroundings.Patience)
+	defer cancel()
+	if _, err := (&old{revision: 9}).dial(t).Changes(ctx, t.Context(), Follow{Range: Prefix("k"), After: 20}); !errors.Is(err, ErrOlder) {
+		t.Errorf("%v, want %v", err, ErrOlder)
+	}
+}
