@@ -41,6 +41,11 @@ var direction = []struct {
 	{"coordinator/ranking", nil, "it orders names and knows nothing of what they are"},
 	{"coordinator/cell", []string{"record", "sessions", "locks", "elections", "rights", "coordinator/store", "coordinator/machine", "raftnode"},
 		"a cell is the state machine as raftnode wants it, and must run in the simulation"},
+	{"coordinator/refusal", []string{"api", "coordinator/cell", "raftnode"}, "it words errors, for all that answer clients"},
+	{"coordinator/service", []string{"api", "sessions", "locks", "elections", "rights/...", "raftnode", "coordinator/store", "coordinator/machine", "coordinator/access",
+		"coordinator/cell", "coordinator/watch", "coordinator/refusal"}, "it serves clients in turns, without a process, a port or other nodes around it"},
+	{"coordinator/peers", []string{"api", "record", "rights", "raftnode", "coordinator/store", "coordinator/machine", "coordinator/cell", "coordinator/refusal"},
+		"it talks to other nodes in turns, and knows no client"},
 	{"coordinator/...", []string{"api", "record", "sessions", "locks", "elections", "rights/...", "coordinator/...", "raftnode/...", "internal/connwriter", "internal/rpcwire"},
 		"the server must not lean on its own client, nor on the command line"},
 	{"internal/cost", nil, "it is for tests, and no package that is tested may come with it"},
@@ -87,8 +92,10 @@ const releasedPath = module + "/chaos/released"
 var pure = []string{
 	"record", "sessions", "locks", "elections", "rights", "rights/accesstoken",
 	"coordinator/store", "coordinator/machine", "coordinator/access", "coordinator/cell", "coordinator/ranking",
-	"etcd/watching",
+	"coordinator/refusal", "coordinator/service", "coordinator/peers", "etcd/watching",
 }
+
+const unaryCalls = "each unary call has a connection of its own, and no client sees an order between them"
 
 // mapRanges are the places where a pure package ranges over a map. In each the
 // order cannot reach an output; the reason says why.
@@ -104,6 +111,16 @@ var mapRanges = map[string]string{
 	"locks: *Table.Check: t.bySession":               "a check that only fails: which of several defects it names first does not matter",
 	"locks: *Table.Names: t.byName":                  "collects, then sorts",
 	"sessions: LabelsOf: m":                          "collects, then sorts",
+
+	"coordinator/peers: *nodes.forget: ns.reports":           "each report is dropped by itself",
+	"coordinator/service: *attachments.remove: st.attached":  "they leave no trace",
+	"coordinator/service: *contention.sweep: n.grants":       "collects, then sorts",
+	"coordinator/service: *lockTenures.answer: h.open":       "collects, then sorts",
+	"coordinator/service: *waits.eachClaim: of":              unaryCalls,
+	"coordinator/service: *waits.eachClaim: w.claims":        unaryCalls,
+	"coordinator/service: *waits.event: w.claims[e.Session]": unaryCalls,
+	"coordinator/service: *waits.stop: w.beats":              unaryCalls,
+	"coordinator/service: *waits.sweep: w.beats":             unaryCalls,
 
 	"coordinator/ranking: *Ranking.Complete: r.lists": "each list is changed by itself",
 	"coordinator/ranking: *Ranking.Remove: r.lists":   "each list is changed by itself",

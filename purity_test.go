@@ -18,12 +18,13 @@ import (
 
 // harmless are the packages outside this module that a pure package may import.
 var harmless = []string{
-	"bufio", "bytes", "cmp", "container/heap", "crypto/sha256", "crypto/subtle", "encoding", "encoding/base32", "encoding/binary", "encoding/hex",
+	"bufio", "bytes", "cmp", "container/heap", "crypto/hmac", "crypto/sha256", "crypto/subtle", "encoding", "encoding/base32", "encoding/binary", "encoding/hex",
 	"errors", "fmt", "hash", "hash/crc32", "hash/crc64", "io", "iter", "maps", "math", "math/bits", "slices",
 	"sort", "strconv", "strings", "time", "unicode", "unicode/utf8",
 	"github.com/tidwall/btree",                                             // an ordered tree in memory
 	"github.com/tidwall/buntdb",                                            // in memory, an ordered store; coordinator/store has the rules for its locks
 	"go.etcd.io/etcd/api/v3/etcdserverpb", "go.etcd.io/etcd/api/v3/mvccpb", // messages
+	"google.golang.org/protobuf/reflect/protoreflect", // the names of messages
 }
 
 // impureImports are banned by name, with what they would do to a pure package.
@@ -169,8 +170,8 @@ func (c *checker) parse(file string) error {
 	return nil
 }
 
-// check returns what is not pure, in the order of the source.
-func (c *checker) check(importPath string) ([]finding, error) {
+// types finds out the types in the source.
+func (c *checker) types(importPath string) (*types.Package, error) {
 	conf := types.Config{Importer: importer.ForCompiler(c.files, "gc", func(path string) (io.ReadCloser, error) {
 		file := c.exports[path]
 		if file == "" {
@@ -178,7 +179,12 @@ func (c *checker) check(importPath string) ([]finding, error) {
 		}
 		return os.Open(file)
 	})}
-	if _, err := conf.Check(importPath, c.files, c.parsed, &c.info); err != nil {
+	return conf.Check(importPath, c.files, c.parsed, &c.info)
+}
+
+// check returns what is not pure, in the order of the source.
+func (c *checker) check(importPath string) ([]finding, error) {
+	if _, err := c.types(importPath); err != nil {
 		return nil, err
 	}
 	for _, f := range c.parsed {

@@ -12,6 +12,7 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/clientport"
 	"github.com/conch-lock/conch/coordinator/issuers"
+	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/rights"
 )
 
@@ -74,7 +75,7 @@ type accountRequest struct {
 func (a *accounts) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	q := &accountRequest{}
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxAccountRequest)).Decode(q); err != nil {
-		RefuseHTTP(w, invalid("the body of the request is not the JSON of a login: %v", err))
+		RefuseHTTP(w, refusal.Invalid("the body of the request is not the JSON of a login: %v", err))
 		return
 	}
 	answer, e := a.answer(r.Context(), q, r.Header.Get("Origin"))
@@ -91,15 +92,15 @@ func (a *accounts) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (a *accounts) answer(ctx context.Context, q *accountRequest, origin string) (any, *api.Error) {
 	issuer := a.issuer(q.Provider)
 	if issuer == nil {
-		return nil, invalid("people cannot log in at %.100q here: an administrator can add it with conch auth issuer add --client-id", q.Provider)
+		return nil, refusal.Invalid("people cannot log in at %.100q here: an administrator can add it with conch auth issuer add --client-id", q.Provider)
 	}
 	if q.Code != "" && origin == "" {
-		return nil, invalid("a code is for the page in a browser, which sends its origin: use conch login --sso")
+		return nil, refusal.Invalid("a code is for the page in a browser, which sends its origin: use conch login --sso")
 	}
 	who, _ := CallerOf(ctx)
 	from := clientport.Source(who.Address)
 	if !a.enter(from) {
-		return nil, overloaded("too many logins with accounts are under way on this node, which allows %d, and %d from one address: try again",
+		return nil, refusal.Overloaded("too many logins with accounts are under way on this node, which allows %d, and %d from one address: try again",
 			accountsAtOnce, accountsOfAddress)
 	}
 	defer a.leave(from)
@@ -117,12 +118,12 @@ func (a *accounts) answer(ctx context.Context, q *accountRequest, origin string)
 	default:
 		answer, err = issuers.Enter(ctx, issuer)
 	}
-	if refusal := (*issuers.Refusal)(nil); errors.As(err, &refusal) {
-		return nil, unauthenticated("%v", refusal)
+	if refused := (*issuers.Refusal)(nil); errors.As(err, &refused) {
+		return nil, refusal.Unauthenticated("%v", refused)
 	}
 	if err != nil {
 		a.cell.log.Warn().Str("issuer", issuer.Name).Err(err).Msg("an issuer does not answer for a login")
-		return nil, refuse(api.Code_UNAVAILABLE, "this node gets no answer of use from %s: try again, or ask an administrator, whom its log tells why", issuer.Name)
+		return nil, refusal.New(api.Code_UNAVAILABLE, "this node gets no answer of use from %s: try again, or ask an administrator, whom its log tells why", issuer.Name)
 	}
 	return answer, nil
 }

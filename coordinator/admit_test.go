@@ -2,8 +2,10 @@ package coordinator
 
 import (
 	"testing"
+	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/service"
 )
 
 // TestShareOfACrowdedNode: on a node that has much to do, a stream that asks for
@@ -13,7 +15,7 @@ func TestShareOfACrowdedNode(t *testing.T) {
 	l.streams.Store(100)
 	busy, calm := &stream{}, &stream{}
 	ask := func(st *stream, kind string) *api.Error {
-		return l.admit(&call{kind: kindNamed(kind), size: 100, stream: st, load: l})
+		return l.admit(&call{Call: service.Call{Kind: kindNamed(kind)}, size: 100, stream: st, load: l})
 	}
 	for i := range l.maxInFlight {
 		if e := ask(busy, "acquire"); e != nil {
@@ -37,11 +39,11 @@ func TestShareOfACrowdedNode(t *testing.T) {
 	}
 }
 
-// kindNamed is a row of the table of requests.
-func kindNamed(name string) *kind {
-	for i := range table {
-		if table[i].name == name {
-			return &table[i]
+// kindNamed is a kind of request.
+func kindNamed(name string) *service.Kind {
+	for _, k := range allKinds {
+		if k.Name == name {
+			return k
 		}
 	}
 	panic(name + " is no kind of request")
@@ -53,12 +55,12 @@ func TestTable(t *testing.T) {
 	ops := (&api.Request{}).ProtoReflect().Descriptor().Oneofs().ByName("op").Fields()
 	for i := range ops.Len() {
 		req := requestWith(ops.Get(i))
-		if k, q := kindOf(req); k == nil || q == nil || k.name != string(ops.Get(i).Name()) {
+		if k, q := kindOf(req); k == nil || q == nil || k.Name != string(ops.Get(i).Name()) {
 			t.Errorf("%s has no row of its own", ops.Get(i).Name())
 		}
 	}
-	if len(table) != ops.Len() {
-		t.Errorf("%d rows for %d requests", len(table), ops.Len())
+	if len(allKinds) != ops.Len() {
+		t.Errorf("%d rows for %d requests", len(allKinds), ops.Len())
 	}
 	for method, k := range unaryMethods {
 		if k == nil {
@@ -72,6 +74,13 @@ func TestTable(t *testing.T) {
 		t.Error("an empty request has a row")
 	}
 	if k, q := kindOf(&api.Request{Op: &api.Request_Acquire{}}); q != nil {
-		t.Errorf("a request without its message is %s", k.name)
+		t.Errorf("a request without its message is %s", k.Name)
 	}
+}
+
+// unary is a call without a stream whose answer goes to a function.
+func (s *cellServer) unary(kind string, answer func(*api.Response)) *call {
+	c := s.newCall(kindNamed(kind), Caller{}, nil, 0, time.Now())
+	c.answer = answer
+	return c
 }

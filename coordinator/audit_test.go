@@ -96,7 +96,7 @@ func TestAuditFollowed(t *testing.T) {
 	}
 	next = list[0].GetAudit().GetNext()
 	wait(root, 4, time.Minute)
-	b.server.audit.waiting[0].deadline = b.server.now()
+	b.later(time.Minute)
 	_ = b.Do(b.server.tick)
 	if list, _ := told(root, 4); len(list) != 1 || list[0].GetError() != nil || len(list[0].GetAudit().GetEvents()) != 0 || string(list[0].GetAudit().GetNext()) != string(next) {
 		t.Errorf("after the wait: %v", list)
@@ -149,22 +149,22 @@ func TestRefusalsLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := &written{}
 		to := zerolog.New(log)
-		r := newRefusals(&to)
+		r := newDenials(&to)
 		for range 3 {
 			for range 50 {
-				r.note(false, "me", "10.0.0.5", "read keys exactly x", "me may not read keys exactly x")
-				r.note(false, "me", "10.0.0.5", "read keys exactly y", "me may not read keys exactly y")
+				r.Note(false, "me", "10.0.0.5", "read keys exactly x", "me may not read keys exactly x")
+				r.Note(false, "me", "10.0.0.5", "read keys exactly y", "me may not read keys exactly y")
 			}
 			time.Sleep(refusalPause)
 		}
 		for i := range 2 * maxRefusals {
-			r.note(true, fmt.Sprint("x", i), "", "", "it is blocked")
+			r.Note(true, fmt.Sprint("x", i), "", "", "it is blocked")
 		}
 		text := log.String()
 		if n := strings.Count(text, `"identity":"me"`); n != 3 || strings.Count(text, `"count":100`) != 2 {
 			t.Errorf("%d lines about one identity: %.1000s", n, text)
 		}
-		if list := r.report().Refusals; !slices.ContainsFunc(list, func(x *api.Refusals) bool { return x.Identity == "me" && x.LastAddress == "10.0.0.5" }) {
+		if list := r.Report().Refusals; !slices.ContainsFunc(list, func(x *api.Refusals) bool { return x.Identity == "me" && x.LastAddress == "10.0.0.5" }) {
 			t.Error("the report does not tell from where the client connects")
 		}
 		if n := strings.Count(text, "\n"); n != maxRefusals+2 || len(r.lines) > maxRefusals+1 {

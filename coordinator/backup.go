@@ -12,6 +12,7 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/clientport"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/raftnode"
 	"github.com/conch-lock/conch/raftnode/snapshot"
@@ -75,7 +76,7 @@ func newBackupWriter(out io.Writer, info BackupInfo) (*snapshot.BackupWriter, er
 // backups are walks over the state for clients that save it. Each client asks for the next
 // pieces when it has taken the last ones. The state goes on changing meanwhile.
 type backups struct {
-	*loop
+	*gate
 	open   map[*backup]struct{}
 	places chan struct{} // has an element for each request under way
 }
@@ -90,27 +91,27 @@ type backup struct {
 	err    error  // why it was given up; set before source is closed
 }
 
-// begin pins the state, after the leader has confirmed that it is the newest, unless a stale one
+// pin pins the state, after the leader has confirmed that it is the newest, unless a stale one
 // is wanted.
-func (bs *backups) begin(ctx context.Context, reader Caller, stale bool) (*backup, error) {
+func (bs *backups) pin(ctx context.Context, reader Caller, stale bool) (*backup, error) {
 	pinned := make(chan error, 1)
 	b := &backup{ctx: ctx, reader: reader.login}
-	pin := func(err error) {
-		if err != nil {
-			pinned <- &rpcError{bs.reads.refusal(err)}
+	pin := func(e *api.Error) {
+		if e != nil {
+			pinned <- &rpcError{e}
 			return
 		}
 		if ctx.Err() != nil {
 			return
 		}
-		m := bs.machine()
+		m := bs.Machine()
 		b.source = m.Snapshot()
 		b.info = describe(m, bs.cfg.Cluster, bs.cfg.Name)
-		b.info.Stale, b.info.Time = stale, time.UnixMilli(bs.cell.WallMillis()).UTC()
+		b.info.Stale, b.info.Time = stale, time.UnixMilli(bs.WallMillis()).UTC()
 		bs.open[b] = struct{}{}
 		pinned <- nil
 	}
-	bs.submit(item{run: func() {
+	bs.soon(func() {
 		bs.note(reader, stale, func(e *api.Error) {
 			switch {
 			case e != nil:
@@ -118,19 +119,19 @@ func (bs *backups) begin(ctx context.Context, reader Caller, stale bool) (*backu
 			case stale:
 				pin(nil)
 			default:
-				bs.submit(item{run: func() { bs.reads.add(pin) }})
+				bs.soon(func() { bs.service.Read(pin) })
 			}
 		})
-	}})
+	})
 	patience := time.NewTimer(bs.cfg.Patience)
 	defer patience.Stop()
 	select {
 	case err := <-pinned:
 		return b, err
 	case <-bs.group.Done():
-		return nil, &rpcError{stopping()}
+		return nil, &rpcError{refusal.Stopping()}
 	case <-patience.C:
-		return nil, &rpcError{refuse(api.Code_NO_LEADER, "no leader confirmed in time that this node has the newest state: ask for a stale backup, which may lack what was written last")}
+		return nil, &rpcError{refusal.New(api.Code_NO_LEADER, "no leader confirmed in time that this node has the newest state: ask for a stale backup, which may lack what was written last")}
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
@@ -139,20 +140,18 @@ func (bs *backups) begin(ctx context.Context, reader Caller, stale bool) (*backu
 // note puts a backup into the audit before it begins, and then calls f. A stale one does not wait for
 // that: there may be no leader, and then only the log has it.
 func (bs *backups) note(reader Caller, stale bool, f func(*api.Error)) {
-	if e := bs.gate.still(reader.login, toWhole(rights.Snapshots, rights.Read)); e != nil {
+	if e := bs.forbids(reader.login, rights.ToAll(rights.Snapshots, rights.Read)); e != nil {
 		f(e)
 		return
 	}
 	o := &machine.Attest{Action: machine.ActionRead, Kind: rights.Snapshots, Outcome: machine.Begun}
-	bs.attest(bs.gate.asker(reader.login, reader.Address), bs.machine().Rights().Judged(), o, func(outdated bool, err error) {
+	bs.service.Attest(reader.login, reader.Address, bs.Machine().Rights().Judged(), o, func(outdated bool, e *api.Error) {
 		switch {
 		case stale:
 		case outdated:
 			bs.note(reader, stale, f)
-		case err != nil:
-			f(bs.reads.refusal(err))
 		default:
-			f(nil)
+			f(e)
 		}
 	})
 	if stale {
@@ -172,7 +171,7 @@ type pieces struct {
 func (bs *backups) next(b *backup, buf []byte) pieces {
 	read := make(chan pieces, 1)
 	for {
-		err := bs.group.Do(func() { read <- bs.read(b, buf) })
+		err := bs.group.Do(func() { read <- bs.walk(b, buf) })
 		if err == nil {
 			break
 		}
@@ -195,10 +194,10 @@ func (bs *backups) next(b *backup, buf []byte) pieces {
 	}
 }
 
-// read runs on the loop.
-func (bs *backups) read(b *backup, buf []byte) (p pieces) {
+// walk runs on the loop.
+func (bs *backups) walk(b *backup, buf []byte) (p pieces) {
 	began := bs.now()
-	if e := bs.gate.still(b.reader, toWhole(rights.Snapshots, rights.Read)); e != nil && b.err == nil {
+	if e := bs.forbids(b.reader, rights.ToAll(rights.Snapshots, rights.Read)); e != nil && b.err == nil {
 		b.err = fmt.Errorf("the backup was given up: %s", e.GetMessage())
 		bs.close(b)
 	}
@@ -245,10 +244,10 @@ func (bs *backups) close(b *backup) {
 func (bs *backups) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	if cell := query.Get("cell"); cell != "" && cell != DefaultCell {
-		writeError(w, &rpcError{refuse(api.Code_CELL_NOT_FOUND, "cell %q: this node has the cell %q alone", cell, DefaultCell)})
+		writeError(w, &rpcError{refusal.New(api.Code_CELL_NOT_FOUND, "cell %q: this node has the cell %q alone", cell, DefaultCell)})
 		return
 	}
-	if e := bs.gate.stay(r, clientport.Staying); e != nil {
+	if e := bs.stay(r, clientport.Staying); e != nil {
 		writeError(w, &rpcError{e})
 		return
 	}
@@ -256,7 +255,7 @@ func (bs *backups) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case bs.places <- struct{}{}:
 		defer func() { <-bs.places }()
 	default:
-		writeError(w, &rpcError{overloaded("%d backups of this node are under way, which is the limit: try again later, or another node", maxBackups)})
+		writeError(w, &rpcError{refusal.Overloaded("%d backups of this node are under way, which is the limit: try again later, or another node", maxBackups)})
 		return
 	}
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // that of requests; without it a long response ends
@@ -264,7 +263,7 @@ func (bs *backups) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fmt.Errorf("the backup was given up after %v: read it faster", maxBackupTime))
 	defer cancel()
 	reader, _ := CallerOf(ctx)
-	b, err := bs.begin(ctx, reader, query.Has("stale"))
+	b, err := bs.pin(ctx, reader, query.Has("stale"))
 	if err != nil {
 		writeError(w, err)
 		return
@@ -280,6 +279,10 @@ func (bs *backups) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	bs.log.Info().Str("client", r.RemoteAddr).Uint64("revision", b.info.Revision).Int64("bytes", size).
 		Dur("took", time.Since(began)).Msg("a backup was read")
+	bs.soon(func() { // every node of the cell has its time from the audit
+		o := &machine.Attest{Action: machine.ActionRead, Kind: rights.Snapshots, Outcome: machine.Done}
+		bs.service.Attest(reader.login, reader.Address, 0, o, func(bool, *api.Error) {})
+	})
 }
 
 // write writes all of a backup, and leaves the loop most of its time.

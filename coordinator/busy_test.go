@@ -2,9 +2,9 @@ package coordinator
 
 import (
 	"testing"
-	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/service"
 	"github.com/conch-lock/conch/raftnode"
 )
 
@@ -29,8 +29,8 @@ func TestBusyGroup(t *testing.T) {
 	b.server.group = g
 	handled := 0
 	submit := func() (refused *api.Error) {
-		c := &call{kind: kindNamed("show_session"), began: time.Now(), load: b.server.load, answer: func(r *api.Response) { refused = r.GetError() }}
-		b.server.submit(item{call: c, run: func() { handled++; c.respond(&api.Response{}) }})
+		c := b.server.unary("show_session", func(r *api.Response) { refused = r.GetError() })
+		b.server.submit(service.Item{Call: &c.Call, Run: func() { handled++; c.Respond(&api.Response{}) }})
 		return refused
 	}
 	for i, step := range []struct {
@@ -56,17 +56,17 @@ func TestBusyGroup(t *testing.T) {
 	b.server.group = g
 	handled = 0
 	var refused int
-	var items []item
-	for range maxDrain + 10 {
-		c := &call{kind: kindNamed("show_session"), began: time.Now(), load: b.server.load, answer: func(r *api.Response) {
+	var items []service.Item
+	for range service.MaxTurn + 10 {
+		c := b.server.unary("show_session", func(r *api.Response) {
 			if r.GetError().GetCode() == api.Code_OVERLOADED {
 				refused++
 			}
-		}}
-		items = append(items, item{call: c, run: func() {
+		})
+		items = append(items, service.Item{Call: &c.Call, Run: func() {
 			handled++
 			g.err = raftnode.ErrBusy
-			c.respond(&api.Response{})
+			c.Respond(&api.Response{})
 		}})
 	}
 	b.server.submit(items...)

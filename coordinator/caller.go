@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"net"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -11,14 +12,17 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/clientport"
 	"github.com/conch-lock/conch/coordinator/issuers"
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/service"
 	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/rights/accesstoken"
 )
 
 // caller is who sends requests on a stream or in a unary call, by what it has shown. What that
-// is worth depends on the rights of the cell, see under.
+// is worth depends on the rights of the cell, see Under.
 type caller struct {
-	shown atomic.Pointer[shown] // a stream can show another one, see replace
+	shown atomic.Pointer[shown] // a stream can show another one, see Become
 	cert  *certified            // of the connection; nil: there is none
 	proof *proof                // that it can read the data directory
 
@@ -39,17 +43,12 @@ type shown struct {
 // nothingShown is for clients without a credential.
 var nothingShown = &shown{}
 
-// standing is what a caller is by one table of rights. It never changes.
+// standing is what a caller is by one table of rights, with what that depends on. It never changes.
 type standing struct {
-	table      *rights.Table
-	shown      *shown
-	identity   string
-	credential string     // id of the access token; empty: there is none
-	certified  bool       // a certificate vouches for it
-	refusal    *api.Error // what was shown is not valid; identity is that of a client without a credential
-	held       *rights.Held
-	until      int64              // cluster time at which the access token expires
-	login      *rights.Credential // nil: the access token is not one that use renews
+	service.Standing
+	table *rights.Table
+	shown *shown
+	until int64 // cluster time at which the access token expires
 }
 
 // newCaller reads what a client shows: a credential, if it is not empty, and its connection. The keys
@@ -59,20 +58,20 @@ func (s *cellServer) newCaller(ctx context.Context, credential string, cert *cer
 	if cert != nil && cert.conn != nil {
 		c.proof.conn = cert.conn
 	}
-	c.shown.Store(s.read(ctx, credential))
+	c.shown.Store(s.gate.read(ctx, credential))
 	return c
 }
 
-func (s *cellServer) read(ctx context.Context, credential string) *shown {
+func (g *gate) read(ctx context.Context, credential string) *shown {
 	if credential == "" {
 		return nothingShown
 	}
 	x := &shown{}
 	if issuers.Is(credential) {
-		t := s.gate.table.Load()
-		x.by, x.bad = s.verifier.Verify(ctx, t.Issuers(), credential)
-		if x.bad != nil && t.Mode() == rights.On && s.gate.recency.catchUp(ctx) == nil && s.gate.table.Load() != t { // the issuer may be new
-			x.by, x.bad = s.verifier.Verify(ctx, s.gate.table.Load().Issuers(), credential)
+		t := g.table.Load()
+		x.by, x.bad = g.verifier.Verify(ctx, t.Issuers(), credential)
+		if x.bad != nil && t.Mode() == rights.On && g.catchUp(ctx) == nil && g.table.Load() != t { // the issuer may be new
+			x.by, x.bad = g.verifier.Verify(ctx, g.table.Load().Issuers(), credential)
 		}
 		return x
 	}
@@ -94,55 +93,63 @@ func (c *caller) is() *shown {
 // nobody is the caller of a call that has none: it has the rights of anonymous.
 var nobody = &caller{}
 
-// under returns what the caller is by a table, at a cluster time. Any goroutine may call it.
-func (c *caller) under(t *rights.Table, now int64) *standing {
+// Become implements [service.Caller].
+func (c *caller) Become(next service.Caller) { c.shown.Store(next.(*caller).is()) }
+
+// Under implements [service.Caller].
+func (c *caller) Under(t *rights.Table, now int64) *service.Standing {
 	if c == nil {
 		c = nobody
 	}
 	x := c.is()
 	if s := c.last.Load(); s != nil && s.table == t && s.shown == x && now < s.until && !c.cert.over() && !x.by.Expired() {
-		return s
+		return &s.Standing
 	}
 	s := &standing{table: t, shown: x, until: math.MaxInt64}
-	s.identity, s.credential, s.refusal = c.identify(x, t, now)
-	if s.held = x.keys; s.held == nil {
-		s.held = t.AtNode(s.identity)
+	s.Identity, s.Credential, s.Refusal = c.identify(x, t, now)
+	if s.Held = x.keys; s.Held == nil {
+		s.Held = t.AtNode(s.Identity)
 	}
-	s.certified = s.refusal == nil && x == nothingShown && s.identity != rights.Anonymous
-	if x := t.Credential(s.credential); x != nil && x.Expires != 0 {
-		s.until = x.Expires
-		if x.Login {
-			s.login = x
+	s.Shows = x != nothingShown
+	s.Certified = s.Refusal == nil && !s.Shows && s.Identity != rights.Anonymous
+	if x.by != nil {
+		s.Expires = x.by.Expires.UnixMilli()
+	}
+	if token := t.Credential(s.Credential); token != nil && token.Expires != 0 {
+		s.until = token.Expires
+		if token.Login {
+			s.Login = token
 		}
 	}
 	c.last.Store(s)
-	return s
+	return &s.Standing
 }
 
-// lacks returns why the caller may not do something; nil: it may.
-func (s *standing) lacks(list ...rights.Need) *denial {
-	if s.refusal != nil {
-		return &denial{identity: s.identity, reason: s.refusal}
+// Host implements [service.Caller].
+func (c *caller) Host() string {
+	if c == nil || c.cert == nil || c.cert.conn == nil {
+		return ""
 	}
-	if n := s.held.Missing(list); n != nil {
-		return &denial{identity: s.identity, rule: n.Around().String(), reason: denied(s.identity, *n)}
+	host, _, err := net.SplitHostPort(c.cert.conn.RemoteAddr().String())
+	if err != nil || len(host) > machine.MaxAddress {
+		return ""
 	}
-	return nil
+	return host
 }
 
 // identify finds the identity behind what was shown.
-func (c *caller) identify(x *shown, t *rights.Table, now int64) (identity, credential string, refusal *api.Error) {
+func (c *caller) identify(x *shown, t *rights.Table, now int64) (identity, credential string, e *api.Error) {
 	if x.door != "" {
 		return x.door, "", nil
 	}
 	if x.bad != nil {
-		return rights.Anonymous, "", unauthenticated("%v", x.bad)
+		return rights.Anonymous, "", refusal.Unauthenticated("%v", x.bad)
 	}
 	if x.token != "" {
 		if identity, ok := t.Identify(x.token, x.hash, now); ok {
 			return identity, x.token, nil
 		}
-		return rights.Anonymous, "", unauthenticated("the access token %s is wrong, expired or revoked: ask for a new one, or log in again", x.token)
+		return rights.Anonymous, "", refusal.Unauthenticated("the access token %s is wrong, expired or revoked: ask for a new one, or log in again", x.token)
 	}
 	var err error
 	if x.by != nil {
@@ -155,17 +162,13 @@ func (c *caller) identify(x *shown, t *rights.Table, now int64) (identity, crede
 	}
 	switch {
 	case err != nil:
-		return rights.Anonymous, "", unauthenticated("%v", err)
+		return rights.Anonymous, "", refusal.Unauthenticated("%v", err)
 	case identity == "":
 		return rights.Anonymous, "", nil
 	case t.Blocked(identity):
-		return rights.Anonymous, "", unauthenticated("%s is blocked", identity)
+		return rights.Anonymous, "", refusal.Unauthenticated("%s is blocked", identity)
 	}
 	return identity, "", nil
-}
-
-func unauthenticated(format string, args ...any) *api.Error {
-	return refuse(api.Code_UNAUTHENTICATED, format, args...)
 }
 
 // login returns what the client on whose behalf a request comes has shown.

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/rights"
 )
@@ -39,15 +38,6 @@ func TestCircleOfLocksThatAreHidden(t *testing.T) {
 		}
 	}
 	b.end(st, other)
-}
-
-func TestLongCircleIsCounted(t *testing.T) {
-	e := &api.Error{}
-	p := &machine.Reply{Number: 12, Circle: []locks.Link{{Name: "a", Session: 4, Awaits: true}, {Name: "z", Own: true}}}
-	nameCircle(e, p, func(locks.Name) bool { return true })
-	if want := `deadlock: "a" (session 4 is ahead in line) -> 10 more -> "z" (held by the caller)`; e.GetMessage() != want {
-		t.Errorf("%s\nwant %s", e.GetMessage(), want)
-	}
 }
 
 // TestKeptLockOfAWithdrawnRight: the holder is asked to give it back, since it would otherwise use the lock without the cell.

@@ -8,14 +8,12 @@ import (
 	"io"
 	"net"
 	"strconv"
-	"strings"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/rs/zerolog"
 
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/peers"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/raftnode"
 	"github.com/conch-lock/conch/raftnode/disk"
@@ -27,11 +25,8 @@ const DefaultCell = "default"
 // defaultCluster is the name of a cluster that was given none.
 const defaultCluster = "conch"
 
-// Bounds of a configuration.
-const (
-	maxNodeName = 64
-	maxNodes    = 15
-)
+// maxNodes is how many nodes a cluster may begin with.
+const maxNodes = 15
 
 // Member is a node of the initial cluster.
 type Member struct {
@@ -166,6 +161,9 @@ type Config struct {
 	intakeRest  time.Duration // see clientport.Config
 	// backupHeld is how much memory a backup may take for rows that changed since it began.
 	backupHeld int64
+	// See service.Config.
+	crowdedStay time.Duration
+	questions   int
 }
 
 // exposed is the address at which other machines reach the client port; empty: there is none, or
@@ -199,6 +197,8 @@ func (c Config) withDefaults() Config {
 	defaultTo(&c.intakeBytes, 256<<20)
 	defaultTo(&c.intakeRest, 10*time.Second)
 	defaultTo(&c.backupHeld, 256<<20)
+	defaultTo(&c.crowdedStay, 3*time.Millisecond)
+	defaultTo(&c.questions, 20)
 	if c.FS == nil {
 		c.FS = disk.OS{}
 	}
@@ -219,10 +219,10 @@ func defaultTo[T comparable](v *T, d T) {
 func (c Config) validate() error {
 	var problems []error
 	bad := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }
-	if err := checkNodeName(c.Name); err != nil {
+	if err := peers.CheckName(c.Name); err != nil {
 		bad("Name: %w", err)
 	}
-	if err := checkNodeName(c.Cluster); err != nil {
+	if err := peers.CheckName(c.Cluster); err != nil {
 		bad("Cluster: %w", err)
 	}
 	if c.DataDir == "" {
@@ -275,7 +275,7 @@ func (c Config) validate() error {
 	if c.MaxLevel != 0 && (c.MaxLevel < int(machine.Released) || c.MaxLevel > int(machine.Newest)) {
 		bad("MaxLevel is %d: %d to %d are allowed", c.MaxLevel, machine.Released, machine.Newest)
 	}
-	if err := initialSettings(c.Settings).Check(); err != nil {
+	if err := peers.InitialSettings(c.Settings).Check(); err != nil {
 		bad("Settings: %w", err)
 	}
 	for _, d := range []struct {
@@ -300,7 +300,7 @@ func (c Config) checkCluster() error {
 	}
 	byName, byPeer := map[string]string{}, map[string]string{}
 	for _, m := range c.InitialCluster {
-		if err := checkNodeName(m.Name); err != nil {
+		if err := peers.CheckName(m.Name); err != nil {
 			return err
 		}
 		if err := checkAddress(m.Peer, false); err != nil {
@@ -327,17 +327,6 @@ func (c Config) checkCluster() error {
 	}
 	if c.Rejoin && len(c.InitialCluster) == 1 {
 		return fmt.Errorf("it has this node alone, which is to ask others to add it: list them too")
-	}
-	return nil
-}
-
-func checkNodeName(name string) error {
-	ok := name != "" && len(name) <= maxNodeName && utf8.ValidString(name)
-	for _, r := range name {
-		ok = ok && (unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("-_.", r))
-	}
-	if !ok {
-		return fmt.Errorf("%.80q: 1 to %d bytes of letters, digits, '-', '_' and '.' are allowed", name, maxNodeName)
 	}
 	return nil
 }

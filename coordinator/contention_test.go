@@ -77,14 +77,6 @@ func TestContention(t *testing.T) {
 	}
 }
 
-// TestContentionCostsNothing: where no holder asks, a tick does not look at any queue.
-func TestContentionCostsNothing(t *testing.T) {
-	b := newBench(t)
-	if n := testing.AllocsPerRun(100, b.server.contention.sweep); n != 0 {
-		t.Errorf("%v allocations", n)
-	}
-}
-
 // TestContended: the client's view of it, for locks and elections, also after a change of the node.
 func TestContended(t *testing.T) {
 	c := newCluster(t, 3, nil)

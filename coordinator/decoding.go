@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/refusal"
 )
 
 const (
@@ -33,7 +34,7 @@ func newDecoding() *decoding {
 func (d *decoding) decode(b []byte, msg any) (release func(), err error) {
 	err = d.shapes.Measure(msg, b, api.MaxClientParts)
 	if e := (*api.BoundsError)(nil); errors.As(err, &e) {
-		return nil, &rpcError{invalid("%s", e.Reason)}
+		return nil, &rpcError{refusal.Invalid("%s", e.Reason)}
 	}
 	release = func() {}
 	if err == nil {
@@ -42,7 +43,7 @@ func (d *decoding) decode(b []byte, msg any) (release func(), err error) {
 	}
 	if err != nil {
 		release()
-		return nil, &rpcError{invalid("a message that cannot be read: %v", err)}
+		return nil, &rpcError{refusal.Invalid("a message that cannot be read: %v", err)}
 	}
 	return release, nil
 }
@@ -61,13 +62,13 @@ func (d *decoding) place(size int) (leave func()) {
 func (d *decoding) decodeJSON(body io.Reader, text bool, msg proto.Message) error {
 	b, err := io.ReadAll(body)
 	if err != nil {
-		return &rpcError{invalid("the body of the request: %v", err)}
+		return &rpcError{refusal.Invalid("the body of the request: %v", err)}
 	}
 	if len(b) == 0 {
 		return nil
 	}
 	if err := api.MeasureJSON(b); err != nil {
-		return &rpcError{invalid("the body of the request %v", err)}
+		return &rpcError{refusal.Invalid("the body of the request %v", err)}
 	}
 	defer d.place(len(b))()
 	if text {
@@ -77,7 +78,7 @@ func (d *decoding) decodeJSON(body io.Reader, text bool, msg proto.Message) erro
 		err = protojson.Unmarshal(b, msg)
 	}
 	if err != nil {
-		return &rpcError{invalid("the body of the request is not the JSON of its message: %v", err)}
+		return &rpcError{refusal.Invalid("the body of the request is not the JSON of its message: %v", err)}
 	}
 	return nil
 }

@@ -209,7 +209,7 @@ func TestWeight(t *testing.T) {
 				_ = kept[i].UnmarshalVT(b)
 			}
 		})
-		if reckoned := len(b) + k.weight(op); int(heap)/times > 2*reckoned || reckoned > 64<<10+4*int(heap)/times {
+		if reckoned := len(b) + k.Weight(op); int(heap)/times > 2*reckoned || reckoned > 64<<10+4*int(heap)/times {
 			t.Errorf("%T is reckoned with %d bytes and takes %d", op, reckoned, int(heap)/times)
 		}
 	}

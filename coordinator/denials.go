@@ -9,19 +9,17 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/service"
 )
 
 const (
 	// maxRefusals is how many kinds of refusals a node counts apart.
 	maxRefusals = 1000
-	// others stands for the identities of all further ones.
-	others = "others"
 )
 
-// refusals counts the requests that lacked a right, or would have in trial mode. Any goroutine may
+// denials counts the requests that lacked a right, or would have in trial mode. Any goroutine may
 // use it.
-type refusals struct {
+type denials struct {
 	log   *zerolog.Logger
 	mu    sync.Mutex
 	since time.Time // zero while rights are off
@@ -41,12 +39,12 @@ const refusalPause = time.Minute
 
 type refusalKey struct{ identity, rule string }
 
-func newRefusals(log *zerolog.Logger) *refusals {
-	return &refusals{log: log, byWho: map[refusalKey]*api.Refusals{}, lines: map[string]*refusalLine{}}
+func newDenials(log *zerolog.Logger) *denials {
+	return &denials{log: log, byWho: map[refusalKey]*api.Refusals{}, lines: map[string]*refusalLine{}}
 }
 
 // begin forgets all refusals; judging says whether there will be new ones.
-func (r *refusals) begin(judging bool) {
+func (r *denials) begin(judging bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	clear(r.byWho)
@@ -56,16 +54,15 @@ func (r *refusals) begin(judging bool) {
 	}
 }
 
-// note counts a refusal of a client at an address. rule would have allowed it; empty: no rule would. On trial nothing
-// is refused.
-func (r *refusals) note(trial bool, identity, address, rule, reason string) {
+// Note implements [service.Denials].
+func (r *denials) Note(trial bool, identity, address, rule, reason string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	key := refusalKey{identity, rule}
 	x := r.byWho[key]
 	if x == nil {
 		if len(r.byWho) >= maxRefusals {
-			key = refusalKey{identity: others}
+			key = refusalKey{identity: service.Others}
 		}
 		if x = r.byWho[key]; x == nil {
 			x = &api.Refusals{Identity: key.identity, Rule: key.rule}
@@ -79,7 +76,7 @@ func (r *refusals) note(trial bool, identity, address, rule, reason string) {
 }
 
 // tell writes a line to the log, unless there was one about the identity lately.
-func (r *refusals) tell(trial bool, identity, address, reason string, now time.Time) {
+func (r *denials) tell(trial bool, identity, address, reason string, now time.Time) {
 	line := r.lines[identity]
 	if line == nil {
 		line = &refusalLine{}
@@ -92,8 +89,8 @@ func (r *refusals) tell(trial bool, identity, address, reason string, now time.T
 	line.at, line.count = now, 0
 }
 
-// report lists what was counted, the most frequent first.
-func (r *refusals) report() *api.ReportRefusalsResponse {
+// Report implements [service.Denials]. The most frequent come first.
+func (r *denials) Report() *api.ReportRefusalsResponse {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	out := &api.ReportRefusalsResponse{}
@@ -107,21 +104,4 @@ func (r *refusals) report() *api.ReportRefusalsResponse {
 		return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Identity, b.Identity), cmp.Compare(a.Rule, b.Rule))
 	})
 	return out
-}
-
-// reportRefusals answers with the refusals of the identities that the caller may see.
-func (a *permissions) reportRefusals(c *call, _ *api.ReportRefusalsRequest) {
-	r := a.gate.refusals.report()
-	r.Node = a.cfg.Name
-	if t := a.machine().Rights(); t.Mode() == rights.On {
-		held := c.caller.under(t, int64(a.machine().Now())).held
-		r.Refusals = slices.DeleteFunc(r.Refusals, func(x *api.Refusals) bool {
-			names := rights.Exactly(x.GetIdentity())
-			if x.GetIdentity() == others {
-				names = rights.Everything
-			}
-			return !held.May(rights.Need{Kind: rights.Identities, Verb: rights.Observe, Names: names})
-		})
-	}
-	a.reply(c, &api.Response{Result: &api.Response_ReportRefusals{ReportRefusals: r}})
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/peers"
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
@@ -41,7 +42,7 @@ func TestFullDisks(t *testing.T) {
 			return e == nil
 		})
 	}
-	if s := stateOf(t, a, c.nodes[full].Name()); s.GetState() != string(nodeDiskFull) || s.GetHealthy() {
+	if s := stateOf(t, a, c.nodes[full].Name()); s.GetState() != string(peers.DiskFull) || s.GetHealthy() {
 		t.Errorf("the node without room: %v", s)
 	}
 	disks[c.nodes[full].Name()].SetRoom(-1)

@@ -25,22 +25,17 @@
 //
 //  1. The first bytes of a connection show whether the client uses DRPC or HTTP
 //     (package clientport).
-//  2. The goroutine that reads a stream decodes a frame. The table of requests
-//     (requests.go) has, for each kind, how it is checked, what it weighs, and
-//     how it is answered. A request past a limit is refused here.
-//  3. The others go into the inbox of the cell's loop, which is woken once for
-//     a whole batch (loop.go).
-//  4. On the goroutine that drives the consensus, a command is submitted to the
-//     cell (package cell). Linearizable reads wait together for one
-//     confirmation of the leader.
-//  5. When the entry with the command is applied, its answer is queued for the
-//     client's stream, and events for the streams of other sessions.
-//  6. Everything queued for a stream is written as one frame (outbox.go).
+//  2. The goroutine that reads a stream decodes a frame (stream.go). It counts each request, refuses it past a limit
+//     (calls.go), and has package service check and judge it.
+//  3. The others go into the inbox of the cell's loop, which is woken once for a whole batch (loop.go).
+//  4. On the goroutine that drives the consensus, package service takes its turn with them. It answers from the state, or
+//     once the entry with the command is applied.
+//  5. Everything queued for a stream is written as one frame (outbox.go).
 //
 // Unary methods and JSON over HTTP take the same path from step 2 on.
 //
-// Only steps 4 and 5 touch the state, and both run on one goroutine. So the
-// tables of attachments, watches and waiting calls need no lock.
+// Only step 4 touches the state. What runs there is pure: package service for clients, and package peers for other nodes.
+// This package is the process around them, with its ports, goroutines, clocks and files (cellserver.go, around.go).
 //
 // # Reasons
 //

@@ -21,6 +21,7 @@ import (
 	"storj.io/drpc/drpcmigrate"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/service"
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
@@ -133,11 +134,11 @@ func TestPanic(t *testing.T) {
 	a := connect(t, c.address(0))
 	l := c.nodes[0].cell
 	answered := make(chan *api.Response, 1)
-	broken := &call{kind: kindNamed("status"), load: l.load, answer: func(r *api.Response) { answered <- r }}
+	broken := l.unary("status", func(r *api.Response) { answered <- r })
 	if e := l.load.admit(broken); e != nil {
 		t.Fatal(e)
 	}
-	l.submit(item{call: broken, run: func() { panic("a test") }})
+	l.submit(service.Item{Call: &broken.Call, Run: func() { panic("a test") }})
 	if e := (<-answered).GetError(); e.GetCode() != api.Code_INTERNAL || e.GetDefinite() || !strings.Contains(e.GetMessage(), "a test") {
 		t.Errorf("answer: %v", e)
 	}

@@ -30,7 +30,8 @@ func TestExpiringTokens(t *testing.T) {
 		}
 		use := func(who string) {
 			b.login(who)
-			_ = b.Do(func() { b.server.gate.sweep(b.server.now()); b.server.Flush() })
+			b.later(usesEvery)
+			_ = b.Do(func() { b.server.gate.uses.sweep(); b.server.Flush() })
 		}
 		use("job")
 		if who, n := named("root"); n != 0 {
@@ -43,8 +44,8 @@ func TestExpiringTokens(t *testing.T) {
 			}
 		}
 		_ = b.Do(func() {
-			if first, soon := b.server.gate.firstExpiry(); soon != 1 || time.Until(first) > time.Hour {
-				t.Errorf("%d expire soon, the first one in %v", soon, time.Until(first))
+			if f := b.server.service.Figures(); f.Expiring != 1 || time.Until(time.UnixMilli(f.Expires)) > time.Hour {
+				t.Errorf("%d expire soon, the first one in %v", f.Expiring, time.Until(time.UnixMilli(f.Expires)))
 			}
 		})
 	})

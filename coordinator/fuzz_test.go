@@ -58,20 +58,25 @@ func newBench(tb testing.TB) *bench { return newBenchOf(tb, 1<<20, 0) }
 // newBenchOf is a bench that has room for so many bytes of keys, and for so many
 // that wait for a client; 0: as many as by default.
 func newBenchOf(tb testing.TB, quota int64, queue int) *bench {
+	return newBenchWith(tb, quota, Config{MaxQueueBytes: queue})
+}
+
+func newBenchWith(tb testing.TB, quota int64, cfg Config) *bench {
 	b := &bench{tb: tb}
-	cfg := Config{MaxQueueBytes: queue}.withDefaults()
+	cfg = cfg.withDefaults()
 	cfg.Limits.Store.QuotaBytes = quota
+	cfg.questions = math.MaxInt // the tests refuse much in no time
 	cfg.Name, cfg.Version = "n1", "test"
 	b.server = newCellServer(cellConfig{
 		Config: cfg, cell: DefaultCell, self: 1, boot: 1, log: zerolog.New(complaint{tb}),
 		load: &load{metrics: benchMetrics, maxInFlight: cfg.MaxInFlight}, host: loneHost{}, background: b.background, expires: func() int64 { return 0 },
-		losses: func(raftnode.NodeID) uint64 { return 0 }, room: &diskRoom{},
+		losses: func(raftnode.NodeID) uint64 { return 0 }, room: &diskRoom{}, memory: func() (needed, limit uint64) { return 1 << 20, 0 },
 	})
 	b.server.group = b
-	b.server.gate.recency.credit = math.MaxInt // the tests refuse much in no time
+	b.server.peers.Join(b)
 	over, end := context.WithCancel(context.Background())
 	end()
-	b.server.logins.background = func(f func(context.Context)) { f(over) } // no password is hashed
+	b.server.passwords.background = func(f func(context.Context)) { f(over) } // no password is hashed
 	tb.Cleanup(b.server.Machine().Close)
 	b.apply(nil)
 	b.server.Lead(1)
@@ -83,6 +88,9 @@ func (b *bench) background(f func(context.Context)) {
 		b.beside(f)
 	}
 }
+
+// later moves the clock of the server ahead.
+func (b *bench) later(by time.Duration) { b.server.begin = b.server.begin.Add(-by) }
 
 func (b *bench) apply(p []byte) {
 	b.index++
@@ -172,7 +180,7 @@ func (b *bench) end(streams ...*stream) {
 	b.tb.Helper()
 	_ = b.Do(b.server.tick)
 	for _, st := range streams {
-		_ = b.Do(func() { b.server.leave(st) })
+		_ = b.Do(func() { b.server.service.Leave(&st.Stream) })
 	}
 	b.server.ended()
 	for _, st := range streams {
@@ -369,21 +377,21 @@ func FuzzJSON(f *testing.F) {
 		s := newBench(t)
 		k, q := kindOf(req)
 		answers := 0
-		c := &call{kind: k, size: req.SizeVT() + k.weight(q), began: time.Now(), load: s.server.load, answer: func(r *api.Response) {
+		c := s.server.unary(k.Name, func(r *api.Response) {
 			if answers++; r.GetError().GetCode() == api.Code_INTERNAL {
 				t.Errorf("%v", r)
 			}
 			if _, err := json.Marshal(fmt.Sprint(r)); err != nil {
 				t.Error(err)
 			}
-		}}
+		})
 		if e := c.load.admit(c); e != nil {
 			t.Fatal(e)
 		}
-		if slices.Contains([]string{"hello", "watch", "cancel_watch", "attach_session"}, k.name) {
-			c.finish(api.Code_OK) // these are of streams alone
+		if slices.Contains([]string{"hello", "watch", "cancel_watch", "attach_session"}, k.Name) {
+			c.Finish(api.Code_OK) // these are of streams alone
 		} else if it, e := s.server.prepare(c, q); e != nil {
-			c.refuse(e)
+			c.Refuse(e)
 		} else {
 			s.server.submit(it)
 		}
@@ -397,12 +405,12 @@ func FuzzJSON(f *testing.F) {
 // FuzzPeerPayload: what the servers of a cell say to each other, the commands
 // that they forward among it: from any node, any bytes.
 func FuzzPeerPayload(f *testing.F) {
-	own := report{endpoint: "h:1", version: "v", role: raftnode.Follower, term: 1, applied: 2}
-	f.Add(byte(2), own.append([]byte{messageReport}))
-	f.Add(byte(2), appendHash(stateHash{index: 4, revision: 3}))
-	f.Add(byte(3), record.AppendUint([]byte{messageWantHash}, uint64(4)))
-	f.Add(byte(2), record.AppendUint([]byte{messageTransfer}, uint64(2)))
-	f.Add(byte(2), record.AppendString(record.AppendUint([]byte{messageRefusal}, uint64(2)), "no"))
+	// The messages of package peers: a report, a hash, the wish for one, a hand-over, and its failure.
+	f.Add(byte(2), reportFrom("n2", "serving"))
+	f.Add(byte(2), record.AppendString([]byte{0x81, 4, 3}, make([]byte, 32)))
+	f.Add(byte(3), []byte{0x82, 4})
+	f.Add(byte(2), []byte{0x83, 2})
+	f.Add(byte(2), record.AppendString([]byte{0x84, 2}, "no"))
 	command := machine.Command{Origin: 2, Request: 5, Op: &machine.OpenSession{Nonce: sessions.Nonce{3}, TTL: 1000}}
 	f.Add(byte(2), command.Append([]byte{1}))
 	f.Add(byte(2), []byte{2, 2, 1, 9, 2, 9})

@@ -132,7 +132,7 @@ func refusedFor(r *api.Response) string {
 func judgedRequests(mine, foreign, third uint64) (names []string, list []*api.Request) {
 	add := func(note string, q *api.Request) {
 		k, _ := kindOf(q)
-		names, list = append(names, strings.TrimSpace(k.name+" "+note)), append(list, q)
+		names, list = append(names, strings.TrimSpace(k.Name+" "+note)), append(list, q)
 	}
 	put := func(session uint64) *api.Op {
 		return &api.Op{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte("k"), Session: session}}}
@@ -238,7 +238,7 @@ func TestRightsOfRequests(t *testing.T) {
 			var open []*stream
 			for i, q := range list {
 				st := b.newStream()
-				if k, _ := kindOf(q); !k.greets {
+				if k, _ := kindOf(q); !k.Greets {
 					st = b.login(who)
 				}
 				open = append(open, st)
@@ -286,29 +286,5 @@ func checkComplete(t *testing.T, list []*api.Request) {
 		if !slices.ContainsFunc(list, func(q *api.Request) bool { return q.ProtoReflect().Has(ops.Get(i)) }) {
 			t.Errorf("the table has no request %s", ops.Get(i).Name())
 		}
-	}
-}
-
-// BenchmarkGate judges an acquire of one lock from the reader to the loop, without doing it.
-func BenchmarkGate(b *testing.B) {
-	for _, mode := range []rights.Mode{rights.Off, rights.On} {
-		b.Run(mode.String(), func(b *testing.B) {
-			s := withRights(b, mode, "client")
-			st := s.login("me")
-			op, e := decodeAcquire(acquireOf(s.open("me"), 1, "team-a/backup").GetAcquire())
-			if e != nil {
-				b.Fatal(e)
-			}
-			k := kindNamed("acquire")
-			b.ReportAllocs()
-			for b.Loop() {
-				c := &call{kind: k, stream: st, caller: st.caller, load: s.server.load, request: op}
-				run := s.server.gate.enter(c, func() {})
-				if !s.server.gate.admit(c, run) {
-					b.Fatal("refused")
-				}
-				run()
-			}
-		})
 	}
 }

@@ -56,26 +56,6 @@ func TestDifferingNodeEnds(t *testing.T) {
 	}
 }
 
-// The leader compares the states by itself.
-func TestLeaderComparesStates(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	leader := c.nodes[c.leader()]
-	eventually(t, "the newest level", func() (risen bool) {
-		leader.cell.do(t.Context(), func() { risen = leader.cell.Level() > 2 && leader.cell.Machine().Level() > 2 })
-		return risen
-	})
-	leader.cell.do(t.Context(), func() { leader.cell.hashes.last -= compareEvery - time.Millisecond })
-	for _, s := range c.nodes {
-		eventually(t, "the hashes of all nodes", func() (all bool) {
-			s.cell.do(t.Context(), func() {
-				hs := s.cell.hashes
-				all = len(hs.own) == 1 && len(hs.others[hs.own[0].index]) == 2 && len(hs.differs) == 0
-			})
-			return all
-		})
-	}
-}
-
 // While a state is hashed, the node goes on with its other work.
 func TestHashingBesideTheTurns(t *testing.T) {
 	c := newCluster(t, 1, nil)

@@ -28,7 +28,7 @@ func (s *Server) newHTTP() *http.Server {
 	mux.Handle("GET /healthz", s.probe(s.CheckAlive)) // whether the cell's loop makes progress
 	mux.Handle("GET /readyz", s.probe(s.CheckReady))  // whether the node has caught up with a leader
 	mux.Handle("GET /metrics", s.clientMetrics())
-	mux.Handle("POST /snapshot", s.cell.gate.needing(rights.Snapshots, rights.Read, noted{s.cell.backups}))
+	mux.Handle("POST /snapshot", s.cell.gate.needing(rights.Snapshots, rights.Read, s.cell.backups))
 	mux.Handle("POST /conch.v1.Conch/", s.cell.jsonMethods(false))
 	mux.Handle("POST /text/conch.v1.Conch/", http.StripPrefix("/text", s.cell.jsonMethods(true)))
 	s.cell.page.Register(mux)
@@ -64,7 +64,7 @@ func (s *Server) newHTTP() *http.Server {
 // needing passes requests on whose senders have a right to the whole of a kind.
 func (g *gate) needing(k rights.Kind, v rights.Verbs, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if e := g.check(r.Context(), senderOf(r), toWhole(k, v)); e != nil {
+		if e := g.check(r.Context(), senderOf(r), rights.ToAll(k, v)); e != nil {
 			writeError(w, &rpcError{e})
 			return
 		}
@@ -119,7 +119,7 @@ func (s *Server) probe(check func(context.Context) error) http.Handler {
 		ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 		defer cancel()
 		err := check(ctx)
-		if err != nil && !s.cell.gate.shows(senderOf(r), toWhole(rights.Cluster, rights.Observe)) {
+		if err != nil && !s.cell.gate.shows(senderOf(r), rights.ToAll(rights.Cluster, rights.Observe)) {
 			err = errors.New("not ok")
 		}
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")

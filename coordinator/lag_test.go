@@ -55,7 +55,7 @@ func (c *reader) take() bool {
 	list, _ := c.stream.out.take(nil)
 	c.read = append(c.read, list...)
 	if c.stream.out.written() {
-		c.stream.server.submit(item{run: c.stream.catchUp})
+		c.stream.server.soon(c.stream.CatchUp)
 	}
 	return len(list) > 0
 }
@@ -182,9 +182,9 @@ func TestWatchThatFallsBehind(t *testing.T) {
 		last := c.watch(watchKeys("c", "", 0))
 		fell, caughtUp, behind := 0, 0, 0
 		note := func() {
-			fell += max(0, c.stream.watches.Behind()-behind)
-			caughtUp += max(0, behind-c.stream.watches.Behind())
-			behind = c.stream.watches.Behind()
+			fell += max(0, b.server.service.Figures().Behind-behind)
+			caughtUp += max(0, behind-b.server.service.Figures().Behind)
+			behind = b.server.service.Figures().Behind
 		}
 		for i := range 80 {
 			d.put([]string{"a", "b", "a", "c"}[i%4])

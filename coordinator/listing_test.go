@@ -4,8 +4,10 @@ import (
 	"encoding/binary"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/service"
 )
 
 // do has a unary call answered, and returns how many turns of the loop that took.
@@ -27,8 +29,7 @@ func TestLongAnswers(t *testing.T) {
 		sessions = 60
 		held     = 1280 // of each
 	)
-	b := newBenchOf(t, 1<<30, 0)
-	b.server.line.stay = 0 // a turn for each step
+	b := newBenchWith(t, 1<<30, Config{crowdedStay: time.Nanosecond}) // a turn for each step
 	for i := 0; i < keys; i += 100 {
 		txn := &api.TxnRequest{}
 		for j := range 100 {
@@ -50,7 +51,7 @@ func TestLongAnswers(t *testing.T) {
 	all := func() *api.RangeRequest { return &api.RangeRequest{Key: []byte("key/"), RangeEnd: []byte("key0")} }
 	count := all()
 	count.CountOnly = true
-	if r, turns := do[*api.RangeResponse](b, count); r.GetCount() != keys || turns < keys/maxVisited {
+	if r, turns := do[*api.RangeResponse](b, count); r.GetCount() != keys || turns < keys/service.MaxVisited {
 		t.Errorf("%d keys are counted in %d turns", r.GetCount(), turns)
 	}
 	one := all()
@@ -58,7 +59,7 @@ func TestLongAnswers(t *testing.T) {
 	if r, turns := do[*api.RangeResponse](b, one); len(r.GetKvs()) != 100 || !r.GetMore() || r.GetCount() != 0 || turns > 2 {
 		t.Errorf("a page has %d keys, more %v, count %d, in %d turns", len(r.GetKvs()), r.GetMore(), r.GetCount(), turns)
 	}
-	if r, turns := do[*api.RangeResponse](b, all()); len(r.GetKvs()) != keys || r.GetMore() || turns < r.SizeVT()/maxEncoded {
+	if r, turns := do[*api.RangeResponse](b, all()); len(r.GetKvs()) != keys || r.GetMore() || turns < r.SizeVT()/service.MaxEncoded {
 		t.Errorf("%d keys are read in %d turns, more %v", len(r.GetKvs()), turns, r.GetMore())
 	}
 
@@ -66,22 +67,22 @@ func TestLongAnswers(t *testing.T) {
 	for more := true; more; {
 		r, turns := do[*api.ListSessionsResponse](b, &api.ListSessionsRequest{After: after})
 		for _, s := range r.GetSessions() {
-			if s.GetLockCount() != held || len(s.GetLocks()) != maxShown || s.GetLocks()[0] != fmt.Sprintf("lock/%03d/00000", listed) {
+			if s.GetLockCount() != held || len(s.GetLocks()) != service.MaxShown || s.GetLocks()[0] != fmt.Sprintf("lock/%03d/00000", listed) {
 				t.Fatalf("session %d: %d locks, of which %d are shown", s.GetId(), s.GetLockCount(), len(s.GetLocks()))
 			}
 			listed, after = listed+1, s.GetId()
 		}
-		if more = r.GetMore(); turns < len(r.GetSessions())*maxShown/maxVisited {
+		if more = r.GetMore(); turns < len(r.GetSessions())*service.MaxShown/service.MaxVisited {
 			t.Errorf("%d sessions with %d locks each are listed in %d turns", len(r.GetSessions()), held, turns)
 		}
 	}
 	if listed != sessions {
 		t.Errorf("%d sessions are listed, want %d", listed, sessions)
 	}
-	if r, turns := do[*api.ListLocksResponse](b, &api.ListLocksRequest{}); len(r.GetLocks()) != defaultPage || !r.GetMore() || turns > 2 {
+	if r, turns := do[*api.ListLocksResponse](b, &api.ListLocksRequest{}); len(r.GetLocks()) != service.DefaultPage || !r.GetMore() || turns > 2 {
 		t.Errorf("a page has %d locks in %d turns", len(r.GetLocks()), turns)
 	}
-	if r, turns := do[*api.ListLocksResponse](b, &api.ListLocksRequest{Limit: maxPage}); len(r.GetLocks()) != maxPage || turns < r.SizeVT()/maxEncoded {
+	if r, turns := do[*api.ListLocksResponse](b, &api.ListLocksRequest{Limit: service.MaxPage}); len(r.GetLocks()) != service.MaxPage || turns < r.SizeVT()/service.MaxEncoded {
 		t.Errorf("a page has %d locks in %d turns", len(r.GetLocks()), turns)
 	}
 	b.end()

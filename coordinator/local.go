@@ -11,6 +11,7 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/clientport"
 	"github.com/conch-lock/conch/coordinator/issuers"
+	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/rights/accesstoken"
 	"github.com/conch-lock/conch/sessions"
@@ -56,7 +57,7 @@ func (l *Local) Do(ctx context.Context, who Caller, request any) (any, *api.Erro
 
 // HashPassword is what a change of rights needs to set a password.
 func (l *Local) HashPassword(ctx context.Context, identity, text string) (*api.RightsPassword, *api.Error) {
-	return l.server.cell.logins.hash(ctx, identity, text)
+	return l.server.cell.passwords.hash(ctx, identity, text)
 }
 
 // RefusedAnonymous reports whether a request was refused because its client is anonymous: it shows no
@@ -64,15 +65,15 @@ func (l *Local) HashPassword(ctx context.Context, identity, text string) (*api.R
 func (l *Local) RefusedAnonymous(ctx context.Context, who Caller, e *api.Error) bool {
 	g := l.server.cell.gate
 	t, c := g.table.Load(), l.server.cell.login(ctx, who)
-	s := c.under(t, g.clock.Load())
-	if t.Mode() != rights.On || s.identity != rights.Anonymous || c.is() != nothingShown {
+	s := c.Under(t, g.clock.Load())
+	if t.Mode() != rights.On || s.Identity != rights.Anonymous || c.is() != nothingShown {
 		return false
 	}
 	switch e.GetCode() {
 	case api.Code_PERMISSION_DENIED, api.Code_UNAUTHENTICATED:
 		return true
 	case api.Code_SESSION_NOT_FOUND: // without rights it can own no session
-		return !s.held.Takes()
+		return !s.Held.Takes()
 	}
 	return false
 }
@@ -80,7 +81,7 @@ func (l *Local) RefusedAnonymous(ctx context.Context, who Caller, e *api.Error) 
 // Administers refuses a client that may not administer the cluster.
 func (l *Local) Administers(ctx context.Context, who Caller) *api.Error {
 	s := l.server.cell
-	return s.gate.check(ctx, s.login(ctx, who), toWhole(rights.Cluster, rights.Admin))
+	return s.gate.check(ctx, s.login(ctx, who), rights.ToAll(rights.Cluster, rights.Admin))
 }
 
 // Overview returns what the node knows of the cell to every client that has an identity: Conch's own
@@ -92,11 +93,11 @@ func (l *Local) Overview(ctx context.Context, who Caller) (r *api.StatusResponse
 		return nil, e
 	}
 	t := s.gate.table.Load()
-	if t.Mode() == rights.On && c.under(t, s.gate.clock.Load()).identity == rights.Anonymous {
-		return nil, refuse(api.Code_PERMISSION_DENIED, "say who you are")
+	if t.Mode() == rights.On && c.Under(t, s.gate.clock.Load()).Identity == rights.Anonymous {
+		return nil, refusal.New(api.Code_PERMISSION_DENIED, "say who you are")
 	}
-	if !s.do(ctx, func() { r = s.nodes.overview() }) {
-		return nil, stopping()
+	if !s.do(ctx, func() { r = s.peers.Overview() }) {
+		return nil, refusal.Stopping()
 	}
 	return r, nil
 }
@@ -104,7 +105,7 @@ func (l *Local) Overview(ctx context.Context, who Caller) (r *api.StatusResponse
 // HasSession reports whether there is a session by what the node knows.
 func (l *Local) HasSession(ctx context.Context, id uint64) (has bool) {
 	s := l.server.cell
-	s.do(ctx, func() { has = s.machine().Sessions().Get(sessions.ID(id)) != nil })
+	s.do(ctx, func() { has = s.Machine().Sessions().Get(sessions.ID(id)) != nil })
 	return has
 }
 
@@ -112,7 +113,7 @@ func (l *Local) HasSession(ctx context.Context, id uint64) (has bool) {
 // known yet.
 func (l *Local) Life(ctx context.Context) (life uint64) {
 	s := l.server.cell
-	s.do(ctx, func() { life = s.machine().Life() })
+	s.do(ctx, func() { life = s.Machine().Life() })
 	return life
 }
 
@@ -152,9 +153,9 @@ type LocalStream struct {
 func (l *Local) Stream(who Caller) *LocalStream {
 	s := l.server.cell
 	st := s.newStream(who)
-	st.greeted = true
-	s.streams.begin()
-	s.submit(item{run: func() { s.streams.join(st) }})
+	st.greeted, st.Local = true, true
+	s.beginStream()
+	s.soon(func() { s.service.Join(&st.Stream) })
 	conn, _ := who.Conn.(*clientport.Conn)
 	return &LocalStream{stream: st, over: st.occupy(conn)}
 }
@@ -166,7 +167,7 @@ func (s *LocalStream) Send(ctx context.Context, q *api.Request) error {
 	if err != nil {
 		return err
 	}
-	if it.call != nil {
+	if it.Call != nil {
 		s.stream.server.submit(it)
 	}
 	return s.stream.makeRoom(ctx)
@@ -174,9 +175,7 @@ func (s *LocalStream) Send(ctx context.Context, q *api.Request) error {
 
 // Confirm makes Receive return a response with the id 0, and with the revision up to which all
 // watches of the stream are complete. It comes once none of them is behind, and all have begun.
-func (s *LocalStream) Confirm() {
-	s.stream.server.submit(item{run: func() { s.stream.watches.Confirm() }})
-}
+func (s *LocalStream) Confirm() { s.stream.server.soon(s.stream.Confirm) }
 
 // Ready has an element when [LocalStream.Take] may return something new.
 func (s *LocalStream) Ready() <-chan struct{} { return s.stream.out.wake }
@@ -186,7 +185,7 @@ func (s *LocalStream) Ready() <-chan struct{} { return s.stream.out.wake }
 func (s *LocalStream) Take() ([]*api.Response, *api.Error) {
 	out := s.stream.out
 	if s.taken && out.written() {
-		s.stream.server.submit(item{run: s.stream.catchUp})
+		s.stream.server.soon(s.stream.CatchUp)
 	}
 	list, ended := out.take(nil)
 	s.taken = len(list) > 0
@@ -202,7 +201,7 @@ func (s *LocalStream) Receive(ctx context.Context) ([]*api.Response, *api.Error)
 		select {
 		case <-s.Ready():
 		case <-ctx.Done():
-			return nil, refuseStream("the client is gone: %v", context.Cause(ctx))
+			return nil, refusal.Unavailable("the client is gone: %v", context.Cause(ctx))
 		}
 	}
 }

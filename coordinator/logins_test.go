@@ -80,7 +80,6 @@ func TestLoginInUse(t *testing.T) {
 		renewed bool
 	}{{600 * sessions.Second, false}, {600 * sessions.Second, true}, {sessions.Second, false}, {3000 * sessions.Second, true}} {
 		b.apply((&machine.Header{Level: machine.Newest, Elapsed: x.wait}).Append(nil))
-		b.server.gate.sweep(b.server.now())
 		if now := use(); (now > first) != x.renewed {
 			t.Errorf("after %d s more it is renewed: %v", x.wait/sessions.Second, !x.renewed)
 		} else {
@@ -93,7 +92,7 @@ func TestLoginInUse(t *testing.T) {
 func TestManyHashes(t *testing.T) {
 	b := newBench(t)
 	waiting := 0
-	b.server.logins.background = func(func(context.Context)) { waiting++ }
+	b.server.passwords.background = func(func(context.Context)) { waiting++ }
 	for i := range hashesAtOnce + hashesWaiting + 1 {
 		r := b.ask(b.login(""), &api.Request{Id: 2, Op: &api.Request_Login{Login: &api.LoginRequest{Identity: "x", Password: "y"}}})
 		if refused := r.GetError().GetCode() == api.Code_OVERLOADED; refused != (i == hashesAtOnce+hashesWaiting) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/peers"
 )
 
 // While a follower is short of memory, the cell refuses what makes its state grow, also when the
@@ -18,7 +19,7 @@ func TestShortOfMemory(t *testing.T) {
 	var needed atomic.Uint64
 	limit := func(i int) {
 		s := c.nodes[i].cell
-		s.do(t.Context(), func() { s.memory.measure = func() (uint64, uint64) { return needed.Load(), 1000 } })
+		s.do(t.Context(), func() { s.node.memory = func() (uint64, uint64) { return needed.Load(), 1000 } })
 	}
 	limit(small)
 	name := c.members[small].Name
@@ -43,7 +44,7 @@ func TestShortOfMemory(t *testing.T) {
 	if s := status(); s.GetShortOfMemory() != name {
 		t.Errorf("the status: %v", s)
 	}
-	eventually(t, "the state read-only", func() bool { return stateOf(t, a, name).GetState() == string(nodeReadOnly) })
+	eventually(t, "the state read-only", func() bool { return stateOf(t, a, name).GetState() == string(peers.ReadOnly) })
 	a.must(&api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: []byte("k")}}}}}}})
 
 	needed.Store(760) // some room, but not enough

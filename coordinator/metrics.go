@@ -10,6 +10,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/peers"
+	"github.com/conch-lock/conch/coordinator/service"
 	"github.com/conch-lock/conch/raftnode"
 	"github.com/conch-lock/conch/raftnode/transport"
 	"github.com/conch-lock/conch/rights"
@@ -52,21 +54,21 @@ func newRequestMetrics() *requestMetrics {
 		}, []string{"quota", "resource"}),
 		locks: newLockTimes(),
 	}
-	for _, k := range table {
-		m.byKind = append(m.byKind, m.latency.WithLabelValues(k.name))
-		m.fine = append(m.fine, m.requests.WithLabelValues(k.name, api.Code_OK.String()))
+	for _, k := range allKinds {
+		m.byKind = append(m.byKind, m.latency.WithLabelValues(k.Name))
+		m.fine = append(m.fine, m.requests.WithLabelValues(k.Name, api.Code_OK.String()))
 	}
 	return m
 }
 
 // observe counts an answer.
-func (m *requestMetrics) observe(k *kind, code api.Code, began time.Time) {
+func (m *requestMetrics) observe(k *service.Kind, code api.Code, began time.Time) {
 	if code == api.Code_OK {
-		m.fine[k.number].Inc()
+		m.fine[k.Number].Inc()
 	} else {
-		m.requests.WithLabelValues(k.name, code.String()).Inc()
+		m.requests.WithLabelValues(k.Name, code.String()).Inc()
 	}
-	m.byKind[k.number].Observe(time.Since(began).Seconds())
+	m.byKind[k.Number].Observe(time.Since(began).Seconds())
 }
 
 // beyond counts a request for which a quota had no room.
@@ -149,6 +151,7 @@ var gauges = []struct {
 	{"conch_streams", "Streams of clients.", nil},
 	{"conch_sessions_attached", "Sessions attached to streams of this node.", nil},
 	{"conch_watches", "Watches on this node.", nil},
+	{"conch_watches_behind", "Watches on this node that read from the history until they have caught up.", nil},
 	{"conch_events_pushed_total", "Events sent to sessions.", nil},
 	{"conch_requests_pending", "Commands of this node's clients that are not applied yet.", nil},
 	{"conch_requests_in_flight", "Requests that are not answered yet.", nil},
@@ -210,8 +213,8 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		}
 		ch <- prometheus.MustNewConstMetric(c.descs[name], kind, v, labels...)
 	}
-	for _, state := range nodeStates {
-		put("conch_node_state", oneIf(state == s.cell.health.current()), string(state))
+	for _, state := range peers.States() {
+		put("conch_node_state", oneIf(state == s.cell.health()), string(state))
 	}
 	c.raft(put)
 	c.loop(put)
@@ -228,9 +231,9 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	for port, end := range s.certificates.expire() {
 		put("conch_certificate_expiry_timestamp_seconds", float64(end.Unix()), port)
 	}
-	put("conch_node_info", 1, s.cfg.Cluster, s.cfg.Name, idText(s.cell.self), s.cfg.Version)
+	put("conch_node_info", 1, s.cfg.Cluster, s.cfg.Name, peers.IDText(s.cell.self), s.cfg.Version)
 	for _, p := range s.transport.Stats().Peers {
-		c.peer(func(name string, v float64) { put(name, v, idText(p.ID), s.host.Known(p.ID).Name) }, p)
+		c.peer(func(name string, v float64) { put(name, v, peers.IDText(p.ID), s.host.Known(p.ID).Name) }, p)
 	}
 }
 
@@ -268,14 +271,11 @@ func (c *collector) loop(put putFunc) {
 	result := make(chan []picture, 1)
 	err := c.server.cell.group.Do(func() {
 		m := s.Machine()
-		expires, soon := s.gate.firstExpiry()
-		first := 0.0
-		if !expires.IsZero() {
-			first = float64(expires.Unix())
-		}
+		f := s.service.Figures()
+		needed, limit := s.peers.Memory()
 		result <- []picture{
-			{"conch_credential_expiry_timestamp_seconds", first},
-			{"conch_credentials_expiring", float64(soon)},
+			{"conch_credential_expiry_timestamp_seconds", float64(f.Expires / 1000)},
+			{"conch_credentials_expiring", float64(f.Expiring)},
 			{"conch_backup_timestamp_seconds", float64(m.LastBackup()) / 1000},
 			{"conch_sessions", float64(m.Sessions().Len())},
 			{"conch_locks", float64(m.Locks().Locked())},
@@ -286,15 +286,16 @@ func (c *collector) loop(put putFunc) {
 			{"conch_compacted_revision", float64(m.Store().Compacted())},
 			{"conch_state_bytes", float64(m.Store().Bytes())},
 			{"conch_quota_bytes", float64(m.Store().Settings().QuotaBytes)},
-			{"conch_memory_needed_bytes", float64(s.memory.use.needed)},
-			{"conch_memory_limit_bytes", float64(s.memory.use.limit)},
+			{"conch_memory_needed_bytes", float64(needed)},
+			{"conch_memory_limit_bytes", float64(limit)},
 			{"conch_malformed_commands_total", float64(m.Malformed())},
-			{"conch_streams", float64(len(s.streams.open))},
-			{"conch_sessions_attached", float64(len(s.attachments.streams))},
-			{"conch_watches", float64(s.streams.hub.Count())},
-			{"conch_events_pushed_total", float64(s.attachments.pushed)},
+			{"conch_streams", float64(f.Streams)},
+			{"conch_sessions_attached", float64(f.Attached)},
+			{"conch_watches", float64(f.Watches)},
+			{"conch_watches_behind", float64(f.Behind)},
+			{"conch_events_pushed_total", float64(f.Pushed)},
 			{"conch_requests_pending", float64(s.Pending())},
-			{"conch_outbox_bytes", float64(s.streams.waiting())},
+			{"conch_outbox_bytes", float64(f.Unwritten)},
 			{"conch_raft_proposals_total", float64(s.proposed)},
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/refusal"
 )
 
 // Bounds of one frame to a client.
@@ -74,7 +75,7 @@ func (o *outbox) add(r *api.Response) (cut bool) {
 	}
 	if o.bytes+size > o.limit || o.bytes+size > fairQueue && o.all.full() {
 		o.ended = &api.Error{
-			Code: api.Code_OVERLOADED, RetryAfterMs: retryOverload,
+			Code: api.Code_OVERLOADED, RetryAfterMs: refusal.RetryOverload,
 			Message: "the client did not read what it was sent: too much waits for it, and it was cut off",
 		}
 		o.cut = true
@@ -122,7 +123,7 @@ func (o *outbox) close() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.ended == nil {
-		o.ended = refuseStream("the stream is over")
+		o.ended = refusal.Unavailable("the stream is over")
 	}
 	o.queue, o.sizes, o.bytes, o.taken = nil, nil, 0, 0
 	o.count()

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/service"
 	"github.com/conch-lock/conch/rights"
 )
 
@@ -97,8 +98,8 @@ func TestAdministratorOfAPath(t *testing.T) {
 			t.Errorf("the grants of %s: %v %v, want %s", name, got, refused, want)
 		}
 	}
-	for _, who := range []string{"jobs/a", "pay/a", others} {
-		b.server.gate.refusals.note(false, who, "", "", "no")
+	for _, who := range []string{"jobs/a", "pay/a", service.Others} {
+		b.server.gate.denials.Note(false, who, "", "", "no")
 	}
 	report := b.ask(st, &api.Request{Id: 5, Op: &api.Request_ReportRefusals{ReportRefusals: &api.ReportRefusalsRequest{}}}).GetReportRefusals()
 	if list := report.GetRefusals(); len(list) != 1 || list[0].GetIdentity() != "jobs/a" {

@@ -9,38 +9,39 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/access"
 	"github.com/conch-lock/conch/coordinator/clientport"
+	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/rights"
 )
 
 // noPlace is the refusal for a client whose connection gets no place on a crowded node.
 func noPlace(why error) *api.Error {
-	e := refuse(api.Code_UNAVAILABLE, "%v: connect to another node, or try again later", why)
-	e.RetryAfterMs = retryOverload
+	e := refusal.New(api.Code_UNAVAILABLE, "%v: connect to another node, or try again later", why)
+	e.RetryAfterMs = refusal.RetryOverload
 	return e
 }
 
 // place gives the connection of a call a place if its sender may make the request. The call has been judged.
 // What gives something back or keeps it is served without a place, too.
 func (g *gate) place(c *call, q any) *api.Error {
-	conn, _ := c.who.Conn.(*clientport.Conn)
+	conn, _ := c.conn.(*clientport.Conn)
 	if conn == nil || conn.Placed() {
 		return nil
 	}
 	d := clientport.Staying
-	if w, ok := q.(interface{ GetTry() bool }); c.kind.greets {
+	if w, ok := q.(interface{ GetTry() bool }); c.Kind.Greets {
 		d = clientport.Greeting
 	} else if c.stream == nil && (!ok || w.GetTry()) {
 		d = clientport.Passing
 	}
-	t, needs := g.table.Load(), c.kind.needs(c.request)
+	t, needs := g.table.Load(), c.Needs()
 	if t.Mode() == rights.On {
-		anybody := len(needs.Rights) == 0 && len(needs.Sessions) == 0 && !needs.Takes && g.identity(c.caller) == rights.Anonymous
-		if anybody || c.judged != nil && c.judged.by == nil {
+		anybody := len(needs.Rights) == 0 && len(needs.Sessions) == 0 && !needs.Takes && g.identity(c.caller()) == rights.Anonymous
+		if anybody || c.Denied() {
 			return nil // a request that strangers may make, or that is refused
 		}
 	}
-	err := conn.Place(d, g.accountOf(c.caller, conn), func() bool { return g.governs(c.caller, d == clientport.Greeting || administrative(needs)) })
-	if err == nil || c.kind.frees {
+	err := conn.Place(d, g.accountOf(c.caller(), conn), func() bool { return g.governs(c.caller(), d == clientport.Greeting || administrative(needs)) })
+	if err == nil || c.Kind.Frees {
 		return nil
 	}
 	return noPlace(err)
@@ -52,7 +53,7 @@ func (g *gate) identity(c *caller) string {
 	if t.Mode() == rights.Off {
 		return rights.Anonymous
 	}
-	return c.under(t, g.clock.Load()).identity
+	return c.Under(t, g.clock.Load()).Identity
 }
 
 // accountOf names the client on whose account a connection is: by its identity, or else its address.
@@ -68,9 +69,9 @@ func (g *gate) accountOf(c *caller, conn *clientport.Conn) string {
 func (g *gate) governs(c *caller, asks bool) bool {
 	t := g.table.Load()
 	if t.Mode() == rights.On {
-		return c.under(t, g.clock.Load()).held.May(toWhole(rights.Cluster, rights.Admin))
+		return c.Under(t, g.clock.Load()).Held.May(rights.ToAll(rights.Cluster, rights.Admin))
 	}
-	return asks && c.unproven() == nil
+	return asks && c.Unproven() == nil
 }
 
 // administrative reports whether a request is about the cluster, its identities or what others have, and takes nothing.

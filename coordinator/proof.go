@@ -28,8 +28,8 @@ type proof struct {
 	lacks error
 }
 
-// unproven returns why a caller does not count as one who can read the data directory; nil: it does.
-func (c *caller) unproven() error {
+// Unproven implements [service.Caller].
+func (c *caller) Unproven() error {
 	if c == nil {
 		c = nobody
 	}

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/rights"
 )
 
@@ -86,7 +87,7 @@ func (g *gate) spenderOf(c *caller) *spender {
 	}
 	identity := rights.Anonymous
 	if b.table.Mode() != rights.Off {
-		identity = c.under(b.table, g.clock.Load()).identity
+		identity = c.Under(b.table, g.clock.Load()).Identity
 	}
 	if s := c.spends.Load(); s != nil && s.from == b && s.identity == identity {
 		return s
@@ -118,8 +119,8 @@ func (s *spender) spend(now time.Time) (from *budget, e *api.Error) {
 			for _, r := range taken {
 				r.CancelAt(now)
 			}
-			e := overloaded("%s: more than %.0f requests a second on this node: make fewer, or ask for more (conch auth quota set)", b.of, limit.Limit())
-			e.RetryAfterMs = max(retryOverload, uint64((wait+time.Millisecond-1)/time.Millisecond))
+			e := refusal.Overloaded("%s: more than %.0f requests a second on this node: make fewer, or ask for more (conch auth quota set)", b.of, limit.Limit())
+			e.RetryAfterMs = max(refusal.RetryOverload, uint64((wait+time.Millisecond-1)/time.Millisecond))
 			return b, e
 		}
 	}
@@ -139,45 +140,9 @@ func (s *spender) charge(now time.Time, more int) {
 	}
 }
 
-// took counts a call towards the quotas of its sender by how much was looked at for it: as many requests as it took
-// steps.
-func (c *call) took(work int) {
-	if more := work / maxVisited; more > 0 && c.spender != nil {
-		c.spender.charge(time.Now(), more)
-	}
-}
-
-// maxScarce is how many quotas the status of a cell names.
-const maxScarce = 32
-
-// scarce lists the quotas that are used up or nearly so, on the loop: those that apply to a caller, and those that it
-// may see.
-func (g *gate) scarce(c *caller) (list []*api.RightsQuota) {
-	t := g.machine().Rights()
-	if !t.Limits() {
-		return nil
-	}
-	who := c.under(t, int64(g.machine().Now()))
-	t.Each(rights.KeyQuota, "", func(_ string, x rights.Item) bool {
-		q := x.(*rights.Quota)
-		if used := g.machine().Used(q.Of); q.Scarce(used) && (t.Mode() != rights.On || who.held.Sees(q) || q.Applies(who.identity)) {
-			list = append(list, quotaOf(q, used))
-		}
-		return len(list) < maxScarce
-	})
-	own := &rights.Quota{Of: who.identity}
-	for r := range own.Limits {
-		own.Limits[r] = t.ForEach(who.identity, rights.Resource(r))
-	}
-	if used := g.machine().Used(who.identity); own.Scarce(used) {
-		list = append(list, quotaOf(own, used))
-	}
-	return list
-}
-
 // pay refuses a request of a caller that makes too many. What gives something back is free.
 func (s *cellServer) pay(c *call, q any) *api.Error {
-	if c.spender == nil || c.kind.frees || c.kind.greets {
+	if c.spender == nil || c.Kind.Frees || c.Kind.Greets {
 		return nil
 	}
 	switch q := q.(type) {
@@ -188,7 +153,7 @@ func (s *cellServer) pay(c *call, q any) *api.Error {
 			return nil
 		}
 	case *api.ChangeRightsRequest:
-		if s.gate.administers(c.caller) { // or nobody could lift a quota that others use up
+		if s.gate.administers(c.caller()) { // or nobody could lift a quota that others use up
 			return nil
 		}
 	}
@@ -204,9 +169,9 @@ func (s *cellServer) pay(c *call, q any) *api.Error {
 func (g *gate) administers(c *caller) bool {
 	t := g.table.Load()
 	if t.Mode() == rights.Off {
-		return c.unproven() == nil
+		return c.Unproven() == nil
 	}
-	return c.under(t, g.clock.Load()).held.May(toWhole(rights.Identities, rights.Admin))
+	return c.Under(t, g.clock.Load()).Held.May(rights.ToAll(rights.Identities, rights.Admin))
 }
 
 // onlyDeletes reports whether a transaction does nothing but delete keys.
@@ -258,9 +223,9 @@ func (l *load) greedy(c *call, calls int) *api.Error {
 	share, t := l.share(), c.tenant()
 	switch {
 	case t == nil && calls > share:
-		return overloaded("%d requests are under way on this node, of which a stream may have %d", l.calls.Load(), share)
+		return refusal.Overloaded("%d requests are under way on this node, of which a stream may have %d", l.calls.Load(), share)
 	case t != nil && t.calls.Load() > int64(share) && (c.stream == nil || calls > share/int(max(1, t.streams.Load()))):
-		return overloaded("%d requests are under way on this node, of which %s may have %d", l.calls.Load(), t.of, share)
+		return refusal.Overloaded("%d requests are under way on this node, of which %s may have %d", l.calls.Load(), t.of, share)
 	}
 	return nil
 }

@@ -9,6 +9,8 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/service"
 	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
@@ -54,7 +56,7 @@ func TestGreedyTenant(t *testing.T) {
 			switch turns, r := turnsOf(greedy, showing(10+i)); {
 			case r.GetError().GetCode() != api.Code_OVERLOADED:
 				served++
-			case turns != 0 || !r.GetError().GetDefinite() || r.GetError().GetRetryAfterMs() < retryOverload:
+			case turns != 0 || !r.GetError().GetDefinite() || r.GetError().GetRetryAfterMs() < refusal.RetryOverload:
 				t.Fatalf("%d turns for %v", turns, r)
 			}
 			if i%100 == 0 {
@@ -134,7 +136,7 @@ func TestShareOfTenant(t *testing.T) {
 	l := &load{maxInFlight: 1000}
 	whole := &spender{tenant: &budget{of: "team-a/"}}
 	ask := func(st *stream, s *spender) *api.Error {
-		return l.admit(&call{kind: kindNamed("acquire"), size: 100, stream: st, load: l, spender: s})
+		return l.admit(&call{Call: service.Call{Kind: kindNamed("acquire")}, size: 100, stream: st, load: l, spender: s})
 	}
 	streams := make([]*stream, 100)
 	for i := range streams {

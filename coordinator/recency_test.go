@@ -55,7 +55,7 @@ func TestRightOverAnotherNode(t *testing.T) {
 			if r := b.ask(st, x.ask(mine, foreign)); r.GetResult() == nil {
 				t.Errorf("got %v", r)
 			}
-			if n := len(b.server.gate.refusals.report().GetRefusals()); n != 0 {
+			if n := len(b.server.gate.denials.Report().GetRefusals()); n != 0 {
 				t.Errorf("%d refusals are counted", n)
 			}
 			b.end(st)
@@ -72,41 +72,9 @@ func TestRightOverAnotherNode(t *testing.T) {
 		st := b.login("me")
 		b.server.group = &behind{bench: b, missing: grant("reader")}
 		b.ask(st, status)
-		if n := len(b.server.gate.refusals.report().GetRefusals()); n != 0 {
+		if n := len(b.server.gate.denials.Report().GetRefusals()); n != 0 {
 			t.Errorf("%d refusals are counted", n)
 		}
 		b.end(st)
 	})
-}
-
-// TestFloodOfRefusals: all of it costs the leader one question in each tick, and no more than a bound of it waits.
-func TestFloodOfRefusals(t *testing.T) {
-	b := withRights(t, rights.On, "")
-	st := b.login("me")
-	n := &behind{bench: b}
-	b.server.group, b.server.gate.recency.credit = n, 0
-	answers := func() (count int) {
-		st.out.mu.Lock()
-		defer st.out.mu.Unlock()
-		for _, r := range st.out.queue {
-			if r.GetError().GetCode() == api.Code_PERMISSION_DENIED {
-				count++
-			}
-		}
-		return count
-	}
-	for i := range maxDoubts + 10 {
-		b.ask(st, &api.Request{Id: uint64(2 + i), Op: &api.Request_Hash{Hash: &api.HashRequest{}}})
-	}
-	if got := answers(); got != 10 || n.asked != 0 {
-		t.Errorf("%d requests are refused after %d questions, want 10 after none", got, n.asked)
-	}
-	_ = b.Do(func() { // a tick, without the other questions in it
-		b.server.gate.recency.sweep()
-		b.server.settle()
-	})
-	if got := answers(); got != maxDoubts+10 || n.asked != 1 {
-		t.Errorf("after a tick %d requests are refused after %d questions, want %d after one", got, n.asked, maxDoubts+10)
-	}
-	b.end(st)
 }

@@ -87,9 +87,7 @@ func (s *cellServer) resetAdministrator(ctx context.Context) {
 func (s *cellServer) proposeReset(ctx context.Context, c *rights.Credential) bool {
 	done := make(chan bool, 1)
 	s.do(ctx, func() {
-		from := &machine.Asker{Node: s.cfg.Name}
-		s.SubmitCommand(s.now(), machine.Command{Asker: from, Op: &machine.ResetRights{ID: c.ID, Hash: c.Hash}}, func(p machine.Reply, err error) {
-			s.logAudit(from, p.Audit)
+		s.service.Record(&machine.ResetRights{ID: c.ID, Hash: c.Hash}, func(p machine.Reply, err error) {
 			done <- err == nil && p.Code == machine.OK
 		})
 		s.Flush()

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/peers"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/elections"
 	"github.com/conch-lock/conch/locks"
@@ -135,11 +136,11 @@ type RestoreConfig struct {
 
 // Check returns what is wrong with the names and the address.
 func (cfg RestoreConfig) Check() error {
-	if err := checkNodeName(cfg.Name); err != nil {
+	if err := peers.CheckName(cfg.Name); err != nil {
 		return fmt.Errorf("name of the node: %w", err)
 	}
 	if cfg.Cluster != "" {
-		if err := checkNodeName(cfg.Cluster); err != nil {
+		if err := peers.CheckName(cfg.Cluster); err != nil {
 			return fmt.Errorf("name of the cluster: %w", err)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
@@ -118,7 +119,7 @@ func TestBackupOfAFormerReader(t *testing.T) {
 			t.Fatal(r)
 		}
 	}
-	backup, err := b.server.backups.begin(t.Context(), Caller{login: writer.caller}, false)
+	backup, err := b.server.backups.pin(t.Context(), Caller{login: writer.caller()}, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -208,7 +209,7 @@ func TestExpiredCredential(t *testing.T) {
 		t.Errorf("before the end: %v", ended)
 	}
 	b.apply((&machine.Header{Level: machine.Newest, Elapsed: 2 * sessions.Second}).Append(nil))
-	b.server.gate.reviewed = -reviewEvery
+	b.later(time.Second)
 	_ = b.Do(b.server.tick)
 	if _, ended := told(st, 0); ended.GetCode() != api.Code_UNAUTHENTICATED {
 		t.Errorf("after the end: %v", ended)

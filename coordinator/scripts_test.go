@@ -93,8 +93,7 @@ func newScript(t *testing.T, mode rights.Mode, queue int) *script {
 	ctx, cancel := context.WithCancel(context.Background())
 	t.Cleanup(cancel)
 	s.beside = func(f func(context.Context)) { go f(ctx) }
-	s.server.logins.background = s.beside
-	s.server.memory.measure = func() (needed, limit uint64) { return 1 << 20, 0 }
+	s.server.passwords.background = s.beside
 	s.server.join(s)
 	go func() {
 		defer close(s.ended)
@@ -223,13 +222,13 @@ func (s *script) step(t *testing.T, d *datadriven.TestData) {
 		s.client(arg()).deaf = false
 	case "leave":
 		c := s.client(arg())
-		s.turn(func() { s.server.leave(c.stream) })
+		s.turn(func() { s.server.service.Leave(&c.stream.Stream) })
 	case "restored":
 		s.turn(s.server.restored)
 	case "stop":
 		s.turn(func() {
 			s.server.endCalls()
-			s.server.streams.end(errStoppingNode)
+			s.server.service.EndStreams(errStoppingNode)
 		})
 	default:
 		s.say(t, s.client(d.Cmd), requestsOf(t, d.Input)...)
@@ -286,7 +285,7 @@ func requestsOf(t *testing.T, input string) (list []*api.Request) {
 // say has a client send requests in one frame. Those that need a number get one.
 func (s *script) say(t *testing.T, c *scripted, list ...*api.Request) {
 	for _, q := range list {
-		if k, _ := kindOf(q); q.Id == 0 && (k == nil || !k.unnumbered) {
+		if k, _ := kindOf(q); q.Id == 0 && (k == nil || !k.Unnumbered) {
 			c.number++
 			q.Id = c.number
 		}
@@ -326,7 +325,7 @@ func (s *script) read(c *scripted) {
 			return
 		}
 		if c.stream.out.written() {
-			s.turn(c.stream.catchUp)
+			s.turn(c.stream.CatchUp)
 		}
 	}
 }
@@ -351,5 +350,6 @@ func (s *script) end() {
 		}
 	}
 	s.server.group = s.bench
+	s.server.peers.Join(s.bench)
 	s.bench.end(open...)
 }

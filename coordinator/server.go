@@ -235,10 +235,9 @@ func (s *Server) startCell() error {
 	}
 	s.cell = newCellServer(cellConfig{
 		Config: s.cfg, cell: DefaultCell, self: s.host.Self().Node, boot: boot, log: s.log, load: s.load, host: s.host,
-		background: s.background, expires: s.certificates.first.Load, losses: s.transport.Losses, room: &s.room,
+		background: s.background, expires: s.certificates.first.Load, losses: s.transport.Losses, room: &s.room, memory: measureMemory,
 	})
 	s.cell.page = s.newPage()
-	s.cell.nodes.page = s.cell.page
 	initial := s.cfg.members()
 	if s.cfg.Join || s.host.Joined() {
 		initial = nil
@@ -266,7 +265,7 @@ func (s *Server) startCell() error {
 func (s *Server) asksToJoin(name, address string) {
 	select {
 	case <-s.joined:
-		s.cell.submit(item{run: func() { s.cell.changes.asksToJoin(name, address) }})
+		s.cell.soon(func() { s.cell.peers.AsksToJoin(name, address) })
 	default:
 	}
 }
@@ -338,9 +337,9 @@ func (s *Server) awaitReady() {
 				s.log.Warn().Int("max_level", s.cfg.MaxLevel).Int("level", floor).Msg("--max-level has no effect: the level has risen already")
 			}
 			_ = s.cell.group.Do(func() { // the next ticks would do it, too
-				s.cell.health.read = s.cell.now()
-				s.cell.health.judge() // so that conch status calls the node healthy once it is ready
-				s.cell.sweepCell()    // so that a new cell gets its level
+				s.cell.peers.Ready()                                // so that conch status calls the node healthy once it is ready
+				s.cell.guard(func() { s.cell.Sweep(s.cell.now()) }) // so that a new cell gets its level
+				s.cell.service.Settle()
 			})
 			close(s.ready)
 			return
@@ -419,7 +418,7 @@ func (s *Server) Ready() <-chan struct{} { return s.ready }
 // the node's state and why it cannot serve.
 func (s *Server) CheckReady(ctx context.Context) error {
 	err := s.checkRead(ctx)
-	if state := s.cell.health.current(); err != nil && !state.healthy() {
+	if state := s.cell.health(); err != nil && !state.Healthy() {
 		if trouble := s.cell.group.Status().Trouble; trouble != "" {
 			return fmt.Errorf("%s: %s", state, trouble)
 		}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/refusal"
 )
 
 // webPages keeps pages in a browser from calling methods over HTTP. The browser sends
@@ -97,7 +98,7 @@ func (p *webPages) onlyOwn(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		read := r.Method == http.MethodGet || r.Method == http.MethodHead
 		if name := hostName(r.Host); read && !p.own(name) && r.Header.Get("Authorization") == "" {
-			RefuseHTTP(w, refuse(api.Code_PERMISSION_DENIED, "%q is not a known name of this node, and web pages of others could use it: "+
+			RefuseHTTP(w, refusal.New(api.Code_PERMISSION_DENIED, "%q is not a known name of this node, and web pages of others could use it: "+
 				"use the node's address, or start the node with --allow-host %s", name, name))
 			return
 		}

@@ -53,7 +53,7 @@ func (s *Server) end(ctx context.Context, order bool) {
 	c := s.cell
 	// 1. The other nodes learn that this one stops, and one of them takes over leadership.
 	if order {
-		c.do(ctx, c.health.stop)
+		c.do(ctx, c.peers.Stop)
 		s.giveUpLead(ctx)
 	}
 	// 2. New requests are refused.
@@ -67,7 +67,7 @@ func (s *Server) end(ctx context.Context, order bool) {
 	}
 	c.do(ctx, func() {
 		c.endCalls()
-		c.streams.end(errStoppingNode)
+		c.service.EndStreams(errStoppingNode)
 	})
 	// 4. Streams write what is queued.
 	if order {
@@ -127,7 +127,7 @@ func (s *Server) awaitStreams(ctx context.Context) {
 	defer cancel()
 	gone := make(chan struct{})
 	s.wg.Go(func() { // ends with the connections at the latest
-		s.cell.streams.running.Wait()
+		s.cell.running.Wait()
 		close(gone)
 	})
 	select {

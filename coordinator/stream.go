@@ -3,6 +3,7 @@ package coordinator
 import (
 	"context"
 	"errors"
+	"io"
 	"os"
 	"runtime"
 	"sync"
@@ -13,16 +14,19 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/clientport"
-	"github.com/conch-lock/conch/coordinator/watch"
+	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/service"
 	"github.com/conch-lock/conch/internal/rpcwire"
-	"github.com/conch-lock/conch/sessions"
 )
 
+// maxRequests is how many requests one frame may have.
+const maxRequests = 1024
+
 // stream is the long stream of a client. One goroutine reads it and one writes it; the loop
-// writes short answers itself. The loop owns its sessions and watches.
+// writes short answers itself. The service owns its sessions and watches.
 type stream struct {
+	service.Stream
 	server *cellServer
-	number uint64 // rises with every stream that is opened
 	who    Caller
 	out    *outbox
 	over   atomic.Bool // the node has ended the stream, with a reason for the client
@@ -37,7 +41,6 @@ type stream struct {
 
 	// Of the reader.
 	greeted bool
-	caller  *caller // set before the first request gets to the loop
 
 	holds atomic.Bool // it has sessions or watches
 
@@ -48,18 +51,61 @@ type stream struct {
 	tenant  *budget       // whose share of a crowded node it uses; nil: it has its own
 	left    bool          // it has ended, and uses no share
 	waiting chan struct{} // closed when there is room again; nil: the reader does not wait
-
-	// Of the loop.
-	attached map[sessions.ID]struct{}
-	alive    []*api.KeepAlive // for one response
-	watches  *watch.Set
-	dirty    bool
-	closed   bool
 }
 
-// refuseStream is the reason when the node ends a stream that did nothing wrong.
-func refuseStream(format string, args ...any) *api.Error {
-	return refuse(api.Code_UNAVAILABLE, format, args...)
+func (st *stream) caller() *caller { return st.Caller.(*caller) }
+
+// newStream returns a stream without a connection.
+func (s *cellServer) newStream(who Caller) *stream {
+	st := &stream{server: s, who: who}
+	st.Stream = service.Stream{Number: s.opened.Add(1), Caller: s.login(context.Background(), who), Out: st}
+	st.out = newOutbox(s.cfg.MaxQueueBytes, &s.load.unread, func() string { return s.gate.payer(st.caller(), st.who.Address) })
+	return st
+}
+
+// serveStream serves a stream until it ends.
+func (s *cellServer) serveStream(ctx context.Context, r *rpcConn) {
+	st := s.newStream(r.who())
+	st.conn, st.packets = r.conn, r.out
+	s.beginStream()
+	defer st.occupy(r.conn)()
+	ctx, stop := context.WithCancel(ctx)
+	written := make(chan struct{})
+	go func() {
+		defer close(written)
+		st.write(ctx)
+		s.endStream(st)
+	}()
+	err := st.read(ctx, r)
+	if e := (*rpcError)(nil); errors.As(err, &e) {
+		st.out.end(e.e) // the client gets the reason after all earlier answers
+	} else {
+		stop()
+	}
+	<-written
+	stop()
+	if errors.Is(err, io.EOF) {
+		r.out.Add(drpcwire.KindCloseSend, nil)
+		_ = r.out.Flush() // the next read fails, too
+	}
+	if st.over.Load() {
+		r.in.Drain() // closed with unread data, the connection would lose the reason
+	}
+}
+
+// beginStream counts a stream.
+func (s *cellServer) beginStream() {
+	s.running.Add(1)
+	s.load.streams.Add(1)
+}
+
+// endStream ends the count, and the stream with all that waits for it.
+func (s *cellServer) endStream(st *stream) {
+	st.out.close()
+	st.leave()
+	s.soon(func() { s.service.Leave(&st.Stream) })
+	s.load.streams.Add(-1)
+	s.running.Done()
 }
 
 // errOver ends the reader of a stream that the node has ended.
@@ -77,10 +123,10 @@ func (st *stream) read(ctx context.Context, in messages) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			st.server.log.Error().Interface("panic", p).Str("stack", stack()).Msg("reading a stream panicked")
-			err = &rpcError{internal(p)}
+			err = &rpcError{refusal.Internal(p)}
 		}
 	}()
-	var items []item
+	var items []service.Item
 	for {
 		b, err := in.next()
 		if err != nil {
@@ -99,7 +145,7 @@ func (st *stream) read(ctx context.Context, in messages) (err error) {
 }
 
 // take submits the requests of one message. items is memory for them.
-func (st *stream) take(ctx context.Context, b []byte, items *[]item) error {
+func (st *stream) take(ctx context.Context, b []byte, items *[]service.Item) error {
 	frame := new(api.ClientFrames) // the requests outlive the message
 	release, err := st.server.decoding.decode(b, frame)
 	if err != nil {
@@ -107,17 +153,17 @@ func (st *stream) take(ctx context.Context, b []byte, items *[]item) error {
 	}
 	defer release()
 	if n := len(frame.Requests); n > maxRequests {
-		return &rpcError{invalid("a frame with %d requests: 1 to %d are allowed", n, maxRequests)}
+		return &rpcError{refusal.Invalid("a frame with %d requests: 1 to %d are allowed", n, maxRequests)}
 	}
 	began := time.Now()
 	st.conn.Asked(began)
 	list := (*items)[:0]
 	for _, req := range frame.Requests {
-		var it item
+		var it service.Item
 		if it, err = st.accept(ctx, req, began); err != nil {
 			break
 		}
-		if it.call != nil {
+		if it.Call != nil {
 			list = append(list, it)
 		}
 	}
@@ -133,54 +179,54 @@ func (st *stream) take(ctx context.Context, b []byte, items *[]item) error {
 
 // accept turns a request into work for the loop. An item without a call was answered
 // already.
-func (st *stream) accept(ctx context.Context, req *api.Request, began time.Time) (item, error) {
+func (st *stream) accept(ctx context.Context, req *api.Request, began time.Time) (service.Item, error) {
 	k, q := kindOf(req)
 	if q == nil {
 		if req.GetId() != 0 {
-			st.push(&api.Response{Id: req.GetId(), Error: invalid("op: request %d is empty or of an unknown kind", req.GetId())})
+			st.Push(&api.Response{Id: req.GetId(), Error: refusal.Invalid("op: request %d is empty or of an unknown kind", req.GetId())})
 			st.out.signal()
 		}
-		return item{}, nil
+		return service.Item{}, nil
 	}
-	if st.greeted == k.greets {
+	if st.greeted == k.Greets {
 		if st.greeted {
-			return item{}, &rpcError{invalid("hello: it was already sent")}
+			return service.Item{}, &rpcError{refusal.Invalid("hello: it was already sent")}
 		}
-		return item{}, &rpcError{invalid("the first request of a stream is hello, not %s", k.name)}
+		return service.Item{}, &rpcError{refusal.Invalid("the first request of a stream is hello, not %s", k.Name)}
 	}
-	size := req.SizeVT() + k.weight(q)
-	c := &call{kind: k, who: st.who, caller: st.caller, id: req.GetId(), size: size, began: began, stream: st, load: st.server.load, spender: st.server.gate.spenderOf(st.caller)}
+	c := st.server.newCall(k, st.who, st.caller(), req.SizeVT()+k.Weight(q), began)
+	c.ID, c.Stream, c.stream = req.GetId(), &st.Stream, st
 	if e := c.load.admit(c); e != nil {
-		c.refuse(e)
-		return item{}, nil
+		c.Refuse(e)
+		return service.Item{}, nil
 	}
-	if c.id == 0 && !k.unnumbered {
-		c.refuse(invalid("id: it is 0, but %s needs one", k.name))
-		return item{}, nil
+	if c.ID == 0 && !k.Unnumbered {
+		c.Refuse(refusal.Invalid("id: it is 0, but %s needs one", k.Name))
+		return service.Item{}, nil
 	}
-	if k.greets {
+	if k.Greets {
 		if e := st.server.checkCell(req.GetHello().GetCell()); e != nil {
-			c.finish(e.Code)
-			return item{}, &rpcError{e}
+			c.Finish(e.Code)
+			return service.Item{}, &rpcError{e}
 		}
 		st.who.Credential, st.who.Conn = req.GetHello().GetCredential(), st.conn
-		c.caller = st.server.login(ctx, st.who)
-		if e := st.server.gate.greet(ctx, c.caller); e != nil {
-			c.finish(e.Code)
-			return item{}, &rpcError{e}
+		c.Caller = st.server.login(ctx, st.who)
+		if e := st.server.gate.greet(ctx, c.caller()); e != nil {
+			c.Finish(e.Code)
+			return service.Item{}, &rpcError{e}
 		}
-		st.greeted, st.caller = true, c.caller
+		st.greeted, st.Caller = true, c.Caller
 	}
 	it, e := st.server.prepare(c, q)
 	if e != nil {
-		c.refuse(e)
-		return item{}, nil
+		c.Refuse(e)
+		return service.Item{}, nil
 	}
 	if e := st.server.gate.place(c, q); e != nil {
-		if c.refuse(e); st.conn == nil {
-			return item{}, nil
+		if c.Refuse(e); st.conn == nil {
+			return service.Item{}, nil
 		}
-		return item{}, &rpcError{e} // so that the client goes to another node
+		return service.Item{}, &rpcError{e} // so that the client goes to another node
 	}
 	return it, nil
 }
@@ -244,8 +290,8 @@ func (st *stream) makeRoom(ctx context.Context) error {
 	}
 }
 
-// push queues a response. The caller must wake the writer.
-func (st *stream) push(r *api.Response) {
+// Push implements [service.Outlet].
+func (st *stream) Push(r *api.Response) {
 	if st.out.add(r) {
 		st.cutOff()
 		if st.conn != nil {
@@ -255,24 +301,30 @@ func (st *stream) push(r *api.Response) {
 	}
 }
 
+// Write implements [service.Outlet]. Short answers are written at once, as far as that does not block.
+func (st *stream) Write(now bool) {
+	if !now || st.conn == nil || st.out.waiting() > directBytes || !st.conn.Now(st.writeNext) {
+		st.out.signal()
+	}
+}
+
+// End implements [service.Outlet].
+func (st *stream) End(e *api.Error) { st.out.end(e) }
+
+// Room implements [service.Outlet].
+func (st *stream) Room(bytes int) bool { return st.out.room(bytes) }
+
+// Unwritten implements [service.Outlet].
+func (st *stream) Unwritten() int { return st.out.waiting() }
+
+// Holds implements [service.Outlet].
+func (st *stream) Holds(holds bool) { st.holds.Store(holds) }
+
 // cutOff counts and logs a stream that ends because its client does not read.
 func (st *stream) cutOff() {
 	st.server.load.metrics.cutOff.Inc()
 	st.server.log.Warn().Stringer("client", st.who.Address).Int("bytes_waiting", st.out.waiting()).Int("bytes_allowed", st.server.cfg.MaxQueueBytes).
 		Msg("client cut off: it does not read its answers")
-}
-
-// tell queues a response on the loop. settle wakes the writer.
-func (st *stream) tell(r *api.Response) {
-	st.push(r)
-	st.touch()
-}
-
-func (st *stream) touch() {
-	if !st.dirty {
-		st.dirty = true
-		st.server.streams.gather(st)
-	}
 }
 
 // write writes what is queued until the stream ends.
@@ -291,12 +343,6 @@ const keptFrame = 64 << 10
 // directBytes is the most that the loop writes to a stream itself. Encoding and
 // writing more would delay its next turn.
 const directBytes = 4 << 10
-
-// writeNow writes what is queued without blocking. It reports false when the writer
-// goroutine has to do the rest.
-func (st *stream) writeNow() bool {
-	return st.conn != nil && st.out.waiting() <= directBytes && st.conn.Now(st.writeNext)
-}
 
 // writeNext writes the next frame of queued responses. When there will be no more, it
 // returns the reason as an rpcError. It implements [connwriter.Next].
@@ -319,12 +365,12 @@ func (st *stream) writeNext() (wrote bool, err error) {
 	if err != nil {
 		st.server.log.Error().Err(err).Msg("an answer cannot be encoded: the stream ends")
 		st.out.written()
-		return false, &rpcError{internal(err)}
+		return false, &rpcError{refusal.Internal(err)}
 	}
 	st.packets.Add(drpcwire.KindMessage, st.buf)
 	err = st.packets.Flush()
 	if st.out.written() {
-		st.server.submit(item{run: st.catchUp})
+		st.server.soon(st.CatchUp)
 	}
 	if cap(st.buf) > keptFrame {
 		st.buf = nil // thousands of clients that had a large answer once do not hold memory for ever

@@ -9,6 +9,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/service"
 )
 
 // withKeys is a bench with n keys k/000000 ..., whose values end differently and begin alike.
@@ -55,7 +56,7 @@ func TestLongTransactions(t *testing.T) {
 				t.Fatalf("%s: operation %d found %s, want %s", what, i, x.GetRange().GetKvs()[0].GetKey(), key)
 			}
 		}
-		if turns < ranges*keys/maxVisited {
+		if turns < ranges*keys/service.MaxVisited {
 			t.Errorf("%s: %d ranges of %d keys took %d turns", what, ranges, keys, turns)
 		}
 	}
@@ -71,7 +72,7 @@ func TestLongTransactions(t *testing.T) {
 	ops := append(append(repeated(least(), ranges), put("k/first", "a")), repeated(least(), ranges)...)
 	r, turns = do[*api.TxnResponse](b, &api.TxnRequest{Success: ops})
 	check("with a write between", r, turns, "k/001999", "k/first")
-	if len(r.GetResults()) != 2*ranges+1 || r.GetResults()[ranges].GetPut() == nil || r.GetRevision() != b.server.machine().Store().Revision() {
+	if len(r.GetResults()) != 2*ranges+1 || r.GetResults()[ranges].GetPut() == nil || r.GetRevision() != b.server.Machine().Store().Revision() {
 		t.Errorf("%d results of revision %d", len(r.GetResults()), r.GetRevision())
 	}
 
@@ -89,14 +90,14 @@ func TestLongTransactions(t *testing.T) {
 // TestEndlessTransaction: what takes seconds is refused by name, before anything has happened.
 func TestEndlessTransaction(t *testing.T) {
 	b := withKeys(t, 2000, 30<<10)
-	revision := b.server.machine().Store().Revision()
+	revision := b.server.Machine().Store().Revision()
 	for _, ops := range [][]*api.Op{repeated(least(), 500), append(repeated(least(), 500), put("k/a", "a"))} {
 		_, e := b.server.answer(t.Context(), Caller{}, &api.TxnRequest{Success: ops})
 		if e.GetCode() != api.Code_LIMIT_REACHED || !e.GetDefinite() || !strings.Contains(e.GetMessage(), "read fewer ranges") {
 			t.Errorf("%d operations: %v", len(ops), e)
 		}
 	}
-	if now := b.server.machine().Store().Revision(); now != revision {
+	if now := b.server.Machine().Store().Revision(); now != revision {
 		t.Errorf("revision %d became %d", revision, now)
 	}
 	b.end()

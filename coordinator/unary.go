@@ -9,10 +9,12 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/clientport"
+	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/service"
 )
 
 // maxUnaryCall is the longest time that a unary call may take.
-const maxUnaryCall = maxUnaryWait + 10*time.Second
+const maxUnaryCall = service.MaxUnaryWait + 10*time.Second
 
 // unaryRequest returns an empty request of a unary method, such as
 // "/conch.v1.Conch/Acquire".
@@ -21,12 +23,12 @@ func unaryRequest(method string) (proto.Message, error) {
 	if k == nil {
 		return nil, fmt.Errorf("unknown rpc: %q", method)
 	}
-	return k.message.New().Interface(), nil
+	return k.Message.New().Interface(), nil
 }
 
-// unaryMethods finds the row of a request by its method in the contract.
-var unaryMethods = func() map[string]*kind {
-	list := map[string]*kind{}
+// unaryMethods finds the kind of a request by its method in the contract.
+var unaryMethods = func() map[string]*service.Kind {
+	list := map[string]*service.Kind{}
 	service := api.File_conch_proto.Services().ByName("Conch")
 	for i := range service.Methods().Len() {
 		if m := service.Methods().Get(i); !m.IsStreamingClient() {
@@ -43,21 +45,17 @@ func (s *cellServer) answer(ctx context.Context, who Caller, q any) (result any,
 	defer func() {
 		if p := recover(); p != nil {
 			s.load.metrics.panics.Inc()
-			s.log.Error().Interface("panic", p).Str("request", k.name).Str("stack", stack()).Msg("serving a call panicked")
-			e = internal(p)
+			s.log.Error().Interface("panic", p).Str("request", k.Name).Str("stack", stack()).Msg("serving a call panicked")
+			e = refusal.Internal(p)
 		}
 	}()
-	answer, reading := make(chan *api.Response, 1), readingOf(ctx)
-	c := &call{
-		reading: reading,
-		kind:    k, who: who, caller: s.login(ctx, who), size: q.(interface{ SizeVT() int }).SizeVT() + k.weight(q), began: time.Now(), load: s.load,
-		answer: func(r *api.Response) { answer <- r }, // once: there is room
-	}
-	c.spender = s.gate.spenderOf(c.caller)
+	answer := make(chan *api.Response, 1)
+	c := s.newCall(k, who, s.login(ctx, who), q.(interface{ SizeVT() int }).SizeVT()+k.Weight(q), time.Now())
+	c.reading, c.answer = readingOf(ctx), func(r *api.Response) { answer <- r } // once: there is room
 	e = c.load.admit(c)
-	var it item
+	var it service.Item
 	if e == nil {
-		e = s.gate.greet(ctx, c.caller)
+		e = s.gate.greet(ctx, c.caller())
 	}
 	if e == nil {
 		it, e = s.prepare(c, q)
@@ -66,13 +64,13 @@ func (s *cellServer) answer(ctx context.Context, who Caller, q any) (result any,
 		e = s.gate.place(c, q)
 	}
 	if e != nil {
-		c.finish(e.GetCode())
+		c.Finish(e.GetCode())
 		return nil, e
 	}
 	conn, _ := who.Conn.(*clientport.Conn)
 	if conn != nil {
 		conn.Asked(c.began)
-		defer conn.Begin(&clientport.Use{End: func(why error) { c.refuse(interrupted(why)) }})()
+		defer conn.Begin(&clientport.Use{End: func(why error) { c.Refuse(interrupted(why)) }})()
 	}
 	s.submit(it)
 	defer func() { c.room.Swap(nil).free() }() // reading counts it from then on
@@ -85,19 +83,19 @@ func (s *cellServer) answer(ctx context.Context, who Caller, q any) (result any,
 		if size > maxResponse {
 			return nil, tooLarge(r, size).GetError()
 		}
-		if reading != nil {
-			reading.Add(ctx, size)
+		if c.reading != nil {
+			c.reading.Add(ctx, size)
 		}
-		if c.heard != nil {
-			s.keeps(conn, c.heard.GetAlive()...)
-			return c.heard, nil
+		if c.Heard != nil {
+			s.keeps(conn, c.Heard.GetAlive()...)
+			return c.Heard, nil
 		}
 		if o := r.GetOpenSession(); o != nil {
 			s.keeps(conn, &api.KeepAlive{TtlMs: o.GetTtlMs()})
 		}
 		return only(r.GetResult()), nil
 	case <-ctx.Done():
-		c.finish(api.Code_UNKNOWN_OUTCOME)
+		c.Finish(api.Code_UNKNOWN_OUTCOME)
 		return nil, &api.Error{
 			Code: api.Code_UNKNOWN_OUTCOME, Message: "the call ended before it was answered: it may or may not happen",
 		}

@@ -3,11 +3,13 @@ package coordinator
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"net"
 	"sync"
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/rights"
 )
 
@@ -189,17 +191,17 @@ func withTurn(queue []*awaitedRoom, served int) []*awaitedRoom {
 
 // noRoom refuses a request whose answer found no room. Nothing has happened.
 func noRoom(tenant string) *api.Error {
-	return overloaded("this node has no room for more answers that %s has not read yet: read them, ask for less at a time, or for one after the other", tenant)
+	return refusal.Overloaded("this node has no room for more answers that %s has not read yet: read them, ask for less at a time, or for one after the other", tenant)
 }
 
 // payer names the tenant whose share of the node a caller uses: that of its quota, or its identity, or where it has none
 // the address that it comes from. Any goroutine may call it.
-func (g *gate) payer(c *caller, from net.Addr) string {
+func (g *gate) payer(c *caller, from fmt.Stringer) string {
 	if s := g.spenderOf(c); s != nil && s.tenant != nil {
 		return s.tenant.of
 	}
 	if t := g.table.Load(); t.Mode() != rights.Off {
-		if id := c.under(t, g.clock.Load()).identity; id != rights.Anonymous {
+		if id := c.Under(t, g.clock.Load()).Identity; id != rights.Anonymous {
 			return id
 		}
 	}
@@ -211,33 +213,6 @@ func (g *gate) payer(c *caller, from net.Addr) string {
 		host = from.String()
 	}
 	return "the address " + host
-}
-
-// room runs f, which makes an answer of at most so many bytes, once there is room for it. It refuses the call if that
-// takes too long.
-func (l *loop) room(c *call, bytes int, f func()) {
-	if bytes <= smallAnswer || c.reading.covers(bytes) {
-		f()
-		return
-	}
-	tenant, n := l.gate.payer(c.caller, c.who.Address), int64(bytes)
-	given := func() {
-		c.room.Swap(&portion{&l.load.unread, tenant, n}).free()
-		if c.over.Load() { // nobody waits for the answer any more
-			c.room.Swap(nil).free()
-		}
-	}
-	if l.load.unread.take(tenant, n, func(room bool) {
-		if !room {
-			c.refuse(noRoom(tenant))
-			return
-		}
-		given()
-		l.submit(item{call: c, run: f, long: true})
-	}) {
-		given()
-		f()
-	}
 }
 
 // portion is what an answer has of the room; nil: nothing.

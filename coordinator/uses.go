@@ -1,17 +1,22 @@
 package coordinator
 
 import (
-	"net"
 	"sync"
+	"time"
 
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/service"
 )
+
+// usesEvery is how often what was gathered is written.
+const usesEvery = time.Second
 
 // uses notes in the state in which hour access tokens are used, and from where. Each token costs a row an
 // hour, and all together a command a second at most.
 type uses struct {
 	*loop
 	hour    int64 // in which the tokens of the open streams were gathered last
+	swept   time.Duration
 	writing bool
 
 	mu       sync.Mutex
@@ -19,11 +24,11 @@ type uses struct {
 }
 
 // gather notes what a caller shows, which any goroutine may do.
-func (u *uses) gather(c *caller, s *standing) {
-	if s.credential == "" {
+func (u *uses) gather(c service.Caller, s *service.Standing) {
+	if s.Credential == "" {
 		return
 	}
-	u.add(machine.UsedToken{ID: s.credential, Address: c.address()})
+	u.add(machine.UsedToken{ID: s.Credential, Address: c.Host()})
 }
 
 func (u *uses) add(x machine.UsedToken) {
@@ -34,28 +39,16 @@ func (u *uses) add(x machine.UsedToken) {
 	}
 }
 
-// address is the client's, without its port; empty: not known.
-func (c *caller) address() string {
-	if c == nil || c.cert == nil || c.cert.conn == nil {
-		return ""
-	}
-	host, _, err := net.SplitHostPort(c.cert.conn.RemoteAddr().String())
-	if err != nil || len(host) > machine.MaxAddress {
-		return ""
-	}
-	return host
-}
-
 // sweep writes what was gathered. A stream that stays open is a use in each hour.
 func (u *uses) sweep() {
-	m := u.machine()
-	if hour := machine.HourOf(u.cell.WallMillis()); hour != u.hour {
+	if u.now()-u.swept < usesEvery {
+		return
+	}
+	u.swept = u.now()
+	m := u.Machine()
+	if hour := machine.HourOf(u.WallMillis()); hour != u.hour {
 		u.hour = hour
-		for st := range u.streams.open {
-			if st.caller.is().token != "" {
-				u.gather(st.caller, st.caller.under(m.Rights(), int64(m.Now())))
-			}
-		}
+		u.service.Callers(func(c service.Caller) { u.gather(c, c.Under(m.Rights(), int64(m.Now()))) })
 	}
 	if u.writing {
 		return
@@ -76,7 +69,7 @@ func (u *uses) sweep() {
 		return
 	}
 	u.writing = true
-	u.cell.Submit(u.now(), op, func(_ machine.Reply, err error) {
+	u.Submit(u.now(), op, func(_ machine.Reply, err error) {
 		u.writing = false
 		if err == nil {
 			return

@@ -17,7 +17,8 @@ func TestLastUse(t *testing.T) {
 			inVirtualTime(t, func(t *testing.T) {
 				b := withRights(t, mode, "client")
 				sweep := func() {
-					_ = b.Do(func() { b.server.gate.sweep(b.server.now()); b.server.Flush() })
+					b.later(usesEvery)
+					_ = b.Do(func() { b.server.gate.uses.sweep(); b.server.Flush() })
 				}
 				used := func(identity string) int64 {
 					t.Helper()

@@ -9,6 +9,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/clientport"
 	"github.com/conch-lock/conch/coordinator/page"
 	"github.com/conch-lock/conch/coordinator/ranking"
+	"github.com/conch-lock/conch/coordinator/service"
 	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
@@ -18,10 +19,10 @@ func (s *Server) newPage() *page.Page {
 	c := s.cell
 	return page.New(page.Config{
 		Do:      func(ctx context.Context, f func()) bool { return c.do(ctx, func() { c.guard(f) }) },
-		Machine: c.machine, Status: func(part bool) *api.StatusResponse {
-			s := c.nodes.overview()
+		Machine: c.Machine, Status: func(part bool) *api.StatusResponse {
+			s := c.peers.Overview()
 			if part {
-				s = withoutCluster(s)
+				s = service.WithoutCluster(s)
 			}
 			return s
 		},
@@ -37,7 +38,7 @@ func (g *gate) partSeen(c *caller) *page.Part {
 		return nil
 	}
 	t := g.table.Load()
-	held := c.under(t, g.clock.Load()).held
+	held := c.Under(t, g.clock.Load()).Held
 	observes := func(k rights.Kind) ranking.Among {
 		return ranking.Among{Has: func(name string) bool {
 			return held.May(rights.Need{Kind: k, Verb: rights.Observe, Names: rights.Exactly(name)})
@@ -47,7 +48,7 @@ func (g *gate) partSeen(c *caller) *page.Part {
 	return &page.Part{
 		Version: t.Changes() + 1, Locks: observes(rights.Locks), Elections: observes(rights.Elections),
 		Sessions: ranking.Among{Has: func(name string) bool {
-			s := g.machine().Sessions().Get(page.SessionOf(name))
+			s := g.Machine().Sessions().Get(page.SessionOf(name))
 			return s != nil && s.Owner() != "" && owned.Has(s.Owner())
 		}},
 	}
@@ -57,8 +58,8 @@ func (g *gate) partSeen(c *caller) *page.Part {
 // elections sees those.
 func (g *gate) maySee(r *http.Request, view string) *api.Error {
 	limited := func() bool {
-		held := senderOf(r).under(g.table.Load(), g.clock.Load()).held
-		return g.partSeen(senderOf(r)) != nil && (held.Some(toWhole(rights.Locks, rights.Observe)) || held.Some(toWhole(rights.Elections, rights.Observe)))
+		held := senderOf(r).Under(g.table.Load(), g.clock.Load()).Held
+		return g.partSeen(senderOf(r)) != nil && (held.Some(rights.ToAll(rights.Locks, rights.Observe)) || held.Some(rights.ToAll(rights.Elections, rights.Observe)))
 	}
 	if !limited() {
 		e := g.check(r.Context(), senderOf(r), toSee(view)...)
@@ -73,11 +74,11 @@ func (g *gate) maySee(r *http.Request, view string) *api.Error {
 // not list them. Nor may everyone read the keys that are locks of etcd's clients.
 func toSee(view string) []rights.Need {
 	if view == page.KeyLocks {
-		return []rights.Need{toWhole(rights.Keys, rights.Read)}
+		return []rights.Need{rights.ToAll(rights.Keys, rights.Read)}
 	}
-	list := []rights.Need{toWhole(rights.Locks, rights.Observe), toWhole(rights.Elections, rights.Observe), toWhole(rights.Cluster, rights.Observe)}
+	list := []rights.Need{rights.ToAll(rights.Locks, rights.Observe), rights.ToAll(rights.Elections, rights.Observe), rights.ToAll(rights.Cluster, rights.Observe)}
 	if view == "sessions" {
-		list = append(list, toWhole(rights.Sessions, rights.Observe))
+		list = append(list, rights.ToAll(rights.Sessions, rights.Observe))
 	}
 	return list
 }
@@ -88,13 +89,13 @@ func (g *gate) whoLooks(r *http.Request) string {
 	if t.Mode() == rights.Off {
 		return ""
 	}
-	return senderOf(r).under(t, g.clock.Load()).identity
+	return senderOf(r).Under(t, g.clock.Load()).Identity
 }
 
 // mayAct reports whether the sender of a request may act on what is another's. It is called on the
 // loop.
 func (g *gate) mayAct(r *http.Request, a page.Action, name string) bool {
-	t := g.machine().Rights()
+	t := g.Machine().Rights()
 	if t.Mode() != rights.On {
 		return true
 	}
@@ -104,11 +105,11 @@ func (g *gate) mayAct(r *http.Request, a page.Action, name string) bool {
 		n.Kind = rights.Elections
 	case page.EndSession:
 		id, err := strconv.ParseUint(name, 10, 64)
-		s := g.machine().Sessions().Get(sessions.ID(id))
+		s := g.Machine().Sessions().Get(sessions.ID(id))
 		if err != nil || s == nil {
 			return false
 		}
 		n.Kind, n.Names = rights.Sessions, rights.Exactly(s.Owner())
 	}
-	return senderOf(r).under(t, int64(g.machine().Now())).held.May(n)
+	return senderOf(r).Under(t, int64(g.Machine().Now())).Held.May(n)
 }

@@ -12,6 +12,9 @@ type Need struct {
 	Names Range
 }
 
+// ToAll is the need for a verb on all things of a kind.
+func ToAll(k Kind, v Verbs) Need { return Need{Kind: k, Verb: v, Names: Everything} }
+
 // String is the need as a rule that allows it.
 func (n Need) String() string { return Rule{n.Kind, n.Verb, n.Names}.String() }
 

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rs/zerolog"
-
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/access"
 	"github.com/conch-lock/conch/coordinator/store"
@@ -53,7 +51,8 @@ func (n *node) newHub() *watch.Hub {
 			n.wake(0)
 		},
 		Now:   func() time.Duration { return n.clock.local(n.w.now) },
-		Stall: 5 * time.Second, Log: zerolog.Nop(), Delivered: func(int) {}, Lagging: func() { n.w.sometimes(watchLagged) },
+		Stall: 5 * time.Second, Failed: func(_ uint64, err error) { n.w.fail(Harness, "the history: %v", err) },
+		Delivered: func(int) {}, Lagging: func() { n.w.sometimes(watchLagged) },
 	})
 }
 

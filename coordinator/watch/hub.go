@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rs/zerolog"
-
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/store"
 )
@@ -88,8 +86,8 @@ type Config struct {
 	Identified func(space store.Space, rec store.Record) *api.KeyValue
 	Later      func(step func()) // runs a step soon, on the same goroutine
 	Now        func() time.Duration
-	Stall      time.Duration // for how long a sink without room keeps its watches
-	Log        zerolog.Logger
+	Stall      time.Duration                    // for how long a sink without room keeps its watches
+	Failed     func(revision uint64, err error) // the history cannot be read from there
 
 	Delivered func(events int) // counts
 	Lagging   func()           // counts watches that fell too far behind
@@ -444,7 +442,7 @@ func (h *Hub) catchUpStep() {
 	}
 	events, next, err := s.Since(from, catchUpEvents, catchUpBytes)
 	if err != nil { // not possible after the check
-		h.cfg.Log.Error().Err(err).Uint64("revision", from).Msg("reading the history failed")
+		h.cfg.Failed(from, err)
 		return
 	}
 	m := newMatches(events)

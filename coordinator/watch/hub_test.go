@@ -6,8 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rs/zerolog"
-
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/store"
 )
@@ -21,7 +19,7 @@ func TestStartWhereHistoryEnds(t *testing.T) {
 		Store:    func() *store.Store { return s },
 		KeyValue: func(_ store.Space, r store.Record) *api.KeyValue { return &api.KeyValue{ModRevision: r.Mod} },
 		Later:    func(step func()) { steps = append(steps, step) }, Now: func() time.Duration { return 0 },
-		Log: zerolog.Nop(), Delivered: func(int) {}, Lagging: func() { t.Error("a watch fell behind") },
+		Delivered: func(int) {}, Lagging: func() { t.Error("a watch fell behind") },
 	})
 	put := func(after func(tx *store.Tx)) {
 		tx := s.Begin()
@@ -64,7 +62,7 @@ func TestLargeStepsOfWatches(t *testing.T) {
 			return &api.KeyValue{Key: []byte(r.Key), ModRevision: r.Mod}
 		},
 		Later: func(step func()) { steps = append(steps, step) }, Now: func() time.Duration { return 0 },
-		Log: zerolog.Nop(), Delivered: func(n int) { delivered += n }, Lagging: func() { t.Error("a watch fell behind") },
+		Delivered: func(n int) { delivered += n }, Lagging: func() { t.Error("a watch fell behind") },
 	})
 	revision := func(change func(tx *store.Tx)) {
 		tx := s.Begin()
@@ -165,7 +163,7 @@ func TestConfirm(t *testing.T) {
 		Store:    func() *store.Store { return s },
 		KeyValue: func(_ store.Space, r store.Record) *api.KeyValue { return &api.KeyValue{ModRevision: r.Mod} },
 		Later:    func(step func()) { steps = append(steps, step) }, Now: func() time.Duration { return now }, Stall: time.Second,
-		Log: zerolog.Nop(), Delivered: func(int) {}, Lagging: func() { t.Error("a watch fell behind what is kept") },
+		Delivered: func(int) {}, Lagging: func() { t.Error("a watch fell behind what is kept") },
 	})
 	put := func() {
 		tx := s.Begin()

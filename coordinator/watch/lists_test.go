@@ -6,8 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rs/zerolog"
-
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/store"
 )
@@ -36,7 +34,7 @@ func TestListsOfHolders(t *testing.T) {
 			return &api.KeyValue{Key: []byte(r.Key), Value: []byte(r.Value), ModRevision: r.Mod}
 		},
 		Later: func(step func()) { steps = append(steps, step) }, Now: func() time.Duration { return 0 },
-		Log: zerolog.Nop(), Delivered: func(int) {}, Lagging: func() { t.Error("a watch fell behind") },
+		Delivered: func(int) {}, Lagging: func() { t.Error("a watch fell behind") },
 	})
 	run := func() (n int) {
 		for ; len(steps) > 0; n++ {

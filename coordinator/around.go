@@ -1,0 +1,219 @@
+package coordinator
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"math"
+	"runtime"
+	"runtime/metrics"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/peers"
+	"github.com/conch-lock/conch/coordinator/service"
+	"github.com/conch-lock/conch/raftnode"
+	"github.com/conch-lock/conch/rights"
+)
+
+// What the pure parts of a cell's server need around them: other goroutines, clocks, files, the log.
+
+// forService is the node of package service.
+type forService struct{ s *cellServer }
+
+// Submit implements [service.Node].
+func (n forService) Submit(items ...service.Item) { n.s.submit(items...) }
+
+// Wake implements [service.Node].
+func (n forService) Wake() *api.Error { return n.s.wake() }
+
+// ReadIndex implements [service.Node].
+func (n forService) ReadIndex(done func(error)) error { return n.s.group.ReadIndex(done) }
+
+// Stopping implements [service.Node].
+func (n forService) Stopping() bool { return n.s.load.stopping.Load() }
+
+// Show implements [service.Node].
+func (n forService) Show() { n.s.show() }
+
+// Follow implements [service.Node].
+func (n forService) Follow(t *rights.Table) (opened uint64) {
+	n.s.gate.follow(t)
+	return n.s.opened.Load()
+}
+
+// Look implements [service.Node].
+func (n forService) Look(c service.Caller, then func([]*api.Look)) {
+	if n.s.page == nil {
+		then(nil)
+		return
+	}
+	part := n.s.gate.partSeen(c.(*caller))
+	n.s.background(func(ctx context.Context) { // the loop finds it out in steps
+		list := n.s.page.Look(ctx, part)
+		n.s.soon(func() { then(list) })
+	})
+}
+
+// Panicked implements [service.Node].
+func (n forService) Panicked(p any, c *service.Call) { n.s.panicked(p, c) }
+
+// forPeers is the node of package peers, and does its work beside the loop.
+type forPeers struct{ s *cellServer }
+
+// Facts implements [peers.Node].
+func (n forPeers) Facts() peers.Facts {
+	c := &n.s.node
+	return peers.Facts{Others: c.host.Whereabouts(), AwaitsVote: c.host.AwaitsVote(), Expires: c.expires(), Disk: c.room.total.Load(), Free: c.room.free.Load()}
+}
+
+// Memory implements [peers.Node]. It also gives unread answers their part of the limit.
+func (n forPeers) Memory() (needed, unread, limit uint64) {
+	needed, limit = n.s.node.memory()
+	n.s.load.unread.fit(limit)
+	return needed, uint64(n.s.load.unread.total()), limit
+}
+
+// measureMemory returns what this process needs, without the garbage in it, and its limit: that
+// of the Go runtime, which collects garbage as often as it must to stay below.
+func measureMemory() (needed, limit uint64) {
+	s := []metrics.Sample{
+		{Name: "/gc/gomemlimit:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/total:bytes"},
+		{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/unused:bytes"},
+		{Name: "/memory/classes/heap/free:bytes"}, {Name: "/memory/classes/heap/released:bytes"},
+	}
+	metrics.Read(s)
+	if limit = s[0].Value.Uint64(); limit == math.MaxInt64 {
+		limit = 0
+	}
+	needed = s[1].Value.Uint64() + s[2].Value.Uint64()
+	for _, heap := range s[3:] {
+		needed -= heap.Value.Uint64()
+	}
+	return needed, limit
+}
+
+// Losses implements [peers.Node].
+func (n forPeers) Losses(id raftnode.NodeID) uint64 { return n.s.node.losses(id) }
+
+// AddressOf implements [peers.Node].
+func (n forPeers) AddressOf(m raftnode.Member) string { return n.s.node.host.AddressOf(m) }
+
+// CheckAddress implements [peers.Node].
+func (n forPeers) CheckAddress(address string) error { return checkAddress(address, false) }
+
+// Became implements [peers.Node].
+func (n forPeers) Became(state peers.State) { n.s.state.Store(state) }
+
+// Hint implements [peers.Node].
+func (n forPeers) Hint(h *api.LeaderHint) { n.s.service.Hint(h) }
+
+// Changed implements [peers.Node].
+func (n forPeers) Changed(q *api.ChangeMemberRequest, reason string) {
+	o := service.Attested(q, machine.Done)
+	o.Reason = reason
+	n.s.service.Attest(nil, nil, 0, o, func(bool, *api.Error) {})
+}
+
+// NotePlaces implements [peers.Beside].
+func (n forPeers) NotePlaces(list []raftnode.Whereabouts) {
+	n.s.background(func(context.Context) {
+		if err := n.s.node.host.Moved(list); err != nil {
+			n.s.log.Error().Err(err).Msg("cannot note the addresses of other nodes")
+		}
+	})
+}
+
+// Collect implements [peers.Beside].
+func (n forPeers) Collect(then func()) {
+	n.s.background(func(context.Context) {
+		runtime.GC()
+		n.s.soon(then)
+	})
+}
+
+// hashPiece is about how many bytes of a state are read in a turn, and hashPause is the time to the next one.
+const (
+	hashPiece = 64 << 10
+	hashPause = 500 * time.Microsecond
+)
+
+// Hash implements [peers.Beside].
+func (n forPeers) Hash(next func(buf []byte) (piece []byte, last, ok bool), took func([sha256.Size]byte)) {
+	n.s.background(func(ctx context.Context) {
+		sum, buf := sha256.New(), make([]byte, 0, 2*hashPiece)
+		for ctx.Err() == nil {
+			var piece []byte
+			var last, ok bool
+			if n.s.do(ctx, func() { piece, last, ok = next(buf) }) {
+				if !ok {
+					return
+				}
+				if sum.Write(piece); last {
+					n.s.soon(func() { took([sha256.Size]byte(sum.Sum(nil))) })
+					return
+				}
+			}
+			select {
+			case <-ctx.Done():
+			case <-time.After(hashPause):
+			}
+		}
+	})
+}
+
+// Distrust implements [peers.Beside].
+func (n forPeers) Distrust(index uint64) {
+	n.s.background(func(context.Context) { n.s.node.host.Distrust(index) })
+}
+
+// HandOver implements [peers.Beside].
+func (n forPeers) HandOver(to raftnode.NodeID, failed func(error)) {
+	n.s.background(func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, peers.TransferPatience)
+		defer cancel()
+		if err := n.s.group.TransferLeader(ctx, to); err != nil {
+			n.s.soon(func() { failed(err) })
+		}
+	})
+}
+
+// Change implements [peers.Beside].
+func (n forPeers) Change(q *api.ChangeMemberRequest, done func(raftnode.Member, error)) {
+	level := n.s.Level()
+	n.s.background(func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, peers.ChangePatience)
+		defer cancel()
+		m, err := n.s.members.change(ctx, q, level)
+		n.s.soon(func() { done(m, err) })
+	})
+}
+
+// Promote implements [peers.Beside].
+func (n forPeers) Promote(m raftnode.Member) {
+	if len(n.s.members.one) > 0 {
+		return
+	}
+	n.s.background(func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, peers.ChangePatience)
+		defer cancel()
+		if err := n.s.members.promote(ctx, m); err != nil && !errors.Is(err, raftnode.ErrNotCaughtUp) {
+			n.s.log.Warn().Err(err).Str("member", m.Name).Msg("cannot give a new member its vote yet")
+		}
+	})
+}
+
+// lines is the log for the pure parts.
+type lines struct{ to *zerolog.Logger }
+
+// Info implements [peers.Log].
+func (l lines) Info(message string, fields ...any) { l.to.Info().Fields(fields).Msg(message) }
+
+// Warn implements [peers.Log].
+func (l lines) Warn(message string, fields ...any) { l.to.Warn().Fields(fields).Msg(message) }
+
+// Error implements [peers.Log].
+func (l lines) Error(message string, fields ...any) { l.to.Error().Fields(fields).Msg(message) }

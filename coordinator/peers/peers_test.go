@@ -1,0 +1,230 @@
+package peers
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/cell"
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/raftnode"
+	"github.com/conch-lock/conch/record"
+)
+
+// trio is three nodes with a clock that the test moves. The first one leads. Entries and messages reach all at once.
+type trio struct {
+	now   time.Duration
+	index uint64
+	nodes []*node
+	todo  []func()
+}
+
+// node is all that the peers of one have around them.
+type node struct {
+	*Peers
+	of         *trio
+	ahead      time.Duration // of its wall clock
+	distrusted uint64
+	changing   func(raftnode.Member, error) // ends the change that it makes
+}
+
+func newTrio(t *testing.T) *trio {
+	c := &trio{now: time.Second}
+	for id := raftnode.NodeID(1); id <= 3; id++ {
+		n := &node{of: c}
+		wall := func() int64 { return 1_800_000_000_000 + (c.now + n.ahead).Milliseconds() }
+		own := cell.New(cell.Config{
+			Self: id, Boot: 1, Wall: wall, Send: func(raftnode.NodeID, []byte) bool { return true },
+			Output: func(out machine.Output) { n.Pinned(out.Hashes) }, Leadership: func(raftnode.NodeID) {}, Restored: func() {},
+		})
+		t.Cleanup(own.Machine().Close)
+		n.Peers = New(Config{
+			Cell: own, Self: raftnode.Whereabouts{Node: id, Name: fmt.Sprint("n", uint64(id))}, Endpoint: "h:1", Version: "test",
+			Now: func() time.Duration { return c.now }, Wall: wall, Node: process{}, Beside: beside{n: n}, Log: process{},
+		})
+		n.Join(n)
+		c.nodes = append(c.nodes, n)
+	}
+	c.apply((&machine.Header{Level: machine.Newest}).Append(nil))
+	c.nodes[0].cell.Lead(1)
+	c.nodes[1].cell.Unlead(1)
+	c.nodes[2].cell.Unlead(1)
+	c.pass(time.Second)
+	return c
+}
+
+func (c *trio) apply(entry []byte) {
+	c.index++
+	for _, n := range c.nodes {
+		_ = n.cell.Apply([]raftnode.Entry{{Index: c.index, Term: 1, Data: entry}})
+	}
+}
+
+// pass lets time pass at once, and gives all a tick.
+func (c *trio) pass(d time.Duration) {
+	c.now += d
+	for _, n := range c.nodes {
+		n.Tick()
+	}
+	c.run()
+}
+
+func (c *trio) run() {
+	entries, _ := c.nodes[0].cell.Propose(c.now, 1<<20)
+	for _, e := range entries {
+		c.apply(e)
+	}
+	for ; len(c.todo) > 0; c.todo = c.todo[1:] {
+		c.todo[0]()
+	}
+}
+
+func (n *node) Status() (s raftnode.Status) {
+	for _, m := range n.of.nodes {
+		s.Members = append(s.Members, raftnode.Member{ID: m.self, Name: m.cfg.Self.Name})
+	}
+	return s
+}
+
+func (n *node) Send(to raftnode.NodeID, payload []byte) bool {
+	n.of.todo = append(n.of.todo, func() { n.of.nodes[to-1].Receive(n.self, payload) })
+	return true
+}
+
+func (n *node) ReadIndex(done func(error)) error {
+	n.of.todo = append(n.of.todo, func() { done(nil) })
+	return nil
+}
+
+type process struct{ Node }
+
+func (process) Facts() Facts                           { return Facts{} }
+func (process) Memory() (needed, unread, limit uint64) { return 1, 0, 0 }
+func (process) Losses(raftnode.NodeID) uint64          { return 0 }
+func (process) AddressOf(m raftnode.Member) string     { return m.Address }
+func (process) Became(State)                           {}
+func (process) Hint(*api.LeaderHint)                   {}
+func (process) Info(string, ...any)                    {}
+func (process) Warn(string, ...any)                    {}
+func (process) Error(string, ...any)                   {}
+
+type beside struct {
+	Beside
+	n *node
+}
+
+func (beside) NotePlaces([]raftnode.Whereabouts) {}
+func (b beside) Distrust(index uint64)           { b.n.distrusted = index }
+
+func (b beside) Change(_ *api.ChangeMemberRequest, done func(raftnode.Member, error)) {
+	b.n.changing = done
+}
+
+func (b beside) HandOver(_ raftnode.NodeID, failed func(error)) {
+	b.n.of.todo = append(b.n.of.todo, func() { failed(errors.New("it is behind")) })
+}
+
+func (b beside) Hash(next func([]byte) ([]byte, bool, bool), took func([sha256.Size]byte)) {
+	b.n.of.todo = append(b.n.of.todo, func() {
+		sum := sha256.New()
+		for last := false; !last; {
+			var piece []byte
+			piece, last, _ = next(nil)
+			sum.Write(piece)
+		}
+		took([sha256.Size]byte(sum.Sum(nil)))
+	})
+}
+
+// TestWrongClock: a node whose clock differs from those of most says so, and the others do not.
+func TestWrongClock(t *testing.T) {
+	for _, ahead := range []time.Duration{time.Minute, -time.Hour, 100 * 365 * 24 * time.Hour} {
+		c := newTrio(t)
+		c.nodes[1].ahead = ahead
+		c.pass(time.Second)
+		c.pass(time.Second)
+		for i, n := range c.nodes[0].Overview().GetNodes() {
+			if want := []State{Serving, WrongClock, Serving}[i]; n.GetState() != string(want) || !n.GetHealthy() {
+				t.Errorf("the second clock is %v ahead: %v, want the state %s", ahead, n, want)
+			}
+		}
+	}
+}
+
+// TestReportsOfOtherVersions: a later version may have other words, and the first release reports less.
+func TestReportsOfOtherVersions(t *testing.T) {
+	c := newTrio(t)
+	here, later := c.nodes[0], c.nodes[1].own()
+	later.healthy, later.state = false, "a-later-word"
+	here.Receive(2, append(later.append([]byte{messageReport}), "and more"...))
+	if got := here.Overview().GetNodes()[1]; got.GetHealthy() || got.GetState() != later.state || got.GetRole() == "unknown" {
+		t.Errorf("a node of a later version: %v", got)
+	}
+	released := record.AppendString(record.AppendString([]byte{messageReport}, "h:1"), "first")
+	here.Receive(2, append(released, byte(raftnode.Follower), 7, 9))
+	if got := here.Overview().GetNodes()[1]; !got.GetHealthy() || got.GetState() != "" || got.GetApplied() != 9 {
+		t.Errorf("a released node: %v", got)
+	}
+}
+
+// TestLeaderComparesStates: once an hour all nodes hash their states by themselves, and one that differs ends.
+func TestLeaderComparesStates(t *testing.T) {
+	c := newTrio(t)
+	if c.pass(compareEvery / 2); len(c.nodes[0].hashes.taken) != 0 {
+		t.Fatal("states are compared before it is time")
+	}
+	c.pass(compareEvery / 2)
+	for _, n := range c.nodes {
+		if hs := n.hashes; len(hs.taken) != 1 || len(hs.others[hs.taken[0].index]) != 2 || len(hs.differs) != 0 {
+			t.Fatalf("%s has %d hashes, those of others %v, and finds %v to differ", n.cfg.Self.Name, len(hs.taken), hs.others, hs.differs)
+		}
+	}
+	tx := c.nodes[2].machine().Store().Begin()
+	tx.Set('x', []byte("k"), []byte("spoilt"))
+	tx.Commit()
+	c.pass(compareEvery)
+	for i, n := range c.nodes {
+		if (n.distrusted != 0) != (i == 2) || n.Overview().GetNodes()[2].GetDiffersIndex() == 0 {
+			t.Errorf("n3 differs; %s ends at entry %d, and sees %v", n.cfg.Self.Name, n.distrusted, n.Overview().GetNodes())
+		}
+	}
+}
+
+// TestFailedHandOver: the node that was asked learns why the leader could not hand over.
+func TestFailedHandOver(t *testing.T) {
+	c := newTrio(t)
+	errand, e := c.nodes[1].Transfer("n3")
+	if e != nil || errand(false) != nil {
+		t.Fatalf("it does not begin: %v", e)
+	}
+	c.run()
+	if e := errand(false).GetError(); e.GetMessage() != `leadership was not handed to "n3": it is behind` || len(c.nodes[1].transfers.asked) != 0 {
+		t.Errorf("got %v", e)
+	}
+}
+
+// TestChangeOfMembers: a change goes to the leader, and its answer comes back. A node that stops refuses it only when no leader
+// was asked. Otherwise clients would repeat the removal of the node itself, and learn that there is no such member.
+func TestChangeOfMembers(t *testing.T) {
+	c := newTrio(t)
+	asked, q := c.nodes[1], &api.ChangeMemberRequest{Change: api.MemberChange_REMOVE_MEMBER, Node: "n3"}
+	if e := asked.Change(q)(true).GetError(); e.GetCode() != api.Code_UNAVAILABLE || !e.GetDefinite() {
+		t.Errorf("before a leader was asked: %v", e)
+	}
+	stopped, answered := asked.Change(q), asked.Change(q)
+	if stopped(false) != nil || answered(false) != nil {
+		t.Fatal("there is an answer before the leader has one")
+	}
+	c.run()
+	if e := stopped(true).GetError(); e.GetCode() != api.Code_UNKNOWN_OUTCOME || e.GetDefinite() {
+		t.Errorf("after that: %v", e)
+	}
+	c.nodes[0].changing(raftnode.Member{ID: 3}, nil)
+	c.run()
+	if r := answered(false); r.GetChangeMember().GetId() != IDText(3) || len(asked.changes.errands) != 0 {
+		t.Errorf("the answer: %v; %d errands are left", r, len(asked.changes.errands))
+	}
+}

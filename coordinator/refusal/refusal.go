@@ -1,0 +1,81 @@
+// Package refusal words the errors with which a node refuses requests. Each says whether anything has happened, and when
+// another attempt makes sense.
+package refusal
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/cell"
+	"github.com/conch-lock/conch/raftnode"
+)
+
+// Minimum delays before a client should retry, in milliseconds.
+const (
+	RetryOverload = 100
+	RetryElection = 100
+	RetryDisk     = 500
+)
+
+// New returns an error for a request that had no effect.
+func New(code api.Code, format string, args ...any) *api.Error {
+	return &api.Error{Code: code, Message: fmt.Sprintf(format, args...), Definite: true}
+}
+
+// Invalid refuses a request with a bad value. The message names the field, the value and what is allowed.
+func Invalid(format string, args ...any) *api.Error {
+	return New(api.Code_INVALID_ARGUMENT, format, args...)
+}
+
+// Because is [Invalid] with a cause for programs.
+func Because(cause api.Cause, format string, args ...any) *api.Error {
+	e := Invalid(format, args...)
+	e.Cause = cause
+	return e
+}
+
+// Overloaded refuses a request that may succeed in a moment.
+func Overloaded(format string, args ...any) *api.Error {
+	e := New(api.Code_OVERLOADED, format, args...)
+	e.RetryAfterMs = RetryOverload
+	return e
+}
+
+// Unauthenticated refuses a credential.
+func Unauthenticated(format string, args ...any) *api.Error {
+	return New(api.Code_UNAUTHENTICATED, format, args...)
+}
+
+// Unavailable is the reason when the node ends a stream or request that did nothing wrong.
+func Unavailable(format string, args ...any) *api.Error {
+	return New(api.Code_UNAVAILABLE, format, args...)
+}
+
+// Stopping refuses requests while the node stops.
+func Stopping() *api.Error {
+	return Unavailable("the node is stopping, nothing happened: ask another one")
+}
+
+// Internal reports a defect of the server. The request may have taken effect.
+func Internal(what any) *api.Error {
+	return &api.Error{Code: api.Code_INTERNAL, Message: fmt.Sprintf("internal error of the server, see its log: %v", what)}
+}
+
+// Of converts an error of the cell or the consensus for the client.
+func Of(err error) *api.Error {
+	e := &api.Error{Message: err.Error(), Definite: true}
+	switch {
+	case errors.Is(err, cell.ErrUnknown):
+		e.Code, e.Definite = api.Code_UNKNOWN_OUTCOME, false
+	case errors.Is(err, cell.ErrNoLeader), errors.Is(err, raftnode.ErrReadTimeout), errors.Is(err, raftnode.ErrNotBegun):
+		e.Code, e.RetryAfterMs = api.Code_NO_LEADER, RetryElection
+	case errors.Is(err, cell.ErrOverloaded), errors.Is(err, cell.ErrCrowded), errors.Is(err, raftnode.ErrBusy):
+		e.Code, e.RetryAfterMs = api.Code_OVERLOADED, RetryOverload
+	case errors.Is(err, cell.ErrStopped), errors.Is(err, raftnode.ErrStopped):
+		e.Code = api.Code_UNAVAILABLE
+	default:
+		e.Code, e.Definite = api.Code_INTERNAL, false
+	}
+	return e
+}

@@ -1,0 +1,208 @@
+package service
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/rights/password"
+	"github.com/conch-lock/conch/sessions"
+)
+
+// The records of the rights, as clients see and send them.
+
+// leftUntil is how many milliseconds are left until a cluster time; 0: it is 0, or over.
+func leftUntil(end, now int64) uint64 {
+	if end <= now {
+		return 0
+	}
+	return max(1, millis(sessions.Duration(end-now)))
+}
+
+// itemOf encodes a record of the rights. The hash of a credential stays here.
+func (a *permissions) itemOf(x rights.Item) *api.RightsItem {
+	switch x := x.(type) {
+	case *rights.Role:
+		r := &api.RightsRole{Name: x.Name, BuiltIn: rights.IsBuiltIn(x.Name)}
+		for _, rule := range x.Rules {
+			r.Rules = append(r.Rules, rule.String())
+		}
+		return &api.RightsItem{Item: &api.RightsItem_Role{Role: r}}
+	case *rights.Grant:
+		g := &api.RightsGrant{Identity: x.To, Role: x.Role}
+		if x.Within != rights.Everything {
+			g.Names = x.Within.String()
+		}
+		g.ExpiresInMs = leftUntil(x.Until, int64(a.machine().Now()))
+		return &api.RightsItem{Item: &api.RightsItem_Grant{Grant: g}}
+	case *rights.Identity:
+		return &api.RightsItem{Item: &api.RightsItem_Identity{Identity: &api.RightsIdentity{Name: x.Name, Blocked: x.Blocked, ByCertificate: x.ByCertificate}}}
+	case *rights.Credential:
+		return &api.RightsItem{Item: &api.RightsItem_Credential{Credential: a.credentialItem(x)}}
+	case *rights.Password:
+		return &api.RightsItem{Item: &api.RightsItem_Password{Password: &api.RightsPassword{Identity: x.Identity}}}
+	case *rights.Quota:
+		return &api.RightsItem{Item: &api.RightsItem_Quota{Quota: quotaOf(x, a.machine().Used(x.Of))}}
+	case *rights.Revocation:
+		return &api.RightsItem{Item: &api.RightsItem_Revocation{Revocation: &api.RightsRevocation{Identity: x.Of, BeforeUnixMs: x.Before}}}
+	}
+	return issuerItem(x)
+}
+
+func (l *loop) credentialItem(x *rights.Credential) *api.RightsCredential {
+	now, used := int64(l.machine().Now()), l.machine().LastUse(x.ID)
+	return &api.RightsCredential{
+		Id: x.ID, Identity: x.Identity, CreatedUnixMs: x.Created, ExpiresInMs: leftUntil(x.Expires, now), Expired: x.Expires != 0 && x.Expires <= now,
+		Login: x.Login, LastUsedUnixMs: used.Millis, LastAddress: used.Address,
+	}
+}
+
+func quotaOf(x *rights.Quota, used rights.Amounts) *api.RightsQuota {
+	q := &api.RightsQuota{Identity: x.Of, Limits: amountsOf(x.Limits), Used: amountsOf(used)}
+	if x.Each != (rights.Amounts{}) {
+		q.Each = amountsOf(x.Each)
+	}
+	return q
+}
+
+func amountsOf(x rights.Amounts) *api.RightsAmounts {
+	return &api.RightsAmounts{
+		Sessions: x[rights.OpenSessions], Locks: x[rights.HeldLocks], Waiting: x[rights.WaitingClaims], RequestsPerSecond: x[rights.RequestRate],
+		Keys: x[rights.StoredKeys], KeyBytes: x[rights.KeyBytes],
+	}
+}
+
+func decodeChangeRights(q *api.ChangeRightsRequest) (*machine.ChangeRights, *api.Error) {
+	if n := len(q.GetChanges()); n < 1 || n > rights.MaxChanges {
+		return nil, refusal.Invalid("changes: %d of them: 1 to %d are allowed", n, rights.MaxChanges)
+	}
+	op := &machine.ChangeRights{}
+	for i, x := range q.GetChanges() {
+		it, err := recordOf(x.GetItem())
+		if err != nil {
+			return nil, refusal.Invalid("changes[%d]: %v", i, err)
+		}
+		if it == nil {
+			return nil, refusal.Invalid("changes[%d]: it has no item: mode, role, grant, identity, credential, quota, password, issuer, revocation and role_rule are allowed", i)
+		}
+		op.Changes = append(op.Changes, rights.Change{Item: it, Remove: x.GetRemove()})
+	}
+	return op, nil
+}
+
+// recordOf decodes an item of a change; nil: it is empty.
+func recordOf(x *api.RightsItem) (rights.Item, error) {
+	switch x := x.GetItem().(type) {
+	case *api.RightsItem_Mode:
+		if _, known := api.RightsMode_name[int32(x.Mode)]; !known {
+			return nil, fmt.Errorf("mode %d: 0 (off), 1 (trial) and 2 (on) are allowed", x.Mode)
+		}
+		return &rights.Settings{Mode: rights.Mode(x.Mode)}, nil
+	case *api.RightsItem_Role:
+		r := &rights.Role{Name: x.Role.GetName()}
+		for _, text := range x.Role.GetRules() {
+			rule, err := rights.ParseRule(text)
+			if err != nil {
+				return nil, err
+			}
+			r.Rules = append(r.Rules, rule)
+		}
+		return r, nil
+	case *api.RightsItem_Grant:
+		lasts, err := lifetimeOf(x.Grant.GetExpiresInMs())
+		if err != nil {
+			return nil, err
+		}
+		g := &rights.Grant{To: x.Grant.GetIdentity(), Role: x.Grant.GetRole(), Until: lasts}
+		if names := x.Grant.GetNames(); names != "" {
+			if g.Within, err = rights.ParseNames(names); err != nil {
+				return nil, err
+			}
+		}
+		return g, nil
+	case *api.RightsItem_Identity:
+		return &rights.Identity{Name: x.Identity.GetName(), Blocked: x.Identity.GetBlocked(), ByCertificate: x.Identity.GetByCertificate()}, nil
+	case *api.RightsItem_Credential:
+		return credentialOf(x.Credential)
+	case *api.RightsItem_Password:
+		return passwordOf(x.Password)
+	case *api.RightsItem_Issuer:
+		return issuerOf(x.Issuer)
+	case *api.RightsItem_Revocation:
+		return &rights.Revocation{Of: x.Revocation.GetIdentity(), Before: x.Revocation.GetBeforeUnixMs()}, nil
+	case *api.RightsItem_RoleRule:
+		rule, err := rights.ParseRule(x.RoleRule.GetRule())
+		return &rights.RoleRule{Role: x.RoleRule.GetRole(), Rule: rule}, err
+	case *api.RightsItem_Quota:
+		l := x.Quota.GetLimits()
+		each := x.Quota.GetEach()
+		if each.GetRequestsPerSecond()|each.GetKeys()|each.GetKeyBytes() != 0 {
+			return nil, errors.New("each: only sessions, locks and waiting can be limited for each identity")
+		}
+		return &rights.Quota{Of: x.Quota.GetIdentity(), Limits: rights.Amounts{
+			rights.OpenSessions: l.GetSessions(), rights.HeldLocks: l.GetLocks(), rights.WaitingClaims: l.GetWaiting(), rights.RequestRate: l.GetRequestsPerSecond(),
+			rights.StoredKeys: l.GetKeys(), rights.KeyBytes: l.GetKeyBytes(),
+		}, Each: rights.Amounts{rights.OpenSessions: each.GetSessions(), rights.HeldLocks: each.GetLocks(), rights.WaitingClaims: each.GetWaiting()}}, nil
+	}
+	return nil, nil
+}
+
+func credentialOf(x *api.RightsCredential) (rights.Item, error) {
+	c := &rights.Credential{ID: x.GetId(), Identity: x.GetIdentity()}
+	if n := len(x.GetHash()); n != 0 && n != len(c.Hash) {
+		return nil, fmt.Errorf("hash: it has %d bytes: the %d of a SHA-256 are needed", n, len(c.Hash))
+	}
+	copy(c.Hash[:], x.GetHash())
+	var err error
+	c.Expires, err = lifetimeOf(x.GetExpiresInMs())
+	return c, err
+}
+
+// lifetimeOf converts the lifetime of a credential or grant into microseconds.
+func lifetimeOf(ms uint64) (int64, error) {
+	const most = 100 * 365 * 24 * 3600 * 1000
+	if ms > most {
+		return 0, fmt.Errorf("expires_in_ms: %d: at most %d are allowed", ms, uint64(most))
+	}
+	return int64(ms) * 1000, nil
+}
+
+// passwordOf decodes the hash of a password. To remove one, the identity is enough.
+func passwordOf(x *api.RightsPassword) (rights.Item, error) {
+	p := &rights.Password{Identity: x.GetIdentity(), KiB: x.GetMemoryKib(), Passes: x.GetPasses(), Threads: uint8(min(x.GetThreads(), 255))}
+	if len(x.GetHash()) == 0 {
+		return p, nil
+	}
+	if len(x.GetHash()) != len(p.Hash) || len(x.GetSalt()) != len(p.Salt) {
+		return nil, fmt.Errorf("a hash of %d bytes and a salt of %d: %d and %d are needed", len(x.GetHash()), len(x.GetSalt()), len(p.Hash), len(p.Salt))
+	}
+	copy(p.Hash[:], x.GetHash())
+	copy(p.Salt[:], x.GetSalt())
+	return p, password.Cost{KiB: p.KiB, Passes: p.Passes, Threads: p.Threads}.Check()
+}
+
+func encodeChangeRights(_ *Service, _ *Call, p *machine.Reply) *api.Response {
+	return &api.Response{Result: &api.Response_ChangeRights{ChangeRights: &api.ChangeRightsResponse{Revision: p.Revision}}}
+}
+
+func issuerItem(x rights.Item) *api.RightsItem {
+	i, ok := x.(*rights.Issuer)
+	if !ok {
+		return &api.RightsItem{}
+	}
+	return &api.RightsItem{Item: &api.RightsItem_Issuer{Issuer: &api.RightsIssuer{
+		Name: i.Name, Url: i.URL, Audience: i.Audience, Claim: i.Claim, Keys: i.Keys, KeysUrl: i.KeysURL, Authorities: i.Authorities,
+		Login: i.Login,
+	}}}
+}
+
+func issuerOf(x *api.RightsIssuer) (rights.Item, error) {
+	return &rights.Issuer{
+		Name: x.GetName(), URL: x.GetUrl(), Audience: x.GetAudience(), Claim: x.GetClaim(),
+		Keys: x.GetKeys(), KeysURL: x.GetKeysUrl(), Authorities: x.GetAuthorities(),
+		Apart: true, Login: x.GetLogin(),
+	}, nil
+}

@@ -1,0 +1,229 @@
+package service
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/locks"
+	"github.com/conch-lock/conch/sessions"
+)
+
+// Limits that only the server has, not the state machine.
+const (
+	MaxKeepAlives = 1024 // in one request
+	MaxPage       = 10_000
+	DefaultPage   = 1000
+)
+
+func checkSession(id uint64) *api.Error {
+	if id == 0 {
+		return refusal.Invalid("session: it is 0, which is no session")
+	}
+	return nil
+}
+
+func checkName(field, name string) *api.Error {
+	if err := locks.Name(name).Check(); err != nil {
+		return refusal.Invalid("%s: %v", field, err)
+	}
+	return nil
+}
+
+// checkPrefix checks the beginning of a name, which may be empty.
+func checkPrefix(field, s string) *api.Error {
+	if s == "" {
+		return nil
+	}
+	return checkName(field, s)
+}
+
+// labelsOf sorts and checks labels.
+func labelsOf(m map[string]string) (sessions.Labels, *api.Error) {
+	if len(m) > sessions.MaxLabels { // before anything is sorted
+		return nil, refusal.Invalid("labels: %d of them: at most %d are allowed", len(m), sessions.MaxLabels)
+	}
+	l := sessions.LabelsOf(m)
+	if err := l.Check(); err != nil {
+		return nil, refusal.Invalid("labels: %v", err)
+	}
+	return l, nil
+}
+
+// pageOf returns the size of a page.
+func pageOf(limit uint32) (int, *api.Error) {
+	if limit == 0 {
+		return DefaultPage, nil
+	}
+	if limit > MaxPage {
+		return 0, refusal.Invalid("limit: %d: at most %d are allowed, 0 means %d", limit, MaxPage, DefaultPage)
+	}
+	return int(limit), nil
+}
+
+func checkSpace(s api.Space) *api.Error {
+	if s < api.Space_KEYS || s > api.Space_ELECTIONS {
+		return refusal.Invalid("space: %d is not known: 0 (keys), 1 (locks) and 2 (elections) are", s)
+	}
+	return nil
+}
+
+// checkSpan checks a key and the end of its range.
+func checkSpan(key, end []byte) *api.Error {
+	if len(key) < 1 || len(key) > store.MaxKey {
+		return refusal.Because(api.Cause_OUT_OF_BOUNDS, "key: it has %d bytes: 1 to %d are allowed", len(key), store.MaxKey)
+	}
+	if len(end) > store.MaxKey {
+		return refusal.Because(api.Cause_OUT_OF_BOUNDS, "range_end: it has %d bytes: at most %d are allowed", len(end), store.MaxKey)
+	}
+	return nil
+}
+
+// readError converts the error of a read for the client.
+func readError(s *store.Store, err error) *api.Error {
+	switch {
+	case errors.Is(err, store.ErrCompacted):
+		e := refusal.New(api.Code_COMPACTED, "%v", err)
+		e.Revision = s.Compacted()
+		return e
+	case errors.Is(err, store.ErrFuture):
+		e := refusal.New(api.Code_FUTURE_REVISION, "%v", err)
+		e.Revision = s.Revision()
+		return e
+	}
+	return refusal.Invalid("%v", err)
+}
+
+// refusalOf converts a refusal of the state machine for the client; nil if it is none.
+func refusalOf(m *machine.Machine, p *machine.Reply) *api.Error {
+	if p.Code == machine.OK {
+		return nil
+	}
+	e := &api.Error{
+		Code: api.Code(p.Code), Message: sentence(p), Definite: true,
+		Holder: uint64(p.Session), Token: uint64(p.Token), SinceUnixMs: p.Since,
+		Position: uint32(p.Position), HolderLabels: p.Labels.Map(), Cause: api.Cause(p.Cause),
+	}
+	switch p.Code {
+	case machine.NoSpace:
+		switch {
+		case p.Key != "":
+			e.Message = shortOfMemory(p.Key)
+		case p.Limit != 0: // an answer that was kept below level 3 has only its sentence
+			e.Message = noSpace(m, p.Number, p.Limit)
+		}
+	case machine.Compacted:
+		e.Revision = m.Store().Compacted()
+	case machine.FutureRevision:
+		e.Revision = p.Revision
+	}
+	return e
+}
+
+// sentence words a refusal for people. The state keeps codes and numbers, so that the
+// wording here can change. Below level 3 the state keeps sentences, which are returned
+// unchanged.
+func sentence(p *machine.Reply) string {
+	if p.Message != "" {
+		return p.Message
+	}
+	switch p.Code {
+	case machine.Held:
+		switch {
+		case p.Session != 0:
+			return fmt.Sprintf("held by session %d with token %d", p.Session, p.Token)
+		case p.Position > 1:
+			return fmt.Sprintf("free, but %d others are waiting", p.Position-1)
+		}
+		return "closed for a while after its last holder, which may still be working or asked for that"
+	case machine.CapacityMismatch:
+		return fmt.Sprintf("in use with a capacity of %d, not %d", p.Number, p.Limit)
+	case machine.AgingMismatch:
+		return fmt.Sprintf("in use with an aging interval of %d ms, not %d", p.Number, p.Limit)
+	case machine.LimitReached:
+		if p.Resource != 0 {
+			return fmt.Sprintf("the quota of %s has no room: %d of %d %v are in use. Give some back, or ask for more (conch auth quota set)", p.Key, p.Number, p.Limit, p.Resource)
+		}
+		what := "claims"
+		switch p.Limit {
+		case store.MaxVisited:
+			what = "records or more to look at"
+		case store.MaxReturned:
+			what = "bytes or more to return"
+		case store.MaxDeleted:
+			what = "records or more to delete"
+		}
+		return fmt.Sprintf("%d %s: at most %d are allowed", p.Number, what, p.Limit)
+	case machine.SequenceTooOld:
+		return fmt.Sprintf("the request took effect, but its reply was too large to keep: the limit is %d bytes", p.Limit)
+	case machine.NotHolder:
+		if p.Key != "" {
+			return fmt.Sprintf("lock %q is not held exclusively, so it can have no value", p.Key)
+		}
+		return "the token is not that of a current grant of this session"
+	case machine.TokenMismatch:
+		return "the token is not the current one"
+	case machine.NotFound:
+		if p.Key != "" {
+			return fmt.Sprintf("key %q does not exist, so its value or session cannot be kept", p.Key)
+		}
+		return "the session has no waiting candidate"
+	case machine.SessionNotFound:
+		return fmt.Sprintf("session %d, for key %q, does not exist: it ended or never was", p.Number, p.Key)
+	case machine.Compacted:
+		return fmt.Sprintf("revision %d was compacted: the oldest available is %d", p.Number, p.Limit)
+	case machine.FutureRevision:
+		return fmt.Sprintf("revision %d has not happened yet: the newest is %d", p.Number, p.Limit)
+	case machine.WaitTimedOut:
+		return "not granted before the wait ended"
+	case machine.ClaimCancelled:
+		if p.Operator != nil {
+			return "given back in its holder's name" + byOperator(p.Operator.By, p.Operator.Reason)
+		}
+		return "released or cancelled already"
+	case machine.PermissionDenied:
+		return "the identity of its session may not acquire it any more"
+	case machine.ClaimBroken:
+		return "broken by an operator" + byOperator(p.Operator.By, p.Operator.Reason)
+	case machine.ClaimExpired:
+		return "it was held for as long as it may be"
+	case machine.ClaimTransferred:
+		if p.Operator != nil {
+			return "handed over by an operator" + byOperator(p.Operator.By, p.Operator.Reason)
+		}
+		return "pre-empted by a candidate of higher priority"
+	}
+	return "refused"
+}
+
+// byOperator adds the operator and the reason to a message, as far as they are known.
+func byOperator(by, reason string) (s string) {
+	if by != "" {
+		s = " (" + by + ")"
+	}
+	if reason != "" {
+		s += ": " + reason
+	}
+	return s
+}
+
+// noSpace words the refusal of a cell that has reached its quota.
+func noSpace(m *machine.Machine, used, quota uint64) string {
+	x := m.Shares()
+	return fmt.Sprintf("the state has %s and its quota is %s: what makes it grow is refused until it is below %s. "+
+		"Keys take %s, history %s, locks %s, elections %s, sessions and waiting claims %s. "+
+		"Delete keys, end sessions or run conch kv compact, or raise the quota with conch settings",
+		mebibytes(int64(used)), mebibytes(int64(quota)), mebibytes(m.Store().Room()),
+		mebibytes(x.Keys), mebibytes(x.History), mebibytes(x.Locks), mebibytes(x.Elections), mebibytes(x.Sessions))
+}
+
+func mebibytes(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
+
+// shortOfMemory words the refusal of a cell that must not grow.
+func shortOfMemory(node string) string {
+	return fmt.Sprintf("node %s comes near its memory limit: what makes the state grow is refused until it has room. "+
+		"Give the nodes more memory, or delete keys, end sessions or run conch kv compact", node)
+}

@@ -1,0 +1,352 @@
+package service
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/cell"
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/raftnode"
+	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/rights/accesstoken"
+	"github.com/conch-lock/conch/sessions"
+)
+
+// node is all that a service has around it, with a clock that the test moves. Whatever is proposed is applied at once.
+type node struct {
+	Peers   // no test asks for other nodes
+	tb      testing.TB
+	service *Service
+	cell    *cell.Cell
+	now     time.Duration
+	index   uint64
+	inbox   []Item
+	reads   []func(error) // that the leader has not confirmed
+	asked   int           // questions to the leader
+}
+
+func newNode(tb testing.TB, questions int) *node {
+	n := &node{tb: tb}
+	wall := func() int64 { return 1_800_000_000_000 + n.now.Milliseconds() }
+	n.cell = cell.New(cell.Config{
+		Self: 1, Boot: 1, Wall: wall, Send: func(raftnode.NodeID, []byte) bool { return true },
+		Output: func(out machine.Output) { n.service.Output(out) }, Leadership: func(raftnode.NodeID) {}, Restored: func() {},
+	})
+	tb.Cleanup(n.cell.Machine().Close)
+	n.service = New(Config{
+		Cell: n.cell, CellName: "default", NodeName: "n1", Now: func() time.Duration { return n.now }, Wall: wall,
+		WatchStall: time.Second, CrowdedStay: 3 * time.Millisecond, Questions: questions,
+		Node: n, Peers: n, Secrets: noSecrets{}, Denials: n,
+	})
+	n.apply((&machine.Header{Level: machine.Newest, Millis: wall()}).Append(nil))
+	n.cell.Lead(1)
+	return n
+}
+
+func (n *node) Submit(items ...Item)           { n.inbox = append(n.inbox, items...) }
+func (n *node) Wake() *api.Error               { return nil }
+func (n *node) Stopping() bool                 { return false }
+func (n *node) Show()                          {}
+func (n *node) Follow(*rights.Table) uint64    { return 0 }
+func (n *node) Look(Caller, func([]*api.Look)) {}
+func (n *node) Panicked(p any, _ *Call)        { n.tb.Errorf("panic: %v\n%s", p, debug.Stack()) }
+func (n *node) Refuses(machine.Op) *api.Error  { return nil }
+
+func (n *node) Note(bool, string, string, string, string) {}
+func (n *node) Report() *api.ReportRefusalsResponse       { return nil }
+
+func (n *node) ReadIndex(done func(error)) error {
+	n.asked++
+	n.reads = append(n.reads, done)
+	return nil
+}
+
+type noSecrets struct{ Secrets }
+
+func (noSecrets) Random([]byte) {}
+
+func (n *node) apply(entry []byte) {
+	n.index++
+	if err := n.cell.Apply([]raftnode.Entry{{Index: n.index, Term: 1, Data: entry}}); err != nil {
+		n.tb.Fatal(err)
+	}
+}
+
+// run takes turns until nothing is left to do.
+func (n *node) run() {
+	for more := true; more || len(n.inbox)+len(n.reads) > 0; {
+		items, reads := n.inbox, n.reads
+		n.inbox, n.reads = nil, nil
+		more = n.service.Turn(items)
+		for _, done := range reads {
+			done(nil)
+		}
+		entries, _ := n.cell.Propose(n.now, 1<<20)
+		for _, e := range entries {
+			n.apply(e)
+		}
+		n.service.Settle()
+	}
+}
+
+// enableRights gives root all rights, and me those of a client.
+func (n *node) enableRights() {
+	op := &machine.ChangeRights{By: rights.Anonymous, Near: true, Changes: []rights.Change{
+		{Item: &rights.Credential{ID: accesstoken.New([accesstoken.Random]byte{1}).ID(), Identity: "root", Hash: [32]byte{1}}},
+		{Item: &rights.Grant{To: "root", Role: "admin"}}, {Item: &rights.Grant{To: "me", Role: "client"}}, {Item: &rights.Settings{Mode: rights.On}},
+	}}
+	n.cell.Submit(n.now, op, func(machine.Reply, error) {})
+	if n.run(); n.cell.Machine().Rights().Mode() != rights.On {
+		n.tb.Fatal("rights are not on")
+	}
+}
+
+// identity is a caller whose credential is always valid.
+type identity struct {
+	Caller
+	name string
+	last Standing
+	by   *rights.Table
+}
+
+func (c *identity) Host() string { return "" }
+
+func (c *identity) Under(t *rights.Table, _ int64) *Standing {
+	if c.last.Held == nil || c.by != t {
+		c.by, c.last = t, Standing{Identity: c.name, Held: t.AtNode(c.name), Shows: true}
+	}
+	return &c.last
+}
+
+// client keeps the answer to a call.
+type client struct {
+	tenant string
+	answer *api.Response
+	over   bool
+}
+
+func (c *client) Respond(r *api.Response) { c.Deliver(r) }
+func (c *client) Over() bool              { return c.over }
+func (c *client) Room(int, func()) bool   { return true }
+func (c *client) Charge(int)              {}
+func (c *client) Tenant() string          { return c.tenant }
+
+func (c *client) Deliver(r *api.Response) {
+	if c.Finish(r.GetError().GetCode()) {
+		c.answer = r
+	}
+}
+
+func (c *client) Finish(api.Code) (open bool) {
+	open, c.over = !c.over, true
+	return open
+}
+
+// silent is the outlet of a stream whose answers the test takes from the calls.
+type silent struct{ Outlet }
+
+func (silent) Holds(bool) {}
+func (silent) Write(bool) {}
+
+var kinds = Kinds()
+
+func kindNamed(name string) *Kind {
+	return kinds[slices.IndexFunc(kinds, func(k *Kind) bool { return k.Name == name })]
+}
+
+// prepare prepares a request of an identity. st is nil for a unary one.
+func (n *node) prepare(who Caller, st *Stream, kind string, q any) (*client, Item) {
+	c, m := &client{}, n.cell.Machine()
+	it, e := n.service.Prepare(&Call{Client: c, Kind: kindNamed(kind), Caller: who, Stream: st}, q, m.Rights(), int64(m.Now()))
+	if e != nil {
+		n.tb.Fatal(e)
+	}
+	return c, it
+}
+
+// ask submits it.
+func (n *node) ask(name string, st *Stream, kind string, q any) *client {
+	c, it := n.prepare(&identity{name: name}, st, kind, q)
+	n.Submit(it)
+	return c
+}
+
+// TestLine: in a crowded loop a tenant with thousands of requests and many long answers does not hold up another one. Its long
+// answers are made one after the other.
+func TestLine(t *testing.T) {
+	n := newNode(t, 1)
+	l := &n.service.line
+	var done []string
+	from := func(tenant string, step time.Duration, what string) Item {
+		return Item{Call: &Call{Client: &client{tenant: tenant}}, Run: func() { n.now += step; done = append(done, what) }}
+	}
+	for range 10_000 {
+		l.add(from("greedy", 10*time.Microsecond, "short"))
+	}
+	for i := range 3 {
+		it, steps := from("greedy", 0, ""), 0
+		it.Long = true
+		it.Run = func() {
+			n.now += 2 * time.Millisecond
+			done = append(done, fmt.Sprint("step of ", i))
+			if steps++; steps < 4 {
+				l.add(it)
+			}
+		}
+		l.add(it)
+	}
+	l.add(from("calm", 0, "calm"))
+	for !slices.Contains(done, "calm") {
+		l.work()
+	}
+	if n.now > 10*time.Millisecond {
+		t.Errorf("the other tenant waited %v", n.now)
+	}
+	for !l.empty() {
+		l.work()
+	}
+	if long := slices.DeleteFunc(done, func(s string) bool { return s == "short" || s == "calm" }); len(long) != 12 || !slices.IsSorted(long) {
+		t.Errorf("long answers are not made one after the other: %q", long)
+	}
+}
+
+// TestUnheard: what a stream asked for that has ended meanwhile is not read.
+func TestUnheard(t *testing.T) {
+	n := newNode(t, 1)
+	for _, gone := range []bool{true, false} {
+		st := &Stream{Out: silent{}}
+		c := n.ask("me", st, "list_locks", &api.ListLocksRequest{})
+		if gone {
+			n.Submit(Item{Run: func() { n.service.Leave(st) }})
+		}
+		if n.run(); !c.over || (c.answer == nil) != gone {
+			t.Errorf("the stream has ended: %v; the call is over: %v, with the answer %v", gone, c.over, c.answer)
+		}
+	}
+}
+
+// TestFloodOfRefusals: all of it costs the leader one question in each tick, and no more than a bound of it waits.
+func TestFloodOfRefusals(t *testing.T) {
+	n := newNode(t, 1)
+	n.enableRights()
+	var calls []*client
+	ask := func() {
+		calls = append(calls, n.ask("me", nil, "hash", &api.HashRequest{}))
+		n.run()
+	}
+	refused := func() (count int) {
+		for _, c := range calls {
+			if c.answer.GetError().GetCode() == api.Code_PERMISSION_DENIED {
+				count++
+			}
+		}
+		return count
+	}
+	if ask(); refused() != 1 || n.asked != 1 {
+		t.Fatalf("the first one: %v after %d questions", calls[0].answer, n.asked)
+	}
+	for range maxDoubts + 10 {
+		ask()
+	}
+	if got := refused(); got != 1+10 || n.asked != 1 {
+		t.Errorf("%d more requests are refused after %d more questions, want 10 after none", got-1, n.asked-1)
+	}
+	n.service.Tick()
+	if n.run(); refused() != len(calls) || n.asked != 2 {
+		t.Errorf("after a tick %d of %d requests are refused after %d questions, want all after two", refused(), len(calls), n.asked)
+	}
+}
+
+// TestWaiting: a call that waits is asked until it has its answer, and a last time when its client has gone or the node stops.
+func TestWaiting(t *testing.T) {
+	n := newNode(t, 1)
+	var lasts []string
+	ready := false
+	wait := func(name string) *client {
+		c := &client{}
+		call := &Call{Client: c, Kind: kindNamed("hash")}
+		n.service.cluster.await(call, func(last bool) *api.Response {
+			switch {
+			case last:
+				lasts = append(lasts, name)
+				return &api.Response{Error: refusal.Stopping()}
+			case ready && name == "answered":
+				return &api.Response{}
+			}
+			return nil
+		}, c.Deliver)
+		return c
+	}
+	answered, gone, stopped := wait("answered"), wait("gone"), wait("stopped")
+	if n.run(); answered.over || gone.over || stopped.over {
+		t.Fatal("a call has ended without an answer")
+	}
+	ready, gone.over = true, true
+	if n.run(); answered.answer == nil || gone.answer != nil || stopped.over {
+		t.Errorf("answers: %v, %v and %v", answered.answer, gone.answer, stopped.answer)
+	}
+	n.service.Stop()
+	if n.run(); stopped.answer.GetError().GetCode() != api.Code_UNAVAILABLE || !slices.Equal(lasts, []string{"gone", "stopped"}) {
+		t.Errorf("at the end: %v; asked a last time: %q", stopped.answer, lasts)
+	}
+}
+
+// TestIdleTick: where no client waits or asks, a tick allocates nothing.
+func TestIdleTick(t *testing.T) {
+	n := newNode(t, 1)
+	if allocs := testing.AllocsPerRun(100, func() { n.service.Tick(); n.service.Settle() }); allocs != 0 {
+		t.Errorf("%v allocations", allocs)
+	}
+}
+
+// BenchmarkGate decodes and judges an acquire of one lock from the reader to its turn, without doing it.
+func BenchmarkGate(b *testing.B) {
+	for _, mode := range []rights.Mode{rights.Off, rights.On} {
+		b.Run(mode.String(), func(b *testing.B) {
+			n := newNode(b, 1)
+			if mode == rights.On {
+				n.enableRights()
+			}
+			opened := n.ask("me", nil, "open_session", &api.OpenSessionRequest{TtlMs: 10_000, Nonce: bytes.Repeat([]byte{1}, len(sessions.Nonce{}))})
+			n.run()
+			q := &api.AcquireRequest{Session: opened.answer.GetOpenSession().GetSession(), Sequence: 1, Items: []*api.ClaimItem{{Name: "team-a/backup"}}}
+			who := &identity{name: "me"}
+			b.ReportAllocs()
+			for b.Loop() {
+				_, it := n.prepare(who, nil, "acquire", q)
+				if !n.service.gate.admit(it.Call, it.Run) {
+					b.Fatal("refused")
+				}
+				if mode == rights.On {
+					if _, d := n.service.gate.checkSessions(it.Call); d != nil {
+						b.Fatal(d.reason)
+					}
+				}
+			}
+		})
+	}
+}
+
+// TestUnread: a node whose disk has failed tells readers to ask another one: a watch that is told of a defect ends for good.
+func TestUnread(t *testing.T) {
+	rs := &newNode(t, 1).service.reads
+	for want, err := range map[api.Code]error{
+		api.Code_UNAVAILABLE: fmt.Errorf("raftnode: node 1 stopped at entry 7: write to the log: %w", syscall.EIO),
+		api.Code_OVERLOADED:  raftnode.ErrBusy,
+	} {
+		if e := rs.failed(err); e.GetCode() != want || !e.GetDefinite() {
+			t.Errorf("%v: told %v, definite %v: want %v", err, e.GetCode(), e.GetDefinite(), want)
+		}
+	}
+	if e := refusal.Of(errors.New("anything else")); e.GetDefinite() {
+		t.Error("a command of which nothing is known is called definite")
+	}
+}

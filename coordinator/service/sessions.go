@@ -1,0 +1,149 @@
+package service
+
+import (
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/locks"
+	"github.com/conch-lock/conch/sessions"
+)
+
+// Sessions: opening and ending them, and showing them. Their events are in attachments.go.
+
+func decodeOpenSession(q *api.OpenSessionRequest) (*machine.OpenSession, *api.Error) {
+	op := &machine.OpenSession{TTL: q.GetTtlMs(), Lease: q.GetLease(), Wanted: sessions.ID(q.GetId())}
+	if op.Wanted != 0 && !op.Lease {
+		return nil, refusal.Invalid("id: %d: only a lease may choose it", op.Wanted)
+	}
+	if len(q.GetNonce()) != len(op.Nonce) {
+		return nil, refusal.Invalid("nonce: it has %d bytes: %d random ones are wanted", len(q.GetNonce()), len(op.Nonce))
+	}
+	copy(op.Nonce[:], q.GetNonce())
+	var e *api.Error
+	op.Labels, e = labelsOf(q.GetLabels())
+	return op, e
+}
+
+func encodeOpenSession(s *Service, c *Call, p *machine.Reply) *api.Response {
+	if c.Stream != nil {
+		s.attachments.attach(c.Stream, p.Session)
+	}
+	return &api.Response{Result: &api.Response_OpenSession{OpenSession: &api.OpenSessionResponse{
+		Session: uint64(p.Session), TtlMs: p.TTL, Revision: p.Revision,
+	}}}
+}
+
+func decodeCloseSession(q *api.CloseSessionRequest) (*machine.EndSession, *api.Error) {
+	return &machine.EndSession{Session: sessions.ID(q.GetSession()), Why: locks.Closed}, nil
+}
+
+func encodeCloseSession(_ *Service, _ *Call, p *machine.Reply) *api.Response {
+	return &api.Response{Result: &api.Response_CloseSession{CloseSession: &api.CloseSessionResponse{Revision: p.Revision}}}
+}
+
+func decodeEndSession(q *api.EndSessionRequest) (*machine.EndSession, *api.Error) {
+	return &machine.EndSession{Session: sessions.ID(q.GetSession()), Why: locks.Ended, Reason: q.GetReason(), By: q.GetBy()}, nil
+}
+
+func encodeEndSession(_ *Service, _ *Call, p *machine.Reply) *api.Response {
+	return &api.Response{Result: &api.Response_EndSession{EndSession: &api.EndSessionResponse{Revision: p.Revision}}}
+}
+
+func (in *inspection) showSession(c *Call, q *api.ShowSessionRequest) {
+	id := sessions.ID(q.GetSession())
+	if e := checkSession(q.GetSession()); e != nil {
+		in.refuse(c, e)
+		return
+	}
+	in.reads.then(c, func() {
+		m := in.machine()
+		s := m.Sessions().Get(id)
+		if s == nil {
+			in.refuse(c, sessionNotFound(id))
+			return
+		}
+		info := in.sessionInfo(s)
+		if after := q.GetKeysAfter(); len(after) > 0 {
+			info.Keys = in.keysOf(id, string(after))
+		}
+		in.reply(c, &api.Response{Result: &api.Response_ShowSession{ShowSession: &api.ShowSessionResponse{
+			Session: in.gate.hideNames(c, info), Revision: m.Store().Revision(),
+		}}})
+	})
+}
+
+func (in *inspection) sessionInfo(s *sessions.Session) *api.SessionInfo {
+	m := in.machine()
+	info := &api.SessionInfo{
+		Id: uint64(s.ID), TtlMs: millis(s.TTL), RemainingMs: millis(s.Remaining(m.Now())),
+		Labels: s.Labels.Map(), CreatedRevision: s.Created, Owner: s.Owner(),
+	}
+	info.LockCount = uint32(m.Locks().HeldBy(s.ID))
+	for _, c := range m.Locks().Oldest(s.ID, MaxVisited) {
+		for _, it := range c.Items() {
+			if c.Granted() && len(info.Locks) < MaxShown {
+				info.Locks = append(info.Locks, string(it.Name))
+			}
+		}
+	}
+	for _, c := range m.Elections().Oldest(s.ID, MaxVisited) {
+		if c.Granted() && len(info.Elections) < MaxShown {
+			info.Elections = append(info.Elections, string(c.Election))
+		}
+	}
+	info.KeyCount = uint32(m.Store().OwnedKeys(uint64(s.ID)))
+	info.Keys = in.keysOf(s.ID, "")
+	return info
+}
+
+// keysOf lists the first keys of a session after one.
+func (in *inspection) keysOf(id sessions.ID, after string) (keys [][]byte) {
+	for _, k := range in.machine().Store().OwnedAfter(uint64(id), after, MaxShown) {
+		keys = append(keys, []byte(k))
+	}
+	return keys
+}
+
+// listSessions answers with the sessions whose ids are above a given one.
+func (in *inspection) listSessions(c *Call, q *api.ListSessionsRequest) {
+	limit, e := pageOf(q.GetLimit())
+	if e != nil {
+		in.refuse(c, e)
+		return
+	}
+	p := &listPage[*api.SessionInfo]{limit: limit}
+	in.reads.then(c, func() {
+		in.room(c, sizeOfPage(limit), func() { in.addSessions(c, p, q.GetOwner(), sessions.ID(q.GetAfter())) })
+	})
+}
+
+// addSessions continues a page of sessions after an id: those of an owner, if it is not empty.
+func (in *inspection) addSessions(c *Call, p *listPage[*api.SessionInfo], owner string, after sessions.ID) {
+	m := in.machine()
+	p.begin()
+	most := p.limit + 1 - len(p.list)
+	if owner != "" {
+		most = MaxVisited + 1 // after which the next step goes on
+	}
+	for _, s := range m.SessionsAfter(after, most) {
+		claims := 0
+		if owner == "" || s.Owner() == owner {
+			claims = m.Locks().Items(s.ID) + m.Elections().Items(s.ID)
+		}
+		if !p.look(1 + min(claims, MaxVisited)) {
+			in.goOn(c, func() { in.addSessions(c, p, owner, after) })
+			return
+		}
+		if (owner == "" || s.Owner() == owner) && !p.add(in.gate.hideNames(c, in.sessionInfo(s))) {
+			break
+		}
+		after = s.ID
+	}
+	in.reply(c, &api.Response{Result: &api.Response_ListSessions{ListSessions: &api.ListSessionsResponse{
+		Sessions: p.list, More: p.more, Revision: m.Store().Revision(),
+	}}})
+}
+
+func sessionNotFound(id sessions.ID) *api.Error {
+	return refusal.New(api.Code_SESSION_NOT_FOUND, "session %d: %v", id, sessions.ErrNotFound)
+}
