@@ -6,20 +6,24 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 )
 
-// foreign is a folder of another user in which root works, as commands for a data directory do under sudo. That user
-// can put links there at any time. So root leaves the folder through none of them, and replaces a file instead of emptying
-// it. What root makes belongs to that user: a node could not use it otherwise.
+// foreign is a folder of another user, or one below it, in which root works, as commands for a data directory do under sudo.
+// That user can put links there at any time. So root leaves that user's folder through none of them, and replaces a file
+// instead of emptying it. What root makes belongs to the owner of the folder that it is in: a node could not use it otherwise.
 type foreign struct {
 	*os.Root
 	uid, gid int
 }
 
-var errNotRegular = errors.New("it is not a regular file, and root follows no link in a folder of another user")
+var (
+	errNotRegular = errors.New("it is not a regular file, and root follows no link in a folder of another user")
+	errLeadsOut   = errors.New("root follows no link out of a folder of another user: name the folder that the link leads to")
+)
 
-// foreignOf returns the topmost folder above name that belongs to another user, and what name is called in it. It returns
-// nil if there is none, and if this process is not root's.
+// foreignOf returns the folder that name is in, and what name is called there. It returns nil if that folder and all above
+// it belong to root, and if this process is not root's.
 func foreignOf(name string) (*foreign, string, error) {
 	if os.Geteuid() != 0 {
 		return nil, name, nil
@@ -38,16 +42,38 @@ func foreignOf(name string) (*foreign, string, error) {
 		if err != nil {
 			return nil, name, &fs.PathError{Op: "open", Path: name, Err: errors.Unwrap(err)}
 		}
-		uid, gid := ownerOf(info)
-		if uid == 0 {
+		if uid, _ := ownerOf(info); uid == 0 {
 			continue
 		}
-		root, err := os.OpenRoot(full[:at])
+		f, err := openForeign(full[:at], filepath.Dir(full[at+1:]))
 		if err != nil {
-			return nil, name, err
+			return nil, name, &fs.PathError{Op: "open", Path: name, Err: err}
 		}
-		return &foreign{root, uid, gid}, full[at+1:], nil
+		return f, filepath.Base(full), nil
 	}
+}
+
+// openForeign opens a folder below top, the topmost one of another user, without leaving top.
+func openForeign(top, below string) (*foreign, error) {
+	root, err := os.OpenRoot(top)
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	dir, err := root.OpenRoot(below)
+	if err != nil {
+		if info, missing := os.Stat(filepath.Join(top, below)); missing == nil && info.IsDir() && !errors.As(err, new(syscall.Errno)) {
+			return nil, errLeadsOut
+		}
+		return nil, err
+	}
+	info, err := dir.Stat(".")
+	if err != nil {
+		_ = dir.Close()
+		return nil, err
+	}
+	uid, gid := ownerOf(info)
+	return &foreign{dir, uid, gid}, nil
 }
 
 // create makes a new file, in place of one that may be there.

@@ -54,7 +54,7 @@ func (OS) Rename(from, to string) error {
 		return os.Rename(from, to)
 	}
 	defer f.Close()
-	return f.Rename(inside, filepath.Join(filepath.Dir(inside), filepath.Base(to)))
+	return f.Rename(inside, filepath.Base(to))
 }
 
 // Remove implements [FS].

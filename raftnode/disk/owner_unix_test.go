@@ -3,8 +3,11 @@
 package disk
 
 import (
+	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 )
@@ -43,6 +46,39 @@ func TestOwner(t *testing.T) {
 	}
 }
 
+// TestOwnerOfTheNearestFolder: a data directory can be in a folder of a third user, such as a home or a mount point.
+func TestOwnerOfTheNearestFolder(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("only root makes files for others")
+	}
+	const ann, conch = 65531, 65532
+	for _, owner := range []int{conch, 0} {
+		home := t.TempDir()
+		dir := filepath.Join(home, "data")
+		must(t, os.Mkdir(dir, 0o700))
+		must(t, os.Chown(dir, owner, owner))
+		must(t, os.Chown(home, ann, ann))
+		must(t, OS{}.MkdirAll(filepath.Join(dir, "a", "b")))
+		f, err := OS{}.Create(filepath.Join(dir, "a", "part"))
+		must(t, err)
+		must(t, f.Close())
+		must(t, OS{}.Rename(filepath.Join(dir, "a", "part"), filepath.Join(dir, "a", "file")))
+		l, err := OS{}.Lock(filepath.Join(dir, "lock"))
+		must(t, err)
+		must(t, l.Close())
+		for _, name := range []string{"lock", "a", "a/b", "a/file"} {
+			info, err := os.Stat(filepath.Join(dir, name))
+			must(t, err)
+			if uid, gid := ownerOf(info); uid != owner || gid != owner {
+				t.Errorf("%s in a folder of %d belongs to %d:%d", name, owner, uid, gid)
+			}
+		}
+		if _, err := (OS{}).Open(filepath.Join(dir, "none", "file")); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("a folder that is not there: %v", err)
+		}
+	}
+}
+
 // TestLinks: the owner of a folder cannot lead root to other files.
 func TestLinks(t *testing.T) {
 	if os.Geteuid() != 0 {
@@ -66,8 +102,8 @@ func TestLinks(t *testing.T) {
 		"rename in it":        OS{}.Rename(filepath.Join(dir, "folder", "secret"), filepath.Join(dir, "folder", "other")),
 		"make a folder in it": OS{}.MkdirAll(filepath.Join(dir, "folder", "new")),
 	} {
-		if err == nil {
-			t.Errorf("%s: a link led out of the folder", what)
+		if err == nil || !strings.Contains(err.Error(), "root follows no link") {
+			t.Errorf("%s through a link out of the folder: %v", what, err)
 		}
 	}
 	for _, name := range []string{"file", "hard"} { // a new file takes the place of the link
