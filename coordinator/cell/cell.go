@@ -141,6 +141,10 @@ func (c *Cell) WallMillis() int64 {
 	return now
 }
 
+// Clock is WallMillis together with the sum of all corrections up to that time. Their difference runs on steadily, so that a
+// client can tell later where a time that it has stored belongs.
+func (c *Cell) Clock() (millis, movedMillis int64) { return c.clocks.corrected() }
+
 // Pending is how many of this node's requests await a reply.
 func (c *Cell) Pending() int { return len(c.pending.byNumber) }
 

@@ -25,6 +25,8 @@ type clocks struct {
 	base    int64         // the wall time of the cell in milliseconds, as it was applied or proposed last
 	based   time.Duration // when
 	live    bool          // it was the present time then, and not that of an old entry
+	wall    int64         // the wall time of the entry that was applied last
+	walled  time.Duration // when it was
 	asked   time.Duration // when this node last asked the others
 	unsure  time.Duration // since when it may lack the clocks of a majority
 	shown   []int64       // reused
@@ -45,6 +47,8 @@ const (
 	clockWait = time.Second
 	// clockStep is the smallest difference that is corrected, in milliseconds. Smaller ones pass as clocks run on.
 	clockStep = 2000
+	// clockLag is more than this node applies an entry late while it answers reads, in milliseconds.
+	clockLag  = 60_000
 	maxClocks = 256
 )
 
@@ -158,9 +162,29 @@ func (l *clocks) propose(corrects bool) (millis int64, correction bool) {
 
 // applied takes over the wall time of entries of another leader.
 func (l *clocks) applied() {
+	l.note()
 	if !l.leading && l.machine.Wall() != l.base {
 		l.set(l.machine.Wall(), l.leader != 0)
 	}
+}
+
+// note keeps when the wall time of the state has changed.
+func (l *clocks) note() {
+	if wall := l.machine.Wall(); wall != l.wall {
+		l.wall, l.walled = wall, l.now
+	}
+}
+
+// corrected returns the wall time of the cell, and the sum of the corrections that have led to it. Each node learns at its own
+// moment that clocks were set, before or after the entry that corrects the time. The sum includes that difference.
+func (l *clocks) corrected() (now, moved int64) {
+	l.note() // a snapshot can have brought it
+	now, _ = l.time()
+	moved = l.machine.Moved()
+	if by := now - l.wall - (l.now - l.walled).Milliseconds(); l.wall != 0 && (by <= -clockStep || by >= clockLag) {
+		moved += by
+	}
+	return now, moved
 }
 
 func (l *clocks) set(millis int64, live bool) { l.base, l.based, l.live = millis, l.now, live }

@@ -118,3 +118,29 @@ func TestClocksOfHalf(t *testing.T) {
 		}
 	}
 }
+
+// TestClockOfEachNode: while the clocks of a majority go wrong and are set again, nodes see that at different moments. A job
+// that is recorded with a wrong time and without its correction is never moved back, and skips all periods up to then.
+func TestClockOfEachNode(t *testing.T) {
+	rapid.Check(t, func(rt *rapid.T) {
+		c := newClocked(t, rapid.SampledFrom([]int{1, 3}).Draw(rt, "nodes"))
+		check := func() {
+			for _, id := range c.ids() {
+				millis, moved := c.cells[id].Clock()
+				if wrong := time.Duration(millis-moved-firstMillis)*time.Millisecond - c.now; wrong.Abs() > 2*time.Second {
+					rt.Fatalf("node %d tells a time that is wrong by %v without its corrections; the clocks are by %v", id, wrong, c.off)
+				}
+			}
+		}
+		for range rapid.IntRange(1, 6).Draw(rt, "steps") {
+			off := rapid.SampledFrom([]time.Duration{0, 365 * 24 * time.Hour, -3 * time.Hour}).Draw(rt, "off")
+			for _, id := range rapid.SliceOfN(rapid.SampledFrom(c.ids()), 1, 3).Draw(rt, "nodes") {
+				c.off[id] = off
+			}
+			for range rapid.IntRange(1, 70).Draw(rt, "pass") {
+				check()
+				c.pass(100 * time.Millisecond)
+			}
+		}
+	})
+}
