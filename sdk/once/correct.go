@@ -15,24 +15,44 @@ func (r *Record) Correct(zone *time.Location, now Clock) {
 	for i := range r.Runs {
 		run := &r.Runs[i]
 		by := now.Moved - time.Duration(run.MovedMillis)*time.Millisecond
-		if by == 0 || run.Called.IsZero() {
-			continue
+		if counted, ran := run.place(s, by, now.Now); !ran.IsZero() {
+			run.MovedMillis = now.Moved.Milliseconds()
+			run.move(s, ran.Sub(counted), ran)
+			moved = true
 		}
-		counted, latest := s.Called(run.Called, run.Started), run.Started.Add(by)
-		ran, off := run.Called, run.Called.Sub(latest)
-		switch {
-		case by > 0 && (off > s.skew() || off.Abs() >= run.Called.Sub(run.Started).Abs()):
-			continue // the cell's clock was right, and no node ran for a while since
-		case off > s.skew(): // that of the caller was wrong, too
-			ran = counted.Add(by)
-		}
-		run.MovedMillis = now.Moved.Milliseconds()
-		run.move(s, ran.Sub(counted), ran)
-		moved = true
 	}
 	if moved && !s.Floating {
 		r.recount(s)
 	}
+}
+
+// ahead is more than the nodes of a cell differ in what its clock shows.
+const ahead = 10 * time.Second
+
+// place returns the time that a run was counted for, and when it ran; zero: it stays where it is. by is how far the cell's
+// clock was corrected since, and now what it shows.
+func (r *Run) place(s Schedule, by time.Duration, now time.Time) (counted, ran time.Time) {
+	future := func(t time.Time) bool { return t.Sub(now) > max(ahead, s.skew()) }
+	latest := r.Started.Add(by)
+	if r.Called.IsZero() { // a released program wrote it, which does not say how far the clock had been corrected
+		if future(r.Started) && !future(latest) {
+			return r.Started, latest
+		}
+		return counted, ran
+	}
+	counted = s.Called(r.Called, r.Started)
+	switch off := r.Called.Sub(latest); {
+	case future(r.Started) && future(latest) && !future(r.Called):
+		return counted, r.Called // no correction explains it, and no run is in the future
+	case by == 0:
+	case by > 0 && (off > s.skew() || off.Abs() >= r.Called.Sub(r.Started).Abs()):
+		// The cell's clock was right, and no node ran for a while since.
+	case off > s.skew(): // that of the caller was wrong, too
+		ran = counted.Add(by)
+	default:
+		ran = r.Called
+	}
+	return counted, ran
 }
 
 // recount counts the periods between the runs anew, and keeps the last run of each period.

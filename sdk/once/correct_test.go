@@ -77,3 +77,26 @@ func TestCorrectedHistory(t *testing.T) {
 		t.Errorf("got %s\nwant %s", got, want)
 	}
 }
+
+// A run that was recorded a year ahead keeps no later night from its run, also if no correction is written beside it.
+func TestRunInTheFuture(t *testing.T) {
+	const year = 365 * 24 * time.Hour
+	s := Schedule{Every: 24 * time.Hour, Zone: time.UTC}
+	night := time.Date(2031, 6, 1, 0, 0, 1, 0, time.UTC)
+	for name, tt := range map[string]struct {
+		called time.Time
+		moved  time.Duration // afterwards
+	}{
+		"by a released program, before the cell could correct its clock": {time.Time{}, -year},
+		"through a node that had not seen the correction yet":            {night, 0},
+	} {
+		for later, want := range map[time.Duration]bool{time.Hour: false, 24 * time.Hour: true} {
+			var r Record
+			r.Put(s, Run{Period: s.Period(night.Add(year)), Attempt: 1, Started: night.Add(year), Called: tt.called})
+			r.Correct(s.Zone, Clock{night.Add(later), tt.moved})
+			if run, due := r.Next(s, night.Add(later), false); due != want || run.Missed != 0 {
+				t.Errorf("recorded %s, called %v later: due is %t, with %d missed", name, later, due, run.Missed)
+			}
+		}
+	}
+}

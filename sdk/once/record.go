@@ -12,6 +12,9 @@ const MaxRuns = 50
 // maxText bounds each text in a run.
 const maxText = 256
 
+// maxRecorded bounds the period of a record. That of a floating schedule can be longer than MaxEvery.
+const maxRecorded = 100 * MaxEvery
+
 // Key is the key of a job's record.
 func Key(job string) string { return "once/" + job }
 
@@ -62,14 +65,28 @@ func (r *Run) At(called time.Time, cell Clock) {
 // Succeeded reports whether it has ended with exit status 0.
 func (r Run) Succeeded() bool { return r.Exit != nil && *r.Exit == 0 }
 
-// Parse reads a record; no bytes are an empty one.
+// Parse reads a record; no bytes are an empty one. It refuses what another program has written, so that no run replaces that.
 func Parse(value []byte) (Record, error) {
 	var r Record
 	if len(value) == 0 {
 		return r, nil
 	}
 	if err := json.Unmarshal(value, &r); err != nil {
-		return r, fmt.Errorf("it is not a record of runs: %w", err)
+		return Record{}, fmt.Errorf("it is not a record of runs: %w", err)
+	}
+	var fields map[string]json.RawMessage
+	if r.EveryMillis == 0 && json.Unmarshal(value, &fields) == nil && len(r.Runs) == 0 {
+		delete(fields, "runs")
+		delete(fields, "every_ms")
+		if len(fields) == 0 {
+			return r, nil // an empty record, written out
+		}
+	}
+	switch {
+	case r.EveryMillis <= 0 || r.EveryMillis > maxRecorded.Milliseconds():
+		return Record{}, fmt.Errorf("it is not a record of runs: every_ms is %d, and no length of a period", r.EveryMillis)
+	case r.AtMillis != nil && (*r.AtMillis < 0 || *r.AtMillis >= (24*time.Hour).Milliseconds()):
+		return Record{}, fmt.Errorf("it is not a record of runs: at_ms is %d, and no time of day", *r.AtMillis)
 	}
 	return r, nil
 }

@@ -25,6 +25,9 @@ const (
 // monday is where periods are counted from, so that weeks begin on Mondays.
 var monday = time.Date(1970, time.January, 5, 0, 0, 0, 0, time.UTC)
 
+// Periods are counted between these times: a time.Duration holds their distance from monday, and a period more.
+var earliestTime, latestTime = monday.AddDate(-180, 0, 0), monday.AddDate(180, 0, 0)
+
 // Schedule says when periods begin.
 type Schedule struct {
 	Every time.Duration  // length of a period
@@ -72,6 +75,11 @@ func (s Schedule) Between(from, to time.Time) int {
 
 // number returns the number of the period that t is in.
 func (s Schedule) number(t time.Time) int64 {
+	if t.Before(earliestTime) {
+		t = earliestTime
+	} else if t.After(latestTime) {
+		t = latestTime
+	}
 	wall := t.Sub(monday) + offset(t, s.zone()) - s.At
 	n := int64(wall / s.Every)
 	if wall%s.Every < 0 {

@@ -75,12 +75,14 @@ func ownAddresses() []net.Addr {
 // exit status.
 func (a *App) Run(args []string) int {
 	root := a.root()
-	preferJob(root, args)
+	cmd, err := preferJob(root, args)
 	root.SetArgs(numbersLast(root, args))
 	root.SetIn(a.In)
 	root.SetOut(a.Out)
 	root.SetErr(a.Err)
-	cmd, err := misread(root, args)
+	if err == nil {
+		cmd, err = misread(root, args)
+	}
 	if err == nil {
 		cmd, err = root.ExecuteC()
 	}

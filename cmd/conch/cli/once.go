@@ -108,17 +108,25 @@ under way ends first.`,
 }
 
 // preferJob has the word after once be the name of a job where --every is given, also when it is
-// that of a command below once.
-func preferJob(root *cobra.Command, args []string) {
-	if dash := slices.Index(args, "--"); dash >= 0 {
+// that of a command below once. It refuses such a command with a name of its own, as when run is put into a line of a crontab.
+func preferJob(root *cobra.Command, args []string) (*cobra.Command, error) {
+	dash := slices.Index(args, "--")
+	if dash >= 0 {
 		args = args[:dash]
 	}
 	if !slices.ContainsFunc(args, func(arg string) bool { return arg == "--every" || strings.HasPrefix(arg, "--every=") }) {
-		return
+		return root, nil
 	}
-	if cmd, _, err := root.Find(args); err == nil && cmd.HasParent() && cmd.Parent().Name() == "once" {
-		cmd.Parent().RemoveCommand(cmd.Parent().Commands()...)
+	cmd, rest, err := root.Find(args)
+	if err != nil || !cmd.HasParent() || cmd.Parent().Name() != "once" {
+		return root, nil
 	}
+	job := cmd.Parent()
+	if words := wordsOf(job, rest); len(words) > 0 && dash >= 0 {
+		return cmd, usage("%s takes the periods from the job's last run: leave out --every, --at, --retry and -E", cmd.CommandPath())
+	}
+	job.RemoveCommand(job.Commands()...)
+	return root, nil
 }
 
 // check refuses what can be seen to be wrong without a cluster.

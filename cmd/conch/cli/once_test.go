@@ -185,3 +185,25 @@ func TestOnceJobNamedLikeACommand(t *testing.T) {
 		}
 	}
 }
+
+// A line of the crontab with run put into it is told what to leave out.
+func TestOnceRunWithASchedule(t *testing.T) {
+	for _, line := range []string{"once run backup --every 24h --at 02:30 -- true", "once run --every=24h backup -- true"} {
+		if got := run(nil, strings.Fields(line)...); got.code != exitUsage || !strings.Contains(got.err, "conch once run takes the periods from the job's last run: leave out --every") {
+			t.Errorf("%s: exit status %d, %s", line, got.code, got.err)
+		}
+	}
+}
+
+// The key of a job may have been written by another program: it is left out of the list, and no run replaces it.
+func TestOnceForeignKey(t *testing.T) {
+	for _, value := range []string{`{"owner":"me"}`, `{"at_ms":0,"runs":[{"called":"2026-01-01T00:00:00Z","moved_ms":5000}]}`} {
+		for line, want := range map[string]int{"once ls": 0, "once backup --every 1h -- true": 1, "once run backup -- true": 1, "once status backup": 1} {
+			c := recorded(t, newFakeLock())
+			c.keys.KVs[0].Value = []byte(value)
+			if got := run(c, strings.Fields(line)...); got.code != want || strings.Contains(got.out, "backup") || want == 1 && !strings.Contains(got.err, "not a record of runs") {
+				t.Errorf("%s with %s: exit status %d, %s%s", line, value, got.code, got.out, got.err)
+			}
+		}
+	}
+}

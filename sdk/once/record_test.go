@@ -1,0 +1,55 @@
+package once
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+// parsed are values of a job's key, and what Parse says about them.
+var parsed = map[string]string{
+	``:                           "",
+	`{}`:                         "",
+	`{"every_ms":0,"runs":null}`: "",
+	`{"every_ms":1000,"at_ms":0,"runs":[{"called":"2026-01-01T00:00:00Z","moved_ms":5000}],"of_a_later_program":1}`:                "",
+	`{"every_ms":86400000,"at_ms":0,"runs":[{"called":"9999-01-01T00:00:00Z","started":"9999-01-01T00:00:00Z","moved_ms":-5000}]}`: "",
+	`hello`:          "not a record",
+	`{"owner":"me"}`: "every_ms is 0",
+	`{"runs":[{}]}`:  "every_ms is 0",
+	`{"at_ms":0,"runs":[{"called":"2026-01-01T00:00:00Z","moved_ms":5000}]}`: "every_ms is 0",
+	`{"every_ms":-1,"runs":[{}]}`:                                            "every_ms is -1",
+	`{"every_ms":288230376151711744,"runs":[{}]}`:                            "no length of a period",
+	`{"every_ms":1000,"at_ms":-1,"runs":[{}]}`:                               "no time of day",
+}
+
+func TestParse(t *testing.T) {
+	for value, want := range parsed {
+		if _, err := Parse([]byte(value)); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", value, err, want)
+		}
+	}
+}
+
+// FuzzParse: any client can write the key of a job. No value makes a call or a listing panic or hang.
+func FuzzParse(f *testing.F) {
+	for value := range parsed {
+		f.Add([]byte(value))
+	}
+	now := time.Date(2026, 3, 14, 1, 0, 0, 0, time.UTC)
+	f.Fuzz(func(t *testing.T, value []byte) {
+		r, err := Parse(value)
+		if err != nil {
+			return
+		}
+		r.Correct(time.UTC, Clock{Now: now, Moved: time.Hour})
+		r.Missed(now)
+		if r.Last() != nil {
+			r.extra(r.schedule(time.UTC), now)
+		}
+		for _, s := range []Schedule{{Every: time.Second, Floating: true}, {Every: 24 * time.Hour}} {
+			if run, due := r.Next(s, now, true); due && run.Attempt == 1 && !run.End.After(now) {
+				t.Errorf("a call at %v starts a run for %v", now, run.Period)
+			}
+		}
+	})
+}
