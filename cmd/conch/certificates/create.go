@@ -16,6 +16,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/conch-lock/conch/cmd/conch/config"
 )
 
 // Authority is one of its own, in two files of a folder: NAME-ca.pem and NAME-ca.key.
@@ -59,14 +61,14 @@ func authorityFiles(dir, name string) (certFile, keyFile string) {
 func ReadAuthority(dir, name string, now time.Time) (*Authority, error) {
 	a := &Authority{dir: dir, now: now}
 	certFile, keyFile := authorityFiles(dir, name)
-	text, err := os.ReadFile(certFile)
+	text, err := config.ReadText(certFile)
 	if err == nil {
 		a.cert, err = parse(text, x509.ParseCertificate)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", certFile, err)
 	}
-	if text, err = os.ReadFile(keyFile); err == nil {
+	if text, err = config.ReadText(keyFile); err == nil {
 		a.key, err = parse(text, x509.ParseECPrivateKey)
 	}
 	if err == nil && !a.key.PublicKey.Equal(a.cert.PublicKey) {

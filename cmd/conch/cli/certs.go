@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -42,10 +43,13 @@ clients have. They use them within seconds, without a restart.`,
 			if errors.Is(err, certificates.ErrNothing) {
 				return fmt.Errorf("--dir %s: %w: run this where conch certs create was run, not on a node", quote(dir), err)
 			}
-			if err != nil {
+			if len(list) == 0 {
 				return err
 			}
-			return showRenewed(a.results(), list)
+			if i := slices.IndexFunc(list, func(c certificates.Renewed) bool { return c.Cut }); i >= 0 {
+				a.say("%s ends earlier than asked for, with its authority: before then, make new ones with conch certs create in another folder", report.Text(list[i].File))
+			}
+			return errors.Join(showRenewed(a.results(), list), err)
 		}),
 	}
 	f := cmd.Flags()

@@ -1,8 +1,10 @@
 package cli
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -100,4 +102,52 @@ func TestCertsRenew(t *testing.T) {
 	if got := run(nil, "certs", "renew", "--dir", dir); got.code != 1 || !strings.Contains(got.err, "run this where conch certs create was run, not on a node") {
 		t.Errorf("%d %s", got.code, got.err)
 	}
+}
+
+// No certificate is left to expire without a word, and no file loses what else it has.
+func TestCertsRenewFilesAsPeopleKeepThem(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if got := run(nil, "certs", "create", "--dir", ".", "--node", "n1=10.0.0.1", "--node", "n2=10.0.0.2", "--client", "ann"); got.code != 0 {
+		t.Fatalf("%d %s", got.code, got.err)
+	}
+	read := func(name string) string {
+		t.Helper()
+		text, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	write := func(name, text string) {
+		t.Helper()
+		if err := errors.Join(os.WriteFile(name, []byte(text), 0o600), os.Chmod(name, 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	renew := func(code int, out, said string, flags ...string) {
+		t.Helper()
+		if got := run(nil, append([]string{"certs", "renew", "--dir", "."}, flags...)...); got.code != code || !strings.Contains(got.out, out) || !strings.Contains(got.err, said) || said == "" && got.err != "" {
+			t.Errorf("exit status %d, %s%s; want %d, %q and %q", got.code, got.out, got.err, code, out, said)
+		}
+	}
+	for _, name := range []string{"n1.pem", "nodes-ca.pem", "nodes-ca.key"} { // as an editor on Windows saves them
+		write(name, "\ufeff"+strings.ReplaceAll(read(name), "\n", "\r\n"))
+	}
+	key, before, authority := read("ann.key"), read("ann.pem"), read("clients-ca.pem")
+	write("ann.pem", key+before+authority)
+	write("key.pem", key)
+	renew(0, "node n1", "")
+	if after := read("ann.pem"); !strings.HasPrefix(after, key) || !strings.HasSuffix(after, authority) || strings.Contains(after, before) {
+		t.Errorf("a file with the key and the authority has now\n%s", after)
+	}
+	if info, err := os.Stat("ann.pem"); err != nil || runtime.GOOS != "windows" && info.Mode().Perm() != 0o600 {
+		t.Errorf("a file with a key: %v, %v", info, err)
+	}
+	renew(0, "node n2", "ends earlier than asked for, with its authority", "--lifetime", "9000d")
+	write("n2.pem", read("n2.pem")[:100])
+	renew(1, "node n1", "n2.pem: no PEM block is in it", "--lifetime", "1d")
+	if err := os.Remove("nodes-ca.key"); err != nil {
+		t.Fatal(err)
+	}
+	renew(1, "client ann", "n1.pem is not renewed: nodes-ca.key is missing")
 }
