@@ -307,3 +307,23 @@ func TestWrongClock(t *testing.T) {
 		}
 	}
 }
+
+// TestFolderWithAnOddName: the name of a directory is no pattern.
+func TestFolderWithAnOddName(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "backups [old")
+	partial := filepath.Join(dir, folderLock+"-1.part")
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(partial, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s, err := OpenSeries(dir, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	if _, err := os.Stat(partial); err == nil {
+		t.Error("the partial file of a crash stays")
+	}
+}

@@ -51,8 +51,8 @@ type Bucket struct {
 func OpenBucket(ctx context.Context, name string, getenv func(string) (string, bool), patience time.Duration) (*Bucket, error) {
 	variable := func(names ...string) string {
 		for _, name := range names {
-			if value, _ := getenv(name); value != "" {
-				return value
+			if value, _ := getenv(name); strings.TrimSpace(value) != "" {
+				return strings.TrimSpace(value) // a file of variables or a secret can leave the end of its line
 			}
 		}
 		return ""

@@ -148,7 +148,9 @@ func read(t *testing.T, b *Bucket) []byte {
 func TestBucketSilent(t *testing.T) {
 	silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
 	defer silent.Close()
-	for address, says := range map[string]string{silent.URL: "has not answered for", "http://127.0.0.1:1": "cannot be reached"} {
+	gone := httptest.NewServer(nil)
+	gone.Close()
+	for address, says := range map[string]string{silent.URL: "has not answered for", gone.URL: "cannot be reached"} {
 		env := map[string]string{"AWS_ACCESS_KEY_ID": "conch", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_ENDPOINT_URL": address}
 		b := open(t, env, "s3://backups/one")
 		b.patience = 300 * time.Millisecond
@@ -183,5 +185,22 @@ func TestBucketNames(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), x.says) {
 			t.Errorf("%s with %s=%q: %v", x.name, x.variable, x.value, err)
 		}
+	}
+}
+
+// TestBucketVariables: values from a file that was saved on Windows, or from a secret, end with the end of a line.
+func TestBucketVariables(t *testing.T) {
+	shown := make(chan string, 1)
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		shown <- r.Header.Get("Authorization")
+		w.WriteHeader(http.StatusNotFound)
+	}))
+	defer s.Close()
+	b := open(t, map[string]string{"AWS_ACCESS_KEY_ID": "conch\r", "AWS_SECRET_ACCESS_KEY": "secret\n", "AWS_REGION": "eu-west-1\r", "AWS_ENDPOINT_URL": s.URL + "\r"}, "s3://backups/one")
+	if _, err := b.Open(); err == nil || len(shown) == 0 {
+		t.Fatalf("%v, after %d requests", err, len(shown))
+	}
+	if got := <-shown; !strings.Contains(got, "Credential=conch/") || !strings.Contains(got, "/eu-west-1/") {
+		t.Errorf("the request is signed with %q", got)
 	}
 }

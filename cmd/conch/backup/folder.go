@@ -38,9 +38,11 @@ func OpenSeries(dir string, keep int) (*Series, error) {
 		return nil, fmt.Errorf("keep backups in %s: %w", dir, err)
 	}
 	f := &folder{dir: dir, lock: lock}
-	left, err := filepath.Glob(filepath.Join(dir, folderPartial))
-	for _, name := range left {
-		err = errors.Join(err, os.Remove(name))
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		if partial, _ := filepath.Match(folderPartial, e.Name()); partial { // the pattern is well-formed
+			err = errors.Join(err, os.Remove(filepath.Join(dir, e.Name())))
+		}
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())

@@ -29,12 +29,9 @@ type attempt struct {
 	err    error
 }
 
-// Run returns nil when ctx ends, which must end Get as well.
-func (s *Schedule) Run(ctx context.Context) error {
-	newest, err := s.Series.Newest()
-	if err != nil {
-		return err
-	}
+// Run returns when ctx ends, which must end Get as well.
+func (s *Schedule) Run(ctx context.Context) {
+	newest, _ := s.Series.Newest() // a storage that is away fails the first attempt, which says why
 	begun := time.Now()
 	due := newest.Add(s.Every)
 	if newest.IsZero() || newest.After(begun) { // there is none, or the clock was wrong then
@@ -79,7 +76,7 @@ func (s *Schedule) Run(ctx context.Context) error {
 					s.Saved(a.backup)
 				}
 			}
-			return nil
+			return
 		}
 	}
 }

@@ -55,8 +55,8 @@ func TestSchedule(t *testing.T) {
 			ctx, cancel = context.WithTimeout(t.Context(), length)
 			defer cancel()
 			attempts = how
-			if err := s.Run(ctx); err != nil || len(attempts) != 0 {
-				t.Errorf("%v, %d attempts are missing", err, len(attempts))
+			if s.Run(ctx); len(attempts) != 0 {
+				t.Errorf("%d attempts are missing", len(attempts))
 			}
 		}
 		run(4*time.Hour+30*time.Minute, "save", "fail", "fail", "save", "hang")
@@ -76,6 +76,25 @@ func TestSchedule(t *testing.T) {
 		}
 		if !slices.Equal(events, want) {
 			t.Errorf("%q, want %q", events, want)
+		}
+	})
+}
+
+// away is a storage that cannot be reached.
+type away struct{ store }
+
+func (away) names() ([]string, error)   { return nil, errors.New("it is away") }
+func (away) add(Getter) (Backup, error) { return Backup{}, errors.New("it is away") }
+
+// TestScheduleBeginsWithoutItsStorage: a machine can start before the storage does.
+func TestScheduleBeginsWithoutItsStorage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 150*time.Second)
+		defer cancel()
+		failed := 0
+		s := &Schedule{Series: &Series{store: away{}}, Every: time.Hour, Failed: func(error, time.Duration) { failed++ }}
+		if s.Run(ctx); failed != 3 {
+			t.Errorf("%d attempts in two and a half minutes", failed)
 		}
 	})
 }

@@ -1,12 +1,15 @@
 package cli
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/signal"
+	"regexp"
+	"strings"
 	"syscall"
 	"time"
 
@@ -95,7 +98,11 @@ conch snapshot verify.`,
 			if out, ok := a.Out.(*os.File); ok && isTerminal(out) {
 				return usage("standard output is a terminal: name a file, or redirect it")
 			}
-			b, err := get(a.Out)
+			out := a.Out
+			if given(a.cmd, "timeout") {
+				out = backup.TimedWriter(out, a.global.timeout)
+			}
+			b, err := get(out)
 			if err != nil {
 				return err
 			}
@@ -201,7 +208,8 @@ func (s snapshotSave) series(ctx context.Context, a *App, series *backup.Series,
 			a.say("a backup is overdue: there was none for %s, and --every is %s", report.Duration(age), report.Duration(s.every))
 		},
 	}
-	return schedule.Run(ctx)
+	schedule.Run(ctx)
+	return nil
 }
 
 func snapshotVerifyCommand() *cobra.Command {
@@ -221,10 +229,16 @@ needs no cluster, and as much memory as a node. It reads standard input for -.`,
 	}
 }
 
-// checkFile refuses a name that is empty, as a variable that is not set leaves it.
+// addressForm is how the address of a storage begins.
+var addressForm = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9+]+://`)
+
+// checkFile refuses a name that is empty, as a variable that is not set leaves it, and an address that conch cannot use.
 func checkFile(name string) error {
-	if name == "" {
+	switch {
+	case name == "":
 		return usage(`FILE "": the name of a file is needed`)
+	case addressForm.MatchString(name) && !backup.InBucket(name):
+		return usage("FILE %s: a file, s3://BUCKET/NAME and - are allowed; the address of a storage that speaks the protocol of S3 belongs in AWS_ENDPOINT_URL", quote(name))
 	}
 	return nil
 }
@@ -239,9 +253,26 @@ func (a *App) readBackup(ctx context.Context, name string) (*coordinator.Backup,
 		return nil, err
 	}
 	defer in.Close()
+	if given(a.cmd, "timeout") && !backup.InBucket(name) { // without it a pipe may take its time, as ssh does for a password
+		in = backup.TimedReader(in, a.global.timeout)
+		defer in.Close()
+	}
+	content := bufio.NewReader(in)
+	head, err := content.Peek(4)
+	if err != nil && err != io.EOF {
+		return nil, fmt.Errorf("%s cannot be read: %w", name, err)
+	}
+	for mark, program := range compressors {
+		if strings.HasPrefix(string(head), mark) {
+			return nil, fmt.Errorf("%s is compressed: %s -dc FILE | %s -", name, program, a.cmd.CommandPath())
+		}
+	}
 	defer host.DeferGC()()
-	return coordinator.ReadBackup(name, in)
+	return coordinator.ReadBackup(name, content)
 }
+
+// compressors are programs that backups are piped through, by the first bytes of what they write.
+var compressors = map[string]string{"\x1f\x8b": "gzip", "\x28\xb5\x2f\xfd": "zstd", "\xfd7zX": "xz", "BZh": "bzip2"}
 
 func (a *App) openBackup(ctx context.Context, name string) (in io.ReadCloser, called string, err error) {
 	if backup.InBucket(name) {
@@ -259,7 +290,7 @@ func (a *App) openBackup(ctx context.Context, name string) (in io.ReadCloser, ca
 		if in, ok := a.In.(*os.File); ok && isTerminal(in) {
 			return nil, "", usage("standard input is a terminal: redirect a backup to it, or name a file")
 		}
-		return io.NopCloser(a.In), "on standard input", nil
+		return io.NopCloser(a.In), "standard input", nil
 	}
 	if info, err := os.Stat(name); err == nil && info.IsDir() {
 		return nil, "", usage("%s is a directory: name one of the backups in it", name)

@@ -1,0 +1,45 @@
+package backup
+
+import (
+	"bytes"
+	"io"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// TestTimed: a slow pipe is waited for, and one that stands still is not.
+func TestTimed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, w := io.Pipe()
+		go func() {
+			for range 3 {
+				time.Sleep(4 * time.Second)
+				_, _ = w.Write([]byte("x"))
+			}
+		}()
+		if got, err := io.ReadAll(TimedReader(r, 5*time.Second)); string(got) != "xxx" || err == nil || err.Error() != "nothing came for 5s" {
+			t.Errorf("read %q, %v", got, err)
+		}
+		_ = w.Close()
+
+		r, w = io.Pipe()
+		go func() {
+			for range 3 {
+				time.Sleep(4 * time.Second)
+				_, _ = io.CopyN(io.Discard, r, pieceBytes)
+			}
+		}()
+		if n, err := TimedWriter(w, 5*time.Second).Write(make([]byte, 4*pieceBytes)); n != 3*pieceBytes || err == nil || !strings.Contains(err.Error(), "took nothing for 5s") {
+			t.Errorf("wrote %d bytes, %v", n, err)
+		}
+		_ = r.Close()
+
+		var out bytes.Buffer
+		want := strings.Repeat("backup", pieceBytes)
+		if _, err := io.Copy(TimedWriter(&out, time.Second), TimedReader(strings.NewReader(want), time.Second)); err != nil || out.String() != want {
+			t.Errorf("copied %d of %d bytes, %v", out.Len(), len(want), err)
+		}
+	})
+}

@@ -1,0 +1,39 @@
+package cli
+
+import (
+	"bytes"
+	"compress/gzip"
+	"io"
+	"strings"
+	"testing"
+)
+
+// What is no backup is named as what it is, and a pipe that stands still ends with --timeout.
+func TestBackupThatCannotBeRead(t *testing.T) {
+	var packed bytes.Buffer
+	if err := gzip.NewWriter(&packed).Close(); err != nil {
+		t.Fatal(err)
+	}
+	for _, command := range []string{"verify", "restore --data-dir data"} {
+		t.Chdir(t.TempDir())
+		silent, writer := io.Pipe()
+		for _, tt := range []struct {
+			args string
+			in   io.Reader
+			code int
+			says string
+		}{
+			{"-", bytes.NewReader(packed.Bytes()), exitFailed, "standard input is compressed: gzip -dc FILE | conch snapshot "},
+			{"-", strings.NewReader(""), exitFailed, "standard input is damaged at byte 0"},
+			{"- --timeout 10ms", silent, exitFailed, "standard input cannot be read: nothing came for 10ms"},
+			{"gs://backups/one", nil, exitUsage, "s3://BUCKET/NAME and - are allowed"},
+		} {
+			a, _, said := runner(nil, nil, nil)
+			a.In = tt.in
+			if code := a.Run(strings.Fields("snapshot " + command + " " + tt.args)); code != tt.code || !strings.Contains(said.String(), tt.says) {
+				t.Errorf("%s %s: exit status %d, %s", command, tt.args, code, said)
+			}
+		}
+		_ = writer.Close()
+	}
+}
