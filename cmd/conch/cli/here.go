@@ -22,10 +22,13 @@ const packagedSettings = "/etc/conch.toml"
 
 // here finds the node on this machine by the settings that conch serve would use: those of the environment, and
 // of the file of CONCH_CONFIG or else of the packages. What cannot be read is left out.
-func (a *App) here(cmd *cobra.Command) config.Here {
+func (a *App) here(cmd *cobra.Command) config.Here { return config.FindHere(a.nodeSettings(cmd)) }
+
+// nodeSettings returns a function that looks up a setting of the node on this machine; empty: it has none.
+func (a *App) nodeSettings(cmd *cobra.Command) func(key string) string {
 	serve, _, err := cmd.Root().Find([]string{"serve"})
 	if err != nil {
-		return config.Here{}
+		return func(string) string { return "" }
 	}
 	file := a.settings
 	if named, _ := a.Getenv("CONCH_CONFIG"); named != "" {
@@ -35,12 +38,12 @@ func (a *App) here(cmd *cobra.Command) config.Here {
 	if file != "" {
 		values, _ = config.File(file, settings(serve)) // conch serve says what is wrong with it
 	}
-	return config.FindHere(func(key string) string {
+	return func(key string) string {
 		if value, _ := a.Getenv(variablePrefix + strings.ToUpper(strings.ReplaceAll(key, "-", "_"))); value != "" {
 			return strings.TrimSuffix(value, "\r")
 		}
 		return values[key]
-	})
+	}
 }
 
 // stayHere has a command that was told no address ask the node on this machine.

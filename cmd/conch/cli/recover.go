@@ -1,11 +1,17 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 
+	"github.com/conch-lock/conch/cmd/conch/config"
+	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/coordinator/machine"
 )
@@ -37,8 +43,10 @@ from before stays in the folder before-recovery of the data directory.`,
 	f.Uint64Var(&cfg.Above, "above", 0, "make new tokens larger than `TOKEN`, which a resource remembers")
 	f.BoolVar(&look, "dry-run", false, "only show what the node has")
 	c.RunE = action(func(_ context.Context, a *App, _ []string) error {
-		if cfg.DataDir == "" {
-			cfg.DataDir = a.here(a.cmd).DataDir
+		setting := a.nodeSettings(a.cmd)
+		cfg.DataDir = cmp.Or(cfg.DataDir, setting(config.KeyDataDir))
+		if !given(a.cmd, "cluster") && filepath.Clean(cfg.DataDir) == filepath.Clean(setting(config.KeyDataDir)) {
+			cfg.Cluster = cmp.Or(setting("cluster"), cfg.Cluster)
 		}
 		if cfg.DataDir == "" {
 			return usage("--data-dir is missing: name the folder of a node that does not run")
@@ -47,6 +55,9 @@ from before stays in the folder before-recovery of the data directory.`,
 			return usage("--above %d: at most %d is allowed", cfg.Above, uint64(machine.MaxAbove))
 		}
 		s, err := coordinator.ReadSurvivor(cfg)
+		if errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("%s lacks the data of a node: run this on a node that has kept its data, or restore a backup (%w)", report.Text(cfg.DataDir), err)
+		}
 		if err != nil {
 			return err
 		}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"iter"
 	"slices"
+	"strings"
 
 	"github.com/conch-lock/conch/sdk"
 )
@@ -31,6 +32,7 @@ var lockOrders = map[lockOrder]func(a, b sdk.LockInfo) int{
 
 // Set takes the name of an order.
 func (o *lockOrder) Set(text string) error {
+	text = strings.ToLower(text)
 	if _, known := lockOrders[lockOrder(text)]; !known {
 		return errors.New("name, held and waiting are allowed")
 	}
@@ -79,7 +81,11 @@ func (s selection) of(pages iter.Seq2[[]sdk.LockInfo, error]) iter.Seq2[[]sdk.Lo
 	}
 }
 
-// heldAt reports whether a holder of the lock is at a machine.
+// heldAt reports whether a holder of the lock is at a machine. Case does not count, as in DNS, and a name without a domain
+// stands for the machine in any domain.
 func heldAt(l sdk.LockInfo, host string) bool {
-	return slices.ContainsFunc(l.Holders, func(h sdk.Holder) bool { return h.Labels["host"] == host })
+	return slices.ContainsFunc(l.Holders, func(h sdk.Holder) bool {
+		short, _, _ := strings.Cut(h.Labels["host"], ".")
+		return strings.EqualFold(h.Labels["host"], host) || strings.EqualFold(short, host)
+	})
 }

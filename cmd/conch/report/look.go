@@ -49,6 +49,7 @@ func majorityAway(s sdk.Status) (away []string) {
 	if s.Leader != "" || 2*(voters-len(away)) > voters {
 		return nil
 	}
+	slices.Sort(away)
 	return away
 }
 
@@ -64,6 +65,9 @@ func (p *Printer) look(s sdk.Status, l sdk.Look) string {
 	}
 	switch l.What {
 	case "node":
+		if s.Leader == "" {
+			return name + ": " + health(n)
+		}
 		if l.Spare == 0 {
 			return fmt.Sprintf("%s: %s; no further node may fail", name, health(n))
 		}
