@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 
 	"github.com/conch-lock/conch/cmd/conch/cli"
 )
@@ -14,7 +15,7 @@ import (
 // pythonClient makes the packages that pip installs. The client builds itself, with Python alone.
 func pythonClient(r *results, source string) error {
 	dir := filepath.Join(source, "clients", "python")
-	if err := replaceOnce(filepath.Join(dir, "build_conch.py"), `"`+cli.Release+`"`, `"`+r.version+`"`); err != nil {
+	if err := replaceOnce(filepath.Join(dir, "build_conch.py"), `"`+cli.Release+`"`, `"`+pythonVersion(r.version)+`"`); err != nil {
 		return err
 	}
 	out, err := filepath.Abs(r.out)
@@ -30,6 +31,11 @@ func pythonClient(r *results, source string) error {
 		r.add(string(name))
 	}
 	return err
+}
+
+// pythonVersion spells a version as PEP 440 does: pip takes what follows a hyphen in the name of a wheel for another field.
+func pythonVersion(version string) string {
+	return strings.NewReplacer("-alpha.", "a", "-beta.", "b", "-rc.", "rc").Replace(version)
 }
 
 // nodeClient makes the package that npm installs: an archive of the files that package.json lists, in the folder package.

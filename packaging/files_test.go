@@ -32,12 +32,12 @@ func TestChart(t *testing.T) {
 		t.Errorf("%s differs from the chart: go test . -run TestChart -update", manifest)
 	}
 	other := rendered(t, map[string]any{
-		"replicas": 5, "scheme": "HTTPS", "storageClass": "fast", "env": []map[string]string{{"name": "CONCH_CERT", "value": "/tls/tls.crt"}},
+		"imagePullSecrets": []map[string]string{{"name": "login"}}, "replicas": 5, "scheme": "HTTPS", "storageClass": "fast", "env": []map[string]string{{"name": "CONCH_CERT", "value": "/tls/tls.crt"}},
 		"volumes": []map[string]any{{"name": "tls", "secret": map[string]string{"secretName": "conch"}}}, "volumeMounts": []map[string]string{{"name": "tls", "mountPath": "/tls"}},
 	})
 	set := decoded(t, other)["StatefulSet"].(*apps.StatefulSet)
 	pod := set.Spec.Template.Spec
-	if c := pod.Containers[0]; *set.Spec.Replicas != 5 || c.LivenessProbe.HTTPGet.Scheme != "HTTPS" || c.Env[len(c.Env)-1].Value != "/tls/tls.crt" ||
+	if c := pod.Containers[0]; *set.Spec.Replicas != 5 || pod.ImagePullSecrets[0].Name != "login" || c.LivenessProbe.HTTPGet.Scheme != "HTTPS" || c.Env[len(c.Env)-1].Value != "/tls/tls.crt" ||
 		c.VolumeMounts[1].Name != "tls" || pod.Volumes[0].Secret.SecretName != "conch" || *set.Spec.VolumeClaimTemplates[0].Spec.StorageClassName != "fast" {
 		t.Errorf("the settings are not in\n%s", other)
 	}

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -117,7 +118,7 @@ func imageOf(p *program) (v1.Image, error) {
 			return nil, err
 		}
 	}
-	if err := t.Close(); err != nil {
+	if err := errors.Join(pack(t, "../LICENSE", "usr/share/doc/conch/LICENSE", p.when), t.Close()); err != nil {
 		return nil, err
 	}
 	layer, err := tarball.LayerFromOpener(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(content.Bytes())), nil },

@@ -59,6 +59,9 @@ func TestImage(t *testing.T) {
 	config, err := img.ConfigFile()
 	must(t, err)
 
+	if _, err := os.Stat(filepath.Join(root, "usr/share/doc/conch/LICENSE")); err != nil {
+		t.Error(err)
+	}
 	// Go finds the authorities there.
 	if roots, err := os.ReadFile(filepath.Join(root, "etc/ssl/certs/ca-certificates.crt")); err != nil || !x509.NewCertPool().AppendCertsFromPEM(roots) {
 		t.Errorf("public certificates cannot be verified: %v", err)

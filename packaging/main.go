@@ -25,6 +25,9 @@ func main() {
 	version := flag.String("version", "", "version of a release, such as 0.9.0")
 	flag.Parse()
 	wanted, err := choose(*only)
+	if err == nil && *whole {
+		err = committed("..")
+	}
 	if err == nil {
 		err = run(*out, wanted, *whole, *version)
 	}

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"golang.org/x/mod/module"
 )
 
 // apart are the variables with which Go keeps the settings and modules of a test in a folder. It begins with the settings of this
@@ -71,5 +73,35 @@ func TestGetPrivate(t *testing.T) {
 		user := t.TempDir()
 		must(t, os.WriteFile(filepath.Join(user, "main.go"), []byte(firstOf(t, "README.md", "go")), 0o644))
 		bash(t, user, "go mod init user\n"+strings.ReplaceAll(lines, theirs, "file://"+repository)+"go build", apart(t)...)
+	}
+	// This module brings the version of the other one that its go.mod names.
+	lines := strings.NewReplacer("https://git.example.com/you/conch", "file://"+repository, "conch/sdk\n", "conch/sdk/gocron\n").Replace(example(t, "README.md", "needs the address of your copy"))
+	user := t.TempDir()
+	must(t, os.WriteFile(filepath.Join(user, "main.go"), []byte(imports), 0o644))
+	bash(t, user, "go mod init user\n"+lines+"go build", apart(t)...)
+}
+
+// TestRequiredCommit: users of sdk/gocron get the commit of Conch that its go.mod names, and not this one. That commit declares
+// all that sdk/gocron uses of packages sdk and once.
+func TestRequiredCommit(t *testing.T) {
+	mod, err := os.ReadFile("../sdk/gocron/go.mod")
+	must(t, err)
+	commit, err := module.PseudoVersionRev(strings.Fields(string(required.Find(mod)))[1])
+	if err != nil {
+		commit = strings.Fields(string(required.Find(mod)))[1] // a tag
+	}
+	if err := exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run(); err != nil {
+		if os.Getenv("REQUIRE_HISTORY") != "" {
+			t.Fatalf("sdk/gocron/go.mod names the commit %s, which the repository does not have", commit)
+		}
+		t.Skip("this needs the history of the repository")
+	}
+	missing := bash(t, "..", `
+git grep -hoP '\b(sdk|once)\.[A-Z]\w*' -- ':(glob)sdk/gocron/*.go' ':!*_test.go' | sort -u | while IFS=. read -r package name; do
+	[ $package = sdk ] || package=sdk/$package
+	git grep -qP "^(func |type |const |var |\t)$name\b" "$COMMIT" -- ":(glob)$package/*.go" || echo $package.$name
+done`, "COMMIT="+commit)
+	if missing != "" {
+		t.Errorf("sdk/gocron/go.mod has to require a later commit of Conch than %s, which lacks\n%s", commit, missing)
 	}
 }

@@ -14,9 +14,7 @@ import (
 // address is where people find the repository and its releases.
 const address = "https://github.com/conch-lock/conch"
 
-// A release has more than the packages: everything that its page offers.
-
-// release makes what a release has beside archives, packages and the image, and returns the names.
+// release makes what a release has beside archives, packages and the image.
 func release(r *results, source string) error {
 	for _, part := range []struct {
 		what string
@@ -44,7 +42,21 @@ func checkout(to string) error {
 	return nil
 }
 
-var versionForm = regexp.MustCompile(`^[0-9]+\.[0-9]+\.[0-9]+(-[0-9A-Za-z.-]+)?$`)
+// committed refuses a clone with changes: the programs would have them, and the clients, the Go modules and the notes would not.
+func committed(clone string) error {
+	changed, err := exec.Command("git", "-C", clone, "status", "--porcelain", "--untracked-files=no").Output()
+	if err != nil {
+		return fmt.Errorf("a release is made in a clone of the repository, with git installed: %w", err)
+	}
+	if len(changed) > 0 {
+		return fmt.Errorf("a release is made of what is committed: commit these changes or put them aside\n%s", bytes.TrimRight(changed, "\n"))
+	}
+	return nil
+}
+
+// versionForm has the versions that Go, Debian, Red Hat, Helm, npm and pip all take and put into the same order. From 2.0.0 on
+// the Go modules need another path.
+var versionForm = regexp.MustCompile(`^[01](\.(0|[1-9][0-9]*)){2}(-(alpha|beta|rc)\.(0|[1-9][0-9]*))?$`)
 
 // releasedAs returns the version of a release: the one that was asked for, or else the tag of the clone.
 func releasedAs(wanted string) (string, error) {
@@ -56,10 +68,13 @@ func releasedAs(wanted string) (string, error) {
 		wanted = strings.TrimSpace(string(tag))
 	}
 	if wanted = strings.TrimPrefix(wanted, "v"); !versionForm.MatchString(wanted) {
-		return "", fmt.Errorf("version %q: it is like 0.9.0 or 1.0.0-rc.1", wanted)
+		return "", fmt.Errorf("version %q: it is below 2.0.0 and like 0.9.0, or with alpha, beta or rc like 1.0.0-rc.1", wanted)
 	}
 	return wanted, nil
 }
+
+// relativeLink is the end of a link of Markdown to a file of the repository.
+var relativeLink = regexp.MustCompile(`\]\(([^#:)][^:)]*)\)`)
 
 // notes writes the section of the changelog about this version, or about what is not released yet. Its links work outside
 // of the repository, too.
@@ -78,8 +93,7 @@ func notes(r *results, source string) error {
 	if section == "" {
 		return fmt.Errorf("CHANGELOG.md has no section for %s", r.version)
 	}
-	section = strings.ReplaceAll(section, "](docs/", "]("+address+"/blob/v"+r.version+"/docs/")
-	section = strings.ReplaceAll(section, "](clients/", "]("+address+"/blob/v"+r.version+"/clients/")
+	section = relativeLink.ReplaceAllString(section, "]("+address+"/blob/v"+r.version+"/$1)")
 	return r.write("conch-"+r.version+"-changes.md", []byte("# Conch "+r.version+"\n\n"+section+"\n"))
 }
 

@@ -231,6 +231,7 @@ func TestNotes(t *testing.T) {
 		"# Changelog\n\n## Unreleased\n\n- new, see [A](docs/a.md)\n\n## 1.2.2\n\n- old\n": "# Conch 1.2.3\n\n- new, see [A](" + address + "/blob/v1.2.3/docs/a.md)\n",
 		"\n## [1.2.3] - 2026-01-02\n\n- it\n\n## 1.2.2\n\n- old\n":                         "# Conch 1.2.3\n\n- it\n",
 		"\n## Unreleased\n\n- next\n\n## 1.2.3\n\n- it\n":                                  "# Conch 1.2.3\n\n- it\n",
+		"\n## 1.2.3\n\n[A](README.md#a) [B](https://b.example) [C](#c)\n":                  "# Conch 1.2.3\n\n[A](" + address + "/blob/v1.2.3/README.md#a) [B](https://b.example) [C](#c)\n",
 		"\n## 1.2.2\n\n- old\n": "",
 	} {
 		source, r := t.TempDir(), &results{out: t.TempDir(), version: version}
@@ -244,10 +245,47 @@ func TestNotes(t *testing.T) {
 }
 
 func TestReleasedAs(t *testing.T) {
-	for wanted, want := range map[string]string{"0.9.0": "0.9.0", "v1.0.0-rc.1": "1.0.0-rc.1", "1.0": "", "latest": "", "1.0.0; rm": ""} {
+	for wanted, want := range map[string]string{"0.9.0": "0.9.0", "v1.0.0-rc.1": "1.0.0-rc.1", "1.0": "", "latest": "", "1.0.0; rm": "",
+		"0.09.0": "", "1.0.0-nightly": "", "2.0.0": ""} {
 		if got, err := releasedAs(wanted); got != want || (err == nil) != (want != "") {
 			t.Errorf("%q: %q, %v", wanted, got, err)
 		}
+	}
+}
+
+// TestPreRelease: the files of a release candidate have names that pip installs and that the page of a release keeps.
+func TestPreRelease(t *testing.T) {
+	work := t.TempDir()
+	r := &results{out: t.TempDir(), version: "1.0.0-rc.1"}
+	for _, name := range []string{"conch", "NOTICE", "man1/conch.1", "completion/conch.bash", "completion/conch.fish", "completion/_conch"} {
+		must(t, os.MkdirAll(filepath.Dir(filepath.Join(work, name)), 0o755))
+		must(t, os.WriteFile(filepath.Join(work, name), nil, 0o644))
+	}
+	for _, format := range []string{"deb", "rpm"} {
+		must(t, system(r, &program{target: target{"linux", "amd64"}, dir: work, version: r.version}, work, format, nil))
+	}
+	want := []string{"conch_1.0.0-rc.1_amd64.deb", "conch-1.0.0-rc.1-1.x86_64.rpm"}
+	if _, err := exec.LookPath("python3"); err == nil {
+		must(t, os.CopyFS(filepath.Join(work, "clients", "python"), os.DirFS("../clients/python")))
+		must(t, pythonClient(r, work))
+		want = append(want, "conch_client-1.0.0rc1-py3-none-any.whl", "conch_client-1.0.0rc1.tar.gz")
+	}
+	if !slices.Equal(r.names, want) {
+		t.Errorf("the files are %q, and not %q", r.names, want)
+	}
+}
+
+// TestCommitted: all files of a release are made of the same source.
+func TestCommitted(t *testing.T) {
+	if _, err := exec.LookPath("git"); err != nil {
+		t.Skip("git is missing")
+	}
+	clone, env := t.TempDir(), []string{"GIT_CONFIG_NOSYSTEM=1", "GIT_CONFIG_GLOBAL=" + os.DevNull}
+	bash(t, clone, "git init --quiet; echo 1 >source; git add source; git -c user.name=a -c user.email=a@example.com commit --quiet -m a; echo >key", env...)
+	must(t, committed(clone))
+	bash(t, clone, "echo 2 >source")
+	if err := committed(clone); err == nil || !strings.Contains(err.Error(), "M source") {
+		t.Errorf("a clone with a change: %v", err)
 	}
 }
 

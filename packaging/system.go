@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/goreleaser/nfpm/v2"
 	_ "github.com/goreleaser/nfpm/v2/deb" // registers the format
@@ -30,7 +31,8 @@ func system(r *results, p *program, shared, format string, key *signer) error {
 	if err != nil {
 		return err
 	}
-	name := packager.ConventionalFileName(info)
+	// GitHub renames a file with the tilde of a pre-release, and SHA256SUMS would not find it.
+	name := strings.ReplaceAll(packager.ConventionalFileName(info), "~", "-")
 	f, err := os.Create(filepath.Join(r.out, name))
 	if err != nil {
 		return err

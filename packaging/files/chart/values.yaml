@@ -1,5 +1,7 @@
 # Where you keep the image of the release.
 image: conch
+# For a registry that needs a login, as in [{name: my-registry}].
+imagePullSecrets: []
 # How many nodes. Three tolerate the loss of one, five the loss of two.
 replicas: 3
 # The disk of each node. Without a class, the default one of the cluster is used.

@@ -73,6 +73,10 @@ spec:
         prometheus.io/port: "7854"
     spec:
       serviceAccountName: {{ .Release.Name }}
+      {{- with .Values.imagePullSecrets }}
+      imagePullSecrets:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
       terminationGracePeriodSeconds: 30
       enableServiceLinks: false # a Service named conch would set CONCH_PORT and others
       securityContext:
