@@ -1,0 +1,178 @@
+// Package doortest runs a node with a door for that door's tests, and lets them act as its administrator.
+package doortest
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/internal/door"
+	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/rights/password"
+)
+
+// Password is that of every identity that [Node.Grant] makes.
+const Password = "open sesame"
+
+// Node is one of a cluster that ends with its test.
+type Node struct {
+	*coordinator.Server
+	t     testing.TB
+	admin door.Client
+}
+
+// Start starts a cluster of one node with a front.
+func Start(t testing.TB, front func(*coordinator.Local) coordinator.Front) *Node {
+	t.Helper()
+	return Cluster(t, 1, front)[0]
+}
+
+// Cluster starts so many nodes with a front each, and waits until they serve.
+func Cluster(t testing.TB, count int, front func(*coordinator.Local) coordinator.Front) (nodes []*Node) {
+	t.Helper()
+	t.Cleanup(http.DefaultClient.CloseIdleConnections)
+	var members []coordinator.Member
+	var peers []net.Listener
+	for i := range count {
+		peer, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		peers, members = append(peers, peer), append(members, coordinator.Member{Name: fmt.Sprintf("n%d", i+1), Peer: peer.Addr().String()})
+	}
+	for i, m := range members {
+		n := &Node{t: t}
+		var err error
+		n.Server, err = coordinator.Start(coordinator.Config{
+			Name: m.Name, DataDir: t.TempDir(), InitialCluster: members, Version: "test",
+			ListenClient: "127.0.0.1:0", ListenPeer: m.Peer, PeerListener: peers[i],
+			Fronts: []func(*coordinator.Local) coordinator.Front{func(l *coordinator.Local) coordinator.Front {
+				n.admin.Local = l
+				return front(l)
+			}},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = n.Close() })
+		nodes = append(nodes, n)
+	}
+	for _, n := range nodes {
+		Eventually(t, "a cell of the newest level", func() bool {
+			s, _ := door.Ask[*api.StatusResponse](t.Context(), n.admin, &api.StatusRequest{})
+			return s.GetLevel() >= 4 && n.CheckReady(t.Context()) == nil
+		})
+	}
+	return nodes
+}
+
+// Eventually waits for a condition.
+func Eventually(t testing.TB, what string, f func() bool) {
+	t.Helper()
+	for end := time.Now().Add(surroundings.Patience); !f(); time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("waiting for %s: it did not happen", what)
+		}
+	}
+}
+
+// Ask sends a request as the administrator, and fails the test if it is refused.
+func Ask[A any](n *Node, request proto.Message) A {
+	n.t.Helper()
+	answer, e := door.Insist[A](context.Background(), n.admin, request)
+	if e != nil {
+		n.t.Fatalf("%T: %v", request, e)
+	}
+	return answer
+}
+
+// Keys returns those of the cell with a prefix.
+func (n *Node) Keys(prefix string) []*api.KeyValue {
+	n.t.Helper()
+	return Ask[*api.RangeResponse](n, &api.RangeRequest{Key: []byte(prefix), RangeEnd: []byte(door.EndOf(prefix)), KeysOnly: true}).GetKvs()
+}
+
+// Value returns that of a key.
+func (n *Node) Value(key string) string {
+	n.t.Helper()
+	return string(door.First(Ask[*api.RangeResponse](n, &api.RangeRequest{Key: []byte(key)})).GetValue())
+}
+
+// Sessions returns all of the cell.
+func (n *Node) Sessions() []*api.SessionInfo {
+	n.t.Helper()
+	return Ask[*api.ListSessionsResponse](n, &api.ListSessionsRequest{}).GetSessions()
+}
+
+// Audited returns the events of an action, each as "IDENTITY NAME".
+func (n *Node) Audited(action string) (list []string) {
+	n.t.Helper()
+	for _, e := range Ask[*api.AuditResponse](n, &api.AuditRequest{}).GetEvents() {
+		if e.GetAction() == action && e.GetAddress() != "" {
+			list = append(list, e.GetIdentity()+" "+e.GetName())
+		}
+	}
+	return list
+}
+
+func changes(items ...*api.RightsItem) *api.ChangeRightsRequest {
+	q := &api.ChangeRightsRequest{}
+	for _, item := range items {
+		q.Changes = append(q.Changes, &api.RightsChange{Item: item})
+	}
+	return q
+}
+
+func grant(identity, role, names string) []*api.RightsItem {
+	return []*api.RightsItem{
+		{Item: &api.RightsItem_Password{Password: password.New(identity, Password)}},
+		{Item: &api.RightsItem_Grant{Grant: &api.RightsGrant{Identity: identity, Role: role, Names: names}}},
+	}
+}
+
+// EnableRights makes the administrator and switches rights on.
+func (n *Node) EnableRights() {
+	n.t.Helper()
+	body, err := protojson.Marshal(changes(append(grant("admin", "admin", ""), &api.RightsItem{Item: &api.RightsItem_Mode{Mode: api.RightsMode_RIGHTS_ON}})...))
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	// Only a connection from this machine may make the first administrator.
+	r, err := http.Post("http://"+n.ClientAddress()+"/conch.v1.Conch/ChangeRights", "application/json", strings.NewReader(string(body)))
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	if _ = r.Body.Close(); r.StatusCode == http.StatusForbidden {
+		n.t.Skip("this system does not tell whose a connection is, which making the first administrator needs")
+	} else if r.StatusCode != http.StatusOK {
+		n.t.Fatalf("switching rights on: %s", r.Status)
+	}
+	n.admin.Who.Credential = n.Token("admin")
+}
+
+// Grant gives an identity [Password], and a role for names such as "under redis".
+func (n *Node) Grant(identity, role, names string) {
+	n.t.Helper()
+	Ask[*api.ChangeRightsResponse](n, changes(grant(identity, role, names)...))
+}
+
+// Limit sets a quota.
+func (n *Node) Limit(path string, limits *api.RightsAmounts) {
+	n.t.Helper()
+	Ask[*api.ChangeRightsResponse](n, changes(&api.RightsItem{Item: &api.RightsItem_Quota{Quota: &api.RightsQuota{Identity: path, Limits: limits}}}))
+}
+
+// Token returns an access token of an identity that has [Password].
+func (n *Node) Token(identity string) string {
+	n.t.Helper()
+	return Ask[*api.LoginResponse](n, &api.LoginRequest{Identity: identity, Password: Password}).GetToken()
+}

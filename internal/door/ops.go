@@ -1,0 +1,69 @@
+package door
+
+import (
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/conch-lock/conch/api"
+)
+
+// Get is the operation of a transaction that reads a key, or the record of a lock.
+func Get(space api.Space, key string) *api.Op {
+	return &api.Op{Op: &api.Op_Range{Range: &api.RangeRequest{Space: space, Key: []byte(key)}}}
+}
+
+// Put is the operation that sets a key, which ends with a session unless that is 0.
+func Put(key string, value []byte, session uint64) *api.Op {
+	return &api.Op{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte(key), Value: value, Session: session}}}
+}
+
+// Delete is the operation that deletes a key, or with an end a range. The audit names deleted ranges.
+func Delete(key, end string) *api.Op {
+	return &api.Op{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: []byte(key), RangeEnd: []byte(end)}}}
+}
+
+// Unchanged compares that a key was last changed at a revision; 0: that it does not exist.
+func Unchanged(key string, revision uint64) *api.Compare {
+	return &api.Compare{Target: api.Compare_MOD, Key: []byte(key), Number: revision}
+}
+
+// Holds compares that a token is a current grant of a lock.
+func Holds(lock string, token uint64) *api.Compare {
+	return &api.Compare{Target: api.Compare_HELD_LOCK, Key: []byte(lock), Number: token}
+}
+
+// First returns the first record of a range; nil: it is empty.
+func First(r *api.RangeResponse) *api.KeyValue {
+	if len(r.GetKvs()) == 0 {
+		return nil
+	}
+	return r.GetKvs()[0]
+}
+
+// EndOf returns the end of the range of all keys with a prefix, which has a byte below 0xff.
+func EndOf(prefix string) string {
+	end := []byte(prefix)
+	for end[len(end)-1] == 0xff {
+		end = end[:len(end)-1]
+	}
+	end[len(end)-1]++
+	return string(end)
+}
+
+// Label cuts a client's text to the value of a label, of at most so many bytes and without control characters.
+func Label(text string, most int) string {
+	text = strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) {
+			return ' '
+		}
+		return r
+	}, text)
+	for len(text) > most {
+		for !utf8.RuneStart(text[most]) {
+			most--
+		}
+		text = text[:most]
+	}
+	return text
+}

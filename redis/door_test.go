@@ -1,0 +1,221 @@
+package redis
+
+import (
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/door"
+	"github.com/conch-lock/conch/internal/door/doortest"
+	"github.com/conch-lock/conch/redis/resp"
+)
+
+func start(t *testing.T) *doortest.Node {
+	t.Parallel()
+	return doortest.Start(t, Front("default"))
+}
+
+func dial(t *testing.T, n *doortest.Node) *doortest.Redis {
+	return doortest.DialRedis(t, "tcp", n.ClientAddress())
+}
+
+func noSessions(t *testing.T, n *doortest.Node) {
+	t.Helper()
+	doortest.Eventually(t, "the end of the sessions without a key", func() bool {
+		return !slices.ContainsFunc(n.Sessions(), func(s *api.SessionInfo) bool { return s.GetKeyCount() == 0 })
+	})
+}
+
+func TestCommands(t *testing.T) {
+	n := start(t)
+	dial(t, n).ExpectFile("testdata/commands.txt", true)
+	if left := n.Keys(prefix); len(left) > 0 {
+		t.Errorf("keys are left: %v", left)
+	}
+	noSessions(t, n) // one of them would last for a month
+}
+
+func TestKeysEnd(t *testing.T) {
+	n := start(t)
+	c, began := dial(t, n), time.Now()
+	c.Expect("SET short a PX 1 → +OK", "SET extended a PX 3600000 → +OK", "PEXPIRE extended 700 → :1", "SET kept a EX 3600 → +OK")
+	for _, key := range []struct {
+		name  string
+		least time.Duration
+	}{{"short", 500 * time.Millisecond}, {"extended", 700 * time.Millisecond}} {
+		doortest.Eventually(t, "the end of "+key.name, func() bool { return c.Do("GET", key.name) == "$-1" })
+		if took := time.Since(began); took < key.least {
+			t.Errorf("%s has ended after %v", key.name, took)
+		}
+	}
+	if got := n.Value("redis/kept"); got != "a" {
+		t.Errorf("the key in the cell has %q", got)
+	}
+}
+
+// TestOneAtATime has clients of three nodes take a lock, and count in a script.
+func TestOneAtATime(t *testing.T) {
+	t.Parallel()
+	nodes := doortest.Cluster(t, 3, Front("default"))
+	const clients, rounds = 6, 5
+	var mu sync.Mutex
+	winners, counts := map[int]int{}, map[string]bool{}
+	var all sync.WaitGroup
+	for i := range clients {
+		c := dial(t, nodes[i%3])
+		all.Go(func() {
+			for round := range rounds {
+				won := c.Do("SET", "lock"+strconv.Itoa(round), strconv.Itoa(i), "NX", "EX", "3600")
+				count := c.Do("EVAL", "local n = (redis.call('get', 'n') or 0) + 1 redis.call('set', 'n', n) return n", "0")
+				mu.Lock()
+				if counts[count] = true; won == "+OK" {
+					winners[round]++
+				}
+				mu.Unlock()
+			}
+		})
+	}
+	all.Wait()
+	for round := range rounds {
+		if winners[round] != 1 {
+			t.Errorf("lock %d has %d holders", round, winners[round])
+		}
+	}
+	if len(counts) != clients*rounds {
+		t.Errorf("%d different counts, want %d: %v", len(counts), clients*rounds, counts)
+	}
+	noSessions(t, nodes[0])
+
+	// A node without a majority refuses, and sends its client away.
+	c := dial(t, nodes[0])
+	c.Expect("WAIT 1 0 → :1")
+	_, _ = nodes[1].Close(), nodes[2].Close()
+	c.Expect("SET k v NX → -MASTERDOWN…", "PING → closed")
+}
+
+func TestWatchSeesOthers(t *testing.T) {
+	n := start(t)
+	a, b := dial(t, n), dial(t, n)
+	a.Expect("WATCH lock → +OK", "MULTI → +OK", "SET lock a → +QUEUED")
+	b.Expect("SET lock b → +OK")
+	a.Expect("EXEC → *-1", "GET lock → $1 b")
+}
+
+func TestForeignSessionStays(t *testing.T) {
+	n := start(t)
+	s := doortest.Ask[*api.OpenSessionResponse](n, &api.OpenSessionRequest{Nonce: []byte("0123456789abcdef"), TtlMs: 3_600_000}).GetSession()
+	doortest.Ask[*api.TxnResponse](n, &api.TxnRequest{Success: []*api.Op{door.Put("redis/k", []byte("v"), s)}})
+	dial(t, n).Expect("DEL k → :1", "QUIT → +OK", "PING → closed") // the connection ends after the work that it has left
+	if len(n.Sessions()) != 1 {
+		t.Error("the session of another client was closed")
+	}
+}
+
+func TestWire(t *testing.T) {
+	n := start(t)
+	c := dial(t, n)
+	// Replies do not wait for the rest of the next command.
+	for _, step := range [][2]string{
+		{"*1\r\n$4\r\nPING\r\n*2\r\n$4\r\nECHO\r\n$1\r\na\r\n*1\r\n$4\r\nPI", "+PONG"}, {"", "$1 a"}, {"NG\r\n", "+PONG"},
+	} {
+		if _, err := io.WriteString(c, step[0]); err != nil {
+			t.Fatal(err)
+		}
+		if got := c.Reply(); got != step[1] {
+			t.Errorf("after %q: %s, want %s", step[0], got, step[1])
+		}
+	}
+	c.Expect("SET k "+strings.Repeat("v", 2<<20)+" → -ERR the command is too large…", "MULTI → +OK")
+	for range maxQueued {
+		c.Expect("PING → +QUEUED")
+	}
+	c.Expect("PING → -ERR the transaction is too large…", "EXEC → -EXECABORT…")
+	c.Expect("SET k "+strings.Repeat("v", maxValue)+" → +OK", "MGET"+strings.Repeat(" k", 100)+" → -ERR a reply of…")
+	if _, err := io.WriteString(c, "*1\r\nPING\r\n"); err != nil {
+		t.Fatal(err)
+	}
+	if got := c.Reply(); !strings.HasPrefix(got, "-ERR protocol error") || c.Reply() != "closed" {
+		t.Errorf("bytes that are no command: %s", got)
+	}
+
+	idle := dial(t, n)
+	idle.Expect("PING → +PONG")
+	if err := n.Stop(t.Context()); err != nil || idle.Reply() != "closed" {
+		t.Errorf("a connection outlives its node: %v", err)
+	}
+}
+
+func TestRights(t *testing.T) {
+	n := start(t)
+	const secret = `"` + doortest.Password + `"`
+	early := dial(t, n)
+	early.Expect("AUTH ann "+secret+" → +OK", "SET b/free 1 → +OK")
+	n.EnableRights()
+	n.Grant("ann", "client", "under redis/a")
+	n.Grant("default", "client", "under redis")
+	early.Expect("SET a/lock ann NX EX 60 → +OK", "TTL a/lock → :60", "GET b/free → -NOPERM…", `EVAL "return redis.call('del', 'b/free')" 0 → -NOPERM…`)
+
+	c := dial(t, n)
+	c.Expect("GET a/lock → -NOAUTH…", `EVAL "while true do end" 0 → -NOAUTH…`, `SCRIPT LOAD "return 1" → -NOAUTH…`,
+		"AUTH ann wrong → -WRONGPASS…", "HELLO 3 AUTH none wrong → -WRONGPASS…", "GET a/lock → -NOAUTH…")
+	c.Expect("AUTH "+secret+" → +OK", "SET a/lock other NX EX 60 → $-1", "TTL a/lock → -NOPERM the time of…", "DEL a/lock → :1", "RESET → +RESET", "GET b/free → -NOAUTH…")
+	c.Expect("HELLO 3 AUTH any "+n.Token("ann")+" → %7…", "GET a/lock → _", "GET b/free → -NOPERM…")
+
+	// A pool that connects at once shares one login, and so one hash of the password.
+	n.Grant("pool", "client", "under redis")
+	var all sync.WaitGroup
+	for range 20 {
+		c := dial(t, n)
+		all.Go(func() { c.Expect("AUTH pool " + secret + " → +OK") })
+	}
+	all.Wait()
+	logins := doortest.Ask[*api.ListRightsResponse](n, &api.ListRightsRequest{Items: api.RightsItems_RIGHTS_CREDENTIALS, Name: "pool"}).GetItems()
+	if len(logins) != 1 {
+		t.Fatalf("%d logins, want 1", len(logins))
+	}
+
+	// A connection outlives its login.
+	c.Expect("AUTH pool " + secret + " → +OK")
+	doortest.Ask[*api.ChangeRightsResponse](n, &api.ChangeRightsRequest{Changes: []*api.RightsChange{{Item: logins[0], Remove: true}}})
+	n.Limit("pool", &api.RightsAmounts{Sessions: 1})
+	for range 5 {
+		c.Expect("SET q 1 NX EX 60 → +OK", "SET r 1 NX EX 60 → -ERR…", "DEL q r → :1")
+	}
+}
+
+func TestScriptsAreForgotten(t *testing.T) {
+	s := newScripts()
+	for i := range 2 * maxScripts {
+		if _, refusal := s.load(t.Context(), "return "+strconv.Itoa(i)+strings.Repeat(" ", i%2*8000)); refusal != nil {
+			t.Fatal(refusal)
+		}
+	}
+	if len(s.byHash) > maxScripts || s.bytes > maxScriptBytes || len(s.byHash) == 0 {
+		t.Errorf("%d scripts of %d bytes", len(s.byHash), s.bytes)
+	}
+}
+
+// FuzzCommands: no command on keys panics, whatever it is given and whatever other clients have stored.
+func FuzzCommands(f *testing.F) {
+	for _, seed := range []string{"SET k v NX PX 1;GETRANGE k -9 9;INCR k", "ZADD k CH 1 a;ZREVRANGE k 0 -1 WITHSCORES;EXPIREAT k 5 LT"} {
+		f.Add(seed, markSet+"1 a\n")
+	}
+	commands := newTable()
+	f.Fuzz(func(t *testing.T, text, value string) {
+		v := &view{want: &wanted{}, snapshot: snapshot{now: 1, keys: map[string]stored{"redis/k": {value: value, revision: 1, session: 1, left: 9}}}}
+		for line := range strings.SplitSeq(text, ";") {
+			reply, _ := commands.call(v, strings.Split(line, " "))
+			resp.Append(nil, reply, 3)
+		}
+		for _, e := range v.changes() {
+			if !strings.HasPrefix(e.key, prefix) || e.lifetime < unchanged || e.lifetime == unchanged && e.was.session == 0 {
+				t.Errorf("a change that the cell cannot make: %+v", e)
+			}
+		}
+	})
+}

@@ -1,0 +1,103 @@
+package resp
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"io"
+	"math"
+	"slices"
+	"strings"
+	"testing"
+	"testing/iotest"
+)
+
+func command(words ...string) []byte {
+	list := Array{}
+	for _, w := range words {
+		list = append(list, Bulk(w))
+	}
+	return Append(nil, list, 2)
+}
+
+func TestRead(t *testing.T) {
+	for in, want := range map[string]error{
+		"":                                io.EOF,
+		"\r\n*0\r\n":                      io.EOF,
+		"*2\r\n$1\r\na\r\n":               io.ErrUnexpectedEOF,
+		"*1\r\n$5\r\nab":                  io.ErrUnexpectedEOF,
+		"PING\r\n":                        ErrProtocol,
+		"*-1\r\n":                         ErrProtocol,
+		"*1\r\n:1\r\n":                    ErrProtocol,
+		"*1\r\n$-1\r\n":                   ErrProtocol,
+		"*1\r\n$1\r\nab\r\n":              ErrProtocol,
+		"*1\r\n$999999999999\r\n":         ErrProtocol,
+		"*99999999999999999999\r\n":       ErrProtocol,
+		"*" + strings.Repeat("1", 10_000): ErrProtocol,
+	} {
+		if _, err := Read(bufio.NewReader(strings.NewReader(in))); !errors.Is(err, want) {
+			t.Errorf("%.40q: %v, want %v", in, err, want)
+		}
+	}
+}
+
+func TestLargeCommandIsSkipped(t *testing.T) {
+	fits := []string{"SET", "k", strings.Repeat("v", MaxBytes-4)}
+	in := bufio.NewReader(bytes.NewReader(slices.Concat(command("SET", "kk", fits[2]), command(make([]string, MaxWords+1)...), command(fits...))))
+	for range 2 {
+		if _, err := Read(in); err != ErrTooLarge {
+			t.Fatal(err)
+		}
+	}
+	if words, err := Read(in); err != nil || !slices.Equal(words, fits) {
+		t.Errorf("the next command has %d words: %v", len(words), err)
+	}
+}
+
+func TestAppend(t *testing.T) {
+	for _, c := range []struct {
+		reply      Reply
+		two, three string
+	}{
+		{nil, "$-1|", "_|"},
+		{Array(nil), "*-1|", "_|"},
+		{Array{Int(-1), OK, nil}, "*3|:-1|+OK|$-1|", "*3|:-1|+OK|_|"},
+		{Errorf("%s", "a\r\n+OK"), "-ERR a  +OK|", "-ERR a  +OK|"},
+		{Double(1798223092123), "$13|1798223092123|", ",1798223092123|"},
+		{Map{Bulk("a"), Double(math.Inf(-1))}, "*2|$1|a|$4|-inf|", "%1|$1|a|,-inf|"},
+		{Pairs{Bulk("a"), Double(1.5)}, "*2|$1|a|$3|1.5|", "*1|*2|$1|a|,1.5|"},
+	} {
+		for version, want := range map[int]string{2: c.two, 3: c.three} {
+			if got := strings.ReplaceAll(string(Append(nil, c.reply, version)), "\r\n", "|"); got != want {
+				t.Errorf("%#v in RESP%d: %s, want %s", c.reply, version, got, want)
+			}
+		}
+	}
+}
+
+// FuzzRead: any bytes give commands within the bounds or an error, however they are cut, and a command reads as it was written.
+func FuzzRead(f *testing.F) {
+	f.Add(command("SET", "k", "", "NX"))
+	f.Add([]byte("*0\r\n\n*1\n$4\nPING\r\n*2\r\n$3\r\nGET\r\n$300000\r\n"))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		whole, cut := bufio.NewReader(bytes.NewReader(data)), bufio.NewReader(iotest.OneByteReader(bytes.NewReader(data)))
+		for {
+			words, err := Read(whole)
+			same, err2 := Read(cut)
+			if !slices.Equal(words, same) || (err == nil) != (err2 == nil) {
+				t.Fatalf("%q, %v at once, and %q, %v in bytes", words, err, same, err2)
+			}
+			if err == ErrTooLarge {
+				continue
+			} else if err != nil {
+				return
+			}
+			if len(words) == 0 || len(words) > MaxWords || len(strings.Join(words, "")) > MaxBytes {
+				t.Fatalf("%d words are out of bounds", len(words))
+			}
+			if again, err := Read(bufio.NewReader(bytes.NewReader(command(words...)))); err != nil || !slices.Equal(again, words) {
+				t.Fatalf("%q reads as %q, %v", words, again, err)
+			}
+		}
+	})
+}
