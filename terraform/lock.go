@@ -1,0 +1,215 @@
+package terraform
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/door"
+)
+
+const (
+	// runLasts is how long a run keeps its lock without unlocking it. Terraform expects no end at all.
+	runLasts = 30 * 24 * time.Hour
+	// kind is the label "client" of the claims of this door.
+	kind  = "terraform"
+	maxID = 128 // bytes
+	// The sequences of a session, which has one claim.
+	claiming, releasing = 1, 2
+)
+
+// info is what a run says about its lock, and what it is told of another's.
+type info struct {
+	ID        string
+	Operation string
+	Info      string
+	Who       string
+	Version   string
+	Created   time.Time
+	Path      string
+}
+
+// readInfo reads the body of LOCK or UNLOCK. That of Terraform's force-unlock is empty.
+func readInfo(body io.Reader, mayBeEmpty bool) (i info, e *api.Error) {
+	text, err := io.ReadAll(io.LimitReader(body, maxInfo+1))
+	switch {
+	case err != nil:
+		return i, door.Refusal(api.Code_UNAVAILABLE, "the request did not arrive: %v", err)
+	case len(text) > maxInfo:
+		return i, door.Invalid("the description of a lock has more than %d bytes, which is the limit", maxInfo)
+	case mayBeEmpty && len(bytes.TrimSpace(text)) == 0:
+		return i, nil
+	}
+	if err := json.Unmarshal(text, &i); err != nil {
+		return i, door.Invalid(`the description of a lock is not understood: an object such as {"ID": "…"} is needed: %v`, err)
+	}
+	if i.ID == "" || door.Label(i.ID, maxID) != i.ID {
+		return i, door.Invalid("the ID of a lock, %.140q: 1 to %d bytes without control characters are allowed", i.ID, maxID)
+	}
+	return i, nil
+}
+
+// labels are those of the claim for a run. Together they stay below the bound of the cell.
+func (c *call) labels(i info) map[string]string {
+	labels := c.Labels(kind)
+	user, host, _ := strings.Cut(i.Who, "@")
+	for name, text := range map[string]string{"id": i.ID, "operation": i.Operation, "user": user, "host": host, "version": i.Version, "info": i.Info} {
+		if text != "" {
+			labels[name] = door.Label(text, maxID)
+		}
+	}
+	return labels
+}
+
+// holder is who has the lock of a state.
+type holder struct {
+	session, token uint64 // 0: the lock is in its delay after a holder
+	ours           bool   // a claim of this door
+	brief          bool   // for one write without a lock
+	info           info
+}
+
+// holder returns nil if the lock is free. Other clients, such as conch lock, are described as runs are.
+func (c *call) holder(ctx context.Context) (*holder, *api.Error) {
+	r, e := door.Insist[*api.ShowLockResponse](ctx, c.Client, &api.ShowLockRequest{Name: c.key})
+	switch {
+	case e.GetCode() == api.Code_LOCK_NOT_FOUND:
+		return nil, nil
+	case e != nil:
+		return nil, e
+	case len(r.GetLock().GetHolders()) == 0 && r.GetLock().GetDelayedMs() == 0 && r.GetLock().GetWaiterCount() == 0:
+		return nil, nil
+	case len(r.GetLock().GetHolders()) == 0:
+		return &holder{info: info{ID: "none", Path: c.key, Info: "the lock is in its delay after a lost holder, or kept for a claim that waits"}}, nil
+	}
+	first := r.GetLock().GetHolders()[0]
+	l := first.GetLabels()
+	ours := l["client"] == kind
+	return &holder{session: first.GetSession(), token: first.GetToken(), ours: ours, brief: ours && l["id"] == "", info: info{
+		ID: cmp.Or(l["id"], fmt.Sprintf("token-%d", first.GetToken())), Operation: l["operation"], Info: l["info"], Version: l["version"],
+		Who: strings.Trim(l["user"]+"@"+l["host"], "@"), Created: time.UnixMilli(first.GetSinceUnixMs()).UTC(), Path: c.key,
+	}}, nil
+}
+
+// take claims the lock with a new session, and returns the holder: the run itself if taken is set. It waits while the lock is
+// held for one write.
+func (c *call) take(ctx context.Context, i info, lasts time.Duration) (h *holder, taken bool, e *api.Error) {
+	for end := time.Now().Add(door.Patience); ; {
+		if h, e = c.holder(ctx); e != nil {
+			return nil, false, e
+		}
+		if h == nil {
+			if h, e = c.claim(ctx, i, lasts); e.GetCode() != api.Code_HELD {
+				return h, e == nil, e
+			}
+		} else if !h.brief {
+			return h, false, nil
+		}
+		if time.Now().After(end) || !door.Sleep(ctx, 20*time.Millisecond) {
+			return h, false, e
+		}
+	}
+}
+
+func (c *call) claim(ctx context.Context, i info, lasts time.Duration) (*holder, *api.Error) {
+	session, e := c.Open(ctx, &api.OpenSessionRequest{TtlMs: uint64(lasts.Milliseconds()), Lease: true})
+	if e != nil {
+		return nil, e
+	}
+	r, e := door.Insist[*api.AcquireResponse](ctx, c.Client, &api.AcquireRequest{
+		Session: session, Sequence: claiming, Items: []*api.ClaimItem{{Name: c.key}}, Try: true, Labels: c.labels(i),
+	})
+	if e != nil {
+		_ = c.Close(ctx, session) // if that fails and the claim was granted, the run's retry finds its own id
+		return nil, e
+	}
+	return &holder{session: session, token: r.GetToken(), ours: true, info: i}, nil
+}
+
+// lock takes the lock for a run, or returns the other holder. A run that has it already, and has missed the answer, keeps it.
+func (c *call) lock(ctx context.Context, i info) (*holder, *api.Error) {
+	h, _, e := c.take(ctx, i, runLasts)
+	if e != nil || h.ours && h.info.ID == i.ID {
+		return nil, e
+	}
+	return h, nil
+}
+
+// release gives back a lock of the caller's identity.
+func (c *call) release(ctx context.Context, h *holder) *api.Error {
+	_, e := door.Insist[*api.ReleaseResponse](ctx, c.Client, &api.ReleaseRequest{Session: h.session, Sequence: releasing, Name: c.key, Token: h.token})
+	if e == nil || e.GetCode() == api.Code_NOT_HOLDER {
+		_ = c.Close(ctx, h.session) // it has nothing left
+		return nil
+	}
+	return e
+}
+
+// unlock frees the lock, or returns its holder if that has another id. A run sends all that it has sent with LOCK.
+// force-unlock sends only an id, or nothing: it breaks the lock, which the audit shows.
+func (c *call) unlock(ctx context.Context, i info) (*holder, *api.Error) {
+	h, e := c.holder(ctx)
+	switch {
+	case e != nil || h == nil || h.token == 0:
+		return nil, e
+	case i.ID != "" && i.ID != h.info.ID:
+		return h, nil
+	}
+	if forced := i.ID == "" || i.Operation == "" && h.info.Operation != ""; !forced && h.ours {
+		if e := c.release(ctx, h); e.GetCode() != api.Code_SESSION_NOT_FOUND { // or the lock is another identity's
+			return nil, e
+		}
+	}
+	_, e = door.Insist[*api.BreakLockResponse](ctx, c.Client, &api.BreakLockRequest{Name: c.key, Token: h.token, Reason: "force-unlock of " + door.Label(h.info.ID, maxID)})
+	switch e.GetCode() {
+	case api.Code_OK:
+		if h.ours && c.Close(ctx, h.session).GetCode() == api.Code_SESSION_NOT_FOUND {
+			// Without the right to end it, the empty session stays for its TTL.
+			_, _ = door.Ask[*api.EndSessionResponse](ctx, c.Client, &api.EndSessionRequest{Session: h.session, Reason: "its lock was broken by force-unlock"})
+		}
+	case api.Code_TOKEN_MISMATCH, api.Code_LOCK_NOT_FOUND: // the grant has ended meanwhile
+	case api.Code_PERMISSION_DENIED: // an identity needs no right to give up its own lock
+		if !h.ours || c.release(ctx, h) != nil {
+			return nil, e
+		}
+	default:
+		return nil, e
+	}
+	return nil, nil
+}
+
+// underLock calls change with the token of the lock: that of the run with an id, or without an id one that is taken for
+// this change alone. It returns the holder if that is another.
+func (c *call) underLock(ctx context.Context, id, operation string, change func(token uint64) *api.Error) (*holder, *api.Error) {
+	if id == "" {
+		h, taken, e := c.take(ctx, info{Operation: operation}, maxCall)
+		if !taken {
+			return h, e
+		}
+		defer func() {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), door.Patience)
+			defer cancel()
+			_ = c.release(ctx, h) // or its TTL ends it
+		}()
+		return nil, change(h.token)
+	}
+	switch h, e := c.holder(ctx); {
+	case e != nil:
+		return nil, e
+	case h == nil || !h.ours || h.info.ID != id:
+		return nil, c.lost()
+	default:
+		return nil, change(h.token)
+	}
+}
+
+func (c *call) lost() *api.Error {
+	return door.Refusal(api.Code_NOT_HOLDER, "this run does not hold the lock %s any more, and the state was not changed: "+
+		"see conch locks history, and push errored.tfstate if no other run has written since", c.key)
+}
