@@ -1,13 +1,208 @@
-// Package consul is a door for clients of another system.
 package consul
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"sync/atomic"
+	"time"
 
+	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/internal/door"
 )
 
-// Front returns the door for [coordinator.Config.Fronts].
+// maxCall is how long a request may take beside the wait that it asks for.
+const maxCall = 30 * time.Second
+
+// front serves the clients of one node.
+type front struct {
+	local    *coordinator.Local
+	cell     string
+	logins   door.Logins
+	stopping context.Context
+	life     atomic.Uint64 // of the cell; 0: not known yet
+	numbers  atomic.Uint64 // for keep-alives and sequences
+}
+
+// Front returns the door for [coordinator.Config.Fronts]. Its clients see the named cell.
 func Front(cell string) func(*coordinator.Local) coordinator.Front {
-	return func(*coordinator.Local) coordinator.Front { return coordinator.Front{Stop: func(context.Context) {}} }
+	return func(local *coordinator.Local) coordinator.Front {
+		stopping, stop := context.WithCancel(context.Background())
+		f := &front{local: local, cell: cell, stopping: stopping}
+		routes := map[string]http.Handler{"/v1/": http.HandlerFunc(notServed)}
+		for pattern, serve := range map[string]func(*call, context.Context) (any, *api.Error){
+			"GET /v1/kv/{key...}":          (*call).get,
+			"PUT /v1/kv/{key...}":          (*call).put,
+			"DELETE /v1/kv/{key...}":       (*call).remove,
+			"PUT /v1/session/create":       (*call).create,
+			"PUT /v1/session/renew/{id}":   (*call).renew,
+			"PUT /v1/session/destroy/{id}": (*call).destroy,
+			"GET /v1/session/info/{id}":    (*call).info,
+			"GET /v1/session/list":         (*call).list,
+			"GET /v1/agent/self":           (*call).agent,
+			"GET /v1/status/leader":        (*call).leader,
+		} {
+			routes[pattern] = f.handler(serve)
+		}
+		return coordinator.Front{Routes: routes, OwnNames: true, Stop: func(context.Context) { stop() }}
+	}
+}
+
+func notServed(w http.ResponseWriter, r *http.Request) {
+	http.Error(w, fmt.Sprintf("%.16s %.256s is not served: Conch has Consul's keys and sessions, for locks; "+
+		"transactions and service discovery are not served", r.Method, r.URL.EscapedPath()), http.StatusNotImplemented)
+}
+
+// call is one request.
+type call struct {
+	door.Client
+	front   *front
+	request *http.Request
+	query   url.Values
+	index   uint64 // for the header of the answer; 0: it has none
+}
+
+// Answers that are no JSON.
+type (
+	raw     []byte
+	missing string // the body of 404
+)
+
+func (f *front) handler(serve func(*call, context.Context) (any, *api.Error)) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		c := &call{front: f, request: r, query: r.URL.Query()}
+		limit := maxCall
+		if r.Method == http.MethodGet && c.query.Has("index") {
+			limit += maxWait
+			_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // the server's would end the wait
+		}
+		ctx, cancel := context.WithTimeout(r.Context(), limit)
+		defer cancel()
+		defer context.AfterFunc(f.stopping, cancel)()
+		token := c.query.Get("token")
+		if token == "" {
+			token = r.Header.Get("X-Consul-Token")
+		}
+		var answer any
+		var e *api.Error
+		if c.Client, e = f.logins.OverHTTP(f.local, f.cell, r, token); e == nil {
+			ctx, reading := f.local.Reading(ctx, c.Who)
+			defer reading.End()
+			answer, e = serve(c, ctx)
+		}
+		if e != nil {
+			refuse(w, e)
+			return
+		}
+		c.answer(w, answer)
+	})
+}
+
+// answer writes an answer. Errors of writing mean that the client is gone.
+func (c *call) answer(w http.ResponseWriter, answer any) {
+	h := w.Header()
+	if c.index != 0 {
+		h.Set("X-Consul-Index", strconv.FormatUint(c.index, 10))
+	}
+	h.Set("X-Consul-KnownLeader", "true") // every read is linearizable
+	h.Set("X-Consul-LastContact", "0")
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("Content-Type", "text/plain")
+	switch answer := answer.(type) {
+	case missing:
+		w.WriteHeader(http.StatusNotFound)
+		_, _ = io.WriteString(w, string(answer))
+	case raw:
+		h.Set("Content-Security-Policy", "sandbox")
+		_, _ = w.Write(answer)
+	default:
+		h.Set("Content-Type", "application/json")
+		text, _ := json.Marshal(answer) // strings and numbers: it cannot fail
+		if c.query.Has("pretty") {
+			text, _ = json.MarshalIndent(answer, "", "    ")
+			text = append(text, '\n')
+		}
+		_, _ = w.Write(text)
+	}
+}
+
+// refuse answers with an error. Consul's clients retry after 500, and take 404 for a key or session that is gone.
+func refuse(w http.ResponseWriter, e *api.Error) {
+	status, text := http.StatusInternalServerError, e.GetMessage()
+	switch e.GetCode() {
+	case api.Code_INVALID_ARGUMENT:
+		if status = http.StatusBadRequest; e.GetCause() == api.Cause_OUT_OF_BOUNDS {
+			status = http.StatusRequestEntityTooLarge
+		}
+	case api.Code_UNAUTHENTICATED:
+		status, text = http.StatusForbidden, "ACL not found: "+text
+	case api.Code_PERMISSION_DENIED:
+		status, text = http.StatusForbidden, "Permission denied: "+text
+	case api.Code_OVERLOADED, api.Code_LIMIT_REACHED:
+		status = http.StatusTooManyRequests
+	case api.Code_NO_LEADER:
+		text = "No cluster leader: " + text
+	}
+	http.Error(w, text, status)
+}
+
+// body reads that of the request.
+func (c *call) body(most int) ([]byte, *api.Error) {
+	b, err := io.ReadAll(io.LimitReader(c.request.Body, int64(most)+1))
+	if err != nil {
+		return nil, door.Invalid("the body of the request did not arrive: %v", err)
+	}
+	if len(b) > most {
+		e := door.Invalid("the body of the request is too large: at most %d bytes are allowed", most)
+		e.Cause = api.Cause_OUT_OF_BOUNDS
+		return nil, e
+	}
+	return b, nil
+}
+
+// number reads a parameter; 0 if it is absent.
+func (c *call) number(name string) (uint64, *api.Error) {
+	if !c.query.Has(name) {
+		return 0, nil
+	}
+	n, err := strconv.ParseUint(c.query.Get(name), 10, 64)
+	if err != nil {
+		return 0, door.Invalid("the parameter %s=%.32q: a whole number from 0 to 2^64-1 is needed", name, c.query.Get(name))
+	}
+	return n, nil
+}
+
+// atMostOne refuses parameters that exclude each other.
+func (c *call) atMostOne(names ...string) *api.Error {
+	var given []string
+	for _, name := range names {
+		if c.query.Has(name) {
+			given = append(given, name)
+		}
+	}
+	if len(given) > 1 {
+		return door.Invalid("Conflicting flags: %s and %s exclude each other", given[0], given[1])
+	}
+	return nil
+}
+
+// nodeName is what clients are told of their agent. consul lock asks for it to see that it reaches one.
+const nodeName = "conch"
+
+func (c *call) agent(context.Context) (any, *api.Error) {
+	return map[string]map[string]string{"Config": {"NodeName": nodeName, "Datacenter": "dc1"}, "Member": {"Name": nodeName}}, nil
+}
+
+// leader is empty while the cell has none, which scripts wait for. Otherwise it is the address that the client has used:
+// every node passes requests on.
+func (c *call) leader(context.Context) (any, *api.Error) {
+	if c.Local.Place().Leader == 0 {
+		return "", nil
+	}
+	return c.request.Host, nil
 }

@@ -1,0 +1,317 @@
+package consul
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/door/doortest"
+)
+
+type client struct {
+	t          *testing.T
+	url, token string
+}
+
+func start(t *testing.T) (*doortest.Node, client) {
+	t.Parallel()
+	n := doortest.Start(t, Front("default"))
+	return n, client{t: t, url: "http://" + n.ClientAddress()}
+}
+
+// send takes a method and a path below /v1/, and returns the status with the body, and the index.
+func (c client) send(request, body string) (answer, index string) {
+	method, path, _ := strings.Cut(request, " ")
+	q, err := http.NewRequestWithContext(c.t.Context(), method, c.url+"/v1/"+path, strings.NewReader(body))
+	if err != nil {
+		return err.Error(), ""
+	}
+	q.Header.Set("X-Consul-Token", c.token)
+	r, err := http.DefaultClient.Do(q)
+	if err != nil {
+		return err.Error(), ""
+	}
+	defer r.Body.Close()
+	text, _ := io.ReadAll(r.Body) // a part fails the comparison
+	return fmt.Sprintf("%d %s", r.StatusCode, text), r.Header.Get("X-Consul-Index")
+}
+
+// expect looks for a part of the answer, and returns the index.
+func (c client) expect(request, body, want string) string {
+	c.t.Helper()
+	got, index := c.send(request, body)
+	if !strings.Contains(got, want) {
+		c.t.Fatalf("%.200s: %.400s\nwant %s", request, got, want)
+	}
+	return index
+}
+
+func (c client) session(body string) string {
+	c.t.Helper()
+	got, _ := c.send("PUT session/create", body)
+	var s session
+	if err := json.Unmarshal([]byte(strings.TrimPrefix(got, "200 ")), &s); err != nil || len(s.ID) != 36 {
+		c.t.Fatalf("a session for %s: %s", body, got)
+	}
+	return s.ID
+}
+
+func (c client) entry(key string) (e entry) {
+	c.t.Helper()
+	got, _ := c.send("GET kv/"+key, "")
+	var list []entry
+	if err := json.Unmarshal([]byte(strings.TrimPrefix(got, "200 ")), &list); err != nil || len(list) != 1 {
+		c.t.Fatalf("%s: %s", key, got)
+	}
+	return list[0]
+}
+
+func TestKeys(t *testing.T) {
+	n, c := start(t)
+	c.expect("GET kv/?keys", "", "200 []")
+	c.expect("GET kv/a/b", "", "404 ")
+	c.expect("PUT kv/a/b?cas=0", "one", "200 true")
+	c.expect("PUT kv/a/b?cas=0", "two", "200 false")
+	if got := n.Value("consul/a/b"); got != "one" {
+		t.Errorf("the key in the cell has %q", got)
+	}
+	index := c.expect("GET kv/a/b", "", `[{"LockIndex":0,"Key":"a/b","Flags":0,"Value":"b25l","CreateIndex"`)
+	c.expect("PUT kv/a/b?flags=18446744073709551615&cas="+index, "two\n", "200 true")
+	c.expect("PUT kv/a/b?cas="+index, "three", "200 false")
+	c.expect("DELETE kv/a/b?cas="+index, "", "200 false")
+	c.expect("GET kv/a/b", "", `"Flags":18446744073709551615,"Value":"dHdvCg=="`)
+	const odd = mark + "flags 1 token 2\nx"
+	c.expect("PUT kv/a/c/d", odd, "true")
+	c.expect("GET kv/a/c/d?raw", "", "200 "+odd)
+	c.expect("PUT kv/a/c/e", "", "true")
+	c.expect("PUT kv/ab", "", "true")
+	c.expect("GET kv/a/c/e?recurse", "", `"Value":null`)
+	c.expect("GET kv/a?keys", "", `["a/b","a/c/d","a/c/e","ab"]`)
+	c.expect("GET kv/a/?keys&separator=/", "", `["a/b","a/c/"]`)
+	c.expect("DELETE kv/a/?recurse", "", "200 true")
+	c.expect("DELETE kv/a/b?cas=7", "", "200 true")
+	c.expect("GET kv/a/?recurse", "", "404 ")
+	c.expect("GET kv/?keys", "", `["ab"]`)
+	if got := n.Audited("delete"); len(got) != 1 {
+		t.Errorf("in the audit: %v", got)
+	}
+
+	for i := range 5 { // more than a page
+		c.expect(fmt.Sprint("PUT kv/large/", i), strings.Repeat("x", maxValue), "true")
+	}
+	c.expect("GET kv/large/?recurse", "", `"Key":"large/4"`)
+}
+
+func TestBadRequests(t *testing.T) {
+	_, c := start(t)
+	s := c.session("")
+	for _, bad := range [][3]string{
+		{"GET kv/", "", "400 Missing key name"},
+		{"PUT kv/", "", "400 Missing key name"},
+		{"DELETE kv/", "", "400 Missing key name"},
+		{"PUT kv/a?flags=-1", "", "400 the parameter flags"},
+		{"PUT kv/a?cas=1&acquire=x", "", "400 Conflicting flags"},
+		{"GET kv/a?index=x", "", "400 the parameter index"},
+		{"GET kv/a?index=1&wait=x", "", "400 Invalid wait time"},
+		{"PUT kv/a", strings.Repeat("x", maxValue+1), "413 "},
+		{"PUT kv/a?acquire=", "", "500 invalid session"},
+		{"PUT kv/a?acquire=00000000-0000-0001-" + s[19:], "", "500 invalid session"}, // of a cell before this one
+		{"PUT kv/" + strings.Repeat("k", 600) + "?acquire=" + s, "", "400 "},
+		{"PUT session/renew/x", "", "404 Session id 'x' not found"},
+		{"PUT session/create", "{", "400 Request decode failed"},
+		{"PUT session/create", `{"TTL":"25h"}`, "400 Invalid Session TTL"},
+		{"PUT session/create", `{"LockDelay":"-1s"}`, "400 Invalid LockDelay"},
+		{"PUT session/create", `{"Behavior":"keep"}`, "400 Invalid Behavior"},
+		{"PUT session/create", `{"Checks":["web"]}`, "400 a session with health checks"},
+		{"GET catalog/services", "", "501 GET /v1/catalog/services is not served"},
+	} {
+		c.expect(bad[0], bad[1], bad[2])
+	}
+}
+
+func TestLocks(t *testing.T) {
+	n, c := start(t)
+	a, b := c.session(`{"Name":"a","TTL":"1h","LockDelay":60,"Checks":["serfHealth"]}`), c.session(`{"lockdelay":"0s","Behavior":"delete"}`)
+	c.expect("PUT session/renew/"+a, "", `"Name":"a","Node":"conch","LockDelay":60000000000,"Behavior":"release","TTL":"1h"`)
+	c.expect("GET session/list", "", b)
+	c.expect("PUT kv/lock?acquire="+a, "a", "200 true")
+	first := c.entry("lock")
+	c.expect("PUT kv/lock?acquire="+a, "again", "200 true")
+	c.expect("PUT kv/lock?acquire="+b, "b", "200 false")
+	c.expect("PUT kv/lock?release="+b, "b", "200 false")
+	c.expect("PUT kv/lock", "plain", "200 true")
+	if e := c.entry("lock"); e.Session != a || e.LockIndex != first.LockIndex || string(e.Value) != "plain" {
+		t.Errorf("held: %+v", e)
+	}
+	c.expect("PUT kv/lock?release="+a, "done", "200 true")
+	if e := c.entry("lock"); e.Session != "" || string(e.Value) != "done" {
+		t.Errorf("released: %+v", e)
+	}
+
+	// Deleting a key frees it, without a delay.
+	for _, how := range []string{"lock", "lo?recurse"} {
+		c.expect("PUT kv/lock?acquire="+a, "", "200 true")
+		c.expect("DELETE kv/"+how, "", "200 true")
+		c.expect("PUT kv/lock?acquire="+b, "", "200 true")
+		c.expect("PUT kv/lock?release="+b, "", "200 true")
+	}
+	if e := c.entry("lock"); e.LockIndex <= first.LockIndex {
+		t.Errorf("the token has not grown: %+v", e)
+	}
+
+	// The end of a session releases or deletes its keys, and begins its delay.
+	c.expect("PUT kv/delayed?acquire="+a, "", "200 true")
+	c.expect("PUT session/destroy/"+a, "", "200 true")
+	c.expect("GET session/info/"+a, "", "200 []")
+	c.expect("PUT session/renew/"+a, "", "404 ")
+	c.expect("PUT kv/delayed?acquire="+b, "", "200 false")
+	c.expect("PUT kv/gone?acquire="+b, "", "200 true")
+	c.expect("PUT kv/gone", "plain", "200 true")
+	c.expect("PUT session/destroy/"+b, "", "200 true")
+	c.expect("GET kv/?keys", "", `["delayed","lock"]`)
+	if e := c.entry("delayed"); e.Session != "" || len(n.Sessions()) > 0 {
+		t.Errorf("after the end of its session: %+v", e)
+	}
+}
+
+// TestSessionLastsThroughManyLocks: a session remembers 1,024 replies that are not acknowledged.
+func TestSessionLastsThroughManyLocks(t *testing.T) {
+	_, c := start(t)
+	s := c.session("")
+	var all sync.WaitGroup
+	for i := range 16 {
+		all.Go(func() {
+			for range 25 {
+				for _, how := range []string{"acquire", "release"} {
+					if got, _ := c.send(fmt.Sprintf("PUT kv/%d?%s=%s", i, how, s), ""); got != "200 true" {
+						t.Errorf("%s: %s", how, got)
+						return
+					}
+				}
+			}
+		})
+	}
+	all.Wait()
+}
+
+func TestOneWins(t *testing.T) {
+	_, c := start(t)
+	answers := make([]string, 8)
+	var all sync.WaitGroup
+	for i := range answers {
+		s := c.session("")
+		all.Go(func() {
+			answers[i], _ = c.send("PUT kv/lock?acquire="+s, "")
+		})
+	}
+	all.Wait()
+	if slices.Sort(answers); answers[0] != "200 false" || answers[6] != "200 false" || answers[7] != "200 true" {
+		t.Errorf("answers: %v", answers)
+	}
+}
+
+func TestWaits(t *testing.T) {
+	n, c := start(t)
+	// after starts a read that waits, changes something, and looks for a part of the read's answer.
+	after := func(read string, change func(), want string) {
+		t.Helper()
+		index, answer := c.expect("GET "+read, "", ""), make(chan string, 1)
+		c.expect("PUT kv/other", "", "true")
+		began := time.Now()
+		if again := c.expect("GET "+read+"&wait=50ms&index="+index, "", ""); again != index || time.Since(began) < 50*time.Millisecond {
+			t.Errorf("%s without a change: index %s after %v, want %s", read, again, time.Since(began), index)
+		}
+		go func() {
+			got, _ := c.send("GET "+read+"&index="+index, "")
+			answer <- got
+		}()
+		change()
+		if got := <-answer; !strings.Contains(got, want) {
+			t.Errorf("%s: %s, want %s", read, got, want)
+		}
+		c.expect("GET "+read+"&index="+index, "", want) // a change before the wait
+	}
+	s := c.session(`{"LockDelay":"0s"}`)
+	after("kv/a/k?", func() { c.expect("PUT kv/a/k", "", "true") }, `"Key":"a/k"`)
+	after("kv/a/?recurse", func() { c.expect("DELETE kv/a/k", "", "true") }, "404 ")
+	c.expect("PUT kv/a/k?acquire="+s, "", "true")
+	after("kv/a/k?", func() { c.expect("PUT session/destroy/"+s, "", "true") }, `null,"CreateIndex"`)
+
+	// An index that the history does not have ends the wait.
+	revision := doortest.Ask[*api.StatusResponse](n, &api.StatusRequest{}).GetRevision()
+	doortest.Ask[*api.CompactResponse](n, &api.CompactRequest{Revision: revision})
+	for _, read := range []string{"kv/a/?recurse&index=1", "kv/a/?keys&index=99999", "kv/a/k?index=99999"} {
+		c.expect("GET "+read, "", "a/k")
+	}
+
+	began := time.Now()
+	short := c.session(`{"TTL":"1s"}`)
+	doortest.Eventually(t, "the end of a session that is not renewed", func() bool {
+		got, _ := c.send("GET session/info/"+short, "")
+		return got == "200 []"
+	})
+	if took := time.Since(began); took < 2*time.Second {
+		t.Errorf("a session of 1s has ended after %v", took)
+	}
+}
+
+func TestCutOffHolderLearnsIt(t *testing.T) {
+	t.Parallel()
+	nodes := doortest.Cluster(t, 3, Front("default"))
+	c, other := client{t: t, url: "http://" + nodes[0].ClientAddress()}, client{t: t, url: "http://" + nodes[1].ClientAddress()}
+	s := c.session(`{"TTL":"1h"}`)
+	other.expect("PUT kv/lock?acquire="+s, "", "200 true")
+	other.expect("PUT session/renew/"+s, "", s)
+	index, answer := c.expect("GET kv/lock", "", s), make(chan string, 1)
+	go func() {
+		got, _ := c.send("GET kv/lock?index="+index, "")
+		answer <- got
+	}()
+	c.expect("GET kv/lock?wait=50ms&index="+index, "", s)
+	_, _ = nodes[1].Close(), nodes[2].Close()
+	if got := <-answer; !strings.HasPrefix(got, "500 ") {
+		t.Errorf("on a node without a majority: %s", got)
+	}
+}
+
+func TestRights(t *testing.T) {
+	n, stranger := start(t)
+	stranger.token = "b1gs33cr3t-of-the-old-consul"
+	stranger.expect("PUT kv/b/k", "", "200 true")
+	n.EnableRights()
+	n.Grant("ann", "client", "under consul/a")
+	n.Grant("bob", "client", "under consul/a")
+	ann, bob, admin := stranger, stranger, stranger
+	ann.token, bob.token, admin.token = n.Token("ann"), n.Token("bob"), n.Token("admin")
+	stranger.expect("GET kv/b/k", "", "403 ACL not found")
+	stranger.token = ""
+	for _, request := range []string{"GET kv/b/k", "GET kv/b/?recurse&index=1", "PUT kv/b/k", "DELETE kv/?recurse", "GET session/list"} {
+		stranger.expect(request, "", "403 Permission denied")
+		ann.expect(request, "", "403 Permission denied")
+	}
+	stranger.expect("PUT session/create", "", "403 ")
+	s := ann.session(`{"LockDelay":"0s"}`)
+	stranger.expect("PUT kv/a/k?token="+ann.token+"&acquire="+s, "", "200 true")
+	bob.expect("PUT kv/a/j?acquire="+s, "", "500 invalid session")
+	bob.expect("PUT kv/a/k?release="+s, "", "200 false")
+	bob.expect("PUT session/renew/"+s, "", "404 ")
+	bob.send("PUT session/destroy/"+s, "")
+	bob.expect("GET kv/a/k", "", s)
+	admin.expect("DELETE kv/a/k", "", "200 true")
+
+	// A write that a quota refuses leaves no lock behind.
+	n.Limit("consul/a/", &api.RightsAmounts{KeyBytes: 100})
+	ann.expect("PUT kv/a/k?acquire="+s, strings.Repeat("x", 200), "429 ")
+	bob.expect("PUT kv/a/k?acquire="+bob.session(""), "", "200 true")
+	admin.expect("PUT session/destroy/"+s, "", "200 true")
+	if broken, ended := n.Audited("break"), n.Audited("end"); !slices.Equal(broken, []string{"admin consul/a/k"}) || len(ended) != 1 {
+		t.Errorf("in the audit: %v and %v", broken, ended)
+	}
+}

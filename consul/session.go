@@ -1,0 +1,250 @@
+package consul
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/door"
+)
+
+const (
+	kind = "consul" // the label "client" of the sessions of this door
+
+	minTTL, maxTTL = time.Second, 24 * time.Hour
+	usualDelay     = 15 * time.Second
+	maxDelay       = time.Minute
+	maxSessionBody = 64 << 10
+	maxListed      = 100_000
+)
+
+// session is one as Consul's clients see it.
+type session struct {
+	ID          string
+	Name        string
+	Node        string
+	LockDelay   time.Duration
+	Behavior    string // "delete": its keys end with it; "release": they stay
+	TTL         string
+	Checks      []string
+	CreateIndex uint64
+	ModifyIndex uint64
+
+	id uint64
+}
+
+// life returns the number that tells this cell from those before it. A new cell has it within a second.
+func (c *call) life(ctx context.Context) (uint64, *api.Error) {
+	for end := time.Now().Add(door.Patience); c.front.life.Load() == 0; {
+		if life := c.Local.Life(ctx); life != 0 {
+			c.front.life.Store(life)
+		} else if time.Now().After(end) || !door.Sleep(ctx, 20*time.Millisecond) {
+			return 0, door.Refusal(api.Code_UNAVAILABLE, "the cell has no leader yet, or a node runs the first release: see conch status")
+		}
+	}
+	return c.front.life.Load(), nil
+}
+
+// uuid writes the id of a session behind the life of its cell, so that it means nothing in a cell that was begun anew.
+func uuid(life, id uint64) string {
+	return fmt.Sprintf("%08x-%04x-%04x-%04x-%012x", life>>32, life>>16&0xffff, life&0xffff, id>>48, id&(1<<48-1))
+}
+
+// idOf returns 0 for a text that names no session of this life.
+func idOf(life uint64, text string) uint64 {
+	digits := strings.ReplaceAll(text, "-", "")
+	id, err := strconv.ParseUint(digits[max(0, len(digits)-16):], 16, 64)
+	if err != nil || !strings.EqualFold(text, uuid(life, id)) {
+		return 0
+	}
+	return id
+}
+
+// sessionOf returns nil for a session that another door has opened.
+func sessionOf(life uint64, s *api.SessionInfo) *session {
+	l := s.GetLabels()
+	delay, err := time.ParseDuration(l["lock-delay"])
+	if l["client"] != kind || err != nil {
+		return nil
+	}
+	return &session{
+		id: s.GetId(), ID: uuid(life, s.GetId()), Name: l["name"], Node: cmp.Or(l["node"], nodeName), LockDelay: delay,
+		Behavior: l["behavior"], TTL: l["ttl"], Checks: []string{}, CreateIndex: s.GetCreatedRevision(), ModifyIndex: s.GetCreatedRevision(),
+	}
+}
+
+// find returns the session with a UUID; nil: there is none.
+func (c *call) find(ctx context.Context, text string) (*session, *api.Error) {
+	life, e := c.life(ctx)
+	id := idOf(life, text)
+	if e != nil || id == 0 {
+		return nil, e
+	}
+	r, e := door.Insist[*api.ShowSessionResponse](ctx, c.Client, &api.ShowSessionRequest{Session: id})
+	if e.GetCode() == api.Code_SESSION_NOT_FOUND {
+		return nil, nil
+	}
+	return sessionOf(life, r.GetSession()), e
+}
+
+// creation is the body of a request for a session.
+type creation struct {
+	Name, Node, Behavior, TTL string
+	LockDelay                 any // a duration, or a number
+	Checks, NodeChecks        []string
+	ServiceChecks             []any
+}
+
+// delay returns the lock delay. As with Consul, a number is nanoseconds, or seconds if it is below 1000.
+func (q *creation) delay() (time.Duration, *api.Error) {
+	var d time.Duration
+	var err error
+	switch v := q.LockDelay.(type) {
+	case nil:
+		return usualDelay, nil
+	case string:
+		d, err = time.ParseDuration(v)
+	case float64:
+		d = time.Duration(min(max(v, -1), float64(maxDelay)))
+	default:
+		d = -1
+	}
+	if err != nil || d < 0 {
+		return 0, door.Invalid("Invalid LockDelay %.32q: a duration such as \"15s\" is needed", fmt.Sprint(q.LockDelay))
+	}
+	if d < 1000 {
+		d *= time.Second
+	}
+	return min(d, maxDelay), nil
+}
+
+// lasts returns the TTL in the cell. It is twice the one that is asked for, as with Consul, whose clients count on that.
+func (q *creation) lasts() (time.Duration, *api.Error) {
+	ttl, err := time.ParseDuration(cmp.Or(q.TTL, "0s"))
+	switch {
+	case err == nil && ttl == 0:
+		return maxTTL, nil
+	case err != nil || ttl < minTTL || ttl > maxTTL:
+		return 0, door.Invalid("Invalid Session TTL %.32q: %v to %v are allowed", q.TTL, minTTL, maxTTL)
+	}
+	return min(2*ttl, maxTTL), nil
+}
+
+func (c *call) create(ctx context.Context) (any, *api.Error) {
+	body, e := c.body(maxSessionBody)
+	if e != nil {
+		return nil, e
+	}
+	var q creation
+	if err := json.Unmarshal(body, &q); err != nil && len(bytes.TrimSpace(body)) > 0 {
+		return nil, door.Invalid("Request decode failed: %v", err)
+	}
+	delay, e := q.delay()
+	lasts, e2 := q.lasts()
+	switch q.Behavior = cmp.Or(q.Behavior, "release"); {
+	case e != nil || e2 != nil:
+		return nil, cmp.Or(e, e2)
+	case q.Behavior != "release" && q.Behavior != "delete":
+		return nil, door.Invalid("Invalid Behavior setting %.32q: release and delete are allowed", q.Behavior)
+	case len(q.ServiceChecks) > 0 || slices.ContainsFunc(append(q.Checks, q.NodeChecks...), func(id string) bool { return id != "serfHealth" }):
+		return nil, door.Invalid("a session with health checks: service discovery is not served: give it a TTL, and renew it")
+	}
+	life, e := c.life(ctx)
+	if e != nil {
+		return nil, e
+	}
+	labels := c.Labels(kind)
+	labels["lock-delay"], labels["behavior"] = delay.String(), q.Behavior
+	for name, text := range map[string]string{"name": q.Name, "node": q.Node, "ttl": q.TTL} {
+		if text != "" {
+			labels[name] = door.Label(text, 256)
+		}
+	}
+	id, e := c.Open(ctx, &api.OpenSessionRequest{TtlMs: uint64(lasts.Milliseconds()), Labels: labels})
+	return struct{ ID string }{uuid(life, id)}, e
+}
+
+func (c *call) renew(ctx context.Context) (any, *api.Error) {
+	s, e := c.find(ctx, c.request.PathValue("id"))
+	if s != nil {
+		var r *api.KeepAliveResponse
+		r, e = door.Insist[*api.KeepAliveResponse](ctx, c.Client, &api.KeepAliveRequest{Sessions: []*api.KeepAlive{{Session: s.id, Number: c.front.numbers.Add(1)}}})
+		if len(r.GetAlive()) == 1 {
+			return []*session{s}, nil
+		}
+	}
+	return missing(fmt.Sprintf("Session id '%.64s' not found", c.request.PathValue("id"))), e
+}
+
+// destroy closes a session of the client's identity, and ends that of another as an operator does.
+func (c *call) destroy(ctx context.Context) (any, *api.Error) {
+	s, e := c.find(ctx, c.request.PathValue("id"))
+	if s == nil {
+		return true, e
+	}
+	if e = c.Close(ctx, s.id); e.GetCode() == api.Code_SESSION_NOT_FOUND && e.GetDefinite() {
+		_, e = door.Insist[*api.EndSessionResponse](ctx, c.Client, &api.EndSessionRequest{Session: s.id, Reason: "destroyed by a client of Consul"})
+	}
+	if e.GetCode() != api.Code_SESSION_NOT_FOUND {
+		return true, e
+	}
+	if s, e = c.find(ctx, s.ID); s != nil {
+		return nil, door.Refusal(api.Code_PERMISSION_DENIED, "session %s is another identity's: ending it needs the right to break its sessions", s.ID)
+	}
+	return true, e
+}
+
+func (c *call) info(ctx context.Context) (any, *api.Error) {
+	return c.polled(ctx, func() (list []*session, e *api.Error) {
+		s, e := c.find(ctx, c.request.PathValue("id"))
+		if list = []*session{}; s != nil {
+			list = append(list, s)
+		}
+		return list, e
+	})
+}
+
+func (c *call) list(ctx context.Context) (any, *api.Error) {
+	life, e := c.life(ctx)
+	if e != nil {
+		return nil, e
+	}
+	return c.polled(ctx, func() ([]*session, *api.Error) {
+		list := []*session{}
+		for q := (&api.ListSessionsRequest{}); len(list) <= maxListed; {
+			page, e := door.Insist[*api.ListSessionsResponse](ctx, c.Client, q)
+			for _, info := range page.GetSessions() {
+				if s := sessionOf(life, info); s != nil {
+					list = append(list, s)
+				}
+				q.After = info.GetId()
+			}
+			if !page.GetMore() {
+				return list, e
+			}
+		}
+		return nil, door.Refusal(api.Code_LIMIT_REACHED, "more than %d sessions, which is the limit of a list: use conch sessions ls", maxListed)
+	})
+}
+
+// polled answers a read of sessions. The cell has no watch for them, so one with an index is answered after a second,
+// changed or not, which Consul's clients allow for.
+func (c *call) polled(ctx context.Context, read func() ([]*session, *api.Error)) (any, *api.Error) {
+	index, wait, e := c.blocking()
+	if e != nil {
+		return nil, e
+	}
+	if index != 0 {
+		door.Sleep(ctx, min(wait, time.Second))
+	}
+	list, e := read()
+	c.index = c.Local.Place().Revision
+	return list, e
+}
