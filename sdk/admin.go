@@ -82,7 +82,10 @@ func (c *Client) CheckToken(ctx context.Context, name string, token Token) (Toke
 		return TokenCheck{}, err
 	}
 	r := resp.GetCheckToken()
-	return TokenCheck{Current: r.GetCurrent(), CurrentToken: Token(r.GetCurrentToken()), Revision: r.GetRevision()}, nil
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	kept, stands := c.sessions.blockOf(name, token) // the cell accepts each token of a block
+	return TokenCheck{Current: r.GetCurrent() && (kept == nil || stands), CurrentToken: Token(r.GetCurrentToken()), Revision: r.GetRevision()}, nil
 }
 
 // Sessions lists the sessions that SessionPages yields.

@@ -18,13 +18,14 @@ type claim struct {
 	req   *api.Request
 	seq   uint64
 
-	unkept  error         // the cell ignores its bounds, so it is being withdrawn
-	early   time.Duration // since when the cell has refused its bounds; 0: it has not
-	call    *call         // awaits the first answer; nil when it is queued in the cell
-	decided bool
-	done    chan struct{} // closed when it is decided
-	grant   *grant        // granted
-	err     error         // not granted
+	unkept   error         // the cell ignores its bounds or Or, so it is being withdrawn
+	early    time.Duration // since when the cell has refused its bounds; 0: it has not
+	call     *call         // awaits the first answer; nil when it is queued in the cell
+	decided  bool
+	recalled bool          // its lock may not be kept
+	done     chan struct{} // closed when it is decided
+	grant    *grant        // granted
+	err      error         // not granted
 }
 
 // name is the lock or election; of several locks, the first one.
@@ -87,7 +88,7 @@ func (cl *claim) answered(resp *api.Response, err error) {
 	if cl.req.GetCampaign() != nil {
 		r = resp.GetCampaign()
 	}
-	if !cl.decided && cl.unbounded(r) {
+	if !cl.decided && (cl.unbounded(r) || cl.unchosen(r)) {
 		return
 	}
 	switch r.GetState() {
@@ -104,7 +105,7 @@ func (cl *claim) answered(resp *api.Response, err error) {
 
 // granted makes the grant.
 func (cl *claim) granted(r outcome) {
-	if cl.decided || cl.unkept != nil {
+	if cl.decided || cl.unkept != nil || cl.unchosen(r) {
 		return
 	}
 	cl.decide()
@@ -113,6 +114,21 @@ func (cl *claim) granted(r outcome) {
 	// the claims of the session.
 	cl.s.claims.review(cl)
 	close(cl.done)
+}
+
+// unchosen withdraws a claim with Or that the cell takes for one of all its locks, and reports whether it did: the node runs an
+// older version.
+func (cl *claim) unchosen(r outcome) bool {
+	a, _ := r.(*api.AcquireResponse)
+	if !cl.req.GetAcquire().GetAny() || len(a.GetNames()) == 1 || a.GetAny() && a.GetState() == api.ClaimState_CLAIM_QUEUED {
+		return false
+	}
+	if cl.unkept == nil {
+		cl.unkept = &Error{Op: cl.op, Name: cl.name(), Code: CodeNotEnabled, Definite: true,
+			Message: "the node that was asked runs a version that cannot grant one of several locks: upgrade it, or ask another node"}
+		cl.withdraw()
+	}
+	return true
 }
 
 // refuse ends the claim without a grant.

@@ -34,13 +34,16 @@ type queue struct {
 // call cost nothing.
 //
 // If the cell cannot report it, the channel is closed and Contention has the error. Later calls
-// return nil, so that a loop does not spin.
+// return nil, so that a loop does not spin. A lock whose holder has asked is not kept ([KeepFor]).
 func (g *grant) Contended() <-chan struct{} {
 	if g.outer != nil {
 		return g.outer.Contended()
 	}
 	g.session.all.mu.Lock()
 	defer g.session.all.mu.Unlock()
+	if g.stopKeeping(); g.within != nil { // so that calls of the same session wait in the cell, too
+		g = g.within.grant
+	}
 	if g.queue == nil {
 		g.queue = &queue{begun: make(chan struct{})}
 		g.askForQueue()
@@ -63,6 +66,9 @@ func (g *grant) Contention() (Contention, error) {
 	defer g.session.all.mu.Unlock()
 	if err := g.check(); err != nil {
 		return Contention{}, err
+	}
+	if g.within != nil {
+		g = g.within.grant
 	}
 	if g.queue == nil {
 		return Contention{}, nil
@@ -100,8 +106,12 @@ func (cs *claims) askForQueues() {
 
 // contended handles a change of a queue.
 func (cs *claims) contended(r *api.Contention) {
-	if cl := cs.bySequence[r.GetSequence()]; cl != nil && cl.grant != nil && cl.grant.queue != nil {
+	cl := cs.bySequence[r.GetSequence()]
+	if cl != nil && cl.grant != nil && cl.grant.queue != nil {
 		cl.grant.queue.learn(r)
+	}
+	if cl != nil && r.GetGiveBack() {
+		cl.recall()
 	}
 }
 

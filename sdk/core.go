@@ -24,7 +24,7 @@ const never = time.Duration(math.MaxInt64)
 //
 // One lock guards all of them, because an answer, an event or a lost connection
 // changes several at once. Unexported methods of calls, sessions, watches, conn, Session,
-// beats, claims, claim, grant and watch are called with it held, unless their comment says
+// beats, claims, claim, grant, keeps, turns, block and watch are called with it held, unless their comment says
 // "Locks mu".
 type core struct {
 	cfg    Config

@@ -46,11 +46,22 @@ func (c *Client) Do(ctx context.Context, name string, fn func(ctx context.Contex
 	}
 	// Deferred, so that a panic of fn releases the lock on its way.
 	defer func() { lock.giveUp(ctx, lock.Unlock, lock.EndDelay) }()
-	err = while(ctx, lock.grant, func(ctx context.Context, token Token) error { return fn(lock.in(ctx), token) })
+	err = while(ctx, lock.grant, func(ctx context.Context, token Token) error {
+		return fn(lock.in(context.WithValue(ctx, lockKey{}, lock)), token)
+	})
 	if lost := lock.Err(); lost != nil && !errors.Is(err, lost) {
 		return errors.Join(lost, err)
 	}
 	return err
+}
+
+type lockKey struct{}
+
+// HeldLock finds the lock in the context that [Client.Do] hands to its function, or in one that descends from it: to learn which
+// one [Or] got, to proclaim a value, or to read how the predecessor ended.
+func HeldLock(ctx context.Context) (l *Lock, ok bool) {
+	l, ok = ctx.Value(lockKey{}).(*Lock)
+	return l, ok
 }
 
 // while runs fn with a context that ends with ctx, and with the grant.

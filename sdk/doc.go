@@ -41,7 +41,9 @@
 //  3. Take locks with [Session.Lock] and [Session.TryLock], pass [Lock.Token]
 //     to the resource, stop when [Lock.Done] is closed, and [Lock.Unlock].
 //
-// [Client.Do] does 2 and 3 around a function.
+// [Client.Do] does 2 and 3 around a function. [Or] takes the first free one of several
+// locks, [KeepFor] keeps a lock in the client between uses, and [Lock.Proclaim] leaves
+// a value for the next holder.
 //
 // # Elections
 //

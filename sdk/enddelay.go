@@ -14,18 +14,25 @@ import (
 // The delay stays if others have shared the lock and may still be running, and until all nodes of the cell support
 // this. ErrInvalid: the lock is still held. After the end of the session EndDelay returns the reason for that.
 func (l *Lock) EndDelay(ctx context.Context) error {
-	s := l.session
+	if l.othersMayRun() {
+		return nil
+	}
 	for _, name := range l.names {
-		err := l.endDelay(ctx, func(seq, acked uint64) *api.Request {
-			return &api.Request{Op: &api.Request_Release{Release: &api.ReleaseRequest{
-				Cell: s.all.cfg.Cell, Session: uint64(s.id), Sequence: seq, Acked: acked, Name: name, Token: uint64(l.token), Ended: true,
-			}}}
-		})
+		err := l.endDelay(ctx, l.session.releaseOf(name, l.token, true))
 		if err != nil && !errors.Is(err, ErrNotHolder) {
 			return err
 		}
 	}
 	return nil
+}
+
+// othersMayRun notes that a lost tenure of a kept lock has stopped, and reports whether other readers of its grant have not.
+// Locks mu.
+func (l *Lock) othersMayRun() bool {
+	c := l.session.all
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return l.within != nil && l.check() != nil && l.release == nil && !l.within.stopped(l.grant, false)
 }
 
 // EndDelay is [Lock.EndDelay] for a lost leadership and its delay ([WithElectionDelay]). If no candidate waits, the delay ends

@@ -76,7 +76,8 @@ var (
 	// ErrHeld: a try found the lock taken, or the election led.
 	ErrHeld = errors.New("the lock is held")
 	// ErrDeadlock: the claim could never be granted while its caller keeps what it
-	// holds. Nothing happened. Release that first, or pass [Reentrant].
+	// holds, directly or through other callers ([Error.Circle]). Nothing happened. Release
+	// that first, or pass [Reentrant].
 	ErrDeadlock = errors.New("the claim would wait for its own caller")
 	// ErrWaitTimedOut: the wait given with [WithWait] ran out.
 	ErrWaitTimedOut = errors.New("the wait for the lock ran out")
@@ -204,9 +205,21 @@ type Error struct {
 	// Revision is the one to resume at (ErrLagging), the oldest one kept
 	// (ErrCompacted) or the current one (ErrFutureRevision).
 	Revision uint64 `json:"-"`
+	// Circle has the steps of a deadlock that the cell has found, from a lock of the claim to one that its caller holds. Of more than 8
+	// it has the first 7 and the last.
+	Circle []CircleStep `json:"circle,omitempty"`
 
 	// cause is what errors.Is and errors.As also find.
 	cause error
+}
+
+// CircleStep is a lock in a deadlock, with the session that is in the way there. It is zero for a lock that the client may not read.
+type CircleStep struct {
+	Name    string            `json:"name"`
+	Session SessionID         `json:"session"`
+	Labels  map[string]string `json:"labels"`
+	Awaits  bool              `json:"awaits,omitempty"` // the session does not hold the lock, but is ahead in its queue
+	Own     bool              `json:"own,omitempty"`    // the caller holds the lock itself
 }
 
 // Error has the operation, its object, the reason, and the holder of the lock.
@@ -298,6 +311,9 @@ func fromWire(op, name string, e *api.Error) *Error {
 	}
 	if out.Code == CodeInvalidArgument && strings.HasSuffix(out.Message, releasedUnknown) {
 		out.Code, out.Message = CodeNotEnabled, "the node that was asked runs the first release, which does not know this request: upgrade it, or ask another node"
+	}
+	for _, x := range e.GetCircle() {
+		out.Circle = append(out.Circle, CircleStep{Name: x.GetName(), Session: SessionID(x.GetSession()), Labels: labelsOf(x.GetLabels()), Awaits: x.GetAwaits(), Own: x.GetOwn()})
 	}
 	if ms := e.GetSinceUnixMs(); ms != 0 {
 		out.Since = time.UnixMilli(ms)

@@ -76,6 +76,8 @@ type fakeClaim struct {
 	stands       *api.CampaignRequest // a candidacy
 	leads        *api.CampaignResponse
 	bounds       bounds // for how long it is held; the fake confirms them, and ends nothing
+	asked        *api.AcquireRequest
+	tokens       uint64 // of its block
 	granted      bool
 	token        uint64
 	revision     uint64
@@ -413,7 +415,7 @@ func (f *fakeCell) do(st *fakeStream, r *api.Request) *api.Response {
 		f.applied["release"]++
 		return f.once(q.GetSession(), q.GetSequence(), q.GetAcked(), func() *api.Response {
 			for _, c := range f.claims {
-				if c.session == q.GetSession() && c.granted && c.token == q.GetToken() {
+				if c.session == q.GetSession() && c.granted && q.GetToken()-c.token < max(1, c.tokens) {
 					f.drop(c)
 					return &api.Response{Result: &api.Response_Release{Release: &api.ReleaseResponse{Revision: f.revision}}}
 				}
@@ -539,11 +541,24 @@ func (f *fakeCell) find(session, seq uint64) *fakeClaim {
 
 func (f *fakeCell) acquire(a *api.AcquireRequest) *api.Response {
 	f.applied["acquire"]++
-	c := &fakeClaim{session: a.GetSession(), seq: a.GetSequence(), items: a.GetItems(), bounds: a}
+	c := &fakeClaim{session: a.GetSession(), seq: a.GetSequence(), items: a.GetItems(), bounds: a, asked: a}
 	if e := f.claim(c, a.GetTry(), a.GetWaitMs()); e != nil {
 		return &api.Response{Error: e}
 	}
+	for _, o := range f.claims {
+		if o.tokens > 0 && !c.granted && conflict(o, c) {
+			f.recall(o)
+		}
+	}
 	return &api.Response{Result: &api.Response_Acquire{Acquire: f.state(c)}}
+}
+
+// fakeBlock is how many tokens each claim with keep gets while no other one waits.
+const fakeBlock = 8
+
+// recall tells a session to give a kept lock back.
+func (f *fakeCell) recall(c *fakeClaim) {
+	f.sessions[c.session].stream.send(&api.Response{Result: &api.Response_Contention{Contention: &api.Contention{Session: c.session, Sequence: c.seq, GiveBack: true}}})
 }
 
 // claim queues a claim or candidacy and grants it if that is possible.
@@ -595,6 +610,9 @@ func (f *fakeCell) grant(tell bool) {
 		f.revision++
 		f.token++
 		c.granted, c.token, c.revision = true, f.token, f.revision
+		if c.asked.GetKeep() && !f.released && !slices.ContainsFunc(f.claims[i+1:], func(o *fakeClaim) bool { return conflict(o, c) }) {
+			c.tokens, f.token = fakeBlock, f.token+fakeBlock-1
+		}
 		if c.timer != nil {
 			c.timer.Stop()
 		}
@@ -611,7 +629,10 @@ func (f *fakeCell) grant(tell bool) {
 }
 
 func (f *fakeCell) state(c *fakeClaim) *api.AcquireResponse {
-	out := &api.AcquireResponse{Session: c.session, Sequence: c.seq, State: api.ClaimState_CLAIM_QUEUED, Revision: f.revision, Position: 1}
+	out := &api.AcquireResponse{Session: c.session, Sequence: c.seq, State: api.ClaimState_CLAIM_QUEUED, Revision: f.revision, Position: 1, Tokens: uint32(c.tokens)}
+	for _, it := range c.items { // it knows no Or
+		out.Names = append(out.Names, it.GetName())
+	}
 	if !f.released {
 		out.AtLeastMs, out.AtMostMs = c.bounds.GetAtLeastMs(), c.bounds.GetAtMostMs()
 	}

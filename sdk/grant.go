@@ -2,6 +2,7 @@ package sdk
 
 import (
 	"context"
+	"math"
 	"time"
 
 	"github.com/conch-lock/conch/api"
@@ -24,12 +25,15 @@ type grant struct {
 	done        chan struct{}
 	ctx         context.Context
 	cancel      context.CancelCauseFunc
-	outer       *grant // that it was entered under, and ends with; nil: it is the cell's own grant
+	outer       *grant // that it was entered under, and ends with; nil: it is no Reentrant one
+	within      *block // of which it is a tenure; nil: it is the cell's own grant
+	tokens      int    // of the block that the cell has granted; 0: only token
 
 	// Guarded by core.mu.
 	err     error    // why it has ended; nil while it stands
 	release *release // begun by its user
 	queue   *queue   // of those that wait for it; nil: its user has not asked
+	block   *block   // that gives its tokens to tenures
 	leaving int      // hand-overs by its user that are under way
 }
 
@@ -39,14 +43,21 @@ type release struct {
 	err  error // valid once done is closed
 }
 
+func (r *release) finish(err error) {
+	r.err = err
+	close(r.done)
+}
+
 // Predecessor describes how the last holder of a lock, or the last leader of an
 // election, ended, so that its successor knows whether to clean up after it.
 type Predecessor struct {
 	Token   Token     `json:"token"`
 	Session SessionID `json:"session"`
 	Ended   EndReason `json:"ended"` // empty: there is none that is known
-	// Value is the last one that a leader proclaimed. Locks have none.
+	// Value is the last one that it proclaimed.
 	Value Value `json:"value"`
+	// LastToken is not 0 if it kept the lock ([KeepFor]): its tenures had tokens from Token up to this one at most.
+	LastToken Token `json:"last_token,omitempty"`
 	// Reason and By are the reason and the name that an operator gave for ending it.
 	Reason string `json:"reason,omitempty"`
 	By     string `json:"by,omitempty"`
@@ -71,7 +82,13 @@ func newGrant(cl *claim, r outcome) *grant {
 	if l, ok := r.(*api.CampaignResponse); ok {
 		g.term, g.delay = l.GetTerm(), millis(l.GetLockDelayMs())
 	} else {
-		g.delay = millis(cl.req.GetAcquire().GetLockDelayMs())
+		asked, a := cl.req.GetAcquire(), r.(*api.AcquireResponse)
+		if g.delay = millis(asked.GetLockDelayMs()); asked.GetAny() {
+			g.names = a.GetNames()
+		}
+		if asked.GetKeep() {
+			g.tokens = int(min(a.GetTokens(), math.MaxInt32))
+		}
 	}
 	g.ctx, g.cancel = context.WithCancelCause(context.Background())
 	s := cl.s
@@ -85,11 +102,11 @@ func newGrant(cl *claim, r outcome) *grant {
 func predecessorOf(p *api.Predecessor) Predecessor {
 	return Predecessor{
 		Token: Token(p.GetToken()), Session: SessionID(p.GetSession()),
-		Ended: endReasonOf(p.GetEnded()), Value: p.GetValue(), Reason: p.GetReason(), By: p.GetBy(),
+		Ended: endReasonOf(p.GetEnded()), Value: p.GetValue(), Reason: p.GetReason(), By: p.GetBy(), LastToken: Token(p.GetLastToken()),
 	}
 }
 
-// Name is the name of the lock or election; of several locks, the first one.
+// Name is the name of the lock or election; with [And] the first one, and with [Or] the one that was granted.
 func (g *grant) Name() string { return g.names[0] }
 
 // Token is the fencing token of the grant. Pass it to the resource with every write:
@@ -102,7 +119,7 @@ func (g *grant) Session() *Session { return g.session }
 // Revision is the revision of the grant.
 func (g *grant) Revision() uint64 { return g.revision }
 
-// Since is when it was granted, on the clock of the cell's leader.
+// Since is when it was granted, on the clock of the cell's leader, or on this machine's if the client has granted it ([KeepFor]).
 func (g *grant) Since() time.Time { return g.since }
 
 // Predecessor describes how the last holder or leader ended.
@@ -172,15 +189,21 @@ func (g *grant) giveBack(ctx context.Context, op string, reason error, ask func(
 		r = &release{done: make(chan struct{})}
 		g.release = r
 		g.end(reason)
-		if g.outer != nil {
-			close(r.done)
+		var ca *call
+		switch {
+		case g.within != nil:
+			if ca = g.within.leave(g, r); ca != nil {
+				g.within.turns.advance()
+			}
+		case g.outer == nil:
+			ca = s.next(op, g.Name(), ask, func(_ *api.Response, err error) { r.finish(err) })
+		}
+		if ca == nil {
+			r.finish(nil)
 			c.mu.Unlock()
 			return nil
 		}
-		c.calls.sendOff(s.next(op, g.Name(), ask, func(_ *api.Response, err error) {
-			r.err = err
-			close(r.done)
-		}))
+		c.calls.sendOff(ca)
 	}
 	select {
 	case <-r.done:
@@ -201,12 +224,15 @@ func (g *grant) end(err error) {
 		return
 	}
 	g.err = err
-	if g.outer == nil {
+	if g.outer == nil && g.block == nil {
 		g.session.claims.held--
-		delete(g.session.claims.bySequence, g.seq)
 	}
+	delete(g.session.claims.bySequence, g.seq) // only grants of the cell have one
 	close(g.done)
 	g.cancel(err)
+	if g.block != nil {
+		g.block.over(err)
+	}
 }
 
 // ended ends a grant for the reason that the cell gives. CodeClaimCancelled: ResignAs

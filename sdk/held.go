@@ -68,29 +68,79 @@ func endsWith(ctx context.Context, ended <-chan struct{}) bool {
 // again handles a claim of a caller that holds one of its locks already. It enters the lock again if that is asked for and
 // possible, and refuses a claim that would wait for its own caller. Without a lock and an error, the claim is one like
 // others. Locks mu.
-func (s *Session) again(ctx context.Context, op string, req *api.AcquireRequest, reentrant bool) (*Lock, error) {
-	all := holdingOf(ctx)
-	for _, it := range req.GetItems() {
-		permits := uint32(0)
+func (s *Session) again(all *holding, op string, req *api.AcquireRequest, reentrant bool) (*Lock, error) {
+	var refusal error
+	excluded := 0
+	for i, it := range req.GetItems() {
+		permits, needed := uint32(0), req.GetItems()
+		if req.GetAny() {
+			needed = needed[i : i+1]
+		}
 		for h := all; h != nil; h = h.outer {
 			if h.session.all != s.all || !slices.Contains(h.names, it.GetName()) || h.Err() != nil {
 				continue
 			}
-			if reentrant && h.covers(req.GetItems()) {
+			if reentrant && h.covers(needed) {
 				return h.enter(op)
 			}
 			if h.item.GetMode() == api.Mode_PERMITS {
 				permits += h.item.GetPermits()
 			}
 			if why := h.excludes(it, permits); why != "" && !req.GetTry() {
-				return nil, &Error{Op: op, Name: it.GetName(), Code: CodeDeadlock, Definite: true, Holder: h.session.id, Token: h.token, Message: why}
+				refusal = &Error{Op: op, Name: it.GetName(), Code: CodeDeadlock, Definite: true, Holder: h.session.id, Token: h.token, Message: why}
+				excluded++
+				break
 			}
+		}
+		if excluded > 0 && !req.GetAny() || excluded == len(req.GetItems()) {
+			return nil, refusal
 		}
 	}
 	return nil, nil
 }
 
-// covers reports whether whoever holds the lock has all that a claim asks for.
+// maxUnder is how many grants of its caller a claim can name.
+const maxUnder = 64
+
+// Under names grants of other processes that stay held for as long as this claim waits, such as that of a parent which waits for
+// this process. The claim fails with ErrDeadlock if it would wait for one of them, directly or through other callers. The locks of
+// this process are known from the context, see [Reentrant].
+//
+// The tokens must be of the same cell, and of locks without [KeepFor]. Those of grants that have ended have no effect. Of more than
+// 64 the last ones count.
+func Under(tokens ...Token) LockOption {
+	return lockOption(func(o *lockOptions) { o.under = append(o.under, tokens...) })
+}
+
+// tokens returns those by which the cell knows the grants of a caller: the ones of client c, the innermost first, and others.
+func (h *holding) tokens(c *sessions, others []Token) (under []uint64) {
+	for ; h != nil; h = h.outer {
+		switch {
+		case h.session.all != c:
+		case h.within != nil:
+			under = append(under, uint64(h.within.grant.token))
+		default:
+			under = append(under, uint64(h.token))
+		}
+	}
+	for _, t := range slices.Backward(others) {
+		under = append(under, uint64(t))
+	}
+	return under[:min(len(under), maxUnder)]
+}
+
+// nest counts a claim that waits under the kept locks of its caller. Locks mu.
+func (h *holding) nest(by int) {
+	for ; h != nil; h = h.outer {
+		if h.within != nil {
+			h.session.all.mu.Lock()
+			h.within.nested += by
+			h.session.all.mu.Unlock()
+		}
+	}
+}
+
+// covers reports whether the holder of the lock has all that a claim asks for.
 func (h *holding) covers(items []*api.ClaimItem) bool {
 	for _, it := range items {
 		enough := h.item.GetMode() == api.Mode_EXCLUSIVE || h.item.GetMode() == it.GetMode() &&

@@ -67,11 +67,11 @@ func (cl *claim) bounds() bounds {
 // rising is how long a new cell may take to reach its newest level.
 const rising = time.Second
 
-// tooEarly sends a claim with bounds again after a pause if the cell does not support them
+// tooEarly sends a claim with bounds or Or again after a pause if the cell does not support them
 // yet, and reports whether it did: a new cell supports them within a second.
 func (cl *claim) tooEarly(err error) bool {
 	now, refused := cl.s.all.cfg.Now(), (*Error)(nil)
-	if asked := cl.bounds(); cl.decided || asked.GetAtLeastMs()+asked.GetAtMostMs() == 0 || !errors.As(err, &refused) || refused.Code != CodeNotEnabled {
+	if asked := cl.bounds(); cl.decided || asked.GetAtLeastMs()+asked.GetAtMostMs() == 0 && !cl.req.GetAcquire().GetAny() || !errors.As(err, &refused) || refused.Code != CodeNotEnabled {
 		return false
 	}
 	if cl.early == 0 {

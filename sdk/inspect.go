@@ -74,6 +74,23 @@ type Holder struct {
 	// Identity opened the session, and the client cannot choose it, as it does the labels. It is empty
 	// if rights were off then, or if you may not see the sessions of that identity.
 	Identity string `json:"identity,omitempty"`
+	// Kept: its client may be keeping the lock without using it, see [KeepFor].
+	Kept bool `json:"kept,omitempty"`
+	// Value is the last one that it has proclaimed.
+	Value Value `json:"value,omitempty"`
+	// Waits is what it waits for itself: up to 3 claims, of up to 16 holders. Only ShowLock knows it.
+	Waits []HolderWait `json:"waits,omitempty"`
+}
+
+// HolderWait is a claim that the holder of a lock waits for.
+type HolderWait struct {
+	// Names are its locks; an empty one is a lock that you may not read. Any: it waits for one of them, see [Or].
+	Names   []string  `json:"names"`
+	Any     bool      `json:"any,omitempty"`
+	Session SessionID `json:"session"`
+	Since   time.Time `json:"since"`
+	// Under: its caller keeps the lock until the claim is granted. Otherwise it is only known to be of the same session.
+	Under bool `json:"under"`
 }
 
 // Waiter is one claim in the queue of a lock.
@@ -107,6 +124,9 @@ type Tenure struct {
 	By     string `json:"by,omitempty"`
 	// Identity opened the session, see [Holder]. It is kept when the session is over.
 	Identity string `json:"identity,omitempty"`
+	// LastToken and Value are those of [Predecessor].
+	LastToken Token `json:"last_token,omitempty"`
+	Value     Value `json:"value,omitempty"`
 }
 
 // History is the recorded tenures of a lock, oldest first.
@@ -336,7 +356,7 @@ func lockInfoOf(l *api.LockInfo, now time.Time) LockInfo {
 		out.Holders = append(out.Holders, Holder{
 			Session: SessionID(h.GetSession()), Token: Token(h.GetToken()), Since: time.UnixMilli(h.GetSinceUnixMs()),
 			SinceRevision: h.GetSinceRevision(), Labels: labelsOf(h.GetLabels()), Permits: int(h.GetPermits()),
-			Until: after(now, h.GetAtMostMs()), Identity: h.GetIdentity(),
+			Until: after(now, h.GetAtMostMs()), Identity: h.GetIdentity(), Kept: h.GetKept(), Value: h.GetValue(), Waits: waitsOf(h),
 		})
 	}
 	for _, w := range l.GetWaiters() {
@@ -350,12 +370,20 @@ func lockInfoOf(l *api.LockInfo, now time.Time) LockInfo {
 	return out
 }
 
+func waitsOf(h *api.LockHolder) (l []HolderWait) {
+	for _, w := range h.GetWaits() {
+		l = append(l, HolderWait{Names: w.GetNames(), Any: w.GetAny(), Session: SessionID(w.GetSession()), Since: time.UnixMilli(w.GetSinceUnixMs()), Under: w.GetUnder()})
+	}
+	return l
+}
+
 func tenureOf(t *api.LockTenure) Tenure {
 	return Tenure{
 		Name: t.GetName(), Token: Token(t.GetToken()), Session: SessionID(t.GetSession()), Labels: labelsOf(t.GetLabels()),
 		FromRevision: t.GetFromRevision(), ToRevision: t.GetToRevision(),
 		FromTime: time.UnixMilli(t.GetFromUnixMs()), ToTime: moment(t.GetToUnixMs()),
 		Ended: endReasonOf(t.GetEnded()), Reason: t.GetReason(), By: t.GetBy(), Identity: t.GetIdentity(),
+		LastToken: Token(t.GetLastToken()), Value: t.GetValue(),
 	}
 }
 

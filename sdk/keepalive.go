@@ -146,7 +146,7 @@ func (s *Session) tend(now time.Duration) time.Duration {
 	if s.err != nil {
 		return never
 	}
-	b, next := &s.beats, min(s.claims.endLimited(now), s.stallsAt())
+	b, next := &s.beats, min(s.claims.endLimited(now), s.keeps.expire(now), s.stallsAt())
 	if b.proven {
 		next = min(next, b.acked+s.safe)
 	}
@@ -259,6 +259,7 @@ func (s *Session) confirmed(l *conn) {
 			s.all.calls.send(ca)
 		}
 	}
+	s.keeps.recallAll()
 	s.claims.resend()
 	s.claims.askForQueues()
 }

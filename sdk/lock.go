@@ -26,7 +26,8 @@ type Lock struct {
 // Claims of one session are independent: a second claim of a lock that the
 // session holds waits behind the first. If the context shows that the caller holds the
 // lock itself, the claim could never be granted, and fails at once with ErrDeadlock;
-// see [Reentrant].
+// see [Reentrant]. So does a claim that would close a circle of callers that wait for each
+// other's locks.
 func (s *Session) Lock(ctx context.Context, name string, opts ...LockOption) (*Lock, error) {
 	return s.acquire(ctx, "lock", name, lockOptions{}, opts)
 }
@@ -46,39 +47,67 @@ func (s *Session) acquire(ctx context.Context, op, name string, o lockOptions, o
 	if err != nil {
 		return nil, err
 	}
-	if l, err := s.again(ctx, op, req, o.reentrant); l != nil || err != nil {
+	outer := holdingOf(ctx)
+	if l, err := s.again(outer, op, req, o.reentrant); l != nil || err != nil {
 		return l, err
 	}
-	req.Labels = s.labelled(req.Labels)
-	cl := &claim{s: s, op: op, names: o.all(name), req: &api.Request{Op: &api.Request_Acquire{Acquire: req}}}
-	g, err := cl.await(ctx, func(seq, acked uint64) {
-		req.Cell, req.Session, req.Sequence, req.Acked = s.all.cfg.Cell, uint64(s.id), seq, acked
-	})
+	if req.Labels = s.labelled(req.Labels); !req.Try {
+		req.Under = outer.tokens(s.all, o.under)
+	}
+	var g *grant
+	if o.keepFor > 0 {
+		g, err = s.keeping(ctx, &turn{op: op, req: req, keepFor: o.keepFor}, outer)
+	} else {
+		g, err = s.newClaim(op, req).send(ctx, outer)
+	}
 	if err != nil {
 		return nil, err
 	}
 	return &Lock{g, req.Items[0]}, nil
 }
 
+func (s *Session) newClaim(op string, req *api.AcquireRequest) *claim {
+	cl := &claim{s: s, op: op, names: make([]string, len(req.Items)), req: &api.Request{Op: &api.Request_Acquire{Acquire: req}}}
+	for i, it := range req.Items {
+		cl.names[i] = it.GetName()
+	}
+	return cl
+}
+
+// send is await for a claim of locks, whose caller holds outer. Locks mu.
+func (cl *claim) send(ctx context.Context, outer *holding) (*grant, error) {
+	s, req := cl.s, cl.req.GetAcquire()
+	outer.nest(1)
+	defer outer.nest(-1)
+	return cl.await(ctx, func(seq, acked uint64) {
+		req.Cell, req.Session, req.Sequence, req.Acked = s.all.cfg.Cell, uint64(s.id), seq, acked
+	})
+}
+
 // Context is cancelled when the lock is released or lost, with the error of Err as its cause. It
 // does not descend from the context of the call that claimed it.
 func (l *Lock) Context() context.Context { return l.in(l.ctx) }
 
-// Names are the names of all locks of the claim.
+// Names are the names of all locks of the claim; with [Or], the one that was granted.
 func (l *Lock) Names() []string { return slices.Clone(l.names) }
 
 // Unlock releases the lock. It counts as released for its user at once, and
 // Unlock returns when the cell has acknowledged that. When ctx ends first, the
 // request goes on in the background until it is acknowledged or the session is
 // over; calling Unlock again waits on for the same request. A lock that was
-// lost before is reported with the reason for which it was lost.
+// lost before is reported with the reason for which it was lost. If the session
+// keeps the lock ([KeepFor]), Unlock returns at once.
 func (l *Lock) Unlock(ctx context.Context) error {
-	s := l.session
-	return l.giveBack(ctx, "unlock", ErrReleased, func(seq, acked uint64) *api.Request {
+	return l.giveBack(ctx, "unlock", ErrReleased, l.session.releaseOf(l.Name(), l.token, false))
+}
+
+// releaseOf makes the request that releases a lock. With ended it ends the lock delay if the lock was lost.
+func (s *Session) releaseOf(name string, token Token, ended bool) func(seq, acked uint64) *api.Request {
+	return func(seq, acked uint64) *api.Request {
 		return &api.Request{Op: &api.Request_Release{Release: &api.ReleaseRequest{
-			Cell: s.all.cfg.Cell, Session: uint64(s.id), Sequence: seq, Acked: acked, Name: l.Name(), Token: uint64(l.token),
+			Cell: s.all.cfg.Cell, Session: uint64(s.id), Sequence: seq, Acked: acked, Name: name, Token: uint64(token), Ended: ended,
 		}}}
-	})
+	}
 }
 
 // LockOption changes how a lock is claimed.
@@ -111,7 +140,8 @@ func (d waitOption) campaign(o *campaignOptions) { o.waits = waits{time.Duration
 func (w waits) try() bool { return w.waitSet && w.wait == 0 }
 
 type lockOptions struct {
-	names    []string
+	names    []string // of And
+	others   []string // of Or
 	mode     api.Mode
 	permits  int
 	capacity int
@@ -121,6 +151,8 @@ type lockOptions struct {
 	delay     time.Duration
 	labels    map[string]string
 	reentrant bool
+	under     []Token
+	keepFor   time.Duration
 }
 
 // WithWait bounds the wait in the queue of a lock or an election; the cell
@@ -143,6 +175,13 @@ func And(names ...string) LockOption {
 	return lockOption(func(o *lockOptions) { o.names = append(o.names, names...) })
 }
 
+// Or claims one of several locks, the first that is free: of those that are free at once, the first by name. [Lock.Name]
+// says which, and [HeldLock] finds the lock within [Client.Do]. With TryLock it skips the locks that are held, as SKIP LOCKED does
+// in SQL. At most 64 in all, and not with [And]. ErrNotEnabled: a node of the cell still runs a version without this option.
+func Or(names ...string) LockOption {
+	return lockOption(func(o *lockOptions) { o.others = append(o.others, names...) })
+}
+
 // WithLockDelay grants the lock to no other client for d, at most 1 h, when the grant
 // ends otherwise than by release.
 func WithLockDelay(d time.Duration) LockOption {
@@ -155,7 +194,9 @@ func WithLockLabels(labels map[string]string) LockOption {
 }
 
 // all is the names of all locks of the claim.
-func (o *lockOptions) all(name string) []string { return append([]string{name}, o.names...) }
+func (o *lockOptions) all(name string) []string {
+	return slices.Concat([]string{name}, o.names, o.others)
+}
 
 // request checks the options and returns the claim without its numbers.
 func (o *lockOptions) request(op, name string) (*api.AcquireRequest, error) {
@@ -182,6 +223,15 @@ func (o *lockOptions) request(op, name string) (*api.AcquireRequest, error) {
 	if o.atLeast > 0 && o.mode != api.Mode_EXCLUSIVE {
 		return nil, invalid(op, name, "held for at least %v: only exclusive locks can be", o.atLeast)
 	}
+	if len(o.names) > 0 && len(o.others) > 0 {
+		return nil, invalid(op, name, "And and Or in one claim: it is for all of its locks, or for one of them")
+	}
+	if o.keepFor < 0 || o.keepFor > MaxKeepFor {
+		return nil, invalid(op, name, "kept for %v: 0 to %v are allowed", o.keepFor, MaxKeepFor)
+	}
+	if o.keepFor > 0 && (len(names) > 1 || o.mode == api.Mode_PERMITS || o.hold != hold{}) {
+		return nil, invalid(op, name, "KeepFor is for one exclusive or shared lock: leave out And, Or, Permits, AtLeast and AtMost")
+	}
 	if err := o.hold.check(op, name); err != nil {
 		return nil, err
 	}
@@ -191,7 +241,7 @@ func (o *lockOptions) request(op, name string) (*api.AcquireRequest, error) {
 	req := &api.AcquireRequest{
 		Try: o.try || o.waits.try(), WaitMs: ceilMillis(o.wait),
 		LockDelayMs: ceilMillis(o.delay), Labels: o.labels,
-		AtLeastMs: ceilMillis(o.atLeast), AtMostMs: ceilMillis(o.atMost),
+		AtLeastMs: ceilMillis(o.atLeast), AtMostMs: ceilMillis(o.atMost), Any: len(o.others) > 0,
 	}
 	for _, n := range names {
 		req.Items = append(req.Items, &api.ClaimItem{

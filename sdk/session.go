@@ -80,6 +80,7 @@ type Session struct {
 	changed    chan struct{} // closed and replaced when state changes
 	beats      beats
 	claims     claims
+	keeps      keeps
 	sequences  sequences
 	calls      map[uint64]*call // unanswered ones by id
 	progress   time.Duration    // how long its owner may report none; 0: for ever

@@ -69,9 +69,10 @@ type sessions struct {
 
 	labels map[string]string // of each session, and with it of its claims
 	byID   map[SessionID]*Session
-	agenda agenda        // the same ones
-	opened uint64        // sessions so far
-	since  time.Duration // when the client began: slots of keep-alives are counted from then
+	agenda agenda              // the same ones
+	blocks map[string][]*block // of all sessions, by lock, until the cell has ended them
+	opened uint64              // sessions so far
+	since  time.Duration       // when the client began: slots of keep-alives are counted from then
 }
 
 // newSession is a session that is being opened.
@@ -200,6 +201,7 @@ func (c *sessions) add(ca *call, r *api.OpenSessionResponse) *Session {
 	}
 	s.claims = claims{s: s, bySequence: make(map[uint64]*claim)}
 	s.beats = beats{s: s, turn: c.opened, acked: ca.firstSent, proof: make(chan struct{})}
+	s.keeps.s = s
 	c.opened++
 	c.byID[s.id] = s
 	s.dueAt = s.beats.begin(c.cfg.Now())

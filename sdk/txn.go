@@ -112,13 +112,21 @@ type OpResult struct {
 func (c *Client) Txn(ctx context.Context, t Txn) (TxnResult, error) { return c.txn(ctx, "txn", "", t) }
 
 func (c *Client) txn(ctx context.Context, op, name string, t Txn) (TxnResult, error) {
-	req := t.request()
+	req := c.sessions.fenced(t)
 	req.Cell = c.cfg.Cell
 	resp, err := c.calls.do(ctx, op, name, &api.Request{Op: &api.Request_Txn{Txn: req}}, once)
 	if err != nil {
 		return TxnResult{}, err
 	}
 	return txnResultOf(resp.GetTxn()), nil
+}
+
+// fenced is the request of a transaction, with its compares of kept locks made strict. Locks mu.
+func (c *sessions) fenced(t Txn) *api.TxnRequest {
+	req := t.request()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.fence(req)
 }
 
 func (t Txn) request() *api.TxnRequest {
@@ -167,8 +175,8 @@ func (s *Session) Txn(ctx context.Context, t Txn) (TxnResult, error) { return s.
 
 // txn is Txn, with the name of the operation for errors. Locks mu.
 func (s *Session) txn(ctx context.Context, op, name string, t Txn) (TxnResult, error) {
+	req := s.all.fenced(t)
 	resp, err := s.command(ctx, op, shorten(name), s.check, func(seq, acked uint64) *api.Request {
-		req := t.request()
 		req.Cell, req.Session, req.Sequence, req.Acked = s.all.cfg.Cell, uint64(s.id), seq, acked
 		return &api.Request{Op: &api.Request_Txn{Txn: req}}
 	}, nil)

@@ -1,0 +1,310 @@
+package sdk_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/conchtest"
+	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/sdk"
+)
+
+// The tests of this file run the client against the real server.
+
+// cell is a cluster at the newest level.
+type cell struct {
+	*conchtest.Cluster
+	t   testing.TB
+	ctx context.Context
+}
+
+func newCell(t testing.TB, opts ...conchtest.Option) cell {
+	ctx, cancel := context.WithTimeout(t.Context(), surroundings.Patience)
+	t.Cleanup(cancel)
+	c := cell{conchtest.New(t, opts...), t, ctx}
+	client := c.Client()
+	c.until("level 4", func() bool {
+		s, err := client.Status(ctx)
+		return err == nil && s.Level >= 4
+	})
+	return c
+}
+
+func (c cell) until(what string, holds func() bool) {
+	c.t.Helper()
+	for !holds() {
+		select {
+		case <-time.After(2 * time.Millisecond):
+		case <-c.ctx.Done():
+			c.t.Fatalf("timed out waiting for %s", what)
+		}
+	}
+}
+
+func (c cell) must(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// session opens one of a client of its own.
+func (c cell) session(opts ...sdk.SessionOption) (*sdk.Client, *sdk.Session) {
+	c.t.Helper()
+	client := c.Client()
+	s, err := client.NewSession(c.ctx, append(opts, sdk.WithTTL(surroundings.Patience))...)
+	c.must(err)
+	return client, s
+}
+
+func (c cell) lock(s *sdk.Session, name string, opts ...sdk.LockOption) *sdk.Lock {
+	c.t.Helper()
+	l, err := s.Lock(c.ctx, name, opts...)
+	c.must(err)
+	return l
+}
+
+// waitFor claims a lock in the background, and returns when the cell has queued the claim.
+func (c cell) waitFor(ctx context.Context, client *sdk.Client, s *sdk.Session, name string, opts ...sdk.LockOption) <-chan *sdk.Lock {
+	got := make(chan *sdk.Lock, 1)
+	go func() {
+		l, _ := s.Lock(ctx, name, opts...)
+		got <- l
+	}()
+	c.until("the claim", func() bool {
+		info, err := client.ShowLock(c.ctx, name)
+		return err == nil && info.WaiterCount > 0
+	})
+	return got
+}
+
+// keep has a session keep a lock, and returns the first tenure of the block.
+func (c cell) keep(s *sdk.Session, name string) *sdk.Lock {
+	c.t.Helper()
+	c.must(c.lock(s, name, keepLong).Unlock(c.ctx))
+	return c.lock(s, name, keepLong)
+}
+
+var keepLong = sdk.KeepFor(sdk.MaxKeepFor)
+
+func TestOr(t *testing.T) {
+	c := newCell(t)
+	client, s := c.session()
+	first, second := c.lock(s, "gpu1", sdk.Or("gpu0")), c.lock(s, "gpu1", sdk.Or("gpu0"))
+	if first.Name() != "gpu0" || second.Name() != "gpu1" || len(first.Names()) != 1 {
+		t.Errorf("got %q and %q", first.Names(), second.Names())
+	}
+	if _, err := s.TryLock(c.ctx, "gpu0", sdk.Or("gpu1")); !errors.Is(err, sdk.ErrHeld) {
+		t.Errorf("try: %v", err)
+	}
+	// The caller holds one of them, and can be granted the other.
+	third := c.waitFor(first.Context(), client, s, "gpu0", sdk.Or("gpu1"))
+	c.must(second.Unlock(c.ctx))
+	l := <-third
+	if info, err := client.ShowLock(c.ctx, "gpu0"); l.Name() != "gpu1" || err != nil || info.WaiterCount != 0 {
+		t.Errorf("got %q, and gpu0 is %+v, %v", l.Name(), info, err)
+	}
+	c.must(l.Unlock(c.ctx))
+	c.must(client.Do(c.ctx, "gpu0", func(ctx context.Context, token sdk.Token) error {
+		if l, ok := sdk.HeldLock(ctx); !ok || l.Name() != "gpu1" || l.Token() != token {
+			t.Errorf("the lock of the context is %v", l)
+		}
+		return nil
+	}, sdk.Or("gpu1")))
+}
+
+func TestDeadlock(t *testing.T) {
+	c := newCell(t)
+	client, importer := c.session()
+	_, exporter := c.session(sdk.WithLabels(map[string]string{"job": "export"}))
+	c.must(c.keep(importer, "a").Unlock(c.ctx))
+	a, b := c.lock(importer, "a", keepLong), c.lock(exporter, "b")
+	got := c.waitFor(b.Context(), client, exporter, "a")
+
+	info, err := client.ShowLock(c.ctx, "b")
+	c.must(err)
+	if w := info.Holders[0].Waits; len(w) != 1 || w[0].Names[0] != "a" || !w[0].Under {
+		t.Errorf("the holder of b waits for %+v", w)
+	}
+	_, err = importer.Lock(a.Context(), "b")
+	var refusal *sdk.Error
+	if !errors.Is(err, sdk.ErrDeadlock) || !errors.As(err, &refusal) || len(refusal.Circle) != 2 || refusal.Circle[0].Session != exporter.ID() {
+		t.Fatalf("the claim that closes the circle: %v", err)
+	}
+	for _, part := range []string{fmt.Sprintf(`lock "b": deadlock: "b" (held by session %d, `, exporter.ID()), "job=export", `) -> "a" (held by the caller)`} {
+		if !strings.Contains(err.Error(), part) {
+			t.Errorf("%v\nlacks %s", err, part)
+		}
+	}
+	_, child := c.session()
+	if _, err := child.Lock(c.ctx, "b", sdk.Under(b.Token())); !errors.Is(err, sdk.ErrDeadlock) {
+		t.Errorf("under the grant of another process: %v", err)
+	}
+	c.must(a.Unlock(c.ctx))
+	if <-got == nil {
+		t.Error("the other caller does not go on")
+	}
+}
+
+func TestValueOfALock(t *testing.T) {
+	c := newCell(t)
+	client, s := c.session()
+	_, next := c.session()
+	l := c.keep(s, "import")
+	c.must(l.Proclaim(c.ctx, []byte("row 100")))
+	if err := l.Proclaim(c.ctx, make([]byte, sdk.MaxLockValue+1)); !errors.Is(err, sdk.ErrInvalid) {
+		t.Errorf("a large value: %v", err)
+	}
+	c.must(l.Unlock(c.ctx))
+	if l = c.lock(s, "import", keepLong); string(l.Predecessor().Value) != "row 100" {
+		t.Errorf("the next tenure of the session finds %+v", l.Predecessor())
+	}
+	c.must(l.Proclaim(c.ctx, []byte("row 200")))
+	if info, err := client.ShowLock(c.ctx, "import"); err != nil || string(info.Holders[0].Value) != "row 200" {
+		t.Errorf("%+v, %v", info, err)
+	}
+	c.must(client.EndSession(c.ctx, s.ID(), "dead"))
+	reader := c.lock(next, "import", sdk.Shared())
+	if p := reader.Predecessor(); string(p.Value) != "row 200" || p.Ended != sdk.ReasonEnded {
+		t.Errorf("the next holder finds %+v", p)
+	}
+	if err := reader.Proclaim(c.ctx, nil); !errors.Is(err, sdk.ErrInvalid) {
+		t.Errorf("a reader: %v", err)
+	}
+}
+
+// The cell accepts each token of a block, and the client lets only the tenure that stands write.
+func TestKeptLockFencesKeys(t *testing.T) {
+	c := newCell(t)
+	client, s := c.session()
+	old := c.keep(s, "a")
+	c.must(old.Unlock(c.ctx))
+	l := c.lock(s, "a", keepLong)
+	for token, want := range map[sdk.Token]bool{old.Token(): false, l.Token(): true, l.Token() + 1: false} {
+		fenced := sdk.Txn{If: []sdk.Compare{sdk.LockHeld("a", token)}, Then: []sdk.Op{sdk.PutOp("k", nil)}}
+		direct, err := s.Txn(c.ctx, fenced)
+		c.must(err)
+		nested, err := client.Txn(c.ctx, sdk.Txn{Then: []sdk.Op{sdk.TxnOp(fenced)}})
+		c.must(err)
+		check, err := client.CheckToken(c.ctx, "a", token)
+		c.must(err)
+		if direct.Succeeded != want || nested.Results[0].Txn.Succeeded != want || check.Current != want {
+			t.Errorf("token %d in the tenure of %d: %v, %v, %v", token, l.Token(), direct.Succeeded, nested.Results[0].Txn.Succeeded, check.Current)
+		}
+	}
+	c.must(l.Unlock(c.ctx))
+	h, err := client.LockHistory(c.ctx, "a", 1)
+	c.must(err)
+	if x := h.Tenures[0]; x.Ended != sdk.ReasonReleased || x.Token != old.Token() || x.LastToken != l.Token() {
+		t.Errorf("the history has %+v", x)
+	}
+}
+
+// A holder that asks hears of calls of its own session, too.
+func TestContentionOfAKeptLock(t *testing.T) {
+	c := newCell(t)
+	client, s := c.session()
+	l := c.keep(s, "a")
+	contended := l.Contended()
+	got := c.waitFor(c.ctx, client, s, "a", keepLong)
+	<-contended
+	c.must(l.Unlock(c.ctx))
+	<-got
+}
+
+// Goroutines of several clients use kept locks while clients are cut off and the leader changes: a writer is alone, and has a larger
+// token than all tenures before it.
+func TestKeptLocksUnderFaults(t *testing.T) {
+	c := newCell(t, conchtest.Nodes(3))
+	var resources [3]struct {
+		sync.Mutex
+		readers, writers int
+		newest, written  sdk.Token
+	}
+	var all, local atomic.Int64
+	work := func(s *sdk.Session, i int, reads bool) error {
+		r, opts := &resources[i], []sdk.LockOption{keepLong}
+		if reads {
+			opts = append(opts, sdk.Shared())
+		}
+		l, err := s.Lock(c.ctx, fmt.Sprint(i), opts...)
+		if err != nil {
+			return err
+		}
+		if all.Add(1); l.Predecessor().Token == l.Token()-1 && l.Predecessor().Session == s.ID() {
+			local.Add(1)
+		}
+		count := &r.readers
+		r.Lock()
+		if r.writers > 0 || l.Token() <= r.written || !reads && (r.readers > 0 || l.Token() <= r.newest) {
+			t.Errorf("lock %d: token %d, reading %v, beside %d readers and %d writers, after token %d", i, l.Token(), reads, r.readers, r.writers, r.newest)
+		}
+		if r.newest = max(r.newest, l.Token()); !reads {
+			count, r.written = &r.writers, l.Token()
+		}
+		*count++
+		r.Unlock()
+		time.Sleep(20 * time.Microsecond)
+		r.Lock()
+		*count--
+		r.Unlock()
+		return l.Unlock(c.ctx)
+	}
+	var stop atomic.Bool
+	var workers sync.WaitGroup
+	var clients []*sdk.Client
+	for own := range resources {
+		client, s := c.session()
+		clients = append(clients, client)
+		for g := range 3 {
+			workers.Go(func() {
+				for n := g; !stop.Load(); n++ {
+					i := own
+					if n%23 == 0 {
+						i = n % len(resources)
+					}
+					if err := work(s, i, n/40%3 == 0); err != nil {
+						t.Error(err)
+						return
+					}
+				}
+			})
+		}
+	}
+	defer workers.Wait()
+	defer stop.Store(true)
+	progress := func() {
+		target := all.Load() + 300
+		c.until("300 tenures", func() bool { return all.Load() >= target || t.Failed() })
+	}
+	for _, client := range clients {
+		progress()
+		c.Disconnect(client)()
+	}
+	c.LoseLeader()
+	progress()
+	c.until("tenures that clients grant", func() bool { return local.Load() > 100 || t.Failed() })
+}
+
+// BenchmarkKeptLock locks and unlocks a lock that no other client wants.
+func BenchmarkKeptLock(b *testing.B) {
+	for _, d := range []time.Duration{0, time.Second} {
+		b.Run(d.String(), func(b *testing.B) {
+			c := newCell(b)
+			_, s := c.session()
+			b.ReportAllocs()
+			for b.Loop() {
+				l, err := s.Lock(c.ctx, "a", sdk.KeepFor(d))
+				if err != nil || l.Unlock(c.ctx) != nil {
+					b.Fatal(err)
+				}
+			}
+		})
+	}
+}
