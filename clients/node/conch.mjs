@@ -622,7 +622,7 @@ export class Claim {
         const holders = shown.lock ? (shown.lock.holders ?? []) : [shown.election.leader ?? {}];
         if (holders.some((/** @type {any} */ h) => h.token === String(this.token))) {
           revision = shown.revision;
-          await pause(1000, signal, true).catch(() => {}); // many may hold it, and come and go
+          await pause(Math.min(1000, 5 * holders.length), signal, true).catch(() => {}); // many may hold it, and come and go
           continue;
         }
       } catch (/** @type {any} */ e) {

@@ -58,6 +58,9 @@ class ConchError(Exception):
         self.message = message
         self.details = dict(details or {})  # such as holder, since and holder_labels
 
+    def __reduce__(self) -> Tuple[Any, ...]:
+        return type(self), (self.code, self.message, self.details)  # a pool of processes hands it to the parent
+
 
 class NotGranted(ConchError):
     """The lock is held by another, and the time for waiting is over."""
@@ -452,6 +455,7 @@ class _Claim:
         self._process = os.getpid()
         self._turn = threading.Lock()  # of the thread that uses it
         self._hold: Optional[_Hold] = None  # the last one
+        self._entered: List[_Hold] = []  # those whose with statement has not ended
 
     @property
     def token(self) -> int:
@@ -464,13 +468,19 @@ class _Claim:
         return self._hold.session if self._hold else ""
 
     async def __aenter__(self: _C) -> _C:
-        await self._take_in_task(self._wait)
+        self._entered.append(await self._take_in_task(self._wait))
         return self
 
     async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException], trace: Optional[TracebackType]) -> None:
-        hold = self._hold
-        if hold and hold.owner is asyncio.current_task():
-            await _in_thread(lambda: self._give_back(hold, check=error is None))
+        hold = self._leave(asyncio.current_task())
+        await _in_thread(lambda: self._give_back(hold, check=error is None))
+
+    def _leave(self, owner: object) -> _Hold:
+        """Return the use whose with statement ends. That of a generator may end in another thread or task than it began in."""
+        entered = list(self._entered)
+        hold = next((h for h in reversed(entered) if h.owner == owner), entered[0])
+        self._entered.remove(hold)
+        return hold
 
     def locked(self) -> bool:
         """Report whether this object holds the lock."""
@@ -505,10 +515,10 @@ class _Claim:
         else:
             self._give_back(self._hold, check=True)
 
-    async def _take_in_task(self, wait: Optional[float]) -> None:
+    async def _take_in_task(self, wait: Optional[float]) -> _Hold:
         task, given_up = asyncio.current_task(), threading.Event()
         try:
-            await _in_thread(lambda: self._take(wait, task, given_up))
+            return await _in_thread(lambda: self._take(wait, task, given_up))
         except asyncio.CancelledError:
             given_up.set()
             hold = self._hold
@@ -516,7 +526,7 @@ class _Claim:
                 await _in_thread(lambda: self._give_back(hold, check=False))
             raise
 
-    def _take(self, wait: Optional[float], owner: object = None, given_up: Optional[threading.Event] = None) -> None:
+    def _take(self, wait: Optional[float], owner: object = None, given_up: Optional[threading.Event] = None) -> _Hold:
         """Take the lock for a thread, or a task of asyncio, which sets given_up when it does not want it any more."""
         owner = owner or threading.get_ident()
         if not self.name:
@@ -544,6 +554,7 @@ class _Claim:
         except BaseException:  # also Ctrl-C: nobody waits for the claim any more
             self._give_back(hold, check=False)
             raise
+        return hold
 
     def _give_back(self, hold: _Hold, check: bool) -> None:
         if not hold.ending.acquire(blocking=False):
@@ -565,13 +576,11 @@ class Claim(_Claim):
     """
 
     def __enter__(self) -> Claim:
-        self._take(self._wait)
+        self._entered.append(self._take(self._wait))
         return self
 
     def __exit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException], trace: Optional[TracebackType]) -> None:
-        hold = self._hold
-        if hold and hold.owner == threading.get_ident():
-            self._give_back(hold, check=error is None)  # the work was not protected until its end
+        self._give_back(self._leave(threading.get_ident()), check=error is None)  # the work was not protected until its end
 
     def acquire(self, blocking: bool = True, timeout: Optional[float] = None) -> bool:
         """Take the lock, as that of a threading.Lock. False: it is held by another. Without arguments it waits as lock() said."""
@@ -765,7 +774,7 @@ class _Hold:
                 holders = shown["lock"].get("holders", []) if "lock" in shown else [shown["election"].get("leader", {})]
                 if any(h.get("token") == str(self.token) for h in holders):
                     revision = shown["revision"]
-                    self._closed.wait(1)  # many may hold it, and come and go
+                    self._closed.wait(min(1, len(holders) / 200))  # many may hold it, and come and go
                     continue
             except ConchError as e:
                 if isinstance(e.__cause__, socket.timeout):

@@ -17,7 +17,7 @@ func TestPythonProcess(t *testing.T) {
 		"CONCH_ENDPOINTS=" + strings.Join(start(t).Endpoints(), ","), "PYTHONDONTWRITEBYTECODE=1", "CONCH=" + binary,
 		"PYTHONPATH=" + filepath.Join(absolute(t, repository), "clients", "python"),
 	}, "python3", "-X", "dev", "-W", "error", "-c", `
-import conch, os, subprocess, sys, threading, time
+import conch, os, pickle, subprocess, sys, threading, time
 lock, inside = conch.lock("shared"), []
 
 def work():
@@ -48,6 +48,19 @@ with conch.lock("shared", wait=0) as again:
         sys.exit(0)
     os.wait()
     again.check()
+
+# A web framework begins a with statement in one thread of its pool, and ends it in another.
+def dependency():
+    with lock:
+        yield
+
+steps = dependency()
+next(steps)
+other = threading.Thread(target=next, args=(steps, None))
+other.start()
+other.join()
+assert not lock.locked(), "it is held after its with statement"
+assert pickle.loads(pickle.dumps(conch.Lost("CLAIM_BROKEN", "why"))).code == "CLAIM_BROKEN"
 
 # One that was lost can be taken again without a release, and the file system has names that are no text.
 assert lock.acquire(timeout=None)
@@ -80,7 +93,7 @@ func TestPythonTasks(t *testing.T) {
 		"CONCH_ENDPOINTS=" + strings.Join(start(t).Endpoints(), ","), "PYTHONDONTWRITEBYTECODE=1",
 		"PYTHONPATH=" + filepath.Join(absolute(t, repository), "clients", "python"),
 	}, "python3", "-c", `
-import asyncio, conch
+import asyncio, conch, contextlib
 lock, inside = conch.lock("tasks"), []
 
 async def work():
@@ -93,6 +106,9 @@ async def work():
 
 async def main():
     await asyncio.gather(*(work() for _ in range(10)))
+    async with contextlib.AsyncExitStack() as stack:
+        entered = await asyncio.create_task(stack.enter_async_context(conch.AsyncClient().lock("stack")))
+    assert not entered.locked(), "it is held after its with statement, which another task began"
     async with lock:
         for other in lock, conch.lock("tasks"):
             waiting = asyncio.create_task(other.__aenter__())
