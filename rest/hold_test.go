@@ -53,6 +53,27 @@ func TestHold(t *testing.T) {
 	})
 }
 
+// TestOrAndUnder: a connection gets the first free one of several locks, and is refused one that its caller holds.
+func TestOrAndUnder(t *testing.T) {
+	_, node := newNode(t)
+	eventually(t, "level 4", func() bool {
+		_, status := call(t, "POST", node+"/conch.v1.Conch/Status", "{}")
+		level, _ := status["level"].(float64)
+		return level >= 4
+	})
+	first := follow(t, "POST", node+"/locks/a").expect("granted")
+	if granted := follow(t, "POST", node+"/locks/a?or=c&or=b").expect("granted"); fmt.Sprint(granted["names"]) != "[b]" {
+		t.Errorf("granted: %v", granted)
+	}
+	for query, code := range map[string]string{
+		fmt.Sprint("under=99&under=", first["token"]): "DEADLOCK", "or=b&try": "HELD", "or=a": "INVALID_ARGUMENT", "under=x": "INVALID_ARGUMENT", "keep": "INVALID_ARGUMENT",
+	} {
+		if status, refusal := call(t, "POST", node+"/locks/a?"+query, ""); status < 400 || refusal["code"] != code {
+			t.Errorf("%s: %d %v, want %s", query, status, refusal, code)
+		}
+	}
+}
+
 // TestSequencesOfAHeldSession: others use the session of a connection with sequences of their own, each for one request.
 func TestSequencesOfAHeldSession(t *testing.T) {
 	_, node := newNode(t)

@@ -66,7 +66,7 @@ func (d description) operation(r route) object {
 	parts, parameters := r.parts(), []any{}
 	for _, f := range r.fields(parts) {
 		name := f.JSONName()
-		p := object{"name": name, "in": "query", "schema": d.value(f)}
+		p := object{"name": name, "in": "query", "schema": d.field(f)}
 		if f.IsMap() {
 			p["schema"] = object{"type": "array", "items": object{"type": "string", "pattern": "="}}
 		}
@@ -79,6 +79,12 @@ func (d description) operation(r route) object {
 		parameters = append(parameters, object{
 			"name": afterParameter, "in": "query", "schema": object{"type": "string", "format": "uint64"},
 			"description": "answer once something has changed after this revision",
+		})
+	}
+	if r.claims {
+		parameters = append(parameters, object{
+			"name": orParameter, "in": "query", "schema": object{"type": "array", "items": object{"type": "string"}},
+			"description": "other locks, of which the first that is free is granted instead",
 		})
 	}
 	if r.lists {

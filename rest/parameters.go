@@ -23,6 +23,12 @@ var ownFields = []protoreflect.Name{"session", "sequence", "acked", "nonce", "le
 // prefixParameter is how the listed keys begin.
 const prefixParameter = "prefix"
 
+// orParameter is another lock that may be granted instead of the one in the path.
+const orParameter = "or"
+
+// claimFields are no parameters: any follows from orParameter, and these clients are not told when to give a kept lock back.
+var claimFields = []protoreflect.Name{"any", "keep"}
+
 // read returns the messages of a request, with what its path and its parameters say.
 func (r route) read(w http.ResponseWriter, q *http.Request) ([]proto.Message, *api.Error) {
 	parts := r.parts()
@@ -50,6 +56,11 @@ func (r route) read(w http.ResponseWriter, q *http.Request) ([]proto.Message, *a
 		q.Key, q.RangeEnd = []byte(cmp.Or(prefix, "\x00")), []byte(store.PrefixEnd(prefix)) // no key comes before \x00
 		values.Del(prefixParameter)
 	}
+	var others []string
+	if r.claims {
+		others = values[orParameter]
+		values.Del(orParameter)
+	}
 	for name, list := range values {
 		if slices.Contains(r.wildcards(), name) {
 			return nil, invalid("%s: it is in the path already", name)
@@ -57,6 +68,12 @@ func (r route) read(w http.ResponseWriter, q *http.Request) ([]proto.Message, *a
 		if err := r.set(parts, name, list); err != nil {
 			return nil, invalid("%s: %v", name, err)
 		}
+	}
+	for _, name := range others {
+		q := parts[0].(*api.AcquireRequest)
+		item := proto.CloneOf(q.Items[0])
+		item.Name = name
+		q.Items, q.Any = append(q.Items, item), true
 	}
 	return parts, nil
 }
@@ -85,8 +102,8 @@ func (r route) fields(parts []proto.Message) (all []protoreflect.FieldDescriptor
 		list := m.ProtoReflect().Descriptor().Fields()
 		for i := range list.Len() {
 			f := list.Get(i)
-			given := f.Kind() != protoreflect.MessageKind && !f.IsList() || f.IsMap()
-			if r.holds != nil && slices.Contains(ownFields, f.Name()) {
+			given := f.Kind() != protoreflect.MessageKind || f.IsMap()
+			if r.holds != nil && slices.Contains(ownFields, f.Name()) || r.claims && slices.Contains(claimFields, f.Name()) {
 				given = false
 			}
 			if given && !seen[f.JSONName()] {
@@ -101,6 +118,9 @@ func (r route) fields(parts []proto.Message) (all []protoreflect.FieldDescriptor
 // set sets the field of a name in every message that has it.
 func (r route) set(parts []proto.Message, name string, values []string) error {
 	known := []string{}
+	if r.claims {
+		known = append(known, orParameter)
+	}
 	for _, f := range r.fields(parts) {
 		if f.JSONName() != name && f.TextName() != name {
 			known = append(known, f.JSONName())
@@ -130,6 +150,16 @@ func setField(m protoreflect.Message, f protoreflect.FieldDescriptor, values []s
 				return fmt.Errorf("%q is not KEY=VALUE", v)
 			}
 			entries.Set(protoreflect.ValueOfString(key).MapKey(), protoreflect.ValueOfString(value))
+		}
+		return nil
+	}
+	if f.IsList() {
+		for _, text := range values {
+			v, err := parse(f, text)
+			if err != nil {
+				return err
+			}
+			m.Mutable(f).List().Append(v)
 		}
 		return nil
 	}

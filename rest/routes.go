@@ -22,6 +22,8 @@ type route struct {
 	body bool
 	// lists is set for the route of all keys, which has a parameter for how they begin.
 	lists bool
+	// claims is set for the routes that claim a lock, which have a parameter for others that will do as well.
+	claims bool
 }
 
 // routes are all that the package serves.
@@ -29,8 +31,8 @@ var routes = []route{
 	{method: "GET", path: "/locks", summary: "List locks", parts: one[api.ListLocksRequest]},
 	{method: "GET", path: "/locks/{name}", summary: "Show a lock, its holders and its queue", parts: one[api.ShowLockRequest], watches: api.Space_LOCKS.Enum()},
 	{method: "GET", path: "/locks/{name}/history", summary: "Show who held a lock", parts: one[api.LockHistoryRequest]},
-	{method: "POST", path: "/locks/{name}", summary: "Hold a lock while the connection is open", parts: toHold, holds: lockClaim},
-	{method: "PUT", path: "/locks/{name}", summary: "Claim a lock for a session", parts: toClaim},
+	{method: "POST", path: "/locks/{name}", summary: "Hold a lock while the connection is open", parts: toHold, holds: lockClaim, claims: true},
+	{method: "PUT", path: "/locks/{name}", summary: "Claim a lock for a session", parts: toClaim, claims: true},
 	{method: "DELETE", path: "/locks/{name}", summary: "Release a lock of a session", parts: one[api.ReleaseRequest]},
 	{method: "POST", path: "/locks/{name}/break", summary: "Take a lock away from its holder", parts: one[api.BreakLockRequest]},
 

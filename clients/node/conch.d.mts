@@ -33,6 +33,8 @@ export type Options = {
 };
 export type LockOptions = Options & {
     shared?: boolean;
+    or?: string[];
+    under?: Claim[];
 };
 export type ElectOptions = Options & {
     value?: string;
@@ -64,7 +66,12 @@ export type ClientOptions = {
  * @property {number} [ttlMs] For how long the cluster keeps the claim of a silent process; 10,000 without it.
  * @property {AbortSignal} [signal] Ends the waiting. What is held stays held.
  */
-/** @typedef {Options & { shared?: boolean }} LockOptions With shared, others that do the same hold it, too. */
+/**
+ * With shared, others that do the same hold it, too. With or, the first free one of the name and these is taken; the claim's
+ * name says which. under are claims that the caller keeps while it waits: a wait that could never end because of them throws
+ * a ConchError with the code DEADLOCK.
+ * @typedef {Options & { shared?: boolean, or?: string[], under?: Claim[] }} LockOptions
+ */
 /** @typedef {Options & { value?: string }} ElectOptions All clients can read the value of a leader. */
 /**
  * Waits for a claim. It is held while work runs, whose result is returned; without work, until its release.

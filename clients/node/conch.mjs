@@ -46,7 +46,12 @@ const renewable = [...repeatable, "UNAUTHENTICATED"]; // of a session: it outliv
  * @property {number} [ttlMs] For how long the cluster keeps the claim of a silent process; 10,000 without it.
  * @property {AbortSignal} [signal] Ends the waiting. What is held stays held.
  */
-/** @typedef {Options & { shared?: boolean }} LockOptions With shared, others that do the same hold it, too. */
+/**
+ * With shared, others that do the same hold it, too. With or, the first free one of the name and these is taken; the claim's
+ * name says which. under are claims that the caller keeps while it waits: a wait that could never end because of them throws
+ * a ConchError with the code DEADLOCK.
+ * @typedef {Options & { shared?: boolean, or?: string[], under?: Claim[] }} LockOptions
+ */
 /** @typedef {Options & { value?: string }} ElectOptions All clients can read the value of a leader. */
 /**
  * Waits for a claim. It is held while work runs, whose result is returned; without work, until its release.
@@ -430,14 +435,18 @@ export class Claim {
   /** @internal @param {Client} client @param {"locks" | "elections"} kind @param {string} name @param {any[]} rest */
   static async take(client, kind, name, rest) {
     const work = typeof rest.at(-1) === "function" ? rest.pop() : undefined;
-    const { waitMs, ttlMs = 10_000, signal, shared, value, ...others } = rest[0] ?? {};
+    const { waitMs, ttlMs = 10_000, signal, shared, value, or = [], under = [], ...others } = rest[0] ?? {};
     const [unknown] = Object.keys(others);
     if (unknown) throw new ConchError("INVALID_ARGUMENT", `${name}: there is no option ${unknown}`);
     if (!((waitMs ?? 0) >= 0 && ttlMs > 0)) throw new ConchError("INVALID_ARGUMENT", `${name}: waitMs ${waitMs}, ttlMs ${ttlMs}: want milliseconds`);
     if (!name) throw new ConchError("INVALID_ARGUMENT", "name: it is empty: 1 to 512 bytes are allowed");
     if (typeof name !== "string") throw new TypeError(`the name is ${typeof name}, not a string`);
-    pathOf(kind, name); // which checks it
-    const what = kind === "locks" ? { items: [{ name, mode: shared ? "SHARED" : "EXCLUSIVE" }] } : { name, value };
+    if (!Array.isArray(or) || or.some((n) => typeof n !== "string")) throw new TypeError(`${name}: or is not a list of names`);
+    if (!Array.isArray(under) || under.some((c) => !(c instanceof Claim))) throw new TypeError(`${name}: under is not a list of claims`);
+    if (kind !== "locks" && or.length + under.length) throw new ConchError("INVALID_ARGUMENT", `${name}: or and under are options of locks`);
+    for (const n of [name, ...or]) pathOf(kind, n); // which checks it
+    const items = [name, ...or].map((n) => ({ name: n, mode: shared ? "SHARED" : "EXCLUSIVE" }));
+    const what = kind === "locks" ? { items, ...(or.length && { any: true }), ...(under.length && { under: under.map((c) => c.token) }) } : { name, value };
     const wait = waitMs > 0 ? { waitMs: Math.min(Math.ceil(waitMs), yearMs) } : { try: waitMs !== undefined };
     const claim = new Claim(client, kind, name, ttlMs);
     try {
@@ -547,6 +556,8 @@ export class Claim {
       try {
         // A node that is gone may never answer, so ask again now and then. The claim keeps its place.
         const granted = await this.#client.call(this.#method, this.#request, this.#deadline, this.#ttlMs / 2, signal);
+        if (granted.names?.length > 1) throw new ConchError("NOT_ENABLED", `${this.name}: the node runs a version that cannot grant one of several locks`);
+        this.name = granted.names?.[0] ?? this.name;
         revision = granted.revision;
         this.token = Number(granted.token);
       } catch (/** @type {any} */ e) {

@@ -32,7 +32,7 @@ import sys
 import threading
 import time
 from types import TracebackType
-from typing import Any, AsyncIterator, Callable, Dict, Iterator, List, Mapping, Optional, Tuple, Type, TypeVar
+from typing import Any, AsyncIterator, Callable, Dict, Iterable, Iterator, List, Mapping, Optional, Tuple, Type, TypeVar
 from urllib.parse import quote
 
 __all__ = ["Client", "Claim", "AsyncClient", "AsyncClaim", "ConchError", "NotGranted", "Lost", "lock", "elect", "get"]
@@ -106,9 +106,15 @@ class Client:
         for _, connection in self._idle:
             connection.close()
 
-    def lock(self, name: str, *, wait: Optional[float] = None, ttl: float = 10.0, shared: bool = False) -> Claim:
-        """Return a lock for a with statement. wait is in seconds; None: for ever."""
-        return Claim(self, "locks", name, _items(name, shared), wait, ttl)
+    def lock(
+        self, name: str, *, wait: Optional[float] = None, ttl: float = 10.0, shared: bool = False, or_: Iterable[str] = (), under: Iterable[_Claim] = ()
+    ) -> Claim:
+        """Return a lock for a with statement. wait is in seconds; None: for ever.
+
+        With or_ it takes the first free one of name and these; the lock's name then says which. under are locks that the
+        caller keeps while it waits: a wait that could never end because of them raises ConchError with the code DEADLOCK.
+        """
+        return Claim(self, "locks", name, _items(name, shared, or_), wait, ttl, under)
 
     def elect(self, name: str, value: str = "", *, wait: Optional[float] = None, ttl: float = 10.0) -> Claim:
         """Return a candidacy, whose with statement begins when it leads."""
@@ -294,8 +300,13 @@ def _read_endpoints(text: str) -> List[str]:
     return endpoints
 
 
-def _items(name: str, shared: bool) -> Dict[str, Any]:
-    return {"items": [{"name": name, "mode": "SHARED" if shared else "EXCLUSIVE"}]}
+def _items(name: str, shared: bool, others: Iterable[str]) -> Dict[str, Any]:
+    if isinstance(others, (str, bytes)):
+        raise TypeError(f"or_ is {others!r}, not a list of names")
+    items = [{"name": n, "mode": "SHARED" if shared else "EXCLUSIVE"} for n in (name, *others)]
+    for item in items[1:]:
+        _utf8(item["name"])
+    return {"items": items, "any": True} if len(items) > 1 else {"items": items}
 
 
 def _path(kind: str, name: str) -> str:
@@ -449,8 +460,11 @@ def _labels() -> Dict[str, str]:
 class _Claim:
     """What a lock or a leadership is to threads and to tasks of asyncio alike."""
 
-    def __init__(self, client: Client, kind: str, name: str, fields: Mapping[str, Any], wait: Optional[float], ttl: float) -> None:
-        self.name = name
+    def __init__(
+        self, client: Client, kind: str, name: str, fields: Mapping[str, Any], wait: Optional[float], ttl: float, under: Iterable[_Claim] = ()
+    ) -> None:
+        self.name = name  # of several locks, the one that was granted last
+        self._under = list(under)
         self._client, self._kind, self._fields, self._wait, self._ttl = client, kind, fields, wait, ttl
         self._process = os.getpid()
         self._turn = threading.Lock()  # of the thread that uses it
@@ -550,7 +564,9 @@ class _Claim:
             if given_up and given_up.is_set():
                 raise Lost("NOT_HOLDER", f"{self.name}: the task was cancelled")
             hold.open(wait)
-            hold.acquire(self._fields, max(0.001, wait - (_now() - began)) if wait else wait)
+            under = [c.token for c in self._under if c.locked()]
+            fields = {**self._fields, "under": under} if under else self._fields
+            self.name = hold.acquire(fields, max(0.001, wait - (_now() - began)) if wait else wait)
         except BaseException:  # also Ctrl-C: nobody waits for the claim any more
             self._give_back(hold, check=False)
             raise
@@ -683,7 +699,8 @@ class _Hold:
             self._keep_alive()
         threading.Thread(target=self._keep, name=f"conch {self._name}", daemon=True).start()
 
-    def acquire(self, fields: Mapping[str, Any], wait: Optional[float]) -> None:
+    def acquire(self, fields: Mapping[str, Any], wait: Optional[float]) -> str:
+        """Wait for the grant, and return the name of what is held."""
         body = {**fields, "session": self.session, "sequence": 1, "labels": _labels()}
         if wait is not None:
             body.update({"waitMs": math.ceil(wait * 1000)} if wait > 0 else {"try": True})
@@ -701,8 +718,13 @@ class _Hold:
                 if e.code not in _REPEAT:
                     raise
         self._check()
+        if fields.get("any"):
+            if len(granted["names"]) != 1:
+                raise ConchError("NOT_ENABLED", f"{self._name}: the node runs a version that cannot grant one of several locks")
+            self._name = granted["names"][0]
         self.token = int(granted["token"])
         threading.Thread(target=self._listen, args=(granted["revision"],), name=f"conch {self._name} news", daemon=True).start()
+        return self._name
 
     def put(self, key: str, value: str, temporary: bool) -> None:
         put = {"key": key, "value": value, "session": self.session if temporary else 0}
@@ -820,9 +842,11 @@ class AsyncClient:
     ) -> None:
         self._client = Client(endpoints, token=token, tls=tls, insecure=insecure)
 
-    def lock(self, name: str, *, wait: Optional[float] = None, ttl: float = 10.0, shared: bool = False) -> AsyncClaim:
+    def lock(
+        self, name: str, *, wait: Optional[float] = None, ttl: float = 10.0, shared: bool = False, or_: Iterable[str] = (), under: Iterable[_Claim] = ()
+    ) -> AsyncClaim:
         """Return a lock for an async with statement."""
-        return AsyncClaim(self._client, "locks", name, _items(name, shared), wait, ttl)
+        return AsyncClaim(self._client, "locks", name, _items(name, shared, or_), wait, ttl, under)
 
     def elect(self, name: str, value: str = "", *, wait: Optional[float] = None, ttl: float = 10.0) -> AsyncClaim:
         """Return a candidacy, whose async with statement begins when it leads."""
@@ -850,9 +874,11 @@ class AsyncClient:
             ear.close()  # a task that is cancelled leaves its thread waiting
 
 
-def lock(name: str, *, wait: Optional[float] = None, ttl: float = 10.0, shared: bool = False) -> Claim:
+def lock(
+    name: str, *, wait: Optional[float] = None, ttl: float = 10.0, shared: bool = False, or_: Iterable[str] = (), under: Iterable[_Claim] = ()
+) -> Claim:
     """Client().lock, for the cluster of the environment."""
-    return Client().lock(name, wait=wait, ttl=ttl, shared=shared)
+    return Client().lock(name, wait=wait, ttl=ttl, shared=shared, or_=or_, under=under)
 
 
 def elect(name: str, value: str = "", *, wait: Optional[float] = None, ttl: float = 10.0) -> Claim:

@@ -263,6 +263,23 @@ func TestLockPage(t *testing.T) {
 	}
 }
 
+// TestWaitsOfAHolder: the page of a lock says what its holder waits for, without the names that the reader may not see.
+func TestWaitsOfAHolder(t *testing.T) {
+	s := newState(t)
+	again, under := claim(1, 3, "a/x"), claim(1, 4, "a/y", "b")
+	again.Keep, under.Under = true, []locks.Token{3}
+	s.do(claim(2, 1, "b"), claim(1, 1, "a/x"), &machine.Release{Request: machine.Request{Session: 1, Sequence: 2}, Name: "a/x", Token: 2}, again, under)
+	all := ranking.Among{Has: func(string) bool { return true }}
+	some := &Part{Locks: ranking.Among{Has: func(name string) bool { return name != "b" }}, Elections: all, Sessions: all}
+	for part, want := range map[*Part][]string{nil: {"a/y", "b"}, some: {"a/y", ""}} {
+		s.part = part
+		h := s.show(Request{View: "lock", Name: "a/x"}).tables["holders"].rows[0].(holderRow)
+		if !h.Kept || len(h.Waits) != 1 || !h.Waits[0].Under || !slices.Equal(h.Waits[0].Names, want) {
+			t.Errorf("the holder is %+v, and waits for %q", h, want)
+		}
+	}
+}
+
 // TestSearch: a search finds names and labels of all who hold or wait, and tells where else something matches.
 func TestSearch(t *testing.T) {
 	s := newState(t)

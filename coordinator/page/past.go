@@ -27,7 +27,7 @@ type grant struct {
 // usual returns for how many milliseconds a lock is usually held: the median of its last tenures; 0
 // if it had none. It is found out once for each holder.
 func (c *catalogue) usual(r *lockRow) int64 {
-	if r.Token == 0 {
+	if r.Token == 0 || r.Kept { // whose time includes idle time
 		return 0
 	}
 	g := grant{r.Name, r.Token}

@@ -241,7 +241,7 @@ func (p *Page) addLock(pic *picture, t *tab) {
 	l := c.m.Locks().Get(name)
 	l.Holding(func(h *locks.Claim, item locks.Item) bool {
 		r := c.holderRow(name, h, item)
-		r.May, r.Identity = may, c.opener(t, h)
+		r.May, r.Identity, r.Waits = may, c.opener(t, h), c.waits(t, h)
 		holders.add(strconv.FormatUint(uint64(h.Token), 10), r)
 		return len(holders.keys) < q.Rows
 	})

@@ -73,6 +73,7 @@ type lockRow struct {
 	First    int64  `json:"first,omitempty"` // since when the first waiter does
 	Next     string `json:"next,omitempty"`  // the host of that one
 	Usual    int64  `json:"usual,omitempty"` // for how many milliseconds the lock is usually held
+	Kept     bool   `json:"kept,omitempty"`  // its first holder may keep it between uses
 }
 
 func (c *catalogue) lockRow(name string) (r lockRow, ok bool) {
@@ -85,7 +86,7 @@ func (c *catalogue) lockRow(name string) (r lockRow, ok bool) {
 		if r.Token == 0 {
 			r.Mode, r.Capacity = item.Mode.String(), item.Capacity
 			r.Session, r.Token, r.Since, r.Labels = id(h.ID.Session), id(h.Token), h.Since, brief(h.Labels)
-			r.Ends = c.ends(c.m.Sessions().Get(h.ID.Session))
+			r.Ends, r.Kept = c.ends(c.m.Sessions().Get(h.ID.Session)), h.Kept()
 		}
 		r.Used += item.Permits
 		return true
@@ -106,18 +107,44 @@ func (c *catalogue) lockRow(name string) (r lockRow, ok bool) {
 
 // holderRow is a holder on the page of its lock.
 type holderRow struct {
-	Session id       `json:"session"`
-	Token   id       `json:"token"`
-	Since   int64    `json:"since"`
-	Labels  labels   `json:"labels"`
-	Permits uint32   `json:"permits,omitempty"`
-	Ends    int64    `json:"ends,omitempty"`
-	Until   int64    `json:"until,omitempty"` // it may hold the lock until then at most
-	Delay   int64    `json:"delay,omitempty"` // for how many milliseconds nobody gets the lock after it was broken
-	With    []string `json:"with,omitempty"`  // the other locks of its claim, which end together with this one
-	May     bool     `json:"may"`             // break the lock
+	Session id        `json:"session"`
+	Token   id        `json:"token"`
+	Since   int64     `json:"since"`
+	Labels  labels    `json:"labels"`
+	Permits uint32    `json:"permits,omitempty"`
+	Ends    int64     `json:"ends,omitempty"`
+	Until   int64     `json:"until,omitempty"` // it may hold the lock until then at most
+	Delay   int64     `json:"delay,omitempty"` // for how many milliseconds nobody gets the lock after it was broken
+	With    []string  `json:"with,omitempty"`  // the other locks of its claim, which end together with this one
+	May     bool      `json:"may"`             // break the lock
+	Kept    bool      `json:"kept,omitempty"`  // it may keep the lock between uses
+	Value   string    `json:"value,omitempty"`
+	Waits   []waitRow `json:"waits,omitempty"`
 
 	Identity string `json:"identity,omitempty"` // that opened the session
+}
+
+// waitRow is a claim that a holder waits for.
+type waitRow struct {
+	Names []string `json:"names"` // an empty one is a lock that the tab may not see
+	Any   bool     `json:"any,omitempty"`
+	Since int64    `json:"since"`
+	Under bool     `json:"under,omitempty"` // it was made under the holder's grant, and not only in its session
+}
+
+// waits returns what a holder waits for, as far as a tab may see it.
+func (c *catalogue) waits(t *tab, holder *locks.Claim) (rows []waitRow) {
+	for _, w := range c.m.Locks().Awaited(holder, maxHas) {
+		r := waitRow{Any: w.Any(), Since: w.Queued, Under: w.Under}
+		for _, n := range w.Names(nil) {
+			if part := t.request.part; part != nil && !part.Locks.Has(string(n)) {
+				n = ""
+			}
+			r.Names = append(r.Names, string(n))
+		}
+		rows = append(rows, r)
+	}
+	return rows
 }
 
 // waiterRow is a claim in the queue of a lock.
@@ -141,7 +168,7 @@ func (c *catalogue) opener(t *tab, claim *locks.Claim) string {
 func (c *catalogue) holderRow(name locks.Name, h *locks.Claim, item locks.Item) holderRow {
 	r := holderRow{
 		Session: id(h.ID.Session), Token: id(h.Token), Since: h.Since, Labels: labels(h.Labels), Permits: item.Permits,
-		Ends: c.ends(c.m.Sessions().Get(h.ID.Session)), Delay: int64(h.Delay / sessions.Millisecond),
+		Ends: c.ends(c.m.Sessions().Get(h.ID.Session)), Delay: int64(h.Delay / sessions.Millisecond), Kept: h.Kept(), Value: valueText(h.Value),
 	}
 	if h.Deadline != 0 {
 		r.Until = c.wall(h.Deadline)

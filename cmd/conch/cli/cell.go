@@ -93,6 +93,7 @@ type tenure interface {
 // held is a lock that this process holds; *sdk.Lock is one.
 type held interface {
 	tenure
+	Name() string
 	Since() time.Time
 	Unlock(ctx context.Context) error
 }

@@ -22,7 +22,7 @@ func TestElectRunsTheCommand(t *testing.T) {
 	t.Setenv("CONCH_LOCK", "of an outer command")
 	t.Setenv("CONCH_TOKEN", "an older one")
 	a, _, errs := runner(c, nil, map[string]string{"CONCH_ENDPOINTS": "127.0.0.1:1,127.0.0.1:2"})
-	code := a.Run([]string{"elect", "primary", "--", "sh", "-c", `env | grep ^CONCH_ | sort > "$0"; exit 3`, file})
+	code := a.Run([]string{"elect", "primary", "--", "sh", "-c", `env | grep ^CONCH_ | grep -v ^CONCH_UNDER= | sort > "$0"; exit 3`, file})
 	if code != 3 || errs.Len() > 0 {
 		t.Errorf("exit status %d, stderr %s", code, errs)
 	}

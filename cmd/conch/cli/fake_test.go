@@ -330,6 +330,7 @@ func (l *fakeLock) lose(err error) {
 		close(l.done)
 	}
 }
+func (l *fakeLock) Name() string          { return "x" }
 func (l *fakeLock) Token() sdk.Token      { return 91 }
 func (l *fakeLock) Since() time.Time      { return noon }
 func (l *fakeLock) Done() <-chan struct{} { return l.done }

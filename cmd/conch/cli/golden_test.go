@@ -99,14 +99,16 @@ func sample(t *testing.T) *fakeCell {
 				Name: "render", Mode: sdk.ModePermits, Capacity: 4, Token: 88, Revision: 399,
 				Holders: []sdk.Holder{
 					{Session: 5, Token: 80, Since: ago(26 * time.Hour), Permits: 1, Labels: map[string]string{"job": "nightly run"}},
-					{Session: 6, Token: 88, Since: ago(time.Second), Permits: 2},
+					{Session: 6, Token: 88, Since: ago(time.Second), Permits: 2, Waits: []sdk.HolderWait{
+						{Names: []string{"gpu0", ""}, Any: true, Session: 6, Since: ago(time.Second), Under: true},
+					}},
 				},
 			},
-			{Name: "tricky\x1b[31m", Mode: sdk.ModeShared, Token: 90, Revision: 400, Holders: []sdk.Holder{{Session: 9, Token: 90, Since: ago(0)}}},
+			{Name: "tricky\x1b[31m", Mode: sdk.ModeShared, Token: 90, Revision: 400, Holders: []sdk.Holder{{Session: 9, Token: 90, Since: ago(0), Kept: true}}},
 		},
 		usualHold: map[string]int64{"backup": 95_000},
 		history: sdk.History{CompactedRevision: 100, Revision: 402, Tenures: []sdk.Tenure{
-			{Name: "backup", Token: 60, Session: 3, Labels: map[string]string{"host": "b"}, FromRevision: 120, ToRevision: 200, FromTime: ago(3 * time.Hour), ToTime: &ended, Ended: sdk.ReasonExpired},
+			{Name: "backup", Token: 60, Session: 3, Labels: map[string]string{"host": "b"}, FromRevision: 120, ToRevision: 200, FromTime: ago(3 * time.Hour), ToTime: &ended, Ended: sdk.ReasonExpired, LastToken: 72, Value: sdk.Value("row 7")},
 			{Name: "backup", Token: 91, Session: 17, Labels: labels, FromRevision: 402, FromTime: ago(252 * time.Second)},
 		}},
 		elections: []sdk.ElectionInfo{

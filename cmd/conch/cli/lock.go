@@ -20,7 +20,7 @@ type lockRequest struct {
 	shared   bool
 	permits  int
 	capacity int
-	and      []string
+	and, or  []string
 }
 
 func lockCommand() *cobra.Command {
@@ -36,12 +36,17 @@ succeed within --timeout.
 CMD has CONCH_LOCK, CONCH_TOKEN, CONCH_SESSION and CONCH_ENDPOINTS in its environment,
 and CONCH_PREDECESSOR_ENDED (released, expired, closed, ended, broken) and
 CONCH_PREDECESSOR_TOKEN when there was a holder before, with CONCH_PREDECESSOR_REASON and
-CONCH_PREDECESSOR_BY when an operator ended it. Send CONCH_TOKEN with each write to the
-resource that the lock protects, and have the resource refuse tokens that are smaller than
-the largest it has seen. That stops a holder that was paused and resumes too late.
+CONCH_PREDECESSOR_BY when an operator ended it, and CONCH_PREDECESSOR_VALUE when it left a
+value. Send CONCH_TOKEN with each write to the resource that the lock protects, and have the
+resource refuse tokens that are smaller than the largest it has seen. That stops a holder
+that was paused and resumes too late.
 
 The exit status is that of CMD, 128+n when signal n killed it, and 70 when the lock was
 lost.
+
+With --or it takes one of several locks, the first that is free; CONCH_LOCK says which. A
+conch lock that an outer one waits for is refused (status 75) if its own wait could never
+end, and names the locks of the deadlock. Both need a cell of level 4.
 
 ` + endOfCommand + `
 
@@ -62,11 +67,12 @@ command, of the lock (70: lost), or of the cluster (69: not reached).`,
   conch lock report --wait 30s --ttl 5s -- make report
   conch lock index --shared -- ./query             # together with other readers
   conch lock db --and cache -- ./migrate           # both or none
+  conch lock gpu0 --or gpu1 -- ./train             # whichever is free first
   conch lock render --permits 1 --capacity 4 -- ./render frame.dat`,
 		Args: nameAndCommand,
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
-			r.names, r.cmd = append([]string{args[0]}, r.and...), args[1:]
-			r.what = "lock " + strings.Join(r.names, " and ")
+			r.names, r.cmd = slices.Concat(args[:1], r.and, r.or), args[1:]
+			r.what = "lock " + strings.Join(r.names, " "+r.joiner()+" ")
 			r.tryOrWait(a.cmd)
 			if err := r.check(a.cmd); err != nil {
 				return err
@@ -82,6 +88,7 @@ command, of the lock (70: lost), or of the cluster (69: not reached).`,
 	f.IntVar(&r.permits, "permits", 0, "hold `N` of the permits of a semaphore; needs --capacity")
 	f.IntVar(&r.capacity, "capacity", 0, "how many permits the semaphore has: `C`")
 	f.StringArrayVar(&r.and, "and", nil, "another lock `NAME` to hold as well, all or none; can be repeated")
+	f.StringArrayVar(&r.or, "or", nil, "another lock `NAME` to take instead, whichever is free first; can be repeated")
 	f.DurationVar(&r.atLeast, "at-least", 0, atLeastUsage)
 	r.flags(c, "lock")
 	f.IntVarP(&r.conflict, "conflict-exit-code", "E", exitNotAcquired, "exit status `N` when the lock was not acquired")
@@ -89,22 +96,34 @@ command, of the lock (70: lost), or of the cluster (69: not reached).`,
 	return c
 }
 
+// joiner is the flag that has given the names after the first.
+func (r *lockRequest) joiner() string {
+	if len(r.or) > 0 {
+		return "or"
+	}
+	return "and"
+}
+
 // check refuses what can be seen to be wrong without a cluster.
 func (r *lockRequest) check(cmd *cobra.Command) error {
+	if len(r.and) > 0 && len(r.or) > 0 {
+		return usage("--and and --or: only one of them is allowed")
+	}
+	flag := "--" + r.joiner()
 	if len(r.names) > maxLocks {
-		return usage("--and: %d locks in all: at most %d are allowed", len(r.names), maxLocks)
+		return usage("%s: %d locks in all: at most %d are allowed", flag, len(r.names), maxLocks)
 	}
 	seen := make(map[string]bool)
 	for i, n := range r.names {
 		what := "NAME"
 		if i > 0 {
-			what = "--and"
+			what = flag
 		}
 		if err := checkName(what, n); err != nil {
 			return err
 		}
 		if seen[n] {
-			return usage("--and %s: that lock is named twice", quote(n))
+			return usage("%s %s: that lock is named twice", flag, quote(n))
 		}
 		seen[n] = true
 	}
@@ -123,7 +142,9 @@ func (r *lockRequest) check(cmd *cobra.Command) error {
 // options are those of a claim that waits for this time at most.
 func (r *lockRequest) options(wait time.Duration) []sdk.LockOption {
 	opts := []sdk.LockOption{sdk.WithLockLabels(r.allLabels), sdk.AtLeast(r.atLeast), sdk.AtMost(r.atMost)}
-	if len(r.names) > 1 {
+	if len(r.or) > 0 {
+		opts = append(opts, sdk.Or(r.or...))
+	} else if len(r.names) > 1 {
 		opts = append(opts, sdk.And(r.names[1:]...))
 	}
 	if r.shared {
@@ -154,6 +175,9 @@ func (l *lockClaim) run(ctx context.Context) error {
 		return err
 	}
 	defer l.unlock(h)
+	if len(l.lock.or) > 0 {
+		l.lock.names, l.r.what = []string{h.Name()}, "lock "+h.Name()
+	}
 	under := shift{place: l.place, h: h, delay: l.r.delay()}
 	if l.r.path != "" {
 		return under.run("CONCH_LOCK=" + l.lock.names[0])
@@ -174,12 +198,26 @@ func (l *lockClaim) acquire(ctx context.Context) (held, error) {
 			if l.r.try {
 				return s.TryClaim(ctx, name, l.lock.options(wait)...)
 			}
-			return s.Claim(ctx, name, l.lock.options(wait)...)
+			return l.claimUnder(ctx, s, wait)
 		}, l.obstacle, l.unlock)
 	if err != nil {
 		return nil, l.refused(ctx, err, l.holder)
 	}
 	return h, nil
+}
+
+// claimUnder waits for the lock, unless that could never end because outer commands wait for this one.
+func (l *lockClaim) claimUnder(ctx context.Context, s session, wait time.Duration) (held, error) {
+	claim := func(outer ...sdk.Token) (held, error) {
+		return s.Claim(ctx, l.lock.names[0], append(l.lock.options(wait), sdk.Under(outer...))...)
+	}
+	h, err := claim(l.a.outerGrants()...)
+	if errors.Is(err, sdk.ErrDeadlock) {
+		if time.Sleep(secondLook); l.a.outerGrants() == nil {
+			return claim()
+		}
+	}
+	return h, err
 }
 
 // holder adds to a refusal who holds the lock, when it does not say, and which
@@ -222,7 +260,7 @@ func (l *lockClaim) obstacle(ctx context.Context, c cell, s session) (o obstacle
 		switch words := l.a.printer(l.a.Err); {
 		case len(info.Holders) > 0:
 			h := info.Holders[0]
-			if i := l.outerHolder(info); i >= 0 {
+			if i := l.outerHolder(info); i >= 0 && len(l.lock.or) == 0 {
 				h, o.outer = info.Holders[i], "lock"
 			}
 			o.why = words.HeldBy(name, h)

@@ -20,13 +20,13 @@ func TestLockRunsTheCommand(t *testing.T) {
 	c := granting(l)
 	a, _, errs := runner(c, nil, map[string]string{"CONCH_ENDPOINTS": "127.0.0.1:1,127.0.0.1:2"})
 	t.Setenv("CONCH_TOKEN", "an older one")
-	code := a.Run([]string{"lock", "backup", "--", "sh", "-c", `env | grep ^CONCH_ | sort > "$0"; exit 3`, file})
+	code := a.Run([]string{"lock", "backup", "--", "sh", "-c", `env | grep ^CONCH_ | sed 's/^CONCH_UNDER=.* /CONCH_UNDER=/' | sort > "$0"; exit 3`, file})
 	if code != 3 || errs.Len() > 0 {
 		t.Errorf("exit status %d, stderr %s", code, errs)
 	}
 	got, _ := os.ReadFile(file)
 	want := "CONCH_ENDPOINTS=127.0.0.1:1,127.0.0.1:2\nCONCH_LOCK=backup\n" +
-		"CONCH_PREDECESSOR_BY=root@a\nCONCH_PREDECESSOR_ENDED=broken\nCONCH_PREDECESSOR_REASON=host b\tis \"gone\"\nCONCH_PREDECESSOR_TOKEN=60\nCONCH_SESSION=17\nCONCH_TOKEN=91\n"
+		"CONCH_PREDECESSOR_BY=root@a\nCONCH_PREDECESSOR_ENDED=broken\nCONCH_PREDECESSOR_REASON=host b\tis \"gone\"\nCONCH_PREDECESSOR_TOKEN=60\nCONCH_SESSION=17\nCONCH_TOKEN=91\nCONCH_UNDER=91\n"
 	if string(got) != want {
 		t.Errorf("environment\n%swant\n%s", got, want)
 	}

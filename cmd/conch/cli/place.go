@@ -164,6 +164,8 @@ func (p *place) refused(ctx context.Context, err error, find func(ctx context.Co
 			}
 		}
 		return exitWith(p.r.conflict, p.markOuter(err))
+	case errors.Is(err, sdk.ErrDeadlock):
+		return exitWith(p.r.conflict, outerHolder{err})
 	case errors.Is(err, sdk.ErrSessionExpired): // with --try alone
 		return exitWith(exitNoCluster, fmt.Errorf("%s: no contact with the cluster: %w", p.r.what, err))
 	}

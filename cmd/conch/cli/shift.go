@@ -44,7 +44,7 @@ func (s *shift) run(own ...string) error {
 	hints, stop := s.attend()
 	defer stop()
 	result, err := child.Run(child.Spec{
-		Path: t.path, Args: t.cmd, Env: a.environment(tenureVariables(), slices.Concat(own, predecessorEnv(s.h.Predecessor()))...),
+		Path: t.path, Args: t.cmd, Env: a.environment(tenureVariables(), slices.Concat(own, predecessorEnv(s.h.Predecessor()), []string{a.underEnv(s.h.Token())})...),
 		KillAfter: t.killAfter, Overrun: t.grace(s.delay), Until: func() time.Time { return t.until(s.h, s.delay) },
 		Leftovers: leftovers[t.leftovers], Signals: s.signals, Hints: hints, Lost: s.h.Done(),
 		Deadline: s.h.Deadline, DeadlineEvery: min(max(t.ttl/20, 10*time.Millisecond), time.Second),

@@ -120,7 +120,7 @@ const leastMistaken = 6
 // warnOfVariables names the variables that no command reads, but that are spelled nearly like
 // one that some command does.
 func (a *App) warnOfVariables(root *cobra.Command) {
-	known := slices.Concat(tenureVariables(), eventVariables(), []string{tlsKeyVariable, outerVariable})
+	known := slices.Concat(tenureVariables(), eventVariables(), []string{tlsKeyVariable, outerVariable, underVariable})
 	visitFlags(root, func(f *pflag.Flag) { known = append(known, envOf(f)) })
 	for _, kv := range a.Environ() {
 		name, _, _ := strings.Cut(kv, "=")

@@ -3,6 +3,7 @@ package report
 import (
 	"fmt"
 	"iter"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -32,6 +33,9 @@ func (p *Printer) lockRow(l sdk.LockInfo) []string {
 		}
 	case 1:
 		holder, since = clip(who(l.Holders[0].Identity, l.Holders[0].Session, l.Holders[0].Labels), labelColumn), p.Since(l.Holders[0].Since)
+		if l.Holders[0].Kept {
+			holder += " (may keep it)"
+		}
 	default:
 		holder, since = Count(len(l.Holders), "holder"), p.Since(l.Holders[0].Since)
 	}
@@ -73,10 +77,19 @@ func (p *Printer) Lock(l sdk.LockInfo) error {
 	}
 	var rows [][]string
 	for _, h := range l.Holders {
-		rows = append(rows, []string{h.Session.String(), h.Token.String(), p.Since(h.Since), p.Until(h.Until), permits(h.Permits, l.Mode), Text(h.Identity), Labels(h.Labels)})
+		if h.Kept {
+			t.line("session %d may keep it between uses, and gives it back when another one asks", h.Session)
+		}
+		for _, w := range h.Waits {
+			t.line("%s", p.holderWait(w))
+		}
+		rows = append(rows, []string{
+			h.Session.String(), h.Token.String(), p.Since(h.Since), p.Until(h.Until), permits(h.Permits, l.Mode),
+			clip(Text(h.Value.String()), labelColumn), Text(h.Identity), Labels(h.Labels),
+		})
 	}
 	if len(rows) > 0 {
-		t.section("holders", []string{"SESSION", "TOKEN", "SINCE", "ENDS", "PERMITS", "IDENTITY", "LABELS"}, rows)
+		t.section("holders", []string{"SESSION", "TOKEN", "SINCE", "ENDS", "PERMITS", "VALUE", "IDENTITY", "LABELS"}, rows)
 	}
 	rows = nil
 	for _, w := range l.Waiters {
@@ -90,6 +103,23 @@ func (p *Printer) Lock(l sdk.LockInfo) error {
 	}
 	t.more(len(rows), l.WaiterCount)
 	return t.write()
+}
+
+// holderWait is a sentence about what the holder of a lock waits for itself.
+func (p *Printer) holderWait(w sdk.HolderWait) string {
+	names, joiner, meanwhile := make([]string, len(w.Names)), " and ", ""
+	for i, n := range w.Names {
+		if names[i] = strconv.Quote(n); n == "" {
+			names[i] = "another lock"
+		}
+	}
+	if w.Any {
+		joiner = " or "
+	}
+	if w.Under {
+		meanwhile = ", and this lock stays held meanwhile"
+	}
+	return fmt.Sprintf("session %d waits for %s since %s%s", w.Session, strings.Join(names, joiner), Duration(max(0, p.Now().Sub(w.Since))), meanwhile)
 }
 
 func permits(n int, mode sdk.Mode) string {
@@ -127,12 +157,16 @@ func (p *Printer) History(name string, h sdk.History) error {
 		if t.ToTime != nil {
 			to, held = p.Clock(*t.ToTime), t.ToTime.Sub(t.FromTime)
 		}
+		tokens := t.Token.String()
+		if t.LastToken > t.Token {
+			tokens += "-" + t.LastToken.String()
+		}
 		rows = append(rows, []string{
-			t.Token.String(), p.Clock(t.FromTime), to, Duration(max(0, held)), ended, t.Session.String(), Text(t.Identity),
-			clip(Labels(t.Labels), labelColumn),
+			tokens, p.Clock(t.FromTime), to, Duration(max(0, held)), ended, t.Session.String(), clip(Text(t.Value.String()), labelColumn),
+			Text(t.Identity), clip(Labels(t.Labels), labelColumn),
 		})
 	}
-	out.table("", []string{"TOKEN", "FROM", "TO", "HELD", "ENDED", "SESSION", "IDENTITY", "LABELS"}, rows)
+	out.table("", []string{"TOKEN", "FROM", "TO", "HELD", "ENDED", "SESSION", "VALUE", "IDENTITY", "LABELS"}, rows)
 	return out.write()
 }
 
@@ -211,6 +245,10 @@ func utcLock(l sdk.LockInfo) sdk.LockInfo {
 	holders := make([]sdk.Holder, 0, len(l.Holders))
 	for _, h := range l.Holders {
 		h.Since, h.Until = h.Since.UTC(), utc(h.Until)
+		h.Waits = slices.Clone(h.Waits)
+		for i := range h.Waits {
+			h.Waits[i].Since = h.Waits[i].Since.UTC()
+		}
 		holders = append(holders, h)
 	}
 	waiters := make([]sdk.Waiter, 0, len(l.Waiters))

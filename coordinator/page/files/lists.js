@@ -27,7 +27,7 @@ export function holders(v, l) {
 /** @param {View} v @returns {Record<string, Column<Lock>>} */
 const ofLock = (v) => ({
   name: { head: 'Lock', order: 'name', class: 'wrap', show: (l) => lockLink(l.name) },
-  host: { head: 'Held by', order: 'host', class: 'sub wrap', show: (l) => holders(v, l) },
+  host: { head: 'Held by', order: 'host', class: 'sub wrap', show: (l) => html`${holders(v, l)}${l.kept ? ', may keep it' : ''}` },
   command: { head: 'Command', class: 'rest spare', show: (l) => command(l.labels) },
   team: { head: 'Team', class: 'rest wrap', show: (l) => l.labels?.team },
   mode: { head: 'Mode', class: 'rest spare', show: mode },

@@ -1,6 +1,6 @@
 // The page of a lock: who has it, whether that is normal, who is next, and how earlier ones ended.
 
-/** @import { Column, Holder, LockFact, Tenure, View, Waiter } from './types.js' */
+/** @import { Column, Holder, LockFact, Tenure, View, Wait, Waiter } from './types.js' */
 import { html, nothing } from './html.js';
 import { heldVeryLong, holders, lockLink, mode } from './lists.js';
 import { address } from './route.js';
@@ -36,6 +36,12 @@ function answer(v, l) {
     ${l.waiting ? html`<b>${count(l.waiting)}</b> ${l.waiting === 1 ? 'waits' : 'wait'}, the first for ${lasting(v.now - (l.first ?? 0))}.` : 'Nobody waits.'}</p>`;
 }
 
+/** What a holder waits for itself. @param {View} v @param {Wait} w */
+function awaits(v, w) {
+  const names = w.names.map((n, i) => html`${i ? (w.any ? ' or ' : ' and ') : ''}${n ? lockLink(n) : 'another lock'}`);
+  return html`, ${w.under ? 'waits' : 'its session waits'} for ${names} since ${lasting(v.now - w.since)}`;
+}
+
 /** @param {View} v @param {LockFact} l */
 function held(v, l) {
   /** @type {Column<Holder>[]} */
@@ -43,7 +49,7 @@ function held(v, l) {
     ...person(v),
     {
       head: 'State', class: 'sub wrap', mark: (h) => (h.ends ? 'amber' : ''),
-      show: (h) => html`${h.ends ? `not heard, ends in ${lasting(h.ends - v.now)}` : 'alive'}${h.until ? `, has it for ${lasting(h.until - v.now)} more at most` : ''}${h.with?.length ? html`, with ${h.with.map((n, i) => html`${i ? ', ' : ''}${lockLink(n)}`)}` : nothing}`,
+      show: (h) => html`${h.ends ? `not heard, ends in ${lasting(h.ends - v.now)}` : 'alive'}${h.until ? `, has it for ${lasting(h.until - v.now)} more at most` : ''}${h.with?.length ? html`, with ${h.with.map((n, i) => html`${i ? ', ' : ''}${lockLink(n)}`)}` : nothing}${h.kept ? ', may keep it' : ''}${h.value ? `, value ${h.value}` : ''}${h.waits?.map((w) => awaits(v, w))}`,
     },
     { head: 'Held for', class: 'right top', show: (h) => lasting(v.now - h.since) },
     { head: 'Token', class: 'code rest', show: (h) => h.token },
@@ -93,7 +99,7 @@ function past(v) {
     { head: 'To', class: 'quiet sub', show: (t) => t.toUnixMs && moment(to(t, 0), v.now) },
     { head: 'Held for', class: 'right top', show: (t) => lasting(to(t, v.now) - from(t)) },
     { head: 'Then free for', class: 'right quiet rest spare', show: (t) => free(all, t) },
-    { head: 'Token', class: 'code rest', show: (t) => t.token },
+    { head: 'Token', class: 'code rest', show: (t) => t.token + (t.lastToken && t.lastToken !== t.token ? `–${t.lastToken}` : '') },
     { head: 'Ended', class: 'low', mark: (t) => colour[ended(t)] ?? 'red', show: (t) => (ended(t) === 'held' ? 'held now' : ended(t)) },
     { head: 'Why', class: 'full wrap', show: (t) => t.reason && t.reason + (t.by ? ` (${t.by})` : '') },
   ];

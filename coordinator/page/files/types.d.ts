@@ -11,11 +11,13 @@ export interface Cell {
 }
 export interface Lock {
   name: string; mode: string; capacity?: number; used?: number; holders?: number; session?: string; labels?: Labels; token?: string;
-  since?: Time; ends?: Time; delayed?: Time; waiting?: number; first?: Time; next?: string; usual?: number;
+  since?: Time; ends?: Time; delayed?: Time; waiting?: number; first?: Time; next?: string; usual?: number; kept?: boolean;
 }
 export interface KeyLock { name: string; session?: string; value?: string; waiting?: number }
 export interface LockFact extends Lock { found: boolean; may: boolean }
-export interface Holder { session: string; token: string; since: Time; labels: Labels | null; permits?: number; ends?: Time; until?: Time; delay?: number; with?: string[]; may: boolean; identity?: string }
+export interface Holder { session: string; token: string; since: Time; labels: Labels | null; permits?: number; ends?: Time; until?: Time; delay?: number; with?: string[]; may: boolean; identity?: string; kept?: boolean; value?: string; waits?: Wait[] }
+/** A claim that a holder waits for. An empty name is a lock that the reader may not see. */
+export interface Wait { names: string[]; any?: boolean; since: Time; under?: boolean }
 export interface Waiter { session: string; sequence: string; since: Time; labels: Labels | null; deadline?: Time; identity?: string }
 export interface Election {
   name: string; term: string; session?: string; labels?: Labels; token?: string; since?: Time; value?: string; lost?: boolean;
@@ -40,7 +42,7 @@ export interface Job { name: string; every: number; result: string; host: string
 
 /** A tenure as LockHistory of the contract has it. */
 export interface Tenure {
-  token: string; session: string; labels?: Labels; fromUnixMs?: string; toUnixMs?: string; ended?: string; reason?: string; by?: string; identity?: string;
+  token: string; lastToken?: string; session: string; labels?: Labels; fromUnixMs?: string; toUnixMs?: string; ended?: string; reason?: string; by?: string; identity?: string;
 }
 
 export interface Rows {

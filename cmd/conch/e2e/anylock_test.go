@@ -1,0 +1,104 @@
+//go:build linux
+
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/sdk"
+)
+
+// atLevel4 starts a cluster that has Or and finds deadlocks, and returns the environment of scripts for it.
+func atLevel4(t *testing.T) (*sdk.Client, []string) {
+	c := start(t)
+	client := dial(t, c)
+	for ctx := within(t, time.Minute); ; time.Sleep(10 * time.Millisecond) {
+		s, err := client.Status(ctx)
+		if must(t, err); s.Level >= 4 {
+			break
+		}
+	}
+	return client, []string{
+		"CONCH_ENDPOINTS=" + strings.Join(c.Endpoints(), ","), "PATH=" + filepath.Dir(binary) + ":" + os.Getenv("PATH"),
+		"PYTHONDONTWRITEBYTECODE=1", "PYTHONPATH=" + filepath.Join(absolute(t, repository), "clients", "python"),
+	}
+}
+
+// TestLocksUnderLocks: the command line and the clients get one of several locks, and are refused a wait that can never end.
+func TestLocksUnderLocks(t *testing.T) {
+	t.Parallel()
+	client, env := atLevel4(t)
+	s, err := client.NewSession(within(t, time.Minute), sdk.WithTTL(5*time.Minute))
+	must(t, err)
+	_, err = s.Lock(within(t, time.Minute), "a-busy")
+	must(t, err)
+
+	t.Run("or", func(t *testing.T) {
+		run(t, t.TempDir(), env, "sh", "-exc", `
+test "$(conch lock a-busy --or gpu2 --or gpu1 -- printenv CONCH_LOCK)" = gpu1
+conch lock gpu1 -- conch lock a-busy --or gpu1 --try -- true && exit 1 || test $? = 75`)
+	})
+	t.Run("background", func(t *testing.T) {
+		run(t, t.TempDir(), env, "sh", "-exc", `
+conch lock outer --leftovers leave -- sh -c '
+	conch lock outer -- touch granted &
+	until conch locks show outer | grep -q waiters; do kill -0 $! || exit 1; sleep 0.05; done'
+until test -e granted; do sleep 0.05; done`)
+	})
+	t.Run("deadlock", func(t *testing.T) {
+		if !showsWaits() {
+			t.Skip("the kernel does not show what processes wait for")
+		}
+		run(t, t.TempDir(), env, "sh", "-exc", `
+conch lock x -- conch lock y -- sh -c 'conch lock x --quiet -- true; exit' 2> said && exit 1 || test $? = 75
+grep 'deadlock: "x" (held by the caller)' said
+conch lock r --shared -- conch lock r --shared -- true
+conch lock b --label job=export -- sh -c 'touch b; until test -e a; do sleep 0.05; done; conch lock a -- true; exit' &
+conch lock a -- sh -c '
+	touch a
+	until conch locks show b 2>&1 | grep "waits for \"a\""; do sleep 0.05; done
+	conch lock b -- true; exit' 2> said && exit 1
+grep 'deadlock: "b" (held by session .*job=export.*) -> "a" (held by the caller)' said
+wait $!`)
+	})
+	t.Run("python", func(t *testing.T) {
+		run(t, t.TempDir(), env, "python3", "-c", `
+import conch
+with conch.lock("a-busy", or_=["py2", "py1"]) as lock:
+    assert lock.name == "py1", lock.name
+    lock.put("py", "written")
+    try:
+        conch.lock("py1", under=[lock]).acquire()
+        raise SystemExit("it is held twice")
+    except conch.ConchError as e:
+        assert e.code == "DEADLOCK" and "held by the caller" in e.message, e
+assert conch.get("py") == "written"`)
+	})
+	t.Run("node", func(t *testing.T) {
+		run(t, filepath.Join(repository, "clients", "node"), env, "node", "--input-type=module", "-e", `
+import assert from "node:assert";
+import * as conch from "./conch.mjs";
+await conch.lock("a-busy", { or: ["js2", "js1"] }, async (lock) => {
+  assert.equal(lock.name, "js1");
+  await lock.put("js", "written");
+  await assert.rejects(conch.lock("js1", { under: [lock] }), { code: "DEADLOCK" });
+});
+await assert.rejects(conch.lock("js1", { or: "js2" }), TypeError);`)
+	})
+}
+
+// showsWaits reports whether /proc has the children of a process, and the function in which it waits.
+func showsWaits() bool {
+	lists, _ := filepath.Glob("/proc/self/task/*/children")
+	waits, _ := filepath.Glob("/proc/self/task/*/wchan")
+	for _, file := range waits {
+		if b, _ := os.ReadFile(file); len(b) > 1 {
+			return len(lists) > 0
+		}
+	}
+	return false
+}
