@@ -1,6 +1,8 @@
 package page
 
 import (
+	"strings"
+
 	"github.com/conch-lock/conch/coordinator/ranking"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
@@ -8,7 +10,7 @@ import (
 )
 
 const (
-	// KeyLocks is the view, below that of locks, of those that clients of etcd make of keys.
+	// KeyLocks is the view, below that of locks, of those that clients of etcd and ZooKeeper make of keys.
 	KeyLocks = "keylocks"
 	// maxKeyLocks is how many the page shows.
 	maxKeyLocks = 100
@@ -17,7 +19,7 @@ const (
 	maxPlaces = 1000
 )
 
-// keyLockRow is a lock that clients of etcd made of keys.
+// keyLockRow is a lock that clients of etcd or ZooKeeper made of keys.
 type keyLockRow struct {
 	Name    string `json:"name"`
 	Session id     `json:"session,omitempty"` // of the holder; none: there are more than maxPlaces keys
@@ -44,25 +46,40 @@ func (p *Page) Changed(events []store.Event) {
 		if e.Space != store.Keys || owner == 0 {
 			continue
 		}
-		if name, ok := locks.OfPlaceKey(e.Record.Key, sessions.ID(owner)); ok {
+		if name, ok := queueOf(e.Record.Key, sessions.ID(owner)); ok {
 			p.catalogue.keyLocks.note(name)
 		}
 	}
 }
 
+// queueOf returns the name of the lock that a session waits for with a key.
+func queueOf(key string, id sessions.ID) (name string, ok bool) {
+	if name, ok = locks.OfNodeKey(key); ok {
+		return name, true
+	}
+	return locks.OfPlaceKey(key, id)
+}
+
 // keyLockRow reads a lock. A queue whose first key is not that of a session is none.
 func (c *catalogue) keyLockRow(name string) (r keyLockRow, ok bool) {
-	var first store.Record
+	var first, firstNode store.Record
+	var nodes locks.NodeQueue
 	keys := 0
 	c.m.Store().Visit(store.Query{Space: store.Keys, Key: name + "/", End: store.PrefixEnd(name + "/")}, func(rec store.Record) bool {
 		if keys++; keys == 1 || rec.Create < first.Create {
 			first = rec
+		}
+		if nodes.Add(rec.Key, rec.Session) {
+			firstNode = rec
 		}
 		return keys <= maxPlaces
 	})
 	r = keyLockRow{Name: name, Waiting: keys - 1}
 	if keys > maxPlaces {
 		return r, true
+	}
+	if waiting, ok := nodes.Waiting(); ok && strings.HasSuffix(name, "/") {
+		return keyLockRow{Name: name, Session: id(firstNode.Session), Value: valueText(locks.NodeData(firstNode.Value)), Waiting: waiting}, true
 	}
 	r.Session, r.Value = id(first.Session), valueText(first.Value)
 	return r, keys > 0 && first.Key == locks.PlaceKey(name, sessions.ID(first.Session))
@@ -90,7 +107,7 @@ func (c *catalogue) walkKeyLocks(from string, f func(name, next string) bool) {
 	c.walkSessions(from, func(session, next string) bool {
 		id, more := SessionOf(session), true
 		for _, key := range c.m.Store().Owned(uint64(id), maxPlaces) {
-			if name, ok := locks.OfPlaceKey(key, id); ok {
+			if name, ok := queueOf(key, id); ok {
 				more = f(name, next)
 			}
 		}

@@ -60,11 +60,11 @@ const ofKeyLock = [
   { head: 'Waiting', class: 'right low', label: 'waiting', show: (l) => l.waiting && count(l.waiting) },
 ];
 
-/** The locks that clients of etcd make of keys. @param {View} v */
+/** The locks that clients of etcd and ZooKeeper make of keys. @param {View} v */
 function keyLocks(v) {
   const t = v.picture.tables.keylocks;
   if (!t?.total) return nothing;
-  return html`<h2>Made of keys <small>by clients of etcd; they do not exclude the locks above</small></h2>
+  return html`<h2>Made of keys <small>by clients of etcd and ZooKeeper; they do not exclude the locks above</small></h2>
     ${live(v, 'keylocks', 'Locks made of keys', ofKeyLock)}
     ${t.total > t.keys.length ? html`<p>The first ${count(t.keys.length)} of ${count(t.total)}. <code>conch locks keys</code> lists all.</p>` : nothing}`;
 }
