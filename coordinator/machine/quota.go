@@ -141,7 +141,13 @@ func (a *accounts) beyondClaims(q *locks.Request) (Reply, bool) {
 	if !a.authority.rights.Limits() {
 		return Reply{}, false
 	}
-	items, free := len(q.Items), a.grants.locks.Free(q) || a.grants.locks.Yields(q)
+	items, free := len(q.Items), a.grants.locks.Free(q)
+	if a.grants.locks.Yields(q) { // it takes places in queues for a moment, and does not get a lock beyond the quota
+		if p, refused := a.beyondTurn(q.ID.Session, items, false, false); refused {
+			return p, true
+		}
+		free = true
+	}
 	if q.Any && free {
 		items = 1
 	}
