@@ -62,7 +62,7 @@ var ErrClock = errors.New("the clock is behind the backup")
 //
 //  1. All sessions end, with their claims and keys. No waiting claim is granted.
 //  2. Locks and elections that were held stay closed for the TTL of the holder's session and its
-//     lock delay, because the holder may still be running.
+//     lock delay, because the holder may still be running. A lease of more than a day counts as an hour.
 //  3. Tokens, revisions and session ids continue above any that the lost cell can have used.
 //  4. There is no history, and earlier revisions are compacted.
 //  5. Credentials expire as if cluster time had gone on since the backup.
@@ -124,7 +124,11 @@ func (m *Machine) endAll() {
 		at.Note = m.note("restored from a backup", "")
 		m.withdraw(at, claims, candidates)
 		for _, s := range all {
-			stays := func(c *locks.Claim) { c.Delay += s.TTL }
+			closed := s.TTL
+			if closed > sessions.MaxTTL { // such a lease says nothing of how long its holder runs, and no operator can end a delay
+				closed = locks.MaxDelay
+			}
+			stays := func(c *locks.Claim) { c.Delay += closed }
 			m.locks.Claims(s.ID, stays)
 			m.elections.Of(s.ID, func(c *elections.Candidate) { stays(c.Claim) })
 			m.forgetSession(s)

@@ -117,3 +117,52 @@ func TestRenewNumbers(t *testing.T) {
 		t.Errorf("the same with a number: %v", err)
 	}
 }
+
+// applied applies commands as one entry of the newest level, and returns the reply to the last one.
+func applied(t *testing.T, m *Machine, millis int64, ops ...Op) Reply {
+	t.Helper()
+	b := (&Header{Level: Newest, Millis: millis}).Append(nil)
+	for _, op := range ops {
+		b = Command{Origin: 1, Request: 1, Judged: 1 << 40, Op: op}.Append(b)
+	}
+	index, term := m.Applied()
+	m.Begin()
+	if err := m.Apply(index+1, term, b); err != nil {
+		t.Fatal(err)
+	}
+	return m.Commit().Results[len(ops)-1].Reply
+}
+
+// TestRenewLongLease: the lock of a lease of 30 days is not closed for so long.
+func TestRenewLongLease(t *testing.T) {
+	m := New(Limits{})
+	defer m.Close()
+	id := applied(t, m, year2027, &OpenSession{Nonce: sessions.Nonce{1}, Lease: true, TTL: 30 * 24 * 3_600_000}).Session
+	applied(t, m, year2027, &Acquire{Request: Request{Session: id, Sequence: 1}, Items: []locks.Item{{Name: "a"}}})
+	if err := m.Renew(Renewal{Life: 7, Millis: year2027}); err != nil {
+		t.Fatal(err)
+	}
+	if closed := m.Locks().Get("a").Delayed() - m.Now(); closed != locks.MaxDelay {
+		t.Errorf("it is closed for %d µs", closed)
+	}
+}
+
+// TestBlocksStayBelowTheNextRenewal: a renewed cell begins where a restore at that time would, so it grants blocks only when
+// time has passed.
+func TestBlocksStayBelowTheNextRenewal(t *testing.T) {
+	m := New(Limits{})
+	defer m.Close()
+	if err := m.Renew(Renewal{Life: 7, Millis: year2027}); err != nil {
+		t.Fatal(err)
+	}
+	q := Request{Session: applied(t, m, year2027, &OpenSession{Nonce: sessions.Nonce{1}, TTL: 1000}).Session}
+	for _, later := range []int64{0, 0, 1000} {
+		q.Sequence++
+		c := applied(t, m, year2027+later, &Acquire{Request: q, Items: []locks.Item{{Name: "a"}}, Keep: true}).Claim
+		if c.Kept != (later > 0) {
+			t.Errorf("%d ms after the restore: %+v", later, c)
+		}
+		q.Sequence++
+		applied(t, m, year2027+later, &Release{Request: q, Name: "a", Token: c.Token})
+	}
+}
