@@ -135,12 +135,12 @@ func begin(path string) (*site, error) {
 }
 
 func start(path string) (*site, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	conch, err := cluster.Build(ctx, scratch)
+	conch, err := cluster.Build(context.Background(), scratch) // without a build cache it takes minutes
 	if err != nil {
 		return nil, err
 	}
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
 	cell, err := cluster.New(cluster.Config{Binary: conch, Dir: scratch})
 	if err != nil {
 		return nil, err
