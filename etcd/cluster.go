@@ -101,9 +101,10 @@ func (n *node) overview(ctx context.Context) (*api.StatusResponse, error) {
 	return st, nil
 }
 
-// member returns the node with an id.
+// member returns the node with an id. A status would show none to a user with rights to some keys alone, who has to hear
+// that a change is not allowed.
 func (n *node) member(ctx context.Context, id uint64) (*api.NodeStatus, error) {
-	st, err := ask[*api.StatusResponse](ctx, n, &api.StatusRequest{})
+	st, err := n.overview(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -3,6 +3,7 @@ package etcd
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"hash/crc32"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -141,8 +142,11 @@ func (m *maintenance) HashKV(ctx context.Context, r *pb.HashKVRequest) (*pb.Hash
 // MoveLeader hands leadership to another node.
 func (m *maintenance) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (*pb.MoveLeaderResponse, error) {
 	target, err := m.member(ctx, r.GetTargetID())
+	if errors.Is(err, rpctypes.ErrGRPCMemberNotFound) {
+		err = rpctypes.ErrGRPCBadLeaderTransferee
+	}
 	if err != nil {
-		return nil, rpctypes.ErrGRPCBadLeaderTransferee
+		return nil, err
 	}
 	if _, err := ask[*api.TransferLeaderResponse](ctx, m.node, &api.TransferLeaderRequest{Node: target.GetName()}); err != nil {
 		return nil, err

@@ -68,6 +68,9 @@ func TestUsers(t *testing.T) {
 	refused(rpctypes.ErrUserEmpty, func(ctx context.Context) error { _, err := c.Revoke(ctx, lease); return err })
 	refused(rpctypes.ErrUserEmpty, func(ctx context.Context) error { _, err := c.TimeToLive(ctx, lease); return err })
 	refused(rpctypes.ErrPermissionDenied, func(ctx context.Context) error { _, err := ann.Defragment(ctx, endpoint); return err })
+	member := must[*clientv3.MemberListResponse](t)(ann.MemberList(within(t))).Members[0].ID
+	refused(rpctypes.ErrPermissionDenied, func(ctx context.Context) error { _, err := ann.MemberRemove(ctx, member); return err })
+	refused(rpctypes.ErrPermissionDenied, func(ctx context.Context) error { _, err := ann.MoveLeader(ctx, member); return err })
 	must[*clientv3.DefragmentResponse](t)(admin.Defragment(within(t), endpoint))
 	if r := <-ann.Watch(within(t), "job/", clientv3.WithFromKey()); r.Err() == nil || r.Err().Error() != rpctypes.ErrGRPCPermissionDenied.Error() {
 		t.Errorf("a watch of others' keys: %v", r.Err()) // older clients compare all of it
