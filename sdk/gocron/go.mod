@@ -3,7 +3,7 @@ module github.com/conch-lock/conch/sdk/gocron
 go 1.26.0
 
 require (
-	github.com/conch-lock/conch v0.0.0-20261224175748-7298f7f0542f
+	github.com/conch-lock/conch v0.0.0-20261225191843-9ccb8ce6b059
 	github.com/go-co-op/gocron/v2 v2.21.2
 )
 
