@@ -1,0 +1,65 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// TestOtherSystems: the program compiles for macOS and Windows. Checking its types takes seconds, and building it minutes.
+func TestOtherSystems(t *testing.T) {
+	for _, system := range []target{{"darwin", "arm64"}, {"windows", "amd64"}} {
+		list := exec.Command("go", "list", "-deps", "-json=ImportPath,Dir,GoFiles,ImportMap", "./cmd/conch")
+		list.Dir, list.Stderr = "..", os.Stderr
+		list.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+system.os, "GOARCH="+system.arch)
+		out, err := list.Output()
+		if err != nil {
+			t.Fatalf("%s: go list: %v", system, err)
+		}
+		files, checked := token.NewFileSet(), map[string]*types.Package{"unsafe": types.Unsafe}
+		for packages := json.NewDecoder(bytes.NewReader(out)); packages.More(); { // each behind those that it imports
+			p := &listed{checked: checked}
+			must(t, packages.Decode(p))
+			if p.ImportPath == "unsafe" {
+				continue
+			}
+			var sources []*ast.File
+			for _, name := range p.GoFiles {
+				source, err := parser.ParseFile(files, filepath.Join(p.Dir, name), nil, parser.SkipObjectResolution)
+				must(t, err)
+				sources = append(sources, source)
+			}
+			config := types.Config{
+				Importer: p, Sizes: types.SizesFor("gc", system.arch), Error: func(err error) { t.Errorf("%s: %v", system, err) },
+				IgnoreFuncBodies: !strings.HasPrefix(p.ImportPath, "github.com/conch-lock/"),
+			}
+			checked[p.ImportPath], _ = config.Check(p.ImportPath, files, sources, nil) // Error has them all
+		}
+		if checked["github.com/conch-lock/conch/cmd/conch"] == nil {
+			t.Errorf("%s: the program was not checked", system)
+		}
+	}
+}
+
+// listed is a package as go list describes it.
+type listed struct {
+	ImportPath, Dir string
+	GoFiles         []string
+	ImportMap       map[string]string // for what the standard library has copies of
+	checked         map[string]*types.Package
+}
+
+func (p *listed) Import(path string) (*types.Package, error) {
+	if mapped, ok := p.ImportMap[path]; ok {
+		path = mapped
+	}
+	return p.checked[path], nil
+}
