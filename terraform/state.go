@@ -124,7 +124,8 @@ func (p *partReader) Read(b []byte) (int, error) {
 //
 //  1. Delete the parts that failed writes have left.
 //  2. Put the parts of a large state.
-//  3. In one transaction: compare the token, the key and that the new parts are there, put the key, and delete the old parts.
+//  3. In one transaction: compare the token, the key and that the new parts are there, and put the key.
+//  4. Delete the parts that the key does not name: the old ones, or the new ones if the write has failed.
 func (c *call) write(ctx context.Context, token uint64, state []byte) *api.Error {
 	old, e := c.sweep(ctx)
 	if e != nil {
@@ -144,15 +145,14 @@ func (c *call) write(ctx context.Context, token uint64, state []byte) *api.Error
 		}
 	}
 	q.Success = append(q.Success, door.Put(c.key, value, 0))
-	for m, i := manifestOf(old.GetValue()), 0; i < min(m.parts, maxParts); i++ {
-		q.Success = append(q.Success, door.Delete(c.partKey(m, i), ""))
-	}
 	r, e := door.Insist[*api.TxnResponse](ctx, c.Client, q) // its compare of the key lets it take effect once
-	if r.GetSucceeded() || e != nil && !e.GetDefinite() {
+	if e != nil && !e.GetDefinite() || r.GetSucceeded() && manifestOf(old.GetValue()).parts == 0 {
 		return e
 	}
 	now, again := c.sweep(ctx)
 	switch {
+	case r.GetSucceeded(): // the next write deletes what is left
+		return nil
 	case e != nil || again != nil:
 		return cmp.Or(e, again)
 	case bytes.Equal(now.GetValue(), value): // by an attempt whose answer was lost
@@ -164,8 +164,12 @@ func (c *call) write(ctx context.Context, token uint64, state []byte) *api.Error
 	return door.Refusal(api.Code_UNAVAILABLE, "another write of the state %s under the same lock came between, and this one has not happened: try again", c.key)
 }
 
-// maxParts is more than the largest state has that cannot be compressed. Those of two states fit into one transaction.
-const maxParts = maxState/partSize + 2
+const (
+	// maxParts is more than the largest state has, also if it cannot be compressed.
+	maxParts = maxState/partSize + 2
+	// sweptAtOnce is how many parts a transaction deletes. The cell allows 64 MiB.
+	sweptAtOnce = 32
+)
 
 func (c *call) putParts(ctx context.Context, state []byte) (manifest, *api.Error) {
 	var packed bytes.Buffer
@@ -191,12 +195,12 @@ func (c *call) sweep(ctx context.Context) (*api.KeyValue, *api.Error) {
 			return nil, e
 		}
 		r, e := door.Insist[*api.RangeResponse](ctx, c.Client, &api.RangeRequest{
-			Key: []byte(c.partsPrefix()), RangeEnd: []byte(door.EndOf(c.partsPrefix())), KeysOnly: true, Limit: 2 * maxParts,
+			Key: []byte(c.partsPrefix()), RangeEnd: []byte(door.EndOf(c.partsPrefix())), KeysOnly: true, Limit: maxParts + sweptAtOnce,
 		})
 		q := &api.TxnRequest{Compares: []*api.Compare{door.Unchanged(c.key, kv.GetModRevision())}}
 		needed := c.partsPrefix() + manifestOf(kv.GetValue()).generation + "/"
 		for _, part := range r.GetKvs() {
-			if !strings.HasPrefix(string(part.GetKey()), needed) {
+			if !strings.HasPrefix(string(part.GetKey()), needed) && len(q.Success) < sweptAtOnce {
 				q.Success = append(q.Success, door.Delete(string(part.GetKey()), ""))
 			}
 		}
@@ -209,14 +213,15 @@ func (c *call) sweep(ctx context.Context) (*api.KeyValue, *api.Error) {
 	}
 }
 
-// remove deletes the state with its parts if the token holds its lock. They are ranges, so that the audit has them.
+// remove deletes the state if the token holds its lock, and then its parts. The key is a range, so that the audit has it.
 func (c *call) remove(ctx context.Context, token uint64) *api.Error {
 	r, e := door.Ask[*api.TxnResponse](ctx, c.Client, &api.TxnRequest{
 		Compares: []*api.Compare{door.Holds(c.key, token)},
-		Success:  []*api.Op{door.Delete(c.key, c.key+"\x00"), door.Delete(c.partsPrefix(), door.EndOf(c.partsPrefix()))},
+		Success:  []*api.Op{door.Delete(c.key, c.key+"\x00")},
 	})
-	if e == nil && !r.GetSucceeded() {
-		return c.lost()
+	if !r.GetSucceeded() {
+		return cmp.Or(e, c.lost())
 	}
+	_, e = c.sweep(ctx)
 	return e
 }

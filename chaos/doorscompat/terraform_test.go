@@ -3,7 +3,10 @@ package doorscompat
 import (
 	"bytes"
 	"crypto/rand"
+	"encoding/base64"
 	"encoding/hex"
+	"io"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -172,5 +175,29 @@ func TestTofuLargeState(t *testing.T) {
 	w.run("init", "-migrate-state", "-force-copy")
 	if !strings.Contains(newWorkplace(t, c, password).run("state", "pull"), load) {
 		t.Error("the state has changed on its way")
+	}
+}
+
+// TestLargestState replaces and deletes a state whose parts are more than one transaction may delete.
+func TestLargestState(t *testing.T) {
+	long(t)
+	c := start(t, 1)
+	noise := make([]byte, 95<<20)
+	_, _ = rand.Read(noise) // never fails
+	state := `{"noise":"` + base64.StdEncoding.EncodeToString(noise) + `"}`
+	for _, step := range []struct{ method, body, want string }{
+		{"POST", state, ""}, {"POST", state + " ", ""}, {"GET", "", state + " "}, {"DELETE", "", ""},
+	} {
+		q, err := http.NewRequestWithContext(within(t), step.method, "http://"+c.Endpoints()[0]+"/terraform/large", strings.NewReader(step.body))
+		must(t, err)
+		r, err := http.DefaultClient.Do(q)
+		must(t, err)
+		got, err := io.ReadAll(r.Body)
+		if _ = r.Body.Close(); err != nil || r.StatusCode != http.StatusOK || string(got) != step.want {
+			t.Fatalf("%s: %s, %v: %.300s", step.method, r.Status, err, got)
+		}
+	}
+	if left := c.conch("", "kv", "get", "terraform/", "--prefix", "--keys-only"); strings.Contains(left, "terraform/") {
+		t.Errorf("left: %s", left)
 	}
 }
