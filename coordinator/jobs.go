@@ -1,12 +1,15 @@
 package coordinator
 
 import (
+	"cmp"
 	"encoding/json"
 	"strings"
 	"time"
 	"unicode/utf8"
 
+	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/locks"
 )
 
 // jobRecord is what the metrics show of the record of a job, which package sdk/once writes.
@@ -15,6 +18,8 @@ type jobRecord struct {
 	Runs        []struct {
 		End     time.Time  `json:"end"`
 		Missed  int        `json:"missed"`
+		Token   uint64     `json:"token"`
+		Under   string     `json:"under"`
 		Started time.Time  `json:"started"`
 		Ended   *time.Time `json:"ended"`
 		Exit    *int       `json:"exit"`
@@ -27,6 +32,9 @@ type jobFigures struct {
 	period, next, last float64
 	lastFailed         bool
 	failed, missed     int
+	// A last run without an end runs while this token of this lock or election is current, and is lost afterwards.
+	token locks.Token
+	under locks.Name
 }
 
 // maxJobs is how many jobs have metrics.
@@ -43,6 +51,9 @@ func figuresOf(rec store.Record) (f jobFigures, ok bool) {
 	last := r.Runs[len(r.Runs)-1]
 	f = jobFigures{revision: rec.Mod, period: float64(r.EveryMillis) / 1000, next: unixSeconds(last.End), last: unixSeconds(last.Started)}
 	f.lastFailed = last.Exit != nil && *last.Exit != 0
+	if last.Ended == nil && last.Exit == nil {
+		f.token, f.under = locks.Token(last.Token), locks.Name(cmp.Or(last.Under, strings.TrimPrefix(rec.Key, jobKeys)))
+	}
 	for i, run := range r.Runs {
 		f.missed += run.Missed
 		if run.Exit != nil && *run.Exit != 0 || run.Ended == nil && i < len(r.Runs)-1 {
@@ -54,46 +65,70 @@ func figuresOf(rec store.Record) (f jobFigures, ok bool) {
 
 func unixSeconds(t time.Time) float64 { return float64(t.UnixMilli()) / 1000 }
 
+// lost reports whether the last run has no end and never gets one. A record that has changed meanwhile may have it.
+func (f jobFigures) lost(m *machine.Machine, name string) bool {
+	if rec, _ := m.Store().Get(store.Keys, jobKeys+name); f.token == 0 || rec.Mod != f.revision {
+		return false
+	}
+	if e := m.Elections().Get(f.under); e != nil && e.Leader() != nil && uint64(e.Leader().Token) == uint64(f.token) {
+		return false
+	}
+	return m.Locks().Held(f.under, f.token) == nil
+}
+
+// inTurn returns what f finds in the state; nothing if the loop has no turn for it within a second.
+func inTurn[T any](cell *cellServer, f func(*machine.Machine) T) (found T, ok bool) {
+	done := make(chan T, 1)
+	if err := cell.group.Do(func() { done <- f(cell.Machine()) }); err != nil {
+		return found, false
+	}
+	select {
+	case found = <-done:
+		return found, true
+	case <-time.After(time.Second):
+		return found, false
+	}
+}
+
 // jobs shows the jobs of conch once. Records that changed since the last time are read again, beside the loop.
 func (c *collector) jobs(put putFunc) {
-	found := make(chan []store.Record, 1)
-	cell := c.server.cell
-	err := cell.group.Do(func() {
-		var list []store.Record
-		cell.Machine().Store().Visit(store.Query{Space: store.Keys, Key: jobKeys, End: jobKeysEnd}, func(rec store.Record) bool {
+	list, ok := inTurn(c.server.cell, func(m *machine.Machine) (list []store.Record) {
+		m.Store().Visit(store.Query{Space: store.Keys, Key: jobKeys, End: jobKeysEnd}, func(rec store.Record) bool {
 			list = append(list, rec)
 			return len(list) < maxJobs
 		})
-		found <- list
+		return list
 	})
-	if err != nil {
-		return
-	}
-	var list []store.Record
-	select {
-	case list = <-found:
-	case <-time.After(time.Second):
+	if !ok {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	known := c.known
-	c.known = make(map[string]jobFigures, len(list))
+	jobs := make(map[string]jobFigures, len(list))
 	for _, rec := range list {
 		name := strings.TrimPrefix(rec.Key, jobKeys)
-		f, ok := known[name]
+		f, ok := c.known[name]
 		if f.revision != rec.Mod {
 			f, ok = figuresOf(rec)
 		}
-		if !ok || !utf8.ValidString(name) { // Prometheus takes no other names
-			continue
+		if ok && utf8.ValidString(name) { // Prometheus takes no other names
+			jobs[name] = f
 		}
-		c.known[name] = f
+	}
+	c.known = jobs
+	lost, _ := inTurn(c.server.cell, func(m *machine.Machine) map[string]bool {
+		lost := map[string]bool{}
+		for name, f := range jobs {
+			lost[name] = f.lost(m, name)
+		}
+		return lost
+	})
+	for name, f := range jobs {
 		put("conch_job_period_seconds", f.period, name)
 		put("conch_job_next_period_timestamp_seconds", f.next, name)
 		put("conch_job_last_run_timestamp_seconds", f.last, name)
-		put("conch_job_last_run_failed", oneIf(f.lastFailed), name)
-		put("conch_job_failed_runs", float64(f.failed), name)
+		put("conch_job_last_run_failed", oneIf(f.lastFailed || lost[name]), name)
+		put("conch_job_failed_runs", float64(f.failed)+oneIf(lost[name]), name)
 		put("conch_job_missed_periods", float64(f.missed), name)
 	}
 }

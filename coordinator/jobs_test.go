@@ -34,4 +34,10 @@ func TestJobMetrics(t *testing.T) {
 	if _, body := get(t, "http://"+c.address(0)+"/metrics"); !strings.Contains(body, `conch_job_last_run_failed{name="nightly/backup"} 0`) {
 		t.Error("the metrics do not follow the record")
 	}
+	// The machine of a run has died: the run has no end, and its token is over.
+	a.put("once/nightly/backup", `{"every_ms":86400000,"runs":[{"end":"2026-03-16T00:00:00Z","started":"2026-03-15T00:00:00Z","token":7}]}`)
+	_, body = get(t, "http://"+c.address(0)+"/metrics")
+	if !strings.Contains(body, `conch_job_last_run_failed{name="nightly/backup"} 1`) || !strings.Contains(body, `conch_job_failed_runs{name="nightly/backup"} 1`) {
+		t.Error("a lost run does not count as failed")
+	}
 }

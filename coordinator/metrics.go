@@ -174,7 +174,7 @@ var gauges = []struct {
 	{"conch_job_period_seconds", "Length of a period of the job of conch once.", []string{"name"}},
 	{"conch_job_next_period_timestamp_seconds", "When the first period after the last run of the job begins or began, in Unix time.", []string{"name"}},
 	{"conch_job_last_run_timestamp_seconds", "When the last run of the job began, in Unix time.", []string{"name"}},
-	{"conch_job_last_run_failed", "1 if the last run of the job ended with another status than 0.", []string{"name"}},
+	{"conch_job_last_run_failed", "1 if the last run of the job ended with another status than 0, or was lost.", []string{"name"}},
 	{"conch_job_failed_runs", "Runs of the job that failed or were lost, of the last 50 periods.", []string{"name"}},
 	{"conch_job_missed_periods", "Periods without a run of the job, up to the last one, of the last 50.", []string{"name"}},
 	{"conch_peer_connected", "1 while the connection to the peer is ready.", []string{"peer", "name"}},

@@ -21,7 +21,8 @@ func (in *inspection) rangeKeys(c *Call, q *api.RangeRequest) {
 	begin := func() {
 		r := &rangeAnswer{c: c, q: query}
 		if q.GetClock() {
-			r.answer.Clock = &api.CellClock{UnixMs: in.cell.WallMillis(), MovedMs: in.machine().Moved()}
+			millis, moved := in.cell.Clock()
+			r.answer.Clock = &api.CellClock{UnixMs: millis, MovedMs: moved}
 		}
 		r.begin(in)
 	}
