@@ -37,12 +37,11 @@ var direction = []struct {
 	{"coordinator/store", []string{"record"}, "the store keeps bytes and knows of no lock"},
 	{"coordinator/machine", []string{"record", "sessions", "locks", "elections", "rights", "coordinator/store"},
 		"the state machine must run without a server, a disk or a network around it"},
-	{"coordinator/access", []string{"sessions", "locks", "rights", "coordinator/store", "coordinator/machine"}, "it must decide in the simulation as in the server"},
 	{"coordinator/ranking", nil, "it orders names and knows nothing of what they are"},
 	{"coordinator/cell", []string{"record", "sessions", "locks", "elections", "rights", "coordinator/store", "coordinator/machine", "raftnode"},
 		"a cell is the state machine as raftnode wants it, and must run in the simulation"},
 	{"coordinator/refusal", []string{"api", "coordinator/cell", "raftnode"}, "it words errors, for all that answer clients"},
-	{"coordinator/service", []string{"api", "sessions", "locks", "elections", "rights/...", "raftnode", "coordinator/store", "coordinator/machine", "coordinator/access",
+	{"coordinator/service", []string{"api", "sessions", "locks", "elections", "rights/...", "raftnode", "coordinator/store", "coordinator/machine",
 		"coordinator/cell", "coordinator/watch", "coordinator/refusal"}, "it serves clients in turns, without a process, a port or other nodes around it"},
 	{"coordinator/peers", []string{"api", "record", "rights", "raftnode", "coordinator/store", "coordinator/machine", "coordinator/cell", "coordinator/refusal"},
 		"it talks to other nodes in turns, and knows no client"},
@@ -91,7 +90,7 @@ const releasedPath = module + "/chaos/released"
 // every node, today and at every replay of the log.
 var pure = []string{
 	"record", "sessions", "locks", "elections", "rights", "rights/accesstoken",
-	"coordinator/store", "coordinator/machine", "coordinator/access", "coordinator/cell", "coordinator/ranking",
+	"coordinator/store", "coordinator/machine", "coordinator/cell", "coordinator/ranking",
 	"coordinator/refusal", "coordinator/service", "coordinator/peers", "etcd/watching",
 }
 

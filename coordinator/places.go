@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/access"
 	"github.com/conch-lock/conch/coordinator/clientport"
+	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/rights"
 )
@@ -75,8 +75,8 @@ func (g *gate) governs(c *caller, asks bool) bool {
 }
 
 // administrative reports whether a request is about the cluster, its identities or what others have, and takes nothing.
-func administrative(n access.Needs) bool {
-	return !n.Takes && !slices.ContainsFunc(n.Sessions, func(s access.Session) bool { return s.Others == 0 }) &&
+func administrative(n machine.Access) bool {
+	return !n.Takes && !slices.ContainsFunc(n.Sessions, func(s machine.UsedSession) bool { return s.Others == 0 }) &&
 		!slices.ContainsFunc(n.Rights, func(r rights.Need) bool {
 			return r.Verb != rights.Break && (r.Kind == rights.Locks || r.Kind == rights.Elections || r.Kind == rights.Keys)
 		})

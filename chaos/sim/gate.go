@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/access"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/coordinator/watch"
@@ -13,7 +12,7 @@ import (
 
 // gate lets the requests of clients through that the rights of the cell allow, and has their watches.
 //
-// What a request needs, and whether its sender has that, the server's own code decides (package access). The gate asks
+// What a request needs, and whether its sender has that, the server's own code decides ([machine.Access]). The gate asks
 // when the server does: when a request arrives, and again if rights were restricted by the time when the request takes
 // effect or its answer is shown. The rest of the server's gate is bound to its goroutines, streams and API errors, and
 // does not run here.
@@ -82,7 +81,7 @@ func (g *gate) submit(c *client, op machine.Op, done func(machine.Reply, error))
 
 // permits reports whether a client may send a command. The witness judges a refusal.
 func (g *gate) permits(c *client, op machine.Op) bool {
-	m, needs := g.n.cell.Machine(), access.Of(op)
+	m, needs := g.n.cell.Machine(), op.Access()
 	held := m.Rights().AtNode(c.identity())
 	if _, allowed := needs.Judge(held); !allowed {
 		g.refused(c, op, func(b *rulebook) error { return b.permits(c.identity(), op) })
@@ -94,9 +93,9 @@ func (g *gate) permits(c *client, op machine.Op) bool {
 			continue // the state machine refuses it
 		}
 		switch s.Judge(known.Owner(), c.identity(), held) {
-		case access.Foreign:
+		case machine.Foreign:
 			g.n.w.fail(Withheld, "node %v does not let client %d use its session %d", g.n.id, c.id, s.ID)
-		case access.Unowned:
+		case machine.Unowned:
 			return false
 		}
 	}
@@ -191,7 +190,7 @@ func (g *gate) follow() {
 			continue
 		}
 		s.set.Review(func(space api.Space, key, end string) *api.Error {
-			if g.may(s.c, access.Look(store.Space(space), key, end)) {
+			if g.may(s.c, machine.Look(store.Space(space), key, end)) {
 				return nil
 			}
 			g.n.w.sometimes(watchForbidden)

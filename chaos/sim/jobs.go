@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/conch-lock/conch/coordinator/access"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/sdk/once"
@@ -110,7 +109,7 @@ func (c *jobCaller) read() {
 	of := c.called
 	c.again(of)
 	c.toNode(func(n *node) {
-		n.gate.look(&c.client, access.Look(store.Keys, jobKey, ""), false, func() {
+		n.gate.look(&c.client, machine.Look(store.Keys, jobKey, ""), false, func() {
 			rec, _ := n.cell.Machine().Store().Get(store.Keys, jobKey)
 			clock := once.Clock{Now: time.UnixMilli(n.cell.WallMillis()), Moved: time.Duration(n.cell.Machine().Moved()) * time.Millisecond}
 			n.toClient(&c.client, func() {

@@ -4,7 +4,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/conch-lock/conch/coordinator/access"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
@@ -104,7 +103,7 @@ func (c *client) read(at *node, stale bool) {
 	key, floor := keyNames[c.rng.IntN(len(keyNames))], c.w.witness.floor.newest
 	id := c.session
 	c.reach(at, func(n *node) {
-		n.gate.look(c, access.Look(store.Keys, key, ""), stale, func() {
+		n.gate.look(c, machine.Look(store.Keys, key, ""), stale, func() {
 			s := n.cell.Machine().Store()
 			rec, _ := s.Get(store.Keys, key)
 			revision := s.Revision()

@@ -12,7 +12,7 @@ import (
 )
 
 // rightsCheck checks that commands take effect, and data is shown, only with the right to it, and that requests with all
-// rights are not refused. It lists the rights that a request needs by itself, and does not ask package access. A node
+// rights are not refused. It lists the rights that a request needs by itself, and does not ask package machine. A node
 // judges by the rights at its last applied entry. For a linearizable read that entry must include every change of rights
 // that was acknowledged before the read began.
 type rightsCheck struct {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/access"
+	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
@@ -220,7 +220,7 @@ func (v *viewer) readRange(n *node) {
 	}
 	w := v.c.w
 	v.c.reach(n, func(n *node) {
-		n.gate.look(v.c, access.Look(space, key, end), stale, func() {
+		n.gate.look(v.c, machine.Look(space, key, end), stale, func() {
 			s := n.cell.Machine().Store()
 			q := store.Query{Key: key, End: end}
 			if back > 0 && back < s.Revision() {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/access"
+	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/coordinator/watch"
 	"github.com/conch-lock/conch/rights"
@@ -79,7 +79,7 @@ func (s *stream) End(id uint64, err *api.Error) { s.queue = append(s.queue, noti
 // start starts a watch that the client may have. One from the present, or from a revision that the node does not have,
 // waits until the leader has confirmed that the node is up to date.
 func (s *stream) start(id uint64, q *api.WatchRequest) {
-	need := access.Look(store.Space(q.Space), string(q.Key), string(q.RangeEnd))
+	need := machine.Look(store.Space(q.Space), string(q.Key), string(q.RangeEnd))
 	s.needs[id] = need
 	known := q.FromRevision != 0 && q.FromRevision <= s.n.cell.Machine().Store().Revision()+1
 	s.n.gate.look(s.c, need, known, func() {

@@ -5,7 +5,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/conch-lock/conch/coordinator/store"
-	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/record"
 	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
@@ -76,25 +75,4 @@ func eachOp(t *store.Txn, f func(*store.Op)) {
 			}
 		}
 	}
-}
-
-// audited reports whether a command may leave an event in the audit.
-func audited(op Op) bool {
-	switch o := op.(type) {
-	case *Break, *ChangeRights, *ResetRights, *Attest:
-		return true
-	case *Configure:
-		return !o.Initial
-	case *Login:
-		return o.Identity != ""
-	case *EndSession:
-		return o.Why == locks.Ended
-	case *Resign:
-		return o.Session == 0
-	case *Transfer:
-		return o.Session == 0
-	case *Txn:
-		return clears(o.Txn.Success, o.Txn.Failure)
-	}
-	return false
 }

@@ -330,7 +330,12 @@ type Attest struct {
 	Outcome Outcome
 }
 
-func (*Attest) kind() byte { return kindAttest }
+// Access implements [Op].
+func (*Attest) Access() Access { return toAdminister() }
+
+func (*Attest) kind() byte    { return kindAttest }
+func (*Attest) level() Level  { return 3 }
+func (*Attest) audited() bool { return true }
 
 func (o *Attest) append(b []byte) []byte {
 	b = append(record.AppendString(b, o.Action), byte(o.Kind))

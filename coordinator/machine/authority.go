@@ -25,7 +25,7 @@ func (a *authority) Rights() *rights.Table { return a.rights }
 // Names reports whether a command must say who sent it: it may leave an event in the audit, or
 // it uses a session whose id may come back with another owner.
 func (a *authority) Names(op Op) bool {
-	if audited(op) {
+	if op.audited() {
 		return true
 	}
 	if a.rights.Mode() != rights.On {
@@ -173,7 +173,12 @@ type ChangeRights struct {
 	Near bool
 }
 
-func (*ChangeRights) kind() byte { return kindChangeRights }
+// Access implements [Op]: the state machine judges the changes.
+func (*ChangeRights) Access() Access { return Access{} }
+
+func (*ChangeRights) kind() byte    { return kindChangeRights }
+func (*ChangeRights) level() Level  { return 3 }
+func (*ChangeRights) audited() bool { return true }
 
 func (o *ChangeRights) append(b []byte) []byte {
 	return rights.AppendChanges(record.AppendBool(record.AppendString(b, o.By), o.Near), o.Changes)
@@ -254,7 +259,12 @@ type ResetRights struct {
 	Hash [32]byte
 }
 
-func (*ResetRights) kind() byte { return kindResetRights }
+// Access implements [Op].
+func (*ResetRights) Access() Access { return toAdminister() }
+
+func (*ResetRights) kind() byte    { return kindResetRights }
+func (*ResetRights) level() Level  { return 3 }
+func (*ResetRights) audited() bool { return true }
 
 func (o *ResetRights) append(b []byte) []byte {
 	return append(record.AppendString(b, o.ID), o.Hash[:]...)

@@ -28,7 +28,12 @@ type Campaign struct {
 	Hold
 }
 
-func (*Campaign) kind() byte { return kindCampaign }
+// Access implements [Op].
+func (o *Campaign) Access() Access { return toLead(o.Session, o.Name) }
+
+func (*Campaign) kind() byte     { return kindCampaign }
+func (o *Campaign) level() Level { return levelIf(o.Delay != 0 || !o.Hold.none()) }
+func (*Campaign) audited() bool  { return false }
 
 func (o *Campaign) append(b []byte) []byte {
 	b = o.Request.append(b)
@@ -209,7 +214,17 @@ type Proclaim struct {
 	OfLock bool
 }
 
-func (*Proclaim) kind() byte { return kindProclaim }
+// Access implements [Op].
+func (o *Proclaim) Access() Access {
+	if o.OfLock {
+		return toAcquire(&Acquire{Request: o.Request, Items: []locks.Item{{Name: o.Name}}})
+	}
+	return toLead(o.Session, o.Name)
+}
+
+func (*Proclaim) kind() byte    { return kindProclaim }
+func (*Proclaim) level() Level  { return Released }
+func (*Proclaim) audited() bool { return false }
 
 func (o *Proclaim) append(b []byte) []byte {
 	return record.AppendString(o.Leadership.append(b), o.Value)
@@ -257,7 +272,17 @@ type Resign struct {
 	By     string // the operator, as the client states it
 }
 
-func (*Resign) kind() byte { return kindResign }
+// Access implements [Op].
+func (o *Resign) Access() Access {
+	if o.Session != 0 {
+		return ownSession(o.Session)
+	}
+	return toLead(0, o.Name)
+}
+
+func (*Resign) kind() byte      { return kindResign }
+func (o *Resign) level() Level  { return levelIf(o.By != "") }
+func (o *Resign) audited() bool { return o.Session == 0 }
 
 func (o *Resign) append(b []byte) []byte {
 	return appendBy(record.AppendString(o.Leadership.append(b), o.Reason), o.By)
@@ -324,7 +349,12 @@ type Transfer struct {
 	By     string // the operator, as the client states it
 }
 
-func (*Transfer) kind() byte { return kindTransfer }
+// Access implements [Op].
+func (o *Transfer) Access() Access { return toLead(o.Session, o.Name) }
+
+func (*Transfer) kind() byte      { return kindTransfer }
+func (o *Transfer) level() Level  { return levelIf(o.By != "") }
+func (o *Transfer) audited() bool { return o.Session == 0 }
 
 func (o *Transfer) append(b []byte) []byte {
 	b = o.Leadership.append(b)

@@ -83,7 +83,12 @@ func (o *Acquire) readField(f record.Field, value *record.Reader) bool {
 	return true
 }
 
-func (*Acquire) kind() byte { return kindAcquire }
+// Access implements [Op].
+func (o *Acquire) Access() Access { return toAcquire(o) }
+
+func (*Acquire) kind() byte     { return kindAcquire }
+func (o *Acquire) level() Level { return levelIf(!o.Hold.none()) }
+func (*Acquire) audited() bool  { return false }
 
 func (o *Acquire) append(b []byte) []byte {
 	b = o.Request.append(b)
@@ -239,7 +244,12 @@ type Release struct {
 	Ended
 }
 
-func (*Release) kind() byte { return kindRelease }
+// Access implements [Op].
+func (o *Release) Access() Access { return ownSession(o.Session) }
+
+func (*Release) kind() byte    { return kindRelease }
+func (*Release) level() Level  { return Released }
+func (*Release) audited() bool { return false }
 
 func (o *Release) append(b []byte) []byte {
 	b = o.Request.append(b)
@@ -294,7 +304,12 @@ type Cancel struct {
 	Claim sessions.Sequence
 }
 
-func (*Cancel) kind() byte { return kindCancel }
+// Access implements [Op].
+func (o *Cancel) Access() Access { return ownSession(o.Session) }
+
+func (*Cancel) kind() byte    { return kindCancel }
+func (*Cancel) level() Level  { return Released }
+func (*Cancel) audited() bool { return false }
 
 func (o *Cancel) append(b []byte) []byte {
 	return record.AppendUint(o.Request.append(b), o.Claim)
@@ -351,7 +366,14 @@ type Break struct {
 	By     string // the operator, as the client states it
 }
 
-func (*Break) kind() byte { return kindBreak }
+// Access implements [Op].
+func (o *Break) Access() Access {
+	return Right(rights.Locks, rights.Break, rights.Exactly(string(o.Name)))
+}
+
+func (*Break) kind() byte     { return kindBreak }
+func (o *Break) level() Level { return levelIf(o.By != "") }
+func (*Break) audited() bool  { return true }
 
 func (o *Break) append(b []byte) []byte {
 	b = record.AppendString(b, o.Name)

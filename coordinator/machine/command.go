@@ -144,13 +144,19 @@ type Command struct {
 	Op    Op
 }
 
-// Op is what a command does: one of the pointer types below.
+// Op is what a command does. Its methods are all that the cell and the server know of it, so that the compiler asks a new one for
+// each.
 type Op interface {
 	kind() byte
 	append(b []byte) []byte
 	read(r *record.Reader)
 	check() error           // of the bounds of its fields; the only validation
 	apply(m *Machine) Reply // what it does, in its turn of the log
+
+	level() Level  // the lowest that has it, by its kind and by its fields outside the block
+	audited() bool // it may leave an event in the audit
+	// Access is what its sender needs once rights are on.
+	Access() Access
 
 	// Owner is the session that sends it; 0 for an operator, and to open a session.
 	Owner() sessions.ID

@@ -30,7 +30,12 @@ const (
 	MaxRevisions  = 1 << 50
 )
 
-func (*Configure) kind() byte { return kindConfigure }
+// Access implements [Op].
+func (*Configure) Access() Access { return toAdminister() }
+
+func (*Configure) kind() byte      { return kindConfigure }
+func (*Configure) level() Level    { return 3 }
+func (o *Configure) audited() bool { return !o.Initial }
 
 func (o *Configure) append(b []byte) []byte {
 	b = record.AppendUint(b, o.QuotaBytes)
@@ -91,7 +96,12 @@ type StopGrowth struct {
 	Node string // its name
 }
 
+// Access implements [Op].
+func (*StopGrowth) Access() Access { return toAdminister() }
+
 func (*StopGrowth) kind() byte               { return kindStopGrowth }
+func (*StopGrowth) level() Level             { return 3 }
+func (*StopGrowth) audited() bool            { return false }
 func (o *StopGrowth) append(b []byte) []byte { return record.AppendString(b, o.Node) }
 func (o *StopGrowth) read(r *record.Reader)  { o.Node = r.String() }
 
@@ -113,7 +123,12 @@ type Compact struct {
 	Revision uint64
 }
 
+// Access implements [Op].
+func (*Compact) Access() Access { return toAdminister() }
+
 func (*Compact) kind() byte               { return kindCompact }
+func (*Compact) level() Level             { return Released }
+func (*Compact) audited() bool            { return false }
 func (o *Compact) append(b []byte) []byte { return record.AppendUint(b, o.Revision) }
 func (o *Compact) read(r *record.Reader)  { o.Revision = r.Uint() }
 func (o *Compact) check() error           { return nil }
@@ -137,7 +152,12 @@ func (o *Compact) apply(m *Machine) Reply {
 // Hash has every node hash its state as it is at this place of the log, to compare them.
 type Hash struct{ repeatable }
 
+// Access implements [Op].
+func (*Hash) Access() Access { return toAdminister() }
+
 func (*Hash) kind() byte             { return kindHash }
+func (*Hash) level() Level           { return Released }
+func (*Hash) audited() bool          { return false }
 func (*Hash) append(b []byte) []byte { return b }
 func (*Hash) read(*record.Reader)    {}
 func (*Hash) check() error           { return nil }

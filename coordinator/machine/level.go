@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/record"
 )
 
@@ -90,20 +89,12 @@ func Needs(op Op) Level {
 	if _, needs := fields(op); needs > 0 {
 		return needs
 	}
-	above := op.kind() >= kindConfigure
-	switch o := op.(type) {
-	case *OpenSession:
-		above = o.Lease || o.Opener != ""
-	case *Txn:
-		above = !store.Released().Allow(&o.Txn)
-	case *Acquire:
-		above = !o.Hold.none()
-	case *Campaign:
-		above = o.Delay != 0 || !o.Hold.none()
-	case operated:
-		above = *o.by() != ""
-	}
-	if above {
+	return op.level()
+}
+
+// levelIf is the level of a command that may use what is new in level 3.
+func levelIf(uses bool) Level {
+	if uses {
 		return 3
 	}
 	return Released

@@ -12,7 +12,12 @@ type Login struct {
 	rights.Login
 }
 
-func (*Login) kind() byte { return kindLogin }
+// Access implements [Op].
+func (*Login) Access() Access { return toAdminister() }
+
+func (*Login) kind() byte      { return kindLogin }
+func (*Login) level() Level    { return 3 }
+func (o *Login) audited() bool { return o.Identity != "" }
 
 func (o *Login) append(b []byte) []byte {
 	b = record.AppendString(record.AppendString(b, o.ID), o.Identity)

@@ -23,7 +23,12 @@ type OpenSession struct {
 	Wanted sessions.ID
 }
 
-func (*OpenSession) kind() byte { return kindOpenSession }
+// Access implements [Op].
+func (*OpenSession) Access() Access { return Access{Takes: true} }
+
+func (*OpenSession) kind() byte     { return kindOpenSession }
+func (o *OpenSession) level() Level { return levelIf(o.Lease || o.Opener != "") }
+func (*OpenSession) audited() bool  { return false }
 
 func (o *OpenSession) append(b []byte) []byte {
 	b = append(b, o.Nonce[:]...)
@@ -112,7 +117,17 @@ type EndSession struct {
 	By      string // the operator, as the client states it
 }
 
-func (*EndSession) kind() byte { return kindEndSession }
+// Access implements [Op].
+func (o *EndSession) Access() Access {
+	if o.Why == locks.Closed {
+		return ownSession(o.Session)
+	}
+	return Access{Sessions: []UsedSession{{ID: o.Session, Others: rights.Break}}}
+}
+
+func (*EndSession) kind() byte      { return kindEndSession }
+func (o *EndSession) level() Level  { return levelIf(o.By != "") }
+func (o *EndSession) audited() bool { return o.Why == locks.Ended }
 
 func (o *EndSession) append(b []byte) []byte {
 	b = record.AppendUint(b, o.Session)

@@ -74,7 +74,19 @@ func (o *Txn) readField(f record.Field, value *record.Reader) bool {
 	return true
 }
 
-func (*Txn) kind() byte { return kindTxn }
+// Access implements [Op].
+func (o *Txn) Access() Access {
+	var n Access
+	n.txn(&o.Txn)
+	if o.Session != 0 {
+		n.Sessions = append(n.Sessions, UsedSession{ID: o.Session})
+	}
+	return n
+}
+
+func (*Txn) kind() byte      { return kindTxn }
+func (o *Txn) level() Level  { return levelIf(!store.Released().Allow(&o.Txn)) }
+func (o *Txn) audited() bool { return clears(o.Txn.Success, o.Txn.Failure) }
 
 func (o *Txn) append(b []byte) []byte { return appendTxn(o.Request.append(b), &o.Txn) }
 

@@ -30,7 +30,12 @@ type UsedToken struct{ ID, Address string }
 // MaxUsed is how many tokens one command may have.
 const MaxUsed = 256
 
-func (*Used) kind() byte { return kindUsed }
+// Access implements [Op].
+func (*Used) Access() Access { return toAdminister() }
+
+func (*Used) kind() byte    { return kindUsed }
+func (*Used) level() Level  { return 3 }
+func (*Used) audited() bool { return false }
 
 func (o *Used) append(b []byte) []byte {
 	b = record.AppendUint(b, uint64(len(o.Tokens)))

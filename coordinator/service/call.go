@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/access"
+	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/watch"
 	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
@@ -49,7 +49,7 @@ type Client interface {
 func (c *Call) Refuse(e *api.Error) { c.Respond(&api.Response{Error: e}) }
 
 // Needs is what a prepared call needs once rights are on.
-func (c *Call) Needs() access.Needs { return c.Kind.needs(c.request) }
+func (c *Call) Needs() machine.Access { return c.Kind.needs(c.request) }
 
 // Denied reports whether a prepared call lacks a right, by what the node knew.
 func (c *Call) Denied() bool { return c.judged != nil && c.judged.by == nil }

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/access"
+	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/rights"
 )
@@ -42,16 +42,16 @@ func providers(t *rights.Table) (list []*api.LoginProvider) {
 }
 
 // toListRights: any right over identities is enough, as the answer has only what the caller may see.
-func toListRights[Q any](*Q) access.Needs {
-	n := access.Right(rights.Identities, rights.Observe, rights.Everything)
+func toListRights[Q any](*Q) machine.Access {
+	n := machine.Right(rights.Identities, rights.Observe, rights.Everything)
 	n.Part = true
 	return n
 }
 
 // toListItems: a request for one name is judged where it is answered, since all identities may ask for their own.
-func toListItems(q *api.ListRightsRequest) access.Needs {
+func toListItems(q *api.ListRightsRequest) machine.Access {
 	if q.GetName() != "" {
-		return access.Needs{}
+		return machine.Access{}
 	}
 	n := toListRights(q)
 	n.Own = q.GetItems() == api.RightsItems_RIGHTS_QUOTAS // those that apply to it

@@ -4,7 +4,6 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/access"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/rights"
 )
@@ -78,8 +77,8 @@ type Kind struct {
 	Unnumbered bool // it may have no id
 	Frees      bool // it reduces the load or keeps sessions alive, and is never shed
 
-	parts func(any) int          // how many allocations it needs besides the message
-	needs func(any) access.Needs // of the request of a call
+	parts func(any) int            // how many allocations it needs besides the message
+	needs func(any) machine.Access // of the request of a call
 }
 
 // Kinds returns all kinds of requests.
@@ -127,15 +126,15 @@ type handler struct {
 	// relieves is set for commands that release something.
 	relieves bool
 	// needs lists the rights and sessions that the request of a call needs.
-	needs func(request any) access.Needs
+	needs func(request any) machine.Access
 }
 
 // action handles requests that a node answers without the log. run does so in a turn; it
 // is a method of one part of the service.
-func action[P, Q any](part func(s *Service) P, run func(p P, c *Call, q *Q), needed func(q *Q) access.Needs) handler {
+func action[P, Q any](part func(s *Service) P, run func(p P, c *Call, q *Q), needed func(q *Q) machine.Access) handler {
 	return handler{
 		message: messageOf[Q](),
-		needs:   func(q any) access.Needs { return needed(q.(*Q)) },
+		needs:   func(q any) machine.Access { return needed(q.(*Q)) },
 		prepare: func(s *Service, c *Call, q any) (func(), *api.Error) {
 			c.request = q
 			return func() { run(part(s), c, q.(*Q)) }, nil
@@ -170,7 +169,7 @@ func command[Q, T any, O interface {
 			return func() { s.command(c, op, encode) }, e
 		},
 		relieves: O(new(T)).Relieves(),
-		needs:    func(op any) access.Needs { return access.Of(op.(O)) },
+		needs:    func(op any) machine.Access { return op.(O).Access() },
 	}
 }
 

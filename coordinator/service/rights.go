@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/access"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/rights"
@@ -44,7 +43,7 @@ const Others = "others"
 // judgement is how a call was judged.
 type judgement struct {
 	by    *rights.Table // nil: it was refused, or not judged yet
-	needs access.Needs
+	needs machine.Access
 }
 
 // denial is why a request is refused.
@@ -214,15 +213,15 @@ func (g *gate) checkSessions(c *Call) (unknown bool, d *denial) {
 		if n.ID == 0 {
 			continue // the request is refused for that
 		}
-		s, verdict := g.machine().Sessions().Get(n.ID), access.Foreign
+		s, verdict := g.machine().Sessions().Get(n.ID), machine.Foreign
 		if s != nil {
 			verdict = n.Judge(s.Owner(), who.Identity, who.Held)
 		}
 		var e *api.Error
 		switch {
-		case verdict == access.Foreign:
+		case verdict == machine.Foreign:
 			e = sessionNotFound(n.ID)
-		case verdict == access.Unowned && t.Mode() == rights.On:
+		case verdict == machine.Unowned && t.Mode() == rights.On:
 			e = refusal.New(api.Code_PERMISSION_DENIED, "session %d was opened while rights were off, and takes nothing new: open another one", n.ID)
 		}
 		if e != nil {

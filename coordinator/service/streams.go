@@ -6,7 +6,7 @@ import (
 	"github.com/tidwall/btree"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/access"
+	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/coordinator/watch"
@@ -86,7 +86,7 @@ func (ss *streams) hello(c *Call, _ *api.Hello) {
 func authenticating() handler {
 	return handler{
 		message: messageOf[api.AuthenticateRequest](),
-		needs:   func(any) access.Needs { return access.Needs{} },
+		needs:   func(any) machine.Access { return machine.Access{} },
 		prepare: func(s *Service, c *Call, q any) (func(), *api.Error) {
 			if c.Stream == nil {
 				return nil, refusal.Invalid("authenticate: it is for a stream")
@@ -173,7 +173,7 @@ func (ss *streams) review() {
 			return
 		}
 		st.watches.Review(func(space api.Space, key, end string) *api.Error {
-			if n := access.Look(store.Space(space), key, end); !s.Held.May(n) {
+			if n := machine.Look(store.Space(space), key, end); !s.Held.May(n) {
 				return denied(s.Identity, n)
 			}
 			return nil

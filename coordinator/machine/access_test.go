@@ -1,21 +1,19 @@
-package access
+package machine
 
 import (
-	"slices"
-	"testing"
-
-	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/rights"
+	"slices"
+	"testing"
 )
 
-// TestSession: a session serves its owner, those with a verb on it that suffices, and without an owner only what it has.
-func TestSession(t *testing.T) {
+// TestAccessToSessions: a session serves its owner, those with a verb on it that suffices, and without an owner only what it has.
+func TestAccessToSessions(t *testing.T) {
 	var none rights.Held
-	own, takes, breaks := Session{ID: 1}, Session{ID: 1, Takes: true}, Session{ID: 1, Others: rights.Break}
+	own, takes, breaks := UsedSession{ID: 1}, UsedSession{ID: 1, Takes: true}, UsedSession{ID: 1, Others: rights.Break}
 	for _, x := range []struct {
 		what  string
-		s     Session
+		s     UsedSession
 		owner string
 		held  *rights.Held
 		want  Verdict
@@ -34,20 +32,32 @@ func TestSession(t *testing.T) {
 	}
 }
 
-// TestTxn: a transaction needs the rights and sessions of both branches, at every depth.
-func TestTxn(t *testing.T) {
+// TestAccessOfTxn: a transaction needs the rights and sessions of both branches, at every depth.
+func TestAccessOfTxn(t *testing.T) {
 	put := func(key string, session uint64) store.Op {
 		return store.Op{Put: &store.PutOp{Key: key, Session: session}}
 	}
 	inner := store.Txn{Success: []store.Op{put("a", 1)}, Failure: []store.Op{put("b", 2), {Delete: &store.DeleteOp{Key: "c", Prev: true}}}}
-	n := Of(&machine.Txn{Txn: store.Txn{Failure: []store.Op{{Txn: &inner}}}})
+	n := (&Txn{Txn: store.Txn{Failure: []store.Op{{Txn: &inner}}}}).Access()
 	write := func(key string) rights.Need {
 		return rights.Need{Kind: rights.Keys, Verb: rights.Write, Names: rights.Exactly(key)}
 	}
 	if want := []rights.Need{write("a"), write("b"), write("c"), Look(store.Keys, "c", "")}; !slices.Equal(n.Rights, want) {
 		t.Errorf("it needs %v, want %v", n.Rights, want)
 	}
-	if want := []Session{{ID: 1, Takes: true}, {ID: 2, Takes: true}}; !slices.Equal(n.Sessions, want) {
+	if want := []UsedSession{{ID: 1, Takes: true}, {ID: 2, Takes: true}}; !slices.Equal(n.Sessions, want) {
 		t.Errorf("it needs the sessions %v, want %v", n.Sessions, want)
+	}
+}
+
+// TestAccessOfNumberedPut: it needs every key that it may get, and it writes and shows its counter.
+func TestAccessOfNumberedPut(t *testing.T) {
+	n := (&Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "q", Counter: "n", Numbered: true}}}}}).Access()
+	want := []rights.Need{
+		{Kind: rights.Keys, Verb: rights.Write, Names: rights.OfKeys("q0", "q:")},
+		{Kind: rights.Keys, Verb: rights.Write, Names: rights.Exactly("n")}, Look(store.Keys, "n", ""),
+	}
+	if !slices.Equal(n.Rights, want) {
+		t.Errorf("it needs %v, want %v", n.Rights, want)
 	}
 }
