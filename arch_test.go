@@ -27,6 +27,7 @@ var direction = []struct {
 	may    []string
 	reason string
 }{
+	{"bounds", nil, "every package may import it"},
 	{"record", nil, "it is the spelling of bytes that everything durable shares"},
 	{"sessions", []string{"record"}, "sessions know of nothing that is held in them"},
 	{"locks", []string{"record", "sessions"}, "locks are held in sessions and know of nothing above"},
@@ -89,7 +90,7 @@ const releasedPath = module + "/chaos/released"
 // pure are the packages that must give the same outputs for the same inputs on
 // every node, today and at every replay of the log.
 var pure = []string{
-	"record", "sessions", "locks", "elections", "rights", "rights/accesstoken",
+	"bounds", "record", "sessions", "locks", "elections", "rights", "rights/accesstoken",
 	"coordinator/store", "coordinator/machine", "coordinator/cell", "coordinator/ranking",
 	"coordinator/refusal", "coordinator/service", "coordinator/peers", "etcd/watching",
 }
@@ -221,7 +222,7 @@ func TestOnlyTheFrontHasGRPC(t *testing.T) {
 // forbidden says why the package at path, below the module, may not import a
 // package; empty: it may.
 func forbidden(path, imported string) string {
-	if !below(imported, module) {
+	if !below(imported, module) || imported == module+"/bounds" {
 		return ""
 	}
 	imported = strings.TrimPrefix(strings.TrimPrefix(imported, module), "/")

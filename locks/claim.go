@@ -5,6 +5,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/record"
 	"github.com/conch-lock/conch/sessions"
 )
@@ -13,7 +14,7 @@ import (
 type Name string
 
 // MaxName is the longest name in bytes.
-const MaxName = 512
+const MaxName = bounds.Name
 
 // Check returns an error if the name is not allowed.
 func (n Name) Check() error {
@@ -70,7 +71,7 @@ type Item struct {
 
 // Bounds of a claim.
 const (
-	MaxItems = 64
+	MaxItems = bounds.Locks
 	MaxDelay = 3600 * sessions.Second
 	MaxWait  = 365 * 24 * 3600 * sessions.Second
 

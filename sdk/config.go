@@ -10,6 +10,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/rs/zerolog"
+
+	"github.com/conch-lock/conch/bounds"
 )
 
 // Bounds of what a client accepts.
@@ -150,8 +152,8 @@ func (c Config) withDefaults() (Config, error) {
 			return c, invalid("dial", "", "config: %s %d: 1 to %d are allowed", n.name, *n.value, 1<<20)
 		}
 	}
-	if len(c.Operator) > maxOperator || !utf8.ValidString(c.Operator) {
-		return c, invalid("dial", "", "config: the operator has %d bytes: at most %d bytes of UTF-8 are allowed", len(c.Operator), maxOperator)
+	if len(c.Operator) > bounds.Operator || !utf8.ValidString(c.Operator) {
+		return c, invalid("dial", "", "config: the operator has %d bytes: at most %d bytes of UTF-8 are allowed", len(c.Operator), bounds.Operator)
 	}
 	if c.GetTLS == nil {
 		fixed := c.TLS

@@ -75,7 +75,7 @@ type fakeClaim struct {
 	items        []*api.ClaimItem
 	stands       *api.CampaignRequest // a candidacy
 	leads        *api.CampaignResponse
-	bounds       bounds // for how long it is held; the fake confirms them, and ends nothing
+	bounds       heldFor // for how long it is held; the fake confirms them, and ends nothing
 	asked        *api.AcquireRequest
 	tokens       uint64 // of its block
 	granted      bool

@@ -71,7 +71,7 @@ type outcome interface {
 	GetRevision() uint64
 	GetSinceUnixMs() int64
 	GetPredecessor() *api.Predecessor
-	bounds
+	heldFor
 }
 
 func newGrant(cl *claim, r outcome) *grant {

@@ -50,14 +50,14 @@ func (h hold) check(op, name string) error {
 	return nil
 }
 
-// bounds are the fields of requests and answers that say how long a claim is held.
-type bounds interface {
+// heldFor are the fields of requests and answers that say how long a claim is held.
+type heldFor interface {
 	GetAtLeastMs() uint64
 	GetAtMostMs() uint64
 }
 
 // bounds returns those that the claim asks for.
-func (cl *claim) bounds() bounds {
+func (cl *claim) bounds() heldFor {
 	if c := cl.req.GetCampaign(); c != nil {
 		return c
 	}
@@ -87,7 +87,7 @@ func (cl *claim) tooEarly(err error) bool {
 // unbounded withdraws a claim whose bounds the cell ignores, and reports whether it did: the
 // node runs the first release. The claim fails once it is withdrawn, so that its lock is free
 // by then.
-func (cl *claim) unbounded(answer bounds) bool {
+func (cl *claim) unbounded(answer heldFor) bool {
 	asked := cl.bounds()
 	if (asked.GetAtLeastMs() == 0) == (answer.GetAtLeastMs() == 0) && (asked.GetAtMostMs() == 0) == (answer.GetAtMostMs() == 0) {
 		return false

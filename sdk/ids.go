@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"unicode"
-	"unicode/utf8"
+
+	"github.com/conch-lock/conch/bounds"
 )
 
 // SessionID names a session of a cell. The cell chooses it and never reuses it.
@@ -46,13 +46,6 @@ type Token uint64
 // String is the number in decimal.
 func (t Token) String() string { return strconv.FormatUint(uint64(t), 10) }
 
-const (
-	maxName     = 512
-	maxItems    = 64
-	maxReason   = 256
-	maxOperator = 128
-)
-
 // checkName refuses an invalid name of a lock.
 func checkName(op, name string) error { return checkNameOf("a lock", op, name) }
 
@@ -60,27 +53,10 @@ func checkName(op, name string) error { return checkNameOf("a lock", op, name) }
 func checkElection(op, name string) error { return checkNameOf("an election", op, name) }
 
 func checkNameOf(what, op, name string) error {
-	if why := badName(name); why != "" {
-		return invalid(op, shorten(name), "the name of %s is 1 to %d bytes of UTF-8 without control characters: %s", what, maxName, why)
+	if err := bounds.CheckName(name); err != nil {
+		return invalid(op, shorten(name), "the name of %s is %v", what, err)
 	}
 	return nil
-}
-
-func badName(name string) string {
-	switch {
-	case name == "":
-		return "it is empty"
-	case len(name) > maxName:
-		return fmt.Sprintf("it has %d bytes", len(name))
-	case !utf8.ValidString(name):
-		return "it is not UTF-8"
-	}
-	for i, r := range name {
-		if unicode.IsControl(r) {
-			return fmt.Sprintf("it has the control character %U at byte %d", r, i)
-		}
-	}
-	return ""
 }
 
 // shorten cuts a long name for messages.
@@ -92,8 +68,8 @@ func shorten(name string) string {
 }
 
 func checkReason(op, reason string) error {
-	if len(reason) > maxReason || !utf8.ValidString(reason) {
-		return invalid(op, "", "a reason is at most %d bytes of UTF-8, not %d", maxReason, len(reason))
+	if !bounds.Text(reason, bounds.Reason) {
+		return invalid(op, "", "a reason is at most %d bytes of UTF-8, not %d", bounds.Reason, len(reason))
 	}
 	return nil
 }

@@ -7,26 +7,20 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"unicode/utf8"
-)
 
-const (
-	maxLabels     = 16
-	maxLabelKey   = 64
-	maxLabelValue = 256
-	maxLabelBytes = 1024 // of all keys and values
+	"github.com/conch-lock/conch/bounds"
 )
 
 func checkLabels(op string, labels map[string]string) error {
-	if len(labels) > maxLabels {
-		return invalid(op, "", "%d labels: at most %d are allowed", len(labels), maxLabels)
+	if len(labels) > bounds.Labels {
+		return invalid(op, "", "%d labels: at most %d are allowed", len(labels), bounds.Labels)
 	}
 	for k, v := range labels {
-		if k == "" || len(k) > maxLabelKey || !utf8.ValidString(k) {
-			return invalid(op, "", "label %q: a key is 1 to %d bytes of UTF-8", shorten(k), maxLabelKey)
+		if k == "" || !bounds.Text(k, bounds.LabelKey) {
+			return invalid(op, "", "label %q: a key is 1 to %d bytes of UTF-8", shorten(k), bounds.LabelKey)
 		}
-		if len(v) > maxLabelValue || !utf8.ValidString(v) {
-			return invalid(op, "", "label %q: a value is at most %d bytes of UTF-8, not %d", k, maxLabelValue, len(v))
+		if !bounds.Text(v, bounds.LabelValue) {
+			return invalid(op, "", "label %q: a value is at most %d bytes of UTF-8, not %d", k, bounds.LabelValue, len(v))
 		}
 	}
 	return nil
@@ -40,7 +34,7 @@ func ownLabels(name string) map[string]string {
 		labels["cmd"] = filepath.Base(os.Args[0])
 	}
 	for k, v := range labels {
-		if labels[k] = strings.ToValidUTF8(v, "?"); v == "" || len(labels[k]) > maxLabelValue {
+		if labels[k] = strings.ToValidUTF8(v, "?"); v == "" || len(labels[k]) > bounds.LabelValue {
 			delete(labels, k)
 		}
 	}
@@ -66,7 +60,7 @@ func withLabels(given, more map[string]string) map[string]string {
 	}
 	for _, k := range slices.Sorted(maps.Keys(more)) {
 		_, there := given[k]
-		if there || len(out) == maxLabels || size+len(k)+len(more[k]) > maxLabelBytes {
+		if there || len(out) == bounds.Labels || size+len(k)+len(more[k]) > bounds.LabelBytes {
 			continue
 		}
 		out[k] = more[k]

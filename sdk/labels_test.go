@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/bounds"
 )
 
 // TestLabels: operators see where a client runs at each session and claim, beside what the user says.
@@ -53,10 +54,10 @@ func TestLabelsWithoutRoom(t *testing.T) {
 		t.Errorf("1,017 bytes, and 7 left: %v", got)
 	}
 	many := map[string]string{}
-	for i := range maxLabels {
+	for i := range bounds.Labels {
 		many[strconv.Itoa(i)] = ""
 	}
-	if got := withLabels(many, map[string]string{"pid": "7"}); len(got) != maxLabels || got["pid"] != "" {
+	if got := withLabels(many, map[string]string{"pid": "7"}); len(got) != bounds.Labels || got["pid"] != "" {
 		t.Errorf("all labels are in use: %v", got)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/bounds"
 )
 
 // Lock is a grant: of one lock, or of several as a whole. It is safe for
@@ -201,8 +202,8 @@ func (o *lockOptions) all(name string) []string {
 // request checks the options and returns the claim without its numbers.
 func (o *lockOptions) request(op, name string) (*api.AcquireRequest, error) {
 	names := o.all(name)
-	if len(names) > maxItems {
-		return nil, invalid(op, shorten(name), "%d locks in one claim: at most %d are allowed", len(names), maxItems)
+	if len(names) > bounds.Locks {
+		return nil, invalid(op, shorten(name), "%d locks in one claim: at most %d are allowed", len(names), bounds.Locks)
 	}
 	seen := make(map[string]bool, len(names))
 	for _, n := range names {

@@ -6,6 +6,7 @@ import (
 	"sort"
 	"unicode/utf8"
 
+	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/record"
 )
 
@@ -35,10 +36,10 @@ const (
 	MinTTL = 500 * Millisecond
 	MaxTTL = 24 * 3600 * Second
 
-	MaxLabels     = 16
-	MaxLabelKey   = 64
-	MaxLabelValue = 256
-	MaxLabelBytes = 1024 // of all keys and values together
+	MaxLabels     = bounds.Labels
+	MaxLabelKey   = bounds.LabelKey
+	MaxLabelValue = bounds.LabelValue
+	MaxLabelBytes = bounds.LabelBytes // of all keys and values together
 
 	// MaxReplies is from how many unacknowledged replies on a session is
 	// refused what would add more.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"unicode/utf8"
 
+	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/record"
 	"github.com/conch-lock/conch/rights"
@@ -37,10 +38,10 @@ func readAsker(r *record.Reader) *Asker {
 }
 
 // MaxReason is the longest reason in bytes that an operator may give.
-const MaxReason = 256
+const MaxReason = bounds.Reason
 
 // MaxBy is the longest name of an operator, in bytes.
-const MaxBy = 128
+const MaxBy = bounds.Operator
 
 func checkReason(s, by string) error {
 	if len(s) > MaxReason || !utf8.ValidString(s) {

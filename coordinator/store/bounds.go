@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/conch-lock/conch/bounds"
 )
 
 // budget is the cost of a transaction, computed before its first write: the records that it
@@ -217,10 +219,10 @@ func (b *budget) visit(q Query, fn func(Record) bool) {
 
 // Bounds of what the store accepts.
 const (
-	MaxKey   = 4096           // bytes of a key; at least 1
-	MaxValue = 3<<19 - 10<<10 // bytes of a value
-	MaxOps   = 512            // compares and operations of a transaction, nested ones included
-	MaxDepth = 16             // levels of transactions within a transaction, the outermost included
+	MaxKey   = bounds.Key   // bytes of a key; at least 1
+	MaxValue = bounds.Value // bytes of a value
+	MaxOps   = 512          // compares and operations of a transaction, nested ones included
+	MaxDepth = 16           // levels of transactions within a transaction, the outermost included
 
 	MaxLargeOps = 8192 // in place of MaxOps, for a transaction that is Large
 

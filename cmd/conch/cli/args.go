@@ -1,55 +1,26 @@
 package cli
 
 import (
-	"fmt"
 	"strconv"
 	"strings"
 	"time"
-	"unicode"
 	"unicode/utf8"
 
+	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/cmd/conch/config"
-	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sdk"
-	"github.com/conch-lock/conch/sessions"
 )
 
-// Bounds of the wire contract, checked here so that what is wrong is said
-// without a cluster.
-const (
-	maxName       = locks.MaxName
-	maxLocks      = locks.MaxItems
-	maxLabels     = sessions.MaxLabels
-	maxLabelKey   = sessions.MaxLabelKey
-	maxLabelValue = sessions.MaxLabelValue
-	maxReason     = 256
-	maxOperator   = 128
-	maxLockDelay  = time.Hour
-)
+// maxLockDelay is checked here, as the limits of package bounds are, so that what is wrong is said without a cluster.
+const maxLockDelay = time.Hour
 
 // checkName refuses what cannot be the name of a lock. what is the argument or
 // flag that it came with.
 func checkName(what, name string) error {
-	why := ""
-	switch {
-	case name == "":
-		why = "it is empty"
-	case len(name) > maxName:
-		why = fmt.Sprintf("it has %d bytes", len(name))
-	case !utf8.ValidString(name):
-		why = "it is not UTF-8"
-	default:
-		for i, r := range name {
-			if unicode.IsControl(r) {
-				why = fmt.Sprintf("it has the control character %U at byte %d", r, i)
-				break
-			}
-		}
+	if err := bounds.CheckName(name); err != nil {
+		return usage("%s %s: a name is %v", what, quote(name), err)
 	}
-	if why == "" {
-		return nil
-	}
-	return usage("%s %s: a name is 1 to %d bytes of UTF-8 without control characters: %s", what, quote(name), maxName, why)
+	return nil
 }
 
 // prefixOf returns the prefix in the arguments of a listing; empty: all names.
@@ -82,8 +53,8 @@ func checkReason(reason string) error {
 	if reason == "" {
 		return usage("--reason is missing: say why, others will read it")
 	}
-	if len(reason) > maxReason || !utf8.ValidString(reason) {
-		return usage("--reason %s: at most %d bytes of UTF-8 are allowed, not %d", quote(reason), maxReason, len(reason))
+	if !bounds.Text(reason, bounds.Reason) {
+		return usage("--reason %s: at most %d bytes of UTF-8 are allowed, not %d", quote(reason), bounds.Reason, len(reason))
 	}
 	return nil
 }
@@ -95,13 +66,13 @@ func parseLabels(into map[string]string, words []string) error {
 		switch {
 		case !ok || k == "":
 			return usage("--label %s: KEY=VALUE is allowed", quote(w))
-		case len(k) > maxLabelKey || len(v) > maxLabelValue || !utf8.ValidString(w):
-			return usage("--label %s: a key is at most %d and a value at most %d bytes of UTF-8", quote(w), maxLabelKey, maxLabelValue)
+		case len(k) > bounds.LabelKey || len(v) > bounds.LabelValue || !utf8.ValidString(w):
+			return usage("--label %s: a key is at most %d and a value at most %d bytes of UTF-8", quote(w), bounds.LabelKey, bounds.LabelValue)
 		}
 		into[k] = v
 	}
-	if len(into) > maxLabels {
-		return usage("--label: %d labels with host, pid, user and cmd: at most %d are allowed", len(into), maxLabels)
+	if len(into) > bounds.Labels {
+		return usage("--label: %d labels with host, pid, user and cmd: at most %d are allowed", len(into), bounds.Labels)
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -41,7 +42,7 @@ func (c *copier) put(ctx context.Context, kv *mvccpb.KeyValue) error {
 	case kv.GetLease() != 0:
 		c.Leased++
 		return nil
-	case len(kv.GetKey()) > maxKey || len(kv.GetValue()) > maxValue:
+	case len(kv.GetKey()) > bounds.Key || len(kv.GetValue()) > bounds.Value:
 		c.large[string(kv.GetKey())] = true
 		return nil
 	}
@@ -57,7 +58,7 @@ func (c *copier) change(ctx context.Context, e *mvccpb.Event) error {
 	switch {
 	case e.GetType() != mvccpb.Event_DELETE && e.GetKv().GetLease() == 0:
 		return c.put(ctx, e.GetKv())
-	case len(key) > maxKey: // it was never copied
+	case len(key) > bounds.Key: // it was never copied
 		return nil
 	}
 	return c.add(ctx, key, sdk.DeleteOp(sdk.One(key), false), 0)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/cmd/conch/config"
 )
 
@@ -66,13 +67,13 @@ func FuzzArguments(f *testing.F) {
 	f.Add("", "=", "0", "")
 	f.Add("\x00", strings.Repeat("k", 65)+"=v", "18446744073709551615", "1ns")
 	f.Fuzz(func(t *testing.T, name, label, number, command string) {
-		if checkName("NAME", name) == nil && (name == "" || len(name) > maxName || !utf8.ValidString(name)) {
+		if checkName("NAME", name) == nil && (name == "" || !bounds.Text(name, bounds.Name)) {
 			t.Fatalf("the name %q passed", name)
 		}
 		into := map[string]string{}
 		if parseLabels(into, []string{label, label}) == nil {
 			for k, v := range into {
-				if k == "" || len(k) > maxLabelKey || len(v) > maxLabelValue || !utf8.ValidString(k+v) {
+				if k == "" || len(k) > bounds.LabelKey || len(v) > bounds.LabelValue || !utf8.ValidString(k+v) {
 					t.Fatalf("the label %q=%q passed", k, v)
 				}
 			}
@@ -80,12 +81,12 @@ func FuzzArguments(f *testing.F) {
 		if n, err := parseNumber("N", number); err == nil && n == 0 {
 			t.Fatalf("%q is %d", number, n)
 		}
-		if s := fit(command); len(s) > maxLabelValue || !utf8.ValidString(s) {
+		if s := fit(command); !bounds.Text(s, bounds.LabelValue) {
 			t.Fatalf("%q became %q", command, s)
 		}
 		for _, withArgs := range []bool{false, true} {
 			for k, v := range ownLabels([]string{command, name}, withArgs) {
-				if len(k) > maxLabelKey || len(v) > maxLabelValue || !utf8.ValidString(v) {
+				if len(k) > bounds.LabelKey || !bounds.Text(v, bounds.LabelValue) {
 					t.Fatalf("own label %q=%q", k, v)
 				}
 			}

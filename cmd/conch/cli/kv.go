@@ -9,11 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/sdk"
 )
-
-// maxValue bounds the value of a key, maxKey the key.
-const maxValue, maxKey = 1_562_624, 4 << 10
 
 // codeCondition is the code of a write whose condition did not hold.
 const codeCondition sdk.Code = "CONDITION_FAILED"
@@ -25,8 +23,8 @@ func kvCommand() *cobra.Command {
 
 // keyRange is one key, or all that begin with it.
 func keyRange(key string, prefix bool) (sdk.KeyRange, error) {
-	if len(key) > maxKey {
-		return sdk.KeyRange{}, usage("KEY %s: it has %d bytes: 1 to %d are allowed", quote(key), len(key), maxKey)
+	if len(key) > bounds.Key {
+		return sdk.KeyRange{}, usage("KEY %s: it has %d bytes: 1 to %d are allowed", quote(key), len(key), bounds.Key)
 	}
 	if prefix {
 		return sdk.Prefix(key), nil
@@ -51,7 +49,7 @@ and exits with 1 when it does not.`,
 			if _, err := keyRange(args[0], false); err != nil {
 				return err
 			}
-			value, err := a.value(args[1], maxValue)
+			value, err := a.value(args[1], bounds.Value)
 			if err != nil {
 				return err
 			}

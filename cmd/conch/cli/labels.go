@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/conch-lock/conch/bounds"
 )
 
 // ownLabels describe this process to other users: host, pid, user and cmd. cmd is the
@@ -36,7 +38,7 @@ func operator() string {
 		who += "@" + host
 	}
 	who = strings.ToValidUTF8(who, "?")
-	return who[:min(len(who), maxOperator)]
+	return who[:min(len(who), bounds.Operator)]
 }
 
 func userName() string {
@@ -49,10 +51,10 @@ func userName() string {
 // fit makes s a label's value: UTF-8, cut at its bound.
 func fit(s string) string {
 	s = strings.ToValidUTF8(s, "?")
-	if len(s) <= maxLabelValue {
+	if len(s) <= bounds.LabelValue {
 		return s
 	}
-	end := maxLabelValue - len("…")
+	end := bounds.LabelValue - len("…")
 	for !utf8.RuneStart(s[end]) {
 		end--
 	}

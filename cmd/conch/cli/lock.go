@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -110,8 +111,8 @@ func (r *lockRequest) check(cmd *cobra.Command) error {
 		return usage("--and and --or: only one of them is allowed")
 	}
 	flag := "--" + r.joiner()
-	if len(r.names) > maxLocks {
-		return usage("%s: %d locks in all: at most %d are allowed", flag, len(r.names), maxLocks)
+	if len(r.names) > bounds.Locks {
+		return usage("%s: %d locks in all: at most %d are allowed", flag, len(r.names), bounds.Locks)
 	}
 	seen := make(map[string]bool)
 	for i, n := range r.names {

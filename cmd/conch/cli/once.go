@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/sdk"
@@ -156,7 +157,7 @@ func (r *onceRequest) check(cmd *cobra.Command) error {
 	if err := r.lockRequest.check(cmd); err != nil {
 		return err
 	}
-	if r.allLabels[callLabel] == "" && len(r.allLabels) < maxLabels {
+	if r.allLabels[callLabel] == "" && len(r.allLabels) < bounds.Labels {
 		r.allLabels[callLabel] = r.schedule.Every.String()
 	}
 	return nil

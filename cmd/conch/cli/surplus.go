@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -42,7 +43,7 @@ func (s *surplus) page(ctx context.Context, list []*mvccpb.KeyValue) error {
 	r, last := s.rest, ""
 	there := make(map[string]bool, len(list))
 	for _, kv := range list {
-		if len(kv.GetKey()) <= maxKey {
+		if len(kv.GetKey()) <= bounds.Key {
 			last = string(kv.GetKey())
 			there[last] = kv.GetLease() == 0
 		}
@@ -72,7 +73,7 @@ func (s *surplus) page(ctx context.Context, list []*mvccpb.KeyValue) error {
 
 // behind returns the end of a range whose last key is this one. An end is no longer than a key.
 func behind(key string) string {
-	if len(key) < maxKey {
+	if len(key) < bounds.Key {
 		return key + "\x00"
 	}
 	return sdk.Prefix(key).End
@@ -83,7 +84,7 @@ func behind(key string) string {
 func (s *surplus) history(ctx context.Context, events []*mvccpb.Event) error {
 	for _, e := range events {
 		key, had := string(e.GetKv().GetKey()), e.GetPrevKv()
-		if !s.keys[key] || had == nil || had.GetLease() != 0 || len(had.GetValue()) > maxValue {
+		if !s.keys[key] || had == nil || had.GetLease() != 0 || len(had.GetValue()) > bounds.Value {
 			continue
 		}
 		size := 4*len(key) + len(had.GetValue()) // the transaction names the key so often

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"github.com/conch-lock/conch/bounds"
 )
 
 // What is wrong with a command line is said without a cluster, with status 64.
@@ -128,7 +130,7 @@ func TestUsageErrors(t *testing.T) {
 		{[]string{"kv", "get", "k", "--prefix", "--order", "age"}, `--order "age": key, version, create, mod and value are allowed`},
 		{[]string{"kv", "watch", "k", "--no-put", "--no-delete"}, "only one of them is allowed"},
 		{[]string{"kv", "put", "k"}, "VALUE is missing"},
-		{[]string{"kv", "put", "k", strings.Repeat("x", maxValue+1)}, "more than 1562624 bytes"},
+		{[]string{"kv", "put", "k", strings.Repeat("x", bounds.Value+1)}, "more than 1562624 bytes"},
 		{[]string{"kv", "put", "k", "v", "--if-absent", "--if-mod-revision", "3"}, "--if-absent and --if-mod-revision 3"},
 		{[]string{"kv", "put", "k", "-foo"}, "unknown shorthand flag: 'f' in -foo; a word that begins with - is written after --"},
 		{[]string{"kv", "get", "k", "--raw", "--prefix"}, "--raw is about the value of one key"},
