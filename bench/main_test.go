@@ -14,7 +14,7 @@ import (
 	"github.com/conch-lock/conch/bench/load"
 	"github.com/conch-lock/conch/bench/memory"
 	"github.com/conch-lock/conch/bench/system"
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 )
 
 // TestMain is one of the program's helpers when it is called as one.

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/conchtest"
-	"github.com/conch-lock/conch/internal/shown"
+	"github.com/conch-lock/conch/internal/testing/shown"
 	"github.com/conch-lock/conch/sdk"
 )
 

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/oauth2"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/openid"
+	"github.com/conch-lock/conch/internal/testing/openid"
 )
 
 // TestAccounts: the node gets tokens for a code at the issuer alone, and says in time what is wrong.

@@ -13,7 +13,7 @@ import (
 	"storj.io/drpc/drpcmigrate"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 )
 
 // client is a client of the tests: one stream, whose answers are kept until

@@ -6,9 +6,8 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/clientport"
-	"github.com/conch-lock/conch/internal/connwriter"
-	"github.com/conch-lock/conch/internal/cost"
-	"github.com/conch-lock/conch/internal/rpcwire"
+	"github.com/conch-lock/conch/internal/testing/cost"
+	"github.com/conch-lock/conch/internal/wire"
 )
 
 // What answers and requests may allocate on their way between the loop and the
@@ -25,7 +24,7 @@ func TestCostOfAnswers(t *testing.T) {
 	written := 0
 	sink := writerFunc(func(p []byte) (int, error) { written += len(p); return len(p), nil })
 	st := &stream{
-		conn: &clientport.Conn{Writer: connwriter.New(nil, sink, nil)}, packets: rpcwire.NewWriter(sink), out: newOutbox(1<<20, new(unread), func() string { return "me" }),
+		conn: &clientport.Conn{Sender: wire.NewSender(nil, sink, nil)}, packets: wire.NewWriter(sink), out: newOutbox(1<<20, new(unread), func() string { return "me" }),
 	}
 	answers := make([]*api.Response, n)
 	for i := range answers {

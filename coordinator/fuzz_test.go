@@ -22,8 +22,7 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/clientport"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/internal/connwriter"
-	"github.com/conch-lock/conch/internal/rpcwire"
+	"github.com/conch-lock/conch/internal/wire"
 	"github.com/conch-lock/conch/raftnode"
 	"github.com/conch-lock/conch/record"
 	"github.com/conch-lock/conch/sessions"
@@ -160,9 +159,9 @@ func (b *bench) Members() ([]raftnode.NodeID, bool) { return []raftnode.NodeID{1
 // newStream is a stream on which nothing is written.
 func (b *bench) newStream() *stream {
 	pipe, _ := net.Pipe() // on which every write may block
-	conn := &clientport.Conn{Conn: pipe, Writer: connwriter.New(pipe, pipe, nil)}
+	conn := &clientport.Conn{Conn: pipe, Sender: wire.NewSender(pipe, pipe, nil)}
 	st := b.server.newStream(Caller{Address: pipe.RemoteAddr()})
-	st.conn, st.packets = conn, rpcwire.NewWriter(conn)
+	st.conn, st.packets = conn, wire.NewWriter(conn)
 	return st
 }
 

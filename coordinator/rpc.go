@@ -10,7 +10,7 @@ import (
 	"storj.io/drpc/drpcwire"
 
 	"github.com/conch-lock/conch/coordinator/clientport"
-	"github.com/conch-lock/conch/internal/rpcwire"
+	"github.com/conch-lock/conch/internal/wire"
 )
 
 const (
@@ -29,13 +29,13 @@ const (
 type rpcConn struct {
 	conn *clientport.Conn
 	cell *cellServer
-	in   *rpcwire.Reader
-	out  *rpcwire.Writer
+	in   *wire.Reader
+	out  *wire.Writer
 }
 
 // serveRPC serves the calls on one connection until it ends.
 func (s *cellServer) serveRPC(ctx context.Context, c *clientport.Conn) {
-	r := &rpcConn{conn: c, cell: s, in: rpcwire.NewReader(c, maxFrame), out: rpcwire.NewWriter(c)}
+	r := &rpcConn{conn: c, cell: s, in: wire.NewReader(c, maxFrame), out: wire.NewWriter(c)}
 	err := r.serve(ctx)
 	if drpc.ProtocolError.Has(err) {
 		s.load.metrics.malformed.Inc()
@@ -76,7 +76,7 @@ func (r *rpcConn) next() ([]byte, error) {
 }
 
 // answer serves a unary call.
-func (r *rpcConn) answer(ctx context.Context, call rpcwire.Call) {
+func (r *rpcConn) answer(ctx context.Context, call wire.Call) {
 	q, err := unaryRequest(call.Method)
 	if err == nil {
 		err = r.receive(q)

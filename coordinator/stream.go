@@ -16,7 +16,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/clientport"
 	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/coordinator/service"
-	"github.com/conch-lock/conch/internal/rpcwire"
+	"github.com/conch-lock/conch/internal/wire"
 )
 
 // maxRequests is how many requests one frame may have.
@@ -35,7 +35,7 @@ type stream struct {
 	conn *clientport.Conn
 
 	// Owned by writeNext.
-	packets *rpcwire.Writer
+	packets *wire.Writer
 	frame   api.ServerFrames
 	buf     []byte
 
@@ -345,7 +345,7 @@ const keptFrame = 64 << 10
 const directBytes = 4 << 10
 
 // writeNext writes the next frame of queued responses. When there will be no more, it
-// returns the reason as an rpcError. It implements [connwriter.Next].
+// returns the reason as an rpcError. It implements [wire.Next].
 func (st *stream) writeNext() (wrote bool, err error) {
 	var ended *api.Error
 	st.frame.Responses, ended = st.out.take(st.frame.Responses[:0])

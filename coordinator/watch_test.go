@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 )
 
 func watchKeys(key, end string, from uint64) *api.WatchRequest {

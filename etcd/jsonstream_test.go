@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator"
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 )
 
 // TestWatchOverJSON: a client sends requests on a stream over HTTP/1.1 after it has read the answers to earlier ones.

@@ -21,7 +21,7 @@ import (
 	"github.com/ProtonMail/go-crypto/openpgp/armor"
 
 	"github.com/conch-lock/conch/cmd/conch/cli"
-	"github.com/conch-lock/conch/internal/shown"
+	"github.com/conch-lock/conch/internal/testing/shown"
 )
 
 // version is that of the release that the tests make. No other place has it.

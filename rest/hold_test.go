@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator"
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 )
 
 // TestHold: a lock is held for as long as a connection is open, beyond the TTL, and goes to the

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator"
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 )
 
 const (

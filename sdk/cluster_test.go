@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/conchtest"
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 	"github.com/conch-lock/conch/sdk"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/conch-lock/conch/internal/cost"
+	"github.com/conch-lock/conch/internal/testing/cost"
 )
 
 // TestBeatsGoTogether: sessions that were opened one after the other share the

@@ -13,7 +13,7 @@ import (
 
 	"github.com/conch-lock/conch/bench/process"
 	"github.com/conch-lock/conch/bench/system"
-	"github.com/conch-lock/conch/internal/cluster"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/sdk"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/conch-lock/conch/bench/memory"
 	"github.com/conch-lock/conch/bench/system"
 	"github.com/conch-lock/conch/bench/table"
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 )
 
 // short is long enough for every workload to do something.

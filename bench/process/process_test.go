@@ -12,7 +12,7 @@ import (
 
 	"github.com/conch-lock/conch/bench/process"
 	"github.com/conch-lock/conch/bench/system"
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 )
 
 func TestLife(t *testing.T) {

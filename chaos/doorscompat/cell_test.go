@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/cluster"
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 )
 
 // binary is the conch program.

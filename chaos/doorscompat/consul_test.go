@@ -15,8 +15,8 @@ import (
 
 	consul "github.com/hashicorp/consul/api"
 
-	"github.com/conch-lock/conch/internal/cluster"
 	"github.com/conch-lock/conch/internal/door/doortest"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
 func consulClient(t *testing.T, address, token string) *consul.Client {

@@ -11,8 +11,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"github.com/conch-lock/conch/internal/cluster"
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 	"github.com/conch-lock/conch/sdk"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 )
 
 var (

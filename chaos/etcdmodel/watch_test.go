@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/conch-lock/conch/etcd/watching/reader"
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 )
 
 // TestRandomWatches judges what a server sends to a client that watches: a cell, and etcd itself, so that the judge asks for

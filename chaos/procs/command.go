@@ -14,7 +14,7 @@ import (
 	"unicode"
 
 	"github.com/conch-lock/conch/chaos/runs"
-	"github.com/conch-lock/conch/internal/cluster"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
 // Command breaks a cluster as the flags say and returns the exit status.

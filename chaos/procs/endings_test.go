@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/cluster"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
 // TestWrongEnd: a panic, a race, a signal and a wrong reason are no good ends.

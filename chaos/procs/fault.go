@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/conch-lock/conch/internal/cluster"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/sdk"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"github.com/conch-lock/conch/chaos/overlay"
 	"github.com/conch-lock/conch/chaos/recorder"
-	"github.com/conch-lock/conch/internal/cluster"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
 // nodes are the processes of the cluster, with their network and disks. They judge every end of a process: one that no

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/chaos/runs"
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 )
 
 func TestMain(m *testing.M) {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/chaos/recorder"
-	"github.com/conch-lock/conch/internal/cluster"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
 func TestTooLate(t *testing.T) {

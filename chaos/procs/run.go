@@ -21,7 +21,7 @@ import (
 
 	"github.com/conch-lock/conch/chaos/overlay"
 	"github.com/conch-lock/conch/chaos/recorder"
-	"github.com/conch-lock/conch/internal/cluster"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/sdk"
 )
 

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/conch-lock/conch/internal/cluster"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
 // ErrHangs is the cause of a context that ends since a command does not come to an

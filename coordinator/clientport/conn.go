@@ -12,7 +12,7 @@ import (
 
 	"storj.io/drpc/drpcmigrate"
 
-	"github.com/conch-lock/conch/internal/connwriter"
+	"github.com/conch-lock/conch/internal/wire"
 )
 
 // Conn is a connection of a client. Every write has a deadline. The first bytes can be read
@@ -25,7 +25,7 @@ type Conn struct {
 	replay  []byte
 	in, out *atomic.Uint64 // counters of bytes
 
-	*connwriter.Writer
+	*wire.Sender
 
 	intake  *intake
 	pending atomic.Int64 // bytes read since the last message was complete
@@ -83,12 +83,12 @@ func (c *Conn) Rest() {
 	c.intake.release(c)
 }
 
-// Write implements [net.Conn]. It blocks for a bounded time, or not at all: see [connwriter.Writer].
-func (c *Conn) Write(p []byte) (int, error) { return c.Writer.Write(p) }
+// Write implements [net.Conn]. It blocks for a bounded time, or not at all: see [wire.Sender].
+func (c *Conn) Write(p []byte) (int, error) { return c.Sender.Write(p) }
 
 // speak makes the writer, once it is known whether there is TLS.
 func (c *Conn) speak() {
-	c.Writer = connwriter.New(c.Conn, timed{c}, func(n int) { c.out.Add(uint64(n)) })
+	c.Sender = wire.NewSender(c.Conn, timed{c}, func(n int) { c.out.Add(uint64(n)) })
 }
 
 // timed writes to a connection with a deadline.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/coordinator/store"
-	"github.com/conch-lock/conch/internal/cost"
+	"github.com/conch-lock/conch/internal/testing/cost"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
 )

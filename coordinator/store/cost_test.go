@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/cost"
+	"github.com/conch-lock/conch/internal/testing/cost"
 )
 
 // What may be allocated. A change that needs more gives the reason here; one that

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/conch-lock/conch/internal/cluster"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
 // slack is what a tick may be late by, on a machine that has other things to do.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/conch-lock/conch/internal/cluster"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
 // crew is the competing runners, each a process of its own.

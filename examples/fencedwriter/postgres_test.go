@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 )
 
 // requirePostgres makes a missing PostgreSQL a failure instead of a skip.

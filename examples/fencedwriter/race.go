@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/conch-lock/conch/internal/cluster"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
 // The payments of the race.

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/conch-lock/conch/internal/connwriter"
+	"github.com/conch-lock/conch/internal/wire"
 )
 
 var (
@@ -39,7 +39,7 @@ type conn struct {
 	ctx  context.Context         // ends when the connection has failed; its cause says why
 	fail context.CancelCauseFunc // keeps the first reason
 
-	*connwriter.Writer
+	*wire.Sender
 
 	mu          sync.Mutex
 	readTimeout time.Duration // renewed with every read; 0: none
@@ -51,7 +51,7 @@ func newConn(c, raw net.Conn, writeTimeout time.Duration, in, out *atomic.Uint64
 	wrapped.setWriteTimeout(writeTimeout)
 	wrapped.count(in, out)
 	wrapped.budget.Store(-1)
-	wrapped.Writer = connwriter.New(c, timed{wrapped}, wrapped.wrote)
+	wrapped.Sender = wire.NewSender(c, timed{wrapped}, wrapped.wrote)
 	return wrapped
 }
 
@@ -86,9 +86,9 @@ func (c *conn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Write implements [net.Conn]. See [connwriter.Writer] for whether it blocks.
+// Write implements [net.Conn]. See [wire.Sender] for whether it blocks.
 func (c *conn) Write(p []byte) (int, error) {
-	n, err := c.Writer.Write(p)
+	n, err := c.Sender.Write(p)
 	if err != nil {
 		c.fail(err)
 	}

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/cost"
+	"github.com/conch-lock/conch/internal/testing/cost"
 	"go.etcd.io/raft/v3/raftpb"
 )
 

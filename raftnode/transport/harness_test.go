@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 	"github.com/conch-lock/conch/raftnode"
 	"github.com/rs/zerolog"
 	"go.etcd.io/raft/v3/raftpb"

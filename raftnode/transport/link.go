@@ -6,7 +6,7 @@ import (
 
 	"storj.io/drpc/drpcwire"
 
-	"github.com/conch-lock/conch/internal/rpcwire"
+	"github.com/conch-lock/conch/internal/wire"
 )
 
 // keptBytes is the largest buffer that is kept for the next message.
@@ -17,13 +17,13 @@ const keptBytes = 1 << 20
 type link struct {
 	conn  *conn
 	codec *codec
-	in    *rpcwire.Reader
-	out   *rpcwire.Writer
+	in    *wire.Reader
+	out   *wire.Writer
 	buf   []byte // encoded frame
 }
 
 func newLink(c *conn, codec *codec) *link {
-	return &link{conn: c, codec: codec, in: rpcwire.NewReader(c, codec.max+1024), out: rpcwire.NewWriter(c)}
+	return &link{conn: c, codec: codec, in: wire.NewReader(c, codec.max+1024), out: wire.NewWriter(c)}
 }
 
 // receive waits for the next frame. A refusal of the other side is the error.

@@ -231,7 +231,7 @@ type sender struct {
 }
 
 // next writes a ping if one is due and the next batch of the queue, with one flush.
-// It implements [connwriter.Next].
+// It implements [wire.Next].
 func (s *sender) next() (wrote bool, err error) {
 	if now := time.Since(s.peer.t.start); now >= s.pingAt {
 		if err := s.out.write(&frame{kind: kindPing, data: binary.BigEndian.AppendUint64(nil, uint64(now))}); err != nil {

@@ -6,8 +6,8 @@ import (
 	"os"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/cluster"
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 	"github.com/conch-lock/conch/sdk"
 )
 

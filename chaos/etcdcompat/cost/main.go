@@ -20,7 +20,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conch-lock/conch/internal/cluster"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
 func main() {

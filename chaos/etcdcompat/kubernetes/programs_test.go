@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/cluster"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
 // patience is how long a test waits for what must happen.

@@ -27,7 +27,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conch-lock/conch/internal/cluster"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
 // patience is how long a test may take.

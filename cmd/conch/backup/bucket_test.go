@@ -20,8 +20,8 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"github.com/conch-lock/conch/coordinator"
-	"github.com/conch-lock/conch/internal/cluster"
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 )
 
 // storage starts SeaweedFS, and returns the environment that leads to it.

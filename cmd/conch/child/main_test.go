@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 )
 
 // patience bounds every wait for a condition.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/cmd/conch/child"
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 	"github.com/conch-lock/conch/sdk"
 )
 

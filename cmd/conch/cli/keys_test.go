@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 )
 
 // feeds runs a command with a standard input.

@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/cmd/conch/host"
-	"github.com/conch-lock/conch/internal/shown"
+	"github.com/conch-lock/conch/internal/testing/shown"
 	"github.com/conch-lock/conch/sdk"
 )
 

@@ -22,7 +22,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"github.com/conch-lock/conch/chaos/released"
-	"github.com/conch-lock/conch/internal/cluster"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/sdk"
 )
 

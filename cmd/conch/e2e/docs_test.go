@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/chaos/released"
-	"github.com/conch-lock/conch/internal/cluster"
-	"github.com/conch-lock/conch/internal/shown"
+	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/shown"
 )
 
 const repository = "../../.."

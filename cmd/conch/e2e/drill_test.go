@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/conch-lock/conch/chaos/released"
-	"github.com/conch-lock/conch/internal/cluster"
-	"github.com/conch-lock/conch/internal/shown"
+	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/shown"
 )
 
 // TestFireDrill runs the commands of the guide's fire drill in one shell, and compares what they

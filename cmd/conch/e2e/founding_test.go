@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/chaos/released"
-	"github.com/conch-lock/conch/internal/cluster"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
 // TestEditedList: a cell of one node runs. Its list of nodes is changed to three,

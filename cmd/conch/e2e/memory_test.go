@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/cluster"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/sdk"
 )
 

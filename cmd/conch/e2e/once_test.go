@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 )
 
 // TestOnce: four machines call for each period, at least callers times in all. Some calls are

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/cluster"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
 // TestLostMajority: a copy of a node ends while the node runs. When two of three nodes have lost their disks, they name

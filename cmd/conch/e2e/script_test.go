@@ -18,7 +18,7 @@ import (
 
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/coordinator"
-	"github.com/conch-lock/conch/internal/cluster"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
 // script uses everything that a release can do, with one program against a node of

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/cluster"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
 // TestNoSecretLeaks plants the secret of an access token, a private key and the value of a key in a cluster of

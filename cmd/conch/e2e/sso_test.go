@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/openid"
+	"github.com/conch-lock/conch/internal/testing/openid"
 )
 
 // TestLoginElsewhere: a person logs in at the company's provider, by a browser and by a code. The login is renewed

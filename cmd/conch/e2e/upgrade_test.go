@@ -15,7 +15,7 @@ import (
 
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/coordinator"
-	"github.com/conch-lock/conch/internal/cluster"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/sdk"
 )
 

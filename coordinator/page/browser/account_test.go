@@ -9,7 +9,7 @@ import (
 	"github.com/chromedp/cdproto/security"
 	"github.com/chromedp/chromedp"
 
-	"github.com/conch-lock/conch/internal/openid"
+	"github.com/conch-lock/conch/internal/testing/openid"
 )
 
 // TestAccount: a person logs in with the account at a provider, comes back to the view that was left, and stays logged in

@@ -16,7 +16,7 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/internal/door"
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 	"github.com/conch-lock/conch/rights/password"
 )
 

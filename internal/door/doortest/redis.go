@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 )
 
 // Redis is a connection that shows replies as they are on the wire, with spaces for line ends.

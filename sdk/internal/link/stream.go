@@ -7,8 +7,7 @@ import (
 	"storj.io/drpc/drpcwire"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/connwriter"
-	"github.com/conch-lock/conch/internal/rpcwire"
+	"github.com/conch-lock/conch/internal/wire"
 )
 
 const (
@@ -24,23 +23,23 @@ const (
 // needs no goroutine beside the writer and the reader.
 type stream struct {
 	conn net.Conn
-	*connwriter.Writer
+	*wire.Sender
 	shapes *api.Shapes
 
 	// Owned by the writer.
 	frame []byte // encoded message
-	out   *rpcwire.Writer
+	out   *wire.Writer
 
-	in *rpcwire.Reader // owned by the reader
+	in *wire.Reader // owned by the reader
 }
 
 // newStream begins a stream on a connection. It goes out with the first message.
 func newStream(conn net.Conn, shapes *api.Shapes) *stream {
 	s := &stream{
-		conn: conn, shapes: shapes, Writer: connwriter.New(conn, timedConn{conn}, func(int) {}),
-		in: rpcwire.NewReader(conn, maxMessage),
+		conn: conn, shapes: shapes, Sender: wire.NewSender(conn, timedConn{conn}, func(int) {}),
+		in: wire.NewReader(conn, maxMessage),
 	}
-	s.out = rpcwire.NewWriter(s)
+	s.out = wire.NewWriter(s)
 	s.in.Answers()
 	s.out.Header()
 	s.out.Open(streamMethod)

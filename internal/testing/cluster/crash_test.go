@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 )
 
 // TestCrashesIn: whatever a log tells of panics and races is found, with what

@@ -1,9 +1,9 @@
 //go:build !unix
 
-package connwriter
+package wire
 
 // canWriteDirectly reports whether the system has writes that do not block.
 const canWriteDirectly = false
 
 // tryWrite is never called, because no writer has a raw connection.
-func (w *Writer) tryWrite([]byte) (int, error) { return 0, nil }
+func (w *Sender) tryWrite([]byte) (int, error) { return 0, nil }

@@ -1,4 +1,4 @@
-package connwriter
+package wire
 
 import (
 	"bytes"
@@ -31,13 +31,13 @@ func pair(t *testing.T) (near, far net.Conn) {
 
 // queue holds pieces that wait to be written.
 type queue struct {
-	w      *Writer
+	w      *Sender
 	wake   chan struct{}
 	mu     sync.Mutex
 	pieces [][]byte
 }
 
-func newQueue(w *Writer) *queue { return &queue{w: w, wake: make(chan struct{}, 1)} }
+func newQueue(w *Sender) *queue { return &queue{w: w, wake: make(chan struct{}, 1)} }
 
 func (q *queue) put(p []byte) {
 	q.mu.Lock()
@@ -77,7 +77,7 @@ func (q *queue) fill(t *testing.T) (written []byte) {
 func TestOrder(t *testing.T) {
 	near, far := pair(t)
 	direct := 0
-	w := New(near, near, func(n int) { direct += n })
+	w := NewSender(near, near, func(n int) { direct += n })
 	q := newQueue(w)
 	want := q.fill(t)
 	if direct == 0 || direct >= len(want) {
@@ -112,7 +112,7 @@ func TestOrder(t *testing.T) {
 func TestBothWrite(t *testing.T) {
 	const writers, each = 8, 500
 	near, far := pair(t)
-	w := New(near, near, func(int) {})
+	w := NewSender(near, near, func(int) {})
 	q := newQueue(w)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -149,7 +149,7 @@ func TestBothWrite(t *testing.T) {
 // TestLostRest: nothing follows bytes that could not be written.
 func TestLostRest(t *testing.T) {
 	near, _ := pair(t)
-	w := New(near, near, func(int) {})
+	w := NewSender(near, near, func(int) {})
 	q := newQueue(w)
 	q.fill(t)
 	if err := near.SetWriteDeadline(time.Now()); err != nil {
@@ -170,7 +170,7 @@ func TestLostRest(t *testing.T) {
 // written afterwards.
 func TestError(t *testing.T) {
 	near, _ := pair(t)
-	w := New(near, near, func(int) {})
+	w := NewSender(near, near, func(int) {})
 	failed, calls := errors.New("failed"), 0
 	next := func() (bool, error) { calls++; return false, failed }
 	for range 2 {
@@ -185,7 +185,7 @@ func TestError(t *testing.T) {
 
 func TestClosedConnection(t *testing.T) {
 	near, _ := pair(t)
-	w := New(near, near, func(int) {})
+	w := NewSender(near, near, func(int) {})
 	near.Close()
 	q := newQueue(w)
 	q.put([]byte("x"))
@@ -202,7 +202,7 @@ func TestOtherConnections(t *testing.T) {
 	a, b := net.Pipe()
 	defer a.Close()
 	defer b.Close()
-	w := New(a, a, func(int) {})
+	w := NewSender(a, a, func(int) {})
 	if w.Now(func() (bool, error) { t.Error("called"); return false, nil }) {
 		t.Error("Now wrote to a pipe")
 	}

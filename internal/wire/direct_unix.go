@@ -1,6 +1,6 @@
 //go:build unix
 
-package connwriter
+package wire
 
 import "syscall"
 
@@ -8,7 +8,7 @@ import "syscall"
 const canWriteDirectly = true
 
 // tryWrite writes as much as the kernel accepts without blocking.
-func (w *Writer) tryWrite(p []byte) (n int, err error) {
+func (w *Sender) tryWrite(p []byte) (n int, err error) {
 	failed := w.raw.Control(func(fd uintptr) { n, err = syscall.Write(int(fd), p) })
 	n = max(n, 0)
 	if w.count(n); failed != nil {

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 )
 
 // TestMute: what a node writes comes to its log, nothing does while nobody reads

@@ -1,13 +1,4 @@
-// Package connwriter writes queued messages to a connection.
-//
-// A write may block, so each connection has a writer goroutine ([Writer.Run]). Most
-// writes do not block, because the kernel has room, and waking a goroutine takes
-// longer than they do. So the goroutine that queued a message writes it itself
-// ([Writer.Now]) and leaves to the writer goroutine what the kernel did not accept.
-//
-// Queue and protocol belong to the caller: a [Next] takes from the one and encodes in
-// the other.
-package connwriter
+package wire
 
 import (
 	"context"
@@ -18,12 +9,20 @@ import (
 	"syscall"
 )
 
-// Next writes the next message or batch of a queue with [Writer.Write]. It reports
+// Next writes the next message or batch of a queue with [Sender.Write]. It reports
 // false when the queue is empty. It is never called twice at the same time.
 type Next func() (wrote bool, err error)
 
-// Writer writes to one connection.
-type Writer struct {
+// Sender writes queued messages to one connection.
+//
+// A write may block, so each connection has a writer goroutine ([Sender.Run]). Most
+// writes do not block, because the kernel has room, and waking a goroutine takes
+// longer than they do. So the goroutine that queued a message writes it itself
+// ([Sender.Now]) and leaves to the writer goroutine what the kernel did not accept.
+//
+// Queue and protocol belong to the caller: a [Next] takes from the one and encodes in
+// the other.
+type Sender struct {
 	blocking io.Writer       // writes, and blocks until everything is written
 	raw      syscall.RawConn // nil: every write may block
 	count    func(n int)     // gets the number of bytes written to raw
@@ -39,10 +38,10 @@ type Writer struct {
 	restErr error  // why some of those were never written: nothing may follow them
 }
 
-// New returns the writer of a connection. blocking writes to the connection the
+// NewSender returns the writer of a connection. blocking writes to the connection the
 // ordinary way, and count gets the number of bytes written any other way.
-func New(c net.Conn, blocking io.Writer, count func(n int)) *Writer {
-	w := &Writer{blocking: blocking, count: count}
+func NewSender(c net.Conn, blocking io.Writer, count func(n int)) *Sender {
+	w := &Sender{blocking: blocking, count: count}
 	if tcp, ok := c.(*net.TCPConn); ok && canWriteDirectly { // not TLS, whose records cannot be cut anywhere
 		w.raw, _ = tcp.SyscallConn()
 	}
@@ -52,7 +51,7 @@ func New(c net.Conn, blocking io.Writer, count func(n int)) *Writer {
 // Run writes the whole queue, and again whenever wake has an element. It returns the
 // first error of next, or nil when ctx ends while nothing is queued. Nothing is written
 // by Now after that. Run calls gather, which may be nil, before each call of next.
-func (w *Writer) Run(ctx context.Context, wake <-chan struct{}, gather func(), next Next) error {
+func (w *Sender) Run(ctx context.Context, wake <-chan struct{}, gather func(), next Next) error {
 	for {
 		if gather != nil {
 			gather()
@@ -74,7 +73,7 @@ func (w *Writer) Run(ctx context.Context, wake <-chan struct{}, gather func(), n
 }
 
 // write writes what the kernel did not accept before, and then calls next.
-func (w *Writer) write(next Next) (wrote bool, err error) {
+func (w *Sender) write(next Next) (wrote bool, err error) {
 	w.turn.Lock()
 	defer w.turn.Unlock()
 	if w.err == nil {
@@ -87,7 +86,7 @@ func (w *Writer) write(next Next) (wrote bool, err error) {
 }
 
 // end keeps Now from writing.
-func (w *Writer) end() {
+func (w *Sender) end() {
 	w.turn.Lock()
 	defer w.turn.Unlock()
 	if w.err == nil {
@@ -97,7 +96,7 @@ func (w *Writer) end() {
 
 // Now calls next once on the caller's goroutine, without blocking. It reports false
 // when something is left to the writer goroutine, which the caller has to wake.
-func (w *Writer) Now(next Next) bool {
+func (w *Sender) Now(next Next) bool {
 	if w.raw == nil || !w.turn.TryLock() {
 		return false
 	}
@@ -112,7 +111,7 @@ func (w *Writer) Now(next Next) bool {
 }
 
 // Write implements [io.Writer], for Next and for what the protocol writes by itself.
-func (w *Writer) Write(p []byte) (int, error) {
+func (w *Sender) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.direct.Load() {
@@ -125,7 +124,7 @@ func (w *Writer) Write(p []byte) (int, error) {
 }
 
 // writeDirectly writes what the kernel accepts at once, and keeps the rest. It needs mu.
-func (w *Writer) writeDirectly(p []byte) (n int, err error) {
+func (w *Sender) writeDirectly(p []byte) (n int, err error) {
 	if w.restErr != nil {
 		return 0, w.restErr
 	}
@@ -140,7 +139,7 @@ func (w *Writer) writeDirectly(p []byte) (n int, err error) {
 }
 
 // catchUp writes the rest and blocks until that is done.
-func (w *Writer) catchUp() error {
+func (w *Sender) catchUp() error {
 	if !w.behind.Load() {
 		return nil
 	}
@@ -150,7 +149,7 @@ func (w *Writer) catchUp() error {
 }
 
 // writeRest needs mu.
-func (w *Writer) writeRest() error {
+func (w *Sender) writeRest() error {
 	rest := w.rest
 	if w.restErr != nil || len(rest) == 0 {
 		return w.restErr
