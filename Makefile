@@ -16,7 +16,7 @@ BIN := bin
 UNIT = $$(go list ./... | grep -v -e /chaos -e /cmd/conch/e2e)
 LOG := ./raftnode/wal
 # These have no goroutines, so that there are no races to look for.
-PURE := ./record ./sessions ./locks ./elections ./rights ./coordinator/store ./coordinator/machine ./coordinator/cell ./coordinator/ranking
+PURE := ./record ./sessions ./locks ./elections ./rights ./coordinator/store ./coordinator/machine ./coordinator/cell ./coordinator/service ./coordinator/peers ./bounds
 RACE := $(shell test "$$(go env CGO_ENABLED)" = 1 && command -v "$$(go env CC)" >/dev/null 2>&1 && echo -race)
 # For the tests of a package on a machine that has much else to do.
 TIMEOUT := 30m

@@ -38,7 +38,6 @@ var direction = []struct {
 	{"coordinator/store", []string{"record"}, "the store keeps bytes and knows of no lock"},
 	{"coordinator/machine", []string{"record", "sessions", "locks", "elections", "rights", "coordinator/store"},
 		"the state machine must run without a server, a disk or a network around it"},
-	{"coordinator/ranking", nil, "it orders names and knows nothing of what they are"},
 	{"coordinator/cell", []string{"record", "sessions", "locks", "elections", "rights", "coordinator/store", "coordinator/machine", "raftnode"},
 		"a cell is the state machine as raftnode wants it, and must run in the simulation"},
 	{"coordinator/refusal", []string{"api", "coordinator/cell", "raftnode"}, "it words errors, for all that answer clients"},
@@ -90,7 +89,7 @@ const releasedPath = module + "/chaos/released"
 // every node, today and at every replay of the log.
 var pure = []string{
 	"bounds", "record", "sessions", "locks", "elections", "rights", "rights/accesstoken",
-	"coordinator/store", "coordinator/machine", "coordinator/cell", "coordinator/ranking",
+	"coordinator/store", "coordinator/machine", "coordinator/cell",
 	"coordinator/refusal", "coordinator/service", "coordinator/peers", "etcd/watching",
 }
 
@@ -120,10 +119,6 @@ var mapRanges = map[string]string{
 	"coordinator/service: *waits.event: w.claims[e.Session]": unaryCalls,
 	"coordinator/service: *waits.stop: w.beats":              unaryCalls,
 	"coordinator/service: *waits.sweep: w.beats":             unaryCalls,
-
-	"coordinator/ranking: *Ranking.Complete: r.lists": "each list is changed by itself",
-	"coordinator/ranking: *Ranking.Remove: r.lists":   "each list is changed by itself",
-	"coordinator/ranking: *Ranking.put: r.lists":      "each list is changed by itself",
 }
 
 // TestImportDirection holds the rule that imports point one way.

@@ -8,7 +8,6 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/clientport"
 	"github.com/conch-lock/conch/coordinator/page"
-	"github.com/conch-lock/conch/coordinator/ranking"
 	"github.com/conch-lock/conch/coordinator/service"
 	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
@@ -39,15 +38,15 @@ func (g *gate) partSeen(c *caller) *page.Part {
 	}
 	t := g.table.Load()
 	held := c.Under(t, g.clock.Load()).Held
-	observes := func(k rights.Kind) ranking.Among {
-		return ranking.Among{Has: func(name string) bool {
+	observes := func(k rights.Kind) page.Among {
+		return page.Among{Has: func(name string) bool {
 			return held.May(rights.Need{Kind: k, Verb: rights.Observe, Names: rights.Exactly(name)})
 		}}
 	}
 	owned := observes(rights.Sessions)
 	return &page.Part{
 		Version: t.Changes() + 1, Locks: observes(rights.Locks), Elections: observes(rights.Elections),
-		Sessions: ranking.Among{Has: func(name string) bool {
+		Sessions: page.Among{Has: func(name string) bool {
 			s := g.Machine().Sessions().Get(page.SessionOf(name))
 			return s != nil && s.Owner() != "" && owned.Has(s.Owner())
 		}},

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/ranking"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
@@ -42,13 +41,13 @@ type catalogue struct {
 
 // collection is the things of one kind.
 type collection struct {
-	*ranking.Ranking
+	*ranking
 	changed map[string]struct{} // names of things to be read again
 	filling bool                // all things are being read, for lists that were made
 	next    string              // where reading all things goes on
 
 	// read returns a thing as it is now; ok is false if there is none.
-	read func(name string) (e ranking.Entry, text func() string, ok bool)
+	read func(name string) (e Entry, text func() string, ok bool)
 	// walk calls f with the names of all things from a place on, and the place after each.
 	walk func(from string, f func(name, next string) bool)
 }
@@ -75,7 +74,7 @@ func newCatalogue(m *machine.Machine) *catalogue {
 func (c *catalogue) close() { c.m.Watch(machine.Watcher{}) }
 
 func (l *collection) reset() {
-	l.Ranking, l.changed, l.filling, l.next = ranking.New(maxRanked), map[string]struct{}{}, false, ""
+	l.ranking, l.changed, l.filling, l.next = newRanking(maxRanked), map[string]struct{}{}, false, ""
 }
 
 // note has a thing read again.
@@ -86,7 +85,7 @@ func (l *collection) note(name string) {
 }
 
 // list finds or makes a list.
-func (l *collection) list(k ranking.Key) *ranking.List {
+func (l *collection) list(k Key) *List {
 	list, made := l.List(k)
 	if made {
 		l.filling, l.next = true, ""
@@ -153,12 +152,12 @@ func (c *catalogue) step() bool {
 // wall converts cluster time to Unix milliseconds.
 func (c *catalogue) wall(t sessions.Time) int64 { return (int64(t) + c.offset) / 1000 }
 
-func (c *catalogue) readLock(name string) (e ranking.Entry, text func() string, ok bool) {
+func (c *catalogue) readLock(name string) (e Entry, text func() string, ok bool) {
 	l := c.m.Locks().Get(locks.Name(name))
 	if l == nil {
 		return e, nil, false
 	}
-	e = ranking.Entry{Name: name, Waiting: l.Waiting()}
+	e = Entry{Name: name, Waiting: l.Waiting()}
 	if h := l.Holder(); h != nil {
 		e.Host, e.Since = label(h.Labels, "host"), h.Since
 	}
@@ -181,12 +180,12 @@ func (c *catalogue) readLock(name string) (e ranking.Entry, text func() string, 
 	}, true
 }
 
-func (c *catalogue) readElection(name string) (e ranking.Entry, text func() string, ok bool) {
+func (c *catalogue) readElection(name string) (e Entry, text func() string, ok bool) {
 	v, ok := c.m.Election(locks.Name(name), 0)
 	if !ok {
 		return e, nil, false
 	}
-	e = ranking.Entry{Name: name, Waiting: v.Waiting}
+	e = Entry{Name: name, Waiting: v.Waiting}
 	if l := v.Record.Leader; l != nil {
 		e.Host, e.Since = label(l.Labels, "host"), l.Since
 	} else if !v.Record.Disposable(c.m.Now()) {
@@ -224,12 +223,12 @@ func SessionName(id sessions.ID) string {
 // SessionOf is the session with a name in a ranking.
 func SessionOf(name string) sessions.ID { return ^sessions.ID(binary.BigEndian.Uint64([]byte(name))) }
 
-func (c *catalogue) readSession(name string) (e ranking.Entry, text func() string, ok bool) {
+func (c *catalogue) readSession(name string) (e Entry, text func() string, ok bool) {
 	s := c.m.Sessions().Get(SessionOf(name))
 	if s == nil {
 		return e, nil, false
 	}
-	return ranking.Entry{Name: name, Host: label(s.Labels, "host"), Urgent: c.ends(s)}, func() string {
+	return Entry{Name: name, Host: label(s.Labels, "host"), Urgent: c.ends(s)}, func() string {
 		t := searchText{}
 		t.add(sessionText(s.ID))
 		t.labels(s.Labels)

@@ -3,7 +3,6 @@ package page
 import (
 	"strings"
 
-	"github.com/conch-lock/conch/coordinator/ranking"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
@@ -29,7 +28,7 @@ type keyLockRow struct {
 
 // keyLocks is the list of them beside that of locks: those that match the search.
 func (q *Request) keyLocks() use {
-	return use{ofKeyLocks, ranking.Key{Order: ranking.ByWaiting, Search: q.search()}}
+	return use{ofKeyLocks, Key{Order: ByWaiting, Search: q.search()}}
 }
 
 // Changed tells the page of changes of keys. It must be called within Do.
@@ -85,7 +84,7 @@ func (c *catalogue) keyLockRow(name string) (r keyLockRow, ok bool) {
 	return r, keys > 0 && first.Key == locks.PlaceKey(name, sessions.ID(first.Session))
 }
 
-func (c *catalogue) readKeyLock(name string) (e ranking.Entry, text func() string, ok bool) {
+func (c *catalogue) readKeyLock(name string) (e Entry, text func() string, ok bool) {
 	r, ok := c.keyLockRow(name)
 	if !ok {
 		delete(c.keyLockRows, name)
@@ -94,7 +93,7 @@ func (c *catalogue) readKeyLock(name string) (e ranking.Entry, text func() strin
 	if len(c.keyLockRows) < maxRanked {
 		c.keyLockRows[name] = r
 	}
-	return ranking.Entry{Name: name, Waiting: r.Waiting}, func() string {
+	return Entry{Name: name, Waiting: r.Waiting}, func() string {
 		t := searchText{}
 		t.add(name)
 		t.add(r.Value)

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/ranking"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -157,8 +156,8 @@ func lookAtCertificates(s *api.StatusResponse, now int64, add func(lookRow)) {
 // lookAtLocks finds locks that are held much longer than usual.
 func (p *Page) lookAtLocks(q *Request, now int64, add func(lookRow)) {
 	c, seen, found := p.catalogue, map[string]bool{}, 0
-	for _, order := range []ranking.Order{ranking.ByWaiting, ranking.BySince} {
-		for _, name := range c.locks.list(q.list(ofLocks, ranking.Key{Order: order}).key).Names(0, maxConsidered, false) {
+	for _, order := range []Order{ByWaiting, BySince} {
+		for _, name := range c.locks.list(q.list(ofLocks, Key{Order: order}).key).Names(0, maxConsidered, false) {
 			r, ok := c.lockRow(name)
 			if !ok || seen[name] || found == maxLook {
 				continue
@@ -175,7 +174,7 @@ func (p *Page) lookAtLocks(q *Request, now int64, add func(lookRow)) {
 // lookAtSessions finds holders that are about to lose what they hold.
 func (p *Page) lookAtSessions(q *Request, add func(lookRow)) {
 	c := p.catalogue
-	for _, name := range c.sessions.list(q.list(ofSessions, ranking.Key{Order: ranking.ByUrgent}).key).Names(0, maxLook, false) {
+	for _, name := range c.sessions.list(q.list(ofSessions, Key{Order: ByUrgent}).key).Names(0, maxLook, false) {
 		s := c.m.Sessions().Get(SessionOf(name))
 		ends := c.ends(s)
 		if ends == 0 {
@@ -197,7 +196,7 @@ func (p *Page) lookAtSessions(q *Request, add func(lookRow)) {
 // lookAtElections finds elections whose last leader was lost, and that nobody stands for.
 func (p *Page) lookAtElections(q *Request, add func(lookRow)) {
 	c := p.catalogue
-	for _, name := range c.elections.list(q.list(ofElections, ranking.Key{Order: ranking.ByUrgent}).key).Names(0, maxLook, false) {
+	for _, name := range c.elections.list(q.list(ofElections, Key{Order: ByUrgent}).key).Names(0, maxLook, false) {
 		if r, ok := c.electionRow(name); ok && r.Lost {
 			add(lookRow{What: "lost", Name: name, Since: c.changed(name), Term: r.Term, Waiting: r.Waiting})
 		}

@@ -19,7 +19,6 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/ranking"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/internal/testing/surroundings"
 	"github.com/conch-lock/conch/locks"
@@ -134,8 +133,8 @@ func (s *state) show(q Request) *picture {
 func TestPart(t *testing.T) {
 	s := newState(t)
 	s.do(claim(1, 1, "a/x"), claim(1, 2, "b/x"), claim(2, 1, "b/y"), claim(2, 2, "a/x"))
-	under := ranking.Among{Has: func(name string) bool { return strings.HasPrefix(name, "a/") }}
-	s.part = &Part{Version: 1, Locks: under, Elections: under, Sessions: ranking.Among{Has: func(name string) bool { return SessionOf(name) == 1 }}}
+	under := Among{Has: func(name string) bool { return strings.HasPrefix(name, "a/") }}
+	s.part = &Part{Version: 1, Locks: under, Elections: under, Sessions: Among{Has: func(name string) bool { return SessionOf(name) == 1 }}}
 	for _, q := range []Request{{View: "overview"}, {View: "locks"}, {View: "locks", Search: "x"}, {View: "sessions"}} {
 		p := s.show(q)
 		if c := p.facts["cell"].(cellFact); !c.Part || c.Locks != 1 || c.Elections != 0 || q.Search == "" && c.Sessions != 1 {
@@ -180,7 +179,7 @@ func TestManyLocks(t *testing.T) {
 	}
 	reads := 0
 	read := s.catalogue.locks.read
-	s.catalogue.locks.read = func(name string) (ranking.Entry, func() string, bool) {
+	s.catalogue.locks.read = func(name string) (Entry, func() string, bool) {
 		reads++
 		return read(name)
 	}
@@ -269,8 +268,8 @@ func TestWaitsOfAHolder(t *testing.T) {
 	again, under := claim(1, 3, "a/x"), claim(1, 4, "a/y", "b")
 	again.Keep, under.Under = true, []locks.Token{3}
 	s.do(claim(2, 1, "b"), claim(1, 1, "a/x"), &machine.Release{Request: machine.Request{Session: 1, Sequence: 2}, Name: "a/x", Token: 2}, again, under)
-	all := ranking.Among{Has: func(string) bool { return true }}
-	some := &Part{Locks: ranking.Among{Has: func(name string) bool { return name != "b" }}, Elections: all, Sessions: all}
+	all := Among{Has: func(string) bool { return true }}
+	some := &Part{Locks: Among{Has: func(name string) bool { return name != "b" }}, Elections: all, Sessions: all}
 	for part, want := range map[*Part][]string{nil: {"a/y", "b"}, some: {"a/y", ""}} {
 		s.part = part
 		h := s.show(Request{View: "lock", Name: "a/x"}).tables["holders"].rows[0].(holderRow)
@@ -334,7 +333,7 @@ func TestLook(t *testing.T) {
 	if got := names(nil); !slices.Equal(got, p.tables["look"].keys) {
 		t.Errorf("conch status shows %v", got)
 	}
-	only := func(name string) ranking.Among { return ranking.Among{Has: func(n string) bool { return n == name }} }
+	only := func(name string) Among { return Among{Has: func(n string) bool { return n == name }} }
 	if got := names(&Part{Version: 1, Locks: only("deploy"), Elections: only(""), Sessions: only("")}); !slices.Equal(got, []string{"node/n2", "held/deploy"}) {
 		t.Errorf("with limited rights conch status shows %v", got)
 	}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/ranking"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
 )
@@ -62,7 +61,7 @@ func (c *catalogue) kind(k int) *collection {
 // use is a list that a tab needs.
 type use struct {
 	kind int
-	key  ranking.Key
+	key  Key
 }
 
 // uses returns the lists that a view needs. With a search or a part there is one of each kind, because
@@ -71,9 +70,9 @@ func (q *Request) uses() (list []use) {
 	own := -1
 	switch q.View {
 	case "overview":
-		list = append(list, q.list(ofLocks, ranking.Key{Order: ranking.ByWaiting}), q.list(ofLocks, ranking.Key{Order: ranking.BySince}),
-			q.list(ofElections, ranking.Key{Order: ranking.ByName}), q.list(ofElections, ranking.Key{Order: ranking.ByUrgent}),
-			q.list(ofSessions, ranking.Key{Order: ranking.ByUrgent}))
+		list = append(list, q.list(ofLocks, Key{Order: ByWaiting}), q.list(ofLocks, Key{Order: BySince}),
+			q.list(ofElections, Key{Order: ByName}), q.list(ofElections, Key{Order: ByUrgent}),
+			q.list(ofSessions, Key{Order: ByUrgent}))
 	case "locks":
 		own = ofLocks
 	case "elections":
@@ -89,7 +88,7 @@ func (q *Request) uses() (list []use) {
 	}
 	for kind := range kinds {
 		if kind != own && (q.search() != "" || q.part != nil) {
-			list = append(list, q.list(kind, ranking.Key{Search: q.search()}))
+			list = append(list, q.list(kind, Key{Search: q.search()}))
 		}
 	}
 	return list
@@ -111,8 +110,8 @@ func (p *Page) take(t *tab, hurry bool) (pic *picture, whole bool) {
 	q := &t.request
 	switch q.View {
 	case "overview":
-		pic.tables["locks"] = p.window(t, q.list(ofLocks, ranking.Key{Order: ranking.ByWaiting}), 0, mostAwaited, false)
-		pic.tables["elections"] = p.window(t, q.list(ofElections, ranking.Key{Order: ranking.ByName}), 0, firstElection, false)
+		pic.tables["locks"] = p.window(t, q.list(ofLocks, Key{Order: ByWaiting}), 0, mostAwaited, false)
+		pic.tables["elections"] = p.window(t, q.list(ofElections, Key{Order: ByName}), 0, firstElection, false)
 		pic.tables["look"] = p.looked(t, status, now)
 		pic.tables["nodes"] = nodeTable(status, now)
 	case "cluster":
@@ -129,9 +128,9 @@ func (p *Page) take(t *tab, hurry bool) (pic *picture, whole bool) {
 }
 
 // read brings the lists of a tab closer to the state, for a short time. whole: they are complete.
-func (p *Page) read(t *tab) (lists map[use]*ranking.List, whole bool) {
+func (p *Page) read(t *tab) (lists map[use]*List, whole bool) {
 	c := p.open()
-	lists, whole = map[use]*ranking.List{}, true
+	lists, whole = map[use]*List{}, true
 	for _, u := range t.uses {
 		lists[u] = c.kind(u.kind).list(u.key)
 	}
@@ -142,7 +141,7 @@ func (p *Page) read(t *tab) (lists map[use]*ranking.List, whole bool) {
 	return lists, whole
 }
 
-func cellOf(c *catalogue, s *api.StatusResponse, t *tab, lists map[use]*ranking.List) cellFact {
+func cellOf(c *catalogue, s *api.StatusResponse, t *tab, lists map[use]*List) cellFact {
 	const tenth = 1 << 20 / 10
 	f := cellFact{
 		Cell: s.GetCell(), Who: t.who, Part: t.request.part != nil, Node: s.GetNode(), Leader: s.GetLeader(), Since: s.GetLeaderSinceUnixMs(),

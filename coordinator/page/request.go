@@ -6,7 +6,6 @@ import (
 	"io"
 	"strings"
 
-	"github.com/conch-lock/conch/coordinator/ranking"
 	"github.com/conch-lock/conch/locks"
 )
 
@@ -31,14 +30,14 @@ const (
 )
 
 // views are what a tab can show, with the order in which each begins.
-var views = map[string]ranking.Order{
-	"overview": ranking.ByWaiting, "locks": ranking.ByWaiting, "lock": ranking.ByName, "elections": ranking.ByName,
-	"sessions": ranking.ByUrgent, "cluster": ranking.ByName,
+var views = map[string]Order{
+	"overview": ByWaiting, "locks": ByWaiting, "lock": ByName, "elections": ByName,
+	"sessions": ByUrgent, "cluster": ByName,
 }
 
-var orders = map[string]ranking.Order{
-	"name": ranking.ByName, "host": ranking.ByHost, "since": ranking.BySince, "waiting": ranking.ByWaiting,
-	"first": ranking.ByFirst, "urgent": ranking.ByUrgent,
+var orders = map[string]Order{
+	"name": ByName, "host": ByHost, "since": BySince, "waiting": ByWaiting,
+	"first": ByFirst, "urgent": ByUrgent,
 }
 
 func readRequest(r io.Reader) (q Request, err error) {
@@ -72,12 +71,12 @@ func readRequest(r io.Reader) (q Request, err error) {
 }
 
 // key is the list that the request is about.
-func (q *Request) key() ranking.Key {
+func (q *Request) key() Key {
 	order := views[q.View]
 	if q.Order != "" {
 		order = orders[q.Order]
 	}
-	return ranking.Key{Order: order, Search: q.search()}
+	return Key{Order: order, Search: q.search()}
 }
 
 // search returns the words of the search, equal for equal ones.

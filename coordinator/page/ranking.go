@@ -1,4 +1,4 @@
-package ranking
+package page
 
 import (
 	"cmp"
@@ -71,23 +71,29 @@ type Key struct {
 // Among is a choice of things by their names. Each is one of its own, also if it has the same things.
 type Among struct{ Has func(name string) bool }
 
-// Ranking is things and the lists of them.
-type Ranking struct {
+// ranking keeps things in the orders in which people look at them: the locks with the
+// longest queues, the ones that are held longest, the sessions that end soonest.
+//
+// A [List] has the things that match a search, in one order. Each change of a thing moves it in
+// every list, so that any page of a list is found without looking at the others. It
+// does not know where things come from: its user offers all of them once after a list was made,
+// and then those that change.
+type ranking struct {
 	limit   int
 	entries map[string]*Entry
 	lists   map[Key]*List
 }
 
-// New makes a ranking of at most limit things. Further ones are left out.
-func New(limit int) *Ranking {
-	return &Ranking{limit: limit, entries: map[string]*Entry{}, lists: map[Key]*List{}}
+// newRanking makes a ranking of at most limit things. Further ones are left out.
+func newRanking(limit int) *ranking {
+	return &ranking{limit: limit, entries: map[string]*Entry{}, lists: map[Key]*List{}}
 }
 
 // Len is how many things there are.
-func (r *Ranking) Len() int { return len(r.entries) }
+func (r *ranking) Len() int { return len(r.entries) }
 
 // Full reports whether there is no room for another thing.
-func (r *Ranking) Full() bool { return len(r.entries) >= r.limit }
+func (r *ranking) Full() bool { return len(r.entries) >= r.limit }
 
 // List is the things that match a search, in one order.
 type List struct {
@@ -99,7 +105,7 @@ type List struct {
 
 // List finds a list. If there is none yet, it makes one, and made is set: the list is complete
 // once Offer had every thing, after which Complete is to be called.
-func (r *Ranking) List(k Key) (l *List, made bool) {
+func (r *ranking) List(k Key) (l *List, made bool) {
 	if l = r.lists[k]; l != nil {
 		return l, false
 	}
@@ -109,24 +115,24 @@ func (r *Ranking) List(k Key) (l *List, made bool) {
 }
 
 // Complete notes that Offer had every thing since the newest list was made.
-func (r *Ranking) Complete() {
+func (r *ranking) Complete() {
 	for _, l := range r.lists {
 		l.partial = false
 	}
 }
 
 // Drop forgets a list.
-func (r *Ranking) Drop(k Key) { delete(r.lists, k) }
+func (r *ranking) Drop(k Key) { delete(r.lists, k) }
 
 // Set adds a thing or changes it. text returns what is searched, in lower case; it is called
 // only if there is a search.
-func (r *Ranking) Set(e Entry, text func() string) { r.put(e, text, true) }
+func (r *ranking) Set(e Entry, text func() string) { r.put(e, text, true) }
 
 // Offer is Set for a thing whose text is known not to have changed. That costs nothing for lists
 // that are complete.
-func (r *Ranking) Offer(e Entry, text func() string) { r.put(e, text, false) }
+func (r *ranking) Offer(e Entry, text func() string) { r.put(e, text, false) }
 
-func (r *Ranking) put(e Entry, text func() string, changed bool) {
+func (r *ranking) put(e Entry, text func() string, changed bool) {
 	old := r.entries[e.Name]
 	if old == nil && r.Full() {
 		return
@@ -155,7 +161,7 @@ func (r *Ranking) put(e Entry, text func() string, changed bool) {
 }
 
 // Remove takes a thing out.
-func (r *Ranking) Remove(name string) {
+func (r *ranking) Remove(name string) {
 	old := r.entries[name]
 	if old == nil {
 		return
@@ -175,7 +181,7 @@ func (l *List) matches(text string) bool {
 	return true
 }
 
-// Partial reports whether the list may lack things, see [Ranking.List].
+// Partial reports whether the list may lack things, see [ranking.List].
 func (l *List) Partial() bool { return l.partial }
 
 // Len is how many things the list has.
