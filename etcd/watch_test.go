@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rs/zerolog"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
@@ -58,9 +57,9 @@ func newDesk(t *testing.T, seed uint64) *desk {
 		KeyValue: func(_ store.Space, r store.Record) *api.KeyValue {
 			return &api.KeyValue{Key: []byte(r.Key), Value: []byte(r.Value), CreateRevision: r.Create, ModRevision: r.Mod, Version: r.Version}
 		},
-		Later: func(step func()) { d.steps = append(d.steps, step) },
-		Now:   func() time.Duration { now += time.Second; return now },
-		Log:   zerolog.Nop(), Delivered: func(int) {}, Lagging: func() {},
+		Later:     func(step func()) { d.steps = append(d.steps, step) },
+		Now:       func() time.Duration { now += time.Second; return now },
+		Delivered: func(int) {}, Lagging: func() {},
 	})
 	return d
 }
