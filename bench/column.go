@@ -13,6 +13,7 @@ import (
 const (
 	runIn           = "run-in" // the workload that is not counted
 	runInClients    = 64
+	affinityClients = 16
 	failOverClients = 3 // for each server
 	scaleTTL        = time.Minute
 	crowdRest       = 2 * time.Second
@@ -74,6 +75,14 @@ func (k column) steady() (steps []step) {
 				return load.HandOver(ctx, c.timing, k.cluster, clients)
 			}})
 		}
+		for _, n := range []int{1, affinityClients} {
+			steps = append(steps, step{"affinity", n, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
+				return load.Affinity(ctx, c.timing, k.cluster, clients)
+			}})
+		}
+		steps = append(steps, step{"affinity", 2, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
+			return load.Resting(ctx, c.timing, k.cluster, clients)
+		}})
 	}
 	return append(steps, step{"observers", c.observers + 2, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
 		return load.Observers(ctx, c.timing, clients)

@@ -16,7 +16,7 @@ var builds = []string{(&conch.System{}).Name(), conch.Other}
 // machine does within a minute. It takes these workloads off the list.
 func (c *comparison) inTurn(ctx context.Context, both []system.System) {
 	steady := func(kind string) bool {
-		return slices.Contains([]string{"cycles", "handover", "observers", "kv"}, kind)
+		return slices.Contains([]string{"cycles", "handover", "affinity", "observers", "kv"}, kind)
 	}
 	if !slices.ContainsFunc(c.work, steady) {
 		return

@@ -71,7 +71,7 @@ func TestWholeRunInMemory(t *testing.T) {
 	text := page(t.Context(), t, o)
 	for _, want := range []string{
 		"| work | measure | Memory | Memory, cheapest | Bare quorum commit |",
-		"own lock, 1 client", "own lock, 4 clients", "one lock, 2 waiters", "new leader, 3 observers", "keys, 4 clients, 256 bytes",
+		"own lock, 1 client", "own lock, 4 clients", "one lock, 2 waiters", "99 % by their usual client", "a lock that rests", "new leader, 3 observers", "keys, 4 clients, 256 bytes",
 		"20 sessions idle, TTL 1s", "SIGKILL of the leader", "SIGSTOP of the leader", "256 bytes and fdatasync", "64 bytes over loopback",
 	} {
 		if !strings.Contains(text, want) {

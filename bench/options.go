@@ -15,7 +15,7 @@ import (
 )
 
 // kinds are the workloads, in the order of the table.
-var kinds = []string{"floor", "cycles", "handover", "observers", "kv", "idle", "scale", "crowd", "failover", "crash"}
+var kinds = []string{"floor", "cycles", "handover", "affinity", "observers", "kv", "idle", "scale", "crowd", "failover", "crash"}
 
 // options say what to run.
 type options struct {

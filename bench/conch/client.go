@@ -90,6 +90,10 @@ func (c *client) Share(ctx context.Context, name string) (func(context.Context) 
 	return c.lock(ctx, name, sdk.Shared())
 }
 
+func (c *client) Keep(ctx context.Context, name string) (func(context.Context) error, error) {
+	return c.lock(ctx, name, sdk.KeepFor(5*time.Second))
+}
+
 func (c *client) lock(ctx context.Context, name string, opts ...sdk.LockOption) (func(context.Context) error, error) {
 	l, err := c.session.Lock(ctx, name, opts...)
 	if err != nil {

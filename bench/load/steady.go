@@ -35,15 +35,23 @@ var errEnded = errors.New("the clients ended early")
 
 // tally is what one client did while it was measured.
 type tally struct {
-	phase *atomic.Int32
-	done  int
-	times []time.Duration
+	phase  *atomic.Int32
+	done   int
+	times  []time.Duration
+	others []time.Duration // of a second kind of operation
 }
 
 // took counts a latency.
 func (t *tally) took(d time.Duration) {
 	if t.phase.Load() == measuring {
 		t.times = append(t.times, d)
+	}
+}
+
+// tookOther counts a latency of the second kind.
+func (t *tally) tookOther(d time.Duration) {
+	if t.phase.Load() == measuring {
+		t.others = append(t.others, d)
 	}
 }
 
@@ -59,6 +67,7 @@ type window struct {
 	length  time.Duration
 	done    int
 	times   []time.Duration // sorted
+	others  []time.Duration // the same
 	servers process.Usage   // CPU within the window, memory at its end
 	clients process.Usage
 }
@@ -98,8 +107,10 @@ func steady(ctx context.Context, t Timing, cluster system.Cluster, n int, work f
 	for _, one := range tallies {
 		w.done += one.done
 		w.times = append(w.times, one.times...)
+		w.others = append(w.others, one.others...)
 	}
 	slices.Sort(w.times)
+	slices.Sort(w.others)
 	if w.done == 0 {
 		return window{}, fmt.Errorf("nothing was done in %v", w.length)
 	}

@@ -123,6 +123,12 @@ type Sharer interface {
 	Share(ctx context.Context, name string) (unlock func(context.Context) error, err error)
 }
 
+// Keeper is a client that can keep a lock between its uses.
+type Keeper interface {
+	// Keep is Lock for a lock that the client will probably want again.
+	Keep(ctx context.Context, name string) (unlock func(context.Context) error, err error)
+}
+
 // KV is a client that reads and writes keys.
 type KV interface {
 	// Get reads a key linearizably, or as near to it as the system comes.
