@@ -21,12 +21,15 @@ func beliefs(h *History, r *reporter) {
 	byName := map[string][]belief{}
 	for i := range h.Operations {
 		o := &h.Operations[i]
-		if !o.granted() {
+		kind, token := o.Kind, o.Token
+		if o.Kind == Reuse {
+			kind, token = Acquire, o.Grant
+		} else if !o.granted() {
 			continue
 		}
 		for _, x := range o.Claim {
-			name := string(o.Kind) + " " + x.Name
-			byName[name] = append(byName[name], belief{o, x, min(o.Until, taken.from(o.Token, o.Session))})
+			name := string(kind) + " " + x.Name
+			byName[name] = append(byName[name], belief{o, x, min(o.Until, taken.from(token, o.Session))})
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(byName)) {

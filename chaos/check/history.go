@@ -20,6 +20,7 @@ type Kind string
 // The kinds of operations.
 const (
 	Acquire  Kind = "acquire"  // Claim
+	Reuse    Kind = "reuse"    // Claim (one name), Token, Grant: an exclusive tenure that the client has granted
 	Release  Kind = "release"  // Claim (names), Token
 	Campaign Kind = "campaign" // Claim (one name), Value
 	Proclaim Kind = "proclaim" // Claim (one name), Token, Value
@@ -55,6 +56,7 @@ type Operation struct {
 	Token    uint64 // that was granted, or is given back; Refused: of the holder
 
 	Claim []Item
+	Grant uint64 // Reuse: the token of the cell's grant, with which its block begins
 	Value string
 	Term  uint64 // Campaign: of the leader; 0: unknown
 	To    uint64 // Transfer: the session that is to lead

@@ -2,6 +2,7 @@ package check
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 )
 
@@ -49,6 +50,39 @@ func tokens(h *History, r *reporter) {
 			r.fail("%v was invoked after %v had returned, and has no larger token", o, latest)
 		}
 	})
+	keptTokens(h, answered, r)
+}
+
+// keptTokens judges the tenures that clients have granted. Their tokens lie below that of the cell's next grant, and rise only
+// within their lock. answered are the grants of the cell, by token.
+func keptTokens(h *History, answered []*Operation, r *reporter) {
+	byName := map[string][]*Operation{}
+	for i := range h.Operations {
+		o := &h.Operations[i]
+		if o.Kind != Reuse {
+			continue
+		}
+		byName[o.Claim[0].Name] = append(byName[o.Claim[0].Name], o)
+		next, _ := slices.BinarySearchFunc(answered, o.Grant+1, func(a *Operation, t uint64) int { return cmp.Compare(a.Token, t) })
+		if o.Token <= o.Grant || next < len(answered) && answered[next].Token <= o.Token {
+			r.fail("token %d is not of the block that begins with %d: %v", o.Token, o.Grant, o)
+		}
+	}
+	for _, o := range answered {
+		for _, x := range o.Claim {
+			if o.Kind == Acquire && byName[x.Name] != nil {
+				byName[x.Name] = append(byName[x.Name], o)
+			}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		afterOthers(byName[name], func(o *Operation) uint64 { return o.Token }, func(o, latest *Operation) {
+			r.judge(tokensInTime)
+			if o.Token <= latest.Token {
+				r.fail("%v was invoked after %v had returned, and has no larger token", o, latest)
+			}
+		})
+	}
 }
 
 // granted reports whether an operation got a token.

@@ -13,7 +13,7 @@
 // seed gives the same plan and not the same history.
 //
 //  1. Clients of several kinds work: locks contended for, shared, permits, tried
-//     and given up, taken in sessions of half a second; elections; keys, alone
+//     and given up, kept between uses, taken in sessions of half a second; elections; keys, alone
 //     and in transactions; some stay with one node, some go where the leader is,
 //     some are processes of their own, also with the clients for Python and Node.
 //     An operator breaks locks, unseats leaders, hands over and ends sessions. Watchers and observers follow all of it while

@@ -237,6 +237,8 @@ func (r *runner) employ() error {
 	for _, job := range []recorder.Job{recorder.Contend, recorder.Churn, recorder.UseKeys, recorder.Stand, recorder.TakeRisk} {
 		r.processes = append(r.processes, &process{worker: hire(job, 2*time.Second, -1)})
 	}
+	r.workers = append(r.workers, hire(recorder.KeepLocks, 5*time.Second, -1), hire(recorder.KeepLocks, 4*time.Second, 0))
+	r.processes = append(r.processes, &process{worker: hire(recorder.KeepLocks, 2*time.Second, -1)})
 	root, err := overlay.Root(r.ctx)
 	if err != nil {
 		return err

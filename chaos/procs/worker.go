@@ -230,7 +230,7 @@ func (p *process) take(m message, ids map[int]int) {
 		ids[m.ID] = to.Begin(*m.Begin)
 	case m.End != nil:
 		to.End(ids[m.ID], *m.End)
-		if k := m.End.Kind; m.End.Outcome == check.Done && (k == check.Acquire || k == check.Campaign || k == check.Keys) {
+		if k := m.End.Kind; m.End.Outcome == check.Done && (k == check.Acquire || k == check.Reuse || k == check.Campaign || k == check.Keys) {
 			p.worker.by.Served.Add(1)
 		}
 	case m.Until != 0:

@@ -14,18 +14,19 @@ type Job string
 
 // The jobs.
 const (
-	Contend  Job = "contend" // for one of two locks
-	Share    Job = "share"   // a lock with others, or permits
-	Churn    Job = "churn"   // try, wait a little, claim several locks, give up
-	Short    Job = "short"   // sessions that live for a moment, with a lock, a lead and a key
-	Stand    Job = "stand"   // in an election, lead, proclaim, resign or hand over
-	UseKeys  Job = "keys"    // read, write and compare
-	TakeRisk Job = "risk"    // hold what operators take away
+	Contend   Job = "contend" // for one of two locks
+	Share     Job = "share"   // a lock with others, or permits
+	Churn     Job = "churn"   // try, wait a little, claim several locks, give up
+	Short     Job = "short"   // sessions that live for a moment, with a lock, a lead and a key
+	Stand     Job = "stand"   // in an election, lead, proclaim, resign or hand over
+	UseKeys   Job = "keys"    // read, write and compare
+	TakeRisk  Job = "risk"    // hold what operators take away
+	KeepLocks Job = "keep"    // use a lock again and again that stays with the client
 )
 
 var jobs = map[Job]func(*Worker, context.Context){
 	Contend: (*Worker).contend, Share: (*Worker).share, Churn: (*Worker).churn, Short: (*Worker).short,
-	Stand: (*Worker).stand, UseKeys: (*Worker).useKeys, TakeRisk: (*Worker).risk,
+	Stand: (*Worker).stand, UseKeys: (*Worker).useKeys, TakeRisk: (*Worker).risk, KeepLocks: (*Worker).keepLocks,
 }
 
 // The lock and the election that operators take away. Until its holder is notified, only the token protects.

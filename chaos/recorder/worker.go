@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -27,6 +28,8 @@ type Worker struct {
 	session *sdk.Session
 	values  int
 	seen    map[string]string // the newest value of each key that it knows
+	usual   string            // the lock that it keeps
+	blocks  sync.Map          // the first token of each keptGrant
 }
 
 // Work does a job until the context ends.

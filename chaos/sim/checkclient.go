@@ -13,6 +13,7 @@ import (
 type tokenCheck struct {
 	newest locks.Token
 	of     map[locks.ClaimID]locks.Token
+	used   map[locks.Name]tokensUsed
 }
 
 func (c *tokenCheck) granted(id locks.ClaimID, t locks.Token) error {

@@ -168,11 +168,12 @@ const (
 	Ailing                     // claim a lock of one's own, while one node is down or slow, or a session with many locks ends, and nothing else goes wrong
 	Damaged                    // the same as without it, while the files of one node after the other are damaged in all ways
 	Rights                     // what they do is judged by rights that change meanwhile
+	Keeping                    // keep locks between tenures, and claim any of several
 
 	works
 )
 
-var workNames = [...]string{"exclusive", "shared", "permits", "many", "elections", "keys", "crowd", "ailing", "damaged", "rights"}
+var workNames = [...]string{"exclusive", "shared", "permits", "many", "elections", "keys", "crowd", "ailing", "damaged", "rights", "keeping"}
 
 // String lists the names, with commas.
 func (k Work) String() string {

@@ -31,6 +31,9 @@
 // alone or together, are blocked, and have quotas that change. They also read ranges and have watches, from the same hub as
 // a server's. The server's own code decides what is allowed, see gate.
 //
+// In one run of 5 clients keep locks ([Keeping]): they number their tenures from blocks of tokens, and answer notices late or
+// not at all. Their claims of several locks are mostly for any of them.
+//
 // No more than a minority of the voters ever loses its data. Damage of the very last batch of a log with nothing after it
 // is left out: it looks like a write that a crash tore, as package wal says.
 //
@@ -58,9 +61,10 @@
 //   - snapshots of one entry have the same bytes on all nodes, and give the same state back (snapshotCheck);
 //   - the invariants of sessions, locks, elections and store hold, and the holders of a lock may hold it together
 //     (compatible);
-//   - tokens rise, and a claim never has two (tokenCheck);
+//   - tokens rise, also those of tenures that clients grant, and a claim never has two (tokenCheck);
 //   - locks are granted in the order in which claims were accepted (firstCome);
-//   - a claim waits for as long as it asked to, and no lock is granted and no election led during a delay (waitCheck);
+//   - a claim waits for as long as it asked to, and no lock is granted and no election led during a delay; none waits behind a
+//     kept lock whose holder got no notice (waitCheck);
 //   - a repeated request gets the same answer through every node, and no value is put twice (onceCheck);
 //     another request with its sequence is refused (useCheck);
 //   - a session expires after its client's own deadline, for every keep-alive that was ever applied, and soon after its

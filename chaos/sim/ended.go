@@ -27,7 +27,7 @@ func (b *belief) stop() {
 		}
 		for _, it := range b.items {
 			c.w.witness.waits.stopped(it.Name, b.token)
-			op := &machine.Release{Name: it.Name, Token: b.token, Ended: true}
+			op := &machine.Release{Name: it.Name, Token: b.newest(), Ended: true}
 			c.next(op, &op.Request)
 		}
 	})

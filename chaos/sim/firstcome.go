@@ -14,12 +14,14 @@ type firstCome struct {
 	ending map[sessions.ID]bool           // that are over and may still have claims
 	known  map[locks.ClaimID]bool         // that were accepted at some time
 	open   map[locks.ClaimID][]locks.Item // that are neither granted nor over
+	any    map[locks.ClaimID]bool         // that are for one of their locks
 	queues map[locks.Name][]locks.ClaimID
 }
 
 func newFirstCome() firstCome {
 	return firstCome{
 		ending: map[sessions.ID]bool{}, known: map[locks.ClaimID]bool{}, open: map[locks.ClaimID][]locks.Item{}, queues: map[locks.Name][]locks.ClaimID{},
+		any: map[locks.ClaimID]bool{},
 	}
 }
 
@@ -53,12 +55,16 @@ func (f *firstCome) granted(id locks.ClaimID) error {
 // over takes out a claim that does not wait any more.
 func (f *firstCome) over(id locks.ClaimID) {
 	for _, x := range f.open[id] {
-		q := f.queues[x.Name]
-		if i := slices.Index(q, id); i >= 0 {
-			f.queues[x.Name] = slices.Delete(q, i, i+1)
-		}
+		f.leave(id, x.Name)
 	}
 	delete(f.open, id)
+}
+
+// leave takes a claim out of one queue.
+func (f *firstCome) leave(id locks.ClaimID, n locks.Name) {
+	if i := slices.Index(f.queues[n], id); i >= 0 {
+		f.queues[n] = slices.Delete(f.queues[n], i, i+1)
+	}
 }
 
 // ended takes out the claims of sessions that are over, except those that the state machine will end later.
@@ -83,14 +89,18 @@ func (f *firstCome) ended(later func(locks.ClaimID) bool) {
 // their holders nor a delay forbid the grant. holders lists those of a lock by its record, and delayed reports whether a
 // delay of the lock is under way.
 func (f *firstCome) forgotten(holders func(locks.Name) []locks.Holder, delayed func(locks.Name) bool) error {
-	for _, q := range f.queues {
+	for name, q := range f.queues {
 		if len(q) == 0 {
 			continue
 		}
 		waits := func(x locks.Item) bool {
 			return f.queues[x.Name][0] != q[0] || delayed(x.Name) || !beside(x, holders(x.Name))
 		}
-		if items := f.open[q[0]]; !slices.ContainsFunc(items, waits) {
+		items := f.open[q[0]]
+		if f.any[q[0]] {
+			items = slices.DeleteFunc(slices.Clone(items), func(x locks.Item) bool { return x.Name != name })
+		}
+		if !slices.ContainsFunc(items, waits) {
 			return fmt.Errorf("claim %v waits for %+v, all of which it could have", q[0], items)
 		}
 	}

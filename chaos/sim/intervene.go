@@ -132,7 +132,7 @@ func forced(t ousted, revision uint64, out machine.Output) (wrong string) {
 				return err.Error()
 			}
 			for _, x := range r.Ended {
-				if x.Token == t.token {
+				if x.Token <= t.token && t.token <= x.Newest() {
 					ended = x
 				}
 			}
@@ -157,7 +157,7 @@ func forced(t ousted, revision uint64, out machine.Output) (wrong string) {
 		return fmt.Sprintf("the tenure of %s with token %d was ended with %+v, and the history has %+v", t.name, t.token, t.note, note)
 	}
 	for _, e := range out.Events {
-		if e.Kind == machine.ClaimOver && e.Session == ended.Session && e.Reply.Token == t.token && e.Reply.Code == t.code {
+		if e.Kind == machine.ClaimOver && e.Session == ended.Session && e.Reply.Token == ended.Token && e.Reply.Code == t.code {
 			return ""
 		}
 	}

@@ -45,6 +45,9 @@ func (x *witness) judge(out machine.Output) {
 			x.turned(e.Reply.Claim)
 			x.w.check(InTime, x.waits.over(e.Reply.Claim.ID, true, machine.OK))
 			x.w.sometimes(grantAfterWaiting)
+			if x.firstCome.any[e.Reply.Claim.ID] {
+				x.w.sometimes(anyAfterAll)
+			}
 		case machine.ClaimOver:
 			id := locks.ClaimID{Session: e.Session, Sequence: e.Sequence}
 			x.w.check(InTime, x.waits.over(id, false, e.Reply.Code))
@@ -64,6 +67,10 @@ func (x *witness) judge(out machine.Output) {
 	byToken(grants)
 	for _, c := range grants {
 		x.w.check(Tokens, x.tokens.granted(c.ID, c.Token))
+		if c.Kept {
+			x.tokens.block(c.Token)
+		}
+		x.w.check(FirstServed, x.firstCome.chosen(c.ID, c.Names))
 		x.w.check(FirstServed, x.firstCome.granted(c.ID))
 		x.waits.granted(c.ID, c.Token)
 		x.quotas.of[c.Token] = c.ID.Session
@@ -81,6 +88,14 @@ func (x *witness) judge(out machine.Output) {
 	}
 	x.w.check(FirstServed, x.firstCome.forgotten(
 		func(n locks.Name) []locks.Holder { return x.held[n] }, func(n locks.Name) bool { return x.waits.done < x.waits.delayed[n] }))
+	for _, w := range out.Wanted {
+		if w.Kept {
+			x.waits.told[w.Claim] = true
+		}
+	}
+	if x.w.set.work&Keeping != 0 {
+		x.w.check(InTime, x.waits.untold(x.firstCome.queues, x.held))
+	}
 	if x.machine.Locks().Waiting() > 1000 {
 		x.w.sometimes(longQueue)
 	}
@@ -130,9 +145,15 @@ func (x *witness) answered(c command, p machine.Reply) {
 		q, claim = &o.Request, true
 		if p.Claim != nil {
 			x.firstCome.accepted(locks.ClaimID{Session: q.Session, Sequence: q.Sequence}, o.Items)
+			if o.Any {
+				x.firstCome.any[p.Claim.ID] = true
+			}
 		}
 		x.waits.asks(locks.ClaimID{Session: q.Session, Sequence: q.Sequence}, o.Delay)
-		wait = o.Wait
+		if wait = o.Wait; o.Try && p.Claim != nil && !p.Claim.Granted {
+			wait = uint64(locks.Yield / sessions.Millisecond)
+			x.w.sometimes(keptTried)
+		}
 	case *machine.Campaign:
 		q, claim, wait = &o.Request, true, o.Wait
 		x.waits.asks(locks.ClaimID{Session: q.Session, Sequence: q.Sequence}, o.Delay)

@@ -43,6 +43,9 @@ func (c *keyCheck) lock(n locks.Name, at uint64, r locks.Record) {
 	h := holding{at: at}
 	for _, x := range r.Holders {
 		h.tokens = append(h.tokens, x.Token)
+		for t := x.Token + 1; x.Kept && t < x.Token+locks.Block; t++ {
+			h.tokens = append(h.tokens, t)
+		}
 	}
 	list := c.held[n]
 	if i := len(list) - 1; i > 0 && list[i].at <= c.began {

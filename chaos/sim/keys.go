@@ -67,7 +67,7 @@ func (c *client) write() {
 func (c *client) guarded(op *machine.Txn, put store.Op) {
 	name, token := lockNames[0], locks.Token(1)
 	if b := c.held; b != nil && b.election == "" {
-		name, token = b.items[0].Name, b.token
+		name, token = b.items[0].Name, b.newest()
 	}
 	op.Txn.Compares = []store.Compare{{Target: store.TargetHeldLock, Relation: store.Equal, Key: string(name), Number: uint64(token)}}
 	op.Txn.Success = []store.Op{put}

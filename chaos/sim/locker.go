@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/machine"
@@ -14,7 +15,10 @@ type belief struct {
 	by    *client
 	claim sessions.Sequence
 	items []locks.Item
-	token locks.Token
+	token locks.Token // the first one of its grant
+
+	kept, idle, wanted bool // it has a block of tokens; no tenure is under way; it is to be given back
+	again              int  // tenures that the client has granted
 
 	election    locks.Name        // that it leads, which items has under a name that no lock has; empty: none
 	proclaiming sessions.Sequence // its newest proclamation
@@ -92,6 +96,9 @@ func (c *client) act() {
 	if rng.IntN(8) == 0 || breakable(c.items) && c.chance(0.5) {
 		op.Delay = uint64(rng.IntN(1000))
 	}
+	if work&Keeping != 0 {
+		c.vary(op)
+	}
 	c.stand(c.next(op, &op.Request), op)
 }
 
@@ -134,7 +141,12 @@ func (c *client) granted(g *machine.Claimed) {
 	if known := c.w.witness.tokens.of[g.ID]; known != g.Token {
 		c.w.fail(Tokens, "client %d received token %d for claim %v, which has token %d", c.id, g.Token, g.ID, known)
 	}
-	b := &belief{by: c, claim: g.ID.Sequence, items: c.items, token: g.Token}
+	b := &belief{by: c, claim: g.ID.Sequence, token: g.Token, kept: g.Kept}
+	for _, it := range c.items {
+		if slices.Contains(g.Names, it.Name) {
+			b.items = append(b.items, it)
+		}
+	}
 	if g.Election {
 		b.election = g.Names[0]
 		b.items = []locks.Item{{Name: locks.Name("leader of ") + b.election, Mode: locks.Exclusive}}
@@ -142,6 +154,7 @@ func (c *client) granted(g *machine.Claimed) {
 	}
 	c.held = b
 	c.got++
+	c.w.check(Tokens, c.w.witness.tokens.tenure(b))
 	for _, other := range c.w.clients { // also those that are paused
 		if o := other.held; other != c && o != nil && other.local() < other.deadline && clash(b, o) {
 			c.w.fail(Beliefs, "client %d has %v with token %d while client %d believes in it with token %d until %v",
@@ -157,6 +170,8 @@ func (c *client) granted(g *machine.Claimed) {
 		case c.held != b:
 		case b.election != "":
 			b.lead()
+		case b.kept:
+			b.keep()
 		default:
 			b.release()
 		}
@@ -184,7 +199,7 @@ func clash(a, b *belief) bool {
 
 func (b *belief) release() {
 	b.by.held = nil
-	op := &machine.Release{Name: b.items[0].Name, Token: b.token}
+	op := &machine.Release{Name: b.items[0].Name, Token: b.newest()}
 	b.by.next(op, &op.Request)
 }
 

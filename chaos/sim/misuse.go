@@ -43,6 +43,10 @@ func (c *useCheck) answered(op machine.Op, q machine.Request, l machine.Level, p
 		return false, nil // the request is not remembered
 	}
 	id := locks.ClaimID{Session: q.Session, Sequence: q.Sequence}
+	if o, ok := op.(*machine.Acquire); ok { // a node that lags leaves Keep out
+		plain := *o
+		op, plain.Keep = &plain, false
+	}
 	sum := crc64.Checksum(machine.Command{Op: op}.Append(nil), crc)
 	first, known := c.first[id]
 	switch {

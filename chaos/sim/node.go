@@ -339,6 +339,11 @@ func (n *node) output(out machine.Output) {
 			n.toClient(c, func() { c.notify(e) })
 		}
 	}
+	for _, x := range out.Wanted {
+		if c := n.attached[x.Claim.Session]; x.Kept && c != nil && !n.gate.bars(c) {
+			n.toClient(c, func() { c.recalled(x.Claim) })
+		}
+	}
 	if n.gate.hub != nil {
 		n.gate.hub.Changes(out.Changes)
 		n.gate.hub.Compacted()

@@ -32,6 +32,9 @@ const damagedRuns = 25
 // rightsRuns is in how many runs there is one in which rights change.
 const rightsRuns = 25
 
+// keepingRuns is in how many runs there is one in which clients keep locks.
+const keepingRuns = 5
+
 func newSetting(rng *rand.Rand, cfg Config) setting {
 	s := setting{work: drawWork(rng)}
 	if cfg.Work != 0 {
@@ -112,6 +115,9 @@ func newSetting(rng *rand.Rand, cfg Config) setting {
 	if cfg.Work == 0 && s.work&(Ailing|Damaged) == 0 && rng.IntN(rightsRuns) == 0 {
 		s.work |= Rights
 	}
+	if s.work&Keeping != 0 && s.work&^(Keeping|Rights) == 0 {
+		s.work |= Exclusive | Shared | Many | Keys
+	}
 	if s.work == Rights {
 		s.work |= Exclusive | Campaigns | Keys
 	}
@@ -119,6 +125,9 @@ func newSetting(rng *rand.Rand, cfg Config) setting {
 		s.limits.Counted = 1
 	}
 	s.release = machine.Level(released.All[rng.IntN(len(released.All))].Level)
+	if cfg.Work == 0 && s.work != Ailing && rng.IntN(keepingRuns) == 0 {
+		s.work |= Keeping
+	}
 	return s
 }
 

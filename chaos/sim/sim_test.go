@@ -84,6 +84,23 @@ func TestDamaged(t *testing.T) {
 	}
 }
 
+// TestKeeping: in runs in which clients keep locks, they grant tenures themselves and are asked to give the locks back.
+func TestKeeping(t *testing.T) {
+	var all Tally
+	for s := *from; s < *from+uint64(*seeds)/8; s++ {
+		r, err := Run(Config{Seed: s, Work: Keeping, Programs: Today, Pace: 1})
+		if err != nil {
+			t.Fatal(err)
+		}
+		all.Add(&r.Tally)
+	}
+	for _, s := range []Situation{keptAgain, keptAsked, keptTried, anyAfterAll} {
+		if all.Situations[s] == 0 {
+			t.Errorf("it never happened: %v", s)
+		}
+	}
+}
+
 // BenchmarkSeed measures the virtual seconds for each second of real time on one core, with three nodes and all faults.
 func BenchmarkSeed(b *testing.B) {
 	virtual, seed := 0.0, uint64(0)

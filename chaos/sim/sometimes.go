@@ -143,7 +143,7 @@ func situation(name string) Situation {
 func (s Situation) String() string { return situationNames[s] }
 
 // situations is more than there are.
-const situations = 128
+const situations = 160
 
 // Tally counts situations and faults.
 type Tally struct {

@@ -21,6 +21,7 @@ type waitCheck struct {
 	holders map[locks.Name]map[locks.Token]bool
 	delayed map[locks.Name]sessions.Time // when the lock delay of each lock ends at the latest
 	handed  map[locks.Token]bool         // leads that their leaders handed over
+	told    map[locks.ClaimID]bool       // holders of kept locks that were asked to give them back
 
 	causes map[locks.Name]map[locks.Token]sessions.Time // the delay after each holder that was lost
 }
@@ -29,7 +30,7 @@ func newWaitCheck() waitCheck {
 	return waitCheck{
 		waiting: map[locks.ClaimID]sessions.Time{}, delays: map[locks.ClaimID]sessions.Duration{},
 		ofToken: map[locks.Token]sessions.Duration{}, holders: map[locks.Name]map[locks.Token]bool{},
-		delayed: map[locks.Name]sessions.Time{}, handed: map[locks.Token]bool{},
+		delayed: map[locks.Name]sessions.Time{}, handed: map[locks.Token]bool{}, told: map[locks.ClaimID]bool{},
 		causes: map[locks.Name]map[locks.Token]sessions.Time{},
 	}
 }
@@ -53,6 +54,9 @@ func (c *waitCheck) waits(id locks.ClaimID, wait uint64) {
 func (c *waitCheck) over(id locks.ClaimID, granted bool, code machine.Code) error {
 	until, known := c.waiting[id]
 	delete(c.waiting, id)
+	if code == machine.Held { // a try that waited for a kept lock
+		code = machine.WaitTimedOut
+	}
 	switch {
 	case !known || until == 0 && code != machine.WaitTimedOut:
 	case code == machine.WaitTimedOut && (until == 0 || c.now < until):

@@ -22,6 +22,8 @@ func (b Bug) Work() string {
 	switch {
 	case b >= OldRightsCount && b <= QuotaOutwaited:
 		return "rights"
+	case b == CounterDoesNotJump || b == NoticeLost:
+		return "keeping"
 	case b == RangesInLog:
 		return "ailing"
 	}

@@ -116,6 +116,10 @@ const (
 	QuotaOutwaited
 	RangesInLog
 
+	// Kept locks.
+	CounterDoesNotJump
+	NoticeLost
+
 	// Streams and watches.
 
 	ResumedOneLate
@@ -134,6 +138,9 @@ const (
 	LateGrantTaken
 	OldNewsBelieved
 	ClaimNotResent
+	GrantsAfterNotice
+	GrantsInJeopardy
+	WaitHidesCircle
 	FenceOpen
 )
 
@@ -232,6 +239,9 @@ var bugs = [...]struct{ name, breaks string }{
 	QuotaOutwaited:      {"quota-outwaited", "who waits again and again comes to hold any number of locks, whatever its quota"},
 	RangesInLog:         {"ranges-in-log", "every node reads what a transaction reads while all others wait"},
 
+	CounterDoesNotJump: {"counter-does-not-jump", "the tokens of a block are granted again"},
+	NoticeLost:         {"notice-lost", "the holder of a kept lock is not told of the first waiter"},
+
 	ResumedOneLate:    {"resumed-one-late", "a watch from a revision begins with the one after it"},
 	SkippedAtLag:      {"skipped-at-lag", "a watch that falls behind goes on with what is new"},
 	PrevDropped:       {"prev-dropped", "a watch that asked for the value before is not told it"},
@@ -246,5 +256,8 @@ var bugs = [...]struct{ name, breaks string }{
 	LateGrantTaken:    {"late-grant-taken", "a grant is handed out after the session's own deadline"},
 	OldNewsBelieved:   {"old-news-believed", "a client believes in a grant that it was told had ended before"},
 	ClaimNotResent:    {"claim-not-resent", "a client does not ask what became of queued claims when it connects anew"},
+	GrantsAfterNotice: {"grants-after-notice", "a client goes on granting a kept lock for which another claim waits"},
+	GrantsInJeopardy:  {"grants-in-jeopardy", "a client grants a kept lock while no notice can reach it"},
+	WaitHidesCircle:   {"wait-hides-circle", "a caller that holds a lock waits for a kept one in its client, where the cell sees no deadlock"},
 	FenceOpen:         {"fence-open", "a fence lets a smaller token pass"},
 }

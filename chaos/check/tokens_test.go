@@ -1,0 +1,28 @@
+package check
+
+import "testing"
+
+// TestTokensOfKeptLocks: tenures that a client grants are compared within their lock, and have tokens that no other grant has.
+func TestTokensOfKeptLocks(t *testing.T) {
+	op := func(kind Kind, name string, at Time, token, grant uint64) Operation {
+		return Operation{Kind: kind, Outcome: Done, Session: 1, Claim: []Item{{Name: name}}, Invoke: at, Return: at + 1, Until: at + 5, Token: token, Grant: grant}
+	}
+	block, other := op(Acquire, "a", 0, 10, 0), op(Acquire, "b", 10, 300, 0)
+	for what, tt := range map[string]struct {
+		more  []Operation
+		check func(*History, *reporter)
+		sound bool
+	}{
+		"below a grant of another lock": {[]Operation{op(Reuse, "a", 20, 11, 10)}, tokens, true},
+		"twice":                         {[]Operation{op(Reuse, "a", 20, 11, 10), op(Reuse, "a", 30, 11, 10)}, tokens, false},
+		"after the next grant":          {[]Operation{op(Acquire, "a", 20, 301, 0), op(Reuse, "a", 30, 11, 10)}, tokens, false},
+		"beyond its block":              {[]Operation{op(Reuse, "a", 20, 300, 10)}, tokens, false},
+		"one after the other":           {[]Operation{op(Reuse, "a", 20, 11, 10)}, beliefs, true},
+		"beside another tenure":         {[]Operation{op(Reuse, "a", 2, 11, 10)}, beliefs, false},
+	} {
+		found := Checker{check: tt.check}.Check(&History{Operations: append([]Operation{block, other}, tt.more...)})
+		if len(found) == 0 != tt.sound {
+			t.Errorf("%s: %v", what, found)
+		}
+	}
+}
