@@ -39,6 +39,7 @@ type watch struct {
 	progress bool
 
 	from     uint64 // the revision that the client asked for; 0: the next one
+	begins   uint64 // from, if the client has said that it may be to come; otherwise 0
 	next     uint64 // the revision to go on from: everything before has been delivered
 	part     int    // events of that revision that have been delivered: a large one takes several steps
 	complete uint64 // the client knows that it has everything up to here
@@ -175,6 +176,9 @@ func (st *Set) Start(id uint64, q *api.WatchRequest) (*api.WatchResponse, *api.E
 		prev:   q.GetPrev(), noPut: q.GetNoPut(), noDelete: q.GetNoDelete(), progress: q.GetProgress(),
 		from: q.GetFromRevision(), next: q.GetFromRevision(),
 	}
+	if q.GetToCome() {
+		w.begins = w.from
+	}
 	if w.next == 0 {
 		w.next = s.Revision() + 1
 	}
@@ -197,7 +201,7 @@ func (st *Set) Start(id uint64, q *api.WatchRequest) (*api.WatchResponse, *api.E
 	w.complete = w.next - 1
 	st.watches[id] = w
 	st.bytes += w.size()
-	st.begins = max(st.begins, w.from)
+	st.begins = max(st.begins, w.begins)
 	h.add(w, 1)
 	started := &api.WatchResponse{Started: true, Revision: min(w.next-1, s.Revision())}
 	if w.next > s.Revision() {
@@ -209,7 +213,7 @@ func (st *Set) Start(id uint64, q *api.WatchRequest) (*api.WatchResponse, *api.E
 }
 
 // Confirm tells the sink, with the id 0, up to which revision all watches of the set have
-// everything. It does so once none of them is behind, and all have begun.
+// everything. It does so once none of them is behind, and all that were to come have begun.
 func (st *Set) Confirm() {
 	st.confirm = true
 	st.confirmed()
@@ -223,7 +227,7 @@ func (st *Set) confirmed() {
 	if st.begins > revision { // the watch that was asked from there may be over
 		st.begins = 0
 		for _, w := range st.watches {
-			st.begins = max(st.begins, w.from)
+			st.begins = max(st.begins, w.begins)
 		}
 	}
 	if st.begins <= revision {

@@ -224,4 +224,10 @@ func TestConfirm(t *testing.T) {
 	set.Cancel(2)
 	h.Sweep(now)
 	want("0: 0 events up to 6")
+
+	if _, e := set.Start(3, &api.WatchRequest{Key: []byte("k"), FromRevision: 7}); e != nil { // the next revision
+		t.Fatal(e)
+	}
+	set.Confirm()
+	want("0: 0 events up to 6")
 }
