@@ -119,6 +119,8 @@ func refusalOf(m *machine.Machine, p *machine.Reply) *api.Error {
 		e.Revision = m.Store().Compacted()
 	case machine.FutureRevision:
 		e.Revision = p.Revision
+	case machine.InvalidArgument:
+		explainCounter(e, p)
 	}
 	return e
 }

@@ -1,6 +1,9 @@
 package service
 
 import (
+	"fmt"
+	"strings"
+
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/cell"
 	"github.com/conch-lock/conch/coordinator/machine"
@@ -114,6 +117,18 @@ func (ts transactions) answer(c *Call, op *machine.Txn, result *store.TxnResult)
 	w := &txnWriter{in: ts.inspection}
 	r := &api.Response{Result: &api.Response_Txn{Txn: w.txn(&op.Txn, result)}}
 	w.write(c, r)
+}
+
+// explainCounter completes the refusal of a counted put. A remembered one has only its key: the numbered one, which
+// ends with ten digits, or the counter.
+func explainCounter(e *api.Error, p *machine.Reply) {
+	switch n := len(p.Key); {
+	case n >= 10 && strings.Trim(p.Key[n-10:], "0123456789") == "":
+		e.Cause = api.Cause_DUPLICATE_KEY
+		e.Message = fmt.Sprintf("numbered key %q: it exists already: delete it, or put a higher number into the counter", p.Key)
+	case n > 0 && p.Message == "":
+		e.Message = fmt.Sprintf("counter %q: its value is no decimal number that can rise", p.Key)
+	}
 }
 
 // txnWriter encodes the result of a transaction: first all but its records, and these in steps.
