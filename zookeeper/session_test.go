@@ -1,0 +1,111 @@
+package zookeeper
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/door/doortest"
+	"github.com/conch-lock/conch/zookeeper/jute"
+	"github.com/conch-lock/conch/zookeeper/tree"
+	"github.com/conch-lock/conch/zookeeper/znode"
+)
+
+func TestSessions(t *testing.T) {
+	t.Parallel()
+	nodes := doortest.Cluster(t, 3, Front("default"))
+	first := resume(t, nodes[0], hello{timeout: 600_000})
+	if first.must(create("/e", tree.Ephemeral)); first.timeout != 60_000 || !first.flagged {
+		t.Errorf("%+v", first.hello)
+	}
+	for _, wrong := range [][]byte{nil, make([]byte, 16), first.password[1:]} {
+		if p := resume(t, nodes[1], hello{timeout: 9000, session: first.session, password: wrong}); p.session != 0 || p.timeout != 0 {
+			t.Errorf("the password %x gets %+v", wrong, p.hello)
+		}
+	}
+	// A write of the connection before must not appear once the client has moved on.
+	second := resume(t, nodes[1], first.hello)
+	first.send(create("/late", 0))
+	if said := first.closed(); said != "" || second.session != first.session || !second.has("/e") {
+		t.Errorf("the old connection got %q, and the new one %+v", said, second.hello)
+	}
+	third := resume(t, nodes[1], first.hello)
+	second.closed()
+	if third.saw(); third.has("/late") {
+		t.Error("the write of an old connection took effect")
+	}
+	third.must(create("/f", tree.Ephemeral), []any{opClose})
+	third.closed()
+	if p := resume(t, nodes[2], first.hello); p.session != 0 || len(nodes[0].Keys("zk//e")) != 0 {
+		t.Errorf("a closed session: %+v", p.hello)
+	}
+
+	p := connect(t, nodes[2])
+	if config := p.must(look(opGetData, znode.Config, false)).Text(); strings.Count(config, "server.") != 3 || !strings.Contains(config, ";"+nodes[1].ClientAddress()+"\n") {
+		t.Errorf("the members are %q", config)
+	}
+	doortest.Ask[*api.EndSessionResponse](nodes[0], &api.EndSessionRequest{Session: p.session})
+	p.closed()
+}
+
+func TestSilentClient(t *testing.T) {
+	t.Parallel()
+	n := start(t)
+	w := connect(t, n)
+	w.must([]any{opAddWatch, "/e", 0})
+	var welcome []byte
+	for len(w.events) == 0 { // a busy machine can take the whole second before the node is created
+		p := dial(t, n)
+		p.write(append(message(0, int64(0), 1, int64(0), ""), message(1, create("/e", tree.Ephemeral))...))
+		welcome = []byte(p.closed())
+		doortest.Eventually(t, "the session to end", func() bool { return len(n.Sessions()) == 1 })
+		w.must([]any{opSync, "/"})
+	}
+	w.saw("created /e", "deleted /e")
+	if r := jute.NewReader(welcome); r.Int() != 36 || r.Int() != 0 || r.Int() != 1000 {
+		t.Errorf("a client without the flag for read-only servers, which asks for 1 ms, gets %x", welcome)
+	}
+}
+
+// TestCutOff: a node without a majority stops answering in time for its client to know before the session can end.
+func TestCutOff(t *testing.T) {
+	t.Parallel()
+	nodes := doortest.Cluster(t, 2, Front("default"))
+	const timeout = 6 * time.Second
+	p := resume(t, nodes[0], hello{timeout: int32(timeout.Milliseconds())})
+	_ = nodes[1].Close()
+	cut := time.Now()
+	for answer := make([]byte, 64); ; time.Sleep(20 * time.Millisecond) {
+		asked := time.Now()
+		_, _ = p.conn.Write(message(pingXid, opPing))
+		if _, err := p.conn.Read(answer); err != nil {
+			break
+		}
+		if asked.Sub(cut) > timeout/3 {
+			t.Fatalf("a ping is answered %v after the majority was lost", asked.Sub(cut))
+		}
+	}
+	p.closed()
+	doortest.Eventually(t, "the node to say so", func() bool { return say(t, nodes[0], "srvr") == notServing })
+}
+
+func say(t *testing.T, n *doortest.Node, word string) string {
+	p := dial(t, n)
+	p.write([]byte(word))
+	return p.closed()
+}
+
+func TestWords(t *testing.T) {
+	t.Parallel()
+	n := start(t)
+	connect(t, n).must(create("/a", 0))
+	for word, want := range map[string]string{
+		"ruok": "imok", "isro": "rw", "envi": "zookeeper.version=3.9", "srvr": "Zxid: 0x2\nMode: standalone\n", "stat": "Clients:\n /127.0.0.1:",
+		"mntr\n": "zk_num_alive_connections\t1\n", "conf": "maxSessionTimeout=60000", "wchs": "wchs is not served: see conch status", "a\x1b[m": `a\x1b[m is not`,
+	} {
+		if got := say(t, n, word); !strings.Contains(got, want) {
+			t.Errorf("%q: %q lacks %q", word, got, want)
+		}
+	}
+}

@@ -1,0 +1,68 @@
+package znode
+
+import (
+	"bytes"
+	"reflect"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/conch-lock/conch/locks"
+)
+
+// TestValue: a node is read as it was written over any record, and new data leaves the fixed part as it is.
+func TestValue(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		n := rapid.Make[Node]().Draw(t, "node")
+		if n.ACL = append(n.ACL, Open()...); rapid.Bool().Draw(t, "without data") {
+			n.Data = nil
+		}
+		over := Record{Version: rapid.Uint64Range(0, 3).Draw(t, "version")}
+		r := Record{Create: 90, Mod: 90, Version: over.Version + 1, Session: n.Owner}
+		if over.Version > 0 {
+			over.Create, r.Create = 7, 7
+		}
+		r.Value = n.Value(over)
+		for _, zxid := range []*uint64{&n.Czxid, &n.Mzxid} {
+			if *zxid == 0 {
+				*zxid = r.Mod
+			}
+		}
+		if got := Of(r); !reflect.DeepEqual(*got, n) || locks.NodeData(string(r.Value)) != string(n.Data) {
+			t.Fatalf("%q is read as %+v, want %+v", r.Value, got, n)
+		}
+		n.Data, n.Version, n.Changed, n.Mzxid = []byte("new"), n.Version+1, n.Changed+1, 0
+		if anew := bytes.Contains(r.Value, []byte(" anew")); !anew && !bytes.Equal(Fixed(n.Value(r)), Fixed(r.Value)) {
+			t.Fatalf("%q follows %q", n.Value(r), r.Value)
+		}
+	})
+}
+
+func FuzzKeysAndValues(f *testing.F) {
+	for _, s := range []string{"/", "/a", "/a/b/c", "/a/", "zk//a", "zk/a//", "zk///a", "zk/a//b//c", "node created=1 acl=1:%;changed=\n"} {
+		f.Add(s)
+	}
+	f.Fuzz(func(t *testing.T, s string) {
+		if path, ok := PathOf(s); ok && Key(path) != s {
+			t.Errorf("the key %q is the node %q, whose key is %q", s, path, Key(path))
+		}
+		if Valid(s) && !InSystem(s) {
+			if path, _ := PathOf(Key(s)); path != s {
+				t.Errorf("the key of %q is that of %q", s, path)
+			}
+			if name, _ := locks.OfNodeKey(Children(s) + "0000000001"); name+"/" != Children(s) {
+				t.Errorf("the queue of %q is %q", s, name)
+			}
+		}
+		if n := Of(Record{Value: []byte(s), Version: 1}); len(n.ACL) == 0 || !bytes.HasSuffix([]byte(s), n.Data) || !bytes.HasPrefix([]byte(s), Fixed([]byte(s))) {
+			t.Errorf("%q is read as %+v", s, n)
+		}
+	})
+}
+
+// The hash is that of ZooKeeper's own tool for super:test.
+func TestDigestOf(t *testing.T) {
+	if got := DigestOf("super:test"); got != "super:D/InIHSb7yEEbrWz8b9l71RjZJU=" {
+		t.Error(got)
+	}
+}
