@@ -16,7 +16,7 @@ import (
 )
 
 func importCommand() *cobra.Command {
-	return group("import", "Take over the keys of another system", "  conch import etcd --from 10.0.0.7:2379 --follow", importEtcd())
+	return group("import", "Take over the keys of another system", "  conch import etcd --from 10.0.0.7:2379 --follow", importEtcd(), importZooKeeper())
 }
 
 // etcdImport are the flags of conch import etcd.
