@@ -1,0 +1,49 @@
+// Standin takes the place of zkServer.sh for the tests of Go's zk: it reads ZooKeeper's configuration, and becomes
+// the program in CONCH_BINARY.
+//
+//	zkServer.sh start-foreground CONFIG
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+)
+
+func main() {
+	fmt.Fprintln(os.Stderr, "standin:", run(os.Args[len(os.Args)-1]))
+	os.Exit(1)
+}
+
+func run(config string) error {
+	text, err := os.ReadFile(config)
+	if err != nil {
+		return err
+	}
+	settings, members := map[string]string{}, []string{}
+	for _, line := range strings.Fields(string(text)) {
+		name, value, _ := strings.Cut(line, "=")
+		if id, ok := strings.CutPrefix(name, "server."); ok {
+			value = value[:strings.LastIndex(value, ":")] // without the port for elections
+			members = append(members, "n"+id+"="+value)
+		}
+		settings[name] = value
+	}
+	myid, err := os.ReadFile(filepath.Join(settings["dataDir"], "myid"))
+	if err != nil {
+		return err
+	}
+	id, conch := strings.TrimSpace(string(myid)), os.Getenv("CONCH_BINARY")
+	args := []string{
+		conch, "serve", "--zookeeper-cell", "default", "--name", "n" + id, "--data-dir", filepath.Join(settings["dataDir"], "conch"),
+		"--listen-client", "127.0.0.1:" + settings["clientPort"],
+	}
+	if len(members) > 0 {
+		args = append(args, "--listen-peer", settings["server."+id], "--initial-cluster", strings.Join(members, ","))
+	} else {
+		args = append(args, "--listen-peer", "127.0.0.1:0")
+	}
+	return syscall.Exec(conch, args, os.Environ())
+}
