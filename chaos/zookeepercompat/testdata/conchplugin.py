@@ -1,9 +1,13 @@
 """Gives kazoo's tests the nodes in NODES, which the server at CONTROL stops and starts."""
 
 import os
+import sys
+import unittest.mock
 import urllib.request
 
 import kazoo.testing.harness
+
+sys.modules.setdefault("mock", unittest.mock)  # the tests use its older name
 
 DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
