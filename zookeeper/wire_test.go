@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/door/doortest"
-	"github.com/conch-lock/conch/internal/surroundings"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 	"github.com/conch-lock/conch/zookeeper/jute"
 	"github.com/conch-lock/conch/zookeeper/tree"
 	"github.com/conch-lock/conch/zookeeper/znode"

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/cluster"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
 // fetch returns the body of an answer with status 200, and otherwise nothing. With a body it posts JSON.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
-	"github.com/conch-lock/conch/internal/cluster"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
 // judge reads the lines "enter CLIENT LOCK NUMBER" and "leave CLIENT LOCK" in the order in which they happened. It
