@@ -26,7 +26,7 @@ STATICCHECK = go tool -modfile=$(CURDIR)/tools/go.mod staticcheck
 
 .PHONY: help build examples test check check-format check-vet check-static check-types unit unit-race unit-pure unit-log \
 	simulation simulation-shell simulation-rest beside end-to-end page-types page-test examples-test \
-	modules-test gocron-test etcdmodel-test etcdcompat-test doorscompat-test packaging-test bench-test demo demo-cut example-batchjob example-campaign example-cronleader example-fencedwriter full chaos bench microbench pictures package release installed generate clean
+	modules-test gocron-test etcdmodel-test etcdcompat-test zookeepercompat-test doorscompat-test packaging-test bench-test demo demo-cut example-batchjob example-campaign example-cronleader example-fencedwriter full chaos bench microbench pictures package release installed generate clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-22s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -122,7 +122,7 @@ page-test: ## the page in headless Chromium, against real nodes
 
 # Modules of their own keep what they need out of the main one: gocron, and a
 # real etcd as the model of the keys.
-modules-test: gocron-test etcdmodel-test etcdcompat-test doorscompat-test packaging-test ## the tests of the modules beside: gocron's adapters, etcd as the model, clients of other systems, what is installed
+modules-test: gocron-test etcdmodel-test etcdcompat-test zookeepercompat-test doorscompat-test packaging-test ## the tests of the modules beside: gocron's adapters, etcd as the model, clients of other systems, what is installed
 
 gocron-test:
 	$(call module-test,sdk/gocron,./...)
@@ -132,6 +132,9 @@ etcdmodel-test:
 
 etcdcompat-test:
 	$(call module-test,chaos/etcdcompat,$$(go list ./... | grep -v /kubernetes))
+
+zookeepercompat-test:
+	$(call module-test,chaos/zookeepercompat,-short ./...)
 
 doorscompat-test:
 	$(call module-test,chaos/doorscompat,-short .)
@@ -169,11 +172,12 @@ example-fencedwriter: examples ## a paused writer wakes up late: with the fence,
 # go run ./chaos lists the ways of breaking Conch; chaos/README.md explains them.
 CHAOS := 45m
 
-full: installed ## what takes longer than make test, some 70 minutes: every planted bug, etcd's own tests, Kubernetes, then CHAOS=45m of faults of all kinds
+full: installed ## what takes longer than make test, some 70 minutes: every planted bug, etcd's own tests, Kubernetes, the clients of all doors, then CHAOS=45m of faults of all kinds
 	cd coordinator/page/browser && go test -count=1 -timeout 30m .
 	go run ./chaos planted -first
 	cd chaos/etcdcompat && go run ./suites
 	cd chaos/etcdcompat && go test -count=1 -v -timeout 30m ./kubernetes
+	cd chaos/zookeepercompat && go test -count=1 -v -timeout 40m .
 	cd chaos/doorscompat && { ! command -v npm >/dev/null || npm ci --silent --ignore-scripts --prefix clients; } && go test -count=1 -timeout 30m .
 	go run ./chaos all -for $(CHAOS)
 
