@@ -24,7 +24,7 @@ const (
 
 // goLeftOut are the tests of Go's zk that have no meaning here, and goQuick is the quick part of the others.
 var (
-	goLeftOut = map[string]string{"IncrementalReconfig": noReconfig, "Reconfig": noReconfig}
+	goLeftOut = map[string]string{"IncrementalReconfig": noReconfig, "Reconfig": noReconfig, "GetSetACL": "it sets an ACL of the scheme ip, which is refused"}
 	goQuick   = []string{"Lock", "Multi", "Auth", "ChildWatch"}
 )
 
@@ -79,7 +79,7 @@ var kazooLeftOut = map[string]string{
 // TestKazooSuite runs the tests of kazoo as Debian has them, against three nodes that they may stop and start.
 func TestKazooSuite(t *testing.T) {
 	const kazoo = "/usr/lib/python3/dist-packages/kazoo/tests"
-	needs(t, python, kazoo, "/usr/lib/python3/dist-packages/pytest")
+	needs(t, python, kazoo, "/usr/lib/python3/dist-packages/pytest", "/usr/lib/python3/dist-packages/objgraph.py")
 	c := conch(t, 3)
 	control := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		i, _ := strconv.Atoi(r.FormValue("node"))

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 )
@@ -43,7 +44,8 @@ func run(config string) error {
 	if len(members) > 0 {
 		args = append(args, "--listen-peer", settings["server."+id], "--initial-cluster", strings.Join(members, ","))
 	} else {
-		args = append(args, "--listen-peer", "127.0.0.1:0")
+		port, _ := strconv.Atoi(settings["clientPort"]) // conch refuses a wrong one
+		args = append(args, "--listen-peer", fmt.Sprint("127.0.0.1:", port+1))
 	}
 	return syscall.Exec(conch, args, os.Environ())
 }
