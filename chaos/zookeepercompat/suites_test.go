@@ -49,7 +49,7 @@ func TestGoSuite(t *testing.T) {
 				t.Skip(reason)
 			}
 			try := func() ([]byte, error) {
-				cmd := exec.CommandContext(within(t), suite, "-test.run", "^"+test+"$", "-test.timeout", "3m")
+				cmd := exec.CommandContext(within(t), suite, "-test.run", "^"+test+"$", "-test.timeout", "280s")
 				cmd.Env = append(os.Environ(), "ZOOKEEPER_BIN_PATH="+dir, "CONCH_BINARY="+must[string](t)(binary()))
 				p := background(t, cmd)
 				if <-p.done; !cmd.ProcessState.Success() {
