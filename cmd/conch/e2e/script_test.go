@@ -116,11 +116,12 @@ func (u *user) locks() {
 	u.does("locks ls")
 	u.ends(render, syscall.SIGTERM)
 	u.ends(index, syscall.SIGTERM)
-	delayed := u.holds("lock delayed --lock-delay 1h")
+	delayed := u.holds("lock delayed --lock-delay 1h --ttl 1m")
 	u.sends(delayed, syscall.SIGSTOP) // it never says that its command has ended, which would end the delay
 	u.does("locks break delayed --reason gone --token", delayed.env["CONCH_TOKEN"])
 	u.does("locks show delayed")
 	u.sends(delayed, syscall.SIGKILL)
+	u.does("sessions end --reason gone", delayed.env["CONCH_SESSION"]) // or later lists depend on when it expires
 }
 
 func (u *user) elections() {
