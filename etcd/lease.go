@@ -181,6 +181,7 @@ func (l *leases) LeaseKeepAlive(s pb.Lease_LeaseKeepAliveServer) error {
 		}
 	}()
 	places := make(chan struct{}, beatsAhead)
+	var answered chan struct{} // closed when the last batch has its answers
 	for {
 		select {
 		case places <- struct{}{}: // what arrives until there is room goes along
@@ -200,10 +201,15 @@ func (l *leases) LeaseKeepAlive(s pb.Lease_LeaseKeepAliveServer) error {
 					return nil
 				}
 			}
-			batch := gather(id, incoming)
+			batch, before, done := gather(id, incoming), answered, make(chan struct{})
+			answered = done
 			running.Go(func() {
-				defer func() { <-places }()
-				answer(l.beat(ctx, batch, heard))
+				defer func() { close(done); <-places }()
+				answers, err := l.beat(ctx, batch, heard)
+				if before != nil { // etcd answers in the order of the requests
+					<-before
+				}
+				answer(answers, err)
 			})
 		case err := <-failed:
 			return err
