@@ -79,18 +79,24 @@ func TestOperators(t *testing.T) {
 // is room.
 func TestAlarm(t *testing.T) {
 	c := dial(t, own(t, 1, "--quota=1MiB").Endpoints()...)
-	value, err := strings.Repeat("v", 50_000), error(nil)
-	for i := 0; err == nil; i++ {
-		_, err = c.Put(within(t), fmt.Sprint("full/", i), value)
-	}
-	if !errors.Is(err, rpctypes.ErrNoSpace) {
-		t.Fatal(err)
+	value, keys := strings.Repeat("v", 50_000), 0
+	fill := func() {
+		var err error
+		for ; err == nil; keys++ {
+			_, err = c.Put(within(t), fmt.Sprint("full/", keys), value)
+		}
+		if !errors.Is(err, rpctypes.ErrNoSpace) {
+			t.Fatal(err)
+		}
 	}
 	alarmed := func() bool {
 		r := must[*clientv3.AlarmResponse](t)(c.AlarmList(within(t)))
 		return len(r.Alarms) == 1 && r.Alarms[0].Alarm == etcdserverpb.AlarmType_NOSPACE
 	}
-	until(t, "the alarm", alarmed)
+	until(t, "the alarm", func() bool {
+		fill() // again and again: the cell makes room by dropping history
+		return alarmed()
+	})
 	last := must[*clientv3.DeleteResponse](t)(c.Delete(within(t), "full/", clientv3.WithPrefix())).Header.Revision
 	if _, err := c.Compact(within(t), last); err != nil && !errors.Is(err, rpctypes.ErrCompacted) { // the cell compacts by itself, too
 		t.Fatal(err)
