@@ -54,11 +54,15 @@ func TestTenant(t *testing.T) {
 	login(tenant, "team-a/ann")
 	for key, view := range map[string]string{"1": "Overview", "2": "Locks", "3": "Elections", "4": "Sessions", "5": "Cluster", "6": "Jobs"} {
 		w.must(press(tab, key), until(tab, "document.querySelector('main')?.innerText.startsWith('"+view+"')"))
+		listed := key == "1" || key == "2"
+		if listed { // rows come after the heading
+			w.must(sees(tab, "team-a/job"))
+		}
 		text, err := value[string](tab, "document.querySelector('main').innerText")
 		if err != nil {
 			t.Fatal(err)
 		}
-		if shows := strings.Contains(text, "team-a/job"); shows != (key == "1" || key == "2") {
+		if strings.Contains(text, "team-a/job") != listed {
 			t.Errorf("view %s: %s", view, text)
 		}
 		for _, hidden := range []string{"team-b", "host-b", "State 0 B", "0 %", "Disk free", "Certificate"} {
