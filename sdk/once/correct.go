@@ -16,7 +16,10 @@ func (r *Record) Correct(zone *time.Location, now Clock) {
 		run := &r.Runs[i]
 		by := now.Moved - time.Duration(run.MovedMillis)*time.Millisecond
 		if counted, ran := run.place(s, by, now.Now); !ran.IsZero() {
-			run.MovedMillis = now.Moved.Milliseconds()
+			if run.Called.IsZero() { // the correction may be the wrong one, and the next one then puts the run back
+				run.Called = run.Started
+			}
+			run.MovedMillis += ran.Sub(counted).Milliseconds() // the rest may be a wrong setting that is undone later
 			run.move(s, ran.Sub(counted), ran)
 			moved = true
 		}

@@ -42,8 +42,9 @@ func TestCorrectedClock(t *testing.T) {
 			}
 			r.Correct(s.Zone, clock)
 			run, due := r.Next(s, s.Called(now, clock.Now), false)
+			t.Logf("called at %v, the cell is off by %v and was moved by %v, told %t, due %t", now, off, moved, told, due)
 			if had := ran[p.Begin]; off == 0 && told && due == had {
-				t.Fatalf("called at %v: due is %t, the period from %v had a run: %t; %+v", now, due, p.Begin, had, r)
+				t.Fatalf("called at %v: due is %t, the period from %v had a run: %t; the last is %+v", now, due, p.Begin, had, r.Last())
 			}
 			if due {
 				run.At(now, clock)
@@ -98,5 +99,18 @@ func TestRunInTheFuture(t *testing.T) {
 				t.Errorf("recorded %s, called %v later: due is %t, with %d missed", name, later, due, run.Missed)
 			}
 		}
+	}
+}
+
+// A run of a released program follows a clock that is set back by mistake, and returns with it.
+func TestRunReturnsWithTheClock(t *testing.T) {
+	s := Schedule{Every: time.Hour, Zone: time.UTC}
+	nine := time.Date(2031, 6, 1, 9, 0, 1, 0, time.UTC)
+	var r Record
+	r.Put(s, Run{Period: s.Period(nine), Attempt: 1, Started: nine})
+	r.Correct(s.Zone, Clock{nine.Add(10*time.Minute - 3*time.Hour), -3 * time.Hour})
+	r.Correct(s.Zone, Clock{nine.Add(20 * time.Minute), 0})
+	if _, due := r.Next(s, nine.Add(20*time.Minute), false); due || !r.Last().Begin.Equal(s.Period(nine).Begin) {
+		t.Errorf("due is %t, and the run counts for %v", due, r.Last().Period)
 	}
 }
