@@ -50,7 +50,10 @@ func script(t *testing.T, r released.Release, client, server string, level int) 
 	}
 
 	u.does("version")
-	u.does("status")
+	u.until("status", func(status map[string]any) bool { // a node measures its memory and disk soon after its start
+		node := status["nodes"].([]any)[0].(map[string]any)
+		return r.Level < 3 || node["memory_bytes"] != nil && node["disk_bytes"] != nil
+	})
 	u.locks()
 	u.elections()
 	u.keys()
