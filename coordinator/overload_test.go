@@ -43,7 +43,7 @@ const (
 )
 
 // mostMemory is what the three nodes and the 16 clients may take together, all in
-// one process: by what docs/operating.md allows for each hostile client and
+// one process: by what docs/limits.md allows for each hostile client and
 // docs/performance.md says of sessions and locks, and as much again that is garbage
 // and not collected yet.
 const mostMemory = 2 * (2*badOfKind*(16<<20) + // answers that are not read, of ranges and of watches

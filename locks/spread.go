@@ -41,8 +41,8 @@ func (l *Lock) Spread(to HolderRows, owners Owners) {
 	l.unwritten = 0
 }
 
-// AppendCounted encodes the lock's record for a store that has the rows of Spread. Those rows behind it, in the order of their
-// tokens, make it whole.
+// AppendCounted encodes the lock's record for a store that has the rows of Spread. Append the holders' rows, ordered by
+// token, to get the full record.
 func (l *Lock) AppendCounted(b []byte, owners Owners) []byte {
 	if !l.together() {
 		return l.Append(b, owners)

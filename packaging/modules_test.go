@@ -57,26 +57,25 @@ go list -m github.com/conch-lock/conch`, apart(t, "file://"+dir+"/goproxy")...)
 	}
 }
 
-// TestGetPrivate runs the lines of the README and of the guide that import Conch from a copy of the repository.
+// TestGetPrivate runs the lines of the README that import Conch from a copy of the repository.
 func TestGetPrivate(t *testing.T) {
 	if _, err := os.Stat("../.git"); err != nil || testing.Short() {
 		t.Skip("this builds a program, and needs a clone of the repository: make installed")
 	}
 	repository := filepath.Join(t.TempDir(), "conch.git")
 	bash(t, "..", `git clone --quiet --bare . "$TO"; git -C "$TO" branch --force main "$(git rev-parse HEAD)"; git -C "$TO" symbolic-ref HEAD refs/heads/main`, "TO="+repository)
-	for _, page := range []string{"README.md", "docs/guide.md"} {
-		lines := example(t, page, "needs the address of your copy")
-		const theirs = "https://git.example.com/you/conch"
-		if !strings.Contains(lines, theirs) {
-			t.Fatalf("%s: the lines name no copy at %s:\n%s", page, theirs, lines)
-		}
-		user := t.TempDir()
-		must(t, os.WriteFile(filepath.Join(user, "main.go"), []byte(firstOf(t, "README.md", "go")), 0o644))
-		bash(t, user, "go mod init user\n"+strings.ReplaceAll(lines, theirs, "file://"+repository)+"go build", apart(t)...)
+	const theirs = "https://git.example.com/you/conch"
+	lines := example(t, "README.md", "needs the address of your copy")
+	if !strings.Contains(lines, theirs) {
+		t.Fatalf("the lines name no copy at %s:\n%s", theirs, lines)
 	}
-	// This module brings the version of the other one that its go.mod names.
-	lines := strings.NewReplacer("https://git.example.com/you/conch", "file://"+repository, "conch/sdk\n", "conch/sdk/gocron\n").Replace(example(t, "README.md", "needs the address of your copy"))
+	lines = strings.ReplaceAll(lines, theirs, "file://"+repository)
 	user := t.TempDir()
+	must(t, os.WriteFile(filepath.Join(user, "main.go"), []byte(firstOf(t, "README.md", "go")), 0o644))
+	bash(t, user, "go mod init user\n"+lines+"go build", apart(t)...)
+
+	// This module brings the version of the other one that its go.mod names.
+	lines, user = strings.ReplaceAll(lines, "conch/sdk\n", "conch/sdk/gocron\n"), t.TempDir()
 	must(t, os.WriteFile(filepath.Join(user, "main.go"), []byte(imports), 0o644))
 	bash(t, user, "go mod init user\n"+lines+"go build", apart(t)...)
 }

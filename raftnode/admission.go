@@ -17,8 +17,8 @@ import (
 // it connects. Every node stores the numbers of the others on disk. A node that connects with a different number is
 // refused, and stops.
 //
-// A node stores another node's number before it accepts the first message from it. So a loss is only missed if the node
-// had never connected to any of the nodes that it connects to afterwards.
+// A node stores another node's number before it accepts the first message from it. A lost directory goes unnoticed only
+// if no node that it now connects to had seen the old one.
 
 // peersFile in a data directory has the numbers of the other nodes' directories. Without it, the node accepts and
 // stores the next number of each.

@@ -9,7 +9,7 @@
 //
 // There is only a test here, in a module of its own, so that other packages do not
 // depend on a server of etcd. The generator leaves out where Conch differs on purpose.
-// TestDifferences has these differences with their reasons, as docs/kv-and-etcd.md
+// TestDifferences has these differences with their reasons, as docs/etcd.md
 // does:
 //
 //	go test ./...                            # a few sequences

@@ -10,7 +10,7 @@ import (
 
 // keyCounts has the store count the keys under each path that has a quota for them. It would take
 // long to count millions at once, so each entry counts some, and the quota applies to what is counted.
-// While there is more, a row of the path has the key to go on with.
+// A row stores the key at which counting continues.
 type keyCounts struct {
 	*shared
 	authority *authority

@@ -8,7 +8,7 @@
 //	powercut_test.go  all nodes lose their power at once (root, Linux)
 //	backup_test.go    a cluster restored from a backup, with the old nodes and clients around
 //	docs_test.go      the examples of the documentation, as they are typed (Linux)
-//	drill_test.go     the fire drill of docs/operating.md, in the same way
+//	drill_test.go     docs/drill.md, in the same way
 //	failover_test.go  how long nobody gets a lock after the leader's death
 //	rolling_test.go   nodes restarted one by one, timed by conch status
 //	silent_test.go    the same when the leader's network falls silent (root, Linux)

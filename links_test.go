@@ -1,0 +1,44 @@
+package conch_test
+
+import (
+	"os"
+	"path"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/shown"
+)
+
+var (
+	link      = regexp.MustCompile(`\]\(([^):\s]+)\)`) // without a scheme
+	heading   = regexp.MustCompile(`(?m)^#+ (.*)$`)
+	fenced    = regexp.MustCompile("(?s)```.*?```")
+	notAnchor = regexp.MustCompile(`[^\pL\pN _-]`)
+)
+
+// Every link between the pages leads to a file, and to a heading if it names one.
+func TestLinks(t *testing.T) {
+	pages, err := shown.Pages(".")
+	if err != nil {
+		t.Fatal(err)
+	}
+	anchors := map[string]bool{}
+	for _, p := range pages {
+		for _, h := range heading.FindAllStringSubmatch(fenced.ReplaceAllString(p.Text, ""), -1) {
+			anchors[p.Name+"#"+strings.ReplaceAll(notAnchor.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-")] = true
+		}
+	}
+	for _, p := range pages {
+		for _, l := range link.FindAllStringSubmatch(fenced.ReplaceAllString(p.Text, ""), -1) {
+			file, anchor, _ := strings.Cut(l[1], "#")
+			if file == "" {
+				file = path.Base(p.Name)
+			}
+			file = path.Join(path.Dir(p.Name), file)
+			if _, err := os.Stat(file); err != nil || anchor != "" && !anchors[file+"#"+anchor] {
+				t.Errorf("%s: the link to %s leads nowhere", p.Name, l[1])
+			}
+		}
+	}
+}
