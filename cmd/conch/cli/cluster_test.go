@@ -142,6 +142,24 @@ func (c *cluster) asks(into any, args ...string) {
 	}
 }
 
+// leader is the endpoint of the node that leads.
+func (c *cluster) leader() (endpoint string) {
+	c.t.Helper()
+	await(c.t, "a node leads", func() bool {
+		var status struct {
+			Nodes []struct{ Role, Endpoint string }
+		}
+		c.asks(&status, "status")
+		for _, n := range status.Nodes {
+			if n.Role == "leader" {
+				endpoint = n.Endpoint
+			}
+		}
+		return endpoint != ""
+	})
+	return endpoint
+}
+
 // await waits until condition holds.
 func await(t *testing.T, what string, condition func() bool) {
 	t.Helper()
@@ -354,7 +372,7 @@ func TestCluster(t *testing.T) {
 	})
 
 	t.Run("session ended", func(t *testing.T) {
-		h := c.hold("ended")
+		h := c.hold("ended", "--endpoints", c.leader()) // a client that is moving there is not told the reason
 		var lock lockJSON
 		c.asks(&lock, "locks", "show", "ended")
 		c.must("sessions", "end", strconv.FormatUint(lock.Holders[0].Session, 10), "--reason", "test")
