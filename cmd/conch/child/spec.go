@@ -1,6 +1,7 @@
 package child
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"syscall"
@@ -117,3 +118,10 @@ type Result struct {
 	// GaveUp: a signal told conch to end while a process that it cannot stop ran on.
 	GaveUp bool
 }
+
+// maxEnvValue bounds a value in the environment of a command; the system
+// refuses much longer ones.
+const maxEnvValue = 64 << 10
+
+// FitsEnv says whether a value can be a variable.
+func FitsEnv(value []byte) bool { return len(value) <= maxEnvValue && bytes.IndexByte(value, 0) < 0 }

@@ -1,12 +1,14 @@
 package cli
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
+	"os/signal"
 	"slices"
 	"strings"
 	"sync"
@@ -19,6 +21,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/host"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/cmd/conch/run"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -86,7 +89,7 @@ func (a *App) Run(args []string) int {
 	if err == nil {
 		cmd, err = root.ExecuteC()
 	}
-	var s *status
+	var s *run.Status
 	if err != nil && !errors.As(err, &s) && codeOf(err) == exitFailed && a.cmd == nil {
 		// cobra's own complaints: an unknown command or flag.
 		err = exitWith(exitUsage, &usageError{err.Error()})
@@ -98,23 +101,23 @@ func (a *App) Run(args []string) int {
 		survivePipes() // the exit status counts, whether or not the message has a reader
 	}
 	a.complain(err, cmd.CommandPath())
-	if errors.As(err, &s) && s.sig != 0 && a.die != nil {
-		a.die(s.sig)
+	if errors.As(err, &s) && s.Signal != 0 && a.die != nil {
+		a.die(s.Signal)
 	}
 	return codeOf(err)
 }
 
 // complain says on standard error what went wrong with the command at path.
 func (a *App) complain(err error, path string) {
-	var s *status
-	if err == nil || errors.As(err, &s) && s.err == nil || a.quiet && !saidAnyway(err) {
+	var s *run.Status
+	if err == nil || errors.As(err, &s) && s.Err == nil || a.quiet && !saidAnyway(err) {
 		return
 	}
 	var wrong *usageError
 	isUsage := errors.As(err, &wrong)
 	p, note := a.printer(a.Err), ""
 	switch {
-	case errors.As(err, new(outerHolder)):
+	case errors.As(err, new(run.OuterHolder)):
 		note = ": this command runs under it"
 	case (errors.Is(err, sdk.ErrUnreachable) || errors.Is(err, errNoPage)) && slices.Equal(a.global.endpoints, []string{defaultEndpoint}):
 		note = "; if the cluster is elsewhere, name its nodes in CONCH_ENDPOINTS or with --endpoints"
@@ -156,7 +159,7 @@ func (a *App) insist(format string, args ...any) {
 func saidAnyway(err error) bool {
 	var wrong *usageError
 	var start *child.StartError
-	return errors.As(err, &wrong) || errors.As(err, &start) || errors.As(err, new(outerHolder)) || errors.Is(err, sdk.ErrInvalid)
+	return errors.As(err, &wrong) || errors.As(err, &start) || errors.As(err, new(run.OuterHolder)) || errors.Is(err, sdk.ErrInvalid)
 }
 
 // printer writes to out in the format that was asked for.
@@ -202,4 +205,30 @@ func prints[T any](ask func(cell, context.Context) (T, error), print func(*repor
 func isTerminal(f *os.File) bool {
 	info, err := f.Stat()
 	return err == nil && info.Mode()&os.ModeCharDevice != 0 && info.Mode()&os.ModeDevice != 0 && f.Name() != os.DevNull && terminalDevice(f)
+}
+
+// survivePipes has a write to a closed standard output or error fail. It would end the
+// process otherwise.
+func survivePipes() { signal.Ignore(syscall.SIGPIPE) }
+
+// lastWords limits the time of a write, since the reader may have stopped.
+type lastWords struct{ to io.Writer }
+
+// lastWordsPatience is how long a write may stand still.
+const lastWordsPatience = 2 * time.Second
+
+// Write implements io.Writer.
+func (w *lastWords) Write(p []byte) (int, error) {
+	written := make(chan error, 1)
+	text := bytes.Clone(p)
+	go func() { // ends with the write, or with the process
+		_, err := w.to.Write(text)
+		written <- err
+	}()
+	select {
+	case err := <-written:
+		return len(p), err
+	case <-time.After(lastWordsPatience):
+		return 0, os.ErrDeadlineExceeded
+	}
 }

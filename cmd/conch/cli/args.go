@@ -11,9 +11,6 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// maxLockDelay is checked here, as the limits of package bounds are, so that what is wrong is said without a cluster.
-const maxLockDelay = time.Hour
-
 // checkName refuses what cannot be the name of a lock. what is the argument or
 // flag that it came with.
 func checkName(what, name string) error {

@@ -43,7 +43,7 @@ func TestContentionIsNotTold(t *testing.T) {
 	l := newFakeLock()
 	l.contended, l.refuse = make(chan struct{}), &sdk.Error{Code: sdk.CodeNotEnabled, Message: "upgrade it"}
 	close(l.contended)
-	got := run(granting(l), "lock", "x", "--on-contention", "TERM", "--", "sleep", "0.2")
+	got := execute(granting(l), "lock", "x", "--on-contention", "TERM", "--", "sleep", "0.2")
 	if got.code != 0 || !strings.Contains(got.err, "lock x: --on-contention has no effect: upgrade it") {
 		t.Errorf("exit status %d: %s", got.code, got.err)
 	}

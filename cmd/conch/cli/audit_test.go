@@ -22,19 +22,19 @@ func TestAuditReports(t *testing.T) {
 	}}
 	var script strings.Builder
 	for _, words := range []string{"audit", "audit --follow --from-revision 90 -o json"} {
-		got := run(c, strings.Fields(words)...)
+		got := execute(c, strings.Fields(words)...)
 		script.WriteString("$ conch " + words + "\n" + got.out + got.err + "\n")
 	}
 	golden(t, "audit.txt", script.String())
-	got := run(c, "audit", "--name", "db/", "--identity", "team-a/ann", "--since", "24h")
+	got := execute(c, "audit", "--name", "db/", "--identity", "team-a/ann", "--since", "24h")
 	if want := (sdk.AuditQuery{Name: "db/", Identity: "team-a/ann", Since: noon.Add(-24 * time.Hour)}); got.err != "" || c.picked != want {
 		t.Errorf("%+v, want %+v: %s", c.picked, want, got.err)
 	}
-	if got := run(c, "audit", "--since", "yesterday"); got.code != 64 {
+	if got := execute(c, "audit", "--since", "yesterday"); got.code != 64 {
 		t.Errorf("exit status %d: %s", got.code, got.err)
 	}
 	c.events, c.err = nil, errors.New("refused")
-	if got := run(c, "audit", "-f"); got.code != 1 || got.err != "conch: refused\n" {
+	if got := execute(c, "audit", "-f"); got.code != 1 || got.err != "conch: refused\n" {
 		t.Errorf("exit status %d, %q", got.code, got.err)
 	}
 }

@@ -68,7 +68,7 @@ func TestAuthReports(t *testing.T) {
 		"auth issuer ls", "auth issuer ls -o json", "auth issuer add ci", "auth issuer add ci --url https://ci.example", "auth issuer add team-a --url https://ci.example", "auth issuer rm ci",
 		"status", "auth report", "auth report -o json", "auth enable", "auth enable --now", "auth enable --now --out admin.token", "auth disable", "auth disable -o json",
 	} {
-		got := run(withRights(), strings.Fields(c)...)
+		got := execute(withRights(), strings.Fields(c)...)
 		fmt.Fprintf(&script, "$ conch %s\n%s%s", c, got.out, got.err)
 		if got.code != 0 {
 			fmt.Fprintf(&script, "(exit status %d)\n", got.code)
@@ -81,12 +81,12 @@ func TestAuthReports(t *testing.T) {
 // The first administrator's access token is shown once, or written to a file of its own.
 func TestFirstAdministrator(t *testing.T) {
 	c := &fakeCell{identity: sdk.Identity{Name: "anonymous", Mode: sdk.RightsOff}}
-	got := run(c, "auth", "enable")
+	got := execute(c, "auth", "enable")
 	if got.code != 0 || !strings.HasPrefix(got.out, "conch_") || strings.Contains(got.err, strings.TrimSpace(got.out)) || !slices.Contains(c.calls, "change 3 rights") {
 		t.Errorf("%d, %q, %q, %q", got.code, got.out, got.err, c.calls)
 	}
 	file := filepath.Join(t.TempDir(), "admin.token")
-	got = run(c, "auth", "enable", "--out", file)
+	got = execute(c, "auth", "enable", "--out", file)
 	text, err := os.ReadFile(file)
 	if got.code != 0 || err != nil || !strings.HasPrefix(string(text), "conch_") || strings.Contains(got.out+got.err, string(text[:40])) {
 		t.Errorf("%d, %q, %q, %v", got.code, got.out, got.err, err)
@@ -94,17 +94,17 @@ func TestFirstAdministrator(t *testing.T) {
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("%v, %v", info.Mode(), err)
 	}
-	if got := run(c, "auth", "enable", "--out", file); got.code != 1 || !strings.Contains(got.err, "file exists") {
+	if got := execute(c, "auth", "enable", "--out", file); got.code != 1 || !strings.Contains(got.err, "file exists") {
 		t.Errorf("%d, %q", got.code, got.err)
 	}
 	c.sessions = []sdk.SessionInfo{{ID: 7, Labels: map[string]string{"host": "a"}}}
-	if got := run(c, "auth", "enable"); got.code != 1 || !strings.Contains(got.err, "1 session open, such as session 7 (host=a)") {
+	if got := execute(c, "auth", "enable"); got.code != 1 || !strings.Contains(got.err, "1 session open, such as session 7 (host=a)") {
 		t.Errorf("%d, %q", got.code, got.err)
 	}
 	// What cannot be made leaves no file behind.
 	failing := &fakeCell{err: &sdk.Error{Code: sdk.CodePermissionDenied, Message: "no"}}
 	other := filepath.Join(t.TempDir(), "x.token")
-	if got := run(failing, "auth", "credential", "create", "x", "--out", other); got.code != 1 {
+	if got := execute(failing, "auth", "credential", "create", "x", "--out", other); got.code != 1 {
 		t.Errorf("%d, %q", got.code, got.err)
 	}
 	if _, err := os.Stat(other); err == nil {

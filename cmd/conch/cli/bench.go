@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/cmd/conch/run"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -124,7 +125,7 @@ func (b *benchmark) prepare(ctx context.Context, c cell) (work load, clean func(
 		}
 		return work, clean, nil
 	}
-	open := make([]session, b.clients)
+	open := make([]run.Session, b.clients)
 	var opening sync.WaitGroup
 	wrong := make([]error, b.clients)
 	for i := range open {

@@ -3,8 +3,8 @@ package cli
 import (
 	"context"
 	"iter"
-	"time"
 
+	"github.com/conch-lock/conch/cmd/conch/run"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -61,49 +61,8 @@ type cell interface {
 	Compact(ctx context.Context, revision uint64) error
 	Watch(ctx context.Context, keys sdk.KeyRange, opts ...sdk.WatchOption) iter.Seq2[sdk.Batch, error]
 
-	Open(ctx context.Context, opts ...sdk.SessionOption) (session, error)
+	Open(ctx context.Context, opts ...sdk.SessionOption) (run.Session, error)
 	Close() error
-}
-
-// session is a session that this process keeps alive.
-type session interface {
-	ID() sdk.SessionID
-	Claim(ctx context.Context, name string, opts ...sdk.LockOption) (held, error)
-	TryClaim(ctx context.Context, name string, opts ...sdk.LockOption) (held, error)
-	Stand(ctx context.Context, name string, value []byte, opts ...sdk.CampaignOption) (leading, error)
-	Txn(ctx context.Context, t sdk.Txn) (sdk.TxnResult, error)
-	Done() <-chan struct{}
-	Err() error
-	Close(ctx context.Context) error
-}
-
-// tenure is what this process holds until it gives it back or loses it.
-type tenure interface {
-	Token() sdk.Token
-	Done() <-chan struct{}
-	Err() error
-	Deadline() time.Time
-	Predecessor() sdk.Predecessor
-	Session() *sdk.Session
-	Contended() <-chan struct{}
-	Contention() (sdk.Contention, error)
-	EndDelay(ctx context.Context) error // once it is lost, and what ran under it has ended
-}
-
-// held is a lock that this process holds; *sdk.Lock is one.
-type held interface {
-	tenure
-	Name() string
-	Since() time.Time
-	Unlock(ctx context.Context) error
-}
-
-// leading is a leadership of this process; *sdk.Leadership is one.
-type leading interface {
-	tenure
-	Term() uint64
-	Delay() time.Duration // for which the cell grants no other leadership after a loss
-	Resign(ctx context.Context) error
 }
 
 // dialSDK connects with the client library.
@@ -117,7 +76,7 @@ func dialSDK(ctx context.Context, cfg sdk.Config) (cell, error) {
 
 type client struct{ *sdk.Client }
 
-func (c client) Open(ctx context.Context, opts ...sdk.SessionOption) (session, error) {
+func (c client) Open(ctx context.Context, opts ...sdk.SessionOption) (run.Session, error) {
 	s, err := c.NewSession(ctx, opts...)
 	if err != nil {
 		return nil, err
@@ -127,15 +86,15 @@ func (c client) Open(ctx context.Context, opts ...sdk.SessionOption) (session, e
 
 type openSession struct{ *sdk.Session }
 
-func (s openSession) Claim(ctx context.Context, name string, opts ...sdk.LockOption) (held, error) {
+func (s openSession) Claim(ctx context.Context, name string, opts ...sdk.LockOption) (run.Held, error) {
 	return orNil(s.Lock(ctx, name, opts...))
 }
 
-func (s openSession) TryClaim(ctx context.Context, name string, opts ...sdk.LockOption) (held, error) {
+func (s openSession) TryClaim(ctx context.Context, name string, opts ...sdk.LockOption) (run.Held, error) {
 	return orNil(s.TryLock(ctx, name, opts...))
 }
 
-func (s openSession) Stand(ctx context.Context, name string, value []byte, opts ...sdk.CampaignOption) (leading, error) {
+func (s openSession) Stand(ctx context.Context, name string, value []byte, opts ...sdk.CampaignOption) (run.Leading, error) {
 	l, err := s.Campaign(ctx, name, value, opts...)
 	if err != nil {
 		return nil, err
@@ -144,7 +103,7 @@ func (s openSession) Stand(ctx context.Context, name string, value []byte, opts 
 }
 
 // orNil keeps a nil *sdk.Lock from becoming a held that is not nil.
-func orNil(l *sdk.Lock, err error) (held, error) {
+func orNil(l *sdk.Lock, err error) (run.Held, error) {
 	if err != nil {
 		return nil, err
 	}

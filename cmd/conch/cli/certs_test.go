@@ -16,12 +16,12 @@ import (
 // The certificates that are made are those that nodes and clients need.
 func TestCertsCreate(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "certs")
-	got := run(nil, "certs", "create", "--dir", dir, "--node", "n1=10.0.0.1,one.example", "--client", "ann")
+	got := execute(nil, "certs", "create", "--dir", dir, "--node", "n1=10.0.0.1,one.example", "--client", "ann")
 	if got.code != 0 || !strings.Contains(got.out, "ann.pem") {
 		t.Fatalf("%d %s %s", got.code, got.out, got.err)
 	}
 	// More of them, by the same authority.
-	if got := run(nil, "certs", "create", "--dir", dir, "--node", "n2=10.0.0.2", "-o", "json"); got.code != 0 {
+	if got := execute(nil, "certs", "create", "--dir", dir, "--node", "n2=10.0.0.2", "-o", "json"); got.code != 0 {
 		t.Fatalf("%d %s", got.code, got.err)
 	}
 	for _, name := range []string{"n1", "n2"} {
@@ -54,7 +54,7 @@ func TestCertsCreate(t *testing.T) {
 		"--client nodes-ca":            "letters, digits",
 		"--client bob --lifetime 1min": "at least 1h",
 	} {
-		got := run(nil, append([]string{"certs", "create", "--dir", dir}, strings.Fields(args)...)...)
+		got := execute(nil, append([]string{"certs", "create", "--dir", dir}, strings.Fields(args)...)...)
 		if got.code == 0 || !strings.Contains(got.err, want) {
 			t.Errorf("%s: %d %s, want %q", args, got.code, got.err, want)
 		}
@@ -65,7 +65,7 @@ func TestCertsCreate(t *testing.T) {
 // old ones.
 func TestCertsRenew(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "certs [1]")
-	if got := run(nil, "certs", "create", "--dir", dir, "--node", "n1=10.0.0.1,one.example", "--client", "ann", "--lifetime", "2h"); got.code != 0 {
+	if got := execute(nil, "certs", "create", "--dir", dir, "--node", "n1=10.0.0.1,one.example", "--client", "ann", "--lifetime", "2h"); got.code != 0 {
 		t.Fatalf("%d %s", got.code, got.err)
 	}
 	file := func(name string) string { return filepath.Join(dir, name) }
@@ -75,7 +75,7 @@ func TestCertsRenew(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := s.Peer.Client().Certificates[0].Leaf
-	got := run(nil, "certs", "renew", "--dir", dir, "--lifetime", "48h")
+	got := execute(nil, "certs", "renew", "--dir", dir, "--lifetime", "48h")
 	if got.code != 0 || !strings.Contains(got.out, "node n1") || !strings.Contains(got.out, "client ann") || strings.Contains(got.out, "-ca") {
 		t.Fatalf("%d %s %s", got.code, got.out, got.err)
 	}
@@ -89,7 +89,7 @@ func TestCertsRenew(t *testing.T) {
 	if longer := after.NotAfter.Sub(before.NotAfter); longer.Round(time.Hour) != 46*time.Hour {
 		t.Errorf("it is valid for %v longer", longer)
 	}
-	if got := run(nil, "certs", "renew", "--dir", dir); got.code != 0 || !strings.Contains(got.out, "2026-03-16") { // two days, as before
+	if got := execute(nil, "certs", "renew", "--dir", dir); got.code != 0 || !strings.Contains(got.out, "2026-03-16") { // two days, as before
 		t.Errorf("%d %s %s", got.code, got.out, got.err)
 	}
 	// On a node there is no key of an authority.
@@ -99,7 +99,7 @@ func TestCertsRenew(t *testing.T) {
 	if err := os.Remove(file("clients-ca.key")); err != nil {
 		t.Fatal(err)
 	}
-	if got := run(nil, "certs", "renew", "--dir", dir); got.code != 1 || !strings.Contains(got.err, "run this where conch certs create was run, not on a node") {
+	if got := execute(nil, "certs", "renew", "--dir", dir); got.code != 1 || !strings.Contains(got.err, "run this where conch certs create was run, not on a node") {
 		t.Errorf("%d %s", got.code, got.err)
 	}
 }
@@ -107,7 +107,7 @@ func TestCertsRenew(t *testing.T) {
 // No certificate is left to expire without a word, and no file loses what else it has.
 func TestCertsRenewFilesAsPeopleKeepThem(t *testing.T) {
 	t.Chdir(t.TempDir())
-	if got := run(nil, "certs", "create", "--dir", ".", "--node", "n1=10.0.0.1", "--node", "n2=10.0.0.2", "--client", "ann"); got.code != 0 {
+	if got := execute(nil, "certs", "create", "--dir", ".", "--node", "n1=10.0.0.1", "--node", "n2=10.0.0.2", "--client", "ann"); got.code != 0 {
 		t.Fatalf("%d %s", got.code, got.err)
 	}
 	read := func(name string) string {
@@ -126,7 +126,7 @@ func TestCertsRenewFilesAsPeopleKeepThem(t *testing.T) {
 	}
 	renew := func(code int, out, said string, flags ...string) {
 		t.Helper()
-		if got := run(nil, append([]string{"certs", "renew", "--dir", "."}, flags...)...); got.code != code || !strings.Contains(got.out, out) || !strings.Contains(got.err, said) || said == "" && got.err != "" {
+		if got := execute(nil, append([]string{"certs", "renew", "--dir", "."}, flags...)...); got.code != code || !strings.Contains(got.out, out) || !strings.Contains(got.err, said) || said == "" && got.err != "" {
 			t.Errorf("exit status %d, %s%s; want %d, %q and %q", got.code, got.out, got.err, code, out, said)
 		}
 	}

@@ -14,8 +14,7 @@
 //
 // What lasts longer has an owner of its own:
 //
-//	place         a wait for a lock or a leadership: connection, session, signals (conch lock, elect, once)
-//	shift         the time for which this process holds it, with the command that runs under it
+//	package run   the wait for a lock or a leadership, and the command that runs under it (conch lock, elect, once)
 //	rightsEditor  a change of rights, with what follows from it for the user (conch auth)
 //	host.Host     the nodes that run in this process (conch serve, dev)
 package cli

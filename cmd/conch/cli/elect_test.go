@@ -60,7 +60,7 @@ func TestElectStandsAgain(t *testing.T) {
 	dir := t.TempDir()
 	first, second := newFakeLead(), newFakeLead()
 	go loseWhen(first, filepath.Join(dir, "run1"), sdk.ErrTransferred)
-	got := run(electing(first, second), "elect", "x", "--", "sh", "-c", counting, dir, "2")
+	got := execute(electing(first, second), "elect", "x", "--", "sh", "-c", counting, dir, "2")
 	if got.code != 4 || got.err != "conch: leadership of x was lost: the leadership was handed over; sh was stopped; standing again\n" {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
@@ -73,7 +73,7 @@ func TestElectOnce(t *testing.T) {
 	dir := t.TempDir()
 	l := newFakeLead()
 	go loseWhen(l, filepath.Join(dir, "run1"), sdk.ErrBroken)
-	got := run(electing(l), "elect", "x", "--once", "--", "sh", "-c", counting, dir, "2")
+	got := execute(electing(l), "elect", "x", "--once", "--", "sh", "-c", counting, dir, "2")
 	if got.code != 70 || !strings.HasPrefix(got.err, "conch: leadership of x was lost: ") || strings.Contains(got.err, "again") {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
@@ -89,7 +89,7 @@ func TestElectTerminatedAndLost(t *testing.T) {
 		_ = syscall.Kill(os.Getpid(), syscall.SIGTERM)
 		loseWhen(l, filepath.Join(dir, "told"), sdk.ErrSessionExpired)
 	}()
-	got := run(electing(l, newFakeLead()), "elect", "x", "--", "sh", "-c",
+	got := execute(electing(l, newFakeLead()), "elect", "x", "--", "sh", "-c",
 		`cd "$0"; trap "touch told" TERM; echo x >> runs; while [ ! -e told ]; do sleep 0.05; done; while :; do sleep 0.01; done`, dir)
 	if got.code != 70 || !strings.HasPrefix(got.err, "conch: leadership of x was lost: ") || strings.Contains(got.err, "again") {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
@@ -119,7 +119,7 @@ func TestElectAfterALostSession(t *testing.T) {
 		go loseWhen(lost, filepath.Join(dir, "run1"), sdk.ErrSessionExpired)
 		return lost, nil
 	}
-	got := run(c, "elect", "x", "--", "sh", "-c", counting, dir, "2")
+	got := execute(c, "elect", "x", "--", "sh", "-c", counting, dir, "2")
 	if got.code != 4 || opened != 3 || strings.Count(got.err, "standing again") != 2 || !strings.Contains(got.err, "conch: no endpoint could be reached; standing again\n") {
 		t.Errorf("exit status %d, %d sessions, stderr %s", got.code, opened, got.err)
 	}
@@ -145,7 +145,7 @@ func TestElectExitStatus(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			c := &fakeCell{session: &fakeSession{stand: func(context.Context) (leading, error) { return nil, tt.err }}}
-			got := run(c, append([]string{"elect", "x"}, tt.args...)...)
+			got := execute(c, append([]string{"elect", "x"}, tt.args...)...)
 			if got.code != tt.code || !strings.Contains(got.err, tt.says) || got.out != "" {
 				t.Errorf("exit status %d, stdout %q, stderr %s\nwant %d, %s", got.code, got.out, got.err, tt.code, tt.says)
 			}
@@ -155,7 +155,7 @@ func TestElectExitStatus(t *testing.T) {
 	if code := a.Run([]string{"elect", "x", "--", "true"}); code != 69 || !strings.Contains(errs.String(), "name its nodes in CONCH_ENDPOINTS") {
 		t.Errorf("unreachable: exit status %d, %s", code, errs)
 	}
-	if got := run(&fakeCell{err: sdk.ErrNoLeader}, "elect", "x", "--", "true"); got.code != 69 {
+	if got := execute(&fakeCell{err: sdk.ErrNoLeader}, "elect", "x", "--", "true"); got.code != 69 {
 		t.Errorf("no session: exit status %d, %s", got.code, got.err)
 	}
 }
@@ -168,7 +168,7 @@ func TestSignalEndsTheCandidacy(t *testing.T) {
 		<-ctx.Done()
 		return nil, context.Cause(ctx)
 	}}}
-	got := run(c, "elect", "x", "--", "true")
+	got := execute(c, "elect", "x", "--", "true")
 	if got.code != 143 || !strings.Contains(got.err, "leadership of x: stopped waiting: terminated") || !c.session.closed {
 		t.Errorf("exit status %d, stderr %s, session closed %t", got.code, got.err, c.session.closed)
 	}
@@ -231,7 +231,7 @@ func TestActsForTheLeader(t *testing.T) {
 	}
 	c := sample(t)
 	c.elections[0].Candidates[1].Value = c.elections[0].Candidates[0].Value
-	if got := run(c, "elections", "transfer", "primary", "--to", "10.0.0.8:5432"); got.code != 1 || !strings.Contains(got.err, `2 candidates wait with the value "10.0.0.8:5432"`) {
+	if got := execute(c, "elections", "transfer", "primary", "--to", "10.0.0.8:5432"); got.code != 1 || !strings.Contains(got.err, `2 candidates wait with the value "10.0.0.8:5432"`) {
 		t.Errorf("exit status %d, %s", got.code, got.err)
 	}
 	a, _, errs := runner(sample(t), nil, map[string]string{"CONCH_ELECTION": "primary", "CONCH_TOKEN": "x"})
@@ -243,11 +243,11 @@ func TestActsForTheLeader(t *testing.T) {
 func TestObserveEndsWithTheReason(t *testing.T) {
 	c := sample(t)
 	c.err = &sdk.Error{Op: "observe", Name: "x", Code: sdk.CodeCompacted, Definite: true, Revision: 9}
-	if got := run(c, "elections", "observe", "x", "--from-revision", "1"); got.code != 1 || !strings.Contains(got.err, "compacted") {
+	if got := execute(c, "elections", "observe", "x", "--from-revision", "1"); got.code != 1 || !strings.Contains(got.err, "compacted") {
 		t.Errorf("exit status %d, %s", got.code, got.err)
 	}
 	c.err = fmt.Errorf("x: %w", sdk.ErrNoLeader)
-	if got := run(c, "elections", "ls"); got.code != 69 {
+	if got := execute(c, "elections", "ls"); got.code != 69 {
 		t.Errorf("exit status %d, %s", got.code, got.err)
 	}
 }
@@ -255,13 +255,13 @@ func TestObserveEndsWithTheReason(t *testing.T) {
 // An election that nobody has led is waited for, and said to be unknown; or it
 // is refused.
 func TestObserveOfAnUnknownElection(t *testing.T) {
-	if got := run(&fakeCell{}, "elections", "observe", "nobody", "--must-exist"); got.code != 1 || got.out != "" || !strings.HasPrefix(got.err, `conch: observe "nobody": `) {
+	if got := execute(&fakeCell{}, "elections", "observe", "nobody", "--must-exist"); got.code != 1 || got.out != "" || !strings.HasPrefix(got.err, `conch: observe "nobody": `) {
 		t.Errorf("exit status %d: %s%s", got.code, got.out, got.err)
 	}
-	if got := run(&fakeCell{}, "elections", "observe", "nobody"); got.code != 0 || !strings.Contains(got.err, `observe "nobody": `) || !strings.Contains(got.err, "waiting for its first leader") {
+	if got := execute(&fakeCell{}, "elections", "observe", "nobody"); got.code != 0 || !strings.Contains(got.err, `observe "nobody": `) || !strings.Contains(got.err, "waiting for its first leader") {
 		t.Errorf("exit status %d: %s%s", got.code, got.out, got.err)
 	}
-	if got := run(&fakeCell{}, "elections", "observe", "x", "--prefix", "--must-exist"); got.code != 64 {
+	if got := execute(&fakeCell{}, "elections", "observe", "x", "--prefix", "--must-exist"); got.code != 64 {
 		t.Errorf("exit status %d: %s", got.code, got.err)
 	}
 }

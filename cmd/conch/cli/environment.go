@@ -4,8 +4,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-
-	"github.com/conch-lock/conch/sdk"
 )
 
 // tlsKeyVariable is --key in the environment of a command that conch runs. There CONCH_KEY
@@ -17,36 +15,9 @@ const (
 	credentialVariable = "CONCH_CREDENTIAL_FILE"
 )
 
-// tenureVariables describe to a command what it runs under.
-func tenureVariables() []string {
-	return []string{
-		"CONCH_LOCK", "CONCH_ELECTION", "CONCH_TOKEN", "CONCH_SESSION", "CONCH_PERIOD",
-		"CONCH_PREDECESSOR_ENDED", "CONCH_PREDECESSOR_TOKEN", "CONCH_PREDECESSOR_VALUE",
-		"CONCH_PREDECESSOR_REASON", "CONCH_PREDECESSOR_BY",
-	}
-}
-
 // eventVariables describe to a command of conch kv watch what has changed.
 func eventVariables() []string {
 	return []string{eventVariable, "CONCH_KEY", "CONCH_VALUE", "CONCH_PREV_VALUE", "CONCH_REVISION"}
-}
-
-// predecessorEnv describes to a command how the last holder or leader ended.
-func predecessorEnv(p sdk.Predecessor) []string {
-	if p.Ended == "" {
-		return nil
-	}
-	env := []string{"CONCH_PREDECESSOR_ENDED=" + string(p.Ended), "CONCH_PREDECESSOR_TOKEN=" + p.Token.String()}
-	if len(p.Value) > 0 && fitsEnv(p.Value) {
-		env = append(env, "CONCH_PREDECESSOR_VALUE="+p.Value.String())
-	}
-	if p.Reason != "" && fitsEnv([]byte(p.Reason)) {
-		env = append(env, "CONCH_PREDECESSOR_REASON="+p.Reason)
-	}
-	if p.By != "" && fitsEnv([]byte(p.By)) {
-		env = append(env, "CONCH_PREDECESSOR_BY="+p.By)
-	}
-	return env
 }
 
 // clusterVariables let conch commands that a command runs reach the same cluster, also

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/cmd/conch/child"
+	"github.com/conch-lock/conch/cmd/conch/run"
 	"github.com/conch-lock/conch/internal/testing/surroundings"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -28,6 +29,12 @@ func TestMain(m *testing.M) {
 	os.Setenv("GORACE", "atexit_sleep_ms=0") // the race detector delays every exit by a second
 	os.Exit(m.Run())
 }
+
+type (
+	session = run.Session
+	held    = run.Held
+	leading = run.Leading
+)
 
 // noon is when the tests take place.
 var noon = time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
@@ -429,7 +436,7 @@ func runner(c cell, dialErr error, env map[string]string) (*App, *bytes.Buffer, 
 	return a, &out, &errs
 }
 
-func run(c cell, args ...string) outcome {
+func execute(c cell, args ...string) outcome {
 	a, out, errs := runner(c, nil, nil)
 	code := a.Run(args)
 	return outcome{code, out.String(), errs.String()}

@@ -54,7 +54,7 @@ func TestHelp(t *testing.T) {
 			if !strings.Contains(c.Example, "conch ") {
 				t.Errorf("%s has no example", c.CommandPath())
 			}
-			got := run(nil, append(words, "--help")...)
+			got := execute(nil, append(words, "--help")...)
 			if got.code != 0 || got.err != "" {
 				t.Errorf("exit status %d, stderr %s", got.code, got.err)
 			}
@@ -188,7 +188,7 @@ func TestReports(t *testing.T) {
 		"kv put config/limit 13", "kv put config/limit 13 -o json", "kv del config/limit", "kv del config/limit -o json", "kv compact", "kv compact 400 -o json",
 	}
 	for _, c := range commands {
-		got := run(sample(t), strings.Fields(c)...)
+		got := execute(sample(t), strings.Fields(c)...)
 		fmt.Fprintf(&script, "$ conch %s\n%s%s", c, got.out, got.err)
 		if got.code != 0 {
 			fmt.Fprintf(&script, "(exit status %d)\n", got.code)
@@ -211,23 +211,23 @@ func TestNothingToReport(t *testing.T) {
 		"elections ls -o json":      `{"elections":[]}` + "\n",
 		"elections history x":       "no recorded leader of x\n",
 	} {
-		if got := run(&fakeCell{}, strings.Fields(command)...); got.code != 0 || got.out != want {
+		if got := execute(&fakeCell{}, strings.Fields(command)...); got.code != 0 || got.out != want {
 			t.Errorf("%s: exit status %d, %q, want %q", command, got.code, got.out, want)
 		}
 	}
-	if got := run(&fakeCell{}, "kv", "get", "k"); got.code != 1 || !strings.Contains(got.err, `get "k": no such key`) {
+	if got := execute(&fakeCell{}, "kv", "get", "k"); got.code != 1 || !strings.Contains(got.err, `get "k": no such key`) {
 		t.Errorf("kv get: exit status %d, %s", got.code, got.err)
 	}
 }
 
 func TestWriteConditions(t *testing.T) {
 	c := &fakeCell{txn: sdk.TxnResult{Results: []sdk.OpResult{{Range: &sdk.RangeResult{KVs: []sdk.KeyValue{{Key: "k", ModRevision: 9, Version: 2}}}}}}}
-	got := run(c, "kv", "put", "k", "v", "--if-mod-revision", "5")
+	got := execute(c, "kv", "put", "k", "v", "--if-mod-revision", "5")
 	if got.code != 1 || got.err != `conch: put "k": the condition does not hold, nothing was written: revision 9 changed it last, to version 2`+"\n" {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
 	c.txn.Results[0].Range.KVs = nil
-	if got := run(c, "kv", "del", "k", "--if-value", ""); got.code != 1 || !strings.Contains(got.err, "there is no such key") {
+	if got := execute(c, "kv", "del", "k", "--if-value", ""); got.code != 1 || !strings.Contains(got.err, "there is no such key") {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
 }
@@ -252,8 +252,8 @@ func TestLocksWatch(t *testing.T) {
 		{Revision: 11, Events: []sdk.Event{{KV: sdk.KeyValue{Key: "backup", Value: released, ModRevision: 11}, Time: at.Add(2 * time.Second)}}},
 		{Revision: 12, Events: []sdk.Event{{Deleted: true, KV: sdk.KeyValue{Key: "backup", ModRevision: 12}}}},
 	}}
-	got := run(c, "locks", "watch") // the end of the batches ends it
-	golden(t, "watch.txt", got.out+got.err+run(c, "locks", "watch", "backup", "-o", "json").out)
+	got := execute(c, "locks", "watch") // the end of the batches ends it
+	golden(t, "watch.txt", got.out+got.err+execute(c, "locks", "watch", "backup", "-o", "json").out)
 }
 
 func TestKeyWatchAndHistory(t *testing.T) {
@@ -266,18 +266,18 @@ func TestKeyWatchAndHistory(t *testing.T) {
 			{Revision: 8, Events: []sdk.Event{{KV: sdk.KeyValue{Key: "k", Value: []byte("later"), ModRevision: 8, Version: 1}}}},
 		},
 	}
-	if got, want := run(c, "kv", "history", "k"), "3  put k = old\n12:00:00  6  put k = new\n12:00:00  7  delete k\n"; got.out != want || got.code != 0 {
+	if got, want := execute(c, "kv", "history", "k"), "3  put k = old\n12:00:00  6  put k = new\n12:00:00  7  delete k\n"; got.out != want || got.code != 0 {
 		t.Errorf("history: exit status %d, %s%s\nwant %s", got.code, got.out, got.err, want)
 	}
 	file := filepath.Join(t.TempDir(), "seen")
 	t.Setenv("CONCH_VALUE", "of an outer command")
 	c.batches[0].Events[0].Prev = &sdk.KeyValue{Value: []byte("old")}
-	got := run(c, "kv", "watch", "k", "--", "sh", "-c", `echo "$CONCH_EVENT $CONCH_KEY $CONCH_REVISION ${CONCH_VALUE-none} ${CONCH_PREV_VALUE-none} $CONCH_ENDPOINTS" >> "$0"; test "$CONCH_EVENT" = put || exit 4`, file)
+	got := execute(c, "kv", "watch", "k", "--", "sh", "-c", `echo "$CONCH_EVENT $CONCH_KEY $CONCH_REVISION ${CONCH_VALUE-none} ${CONCH_PREV_VALUE-none} $CONCH_ENDPOINTS" >> "$0"; test "$CONCH_EVENT" = put || exit 4`, file)
 	seen, _ := os.ReadFile(file)
 	if want := "put k 6 new old 127.0.0.1:7654\ndelete k 7 none none 127.0.0.1:7654\n"; got.code != 4 || string(seen) != want || got.err != "conch: sh failed with status 4 at revision 7\n" {
 		t.Errorf("watch: exit status %d, %q want %q; stderr %s", got.code, seen, want, got.err)
 	}
-	if got, want := run(c, "kv", "watch", "k", "--prev", "-o", "json"), `{"event":"put","revision":6,"time":"2026-03-14T12:00:00Z","key":"k","value":"new","create_revision":0,"mod_revision":6,"version":2,"session":0,`+
+	if got, want := execute(c, "kv", "watch", "k", "--prev", "-o", "json"), `{"event":"put","revision":6,"time":"2026-03-14T12:00:00Z","key":"k","value":"new","create_revision":0,"mod_revision":6,"version":2,"session":0,`+
 		`"prev":{"key":"","value":"old","create_revision":0,"mod_revision":0,"version":0,"session":0}}`; !strings.HasPrefix(got.out, want) {
 		t.Errorf("watch: %s, want %s", got.out, want)
 	}
@@ -287,11 +287,11 @@ func TestKeyWatchAndHistory(t *testing.T) {
 func TestWatchFallsBehind(t *testing.T) {
 	behind := &sdk.Error{Op: "watch", Name: "k", Code: sdk.CodeLagging, Definite: true, Revision: 7}
 	c := &fakeCell{err: behind, batches: []sdk.Batch{{Revision: 6, Events: []sdk.Event{{KV: sdk.KeyValue{Key: "k", Value: []byte("v"), ModRevision: 6}}}}}}
-	if got := run(c, "kv", "watch", "k"); got.code != 0 || got.out != "6  put k = v\n" || got.err != "conch: the watch fell behind; it goes on at revision 7\n" {
+	if got := execute(c, "kv", "watch", "k"); got.code != 0 || got.out != "6  put k = v\n" || got.err != "conch: the watch fell behind; it goes on at revision 7\n" {
 		t.Errorf("exit status %d, %s, %s", got.code, got.out, got.err)
 	}
 	c.err = &sdk.Error{Op: "watch", Name: "k", Code: sdk.CodeCompacted, Definite: true, Revision: 9}
-	if got := run(c, "kv", "watch", "k"); got.code != 1 || !strings.Contains(got.err, "compacted") {
+	if got := execute(c, "kv", "watch", "k"); got.code != 1 || !strings.Contains(got.err, "compacted") {
 		t.Errorf("exit status %d, %s, %s", got.code, got.out, got.err)
 	}
 }
@@ -309,7 +309,7 @@ func TestErrorsOfTheCell(t *testing.T) {
 		{fmt.Errorf("x: %w", sdk.ErrNoLeader), 69, `{"code":"NO_LEADER","message":"x: the cell has no leader","definite":false}`},
 		{errors.New("odd"), 1, `{"code":"FAILED","message":"odd","definite":false}`},
 	} {
-		got := run(&fakeCell{err: tt.err}, "locks", "break", "x", "--token", "5", "--reason", "r", "-o", "json")
+		got := execute(&fakeCell{err: tt.err}, "locks", "break", "x", "--token", "5", "--reason", "r", "-o", "json")
 		if got.code != tt.code || got.err != tt.json+"\n" {
 			t.Errorf("exit status %d, %s\nwant %d, %s", got.code, got.err, tt.code, tt.json)
 		}
@@ -345,21 +345,21 @@ func TestParseTxn(t *testing.T) {
 func TestBench(t *testing.T) {
 	c := granting(newFakeLock())
 	for _, load := range []string{"own", "contended", "kv"} {
-		got := run(c, "bench", load, "--clients", "2", "--duration", "20ms", "-o", "json")
+		got := execute(c, "bench", load, "--clients", "2", "--duration", "20ms", "-o", "json")
 		if got.code != 0 || !strings.Contains(got.out, `"load":"`+load+`","clients":2,`) || !strings.Contains(got.out, `"p99":`) {
 			t.Errorf("%s: exit status %d, %s%s", load, got.code, got.out, got.err)
 		}
 	}
 	c.session.claim = nil
 	c.err = errors.New("out of order")
-	if got := run(c, "bench", "kv", "--clients", "2", "--duration", "10s"); got.code != 1 || !strings.Contains(got.err, "out of order") {
+	if got := execute(c, "bench", "kv", "--clients", "2", "--duration", "10s"); got.code != 1 || !strings.Contains(got.err, "out of order") {
 		t.Errorf("exit status %d, %s", got.code, got.err)
 	}
 }
 
 func TestCompletion(t *testing.T) {
 	for _, shell := range []string{"bash", "zsh", "fish", "powershell"} {
-		if got := run(nil, "completion", shell); got.code != 0 || !strings.Contains(got.out, "conch") {
+		if got := execute(nil, "completion", shell); got.code != 0 || !strings.Contains(got.out, "conch") {
 			t.Errorf("%s: exit status %d", shell, got.code)
 		}
 	}
@@ -367,7 +367,7 @@ func TestCompletion(t *testing.T) {
 
 func TestVersion(t *testing.T) {
 	for _, format := range []string{"text", "json"} {
-		want := run(nil, "version", "-o", format)
+		want := execute(nil, "version", "-o", format)
 		a, out, errs := runner(nil, nil, map[string]string{"CONCH_VERSION": "2.1"}) // as images of containers have it
 		if code := a.Run([]string{"--version", "-o", format}); code != 0 || out.String() != want.out || !strings.Contains(want.out, "conch ") && format == "text" {
 			t.Errorf("exit status %d, %s%s, want %s", code, out, errs, want.out)

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"strconv"
@@ -11,12 +10,9 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/child"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/cmd/conch/run"
 	"github.com/conch-lock/conch/sdk"
 )
-
-// maxEnvValue bounds a value in the environment of a command; the system
-// refuses much longer ones.
-const maxEnvValue = 64 << 10
 
 func kvWatch() *cobra.Command {
 	var prefix, prev, noPut, noDelete bool
@@ -72,14 +68,14 @@ where to go on with --from-revision. Signals are sent on to CMD while one runs.`
 			}
 			path, err := child.Lookup(args[1])
 			if err != nil {
-				return cannotStart(err)
+				return run.CannotStart(err)
 			}
 			signals, stop := child.Listen()
 			defer stop()
 			return a.watch(ctx, keys, opts, func(e sdk.Event) error {
 				result, err := child.Run(child.Spec{Path: path, Args: args[1:], Env: a.environment(eventVariables(), eventEnv(e)...), Signals: signals})
 				if err != nil {
-					return cannotStart(err)
+					return run.CannotStart(err)
 				}
 				if result.Code != 0 {
 					return exitWith(result.Code, fmt.Errorf("%s failed with status %d at revision %d", args[1], result.Code, e.KV.ModRevision))
@@ -113,14 +109,11 @@ func eventEnv(e sdk.Event) []string {
 	if strings.IndexByte(e.KV.Key, 0) < 0 {
 		own = append(own, "CONCH_KEY="+e.KV.Key)
 	}
-	if !e.Deleted && fitsEnv(e.KV.Value) {
+	if !e.Deleted && child.FitsEnv(e.KV.Value) {
 		own = append(own, "CONCH_VALUE="+string(e.KV.Value))
 	}
-	if e.Prev != nil && fitsEnv(e.Prev.Value) {
+	if e.Prev != nil && child.FitsEnv(e.Prev.Value) {
 		own = append(own, "CONCH_PREV_VALUE="+string(e.Prev.Value))
 	}
 	return own
 }
-
-// fitsEnv says whether a value can be a variable.
-func fitsEnv(value []byte) bool { return len(value) <= maxEnvValue && bytes.IndexByte(value, 0) < 0 }

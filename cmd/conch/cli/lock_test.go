@@ -35,22 +35,6 @@ func TestLockRunsTheCommand(t *testing.T) {
 	}
 }
 
-// The message of a loss names the lock or election once.
-func TestLossNamesItOnce(t *testing.T) {
-	for _, tt := range []struct{ op, name, message, want string }{
-		{"lock", "x", `broken by an operator (root@a): why`, "broken by an operator (root@a): why"},
-		{"lock", "x", `lock "x": broken by an operator`, "broken by an operator"},
-		{"campaign", "x", "a candidate of higher priority leads", "a candidate of higher priority leads"},
-		{"session", "5", "session 5 was ended by an operator: why", "session 5 was ended by an operator: why"},
-		{"session", "5", "it expired", `session "5": it expired`},
-	} {
-		err := (&task{what: "lock x"}).lost(&sdk.Error{Op: tt.op, Name: tt.name, Message: tt.message}, ": %v")
-		if want := "lock x was lost: " + tt.want; err.Error() != want {
-			t.Errorf("%q, want %q", err, want)
-		}
-	}
-}
-
 // A command knows all sessions that it runs under, to notice when it waits for itself.
 func TestOuterSessions(t *testing.T) {
 	for _, tt := range []struct {
@@ -82,7 +66,7 @@ func TestWhichOfSeveralLocks(t *testing.T) {
 			}},
 		}
 		want := map[sdk.SessionID]string{0: "y is held by session 4, token 6", 5: "z is held by session 5, token 8"}[said]
-		if got := run(c, "lock", "x", "--and", "y", "--and", "z", "--try", "--", "true"); got.code != 75 || got.err != "conch: "+want+", you would be 1st\n" {
+		if got := execute(c, "lock", "x", "--and", "y", "--and", "z", "--try", "--", "true"); got.code != 75 || got.err != "conch: "+want+", you would be 1st\n" {
 			t.Errorf("exit status %d, %s, want %s", got.code, got.err, want)
 		}
 	}
@@ -127,7 +111,7 @@ func TestLockExitStatus(t *testing.T) {
 				}
 				return nil, tt.err
 			}}}
-			got := run(c, append([]string{"lock", "backup"}, tt.args...)...)
+			got := execute(c, append([]string{"lock", "backup"}, tt.args...)...)
 			if got.code != tt.code || !strings.Contains(got.err, tt.says) || got.out != "" {
 				t.Errorf("exit status %d, stdout %q, stderr %s\nwant %d, %s", got.code, got.out, got.err, tt.code, tt.says)
 			}
@@ -154,7 +138,7 @@ func TestLossStopsTheCommand(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 	}()
-	got := run(granting(l), "lock", "x", "--", "sh", "-c",
+	got := execute(granting(l), "lock", "x", "--", "sh", "-c",
 		`cd "$0"; trap "touch stopped; exit 0" TERM; touch runs; while :; do sleep 0.01; done`, dir)
 	if got.code != 70 || got.err != "conch: lock x was lost: the lock was broken by an operator; sh was stopped\n" {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
@@ -171,7 +155,7 @@ func TestDeadlineStopsTheCommand(t *testing.T) {
 	dir := t.TempDir()
 	l := newFakeLock()
 	go l.expireWhen(filepath.Join(dir, "runs"))
-	got := run(granting(l), "lock", "x", "--kill-after", "50ms", "--", "sh", "-c",
+	got := execute(granting(l), "lock", "x", "--kill-after", "50ms", "--", "sh", "-c",
 		`trap "" TERM; touch "$0/runs"; while :; do sleep 0.01; done`, dir)
 	if got.code != 70 || got.err != "conch: lock x was lost: its time ran out; sh was killed\n" {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
@@ -182,7 +166,7 @@ func TestLossBeforeTheStart(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "started")
 	l := newFakeLock()
 	l.lose(sdk.ErrSessionEnded)
-	got := run(granting(l), "lock", "x", "--", "touch", file)
+	got := execute(granting(l), "lock", "x", "--", "touch", file)
 	if got.code != 70 || !strings.Contains(got.err, "lock x was lost before touch was started") {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
@@ -218,7 +202,7 @@ func TestTryAndWaitFromTheEnvironment(t *testing.T) {
 func TestUnconfirmedReleaseIsSaid(t *testing.T) {
 	l := newFakeLock()
 	l.refuse = errors.New("no answer")
-	got := run(granting(l), "lock", "x", "--", "true")
+	got := execute(granting(l), "lock", "x", "--", "true")
 	if got.code != 0 || !strings.Contains(got.err, "the release was not confirmed") {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
@@ -235,14 +219,14 @@ func TestSignalEndsTheRelease(t *testing.T) {
 		return ctx.Err()
 	}
 	began := time.Now()
-	got := run(granting(l), "lock", "x", "--timeout", "1h", "--", "true")
+	got := execute(granting(l), "lock", "x", "--timeout", "1h", "--", "true")
 	if got.code != 130 || !strings.Contains(got.err, "the release was not confirmed") || time.Since(began) > deadline {
 		t.Errorf("exit status %d after %v, stderr %s", got.code, time.Since(began), got.err)
 	}
 }
 
 func TestLeftoversAreNamed(t *testing.T) {
-	got := run(granting(newFakeLock()), "lock", "x", "--", "sh", "-c", "sleep 1000 & exit 2")
+	got := execute(granting(newFakeLock()), "lock", "x", "--", "sh", "-c", "sleep 1000 & exit 2")
 	if got.code != 2 || !strings.Contains(got.err, "stopped what sh left behind: ") || !strings.Contains(got.err, "(sleep)") {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
@@ -256,7 +240,7 @@ func TestSignalEndsTheWait(t *testing.T) {
 		<-ctx.Done()
 		return nil, context.Cause(ctx)
 	}}}
-	got := run(c, "lock", "x", "--", "true")
+	got := execute(c, "lock", "x", "--", "true")
 	if got.code != 143 || !strings.Contains(got.err, "lock x: stopped waiting: terminated") || !c.session.closed {
 		t.Errorf("exit status %d, stderr %s, session closed %t", got.code, got.err, c.session.closed)
 	}
@@ -272,7 +256,7 @@ func TestSignalRacesTheGrant(t *testing.T) {
 		<-ctx.Done()
 		return l, nil
 	}}}
-	if got := run(c, "lock", "x", "--", "true"); got.code != 143 || !l.released {
+	if got := execute(c, "lock", "x", "--", "true"); got.code != 143 || !l.released {
 		t.Errorf("exit status %d, released %t", got.code, l.released)
 	}
 }
@@ -300,7 +284,7 @@ func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 func TestHoldIsLost(t *testing.T) {
 	l := newFakeLock()
 	l.lose(sdk.ErrSessionExpired)
-	if got := run(granting(l), "lock", "x"); got.code != 70 || got.err != "conch: lock x was lost: the session expired\n" {
+	if got := execute(granting(l), "lock", "x"); got.code != 70 || got.err != "conch: lock x was lost: the session expired\n" {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
 }

@@ -40,7 +40,7 @@ func TestMembersEnd(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				begun := time.Now()
-				o := run(x.cell, append([]string{"members"}, strings.Fields(x.args)...)...)
+				o := execute(x.cell, append([]string{"members"}, strings.Fields(x.args)...)...)
 				if took := time.Since(begun); o.code != x.status || took < x.took || took > x.took+time.Second || !strings.Contains(o.err, x.says) {
 					t.Errorf("status %d after %v: %s", o.code, took, o.err)
 				}

@@ -57,7 +57,7 @@ func TestCommandWithDashes(t *testing.T) {
 		}
 	}
 	for _, args := range []string{"lock --help", "lock x --help", "lock x -h", "elect x --help", "help lock", "help locks show", "help"} {
-		if got := run(nil, strings.Fields(args)...); got.code != 0 || !strings.Contains(got.out, "Usage:") {
+		if got := execute(nil, strings.Fields(args)...); got.code != 0 || !strings.Contains(got.out, "Usage:") {
 			t.Errorf("conch %s: exit status %d, %s", args, got.code, got.err)
 		}
 	}
@@ -90,7 +90,7 @@ func TestMistypedCommand(t *testing.T) {
 			t.Errorf("conch %s: %s\nwant %s", args, got, want)
 		}
 	}
-	if got := run(nil, "-o", "json", "unlock"); got.err != `{"code":"USAGE","message":"unknown command \"unlock\": did you mean conch lock or conch locks break?","definite":true}`+"\n" {
+	if got := execute(nil, "-o", "json", "unlock"); got.err != `{"code":"USAGE","message":"unknown command \"unlock\": did you mean conch lock or conch locks break?","definite":true}`+"\n" {
 		t.Errorf("as JSON: %s", got.err)
 	}
 }

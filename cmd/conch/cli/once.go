@@ -3,8 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"iter"
 	"slices"
 	"strings"
@@ -15,18 +13,16 @@ import (
 	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/cmd/conch/run"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
 )
 
 // onceRequest is what conch once was asked for.
 type onceRequest struct {
-	lockRequest
-	schedule once.Schedule
-	at       string
-	retry    bool
-	extra    bool // conch once run
-	skipped  int  // exit status when the period has its run
+	request
+	run.Job
+	at string
 }
 
 func onceCommand() *cobra.Command {
@@ -66,35 +62,35 @@ once is always the name of a job, also ls, run and status.`,
 		RunE: action(r.run),
 	}
 	f := c.Flags()
-	f.DurationVar(&r.schedule.Every, "every", 0, "length of a period, 1s to 366d")
+	f.DurationVar(&r.Schedule.Every, "every", 0, "length of a period, 1s to 366d")
 	f.StringVar(&r.at, "at", "00:00", "when a day begins, as `HH:MM`; shorter periods are counted from there")
-	f.BoolVar(&r.retry, "retry", false, "run CMD again until it has succeeded or the period is over")
+	f.BoolVar(&r.Retry, "retry", false, "run CMD again until it has succeeded or the period is over")
 	r.lockFlags(c)
-	f.IntVarP(&r.skipped, "conflict-exit-code", "E", exitDone, "exit status `N` when the period has its run")
+	f.IntVarP(&r.Skipped, "conflict-exit-code", "E", exitDone, "exit status `N` when the period has its run")
 	c.AddCommand(onceStatus(), onceLs(), onceRun())
 	return c
 }
 
 func (r *onceRequest) lockFlags(c *cobra.Command) {
-	c.Flags().DurationVar(&r.ttl, "ttl", sdk.DefaultTTL, "how long a machine keeps the lock without contact to the cell")
+	c.Flags().DurationVar(&r.TTL, "ttl", sdk.DefaultTTL, "how long a machine keeps the lock without contact to the cell")
 	r.flags(c, "lock")
 }
 
 func (r *onceRequest) run(ctx context.Context, a *App, args []string) error {
-	r.names, r.cmd = args[:1], args[1:]
-	r.what = "lock " + args[0]
-	if err := r.check(a.cmd); err != nil {
+	r.Name, r.Cmd = args[0], args[1:]
+	r.What = "lock " + args[0]
+	if err := r.check(); err != nil {
 		return err
 	}
 	tz, _ := a.Getenv("TZ")
 	if err := r.setZone(a.Zone, tz); err != nil {
 		return err
 	}
-	return r.inLine(a, func(p *place) error { return (&job{ctx: ctx, lockClaim: lockClaim{p, &r.lockRequest}, r: r}).run() })
+	return run.Once(ctx, a.program(), r.Request, r.Job)
 }
 
 func onceRun() *cobra.Command {
-	r := &onceRequest{extra: true, at: "00:00"}
+	r := &onceRequest{Job: run.Job{Extra: true}, at: "00:00"}
 	c := &cobra.Command{
 		Use: "run NAME [flags] -- CMD ARG…", Short: "Run a job once more on purpose",
 		Long: `Run is for a job whose last run failed or is missing. CMD runs now, and counts for the period that
@@ -131,34 +127,37 @@ func preferJob(root *cobra.Command, args []string) (*cobra.Command, error) {
 }
 
 // check refuses what can be seen to be wrong without a cluster.
-func (r *onceRequest) check(cmd *cobra.Command) error {
+func (r *onceRequest) check() error {
 	switch {
-	case len(r.cmd) == 0 && r.extra:
+	case len(r.Cmd) == 0 && r.Extra:
 		return usage("there is no command: put it behind --, as in conch once run NAME -- CMD")
-	case len(r.cmd) == 0:
+	case len(r.Cmd) == 0:
 		return usage("there is no command: put it behind --, as in conch once NAME --every 24h -- CMD")
-	case r.extra:
-		r.schedule.Every = once.MaxEvery // until the record tells
-	case r.schedule.Every == 0:
+	case r.Extra:
+		r.Schedule.Every = once.MaxEvery // until the record tells
+	case r.Schedule.Every == 0:
 		return usage("--every is missing: how long is a period? 24h for a nightly job")
 	}
 	at, err := time.Parse("15:04", config.Bare(r.at))
 	if err != nil {
 		return usage("--at %s: a time of day like 02:30 is allowed", quote(r.at))
 	}
-	r.schedule.At = time.Duration(at.Hour())*time.Hour + time.Duration(at.Minute())*time.Minute
-	if err := r.schedule.Check(); err != nil {
+	r.Schedule.At = time.Duration(at.Hour())*time.Hour + time.Duration(at.Minute())*time.Minute
+	if err := r.Schedule.Check(); err != nil {
 		return usage("--every: %v", err)
 	}
-	if r.skipped < 0 || r.skipped > 255 {
-		return usage("-E %d: 0 to 255 are allowed", r.skipped)
+	if r.Skipped < 0 || r.Skipped > 255 {
+		return usage("-E %d: 0 to 255 are allowed", r.Skipped)
 	}
-	r.conflict = exitNotAcquired
-	if err := r.lockRequest.check(cmd); err != nil {
+	r.Conflict = exitNotAcquired
+	if err := checkName("NAME", r.Name); err != nil {
 		return err
 	}
-	if r.allLabels[callLabel] == "" && len(r.allLabels) < bounds.Labels {
-		r.allLabels[callLabel] = r.schedule.Every.String()
+	if err := r.request.check(); err != nil {
+		return err
+	}
+	if r.Labels[run.CallLabel] == "" && len(r.Labels) < bounds.Labels {
+		r.Labels[run.CallLabel] = r.Schedule.Every.String()
 	}
 	return nil
 }
@@ -166,157 +165,15 @@ func (r *onceRequest) check(cmd *cobra.Command) error {
 // setZone sets the time zone in which days begin. It refuses a TZ that the system does not know:
 // Go uses UTC then, and days would begin at other times than on other machines.
 func (r *onceRequest) setZone(zone *time.Location, tz string) error {
-	r.schedule.Zone = zone
+	r.Schedule.Zone = zone
 	switch strings.TrimPrefix(tz, ":") {
 	case "", "UTC", "UTC0":
 		return nil
 	}
-	if r.schedule.Every <= time.Hour || zone.String() != "UTC" {
+	if r.Schedule.Every <= time.Hour || zone.String() != "UTC" {
 		return nil
 	}
 	return usage("TZ=%s: that time zone is not known here: a name like Europe/Rome is allowed", tz)
-}
-
-// job is a run of conch once: the lock and the record of a job, as package once wants them.
-type job struct {
-	lockClaim
-	ctx   context.Context
-	r     *onceRequest
-	since time.Time  // of the last grant, on the cell's clock
-	clock once.Clock // at the last Read
-}
-
-// run runs the command if its period needs that.
-func (j *job) run() error {
-	caller := once.Caller{
-		Cell: j, Schedule: j.r.schedule, Retry: j.r.retry, Extra: j.r.extra, Host: j.r.allLabels["host"], User: j.r.allLabels["user"], Now: j.a.Now,
-	}
-	err := caller.Call()
-	var skipped *once.Skipped
-	if errors.As(err, &skipped) {
-		run := skipped.Run
-		return exitWith(j.r.skipped, fmt.Errorf("%s: %w: on %s, at %s", report.Text(j.r.names[0]), err, report.Text(run.Host), j.a.printer(j.a.Err).Clock(run.Started)))
-	}
-	if errors.Is(err, once.ErrNone) {
-		return fmt.Errorf("%s: %w: conch once ls shows the names; the first run needs --every, as in conch once NAME --every 24h -- CMD", report.Text(j.r.names[0]), err)
-	}
-	return err
-}
-
-// TryLock implements once.Cell.
-func (j *job) TryLock() (once.Lock, uint64, error) {
-	j.r.try, j.r.bounded = true, false
-	l, err := j.acquireJob()
-	var refusal *sdk.Error
-	if errors.Is(err, sdk.ErrHeld) && errors.As(err, &refusal) {
-		return nil, uint64(refusal.Token), nil
-	}
-	return l, 0, err
-}
-
-// Lock implements once.Cell. It waits for a period at most: later calls wait, too. An extra run waits for as long as it takes.
-func (j *job) Lock() (once.Lock, error) {
-	j.r.try, j.r.bounded, j.r.wait = false, !j.r.extra, j.r.schedule.Every
-	return j.acquireJob()
-}
-
-func (j *job) acquireJob() (once.Lock, error) {
-	h, err := j.acquire(j.ctx)
-	if err != nil {
-		return nil, err
-	}
-	j.since = h.Since()
-	return &jobLock{job: j, held: h}, nil
-}
-
-// Read implements once.Cell.
-func (j *job) Read() ([]byte, error) {
-	ctx, cancel := context.WithTimeout(j.ctx, j.a.global.timeout)
-	defer cancel()
-	c, _ := j.now()
-	found, err := c.Range(ctx, sdk.One(once.Key(j.r.names[0])), sdk.WithClock())
-	j.clock = clockOf(found)
-	if j.clock.Now.IsZero() {
-		j.clock.Now = j.since // a released cell does not tell more
-	}
-	if err != nil || len(found.KVs) == 0 {
-		return nil, err
-	}
-	_, err = parseRecord(found.KVs[0])
-	return found.KVs[0].Value, err
-}
-
-// Clock implements once.Clocked.
-func (j *job) Clock() once.Clock { return j.clock }
-
-func clockOf(r sdk.RangeResult) once.Clock { return once.Clock{Now: r.Clock.Now, Moved: r.Clock.Moved} }
-
-func parseRecord(kv sdk.KeyValue) (once.Record, error) {
-	r, err := once.Parse(kv.Value)
-	if err != nil {
-		err = fmt.Errorf("key %s: %w; conch kv del removes it", quote(kv.Key), err)
-	}
-	return r, err
-}
-
-// Pause implements once.Cell.
-func (j *job) Pause(d time.Duration) error { return j.pause(d) }
-
-// jobLock is the lock while this process holds it.
-type jobLock struct {
-	*job
-	held held
-	ran  bool
-}
-
-func (l *jobLock) Token() uint64    { return uint64(l.held.Token()) }
-func (l *jobLock) Since() time.Time { return l.held.Since() }
-func (l *jobLock) Unlock()          { l.unlock(l.held) }
-
-// Write implements once.Lock. It tries for as long as the lock can be relied upon.
-func (l *jobLock) Write(record []byte) error {
-	ctx, cancel := context.WithTimeout(l.ctx, l.r.ttl)
-	defer cancel()
-	name := l.r.names[0]
-	_, s := l.now()
-	res, err := s.Txn(ctx, sdk.Txn{
-		If:   []sdk.Compare{sdk.LockHeld(name, l.held.Token())},
-		Then: []sdk.Op{sdk.PutOp(once.Key(name), record)},
-	})
-	if l.held.Err() != nil || err == nil && !res.Succeeded {
-		err = exitWith(exitLost, fmt.Errorf("%s: %w before the run was written down", report.Text(name), once.ErrLost))
-	}
-	if err != nil && l.ran {
-		l.a.say("%s has run, but its end was not written down: %s", l.r.cmd[0], l.a.explain(err))
-	}
-	return err
-}
-
-// Run implements once.Lock.
-func (l *jobLock) Run(run once.Run) once.Ending {
-	name, under := l.r.names[0], shift{place: l.place, h: l.held, delay: l.r.delay(), rivals: l.rivals}
-	err := under.run("CONCH_LOCK="+name, "CONCH_PERIOD="+run.Begin.In(l.a.Zone).Format(time.RFC3339))
-	l.ran = true
-	if err != nil && l.r.retry && !final(err) {
-		l.a.say("%s, run %d: %s; trying again within the period", report.Text(name), run.Attempt, l.a.explain(err))
-	}
-	return once.Ending{Exit: codeOf(err), Err: err, Lost: l.held.Err() != nil, Final: final(err)}
-}
-
-// callLabel marks the claims of conch once, with the length of the period.
-const callLabel = "once"
-
-// rivals reports whether others than calls for this job wait for the lock; next has the labels of the
-// first one. Calls wait for the end of the run, and gain nothing if it is interrupted.
-func (l *jobLock) rivals(ctx context.Context, next map[string]string) bool {
-	if next[callLabel] == "" {
-		return true
-	}
-	ctx, cancel := context.WithTimeout(ctx, l.a.global.timeout)
-	defer cancel()
-	c, _ := l.now()
-	info, err := c.ShowLock(ctx, l.r.names[0])
-	return err == nil && slices.ContainsFunc(info.Waiters, func(w sdk.Waiter) bool { return w.Labels[callLabel] == "" })
 }
 
 func onceStatus() *cobra.Command {
@@ -332,7 +189,7 @@ func onceStatus() *cobra.Command {
 				}
 				j := report.Job{Name: args[0]}
 				if len(found.KVs) > 0 {
-					j, err = jobOf(ctx, a, c, found.KVs[0], clockOf(found))
+					j, err = jobOf(ctx, a, c, found.KVs[0], run.ClockOf(found))
 				}
 				if err != nil {
 					return err
@@ -368,7 +225,7 @@ func jobPages(ctx context.Context, a *App, c cell, prefix string) iter.Seq2[[]re
 					continue
 				}
 				var j report.Job
-				if j, err = jobOf(ctx, a, c, kv, clockOf(page)); err != nil {
+				if j, err = jobOf(ctx, a, c, kv, run.ClockOf(page)); err != nil {
 					break
 				}
 				list = append(list, j)
@@ -386,7 +243,7 @@ func jobOf(ctx context.Context, a *App, c cell, kv sdk.KeyValue, clock once.Cloc
 	if j.Now.IsZero() {
 		j.Now = a.Now()
 	}
-	r, err := parseRecord(kv)
+	r, err := run.ParseRecord(kv)
 	if err != nil {
 		return j, err
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/cmd/conch/run"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
 )
@@ -59,7 +60,7 @@ func TestOnce(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "ran")
 			l := newFakeLock()
 			args := append(strings.Fields("once backup --every 24h "+tt.flags), "--", "sh", "-c", `echo "$CONCH_LOCK $CONCH_TOKEN $CONCH_PERIOD" > "$0"; exit 3`, file)
-			got := run(recorded(t, l, tt.run), args...)
+			got := execute(recorded(t, l, tt.run), args...)
 			ran, _ := os.ReadFile(file)
 			if got.code != tt.code || (len(ran) > 0) != tt.ran || !strings.Contains(got.err, tt.says) || tt.says == "" && got.err != "" {
 				t.Errorf("exit status %d, ran %q, said %q", got.code, ran, got.err)
@@ -79,8 +80,8 @@ func TestOnceLostBeforeTheStart(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "ran")
 	c := recorded(t, newFakeLock(), nightly(1, 0))
 	c.session.txn.Succeeded = false
-	got := run(c, "once", "backup", "--every", "24h", "--", "touch", file)
-	if _, err := os.Stat(file); !errors.Is(err, os.ErrNotExist) || got.code != exitLost || !strings.Contains(got.err, "the lock was lost") {
+	got := execute(c, "once", "backup", "--every", "24h", "--", "touch", file)
+	if _, err := os.Stat(file); !errors.Is(err, os.ErrNotExist) || got.code != run.ExitLost || !strings.Contains(got.err, "the lock was lost") {
 		t.Errorf("exit status %d, %s; the file: %v", got.code, got.err, err)
 	}
 }
@@ -92,7 +93,7 @@ func TestOnceInterruptedIsNotRepeated(t *testing.T) {
 	c := recorded(t, l, nightly(1, 0))
 	c.session.claim = func(context.Context, bool) (held, error) { claims++; return l, nil }
 	script := `trap "exit 20" INT; kill -INT "$0"; while :; do sleep 0.05; done`
-	got := run(c, "once", "backup", "--every", "1s", "--retry", "--", "sh", "-c", script, strconv.Itoa(os.Getpid()))
+	got := execute(c, "once", "backup", "--every", "1s", "--retry", "--", "sh", "-c", script, strconv.Itoa(os.Getpid()))
 	if got.code != 20 || claims != 1 {
 		t.Errorf("exit status %d after %d claims of the lock, %s; want that of the interrupted command, 20, after one", got.code, claims, got.err)
 	}
@@ -102,12 +103,12 @@ func TestOnceInterruptedIsNotRepeated(t *testing.T) {
 func TestOnceRun(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "ran")
 	c := recorded(t, newFakeLock(), nightly(0, 1))
-	got := run(c, "once", "run", "backup", "--", "sh", "-c", `echo "$CONCH_LOCK $CONCH_PERIOD" > "$0"`, file)
+	got := execute(c, "once", "run", "backup", "--", "sh", "-c", `echo "$CONCH_LOCK $CONCH_PERIOD" > "$0"`, file)
 	if ran, err := os.ReadFile(file); got.code != 0 || string(ran) != "backup 2026-03-14T00:00:00Z\n" {
 		t.Errorf("exit status %d, the command saw %q, %v, %s", got.code, ran, err, got.err)
 	}
 	c.keys.KVs = nil
-	got = run(c, "once", "run", "backup", "--", "true")
+	got = execute(c, "once", "run", "backup", "--", "true")
 	if got.code != exitFailed || !strings.Contains(got.err, "the job has not run yet: conch once ls shows the names") {
 		t.Errorf("without a run before: exit status %d, %s", got.code, got.err)
 	}
@@ -115,7 +116,7 @@ func TestOnceRun(t *testing.T) {
 
 func TestOnceSaysWhyItRepeats(t *testing.T) {
 	c := recorded(t, newFakeLock(), nightly(1, 0))
-	got := run(c, "once", "backup", "--every", "1s", "--retry", "--", "sh", "-c", "exit 3")
+	got := execute(c, "once", "backup", "--every", "1s", "--retry", "--", "sh", "-c", "exit 3")
 	if want := "backup, run 1: exit status 3; trying again within the period"; got.code != 3 || !strings.Contains(got.err, want) {
 		t.Errorf("exit status %d, %s; want %s", got.code, got.err, want)
 	}
@@ -147,18 +148,18 @@ func TestOnceStatus(t *testing.T) {
 	c := recorded(t, newFakeLock(), nightly(4, 0), failed, nightly(1, -1), nightly(0, -1))
 	c.check.Current = true
 	var script strings.Builder
-	script.WriteString(run(c, "once", "status", "backup").out)
-	script.WriteString(run(c, "once", "status", "backup", "-o", "json").out)
-	script.WriteString(run(c, "once", "ls").out)
-	script.WriteString(run(c, "once", "ls", "-o", "json").out)
+	script.WriteString(execute(c, "once", "status", "backup").out)
+	script.WriteString(execute(c, "once", "status", "backup", "-o", "json").out)
+	script.WriteString(execute(c, "once", "ls").out)
+	script.WriteString(execute(c, "once", "ls", "-o", "json").out)
 	c = recorded(t, newFakeLock(), nightly(4, 0))
-	script.WriteString(run(c, "once", "status", "backup").out)
+	script.WriteString(execute(c, "once", "status", "backup").out)
 	c = recorded(t, newFakeLock())
-	script.WriteString(run(c, "once", "status", "backup").out)
+	script.WriteString(execute(c, "once", "status", "backup").out)
 	golden(t, "once.txt", script.String())
 	c.keys.KVs[0].Value = []byte("nonsense")
 	for _, line := range []string{"once status backup", "once backup --every 24h -- true"} {
-		if got := run(c, strings.Fields(line)...); got.code != exitFailed || !strings.Contains(got.err, `key "once/backup": it is not a record of runs`) {
+		if got := execute(c, strings.Fields(line)...); got.code != exitFailed || !strings.Contains(got.err, `key "once/backup": it is not a record of runs`) {
 			t.Errorf("%s, with nonsense in the key: exit status %d, %s", line, got.code, got.err)
 		}
 	}
@@ -178,7 +179,7 @@ func TestOnceJobNamedLikeACommand(t *testing.T) {
 	for _, name := range names {
 		for _, line := range []string{"once " + name + " --every 24h", "once --every=24h " + name, "--timeout 9s once --every 24h " + name + " --quiet"} {
 			file := filepath.Join(t.TempDir(), "ran")
-			got := run(recorded(t, newFakeLock(), nightly(1, 0)), append(strings.Fields(line), "--", "sh", "-c", `echo "$CONCH_LOCK" > "$0"`, file)...)
+			got := execute(recorded(t, newFakeLock(), nightly(1, 0)), append(strings.Fields(line), "--", "sh", "-c", `echo "$CONCH_LOCK" > "$0"`, file)...)
 			if ran, _ := os.ReadFile(file); got.code != 0 || string(ran) != name+"\n" {
 				t.Errorf("conch %s: exit status %d, ran as %q: %s", line, got.code, ran, got.err)
 			}
@@ -189,7 +190,7 @@ func TestOnceJobNamedLikeACommand(t *testing.T) {
 // A line of the crontab with run put into it is told what to leave out.
 func TestOnceRunWithASchedule(t *testing.T) {
 	for _, line := range []string{"once run backup --every 24h --at 02:30 -- true", "once run --every=24h backup -- true"} {
-		if got := run(nil, strings.Fields(line)...); got.code != exitUsage || !strings.Contains(got.err, "conch once run takes the periods from the job's last run: leave out --every") {
+		if got := execute(nil, strings.Fields(line)...); got.code != exitUsage || !strings.Contains(got.err, "conch once run takes the periods from the job's last run: leave out --every") {
 			t.Errorf("%s: exit status %d, %s", line, got.code, got.err)
 		}
 	}
@@ -201,7 +202,7 @@ func TestOnceForeignKey(t *testing.T) {
 		for line, want := range map[string]int{"once ls": 0, "once backup --every 1h -- true": 1, "once run backup -- true": 1, "once status backup": 1} {
 			c := recorded(t, newFakeLock())
 			c.keys.KVs[0].Value = []byte(value)
-			if got := run(c, strings.Fields(line)...); got.code != want || strings.Contains(got.out, "backup") || want == 1 && !strings.Contains(got.err, "not a record of runs") {
+			if got := execute(c, strings.Fields(line)...); got.code != want || strings.Contains(got.out, "backup") || want == 1 && !strings.Contains(got.err, "not a record of runs") {
 				t.Errorf("%s with %s: exit status %d, %s%s", line, value, got.code, got.out, got.err)
 			}
 		}

@@ -28,10 +28,10 @@ func TestStatusCheck(t *testing.T) {
 		"no node that answers": {&fakeCell{err: sdk.ErrUnreachable}, 69, 69, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := run(x.cell, "status", "--check"); got.code != x.check || !strings.Contains(got.err, x.says) {
+			if got := execute(x.cell, "status", "--check"); got.code != x.check || !strings.Contains(got.err, x.says) {
 				t.Errorf("with --check: exit status %d, %s", got.code, got.err)
 			}
-			if got := run(x.cell, "status"); got.code != x.plain {
+			if got := execute(x.cell, "status"); got.code != x.plain {
 				t.Errorf("without: exit status %d, %s", got.code, got.err)
 			}
 		})

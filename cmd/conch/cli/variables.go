@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/conch-lock/conch/cmd/conch/config"
+	"github.com/conch-lock/conch/cmd/conch/run"
 )
 
 // variablePrefix begins the name of each environment variable of conch.
@@ -120,7 +121,7 @@ const leastMistaken = 6
 // warnOfVariables names the variables that no command reads, but that are spelled nearly like
 // one that some command does.
 func (a *App) warnOfVariables(root *cobra.Command) {
-	known := slices.Concat(tenureVariables(), eventVariables(), []string{tlsKeyVariable, outerVariable, underVariable})
+	known := slices.Concat(run.Variables(), eventVariables(), []string{tlsKeyVariable, run.OuterVariable, run.UnderVariable})
 	visitFlags(root, func(f *pflag.Flag) { known = append(known, envOf(f)) })
 	for _, kv := range a.Environ() {
 		name, _, _ := strings.Cut(kv, "=")

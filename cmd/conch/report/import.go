@@ -35,3 +35,34 @@ func (p *Printer) Imported(i Import) error {
 	}
 	return nil
 }
+
+// NodeImport is what a copy of a ZooKeeper's nodes has done.
+type NodeImport struct {
+	Nodes     uint64   `json:"nodes"` // that were written, also more than once
+	Bytes     uint64   `json:"bytes"`
+	Ephemeral uint64   `json:"ephemeral"` // nodes that are left out
+	Deleted   uint64   `json:"deleted"`   // nodes that the ZooKeeper does not have
+	Unfit     []string `json:"unfit,omitempty"`
+	// ForeignACL are nodes with an ACL of a scheme that no client can match here.
+	ForeignACL []string `json:"foreign_acl,omitempty"`
+}
+
+// NodesImported shows the result of a copy. Nodes that did not fit make it an error.
+func (p *Printer) NodesImported(i NodeImport) (err error) {
+	if p.JSON {
+		err = p.Object(i)
+	} else {
+		text := fmt.Sprintf("%d nodes of %s", i.Nodes, Bytes(i.Bytes))
+		if i.Deleted > 0 {
+			text += fmt.Sprintf("; %d deleted, as they are there", i.Deleted)
+		}
+		if i.Ephemeral > 0 {
+			text += fmt.Sprintf("; without %d ephemeral ones", i.Ephemeral)
+		}
+		err = p.Line("%s", text)
+	}
+	if n := len(i.Unfit); n > 0 && err == nil {
+		return fmt.Errorf("%d nodes do not fit, since paths have up to 4,000 bytes and data 1 MiB; the first is %s", n, Text(i.Unfit[0]))
+	}
+	return err
+}

@@ -267,3 +267,58 @@ func utc(t *time.Time) *time.Time {
 	u := t.UTC()
 	return &u
 }
+
+// KeyLock is a lock or election that clients of etcd make of keys.
+type KeyLock struct {
+	Name     string        `json:"name"`
+	Session  sdk.SessionID `json:"session"`  // that holds it, or leads
+	Revision uint64        `json:"revision"` // in which its key was created
+	Value    string        `json:"value,omitempty"`
+	Waiting  uint64        `json:"waiting"`
+}
+
+// KeyLocks lists such locks, one a row.
+func (p *Printer) KeyLocks(list []KeyLock) error {
+	return items(p, "locks", list, []string{"NAME", "SESSION", "SINCE REVISION", "VALUE", "WAITING"}, func(l KeyLock) []string {
+		return []string{Text(l.Name), l.Session.String(), strconv.FormatUint(l.Revision, 10), clip(Text(l.Value), labelColumn), number(l.Waiting)}
+	})
+}
+
+// TopLocks are the locks that an operator looks at first.
+type TopLocks struct {
+	Longest   []sdk.LockInfo `json:"longest"`   // held longest
+	Contended []sdk.LockInfo `json:"contended"` // with the most waiters
+}
+
+// TopLocks shows both lists.
+func (p *Printer) TopLocks(t TopLocks) error {
+	if p.JSON {
+		return p.Object(TopLocks{utcLocks(t.Longest), utcLocks(t.Contended)})
+	}
+	if len(t.Longest)+len(t.Contended) == 0 {
+		return p.Line("no locks")
+	}
+	out := p.page()
+	for _, part := range []struct {
+		title string
+		locks []sdk.LockInfo
+	}{{"held longest", t.Longest}, {"most contended", t.Contended}} {
+		if len(part.locks) == 0 {
+			continue
+		}
+		var rows [][]string
+		for _, l := range part.locks {
+			rows = append(rows, p.lockRow(l))
+		}
+		out.section(part.title, lockHeadings, rows)
+	}
+	return out.write()
+}
+
+func utcLocks(list []sdk.LockInfo) []sdk.LockInfo {
+	out := make([]sdk.LockInfo, 0, len(list))
+	for _, l := range list {
+		out = append(out, utcLock(l))
+	}
+	return out
+}

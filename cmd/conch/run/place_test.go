@@ -1,7 +1,8 @@
-package cli
+package run
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -22,22 +23,26 @@ func (w waiting) String() string {
 	return fmt.Sprintf("exit status %d after %v: %v\n%s", codeOf(w.err), w.took, w.err, strings.Join(w.lines, "\n"))
 }
 
+const exitNotAcquired = 75
+
+type lockRequest struct {
+	Request
+	Claim
+}
+
 // wait runs it with the request that change makes of the usual one.
-func wait(t *testing.T, c cell, change func(a *App, r *lockRequest)) (w waiting) {
+func wait(t *testing.T, c Cell, change func(a *Program, r *lockRequest)) (w waiting) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		a, _, _ := runner(c, nil, nil)
-		a.global = globals{endpoints: []string{defaultEndpoint}, timeout: 5 * time.Second, output: "text", cell: "default"}
-		a.Err = writerFunc(func(p []byte) (int, error) {
-			w.lines = append(w.lines, fmt.Sprintf("%v %s", time.Since(began).Round(time.Second), strings.TrimSpace(string(p))))
-			return len(p), nil
+		a := program(c, nil, func(line string) {
+			w.lines = append(w.lines, fmt.Sprintf("%v %s", time.Since(began).Round(time.Second), line))
 		})
-		r := &lockRequest{names: []string{"x"}, request: request{task: task{what: "lock x", ttl: 10 * time.Second}, conflict: exitNotAcquired}}
+		r := &lockRequest{Request{What: "lock x", TTL: 10 * time.Second, Conflict: exitNotAcquired}, Claim{Names: []string{"x"}}}
 		change(a, r)
-		r.bounded = r.wait > 0
-		p := &place{a: a, r: &r.request}
-		_, w.err = (&lockClaim{p, r}).acquire(t.Context())
+		r.Bounded = r.Wait > 0
+		p := &place{a: a, r: &r.Request}
+		_, w.err = (&lockClaim{p, &r.Claim}).acquire(t.Context())
 		w.took = time.Since(began)
 		p.leave()
 	})
@@ -50,7 +55,7 @@ func wait(t *testing.T, c cell, change func(a *App, r *lockRequest)) (w waiting)
 func outage(length time.Duration) *fakeCell {
 	c := &fakeCell{}
 	open := 0
-	c.open = func(ctx context.Context) (session, error) {
+	c.open = func(ctx context.Context) (Session, error) {
 		open++
 		if open > 1 {
 			select {
@@ -58,13 +63,13 @@ func outage(length time.Duration) *fakeCell {
 			case <-ctx.Done():
 				return nil, ctx.Err()
 			}
-			return &fakeSession{claim: func(context.Context, bool) (held, error) {
+			return &fakeSession{claim: func(context.Context, bool) (Held, error) {
 				time.Sleep(time.Minute)
 				return newFakeLock(), nil
 			}}, nil
 		}
 		s := &fakeSession{}
-		s.claim = func(ctx context.Context, _ bool) (held, error) {
+		s.claim = func(ctx context.Context, _ bool) (Held, error) {
 			select {
 			case <-time.After(69 * time.Second):
 				s.end(sdk.ErrSessionExpired)
@@ -80,7 +85,7 @@ func outage(length time.Duration) *fakeCell {
 
 // Who stands in line goes on waiting through an outage, for as long as --wait says.
 func TestWaitThroughAnOutage(t *testing.T) {
-	w := wait(t, outage(time.Hour), func(*App, *lockRequest) {})
+	w := wait(t, outage(time.Hour), func(*Program, *lockRequest) {})
 	if w.err != nil || w.took < time.Hour+2*time.Minute || w.took > time.Hour+3*time.Minute {
 		t.Errorf("without --wait: %v", w)
 	}
@@ -89,17 +94,17 @@ func TestWaitThroughAnOutage(t *testing.T) {
 	}
 	c := outage(time.Hour)
 	c.locks = []sdk.LockInfo{{Name: "x", Holders: []sdk.Holder{{Session: 5}}, Waiters: []sdk.Waiter{{Session: 17, Position: 4}}}}
-	w = wait(t, c, func(*App, *lockRequest) {})
+	w = wait(t, c, func(*Program, *lockRequest) {})
 	if last := w.lines[len(w.lines)-1]; last != "1h1m5s conch: waiting, 4th in line: x is held by session 5" {
 		t.Errorf("the new place in line is not told: %v", w)
 	}
 	for _, most := range []time.Duration{10 * time.Second, 10 * time.Minute} {
-		w := wait(t, outage(time.Hour), func(_ *App, r *lockRequest) { r.wait = most })
+		w := wait(t, outage(time.Hour), func(_ *Program, r *lockRequest) { r.Wait = most })
 		if codeOf(w.err) != exitNotAcquired || w.took < most || w.took > most+2*waitSlack || !strings.Contains(w.err.Error(), "ran out") {
 			t.Errorf("with --wait %v: %v", most, w)
 		}
 	}
-	w = wait(t, outage(time.Minute), func(_ *App, r *lockRequest) { r.wait = 10 * time.Minute })
+	w = wait(t, outage(time.Minute), func(_ *Program, r *lockRequest) { r.Wait = 10 * time.Minute })
 	if w.err != nil {
 		t.Errorf("an outage that is shorter than --wait: %v", w)
 	}
@@ -108,11 +113,11 @@ func TestWaitThroughAnOutage(t *testing.T) {
 // A new place in line is for what is left of the wait.
 func TestWhatIsLeftToWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, _, _ := runner(&fakeCell{session: &fakeSession{}}, nil, nil)
-		a.global.timeout = time.Second
-		p := &place{a: a, r: &request{wait: time.Minute, bounded: true}}
+		a := program(&fakeCell{session: &fakeSession{}}, nil, func(string) {})
+		a.Timeout = time.Second
+		p := &place{a: a, r: &Request{Wait: time.Minute, Bounded: true}}
 		var waits []time.Duration
-		_, err := take(t.Context(), p, func(_ context.Context, _ session, wait time.Duration) (int, error) {
+		_, err := take(t.Context(), p, func(_ context.Context, _ Session, wait time.Duration) (int, error) {
 			waits = append(waits, wait)
 			time.Sleep(25 * time.Second)
 			return 0, sdk.ErrSessionExpired
@@ -125,12 +130,12 @@ func TestWhatIsLeftToWait(t *testing.T) {
 
 // The first contact must come within --timeout, whatever --wait says.
 func TestFirstContact(t *testing.T) {
-	c := &fakeCell{open: func(ctx context.Context) (session, error) {
+	c := &fakeCell{open: func(ctx context.Context) (Session, error) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}}
 	for _, most := range []time.Duration{0, time.Hour} {
-		if w := wait(t, c, func(_ *App, r *lockRequest) { r.wait = most }); codeOf(w.err) != exitNoCluster || w.took != 5*time.Second {
+		if w := wait(t, c, func(_ *Program, r *lockRequest) { r.Wait = most }); !errors.Is(w.err, context.DeadlineExceeded) || w.took != 5*time.Second {
 			t.Errorf("with --wait %v: %v", most, w)
 		}
 	}
@@ -144,17 +149,17 @@ func TestSilenceGrows(t *testing.T) {
 				Name: "x", Holders: []sdk.Holder{{Session: 5, Token: 8, Since: noon.Add(-time.Minute)}},
 				Waiters: []sdk.Waiter{{Session: 17, Position: 1}},
 			}},
-			session: &fakeSession{claim: func(context.Context, bool) (held, error) {
+			session: &fakeSession{claim: func(context.Context, bool) (Held, error) {
 				time.Sleep(24 * time.Hour)
 				return newFakeLock(), nil
 			}},
 		}
-		w := wait(t, c, func(a *App, _ *lockRequest) { a.ErrTerminal = terminal })
+		w := wait(t, c, func(a *Program, _ *lockRequest) { a.Terminal = terminal })
 		first := map[bool]string{false: "5s", true: "1s"}[terminal] + " conch: waiting, 1st in line: x is held by session 5 since 11:59:00, token 8"
 		if w.err != nil || len(w.lines) < 5 || len(w.lines) > 12 || w.lines[0] != first || !strings.HasPrefix(w.lines[1], "10m") {
 			t.Errorf("at a terminal %t: %v", terminal, w)
 		}
-		if w := wait(t, c, func(a *App, _ *lockRequest) { a.quiet = true }); len(w.lines) > 0 {
+		if w := wait(t, c, func(a *Program, _ *lockRequest) { a.Quiet = true }); len(w.lines) > 0 {
 			t.Errorf("with --quiet: %v", w)
 		}
 	}
@@ -173,31 +178,31 @@ func TestObstacles(t *testing.T) {
 		locks  []sdk.LockInfo
 		err    error
 		env    map[string]string
-		change func(a *App, r *lockRequest)
+		change func(a *Program, r *lockRequest)
 		says   string
 	}{
 		{"a delay", []sdk.LockInfo{{Name: "x", DelayedUntil: &later, Waiters: me}}, nil, nil, nil,
 			"waiting, 2nd in line: x stays closed after its last holder, and is granted again in 25s"},
 		{"another one of several locks", []sdk.LockInfo{{Name: "x", Waiters: me}, {Name: "y", Holders: holder, Waiters: me}}, nil, nil,
-			func(_ *App, r *lockRequest) { r.names = []string{"x", "y"} }, "waiting, 2nd in line: y is held by session 5, token 8"},
+			func(_ *Program, r *lockRequest) { r.Names = []string{"x", "y"} }, "waiting, 2nd in line: y is held by session 5, token 8"},
 		{"the cluster", []sdk.LockInfo{{Name: "x"}}, sdk.ErrNoLeader, nil, nil, "lock x: waiting for the cluster: it does not answer"},
 		{"an outer command", []sdk.LockInfo{{Name: "x", Holders: holder, Waiters: me}}, nil, outer, nil, itself},
 		{"an outer command, with --quiet", []sdk.LockInfo{{Name: "x", Holders: holder, Waiters: me}}, nil, outer,
-			func(a *App, _ *lockRequest) { a.quiet = true }, itself},
+			func(a *Program, _ *lockRequest) { a.Quiet = true }, itself},
 		{"the outermost command", []sdk.LockInfo{{Name: "x", Holders: append([]sdk.Holder{{Session: 9}}, holder...), Waiters: me}}, nil, outermost, nil, itself},
 		{"all permits of an outer command", []sdk.LockInfo{{Name: "x", Capacity: 3, Holders: []sdk.Holder{{Session: 5, Token: 8, Permits: 2}}, Waiters: me}}, nil, outer,
-			func(_ *App, r *lockRequest) { r.permits, r.capacity = 2, 3 }, itself},
+			func(_ *Program, r *lockRequest) { r.Permits, r.Capacity = 2, 3 }, itself},
 		{"a long line", []sdk.LockInfo{{Name: "x", Holders: holder, Waiters: []sdk.Waiter{{Session: 9, Position: 1}}, WaiterCount: 5000}}, nil, nil, nil,
 			"waiting in a long line: x is held by session 5, token 8"},
 		{"permits of others", []sdk.LockInfo{{Name: "x", Capacity: 3, Holders: []sdk.Holder{{Session: 5, Token: 8, Permits: 1}, {Session: 9, Permits: 2}}, Waiters: me}}, nil, outer,
-			func(_ *App, r *lockRequest) { r.permits, r.capacity = 2, 3 }, "waiting, 2nd in line: x is held by session 5, token 8"},
+			func(_ *Program, r *lockRequest) { r.Permits, r.Capacity = 2, 3 }, "waiting, 2nd in line: x is held by session 5, token 8"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			c := &fakeCell{locks: tt.locks, err: tt.err, session: &fakeSession{claim: func(context.Context, bool) (held, error) {
+			c := &fakeCell{locks: tt.locks, err: tt.err, session: &fakeSession{claim: func(context.Context, bool) (Held, error) {
 				time.Sleep(6 * time.Second)
 				return newFakeLock(), nil
 			}}}
-			w := wait(t, c, func(a *App, r *lockRequest) {
+			w := wait(t, c, func(a *Program, r *lockRequest) {
 				a.Getenv = func(name string) (string, bool) { v, ok := tt.env[name]; return v, ok }
 				if tt.change != nil {
 					tt.change(a, r)
@@ -213,14 +218,14 @@ func TestObstacles(t *testing.T) {
 // The silence before the first message counts from when the claim is in line.
 func TestSlowWayToTheCluster(t *testing.T) {
 	c := &fakeCell{locks: []sdk.LockInfo{{Name: "x", Holders: []sdk.Holder{{Session: 5}}, Waiters: []sdk.Waiter{{Session: 17, Position: 1}}}}}
-	c.open = func(context.Context) (session, error) {
+	c.open = func(context.Context) (Session, error) {
 		time.Sleep(8 * time.Second)
-		return &fakeSession{claim: func(context.Context, bool) (held, error) {
+		return &fakeSession{claim: func(context.Context, bool) (Held, error) {
 			time.Sleep(time.Minute)
 			return newFakeLock(), nil
 		}}, nil
 	}
-	w := wait(t, c, func(a *App, _ *lockRequest) { a.global.timeout = 10 * time.Second })
+	w := wait(t, c, func(a *Program, _ *lockRequest) { a.Timeout = 10 * time.Second })
 	if len(w.lines) != 1 || w.lines[0] != "13s conch: waiting, 1st in line: x is held by session 5" {
 		t.Errorf("%v", w)
 	}
@@ -242,29 +247,12 @@ func TestCandidateLearnsOfTheLeader(t *testing.T) {
 			"waiting for itself: x is led by session 5, token 8: this command runs under that leadership"},
 	} {
 		tt.election.Name = "x"
-		a, _, errs := runner(&fakeCell{elections: []sdk.ElectionInfo{tt.election}}, nil, tt.env)
-		a.global = globals{output: "text", timeout: time.Second}
-		r := &electRequest{name: "x"}
-		p := &place{a: a, r: &r.request, c: &fakeCell{elections: []sdk.ElectionInfo{tt.election}}, s: &fakeSession{}}
-		said := p.tell(t.Context(), (&candidacy{p, r}).obstacle)
-		if !said || errs.String() != "conch: "+tt.says+"\n" {
+		var errs string
+		a := program(nil, tt.env, func(line string) { errs += line + "\n" })
+		p := &place{a: a, r: &Request{}, c: &fakeCell{elections: []sdk.ElectionInfo{tt.election}}, s: &fakeSession{}}
+		said := p.tell(t.Context(), (&candidacy{p, &Candidacy{Name: "x"}}).obstacle)
+		if !said || errs != "conch: "+tt.says+"\n" {
 			t.Errorf("%t, %s, want %s", said, errs, tt.says)
-		}
-	}
-}
-
-// --try finds the lock of an outer command taken each time: also with --quiet that
-// is said.
-func TestTryUnderItself(t *testing.T) {
-	refusal := &sdk.Error{Op: "lock", Name: "x", Code: sdk.CodeHeld, Definite: true, Holder: 5, Token: 8}
-	for _, command := range []string{"lock", "elect"} {
-		c := &fakeCell{session: &fakeSession{
-			claim: func(context.Context, bool) (held, error) { return nil, refusal },
-			stand: func(context.Context) (leading, error) { return nil, refusal },
-		}}
-		a, _, errs := runner(c, nil, map[string]string{"CONCH_SESSION": "5"})
-		if code := a.Run([]string{command, "x", "--try", "-E", "0", "--quiet", "--", "true"}); code != 0 || errs.String() != "conch: x is held by session 5, token 8: this command runs under it\n" {
-			t.Errorf("%s: exit status %d, %s", command, code, errs)
 		}
 	}
 }

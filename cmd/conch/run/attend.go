@@ -1,4 +1,4 @@
-package cli
+package run
 
 import (
 	"context"
@@ -10,75 +10,90 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
-
-	"github.com/spf13/pflag"
 
 	"github.com/conch-lock/conch/cmd/conch/child"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/sdk"
 )
 
-// attendance is what conch looks after while a command runs: whether others wait for what it
-// runs under, and whether it still makes progress.
-type attendance struct {
-	contention contentionSignal
-	watchFile  string
-	stale      time.Duration
-}
-
-const defaultStale = 5 * time.Minute
-
-// flags adds those of attendance. held names what the command runs under.
-func (t *attendance) flags(f *pflag.FlagSet, held string) {
-	f.Var(&t.contention, "on-contention", "send CMD this `SIGNAL` once others wait for the "+held+", such as USR1 or TERM")
-	f.StringVar(&t.watchFile, "watch-file", "", "lose the "+held+" when `FILE` has not changed for --stale: CMD hangs")
-	f.DurationVar(&t.stale, "stale", defaultStale, "how long the file of --watch-file may stay as it is")
-}
-
-// check refuses what can be seen to be wrong without a cluster.
-func (t *attendance) check(cmd []string) error {
-	switch {
-	case len(cmd) == 0 && t.contention.Signal != 0:
-		return usage("--on-contention %v: it is for a command, and there is none", &t.contention)
-	case len(cmd) == 0 && t.watchFile != "":
-		return usage("--watch-file %s: it is for a command, and there is none", quote(t.watchFile))
-	case t.watchFile == "" && t.stale != defaultStale:
-		return usage("--stale %v: it goes with --watch-file", t.stale)
-	case t.stale <= 0:
-		return usage("--stale %v: more than 0 is allowed", t.stale)
+// attend looks after the command until stop. The hints are signals for it.
+func (s *shift) attend() (hints <-chan syscall.Signal, stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var all sync.WaitGroup
+	c := make(chan syscall.Signal, 1)
+	if s.r.Contention.Signal != 0 {
+		all.Go(func() { s.awaitContention(ctx, c) })
 	}
-	return nil
+	if s.r.WatchFile != "" {
+		all.Go(func() { watchFile(ctx, s.r.WatchFile, s.r.Stale, s.h.Session().Progress) })
+		all.Go(func() { s.warnOfAbsence(ctx) })
+	}
+	return c, func() {
+		cancel()
+		all.Wait()
+	}
 }
+
+// awaitContention sends the signal of --on-contention once, when others wait.
+func (s *shift) awaitContention(ctx context.Context, c chan<- syscall.Signal) {
+	for {
+		select {
+		case <-s.h.Contended():
+		case <-ctx.Done():
+			return
+		}
+		queue, err := s.h.Contention()
+		if err != nil {
+			if s.h.Err() == nil {
+				s.a.say("%s: --on-contention has no effect: %s", s.r.What, s.a.Messages.Explain(err))
+			}
+			return
+		}
+		if queue.Waiters > 0 && (s.rivals == nil || s.rivals(ctx, queue.First)) {
+			c <- s.r.Contention.Signal
+			return
+		}
+		select {
+		case <-time.After(rivalsEvery):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// rivalsEvery is the time between two looks at a queue without rivals.
+const rivalsEvery = time.Second
 
 // sessionOptions have the session end when the file does not change.
-func (t *attendance) sessionOptions() []sdk.SessionOption {
-	if t.watchFile == "" {
+func (t *Request) sessionOptions() []sdk.SessionOption {
+	if t.WatchFile == "" {
 		return nil
 	}
-	return []sdk.SessionOption{sdk.WithStall(t.stale)}
+	return []sdk.SessionOption{sdk.WithStall(t.Stale)}
 }
 
 // stalled words the end of a session that made no progress; empty: it ended otherwise.
-func (t *attendance) stalled(why error) string {
+func (t *Request) stalled(why error) string {
 	if !errors.Is(why, sdk.ErrStalled) {
 		return ""
 	}
 	if absent := t.absent(); absent != "" {
-		return fmt.Sprintf("%s, and should change every %v", absent, t.stale)
+		return fmt.Sprintf("%s, and should change every %v", absent, t.Stale)
 	}
-	return fmt.Sprintf("%s has not changed for %v", report.Text(t.watchFile), t.stale)
+	return fmt.Sprintf("%s has not changed for %v", report.Text(t.WatchFile), t.Stale)
 }
 
 // absent says why the file of --watch-file cannot be seen, and where it was looked for; empty: it is
 // there.
-func (t *attendance) absent() string {
-	_, err := os.Stat(t.watchFile)
+func (t *Request) absent() string {
+	_, err := os.Stat(t.WatchFile)
 	if err == nil {
 		return ""
 	}
-	path := t.watchFile
+	path := t.WatchFile
 	if whole, err := filepath.Abs(path); err == nil {
 		path = whole
 	}
@@ -98,14 +113,14 @@ const mostPatience = 5 * time.Second
 
 // warnOfAbsence says once that there is no file to watch, while there is time to mend that.
 func (s *shift) warnOfAbsence(ctx context.Context) {
-	t := &s.r.attendance
+	t := s.r
 	select {
-	case <-time.After(min(t.stale/4, mostPatience)):
+	case <-time.After(min(t.Stale/4, mostPatience)):
 	case <-ctx.Done():
 		return
 	}
 	if absent := t.absent(); absent != "" {
-		s.a.say("--watch-file: %s; %s is lost after %v without a change", absent, s.r.what, t.stale)
+		s.a.say("--watch-file: %s; %s is lost after %v without a change", absent, s.r.What, t.Stale)
 	}
 }
 
@@ -137,11 +152,11 @@ func watchFile(ctx context.Context, path string, stale time.Duration, changed fu
 	}
 }
 
-// contentionSignal is the value of --on-contention.
-type contentionSignal struct{ syscall.Signal }
+// ContentionSignal is the value of --on-contention.
+type ContentionSignal struct{ syscall.Signal }
 
 // Set takes a name with or without SIG.
-func (s *contentionSignal) Set(text string) error {
+func (s *ContentionSignal) Set(text string) error {
 	signal, ok := child.Signals[strings.TrimPrefix(strings.ToUpper(text), "SIG")]
 	if !ok {
 		return fmt.Errorf("%s are allowed", strings.Join(slices.Sorted(maps.Keys(child.Signals)), ", "))
@@ -151,7 +166,7 @@ func (s *contentionSignal) Set(text string) error {
 }
 
 // String is the name of the signal, nothing without one.
-func (s *contentionSignal) String() string {
+func (s *ContentionSignal) String() string {
 	for name, signal := range child.Signals {
 		if signal == s.Signal {
 			return name
@@ -161,4 +176,4 @@ func (s *contentionSignal) String() string {
 }
 
 // Type names the kind of value in the help.
-func (s *contentionSignal) Type() string { return "signal" }
+func (s *ContentionSignal) Type() string { return "signal" }

@@ -1,9 +1,11 @@
-package cli
+package run
 
 import (
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -11,25 +13,46 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
+// OuterVariable names the sessions of the conch commands that one runs under, but
+// for the innermost, which is in CONCH_SESSION.
+const OuterVariable = "CONCH_OUTER_SESSIONS"
+
+// outerSessions are those of the conch lock and conch elect commands that this process runs
+// under. Their locks stay held while this process runs.
+func (a *Program) outerSessions() []string {
+	outer, _ := a.Getenv(OuterVariable)
+	session, _ := a.Getenv("CONCH_SESSION")
+	return strings.Fields(outer + " " + session)
+}
+
+// markOuter marks a refusal if an outer conch command is the holder.
+func (p *place) markOuter(err error) error {
+	var refusal *sdk.Error
+	if errors.As(err, &refusal) && refusal.Holder != 0 && slices.Contains(p.a.outerSessions(), refusal.Holder.String()) {
+		return OuterHolder{err}
+	}
+	return err
+}
+
 // A conch command under another one names the outer grants in its claim, so that the cell refuses a wait that can never end. It
 // does so only if the outer command is seen to wait for it: one in the background gets its lock when the outer one has ended.
 
-// underVariable has the process id of the conch command that a command runs under, a checksum of the way to its cell, and the
+// UnderVariable has the process id of the conch command that a command runs under, a checksum of the way to its cell, and the
 // tokens of the grants that stay held until the command has ended.
-const underVariable = "CONCH_UNDER"
+const UnderVariable = "CONCH_UNDER"
 
 // secondLook is after how long a claim that was refused as a deadlock looks again whether the outer command waits for it. That
 // command may just have been ending.
 const secondLook = 200 * time.Millisecond
 
 // cellMark tells cells apart, whose tokens have nothing to do with each other.
-func (a *App) cellMark() string {
-	return fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(a.global.cell+" "+a.endpointsVariable())))
+func (a *Program) cellMark() string {
+	return fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(a.Cell+" "+a.Endpoints)))
 }
 
 // outerGrants are the tokens of the grants that stay held until this process has ended.
-func (a *App) outerGrants() (tokens []sdk.Token) {
-	value, _ := a.Getenv(underVariable)
+func (a *Program) outerGrants() (tokens []sdk.Token) {
+	value, _ := a.Getenv(UnderVariable)
 	words := strings.Fields(value)
 	if len(words) < 3 || words[1] != a.cellMark() {
 		return nil
@@ -47,9 +70,9 @@ func (a *App) outerGrants() (tokens []sdk.Token) {
 	return tokens
 }
 
-// underEnv is underVariable for a command that runs under the grant with a token.
-func (a *App) underEnv(own sdk.Token) string {
-	env := fmt.Sprintf("%s=%d %s", underVariable, os.Getpid(), a.cellMark())
+// underEnv is UnderVariable for a command that runs under the grant with a token.
+func (a *Program) underEnv(own sdk.Token) string {
+	env := fmt.Sprintf("%s=%d %s", UnderVariable, os.Getpid(), a.cellMark())
 	for _, t := range append(a.outerGrants(), own) {
 		env += " " + t.String()
 	}

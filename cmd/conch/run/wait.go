@@ -1,13 +1,15 @@
-package cli
+package run
 
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/sdk"
 )
 
 // How long conch waits without a word. After the first message each silence is as
@@ -18,24 +20,10 @@ const (
 	leastSilence    = 10 * time.Minute
 )
 
-// interrupted is the end of a wait by a signal.
-type interrupted struct {
-	sig  syscall.Signal
-	what string
-}
-
-// isInterrupt says whether a wait was ended by a signal.
-func isInterrupt(err error) bool {
-	var e *interrupted
-	return errors.As(err, &e)
-}
-
-func (e *interrupted) Error() string { return fmt.Sprintf("%s: stopped waiting: %v", e.what, e.sig) }
-
 // waitFor takes a place in line for what claim claims and waits for it, or for a signal that
 // ends the wait, and now and then says what find finds in the way. A claim that is granted
 // together with a signal is given to giveBack.
-func waitFor[T any](ctx context.Context, p *place, claim func(ctx context.Context, s session, wait time.Duration) (T, error), find finder, giveBack func(T)) (T, error) {
+func waitFor[T any](ctx context.Context, p *place, claim func(ctx context.Context, s Session, wait time.Duration) (T, error), find finder, giveBack func(T)) (T, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var telling sync.WaitGroup
 	defer func() {
@@ -100,7 +88,7 @@ func (p *place) pause(d time.Duration) error {
 
 func (p *place) interrupted(sig os.Signal) error {
 	s := sig.(syscall.Signal)
-	return diedOf(s, &interrupted{s, p.r.what})
+	return diedOf(s, &interrupted{s, p.r.What})
 }
 
 // The pauses between two attempts to get a place grow from the one to the other
@@ -121,4 +109,55 @@ func (p *pauses) next(lasted time.Duration) time.Duration {
 		p.last = leastPause
 	}
 	return p.last
+}
+
+// obstacle is what a claim waits for.
+type obstacle struct {
+	why   string // a sentence; empty: nothing is in the way
+	place int    // in line; 0: it is not among the first, which are listed
+	outer string // what this command runs under itself, and waits for: "lock" or "leadership"
+}
+
+// finder finds what a claim of session s waits for.
+type finder func(ctx context.Context, c Cell, s Session) (obstacle, error)
+
+// tell prints what the claim waits for. It returns false when find finds nothing: the claim
+// may not be in line yet.
+func (p *place) tell(ctx context.Context, find finder) bool {
+	a := p.a
+	c, s := p.now()
+	if a.Results.JSON || a.Quiet && len(a.outerSessions()) == 0 {
+		return true
+	}
+	if s == nil {
+		return false
+	}
+	soon, cancel := context.WithTimeout(ctx, a.Timeout)
+	defer cancel()
+	o, err := find(soon, c, s)
+	switch {
+	case ctx.Err() != nil: // the wait is over
+	case err != nil:
+		a.say("%s: waiting for the cluster: %s", p.r.What, noAnswer(err))
+	case s.Err() != nil: // the place was lost meanwhile
+		return false
+	case o.outer != "":
+		a.Insist("waiting for itself: %s: this command runs under that %s", o.why, o.outer)
+	case o.why == "":
+		return false
+	case o.place == 0:
+		a.say("waiting in a long line: %s", o.why)
+	default:
+		a.say("waiting, %s in line: %s", report.Ordinal(o.place), o.why)
+	}
+	return true
+}
+
+// noAnswer says why a question was not answered in time.
+func noAnswer(err error) string {
+	var away *sdk.UnreachableError
+	if errors.As(err, &away) {
+		return report.Text(away.Error())
+	}
+	return "it does not answer"
 }

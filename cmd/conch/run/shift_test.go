@@ -1,0 +1,94 @@
+package run
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/conch-lock/conch/cmd/conch/child"
+	"github.com/conch-lock/conch/sdk"
+)
+
+// The message of a loss names the lock or election once.
+func TestLossNamesItOnce(t *testing.T) {
+	for _, tt := range []struct{ op, name, message, want string }{
+		{"lock", "x", `broken by an operator (root@a): why`, "broken by an operator (root@a): why"},
+		{"lock", "x", `lock "x": broken by an operator`, "broken by an operator"},
+		{"campaign", "x", "a candidate of higher priority leads", "a candidate of higher priority leads"},
+		{"session", "5", "session 5 was ended by an operator: why", "session 5 was ended by an operator: why"},
+		{"session", "5", "it expired", `session "5": it expired`},
+	} {
+		err := (&Request{What: "lock x"}).lost(&sdk.Error{Op: tt.op, Name: tt.name, Message: tt.message}, ": %v")
+		if want := "lock x was lost: " + tt.want; err.Error() != want {
+			t.Errorf("%q, want %q", err, want)
+		}
+	}
+}
+
+func TestQuietNamesWhatRunsOn(t *testing.T) {
+	var errs string
+	a := program(nil, nil, func(line string) { errs += line })
+	a.Quiet = true
+	under := shift{place: &place{a: a, r: &Request{What: "lock x"}}}
+	under.cannotStop([]child.Process{{PID: 9, Name: "backup"}}, true)
+	if !strings.Contains(errs, "lock x was lost, and conch cannot stop 9 (backup") {
+		t.Errorf("it says %q", errs)
+	}
+}
+
+// The lock delay is as long as the command may take to end, and with a shorter one the
+// command has less time.
+func TestLockDelayCoversTheEndOfTheCommand(t *testing.T) {
+	for _, tt := range []struct {
+		flags        string
+		delay, grace time.Duration
+	}{
+		{"", 5500 * time.Millisecond, 5 * time.Second},
+		{"--kill-after 0s", 500 * time.Millisecond, 0},
+		{"--kill-after 2h", time.Hour, time.Hour - 500*time.Millisecond},
+		{"--lock-delay 1m", time.Minute, 5 * time.Second},
+		{"--lock-delay 2s", 2 * time.Second, 1500 * time.Millisecond},
+		{"--lock-delay 0s", 0, 0},
+	} {
+		f := pflag.NewFlagSet("lock", pflag.ContinueOnError)
+		r := &Request{Cmd: []string{"true"}}
+		f.DurationVar(&r.KillAfter, "kill-after", 5*time.Second, "")
+		f.Var(&r.LockDelay, "lock-delay", "")
+		if err := f.Parse(strings.Fields(tt.flags)); err != nil {
+			t.Fatal(err)
+		}
+		if delay, grace := r.delay(), r.grace(r.delay()); delay != tt.delay || grace != tt.grace {
+			t.Errorf("%q: a lock delay of %v and %v for the command, want %v and %v", tt.flags, delay, grace, tt.delay, tt.grace)
+		}
+		r.Cmd = nil
+		if delay := r.delay(); delay != 0 && !strings.Contains(tt.flags, "--lock-delay") {
+			t.Errorf("%q without a command: a lock delay of %v", tt.flags, delay)
+		}
+	}
+}
+
+// The time counts from the deadline when that has passed, however late that is noticed,
+// and a leader that resigned has all of --kill-after.
+func TestTimeOfTheCommandAfterALoss(t *testing.T) {
+	r := &Request{KillAfter: time.Minute}
+	for _, tt := range []struct {
+		name     string
+		deadline time.Duration // from the loss
+		why      error
+		want     time.Duration
+	}{
+		{"broken", time.Hour, sdk.ErrBroken, 10 * time.Second},
+		{"expired", 0, sdk.ErrSessionExpired, 10 * time.Second},
+		{"expired during a standstill", -30 * time.Second, sdk.ErrSessionExpired, -20 * time.Second},
+		{"resigned", time.Hour, sdk.ErrResigned, time.Minute},
+	} {
+		l := newFakeLead()
+		l.deadline = time.Now().Add(tt.deadline)
+		l.lose(tt.why)
+		if got := time.Until(r.until(l, 10*time.Second+margin)); got > tt.want || got < tt.want-5*time.Second {
+			t.Errorf("%s: %v, want %v", tt.name, got, tt.want)
+		}
+	}
+}
