@@ -10,13 +10,12 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := build
 
 BIN := bin
-# Packages of the main module whose tests run under the race detector. The
-# simulation and the end-to-end tests have steps of their own; make full
-# damages the log in every way there is, without the detector.
+# The simulation and the end-to-end tests have steps of their own; make full
+# damages the log in every way there is.
 UNIT = $$(go list ./... | grep -v -e /chaos -e /cmd/conch/e2e)
 LOG := ./raftnode/wal
-# These have no goroutines, so that there are no races to look for.
-PURE := ./record ./sessions ./locks ./elections ./rights ./coordinator/store ./coordinator/machine ./coordinator/cell ./coordinator/service ./coordinator/peers ./bounds
+# These start no goroutines, so that there are no races to look for. All others run under the race detector.
+PURE := ./record ./sessions ./locks ./elections ./rights ./coordinator/store ./coordinator/machine ./coordinator/cell ./coordinator/service ./coordinator/peers ./bounds ./sdk/once
 RACE := $(shell test "$$(go env CGO_ENABLED)" = 1 && command -v "$$(go env CC)" >/dev/null 2>&1 && echo -race)
 # For the tests of a package on a machine that has much else to do.
 TIMEOUT := 30m
@@ -41,6 +40,10 @@ examples: build ## build the examples
 
 STEPS := check unit simulation beside bench-test page-test examples-test demo demo-cut
 
+# The tests link some hundred programs, which need no information for debuggers. go vet is a step of its own, and without
+# their paths all clones share what was compiled. Property tests have one seed here, and draw theirs in make full and go test.
+test: export GOFLAGS := $(shell go env GOFLAGS) -trimpath -gcflags=all=-dwarf=false -ldflags=-w -vet=off
+test: export RAPID_SEED ?= 1
 test: ## everything: checks, unit tests, simulation, end to end, examples, other modules, demos
 	@log=$$(mktemp); trap 'rm -f "$$log"' EXIT; trap 'exit 130' INT TERM; \
 	begin=$$SECONDS; report=; failed=; \
@@ -93,8 +96,9 @@ unit-race:
 unit-pure:
 	go test -timeout $(TIMEOUT) $(PURE)
 
-unit-log:
-	go test $(RACE) -short -timeout $(TIMEOUT) $(LOG)
+unit-log: # only the preparation of segments runs beside the writer
+	go test -short -timeout $(TIMEOUT) $(LOG)
+	go test $(RACE) -short -timeout $(TIMEOUT) -run 'TestPrepared|TestLocked' $(LOG)
 
 simulation: simulation-shell simulation-rest ## the short part of the simulations
 
@@ -174,6 +178,7 @@ CHAOS := 45m
 
 full: installed ## what takes longer than make test, some 70 minutes: every planted bug, etcd's own tests, Kubernetes, the clients of all doors, then CHAOS=45m of faults of all kinds
 	cd coordinator/page/browser && go test -count=1 -timeout 30m .
+	go test -count=1 -timeout 30m $(PURE)
 	go run ./chaos planted -first
 	cd chaos/etcdcompat && go run ./suites
 	cd chaos/etcdcompat && go test -count=1 -v -timeout 30m ./kubernetes
@@ -188,7 +193,7 @@ package: ## dist/: archives, packages for Debian and Red Hat, and a container im
 	cd packaging && go run . -out ../dist -for '$(FOR)'
 
 # SIGNING_KEY names the file of a private key of OpenPGP, and SIGNING_PASSPHRASE opens it.
-release: ## dist/: everything that the page of a release has; VERSION=0.9.0, or the tag of the clone
+release: ## dist/: everything that the page of a release has; VERSION=1.0.0, or the tag of the clone
 	cd packaging && go run . -out ../dist -for '$(FOR)' -release -version '$(VERSION)'
 
 installed: ## a release, installed and run; every damage of a log
