@@ -95,7 +95,7 @@ func conch(args ...string) *exec.Cmd {
 // command is one that asks this cluster.
 func (c *cluster) command(args ...string) *exec.Cmd {
 	cmd := conch(args...)
-	cmd.Env = append(cmd.Env, "CONCH_ENDPOINTS="+c.endpoints)
+	cmd.Env = append(cmd.Env, "CONCH_ENDPOINTS="+c.endpoints, "CONCH_TIMEOUT="+deadline.String())
 	return cmd
 }
 
