@@ -52,9 +52,10 @@ type simNode struct {
 	err     error // why it is down
 	members []Member
 	paused  bool
-	slow    time.Duration // how long a turn takes that changes its log
-	took    time.Duration // how long the last one did,
-	busy    time.Duration // and until when
+	slow    time.Duration // how much longer than usual a write of its log takes
+	write   func()        // the write under way
+	ends    time.Duration // when that ends
+	busy    time.Duration // until when the last turn waits for it
 
 	failSnapshots int // so many of the snapshots that it sends do not arrive
 }
@@ -120,9 +121,9 @@ func (c *cluster) node(id NodeID) *simNode {
 
 func (n *simNode) start() {
 	n.machine = &tally{onApply: n.applied}
-	n.in = Inputs{}
+	n.in, n.write = Inputs{}, nil
 	n.replica, n.err = NewReplica(ReplicaConfig{
-		Cluster: 7, Group: 1, Node: n.id, FS: n.fs, Dir: "/data/g", Initial: n.initial, Machine: n.machine, Outbox: n,
+		Cluster: 7, Group: 1, Node: n.id, FS: n.fs, Dir: "/data/g", Initial: n.initial, Machine: n.machine, Outbox: n, Writer: n,
 		MembersChanged: func(m []Member, _ []NodeID) { n.members = m },
 		Tuning:         n.c.tuning, Rand: rand.New(rand.NewPCG(n.c.rng.Uint64(), 2)), Logger: zerolog.Nop(),
 	})
@@ -188,6 +189,27 @@ func (c *cluster) mailAt(when time.Duration, to NodeID, deliver func(*simNode)) 
 	c.mail = slices.Insert(c.mail, at, l)
 }
 
+// writeTakes is how long a write of the log takes.
+const writeTakes = 300 * time.Microsecond
+
+// Start implements Writer.
+func (n *simNode) Start(write func()) {
+	n.write, n.ends = write, n.c.now+writeTakes+n.slow
+	n.c.mailAt(n.ends, n.id, func(*simNode) {
+		if n.write != nil && n.ends <= n.c.now {
+			n.Wait()
+		}
+	})
+}
+
+// Wait implements Writer.
+func (n *simNode) Wait() {
+	write := n.write
+	n.write, n.busy = nil, n.ends
+	write()
+	n.in.Synced += writeTakes + n.slow
+}
+
 // Flush implements Outbox.
 func (n *simNode) Flush() {}
 
@@ -203,13 +225,7 @@ func (n *simNode) Send(m *raftpb.Message) {
 	if err != nil {
 		n.c.t.Fatal(err)
 	}
-	post := func(d func(*simNode)) { n.c.post(n.id, NodeID(m.GetTo()), d) }
-	if n.slow > 0 && m.GetType() == raftpb.MsgAppResp { // what it tells of is on its disk
-		post = func(d func(*simNode)) {
-			n.c.mailAt(n.c.now+n.slow, n.id, func(*simNode) { n.c.post(n.id, NodeID(m.GetTo()), d) })
-		}
-	}
-	post(func(o *simNode) {
+	n.c.post(n.id, NodeID(m.GetTo()), func(o *simNode) {
 		m := &raftpb.Message{}
 		if err := proto.Unmarshal(b, m); err != nil {
 			n.c.t.Fatal(err)
@@ -265,9 +281,7 @@ func (n *simNode) SendSnapshot(m *raftpb.Message, open func() (io.ReadCloser, er
 // turn gives the node a turn.
 func (n *simNode) turn() {
 	in := n.in
-	in.Synced = n.took
 	n.in = Inputs{}
-	last := n.replica.log.last()
 	out, err := n.replica.Turn(n.c.now, in)
 	if err != nil {
 		n.err, n.replica = err, nil
@@ -277,13 +291,7 @@ func (n *simNode) turn() {
 	if out.Busy {
 		n.due = n.c.now
 	}
-	n.took = 0
-	if n.replica.log.last() > last {
-		n.took = n.slow
-	}
-	if n.busy = n.c.now + n.took; n.due < n.busy {
-		n.due = n.busy
-	}
+	n.due = max(n.due, n.busy)
 	for _, trouble := range n.machine.trouble {
 		n.c.t.Fatalf("node %v: %s", n.id, trouble)
 	}
@@ -368,7 +376,7 @@ func (n *simNode) propose(values ...string) {
 	for _, v := range values {
 		n.machine.queue = append(n.machine.queue, []byte(v))
 	}
-	n.due = n.c.now
+	n.due = max(n.c.now, n.busy)
 }
 
 // everywhere waits until all running nodes have applied what one has.

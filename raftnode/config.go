@@ -102,7 +102,8 @@ type Tuning struct {
 	// SnapshotHold is how long the entries after a sent snapshot are kept for its receiver, which has to restore it first.
 	// Default 60 s.
 	SnapshotHold time.Duration
-	// SegmentBytes is the size of one file of the log. Default 64 MiB.
+	// SegmentBytes is the size to which the files of the log grow: the first has at most 1 MiB, and each next one twice as
+	// much. Default 64 MiB.
 	SegmentBytes int64
 
 	// ReadRetry is the time after which a round of reads without an answer is repeated. Default 4 ticks.

@@ -23,7 +23,8 @@
 //
 // The parts of a replica own their fields, and each has one file:
 //
-//	raftLog          log.go            entries and hard state, on disk and in memory
+//	raftLog          log.go            entries and hard state, in memory
+//	diskLog          writer.go         the same on disk, and the write under way
 //	applied          machine.go        the machine and the members, as of the applied index
 //	leadership       leadership.go     role and leader, search for a leader, transfers, slow disks
 //	memberChanges    changes.go        changes of members
@@ -33,6 +34,9 @@
 //
 // # A turn
 //
+// A turn begins with the write that has ended since the last one: its promises are sent, which are votes and
+// acknowledgements of entries, and raft learns that the entries are durable. Then:
+//
 //  1. Messages from peers are checked and passed to raft, before time advances: a heartbeat that waited in the queue
 //     must count before the ticks that passed meanwhile, or a paused node would call an election because of its own
 //     pause.
@@ -41,21 +45,23 @@
 //  3. Time advances, by at most two ticks at once.
 //  4. Snapshots from a leader, which are on disk and checked by now, are installed.
 //  5. Requests are handled: reads, transfers of leadership, changes of members.
-//  6. A leader pulls proposals from the machine, unless a large round is still under way.
+//  6. A leader pulls proposals from the machine, unless a write or a large round is still under way.
 //  7. Everything that raft has ready is done, repeatedly, in this order:
 //     a. the machine is told when leadership was lost;
 //     b. messages that promise nothing are sent, above all the leader's entries, so that followers write at the same
 //     time; if no client waits for it, a message that only reports a commit is delayed, and mostly replaced by the next
 //     round;
-//     c. a leader applies the committed entries that are on its disk, before b if it has nothing to write;
-//     d. hard state, entries and the mark of a snapshot are written as one frame and synced once;
-//     e. promises are sent: votes, and acknowledgements of entries;
-//     f. the other committed entries are applied, and changes of members among them take effect;
-//     g. raft advances, and the machine starts to lead once it has applied an entry of its own term.
+//     c. hard state and entries go to the log, which writes them as one frame and syncs once, beside the turns; their
+//     promises wait for that. The turn itself waits only for a new term or vote, and for the mark of a snapshot;
+//     d. committed entries that are on this disk are applied, before b on a leader that has nothing to write, and changes
+//     of members among them take effect;
+//     e. the machine starts to lead once it has applied an entry of its own term.
 //  8. Reads and requests are answered.
 //  9. The next piece of a snapshot is written, if one is due.
-//  10. In a quiet moment, an empty frame records in the log that its last frame is durable.
+//  10. After a second of silence, an empty frame records in the log that its last frame is durable.
 //  11. Reports of commits that have waited long enough are sent, and so are the machine's messages.
+//  12. The turn waits for a write that began more than a tick ago. A replica whose disk hangs falls silent, and the others
+//     go on without it.
 //
 // # Snapshots
 //
@@ -98,7 +104,7 @@
 //   - A leader with a slow disk transfers leadership. Every operation waits for the leader's own log, even if two other
 //     nodes could commit it. As a follower the node slows down only its own clients. See leadership.go.
 //   - A replica takes no entry for which its disk has no room. It stays up, keeps the rest of its log for votes, and gets
-//     the entry later. An entry that raft has and the disk refuses would end the process. See log.go.
+//     the entry later. An entry that raft has and the disk refuses would end the process. See writer.go.
 //   - Snapshots are written slowly: in small pieces with pauses, and synced every MiB beside the turns. Written at full
 //     speed, a snapshot takes a core for seconds, and one large sync delays the log on the same disk.
 //

@@ -135,3 +135,8 @@ func failOperation(t *testing.T, lead bool, kind disk.OpKind, nth int) string {
 	}
 	return "ended"
 }
+
+// promises reports whether a message relies on its sender's disk.
+func promises(m *raftpb.Message) bool {
+	return m.GetType() == raftpb.MsgAppResp || m.GetType() == raftpb.MsgVoteResp || m.GetType() == raftpb.MsgPreVoteResp
+}

@@ -12,7 +12,7 @@ import (
 
 // Inputs has everything that arrived for a replica since its last turn.
 type Inputs struct {
-	// Synced is the time that the log's syncs took in the last turn; 0: not measured. A leader transfers leadership if its
+	// Synced is the time that the log's syncs took since the last turn began; 0: not measured. A leader transfers leadership if its
 	// disk is much slower than those of the followers.
 	Synced time.Duration
 	// Messages are raft messages of peers in the order of arrival. The replica validates them.

@@ -252,39 +252,54 @@ func (l *leadership) campaign(now time.Duration) {
 
 // When a leader gives leadership away because its disk is slow.
 const (
-	// slowSync is the time from which the log's syncs of a turn count as slow.
+	// slowSync is the time from which the syncs of a write count as slow.
 	slowSync = 50 * time.Millisecond
-	// slowSyncs is by how many the slow turns must outnumber the others.
+	// slowSyncs is by how many the slow writes must outnumber the others.
 	slowSyncs = 10
 	// slowPause is the minimum time between two transfers for this reason. Where all disks are about as slow, leadership
 	// does not keep moving.
 	slowPause = 30 * time.Second
 )
 
-// slowDisk compares a leader's disk with those of its followers. Every request waits for the leader's own turns, so a
+// slowDisk compares a leader's disk with those of its followers. The leader applies only what is on its own disk, so a
 // leader with a slow disk slows down the whole group, even if the others could commit without it. As a follower it
 // slows down only its own clients.
 type slowDisk struct {
-	turnAt   time.Duration // when the last turn began
-	wrote    uint64        // last entry that the leader wrote in that turn; 0: none
-	slow     int           // by how many slow turns outnumber the others
+	// The entry that is watched.
+	index  uint64                   // 0: none
+	sentAt time.Duration            // when it was proposed
+	synced time.Duration            // the longest that the disk took between two turns since then
+	acked  map[NodeID]time.Duration // when followers acknowledged it
+
+	slow     int           // by how many slow writes outnumber the others
 	gaveUpAt time.Duration // when leadership was last given away for this reason; 0: never
 }
 
-// checkDisk gives leadership away after too many slow turns. A turn was slow if the disk took at least slowSync, and a
+// watch begins to watch an entry that was proposed now, unless an earlier one is still watched.
+func (p *slowDisk) watch(now time.Duration, index uint64) {
+	if p.index == 0 {
+		p.index, p.sentAt, p.synced = index, now, 0
+		clear(p.acked)
+	}
+}
+
+// checkDisk gives leadership away after too many slow writes. A write was slow if the disk took at least slowSync, and a
 // majority without this node acknowledged the same entries in half that time.
 func (l *leadership) checkDisk(now time.Duration, in *Inputs) {
 	p := &l.disk
-	index := p.wrote
-	p.wrote = 0
 	if !l.leading {
-		p.slow = 0
+		p.index, p.slow = 0, 0
+	}
+	if p.index == 0 {
 		return
 	}
-	if index == 0 {
+	p.synced = max(p.synced, in.Synced)
+	l.noteAcknowledged(in.Messages)
+	if l.applied.index < p.index {
 		return
 	}
-	if in.Synced < slowSync || !l.applied.members.majority(l.acknowledged(index, p.turnAt, p.turnAt+in.Synced/2, in.Messages)) {
+	p.index = 0
+	if p.synced < slowSync || !l.applied.members.majority(p.ackedBy(p.sentAt+p.synced/2)) {
 		p.slow = max(p.slow-1, 0)
 		return
 	}
@@ -292,7 +307,7 @@ func (l *leadership) checkDisk(now time.Duration, in *Inputs) {
 	if p.slow < slowSyncs || l.transfer != nil || p.gaveUpAt != 0 && now-p.gaveUpAt < slowPause {
 		return
 	}
-	l.cfg.Logger.Warn().Dur("sync", in.Synced).Int("syncs", p.slow).
+	l.cfg.Logger.Warn().Dur("sync", p.synced).Int("syncs", p.slow).
 		Msg("leadership is handed over because of a slow disk")
 	p.slow, p.gaveUpAt = 0, now
 	l.beginTransfer(now, TransferRequest{Done: func(err error) {
@@ -302,15 +317,23 @@ func (l *leadership) checkDisk(now time.Duration, in *Inputs) {
 	}})
 }
 
-// acknowledged returns the followers that confirmed the entry between two times.
-func (l *leadership) acknowledged(index uint64, sent, until time.Duration, messages []PeerMessage) map[NodeID]bool {
-	acked := map[NodeID]bool{}
+// noteAcknowledged notes when followers first confirmed the watched entry.
+func (l *leadership) noteAcknowledged(messages []PeerMessage) {
+	d := &l.disk
 	for _, p := range messages {
 		m := p.Message
-		if m.GetType() == raftpb.MsgAppResp && !m.GetReject() && m.GetIndex() >= index && m.GetTerm() == l.log.hard.GetTerm() &&
-			p.At >= sent && p.At <= until && p.From != l.cfg.Node {
-			acked[p.From] = true
+		if _, known := d.acked[p.From]; !known && m.GetType() == raftpb.MsgAppResp && !m.GetReject() && m.GetIndex() >= d.index &&
+			m.GetTerm() == l.log.hard.GetTerm() && p.At >= d.sentAt && p.From != l.cfg.Node {
+			d.acked[p.From] = p.At
 		}
+	}
+}
+
+// ackedBy returns the followers that confirmed the watched entry until a time.
+func (p *slowDisk) ackedBy(until time.Duration) map[NodeID]bool {
+	acked := map[NodeID]bool{}
+	for id, at := range p.acked {
+		acked[id] = at <= until
 	}
 	return acked
 }

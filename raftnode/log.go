@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
-	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -15,14 +14,13 @@ import (
 // entryOverhead is the most that an entry takes on the wire beside its data. Limits of sizes count it.
 const entryOverhead = 24
 
-// raftLog is a replica's log and hard state. All of it is on disk. The entries since the last compaction are also in
-// memory, where raft reads them: raftLog implements raft.Storage.
+// raftLog is a replica's log and hard state. The entries since the last compaction are in memory, where raft reads them:
+// raftLog implements raft.Storage. The last ones may still be on their way to the disk; raft knows which.
 //
 // Invariant: entries[i].Index == base+1+i. Entries are never modified, since raft and the peers' queues share them.
 type raftLog struct {
-	disk      *wal.Log
-	hard      *raftpb.HardState // as raft last gave it
-	hardDirty bool              // hard is not on disk yet; between turns, only its commit index can be newer
+	disk diskLog
+	hard *raftpb.HardState // as raft last gave it; between turns, its term and vote are on disk
 
 	snapshot *raftpb.Snapshot // newest one on disk, without its content; nil: none yet
 	base     uint64           // index of the entry before the first
@@ -33,15 +31,6 @@ type raftLog struct {
 	lacking bool
 	// wanted is set when raft asked for a snapshot and there was no suitable one.
 	wanted bool
-
-	lastWrite time.Duration
-	unsealed  bool        // no record in the log says yet that its last frame is durable
-	frame     []wal.Entry // reused
-	state     []byte      // reused
-
-	spare    int           // bytes that a full disk keeps free of entries, for votes, terms and marks of snapshots
-	expected int           // bytes of the entries that were accepted in this turn
-	roomAt   time.Duration // when it last looked for room on a full disk
 }
 
 func (l *raftLog) last() uint64 { return l.base + uint64(len(l.entries)) }
@@ -108,9 +97,6 @@ func (l *raftLog) changesAfter(index uint64) bool {
 	return slices.ContainsFunc(l.entries[max(index, l.base)-l.base:], func(e *raftpb.Entry) bool { return e.GetType() != raftpb.EntryNormal })
 }
 
-// maxFrameBytes limits one frame of the log. More entries are split into several, since only their order matters.
-const maxFrameBytes = 32 << 20
-
 // load fills the log in memory with the entries found on disk. It keeps those before the snapshot that was used, for
 // followers that lag.
 func (l *raftLog) load(found []wal.Entry, used snapshotFile, s *raftpb.Snapshot) {
@@ -129,92 +115,7 @@ func (l *raftLog) load(found []wal.Entry, used snapshotFile, s *raftpb.Snapshot)
 	}
 }
 
-// write stores the hard state, new entries and the mark of a received snapshot, if there is one, in one frame with one
-// sync. The caller then makes the entries visible to raft with append.
-func (l *raftLog) write(now time.Duration, entries []*raftpb.Entry, mark wal.Mark) error {
-	b := wal.Batch{Sync: true, Mark: mark}
-	if l.hardDirty {
-		l.state = appendHardState(l.state[:0], l.hard)
-		b.State = l.state
-	}
-	l.frame = l.frame[:0]
-	size := 0
-	for _, e := range entries {
-		if size > maxFrameBytes {
-			b.Entries, b.Sync = l.frame, false
-			if err := l.disk.Append(b); err != nil {
-				return fmt.Errorf("write to the log: %w", err)
-			}
-			b, l.frame, size = wal.Batch{Sync: true}, l.frame[:0], 0
-		}
-		l.frame = append(l.frame, wal.Entry{Index: e.GetIndex(), Term: e.GetTerm(), Type: uint8(e.GetType()), Data: e.GetData()})
-		size += len(e.GetData()) + entryOverhead
-	}
-	b.Entries = l.frame
-	err := l.disk.Append(b)
-	clear(l.frame)
-	if err != nil {
-		return fmt.Errorf("write to the log: %w", err)
-	}
-	l.hardDirty, l.unsealed, l.lastWrite = false, true, now
-	return nil
-}
-
-// roomPause is how often a log looks for room on a full disk.
-const roomPause = 2 * time.Second
-
-// spareBytes returns the spare part of a segment. An election takes less than 1 KiB of it.
-func spareBytes(segment int64) int { return int(max(segment/64, 4<<10)) }
-
-// accept reports whether the disk has room for entries beside those accepted before in this turn. Raft must not get
-// others, because it cannot take back an entry that is not written.
-func (l *raftLog) accept(entries []*raftpb.Entry) bool {
-	size := 0
-	for _, e := range entries {
-		size += len(e.GetData()) + entryOverhead
-	}
-	if !l.disk.Reserve(l.expected + size + l.spare) {
-		return false
-	}
-	l.expected += size
-	return true
-}
-
-// findRoom looks for room on a full disk, from time to time.
-func (l *raftLog) findRoom(now time.Duration) error {
-	if now-l.roomAt < roomPause {
-		return nil
-	}
-	l.roomAt = now
-	if err := l.disk.Retry(); err != nil {
-		return fmt.Errorf("write to the log: %w", err)
-	}
-	return nil
-}
-
-// seal records in the log that its last frame is durable, together with the commit index. It does nothing until the log
-// has been quiet for the given time. On a full disk it only looks for room, because the rest of the log is for entries.
-func (l *raftLog) seal(now, quiet time.Duration) error {
-	if l.disk.Full() {
-		return l.findRoom(now)
-	}
-	if !l.unsealed && !l.hardDirty || now-l.lastWrite < quiet {
-		return nil
-	}
-	if l.hardDirty {
-		l.state = appendHardState(l.state[:0], l.hard)
-		if err := l.disk.Append(wal.Batch{State: l.state, Sync: true}); err != nil {
-			return fmt.Errorf("write to the log: %w", err)
-		}
-	}
-	if err := l.disk.Seal(); err != nil {
-		return fmt.Errorf("write to the log: %w", err)
-	}
-	l.hardDirty, l.unsealed = false, false
-	return nil
-}
-
-// append adds entries that are on disk; they may replace the end of the log.
+// append adds entries; they may replace the end of the log.
 func (l *raftLog) append(entries []*raftpb.Entry) {
 	if len(entries) == 0 {
 		return

@@ -22,7 +22,7 @@ func (r *Replica) step(now time.Duration, messages []PeerMessage) {
 		switch m.GetType() {
 		case raftpb.MsgApp:
 			if n := uint64(len(m.GetEntries())); n > 0 {
-				if !r.log.accept(m.GetEntries()) {
+				if !r.log.disk.accept(m.GetEntries()) {
 					continue // the leader sends it again, as if it was lost
 				}
 				certain = min(certain, m.GetIndex()+n)
@@ -82,7 +82,7 @@ type messageCheck struct {
 	self NodeID
 	// term is this replica's term. Raft ignores messages of older terms, whatever their content.
 	term uint64
-	// last is the end of the log on disk. This replica has acknowledged nothing beyond it, so no leader can believe that it
+	// last is the end of the log. This replica has acknowledged and sent nothing beyond it, so no peer can believe that it
 	// has more.
 	last uint64
 	// heartbeat is the highest context sent with a heartbeat in this term.

@@ -50,7 +50,7 @@ func (r *Replica) open() (err error) {
 			return err
 		}
 	}
-	r.log.disk, r.log.spare = opened.log, spareBytes(r.cfg.Tuning.SegmentBytes)
+	r.log.disk.wal, r.log.disk.writer = opened.log, r.cfg.Writer
 	found := opened.found
 	if err := snapshot.Clean(r.cfg.FS, r.snapshots.dir()); err != nil {
 		return fmt.Errorf("raftnode: clean %s: %w", r.snapshots.dir(), err)
@@ -112,7 +112,7 @@ func (r *Replica) begin(found wal.Contents) error {
 		return fmt.Errorf("raftnode: begin group %v: %w", r.cfg.Group, err)
 	}
 	r.log.hard = newHardState(firstTerm, 0, firstIndex)
-	err = r.log.disk.Append(wal.Batch{State: appendHardState(nil, r.log.hard), Mark: wal.Mark{Index: firstIndex, Term: firstTerm}, Sync: true})
+	err = r.log.disk.wal.Append(wal.Batch{State: appendHardState(nil, r.log.hard), Mark: wal.Mark{Index: firstIndex, Term: firstTerm}, Sync: true})
 	if err != nil {
 		return fmt.Errorf("raftnode: begin group %v: %w", r.cfg.Group, err)
 	}

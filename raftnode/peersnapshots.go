@@ -15,6 +15,7 @@ import (
 
 	"github.com/conch-lock/conch/raftnode/disk"
 	"github.com/conch-lock/conch/raftnode/snapshot"
+	"github.com/conch-lock/conch/raftnode/wal"
 )
 
 // hold keeps the log after a snapshot while a follower receives and restores that snapshot. Otherwise the entries that it
@@ -214,9 +215,14 @@ func (r *Replica) receiveSnapshot(now time.Duration, s ReceivedSnapshot) error {
 		s.answer(fmt.Errorf("%w: snapshot from node %v refused", ErrBadMessage, s.From))
 		return r.discard(s)
 	}
-	// Everything earlier is handled first, so that the next Ready shows whether raft accepted the snapshot.
-	for r.node.HasReady() {
-		if err := r.handle(now, r.node.Ready()); err != nil {
+	// Everything earlier is handled and written first, so that the next Ready shows whether raft accepted the snapshot, and
+	// the snapshot's mark follows all earlier entries.
+	for r.node.HasReady() || !r.log.disk.idle() {
+		err := r.awaitLog(now)
+		if err == nil && r.node.HasReady() {
+			err = r.handle(now, r.node.Ready())
+		}
+		if err != nil {
 			s.answer(err)
 			return err
 		}
@@ -264,9 +270,16 @@ func (r *Replica) adopt(s *raftpb.Snapshot) error {
 	return nil
 }
 
-// install restores the replica's state from a received snapshot, at which the log is already marked.
-func (r *Replica) install(s *raftpb.Snapshot) error {
+// install marks the log at a received snapshot, in one frame with the hard state, and restores the replica's state from it.
+func (r *Replica) install(now time.Duration, s *raftpb.Snapshot) error {
+	if err := r.adopt(s); err != nil {
+		return err
+	}
 	meta, in := s.GetMetadata(), r.incoming
+	r.log.disk.setMark(wal.Mark{Index: meta.GetIndex(), Term: meta.GetTerm()})
+	if err := r.awaitLog(now); err != nil {
+		return err
+	}
 	r.incoming = nil
 	r.snapshots.abort()
 	if err := r.snapshots.load(in.Path, meta.GetIndex(), meta.GetTerm()); err != nil {

@@ -5,27 +5,26 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
-
-	"github.com/conch-lock/conch/raftnode/wal"
 )
 
 // handle does everything that a Ready of raft asks for. Safety depends on the order of the steps.
 func (r *Replica) handle(now time.Duration, rd raft.Ready) error {
+	messages, promises, applying := split(rd.Messages)
+
 	// 1. The machine learns that it no longer leads before it applies anything that another leader decided.
-	r.notice(rd)
-	committed := rd.CommittedEntries
+	voted := r.notice(rd)
 	if r.lead.role == Leader && len(rd.Entries) == 0 {
 		// There is nothing to write, so the clients that wait for committed entries come first.
-		if err := r.apply(committed); err != nil {
+		if err := r.apply(applying); err != nil {
 			return err
 		}
-		committed = nil
+		applying = nil
 	}
 
 	// 2. Messages that promise nothing go out first, so that the followers write at the same time as this replica.
-	for i, m := range rd.Messages {
+	for i, m := range messages {
 		switch {
-		case promises(m) || superseded(m, rd.Messages[i+1:]):
+		case superseded(m, messages[i+1:]):
 		case r.mayWait(m):
 			r.delayed.hold(now, r.cfg.Tuning.CommitDelay, m)
 		default:
@@ -34,40 +33,18 @@ func (r *Replica) handle(now time.Duration, rd raft.Ready) error {
 	}
 	r.cfg.Outbox.Flush()
 
-	// 3. A leader first applies the committed entries that are already on its disk, so that their clients do not wait for
-	// the next round's write. A follower writes first, because the leader waits for that.
-	if r.lead.role == Leader {
-		n := onDisk(committed, rd.Entries)
-		if err := r.apply(committed[:n]); err != nil {
-			return err
-		}
-		committed = committed[n:]
-	}
-
-	// 4. Everything new is written in one frame and synced once. After that, raft may read it from the log.
-	if err := r.write(now, rd); err != nil {
+	// 3. Everything new goes to the log. Votes and acknowledgements of entries wait there for its sync.
+	if err := r.write(now, rd, promises, voted); err != nil {
 		return err
 	}
 
-	// 5. Only now may votes and acknowledgements of entries leave this node.
-	for _, m := range rd.Messages {
-		if promises(m) {
-			r.send(m)
-		}
-	}
-	r.cfg.Outbox.Flush()
-
-	// 6. The other committed entries are applied; some may have been written just now. Changes of members come last, since
-	// they may end this replica's leadership.
-	if err := r.apply(committed); err != nil {
+	// 4. Committed entries are applied meanwhile. Raft hands over only those that are on this replica's disk.
+	if err := r.apply(applying); err != nil {
 		return err
 	}
 	r.reads.confirm(rd.ReadStates)
 
-	// 7. Raft continues.
-	r.node.Advance(rd)
-
-	// 8. The machine starts to lead once it has applied everything from earlier leaders.
+	// 5. The machine starts to lead once it has applied everything from earlier leaders.
 	if r.lead.role == Leader && !r.lead.leading && r.applied.term == r.log.hard.GetTerm() {
 		r.lead.leading, r.parked = true, 0
 		r.changes.unsettle()
@@ -76,13 +53,21 @@ func (r *Replica) handle(now time.Duration, rd raft.Ready) error {
 	return nil
 }
 
-// promises reports whether a message relies on this replica's disk: a vote, or an acknowledgement of entries.
-func promises(m *raftpb.Message) bool {
-	switch m.GetType() {
-	case raftpb.MsgAppResp, raftpb.MsgVoteResp, raftpb.MsgPreVoteResp:
-		return true
+// split divides the messages of a Ready into those for peers, the promises that rest on its write, and the one with entries
+// to apply, which may be nil.
+func split(all []*raftpb.Message) (messages, promises []*raftpb.Message, applying *raftpb.Message) {
+	messages = all[:0]
+	for _, m := range all {
+		switch m.GetTo() {
+		case raft.LocalAppendThread:
+			promises = m.GetResponses()
+		case raft.LocalApplyThread:
+			applying = m
+		default:
+			messages = append(messages, m)
+		}
 	}
-	return false
+	return messages, promises, applying
 }
 
 // superseded reports whether a message only reports a commit that a later message to the same peer reports too. Raft
@@ -99,28 +84,21 @@ func superseded(m *raftpb.Message, later []*raftpb.Message) bool {
 	return false
 }
 
-// onDisk returns how many of the committed entries are already written.
-func onDisk(committed, unwritten []*raftpb.Entry) int {
-	n := len(committed)
-	for n > 0 && len(unwritten) > 0 && committed[n-1].GetIndex() >= unwritten[0].GetIndex() {
-		n--
-	}
-	return n
-}
-
-// notice copies term, role and leader from a Ready, and tells the machine when it no longer leads.
-func (r *Replica) notice(rd raft.Ready) {
+// notice copies term, role and leader from a Ready, and tells the machine when it no longer leads. It reports whether the
+// term or the vote is new.
+func (r *Replica) notice(rd raft.Ready) (voted bool) {
 	newTerm := false
 	if !raft.IsEmptyHardState(rd.HardState) {
 		newTerm = rd.HardState.GetTerm() != r.log.hard.GetTerm()
-		r.log.hard, r.log.hardDirty = rd.HardState, true
+		voted = newTerm || rd.HardState.GetVote() != r.log.hard.GetVote()
+		r.log.hard = rd.HardState
 	}
 	if newTerm {
 		r.heartbeat, r.parked = 0, 0
 	}
 	changed, lostLead := r.lead.notice(rd.SoftState, newTerm)
 	if !changed && !lostLead {
-		return
+		return voted
 	}
 	l := &r.lead
 	r.cfg.Logger.Info().Stringer("role", l.role).Stringer("leader", l.leader).Str("leader_name", l.applied.members.name(l.leader)).Uint64("term", r.log.hard.GetTerm()).Msg("leader changed")
@@ -132,6 +110,7 @@ func (r *Replica) notice(rd raft.Ready) {
 	if l.role != Leader || lostLead {
 		r.cfg.Machine.Unlead(l.leader)
 	}
+	return voted
 }
 
 // send passes a message to the outbox, unless it must not reach other nodes.
@@ -159,38 +138,72 @@ func (r *Replica) send(m *raftpb.Message) {
 	r.cfg.Outbox.Send(m)
 }
 
-// write puts everything new on disk, and then in memory, where raft reads it. A new commit index alone is not written:
-// after a restart, raft finds it out again.
-func (r *Replica) write(now time.Duration, rd raft.Ready) error {
-	received := !raft.IsEmptySnap(rd.Snapshot)
-	if !received && len(rd.Entries) == 0 && !rd.MustSync {
-		return nil
+// write hands everything new to the log. Entries are synced beside the turns. A new commit index alone waits for the next
+// write: after a restart, raft finds it out again.
+//
+// The turn waits for a new term or vote. Otherwise the votes of others could make this replica the leader of a term that it
+// forgets in a crash, and wins again with another log.
+func (r *Replica) write(now time.Duration, rd raft.Ready, promises []*raftpb.Message, voted bool) error {
+	disk, received := &r.log.disk, !raft.IsEmptySnap(rd.Snapshot)
+	if !raft.IsEmptyHardState(rd.HardState) {
+		disk.setState(rd.HardState, voted)
 	}
-	var mark wal.Mark
 	if received {
-		if err := r.adopt(rd.Snapshot); err != nil {
+		if err := r.install(now, rd.Snapshot); err != nil {
 			return err
 		}
-		meta := rd.Snapshot.GetMetadata()
-		mark = wal.Mark{Index: meta.GetIndex(), Term: meta.GetTerm()}
 	}
-	if err := r.log.write(now, rd.Entries, mark); err != nil {
-		return err
-	}
+	disk.add(rd.Entries, promises)
+	r.log.append(rd.Entries)
 	if n := len(rd.Entries); n > 0 && r.round.last == 0 {
 		r.round.last = rd.Entries[n-1].GetIndex()
 	}
-	if received {
-		if err := r.install(rd.Snapshot); err != nil {
+	if voted {
+		return r.awaitLog(now)
+	}
+	return r.advanceLog(now)
+}
+
+// advanceLog begins the next write if the log is free, and sends the promises that are durable.
+func (r *Replica) advanceLog(now time.Duration) error {
+	if err := r.sendPromises(); err != nil {
+		return err
+	}
+	r.log.disk.start(now)
+	return r.sendPromises()
+}
+
+// awaitLog returns when all that the log was given is durable, and its promises are sent.
+func (r *Replica) awaitLog(now time.Duration) error {
+	for !r.log.disk.idle() {
+		r.log.disk.wait()
+		if err := r.advanceLog(now); err != nil {
 			return err
 		}
 	}
-	r.log.append(rd.Entries)
 	return nil
 }
 
-// apply passes committed entries to the machine, and then makes the changes of members among them.
-func (r *Replica) apply(entries []*raftpb.Entry) error {
+// sendPromises sends the promises that are durable, to peers and to this replica's own raft.
+func (r *Replica) sendPromises() error {
+	sent := false
+	err := r.log.disk.kept(func(m *raftpb.Message) {
+		if NodeID(m.GetTo()) == r.cfg.Node {
+			_ = r.node.Step(m) // the error only says that raft ignored it
+			return
+		}
+		r.send(m)
+		sent = true
+	})
+	if sent {
+		r.cfg.Outbox.Flush()
+	}
+	return err
+}
+
+// apply passes the committed entries of a message to the machine, makes the changes of members among them, and tells raft.
+func (r *Replica) apply(m *raftpb.Message) error {
+	entries := m.GetEntries()
 	if len(entries) == 0 {
 		return nil
 	}
@@ -207,6 +220,9 @@ func (r *Replica) apply(entries []*raftpb.Entry) error {
 	}
 	if r.lead.role == Follower || r.lead.role == Learner {
 		r.lead.role = r.lead.passiveRole()
+	}
+	for _, applied := range m.GetResponses() {
+		_ = r.node.Step(applied) // raft accepts its own messages
 	}
 	return nil
 }

@@ -256,17 +256,3 @@ func chaos(t *testing.T, seed uint64) {
 		}
 	}
 }
-
-func TestQuietLogIsSealed(t *testing.T) {
-	c := newCluster(t, 17, 1, smallTuning())
-	n := c.leader()
-	n.propose("v")
-	c.everywhere("v")
-	before := n.replica.Status().Log.Frames
-	c.run(200 * time.Millisecond)
-	sealed := n.replica.Status().Log.Frames
-	c.run(time.Second)
-	if after := n.replica.Status().Log.Frames; sealed == before || after != sealed {
-		t.Errorf("after a write the log had %d frames, a moment later %d, and after a quiet second %d", before, sealed, after)
-	}
-}

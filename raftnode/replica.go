@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -54,6 +55,8 @@ type ReplicaConfig struct {
 	// Background runs slow file operations beside the turns, and must cause a turn after each. They never touch log files
 	// that contain entries. Nil: the operations run during the turn.
 	Background func(work func())
+	// Writer runs the writes of the log beside the turns. Nil: they run during the turn.
+	Writer Writer
 	// Logger's writer must not block.
 	Logger zerolog.Logger
 
@@ -141,6 +144,9 @@ func NewReplica(cfg ReplicaConfig) (*Replica, error) {
 	if cfg.Background == nil {
 		cfg.Background = func(work func()) { work() }
 	}
+	if cfg.Writer == nil {
+		cfg.Writer = turnWriter{}
+	}
 	r := &Replica{cfg: cfg}
 	r.applied.machine = cfg.Machine
 	r.reads = reads{
@@ -149,7 +155,7 @@ func NewReplica(cfg ReplicaConfig) (*Replica, error) {
 	}
 	r.snapshots = snapshots{cfg: &r.cfg, log: &r.log, applied: &r.applied, sends: &r.sends}
 	if err := r.open(); err != nil {
-		if r.log.disk != nil {
+		if r.log.disk.wal != nil {
 			_ = r.log.disk.Close()
 		}
 		return nil, err
@@ -161,7 +167,7 @@ func NewReplica(cfg ReplicaConfig) (*Replica, error) {
 	}
 	r.node = node
 	r.sends = snapshotSends{cfg: &r.cfg, node: node, applied: &r.applied, holds: map[NodeID]hold{}}
-	r.lead = leadership{cfg: &r.cfg, node: node, log: &r.log, applied: &r.applied}
+	r.lead = leadership{cfg: &r.cfg, node: node, log: &r.log, applied: &r.applied, disk: slowDisk{acked: map[NodeID]time.Duration{}}}
 	r.changes = memberChanges{cfg: &r.cfg, node: node, log: &r.log, applied: &r.applied, lead: &r.lead, answers: answers{}}
 	r.lead.role = r.lead.passiveRole()
 	if cfg.MembersChanged != nil {
@@ -178,6 +184,7 @@ func newRaft(cfg ReplicaConfig, log *raftLog, applied uint64) (*raft.RawNode, er
 		HeartbeatTick:             heartbeatTicks,
 		Storage:                   log,
 		Applied:                   applied,
+		AsyncStorageWrites:        true,
 		MaxSizePerMsg:             maxAppendBytes,
 		MaxCommittedSizePerReady:  maxApplyBytes,
 		MaxUncommittedEntriesSize: uint64(cfg.Tuning.MaxUncommitted),
@@ -194,12 +201,12 @@ func newRaft(cfg ReplicaConfig, log *raftLog, applied uint64) (*raft.RawNode, er
 	})
 }
 
-// Close stops the replica. All waiting requests get ErrStopped.
+// Close seals the log and stops the replica. All waiting requests get ErrStopped.
 func (r *Replica) Close() error {
 	if r.dead != nil {
 		return nil
 	}
-	return r.die(ErrStopped)
+	return errors.Join(r.log.disk.finish(), r.die(ErrStopped))
 }
 
 // die stops the replica for a reason, which all waiting requests get.

@@ -27,7 +27,7 @@ func TestElectsAndReplicates(t *testing.T) {
 
 func TestOneVoterLeadsAtOnce(t *testing.T) {
 	c := newCluster(t, 1, 1, smallTuning())
-	if d := c.until("leading", time.Second, func() bool { return c.nodes[0].machine.leads != 0 }); d > 0 {
+	if d := c.until("leading", time.Second, func() bool { return c.nodes[0].machine.leads != 0 }); d > 2*writeTakes { // its vote, and its first entry
 		t.Errorf("it took %v", d)
 	}
 }

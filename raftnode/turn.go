@@ -30,13 +30,14 @@ func (r *Replica) turn(now time.Duration, in Inputs) (Outputs, error) {
 	if !r.started {
 		r.start(now)
 	}
-	if err := r.log.disk.Prepared(); err != nil {
-		return out, fmt.Errorf("write to the log: %w", err)
-	}
 	r.checkLate(now)
 	r.lead.checkDisk(now, &in)
 	last := r.log.last()
-	r.log.expected = 0
+	r.log.disk.accepted = 0
+	// The write that has ended since the last turn: its promises are sent, and raft learns that its entries are durable.
+	if err := r.sendPromises(); err != nil {
+		return out, err
+	}
 
 	// 1. Messages come before time: a heartbeat that waited here must count before the ticks that passed meanwhile.
 	r.step(now, in.Messages)
@@ -86,8 +87,11 @@ func (r *Replica) turn(now time.Duration, in Inputs) (Outputs, error) {
 			return out, err
 		}
 	}
-	if r.lead.disk.turnAt = now; r.lead.leading && r.log.last() > last {
-		r.lead.disk.wrote = r.log.last()
+	if err := r.advanceLog(now); err != nil {
+		return out, err
+	}
+	if r.lead.leading && r.log.last() > last {
+		r.lead.disk.watch(now, r.log.last())
 	}
 	// 8. Answers.
 	r.beginReads(now)
@@ -98,20 +102,25 @@ func (r *Replica) turn(now time.Duration, in Inputs) (Outputs, error) {
 	if err := r.snapshots.advance(now); err != nil {
 		return out, err
 	}
-	// 10. In a quiet moment, a record in the log that its last frame is durable.
-	if err := r.log.seal(now, r.cfg.Tuning.Tick); err != nil {
+	// 10. The next segment of the log, and after a silence a record that its last frame is durable.
+	if err := r.log.disk.tend(now); err != nil {
 		return out, err
 	}
 	// 11. Delayed reports of commits, and the machine's messages, unless they were sent above.
 	r.sendDelayed(now)
 	r.cfg.Outbox.Flush()
+	// 12. A disk that takes longer than a tick stops the turns. Otherwise a leader whose disk hangs would keep its followers
+	// from electing another one, and what waits for the next write would have no bound.
+	if now-r.log.disk.began >= r.cfg.Tuning.Tick {
+		r.log.disk.wait()
+	}
 	out.Busy = r.node.HasReady()
 	out.Next = r.lastTick + r.ticksPerTurn()*r.cfg.Tuning.Tick
 	if at, ok := r.snapshots.pieceDue(); ok {
 		out.Busy = out.Busy || at <= now
 		out.Next = min(out.Next, at)
 	}
-	if at := r.round.at + r.gatherTime(); r.lead.leading && now < at && r.gathering(now) {
+	if at := r.round.at + r.gatherTime(); r.lead.leading && now < at && !r.log.disk.running && r.gathering(now) {
 		out.Next = min(out.Next, at)
 	}
 	if len(r.delayed.held) > 0 {
@@ -130,7 +139,7 @@ func (r *Replica) turn(now time.Duration, in Inputs) (Outputs, error) {
 // start begins to count time. A single voter campaigns at once, and founders do so soon: they have no leader to wait for.
 func (r *Replica) start(now time.Duration) {
 	r.started = true
-	r.lastTick, r.nextTurn, r.log.lastWrite = now, now, now
+	r.lastTick, r.nextTurn, r.log.disk.began = now, now, now
 	if v := r.applied.members.conf.GetVoters(); len(v) == 1 && v[0] == uint64(r.cfg.Node) && !r.applied.members.joint() {
 		_ = r.node.Campaign() // fails only where an election is impossible anyway
 	} else if r.founded {
@@ -200,7 +209,7 @@ func (r *Replica) propose(now time.Duration) {
 			return
 		}
 		m := &raftpb.Message{Type: raftpb.MsgProp.Enum(), From: new(uint64(r.cfg.Node)), Entries: entries}
-		accepted := r.log.accept(entries)
+		accepted := r.log.disk.accept(entries)
 		if accepted && r.node.Step(m) == nil {
 			if r.round.at != now || r.round.last != 0 {
 				r.round = round{at: now}
@@ -249,9 +258,10 @@ func (r *Replica) gatherTime() time.Duration {
 // gathering reports whether new proposals should wait for a large round that is under way. Everything that arrives
 // until that round is committed then shares one write on every node, one message each way and one turn. Without this, a
 // busy leader makes many small rounds that cost as much as large ones. The wait is limited by Tuning.GatherTime,
-// because rounds have to overlap where the network is slow.
+// because rounds have to overlap where the network is slow. Proposals also wait for the write under way, which they
+// could not join anyway.
 func (r *Replica) gathering(now time.Duration) bool {
-	if r.log.last() >= r.log.hard.GetCommit()+maxRounds {
+	if r.log.disk.running || r.log.last() >= r.log.hard.GetCommit()+maxRounds {
 		return true
 	}
 	if now-r.round.at >= r.gatherTime() {

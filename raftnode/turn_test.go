@@ -167,7 +167,7 @@ func acked(index uint64) *raftpb.Message {
 }
 
 // TestRoundsGather: what comes while a large round is under way waits for its commit, and then goes out in the very turn
-// that learns of it, before the write, with what was committed applied before the write too.
+// that learns of it, before the write begins.
 func TestRoundsGather(t *testing.T) {
 	_, d, m, turn := leading(t)
 	big := strings.Repeat("a", gatherBytes)
@@ -186,7 +186,7 @@ func TestRoundsGather(t *testing.T) {
 	// Node 2 has it: the news of that travels with the second round, not on its own. Node 3 is being probed and hears
 	// nothing before it has answered.
 	turn(3*time.Microsecond, acked(3))
-	d.expect(t, "its commit", "send MsgApp", "apply "+big, "sync")
+	d.expect(t, "its commit", "send MsgApp", "sync", "apply "+big)
 	if want := []string{"b", "c"}; !slices.Equal(m.proposed, want) {
 		t.Errorf("proposed %q, want %q", m.proposed, want)
 	}

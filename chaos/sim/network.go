@@ -142,8 +142,8 @@ func (l *letter) happen() {
 	to := l.way.to
 	to.in.Messages = append(to.in.Messages, raftnode.PeerMessage{From: l.way.from.id, Message: &l.m, At: to.clock.local(to.w.now)})
 	switch l.kind {
-	case raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp, raftpb.MsgApp, raftpb.MsgAppResp:
-		to.letters = append(to.letters, l) // raft does not keep these, which are nearly all
+	case raftpb.MsgHeartbeatResp, raftpb.MsgAppResp:
+		to.letters = append(to.letters, l) // raft does not keep these; an answer to others points into them until it is synced
 	}
 	to.wake(0)
 }

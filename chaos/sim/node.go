@@ -68,7 +68,7 @@ type node struct {
 	turnSeq  uint64                 // its place among the events; 0: none is planned
 	lastTurn time.Duration          // by its own clock
 	lag      time.Duration          // how long the disk takes in this turn
-	synced   time.Duration          // how long it took in the one before
+	synced   time.Duration          // how long the writes of the log took since the last turn began
 	work     time.Duration          // how long changes of the state take in this turn
 	busy     time.Duration          // until when the turn takes that was begun last
 	attached map[sessions.ID]*client
@@ -147,6 +147,7 @@ func (n *node) start() {
 		Tuning:     n.w.set.tuning,
 		Rand:       rand.New(rand.NewPCG(n.rng.Uint64(), 2)),
 		Background: n.background,
+		Writer:     &logWriter{n: n, run: run},
 		Logger:     zerolog.New(logWatch{n}).Level(zerolog.InfoLevel),
 	})
 	if n.run != run { // it crashed meanwhile
@@ -265,7 +266,7 @@ func (n *node) turn() {
 	}
 	n.lastTurn = local
 	calls, in, run := n.calls, n.in, n.run
-	in.Synced = n.synced
+	in.Synced, n.synced = n.synced, 0
 	n.calls, n.in = nil, raftnode.Inputs{Messages: n.spare[:0]}
 	for _, f := range calls {
 		f()
@@ -299,7 +300,6 @@ func (n *node) turn() {
 		next = 0
 	}
 	n.turnSeq = 0
-	n.synced = n.lag
 	n.busy = n.w.now + max(n.lag, turnTakes) + n.work
 	n.wake(next)
 }

@@ -23,7 +23,8 @@
 // # Files
 //
 // A directory holds segments 0000000000000001.wal, 0000000000000002.wal and so
-// on, a file next.tmp that becomes the next segment, and LOCK. A segment has its
+// on, a file next.tmp that becomes the next segment, and LOCK. The first segment has
+// 1 MiB, and each next one twice as much, up to [Options.SegmentBytes]. A segment has its
 // full size before it gets its name: while the segment before it fills, zeros are
 // written to next.tmp step by step, beside the appends ([Options.Background]). So
 // a full disk is noticed a ninth of a segment ahead ([Stats.NoSpace]), appending

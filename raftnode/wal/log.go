@@ -96,9 +96,10 @@ func (l *Log) room(n int) error {
 }
 
 // fits reports whether the active segment has room for n bytes.
-func (l *Log) fits(n int) bool {
-	return l.pos+int64(n)+tailRoom <= l.segments[len(l.segments)-1].size
-}
+func (l *Log) fits(n int) bool { return n <= l.Room() }
+
+// Room returns how many bytes of frames the active segment can still take.
+func (l *Log) Room() int { return int(l.segments[len(l.segments)-1].size - l.pos - tailRoom) }
 
 // chain completes the header of a frame, which becomes the last one of the log.
 func (l *Log) chain(frame []byte, payload int) {
@@ -232,7 +233,8 @@ func (l *Log) Stats() Stats {
 	s := l.stats
 	s.Base, s.Segments, s.Bytes, s.NoSpace = l.base.Index, len(l.segments), l.next.size, l.noSpace
 	for i := range l.segments {
-		s.Bytes += l.segments[i].size
+		s.Active = l.segments[i].size
+		s.Bytes += s.Active
 	}
 	return s
 }

@@ -71,9 +71,11 @@ func (l *Log) prepareAhead() error {
 	if err := l.noted(l.collect()); err != nil {
 		return err
 	}
-	wanted := min(l.segmentBytes, l.pos+l.pos/prepareLead+prepareStep)
+	size, active := l.nextSize(), l.segments[len(l.segments)-1].size
+	used := l.pos * max(size, active) / active // the same part of the next segment, which may be larger
+	wanted := min(size, used+used/prepareLead+prepareStep)
 	if l.next.size < wanted && l.next.step == nil && !l.paused {
-		s, err := l.begin(min(l.segmentBytes, l.next.size+prepareStep))
+		s, err := l.begin(min(size, l.next.size+prepareStep))
 		if err != nil {
 			return l.noted(err)
 		}

@@ -125,3 +125,20 @@ func TestPreparedByAnother(t *testing.T) {
 	_, c := open(t, m, small)
 	wantEntries(t, c.Entries, all)
 }
+
+// TestSegmentsGrow: each is twice as large as the one before, and ready while that still has a ninth of its room.
+func TestSegmentsGrow(t *testing.T) {
+	l, _ := open(t, disk.NewMem(), Options{SegmentBytes: 3 << 20})
+	data := make([]byte, 16<<10)
+	for i := uint64(1); len(l.segments) < 4; i++ {
+		must(t, l.Append(Batch{Entries: []Entry{{Index: i, Term: 1, Data: data}}}))
+		if active := l.Stats().Active; int64(l.Room()) < active/9 && l.next.size < l.nextSize() {
+			t.Fatalf("%d of %d bytes are left, and %d of the next %d are prepared", l.Room(), active, l.next.size, l.nextSize())
+		}
+	}
+	for i, want := range []int64{1 << 20, 2 << 20, 3 << 20, 3 << 20} {
+		if got := l.segments[i].size; got != want {
+			t.Errorf("segment %d has %d bytes, want %d", i+1, got, want)
+		}
+	}
+}

@@ -33,9 +33,17 @@ func parseSegmentName(name string) (number uint64, ok bool) {
 	return number, err == nil && number > 0 && segmentName(number) == name
 }
 
-// sizeFor returns the size of a segment that has room for need bytes beside its head.
+// nextSize returns the usual size of the next segment.
+func (l *Log) nextSize() int64 {
+	if len(l.segments) == 0 {
+		return min(l.segmentBytes, firstSegment)
+	}
+	return min(l.segmentBytes, max(firstSegment, 2*l.segments[len(l.segments)-1].size))
+}
+
+// sizeFor returns the size of a next segment that has room for need bytes beside its head.
 func (l *Log) sizeFor(need int) int64 {
-	return max(l.segmentBytes, int64(maxHead+need+tailRoom+frameAlign-1)/frameAlign*frameAlign)
+	return max(l.nextSize(), int64(maxHead+need+tailRoom+frameAlign-1)/frameAlign*frameAlign)
 }
 
 // rotate makes the prepared segment the active one, with room for a frame of need

@@ -8,8 +8,11 @@ const (
 	MaxSegment    = 1 << 30
 )
 
-// DefaultSegmentBytes is the default size of a segment file.
+// DefaultSegmentBytes is the default size to which segment files grow.
 const DefaultSegmentBytes = 64 << 20
+
+// firstSegment is the size of the first segment, so that a log with few entries takes little room.
+const firstSegment = 1 << 20
 
 // Entry is an entry of the Raft log.
 type Entry struct {
@@ -45,8 +48,9 @@ type Batch struct {
 
 // Options configure a log. The zero value is good for production.
 type Options struct {
-	// SegmentBytes is the size of a segment file, MinSegment to MaxSegment;
-	// 0: DefaultSegmentBytes. A segment is larger if one batch needs it. The
+	// SegmentBytes is the size to which segment files grow, MinSegment to
+	// MaxSegment; 0: DefaultSegmentBytes. The first has at most 1 MiB, and each
+	// next one twice as much. A segment is larger if one batch needs it. The
 	// value may change between two calls of Open.
 	SegmentBytes int64
 
@@ -74,6 +78,7 @@ type Stats struct {
 	Base     uint64 // the mark
 	Segments int    // number of files, without the prepared one
 	Bytes    int64  // size of all files, including what is written of the prepared one
+	Active   int64  // size of the file that is appended to
 	Frames   uint64 // written since Open
 	Written  uint64 // bytes of these frames
 	Syncs    uint64 // since Open

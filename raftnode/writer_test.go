@@ -1,0 +1,216 @@
+package raftnode
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/conch-lock/conch/raftnode/disk"
+)
+
+// heldWriter runs a write only when the test or the replica waits for it.
+type heldWriter struct{ write func() }
+
+func (w *heldWriter) Start(write func()) { w.write = write }
+
+func (w *heldWriter) Wait() {
+	write := w.write
+	w.write = nil
+	write()
+}
+
+// heldFollower is a diarist that follows node 2 in term 2, and whose writes are held. Its turn gets messages.
+func heldFollower(t *testing.T) (r *Replica, d *diary, w *heldWriter, turn func(...*raftpb.Message) error) {
+	r, d, _ = diarist(t)
+	w = &heldWriter{}
+	r.log.disk.writer = w
+	turn = func(messages ...*raftpb.Message) error {
+		var in Inputs
+		for _, m := range messages {
+			in.Messages = append(in.Messages, PeerMessage{From: NodeID(m.GetFrom()), Message: m})
+		}
+		_, err := r.Turn(0, in)
+		return err
+	}
+	if err := turn(appending(2, 2, 1, 1, 1)); err != nil {
+		t.Fatal(err)
+	}
+	d.expect(t, "a new term", "sync", "send MsgAppResp")
+	return r, d, w, turn
+}
+
+// appending is a leader's message with entries that follow the one at an index.
+func appending(from, term, index, logTerm, commit uint64, values ...string) *raftpb.Message {
+	m := &raftpb.Message{
+		Type: raftpb.MsgApp.Enum(), From: &from, To: new(uint64(1)), Term: &term, Index: &index, LogTerm: &logTerm, Commit: &commit,
+	}
+	for i, v := range values {
+		m.Entries = append(m.Entries, &raftpb.Entry{Index: new(index + 1 + uint64(i)), Term: &term, Data: []byte(v)})
+	}
+	return m
+}
+
+func TestPromisesWaitForTheirOwnSync(t *testing.T) {
+	_, d, w, turn := heldFollower(t)
+	step := func(what string, m *raftpb.Message, want ...string) {
+		t.Helper()
+		var messages []*raftpb.Message
+		if m != nil {
+			messages = append(messages, m)
+		}
+		if err := turn(messages...); err != nil {
+			t.Fatal(err)
+		}
+		d.expect(t, what, want...)
+	}
+	step("an entry", appending(2, 2, 1, 1, 1, "a"))
+	step("its commit, before it is on this disk", appending(2, 2, 2, 2, 2))
+	step("one more", appending(2, 2, 2, 2, 2, "b"))
+	step("and a third", appending(2, 2, 3, 2, 3, "c"))
+	w.Wait()
+	step("the first write has ended", nil, "sync", "send MsgAppResp", "send MsgAppResp", "apply a")
+	w.Wait()
+	step("the second one has both other entries", nil, "sync", "send MsgAppResp", "send MsgAppResp", "apply b")
+	step("a commit alone", appending(2, 2, 4, 2, 4), "send MsgAppResp", "apply c")
+	if w.write != nil {
+		t.Error("a commit alone is written")
+	}
+}
+
+// TestEntriesAreReplacedOnTheirWay: a new leader replaces an entry that is being written, and one that waits for that.
+func TestEntriesAreReplacedOnTheirWay(t *testing.T) {
+	r, d, _, turn := heldFollower(t)
+	err := errors.Join(
+		turn(appending(2, 2, 1, 1, 1, "a", "lost")), turn(appending(2, 2, 3, 2, 1, "lost too")), turn(appending(3, 3, 2, 2, 3, "b")), turn())
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.expect(t, "the turn waits for a new term", "sync", "send MsgAppResp", "sync", "send MsgAppResp", "send MsgAppResp", "apply a", "apply b")
+	r.cfg.FS.(*disk.Mem).Crash(disk.DropUnsynced())
+	opened, err := openLog(r.cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var found []string
+	for _, e := range opened.found.Entries {
+		found = append(found, string(e.Data))
+	}
+	if want := []string{"a", "b"}; !slices.Equal(found, want) {
+		t.Errorf("the log has %q, want %q", found, want)
+	}
+}
+
+func TestNothingIsPromisedAfterAFailedWrite(t *testing.T) {
+	r, d, w, turn := heldFollower(t)
+	if err := errors.Join(turn(appending(2, 2, 1, 1, 2, "a")), turn(appending(2, 2, 2, 2, 3, "b"))); err != nil {
+		t.Fatal(err)
+	}
+	r.cfg.FS.(*disk.Mem).SetHook(func(disk.Op) error { return syscall.EIO })
+	w.Wait()
+	if err := turn(); !errors.Is(err, syscall.EIO) || w.write != nil {
+		t.Errorf("the turn after a failed write: %v; it began another one: %v", err, w.write != nil)
+	}
+	d.expect(t, "after a failed write")
+}
+
+// TestLeaderWithAHungDiskIsReplaced: it could go on sending heartbeats, but would never apply anything again.
+func TestLeaderWithAHungDiskIsReplaced(t *testing.T) {
+	c := newCluster(t, 62, 3, smallTuning())
+	l := c.leader()
+	l.slow = time.Hour
+	l.propose("stuck")
+	c.until("another leader", 3*time.Second, func() bool { return c.leader() != l })
+}
+
+func TestIdleSessionCostsOneSyncAnEntry(t *testing.T) {
+	c := newCluster(t, 63, 3, Tuning{})
+	l := c.leader()
+	c.run(2 * sealAfter)
+	syncs := map[NodeID]int{}
+	for _, n := range c.nodes {
+		n.fs.SetHook(func(op disk.Op) error {
+			if op.Kind == disk.OpSync {
+				syncs[n.id]++
+			}
+			return nil
+		})
+	}
+	for i := range 20 {
+		l.propose(fmt.Sprint("heard ", i))
+		c.run(500 * time.Millisecond)
+	}
+	for _, n := range c.nodes {
+		if syncs[n.id] != 20 {
+			t.Errorf("node %v synced %d times for 20 entries in 10 s", n.id, syncs[n.id])
+		}
+	}
+}
+
+// TestLogIsSealed: after a silence, and by Close, damage of the last entry is noticed.
+func TestLogIsSealed(t *testing.T) {
+	for name, seal := range map[string]func(*cluster, *simNode){
+		"silence": func(c *cluster, n *simNode) {
+			c.run(sealAfter + 200*time.Millisecond)
+			frames := n.replica.Status().Log.Frames
+			if c.run(3 * sealAfter); n.replica.Status().Log.Frames != frames {
+				t.Error("a sealed log is sealed again")
+			}
+		},
+		"Close": func(_ *cluster, n *simNode) {
+			if err := n.replica.Close(); err != nil {
+				t.Fatal(err)
+			}
+		},
+	} {
+		c := newCluster(t, 17, 1, smallTuning())
+		n := c.leader()
+		n.propose("the last value")
+		c.everywhere("the last value")
+		seal(c, n)
+		n.crash(disk.DropUnsynced(), false)
+		const segment = "/data/g/log/0000000000000001.wal"
+		data, err := n.fs.ReadFile(segment)
+		if err == nil {
+			err = n.fs.FlipBit(segment, int64(strings.Index(string(data), "the last value")), 0)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if n.start(); n.err == nil || !strings.Contains(n.err.Error(), "is damaged") {
+			t.Errorf("%s: a start with a damaged last entry: %v", name, n.err)
+		}
+	}
+}
+
+// TestVotesFitIntoAFullFirstSegment: the disk fills while the log has its first, small segment.
+func TestVotesFitIntoAFullFirstSegment(t *testing.T) {
+	c := newCluster(t, 64, 3, Tuning{})
+	l := c.leader()
+	f, third := c.node(l.id%3+1), c.node((l.id+1)%3+1)
+	f.fs.SetRoom(0)
+	for size := 64 << 10; size >= 16; size /= 4 { // until not even a small entry fits
+		for range 20 {
+			l.propose(strings.Repeat("x", size))
+			c.run(5 * time.Millisecond)
+		}
+	}
+	if s := f.replica.Status(); !s.Log.NoSpace || s.Log.Active != 1<<20 || s.Last >= l.replica.Status().Last {
+		t.Fatalf("the follower's log is not full: %+v", s)
+	}
+	before := f.replica.Status().Term
+	for range 50 {
+		l.in.Transfers, l.due = []TransferRequest{{To: third.id, Done: func(error) {}}}, c.now
+		c.until("a transfer", 5*time.Second, func() bool { return c.leader() == third })
+		c.run(100 * time.Millisecond)
+		l, third = third, l
+	}
+	if !f.up() || f.replica.Status().Term < before+50 {
+		t.Errorf("the full node did not follow 50 elections: %v", f.err)
+	}
+}
