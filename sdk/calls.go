@@ -64,6 +64,8 @@ type call struct {
 	// one does not mean that nothing happened.
 	maybeDone bool
 	over      bool
+	// background: it is a release that its user does not wait for, and outlives the closing of its session.
+	background bool
 	// finish takes the answer, once, with mu held: it must not block.
 	finish func(*api.Response, error)
 }
@@ -216,9 +218,10 @@ func (c *calls) send(ca *call) {
 
 // allowed reports whether a call may go out on a connection. A request of a session
 // may after the cell has confirmed there that it knows the session; before, it might
-// take effect in another session of the same id.
+// take effect in another session of the same id. The session is closed after its releases.
 func (ca *call) allowed(l *conn) bool {
-	return ca.session == nil || ca.session.on == l || ca.req.GetAttachSession() != nil
+	s := ca.session
+	return s == nil || s.on == l && (ca != s.closing || s.releasing == 0) || ca.req.GetAttachSession() != nil
 }
 
 // complete ends a call with its answer.

@@ -28,6 +28,7 @@ type grant struct {
 	outer       *grant // that it was entered under, and ends with; nil: it is no Reentrant one
 	within      *block // of which it is a tenure; nil: it is the cell's own grant
 	tokens      int    // of the block that the cell has granted; 0: only token
+	background  bool   // its user does not wait for its release
 
 	// Guarded by core.mu.
 	err     error    // why it has ended; nil while it stands
@@ -35,17 +36,6 @@ type grant struct {
 	queue   *queue   // of those that wait for it; nil: its user has not asked
 	block   *block   // that gives its tokens to tenures
 	leaving int      // hand-overs by its user that are under way
-}
-
-// release is one request to give a grant back, until the cell has acknowledged it.
-type release struct {
-	done chan struct{}
-	err  error // valid once done is closed
-}
-
-func (r *release) finish(err error) {
-	r.err = err
-	close(r.done)
 }
 
 // Predecessor describes how the last holder of a lock, or the last leader of an
@@ -170,52 +160,6 @@ func (g *grant) Deadline() time.Time {
 		return end
 	}
 	return deadline
-}
-
-// giveBack ends the grant for its user at once, and returns when the cell has
-// acknowledged the request that ask makes, or ctx ends. Locks mu.
-func (g *grant) giveBack(ctx context.Context, op string, reason error, ask func(seq, acked uint64) *api.Request) error {
-	s, c := g.session, g.session.all
-	c.mu.Lock()
-	_ = g.check()
-	r := g.release
-	switch {
-	case r != nil:
-		c.mu.Unlock()
-	case g.err != nil:
-		defer c.mu.Unlock()
-		return g.err
-	default:
-		r = &release{done: make(chan struct{})}
-		g.release = r
-		g.end(reason)
-		var ca *call
-		switch {
-		case g.within != nil:
-			if ca = g.within.leave(g, r); ca != nil {
-				g.within.turns.advance()
-			}
-		case g.outer == nil:
-			ca = s.next(op, g.Name(), ask, func(_ *api.Response, err error) { r.finish(err) })
-		}
-		if ca == nil {
-			r.finish(nil)
-			c.mu.Unlock()
-			return nil
-		}
-		c.calls.sendOff(ca)
-	}
-	select {
-	case <-r.done:
-		return r.err
-	case <-ctx.Done():
-	}
-	select {
-	case <-r.done:
-		return r.err
-	default:
-	}
-	return &waitError{op: op, name: g.Name(), ctx: causeOf(ctx), reason: c.conns.trouble(), note: "it goes on in the background"}
 }
 
 // end ends the grant for its user.

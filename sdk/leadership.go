@@ -45,6 +45,7 @@ func (s *Session) Campaign(ctx context.Context, name string, value []byte, opts 
 	if err != nil {
 		return nil, err
 	}
+	g.background = o.background
 	return &Leadership{g}, nil
 }
 
@@ -151,7 +152,8 @@ type campaignOptions struct {
 	delay    time.Duration
 	waits
 	hold
-	labels map[string]string
+	labels     map[string]string
+	background bool
 }
 
 // WithPriority has the candidate lead before those of lower priority: -1000 to

@@ -64,6 +64,7 @@ func (s *Session) acquire(ctx context.Context, op, name string, o lockOptions, o
 	if err != nil {
 		return nil, err
 	}
+	g.background = o.background
 	return &Lock{g, req.Items[0]}, nil
 }
 
@@ -97,7 +98,7 @@ func (l *Lock) Names() []string { return slices.Clone(l.names) }
 // request goes on in the background until it is acknowledged or the session is
 // over; calling Unlock again waits on for the same request. A lock that was
 // lost before is reported with the reason for which it was lost. If the session
-// keeps the lock ([KeepFor]), Unlock returns at once.
+// keeps the lock ([KeepFor]), and with [BackgroundRelease], Unlock returns at once.
 func (l *Lock) Unlock(ctx context.Context) error {
 	return l.giveBack(ctx, "unlock", ErrReleased, l.session.releaseOf(l.Name(), l.token, false))
 }
@@ -149,11 +150,12 @@ type lockOptions struct {
 	try      bool
 	waits
 	hold
-	delay     time.Duration
-	labels    map[string]string
-	reentrant bool
-	under     []Token
-	keepFor   time.Duration
+	delay      time.Duration
+	labels     map[string]string
+	reentrant  bool
+	under      []Token
+	keepFor    time.Duration
+	background bool
 }
 
 // WithWait bounds the wait in the queue of a lock or an election; the cell

@@ -89,6 +89,8 @@ type Session struct {
 	place      int              // in the agenda
 	closed     chan struct{}    // closed when the cell has acknowledged Close; nil: not begun
 	closeErr   error
+	closing    *call // that closes it in the cell; nil: none yet
+	releasing  int   // releases in the background that are not acknowledged
 }
 
 // ID is the session's name in the cell.
@@ -194,7 +196,7 @@ func (s *Session) closeInCell() {
 	if l := s.all.conns.current; l != nil && s.on != l {
 		s.attach(l)
 	}
-	s.all.calls.enqueue(&call{
+	s.closing = &call{
 		op: "close session", name: s.id.String(), kind: repeatable, session: s, until: s.all.cfg.Now() + 2*s.ttl,
 		req: &api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Cell: s.all.cfg.Cell, Session: uint64(s.id)}}},
 		finish: func(_ *api.Response, err error) {
@@ -204,7 +206,8 @@ func (s *Session) closeInCell() {
 			s.closeErr = err
 			close(s.closed)
 		},
-	})
+	}
+	s.all.calls.enqueue(s.closing)
 }
 
 // lose ends the session for its user: claims and locks end with the same
@@ -226,10 +229,15 @@ func (s *Session) lose(err error) {
 	s.endCalls(err)
 }
 
-// endCalls answers all calls of the session with an error.
+// endCalls answers all calls of the session with an error. If its user closes it, releases in the background go on for as
+// long as the request that closes it.
 func (s *Session) endCalls(err error) {
 	for _, id := range slices.Sorted(maps.Keys(s.calls)) {
-		if ca := s.calls[id]; ca != nil { // what ended before may have ended this one, too
+		switch ca := s.calls[id]; {
+		case ca == nil: // what ended before has ended this one, too
+		case ca.background && err == ErrSessionClosed:
+			s.all.calls.giveUpAt(ca, s.all.cfg.Now()+2*s.ttl)
+		default:
 			s.all.calls.complete(ca, nil, err)
 		}
 	}

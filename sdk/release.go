@@ -1,0 +1,100 @@
+package sdk
+
+import (
+	"context"
+
+	"github.com/conch-lock/conch/api"
+)
+
+// BackgroundRelease makes [Lock.Unlock] and [Leadership.Resign], and so [Client.Do] and [Client.Lead], return as soon as
+// the release is queued. It is sent at once, in one frame with the client's next request if that is ready by then, so that a
+// loop which takes and releases locks waits for one commit in place of two.
+//
+// The release takes effect exactly once, and is repeated until the cell acknowledges it; Close of the session or the client
+// waits for that, and so does a second call of Unlock or Resign. Until then other clients may still find the lock held, and so
+// may this one if the release had to be repeated. A release that fails is logged.
+func BackgroundRelease() ClaimOption { return backgroundOption{} }
+
+type backgroundOption struct{}
+
+func (backgroundOption) lock(o *lockOptions)         { o.background = true }
+func (backgroundOption) campaign(o *campaignOptions) { o.background = true }
+
+// release is one request to give a grant back, until the cell has acknowledged it.
+type release struct {
+	done chan struct{}
+	err  error // valid once done is closed
+}
+
+func (r *release) finish(err error) {
+	r.err = err
+	close(r.done)
+}
+
+// giveBack ends the grant for its user at once, and returns when the cell has
+// acknowledged the request that ask makes, or ctx ends. Locks mu.
+func (g *grant) giveBack(ctx context.Context, op string, reason error, ask func(seq, acked uint64) *api.Request) error {
+	s, c := g.session, g.session.all
+	c.mu.Lock()
+	_ = g.check()
+	r := g.release
+	switch {
+	case r != nil:
+		c.mu.Unlock()
+	case g.err != nil:
+		defer c.mu.Unlock()
+		return g.err
+	default:
+		r = &release{done: make(chan struct{})}
+		g.release = r
+		g.end(reason)
+		var ca *call
+		switch {
+		case g.within != nil:
+			if ca = g.within.leave(g, r); ca != nil {
+				g.within.turns.advance()
+			}
+		case g.outer == nil:
+			ca = s.next(op, g.Name(), ask, func(_ *api.Response, err error) { r.finish(err) })
+		}
+		switch {
+		case ca == nil:
+			r.finish(nil)
+		case g.background:
+			s.releaseInBackground(ca)
+		}
+		if ca == nil || g.background {
+			c.mu.Unlock()
+			return nil
+		}
+		c.calls.sendOff(ca)
+	}
+	select {
+	case <-r.done:
+		return r.err
+	case <-ctx.Done():
+	}
+	select {
+	case <-r.done:
+		return r.err
+	default:
+	}
+	return &waitError{op: op, name: g.Name(), ctx: causeOf(ctx), reason: c.conns.trouble(), note: "it goes on in the background"}
+}
+
+// releaseInBackground leaves a release to the connection's writer, which lets other goroutines run before it makes a frame.
+// The session is not closed in the cell before it: the grant would end as a lost one, with its delay.
+func (s *Session) releaseInBackground(ca *call) {
+	finish := ca.finish
+	ca.background = true
+	s.releasing++
+	ca.finish = func(r *api.Response, err error) {
+		if finish(r, err); err != nil && s.err == nil {
+			s.all.log.Warn("release failed", "name", ca.name, "error", err)
+		}
+		if s.releasing--; s.releasing == 0 && s.closing != nil && !s.closing.over {
+			s.all.calls.send(s.closing)
+		}
+	}
+	s.all.calls.enqueue(ca)
+}

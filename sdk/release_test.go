@@ -1,0 +1,80 @@
+package sdk_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/conchtest"
+	"github.com/conch-lock/conch/sdk"
+)
+
+// TestBackgroundRelease: nothing waits for a cell that cannot be reached, and the releases arrive once it can.
+func TestBackgroundRelease(t *testing.T) {
+	c := newCell(t, conchtest.Nodes(1))
+	client := c.Dial(sdk.Config{SessionTTL: time.Minute})
+	_, other := c.session()
+	var reconnect func()
+	leave := func(context.Context, sdk.Token) error {
+		reconnect = c.Disconnect(client)
+		return nil
+	}
+
+	c.must(client.Do(c.ctx, "job", leave, sdk.BackgroundRelease()))
+	if _, err := other.TryLock(c.ctx, "job"); !errors.Is(err, sdk.ErrHeld) {
+		t.Fatalf("the release of a client that is cut off has arrived: %v", err)
+	}
+	reconnect()
+	if ended := c.lock(other, "job").Predecessor().Ended; ended != sdk.ReasonReleased {
+		t.Errorf("the lock ended as %q", ended)
+	}
+
+	c.must(client.Lead(c.ctx, "chief", leave, sdk.BackgroundRelease()))
+	reconnect()
+	l, err := other.Campaign(c.ctx, "chief", nil)
+	c.must(err)
+	if ended := l.Predecessor().Ended; ended != sdk.ReasonReleased {
+		t.Errorf("the leadership ended as %q", ended)
+	}
+}
+
+// TestCloseFollowsBackgroundRelease: the lock is released, and does not end with its session.
+func TestCloseFollowsBackgroundRelease(t *testing.T) {
+	c := newCell(t, conchtest.Nodes(1))
+	client, s := c.session()
+	_, other := c.session()
+	l := c.lock(s, "job", sdk.BackgroundRelease(), sdk.WithLockDelay(time.Hour))
+	over, cancel := context.WithCancel(c.ctx)
+	cancel()
+
+	reconnect := c.Disconnect(client)
+	c.must(l.Unlock(over))
+	if l.Unlock(over) == nil || s.Close(over) == nil {
+		t.Error("a second Unlock, or Close, did not wait for the cell")
+	}
+	reconnect()
+	c.must(s.Close(c.ctx))
+	c.must(l.Unlock(over))
+	next, err := other.TryLock(c.ctx, "job")
+	c.must(err)
+	if ended := next.Predecessor().Ended; ended != sdk.ReasonReleased {
+		t.Errorf("the lock ended as %q", ended)
+	}
+}
+
+// TestBackgroundReleasePrecedesTheNextClaim: a session that tries its own lock again at once finds it free.
+func TestBackgroundReleasePrecedesTheNextClaim(t *testing.T) {
+	c := newCell(t, conchtest.Nodes(1))
+	_, s := c.session()
+	var last sdk.Token
+	for range 50 {
+		l, err := s.TryLock(c.ctx, "job", sdk.BackgroundRelease())
+		c.must(err)
+		if l.Token() <= last {
+			t.Fatalf("token %d after %d", l.Token(), last)
+		}
+		last = l.Token()
+		c.must(l.Unlock(c.ctx))
+	}
+}
