@@ -3,6 +3,7 @@ package coordinator
 import (
 	"context"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -102,11 +103,12 @@ func (l *Local) Overview(ctx context.Context, who Caller) (r *api.StatusResponse
 	return r, nil
 }
 
-// HasSession reports whether there is a session by what the node knows.
-func (l *Local) HasSession(ctx context.Context, id uint64) (has bool) {
-	s := l.server.cell
-	s.do(ctx, func() { has = s.Machine().Sessions().Get(sessions.ID(id)) != nil })
-	return has
+// HasSession reports whether each of the sessions exists by what the node knows.
+func (l *Local) HasSession(ctx context.Context, ids ...uint64) bool {
+	s, has := l.server.cell, false
+	return s.do(ctx, func() {
+		has = !slices.ContainsFunc(ids, func(id uint64) bool { return s.Machine().Sessions().Get(sessions.ID(id)) == nil })
+	}) && has
 }
 
 // Life distinguishes the cell from all others that were ever begun or restored with its name. It never changes; 0: not

@@ -149,3 +149,26 @@ func TestKeepAliveAgain(t *testing.T) {
 		t.Errorf("TTL %d after the end of the lease", ttl)
 	}
 }
+
+// TestKeepAlivesKeepTheirOrder: a repeated keep-alive, which the node answers by itself, does not overtake one that the cell
+// has to hear.
+func TestKeepAlivesKeepTheirOrder(t *testing.T) {
+	c, _ := client(t)
+	grant := func() int64 { return int64(must[*clientv3.LeaseGrantResponse](t)(c.Grant(within(t), 600)).ID) }
+	s := must[etcdserverpb.Lease_LeaseKeepAliveClient](t)(etcdserverpb.NewLeaseClient(c.ActiveConnection()).LeaseKeepAlive(within(t)))
+	repeated := grant()
+	for range 20 {
+		for _, ids := range [][]int64{{repeated}, {grant(), repeated, repeated}} {
+			for _, id := range ids {
+				if err := s.Send(&etcdserverpb.LeaseKeepAliveRequest{ID: id}); err != nil {
+					t.Fatal(err)
+				}
+			}
+			for _, id := range ids {
+				if r := must[*etcdserverpb.LeaseKeepAliveResponse](t)(s.Recv()); r.ID != id || r.TTL != 600 {
+					t.Fatalf("of %v, lease %d was answered with a TTL of %d in the place of %d", ids, r.ID, r.TTL, id)
+				}
+			}
+		}
+	}
+}
