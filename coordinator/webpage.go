@@ -17,6 +17,7 @@ import (
 func (s *Server) newPage() *page.Page {
 	c := s.cell
 	return page.New(page.Config{
+		Cluster: s.cfg.Cluster,
 		Do:      func(ctx context.Context, f func()) bool { return c.do(ctx, func() { c.guard(f) }) },
 		Machine: c.Machine, Status: func(part bool) *api.StatusResponse {
 			s := c.peers.Overview()

@@ -39,6 +39,21 @@ type PastTenure struct {
 	Since, Until int64  // wall milliseconds
 }
 
+// UsualHold is the median length of tenures in milliseconds, at least 1; 0 if none is known.
+func UsualHold(list []PastTenure) uint64 {
+	var held []int64
+	for _, t := range list {
+		if t.Since != 0 && !t.Kept() {
+			held = append(held, max(1, t.Until-t.Since))
+		}
+	}
+	if len(held) == 0 {
+		return 0
+	}
+	slices.Sort(held)
+	return uint64(held[len(held)/2])
+}
+
 func (t *PastTenure) append(b []byte) []byte {
 	b = t.Tenure.Append(b)
 	b = t.Labels.Append(b)

@@ -159,7 +159,7 @@ func (c *catalogue) readLock(name string) (e Entry, text func() string, ok bool)
 	}
 	e = Entry{Name: name, Waiting: l.Waiting()}
 	if h := l.Holder(); h != nil {
-		e.Host, e.Since = label(h.Labels, "host"), h.Since
+		e.Host, e.Since = label(c.labelsOf(h), "host"), h.Since
 	}
 	if w := l.First(); w != nil {
 		e.First = w.Queued
@@ -169,7 +169,7 @@ func (c *catalogue) readLock(name string) (e Entry, text func() string, ok bool)
 		t.add(name)
 		left := maxTexts
 		each := func(claim *locks.Claim, _ locks.Item) bool {
-			t.labels(claim.Labels)
+			t.labels(c.labelsOf(claim))
 			left--
 			return left > 0
 		}
@@ -228,10 +228,10 @@ func (c *catalogue) readSession(name string) (e Entry, text func() string, ok bo
 	if s == nil {
 		return e, nil, false
 	}
-	return Entry{Name: name, Host: label(s.Labels, "host"), Urgent: c.ends(s)}, func() string {
+	return Entry{Name: name, Host: label(c.labelsOfSession(s), "host"), Urgent: c.ends(s)}, func() string {
 		t := searchText{}
 		t.add(sessionText(s.ID))
-		t.labels(s.Labels)
+		t.labels(c.labelsOfSession(s))
 		return t.String()
 	}, true
 }

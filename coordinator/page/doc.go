@@ -15,8 +15,8 @@
 //     ranking. It reads each thing again when an entry of the log has changed it. So neither a tab
 //     nor a tick of its stream walks over the state. It exists while a tab is open. If reading
 //     everything at first takes longer than a tick, the tab gets what was read so far.
-//   - picture.go and rows.go say what a tab gets, look.go what needs somebody's attention, and past.go
-//     what is usual.
+//   - picture.go, details.go and rows.go say what a tab gets, look.go what needs attention, and past.go
+//     what is usual and what was held last.
 //
 // The state belongs to the loop of the cell. All of catalogue runs there, in short steps; encoding
 // and writing do not.

@@ -147,7 +147,7 @@ func lookAtNodes(s *api.StatusResponse, now int64, add func(lookRow)) {
 
 func lookAtCertificates(s *api.StatusResponse, now int64, add func(lookRow)) {
 	for _, n := range nodeRows(s, now) {
-		if n.Certificate != 0 && n.Certificate-now < certificateSoon.Milliseconds() {
+		if n.Expiring {
 			add(lookRow{What: "certificate", Name: n.Name, Ends: n.Certificate})
 		}
 	}
@@ -163,7 +163,7 @@ func (p *Page) lookAtLocks(q *Request, now int64, add func(lookRow)) {
 				continue
 			}
 			seen[name] = true
-			if r.veryLong(now) {
+			if r.Long != 0 && now > r.Long {
 				found++
 				add(lookRow{What: "held", Name: name, Host: label(sessions.Labels(r.Labels), "host"), Since: r.Since, Usual: r.Usual, Waiting: r.Waiting})
 			}
@@ -186,7 +186,7 @@ func (p *Page) lookAtSessions(q *Request, add func(lookRow)) {
 			}
 			r, _ := c.lockRow(string(claim.Names(nil)[0]))
 			add(lookRow{
-				What: "expiring", Name: r.Name, Host: cut(label(claim.Labels, "host")), Since: ends - int64(s.TTL/sessions.Millisecond), Ends: ends,
+				What: "expiring", Name: r.Name, Host: cut(label(c.labelsOf(claim), "host")), Since: ends - int64(s.TTL/sessions.Millisecond), Ends: ends,
 				Next: r.Next, Waiting: r.Waiting,
 			})
 		}

@@ -23,6 +23,8 @@ const (
 
 // Config is what the page needs of its node. All fields are needed.
 type Config struct {
+	// Cluster is the name of the cluster.
+	Cluster string
 	// Do runs f on the goroutine that owns the state, and waits for it. It returns false if the
 	// node or ctx ends first.
 	Do func(ctx context.Context, f func()) bool
@@ -92,6 +94,7 @@ func (p *Page) open() *catalogue {
 type tab struct {
 	request Request
 	who     string // looks at it
+	blind   bool   // it may see no session
 	uses    []use
 	may     func(a Action, name string) bool
 	sees    func(sessions.ID) bool // whether it may see a session, and so who has opened it
@@ -100,6 +103,8 @@ type tab struct {
 
 	look     *table // what needs a look in its part
 	lookedAt time.Time
+	recent   *table // the locks that were held last
+	recentAt time.Time
 }
 
 // enter counts the lists of a tab, and leave forgets searches that no tab has any more.

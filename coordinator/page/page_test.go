@@ -289,7 +289,7 @@ func TestSearch(t *testing.T) {
 		})
 	}
 	for search, want := range map[string][3]int{
-		"": {2, 1, 2}, "backup": {1, 0, 0}, "HOST-2": {1, 0, 0}, "team=data deploy": {1, 0, 0}, "db-2": {0, 1, 0}, "ci-1": {0, 0, 1}, "deploy main": {0, 0, 0},
+		"": {2, 1, 2}, "backup": {1, 0, 0}, "HOST-2": {1, 0, 1}, "team=data deploy": {1, 0, 0}, "db-2": {0, 1, 0}, "ci-1": {0, 0, 1}, "deploy main": {0, 0, 0},
 	} {
 		p := s.show(Request{View: "locks", Search: search})
 		f := p.facts["cell"].(cellFact)
@@ -458,6 +458,7 @@ func TestBadRequests(t *testing.T) {
 	for body, says := range map[string]string{
 		``: "not the JSON", `{"view":"locks","more":1}`: "unknown field", `{"view":"doors"}`: "locks", `{"view":"locks","order":"up"}`: "waiting",
 		`{"view":"locks","rows":201}`: "1 to 200", `{"view":"locks","first":-1}`: "0 is the top", `{"view":"lock"}`: "name is empty",
+		`{"view":"election"}`: "name is empty", `{"view":"session","name":"-1"}`: "a number above 0", `{"view":"host"}`: "1 to 256",
 		`{"view":"locks","search":"` + strings.Repeat("x", 257) + `"}`: "at most 256",
 	} {
 		if _, err := readRequest(strings.NewReader(body)); err == nil || !strings.Contains(err.Error(), says) {
@@ -490,8 +491,8 @@ func TestAssets(t *testing.T) {
 			t.Errorf("%s is sent again: %d", name, again.StatusCode)
 		}
 	}
-	if t.Logf("all files: %d bytes", sent); sent > 40_000 {
-		t.Errorf("the files have %d bytes when they are sent: at most 40,000 are wanted", sent)
+	if t.Logf("all files: %d bytes", sent); sent > 50_000 {
+		t.Errorf("the files have %d bytes when they are sent: at most 50,000 are wanted", sent)
 	}
 	if get("/", "").Header.Get("Content-Type") != "text/html; charset=utf-8" || get("/page/none.js", "").StatusCode != 404 {
 		t.Error("the root is no page, or a missing file is one")

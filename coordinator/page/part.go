@@ -23,4 +23,4 @@ func (q *Request) list(kind int, k Key) use {
 }
 
 // own reports whether a list is for this tab alone, and so forgotten with it.
-func (u use) own() bool { return u.key.Search != "" || u.key.Among != nil }
+func (u use) own() bool { return u.key.searches() || u.key.Among != nil }

@@ -1,7 +1,6 @@
 package page
 
 import (
-	"slices"
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/machine"
@@ -16,6 +15,8 @@ const (
 	longHeld     = 10 * time.Minute
 	// maxUsual is of how many locks it is remembered how long they usually are held.
 	maxUsual = 10_000
+	// recentRevisions is how far the overview looks back for locks that were held.
+	recentRevisions = 200
 )
 
 // grant is a lock with the token of its first holder.
@@ -36,30 +37,55 @@ func (c *catalogue) usual(r *lockRow) int64 {
 		if len(c.usually) >= maxUsual {
 			clear(c.usually)
 		}
-		ms = median(c.m.Tenures(locks.Name(r.Name)))
+		ms = int64(machine.UsualHold(c.m.Tenures(locks.Name(r.Name))))
 		c.usually[g] = ms
 	}
 	return ms
 }
 
-// median is how long half of the tenures lasted at most, in milliseconds; 0 for none.
-func median(tenures []machine.PastTenure) int64 {
-	var lasted []int64
-	for _, t := range tenures {
-		if t.Since != 0 && !t.Kept() {
-			lasted = append(lasted, t.Until-t.Since)
-		}
-	}
-	if len(lasted) == 0 {
+// longFrom returns from when on a grant is held very long, in Unix milliseconds; 0 if nothing is usual for its lock.
+func longFrom(since, usual int64) int64 {
+	if usual == 0 {
 		return 0
 	}
-	slices.Sort(lasted)
-	return max(1, lasted[len(lasted)/2])
+	return since + max(longHeld.Milliseconds(), heldVeryLong*usual)
 }
 
-// veryLong reports whether a lock has been held so long that somebody should look.
-func (r *lockRow) veryLong(now int64) bool {
-	return r.Usual != 0 && now-r.Since > max(longHeld.Milliseconds(), heldVeryLong*r.Usual)
+// recentRow is the last tenure of a lock that is free.
+type recentRow struct {
+	Name    string `json:"name"`
+	Labels  brief  `json:"labels,omitempty"`
+	Session id     `json:"session"`
+	Since   int64  `json:"since,omitempty"`
+	Until   int64  `json:"until"`
+	Ended   string `json:"ended"`
+}
+
+// recent returns up to most free locks that were held within the last revisions, the latest first.
+func (c *catalogue) recent(t *tab, most int) *table {
+	if most <= 0 {
+		return &table{}
+	}
+	if t.recent != nil && time.Since(t.recentAt) < lookEvery {
+		return t.recent
+	}
+	found, seen, s := &table{}, map[string]bool{}, c.m.Store()
+	for rev := s.Revision(); rev > s.Compacted() && s.Revision()-rev < recentRevisions && len(seen) < most; rev-- {
+		for _, e := range s.ChangesAt(rev) {
+			name, part := e.Record.Key, t.request.part
+			if e.Space != store.Locks || seen[name] || len(seen) == most || c.m.Locks().Get(locks.Name(name)) != nil || part != nil && !part.Locks.Has(name) {
+				continue
+			}
+			seen[name] = true
+			if past := c.m.Tenures(locks.Name(name)); len(past) > 0 {
+				last := past[len(past)-1]
+				found.add(name, recentRow{name, brief(last.Labels), id(last.Session), last.Since, last.Until, last.Ended.String()})
+			}
+		}
+	}
+	found.total = len(found.keys)
+	t.recent, t.recentAt = found, time.Now()
+	return found
 }
 
 // changed returns when an election had its last change, in Unix milliseconds; 0 if the history does

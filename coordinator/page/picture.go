@@ -2,12 +2,11 @@ package page
 
 import (
 	"slices"
-	"strconv"
+	"strings"
 	"time"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/store"
-	"github.com/conch-lock/conch/locks"
 )
 
 // How many rows the tables of the overview have.
@@ -18,14 +17,18 @@ const (
 
 // cellFact is what every view shows.
 type cellFact struct {
+	Cluster   string   `json:"cluster"`
 	Cell      string   `json:"cell"`
-	Who       string   `json:"who,omitempty"`   // looks at it; empty: nobody is asked
-	Node      string   `json:"node"`            // that serves the page
-	Endpoint  string   `json:"endpoint"`        // where clients reach it
-	Others    []string `json:"others"`          // where they reach the other nodes that are up
-	State     string   `json:"state"`           // of this node
-	Leader    string   `json:"leader"`          // empty: there is none
-	Since     int64    `json:"since,omitempty"` // when it began to lead or, without a leader, when the last one was lost
+	Rights    string   `json:"rights"`            // off, trial or on
+	Exposed   string   `json:"exposed,omitempty"` // where other machines reach the node, although rights are off
+	Blind     bool     `json:"blind,omitempty"`   // the reader may not see sessions
+	Who       string   `json:"who,omitempty"`     // looks at it; empty: nobody is asked
+	Node      string   `json:"node"`              // that serves the page
+	Endpoint  string   `json:"endpoint"`          // where clients reach it
+	Others    []string `json:"others"`            // where they reach the other nodes that are up
+	State     string   `json:"state"`             // of this node
+	Leader    string   `json:"leader"`            // empty: there is none
+	Since     int64    `json:"since,omitempty"`   // when it began to lead or, without a leader, when the last one was lost
 	Voters    int      `json:"voters"`
 	Up        int      `json:"up"`    // voters
 	Locks     int      `json:"locks"` // that match the search, and so are the next two
@@ -36,13 +39,6 @@ type cellFact struct {
 	Reading   bool     `json:"reading,omitempty"` // the lists are not complete yet
 	Kept      id       `json:"kept,omitempty"`    // the revision from which on there is history; in view cluster
 	Part      bool     `json:"part,omitempty"`    // only what the rights of the reader cover is shown
-}
-
-// lockFact is a lock on its own page.
-type lockFact struct {
-	lockRow
-	Found bool `json:"found"` // somebody holds or awaits it
-	May   bool `json:"may"`   // break it
 }
 
 // kinds of things, in the order of a catalogue.
@@ -79,6 +75,8 @@ func (q *Request) uses() (list []use) {
 		own = ofElections
 	case "sessions":
 		own = ofSessions
+	case "host":
+		list = append(list, q.ofHost(ofLocks), q.ofHost(ofElections), q.ofHost(ofSessions))
 	}
 	if own >= 0 {
 		list = append(list, q.list(own, q.key()))
@@ -105,7 +103,7 @@ func (p *Page) take(t *tab, hurry bool) (pic *picture, whole bool) {
 	status, now := p.cfg.Status(t.request.part != nil), time.Now().UnixMilli()
 	pic = &picture{now: now, revision: status.GetRevision(), facts: map[string]any{}, tables: map[string]*table{}}
 	cell := cellOf(c, status, t, lists)
-	cell.Reading = !whole
+	cell.Cluster, cell.Reading = p.cfg.Cluster, !whole
 	pic.facts["cell"] = cell
 	q := &t.request
 	switch q.View {
@@ -114,10 +112,17 @@ func (p *Page) take(t *tab, hurry bool) (pic *picture, whole bool) {
 		pic.tables["elections"] = p.window(t, q.list(ofElections, Key{Order: ByName}), 0, firstElection, false)
 		pic.tables["look"] = p.looked(t, status, now)
 		pic.tables["nodes"] = nodeTable(status, now)
+		pic.tables["recent"] = c.recent(t, mostAwaited-pic.tables["locks"].total)
 	case "cluster":
 		pic.tables["nodes"] = nodeTable(status, now)
 	case "lock":
 		p.addLock(pic, t)
+	case "election":
+		p.addElection(pic, t)
+	case "session":
+		p.addSession(pic, t)
+	case "host":
+		p.addHost(pic, t)
 	default:
 		pic.tables[q.View] = p.window(t, t.uses[0], q.First, q.Rows, q.Reverse)
 		if u := q.keyLocks(); slices.Contains(t.uses, u) {
@@ -147,6 +152,7 @@ func cellOf(c *catalogue, s *api.StatusResponse, t *tab, lists map[use]*List) ce
 		Cell: s.GetCell(), Who: t.who, Part: t.request.part != nil, Node: s.GetNode(), Leader: s.GetLeader(), Since: s.GetLeaderSinceUnixMs(),
 		Locks: c.m.Locks().Len(), Elections: int(c.m.Store().Len(store.Elections)), Sessions: c.m.Sessions().Len(),
 		Bytes: (s.GetStateBytes() + tenth - 1) / tenth * tenth, Quota: s.GetQuotaBytes(),
+		Rights: strings.ToLower(strings.TrimPrefix(s.GetRights().String(), "RIGHTS_")), Exposed: s.GetExposed(), Blind: t.blind,
 	}
 	for _, n := range s.GetNodes() {
 		if n.GetName() == s.GetNode() {
@@ -168,7 +174,7 @@ func cellOf(c *catalogue, s *api.StatusResponse, t *tab, lists map[use]*List) ce
 		f.Sessions = -1 // unless there is a list of those that match
 	}
 	for u, l := range lists {
-		if u.own() && u.kind < kinds {
+		if u.own() && u.key.Host == "" && u.kind < kinds {
 			*[kinds]*int{&f.Locks, &f.Elections, &f.Sessions}[u.kind] = l.Len()
 		}
 	}
@@ -222,38 +228,4 @@ func (p *Page) window(t *tab, u use, first, rows int, reverse bool) *table {
 	}
 	w.total = list.Len()
 	return w
-}
-
-// addLock adds what the page of a lock shows: the lock, its holders, and a part of its queue.
-func (p *Page) addLock(pic *picture, t *tab) {
-	name, q := locks.Name(t.request.Name), &t.request
-	c := p.catalogue
-	row, found := c.lockRow(string(name))
-	row.Name = string(name)
-	may := t.may(BreakLock, string(name))
-	pic.facts["lock"] = lockFact{row, found, may}
-	holders, queue := &table{total: row.Holders}, &table{total: row.Waiting, first: q.First}
-	pic.tables["holders"], pic.tables["queue"] = holders, queue
-	if !found {
-		return
-	}
-	l := c.m.Locks().Get(name)
-	l.Holding(func(h *locks.Claim, item locks.Item) bool {
-		r := c.holderRow(name, h, item)
-		r.May, r.Identity, r.Waits = may, c.opener(t, h), c.waits(t, h)
-		holders.add(strconv.FormatUint(uint64(h.Token), 10), r)
-		return len(holders.keys) < q.Rows
-	})
-	if queue.first >= queue.total {
-		queue.first = max(0, queue.total-1) / q.Rows * q.Rows
-	}
-	place := 0
-	l.Waiters(func(w *locks.Claim, _ locks.Item) bool {
-		if place++; place > queue.first {
-			r := c.waiterRow(w)
-			r.Identity = c.opener(t, w)
-			queue.add(sessionText(w.ID.Session)+"/"+strconv.FormatUint(uint64(w.ID.Sequence), 10), r)
-		}
-		return len(queue.keys) < q.Rows
-	})
 }

@@ -65,7 +65,18 @@ func sooner(a, b int64) int { return cmp.Compare(uint64(a)-1, uint64(b)-1) }
 type Key struct {
 	Order  Order
 	Search string // words in lower case, all of which the text of a thing has; empty: all things are listed
+	Host   string // the whole label host of a claim or session of the thing; empty: any
 	Among  *Among // what is listed at all; nil: everything
+}
+
+func (k Key) searches() bool { return k.Search != "" || k.Host != "" }
+
+// words returns what the text of a thing must contain. Each label has a line of its own there.
+func (k Key) words() []string {
+	if k.Host == "" {
+		return strings.Fields(k.Search)
+	}
+	return append(strings.Fields(k.Search), "\nhost="+strings.ToLower(k.Host)+"\n")
 }
 
 // Among is a choice of things by their names. Each is one of its own, also if it has the same things.
@@ -109,7 +120,7 @@ func (r *ranking) List(k Key) (l *List, made bool) {
 	if l = r.lists[k]; l != nil {
 		return l, false
 	}
-	l = &List{partial: true, words: strings.Fields(k.Search), among: k.Among, tree: btree.NewBTreeGOptions(k.Order.less, btree.Options{NoLocks: true})}
+	l = &List{partial: true, words: k.words(), among: k.Among, tree: btree.NewBTreeGOptions(k.Order.less, btree.Options{NoLocks: true})}
 	r.lists[k] = l
 	return l, true
 }

@@ -12,7 +12,7 @@ import (
 // Request is what a tab has on its screen.
 type Request struct {
 	View    string `json:"view"`    // one of views
-	Name    string `json:"name"`    // of the lock, with view lock
+	Name    string `json:"name"`    // of the lock, election, session or host, with such a view
 	Order   string `json:"order"`   // one of orders; empty: that of the view
 	Reverse bool   `json:"reverse"` // the last one first
 	Search  string `json:"search"`  // words that are all to be found in names or labels
@@ -32,7 +32,7 @@ const (
 // views are what a tab can show, with the order in which each begins.
 var views = map[string]Order{
 	"overview": ByWaiting, "locks": ByWaiting, "lock": ByName, "elections": ByName,
-	"sessions": ByUrgent, "cluster": ByName,
+	"sessions": ByUrgent, "cluster": ByName, "election": ByName, "session": ByName, "host": ByName,
 }
 
 var orders = map[string]Order{
@@ -53,7 +53,7 @@ func readRequest(r io.Reader) (q Request, err error) {
 	_, knownOrder := orders[q.Order]
 	switch {
 	case !knownView:
-		return q, fmt.Errorf("view %.20q: overview, locks, lock, elections, sessions and cluster are allowed", q.View)
+		return q, fmt.Errorf("view %.20q: overview, locks, lock, elections, election, sessions, session, host and cluster are allowed", q.View)
 	case q.Order != "" && !knownOrder:
 		return q, fmt.Errorf("order %.20q: name, host, since, waiting, first and urgent are allowed", q.Order)
 	case q.Rows < 1 || q.Rows > maxRows:
@@ -62,12 +62,24 @@ func readRequest(r io.Reader) (q Request, err error) {
 		return q, fmt.Errorf("first %d: 0 is the top", q.First)
 	case len(q.Search) > maxSearch:
 		return q, fmt.Errorf("search: it has %d bytes, at most %d are allowed", len(q.Search), maxSearch)
-	case q.View == "lock":
+	case q.View == "session" && q.session() == 0:
+		return q, fmt.Errorf("session %.30q: the id of a session is a number above 0", q.Name)
+	case q.View == "host" && (q.Name == "" || len(q.Name) > maxSearch):
+		return q, fmt.Errorf("host: its name has %d bytes, 1 to %d are allowed", len(q.Name), maxSearch)
+	case q.View == "lock" || q.View == "election":
 		if err := locks.Name(q.Name).Check(); err != nil {
 			return q, fmt.Errorf("name: %w", err)
 		}
 	}
 	return q, nil
+}
+
+// sight is the view whose rights the request needs.
+func (q *Request) sight() string {
+	if q.View == "session" {
+		return "sessions"
+	}
+	return q.View
 }
 
 // key is the list that the request is about.

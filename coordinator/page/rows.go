@@ -9,10 +9,11 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/locks"
+	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
-// What follows is the JSON of the rows. files/types.js describes it for the browser. All times are
+// What follows is the JSON of the rows. files/types.d.ts describes it for the browser. All times are
 // Unix milliseconds, and 0 or left out where there is none. Ids and tokens are text, because a
 // browser's numbers have 53 bits.
 
@@ -73,6 +74,7 @@ type lockRow struct {
 	First    int64  `json:"first,omitempty"` // since when the first waiter does
 	Next     string `json:"next,omitempty"`  // the host of that one
 	Usual    int64  `json:"usual,omitempty"` // for how many milliseconds the lock is usually held
+	Long     int64  `json:"long,omitempty"`  // from when on it is held very long
 	Kept     bool   `json:"kept,omitempty"`  // its first holder may keep it between uses
 }
 
@@ -85,14 +87,14 @@ func (c *catalogue) lockRow(name string) (r lockRow, ok bool) {
 	l.Holding(func(h *locks.Claim, item locks.Item) bool {
 		if r.Token == 0 {
 			r.Mode, r.Capacity = item.Mode.String(), item.Capacity
-			r.Session, r.Token, r.Since, r.Labels = id(h.ID.Session), id(h.Token), h.Since, brief(h.Labels)
+			r.Session, r.Token, r.Since, r.Labels = id(h.ID.Session), id(h.Token), h.Since, brief(c.labelsOf(h))
 			r.Ends, r.Kept = c.ends(c.m.Sessions().Get(h.ID.Session)), h.Kept()
 		}
 		r.Used += item.Permits
 		return true
 	})
 	l.Waiters(func(w *locks.Claim, item locks.Item) bool {
-		r.First, r.Next = w.Queued, cut(label(w.Labels, "host"))
+		r.First, r.Next = w.Queued, cut(label(c.labelsOf(w), "host"))
 		if r.Holders == 0 {
 			r.Mode, r.Capacity = item.Mode.String(), item.Capacity
 		}
@@ -102,6 +104,7 @@ func (c *catalogue) lockRow(name string) (r lockRow, ok bool) {
 		r.Delayed = c.wall(l.Delayed())
 	}
 	r.Usual = c.usual(&r)
+	r.Long = longFrom(r.Since, r.Usual)
 	return r, true
 }
 
@@ -110,6 +113,7 @@ type holderRow struct {
 	Session id        `json:"session"`
 	Token   id        `json:"token"`
 	Since   int64     `json:"since"`
+	Queued  int64     `json:"queued"` // when it asked for the lock
 	Labels  labels    `json:"labels"`
 	Permits uint32    `json:"permits,omitempty"`
 	Ends    int64     `json:"ends,omitempty"`
@@ -167,7 +171,7 @@ func (c *catalogue) opener(t *tab, claim *locks.Claim) string {
 
 func (c *catalogue) holderRow(name locks.Name, h *locks.Claim, item locks.Item) holderRow {
 	r := holderRow{
-		Session: id(h.ID.Session), Token: id(h.Token), Since: h.Since, Labels: labels(h.Labels), Permits: item.Permits,
+		Session: id(h.ID.Session), Token: id(h.Token), Since: h.Since, Queued: h.Queued, Labels: labels(c.labelsOf(h)), Permits: item.Permits,
 		Ends: c.ends(c.m.Sessions().Get(h.ID.Session)), Delay: int64(h.Delay / sessions.Millisecond), Kept: h.Kept(), Value: valueText(h.Value),
 	}
 	if h.Deadline != 0 {
@@ -182,7 +186,7 @@ func (c *catalogue) holderRow(name locks.Name, h *locks.Claim, item locks.Item) 
 }
 
 func (c *catalogue) waiterRow(w *locks.Claim) waiterRow {
-	r := waiterRow{Session: id(w.ID.Session), Sequence: id(w.ID.Sequence), Since: w.Queued, Labels: labels(w.Labels)}
+	r := waiterRow{Session: id(w.ID.Session), Sequence: id(w.ID.Sequence), Since: w.Queued, Labels: labels(c.labelsOf(w))}
 	if w.Deadline != 0 {
 		r.Deadline = c.wall(w.Deadline)
 	}
@@ -254,8 +258,10 @@ type sessionRow struct {
 }
 
 type has struct {
-	Verb string `json:"verb"` // holds, waits for, leads or stands for
-	Name string `json:"name"`
+	Verb  string `json:"verb"` // holds, waits for, leads or stands for
+	Name  string `json:"name"`
+	Since int64  `json:"since"`
+	Token id     `json:"token,omitempty"`
 }
 
 // maxHas is how many claims of a session a list shows.
@@ -267,49 +273,55 @@ func (c *catalogue) sessionRow(name string) (r sessionRow, ok bool) {
 		return r, false
 	}
 	r = sessionRow{
-		ID: id(s.ID), Labels: brief(s.Labels), TTL: int64(s.TTL / sessions.Millisecond), Ends: c.ends(s),
+		ID: id(s.ID), Labels: brief(c.labelsOfSession(s)), TTL: int64(s.TTL / sessions.Millisecond), Ends: c.ends(s),
 		Claims: c.m.Locks().Items(s.ID) + c.m.Elections().Items(s.ID), Keys: c.m.Store().OwnedKeys(uint64(s.ID)),
 	}
-	add := func(granted bool, yes, no string, name locks.Name) {
-		verb := no
-		if granted {
-			verb = yes
-		}
-		if len(r.Has) < maxHas {
-			r.Has = append(r.Has, has{verb, string(name)})
-		}
-	}
-	for _, claim := range c.m.Locks().Oldest(s.ID, maxHas) {
-		for _, name := range claim.Names(nil) {
-			add(claim.Granted(), "holds", "waits for", name)
-		}
-	}
-	for _, d := range c.m.Elections().Oldest(s.ID, maxHas) {
-		add(d.Granted(), "leads", "stands for", d.Election)
-	}
-	// Sessions of the Go client have no labels of their own, but their claims do.
-	if len(s.Labels) == 0 {
-		r.Labels = c.labelsOfClaims(s.ID)
-	}
+	r.Has = c.claimsOf(s.ID, maxHas)
 	return r, true
 }
 
-func (c *catalogue) labelsOfClaims(id sessions.ID) brief {
-	var first []sessions.Labels
-	for _, claim := range c.m.Locks().Oldest(id, 1) {
-		first = append(first, claim.Labels)
+// claimsOf returns the oldest claims of a session, those of locks first.
+func (c *catalogue) claimsOf(session sessions.ID, most int) (list []has) {
+	add := func(claim *locks.Claim, yes, no string, name locks.Name) {
+		h := has{no, string(name), claim.Queued, 0}
+		if claim.Granted() {
+			h = has{yes, string(name), claim.Since, id(claim.Token)}
+		}
+		list = append(list, h)
 	}
-	first = append(first, c.leads(id))
-	for _, l := range first {
-		if len(l) > 0 {
-			return brief(l)
+	for _, claim := range c.m.Locks().Oldest(session, most) {
+		for _, name := range claim.Names(nil) {
+			add(claim, "holds", "waits for", name)
 		}
 	}
-	return nil
+	for _, d := range c.m.Elections().Oldest(session, most) {
+		add(d.Claim, "leads", "stands for", d.Election)
+	}
+	return list[:min(len(list), most)]
 }
 
-func (c *catalogue) leads(id sessions.ID) sessions.Labels {
-	for _, d := range c.m.Elections().Oldest(id, 1) {
+// labelsOf returns the labels of a claim or, if it has none, those of its session. The latter only while rights are
+// off: with rights, a reader of locks may not see sessions.
+func (c *catalogue) labelsOf(claim *locks.Claim) sessions.Labels {
+	if len(claim.Labels) == 0 && c.m.Rights().Mode() == rights.Off {
+		if s := c.m.Sessions().Get(claim.ID.Session); s != nil {
+			return s.Labels
+		}
+	}
+	return claim.Labels
+}
+
+// labelsOfSession returns the labels of a session or, if it has none, those of its oldest claim that has some.
+func (c *catalogue) labelsOfSession(s *sessions.Session) sessions.Labels {
+	if len(s.Labels) > 0 {
+		return s.Labels
+	}
+	for _, claim := range c.m.Locks().Oldest(s.ID, 1) {
+		if len(claim.Labels) > 0 {
+			return claim.Labels
+		}
+	}
+	for _, d := range c.m.Elections().Oldest(s.ID, 1) {
 		return d.Labels
 	}
 	return nil
@@ -327,6 +339,7 @@ type nodeRow struct {
 	Behind      uint64 `json:"behind,omitempty"` // entries that it has not applied yet
 	Version     string `json:"version,omitempty"`
 	Certificate int64  `json:"certificate,omitempty"` // when the first one expires
+	Expiring    bool   `json:"expiring,omitempty"`    // that is soon
 	Disk        uint64 `json:"disk,omitempty"`        // bytes, and how many are free
 	Free        uint64 `json:"free,omitempty"`
 	Scarce      bool   `json:"scarce,omitempty"`  // too few are free
@@ -348,6 +361,7 @@ func nodeRows(s *api.StatusResponse, now int64) (rows []nodeRow) {
 			Version: n.GetVersion(), Certificate: int64(n.GetCertificateExpiresUnixMs()), Differs: n.GetDiffersIndex() != 0,
 			Disk: n.GetDiskBytes(), Free: n.GetDiskFreeBytes() &^ (64<<20 - 1),
 		}
+		r.Expiring = r.Certificate != 0 && r.Certificate-now < certificateSoon.Milliseconds()
 		r.Scarce = r.Disk != 0 && r.Free < min(r.Disk/100*(100-fullPercent), roomEnough)
 		if behind := newest - n.GetApplied(); behind > behindNoise {
 			r.Behind = behind / behindNoise * behindNoise

@@ -36,7 +36,7 @@ func (p *Page) stream(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	if e := p.cfg.See(r, q.View); e != nil {
+	if e := p.cfg.See(r, q.sight()); e != nil {
 		status := http.StatusForbidden
 		if e.GetCode() == api.Code_UNAUTHENTICATED || r.Header.Get("Authorization") == "" {
 			status = http.StatusUnauthorized // the page asks who it is
@@ -46,8 +46,8 @@ func (p *Page) stream(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	q.part = p.cfg.Part(r)
-	if q.View == "lock" && q.part != nil && !q.part.Locks.Has(q.Name) {
-		http.Error(w, "your rights do not cover this lock", http.StatusForbidden)
+	if q.part != nil && (q.View == "lock" && !q.part.Locks.Has(q.Name) || q.View == "election" && !q.part.Elections.Has(q.Name)) {
+		http.Error(w, "your rights do not cover this "+q.View, http.StatusForbidden)
 		return
 	}
 	defer p.tabs.Add(-1)
@@ -67,7 +67,7 @@ func (p *Page) stream(w http.ResponseWriter, r *http.Request) {
 
 	sees := func() sights {
 		may := func(view string) bool { return p.cfg.Shows(r, view) }
-		s := sights{view: may(q.View), sessions: may("sessions"), keyLocks: may(KeyLocks)}
+		s := sights{view: may(q.sight()), sessions: may("sessions"), keyLocks: may(KeyLocks)}
 		if part := p.cfg.Part(r); part != nil {
 			s.part = part.Version
 		}
@@ -80,10 +80,10 @@ func (p *Page) stream(w http.ResponseWriter, r *http.Request) {
 		sees: func(id sessions.ID) bool {
 			return q.part == nil && first.sessions || q.part != nil && q.part.Sessions.Has(SessionName(id))
 		},
-		same: func() bool { return sees() == first },
+		same: func() bool { return sees() == first }, blind: !first.sessions && q.part == nil,
 	}
-	if !first.sessions && q.part == nil {
-		t.uses = slices.DeleteFunc(t.uses, func(u use) bool { return u.kind == ofSessions && u.key.Search != "" })
+	if t.blind {
+		t.uses = slices.DeleteFunc(t.uses, func(u use) bool { return u.kind == ofSessions && u.key.searches() })
 	}
 	if !first.keyLocks {
 		t.uses = slices.DeleteFunc(t.uses, func(u use) bool { return u.kind == ofKeyLocks })

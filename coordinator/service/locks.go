@@ -193,24 +193,9 @@ func (in *inspection) showLock(c *Call, q *api.ShowLockRequest) {
 			info.Mode = info.Waiters[0].Mode
 		}
 		in.reply(c, &api.Response{Result: &api.Response_ShowLock{ShowLock: &api.ShowLockResponse{
-			Lock: info, Revision: m.Store().Revision(), UsualHoldMs: usualHold(m.Tenures(n)),
+			Lock: info, Revision: m.Store().Revision(), UsualHoldMs: machine.UsualHold(m.Tenures(n)),
 		}}})
 	})
-}
-
-// usualHold is the median length of tenures in milliseconds, at least 1; 0 if none is known.
-func usualHold(list []machine.PastTenure) uint64 {
-	var held []int64
-	for _, t := range list {
-		if t.Since != 0 && !t.Kept() {
-			held = append(held, max(1, t.Until-t.Since))
-		}
-	}
-	if len(held) == 0 {
-		return 0
-	}
-	slices.Sort(held)
-	return uint64(held[len(held)/2])
 }
 
 func lockNotFound(n locks.Name) *api.Error {

@@ -53,6 +53,7 @@ func TestAccessible(t *testing.T) {
 		for _, x := range []struct{ view, says string }{
 			{"#/overview", "leads"}, {"#/locks", "ci-runner-07"}, {"#/lock/deploy", "1 waits"}, {"#/elections", "primary"},
 			{"#/sessions", "holds deploy"}, {"#/cluster", "Can still fail"}, {"#/locks?q=nothing", "Nothing here matches"},
+			{"#/election/primary", "1 candidate waits"}, {"#/host/ci-runner-07", "holds deploy"}, {fmt.Sprint("#/session/", uint64(owner)), "It owns 1 key"},
 			{"#/locks?q=night", fmt.Sprint("session ", uint64(owner))},
 		} {
 			w.must(func() error { return tab.eval(fmt.Sprintf("location.hash = %q", x.view)) }, sees(tab, x.says))
@@ -159,7 +160,7 @@ func TestManyLocks(t *testing.T) {
 		t.Errorf("the page has %d rows, %v", rows, err)
 	}
 	sent, err := value[int](tab, "performance.getEntriesByType('resource').filter((r) => !r.name.includes('stream')).reduce((n, r) => n + r.transferSize, 0)")
-	if err != nil || sent == 0 || sent > 50_000 {
+	if err != nil || sent == 0 || sent > 65_000 {
 		t.Errorf("the files of the page took %d bytes, %v", sent, err)
 	}
 	before := heap()

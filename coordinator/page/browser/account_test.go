@@ -48,7 +48,7 @@ func TestAccount(t *testing.T) {
 			_, err := chromedp.Call(tab.ctx, security.SetIgnoreCertificateErrors, security.SetIgnoreCertificateErrorsParams{Ignore: true}) // of the provider
 			return err
 		},
-		click(tab, ".login [type=button]"), sees(tab, "ci-runner-07 has held it for"), sees(tab, "work/ann@work.example Log out"),
+		click(tab, ".login [type=button]"), sees(tab, "Held by ci-runner-07"), sees(tab, "work/ann@work.example Log out"),
 		until(tab, "location.hash === '#/lock/deploy' && !location.search"),
 		renewed, sees(tab, "work/ann@work.example Log out"),
 		click(tab, "#who button"), sees(tab, "Who are you?"), until(tab, "sessionStorage.length === 0"),

@@ -52,7 +52,7 @@ func TestLogin(t *testing.T) {
 	tab := w.open(0, "#/lock/deploy", desktop)
 	w.must(
 		sees(tab, "Who are you?"), login(tab, "conch_wrong"), sees(tab, "access token"), until(tab, "document.getElementById('token').value === ''"),
-		login(tab, secret["reader"]), sees(tab, "ci-runner-07 has held it for"), sees(tab, "You may look, not act"), until(tab, "!document.querySelector('[data-break]')"),
+		login(tab, secret["reader"]), sees(tab, "Held by ci-runner-07"), sees(tab, "You may look, not act"), until(tab, "!document.querySelector('[data-break]')"),
 		press(tab, "4"), sees(tab, "The node refuses to show this"), click(tab, "main button"),
 		login(tab, secret["operator"]), sees(tab, "holds deploy"), press(tab, "2"), click(tab, "main td a"),
 		press(tab, "Tab"), click(tab, "[data-break]"), press(tab, "Tab", "m", "Tab", "Tab", "Enter"), sees(tab, "Broken. ci-runner-07 has lost it."),

@@ -34,12 +34,12 @@ func TestBreakByKeyboard(t *testing.T) {
 				}
 				return tab.eval(fmt.Sprintf("[...document.querySelectorAll('main td a')].find((a) => a.textContent === %q).focus()", name))
 			},
-			press(tab, "Enter"), sees(tab, "ci-runner-07 has held it for"), sees(tab, "1 waits, the first for"),
+			press(tab, "Enter"), sees(tab, "Held by ci-runner-07"), sees(tab, "1 waits, the first for"),
 			press(tab, "b"), sees(tab, "ci-runner-03 gets it at once"),
 			press(tab, "Enter"), until(tab, "document.querySelector('dialog[open]')"), // Enter alone does nothing
 			until(tab, "document.activeElement.tagName === 'H1'"),
 			press(tab, "Tab"), press(tab, strings.Split("job of yesterday hangs", "")...), press(tab, "Tab", "Tab", "Enter"),
-			sees(tab, "Broken. ci-runner-07 has lost it."), sees(tab, "ci-runner-03 has held it for"), sees(tab, "job of yesterday hangs"),
+			sees(tab, "Broken. ci-runner-07 has lost it."), sees(tab, "Held by ci-runner-03"), sees(tab, "job of yesterday hangs"),
 		)
 		if l := w.show(name); l.Token == seen || len(l.Holders) != 1 || l.Holders[0].Labels["host"] != "ci-runner-03" {
 			t.Errorf("%s: %+v", name, l)
@@ -56,7 +56,7 @@ func TestChangedUnderTheDialog(t *testing.T) {
 	w.must(
 		click(tab, "[data-break]"), sees(tab, "It also loses stage"),
 		func() error { return held.Unlock(t.Context()) },
-		sees(tab, "ci-runner-03 has held it for"),
+		sees(tab, "Held by ci-runner-03"),
 		press(tab, "Tab", "x", "Tab", "Tab", "Enter"),
 		sees(tab, "Nothing was broken: ci-runner-07 does not hold it with this token any more. ci-runner-03 holds it now"),
 		until(tab, "document.querySelector('dialog[open]')"),
@@ -91,7 +91,7 @@ func TestRowsStay(t *testing.T) {
 	short := w.hold("c-1", "c")
 	tab := w.open(0, "#/locks", desktop)
 	order := func(names string) func() error {
-		return until(tab, fmt.Sprintf("[...document.querySelectorAll('main td a')].map((a) => a.textContent).join(' ') === %q", names))
+		return until(tab, fmt.Sprintf("[...document.querySelectorAll('main td:first-child a')].map((a) => a.textContent).join(' ') === %q", names))
 	}
 	w.must(order("b a c"), press(tab, "j"), until(tab, "document.activeElement.textContent === 'b'"))
 	w.await("a-2", "a")
@@ -101,7 +101,7 @@ func TestRowsStay(t *testing.T) {
 	w.must(until(tab, "document.querySelectorAll('main tbody tr')[1].innerText.includes('2')")) // it waits for a
 	w.must(click(tab, ".moved button"), order("a b"), until(tab, "!document.querySelector('.moved button')"))
 	// The way back from a lock leads to its row.
-	w.must(press(tab, "j", "j", "Enter"), sees(tab, "b-1 has held it for"), press(tab, "Escape"), order("a b"), until(tab, "document.activeElement.textContent === 'b'"))
+	w.must(press(tab, "j", "j", "Enter"), sees(tab, "Held by b-1"), press(tab, "Escape"), order("a b"), until(tab, "document.activeElement.textContent === 'b'"))
 }
 
 // TestSingleKeys: keys without Ctrl can be switched off, and stay off when the page is loaded again.
@@ -132,7 +132,7 @@ func TestJobs(t *testing.T) {
 	w.must(press(tab, "6"), sees(tab, "nightly/<b>"), sees(tab, "succeeded"), sees(tab, "exit status 3"))
 }
 
-// TestNothingHeld: a new cell says how to begin, and one whose jobs have ended does not claim to be new.
+// TestNothingHeld: a new cell says how to begin, and one whose jobs have ended shows them.
 func TestNothingHeld(t *testing.T) {
 	w := newWorld(t)
 	tab := w.open(0, "", desktop)
@@ -140,7 +140,7 @@ func TestNothingHeld(t *testing.T) {
 	if err := w.hold("db-1", "backup").Unlock(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	w.must(sees(tab, "Nobody holds a lock, and nobody waits for one."), sees(tab, "3 of 3 nodes are up"))
+	w.must(sees(tab, "No lock is held or awaited."), sees(tab, "backup db-1"), sees(tab, "ago released"), sees(tab, "Rights are off"), sees(tab, "3 of 3 nodes are up"))
 }
 
 // TestActions: a session is ended, and an election is handed over.
@@ -174,14 +174,14 @@ func TestNodeKilled(t *testing.T) {
 	w.hold("ci-runner-07", "deploy")
 	tab := w.open(0, "#/lock/deploy", desktop)
 	nodes := w.nodes.Nodes()
-	w.must(sees(tab, "ci-runner-07 has held it for"), sees(tab, "Break…"))
+	w.must(sees(tab, "Held by ci-runner-07"), sees(tab, "Break…"))
 	if err := nodes[0].Kill(); err != nil {
 		t.Fatal(err)
 	}
 	began := time.Now()
 	w.must(sees(tab, "Connection to n1 lost. This is how it was at"), until(tab, "!document.querySelector('[data-break]')"))
 	t.Logf("the page said so after %v", time.Since(began).Round(time.Millisecond))
-	w.must(until(tab, fmt.Sprintf("location.host !== %q", nodes[0].Endpoint)), sees(tab, "ci-runner-07 has held it for"), sees(tab, "Break…"))
+	w.must(until(tab, fmt.Sprintf("location.host !== %q", nodes[0].Endpoint)), sees(tab, "Held by ci-runner-07"), sees(tab, "Break…"))
 	t.Logf("it went on at another node after %v", time.Since(began).Round(time.Millisecond))
 	host, err := value[string](tab, "location.host")
 	if err != nil {
@@ -210,8 +210,8 @@ func TestHiddenText(t *testing.T) {
 		func() error {
 			return tab.eval("location.hash = '#/lock/' + encodeURIComponent(" + fmt.Sprintf("%q", name) + ")")
 		},
-		sees(tab, `prod\u200b has held it`), until(tab, "document.title.startsWith(String.raw`"+shown+"`)"),
-		press(tab, "b"), sees(tab, "conch locks break $'"+shown+"' --token"), press(tab, "Tab", "m", "Tab", "Tab", "Enter"), sees(tab, "next has held it"),
+		sees(tab, `Held by prod\u200b`), until(tab, "document.title.startsWith(String.raw`"+shown+"`)"),
+		press(tab, "b"), sees(tab, " $'"+shown+"' --token"), press(tab, "Tab", "m", "Tab", "Tab", "Enter"), sees(tab, "Held by next"),
 		until(tab, `!/[\u200b\u202e]/.test(document.documentElement.outerHTML)`))
 }
 
@@ -228,8 +228,8 @@ func TestNamesStayText(t *testing.T) {
 	for _, view := range []string{"1", "2", "3", "4"} {
 		w.must(press(tab, view), sees(tab, evil))
 	}
-	w.must(press(tab, "2"), click(tab, "main td a"), sees(tab, evil+" has held it"), until(tab, "location.hash === '#/lock/' + encodeURIComponent("+fmt.Sprintf("%q", evil)+")"),
-		press(tab, "b"), sees(tab, "conch locks break '"+evil+"' --token"), press(tab, "Escape"), until(tab, "!document.querySelector('main img')"))
+	w.must(press(tab, "2"), click(tab, "main td a"), sees(tab, "Held by "+evil), until(tab, "location.hash === '#/lock/' + encodeURIComponent("+fmt.Sprintf("%q", evil)+")"),
+		press(tab, "b"), sees(tab, " '"+evil+"' --token"), press(tab, "Escape"), until(tab, "!document.querySelector('main img')"))
 
 	site := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, _ *http.Request) {
 		rw.Header().Set("Content-Type", "text/html")

@@ -32,8 +32,8 @@ func TestPictures(t *testing.T) {
 		name, view, says string
 		size             size
 	}{
-		{"overview", "#/overview", "By ci-runner-07 for 14h 22m, usually", size{1200, 760, false}},
-		{"lock", "#/lock/deploy", "runner was rebooted", size{1200, 760, false}},
+		{"overview", "#/overview", "By ci-runner-07 for 14h 22m, usually", size{1280, 780, false}},
+		{"lock", "#/lock/deploy", "runner was rebooted", size{1280, 780, false}},
 	} {
 		tab, stop, err := open(browser, address+"/"+x.view, x.size)
 		if err != nil {
@@ -70,11 +70,16 @@ const overlapping = `[...document.querySelectorAll('tbody tr')].filter((row) => 
 // TestFits: no view is wider than its window, and long names are not cut off.
 func TestFits(t *testing.T) {
 	const name = "billing/europe/invoices-and-credit-notes/nightly-consolidation-of-all-subsidiaries"
+	const long = "worker-with-a-long-name-01.eu-central-1.internal"
 	browser, address := newBrowser(t), newScene(t, story{
 		name, "consolidate", "platform-engineering", time.Minute, time.Hour,
-		[]string{"worker-with-a-long-name-01.eu-central-1.internal", "worker-with-a-long-name-02.eu-central-1.internal"}, 0, 0,
+		[]string{long, "worker-with-a-long-name-02.eu-central-1.internal"}, 0, 0,
 	})
-	for _, s := range []size{phone, {720, 900, false}} {
+	sizes := []size{phone, {720, 900, false}, {1280, 800, false}}
+	if testing.Short() {
+		sizes = sizes[:2]
+	}
+	for _, s := range sizes {
 		tab, stop, err := open(browser, address, s)
 		if err != nil {
 			t.Fatal(err)
@@ -82,6 +87,7 @@ func TestFits(t *testing.T) {
 		for _, x := range []struct{ view, title, table string }{
 			{"overview", "Overview", "look"}, {"locks", "Locks", "locks"}, {"lock/" + url.PathEscape(name), name, "queue"},
 			{"elections", "Elections", "elections"}, {"sessions", "Sessions", "sessions"}, {"cluster", "Cluster", "nodes"}, {"jobs", "Jobs", "Jobs"},
+			{"election/scheduler", "scheduler", "queue"}, {"session/1", "1", "claims"}, {"host/" + long, long, "sessions"},
 		} {
 			if err := do(
 				func() error { return tab.eval(fmt.Sprintf("location.hash = %q", "#/"+x.view)) },

@@ -204,6 +204,7 @@ func (s *scene) serve() string {
 		return &api.LockHistoryResponse{Tenures: s.tenures[q.GetName()]}
 	}
 	page.New(page.Config{
+		Cluster: "production",
 		Do: func(_ context.Context, f func()) bool {
 			s.mu.Lock()
 			defer s.mu.Unlock()
@@ -216,7 +217,7 @@ func (s *scene) serve() string {
 		See:     func(*http.Request, string) *api.Error { return nil },
 		Shows:   func(*http.Request, string) bool { return true },
 		May:     func(*http.Request, page.Action, string) bool { return true },
-		Who:     func(*http.Request) string { return "" }, Context: s.t.Context(),
+		Who:     func(*http.Request) string { return "ann" }, Context: s.t.Context(),
 	}).Register(mux)
 	mux.HandleFunc("POST /conch.v1.Conch/LockHistory", func(w http.ResponseWriter, r *http.Request) {
 		var q struct{ Name string }
@@ -234,6 +235,7 @@ func (s *scene) serve() string {
 		}
 		_ = json.NewEncoder(w).Encode(map[string]any{"tenures": list}) // the browser has gone
 	})
+	mux.HandleFunc("POST /conch.v1.Conch/ElectionHistory", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}") })
 	serveJobs(mux)
 	return server.URL
 }
@@ -242,7 +244,7 @@ func (s *scene) serve() string {
 func nodes(m *machine.Machine, endpoint string) *api.StatusResponse {
 	now := time.Now()
 	r := &api.StatusResponse{
-		Cell: "default", Node: "n1", Leader: "n1", LeaderSinceUnixMs: now.Add(-11 * 24 * time.Hour).UnixMilli(), Revision: m.Store().Revision(), StateBytes: 412 << 20, QuotaBytes: 2 << 30,
+		Rights: api.RightsMode_RIGHTS_ON, Cell: "default", Node: "n1", Leader: "n1", LeaderSinceUnixMs: now.Add(-11 * 24 * time.Hour).UnixMilli(), Revision: m.Store().Revision(), StateBytes: 412 << 20, QuotaBytes: 2 << 30,
 	}
 	for i, free := range []uint64{61, 58, 60, 0, 47} {
 		n := &api.NodeStatus{

@@ -3,6 +3,7 @@
 
 /** @import { Account } from './types.js' */
 import { ask } from './ask.js';
+import { cell, pageOf } from './route.js';
 
 const key = 'conch-account'; // what this tab has asked a provider for, until the browser is back
 
@@ -18,10 +19,10 @@ export const possible = isSecureContext;
 
 /** Leaves the page, to log in at a provider. @param {string} provider its name */
 export async function leave(provider) {
-  const at = await ask('/page/account', { provider });
+  const at = await ask('page/account', { provider });
   const state = random(), nonce = random(), verifier = random();
   const hash = new Uint8Array(await crypto.subtle.digest('SHA-256', new TextEncoder().encode(verifier)));
-  sessionStorage.setItem(key, JSON.stringify({ provider, state, nonce, verifier, view: location.hash }));
+  sessionStorage.setItem(key, JSON.stringify({ provider, state, nonce, verifier, cell, view: location.hash }));
   const to = new URL(at.address);
   for (const [name, value] of Object.entries({
     response_type: 'code', client_id: at.client, redirect_uri: home(), scope: at.scope, state, nonce,
@@ -38,22 +39,26 @@ export async function arrive() {
   const q = new URLSearchParams(location.search), state = q.get('state');
   if (!state) return undefined;
   const asked = JSON.parse(sessionStorage.getItem(key) ?? '{}');
+  if (asked.cell && !cell) { // providers know one address, that of the cell default
+    location.replace(pageOf(asked.cell) + location.search);
+    return new Promise(() => {});
+  }
   sessionStorage.removeItem(key);
-  history.replaceState(null, '', home() + (asked.view ?? ''));
+  history.replaceState(null, '', location.pathname + (asked.view ?? ''));
   const refuse = (/** @type {string} */ why) => { throw Object.assign(new Error(why), { code: 'UNAUTHENTICATED' }); };
   if (state !== asked.state) refuse('This is not the answer to a login that this tab has begun: log in again.');
   const code = q.get('code');
   if (!code) refuse(`${asked.provider} refuses the login: ${q.get('error') ?? ''} ${q.get('error_description') ?? ''}`);
-  const account = accountOf(asked.provider, await ask('/page/account', { provider: asked.provider, code, verifier: asked.verifier }));
+  const account = accountOf(asked.provider, await ask('page/account', { provider: asked.provider, code, verifier: asked.verifier }));
   if (account.nonce !== asked.nonce) refuse('The provider has sent the token of another login: log in again.');
   return account;
 }
 
 /** Gets the next token of a login. @param {Account} a */
-export const renewed = async (a) => accountOf(a.provider, await ask('/page/account', { provider: a.provider, refresh: a.refresh }));
+export const renewed = async (a) => accountOf(a.provider, await ask('page/account', { provider: a.provider, refresh: a.refresh }));
 
 /** Has the provider forget a login. @param {Account} a */
-export const forget = (a) => ask('/page/account', { provider: a.provider, forget: a.refresh });
+export const forget = (a) => ask('page/account', { provider: a.provider, forget: a.refresh });
 
 /**
  * Reads tokens. The node verifies them, whose clock and not that of the browser counts.

@@ -6,22 +6,15 @@ import { ask } from './ask.js';
 import { html, nothing } from './html.js';
 import { belongings } from './lists.js';
 import { authorization } from './login.js';
-import { text } from './text.js';
+import { conch, copyable } from './shell.js';
 import { command, count, host, lasting, moment } from './words.js';
 
 /**
- * Calls a method of the contract, see ask.
+ * Calls a method of the contract as the person at this tab.
  * @param {string} method
  * @param {object} request
  */
-export const call = async (method, request) => ask(`/conch.v1.Conch/${method}`, request, await authorization());
-
-/** A name on a line of a shell. What is escaped to be seen is written for bash. @param {string} s */
-function quoted(s) {
-  const seen = text(s);
-  if (seen !== s) return `$'${seen.replaceAll("'", "\\'")}'`;
-  return /^[\w./:@%+=-]+$/.test(s) ? s : `'${s.replaceAll("'", `'\\''`)}'`;
-}
+export const call = async (method, request) => ask(`conch.v1.Conch/${method}`, request, await authorization());
 
 /**
  * What is asked for an action. `who` may have changed until it is done, and `seen` says how that is noticed.
@@ -43,7 +36,7 @@ function question(a, v) {
           : html`<b>${a.next || 'The next to ask'} gets it ${h.delay ? `in ${lasting(h.delay)}` : 'at once'}</b>, with a larger token.${h.delay ? ` ${who} has that long to stop.` : ''}`,
         html`If ${who} is paused or cut off, it does not hear of this and may still write. Only what checks the token stops it.`,
       ],
-      shell: `conch locks break ${quoted(a.name)} --token ${h.token} --reason "…"`,
+      shell: conch(v, 'locks break', a.name, `--token ${h.token} --reason "…"`),
       method: 'BreakLock', request: { name: a.name, token: h.token }, done: `Broken. ${who} has lost it.`,
       stale: `Nothing was broken: ${who} does not hold it with this token any more.`,
     };
@@ -52,12 +45,12 @@ function question(a, v) {
     const s = a.session;
     return {
       verb: 'End session', title: html`End session <span class="code">${s.id}</span>?`,
-      facts: [['Host', host(s.labels) || 'not stated'], ['It', belongings(s)]],
+      facts: [['Host', host(s.labels) || 'not stated'], ['It', s.claims || s.keys ? belongings(s, false) : 'holds nothing']],
       happens: [
         html`<b>All that it holds goes to the next in line</b>, its places in queues are given up and its keys deleted.`,
         'Its client is told, with your reason.',
       ],
-      shell: `conch sessions end ${s.id} --reason "…"`,
+      shell: conch(v, 'sessions end', s.id, '--reason "…"'),
       method: 'EndSession', request: { session: s.id }, done: `Session ${s.id} has ended.`, stale: 'Nothing was done: the session is over already.',
     };
   }
@@ -66,7 +59,7 @@ function question(a, v) {
     verb: 'Hand over', title: html`Hand over <span class="code">${e.name}</span>?`,
     facts: [['Leads now', who], ['Leads next', `${heir}, the first in line`], ['Token seen', html`<span class="code">${e.token}</span>. If it has changed by then, nothing is done.`]],
     happens: [html`<b>${heir} leads at once</b>, with a larger token. If ${who} has a lock delay, that passes first.`, `${who} is told that it leads no more.`],
-    shell: `conch elections transfer ${quoted(e.name)} --to ${next?.session} --reason "…"`,
+    shell: conch(v, 'elections transfer', e.name, `--token ${e.token} --to ${next?.session} --reason "…"`),
     method: 'Transfer', request: { name: e.name, token: e.token, to: next?.session }, done: `${heir} leads ${e.name}.`,
     stale: 'Nothing was done: the leader or the candidate has changed.',
   };
@@ -151,7 +144,6 @@ export class Dialog {
       <dl>${q.facts.map(([name, value]) => html`<dt>${name}</dt><dd>${value}</dd>`)}</dl>
       <h2>What will happen</h2>
       <ol>${q.happens.map((line) => html`<li>${line}</li>`)}</ol>
-      <div class="shell"><h2>The same at the shell</h2><code>${q.shell}</code></div>
       <h2><label for="why">Reason</label> <small>told to the holder, kept in the history</small></h2>`}
       <textarea id="why" rows="2" maxlength="200" required aria-describedby="refused" ?hidden=${!q}></textarea>
       <p id="refused" class="red" role="alert">${this.error}${this.stale && this.action ? instead(this.action, v) : ''}</p>
@@ -159,6 +151,7 @@ export class Dialog {
         <li><button class="button" @click=${() => this.element.close()}>${this.stale ? 'Close' : 'Cancel'}</button></li>
         <li ?hidden=${this.stale}><button class="button bad" ?disabled=${this.sending} @click=${() => this.act(v)}>${q?.verb}</button></li>
       </menu>
+      ${q ? html`<div class="shell"><h2>The same at the shell</h2>${copyable(v, q.shell)}</div>` : nothing}
     </dialog>`;
   }
 }

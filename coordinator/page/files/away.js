@@ -14,7 +14,7 @@ let stays = false; // somebody wants to keep the old picture
 const direct = (endpoint) => endpoint.replace('localhost:', '127.0.0.1:') === location.host.replace('localhost:', '127.0.0.1:');
 
 /** @param {string} endpoint */
-const at = (endpoint) => `${location.protocol}//${endpoint}/${location.hash}`;
+const at = (endpoint) => `${location.protocol}//${endpoint}${location.pathname}${location.hash}`;
 
 /**
  * What stands above the views when something is not as usual.

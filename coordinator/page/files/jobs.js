@@ -3,7 +3,8 @@
 /** @import { Column, Job, JobRun, View } from './types.js' */
 import { call } from './actions.js';
 import { html } from './html.js';
-import { lockLink } from './lists.js';
+import { hostLink, lockLink } from './links.js';
+import { commands, conch } from './shell.js';
 import { table } from './table.js';
 import { count, lasting, moment } from './words.js';
 
@@ -69,7 +70,7 @@ const columns = (v) => [
   { head: 'Job', class: 'wrap', show: (j) => lockLink(j.name) },
   { head: 'Last run', class: 'top right', show: (j) => j.started && moment(j.started, v.now) },
   { head: 'Result', class: 'sub', mark: (j) => (/^exit|lost/.test(j.result) ? 'red' : ''), show: (j) => j.result },
-  { head: 'Host', class: 'rest wrap', show: (j) => j.host },
+  { head: 'Host', class: 'rest wrap', show: (j) => hostLink(j.host) },
   { head: 'Every', class: 'right quiet rest spare', show: (j) => lasting(j.every).replace(/ 0+\w$/, '') },
   { head: 'Next period', class: 'right rest', show: (j) => j.next && moment(j.next, v.now) },
   { head: 'Failed', class: 'right low', label: 'failed', show: (j) => (j.failed ? count(j.failed) : '') },
@@ -83,6 +84,7 @@ export function jobs(v) {
   return html`<h1 class="hidden">Jobs</h1>
     ${known.failed ? html`<p class="red" role="alert">${known.failed}</p>${v.picture.cell?.part ? html`<p><code>conch once ls PREFIX</code> lists the jobs whose names begin with what your rights cover.</p>` : ''}` : ''}
     ${list?.length ? table(v, 'Jobs', columns(v), list)
-      : html`<p class="none">${!list ? (known.failed ? '' : 'Reading…') : v.route.search ? 'Nothing here matches.' : html`There are none. <code>conch once NAME --every 24h -- CMD</code> runs one.`}</p>`}
-    ${known.more ? html`<p>The first ${count(most)}. <code>conch once ls</code> lists all.</p>` : ''}`;
+      : html`<p class="none">${!list ? (known.failed ? '' : 'Reading…') : v.route.search ? 'Nothing here matches.' : 'There are none.'}</p>`}
+    ${known.more ? html`<p>The first ${count(most)}. <code>conch once ls</code> lists all.</p>` : ''}
+    ${list ? commands(v, [list.length ? ['The runs of a job', conch(v, 'once status', (list.find((j) => j.failed) ?? list[0]).name)] : ['Run one', conch(v, 'once', 'report', '--every 24h -- date')]]) : ''}`;
 }

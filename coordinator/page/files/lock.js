@@ -2,44 +2,52 @@
 
 /** @import { Column, Holder, LockFact, Tenure, View, Wait, Waiter } from './types.js' */
 import { html, nothing } from './html.js';
-import { heldVeryLong, holders, lockLink, mode } from './lists.js';
-import { address } from './route.js';
+import { lockLink, owner, sessionLink } from './links.js';
+import { heldVeryLong, holders, mode } from './lists.js';
+import { address, lists } from './route.js';
+import { commands, conch } from './shell.js';
 import { live, pages, table } from './table.js';
-import { ended, from, to } from './tenures.js';
+import { colour, ended, from, to } from './tenures.js';
 import { timeline } from './timeline.js';
-import { command, count, host, lasting, moment } from './words.js';
+import { command, count, host, lasting, moment, took } from './words.js';
 
-/**
- * Who opened the session, which the cell knows: labels are the client's. Without rights there are no identities.
- * @template {{ identity?: string }} R
- * @param {View} v
- * @returns {Column<R>[]}
- */
-const identity = (v) => (v.picture.cell?.who ? [{ head: 'Identity', class: 'code rest wrap', show: (x) => x.identity }] : []);
+/** Who opened the session, which the cell knows: labels are the client's. @type {Column<{ identity?: string }>} */
+const identity = { head: 'Identity', optional: true, class: 'code rest wrap', show: (x) => x.identity };
 
 /** @template {Holder | Waiter} R @param {View} v @returns {Column<R>[]} */
 const person = (v) => [
-  { head: 'Host', class: 'wrap', show: (x) => host(x.labels, x.session) },
-  ...identity(v),
-  { head: 'Command', class: 'rest spare cut', show: (x) => command(x.labels) },
-  { head: 'Team', class: 'rest spare wrap', show: (x) => x.labels?.team },
-  { head: 'Process', class: 'code rest spare', show: (x) => x.labels?.pid },
-  { head: 'Session', class: 'code rest', show: (x) => x.session },
+  { head: 'Host', class: 'wrap', show: (x) => owner(v, x) },
+  identity,
+  { head: 'Command', optional: true, class: 'rest spare cut', show: (x) => command(x.labels) },
+  { head: 'Team', optional: true, class: 'rest spare wrap', show: (x) => x.labels?.team },
+  { head: 'Process', optional: true, class: 'code rest spare', show: (x) => x.labels?.pid },
+  { head: 'Session', class: 'code rest', show: (x) => sessionLink(v, x.session) },
 ];
+
+/** How the last tenure ended, of a lock that is free. @param {View} v */
+function lastEnd(v) {
+  const t = v.history.name === v.route.name ? v.history.tenures.at(-1) : undefined;
+  if (!t?.toUnixMs) return '';
+  const who = host(t.labels, t.session), ago = `${lasting(v.now - to(t, 0))} ago`;
+  return /** @type {Record<string, string>} */ ({
+    released: `${who} released it ${ago}.`, broken: `It was taken from ${who} ${ago}.`, expired: `It expired for ${who} ${ago}.`,
+  })[ended(t)] ?? `The session of ${who} ended ${ago}.`;
+}
 
 /** @param {View} v @param {LockFact} l */
 function answer(v, l) {
+  const held = v.now - (l.since ?? 0);
   return html`<p class="answer">${l.holders
-    ? html`<b>${holders(v, l)}</b> ${l.holders > 1 ? 'have' : 'has'} held it for <b class=${heldVeryLong(v, l)}>${lasting(v.now - (l.since ?? 0))}</b>, since ${moment(l.since ?? 0, v.now)}.`
-    : html`<b>Nobody</b> holds it.${l.delayed ? ` The last holder was lost; the next gets it in ${lasting(l.delayed - v.now)}.` : ''}`}
-    ${l.usual ? `Usually it is held for ${lasting(l.usual)}.` : ''}
+    ? html`Held by <b>${holders(v, l)}</b>${held < 1000 ? ', just granted' : html` for <b class=${heldVeryLong(v, l)}>${lasting(held)}</b>, since ${moment(l.since ?? 0, v.now)}`}.`
+    : html`<b>${l.delayed ? 'Not held.' : 'Free.'}</b> ${lastEnd(v)}${l.delayed ? ` Its lock delay ends in ${lasting(l.delayed - v.now)}.` : ''}`}
+    ${l.usual ? `Usually it is held for ${took(l.usual)}.` : ''}
     ${l.waiting ? html`<b>${count(l.waiting)}</b> ${l.waiting === 1 ? 'waits' : 'wait'}, the first for ${lasting(v.now - (l.first ?? 0))}.` : 'Nobody waits.'}</p>`;
 }
 
 /** What a holder waits for itself. @param {View} v @param {Wait} w */
 function awaits(v, w) {
   const names = w.names.map((n, i) => html`${i ? (w.any ? ' or ' : ' and ') : ''}${n ? lockLink(n) : 'another lock'}`);
-  return html`, ${w.under ? 'waits' : 'its session waits'} for ${names} since ${lasting(v.now - w.since)}`;
+  return html`, ${w.under ? 'waits' : 'its session waits'} for ${names} (${lasting(v.now - w.since)})`;
 }
 
 /** @param {View} v @param {LockFact} l */
@@ -54,26 +62,26 @@ function held(v, l) {
     { head: 'Held for', class: 'right top', show: (h) => lasting(v.now - h.since) },
     { head: 'Token', class: 'code rest', show: (h) => h.token },
     {
-      head: html`<span class="hidden">Action</span>`, class: 'full right',
+      head: html`<span class="hidden">Action</span>`, class: 'low',
       show: (h) => (v.acts && h.may
         ? html`<button class="do bad" data-break @click=${() => v.ask({ does: 'break', name: l.name, holder: h, next: l.next ?? '', others: (l.holders ?? 1) - 1 })}>Break…</button>` : nothing),
     },
   ];
-  return l.holders ? html`<h2>Held by</h2>${live(v, 'holders', 'Held by', columns, 'same')}
+  return l.holders ? html`<h2>Held by</h2>${live(v, 'holders', 'Held by', columns)}
     ${v.acts && !l.may ? html`<p class="quiet">You may look, not act: to break this lock, you need the right to break on its name.</p>` : nothing}` : nothing;
 }
 
-/** @param {View} v @param {LockFact} l */
-function queue(v, l) {
+/** The waiters of a lock, or the candidates of an election. @param {View} v */
+export function queue(v) {
   const t = v.picture.tables.queue, place = new Map(t?.keys.map((k, i) => [t.rows.get(k), t.first + i + 1]));
   const [first, ...others] = /** @type {Column<Waiter>[]} */ (person(v));
   /** @type {Column<Waiter>[]} */
   const columns = [
     { ...first, show: (w) => html`<span class="place">${place.get(w)}</span>${first.show(w)}` }, ...others,
-    { head: 'Patience', class: 'quiet rest wrap', show: (w) => (w.deadline ? `gives up in ${lasting(w.deadline - v.now)}` : 'does not give up') },
-    { head: 'Waits for', class: 'right top', show: (w) => lasting(v.now - w.since) }, { head: '', class: 'rest', show: () => '' }, { head: '', class: 'rest', show: () => '' },
+    { head: 'Waits for', class: 'right top', show: (w) => lasting(v.now - w.since) },
+    { head: 'Gives up', optional: true, class: 'quiet sub', label: 'gives up', show: (w) => w.deadline && `in ${lasting(w.deadline - v.now)}` },
   ];
-  return l.waiting ? html`<h2>Queue <small>next first</small></h2>${live(v, 'queue', 'Queue', columns, 'same')}${pages(v, 'queue')}` : nothing;
+  return live(v, 'queue', 'Queue', columns);
 }
 
 /**
@@ -86,35 +94,44 @@ function free(all, t) {
   return ms >= 1000 ? lasting(ms) : '';
 }
 
-/** @param {View} v */
-function past(v) {
-  const all = [...v.history.tenures].reverse();
+/** The graph of holds and waits, and the tenures. @param {View} v @param {string} verb Held or Led */
+export function past(v, verb) {
+  if (v.history.name !== v.route.name) return nothing;
+  const all = [...v.history.tenures].reverse(), now = `${verb.toLowerCase()} now`;
   if (v.history.failed) return html`<h2>History</h2><p class="quiet">${v.history.failed}</p>`;
   if (!all.length) return nothing;
-  const colour = /** @type {Record<string, string>} */ ({ released: 'quiet', held: '', expired: 'amber', closed: 'quiet', transferred: 'quiet' });
   /** @type {Column<Tenure>[]} */
   const columns = [
-    { head: 'Held by', class: 'wrap', show: (t) => host(t.labels, t.session) }, ...identity(v),
-    { head: 'From', class: 'rest', show: (t) => moment(from(t), v.now) },
-    { head: 'To', class: 'quiet sub', show: (t) => t.toUnixMs && moment(to(t, 0), v.now) },
-    { head: 'Held for', class: 'right top', show: (t) => lasting(to(t, v.now) - from(t)) },
-    { head: 'Then free for', class: 'right quiet rest spare', show: (t) => free(all, t) },
+    { head: `${verb} by`, class: 'wrap', show: (t) => owner(v, t) }, identity,
+    { head: 'From', class: 'sub', show: (t) => from(t) && moment(from(t), v.now) },
+    { head: 'To', class: 'quiet rest', show: (t) => t.toUnixMs && moment(to(t, 0), v.now) },
+    { head: `${verb} for`, class: 'right top', show: (t) => from(t) && (t.toUnixMs ? took : lasting)(to(t, v.now) - from(t)) },
+    { head: 'Then free for', optional: true, class: 'right quiet rest spare', show: (t) => free(all, t) },
     { head: 'Token', class: 'code rest', show: (t) => t.token + (t.lastToken && t.lastToken !== t.token ? `–${t.lastToken}` : '') },
-    { head: 'Ended', class: 'low', mark: (t) => colour[ended(t)] ?? 'red', show: (t) => (ended(t) === 'held' ? 'held now' : ended(t)) },
-    { head: 'Why', class: 'full wrap', show: (t) => t.reason && t.reason + (t.by ? ` (${t.by})` : '') },
+    { head: 'Ended', class: 'low', mark: (t) => colour(ended(t)), show: (t) => (ended(t) === 'held' ? now : ended(t)) },
+    { head: 'Why', optional: true, class: 'full wrap', show: (t) => t.reason && t.reason + (t.by ? ` (${t.by})` : '') },
   ];
-  return html`<h2>History <small class="key">${[['held', 'held now'], ['', 'released'], ['expired', 'expired'], ['broken', 'broken']].map(
+  return html`<h2>History <small class="key">${[['held', now], ['waits', 'waiting'], ['', 'released'], ['expired', 'expired'], ['broken', 'broken']].map(
       ([how, word]) => html`<span><i class=${how}></i>${word}</span>`)}</small></h2>
     ${timeline(v, all)}${table(v, 'History', columns, all)}`;
 }
 
+/** The way back to the list, and the name of what a view is about. @param {View} v @param {string} [note] */
+export function title(v, note) {
+  const list = lists[v.route.view];
+  return html`<p><a class="up" href=${address({ view: list, search: v.route.search })}>${list}</a></p>
+    <h1 class="title">${v.route.view === 'session' ? 'session ' : ''}${v.route.name}${note ? html` <small>${note}</small>` : nothing}</h1>`;
+}
+
 /** @param {View} v */
 export function lock(v) {
-  const l = v.picture.lock;
-  return html`<p><a href=${address({ view: 'locks', search: v.route.search })}>Locks</a></p>
-    <h1 class="title">${v.route.name}${l?.found && l.name === v.route.name ? html` <small>${mode(l)}</small>` : nothing}</h1>
-    ${!l || l.name !== v.route.name ? nothing : html`
-      ${l.found ? answer(v, l) : html`<p class="answer"><b>Nobody</b> holds it, and nobody waits.</p>`}
-      <p class="answer" role="status">${v.told}</p>
-      ${held(v, l)}${queue(v, l)}${past(v)}`}`;
+  const l = v.picture.lock, { name } = v.route;
+  if (l?.name !== name) return title(v);
+  return html`${title(v, l.found ? mode(l) : '')}${answer(v, l)}
+    <p class="answer" role="status">${v.told}</p>
+    ${held(v, l)}${l.waiting ? html`<h2>Queue <small>next first</small></h2>${queue(v)}${pages(v, 'queue')}` : nothing}${past(v, 'Held')}
+    ${commands(v, [
+    ['Follow its grants', conch(v, 'locks watch', name)], ['All earlier holders', conch(v, 'locks history', name)],
+    !name.startsWith('-') && ['Take it, until Ctrl-C', conch(v, 'lock', name)],
+  ])}`;
 }

@@ -5,8 +5,10 @@
 import { arrive, forget, leave, possible, renewed } from './account.js';
 import { ask, reason } from './ask.js';
 import { html, nothing } from './html.js';
+import { cell } from './route.js';
 
-const key = 'conch-login', renewal = 'conch-renewal';
+// Each cell has its own identities.
+const key = `conch-login${cell && '/' + cell}`, renewal = `conch-renewal${cell && '/' + cell}`;
 /** How long somebody stays logged in. */
 const lasts = 12 * 3600e3;
 /** How long the node has to renew a login until the page asks again. */
@@ -85,7 +87,7 @@ async function enter(form, then) {
   field('token').value = '';
   wrong = '';
   try {
-    keep(identity ? (await ask('/conch.v1.Conch/Login', { identity, password: secret })).token : secret.trim(), Date.now() + lasts);
+    keep(identity ? (await ask('conch.v1.Conch/Login', { identity, password: secret })).token : secret.trim(), Date.now() + lasts);
   } catch (e) {
     wrong = reason(e);
   }
@@ -99,7 +101,7 @@ let providers;
 function accounts(redraw) {
   if (!providers) {
     providers = [];
-    ask('/conch.v1.Conch/WhoAmI', {}).then((me) => {
+    ask('conch.v1.Conch/WhoAmI', {}).then((me) => {
       providers = (me.providers ?? []).map((/** @type {{ name: string }} */ p) => p.name);
       redraw();
     }, () => { providers = undefined; }); // and the next drawing asks again

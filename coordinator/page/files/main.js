@@ -3,7 +3,9 @@
 //
 //   stream.js    gets changes from the node and keeps the picture that all views draw
 //   route.js     what the address says; each view, order and search has one
-//   overview.js, lists.js, lock.js, jobs.js   the views; table.js keeps rows in their places under a pointer
+//   head.js, search.js   what stands above all views
+//   overview.js, lists.js, lock.js, details.js, jobs.js   the views; table.js keeps rows in their places under a pointer
+//   links.js, shell.js   names as links, and in commands to copy
 //   login.js     who is at this tab, by a password or token, or by account.js with the account at a provider
 //   actions.js   the dialog that confirms an action, and the request by ask.js
 //   away.js      what happens when the node is gone
@@ -13,6 +15,8 @@
 /** @import { Connection, Picture, Tenure, View } from './types.js' */
 import { Dialog, call } from './actions.js';
 import { banner } from './away.js';
+import { election, host, session } from './details.js';
+import { header, names, unguarded } from './head.js';
 import { keys, singleKeys } from './keys.js';
 import { jobs } from './jobs.js';
 import { cluster, elections, locks, sessions } from './lists.js';
@@ -20,12 +24,13 @@ import { html, nothing, render } from './html.js';
 import { lock } from './lock.js';
 import { comeBack, loggedIn, loginForm, logout, renew } from './login.js';
 import { overview } from './overview.js';
-import { address, route, views } from './route.js';
+import { address, lists, route } from './route.js';
+import { fill, settle } from './search.js';
 import { follow } from './stream.js';
 import { text } from './text.js';
-import { count, zone } from './words.js';
+import { zone } from './words.js';
 
-const draws = /** @type {Record<string, (v: View) => unknown>} */ ({ overview, locks, lock, elections, sessions, jobs, cluster });
+const draws = /** @type {Record<string, (v: View) => unknown>} */ ({ overview, locks, lock, elections, election, sessions, session, host, jobs, cluster });
 
 const ready = comeBack(); // which first puts the address right
 let current = route();
@@ -39,6 +44,7 @@ let told = '';
 let history = { name: '', tenures: [], failed: '', of: '' };
 let asked = 0; // when it was last asked for the history
 let stop = new AbortController();
+let fresh = false; // the picture is of the present address
 let left = ''; // the address that somebody has just come back from
 
 const dialog = new Dialog(draw, (done) => { told = done; });
@@ -56,101 +62,66 @@ function view() {
 /** Follows what the address says. */
 function open() {
   stop.abort();
+  fresh = false;
   if (document.hidden) return;
   stop = new AbortController();
   follow(current, picture, stop.signal, (next, state) => {
     picture = next;
     if (state.state !== connection.state) since = performance.now();
     connection = state;
+    fresh = state.state === 'live';
     if (state.status === 401) logout();
     remember();
     draw();
   });
 }
 
-/** Asks for the history of the lock on the screen when it has changed hands. */
+/** Asks for the history of the lock or election on the screen when it has changed hands. */
 async function remember() {
-  const l = picture.lock, name = current.name;
-  if (current.view !== 'lock' || l?.name !== name) return;
-  const of = [name, ...picture.tables.holders?.keys ?? []].join('\n');
+  const { view, name } = current, shown = view === 'lock' ? picture.lock : view === 'election' ? picture.election : undefined;
+  if (shown?.name !== name) return;
+  // A lock that is free may have been held between two pictures.
+  const of = [view, name, shown.token ?? picture.revision, ...picture.tables.holders?.keys ?? []].join('\n');
   if (history.of === of || history.name === name && performance.now() - asked < 2000) return; // the next event asks again
   asked = performance.now();
   history = { ...(history.name === name ? history : { tenures: [], failed: '' }), name, of };
   try {
-    const answer = /** @type {{ tenures?: Tenure[] }} */ (await call('LockHistory', { name, limit: 40 }));
+    const answer = /** @type {{ tenures?: Tenure[] }} */ (await call(view === 'lock' ? 'LockHistory' : 'ElectionHistory', { name, limit: 40 }));
     if (history.of === of) history = { name, of, tenures: answer.tenures ?? [], failed: '' };
   } catch (e) {
     const { code, message } = /** @type {Error & { code?: string }} */ (e);
-    if (history.of === of) history = { name, of, tenures: [], failed: code === 'LOCK_NOT_FOUND' ? 'Nothing is known of earlier holders.' : message };
+    if (history.of === of) history = { name, of, tenures: [], failed: code?.endsWith('NOT_FOUND') ? 'Nothing is known of earlier holders.' : message };
   }
   draw();
 }
 
-const names = /** @type {Record<string, string>} */ ({ overview: 'Overview', locks: 'Locks', elections: 'Elections', sessions: 'Sessions', jobs: 'Jobs', cluster: 'Cluster' });
-
-function header() {
-  const c = picture.cell, v = current.view === 'lock' ? 'locks' : current.view;
-  const beside = /** @type {Record<string, unknown>} */ (c ? { locks: count(c.locks), elections: count(c.elections), sessions: c.sessions < 0 ? '' : count(c.sessions), cluster: `${c.up}/${c.voters}` } : {});
-  const state = connection.state === 'live' ? (!c?.leader ? 'no leader' : c.reading ? 'reading' : 'live') : connection.state === 'opening' ? 'opening' : 'not connected';
-  return html`<header>
-    <b>conch<span>${c?.cell}</span></b>
-    <nav aria-label="Views">${views.map((name) => html`
-      <a href=${address({ view: name, search: current.search })} aria-current=${name === v ? 'page' : nothing}>${names[name]} <span>${beside[name]}</span></a>`)}</nav>
-    <input id="search" type="search" aria-label="Search by name, host or label" placeholder="Name, host or team=data" maxlength="200"
-      autocomplete="off" spellcheck="false" @input=${search}>
-    ${c?.who ? html`<span id="who">${c.who} <button class="button" @click=${() => { logout(); open(); }}>Log out</button></span>` : nothing}
-    <span id="state" role="status" class=${['live', 'reading'].includes(state) ? 'good' : 'red'}>${state}</span>
-  </header>`;
+function leave() {
+  logout();
+  open();
 }
-
-/** @type {ReturnType<typeof setTimeout> | undefined} */
-let typing;
-
-/** Puts the search of the address into its field, unless somebody types there. */
-function fill() {
-  const field = /** @type {HTMLInputElement | null} */ (document.getElementById('search'));
-  if (field && field !== document.activeElement) field.value = current.search;
-}
-
-/** Searches once somebody has stopped typing. @param {Event} e */
-function search(e) {
-  const text = /** @type {HTMLInputElement} */ (e.target).value;
-  clearTimeout(typing);
-  typing = setTimeout(() => {
-    const lists = ['locks', 'elections', 'sessions', 'jobs'].includes(current.view);
-    location.replace(address({ ...(lists ? current : { view: 'locks' }), search: text, first: 0 }));
-  }, 150);
-}
-
-/** Whether nothing has happened yet in the cell that a view could show. A new cell is at revision 1. */
-const isNew = () => picture.cell && !current.search && Number(picture.revision) <= 1 && picture.cell.locks + picture.cell.elections === 0 && !picture.tables.look?.total && !picture.tables.keylocks?.total
-  && ['overview', 'locks', 'elections'].includes(current.view);
 
 function body() {
   if (connection.state === 'refused') {
     return connection.status === 401 ? loginForm(connection.message, open, draw) : html`<h1>The node refuses to show this</h1><p>${connection.message}</p>
-      ${loggedIn() ? html`<p><button class="button" @click=${() => { logout(); open(); }}>Log in as somebody else</button></p>` : nothing}`;
+      ${loggedIn() ? html`<p><button class="button" @click=${leave}>Log in as somebody else</button></p>` : nothing}`;
   }
-  if (!picture.cell) return nothing;
-  if (isNew()) {
-    const { endpoint } = picture.cell, where = endpoint && endpoint !== '127.0.0.1:7654' ? `--endpoints ${endpoint} ` : '';
-    return html`<p class="answer"><b>Nobody has taken a lock here yet.</b> Try it, and watch it appear:</p><p><code>conch lock ${where}hello -- sleep 60</code></p>`;
-  }
-  return draws[current.view](view());
+  return picture.cell ? draws[current.view](view()) : nothing;
 }
 
 function draw() {
-  document.title = `${text(current.name) || names[current.view]} · conch`;
-  render(html`${header()}${banner({ picture, connection, since, now: now() })}
-    <main tabindex="-1" class=${connection.state === 'live' ? '' : 'old'}>${body()}</main>
-    <footer><span>Times in ${zone}</span>${picture.cell?.part ? html`<span>You see what your rights cover</span>` : nothing}${keys()}</footer>${dialog.view(view())}`, document.body);
+  const v = view(), c = picture.cell;
+  document.title = `${text(current.name) || names[current.view]} · ${c?.cluster || 'conch'}`;
+  render(html`${header(v, connection, leave)}${banner({ picture, connection, since, now: now() })}
+    <main tabindex="-1" class=${connection.state === 'live' ? '' : 'old'}>${c?.exposed && current.view !== 'cluster' ? unguarded(v) : nothing}${body()}</main>
+    <footer><span>Conch</span><span>Times in ${zone}</span>${c?.part ? html`<span>You see what your rights cover</span>` : nothing}${keys()}</footer>${dialog.view(v)}`, document.body);
   back();
+  if (fresh) settle(v);
 }
 
 /** Puts the focus on the row that somebody has come back from, once it is there, unless the focus has moved on. */
 function back() {
   if (!left) return;
-  const links = /** @type {HTMLAnchorElement[]} */ ([...document.querySelectorAll('main td a')]), row = links.find((a) => a.href === left);
+  const links = /** @type {HTMLAnchorElement[]} */ ([...document.querySelectorAll('main td:first-child a, .look a')]), row = links.find((a) => a.href === left);
   row?.focus();
   if (row || !document.activeElement?.matches('body, main')) left = '';
 }
@@ -160,6 +131,10 @@ function go(e) {
   const before = current;
   current = route();
   told = '';
+  if (before.view !== current.view || before.name !== current.name) {
+    picture = { ...picture, tables: {} };
+    history = { name: '', tenures: [], failed: '', of: '' };
+  }
   open();
   draw();
   fill();
@@ -167,13 +142,14 @@ function go(e) {
   scrollTo(0, 0);
   if (document.activeElement?.id === 'search') return;
   document.querySelector('main')?.focus();
-  left = e.oldURL;
+  left = current.name ? '' : e.oldURL;
 }
 
 document.body.replaceChildren();
 addEventListener('hashchange', go);
+addEventListener('redraw', draw);
 document.addEventListener('visibilitychange', open);
-singleKeys({ back: () => address(current.view === 'lock' ? { view: 'locks', search: current.search } : { view: current.view }), draw });
+singleKeys({ back: () => address(current.name ? { view: lists[current.view], search: current.search } : { view: current.view }), draw });
 setInterval(() => {
   draw();
   renew().then((done) => { if (done) open(); }); // with the new token, before the node ends the stream of the old one

@@ -1,11 +1,15 @@
 // The first view: is anything wrong, what is awaited most, who leads.
 
-/** @import { Column, Look, View } from './types.js' */
+/** @import { Column, Look, Recent, View } from './types.js' */
 import { html, nothing } from './html.js';
-import { leaders, lockLink, mostAwaited, nodes } from './lists.js';
+import { unguarded } from './head.js';
+import { electionLink, lockLink, owner } from './links.js';
+import { leaders, mostAwaited, nodes } from './lists.js';
 import { address } from './route.js';
+import { commands, conch } from './shell.js';
 import { live } from './table.js';
-import { bytes, count, lasting, moment } from './words.js';
+import { colour } from './tenures.js';
+import { bytes, count, lasting, moment, took } from './words.js';
 
 /** How many more nodes may fail. @param {number} spare */
 const spare = (spare) => ['No further one may fail: if one does, nothing can be granted.', 'One more may fail. If two do, nothing can be granted.'][spare]
@@ -24,7 +28,7 @@ const kinds = {
   clock: { word: 'wrong clock', colour: 'amber', view: 'cluster', says: () => 'Its clock differs from those of the others. Locks do not depend on it, the times shown do.' },
   held: {
     word: 'held very long', colour: 'amber', view: 'lock',
-    says: (v, l) => `By ${l.host || 'somebody'} for ${lasting(v.now - (l.since ?? 0))}, usually ${lasting(l.usual ?? 0)}. ${l.waiting ? `${count(l.waiting)} wait.` : ''}`,
+    says: (v, l) => `By ${l.host || 'somebody'} for ${lasting(v.now - (l.since ?? 0))}, usually ${took(l.usual ?? 0)}. ${l.waiting ? `${count(l.waiting)} ${l.waiting === 1 ? 'waits' : 'wait'}.` : ''}`,
   },
   expiring: {
     word: 'about to expire', colour: 'amber', view: 'lock',
@@ -32,7 +36,7 @@ const kinds = {
       l.next ? `; then ${l.next} is next` : ''}.`,
   },
   lost: {
-    word: 'nobody leads', colour: 'amber', view: 'elections',
+    word: 'nobody leads', colour: 'amber', view: 'election',
     says: (v, l) => `${l.since ? `For ${lasting(v.now - l.since)}, and n` : 'N'}obody stands. It has had ${l.term} ${l.term === '1' ? 'leader' : 'leaders'}.`,
   },
   certificate: {
@@ -46,9 +50,27 @@ const whatAndWhere = [
   { head: 'What', mark: (l) => kinds[l.what]?.colour ?? '', show: (l) => html`<b>${kinds[l.what]?.word ?? l.what}</b>` },
   {
     head: 'Where', class: 'top wrap',
-    show: (l) => (kinds[l.what]?.view === 'lock' ? lockLink(l.name ?? '') : html`<a class="name" href=${address({ view: kinds[l.what]?.view ?? 'cluster' })}>${l.name || 'state'}</a>`),
+    show: (l) => (kinds[l.what]?.view === 'lock' ? lockLink(l.name ?? '') : kinds[l.what]?.view === 'election' ? electionLink(l.name ?? '')
+      : html`<a class="name" href=${address({ view: 'cluster' })}>${l.name || 'state'}</a>`),
   },
 ];
+
+/** The locks that are free again. @param {View} v */
+function recent(v) {
+  /** @type {Column<Recent>[]} */
+  const columns = [
+    { head: 'Lock', class: 'wrap', show: (r) => lockLink(r.name) }, { head: 'Held by', class: 'sub wrap', show: (r) => owner(v, r) },
+    { head: 'Held for', class: 'right rest', show: (r) => r.since && took(r.until - r.since) },
+    { head: 'Ended', class: 'right top', show: (r) => `${lasting(v.now - r.until)} ago` }, { head: 'How', class: 'low', mark: (r) => colour(r.ended), show: (r) => r.ended },
+  ];
+  return v.picture.tables.recent?.total ? html`<h2>Held last <small>free now</small></h2>${live(v, 'recent', 'Held last', columns)}` : nothing;
+}
+
+/** What to try in a cell in which nothing is held. @param {View} v */
+const start = (v) => commands(v, [
+  ['Take a lock', conch(v, 'lock', 'hello', '-- sleep 60')], ['Elect a leader', conch(v, 'elect', 'primary', '-- sleep 60')],
+  ['Run a job once a day', conch(v, 'once', 'report', '--every 24h -- date')],
+], 'Try it, and watch it appear');
 
 /** @param {View} v */
 export function overview(v) {
@@ -57,10 +79,11 @@ export function overview(v) {
   return html`
     <h1 class="hidden">Overview</h1>
     <p>${c.leader ? html`<b>${c.leader} leads</b>, ` : nothing}${c.up} of ${c.voters} nodes are up.${c.part ? nothing : ` State ${bytes(c.bytes)} of ${bytes(c.quota)}.`}</p>
+    ${c.exposed ? nothing : unguarded(v)}
     ${v.picture.tables.look?.total ? html`<h2>Needs a look</h2>
       ${live(v, 'look', 'Needs a look', [...whatAndWhere, { head: 'Details', class: 'full wrap', show: (l) => kinds[l.what]?.says(v, l) }], 'look')}` : nothing}
     <div class="two">
-      <section><h2>Most awaited <small>locks with the most waiting</small></h2>${mostAwaited(v)}</section>
+      <section><h2>Most awaited <small>locks with the most waiting</small></h2>${mostAwaited(v)}${recent(v)}${c.locks + c.elections || c.part ? nothing : start(v)}</section>
       <section><h2>Elections</h2>${leaders(v)}<h2>Nodes</h2>${nodes(v)}</section>
     </div>`;
 }

@@ -4,19 +4,31 @@
 
 export const views = ['overview', 'locks', 'elections', 'sessions', 'cluster', 'jobs'];
 
+/** The views of one thing, each with the list that it is in. */
+export const lists = /** @type {Record<string, string>} */ (Object.assign(Object.create(null), { lock: 'locks', election: 'elections', session: 'sessions', host: 'locks' }));
+
+/** The cell of a page at /cells/NAME/; empty: default. */
+export const cell = decodeURIComponent(/\/cells\/([^/]+)\/$/.exec(location.pathname)?.[1] ?? '');
+
+/** The address of the node. All other addresses are relative, and so those of the cell. */
+const root = new URL(cell ? '../../' : './', location.href).href;
+
+/** The address of the page of a cell. @param {string} name */
+export const pageOf = (name) => root + (name && name !== 'default' ? `cells/${encodeURIComponent(name)}/` : '');
+
 /** @returns {Route} */
 export function route() {
   const [path, query] = location.hash.slice(1).split('?');
-  const [, view = '', ...name] = path.split('/');
+  const [, view = '', ...parts] = path.split('/');
   const q = new URLSearchParams(query);
-  let lock = '';
+  let name = '';
   try {
-    lock = decodeURIComponent(name.join('/'));
+    if (lists[view]) name = decodeURIComponent(parts.join('/'));
   } catch {
     // The address was typed wrongly: the overview is shown.
   }
   return {
-    view: view === 'lock' && lock ? 'lock' : views.includes(view) ? view : 'overview', name: view === 'lock' ? lock : '',
+    view: name || views.includes(view) ? view : 'overview', name,
     search: q.get('q') ?? '', order: q.get('order') ?? '', reverse: q.has('reverse'), first: Math.max(0, parseInt(q.get('first') ?? '', 10) || 0),
   };
 }

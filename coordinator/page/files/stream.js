@@ -66,11 +66,11 @@ export async function follow(route, picture, signal, tell) {
     let timer = setTimeout(end, silence);
     /** @type {Connection} */
     let lost = { state: 'lost', message: '', status: 0 };
-    const response = await fetch('/page/stream', {
+    const response = await fetch('page/stream', {
       method: 'POST', body, headers: { 'Content-Type': 'application/json', ...who }, signal: attempt.signal, cache: 'no-store',
     }).catch(() => undefined);
     if (response?.ok && response.body) {
-      picture = { ...picture, tables: {} }; // the first event has all rows
+      picture = { ...picture, lock: undefined, election: undefined, session: undefined, tables: {} }; // the first event has all rows
       const stream = events(response.body);
       for (let event; (event = await stream.next().then((e) => e.value, () => undefined));) {
         clearTimeout(timer);

@@ -22,7 +22,7 @@ function head(v, c) {
 }
 
 /**
- * A table with a row for each value.
+ * A table with a row for each value. Optional columns that no row fills are left out.
  * @template R
  * @param {View} v
  * @param {string} label what a screen reader calls it
@@ -31,13 +31,16 @@ function head(v, c) {
  * @param {string} [kind] its class
  * @param {(row: R) => boolean} [gone] whether a row keeps its place and has nothing more to say
  */
-export const table = (v, label, columns, rows, kind = '', gone = () => false) => html`
+export function table(v, label, columns, rows, kind = '', gone = () => false) {
+  columns = columns.filter((c) => !c.optional || rows.some((r) => c.show(r) && c.show(r) !== nothing));
+  return html`
   <table role="table" aria-label=${label} class=${kind}>
     <thead role="rowgroup"><tr role="row">${columns.map((c) => head(v, c))}</tr></thead>
     <tbody role="rowgroup">${rows.map((r) => html`<tr role="row">${columns.map((c, i) => html`
       <td role="cell" class="${c.class ?? ''} ${c.mark?.(r) ?? ''}" data-label=${c.label ?? nothing}>${
-        gone(r) ? (i ? '' : html`${c.show(r)} <small>gone</small>`) : c.show(r) ?? ''}</td>`)}</tr>`)}</tbody>
+        gone(r) ? (i ? '' : html`${c.show(r)} <small>gone</small>`) : c.show(r) || ''}</td>`)}</tr>`)}</tbody>
   </table>`;
+}
 
 /**
  * What a table showed last, by its name.
@@ -60,7 +63,7 @@ const busy = (/** @type {string} */ name) => !!document.querySelector(`[data-tab
  */
 export function live(v, name, label, columns, kind) {
   const now = /** @type {Table<Rows[K]> | undefined} */ (v.picture.tables[name]);
-  if (!now) return nothing;
+  if (!now?.total) return nothing;
   const of = JSON.stringify(v.route), last = shown.get(name);
   let { keys } = now, moved = 0;
   if (last?.of === of && busy(name)) {

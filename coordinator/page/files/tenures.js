@@ -1,4 +1,4 @@
-// The tenures of a lock, as LockHistory of the contract has them.
+// The tenures of a lock or an election, as LockHistory and ElectionHistory of the contract have them.
 
 /** @import { Tenure } from './types.js' */
 
@@ -8,3 +8,5 @@ export const from = (t) => Number(t.fromUnixMs ?? 0);
 export const to = (t, now) => Number(t.toUnixMs ?? 0) || now;
 /** How a tenure ended, in the words of the command line. @param {Tenure} t */
 export const ended = (t) => (t.ended ?? '').replace('END_', '').toLowerCase() || 'held';
+/** The class of such a word. @param {string} how */
+export const colour = (how) => (how === 'held' ? '' : how === 'expired' ? 'amber' : ['broken', 'ended'].includes(how) ? 'red' : 'quiet');

@@ -6,16 +6,17 @@ export type Time = number;
 export type Labels = Record<string, string>;
 
 export interface Cell {
+  cluster: string; rights: string; exposed?: string; blind?: boolean;
   cell: string; who?: string; node: string; endpoint: string; others: string[] | null; state: string; leader: string; since?: Time;
   voters: number; up: number; locks: number; elections: number; sessions: number; bytes: number; quota: number; reading?: boolean; part?: boolean; kept?: string;
 }
 export interface Lock {
   name: string; mode: string; capacity?: number; used?: number; holders?: number; session?: string; labels?: Labels; token?: string;
-  since?: Time; ends?: Time; delayed?: Time; waiting?: number; first?: Time; next?: string; usual?: number; kept?: boolean;
+  since?: Time; ends?: Time; delayed?: Time; waiting?: number; first?: Time; next?: string; usual?: number; long?: Time; kept?: boolean;
 }
 export interface KeyLock { name: string; session?: string; value?: string; waiting?: number }
 export interface LockFact extends Lock { found: boolean; may: boolean }
-export interface Holder { session: string; token: string; since: Time; labels: Labels | null; permits?: number; ends?: Time; until?: Time; delay?: number; with?: string[]; may: boolean; identity?: string; kept?: boolean; value?: string; waits?: Wait[] }
+export interface Holder { session: string; token: string; since: Time; queued: Time; labels: Labels | null; permits?: number; ends?: Time; until?: Time; delay?: number; with?: string[]; may: boolean; identity?: string; kept?: boolean; value?: string; waits?: Wait[] }
 /** A claim that a holder waits for. An empty name is a lock that the reader may not see. */
 export interface Wait { names: string[]; any?: boolean; since: Time; under?: boolean }
 export interface Waiter { session: string; sequence: string; since: Time; labels: Labels | null; deadline?: Time; identity?: string }
@@ -24,11 +25,15 @@ export interface Election {
   delayed?: Time; waiting?: number; next?: { session: string; labels: Labels | null }[]; may: boolean;
 }
 export interface Session {
-  id: string; labels: Labels | null; ttl: number; ends?: Time; has?: { verb: string; name: string }[]; claims: number; keys?: number; may: boolean;
+  id: string; labels: Labels | null; ttl: number; ends?: Time; has?: Has[]; claims: number; keys?: number; may: boolean;
 }
+export interface Has { verb: string; name: string; since: Time; token?: string }
+export interface ElectionFact extends Election { found: boolean }
+export interface SessionFact extends Session { found: boolean; all?: Labels; identity?: string }
+export interface Recent { name: string; labels?: Labels; session: string; since?: Time; until: Time; ended: string }
 export interface Node {
   name: string; endpoint?: string; role: string; state?: string; up: boolean; voter: boolean; heard?: Time; behind?: number; version?: string;
-  certificate?: Time; disk?: number; free?: number; scarce?: boolean; differs?: boolean;
+  certificate?: Time; expiring?: boolean; disk?: number; free?: number; scarce?: boolean; differs?: boolean;
 }
 export interface Look {
   what: string; name?: string; host?: string; since?: Time; ends?: Time; usual?: number; waiting?: number; next?: string; term?: string;
@@ -46,16 +51,17 @@ export interface Tenure {
 }
 
 export interface Rows {
-  locks: Lock; keylocks: KeyLock; elections: Election; sessions: Session; nodes: Node; look: Look; holders: Holder; queue: Waiter;
+  locks: Lock; keylocks: KeyLock; elections: Election; sessions: Session; nodes: Node; look: Look; holders: Holder; queue: Waiter; claims: Has; recent: Recent;
 }
 export interface Table<R> { total: number; first: number; keys: string[]; rows: Map<string, R> }
 export type Tables = { [K in keyof Rows]?: Table<Rows[K]> };
 
 /** What the node last said. */
-export interface Picture { now: Time; at: number; revision: string; cell?: Cell; lock?: LockFact; tables: Tables }
+export interface Picture extends Facts { now: Time; at: number; revision: string; tables: Tables }
+export interface Facts { cell?: Cell; lock?: LockFact; election?: ElectionFact; session?: SessionFact }
 
 export interface StreamEvent {
-  now: Time; revision: string; facts?: { cell?: Cell; lock?: LockFact };
+  now: Time; revision: string; facts?: Facts;
   tables?: Record<string, { total: number; first: number; keys: string[] | null; rows?: Record<string, unknown> }>;
 }
 
@@ -93,4 +99,4 @@ export interface View {
 }
 
 /** A column of a table. `class` places it on small screens, see page.css. */
-export interface Column<R> { head: unknown; order?: string; class?: string; label?: string; mark?: (row: R) => string; show: (row: R) => unknown }
+export interface Column<R> { head: unknown; optional?: boolean; order?: string; class?: string; label?: string; mark?: (row: R) => string; show: (row: R) => unknown }

@@ -10,10 +10,14 @@ const two = (/** @type {number} */ n) => String(n).padStart(2, '0');
  */
 export function lasting(ms) {
   const s = Math.max(0, Math.floor(ms / 1000)), m = Math.floor(s / 60), h = Math.floor(m / 60);
+  if (s < 1) return '<1s';
   if (m < 10) return m ? `${m}m ${two(s % 60)}s` : `${s}s`;
   if (h < 1) return `${m}m`;
   return h < 48 ? `${h}h ${two(m % 60)}m` : `${Math.floor(h / 24)}d ${h % 24}h`;
 }
+
+/** A length that is over, and so can be told in milliseconds. @param {number} ms */
+export const took = (ms) => (ms >= 1000 ? lasting(ms) : ms < 1 ? '<1ms' : `${Math.round(ms)}ms`);
 
 const dayOf = new Intl.DateTimeFormat('en-GB', { day: 'numeric', month: 'short' });
 const dateOf = new Intl.DateTimeFormat('en-GB', { day: 'numeric', month: 'short', year: 'numeric' });

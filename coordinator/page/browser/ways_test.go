@@ -1,0 +1,97 @@
+package browser
+
+import (
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestWays: names lead to their views, Enter opens the only match of a search, and a phone has rows to tap.
+func TestWays(t *testing.T) {
+	browser, address := newBrowser(t), newScene(t)
+	w := &world{t: t}
+	tab, stop, err := open(browser, address+"/#/locks", desktop)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stop()
+	at := func(view string) func() error { return until(tab, fmt.Sprintf("location.hash === %q", view)) }
+	enter := func(search string) func() error {
+		return func() error {
+			return do(press(tab, "/"), func() error { return tab.eval("document.activeElement.select()") }, press(tab, append(strings.Split(search, ""), "Enter")...))
+		}
+	}
+	w.must(
+		click(tab, "a[href='#/host/batch-01']"), sees(tab, "holds cron/invoices"), click(tab, "[data-table=elections] a"), sees(tab, "Led by batch-01 for"),
+		click(tab, "[data-table=queue] a[href^='#/session/']"), sees(tab, "Of batch-02"), sees(tab, "scheduler stands for it"),
+		enter("pay-01"), at("#/lock/payments%2Fsettlement"), sees(tab, "Held by pay-02"), // a host that waits
+		until(tab, "document.querySelectorAll('.time rect.waits').length === 1 && document.querySelectorAll('.time rect.held').length === 1"),
+		enter("ledger/"), at("#/election/ledger%2Fwriter"), sees(tab, "Led by ledger-1"), // in another view than that of locks
+		enter("etl/"), until(tab, "document.activeElement.textContent === 'etl/clickstream'"), at("#/locks?q=etl%2F"), // one of two
+	)
+	w.must(func() error {
+		return tab.eval("import('./page/head.js').then((m) => { window.hues = ['production', 'eu-prod', 'staging', 'preprod', 'conch'].map(m.hue); })")
+	}, until(tab, "window.hues"))
+	hues, err := value[[]int](tab, "window.hues")
+	if err != nil || hues[0] != hues[1] || hues[2] != hues[3] || hues[0] == hues[2] || hues[4] < 140 {
+		t.Errorf("production twice, staging twice and another cluster have the hues %v, %v", hues, err)
+	}
+
+	small, stop, err := open(browser, address+"/#/sessions", phone)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stop()
+	w.must(
+		until(small, "document.querySelector('main td a') && ![...document.querySelectorAll('main td button')].some((b) => b.checkVisibility())"),
+		func() error {
+			return small.eval("const r = document.querySelector('main tbody tr').getBoundingClientRect(); document.elementFromPoint(r.left + 2, r.bottom - 3).click()")
+		},
+		sees(small, "Its TTL is"), sees(small, "End…"),
+	)
+	if faults := slices.Concat(tab.wrong(), small.wrong()); len(faults) > 0 {
+		t.Errorf("the page has faults: %q", faults)
+	}
+}
+
+// TestCommandsToCopy: a shell reads each name in a command as it is, and runs nothing in it.
+func TestCommandsToCopy(t *testing.T) {
+	names := []string{"it's $(echo a) `echo b` \\ \"c\" *;d", "-x", "=ls", "~", "a\u202e'b\\n"}
+	var more []story
+	for i, name := range names {
+		more = append(more, story{name: name, usual: 48 * time.Hour, held: time.Duration(101+i) * time.Second, hosts: []string{fmt.Sprint("odd-", i)}})
+	}
+	browser, address := newBrowser(t), newScene(t, more...)
+	w := &world{t: t}
+	tab, stop, err := open(browser, address, desktop)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stop()
+	for i, name := range names {
+		w.must(func() error { return tab.eval(fmt.Sprintf("location.hash = '#/lock/' + encodeURIComponent(%q)", name)) }, sees(tab, fmt.Sprint("Held by odd-", i)))
+		line, err := value[string](tab, "document.querySelector('.commands code').textContent")
+		if err != nil {
+			t.Fatal(err)
+		}
+		shell := exec.CommandContext(t.Context(), "bash", "-c", `conch() { printf '%s\0' "$@"; }; `+line)
+		shell.Env = []string{"LC_ALL=C.UTF-8"}
+		out, err := shell.Output()
+		want := []string{"locks", "watch", "--endpoints", strings.TrimPrefix(address, "http://"), name, ""}
+		if name == "-x" {
+			want = slices.Insert(want, 4, "--")
+		}
+		if got := strings.Split(string(out), "\x00"); err != nil || !slices.Equal(got, want) {
+			t.Errorf("%s gives %q, want %q, %v", line, got, want, err)
+		}
+	}
+	w.must(
+		func() error {
+			return tab.eval("navigator.clipboard.writeText = async (line) => { window.copied = line; }; document.querySelector('.commands button').focus()")
+		},
+		press(tab, "Enter"), until(tab, "window.copied === document.querySelector('.commands code').textContent"),
+	)
+}

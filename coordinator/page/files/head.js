@@ -1,0 +1,46 @@
+// The head of the page: which cluster and cell this is, the views, the search, and whether rights are on.
+
+/** @import { Connection, View } from './types.js' */
+import { html, nothing } from './html.js';
+import { address, cell, lists, views } from './route.js';
+import { field } from './search.js';
+import { conch, copyable } from './shell.js';
+import { count } from './words.js';
+
+export const names = /** @type {Record<string, string>} */ ({ overview: 'Overview', locks: 'Locks', elections: 'Elections', sessions: 'Sessions', jobs: 'Jobs', cluster: 'Cluster' });
+
+/**
+ * The hue of a cluster. Red is for production alone and amber for staging; other names get one between green and purple.
+ * @param {string} name
+ */
+export function hue(name) {
+  if (/stag|pre-?prod|non-?prod/i.test(name)) return 75;
+  if (/prod|(^|[^a-z])(prd|live)([^a-z]|$)/i.test(name)) return 25;
+  return 140 + 30 * ([...name].reduce((sum, c) => (31 * sum + c.charCodeAt(0)) % 1009, 0) % 7);
+}
+
+/** @param {View} v @param {Connection} connection @param {() => void} logout */
+export function header(v, connection, logout) {
+  const c = v.picture.cell, shown = lists[v.route.view] ?? v.route.view;
+  const beside = /** @type {Record<string, unknown>} */ (c ? { locks: count(c.locks), elections: count(c.elections), sessions: c.sessions < 0 ? '' : count(c.sessions), cluster: `${c.up}/${c.voters}` } : {});
+  const state = connection.state === 'live' ? (!c?.leader ? 'no leader' : c.reading ? 'reading' : 'live') : connection.state === 'opening' ? 'opening' : 'not connected';
+  if (c) document.documentElement.style.setProperty('--hue', String(hue(c.cluster)));
+  return html`<header>
+    <span id="where"><b id="cluster" title="The name of this cluster">${c?.cluster || 'conch'}</b>${cell ? html`<span class="quiet">${cell}</span>` : nothing}</span>
+    <nav aria-label="Views">${views.map((name) => html`
+      <a href=${address({ view: name, search: v.route.search })} aria-current=${name === shown ? 'page' : nothing}>${names[name]} <span>${beside[name]}</span></a>`)}</nav>
+    ${field()}
+    ${c && c.rights !== 'on' ? html`<a id="rights" class="amber" href=${address({ view: 'cluster' })}>${c.rights === 'off' ? 'rights off' : 'rights on trial'}</a>` : nothing}
+    ${c?.who ? html`<span id="who">${c.who} <button class="button" @click=${logout}>Log out</button></span>` : nothing}
+    <span id="state" role="status" class=${['live', 'reading'].includes(state) ? 'good' : 'red'}>${state}</span>
+  </header>`;
+}
+
+/** What follows from rights that are not on, and the command that changes it. @param {View} v */
+export function unguarded(v) {
+  const c = v.picture.cell;
+  if (!c || c.rights === 'on') return nothing;
+  return html`<p class="warning"><span><b class="amber">${c.rights === 'off' ? 'Rights are off.' : 'Rights are on trial.'}</b>
+    Every client that reaches ${c.exposed || 'a node'} can take and break every lock.</span>
+    ${copyable(v, conch(v, c.rights === 'off' ? 'auth enable' : 'auth report'))}</p>`;
+}
