@@ -131,6 +131,31 @@ func TestCampaign(t *testing.T) {
 		}
 	})
 
+	// A member that a load balancer has chosen gets the number from the primary.
+	t.Run("any member", func(t *testing.T) {
+		leader := &member{client: client, name: "p", out: io.Discard}
+		server := httptest.NewServer(http.HandlerFunc(leader.handleNext))
+		defer server.Close()
+		ask := func() (int, string) {
+			w := httptest.NewRecorder()
+			(&member{client: client, name: "s"}).handleNumber(w, httptest.NewRequest(http.MethodPost, "/number", nil))
+			return w.Code, w.Body.String()
+		}
+		if code, said := ask(); code != http.StatusServiceUnavailable {
+			t.Errorf("without a primary it answers %d %s", code, said)
+		}
+		l, p := lead(t)
+		leader.become(p)
+		if err := l.Proclaim(ctx, identity{Name: "p", Address: server.Listener.Addr().String()}.value()); err != nil {
+			t.Fatal(err)
+		}
+		for code, said := ask(); code != http.StatusOK; code, said = ask() { // on a busy machine a request may time out
+			if ctx.Err() != nil {
+				t.Fatalf("it answers %d %s", code, said)
+			}
+		}
+	})
+
 	// A member refuses what only the primary may do.
 	t.Run("a standby", func(t *testing.T) {
 		m := &member{client: client, name: "s", out: io.Discard}

@@ -105,16 +105,21 @@ func ask(ctx context.Context, who identity) (number, error) {
 	return number{n: n, from: who.Name, at: time.Now()}, nil
 }
 
-// askHandover has the present primary hand over.
-func askHandover(ctx context.Context, client *sdk.Client, to string, out io.Writer) error {
+// leaderOf returns the present primary.
+func leaderOf(ctx context.Context, client *sdk.Client) (identity, error) {
 	e, err := client.ShowElection(ctx, election)
 	if err != nil {
-		return err
+		return identity{}, err
 	}
 	if e.Leader == nil {
-		return errors.New("there is no leader")
+		return identity{}, errors.New("there is no leader")
 	}
-	who, err := identityOf(e.Leader.Value)
+	return identityOf(e.Leader.Value)
+}
+
+// askHandover has the present primary hand over.
+func askHandover(ctx context.Context, client *sdk.Client, to string, out io.Writer) error {
+	who, err := leaderOf(ctx, client)
 	if err != nil {
 		return err
 	}

@@ -37,6 +37,8 @@ func (m *member) serve(ctx context.Context) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /next", m.handleNext)
 	mux.HandleFunc("POST /handover", m.handleHandover)
+	mux.HandleFunc("POST /number", m.handleNumber)
+	mux.HandleFunc("GET /healthz", func(http.ResponseWriter, *http.Request) {})
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: requestTimeout}
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(listener) }()
@@ -102,6 +104,22 @@ func (m *member) handleNext(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	http.Error(w, err.Error(), http.StatusServiceUnavailable)
+}
+
+// handleNumber is for clients behind a load balancer, which reach any member: it asks the primary for them.
+func (m *member) handleNumber(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+	defer cancel()
+	who, err := leaderOf(ctx, m.client)
+	var answer []byte
+	if err == nil {
+		answer, err = post(ctx, "http://"+who.Address+"/next")
+	}
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		return
+	}
+	_, _ = w.Write(answer) // if the client is gone, so is its number
 }
 
 // handleHandover hands over to the member named by to.

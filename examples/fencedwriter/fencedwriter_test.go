@@ -28,6 +28,24 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
+// postgres returns the DSN of a server for one test. Without PostgreSQL the test is skipped, unless REQUIRE_POSTGRES is set.
+func postgres(t *testing.T) string {
+	t.Helper()
+	dsn, stop, err := startPostgres()
+	if errors.Is(err, errNoPostgres) && os.Getenv("REQUIRE_POSTGRES") == "" {
+		t.Skip(err)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := stop(); err != nil {
+			t.Error(err)
+		}
+	})
+	return dsn
+}
+
 // databases runs a test with each kind of database.
 func databases(t *testing.T, test func(t *testing.T, dsn string)) {
 	t.Run("sqlite", func(t *testing.T) { test(t, filepath.Join(t.TempDir(), "accounts.db")) })

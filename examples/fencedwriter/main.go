@@ -76,7 +76,21 @@ func command(ctx context.Context, args []string, in io.Reader, out io.Writer) er
 		do = func() error { w.settings = s; return w.run(ctx) }
 	case "race":
 		binary := flags.String("conch", "", "the conch `program` to start a cluster with (default: build it)")
-		do = func() error { return race(ctx, s, *binary, out) }
+		own := flags.Bool("postgres", false, "start a PostgreSQL server for this race, in place of --dsn")
+		do = func() error {
+			if !*own {
+				return race(ctx, s, *binary, out)
+			}
+			if s.dsn != "" {
+				return fmt.Errorf("%w: --postgres starts a database and --dsn names one: give one of them", errUsage)
+			}
+			dsn, stop, err := startPostgres()
+			if err != nil {
+				return err
+			}
+			s.dsn = dsn
+			return errors.Join(race(ctx, s, *binary, out), stop())
+		}
 	default:
 		return fmt.Errorf("%w: there is no command %q", errUsage, args[0])
 	}

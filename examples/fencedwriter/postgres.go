@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"os"
@@ -11,49 +12,37 @@ import (
 	"slices"
 	"strconv"
 	"syscall"
-	"testing"
-
-	"github.com/conch-lock/conch/internal/testing/surroundings"
+	"time"
 )
 
-// requirePostgres makes a missing PostgreSQL a failure instead of a skip.
-const requirePostgres = "REQUIRE_POSTGRES"
+var errNoPostgres = errors.New("initdb and pg_ctl of PostgreSQL were not found: install the server, on Debian with apt-get install postgresql, and have its bin folder in PATH")
 
-// postgres starts a real PostgreSQL server with a new, empty database, for the
-// time of one test, and returns its DSN. It listens on a socket in a folder of
+// startPostgres starts a PostgreSQL server with an empty database, which stop removes. It listens on a socket in a folder of
 // its own, so it meets no other server.
-func postgres(t *testing.T) string {
-	t.Helper()
+func startPostgres() (dsn string, stop func() error, err error) {
 	bin := postgresBin()
 	if bin == "" {
-		const how = "initdb and pg_ctl of PostgreSQL were not found: install the server, on Debian with apt-get install postgresql, and have its bin folder in PATH"
-		if os.Getenv(requirePostgres) != "" {
-			t.Fatal(how)
-		}
-		t.Skip(how)
+		return "", nil, errNoPostgres
+	}
+	as, err := serverUser()
+	if err != nil {
+		return "", nil, err
 	}
 	// A socket's path is short, and the server's own user must get there.
 	dir, err := os.MkdirTemp("/tmp", "conch-pg-")
 	if err != nil {
-		t.Fatal(err)
+		return "", nil, err
 	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	as := serverUser(t)
-	if as != nil {
-		if err := os.Chown(dir, int(as.Uid), int(as.Gid)); err != nil {
-			t.Fatal(err)
-		}
-	}
+	data, log := filepath.Join(dir, "data"), filepath.Join(dir, "server.log")
 	run := func(program string, args ...string) error {
-		ctx, cancel := context.WithTimeout(context.Background(), surroundings.Patience)
+		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 		defer cancel()
-		cmd := exec.CommandContext(ctx, filepath.Join(bin, program), args...)
+		cmd := exec.CommandContext(ctx, filepath.Join(bin, program), append([]string{"--pgdata", data}, args...)...)
 		cmd.Dir = dir
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: as}
 		cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "LC_ALL=C"}
-		// To a file: the server keeps what it is given open, and a pipe would
-		// be waited for.
-		out, err := os.CreateTemp(t.TempDir(), program)
+		// To a file: the server keeps what it is given open, and a pipe would be waited for.
+		out, err := os.CreateTemp(dir, program)
 		if err != nil {
 			return err
 		}
@@ -61,25 +50,27 @@ func postgres(t *testing.T) string {
 		cmd.Stdout, cmd.Stderr = out, out
 		if err := cmd.Run(); err != nil {
 			said, _ := os.ReadFile(out.Name())
-			log, _ := os.ReadFile(filepath.Join(dir, "server.log"))
-			return fmt.Errorf("%s: %w\n%s%s", program, err, said, log)
+			logged, _ := os.ReadFile(log)
+			return fmt.Errorf("%s: %w\n%s%s", program, err, said, logged)
 		}
 		return nil
 	}
-	data := filepath.Join(dir, "data")
-	if err := run("initdb", "--pgdata", data, "--username", "conch", "--auth", "trust", "--no-sync"); err != nil {
-		t.Fatal(err)
+	if as != nil {
+		err = os.Chown(dir, int(as.Uid), int(as.Gid))
 	}
-	options := fmt.Sprintf("-c listen_addresses='' -c unix_socket_directories='%s' -c fsync=off", dir)
-	if err := run("pg_ctl", "--pgdata", data, "--log", filepath.Join(dir, "server.log"), "--options", options, "--wait", "start"); err != nil {
-		t.Fatal(err)
+	if err == nil {
+		err = run("initdb", "--username", "conch", "--auth", "trust", "--no-sync")
 	}
-	t.Cleanup(func() {
-		if err := run("pg_ctl", "--pgdata", data, "--mode", "immediate", "--wait", "stop"); err != nil {
-			t.Error(err)
-		}
-	})
-	return "postgres://conch@/postgres?host=" + url.QueryEscape(dir)
+	if err == nil {
+		options := fmt.Sprintf("-c listen_addresses='' -c unix_socket_directories='%s' -c fsync=off", dir)
+		err = run("pg_ctl", "--log", log, "--options", options, "--wait", "start")
+	}
+	if err != nil {
+		return "", nil, errors.Join(err, os.RemoveAll(dir))
+	}
+	return "postgres://conch@/postgres?host=" + url.QueryEscape(dir), func() error {
+		return errors.Join(run("pg_ctl", "--mode", "immediate", "--wait", "stop"), os.RemoveAll(dir))
+	}, nil
 }
 
 // postgresBin is the folder of the server's programs; empty: there is none.
@@ -96,20 +87,17 @@ func postgresBin() string {
 	return filepath.Dir(slices.Max(found))
 }
 
-// serverUser is who the server runs as: it refuses root. nil: whoever runs the
-// test.
-func serverUser(t *testing.T) *syscall.Credential {
-	t.Helper()
+// serverUser returns the user of the server, which refuses root; nil: the present one.
+func serverUser() (*syscall.Credential, error) {
 	if os.Geteuid() != 0 {
-		return nil
+		return nil, nil
 	}
 	for _, name := range []string{"postgres", "nobody"} {
 		if u, err := user.Lookup(name); err == nil {
 			uid, _ := strconv.ParseUint(u.Uid, 10, 32)
 			gid, _ := strconv.ParseUint(u.Gid, 10, 32)
-			return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
+			return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, nil
 		}
 	}
-	t.Fatal("PostgreSQL does not run as root, and there is no user postgres or nobody")
-	return nil
+	return nil, errors.New("PostgreSQL does not run as root, and there is no user postgres or nobody")
 }

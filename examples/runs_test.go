@@ -1,0 +1,56 @@
+//go:build linux
+
+// Package examples has the test of the scripts named run, each of which checks its own outcome.
+package examples
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
+)
+
+func TestMain(m *testing.M) {
+	surroundings.Usual()
+	os.Exit(m.Run())
+}
+
+func TestRuns(t *testing.T) {
+	bin := t.TempDir()
+	conch, err := cluster.Build(t.Context(), t.TempDir())
+	if err == nil {
+		err = os.Symlink(conch, filepath.Join(bin, "conch"))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if said, err := exec.CommandContext(t.Context(), "go", "build", "-o", bin, "./batchjob", "./shards").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, said)
+	}
+	for name, says := range map[string]string{
+		"backup": "one backup was made", "shards": "all 20 jobs are booked once", "batchjob": "orders-0012.csv", "terraform": "both see release 2",
+	} {
+		t.Run(name, func(t *testing.T) {
+			if name == "terraform" && exec.Command("sh", "-c", "command -v tofu || command -v terraform").Run() != nil {
+				t.Skip("this needs OpenTofu or Terraform on PATH")
+			}
+			t.Parallel()
+			ctx, cancel := context.WithTimeout(t.Context(), 3*surroundings.Patience)
+			defer cancel()
+			run := exec.CommandContext(ctx, "./"+name+"/run", bin)
+			run.SysProcAttr, run.WaitDelay = &syscall.SysProcAttr{Setpgid: true}, time.Minute
+			run.Cancel = func() error { return syscall.Kill(-run.Process.Pid, syscall.SIGTERM) }
+			said, err := run.CombinedOutput()
+			if t.Logf("%s", said); err != nil || !strings.Contains(string(said), says) {
+				t.Errorf("it must end well and say %q: %v", says, err)
+			}
+		})
+	}
+}

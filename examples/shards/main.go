@@ -1,0 +1,130 @@
+// Shards is a worker of a pool. The jobs of one shard must be done in order, so one worker at a time has a shard, and
+// each worker takes any shard that has jobs and is free.
+//
+// A job is the key queue/SHARD/NUMBER. Doing it means adding its value to the key book/SHARD.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/conch-lock/conch/sdk"
+)
+
+// batch is how many jobs a worker does before it gives its shard back, and looks again which shards have jobs.
+const batch = 3
+
+type worker struct {
+	client *sdk.Client
+	name   string
+	shards int
+	pace   time.Duration
+}
+
+func main() {
+	var w worker
+	flag.StringVar(&w.name, "name", fmt.Sprint("pid-", os.Getpid()), "`name` of this worker")
+	flag.IntVar(&w.shards, "shards", 4, "how many shards there are, 1 to 64")
+	flag.DurationVar(&w.pace, "pace", 100*time.Millisecond, "how long a job takes")
+	ttl := flag.Duration("ttl", 10*time.Second, "how long a worker that died keeps its shard")
+	drain := flag.Bool("drain", false, "end when there are no jobs, instead of waiting for more")
+	flag.Parse()
+	log.SetFlags(0)
+	if w.shards < 1 || w.shards > 64 {
+		log.Fatalf("--shards %d: 1 to 64 are allowed", w.shards)
+	}
+	endpoints := os.Getenv("CONCH_ENDPOINTS")
+	if endpoints == "" {
+		endpoints = "127.0.0.1:7654"
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	var err error
+	if w.client, err = sdk.Dial(ctx, sdk.Config{Endpoints: strings.Split(endpoints, ","), Name: w.name, SessionTTL: *ttl}); err != nil {
+		log.Fatal(err)
+	}
+	defer w.client.Close() // which frees its shard at once
+	w.run(ctx, *drain)
+}
+
+// run takes one shard after the other until ctx ends.
+func (w *worker) run(ctx context.Context, drain bool) {
+	for ctx.Err() == nil {
+		busy, err := w.withJobs(ctx)
+		switch {
+		case err != nil:
+		case len(busy) > 0:
+			// The worker stands in the queues of all these locks, and gets the first that is free.
+			if err = w.client.Do(ctx, busy[0], w.work, sdk.Or(busy[1:]...)); err == nil {
+				continue
+			}
+		case drain:
+			return
+		}
+		if err != nil && ctx.Err() == nil {
+			log.Printf("%s: %v", w.name, err) // such as a lost lock, or no leader: it tries again
+		}
+		pause(ctx, time.Second)
+	}
+}
+
+// withJobs returns the locks of the shards that have jobs.
+func (w *worker) withJobs(ctx context.Context) (locks []string, err error) {
+	for shard := range w.shards {
+		jobs, err := w.client.Range(ctx, sdk.Prefix(fmt.Sprintf("queue/%d/", shard)), sdk.Limit(1), sdk.KeysOnly())
+		if err != nil {
+			return nil, err
+		}
+		if len(jobs.KVs) > 0 {
+			locks = append(locks, fmt.Sprint("shard/", shard))
+		}
+	}
+	return locks, nil
+}
+
+// work does the next jobs of the shard whose lock the worker has got.
+func (w *worker) work(ctx context.Context, token sdk.Token) error {
+	lock, _ := sdk.HeldLock(ctx)
+	shard := strings.TrimPrefix(lock.Name(), "shard/")
+	jobs, err := w.client.Range(ctx, sdk.Prefix("queue/"+shard+"/"), sdk.Limit(batch))
+	if err != nil {
+		return err
+	}
+	for _, job := range jobs.KVs {
+		fmt.Printf("%s begins %s under token %d\n", w.name, job.Key, token)
+		book, err := w.client.Get(ctx, "book/"+shard)
+		if err != nil && !errors.Is(err, sdk.ErrNotFound) {
+			return err
+		}
+		pause(ctx, w.pace) // your work goes here
+
+		// One transaction stores the result and removes the job, and only while the token holds the lock. So a job counts
+		// once, also if its worker dies or is paused at any point.
+		done, err := w.client.Txn(ctx, sdk.Txn{
+			If:   []sdk.Compare{sdk.LockHeld(lock.Name(), token), sdk.ModRevisionIs("book/"+shard, sdk.Equal, book.ModRevision)},
+			Then: []sdk.Op{sdk.PutOp("book/"+shard, append(book.Value, job.Value...)), sdk.DeleteOp(sdk.One(job.Key), false)},
+		})
+		if err != nil {
+			return err
+		}
+		if !done.Succeeded {
+			return fmt.Errorf("%s is not booked: shard %s has another worker now", job.Key, shard)
+		}
+	}
+	return nil
+}
+
+func pause(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}
