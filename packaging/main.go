@@ -22,7 +22,7 @@ func main() {
 	out := flag.String("out", "../dist", "folder for the results; what it has of an earlier run is replaced")
 	only := flag.String("for", "", "systems to build for, such as linux-amd64,linux-arm64, or this; empty: all")
 	whole := flag.Bool("release", false, "make everything that the page of a release has, for -version or the tag of the clone")
-	version := flag.String("version", "", "version of a release, such as 0.9.0")
+	version := flag.String("version", "", "version of a release, such as 1.0.0")
 	flag.Parse()
 	wanted, err := choose(*only)
 	if err == nil && *whole {

@@ -63,12 +63,12 @@ func releasedAs(wanted string) (string, error) {
 	if wanted == "" {
 		tag, err := exec.Command("git", "describe", "--tags", "--exact-match", "--match", "v[0-9]*").Output()
 		if err != nil {
-			return "", errors.New("no version is given, and the clone stands on no tag: make release VERSION=0.9.0")
+			return "", errors.New("no version is given, and the clone stands on no tag: make release VERSION=1.0.0")
 		}
 		wanted = strings.TrimSpace(string(tag))
 	}
 	if wanted = strings.TrimPrefix(wanted, "v"); !versionForm.MatchString(wanted) {
-		return "", fmt.Errorf("version %q: it is below 2.0.0 and like 0.9.0, or with alpha, beta or rc like 1.0.0-rc.1", wanted)
+		return "", fmt.Errorf("version %q: it is below 2.0.0 and like 1.0.0, or with alpha, beta or rc like 1.0.0-rc.1", wanted)
 	}
 	return wanted, nil
 }
