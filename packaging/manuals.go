@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"errors"
 	"io/fs"
 	"os"
@@ -13,7 +14,7 @@ import (
 )
 
 // manuals writes a manual page for each command and the completion of each shell, from
-// the same texts as --help. All have the time of the commit, so that the same source gives
+// the same texts as --help --long. All have the time of the commit, so that the same source gives
 // the same packages.
 func manuals(dir string, when time.Time) error {
 	pages, completion := filepath.Join(dir, "man1"), filepath.Join(dir, "completion")
@@ -25,6 +26,9 @@ func manuals(dir string, when time.Time) error {
 	root := cli.New().Commands()
 	root.DisableAutoGenTag = true
 	if err := doc.GenManTree(root, &doc.GenManHeader{Date: &when, Section: "1", Source: "Conch", Manual: "Conch"}, pages); err != nil {
+		return err
+	}
+	if err := plainSwitches(pages); err != nil {
 		return err
 	}
 	if err := root.GenBashCompletionFileV2(filepath.Join(completion, "conch.bash"), true); err != nil {
@@ -39,4 +43,17 @@ func manuals(dir string, when time.Time) error {
 	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		return errors.Join(err, os.Chtimes(path, when, when))
 	})
+}
+
+// plainSwitches removes the value that cobra writes behind each flag that takes none.
+func plainSwitches(dir string) error {
+	pages, err := filepath.Glob(filepath.Join(dir, "*.1"))
+	for _, page := range pages {
+		text, failed := os.ReadFile(page)
+		if failed == nil {
+			failed = os.WriteFile(page, bytes.ReplaceAll(text, []byte("[=false]"), nil), 0o644)
+		}
+		err = errors.Join(err, failed)
+	}
+	return err
 }

@@ -54,7 +54,7 @@ func TestHelp(t *testing.T) {
 			if !strings.Contains(c.Example, "conch ") {
 				t.Errorf("%s has no example", c.CommandPath())
 			}
-			got := execute(nil, append(words, "--help")...)
+			got := execute(nil, append(words, "--help", "--long")...)
 			if got.code != 0 || got.err != "" {
 				t.Errorf("exit status %d, stderr %s", got.code, got.err)
 			}

@@ -115,7 +115,7 @@ func parseTxn(in io.Reader) (sdk.Txn, error) {
 		}
 	}
 	if len(t.If)+len(t.Then)+len(t.Else) == 0 {
-		return t, usage("standard input has no transaction (see conch kv txn --help)")
+		return t, usage("standard input has no transaction (see conch kv txn --help --long)")
 	}
 	return t, nil
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"strings"
 
@@ -45,7 +46,10 @@ that ran under a lock or as a leader has its own status passed on.`,
 		SilenceUsage:      true,
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			if err := a.fromEnvironment(cmd); err != nil {
+			if cmd.Name() == cobra.ShellCompRequestCmd {
+				return nil // the flags are those of the command that is being typed
+			}
+			if err := cmp.Or(checkLong(cmd), a.fromEnvironment(cmd)); err != nil {
 				return err
 			}
 			a.quiet, _ = cmd.Flags().GetBool("quiet") // false where there is no such flag
@@ -56,16 +60,17 @@ that ran under a lock or as a leader has its own status passed on.`,
 			a.warnOfVariables(cmd.Root())
 			return nil
 		},
-		RunE: action(func(_ context.Context, a *App, _ []string) error {
+		RunE: action(func(ctx context.Context, a *App, _ []string) error {
 			if version {
 				return a.showVersion()
 			}
-			return a.cmd.Help()
+			return a.welcome(ctx)
 		}),
 	}
 	root.SetContext(context.WithValue(context.Background(), appKey{}, a))
 	root.Flags().BoolVar(&version, "version", false, "print the version of this program")
 	a.global.add(root.PersistentFlags())
+	addHelp(root)
 	root.SetFlagErrorFunc(wrongFlag)
 	root.AddGroup(
 		&cobra.Group{ID: groupServer, Title: "Server:"},
@@ -94,7 +99,7 @@ that ran under a lock or as a leader has its own status passed on.`,
 	}
 	visitFlags(root, describeVariable)
 	visitFlags(root, a.readAsTyped)
-	root.SetUsageFunc(plainUsage(root.UsageFunc()))
+	a.addCompletion(root)
 	return root
 }
 

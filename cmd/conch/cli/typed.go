@@ -4,7 +4,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/conch-lock/conch/cmd/conch/config"
@@ -74,17 +73,4 @@ func (a *App) reader(f *pflag.Flag) func(string) (string, error) {
 		return func(text string) (string, error) { return config.Bare(text), nil }
 	}
 	return nil
-}
-
-// plainUsage prints the usage of a command without the defaults that mean nothing: the
-// flag package knows them only for its own types of values.
-func plainUsage(usage func(*cobra.Command) error) func(*cobra.Command) error {
-	return func(c *cobra.Command) error {
-		c.Flags().VisitAll(func(f *pflag.Flag) {
-			if _, ours := f.Value.(typedValue); ours && (f.DefValue == "0s" || f.DefValue == "[]") {
-				f.DefValue = ""
-			}
-		})
-		return usage(c)
-	}
 }

@@ -71,7 +71,7 @@ func (a *App) variable(f *pflag.Flag) (value string, ok bool) {
 func (a *App) fromEnvironment(cmd *cobra.Command) error {
 	var wrong error
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if f.Changed || wrong != nil || f.Name == "help" || f.Name == "version" {
+		if f.Changed || wrong != nil || f.Name == "help" || f.Name == longFlag || f.Name == "version" {
 			return
 		}
 		value, ok := a.variable(f)

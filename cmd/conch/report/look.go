@@ -16,7 +16,7 @@ const renewing = "conch certs renew --dir DIR"
 func (p *Printer) Attention(s sdk.Status) (list []string) {
 	add := func(format string, args ...any) { list = append(list, fmt.Sprintf(format, args...)) }
 	if away := majorityAway(s); len(away) > 0 {
-		add("no leader, since a majority is away: start %s, or if their data is lost for good, see conch members recover --help", Text(strings.Join(away, ", ")))
+		add("no leader, since a majority is away: start %s, or if their data is lost for good, see conch members recover --help --long", Text(strings.Join(away, ", ")))
 	}
 	for _, l := range s.Looks {
 		add("%s", p.look(s, l))

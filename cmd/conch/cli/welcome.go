@@ -1,0 +1,75 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/sdk"
+)
+
+// glance is how long a command waits for a cluster that it can do without, unless --timeout is given.
+const glance = time.Second
+
+// What conch without a command suggests.
+const (
+	nextWithCluster = `  conch lock NAME -- COMMAND    run a command while it holds a lock
+  conch locks ls                see who holds what
+  conch status                  see the nodes, and what needs a look
+  conch ui                      open the page in a browser
+`
+	nextWithoutCluster = `  conch dev                           start a cluster here, for a first look
+  export CONCH_ENDPOINTS=HOST:7654    use one that runs elsewhere
+  conch serve --help                  run a node of your own
+  conch status                        wait longer, and see why there is no answer
+`
+	nextWithoutRights = `  conch login NAME                       log in with a password
+  export CONCH_CREDENTIAL_FILE=FILE      show an access token
+  conch auth whoami                      see who the cluster takes you for
+`
+)
+
+// briefly asks the cell something within a glance.
+func (a *App) briefly(ctx context.Context, f func(ctx context.Context, c cell) error) error {
+	if !given(a.cmd, "timeout") {
+		a.global.timeout = glance
+	}
+	return a.ask(ctx, f)
+}
+
+// welcome says whether a cluster answers, and what to do next. It succeeds in either case.
+func (a *App) welcome(ctx context.Context) error {
+	var s sdk.Status
+	err := a.briefly(ctx, func(ctx context.Context, c cell) (err error) {
+		s, err = c.Status(ctx)
+		return err
+	})
+	where := report.Line(strings.Join(a.global.endpoints, ","))
+	state, next := "", nextWithCluster
+	switch {
+	case err == nil:
+		healthy := 0
+		for _, n := range s.Nodes {
+			if n.Healthy {
+				healthy++
+			}
+		}
+		state = fmt.Sprintf("A cluster answers at %s: %d of %d nodes healthy", where, healthy, len(s.Nodes))
+		if s.Leader == "" {
+			state += ", and no leader"
+		}
+	case errors.Is(err, sdk.ErrUnauthenticated) || errors.Is(err, sdk.ErrPermissionDenied):
+		state, next = "The cluster at "+where+" wants to know who you are", nextWithoutRights
+	case errors.Is(err, sdk.ErrNoLeader):
+		state = "The cluster at " + where + " has no leader"
+	case errors.Is(err, sdk.ErrUnreachable) || errors.Is(err, context.DeadlineExceeded):
+		state, next = "No cluster answers at "+where, nextWithoutCluster
+	default:
+		state, next = "No cluster can be asked: "+report.Line(a.explain(err)), nextWithoutCluster
+	}
+	_, err = fmt.Fprintf(a.Out, "Conch is a lock and leader-election service. %s.\n\n%s\nconch --help lists all commands.\n", state, next)
+	return err
+}
