@@ -50,6 +50,8 @@ func (a *App) welcome(ctx context.Context) error {
 	where := report.Line(strings.Join(a.global.endpoints, ","))
 	state, next := "", nextWithCluster
 	switch {
+	case err == nil && len(s.Nodes) == 0:
+		state = "A node answers at " + where + ", and waits for the first start of its cluster"
 	case err == nil:
 		healthy := 0
 		for _, n := range s.Nodes {

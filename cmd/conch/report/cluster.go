@@ -92,7 +92,11 @@ func (p *Printer) Status(s sdk.Status) error {
 	}
 	t := p.page()
 	t.width = statusWidth
-	t.line("cell %s %s, %d of %s healthy, revision %d", s.Cell, leader, healthy, Count(len(s.Nodes), "node"), s.Revision)
+	if len(s.Nodes) == 0 && s.Leader == "" {
+		t.line("cell %s has no nodes yet: it waits for its first start", s.Cell)
+	} else {
+		t.line("cell %s %s, %d of %s healthy, revision %d", s.Cell, leader, healthy, Count(len(s.Nodes), "node"), s.Revision)
+	}
 	headings := []string{"NODE", "ROLE", "HEALTH", "CLIENTS", "VERSION", "APPLIED", "TERM"}
 	if s.Own {
 		t.line("you have %s, %s and %s", Count(s.Sessions, "session"), Count(s.Locks, "lock"), Count(s.Waiters, "waiter"))

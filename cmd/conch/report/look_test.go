@@ -85,3 +85,16 @@ func TestNoSpareWithoutALeader(t *testing.T) {
 		t.Errorf("%q", list)
 	}
 }
+
+// TestStatusOfANewCluster: a cell without nodes says so, and a command is not broken over two lines.
+func TestStatusOfANewCluster(t *testing.T) {
+	var out strings.Builder
+	if err := New(&out, false).Status(sdk.Status{Cell: "default", Exposed: "10.0.0.1:7654"}); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"cell default has no nodes yet", "\n  conch auth enable\n"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("it does not say %q:\n%s", want, &out)
+		}
+	}
+}

@@ -34,6 +34,9 @@ func (t *page) line(format string, args ...any) {
 		if end == 0 {
 			break
 		}
+		if at := strings.LastIndex(text, " conch "); at > len(indent) && at < end && len(indent)+len(text)-at <= t.width {
+			end = at // a command stays on one line, to be copied
+		}
 		fmt.Fprintln(&t.text, text[:end])
 		text = indent + text[end+1:]
 	}

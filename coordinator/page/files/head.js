@@ -41,6 +41,6 @@ export function unguarded(v) {
   const c = v.picture.cell;
   if (!c || c.rights === 'on') return nothing;
   return html`<p class="warning"><span><b class="amber">${c.rights === 'off' ? 'Rights are off.' : 'Rights are on trial.'}</b>
-    Every client that reaches ${c.exposed || 'a node'} can take and break every lock.</span>
+    Every client that reaches ${c.exposed || 'a node'} can take and break every lock.${c.rights === 'off' ? ' On the machine of a node:' : ''}</span>
     ${copyable(v, conch(v, c.rights === 'off' ? 'auth enable' : 'auth report'))}</p>`;
 }
