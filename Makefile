@@ -91,12 +91,13 @@ unit: unit-race unit-pure unit-log ## unit tests, golden scripts, fuzz corpora, 
 
 unit-race:
 	@test -n "$(RACE)" || echo "there is no C compiler: the tests run without the race detector"
-	go test $(RACE) -timeout $(TIMEOUT) $$(go list ./... | grep -v -e /chaos -e /cmd/conch/e2e -e /raftnode/wal | grep -vxF "$$(go list $(PURE))")
+	go test $(RACE) -short -timeout $(TIMEOUT) $$(go list ./... | grep -v -e /chaos -e /cmd/conch/e2e -e /raftnode/wal | grep -vxF "$$(go list $(PURE))")
 
 unit-pure:
 	go test -timeout $(TIMEOUT) $(PURE)
 
-unit-log: # only the preparation of segments runs beside the writer
+unit-log: # the long searches go without the race detector
+	go test -timeout $(TIMEOUT) ./raftnode
 	go test -short -timeout $(TIMEOUT) $(LOG)
 	go test $(RACE) -short -timeout $(TIMEOUT) -run 'TestPrepared|TestLocked' $(LOG)
 
@@ -178,7 +179,7 @@ CHAOS := 45m
 
 full: installed ## what takes longer than make test, some 70 minutes: every planted bug, etcd's own tests, Kubernetes, the clients of all doors, then CHAOS=45m of faults of all kinds
 	cd coordinator/page/browser && go test -count=1 -timeout 30m .
-	go test -count=1 -timeout 30m $(PURE)
+	go test -count=1 -timeout 30m $(PURE) ./coordinator
 	go run ./chaos planted -first
 	cd chaos/etcdcompat && go run ./suites
 	cd chaos/etcdcompat && go test -count=1 -v -timeout 30m ./kubernetes
