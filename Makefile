@@ -25,7 +25,8 @@ STATICCHECK = go tool -modfile=$(CURDIR)/tools/go.mod staticcheck
 
 .PHONY: help build examples test check check-format check-vet check-static check-types unit unit-race unit-pure unit-log \
 	simulation simulation-shell simulation-rest beside end-to-end page-types page-test examples-test \
-	modules-test gocron-test etcdmodel-test etcdcompat-test zookeepercompat-test doorscompat-test packaging-test bench-test demo demo-cut example-batchjob example-campaign example-cronleader example-fencedwriter full chaos bench microbench pictures package release installed generate clean
+	modules-test gocron-test etcdmodel-test etcdcompat-test zookeepercompat-test doorscompat-test packaging-test bench-test demo demo-cut example-batchjob example-campaign example-cronleader example-fencedwriter \
+	example-backup example-shards example-terraform example-postgres full chaos bench microbench pictures package release installed generate clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-22s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -34,7 +35,7 @@ build: ## build bin/conch
 	go build -o $(BIN)/conch ./cmd/conch
 
 examples: build ## build the examples
-	cd examples && go build -o ../$(BIN)/ ./batchjob ./campaign ./cronleader ./fencedwriter ./demo
+	cd examples && go build -o ../$(BIN)/ ./batchjob ./campaign ./cronleader ./fencedwriter ./shards ./demo
 
 # ---- tests --------------------------------------------------------------------
 
@@ -172,6 +173,18 @@ example-fencedwriter: examples ## a paused writer wakes up late: with the fence,
 	$(BIN)/fencedwriter race --conch $(BIN)/conch
 	$(BIN)/fencedwriter race --conch $(BIN)/conch --fence off
 
+example-postgres: examples ## the paused writer with a PostgreSQL server of its own
+	$(BIN)/fencedwriter race --conch $(BIN)/conch --postgres
+
+example-backup: examples ## a nightly backup that one of three machines makes
+	examples/backup/run $(BIN)
+
+example-shards: examples ## a pool of workers that take any free shard, one of them killed
+	examples/shards/run $(BIN)
+
+example-terraform: examples ## two runs of OpenTofu or Terraform at once; needs one of them
+	examples/terraform/run $(BIN)
+
 # ---- longer runs --------------------------------------------------------------
 
 # go run ./chaos lists the ways of breaking Conch; chaos/README.md explains them.
@@ -180,6 +193,7 @@ CHAOS := 45m
 full: installed ## what takes longer than make test, some 70 minutes: every planted bug, etcd's own tests, Kubernetes, the clients of all doors, then CHAOS=45m of faults of all kinds
 	cd coordinator/page/browser && go test -count=1 -timeout 30m .
 	go test -count=1 -timeout 30m $(PURE) ./coordinator
+	cd examples && go test -count=1 -run TestRuns/terraform -v .
 	go run ./chaos planted -first
 	cd chaos/etcdcompat && go run ./suites
 	cd chaos/etcdcompat && go test -count=1 -v -timeout 30m ./kubernetes
