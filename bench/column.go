@@ -69,6 +69,16 @@ func (k column) steady() (steps []step) {
 			return load.Cycles(ctx, c.timing, k.cluster, clients)
 		}})
 	}
+	for _, n := range c.cycleClients {
+		steps = append(steps, step{"background", n, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
+			return load.Background(ctx, c.timing, k.cluster, clients)
+		}})
+	}
+	for _, n := range c.kvClients {
+		steps = append(steps, step{"kv", n, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
+			return load.KV(ctx, c.timing, k.cluster, clients)
+		}})
+	}
 	if k.sys.Recipes()[k.recipe].Queue {
 		for _, n := range c.waiters {
 			steps = append(steps, step{"handover", n + 1, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
@@ -86,8 +96,6 @@ func (k column) steady() (steps []step) {
 	}
 	return append(steps, step{"observers", c.observers + 2, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
 		return load.Observers(ctx, c.timing, clients)
-	}}, step{"kv", c.kvClients, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
-		return load.KV(ctx, c.timing, k.cluster, clients)
 	}})
 }
 

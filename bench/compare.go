@@ -58,7 +58,7 @@ func compare(ctx context.Context, o options) (err error) {
 	if slices.Equal(o.systems, builds) {
 		c.inTurn(ctx, systems)
 	}
-	for c.round = 1; c.round <= o.rounds && len(c.work) > 0 && ctx.Err() == nil; c.round++ {
+	for c.round = 1; c.round <= c.rounds && len(c.work) > 0 && ctx.Err() == nil; c.round++ {
 		c.begin()
 		// There and back again: who comes early in one round comes late in the next.
 		parts := []func(){func() { c.floor(ctx) }}
@@ -180,20 +180,25 @@ func (c *comparison) system(ctx context.Context, sys system.System) {
 
 // at starts a system in a folder of its own and stops it afterwards.
 func (c *comparison) at(ctx context.Context, sys system.System, do func(system.Cluster)) {
+	c.started(ctx, sys.Name(), sys.Start, do)
+}
+
+// started is at for any servers.
+func (c *comparison) started(ctx context.Context, name string, start func(context.Context, string) (system.Cluster, error), do func(system.Cluster)) {
 	if ctx.Err() != nil {
 		return
 	}
-	dir, err := os.MkdirTemp(c.dir, sys.Name()+"-")
+	dir, err := os.MkdirTemp(c.dir, strings.ReplaceAll(name, " ", "-")+"-")
 	if err != nil {
-		c.failed(sys.Name(), "start", err)
+		c.failed(name, "start", err)
 		return
 	}
 	defer os.RemoveAll(dir) // again with the folder that it is in
 	starting, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	cluster, err := sys.Start(starting, dir)
+	cluster, err := start(starting, dir)
 	if err != nil {
-		c.failed(sys.Name(), "start", err)
+		c.failed(name, "start", err)
 		return
 	}
 	defer cluster.Close()

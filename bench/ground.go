@@ -2,8 +2,6 @@ package main
 
 import (
 	"context"
-	"os"
-	"time"
 
 	"github.com/conch-lock/conch/bench/floor"
 	"github.com/conch-lock/conch/bench/load"
@@ -11,8 +9,11 @@ import (
 	"github.com/conch-lock/conch/bench/table"
 )
 
-// floorColumn is the heading of what the machine can do.
-const floorColumn = "Bare quorum commit"
+// The headings of what the machine can do.
+const (
+	floorColumn = "Bare quorum commit"
+	echoColumn  = "Bare echo"
+)
 
 // floor measures the machine.
 func (c *comparison) floor(ctx context.Context) {
@@ -20,37 +21,30 @@ func (c *comparison) floor(ctx context.Context) {
 		return
 	}
 	c.header.Recipes[floorColumn] = "no system, but its lower bound: two commits of 256 bytes for a cycle, three processes, a connection each, no state machine; one commit by one client for a hand-over, and after the same rest for a new leader"
+	c.header.Recipes[echoColumn] = "the connections alone: two requests of 256 bytes for a cycle, which one process answers at once, a connection each"
 	c.workload(ctx, "floor", floorColumn, func(context.Context) ([]table.Sample, error) { return c.parts() })
 	q := &floor.Quorum{Node: []string{c.self, roleFloor}}
-	dir, err := os.MkdirTemp(c.dir, "floor-")
-	if err != nil {
-		c.failed(floorColumn, "start", err)
-		return
+	cycles := func(column string, cluster system.Cluster) {
+		for _, n := range c.cycleClients {
+			c.commits(ctx, column, q, cluster, n, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
+				return load.Cycles(ctx, c.timing, cluster, clients)
+			})
+		}
 	}
-	defer os.RemoveAll(dir) // again with the folder that it is in
-	starting, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	cluster, err := q.Start(starting, dir)
-	if err != nil {
-		c.failed(floorColumn, "start", err)
-		return
-	}
-	defer cluster.Close()
-	for _, n := range c.cycleClients {
-		c.commits(ctx, q, cluster, n, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
-			return load.Cycles(ctx, c.timing, cluster, clients)
-		})
-	}
-	if c.does("handover") {
-		c.commits(ctx, q, cluster, 1, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
-			return load.Queued(ctx, c.timing, cluster, clients[0], c.waiters...)
-		})
-	}
-	if c.does("observers") {
-		c.commits(ctx, q, cluster, 1, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
-			return load.Rested(ctx, c.timing, clients[0], c.observers)
-		})
-	}
+	c.started(ctx, floorColumn, q.Start, func(cluster system.Cluster) {
+		cycles(floorColumn, cluster)
+		if c.does("handover") {
+			c.commits(ctx, floorColumn, q, cluster, 1, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
+				return load.Queued(ctx, c.timing, cluster, clients[0], c.waiters...)
+			})
+		}
+		if c.does("observers") {
+			c.commits(ctx, floorColumn, q, cluster, 1, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
+				return load.Rested(ctx, c.timing, clients[0], c.observers)
+			})
+		}
+	})
+	c.started(ctx, echoColumn, q.StartEcho, func(cluster system.Cluster) { cycles(echoColumn, cluster) })
 }
 
 // parts are the disk and the network alone.
@@ -76,8 +70,8 @@ func (c *comparison) parts() ([]table.Sample, error) {
 }
 
 // commits runs a workload with clients that commit.
-func (c *comparison) commits(ctx context.Context, q *floor.Quorum, cluster system.Cluster, clients int, do work) {
-	c.workload(ctx, "floor", floorColumn, func(ctx context.Context) ([]table.Sample, error) {
+func (c *comparison) commits(ctx context.Context, column string, q *floor.Quorum, cluster system.Cluster, clients int, do work) {
+	c.workload(ctx, "floor", column, func(ctx context.Context) ([]table.Sample, error) {
 		fleet, err := q.Dial(ctx, cluster.Endpoints(), clients)
 		if err != nil {
 			return nil, err

@@ -13,10 +13,11 @@ var builds = []string{(&conch.System{}).Name(), conch.Other}
 
 // inTurn runs the workloads of steady load on two builds that both run the whole time:
 // each workload on the one right after the other. Two builds differ by less than a shared
-// machine does within a minute. It takes these workloads off the list.
+// machine does within a minute. Each round ends with the floor. It takes these workloads off the list,
+// and leaves at most longRounds for the others.
 func (c *comparison) inTurn(ctx context.Context, both []system.System) {
 	steady := func(kind string) bool {
-		return slices.Contains([]string{"cycles", "handover", "affinity", "observers", "kv"}, kind)
+		return slices.Contains([]string{"cycles", "background", "handover", "affinity", "observers", "kv"}, kind)
 	}
 	if !slices.ContainsFunc(c.work, steady) {
 		return
@@ -36,10 +37,12 @@ func (c *comparison) inTurn(ctx context.Context, both []system.System) {
 					}
 					c.pair(ctx, pair)
 				}
+				c.floor(ctx)
 			}
 		})
 	})
-	c.work = slices.DeleteFunc(slices.Clone(c.work), steady)
+	c.work = slices.DeleteFunc(slices.Clone(c.work), func(kind string) bool { return steady(kind) || kind == "floor" })
+	c.rounds = min(c.rounds, or(c.longRounds, c.rounds))
 }
 
 // pair runs the workloads of steady load on two columns in turn.

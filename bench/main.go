@@ -53,12 +53,15 @@ func run(ctx context.Context, args []string) error {
 	return compare(ctx, o)
 }
 
-// floorNode runs one process of the bare quorum commit.
+// floorNode runs one process of the bare quorum commit, or without a file the bare echo.
 func floorNode(args []string) error {
 	f := flag.NewFlagSet(roleFloor, flag.ContinueOnError)
 	listen, file, followers := f.String("listen", "", ""), f.String("file", "", ""), f.String("followers", "", "")
 	if err := f.Parse(args); err != nil {
 		return err
+	}
+	if *file == "" {
+		return floor.Echo(*listen)
 	}
 	return floor.Node(*listen, *file, *followers)
 }

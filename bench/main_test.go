@@ -40,7 +40,7 @@ func small(t *testing.T, args ...string) options {
 		t.Fatal(err)
 	}
 	o.runInWindow, o.runInMost = 50*time.Millisecond, time.Second
-	o.cycleClients, o.waiters, o.observers, o.kvClients, o.sessionTTL = []int{1, 4}, []int{2}, 3, 4, time.Second
+	o.cycleClients, o.waiters, o.observers, o.kvClients, o.sessionTTL = []int{1, 4}, []int{2}, 3, []int{4}, time.Second
 	return o
 }
 
@@ -70,7 +70,7 @@ func TestWholeRunInMemory(t *testing.T) {
 	o.systems, o.find = []string{"memory"}, func(string) system.System { return &memory.System{} }
 	text := page(t.Context(), t, o)
 	for _, want := range []string{
-		"| work | measure | Memory | Memory, cheapest | Bare quorum commit |",
+		"| work | measure | Memory | Memory, cheapest | Bare quorum commit | Bare echo |",
 		"own lock, 1 client", "own lock, 4 clients", "one lock, 2 waiters", "99 % by their usual client", "a lock that rests", "new leader, 3 observers", "keys, 4 clients, 256 bytes",
 		"20 sessions idle, TTL 1s", "SIGKILL of the leader", "SIGSTOP of the leader", "256 bytes and fdatasync", "64 bytes over loopback",
 	} {
@@ -260,7 +260,7 @@ func TestBuildsTakeTurns(t *testing.T) {
 
 func TestBadOptions(t *testing.T) {
 	for _, args := range [][]string{
-		{"-systems", "consul"}, {"-work", "everything"}, {"-rounds", "-1"}, {"-time", "-1s"}, {"-limit", "0s"}, {"extra"}, {"-data", "/no/such/folder"},
+		{"-systems", "consul"}, {"-work", "everything"}, {"-rounds", "-1"}, {"-time", "-1s"}, {"-limit", "0s"}, {"-clients", "1,0"}, {"-long-rounds", "-1"}, {"extra"}, {"-data", "/no/such/folder"},
 	} {
 		if _, err := parseOptions(append([]string{"-cache", t.TempDir()}, args...)); err == nil {
 			t.Errorf("%q was taken", args)

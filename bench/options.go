@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -15,7 +16,7 @@ import (
 )
 
 // kinds are the workloads, in the order of the table.
-var kinds = []string{"floor", "cycles", "handover", "affinity", "observers", "kv", "idle", "scale", "crowd", "failover", "crash"}
+var kinds = []string{"floor", "cycles", "background", "handover", "affinity", "observers", "kv", "idle", "scale", "crowd", "failover", "crash"}
 
 // options say what to run.
 type options struct {
@@ -23,16 +24,18 @@ type options struct {
 	find    func(name string) system.System // nil: there is none of that name
 	work    []string
 	rounds  int
-	trials  int // of what gives a single value a time, in each round
-	timing  load.Timing
-	limit   time.Duration
+	// longRounds limits the rounds of what two builds do not do in turn; 0: no limit.
+	longRounds int
+	trials     int // of what gives a single value a time, in each round
+	timing     load.Timing
+	limit      time.Duration
 
 	runInWindow, runInMost time.Duration // see load.RunIn
 
 	cycleClients []int
 	waiters      []int
 	observers    int
-	kvClients    int
+	kvClients    []int
 	sessions     int
 	sessionTTL   time.Duration
 	holders      int // sessions that hold locks, in scale
@@ -45,7 +48,7 @@ func parseOptions(args []string) (options, error) {
 	o := options{
 		cycleClients: []int{1, 64, 256}, waiters: []int{16, 64, 256},
 		runInWindow: 2 * time.Second, runInMost: 40 * time.Second,
-		observers: 100, kvClients: 64, sessionTTL: 10 * time.Second,
+		observers: 100, kvClients: []int{64}, sessionTTL: 10 * time.Second,
 	}
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
 	f.Usage = func() {
@@ -57,6 +60,8 @@ func parseOptions(args []string) (options, error) {
 	work := f.String("work", strings.Join(kinds, ","), "workloads, `NAMES` with commas between")
 	quick := f.Bool("quick", false, "one round of 1s each with a tenth of the sessions, where no other flag says otherwise")
 	f.IntVar(&o.rounds, "rounds", 0, "how many rounds; a cell is their median (default 3)")
+	f.IntVar(&o.longRounds, "long-rounds", 0, "with two builds: how many rounds at most of the workloads that do not go to them in turn, such as idle (default -rounds)")
+	f.Func("clients", "`NUMBERS` of clients for cycles, background and kv, and of waiters for handover, with commas between", o.setClients)
 	f.DurationVar(&o.timing.Length, "time", 0, "how long each workload is measured (default 5s)")
 	f.DurationVar(&o.timing.Warmup, "warmup", 0, "how long it runs before that (default a fifth of -time)")
 	f.IntVar(&o.sessions, "sessions", 0, "how many idle sessions (default 10000)")
@@ -83,8 +88,8 @@ func parseOptions(args []string) (options, error) {
 	o.sessions = or(o.sessions, sessions)
 	o.held = or(o.held, held)
 	o.holders = max(1, o.held/10)
-	if o.rounds < 1 || o.timing.Length <= 0 || o.timing.Warmup < 0 || o.sessions < 1 || o.held < 1 || o.limit <= 0 {
-		return o, fmt.Errorf("-rounds, -time, -sessions, -held and -limit must be more than 0, and -warmup not less")
+	if o.rounds < 1 || o.longRounds < 0 || o.timing.Length <= 0 || o.timing.Warmup < 0 || o.sessions < 1 || o.held < 1 || o.limit <= 0 {
+		return o, fmt.Errorf("-rounds, -long-rounds, -time, -sessions, -held and -limit must be more than 0, and -warmup not less")
 	}
 	if most, err := openFiles(); err != nil {
 		return o, err
@@ -105,6 +110,23 @@ func parseOptions(args []string) (options, error) {
 		return o, err
 	}
 	return o, o.folders()
+}
+
+// maxClients bounds -clients: each may have a connection.
+const maxClients = 4096
+
+// setClients reads the numbers of -clients.
+func (o *options) setClients(text string) error {
+	var numbers []int
+	for word := range strings.SplitSeq(text, ",") {
+		n, err := strconv.Atoi(word)
+		if err != nil || n < 1 || n > maxClients {
+			return fmt.Errorf("%q is not a number from 1 to %d", word, maxClients)
+		}
+		numbers = append(numbers, n)
+	}
+	o.cycleClients, o.waiters, o.kvClients = numbers, numbers, numbers
+	return nil
 }
 
 // chosen reads names, each of which must be allowed.

@@ -94,6 +94,10 @@ func (c *client) Keep(ctx context.Context, name string) (func(context.Context) e
 	return c.lock(ctx, name, sdk.KeepFor(5*time.Second))
 }
 
+func (c *client) Hurry(ctx context.Context, name string) (func(context.Context) error, error) {
+	return c.lock(ctx, name, sdk.BackgroundRelease())
+}
+
 func (c *client) lock(ctx context.Context, name string, opts ...sdk.LockOption) (func(context.Context) error, error) {
 	l, err := c.session.Lock(ctx, name, opts...)
 	if err != nil {

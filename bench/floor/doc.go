@@ -9,4 +9,7 @@
 // same time, which do likewise, and answers when its own and one other are on
 // disk. A system that commits each request by itself cannot be faster. One that
 // carries many clients' requests in one message can.
+//
+// The bare echo is one process that answers the same requests at once: what the
+// connections alone cost.
 package floor

@@ -76,7 +76,7 @@ type servers struct {
 
 func (c *servers) Servers() []*process.Process         { return slices.Clone(c.all) }
 func (c *servers) Endpoints() []string                 { return []string{c.leader} }
-func (c *servers) Leader(context.Context) (int, error) { return 2, nil }
+func (c *servers) Leader(context.Context) (int, error) { return len(c.all) - 1, nil }
 func (c *servers) Close()                              { process.KillAll(c.all) }
 
 // Restart is not offered: nothing takes over here.

@@ -37,6 +37,30 @@ func Cycles(ctx context.Context, t Timing, cluster system.Cluster, clients []sys
 	}, nil
 }
 
+// hurried is a client whose releases are not waited for.
+type hurried struct{ system.Hurrier }
+
+func (h hurried) Lock(ctx context.Context, name string) (func(context.Context) error, error) {
+	return h.Hurry(ctx, name)
+}
+
+// Background is Cycles without waiting for the releases.
+func Background(ctx context.Context, t Timing, cluster system.Cluster, clients []system.Client) ([]table.Sample, error) {
+	var all []system.Client
+	for _, c := range clients {
+		h, ok := c.(system.Hurrier)
+		if !ok {
+			return nil, system.ErrNotOffered
+		}
+		all = append(all, hurried{h})
+	}
+	samples, err := Cycles(ctx, t, cluster, all)
+	for i := range samples {
+		samples[i].Row.Kind, samples[i].Row.Work = "background", "own lock, released in the background, "+count(len(clients), "client")
+	}
+	return samples, err
+}
+
 // CycleRow is a row of this workload.
 func CycleRow(clients int, measure, unit string, better table.Better) table.Row {
 	return table.Row{Kind: "cycles", Work: "own lock, " + count(clients, "client"), Measure: measure, Unit: unit, Better: better}

@@ -129,6 +129,12 @@ type Keeper interface {
 	Keep(ctx context.Context, name string) (unlock func(context.Context) error, err error)
 }
 
+// Hurrier is a client that need not wait for its releases.
+type Hurrier interface {
+	// Hurry is Lock, but unlock returns before the release is acknowledged.
+	Hurry(ctx context.Context, name string) (unlock func(context.Context) error, err error)
+}
+
 // KV is a client that reads and writes keys.
 type KV interface {
 	// Get reads a key linearizably, or as near to it as the system comes.
