@@ -33,7 +33,7 @@ func newDecoding() *decoding {
 // under way.
 func (d *decoding) decode(b []byte, msg any) (release func(), err error) {
 	err = d.shapes.Measure(msg, b, api.MaxClientParts)
-	if e := (*api.BoundsError)(nil); errors.As(err, &e) {
+	if e, ok := errors.AsType[*api.BoundsError](err); ok {
 		return nil, &rpcError{refusal.Invalid("%s", e.Reason)}
 	}
 	release = func() {}

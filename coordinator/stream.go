@@ -34,6 +34,8 @@ type stream struct {
 	// The connection; nil for a LocalStream, whose client takes the responses from out.
 	conn *clientport.Conn
 
+	received api.ClientFrames // owned by take, which uses its list again
+
 	// Owned by writeNext.
 	packets *wire.Writer
 	frame   api.ServerFrames
@@ -146,7 +148,8 @@ func (st *stream) read(ctx context.Context, in messages) (err error) {
 
 // take submits the requests of one message. items is memory for them.
 func (st *stream) take(ctx context.Context, b []byte, items *[]service.Item) error {
-	frame := new(api.ClientFrames) // the requests outlive the message
+	frame := &st.received
+	defer st.forgetFrame()
 	release, err := st.server.decoding.decode(b, frame)
 	if err != nil {
 		return err
@@ -175,6 +178,18 @@ func (st *stream) take(ctx context.Context, b []byte, items *[]service.Item) err
 		runtime.Gosched() // a client beyond its limit is read after all others
 	}
 	return err
+}
+
+// keptRequests is how long the list of a frame may be to be kept for the next one.
+const keptRequests = 64
+
+// forgetFrame empties the frame that was received. Its requests live on in their calls.
+func (st *stream) forgetFrame() {
+	list := st.received.Requests
+	if clear(list); cap(list) > keptRequests {
+		list = nil
+	}
+	st.received = api.ClientFrames{Requests: list[:0]}
 }
 
 // accept turns a request into work for the loop. An item without a call was answered

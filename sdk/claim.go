@@ -77,11 +77,10 @@ func (cl *claim) await(ctx context.Context, number func(seq, acked uint64)) (*gr
 // answered handles the answer to the request.
 func (cl *claim) answered(resp *api.Response, err error) {
 	cl.call = nil
-	if cl.tooEarly(err) || cl.undelayed(err) {
-		return
-	}
 	if err != nil {
-		cl.refuse(err)
+		if !cl.tooEarly(err) && !cl.undelayed(err) {
+			cl.refuse(err)
+		}
 		return
 	}
 	var r outcome = resp.GetAcquire()

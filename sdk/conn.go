@@ -29,22 +29,23 @@ type conn struct {
 	// Guarded by core.mu.
 	leader       *api.LeaderHint
 	queue        []outgoing
-	compactAt    int           // length of the queue from which on it is compacted
-	beats        []*Session    // to be kept alive by the next frame
-	inFlight     int           // calls sent and unanswered
-	onceInFlight int           // those of them that cannot be repeated
-	holdOnce     bool          // send none of those: the client is about to move
-	drained      chan struct{} // closed when the last of those is answered; nil: nothing waits for that
-	endMove      func()        // ends a move to the leader; nil: none is under way
-	suspectSince time.Duration // since when another node is tried beside it; 0: none is
-	ackedAt      time.Duration // when a keep-alive was last acknowledged
-	adoptedAt    time.Duration // when it became the client's
-	heardAt      time.Duration // when a message last came in
-	waitingSince time.Duration // since when something is in flight
-	pingedAt     time.Duration // when a ping went out that is unanswered; 0: none
-	searchedAt   time.Duration // when unanswered requests were last looked for
-	refusedSince time.Duration // since when the node refuses everything; 0: it does not
-	refusal      error         // its last refusal
+	frame        api.ClientFrames // that Next returned last
+	compactAt    int              // length of the queue from which on it is compacted
+	beats        []*Session       // to be kept alive by the next frame
+	inFlight     int              // calls sent and unanswered
+	onceInFlight int              // those of them that cannot be repeated
+	holdOnce     bool             // send none of those: the client is about to move
+	drained      chan struct{}    // closed when the last of those is answered; nil: nothing waits for that
+	endMove      func()           // ends a move to the leader; nil: none is under way
+	suspectSince time.Duration    // since when another node is tried beside it; 0: none is
+	ackedAt      time.Duration    // when a keep-alive was last acknowledged
+	adoptedAt    time.Duration    // when it became the client's
+	heardAt      time.Duration    // when a message last came in
+	waitingSince time.Duration    // since when something is in flight
+	pingedAt     time.Duration    // when a ping went out that is unanswered; 0: none
+	searchedAt   time.Duration    // when unanswered requests were last looked for
+	refusedSince time.Duration    // since when the node refuses everything; 0: it does not
+	refusal      error            // its last refusal
 }
 
 // outgoing is a request in the queue of a connection; call is nil for requests
@@ -124,8 +125,8 @@ func (l *conn) Urgent() bool {
 	return len(l.beats) > 0
 }
 
-// Next collects what is queued into one message, keep-alives first; nil: nothing is.
-// Locks mu.
+// Next collects what is queued into one message, keep-alives first; nil: nothing is. The message
+// is valid until the next call. Locks mu.
 func (l *conn) Next() *api.ClientFrames {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -133,7 +134,9 @@ func (l *conn) Next() *api.ClientFrames {
 		return nil
 	}
 	now := l.cfg.Now()
-	frame := &api.ClientFrames{}
+	frame := &l.frame
+	clear(frame.Requests)
+	frame.Requests = frame.Requests[:0]
 	size := 0
 	for len(l.beats) > 0 && len(frame.Requests) < frameRequests && size < frameBytes {
 		n := min(len(l.beats), 1024)
@@ -177,10 +180,14 @@ func (l *conn) Next() *api.ClientFrames {
 		}
 	}
 	clear(l.queue[:taken])
-	switch l.queue = l.queue[taken:]; {
+	switch rest := l.queue[taken:]; {
 	case len(held) > 0:
-		l.queue = append(held, l.queue...)
-	case len(l.queue) == 0:
+		l.queue = append(held, rest...)
+	case len(rest) > 0:
+		l.queue = rest
+	case cap(l.queue) <= frameRequests && l.compactAt == 0:
+		l.queue = l.queue[:0]
+	default: // a burst does not hold memory for ever
 		l.queue, l.compactAt = nil, 0
 	}
 	if len(frame.Requests) == 0 {

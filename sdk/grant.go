@@ -83,8 +83,10 @@ func newGrant(cl *claim, r outcome) *grant {
 	g.ctx, g.cancel = context.WithCancelCause(context.Background())
 	s := cl.s
 	s.claims.held++
-	s.progressed = s.all.cfg.Now()
-	s.wakeBy(s.stallsAt())
+	if s.progress > 0 {
+		s.progressed = s.all.cfg.Now()
+		s.wakeBy(s.stallsAt())
+	}
 	g.limit(r.GetAtMostMs())
 	return g
 }

@@ -46,7 +46,7 @@ type Frames interface {
 	Next() *api.ClientFrames
 	// Urgent reports whether the next message must go out without delay.
 	Urgent() bool
-	// Receive takes a message of the server.
+	// Receive takes a message of the server. It may keep the responses, but not their list.
 	Receive(frames *api.ServerFrames)
 }
 

@@ -30,7 +30,9 @@ type stream struct {
 	frame []byte // encoded message
 	out   *wire.Writer
 
-	in *wire.Reader // owned by the reader
+	// Owned by the reader.
+	in       *wire.Reader
+	received api.ServerFrames
 }
 
 // newStream begins a stream on a connection. It goes out with the first message.
@@ -63,15 +65,16 @@ func (s *stream) send(frames *api.ClientFrames) error {
 	return s.out.Flush()
 }
 
-// receive waits for the next message. io.EOF and [context.Canceled] mean that the
-// server ended the stream.
+// receive waits for the next message. Its list is valid until the next call, its responses for good. io.EOF and
+// [context.Canceled] mean that the server ended the stream.
 func (s *stream) receive() (*api.ServerFrames, error) {
+	clear(s.received.Responses)
+	s.received = api.ServerFrames{Responses: s.received.Responses[:0]}
 	b, err := s.in.Message()
 	if err != nil {
 		return nil, err
 	}
-	frames := new(api.ServerFrames)
-	return frames, decode(s.shapes, b, frames)
+	return &s.received, decode(s.shapes, b, &s.received)
 }
 
 // decode decodes a message of the server. It refuses one that would take too much
