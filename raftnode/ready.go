@@ -37,6 +37,9 @@ func (r *Replica) handle(now time.Duration, rd raft.Ready) error {
 	if err := r.write(now, rd, promises, voted); err != nil {
 		return err
 	}
+	if err := r.advanceLog(now, r.lead.role != Leader || applying == nil); err != nil {
+		return err
+	}
 
 	// 4. Committed entries are applied meanwhile. Raft hands over only those that are on this replica's disk.
 	if err := r.apply(applying); err != nil {
@@ -161,15 +164,16 @@ func (r *Replica) write(now time.Duration, rd raft.Ready, promises []*raftpb.Mes
 	if voted {
 		return r.awaitLog(now)
 	}
-	return r.advanceLog(now)
+	return nil
 }
 
-// advanceLog begins the next write if the log is free, and sends the promises that are durable.
-func (r *Replica) advanceLog(now time.Duration) error {
+// advanceLog begins the next write if none is under way, and sends the promises that are durable. free says that no client
+// waits for the rest of the turn.
+func (r *Replica) advanceLog(now time.Duration, free bool) error {
 	if err := r.sendPromises(); err != nil {
 		return err
 	}
-	r.log.disk.start(now)
+	r.log.disk.start(now, free)
 	return r.sendPromises()
 }
 
@@ -177,7 +181,7 @@ func (r *Replica) advanceLog(now time.Duration) error {
 func (r *Replica) awaitLog(now time.Duration) error {
 	for !r.log.disk.idle() {
 		r.log.disk.wait()
-		if err := r.advanceLog(now); err != nil {
+		if err := r.advanceLog(now, true); err != nil {
 			return err
 		}
 	}

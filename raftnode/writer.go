@@ -13,19 +13,24 @@ import (
 
 // Writer runs the writes of a replica's log beside its turns, one at a time.
 type Writer interface {
-	// Start begins to run write, and causes a turn when it has returned.
-	Start(write func())
+	// Start begins to run write, and causes a turn when it has returned. With brief the turn has little else to do, and
+	// Start may run write itself.
+	Start(write func(), brief bool)
 	// Wait returns when the write that was started last has returned.
 	Wait()
 }
 
-// goWriter runs each write on a goroutine.
+// goWriter runs a write on a goroutine, unless it is brief: handing it over and back would make a lone request wait longer.
 type goWriter struct {
 	wake    func()
 	running sync.WaitGroup
 }
 
-func (w *goWriter) Start(write func()) {
+func (w *goWriter) Start(write func(), brief bool) {
+	if brief {
+		write()
+		return
+	}
 	w.running.Go(func() {
 		write()
 		w.wake()
@@ -37,7 +42,7 @@ func (w *goWriter) Wait() { w.running.Wait() }
 // turnWriter runs each write during the turn.
 type turnWriter struct{}
 
-func (turnWriter) Start(write func()) { write() }
+func (turnWriter) Start(write func(), _ bool) { write() }
 
 func (turnWriter) Wait() {}
 
@@ -154,8 +159,9 @@ func (d *diskLog) add(entries []*raftpb.Entry, promises []*raftpb.Message) {
 	}
 }
 
-// start begins the next write if one is due, and the last one's promises are returned.
-func (d *diskLog) start(now time.Duration) {
+// start begins the next write if one is due, and the last one's promises are returned. free says that no client waits for
+// the rest of the turn; the caller then calls kept at once.
+func (d *diskLog) start(now time.Duration, free bool) {
 	if d.running || !d.due {
 		return
 	}
@@ -168,7 +174,7 @@ func (d *diskLog) start(now time.Duration) {
 	d.writer.Start(func() {
 		d.err = d.current.run(d.wal)
 		d.ended.Store(true)
-	})
+	}, free && d.current.bytes < gatherBytes)
 }
 
 // kept passes each promise whose write is durable to send. After a failed write it passes none, and returns the error.
@@ -226,7 +232,7 @@ func (d *diskLog) tend(now time.Duration) error {
 		d.roomAt, err = now, d.wal.Retry()
 	case !full && (d.unsealed || len(d.next.state) > 0) && now-d.began >= sealAfter:
 		d.next.seal, d.due = true, true
-		d.start(now)
+		d.start(now, false)
 	}
 	if err != nil {
 		return fmt.Errorf("write to the log: %w", err)

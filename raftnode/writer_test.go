@@ -17,7 +17,7 @@ import (
 // heldWriter runs a write only when the test or the replica waits for it.
 type heldWriter struct{ write func() }
 
-func (w *heldWriter) Start(write func()) { w.write = write }
+func (w *heldWriter) Start(write func(), _ bool) { w.write = write }
 
 func (w *heldWriter) Wait() {
 	write := w.write

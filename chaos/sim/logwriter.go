@@ -13,12 +13,17 @@ type logWriter struct {
 	takes  time.Duration
 }
 
-// Start implements raftnode.Writer.
-func (l *logWriter) Start(write func()) {
+// Start implements raftnode.Writer. Half of the brief writes happen in the turn: few rounds of a run are large, and both
+// ways need many.
+func (l *logWriter) Start(write func(), brief bool) {
 	n := l.n
 	l.number++
 	l.write, l.takes = write, between(n.rng, n.fast, n.slow)
 	l.ends = n.w.now + n.lag + l.takes
+	if brief && n.rng.IntN(2) == 0 {
+		l.Wait()
+		return
+	}
 	number := l.number
 	var end func()
 	end = func() {
