@@ -46,7 +46,7 @@ func layers(root bool, faults time.Duration) []layer {
 		return func(done *runs.Tally) bool { return done.Counts[runs.Seeds] >= n }
 	}
 	all := []layer{
-		{name: "procs", parts: 12, apart: 1, command: func(length time.Duration, seed uint64, dir string) []string {
+		{name: "procs", parts: 15, apart: 1, command: func(length time.Duration, seed uint64, dir string) []string {
 			args := []string{"procs", "-for", max(length/2, length-90*time.Second).Round(time.Second).String(), "-seed", fmt.Sprint(seed), "-nodes", fmt.Sprint(3 + 2*(seed%2)), "-dir", dir}
 			if length < 10*time.Minute { // that every kind of fault comes
 				args = append(args, "-arrival", "1500ms")
@@ -62,7 +62,6 @@ func layers(root bool, faults time.Duration) []layer {
 		{name: "overload", parts: 1, apart: 1, command: func(length time.Duration, _ uint64, _ string) []string {
 			return []string{"overload", "-for", min(max(length/3, 5*time.Second), time.Minute).Round(time.Second).String()}
 		}},
-		{name: "shell", parts: 3, apart: 1000, command: arguments("shell"), enough: seeds(60)},
 		{name: "crashes", lane: 1, parts: 1, apart: 1, command: func(time.Duration, uint64, string) []string { return []string{"crashes"} }},
 		{name: "damage", lane: 1, parts: 1, apart: 100_000, command: arguments("sim", "-work", "damaged", "-violations", "20", "-graveyard=false")},
 		{name: "fuzz", lane: 1, parts: 6, apart: 1, command: arguments("fuzz", "-parallel", "1")},

@@ -21,7 +21,6 @@ import (
 
 	"github.com/conch-lock/conch/chaos/planted"
 	"github.com/conch-lock/conch/chaos/procs"
-	"github.com/conch-lock/conch/chaos/simulate"
 )
 
 // kind is one of the kinds of runs. It takes its own flags and returns the exit status.
@@ -31,8 +30,7 @@ type kind struct {
 }
 
 var kinds = []kind{
-	{"sim", "the simulation: whole cells in one goroutine and virtual time", simulate.Command},
-	{"shell", "servers and clients with real connections, in virtual time", shell},
+	{"sim", "the simulation: whole cells in one goroutine and virtual time", simulation},
 	{"procs", "real processes, killed, stopped, cut off and cut from power", procs.Command},
 	{"failover", "killed leaders, on servers with the race detector", failover},
 	{"overload", "hostile clients, and how soon the cell recovers from them", overload},

@@ -40,27 +40,6 @@ func positive(length *time.Duration) func() error {
 	}
 }
 
-// shell runs cells of package shell from many seeds.
-func shell(args []string) int {
-	f := runs.NewFlags("shell")
-	length := f.Duration("for", 5*time.Minute, "how long to run")
-	seed := f.Uint64("seed", 1, "the first of many seeds")
-	return f.Run(args, positive(length), func(ctx context.Context) (*runs.Tally, error) {
-		file, err := os.CreateTemp("", "shell-*.json")
-		if err != nil {
-			return nil, err
-		}
-		defer os.Remove(file.Name())
-		_ = file.Close()
-		done, err := test{pkg: "./chaos/shell", name: "TestCell", args: detector(),
-			env: []string{"CONCH_SHELL_FOR=" + length.String(), fmt.Sprint("CONCH_SHELL_FROM=", *seed), "CONCH_SHELL_TALLY=" + file.Name()}}.run(ctx, os.Stdout)
-		if tally, wrong := runs.Read(file.Name()); wrong == nil {
-			done.Add(tally)
-		}
-		return done, err
-	})
-}
-
 // crashes cuts the power before each operation of a node on its disk.
 func crashes(args []string) int {
 	f := runs.NewFlags("crashes")

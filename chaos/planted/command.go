@@ -89,7 +89,7 @@ func run(ctx context.Context, r *runner, names, file string) (survivors []bug.Bu
 			survivors = append(survivors, res.bug)
 		}
 	}
-	fmt.Printf("\n%s\n%d bugs in %v: the simulation found %d, shell and damage %d, tests %d, and %d survived\n",
+	fmt.Printf("\n%s\n%d bugs in %v: the simulation found %d, damage %d, tests %d, and %d survived\n",
 		table(results), len(results), time.Since(start).Round(time.Second), simulated, wider, tested, len(survivors))
 	if file != "" {
 		err = write(file, table(results))

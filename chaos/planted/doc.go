@@ -5,8 +5,7 @@
 //
 //  1. The simulation runs seeds from 1 on until one fails; for bugs of rights and quotas
 //     150 seeds in which these change while clients work.
-//  2. For bugs of files, 150 seeds of the simulation with damaged files run; for those
-//     of streams and of the client, 12 cells of chaos/shell.
+//  2. For bugs of files, 150 seeds of the simulation with damaged files run.
 //  3. The tests of the package run in which the bug stands.
 //  4. If nothing found it, the tests of the packages that import that one run,
 //     the nearest first, and in the end those with real processes.

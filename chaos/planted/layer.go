@@ -20,12 +20,10 @@ import (
 type layer struct {
 	name    string
 	dir     string // where it runs
-	env     []string
 	program string
 	args    []string
 	limit   time.Duration  // without an end after that it has found something
 	enough  *regexp.Regexp // what it prints when there is no need to go on; nil: nothing
-	stops   bool           // when it ends without saying what failed, that is a finding, too: it cannot work with the bug
 	noisy   []string       // tests that fail with and without a bug now and then; they find nothing
 }
 
@@ -78,7 +76,7 @@ func (l *layer) run(ctx context.Context, b bug.Bug, more ...string) (*finding, e
 	out := &output{enough: l.enough, stop: func() { stop(runs.ErrEnough) }}
 	cmd := exec.Command(l.program, append(slices.Clip(l.args), more...)...)
 	cmd.Dir = l.dir
-	cmd.Env = append(os.Environ(), l.env...)
+	cmd.Env = os.Environ()
 	if b != bug.None {
 		cmd.Env = append(cmd.Env, bug.Environment+"="+b.String())
 	}
@@ -101,9 +99,6 @@ func (l *layer) run(ctx context.Context, b bug.Bug, more ...string) (*finding, e
 		return nil, fmt.Errorf("%s with %s: %w\n%s", l.name, b, err, out.Bytes())
 	}
 	how := howOf(out.Bytes())
-	if how == "" && l.stops && b != bug.None {
-		how = "stops"
-	}
 	if how == "" {
 		return nil, fmt.Errorf("%s with %s ended with %v and said of no failure:\n%s", l.name, b, err, out.Bytes())
 	}

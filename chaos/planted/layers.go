@@ -9,11 +9,8 @@ import (
 	"time"
 )
 
-// What a bug may survive of each layer beside the simulation.
-const (
-	working = 150 // seeds of one kind of work; those with damaged files some seven times each
-	cells   = 12
-)
+// working is how many seeds of one kind of work a bug may survive; those with damaged files are some seven times each.
+const working = 150
 
 // build builds a command or the tests of a package with all bugs in it.
 func (r *runner) build(args ...string) error {
@@ -38,14 +35,10 @@ func (r *runner) simulation(work string) (*layer, error) {
 	return l, r.build("build", "-o", l.program, "./chaos")
 }
 
-// wider are the layers beside the simulation that have what a package is about:
-// files, or clients and their streams.
+// wider is the layer beside the plain simulation that has what a package is about; nil: there is none.
 func (r *runner) wider(p *pkg) (name string, build func() (*layer, error)) {
-	switch path := p.path(); {
-	case path == "raftnode/wal" || path == "raftnode/snapshot":
+	if path := p.path(); path == "raftnode/wal" || path == "raftnode/snapshot" {
 		return "damage", r.damage
-	case path == "coordinator" || path == "coordinator/watch" || path == "sdk":
-		return "shell", r.shell
 	}
 	return "", nil
 }
@@ -55,17 +48,6 @@ func (r *runner) damage() (*layer, error) {
 	l, err := r.simulation("damaged")
 	l.name = "damage"
 	return l, err
-}
-
-// shell runs cells with servers and clients. A seed gives the plan alone, so that
-// what it finds has to be found again.
-func (r *runner) shell() (*layer, error) {
-	l := &layer{
-		name: "shell", program: filepath.Join(r.bin, "shell.test"), limit: 10 * time.Minute,
-		args: []string{"-test.run", "^TestCell$", "-test.timeout", "9m"},
-		env:  []string{"CONCH_SHELL_FROM=1", fmt.Sprint("CONCH_SHELL_SEEDS=", cells)}, stops: true,
-	}
-	return l, r.build("test", "-c", "-o", l.program, "./chaos/shell")
 }
 
 // tests runs the tests of a package. Those with generated inputs get a fixed seed.

@@ -23,7 +23,7 @@ func TestHandful(t *testing.T) {
 		t.Fatal(err)
 	}
 	results, err := r.all(t.Context(), []bug.Bug{
-		bug.LogNotSynced, bug.ExpiresEarly, bug.TokensAgain, bug.SharedBesideExclusive, bug.TermNotCounted,
+		bug.LogNotSynced, bug.ExpiresEarly, bug.TokensAgain, bug.SharedBesideExclusive, bug.TermNotCounted, bug.PrevDropped,
 	})
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out.Bytes())
@@ -72,7 +72,7 @@ func TestPlaces(t *testing.T) {
 		names = append(names, p.path())
 	}
 	for b, want := range map[bug.Bug]string{
-		bug.FrameUnchecked: "damage", bug.SkippedAtLag: "shell", bug.LateGrantTaken: "shell", bug.FenceOpen: "",
+		bug.FrameUnchecked: "damage", bug.SkippedAtLag: "", bug.FenceOpen: "",
 	} {
 		if name, _ := r.wider(packageAt(r.packages, r.places[b])); name != want {
 			t.Errorf("%s meets %q beside the simulation, want %q", b, name, want)

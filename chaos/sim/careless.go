@@ -90,7 +90,6 @@ func (t *careless) send(n *node, op *machine.Txn) {
 			}
 			n.cell.SubmitLong(n.clock.local(t.w.now), machine.Command{Op: light}, read.Kept()*carelessScale, func(p machine.Reply, _ error) {
 				if p.Code == machine.Outdated {
-					t.w.sometimes(judgedAgain)
 					t.send(n, op)
 					return
 				}

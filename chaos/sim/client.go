@@ -1,12 +1,13 @@
 package sim
 
 import (
+	"bytes"
 	"encoding/binary"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
 
+	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
@@ -19,6 +20,9 @@ type client struct {
 	requests
 	idle  bool    // it makes a crowd of claims once, and nothing else
 	views *viewer // what it watches; nil in most runs
+
+	stream *stream   // of its session; nil: it has none
+	former []*stream // that it has given up, and that their nodes may still read
 
 	life     int // counts sessions
 	nonce    sessions.Nonce
@@ -44,7 +48,7 @@ func newClient(w *world, id int) *client {
 
 // identity is the client's for the rights of the cell. It also signs with it where it acts as an operator, which a
 // cell records from level 3 on.
-func (c *client) identity() string { return fmt.Sprint("client/", c.id) }
+func (c *client) identity() string { return c.caller.name }
 
 // later calls do after a time on the client's own clock, unless the client has another session by then, and after the
 // end of a pause.
@@ -92,9 +96,6 @@ func (c *client) openSession() {
 		}
 		c.session = p.Session
 		c.w.logf("client %d has session %d, TTL %v", c.id, c.session, c.ttl)
-		if n := c.w.node(c.node); n.up {
-			n.attached[c.session] = c
-		}
 		c.keepAlive()
 		c.watchDeadline()
 		if c.idle {
@@ -106,7 +107,7 @@ func (c *client) openSession() {
 	})
 	c.later(300*time.Millisecond, func() {
 		if c.session == 0 && c.chance(0.3) {
-			c.node = c.anyNode()
+			c.move()
 		}
 		c.openSession()
 	})
@@ -128,20 +129,14 @@ func (c *client) keepAlive() {
 	c.number++
 	n, id := c.number, c.session
 	c.sent = append(c.sent, c.local())
-	c.toNode(func(at *node) {
-		if at.gate.bars(c) {
-			return
-		}
-		at.attached[id] = c
-		at.cell.Hear(id, n)
-	})
+	c.connected().send(c.newCall("keep_alive", &api.KeepAliveRequest{Sessions: []*api.KeepAlive{{Session: uint64(id), Number: n}}}, nil))
 	c.later(c.ttl/3, c.keepAlive)
 	if n > c.heard+2 {
 		if at := c.w.node(c.node); at.up && at.cell.Leading() && !c.isCut(at.id) {
 			c.w.sometimes(keepAliveUnconfirmed)
 		}
 		if c.chance(0.5) { // it connects to another node
-			c.node = c.anyNode()
+			c.move()
 			for _, q := range slices.Sorted(maps.Keys(c.open)) {
 				c.ask(q)
 			}
@@ -160,28 +155,102 @@ func (c *client) watchDeadline() {
 	c.begin()
 }
 
-// notify takes an event that a node pushes.
-func (c *client) notify(e machine.Event) {
-	if e.Session != c.session || c.session == 0 {
+// connected returns the stream to the client's node. A new one first takes the session over.
+func (c *client) connected() *stream {
+	n := c.w.node(c.node)
+	if st := c.stream; st != nil && !st.over && st.n == n {
+		return st
+	}
+	c.disconnect()
+	c.stream = c.dial(n, c.notify)
+	for _, st := range c.former {
+		st.newer = st.newer || st.n == n
+	}
+	if id := c.session; id != 0 {
+		x := c.newCall("attach_session", &api.AttachSessionRequest{Session: uint64(id), Nonce: bytes.Clone(c.nonce[:])}, func(r *api.Response) {
+			if c.session == id {
+				c.attached(r)
+			}
+		})
+		x.judge = func(*api.Response) { x.confirms(id) }
+		c.stream.send(x)
+	}
+	return c.stream
+}
+
+func (c *client) disconnect() {
+	if st := c.stream; st != nil {
+		st.close()
+		c.former = append(slices.DeleteFunc(c.former, func(st *stream) bool { return st.ended }), st)
+		c.stream = nil
+	}
+}
+
+// move gives up the stream, and draws the node of the next one, which may be the same.
+func (c *client) move() {
+	c.disconnect()
+	c.node = c.anyNode()
+}
+
+// attached takes what has become of the session's claims while the client had no stream.
+func (c *client) attached(r *api.Response) {
+	if r.Error.GetCode() == api.Code_SESSION_NOT_FOUND {
+		c.begin()
 		return
 	}
-	c.w.witness.floor.seen(e.Revision)
-	switch e.Kind {
-	case machine.Alive:
-		c.alive(e.Number)
-	case machine.SessionOver:
-		c.begin()
-	case machine.ClaimGranted:
-		c.granted(e.Reply.Claim)
-	case machine.ClaimOver:
-		if e.Sequence == c.waiting {
-			c.waiting = 0
-			c.rest()
-		} else if c.held != nil && c.held.claim == e.Sequence {
-			c.held.stop()
-			c.held = nil
-			c.rest()
+	a := r.GetAttachSession()
+	for _, x := range a.GetClaims() {
+		if d := claimOf(x); d.Granted {
+			c.granted(d)
 		}
+	}
+	for _, x := range a.GetCandidacies() {
+		if d := candidacyOf(x); d.Granted {
+			c.granted(d)
+		}
+	}
+}
+
+// notify takes an event that a node pushes.
+func (c *client) notify(r *api.Response) {
+	switch x := r.Result.(type) {
+	case *api.Response_Alive:
+		for _, k := range x.Alive.Sessions {
+			if sessions.ID(k.Session) == c.session {
+				c.alive(k.Number)
+			}
+		}
+	case *api.Response_SessionEnded:
+		if e := x.SessionEnded; sessions.ID(e.Session) == c.session {
+			c.w.witness.floor.seen(e.Revision)
+			c.begin()
+		}
+	case *api.Response_Contention:
+		if e := x.Contention; e.GiveBack {
+			c.recalled(claimID(e.Session, e.Sequence))
+		}
+	case *api.Response_Claim:
+		if e := x.Claim; sessions.ID(e.Session) == c.session {
+			c.w.witness.floor.seen(e.Revision)
+			c.decided(e)
+		}
+	}
+}
+
+// decided takes the grant or the end of a claim.
+func (c *client) decided(e *api.ClaimEvent) {
+	switch q := sessions.Sequence(e.Sequence); {
+	case e.Granted != nil:
+		c.granted(claimOf(e.Granted))
+	case e.Leads != nil:
+		c.granted(candidacyOf(e.Leads))
+	case q == c.waiting:
+		c.waiting = 0
+		c.rest()
+	case c.held != nil && c.held.claim == q:
+		c.held.stop()
+		c.held = nil
+		c.rest()
 	}
 }
 

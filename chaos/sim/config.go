@@ -169,11 +169,12 @@ const (
 	Damaged                    // the same as without it, while the files of one node after the other are damaged in all ways
 	Rights                     // what they do is judged by rights that change meanwhile
 	Keeping                    // keep locks between tenures, and claim any of several
+	Watching                   // watch and read ranges, slowly at times
 
 	works
 )
 
-var workNames = [...]string{"exclusive", "shared", "permits", "many", "elections", "keys", "crowd", "ailing", "damaged", "rights", "keeping"}
+var workNames = [...]string{"exclusive", "shared", "permits", "many", "elections", "keys", "crowd", "ailing", "damaged", "rights", "keeping", "watching"}
 
 // String lists the names, with commas.
 func (k Work) String() string {

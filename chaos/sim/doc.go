@@ -1,7 +1,8 @@
 // Package sim runs a whole cell in one goroutine and in virtual time, from one seed: the real replicas (raft, log,
-// snapshots), the real state machine and the real cell code of several nodes. The file systems lose what was not synced,
-// the network delays, loses, doubles and reorders messages, clocks run at different rates, and clients act like the SDK:
-// they claim locks of all kinds, stand in elections, and read and write keys.
+// snapshots), the real state machine, cell and service of several nodes. The file systems lose what was not synced, the
+// network delays, loses, doubles and reorders messages, and clocks run at different rates. Clients act like the SDK, with
+// the messages of the contract on streams and in unary calls: they claim locks of all kinds, stand in elections, and read,
+// write and watch keys.
 //
 // # A run
 //
@@ -20,16 +21,19 @@
 // one or all at once, and any part of their unsynced writes survives. They are paused while their input piles up. Links
 // are cut one way or both, flap, and split the cell. Disks are slow, full, fail to write or sync, or are damaged (bits,
 // sectors, ends, files) or lost while a node is down. Clocks change their rate and jump. Leadership is transferred. Members
-// join, are promoted, leave and are replaced. Clients pause, vanish, move to another node and repeat requests. One fault
-// connects all clients to the leader and then isolates or pauses it, while two clients go on reading there. [Fault] lists
-// the kinds, and [Situation] what must have happened in a long run.
+// join, are promoted, leave and are replaced. Clients pause, vanish and repeat requests. They replace their stream, at
+// another node or the same, while the node still reads the old one. One fault connects all clients to the leader and then
+// isolates or pauses it, while two clients go on reading there. [Fault] lists the kinds, and [Situation] what must have
+// happened in a long run.
 //
 // In one run of 25 there is little but damage ([Damaged]): all nodes stop, the files of one are damaged in more ways, and
 // it starts again with a bare majority, so that the others cannot repair what it has lost.
 //
 // In one run of 25 rights are switched on ([Rights]). Clients lose and get roles while they work, for all names or some,
-// alone or together, are blocked, and have quotas that change. They also read ranges and have watches, from the same hub as
-// a server's. The server's own code decides what is allowed, see gate.
+// alone or together, are blocked, and have quotas that change. When everything heals they get all rights back.
+//
+// In these runs, and in one of 3 others, clients read ranges and have watches ([Watching]). At times they do not read for
+// seconds, so that their watches fall behind what the cell keeps.
 //
 // In one run of 5 clients keep locks ([Keeping]): they number their tenures from blocks of tokens, and answer notices late or
 // not at all. Their claims of several locks are mostly for any of them.
@@ -85,8 +89,9 @@
 //     an identity only what the rights at the node's last applied entry allow; a linearizable read respects every change of
 //     rights that was acknowledged before the read began; and a request that the rights allow is not refused (rightsCheck,
 //     which evaluates rights with a rulebook of its own);
-//   - ranges have all keys there are, and a watch shows every change in its range once and in order, wherever it continues
-//     after a broken connection (sight);
+//   - ranges have all keys there are, and a watch shows every change in its range once and in order, with the record before
+//     if it asks for that, wherever it continues after a broken connection (sight);
+//   - the events of a session go to the newest stream that it was attached to (judgePushes);
 //   - sessions, locks, places in queues and keys are as many as the cell counts; no quota is exceeded, and none refuses a
 //     request that gives something back (quotaCheck);
 //   - each period of a job has one run, and none is missing while machines call for it, though the clocks of some machines and

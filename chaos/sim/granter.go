@@ -14,6 +14,9 @@ const root = "root"
 // everyClient is the path of all clients' identities.
 const everyClient = "client/"
 
+// restoring is for how long after everything has healed rights are restored again and again: an earlier change may come late.
+const restoring = 20 * time.Second
+
 // granter changes the rights and quotas of clients while they work, through any node: it switches rights on when the cell
 // can have them, and then revokes, narrows and grants roles, blocks identities, and sets quotas.
 type granter struct {
@@ -22,15 +25,15 @@ type granter struct {
 }
 
 func newGranter(w *world) *granter {
-	g := &granter{w, w.stream(streamRights, 0)}
+	g := &granter{w: w, rng: w.stream(streamRights, 0)}
 	w.after(time.Second, g.change)
 	return g
 }
 
 func (g *granter) change() {
 	t := g.w.witness.machine.Rights()
-	if g.w.healed != 0 && t.Quotas() == 0 {
-		return // the end of a run checks that every client makes progress, so nothing is enforced then
+	if g.w.healed != 0 && g.w.now > g.w.healed+restoring {
+		return
 	}
 	g.w.after(between(g.rng, 20*time.Millisecond, time.Second), g.change)
 	up := g.w.running()
@@ -41,7 +44,7 @@ func (g *granter) change() {
 	op := &machine.ChangeRights{By: root, Near: true}
 	switch {
 	case g.w.healed != 0:
-		op.Changes = without(t)
+		op.Changes = g.restore(t)
 	case t.Mode() != rights.On:
 		op.Changes = g.begin()
 	case g.rng.IntN(4) == 0:
@@ -64,7 +67,7 @@ func (g *granter) change() {
 // begin switches rights on. Every client may do everything at first.
 func (g *granter) begin() []rights.Change {
 	return []rights.Change{
-		{Item: &rights.Credential{ID: root, Identity: root}}, {Item: &rights.Grant{To: root, Role: "admin"}},
+		{Item: &rights.Credential{ID: root, Identity: root}}, {Item: &rights.Grant{To: root, Role: "admin"}}, {Item: &rights.Grant{To: root, Role: "client"}},
 		{Item: g.role()}, {Item: &rights.Grant{To: everyClient, Role: "client"}}, {Item: &rights.Settings{Mode: rights.On}},
 	}
 }
@@ -138,11 +141,14 @@ func (g *granter) quota() rights.Change {
 	return rights.Change{Item: q, Remove: q.Limits == rights.Amounts{}}
 }
 
-// without removes all quotas.
-func without(t *rights.Table) (list []rights.Change) {
+// restore gives every client all rights and no quota, since the end of a run checks that all make progress.
+func (g *granter) restore(t *rights.Table) (list []rights.Change) {
 	t.Each(rights.KeyQuota, "", func(_ string, x rights.Item) bool {
 		list = append(list, rights.Change{Item: x, Remove: true})
 		return true
 	})
-	return list
+	for _, c := range g.w.clients {
+		list = append(list, rights.Change{Item: &rights.Identity{Name: c.identity()}})
+	}
+	return append(list, g.begin()...)
 }

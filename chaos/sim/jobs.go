@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/sdk/once"
@@ -108,17 +109,11 @@ func (c *jobCaller) again(of time.Duration) {
 func (c *jobCaller) read() {
 	of := c.called
 	c.again(of)
-	c.toNode(func(n *node) {
-		n.gate.look(&c.client, machine.Look(store.Keys, jobKey, ""), false, func() {
-			rec, _ := n.cell.Machine().Store().Get(store.Keys, jobKey)
-			clock := once.Clock{Now: time.UnixMilli(n.cell.WallMillis()), Moved: time.Duration(n.cell.Machine().Moved()) * time.Millisecond}
-			n.toClient(&c.client, func() {
-				if c.called == of {
-					c.judged(rec, clock)
-				}
-			})
-		}, nil)
-	})
+	c.unary(c.w.node(c.node), c.newCall("range", &api.RangeRequest{Key: []byte(jobKey), Clock: true}, func(r *api.Response) {
+		if found := r.GetRange(); found != nil && c.called == of {
+			c.judged(recordOf(found), once.Clock{Now: time.UnixMilli(found.Clock.UnixMs), Moved: time.Duration(found.Clock.MovedMs) * time.Millisecond})
+		}
+	}))
 }
 
 // judged decides whether the period needs the run.
@@ -138,14 +133,14 @@ func (c *jobCaller) judged(rec store.Record, clock once.Clock) {
 	value, err := r.Encode()
 	c.w.check(Harness, err)
 	of := c.called
-	c.submit(&machine.Txn{Txn: store.Txn{
+	c.unary(c.w.node(c.node), c.command(&machine.Txn{Txn: store.Txn{
 		Compares: []store.Compare{{Target: store.TargetMod, Relation: store.Equal, Key: jobKey, Number: rec.Mod}},
 		Success:  []store.Op{{Put: &store.PutOp{Key: jobKey, Value: value}}},
 	}}, func(p machine.Reply, err error) {
 		if err == nil && p.Txn != nil && p.Txn.Succeeded && c.called == of {
 			c.called = 0
 		}
-	})
+	}))
 }
 
 // skipped judges a call that was told that the period has its run.

@@ -57,6 +57,7 @@ func (x *witness) judge(out machine.Output) {
 				x.w.sometimes(waitTimedOut)
 			case machine.PermissionDenied:
 				x.w.sometimes(claimForbidden)
+				x.rights.ended[id] = true
 			}
 		case machine.Alive:
 			if s := x.lives.sessions[e.Session]; s != nil {
@@ -82,8 +83,10 @@ func (x *witness) judge(out machine.Output) {
 		x.changed(&out.Changes[i])
 	}
 	x.did(out)
-	if x.w.set.work&Rights != 0 {
+	if x.w.set.work&Watching != 0 {
 		x.watchable(out.Changes)
+	}
+	if x.w.set.work&Rights != 0 {
 		x.limited()
 	}
 	x.w.check(FirstServed, x.firstCome.forgotten(
@@ -104,6 +107,7 @@ func (x *witness) judge(out machine.Output) {
 // answered judges the answer to a command.
 func (x *witness) answered(c command, p machine.Reply) {
 	if p.Code == machine.Outdated {
+		x.w.sometimes(judgedAgain)
 		return // the node judges it again, and sends another one
 	}
 	if p.Code == machine.OK {
@@ -131,6 +135,9 @@ func (x *witness) answered(c command, p machine.Reply) {
 		if p.Code == machine.OK {
 			x.opened(o, p.Session)
 			x.owned(p.Session, o.Opener)
+			if o.Opener == "" {
+				x.rights.unowned[o.Nonce] = true
+			}
 		}
 		return
 	case *machine.ChangeRights:

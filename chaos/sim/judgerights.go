@@ -11,12 +11,16 @@ import (
 
 // permitted judges a command that was answered with success, while rights are enforced.
 func (x *witness) permitted(c command) {
-	if x.w.healed != 0 || !x.rights.now().on {
+	if !x.rights.now().on {
 		return
 	}
 	who := c.by
 	if s := x.lives.sessions[c.op.Owner()]; s != nil {
 		who = s.client.identity()
+	}
+	if o, ok := c.op.(*machine.OpenSession); ok && x.rights.unowned[o.Nonce] {
+		x.w.check(Permitted, x.rights.now().permits(who, nil)) // a client that shows the nonce of its session makes it its own
+		return
 	}
 	x.w.check(Permitted, x.rights.did(c.op, who))
 }
@@ -24,7 +28,14 @@ func (x *witness) permitted(c command) {
 // owned notes the owner of a session that was opened, or that gets one.
 func (x *witness) owned(id sessions.ID, owner string) {
 	was, known := x.rights.owners[id]
-	x.quotas.reset = x.quotas.reset || known && was == "" && owner != ""
+	if known && was == "" && owner != "" {
+		x.quotas.reset = true
+		for claim := range x.waits.waiting {
+			if claim.Session == id {
+				x.rights.before[claim] = true
+			}
+		}
+	}
 	x.rights.owners[id] = cmp.Or(owner, was)
 }
 
@@ -37,9 +48,7 @@ func (x *witness) turned(c *machine.Claimed) {
 	if c.Election {
 		kind = rights.Elections
 	}
-	if x.w.healed == 0 {
-		x.w.check(Permitted, x.rights.granted(c.ID, kind, c.Names))
-	}
+	x.w.check(Permitted, x.rights.granted(c.ID, kind, c.Names))
 	x.quotas.turned[x.owner(c.ID.Session)] += uint64(len(c.Names))
 }
 

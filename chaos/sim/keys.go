@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
@@ -102,26 +103,23 @@ func (c *client) readOn(n *node, until time.Duration) {
 func (c *client) read(at *node, stale bool) {
 	key, floor := keyNames[c.rng.IntN(len(keyNames))], c.w.witness.floor.newest
 	id := c.session
-	c.reach(at, func(n *node) {
-		n.gate.look(c, machine.Look(store.Keys, key, ""), stale, func() {
-			s := n.cell.Machine().Store()
-			rec, _ := s.Get(store.Keys, key)
-			revision := s.Revision()
-			if wrong := c.w.witness.keys.read(revision, key, rec); wrong != nil {
-				c.w.fail(RealTime, "client %d reads %q at node %v: %v", c.id, key, n.id, wrong)
-			}
-			if stale {
-				c.w.sometimes(readStale)
-				return
-			}
-			c.w.sometimes(readConfirmed)
-			c.w.witness.checked++
-			c.w.check(RealTime, c.w.witness.floor.answered("a read", revision, floor))
-			n.toClient(c, func() {
-				if c.session == id {
-					c.w.witness.floor.seen(revision)
-				}
-			})
-		}, nil)
+	x := c.newCall("range", &api.RangeRequest{Key: []byte(key), Serializable: stale}, func(r *api.Response) {
+		if r.Error == nil && !stale && c.session == id {
+			c.w.witness.floor.seen(r.GetRange().Revision)
+		}
 	})
+	x.judge = func(r *api.Response) {
+		revision := r.GetRange().Revision
+		if wrong := c.w.witness.keys.read(revision, key, recordOf(r.GetRange())); wrong != nil {
+			c.w.fail(RealTime, "client %d reads %q at node %v: %v", c.id, key, at.id, wrong)
+		}
+		if stale {
+			c.w.sometimes(readStale)
+			return
+		}
+		c.w.sometimes(readConfirmed)
+		c.w.witness.checked++
+		c.w.check(RealTime, c.w.witness.floor.answered("a read", revision, floor))
+	}
+	c.unary(at, x)
 }

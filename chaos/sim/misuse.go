@@ -47,6 +47,10 @@ func (c *useCheck) answered(op machine.Op, q machine.Request, l machine.Level, p
 		plain := *o
 		op, plain.Keep = &plain, false
 	}
+	if o, ok := op.(*machine.Txn); ok { // each node estimates the work by its own state
+		plain := *o
+		op, plain.Txn.Most, plain.Digest = &plain, 0, 0
+	}
 	sum := crc64.Checksum(machine.Command{Op: op}.Append(nil), crc)
 	first, known := c.first[id]
 	switch {

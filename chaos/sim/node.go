@@ -12,7 +12,6 @@ import (
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/raftnode"
 	"github.com/conch-lock/conch/raftnode/disk"
-	"github.com/conch-lock/conch/sessions"
 )
 
 // The cluster and group that is simulated.
@@ -59,11 +58,11 @@ type node struct {
 	paused   time.Duration
 	cell     *cell.Cell
 	replica  *raftnode.Replica
-	gate     gate
+	server   *server
 	in       raftnode.Inputs
 	spare    []raftnode.PeerMessage // memory for those to come
 	letters  []*letter              // those in the inputs whose memory can be used again
-	calls    []func()               // requests of clients that wait for the next turn
+	calls    []func()               // work of the node itself, and of operators, for the next turn
 	turnAt   time.Duration          // of the next turn
 	turnSeq  uint64                 // its place among the events; 0: none is planned
 	lastTurn time.Duration          // by its own clock
@@ -71,11 +70,10 @@ type node struct {
 	synced   time.Duration          // how long the writes of the log took since the last turn began
 	work     time.Duration          // how long changes of the state take in this turn
 	busy     time.Duration          // until when the turn takes that was begun last
-	attached map[sessions.ID]*client
-	promised bool     // it has fsynced since it promised something last
-	unproven int      // entries that it proposed and has not seen applied
-	dropped  uint64   // rounds that it dropped since too much was not committed
-	quorums  *quorums // of the members as it applied them last; nil: it has just begun with them
+	promised bool                   // it has fsynced since it promised something last
+	unproven int                    // entries that it proposed and has not seen applied
+	dropped  uint64                 // rounds that it dropped since too much was not committed
+	quorums  *quorums               // of the members as it applied them last; nil: it has just begun with them
 }
 
 func (w *world) newNode() *node {
@@ -110,7 +108,6 @@ func (n *node) start() {
 	n.boot++
 	n.run++
 	n.broken = broken{}
-	n.attached = map[sessions.ID]*client{}
 	run := n.run
 	host, err := n.openDir()
 	if n.run != run { // it crashed meanwhile
@@ -124,17 +121,18 @@ func (n *node) start() {
 	n.host = host
 	config := cell.Config{
 		Self: n.id, Boot: n.boot, Limits: n.w.set.limits,
-		Wall:       func() int64 { return int64((n.w.now + n.wall) / time.Millisecond) },
+		Wall:       n.wallMillis,
 		Send:       n.sendPayload,
 		Output:     n.output,
 		Leadership: func(raftnode.NodeID) {},
-		Restored:   n.restored,
+		Restored:   func() { n.server.restored() },
 		Floor:      machine.Level(host.Floor()), RaiseFloor: n.raiseFloor, MaxLevel: n.most(),
 	}
 	if n.announces() {
 		config.Members = n.members
 	}
 	n.cell = cell.New(config)
+	n.server = newServer(n)
 	var initial []raftnode.Member
 	if n.founder {
 		for i := range n.w.cfg.Nodes {
@@ -167,7 +165,6 @@ func (n *node) start() {
 	if n.wounded {
 		n.scars, n.newest = 2, replica.Status().Snapshot
 	}
-	n.gate = newGate(n)
 	n.w.logf("node %v starts %v", n.id, n.program)
 	n.started()
 	n.upgradeLater()
@@ -265,6 +262,7 @@ func (n *node) turn() {
 		n.w.sometimes(ownPauseNotCounted)
 	}
 	n.lastTurn = local
+	n.server.turn(local)
 	calls, in, run := n.calls, n.in, n.run
 	in.Synced, n.synced = n.synced, 0
 	n.calls, n.in = nil, raftnode.Inputs{Messages: n.spare[:0]}
@@ -272,9 +270,6 @@ func (n *node) turn() {
 		f()
 	}
 	n.cell.Sweep(local)
-	if n.gate.hub != nil {
-		n.gate.hub.Sweep(local)
-	}
 	out, err := n.replica.Turn(local, in)
 	if n.run != run {
 		return // it crashed within
@@ -286,17 +281,13 @@ func (n *node) turn() {
 	if n.wounded {
 		n.mend(n.replica.Status().Snapshot)
 	}
-	for _, s := range n.gate.streams {
-		if len(s.queue) > 0 && !s.broken {
-			s.send()
-		}
-	}
+	n.server.answer()
 	clear(in.Messages)
 	n.spare = in.Messages
 	n.w.net.read(n.letters)
 	n.letters = n.letters[:0]
 	next := n.clock.real(out.Next) - n.w.now
-	if out.Busy || len(n.calls) > 0 || n.turnSeq != 0 {
+	if out.Busy || len(n.calls) > 0 || n.server.busy() || n.turnSeq != 0 {
 		next = 0
 	}
 	n.turnSeq = 0
@@ -325,35 +316,13 @@ func (n *node) toClient(c *client, do func()) {
 	})
 }
 
-// output takes the result of applying entries, and notifies the sessions that are attached here.
+// output takes the result of applying entries.
 func (n *node) output(out machine.Output) {
-	if !n.up {
-		return // the state is still being restored
+	if n.up {
+		n.work += n.w.ailing.takes(len(out.Changes))
 	}
-	n.work += n.w.ailing.takes(len(out.Changes))
-	if n.gate.hub != nil {
-		n.gate.follow()
-	}
-	for _, e := range out.Events {
-		if c := n.attached[e.Session]; c != nil && !n.gate.bars(c) {
-			n.toClient(c, func() { c.notify(e) })
-		}
-	}
-	for _, x := range out.Wanted {
-		if c := n.attached[x.Claim.Session]; x.Kept && c != nil && !n.gate.bars(c) {
-			n.toClient(c, func() { c.recalled(x.Claim) })
-		}
-	}
-	if n.gate.hub != nil {
-		n.gate.hub.Changes(out.Changes)
-		n.gate.hub.Compacted()
-	}
+	n.server.output(out)
 }
 
-// restored ends all attachments and watches: a snapshot has replaced the state, and their events may be missing.
-func (n *node) restored() {
-	clear(n.attached)
-	for _, s := range n.gate.streams {
-		s.end()
-	}
-}
+// wallMillis is what the node's wall clock shows.
+func (n *node) wallMillis() int64 { return int64((n.w.now + n.wall) / time.Millisecond) }

@@ -25,6 +25,7 @@ func newProbe(w *world) *probe {
 	rng := w.stream(streamProbe, 0)
 	p := &probe{w: w, c: &client{process: newProcess(w, 1<<20, rng)}}
 	binary.BigEndian.PutUint64(p.c.nonce[:], uint64(p.c.id)<<32)
+	p.c.caller.name = root // which has all rights and no quota
 	p.c.ttl = 5 * time.Second
 	w.witness.byNonce[p.c.nonce] = &opening{client: p.c, safe: p.c.local() + safely(p.c.ttl)}
 	for _, n := range w.running() {
@@ -70,13 +71,12 @@ func (p *probe) ask() {
 		return
 	}
 	for _, n := range p.w.voters() {
-		p.c.node = n.id
-		p.c.submit(&machine.OpenSession{Nonce: p.c.nonce, TTL: uint64(p.c.ttl / time.Millisecond)}, func(r machine.Reply, err error) {
+		p.c.unary(n, p.c.command(&machine.OpenSession{Nonce: p.c.nonce, TTL: uint64(p.c.ttl / time.Millisecond)}, func(r machine.Reply, err error) {
 			if err == nil && r.Code == machine.OK && p.wrote == 0 {
 				p.wrote = p.w.now
 				p.judge()
 			}
-		})
+		}))
 	}
 	p.w.after(probeEvery, p.ask)
 }

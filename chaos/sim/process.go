@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"time"
 
@@ -10,19 +11,21 @@ import (
 // process is what a client runs in. It is connected to one node, has a clock of its own, and may be paused or cut off
 // from nodes.
 type process struct {
-	w     *world
-	id    int
-	rng   *rand.Rand
-	clock clock
-	node  raftnode.NodeID // where it is connected
-	cut   map[raftnode.NodeID]time.Duration
+	w      *world
+	id     int
+	rng    *rand.Rand
+	clock  clock
+	node   raftnode.NodeID // where it is connected
+	caller caller
+	calls  uint64 // so far
+	cut    map[raftnode.NodeID]time.Duration
 
 	pausedUntil time.Duration
 	backlog     []func() // what reached it during a pause
 }
 
 func newProcess(w *world, id int, rng *rand.Rand) process {
-	return process{w: w, id: id, rng: rng, clock: newClock(rng), cut: map[raftnode.NodeID]time.Duration{}}
+	return process{w: w, id: id, rng: rng, clock: newClock(rng), caller: caller{name: fmt.Sprint("client/", id)}, cut: map[raftnode.NodeID]time.Duration{}}
 }
 
 func (p *process) chance(of float64) bool { return p.rng.Float64() < of }
@@ -69,21 +72,12 @@ func (p *process) anyNode() raftnode.NodeID {
 	return p.w.nodes[p.rng.IntN(len(p.w.nodes))].id
 }
 
-// toNode calls do at the node to which the process is connected, see reach.
-func (p *process) toNode(do func(*node)) { p.reach(p.w.node(p.node), do) }
-
 // reach calls do at a node after the delay of the network. Nothing arrives over a cut link or at a process that ended.
 func (p *process) reach(n *node, do func(*node)) {
 	run := n.run
 	p.w.after(p.w.net.delay(), func() {
-		if n.run != run || !n.up || p.isCut(n.id) || len(n.calls) > most {
-			return
-		}
-		if p.w.now < n.paused {
-			n.calls = append(n.calls, func() { do(n) })
-		} else {
+		if n.run == run && n.up && !p.isCut(n.id) && len(n.server.inbox) <= most {
 			do(n)
 		}
-		n.wake(0)
 	})
 }

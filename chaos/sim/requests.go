@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/cell"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/raftnode"
@@ -72,7 +73,7 @@ func (r *requests) ask(q sessions.Sequence) {
 	c.later(between(c.rng, 200*time.Millisecond, time.Second), func() {
 		if r.open[q] == a && a.tries == tries {
 			if c.chance(0.3) {
-				c.node = c.anyNode()
+				c.move()
 			}
 			r.ask(q)
 		}
@@ -193,21 +194,26 @@ func (c *client) poll(q sessions.Sequence, a *asked) {
 	})
 }
 
-// submit sends a command to the client's node; the reply may be lost.
-func (c *client) submit(op machine.Op, done func(machine.Reply, error)) {
-	id := c.session
-	c.toNode(func(n *node) {
-		if id != 0 {
-			n.attached[id] = c
+// command makes the call for a command. done gets the reply, unless that is lost.
+func (c *client) command(op machine.Op, done func(machine.Reply, error)) *call {
+	kind, request := requestOf(op)
+	x := c.newCall(kind, request, nil)
+	x.op, x.then = op, func(*api.Response) { done(replyOf(x)) }
+	x.judge = func(r *api.Response) {
+		if opened := r.GetOpenSession(); opened != nil {
+			x.confirms(sessions.ID(opened.Session))
 		}
-		n.calls = append(n.calls, func() {
-			n.gate.submit(c, op, func(p machine.Reply, err error) {
-				if n.up {
-					n.toClient(c, func() { done(p, err) })
-				}
-			})
-		})
-	})
+	}
+	return x
+}
+
+// submit sends a command to the client's node: on its stream, or now and then as a unary call, which may overtake others.
+func (c *client) submit(op machine.Op, done func(machine.Reply, error)) {
+	if x := c.command(op, done); c.w.ailing == nil && !c.idle && c.chance(0.1) {
+		c.unary(c.w.node(c.node), x)
+	} else {
+		c.connected().send(x)
+	}
 }
 
 // ignore takes the answer to a command that the client sends once.

@@ -24,6 +24,7 @@ func TestRightsChange(t *testing.T) {
 	}
 	for _, s := range []Situation{
 		rightsChanged, requestForbidden, judgedAgain, identityBarred, readForbidden, watchForbidden, rangeRead, quotaReached,
+		watchResumed, watchConfirmed, streamEnded,
 	} {
 		if all.Situations[s] == 0 {
 			t.Errorf("it never happened: %v", s)
@@ -143,13 +144,14 @@ func TestSight(t *testing.T) {
 		upTo   uint64
 		right  bool
 	}{
-		"all":           {[]*api.WatchEvent{event("b", 3), event("b", 5)}, 5, true},
-		"a part":        {[]*api.WatchEvent{event("b", 3)}, 4, true},
-		"one is absent": {[]*api.WatchEvent{event("b", 3)}, 5, false},
-		"a gap":         {[]*api.WatchEvent{event("b", 5)}, 5, false},
-		"twice":         {[]*api.WatchEvent{event("b", 3), event("b", 3)}, 3, false},
-		"of others":     {[]*api.WatchEvent{event("a", 2)}, 2, false},
-		"invented":      {[]*api.WatchEvent{event("b", 3), event("b", 5), event("b", 6)}, 6, false},
+		"all":                  {[]*api.WatchEvent{event("b", 3), event("b", 5)}, 5, true},
+		"a part":               {[]*api.WatchEvent{event("b", 3)}, 4, true},
+		"one is absent":        {[]*api.WatchEvent{event("b", 3)}, 5, false},
+		"a gap":                {[]*api.WatchEvent{event("b", 5)}, 5, false},
+		"twice":                {[]*api.WatchEvent{event("b", 3), event("b", 3)}, 3, false},
+		"of others":            {[]*api.WatchEvent{event("a", 2)}, 2, false},
+		"with a record before": {[]*api.WatchEvent{{Kv: event("b", 3).Kv, Prev: event("b", 2).Kv}}, 3, false},
+		"invented":             {[]*api.WatchEvent{event("b", 3), event("b", 5), event("b", 6)}, 6, false},
 	} {
 		s := &sight{key: "b"}
 		if err := s.take(history, &api.WatchResponse{Started: true, Revision: 1}); err != nil {

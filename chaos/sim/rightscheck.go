@@ -16,14 +16,17 @@ import (
 // judges by the rights at its last applied entry. For a linearizable read that entry must include every change of rights
 // that was acknowledged before the read began.
 type rightsCheck struct {
-	books  []*rulebook            // that entries left, in order
-	stages []*rulebook            // within this entry: before it, and after each change
-	acked  uint64                 // the entry of the newest change that was acknowledged
-	owners map[sessions.ID]string // empty: the session was opened while rights were off
+	books   []*rulebook             // that entries left, in order
+	stages  []*rulebook             // within this entry: before it, and after each change
+	acked   uint64                  // the entry of the newest change that was acknowledged
+	owners  map[sessions.ID]string  // empty: the session was opened while rights were off
+	ended   map[locks.ClaimID]bool  // claims that a restriction has ended
+	before  map[locks.ClaimID]bool  // claims that waited before their session got an owner
+	unowned map[sessions.Nonce]bool // of sessions that were opened while rights were off
 }
 
 func newRightsCheck() rightsCheck {
-	c := rightsCheck{books: []*rulebook{newRulebook()}, owners: map[sessions.ID]string{}}
+	c := rightsCheck{books: []*rulebook{newRulebook()}, owners: map[sessions.ID]string{}, unowned: map[sessions.Nonce]bool{}, before: map[locks.ClaimID]bool{}, ended: map[locks.ClaimID]bool{}}
 	c.begin()
 	return c
 }
@@ -74,13 +77,13 @@ func (c *rightsCheck) did(op machine.Op, who string) error {
 }
 
 // granted judges a claim that waited: its owner must have had all rights at some place within the entry that granted it.
-// Sessions that were opened while rights were off keep their claims.
+// Sessions that were opened while rights were off keep their claims, also when they get an owner.
 func (c *rightsCheck) granted(id locks.ClaimID, k rights.Kind, names []locks.Name) (err error) {
 	owner := c.owners[id.Session]
 	for _, b := range c.stages {
 		err = nil
 		for _, n := range names {
-			if e := b.forbids(owner, rights.Need{Kind: k, Verb: rights.Acquire, Names: rights.Exactly(string(n))}); e != nil && owner != "" {
+			if e := b.forbids(owner, rights.Need{Kind: k, Verb: rights.Acquire, Names: rights.Exactly(string(n))}); e != nil && owner != "" && !c.before[id] {
 				err = fmt.Errorf("a claim of session %d that waited was granted: %w", id.Session, e)
 			}
 		}

@@ -35,6 +35,9 @@ const rightsRuns = 25
 // keepingRuns is in how many runs there is one in which clients keep locks.
 const keepingRuns = 5
 
+// watchingRuns is in how many runs there is one in which clients watch.
+const watchingRuns = 3
+
 func newSetting(rng *rand.Rand, cfg Config) setting {
 	s := setting{work: drawWork(rng)}
 	if cfg.Work != 0 {
@@ -127,6 +130,12 @@ func newSetting(rng *rand.Rand, cfg Config) setting {
 	s.release = machine.Level(released.All[rng.IntN(len(released.All))].Level)
 	if cfg.Work == 0 && s.work != Ailing && rng.IntN(keepingRuns) == 0 {
 		s.work |= Keeping
+	}
+	if s.work == Watching {
+		s.work |= Exclusive | Campaigns | Keys
+	}
+	if s.work&Rights != 0 || cfg.Work == 0 && s.work&(Ailing|Crowd) == 0 && rng.IntN(watchingRuns) == 0 {
+		s.work |= Watching
 	}
 	return s
 }

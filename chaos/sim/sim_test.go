@@ -7,7 +7,7 @@ import (
 )
 
 var (
-	seeds = flag.Int("seeds", 40, "how many seeds to run")
+	seeds = flag.Int("seeds", 24, "how many seeds to run")
 	from  = flag.Uint64("from", 1, "the first seed")
 	logs  = flag.Bool("logs", false, "print what happens")
 )
@@ -33,7 +33,7 @@ func TestSeeds(t *testing.T) {
 // for an acquire at most three times as long as before. Beside a careless tenant they wait little longer, too.
 func TestOneDownOrSlow(t *testing.T) {
 	var all Tally
-	for s := *from; s < *from+uint64(*seeds)/4; s++ {
+	for s := *from; s < *from+max(10, uint64(*seeds)/4); s++ {
 		r, err := Run(Config{Seed: s, Work: Ailing})
 		if err != nil {
 			t.Fatalf("%v", err)
@@ -49,7 +49,7 @@ func TestOneDownOrSlow(t *testing.T) {
 
 // TestReplay: the same seed gives the same run, to the last event.
 func TestReplay(t *testing.T) {
-	for _, cfg := range []Config{{Seed: 42}, {Seed: 44}, {Seed: 45}, {Seed: 46, Work: Rights}} {
+	for _, cfg := range []Config{{Seed: 42}, {Seed: 45, Work: Watching}, {Seed: 46, Work: Rights}} {
 		a, err := Run(cfg)
 		if err != nil {
 			t.Fatal(err)
@@ -87,7 +87,7 @@ func TestDamaged(t *testing.T) {
 // TestKeeping: in runs in which clients keep locks, they grant tenures themselves and are asked to give the locks back.
 func TestKeeping(t *testing.T) {
 	var all Tally
-	for s := *from; s < *from+uint64(*seeds)/8; s++ {
+	for s := *from; s < *from+max(5, uint64(*seeds)/8); s++ {
 		r, err := Run(Config{Seed: s, Work: Keeping, Programs: Today, Pace: 1})
 		if err != nil {
 			t.Fatal(err)

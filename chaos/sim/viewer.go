@@ -1,29 +1,30 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/service"
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
-// viewer has the watches of a client, and reads ranges, in runs in which rights change. After a broken connection its
+// viewer has the watches of a client, and reads ranges, in runs with Watching, on a stream of its own. After a broken connection its
 // watches continue at any node, after the last revision that they have shown.
 type viewer struct {
 	c      *client
 	rng    *rand.Rand
 	at     *stream // nil: it is not connected
 	sights []*sight
-	ids    uint64 // of watches, so far
 }
 
 // sight is a range that a client watches.
 type sight struct {
 	space    store.Space
 	key, end string
+	prev     bool   // it asks for the records before
 	id       uint64 // of its watch; 0: there is none
 	asked    time.Duration
 	on       bool // its watch has started
@@ -60,77 +61,95 @@ func span(rng *rand.Rand) (space store.Space, key, end string) {
 }
 
 func (v *viewer) draw() *sight {
-	s := &sight{}
+	s := &sight{prev: v.rng.IntN(2) == 0}
 	s.space, s.key, s.end = span(v.rng)
 	return s
 }
 
-// tend connects if necessary, starts the watches that do not run, and reads a range.
+var (
+	watchResumed   = situation("watch continued from a revision of the past")
+	watchConfirmed = situation("all watches of a stream confirmed up to a revision")
+)
+
+// tend connects if necessary, starts the watches that do not run, and reads a range. Now and then it stops reading for a while.
 func (v *viewer) tend() {
-	v.c.w.after(between(v.rng, 100*time.Millisecond, time.Second), func() { v.c.receive(v.tend) })
-	n := v.c.w.node(v.c.node)
-	if s := v.at; s == nil || s.broken || s.run != s.n.run || v.c.isCut(s.n.id) || s.n != n && v.rng.IntN(4) == 0 {
+	w := v.c.w
+	w.after(between(v.rng, 100*time.Millisecond, time.Second), func() { v.c.receive(v.tend) })
+	n := w.node(v.c.node)
+	if st := v.at; st == nil || st.over || st.n != n && v.rng.IntN(4) == 0 {
 		v.connect(n)
-		return
 	}
+	st := v.at
 	for i, s := range v.sights {
-		if v.c.w.healed == 0 && v.rng.IntN(20) == 0 {
+		if w.healed == 0 && v.rng.IntN(20) == 0 {
+			v.cancel(s)
 			s = v.draw()
 			v.sights[i] = s
 		}
-		if !s.on && (s.id == 0 || v.c.w.now > s.asked+2*time.Second) {
+		if !s.on && (s.id == 0 || w.now > s.asked+2*watchStall) {
 			v.start(s)
 		}
 	}
-	v.readRange(n)
+	v.readRange()
+	if st.Local && st.greeted {
+		st.toNode(func() { st.at.Submit(service.Item{Run: st.Confirm}) })
+	}
+	if w.healed == 0 && v.rng.IntN(12) == 0 {
+		st.latest = max(st.latest, w.now+between(v.rng, 0, watchStall+2*time.Second))
+	}
 }
 
+// connect opens a stream. Some are like those that a front has for clients of another protocol.
 func (v *viewer) connect(n *node) {
-	v.at = nil
-	v.c.reach(n, func(n *node) {
-		if n.gate.bars(v.c) {
-			return
-		}
-		v.at = n.gate.connect(v.c)
-		for _, s := range v.sights { // a late connection replaces one that has watches
-			s.id, s.on = 0, false
-		}
-	})
+	if v.at != nil {
+		v.at.close()
+	}
+	v.at = v.c.dial(n, v.take)
+	v.at.Local = v.rng.IntN(3) == 0
+	for _, s := range v.sights {
+		s.id, s.on = 0, false
+	}
+}
+
+func (v *viewer) cancel(s *sight) {
+	if s.id != 0 {
+		v.at.send(v.c.newCall("cancel_watch", &api.CancelWatchRequest{Watch: s.id}, nil))
+	}
 }
 
 // start asks for a watch that continues where the last one of the range ended.
 func (v *viewer) start(s *sight) {
-	v.ids++
-	s.id, s.asked = v.ids, v.c.w.now
-	id, at := s.id, v.at
-	q := &api.WatchRequest{Space: api.Space(s.space), Key: []byte(s.key), RangeEnd: []byte(s.end), Progress: v.rng.IntN(2) == 0}
+	v.cancel(s)
+	q := &api.WatchRequest{Space: api.Space(s.space), Key: []byte(s.key), RangeEnd: []byte(s.end), Prev: s.prev, Progress: v.rng.IntN(2) == 0}
 	if s.known {
 		q.FromRevision = s.complete + 1
 	}
-	v.c.reach(at.n, func(*node) {
-		if !at.broken {
-			at.start(id, q)
+	x := v.c.newCall("watch", q, v.take)
+	x.judge = func(*api.Response) {
+		if q.FromRevision != 0 && q.FromRevision <= x.revision {
+			v.c.w.sometimes(watchResumed)
 		}
-	})
+	}
+	s.id, s.asked = x.ID, v.c.w.now
+	v.at.send(x)
 }
 
-// take takes the notices of a stream.
-func (v *viewer) take(at *stream, list []notice) {
-	if v.at != at {
-		return
+// take takes a response of a watch. One with the id 0 is for all that have started.
+func (v *viewer) take(r *api.Response) {
+	w, confirms := v.c.w, r.Id == 0 && r.GetWatch() != nil
+	if confirms {
+		w.sometimes(watchConfirmed)
 	}
-	for _, t := range list {
-		for _, s := range v.sights {
-			switch {
-			case s.id != t.id:
-			case t.err == nil:
-				v.c.w.witness.checked++
-				v.c.w.check(Withheld, s.take(v.c.w.witness.events, t.r))
-			default:
-				s.id, s.on = 0, false
-				if t.err.Code == api.Code_COMPACTED {
-					s.known = false // the next watch begins at the present
-				}
+	for _, s := range v.sights {
+		switch {
+		case confirms && !s.on || !confirms && (s.id != r.Id || s.id == 0):
+		case r.Error == nil:
+			w.witness.checked++
+			w.check(Withheld, s.take(w.witness.events, r.GetWatch()))
+		default:
+			s.id, s.on = 0, false
+			if r.Error.Code == api.Code_COMPACTED {
+				s.known = false // the next watch begins at the present
 			}
 		}
 	}
@@ -162,6 +181,11 @@ func (s *sight) take(history []store.Event, r *api.WatchResponse) error {
 			s.space == store.Keys && string(e.Kv.Value) != want.Record.Value {
 			return fmt.Errorf("a watch of %q to %q shows %q of revision %d, and next was %q of revision %d",
 				s.key, s.end, e.Kv.Key, e.Kv.ModRevision, want.Record.Key, want.Revision())
+		}
+		if was := want.Prev; (e.Prev != nil) != (s.prev && was.Exists()) ||
+			e.Prev != nil && (e.Prev.ModRevision != was.Mod || s.space == store.Keys && string(e.Prev.Value) != was.Value) {
+			return fmt.Errorf("a watch of %q to %q, which asks for the records before: %t, shows %v before %q of revision %d, and it was %+v",
+				s.key, s.end, s.prev, e.Prev, e.Kv.Key, e.Kv.ModRevision, was)
 		}
 		s.next++
 	}
@@ -209,32 +233,25 @@ func (v *viewer) owed() string {
 }
 
 // readRange reads keys, at the newest or an older revision, and compares the answer with the history.
-func (v *viewer) readRange(n *node) {
+func (v *viewer) readRange() {
+	w := v.c.w
 	space, key, end := span(v.rng)
-	stale, back := v.rng.IntN(3) == 0, uint64(0)
-	if v.rng.IntN(4) == 0 {
-		back = uint64(1 + v.rng.IntN(20))
-	}
 	if space != store.Keys {
 		return
 	}
-	w := v.c.w
-	v.c.reach(n, func(n *node) {
-		n.gate.look(v.c, machine.Look(space, key, end), stale, func() {
-			s := n.cell.Machine().Store()
-			q := store.Query{Key: key, End: end}
-			if back > 0 && back < s.Revision() {
-				q.Revision = s.Revision() - back
-			}
-			got, err := s.Range(q)
-			if err != nil {
-				return // it is compacted
-			}
-			if q.Revision == 0 {
-				q.Revision = s.Revision()
-			}
-			w.sometimes(rangeRead)
-			w.check(Withheld, w.witness.keys.span(q, got))
-		}, nil)
-	})
+	q := &api.RangeRequest{Key: []byte(key), RangeEnd: []byte(end), Serializable: v.rng.IntN(3) == 0}
+	floor := w.witness.floor.newest
+	if back := uint64(1 + v.rng.IntN(20)); v.rng.IntN(4) == 0 && back < floor {
+		q.Revision = floor - back
+	}
+	x := v.c.newCall("range", q, nil)
+	x.judge = func(r *api.Response) {
+		got := r.GetRange()
+		w.sometimes(rangeRead)
+		w.check(Withheld, w.witness.keys.span(store.Query{Key: key, End: end, Revision: cmp.Or(q.Revision, got.Revision)}, store.RangeResult{Records: recordsOf(got)}))
+		if !q.Serializable {
+			w.check(RealTime, w.witness.floor.answered("a range", got.Revision, floor))
+		}
+	}
+	v.at.send(x)
 }

@@ -43,7 +43,7 @@ type witness struct {
 	levels    levelCheck
 	rights    rightsCheck
 	quotas    quotaCheck
-	events    []store.Event // what clients can watch, in runs in which rights change
+	events    []store.Event // what clients can watch, in runs with Watching
 	owed      uint64        // the revision up to which clients must see all of it in the end
 
 	byNonce map[sessions.Nonce]*opening

@@ -148,6 +148,8 @@ func (w *world) create() {
 	}
 	if w.set.work&Rights != 0 {
 		newGranter(w)
+	}
+	if w.set.work&Watching != 0 {
 		for _, c := range w.clients {
 			c.views = newViewer(c)
 		}

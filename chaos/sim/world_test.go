@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/raftnode"
 )
 
@@ -171,4 +172,23 @@ func TestLastFrameOfLittle(t *testing.T) {
 			t.Errorf("of %d bytes the last frame begins at %d", n, at)
 		}
 	}
+}
+
+// An event that does not go to the stream on which its session was confirmed is found.
+func TestEventOnAnotherStream(t *testing.T) {
+	w := newQuiet(t, 5)
+	c := w.clients[0]
+	w.until(t, "an attached session", 20*time.Second, func() bool {
+		return c.stream != nil && c.stream.at != nil && c.stream.at.attached[c.session] == c.stream
+	})
+	s, events := c.stream.at, []machine.Event{{Kind: machine.Alive, Session: c.session}}
+	s.pushed[c.session] = c.stream
+	if s.judgePushes(events); w.failed != nil {
+		t.Fatalf("an event on its stream: %v", w.failed)
+	}
+	s.pushed[c.session] = &stream{}
+	if s.judgePushes(events); w.failed == nil || w.failed.Property != Notified {
+		t.Errorf("an event on another stream: %v", w.failed)
+	}
+	w.failed = nil
 }

@@ -3,8 +3,11 @@ package watch
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
+
+	"github.com/tidwall/btree"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/store"
@@ -98,10 +101,11 @@ type Config struct {
 type Hub struct {
 	cfg Config
 	index
-	sets   map[*Set]struct{}
-	behind map[*Set]struct{} // those with watches that can catch up now
-	going  bool              // a step of catching up is due
-	lists  lists             // of holders, where the steps are
+	made   uint64                  // sets
+	sets   btree.Map[uint64, *Set] // by number
+	behind btree.Map[uint64, *Set] // those with watches that can catch up now
+	going  bool                    // a step of catching up is due
+	lists  lists                   // of holders, where the steps are
 
 	progressAt time.Duration // when watches last got a progress report
 	progressTo uint64        // its revision
@@ -109,7 +113,7 @@ type Hub struct {
 
 // NewHub makes a hub without watches.
 func NewHub(cfg Config) *Hub {
-	return &Hub{cfg: cfg, index: newIndex(), sets: map[*Set]struct{}{}, behind: map[*Set]struct{}{}}
+	return &Hub{cfg: cfg, index: newIndex()}
 }
 
 // Count is how many watches there are.
@@ -127,6 +131,7 @@ type Set struct {
 	Sees func() bool
 
 	hub     *Hub
+	number  uint64
 	sink    Sink
 	watches map[uint64]*watch
 	bytes   int
@@ -140,8 +145,9 @@ type Set struct {
 
 // NewSet makes the set of a sink.
 func (h *Hub) NewSet(sink Sink) *Set {
-	s := &Set{hub: h, sink: sink, watches: map[uint64]*watch{}}
-	h.sets[s] = struct{}{}
+	h.made++
+	s := &Set{hub: h, number: h.made, sink: sink, watches: map[uint64]*watch{}}
+	h.sets.Set(s.number, s)
 	return s
 }
 
@@ -158,8 +164,8 @@ func (st *Set) Close() {
 	}
 	clear(st.watches)
 	st.behind, st.closed = nil, true
-	delete(st.hub.behind, st)
-	delete(st.hub.sets, st)
+	st.hub.behind.Delete(st.number)
+	st.hub.sets.Delete(st.number)
 }
 
 func refuse(code api.Code, revision uint64, format string, args ...any) *api.Error {
@@ -293,7 +299,7 @@ func (h *Hub) Changes(events []store.Event) {
 		events = l.complete(events, needs)
 	}
 	// 2. One delivery for each watch.
-	slices.SortFunc(order, func(a, b *watch) int { return cmp.Compare(a.id, b.id) })
+	slices.SortFunc(order, compare)
 	revision := h.cfg.Store().Revision()
 	var encoded encodings
 	for _, w := range order {
@@ -400,7 +406,7 @@ func (st *Set) CatchUp() {
 	if st.closed || len(st.behind) == 0 {
 		return
 	}
-	st.hub.behind[st] = struct{}{}
+	st.hub.behind.Set(st.number, st)
 	st.hub.continueCatchUp()
 }
 
@@ -411,12 +417,12 @@ func (h *Hub) catchUpStep() {
 	// 1. Begin at the watch that is furthest behind. Others at the same place share
 	// the step.
 	from := uint64(0)
-	for st := range h.behind {
+	for _, st := range h.behind.Values() {
 		if !st.sink.Room(catchUpBytes) {
 			if st.stalled == 0 {
 				st.stalled = h.cfg.Now()
 			}
-			delete(h.behind, st) // until its client has read
+			h.behind.Delete(st.number) // until its client has read
 			continue
 		}
 		st.stalled = 0
@@ -431,14 +437,14 @@ func (h *Hub) catchUpStep() {
 	}
 	s := h.cfg.Store()
 	if from < s.WatchableFrom() {
-		for st := range h.behind {
+		for _, st := range h.behind.Values() {
 			for _, w := range slices.Clone(st.behind) {
 				if w.next < s.WatchableFrom() {
 					h.lagging(w)
 				}
 			}
 			if len(st.behind) == 0 {
-				delete(h.behind, st)
+				h.behind.Delete(st.number)
 			}
 		}
 		h.continueCatchUp()
@@ -459,7 +465,7 @@ func (h *Hub) catchUpStep() {
 	// 2. Send each watch its events of this step. With many watches, the others get them in the next one.
 	var encoded encodings
 	looks := 0
-	for st := range h.behind {
+	for _, st := range h.behind.Values() {
 		kept := st.behind[:0]
 		for n, w := range st.behind {
 			if w.next < next && w.next >= from && !w.waits() {
@@ -478,7 +484,7 @@ func (h *Hub) catchUpStep() {
 		}
 		clear(st.behind[len(kept):])
 		if st.behind = kept; len(kept) == 0 {
-			delete(h.behind, st)
+			h.behind.Delete(st.number)
 			st.confirmed()
 		}
 	}
@@ -486,10 +492,10 @@ func (h *Hub) catchUpStep() {
 }
 
 func (h *Hub) continueCatchUp() {
-	if len(h.behind) == 0 {
+	if h.behind.Len() == 0 {
 		h.lists = lists{}
 	}
-	if len(h.behind) > 0 && !h.going {
+	if h.behind.Len() > 0 && !h.going {
 		h.going = true
 		h.cfg.Later(h.catchUpStep)
 	}
@@ -560,14 +566,14 @@ func (h *Hub) sendProgress(w *watch, revision uint64) {
 
 // Sweep ends watches whose clients do not read for too long, and sends progress reports.
 func (h *Hub) Sweep(now time.Duration) {
-	for st := range h.sets {
+	for _, st := range h.sets.Scan {
 		st.confirmed() // its watches may have begun
 		if len(st.behind) > 0 && !st.Steady && st.stalled != 0 && now-st.stalled >= h.cfg.Stall {
 			for _, w := range slices.Clone(st.behind) {
 				h.lagging(w)
 			}
 			st.stalled = 0
-			delete(h.behind, st)
+			h.behind.Delete(st.number)
 		}
 	}
 	if now-h.progressAt >= progressEvery {
@@ -579,14 +585,19 @@ func (h *Hub) Sweep(now time.Duration) {
 // progress sends a progress report to all live watches.
 func (h *Hub) progress() {
 	h.progressTo = h.cfg.Store().Revision()
-	for st := range h.sets {
+	for _, st := range h.sets.Scan {
 		if st.midway != nil || !st.sink.Room(0) {
 			continue
 		}
+		var due []*watch
 		for _, w := range st.watches {
-			if w.live {
-				h.sendProgress(w, h.progressTo)
+			if w.live && w.progress {
+				due = append(due, w)
 			}
+		}
+		slices.SortFunc(due, compare)
+		for _, w := range due {
+			h.sendProgress(w, h.progressTo)
 		}
 	}
 }
@@ -598,4 +609,21 @@ func (h *Hub) Compacted() {
 	if h.count > 0 && h.cfg.Store().WatchableFrom() > h.progressTo+1 {
 		h.progress()
 	}
+}
+
+// Review ends the watches for which refuse returns an error. Their clients get it.
+func (st *Set) Review(refuse func(space api.Space, key, end string) *api.Error) {
+	for _, w := range st.inOrder() {
+		if e := refuse(api.Space(w.space), w.key, w.end); e != nil {
+			st.hub.end(w, e)
+		}
+	}
+}
+
+// inOrder lists the watches by their ids.
+func (st *Set) inOrder() []*watch { return slices.SortedFunc(maps.Values(st.watches), compare) }
+
+// compare orders watches by their ids, and then by their sets.
+func compare(a, b *watch) int {
+	return cmp.Or(cmp.Compare(a.id, b.id), cmp.Compare(a.set.number, b.set.number))
 }

@@ -74,7 +74,7 @@ func (l *lists) complete(events []store.Event, needs []need) []store.Event {
 func (h *Hub) listed(s *store.Store, m *matches, from, next uint64) (_ []store.Event, upTo uint64, ready bool) {
 	events := m.events
 	needs, some := make([]need, len(events)), false
-	for st := range h.behind {
+	for _, st := range h.behind.Scan {
 		for _, w := range st.behind {
 			if w.space != store.Locks {
 				continue

@@ -1,8 +1,7 @@
-package shell
+package founding
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -30,28 +29,24 @@ type node struct {
 
 	mu     sync.Mutex
 	rng    *rand.Rand
-	fsync  time.Duration // how long one takes, about
 	server *coordinator.Server
 	host   *host
 	ending sync.WaitGroup // processes that were killed and have not noticed
 }
 
-// usualFsync is how long one takes on a disk that is well.
-const usualFsync = 200 * time.Microsecond
+// fsync is about how long one takes.
+const fsync = 200 * time.Microsecond
 
 func newNode(n *network, name string, all []coordinator.Member, seed uint64, log *journal, fail func(string, ...any)) *node {
 	x := &node{
 		name: name, net: n, disk: disk.NewMem(), all: all, log: log, fail: fail,
-		rng: rand.New(rand.NewPCG(seed, uint64(name[1]))), fsync: usualFsync,
+		rng: rand.New(rand.NewPCG(seed, uint64(name[1]))),
 	}
 	x.disk.SetHook(func(op disk.Op) error {
 		// Syncs of the host's own files take no time: it holds a mutex then, and
 		// virtual time stands still while a goroutine waits for one.
 		if (op.Kind == disk.OpSync || op.Kind == disk.OpSyncDir) && strings.Contains(op.Name, "/cells/") {
-			x.mu.Lock()
-			d := x.fsync/2 + rand.N(x.fsync)
-			x.mu.Unlock()
-			time.Sleep(d)
+			time.Sleep(fsync/2 + rand.N(fsync))
 		}
 		return nil
 	})
@@ -64,17 +59,17 @@ func (x *node) peerAddress() string   { return x.name + ":2" }
 // start starts a process with the data on the disk.
 func (x *node) start() {
 	h := x.net.boot(x.name)
-	clients, err := h.listen(x.clientAddress(), clientSilence)
+	clients, err := h.listen(x.clientAddress())
 	var peers net.Listener
 	if err == nil {
-		peers, err = h.listen(x.peerAddress(), peerSilence)
+		peers, err = h.listen(x.peerAddress())
 	}
 	if err != nil {
 		x.fail("node %s: %v", x.name, err)
 		return
 	}
 	server, err := coordinator.Start(coordinator.Config{
-		Name: x.name, DataDir: "/data", InitialCluster: x.all, FoundWithout: x.gone, FS: x.disk, Version: "shell",
+		Name: x.name, DataDir: "/data", InitialCluster: x.all, FoundWithout: x.gone, FS: x.disk, Version: "test",
 		ClientListener: clients, PeerListener: peers, DialPeer: h.dial,
 		Log: x.log, LogLevel: zerolog.DebugLevel,
 		Limits: machine.Limits{Sessions: 10_000, Claims: 10_000, Waiters: 1000},
@@ -149,18 +144,7 @@ func (x *node) stop() {
 	x.net.end(h, false)
 }
 
-// slow makes the disk slow, and returns what makes it well again.
-func (x *node) slow(fsync time.Duration) (heal func()) {
-	set := func(d time.Duration) {
-		x.mu.Lock()
-		defer x.mu.Unlock()
-		x.fsync = d
-	}
-	set(fsync)
-	return func() { set(usualFsync) }
-}
-
-// journal keeps the newest lines that a node or a client logged.
+// journal keeps the newest lines that a node logged.
 type journal struct {
 	mu    sync.Mutex
 	lines []string
@@ -175,6 +159,6 @@ func (j *journal) Write(p []byte) (int, error) {
 	if len(j.lines) == journalLines {
 		j.lines = slices.Delete(j.lines, 0, journalLines/4)
 	}
-	j.lines = append(j.lines, fmt.Sprintf("%v %s", time.Since(epoch()), p))
+	j.lines = append(j.lines, string(p))
 	return len(p), nil
 }

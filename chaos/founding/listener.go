@@ -1,17 +1,15 @@
-package shell
+package founding
 
 import (
 	"net"
 	"sync"
 	"syscall"
-	"time"
 )
 
 // listener is a port of a host.
 type listener struct {
 	host    *host
 	address string
-	silence time.Duration // of its connections
 
 	cond   *sync.Cond // on network.mu
 	queue  []*conn
@@ -19,14 +17,14 @@ type listener struct {
 }
 
 // listen opens a port of the host.
-func (h *host) listen(address string, silence time.Duration) (net.Listener, error) {
+func (h *host) listen(address string) (net.Listener, error) {
 	n := h.net
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if h.dead || n.listeners[address] != nil {
 		return nil, &net.OpError{Op: "listen", Net: "tcp", Addr: addr(address), Err: syscall.EADDRINUSE}
 	}
-	l := &listener{host: h, address: address, silence: silence, cond: sync.NewCond(&n.mu)}
+	l := &listener{host: h, address: address, cond: sync.NewCond(&n.mu)}
 	n.listeners[address] = l
 	return l, nil
 }

@@ -1,4 +1,4 @@
-package shell
+package founding
 
 import (
 	"io"
@@ -15,7 +15,6 @@ type conn struct {
 	local   addr
 	peer    *conn
 	in      *half // what comes in
-	silence time.Duration
 	reading deadline
 	writing deadline
 	closed  bool  // by its user
@@ -30,7 +29,6 @@ func (n *network) pair(from *host, l *listener) (here, there *conn) {
 	for _, c := range []*conn{here, there} {
 		c.in = &half{to: c, cond: sync.NewCond(&n.mu), resend: resendFirst}
 		c.reading.cond, c.writing.cond = c.in.cond, sync.NewCond(&n.mu)
-		c.silence = l.silence
 		n.conns[c] = struct{}{}
 	}
 	return here, there
@@ -120,7 +118,6 @@ func (c *conn) Write(p []byte) (int, error) {
 			done += size
 			continue
 		}
-		n.counts["writes that stood still"]++
 		c.writing.cond.Wait()
 	}
 }

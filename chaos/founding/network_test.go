@@ -1,4 +1,4 @@
-package shell
+package founding
 
 import (
 	"context"
@@ -17,7 +17,7 @@ func linked(t *testing.T) (n *network, a, b *host, here, there net.Conn) {
 	t.Helper()
 	n = newNetwork(1)
 	a, b = n.boot("a"), n.boot("b")
-	l, err := b.listen("b:1", peerSilence)
+	l, err := b.listen("b:1")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,59 +46,6 @@ func receive(t *testing.T, c net.Conn, text string) {
 	if _, err := io.ReadFull(c, b); err != nil || string(b) != text {
 		t.Fatalf("received %q, %v: want %q", b, err, text)
 	}
-}
-
-// TestCutDelivers: what is sent while a way is cut arrives, in order, when it is
-// open again, and the other way is not hurt.
-func TestCutDelivers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n, _, _, here, there := linked(t)
-		heal := n.cut(way{"a", "b"})
-		send(t, here, "one")
-		send(t, here, "two")
-		send(t, there, "back")
-		receive(t, here, "back")
-		_ = there.SetReadDeadline(time.Now().Add(2 * time.Second))
-		if _, err := there.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Fatalf("over a way that is cut came %v", err)
-		}
-		_ = there.SetReadDeadline(time.Time{})
-		heal()
-		begin := time.Now()
-		receive(t, there, "onetwo")
-		if took := time.Since(begin); took == 0 || took > resendMost {
-			t.Errorf("it arrived %v after the way was open", took)
-		}
-		if err := here.Close(); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := there.Read(make([]byte, 1)); err != io.EOF {
-			t.Errorf("after the other side closed: %v", err)
-		}
-		_ = there.Close()
-	})
-}
-
-// TestCutEndsInSilence: a way that stays cut ends connections, on both sides.
-func TestCutEndsInSilence(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n, a, _, here, there := linked(t)
-		defer n.cut(way{"b", "a"})()
-		begin := time.Now()
-		for _, c := range []net.Conn{here, there} {
-			if _, err := c.Read(make([]byte, 1)); !errors.Is(err, syscall.ETIMEDOUT) {
-				t.Errorf("a connection in silence ended with %v", err)
-			}
-		}
-		if took := time.Since(begin); took != peerSilence {
-			t.Errorf("it took %v, want %v", took, peerSilence)
-		}
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		defer cancel()
-		if _, err := a.dial(ctx, "b:1"); !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("dialing over a way that is cut: %v", err)
-		}
-	})
 }
 
 // TestEnds: the kernel of a process that ended says so, that of a machine without

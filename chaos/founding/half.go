@@ -1,4 +1,4 @@
-package shell
+package founding
 
 import (
 	"io"
@@ -36,14 +36,7 @@ func (h *half) ways() (from, to string) { return h.to.peer.host.name, h.to.host.
 // put sends a segment. Needs mu.
 func (h *half) put(data []byte, end error) {
 	n := h.to.net()
-	from, to := h.ways()
-	due := time.Now().Add(n.latency(from, to))
-	if rate := n.condition(from, to).rate; rate > 0 {
-		if h.last.After(due) {
-			due = h.last
-		}
-		due = due.Add(time.Duration(len(data)) * time.Second / time.Duration(rate))
-	}
+	due := time.Now().Add(n.latency())
 	if h.last.After(due) {
 		due = h.last
 	}
@@ -80,14 +73,14 @@ func (h *half) schedule(d time.Duration) {
 // deliver delivers the segments that are due. Needs mu.
 func (h *half) deliver() {
 	n := h.to.net()
-	from, to := h.ways()
+	_, to := h.ways()
 	for len(h.sent) > 0 {
 		s := h.sent[0]
 		if wait := time.Until(s.due); wait > 0 {
 			h.schedule(wait)
 			return
 		}
-		if n.hosts[to] == nil || n.condition(from, to).cuts > 0 {
+		if n.hosts[to] == nil {
 			h.again()
 			return
 		}

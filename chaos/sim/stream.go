@@ -1,0 +1,282 @@
+package sim
+
+import (
+	"time"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/service"
+)
+
+var (
+	streamEnded = situation("stream ended by its node")
+	readLate    = situation("request read from a stream that its client had replaced at the same node")
+)
+
+// unreadMost is how many responses may be on their way to a client until its watches fall behind.
+const unreadMost = 8
+
+// stream is a connection of a client to a node, with both of its ends. As with TCP no message overtakes another, and the
+// loss of one breaks the connection. The node learns late of its end.
+type stream struct {
+	service.Stream
+	c    *client
+	n    *node
+	run  int                 // of the node's process
+	take func(*api.Response) // gets what answers no call
+
+	// The client's end.
+	over    bool             // it is broken, ended or given up
+	greeted bool             // hello was answered
+	early   []*call          // until then
+	calls   map[uint64]*call // without an answer
+	sent    time.Duration    // when the newest request arrives
+
+	// The node's end.
+	at      *server // nil: it has not arrived
+	queue   []*api.Response
+	unread  int
+	latest  time.Duration // when the newest response arrives
+	ended   bool
+	full    bool             // watches wait for room
+	watches map[uint64]*call // that were asked for
+	newer   bool             // its client has opened another one for its session at this node
+}
+
+// dial opens a stream to a node.
+func (c *client) dial(n *node, take func(*api.Response)) *stream {
+	st := &stream{c: c, n: n, run: n.run, take: take, calls: map[uint64]*call{}, watches: map[uint64]*call{}}
+	st.Caller, st.Out = &c.caller, st
+	st.transmit(c.newCall("hello", &api.Hello{}, func(r *api.Response) {
+		if r.Error != nil {
+			st.close()
+			return
+		}
+		st.greeted = true
+		for _, x := range st.early {
+			st.transmit(x)
+		}
+		st.early = nil
+	}))
+	return st
+}
+
+// send sends a call once the node has greeted. A process that ended before never will.
+func (st *stream) send(x *call) {
+	switch {
+	case st.greeted:
+		st.transmit(x)
+	case st.run != st.n.run:
+		st.close()
+	default:
+		st.early = append(st.early, x)
+	}
+}
+
+func (st *stream) transmit(x *call) {
+	x.Stream, x.stream = &st.Stream, st
+	if x.then != nil {
+		st.calls[x.ID] = x
+	}
+	st.toNode(func() {
+		if st.newer {
+			st.c.w.sometimes(readLate)
+		}
+		st.at.accept(x)
+	})
+}
+
+// toNode calls do at the node after all that was sent before.
+func (st *stream) toNode(do func()) {
+	w, n := st.c.w, st.n
+	st.sent = max(st.sent, w.now+w.net.delay())
+	w.after(st.sent-w.now, func() {
+		if n.run != st.run || !n.up || st.c.isCut(n.id) || len(n.server.inbox) > most {
+			st.close()
+			st.ended = true
+		}
+		if st.ended {
+			return
+		}
+		if st.at == nil {
+			st.at = n.server
+			st.at.opened++
+			st.Number = st.at.opened
+		}
+		do()
+	})
+}
+
+// close gives the stream up. What the client has sent still arrives.
+func (st *stream) close() {
+	if st.over {
+		return
+	}
+	st.over, st.early, st.calls = true, nil, map[uint64]*call{}
+	w := st.c.w
+	w.after(max(st.sent-w.now, 0)+between(w.net.rng, 0, 2*time.Second), st.leave)
+}
+
+// leave has the service forget the stream.
+func (st *stream) leave() {
+	if st.ended = true; st.at != nil && st.at.runs() {
+		st.at.Submit(service.Item{Run: func() { st.at.service.Leave(&st.Stream) }})
+	}
+}
+
+// Push implements [service.Outlet].
+func (st *stream) Push(r *api.Response) {
+	if !st.ended && st.at.runs() {
+		st.judgePush(r)
+		st.queue = append(st.queue, r)
+	}
+}
+
+// Write implements [service.Outlet].
+func (st *stream) Write(bool) {
+	w, n, list := st.c.w, st.n, st.queue
+	if len(list) == 0 || !st.at.runs() {
+		return
+	}
+	st.queue = nil
+	st.unread += len(list)
+	st.latest = max(st.latest, w.now+n.lag+n.work+w.net.delay())
+	w.after(st.latest-w.now, func() {
+		if st.c.isCut(n.id) || st.run != n.run {
+			st.close()
+			return
+		}
+		st.c.receive(func() { st.read(list) })
+	})
+}
+
+// read hands the client what has arrived, which makes room at the node.
+func (st *stream) read(list []*api.Response) {
+	for _, r := range list {
+		switch x := st.calls[r.Id]; {
+		case st.over:
+			return
+		case x != nil:
+			delete(st.calls, r.Id)
+			x.finish()
+		case r.Id == 0 && r.Error != nil:
+			st.close()
+		default:
+			st.take(r)
+		}
+	}
+	if st.unread -= len(list); st.full && st.at.runs() {
+		st.full = false
+		st.at.Submit(service.Item{Run: st.CatchUp})
+	}
+}
+
+// End implements [service.Outlet].
+func (st *stream) End(e *api.Error) {
+	if st.ended || !st.at.runs() {
+		return
+	}
+	st.c.w.sometimes(streamEnded)
+	if e.Code == api.Code_UNAUTHENTICATED {
+		st.at.judgeBarred(st.c)
+	}
+	st.queue = append(st.queue, &api.Response{Error: e})
+	st.Write(true)
+	st.leave()
+}
+
+// Room implements [service.Outlet].
+func (st *stream) Room(int) bool {
+	room := st.unread+len(st.queue) < unreadMost
+	st.full = st.full || !room
+	return room
+}
+
+// Unwritten implements [service.Outlet].
+func (st *stream) Unwritten() int { return 0 }
+
+// Holds implements [service.Outlet].
+func (st *stream) Holds(bool) {}
+
+// kinds are the kinds of requests by their names.
+var kinds = func() map[string]*service.Kind {
+	byName := map[string]*service.Kind{}
+	for _, k := range service.Kinds() {
+		byName[k.Name] = k
+	}
+	return byName
+}()
+
+// call is one request until its answer.
+type call struct {
+	service.Call
+	of      *client
+	request any
+	op      machine.Op          // that the request stands for; nil: it is no command
+	judge   func(*api.Response) // is called at the node with an answer that is no refusal; may be nil
+	then    func(*api.Response) // is called at the client; may be nil
+	stream  *stream             // nil: it is unary
+
+	// At the node.
+	at       *server
+	allowed  bool   // by what the node knew when the call arrived
+	acked    uint64 // the change of rights that its answer must respect; 0: it may be stale
+	over     bool
+	answer   *api.Response
+	revision uint64 // of the node when it answered
+}
+
+func (c *client) newCall(kind string, request any, then func(*api.Response)) *call {
+	c.calls++
+	return &call{Call: service.Call{Kind: kinds[kind], ID: c.calls}, of: c, request: request, then: then}
+}
+
+// unary sends a call to a node on a connection of its own.
+func (c *client) unary(n *node, x *call) { c.reach(n, func(n *node) { n.server.accept(x) }) }
+
+// finish hands the answer to the client.
+func (c *call) finish() {
+	if c.then != nil {
+		c.then(c.answer)
+	}
+}
+
+// Deliver implements [service.Client].
+func (c *call) Deliver(r *api.Response) {
+	if !c.Finish(0) || !c.at.runs() || c.stream != nil && c.stream.ended {
+		return
+	}
+	r.Id = c.ID
+	c.answer, c.revision = r, c.at.n.cell.Machine().Store().Revision()
+	c.judgeAnswer(r)
+	if c.stream == nil {
+		c.at.answers = append(c.at.answers, c)
+	} else {
+		c.stream.queue = append(c.stream.queue, r)
+	}
+}
+
+// Respond implements [service.Client].
+func (c *call) Respond(r *api.Response) {
+	if c.Deliver(r); c.stream != nil {
+		c.stream.Write(true)
+	}
+}
+
+// Finish implements [service.Client].
+func (c *call) Finish(api.Code) (open bool) {
+	open, c.over = !c.over, true
+	return open
+}
+
+// Over implements [service.Client].
+func (c *call) Over() bool { return c.over }
+
+// Room implements [service.Client].
+func (c *call) Room(int, func()) bool { return true }
+
+// Charge implements [service.Client].
+func (c *call) Charge(int) {}
+
+// Tenant implements [service.Client].
+func (c *call) Tenant() string { return c.of.identity() }

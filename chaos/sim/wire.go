@@ -1,0 +1,160 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/cell"
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/locks"
+	"github.com/conch-lock/conch/sessions"
+)
+
+// Clients and judges think in commands and replies. This file turns them into the messages of the contract and back.
+
+// requestOf returns the request for a command, and the name of its kind.
+func requestOf(op machine.Op) (kind string, request any) {
+	n := numbered(op)
+	session, sequence, acked := uint64(n.Session), uint64(n.Sequence), uint64(n.Acked)
+	switch o := op.(type) {
+	case *machine.OpenSession:
+		return "open_session", &api.OpenSessionRequest{Nonce: o.Nonce[:], TtlMs: o.TTL}
+	case *machine.EndSession:
+		return "close_session", &api.CloseSessionRequest{Session: uint64(o.Session)}
+	case *machine.Acquire:
+		q := &api.AcquireRequest{Session: session, Sequence: sequence, Acked: acked, Try: o.Try, WaitMs: o.Wait, LockDelayMs: o.Delay, Any: o.Any, Keep: o.Keep}
+		for _, it := range o.Items {
+			q.Items = append(q.Items, &api.ClaimItem{Name: string(it.Name), Mode: api.Mode(it.Mode), Permits: it.Permits, Capacity: it.Capacity})
+		}
+		return "acquire", q
+	case *machine.Release:
+		return "release", &api.ReleaseRequest{Session: session, Sequence: sequence, Acked: acked, Name: string(o.Name), Token: uint64(o.Token), Ended: bool(o.Ended)}
+	case *machine.Cancel:
+		return "cancel_claim", &api.CancelClaimRequest{Session: session, Sequence: sequence, Acked: acked, ClaimSequence: uint64(o.Claim)}
+	case *machine.Break:
+		return "break_lock", &api.BreakLockRequest{Name: string(o.Name), Token: uint64(o.Token), Reason: o.Reason, By: o.By}
+	case *machine.Campaign:
+		return "campaign", &api.CampaignRequest{
+			Session: session, Sequence: sequence, Acked: acked, Name: string(o.Name), Value: o.Value, Priority: int32(o.Priority),
+			Preempt: o.Preempt, TenureMs: o.Tenure, AgingMs: o.Aging, Try: o.Try, WaitMs: o.Wait, LockDelayMs: o.Delay,
+		}
+	case *machine.Proclaim:
+		return "proclaim", &api.ProclaimRequest{Session: session, Sequence: sequence, Acked: acked, Name: string(o.Name), Token: uint64(o.Token), Value: o.Value}
+	case *machine.Resign:
+		return "resign", &api.ResignRequest{
+			Session: session, Sequence: sequence, Acked: acked, Name: string(o.Name), Token: uint64(o.Token), Reason: o.Reason, By: o.By, Ended: bool(o.Ended),
+		}
+	case *machine.Transfer:
+		return "transfer", &api.TransferRequest{
+			Session: session, Sequence: sequence, Acked: acked, Name: string(o.Name), Token: uint64(o.Token), To: uint64(o.To), Reason: o.Reason, By: o.By,
+		}
+	case *machine.Txn:
+		q := &api.TxnRequest{Session: session, Sequence: sequence, Acked: acked, Success: opsOf(o.Txn.Success), Failure: opsOf(o.Txn.Failure)}
+		for _, x := range o.Txn.Compares {
+			q.Compares = append(q.Compares, &api.Compare{Target: api.Compare_Target(x.Target), Result: api.Compare_Result(x.Relation), Key: []byte(x.Key), Number: x.Number})
+		}
+		return "txn", q
+	}
+	panic(fmt.Sprintf("no request for a %T", op))
+}
+
+func opsOf(ops []store.Op) (list []*api.Op) {
+	for _, o := range ops {
+		x := &api.Op{}
+		switch {
+		case o.Put != nil:
+			x.Op = &api.Op_Put{Put: &api.PutOp{Key: []byte(o.Put.Key), Value: o.Put.Value, Session: o.Put.Session, Prev: o.Put.Prev}}
+		case o.Delete != nil:
+			x.Op = &api.Op_Delete{Delete: &api.DeleteOp{Key: []byte(o.Delete.Key), Prev: o.Delete.Prev}}
+		default:
+			x.Op = &api.Op_Range{Range: &api.RangeRequest{Key: []byte(o.Range.Key), RangeEnd: []byte(o.Range.End)}}
+		}
+		list = append(list, x)
+	}
+	return list
+}
+
+// replyOf reads the answer to a command. An error means that the client has to ask again. A refusal has no revision on the
+// wire, and gets that of the node that gave it.
+func replyOf(c *call) (p machine.Reply, err error) {
+	switch e := c.answer.Error; e.GetCode() {
+	case api.Code_OK:
+	case api.Code_UNKNOWN_OUTCOME:
+		return p, cell.ErrUnknown
+	case api.Code_NO_LEADER, api.Code_OVERLOADED, api.Code_UNAVAILABLE, api.Code_UNAUTHENTICATED:
+		return p, errors.New(e.Message)
+	default:
+		return machine.Reply{Code: machine.Code(e.Code), Message: e.Message, Revision: c.revision}, nil
+	}
+	var result interface{ GetRevision() uint64 }
+	switch x := c.answer.Result.(type) {
+	case *api.Response_OpenSession:
+		result, p.Session = x.OpenSession, sessions.ID(x.OpenSession.Session)
+	case *api.Response_Acquire:
+		result, p.Claim = x.Acquire, claimOf(x.Acquire)
+	case *api.Response_Campaign:
+		result, p.Claim = x.Campaign, candidacyOf(x.Campaign)
+	case *api.Response_Txn:
+		result, p.Txn = x.Txn, &store.TxnResult{Succeeded: x.Txn.Succeeded}
+	case *api.Response_CloseSession:
+		result = x.CloseSession
+	case *api.Response_Release:
+		result = x.Release
+	case *api.Response_CancelClaim:
+		result = x.CancelClaim
+	case *api.Response_BreakLock:
+		result = x.BreakLock
+	case *api.Response_Proclaim:
+		result = x.Proclaim
+	case *api.Response_Resign:
+		result = x.Resign
+	case *api.Response_Transfer:
+		result = x.Transfer
+	}
+	p.Revision = result.GetRevision()
+	return p, nil
+}
+
+func claimID(session, sequence uint64) locks.ClaimID {
+	return locks.ClaimID{Session: sessions.ID(session), Sequence: sessions.Sequence(sequence)}
+}
+
+func claimOf(r *api.AcquireResponse) *machine.Claimed {
+	d := &machine.Claimed{
+		ID: claimID(r.Session, r.Sequence), Granted: r.State == api.ClaimState_CLAIM_GRANTED, Kept: r.Tokens > 1,
+		Token: locks.Token(r.Token), Revision: r.Revision,
+	}
+	for _, n := range r.Names {
+		d.Names = append(d.Names, locks.Name(n))
+	}
+	return d
+}
+
+func candidacyOf(r *api.CampaignResponse) *machine.Claimed {
+	p := r.Predecessor
+	return &machine.Claimed{
+		ID: claimID(r.Session, r.Sequence), Granted: r.State == api.ClaimState_CLAIM_GRANTED, Election: true, Names: []locks.Name{locks.Name(r.Name)},
+		Term: r.Term, Token: locks.Token(r.Token), Revision: r.Revision,
+		Predecessor: locks.Tenure{Token: locks.Token(p.GetToken()), Value: string(p.GetValue()), Ended: locks.Why(p.GetEnded())},
+	}
+}
+
+// recordsOf reads the keys in the answer to a range.
+func recordsOf(r *api.RangeResponse) (list []store.Record) {
+	for _, kv := range r.Kvs {
+		list = append(list, store.Record{
+			Key: string(kv.Key), Value: string(kv.Value), Create: kv.CreateRevision, Mod: kv.ModRevision, Version: kv.Version, Session: kv.Session,
+		})
+	}
+	return list
+}
+
+// recordOf reads the answer to a range of one key; the zero record if it does not exist.
+func recordOf(r *api.RangeResponse) (rec store.Record) {
+	if list := recordsOf(r); len(list) > 0 {
+		rec = list[0]
+	}
+	return rec
+}
