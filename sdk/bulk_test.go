@@ -35,8 +35,8 @@ func TestManySessions(t *testing.T) {
 			t.Errorf("they were closed in %v, want three rounds of %v", took, answer)
 		}
 		f.with(func() {
-			if len(known) != n || len(f.sessions) != 0 {
-				t.Errorf("%d sessions were opened, and %d are left", len(known), len(f.sessions))
+			if len(known) != n || f.sessions() != 0 {
+				t.Errorf("%d sessions were opened, and %d are left", len(known), f.sessions())
 			}
 		})
 		if _, err := c.NewSessions(t.Context(), -1); err == nil {
@@ -58,8 +58,8 @@ func TestAllSessionsOrNone(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		f.with(func() {
-			if f.opened != 49+50 || len(f.sessions) != 0 {
-				t.Errorf("%d sessions were opened, and %d are left", f.opened, len(f.sessions))
+			if len(f.nonces) != 49+50 || f.sessions() != 0 {
+				t.Errorf("%d sessions were opened, and %d are left", len(f.nonces), f.sessions())
 			}
 		})
 	})

@@ -42,8 +42,8 @@ func TestElectionDelay(t *testing.T) {
 					t.Errorf("the delay is %v, want %v", l.Delay(), x.want)
 				}
 				f.with(func() {
-					if len(f.claims) != 1 || f.applied["campaign"] != 1 {
-						t.Errorf("%d candidates stand, of %d that did", len(f.claims), f.applied["campaign"])
+					if f.claims(s.ID()) != 1 || f.applied["campaign"] != 1 {
+						t.Errorf("%d candidates stand, of %d that did", f.claims(s.ID()), f.applied["campaign"])
 					}
 				})
 				if err := l.Resign(t.Context()); err != nil {

@@ -1,6 +1,7 @@
 package sdk
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -31,17 +32,6 @@ func away(f *fakeCell, d time.Duration, do func()) {
 	f.plug()
 }
 
-// operatorBreaks breaks the grant of a lock. Needs mu of the cell.
-func operatorBreaks(f *fakeCell, name, reason string) {
-	for _, c := range f.claims {
-		if c.granted && c.items[0].GetName() == name {
-			f.do(nil, &api.Request{Op: &api.Request_BreakLock{BreakLock: &api.BreakLockRequest{Name: name, Token: c.token, Reason: reason}}})
-			return
-		}
-	}
-	f.t.Errorf("nobody holds %q", name)
-}
-
 // What became of a claim that was queued is asked for after a reconnect: the
 // attachment lists those that the cell still has, and what ended without ever
 // having been granted to the client's knowledge is in no list of its own.
@@ -68,8 +58,8 @@ func TestQueuedClaimEndsUnheard(t *testing.T) {
 			take(t, a, "job")
 			got := waiting(within(t, time.Minute), b, "job")
 			away(f, 2*time.Second, func() {
-				operatorBreaks(f, "job", "the first hung")
-				operatorBreaks(f, "job", "the second, too")
+				f.breakLock("job", "the first hung")
+				f.breakLock("job", "the second, too")
 			})
 			err := <-got
 			if want(t, "Lock", err, ErrBroken); err == nil || !strings.Contains(err.Error(), "the second, too") {
@@ -91,14 +81,9 @@ func TestGrantEndsUnheardAndUnlisted(t *testing.T) {
 			t.Fatal(err)
 		}
 		away(f, 0, func() {
-			for _, x := range f.claims {
-				if x.granted && x.token == uint64(gone.Token()) {
-					f.drop(x)
-					break
-				}
-			}
-			operatorBreaks(f, "broken", "it hung")
-			f.oust(f.elections["leads"].leader, api.EndReason_END_TRANSFERRED, api.Code_CLAIM_TRANSFERRED, "to another")
+			f.breakLock("gone", "it hung")
+			f.breakLock("broken", "it hung")
+			f.handOver("leads", "to another")
 			for _, n := range f.nodes {
 				n.hook = func(r *api.Request) fault {
 					switch {
@@ -175,27 +160,15 @@ func TestGrantThatWasGoneBefore(t *testing.T) {
 				listed := 0
 				away(f, 0, func() {
 					// 1. It is granted and taken away while the client is not connected.
-					for range 2 {
-						for _, x := range f.claims {
-							if !x.granted {
-								continue
-							}
-							if x.session == uint64(b.ID()) {
-								late = &api.ClaimEvent{Session: x.session, Sequence: x.seq, Revision: x.revision}
-								if x.stands != nil {
-									late.Leads = f.candidacy(x)
-								} else {
-									late.Granted = f.state(x)
-								}
-							}
-							if x.stands != nil {
-								f.oust(x, api.EndReason_END_BROKEN, api.Code_CLAIM_BROKEN, reason)
-							} else {
-								operatorBreaks(f, "job", reason)
-							}
-							break
-						}
+					takeAway := f.breakLock
+					if what == "lead" {
+						takeAway = f.oust
 					}
+					elsewhere := f.real.Open(func(r *api.Response) { late = cmp.Or(late, r.GetClaim()) })
+					elsewhere.Take(&api.Request{Id: 1, Op: &api.Request_AttachSession{AttachSession: &api.AttachSessionRequest{Session: uint64(b.ID())}}})
+					takeAway("job", reason)
+					takeAway("job", reason)
+					elsewhere.Close()
 					// 2. The first node that answers lists what there is, and is cut off
 					// before it says more. Those after it lag.
 					for _, n := range f.nodes {

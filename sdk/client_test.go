@@ -191,8 +191,8 @@ func TestLostRepliesTakeEffectOnce(t *testing.T) {
 					t.Fatalf("Unlock: %v", err)
 				}
 				f.with(func() {
-					if f.opened != 1 || f.applied["acquire"] != 1 || f.token != 1 {
-						t.Errorf("%d sessions, %d acquires, token %d; want one each", f.opened, f.applied["acquire"], f.token)
+					if len(f.nonces) != 1 || f.applied["acquire"] != 1 || f.token() != 1 {
+						t.Errorf("%d sessions, %d acquires, token %d; want one each", len(f.nonces), f.applied["acquire"], f.token())
 					}
 					if f.nodes["n2:1"].accepted == 0 {
 						t.Error("it never reconnected: the fault did not happen")
@@ -272,7 +272,7 @@ func TestWaitingClaimSurvivesReconnect(t *testing.T) {
 			t.Errorf("state %v, lock %v while disconnected; want jeopardy, and still held", s.State(), a.Err())
 		}
 		f.with(func() {
-			f.drop(f.claims[0]) // an operator breaks the first grant
+			f.breakLock("job", "it hung")
 			for _, n := range f.nodes {
 				n.down = false
 			}
@@ -348,8 +348,8 @@ func TestUnknownOutcomeIsTold(t *testing.T) {
 		want(t, "BreakLock", err, ErrUnknownOutcome)
 		<-l.Done()
 		want(t, "the lock", l.Err(), ErrBroken)
-		if f.applied["break"] != 1 {
-			t.Errorf("%d breaks", f.applied["break"])
+		if f.applied["break_lock"] != 1 {
+			t.Errorf("%d breaks", f.applied["break_lock"])
 		}
 		// A refusal that says that nothing happened is repeated.
 		f.hook("n2:1", nth(1, fault{refuse: &api.Error{Code: api.Code_NO_LEADER, Definite: true}}, func(r *api.Request) bool { return r.GetTxn() != nil }))
@@ -415,7 +415,7 @@ func TestARefusalOfARepetitionIsNotDefinite(t *testing.T) {
 			t.Errorf("%v: the refusal of the repetition is called definite", err)
 		}
 		f.with(func() {
-			if f.kvs["a"] == nil {
+			if f.real.Ask(&api.RangeRequest{Key: []byte("a")}).GetRange().GetCount() == 0 {
 				t.Error("the first attempt had no effect: the test shows nothing")
 			}
 		})

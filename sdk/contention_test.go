@@ -1,10 +1,20 @@
 package sdk
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/conch-lock/conch/api"
+)
 
 // With a server that does not report queues, the channel closes once, and the error says why.
 func TestContentionThatIsNotTold(t *testing.T) {
 	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		everywhere(f, func(r *api.Request) fault {
+			if r.GetWatchContention() == nil {
+				return fault{}
+			}
+			return fault{refuse: &api.Error{Code: api.Code_INVALID_ARGUMENT, Message: "it is of an unknown kind", Definite: true}}
+		})
 		l := take(t, open(t, c), "job")
 		<-l.Contended()
 		q, err := l.Contention()

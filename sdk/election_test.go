@@ -187,7 +187,7 @@ func TestLeaderIsOusted(t *testing.T) {
 		}
 		// Without a connection it goes on believing, until there is one.
 		f.unplug()
-		f.with(func() { f.dropFor(f.elections["e"].leader, api.EndReason_END_BROKEN) })
+		f.with(func() { f.oust("e", "it hung") })
 		if two.Err() != nil {
 			t.Errorf("it cannot know: %v", two.Err())
 		}
@@ -205,9 +205,8 @@ func TestEndedUnheardIsToldTruthfully(t *testing.T) {
 		handed, broken := lead(t, a, "handed", ""), lead(t, a, "broken", "")
 		f.unplug()
 		f.with(func() {
-			f.sessions[uint64(a.ID())].stream = nil
-			f.oust(f.elections["handed"].leader, api.EndReason_END_TRANSFERRED, api.Code_CLAIM_TRANSFERRED, "host a is drained")
-			f.oust(f.elections["broken"].leader, api.EndReason_END_BROKEN, api.Code_CLAIM_BROKEN, "it hung")
+			f.handOver("handed", "host a is drained")
+			f.oust("broken", "it hung")
 			for _, n := range f.nodes {
 				n.down = false
 			}
@@ -235,7 +234,7 @@ func TestCandidatesReattach(t *testing.T) {
 			for _, n := range f.nodes {
 				n.mute = true // what is pushed is lost
 			}
-			f.drop(f.elections["e"].leader)
+			f.oust("e", "it hung")
 		})
 		synctest.Wait()
 		f.with(func() {

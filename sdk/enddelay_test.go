@@ -43,6 +43,7 @@ func TestEndDelay(t *testing.T) {
 			if err := c.BreakLock(t.Context(), name, token, "late"); err != nil {
 				t.Fatal(err)
 			}
+			synctest.Wait() // the holder hears of it after the operator
 		}
 		s := open(t, c)
 
@@ -73,6 +74,7 @@ func TestEndDelay(t *testing.T) {
 		if err := c.ResignElection(t.Context(), "site", e.Token(), "late"); err != nil {
 			t.Fatal(err)
 		}
+		<-e.Done()
 		want(t, "a lost leadership", e.EndDelay(t.Context()), nil)
 		told("election site")
 		other := lead(t, open(t, c), "site", "")

@@ -1,87 +1,61 @@
 package sdk
 
 import (
-	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
 	"io"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"storj.io/drpc/drpcerr"
 	"storj.io/drpc/drpcmux"
 	"storj.io/drpc/drpcserver"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/memcell"
+	"github.com/conch-lock/conch/locks"
+	table "github.com/conch-lock/conch/sessions"
 )
 
-// fakeCell is a correct cell in memory, of any number of nodes, with faults.
-// All nodes share its state; each has its own way of failing.
+// fakeCell is any number of nodes in front of one real cell in memory. Each node has its own way of failing.
 type fakeCell struct {
+	t  testing.TB
+	wg sync.WaitGroup
+
+	mu    sync.Mutex
+	real  *memcell.Cell
+	nodes map[string]*fakeNode
+
 	credential string // that clients have to show; empty: any
 	lasts      uint64 // milliseconds for which it is valid; 0: for ever
 	soon       bool   // it expires soon
-	renewals   int    // credentials that were shown again
-	t          testing.TB
-	wg         sync.WaitGroup
+	life       uint64 // sent in greetings
+	released   bool   // it compares no nonces, knows neither Keep nor Or, and ignores for how long claims are held
 
-	mu        sync.Mutex
-	nodes     map[string]*fakeNode
-	revision  uint64
-	lastID    uint64 // of sessions
-	token     uint64
-	nonces    map[string]uint64
-	sessions  map[uint64]*fakeSession
-	claims    []*fakeClaim // in the order of the queue, granted ones too
-	kvs       map[string]*api.KeyValue
-	ranges    []*api.RangeRequest // that were answered
-	log       []fakeEvent
-	elections map[string]*fakeElection
-	compact   uint64
-	opened    int // sessions ever
-	applied   map[string]int
+	skip           func(*api.WatchEvent) bool // events that watches do not get
+	partsOf        int                        // a revision is delivered so many events at a time; 0: as a whole
+	breakAfterPart bool                       // once: the connection breaks after a first part
 
-	life     uint64 // sent in greetings
-	released bool   // it compares no nonces, and ignores for how long claims are held
-
-	partsOf        int  // a revision is delivered so many events at a time; 0: as a whole
-	breakAfterPart bool // once: the connection breaks after a first part
+	// What has reached the cell.
+	renewals int             // credentials that were shown again
+	nonces   map[string]bool // of sessions
+	used     map[uint64]*sessionUse
+	ranges   []*api.RangeRequest
+	applied  map[string]int // requests by their kind, without repetitions
 }
 
-type fakeSession struct {
-	id      uint64
-	nonce   []byte
-	ttl     time.Duration
-	timer   *time.Timer
-	stream  *fakeStream
-	acked   uint64
-	replies map[uint64]*api.Response
-	number  uint64 // highest keep-alive heard
-	ended   []*api.ClaimEvent
-}
-
-// fakeEvent is a change in one of the spaces.
-type fakeEvent struct {
-	space api.Space
-	*api.WatchEvent
-}
-
-type fakeClaim struct {
-	session, seq uint64
-	items        []*api.ClaimItem
-	stands       *api.CampaignRequest // a candidacy
-	leads        *api.CampaignResponse
-	bounds       heldFor // for how long it is held; the fake confirms them, and ends nothing
-	asked        *api.AcquireRequest
-	tokens       uint64 // of its block
-	granted      bool
-	token        uint64
-	revision     uint64
-	timer        *time.Timer
+// sessionUse is what clients have sent for a session.
+type sessionUse struct {
+	number   uint64 // of the newest keep-alive
+	acked    uint64
+	requests map[uint64]*api.Request // by sequence
 }
 
 type fakeNode struct {
@@ -112,19 +86,20 @@ type fault struct {
 }
 
 type fakeStream struct {
-	node    *fakeNode
-	conn    *faultConn // the client's end
-	out     chan *api.Response
-	closed  chan struct{}
-	once    sync.Once
-	watches map[uint64]*api.WatchRequest
+	node   *fakeNode
+	conn   *faultConn // the client's end
+	out    chan *api.Response
+	closed chan struct{}
+	once   sync.Once
+
+	real    *memcell.Stream
+	request *api.Request // that the cell is given just now
+	fault   fault        // for its answer
 }
 
 func newFakeCell(t testing.TB, endpoints ...string) *fakeCell {
-	f := &fakeCell{
-		t: t, nodes: map[string]*fakeNode{}, revision: 1, nonces: map[string]uint64{},
-		sessions: map[uint64]*fakeSession{}, kvs: map[string]*api.KeyValue{}, applied: map[string]int{}, elections: map[string]*fakeElection{},
-	}
+	f := &fakeCell{t: t, nodes: map[string]*fakeNode{}, applied: map[string]int{}}
+	f.with(f.replace)
 	for _, e := range endpoints {
 		f.nodes[e] = &fakeNode{cell: f, endpoint: e, streams: map[*fakeStream]bool{}}
 	}
@@ -220,9 +195,10 @@ func (s *fakeServer) Stream(stream api.DRPCConch_StreamStream) error {
 	if s.node.full {
 		return drpcerr.WithCode(errors.New("this node is stopping"), uint64(api.Code_UNAVAILABLE))
 	}
-	st := &fakeStream{node: s.node, conn: s.conn, out: make(chan *api.Response, 1<<16), closed: make(chan struct{}), watches: map[uint64]*api.WatchRequest{}}
+	st := &fakeStream{node: s.node, conn: s.conn, out: make(chan *api.Response, 1<<16), closed: make(chan struct{})}
 	f.mu.Lock()
 	s.node.streams[st] = true
+	st.real = f.real.Open(st.respond)
 	f.mu.Unlock()
 	done := make(chan struct{})
 	go func() {
@@ -254,6 +230,7 @@ func (s *fakeServer) Stream(stream api.DRPCConch_StreamStream) error {
 	<-done
 	f.mu.Lock()
 	delete(s.node.streams, st)
+	st.real.Close()
 	f.mu.Unlock()
 	return nil
 }
@@ -282,32 +259,27 @@ func (st *fakeStream) put(r *api.Response) {
 	}
 }
 
-// handle runs one request. Needs mu.
+// handle does to a request what its node's hook says, and passes it on to the cell. Needs mu.
 func (st *fakeStream) handle(r *api.Request) {
 	var ft fault
 	if st.node.hook != nil && r.GetHello() == nil {
 		ft = st.node.hook(r)
 	}
-	defer func() {
-		if ft.kill {
-			st.break_()
-		}
-	}()
-	if ft.refuse != nil {
+	switch {
+	case ft.refuse != nil:
 		st.send(&api.Response{Id: r.GetId(), Error: ft.refuse})
-		return
-	}
-	if ft.lose {
-		return
-	}
-	resp := st.node.cell.do(st, r)
-	if resp != nil && !ft.loseReply {
-		resp.Id = r.GetId()
-		if ft.delay > 0 {
-			time.AfterFunc(ft.delay, func() { st.put(resp) })
-			return
+	case !ft.lose:
+		st.request, st.fault = r, ft
+		if answer := st.ownAnswer(r); answer != nil {
+			answer.Id = r.GetId()
+			st.respond(answer)
+		} else if st.node.note(r) {
+			st.real.Take(st.node.cell.alter(proto.CloneOf(r)))
 		}
-		st.send(resp)
+		st.request, st.fault = nil, fault{}
+	}
+	if ft.kill {
+		st.break_()
 	}
 }
 
@@ -315,491 +287,145 @@ func refusal(code api.Code, format string) *api.Response {
 	return &api.Response{Error: &api.Error{Code: code, Message: format, Definite: true}}
 }
 
-// do applies one request. Needs mu.
-func (f *fakeCell) do(st *fakeStream, r *api.Request) *api.Response {
-	switch op := r.GetOp().(type) {
-	case *api.Request_Hello:
-		if op.Hello.GetCell() != "default" {
-			return refusal(api.Code_CELL_NOT_FOUND, "no cell "+op.Hello.GetCell())
-		}
-		if f.credential != "" && op.Hello.GetCredential() != f.credential {
-			return refusal(api.Code_UNAUTHENTICATED, "the access token is wrong")
-		}
-		return &api.Response{Result: &api.Response_Hello{Hello: &api.HelloResponse{Cell: "default", Node: st.node.endpoint, Leader: st.node.hint, Life: f.life, CredentialExpiresInMs: f.lasts, CredentialExpiresSoon: f.soon}}}
-	case *api.Request_Authenticate:
-		f.renewals++
-		if op.Authenticate.GetCredential() != f.credential {
+// ownAnswer is the answer that a node gives without the service, about its cell and credentials; nil: there is none.
+func (st *fakeStream) ownAnswer(r *api.Request) *api.Response {
+	f := st.node.cell
+	switch hello, again := r.GetHello(), r.GetAuthenticate(); {
+	case hello != nil && hello.GetCell() != "default":
+		return refusal(api.Code_CELL_NOT_FOUND, "no cell "+hello.GetCell())
+	case hello != nil && f.credential != "" && hello.GetCredential() != f.credential:
+		return refusal(api.Code_UNAUTHENTICATED, "the access token is wrong")
+	case again != nil:
+		if f.renewals++; again.GetCredential() != f.credential {
 			return refusal(api.Code_UNAUTHENTICATED, "the credential is wrong")
 		}
 		return &api.Response{Result: &api.Response_Authenticate{Authenticate: &api.AuthenticateResponse{ExpiresInMs: f.lasts}}}
-	case *api.Request_OpenSession:
-		o := op.OpenSession
-		id, known := f.nonces[string(o.GetNonce())]
-		if !known {
-			f.lastID++
-			f.opened++
-			id = f.lastID
-			f.nonces[string(o.GetNonce())] = id
-			s := &fakeSession{id: id, nonce: o.GetNonce(), ttl: millis(o.GetTtlMs()), replies: map[uint64]*api.Response{}}
-			s.timer = time.AfterFunc(s.ttl, func() {
-				f.mu.Lock()
-				defer f.mu.Unlock()
-				f.end(id, api.EndReason_END_EXPIRED, "")
-			})
-			f.sessions[id] = s
+	}
+	return nil
+}
+
+// note counts a request and checks its numbers. It reports whether the node passes it on.
+func (n *fakeNode) note(r *api.Request) bool {
+	f, m := n.cell, r.ProtoReflect()
+	op := m.WhichOneof(m.Descriptor().Oneofs().ByName("op"))
+	kind := string(op.Name())
+	switch q := m.Get(op).Message().Interface().(type) {
+	case *api.OpenSessionRequest:
+		f.nonces[string(q.GetNonce())] = true
+	case *api.RangeRequest:
+		f.ranges = append(f.ranges, q)
+	case *api.KeepAliveRequest:
+		if n.beats = append(n.beats, len(q.GetSessions())); n.deaf {
+			return false
 		}
-		if s := f.sessions[id]; s != nil {
-			s.stream = st
-		}
-		return &api.Response{Result: &api.Response_OpenSession{OpenSession: &api.OpenSessionResponse{Session: id, TtlMs: o.GetTtlMs(), Revision: f.revision}}}
-	case *api.Request_KeepAlive:
-		st.node.beats = append(st.node.beats, len(op.KeepAlive.GetSessions()))
-		if st.node.deaf {
-			return nil
-		}
-		alive := &api.Alive{}
-		for _, k := range op.KeepAlive.GetSessions() {
-			s := f.sessions[k.GetSession()]
-			if s == nil {
-				st.send(&api.Response{Result: &api.Response_SessionEnded{SessionEnded: &api.SessionEnded{Session: k.GetSession(), Reason: api.EndReason_END_EXPIRED}}})
-				continue
-			}
+		for _, k := range q.GetSessions() {
+			s := f.use(k.GetSession())
 			if k.GetNumber() <= s.number {
-				f.t.Errorf("session %d: keep-alive %d after %d", s.id, k.GetNumber(), s.number)
+				f.t.Errorf("session %d: keep-alive %d after %d", k.GetSession(), k.GetNumber(), s.number)
 			}
-			s.number, s.stream = k.GetNumber(), st
-			s.timer.Reset(s.ttl)
-			alive.Sessions = append(alive.Sessions, k)
+			s.number = k.GetNumber()
 		}
-		return &api.Response{Result: &api.Response_Alive{Alive: alive}}
-	case *api.Request_AttachSession:
-		s := f.sessions[op.AttachSession.GetSession()]
-		if s == nil || len(op.AttachSession.GetNonce()) > 0 && !f.released && !bytes.Equal(s.nonce, op.AttachSession.GetNonce()) {
-			return refusal(api.Code_SESSION_NOT_FOUND, "no such session")
+	case interface {
+		GetSession() uint64
+		GetSequence() uint64
+		GetAcked() uint64
+	}:
+		if q.GetSequence() == 0 {
+			break
 		}
-		s.stream = st
-		out := &api.AttachSessionResponse{Session: s.id, Revision: f.revision, Ended: s.ended}
-		for _, c := range f.claims {
-			switch {
-			case c.session != s.id:
-			case c.stands != nil:
-				out.Candidacies = append(out.Candidacies, f.candidacy(c))
-			default:
-				out.Claims = append(out.Claims, f.state(c))
-			}
+		if q.GetAcked() >= q.GetSequence() {
+			f.t.Errorf("session %d: request %d acknowledges %d", q.GetSession(), q.GetSequence(), q.GetAcked())
 		}
-		return &api.Response{Result: &api.Response_AttachSession{AttachSession: out}}
-	case *api.Request_CloseSession:
-		if f.sessions[op.CloseSession.GetSession()] == nil {
-			return refusal(api.Code_SESSION_NOT_FOUND, "no such session")
+		s := f.use(q.GetSession())
+		s.acked = max(s.acked, q.GetAcked())
+		if s.requests[q.GetSequence()] != nil {
+			return true // a repetition
 		}
-		f.end(op.CloseSession.GetSession(), api.EndReason_END_CLOSED, "")
-		return &api.Response{Result: &api.Response_CloseSession{CloseSession: &api.CloseSessionResponse{Revision: f.revision}}}
-	case *api.Request_EndSession:
-		if f.sessions[op.EndSession.GetSession()] == nil {
-			return refusal(api.Code_SESSION_NOT_FOUND, "no such session")
-		}
-		f.end(op.EndSession.GetSession(), api.EndReason_END_ENDED, op.EndSession.GetReason())
-		return &api.Response{Result: &api.Response_EndSession{EndSession: &api.EndSessionResponse{Revision: f.revision}}}
-	case *api.Request_Acquire:
-		a := op.Acquire
-		if s := f.sessions[a.GetSession()]; s != nil {
-			s.stream = st
-		}
-		if c := f.find(a.GetSession(), a.GetSequence()); c != nil {
-			return &api.Response{Result: &api.Response_Acquire{Acquire: f.state(c)}}
-		}
-		return f.once(a.GetSession(), a.GetSequence(), a.GetAcked(), func() *api.Response { return f.acquire(a) })
-	case *api.Request_Release:
-		q := op.Release
-		f.applied["release"]++
-		return f.once(q.GetSession(), q.GetSequence(), q.GetAcked(), func() *api.Response {
-			for _, c := range f.claims {
-				if c.session == q.GetSession() && c.granted && q.GetToken()-c.token < max(1, c.tokens) {
-					f.drop(c)
-					return &api.Response{Result: &api.Response_Release{Release: &api.ReleaseResponse{Revision: f.revision}}}
-				}
-			}
-			return refusal(api.Code_NOT_HOLDER, "not the holder")
-		})
-	case *api.Request_CancelClaim:
-		q := op.CancelClaim
-		return f.once(q.GetSession(), q.GetSequence(), q.GetAcked(), func() *api.Response {
-			c := f.find(q.GetSession(), q.GetClaimSequence())
-			if c != nil {
-				f.drop(c)
-			}
-			f.sessions[q.GetSession()].replies[q.GetClaimSequence()] = refusal(api.Code_CLAIM_CANCELLED, "cancelled")
-			return &api.Response{Result: &api.Response_CancelClaim{CancelClaim: &api.CancelClaimResponse{WasGranted: c != nil && c.granted, Revision: f.revision}}}
-		})
-	case *api.Request_BreakLock:
-		for _, c := range f.claims {
-			if c.granted && c.token == op.BreakLock.GetToken() {
-				f.applied["break"]++
-				f.drop(c)
-				f.tell(c.session, &api.ClaimEvent{Session: c.session, Sequence: c.seq, Error: &api.Error{Code: api.Code_CLAIM_BROKEN, Message: "broken: " + op.BreakLock.GetReason(), Definite: true}})
-				return &api.Response{Result: &api.Response_BreakLock{BreakLock: &api.BreakLockResponse{Revision: f.revision}}}
-			}
-		}
-		return refusal(api.Code_TOKEN_MISMATCH, "not the current token")
-	case *api.Request_ShowLock:
-		info := &api.LockInfo{Name: op.ShowLock.GetName()}
-		for _, c := range f.claims {
-			for _, i := range c.items {
-				if i.GetName() != info.Name {
-					continue
-				}
-				if c.granted {
-					info.Token = c.token
-					info.Holders = append(info.Holders, &api.LockHolder{Session: c.session, Token: c.token})
-				} else {
-					info.Waiters = append(info.Waiters, &api.LockWaiter{Session: c.session, Position: uint32(len(info.Waiters) + 1)})
-				}
-			}
-		}
-		if len(info.Holders)+len(info.Waiters) == 0 {
-			return refusal(api.Code_LOCK_NOT_FOUND, "nobody holds or awaits it")
-		}
-		return &api.Response{Result: &api.Response_ShowLock{ShowLock: &api.ShowLockResponse{Lock: info, Revision: f.revision}}}
-	case *api.Request_Campaign, *api.Request_Proclaim, *api.Request_Resign, *api.Request_Transfer,
-		*api.Request_ListElections, *api.Request_ShowElection, *api.Request_ElectionHistory:
-		return f.election(st, r)
-	case *api.Request_Range:
-		if op.Range.GetSpace() == api.Space_ELECTIONS {
-			return f.rangeElections(op.Range)
-		}
-		out := &api.RangeResponse{Revision: f.revision}
-		f.ranges = append(f.ranges, op.Range)
-		for _, k := range f.keys(op.Range.GetKey(), op.Range.GetRangeEnd()) {
-			if !op.Range.GetNoCount() {
-				out.Count++
-			}
-			if n := op.Range.GetLimit(); n > 0 && uint64(len(out.Kvs)) == n {
-				out.More = true
-				continue
-			}
-			out.Kvs = append(out.Kvs, f.kvs[k])
-		}
-		return &api.Response{Result: &api.Response_Range{Range: out}}
-	case *api.Request_Txn:
-		q := op.Txn
-		if q.GetSession() == 0 {
-			return f.txn(q)
-		}
-		return f.once(q.GetSession(), q.GetSequence(), q.GetAcked(), func() *api.Response { return f.txn(q) })
-	case *api.Request_Watch:
-		return f.watch(st, r.GetId(), op.Watch)
-	case *api.Request_CancelWatch:
-		delete(st.watches, op.CancelWatch.GetWatch())
-		return nil
-	case *api.Request_Status:
-		return &api.Response{Result: &api.Response_Status{Status: &api.StatusResponse{Cell: "default", Node: st.node.endpoint, Sessions: uint64(len(f.sessions))}}}
+		s.requests[q.GetSequence()] = r
 	}
-	return refusal(api.Code_INVALID_ARGUMENT, "the fake server does not know that request")
+	f.applied[kind]++
+	return true
 }
 
-func (f *fakeCell) once(session, seq, acked uint64, do func() *api.Response) *api.Response {
-	s := f.sessions[session]
-	if s == nil {
-		return refusal(api.Code_SESSION_NOT_FOUND, "no such session")
+// use is what clients have sent for a session.
+func (f *fakeCell) use(session uint64) *sessionUse {
+	if f.used[session] == nil {
+		f.used[session] = &sessionUse{requests: map[uint64]*api.Request{}}
 	}
-	if acked >= seq {
-		f.t.Errorf("session %d: request %d acknowledges %d", session, seq, acked)
-	}
-	s.acked = max(s.acked, acked)
-	for q := range s.replies {
-		if q <= s.acked {
-			delete(s.replies, q)
-		}
-	}
-	if r := s.replies[seq]; r != nil {
-		return &api.Response{Error: r.Error, Result: r.Result}
-	}
-	for _, e := range s.ended { // late outcomes are remembered
-		if e.GetSequence() == seq {
-			return &api.Response{Error: e.GetError()}
-		}
-	}
-	if seq <= s.acked {
-		return refusal(api.Code_SEQUENCE_TOO_OLD, "acknowledged and forgotten")
-	}
-	r := do()
-	if s.replies[seq] == nil {
-		s.replies[seq] = r
-	}
-	return &api.Response{Error: r.Error, Result: r.Result}
+	return f.used[session]
 }
 
-func (f *fakeCell) find(session, seq uint64) *fakeClaim {
-	for _, c := range f.claims {
-		if c.session == session && c.seq == seq {
-			return c
+// unacked is how many replies the cell has to remember for a session.
+func (s *sessionUse) unacked() (n int) {
+	for sequence := range s.requests {
+		if sequence > s.acked {
+			n++
 		}
 	}
-	return nil
+	return n
 }
 
-func (f *fakeCell) acquire(a *api.AcquireRequest) *api.Response {
-	f.applied["acquire"]++
-	c := &fakeClaim{session: a.GetSession(), seq: a.GetSequence(), items: a.GetItems(), bounds: a, asked: a}
-	if e := f.claim(c, a.GetTry(), a.GetWaitMs()); e != nil {
-		return &api.Response{Error: e}
-	}
-	for _, o := range f.claims {
-		if o.tokens > 0 && !c.granted && conflict(o, c) {
-			f.recall(o)
-		}
-	}
-	return &api.Response{Result: &api.Response_Acquire{Acquire: f.state(c)}}
-}
-
-// fakeBlock is how many tokens each claim with keep gets while no other one waits.
-const fakeBlock = 8
-
-// recall tells a session to give a kept lock back.
-func (f *fakeCell) recall(c *fakeClaim) {
-	f.sessions[c.session].stream.send(&api.Response{Result: &api.Response_Contention{Contention: &api.Contention{Session: c.session, Sequence: c.seq, GiveBack: true}}})
-}
-
-// claim queues a claim or candidacy and grants it if that is possible.
-func (f *fakeCell) claim(c *fakeClaim, try bool, waitMs uint64) *api.Error {
-	f.claims = append(f.claims, c)
-	f.grant(false)
-	if !c.granted && try {
-		e := &api.Error{Code: api.Code_HELD, Definite: true}
-		for _, o := range f.claims {
-			if o.granted && conflict(o, c) {
-				e.Holder, e.Token, e.SinceUnixMs, e.Position = o.session, o.token, time.Now().UnixMilli(), 1
-			}
-		}
-		f.drop(c)
-		return e
-	}
-	if !c.granted && waitMs > 0 {
-		c.timer = time.AfterFunc(millis(waitMs), func() {
-			f.mu.Lock()
-			defer f.mu.Unlock()
-			if c.granted || f.find(c.session, c.seq) == nil {
-				return
-			}
-			f.drop(c)
-			e := &api.Error{Code: api.Code_WAIT_TIMED_OUT, Message: "the wait ran out", Definite: true}
-			f.tell(c.session, &api.ClaimEvent{Session: c.session, Sequence: c.seq, Error: e})
-		})
-	}
-	return nil
-}
-
-func conflict(a, b *fakeClaim) bool {
-	for _, x := range a.items {
-		for _, y := range b.items {
-			if x.GetName() == y.GetName() && (x.GetMode() != api.Mode_SHARED || y.GetMode() != api.Mode_SHARED) {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-// grant grants the claims that can be granted, in order, and notifies their sessions.
-func (f *fakeCell) grant(tell bool) {
-	for i, c := range f.claims {
-		if c.granted || slices.ContainsFunc(f.claims[:i], func(o *fakeClaim) bool { return conflict(o, c) }) {
-			continue
-		}
-		f.revision++
-		f.token++
-		c.granted, c.token, c.revision = true, f.token, f.revision
-		if c.asked.GetKeep() && !f.released && !slices.ContainsFunc(f.claims[i+1:], func(o *fakeClaim) bool { return conflict(o, c) }) {
-			c.tokens, f.token = fakeBlock, f.token+fakeBlock-1
-		}
-		if c.timer != nil {
-			c.timer.Stop()
-		}
-		if c.stands != nil {
-			f.lead(c)
-		}
-		switch {
-		case tell && c.stands != nil:
-			f.tell(c.session, &api.ClaimEvent{Session: c.session, Sequence: c.seq, Leads: f.candidacy(c), Revision: f.revision})
-		case tell:
-			f.tell(c.session, &api.ClaimEvent{Session: c.session, Sequence: c.seq, Granted: f.state(c), Revision: f.revision})
-		}
-	}
-}
-
-func (f *fakeCell) state(c *fakeClaim) *api.AcquireResponse {
-	out := &api.AcquireResponse{Session: c.session, Sequence: c.seq, State: api.ClaimState_CLAIM_QUEUED, Revision: f.revision, Position: 1, Tokens: uint32(c.tokens)}
-	for _, it := range c.items { // it knows no Or
-		out.Names = append(out.Names, it.GetName())
+// alter makes the pages of elections small, and leaves out of a request what a released server does not read.
+func (f *fakeCell) alter(r *api.Request) *api.Request {
+	if q := r.GetRange(); q.GetSpace() == api.Space_ELECTIONS {
+		q.Limit = 2
 	}
 	if !f.released {
-		out.AtLeastMs, out.AtMostMs = c.bounds.GetAtLeastMs(), c.bounds.GetAtMostMs()
+		return r
 	}
-	if c.granted {
-		out.State, out.Token, out.Revision, out.Position, out.SinceUnixMs = api.ClaimState_CLAIM_GRANTED, c.token, c.revision, 0, time.Now().UnixMilli()
+	switch q := r.GetOp().(type) {
+	case *api.Request_AttachSession:
+		q.AttachSession.Nonce = nil
+	case *api.Request_Acquire:
+		q.Acquire.AtLeastMs, q.Acquire.AtMostMs, q.Acquire.Keep, q.Acquire.Any = 0, 0, false, false
+	case *api.Request_Campaign:
+		q.Campaign.AtLeastMs, q.Campaign.AtMostMs = 0, 0
 	}
-	return out
+	return r
 }
 
-func (f *fakeCell) tell(session uint64, e *api.ClaimEvent) {
-	s := f.sessions[session]
-	if s != nil && e.GetError() != nil {
-		s.ended = append(s.ended, e)
-		s.replies[e.GetSequence()] = &api.Response{Error: e.GetError()} // to a repetition from now on
-	}
-	if s != nil && s.stream != nil {
-		s.stream.send(&api.Response{Result: &api.Response_Claim{Claim: e}})
-	}
-}
-
-func (f *fakeCell) drop(c *fakeClaim) { f.dropFor(c, api.EndReason_END_RELEASED) }
-
-func (f *fakeCell) dropFor(c *fakeClaim, why api.EndReason) {
-	if i := slices.Index(f.claims, c); i >= 0 {
-		f.claims = slices.Delete(f.claims, i, i+1)
-		if c.granted {
-			f.revision++
-		}
-		if c.granted && c.stands != nil {
-			defer f.unlead(c, why)()
-		}
-		if c.timer != nil {
-			c.timer.Stop()
-		}
-		f.grant(true)
-	}
-}
-
-func (f *fakeCell) end(id uint64, why api.EndReason, message string) {
-	s := f.sessions[id]
-	if s == nil {
+// respond passes a response of the cell on to the client, with the faults that are due. Needs mu.
+func (st *fakeStream) respond(r *api.Response) {
+	f := st.node.cell
+	switch x := r.GetResult().(type) {
+	case *api.Response_Hello:
+		h := x.Hello
+		h.Node, h.Leader, h.Life, h.CredentialExpiresInMs, h.CredentialExpiresSoon = st.node.endpoint, st.node.hint, f.life, f.lasts, f.soon
+	case *api.Response_Status:
+		x.Status.Node = st.node.endpoint
+	case *api.Response_Watch:
+		st.inParts(r.GetId(), x.Watch)
 		return
 	}
-	s.timer.Stop()
-	delete(f.sessions, id)
-	for _, c := range slices.Clone(f.claims) {
-		if c.session == id && !c.granted {
-			f.drop(c)
-		}
-	}
-	for _, c := range slices.Clone(f.claims) {
-		if c.session == id {
-			f.dropFor(c, why)
-		}
-	}
-	if s.stream != nil {
-		s.stream.send(&api.Response{Result: &api.Response_SessionEnded{SessionEnded: &api.SessionEnded{Session: id, Reason: why, Message: message, Revision: f.revision}}})
-	}
-}
-
-func (f *fakeCell) keys(key, end []byte) []string {
-	var out []string
-	for k := range f.kvs {
-		if inRange(k, key, end) {
-			out = append(out, k)
-		}
-	}
-	slices.Sort(out)
-	return out
-}
-
-func inRange(k string, key, end []byte) bool {
+	answers := st.request != nil && r.GetId() == st.request.GetId() && r.GetId() != 0 || r.GetAlive() != nil && st.request.GetKeepAlive() != nil
 	switch {
-	case len(end) == 0:
-		return k == string(key)
-	case len(end) == 1 && end[0] == 0:
-		return k >= string(key)
+	case answers && st.fault.loseReply:
+	case answers && st.fault.delay > 0:
+		time.AfterFunc(st.fault.delay, func() { st.put(r) })
 	default:
-		return k >= string(key) && k < string(end)
+		st.send(r)
 	}
 }
 
-func (f *fakeCell) txn(q *api.TxnRequest) *api.Response {
-	f.applied["txn"]++
-	out := &api.TxnResponse{Succeeded: true}
-	for _, c := range q.GetCompares() {
-		if c.GetTarget() != api.Compare_MOD || f.kvs[string(c.GetKey())].GetModRevision() != c.GetNumber() {
-			out.Succeeded = false
-		}
+// inParts sends the response of a watch.
+func (st *fakeStream) inParts(id uint64, w *api.WatchResponse) {
+	f, events := st.node.cell, w.Events
+	send := func(part *api.WatchResponse) {
+		st.send(&api.Response{Id: id, Result: &api.Response_Watch{Watch: part}})
 	}
-	ops := q.GetSuccess()
-	if !out.Succeeded {
-		ops = q.GetFailure()
+	if f.skip != nil {
+		events = slices.DeleteFunc(slices.Clone(events), f.skip)
 	}
-	f.revision++
-	for _, o := range ops {
-		switch x := o.GetOp().(type) {
-		case *api.Op_Put:
-			k := string(x.Put.GetKey())
-			kv := &api.KeyValue{Key: x.Put.GetKey(), Value: x.Put.GetValue(), ModRevision: f.revision, CreateRevision: f.revision, Version: 1}
-			prev := f.kvs[k]
-			if prev != nil {
-				kv.CreateRevision, kv.Version = prev.GetCreateRevision(), prev.GetVersion()+1
-			}
-			f.kvs[k] = kv
-			f.log = append(f.log, fakeEvent{api.Space_KEYS, &api.WatchEvent{Kv: kv, Prev: prev}})
-			out.Results = append(out.Results, &api.OpResult{Result: &api.OpResult_Put{Put: &api.PutResult{Prev: prev}}})
-		case *api.Op_Delete:
-			d := &api.DeleteResult{}
-			for _, k := range f.keys(x.Delete.GetKey(), x.Delete.GetRangeEnd()) {
-				d.Deleted++
-				f.log = append(f.log, fakeEvent{api.Space_KEYS, &api.WatchEvent{Deleted: true, Kv: &api.KeyValue{Key: []byte(k), ModRevision: f.revision}, Prev: f.kvs[k]}})
-				delete(f.kvs, k)
-			}
-			out.Results = append(out.Results, &api.OpResult{Result: &api.OpResult_Delete{Delete: d}})
-		}
-	}
-	out.Revision = f.revision
-	f.spread()
-	return &api.Response{Result: &api.Response_Txn{Txn: out}}
-}
-
-// spread sends the newest revision to all watches.
-func (f *fakeCell) spread() {
-	for _, n := range f.nodes {
-		for st := range n.streams {
-			for id, w := range st.watches {
-				f.deliver(st, id, w, f.revision)
-			}
-		}
-	}
-}
-
-func (f *fakeCell) watch(st *fakeStream, id uint64, w *api.WatchRequest) *api.Response {
-	from := w.GetFromRevision()
-	if from != 0 && from <= f.compact {
-		return &api.Response{Error: &api.Error{Code: api.Code_COMPACTED, Definite: true, Revision: f.compact + 1}}
-	}
-	st.watches[id] = w
-	st.send(&api.Response{Id: id, Result: &api.Response_Watch{Watch: &api.WatchResponse{Started: true, Revision: f.revision}}})
-	if from != 0 {
-		for rev := from; rev <= f.revision; rev++ {
-			f.deliver(st, id, w, rev)
-		}
-	}
-	return nil
-}
-
-func (f *fakeCell) deliver(st *fakeStream, id uint64, w *api.WatchRequest, rev uint64) {
-	out := &api.WatchResponse{Revision: rev}
-	for _, e := range f.log {
-		if e.space == w.GetSpace() && e.GetKv().GetModRevision() == rev && inRange(string(e.GetKv().GetKey()), w.GetKey(), w.GetRangeEnd()) {
-			out.Events = append(out.Events, e.WatchEvent)
-		}
-	}
-	for f.partsOf > 0 && len(out.Events) > f.partsOf {
-		st.send(&api.Response{Id: id, Result: &api.Response_Watch{Watch: &api.WatchResponse{Revision: rev - 1, Events: out.Events[:f.partsOf]}}})
-		out.Events = out.Events[f.partsOf:]
+	for ; f.partsOf > 0 && len(events) > f.partsOf; events = events[f.partsOf:] {
+		send(&api.WatchResponse{Revision: events[f.partsOf].GetKv().GetModRevision() - 1, Events: events[:f.partsOf]})
 		if f.breakAfterPart {
 			f.breakAfterPart = false
 			time.AfterFunc(time.Millisecond, st.break_)
 			return
 		}
 	}
-	if len(out.Events) > 0 {
-		st.send(&api.Response{Id: id, Result: &api.Response_Watch{Watch: out}})
-	}
+	w.Events = events
+	send(w)
 }
 
 // with runs f with the cell's lock.
@@ -829,18 +455,89 @@ func (f *fakeCell) hook(endpoint string, h func(*api.Request) fault) {
 	f.with(func() { f.nodes[endpoint].hook = h })
 }
 
-// queue returns how many claims hold and await a lock.
+// queue returns how many claims hold and await a lock, or an election whose name follows "election ".
 func (f *fakeCell) queue(name string) (holders, waiters int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, c := range f.claims {
-		for _, i := range c.items {
-			if i.GetName() == name && c.granted {
-				holders++
-			} else if i.GetName() == name {
-				waiters++
-			}
+	m := f.real.Machine()
+	if name, ok := strings.CutPrefix(name, "election "); ok {
+		if e := m.Elections().Get(locks.Name(name)); e != nil && e.Leader() != nil {
+			return 1, e.Waiting()
 		}
+	} else if l := m.Locks().Get(locks.Name(name)); l != nil {
+		return l.Holders(), l.Waiting()
 	}
-	return holders, waiters
+	return 0, 0
+}
+
+// The rest is what other clients and operators do at the cell, and what they see there. All of it needs mu.
+
+// replace begins the cell anew, as with empty directories: everything counts from the beginning again.
+func (f *fakeCell) replace() {
+	f.real, f.nonces, f.used = memcell.New(f.t, &f.mu), map[string]bool{}, map[uint64]*sessionUse{}
+	f.life++
+}
+
+func (f *fakeCell) sessions() int    { return f.real.Machine().Sessions().Len() }
+func (f *fakeCell) token() uint64    { return uint64(f.real.Machine().Token()) }
+func (f *fakeCell) revision() uint64 { return f.real.Machine().Store().Revision() }
+
+// claims is how many claims and candidacies a session has.
+func (f *fakeCell) claims(id SessionID) int {
+	return len(f.real.Machine().Claims(table.ID(id))) + len(f.real.Machine().Candidacies(table.ID(id)))
+}
+
+// stranger opens a session of another client.
+func (f *fakeCell) stranger() uint64 {
+	nonce := make([]byte, len(table.Nonce{}))
+	rand.Read(nonce)
+	return f.real.Ask(&api.OpenSessionRequest{Nonce: nonce, TtlMs: uint64(time.Hour.Milliseconds())}).GetOpenSession().GetSession()
+}
+
+func (f *fakeCell) end(id SessionID) {
+	f.real.Ask(&api.EndSessionRequest{Session: uint64(id), Reason: "a test"})
+}
+
+// breakLock breaks the grant of a lock.
+func (f *fakeCell) breakLock(name, reason string) {
+	token := f.real.Ask(&api.ShowLockRequest{Name: name}).GetShowLock().GetLock().GetToken()
+	f.real.Ask(&api.BreakLockRequest{Name: name, Token: token, Reason: reason})
+}
+
+func (f *fakeCell) leaderToken(name string) uint64 {
+	return f.real.Ask(&api.ShowElectionRequest{Name: name}).GetShowElection().GetElection().GetLeader().GetToken()
+}
+
+// oust ends a leadership.
+func (f *fakeCell) oust(name, reason string) {
+	f.real.Ask(&api.ResignRequest{Name: name, Token: f.leaderToken(name), Reason: reason})
+}
+
+// handOver gives a leadership to another client.
+func (f *fakeCell) handOver(name, reason string) {
+	to, st := f.stranger(), f.real.Open(func(*api.Response) {})
+	st.Take(&api.Request{Id: 1, Op: &api.Request_Campaign{Campaign: &api.CampaignRequest{Session: to, Sequence: 1, Name: name}}})
+	f.real.Ask(&api.TransferRequest{Name: name, Token: f.leaderToken(name), To: to, Reason: reason})
+}
+
+// change has the leader proclaim another value.
+func (f *fakeCell) change(name, value string) {
+	f.real.Ask(&api.ProclaimRequest{Name: name, Token: f.leaderToken(name), Value: []byte(value)})
+}
+
+// put writes keys in one revision.
+func (f *fakeCell) put(value string, keys ...string) {
+	q := &api.TxnRequest{}
+	for _, k := range keys {
+		q.Success = append(q.Success, &api.Op{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte(k), Value: []byte(value)}}})
+	}
+	f.real.Ask(q)
+}
+
+// compact makes so many revisions, and drops the history before the last one.
+func (f *fakeCell) compact(revisions int) {
+	for range revisions {
+		f.put("", "elsewhere")
+	}
+	f.real.Ask(&api.CompactRequest{Revision: f.revision()})
 }

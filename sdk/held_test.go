@@ -122,7 +122,7 @@ func TestClaimsBesideOwnLocks(t *testing.T) {
 		_, err := s.TryLock(take(t, s, "a").Context(), "a")
 		want(t, "try", err, ErrHeld)
 		gone := take(t, s, "b")
-		f.with(func() { operatorBreaks(f, "b", "it hung") })
+		f.with(func() { f.breakLock("b", "it hung") })
 		<-gone.Done()
 		if _, err := s.Lock(context.WithValue(t.Context(), holdingKey{}, gone.Context().Value(holdingKey{})), "b"); err != nil {
 			t.Errorf("after it was lost: %v", err)
@@ -174,7 +174,7 @@ func TestReentrantLockIsLost(t *testing.T) {
 	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		err := c.Do(t.Context(), "a", func(outer context.Context, _ Token) error {
 			err := c.Do(outer, "a", func(ctx context.Context, _ Token) error {
-				f.with(func() { operatorBreaks(f, "a", "it hung") })
+				f.with(func() { f.breakLock("a", "it hung") })
 				<-ctx.Done()
 				return context.Cause(ctx)
 			}, Reentrant())

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/locks"
 )
 
 var kept = KeepFor(5 * time.Second)
@@ -19,6 +20,17 @@ func use(t *testing.T, s *Session, name string, opts ...LockOption) Token {
 	l := take(t, s, name, opts...)
 	want(t, "unlock", l.Unlock(t.Context()), nil)
 	return l.Token()
+}
+
+// regular opens a session that has released some locks last, so that the cell lets it keep them.
+func regular(t *testing.T, f *fakeCell, c *Client, names ...string) *Session {
+	t.Helper()
+	s := open(t, c)
+	for _, name := range names {
+		use(t, s, name)
+	}
+	f.with(func() { clear(f.applied) })
+	return s
 }
 
 // locking claims a lock in the background, and returns when that waits or is done.
@@ -67,10 +79,11 @@ func releases(f *fakeCell) (list func() []*api.ReleaseRequest) {
 // The client numbers its tenures from the block, claims anew when that is used up, and releases an idle lock after its time.
 func TestKeptLockHasRisingTokens(t *testing.T) {
 	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s, sent := open(t, c, WithStall(time.Second)), releases(f)
-		for i := range Token(fakeBlock + 3) {
+		s := open(t, c, WithStall(time.Second))
+		first, sent := use(t, s, "a"), releases(f) // it gets no block
+		for i := range Token(locks.Block + 3) {
 			l := take(t, s, "a", kept)
-			if p := l.Predecessor(); l.Token() != i+1 || i%fakeBlock > 0 && (p.Token != i || p.Ended != ReasonReleased) {
+			if p := l.Predecessor(); l.Token() != first+i+1 || i%locks.Block > 0 && (p.Token != first+i || p.Ended != ReasonReleased) {
 				t.Errorf("tenure %d has token %d after %+v", i+1, l.Token(), p)
 			}
 			want(t, "unlock", l.Unlock(t.Context()), nil)
@@ -80,7 +93,7 @@ func TestKeptLockHasRisingTokens(t *testing.T) {
 		inCell(t, f, "a", 1, 0)
 		time.Sleep(2 * time.Millisecond)
 		inCell(t, f, "a", 0, 0)
-		if r := sent(); f.count("acquire") != 2 || len(r) != 2 || r[0].Token != fakeBlock || r[1].Token != fakeBlock+3 {
+		if r := sent(); f.count("acquire") != 3 || len(r) != 2 || Token(r[0].Token) != first+locks.Block || Token(r[1].Token) != first+locks.Block+3 {
 			t.Errorf("%d claims, and the releases %v", f.count("acquire"), r)
 		}
 		want(t, "an idle lock does not stall", s.Err(), nil)
@@ -93,7 +106,7 @@ func TestKeptLockHasRisingTokens(t *testing.T) {
 // After a notice the lock goes to the other session: at once, or after the present tenure and before the next one.
 func TestKeptLockIsGivenBack(t *testing.T) {
 	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s, other, began := open(t, c), open(t, c), time.Now()
+		s, other, began := regular(t, f, c, "idle", "a"), open(t, c), time.Now()
 		use(t, s, "idle", kept)
 		if take(t, other, "idle"); time.Since(began) > 0 {
 			t.Errorf("an idle lock came after %v", time.Since(began))
@@ -121,7 +134,7 @@ func TestKeptLockIsGivenBack(t *testing.T) {
 
 func TestNoticeBeforeTheGrant(t *testing.T) {
 	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s, other := open(t, c), open(t, c)
+		s, other := regular(t, f, c, "a"), open(t, c)
 		f.with(func() {
 			for _, n := range f.nodes {
 				n.hook = nth(1, fault{delay: 100 * time.Millisecond}, isAcquire)
@@ -138,7 +151,7 @@ func TestNoticeBeforeTheGrant(t *testing.T) {
 // A notice could be lost without a connection, so the client grants nothing then, and keeps nothing from before.
 func TestNothingIsKeptInJeopardy(t *testing.T) {
 	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
+		s := regular(t, f, c, "asked", "idle", "busy")
 		use(t, s, "asked", kept)
 		use(t, s, "idle", kept)
 		busy := take(t, s, "busy", kept)
@@ -158,7 +171,7 @@ func TestNothingIsKeptInJeopardy(t *testing.T) {
 // Calls that wait behind a tenure of their own session end as they would in the cell.
 func TestWaitsWithinTheSession(t *testing.T) {
 	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
+		s := regular(t, f, c, "a")
 		held := take(t, s, "a", kept)
 		_, err := s.TryLock(t.Context(), "a", kept)
 		want(t, "try", err, ErrHeld)
@@ -181,14 +194,15 @@ func TestWaitsWithinTheSession(t *testing.T) {
 // The cell must see what the holder of another lock waits for, and must not take a later tenure for that holder.
 func TestNestedWaitGoesToTheCell(t *testing.T) {
 	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
+		s := regular(t, f, c, "a", "b")
 		take(t, s, "b", kept)
 		first := use(t, s, "a", kept)
 		outer := take(t, s, "a", kept)
 		locking(outer.Context(), t, s, "b", kept)
 		inCell(t, f, "b", 1, 1)
 		f.with(func() {
-			if under := f.claims[len(f.claims)-1].asked.GetUnder(); !slices.Equal(under, []uint64{uint64(first)}) {
+			sent := f.use(uint64(s.ID())).requests
+			if under := sent[uint64(len(sent))].GetAcquire().GetUnder(); !slices.Equal(under, []uint64{uint64(first)}) {
 				t.Errorf("it waits under %v, and the block begins with %d", under, first)
 			}
 		})
@@ -200,7 +214,7 @@ func TestNestedWaitGoesToTheCell(t *testing.T) {
 // Readers hold one grant together. After a notice new ones wait for the next.
 func TestKeptLockOfReaders(t *testing.T) {
 	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
+		s := regular(t, f, c, "a")
 		one, two := take(t, s, "a", kept, Shared()), take(t, s, "a", kept, Shared())
 		writer := locking(t.Context(), t, open(t, c), "a")
 		late, later := locking(t.Context(), t, s, "a", kept, Shared()), locking(t.Context(), t, s, "a", kept, Shared())
@@ -216,7 +230,7 @@ func TestKeptLockOfReaders(t *testing.T) {
 		if a, b := <-late, <-later; a.Token() <= w.Token() || b.Token() != a.Token()+1 {
 			t.Errorf("the tokens %d and %d after %d", a.Token(), b.Token(), w.Token())
 		}
-		inCell(t, f, "a", 1, 0)
+		inCell(t, f, "a", 2, 0) // the cell lets a session keep only what it has released last
 	})
 }
 
@@ -224,7 +238,7 @@ func TestKeptLockOfReaders(t *testing.T) {
 func TestKeepForWithoutABlock(t *testing.T) {
 	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.with(func() { f.released = true })
-		s := open(t, c)
+		s := regular(t, f, c, "a")
 		w := take(t, s, "a", kept)
 		readers := []<-chan *Lock{locking(t.Context(), t, s, "a", kept, Shared()), locking(t.Context(), t, s, "a", kept, Shared())}
 		want(t, "unlock", w.Unlock(t.Context()), nil)
@@ -239,14 +253,14 @@ func TestKeepForWithoutABlock(t *testing.T) {
 // A broken lock ends its delay when nothing runs under it: at once if it is idle, and otherwise after its last reader.
 func TestBrokenKeptLockEndsItsDelay(t *testing.T) {
 	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s, sent, delay := open(t, c), releases(f), WithLockDelay(time.Minute)
+		s, sent, delay := regular(t, f, c, "idle", "a"), releases(f), WithLockDelay(time.Minute)
 		use(t, s, "idle", kept, delay)
-		f.with(func() { operatorBreaks(f, "idle", "") })
+		f.with(func() { f.breakLock("idle", "a test") })
 		if r := sent(); len(r) != 1 || !r[0].Ended {
 			t.Errorf("after the break of an idle lock: %v", r)
 		}
 		readers := []*Lock{take(t, s, "a", kept, delay, Shared()), take(t, s, "a", kept, delay, Shared())}
-		f.with(func() { operatorBreaks(f, "a", "") })
+		f.with(func() { f.breakLock("a", "a test") })
 		for i, l := range readers {
 			<-l.Done()
 			want(t, "lost", l.Err(), ErrBroken)
@@ -260,7 +274,7 @@ func TestBrokenKeptLockEndsItsDelay(t *testing.T) {
 
 func TestOtherOptionsClaimAnew(t *testing.T) {
 	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
+		s := regular(t, f, c, "a")
 		for i, opt := range []LockOption{kept, Shared(), WithLockDelay(time.Second), WithLockLabels(map[string]string{"k": "v"})} {
 			use(t, s, "a", kept, opt)
 			if use(t, s, "a", kept, opt); f.count("acquire") != i+1 {
@@ -281,6 +295,7 @@ func TestOnlyTheNewestIdleLocksAreKept(t *testing.T) {
 	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		for i := range maxIdle + 1 {
+			use(t, s, fmt.Sprint(i))
 			if use(t, s, fmt.Sprint(i), kept); i == 1 {
 				use(t, s, "0", kept)
 			}
@@ -293,6 +308,7 @@ func TestOnlyTheNewestIdleLocksAreKept(t *testing.T) {
 // A server that ignores Or would grant all locks.
 func TestOrOnAnOlderServer(t *testing.T) {
 	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		f.with(func() { f.released = true })
 		s := open(t, c)
 		take(t, s, "c")
 		for _, other := range []string{"b", "c"} { // granted, and queued

@@ -200,7 +200,7 @@ func TestObserveSlowly(t *testing.T) {
 
 func TestObserveCompacted(t *testing.T) {
 	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		f.with(func() { f.revision, f.compact = 10, 5 })
+		f.with(func() { f.compact(5) })
 		for _, err := range c.Observe(t.Context(), "e", FromRevision(3)) {
 			want(t, "Observe", err, ErrCompacted)
 			var e *Error
@@ -221,10 +221,16 @@ func TestObserveFindsGaps(t *testing.T) {
 		if _, err, _ := next(); err != nil {
 			t.Fatal(err)
 		}
-		f.with(func() { f.elections["e"].skips = 1 })
+		f.with(func() {
+			f.skip = func(e *api.WatchEvent) bool {
+				var info api.ElectionInfo
+				return info.UnmarshalVT(e.GetKv().GetValue()) == nil && info.GetTerm() == 2
+			}
+		})
 		if err := one.Resign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+		want(t, "the second", lead(t, s, "e", "two").Resign(t.Context()), nil)
 		lead(t, s, "e", "three")
 		if x, err, _ := next(); err != nil || x.Change != Vacant {
 			t.Fatalf("end: %+v, %v", x, err)
@@ -250,7 +256,8 @@ func TestObserveForgotten(t *testing.T) {
 			if err := lead(t, s, "e1", fmt.Sprint(i)).Resign(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			f.with(func() { f.forget("e1") })
+			f.with(func() { f.compact(3000) }) // the history goes in chunks
+			time.Sleep(time.Second) // in which the cell drops the history
 			expect(t, told, fmt.Sprintf("e1 elected 1 %d", i), "e1 vacant 1")
 		}
 	})
@@ -483,8 +490,8 @@ func TestObservePrefixOverCompactions(t *testing.T) {
 			}
 			compacted++
 			f.change("e/0", fmt.Sprintf("v%d", compacted))
-			f.compact = f.revision - 1
-			return fault{refuse: &api.Error{Code: api.Code_COMPACTED, Definite: true, Revision: f.compact + 1}}
+			f.compact(1)
+			return fault{}
 		})
 		next, stop := iter.Pull2(c.ObservePrefix(t.Context(), "e/"))
 		defer stop()
@@ -519,8 +526,7 @@ func TestObserveAwayOverCompactions(t *testing.T) {
 			f.unplug()
 			f.with(func() {
 				happens()
-				f.revision += 10
-				f.compact = f.revision
+				f.compact(10)
 				for _, n := range f.nodes {
 					n.down = false
 				}
@@ -552,7 +558,7 @@ func TestObserveWhileItIsCompacted(t *testing.T) {
 				f.with(func() {
 					f.change("e", "v1")
 					f.change("e", "v2")
-					f.compact = f.revision
+					f.compact(0)
 				})
 			})
 			return true

@@ -4,10 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"testing/synctest"
-
-	"github.com/conch-lock/conch/api"
 )
 
 // TestRangePages: the keys of all pages are those of one revision, in order and up to the limit, and
@@ -16,11 +15,14 @@ func TestRangePages(t *testing.T) {
 	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		const keys = 2*pageKeys + 500
 		f.mu.Lock()
-		f.revision = 77
+		var names []string
 		for i := range keys {
-			k := fmt.Sprintf("k/%06d", i)
-			f.kvs[k] = &api.KeyValue{Key: []byte(k), ModRevision: 2}
+			names = append(names, fmt.Sprintf("k/%06d", i))
 		}
+		for some := range slices.Chunk(names, 100) {
+			f.put("", some...)
+		}
+		revision := f.revision()
 		f.mu.Unlock()
 		for limit, pages := range map[int]int{0: 3, 10: 1, pageKeys: 1, pageKeys + 1: 2, keys: 3, keys + 1: 3} {
 			f.mu.Lock()
@@ -47,7 +49,7 @@ func TestRangePages(t *testing.T) {
 				t.Errorf("limit %d: %d keys in %d pages, others %v", limit, n, len(f.ranges), more)
 			}
 			for i, q := range f.ranges {
-				if first := i == 0; q.GetNoCount() == first || (q.GetRevision() == 77) == first {
+				if first := i == 0; q.GetNoCount() == first || (q.GetRevision() == revision) == first {
 					t.Errorf("page %d was asked for at revision %d, no count %v", i, q.GetRevision(), q.GetNoCount())
 				}
 			}

@@ -11,45 +11,19 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// replace begins the cell anew, as with empty directories: everything counts from
-// the beginning again. Needs mu.
-func (f *fakeCell) replace() {
-	for _, s := range f.sessions {
-		s.timer.Stop()
-	}
-	fresh := newFakeCell(f.t)
-	f.revision, f.lastID, f.token, f.opened, f.compact = fresh.revision, 0, 0, 0, 0
-	f.nonces, f.sessions, f.claims, f.kvs, f.log = fresh.nonces, fresh.sessions, nil, fresh.kvs, nil
-	f.elections = fresh.elections
-	f.life++
+// holder opens the next session of the cell for another client, which holds a lock. Needs mu.
+func (f *fakeCell) holder(lock string) SessionID {
+	id := f.stranger()
+	f.real.Ask(&api.AcquireRequest{Session: id, Sequence: 1, Items: []*api.ClaimItem{{Name: lock}}})
+	return SessionID(id)
 }
 
-// stranger opens the next session of the cell for another client, which holds a
-// lock. Needs mu.
-func (f *fakeCell) stranger(lock string) *fakeSession {
-	r := f.do(nil, &api.Request{Op: &api.Request_OpenSession{OpenSession: &api.OpenSessionRequest{
-		Nonce: []byte("nonce of " + lock), TtlMs: uint64(time.Hour / time.Millisecond),
-	}}})
-	s := f.sessions[r.GetOpenSession().GetSession()]
-	f.do(nil, &api.Request{Op: &api.Request_Acquire{Acquire: &api.AcquireRequest{
-		Session: s.id, Sequence: 1, Items: []*api.ClaimItem{{Name: lock}},
-	}}})
-	return s
-}
-
-// untouched fails the test if a client has done anything in a session that is
-// another one's.
-func (f *fakeCell) untouched(s *fakeSession) {
+// untouched fails the test if a client has done anything in a session that is another one's.
+func (f *fakeCell) untouched(id SessionID) {
 	f.t.Helper()
 	f.with(func() {
-		if f.sessions[s.id] != s || s.number != 0 || s.stream != nil || len(s.replies) != 1 {
-			f.t.Errorf("session %d: it is there: %v; keep-alive %d; %d replies; its events go to %v",
-				s.id, f.sessions[s.id] == s, s.number, len(s.replies), s.stream)
-		}
-		for _, c := range f.claims {
-			if c.session == s.id && c.seq != 1 {
-				f.t.Errorf("session %d has the claim %d", s.id, c.seq)
-			}
+		if used := f.used[uint64(id)]; used != nil || f.claims(id) != 1 {
+			f.t.Errorf("session %d has %d claims, and was sent %+v", id, f.claims(id), used)
 		}
 	})
 }
@@ -68,11 +42,11 @@ func TestHolderComesBackToAnotherCell(t *testing.T) {
 		go func() { _ = released.Unlock(t.Context()) }()
 		synctest.Wait()
 
-		var owners []*fakeSession
+		var owners []SessionID
 		away(f, time.Second, func() {
 			f.replace()
 			for _, lock := range []string{"job", "b", "c"} {
-				owners = append(owners, f.stranger(lock))
+				owners = append(owners, f.holder(lock))
 			}
 			for _, n := range f.nodes { // an event of the owner's comes before the answer
 				n.hook = func(r *api.Request) fault {
@@ -122,14 +96,14 @@ func TestClosesItsOwnSessionsAlone(t *testing.T) {
 		world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 			s := open(t, c)
 			held := take(t, s, "job")
-			var owner *fakeSession
+			var owner SessionID
 			away(f, DefaultTTL, func() {
 				if same {
-					f.sessions[uint64(s.ID())].timer.Stop() // its time stands still
+					f.real.Paused = true
 					return
 				}
 				f.replace()
-				owner = f.stranger("job")
+				owner = f.holder("job")
 			})
 			want(t, "lock", held.Err(), ErrSessionExpired)
 			time.Sleep(3 * time.Second)

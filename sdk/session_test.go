@@ -52,7 +52,7 @@ func TestHolderKnowsFirst(t *testing.T) {
 			t.Errorf("it ended after %v, want 8.1s", took)
 		}
 		f.with(func() {
-			if len(f.claims) != 1 {
+			if f.claims(s.ID()) != 1 {
 				t.Error("the cell let go before the holder knew")
 			}
 			for _, n := range f.nodes {
@@ -110,7 +110,7 @@ func TestLongWaiterHoldsUpNoAcknowledgements(t *testing.T) {
 			}
 		}
 		f.with(func() {
-			if n := len(f.sessions[uint64(s.ID())].replies); n > 3 {
+			if n := f.use(uint64(s.ID())).unacked(); n > 3 {
 				t.Errorf("the cell has to remember %d replies", n)
 			}
 		})
@@ -186,7 +186,7 @@ func TestEndsItsOwnCalls(t *testing.T) {
 			}
 		}
 		books(3, 3)
-		f.with(func() { f.end(uint64(a.ID()), api.EndReason_END_ENDED, "") })
+		f.with(func() { f.end(a.ID()) })
 		synctest.Wait()
 		books(0, 3)
 		f.with(func() {
@@ -228,7 +228,7 @@ func TestReasonsAreTyped(t *testing.T) {
 		f.cut("n1:1")
 		synctest.Wait()
 		f.with(func() {
-			f.end(uint64(b.ID()), api.EndReason_END_EXPIRED, "")
+			f.end(b.ID())
 			for _, n := range f.nodes {
 				n.down = false
 			}
@@ -480,8 +480,8 @@ func TestAbandonedOpeningIsClosed(t *testing.T) {
 		f.cut("n1:1")
 		time.Sleep(time.Second)
 		f.with(func() {
-			if f.opened != 1 || len(f.sessions) != 0 {
-				t.Errorf("%d sessions were opened, %d are left; want 1 and none", f.opened, len(f.sessions))
+			if len(f.nonces) != 1 || f.sessions() != 0 {
+				t.Errorf("%d sessions were opened, %d are left; want 1 and none", len(f.nonces), f.sessions())
 			}
 		})
 	})
@@ -545,8 +545,8 @@ func TestDo(t *testing.T) {
 				t.Errorf("Do = %v, want %v", err, result)
 			}
 		}
-		if f.opened != 1 || len(tokens) != 2 || tokens[1] <= tokens[0] {
-			t.Errorf("%d sessions, tokens %v", f.opened, tokens)
+		if len(f.nonces) != 1 || len(tokens) != 2 || tokens[1] <= tokens[0] {
+			t.Errorf("%d sessions, tokens %v", len(f.nonces), tokens)
 		}
 		if h, _ := f.queue("job"); h != 0 {
 			t.Error("it is not released")
@@ -654,11 +654,11 @@ func TestManyLocksAtOnce(t *testing.T) {
 			}
 		}
 		f.with(func() {
-			if f.applied["acquire"] != n || f.token != n {
-				t.Errorf("%d acquires and %d tokens, want %d each", f.applied["acquire"], f.token, n)
+			if f.applied["acquire"] != n || f.token() != n {
+				t.Errorf("%d acquires and %d tokens, want %d each", f.applied["acquire"], f.token(), n)
 			}
-			if len(f.sessions[uint64(s.ID())].replies) > 100 {
-				t.Errorf("%d replies are unacknowledged", len(f.sessions[uint64(s.ID())].replies))
+			if f.use(uint64(s.ID())).unacked() > 100 {
+				t.Errorf("%d replies are unacknowledged", f.use(uint64(s.ID())).unacked())
 			}
 		})
 	})

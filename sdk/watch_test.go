@@ -95,7 +95,7 @@ func TestWatchFromNowMissesNothingOnceInPlace(t *testing.T) {
 			f.cut(e)
 		}
 		f.with(func() {
-			f.txn(&api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte("a"), Value: []byte("w")}}}}})
+			f.put("w", "a")
 		})
 		if e := <-events; string(e.KV.Value) != "w" || e.Prev == nil || string(e.Prev.Value) != "v" {
 			t.Errorf("got %+v", e)
@@ -144,6 +144,7 @@ func TestWatchTellsOfLaggingAndGoesOn(t *testing.T) {
 				}
 			}
 		}()
+		synctest.Wait() // it is in place, and gets each change by itself
 		for range 20 {
 			put(t, c, "a")
 		}
@@ -210,7 +211,7 @@ func TestLockOf(t *testing.T) {
 func TestWatchEndsWithAReason(t *testing.T) {
 	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		put(t, c, "a")
-		f.with(func() { f.compact = 5 })
+		f.with(func() { f.compact(3) })
 		var last error
 		for _, err := range c.Watch(t.Context(), One("a"), FromRevision(2)) {
 			last = err
@@ -269,4 +270,25 @@ func TestPrefix(t *testing.T) {
 			t.Errorf("Prefix(%q) = %q, want %q", prefix, got, want)
 		}
 	}
+}
+
+// A watch from an old revision without a change in its range reports that everything was delivered, also when no new change comes.
+func TestQuietWatch(t *testing.T) {
+	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		var last uint64
+		f.with(func() {
+			for range 5 {
+				f.put("", "elsewhere")
+			}
+			last = f.revision()
+		})
+		for batch, err := range c.Watch(within(t, 30*time.Second), One("here"), FromRevision(2), WithProgress()) {
+			if err != nil {
+				t.Fatalf("it was never said that everything up to revision %d was delivered: %v", last, err)
+			}
+			if batch.Revision == last {
+				return
+			}
+		}
+	})
 }
