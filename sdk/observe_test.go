@@ -257,7 +257,7 @@ func TestObserveForgotten(t *testing.T) {
 				t.Fatal(err)
 			}
 			f.with(func() { f.compact(3000) }) // the history goes in chunks
-			time.Sleep(time.Second) // in which the cell drops the history
+			time.Sleep(time.Second)            // in which the cell drops the history
 			expect(t, told, fmt.Sprintf("e1 elected 1 %d", i), "e1 vacant 1")
 		}
 	})
