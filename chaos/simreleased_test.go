@@ -41,6 +41,6 @@ func simulate(t *testing.T, source overlay.Source) (said string, err error) {
 	if err := overlay.Build(t.Context(), root, "./chaos", program, source); err != nil {
 		t.Fatal(err)
 	}
-	out, err := exec.CommandContext(t.Context(), program, "sim", "-seeds", "12", "-length", "20s", "-graveyard=false").CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), program, "sim", "-seeds", "40", "-length", "20s", "-graveyard=false").CombinedOutput()
 	return string(out), err
 }

@@ -40,14 +40,6 @@ func send(t *testing.T, c net.Conn, text string) {
 	}
 }
 
-func receive(t *testing.T, c net.Conn, text string) {
-	t.Helper()
-	b := make([]byte, len(text))
-	if _, err := io.ReadFull(c, b); err != nil || string(b) != text {
-		t.Fatalf("received %q, %v: want %q", b, err, text)
-	}
-}
-
 // TestEnds: the kernel of a process that ended says so, that of a machine without
 // power does not until it is on again.
 func TestEnds(t *testing.T) {

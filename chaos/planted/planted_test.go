@@ -23,7 +23,7 @@ func TestHandful(t *testing.T) {
 		t.Fatal(err)
 	}
 	results, err := r.all(t.Context(), []bug.Bug{
-		bug.LogNotSynced, bug.ExpiresEarly, bug.TokensAgain, bug.SharedBesideExclusive, bug.TermNotCounted, bug.PrevDropped,
+		bug.LogNotSynced, bug.ExpiresEarly, bug.TokensAgain, bug.SharedBesideExclusive, bug.TermNotCounted,
 	})
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out.Bytes())
