@@ -40,7 +40,7 @@ const (
 	Code_NO_LEADER         Code = 3  // the cell has no leader now
 	Code_OVERLOADED        Code = 4  // refused for load: retry after Error.retry_after_ms
 	Code_UNAVAILABLE       Code = 5  // this node is stopping or has not caught up
-	Code_CELL_NOT_FOUND    Code = 6  // this node does not host that cell
+	Code_CELL_NOT_FOUND    Code = 6  // the cluster has no such cell
 	Code_INTERNAL          Code = 7  // a defect of the server
 	Code_SESSION_NOT_FOUND Code = 8  // no such session: it ended or never was
 	Code_SEQUENCE_TOO_OLD  Code = 9  // the reply of that sequence was acknowledged and forgotten
@@ -69,6 +69,8 @@ const (
 	Code_UNAUTHENTICATED   Code = 32 // the credential is wrong, expired or revoked: connect with another one
 	Code_PERMISSION_DENIED Code = 33 // the client's identity lacks a right; the message names it
 	Code_DEADLOCK          Code = 34 // the claim could never be granted while its caller keeps the grants of `under`
+	Code_CELL_ELSEWHERE    Code = 35 // other nodes have that cell: connect to one of Error.endpoints
+	Code_CELL_REFUSED      Code = 36 // that cell cannot be changed so: it exists already, has sessions, or does not fit on its nodes
 )
 
 // Enum value maps for Code.
@@ -109,6 +111,8 @@ var (
 		32: "UNAUTHENTICATED",
 		33: "PERMISSION_DENIED",
 		34: "DEADLOCK",
+		35: "CELL_ELSEWHERE",
+		36: "CELL_REFUSED",
 	}
 	Code_value = map[string]int32{
 		"OK":                0,
@@ -146,6 +150,8 @@ var (
 		"UNAUTHENTICATED":   32,
 		"PERMISSION_DENIED": 33,
 		"DEADLOCK":          34,
+		"CELL_ELSEWHERE":    35,
+		"CELL_REFUSED":      36,
 	}
 )
 
@@ -551,6 +557,61 @@ func (MemberChange) EnumDescriptor() ([]byte, []int) {
 	return file_conch_proto_rawDescGZIP(), []int{7}
 }
 
+type CellChange int32
+
+const (
+	CellChange_CELL_CHANGE_UNSPECIFIED CellChange = 0
+	CellChange_CREATE_CELL             CellChange = 1
+	CellChange_DELETE_CELL             CellChange = 2 // for good, with its data
+	CellChange_MOVE_CELL               CellChange = 3 // to the nodes of `on`, or from one node to another
+	CellChange_ADMINISTER_CELL         CellChange = 4 // the identity admin of the cell gets all rights, and `administrator` as its only access token
+)
+
+// Enum value maps for CellChange.
+var (
+	CellChange_name = map[int32]string{
+		0: "CELL_CHANGE_UNSPECIFIED",
+		1: "CREATE_CELL",
+		2: "DELETE_CELL",
+		3: "MOVE_CELL",
+		4: "ADMINISTER_CELL",
+	}
+	CellChange_value = map[string]int32{
+		"CELL_CHANGE_UNSPECIFIED": 0,
+		"CREATE_CELL":             1,
+		"DELETE_CELL":             2,
+		"MOVE_CELL":               3,
+		"ADMINISTER_CELL":         4,
+	}
+)
+
+func (x CellChange) Enum() *CellChange {
+	p := new(CellChange)
+	*p = x
+	return p
+}
+
+func (x CellChange) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (CellChange) Descriptor() protoreflect.EnumDescriptor {
+	return file_conch_proto_enumTypes[8].Descriptor()
+}
+
+func (CellChange) Type() protoreflect.EnumType {
+	return &file_conch_proto_enumTypes[8]
+}
+
+func (x CellChange) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use CellChange.Descriptor instead.
+func (CellChange) EnumDescriptor() ([]byte, []int) {
+	return file_conch_proto_rawDescGZIP(), []int{8}
+}
+
 // RightsMode says whether the cell judges requests by the rights of their senders.
 type RightsMode int32
 
@@ -585,11 +646,11 @@ func (x RightsMode) String() string {
 }
 
 func (RightsMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_conch_proto_enumTypes[8].Descriptor()
+	return file_conch_proto_enumTypes[9].Descriptor()
 }
 
 func (RightsMode) Type() protoreflect.EnumType {
-	return &file_conch_proto_enumTypes[8]
+	return &file_conch_proto_enumTypes[9]
 }
 
 func (x RightsMode) Number() protoreflect.EnumNumber {
@@ -598,7 +659,7 @@ func (x RightsMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RightsMode.Descriptor instead.
 func (RightsMode) EnumDescriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{8}
+	return file_conch_proto_rawDescGZIP(), []int{9}
 }
 
 type RightsItems int32
@@ -649,11 +710,11 @@ func (x RightsItems) String() string {
 }
 
 func (RightsItems) Descriptor() protoreflect.EnumDescriptor {
-	return file_conch_proto_enumTypes[9].Descriptor()
+	return file_conch_proto_enumTypes[10].Descriptor()
 }
 
 func (RightsItems) Type() protoreflect.EnumType {
-	return &file_conch_proto_enumTypes[9]
+	return &file_conch_proto_enumTypes[10]
 }
 
 func (x RightsItems) Number() protoreflect.EnumNumber {
@@ -662,7 +723,7 @@ func (x RightsItems) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RightsItems.Descriptor instead.
 func (RightsItems) EnumDescriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{9}
+	return file_conch_proto_rawDescGZIP(), []int{10}
 }
 
 type Compare_Target int32
@@ -707,11 +768,11 @@ func (x Compare_Target) String() string {
 }
 
 func (Compare_Target) Descriptor() protoreflect.EnumDescriptor {
-	return file_conch_proto_enumTypes[10].Descriptor()
+	return file_conch_proto_enumTypes[11].Descriptor()
 }
 
 func (Compare_Target) Type() protoreflect.EnumType {
-	return &file_conch_proto_enumTypes[10]
+	return &file_conch_proto_enumTypes[11]
 }
 
 func (x Compare_Target) Number() protoreflect.EnumNumber {
@@ -759,11 +820,11 @@ func (x Compare_Result) String() string {
 }
 
 func (Compare_Result) Descriptor() protoreflect.EnumDescriptor {
-	return file_conch_proto_enumTypes[11].Descriptor()
+	return file_conch_proto_enumTypes[12].Descriptor()
 }
 
 func (Compare_Result) Type() protoreflect.EnumType {
-	return &file_conch_proto_enumTypes[11]
+	return &file_conch_proto_enumTypes[12]
 }
 
 func (x Compare_Result) Number() protoreflect.EnumNumber {
@@ -792,6 +853,7 @@ type Error struct {
 	Cause          Cause                  `protobuf:"varint,12,opt,name=cause,proto3,enum=conch.v1.Cause" json:"cause,omitempty"`
 	Circle         []*CircleStep          `protobuf:"bytes,13,rep,name=circle,proto3" json:"circle,omitempty"`                                  // of DEADLOCK: from a lock of the claim to one that its caller holds; of more than 8 the first 7 and the last
 	CircleLength   uint32                 `protobuf:"varint,14,opt,name=circle_length,json=circleLength,proto3" json:"circle_length,omitempty"` // how many steps there are
+	Endpoints      []string               `protobuf:"bytes,15,rep,name=endpoints,proto3" json:"endpoints,omitempty"`                            // of CELL_ELSEWHERE: client addresses of the nodes that have the cell
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -922,6 +984,13 @@ func (x *Error) GetCircleLength() uint32 {
 		return x.CircleLength
 	}
 	return 0
+}
+
+func (x *Error) GetEndpoints() []string {
+	if x != nil {
+		return x.Endpoints
+	}
+	return nil
 }
 
 // CircleStep is a lock in a deadlock, with the session that is in the way there. It is empty if the caller may not read the lock.
@@ -1141,6 +1210,8 @@ type Request struct {
 	//	*Request_Login
 	//	*Request_Audit
 	//	*Request_Authenticate
+	//	*Request_ListCells
+	//	*Request_ChangeCell
 	Op            isRequest_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1559,6 +1630,24 @@ func (x *Request) GetAuthenticate() *AuthenticateRequest {
 	return nil
 }
 
+func (x *Request) GetListCells() *ListCellsRequest {
+	if x != nil {
+		if x, ok := x.Op.(*Request_ListCells); ok {
+			return x.ListCells
+		}
+	}
+	return nil
+}
+
+func (x *Request) GetChangeCell() *ChangeCellRequest {
+	if x != nil {
+		if x, ok := x.Op.(*Request_ChangeCell); ok {
+			return x.ChangeCell
+		}
+	}
+	return nil
+}
+
 type isRequest_Op interface {
 	isRequest_Op()
 }
@@ -1727,6 +1816,14 @@ type Request_Authenticate struct {
 	Authenticate *AuthenticateRequest `protobuf:"bytes,42,opt,name=authenticate,proto3,oneof"`
 }
 
+type Request_ListCells struct {
+	ListCells *ListCellsRequest `protobuf:"bytes,43,opt,name=list_cells,json=listCells,proto3,oneof"`
+}
+
+type Request_ChangeCell struct {
+	ChangeCell *ChangeCellRequest `protobuf:"bytes,44,opt,name=change_cell,json=changeCell,proto3,oneof"`
+}
+
 func (*Request_Hello) isRequest_Op() {}
 
 func (*Request_OpenSession) isRequest_Op() {}
@@ -1809,6 +1906,10 @@ func (*Request_Audit) isRequest_Op() {}
 
 func (*Request_Authenticate) isRequest_Op() {}
 
+func (*Request_ListCells) isRequest_Op() {}
+
+func (*Request_ChangeCell) isRequest_Op() {}
+
 // Response answers the request of the same id, or, with id 0, tells of
 // something that happened to a session of this stream. Watch responses carry
 // the id of the watch request, many times.
@@ -1861,6 +1962,8 @@ type Response struct {
 	//	*Response_Login
 	//	*Response_Audit
 	//	*Response_Authenticate
+	//	*Response_ListCells
+	//	*Response_ChangeCell
 	Result        isResponse_Result `protobuf_oneof:"result"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2304,6 +2407,24 @@ func (x *Response) GetAuthenticate() *AuthenticateResponse {
 	return nil
 }
 
+func (x *Response) GetListCells() *ListCellsResponse {
+	if x != nil {
+		if x, ok := x.Result.(*Response_ListCells); ok {
+			return x.ListCells
+		}
+	}
+	return nil
+}
+
+func (x *Response) GetChangeCell() *ChangeCellResponse {
+	if x != nil {
+		if x, ok := x.Result.(*Response_ChangeCell); ok {
+			return x.ChangeCell
+		}
+	}
+	return nil
+}
+
 type isResponse_Result interface {
 	isResponse_Result()
 }
@@ -2480,6 +2601,14 @@ type Response_Authenticate struct {
 	Authenticate *AuthenticateResponse `protobuf:"bytes,45,opt,name=authenticate,proto3,oneof"`
 }
 
+type Response_ListCells struct {
+	ListCells *ListCellsResponse `protobuf:"bytes,46,opt,name=list_cells,json=listCells,proto3,oneof"`
+}
+
+type Response_ChangeCell struct {
+	ChangeCell *ChangeCellResponse `protobuf:"bytes,47,opt,name=change_cell,json=changeCell,proto3,oneof"`
+}
+
 func (*Response_Hello) isResponse_Result() {}
 
 func (*Response_OpenSession) isResponse_Result() {}
@@ -2565,6 +2694,10 @@ func (*Response_Login) isResponse_Result() {}
 func (*Response_Audit) isResponse_Result() {}
 
 func (*Response_Authenticate) isResponse_Result() {}
+
+func (*Response_ListCells) isResponse_Result() {}
+
+func (*Response_ChangeCell) isResponse_Result() {}
 
 // Hello opens the stream.
 type Hello struct {
@@ -9545,6 +9678,7 @@ type NodeStatus struct {
 	MemoryLimitBytes uint64 `protobuf:"varint,18,opt,name=memory_limit_bytes,json=memoryLimitBytes,proto3" json:"memory_limit_bytes,omitempty"` // that it may use; 0: without a limit, or not known
 	DiskBytes        uint64 `protobuf:"varint,19,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`                        // of the file system that has its data; 0: not known
 	DiskFreeBytes    uint64 `protobuf:"varint,20,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`          // of these
+	Doors            string `protobuf:"bytes,21,opt,name=doors,proto3" json:"doors,omitempty"`                                                  // its settings for clients of other systems that are not the default, such as "etcd-cell=billing"
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -9717,6 +9851,13 @@ func (x *NodeStatus) GetDiskFreeBytes() uint64 {
 		return x.DiskFreeBytes
 	}
 	return 0
+}
+
+func (x *NodeStatus) GetDoors() string {
+	if x != nil {
+		return x.Doors
+	}
+	return ""
 }
 
 type StatusResponse struct {
@@ -10561,6 +10702,687 @@ func (x *ChangeMemberResponse) GetPeer() string {
 	return ""
 }
 
+type ListCellsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cell          string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListCellsRequest) Reset() {
+	*x = ListCellsRequest{}
+	mi := &file_conch_proto_msgTypes[105]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListCellsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListCellsRequest) ProtoMessage() {}
+
+func (x *ListCellsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_conch_proto_msgTypes[105]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListCellsRequest.ProtoReflect.Descriptor instead.
+func (*ListCellsRequest) Descriptor() ([]byte, []int) {
+	return file_conch_proto_rawDescGZIP(), []int{105}
+}
+
+func (x *ListCellsRequest) GetCell() string {
+	if x != nil {
+		return x.Cell
+	}
+	return ""
+}
+
+type ListCellsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cells         []*CellInfo            `protobuf:"bytes,1,rep,name=cells,proto3" json:"cells,omitempty"` // `default`, then the others by name
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListCellsResponse) Reset() {
+	*x = ListCellsResponse{}
+	mi := &file_conch_proto_msgTypes[106]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListCellsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListCellsResponse) ProtoMessage() {}
+
+func (x *ListCellsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_conch_proto_msgTypes[106]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListCellsResponse.ProtoReflect.Descriptor instead.
+func (*ListCellsResponse) Descriptor() ([]byte, []int) {
+	return file_conch_proto_rawDescGZIP(), []int{106}
+}
+
+func (x *ListCellsResponse) GetCells() []*CellInfo {
+	if x != nil {
+		return x.Cells
+	}
+	return nil
+}
+
+// CellInfo is a cell as its nodes report it.
+type CellInfo struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Number        uint64                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`      // never used twice in a cluster; `default` has 1
+	Leader        string                 `protobuf:"bytes,3,opt,name=leader,proto3" json:"leader,omitempty"`       // empty: none
+	Nodes         []string               `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`         // that it is to run on
+	Endpoints     []string               `protobuf:"bytes,5,rep,name=endpoints,proto3" json:"endpoints,omitempty"` // client addresses of those that serve it
+	Follows       bool                   `protobuf:"varint,6,opt,name=follows,proto3" json:"follows,omitempty"`    // its nodes are the voters of `default`, whichever these are
+	Settled       bool                   `protobuf:"varint,7,opt,name=settled,proto3" json:"settled,omitempty"`    // it has a leader, and exactly these nodes vote in it
+	Leaving       []string               `protobuf:"bytes,8,rep,name=leaving,proto3" json:"leaving,omitempty"`     // nodes that it is about to leave
+	Sessions      uint64                 `protobuf:"varint,9,opt,name=sessions,proto3" json:"sessions,omitempty"`
+	Locks         uint64                 `protobuf:"varint,10,opt,name=locks,proto3" json:"locks,omitempty"`
+	StateBytes    uint64                 `protobuf:"varint,11,opt,name=state_bytes,json=stateBytes,proto3" json:"state_bytes,omitempty"`
+	QuotaBytes    uint64                 `protobuf:"varint,12,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"`
+	Rights        RightsMode             `protobuf:"varint,13,opt,name=rights,proto3,enum=conch.v1.RightsMode" json:"rights,omitempty"`
+	Problem       string                 `protobuf:"bytes,14,opt,name=problem,proto3" json:"problem,omitempty"` // what is wrong, and what to do; empty: nothing
+	CreatedUnixMs int64                  `protobuf:"varint,15,opt,name=created_unix_ms,json=createdUnixMs,proto3" json:"created_unix_ms,omitempty"`
+	AdminPending  bool                   `protobuf:"varint,16,opt,name=admin_pending,json=adminPending,proto3" json:"admin_pending,omitempty"` // it does not have the access token of the last ADMINISTER_CELL yet
+	Replicas      []*CellReplica         `protobuf:"bytes,17,rep,name=replicas,proto3" json:"replicas,omitempty"`                              // of the nodes that answered
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CellInfo) Reset() {
+	*x = CellInfo{}
+	mi := &file_conch_proto_msgTypes[107]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CellInfo) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CellInfo) ProtoMessage() {}
+
+func (x *CellInfo) ProtoReflect() protoreflect.Message {
+	mi := &file_conch_proto_msgTypes[107]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CellInfo.ProtoReflect.Descriptor instead.
+func (*CellInfo) Descriptor() ([]byte, []int) {
+	return file_conch_proto_rawDescGZIP(), []int{107}
+}
+
+func (x *CellInfo) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *CellInfo) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *CellInfo) GetLeader() string {
+	if x != nil {
+		return x.Leader
+	}
+	return ""
+}
+
+func (x *CellInfo) GetNodes() []string {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *CellInfo) GetEndpoints() []string {
+	if x != nil {
+		return x.Endpoints
+	}
+	return nil
+}
+
+func (x *CellInfo) GetFollows() bool {
+	if x != nil {
+		return x.Follows
+	}
+	return false
+}
+
+func (x *CellInfo) GetSettled() bool {
+	if x != nil {
+		return x.Settled
+	}
+	return false
+}
+
+func (x *CellInfo) GetLeaving() []string {
+	if x != nil {
+		return x.Leaving
+	}
+	return nil
+}
+
+func (x *CellInfo) GetSessions() uint64 {
+	if x != nil {
+		return x.Sessions
+	}
+	return 0
+}
+
+func (x *CellInfo) GetLocks() uint64 {
+	if x != nil {
+		return x.Locks
+	}
+	return 0
+}
+
+func (x *CellInfo) GetStateBytes() uint64 {
+	if x != nil {
+		return x.StateBytes
+	}
+	return 0
+}
+
+func (x *CellInfo) GetQuotaBytes() uint64 {
+	if x != nil {
+		return x.QuotaBytes
+	}
+	return 0
+}
+
+func (x *CellInfo) GetRights() RightsMode {
+	if x != nil {
+		return x.Rights
+	}
+	return RightsMode_RIGHTS_OFF
+}
+
+func (x *CellInfo) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *CellInfo) GetCreatedUnixMs() int64 {
+	if x != nil {
+		return x.CreatedUnixMs
+	}
+	return 0
+}
+
+func (x *CellInfo) GetAdminPending() bool {
+	if x != nil {
+		return x.AdminPending
+	}
+	return false
+}
+
+func (x *CellInfo) GetReplicas() []*CellReplica {
+	if x != nil {
+		return x.Replicas
+	}
+	return nil
+}
+
+// CellReplica is the copy of a cell on one node.
+type CellReplica struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Number        uint64                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"` // of the cell
+	Stay          uint32                 `protobuf:"varint,3,opt,name=stay,proto3" json:"stay,omitempty"`     // tells it from earlier and later replicas of the cell on that node
+	Role          string                 `protobuf:"bytes,4,opt,name=role,proto3" json:"role,omitempty"`      // leader, follower, candidate, learner; empty: it does not run
+	State         string                 `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`    // as in NodeStatus
+	Term          uint64                 `protobuf:"varint,6,opt,name=term,proto3" json:"term,omitempty"`
+	Applied       uint64                 `protobuf:"varint,7,opt,name=applied,proto3" json:"applied,omitempty"`
+	Sessions      uint64                 `protobuf:"varint,8,opt,name=sessions,proto3" json:"sessions,omitempty"`
+	Locks         uint64                 `protobuf:"varint,9,opt,name=locks,proto3" json:"locks,omitempty"`
+	StateBytes    uint64                 `protobuf:"varint,10,opt,name=state_bytes,json=stateBytes,proto3" json:"state_bytes,omitempty"`
+	QuotaBytes    uint64                 `protobuf:"varint,11,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"`
+	Rights        RightsMode             `protobuf:"varint,12,opt,name=rights,proto3,enum=conch.v1.RightsMode" json:"rights,omitempty"`
+	Problem       string                 `protobuf:"bytes,13,opt,name=problem,proto3" json:"problem,omitempty"`                             // why it does not run
+	Voters        []uint32               `protobuf:"varint,14,rep,packed,name=voters,proto3" json:"voters,omitempty"`                       // of a leader whose members are not changing: their stays
+	AdminResets   uint64                 `protobuf:"varint,15,opt,name=admin_resets,json=adminResets,proto3" json:"admin_resets,omitempty"` // how many ADMINISTER_CELL it has applied
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CellReplica) Reset() {
+	*x = CellReplica{}
+	mi := &file_conch_proto_msgTypes[108]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CellReplica) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CellReplica) ProtoMessage() {}
+
+func (x *CellReplica) ProtoReflect() protoreflect.Message {
+	mi := &file_conch_proto_msgTypes[108]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CellReplica.ProtoReflect.Descriptor instead.
+func (*CellReplica) Descriptor() ([]byte, []int) {
+	return file_conch_proto_rawDescGZIP(), []int{108}
+}
+
+func (x *CellReplica) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *CellReplica) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *CellReplica) GetStay() uint32 {
+	if x != nil {
+		return x.Stay
+	}
+	return 0
+}
+
+func (x *CellReplica) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
+func (x *CellReplica) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *CellReplica) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *CellReplica) GetApplied() uint64 {
+	if x != nil {
+		return x.Applied
+	}
+	return 0
+}
+
+func (x *CellReplica) GetSessions() uint64 {
+	if x != nil {
+		return x.Sessions
+	}
+	return 0
+}
+
+func (x *CellReplica) GetLocks() uint64 {
+	if x != nil {
+		return x.Locks
+	}
+	return 0
+}
+
+func (x *CellReplica) GetStateBytes() uint64 {
+	if x != nil {
+		return x.StateBytes
+	}
+	return 0
+}
+
+func (x *CellReplica) GetQuotaBytes() uint64 {
+	if x != nil {
+		return x.QuotaBytes
+	}
+	return 0
+}
+
+func (x *CellReplica) GetRights() RightsMode {
+	if x != nil {
+		return x.Rights
+	}
+	return RightsMode_RIGHTS_OFF
+}
+
+func (x *CellReplica) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *CellReplica) GetVoters() []uint32 {
+	if x != nil {
+		return x.Voters
+	}
+	return nil
+}
+
+func (x *CellReplica) GetAdminResets() uint64 {
+	if x != nil {
+		return x.AdminResets
+	}
+	return 0
+}
+
+type ChangeCellRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Cell   string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
+	Change CellChange             `protobuf:"varint,2,opt,name=change,proto3,enum=conch.v1.CellChange" json:"change,omitempty"`
+	Name   string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// CREATE_CELL: without any, the three nodes with the fewest cells if some node has no vote in `default`, and otherwise the
+	// voters of `default`, now and later. MOVE_CELL: without any, and without `from`, these voters.
+	On               []string          `protobuf:"bytes,4,rep,name=on,proto3" json:"on,omitempty"`
+	From             string            `protobuf:"bytes,5,opt,name=from,proto3" json:"from,omitempty"`                                        // MOVE_CELL: the node that it leaves
+	To               string            `protobuf:"bytes,6,opt,name=to,proto3" json:"to,omitempty"`                                            // the node that takes its place; empty: the one with the fewest cells. The same node gets a new copy
+	QuotaBytes       uint64            `protobuf:"varint,7,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"`         // CREATE_CELL; 0: 256 MiB
+	HistoryAgeMs     uint64            `protobuf:"varint,8,opt,name=history_age_ms,json=historyAgeMs,proto3" json:"history_age_ms,omitempty"` // 0: as in `default`
+	HistoryRevisions uint64            `protobuf:"varint,9,opt,name=history_revisions,json=historyRevisions,proto3" json:"history_revisions,omitempty"`
+	Administrator    *RightsCredential `protobuf:"bytes,10,opt,name=administrator,proto3" json:"administrator,omitempty"` // id and hash of an access token; CREATE_CELL needs it unless rights are off in `default`
+	Force            bool              `protobuf:"varint,11,opt,name=force,proto3" json:"force,omitempty"`                // delete a cell that has sessions or no leader; exceed the memory limit of a node
+	Nonce            uint64            `protobuf:"varint,12,opt,name=nonce,proto3" json:"nonce,omitempty"`                // CREATE_CELL: a random number, by which a repeated request is known
+	Backup           *CellBackup       `protobuf:"bytes,13,opt,name=backup,proto3" json:"backup,omitempty"`               // CREATE_CELL: it begins with this state
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *ChangeCellRequest) Reset() {
+	*x = ChangeCellRequest{}
+	mi := &file_conch_proto_msgTypes[109]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeCellRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeCellRequest) ProtoMessage() {}
+
+func (x *ChangeCellRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_conch_proto_msgTypes[109]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeCellRequest.ProtoReflect.Descriptor instead.
+func (*ChangeCellRequest) Descriptor() ([]byte, []int) {
+	return file_conch_proto_rawDescGZIP(), []int{109}
+}
+
+func (x *ChangeCellRequest) GetCell() string {
+	if x != nil {
+		return x.Cell
+	}
+	return ""
+}
+
+func (x *ChangeCellRequest) GetChange() CellChange {
+	if x != nil {
+		return x.Change
+	}
+	return CellChange_CELL_CHANGE_UNSPECIFIED
+}
+
+func (x *ChangeCellRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ChangeCellRequest) GetOn() []string {
+	if x != nil {
+		return x.On
+	}
+	return nil
+}
+
+func (x *ChangeCellRequest) GetFrom() string {
+	if x != nil {
+		return x.From
+	}
+	return ""
+}
+
+func (x *ChangeCellRequest) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+func (x *ChangeCellRequest) GetQuotaBytes() uint64 {
+	if x != nil {
+		return x.QuotaBytes
+	}
+	return 0
+}
+
+func (x *ChangeCellRequest) GetHistoryAgeMs() uint64 {
+	if x != nil {
+		return x.HistoryAgeMs
+	}
+	return 0
+}
+
+func (x *ChangeCellRequest) GetHistoryRevisions() uint64 {
+	if x != nil {
+		return x.HistoryRevisions
+	}
+	return 0
+}
+
+func (x *ChangeCellRequest) GetAdministrator() *RightsCredential {
+	if x != nil {
+		return x.Administrator
+	}
+	return nil
+}
+
+func (x *ChangeCellRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+func (x *ChangeCellRequest) GetNonce() uint64 {
+	if x != nil {
+		return x.Nonce
+	}
+	return 0
+}
+
+func (x *ChangeCellRequest) GetBackup() *CellBackup {
+	if x != nil {
+		return x.Backup
+	}
+	return nil
+}
+
+// CellBackup is a backup that a node keeps for a new cell: its answer to PUT /snapshot.
+type CellBackup struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Id            uint64                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
+	Above         uint64                 `protobuf:"varint,3,opt,name=above,proto3" json:"above,omitempty"` // where its tokens go on
+	QuotaBytes    uint64                 `protobuf:"varint,4,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CellBackup) Reset() {
+	*x = CellBackup{}
+	mi := &file_conch_proto_msgTypes[110]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CellBackup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CellBackup) ProtoMessage() {}
+
+func (x *CellBackup) ProtoReflect() protoreflect.Message {
+	mi := &file_conch_proto_msgTypes[110]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CellBackup.ProtoReflect.Descriptor instead.
+func (*CellBackup) Descriptor() ([]byte, []int) {
+	return file_conch_proto_rawDescGZIP(), []int{110}
+}
+
+func (x *CellBackup) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *CellBackup) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *CellBackup) GetAbove() uint64 {
+	if x != nil {
+		return x.Above
+	}
+	return 0
+}
+
+func (x *CellBackup) GetQuotaBytes() uint64 {
+	if x != nil {
+		return x.QuotaBytes
+	}
+	return 0
+}
+
+type ChangeCellResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	Nodes         []string               `protobuf:"bytes,2,rep,name=nodes,proto3" json:"nodes,omitempty"` // that it is to run on
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeCellResponse) Reset() {
+	*x = ChangeCellResponse{}
+	mi := &file_conch_proto_msgTypes[111]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeCellResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeCellResponse) ProtoMessage() {}
+
+func (x *ChangeCellResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_conch_proto_msgTypes[111]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeCellResponse.ProtoReflect.Descriptor instead.
+func (*ChangeCellResponse) Descriptor() ([]byte, []int) {
+	return file_conch_proto_rawDescGZIP(), []int{111}
+}
+
+func (x *ChangeCellResponse) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *ChangeCellResponse) GetNodes() []string {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
 type WhoAmIRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cell          string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
@@ -10570,7 +11392,7 @@ type WhoAmIRequest struct {
 
 func (x *WhoAmIRequest) Reset() {
 	*x = WhoAmIRequest{}
-	mi := &file_conch_proto_msgTypes[105]
+	mi := &file_conch_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10582,7 +11404,7 @@ func (x *WhoAmIRequest) String() string {
 func (*WhoAmIRequest) ProtoMessage() {}
 
 func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[105]
+	mi := &file_conch_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10595,7 +11417,7 @@ func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIRequest.ProtoReflect.Descriptor instead.
 func (*WhoAmIRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{105}
+	return file_conch_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *WhoAmIRequest) GetCell() string {
@@ -10620,7 +11442,7 @@ type WhoAmIResponse struct {
 
 func (x *WhoAmIResponse) Reset() {
 	*x = WhoAmIResponse{}
-	mi := &file_conch_proto_msgTypes[106]
+	mi := &file_conch_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10632,7 +11454,7 @@ func (x *WhoAmIResponse) String() string {
 func (*WhoAmIResponse) ProtoMessage() {}
 
 func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[106]
+	mi := &file_conch_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10645,7 +11467,7 @@ func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIResponse.ProtoReflect.Descriptor instead.
 func (*WhoAmIResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{106}
+	return file_conch_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *WhoAmIResponse) GetIdentity() string {
@@ -10703,7 +11525,7 @@ type LoginProvider struct {
 
 func (x *LoginProvider) Reset() {
 	*x = LoginProvider{}
-	mi := &file_conch_proto_msgTypes[107]
+	mi := &file_conch_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10715,7 +11537,7 @@ func (x *LoginProvider) String() string {
 func (*LoginProvider) ProtoMessage() {}
 
 func (x *LoginProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[107]
+	mi := &file_conch_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10728,7 +11550,7 @@ func (x *LoginProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginProvider.ProtoReflect.Descriptor instead.
 func (*LoginProvider) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{107}
+	return file_conch_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *LoginProvider) GetName() string {
@@ -10773,7 +11595,7 @@ type RightsRole struct {
 
 func (x *RightsRole) Reset() {
 	*x = RightsRole{}
-	mi := &file_conch_proto_msgTypes[108]
+	mi := &file_conch_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10785,7 +11607,7 @@ func (x *RightsRole) String() string {
 func (*RightsRole) ProtoMessage() {}
 
 func (x *RightsRole) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[108]
+	mi := &file_conch_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10798,7 +11620,7 @@ func (x *RightsRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsRole.ProtoReflect.Descriptor instead.
 func (*RightsRole) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{108}
+	return file_conch_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *RightsRole) GetName() string {
@@ -10835,7 +11657,7 @@ type RightsGrant struct {
 
 func (x *RightsGrant) Reset() {
 	*x = RightsGrant{}
-	mi := &file_conch_proto_msgTypes[109]
+	mi := &file_conch_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10847,7 +11669,7 @@ func (x *RightsGrant) String() string {
 func (*RightsGrant) ProtoMessage() {}
 
 func (x *RightsGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[109]
+	mi := &file_conch_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10860,7 +11682,7 @@ func (x *RightsGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsGrant.ProtoReflect.Descriptor instead.
 func (*RightsGrant) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{109}
+	return file_conch_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *RightsGrant) GetIdentity() string {
@@ -10902,7 +11724,7 @@ type RightsIdentity struct {
 
 func (x *RightsIdentity) Reset() {
 	*x = RightsIdentity{}
-	mi := &file_conch_proto_msgTypes[110]
+	mi := &file_conch_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10914,7 +11736,7 @@ func (x *RightsIdentity) String() string {
 func (*RightsIdentity) ProtoMessage() {}
 
 func (x *RightsIdentity) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[110]
+	mi := &file_conch_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10927,7 +11749,7 @@ func (x *RightsIdentity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsIdentity.ProtoReflect.Descriptor instead.
 func (*RightsIdentity) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{110}
+	return file_conch_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *RightsIdentity) GetName() string {
@@ -10971,7 +11793,7 @@ type RightsCredential struct {
 
 func (x *RightsCredential) Reset() {
 	*x = RightsCredential{}
-	mi := &file_conch_proto_msgTypes[111]
+	mi := &file_conch_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10983,7 +11805,7 @@ func (x *RightsCredential) String() string {
 func (*RightsCredential) ProtoMessage() {}
 
 func (x *RightsCredential) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[111]
+	mi := &file_conch_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10996,7 +11818,7 @@ func (x *RightsCredential) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsCredential.ProtoReflect.Descriptor instead.
 func (*RightsCredential) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{111}
+	return file_conch_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *RightsCredential) GetId() string {
@@ -11078,7 +11900,7 @@ type RightsPassword struct {
 
 func (x *RightsPassword) Reset() {
 	*x = RightsPassword{}
-	mi := &file_conch_proto_msgTypes[112]
+	mi := &file_conch_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11090,7 +11912,7 @@ func (x *RightsPassword) String() string {
 func (*RightsPassword) ProtoMessage() {}
 
 func (x *RightsPassword) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[112]
+	mi := &file_conch_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11103,7 +11925,7 @@ func (x *RightsPassword) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsPassword.ProtoReflect.Descriptor instead.
 func (*RightsPassword) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{112}
+	return file_conch_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *RightsPassword) GetIdentity() string {
@@ -11165,7 +11987,7 @@ type RightsIssuer struct {
 
 func (x *RightsIssuer) Reset() {
 	*x = RightsIssuer{}
-	mi := &file_conch_proto_msgTypes[113]
+	mi := &file_conch_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11177,7 +11999,7 @@ func (x *RightsIssuer) String() string {
 func (*RightsIssuer) ProtoMessage() {}
 
 func (x *RightsIssuer) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[113]
+	mi := &file_conch_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11190,7 +12012,7 @@ func (x *RightsIssuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsIssuer.ProtoReflect.Descriptor instead.
 func (*RightsIssuer) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{113}
+	return file_conch_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *RightsIssuer) GetName() string {
@@ -11261,7 +12083,7 @@ type RightsRevocation struct {
 
 func (x *RightsRevocation) Reset() {
 	*x = RightsRevocation{}
-	mi := &file_conch_proto_msgTypes[114]
+	mi := &file_conch_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11273,7 +12095,7 @@ func (x *RightsRevocation) String() string {
 func (*RightsRevocation) ProtoMessage() {}
 
 func (x *RightsRevocation) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[114]
+	mi := &file_conch_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11286,7 +12108,7 @@ func (x *RightsRevocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsRevocation.ProtoReflect.Descriptor instead.
 func (*RightsRevocation) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{114}
+	return file_conch_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *RightsRevocation) GetIdentity() string {
@@ -11315,7 +12137,7 @@ type RightsRoleRule struct {
 
 func (x *RightsRoleRule) Reset() {
 	*x = RightsRoleRule{}
-	mi := &file_conch_proto_msgTypes[115]
+	mi := &file_conch_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11327,7 +12149,7 @@ func (x *RightsRoleRule) String() string {
 func (*RightsRoleRule) ProtoMessage() {}
 
 func (x *RightsRoleRule) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[115]
+	mi := &file_conch_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11340,7 +12162,7 @@ func (x *RightsRoleRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsRoleRule.ProtoReflect.Descriptor instead.
 func (*RightsRoleRule) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{115}
+	return file_conch_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *RightsRoleRule) GetRole() string {
@@ -11372,7 +12194,7 @@ type RightsAmounts struct {
 
 func (x *RightsAmounts) Reset() {
 	*x = RightsAmounts{}
-	mi := &file_conch_proto_msgTypes[116]
+	mi := &file_conch_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11384,7 +12206,7 @@ func (x *RightsAmounts) String() string {
 func (*RightsAmounts) ProtoMessage() {}
 
 func (x *RightsAmounts) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[116]
+	mi := &file_conch_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11397,7 +12219,7 @@ func (x *RightsAmounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsAmounts.ProtoReflect.Descriptor instead.
 func (*RightsAmounts) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{116}
+	return file_conch_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *RightsAmounts) GetSessions() uint64 {
@@ -11458,7 +12280,7 @@ type RightsQuota struct {
 
 func (x *RightsQuota) Reset() {
 	*x = RightsQuota{}
-	mi := &file_conch_proto_msgTypes[117]
+	mi := &file_conch_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11470,7 +12292,7 @@ func (x *RightsQuota) String() string {
 func (*RightsQuota) ProtoMessage() {}
 
 func (x *RightsQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[117]
+	mi := &file_conch_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11483,7 +12305,7 @@ func (x *RightsQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsQuota.ProtoReflect.Descriptor instead.
 func (*RightsQuota) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{117}
+	return file_conch_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *RightsQuota) GetIdentity() string {
@@ -11535,7 +12357,7 @@ type RightsItem struct {
 
 func (x *RightsItem) Reset() {
 	*x = RightsItem{}
-	mi := &file_conch_proto_msgTypes[118]
+	mi := &file_conch_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11547,7 +12369,7 @@ func (x *RightsItem) String() string {
 func (*RightsItem) ProtoMessage() {}
 
 func (x *RightsItem) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[118]
+	mi := &file_conch_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11560,7 +12382,7 @@ func (x *RightsItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsItem.ProtoReflect.Descriptor instead.
 func (*RightsItem) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{118}
+	return file_conch_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *RightsItem) GetItem() isRightsItem_Item {
@@ -11738,7 +12560,7 @@ type ListRightsRequest struct {
 
 func (x *ListRightsRequest) Reset() {
 	*x = ListRightsRequest{}
-	mi := &file_conch_proto_msgTypes[119]
+	mi := &file_conch_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11750,7 +12572,7 @@ func (x *ListRightsRequest) String() string {
 func (*ListRightsRequest) ProtoMessage() {}
 
 func (x *ListRightsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[119]
+	mi := &file_conch_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11763,7 +12585,7 @@ func (x *ListRightsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRightsRequest.ProtoReflect.Descriptor instead.
 func (*ListRightsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{119}
+	return file_conch_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ListRightsRequest) GetCell() string {
@@ -11812,7 +12634,7 @@ type ListRightsResponse struct {
 
 func (x *ListRightsResponse) Reset() {
 	*x = ListRightsResponse{}
-	mi := &file_conch_proto_msgTypes[120]
+	mi := &file_conch_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11824,7 +12646,7 @@ func (x *ListRightsResponse) String() string {
 func (*ListRightsResponse) ProtoMessage() {}
 
 func (x *ListRightsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[120]
+	mi := &file_conch_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11837,7 +12659,7 @@ func (x *ListRightsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRightsResponse.ProtoReflect.Descriptor instead.
 func (*ListRightsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{120}
+	return file_conch_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *ListRightsResponse) GetItems() []*RightsItem {
@@ -11873,7 +12695,7 @@ type RightsChange struct {
 
 func (x *RightsChange) Reset() {
 	*x = RightsChange{}
-	mi := &file_conch_proto_msgTypes[121]
+	mi := &file_conch_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11885,7 +12707,7 @@ func (x *RightsChange) String() string {
 func (*RightsChange) ProtoMessage() {}
 
 func (x *RightsChange) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[121]
+	mi := &file_conch_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11898,7 +12720,7 @@ func (x *RightsChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsChange.ProtoReflect.Descriptor instead.
 func (*RightsChange) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{121}
+	return file_conch_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *RightsChange) GetItem() *RightsItem {
@@ -11925,7 +12747,7 @@ type ChangeRightsRequest struct {
 
 func (x *ChangeRightsRequest) Reset() {
 	*x = ChangeRightsRequest{}
-	mi := &file_conch_proto_msgTypes[122]
+	mi := &file_conch_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11937,7 +12759,7 @@ func (x *ChangeRightsRequest) String() string {
 func (*ChangeRightsRequest) ProtoMessage() {}
 
 func (x *ChangeRightsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[122]
+	mi := &file_conch_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11950,7 +12772,7 @@ func (x *ChangeRightsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRightsRequest.ProtoReflect.Descriptor instead.
 func (*ChangeRightsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{122}
+	return file_conch_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ChangeRightsRequest) GetCell() string {
@@ -11976,7 +12798,7 @@ type ChangeRightsResponse struct {
 
 func (x *ChangeRightsResponse) Reset() {
 	*x = ChangeRightsResponse{}
-	mi := &file_conch_proto_msgTypes[123]
+	mi := &file_conch_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11988,7 +12810,7 @@ func (x *ChangeRightsResponse) String() string {
 func (*ChangeRightsResponse) ProtoMessage() {}
 
 func (x *ChangeRightsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[123]
+	mi := &file_conch_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12001,7 +12823,7 @@ func (x *ChangeRightsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRightsResponse.ProtoReflect.Descriptor instead.
 func (*ChangeRightsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{123}
+	return file_conch_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *ChangeRightsResponse) GetRevision() uint64 {
@@ -12023,7 +12845,7 @@ type LoginRequest struct {
 
 func (x *LoginRequest) Reset() {
 	*x = LoginRequest{}
-	mi := &file_conch_proto_msgTypes[124]
+	mi := &file_conch_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12035,7 +12857,7 @@ func (x *LoginRequest) String() string {
 func (*LoginRequest) ProtoMessage() {}
 
 func (x *LoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[124]
+	mi := &file_conch_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12048,7 +12870,7 @@ func (x *LoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginRequest.ProtoReflect.Descriptor instead.
 func (*LoginRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{124}
+	return file_conch_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *LoginRequest) GetCell() string {
@@ -12083,7 +12905,7 @@ type LoginResponse struct {
 
 func (x *LoginResponse) Reset() {
 	*x = LoginResponse{}
-	mi := &file_conch_proto_msgTypes[125]
+	mi := &file_conch_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12095,7 +12917,7 @@ func (x *LoginResponse) String() string {
 func (*LoginResponse) ProtoMessage() {}
 
 func (x *LoginResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[125]
+	mi := &file_conch_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12108,7 +12930,7 @@ func (x *LoginResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginResponse.ProtoReflect.Descriptor instead.
 func (*LoginResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{125}
+	return file_conch_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *LoginResponse) GetToken() string {
@@ -12134,7 +12956,7 @@ type ReportRefusalsRequest struct {
 
 func (x *ReportRefusalsRequest) Reset() {
 	*x = ReportRefusalsRequest{}
-	mi := &file_conch_proto_msgTypes[126]
+	mi := &file_conch_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12146,7 +12968,7 @@ func (x *ReportRefusalsRequest) String() string {
 func (*ReportRefusalsRequest) ProtoMessage() {}
 
 func (x *ReportRefusalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[126]
+	mi := &file_conch_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12159,7 +12981,7 @@ func (x *ReportRefusalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRefusalsRequest.ProtoReflect.Descriptor instead.
 func (*ReportRefusalsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{126}
+	return file_conch_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *ReportRefusalsRequest) GetCell() string {
@@ -12184,7 +13006,7 @@ type Refusals struct {
 
 func (x *Refusals) Reset() {
 	*x = Refusals{}
-	mi := &file_conch_proto_msgTypes[127]
+	mi := &file_conch_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12196,7 +13018,7 @@ func (x *Refusals) String() string {
 func (*Refusals) ProtoMessage() {}
 
 func (x *Refusals) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[127]
+	mi := &file_conch_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12209,7 +13031,7 @@ func (x *Refusals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusals.ProtoReflect.Descriptor instead.
 func (*Refusals) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{127}
+	return file_conch_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *Refusals) GetIdentity() string {
@@ -12265,7 +13087,7 @@ type ReportRefusalsResponse struct {
 
 func (x *ReportRefusalsResponse) Reset() {
 	*x = ReportRefusalsResponse{}
-	mi := &file_conch_proto_msgTypes[128]
+	mi := &file_conch_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12277,7 +13099,7 @@ func (x *ReportRefusalsResponse) String() string {
 func (*ReportRefusalsResponse) ProtoMessage() {}
 
 func (x *ReportRefusalsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[128]
+	mi := &file_conch_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12290,7 +13112,7 @@ func (x *ReportRefusalsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRefusalsResponse.ProtoReflect.Descriptor instead.
 func (*ReportRefusalsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{128}
+	return file_conch_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *ReportRefusalsResponse) GetNode() string {
@@ -12333,7 +13155,7 @@ type AuditRequest struct {
 
 func (x *AuditRequest) Reset() {
 	*x = AuditRequest{}
-	mi := &file_conch_proto_msgTypes[129]
+	mi := &file_conch_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12345,7 +13167,7 @@ func (x *AuditRequest) String() string {
 func (*AuditRequest) ProtoMessage() {}
 
 func (x *AuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[129]
+	mi := &file_conch_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12358,7 +13180,7 @@ func (x *AuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRequest.ProtoReflect.Descriptor instead.
 func (*AuditRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{129}
+	return file_conch_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *AuditRequest) GetCell() string {
@@ -12443,7 +13265,7 @@ type AuditEvent struct {
 
 func (x *AuditEvent) Reset() {
 	*x = AuditEvent{}
-	mi := &file_conch_proto_msgTypes[130]
+	mi := &file_conch_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12455,7 +13277,7 @@ func (x *AuditEvent) String() string {
 func (*AuditEvent) ProtoMessage() {}
 
 func (x *AuditEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[130]
+	mi := &file_conch_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12468,7 +13290,7 @@ func (x *AuditEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditEvent.ProtoReflect.Descriptor instead.
 func (*AuditEvent) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{130}
+	return file_conch_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *AuditEvent) GetNumber() uint64 {
@@ -12602,7 +13424,7 @@ type AuditResponse struct {
 
 func (x *AuditResponse) Reset() {
 	*x = AuditResponse{}
-	mi := &file_conch_proto_msgTypes[131]
+	mi := &file_conch_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12614,7 +13436,7 @@ func (x *AuditResponse) String() string {
 func (*AuditResponse) ProtoMessage() {}
 
 func (x *AuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[131]
+	mi := &file_conch_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12627,7 +13449,7 @@ func (x *AuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditResponse.ProtoReflect.Descriptor instead.
 func (*AuditResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{131}
+	return file_conch_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *AuditResponse) GetEvents() []*AuditEvent {
@@ -12662,7 +13484,7 @@ var File_conch_proto protoreflect.FileDescriptor
 
 const file_conch_proto_rawDesc = "" +
 	"\n" +
-	"\vconch.proto\x12\bconch.v1\"\xbd\x04\n" +
+	"\vconch.proto\x12\bconch.v1\"\xdb\x04\n" +
 	"\x05Error\x12\"\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x0e.conch.v1.CodeR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x1a\n" +
@@ -12678,7 +13500,8 @@ const file_conch_proto_rawDesc = "" +
 	"\x0fleader_endpoint\x18\v \x01(\tR\x0eleaderEndpoint\x12%\n" +
 	"\x05cause\x18\f \x01(\x0e2\x0f.conch.v1.CauseR\x05cause\x12,\n" +
 	"\x06circle\x18\r \x03(\v2\x14.conch.v1.CircleStepR\x06circle\x12#\n" +
-	"\rcircle_length\x18\x0e \x01(\rR\fcircleLength\x1a?\n" +
+	"\rcircle_length\x18\x0e \x01(\rR\fcircleLength\x12\x1c\n" +
+	"\tendpoints\x18\x0f \x03(\tR\tendpoints\x1a?\n" +
 	"\x11HolderLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd9\x01\n" +
@@ -12695,7 +13518,7 @@ const file_conch_proto_rawDesc = "" +
 	"\fClientFrames\x12-\n" +
 	"\brequests\x18\x01 \x03(\v2\x11.conch.v1.RequestR\brequests\"@\n" +
 	"\fServerFrames\x120\n" +
-	"\tresponses\x18\x01 \x03(\v2\x12.conch.v1.ResponseR\tresponses\"\xee\x13\n" +
+	"\tresponses\x18\x01 \x03(\v2\x12.conch.v1.ResponseR\tresponses\"\xeb\x14\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12'\n" +
 	"\x05hello\x18\x02 \x01(\v2\x0f.conch.v1.HelloH\x00R\x05hello\x12A\n" +
@@ -12745,8 +13568,12 @@ const file_conch_proto_rawDesc = "" +
 	"\x0freport_refusals\x18' \x01(\v2\x1f.conch.v1.ReportRefusalsRequestH\x00R\x0ereportRefusals\x12.\n" +
 	"\x05login\x18) \x01(\v2\x16.conch.v1.LoginRequestH\x00R\x05login\x12.\n" +
 	"\x05audit\x18( \x01(\v2\x16.conch.v1.AuditRequestH\x00R\x05audit\x12C\n" +
-	"\fauthenticate\x18* \x01(\v2\x1d.conch.v1.AuthenticateRequestH\x00R\fauthenticateB\x04\n" +
-	"\x02op\"\xf6\x14\n" +
+	"\fauthenticate\x18* \x01(\v2\x1d.conch.v1.AuthenticateRequestH\x00R\fauthenticate\x12;\n" +
+	"\n" +
+	"list_cells\x18+ \x01(\v2\x1a.conch.v1.ListCellsRequestH\x00R\tlistCells\x12>\n" +
+	"\vchange_cell\x18, \x01(\v2\x1b.conch.v1.ChangeCellRequestH\x00R\n" +
+	"changeCellB\x04\n" +
+	"\x02op\"\xf5\x15\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12%\n" +
 	"\x05error\x18\x02 \x01(\v2\x0f.conch.v1.ErrorR\x05error\x12/\n" +
@@ -12800,7 +13627,11 @@ const file_conch_proto_rawDesc = "" +
 	"\x0freport_refusals\x18* \x01(\v2 .conch.v1.ReportRefusalsResponseH\x00R\x0ereportRefusals\x12/\n" +
 	"\x05login\x18, \x01(\v2\x17.conch.v1.LoginResponseH\x00R\x05login\x12/\n" +
 	"\x05audit\x18+ \x01(\v2\x17.conch.v1.AuditResponseH\x00R\x05audit\x12D\n" +
-	"\fauthenticate\x18- \x01(\v2\x1e.conch.v1.AuthenticateResponseH\x00R\fauthenticateB\b\n" +
+	"\fauthenticate\x18- \x01(\v2\x1e.conch.v1.AuthenticateResponseH\x00R\fauthenticate\x12<\n" +
+	"\n" +
+	"list_cells\x18. \x01(\v2\x1b.conch.v1.ListCellsResponseH\x00R\tlistCells\x12?\n" +
+	"\vchange_cell\x18/ \x01(\v2\x1c.conch.v1.ChangeCellResponseH\x00R\n" +
+	"changeCellB\b\n" +
 	"\x06result\"S\n" +
 	"\x05Hello\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x16\n" +
@@ -13446,7 +14277,7 @@ const file_conch_proto_rawDesc = "" +
 	"\busual_ms\x18\x06 \x01(\x03R\ausualMs\x12\x18\n" +
 	"\awaiting\x18\a \x01(\x04R\awaiting\x12\x12\n" +
 	"\x04next\x18\b \x01(\tR\x04next\x12\x14\n" +
-	"\x05spare\x18\t \x01(\x04R\x05spare\"\xd4\x04\n" +
+	"\x05spare\x18\t \x01(\x04R\x05spare\"\xea\x04\n" +
 	"\n" +
 	"NodeStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
@@ -13471,7 +14302,8 @@ const file_conch_proto_rawDesc = "" +
 	"\x12memory_limit_bytes\x18\x12 \x01(\x04R\x10memoryLimitBytes\x12\x1d\n" +
 	"\n" +
 	"disk_bytes\x18\x13 \x01(\x04R\tdiskBytes\x12&\n" +
-	"\x0fdisk_free_bytes\x18\x14 \x01(\x04R\rdiskFreeBytes\"\xd9\b\n" +
+	"\x0fdisk_free_bytes\x18\x14 \x01(\x04R\rdiskFreeBytes\x12\x14\n" +
+	"\x05doors\x18\x15 \x01(\tR\x05doors\"\xd9\b\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
@@ -13550,7 +14382,77 @@ const file_conch_proto_rawDesc = "" +
 	"\x05force\x18\x06 \x01(\bR\x05force\":\n" +
 	"\x14ChangeMemberResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
-	"\x04peer\x18\x02 \x01(\tR\x04peer\"#\n" +
+	"\x04peer\x18\x02 \x01(\tR\x04peer\"&\n" +
+	"\x10ListCellsRequest\x12\x12\n" +
+	"\x04cell\x18\x01 \x01(\tR\x04cell\"=\n" +
+	"\x11ListCellsResponse\x12(\n" +
+	"\x05cells\x18\x01 \x03(\v2\x12.conch.v1.CellInfoR\x05cells\"\x8c\x04\n" +
+	"\bCellInfo\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x16\n" +
+	"\x06leader\x18\x03 \x01(\tR\x06leader\x12\x14\n" +
+	"\x05nodes\x18\x04 \x03(\tR\x05nodes\x12\x1c\n" +
+	"\tendpoints\x18\x05 \x03(\tR\tendpoints\x12\x18\n" +
+	"\afollows\x18\x06 \x01(\bR\afollows\x12\x18\n" +
+	"\asettled\x18\a \x01(\bR\asettled\x12\x18\n" +
+	"\aleaving\x18\b \x03(\tR\aleaving\x12\x1a\n" +
+	"\bsessions\x18\t \x01(\x04R\bsessions\x12\x14\n" +
+	"\x05locks\x18\n" +
+	" \x01(\x04R\x05locks\x12\x1f\n" +
+	"\vstate_bytes\x18\v \x01(\x04R\n" +
+	"stateBytes\x12\x1f\n" +
+	"\vquota_bytes\x18\f \x01(\x04R\n" +
+	"quotaBytes\x12,\n" +
+	"\x06rights\x18\r \x01(\x0e2\x14.conch.v1.RightsModeR\x06rights\x12\x18\n" +
+	"\aproblem\x18\x0e \x01(\tR\aproblem\x12&\n" +
+	"\x0fcreated_unix_ms\x18\x0f \x01(\x03R\rcreatedUnixMs\x12#\n" +
+	"\radmin_pending\x18\x10 \x01(\bR\fadminPending\x121\n" +
+	"\breplicas\x18\x11 \x03(\v2\x15.conch.v1.CellReplicaR\breplicas\"\x9c\x03\n" +
+	"\vCellReplica\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x12\n" +
+	"\x04stay\x18\x03 \x01(\rR\x04stay\x12\x12\n" +
+	"\x04role\x18\x04 \x01(\tR\x04role\x12\x14\n" +
+	"\x05state\x18\x05 \x01(\tR\x05state\x12\x12\n" +
+	"\x04term\x18\x06 \x01(\x04R\x04term\x12\x18\n" +
+	"\aapplied\x18\a \x01(\x04R\aapplied\x12\x1a\n" +
+	"\bsessions\x18\b \x01(\x04R\bsessions\x12\x14\n" +
+	"\x05locks\x18\t \x01(\x04R\x05locks\x12\x1f\n" +
+	"\vstate_bytes\x18\n" +
+	" \x01(\x04R\n" +
+	"stateBytes\x12\x1f\n" +
+	"\vquota_bytes\x18\v \x01(\x04R\n" +
+	"quotaBytes\x12,\n" +
+	"\x06rights\x18\f \x01(\x0e2\x14.conch.v1.RightsModeR\x06rights\x12\x18\n" +
+	"\aproblem\x18\r \x01(\tR\aproblem\x12\x16\n" +
+	"\x06voters\x18\x0e \x03(\rR\x06voters\x12!\n" +
+	"\fadmin_resets\x18\x0f \x01(\x04R\vadminResets\"\xad\x03\n" +
+	"\x11ChangeCellRequest\x12\x12\n" +
+	"\x04cell\x18\x01 \x01(\tR\x04cell\x12,\n" +
+	"\x06change\x18\x02 \x01(\x0e2\x14.conch.v1.CellChangeR\x06change\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12\x0e\n" +
+	"\x02on\x18\x04 \x03(\tR\x02on\x12\x12\n" +
+	"\x04from\x18\x05 \x01(\tR\x04from\x12\x0e\n" +
+	"\x02to\x18\x06 \x01(\tR\x02to\x12\x1f\n" +
+	"\vquota_bytes\x18\a \x01(\x04R\n" +
+	"quotaBytes\x12$\n" +
+	"\x0ehistory_age_ms\x18\b \x01(\x04R\fhistoryAgeMs\x12+\n" +
+	"\x11history_revisions\x18\t \x01(\x04R\x10historyRevisions\x12@\n" +
+	"\radministrator\x18\n" +
+	" \x01(\v2\x1a.conch.v1.RightsCredentialR\radministrator\x12\x14\n" +
+	"\x05force\x18\v \x01(\bR\x05force\x12\x14\n" +
+	"\x05nonce\x18\f \x01(\x04R\x05nonce\x12,\n" +
+	"\x06backup\x18\r \x01(\v2\x14.conch.v1.CellBackupR\x06backup\"g\n" +
+	"\n" +
+	"CellBackup\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x14\n" +
+	"\x05above\x18\x03 \x01(\x04R\x05above\x12\x1f\n" +
+	"\vquota_bytes\x18\x04 \x01(\x04R\n" +
+	"quotaBytes\"B\n" +
+	"\x12ChangeCellResponse\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x14\n" +
+	"\x05nodes\x18\x02 \x03(\tR\x05nodes\"#\n" +
 	"\rWhoAmIRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\"\xe7\x01\n" +
 	"\x0eWhoAmIResponse\x12\x1a\n" +
@@ -13719,7 +14621,7 @@ const file_conch_proto_rawDesc = "" +
 	"\x06events\x18\x01 \x03(\v2\x14.conch.v1.AuditEventR\x06events\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\fR\x04next\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x1a\n" +
-	"\brevision\x18\x04 \x01(\x04R\brevision*\x80\x05\n" +
+	"\brevision\x18\x04 \x01(\x04R\brevision*\xa6\x05\n" +
 	"\x04Code\x12\x06\n" +
 	"\x02OK\x10\x00\x12\x14\n" +
 	"\x10INVALID_ARGUMENT\x10\x01\x12\x13\n" +
@@ -13758,7 +14660,9 @@ const file_conch_proto_rawDesc = "" +
 	"\rCLAIM_EXPIRED\x10\x1f\x12\x13\n" +
 	"\x0fUNAUTHENTICATED\x10 \x12\x15\n" +
 	"\x11PERMISSION_DENIED\x10!\x12\f\n" +
-	"\bDEADLOCK\x10\"*q\n" +
+	"\bDEADLOCK\x10\"\x12\x12\n" +
+	"\x0eCELL_ELSEWHERE\x10#\x12\x10\n" +
+	"\fCELL_REFUSED\x10$*q\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rDUPLICATE_KEY\x10\x01\x12\x17\n" +
@@ -13801,7 +14705,14 @@ const file_conch_proto_rawDesc = "" +
 	"ADD_MEMBER\x10\x01\x12\x11\n" +
 	"\rREMOVE_MEMBER\x10\x02\x12\x12\n" +
 	"\x0ePROMOTE_MEMBER\x10\x03\x12\x12\n" +
-	"\x0eREPLACE_MEMBER\x10\x04*=\n" +
+	"\x0eREPLACE_MEMBER\x10\x04*o\n" +
+	"\n" +
+	"CellChange\x12\x1b\n" +
+	"\x17CELL_CHANGE_UNSPECIFIED\x10\x00\x12\x0f\n" +
+	"\vCREATE_CELL\x10\x01\x12\x0f\n" +
+	"\vDELETE_CELL\x10\x02\x12\r\n" +
+	"\tMOVE_CELL\x10\x03\x12\x13\n" +
+	"\x0fADMINISTER_CELL\x10\x04*=\n" +
 	"\n" +
 	"RightsMode\x12\x0e\n" +
 	"\n" +
@@ -13816,7 +14727,7 @@ const file_conch_proto_rawDesc = "" +
 	"\rRIGHTS_QUOTAS\x10\x04\x12\x14\n" +
 	"\x10RIGHTS_PASSWORDS\x10\x05\x12\x12\n" +
 	"\x0eRIGHTS_ISSUERS\x10\x06\x12\x16\n" +
-	"\x12RIGHTS_REVOCATIONS\x10\a2\xe3\x13\n" +
+	"\x12RIGHTS_REVOCATIONS\x10\a2\xf2\x14\n" +
 	"\x05Conch\x12<\n" +
 	"\x06Stream\x12\x16.conch.v1.ClientFrames\x1a\x16.conch.v1.ServerFrames(\x010\x01\x12J\n" +
 	"\vOpenSession\x12\x1c.conch.v1.OpenSessionRequest\x1a\x1d.conch.v1.OpenSessionResponse\x12D\n" +
@@ -13849,7 +14760,10 @@ const file_conch_proto_rawDesc = "" +
 	"\x04Hash\x12\x15.conch.v1.HashRequest\x1a\x16.conch.v1.HashResponse\x12S\n" +
 	"\x0eTransferLeader\x12\x1f.conch.v1.TransferLeaderRequest\x1a .conch.v1.TransferLeaderResponse\x12D\n" +
 	"\tConfigure\x12\x1a.conch.v1.ConfigureRequest\x1a\x1b.conch.v1.ConfigureResponse\x12M\n" +
-	"\fChangeMember\x12\x1d.conch.v1.ChangeMemberRequest\x1a\x1e.conch.v1.ChangeMemberResponse\x12;\n" +
+	"\fChangeMember\x12\x1d.conch.v1.ChangeMemberRequest\x1a\x1e.conch.v1.ChangeMemberResponse\x12D\n" +
+	"\tListCells\x12\x1a.conch.v1.ListCellsRequest\x1a\x1b.conch.v1.ListCellsResponse\x12G\n" +
+	"\n" +
+	"ChangeCell\x12\x1b.conch.v1.ChangeCellRequest\x1a\x1c.conch.v1.ChangeCellResponse\x12;\n" +
 	"\x06WhoAmI\x12\x17.conch.v1.WhoAmIRequest\x1a\x18.conch.v1.WhoAmIResponse\x12G\n" +
 	"\n" +
 	"ListRights\x12\x1b.conch.v1.ListRightsRequest\x1a\x1c.conch.v1.ListRightsResponse\x12M\n" +
@@ -13870,8 +14784,8 @@ func file_conch_proto_rawDescGZIP() []byte {
 	return file_conch_proto_rawDescData
 }
 
-var file_conch_proto_enumTypes = make([]protoimpl.EnumInfo, 12)
-var file_conch_proto_msgTypes = make([]protoimpl.MessageInfo, 145)
+var file_conch_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
+var file_conch_proto_msgTypes = make([]protoimpl.MessageInfo, 152)
 var file_conch_proto_goTypes = []any{
 	(Code)(0),                       // 0: conch.v1.Code
 	(Cause)(0),                      // 1: conch.v1.Cause
@@ -13881,428 +14795,451 @@ var file_conch_proto_goTypes = []any{
 	(Space)(0),                      // 5: conch.v1.Space
 	(Order)(0),                      // 6: conch.v1.Order
 	(MemberChange)(0),               // 7: conch.v1.MemberChange
-	(RightsMode)(0),                 // 8: conch.v1.RightsMode
-	(RightsItems)(0),                // 9: conch.v1.RightsItems
-	(Compare_Target)(0),             // 10: conch.v1.Compare.Target
-	(Compare_Result)(0),             // 11: conch.v1.Compare.Result
-	(*Error)(nil),                   // 12: conch.v1.Error
-	(*CircleStep)(nil),              // 13: conch.v1.CircleStep
-	(*ClientFrames)(nil),            // 14: conch.v1.ClientFrames
-	(*ServerFrames)(nil),            // 15: conch.v1.ServerFrames
-	(*Request)(nil),                 // 16: conch.v1.Request
-	(*Response)(nil),                // 17: conch.v1.Response
-	(*Hello)(nil),                   // 18: conch.v1.Hello
-	(*HelloResponse)(nil),           // 19: conch.v1.HelloResponse
-	(*AuthenticateRequest)(nil),     // 20: conch.v1.AuthenticateRequest
-	(*AuthenticateResponse)(nil),    // 21: conch.v1.AuthenticateResponse
-	(*LeaderHint)(nil),              // 22: conch.v1.LeaderHint
-	(*OpenSessionRequest)(nil),      // 23: conch.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),     // 24: conch.v1.OpenSessionResponse
-	(*KeepAliveRequest)(nil),        // 25: conch.v1.KeepAliveRequest
-	(*KeepAlive)(nil),               // 26: conch.v1.KeepAlive
-	(*KeepAliveResponse)(nil),       // 27: conch.v1.KeepAliveResponse
-	(*Alive)(nil),                   // 28: conch.v1.Alive
-	(*CloseSessionRequest)(nil),     // 29: conch.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),    // 30: conch.v1.CloseSessionResponse
-	(*EndSessionRequest)(nil),       // 31: conch.v1.EndSessionRequest
-	(*EndSessionResponse)(nil),      // 32: conch.v1.EndSessionResponse
-	(*AttachSessionRequest)(nil),    // 33: conch.v1.AttachSessionRequest
-	(*AttachSessionResponse)(nil),   // 34: conch.v1.AttachSessionResponse
-	(*SessionEnded)(nil),            // 35: conch.v1.SessionEnded
-	(*SessionInfo)(nil),             // 36: conch.v1.SessionInfo
-	(*ListSessionsRequest)(nil),     // 37: conch.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),    // 38: conch.v1.ListSessionsResponse
-	(*ShowSessionRequest)(nil),      // 39: conch.v1.ShowSessionRequest
-	(*ShowSessionResponse)(nil),     // 40: conch.v1.ShowSessionResponse
-	(*ClaimItem)(nil),               // 41: conch.v1.ClaimItem
-	(*AcquireRequest)(nil),          // 42: conch.v1.AcquireRequest
-	(*Predecessor)(nil),             // 43: conch.v1.Predecessor
-	(*AcquireResponse)(nil),         // 44: conch.v1.AcquireResponse
-	(*ClaimEvent)(nil),              // 45: conch.v1.ClaimEvent
-	(*WatchContentionRequest)(nil),  // 46: conch.v1.WatchContentionRequest
-	(*Contention)(nil),              // 47: conch.v1.Contention
-	(*ReleaseRequest)(nil),          // 48: conch.v1.ReleaseRequest
-	(*ReleaseResponse)(nil),         // 49: conch.v1.ReleaseResponse
-	(*CancelClaimRequest)(nil),      // 50: conch.v1.CancelClaimRequest
-	(*CancelClaimResponse)(nil),     // 51: conch.v1.CancelClaimResponse
-	(*LockHolder)(nil),              // 52: conch.v1.LockHolder
-	(*HolderWait)(nil),              // 53: conch.v1.HolderWait
-	(*LockWaiter)(nil),              // 54: conch.v1.LockWaiter
-	(*LockInfo)(nil),                // 55: conch.v1.LockInfo
-	(*ListLocksRequest)(nil),        // 56: conch.v1.ListLocksRequest
-	(*ListLocksResponse)(nil),       // 57: conch.v1.ListLocksResponse
-	(*ShowLockRequest)(nil),         // 58: conch.v1.ShowLockRequest
-	(*ShowLockResponse)(nil),        // 59: conch.v1.ShowLockResponse
-	(*LockHistoryRequest)(nil),      // 60: conch.v1.LockHistoryRequest
-	(*LockTenure)(nil),              // 61: conch.v1.LockTenure
-	(*LockHistoryResponse)(nil),     // 62: conch.v1.LockHistoryResponse
-	(*BreakLockRequest)(nil),        // 63: conch.v1.BreakLockRequest
-	(*BreakLockResponse)(nil),       // 64: conch.v1.BreakLockResponse
-	(*CheckTokenRequest)(nil),       // 65: conch.v1.CheckTokenRequest
-	(*CheckTokenResponse)(nil),      // 66: conch.v1.CheckTokenResponse
-	(*CampaignRequest)(nil),         // 67: conch.v1.CampaignRequest
-	(*CampaignResponse)(nil),        // 68: conch.v1.CampaignResponse
-	(*ProclaimRequest)(nil),         // 69: conch.v1.ProclaimRequest
-	(*ProclaimResponse)(nil),        // 70: conch.v1.ProclaimResponse
-	(*ResignRequest)(nil),           // 71: conch.v1.ResignRequest
-	(*ResignResponse)(nil),          // 72: conch.v1.ResignResponse
-	(*TransferRequest)(nil),         // 73: conch.v1.TransferRequest
-	(*TransferResponse)(nil),        // 74: conch.v1.TransferResponse
-	(*Candidate)(nil),               // 75: conch.v1.Candidate
-	(*Leader)(nil),                  // 76: conch.v1.Leader
-	(*ElectionInfo)(nil),            // 77: conch.v1.ElectionInfo
-	(*ListElectionsRequest)(nil),    // 78: conch.v1.ListElectionsRequest
-	(*ListElectionsResponse)(nil),   // 79: conch.v1.ListElectionsResponse
-	(*ShowElectionRequest)(nil),     // 80: conch.v1.ShowElectionRequest
-	(*ShowElectionResponse)(nil),    // 81: conch.v1.ShowElectionResponse
-	(*ElectionHistoryRequest)(nil),  // 82: conch.v1.ElectionHistoryRequest
-	(*LeaderTenure)(nil),            // 83: conch.v1.LeaderTenure
-	(*ElectionHistoryResponse)(nil), // 84: conch.v1.ElectionHistoryResponse
-	(*KeyValue)(nil),                // 85: conch.v1.KeyValue
-	(*RangeRequest)(nil),            // 86: conch.v1.RangeRequest
-	(*RangeResponse)(nil),           // 87: conch.v1.RangeResponse
-	(*CellClock)(nil),               // 88: conch.v1.CellClock
-	(*PutOp)(nil),                   // 89: conch.v1.PutOp
-	(*DeleteOp)(nil),                // 90: conch.v1.DeleteOp
-	(*Compare)(nil),                 // 91: conch.v1.Compare
-	(*Op)(nil),                      // 92: conch.v1.Op
-	(*TxnRequest)(nil),              // 93: conch.v1.TxnRequest
-	(*PutResult)(nil),               // 94: conch.v1.PutResult
-	(*DeleteResult)(nil),            // 95: conch.v1.DeleteResult
-	(*OpResult)(nil),                // 96: conch.v1.OpResult
-	(*TxnResponse)(nil),             // 97: conch.v1.TxnResponse
-	(*CompactRequest)(nil),          // 98: conch.v1.CompactRequest
-	(*CompactResponse)(nil),         // 99: conch.v1.CompactResponse
-	(*WatchRequest)(nil),            // 100: conch.v1.WatchRequest
-	(*CancelWatchRequest)(nil),      // 101: conch.v1.CancelWatchRequest
-	(*WatchEvent)(nil),              // 102: conch.v1.WatchEvent
-	(*WatchResponse)(nil),           // 103: conch.v1.WatchResponse
-	(*StatusRequest)(nil),           // 104: conch.v1.StatusRequest
-	(*Look)(nil),                    // 105: conch.v1.Look
-	(*NodeStatus)(nil),              // 106: conch.v1.NodeStatus
-	(*StatusResponse)(nil),          // 107: conch.v1.StatusResponse
-	(*ConfigureRequest)(nil),        // 108: conch.v1.ConfigureRequest
-	(*ConfigureResponse)(nil),       // 109: conch.v1.ConfigureResponse
-	(*HashRequest)(nil),             // 110: conch.v1.HashRequest
-	(*NodeHash)(nil),                // 111: conch.v1.NodeHash
-	(*HashResponse)(nil),            // 112: conch.v1.HashResponse
-	(*TransferLeaderRequest)(nil),   // 113: conch.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),  // 114: conch.v1.TransferLeaderResponse
-	(*ChangeMemberRequest)(nil),     // 115: conch.v1.ChangeMemberRequest
-	(*ChangeMemberResponse)(nil),    // 116: conch.v1.ChangeMemberResponse
-	(*WhoAmIRequest)(nil),           // 117: conch.v1.WhoAmIRequest
-	(*WhoAmIResponse)(nil),          // 118: conch.v1.WhoAmIResponse
-	(*LoginProvider)(nil),           // 119: conch.v1.LoginProvider
-	(*RightsRole)(nil),              // 120: conch.v1.RightsRole
-	(*RightsGrant)(nil),             // 121: conch.v1.RightsGrant
-	(*RightsIdentity)(nil),          // 122: conch.v1.RightsIdentity
-	(*RightsCredential)(nil),        // 123: conch.v1.RightsCredential
-	(*RightsPassword)(nil),          // 124: conch.v1.RightsPassword
-	(*RightsIssuer)(nil),            // 125: conch.v1.RightsIssuer
-	(*RightsRevocation)(nil),        // 126: conch.v1.RightsRevocation
-	(*RightsRoleRule)(nil),          // 127: conch.v1.RightsRoleRule
-	(*RightsAmounts)(nil),           // 128: conch.v1.RightsAmounts
-	(*RightsQuota)(nil),             // 129: conch.v1.RightsQuota
-	(*RightsItem)(nil),              // 130: conch.v1.RightsItem
-	(*ListRightsRequest)(nil),       // 131: conch.v1.ListRightsRequest
-	(*ListRightsResponse)(nil),      // 132: conch.v1.ListRightsResponse
-	(*RightsChange)(nil),            // 133: conch.v1.RightsChange
-	(*ChangeRightsRequest)(nil),     // 134: conch.v1.ChangeRightsRequest
-	(*ChangeRightsResponse)(nil),    // 135: conch.v1.ChangeRightsResponse
-	(*LoginRequest)(nil),            // 136: conch.v1.LoginRequest
-	(*LoginResponse)(nil),           // 137: conch.v1.LoginResponse
-	(*ReportRefusalsRequest)(nil),   // 138: conch.v1.ReportRefusalsRequest
-	(*Refusals)(nil),                // 139: conch.v1.Refusals
-	(*ReportRefusalsResponse)(nil),  // 140: conch.v1.ReportRefusalsResponse
-	(*AuditRequest)(nil),            // 141: conch.v1.AuditRequest
-	(*AuditEvent)(nil),              // 142: conch.v1.AuditEvent
-	(*AuditResponse)(nil),           // 143: conch.v1.AuditResponse
-	nil,                             // 144: conch.v1.Error.HolderLabelsEntry
-	nil,                             // 145: conch.v1.CircleStep.LabelsEntry
-	nil,                             // 146: conch.v1.OpenSessionRequest.LabelsEntry
-	nil,                             // 147: conch.v1.SessionInfo.LabelsEntry
-	nil,                             // 148: conch.v1.AcquireRequest.LabelsEntry
-	nil,                             // 149: conch.v1.Contention.FirstLabelsEntry
-	nil,                             // 150: conch.v1.LockHolder.LabelsEntry
-	nil,                             // 151: conch.v1.LockWaiter.LabelsEntry
-	nil,                             // 152: conch.v1.LockTenure.LabelsEntry
-	nil,                             // 153: conch.v1.CampaignRequest.LabelsEntry
-	nil,                             // 154: conch.v1.Candidate.LabelsEntry
-	nil,                             // 155: conch.v1.Leader.LabelsEntry
-	nil,                             // 156: conch.v1.LeaderTenure.LabelsEntry
+	(CellChange)(0),                 // 8: conch.v1.CellChange
+	(RightsMode)(0),                 // 9: conch.v1.RightsMode
+	(RightsItems)(0),                // 10: conch.v1.RightsItems
+	(Compare_Target)(0),             // 11: conch.v1.Compare.Target
+	(Compare_Result)(0),             // 12: conch.v1.Compare.Result
+	(*Error)(nil),                   // 13: conch.v1.Error
+	(*CircleStep)(nil),              // 14: conch.v1.CircleStep
+	(*ClientFrames)(nil),            // 15: conch.v1.ClientFrames
+	(*ServerFrames)(nil),            // 16: conch.v1.ServerFrames
+	(*Request)(nil),                 // 17: conch.v1.Request
+	(*Response)(nil),                // 18: conch.v1.Response
+	(*Hello)(nil),                   // 19: conch.v1.Hello
+	(*HelloResponse)(nil),           // 20: conch.v1.HelloResponse
+	(*AuthenticateRequest)(nil),     // 21: conch.v1.AuthenticateRequest
+	(*AuthenticateResponse)(nil),    // 22: conch.v1.AuthenticateResponse
+	(*LeaderHint)(nil),              // 23: conch.v1.LeaderHint
+	(*OpenSessionRequest)(nil),      // 24: conch.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),     // 25: conch.v1.OpenSessionResponse
+	(*KeepAliveRequest)(nil),        // 26: conch.v1.KeepAliveRequest
+	(*KeepAlive)(nil),               // 27: conch.v1.KeepAlive
+	(*KeepAliveResponse)(nil),       // 28: conch.v1.KeepAliveResponse
+	(*Alive)(nil),                   // 29: conch.v1.Alive
+	(*CloseSessionRequest)(nil),     // 30: conch.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),    // 31: conch.v1.CloseSessionResponse
+	(*EndSessionRequest)(nil),       // 32: conch.v1.EndSessionRequest
+	(*EndSessionResponse)(nil),      // 33: conch.v1.EndSessionResponse
+	(*AttachSessionRequest)(nil),    // 34: conch.v1.AttachSessionRequest
+	(*AttachSessionResponse)(nil),   // 35: conch.v1.AttachSessionResponse
+	(*SessionEnded)(nil),            // 36: conch.v1.SessionEnded
+	(*SessionInfo)(nil),             // 37: conch.v1.SessionInfo
+	(*ListSessionsRequest)(nil),     // 38: conch.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),    // 39: conch.v1.ListSessionsResponse
+	(*ShowSessionRequest)(nil),      // 40: conch.v1.ShowSessionRequest
+	(*ShowSessionResponse)(nil),     // 41: conch.v1.ShowSessionResponse
+	(*ClaimItem)(nil),               // 42: conch.v1.ClaimItem
+	(*AcquireRequest)(nil),          // 43: conch.v1.AcquireRequest
+	(*Predecessor)(nil),             // 44: conch.v1.Predecessor
+	(*AcquireResponse)(nil),         // 45: conch.v1.AcquireResponse
+	(*ClaimEvent)(nil),              // 46: conch.v1.ClaimEvent
+	(*WatchContentionRequest)(nil),  // 47: conch.v1.WatchContentionRequest
+	(*Contention)(nil),              // 48: conch.v1.Contention
+	(*ReleaseRequest)(nil),          // 49: conch.v1.ReleaseRequest
+	(*ReleaseResponse)(nil),         // 50: conch.v1.ReleaseResponse
+	(*CancelClaimRequest)(nil),      // 51: conch.v1.CancelClaimRequest
+	(*CancelClaimResponse)(nil),     // 52: conch.v1.CancelClaimResponse
+	(*LockHolder)(nil),              // 53: conch.v1.LockHolder
+	(*HolderWait)(nil),              // 54: conch.v1.HolderWait
+	(*LockWaiter)(nil),              // 55: conch.v1.LockWaiter
+	(*LockInfo)(nil),                // 56: conch.v1.LockInfo
+	(*ListLocksRequest)(nil),        // 57: conch.v1.ListLocksRequest
+	(*ListLocksResponse)(nil),       // 58: conch.v1.ListLocksResponse
+	(*ShowLockRequest)(nil),         // 59: conch.v1.ShowLockRequest
+	(*ShowLockResponse)(nil),        // 60: conch.v1.ShowLockResponse
+	(*LockHistoryRequest)(nil),      // 61: conch.v1.LockHistoryRequest
+	(*LockTenure)(nil),              // 62: conch.v1.LockTenure
+	(*LockHistoryResponse)(nil),     // 63: conch.v1.LockHistoryResponse
+	(*BreakLockRequest)(nil),        // 64: conch.v1.BreakLockRequest
+	(*BreakLockResponse)(nil),       // 65: conch.v1.BreakLockResponse
+	(*CheckTokenRequest)(nil),       // 66: conch.v1.CheckTokenRequest
+	(*CheckTokenResponse)(nil),      // 67: conch.v1.CheckTokenResponse
+	(*CampaignRequest)(nil),         // 68: conch.v1.CampaignRequest
+	(*CampaignResponse)(nil),        // 69: conch.v1.CampaignResponse
+	(*ProclaimRequest)(nil),         // 70: conch.v1.ProclaimRequest
+	(*ProclaimResponse)(nil),        // 71: conch.v1.ProclaimResponse
+	(*ResignRequest)(nil),           // 72: conch.v1.ResignRequest
+	(*ResignResponse)(nil),          // 73: conch.v1.ResignResponse
+	(*TransferRequest)(nil),         // 74: conch.v1.TransferRequest
+	(*TransferResponse)(nil),        // 75: conch.v1.TransferResponse
+	(*Candidate)(nil),               // 76: conch.v1.Candidate
+	(*Leader)(nil),                  // 77: conch.v1.Leader
+	(*ElectionInfo)(nil),            // 78: conch.v1.ElectionInfo
+	(*ListElectionsRequest)(nil),    // 79: conch.v1.ListElectionsRequest
+	(*ListElectionsResponse)(nil),   // 80: conch.v1.ListElectionsResponse
+	(*ShowElectionRequest)(nil),     // 81: conch.v1.ShowElectionRequest
+	(*ShowElectionResponse)(nil),    // 82: conch.v1.ShowElectionResponse
+	(*ElectionHistoryRequest)(nil),  // 83: conch.v1.ElectionHistoryRequest
+	(*LeaderTenure)(nil),            // 84: conch.v1.LeaderTenure
+	(*ElectionHistoryResponse)(nil), // 85: conch.v1.ElectionHistoryResponse
+	(*KeyValue)(nil),                // 86: conch.v1.KeyValue
+	(*RangeRequest)(nil),            // 87: conch.v1.RangeRequest
+	(*RangeResponse)(nil),           // 88: conch.v1.RangeResponse
+	(*CellClock)(nil),               // 89: conch.v1.CellClock
+	(*PutOp)(nil),                   // 90: conch.v1.PutOp
+	(*DeleteOp)(nil),                // 91: conch.v1.DeleteOp
+	(*Compare)(nil),                 // 92: conch.v1.Compare
+	(*Op)(nil),                      // 93: conch.v1.Op
+	(*TxnRequest)(nil),              // 94: conch.v1.TxnRequest
+	(*PutResult)(nil),               // 95: conch.v1.PutResult
+	(*DeleteResult)(nil),            // 96: conch.v1.DeleteResult
+	(*OpResult)(nil),                // 97: conch.v1.OpResult
+	(*TxnResponse)(nil),             // 98: conch.v1.TxnResponse
+	(*CompactRequest)(nil),          // 99: conch.v1.CompactRequest
+	(*CompactResponse)(nil),         // 100: conch.v1.CompactResponse
+	(*WatchRequest)(nil),            // 101: conch.v1.WatchRequest
+	(*CancelWatchRequest)(nil),      // 102: conch.v1.CancelWatchRequest
+	(*WatchEvent)(nil),              // 103: conch.v1.WatchEvent
+	(*WatchResponse)(nil),           // 104: conch.v1.WatchResponse
+	(*StatusRequest)(nil),           // 105: conch.v1.StatusRequest
+	(*Look)(nil),                    // 106: conch.v1.Look
+	(*NodeStatus)(nil),              // 107: conch.v1.NodeStatus
+	(*StatusResponse)(nil),          // 108: conch.v1.StatusResponse
+	(*ConfigureRequest)(nil),        // 109: conch.v1.ConfigureRequest
+	(*ConfigureResponse)(nil),       // 110: conch.v1.ConfigureResponse
+	(*HashRequest)(nil),             // 111: conch.v1.HashRequest
+	(*NodeHash)(nil),                // 112: conch.v1.NodeHash
+	(*HashResponse)(nil),            // 113: conch.v1.HashResponse
+	(*TransferLeaderRequest)(nil),   // 114: conch.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),  // 115: conch.v1.TransferLeaderResponse
+	(*ChangeMemberRequest)(nil),     // 116: conch.v1.ChangeMemberRequest
+	(*ChangeMemberResponse)(nil),    // 117: conch.v1.ChangeMemberResponse
+	(*ListCellsRequest)(nil),        // 118: conch.v1.ListCellsRequest
+	(*ListCellsResponse)(nil),       // 119: conch.v1.ListCellsResponse
+	(*CellInfo)(nil),                // 120: conch.v1.CellInfo
+	(*CellReplica)(nil),             // 121: conch.v1.CellReplica
+	(*ChangeCellRequest)(nil),       // 122: conch.v1.ChangeCellRequest
+	(*CellBackup)(nil),              // 123: conch.v1.CellBackup
+	(*ChangeCellResponse)(nil),      // 124: conch.v1.ChangeCellResponse
+	(*WhoAmIRequest)(nil),           // 125: conch.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),          // 126: conch.v1.WhoAmIResponse
+	(*LoginProvider)(nil),           // 127: conch.v1.LoginProvider
+	(*RightsRole)(nil),              // 128: conch.v1.RightsRole
+	(*RightsGrant)(nil),             // 129: conch.v1.RightsGrant
+	(*RightsIdentity)(nil),          // 130: conch.v1.RightsIdentity
+	(*RightsCredential)(nil),        // 131: conch.v1.RightsCredential
+	(*RightsPassword)(nil),          // 132: conch.v1.RightsPassword
+	(*RightsIssuer)(nil),            // 133: conch.v1.RightsIssuer
+	(*RightsRevocation)(nil),        // 134: conch.v1.RightsRevocation
+	(*RightsRoleRule)(nil),          // 135: conch.v1.RightsRoleRule
+	(*RightsAmounts)(nil),           // 136: conch.v1.RightsAmounts
+	(*RightsQuota)(nil),             // 137: conch.v1.RightsQuota
+	(*RightsItem)(nil),              // 138: conch.v1.RightsItem
+	(*ListRightsRequest)(nil),       // 139: conch.v1.ListRightsRequest
+	(*ListRightsResponse)(nil),      // 140: conch.v1.ListRightsResponse
+	(*RightsChange)(nil),            // 141: conch.v1.RightsChange
+	(*ChangeRightsRequest)(nil),     // 142: conch.v1.ChangeRightsRequest
+	(*ChangeRightsResponse)(nil),    // 143: conch.v1.ChangeRightsResponse
+	(*LoginRequest)(nil),            // 144: conch.v1.LoginRequest
+	(*LoginResponse)(nil),           // 145: conch.v1.LoginResponse
+	(*ReportRefusalsRequest)(nil),   // 146: conch.v1.ReportRefusalsRequest
+	(*Refusals)(nil),                // 147: conch.v1.Refusals
+	(*ReportRefusalsResponse)(nil),  // 148: conch.v1.ReportRefusalsResponse
+	(*AuditRequest)(nil),            // 149: conch.v1.AuditRequest
+	(*AuditEvent)(nil),              // 150: conch.v1.AuditEvent
+	(*AuditResponse)(nil),           // 151: conch.v1.AuditResponse
+	nil,                             // 152: conch.v1.Error.HolderLabelsEntry
+	nil,                             // 153: conch.v1.CircleStep.LabelsEntry
+	nil,                             // 154: conch.v1.OpenSessionRequest.LabelsEntry
+	nil,                             // 155: conch.v1.SessionInfo.LabelsEntry
+	nil,                             // 156: conch.v1.AcquireRequest.LabelsEntry
+	nil,                             // 157: conch.v1.Contention.FirstLabelsEntry
+	nil,                             // 158: conch.v1.LockHolder.LabelsEntry
+	nil,                             // 159: conch.v1.LockWaiter.LabelsEntry
+	nil,                             // 160: conch.v1.LockTenure.LabelsEntry
+	nil,                             // 161: conch.v1.CampaignRequest.LabelsEntry
+	nil,                             // 162: conch.v1.Candidate.LabelsEntry
+	nil,                             // 163: conch.v1.Leader.LabelsEntry
+	nil,                             // 164: conch.v1.LeaderTenure.LabelsEntry
 }
 var file_conch_proto_depIdxs = []int32{
 	0,   // 0: conch.v1.Error.code:type_name -> conch.v1.Code
-	144, // 1: conch.v1.Error.holder_labels:type_name -> conch.v1.Error.HolderLabelsEntry
+	152, // 1: conch.v1.Error.holder_labels:type_name -> conch.v1.Error.HolderLabelsEntry
 	1,   // 2: conch.v1.Error.cause:type_name -> conch.v1.Cause
-	13,  // 3: conch.v1.Error.circle:type_name -> conch.v1.CircleStep
-	145, // 4: conch.v1.CircleStep.labels:type_name -> conch.v1.CircleStep.LabelsEntry
-	16,  // 5: conch.v1.ClientFrames.requests:type_name -> conch.v1.Request
-	17,  // 6: conch.v1.ServerFrames.responses:type_name -> conch.v1.Response
-	18,  // 7: conch.v1.Request.hello:type_name -> conch.v1.Hello
-	23,  // 8: conch.v1.Request.open_session:type_name -> conch.v1.OpenSessionRequest
-	25,  // 9: conch.v1.Request.keep_alive:type_name -> conch.v1.KeepAliveRequest
-	29,  // 10: conch.v1.Request.close_session:type_name -> conch.v1.CloseSessionRequest
-	31,  // 11: conch.v1.Request.end_session:type_name -> conch.v1.EndSessionRequest
-	33,  // 12: conch.v1.Request.attach_session:type_name -> conch.v1.AttachSessionRequest
-	37,  // 13: conch.v1.Request.list_sessions:type_name -> conch.v1.ListSessionsRequest
-	39,  // 14: conch.v1.Request.show_session:type_name -> conch.v1.ShowSessionRequest
-	42,  // 15: conch.v1.Request.acquire:type_name -> conch.v1.AcquireRequest
-	48,  // 16: conch.v1.Request.release:type_name -> conch.v1.ReleaseRequest
-	50,  // 17: conch.v1.Request.cancel_claim:type_name -> conch.v1.CancelClaimRequest
-	56,  // 18: conch.v1.Request.list_locks:type_name -> conch.v1.ListLocksRequest
-	58,  // 19: conch.v1.Request.show_lock:type_name -> conch.v1.ShowLockRequest
-	60,  // 20: conch.v1.Request.lock_history:type_name -> conch.v1.LockHistoryRequest
-	63,  // 21: conch.v1.Request.break_lock:type_name -> conch.v1.BreakLockRequest
-	65,  // 22: conch.v1.Request.check_token:type_name -> conch.v1.CheckTokenRequest
-	86,  // 23: conch.v1.Request.range:type_name -> conch.v1.RangeRequest
-	93,  // 24: conch.v1.Request.txn:type_name -> conch.v1.TxnRequest
-	98,  // 25: conch.v1.Request.compact:type_name -> conch.v1.CompactRequest
-	100, // 26: conch.v1.Request.watch:type_name -> conch.v1.WatchRequest
-	101, // 27: conch.v1.Request.cancel_watch:type_name -> conch.v1.CancelWatchRequest
-	104, // 28: conch.v1.Request.status:type_name -> conch.v1.StatusRequest
-	110, // 29: conch.v1.Request.hash:type_name -> conch.v1.HashRequest
-	113, // 30: conch.v1.Request.transfer_leader:type_name -> conch.v1.TransferLeaderRequest
-	67,  // 31: conch.v1.Request.campaign:type_name -> conch.v1.CampaignRequest
-	69,  // 32: conch.v1.Request.proclaim:type_name -> conch.v1.ProclaimRequest
-	71,  // 33: conch.v1.Request.resign:type_name -> conch.v1.ResignRequest
-	73,  // 34: conch.v1.Request.transfer:type_name -> conch.v1.TransferRequest
-	78,  // 35: conch.v1.Request.list_elections:type_name -> conch.v1.ListElectionsRequest
-	80,  // 36: conch.v1.Request.show_election:type_name -> conch.v1.ShowElectionRequest
-	82,  // 37: conch.v1.Request.election_history:type_name -> conch.v1.ElectionHistoryRequest
-	115, // 38: conch.v1.Request.change_member:type_name -> conch.v1.ChangeMemberRequest
-	108, // 39: conch.v1.Request.configure:type_name -> conch.v1.ConfigureRequest
-	46,  // 40: conch.v1.Request.watch_contention:type_name -> conch.v1.WatchContentionRequest
-	117, // 41: conch.v1.Request.who_am_i:type_name -> conch.v1.WhoAmIRequest
-	131, // 42: conch.v1.Request.list_rights:type_name -> conch.v1.ListRightsRequest
-	134, // 43: conch.v1.Request.change_rights:type_name -> conch.v1.ChangeRightsRequest
-	138, // 44: conch.v1.Request.report_refusals:type_name -> conch.v1.ReportRefusalsRequest
-	136, // 45: conch.v1.Request.login:type_name -> conch.v1.LoginRequest
-	141, // 46: conch.v1.Request.audit:type_name -> conch.v1.AuditRequest
-	20,  // 47: conch.v1.Request.authenticate:type_name -> conch.v1.AuthenticateRequest
-	12,  // 48: conch.v1.Response.error:type_name -> conch.v1.Error
-	19,  // 49: conch.v1.Response.hello:type_name -> conch.v1.HelloResponse
-	24,  // 50: conch.v1.Response.open_session:type_name -> conch.v1.OpenSessionResponse
-	28,  // 51: conch.v1.Response.alive:type_name -> conch.v1.Alive
-	30,  // 52: conch.v1.Response.close_session:type_name -> conch.v1.CloseSessionResponse
-	32,  // 53: conch.v1.Response.end_session:type_name -> conch.v1.EndSessionResponse
-	34,  // 54: conch.v1.Response.attach_session:type_name -> conch.v1.AttachSessionResponse
-	38,  // 55: conch.v1.Response.list_sessions:type_name -> conch.v1.ListSessionsResponse
-	40,  // 56: conch.v1.Response.show_session:type_name -> conch.v1.ShowSessionResponse
-	44,  // 57: conch.v1.Response.acquire:type_name -> conch.v1.AcquireResponse
-	49,  // 58: conch.v1.Response.release:type_name -> conch.v1.ReleaseResponse
-	51,  // 59: conch.v1.Response.cancel_claim:type_name -> conch.v1.CancelClaimResponse
-	57,  // 60: conch.v1.Response.list_locks:type_name -> conch.v1.ListLocksResponse
-	59,  // 61: conch.v1.Response.show_lock:type_name -> conch.v1.ShowLockResponse
-	62,  // 62: conch.v1.Response.lock_history:type_name -> conch.v1.LockHistoryResponse
-	64,  // 63: conch.v1.Response.break_lock:type_name -> conch.v1.BreakLockResponse
-	66,  // 64: conch.v1.Response.check_token:type_name -> conch.v1.CheckTokenResponse
-	87,  // 65: conch.v1.Response.range:type_name -> conch.v1.RangeResponse
-	97,  // 66: conch.v1.Response.txn:type_name -> conch.v1.TxnResponse
-	99,  // 67: conch.v1.Response.compact:type_name -> conch.v1.CompactResponse
-	103, // 68: conch.v1.Response.watch:type_name -> conch.v1.WatchResponse
-	107, // 69: conch.v1.Response.status:type_name -> conch.v1.StatusResponse
-	112, // 70: conch.v1.Response.hash:type_name -> conch.v1.HashResponse
-	114, // 71: conch.v1.Response.transfer_leader:type_name -> conch.v1.TransferLeaderResponse
-	45,  // 72: conch.v1.Response.claim:type_name -> conch.v1.ClaimEvent
-	35,  // 73: conch.v1.Response.session_ended:type_name -> conch.v1.SessionEnded
-	22,  // 74: conch.v1.Response.leader:type_name -> conch.v1.LeaderHint
-	68,  // 75: conch.v1.Response.campaign:type_name -> conch.v1.CampaignResponse
-	70,  // 76: conch.v1.Response.proclaim:type_name -> conch.v1.ProclaimResponse
-	72,  // 77: conch.v1.Response.resign:type_name -> conch.v1.ResignResponse
-	74,  // 78: conch.v1.Response.transfer:type_name -> conch.v1.TransferResponse
-	79,  // 79: conch.v1.Response.list_elections:type_name -> conch.v1.ListElectionsResponse
-	81,  // 80: conch.v1.Response.show_election:type_name -> conch.v1.ShowElectionResponse
-	84,  // 81: conch.v1.Response.election_history:type_name -> conch.v1.ElectionHistoryResponse
-	116, // 82: conch.v1.Response.change_member:type_name -> conch.v1.ChangeMemberResponse
-	109, // 83: conch.v1.Response.configure:type_name -> conch.v1.ConfigureResponse
-	47,  // 84: conch.v1.Response.contention:type_name -> conch.v1.Contention
-	118, // 85: conch.v1.Response.who_am_i:type_name -> conch.v1.WhoAmIResponse
-	132, // 86: conch.v1.Response.list_rights:type_name -> conch.v1.ListRightsResponse
-	135, // 87: conch.v1.Response.change_rights:type_name -> conch.v1.ChangeRightsResponse
-	140, // 88: conch.v1.Response.report_refusals:type_name -> conch.v1.ReportRefusalsResponse
-	137, // 89: conch.v1.Response.login:type_name -> conch.v1.LoginResponse
-	143, // 90: conch.v1.Response.audit:type_name -> conch.v1.AuditResponse
-	21,  // 91: conch.v1.Response.authenticate:type_name -> conch.v1.AuthenticateResponse
-	22,  // 92: conch.v1.HelloResponse.leader:type_name -> conch.v1.LeaderHint
-	146, // 93: conch.v1.OpenSessionRequest.labels:type_name -> conch.v1.OpenSessionRequest.LabelsEntry
-	26,  // 94: conch.v1.KeepAliveRequest.sessions:type_name -> conch.v1.KeepAlive
-	26,  // 95: conch.v1.KeepAliveResponse.alive:type_name -> conch.v1.KeepAlive
-	26,  // 96: conch.v1.Alive.sessions:type_name -> conch.v1.KeepAlive
-	44,  // 97: conch.v1.AttachSessionResponse.claims:type_name -> conch.v1.AcquireResponse
-	68,  // 98: conch.v1.AttachSessionResponse.candidacies:type_name -> conch.v1.CampaignResponse
-	45,  // 99: conch.v1.AttachSessionResponse.ended:type_name -> conch.v1.ClaimEvent
-	2,   // 100: conch.v1.SessionEnded.reason:type_name -> conch.v1.EndReason
-	147, // 101: conch.v1.SessionInfo.labels:type_name -> conch.v1.SessionInfo.LabelsEntry
-	36,  // 102: conch.v1.ListSessionsResponse.sessions:type_name -> conch.v1.SessionInfo
-	36,  // 103: conch.v1.ShowSessionResponse.session:type_name -> conch.v1.SessionInfo
-	3,   // 104: conch.v1.ClaimItem.mode:type_name -> conch.v1.Mode
-	41,  // 105: conch.v1.AcquireRequest.items:type_name -> conch.v1.ClaimItem
-	148, // 106: conch.v1.AcquireRequest.labels:type_name -> conch.v1.AcquireRequest.LabelsEntry
-	2,   // 107: conch.v1.Predecessor.ended:type_name -> conch.v1.EndReason
-	4,   // 108: conch.v1.AcquireResponse.state:type_name -> conch.v1.ClaimState
-	43,  // 109: conch.v1.AcquireResponse.predecessor:type_name -> conch.v1.Predecessor
-	44,  // 110: conch.v1.ClaimEvent.granted:type_name -> conch.v1.AcquireResponse
-	12,  // 111: conch.v1.ClaimEvent.error:type_name -> conch.v1.Error
-	68,  // 112: conch.v1.ClaimEvent.leads:type_name -> conch.v1.CampaignResponse
-	149, // 113: conch.v1.Contention.first_labels:type_name -> conch.v1.Contention.FirstLabelsEntry
-	150, // 114: conch.v1.LockHolder.labels:type_name -> conch.v1.LockHolder.LabelsEntry
-	53,  // 115: conch.v1.LockHolder.waits:type_name -> conch.v1.HolderWait
-	151, // 116: conch.v1.LockWaiter.labels:type_name -> conch.v1.LockWaiter.LabelsEntry
-	3,   // 117: conch.v1.LockWaiter.mode:type_name -> conch.v1.Mode
-	3,   // 118: conch.v1.LockInfo.mode:type_name -> conch.v1.Mode
-	52,  // 119: conch.v1.LockInfo.holders:type_name -> conch.v1.LockHolder
-	54,  // 120: conch.v1.LockInfo.waiters:type_name -> conch.v1.LockWaiter
-	43,  // 121: conch.v1.LockInfo.last:type_name -> conch.v1.Predecessor
-	43,  // 122: conch.v1.LockInfo.ended:type_name -> conch.v1.Predecessor
-	55,  // 123: conch.v1.ListLocksResponse.locks:type_name -> conch.v1.LockInfo
-	55,  // 124: conch.v1.ShowLockResponse.lock:type_name -> conch.v1.LockInfo
-	152, // 125: conch.v1.LockTenure.labels:type_name -> conch.v1.LockTenure.LabelsEntry
-	2,   // 126: conch.v1.LockTenure.ended:type_name -> conch.v1.EndReason
-	61,  // 127: conch.v1.LockHistoryResponse.tenures:type_name -> conch.v1.LockTenure
-	153, // 128: conch.v1.CampaignRequest.labels:type_name -> conch.v1.CampaignRequest.LabelsEntry
-	4,   // 129: conch.v1.CampaignResponse.state:type_name -> conch.v1.ClaimState
-	43,  // 130: conch.v1.CampaignResponse.predecessor:type_name -> conch.v1.Predecessor
-	154, // 131: conch.v1.Candidate.labels:type_name -> conch.v1.Candidate.LabelsEntry
-	155, // 132: conch.v1.Leader.labels:type_name -> conch.v1.Leader.LabelsEntry
-	76,  // 133: conch.v1.ElectionInfo.leader:type_name -> conch.v1.Leader
-	75,  // 134: conch.v1.ElectionInfo.candidates:type_name -> conch.v1.Candidate
-	43,  // 135: conch.v1.ElectionInfo.last:type_name -> conch.v1.Predecessor
-	43,  // 136: conch.v1.ElectionInfo.ended:type_name -> conch.v1.Predecessor
-	77,  // 137: conch.v1.ListElectionsResponse.elections:type_name -> conch.v1.ElectionInfo
-	77,  // 138: conch.v1.ShowElectionResponse.election:type_name -> conch.v1.ElectionInfo
-	156, // 139: conch.v1.LeaderTenure.labels:type_name -> conch.v1.LeaderTenure.LabelsEntry
-	2,   // 140: conch.v1.LeaderTenure.ended:type_name -> conch.v1.EndReason
-	83,  // 141: conch.v1.ElectionHistoryResponse.tenures:type_name -> conch.v1.LeaderTenure
-	5,   // 142: conch.v1.RangeRequest.space:type_name -> conch.v1.Space
-	6,   // 143: conch.v1.RangeRequest.order:type_name -> conch.v1.Order
-	85,  // 144: conch.v1.RangeResponse.kvs:type_name -> conch.v1.KeyValue
-	88,  // 145: conch.v1.RangeResponse.clock:type_name -> conch.v1.CellClock
-	10,  // 146: conch.v1.Compare.target:type_name -> conch.v1.Compare.Target
-	11,  // 147: conch.v1.Compare.result:type_name -> conch.v1.Compare.Result
-	86,  // 148: conch.v1.Op.range:type_name -> conch.v1.RangeRequest
-	89,  // 149: conch.v1.Op.put:type_name -> conch.v1.PutOp
-	90,  // 150: conch.v1.Op.delete:type_name -> conch.v1.DeleteOp
-	93,  // 151: conch.v1.Op.txn:type_name -> conch.v1.TxnRequest
-	91,  // 152: conch.v1.TxnRequest.compares:type_name -> conch.v1.Compare
-	92,  // 153: conch.v1.TxnRequest.success:type_name -> conch.v1.Op
-	92,  // 154: conch.v1.TxnRequest.failure:type_name -> conch.v1.Op
-	85,  // 155: conch.v1.PutResult.prev:type_name -> conch.v1.KeyValue
-	85,  // 156: conch.v1.DeleteResult.prevs:type_name -> conch.v1.KeyValue
-	87,  // 157: conch.v1.OpResult.range:type_name -> conch.v1.RangeResponse
-	94,  // 158: conch.v1.OpResult.put:type_name -> conch.v1.PutResult
-	95,  // 159: conch.v1.OpResult.delete:type_name -> conch.v1.DeleteResult
-	97,  // 160: conch.v1.OpResult.txn:type_name -> conch.v1.TxnResponse
-	96,  // 161: conch.v1.TxnResponse.results:type_name -> conch.v1.OpResult
-	5,   // 162: conch.v1.WatchRequest.space:type_name -> conch.v1.Space
-	85,  // 163: conch.v1.WatchEvent.kv:type_name -> conch.v1.KeyValue
-	85,  // 164: conch.v1.WatchEvent.prev:type_name -> conch.v1.KeyValue
-	102, // 165: conch.v1.WatchResponse.events:type_name -> conch.v1.WatchEvent
-	106, // 166: conch.v1.StatusResponse.nodes:type_name -> conch.v1.NodeStatus
-	8,   // 167: conch.v1.StatusResponse.rights:type_name -> conch.v1.RightsMode
-	129, // 168: conch.v1.StatusResponse.quotas:type_name -> conch.v1.RightsQuota
-	123, // 169: conch.v1.StatusResponse.expiring:type_name -> conch.v1.RightsCredential
-	105, // 170: conch.v1.StatusResponse.looks:type_name -> conch.v1.Look
-	111, // 171: conch.v1.HashResponse.nodes:type_name -> conch.v1.NodeHash
-	7,   // 172: conch.v1.ChangeMemberRequest.change:type_name -> conch.v1.MemberChange
-	8,   // 173: conch.v1.WhoAmIResponse.mode:type_name -> conch.v1.RightsMode
-	119, // 174: conch.v1.WhoAmIResponse.providers:type_name -> conch.v1.LoginProvider
-	128, // 175: conch.v1.RightsQuota.limits:type_name -> conch.v1.RightsAmounts
-	128, // 176: conch.v1.RightsQuota.used:type_name -> conch.v1.RightsAmounts
-	128, // 177: conch.v1.RightsQuota.each:type_name -> conch.v1.RightsAmounts
-	8,   // 178: conch.v1.RightsItem.mode:type_name -> conch.v1.RightsMode
-	120, // 179: conch.v1.RightsItem.role:type_name -> conch.v1.RightsRole
-	121, // 180: conch.v1.RightsItem.grant:type_name -> conch.v1.RightsGrant
-	122, // 181: conch.v1.RightsItem.identity:type_name -> conch.v1.RightsIdentity
-	123, // 182: conch.v1.RightsItem.credential:type_name -> conch.v1.RightsCredential
-	129, // 183: conch.v1.RightsItem.quota:type_name -> conch.v1.RightsQuota
-	124, // 184: conch.v1.RightsItem.password:type_name -> conch.v1.RightsPassword
-	127, // 185: conch.v1.RightsItem.role_rule:type_name -> conch.v1.RightsRoleRule
-	125, // 186: conch.v1.RightsItem.issuer:type_name -> conch.v1.RightsIssuer
-	126, // 187: conch.v1.RightsItem.revocation:type_name -> conch.v1.RightsRevocation
-	9,   // 188: conch.v1.ListRightsRequest.items:type_name -> conch.v1.RightsItems
-	130, // 189: conch.v1.ListRightsResponse.items:type_name -> conch.v1.RightsItem
-	130, // 190: conch.v1.RightsChange.item:type_name -> conch.v1.RightsItem
-	133, // 191: conch.v1.ChangeRightsRequest.changes:type_name -> conch.v1.RightsChange
-	139, // 192: conch.v1.ReportRefusalsResponse.refusals:type_name -> conch.v1.Refusals
-	142, // 193: conch.v1.AuditResponse.events:type_name -> conch.v1.AuditEvent
-	14,  // 194: conch.v1.Conch.Stream:input_type -> conch.v1.ClientFrames
-	23,  // 195: conch.v1.Conch.OpenSession:input_type -> conch.v1.OpenSessionRequest
-	25,  // 196: conch.v1.Conch.KeepAlive:input_type -> conch.v1.KeepAliveRequest
-	29,  // 197: conch.v1.Conch.CloseSession:input_type -> conch.v1.CloseSessionRequest
-	31,  // 198: conch.v1.Conch.EndSession:input_type -> conch.v1.EndSessionRequest
-	37,  // 199: conch.v1.Conch.ListSessions:input_type -> conch.v1.ListSessionsRequest
-	39,  // 200: conch.v1.Conch.ShowSession:input_type -> conch.v1.ShowSessionRequest
-	42,  // 201: conch.v1.Conch.Acquire:input_type -> conch.v1.AcquireRequest
-	48,  // 202: conch.v1.Conch.Release:input_type -> conch.v1.ReleaseRequest
-	50,  // 203: conch.v1.Conch.CancelClaim:input_type -> conch.v1.CancelClaimRequest
-	56,  // 204: conch.v1.Conch.ListLocks:input_type -> conch.v1.ListLocksRequest
-	58,  // 205: conch.v1.Conch.ShowLock:input_type -> conch.v1.ShowLockRequest
-	60,  // 206: conch.v1.Conch.LockHistory:input_type -> conch.v1.LockHistoryRequest
-	63,  // 207: conch.v1.Conch.BreakLock:input_type -> conch.v1.BreakLockRequest
-	65,  // 208: conch.v1.Conch.CheckToken:input_type -> conch.v1.CheckTokenRequest
-	67,  // 209: conch.v1.Conch.Campaign:input_type -> conch.v1.CampaignRequest
-	69,  // 210: conch.v1.Conch.Proclaim:input_type -> conch.v1.ProclaimRequest
-	71,  // 211: conch.v1.Conch.Resign:input_type -> conch.v1.ResignRequest
-	73,  // 212: conch.v1.Conch.Transfer:input_type -> conch.v1.TransferRequest
-	78,  // 213: conch.v1.Conch.ListElections:input_type -> conch.v1.ListElectionsRequest
-	80,  // 214: conch.v1.Conch.ShowElection:input_type -> conch.v1.ShowElectionRequest
-	82,  // 215: conch.v1.Conch.ElectionHistory:input_type -> conch.v1.ElectionHistoryRequest
-	86,  // 216: conch.v1.Conch.Range:input_type -> conch.v1.RangeRequest
-	93,  // 217: conch.v1.Conch.Txn:input_type -> conch.v1.TxnRequest
-	98,  // 218: conch.v1.Conch.Compact:input_type -> conch.v1.CompactRequest
-	104, // 219: conch.v1.Conch.Status:input_type -> conch.v1.StatusRequest
-	110, // 220: conch.v1.Conch.Hash:input_type -> conch.v1.HashRequest
-	113, // 221: conch.v1.Conch.TransferLeader:input_type -> conch.v1.TransferLeaderRequest
-	108, // 222: conch.v1.Conch.Configure:input_type -> conch.v1.ConfigureRequest
-	115, // 223: conch.v1.Conch.ChangeMember:input_type -> conch.v1.ChangeMemberRequest
-	117, // 224: conch.v1.Conch.WhoAmI:input_type -> conch.v1.WhoAmIRequest
-	131, // 225: conch.v1.Conch.ListRights:input_type -> conch.v1.ListRightsRequest
-	134, // 226: conch.v1.Conch.ChangeRights:input_type -> conch.v1.ChangeRightsRequest
-	138, // 227: conch.v1.Conch.ReportRefusals:input_type -> conch.v1.ReportRefusalsRequest
-	136, // 228: conch.v1.Conch.Login:input_type -> conch.v1.LoginRequest
-	141, // 229: conch.v1.Conch.Audit:input_type -> conch.v1.AuditRequest
-	15,  // 230: conch.v1.Conch.Stream:output_type -> conch.v1.ServerFrames
-	24,  // 231: conch.v1.Conch.OpenSession:output_type -> conch.v1.OpenSessionResponse
-	27,  // 232: conch.v1.Conch.KeepAlive:output_type -> conch.v1.KeepAliveResponse
-	30,  // 233: conch.v1.Conch.CloseSession:output_type -> conch.v1.CloseSessionResponse
-	32,  // 234: conch.v1.Conch.EndSession:output_type -> conch.v1.EndSessionResponse
-	38,  // 235: conch.v1.Conch.ListSessions:output_type -> conch.v1.ListSessionsResponse
-	40,  // 236: conch.v1.Conch.ShowSession:output_type -> conch.v1.ShowSessionResponse
-	44,  // 237: conch.v1.Conch.Acquire:output_type -> conch.v1.AcquireResponse
-	49,  // 238: conch.v1.Conch.Release:output_type -> conch.v1.ReleaseResponse
-	51,  // 239: conch.v1.Conch.CancelClaim:output_type -> conch.v1.CancelClaimResponse
-	57,  // 240: conch.v1.Conch.ListLocks:output_type -> conch.v1.ListLocksResponse
-	59,  // 241: conch.v1.Conch.ShowLock:output_type -> conch.v1.ShowLockResponse
-	62,  // 242: conch.v1.Conch.LockHistory:output_type -> conch.v1.LockHistoryResponse
-	64,  // 243: conch.v1.Conch.BreakLock:output_type -> conch.v1.BreakLockResponse
-	66,  // 244: conch.v1.Conch.CheckToken:output_type -> conch.v1.CheckTokenResponse
-	68,  // 245: conch.v1.Conch.Campaign:output_type -> conch.v1.CampaignResponse
-	70,  // 246: conch.v1.Conch.Proclaim:output_type -> conch.v1.ProclaimResponse
-	72,  // 247: conch.v1.Conch.Resign:output_type -> conch.v1.ResignResponse
-	74,  // 248: conch.v1.Conch.Transfer:output_type -> conch.v1.TransferResponse
-	79,  // 249: conch.v1.Conch.ListElections:output_type -> conch.v1.ListElectionsResponse
-	81,  // 250: conch.v1.Conch.ShowElection:output_type -> conch.v1.ShowElectionResponse
-	84,  // 251: conch.v1.Conch.ElectionHistory:output_type -> conch.v1.ElectionHistoryResponse
-	87,  // 252: conch.v1.Conch.Range:output_type -> conch.v1.RangeResponse
-	97,  // 253: conch.v1.Conch.Txn:output_type -> conch.v1.TxnResponse
-	99,  // 254: conch.v1.Conch.Compact:output_type -> conch.v1.CompactResponse
-	107, // 255: conch.v1.Conch.Status:output_type -> conch.v1.StatusResponse
-	112, // 256: conch.v1.Conch.Hash:output_type -> conch.v1.HashResponse
-	114, // 257: conch.v1.Conch.TransferLeader:output_type -> conch.v1.TransferLeaderResponse
-	109, // 258: conch.v1.Conch.Configure:output_type -> conch.v1.ConfigureResponse
-	116, // 259: conch.v1.Conch.ChangeMember:output_type -> conch.v1.ChangeMemberResponse
-	118, // 260: conch.v1.Conch.WhoAmI:output_type -> conch.v1.WhoAmIResponse
-	132, // 261: conch.v1.Conch.ListRights:output_type -> conch.v1.ListRightsResponse
-	135, // 262: conch.v1.Conch.ChangeRights:output_type -> conch.v1.ChangeRightsResponse
-	140, // 263: conch.v1.Conch.ReportRefusals:output_type -> conch.v1.ReportRefusalsResponse
-	137, // 264: conch.v1.Conch.Login:output_type -> conch.v1.LoginResponse
-	143, // 265: conch.v1.Conch.Audit:output_type -> conch.v1.AuditResponse
-	230, // [230:266] is the sub-list for method output_type
-	194, // [194:230] is the sub-list for method input_type
-	194, // [194:194] is the sub-list for extension type_name
-	194, // [194:194] is the sub-list for extension extendee
-	0,   // [0:194] is the sub-list for field type_name
+	14,  // 3: conch.v1.Error.circle:type_name -> conch.v1.CircleStep
+	153, // 4: conch.v1.CircleStep.labels:type_name -> conch.v1.CircleStep.LabelsEntry
+	17,  // 5: conch.v1.ClientFrames.requests:type_name -> conch.v1.Request
+	18,  // 6: conch.v1.ServerFrames.responses:type_name -> conch.v1.Response
+	19,  // 7: conch.v1.Request.hello:type_name -> conch.v1.Hello
+	24,  // 8: conch.v1.Request.open_session:type_name -> conch.v1.OpenSessionRequest
+	26,  // 9: conch.v1.Request.keep_alive:type_name -> conch.v1.KeepAliveRequest
+	30,  // 10: conch.v1.Request.close_session:type_name -> conch.v1.CloseSessionRequest
+	32,  // 11: conch.v1.Request.end_session:type_name -> conch.v1.EndSessionRequest
+	34,  // 12: conch.v1.Request.attach_session:type_name -> conch.v1.AttachSessionRequest
+	38,  // 13: conch.v1.Request.list_sessions:type_name -> conch.v1.ListSessionsRequest
+	40,  // 14: conch.v1.Request.show_session:type_name -> conch.v1.ShowSessionRequest
+	43,  // 15: conch.v1.Request.acquire:type_name -> conch.v1.AcquireRequest
+	49,  // 16: conch.v1.Request.release:type_name -> conch.v1.ReleaseRequest
+	51,  // 17: conch.v1.Request.cancel_claim:type_name -> conch.v1.CancelClaimRequest
+	57,  // 18: conch.v1.Request.list_locks:type_name -> conch.v1.ListLocksRequest
+	59,  // 19: conch.v1.Request.show_lock:type_name -> conch.v1.ShowLockRequest
+	61,  // 20: conch.v1.Request.lock_history:type_name -> conch.v1.LockHistoryRequest
+	64,  // 21: conch.v1.Request.break_lock:type_name -> conch.v1.BreakLockRequest
+	66,  // 22: conch.v1.Request.check_token:type_name -> conch.v1.CheckTokenRequest
+	87,  // 23: conch.v1.Request.range:type_name -> conch.v1.RangeRequest
+	94,  // 24: conch.v1.Request.txn:type_name -> conch.v1.TxnRequest
+	99,  // 25: conch.v1.Request.compact:type_name -> conch.v1.CompactRequest
+	101, // 26: conch.v1.Request.watch:type_name -> conch.v1.WatchRequest
+	102, // 27: conch.v1.Request.cancel_watch:type_name -> conch.v1.CancelWatchRequest
+	105, // 28: conch.v1.Request.status:type_name -> conch.v1.StatusRequest
+	111, // 29: conch.v1.Request.hash:type_name -> conch.v1.HashRequest
+	114, // 30: conch.v1.Request.transfer_leader:type_name -> conch.v1.TransferLeaderRequest
+	68,  // 31: conch.v1.Request.campaign:type_name -> conch.v1.CampaignRequest
+	70,  // 32: conch.v1.Request.proclaim:type_name -> conch.v1.ProclaimRequest
+	72,  // 33: conch.v1.Request.resign:type_name -> conch.v1.ResignRequest
+	74,  // 34: conch.v1.Request.transfer:type_name -> conch.v1.TransferRequest
+	79,  // 35: conch.v1.Request.list_elections:type_name -> conch.v1.ListElectionsRequest
+	81,  // 36: conch.v1.Request.show_election:type_name -> conch.v1.ShowElectionRequest
+	83,  // 37: conch.v1.Request.election_history:type_name -> conch.v1.ElectionHistoryRequest
+	116, // 38: conch.v1.Request.change_member:type_name -> conch.v1.ChangeMemberRequest
+	109, // 39: conch.v1.Request.configure:type_name -> conch.v1.ConfigureRequest
+	47,  // 40: conch.v1.Request.watch_contention:type_name -> conch.v1.WatchContentionRequest
+	125, // 41: conch.v1.Request.who_am_i:type_name -> conch.v1.WhoAmIRequest
+	139, // 42: conch.v1.Request.list_rights:type_name -> conch.v1.ListRightsRequest
+	142, // 43: conch.v1.Request.change_rights:type_name -> conch.v1.ChangeRightsRequest
+	146, // 44: conch.v1.Request.report_refusals:type_name -> conch.v1.ReportRefusalsRequest
+	144, // 45: conch.v1.Request.login:type_name -> conch.v1.LoginRequest
+	149, // 46: conch.v1.Request.audit:type_name -> conch.v1.AuditRequest
+	21,  // 47: conch.v1.Request.authenticate:type_name -> conch.v1.AuthenticateRequest
+	118, // 48: conch.v1.Request.list_cells:type_name -> conch.v1.ListCellsRequest
+	122, // 49: conch.v1.Request.change_cell:type_name -> conch.v1.ChangeCellRequest
+	13,  // 50: conch.v1.Response.error:type_name -> conch.v1.Error
+	20,  // 51: conch.v1.Response.hello:type_name -> conch.v1.HelloResponse
+	25,  // 52: conch.v1.Response.open_session:type_name -> conch.v1.OpenSessionResponse
+	29,  // 53: conch.v1.Response.alive:type_name -> conch.v1.Alive
+	31,  // 54: conch.v1.Response.close_session:type_name -> conch.v1.CloseSessionResponse
+	33,  // 55: conch.v1.Response.end_session:type_name -> conch.v1.EndSessionResponse
+	35,  // 56: conch.v1.Response.attach_session:type_name -> conch.v1.AttachSessionResponse
+	39,  // 57: conch.v1.Response.list_sessions:type_name -> conch.v1.ListSessionsResponse
+	41,  // 58: conch.v1.Response.show_session:type_name -> conch.v1.ShowSessionResponse
+	45,  // 59: conch.v1.Response.acquire:type_name -> conch.v1.AcquireResponse
+	50,  // 60: conch.v1.Response.release:type_name -> conch.v1.ReleaseResponse
+	52,  // 61: conch.v1.Response.cancel_claim:type_name -> conch.v1.CancelClaimResponse
+	58,  // 62: conch.v1.Response.list_locks:type_name -> conch.v1.ListLocksResponse
+	60,  // 63: conch.v1.Response.show_lock:type_name -> conch.v1.ShowLockResponse
+	63,  // 64: conch.v1.Response.lock_history:type_name -> conch.v1.LockHistoryResponse
+	65,  // 65: conch.v1.Response.break_lock:type_name -> conch.v1.BreakLockResponse
+	67,  // 66: conch.v1.Response.check_token:type_name -> conch.v1.CheckTokenResponse
+	88,  // 67: conch.v1.Response.range:type_name -> conch.v1.RangeResponse
+	98,  // 68: conch.v1.Response.txn:type_name -> conch.v1.TxnResponse
+	100, // 69: conch.v1.Response.compact:type_name -> conch.v1.CompactResponse
+	104, // 70: conch.v1.Response.watch:type_name -> conch.v1.WatchResponse
+	108, // 71: conch.v1.Response.status:type_name -> conch.v1.StatusResponse
+	113, // 72: conch.v1.Response.hash:type_name -> conch.v1.HashResponse
+	115, // 73: conch.v1.Response.transfer_leader:type_name -> conch.v1.TransferLeaderResponse
+	46,  // 74: conch.v1.Response.claim:type_name -> conch.v1.ClaimEvent
+	36,  // 75: conch.v1.Response.session_ended:type_name -> conch.v1.SessionEnded
+	23,  // 76: conch.v1.Response.leader:type_name -> conch.v1.LeaderHint
+	69,  // 77: conch.v1.Response.campaign:type_name -> conch.v1.CampaignResponse
+	71,  // 78: conch.v1.Response.proclaim:type_name -> conch.v1.ProclaimResponse
+	73,  // 79: conch.v1.Response.resign:type_name -> conch.v1.ResignResponse
+	75,  // 80: conch.v1.Response.transfer:type_name -> conch.v1.TransferResponse
+	80,  // 81: conch.v1.Response.list_elections:type_name -> conch.v1.ListElectionsResponse
+	82,  // 82: conch.v1.Response.show_election:type_name -> conch.v1.ShowElectionResponse
+	85,  // 83: conch.v1.Response.election_history:type_name -> conch.v1.ElectionHistoryResponse
+	117, // 84: conch.v1.Response.change_member:type_name -> conch.v1.ChangeMemberResponse
+	110, // 85: conch.v1.Response.configure:type_name -> conch.v1.ConfigureResponse
+	48,  // 86: conch.v1.Response.contention:type_name -> conch.v1.Contention
+	126, // 87: conch.v1.Response.who_am_i:type_name -> conch.v1.WhoAmIResponse
+	140, // 88: conch.v1.Response.list_rights:type_name -> conch.v1.ListRightsResponse
+	143, // 89: conch.v1.Response.change_rights:type_name -> conch.v1.ChangeRightsResponse
+	148, // 90: conch.v1.Response.report_refusals:type_name -> conch.v1.ReportRefusalsResponse
+	145, // 91: conch.v1.Response.login:type_name -> conch.v1.LoginResponse
+	151, // 92: conch.v1.Response.audit:type_name -> conch.v1.AuditResponse
+	22,  // 93: conch.v1.Response.authenticate:type_name -> conch.v1.AuthenticateResponse
+	119, // 94: conch.v1.Response.list_cells:type_name -> conch.v1.ListCellsResponse
+	124, // 95: conch.v1.Response.change_cell:type_name -> conch.v1.ChangeCellResponse
+	23,  // 96: conch.v1.HelloResponse.leader:type_name -> conch.v1.LeaderHint
+	154, // 97: conch.v1.OpenSessionRequest.labels:type_name -> conch.v1.OpenSessionRequest.LabelsEntry
+	27,  // 98: conch.v1.KeepAliveRequest.sessions:type_name -> conch.v1.KeepAlive
+	27,  // 99: conch.v1.KeepAliveResponse.alive:type_name -> conch.v1.KeepAlive
+	27,  // 100: conch.v1.Alive.sessions:type_name -> conch.v1.KeepAlive
+	45,  // 101: conch.v1.AttachSessionResponse.claims:type_name -> conch.v1.AcquireResponse
+	69,  // 102: conch.v1.AttachSessionResponse.candidacies:type_name -> conch.v1.CampaignResponse
+	46,  // 103: conch.v1.AttachSessionResponse.ended:type_name -> conch.v1.ClaimEvent
+	2,   // 104: conch.v1.SessionEnded.reason:type_name -> conch.v1.EndReason
+	155, // 105: conch.v1.SessionInfo.labels:type_name -> conch.v1.SessionInfo.LabelsEntry
+	37,  // 106: conch.v1.ListSessionsResponse.sessions:type_name -> conch.v1.SessionInfo
+	37,  // 107: conch.v1.ShowSessionResponse.session:type_name -> conch.v1.SessionInfo
+	3,   // 108: conch.v1.ClaimItem.mode:type_name -> conch.v1.Mode
+	42,  // 109: conch.v1.AcquireRequest.items:type_name -> conch.v1.ClaimItem
+	156, // 110: conch.v1.AcquireRequest.labels:type_name -> conch.v1.AcquireRequest.LabelsEntry
+	2,   // 111: conch.v1.Predecessor.ended:type_name -> conch.v1.EndReason
+	4,   // 112: conch.v1.AcquireResponse.state:type_name -> conch.v1.ClaimState
+	44,  // 113: conch.v1.AcquireResponse.predecessor:type_name -> conch.v1.Predecessor
+	45,  // 114: conch.v1.ClaimEvent.granted:type_name -> conch.v1.AcquireResponse
+	13,  // 115: conch.v1.ClaimEvent.error:type_name -> conch.v1.Error
+	69,  // 116: conch.v1.ClaimEvent.leads:type_name -> conch.v1.CampaignResponse
+	157, // 117: conch.v1.Contention.first_labels:type_name -> conch.v1.Contention.FirstLabelsEntry
+	158, // 118: conch.v1.LockHolder.labels:type_name -> conch.v1.LockHolder.LabelsEntry
+	54,  // 119: conch.v1.LockHolder.waits:type_name -> conch.v1.HolderWait
+	159, // 120: conch.v1.LockWaiter.labels:type_name -> conch.v1.LockWaiter.LabelsEntry
+	3,   // 121: conch.v1.LockWaiter.mode:type_name -> conch.v1.Mode
+	3,   // 122: conch.v1.LockInfo.mode:type_name -> conch.v1.Mode
+	53,  // 123: conch.v1.LockInfo.holders:type_name -> conch.v1.LockHolder
+	55,  // 124: conch.v1.LockInfo.waiters:type_name -> conch.v1.LockWaiter
+	44,  // 125: conch.v1.LockInfo.last:type_name -> conch.v1.Predecessor
+	44,  // 126: conch.v1.LockInfo.ended:type_name -> conch.v1.Predecessor
+	56,  // 127: conch.v1.ListLocksResponse.locks:type_name -> conch.v1.LockInfo
+	56,  // 128: conch.v1.ShowLockResponse.lock:type_name -> conch.v1.LockInfo
+	160, // 129: conch.v1.LockTenure.labels:type_name -> conch.v1.LockTenure.LabelsEntry
+	2,   // 130: conch.v1.LockTenure.ended:type_name -> conch.v1.EndReason
+	62,  // 131: conch.v1.LockHistoryResponse.tenures:type_name -> conch.v1.LockTenure
+	161, // 132: conch.v1.CampaignRequest.labels:type_name -> conch.v1.CampaignRequest.LabelsEntry
+	4,   // 133: conch.v1.CampaignResponse.state:type_name -> conch.v1.ClaimState
+	44,  // 134: conch.v1.CampaignResponse.predecessor:type_name -> conch.v1.Predecessor
+	162, // 135: conch.v1.Candidate.labels:type_name -> conch.v1.Candidate.LabelsEntry
+	163, // 136: conch.v1.Leader.labels:type_name -> conch.v1.Leader.LabelsEntry
+	77,  // 137: conch.v1.ElectionInfo.leader:type_name -> conch.v1.Leader
+	76,  // 138: conch.v1.ElectionInfo.candidates:type_name -> conch.v1.Candidate
+	44,  // 139: conch.v1.ElectionInfo.last:type_name -> conch.v1.Predecessor
+	44,  // 140: conch.v1.ElectionInfo.ended:type_name -> conch.v1.Predecessor
+	78,  // 141: conch.v1.ListElectionsResponse.elections:type_name -> conch.v1.ElectionInfo
+	78,  // 142: conch.v1.ShowElectionResponse.election:type_name -> conch.v1.ElectionInfo
+	164, // 143: conch.v1.LeaderTenure.labels:type_name -> conch.v1.LeaderTenure.LabelsEntry
+	2,   // 144: conch.v1.LeaderTenure.ended:type_name -> conch.v1.EndReason
+	84,  // 145: conch.v1.ElectionHistoryResponse.tenures:type_name -> conch.v1.LeaderTenure
+	5,   // 146: conch.v1.RangeRequest.space:type_name -> conch.v1.Space
+	6,   // 147: conch.v1.RangeRequest.order:type_name -> conch.v1.Order
+	86,  // 148: conch.v1.RangeResponse.kvs:type_name -> conch.v1.KeyValue
+	89,  // 149: conch.v1.RangeResponse.clock:type_name -> conch.v1.CellClock
+	11,  // 150: conch.v1.Compare.target:type_name -> conch.v1.Compare.Target
+	12,  // 151: conch.v1.Compare.result:type_name -> conch.v1.Compare.Result
+	87,  // 152: conch.v1.Op.range:type_name -> conch.v1.RangeRequest
+	90,  // 153: conch.v1.Op.put:type_name -> conch.v1.PutOp
+	91,  // 154: conch.v1.Op.delete:type_name -> conch.v1.DeleteOp
+	94,  // 155: conch.v1.Op.txn:type_name -> conch.v1.TxnRequest
+	92,  // 156: conch.v1.TxnRequest.compares:type_name -> conch.v1.Compare
+	93,  // 157: conch.v1.TxnRequest.success:type_name -> conch.v1.Op
+	93,  // 158: conch.v1.TxnRequest.failure:type_name -> conch.v1.Op
+	86,  // 159: conch.v1.PutResult.prev:type_name -> conch.v1.KeyValue
+	86,  // 160: conch.v1.DeleteResult.prevs:type_name -> conch.v1.KeyValue
+	88,  // 161: conch.v1.OpResult.range:type_name -> conch.v1.RangeResponse
+	95,  // 162: conch.v1.OpResult.put:type_name -> conch.v1.PutResult
+	96,  // 163: conch.v1.OpResult.delete:type_name -> conch.v1.DeleteResult
+	98,  // 164: conch.v1.OpResult.txn:type_name -> conch.v1.TxnResponse
+	97,  // 165: conch.v1.TxnResponse.results:type_name -> conch.v1.OpResult
+	5,   // 166: conch.v1.WatchRequest.space:type_name -> conch.v1.Space
+	86,  // 167: conch.v1.WatchEvent.kv:type_name -> conch.v1.KeyValue
+	86,  // 168: conch.v1.WatchEvent.prev:type_name -> conch.v1.KeyValue
+	103, // 169: conch.v1.WatchResponse.events:type_name -> conch.v1.WatchEvent
+	107, // 170: conch.v1.StatusResponse.nodes:type_name -> conch.v1.NodeStatus
+	9,   // 171: conch.v1.StatusResponse.rights:type_name -> conch.v1.RightsMode
+	137, // 172: conch.v1.StatusResponse.quotas:type_name -> conch.v1.RightsQuota
+	131, // 173: conch.v1.StatusResponse.expiring:type_name -> conch.v1.RightsCredential
+	106, // 174: conch.v1.StatusResponse.looks:type_name -> conch.v1.Look
+	112, // 175: conch.v1.HashResponse.nodes:type_name -> conch.v1.NodeHash
+	7,   // 176: conch.v1.ChangeMemberRequest.change:type_name -> conch.v1.MemberChange
+	120, // 177: conch.v1.ListCellsResponse.cells:type_name -> conch.v1.CellInfo
+	9,   // 178: conch.v1.CellInfo.rights:type_name -> conch.v1.RightsMode
+	121, // 179: conch.v1.CellInfo.replicas:type_name -> conch.v1.CellReplica
+	9,   // 180: conch.v1.CellReplica.rights:type_name -> conch.v1.RightsMode
+	8,   // 181: conch.v1.ChangeCellRequest.change:type_name -> conch.v1.CellChange
+	131, // 182: conch.v1.ChangeCellRequest.administrator:type_name -> conch.v1.RightsCredential
+	123, // 183: conch.v1.ChangeCellRequest.backup:type_name -> conch.v1.CellBackup
+	9,   // 184: conch.v1.WhoAmIResponse.mode:type_name -> conch.v1.RightsMode
+	127, // 185: conch.v1.WhoAmIResponse.providers:type_name -> conch.v1.LoginProvider
+	136, // 186: conch.v1.RightsQuota.limits:type_name -> conch.v1.RightsAmounts
+	136, // 187: conch.v1.RightsQuota.used:type_name -> conch.v1.RightsAmounts
+	136, // 188: conch.v1.RightsQuota.each:type_name -> conch.v1.RightsAmounts
+	9,   // 189: conch.v1.RightsItem.mode:type_name -> conch.v1.RightsMode
+	128, // 190: conch.v1.RightsItem.role:type_name -> conch.v1.RightsRole
+	129, // 191: conch.v1.RightsItem.grant:type_name -> conch.v1.RightsGrant
+	130, // 192: conch.v1.RightsItem.identity:type_name -> conch.v1.RightsIdentity
+	131, // 193: conch.v1.RightsItem.credential:type_name -> conch.v1.RightsCredential
+	137, // 194: conch.v1.RightsItem.quota:type_name -> conch.v1.RightsQuota
+	132, // 195: conch.v1.RightsItem.password:type_name -> conch.v1.RightsPassword
+	135, // 196: conch.v1.RightsItem.role_rule:type_name -> conch.v1.RightsRoleRule
+	133, // 197: conch.v1.RightsItem.issuer:type_name -> conch.v1.RightsIssuer
+	134, // 198: conch.v1.RightsItem.revocation:type_name -> conch.v1.RightsRevocation
+	10,  // 199: conch.v1.ListRightsRequest.items:type_name -> conch.v1.RightsItems
+	138, // 200: conch.v1.ListRightsResponse.items:type_name -> conch.v1.RightsItem
+	138, // 201: conch.v1.RightsChange.item:type_name -> conch.v1.RightsItem
+	141, // 202: conch.v1.ChangeRightsRequest.changes:type_name -> conch.v1.RightsChange
+	147, // 203: conch.v1.ReportRefusalsResponse.refusals:type_name -> conch.v1.Refusals
+	150, // 204: conch.v1.AuditResponse.events:type_name -> conch.v1.AuditEvent
+	15,  // 205: conch.v1.Conch.Stream:input_type -> conch.v1.ClientFrames
+	24,  // 206: conch.v1.Conch.OpenSession:input_type -> conch.v1.OpenSessionRequest
+	26,  // 207: conch.v1.Conch.KeepAlive:input_type -> conch.v1.KeepAliveRequest
+	30,  // 208: conch.v1.Conch.CloseSession:input_type -> conch.v1.CloseSessionRequest
+	32,  // 209: conch.v1.Conch.EndSession:input_type -> conch.v1.EndSessionRequest
+	38,  // 210: conch.v1.Conch.ListSessions:input_type -> conch.v1.ListSessionsRequest
+	40,  // 211: conch.v1.Conch.ShowSession:input_type -> conch.v1.ShowSessionRequest
+	43,  // 212: conch.v1.Conch.Acquire:input_type -> conch.v1.AcquireRequest
+	49,  // 213: conch.v1.Conch.Release:input_type -> conch.v1.ReleaseRequest
+	51,  // 214: conch.v1.Conch.CancelClaim:input_type -> conch.v1.CancelClaimRequest
+	57,  // 215: conch.v1.Conch.ListLocks:input_type -> conch.v1.ListLocksRequest
+	59,  // 216: conch.v1.Conch.ShowLock:input_type -> conch.v1.ShowLockRequest
+	61,  // 217: conch.v1.Conch.LockHistory:input_type -> conch.v1.LockHistoryRequest
+	64,  // 218: conch.v1.Conch.BreakLock:input_type -> conch.v1.BreakLockRequest
+	66,  // 219: conch.v1.Conch.CheckToken:input_type -> conch.v1.CheckTokenRequest
+	68,  // 220: conch.v1.Conch.Campaign:input_type -> conch.v1.CampaignRequest
+	70,  // 221: conch.v1.Conch.Proclaim:input_type -> conch.v1.ProclaimRequest
+	72,  // 222: conch.v1.Conch.Resign:input_type -> conch.v1.ResignRequest
+	74,  // 223: conch.v1.Conch.Transfer:input_type -> conch.v1.TransferRequest
+	79,  // 224: conch.v1.Conch.ListElections:input_type -> conch.v1.ListElectionsRequest
+	81,  // 225: conch.v1.Conch.ShowElection:input_type -> conch.v1.ShowElectionRequest
+	83,  // 226: conch.v1.Conch.ElectionHistory:input_type -> conch.v1.ElectionHistoryRequest
+	87,  // 227: conch.v1.Conch.Range:input_type -> conch.v1.RangeRequest
+	94,  // 228: conch.v1.Conch.Txn:input_type -> conch.v1.TxnRequest
+	99,  // 229: conch.v1.Conch.Compact:input_type -> conch.v1.CompactRequest
+	105, // 230: conch.v1.Conch.Status:input_type -> conch.v1.StatusRequest
+	111, // 231: conch.v1.Conch.Hash:input_type -> conch.v1.HashRequest
+	114, // 232: conch.v1.Conch.TransferLeader:input_type -> conch.v1.TransferLeaderRequest
+	109, // 233: conch.v1.Conch.Configure:input_type -> conch.v1.ConfigureRequest
+	116, // 234: conch.v1.Conch.ChangeMember:input_type -> conch.v1.ChangeMemberRequest
+	118, // 235: conch.v1.Conch.ListCells:input_type -> conch.v1.ListCellsRequest
+	122, // 236: conch.v1.Conch.ChangeCell:input_type -> conch.v1.ChangeCellRequest
+	125, // 237: conch.v1.Conch.WhoAmI:input_type -> conch.v1.WhoAmIRequest
+	139, // 238: conch.v1.Conch.ListRights:input_type -> conch.v1.ListRightsRequest
+	142, // 239: conch.v1.Conch.ChangeRights:input_type -> conch.v1.ChangeRightsRequest
+	146, // 240: conch.v1.Conch.ReportRefusals:input_type -> conch.v1.ReportRefusalsRequest
+	144, // 241: conch.v1.Conch.Login:input_type -> conch.v1.LoginRequest
+	149, // 242: conch.v1.Conch.Audit:input_type -> conch.v1.AuditRequest
+	16,  // 243: conch.v1.Conch.Stream:output_type -> conch.v1.ServerFrames
+	25,  // 244: conch.v1.Conch.OpenSession:output_type -> conch.v1.OpenSessionResponse
+	28,  // 245: conch.v1.Conch.KeepAlive:output_type -> conch.v1.KeepAliveResponse
+	31,  // 246: conch.v1.Conch.CloseSession:output_type -> conch.v1.CloseSessionResponse
+	33,  // 247: conch.v1.Conch.EndSession:output_type -> conch.v1.EndSessionResponse
+	39,  // 248: conch.v1.Conch.ListSessions:output_type -> conch.v1.ListSessionsResponse
+	41,  // 249: conch.v1.Conch.ShowSession:output_type -> conch.v1.ShowSessionResponse
+	45,  // 250: conch.v1.Conch.Acquire:output_type -> conch.v1.AcquireResponse
+	50,  // 251: conch.v1.Conch.Release:output_type -> conch.v1.ReleaseResponse
+	52,  // 252: conch.v1.Conch.CancelClaim:output_type -> conch.v1.CancelClaimResponse
+	58,  // 253: conch.v1.Conch.ListLocks:output_type -> conch.v1.ListLocksResponse
+	60,  // 254: conch.v1.Conch.ShowLock:output_type -> conch.v1.ShowLockResponse
+	63,  // 255: conch.v1.Conch.LockHistory:output_type -> conch.v1.LockHistoryResponse
+	65,  // 256: conch.v1.Conch.BreakLock:output_type -> conch.v1.BreakLockResponse
+	67,  // 257: conch.v1.Conch.CheckToken:output_type -> conch.v1.CheckTokenResponse
+	69,  // 258: conch.v1.Conch.Campaign:output_type -> conch.v1.CampaignResponse
+	71,  // 259: conch.v1.Conch.Proclaim:output_type -> conch.v1.ProclaimResponse
+	73,  // 260: conch.v1.Conch.Resign:output_type -> conch.v1.ResignResponse
+	75,  // 261: conch.v1.Conch.Transfer:output_type -> conch.v1.TransferResponse
+	80,  // 262: conch.v1.Conch.ListElections:output_type -> conch.v1.ListElectionsResponse
+	82,  // 263: conch.v1.Conch.ShowElection:output_type -> conch.v1.ShowElectionResponse
+	85,  // 264: conch.v1.Conch.ElectionHistory:output_type -> conch.v1.ElectionHistoryResponse
+	88,  // 265: conch.v1.Conch.Range:output_type -> conch.v1.RangeResponse
+	98,  // 266: conch.v1.Conch.Txn:output_type -> conch.v1.TxnResponse
+	100, // 267: conch.v1.Conch.Compact:output_type -> conch.v1.CompactResponse
+	108, // 268: conch.v1.Conch.Status:output_type -> conch.v1.StatusResponse
+	113, // 269: conch.v1.Conch.Hash:output_type -> conch.v1.HashResponse
+	115, // 270: conch.v1.Conch.TransferLeader:output_type -> conch.v1.TransferLeaderResponse
+	110, // 271: conch.v1.Conch.Configure:output_type -> conch.v1.ConfigureResponse
+	117, // 272: conch.v1.Conch.ChangeMember:output_type -> conch.v1.ChangeMemberResponse
+	119, // 273: conch.v1.Conch.ListCells:output_type -> conch.v1.ListCellsResponse
+	124, // 274: conch.v1.Conch.ChangeCell:output_type -> conch.v1.ChangeCellResponse
+	126, // 275: conch.v1.Conch.WhoAmI:output_type -> conch.v1.WhoAmIResponse
+	140, // 276: conch.v1.Conch.ListRights:output_type -> conch.v1.ListRightsResponse
+	143, // 277: conch.v1.Conch.ChangeRights:output_type -> conch.v1.ChangeRightsResponse
+	148, // 278: conch.v1.Conch.ReportRefusals:output_type -> conch.v1.ReportRefusalsResponse
+	145, // 279: conch.v1.Conch.Login:output_type -> conch.v1.LoginResponse
+	151, // 280: conch.v1.Conch.Audit:output_type -> conch.v1.AuditResponse
+	243, // [243:281] is the sub-list for method output_type
+	205, // [205:243] is the sub-list for method input_type
+	205, // [205:205] is the sub-list for extension type_name
+	205, // [205:205] is the sub-list for extension extendee
+	0,   // [0:205] is the sub-list for field type_name
 }
 
 func init() { file_conch_proto_init() }
@@ -14352,6 +15289,8 @@ func file_conch_proto_init() {
 		(*Request_Login)(nil),
 		(*Request_Audit)(nil),
 		(*Request_Authenticate)(nil),
+		(*Request_ListCells)(nil),
+		(*Request_ChangeCell)(nil),
 	}
 	file_conch_proto_msgTypes[5].OneofWrappers = []any{
 		(*Response_Hello)(nil),
@@ -14397,6 +15336,8 @@ func file_conch_proto_init() {
 		(*Response_Login)(nil),
 		(*Response_Audit)(nil),
 		(*Response_Authenticate)(nil),
+		(*Response_ListCells)(nil),
+		(*Response_ChangeCell)(nil),
 	}
 	file_conch_proto_msgTypes[80].OneofWrappers = []any{
 		(*Op_Range)(nil),
@@ -14410,7 +15351,7 @@ func file_conch_proto_init() {
 		(*OpResult_Delete)(nil),
 		(*OpResult_Txn)(nil),
 	}
-	file_conch_proto_msgTypes[118].OneofWrappers = []any{
+	file_conch_proto_msgTypes[125].OneofWrappers = []any{
 		(*RightsItem_Mode)(nil),
 		(*RightsItem_Role)(nil),
 		(*RightsItem_Grant)(nil),
@@ -14427,8 +15368,8 @@ func file_conch_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conch_proto_rawDesc), len(file_conch_proto_rawDesc)),
-			NumEnums:      12,
-			NumMessages:   145,
+			NumEnums:      13,
+			NumMessages:   152,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

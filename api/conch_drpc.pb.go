@@ -63,6 +63,8 @@ type DRPCConchClient interface {
 	TransferLeader(ctx context.Context, in *TransferLeaderRequest) (*TransferLeaderResponse, error)
 	Configure(ctx context.Context, in *ConfigureRequest) (*ConfigureResponse, error)
 	ChangeMember(ctx context.Context, in *ChangeMemberRequest) (*ChangeMemberResponse, error)
+	ListCells(ctx context.Context, in *ListCellsRequest) (*ListCellsResponse, error)
+	ChangeCell(ctx context.Context, in *ChangeCellRequest) (*ChangeCellResponse, error)
 	WhoAmI(ctx context.Context, in *WhoAmIRequest) (*WhoAmIResponse, error)
 	ListRights(ctx context.Context, in *ListRightsRequest) (*ListRightsResponse, error)
 	ChangeRights(ctx context.Context, in *ChangeRightsRequest) (*ChangeRightsResponse, error)
@@ -381,6 +383,24 @@ func (c *drpcConchClient) ChangeMember(ctx context.Context, in *ChangeMemberRequ
 	return out, nil
 }
 
+func (c *drpcConchClient) ListCells(ctx context.Context, in *ListCellsRequest) (*ListCellsResponse, error) {
+	out := new(ListCellsResponse)
+	err := c.cc.Invoke(ctx, "/conch.v1.Conch/ListCells", drpcEncoding_File_conch_proto{}, in, out)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *drpcConchClient) ChangeCell(ctx context.Context, in *ChangeCellRequest) (*ChangeCellResponse, error) {
+	out := new(ChangeCellResponse)
+	err := c.cc.Invoke(ctx, "/conch.v1.Conch/ChangeCell", drpcEncoding_File_conch_proto{}, in, out)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *drpcConchClient) WhoAmI(ctx context.Context, in *WhoAmIRequest) (*WhoAmIResponse, error) {
 	out := new(WhoAmIResponse)
 	err := c.cc.Invoke(ctx, "/conch.v1.Conch/WhoAmI", drpcEncoding_File_conch_proto{}, in, out)
@@ -466,6 +486,8 @@ type DRPCConchServer interface {
 	TransferLeader(context.Context, *TransferLeaderRequest) (*TransferLeaderResponse, error)
 	Configure(context.Context, *ConfigureRequest) (*ConfigureResponse, error)
 	ChangeMember(context.Context, *ChangeMemberRequest) (*ChangeMemberResponse, error)
+	ListCells(context.Context, *ListCellsRequest) (*ListCellsResponse, error)
+	ChangeCell(context.Context, *ChangeCellRequest) (*ChangeCellResponse, error)
 	WhoAmI(context.Context, *WhoAmIRequest) (*WhoAmIResponse, error)
 	ListRights(context.Context, *ListRightsRequest) (*ListRightsResponse, error)
 	ChangeRights(context.Context, *ChangeRightsRequest) (*ChangeRightsResponse, error)
@@ -596,6 +618,14 @@ func (s *DRPCConchUnimplementedServer) ChangeMember(context.Context, *ChangeMemb
 	return nil, drpcerr.WithCode(errors.New("Unimplemented"), drpcerr.Unimplemented)
 }
 
+func (s *DRPCConchUnimplementedServer) ListCells(context.Context, *ListCellsRequest) (*ListCellsResponse, error) {
+	return nil, drpcerr.WithCode(errors.New("Unimplemented"), drpcerr.Unimplemented)
+}
+
+func (s *DRPCConchUnimplementedServer) ChangeCell(context.Context, *ChangeCellRequest) (*ChangeCellResponse, error) {
+	return nil, drpcerr.WithCode(errors.New("Unimplemented"), drpcerr.Unimplemented)
+}
+
 func (s *DRPCConchUnimplementedServer) WhoAmI(context.Context, *WhoAmIRequest) (*WhoAmIResponse, error) {
 	return nil, drpcerr.WithCode(errors.New("Unimplemented"), drpcerr.Unimplemented)
 }
@@ -622,7 +652,7 @@ func (s *DRPCConchUnimplementedServer) Audit(context.Context, *AuditRequest) (*A
 
 type DRPCConchDescription struct{}
 
-func (DRPCConchDescription) NumMethods() int { return 36 }
+func (DRPCConchDescription) NumMethods() int { return 38 }
 
 func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver, interface{}, bool) {
 	switch n {
@@ -896,6 +926,24 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 					)
 			}, DRPCConchServer.ChangeMember, true
 	case 30:
+		return "/conch.v1.Conch/ListCells", drpcEncoding_File_conch_proto{},
+			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
+				return srv.(DRPCConchServer).
+					ListCells(
+						ctx,
+						in1.(*ListCellsRequest),
+					)
+			}, DRPCConchServer.ListCells, true
+	case 31:
+		return "/conch.v1.Conch/ChangeCell", drpcEncoding_File_conch_proto{},
+			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
+				return srv.(DRPCConchServer).
+					ChangeCell(
+						ctx,
+						in1.(*ChangeCellRequest),
+					)
+			}, DRPCConchServer.ChangeCell, true
+	case 32:
 		return "/conch.v1.Conch/WhoAmI", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -904,7 +952,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*WhoAmIRequest),
 					)
 			}, DRPCConchServer.WhoAmI, true
-	case 31:
+	case 33:
 		return "/conch.v1.Conch/ListRights", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -913,7 +961,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*ListRightsRequest),
 					)
 			}, DRPCConchServer.ListRights, true
-	case 32:
+	case 34:
 		return "/conch.v1.Conch/ChangeRights", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -922,7 +970,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*ChangeRightsRequest),
 					)
 			}, DRPCConchServer.ChangeRights, true
-	case 33:
+	case 35:
 		return "/conch.v1.Conch/ReportRefusals", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -931,7 +979,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*ReportRefusalsRequest),
 					)
 			}, DRPCConchServer.ReportRefusals, true
-	case 34:
+	case 36:
 		return "/conch.v1.Conch/Login", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -940,7 +988,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*LoginRequest),
 					)
 			}, DRPCConchServer.Login, true
-	case 35:
+	case 37:
 		return "/conch.v1.Conch/Audit", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -1562,6 +1610,46 @@ func (x *drpcConch_ChangeMemberStream) GetStream() drpc.Stream {
 }
 
 func (x *drpcConch_ChangeMemberStream) SendAndClose(m *ChangeMemberResponse) error {
+	if err := x.MsgSend(m, drpcEncoding_File_conch_proto{}); err != nil {
+		return err
+	}
+	return x.CloseSend()
+}
+
+type DRPCConch_ListCellsStream interface {
+	drpc.Stream
+	SendAndClose(*ListCellsResponse) error
+}
+
+type drpcConch_ListCellsStream struct {
+	drpc.Stream
+}
+
+func (x *drpcConch_ListCellsStream) GetStream() drpc.Stream {
+	return x.Stream
+}
+
+func (x *drpcConch_ListCellsStream) SendAndClose(m *ListCellsResponse) error {
+	if err := x.MsgSend(m, drpcEncoding_File_conch_proto{}); err != nil {
+		return err
+	}
+	return x.CloseSend()
+}
+
+type DRPCConch_ChangeCellStream interface {
+	drpc.Stream
+	SendAndClose(*ChangeCellResponse) error
+}
+
+type drpcConch_ChangeCellStream struct {
+	drpc.Stream
+}
+
+func (x *drpcConch_ChangeCellStream) GetStream() drpc.Stream {
+	return x.Stream
+}
+
+func (x *drpcConch_ChangeCellStream) SendAndClose(m *ChangeCellResponse) error {
 	if err := x.MsgSend(m, drpcEncoding_File_conch_proto{}); err != nil {
 		return err
 	}

@@ -54,3 +54,19 @@ func badName(name string) string {
 
 // Text reports whether s is UTF-8 of at most so many bytes.
 func Text(s string, most int) bool { return len(s) <= most && utf8.ValidString(s) }
+
+// Cell is the length of the name of a cell.
+const Cell = 63
+
+// CheckCell returns an error if a text cannot be the name of a cell. Such a name is that of a directory on every system, and
+// needs no escaping in a path, a label or a command.
+func CheckCell(name string) error {
+	ok := name != "" && len(name) <= Cell && name[0] != '-'
+	for _, c := range []byte(name) {
+		ok = ok && (c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || c == '-')
+	}
+	if !ok {
+		return fmt.Errorf("%.80q cannot be the name of a cell: 1 to %d lower-case letters, digits and hyphens are allowed, and no hyphen at the beginning", name, Cell)
+	}
+	return nil
+}

@@ -25,13 +25,13 @@ type front struct {
 	cell     string
 	logins   door.Logins
 	stopping context.Context
-	life     atomic.Uint64 // of the cell; 0: not known yet
 	numbers  atomic.Uint64 // for keep-alives and sequences
 }
 
 // Front returns the door for [coordinator.Config.Fronts]. Its clients see the named cell.
 func Front(cell string) func(*coordinator.Local) coordinator.Front {
 	return func(local *coordinator.Local) coordinator.Front {
+		local = local.In(cell)
 		stopping, stop := context.WithCancel(context.Background())
 		f := &front{local: local, cell: cell, stopping: stopping}
 		routes := map[string]http.Handler{"/v1/": http.HandlerFunc(notServed)}

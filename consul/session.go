@@ -42,14 +42,14 @@ type session struct {
 
 // life returns the number that tells this cell from those before it. A new cell has it within a second.
 func (c *call) life(ctx context.Context) (uint64, *api.Error) {
-	for end := time.Now().Add(door.Patience); c.front.life.Load() == 0; {
-		if life := c.Local.Life(ctx); life != 0 {
-			c.front.life.Store(life)
-		} else if time.Now().After(end) || !door.Sleep(ctx, 20*time.Millisecond) {
-			return 0, door.Refusal(api.Code_UNAVAILABLE, "the cell has no leader yet, or a node runs the first release: see conch status")
+	for end := time.Now().Add(door.Patience); ; {
+		if life := c.Local.Life(); life != 0 {
+			return life, nil
+		}
+		if time.Now().After(end) || !door.Sleep(ctx, 20*time.Millisecond) {
+			return 0, door.Refusal(api.Code_UNAVAILABLE, "the cell has no leader yet, is not on this node, or a node runs the first release: see conch status")
 		}
 	}
-	return c.front.life.Load(), nil
 }
 
 // uuid writes the id of a session behind the life of its cell, so that it means nothing in a cell that was begun anew.

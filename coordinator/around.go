@@ -130,9 +130,20 @@ func (n forPeers) NotePlaces(list []raftnode.Whereabouts) {
 // Collect implements [peers.Beside].
 func (n forPeers) Collect(then func()) {
 	n.s.background(func(context.Context) {
-		runtime.GC()
+		n.s.node.shares.collect()
 		n.s.soon(then)
 	})
+}
+
+// collect frees garbage, unless that was just done for another cell.
+func (s *shares) collect() {
+	asked := time.Now()
+	s.collecting.Lock()
+	defer s.collecting.Unlock()
+	if asked.Sub(s.collected) >= time.Second {
+		runtime.GC()
+		s.collected = time.Now()
+	}
 }
 
 // hashPiece is about how many bytes of a state are read in a turn, and hashPause is the time to the next one.

@@ -54,10 +54,10 @@ type BackupInfo struct {
 }
 
 // describe returns the description of a backup that begins now.
-func describe(m *machine.Machine, cluster, node string) BackupInfo {
+func describe(m *machine.Machine, cluster, cell, node string) BackupInfo {
 	index, term := m.Applied()
 	return BackupInfo{
-		Cluster: cluster, Cell: DefaultCell, Node: node, Time: time.Now().UTC().Truncate(time.Millisecond),
+		Cluster: cluster, Cell: cell, Node: node, Time: time.Now().UTC().Truncate(time.Millisecond),
 		Level: int(m.Level()), Revision: m.Store().Revision(), Token: uint64(m.Token()), Term: term, Index: index,
 	}
 }
@@ -106,7 +106,7 @@ func (bs *backups) pin(ctx context.Context, reader Caller, stale bool) (*backup,
 		}
 		m := bs.Machine()
 		b.source = m.Snapshot()
-		b.info = describe(m, bs.cfg.Cluster, bs.cfg.Name)
+		b.info = describe(m, bs.cfg.Cluster, bs.name, bs.cfg.Name)
 		b.info.Stale, b.info.Time = stale, time.UnixMilli(bs.WallMillis()).UTC()
 		bs.open[b] = struct{}{}
 		pinned <- nil
@@ -243,10 +243,6 @@ func (bs *backups) close(b *backup) {
 // reads. A page in a browser could send GET from any site, so it is not allowed.
 func (bs *backups) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
-	if cell := query.Get("cell"); cell != "" && cell != DefaultCell {
-		writeError(w, &rpcError{refusal.New(api.Code_CELL_NOT_FOUND, "cell %q: this node has the cell %q alone", cell, DefaultCell)})
-		return
-	}
 	if e := bs.stay(r, clientport.Staying); e != nil {
 		writeError(w, &rpcError{e})
 		return
@@ -263,6 +259,7 @@ func (bs *backups) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fmt.Errorf("the backup was given up after %v: read it faster", maxBackupTime))
 	defer cancel()
 	reader, _ := CallerOf(ctx)
+	reader.login = bs.senderOf(r)
 	b, err := bs.pin(ctx, reader, query.Has("stale"))
 	if err != nil {
 		writeError(w, err)

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/conch-lock/conch/api"
@@ -25,6 +26,7 @@ type caller struct {
 	shown atomic.Pointer[shown] // a stream can show another one, see Become
 	cert  *certified            // of the connection; nil: there is none
 	proof *proof                // that it can read the data directory
+	gate  *gate                 // of the cell by whose issuers it was read; nil: it counts in all
 
 	last   atomic.Pointer[standing]
 	spends atomic.Pointer[spender]
@@ -53,12 +55,12 @@ type standing struct {
 
 // newCaller reads what a client shows: a credential, if it is not empty, and its connection. The keys
 // of an issuer may have to be fetched for it. headers are those of its request; nil: there are none.
-func (s *cellServer) newCaller(ctx context.Context, credential string, cert *certified, headers func() map[string][]string) *caller {
-	c := &caller{cert: cert, proof: &proof{headers: headers, alone: s.cfg.AdminBySocket}}
+func (g *gate) newCaller(ctx context.Context, credential string, cert *certified, headers func() map[string][]string) *caller {
+	c := &caller{cert: cert, proof: &proof{headers: headers, alone: g.cfg.AdminBySocket}, gate: g}
 	if cert != nil && cert.conn != nil {
 		c.proof.conn = cert.conn
 	}
-	c.shown.Store(s.gate.read(ctx, credential))
+	c.shown.Store(g.read(ctx, credential))
 	return c
 }
 
@@ -171,13 +173,24 @@ func (c *caller) identify(x *shown, t *rights.Table, now int64) (identity, crede
 	return identity, "", nil
 }
 
+// known returns what a client has shown if that was read for this cell, or is in its request over HTTP; otherwise nil.
+func (g *gate) known(who Caller) *caller {
+	if c := who.login; c != nil && (c.gate == nil || c.gate == g) {
+		return c
+	}
+	if who.http != nil {
+		return who.http.at(g)
+	}
+	return nil
+}
+
 // login returns what the client on whose behalf a request comes has shown.
 func (s *cellServer) login(ctx context.Context, who Caller) *caller {
-	if who.login != nil {
-		return who.login
+	if c := s.gate.known(who); c != nil {
+		return c
 	}
 	conn, _ := who.Conn.(*clientport.Conn)
-	return s.newCaller(ctx, who.Credential, &certified{conn: conn, trust: s.cfg.ClientTLS}, who.Headers)
+	return s.gate.newCaller(ctx, who.Credential, &certified{conn: conn, trust: s.cfg.ClientTLS}, who.Headers)
 }
 
 // callerKey finds the [Caller] in the context of a request over HTTP, and connKey what its
@@ -193,27 +206,49 @@ func CallerOf(ctx context.Context) (who Caller, ok bool) {
 	return who, ok
 }
 
-// withCaller lets the handlers of all requests find out who sent them.
-func (s *cellServer) withCaller(h http.Handler) http.Handler {
+// withCaller lets the handlers of all requests find out who sent them, and for which cell.
+func withCaller(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		who := Caller{login: s.callerOverHTTP(r)}
-		if who.login.cert != nil && who.login.cert.conn != nil {
-			who.Conn, who.Address = who.login.cert.conn, who.login.cert.conn.RemoteAddr()
+		who := Caller{Cell: r.URL.Query().Get("cell"), http: &overHTTP{request: r}}
+		if cert, _ := r.Context().Value(connKey{}).(*certified); cert != nil && cert.conn != nil {
+			who.Conn, who.Address = cert.conn, cert.conn.RemoteAddr()
 		}
-		h.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), callerKey{}, who)))
+		h.ServeHTTP(w, from(r, who))
 	})
 }
 
+// from returns a request with another sender.
+func from(r *http.Request, who Caller) *http.Request {
+	return r.WithContext(context.WithValue(r.Context(), callerKey{}, who))
+}
+
+// overHTTP is the sender of a request over HTTP. What it shows is read once it is known for which cell.
+type overHTTP struct {
+	request *http.Request
+
+	mu   sync.Mutex
+	read *caller
+}
+
+func (o *overHTTP) at(g *gate) *caller {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.read == nil || o.read.gate != g {
+		o.read = g.callerOverHTTP(o.request)
+	}
+	return o.read
+}
+
 // senderOf returns who sent a request over HTTP.
-func senderOf(r *http.Request) *caller {
+func (g *gate) senderOf(r *http.Request) *caller {
 	who, _ := CallerOf(r.Context())
-	return who.login
+	return g.known(who)
 }
 
 // callerOverHTTP reads what a request shows. Only the header Authorization counts, and never a
 // cookie, which a browser would also send for a page of another site. Clients of etcd send their
 // token without the word Bearer. A page cannot set the header of a WebSocket: its token is the second protocol.
-func (s *cellServer) callerOverHTTP(r *http.Request) *caller {
+func (g *gate) callerOverHTTP(r *http.Request) *caller {
 	cert, _ := r.Context().Value(connKey{}).(*certified)
 	headers := func() map[string][]string { return r.Header }
 	header := r.Header.Get("Authorization")
@@ -222,9 +257,9 @@ func (s *cellServer) callerOverHTTP(r *http.Request) *caller {
 	}
 	credential, ok := strings.CutPrefix(header, "Bearer ")
 	if header != "" && !ok && !strings.HasPrefix(r.URL.Path, "/v3/") && !strings.HasPrefix(r.URL.Path, "/v3beta/") {
-		c := s.newCaller(r.Context(), "", cert, headers)
+		c := g.newCaller(r.Context(), "", cert, headers)
 		c.shown.Store(&shown{bad: errors.New("the header Authorization is not understood: Bearer and an access token are needed")})
 		return c
 	}
-	return s.newCaller(r.Context(), credential, cert, headers)
+	return g.newCaller(r.Context(), credential, cert, headers)
 }

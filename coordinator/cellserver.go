@@ -2,6 +2,8 @@ package coordinator
 
 import (
 	"context"
+	"errors"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -35,7 +37,8 @@ type cellServer struct {
 	passwords *passwords
 	backups   *backups
 	members   *members
-	page      *page.Page // nil in tests without a node
+	page      *page.Page   // nil in tests without a node
+	http      http.Handler // its own routes; nil in tests without a node
 	decoding  *decoding
 	node      cellConfig
 
@@ -48,6 +51,7 @@ type cellServer struct {
 	// For other goroutines.
 	revision, compacted atomic.Uint64
 	state               atomic.Value // a peers.State
+	figures             figures
 }
 
 // cellConfig is what the server of a cell needs of its node.
@@ -68,18 +72,40 @@ type cellConfig struct {
 	room   *diskRoom
 	// memory is how many bytes the process needs, and its limit.
 	memory func() (needed, limit uint64)
+	shares *shares // nil: the cell has its own
+
+	// Only `default` has these. listed is called in a turn when the directory has changed, and replicas describes those of all cells.
+	listed   func()
+	replicas func() []*api.CellReplica
+}
+
+// shares are the bounds that the cells of a node have together.
+type shares struct {
+	decoding *decoding
+	hashes   chan struct{} // see passwords.turns
+	backups  chan struct{} // see backups.places
+
+	collecting sync.Mutex
+	collected  time.Time // when garbage was collected for a cell last
+}
+
+func newShares() *shares {
+	return &shares{decoding: newDecoding(), hashes: make(chan struct{}, hashesAtOnce), backups: make(chan struct{}, maxBackups)}
 }
 
 var _ raftnode.Machine = (*cellServer)(nil)
 
 // newCellServer makes the server of a new, empty state. It has no group yet.
 func newCellServer(cfg cellConfig) *cellServer {
+	if cfg.shares == nil {
+		cfg.shares = newShares()
+	}
 	l := &loop{cfg: cfg.Config, name: cfg.cell, self: cfg.self, log: cfg.log, load: cfg.load, background: cfg.background, begin: time.Now()}
 	s := &cellServer{
-		loop: l, node: cfg, gate: newGate(l), decoding: newDecoding(), passwords: newPasswords(l),
+		loop: l, node: cfg, gate: newGate(l), decoding: cfg.shares.decoding, passwords: newPasswords(l, cfg.shares.hashes),
 		members: &members{loop: l, host: cfg.host, one: make(chan struct{}, 1)},
 	}
-	s.backups = &backups{gate: s.gate, open: map[*backup]struct{}{}, places: make(chan struct{}, maxBackups)}
+	s.backups = &backups{gate: s.gate, open: map[*backup]struct{}{}, places: cfg.shares.backups}
 	s.state.Store(peers.Starting)
 	wall := func() int64 { return time.Now().UnixMilli() }
 	l.Cell = cell.New(cell.Config{
@@ -91,15 +117,20 @@ func newCellServer(cfg cellConfig) *cellServer {
 	})
 	s.peers = peers.New(peers.Config{
 		Cell: l.Cell, CellName: cfg.cell, Self: raftnode.Whereabouts{Node: l.self, Name: cfg.Name, Address: cfg.AdvertisePeer, Start: cfg.boot},
-		Endpoint: cfg.AdvertiseClient, Exposed: cfg.exposed(), Version: cfg.Version, Settings: cfg.Settings,
+		Endpoint: cfg.AdvertiseClient, Exposed: cfg.exposed(), Version: cfg.Version, Settings: cfg.Settings, Doors: cfg.Doors, Replicas: cfg.replicas,
 		Now: l.now, Wall: wall, Node: forPeers{s}, Beside: forPeers{s}, Log: lines{&l.log},
 	})
 	s.members.silent = s.peers.Silent
+	s.members.keeps = forCells{s}.keeps
+	var others service.Cells
+	if cfg.replicas != nil {
+		others = forCells{s}
+	}
 	counters := cfg.load.metrics
 	l.service = service.New(service.Config{
 		Cell: l.Cell, CellName: cfg.cell, NodeName: cfg.Name, Version: cfg.Version,
 		Now: l.now, Wall: wall, WatchStall: cfg.WatchStall, CrowdedStay: cfg.crowdedStay, Questions: cfg.questions,
-		Node: forService{s}, Secrets: secrets{s.passwords, s.gate}, Peers: s.peers, Denials: s.gate.denials, Log: lines{&l.log},
+		Node: forService{s}, Secrets: secrets{s.passwords, s.gate}, Peers: s.peers, Cells: others, Denials: s.gate.denials, Log: lines{&l.log},
 		Delivered: func(events int) { counters.watchEvents.Add(float64(events)) }, Lagging: counters.lagging.Inc, Beyond: counters.beyond,
 	})
 	s.Machine().ObserveLocks(func(at locks.Step, c *locks.Claim, why locks.Why) {
@@ -115,6 +146,46 @@ func (s *cellServer) join(g group) {
 	s.group = g
 	s.peers.Join(g)
 	s.leadership(s.Leader())
+}
+
+// run joins a group that has just been started.
+func (s *cellServer) run(g *raftnode.Group) error {
+	joined := make(chan struct{})
+	if err := g.Do(func() { defer close(joined); s.join(g) }); err != nil {
+		<-g.Done()
+		return errors.Join(g.Err(), err)
+	}
+	select {
+	case <-joined:
+		return nil
+	case <-g.Done():
+		return g.Err()
+	}
+}
+
+// ticking makes the cell handle timeouts until ctx or its group ends.
+func (s *cellServer) ticking(ctx context.Context) {
+	ticker := time.NewTicker(tickEvery)
+	defer ticker.Stop()
+	swept := make(chan struct{}, 1)
+	swept <- struct{}{}
+	for {
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return
+		}
+		select {
+		case <-swept:
+			switch err := s.group.Do(func() { s.tick(); swept <- struct{}{} }); {
+			case errors.Is(err, raftnode.ErrBusy):
+				swept <- struct{}{}
+			case err != nil:
+				return
+			}
+		default: // the last tick still waits in the queue
+		}
+	}
 }
 
 // Receive implements [raftnode.Machine].
@@ -148,6 +219,7 @@ func (s *cellServer) health() peers.State { return s.state.Load().(peers.State) 
 func (s *cellServer) output(out machine.Output) {
 	defer s.service.Settle()
 	s.show()
+	s.publish()
 	s.gate.clock.Store(int64(s.Machine().Now()))
 	if by := s.Machine().Moved() - s.moved; by != 0 {
 		s.moved += by
@@ -170,6 +242,7 @@ func (s *cellServer) leadership(raftnode.NodeID) {
 func (s *cellServer) restored() {
 	defer s.service.Settle()
 	s.show()
+	s.publish()
 	s.gate.clock.Store(int64(s.Machine().Now()))
 	s.service.Restored()
 	s.peers.Restored()
@@ -228,7 +301,7 @@ func (s *cellServer) ended() {
 // checkCell refuses a request for another cell.
 func (s *cellServer) checkCell(cell string) *api.Error {
 	if cell != "" && cell != s.name {
-		return refusal.New(api.Code_CELL_NOT_FOUND, "cell %.80q: this node hosts the cell %q", cell, s.name)
+		return refusal.New(api.Code_CELL_NOT_FOUND, "cell %.80q: this stream or path is for the cell %q", cell, s.name)
 	}
 	return nil
 }

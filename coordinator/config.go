@@ -19,8 +19,8 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// DefaultCell is the name of the cell that every node serves.
-const DefaultCell = "default"
+// DefaultCell is the name of the cell that every node serves. It lists the others.
+const DefaultCell = machine.DefaultCell
 
 // defaultCluster is the name of a cluster that was given none.
 const defaultCluster = "conch"
@@ -89,6 +89,8 @@ type Config struct {
 
 	// Fronts make further APIs for the client port.
 	Fronts []func(*Local) Front
+	// Doors describes the cells that they show, so that the status can name a node which differs from the others.
+	Doors string
 	// AdminBySocket: the first administrator comes through the socket in the data directory, or shows a certificate.
 	// Otherwise root and the node's own user may make it over any address of this machine, too.
 	AdminBySocket bool

@@ -22,11 +22,18 @@ type gate struct {
 	denials  *denials
 	quotas   quotas
 	uses     uses
+	// whole is the tenant of the clients that no quota gives one: another cell than `default` has one share of a crowded node.
+	whole *budget
 }
 
 func newGate(l *loop) *gate {
+	var whole *budget
+	if l.name != DefaultCell {
+		whole = &budget{of: "the cell " + l.name}
+	}
 	return &gate{
-		loop: l, denials: newDenials(&l.log), uses: uses{loop: l, gathered: map[string]string{}},
+		whole: whole,
+		loop:  l, denials: newDenials(&l.log), uses: uses{loop: l, gathered: map[string]string{}},
 		verifier: issuers.New(func(issuer string, err error) {
 			l.log.Warn().Str("issuer", issuer).Err(err).Msg("the keys of an issuer cannot be fetched")
 		}),

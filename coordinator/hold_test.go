@@ -35,6 +35,7 @@ func TestHold(t *testing.T) {
 	if took := after.Since().Sub(l.Since()); took < most {
 		t.Errorf("the next one was granted after %v", took)
 	}
+	eventually(t, "the first one to hear of it, on its own connection", func() bool { return l.Err() != nil })
 	if !errors.Is(l.Err(), sdk.ErrHoldExpired) || after.Predecessor().Ended != sdk.ReasonExpired {
 		t.Errorf("the first one ended with %v, and the next one is told %v", l.Err(), after.Predecessor())
 	}

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	stdlog "log"
 	"net"
 	"net/http"
+	"net/url"
 	"strconv"
 	"time"
 
@@ -17,22 +19,25 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/clientport"
 	"github.com/conch-lock/conch/coordinator/page"
+	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/rights"
 )
 
 // newHTTP makes the HTTP side of the client port: the page, health, metrics, backups, and every
 // unary method as JSON under POST /conch.v1.Conch/METHOD, and with /text before that
-// with text instead of base64.
+// with text instead of base64. The page and the methods of each cell are below /cells/NAME/, too.
 func (s *Server) newHTTP() *http.Server {
 	mux, pages := http.NewServeMux(), newWebPages(s.cfg)
 	mux.Handle("GET /healthz", s.probe(s.CheckAlive)) // whether the cell's loop makes progress
 	mux.Handle("GET /readyz", s.probe(s.CheckReady))  // whether the node has caught up with a leader
 	mux.Handle("GET /metrics", s.clientMetrics())
-	mux.Handle("POST /snapshot", s.cell.gate.needing(rights.Snapshots, rights.Read, s.cell.backups))
-	mux.Handle("POST /conch.v1.Conch/", s.cell.jsonMethods(false))
-	mux.Handle("POST /text/conch.v1.Conch/", http.StripPrefix("/text", s.cell.jsonMethods(true)))
-	s.cell.page.Register(mux)
-	mux.Handle("POST /page/account", newAccounts(s.cell))
+	mux.Handle("PUT /snapshot", s.cell.gate.needing(rights.Cluster, rights.Admin, s.keeper.uploads))
+	own := http.HandlerFunc(s.cells.serveHTTP)
+	for _, pattern := range []string{"POST /snapshot", "GET /{$}", "GET /page/", "POST /page/stream", "POST /page/account"} {
+		mux.Handle(pattern, own)
+	}
+	s.cells.registerMethods(mux)
+	mux.Handle("/cells/{cell}/", s.cells.below())
 	for _, f := range s.fronts {
 		for pattern, handler := range f.Routes {
 			if f.OwnNames {
@@ -42,7 +47,7 @@ func (s *Server) newHTTP() *http.Server {
 		}
 	}
 	return &http.Server{
-		Handler: occupying(pages.guard(s.cell.withCaller(mux))),
+		Handler: occupying(pages.guard(withCaller(mux))),
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			conn, _ := c.(*clientport.Conn)
 			return context.WithValue(ctx, connKey{}, &certified{conn: conn, trust: s.cfg.ClientTLS})
@@ -61,14 +66,65 @@ func (s *Server) newHTTP() *http.Server {
 	}
 }
 
+// newServedCell makes the server of a cell with its page and its own routes, which end with ctx.
+func newServedCell(ctx context.Context, cfg cellConfig) *cellServer {
+	s, mux := newCellServer(cfg), http.NewServeMux()
+	s.page, s.http = newPage(ctx, s), mux
+	s.page.Register(mux)
+	mux.Handle("POST /page/account", newAccounts(s))
+	mux.Handle("POST /snapshot", s.gate.needing(rights.Snapshots, rights.Read, s.backups))
+	return s
+}
+
+// serveHTTP passes a request to the own routes of its cell. A browser that asks for the page is sent to a node that has the cell.
+func (cs *cells) serveHTTP(w http.ResponseWriter, r *http.Request) {
+	who, _ := CallerOf(r.Context())
+	c, e := cs.find(r.Context(), who.Cell)
+	page := r.Method == http.MethodGet && r.URL.Path == "/"
+	to := url.URL{Path: "/cells/" + who.Cell + "/"}
+	switch {
+	case page && len(e.GetEndpoints()) > 0:
+		to.Host = e.GetEndpoints()[0]
+		w.Header().Set("Location", to.String())
+		w.WriteHeader(http.StatusTemporaryRedirect)
+	case e != nil:
+		RefuseHTTP(w, e)
+	case page && r.URL.Query().Has("cell") && c != cs.first: // the page knows its cell by its path
+		http.Redirect(w, r, to.String(), http.StatusTemporaryRedirect)
+	default:
+		c.http.ServeHTTP(w, r)
+	}
+}
+
+// below serves the paths below /cells/NAME/.
+func (cs *cells) below() http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("/", cs.serveHTTP)
+	cs.registerMethods(mux)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		who, _ := CallerOf(r.Context())
+		if name := r.PathValue("cell"); who.Cell != "" && who.Cell != name {
+			RefuseHTTP(w, refusal.Invalid("cell: the path has %.80q, and the parameter %.80q", name, who.Cell))
+			return
+		}
+		who.Cell = r.PathValue("cell")
+		http.StripPrefix("/cells/"+who.Cell, mux).ServeHTTP(w, from(r, who))
+	})
+}
+
+func (cs *cells) registerMethods(mux *http.ServeMux) {
+	mux.Handle("POST /conch.v1.Conch/", cs.jsonMethods(false))
+	mux.Handle("POST /text/conch.v1.Conch/", http.StripPrefix("/text", cs.jsonMethods(true)))
+}
+
 // needing passes requests on whose senders have a right to the whole of a kind.
 func (g *gate) needing(k rights.Kind, v rights.Verbs, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if e := g.check(r.Context(), senderOf(r), rights.ToAll(k, v)); e != nil {
+		if e := g.check(r.Context(), g.senderOf(r), rights.ToAll(k, v)); e != nil {
 			writeError(w, &rpcError{e})
 			return
 		}
-		if senderOf(r).is() != nothingShown {
+		if g.senderOf(r).is() != nothingShown {
 			_ = g.stay(r, clientport.Passing) // which is served without a place, too
 		}
 		h.ServeHTTP(w, r)
@@ -77,39 +133,37 @@ func (g *gate) needing(k rights.Kind, v rights.Verbs, h http.Handler) http.Handl
 
 // jsonMethods answers calls of unary methods, with JSON in both directions. With text,
 // fields of bytes are text.
-func (s *cellServer) jsonMethods(text bool) http.Handler {
+func (cs *cells) jsonMethods(text bool) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), maxUnaryCall)
 		defer cancel()
-		who, _ := CallerOf(ctx)
-		ctx, reading := s.counting(ctx, who)
-		defer reading.End()
-		answer, err := s.callJSON(ctx, who, r.URL.Path, http.MaxBytesReader(w, r.Body, maxFrame), text)
+		q, err := unaryRequest(r.URL.Path)
+		if err == nil {
+			err = cs.first.decoding.decodeJSON(http.MaxBytesReader(w, r.Body, maxFrame), text, q)
+		}
 		if err != nil {
 			writeError(w, err)
+			return
+		}
+		who, _ := CallerOf(ctx)
+		s, e := cs.find(ctx, cmp.Or(who.Cell, cellOf(q)))
+		if e != nil {
+			RefuseHTTP(w, e)
+			return
+		}
+		ctx, reading := s.counting(ctx, who)
+		defer reading.End()
+		answer, e := s.answer(ctx, who, q)
+		if e != nil {
+			RefuseHTTP(w, e)
 			return
 		}
 		form := plainJSON
 		if text {
 			form = WithText
 		}
-		form.Answer(w, answer)
+		form.Answer(w, answer.(proto.Message))
 	})
-}
-
-func (s *cellServer) callJSON(ctx context.Context, who Caller, method string, body io.Reader, text bool) (proto.Message, error) {
-	q, err := unaryRequest(method)
-	if err != nil {
-		return nil, err
-	}
-	if err := s.decoding.decodeJSON(body, text, q); err != nil {
-		return nil, err
-	}
-	result, e := s.answer(ctx, who, q)
-	if e != nil {
-		return nil, &rpcError{e}
-	}
-	return result.(proto.Message), nil
 }
 
 // probe answers within two seconds whether a check succeeds. Only senders who may observe the
@@ -119,7 +173,7 @@ func (s *Server) probe(check func(context.Context) error) http.Handler {
 		ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 		defer cancel()
 		err := check(ctx)
-		if err != nil && !s.cell.gate.shows(senderOf(r), rights.ToAll(rights.Cluster, rights.Observe)) {
+		if err != nil && !s.cell.gate.shows(s.cell.gate.senderOf(r), rights.ToAll(rights.Cluster, rights.Observe)) {
 			err = errors.New("not ok")
 		}
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
@@ -145,6 +199,7 @@ type httpError struct {
 	RetryAfterMs uint64            `json:"retry_after_ms,omitempty"`
 	Revision     uint64            `json:"revision,omitempty"`
 	Leader       string            `json:"leader_endpoint,omitempty"`
+	Endpoints    []string          `json:"endpoints,omitempty"`
 }
 
 // writeError answers a request with the JSON of an error.
@@ -177,7 +232,7 @@ func ErrorJSON(e *api.Error) []byte {
 	out := httpError{
 		Code: e.GetCode().String(), Message: e.GetMessage(), Definite: e.GetDefinite(), Holder: e.GetHolder(), Token: e.GetToken(),
 		Position: e.GetPosition(), HolderLabels: e.GetHolderLabels(), RetryAfterMs: e.GetRetryAfterMs(), Revision: e.GetRevision(),
-		Leader: e.GetLeaderEndpoint(),
+		Leader: e.GetLeaderEndpoint(), Endpoints: e.GetEndpoints(),
 	}
 	if ms := e.GetSinceUnixMs(); ms != 0 {
 		t := time.UnixMilli(ms).UTC()
@@ -200,6 +255,8 @@ func httpStatus(code api.Code) int {
 		return http.StatusTooManyRequests
 	case api.Code_CELL_NOT_FOUND, api.Code_SESSION_NOT_FOUND, api.Code_LOCK_NOT_FOUND, api.Code_NOT_FOUND:
 		return http.StatusNotFound
+	case api.Code_CELL_ELSEWHERE:
+		return http.StatusMisdirectedRequest
 	case api.Code_COMPACTED:
 		return http.StatusGone
 	case api.Code_NO_SPACE:

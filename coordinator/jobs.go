@@ -92,7 +92,7 @@ func inTurn[T any](cell *cellServer, f func(*machine.Machine) T) (found T, ok bo
 
 // jobs shows the jobs of conch once. Records that changed since the last time are read again, beside the loop.
 func (c *collector) jobs(put putFunc) {
-	list, ok := inTurn(c.server.cell, func(m *machine.Machine) (list []store.Record) {
+	list, ok := inTurn(c.cell, func(m *machine.Machine) (list []store.Record) {
 		m.Store().Visit(store.Query{Space: store.Keys, Key: jobKeys, End: jobKeysEnd}, func(rec store.Record) bool {
 			list = append(list, rec)
 			return len(list) < maxJobs
@@ -116,7 +116,7 @@ func (c *collector) jobs(put putFunc) {
 		}
 	}
 	c.known = jobs
-	lost, _ := inTurn(c.server.cell, func(m *machine.Machine) map[string]bool {
+	lost, _ := inTurn(c.cell, func(m *machine.Machine) map[string]bool {
 		lost := map[string]bool{}
 		for name, f := range jobs {
 			lost[name] = f.lost(m, name)

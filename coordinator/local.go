@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"slices"
@@ -21,7 +22,28 @@ import (
 // Local is a client of the node within its process. Its requests take the same way as those
 // from the client port, with the same checks and limits. It may be used by any number of
 // goroutines.
-type Local struct{ server *Server }
+type Local struct {
+	server *Server
+	cell   string // empty: that of each caller or request, and otherwise `default`
+}
+
+// In returns a client of one cell, whatever callers name. It is for clients that know no cells. While this node does not
+// serve the cell, their requests are refused as UNAVAILABLE.
+func (l *Local) In(cell string) *Local { return &Local{l.server, cmp.Or(cell, DefaultCell)} }
+
+// serving returns the server of a caller's cell; nil: this node does not serve it now.
+func (l *Local) serving(who Caller) *cellServer {
+	return l.server.cells.serving(cmp.Or(l.cell, who.Cell))
+}
+
+// find returns the server of the cell of a caller or request, or a refusal.
+func (l *Local) find(ctx context.Context, who Caller, request any) (*cellServer, *api.Error) {
+	s, e := l.server.cells.find(ctx, cmp.Or(l.cell, who.Cell, cellOf(request)))
+	if l.cell != "" && e.GetCode() == api.Code_CELL_ELSEWHERE {
+		e.Code = api.Code_UNAVAILABLE
+	}
+	return s, e
+}
 
 // Caller is on whose behalf a front sends a request.
 type Caller struct {
@@ -31,14 +53,20 @@ type Caller struct {
 	// Headers returns those of its request, which tell whether a proxy has passed it on; nil: there are none.
 	Headers func() map[string][]string
 
-	login *caller // the result, if the credentials were read already
+	// Cell is the one that its request over HTTP names; empty: none.
+	Cell string
+
+	login *caller   // the result, if the credentials were read already
+	http  *overHTTP // its request, which has them; nil: there is none
 }
 
 // Identify returns a caller whose credential has been read, for a client that sends many requests with it. Whether it is
 // valid is judged at each request.
 func (l *Local) Identify(ctx context.Context, who Caller) Caller {
-	who.login = nil
-	who.login = l.server.cell.login(ctx, who)
+	who.login, who.http = nil, nil
+	if s := l.serving(who); s != nil {
+		who.login = s.login(ctx, who)
+	}
 	return who
 }
 
@@ -53,19 +81,31 @@ func (l *Local) Door(name, path string) Caller {
 // Do sends a request, such as an [api.TxnRequest], and returns its answer, an
 // [api.TxnResponse]. If ctx ends first, the outcome is unknown.
 func (l *Local) Do(ctx context.Context, who Caller, request any) (any, *api.Error) {
-	return l.server.cell.answer(ctx, who, request)
+	s, e := l.find(ctx, who, request)
+	if e != nil {
+		return nil, e
+	}
+	return s.answer(ctx, who, request)
 }
 
 // HashPassword is what a change of rights needs to set a password.
 func (l *Local) HashPassword(ctx context.Context, identity, text string) (*api.RightsPassword, *api.Error) {
-	return l.server.cell.passwords.hash(ctx, identity, text)
+	s, e := l.find(ctx, Caller{}, nil)
+	if e != nil {
+		return nil, e
+	}
+	return s.passwords.hash(ctx, identity, text)
 }
 
 // RefusedAnonymous reports whether a request was refused because its client is anonymous: it shows no
 // credential, or a certificate without a name.
 func (l *Local) RefusedAnonymous(ctx context.Context, who Caller, e *api.Error) bool {
-	g := l.server.cell.gate
-	t, c := g.table.Load(), l.server.cell.login(ctx, who)
+	cell := l.serving(who)
+	if cell == nil {
+		return false
+	}
+	g := cell.gate
+	t, c := g.table.Load(), cell.login(ctx, who)
 	s := c.Under(t, g.clock.Load())
 	if t.Mode() != rights.On || s.Identity != rights.Anonymous || c.is() != nothingShown {
 		return false
@@ -81,14 +121,20 @@ func (l *Local) RefusedAnonymous(ctx context.Context, who Caller, e *api.Error) 
 
 // Administers refuses a client that may not administer the cluster.
 func (l *Local) Administers(ctx context.Context, who Caller) *api.Error {
-	s := l.server.cell
+	s, e := l.find(ctx, who, nil)
+	if e != nil {
+		return e
+	}
 	return s.gate.check(ctx, s.login(ctx, who), rights.ToAll(rights.Cluster, rights.Admin))
 }
 
 // Overview returns what the node knows of the cell to every client that has an identity: Conch's own
 // clients learn the addresses of nodes in the same way.
 func (l *Local) Overview(ctx context.Context, who Caller) (r *api.StatusResponse, e *api.Error) {
-	s := l.server.cell
+	s, e := l.find(ctx, who, nil)
+	if e != nil {
+		return nil, e
+	}
 	c := s.login(ctx, who)
 	if e := s.gate.greet(ctx, c); e != nil {
 		return nil, e
@@ -105,18 +151,18 @@ func (l *Local) Overview(ctx context.Context, who Caller) (r *api.StatusResponse
 
 // HasSession reports whether each of the sessions exists by what the node knows.
 func (l *Local) HasSession(ctx context.Context, ids ...uint64) bool {
-	s, has := l.server.cell, false
-	return s.do(ctx, func() {
+	s, has := l.serving(Caller{}), false
+	return s != nil && s.do(ctx, func() {
 		has = !slices.ContainsFunc(ids, func(id uint64) bool { return s.Machine().Sessions().Get(sessions.ID(id)) == nil })
 	}) && has
 }
 
-// Life distinguishes the cell from all others that were ever begun or restored with its name. It never changes; 0: not
-// known yet.
-func (l *Local) Life(ctx context.Context) (life uint64) {
-	s := l.server.cell
-	s.do(ctx, func() { life = s.Machine().Life() })
-	return life
+// Life distinguishes the cell from all others that were ever begun or restored with its name; 0: not known yet.
+func (l *Local) Life() uint64 {
+	if s := l.serving(Caller{}); s != nil {
+		return s.figures.life.Load()
+	}
+	return 0
 }
 
 // IsCredential reports whether a text looks like one that clients can show as it is, and not like a
@@ -135,7 +181,10 @@ type Place struct {
 
 // Place returns the node and what it knows of the consensus.
 func (l *Local) Place() Place {
-	cell := l.server.cell
+	cell := l.serving(Caller{})
+	if cell == nil {
+		return Place{Cluster: l.server.host.Self().Cluster, Node: uint64(l.server.cell.self), Revision: 1}
+	}
 	st := cell.group.Status()
 	return Place{
 		Cluster: uint64(l.server.host.Self().Cluster), Node: uint64(st.Node), Term: st.Term, Leader: uint64(st.Leader),
@@ -153,8 +202,14 @@ type LocalStream struct {
 
 // Stream opens a stream. It must be closed.
 func (l *Local) Stream(who Caller) *LocalStream {
-	s := l.server.cell
+	s, e := l.find(l.server.ctx, who, nil)
+	if e != nil { // it has ended from the start
+		s, who = l.server.cell, Caller{Address: who.Address, Conn: who.Conn}
+	}
 	st := s.newStream(who)
+	if st.missing = e; e != nil {
+		st.out.end(e)
+	}
 	st.greeted, st.Local = true, true
 	s.beginStream()
 	s.soon(func() { s.service.Join(&st.Stream) })
@@ -165,6 +220,9 @@ func (l *Local) Stream(who Caller) *LocalStream {
 // Send sends a request. Its answers, and its refusal, are for Receive. It blocks while too
 // much is under way on the stream.
 func (s *LocalStream) Send(ctx context.Context, q *api.Request) error {
+	if s.stream.missing != nil {
+		return nil // Receive has the reason
+	}
 	it, err := s.stream.accept(ctx, q, time.Now())
 	if err != nil {
 		return err
@@ -215,7 +273,13 @@ func (s *LocalStream) Close() {
 }
 
 // CheckReady returns nil if the node has a leader and has caught up with it.
-func (l *Local) CheckReady(ctx context.Context) error { return l.server.CheckReady(ctx) }
+func (l *Local) CheckReady(ctx context.Context) error {
+	s, e := l.find(ctx, Caller{}, nil)
+	if e != nil {
+		return &rpcError{e}
+	}
+	return s.checkReady(ctx)
+}
 
 // CheckAlive returns nil if the node makes progress, with or without a leader.
 func (l *Local) CheckAlive(ctx context.Context) error { return l.server.CheckAlive(ctx) }

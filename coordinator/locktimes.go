@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -20,7 +21,7 @@ const otherNames = "other"
 type lockTimes struct {
 	wait, hold *prometheus.HistogramVec
 
-	// Owned by the loop.
+	mu       sync.Mutex // the loops of all cells count
 	prefixes map[string]lockTime
 }
 
@@ -55,6 +56,8 @@ func secondsOf(millis int64) float64 { return (time.Duration(millis) * time.Mill
 // of finds the histograms for a name.
 func (t *lockTimes) of(name string) lockTime {
 	prefix := name[:strings.IndexByte(name, '/')+1]
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	of, ok := t.prefixes[prefix]
 	if ok {
 		return of

@@ -33,8 +33,9 @@ const silentBefore = 10 * time.Second
 type members struct {
 	*loop
 	host   host
-	one    chan struct{}                       // has a token while a change is made: one at a time
-	silent func(raftnode.NodeID) time.Duration // how long a member was not heard of; for the loop
+	one    chan struct{}                                // has a token while a change is made: one at a time
+	silent func(raftnode.NodeID) time.Duration          // how long a member was not heard of; for the loop
+	keeps  func(context.Context, raftnode.Member) error // why other cells still need a member
 }
 
 // silentFor asks the loop how long a node was not heard of.
@@ -71,8 +72,11 @@ func (v *members) change(ctx context.Context, q *api.ChangeMemberRequest, level 
 		}
 		return v.add(ctx, q, learner, q.GetPeer(), level)
 	case api.MemberChange_REPLACE_MEMBER:
+		if voter.ID == 0 && learner.ID != 0 { // it carries cells, and stays without a vote
+			voter, q = learner, &api.ChangeMemberRequest{Node: name, Peer: q.GetPeer(), Force: q.GetForce(), Learner: true}
+		}
 		if voter.ID == 0 {
-			return voter, peers.RefuseChange(api.Code_NOT_FOUND, "no member with a vote has this name; a new one is added: conch members add %s ADDRESS", name)
+			return voter, peers.RefuseChange(api.Code_NOT_FOUND, "no member has this name; a new one is added: conch members add %s ADDRESS", name)
 		}
 		if err := v.awaitSilence(ctx, voter, q.GetForce()); err != nil {
 			return voter, err
@@ -154,7 +158,9 @@ func (v *members) remove(ctx context.Context, q *api.ChangeMemberRequest, voter,
 	if learner.ID != 0 { // its replacement is called off
 		m = learner
 	}
-	switch {
+	switch err := v.keeps(ctx, m); {
+	case err != nil:
+		return m, err
 	case m.ID == 0:
 		return m, peers.RefuseChange(api.Code_NOT_FOUND, "it is no member of the cell")
 	case m.ID == v.self && len(v.group.Status().Members) == 1:

@@ -107,7 +107,8 @@ func (m *serverMetrics) handler() http.Handler {
 
 // collector reads the values that change constantly when they are requested.
 type collector struct {
-	server *Server
+	server *Server // nil for another cell than `default`
+	cell   *cellServer
 	descs  map[string]*prometheus.Desc
 
 	mu    sync.Mutex
@@ -189,7 +190,7 @@ var gauges = []struct {
 }
 
 func newCollector(s *Server) *collector {
-	c := &collector{server: s, descs: map[string]*prometheus.Desc{}}
+	c := &collector{server: s, cell: s.cell, descs: map[string]*prometheus.Desc{}}
 	for _, g := range gauges {
 		c.descs[g.name] = prometheus.NewDesc(g.name, g.help, g.labels, nil)
 	}
@@ -207,18 +208,11 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	s := c.server
 	put := func(name string, v float64, labels ...string) {
-		kind := prometheus.GaugeValue
-		if len(name) > 6 && name[len(name)-6:] == "_total" {
-			kind = prometheus.CounterValue
-		}
-		ch <- prometheus.MustNewConstMetric(c.descs[name], kind, v, labels...)
+		ch <- prometheus.MustNewConstMetric(c.descs[name], valueType(name), v, labels...)
 	}
-	for _, state := range peers.States() {
-		put("conch_node_state", oneIf(state == s.cell.health()), string(state))
-	}
-	c.raft(put)
-	c.loop(put)
-	c.jobs(put)
+	c.ofCell(put)
+	put("conch_requests_in_flight", float64(s.load.calls.Load()))
+	put("conch_requests_in_flight_bytes", float64(s.load.bytes.Load()))
 	l := s.listener.Stats()
 	put("conch_connections", float64(l.Connections))
 	put("conch_connections_accepted_total", float64(l.Accepted))
@@ -240,7 +234,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 type putFunc func(name string, v float64, labels ...string)
 
 func (c *collector) raft(put putFunc) {
-	st := c.server.cell.group.Status()
+	st := c.cell.group.Status()
 	for _, role := range []raftnode.Role{raftnode.Follower, raftnode.Candidate, raftnode.Leader, raftnode.Learner} {
 		put("conch_raft_role", oneIf(role == st.Role), role.String())
 	}
@@ -267,9 +261,9 @@ func (c *collector) loop(put putFunc) {
 		name  string
 		value float64
 	}
-	s := c.server.cell
+	s := c.cell
 	result := make(chan []picture, 1)
-	err := c.server.cell.group.Do(func() {
+	err := c.cell.group.Do(func() {
 		m := s.Machine()
 		f := s.service.Figures()
 		needed, limit := s.peers.Memory()
@@ -309,8 +303,6 @@ func (c *collector) loop(put putFunc) {
 		}
 	}
 	put("conch_inbox_items", float64(s.inbox.len()))
-	put("conch_requests_in_flight", float64(c.server.load.calls.Load()))
-	put("conch_requests_in_flight_bytes", float64(c.server.load.bytes.Load()))
 }
 
 func (c *collector) peer(put func(name string, v float64), p transport.PeerStats) {

@@ -35,8 +35,8 @@ type passwords struct {
 	attempts   *attempts     // of the loop
 }
 
-func newPasswords(l *loop) *passwords {
-	return &passwords{loop: l, background: l.background, turns: make(chan struct{}, hashesAtOnce), attempts: newAttempts()}
+func newPasswords(l *loop, turns chan struct{}) *passwords {
+	return &passwords{loop: l, background: l.background, turns: turns, attempts: newAttempts()}
 }
 
 // secrets is what package service needs to know who its clients are.

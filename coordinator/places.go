@@ -84,7 +84,7 @@ func administrative(n machine.Access) bool {
 
 // stay gives the connection of a request over HTTP a place, for as long as the answer takes. Its sender may make it.
 func (g *gate) stay(r *http.Request, d clientport.Demand) *api.Error {
-	who := senderOf(r)
+	who := g.senderOf(r)
 	if who == nil || who.cert == nil || who.cert.conn == nil {
 		return nil
 	}

@@ -188,10 +188,13 @@ func onlyDeletes(q *api.TxnRequest) bool {
 
 // tenant is whose share of a crowded node a call uses; nil: that of its stream.
 func (c *call) tenant() *budget {
-	if c.spender == nil {
-		return nil
+	switch {
+	case c.spender != nil && c.spender.tenant != nil:
+		return c.spender.tenant
+	case c.gate != nil:
+		return c.gate.whole
 	}
-	return c.spender.tenant
+	return nil
 }
 
 // move counts a stream to another tenant. nil is none.

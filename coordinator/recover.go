@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -25,8 +26,12 @@ type Survivor struct {
 	*Backup
 	// Members are the names of all members of the cell, this node among them.
 	Members []string `json:"members"`
+	// Cells are the other cells of the cluster. They live on, and so the node keeps its id and the other members.
+	Cells []string `json:"cells,omitempty"`
 
-	cfg RestoreConfig
+	cfg     RestoreConfig
+	id      raftnode.Identity
+	members []raftnode.Member
 }
 
 // ReadSurvivor reads the data directory of cfg, and leaves it as it is. The name of the node comes from there, and so
@@ -44,12 +49,17 @@ func ReadSurvivor(cfg RestoreConfig) (*Survivor, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Survivor{Backup: &Backup{BackupInfo: describe(c.Machine(), cfg.Cluster, id.Name), machine: c.Machine()}, cfg: cfg}
+	s := &Survivor{Backup: &Backup{BackupInfo: describe(c.Machine(), cfg.Cluster, DefaultCell, id.Name), machine: c.Machine()}, cfg: cfg, id: id, members: members}
 	s.Stale, s.cfg.Name = true, id.Name
 	s.count()
+	for _, row := range c.Machine().Directory().Cells {
+		if !row.Ended {
+			s.Cells = append(s.Cells, row.Name)
+		}
+	}
 	for _, m := range members {
 		s.Members = append(s.Members, m.Name)
-		if m.Name == id.Name && !m.Learner {
+		if m.ID == id.Node || m.Name == id.Name && !m.Learner {
 			defaultTo(&s.cfg.Peer, m.Address)
 		}
 	}
@@ -65,6 +75,9 @@ func (s *Survivor) Recover() (Restored, error) {
 	if _, err := os.Lstat(filepath.Join(dir, KeptDir)); !errors.Is(err, fs.ErrNotExist) {
 		return Restored{}, errors.Join(err, fmt.Errorf("%s has %s from an earlier recovery: move it away first; nothing was changed", dir, KeptDir))
 	}
+	if len(s.Cells) > 0 {
+		return s.recoverInPlace()
+	}
 	cfg := s.cfg
 	cfg.DataDir = filepath.Join(dir, raftnode.RecoveredDir)
 	if err := os.RemoveAll(cfg.DataDir); err != nil { // of a recovery that was interrupted
@@ -78,6 +91,35 @@ func (s *Survivor) Recover() (Restored, error) {
 		return r, err
 	}
 	return r, finishRecovery(dir)
+}
+
+// recoverInPlace renews `default` beside the other cells of the node. The other members stay without a vote, and take the new state
+// when they hear from this one. KeptDir gets a backup of the old state.
+func (s *Survivor) recoverInPlace() (Restored, error) {
+	cfg, kept := s.cfg, filepath.Join(s.cfg.DataDir, KeptDir)
+	if err := cfg.Check(); err != nil {
+		return Restored{}, err
+	}
+	var old bytes.Buffer
+	if err := writeBackup(s.machine, s.BackupInfo, &old); err != nil {
+		return Restored{}, err
+	}
+	if err := s.renew(cfg, true); err != nil {
+		return Restored{}, err
+	}
+	if err := (disk.OS{}).MkdirAll(kept); err != nil {
+		return Restored{}, err
+	}
+	if err := replaceFile(disk.OS{}, filepath.Join(kept, DefaultCell+".snapshot"), old.Bytes()); err != nil {
+		return Restored{}, err
+	}
+	index, term := s.machine.Applied()
+	state := s.machine.Snapshot()
+	defer state.Close()
+	err := raftnode.Reform(raftnode.RestoreConfig{
+		Identity: s.id, Address: cfg.Peer, FS: disk.OS{}, Dir: cfg.DataDir, Group: groupOfDefault, Cell: DefaultCell, Index: index, Term: term, State: state,
+	}, s.members)
+	return restored(s.machine, cfg), err
 }
 
 // finishRecovery puts new data that is complete in the place of the old. It can be interrupted and called again.

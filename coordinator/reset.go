@@ -63,7 +63,7 @@ func (s *cellServer) resetAdministrator(ctx context.Context) {
 		s.log.Error().Err(err).Msg("the new administrator is not known: run conch auth reset again")
 		return
 	}
-	for c != nil && !s.proposeReset(ctx, c) {
+	for c != nil && !s.record(ctx, &machine.ResetRights{ID: c.ID, Hash: c.Hash}) {
 		select {
 		case <-time.After(resetEvery):
 		case <-ctx.Done():
@@ -81,23 +81,4 @@ func (s *cellServer) resetAdministrator(ctx context.Context) {
 		s.log.Error().Err(err).Str("file", resetFile).Msg("the reset would happen again at the next start: remove the file")
 	}
 	s.log.Warn().Str("credential", c.ID).Msg("the access to the cell was reset: admin has one new access token")
-}
-
-// proposeReset reports whether the cell has the new administrator.
-func (s *cellServer) proposeReset(ctx context.Context, c *rights.Credential) bool {
-	done := make(chan bool, 1)
-	s.do(ctx, func() {
-		s.service.Record(&machine.ResetRights{ID: c.ID, Hash: c.Hash}, func(p machine.Reply, err error) {
-			done <- err == nil && p.Code == machine.OK
-		})
-		s.Flush()
-	})
-	select {
-	case ok := <-done:
-		return ok
-	case <-ctx.Done():
-		return false
-	case <-s.group.Done():
-		return false
-	}
 }

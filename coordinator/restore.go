@@ -198,16 +198,8 @@ func (b *Backup) Restore(cfg RestoreConfig) (Restored, error) {
 	if err := checkNew(cfg.DataDir); err != nil {
 		return Restored{}, err
 	}
-	var life [8]byte
-	if _, err := crand.Read(life[:]); err != nil {
-		return Restored{}, fmt.Errorf("draw the life of the cell: %w", err)
-	}
 	m := b.machine
-	renewal := machine.Renewal{Life: binary.LittleEndian.Uint64(life[:]) | 1, Millis: time.Now().UnixMilli(), Above: cfg.Above, Blocked: cfg.Blocked}
-	if t := cfg.Administrator; t != nil {
-		renewal.Administrator = &rights.Credential{ID: t.ID(), Identity: rights.Administrator, Hash: t.Hash()}
-	}
-	if err := m.Renew(renewal); err != nil {
+	if err := b.renew(cfg, false); err != nil {
 		return Restored{}, err
 	}
 	index, term := m.Applied()
@@ -229,6 +221,19 @@ func (b *Backup) Restore(cfg RestoreConfig) (Restored, error) {
 		r.AccessTokens = nil
 	}
 	return r, nil
+}
+
+// renew turns the state into that of a new cell.
+func (b *Backup) renew(cfg RestoreConfig, inPlace bool) error {
+	var life [8]byte
+	if _, err := crand.Read(life[:]); err != nil {
+		return fmt.Errorf("draw the life of the cell: %w", err)
+	}
+	renewal := machine.Renewal{Life: binary.LittleEndian.Uint64(life[:]) | 1, Millis: time.Now().UnixMilli(), Above: cfg.Above, Blocked: cfg.Blocked, InPlace: inPlace}
+	if t := cfg.Administrator; t != nil {
+		renewal.Administrator = &rights.Credential{ID: t.ID(), Identity: rights.Administrator, Hash: t.Hash()}
+	}
+	return b.machine.Renew(renewal)
 }
 
 func restored(m *machine.Machine, cfg RestoreConfig) Restored {

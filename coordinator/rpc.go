@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"storj.io/drpc"
 	"storj.io/drpc/drpcwire"
 
+	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/clientport"
 	"github.com/conch-lock/conch/internal/wire"
 )
@@ -27,15 +29,26 @@ const (
 // rpcConn is a DRPC connection, on which a client makes one call at a time. Its goroutine
 // reads everything that the client sends.
 type rpcConn struct {
-	conn *clientport.Conn
-	cell *cellServer
-	in   *wire.Reader
-	out  *wire.Writer
+	conn  *clientport.Conn
+	cells *cells
+	in    *wire.Reader
+	out   *wire.Writer
+
+	// Of a stream.
+	first   *firstMessage // that was read to find its cell; nil: next has returned it
+	missing *api.Error    // why its cell is not here; nil: it is
+}
+
+// firstMessage is the result of a read.
+type firstMessage struct {
+	b   []byte
+	err error
 }
 
 // serveRPC serves the calls on one connection until it ends.
-func (s *cellServer) serveRPC(ctx context.Context, c *clientport.Conn) {
-	r := &rpcConn{conn: c, cell: s, in: wire.NewReader(c, maxFrame), out: wire.NewWriter(c)}
+func (cs *cells) serveRPC(ctx context.Context, c *clientport.Conn) {
+	s := cs.first
+	r := &rpcConn{conn: c, cells: cs, in: wire.NewReader(c, maxFrame), out: wire.NewWriter(c)}
 	err := r.serve(ctx)
 	if drpc.ProtocolError.Has(err) {
 		s.load.metrics.malformed.Inc()
@@ -55,21 +68,54 @@ func (r *rpcConn) serve(ctx context.Context) error {
 		_ = r.conn.SetReadDeadline(time.Time{}) // fails where the next read does
 		r.out.Begin(call.Number)
 		if call.Method == rpcStream {
-			r.cell.serveStream(ctx, r)
+			r.cellOfStream(ctx).serveStream(ctx, r)
 		} else {
 			r.answer(ctx, call)
 		}
 	}
 }
 
+// cellOfStream reads the first message of a stream, whose hello chooses the cell. All that is wrong with it is for `default` to say.
+func (r *rpcConn) cellOfStream(ctx context.Context) *cellServer {
+	first, frame := r.cells.first, new(api.ClientFrames)
+	b, err := r.next()
+	r.first, r.missing = &firstMessage{b, err}, nil
+	if err != nil {
+		return first
+	}
+	release, err := first.decoding.decode(b, frame)
+	if err != nil {
+		return first
+	}
+	release()
+	if len(frame.Requests) == 0 {
+		return first
+	}
+	c, e := r.cells.find(ctx, frame.Requests[0].GetHello().GetCell())
+	r.missing = e
+	return cmp.Or(c, first)
+}
+
+// cellOf returns the cell that a request names; empty: none.
+func cellOf(q any) string {
+	if q, ok := q.(interface{ GetCell() string }); ok {
+		return q.GetCell()
+	}
+	return ""
+}
+
 // rest gives the client a limited time to begin its next call.
-func (r *rpcConn) rest() { _ = r.conn.SetReadDeadline(time.Now().Add(r.cell.cfg.idleTimeout)) }
+func (r *rpcConn) rest() { _ = r.conn.SetReadDeadline(time.Now().Add(r.cells.first.cfg.idleTimeout)) }
 
 // who returns the caller of this connection.
 func (r *rpcConn) who() Caller { return Caller{Address: r.conn.RemoteAddr(), Conn: r.conn} }
 
 // next returns the next message of the call, which is valid until the next read.
 func (r *rpcConn) next() ([]byte, error) {
+	if m := r.first; m != nil {
+		r.first = nil
+		return m.b, m.err
+	}
 	b, err := r.in.Message()
 	r.conn.Complete()
 	return b, err
@@ -92,7 +138,11 @@ func (r *rpcConn) answer(ctx context.Context, call wire.Call) {
 	answered := make(chan struct{})
 	go func() {
 		defer close(answered)
-		answer, e := r.cell.answer(ctx, who, q)
+		var answer any
+		c, e := r.cells.find(ctx, cellOf(q))
+		if e == nil {
+			answer, e = c.answer(ctx, who, q)
+		}
 		switch {
 		case errors.Is(ctx.Err(), context.Canceled): // the client has given up
 		case e != nil:
@@ -113,7 +163,7 @@ func (r *rpcConn) receive(q proto.Message) error {
 	if err != nil {
 		return err
 	}
-	release, err := r.cell.decoding.decode(b, q)
+	release, err := r.cells.first.decoding.decode(b, q)
 	if err == nil {
 		release()
 	}

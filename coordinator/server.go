@@ -33,7 +33,9 @@ type Server struct {
 	metrics      *serverMetrics
 	host         *raftnode.Host
 	transport    *transport.Transport
-	cell         *cellServer
+	cell         *cellServer // of `default`
+	cells        cells
+	keeper       *keeper
 	load         *load
 	fronts       fronts
 	listener     *clientport.Listener   // the client port
@@ -92,21 +94,22 @@ func (s *Server) start() error {
 		return err
 	}
 	// 4. The clients.
-	if err := s.fronts.open(s.cfg.Fronts, &Local{s}); err != nil {
+	if err := s.fronts.open(s.cfg.Fronts, &Local{server: s}); err != nil {
 		return err
 	}
 	s.spareFiles(clientport.OpenFiles())
 	port := clientport.Config{
 		TLS: s.cfg.ClientTLS, MaxConnections: s.cfg.MaxConnections, WriteTimeout: s.cfg.WriteTimeout, IntakeBytes: s.cfg.intakeBytes, IntakeRest: s.cfg.intakeRest,
-		Log: s.log, Serve: s.cell.serveRPC, HTTP2: s.fronts.http2() != nil, Other: s.fronts.beginningWith,
+		Log: s.log, Serve: s.cells.serveRPC, HTTP2: s.fronts.http2() != nil, Other: s.fronts.beginningWith,
 	}
 	s.listener = clientport.Listen(s.cfg.ClientListener, port)
-	s.metrics.registry.MustRegister(newCollector(s))
+	s.metrics.registry.MustRegister(newCollector(s), newCellsCollector(&s.cells))
 	s.http = s.newHTTP()
+	s.keeper.begin()
 	s.serve(s.listener)
 	s.openSocket(port)
 	s.openMetrics(port)
-	s.wg.Go(s.tick)
+	s.wg.Go(func() { s.cell.ticking(s.ctx) })
 	s.wg.Go(s.awaitReady)
 	s.wg.Go(func() { s.certificates.watch(s.ctx) })
 	s.wg.Go(func() { s.cell.resetAdministrator(s.ctx) })
@@ -233,11 +236,18 @@ func (s *Server) startCell() error {
 	if err != nil {
 		return err
 	}
-	s.cell = newCellServer(cellConfig{
+	k := &keeper{
+		cells: &s.cells, host: s.host, wake: make(chan struct{}, 1),
+		fail: func(err error) { go s.shutdown(context.Background(), false, err) }, // which waits for the keeper
+	}
+	k.uploads = newUploads(s.cfg, &s.room, k.nudge)
+	k.node = cellConfig{
 		Config: s.cfg, cell: DefaultCell, self: s.host.Self().Node, boot: boot, log: s.log, load: s.load, host: s.host,
 		background: s.background, expires: s.certificates.first.Load, losses: s.transport.Losses, room: &s.room, memory: measureMemory,
-	})
-	s.cell.page = s.newPage()
+		shares: newShares(), listed: k.nudge, replicas: s.cells.reports,
+	}
+	s.keeper, s.cell = k, newServedCell(s.ctx, k.node)
+	s.cells.first = s.cell
 	initial := s.cfg.members()
 	if s.cfg.Join || s.host.Joined() {
 		initial = nil
@@ -252,11 +262,10 @@ func (s *Server) startCell() error {
 	if err != nil {
 		return err
 	}
-	// Only the group's goroutine may touch the server.
-	if err := group.Do(func() { defer close(s.joined); s.cell.join(group) }); err != nil {
-		return errors.Join(group.Err(), err)
+	if err := s.cell.run(group); err != nil {
+		return err
 	}
-	<-s.joined
+	close(s.joined)
 	return nil
 }
 
@@ -295,31 +304,6 @@ func (s *Server) abandon() {
 	}
 	if s.logs != nil {
 		s.logs.close()
-	}
-}
-
-// tick makes the cell handle timeouts.
-func (s *Server) tick() {
-	ticker := time.NewTicker(tickEvery)
-	defer ticker.Stop()
-	swept := make(chan struct{}, 1)
-	swept <- struct{}{}
-	for {
-		select {
-		case <-ticker.C:
-		case <-s.ctx.Done():
-			return
-		}
-		select {
-		case <-swept:
-			switch err := s.cell.group.Do(func() { s.cell.tick(); swept <- struct{}{} }); {
-			case errors.Is(err, raftnode.ErrBusy):
-				swept <- struct{}{}
-			case err != nil:
-				return
-			}
-		default: // the last tick still waits in the queue
-		}
 	}
 }
 
@@ -415,11 +399,16 @@ func (s *Server) Leader() string {
 func (s *Server) Ready() <-chan struct{} { return s.ready }
 
 // CheckReady returns nil if the node has a leader and has caught up with it, and otherwise
-// the node's state and why it cannot serve.
+// the node's state and why it cannot serve. It is about `default` alone, so that the trouble of one cell does not take
+// the node from all.
 func (s *Server) CheckReady(ctx context.Context) error {
+	return s.cell.checkReady(ctx)
+}
+
+func (s *cellServer) checkReady(ctx context.Context) error {
 	err := s.checkRead(ctx)
-	if state := s.cell.health(); err != nil && !state.Healthy() {
-		if trouble := s.cell.group.Status().Trouble; trouble != "" {
+	if state := s.health(); err != nil && !state.Healthy() {
+		if trouble := s.group.Status().Trouble; trouble != "" {
 			return fmt.Errorf("%s: %s", state, trouble)
 		}
 		return fmt.Errorf("%s: %w", state, err)
@@ -427,12 +416,12 @@ func (s *Server) CheckReady(ctx context.Context) error {
 	return err
 }
 
-func (s *Server) checkRead(ctx context.Context) error {
+func (s *cellServer) checkRead(ctx context.Context) error {
 	if s.load.stopping.Load() {
 		return errors.New("the node is stopping")
 	}
 	answer := make(chan error, 1)
-	if err := s.cell.group.ReadIndex(func(err error) { answer <- err }); err != nil {
+	if err := s.group.ReadIndex(func(err error) { answer <- err }); err != nil {
 		return err
 	}
 	select {

@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/conch-lock/conch/raftnode"
@@ -50,11 +51,14 @@ func (s *Server) shutdown(ctx context.Context, order bool, reason error) {
 
 func (s *Server) end(ctx context.Context, order bool) {
 	defer close(s.done)
-	c := s.cell
+	s.keeper.halt()
+	c, all := s.cell, s.cells.all()
 	// 1. The other nodes learn that this one stops, and one of them takes over leadership.
 	if order {
-		c.do(ctx, c.peers.Stop)
-		s.giveUpLead(ctx)
+		together(all, func(c *cellServer) {
+			c.do(ctx, c.peers.Stop)
+			c.giveUpLead(ctx)
+		})
 	}
 	// 2. New requests are refused.
 	for _, l := range s.ports {
@@ -62,16 +66,19 @@ func (s *Server) end(ctx context.Context, order bool) {
 	}
 	s.load.stopping.Store(true)
 	// 3. Requests under way may finish for a moment, and are then ended.
-	if order {
-		c.await(ctx, settlePatience, func() bool { return c.Pending() == 0 })
-	}
-	c.do(ctx, func() {
-		c.endCalls()
-		c.service.EndStreams(errStoppingNode)
+	together(all, func(c *cellServer) {
+		if order {
+			c.await(ctx, settlePatience, func() bool { return c.Pending() == 0 })
+		}
+		c.do(ctx, func() {
+			c.endCalls()
+			c.service.EndStreams(errStoppingNode)
+		})
 	})
+
 	// 4. Streams write what is queued.
 	if order {
-		s.awaitStreams(ctx)
+		s.awaitStreams(ctx, all)
 	}
 	s.mu.Lock()
 	s.cancel()
@@ -86,6 +93,7 @@ func (s *Server) end(ctx context.Context, order bool) {
 	}
 	cancel()
 	// 5. The consensus and the disk.
+	s.keeper.close()
 	if err := s.host.Close(); err != nil {
 		s.log.Error().Err(err).Msg("closing the data directory failed")
 	}
@@ -101,10 +109,19 @@ func (s *Server) end(ctx context.Context, order bool) {
 	s.logs.close()
 }
 
+// together calls f for all cells at once, and waits for that.
+func together(all []*cellServer, f func(*cellServer)) {
+	var wg sync.WaitGroup
+	for _, c := range all {
+		wg.Go(func() { f(c) })
+	}
+	wg.Wait()
+}
+
 // giveUpLead hands leadership to the most up-to-date node, if this one leads and there is
 // another.
-func (s *Server) giveUpLead(ctx context.Context) {
-	st := s.cell.group.Status()
+func (s *cellServer) giveUpLead(ctx context.Context) {
+	st := s.group.Status()
 	voters := 0
 	for _, m := range st.Members {
 		if !m.Learner {
@@ -116,18 +133,20 @@ func (s *Server) giveUpLead(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.HandOver)
 	defer cancel()
-	if err := s.cell.group.TransferLeader(ctx, 0); err != nil {
+	if err := s.group.TransferLeader(ctx, 0); err != nil {
 		s.log.Warn().Err(err).Msg("stopping without a hand-over of leadership")
 	}
 }
 
 // awaitStreams waits until all streams have ended, for a limited time.
-func (s *Server) awaitStreams(ctx context.Context) {
+func (s *Server) awaitStreams(ctx context.Context, all []*cellServer) {
 	ctx, cancel := context.WithTimeout(ctx, flushPatience)
 	defer cancel()
 	gone := make(chan struct{})
 	s.wg.Go(func() { // ends with the connections at the latest
-		s.cell.running.Wait()
+		for _, c := range all {
+			c.running.Wait()
+		}
 		close(gone)
 	})
 	select {

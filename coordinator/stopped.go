@@ -41,9 +41,18 @@ func belongs(id raftnode.Identity, dir, cluster string) error {
 // as it is. cluster is the name of the cluster. The backup lacks what the other nodes have written
 // since this one stopped.
 func BackupStopped(dir, cluster string, out io.Writer) error {
+	return BackupStoppedCell(dir, cluster, DefaultCell, out)
+}
+
+// BackupStoppedCell is [BackupStopped] for any cell that the node has.
+func BackupStoppedCell(dir, cluster, name string, out io.Writer) error {
+	var group raftnode.GroupID
+	if name == DefaultCell {
+		group = groupOfDefault
+	}
 	c := stoppedCell()
 	defer c.Machine().Close()
-	id, _, err := raftnode.ReadStopped(dir, groupOfDefault, DefaultCell, c)
+	id, _, err := raftnode.ReadStopped(dir, group, name, c)
 	if err != nil {
 		return err
 	}
@@ -51,8 +60,13 @@ func BackupStopped(dir, cluster string, out io.Writer) error {
 		return err
 	}
 	m := c.Machine()
-	info := describe(m, cluster, id.Name)
+	info := describe(m, cluster, name, id.Name)
 	info.Stale = true
+	return writeBackup(m, info, out)
+}
+
+// writeBackup writes a state that nothing else uses.
+func writeBackup(m *machine.Machine, info BackupInfo, out io.Writer) error {
 	w, err := newBackupWriter(out, info)
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -43,6 +44,7 @@ type stream struct {
 
 	// Of the reader.
 	greeted bool
+	missing *api.Error // why the cell that it is for is not here; nil: that is the one of server
 
 	holds atomic.Bool // it has sessions or watches
 
@@ -68,7 +70,7 @@ func (s *cellServer) newStream(who Caller) *stream {
 // serveStream serves a stream until it ends.
 func (s *cellServer) serveStream(ctx context.Context, r *rpcConn) {
 	st := s.newStream(r.who())
-	st.conn, st.packets = r.conn, r.out
+	st.conn, st.packets, st.missing = r.conn, r.out, r.missing
 	s.beginStream()
 	defer st.occupy(r.conn)()
 	ctx, stop := context.WithCancel(ctx)
@@ -220,7 +222,7 @@ func (st *stream) accept(ctx context.Context, req *api.Request, began time.Time)
 		return service.Item{}, nil
 	}
 	if k.Greets {
-		if e := st.server.checkCell(req.GetHello().GetCell()); e != nil {
+		if e := cmp.Or(st.missing, st.server.checkCell(req.GetHello().GetCell())); e != nil {
 			c.Finish(e.Code)
 			return service.Item{}, &rpcError{e}
 		}

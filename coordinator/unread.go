@@ -197,6 +197,13 @@ func noRoom(tenant string) *api.Error {
 // payer names the tenant whose share of the node a caller uses: that of its quota, or its identity, or where it has none
 // the address that it comes from. Any goroutine may call it.
 func (g *gate) payer(c *caller, from fmt.Stringer) string {
+	if g.whole != nil {
+		return g.payerWithin(c, from) + " of " + g.whole.of
+	}
+	return g.payerWithin(c, from)
+}
+
+func (g *gate) payerWithin(c *caller, from fmt.Stringer) string {
 	if s := g.spenderOf(c); s != nil && s.tenant != nil {
 		return s.tenant.of
 	}
@@ -244,7 +251,7 @@ type readingKey struct{}
 
 // Reading counts the answers to requests of a client with the returned context until [Reading.End].
 func (l *Local) Reading(ctx context.Context, who Caller) (context.Context, *Reading) {
-	return l.server.cell.counting(ctx, who)
+	return cmp.Or(l.serving(who), l.server.cell).counting(ctx, who)
 }
 
 func (s *cellServer) counting(ctx context.Context, who Caller) (context.Context, *Reading) {

@@ -13,11 +13,10 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// newPage makes the page that this node shows in a browser.
-func (s *Server) newPage() *page.Page {
-	c := s.cell
+// newPage makes the page that this node shows of a cell in a browser, until ctx ends.
+func newPage(ctx context.Context, c *cellServer) *page.Page {
 	return page.New(page.Config{
-		Cluster: s.cfg.Cluster,
+		Cluster: c.cfg.Cluster,
 		Do:      func(ctx context.Context, f func()) bool { return c.do(ctx, func() { c.guard(f) }) },
 		Machine: c.Machine, Status: func(part bool) *api.StatusResponse {
 			s := c.peers.Overview()
@@ -26,9 +25,9 @@ func (s *Server) newPage() *page.Page {
 			}
 			return s
 		},
-		Part: func(r *http.Request) *page.Part { return c.gate.partSeen(senderOf(r)) },
-		See:  c.gate.maySee, Shows: func(r *http.Request, view string) bool { return c.gate.shows(senderOf(r), toSee(view)...) },
-		May: c.gate.mayAct, Who: c.gate.whoLooks, Context: s.ctx,
+		Part: func(r *http.Request) *page.Part { return c.gate.partSeen(c.gate.senderOf(r)) },
+		See:  c.gate.maySee, Shows: func(r *http.Request, view string) bool { return c.gate.shows(c.gate.senderOf(r), toSee(view)...) },
+		May: c.gate.mayAct, Who: c.gate.whoLooks, Context: ctx,
 	})
 }
 
@@ -58,11 +57,11 @@ func (g *gate) partSeen(c *caller) *page.Part {
 // elections sees those.
 func (g *gate) maySee(r *http.Request, view string) *api.Error {
 	limited := func() bool {
-		held := senderOf(r).Under(g.table.Load(), g.clock.Load()).Held
-		return g.partSeen(senderOf(r)) != nil && (held.Some(rights.ToAll(rights.Locks, rights.Observe)) || held.Some(rights.ToAll(rights.Elections, rights.Observe)))
+		held := g.senderOf(r).Under(g.table.Load(), g.clock.Load()).Held
+		return g.partSeen(g.senderOf(r)) != nil && (held.Some(rights.ToAll(rights.Locks, rights.Observe)) || held.Some(rights.ToAll(rights.Elections, rights.Observe)))
 	}
 	if !limited() {
-		e := g.check(r.Context(), senderOf(r), toSee(view)...)
+		e := g.check(r.Context(), g.senderOf(r), toSee(view)...)
 		if e != nil && !limited() { // by a right that this node has heard of meanwhile
 			return e
 		}
@@ -89,7 +88,7 @@ func (g *gate) whoLooks(r *http.Request) string {
 	if t.Mode() == rights.Off {
 		return ""
 	}
-	return senderOf(r).Under(t, g.clock.Load()).Identity
+	return g.senderOf(r).Under(t, g.clock.Load()).Identity
 }
 
 // mayAct reports whether the sender of a request may act on what is another's. It is called on the
@@ -111,5 +110,5 @@ func (g *gate) mayAct(r *http.Request, a page.Action, name string) bool {
 		}
 		n.Kind, n.Names = rights.Sessions, rights.Exactly(s.Owner())
 	}
-	return senderOf(r).Under(t, int64(g.Machine().Now())).Held.May(n)
+	return g.senderOf(r).Under(t, int64(g.Machine().Now())).Held.May(n)
 }

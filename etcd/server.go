@@ -39,12 +39,18 @@ type node struct {
 	stopping   context.Context // ends when the streams have to
 	leadership *leadership
 	beats      atomic.Uint64 // numbers keep-alives
-	life       atomic.Uint64 // of the cell; 0: not known yet
 	calls      *prometheus.CounterVec
 }
 
-// New makes the front of a node that serves the API.
-func New(local *coordinator.Local) coordinator.Front {
+// New makes the front of a node that serves the API, with the keys of the cell "default".
+func New(local *coordinator.Local) coordinator.Front { return Front(coordinator.DefaultCell)(local) }
+
+// Front is [New] for any cell.
+func Front(cell string) func(*coordinator.Local) coordinator.Front {
+	return func(local *coordinator.Local) coordinator.Front { return newFront(local.In(cell)) }
+}
+
+func newFront(local *coordinator.Local) coordinator.Front {
 	stopping, stop := context.WithCancel(context.Background())
 	n := &node{local: local, stopping: stopping, calls: prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "conch_etcd_calls_total", Help: "Calls of etcd's API that have ended, by method and code.",
@@ -112,12 +118,7 @@ func (n *node) header(revision uint64) *pb.ResponseHeader {
 // clusterID is another one for each cell, as with etcd. Clients remember it with the newest term: a lower term of the same
 // cluster is from a node that has fallen behind, and one of another cluster is where it began.
 func (n *node) clusterID(at coordinator.Place) uint64 {
-	life := n.life.Load()
-	if life == 0 {
-		life = n.local.Life(n.stopping)
-		n.life.Store(life)
-	}
-	return at.Cluster ^ life
+	return at.Cluster ^ n.local.Life()
 }
 
 // ask sends a request to the cell on behalf of the client whose call ctx belongs to, and

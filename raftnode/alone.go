@@ -17,7 +17,7 @@ const alonePatience = time.Second
 func (g *Group) checkAlone() error {
 	self := g.host.cfg.Identity
 	members := g.Status().Members
-	if g.founding != nil || len(members) != 1 || members[0].ID != self.Node {
+	if g.founding != nil || g.cfg.Stay != 0 || len(members) != 1 || members[0].ID != self.Node {
 		return nil
 	}
 	others := slices.DeleteFunc(slices.Clone(g.cfg.Listed), func(m Member) bool { return m.Name == self.Name })

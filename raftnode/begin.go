@@ -26,6 +26,9 @@ func newGroup(h *Host, cfg GroupConfig) *Group {
 		ended:     make(chan struct{}),
 		receiving: make(chan struct{}, 1),
 	}
+	if g.self = h.cfg.Identity.Node; cfg.Stay != 0 {
+		g.self = ReplicaID(g.self, cfg.Stay)
+	}
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.inbox.signal = g.Wake
 	return g
@@ -33,6 +36,9 @@ func newGroup(h *Host, cfg GroupConfig) *Group {
 
 // prepare decides whether the group has to ask other nodes before it begins.
 func (g *Group) prepare() error {
+	if g.cfg.Stay != 0 {
+		return nil
+	}
 	h := g.host
 	founders, err := readFounders(h.cfg.FS, g.dir)
 	if g.hadData && err != nil {
@@ -97,20 +103,25 @@ func (g *Group) found() {
 // replicaConfig configures the replica, except for its initial members.
 func (g *Group) replicaConfig() ReplicaConfig {
 	h := g.host
+	var outbox Outbox = hostOutbox{h, g.id}
+	if g.cfg.Stay != 0 {
+		outbox = stayOutbox{g}
+	}
 	return ReplicaConfig{
-		Cluster: h.cfg.Identity.Cluster, Group: g.id, Node: h.cfg.Identity.Node,
+		Cluster: h.cfg.Identity.Cluster, Group: g.id, Node: g.self, First: g.cfg.First,
 		FS: disk.Timed{FS: h.cfg.FS, Synced: g.syncs.synced}, Dir: g.dir, Begun: g.hadData, Machine: g.machine,
-		Outbox:         hostOutbox{h, g.id},
+		Outbox:         outbox,
 		MembersChanged: func(m []Member, removed []NodeID) { h.membersChanged(g, m, removed) },
 		Tuning:         g.cfg.Tuning, Rand: g.rand, Background: g.background, Writer: &goWriter{wake: g.Wake}, Logger: g.log,
 	}
 }
 
 // open starts the replica. directories has the numbers of the data directories that the founding found out.
-func (g *Group) open(cfg ReplicaConfig, directories map[NodeID]uint64) error {
+func (g *Group) open(cfg ReplicaConfig, directories map[NodeID]uint64) (err error) {
 	if err := g.host.admission.settle(directories); err != nil {
 		return err
 	}
+	defer g.survive(&err)
 	r, err := NewReplica(cfg)
 	if err != nil {
 		return err
@@ -131,7 +142,7 @@ func (h *Host) Asked(group GroupID, from NodeID, directory uint64, b []byte) ([]
 	switch g := h.Group(group); {
 	case q.Process != nil:
 		a.Twin = h.twinOf(from, directory, *q.Process)
-	case g == nil:
+	case g == nil || g.cfg.Stay != 0:
 	case q.Invite != nil:
 		a = h.invited(g, q.Invite)
 	case g.begun.Load():

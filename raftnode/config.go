@@ -23,6 +23,11 @@ type GroupConfig struct {
 	FoundWithout []NodeID
 	// Listed are the nodes of the configuration, also when this node has joined an existing group.
 	Listed []Member
+	// Stay is not 0 for a group that another one has decided on, and which [Stays] lists with this number. Its members have
+	// the ids of replicas: see [ReplicaID]. It begins with Initial without asking them, and its failure is its own.
+	Stay uint16
+	// First is the state with which such a group begins; nil: that of a new machine.
+	First *FirstState
 	// Machine is the state that the group replicates.
 	Machine Machine
 	// Tuning has the sizes and times; the zero value means the defaults.

@@ -23,7 +23,7 @@ const identityFile = "identity"
 // RecoveredDir in a data directory has the data of a recovery until that is complete.
 const RecoveredDir = "recovered"
 
-const maxIdentityBytes = 4096
+const maxIdentityBytes = 256 << 10
 
 // storedIdentity is the content of identityFile. Ids are hexadecimal strings, because they do not fit into a JSON number.
 type storedIdentity struct {
@@ -45,6 +45,9 @@ type storedIdentity struct {
 	Removed bool `json:"removed,omitempty"`
 	// Differs is the index of an entry at which the state here was not that of the majority; 0: none is known.
 	Differs uint64 `json:"differs,omitempty"`
+	// Stays and Seen are those of [Stays].
+	Stays []Stay `json:"stays,omitempty"`
+	Seen  uint64 `json:"seen,omitempty"`
 }
 
 // dataDir is the data directory of this node.

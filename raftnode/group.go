@@ -20,6 +20,7 @@ import (
 type Group struct {
 	id   GroupID
 	cell string
+	self NodeID // its member here
 	host *Host
 	dir  string
 	log  zerolog.Logger
@@ -42,7 +43,8 @@ type Group struct {
 	founding *founding // nil: the group began without asking other nodes
 	founders []Member  // the nodes that began the group together; nil: not known
 
-	trouble atomic.Pointer[string] // why this member finds no leader; nil: not known
+	former  atomic.Pointer[[]NodeID] // the ids of members that were removed, of a group with stays
+	trouble atomic.Pointer[string]   // why this member finds no leader; nil: not known
 
 	syncs   logTime
 	inbox   inbox
@@ -109,10 +111,11 @@ func (g *Group) ReadIndex(done func(err error)) error {
 // functions that run in a turn, and sends at the end of the turn. The message may be lost; false means that it surely
 // was. The payload must not be modified afterwards.
 func (g *Group) Send(to NodeID, payload []byte) bool {
-	if to == g.host.cfg.Identity.Node {
+	if to == g.self {
 		return g.inbox.payload(PeerPayload{to, payload}) == nil
 	}
-	return g.host.transport.SendPayload(g.id, to, payload)
+	group, node := g.route(to)
+	return g.host.transport.SendPayload(group, node, payload)
 }
 
 // TransferLeader transfers leadership to a member; 0 selects the voter with the longest log. It returns nil when that
@@ -228,6 +231,7 @@ func (g *Group) run() {
 
 // turn gives the replica one turn. It reports whether the next one is due at once. An error ends the group.
 func (g *Group) turn() (busy bool, err error) {
+	defer g.survive(&err)
 	g.yield()
 	select {
 	case <-g.stop:
@@ -327,7 +331,7 @@ func (g *Group) outdated(r *Replica) bool {
 }
 
 func (g *Group) publish() {
-	s := Status{Node: g.host.cfg.Identity.Node, Role: Learner}
+	s := Status{Node: g.self, Role: Learner}
 	if g.replica != nil {
 		s = g.replica.Status()
 	}

@@ -39,6 +39,8 @@ type Host struct {
 	sightings *sightings
 	losses    atomic.Uint64 // of connections to and from other nodes
 
+	nodes atomic.Pointer[map[NodeID]NodeID] // the ids of the known nodes, by ReplicaID with the stay 0
+
 	mu     sync.Mutex
 	closed bool
 	failed error // the first failure of the node as a whole; no group can run after it
@@ -145,7 +147,9 @@ func (h *Host) StartGroup(cfg GroupConfig) (*Group, error) {
 	if g.founding != nil {
 		g.work.Go(g.found)
 	}
-	g.work.Go(g.look)
+	if cfg.Stay == 0 {
+		g.work.Go(g.look)
+	}
 	go g.run() // Stop waits for it
 	return g, nil
 }
@@ -174,8 +178,15 @@ func (h *Host) reserve(g *Group) error {
 			return fmt.Errorf("raftnode: cell %q is already served by group %v", g.cell, other.id)
 		}
 	}
+	g.hadData = h.dir.begun(g.cell)
+	if g.cfg.Stay != 0 {
+		var err error
+		if g.hadData, err = h.Stays().usable(g.cfg); err != nil {
+			return err
+		}
+	}
 	h.groups[g.id] = nil
-	g.rand, g.hadData = rand.New(rand.NewPCG(h.rand.Uint64(), h.rand.Uint64())), h.dir.begun(g.cell)
+	g.rand = rand.New(rand.NewPCG(h.rand.Uint64(), h.rand.Uint64()))
 	return nil
 }
 
@@ -196,6 +207,16 @@ func (h *Host) Group(id GroupID) *Group {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.groups[id]
+}
+
+// Release stops a group, whose id and cell can then be started again.
+func (h *Host) Release(g *Group) {
+	g.Stop()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.groups[g.id] == g {
+		delete(h.groups, g.id)
+	}
 }
 
 // Floor returns the lowest level that a program must support to open the data directory; 0: any program may.
@@ -239,6 +260,10 @@ func (h *Host) running() []*Group {
 // membersChanged stores the members of a group. When there are some for the first time, the group has data here. The host
 // records that durably before the replica sends any vote or acknowledgement.
 func (h *Host) membersChanged(g *Group, members []Member, removed []NodeID) {
+	if g.cfg.Stay != 0 {
+		g.stayMembersChanged(members, removed)
+		return
+	}
 	var err error
 	h.mu.Lock()
 	h.members[g.id], h.removed[g.id] = members, removed
@@ -281,6 +306,7 @@ func (h *Host) setPeers() {
 		}
 	}
 	delete(addresses, h.cfg.Identity.Node)
+	h.noteNodes(addresses)
 	h.transport.SetPeers(addresses)
 }
 
@@ -321,7 +347,8 @@ func (h *Host) Known(id NodeID) Member {
 // ReceiveMessage implements Receiver.
 func (h *Host) ReceiveMessage(group GroupID, from NodeID, m *raftpb.Message) {
 	h.sightings.heard(from, h.now())
-	if g := h.Group(group); g != nil {
+	if g, from := h.sender(group, from); g != nil {
+		g.readdress(from, m)
 		_ = g.inbox.message(PeerMessage{From: from, Message: m, At: h.now()}) // lost when there is no room, as on a network
 	}
 }
@@ -329,23 +356,24 @@ func (h *Host) ReceiveMessage(group GroupID, from NodeID, m *raftpb.Message) {
 // ReceivePayload implements Receiver.
 func (h *Host) ReceivePayload(group GroupID, from NodeID, payload []byte) {
 	h.sightings.heard(from, h.now())
-	if g := h.Group(group); g != nil {
+	if g, from := h.sender(group, from); g != nil {
 		_ = g.inbox.payload(PeerPayload{from, payload}) // lost when there is no room, as on a network
 	}
 }
 
 // ReceiveSnapshot implements Receiver.
 func (h *Host) ReceiveSnapshot(group GroupID, from NodeID, m *raftpb.Message, r io.Reader) error {
-	g := h.Group(group)
+	g, from := h.sender(group, from)
 	if g == nil {
 		return fmt.Errorf("raftnode: node %v does not serve group %v", h.cfg.Identity.Node, group)
 	}
+	g.readdress(from, m)
 	return g.receiveSnapshot(from, m, r)
 }
 
 // SnapshotSent implements Receiver.
 func (h *Host) SnapshotSent(group GroupID, to NodeID, index uint64, err error) {
-	if g := h.Group(group); g != nil {
+	if g, to := h.recipient(group, to); g != nil {
 		_ = g.inbox.put(func() error { // fails only when the group has ended
 			g.inbox.in.SnapshotsSent = append(g.inbox.in.SnapshotsSent, SnapshotResult{to, index, err})
 			return nil
@@ -355,7 +383,7 @@ func (h *Host) SnapshotSent(group GroupID, to NodeID, index uint64, err error) {
 
 // Unreachable implements Receiver.
 func (h *Host) Unreachable(group GroupID, to NodeID) {
-	if g := h.Group(group); g != nil {
+	if g, to := h.recipient(group, to); g != nil {
 		_ = g.inbox.put(func() error { // fails only when the group has ended
 			g.inbox.in.Unreachable = addNode(g.inbox.in.Unreachable, to)
 			return nil
@@ -371,8 +399,11 @@ func (h *Host) PeerLost(node NodeID) {
 	groups := h.running()
 	h.mu.Unlock()
 	for _, g := range groups {
+		lost := g.membersOn(node)
 		_ = g.inbox.put(func() error { // fails only when the group has ended
-			g.inbox.in.Lost = addNode(g.inbox.in.Lost, node)
+			for _, id := range lost {
+				g.inbox.in.Lost = addNode(g.inbox.in.Lost, id)
+			}
 			return nil
 		})
 	}

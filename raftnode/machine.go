@@ -28,7 +28,7 @@ type Machine interface {
 	// There is one call for all entries that became available together. It includes raft's own entries (Data nil), which
 	// change nothing but Applied. Entries must not be kept beyond the call unless copied; their Data may be.
 	// A committed entry cannot be refused. An error, such as for an entry of a newer program, stops the replica, which
-	// applies the entry again after the next start. A panic ends the process.
+	// applies the entry again after the next start. A panic ends the process, or only the replica if its group has stays.
 	Apply(entries []Entry) error
 
 	// Applied returns the index and term of the last entry applied or restored; zeros for a new machine.

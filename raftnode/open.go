@@ -18,6 +18,14 @@ const (
 	firstTerm  = 1
 )
 
+// FirstState is a state with which a group begins. It must be the same on all initial members.
+type FirstState struct {
+	// Index and Term are those that State has applied.
+	Index, Term uint64
+	// State is read once, and stays open.
+	State SnapshotSource
+}
+
 // openedLog is an open log with its contents. Creating a log takes as long as writing a whole segment, so a node does
 // that while it waits for other founders.
 type openedLog struct {
@@ -103,24 +111,34 @@ func (r *Replica) begin(found wal.Contents) error {
 	}
 	// 1. Write the snapshot. 2. Write mark and hard state in one frame. After a crash in between, the snapshot is written
 	// again.
-	w, err := snapshot.Create(r.cfg.FS, r.snapshots.dir(), r.snapshots.meta(firstIndex, firstTerm, members))
+	index, term := uint64(firstIndex), uint64(firstTerm)
+	if first := r.cfg.First; first != nil {
+		index, term = first.Index, first.Term
+	}
+	w, err := snapshot.Create(r.cfg.FS, r.snapshots.dir(), r.snapshots.meta(index, term, members))
 	if err != nil {
 		return fmt.Errorf("raftnode: begin group %v: %w", r.cfg.Group, err)
+	}
+	if first := r.cfg.First; first != nil {
+		if err := copyState(w, first.State); err != nil {
+			w.Abort()
+			return fmt.Errorf("raftnode: begin group %v: %w", r.cfg.Group, err)
+		}
 	}
 	file, err := w.Commit()
 	if err != nil {
 		return fmt.Errorf("raftnode: begin group %v: %w", r.cfg.Group, err)
 	}
-	r.log.hard = newHardState(firstTerm, 0, firstIndex)
-	err = r.log.disk.wal.Append(wal.Batch{State: appendHardState(nil, r.log.hard), Mark: wal.Mark{Index: firstIndex, Term: firstTerm}, Sync: true})
+	r.log.hard = newHardState(term, 0, index)
+	err = r.log.disk.wal.Append(wal.Batch{State: appendHardState(nil, r.log.hard), Mark: wal.Mark{Index: index, Term: term}, Sync: true})
 	if err != nil {
 		return fmt.Errorf("raftnode: begin group %v: %w", r.cfg.Group, err)
 	}
-	if err := r.snapshots.load(file, firstIndex, firstTerm); err != nil {
+	if err := r.snapshots.load(file, index, term); err != nil {
 		return fmt.Errorf("raftnode: begin group %v: %w", r.cfg.Group, err)
 	}
-	r.snapshots.files, r.founded = []snapshotFile{{firstIndex, firstTerm, file}}, true
-	r.log.install(raftSnapshot(firstIndex, firstTerm, r.applied.members))
+	r.snapshots.files, r.founded = []snapshotFile{{index, term, file}}, true
+	r.log.install(raftSnapshot(index, term, r.applied.members))
 	return nil
 }
 

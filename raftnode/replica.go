@@ -39,6 +39,8 @@ type ReplicaConfig struct {
 	Dir string
 	// Initial are the members with which the group begins; see GroupConfig.
 	Initial []Member
+	// First is the state with which it begins; nil: that of a new machine.
+	First *FirstState
 	// Begun says that Dir had data before. If that data is gone, the replica refuses to start.
 	Begun bool
 	// Machine applies the entries. It must be new: the replica restores its state.

@@ -77,6 +77,31 @@ func Restore(cfg RestoreConfig) error {
 	return nil
 }
 
+// Reform replaces the state of a group in the directory of a stopped node, and makes that node the only voter. The other members
+// stay, without a vote. They take the new state from it, so Index and Term must be above all that they have. Other groups in the
+// directory are not touched. After a crash, the group is as before or reformed.
+func Reform(cfg RestoreConfig, members []Member) error {
+	id, lock, err := LockStopped(cfg.FS, cfg.Dir)
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	if id.Cluster != cfg.Identity.Cluster || id.Node != cfg.Identity.Node {
+		return fmt.Errorf("%w: %s belongs to node %v of cluster %x", ErrWrongDir, cfg.Dir, id.Node, id.Cluster)
+	}
+	next, err := newMembership([]Member{{ID: id.Node, Name: id.Name, Address: cfg.Address}})
+	if err != nil {
+		return err
+	}
+	for _, m := range members {
+		if at, found := next.find(m.ID); !found {
+			next.names = slices.Insert(next.names, at, Member{ID: m.ID, Name: m.Name, Address: m.Address})
+			next.conf.Learners = append(next.conf.Learners, uint64(m.ID))
+		}
+	}
+	return cfg.write(next)
+}
+
 // checkEmpty returns an error if a directory has files, other than its lock, or cells.
 func checkEmpty(filesystem disk.FS, dir string) error {
 	names, err := filesystem.List(dir)

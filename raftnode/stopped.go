@@ -7,6 +7,7 @@ import (
 	"path"
 
 	"github.com/rs/zerolog"
+	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/conch-lock/conch/raftnode/disk"
 )
@@ -14,7 +15,7 @@ import (
 // ReadStopped brings a machine to the newest state in the data directory of a node that does not
 // run, and returns whose it is and the members of its group. The directory stays as it is. The state has every entry of the
 // node's log, as if the node had been elected: also the last ones, of which the node did not hear
-// whether a majority has them.
+// whether a majority has them. The group 0 stands for the one that [Stays] lists for the cell.
 func ReadStopped(dir string, group GroupID, cell string, machine Machine) (id Identity, members []Member, err error) {
 	filesystem := disk.ReadOnly{}
 	id, lock, err := LockStopped(filesystem, dir)
@@ -22,8 +23,16 @@ func ReadStopped(dir string, group GroupID, cell string, machine Machine) (id Id
 		return id, nil, err
 	}
 	defer lock.Close()
+	self := id.Node
+	if group == 0 {
+		stay, err := findStay(filesystem, dir, cell)
+		if err != nil {
+			return id, nil, err
+		}
+		group, self = stay.Group, ReplicaID(self, stay.Number)
+	}
 	r, err := NewReplica(ReplicaConfig{
-		Cluster: id.Cluster, Group: group, Node: id.Node, FS: filesystem, Dir: path.Join(dir, cellsDir, cell), Begun: true,
+		Cluster: id.Cluster, Group: group, Node: self, FS: filesystem, Dir: path.Join(dir, cellsDir, cell), Begun: true,
 		Machine: machine, Rand: rand.New(rand.NewPCG(1, 2)), Logger: zerolog.Nop(), // no turn is given, so nothing depends on chance
 	})
 	if err != nil {
@@ -32,6 +41,11 @@ func ReadStopped(dir string, group GroupID, cell string, machine Machine) (id Id
 	for r.applied.index < r.log.last() {
 		entries, err := r.log.Entries(r.applied.index+1, r.log.last()+1, maxApplyBytes)
 		if err == nil {
+			for _, e := range entries {
+				if e.GetType() != raftpb.EntryNormal {
+					r.changes.apply(e)
+				}
+			}
 			_, err = r.applied.apply(entries)
 		}
 		if err != nil {

@@ -35,6 +35,7 @@ type front struct {
 // Front returns the door for [coordinator.Config.Fronts]. Its clients see the named cell.
 func Front(cell string) func(*coordinator.Local) coordinator.Front {
 	return func(local *coordinator.Local) coordinator.Front {
+		local = local.In(cell)
 		f := &front{local: local, cell: cell, commands: newTable(), scripts: newScripts(), closing: make(chan struct{}, maxClosing)}
 		var stop, abort context.CancelFunc
 		f.stopping, stop = context.WithCancel(context.Background())

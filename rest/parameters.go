@@ -96,9 +96,6 @@ func (r route) wildcards() (names []string) {
 func (r route) fields(parts []proto.Message) (all []protoreflect.FieldDescriptor) {
 	seen := map[string]bool{}
 	for _, m := range parts {
-		if _, ok := m.(*api.TxnRequest); ok {
-			continue // its session is that of its sequence, and not the one that a key belongs to
-		}
 		list := m.ProtoReflect().Descriptor().Fields()
 		for i := range list.Len() {
 			f := list.Get(i)
@@ -106,13 +103,20 @@ func (r route) fields(parts []proto.Message) (all []protoreflect.FieldDescriptor
 			if r.holds != nil && slices.Contains(ownFields, f.Name()) || r.claims && slices.Contains(claimFields, f.Name()) {
 				given = false
 			}
-			if given && !seen[f.JSONName()] {
+			if given && takes(m, f.Name()) && !seen[f.JSONName()] {
 				seen[f.JSONName()] = true
 				all = append(all, f)
 			}
 		}
 	}
 	return all
+}
+
+// takes reports whether a parameter may set a field of a message. Of a transaction that is the cell alone: its session is that of
+// its sequence, and not the one that a key belongs to.
+func takes(m proto.Message, field protoreflect.Name) bool {
+	_, txn := m.(*api.TxnRequest)
+	return !txn || field == "cell"
 }
 
 // set sets the field of a name in every message that has it.
@@ -127,10 +131,7 @@ func (r route) set(parts []proto.Message, name string, values []string) error {
 			continue
 		}
 		for _, m := range parts {
-			if _, ok := m.(*api.TxnRequest); ok {
-				continue
-			}
-			if f := m.ProtoReflect().Descriptor().Fields().ByName(f.Name()); f != nil {
+			if f := m.ProtoReflect().Descriptor().Fields().ByName(f.Name()); f != nil && takes(m, f.Name()) {
 				if err := setField(m.ProtoReflect(), f, values); err != nil {
 					return err
 				}

@@ -191,7 +191,7 @@ func (g *waiting) changed(ctx context.Context, most time.Duration) (bool, *api.E
 // show sends the request. An error that there is nothing says at which revision, so that a client
 // can wait for a change.
 func (f *front) show(ctx context.Context, g *waiting) (proto.Message, *api.Error) {
-	revision := f.local.Place().Revision
+	revision := f.local.In(g.who.Cell).Place().Revision
 	answer, e := f.do(ctx, g.who, g.request)
 	if r, ok := answer.(*api.RangeResponse); ok && len(r.GetKvs()) == 0 && len(g.request.(*api.RangeRequest).GetRangeEnd()) == 0 {
 		return nil, &api.Error{Code: api.Code_NOT_FOUND, Message: "there is no such key", Definite: true, Revision: r.GetRevision()}

@@ -84,7 +84,7 @@ type Config struct {
 	// consumer; default 1024.
 	WatchBuffer int
 	// IgnoreLeader keeps the client from connecting to the address of the leader
-	// that the cell reports, for use behind a proxy.
+	// that the cell reports, or to the nodes of its cell that another node names, for use behind a proxy.
 	IgnoreLeader bool
 
 	// Dial connects to an endpoint instead of a TCP dialer; TLS is put on top

@@ -32,6 +32,7 @@ type dialer struct {
 
 	// Guarded by core.mu.
 	leader   string           // newest endpoint of the leader
+	learned  []string         // endpoints that have the cell, as a node without it has said last
 	failures map[string]error // latest failure of each endpoint
 }
 
@@ -61,8 +62,14 @@ func (d *dialer) open(ctx context.Context, endpoint string) (*link.Link, error) 
 func (d *dialer) connect(ctx context.Context, patience time.Duration) *link.Link {
 	pause, began := newBackoff(50*time.Millisecond, 2*time.Second), d.cfg.Now()
 	for {
-		if l := d.round(ctx, d.order()); l != nil {
+		tried := d.order()
+		if l := d.round(ctx, tried); l != nil {
 			return l
+		}
+		if named := slices.DeleteFunc(d.order(), func(e string) bool { return slices.Contains(tried, e) }); len(named) > 0 {
+			if l := d.round(ctx, named); l != nil {
+				return l
+			}
 		}
 		if d.cfg.Now()-began >= patience && d.rejected() != nil {
 			return nil
@@ -155,7 +162,7 @@ func (d *dialer) rejected() error {
 
 // rejection is rejected with mu.
 func (d *dialer) rejection() error {
-	for _, e := range d.cfg.Endpoints {
+	for _, e := range d.known() {
 		if err := d.failures[e]; errors.Is(err, ErrUnauthenticated) {
 			return err
 		}
@@ -171,7 +178,7 @@ func (d *dialer) stagger() time.Duration {
 }
 
 // order is the endpoints in the order in which to try them: the leader if it is
-// known, the others in turn, and last the one that failed last.
+// known, those that have the cell, the others in turn, and last the one that failed last.
 func (d *dialer) order() []string {
 	var out []string
 	add := func(e string) {
@@ -180,10 +187,13 @@ func (d *dialer) order() []string {
 		}
 	}
 	d.mu.Lock()
-	leader := d.leader
+	leader, learned := d.leader, d.learned
 	d.mu.Unlock()
 	if !d.cfg.IgnoreLeader {
 		add(leader)
+	}
+	for _, e := range learned {
+		add(e)
 	}
 	start := slices.Index(d.cfg.Endpoints, d.avoid) + 1
 	for i := range d.cfg.Endpoints {
@@ -195,10 +205,20 @@ func (d *dialer) order() []string {
 	return out
 }
 
-// hasOthers reports whether there is another endpoint than this one to try.
+// hasOthers reports whether there is another endpoint than this one to try. Needs mu.
 func (d *dialer) hasOthers(than string) bool {
-	return slices.ContainsFunc(d.cfg.Endpoints, func(e string) bool { return e != than })
+	other := func(e string) bool { return e != than }
+	return slices.ContainsFunc(d.cfg.Endpoints, other) || slices.ContainsFunc(d.learned, other)
 }
+
+// known lists the endpoints of the configuration, and those that a node has named. Needs mu.
+func (d *dialer) known() []string {
+	named := slices.DeleteFunc(slices.Clone(d.learned), func(e string) bool { return slices.Contains(d.cfg.Endpoints, e) })
+	return slices.Concat(d.cfg.Endpoints, named)
+}
+
+// maxLearned is how many endpoints the client takes from a node.
+const maxLearned = 32
 
 // failed keeps the reason of a failed attempt for error messages.
 func (d *dialer) failed(ctx context.Context, endpoint string, err error) {
@@ -207,6 +227,9 @@ func (d *dialer) failed(ctx context.Context, endpoint string, err error) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if e := (*Error)(nil); errors.As(err, &e) && len(e.Endpoints) > 0 && !d.cfg.IgnoreLeader {
+		d.learned = e.Endpoints[:min(len(e.Endpoints), maxLearned)]
+	}
 	// The deadline may have passed shortly before ctx ends by it.
 	deadline, ok := ctx.Deadline()
 	if ctx.Err() != nil || ok && !time.Now().Before(deadline) {
@@ -238,7 +261,7 @@ func (d *dialer) noteSuccess(endpoint string) { delete(d.failures, endpoint) }
 // unreachable is the error that says why no endpoint could be reached. Needs mu.
 func (d *dialer) unreachable(cause error) *UnreachableError {
 	out := &UnreachableError{cause: cause}
-	for _, e := range d.cfg.Endpoints {
+	for _, e := range d.known() {
 		if err := d.failures[e]; err != nil {
 			out.Attempts = append(out.Attempts, Attempt{Endpoint: e, Err: err})
 		}

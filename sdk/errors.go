@@ -50,6 +50,8 @@ const (
 	CodeUnauthenticated  Code = "UNAUTHENTICATED"
 	CodePermissionDenied Code = "PERMISSION_DENIED"
 	CodeDeadlock         Code = "DEADLOCK"
+	CodeCellElsewhere    Code = "CELL_ELSEWHERE"
+	CodeCellRefused      Code = "CELL_REFUSED" // of a change of a cell
 )
 
 // The errors of this package. Find them with errors.Is.
@@ -70,8 +72,12 @@ var (
 	ErrUnreachable = errors.New("no endpoint could be reached")
 	// ErrClosed: the client was closed.
 	ErrClosed = errors.New("the client is closed")
-	// ErrCellNotFound: the node does not host the cell.
+	// ErrCellNotFound: the cluster has no such cell.
 	ErrCellNotFound = errors.New("no such cell")
+	// ErrCellElsewhere: other nodes have the cell. The client goes there by itself, unless [Config.IgnoreLeader] is set.
+	ErrCellElsewhere = errors.New("the cell is on other nodes")
+	// ErrCellRefused: a cell cannot be created, moved or deleted so.
+	ErrCellRefused = errors.New("the change of the cell is refused")
 
 	// ErrHeld: a try found the lock taken, or the election led.
 	ErrHeld = errors.New("the lock is held")
@@ -179,6 +185,8 @@ var sentinels = map[Code]error{
 	CodeUnauthenticated:  ErrUnauthenticated,
 	CodePermissionDenied: ErrPermissionDenied,
 	CodeDeadlock:         ErrDeadlock,
+	CodeCellElsewhere:    ErrCellElsewhere,
+	CodeCellRefused:      ErrCellRefused,
 }
 
 // Error is a refusal or failure that the cell reported, or that the client found
@@ -208,6 +216,8 @@ type Error struct {
 	// Circle has the steps of a deadlock that the cell has found, from a lock of the claim to one that its caller holds. Of more than 8
 	// it has the first 7 and the last.
 	Circle []CircleStep `json:"circle,omitempty"`
+	// Endpoints are the nodes that have the cell (ErrCellElsewhere).
+	Endpoints []string `json:"endpoints,omitempty"`
 
 	// cause is what errors.Is and errors.As also find.
 	cause error
@@ -308,6 +318,7 @@ func fromWire(op, name string, e *api.Error) *Error {
 		HolderLabels: e.GetHolderLabels(),
 		RetryAfter:   millis(e.GetRetryAfterMs()),
 		Revision:     e.GetRevision(),
+		Endpoints:    e.GetEndpoints(),
 	}
 	if out.Code == CodeInvalidArgument && strings.HasSuffix(out.Message, releasedUnknown) {
 		out.Code, out.Message = CodeNotEnabled, "the node that was asked runs the first release, which does not know this request: upgrade it, or ask another node"

@@ -286,6 +286,8 @@ type NodeStatus struct {
 	// is free of it; 0: not known.
 	DiskBytes     uint64 `json:"disk_bytes,omitempty"`
 	DiskFreeBytes uint64 `json:"disk_free_bytes,omitempty"`
+	// Doors are its settings for clients of other systems that are not the default, such as "etcd-cell=billing".
+	Doors string `json:"doors,omitempty"`
 }
 
 // Hashes are the hashes of the state of every node.

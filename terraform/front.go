@@ -62,7 +62,8 @@ func (f *front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	defer context.AfterFunc(f.stopping, cancel)()
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(maxCall)) // a connection that is gone fails later
-	client, e := f.logins.OverHTTP(f.local, r.URL.Query().Get("cell"), r, "")
+	cell := r.URL.Query().Get("cell")
+	client, e := f.logins.OverHTTP(f.local.In(cell), cell, r, "")
 	c := &call{Client: client, key: prefix + r.PathValue("name"), request: r}
 	if e == nil {
 		e = checkName(c.key)
@@ -123,7 +124,7 @@ func checkName(key string) *api.Error {
 }
 
 func (f *front) get(ctx context.Context, c *call, w http.ResponseWriter) *api.Error {
-	ctx, reading := f.local.Reading(ctx, c.Who)
+	ctx, reading := c.Local.Reading(ctx, c.Who)
 	defer reading.End()
 	state, size, e := c.read(ctx, reading)
 	if e != nil {

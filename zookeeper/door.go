@@ -55,6 +55,7 @@ type reading struct {
 // Front returns what [coordinator.Config.Fronts] needs to serve ZooKeeper's clients from a cell.
 func Front(cell string) func(*coordinator.Local) coordinator.Front {
 	return func(local *coordinator.Local) coordinator.Front {
+		local = local.In(cell)
 		d := &door{
 			local: local, cell: cell, own: local.Door("zookeeper", strings.TrimSuffix(znode.Keys, "/")),
 			log:   local.Log().With().Str("door", "zookeeper").Logger().Sample(&zerolog.BurstSampler{Burst: 10, Period: 10 * time.Second}),

@@ -59,6 +59,10 @@ export type ClientOptions = {
      * Lets the access token go to other machines without TLS.
      */
     insecure?: boolean;
+    /**
+     * The cell; without it that of CONCH_CELL, or else default.
+     */
+    cell?: string;
 };
 /**
  * @typedef {object} Options
@@ -88,6 +92,7 @@ export type ClientOptions = {
  * @property {string} [token] The access token.
  * @property {TLS} [tls]
  * @property {boolean} [insecure] Lets the access token go to other machines without TLS.
+ * @property {string} [cell] The cell; without it that of CONCH_CELL, or else default.
  */
 /** A refusal of the cluster, or that no node answers. */
 export declare class ConchError extends Error {

@@ -68,6 +68,7 @@ const renewable = [...repeatable, "UNAUTHENTICATED"]; // of a session: it outliv
  * @property {string} [token] The access token.
  * @property {TLS} [tls]
  * @property {boolean} [insecure] Lets the access token go to other machines without TLS.
+ * @property {string} [cell] The cell; without it that of CONCH_CELL, or else default.
  */
 
 /** A refusal of the cluster, or that no node answers. */
@@ -96,6 +97,7 @@ const now = () => (process.platform === "linux" ? uptime() * 1000 : performance.
 
 // What all clients of the process know of the nodes.
 /** @type {Map<string, number>} */
+const mostNodes = 128; // that a client knows of
 const failed = new Map(); // when the last request to an endpoint failed
 /** @type {Map<string, import("node:dns").LookupAddress[]>} */
 const addresses = new Map(); // of hosts, so that a name server that is away harms nothing
@@ -141,6 +143,7 @@ function readEndpoints(text) {
 export class Client {
   #endpoints;
   #options;
+  #cell;
 
   /**
    * What is not given is as the environment says.
@@ -151,6 +154,7 @@ export class Client {
     this.#options = options;
     const text = endpoints || process.env.CONCH_ENDPOINTS || "127.0.0.1:7654";
     this.#endpoints = readEndpoints(text);
+    this.#cell = options.cell || process.env.CONCH_CELL?.trim();
     const { tls } = this.#credentials(); // a file that is missing is an error of the caller
     if (tls) createSecureContext(tls); // so is one without a certificate
     else if (/https:\/\//i.test(text)) throw new ConchError("INVALID_ARGUMENT", "https:// asks for TLS: name the file with the authorities of the nodes in CONCH_CACERT");
@@ -325,6 +329,7 @@ export class Client {
     if (!body && !token && !tls && address) { // nodes do not know all names that lead to them
       headers.Host = address.family === 6 ? `[${address.address}]:${port}` : `${address.address}:${port}`;
     }
+    if (this.#cell) path += `${path.includes("?") ? "&" : "?"}cell=${encodeURIComponent(this.#cell)}`;
     let status, text = "", timer;
     for (;;) {
       /** @type {http.ClientRequest | undefined} */
@@ -363,6 +368,11 @@ export class Client {
       throw new ConchError(code, `${endpoint} answered ${status} ${JSON.stringify(text.slice(0, 200))}, which is not of Conch`);
     }
     if (status === 200 && !("definite" in answer)) return answer; // one that took long has begun with 200
+    if (answer.code === "CELL_ELSEWHERE") { // the nodes that have it come first from now on
+      const others = this.#endpoints.filter((e) => !answer.endpoints.includes(e.text));
+      this.#endpoints = [...readEndpoints(answer.endpoints.join(",")), ...others].slice(0, mostNodes);
+      throw new ConchError("UNAVAILABLE", answer.message, answer);
+    }
     throw new ConchError(answer.code ?? "INTERNAL", answer.message ?? text, answer);
   }
 }

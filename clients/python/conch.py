@@ -46,6 +46,7 @@ _LEAST = 5.0  # the same, however short the caller waits, and for finding a node
 _FIRST = 1.0  # seconds for the first answer of a node; a node that hangs costs no more
 _YEAR = 31536000.0  # seconds; the cell counts no longer wait
 _IDLE = 8  # connections that a client keeps for its next requests
+_MOST_NODES = 128  # that a client knows of
 _LISTEN = 30.0  # seconds in which a connection that waits for news may be silent
 
 
@@ -76,6 +77,11 @@ def _now() -> float:
     return time.monotonic() if clock is None else time.clock_gettime(clock)
 
 
+def _in_cell(path: str, cell: str) -> str:
+    """Return a path with the parameter for a cell; none is needed for the first one."""
+    return f"{path}{'&' if '?' in path else '?'}cell={quote(cell, safe='')}" if cell else path
+
+
 _T = TypeVar("_T")
 _C = TypeVar("_C", bound="_Claim")
 
@@ -90,12 +96,14 @@ class Client:
         token: Optional[str] = None,
         tls: Optional[ssl.SSLContext] = None,
         insecure: bool = False,
+        cell: Optional[str] = None,
     ) -> None:
-        """With insecure the access token may go to other machines without TLS."""
+        """With insecure the access token may go to other machines without TLS. cell is CONCH_CELL unless given, or else default."""
         self._idle: List[Tuple[str, http.client.HTTPConnection]] = []  # connections for the next requests
         self._process = os.getpid()  # that uses them
         text = endpoints or os.environ.get("CONCH_ENDPOINTS") or "127.0.0.1:7654"
         self._endpoints = _read_endpoints(text)
+        self._cell = cell or os.environ.get("CONCH_CELL", "").strip()
         self._token, self._tls = token, tls  # None: as the environment says
         self._insecure = insecure or os.environ.get("CONCH_INSECURE", "").strip().lower() in ("true", "t", "yes", "y", "on", "1")
         if not self._secured() and "https://" in text.lower():
@@ -239,7 +247,7 @@ class Client:
                 headers["Host"] = _address_of(connection.sock)  # nodes do not know all names that lead to them
             if opened:
                 opened(connection)
-            connection.request(verb, path, body, headers)
+            connection.request(verb, _in_cell(path, self._cell), body, headers)
             response = connection.getresponse()
             text = response.read()
         except (OSError, ValueError, http.client.HTTPException) as e:
@@ -257,6 +265,10 @@ class Client:
         except ValueError as e:
             code = "UNKNOWN_OUTCOME" if response.status in (502, 503, 504) else "INTERNAL"  # a proxy may have answered
             raise ConchError(code, f"{endpoint} answered {response.status} {text[:200]!r}, which is not of Conch") from e
+        if answer.get("code") == "CELL_ELSEWHERE":  # the nodes that have it come first from now on
+            named = _read_endpoints(",".join(answer["endpoints"]))
+            self._endpoints = [*named, *(e for e in self._endpoints if e not in named)][:_MOST_NODES]
+            raise ConchError("UNAVAILABLE", answer["message"], answer)
         if response.status != 200 or "definite" in answer:  # an answer that took long has begun with 200
             raise ConchError(answer.get("code", "INTERNAL"), answer.get("message", str(answer)), answer)
         return answer
@@ -839,8 +851,9 @@ class AsyncClient:
         token: Optional[str] = None,
         tls: Optional[ssl.SSLContext] = None,
         insecure: bool = False,
+        cell: Optional[str] = None,
     ) -> None:
-        self._client = Client(endpoints, token=token, tls=tls, insecure=insecure)
+        self._client = Client(endpoints, token=token, tls=tls, insecure=insecure, cell=cell)
 
     def lock(
         self, name: str, *, wait: Optional[float] = None, ttl: float = 10.0, shared: bool = False, or_: Iterable[str] = (), under: Iterable[_Claim] = ()

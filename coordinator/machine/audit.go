@@ -50,6 +50,8 @@ const (
 	ActionLogin     Action = "login"  // as an administrator
 	ActionRead      Action = "read"   // the whole state, as a backup
 	ActionRestore   Action = "restore"
+	ActionCreate    Action = "create" // a cell
+	ActionMove      Action = "move"
 )
 
 // Outcome is the result of an action. Some actions take time, and have an event when they begin.

@@ -192,6 +192,10 @@ const (
 	kindLogin
 	kindAttest
 	kindUsed
+	kindChangeCell // level 4, as those that follow
+	kindNoteSeat
+	kindNoteNodes
+	kindAdopt
 )
 
 // Flags in the byte of the kind: the command has a number in Judged, an Asker, or a block of fields. They
@@ -243,6 +247,10 @@ var newOps = [...]func() Op{
 	kindLogin:        func() Op { return new(Login) },
 	kindAttest:       func() Op { return new(Attest) },
 	kindUsed:         func() Op { return new(Used) },
+	kindChangeCell:   func() Op { return new(ChangeCell) },
+	kindNoteSeat:     func() Op { return new(NoteSeat) },
+	kindNoteNodes:    func() Op { return new(NoteNodes) },
+	kindAdopt:        func() Op { return new(Adopt) },
 }
 
 // newOp returns an empty command of a kind; nil: this program does not know it.
@@ -344,7 +352,7 @@ func decode(r *record.Reader, newOp func(kind byte) Op, l Level) (Command, error
 		}
 	}
 	c.Op = newOp(kind)
-	if c.Op == nil || kind >= kindConfigure && l < 3 {
+	if c.Op == nil || kind >= kindConfigure && l < 3 || kind >= kindChangeCell && l < 4 {
 		return c, fmt.Errorf("command kind %d is not known", kind)
 	}
 	if t, ok := c.Op.(*Txn); ok && l < 3 {

@@ -38,6 +38,7 @@ import (
 //	   claims without labels have those of their session ([Header])
 //	   wall time that the nodes agree on, and correct ([wallTime])
 //	   claims for any of several locks, under other grants, and for kept locks ([Acquire]); values of locks ([Proclaim])
+//	   the other cells of the cluster ([Directory]), and their first states ([First])
 //
 // What an entry does at a level never changes once a program with that level is in use: a recorded log with
 // the hash of its state stays with each addition.

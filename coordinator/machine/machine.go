@@ -57,6 +57,7 @@ type Machine struct {
 	*endings   // sessions that are over, with records left to end
 	*tenures   // of locks, longer than the history
 	*audit
+	*directory // the other cells of the cluster
 
 	decoder decoder
 	header  Header
@@ -83,6 +84,7 @@ func empty(l Limits, index, term uint64) *Machine {
 func assemble(s *shared, rows *store.Store) *Machine {
 	s.keepIn(rows)
 	m := &Machine{shared: s, grants: newGrants(s), authority: &authority{shared: s}, endings: &endings{shared: s}, audit: &audit{shared: s, shares: &auditShare{}}}
+	m.directory = &directory{shared: s, cells: &Directory{}}
 	m.keyCounts = &keyCounts{shared: s, authority: m.authority}
 	m.accounts = newAccounts(m.grants, m.authority)
 	m.locks.Count = m.accounts.claims
@@ -251,7 +253,7 @@ func (m *Machine) rebuild() error {
 	}
 	for _, part := range []func() error{
 		func() error { return m.grants.rebuild(newest) },
-		m.authority.rebuild, m.keyCounts.rebuild, m.endings.rebuild, m.tenures.rebuild, m.audit.rebuild,
+		m.authority.rebuild, m.keyCounts.rebuild, m.endings.rebuild, m.tenures.rebuild, m.audit.rebuild, m.directory.rebuild,
 	} {
 		if err := part(); err != nil {
 			return err

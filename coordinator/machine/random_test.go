@@ -114,6 +114,9 @@ func (w *writer) fresh() Op {
 	if w.level == Newest && !w.lawless && w.draw(30, "rights") == 0 {
 		return w.changeRights()
 	}
+	if w.level >= 4 && w.draw(25, "cells") == 0 {
+		return w.aboutCells()
+	}
 	if n := len(w.granted); w.level >= 4 && n > 0 && w.draw(20, "value") == 0 {
 		g := w.granted[n-1-w.draw(min(n, 3), "grant")]
 		return &Proclaim{Leadership: Leadership{w.once(g.session), g.name, g.token}, Value: fmt.Append(nil, w.request), OfLock: true}

@@ -27,6 +27,9 @@ type Renewal struct {
 	Administrator *rights.Credential
 	// Blocked are identities that are refused from the start, because the backup is older than their blocks.
 	Blocked []string
+	// InPlace: the state is that of `default`, whose other cells live on and stay listed. Index and term leap, so that every
+	// node which has the old state takes this one. Otherwise the other cells have ended.
+	InPlace bool
 }
 
 // Counters of a renewed cell continue at counterRate for each second since counterEpoch, and at
@@ -42,8 +45,17 @@ const (
 // ceiling is the token that no block may exceed at a wall time, because blocks could count faster than counterRate. Every renewed
 // cell continues above it, also with a clock that is far behind.
 func ceiling(millis int64) locks.Token {
-	return locks.Token(max(counterGap/2, uint64(max(0, millis/1000-counterEpoch))*counterRate))
+	return locks.Token(max(counterGap/2, counterAt(millis)))
 }
+
+// counterAt is where counters continue at a wall time.
+func counterAt(millis int64) uint64 { return uint64(max(0, millis/1000-counterEpoch)) * counterRate }
+
+// No surviving node is ahead of another one by as many entries and terms.
+const (
+	indexLeap = 1 << 32
+	termLeap  = 1 << 20
+)
 
 // maxCounter is the largest counter of a state that can be renewed.
 const maxCounter = 1 << 62
@@ -80,12 +92,16 @@ func (m *Machine) Renew(r Renewal) error {
 		return fmt.Errorf("%w by %d s", ErrClock, lag/1000)
 	}
 	from := m.wallTime
-	least := max(r.Above, uint64(max(0, from.renew(r.Millis)/1000-counterEpoch))*counterRate)
+	least := max(r.Above, counterAt(from.renew(r.Millis)))
 	after := func(n uint64) uint64 { return max(n+counterGap, least) }
 
 	m.Begin()
 	m.index, m.term = m.index+1, m.term+1
+	if r.InPlace {
+		m.index, m.term = m.index+indexLeap, m.term+termLeap
+	}
 	m.rise(Newest)
+	m.directory.renew(r.InPlace)
 	next, rows := m.rights.Age((r.Millis - m.millis) * int64(sessions.Millisecond))
 	m.replaceRights(next, rows, nil)
 	if c := r.Administrator; c != nil {

@@ -18,6 +18,7 @@ type Code uint8
 const (
 	OK               Code = 0
 	InvalidArgument  Code = 1
+	CellNotFound     Code = 6
 	SessionNotFound  Code = 8
 	SequenceTooOld   Code = 9
 	Held             Code = 10
@@ -38,6 +39,7 @@ const (
 	ClaimExpired     Code = 31
 	PermissionDenied Code = 33
 	Deadlock         Code = 34
+	CellRefused      Code = 36
 
 	// Outdated: since the node judged the command, rights were restricted, or a transaction has far more to look at. It had no effect.
 	// The node judges it again; no client gets this code.

@@ -26,6 +26,7 @@ const (
 	tableRights   store.Table = 'a' // authority
 	tableUse      store.Table = 'l'
 	tableCounting store.Table = 'q' // keyCounts
+	tableCell     store.Table = 'd' // directory
 )
 
 // shared is what all parts of a Machine work with: time and level, the sessions, the store, and the

@@ -53,7 +53,7 @@ func (m *Machine) Shares() store.Shares {
 // Check verifies the invariants of the whole state.
 func (m *Machine) Check() error {
 	for _, check := range []func() error{
-		m.sessions.Check, m.endings.check, m.tenures.check, m.accounts.check, m.audit.check, m.authority.checkUses,
+		m.sessions.Check, m.endings.check, m.tenures.check, m.accounts.check, m.audit.check, m.authority.checkUses, m.directory.check,
 		func() error { return m.locks.Check(m.Done(), m.Owns) },
 		func() error { return m.elections.Check(m.now, m.Owns) },
 		m.store.Check,

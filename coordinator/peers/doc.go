@@ -5,6 +5,7 @@
 //     cell (status.go), the health of this node (health.go), and whether disks and memory have room (room.go).
 //   - Nodes compare hashes of their states, and one that differs from the majority ends (hashes.go).
 //   - Any node asks the leader to hand over (transfers.go) or to change the members (members.go).
+//   - Any node of `default` asks the others how their replicas of all cells are (survey.go).
 //
 // A message is a kind and its content. Package cell has the kinds below 0x80. A message of an unknown kind, or one that
 // cannot be read, is dropped; further bytes, which a later version may send, are ignored. Nothing is acknowledged: the next

@@ -11,7 +11,7 @@ import (
 	"github.com/conch-lock/conch/record"
 )
 
-// Config is what the peers of a node need around them. All fields are needed, except Exposed and Settings.
+// Config is what the peers of a node need around them. All fields are needed, except Exposed, Settings, Doors and Replicas.
 type Config struct {
 	Cell     *cell.Cell
 	CellName string
@@ -21,6 +21,9 @@ type Config struct {
 	Exposed  string               // the same if other machines reach it and that is worth a warning
 	Version  string               // of the program
 	Settings store.Settings       // with which the cell begins
+	Doors    string               // see [api.NodeStatus]
+	// Replicas describes those of all cells on this node, for a survey. Only `default` has it.
+	Replicas func() []*api.CellReplica
 
 	Now  func() time.Duration // since the node started
 	Wall func() int64         // the node's own clock, in Unix milliseconds
@@ -100,6 +103,7 @@ type Peers struct {
 	hashes    hashes
 	transfers transfers
 	changes   changes
+	surveys   surveys
 }
 
 // New returns the peers of a node that has no group yet.
@@ -111,6 +115,7 @@ func New(cfg Config) *Peers {
 		transfers: transfers{nodes: ns},
 		changes:   changes{nodes: ns, errands: map[uint64]*errand{}, making: map[request]bool{}},
 	}
+	p.surveys = surveys{nodes: ns, last: uint64(cfg.Self.Start) << 32, open: map[uint64]map[raftnode.NodeID][]*api.CellReplica{}}
 	p.disks = disks{nodes: ns, transfers: &p.transfers}
 	return p
 }
@@ -127,6 +132,8 @@ const (
 	messageRefusal                     // the hand-over failed
 	messageChange                      // asks the leader to change the members
 	messageChanged                     // the answer to that
+	messageSurvey                      // asks for the replicas of all cells
+	messageReplicas                    // the answer to that
 )
 
 // Takes reports whether a message is for [Peers.Receive], and not for the cell.
@@ -152,6 +159,10 @@ func (p *Peers) Receive(from raftnode.NodeID, payload []byte) {
 		p.changes.receive(from, r)
 	case messageChanged:
 		p.changes.answered(r)
+	case messageSurvey:
+		p.surveys.asked(from, r)
+	case messageReplicas:
+		p.surveys.answered(from, r)
 	}
 }
 

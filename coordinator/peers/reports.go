@@ -60,6 +60,7 @@ type report struct {
 	memory     memoryUse
 	disk, free uint64 // bytes of the file system with its data, and how many of them are free
 	since      int64  // when it began to lead, in Unix milliseconds; 0: it does not
+	doors      string
 }
 
 func (n *report) append(b []byte) []byte {
@@ -79,7 +80,10 @@ func (n *report) append(b []byte) []byte {
 	b = record.AppendBool(b, n.memory.short)
 	b = record.AppendUint(b, n.disk)
 	b = record.AppendUint(b, n.free)
-	return record.AppendUint(b, uint64(n.since))
+	if b = record.AppendUint(b, uint64(n.since)); n.doors != "" {
+		b = record.AppendString(b, n.doors)
+	}
+	return b
 }
 
 func encodePlaces(list []raftnode.Whereabouts) string {
@@ -119,7 +123,10 @@ func (ns *nodes) receive(from raftnode.NodeID, r *record.Reader) {
 	if r.Len() > 0 {
 		n.disk, n.free, n.since = r.Uint(), r.Uint(), int64(r.Uint())
 	}
-	if r.Err() != nil || len(n.endpoint) > 255 || len(n.version) > 255 || len(n.state) > 32 || n.role > raftnode.Learner {
+	if r.Len() > 0 {
+		n.doors = r.String()
+	}
+	if r.Err() != nil || len(n.doors) > 1024 || len(n.endpoint) > 255 || len(n.version) > 255 || len(n.state) > 32 || n.role > raftnode.Learner {
 		return
 	}
 	if len(ns.reports) >= 256 && ns.reports[from].at == 0 {
@@ -147,7 +154,7 @@ func (ns *nodes) own() report {
 	n := report{
 		endpoint: ns.cfg.Endpoint, version: ns.cfg.Version, role: s.Role, term: s.Term, applied: applied, at: ns.now(),
 		awaitsVote: f.AwaitsVote, places: encodePlaces(append(f.Others, ns.cfg.Self)), expires: uint64(f.Expires),
-		healthy: ns.state.Healthy(), state: string(ns.state), wall: uint64(ns.cfg.Wall()), memory: ns.use, disk: f.Disk, free: f.Free,
+		healthy: ns.state.Healthy(), state: string(ns.state), wall: uint64(ns.cfg.Wall()), memory: ns.use, disk: f.Disk, free: f.Free, doors: ns.cfg.Doors,
 	}
 	if ns.cell.Leading() {
 		n.role = raftnode.Leader

@@ -61,7 +61,7 @@ func (ns *nodes) nodeStatus(m raftnode.Member) *api.NodeStatus {
 	r.Endpoint, r.Version, r.Term, r.Applied = n.endpoint, n.version, n.term, n.applied
 	r.Level, r.CertificateExpiresUnixMs = ns.knows(m.ID), n.expires
 	r.MemoryBytes, r.MemoryLimitBytes = n.memory.needed, n.memory.limit
-	r.DiskBytes, r.DiskFreeBytes = n.disk, n.free
+	r.DiskBytes, r.DiskFreeBytes, r.Doors = n.disk, n.free, n.doors
 	age := ns.now() - n.at
 	r.HeardMs = uint64(age.Milliseconds())
 	if ns.heard(m.ID, n) {

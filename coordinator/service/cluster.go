@@ -1,6 +1,8 @@
 package service
 
 import (
+	"cmp"
+
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/refusal"
@@ -101,7 +103,7 @@ func (cl *cluster) transferLeader(c *Call, q *api.TransferLeaderRequest) {
 
 // changeMember makes a change of members. The audit has it before it begins, and its outcome before the client does.
 func (cl *cluster) changeMember(c *Call, q *api.ChangeMemberRequest) {
-	e := cl.cfg.Peers.CheckChange(q)
+	e := cmp.Or(cl.onlyDefault("the members of the cluster"), cl.cfg.Peers.CheckChange(q))
 	if e == nil && cl.waiting.like(c) >= maxErrands {
 		e = refusal.Overloaded("%d changes of members are under way, which is the limit", maxErrands)
 	}

@@ -59,6 +59,8 @@ var table = []row{
 	{handler: action(ofLogins, (*logins).login, nothing)},
 	{handler: action(ofAudit, (*audit).read, toAudit)},
 	{handler: authenticating()},
+	{handler: action(ofCells, cells.list, forCell[api.ListCellsRequest](rights.Observe))},
+	{handler: action(ofCells, cells.change, toChangeCell)},
 }
 
 // row is all about one kind of request.

@@ -12,7 +12,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// Config is what a service needs around it. All fields are needed.
+// Config is what a service needs around it. All fields are needed, except Cells.
 type Config struct {
 	Cell     *cell.Cell
 	CellName string
@@ -30,6 +30,7 @@ type Config struct {
 
 	Node    Node
 	Peers   Peers
+	Cells   Cells // of `default`
 	Secrets Secrets
 	Denials Denials
 	Log     Log

@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/conch-lock/conch/coordinator"
@@ -91,13 +92,16 @@ func (s *Source) dial(ctx context.Context, network, address string) (net.Conn, e
 	return conn, err
 }
 
+// maxLearned is how many endpoints that other nodes name are asked.
+const maxLearned = 32
+
 // begin asks the endpoints in turn until one begins a backup, or the time is over.
 func (s *Source) begin(ctx context.Context, client *http.Client) (*http.Response, string, error) {
 	failures := map[string]error{}
 	var refusal *sdk.Error
 	deadline := time.Now().Add(s.Timeout)
-	for {
-		for _, endpoint := range s.Endpoints {
+	for endpoints := slices.Clone(s.Endpoints); ; {
+		for _, endpoint := range endpoints {
 			resp, err := s.ask(ctx, client, endpoint, deadline)
 			if err == nil {
 				return resp, endpoint, nil
@@ -107,6 +111,13 @@ func (s *Source) begin(ctx context.Context, client *http.Client) (*http.Response
 			}
 			if errors.As(err, &refusal) && !elsewhere(refusal) {
 				return nil, "", refusal
+			}
+			if refusal != nil { // it may name the nodes that have the cell
+				for _, e := range refusal.Endpoints {
+					if !slices.Contains(endpoints, e) && len(endpoints) < len(s.Endpoints)+maxLearned {
+						endpoints = append(endpoints, e)
+					}
+				}
 			}
 			if time.Now().Before(deadline) || failures[endpoint] == nil {
 				failures[endpoint] = err
@@ -130,7 +141,7 @@ func (s *Source) begin(ctx context.Context, client *http.Client) (*http.Response
 // elsewhere reports whether another node, or the same one later, may do what one refused.
 func elsewhere(e *sdk.Error) bool {
 	switch e.Code {
-	case sdk.CodeNoLeader, sdk.CodeUnavailable, sdk.CodeOverloaded, sdk.CodeNotEnabled:
+	case sdk.CodeNoLeader, sdk.CodeUnavailable, sdk.CodeOverloaded, sdk.CodeNotEnabled, sdk.CodeCellElsewhere:
 		return true
 	}
 	return false
@@ -157,19 +168,12 @@ func (s *Source) ask(ctx context.Context, client *http.Client, endpoint string, 
 	late := time.AfterFunc(max(time.Until(deadline), time.Second/2), cancel) // it ends the wait for the header alone
 	target := url.URL{Scheme: scheme, Host: endpoint, Path: "/snapshot", RawQuery: query.Encode()}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, target.String(), nil)
+	if err == nil {
+		err = s.authorize(req)
+	}
 	if err != nil {
 		cancel()
 		return nil, err
-	}
-	if s.Credential != nil {
-		credential, err := s.Credential(nil)
-		if err != nil {
-			cancel()
-			return nil, err
-		}
-		if credential != "" {
-			req.Header.Set("Authorization", "Bearer "+credential)
-		}
 	}
 	resp, err := client.Do(req)
 	if !late.Stop() && err == nil {
@@ -193,6 +197,18 @@ func (s *Source) ask(ctx context.Context, client *http.Client, endpoint string, 
 	}
 	defer resp.Body.Close()
 	return nil, refusalOf(resp)
+}
+
+// authorize has a request show the access token.
+func (s *Source) authorize(req *http.Request) error {
+	if s.Credential == nil {
+		return nil
+	}
+	credential, err := s.Credential(nil)
+	if credential != "" {
+		req.Header.Set("Authorization", "Bearer "+credential)
+	}
+	return err
 }
 
 // refusalOf reads why a node gives no backup.

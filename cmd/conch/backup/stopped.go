@@ -8,12 +8,15 @@ import (
 )
 
 // Stopped gets a backup from the data directory of a node that does not run.
-func Stopped(dir, cluster string) Getter {
+func Stopped(dir, cluster string) Getter { return StoppedCell(dir, cluster, coordinator.DefaultCell) }
+
+// StoppedCell is [Stopped] for any cell that the node has.
+func StoppedCell(dir, cluster, cell string) Getter {
 	return func(out io.Writer) (Backup, error) {
 		read, write := io.Pipe()
 		failed := make(chan error, 1)
 		go func() { // ends when read is closed
-			err := coordinator.BackupStopped(dir, cluster, write)
+			err := coordinator.BackupStoppedCell(dir, cluster, cell, write)
 			failed <- err
 			_ = write.CloseWithError(err) // it returns nil
 		}()

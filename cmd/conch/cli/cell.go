@@ -42,6 +42,12 @@ type cell interface {
 	RemoveMember(ctx context.Context, name string, opts ...sdk.MemberOption) (sdk.Member, error)
 	PromoteMember(ctx context.Context, name string, opts ...sdk.MemberOption) (sdk.Member, error)
 
+	Cells(ctx context.Context) ([]sdk.Cell, error)
+	CreateCell(ctx context.Context, name string, cfg sdk.CellConfig) error
+	DeleteCell(ctx context.Context, name string, force bool) error
+	MoveCell(ctx context.Context, name string, to sdk.CellMove) error
+	AdministerCell(ctx context.Context, name, token string) error
+
 	WhoAmI(ctx context.Context) (sdk.Identity, error)
 	Roles(ctx context.Context) ([]sdk.Role, error)
 	Grants(ctx context.Context) ([]sdk.RoleGrant, error)

@@ -100,7 +100,7 @@ func (a *App) connectHere(ctx context.Context, dir string) (cell, error) {
 // reach dials the cell. A user who can read the data directory of the node on this machine gets there through its socket
 // when no address was given, whatever addresses and certificates the node has.
 func (a *App) reach(ctx context.Context) (cell, error) {
-	if !given(a.cmd, "endpoints") && a.global.cert == "" { // which is to be shown
+	if !given(a.cmd, "endpoints") && a.global.cert == "" && a.global.cell == defaultCell { // a certificate is to be shown, and another cell may be on other nodes
 		if node := a.here(a.cmd); node.DataDir != "" {
 			if c, err := a.dialSocket(ctx, node.DataDir); err == nil {
 				return c, nil

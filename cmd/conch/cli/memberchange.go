@@ -123,7 +123,7 @@ func awaitVote(ctx context.Context, a *App, c cell, m sdk.Member) error {
 			return ctx.Err()
 		}
 		i := slices.IndexFunc(s.Nodes, func(n sdk.NodeStatus) bool { return n.ID == m.ID })
-		if i >= 0 && !s.Nodes[i].Learner {
+		if i >= 0 && (!s.Nodes[i].Learner || s.Nodes[i].Healthy && !s.Nodes[i].AwaitsVote) { // or it replaces one without a vote
 			return nil
 		}
 		now := time.Now()

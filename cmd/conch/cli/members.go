@@ -11,8 +11,8 @@ import (
 )
 
 func membersCommand() *cobra.Command {
-	return group("members", "List and change the nodes of the cluster", "  conch members ls\n  conch members replace n3",
-		membersLsCommand(), membersAddCommand(), membersRemoveCommand(), membersPromoteCommand(), membersReplaceCommand(), membersRecoverCommand())
+	return ofCluster(group("members", "List and change the nodes of the cluster", "  conch members ls\n  conch members replace n3",
+		membersLsCommand(), membersAddCommand(), membersRemoveCommand(), membersPromoteCommand(), membersReplaceCommand(), membersDrainCommand(), membersRecoverCommand()))
 }
 
 func membersLsCommand() *cobra.Command {
@@ -48,7 +48,7 @@ func membersAddCommand() *cobra.Command {
 			}}.make(ctx, a)
 		}),
 	}
-	c.Flags().BoolVar(&learner, "learner", false, "give it no vote: it keeps a copy of the state, until conch members promote")
+	c.Flags().BoolVar(&learner, "learner", false, "give it no vote until conch members promote: it keeps a copy of default, and can carry other cells")
 	return c
 }
 
@@ -81,7 +81,8 @@ func membersRemoveCommand() *cobra.Command {
 		Long: `Remove takes the node NAME out of the cluster. The node stops by itself with status 78, and its
 data directory is of no more use. It comes back with an empty one: conch members add.
 
-A removal after which the nodes that answer could decide nothing is refused.`,
+A removal after which the nodes that answer could decide nothing is refused. So is that of a node
+which a cell names: first conch members drain.`,
 		Example: "  conch members remove n4",
 		Args:    exactly("NAME"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {

@@ -31,7 +31,10 @@ them and changes nothing. It is newer than every backup.
 
 As after conch snapshot restore, all sessions are over, and the locks that were held stay closed for
 the TTL and the lock delay of their holders. New tokens are larger than all earlier ones. The data
-from before stays in the folder before-recovery of the data directory.`,
+from before stays in the folder before-recovery of the data directory.
+
+In a cluster with other cells, only default begins again. The node may be one without a vote. Its
+other cells are not touched, and the other nodes stay members with their data, without a vote.`,
 		Example: `  conch members recover --data-dir /var/lib/conch --dry-run
   conch members recover --data-dir /var/lib/conch`,
 		Args: exactly(),
@@ -71,6 +74,9 @@ from before stays in the folder before-recovery of the data directory.`,
 		}
 		if err != nil {
 			return err
+		}
+		if len(s.Cells) > 0 {
+			return a.results().RecoveredInPlace(r, &kept, cfg.DataDir)
 		}
 		return a.results().Recovered(r, &kept, s.Members, cfg.DataDir)
 	})

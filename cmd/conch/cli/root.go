@@ -88,7 +88,7 @@ that ran under a lock or as a leader has its own status passed on.`,
 		{groupLocks, []*cobra.Command{lockCommand(), onceCommand(), locksCommand(), tokenCommand()}},
 		{groupElections, []*cobra.Command{electCommand(), electionsCommand()}},
 		{groupCluster, []*cobra.Command{
-			sessionsCommand(), kvCommand(), statusCommand(), uiCommand(), membersCommand(), leaderCommand(), snapshotCommand(), importCommand(), settingsCommand(), authCommand(), auditCommand(), loginCommand(), logoutCommand(), certsCommand(), hashCommand(), benchCommand(),
+			sessionsCommand(), kvCommand(), statusCommand(), uiCommand(), membersCommand(), cellsCommand(), leaderCommand(), snapshotCommand(), importCommand(), settingsCommand(), authCommand(), auditCommand(), loginCommand(), logoutCommand(), certsCommand(), hashCommand(), benchCommand(),
 		}},
 		{groupOther, []*cobra.Command{versionCommand(), completionCommand()}},
 	} {

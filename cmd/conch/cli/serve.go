@@ -104,9 +104,10 @@ Settings come from flags, else from the environment, else from the TOML file of
 
 // doorFlags adds the flags that let clients of other systems in.
 func doorFlags(f *pflag.FlagSet, d *config.Doors) {
-	f.StringVar(&d.ZooKeeper, config.KeyZooKeeperCell, config.NoCell, "`CELL` that clients of ZooKeeper see on the client port: default, or none")
-	f.StringVar(&d.Redis, config.KeyRedisCell, config.NoCell, "`CELL` that lock libraries for Redis see on the client port: default, or none")
-	f.StringVar(&d.Consul, config.KeyConsulCell, config.NoCell, "`CELL` that Consul's clients of locks and keys see on the client port: default, or none")
+	f.StringVar(&d.Etcd, config.KeyEtcdCell, config.DefaultCell, "`CELL` that clients of etcd see on the client port, or none")
+	f.StringVar(&d.ZooKeeper, config.KeyZooKeeperCell, config.NoCell, "`CELL` that clients of ZooKeeper see on the client port, or none")
+	f.StringVar(&d.Redis, config.KeyRedisCell, config.NoCell, "`CELL` that lock libraries for Redis see on the client port, or none")
+	f.StringVar(&d.Consul, config.KeyConsulCell, config.NoCell, "`CELL` that Consul's clients of locks and keys see on the client port, or none")
 }
 
 const allowOriginUsage = "`ORIGIN` of another site whose pages may call this server from a browser, like https://app.example; * allows all"

@@ -44,7 +44,7 @@ func snapshotSaveCommand() *cobra.Command {
 	s := snapshotSave{}
 	c := &cobra.Command{
 		Use: "save FILE|DIR|-", Short: "Save all that the cluster has, while it serves",
-		Long: `Save writes the state of the cluster to FILE, or to standard output for -. Any node can be
+		Long: `Save writes the state of one cell to FILE, or to standard output for -. Any node can be
 asked. The backup has everything that was acknowledged before. FILE is complete and checked, or
 what was there before is untouched. Its owner alone can read it.
 
@@ -131,7 +131,7 @@ conch snapshot verify.`,
 // getter is where backups come from, as the flags describe it.
 func (s snapshotSave) getter(ctx context.Context, a *App) (backup.Getter, error) {
 	if s.dataDir != "" {
-		return backup.Stopped(s.dataDir, s.cluster), nil
+		return backup.StoppedCell(s.dataDir, s.cluster, a.global.cell), nil
 	}
 	cfg, err := a.clientConfig()
 	if err != nil {

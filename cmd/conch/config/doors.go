@@ -1,23 +1,49 @@
 package config
 
+import (
+	"cmp"
+	"strings"
+
+	"github.com/conch-lock/conch/bounds"
+)
+
 // NoCell closes a door.
 const NoCell = "none"
 
-// onlyCell is the name of the cell that a cluster has.
-const onlyCell = "default"
+// DefaultCell is the cell that every cluster has.
+const DefaultCell = "default"
 
-// Doors name the cell that the clients of each other system see. A door is closed while its name is empty or [NoCell].
-type Doors struct{ ZooKeeper, Redis, Consul string }
+// Doors name the cell that the clients of each other system see, or [NoCell]. An empty name closes a door, too, but for etcd's:
+// that shows DefaultCell.
+type Doors struct{ Etcd, ZooKeeper, Redis, Consul string }
 
 // Opens reports whether a setting of [Doors] opens its door.
 func Opens(cell string) bool { return cell != "" && cell != NoCell }
 
-// Check refuses the name of a cell that does not exist.
+// door is a setting of Doors with its default.
+type door struct{ key, cell, usual string }
+
+func (d Doors) each() []door {
+	return []door{{KeyEtcdCell, d.Etcd, DefaultCell}, {KeyZooKeeperCell, d.ZooKeeper, NoCell}, {KeyRedisCell, d.Redis, NoCell}, {KeyConsulCell, d.Consul, NoCell}}
+}
+
+// Check refuses what cannot be the name of a cell. The cell need not exist yet.
 func (d Doors) Check() error {
-	for _, door := range [][2]string{{KeyZooKeeperCell, d.ZooKeeper}, {KeyRedisCell, d.Redis}, {KeyConsulCell, d.Consul}} {
-		if Opens(door[1]) && door[1] != onlyCell {
-			return refuse(door[0], door[1], "there is no such cell: %s opens the door, and %s closes it", onlyCell, NoCell)
+	for _, door := range d.each() {
+		if bounds.CheckCell(cmp.Or(door.cell, door.usual)) != nil {
+			return refuse(door.key, door.cell, "the name of a cell, in lower-case letters, digits and hyphens, opens the door, and %s closes it", NoCell)
 		}
 	}
 	return nil
+}
+
+// String lists the settings that are not the default, such as "etcd-cell=billing".
+func (d Doors) String() string {
+	var list []string
+	for _, door := range d.each() {
+		if cmp.Or(door.cell, door.usual) != door.usual {
+			list = append(list, door.key+"="+door.cell)
+		}
+	}
+	return strings.Join(list, " ")
 }

@@ -28,6 +28,7 @@ const (
 	KeyAllowHost       = "allow-host"
 	KeyAllowOrigin     = "allow-origin"
 	KeyAdminSocket     = "admin-by-socket"
+	KeyEtcdCell        = "etcd-cell"
 	KeyZooKeeperCell   = "zookeeper-cell"
 	KeyRedisCell       = "redis-cell"
 	KeyConsulCell      = "consul-cell"

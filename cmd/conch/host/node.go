@@ -86,7 +86,7 @@ func Start(s Spec) (Node, error) {
 		Settings: store.Settings{
 			QuotaBytes: int64(s.Settings.QuotaBytes), KeepMillis: s.Settings.HistoryAge.Milliseconds(), KeepRevisions: s.Settings.HistoryRevisions,
 		},
-		Fronts:   fronts(s.Doors),
+		Fronts: fronts(s.Doors), Doors: s.Doors.String(),
 		Insecure: s.Insecure,
 		MaxLevel: s.MaxLevel, Version: s.Version, Log: s.Log, LogLevel: level,
 	}
@@ -108,7 +108,10 @@ func Start(s Spec) (Node, error) {
 
 // fronts are the APIs of a node beside its own.
 func fronts(d config.Doors) []func(*coordinator.Local) coordinator.Front {
-	list := []func(*coordinator.Local) coordinator.Front{etcd.New, rest.New, terraform.Front()}
+	list := []func(*coordinator.Local) coordinator.Front{rest.New, terraform.Front()}
+	if d.Etcd != config.NoCell {
+		list = append(list, etcd.Front(d.Etcd))
+	}
 	if config.Opens(d.ZooKeeper) {
 		list = append(list, zookeeper.Front(d.ZooKeeper))
 	}

@@ -48,3 +48,23 @@ func (p *Printer) Recovered(r coordinator.Restored, b *coordinator.Backup, membe
 		"5. When all is well, remove " + Text(kept) + ", which has the data from before.",
 	}, "\n"))
 }
+
+// RecoveredInPlace is Recovered for a node of a cluster whose other cells live on.
+func (p *Printer) RecoveredInPlace(r coordinator.Restored, b *coordinator.Backup, dir string) error {
+	if p.JSON {
+		return p.Recovered(r, b, nil, dir)
+	}
+	return p.Line("%s", strings.Join([]string{
+		fmt.Sprintf("%s is now the only voter of default, with %s, up to term %d, index %d", Text(r.Name), Count(r.Keys, "key"), b.Term, b.Index),
+		"new tokens of default are above " + fmt.Sprint(r.Token) + "; the other cells are as they were",
+		"",
+		"Next:",
+		"1. Make sure that the lost nodes stay off. Leave the others running, with their data.",
+		"2. Wait for the TTL and lock delay of the old holders in default.",
+		"3. Start " + Text(r.Name) + " with its usual settings. The others take its state of default, without a vote.",
+		"4. Give nodes their votes: conch members promote NAME.",
+		"5. Start the lost nodes with empty directories and run conch members replace NAME, or drain and remove them.",
+		"6. conch cells ls names the cells that have lost their majority, too.",
+		"7. When all is well, remove " + Text(filepath.Join(dir, coordinator.KeptDir)) + ", which has a backup of default from before.",
+	}, "\n"))
+}

@@ -1,0 +1,58 @@
+package fleetsim
+
+import (
+	"bytes"
+	"flag"
+	"io"
+	"maps"
+	"slices"
+	"testing"
+)
+
+var (
+	seeds = flag.Uint64("seeds", 150, "how many seeds to run")
+	from  = flag.Uint64("from", 1, "the first seed")
+	trace = flag.Bool("trace", false, "write what happens")
+)
+
+// situations must all come up in a hundred seeds and a half, or the draws have lost their edge.
+var situations = []string{
+	"a cell comes back to a node", "a cell has to commit without the directory", "a cell is moved back before it has moved",
+	"a crash while a replica starts", "a crash while a stay is added", "a crash while a stay is condemned", "a crash while files are removed",
+	"a leader acts on an old row", "a leader hands over to leave", "a message of an earlier stay arrives",
+	"a name is refused while its cell may commit", "a name is used again", "a node gets a new copy", "a node is replaced during a move",
+	"a node sees an older directory", "a node sees the directory late", "a replica fails", "the directory is recovered in place",
+}
+
+func TestSeeds(t *testing.T) {
+	var out io.Writer
+	if *trace {
+		out = t.Output()
+	}
+	tally, found := Tally{}, 0
+	for seed := *from; seed < *from+*seeds && found < 5; seed++ {
+		if v := Run(seed, tally, out); v != nil {
+			found++
+			t.Errorf("%v\ngo test ./chaos/fleetsim -run TestSeeds -from %d -seeds 1 -trace -v", v, seed)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(tally)) {
+		t.Logf("%8d %s", tally[name], name)
+	}
+	for _, name := range situations {
+		if *seeds >= 150 && found == 0 && tally[name] == 0 {
+			t.Errorf("in no seed: %s", name)
+		}
+	}
+}
+
+func TestASeedRepeatsItsRun(t *testing.T) {
+	for seed := range uint64(3) {
+		var first, second bytes.Buffer
+		Run(seed, Tally{}, &first)
+		Run(seed, Tally{}, &second)
+		if first.Len() == 0 || !bytes.Equal(first.Bytes(), second.Bytes()) {
+			t.Errorf("seed %d has two runs", seed)
+		}
+	}
+}

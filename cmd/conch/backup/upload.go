@@ -1,0 +1,67 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+
+	"google.golang.org/protobuf/encoding/protojson"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/sdk"
+)
+
+// Upload gives a backup to the first node that accepts a connection, for a new cell to begin with. The node checks all of it.
+func (s *Source) Upload(ctx context.Context, backup io.Reader) (*api.CellBackup, error) {
+	unreachable := &sdk.UnreachableError{}
+	for _, endpoint := range s.Endpoints {
+		conn, err := s.dial(ctx, "tcp", endpoint)
+		if err == nil {
+			return s.upload(ctx, conn, endpoint, backup)
+		}
+		unreachable.Attempts = append(unreachable.Attempts, sdk.Attempt{Endpoint: endpoint, Err: err})
+	}
+	return nil, unreachable
+}
+
+func (s *Source) upload(ctx context.Context, conn net.Conn, endpoint string, backup io.Reader) (*api.CellBackup, error) {
+	defer conn.Close()
+	target := url.URL{Scheme: "http", Host: endpoint, Path: "/snapshot"}
+	transport := &http.Transport{DisableKeepAlives: true, DialContext: func(context.Context, string, string) (net.Conn, error) { return conn, nil }}
+	if s.TLS != nil {
+		target.Scheme, transport.TLSClientConfig = "https", s.TLS()
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodPut, target.String(), io.NopCloser(backup))
+	if err == nil {
+		err = s.authorize(req)
+	}
+	if err != nil {
+		return nil, err
+	}
+	transport.ExpectContinueTimeout = s.Timeout // a refusal comes before the file is sent
+	req.Header.Set("Expect", "100-continue")
+	resp, err := transport.RoundTrip(req)
+	if err != nil {
+		return nil, fmt.Errorf("send the backup to %s: %w", endpoint, err)
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode == http.StatusMethodNotAllowed {
+		return nil, errors.New(endpoint + " runs a version without cells: upgrade it")
+	}
+	if resp.StatusCode != http.StatusOK {
+		return nil, refusalOf(resp)
+	}
+	kept := &api.CellBackup{}
+	text, err := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
+	if err == nil {
+		err = protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(text, kept)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("the answer of %s to the backup: %w", endpoint, err)
+	}
+	return kept, nil
+}

@@ -1,0 +1,320 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conch-lock/conch/bounds"
+	"github.com/conch-lock/conch/cmd/conch/backup"
+	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/sdk"
+)
+
+func cellsCommand() *cobra.Command {
+	return ofCluster(group("cells", "List, create, move and delete cells", "  conch cells create billing --quota 64MiB\n  conch --cell billing lock invoices -- ./job\n  conch cells ls",
+		cellsLsCommand(), cellsCreateCommand(), cellsDeleteCommand(), cellsMoveCommand(), cellsAdminCommand()))
+}
+
+// ofCluster has the commands of a group ask `default`, whichever cell the user works in: nodes and cells are its concern.
+func ofCluster(group *cobra.Command) *cobra.Command {
+	for _, c := range group.Commands() {
+		run := c.RunE
+		c.RunE = func(cmd *cobra.Command, args []string) error {
+			cmd.Context().Value(appKey{}).(*App).global.cell = defaultCell
+			return run(cmd, args)
+		}
+	}
+	return group
+}
+
+// cellArgument refuses a first argument that no cell can have as its name.
+func cellArgument(count cobra.PositionalArgs) cobra.PositionalArgs {
+	return cobra.MatchAll(count, func(_ *cobra.Command, args []string) error {
+		if err := bounds.CheckCell(args[0]); err != nil {
+			return usage("%v", err)
+		}
+		return nil
+	})
+}
+
+func cellsLsCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "ls", Short: "List the cells, their nodes, and what is wrong with them",
+		Example: "  conch cells ls\n  conch cells ls -o json | jq -r 'select(.problem != \"\") | .name'",
+		Args:    exactly(),
+		RunE:    prints(cell.Cells, (*report.Printer).Cells),
+	}
+}
+
+const forceMemoryUsage = "also if the quotas of the cells on a node exceed its memory limit"
+
+func cellsCreateCommand() *cobra.Command {
+	cfg, out, from := sdk.CellConfig{}, "", ""
+	c := &cobra.Command{
+		Use: "create NAME", Short: "Create a cell, with its own locks, keys, tokens, quota and rights",
+		Long: `Create adds a cell, and waits until it serves. Commands use it with --cell NAME or CONCH_CELL.
+
+Its quota is 256 MiB unless stated, and it keeps history as default does. It runs on the voters of
+default, now and later. If the cluster has nodes without a vote, it runs on the three nodes with
+the fewest cells. Where rights are on, it begins with them on, and needs --out.
+
+With --from it begins with the keys and rights of a backup, as after conch snapshot restore.`,
+		Example: `  conch cells create billing --quota 64MiB
+  conch cells create billing --out billing.token
+  conch cells create orders --on n4,n5,n6
+  conch cells create billing --from /backup/billing.snapshot`,
+		Args: cellArgument(exactly("NAME")),
+	}
+	f := c.Flags()
+	settingsFlags(f, &cfg.Settings, "")
+	f.StringSliceVar(&cfg.On, "on", nil, "the `NODES` that it runs on, with commas between")
+	f.StringVar(&out, "out", "", "write the access token of its first administrator to a new `FILE`")
+	f.StringVar(&from, "from", "", "begin with the backup in `FILE`, or on standard input for -")
+	f.BoolVar(&cfg.Force, "force", false, forceMemoryUsage)
+	c.RunE = action(func(ctx context.Context, a *App, args []string) error {
+		name := args[0]
+		if err := checkSettings(a.cmd, cfg.Settings); err != nil {
+			return withSource(err, a.cmd)
+		}
+		if given(a.cmd, "on") && len(cfg.On) == 0 {
+			return usage("--on: at least one node is needed")
+		}
+		create := func(secret string) (err error) {
+			if cfg.Administrator = secret; given(a.cmd, "from") {
+				if err := a.upload(ctx, from, &cfg); err != nil {
+					return err
+				}
+			}
+			return a.ask(ctx, func(ctx context.Context, c cell) error { return c.CreateCell(ctx, name, cfg) })
+		}
+		var err error
+		if given(a.cmd, "out") {
+			err = withAdministrator(out, create)
+		} else {
+			err = create("")
+		}
+		if err != nil {
+			return err
+		}
+		return a.awaitCell(ctx, name, "created", isSettled)
+	})
+	return c
+}
+
+// withAdministrator makes an access token, keeps it in a new file, and has use tell the cluster of it.
+func withAdministrator(file string, use func(secret string) error) error {
+	secret, _, _ := sdk.NewCredential(rights.Administrator, 0)
+	return keepSecret("--out", file, secret, func() error { return use(secret) })
+}
+
+// upload gives a node the backup that a new cell begins with.
+func (a *App) upload(ctx context.Context, file string, cfg *sdk.CellConfig) error {
+	if err := checkFile(file); err != nil {
+		return err
+	}
+	in, _, err := a.openBackup(ctx, file)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	client, err := a.clientConfig()
+	if err != nil {
+		return err
+	}
+	to := &backup.Source{Endpoints: a.global.endpoints, TLS: client.GetTLS, Credential: client.Credential, Timeout: a.global.timeout}
+	cfg.Backup, err = to.Upload(ctx, in)
+	return err
+}
+
+func cellsDeleteCommand() *cobra.Command {
+	force := false
+	c := &cobra.Command{
+		Use: "delete NAME", Short: "Delete a cell with all its data",
+		Long: `Delete ends a cell for good, and its nodes remove its files. It is refused while the cell has
+sessions or no leader. After --force, holders of its locks may work on until their TTL is over.
+
+The name can be used again. Tokens then go on above all earlier ones.`,
+		Example: "  conch cells delete billing",
+		Args:    cellArgument(exactly("NAME")),
+		RunE: action(func(ctx context.Context, a *App, args []string) error {
+			if err := a.ask(ctx, func(ctx context.Context, c cell) error { return c.DeleteCell(ctx, args[0], force) }); err != nil {
+				return err
+			}
+			return a.results().Done("cell "+args[0]+" is deleted", map[string]any{"name": args[0]})
+		}),
+	}
+	c.Flags().BoolVar(&force, "force", false, "also while it has sessions, or no leader")
+	return c
+}
+
+func cellsMoveCommand() *cobra.Command {
+	to, follow := sdk.CellMove{}, false
+	c := &cobra.Command{
+		Use: "move NAME [FROM [TO]]", Short: "Move a cell to other nodes, while it serves",
+		Long: `Move has the node TO take the place of FROM in a cell. Without TO, that is the node with the fewest
+cells. If TO is FROM, that node gets a new copy of the cell, as it needs after damage.
+
+The command waits until the move is complete. When it is interrupted, the rest happens all the same.`,
+		Example: `  conch cells move orders n4 n1
+  conch cells move orders n4 n4
+  conch cells move orders --on n1,n2,n3,n4,n5`,
+		Args: cellArgument(between(1, "NAME", "FROM", "TO")),
+	}
+	f := c.Flags()
+	f.StringSliceVar(&to.On, "on", nil, "all `NODES` that it is to run on, instead of FROM and TO")
+	f.BoolVar(&follow, "follow", false, "run it on the voters of default, now and later, instead of FROM and TO")
+	f.BoolVar(&to.Force, "force", false, forceMemoryUsage)
+	c.RunE = action(func(ctx context.Context, a *App, args []string) error {
+		ways := slices.DeleteFunc([]bool{len(args) > 1, len(to.On) > 0, follow}, func(used bool) bool { return !used })
+		if len(ways) != 1 || slices.Contains(args, "") {
+			return usage("say where the cell is to run in one way: FROM and perhaps TO, or --on, or --follow")
+		}
+		nodes := append(slices.Clone(args[1:]), "", "")
+		to.From, to.To = nodes[0], nodes[1]
+		if err := a.ask(ctx, func(ctx context.Context, c cell) error { return c.MoveCell(ctx, args[0], to) }); err != nil {
+			return err
+		}
+		return a.awaitCell(ctx, args[0], "moved", isSettled)
+	})
+	return c
+}
+
+func cellsAdminCommand() *cobra.Command {
+	out := ""
+	c := &cobra.Command{
+		Use: "admin NAME --out FILE", Short: "Get a new access token for the administrator of a cell",
+		Long: `Admin gives the identity admin of a cell all rights there and a new access token, and ends its
+earlier ones. It is for the administrator of default, who has no rights in other cells otherwise.`,
+		Example: "  conch cells admin billing --out billing.token",
+		Args:    cellArgument(exactly("NAME")),
+		RunE: action(func(ctx context.Context, a *App, args []string) error {
+			if out == "" {
+				return usage("--out is missing: name a new file for the access token")
+			}
+			err := withAdministrator(out, func(secret string) error {
+				return a.ask(ctx, func(ctx context.Context, c cell) error { return c.AdministerCell(ctx, args[0], secret) })
+			})
+			if err != nil {
+				return err
+			}
+			return a.awaitCell(ctx, args[0], "administered with "+out, func(c sdk.Cell) bool { return !c.AdminPending })
+		}),
+	}
+	c.Flags().StringVar(&out, "out", "", "write the access token to a new `FILE`")
+	return c
+}
+
+func membersDrainCommand() *cobra.Command {
+	force := false
+	c := &cobra.Command{
+		Use: "drain NAME", Short: "Move the cells of a node to other nodes",
+		Long: `Drain moves the cells of the node NAME, one after the other, each to the node with the fewest cells.
+The node may be down. Cells that run on the voters of default stay: they leave with conch members remove.`,
+		Example: "  conch members drain n4\n  conch members remove n4",
+		Args:    exactly("NAME"),
+		RunE: action(func(ctx context.Context, a *App, args []string) error {
+			node := args[0]
+			var list []sdk.Cell
+			err := a.ask(ctx, func(ctx context.Context, c cell) error {
+				s, err := c.Status(ctx)
+				if err == nil && !slices.ContainsFunc(s.Nodes, func(n sdk.NodeStatus) bool { return n.Name == node }) {
+					return fmt.Errorf("the cluster has no node %s: conch members ls", quote(node))
+				}
+				if err == nil {
+					list, err = c.Cells(ctx)
+				}
+				return err
+			})
+			moved := []string{}
+			for _, x := range list {
+				if err != nil || x.Follows || !slices.Contains(slices.Concat(x.Nodes, x.Leaving), node) {
+					continue
+				}
+				if slices.Contains(x.Nodes, node) {
+					err = a.ask(ctx, func(ctx context.Context, c cell) error {
+						return c.MoveCell(ctx, x.Name, sdk.CellMove{From: node, Force: force})
+					})
+				}
+				if err == nil {
+					x, err = a.followCell(ctx, x.Name, "moved", isSettled)
+				}
+				if moved = append(moved, x.Name); err == nil {
+					a.say("cell %s is on %s", x.Name, strings.Join(x.Nodes, ", "))
+				}
+			}
+			if err != nil {
+				return err
+			}
+			return a.results().Done(fmt.Sprintf("%s is drained: %s moved", node, report.Count(len(moved), "cell")), map[string]any{"name": node, "moved": moved})
+		}),
+	}
+	c.Flags().BoolVar(&force, "force", false, forceMemoryUsage)
+	return c
+}
+
+func isSettled(c sdk.Cell) bool { return c.Settled }
+
+// awaitCell waits until a change of a cell is complete, and prints the cell. done is what it is then: "moved".
+func (a *App) awaitCell(ctx context.Context, name, done string, complete func(sdk.Cell) bool) error {
+	x, err := a.followCell(ctx, name, done, complete)
+	if err != nil {
+		return err
+	}
+	if x.Problem != "" {
+		a.say("%s: %s", name, x.Problem)
+	}
+	p := a.results()
+	if p.JSON {
+		return p.Object(x)
+	}
+	return p.Done(fmt.Sprintf("cell %s is %s, on %s", name, done, strings.Join(x.Nodes, ", ")), nil)
+}
+
+// followCell looks at a cell until it is as wanted. It ends after --timeout if that was given. Otherwise it goes on for as long as a
+// large state may need, unless the cell has had a problem for memberTimeout.
+func (a *App) followCell(ctx context.Context, name, done string, complete func(sdk.Cell) bool) (x sdk.Cell, err error) {
+	first, cancel := context.WithTimeout(ctx, a.global.timeout)
+	c, err := a.reach(first)
+	cancel()
+	if err != nil {
+		return x, err
+	}
+	defer c.Close()
+	for began, well, said := time.Now(), time.Now(), time.Now(); ; {
+		look, cancel := context.WithTimeout(ctx, max(a.global.timeout, 5*time.Second))
+		list, err := c.Cells(look)
+		cancel()
+		i := slices.IndexFunc(list, func(c sdk.Cell) bool { return c.Name == name })
+		switch {
+		case err != nil:
+			x.Problem = a.explain(err)
+		case i < 0:
+			return x, fmt.Errorf("the cell %s was deleted meanwhile", name)
+		case complete(list[i]):
+			return list[i], nil
+		default:
+			x = list[i]
+		}
+		if x.Problem == "" {
+			well = time.Now()
+		}
+		why := strings.TrimSuffix("; "+x.Problem, "; ")
+		if ctx.Err() != nil || time.Since(well) > memberTimeout || given(a.cmd, "timeout") && time.Since(began) > a.global.timeout {
+			return x, fmt.Errorf("the cell %s is not %s yet, and the cluster goes on with it: see conch cells ls%s", name, done, why)
+		}
+		if time.Since(said) > 10*time.Second {
+			said = time.Now()
+			a.say("waiting until the cell %s is %s%s", name, done, why)
+		}
+		select {
+		case <-time.After(memberLook):
+		case <-ctx.Done():
+		}
+	}
+}

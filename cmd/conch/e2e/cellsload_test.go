@@ -1,0 +1,308 @@
+//go:build linux
+
+package e2e
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/shown"
+	"github.com/conch-lock/conch/sdk"
+)
+
+var (
+	longCells = flag.Bool("cells", false, "run the long tests of cells, whose names begin with TestLongCells")
+	capacity  = flag.Bool("capacity", false, "run TestCapacityOfCells, which needs root for its cgroups")
+)
+
+func long(t *testing.T) {
+	if !*longCells {
+		t.Skip("it takes long: -cells runs it")
+	}
+}
+
+// cyclers take and release locks, each with a session of its own. A session that ends, or a token that does not rise, fails the test.
+type cyclers struct {
+	f       *fleet
+	ctx     context.Context
+	cancel  context.CancelFunc
+	wg      sync.WaitGroup
+	cycles  []*atomic.Int64 // of each
+	longest atomic.Int64    // time of a cycle
+}
+
+func (f *fleet) cyclers() *cyclers {
+	cs := &cyclers{f: f}
+	cs.ctx, cs.cancel = context.WithCancel(f.t.Context())
+	return cs
+}
+
+// add starts one, which pauses between its cycles.
+func (cs *cyclers) add(c *sdk.Client, ttl, pause time.Duration) {
+	t := cs.f.t
+	s, err := c.NewSession(within(t, time.Minute), sdk.WithTTL(ttl))
+	must(t, err)
+	name, cycles := fmt.Sprint("cycle/", s.ID()), new(atomic.Int64)
+	cs.cycles = append(cs.cycles, cycles)
+	t.Cleanup(func() { cs.stop() }) // before its client is closed
+	cs.wg.Go(func() {
+		for last := sdk.Token(0); cs.ctx.Err() == nil; time.Sleep(pause) {
+			began := time.Now()
+			l, err := s.Lock(cs.ctx, name)
+			if err == nil && l.Token() <= last {
+				err = fmt.Errorf("token %v follows %v", l.Token(), last)
+			}
+			if err == nil {
+				last, err = l.Token(), l.Unlock(cs.ctx)
+			}
+			if err != nil && cs.ctx.Err() == nil {
+				t.Errorf("%s: %v", name, err)
+				return
+			}
+			cycles.Add(1)
+			for took, was := int64(time.Since(began)), cs.longest.Load(); took > was && !cs.longest.CompareAndSwap(was, took); {
+				was = cs.longest.Load()
+			}
+		}
+	})
+}
+
+// goOn waits until each has done two more cycles.
+func (cs *cyclers) goOn() {
+	cs.f.t.Helper()
+	var from []int64
+	for _, n := range cs.cycles {
+		from = append(from, n.Load())
+	}
+	for i, n := range cs.cycles {
+		cs.f.until("locks to be taken", func() bool { return n.Load() >= from[i]+2 || cs.f.t.Failed() })
+	}
+}
+
+func (cs *cyclers) sum() (n int64) {
+	for _, cycles := range cs.cycles {
+		n += cycles.Load()
+	}
+	return n
+}
+
+// stop returns the longest time of a cycle.
+func (cs *cyclers) stop() time.Duration {
+	cs.cancel()
+	cs.wg.Wait()
+	return time.Duration(cs.longest.Load()).Round(time.Millisecond)
+}
+
+// TestLongCellsApart: one cell is flooded, one fills its quota, and one is damaged. No session of another one ends.
+func TestLongCellsApart(t *testing.T) {
+	long(t)
+	f := newFleet(t, cluster.Config{})
+	for _, how := range []string{"calm", "flooded", "filled --quota 2MiB", "damaged"} {
+		f.do("cells create %s", how)
+	}
+	others := f.cyclers()
+	for _, name := range []string{"default", "calm", "damaged"} {
+		others.add(f.client(name), 10*time.Second, 20*time.Millisecond)
+	}
+	value := make([]byte, 64<<10)
+	flooding, end := context.WithTimeout(t.Context(), 12*time.Second) // longer than the sessions live without keep-alives
+	defer end()
+	var flood sync.WaitGroup
+	var written atomic.Int64
+	flooded := f.client("flooded")
+	for i := range 128 {
+		flood.Go(func() {
+			for flooding.Err() == nil {
+				if _, err := flooded.Put(flooding, fmt.Sprint("k", i), value); err == nil {
+					written.Add(1)
+				}
+			}
+		})
+	}
+	var err error
+	for i, filled := 0, f.client("filled"); err == nil; i++ {
+		_, err = filled.Put(within(t, time.Minute), fmt.Sprint("k", i), value)
+	}
+	if !errors.Is(err, sdk.ErrNoSpace) {
+		t.Errorf("the cell was not filled: %v", err)
+	}
+	flood.Wait()
+	if written.Load() < 128 {
+		t.Errorf("the flood wrote %d values", written.Load())
+	}
+	n2 := f.node("n2")
+	must(t, n2.Kill())
+	f.damage(n2, "damaged")
+	f.start(n2)
+	f.until("the problems to be named", func() bool {
+		all := f.cells()
+		return strings.Contains(all["damaged"].Problem, "stopped on n2") && strings.Contains(all["filled"].Problem, "cannot grow")
+	})
+	f.well("calm", "flooded")
+	others.goOn()
+	t.Logf("%d values of 64 KiB in the flood; the longest cycle in another cell took %v", written.Load(), others.stop())
+}
+
+// TestLongCellsKilled: a node is killed while 64 cells are in use, and comes back to all.
+func TestLongCellsKilled(t *testing.T) {
+	long(t)
+	f := newFleet(t, cluster.Config{})
+	first, all := f.client("default"), f.cyclers()
+	for i := range 64 {
+		must(t, first.CreateCell(within(t, time.Minute), fmt.Sprint("c", i), sdk.CellConfig{}))
+	}
+	for i := range 64 {
+		all.add(f.client(fmt.Sprint("c", i)), 10*time.Second, 500*time.Millisecond)
+	}
+	all.goOn()
+	all.longest.Store(0)
+	must(t, f.node("n1").Kill())
+	all.goOn()
+	f.start(f.node("n1"))
+	f.until("all cells to be well", func() bool {
+		list, err := first.Cells(within(t, time.Minute))
+		return err == nil && len(list) == 65 && !slices.ContainsFunc(list, func(c sdk.Cell) bool { return !c.Settled || c.Problem != "" })
+	})
+	all.goOn()
+	t.Logf("the longest cycle took %v", all.stop())
+}
+
+// TestLongCellsMoved: 10,000 sessions live through a move of their cell, from its leader's node and back.
+func TestLongCellsMoved(t *testing.T) {
+	long(t)
+	f := newFleet(t, cluster.Config{Nodes: 4})
+	f.do("cells create orders --on n1,n2,n3")
+	sessions := make([]*sdk.Session, 10_000)
+	var opening sync.WaitGroup
+	for part := range slices.Chunk(sessions, 1000) {
+		c, ctx := f.client("orders"), within(t, time.Minute)
+		for some := range slices.Chunk(part, 50) {
+			opening.Go(func() {
+				for i := range some {
+					var err error
+					if some[i], err = c.NewSession(ctx, sdk.WithTTL(10*time.Second)); err != nil {
+						t.Error(err)
+						return
+					}
+				}
+			})
+		}
+	}
+	if opening.Wait(); t.Failed() {
+		return
+	}
+	probe := f.cyclers()
+	probe.add(f.client("orders"), 10*time.Second, 10*time.Millisecond)
+	leader, began := f.cells()["orders"].Leader, time.Now()
+	f.do("cells move orders %s n4", leader)
+	f.do("cells move orders n4 %s", leader)
+	took := time.Since(began)
+	time.Sleep(11 * time.Second) // a session that the move has cut off ends by then
+	f.well("orders")
+	if i := slices.IndexFunc(sessions, func(s *sdk.Session) bool { return s.Err() != nil }); i >= 0 {
+		t.Errorf("session %v: %v", sessions[i].ID(), sessions[i].Err())
+	}
+	if got := f.cells()["orders"].Sessions; got != uint64(len(sessions))+1 {
+		t.Errorf("the cell has %d sessions", got)
+	}
+	t.Logf("both moves took %v, the longest cycle %v", took.Round(time.Millisecond), probe.stop())
+}
+
+// TestLongCellsGuide runs every example of the guide in the cell billing. They leave default as it was.
+func TestLongCellsGuide(t *testing.T) {
+	long(t)
+	pages, err := shown.Pages(repository)
+	must(t, err)
+	guide := pages[slices.IndexFunc(pages, func(p shown.Page) bool { return p.Name == "docs/guide.md" })]
+	guide.Examples[0].Text += `until conch cells create billing; do sleep 0.1; done
+export CONCH_CELL=billing
+curl() { command curl --url-query cell=billing "$@"; }
+`
+	for i, e := range guide.Examples {
+		if e.Language != "go" {
+			continue
+		}
+		if !strings.HasPrefix(e.Text, "package main") {
+			e.Text = "client, _ := sdk.Dial(ctx, sdk.Config{Endpoints: []string{\"127.0.0.1:7654\"}})\ndefer client.Close()\n" + e.Text
+		}
+		guide.Examples[i].Text = strings.ReplaceAll(e.Text, "sdk.Config{", `sdk.Config{Cell: "billing", `)
+	}
+	guide.Examples = append(guide.Examples, shown.Example{Language: "sh", Text: "conch --cell default status\n", Prints: []string{"cell default …, revision 1"}})
+	documented(t, repository, []shown.Page{guide})
+}
+
+// TestCapacityOfCells prints how many cycles of lock and unlock a fleet does in a second, when each node has 8 % of a core. Cells
+// have three nodes each, of their own where there are enough.
+func TestCapacityOfCells(t *testing.T) {
+	if !*capacity {
+		t.Skip("it measures, and needs a quiet machine: -capacity runs it")
+	}
+	const warmUp, measured, sessionsOfCell = 4 * time.Second, 15 * time.Second, 64
+	table := "| cells | nodes | cycles a second |\n| --- | --- | --- |\n"
+	for _, size := range [][2]int{{1, 3}, {2, 3}, {4, 3}, {2, 6}, {4, 6}, {4, 12}} {
+		cells, nodes := size[0], size[1]
+		t.Run(fmt.Sprintf("%d-on-%d", cells, nodes), func(t *testing.T) {
+			bind := newGroups(t) // which go after the nodes
+			t.Setenv("GOMAXPROCS", "1")
+			f := newFleet(t, cluster.Config{Nodes: nodes})
+			var clients []*sdk.Client
+			for i := range cells {
+				first := 3*i%nodes + 1
+				f.do("cells create c%d --on n%d,n%d,n%d", i, first, first+1, first+2)
+				f.do("--cell c%d leader transfer n%d", i, first+3*i/nodes%3)
+				clients = append(clients, f.client(fmt.Sprint("c", i), f.node(fmt.Sprint("n", first+3*i/nodes%3))))
+			}
+			load := f.cyclers()
+			for i := range cells * sessionsOfCell {
+				load.add(clients[i%cells], time.Minute, 0)
+			}
+			for _, n := range f.Nodes() {
+				bind(n)
+			}
+			time.Sleep(warmUp)
+			before, began := load.sum(), time.Now()
+			time.Sleep(measured)
+			table += fmt.Sprintf("| %d | %d | %.0f |\n", cells, nodes, float64(load.sum()-before)/time.Since(began).Seconds())
+		})
+	}
+	fmt.Print(table)
+}
+
+// newGroups returns what binds a node to 8 % of a core, by a cgroup of its own. The groups go at the end of the test.
+// The kernel allows no quota below 1 ms, so the period is 12.5 ms.
+func newGroups(t *testing.T) (bind func(*cluster.Node)) {
+	root, limits := "/sys/fs/cgroup", [][2]string{{"cpu.max", "1000 12500"}}
+	if _, err := os.Stat(filepath.Join(root, "cpu", "cpu.cfs_quota_us")); err == nil { // version 1
+		root, limits = filepath.Join(root, "cpu"), [][2]string{{"cpu.cfs_period_us", "12500"}, {"cpu.cfs_quota_us", "1000"}}
+	}
+	var made []string
+	t.Cleanup(func() {
+		for _, dir := range made {
+			if err := os.Remove(dir); err != nil {
+				t.Error(err)
+			}
+		}
+	})
+	return func(n *cluster.Node) {
+		dir := filepath.Join(root, fmt.Sprintf("conch-capacity-%d-%s", os.Getpid(), n.Name))
+		must(t, os.Mkdir(dir, 0o755))
+		made = append(made, dir)
+		for _, x := range slices.Concat(limits, [][2]string{{"cgroup.procs", strconv.Itoa(n.Pid())}}) {
+			if err := os.WriteFile(filepath.Join(dir, x[0]), []byte(x[1]), 0); err != nil {
+				t.Fatalf("%v: this needs root, and the controller cpu in %s", err, root)
+			}
+		}
+	}
+}

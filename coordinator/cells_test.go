@@ -1,0 +1,101 @@
+package coordinator
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/raftnode/disk"
+)
+
+// inCell sends a request to a cell on a node, until that is not told to try again.
+func inCell(t *testing.T, s *Server, cell string, q any) (answer any, e *api.Error) {
+	t.Helper()
+	eventually(t, "an answer of "+cell, func() bool {
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		defer cancel()
+		answer, e = (&Local{server: s}).Do(ctx, Caller{Cell: cell}, q)
+		switch e.GetCode() {
+		case api.Code_NOT_ENABLED, api.Code_NO_LEADER, api.Code_UNAVAILABLE, api.Code_UNKNOWN_OUTCOME:
+			return false
+		}
+		return true
+	})
+	return answer, e
+}
+
+func createCells(t *testing.T, s *Server, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		if _, e := inCell(t, s, "", &api.ChangeCellRequest{Change: api.CellChange_CREATE_CELL, Name: name, Nonce: 1}); e != nil {
+			t.Fatal(e)
+		}
+	}
+}
+
+func putInCell(t *testing.T, s *Server, cell string) *api.Error {
+	t.Helper()
+	_, e := inCell(t, s, cell, &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte("k")}}}}})
+	return e
+}
+
+// TestFailureOfOneCell: a panic, and a state that differs, end one cell on one node. Its other nodes and the other cells go on.
+func TestFailureOfOneCell(t *testing.T) {
+	c := newCluster(t, 3, nil)
+	s := c.nodes[0]
+	createCells(t, s, "panics", "differs", "well")
+	for name, fail := range map[string]func(*cellServer){
+		"panics": func(cell *cellServer) {
+			_ = cell.group.Do(func() { cell.Machine().Begin(); panic("panics while it applies") })
+		},
+		"differs": func(cell *cellServer) { cell.node.host.Distrust(7) },
+	} {
+		eventually(t, "the cell to serve", func() bool { return putInCell(t, s, name) == nil })
+		fail(s.cells.serving(name))
+		eventually(t, "the reason to be listed", func() bool {
+			list, _ := inCell(t, c.nodes[1], "", &api.ListCellsRequest{})
+			for _, info := range list.(*api.ListCellsResponse).GetCells() {
+				if _, reason, _ := strings.Cut(info.GetProblem(), "stopped on n1: "); info.GetName() == name {
+					return strings.Contains(strings.Split(reason, ";")[0], name)
+				}
+			}
+			return false
+		})
+		eventually(t, "clients to be sent elsewhere", func() bool { return len(putInCell(t, s, name).GetEndpoints()) == 2 })
+		eventually(t, "another node to serve", func() bool { return putInCell(t, c.nodes[1], name) == nil })
+	}
+	eventually(t, "the other cells to serve", func() bool { return putInCell(t, s, "well") == nil && putInCell(t, s, "") == nil })
+	stop(t, s)
+	s = c.start(0, nil)
+	eventually(t, "a restart to end the panic, and not the distrust", func() bool {
+		r := s.cells.replicas()["differs"]
+		return r != nil && strings.Contains(r.problem, "at entry 7") && putInCell(t, s, "panics") == nil
+	})
+}
+
+// TestFailedSyncOfACell ends the node, since all its cells share the disk.
+func TestFailedSyncOfACell(t *testing.T) {
+	var failing atomic.Bool
+	memory := disk.NewMem()
+	memory.SetHook(func(op disk.Op) error {
+		if failing.Load() && op.Kind == disk.OpSync && strings.Contains(op.Name, "cells/billing/log") {
+			return syscall.EIO
+		}
+		return nil
+	})
+	s := newCluster(t, 1, func(cfg *Config) { cfg.FS = memory }).nodes[0]
+	createCells(t, s, "billing")
+	eventually(t, "the cell to serve", func() bool { return putInCell(t, s, "billing") == nil })
+	billing := s.cells.serving("billing")
+	failing.Store(true)
+	billing.note(&machine.Hash{})
+	eventually(t, "the node to end", func() bool { return s.Err() != nil })
+	if <-s.Done(); !errors.Is(s.Err(), syscall.EIO) {
+		t.Errorf("the node ended with %v", s.Err())
+	}
+}

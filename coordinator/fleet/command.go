@@ -1,0 +1,180 @@
+package fleet
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/bounds"
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/raftnode"
+)
+
+// Defaults of a new cell.
+const (
+	DefaultQuota = 256 << 20
+	defaultNodes = 3
+)
+
+// Cluster is what the node that is asked for a change knows.
+type Cluster struct {
+	Directory *machine.Directory
+	Status    raftnode.Status        // of `default`
+	Nodes     []*api.NodeStatus      // its members, as they have reported
+	Cells     *api.ListCellsResponse // from Describe
+}
+
+// Command turns a request into a change of the directory. It chooses nodes, and refuses by what the nodes have reported. The
+// command checks all else.
+func Command(k Cluster, q *api.ChangeCellRequest) (*machine.ChangeCell, *api.Error) {
+	if err := bounds.CheckCell(q.GetName()); err != nil {
+		return nil, refusal.Invalid("name: %v", err)
+	}
+	if len(q.GetOn()) > machine.MaxCellOn {
+		return nil, refusal.Invalid("on: %d nodes: at most %d are allowed", len(q.GetOn()), machine.MaxCellOn)
+	}
+	op := &machine.ChangeCell{Name: q.GetName(), Nodes: Nodes(k.Status.Members), At: k.Status.Applied, On: slices.Sorted(slices.Values(q.GetOn()))}
+	if a := q.GetAdministrator(); a != nil {
+		if op.Administrator.ID = a.GetId(); a.GetId() == "" || len(a.GetHash()) != len(op.Administrator.Hash) {
+			return nil, refusal.Invalid("administrator: the id of an access token and its hash of %d bytes are needed", len(op.Administrator.Hash))
+		}
+		copy(op.Administrator.Hash[:], a.GetHash())
+	}
+	if q.GetChange() == api.CellChange_CREATE_CELL {
+		return op, k.create(op, q)
+	}
+	c := k.Directory.Named(op.Name)
+	switch {
+	case op.Name == machine.DefaultCell:
+		return nil, refusal.Invalid("name: %s lists the other cells, and stays: conch members changes its nodes", op.Name)
+	case c == nil:
+		return nil, NotFound(op.Name)
+	}
+	op.Number = c.Number
+	switch q.GetChange() {
+	case api.CellChange_DELETE_CELL:
+		op.Change = machine.DeleteCell
+		return op, k.inUse(c, q.GetForce())
+	case api.CellChange_MOVE_CELL:
+		return op, k.move(op, c, q)
+	case api.CellChange_ADMINISTER_CELL:
+		op.Change = machine.AdministerCell
+		return op, nil
+	}
+	return nil, refusal.Invalid("change %d: allowed are CREATE_CELL, DELETE_CELL, MOVE_CELL and ADMINISTER_CELL", q.GetChange())
+}
+
+// NotFound refuses a request for a cell that the directory does not have.
+func NotFound(name string) *api.Error {
+	return refusal.New(api.Code_CELL_NOT_FOUND, "the cluster has no cell %.80q: conch cells ls", name)
+}
+
+func refuse(format string, args ...any) *api.Error {
+	return refusal.New(api.Code_CELL_REFUSED, format, args...)
+}
+
+func (k Cluster) create(op *machine.ChangeCell, q *api.ChangeCellRequest) *api.Error {
+	b := q.GetBackup()
+	op.Change, op.Nonce = machine.CreateCell, q.GetNonce()
+	op.QuotaBytes, op.KeepMillis, op.KeepRevisions = cmp.Or(q.GetQuotaBytes(), b.GetQuotaBytes(), DefaultQuota), q.GetHistoryAgeMs(), q.GetHistoryRevisions()
+	op.Backup, op.Above, op.Holder = b.GetId(), b.GetAbove(), b.GetNode()
+	if b != nil && (op.Backup == 0 || op.Holder == "" || len(op.Holder) > 64) {
+		return refusal.Invalid("backup: it is not an answer to PUT /snapshot")
+	}
+	if k.Directory.Named(op.Name) != nil {
+		return nil // the command knows whether the request is a repeated one
+	}
+	fleet := slices.ContainsFunc(k.Nodes, func(n *api.NodeStatus) bool { return n.GetLearner() && n.GetHealthy() && !n.GetAwaitsVote() })
+	if len(op.On) == 0 && fleet {
+		free := k.emptiest(nil)
+		if want := min(defaultNodes, len(k.Nodes)); len(free) < want {
+			return refuse("%d nodes are healthy, and a cell is placed on %d: start the others, or name nodes with --on", len(free), want)
+		}
+		op.On = slices.Sorted(slices.Values(free[:min(defaultNodes, len(free))]))
+	}
+	return k.fits(op.On, nil, op.QuotaBytes, q.GetForce())
+}
+
+// inUse refuses to delete a cell whose clients may hold locks.
+func (k Cluster) inUse(c *machine.CellRow, force bool) *api.Error {
+	switch info := infoOf(k.Cells, c.Number); {
+	case force:
+	case info.GetLeader() == "":
+		return refuse("the cell %s has no leader, so it is not known whether it has sessions: --force deletes it all the same", c.Name)
+	case info.GetSessions() > 0:
+		return refuse("the cell %s is in use, by sessions: %d. End them, or delete it with --force", c.Name, info.GetSessions())
+	}
+	return nil
+}
+
+func (k Cluster) move(op *machine.ChangeCell, c *machine.CellRow, q *api.ChangeCellRequest) *api.Error {
+	op.Change = machine.MoveCell
+	from, to, now := q.GetFrom(), q.GetTo(), machine.Names(c.Wanted)
+	at := slices.IndexFunc(c.Wanted, func(s machine.Seat) bool { return s.Name == from })
+	switch {
+	case from == "" && to == "":
+		return k.fits(op.On, now, infoOf(k.Cells, c.Number).GetQuotaBytes(), q.GetForce())
+	case from == "" || len(op.On) > 0:
+		return refusal.Invalid("a move has the nodes of `on`, or `from` and perhaps `to`")
+	case at < 0 && slices.Contains(now, to): // it is repeated
+		op.On = c.On
+		return nil
+	case at < 0:
+		return refuse("the cell %s is not on %.80q, but on %s", c.Name, from, strings.Join(now, ", "))
+	case from == to:
+		op.Change, op.Stay = machine.CopyCell, c.Wanted[at].Stay
+		return nil
+	case slices.Contains(now, to):
+		return refuse("the cell %s is on %s already: to have it on fewer nodes, name them with --on", c.Name, to)
+	case to == "":
+		free := k.emptiest(now)
+		if len(free) == 0 {
+			return refuse("no other healthy node can take the cell %s: conch members add --learner, or name fewer nodes: conch cells move %[1]s --on NODES", c.Name)
+		}
+		to = free[0]
+	}
+	op.On = append(slices.DeleteFunc(slices.Clone(now), func(name string) bool { return name == from }), to)
+	slices.Sort(op.On)
+	return k.fits(op.On, now, infoOf(k.Cells, c.Number).GetQuotaBytes(), q.GetForce())
+}
+
+// emptiest lists the healthy nodes but some, first those with the fewest cells. A vote in `default` counts as one.
+func (k Cluster) emptiest(but []string) (names []string) {
+	cells := map[string]int{}
+	for _, c := range k.Cells.GetCells() {
+		for _, name := range c.GetNodes() {
+			cells[name]++
+		}
+	}
+	for _, n := range k.Nodes {
+		if n.GetHealthy() && !slices.Contains(but, n.GetName()) && !slices.Contains(names, n.GetName()) {
+			names = append(names, n.GetName())
+		}
+	}
+	slices.SortFunc(names, func(a, b string) int { return cmp.Or(cmp.Compare(cells[a], cells[b]), cmp.Compare(a, b)) })
+	return names
+}
+
+// fits refuses a cell with a quota on nodes where the quotas of all cells would exceed the memory limit, since a node that is short
+// of memory stops the growth of all. It is on the nodes of has already. Without names, these are the voters.
+func (k Cluster) fits(on, has []string, quota uint64, force bool) *api.Error {
+	for _, n := range k.Nodes {
+		name, limit := n.GetName(), n.GetMemoryLimitBytes()
+		if force || limit == 0 || slices.Contains(has, name) || !slices.Contains(on, name) && (len(on) > 0 || n.GetLearner()) {
+			continue
+		}
+		sum := quota
+		for _, c := range k.Cells.GetCells() {
+			if c.GetNumber() == firstNumber || slices.Contains(c.GetNodes(), name) {
+				sum += c.GetQuotaBytes()
+			}
+		}
+		if sum > limit {
+			return refuse("the quotas of the cells on %s, with that of default, would be %d MiB, and its memory limit is %d MiB: lower a quota (--quota, conch settings), or use --force",
+				name, sum>>20, limit>>20)
+		}
+	}
+	return nil
+}

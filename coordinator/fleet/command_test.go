@@ -1,0 +1,82 @@
+package fleet
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/machine"
+)
+
+// someCluster has three voters and three other nodes, of which n6 is down. n4 has 1 GiB. billing is in use on n1, n2 and n4.
+func someCluster() Cluster {
+	k := Cluster{Directory: &machine.Directory{Cells: []*machine.CellRow{{
+		Number: 2, Name: "billing", On: []string{"n1", "n2", "n4"}, Wanted: []machine.Seat{{Node: 1, Name: "n1", Stay: 1}, {Node: 2, Name: "n2", Stay: 2}, {Node: 4, Name: "n4", Stay: 3}},
+	}}}}
+	var replicas []*api.CellReplica
+	for i := 1; i <= 6; i++ {
+		n := &api.NodeStatus{Name: fmt.Sprint("n", i), Learner: i > 3, Healthy: i < 6}
+		if k.Nodes = append(k.Nodes, n); n.Healthy {
+			replicas = append(replicas, &api.CellReplica{Node: n.Name, Number: 1, Role: "follower", Applied: 1, QuotaBytes: 512 << 20})
+		}
+	}
+	k.Nodes[3].MemoryLimitBytes = 1 << 30
+	replicas = append(replicas,
+		&api.CellReplica{Node: "n1", Number: 2, Stay: 1, Role: "leader", Applied: 9, Sessions: 3, QuotaBytes: 256 << 20, Voters: []uint32{1, 2, 3}},
+		&api.CellReplica{Node: "n2", Number: 2, Stay: 2, Role: "follower", Applied: 8},
+		&api.CellReplica{Node: "n4", Number: 2, Stay: 3, Problem: "its log is damaged"})
+	k.Cells = Describe(k.Directory, k.Nodes, replicas)
+	return k
+}
+
+func TestCommand(t *testing.T) {
+	const create, move, remove = api.CellChange_CREATE_CELL, api.CellChange_MOVE_CELL, api.CellChange_DELETE_CELL
+	for _, c := range []struct {
+		q    *api.ChangeCellRequest
+		want string // the nodes, or a part of the refusal
+	}{
+		{&api.ChangeCellRequest{Change: create, Name: "new"}, "[n3 n4 n5]"},
+		{&api.ChangeCellRequest{Change: create, Name: "new", QuotaBytes: 257 << 20}, "cells on n4, with that of default, would be 1025 MiB"},
+		{&api.ChangeCellRequest{Change: create, Name: "new", QuotaBytes: 257 << 20, Force: true}, "[n3 n4 n5]"},
+		{&api.ChangeCellRequest{Change: create, Name: "new", QuotaBytes: 8 << 30, On: []string{"n6", "n1"}}, "[n1 n6]"},
+		{&api.ChangeCellRequest{Change: create, Name: "New"}, "cannot be the name"},
+		{&api.ChangeCellRequest{Change: create, Name: "new", Administrator: &api.RightsCredential{Id: "x"}}, "hash of 32 bytes"},
+		{&api.ChangeCellRequest{Change: create, Name: "new", Backup: &api.CellBackup{}}, "backup"},
+		{&api.ChangeCellRequest{Change: move, Name: "billing", From: "n4"}, "[n1 n2 n5]"},
+		{&api.ChangeCellRequest{Change: move, Name: "billing", From: "n1", To: "n3"}, "[n2 n3 n4]"},
+		{&api.ChangeCellRequest{Change: move, Name: "billing", From: "n3", To: "n4"}, "[n1 n2 n4]"},
+		{&api.ChangeCellRequest{Change: move, Name: "billing", From: "n3"}, "is not on"},
+		{&api.ChangeCellRequest{Change: move, Name: "billing", From: "n1", To: "n2"}, "on n2 already"},
+		{&api.ChangeCellRequest{Change: move, Name: "billing", To: "n3"}, "a move has"},
+		{&api.ChangeCellRequest{Change: move, Name: "default"}, "conch members"},
+		{&api.ChangeCellRequest{Change: remove, Name: "billing"}, "by sessions: 3"},
+		{&api.ChangeCellRequest{Change: remove, Name: "billing", Force: true}, "[]"},
+		{&api.ChangeCellRequest{Change: remove, Name: "other"}, "no cell"},
+		{&api.ChangeCellRequest{Name: "billing"}, "allowed are"},
+	} {
+		op, e := Command(someCluster(), c.q)
+		got := e.GetMessage()
+		if e == nil {
+			got = fmt.Sprint(op.On)
+		}
+		if !strings.Contains(got, c.want) {
+			t.Errorf("%v: %s; want %s", c.q, got, c.want)
+		}
+	}
+}
+
+// TestKeeps: a node stays while a cell names it, or could not go on without it.
+func TestKeeps(t *testing.T) {
+	k := someCluster()
+	keeps := func(id uint64) string {
+		return Keeps(k.Directory, k.Cells, machine.Node{ID: id, Name: fmt.Sprint("n", id)})
+	}
+	if !strings.Contains(keeps(1), "members drain n1") || keeps(3) != "" {
+		t.Errorf("n1: %q; n3: %q", keeps(1), keeps(3))
+	}
+	k.Directory.Cells[0].On = nil
+	if !strings.Contains(keeps(2), "1 of its 3 nodes") || keeps(4) != "" {
+		t.Errorf("n2: %q; n4, where it has stopped: %q", keeps(2), keeps(4))
+	}
+}

@@ -1,0 +1,101 @@
+package machine
+
+import (
+	"fmt"
+	"hash/crc64"
+
+	"github.com/conch-lock/conch/locks"
+	"github.com/conch-lock/conch/record"
+	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/sessions"
+)
+
+// First returns the state with which a cell of the directory begins, as of entry 1 of term 1. It is the same on every node. It has
+// its rights already, so that no request comes before them. The caller must close it.
+func First(l Limits, c *CellRow) (*Machine, error) {
+	if err := checkLevel(c.Level); err != nil {
+		return nil, err
+	}
+	m := empty(l.withDefaults(), 1, 1)
+	m.Begin()
+	m.life, m.chain = c.Life, crc64.Update(0, crcTable, m.key(c.Life))
+	m.rise(c.Level)
+	m.authority.replace(rights.First())
+	if c.Above != 0 {
+		m.token = locks.Token(c.Above)
+		m.sessions.RestoreLast(sessions.ID(c.Above), sessions.ID(c.Above))
+		m.tx.Jump(c.Above)
+	}
+	if err := m.begin(c); err != nil {
+		m.Close()
+		return nil, err
+	}
+	return m, nil
+}
+
+// Become turns the state of a backup into the first one of a cell of the directory: see [Machine.Renew]. The rights of the backup
+// stay. The cell's administrator is added, and it enforces them at least as `default` does.
+func (m *Machine) Become(c *CellRow) error {
+	if err := m.Renew(Renewal{Life: c.Life, Millis: c.Began, Above: min(c.Above, MaxAbove)}); err != nil {
+		return err
+	}
+	m.Begin()
+	return m.begin(c)
+}
+
+// Onward is where the counters of a backup go on at the least.
+func (m *Machine) Onward() uint64 {
+	return max(max(uint64(m.token), uint64(m.sessions.Last()), m.store.Revision())+counterGap, counterAt(m.latest))
+}
+
+// begin gives a cell its settings and rights, and commits.
+func (m *Machine) begin(c *CellRow) error {
+	m.settings = c.Settings
+	m.store.Configure(m.settings)
+	var p Reply
+	at := rights.Moment{Now: int64(m.now), Millis: max(m.millis, c.Began)}
+	if k := c.Admin; k.ID != "" {
+		p = m.replaceRights(m.rights.Reset(at, &rights.Credential{ID: k.ID, Identity: rights.Administrator, Hash: k.Hash}))
+	}
+	if p.Code == OK && c.Mode > m.rights.Mode() {
+		p = m.replaceRights(m.rights.Change(rights.Administrator, at, []rights.Change{{Item: &rights.Settings{Mode: c.Mode}}}))
+	}
+	m.flush()
+	m.Commit()
+	m.out, m.changes = Output{}, nil
+	if p.Code != OK {
+		return fmt.Errorf("the first rights of cell %q: %s", c.Name, p.Message)
+	}
+	return nil
+}
+
+// Adopt gives a cell the administrator that its row in the directory has, as [ResetRights] does. Number is [CellRow.Adoptions]. Each
+// counts once, so that a token which the cell has revoked since does not come back.
+type Adopt struct {
+	repeatable
+	Number        uint64
+	Administrator Key
+}
+
+// Adopted is the Number of the last [Adopt].
+func (d *directory) Adopted() uint64 { return d.cells.adopted }
+
+// Access implements [Op].
+func (*Adopt) Access() Access { return toAdminister() }
+func (*Adopt) kind() byte     { return kindAdopt }
+func (*Adopt) level() Level   { return 4 }
+func (*Adopt) audited() bool  { return true }
+func (*Adopt) check() error   { return nil }
+
+func (o *Adopt) append(b []byte) []byte {
+	return o.Administrator.append(record.AppendUint(b, o.Number))
+}
+func (o *Adopt) read(r *record.Reader) { o.Number, o.Administrator = r.Uint(), readKey(r) }
+
+func (o *Adopt) apply(m *Machine) Reply {
+	if o.Number <= m.Adopted() {
+		return Reply{}
+	}
+	m.directory.edit(func(next *Directory) { next.adopted = o.Number })
+	return (&ResetRights{ID: o.Administrator.ID, Hash: o.Administrator.Hash}).apply(m)
+}

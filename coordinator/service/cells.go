@@ -1,0 +1,103 @@
+package service
+
+import (
+	"time"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/rights"
+)
+
+// Cells is what the node knows of all cells of the cluster.
+type Cells interface {
+	// List asks the nodes how the cells are.
+	List() Errand
+	// Command turns a request into a change of the directory, by such a list.
+	Command(q *api.ChangeCellRequest, list *api.ListCellsResponse) (*machine.ChangeCell, *api.Error)
+}
+
+// endPatience is how long the answer to a deletion waits until the name can be used again.
+const endPatience = 3 * time.Second
+
+// cells answers requests about the cells of the cluster.
+type cells struct{ *Service }
+
+func ofCells(s *Service) cells { return cells{s} }
+
+// toChangeCell: the way into a cell that exists is for those who may change all rights, and not for every operator.
+func toChangeCell(q *api.ChangeCellRequest) machine.Access {
+	n := machine.Right(rights.Cluster, rights.Admin, rights.Everything)
+	if q.GetChange() == api.CellChange_ADMINISTER_CELL {
+		n.Rights = append(n.Rights, rights.ToAll(rights.Identities, rights.Admin))
+	}
+	return n
+}
+
+// onlyDefault refuses a request about the whole cluster in another cell than `default`, whose rights decide on those.
+func (l *loop) onlyDefault(what string) *api.Error {
+	if l.cfg.CellName == machine.DefaultCell {
+		return nil
+	}
+	return refusal.Invalid("cell: %s belong to the cell %s, and this is %s", what, machine.DefaultCell, l.cfg.CellName)
+}
+
+// survey calls then with the list of cells.
+func (cs cells) survey(c *Call, then func(*api.Response)) {
+	e := cs.onlyDefault("the cells of the cluster")
+	switch {
+	case e != nil:
+	case cs.cfg.Cells == nil:
+		e = refusal.Unavailable("this node runs no other cells")
+	case cs.waiting.like(c) >= 4*maxErrands:
+		e = refusal.Overloaded("%d such requests about cells are under way, which is the limit", 4*maxErrands)
+	}
+	if e != nil {
+		cs.refuse(c, e)
+		return
+	}
+	cs.cluster.await(c, cs.cfg.Cells.List(), then)
+}
+
+// list has all changes that were answered before. Without a leader it answers all the same, since the other cells may have one.
+func (cs cells) list(c *Call, _ *api.ListCellsRequest) {
+	answer := func() { cs.survey(c, func(r *api.Response) { cs.reply(c, r) }) }
+	if cs.cell.Leader() == 0 {
+		answer()
+		return
+	}
+	cs.reads.then(c, answer)
+}
+
+func (cs cells) change(c *Call, q *api.ChangeCellRequest) {
+	if cs.machine().Level() < machine.Needs(&machine.ChangeCell{}) { // older nodes would not answer the survey
+		cs.refuse(c, cs.cfg.Peers.NotEnabled("cells are "))
+		return
+	}
+	cs.reads.then(c, func() {
+		cs.survey(c, func(r *api.Response) {
+			op, e := cs.cfg.Cells.Command(q, r.GetListCells())
+			if e != nil {
+				cs.refuse(c, e)
+				return
+			}
+			cs.again(c, func() { cs.command(c, op, encodeChangeCell) })
+		})
+	})
+}
+
+// encodeChangeCell answers a deletion once the nodes have stopped the cell, or after a while.
+func encodeChangeCell(s *Service, c *Call, p *machine.Reply) *api.Response {
+	number, deadline := p.Number, s.now()+endPatience
+	s.cluster.await(c, func(last bool) *api.Response {
+		r := &api.ChangeCellResponse{Number: number}
+		if row := s.machine().Directory().Find(number); row != nil {
+			if row.Lingers() && !last && s.now() < deadline {
+				return nil
+			}
+			r.Nodes = machine.Names(row.Wanted)
+		}
+		return &api.Response{Result: &api.Response_ChangeCell{ChangeCell: r}}
+	}, func(r *api.Response) { s.reply(c, r) })
+	return nil
+}

@@ -1,0 +1,188 @@
+package coordinator
+
+import (
+	"bufio"
+	crand "crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math"
+	"net/http"
+	"path"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/clientport"
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/raftnode"
+	"github.com/conch-lock/conch/raftnode/disk"
+)
+
+const (
+	// uploadsDir in the data directory has backups that new cells are to begin with.
+	uploadsDir = "uploads"
+	// maxUploads is how many there may be, and uploadKept how long one stays that no cell waits for.
+	maxUploads = 4
+	uploadKept = 10 * time.Minute
+)
+
+// uploads keeps backups until a cell has begun with them. A state is too large for the directory, so the node that has the file
+// begins the cell alone, and the other nodes get the state from there.
+type uploads struct {
+	fs     disk.FS
+	dir    string
+	node   string
+	room   *diskRoom
+	stored func()        // is called for a new file
+	one    chan struct{} // has a token while a file is received
+
+	mu    sync.Mutex
+	since map[uint64]time.Time // when each file was complete, or found
+}
+
+// newUploads finds the files of an earlier run.
+func newUploads(cfg Config, room *diskRoom, stored func()) *uploads {
+	u := &uploads{fs: cfg.FS, dir: path.Join(cfg.DataDir, uploadsDir), node: cfg.Name, room: room, stored: stored, one: make(chan struct{}, 1), since: map[uint64]time.Time{}}
+	names, _ := u.fs.List(u.dir) // there seldom is such a directory
+	for _, name := range names {
+		if id, err := strconv.ParseUint(name, 16, 64); err == nil {
+			u.since[id] = time.Now()
+		}
+	}
+	return u
+}
+
+func (u *uploads) file(id uint64) string { return path.Join(u.dir, strconv.FormatUint(id, 16)) }
+
+// ServeHTTP serves PUT /snapshot, whose body is a backup. The answer is for [api.ChangeCellRequest.Backup].
+func (u *uploads) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	select {
+	case u.one <- struct{}{}:
+		defer func() { <-u.one }()
+	default:
+		RefuseHTTP(w, refusal.Overloaded("this node receives another backup: try again later, or another node"))
+		return
+	}
+	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(maxBackupTime)) // a connection that is gone fails below
+	who, _ := CallerOf(r.Context())
+	conn, _ := who.Conn.(*clientport.Conn)
+	answer, e := u.receive(spooled{r.Body, conn})
+	if e != nil {
+		RefuseHTTP(w, e)
+		return
+	}
+	u.stored()
+	plainJSON.Answer(w, answer)
+}
+
+// spooled is a body that goes to a file piece by piece, and so does not count as an unfinished message of its connection.
+type spooled struct {
+	io.Reader
+	conn *clientport.Conn // nil: not known
+}
+
+func (s spooled) Read(p []byte) (int, error) {
+	if s.conn != nil {
+		s.conn.Complete()
+	}
+	return s.Reader.Read(p)
+}
+
+// receive stores a backup durably, and checks all of it.
+func (u *uploads) receive(body io.Reader) (*api.CellBackup, *api.Error) {
+	u.mu.Lock()
+	kept := len(u.since)
+	u.mu.Unlock()
+	if kept >= maxUploads {
+		return nil, refusal.New(api.Code_LIMIT_REACHED, "this node has %d backups that no cell has begun with, which is the limit: use another node, or wait %v", kept, uploadKept)
+	}
+	var random [8]byte
+	_, _ = crand.Read(random[:]) // it cannot fail
+	id := binary.LittleEndian.Uint64(random[:])>>11 | 1
+	var b *Backup
+	e := u.write(id, body)
+	if e == nil {
+		var err error
+		if b, err = u.load(id); err != nil {
+			e = refusal.Invalid("%v", err)
+		}
+	}
+	if e != nil {
+		_ = u.fs.Remove(u.file(id)) // or the next start finds it
+		return nil, e
+	}
+	defer b.machine.Close()
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.since[id] = time.Now()
+	return &api.CellBackup{Node: u.node, Id: id, Above: b.machine.Onward(), QuotaBytes: uint64(b.machine.Store().Settings().QuotaBytes)}, nil
+}
+
+// write stores a file of at most a quarter of the free room: the cell needs as much again, and the logs must not run out.
+func (u *uploads) write(id uint64, body io.Reader) *api.Error {
+	most := int64(math.MaxInt64 - 1)
+	if u.room.total.Load() > 0 {
+		most = int64(u.room.free.Load() / 4)
+	}
+	err := u.fs.MkdirAll(u.dir)
+	var f disk.File
+	if err == nil {
+		f, err = u.fs.Create(u.file(id))
+	}
+	var size int64
+	if err == nil {
+		size, err = io.Copy(io.NewOffsetWriter(f, 0), io.LimitReader(body, most+1))
+		err = errors.Join(err, f.Sync(), f.Close(), u.fs.SyncDir(u.dir))
+	}
+	switch {
+	case err != nil:
+		return refusal.Unavailable("the backup was not stored, and nothing happened: %v", err)
+	case size > most:
+		return refusal.New(api.Code_NO_SPACE, "the backup has more than %d MiB, a quarter of the free room on the disk of %s: make room there, or use another node", most>>20, u.node)
+	}
+	return nil
+}
+
+// load reads a backup. The caller closes its machine.
+func (u *uploads) load(id uint64) (*Backup, error) {
+	f, err := u.fs.Open(u.file(id))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("its backup is not on %s any more: delete the cell, and create it again", u.node)
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	size, err := f.Size()
+	if err != nil {
+		return nil, err
+	}
+	return ReadBackup("that was sent", bufio.NewReader(io.NewSectionReader(f, 0, size)))
+}
+
+// sweep removes the files that cells have begun with, and old ones that no cell waits for. It reports whether any are left.
+func (u *uploads) sweep(d *machine.Directory, stays []raftnode.Stay) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for id, since := range u.since {
+		over := time.Since(since) > uploadKept
+		if i := slices.IndexFunc(d.Cells, func(c *machine.CellRow) bool { return c.Backup == id }); i >= 0 {
+			c := d.Cells[i]
+			over = slices.ContainsFunc(stays, func(x raftnode.Stay) bool { return uint64(x.Group) == c.Number && x.Begun }) ||
+				!slices.Contains(slices.Concat(c.Wanted, c.Leaving), c.First[0])
+		}
+		if !over {
+			continue
+		}
+		if err := u.fs.Remove(u.file(id)); err == nil || errors.Is(err, fs.ErrNotExist) {
+			delete(u.since, id)
+		}
+	}
+	return len(u.since) > 0
+}
