@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"os/exec"
 	"runtime"
 
@@ -57,6 +58,9 @@ func (a *App) pageAddress(ctx context.Context) (string, error) {
 	var failures []error
 	for _, endpoint := range a.global.endpoints {
 		address := scheme + "://" + endpoint + "/"
+		if a.global.cell != defaultCell {
+			address += "cells/" + url.PathEscape(a.global.cell) + "/"
+		}
 		if err := hasPage(ctx, &http.Client{Transport: transport, Timeout: a.global.timeout}, address); err != nil {
 			failures = append(failures, fmt.Errorf("%s: %w", endpoint, err))
 			continue

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,6 +25,7 @@ func TestUI(t *testing.T) {
 		opens, says string
 	}{
 		{"the first that has one", "--endpoints " + without + "," + with, nil, exitDone, page.URL + "/", ""},
+		{"another cell", "--cell billing --endpoints " + with, nil, exitDone, page.URL + "/cells/billing/", ""},
 		{"the address alone", "--print --endpoints " + with, nil, exitDone, "", ""},
 		{"without a browser", "--endpoints " + with, errors.New("there is no display"), exitDone, page.URL + "/", "no browser was opened: there is no display"},
 		{"an older node", "--endpoints " + without, nil, exitNoCluster, "", "404 Not Found"},
@@ -38,7 +40,7 @@ func TestUI(t *testing.T) {
 				return x.browser
 			}
 			code := a.Run(append([]string{"ui"}, strings.Fields(x.args)...))
-			if code != x.code || opened != x.opens || !strings.Contains(messages.String(), x.says) || (code == exitDone) != (out.String() == page.URL+"/\n") {
+			if code != x.code || opened != x.opens || !strings.Contains(messages.String(), x.says) || (code == exitDone) != (out.String() == cmp.Or(x.opens, page.URL+"/")+"\n") {
 				t.Errorf("status %d, opened %q, printed %q, said %q", code, opened, out.String(), messages.String())
 			}
 		})

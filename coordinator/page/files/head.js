@@ -1,8 +1,9 @@
 // The head of the page: which cluster and cell this is, the views, the search, and whether rights are on.
 
 /** @import { Connection, View } from './types.js' */
+import { cells } from './cells.js';
 import { html, nothing } from './html.js';
-import { address, cell, lists, views } from './route.js';
+import { address, lists, views } from './route.js';
 import { field } from './search.js';
 import { conch, copyable } from './shell.js';
 import { count } from './words.js';
@@ -26,7 +27,7 @@ export function header(v, connection, logout) {
   const state = connection.state === 'live' ? (!c?.leader ? 'no leader' : c.reading ? 'reading' : 'live') : connection.state === 'opening' ? 'opening' : 'not connected';
   if (c) document.documentElement.style.setProperty('--hue', String(hue(c.cluster)));
   return html`<header>
-    <span id="where"><b id="cluster" title="The name of this cluster">${c?.cluster || 'conch'}</b>${cell ? html`<span class="quiet">${cell}</span>` : nothing}</span>
+    <span id="where"><b id="cluster" title="The name of this cluster">${c?.cluster || 'conch'}</b>${cells(v)}</span>
     <nav aria-label="Views">${views.map((name) => html`
       <a href=${address({ view: name, search: v.route.search })} aria-current=${name === shown ? 'page' : nothing}>${names[name]} <span>${beside[name]}</span></a>`)}</nav>
     ${field()}

@@ -20,7 +20,15 @@ export const loggedIn = () => sessionStorage.getItem(key) !== null;
 /** @returns {Promise<Record<string, string>>} the header of a request */
 export async function authorization() {
   await renew();
-  const [until, token] = (sessionStorage.getItem(key) ?? '').split(' ');
+  return header(key);
+}
+
+/** The header for the cell default, with the login that this tab has there, if any. */
+export const authorizationInDefault = () => header('conch-login');
+
+/** @param {string} stored @returns {Record<string, string>} */
+function header(stored) {
+  const [until, token] = (sessionStorage.getItem(stored) ?? '').split(' ');
   return token && Date.now() < Number(until) ? { Authorization: `Bearer ${token}` } : {};
 }
 

@@ -3,7 +3,7 @@
 //
 //   stream.js    gets changes from the node and keeps the picture that all views draw
 //   route.js     what the address says; each view, order and search has one
-//   head.js, search.js   what stands above all views
+//   head.js, search.js, cells.js   what stands above all views
 //   overview.js, lists.js, lock.js, details.js, jobs.js   the views; table.js keeps rows in their places under a pointer
 //   links.js, shell.js   names as links, and in commands to copy
 //   login.js     who is at this tab, by a password or token, or by account.js with the account at a provider
@@ -24,7 +24,7 @@ import { html, nothing, render } from './html.js';
 import { lock } from './lock.js';
 import { comeBack, loggedIn, loginForm, logout, renew } from './login.js';
 import { overview } from './overview.js';
-import { address, lists, route } from './route.js';
+import { address, cell, lists, route } from './route.js';
 import { fill, settle } from './search.js';
 import { follow } from './stream.js';
 import { text } from './text.js';
@@ -110,7 +110,7 @@ function body() {
 
 function draw() {
   const v = view(), c = picture.cell;
-  document.title = `${text(current.name) || names[current.view]} · ${c?.cluster || 'conch'}`;
+  document.title = `${text(current.name) || names[current.view]} · ${c?.cluster || 'conch'}${cell && ` ${text(cell)}`}`;
   render(html`${header(v, connection, leave)}${banner({ picture, connection, since, now: now() })}
     <main tabindex="-1" class=${connection.state === 'live' ? '' : 'old'}>${c?.exposed && current.view !== 'cluster' ? unguarded(v) : nothing}${body()}</main>
     <footer><span>Conch</span><span>Times in ${zone}</span>${c?.part ? html`<span>You see what your rights cover</span>` : nothing}${keys()}</footer>${dialog.view(v)}`, document.body);
