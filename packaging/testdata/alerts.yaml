@@ -104,3 +104,20 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, name: backup}
             exp_annotations: {summary: "backup had no run in its last period: see conch once status backup."}
+  - name: a cell that is well hides no sick one
+    interval: 10s
+    input_series:
+      - {series: 'conch_raft_has_leader{job="conch", instance="n1"}', values: 1x20}
+      - {series: 'conch_raft_has_leader{job="conch", instance="n1", cell="billing"}', values: 0x20}
+      - {series: 'conch_cell_failed{job="conch", instance="n1", cell="orders"}', values: 1x20}
+    alert_rule_test:
+      - alertname: ConchNoLeader
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: conch, cell: billing}
+            exp_annotations: {summary: "No node of conch sees a leader of cell billing. Locks stay held, and none is granted."}
+      - alertname: ConchCellFailed
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conch, instance: n1, cell: orders}
+            exp_annotations: {summary: "The cell orders has stopped on n1: see conch cells ls."}

@@ -1,13 +1,14 @@
 # Alerts for Prometheus. docs/operating.md says what to do about each.
+# Series of cells other than default have the label cell, and so have their alerts.
 groups:
   - name: conch
     rules:
       - alert: ConchNoLeader
-        expr: max by (job) (conch_raft_has_leader) == 0
+        expr: max by (job, cell) (conch_raft_has_leader) == 0
         for: 10s
         labels: {severity: critical}
         annotations:
-          summary: No node of {{ $labels.job }} sees a leader. Locks stay held, and none is granted.
+          summary: No node of {{ $labels.job }} sees a leader{{ with $labels.cell }} of cell {{ . }}{{ end }}. Locks stay held, and none is granted.
       - alert: ConchNodeDown
         expr: up == 0 and on (job, instance) last_over_time(conch_node_info[1w])
         for: 1m
@@ -15,11 +16,17 @@ groups:
         annotations:
           summary: The node {{ $labels.instance }} does not answer.
       - alert: ConchNodeUnwell
-        expr: max by (job, instance) (conch_node_state{state=~"serving|read-only|wrong-clock"}) == 0
+        expr: max by (job, instance, cell) (conch_node_state{state=~"serving|read-only|wrong-clock"}) == 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "The node {{ $labels.instance }} is not healthy: see conch status."
+      - alert: ConchCellFailed
+        expr: conch_cell_failed == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cell {{ $labels.cell }} has stopped on {{ $labels.instance }}: see conch cells ls."
       - alert: ConchWrongClock
         expr: conch_node_state{state="wrong-clock"} == 1
         for: 1m
@@ -56,12 +63,12 @@ groups:
         annotations:
           summary: The certificate of {{ $labels.instance }} for the port of {{ $labels.port }} expires in {{ $value | humanizeDuration }}.
       - alert: ConchAccessTokenExpires
-        expr: max by (job) (conch_credentials_expiring) > 0
+        expr: max by (job, cell) (conch_credentials_expiring) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} access tokens in use expire soon: conch status names them."
       - alert: ConchBackupOld
-        expr: time() - max by (job) (conch_backup_timestamp_seconds != 0) > 86400
+        expr: time() - max by (job, cell) (conch_backup_timestamp_seconds != 0) > 86400
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -78,12 +85,12 @@ groups:
         annotations:
           summary: The node {{ $labels.instance }} met a defect, or a foreign program uses its port. Its log says more.
       - alert: ConchJobFailed
-        expr: max by (job, name) (conch_job_last_run_failed) == 1
+        expr: max by (job, cell, name) (conch_job_last_run_failed) == 1
         labels: {severity: warning}
         annotations:
           summary: "The last run of {{ $labels.name }} failed: see conch once status {{ $labels.name }}."
       - alert: ConchJobMissed
-        expr: max by (job, name) (time() - conch_job_next_period_timestamp_seconds - conch_job_period_seconds) > 3600
+        expr: max by (job, cell, name) (time() - conch_job_next_period_timestamp_seconds - conch_job_period_seconds) > 3600
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.name }} had no run in its last period: see conch once status {{ $labels.name }}."
