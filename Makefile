@@ -15,7 +15,7 @@ BIN := bin
 UNIT = $$(go list ./... | grep -v -e /chaos -e /cmd/conch/e2e)
 LOG := ./raftnode/wal
 # These start no goroutines, so that there are no races to look for. All others run under the race detector.
-PURE := ./record ./sessions ./locks ./elections ./rights ./coordinator/store ./coordinator/machine ./coordinator/cell ./coordinator/service ./coordinator/peers ./bounds ./sdk/once
+PURE := ./record ./sessions ./locks ./elections ./rights ./coordinator/store ./coordinator/machine ./coordinator/cell ./coordinator/service ./coordinator/peers ./coordinator/watch ./coordinator/fleet ./bounds ./sdk/once
 RACE := $(shell test "$$(go env CGO_ENABLED)" = 1 && command -v "$$(go env CC)" >/dev/null 2>&1 && echo -race)
 # For the tests of a package on a machine that has much else to do.
 TIMEOUT := 30m
@@ -24,7 +24,7 @@ module-test = cd $(1) && { go vet ./...; vetted=$$?; go test -count=1 -timeout $
 STATICCHECK = go tool -modfile=$(CURDIR)/tools/go.mod staticcheck
 
 .PHONY: help build examples test check check-format check-vet check-static check-types unit unit-race unit-pure unit-log \
-	simulation simulation-shell simulation-rest beside end-to-end page-types page-test examples-test \
+	simulation beside end-to-end page-types page-test examples-test \
 	modules-test gocron-test etcdmodel-test etcdcompat-test zookeepercompat-test doorscompat-test packaging-test bench-test demo demo-cut example-batchjob example-campaign example-cronleader example-fencedwriter \
 	example-backup example-shards example-terraform example-postgres full chaos bench microbench pictures package release installed generate clean
 
@@ -102,13 +102,8 @@ unit-log: # the long searches go without the race detector
 	go test -short -timeout $(TIMEOUT) $(LOG)
 	go test $(RACE) -short -timeout $(TIMEOUT) -run 'TestPrepared|TestLocked' $(LOG)
 
-simulation: simulation-shell simulation-rest ## the short part of the simulations
-
-simulation-shell:
-	go test $(RACE) -timeout $(TIMEOUT) ./chaos/shell
-
-simulation-rest:
-	go test -timeout $(TIMEOUT) $$(go list ./chaos/... | grep -v /chaos/shell)
+simulation: ## the short part of the simulations
+	go test -timeout $(TIMEOUT) ./chaos/...
 
 end-to-end: ## real processes: killed, stopped, cut from power
 	go test -count=1 -v -parallel 3 -timeout $(TIMEOUT) ./cmd/conch/e2e
@@ -194,6 +189,8 @@ full: installed ## what takes longer than make test, some 70 minutes: every plan
 	cd coordinator/page/browser && go test -count=1 -timeout 30m .
 	go test -count=1 -timeout 30m $(PURE) ./coordinator
 	cd examples && go test -count=1 -run TestRuns/terraform -v .
+	go test -count=1 -timeout 30m ./chaos/fleetsim -seeds 20000
+	go test -count=1 -timeout 20m ./cmd/conch/e2e -run TestLongCells -cells
 	go run ./chaos planted -first
 	cd chaos/etcdcompat && go run ./suites
 	cd chaos/etcdcompat && go test -count=1 -v -timeout 30m ./kubernetes

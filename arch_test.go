@@ -93,10 +93,12 @@ const releasedPath = module + "/chaos/released"
 var pure = []string{
 	"bounds", "record", "sessions", "locks", "elections", "rights", "rights/accesstoken",
 	"coordinator/store", "coordinator/machine", "coordinator/cell",
-	"coordinator/refusal", "coordinator/service", "coordinator/peers", "etcd/watching",
+	"coordinator/refusal", "coordinator/service", "coordinator/peers", "coordinator/watch", "coordinator/fleet", "etcd/watching",
 }
 
 const unaryCalls = "each unary call has a connection of its own, and no client sees an order between them"
+
+const sortedWatches = "Changes sorts the watches that it finds"
 
 // mapRanges are the places where a pure package ranges over a map. In each the
 // order cannot reach an output; the reason says why.
@@ -122,6 +124,14 @@ var mapRanges = map[string]string{
 	"coordinator/service: *waits.event: w.claims[e.Session]": unaryCalls,
 	"coordinator/service: *waits.stop: w.beats":              unaryCalls,
 	"coordinator/service: *waits.sweep: w.beats":             unaryCalls,
+
+	"coordinator/watch: *Hub.progress: st.watches":  "collects, then sorts",
+	"coordinator/watch: *Set.Close: st.watches":     "they leave no trace",
+	"coordinator/watch: *Set.confirmed: st.watches": "it looks for a maximum",
+	"coordinator/watch: *index.of: ws.byKey[k]":     sortedWatches,
+	"coordinator/watch: *index.of: ws.byPrefix[k]":  sortedWatches,
+	"coordinator/watch: *index.of: ws.lengths":      sortedWatches,
+	"coordinator/watch: *index.of: ws.ranges":       sortedWatches,
 }
 
 // TestImportDirection holds the rule that imports point one way.
