@@ -142,6 +142,13 @@ const (
 	GrantsInJeopardy
 	WaitHidesCircle
 	FenceOpen
+
+	FilesWithoutRow
+	StayIgnored
+	OldDirectoryUsed
+	BeginsWithWanted
+	EndedRowUnread
+	NameUsedTooSoon
 )
 
 var bugs = [...]struct{ name, breaks string }{
@@ -260,4 +267,11 @@ var bugs = [...]struct{ name, breaks string }{
 	GrantsInJeopardy:  {"grants-in-jeopardy", "a client grants a kept lock while no notice can reach it"},
 	WaitHidesCircle:   {"wait-hides-circle", "a caller that holds a lock waits for a kept one in its client, where the cell sees no deadlock"},
 	FenceOpen:         {"fence-open", "a fence lets a smaller token pass"},
+
+	FilesWithoutRow:  {"files-without-row", "the files of a cell are removed because the directory has no row of it"},
+	StayIgnored:      {"stay-ignored", "a replica is taken for an earlier one of its cell on the same node"},
+	OldDirectoryUsed: {"old-directory-used", "after a restart a node acts on an older directory than before"},
+	BeginsWithWanted: {"begins-with-wanted", "a cell begins with the wanted members in place of the first ones"},
+	EndedRowUnread:   {"ended-row-unread", "a name that is used again begins with the first token"},
+	NameUsedTooSoon:  {"name-used-too-soon", "a name gets a new cell while the deleted one can still commit"},
 }
