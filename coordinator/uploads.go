@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"math"
 	"net/http"
 	"path"
@@ -39,16 +40,17 @@ type uploads struct {
 	dir    string
 	node   string
 	room   *diskRoom
-	stored func()        // is called for a new file
-	one    chan struct{} // has a token while a file is received
+	listed func() *machine.Directory // the newest one
+	stored func()                    // is called for a new file
+	one    chan struct{}             // has a token while a file is received
 
 	mu    sync.Mutex
 	since map[uint64]time.Time // when each file was complete, or found
 }
 
 // newUploads finds the files of an earlier run.
-func newUploads(cfg Config, room *diskRoom, stored func()) *uploads {
-	u := &uploads{fs: cfg.FS, dir: path.Join(cfg.DataDir, uploadsDir), node: cfg.Name, room: room, stored: stored, one: make(chan struct{}, 1), since: map[uint64]time.Time{}}
+func newUploads(cfg Config, room *diskRoom, listed func() *machine.Directory, stored func()) *uploads {
+	u := &uploads{fs: cfg.FS, dir: path.Join(cfg.DataDir, uploadsDir), node: cfg.Name, room: room, listed: listed, stored: stored, one: make(chan struct{}, 1), since: map[uint64]time.Time{}}
 	names, _ := u.fs.List(u.dir) // there seldom is such a directory
 	for _, name := range names {
 		if id, err := strconv.ParseUint(name, 16, 64); err == nil {
@@ -96,11 +98,8 @@ func (s spooled) Read(p []byte) (int, error) {
 
 // receive stores a backup durably, and checks all of it.
 func (u *uploads) receive(body io.Reader) (*api.CellBackup, *api.Error) {
-	u.mu.Lock()
-	kept := len(u.since)
-	u.mu.Unlock()
-	if kept >= maxUploads {
-		return nil, refusal.New(api.Code_LIMIT_REACHED, "this node has %d backups that no cell has begun with, which is the limit: use another node, or wait %v", kept, uploadKept)
+	if !u.makeRoom() {
+		return nil, refusal.New(api.Code_LIMIT_REACHED, "this node has %d backups that cells are still to begin with, which is the limit: use another node, or see conch cells ls", maxUploads)
 	}
 	var random [8]byte
 	_, _ = crand.Read(random[:]) // it cannot fail
@@ -122,6 +121,27 @@ func (u *uploads) receive(body io.Reader) (*api.CellBackup, *api.Error) {
 	defer u.mu.Unlock()
 	u.since[id] = time.Now()
 	return &api.CellBackup{Node: u.node, Id: id, Above: b.machine.Onward(), QuotaBytes: uint64(b.machine.Store().Settings().QuotaBytes)}, nil
+}
+
+// makeRoom reports whether there may be another file. At the limit it removes the oldest one that no cell waits for: each creation
+// that is refused leaves one.
+func (u *uploads) makeRoom() bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	d := u.listed()
+	for _, id := range slices.SortedFunc(maps.Keys(u.since), func(a, b uint64) int { return u.since[a].Compare(u.since[b]) }) {
+		if len(u.since) >= maxUploads && !slices.ContainsFunc(d.Cells, func(c *machine.CellRow) bool { return c.Backup == id }) {
+			u.remove(id)
+		}
+	}
+	return len(u.since) < maxUploads
+}
+
+// remove needs mu. A file that cannot be removed stays listed.
+func (u *uploads) remove(id uint64) {
+	if err := u.fs.Remove(u.file(id)); err == nil || errors.Is(err, fs.ErrNotExist) {
+		delete(u.since, id)
+	}
 }
 
 // write stores a file of at most a quarter of the free room: the cell needs as much again, and the logs must not run out.
@@ -177,11 +197,8 @@ func (u *uploads) sweep(d *machine.Directory, stays []raftnode.Stay) bool {
 			over = slices.ContainsFunc(stays, func(x raftnode.Stay) bool { return uint64(x.Group) == c.Number && x.Begun }) ||
 				!slices.Contains(slices.Concat(c.Wanted, c.Leaving), c.First[0])
 		}
-		if !over {
-			continue
-		}
-		if err := u.fs.Remove(u.file(id)); err == nil || errors.Is(err, fs.ErrNotExist) {
-			delete(u.since, id)
+		if over {
+			u.remove(id)
 		}
 	}
 	return len(u.since) > 0

@@ -1,0 +1,44 @@
+package coordinator
+
+import (
+	"bytes"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/raftnode/disk"
+)
+
+// TestUploadsMakeRoom: the backups of refused creations give way to new ones, and those that cells wait for do not.
+func TestUploadsMakeRoom(t *testing.T) {
+	d := &machine.Directory{}
+	u := newUploads(Config{FS: disk.NewMem(), DataDir: "data"}, &diskRoom{}, func() *machine.Directory { return d }, nil)
+	var file []byte
+	for _, file = range kept(t) {
+		break
+	}
+	var ids []uint64
+	for i := range maxUploads + 2 {
+		b, e := u.receive(bytes.NewReader(file))
+		if e != nil {
+			t.Fatalf("backup %d: %v", i, e)
+		}
+		ids, u.since[b.Id] = append(ids, b.Id), time.Unix(int64(i), 0)
+		if i == 0 || i > 2 {
+			d.Cells = append(d.Cells, &machine.CellRow{Origin: machine.Origin{Backup: b.Id}})
+		}
+	}
+	if _, e := u.receive(bytes.NewReader(file)); e.GetCode() != api.Code_LIMIT_REACHED {
+		t.Errorf("while cells wait for all backups: %v", e)
+	}
+	for i, id := range ids {
+		b, err := u.load(id)
+		if err == nil {
+			b.machine.Close()
+		}
+		if gone := i == 1 || i == 2; gone != (err != nil) {
+			t.Errorf("backup %d: %v; want it gone: %v", i, err, gone)
+		}
+	}
+}
