@@ -135,6 +135,10 @@ func TestBadRequests(t *testing.T) {
 	c.expect("LOCK", strings.Repeat(" ", maxInfo+1), 400, "limit")
 	c.expect("PATCH", "", 400, "no route")
 	c.expect("GET ?cell=other", "", 400, "CELL_NOT_FOUND") // 404 would mean that there are no resources
+	c.expect("GET ?Cell=other", "", 400, "no parameter")
+	c.expect("LOCK ?lock?cell=other", run("1"), 400, "no parameter")
+	c.expect("GET ?cell=other;lock", "", 400, "not understood")
+	c.expect("GET ?cell=&cell=other", "", 400, "2 times")
 	c.expect("GET /", "", 400, "empty segment")
 	c.expect("GET %2F%2Fx", "", 400, "empty segment")
 	c.expect("GET "+strings.Repeat("x", 600), "", 400, "name")

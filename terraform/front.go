@@ -2,12 +2,14 @@ package terraform
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/md5"
 	"encoding/base64"
 	"encoding/json"
 	"io"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
 	"time"
@@ -66,7 +68,7 @@ func (f *front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	client, e := f.logins.OverHTTP(f.local.In(cell), cell, r, "")
 	c := &call{Client: client, key: prefix + r.PathValue("name"), request: r}
 	if e == nil {
-		e = checkName(c.key)
+		e = cmp.Or(checkName(c.key), checkQuery(r.URL.RawQuery))
 	}
 	var other *holder
 	if e == nil {
@@ -110,6 +112,23 @@ func (f *front) serve(ctx context.Context, c *call, w http.ResponseWriter) (*hol
 		return c.unlock(ctx, info)
 	}
 	return nil, door.Invalid("there is no route %.16s %s: a state has GET, POST, PUT, DELETE, LOCK and UNLOCK; with ?lock, POST locks and DELETE unlocks", r.Method, r.URL.EscapedPath())
+}
+
+// checkQuery keeps a misspelt `cell` from meaning `default`, where a run would find its lock free and no state.
+func checkQuery(raw string) *api.Error {
+	query, err := url.ParseQuery(raw)
+	if err != nil {
+		return door.Invalid("the parameters are not understood: %.80v", err)
+	}
+	for name, values := range query {
+		if name != "cell" && name != "ID" && name != "lock" {
+			return door.Invalid("there is no parameter %.80q: allowed are cell, ID and lock", name)
+		}
+		if name == "cell" && len(values) > 1 {
+			return door.Invalid("cell: it is given %d times: once is allowed", len(values))
+		}
+	}
+	return nil
 }
 
 // checkName keeps the parts of one state from being the key of another.
