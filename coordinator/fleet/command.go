@@ -113,12 +113,13 @@ func (k Cluster) move(op *machine.ChangeCell, c *machine.CellRow, q *api.ChangeC
 	op.Change = machine.MoveCell
 	from, to, now := q.GetFrom(), q.GetTo(), machine.Names(c.Wanted)
 	at := slices.IndexFunc(c.Wanted, func(s machine.Seat) bool { return s.Name == from })
+	member := slices.ContainsFunc(k.Nodes, func(n *api.NodeStatus) bool { return n.GetName() == from })
 	switch {
 	case from == "" && to == "":
 		return k.fits(op.On, now, infoOf(k.Cells, c.Number).GetQuotaBytes(), q.GetForce())
 	case from == "" || len(op.On) > 0:
 		return refusal.Invalid("a move has the nodes of `on`, or `from` and perhaps `to`")
-	case at < 0 && slices.Contains(now, to): // it is repeated
+	case at < 0 && member && slices.Contains(now, to): // it is repeated
 		op.On = c.On
 		return nil
 	case at < 0:

@@ -47,6 +47,7 @@ func TestCommand(t *testing.T) {
 		{&api.ChangeCellRequest{Change: move, Name: "billing", From: "n1", To: "n3"}, "[n2 n3 n4]"},
 		{&api.ChangeCellRequest{Change: move, Name: "billing", From: "n3", To: "n4"}, "[n1 n2 n4]"},
 		{&api.ChangeCellRequest{Change: move, Name: "billing", From: "n3"}, "is not on"},
+		{&api.ChangeCellRequest{Change: move, Name: "billing", From: "n11", To: "n4"}, "is not on"},
 		{&api.ChangeCellRequest{Change: move, Name: "billing", From: "n1", To: "n2"}, "on n2 already"},
 		{&api.ChangeCellRequest{Change: move, Name: "billing", To: "n3"}, "a move has"},
 		{&api.ChangeCellRequest{Change: move, Name: "default"}, "conch members"},
