@@ -183,7 +183,7 @@ func (u *uploads) load(id uint64) (*Backup, error) {
 	if err != nil {
 		return nil, err
 	}
-	return ReadBackup("that was sent", bufio.NewReader(io.NewSectionReader(f, 0, size)))
+	return ReadBackup("the file that was sent", bufio.NewReader(io.NewSectionReader(f, 0, size)))
 }
 
 // sweep removes the files that cells have begun with, and old ones that no cell waits for. It reports whether any are left.

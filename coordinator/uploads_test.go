@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"bytes"
+	"strings"
 	"testing"
 	"time"
 
@@ -40,5 +41,15 @@ func TestUploadsMakeRoom(t *testing.T) {
 		if gone := i == 1 || i == 2; gone != (err != nil) {
 			t.Errorf("backup %d: %v; want it gone: %v", i, err, gone)
 		}
+	}
+}
+
+func TestUploadOfAWrongFile(t *testing.T) {
+	u := newUploads(Config{FS: disk.NewMem(), DataDir: "data"}, &diskRoom{}, func() *machine.Directory { return &machine.Directory{} }, nil)
+	if _, e := u.receive(strings.NewReader("junk")); !strings.Contains(e.GetMessage(), "the file that was sent is damaged") {
+		t.Errorf("refused with %v", e)
+	}
+	if names, _ := u.fs.List(u.dir); len(names) > 0 {
+		t.Errorf("left behind: %v", names)
 	}
 }
