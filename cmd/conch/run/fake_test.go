@@ -28,9 +28,14 @@ var noon = time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
 func program(c Cell, env map[string]string, said func(string)) *Program {
 	p := report.New(io.Discard, false)
 	p.Now, p.Zone = func() time.Time { return noon }, time.UTC
+	var saying sync.Mutex
 	return &Program{
 		Connect: func(context.Context) (Cell, error) { return c, nil }, Timeout: 5 * time.Second, Results: p, Messages: p,
-		Insist: func(format string, args ...any) { said("conch: " + fmt.Sprintf(format, args...)) },
+		Insist: func(format string, args ...any) {
+			saying.Lock()
+			defer saying.Unlock()
+			said("conch: " + fmt.Sprintf(format, args...))
+		},
 		Getenv: func(name string) (string, bool) { v, ok := env[name]; return v, ok },
 	}
 }

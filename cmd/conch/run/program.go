@@ -17,7 +17,7 @@ type Program struct {
 
 	Results  *report.Printer // on standard output
 	Messages *report.Printer // words the parts of messages
-	// Insist writes a message to standard error, also with Quiet.
+	// Insist writes a message to standard error, also with Quiet. Any goroutine may call it.
 	Insist func(format string, args ...any)
 	// SayHeld says that a lock or candidacy without a command lasts until Ctrl-C.
 	SayHeld  func(what, name string)
