@@ -14,7 +14,7 @@ BIN := bin
 # damages the log in every way there is.
 UNIT = $$(go list ./... | grep -v -e /chaos -e /cmd/conch/e2e)
 LOG := ./raftnode/wal
-# These start no goroutines, so that there are no races to look for. All others run under the race detector.
+# These start no goroutines, so that there are no races to look for. The others run under the race detector.
 PURE := ./record ./sessions ./locks ./elections ./rights ./coordinator/store ./coordinator/machine ./coordinator/cell ./coordinator/service ./coordinator/peers ./coordinator/watch ./coordinator/fleet ./bounds ./sdk/once
 RACE := $(shell test "$$(go env CGO_ENABLED)" = 1 && command -v "$$(go env CC)" >/dev/null 2>&1 && echo -race)
 # For the tests of a package on a machine that has much else to do.
@@ -23,7 +23,7 @@ TIMEOUT := 30m
 module-test = cd $(1) && { go vet ./...; vetted=$$?; go test -count=1 -timeout $(TIMEOUT) $(2) && exit $$vetted; }
 STATICCHECK = go tool -modfile=$(CURDIR)/tools/go.mod staticcheck
 
-.PHONY: help build examples test check check-format check-vet check-static check-types unit unit-race unit-pure unit-log \
+.PHONY: help build examples test check check-format check-vet check-static check-types unit unit-race unit-pure unit-long \
 	simulation beside end-to-end page-types page-test examples-test \
 	modules-test gocron-test etcdmodel-test etcdcompat-test zookeepercompat-test doorscompat-test packaging-test bench-test demo demo-cut example-batchjob example-campaign example-cronleader example-fencedwriter \
 	example-backup example-shards example-terraform example-postgres full chaos bench microbench pictures package release installed generate clean
@@ -88,17 +88,17 @@ tools/page/node_modules: tools/page/package-lock.json
 	cd tools/page && npm ci --no-audit --no-fund --loglevel=error
 	@touch $@
 
-unit: unit-race unit-pure unit-log ## unit tests, golden scripts, fuzz corpora, import direction and purity
+unit: unit-race unit-pure unit-long ## unit tests, golden scripts, fuzz corpora, import direction and purity
 
 unit-race:
 	@test -n "$(RACE)" || echo "there is no C compiler: the tests run without the race detector"
-	go test $(RACE) -short -timeout $(TIMEOUT) $$(go list ./... | grep -v -e /chaos -e /cmd/conch/e2e -e /raftnode/wal | grep -vxF "$$(go list $(PURE))")
+	go test $(RACE) -short -timeout $(TIMEOUT) $$(go list ./... | grep -v -e /chaos -e /cmd/conch/e2e -e /cmd/conch/cli -e /raftnode/wal | grep -vxF "$$(go list $(PURE))")
 
 unit-pure:
 	go test -timeout $(TIMEOUT) $(PURE)
 
-unit-log: # the long searches go without the race detector
-	go test -timeout $(TIMEOUT) ./raftnode
+unit-long: # the race detector makes these several times as long; make full has it
+	go test -timeout $(TIMEOUT) ./cmd/conch/cli ./raftnode
 	go test -short -timeout $(TIMEOUT) $(LOG)
 	go test $(RACE) -short -timeout $(TIMEOUT) -run 'TestPrepared|TestLocked' $(LOG)
 
@@ -187,7 +187,8 @@ CHAOS := 45m
 
 full: installed ## what takes longer than make test, some 70 minutes: every planted bug, etcd's own tests, Kubernetes, the clients of all doors, then CHAOS=45m of faults of all kinds
 	cd coordinator/page/browser && go test -count=1 -timeout 30m .
-	go test -count=1 -timeout 30m $(PURE) ./coordinator
+	go test -count=1 -timeout 30m $(PURE)
+	go test $(RACE) -count=1 -timeout 30m ./cmd/conch/cli ./coordinator ./raftnode
 	cd examples && go test -count=1 -run TestRuns/terraform -v .
 	go test -count=1 -timeout 30m ./chaos/fleetsim -seeds 20000
 	go test -count=1 -timeout 20m ./cmd/conch/e2e -run TestLongCells -cells
