@@ -95,9 +95,10 @@ export class Lost extends ConchError {}
 /** Returns milliseconds on a clock that goes on while the machine is suspended. */
 const now = () => (process.platform === "linux" ? uptime() * 1000 : performance.now());
 
+const mostNodes = 128; // that a client knows of
+
 // What all clients of the process know of the nodes.
 /** @type {Map<string, number>} */
-const mostNodes = 128; // that a client knows of
 const failed = new Map(); // when the last request to an endpoint failed
 /** @type {Map<string, import("node:dns").LookupAddress[]>} */
 const addresses = new Map(); // of hosts, so that a name server that is away harms nothing
