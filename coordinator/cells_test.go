@@ -99,3 +99,16 @@ func TestFailedSyncOfACell(t *testing.T) {
 		t.Errorf("the node ended with %v", s.Err())
 	}
 }
+
+// A stream that opens while its cell stops is ended, and does not wait for events for ever.
+func TestStreamOfAStoppingCell(t *testing.T) {
+	s := newCluster(t, 1, nil).nodes[0]
+	createCells(t, s, "billing")
+	eventually(t, "the cell to serve", func() bool { return putInCell(t, s, "billing") == nil })
+	s.cells.serving("billing").die()
+	st := (&Local{server: s}).Stream(Caller{Cell: "billing"})
+	defer st.Close()
+	if _, e := st.Take(); e.GetCode() != api.Code_UNAVAILABLE {
+		t.Errorf("the stream has ended with %v", e)
+	}
+}

@@ -14,6 +14,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/clientport"
 	"github.com/conch-lock/conch/coordinator/issuers"
 	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/service"
 	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/rights/accesstoken"
 	"github.com/conch-lock/conch/sessions"
@@ -212,7 +213,7 @@ func (l *Local) Stream(who Caller) *LocalStream {
 	}
 	st.greeted, st.Local = true, true
 	s.beginStream()
-	s.soon(func() { s.service.Join(&st.Stream) })
+	s.submit(service.Item{Run: func() { s.service.Join(&st.Stream) }, Dropped: st.out.end})
 	conn, _ := who.Conn.(*clientport.Conn)
 	return &LocalStream{stream: st, over: st.occupy(conn)}
 }

@@ -76,6 +76,8 @@ type Item struct {
 	Call *Call // nil: the node's own work
 	Run  func()
 	Long bool // it is a step of a long answer
+	// Dropped is called in place of Run, on any goroutine, if the item is refused. It may be nil.
+	Dropped func(why *api.Error)
 }
 
 // Refuse refuses the calls of items that cannot be served.
@@ -83,6 +85,8 @@ func Refuse(items []Item, e *api.Error) {
 	for _, it := range items {
 		if it.Call != nil {
 			it.Call.Refuse(e)
+		} else if it.Dropped != nil {
+			it.Dropped(e)
 		}
 	}
 }
