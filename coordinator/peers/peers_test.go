@@ -158,7 +158,7 @@ func TestWrongClock(t *testing.T) {
 func TestReportsOfOtherVersions(t *testing.T) {
 	c := newTrio(t)
 	here, later := c.nodes[0], c.nodes[1].own()
-	later.healthy, later.state = false, "a-later-word"
+	later.healthy, later.state, later.doors = false, "a-later-word", "doors" // its additions follow all of today's fields
 	here.Receive(2, append(later.append([]byte{messageReport}), "and more"...))
 	if got := here.Overview().GetNodes()[1]; got.GetHealthy() || got.GetState() != later.state || got.GetRole() == "unknown" {
 		t.Errorf("a node of a later version: %v", got)
