@@ -58,9 +58,10 @@ type memberChanges struct {
 	applied *applied
 	lead    *leadership // read only
 
-	answers answers // of the members, to this node while it leads
-	pending *change // proposed here; nil: none
-	settled bool    // a majority of the members knows the current members
+	answers  answers       // of the members, to this node while it leads
+	ledSince time.Duration // when this node last began to lead
+	pending  *change       // proposed here; nil: none
+	settled  bool          // a majority of the members knows the current members
 	// settledBy is the entry whose commit shows that; 0: not known yet.
 	settledBy uint64
 }
@@ -153,18 +154,27 @@ func (c *memberChanges) mayChange(now time.Duration, req ChangeRequest) error {
 		if err := c.lead.caughtUp(id); err != nil {
 			return err
 		}
-		return c.answers.endangers(voters, votersAfter(voters, id, req.Replaces), c.cfg.Node, now, req.Force)
+		return c.endangers(voters, votersAfter(voters, id, req.Replaces), now, req.Force)
 	case Remove:
 		if !c.applied.members.has(id) && !c.applied.members.wasRemoved(id) {
 			return fmt.Errorf("%w: %v is not a member of the group", ErrBadChange, id)
 		}
 		if c.applied.members.voter(id) {
-			return c.answers.endangers(voters, votersAfter(voters, 0, id), c.cfg.Node, now, req.Force)
+			return c.endangers(voters, votersAfter(voters, 0, id), now, req.Force)
 		}
 	default:
 		return fmt.Errorf("%w: unknown kind %d", ErrBadChange, req.Kind)
 	}
 	return nil
+}
+
+// endangers says why a change of the voters is refused. A new leader first gives each voter the time to answer: it would
+// otherwise take a live one for down, and remove it without Force.
+func (c *memberChanges) endangers(before, after []NodeID, now time.Duration, force bool) error {
+	if q := c.answers.quorum(before, c.cfg.Node, now); q.answer < q.voters && now-c.ledSince < answering {
+		return fmt.Errorf("%w: the new leader has not heard all voters yet", ErrChangeInProgress)
+	}
+	return c.answers.endangers(before, after, c.cfg.Node, now, force)
 }
 
 // apply applies a committed change of members. Every replica skips the same impossible changes.

@@ -134,6 +134,7 @@ func TestMembersAreChanging(t *testing.T) {
 func TestRemovedMemberIsNotHeard(t *testing.T) {
 	c := newCluster(t, 22, 3, smallTuning())
 	l := c.leader()
+	c.run(answering) // it hears its voters
 	gone := c.node(l.id%3 + 1)
 	if err := l.change(Remove, Member{ID: gone.id}); err != nil {
 		t.Fatalf("remove: %v", err)
@@ -311,5 +312,26 @@ func TestQuorumOfAChange(t *testing.T) {
 	}
 	if err := l.change(Remove, Member{ID: silent.id}); err != nil {
 		t.Errorf("remove the silent one: %v", err)
+	}
+}
+
+// TestNewLeaderCountsItsVoters: a voter whose first answer is still on its way is not taken for down.
+func TestNewLeaderCountsItsVoters(t *testing.T) {
+	c := newCluster(t, 28, 3, smallTuning())
+	l := c.leader()
+	c.run(2 * time.Second)
+	late := c.node(l.id%3 + 1)
+	changes, remove := &l.replica.changes, ChangeRequest{Kind: Remove, Member: Member{ID: late.id}}
+	if changes.ledSince == 0 {
+		t.Error("the leader has not noted when it began")
+	}
+	changes.ledSince = c.now
+	delete(changes.answers, late.id)
+	if err := changes.mayChange(c.now, remove); !errors.Is(err, ErrChangeInProgress) {
+		t.Errorf("before its answer: %v", err)
+	}
+	c.run(answering / 2)
+	if err := changes.mayChange(c.now, remove); !errors.Is(err, ErrNoSpare) {
+		t.Errorf("after its answer: %v", err)
 	}
 }

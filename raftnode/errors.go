@@ -16,7 +16,7 @@ var (
 	ErrTransferInProgress = errors.New("raftnode: leadership is already being transferred; nothing was done")
 	// ErrTransferFailed ends a transfer of leadership if the requested node does not lead afterwards.
 	ErrTransferFailed = errors.New("raftnode: leadership was not transferred")
-	// ErrChangeInProgress refuses a change of members while another one is under way.
+	// ErrChangeInProgress refuses a change of members while another one is under way, or a new leader still counts its voters.
 	ErrChangeInProgress = errors.New("raftnode: another change of members is under way; nothing was done")
 	// ErrBadChange refuses a change that is impossible with the current members.
 	ErrBadChange = errors.New("raftnode: change of members refused; nothing was done")

@@ -49,7 +49,7 @@ func (r *Replica) handle(now time.Duration, rd raft.Ready) error {
 
 	// 5. The machine starts to lead once it has applied everything from earlier leaders.
 	if r.lead.role == Leader && !r.lead.leading && r.applied.term == r.log.hard.GetTerm() {
-		r.lead.leading, r.parked = true, 0
+		r.lead.leading, r.parked, r.changes.ledSince = true, 0, now
 		r.changes.unsettle()
 		r.cfg.Machine.Lead(r.log.hard.GetTerm())
 	}

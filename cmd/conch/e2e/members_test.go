@@ -87,11 +87,7 @@ func TestMembers(t *testing.T) {
 	}
 
 	// 5. What would end the cluster is refused, with the numbers.
-	o := change("remove", "n2")
-	for ctx := within(t, time.Minute); strings.Contains(o.errors, "today 2 of 3") && pause(ctx, 50*time.Millisecond); {
-		o = change("remove", "n2") // the leader has not heard all three since the changes above
-	}
-	if o.code != 1 || !strings.Contains(o.errors, "2 of 2 voters answer and 2 are needed") {
+	if o := change("remove", "n2"); o.code != 1 || !strings.Contains(o.errors, "2 of 2 voters answer and 2 are needed") {
 		t.Errorf("remove a live one of three: exit status %d: %s", o.code, o.errors)
 	}
 	must(t, n3.Kill())
