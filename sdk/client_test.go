@@ -12,7 +12,7 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// world runs a test in virtual time against a fake cell of three nodes. The
+// world runs a test in virtual time against the real service behind three endpoints. The
 // bubble ends only when every goroutine has, so each test also checks that
 // Close leaves none behind.
 func world(t *testing.T, change func(*Config), test func(t *testing.T, f *fakeCell, c *Client)) {

@@ -46,7 +46,7 @@ func newNode(n *network, name string, all []coordinator.Member, seed uint64, log
 		// Syncs of the host's own files take no time: it holds a mutex then, and
 		// virtual time stands still while a goroutine waits for one.
 		if (op.Kind == disk.OpSync || op.Kind == disk.OpSyncDir) && strings.Contains(op.Name, "/cells/") {
-			time.Sleep(fsync/2 + rand.N(fsync))
+			time.Sleep(fsync/2 + rand.N(fsync)) // in virtual time
 		}
 		return nil
 	})

@@ -22,7 +22,7 @@ type cellFact struct {
 	Rights    string   `json:"rights"`            // off, trial or on
 	Exposed   string   `json:"exposed,omitempty"` // where other machines reach the node, although rights are off
 	Blind     bool     `json:"blind,omitempty"`   // the reader may not see sessions
-	Who       string   `json:"who,omitempty"`     // looks at it; empty: nobody is asked
+	Who       string   `json:"who,omitempty"`     // the identity of the viewer; empty: rights are off
 	Node      string   `json:"node"`              // that serves the page
 	Endpoint  string   `json:"endpoint"`          // where clients reach it
 	Others    []string `json:"others"`            // where they reach the other nodes that are up

@@ -26,6 +26,7 @@ type Status struct {
 	final bool // a signal had asked the command and this process to end
 }
 
+// Error is the message of Err, or else names the exit status.
 func (s *Status) Error() string {
 	if s.Err == nil {
 		return fmt.Sprintf("exit status %d", s.Code)
@@ -33,6 +34,7 @@ func (s *Status) Error() string {
 	return s.Err.Error()
 }
 
+// Unwrap returns Err.
 func (s *Status) Unwrap() error { return s.Err }
 
 // diedOf is the status of what a signal ended: 128 and its number for a shell, which
@@ -126,4 +128,5 @@ func isInterrupt(err error) bool {
 // back at each run, and is printed also with --quiet.
 type OuterHolder struct{ error }
 
+// Unwrap returns the refusal.
 func (e OuterHolder) Unwrap() error { return e.error }
