@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/cmd/conch/run/runtest"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -40,9 +41,9 @@ func there(dir, name string) bool {
 
 // A node that cannot tell who waits is named, once, and the command runs on.
 func TestContentionIsNotTold(t *testing.T) {
-	l := newFakeLock()
-	l.contended, l.refuse = make(chan struct{}), &sdk.Error{Code: sdk.CodeNotEnabled, Message: "upgrade it"}
-	close(l.contended)
+	l := runtest.NewLock()
+	l.Waiting, l.Refuse = make(chan struct{}), &sdk.Error{Code: sdk.CodeNotEnabled, Message: "upgrade it"}
+	close(l.Waiting)
 	got := execute(granting(l), "lock", "x", "--on-contention", "TERM", "--", "sleep", "0.2")
 	if got.code != 0 || !strings.Contains(got.err, "lock x: --on-contention has no effect: upgrade it") {
 		t.Errorf("exit status %d: %s", got.code, got.err)

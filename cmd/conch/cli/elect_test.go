@@ -11,13 +11,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/cmd/conch/run/runtest"
 	"github.com/conch-lock/conch/sdk"
 )
 
 func TestElectRunsTheCommand(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "env")
-	l := newFakeLead()
-	l.before = sdk.Predecessor{Token: 60, Session: 3, Ended: sdk.ReasonExpired, Value: sdk.Value("half done")}
+	l := runtest.NewLead()
+	l.Before = sdk.Predecessor{Token: 60, Session: 3, Ended: sdk.ReasonExpired, Value: sdk.Value("half done")}
 	c := electing(l)
 	t.Setenv("CONCH_LOCK", "of an outer command")
 	t.Setenv("CONCH_TOKEN", "an older one")
@@ -32,15 +33,15 @@ func TestElectRunsTheCommand(t *testing.T) {
 	if string(got) != want {
 		t.Errorf("environment\n%swant\n%s", got, want)
 	}
-	if !l.released || !c.session.closed {
-		t.Errorf("resigned %t, session closed %t: both should be", l.released, c.session.closed)
+	if !l.Released || !c.session.Closed {
+		t.Errorf("resigned %t, session closed %t: both should be", l.Released, c.session.Closed)
 	}
 }
 
 // loseWhen loses the leadership once the file is there.
-func loseWhen(l *fakeLead, file string, why error) {
+func loseWhen(l *runtest.Lead, file string, why error) {
 	waitForFile(file)
-	l.lose(why)
+	l.Lose(why)
 }
 
 func waitForFile(file string) {
@@ -58,20 +59,20 @@ const counting = `cd "$0"; trap "exit 0" TERM; echo x >> runs; touch "run$(wc -l
 
 func TestElectStandsAgain(t *testing.T) {
 	dir := t.TempDir()
-	first, second := newFakeLead(), newFakeLead()
+	first, second := runtest.NewLead(), runtest.NewLead()
 	go loseWhen(first, filepath.Join(dir, "run1"), sdk.ErrTransferred)
 	got := execute(electing(first, second), "elect", "x", "--", "sh", "-c", counting, dir, "2")
 	if got.code != 4 || got.err != "conch: leadership of x was lost: the leadership was handed over; sh was stopped; standing again\n" {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
-	if first.released || !second.released {
-		t.Errorf("resigned a lost leadership %t, and one that ended in order %t", first.released, second.released)
+	if first.Released || !second.Released {
+		t.Errorf("resigned a lost leadership %t, and one that ended in order %t", first.Released, second.Released)
 	}
 }
 
 func TestElectOnce(t *testing.T) {
 	dir := t.TempDir()
-	l := newFakeLead()
+	l := runtest.NewLead()
 	go loseWhen(l, filepath.Join(dir, "run1"), sdk.ErrBroken)
 	got := execute(electing(l), "elect", "x", "--once", "--", "sh", "-c", counting, dir, "2")
 	if got.code != 70 || !strings.HasPrefix(got.err, "conch: leadership of x was lost: ") || strings.Contains(got.err, "again") {
@@ -83,13 +84,13 @@ func TestElectOnce(t *testing.T) {
 // lost before the command has ended.
 func TestElectTerminatedAndLost(t *testing.T) {
 	dir := t.TempDir()
-	l := newFakeLead()
+	l := runtest.NewLead()
 	go func() {
 		waitForFile(filepath.Join(dir, "runs"))
 		_ = syscall.Kill(os.Getpid(), syscall.SIGTERM)
 		loseWhen(l, filepath.Join(dir, "told"), sdk.ErrSessionExpired)
 	}()
-	got := execute(electing(l, newFakeLead()), "elect", "x", "--", "sh", "-c",
+	got := execute(electing(l, runtest.NewLead()), "elect", "x", "--", "sh", "-c",
 		`cd "$0"; trap "touch told" TERM; echo x >> runs; while [ ! -e told ]; do sleep 0.05; done; while :; do sleep 0.01; done`, dir)
 	if got.code != 70 || !strings.HasPrefix(got.err, "conch: leadership of x was lost: ") || strings.Contains(got.err, "again") {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
@@ -100,9 +101,9 @@ func TestElectTerminatedAndLost(t *testing.T) {
 // while to open.
 func TestElectAfterALostSession(t *testing.T) {
 	dir := t.TempDir()
-	lost := newFakeLead()
+	lost := runtest.NewLead()
 	first := &fakeSession{}
-	second := electing(newFakeLead()).session
+	second := electing(runtest.NewLead()).session
 	opened := 0
 	c := &fakeCell{open: func(context.Context) (session, error) {
 		opened++
@@ -114,8 +115,8 @@ func TestElectAfterALostSession(t *testing.T) {
 		}
 		return second, nil
 	}}
-	first.stand = func(context.Context) (leading, error) {
-		first.end(sdk.ErrSessionExpired) // looked at once it does not lead any more
+	first.OnStand = func(context.Context) (leading, error) {
+		first.End(sdk.ErrSessionExpired) // looked at once it does not lead any more
 		go loseWhen(lost, filepath.Join(dir, "run1"), sdk.ErrSessionExpired)
 		return lost, nil
 	}
@@ -144,7 +145,7 @@ func TestElectExitStatus(t *testing.T) {
 		{"unknown command", nil, []string{"--", "no-such-command-of-conch"}, 127, "no-such-command-of-conch"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			c := &fakeCell{session: &fakeSession{stand: func(context.Context) (leading, error) { return nil, tt.err }}}
+			c := &fakeCell{session: &fakeSession{OnStand: func(context.Context) (leading, error) { return nil, tt.err }}}
 			got := execute(c, append([]string{"elect", "x"}, tt.args...)...)
 			if got.code != tt.code || !strings.Contains(got.err, tt.says) || got.out != "" {
 				t.Errorf("exit status %d, stdout %q, stderr %s\nwant %d, %s", got.code, got.out, got.err, tt.code, tt.says)
@@ -161,7 +162,7 @@ func TestElectExitStatus(t *testing.T) {
 }
 
 func TestSignalEndsTheCandidacy(t *testing.T) {
-	c := &fakeCell{session: &fakeSession{stand: func(ctx context.Context) (leading, error) {
+	c := &fakeCell{session: &fakeSession{OnStand: func(ctx context.Context) (leading, error) {
 		if err := syscall.Kill(os.Getpid(), syscall.SIGTERM); err != nil {
 			return nil, err
 		}
@@ -169,8 +170,8 @@ func TestSignalEndsTheCandidacy(t *testing.T) {
 		return nil, context.Cause(ctx)
 	}}}
 	got := execute(c, "elect", "x", "--", "true")
-	if got.code != 143 || !strings.Contains(got.err, "leadership of x: stopped waiting: terminated") || !c.session.closed {
-		t.Errorf("exit status %d, stderr %s, session closed %t", got.code, got.err, c.session.closed)
+	if got.code != 143 || !strings.Contains(got.err, "leadership of x: stopped waiting: terminated") || !c.session.Closed {
+		t.Errorf("exit status %d, stderr %s, session closed %t", got.code, got.err, c.session.Closed)
 	}
 }
 
@@ -185,21 +186,21 @@ func TestStandings(t *testing.T) {
 			`{"name":"x","standing":"leader","session":17,"value":"v","token":91,"term":3}` + "\n" +
 			`{"name":"x","standing":"resigned","session":17,"value":"v","token":91,"term":3}` + "\n",
 	} {
-		first, second := newFakeLead(), newFakeLead()
+		first, second := runtest.NewLead(), runtest.NewLead()
 		a, out, _ := runner(electing(first, second), nil, nil)
 		led := 0
 		a.Out = writerFunc(func(p []byte) (int, error) {
 			if strings.Contains(string(p), "leader 91") || strings.Contains(string(p), `"leader"`) {
 				if led++; led == 1 {
-					first.lose(sdk.ErrTransferred)
+					first.Lose(sdk.ErrTransferred)
 				} else {
 					defer func() { _ = syscall.Kill(os.Getpid(), syscall.SIGINT) }()
 				}
 			}
 			return out.Write(p)
 		})
-		if code := a.Run([]string{"elect", "x", "--value", "v", "-o", format}); code != 0 || out.String() != want || !second.released {
-			t.Errorf("exit status %d, stdout\n%swant\n%sresigned %t", code, out, want, second.released)
+		if code := a.Run([]string{"elect", "x", "--value", "v", "-o", format}); code != 0 || out.String() != want || !second.Released {
+			t.Errorf("exit status %d, stdout\n%swant\n%sresigned %t", code, out, want, second.Released)
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/cmd/conch/child"
 	"github.com/conch-lock/conch/cmd/conch/run"
+	"github.com/conch-lock/conch/cmd/conch/run/runtest"
 	"github.com/conch-lock/conch/internal/testing/surroundings"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -37,7 +38,7 @@ type (
 )
 
 // noon is when the tests take place.
-var noon = time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
+var noon = runtest.Noon
 
 // fakeCell is a cell with set answers. Methods that are not set here panic:
 // no command should have called them.
@@ -267,145 +268,35 @@ func (f *fakeCell) Open(ctx context.Context, _ ...sdk.SessionOption) (session, e
 	case f.err != nil:
 		return nil, f.err
 	default:
-		return &fakeSession{txn: f.txn}, nil
+		return &fakeSession{Result: f.txn}, nil
 	}
 	return f.session, nil
 }
 func (f *fakeCell) Close() error { f.called("close"); return nil }
 
-// fakeSession grants what its claim says.
-type fakeSession struct {
-	claim  func(ctx context.Context, try bool) (held, error)
-	stand  func(ctx context.Context) (leading, error)
-	txn    sdk.TxnResult
-	closed bool
+type fakeSession = runtest.Session[held, leading]
 
-	mu   sync.Mutex
-	over error // why it is over
-}
-
-// end makes the session one that is over.
-func (s *fakeSession) end(why error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.over = why
-}
-
-func (s *fakeSession) ID() sdk.SessionID { return 17 }
-func (s *fakeSession) Claim(ctx context.Context, _ string, _ ...sdk.LockOption) (held, error) {
-	return s.claim(ctx, false)
-}
-func (s *fakeSession) TryClaim(ctx context.Context, _ string, _ ...sdk.LockOption) (held, error) {
-	return s.claim(ctx, true)
-}
-func (s *fakeSession) Stand(ctx context.Context, _ string, _ []byte, _ ...sdk.CampaignOption) (leading, error) {
-	return s.stand(ctx)
-}
-func (s *fakeSession) Txn(context.Context, sdk.Txn) (sdk.TxnResult, error) { return s.txn, nil }
-func (s *fakeSession) Done() <-chan struct{}                               { return nil }
-func (s *fakeSession) Err() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.over
-}
-func (s *fakeSession) Close(context.Context) error { s.closed = true; return nil }
-
-// fakeLock is held until lose.
-type fakeLock struct {
-	mu       sync.Mutex
-	done     chan struct{}
-	err      error
-	deadline time.Time
-	released bool
-	ended    bool                        // EndDelay was called
-	refuse   error                       // what Unlock answers
-	unlock   func(context.Context) error // does it instead, if set
-	before   sdk.Predecessor
-
-	contended chan struct{} // what Contended answers
-}
-
-func newFakeLock() *fakeLock {
-	return &fakeLock{done: make(chan struct{}), deadline: time.Now().Add(time.Hour)}
-}
-
-func (l *fakeLock) lose(err error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.err == nil {
-		l.err = err
-		close(l.done)
-	}
-}
-func (l *fakeLock) Name() string          { return "x" }
-func (l *fakeLock) Token() sdk.Token      { return 91 }
-func (l *fakeLock) Since() time.Time      { return noon }
-func (l *fakeLock) Done() <-chan struct{} { return l.done }
-func (l *fakeLock) Err() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.err
-}
-func (l *fakeLock) Deadline() time.Time {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.deadline
-}
-
-// expireWhen lets the deadline be now once a file is there.
-func (l *fakeLock) expireWhen(file string) {
+// expireWhen lets the deadline of l be now once a file is there.
+func expireWhen(l *runtest.Lock, file string) {
 	for { // ends with the condition or the test's process
 		if _, err := os.Stat(file); err == nil {
-			l.mu.Lock()
-			l.deadline = time.Now()
-			l.mu.Unlock()
+			l.Mu.Lock()
+			l.Until = time.Now()
+			l.Mu.Unlock()
 			return
 		}
 		time.Sleep(time.Millisecond)
 	}
 }
 
-func (l *fakeLock) Predecessor() sdk.Predecessor { return l.before }
-func (l *fakeLock) Session() *sdk.Session        { return nil }
-func (l *fakeLock) Contended() <-chan struct{}   { return l.contended }
-
-func (l *fakeLock) Contention() (sdk.Contention, error) { return sdk.Contention{Waiters: 1}, l.refuse }
-
-func (l *fakeLock) EndDelay(context.Context) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.ended = true
-	return nil
-}
-
-func (l *fakeLock) Unlock(ctx context.Context) error {
-	if l.unlock != nil {
-		return l.unlock(ctx)
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.released = true
-	return l.refuse
-}
-
 // granting is a cell whose session is granted l at once.
-func granting(l *fakeLock) *fakeCell {
-	return &fakeCell{session: &fakeSession{claim: func(context.Context, bool) (held, error) { return l, nil }}}
+func granting(l *runtest.Lock) *fakeCell {
+	return &fakeCell{session: &fakeSession{OnClaim: func(context.Context, bool) (held, error) { return l, nil }}}
 }
-
-// fakeLead is a leadership until lose.
-type fakeLead struct{ fakeLock }
-
-func newFakeLead() *fakeLead {
-	return &fakeLead{fakeLock: fakeLock{done: make(chan struct{}), deadline: time.Now().Add(time.Hour)}}
-}
-func (l *fakeLead) Term() uint64                     { return 3 }
-func (l *fakeLead) Delay() time.Duration             { return time.Minute }
-func (l *fakeLead) Resign(ctx context.Context) error { return l.Unlock(ctx) }
 
 // electing is a cell whose session leads with one after the other, at once.
-func electing(leads ...*fakeLead) *fakeCell {
-	return &fakeCell{session: &fakeSession{stand: func(context.Context) (leading, error) {
+func electing(leads ...*runtest.Lead) *fakeCell {
+	return &fakeCell{session: &fakeSession{OnStand: func(context.Context) (leading, error) {
 		l := leads[0]
 		leads = leads[1:]
 		return l, nil

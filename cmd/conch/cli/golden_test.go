@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/cmd/conch/run/runtest"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -343,14 +344,14 @@ func TestParseTxn(t *testing.T) {
 }
 
 func TestBench(t *testing.T) {
-	c := granting(newFakeLock())
+	c := granting(runtest.NewLock())
 	for _, load := range []string{"own", "contended", "kv"} {
 		got := execute(c, "bench", load, "--clients", "2", "--duration", "20ms", "-o", "json")
 		if got.code != 0 || !strings.Contains(got.out, `"load":"`+load+`","clients":2,`) || !strings.Contains(got.out, `"p99":`) {
 			t.Errorf("%s: exit status %d, %s%s", load, got.code, got.out, got.err)
 		}
 	}
-	c.session.claim = nil
+	c.session.OnClaim = nil
 	c.err = errors.New("out of order")
 	if got := execute(c, "bench", "kv", "--clients", "2", "--duration", "10s"); got.code != 1 || !strings.Contains(got.err, "out of order") {
 		t.Errorf("exit status %d, %s", got.code, got.err)

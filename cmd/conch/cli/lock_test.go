@@ -10,13 +10,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/cmd/conch/run/runtest"
 	"github.com/conch-lock/conch/sdk"
 )
 
 func TestLockRunsTheCommand(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "env")
-	l := newFakeLock()
-	l.before = sdk.Predecessor{Token: 60, Session: 3, Ended: sdk.ReasonBroken, Reason: "host b\tis \"gone\"", By: "root@a"}
+	l := runtest.NewLock()
+	l.Before = sdk.Predecessor{Token: 60, Session: 3, Ended: sdk.ReasonBroken, Reason: "host b\tis \"gone\"", By: "root@a"}
 	c := granting(l)
 	a, _, errs := runner(c, nil, map[string]string{"CONCH_ENDPOINTS": "127.0.0.1:1,127.0.0.1:2"})
 	t.Setenv("CONCH_TOKEN", "an older one")
@@ -30,8 +31,8 @@ func TestLockRunsTheCommand(t *testing.T) {
 	if string(got) != want {
 		t.Errorf("environment\n%swant\n%s", got, want)
 	}
-	if !l.released || !c.session.closed {
-		t.Errorf("released %t, session closed %t: both should be", l.released, c.session.closed)
+	if !l.Released || !c.session.Closed {
+		t.Errorf("released %t, session closed %t: both should be", l.Released, c.session.Closed)
 	}
 }
 
@@ -45,8 +46,8 @@ func TestOuterSessions(t *testing.T) {
 	} {
 		for _, command := range []string{"lock", "elect"} {
 			file := filepath.Join(t.TempDir(), "env")
-			c := electing(newFakeLead())
-			c.session.claim = granting(newFakeLock()).session.claim
+			c := electing(runtest.NewLead())
+			c.session.OnClaim = granting(runtest.NewLock()).session.OnClaim
 			a, _, errs := runner(c, nil, tt.env)
 			code := a.Run([]string{command, "x", "--", "sh", "-c", `echo "$CONCH_SESSION ${CONCH_OUTER_SESSIONS--}" > "$0"`, file})
 			if got, _ := os.ReadFile(file); code != 0 || string(got) != tt.want+"\n" {
@@ -61,7 +62,7 @@ func TestWhichOfSeveralLocks(t *testing.T) {
 	for _, said := range []sdk.SessionID{0, 5} {
 		c := &fakeCell{
 			locks: []sdk.LockInfo{{Name: "x"}, {Name: "y", Holders: []sdk.Holder{{Session: 4, Token: 6}}}, {Name: "z", Holders: []sdk.Holder{{Session: 5, Token: 8}}}},
-			session: &fakeSession{claim: func(context.Context, bool) (held, error) {
+			session: &fakeSession{OnClaim: func(context.Context, bool) (held, error) {
 				return nil, &sdk.Error{Op: "try lock", Name: "x", Code: sdk.CodeHeld, Definite: true, Holder: said, Position: 1}
 			}},
 		}
@@ -105,7 +106,7 @@ func TestLockExitStatus(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			c := &fakeCell{session: &fakeSession{claim: func(_ context.Context, try bool) (held, error) {
+			c := &fakeCell{session: &fakeSession{OnClaim: func(_ context.Context, try bool) (held, error) {
 				if want := tt.args[0] == "--try"; try != want {
 					t.Errorf("try %t, want %t", try, want)
 				}
@@ -128,11 +129,11 @@ func TestLockUnreachable(t *testing.T) {
 
 func TestLossStopsTheCommand(t *testing.T) {
 	dir := t.TempDir()
-	l := newFakeLock()
+	l := runtest.NewLock()
 	go func() { // ends with the condition or the test's time
 		for {
 			if _, err := os.Stat(filepath.Join(dir, "runs")); err == nil {
-				l.lose(sdk.ErrBroken)
+				l.Lose(sdk.ErrBroken)
 				return
 			}
 			time.Sleep(time.Millisecond)
@@ -146,15 +147,15 @@ func TestLossStopsTheCommand(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(dir, "stopped")); err != nil {
 		t.Errorf("the command did not get SIGTERM: %v", err)
 	}
-	if l.released || !l.ended {
-		t.Errorf("a lost lock was released: %v, and its delay ended: %v", l.released, l.ended)
+	if l.Released || !l.DelayEnded {
+		t.Errorf("a lost lock was released: %v, and its delay ended: %v", l.Released, l.DelayEnded)
 	}
 }
 
 func TestDeadlineStopsTheCommand(t *testing.T) {
 	dir := t.TempDir()
-	l := newFakeLock()
-	go l.expireWhen(filepath.Join(dir, "runs"))
+	l := runtest.NewLock()
+	go expireWhen(l, filepath.Join(dir, "runs"))
 	got := execute(granting(l), "lock", "x", "--kill-after", "50ms", "--", "sh", "-c",
 		`trap "" TERM; touch "$0/runs"; while :; do sleep 0.01; done`, dir)
 	if got.code != 70 || got.err != "conch: lock x was lost: its time ran out; sh was killed\n" {
@@ -164,8 +165,8 @@ func TestDeadlineStopsTheCommand(t *testing.T) {
 
 func TestLossBeforeTheStart(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "started")
-	l := newFakeLock()
-	l.lose(sdk.ErrSessionEnded)
+	l := runtest.NewLock()
+	l.Lose(sdk.ErrSessionEnded)
 	got := execute(granting(l), "lock", "x", "--", "touch", file)
 	if got.code != 70 || !strings.Contains(got.err, "lock x was lost before touch was started") {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
@@ -188,9 +189,9 @@ func TestTryAndWaitFromTheEnvironment(t *testing.T) {
 		{map[string]string{"CONCH_TRY": "1", "CONCH_WAIT": "1s"}, nil, 64, false},
 	} {
 		try := false
-		c := &fakeCell{session: &fakeSession{claim: func(_ context.Context, t bool) (held, error) {
+		c := &fakeCell{session: &fakeSession{OnClaim: func(_ context.Context, t bool) (held, error) {
 			try = t
-			return newFakeLock(), nil
+			return runtest.NewLock(), nil
 		}}}
 		a, _, errs := runner(c, nil, tt.env)
 		if code := a.Run(append(append([]string{"lock", "x"}, tt.args...), "--", "true")); code != tt.code || try != tt.try {
@@ -200,8 +201,8 @@ func TestTryAndWaitFromTheEnvironment(t *testing.T) {
 }
 
 func TestUnconfirmedReleaseIsSaid(t *testing.T) {
-	l := newFakeLock()
-	l.refuse = errors.New("no answer")
+	l := runtest.NewLock()
+	l.Refuse = errors.New("no answer")
 	got := execute(granting(l), "lock", "x", "--", "true")
 	if got.code != 0 || !strings.Contains(got.err, "the release was not confirmed") {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
@@ -210,8 +211,8 @@ func TestUnconfirmedReleaseIsSaid(t *testing.T) {
 
 // Ctrl-C after the end of the command ends the wait for a cluster that is away.
 func TestSignalEndsTheRelease(t *testing.T) {
-	l := newFakeLock()
-	l.unlock = func(ctx context.Context) error {
+	l := runtest.NewLock()
+	l.OnUnlock = func(ctx context.Context) error {
 		if err := syscall.Kill(os.Getpid(), syscall.SIGINT); err != nil {
 			return err
 		}
@@ -226,14 +227,14 @@ func TestSignalEndsTheRelease(t *testing.T) {
 }
 
 func TestLeftoversAreNamed(t *testing.T) {
-	got := execute(granting(newFakeLock()), "lock", "x", "--", "sh", "-c", "sleep 1000 & exit 2")
+	got := execute(granting(runtest.NewLock()), "lock", "x", "--", "sh", "-c", "sleep 1000 & exit 2")
 	if got.code != 2 || !strings.Contains(got.err, "stopped what sh left behind: ") || !strings.Contains(got.err, "(sleep)") {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
 }
 
 func TestSignalEndsTheWait(t *testing.T) {
-	c := &fakeCell{session: &fakeSession{claim: func(ctx context.Context, _ bool) (held, error) {
+	c := &fakeCell{session: &fakeSession{OnClaim: func(ctx context.Context, _ bool) (held, error) {
 		if err := syscall.Kill(os.Getpid(), syscall.SIGTERM); err != nil {
 			return nil, err
 		}
@@ -241,29 +242,29 @@ func TestSignalEndsTheWait(t *testing.T) {
 		return nil, context.Cause(ctx)
 	}}}
 	got := execute(c, "lock", "x", "--", "true")
-	if got.code != 143 || !strings.Contains(got.err, "lock x: stopped waiting: terminated") || !c.session.closed {
-		t.Errorf("exit status %d, stderr %s, session closed %t", got.code, got.err, c.session.closed)
+	if got.code != 143 || !strings.Contains(got.err, "lock x: stopped waiting: terminated") || !c.session.Closed {
+		t.Errorf("exit status %d, stderr %s, session closed %t", got.code, got.err, c.session.Closed)
 	}
 }
 
 // A grant that comes together with the signal is given back.
 func TestSignalRacesTheGrant(t *testing.T) {
-	l := newFakeLock()
-	c := &fakeCell{session: &fakeSession{claim: func(ctx context.Context, _ bool) (held, error) {
+	l := runtest.NewLock()
+	c := &fakeCell{session: &fakeSession{OnClaim: func(ctx context.Context, _ bool) (held, error) {
 		if err := syscall.Kill(os.Getpid(), syscall.SIGTERM); err != nil {
 			return nil, err
 		}
 		<-ctx.Done()
 		return l, nil
 	}}}
-	if got := execute(c, "lock", "x", "--", "true"); got.code != 143 || !l.released {
-		t.Errorf("exit status %d, released %t", got.code, l.released)
+	if got := execute(c, "lock", "x", "--", "true"); got.code != 143 || !l.Released {
+		t.Errorf("exit status %d, released %t", got.code, l.Released)
 	}
 }
 
 func TestHoldWithoutACommand(t *testing.T) {
 	for _, format := range []string{"text", "json"} {
-		l := newFakeLock()
+		l := runtest.NewLock()
 		a, out, _ := runner(granting(l), nil, nil)
 		a.Out = writerFunc(func(p []byte) (int, error) { // interrupted once it has said that it holds
 			defer func() { _ = syscall.Kill(os.Getpid(), syscall.SIGINT) }()
@@ -271,8 +272,8 @@ func TestHoldWithoutACommand(t *testing.T) {
 		})
 		code := a.Run([]string{"lock", "x", "--and", "y", "-o", format})
 		want := map[string]string{"text": "x y 91\n", "json": `{"name":"x","names":["y"],"token":91,"session":17}` + "\n"}[format]
-		if code != 0 || out.String() != want || !l.released {
-			t.Errorf("exit status %d, stdout %q want %q, released %t", code, out, want, l.released)
+		if code != 0 || out.String() != want || !l.Released {
+			t.Errorf("exit status %d, stdout %q want %q, released %t", code, out, want, l.Released)
 		}
 	}
 }
@@ -282,8 +283,8 @@ type writerFunc func(p []byte) (int, error)
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
 func TestHoldIsLost(t *testing.T) {
-	l := newFakeLock()
-	l.lose(sdk.ErrSessionExpired)
+	l := runtest.NewLock()
+	l.Lose(sdk.ErrSessionExpired)
 	if got := execute(granting(l), "lock", "x"); got.code != 70 || got.err != "conch: lock x was lost: the session expired\n" {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
@@ -297,9 +298,9 @@ func TestTellsWhomItWaitsFor(t *testing.T) {
 			Name: "x", Holders: []sdk.Holder{{Session: 5, Token: 8, Since: noon.Add(-time.Minute)}},
 			Waiters: []sdk.Waiter{{Session: 9, Position: 1}, {Session: 17, Position: 2}},
 		}},
-		session: &fakeSession{claim: func(context.Context, bool) (held, error) {
+		session: &fakeSession{OnClaim: func(context.Context, bool) (held, error) {
 			<-granted
-			return newFakeLock(), nil
+			return runtest.NewLock(), nil
 		}},
 	}
 	a, _, errs := runner(c, nil, nil)

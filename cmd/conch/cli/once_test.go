@@ -12,12 +12,13 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/cmd/conch/run"
+	"github.com/conch-lock/conch/cmd/conch/run/runtest"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
 )
 
 // recorded is a cell with the record of a job's runs.
-func recorded(t *testing.T, l *fakeLock, runs ...once.Run) *fakeCell {
+func recorded(t *testing.T, l *runtest.Lock, runs ...once.Run) *fakeCell {
 	t.Helper()
 	value, err := json.Marshal(once.Record{EveryMillis: 24 * 3600 * 1000, Runs: runs})
 	if err != nil {
@@ -25,7 +26,7 @@ func recorded(t *testing.T, l *fakeLock, runs ...once.Run) *fakeCell {
 	}
 	c := granting(l)
 	c.keys = sdk.RangeResult{KVs: []sdk.KeyValue{{Key: "once/backup", Value: value}}}
-	c.session.txn.Succeeded = true
+	c.session.Result.Succeeded = true
 	return c
 }
 
@@ -58,7 +59,7 @@ func TestOnce(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "ran")
-			l := newFakeLock()
+			l := runtest.NewLock()
 			args := append(strings.Fields("once backup --every 24h "+tt.flags), "--", "sh", "-c", `echo "$CONCH_LOCK $CONCH_TOKEN $CONCH_PERIOD" > "$0"; exit 3`, file)
 			got := execute(recorded(t, l, tt.run), args...)
 			ran, _ := os.ReadFile(file)
@@ -68,7 +69,7 @@ func TestOnce(t *testing.T) {
 			if tt.ran && string(ran) != "backup 91 2026-03-14T00:00:00Z\n" {
 				t.Errorf("the command saw %q", ran)
 			}
-			if !l.released {
+			if !l.Released {
 				t.Error("the lock was not released")
 			}
 		})
@@ -78,8 +79,8 @@ func TestOnce(t *testing.T) {
 // A call that has lost the lock before its run is written down starts nothing.
 func TestOnceLostBeforeTheStart(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "ran")
-	c := recorded(t, newFakeLock(), nightly(1, 0))
-	c.session.txn.Succeeded = false
+	c := recorded(t, runtest.NewLock(), nightly(1, 0))
+	c.session.Result.Succeeded = false
 	got := execute(c, "once", "backup", "--every", "24h", "--", "touch", file)
 	if _, err := os.Stat(file); !errors.Is(err, os.ErrNotExist) || got.code != run.ExitLost || !strings.Contains(got.err, "the lock was lost") {
 		t.Errorf("exit status %d, %s; the file: %v", got.code, got.err, err)
@@ -89,9 +90,9 @@ func TestOnceLostBeforeTheStart(t *testing.T) {
 // Ctrl-C ends the call also when the command handles it and exits with a status of its own, as
 // rsync does.
 func TestOnceInterruptedIsNotRepeated(t *testing.T) {
-	l, claims := newFakeLock(), 0
+	l, claims := runtest.NewLock(), 0
 	c := recorded(t, l, nightly(1, 0))
-	c.session.claim = func(context.Context, bool) (held, error) { claims++; return l, nil }
+	c.session.OnClaim = func(context.Context, bool) (held, error) { claims++; return l, nil }
 	script := `trap "exit 20" INT; kill -INT "$0"; while :; do sleep 0.05; done`
 	got := execute(c, "once", "backup", "--every", "1s", "--retry", "--", "sh", "-c", script, strconv.Itoa(os.Getpid()))
 	if got.code != 20 || claims != 1 {
@@ -102,7 +103,7 @@ func TestOnceInterruptedIsNotRepeated(t *testing.T) {
 // An extra run is for the present period, and needs to know the periods.
 func TestOnceRun(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "ran")
-	c := recorded(t, newFakeLock(), nightly(0, 1))
+	c := recorded(t, runtest.NewLock(), nightly(0, 1))
 	got := execute(c, "once", "run", "backup", "--", "sh", "-c", `echo "$CONCH_LOCK $CONCH_PERIOD" > "$0"`, file)
 	if ran, err := os.ReadFile(file); got.code != 0 || string(ran) != "backup 2026-03-14T00:00:00Z\n" {
 		t.Errorf("exit status %d, the command saw %q, %v, %s", got.code, ran, err, got.err)
@@ -115,7 +116,7 @@ func TestOnceRun(t *testing.T) {
 }
 
 func TestOnceSaysWhyItRepeats(t *testing.T) {
-	c := recorded(t, newFakeLock(), nightly(1, 0))
+	c := recorded(t, runtest.NewLock(), nightly(1, 0))
 	got := execute(c, "once", "backup", "--every", "1s", "--retry", "--", "sh", "-c", "exit 3")
 	if want := "backup, run 1: exit status 3; trying again within the period"; got.code != 3 || !strings.Contains(got.err, want) {
 		t.Errorf("exit status %d, %s; want %s", got.code, got.err, want)
@@ -134,7 +135,7 @@ func TestOnceInAnUnknownTimeZone(t *testing.T) {
 		{"UTC", "24h", 0},
 		{"", "24h", 0},
 	} {
-		a, _, errs := runner(recorded(t, newFakeLock(), nightly(1, 0)), nil, map[string]string{"TZ": tt.tz})
+		a, _, errs := runner(recorded(t, runtest.NewLock(), nightly(1, 0)), nil, map[string]string{"TZ": tt.tz})
 		code := a.Run([]string{"once", "backup", "--every", tt.every, "--", "true"})
 		if code != tt.code || code != 0 && !strings.Contains(errs.String(), "TZ="+tt.tz+": that time zone is not known") {
 			t.Errorf("TZ=%s, every %s: exit status %d, %s; want %d", tt.tz, tt.every, code, errs, tt.code)
@@ -145,16 +146,16 @@ func TestOnceInAnUnknownTimeZone(t *testing.T) {
 func TestOnceStatus(t *testing.T) {
 	failed := nightly(2, 3)
 	failed.Attempt, failed.Missed = 2, 1
-	c := recorded(t, newFakeLock(), nightly(4, 0), failed, nightly(1, -1), nightly(0, -1))
+	c := recorded(t, runtest.NewLock(), nightly(4, 0), failed, nightly(1, -1), nightly(0, -1))
 	c.check.Current = true
 	var script strings.Builder
 	script.WriteString(execute(c, "once", "status", "backup").out)
 	script.WriteString(execute(c, "once", "status", "backup", "-o", "json").out)
 	script.WriteString(execute(c, "once", "ls").out)
 	script.WriteString(execute(c, "once", "ls", "-o", "json").out)
-	c = recorded(t, newFakeLock(), nightly(4, 0))
+	c = recorded(t, runtest.NewLock(), nightly(4, 0))
 	script.WriteString(execute(c, "once", "status", "backup").out)
-	c = recorded(t, newFakeLock())
+	c = recorded(t, runtest.NewLock())
 	script.WriteString(execute(c, "once", "status", "backup").out)
 	golden(t, "once.txt", script.String())
 	c.keys.KVs[0].Value = []byte("nonsense")
@@ -179,7 +180,7 @@ func TestOnceJobNamedLikeACommand(t *testing.T) {
 	for _, name := range names {
 		for _, line := range []string{"once " + name + " --every 24h", "once --every=24h " + name, "--timeout 9s once --every 24h " + name + " --quiet"} {
 			file := filepath.Join(t.TempDir(), "ran")
-			got := execute(recorded(t, newFakeLock(), nightly(1, 0)), append(strings.Fields(line), "--", "sh", "-c", `echo "$CONCH_LOCK" > "$0"`, file)...)
+			got := execute(recorded(t, runtest.NewLock(), nightly(1, 0)), append(strings.Fields(line), "--", "sh", "-c", `echo "$CONCH_LOCK" > "$0"`, file)...)
 			if ran, _ := os.ReadFile(file); got.code != 0 || string(ran) != name+"\n" {
 				t.Errorf("conch %s: exit status %d, ran as %q: %s", line, got.code, ran, got.err)
 			}
@@ -200,7 +201,7 @@ func TestOnceRunWithASchedule(t *testing.T) {
 func TestOnceForeignKey(t *testing.T) {
 	for _, value := range []string{`{"owner":"me"}`, `{"at_ms":0,"runs":[{"called":"2026-01-01T00:00:00Z","moved_ms":5000}]}`} {
 		for line, want := range map[string]int{"once ls": 0, "once backup --every 1h -- true": 1, "once run backup -- true": 1, "once status backup": 1} {
-			c := recorded(t, newFakeLock())
+			c := recorded(t, runtest.NewLock())
 			c.keys.KVs[0].Value = []byte(value)
 			if got := execute(c, strings.Fields(line)...); got.code != want || strings.Contains(got.out, "backup") || want == 1 && !strings.Contains(got.err, "not a record of runs") {
 				t.Errorf("%s with %s: exit status %d, %s%s", line, value, got.code, got.out, got.err)

@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/conch-lock/conch/cmd/conch/run/runtest"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -16,14 +17,14 @@ func TestQuiet(t *testing.T) {
 	refusal := &sdk.Error{Op: "lock", Name: "x", Code: sdk.CodeHeld, Definite: true, Holder: 17, Token: 91}
 	refusing := func(err error) *fakeCell {
 		return &fakeCell{session: &fakeSession{
-			claim: func(context.Context, bool) (held, error) { return nil, err },
-			stand: func(context.Context) (leading, error) { return nil, err },
+			OnClaim: func(context.Context, bool) (held, error) { return nil, err },
+			OnStand: func(context.Context) (leading, error) { return nil, err },
 		}}
 	}
-	unreleased := newFakeLock()
-	unreleased.refuse = sdk.ErrNoLeader
-	lost := newFakeLock()
-	lost.lose(sdk.ErrBroken)
+	unreleased := runtest.NewLock()
+	unreleased.Refuse = sdk.ErrNoLeader
+	lost := runtest.NewLock()
+	lost.Lose(sdk.ErrBroken)
 	for _, tt := range []struct {
 		name, args string
 		cell       *fakeCell
@@ -35,7 +36,7 @@ func TestQuiet(t *testing.T) {
 		{"led", "elect x --try -- true", refusing(refusal), 75, ""},
 		{"no leader", "lock x -- true", refusing(sdk.ErrNoLeader), 69, ""},
 		{"not released", "lock x -- true", granting(unreleased), 0, ""},
-		{"left behind", "lock x -- sh -c sleep${IFS}1000&exit${IFS}2", granting(newFakeLock()), 2, ""},
+		{"left behind", "lock x -- sh -c sleep${IFS}1000&exit${IFS}2", granting(runtest.NewLock()), 2, ""},
 		{"lost", "lock x -- true", granting(lost), 70, ""},
 
 		{"wrong flag", "lock x --tty 1s -- true", nil, 64, "unknown flag: --tty"},
@@ -78,8 +79,8 @@ func TestTryUnderItself(t *testing.T) {
 	refusal := &sdk.Error{Op: "lock", Name: "x", Code: sdk.CodeHeld, Definite: true, Holder: 5, Token: 8}
 	for _, command := range []string{"lock", "elect"} {
 		c := &fakeCell{session: &fakeSession{
-			claim: func(context.Context, bool) (held, error) { return nil, refusal },
-			stand: func(context.Context) (leading, error) { return nil, refusal },
+			OnClaim: func(context.Context, bool) (held, error) { return nil, refusal },
+			OnStand: func(context.Context) (leading, error) { return nil, refusal },
 		}}
 		a, _, errs := runner(c, nil, map[string]string{"CONCH_SESSION": "5"})
 		if code := a.Run([]string{command, "x", "--try", "-E", "0", "--quiet", "--", "true"}); code != 0 || errs.String() != "conch: x is held by session 5, token 8: this command runs under it\n" {

@@ -142,8 +142,8 @@ func understands(t *testing.T, input string, args []string) (code int, errs stri
 	c := sample(t)
 	c.err = &sdk.Error{Code: sdk.CodeHeld, Definite: true}
 	c.session = &fakeSession{
-		claim: func(context.Context, bool) (held, error) { return nil, c.err },
-		stand: func(context.Context) (leading, error) { return nil, c.err },
+		OnClaim: func(context.Context, bool) (held, error) { return nil, c.err },
+		OnStand: func(context.Context) (leading, error) { return nil, c.err },
 	}
 	a, _, said := runner(c, nil, map[string]string{"CONCH_TOKEN": "91"})
 	a.In = strings.NewReader(cmp.Or(input, "typed at the terminal\n"))

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conch-lock/conch/cmd/conch/run/runtest"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -27,10 +28,10 @@ func TestHoldingIsExplained(t *testing.T) {
 		{"elect primary --once", false, ""},
 		{"elect ls --once", false, "; did you mean conch elections ls?\n"},
 	} {
-		lead := newFakeLead()
-		lead.lose(sdk.ErrBroken)
+		lead := runtest.NewLead()
+		lead.Lose(sdk.ErrBroken)
 		c := electing(lead)
-		c.session.claim = granting(&lead.fakeLock).session.claim
+		c.session.OnClaim = granting(lead.Lock).session.OnClaim
 		a, _, errs := runner(c, nil, nil)
 		a.ErrTerminal = tt.terminal
 		a.Run(strings.Fields(tt.line))

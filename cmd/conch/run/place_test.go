@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/conch-lock/conch/cmd/conch/run/runtest"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -63,16 +64,16 @@ func outage(length time.Duration) *fakeCell {
 			case <-ctx.Done():
 				return nil, ctx.Err()
 			}
-			return &fakeSession{claim: func(context.Context, bool) (Held, error) {
+			return &fakeSession{OnClaim: func(context.Context, bool) (Held, error) {
 				time.Sleep(time.Minute)
-				return newFakeLock(), nil
+				return runtest.NewLock(), nil
 			}}, nil
 		}
 		s := &fakeSession{}
-		s.claim = func(ctx context.Context, _ bool) (Held, error) {
+		s.OnClaim = func(ctx context.Context, _ bool) (Held, error) {
 			select {
 			case <-time.After(69 * time.Second):
-				s.end(sdk.ErrSessionExpired)
+				s.End(sdk.ErrSessionExpired)
 				return nil, fmt.Errorf("lock: %w", sdk.ErrSessionExpired)
 			case <-ctx.Done():
 				return nil, ctx.Err()
@@ -149,9 +150,9 @@ func TestSilenceGrows(t *testing.T) {
 				Name: "x", Holders: []sdk.Holder{{Session: 5, Token: 8, Since: noon.Add(-time.Minute)}},
 				Waiters: []sdk.Waiter{{Session: 17, Position: 1}},
 			}},
-			session: &fakeSession{claim: func(context.Context, bool) (Held, error) {
+			session: &fakeSession{OnClaim: func(context.Context, bool) (Held, error) {
 				time.Sleep(24 * time.Hour)
-				return newFakeLock(), nil
+				return runtest.NewLock(), nil
 			}},
 		}
 		w := wait(t, c, func(a *Program, _ *lockRequest) { a.Terminal = terminal })
@@ -198,9 +199,9 @@ func TestObstacles(t *testing.T) {
 			func(_ *Program, r *lockRequest) { r.Permits, r.Capacity = 2, 3 }, "waiting, 2nd in line: x is held by session 5, token 8"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			c := &fakeCell{locks: tt.locks, err: tt.err, session: &fakeSession{claim: func(context.Context, bool) (Held, error) {
+			c := &fakeCell{locks: tt.locks, err: tt.err, session: &fakeSession{OnClaim: func(context.Context, bool) (Held, error) {
 				time.Sleep(6 * time.Second)
-				return newFakeLock(), nil
+				return runtest.NewLock(), nil
 			}}}
 			w := wait(t, c, func(a *Program, r *lockRequest) {
 				a.Getenv = func(name string) (string, bool) { v, ok := tt.env[name]; return v, ok }
@@ -220,9 +221,9 @@ func TestSlowWayToTheCluster(t *testing.T) {
 	c := &fakeCell{locks: []sdk.LockInfo{{Name: "x", Holders: []sdk.Holder{{Session: 5}}, Waiters: []sdk.Waiter{{Session: 17, Position: 1}}}}}
 	c.open = func(context.Context) (Session, error) {
 		time.Sleep(8 * time.Second)
-		return &fakeSession{claim: func(context.Context, bool) (Held, error) {
+		return &fakeSession{OnClaim: func(context.Context, bool) (Held, error) {
 			time.Sleep(time.Minute)
-			return newFakeLock(), nil
+			return runtest.NewLock(), nil
 		}}, nil
 	}
 	w := wait(t, c, func(a *Program, _ *lockRequest) { a.Timeout = 10 * time.Second })

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/conch-lock/conch/cmd/conch/child"
+	"github.com/conch-lock/conch/cmd/conch/run/runtest"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -84,9 +85,9 @@ func TestTimeOfTheCommandAfterALoss(t *testing.T) {
 		{"expired during a standstill", -30 * time.Second, sdk.ErrSessionExpired, -20 * time.Second},
 		{"resigned", time.Hour, sdk.ErrResigned, time.Minute},
 	} {
-		l := newFakeLead()
-		l.deadline = time.Now().Add(tt.deadline)
-		l.lose(tt.why)
+		l := runtest.NewLead()
+		l.Until = time.Now().Add(tt.deadline)
+		l.Lose(tt.why)
 		if got := time.Until(r.until(l, 10*time.Second+margin)); got > tt.want || got < tt.want-5*time.Second {
 			t.Errorf("%s: %v, want %v", tt.name, got, tt.want)
 		}
