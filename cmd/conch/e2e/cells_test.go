@@ -117,8 +117,8 @@ func (f *fleet) refused(reason, format string, args ...any) {
 
 func (f *fleet) until(what string, done func() bool) {
 	f.t.Helper()
-	for ctx := within(f.t, time.Minute); !done(); time.Sleep(20 * time.Millisecond) {
-		if ctx.Err() != nil {
+	for ctx := within(f.t, time.Minute); !done(); {
+		if !pause(ctx, 20*time.Millisecond) {
 			f.t.Fatalf("waiting for %s: it did not happen\n%s", what, f.run("cells ls --timeout 5s").out)
 		}
 	}

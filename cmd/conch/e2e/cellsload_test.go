@@ -50,7 +50,7 @@ func (f *fleet) cyclers() *cyclers {
 }
 
 // add starts one, which pauses between its cycles.
-func (cs *cyclers) add(c *sdk.Client, ttl, pause time.Duration) {
+func (cs *cyclers) add(c *sdk.Client, ttl, between time.Duration) {
 	t := cs.f.t
 	s, err := c.NewSession(within(t, time.Minute), sdk.WithTTL(ttl))
 	must(t, err)
@@ -58,7 +58,7 @@ func (cs *cyclers) add(c *sdk.Client, ttl, pause time.Duration) {
 	cs.cycles = append(cs.cycles, cycles)
 	t.Cleanup(func() { cs.stop() }) // before its client is closed
 	cs.wg.Go(func() {
-		for last := sdk.Token(0); cs.ctx.Err() == nil; time.Sleep(pause) {
+		for last := sdk.Token(0); cs.ctx.Err() == nil; pause(cs.ctx, between) {
 			began := time.Now()
 			l, err := s.Lock(cs.ctx, name)
 			if err == nil && l.Token() <= last {
@@ -209,7 +209,10 @@ func TestLongCellsMoved(t *testing.T) {
 	f.do("cells move orders %s n4", leader)
 	f.do("cells move orders n4 %s", leader)
 	took := time.Since(began)
-	time.Sleep(11 * time.Second) // a session that the move has cut off ends by then
+	safe := time.Now().Add(9 * time.Second) // only a keep-alive that is sent from now on takes a deadline past this
+	f.until("each session to be renewed or over", func() bool {
+		return !slices.ContainsFunc(sessions, func(s *sdk.Session) bool { return s.Err() == nil && !s.Deadline().After(safe) })
+	})
 	f.well("orders")
 	if i := slices.IndexFunc(sessions, func(s *sdk.Session) bool { return s.Err() != nil }); i >= 0 {
 		t.Errorf("session %v: %v", sessions[i].ID(), sessions[i].Err())
