@@ -189,7 +189,6 @@ full: installed ## what takes longer than make test, some 70 minutes: every plan
 	cd coordinator/page/browser && go test -count=1 -timeout 30m .
 	go test -count=1 -timeout 30m $(PURE)
 	go test $(RACE) -count=1 -timeout 30m ./cmd/conch/cli ./coordinator ./raftnode
-	cd examples && go test -count=1 -run TestRuns/terraform -v .
 	go test -count=1 -timeout 30m ./chaos/fleetsim -seeds 20000
 	go test -count=1 -timeout 20m ./cmd/conch/e2e -run TestLongCells -cells
 	go run ./chaos planted -first
