@@ -13,14 +13,13 @@ type logWriter struct {
 	takes  time.Duration
 }
 
-// Start implements raftnode.Writer. Half of the brief writes happen in the turn: few rounds of a run are large, and both
-// ways need many.
-func (l *logWriter) Start(write func(), brief bool) {
+// Start implements raftnode.Writer. Half of the writes happen in the turn, however long they take: both ways need many.
+func (l *logWriter) Start(write func()) {
 	n := l.n
 	l.number++
 	l.write, l.takes = write, between(n.rng, n.fast, n.slow)
 	l.ends = n.w.now + n.lag + l.takes
-	if brief && n.rng.IntN(2) == 0 {
+	if n.rng.IntN(2) == 0 {
 		l.Wait()
 		return
 	}
