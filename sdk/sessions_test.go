@@ -2,6 +2,7 @@ package sdk
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -142,6 +143,31 @@ func BenchmarkTend(b *testing.B) {
 			for b.Loop() {
 				c.tend(now)
 			}
+		})
+	}
+}
+
+// A release in the background and the claim that follows it travel in one frame. One that is waited for cannot.
+func TestReleaseSharesAFrame(t *testing.T) {
+	for _, opts := range [][]LockOption{nil, {BackgroundRelease()}} {
+		world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+			s := open(t, c)
+			synctest.Wait()
+			f.with(func() { f.nodes["n1:1"].frames = nil })
+			for range 200 {
+				l, err := s.Lock(t.Context(), "job", opts...)
+				if err == nil {
+					err = l.Unlock(t.Context())
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			f.with(func() {
+				if frames := f.nodes["n1:1"].frames; slices.Contains(frames, 2) != (opts != nil) {
+					t.Errorf("with %d options, the frames have %v requests", len(opts), frames)
+				}
+			})
 		})
 	}
 }

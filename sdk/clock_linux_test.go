@@ -1,0 +1,54 @@
+package sdk
+
+import (
+	"math/rand/v2"
+	"testing"
+	"time"
+)
+
+// The clock counts every suspension and no correction of the wall clock, wherever they fall between its readings.
+func TestClockFollowsBoot(t *testing.T) {
+	for seed := range uint64(200) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		monotonic, wall, boot := time.Duration(0), 56*365*24*time.Hour, time.Hour
+		quiet, calls := false, 0
+		pass := func() {
+			d := time.Duration(rng.IntN(1000))
+			switch n := rng.IntN(30); {
+			case quiet:
+			case n == 0: // a suspension
+				slept := time.Millisecond << rng.IntN(25)
+				wall, boot = wall+slept, boot+slept
+			case n == 1:
+				wall += time.Duration(rng.Int64N(int64(2*time.Hour))) - time.Hour
+			case n < 6: // the thread is interrupted
+				d = time.Duration(rng.IntN(int(10 * time.Millisecond)))
+			}
+			monotonic, wall, boot = monotonic+d, wall+d, boot+d
+		}
+		now := counting(func() (time.Duration, time.Duration) {
+			pass()
+			w := wall // time.Now reads it first
+			pass()
+			return monotonic, w
+		}, func() time.Duration { calls++; pass(); return boot })
+		var last time.Duration
+		for range 500 {
+			before := boot
+			got := now()
+			if got < before-2*clockSlack || got > boot || got < last {
+				t.Fatalf("seed %d: the clock shows %v after %v, and the boot clock went from %v to %v", seed, got, last, before, boot)
+			}
+			last = got
+		}
+		quiet = true
+		now()
+		calls = 0
+		for range 100 {
+			now()
+		}
+		if calls > 0 {
+			t.Fatalf("seed %d: %d system calls while nothing happened", seed, calls)
+		}
+	}
+}
