@@ -3,7 +3,10 @@ package conch
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"io"
+	"net/http"
 	"os/exec"
 	"strings"
 )
@@ -32,6 +35,34 @@ func (c *servers) List(ctx context.Context) error { return c.command(ctx, "locks
 
 // Compact runs conch kv compact.
 func (c *servers) Compact(ctx context.Context) error { return c.command(ctx, "kv", "compact") }
+
+// Show reads the stream of the page.
+func (c *servers) Show(ctx context.Context) error {
+	if err := c.follow(ctx); ctx.Err() == nil {
+		return fmt.Errorf("the stream of the page: %w", err)
+	}
+	return nil
+}
+
+// follow returns why the stream has ended.
+func (c *servers) follow(ctx context.Context) error {
+	leader, err := c.Leader(ctx)
+	if err != nil {
+		return err
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+c.endpoints[leader]+"/page/stream", strings.NewReader(`{"view":"locks"}`))
+	if err != nil {
+		return err
+	}
+	req.Header.Set("Content-Type", "application/json")
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	n, err := io.Copy(io.Discard, resp.Body)
+	return errors.Join(fmt.Errorf("%s, and its end after %d bytes", resp.Status, n), err)
+}
 
 // command runs a command of the program that the nodes run, without keeping its output.
 func (c *servers) command(ctx context.Context, args ...string) error {

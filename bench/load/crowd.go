@@ -14,6 +14,8 @@ import (
 const (
 	crowdSessions = 1000 // that share all locks, or one
 	crowdClients  = 256  // with a connection each
+	crowdTabs     = 5    // of the page
+	crowdChanges  = 1000 // of locks in a second, while tabs are open
 )
 
 // Crowd says who takes part in what [Crowd.Run] measures.
@@ -39,7 +41,7 @@ func (c *Crowd) Run(ctx context.Context, t Timing) ([]table.Sample, error) {
 	}
 	c.state = state
 	err := c.during(ctx, "nothing", func(ctx context.Context) error { return pass(ctx, t.Length, nil) })
-	for _, part := range []func(context.Context, Timing) error{c.opening, c.oneEnds, c.sharing, c.connections, c.allEnd} {
+	for _, part := range []func(context.Context, Timing) error{c.opening, c.oneEnds, c.showing, c.sharing, c.connections, c.allEnd} {
 		if err == nil {
 			err = part(ctx, t)
 		}
@@ -86,6 +88,7 @@ func (c *Crowd) during(ctx context.Context, work string, do func(context.Context
 		c.samples = append(c.samples, table.Sample{Row: row, Value: value})
 	}
 	add("others wait just before, median", "ms", table.Quantile(idle.Times, 0.5))
+	add("others wait just before, longest", "ms", table.Quantile(idle.Times, 1))
 	add("others wait, median", "ms", table.Quantile(waits.Times, 0.5))
 	add("others wait, 99 %", "ms", table.Quantile(waits.Times, 0.99))
 	add("others wait, longest", "ms", table.Quantile(waits.Times, 1))
@@ -140,6 +143,50 @@ func (c *Crowd) oneEnds(ctx context.Context, t Timing) error {
 		}
 		return pass(ctx, t.Length, nil) // the memory is freed in the background
 	})
+}
+
+// showing opens tabs of the page on many locks, while others are taken and released at a steady rate.
+func (c *Crowd) showing(ctx context.Context, t Timing) error {
+	const workers = 20
+	fleet, err := c.Dial(ctx, workers)
+	if err != nil {
+		return err
+	}
+	err = take(ctx, fleet.Clients, c.Locks/10)
+	if err == nil {
+		work := fmt.Sprintf("%s of the page show %s, and %s change each second", count(crowdTabs, "tab"), count(c.Locks/10, "lock"), table.Whole(crowdChanges))
+		err = c.during(ctx, work, func(ctx context.Context) error {
+			open, stop := context.WithTimeout(ctx, t.Length)
+			defer stop()
+			return system.Parallel(ctx, crowdTabs+workers, crowdTabs+workers, func(ctx context.Context, i int) error {
+				if i >= workers {
+					return c.state.Show(open)
+				}
+				return churn(ctx, open.Done(), fleet.Clients[i], fmt.Sprint("changing/", i), 2*workers*time.Second/crowdChanges)
+			})
+		})
+	}
+	return errors.Join(err, c.ending(fleet)(ctx))
+}
+
+// churn takes and releases a lock at each tick, until done is closed.
+func churn(ctx context.Context, done <-chan struct{}, client system.Client, name string, every time.Duration) error {
+	ticker := time.NewTicker(every)
+	defer ticker.Stop()
+	for {
+		unlock, err := client.Lock(ctx, name)
+		if err == nil {
+			err = unlock(ctx)
+		}
+		if err != nil {
+			return err
+		}
+		select {
+		case <-ticker.C:
+		case <-done:
+			return nil
+		}
+	}
 }
 
 // sharing has a client take and release a lock that many others hold.

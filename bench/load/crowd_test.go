@@ -80,7 +80,7 @@ func TestCrowd(t *testing.T) {
 			t.Errorf("%+v", s)
 		}
 	}
-	if len(works) != 12 || len(samples) != 6*len(works) {
+	if len(works) != 13 || len(samples) != 7*len(works) {
 		t.Errorf("%d samples of %v", len(samples), works)
 	}
 }

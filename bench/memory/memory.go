@@ -138,6 +138,9 @@ func (c *servers) List(context.Context) error { return nil }
 // Compact has no history to drop.
 func (c *servers) Compact(context.Context) error { return nil }
 
+// Show has no page.
+func (c *servers) Show(context.Context) error { return nil }
+
 func (c *servers) Leader(context.Context) (int, error) {
 	err := c.serves()
 	c.mu.Lock()

@@ -102,6 +102,8 @@ type Operated interface {
 	List(ctx context.Context) error
 	// Compact drops the history, with the system's own command.
 	Compact(ctx context.Context) error
+	// Show follows the list of locks at the leader as a tab of the system's page does, until ctx ends.
+	Show(ctx context.Context) error
 }
 
 // Fleet is clients that were connected together.
