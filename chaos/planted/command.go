@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/chaos/planted/bug"
-	"github.com/conch-lock/conch/chaos/runs"
 )
 
 // Command hunts the bugs that the flags choose and returns the exit status.
@@ -21,28 +20,26 @@ func Command(args []string) int {
 	seeds := f.Int("seeds", 300, "how many seeds of the simulation a bug may survive")
 	first := f.Bool("first", false, "stop with each bug at the first that finds it")
 	alone := f.Bool("simulation", false, "run the simulation alone")
-	file := f.String("write", "", "a file to put the table into; with all bugs alone")
 	_ = f.Parse(args) // it exits on an error
-	if f.NArg() > 0 || *seeds < 1 || *file != "" && (*names != "" || *first || *alone) {
-		fmt.Fprintln(os.Stderr, "chaos planted: no arguments, at least 1 seed, and -write with all bugs and all findings alone are allowed")
+	if f.NArg() > 0 || *seeds < 1 {
+		fmt.Fprintln(os.Stderr, "chaos planted: no arguments and at least 1 seed are allowed")
 		return 2
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	r := &runner{seeds: *seeds, first: *first, alone: *alone, out: os.Stdout, layers: map[string]*layer{}}
-	survivors, err := run(ctx, r, *names, *file)
+	survivors, err := run(ctx, r, *names)
 	if err != nil {
 		fmt.Fprintf(os.Stderr, "chaos planted: %v\n", err)
 		return 2
 	}
-	if len(survivors) > 0 {
-		fmt.Printf("SURVIVED: %v\n", survivors)
-		return 1
+	for _, b := range survivors {
+		fmt.Printf("SURVIVED: %s: %s\n", b, b.Breaks())
 	}
-	return 0
+	return min(len(survivors), 1)
 }
 
-func run(ctx context.Context, r *runner, names, file string) (survivors []bug.Bug, err error) {
+func run(ctx context.Context, r *runner, names string) (survivors []bug.Bug, err error) {
 	bugs := bug.All()
 	if names != "" {
 		bugs = nil
@@ -52,14 +49,6 @@ func run(ctx context.Context, r *runner, names, file string) (survivors []bug.Bu
 				return nil, err
 			}
 			bugs = append(bugs, b)
-		}
-	}
-	if file != "" { // not after an hour of work
-		if _, _, err := around(file); err != nil {
-			return nil, err
-		}
-		if err := runs.Writable(file); err != nil {
-			return nil, err
 		}
 	}
 	if r.bin, err = os.MkdirTemp("", "planted-"); err != nil {
@@ -89,10 +78,7 @@ func run(ctx context.Context, r *runner, names, file string) (survivors []bug.Bu
 			survivors = append(survivors, res.bug)
 		}
 	}
-	fmt.Printf("\n%s\n%d bugs in %v: the simulation found %d, damage %d, tests %d, and %d survived\n",
-		table(results), len(results), time.Since(start).Round(time.Second), simulated, wider, tested, len(survivors))
-	if file != "" {
-		err = write(file, table(results))
-	}
-	return survivors, err
+	fmt.Printf("\n%d bugs in %v: the simulation found %d, with damaged files %d, tests %d, and %d survived\n",
+		len(results), time.Since(start).Round(time.Second), simulated, wider, tested, len(survivors))
+	return survivors, nil
 }

@@ -34,26 +34,33 @@ type finding struct {
 	took  time.Duration
 }
 
-// find runs the layer with a bug on. What a test finds has to be found again, by
-// that test, and not without the bug: a test that the load of the machine makes
-// fail finds nothing.
+// find runs the layer with a bug on. What it finds must not happen without the bug. A test also has to find it again: one
+// that the load of the machine makes fail finds nothing.
 func (l *layer) find(ctx context.Context, b bug.Bug) (*finding, error) {
 	for {
-		f, err := l.run(ctx, b, l.without(l.noisy)...)
-		if err != nil || f == nil || !strings.HasPrefix(f.how, "Test") {
-			return f, err
+		again := l.without(l.noisy)
+		f, err := l.run(ctx, b, again...)
+		if err != nil || f == nil {
+			return nil, err
 		}
 		test, _, _ := strings.Cut(f.how, "/")
-		again, err := l.run(ctx, b, "-test.run", "^"+test+"$")
-		if err != nil {
-			return nil, err
+		tested := strings.HasPrefix(test, "Test")
+		if seed, ok := strings.CutPrefix(f.how, "seed "); ok {
+			again = []string{"-seed", seed, "-seeds", "1"}
+		} else if tested {
+			again = []string{"-test.run", "^" + test + "$"}
 		}
-		sound, err := l.run(ctx, bug.None, "-test.run", "^"+test+"$")
-		if err != nil {
+		sound, err := l.run(ctx, bug.None, again...)
+		switch {
+		case err != nil:
 			return nil, err
-		}
-		if again != nil && sound == nil {
+		case !tested && sound != nil:
+			return nil, fmt.Errorf("%s fails without any bug: %s", l.name, sound.how)
+		case !tested:
 			return f, nil
+		}
+		if repeated, err := l.run(ctx, b, again...); err != nil || repeated != nil && sound == nil {
+			return f, err
 		}
 		l.noisy = append(l.noisy, test)
 	}
@@ -103,31 +110,6 @@ func (l *layer) run(ctx context.Context, b bug.Bug, more ...string) (*finding, e
 		return nil, fmt.Errorf("%s with %s ended with %v and said of no failure:\n%s", l.name, b, err, out.Bytes())
 	}
 	return &finding{layer: l.name, how: how, took: took}, nil
-}
-
-// check makes sure that the layer passes without a bug. A test that fails then
-// may be noisy, if it passes by itself.
-func (l *layer) check(ctx context.Context) error {
-	start := time.Now()
-	for {
-		f, err := l.run(ctx, bug.None, l.without(l.noisy)...)
-		if err != nil {
-			return err
-		}
-		if f == nil {
-			break
-		}
-		test, _, _ := strings.Cut(f.how, "/")
-		if !strings.HasPrefix(test, "Test") {
-			return fmt.Errorf("%s fails without any bug: %s", l.name, f.how)
-		}
-		if alone, err := l.run(ctx, bug.None, "-test.run", "^"+test+"$"); err != nil || alone != nil {
-			return fmt.Errorf("%s fails without any bug: %s (%v)", l.name, f.how, err)
-		}
-		l.noisy = append(l.noisy, test)
-	}
-	l.limit = min(l.limit, max(time.Minute, 10*time.Since(start)))
-	return nil
 }
 
 // output gathers what a layer prints, and stops it once that is enough.

@@ -2,11 +2,11 @@ package planted
 
 import (
 	"bytes"
-	"os"
-	"path/filepath"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/conch-lock/conch/chaos/planted/bug"
 )
@@ -83,30 +83,20 @@ func TestPlaces(t *testing.T) {
 	}
 }
 
-// TestWrite: the table replaces the one before it and nothing else.
-func TestWrite(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "README.md")
-	before, after := "# Title\n\n"+begin+"\n", end+"\nMore.\n"
-	if err := os.WriteFile(file, []byte(before+"\nold\n\n"+after), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	results := []*result{{bug: bug.LogNotSynced, simulation: &finding{layer: "simulation", how: "seed 3"}}}
-	for range 2 {
-		if err := write(file, table(results)); err != nil {
-			t.Fatal(err)
+// A layer that also fails without the bug has found nothing.
+func TestFindingNeedsTheBug(t *testing.T) {
+	const bugged = `[ -z "$` + bug.Environment + `" ] && exit 0; `
+	for script, want := range map[string]string{
+		bugged + `echo VIOLATION: seed 3; exit 1`:                      "seed 3",
+		bugged + `echo "--- FAIL: TestA"; exit 1`:                      "TestA",
+		bugged + `echo "panic: x"; exit 1`:                             "panic",
+		`echo VIOLATION: seed 3; exit 1`:                               "fails without any bug",
+		`echo "panic: x"; exit 1`:                                      "fails without any bug",
+		`[ "$0" = -test.skip ] || { echo "--- FAIL: TestA"; exit 1; }`: "–",
+	} {
+		l := &layer{name: "script", program: "sh", args: []string{"-c", script}, limit: time.Hour}
+		if f, err := l.find(t.Context(), bug.LogNotSynced); !strings.Contains(fmt.Sprint(f, err), want) {
+			t.Errorf("%s: %v, %v, want %s", script, f, err, want)
 		}
-	}
-	text, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got := string(text); got != before+"\n"+table(results)+"\n"+after || !strings.Contains(got, "| log-not-synced | ") {
-		t.Errorf("got\n%s", got)
-	}
-	if err := os.WriteFile(file, []byte("no lines\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	if write(file, "") == nil {
-		t.Error("a file without the lines was written")
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"time"
 
 	"github.com/conch-lock/conch/chaos/overlay"
 	"github.com/conch-lock/conch/chaos/planted/bug"
@@ -55,7 +54,7 @@ type result struct {
 
 func (r *result) survived() bool { return r.simulation == nil && r.wider == nil && r.tests == nil }
 
-// inWider is how what became of it in that layer stands in the table.
+// inWider is how what became of it in that layer is printed.
 func (r *result) inWider() string {
 	if !r.met {
 		return ""
@@ -63,67 +62,41 @@ func (r *result) inWider() string {
 	return r.wider.String()
 }
 
-// layer builds a layer once and makes sure that it passes without a bug.
-func (r *runner) layer(ctx context.Context, name string, build func() (*layer, error)) (*layer, error) {
-	if l := r.layers[name]; l != nil {
-		return l, nil
+// layer builds a layer once, and runs it with a bug.
+func (r *runner) layer(ctx context.Context, b bug.Bug, name string, build func() (*layer, error)) (*finding, error) {
+	if r.layers[name] == nil {
+		l, err := build()
+		if err != nil {
+			return nil, err
+		}
+		r.layers[name] = l
 	}
-	l, err := build()
-	if err != nil {
-		return nil, err
-	}
-	start := time.Now()
-	if err := l.check(ctx); err != nil {
-		return nil, err
-	}
-	fmt.Fprintf(r.out, "%-28s passes without a bug in %.1f s\n", l.name, time.Since(start).Seconds())
-	r.layers[name] = l
-	return l, nil
+	return r.layers[name].find(ctx, b)
 }
 
-// hunt runs what may find a bug.
-func (r *runner) hunt(ctx context.Context, b bug.Bug) (*result, error) {
-	res := &result{bug: b}
-	l, err := r.layer(ctx, "simulation "+b.Work(), func() (*layer, error) { return r.simulation(b.Work()) })
-	if err != nil {
-		return nil, err
-	}
-	if res.simulation, err = l.find(ctx, b); err != nil {
-		return nil, err
-	}
-	if r.alone || res.simulation != nil && r.first {
-		return res, nil
+// hunt runs what may find a bug, the quickest first.
+func (r *runner) hunt(ctx context.Context, b bug.Bug) (res *result, err error) {
+	res = &result{bug: b}
+	wanted := func() bool { return err == nil && (res.survived() || !r.first) }
+	test := func(p *pkg) {
+		if !r.alone && p.hasTests() {
+			res.tests, err = r.layer(ctx, b, p.path(), func() (*layer, error) { return r.tests(p) })
+		}
 	}
 	home := packageAt(r.packages, r.places[b])
-	if name, build := r.wider(home); build != nil && b.Work() == "" { // they do not do that work
-		l, err := r.layer(ctx, name, build)
-		if err != nil {
-			return nil, err
-		}
-		if res.wider, err = l.find(ctx, b); err != nil {
-			return nil, err
-		}
+	if test(home); wanted() {
+		res.simulation, err = r.layer(ctx, b, "simulation "+b.Work(), func() (*layer, error) { return r.simulation(b.Work()) })
+	}
+	if name, build := r.wider(home); wanted() && !r.alone && build != nil && b.Work() == "" { // it does not do that work
 		res.met = true
-		if res.wider != nil && r.first {
-			return res, nil
+		res.wider, err = r.layer(ctx, b, name, build)
+	}
+	for _, p := range leaning(r.packages, home) {
+		if err == nil && res.survived() {
+			test(p)
 		}
 	}
-	for i, p := range append([]*pkg{home}, leaning(r.packages, home)...) {
-		if i > 0 && !res.survived() {
-			break
-		}
-		if !p.hasTests() {
-			continue
-		}
-		l, err := r.layer(ctx, p.path(), func() (*layer, error) { return r.tests(p) })
-		if err != nil {
-			return nil, err
-		}
-		if res.tests, err = l.find(ctx, b); err != nil {
-			return nil, err
-		}
-	}
-	return res, nil
+	return res, err
 }
 
 // all hunts bugs and returns what became of each.
@@ -145,7 +118,7 @@ func (r *runner) all(ctx context.Context, bugs []bug.Bug) ([]*result, error) {
 	return results, nil
 }
 
-// String is how the finding stands in the table.
+// String is how the finding is printed.
 func (f *finding) String() string {
 	switch {
 	case f == nil:
