@@ -83,8 +83,8 @@ func (k Cluster) create(op *machine.ChangeCell, q *api.ChangeCellRequest) *api.E
 	if b != nil && (op.Backup == 0 || op.Holder == "" || len(op.Holder) > 64) {
 		return refusal.Invalid("backup: it is not an answer to PUT /snapshot")
 	}
-	if k.Directory.Named(op.Name) != nil {
-		return nil // the command knows whether the request is a repeated one
+	if k.Directory.Named(op.Name) != nil || k.Directory.Created(op.Name, op.Nonce) != nil {
+		return nil // the command refuses it, or answers it as a repetition
 	}
 	fleet := slices.ContainsFunc(k.Nodes, func(n *api.NodeStatus) bool { return n.GetLearner() && n.GetHealthy() && !n.GetAwaitsVote() })
 	if len(op.On) == 0 && fleet {

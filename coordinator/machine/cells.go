@@ -175,10 +175,10 @@ func (o *ChangeCell) event(c *CellRow) AuditEvent {
 
 // create returns the row of a new cell, or nil with the answer.
 func (o *ChangeCell) create(m *Machine, d *Directory) (*CellRow, Reply) {
-	if c := d.Named(o.Name); c != nil {
-		if o.Nonce != 0 && c.Nonce == o.Nonce {
-			return nil, Reply{Number: c.Number}
-		}
+	if c := d.Created(o.Name, o.Nonce); c != nil {
+		return nil, Reply{Number: c.Number}
+	}
+	if d.Named(o.Name) != nil {
 		return nil, refuseCell(CellRefused, "the cell %q exists already", o.Name)
 	}
 	if p, full := m.full(); full {

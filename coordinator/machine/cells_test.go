@@ -170,6 +170,19 @@ func TestRefusedCells(t *testing.T) {
 	l.refuses(&ChangeCell{Change: CreateCell, Name: "d"}, LimitReached, "node n1 has 100 cells")
 }
 
+// TestRepeatedCreation has no effect, whether its cell lives, has ended, or has a successor.
+func TestRepeatedCreation(t *testing.T) {
+	l := newLister(t)
+	c := l.must(&ChangeCell{Change: CreateCell, Name: "c", Nonce: 7})
+	for i, meanwhile := range []func(){func() {}, func() { l.remove(c) }, func() { l.must(&ChangeCell{Change: CreateCell, Name: "c", Nonce: 8}) }} {
+		meanwhile()
+		was := l.m.Directory()
+		if p := l.do(&ChangeCell{Change: CreateCell, Name: "c", Nonce: 7}); p.Code != OK || p.Number != c.Number || l.m.Directory() != was {
+			t.Errorf("step %d: cell %d, %q; want cell %d, and no change", i, p.Number, p.Message, c.Number)
+		}
+	}
+}
+
 // TestTokensOfAName rise over its deletion, also at once, with a clock that was set back, and when its row was dropped.
 func TestTokensOfAName(t *testing.T) {
 	l, highest := newLister(t), uint64(0)

@@ -121,6 +121,16 @@ func (d *Directory) Named(name string) *CellRow {
 	return nil
 }
 
+// Created returns the cell that a request with a nonce has created, also if it has ended; nil: there is none.
+func (d *Directory) Created(name string, nonce uint64) *CellRow {
+	for _, c := range d.Cells {
+		if c.Name == name && c.Nonce == nonce && nonce != 0 {
+			return c
+		}
+	}
+	return nil
+}
+
 // Carried is how many cells besides `default` have a seat on a node, or are leaving it.
 func (d *Directory) Carried(node uint64) (n int) {
 	for _, c := range d.Cells {
@@ -227,7 +237,7 @@ func (c *CellRow) newSeat(node uint64, name string) Seat {
 // end has all seats left.
 func (c *CellRow) end() {
 	*c = CellRow{
-		Number: c.Number, Name: c.Name, Origin: Origin{Began: c.Began, Lead: c.Lead}, Left: slices.Concat(c.Left, c.Leaving, c.Wanted),
+		Number: c.Number, Name: c.Name, Origin: Origin{Began: c.Began, Lead: c.Lead, Nonce: c.Nonce}, Left: slices.Concat(c.Left, c.Leaving, c.Wanted),
 		Stays: c.Stays, Quorum: c.Quorum, Ended: true,
 	}
 }
