@@ -130,7 +130,7 @@ func TestMembersAreChanging(t *testing.T) {
 }
 
 // Whoever was removed cannot call elections, even with what would make everybody
-// listen: a newer term, the newest log, and the mark of a transfer.
+// listen: a newer term, the newest log, and the mark of a transfer. Its messages are no sign of a defect, and are not counted.
 func TestRemovedMemberIsNotHeard(t *testing.T) {
 	c := newCluster(t, 22, 3, smallTuning())
 	l := c.leader()
@@ -151,7 +151,7 @@ func TestRemovedMemberIsNotHeard(t *testing.T) {
 			Index: new(before.Last + 10), LogTerm: new(before.Term + 9), Context: []byte(transferContext),
 		}})
 		n.turn()
-		if after := n.replica.Status(); after.Term != before.Term || after.Leader != before.Leader || n.replica.refused != refused+1 {
+		if after := n.replica.Status(); after.Term != before.Term || after.Leader != before.Leader || n.replica.refused != refused {
 			t.Errorf("node %v: term %d and leader %v, then %d and %v; %d messages refused", n.id, before.Term, before.Leader, after.Term, after.Leader, n.replica.refused-refused)
 		}
 	}

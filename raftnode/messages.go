@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math/bits"
 	"time"
@@ -55,13 +56,25 @@ func (r *Replica) step(now time.Duration, messages []PeerMessage) {
 	}
 }
 
-// checked reports whether a message is valid. Others are counted, and logged at the 1st, 2nd, 4th, 8th time and so on.
+// While members change, correct peers send messages that fail for these reasons: the sender does not know yet that it has left, or
+// this replica does not know yet that the sender is a member.
+var (
+	errLeft      = errors.New("that node was removed from the group")
+	errNotMember = errors.New("not a member of the group")
+)
+
+// checked reports whether a message is valid. Those that no correct peer sends are counted, and logged at the 1st, 2nd, 4th, 8th time
+// and so on.
 func (r *Replica) checked(from NodeID, m *raftpb.Message) bool {
 	err := messageCheck{
 		self: r.cfg.Node, term: r.log.hard.GetTerm(), last: r.log.last(), heartbeat: r.heartbeat, members: r.applied.members,
 	}.check(from, m)
 	if err == nil {
 		return true
+	}
+	if errors.Is(err, errLeft) || errors.Is(err, errNotMember) {
+		r.cfg.Logger.Debug().Err(err).Msg("a message of a node that is no member was dropped")
+		return false
 	}
 	r.refused++
 	if bits.OnesCount64(r.refused) == 1 {
@@ -114,7 +127,7 @@ func (c messageCheck) checkEnvelope(from NodeID, m *raftpb.Message) error {
 	case NodeID(m.GetTo()) != c.self:
 		return fmt.Errorf("it is not for this node, %v", c.self)
 	case c.members.wasRemoved(sender):
-		return fmt.Errorf("that node was removed from the group")
+		return errLeft
 	case m.GetType() == raftpb.MsgReadIndex && m.GetTerm() != 0:
 		return fmt.Errorf("a read carries no term")
 	case m.GetType() != raftpb.MsgReadIndex && (m.GetTerm() == 0 || m.GetTerm() > maxTerm):
@@ -165,7 +178,7 @@ func (c messageCheck) checkContent(from NodeID, m *raftpb.Message) error {
 
 func (c messageCheck) checkMember(from NodeID) error {
 	if !c.members.has(from) {
-		return fmt.Errorf("not a member of the group")
+		return errNotMember
 	}
 	return nil
 }

@@ -129,9 +129,23 @@ func TestBadMessagesAreRefused(t *testing.T) {
 			if after := n.replica.Status(); after.Term != before.Term || after.Role != before.Role || after.Last != before.Last {
 				t.Errorf("%s: it had an effect: %+v, then %+v", name, before, after)
 			}
-			if err != nil && from != 0 && m.GetType() != raftpb.MsgSnap && n.replica.refused == 0 {
-				t.Errorf("%s: it was not counted", name)
+			defect := !errors.Is(err, errNotMember) // a correct peer sends those while members change
+			if counted := n.replica.refused > before.Refused; from != 0 && m.GetType() != raftpb.MsgSnap && counted != defect {
+				t.Errorf("%s: counted: %v, want %v", name, counted, defect)
 			}
+		}
+	}
+}
+
+// A replica that has not begun knows no members. What they send it is dropped, and is not counted.
+func TestMessagesBeforeTheFirstMembers(t *testing.T) {
+	r := &Replica{cfg: ReplicaConfig{Node: 4}}
+	l := newCluster(t, 5, 3, smallTuning()).leader()
+	r.log = l.replica.log
+	for _, kind := range []raftpb.MessageType{raftpb.MsgTimeoutNow, raftpb.MsgPreVoteResp, raftpb.MsgAppResp, raftpb.MsgHeartbeatResp} {
+		m := &raftpb.Message{Type: kind.Enum(), From: new(uint64(l.id)), To: new(uint64(4)), Term: new(l.replica.Status().Term)}
+		if r.checked(l.id, m) || r.refused != 0 {
+			t.Errorf("a %v is taken, or counted: %d", kind, r.refused)
 		}
 	}
 }

@@ -237,16 +237,8 @@ func (l logWatch) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// excused reports whether a correct peer may have sent a message that was refused: the peer was removed, is not known yet,
-// or answers a message from before a crash of this node.
-func excused(text string) bool {
-	for _, why := range []string{"was removed", "not a member", "it answers"} {
-		if strings.Contains(text, why) {
-			return true
-		}
-	}
-	return false
-}
+// excused reports whether a correct peer may have sent a message that was refused: it answers one from before a crash of this node.
+func excused(text string) bool { return strings.Contains(text, "it answers") }
 
 // died notes how far the others were when a leader crashed.
 func (n *node) died() {
