@@ -8,15 +8,15 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode"
-	"github.com/conch-lock/conch/raftnode/disk"
 )
 
 // node is one node: its disk and ports, which last, and the server that uses them.
 type node struct {
 	name           string
 	members        []coordinator.Member
-	disk           *disk.Mem
+	disk           *memdisk.Disk
 	clients, peers *port
 	server         *coordinator.Server // nil: it does not run
 	local          *coordinator.Local  // calls the server without a connection
@@ -31,7 +31,7 @@ func newNode(name string) (*node, error) {
 	if err != nil {
 		return nil, errors.Join(err, clients.release())
 	}
-	return &node{name: name, disk: disk.NewMem(), clients: clients, peers: peers}, nil
+	return &node{name: name, disk: memdisk.New(), clients: clients, peers: peers}, nil
 }
 
 // start runs a server on what the disk has.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
 // inCell sends a request to a cell on a node, until that is not told to try again.
@@ -81,9 +81,9 @@ func TestFailureOfOneCell(t *testing.T) {
 // TestFailedSyncOfACell ends the node, since all its cells share the disk.
 func TestFailedSyncOfACell(t *testing.T) {
 	var failing atomic.Bool
-	memory := disk.NewMem()
-	memory.SetHook(func(op disk.Op) error {
-		if failing.Load() && op.Kind == disk.OpSync && strings.Contains(op.Name, "cells/billing/log") {
+	memory := memdisk.New()
+	memory.SetHook(func(op memdisk.Op) error {
+		if failing.Load() && op.Kind == memdisk.OpSync && strings.Contains(op.Name, "cells/billing/log") {
 			return syscall.EIO
 		}
 		return nil

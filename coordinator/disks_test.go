@@ -8,12 +8,12 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/peers"
-	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
 // TestFullDisks fills the leader's disk and then all of them.
 func TestFullDisks(t *testing.T) {
-	disks := map[string]*disk.Mem{"n1": disk.NewMem(), "n2": disk.NewMem(), "n3": disk.NewMem()}
+	disks := map[string]*memdisk.Disk{"n1": memdisk.New(), "n2": memdisk.New(), "n3": memdisk.New()}
 	c := newCluster(t, 3, func(cfg *Config) { cfg.FS = disks[cfg.Name] })
 	value, written := strings.Repeat("x", 50<<10), 0
 	write := func(a *client) *api.Error {

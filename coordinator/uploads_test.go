@@ -8,13 +8,13 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
 // TestUploadsMakeRoom: the backups of refused creations give way to new ones, and those that cells wait for do not.
 func TestUploadsMakeRoom(t *testing.T) {
 	d := &machine.Directory{}
-	u := newUploads(Config{FS: disk.NewMem(), DataDir: "data"}, &diskRoom{}, func() *machine.Directory { return d }, nil)
+	u := newUploads(Config{FS: memdisk.New(), DataDir: "data"}, &diskRoom{}, func() *machine.Directory { return d }, nil)
 	var file []byte
 	for _, file = range kept(t) {
 		break
@@ -45,7 +45,7 @@ func TestUploadsMakeRoom(t *testing.T) {
 }
 
 func TestUploadOfAWrongFile(t *testing.T) {
-	u := newUploads(Config{FS: disk.NewMem(), DataDir: "data"}, &diskRoom{}, func() *machine.Directory { return &machine.Directory{} }, nil)
+	u := newUploads(Config{FS: memdisk.New(), DataDir: "data"}, &diskRoom{}, func() *machine.Directory { return &machine.Directory{} }, nil)
 	if _, e := u.receive(strings.NewReader("junk")); !strings.Contains(e.GetMessage(), "the file that was sent is damaged") {
 		t.Errorf("refused with %v", e)
 	}

@@ -6,11 +6,11 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
 func TestAdmissionRemembers(t *testing.T) {
-	fs := disk.NewMem()
+	fs := memdisk.New()
 	if err := fs.MkdirAll("/data"); err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func TestFoundersKnowEachOther(t *testing.T) {
 			}
 		}
 	})
-	a := &admission{fs: disk.NewMem(), dir: "/", known: map[NodeID]uint64{}, provisional: true}
+	a := &admission{fs: memdisk.New(), dir: "/", known: map[NodeID]uint64{}, provisional: true}
 	for _, directory := range []uint64{22, 23} {
 		if err := a.admit(2, directory); err != nil {
 			t.Fatal(err)
@@ -86,7 +86,7 @@ func TestFoundersKnowEachOther(t *testing.T) {
 
 // TestAdmissionIsDurable: a node that was admitted is known after a crash.
 func TestAdmissionIsDurable(t *testing.T) {
-	fs := disk.NewMem()
+	fs := memdisk.New()
 	if err := fs.MkdirAll("/data"); err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +100,7 @@ func TestAdmissionIsDurable(t *testing.T) {
 	if err := a.admit(2, 22); err != nil {
 		t.Fatal(err)
 	}
-	fs.Crash(disk.DropUnsynced())
+	fs.Crash(memdisk.DropUnsynced())
 	if a, err = openAdmission(fs, "/data"); err != nil {
 		t.Fatal(err)
 	}
@@ -132,7 +132,7 @@ func TestFailureToTakeNoteOfANodeIsFinal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 1)
 		f.leader()
-		f.fs[0].Inject(disk.Fault{Kind: disk.OpSync, Name: "peers"})
+		f.fs[0].Inject(memdisk.Fault{Kind: memdisk.OpSync, Name: "peers"})
 		if err := f.host[0].Admit(2, 22); err == nil {
 			t.Error("admitted without being on disk")
 		}
@@ -146,7 +146,7 @@ func TestFailureToTakeNoteOfANodeIsFinal(t *testing.T) {
 // TestLostDataIsNotBegunAgain: a node whose files were removed, all or some, does not make a fresh start under the same
 // identity.
 func TestLostDataIsNotBegunAgain(t *testing.T) {
-	remove := func(t *testing.T, fs *disk.Mem, dir string) {
+	remove := func(t *testing.T, fs *memdisk.Disk, dir string) {
 		t.Helper()
 		names, err := fs.List(dir)
 		if err != nil {
@@ -160,15 +160,15 @@ func TestLostDataIsNotBegunAgain(t *testing.T) {
 	}
 	for _, x := range []struct {
 		name string
-		lose func(t *testing.T, fs *disk.Mem)
+		lose func(t *testing.T, fs *memdisk.Disk)
 		want string
 	}{
-		{"log", func(t *testing.T, fs *disk.Mem) { remove(t, fs, "/data/cells/default/log") }, "its log is gone"},
-		{"log and snapshots", func(t *testing.T, fs *disk.Mem) {
+		{"log", func(t *testing.T, fs *memdisk.Disk) { remove(t, fs, "/data/cells/default/log") }, "its log is gone"},
+		{"log and snapshots", func(t *testing.T, fs *memdisk.Disk) {
 			remove(t, fs, "/data/cells/default/log")
 			remove(t, fs, "/data/cells/default/snapshots")
 		}, "its log is gone"},
-		{"identity", func(t *testing.T, fs *disk.Mem) {
+		{"identity", func(t *testing.T, fs *memdisk.Disk) {
 			if err := fs.Remove("/data/identity"); err != nil {
 				t.Fatal(err)
 			}

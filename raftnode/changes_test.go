@@ -9,7 +9,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
 // change makes one change of members and returns its outcome.
@@ -78,13 +78,13 @@ func TestAddPromoteRemove(t *testing.T) {
 	if err := next.change(AddLearner, Member{ID: l.id, Name: "again"}); !errors.Is(err, ErrBadChange) {
 		t.Errorf("an id used again: %v", err)
 	}
-	l.crash(disk.KeepUnsynced(), true)
+	l.crash(memdisk.KeepUnsynced(), true)
 	next.propose("after")
 	c.everywhere("after")
 	// Everybody starts again with the members as they are now.
 	for _, n := range c.nodes {
 		if n != l {
-			n.crash(disk.DropUnsynced(), false)
+			n.crash(memdisk.DropUnsynced(), false)
 			n.start()
 			if n.err != nil {
 				t.Fatal(n.err)
@@ -186,7 +186,7 @@ func TestLearnerWithoutSnapshotIsNotPromoted(t *testing.T) {
 	l.propose(numbered("v", 40)...)
 	c.everywhere("v39")
 	c.until("a snapshot", 5*time.Second, func() bool { return l.replica.log.base > firstIndex })
-	l.fs.Inject(disk.Fault{Kind: disk.OpWrite, Name: "snapshots", Err: errNoSpace, Always: true})
+	l.fs.Inject(memdisk.Fault{Kind: memdisk.OpWrite, Name: "snapshots", Err: errNoSpace, Always: true})
 	learner := c.add(4, nil)
 	if err := l.change(AddLearner, Member{ID: 4}); err != nil {
 		t.Fatal(err)
@@ -196,7 +196,7 @@ func TestLearnerWithoutSnapshotIsNotPromoted(t *testing.T) {
 		t.Errorf("promote a node that waits for a snapshot: %v", err)
 	}
 	// One of the three may be lost meanwhile.
-	c.node(l.id%3+1).crash(disk.KeepUnsynced(), false)
+	c.node(l.id%3+1).crash(memdisk.KeepUnsynced(), false)
 	l.propose("goes on")
 	c.until("the next value", time.Second, func() bool { return slices.Contains(l.machine.values, "goes on") })
 	// A snapshot that somebody waits for is taken soon after there is room.
@@ -227,8 +227,8 @@ func TestRemovedMemberIsNotNeeded(t *testing.T) {
 		c.until("a joint configuration", time.Second, func() bool { return l.replica.applied.members.joint() })
 		c.partition(behind.id, l.id)
 		c.until("the end of the change", 5*time.Second, func() bool { return done })
-		gone.crash(disk.KeepUnsynced(), true)
-		l.crash(disk.KeepUnsynced(), true)
+		gone.crash(memdisk.KeepUnsynced(), true)
+		l.crash(memdisk.KeepUnsynced(), true)
 		c.heal()
 		c.until("a leader of the two of three that are left", 20*time.Second, func() bool {
 			return slices.ContainsFunc(c.nodes, func(n *simNode) bool { return n.up() && n.machine.leads != 0 })
@@ -243,7 +243,7 @@ func TestRemoveBesideABrokenConnection(t *testing.T) {
 	l := c.leader()
 	c.run(time.Second)
 	gone, other := c.node(l.id%3+1), c.node((l.id+1)%3+1)
-	gone.crash(disk.KeepUnsynced(), true)
+	gone.crash(memdisk.KeepUnsynced(), true)
 	c.run(5 * time.Millisecond)
 	if err := l.replica.changes.mayChange(c.now, ChangeRequest{Kind: Remove, Member: Member{ID: other.id}, Force: true}); !errors.Is(err, ErrQuorum) {
 		t.Errorf("remove the voter that is needed: %v", err)
@@ -270,7 +270,7 @@ func TestReplace(t *testing.T) {
 	if gone == l {
 		gone = c.nodes[1]
 	}
-	gone.crash(disk.KeepUnsynced(), false)
+	gone.crash(memdisk.KeepUnsynced(), false)
 	c.run(2 * time.Second)
 	c.add(4, nil)
 	m := Member{ID: 4, Name: "n4", Address: "n4:1"}
@@ -305,7 +305,7 @@ func TestQuorumOfAChange(t *testing.T) {
 			live = n
 		}
 	}
-	silent.crash(disk.KeepUnsynced(), false)
+	silent.crash(memdisk.KeepUnsynced(), false)
 	c.run(2 * time.Second)
 	if err := l.change(Remove, Member{ID: live.id}); !errors.Is(err, ErrQuorum) {
 		t.Errorf("remove the live one: %v", err)

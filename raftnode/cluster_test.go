@@ -19,7 +19,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
 // cluster runs replicas in virtual time on one goroutine: messages take time, can be cut off, lost and doubled, and
@@ -44,7 +44,7 @@ type simNode struct {
 	c       *cluster
 	id      NodeID
 	initial []Member
-	fs      *disk.Mem
+	fs      *memdisk.Disk
 	machine *tally
 	replica *Replica
 	in      Inputs
@@ -101,7 +101,7 @@ func newCluster(t testing.TB, seed uint64, n int, tuning Tuning) *cluster {
 
 // add makes a node and starts it.
 func (c *cluster) add(id NodeID, initial []Member) *simNode {
-	n := &simNode{c: c, id: id, initial: initial, fs: disk.NewMem()}
+	n := &simNode{c: c, id: id, initial: initial, fs: memdisk.New()}
 	c.nodes = append(c.nodes, n)
 	n.start()
 	if n.err != nil {
@@ -147,7 +147,7 @@ func (n *simNode) applied(e Entry) {
 func (n *simNode) up() bool { return n.replica != nil }
 
 // crash ends the node as a power cut does; others see their connections to it break when broken is set.
-func (n *simNode) crash(s disk.Survival, broken bool) {
+func (n *simNode) crash(s memdisk.Survival, broken bool) {
 	n.fs.SetHook(nil)
 	n.fs.Crash(s)
 	n.replica, n.err = nil, errors.New("crashed")

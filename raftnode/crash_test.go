@@ -11,6 +11,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
@@ -47,7 +48,7 @@ type acknowledged struct {
 // the data directory, and a group's log and snapshots.
 type storage struct {
 	t       *testing.T
-	fs      *disk.Mem
+	fs      *memdisk.Disk
 	dir     *dataDir
 	known   *admission
 	machine *tally
@@ -105,7 +106,7 @@ func (s *storage) lead() error {
 }
 
 // check looks at what a crash left of the acknowledged.
-func (a *acknowledged) check(t *testing.T, fs *disk.Mem, goOn bool) error {
+func (a *acknowledged) check(t *testing.T, fs *memdisk.Disk, goOn bool) error {
 	s := &storage{t: t, fs: fs}
 	if err := s.open(func() {}); err != nil {
 		return fmt.Errorf("it does not start: %w", err)
@@ -148,9 +149,9 @@ func (a *acknowledged) check(t *testing.T, fs *disk.Mem, goOn bool) error {
 
 // few keeps of all that is unsynced just the things whose turn it is: any subset
 // of at most three blocks, sizes and lists of names.
-func few(keep ...int) disk.Survival {
+func few(keep ...int) memdisk.Survival {
 	at := -1
-	return disk.Survival{Keep: func(n int) int {
+	return memdisk.Survival{Keep: func(n int) int {
 		if at++; slices.Contains(keep, at) {
 			return n
 		}
@@ -159,16 +160,16 @@ func few(keep ...int) disk.Survival {
 }
 
 // unsynced counts the things that a crash may keep or lose.
-func unsynced(fs *disk.Mem) (n int) {
-	fs.Clone().Crash(disk.Survival{Keep: func(int) int { n++; return 0 }})
+func unsynced(fs *memdisk.Disk) (n int) {
+	fs.Clone().Crash(memdisk.Survival{Keep: func(int) int { n++; return 0 }})
 	return n
 }
 
 // survivals are the crashes to try at one place: nothing kept, all kept, the last
 // write torn at a sector or anywhere, any part, and subsets of up to three
 // things: all of them where they are few, some where there are many.
-func survivals(rng *rand.Rand, things int) []disk.Survival {
-	list := []disk.Survival{disk.DropUnsynced(), disk.KeepUnsynced(), disk.TearLast(rng), disk.KeepSome(rng), {
+func survivals(rng *rand.Rand, things int) []memdisk.Survival {
+	list := []memdisk.Survival{memdisk.DropUnsynced(), memdisk.KeepUnsynced(), memdisk.TearLast(rng), memdisk.KeepSome(rng), {
 		Keep: func(n int) int { return n },
 		Tear: func(n int) int { return rng.IntN(n/disk.SectorBytes+1) * disk.SectorBytes },
 	}}
@@ -194,7 +195,7 @@ func survivals(rng *rand.Rand, things int) []disk.Survival {
 // copy of the disk before each of them, in many ways.
 func crashTrace(t *testing.T, seed uint64, operations int, wrong func(*acknowledged)) (crashes int, failure error) {
 	rng := rand.New(rand.NewPCG(seed, 7))
-	s := &storage{t: t, fs: disk.NewMem()}
+	s := &storage{t: t, fs: memdisk.New()}
 	told := &acknowledged{peers: map[NodeID]uint64{}}
 	tell := func() {
 		told.directory = s.dir.self.Directory
@@ -205,9 +206,9 @@ func crashTrace(t *testing.T, seed uint64, operations int, wrong func(*acknowled
 		}
 	}
 	changes := 0
-	s.fs.SetHook(func(op disk.Op) error {
+	s.fs.SetHook(func(op memdisk.Op) error {
 		switch op.Kind {
-		case disk.OpRead, disk.OpList, disk.OpOpen, disk.OpLock:
+		case memdisk.OpRead, memdisk.OpList, memdisk.OpOpen, memdisk.OpLock:
 			return nil // nothing changed since the operation before
 		}
 		changes++

@@ -5,11 +5,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
 func TestDataDirectoryIsOneNodes(t *testing.T) {
-	f := &fleet{t: t, net: newNetwork(), fs: []*disk.Mem{disk.NewMem()}}
+	f := &fleet{t: t, net: newNetwork(), fs: []*memdisk.Disk{memdisk.New()}}
 	h, err := NewHost(f.config(0))
 	if err != nil {
 		t.Fatal(err)
@@ -58,7 +59,7 @@ func TestDataDirectoryIsOneNodes(t *testing.T) {
 // TestFloor: once a floor is written, a program that knows less refuses the
 // directory, and one that knows as much opens it.
 func TestFloor(t *testing.T) {
-	fs, self := disk.NewMem(), Identity{Cluster: 1, Node: 2, Name: "a"}
+	fs, self := memdisk.New(), Identity{Cluster: 1, Node: 2, Name: "a"}
 	if err := fs.MkdirAll("/d"); err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +70,7 @@ func TestFloor(t *testing.T) {
 	if err := errors.Join(d.begin("default"), d.raiseFloor(3)); err != nil {
 		t.Fatal(err)
 	}
-	fs.Crash(disk.DropUnsynced())
+	fs.Crash(memdisk.DropUnsynced())
 	if _, err := claimDir(fs, "/d", self, 2); !errors.Is(err, ErrOldProgram) {
 		t.Errorf("a program of level 2 gets %v", err)
 	}

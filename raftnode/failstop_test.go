@@ -11,7 +11,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
 // TestFailStopAtEveryOperation fails every single operation on a node's disk, one
@@ -23,7 +23,7 @@ func TestFailStopAtEveryOperation(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it fails some hundred operations")
 	}
-	kinds := []disk.OpKind{disk.OpWrite, disk.OpSync, disk.OpCreate, disk.OpRename, disk.OpSyncDir, disk.OpRemove}
+	kinds := []memdisk.OpKind{memdisk.OpWrite, memdisk.OpSync, memdisk.OpCreate, memdisk.OpRename, memdisk.OpSyncDir, memdisk.OpRemove}
 	ended := map[string]int{}
 	for _, lead := range []bool{true, false} {
 		for _, kind := range kinds {
@@ -48,7 +48,7 @@ func TestFailStopAtEveryOperation(t *testing.T) {
 
 // failOperation runs one; it returns the empty string when the node went on to
 // the end, because it does not do as many.
-func failOperation(t *testing.T, lead bool, kind disk.OpKind, nth int) string {
+func failOperation(t *testing.T, lead bool, kind memdisk.OpKind, nth int) string {
 	t.Helper()
 	c := newCluster(t, 40, 3, snapshotTuning())
 	n := c.leader()
@@ -57,9 +57,9 @@ func failOperation(t *testing.T, lead bool, kind disk.OpKind, nth int) string {
 	}
 	left, failed, ofLog := nth, false, false
 	var after []string
-	n.fs.SetHook(func(op disk.Op) error {
+	n.fs.SetHook(func(op memdisk.Op) error {
 		if failed {
-			if ofLog && op.Kind != disk.OpRead {
+			if ofLog && op.Kind != memdisk.OpRead {
 				after = append(after, fmt.Sprintf("%v %s", op.Kind, op.Name))
 			}
 			return nil
@@ -120,7 +120,7 @@ func failOperation(t *testing.T, lead bool, kind disk.OpKind, nth int) string {
 	// The others go on, and it comes up again with all that it had promised.
 	c.onSend = nil
 	n.fs.SetHook(nil)
-	n.fs.Crash(disk.DropUnsynced())
+	n.fs.Crash(memdisk.DropUnsynced())
 	n.start()
 	if n.err != nil {
 		t.Errorf("%v %d: it does not start again: %v", kind, nth, n.err)

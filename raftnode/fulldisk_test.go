@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
 // TestFullFollower: a follower without room for entries stays up and votes, and catches up
@@ -29,7 +29,7 @@ func TestFullFollower(t *testing.T) {
 	}
 
 	// Its vote counts, and the other one leads once it has caught up.
-	l.crash(disk.DropUnsynced(), true)
+	l.crash(memdisk.DropUnsynced(), true)
 	third := c.node(f.id%3 + 1)
 	c.until("an election", 10*time.Second, func() bool { return third.replica.Status().Role == Leader })
 	f.fs.SetRoom(-1)

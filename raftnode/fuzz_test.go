@@ -13,7 +13,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
 // forger makes messages out of bytes: mostly ones that nearly fit the replica
@@ -157,7 +157,7 @@ func FuzzStep(f *testing.F) {
 			return
 		}
 		// It comes up again with what it took in.
-		n.fs.Crash(disk.DropUnsynced())
+		n.fs.Crash(memdisk.DropUnsynced())
 		n.start()
 		if n.err != nil {
 			t.Fatalf("it does not start with what it took in: %v", n.err)
@@ -186,7 +186,7 @@ func FuzzSpool(f *testing.F) {
 		if proto.Unmarshal(message, m) != nil {
 			return
 		}
-		fs := disk.NewMem()
+		fs := memdisk.New()
 		var path string
 		var err error
 		var before, after runtime.MemStats
@@ -217,7 +217,7 @@ func FuzzSpool(f *testing.F) {
 // FuzzDataDir: a data directory whose small files hold any bytes is refused with
 // a reason or used; none panics.
 func FuzzDataDir(f *testing.F) {
-	fs := disk.NewMem()
+	fs := memdisk.New()
 	_ = fs.MkdirAll("/d")
 	self := Identity{Cluster: 7, Node: 1, Name: "n1"}
 	d, err := claimDir(fs, "/d", self, 0)
@@ -237,7 +237,7 @@ func FuzzDataDir(f *testing.F) {
 			identity = []byte(string(identity) + "\n" + checksum(string(identity)) + "\n")
 			peers = []byte(string(peers) + "\n" + checksum(string(peers)) + "\n")
 		}
-		fs := disk.NewMem()
+		fs := memdisk.New()
 		if err := errors.Join(fs.MkdirAll("/d"), fs.WriteFile("/d/identity", identity), fs.WriteFile("/d/peers", peers)); err != nil {
 			t.Fatal(err)
 		}

@@ -12,23 +12,23 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
 // fleet is some hosts with one group each, with real goroutines.
 type fleet struct {
 	t    *testing.T
 	net  *network
-	fs   []*disk.Mem
+	fs   []*memdisk.Disk
 	host []*Host
 	mach []*tally
 	grp  []*Group
 }
 
 func newFleet(t *testing.T, n int) *fleet {
-	f := &fleet{t: t, net: newNetwork(), fs: make([]*disk.Mem, n), host: make([]*Host, n), mach: make([]*tally, n), grp: make([]*Group, n)}
+	f := &fleet{t: t, net: newNetwork(), fs: make([]*memdisk.Disk, n), host: make([]*Host, n), mach: make([]*tally, n), grp: make([]*Group, n)}
 	for i := range n {
-		f.fs[i] = disk.NewMem()
+		f.fs[i] = memdisk.New()
 	}
 	for i := range n {
 		f.start(i, f.initial())
@@ -114,8 +114,8 @@ func TestHostWithASlowDiskHandsOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 3)
 		l := f.leader()
-		f.fs[l].SetHook(func(op disk.Op) error {
-			if op.Kind == disk.OpSync {
+		f.fs[l].SetHook(func(op memdisk.Op) error {
+			if op.Kind == memdisk.OpSync {
 				time.Sleep(100 * time.Millisecond)
 			}
 			return nil
@@ -235,7 +235,7 @@ func TestNewMemberJoins(t *testing.T) {
 		l := f.leader()
 		f.propose(l, "before")
 		f.everywhere("before")
-		f.fs, f.host = append(f.fs, disk.NewMem()), append(f.host, nil)
+		f.fs, f.host = append(f.fs, memdisk.New()), append(f.host, nil)
 		f.mach, f.grp = append(f.mach, nil), append(f.grp, nil)
 		f.start(3, nil)
 		ctx := context.Background()
@@ -262,7 +262,7 @@ func TestFailedGroupSaysWhy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 1)
 		l := f.leader()
-		f.fs[0].Inject(disk.Fault{Kind: disk.OpSync, Always: true})
+		f.fs[0].Inject(memdisk.Fault{Kind: memdisk.OpSync, Always: true})
 		f.propose(l, "doomed")
 		read := make(chan error, 1)
 		if err := f.grp[0].ReadIndex(func(err error) { read <- err }); errors.Is(err, ErrStopped) {

@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
 func TestBrokenConnectionFindsNewLeaderSoon(t *testing.T) {
@@ -18,7 +18,7 @@ func TestBrokenConnectionFindsNewLeaderSoon(t *testing.T) {
 		c := newCluster(t, seed, 3, smallTuning())
 		l := c.leader()
 		c.run(time.Second)
-		l.crash(disk.DropUnsynced(), true)
+		l.crash(memdisk.DropUnsynced(), true)
 		if d := c.until("another leader", 5*time.Second, func() bool { return c.leader() != nil }); d > 400*time.Millisecond {
 			t.Errorf("seed %d: it took %v", seed, d)
 		}
@@ -94,10 +94,10 @@ func TestLeaderOfAFormerLifeIsVotedFor(t *testing.T) {
 		}
 		for _, n := range c.nodes {
 			if n != l && n != other {
-				n.crash(disk.DropUnsynced(), false)
+				n.crash(memdisk.DropUnsynced(), false)
 			}
 		}
-		l.crash(disk.DropUnsynced(), false)
+		l.crash(memdisk.DropUnsynced(), false)
 		l.start()
 		for at := range 100 {
 			c.mailAt(c.now+time.Duration(at)*100*time.Millisecond, other.id, func(o *simNode) {
@@ -180,7 +180,7 @@ func TestElectionRefusedForItsTerm(t *testing.T) {
 		l.propose("what one follower has")
 		c.until("the write", 5*time.Second, func() bool { return slices.Contains(l.machine.values, "what one follower has") })
 		term := l.replica.log.hard.GetTerm() + 2
-		l.crash(disk.KeepUnsynced(), false)
+		l.crash(memdisk.KeepUnsynced(), false)
 		short.in.Messages = append(short.in.Messages, PeerMessage{From: l.id, Message: &raftpb.Message{
 			Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(l.id)), To: new(uint64(short.id)), Term: new(term),
 		}})
@@ -221,7 +221,7 @@ func TestTransferToOneThatIsCutOffStopsNobody(t *testing.T) {
 	c := newCluster(t, 7, 3, smallTuning())
 	l := c.leader()
 	to := l.id%3 + 1
-	c.node(to).crash(disk.KeepUnsynced(), true)
+	c.node(to).crash(memdisk.KeepUnsynced(), true)
 	c.run(3 * time.Second)
 	refused := 0
 	for i := range 5 {
@@ -277,7 +277,7 @@ func TestTransferToADeadNodeFails(t *testing.T) {
 	c := newCluster(t, 7, 3, smallTuning())
 	l := c.leader()
 	to := l.id%3 + 1
-	c.node(to).crash(disk.KeepUnsynced(), true)
+	c.node(to).crash(memdisk.KeepUnsynced(), true)
 	result := error(nil)
 	l.in.Transfers = []TransferRequest{{To: to, Done: func(err error) { result = err }}}
 	l.due = c.now

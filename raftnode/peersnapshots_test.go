@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode/snapshot"
 )
 
@@ -35,7 +35,7 @@ func TestLaggingFollowerGetsSnapshot(t *testing.T) {
 	}
 	c.until("the holds to end", 5*time.Second, func() bool { return len(l.replica.sends.holds) == 0 })
 	// It starts again from the snapshot it was sent.
-	behind.crash(disk.DropUnsynced(), true)
+	behind.crash(memdisk.DropUnsynced(), true)
 	behind.start()
 	if behind.err != nil {
 		t.Fatal(behind.err)
@@ -74,10 +74,10 @@ func TestDamagedStreamIsRefused(t *testing.T) {
 	for i := range content {
 		bad := slices.Clone(content)
 		bad[i] ^= 4
-		if _, err := Spool(disk.NewMem(), "/", 7, 1, m, strings.NewReader(string(bad))); err == nil {
+		if _, err := Spool(memdisk.New(), "/", 7, 1, m, strings.NewReader(string(bad))); err == nil {
 			t.Errorf("byte %d of %d changed: not noticed", i, len(content))
 		}
-		if _, err := Spool(disk.NewMem(), "/", 7, 1, m, strings.NewReader(string(content[:i]))); !errors.Is(err, errStream) && err == nil {
+		if _, err := Spool(memdisk.New(), "/", 7, 1, m, strings.NewReader(string(content[:i]))); !errors.Is(err, errStream) && err == nil {
 			t.Errorf("cut after %d of %d bytes: %v", i, len(content), err)
 		}
 	}
@@ -135,7 +135,7 @@ func TestSnapshotIsTriedAgain(t *testing.T) {
 	tuning.SnapshotEntries, tuning.SnapshotBytes = 1<<40, 4<<10
 	c := newCluster(t, 19, 1, tuning)
 	l := c.leader()
-	l.fs.Inject(disk.Fault{Kind: disk.OpSync, Name: ".snap.tmp", Err: errNoSpace})
+	l.fs.Inject(memdisk.Fault{Kind: memdisk.OpSync, Name: ".snap.tmp", Err: errNoSpace})
 	for i := 0; !l.replica.snapshots.noRoom; i++ {
 		if i == 1000 {
 			t.Fatal("no snapshot was refused")

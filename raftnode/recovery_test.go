@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
 // snapshotTuning takes snapshots all the time and keeps little of the log.
@@ -67,7 +67,7 @@ func TestDamagedSnapshotFallsBackToTheOneBefore(t *testing.T) {
 	if len(files) != 2 {
 		t.Fatalf("%d snapshots", len(files))
 	}
-	n.crash(disk.KeepUnsynced(), false)
+	n.crash(memdisk.KeepUnsynced(), false)
 	if err := n.fs.FlipBit(files[0].path, 200, 3); err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +80,7 @@ func TestDamagedSnapshotFallsBackToTheOneBefore(t *testing.T) {
 		t.Errorf("restored %d values", len(n.machine.values))
 	}
 	// With both damaged the start is refused, and says which files.
-	n.crash(disk.KeepUnsynced(), false)
+	n.crash(memdisk.KeepUnsynced(), false)
 	for _, f := range files {
 		if b, err := n.fs.ReadFile(f.path); err == nil {
 			b[len(b)-50] ^= 1
@@ -96,10 +96,10 @@ func TestDamagedSnapshotFallsBackToTheOneBefore(t *testing.T) {
 // A power cut at every single operation on the disk, with everything unsynced lost, or a part of it, loses nothing that
 // was applied, and the replica comes up again.
 func TestCrashAtEveryDiskOperation(t *testing.T) {
-	survivals := map[string]func(*rand.Rand) disk.Survival{
-		"drop": func(*rand.Rand) disk.Survival { return disk.DropUnsynced() },
-		"some": disk.KeepSome,
-		"tear": disk.TearLast,
+	survivals := map[string]func(*rand.Rand) memdisk.Survival{
+		"drop": func(*rand.Rand) memdisk.Survival { return memdisk.DropUnsynced() },
+		"some": memdisk.KeepSome,
+		"tear": memdisk.TearLast,
 	}
 	for name, survival := range survivals {
 		t.Run(name, func(t *testing.T) {
@@ -120,19 +120,19 @@ func TestCrashAtEveryDiskOperation(t *testing.T) {
 
 // crashAt runs a group of one until the operation with that number, cuts the power there, and starts again. It reports
 // false when the run ends before.
-func crashAt(t *testing.T, at uint64, survival disk.Survival) bool {
+func crashAt(t *testing.T, at uint64, survival memdisk.Survival) bool {
 	t.Helper()
 	c := newCluster(t, 14, 1, snapshotTuning())
 	n := c.nodes[0]
 	// The node began already; begin anew on a disk that crashes.
-	n.fs = disk.NewMem()
+	n.fs = memdisk.New()
 	c.committed = map[uint64]string{}
 	crashed := false
-	n.fs.SetHook(func(op disk.Op) error {
+	n.fs.SetHook(func(op memdisk.Op) error {
 		if op.Seq == at {
 			crashed = true
 			n.fs.Crash(survival)
-			return disk.ErrCrashed
+			return memdisk.ErrCrashed
 		}
 		return nil
 	})
@@ -193,7 +193,7 @@ func chaos(t *testing.T, seed uint64) {
 			}
 			if !n.up() && n.err != nil && c.rng.IntN(4) == 0 {
 				n.start()
-				if n.err != nil && !errors.Is(n.err, disk.ErrCrashed) {
+				if n.err != nil && !errors.Is(n.err, memdisk.ErrCrashed) {
 					t.Fatalf("seed %d: node %v does not start: %v", seed, n.id, n.err)
 				}
 			}
@@ -201,16 +201,16 @@ func chaos(t *testing.T, seed uint64) {
 		switch n := c.nodes[c.rng.IntN(len(c.nodes))]; c.rng.IntN(12) {
 		case 0:
 			if n.up() {
-				n.crash(disk.KeepSome(c.rng), c.rng.IntN(2) == 0)
+				n.crash(memdisk.KeepSome(c.rng), c.rng.IntN(2) == 0)
 			}
 		case 1:
 			if n.up() { // crash in the middle of what it does next
 				left := c.rng.IntN(30)
-				n.fs.SetHook(func(disk.Op) error {
+				n.fs.SetHook(func(memdisk.Op) error {
 					if left--; left < 0 {
-						n.fs.Crash(disk.TearLast(c.rng))
+						n.fs.Crash(memdisk.TearLast(c.rng))
 						n.fs.SetHook(nil)
-						return disk.ErrCrashed
+						return memdisk.ErrCrashed
 					}
 					return nil
 				})

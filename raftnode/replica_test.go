@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
 func TestElectsAndReplicates(t *testing.T) {
@@ -51,7 +51,7 @@ func TestFailStopOnSync(t *testing.T) {
 	c := newCluster(t, 10, 3, smallTuning())
 	l := c.leader()
 	read := errors.New("no answer")
-	l.fs.Inject(disk.Fault{Kind: disk.OpSync})
+	l.fs.Inject(memdisk.Fault{Kind: memdisk.OpSync})
 	l.propose("doomed")
 	l.in.Reads = append(l.in.Reads, func(err error) { read = err })
 	r := l.replica

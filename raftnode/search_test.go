@@ -9,7 +9,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
 // followed is a transport that keeps the peers.
@@ -26,7 +26,7 @@ func (*followed) Ask(context.Context, GroupID, Member, []byte) ([]byte, error) {
 
 // TestFollow: a member that was away connects to those that have replaced the others, also after its next start.
 func TestFollow(t *testing.T) {
-	fs := disk.NewMem()
+	fs := memdisk.New()
 	for range 2 {
 		transport := &followed{}
 		h, err := NewHost(HostConfig{

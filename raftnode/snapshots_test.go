@@ -11,14 +11,14 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
 // taker is a node of its own that takes snapshots of a few pieces when it is told to. What it does beside its turns waits in
 // background.
 type taker struct {
 	*Replica
-	fs         *disk.Mem
+	fs         *memdisk.Disk
 	machine    *tally
 	background []func()
 	now        time.Duration
@@ -26,7 +26,7 @@ type taker struct {
 
 func newTaker(t *testing.T, pause time.Duration, syncEvery int64) *taker {
 	t.Helper()
-	k := &taker{fs: disk.NewMem(), machine: &tally{}}
+	k := &taker{fs: memdisk.New(), machine: &tally{}}
 	tuning := smallTuning()
 	tuning.SnapshotBytes, tuning.SnapshotPause, tuning.SnapshotSync = 10<<20, pause, syncEvery
 	var err error
@@ -175,8 +175,8 @@ func TestFailedSyncOfAPart(t *testing.T) {
 	for _, failure := range []error{syscall.ENOSPC, syscall.EIO} {
 		k := newTaker(t, -1, 1)
 		k.turn(t, 0)
-		k.fs.SetHook(func(op disk.Op) error {
-			if op.Kind == disk.OpSync {
+		k.fs.SetHook(func(op memdisk.Op) error {
+			if op.Kind == memdisk.OpSync {
 				return failure
 			}
 			return nil
@@ -196,7 +196,7 @@ func TestFailedSyncOfAPart(t *testing.T) {
 func TestNoRoomForSnapshotIsNoFailure(t *testing.T) {
 	c := newCluster(t, 15, 1, snapshotTuning())
 	n := c.leader()
-	n.fs.Inject(disk.Fault{Kind: disk.OpWrite, Name: "snapshots", Err: errNoSpace, Always: true})
+	n.fs.Inject(memdisk.Fault{Kind: memdisk.OpWrite, Name: "snapshots", Err: errNoSpace, Always: true})
 	n.propose(numbered("v", 40)...)
 	c.run(5 * time.Second)
 	if !n.up() {
@@ -221,7 +221,7 @@ func TestNoSnapshotBelowTheMarkOfTheLog(t *testing.T) {
 		c.run(100 * time.Millisecond)
 	}
 	newest, mark := n.replica.snapshots.files[0], n.replica.log.disk.Stats().Base
-	n.crash(disk.KeepUnsynced(), false)
+	n.crash(memdisk.KeepUnsynced(), false)
 	if err := n.fs.FlipBit(newest.path, 200, 3); err != nil {
 		t.Fatal(err)
 	}

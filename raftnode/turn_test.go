@@ -11,7 +11,7 @@ import (
 	"github.com/rs/zerolog"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
 // diary writes down what a replica does, in order.
@@ -31,7 +31,7 @@ func (d *diary) SendSnapshot(*raftpb.Message, func() (io.ReadCloser, error)) {}
 // diarist is a replica of three that writes a diary.
 func diarist(t *testing.T) (*Replica, *diary, *tally) {
 	d := &diary{}
-	fs := disk.NewMem()
+	fs := memdisk.New()
 	m := &tally{onApply: func(e Entry) {
 		if e.Data != nil {
 			d.lines = append(d.lines, "apply "+string(e.Data))
@@ -44,8 +44,8 @@ func diarist(t *testing.T) (*Replica, *diary, *tally) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fs.SetHook(func(op disk.Op) error {
-		if op.Kind == disk.OpSync {
+	fs.SetHook(func(op memdisk.Op) error {
+		if op.Kind == memdisk.OpSync {
 			d.lines = append(d.lines, "sync")
 		}
 		return nil

@@ -10,7 +10,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
 // witness is the transport of a node to another one, which has seen what the test says.
@@ -51,7 +51,7 @@ func TestSingle(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				fs := disk.NewMem()
+				fs := memdisk.New()
 				begun := time.Now()
 				open := func(seen func() *twin) (*Host, error) {
 					return NewHost(HostConfig{

@@ -12,7 +12,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
 // heldWriter runs a write only when the test or the replica waits for it.
@@ -93,7 +93,7 @@ func TestEntriesAreReplacedOnTheirWay(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.expect(t, "the turn waits for a new term", "sync", "send MsgAppResp", "sync", "send MsgAppResp", "send MsgAppResp", "apply a", "apply b")
-	r.cfg.FS.(*disk.Mem).Crash(disk.DropUnsynced())
+	r.cfg.FS.(*memdisk.Disk).Crash(memdisk.DropUnsynced())
 	opened, err := openLog(r.cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -112,7 +112,7 @@ func TestNothingIsPromisedAfterAFailedWrite(t *testing.T) {
 	if err := errors.Join(turn(appending(2, 2, 1, 1, 2, "a")), turn(appending(2, 2, 2, 2, 3, "b"))); err != nil {
 		t.Fatal(err)
 	}
-	r.cfg.FS.(*disk.Mem).SetHook(func(disk.Op) error { return syscall.EIO })
+	r.cfg.FS.(*memdisk.Disk).SetHook(func(memdisk.Op) error { return syscall.EIO })
 	w.Wait()
 	if err := turn(); !errors.Is(err, syscall.EIO) || w.write != nil {
 		t.Errorf("the turn after a failed write: %v; it began another one: %v", err, w.write != nil)
@@ -135,8 +135,8 @@ func TestIdleSessionCostsOneSyncAnEntry(t *testing.T) {
 	c.run(2 * sealAfter)
 	syncs := map[NodeID]int{}
 	for _, n := range c.nodes {
-		n.fs.SetHook(func(op disk.Op) error {
-			if op.Kind == disk.OpSync {
+		n.fs.SetHook(func(op memdisk.Op) error {
+			if op.Kind == memdisk.OpSync {
 				syncs[n.id]++
 			}
 			return nil
@@ -174,7 +174,7 @@ func TestLogIsSealed(t *testing.T) {
 		n.propose("the last value")
 		c.everywhere("the last value")
 		seal(c, n)
-		n.crash(disk.DropUnsynced(), false)
+		n.crash(memdisk.DropUnsynced(), false)
 		const segment = "/data/g/log/0000000000000001.wal"
 		data, err := n.fs.ReadFile(segment)
 		if err == nil {

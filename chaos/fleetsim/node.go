@@ -11,8 +11,8 @@ import (
 
 	"github.com/conch-lock/conch/coordinator/fleet"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode"
-	"github.com/conch-lock/conch/raftnode/disk"
 )
 
 // node does what the keeper of a real one does, with the same list of stays on its disk.
@@ -21,7 +21,7 @@ type node struct {
 	id    raftnode.NodeID
 	name  string
 	voter bool
-	fs    *disk.Mem
+	fs    *memdisk.Disk
 
 	up       bool
 	stays    raftnode.Stays
@@ -36,8 +36,8 @@ type node struct {
 var errDown = errors.New("the node is down")
 
 func newNode(w *world, name string, voter bool) *node {
-	n := &node{w: w, id: raftnode.NodeID(len(w.nodes)+1+w.round*8)<<20 | raftnode.NodeID(w.rng.IntN(1<<16)), name: name, voter: voter, fs: disk.NewMem()}
-	n.fs.SetHook(func(op disk.Op) error {
+	n := &node{w: w, id: raftnode.NodeID(len(w.nodes)+1+w.round*8)<<20 | raftnode.NodeID(w.rng.IntN(1<<16)), name: name, voter: voter, fs: memdisk.New()}
+	n.fs.SetHook(func(op memdisk.Op) error {
 		if n.crashIn > 0 && n.up {
 			if n.crashIn--; n.crashIn == 0 {
 				n.crash()
@@ -69,7 +69,7 @@ func (n *node) start() {
 func (n *node) crash() {
 	n.w.say("%s crashes", n.name)
 	n.up, n.replicas, n.backAt = false, nil, n.w.round+1+n.w.rng.IntN(12)
-	n.fs.Crash(disk.Survival{Keep: func(changes int) int { return n.w.rng.IntN(changes + 1) }})
+	n.fs.Crash(memdisk.Survival{Keep: func(changes int) int { return n.w.rng.IntN(changes + 1) }})
 }
 
 func (n *node) directory() *machine.Directory { return n.w.history[n.view] }

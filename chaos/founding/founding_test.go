@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator"
-	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
 // founders are nodes without clients, none of which runs yet.
@@ -151,7 +151,7 @@ func TestEditedList(t *testing.T) {
 		}
 		// To start anew cures it.
 		n1.stop()
-		n1.disk = disk.NewMem()
+		n1.disk = memdisk.New()
 		n1.start()
 		f.oneCell()
 	})
@@ -168,7 +168,7 @@ func TestOldDirectory(t *testing.T) {
 		n3 := f.nodes[2]
 		n3.stop()
 		kept := n3.disk
-		n3.disk = disk.NewMem()
+		n3.disk = memdisk.New()
 		n3.start()
 		f.waits(n3, "knows this node with another data directory")
 		f.ready(f.nodes[:2]...)

@@ -13,15 +13,15 @@ import (
 
 	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode"
-	"github.com/conch-lock/conch/raftnode/disk"
 )
 
 // node is one server: its disk, and its process, if one runs.
 type node struct {
 	name string
 	net  *network
-	disk *disk.Mem
+	disk *memdisk.Disk
 	all  []coordinator.Member
 	gone []string // of them, those without which it may found the cell
 	log  *journal
@@ -39,13 +39,13 @@ const fsync = 200 * time.Microsecond
 
 func newNode(n *network, name string, all []coordinator.Member, seed uint64, log *journal, fail func(string, ...any)) *node {
 	x := &node{
-		name: name, net: n, disk: disk.NewMem(), all: all, log: log, fail: fail,
+		name: name, net: n, disk: memdisk.New(), all: all, log: log, fail: fail,
 		rng: rand.New(rand.NewPCG(seed, uint64(name[1]))),
 	}
-	x.disk.SetHook(func(op disk.Op) error {
+	x.disk.SetHook(func(op memdisk.Op) error {
 		// Syncs of the host's own files take no time: it holds a mutex then, and
 		// virtual time stands still while a goroutine waits for one.
-		if (op.Kind == disk.OpSync || op.Kind == disk.OpSyncDir) && strings.Contains(op.Name, "/cells/") {
+		if (op.Kind == memdisk.OpSync || op.Kind == memdisk.OpSyncDir) && strings.Contains(op.Name, "/cells/") {
 			time.Sleep(fsync/2 + rand.N(fsync)) // in virtual time
 		}
 		return nil
@@ -116,10 +116,10 @@ func (x *node) kill(power bool) bool {
 		return false
 	}
 	x.net.end(h, power)
-	survival := disk.KeepUnsynced()
+	survival := memdisk.KeepUnsynced()
 	if power {
 		x.mu.Lock()
-		survival = []disk.Survival{disk.DropUnsynced(), disk.KeepSome(x.rng), disk.TearLast(x.rng)}[x.rng.IntN(3)]
+		survival = []memdisk.Survival{memdisk.DropUnsynced(), memdisk.KeepSome(x.rng), memdisk.TearLast(x.rng)}[x.rng.IntN(3)]
 		x.mu.Unlock()
 	}
 	x.disk.Crash(survival) // also ends the use of it by what still runs

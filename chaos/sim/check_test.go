@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/elections"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/raftnode"
-	"github.com/conch-lock/conch/raftnode/disk"
 	"github.com/conch-lock/conch/raftnode/wal"
 	"github.com/conch-lock/conch/sessions"
 )
@@ -332,11 +332,11 @@ func TestClash(t *testing.T) {
 }
 
 func TestBroken(t *testing.T) {
-	failed := broken{file: "log/1.wal", op: disk.OpSync}
+	failed := broken{file: "log/1.wal", op: memdisk.OpSync}
 	wantBroken(t, "a promise after a failed sync", failed.promise())
-	wantBroken(t, "a second sync", failed.again(disk.Op{Kind: disk.OpSync, Name: "log/1.wal"}))
-	wantSound(t, "another file", failed.again(disk.Op{Kind: disk.OpSync, Name: "log/2.wal"}))
-	wantSound(t, "a snapshot that failed", broken{file: "1.snap.tmp", op: disk.OpSync}.promise())
+	wantBroken(t, "a second sync", failed.again(memdisk.Op{Kind: memdisk.OpSync, Name: "log/1.wal"}))
+	wantSound(t, "another file", failed.again(memdisk.Op{Kind: memdisk.OpSync, Name: "log/2.wal"}))
+	wantSound(t, "a snapshot that failed", broken{file: "1.snap.tmp", op: memdisk.OpSync}.promise())
 	wantSound(t, "nothing failed", broken{}.promise())
 }
 

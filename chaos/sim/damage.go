@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode/wal"
 )
 
@@ -25,7 +25,7 @@ func (w *world) damage(kind Fault, rng *rand.Rand, n *node) {
 			return
 		}
 		w.logf("the disk of node %v is lost", n.id)
-		n.fs = disk.NewMem()
+		n.fs = memdisk.New()
 		n.fs.SetHook(n.hook)
 		w.sometimes(damaged)
 		n.hurt, n.wounded = true, true
@@ -87,7 +87,7 @@ func logIdentity() uint64 {
 }
 
 // readLog opens a copy of a node's log.
-func readLog(fs *disk.Mem) (wal.Contents, error) {
+func readLog(fs *memdisk.Disk) (wal.Contents, error) {
 	copied := fs.Clone()
 	l, c, err := wal.Open(copied, logDir, wal.Options{SegmentBytes: wal.MinSegment, Identity: logIdentity()})
 	if err != nil {

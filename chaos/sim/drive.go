@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
@@ -20,13 +21,13 @@ const (
 
 // drive is the disk of a node, with all that is wrong with it. It outlives the node's processes.
 type drive struct {
-	fs      *disk.Mem
-	earlier *disk.Mem     // a copy of some time ago, in runs of damaged files
+	fs      *memdisk.Disk
+	earlier *memdisk.Disk // a copy of some time ago, in runs of damaged files
 	begun   bool          // it has had data: the node must never begin anew
 	fast    time.Duration // how long a sync takes at least
 	slow    time.Duration // and at most
 
-	failKind disk.OpKind // the next but failLeft operation of this kind fails; 0: none
+	failKind memdisk.OpKind // the next but failLeft operation of this kind fails; 0: none
 	failLeft int
 	full     bool
 	broken   broken
@@ -38,7 +39,7 @@ type drive struct {
 }
 
 func newDrive() drive {
-	d := drive{fs: disk.NewMem()}
+	d := drive{fs: memdisk.New()}
 	d.usual()
 	return d
 }
@@ -53,7 +54,7 @@ func (d *drive) makeRoom() {
 }
 
 // operate fails an operation that is to fail.
-func (d *drive) operate(op disk.Op) error {
+func (d *drive) operate(op memdisk.Op) error {
 	if d.failKind == 0 || op.Kind != d.failKind {
 		return nil
 	}

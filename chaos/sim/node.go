@@ -10,8 +10,8 @@ import (
 
 	"github.com/conch-lock/conch/coordinator/cell"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode"
-	"github.com/conch-lock/conch/raftnode/disk"
 )
 
 // The cluster and group that is simulated.
@@ -228,7 +228,7 @@ func (n *node) stop() {
 	if n.up {
 		n.down()
 		_ = n.replica.Close()
-		n.fs.Crash(disk.KeepUnsynced())
+		n.fs.Crash(memdisk.KeepUnsynced())
 	}
 	n.cell.Machine().Close()
 	n.replica = nil

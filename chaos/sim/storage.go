@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode/snapshot"
 	"github.com/conch-lock/conch/raftnode/wal"
 )
@@ -32,7 +32,7 @@ var pointNames = [points]string{"at a file operation", "before fsync", "before a
 // broken is the file of which a write or a sync failed. The process must not use it any more.
 type broken struct {
 	file string
-	op   disk.OpKind
+	op   memdisk.OpKind
 }
 
 // promise returns an error if a message that relies on the log must not be sent any more.
@@ -44,8 +44,8 @@ func (b broken) promise() error {
 }
 
 // again returns an error if an operation repeats the one that failed.
-func (b broken) again(op disk.Op) error {
-	if b.op != 0 && op.Name == b.file && (op.Kind == disk.OpSync || op.Kind == disk.OpWrite && b.op == disk.OpSync) {
+func (b broken) again(op memdisk.Op) error {
+	if b.op != 0 && op.Name == b.file && (op.Kind == memdisk.OpSync || op.Kind == memdisk.OpWrite && b.op == memdisk.OpSync) {
 		return errors.New("a " + op.Kind.String() + " of " + op.Name + " after its " + b.op.String() + " had failed")
 	}
 	return nil
@@ -88,28 +88,28 @@ func (n *node) reach(p point) bool {
 func (n *node) leads() bool { return n.up && n.cell.Leading() }
 
 // hook is called before every file operation: it may take time, fail, or crash the node.
-func (n *node) hook(op disk.Op) error {
+func (n *node) hook(op memdisk.Op) error {
 	if err := n.broken.again(op); err != nil {
 		n.w.fail(FailStop, "node %v: %v", n.id, err)
 	}
-	if op.Kind == disk.OpCreate && op.Name == n.broken.file {
+	if op.Kind == memdisk.OpCreate && op.Name == n.broken.file {
 		n.broken = broken{} // another file under the name
 	}
 	if n.flooring && n.reach(atFloor) {
-		return disk.ErrCrashed
+		return memdisk.ErrCrashed
 	}
 	if n.reach(atFile) {
 		n.w.sometimes(crashedWriting)
-		return disk.ErrCrashed
+		return memdisk.ErrCrashed
 	}
-	if op.Kind == disk.OpSync {
+	if op.Kind == memdisk.OpSync {
 		leads := n.leads()
 		if n.reach(beforeSync) {
 			n.w.sometimes(crashedAfterWrite)
 			if leads {
 				n.w.sometimes(leaderCrashedAfterWrite)
 			}
-			return disk.ErrCrashed
+			return memdisk.ErrCrashed
 		}
 		n.lag += between(n.rng, n.fast, n.slow)
 		n.promised = true
@@ -119,16 +119,16 @@ func (n *node) hook(op disk.Op) error {
 
 // survival draws which unsynced writes survive a crash: none, any part of them, all or none of each file, or a torn last
 // write.
-func survival(rng *rand.Rand) disk.Survival {
+func survival(rng *rand.Rand) memdisk.Survival {
 	switch rng.IntN(4) {
 	case 0:
-		return disk.DropUnsynced()
+		return memdisk.DropUnsynced()
 	case 1:
-		return disk.KeepSome(rng)
+		return memdisk.KeepSome(rng)
 	case 2:
-		return disk.Survival{Keep: func(k int) int { return k * rng.IntN(2) }}
+		return memdisk.Survival{Keep: func(k int) int { return k * rng.IntN(2) }}
 	}
-	return disk.TearLast(rng)
+	return memdisk.TearLast(rng)
 }
 
 // diskFault begins a fault of a disk.
@@ -149,9 +149,9 @@ func (w *world) diskFault(kind Fault, rng *rand.Rand, n *node) bool {
 		n.fs.SetRoom(rng.Int64N(64 << 10))
 		w.after(between(rng, time.Second, 15*time.Second), n.makeRoom)
 	case faultSync:
-		n.failKind, n.failLeft = disk.OpSync, 1+rng.IntN(20)
+		n.failKind, n.failLeft = memdisk.OpSync, 1+rng.IntN(20)
 	case faultWrite:
-		n.failKind, n.failLeft = disk.OpWrite, 1+rng.IntN(20)
+		n.failKind, n.failLeft = memdisk.OpWrite, 1+rng.IntN(20)
 	case faultDamage, faultLoseDisk:
 		w.damage(kind, rng, n)
 	case faultDamagedFirst:
@@ -177,9 +177,9 @@ func (n *node) excuse(err error) {
 	switch {
 	case errors.Is(err, syscall.ENOSPC) && n.full:
 	case errors.Is(err, errStranded): // levelCheck judges that
-	case n.broken.op == disk.OpSync && errors.Is(err, syscall.EIO):
+	case n.broken.op == memdisk.OpSync && errors.Is(err, syscall.EIO):
 		n.w.sometimes(syncFailed)
-	case n.broken.op == disk.OpWrite && errors.Is(err, syscall.EIO):
+	case n.broken.op == memdisk.OpWrite && errors.Is(err, syscall.EIO):
 		n.w.sometimes(writeFailed)
 	default:
 		n.w.fail(Damage, "node %v stopped, though nothing was done to it: %v", n.id, err)
@@ -195,7 +195,7 @@ func (n *node) startFailed(err error) {
 			n.w.sometimes(diskLost)
 		}
 		n.refused = true
-		n.fs.Crash(disk.KeepUnsynced())
+		n.fs.Crash(memdisk.KeepUnsynced())
 		n.w.operator.want(n)
 		return
 	}

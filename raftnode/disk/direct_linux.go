@@ -36,9 +36,9 @@ func (d *direct) open(f *osFile) {
 		_ = file.Close()
 		return
 	}
-	raw := make([]byte, maxDirect+3*blockBytes)
-	skip := -uintptr(unsafe.Pointer(&raw[0])) % blockBytes
-	d.file, d.off, d.size, d.buf = file, false, opened.Size(), raw[skip:][:maxDirect+2*blockBytes]
+	raw := make([]byte, maxDirect+3*BlockBytes)
+	skip := -uintptr(unsafe.Pointer(&raw[0])) % BlockBytes
+	d.file, d.off, d.size, d.buf = file, false, opened.Size(), raw[skip:][:maxDirect+2*BlockBytes]
 }
 
 // write does what [WriteSync] promises. When it reports false, that is still to be
@@ -47,9 +47,9 @@ func (d *direct) write(f *osFile, p []byte, off int64) (done bool, err error) {
 	if d.file == nil && !d.off {
 		d.open(f)
 	}
-	first := off - off%blockBytes
+	first := off - off%BlockBytes
 	end := off + int64(len(p))
-	last := (end + blockBytes - 1) / blockBytes * blockBytes
+	last := (end + BlockBytes - 1) / BlockBytes * BlockBytes
 	if d.off || off < 0 || len(p) > maxDirect || last > d.size {
 		return false, nil
 	}
@@ -70,7 +70,7 @@ func (d *direct) write(f *osFile, p []byte, off int64) (done bool, err error) {
 		d.end = -1
 		return false, err
 	}
-	copy(d.buf[:blockBytes], span[end-end%blockBytes-first:])
+	copy(d.buf[:BlockBytes], span[end-end%BlockBytes-first:])
 	d.end = end
 	return true, nil
 }

@@ -26,9 +26,9 @@ func TestDirect(t *testing.T) {
 			must(t, err)
 			defer file.Close()
 			f := file.(*osFile)
-			write(t, f, strings.Repeat("\x00", 3*blockBytes), 0)
+			write(t, f, strings.Repeat("\x00", 3*BlockBytes), 0)
 			must(t, f.Sync())
-			first, second := strings.Repeat("a", blockBytes-10), strings.Repeat("b", 100)
+			first, second := strings.Repeat("a", BlockBytes-10), strings.Repeat("b", 100)
 			must(t, WriteSync(f, []byte(first), 0))
 			probe, err := os.OpenFile(path, os.O_WRONLY|syscall.O_DIRECT, 0)
 			if err == nil {
@@ -45,7 +45,7 @@ func TestDirect(t *testing.T) {
 			if off, want := f.direct.off, err != nil || strings.Contains("cannot be opened, renamed, then used", name); off != want && name != "odd memory" {
 				t.Errorf("direct writes are off: %t", off)
 			}
-			expect(t, f, first+second+strings.Repeat("\x00", 3*blockBytes-len(first)-len(second)))
+			expect(t, f, first+second+strings.Repeat("\x00", 3*BlockBytes-len(first)-len(second)))
 		})
 	}
 }

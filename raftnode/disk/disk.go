@@ -8,6 +8,10 @@ import (
 // ErrLocked is returned by [FS.Lock] when another process has the lock.
 var ErrLocked = errors.New("locked by another process")
 
+// SectorBytes is the unit in which unsynced bytes are lost: a disk writes a sector
+// whole or not at all.
+const SectorBytes = 512
+
 // File is an open file. It is not safe for use by several goroutines at once,
 // save that reads may run together.
 type File interface {

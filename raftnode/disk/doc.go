@@ -1,9 +1,8 @@
 // Package disk is the file system as the log and the snapshots see it: few
-// operations, each with a stated durability, in two implementations.
+// operations, each with a stated durability.
 //
-// [OS] is the real one. [Mem] lives in memory, remembers what has not been
-// synced, and can lose it the way a power cut does; simulation and crash
-// enumeration run on it.
+// [OS] is the real one. Tests and the simulation put in internal/testing/memdisk,
+// which can lose what has not been synced; the suite for both is there.
 //
 // What is durable when:
 //

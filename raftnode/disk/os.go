@@ -43,7 +43,7 @@ func (OS) Open(name string) (File, error) {
 
 // Rename implements [FS].
 func (OS) Rename(from, to string) error {
-	if err := sameDir(from, to); err != nil {
+	if err := SameDir(from, to); err != nil {
 		return err
 	}
 	f, inside, err := foreignOf(from)
@@ -137,9 +137,9 @@ func (OS) SyncDir(dir string) error {
 	return err
 }
 
-// sameDir refuses a rename between directories: no single SyncDir would make
+// SameDir refuses a rename between directories: no single SyncDir would make
 // it durable.
-func sameDir(from, to string) error {
+func SameDir(from, to string) error {
 	if filepath.Dir(from) != filepath.Dir(to) {
 		return fmt.Errorf("rename %s to %s: not in one directory, nothing was renamed: %w", from, to, fs.ErrInvalid)
 	}

@@ -38,8 +38,8 @@ func (f *osFile) WriteAt(p []byte, off int64) (int, error) {
 	return f.File.WriteAt(p, off)
 }
 
-// writeSync implements [syncWriter].
-func (f *osFile) writeSync(p []byte, off int64) error {
+// WriteSync implements [SyncWriter].
+func (f *osFile) WriteSync(p []byte, off int64) error {
 	if done, err := f.direct.write(f, p, off); done || err != nil {
 		return err
 	}

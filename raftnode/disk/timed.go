@@ -35,8 +35,8 @@ func (f *timedFile) Sync() error {
 	return f.File.Sync()
 }
 
-// writeSync implements [syncWriter].
-func (f *timedFile) writeSync(p []byte, off int64) error {
+// WriteSync implements [SyncWriter].
+func (f *timedFile) WriteSync(p []byte, off int64) error {
 	defer f.time(time.Now())
 	return WriteSync(f.File, p, off)
 }

@@ -1,26 +1,29 @@
-package disk
+package disk_test
 
 import (
 	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/memdisk"
+	"github.com/conch-lock/conch/raftnode/disk"
 )
 
 // TestTimed: every sync is told of, with the file and how long it took, and nothing
 // else is.
 func TestTimed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		mem := NewMem()
-		mem.SetHook(func(op Op) error {
-			if op.Kind == OpSync {
+		mem := memdisk.New()
+		mem.SetHook(func(op memdisk.Op) error {
+			if op.Kind == memdisk.OpSync {
 				time.Sleep(time.Second) // in a bubble: it costs nothing
 			}
 			return nil
 		})
 		var told []string
-		fs := Timed{FS: mem, Synced: func(name string, took time.Duration) { told = append(told, name+" "+took.String()) }}
-		for _, open := range []func(string) (File, error){fs.Create, fs.Open} {
+		fs := disk.Timed{FS: mem, Synced: func(name string, took time.Duration) { told = append(told, name+" "+took.String()) }}
+		for _, open := range []func(string) (disk.File, error){fs.Create, fs.Open} {
 			f, err := open("a")
 			if err != nil {
 				t.Fatal(err)

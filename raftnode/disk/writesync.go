@@ -1,12 +1,13 @@
 package disk
 
-// blockBytes is what is written at once past the page cache: the largest unit that
+// BlockBytes is what is written at once past the page cache: the largest unit that
 // disks ask for.
-const blockBytes = 4096
+const BlockBytes = 4096
 
-// syncWriter is a file that writes and syncs in one go.
-type syncWriter interface {
-	writeSync(p []byte, off int64) error
+// SyncWriter is a file that writes and syncs in one go.
+type SyncWriter interface {
+	// WriteSync does what the function [WriteSync] promises.
+	WriteSync(p []byte, off int64) error
 }
 
 // WriteSync writes p at byte off of f and makes it durable, as WriteAt and Sync
@@ -14,8 +15,8 @@ type syncWriter interface {
 // log: everything written before must be durable already, and the file must hold
 // nothing but zeros from off+len(p) on. An error is final, as one of Sync.
 func WriteSync(f File, p []byte, off int64) error {
-	if w, ok := f.(syncWriter); ok {
-		return w.writeSync(p, off)
+	if w, ok := f.(SyncWriter); ok {
+		return w.WriteSync(p, off)
 	}
 	if _, err := f.WriteAt(p, off); err != nil {
 		return err

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
@@ -26,8 +27,8 @@ func must(t testing.TB, err error) {
 	}
 }
 
-func newDir(t testing.TB) *disk.Mem {
-	m := disk.NewMem()
+func newDir(t testing.TB) *memdisk.Disk {
+	m := memdisk.New()
 	must(t, m.MkdirAll(testDir))
 	return m
 }
@@ -179,7 +180,7 @@ func TestCrashAtEveryOperation(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
 	old, data := testMeta, content(2*BlockBytes+100)
 	old.Index--
-	run := func(m *disk.Mem) (committed bool) {
+	run := func(m *memdisk.Disk) (committed bool) {
 		w, err := Create(m, testDir, testMeta)
 		must(t, err)
 		_, err = w.Write(data)
@@ -191,10 +192,10 @@ func TestCrashAtEveryOperation(t *testing.T) {
 	m := newDir(t)
 	commit(t, m, testDir, old, data[:10], 10)
 	committed, crashes := false, 0
-	m.SetHook(func(op disk.Op) error {
+	m.SetHook(func(op memdisk.Op) error {
 		for i := range 12 {
 			c := m.Clone()
-			c.Crash([]disk.Survival{disk.DropUnsynced(), disk.KeepUnsynced(), disk.TearLast(rng), disk.KeepSome(rng)}[min(i, 3)])
+			c.Crash([]memdisk.Survival{memdisk.DropUnsynced(), memdisk.KeepUnsynced(), memdisk.TearLast(rng), memdisk.KeepSome(rng)}[min(i, 3)])
 			crashes++
 			infos, err := List(c, testDir)
 			must(t, err)
@@ -221,9 +222,9 @@ func TestCrashAtEveryOperation(t *testing.T) {
 }
 
 func TestFailuresLeaveNothing(t *testing.T) {
-	for _, kind := range []disk.OpKind{disk.OpCreate, disk.OpWrite, disk.OpSync, disk.OpRename, disk.OpSyncDir} {
+	for _, kind := range []memdisk.OpKind{memdisk.OpCreate, memdisk.OpWrite, memdisk.OpSync, memdisk.OpRename, memdisk.OpSyncDir} {
 		m := newDir(t)
-		m.Inject(disk.Fault{Kind: kind, Err: syscall.ENOSPC, Short: 10})
+		m.Inject(memdisk.Fault{Kind: kind, Err: syscall.ENOSPC, Short: 10})
 		w, err := Create(m, testDir, testMeta)
 		if err == nil {
 			w.Write(content(BlockBytes + 1))
@@ -236,12 +237,12 @@ func TestFailuresLeaveNothing(t *testing.T) {
 		if !errors.Is(err, syscall.ENOSPC) {
 			t.Fatalf("%v: %v", kind, err)
 		}
-		if infos, _ := List(m, testDir); len(infos) > 0 && kind != disk.OpSyncDir {
+		if infos, _ := List(m, testDir); len(infos) > 0 && kind != memdisk.OpSyncDir {
 			t.Fatalf("%v: left %v", kind, infos)
 		}
 		must(t, Clean(m, testDir))
 		names, _ := m.List(testDir)
-		if len(names) > 0 && kind != disk.OpSyncDir {
+		if len(names) > 0 && kind != memdisk.OpSyncDir {
 			t.Fatalf("%v: left %v", kind, names)
 		}
 	}

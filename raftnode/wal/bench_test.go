@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
@@ -63,7 +64,7 @@ func BenchmarkOpen(b *testing.B) {
 
 // BenchmarkMem is what a simulation pays: appends, and an Open.
 func BenchmarkMem(b *testing.B) {
-	m := disk.NewMem()
+	m := memdisk.New()
 	l, _ := open(b, m, small)
 	es := ents(1, 4, 1)
 	b.Run("append", func(b *testing.B) {

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
 // model is what a log has to hold after some batches.
@@ -69,7 +69,7 @@ func (m model) matches(c Contents) bool {
 type driver struct {
 	t     *testing.T
 	rng   *rand.Rand
-	m     *disk.Mem
+	m     *memdisk.Disk
 	l     *Log
 	o     Options
 	now   []model // what the log may be after a crash: the last durable, and each since
@@ -154,18 +154,18 @@ func TestCrashAtEveryOperation(t *testing.T) {
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			d := &driver{t: t, rng: rand.New(rand.NewPCG(seed, 1)), m: disk.NewMem(), o: small, now: []model{{}}, term: 1}
+			d := &driver{t: t, rng: rand.New(rand.NewPCG(seed, 1)), m: memdisk.New(), o: small, now: []model{{}}, term: 1}
 			crash := rand.New(rand.NewPCG(seed, 2))
 			if seed%2 == 1 { // the next segment is prepared some time, beside the rest
 				d.o.Background = func(work func()) { d.later = append(d.later, work) }
 			}
 			d.l, _ = open(t, d.m, d.o)
 			crashes, torn := 0, 0
-			d.m.SetHook(func(op disk.Op) error {
-				if op.Kind == disk.OpRead || op.Kind == disk.OpList || op.Kind == disk.OpOpen {
+			d.m.SetHook(func(op memdisk.Op) error {
+				if op.Kind == memdisk.OpRead || op.Kind == memdisk.OpList || op.Kind == memdisk.OpOpen {
 					return nil // nothing changed since the operation before
 				}
-				for _, s := range []disk.Survival{disk.DropUnsynced(), disk.KeepUnsynced(), disk.TearLast(crash), disk.KeepSome(crash), disk.KeepSome(crash)} {
+				for _, s := range []memdisk.Survival{memdisk.DropUnsynced(), memdisk.KeepUnsynced(), memdisk.TearLast(crash), memdisk.KeepSome(crash), memdisk.KeepSome(crash)} {
 					c := d.m.Clone()
 					c.Crash(s)
 					crashes++
@@ -187,14 +187,14 @@ func TestCrashAtEveryOperation(t *testing.T) {
 }
 
 // recover opens a crashed disk and compares.
-func (d *driver) recover(c *disk.Mem, rng *rand.Rand, op disk.Op) Contents {
+func (d *driver) recover(c *memdisk.Disk, rng *rand.Rand, op memdisk.Op) Contents {
 	o := d.o
 	o.Background = nil
 	if rng.IntN(3) == 0 { // the recovery crashes too
 		stop := c.Ops() + 1 + rng.Uint64N(12)
-		c.SetHook(func(op disk.Op) error {
+		c.SetHook(func(op memdisk.Op) error {
 			if op.Seq >= stop {
-				return disk.ErrCrashed
+				return memdisk.ErrCrashed
 			}
 			return nil
 		})
@@ -202,7 +202,7 @@ func (d *driver) recover(c *disk.Mem, rng *rand.Rand, op disk.Op) Contents {
 			l.file.Close()
 		}
 		c.SetHook(nil)
-		c.Crash(disk.KeepSome(rng))
+		c.Crash(memdisk.KeepSome(rng))
 	}
 	_, found, err := Open(c, testDir, o)
 	if err != nil {
@@ -213,7 +213,7 @@ func (d *driver) recover(c *disk.Mem, rng *rand.Rand, op disk.Op) Contents {
 			op, found.Base, found.State, brief(found.Entries), d.now[0].base, d.now[0].state, brief(d.now[0].entries), len(d.now)-1)
 	}
 	// What Open returned stays, and the log goes on.
-	c.Crash(disk.DropUnsynced())
+	c.Crash(memdisk.DropUnsynced())
 	l, again, err := Open(c, testDir, o)
 	must(d.t, err)
 	if !same(again.Entries, found.Entries) || !bytes.Equal(again.State, found.State) || again.Base != found.Base {

@@ -9,12 +9,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
 // damageLog is a log whose files get damaged.
 type damageLog struct {
-	m       *disk.Mem
+	m       *memdisk.Disk
 	o       Options
 	entries []Entry
 	ends    []int64 // of the frame of each entry, in the last file
@@ -24,7 +25,7 @@ type damageLog struct {
 
 // newDamageLog fills a log with one entry a frame up to about bytes.
 func newDamageLog(t *testing.T, segment, total int64, seal bool) *damageLog {
-	d := &damageLog{m: disk.NewMem(), o: Options{SegmentBytes: segment}, files: map[string][]byte{}}
+	d := &damageLog{m: memdisk.New(), o: Options{SegmentBytes: segment}, files: map[string][]byte{}}
 	rng := rand.New(rand.NewPCG(1, uint64(total)))
 	l, _ := open(t, d.m, d.o)
 	for i := uint64(1); l.Stats().Written < uint64(total); i++ {
@@ -236,7 +237,7 @@ func TestEveryZeroFill(t *testing.T) {
 }
 
 // goesOn appends to an opened log, reopens it, and looks whether all is there.
-func goesOn(t *testing.T, m *disk.Mem, l *Log, o Options, c Contents) {
+func goesOn(t *testing.T, m *memdisk.Disk, l *Log, o Options, c Contents) {
 	t.Helper()
 	last := c.Base
 	if n := len(c.Entries); n > 0 {
@@ -255,7 +256,7 @@ func goesOn(t *testing.T, m *disk.Mem, l *Log, o Options, c Contents) {
 // of the same size as the first of them, and checks that those after it do not
 // come back.
 func TestTornTailIsNeverRead(t *testing.T) {
-	m := disk.NewMem()
+	m := memdisk.New()
 	o := Options{SegmentBytes: 64 << 10}
 	l, _ := open(t, m, o)
 	must(t, l.Append(Batch{Entries: ents(1, 1, 1), Sync: true}))

@@ -8,16 +8,16 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
 // TestFailedSyncEndsTheLog checks that a sync that failed is never tried again,
 // and that nothing reaches the disk after it.
 func TestFailedSyncEndsTheLog(t *testing.T) {
-	m := disk.NewMem()
+	m := memdisk.New()
 	l, _ := open(t, m, small)
 	must(t, l.Append(Batch{Entries: ents(1, 2, 1), Sync: true}))
-	m.Inject(disk.Fault{Kind: disk.OpSync})
+	m.Inject(memdisk.Fault{Kind: memdisk.OpSync})
 	err := l.Append(Batch{Entries: ents(3, 4, 1), Sync: true})
 	if !errors.Is(err, syscall.EIO) {
 		t.Fatalf("append: %v", err)
@@ -39,7 +39,7 @@ func TestFailedSyncEndsTheLog(t *testing.T) {
 	// A new process finds the bytes in memory. If it returns them they have to
 	// be on the disk by then, though the sync of the first never succeeded.
 	_, c := open(t, m, small)
-	m.Crash(disk.DropUnsynced())
+	m.Crash(memdisk.DropUnsynced())
 	_, after := open(t, m, small)
 	wantEntries(t, after.Entries, c.Entries)
 	if len(after.Entries) < 2 {
@@ -50,12 +50,12 @@ func TestFailedSyncEndsTheLog(t *testing.T) {
 // TestFailuresAreFinal fails every kind of operation at every place where the
 // log does it; the log ends, and what was acknowledged is there.
 func TestFailuresAreFinal(t *testing.T) {
-	for _, kind := range []disk.OpKind{disk.OpWrite, disk.OpSync, disk.OpRename, disk.OpSyncDir, disk.OpCreate, disk.OpRemove} {
+	for _, kind := range []memdisk.OpKind{memdisk.OpWrite, memdisk.OpSync, memdisk.OpRename, memdisk.OpSyncDir, memdisk.OpCreate, memdisk.OpRemove} {
 		failed := 0
 		for nth := 1; nth < 60; nth++ {
-			m := disk.NewMem()
+			m := memdisk.New()
 			l, _ := open(t, m, small)
-			m.Inject(disk.Fault{Kind: kind, Nth: nth, Short: 100})
+			m.Inject(memdisk.Fault{Kind: kind, Nth: nth, Short: 100})
 			var err error
 			acked := uint64(0)
 			for i := uint64(1); i < 40 && err == nil; i++ {
@@ -76,7 +76,7 @@ func TestFailuresAreFinal(t *testing.T) {
 				}
 			}
 			m.ClearFaults()
-			m.Crash(disk.DropUnsynced())
+			m.Crash(memdisk.DropUnsynced())
 			_, c := open(t, m, small)
 			if n := len(c.Entries); acked > c.Base && (n == 0 || c.Entries[n-1].Index < acked) {
 				t.Fatalf("%v %d: %d was acknowledged, found %s", kind, nth, acked, brief(c.Entries))
@@ -91,13 +91,13 @@ func TestFailuresAreFinal(t *testing.T) {
 // TestFullDisk fills the disk: it is told a segment ahead, the batch for which
 // there is no room is refused whole, and with room again the log goes on.
 func TestFullDisk(t *testing.T) {
-	for _, early := range []disk.OpKind{disk.OpWrite, disk.OpSync} {
-		m := disk.NewMem()
+	for _, early := range []memdisk.OpKind{memdisk.OpWrite, memdisk.OpSync} {
+		m := memdisk.New()
 		l, _ := open(t, m, small)
-		if early == disk.OpWrite {
+		if early == memdisk.OpWrite {
 			m.SetRoom(5000)
 		} else { // a file system that allocates late
-			m.Inject(disk.Fault{Kind: disk.OpSync, Name: preparedName, Err: syscall.ENOSPC, Always: true})
+			m.Inject(memdisk.Fault{Kind: memdisk.OpSync, Name: preparedName, Err: syscall.ENOSPC, Always: true})
 		}
 		var all []Entry
 		var err error
@@ -134,7 +134,7 @@ func TestFullDisk(t *testing.T) {
 
 // TestSpaceComesBack checks that the warning ends without a restart.
 func TestSpaceComesBack(t *testing.T) {
-	m := disk.NewMem()
+	m := memdisk.New()
 	l, _ := open(t, m, small)
 	m.SetRoom(100)
 	must(t, l.Append(Batch{Entries: ents(1, 1, 1), Sync: true}))
@@ -151,7 +151,7 @@ func TestSpaceComesBack(t *testing.T) {
 // TestReserve checks that a log knows before an append for what a full disk has room, and
 // that it finds new room without one.
 func TestReserve(t *testing.T) {
-	m := disk.NewMem()
+	m := memdisk.New()
 	l, _ := open(t, m, small)
 	m.SetRoom(1000)
 	const need, spare = 400, 3000
@@ -182,7 +182,7 @@ func TestReserve(t *testing.T) {
 }
 
 func TestNewLogOnFullDisk(t *testing.T) {
-	m := disk.NewMem()
+	m := memdisk.New()
 	m.SetRoom(1000)
 	if _, _, err := Open(m, testDir, small); !errors.Is(err, ErrNoSpace) {
 		t.Fatalf("open: %v", err)
@@ -198,11 +198,11 @@ func TestNewLogOnFullDisk(t *testing.T) {
 
 // TestUnreadable checks that an error of the disk is not called damage.
 func TestUnreadable(t *testing.T) {
-	m := disk.NewMem()
+	m := memdisk.New()
 	l, _ := open(t, m, small)
 	must(t, l.Close())
 	for nth := 1; nth <= 2; nth++ {
-		m.Inject(disk.Fault{Kind: disk.OpRead, Nth: nth})
+		m.Inject(memdisk.Fault{Kind: memdisk.OpRead, Nth: nth})
 		_, _, err := Open(m, testDir, small)
 		var corrupt *CorruptError
 		if !errors.Is(err, syscall.EIO) || errors.As(err, &corrupt) || !strings.Contains(err.Error(), segmentName(1)) {
@@ -216,7 +216,7 @@ func TestUnreadable(t *testing.T) {
 // the same.
 func FuzzOpen(f *testing.F) {
 	for _, n := range []uint64{0, 1, 30} {
-		m := disk.NewMem()
+		m := memdisk.New()
 		l, _ := open(f, m, small)
 		if n > 0 {
 			must(f, l.Append(Batch{State: []byte("state"), Entries: ents(1, n, 1), Sync: true}))
@@ -233,7 +233,7 @@ func FuzzOpen(f *testing.F) {
 		if short := MinSegment - len(p); short > 0 {
 			p = append(bytes.Clone(p), make([]byte, short)...)
 		}
-		m := disk.NewMem()
+		m := memdisk.New()
 		must(t, m.MkdirAll(testDir))
 		must(t, m.WriteFile(filepath.Join(testDir, segmentName(1)), p))
 		l, c, err := Open(m, testDir, small)
@@ -255,7 +255,7 @@ func FuzzFrames(f *testing.F) {
 		if len(payload) > 8000 {
 			return
 		}
-		m := disk.NewMem()
+		m := memdisk.New()
 		l, _ := open(t, m, small)
 		frame := pad(append(make([]byte, headerBytes), payload...))
 		must(t, l.room(len(frame)))

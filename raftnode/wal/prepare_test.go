@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
 // deferred is work in the background that is done when the test wants it.
@@ -27,10 +27,10 @@ func (d *deferred) run() {
 }
 
 // written counts what is written of the next segment.
-func written(m *disk.Mem) *int {
+func written(m *memdisk.Disk) *int {
 	n := 0
-	m.SetHook(func(op disk.Op) error {
-		if op.Name == testDir+"/"+preparedName && (op.Kind == disk.OpWrite || op.Kind == disk.OpSync) {
+	m.SetHook(func(op memdisk.Op) error {
+		if op.Name == testDir+"/"+preparedName && (op.Kind == memdisk.OpWrite || op.Kind == memdisk.OpSync) {
 			n++
 		}
 		return nil
@@ -43,7 +43,7 @@ func written(m *disk.Mem) *int {
 func TestPreparedBeside(t *testing.T) {
 	for _, runs := range []bool{true, false} {
 		t.Run(fmt.Sprint("runs ", runs), func(t *testing.T) {
-			m, d := disk.NewMem(), deferred{}
+			m, d := memdisk.New(), deferred{}
 			l, _ := open(t, m, d.options())
 			touched := written(m)
 			var all []Entry
@@ -71,13 +71,13 @@ func TestPreparedBeside(t *testing.T) {
 // TestPreparedBesideFails: that a step failed is known when it has ended, and
 // ends the log; for want of room it is only noted.
 func TestPreparedBesideFails(t *testing.T) {
-	for _, kind := range []disk.OpKind{disk.OpWrite, disk.OpSync} {
+	for _, kind := range []memdisk.OpKind{memdisk.OpWrite, memdisk.OpSync} {
 		for _, wrong := range []error{syscall.EIO, syscall.ENOSPC} {
 			t.Run(fmt.Sprint(kind, " ", wrong), func(t *testing.T) {
-				m, d := disk.NewMem(), deferred{}
+				m, d := memdisk.New(), deferred{}
 				l, _ := open(t, m, d.options())
 				must(t, l.Append(Batch{Entries: ents(1, 1, 1), Sync: true}))
-				m.Inject(disk.Fault{Kind: kind, Name: preparedName, Err: wrong})
+				m.Inject(memdisk.Fault{Kind: kind, Name: preparedName, Err: wrong})
 				must(t, l.Prepared())
 				d.run()
 				if wrong == syscall.EIO {
@@ -109,7 +109,7 @@ func TestPreparedBesideFails(t *testing.T) {
 // TestPreparedByAnother appends while other goroutines prepare, for the race
 // detector; Close waits for them.
 func TestPreparedByAnother(t *testing.T) {
-	m := disk.NewMem()
+	m := memdisk.New()
 	var others sync.WaitGroup
 	o := small
 	o.Background = func(work func()) { others.Go(work) }
@@ -128,7 +128,7 @@ func TestPreparedByAnother(t *testing.T) {
 
 // TestSegmentsGrow: each is twice as large as the one before, and ready while that still has a ninth of its room.
 func TestSegmentsGrow(t *testing.T) {
-	l, _ := open(t, disk.NewMem(), Options{SegmentBytes: 3 << 20})
+	l, _ := open(t, memdisk.New(), Options{SegmentBytes: 3 << 20})
 	data := make([]byte, 16<<10)
 	for i := uint64(1); len(l.segments) < 4; i++ {
 		must(t, l.Append(Batch{Entries: []Entry{{Index: i, Term: 1, Data: data}}}))

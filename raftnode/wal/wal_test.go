@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
@@ -67,7 +68,7 @@ func brief(es []Entry) string {
 }
 
 func TestAppendAndReopen(t *testing.T) {
-	m := disk.NewMem()
+	m := memdisk.New()
 	l, c := open(t, m, Options{SegmentBytes: 64 << 10})
 	if !c.New || c.State != nil || len(c.Entries) > 0 {
 		t.Fatalf("a new log has %+v", c)
@@ -105,7 +106,7 @@ func TestAppendAndReopen(t *testing.T) {
 }
 
 func TestMark(t *testing.T) {
-	m := disk.NewMem()
+	m := memdisk.New()
 	l, _ := open(t, m, small)
 	must(t, l.Append(Batch{Entries: ents(1, 10, 1), Sync: true}))
 
@@ -148,7 +149,7 @@ func TestInvalidIsRefusedForGood(t *testing.T) {
 		"below new mark":  {Mark: Mark{15, 2}, Entries: ents(15, 16, 2)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := disk.NewMem()
+			m := memdisk.New()
 			l, _ := open(t, m, small)
 			must(t, l.Append(Batch{Entries: ents(1, 10, 1), Mark: Mark{}, Sync: true}))
 			must(t, l.Mark(3, 1))
@@ -166,7 +167,7 @@ func TestInvalidIsRefusedForGood(t *testing.T) {
 }
 
 func TestSegmentsAndRelease(t *testing.T) {
-	m := disk.NewMem()
+	m := memdisk.New()
 	l, _ := open(t, m, small)
 	var all []Entry
 	data := make([]byte, 700)
@@ -219,7 +220,7 @@ func TestSegmentsAndRelease(t *testing.T) {
 }
 
 func TestLockedAndIdentity(t *testing.T) {
-	m := disk.NewMem()
+	m := memdisk.New()
 	o := small
 	o.Identity = 7
 	l, _ := open(t, m, o)
@@ -259,7 +260,7 @@ func TestLockedOnDisk(t *testing.T) {
 // one has nothing but such states. What the log holds survives that, with a crash
 // and with the segments before it gone.
 func TestSegmentOfStateAlone(t *testing.T) {
-	m := disk.NewMem()
+	m := memdisk.New()
 	l, _ := open(t, m, small)
 	all := ents(1, 20, 1)
 	must(t, l.Append(Batch{State: []byte("first"), Entries: all, Sync: true}))
@@ -282,7 +283,7 @@ func TestSegmentOfStateAlone(t *testing.T) {
 	}
 	for _, segments := range []int{2, 3} { // the second has states alone when the third begins
 		votes(segments)
-		m.Crash(disk.DropUnsynced())
+		m.Crash(memdisk.DropUnsynced())
 		var c Contents
 		l, c = open(t, m, small)
 		holds(fmt.Sprintf("cut off in segment %d", segments), c, all)
@@ -296,7 +297,7 @@ func TestSegmentOfStateAlone(t *testing.T) {
 	if n := l.Stats().Segments; n != 1 {
 		t.Errorf("%d segments are left: the others have nothing that is needed", n)
 	}
-	m.Crash(disk.DropUnsynced())
+	m.Crash(memdisk.DropUnsynced())
 	l, c := open(t, m, small)
 	holds("with one segment left", c, nil)
 	if l.Stats().Base != 20 {
@@ -309,7 +310,7 @@ func TestSegmentOfStateAlone(t *testing.T) {
 }
 
 func TestAppendAllocatesNothing(t *testing.T) {
-	m := disk.NewMem()
+	m := memdisk.New()
 	l, _ := open(t, m, Options{SegmentBytes: 4 << 20})
 	es := ents(1, 16, 1)
 	state := []byte("hard state")

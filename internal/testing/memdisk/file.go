@@ -1,15 +1,17 @@
-package disk
+package memdisk
 
 import (
 	"fmt"
 	"io"
 	"io/fs"
 	"syscall"
+
+	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// memFile is a handle of a file in a [Mem].
+// memFile is a handle of a file in a [Disk].
 type memFile struct {
-	m      *Mem
+	m      *Disk
 	node   *memNode
 	name   string
 	gen    uint64
@@ -32,7 +34,7 @@ func (f *memFile) begin(op Op) (*Fault, error) {
 	return fault, nil
 }
 
-// WriteAt implements [File].
+// WriteAt implements [disk.File].
 func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 	fault, err := f.begin(Op{Kind: OpWrite, Offset: off, Length: len(p)})
 	defer f.m.mu.Unlock()
@@ -57,7 +59,7 @@ func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 	return len(p), nil
 }
 
-// ReadAt implements [File].
+// ReadAt implements [disk.File].
 func (f *memFile) ReadAt(p []byte, off int64) (int, error) {
 	fault, err := f.begin(Op{Kind: OpRead, Offset: off, Length: len(p)})
 	defer f.m.mu.Unlock()
@@ -77,7 +79,7 @@ func (f *memFile) ReadAt(p []byte, off int64) (int, error) {
 	return n, nil
 }
 
-// Sync implements [File].
+// Sync implements [disk.File].
 func (f *memFile) Sync() error {
 	fault, err := f.begin(Op{Kind: OpSync})
 	defer f.m.mu.Unlock()
@@ -92,8 +94,8 @@ func (f *memFile) Sync() error {
 	return nil
 }
 
-// writeSync implements [syncWriter], and refuses what a disk would not do.
-func (f *memFile) writeSync(p []byte, off int64) error {
+// WriteSync implements [disk.SyncWriter], and refuses what a disk would not do.
+func (f *memFile) WriteSync(p []byte, off int64) error {
 	if err := f.end(off + int64(len(p))); err != nil {
 		return pathError(OpWrite, f.name, err)
 	}
@@ -114,7 +116,7 @@ func (f *memFile) end(end int64) error {
 	if n := len(f.node.pending); n > 0 {
 		return fmt.Errorf("%d changes of the file are not synced: %w", n, fs.ErrInvalid)
 	}
-	for i := end; i%blockBytes != 0 && i < int64(len(f.node.data)); i++ {
+	for i := end; i%disk.BlockBytes != 0 && i < int64(len(f.node.data)); i++ {
 		if f.node.data[i] != 0 {
 			return fmt.Errorf("byte %d, behind the end, is not zero: %w", i, fs.ErrInvalid)
 		}
@@ -122,7 +124,7 @@ func (f *memFile) end(end int64) error {
 	return nil
 }
 
-// Size implements [File].
+// Size implements [disk.File].
 func (f *memFile) Size() (int64, error) {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
@@ -135,7 +137,7 @@ func (f *memFile) Size() (int64, error) {
 	return int64(len(f.node.data)), nil
 }
 
-// Close implements [File].
+// Close implements [disk.File].
 func (f *memFile) Close() error {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()

@@ -1,6 +1,6 @@
-package disk
+package memdisk
 
-// OpKind is a kind of operation on a [Mem].
+// OpKind is a kind of operation on a [Disk].
 type OpKind uint8
 
 // The kinds of operation. A value is never reused.
@@ -32,10 +32,10 @@ func (k OpKind) String() string {
 	return "unknown"
 }
 
-// Op is an operation that is about to happen on a [Mem]. Closing and asking
+// Op is an operation that is about to happen on a [Disk]. Closing and asking
 // for a size are none: nothing can be lost by them.
 type Op struct {
-	Seq    uint64 // counts the operations of this Mem, from 1
+	Seq    uint64 // counts the operations of this Disk, from 1
 	Kind   OpKind
 	Name   string // file or directory; of a rename: from
 	To     string // of a rename: to

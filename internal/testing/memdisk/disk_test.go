@@ -1,4 +1,4 @@
-package disk
+package memdisk
 
 import (
 	"errors"
@@ -8,10 +8,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/conch-lock/conch/raftnode/disk"
 )
 
 func TestCrashLosesWhatIsNotSynced(t *testing.T) {
-	m := NewMem()
+	m := New()
 	f, err := m.Create("/kept")
 	must(t, err)
 	write(t, f, "durable", 0)
@@ -38,7 +40,7 @@ func TestCrashLosesWhatIsNotSynced(t *testing.T) {
 }
 
 func TestCrashTakesBackNames(t *testing.T) {
-	m := NewMem()
+	m := New()
 	must(t, m.WriteFile("/a", []byte("A")))
 	must(t, m.WriteFile("/b", []byte("B")))
 	must(t, m.WriteFile("/c", []byte("C")))
@@ -63,24 +65,24 @@ func TestCrashTakesBackNames(t *testing.T) {
 // TestCrashKeepsSectors checks that a sector is one of the versions it went
 // through, whole, and that every version is met.
 func TestCrashKeepsSectors(t *testing.T) {
-	m := NewMem()
+	m := New()
 	must(t, m.WriteFile("/f", sectors("aaa")))
 	f, err := m.Open("/f")
 	must(t, err)
 	write(t, f, string(sectors("bb")), 0)
-	write(t, f, string(sectors("c")), SectorBytes/2)
-	write(t, f, string(sectors("dd")), 2*SectorBytes)
+	write(t, f, string(sectors("c")), disk.SectorBytes/2)
+	write(t, f, string(sectors("dd")), 2*disk.SectorBytes)
 	rng := rand.New(rand.NewPCG(1, 2))
 	seen := map[string]bool{}
 	for range 2000 {
 		c := m.Clone()
 		c.Crash(KeepSome(rng))
 		data := []byte(read(t, c, "/f"))
-		if len(data) != 3*SectorBytes && len(data) != 4*SectorBytes {
+		if len(data) != 3*disk.SectorBytes && len(data) != 4*disk.SectorBytes {
 			t.Fatalf("size %d", len(data))
 		}
 		var shape strings.Builder
-		for s := range slices.Chunk(data, SectorBytes/2) {
+		for s := range slices.Chunk(data, disk.SectorBytes/2) {
 			if slices.Min(s) != slices.Max(s) {
 				t.Fatalf("a sector was torn: %q", s)
 			}
@@ -103,7 +105,7 @@ func TestCrashKeepsSectors(t *testing.T) {
 }
 
 func TestCrashTearsTheLastWrite(t *testing.T) {
-	m := NewMem()
+	m := New()
 	f, err := m.Create("/f")
 	must(t, err)
 	must(t, m.SyncDir("/"))
@@ -129,7 +131,7 @@ func TestCrashTearsTheLastWrite(t *testing.T) {
 // TestFailedSyncIsNotRepaired checks that a second sync does not bring back
 // what the first one lost, and that writing again does.
 func TestFailedSyncIsNotRepaired(t *testing.T) {
-	m := NewMem()
+	m := New()
 	must(t, m.WriteFile("/f", sectors("aa")))
 	f, err := m.Open("/f")
 	must(t, err)
@@ -138,7 +140,7 @@ func TestFailedSyncIsNotRepaired(t *testing.T) {
 	if err := f.Sync(); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("sync: %v", err)
 	}
-	write(t, f, "c", SectorBytes)
+	write(t, f, "c", disk.SectorBytes)
 	must(t, f.Sync())
 	if got := read(t, m, "/f"); got[0] != 'b' {
 		t.Fatal("the failed sync changed what is read")
@@ -151,7 +153,7 @@ func TestFailedSyncIsNotRepaired(t *testing.T) {
 }
 
 func TestFaults(t *testing.T) {
-	m := NewMem()
+	m := New()
 	f, err := m.Create("/f")
 	must(t, err)
 	m.Inject(Fault{Kind: OpWrite, Name: "f", Nth: 2, Short: 3})
@@ -187,7 +189,7 @@ func TestFaults(t *testing.T) {
 }
 
 func TestHook(t *testing.T) {
-	m := NewMem()
+	m := New()
 	var trace []string
 	m.SetHook(func(op Op) error {
 		trace = append(trace, op.Kind.String())
@@ -220,8 +222,8 @@ func TestHook(t *testing.T) {
 	}
 }
 
-func BenchmarkMemWriteSync(b *testing.B) {
-	m := NewMem()
+func BenchmarkWriteSync(b *testing.B) {
+	m := New()
 	f, err := m.Create("/f")
 	must(b, err)
 	write(b, f, string(make([]byte, 1<<20)), 0)
@@ -242,21 +244,21 @@ func BenchmarkMemWriteSync(b *testing.B) {
 func sectors(letters string) []byte {
 	var p []byte
 	for _, c := range []byte(letters) {
-		for range SectorBytes {
+		for range disk.SectorBytes {
 			p = append(p, c)
 		}
 	}
 	return p
 }
 
-func read(t testing.TB, m *Mem, name string) string {
+func read(t testing.TB, m *Disk, name string) string {
 	t.Helper()
 	p, err := m.ReadFile(name)
 	must(t, err)
 	return string(p)
 }
 
-func all(t testing.TB, m *Mem) string {
+func all(t testing.TB, m *Disk) string {
 	names, err := m.List("/")
 	must(t, err)
 	var parts []string

@@ -1,4 +1,4 @@
-package disk
+package memdisk
 
 import (
 	"fmt"
@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/conch-lock/conch/raftnode/disk"
 )
 
 // Fault is a failure to come: the Nth operation from now of a kind fails.
@@ -20,7 +22,7 @@ type Fault struct {
 }
 
 // Inject adds a fault. Each happens once unless it is an Always.
-func (m *Mem) Inject(f Fault) {
+func (m *Disk) Inject(f Fault) {
 	if f.Err == nil {
 		f.Err = syscall.EIO
 	}
@@ -30,14 +32,14 @@ func (m *Mem) Inject(f Fault) {
 }
 
 // ClearFaults takes all faults back.
-func (m *Mem) ClearFaults() {
+func (m *Disk) ClearFaults() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.faults = nil
 }
 
 // fault returns the one that hits op, if any.
-func (m *Mem) fault(op Op) *Fault {
+func (m *Disk) fault(op Op) *Fault {
 	for i, f := range m.faults {
 		if f.Kind != op.Kind || !strings.Contains(op.Name, f.Name) {
 			continue
@@ -56,21 +58,21 @@ func (m *Mem) fault(op Op) *Fault {
 // SetRoom lets the files grow by n bytes in all before writes fail with
 // ENOSPC, keeping what fits; shrinking and removing files gives room back.
 // A negative n is no limit.
-func (m *Mem) SetRoom(n int64) {
+func (m *Disk) SetRoom(n int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.room = n
 }
 
 // grow takes room for n more bytes, or gives it back.
-func (m *Mem) grow(n int64) {
+func (m *Disk) grow(n int64) {
 	if m.room >= 0 {
 		m.room = max(0, m.room-n)
 	}
 }
 
 // size is the length of all files.
-func (m *Mem) size() int64 {
+func (m *Disk) size() int64 {
 	var n int64
 	for _, dir := range m.dirs {
 		for _, node := range dir.files {
@@ -81,7 +83,7 @@ func (m *Mem) size() int64 {
 }
 
 // ReadFile returns a copy of the content of a file.
-func (m *Mem) ReadFile(name string) ([]byte, error) {
+func (m *Disk) ReadFile(name string) ([]byte, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	node := m.find(name)
@@ -93,7 +95,7 @@ func (m *Mem) ReadFile(name string) ([]byte, error) {
 
 // WriteFile makes data the durable content of a file, whose name is durable
 // too. It is no operation: neither hook nor fault sees it.
-func (m *Mem) WriteFile(name string, data []byte) error {
+func (m *Disk) WriteFile(name string, data []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	dir := m.dirs[filepath.Dir(filepath.Clean(name))]
@@ -108,18 +110,18 @@ func (m *Mem) WriteFile(name string, data []byte) error {
 }
 
 // FlipBit turns over one bit (0 to 7) of the byte at off, on the disk.
-func (m *Mem) FlipBit(name string, off int64, bit uint) error {
+func (m *Disk) FlipBit(name string, off int64, bit uint) error {
 	return m.damage(name, off, 1, func(p []byte) { p[0] ^= 1 << (bit % 8) })
 }
 
 // ZeroSector makes all bytes of a sector zero, on the disk.
-func (m *Mem) ZeroSector(name string, sector int64) error {
-	return m.damage(name, sector*SectorBytes, SectorBytes, func(p []byte) { clear(p) })
+func (m *Disk) ZeroSector(name string, sector int64) error {
+	return m.damage(name, sector*disk.SectorBytes, disk.SectorBytes, func(p []byte) { clear(p) })
 }
 
 // damage changes up to n bytes from off. It undoes nothing on a crash, so it
 // is meant for files without unsynced changes there.
-func (m *Mem) damage(name string, off, n int64, change func(p []byte)) error {
+func (m *Disk) damage(name string, off, n int64, change func(p []byte)) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	node := m.find(name)
@@ -134,7 +136,7 @@ func (m *Mem) damage(name string, off, n int64, change func(p []byte)) error {
 	return nil
 }
 
-func (m *Mem) find(name string) *memNode {
+func (m *Disk) find(name string) *memNode {
 	path := filepath.Clean(name)
 	dir := m.dirs[filepath.Dir(path)]
 	if dir == nil {

@@ -1,4 +1,4 @@
-package disk
+package memdisk
 
 import (
 	"bytes"
@@ -7,18 +7,20 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"testing"
+
+	"github.com/conch-lock/conch/raftnode/disk"
 )
 
 // TestWriteSync holds both implementations to what WriteSync promises, beside
 // other writes, and to the bytes that an array would have.
 func TestWriteSync(t *testing.T) {
 	for seed := range uint64(20) {
-		testWriteSync(t, OS{}, t.TempDir(), seed)
-		testWriteSync(t, NewMem(), "/", seed)
+		testWriteSync(t, disk.OS{}, t.TempDir(), seed)
+		testWriteSync(t, New(), "/", seed)
 	}
 }
 
-func testWriteSync(t *testing.T, fsys FS, dir string, seed uint64) {
+func testWriteSync(t *testing.T, fsys disk.FS, dir string, seed uint64) {
 	t.Helper()
 	rng := rand.New(rand.NewPCG(seed, 1))
 	name := filepath.Join(dir, "log")
@@ -53,7 +55,7 @@ func testWriteSync(t *testing.T, fsys FS, dir string, seed uint64) {
 			must(t, err)
 			fallthrough
 		default:
-			must(t, WriteSync(f, p, int64(end)))
+			must(t, disk.WriteSync(f, p, int64(end)))
 		}
 		copy(want[end:], p)
 		end += len(p)
@@ -63,25 +65,25 @@ func testWriteSync(t *testing.T, fsys FS, dir string, seed uint64) {
 	}
 	expect(t, f, string(want))
 	must(t, f.Close())
-	if err := WriteSync(f, []byte("x"), 0); !errors.Is(err, fs.ErrClosed) {
+	if err := disk.WriteSync(f, []byte("x"), 0); !errors.Is(err, fs.ErrClosed) {
 		t.Fatalf("WriteSync after close: %v", err)
 	}
 }
 
-// TestMemWriteSync: what a disk need not survive is an error in memory.
-func TestMemWriteSync(t *testing.T) {
-	m := NewMem()
+// TestWriteSyncRefuses: what a disk need not survive is an error in memory.
+func TestWriteSyncRefuses(t *testing.T) {
+	m := New()
 	f, err := m.Create("/f")
 	must(t, err)
 	write(t, f, "0123456789", 0)
-	if err := WriteSync(f, []byte("x"), 10); !errors.Is(err, fs.ErrInvalid) {
+	if err := disk.WriteSync(f, []byte("x"), 10); !errors.Is(err, fs.ErrInvalid) {
 		t.Errorf("beside bytes that are not synced: %v", err)
 	}
 	must(t, f.Sync())
-	if err := WriteSync(f, []byte("x"), 8); !errors.Is(err, fs.ErrInvalid) {
+	if err := disk.WriteSync(f, []byte("x"), 8); !errors.Is(err, fs.ErrInvalid) {
 		t.Errorf("before bytes that are not zero: %v", err)
 	}
-	must(t, WriteSync(f, []byte("x"), 9))
+	must(t, disk.WriteSync(f, []byte("x"), 9))
 	must(t, m.SyncDir("/"))
 	m.Crash(DropUnsynced())
 	if got, err := m.ReadFile("/f"); err != nil || !bytes.Equal(got, []byte("012345678x")) {

@@ -1,9 +1,11 @@
-package disk
+package memdisk
 
 import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+
+	"github.com/conch-lock/conch/raftnode/disk"
 )
 
 // Survival decides what of the unsynced changes outlives a crash. Names and
@@ -49,7 +51,7 @@ func TearLast(rng *rand.Rand) Survival {
 // Crash cuts the power: what is not durable is lost, save what s lets survive,
 // which is durable from then on. Open handles and locks are dead; hook, faults
 // and room stay.
-func (m *Mem) Crash(s Survival) {
+func (m *Disk) Crash(s Survival) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.gen++
@@ -119,8 +121,8 @@ func (f *memNode) crash(keep, tear func(int) int) {
 	wrote := f.rollBack()
 	size := int64(len(f.data))
 	for _, s := range slices.Sorted(maps.Keys(f.lost)) {
-		if at := s * SectorBytes; kept[s] == 0 && keep(1) == 0 && at < size {
-			copy(f.data[at:min(at+SectorBytes, size)], f.lost[s])
+		if at := s * disk.SectorBytes; kept[s] == 0 && keep(1) == 0 && at < size {
+			copy(f.data[at:min(at+disk.SectorBytes, size)], f.lost[s])
 		}
 	}
 	f.lost = nil
@@ -142,8 +144,8 @@ func (f *memNode) crash(keep, tear func(int) int) {
 		}
 		for at := 0; at < n; {
 			off := c.off + int64(at)
-			piece := min(n-at, int(SectorBytes-off%SectorBytes))
-			if s := off / SectorBytes; kept[s] > 0 {
+			piece := min(n-at, int(disk.SectorBytes-off%disk.SectorBytes))
+			if s := off / disk.SectorBytes; kept[s] > 0 {
 				kept[s]--
 				f.data = resize(f.data, max(int64(len(f.data)), off+int64(piece)))
 				copy(f.data[off:], wrote[i][at:at+piece])
@@ -165,10 +167,10 @@ func (c change) resizes() bool {
 
 // Clone returns a copy of the file system with what is unsynced in it, without
 // hook, faults, handles and locks: to crash the copy and look at what is left.
-func (m *Mem) Clone() *Mem {
+func (m *Disk) Clone() *Disk {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	c := NewMem()
+	c := New()
 	c.ops, c.nodes, c.room = m.ops, m.nodes, m.room
 	copies := map[*memNode]*memNode{nil: nil}
 	clone := func(f *memNode) *memNode {

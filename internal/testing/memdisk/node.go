@@ -1,10 +1,10 @@
-package disk
+package memdisk
 
-import "slices"
+import (
+	"slices"
 
-// SectorBytes is the unit in which a [Mem] loses unsynced bytes: a disk writes
-// a sector whole or not at all.
-const SectorBytes = 512
+	"github.com/conch-lock/conch/raftnode/disk"
+)
 
 // maxSpareUndo is how much of an undo buffer is kept for the next changes.
 const maxSpareUndo = 1 << 20
@@ -77,8 +77,8 @@ func (f *memNode) lose() {
 	for _, c := range f.pending {
 		for s := range c.sectors() {
 			if f.lost[s] == nil {
-				sector := make([]byte, SectorBytes)
-				if at := s * SectorBytes; at < int64(len(durable.data)) {
+				sector := make([]byte, disk.SectorBytes)
+				if at := s * disk.SectorBytes; at < int64(len(durable.data)) {
 					copy(sector, durable.data[at:])
 				}
 				f.lost[s] = sector
@@ -121,7 +121,7 @@ func (c change) sectors() func(yield func(int64) bool) {
 		if c.cut || c.n == 0 {
 			return
 		}
-		for s := c.off / SectorBytes; s*SectorBytes < c.off+int64(c.n); s++ {
+		for s := c.off / disk.SectorBytes; s*disk.SectorBytes < c.off+int64(c.n); s++ {
 			if !yield(s) {
 				return
 			}

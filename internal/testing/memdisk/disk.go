@@ -1,4 +1,4 @@
-package disk
+package memdisk
 
 import (
 	"errors"
@@ -8,18 +8,20 @@ import (
 	"path/filepath"
 	"sort"
 	"sync"
+
+	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// ErrCrashed is returned by handles and locks of a [Mem] from before a crash.
+// ErrCrashed is returned by handles and locks of a [Disk] from before a crash.
 var ErrCrashed = errors.New("the machine crashed under this handle")
 
-// Mem is a file system in memory that knows what is durable. It is
+// Disk is a file system in memory that knows what is durable. It is
 // deterministic: the same calls have the same effects, and all chance is in the
-// [Survival] handed to [Mem.Crash]. Create one with [NewMem].
+// [Survival] handed to [Disk.Crash]. Create one with [New].
 //
 // A write costs a copy of its own bytes and of those it replaces; a sync costs
 // nothing. It is safe for use by several goroutines.
-type Mem struct {
+type Disk struct {
 	mu     sync.Mutex
 	gen    uint64 // rises with every crash; handles of an older one are dead
 	ops    uint64 // operations so far
@@ -32,7 +34,7 @@ type Mem struct {
 	last   *memNode
 }
 
-var _ FS = (*Mem)(nil)
+var _ disk.FS = (*Disk)(nil)
 
 // memDir is a directory: its names as they are, and how to take back what
 // happened to them since they were last synced.
@@ -49,9 +51,9 @@ type dirChange struct {
 	replaced *memNode // what to named before
 }
 
-// NewMem returns an empty file system of unlimited size.
-func NewMem() *Mem {
-	return &Mem{
+// New returns an empty file system of unlimited size.
+func New() *Disk {
+	return &Disk{
 		dirs:  map[string]*memDir{"/": newMemDir(), ".": newMemDir()},
 		locks: map[string]*memLock{},
 		room:  -1,
@@ -65,16 +67,16 @@ func newMemDir() *memDir {
 // SetHook installs a function that is called before every operation, nil for
 // none. An error from it fails the operation, which then has not happened; of
 // a Sync this counts as a failed sync, after which the bytes are lost. The
-// hook may call any method of the Mem, Crash too: then the operation fails
+// hook may call any method of the Disk, Crash too: then the operation fails
 // with ErrCrashed.
-func (m *Mem) SetHook(hook func(Op) error) {
+func (m *Disk) SetHook(hook func(Op) error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.hook = hook
 }
 
 // Ops is the number of operations so far.
-func (m *Mem) Ops() uint64 {
+func (m *Disk) Ops() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.ops
@@ -83,7 +85,7 @@ func (m *Mem) Ops() uint64 {
 // begin counts an operation of a handle of generation gen, asks the hook and
 // the faults, and returns with mu held. The fault is nil when the operation is
 // to go on; its Err is what fails it.
-func (m *Mem) begin(gen uint64, op Op) (fault *Fault, err error) {
+func (m *Disk) begin(gen uint64, op Op) (fault *Fault, err error) {
 	m.mu.Lock()
 	m.ops++
 	op.Seq = m.ops
@@ -102,7 +104,7 @@ func (m *Mem) begin(gen uint64, op Op) (fault *Fault, err error) {
 }
 
 // name begins an operation on names and finds the directory.
-func (m *Mem) name(op Op) (*memDir, string, error) {
+func (m *Disk) name(op Op) (*memDir, string, error) {
 	m.mu.Lock()
 	gen := m.gen
 	m.mu.Unlock()
@@ -125,8 +127,8 @@ func pathError(kind OpKind, name string, err error) error {
 	return &fs.PathError{Op: kind.String(), Path: name, Err: err}
 }
 
-// Create implements [FS].
-func (m *Mem) Create(name string) (File, error) {
+// Create implements [disk.FS].
+func (m *Disk) Create(name string) (disk.File, error) {
 	dir, base, err := m.name(Op{Kind: OpCreate, Name: name})
 	defer m.mu.Unlock()
 	if err != nil {
@@ -142,7 +144,7 @@ func (m *Mem) Create(name string) (File, error) {
 }
 
 // add makes an empty file and notes its unsynced name.
-func (m *Mem) add(dir *memDir, base string) *memNode {
+func (m *Disk) add(dir *memDir, base string) *memNode {
 	m.nodes++
 	node := &memNode{id: m.nodes}
 	dir.files[base] = node
@@ -150,8 +152,8 @@ func (m *Mem) add(dir *memDir, base string) *memNode {
 	return node
 }
 
-// Open implements [FS].
-func (m *Mem) Open(name string) (File, error) {
+// Open implements [disk.FS].
+func (m *Disk) Open(name string) (disk.File, error) {
 	dir, base, err := m.name(Op{Kind: OpOpen, Name: name})
 	defer m.mu.Unlock()
 	if err != nil {
@@ -164,9 +166,9 @@ func (m *Mem) Open(name string) (File, error) {
 	return &memFile{m: m, node: node, name: name, gen: m.gen}, nil
 }
 
-// Rename implements [FS].
-func (m *Mem) Rename(from, to string) error {
-	if err := sameDir(filepath.Clean(from), filepath.Clean(to)); err != nil {
+// Rename implements [disk.FS].
+func (m *Disk) Rename(from, to string) error {
+	if err := disk.SameDir(filepath.Clean(from), filepath.Clean(to)); err != nil {
 		return err
 	}
 	dir, base, err := m.name(Op{Kind: OpRename, Name: from, To: to})
@@ -189,8 +191,8 @@ func (m *Mem) Rename(from, to string) error {
 	return nil
 }
 
-// Remove implements [FS].
-func (m *Mem) Remove(name string) error {
+// Remove implements [disk.FS].
+func (m *Disk) Remove(name string) error {
 	dir, base, err := m.name(Op{Kind: OpRemove, Name: name})
 	defer m.mu.Unlock()
 	if err != nil {
@@ -206,8 +208,8 @@ func (m *Mem) Remove(name string) error {
 	return nil
 }
 
-// List implements [FS].
-func (m *Mem) List(dir string) ([]string, error) {
+// List implements [disk.FS].
+func (m *Disk) List(dir string) ([]string, error) {
 	_, _, err := m.name(Op{Kind: OpList, Name: dir})
 	defer m.mu.Unlock()
 	if err != nil {
@@ -225,8 +227,8 @@ func (m *Mem) List(dir string) ([]string, error) {
 	return names, nil
 }
 
-// MkdirAll implements [FS].
-func (m *Mem) MkdirAll(dir string) error {
+// MkdirAll implements [disk.FS].
+func (m *Disk) MkdirAll(dir string) error {
 	m.mu.Lock()
 	gen := m.gen
 	m.mu.Unlock()
@@ -247,8 +249,8 @@ func (m *Mem) MkdirAll(dir string) error {
 	return nil
 }
 
-// SyncDir implements [FS].
-func (m *Mem) SyncDir(dir string) error {
+// SyncDir implements [disk.FS].
+func (m *Disk) SyncDir(dir string) error {
 	_, _, err := m.name(Op{Kind: OpSyncDir, Name: dir})
 	defer m.mu.Unlock()
 	if err != nil {
@@ -263,8 +265,8 @@ func (m *Mem) SyncDir(dir string) error {
 	return nil
 }
 
-// Lock implements [FS]. A crash ends all locks.
-func (m *Mem) Lock(name string) (io.Closer, error) {
+// Lock implements [disk.FS]. A crash ends all locks.
+func (m *Disk) Lock(name string) (io.Closer, error) {
 	dir, base, err := m.name(Op{Kind: OpLock, Name: name})
 	defer m.mu.Unlock()
 	if err != nil {
@@ -272,7 +274,7 @@ func (m *Mem) Lock(name string) (io.Closer, error) {
 	}
 	path := filepath.Clean(name)
 	if m.locks[path] != nil {
-		return nil, fmt.Errorf("lock %s: %w", name, ErrLocked)
+		return nil, fmt.Errorf("lock %s: %w", name, disk.ErrLocked)
 	}
 	if dir.files[base] == nil {
 		m.add(dir, base)
@@ -284,7 +286,7 @@ func (m *Mem) Lock(name string) (io.Closer, error) {
 
 // memLock is a held lock.
 type memLock struct {
-	m    *Mem
+	m    *Disk
 	path string
 }
 

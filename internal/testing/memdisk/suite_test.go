@@ -1,4 +1,4 @@
-package disk
+package memdisk
 
 import (
 	"bytes"
@@ -8,15 +8,17 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"github.com/conch-lock/conch/raftnode/disk"
 )
 
 // TestFS holds both implementations to the same behaviour.
 func TestFS(t *testing.T) {
-	t.Run("os", func(t *testing.T) { testFS(t, OS{}, t.TempDir()) })
-	t.Run("mem", func(t *testing.T) { testFS(t, NewMem(), "/data") })
+	t.Run("os", func(t *testing.T) { testFS(t, disk.OS{}, t.TempDir()) })
+	t.Run("mem", func(t *testing.T) { testFS(t, New(), "/data") })
 }
 
-func testFS(t *testing.T, fsys FS, root string) {
+func testFS(t *testing.T, fsys disk.FS, root string) {
 	dir := filepath.Join(root, "a", "b")
 	must(t, fsys.MkdirAll(dir))
 	must(t, fsys.MkdirAll(dir))
@@ -84,7 +86,7 @@ func testFS(t *testing.T, fsys FS, root string) {
 
 	lock, err := fsys.Lock(filepath.Join(dir, "LOCK"))
 	must(t, err)
-	if _, err := fsys.Lock(filepath.Join(dir, "LOCK")); !errors.Is(err, ErrLocked) {
+	if _, err := fsys.Lock(filepath.Join(dir, "LOCK")); !errors.Is(err, disk.ErrLocked) {
 		t.Fatalf("second lock: %v", err)
 	}
 	must(t, lock.Close())
@@ -113,7 +115,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-func write(t testing.TB, f File, s string, off int64) {
+func write(t testing.TB, f disk.File, s string, off int64) {
 	t.Helper()
 	n, err := f.WriteAt([]byte(s), off)
 	if err != nil || n != len(s) {
@@ -121,7 +123,7 @@ func write(t testing.TB, f File, s string, off int64) {
 	}
 }
 
-func expect(t testing.TB, f File, want string) {
+func expect(t testing.TB, f disk.File, want string) {
 	t.Helper()
 	size, err := f.Size()
 	must(t, err)
