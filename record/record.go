@@ -4,6 +4,30 @@
 // Numbers are unsigned varints, strings carry their length. A Reader never
 // panics and never allocates more than its input has. It keeps the first error, and every
 // later read returns zero values.
+//
+// # One function for both directions
+//
+// Most records name their fields once, in a function that takes a [Codec]. With an [Encoder] it appends
+// them, and with a [Decoder] it fills them:
+//
+//	func (g *Grant) code(c record.Codec) record.Codec {
+//		record.String(&c, &g.To, &g.Role)
+//		g.Within.code(&c)
+//		return c
+//	}
+//
+//	b = g.code(record.Encoder(b)).Encoded()
+//	g.code(record.Decoder(r))
+//
+// A second function of that form names the numbered fields, with [Codec.Field] and [Flag]. To decode
+// them, [FieldReader] runs it once for each field of a block.
+//
+// Such a function may assign to its record only while [Codec.Decoding]: several goroutines may encode
+// one value. It takes and returns the Codec by value, because a pointer would be moved to the heap in a
+// call through an interface. Functions for parts of a record take the pointer.
+//
+// Records that are coded for every lock, or whose two directions differ, have a pair of functions
+// instead: one with the Append functions, one with a [Reader]. Both ways give the same bytes.
 package record
 
 import (

@@ -376,7 +376,7 @@ func AppendChanges(b []byte, changes []Change) []byte {
 	for _, c := range changes {
 		b = record.AppendBool(b, c.Remove)
 		b = append(b, c.Item.Key()[0])
-		b = c.Item.append(b)
+		b = c.Item.code(record.Encoder(b)).Encoded()
 	}
 	return b
 }
@@ -395,7 +395,7 @@ func ReadChanges(r *record.Reader) []Change {
 			r.Fail("a record of an unknown kind")
 			return nil
 		}
-		c.Item.read(r)
+		c.Item.code(record.Decoder(r))
 		changes = append(changes, c)
 	}
 	return changes

@@ -5,15 +5,14 @@ import "github.com/conch-lock/conch/record"
 // fielded is a record with fields that are newer than level 3. They are in a block at the end of its row, and in
 // a change beside it, see [AppendFields].
 type fielded interface {
-	appendFields(block []byte) []byte
-	readField(f record.Field, value *record.Reader) bool // false: it has no such field
+	fields(c record.Codec) record.Codec
 }
 
 // rowOf encodes a record as the table keeps it.
 func rowOf(x Item) []byte {
-	row := x.append(nil)
+	row := x.code(record.Encoder(nil)).Encoded()
 	if x, ok := x.(fielded); ok {
-		row = record.AppendBlock(row, x.appendFields(nil))
+		row = record.AppendBlock(row, x.fields(record.Encoder(nil)).Encoded())
 	}
 	return row
 }
@@ -26,7 +25,7 @@ func AppendFields(b []byte, changes []Change) []byte {
 		if !ok || c.Remove {
 			continue
 		}
-		if block := x.appendFields(nil); len(block) > 0 {
+		if block := x.fields(record.Encoder(nil)).Encoded(); len(block) > 0 {
 			b = record.AppendBlock(record.AppendUint(b, uint64(i)), block)
 		}
 	}
@@ -47,6 +46,6 @@ func ReadFields(r *record.Reader, changes []Change) {
 			r.Fail("fields of a %T", changes[i].Item)
 			return
 		}
-		r.Block(x.readField)
+		r.Block(record.FieldReader(x.fields))
 	}
 }

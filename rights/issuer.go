@@ -37,37 +37,15 @@ type Issuer struct {
 // Key implements [Item].
 func (i *Issuer) Key() string { return KeyIssuer + i.Name }
 
-func (i *Issuer) fields() []*string {
-	return []*string{&i.Name, &i.URL, &i.Audience, &i.Claim, &i.Keys, &i.KeysURL, &i.Authorities}
+func (i *Issuer) code(c record.Codec) record.Codec {
+	record.String(&c, &i.Name, &i.URL, &i.Audience, &i.Claim, &i.Keys, &i.KeysURL, &i.Authorities)
+	return c
 }
 
-func (i *Issuer) append(b []byte) []byte {
-	for _, f := range i.fields() {
-		b = record.AppendString(b, *f)
-	}
-	return b
-}
-
-func (i *Issuer) read(r *record.Reader) {
-	for _, f := range i.fields() {
-		*f = r.String()
-	}
-}
-
-func (i *Issuer) appendFields(block []byte) []byte {
-	if i.Apart {
-		block = record.AppendField(block, record.IssuerApart, "")
-	}
-	if i.Login {
-		block = record.AppendField(block, record.IssuerLogin, "")
-	}
-	return block
-}
-
-func (i *Issuer) readField(f record.Field, _ *record.Reader) bool {
-	i.Apart = i.Apart || f == record.IssuerApart
-	i.Login = i.Login || f == record.IssuerLogin
-	return f == record.IssuerApart || f == record.IssuerLogin
+func (i *Issuer) fields(c record.Codec) record.Codec {
+	record.Flag(&c, record.IssuerApart, &i.Apart)
+	record.Flag(&c, record.IssuerLogin, &i.Login)
+	return c
 }
 
 func (i *Issuer) check() error {

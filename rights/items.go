@@ -14,8 +14,7 @@ import (
 type Item interface {
 	// Key is where the record stands. Its first byte is the kind of the record.
 	Key() string
-	append(b []byte) []byte
-	read(r *record.Reader)
+	code(c record.Codec) record.Codec
 	check() error
 	about() string // what the record is, for people and without secrets
 	of() string    // see [Of]
@@ -111,13 +110,14 @@ type Settings struct {
 // Key implements [Item].
 func (*Settings) Key() string { return KeySettings }
 
-func (s *Settings) append(b []byte) []byte {
-	b = record.AppendBool(record.AppendUint(append(b, byte(s.Mode)), s.Restriction), s.Used)
-	return record.AppendUint(b, s.Changes)
+func (s *Settings) code(c record.Codec) record.Codec {
+	record.Byte(&c, &s.Mode)
+	record.Uint(&c, &s.Restriction)
+	record.Bool(&c, &s.Used)
+	record.Uint(&c, &s.Changes)
+	return c
 }
-func (s *Settings) read(r *record.Reader) {
-	s.Mode, s.Restriction, s.Used, s.Changes = Mode(r.Byte()), r.Uint(), r.Bool(), r.Uint()
-}
+
 func (s *Settings) check() error {
 	if s.Mode > On {
 		return fmt.Errorf("%v is not known", s.Mode)
@@ -134,25 +134,12 @@ type Role struct {
 // Key implements [Item].
 func (o *Role) Key() string { return KeyRole + o.Name }
 
-func (o *Role) append(b []byte) []byte {
-	b = record.AppendString(b, o.Name)
-	b = record.AppendUint(b, uint64(len(o.Rules)))
-	for _, r := range o.Rules {
-		b = appendRule(b, r)
+func (o *Role) code(c record.Codec) record.Codec {
+	record.String(&c, &o.Name)
+	for i := range record.ListUpTo(&c, &o.Rules, MaxRules, "a role with %d rules") {
+		o.Rules[i].code(&c)
 	}
-	return b
-}
-
-func (o *Role) read(r *record.Reader) {
-	o.Name = r.String()
-	n := r.Count()
-	if n > MaxRules {
-		r.Fail("a role with %d rules: at most %d are allowed", n, MaxRules)
-		return
-	}
-	for range n {
-		o.Rules = append(o.Rules, readRule(r))
-	}
+	return c
 }
 
 func (o *Role) check() error {
@@ -162,11 +149,7 @@ func (o *Role) check() error {
 	return o.checkRules()
 }
 
-func (r Range) append(b []byte) []byte {
-	return record.AppendString(record.AppendString(b, r.From), r.To)
-}
-
-func readRange(r *record.Reader) Range { return Range{r.String(), r.String()} }
+func (r *Range) code(c *record.Codec) { record.String(c, &r.From, &r.To) }
 
 // Grant gives a role to an identity.
 type Grant struct {
@@ -183,13 +166,16 @@ type Grant struct {
 
 // Key implements [Item].
 func (g *Grant) Key() string {
-	return string(g.Within.append([]byte(KeyGrant + g.To + "\x00" + g.Role + "\x00")))
+	b := []byte(KeyGrant + g.To + "\x00" + g.Role + "\x00")
+	return string(record.AppendString(record.AppendString(b, g.Within.From), g.Within.To))
 }
 
-func (g *Grant) append(b []byte) []byte {
-	return g.Within.append(record.AppendString(record.AppendString(b, g.To), g.Role))
+func (g *Grant) code(c record.Codec) record.Codec {
+	record.String(&c, &g.To, &g.Role)
+	g.Within.code(&c)
+	return c
 }
-func (g *Grant) read(r *record.Reader) { g.To, g.Role, g.Within = r.String(), r.String(), readRange(r) }
+
 func (g *Grant) check() error {
 	if err := CheckIdentity(strings.TrimSuffix(g.To, "/")); err != nil {
 		return err
@@ -238,12 +224,12 @@ type Identity struct {
 // Key implements [Item].
 func (i *Identity) Key() string { return KeyIdentity + i.Name }
 
-func (i *Identity) append(b []byte) []byte {
-	return record.AppendBool(record.AppendBool(record.AppendString(b, i.Name), i.Blocked), i.ByCertificate)
+func (i *Identity) code(c record.Codec) record.Codec {
+	record.String(&c, &i.Name)
+	record.Bool(&c, &i.Blocked, &i.ByCertificate)
+	return c
 }
-func (i *Identity) read(r *record.Reader) {
-	i.Name, i.Blocked, i.ByCertificate = r.String(), r.Bool(), r.Bool()
-}
+
 func (i *Identity) check() error { return CheckIdentity(i.Name) }
 
 // Credential is an access token of an identity, without its secret.
@@ -260,15 +246,12 @@ type Credential struct {
 // Key implements [Item].
 func (c *Credential) Key() string { return KeyCredential + c.ID }
 
-func (c *Credential) append(b []byte) []byte {
-	b = record.AppendString(record.AppendString(b, c.ID), c.Identity)
-	return record.AppendBool(record.AppendInt(record.AppendInt(append(b, c.Hash[:]...), c.Created), c.Expires), c.Login)
-}
-
-func (c *Credential) read(r *record.Reader) {
-	c.ID, c.Identity = r.String(), r.String()
-	readBytes(r, c.Hash[:])
-	c.Created, c.Expires, c.Login = r.Int(), r.Int(), r.Bool()
+func (c *Credential) code(codec record.Codec) record.Codec {
+	record.String(&codec, &c.ID, &c.Identity)
+	record.Array(&codec, c.Hash[:])
+	record.Int(&codec, &c.Created, &c.Expires)
+	record.Bool(&codec, &c.Login)
+	return codec
 }
 
 func (c *Credential) check() error {

@@ -19,16 +19,16 @@ type Password struct {
 // Key implements [Item].
 func (p *Password) Key() string { return KeyPassword + p.Identity }
 
-func (p *Password) append(b []byte) []byte {
-	b = record.AppendString(b, p.Identity)
-	b = record.AppendUint(record.AppendUint(b, uint64(p.KiB)), uint64(p.Passes))
-	return append(append(append(b, p.Threads), p.Salt[:]...), p.Hash[:]...)
-}
-
-func (p *Password) read(r *record.Reader) {
-	p.Identity, p.KiB, p.Passes, p.Threads = r.String(), uint32(r.Uint()), uint32(r.Uint()), r.Byte()
-	readBytes(r, p.Salt[:])
-	readBytes(r, p.Hash[:])
+func (p *Password) code(c record.Codec) record.Codec {
+	record.String(&c, &p.Identity)
+	kib, passes := uint64(p.KiB), uint64(p.Passes)
+	if record.Uint(&c, &kib, &passes); c.Decoding() {
+		p.KiB, p.Passes = uint32(kib), uint32(passes) // cut, not refused: all programs of level 3 must agree
+	}
+	record.Byte(&c, &p.Threads)
+	record.Array(&c, p.Salt[:])
+	record.Array(&c, p.Hash[:])
+	return c
 }
 
 func (p *Password) check() error {
@@ -44,12 +44,6 @@ func checkOwnable(identity, what string) error {
 		return fmt.Errorf("identity %q has no %s: another name is needed", identity, what)
 	}
 	return CheckIdentity(identity)
-}
-
-func readBytes(r *record.Reader, b []byte) {
-	for i := range b {
-		b[i] = r.Byte()
-	}
 }
 
 // Password returns the password of an identity; nil: it has none.

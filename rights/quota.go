@@ -76,25 +76,13 @@ type Quota struct {
 // ofEach are the resources that a quota can limit for each identity.
 var ofEach = [...]Resource{OpenSessions, HeldLocks, WaitingClaims}
 
-func (q *Quota) appendFields(block []byte) []byte {
-	if q.Each == (Amounts{}) {
-		return block
+func (q *Quota) fields(c record.Codec) record.Codec {
+	if c.Field(record.QuotaEach, q.Each != Amounts{}) {
+		for _, r := range ofEach {
+			record.Uint(&c, &q.Each[r])
+		}
 	}
-	var b []byte
-	for _, r := range ofEach {
-		b = record.AppendUint(b, q.Each[r])
-	}
-	return record.AppendField(block, record.QuotaEach, b)
-}
-
-func (q *Quota) readField(f record.Field, value *record.Reader) bool {
-	if f != record.QuotaEach {
-		return false
-	}
-	for _, r := range ofEach {
-		q.Each[r] = value.Uint()
-	}
-	return true
+	return c
 }
 
 // Wider returns the path that an identity or path is under; empty: there is none.
@@ -111,24 +99,17 @@ func Wider(of string) string {
 // Key implements [Item].
 func (q *Quota) Key() string { return KeyQuota + q.Of }
 
-func (q *Quota) append(b []byte) []byte {
-	b = record.AppendUint(record.AppendString(b, q.Of), uint64(resources-1))
-	for _, n := range q.Limits[1:] {
-		b = record.AppendUint(b, n)
-	}
-	return b
-}
-
-func (q *Quota) read(r *record.Reader) {
-	q.Of = r.String()
-	n := r.Count()
+func (q *Quota) code(c record.Codec) record.Codec {
+	record.String(&c, &q.Of)
+	n := c.Count(int(resources - 1))
 	if n >= int(resources) {
-		r.Fail("a quota of %d resources: %d are known", n, resources-1)
-		return
+		c.Fail("a quota of %d resources: %d are known", n, resources-1)
+		return c
 	}
 	for i := range n {
-		q.Limits[i+1] = r.Uint()
+		record.Uint(&c, &q.Limits[i+1])
 	}
+	return c
 }
 
 func (q *Quota) check() error {

@@ -25,10 +25,11 @@ type Revocation struct {
 // Key implements [Item].
 func (x *Revocation) Key() string { return KeyRevocation + x.Of }
 
-func (x *Revocation) append(b []byte) []byte {
-	return record.AppendInt(record.AppendString(b, x.Of), x.Before)
+func (x *Revocation) code(c record.Codec) record.Codec {
+	record.String(&c, &x.Of)
+	record.Int(&c, &x.Before)
+	return c
 }
-func (x *Revocation) read(r *record.Reader) { x.Of, x.Before = r.String(), r.Int() }
 
 func (x *Revocation) check() error {
 	if x.Of == Anonymous || strings.HasPrefix(x.Of, Certified) {

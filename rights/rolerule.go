@@ -17,20 +17,20 @@ type RoleRule struct {
 // Key implements [Item].
 func (x *RoleRule) Key() string { return keyRoleRule + x.Role }
 
-func (x *RoleRule) append(b []byte) []byte {
-	return appendRule(record.AppendString(b, x.Role), x.Rule)
+func (x *RoleRule) code(c record.Codec) record.Codec {
+	record.String(&c, &x.Role)
+	x.Rule.code(&c)
+	return c
 }
-func (x *RoleRule) read(r *record.Reader) { x.Role, x.Rule = r.String(), readRule(r) }
+
 func (x *RoleRule) check() error {
 	return (&Role{x.Role, []Rule{x.Rule}}).check()
 }
 
-func appendRule(b []byte, r Rule) []byte {
-	return r.Names.append(append(b, byte(r.Kind), byte(r.Verbs)))
-}
-
-func readRule(r *record.Reader) Rule {
-	return Rule{Kind(r.Byte()), Verbs(r.Byte()), readRange(r)}
+func (r *Rule) code(c *record.Codec) {
+	record.Byte(c, &r.Kind)
+	record.Byte(c, &r.Verbs)
+	r.Names.code(c)
 }
 
 // roleRule changes one rule of a role.

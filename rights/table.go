@@ -200,9 +200,9 @@ func readItem(key, row string) (Item, error) {
 		return nil, fmt.Errorf("rights: a record with the key %q is not known", key)
 	}
 	r := record.NewReader([]byte(row))
-	x.read(r)
+	x.code(record.Decoder(r))
 	if more, ok := x.(fielded); ok && r.Len() > 0 {
-		r.Block(more.readField)
+		r.Block(record.FieldReader(more.fields))
 	}
 	err := r.Done()
 	if err == nil && x.Key() != key {

@@ -10,21 +10,13 @@ import (
 // A grant can end by itself, by cluster time as credentials do. The state machine removes it then, so that
 // whoever holds it learns of it as of any other grant that is taken away.
 
-func (g *Grant) appendFields(block []byte) []byte {
-	if g.Until != 0 {
-		block = record.AppendField(block, record.GrantUntil, record.AppendInt(nil, g.Until))
+func (g *Grant) fields(c record.Codec) record.Codec {
+	if c.Field(record.GrantUntil, g.Until != 0) {
+		if record.Int(&c, &g.Until); g.Until <= 0 {
+			c.Fail("a grant until %d µs", g.Until)
+		}
 	}
-	return block
-}
-
-func (g *Grant) readField(f record.Field, value *record.Reader) bool {
-	if f != record.GrantUntil {
-		return false
-	}
-	if g.Until = value.Int(); g.Until <= 0 {
-		value.Fail("a grant until %d µs", g.Until)
-	}
-	return true
+	return c
 }
 
 // endKey orders grants by their ends.

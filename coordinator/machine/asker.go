@@ -22,19 +22,12 @@ type Asker struct {
 // MaxAddress is the longest Address of an Asker in bytes. Callers cut it.
 const MaxAddress = 64
 
-func (a *Asker) append(b []byte) []byte {
-	for _, s := range [...]string{a.Identity, a.Credential, a.Address, a.Node} {
-		b = record.AppendString(b, s)
-	}
-	return b
-}
-
-func readAsker(r *record.Reader) *Asker {
-	a := &Asker{Identity: r.String(), Credential: r.String(), Address: r.String(), Node: r.String()}
+func (a *Asker) code(c record.Codec) record.Codec {
+	record.String(&c, &a.Identity, &a.Credential, &a.Address, &a.Node)
 	if len(a.Identity) > rights.MaxIdentity || len(a.Credential) > rights.MaxCredential || len(a.Address) > MaxAddress || len(a.Node) > 255 {
-		r.Fail("a name of the asker is too long")
+		c.Fail("a name of the asker is too long")
 	}
-	return a
+	return c
 }
 
 // MaxReason is the longest reason in bytes that an operator may give.

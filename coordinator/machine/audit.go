@@ -83,15 +83,20 @@ type AuditEvent struct {
 	Outcome Outcome
 }
 
-func (e *AuditEvent) append(b []byte) []byte {
-	b = record.AppendInt(b, sessions.Time(e.Millis))
-	b = e.Asker.append(b)
-	b = record.AppendString(record.AppendString(b, e.By), e.Action)
-	b = record.AppendString(append(b, byte(e.Kind)), e.Name)
-	b = record.AppendString(b, e.Owner)
-	b = record.AppendUint(record.AppendUint(b, e.Session), e.Token)
-	b = record.AppendUint(b, e.Count)
-	return record.AppendString(record.AppendString(b, e.Reason), e.Outcome)
+// code codes the row of the event. Revision and Number are its key.
+func (e *AuditEvent) code(c record.Codec) record.Codec {
+	record.Int(&c, &e.Millis)
+	c = e.Asker.code(c)
+	record.String(&c, &e.By)
+	record.String(&c, &e.Action)
+	record.Byte(&c, &e.Kind)
+	record.String(&c, &e.Name, &e.Owner)
+	record.Uint(&c, &e.Session)
+	record.Uint(&c, &e.Token)
+	record.Uint(&c, &e.Count)
+	record.String(&c, &e.Reason)
+	record.String(&c, &e.Outcome)
+	return c
 }
 
 func readAuditEvent(key, row string) (e AuditEvent, err error) {
@@ -99,11 +104,8 @@ func readAuditEvent(key, row string) (e AuditEvent, err error) {
 		return e, fmt.Errorf("the key of an event in the audit has %d bytes", len(key))
 	}
 	r := record.NewReader([]byte(row))
-	e = AuditEvent{
-		Revision: binary.BigEndian.Uint64([]byte(key)), Number: binary.BigEndian.Uint64([]byte(key[8:])),
-		Millis: r.Int(), Asker: *readAsker(r), By: r.String(), Action: Action(r.String()), Kind: rights.Kind(r.Byte()), Name: r.String(),
-		Owner: r.String(), Session: sessions.ID(r.Uint()), Token: locks.Token(r.Uint()), Count: r.Uint(), Reason: r.String(), Outcome: Outcome(r.String()),
-	}
+	e.Revision, e.Number = binary.BigEndian.Uint64([]byte(key)), binary.BigEndian.Uint64([]byte(key[8:]))
+	e.code(record.Decoder(r))
 	return e, r.Done()
 }
 
@@ -143,7 +145,7 @@ func (a *audit) add(e AuditEvent) {
 	if a.level >= 3 {
 		a.events.newest++
 		e.Number = a.events.newest
-		a.row = e.append(a.row[:0])
+		a.row = e.code(record.Encoder(a.row[:0])).Encoded()
 		a.tx.Set(tableAudit, auditKey(e.Revision, e.Number), a.row)
 		a.events.count(len(a.row), 1)
 		a.shares.add(&e, auditBytes(len(a.row)))
@@ -339,14 +341,12 @@ func (*Attest) kind() byte    { return kindAttest }
 func (*Attest) level() Level  { return 3 }
 func (*Attest) audited() bool { return true }
 
-func (o *Attest) append(b []byte) []byte {
-	b = append(record.AppendString(b, o.Action), byte(o.Kind))
-	return record.AppendString(record.AppendString(record.AppendString(b, o.Name), o.Reason), o.Outcome)
-}
-
-func (o *Attest) read(r *record.Reader) {
-	o.Action, o.Kind = Action(r.String()), rights.Kind(r.Byte())
-	o.Name, o.Reason, o.Outcome = r.String(), r.String(), Outcome(r.String())
+func (o *Attest) code(c record.Codec) record.Codec {
+	record.String(&c, &o.Action)
+	record.Byte(&c, &o.Kind)
+	record.String(&c, &o.Name, &o.Reason)
+	record.String(&c, &o.Outcome)
+	return c
 }
 
 func (o *Attest) check() error {

@@ -180,27 +180,22 @@ func (*ChangeRights) kind() byte    { return kindChangeRights }
 func (*ChangeRights) level() Level  { return 3 }
 func (*ChangeRights) audited() bool { return true }
 
-func (o *ChangeRights) append(b []byte) []byte {
-	return rights.AppendChanges(record.AppendBool(record.AppendString(b, o.By), o.Near), o.Changes)
+func (o *ChangeRights) code(c record.Codec) record.Codec {
+	record.String(&c, &o.By)
+	record.Bool(&c, &o.Near)
+	c.Pair(func(b []byte) []byte { return rights.AppendChanges(b, o.Changes) },
+		func(r *record.Reader) { o.Changes = rights.ReadChanges(r) })
+	return c
 }
-func (o *ChangeRights) read(r *record.Reader) {
-	o.By, o.Near, o.Changes = r.String(), r.Bool(), rights.ReadChanges(r)
-}
+
 func (o *ChangeRights) check() error { return rights.CheckChanges(o.Changes) }
 
-func (o *ChangeRights) appendFields(block []byte) []byte {
-	if more := rights.AppendFields(nil, o.Changes); len(more) > 0 {
-		block = record.AppendField(block, record.RightsFields, more)
+func (o *ChangeRights) fields(c record.Codec) record.Codec {
+	if c.Field(record.RightsFields, true) {
+		c.Pair(func(b []byte) []byte { return rights.AppendFields(b, o.Changes) },
+			func(r *record.Reader) { rights.ReadFields(r, o.Changes) })
 	}
-	return block
-}
-
-func (o *ChangeRights) readField(f record.Field, value *record.Reader) bool {
-	if f != record.RightsFields {
-		return false
-	}
-	rights.ReadFields(value, o.Changes)
-	return true
+	return c
 }
 
 // liken has issuers be known by their URLs alone, as below level 4.
@@ -266,15 +261,10 @@ func (*ResetRights) kind() byte    { return kindResetRights }
 func (*ResetRights) level() Level  { return 3 }
 func (*ResetRights) audited() bool { return true }
 
-func (o *ResetRights) append(b []byte) []byte {
-	return append(record.AppendString(b, o.ID), o.Hash[:]...)
-}
-
-func (o *ResetRights) read(r *record.Reader) {
-	o.ID = r.String()
-	for i := range o.Hash {
-		o.Hash[i] = r.Byte()
-	}
+func (o *ResetRights) code(c record.Codec) record.Codec {
+	record.String(&c, &o.ID)
+	record.Array(&c, o.Hash[:])
+	return c
 }
 
 func (o *ResetRights) check() error { return nil }

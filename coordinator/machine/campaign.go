@@ -35,30 +35,23 @@ func (*Campaign) kind() byte     { return kindCampaign }
 func (o *Campaign) level() Level { return levelIf(o.Delay != 0 || !o.Hold.none()) }
 func (*Campaign) audited() bool  { return false }
 
-func (o *Campaign) append(b []byte) []byte {
-	b = o.Request.append(b)
-	b = record.AppendString(b, o.Name)
-	b = record.AppendString(b, o.Value)
-	b = record.AppendInt(b, o.Priority)
-	b = record.AppendBool(b, o.Preempt)
-	b = record.AppendUint(b, o.Tenure)
-	b = record.AppendUint(b, o.Aging)
-	b = record.AppendBool(b, o.Try)
-	b = record.AppendUint(b, o.Wait)
-	b = o.Labels.Append(b)
-	if o.Delay != 0 || !o.Hold.none() {
-		b = o.Hold.append(record.AppendUint(b, o.Delay))
+func (o *Campaign) code(c record.Codec) record.Codec {
+	o.Request.code(&c)
+	record.String(&c, &o.Name)
+	record.Bytes(&c, &o.Value)
+	record.Int(&c, &o.Priority)
+	record.Bool(&c, &o.Preempt)
+	record.Uint(&c, &o.Tenure, &o.Aging)
+	record.Bool(&c, &o.Try)
+	record.Uint(&c, &o.Wait)
+	codeLabels(&c, &o.Labels)
+	if c.Tail(3, o.Delay != 0 || !o.Hold.none()) {
+		record.Uint(&c, &o.Delay)
+		if o.Hold.code(&c); o.Delay == 0 && o.Hold.none() {
+			c.Fail("a lock delay of 0: it is left out")
+		}
 	}
-	return b
-}
-
-func (o *Campaign) read(r *record.Reader) {
-	o.Request.read(r)
-	o.Name, o.Value = locks.Name(r.String()), append([]byte(nil), r.Bytes()...)
-	o.Priority, o.Preempt = r.Int(), r.Bool()
-	o.Tenure, o.Aging = r.Uint(), r.Uint()
-	o.Try, o.Wait = r.Bool(), r.Uint()
-	o.Labels = sessions.ReadLabels(r)
+	return c
 }
 
 func (o *Campaign) check() error {
@@ -164,15 +157,10 @@ type Leadership struct {
 	Token locks.Token
 }
 
-func (o *Leadership) append(b []byte) []byte {
-	b = o.Request.append(b)
-	b = record.AppendString(b, o.Name)
-	return record.AppendUint(b, o.Token)
-}
-
-func (o *Leadership) read(r *record.Reader) {
-	o.Request.read(r)
-	o.Name, o.Token = locks.Name(r.String()), locks.Token(r.Uint())
+func (o *Leadership) code(c *record.Codec) {
+	o.Request.code(c)
+	record.String(c, &o.Name)
+	record.Uint(c, &o.Token)
 }
 
 func (o *Leadership) check() error {
@@ -226,13 +214,10 @@ func (*Proclaim) kind() byte    { return kindProclaim }
 func (*Proclaim) level() Level  { return Released }
 func (*Proclaim) audited() bool { return false }
 
-func (o *Proclaim) append(b []byte) []byte {
-	return record.AppendString(o.Leadership.append(b), o.Value)
-}
-
-func (o *Proclaim) read(r *record.Reader) {
-	o.Leadership.read(r)
-	o.Value = append([]byte(nil), r.Bytes()...)
+func (o *Proclaim) code(c record.Codec) record.Codec {
+	o.Leadership.code(&c)
+	record.Bytes(&c, &o.Value)
+	return c
 }
 
 func (o *Proclaim) check() error {
@@ -284,13 +269,11 @@ func (*Resign) kind() byte      { return kindResign }
 func (o *Resign) level() Level  { return levelIf(o.By != "") }
 func (o *Resign) audited() bool { return o.Session == 0 }
 
-func (o *Resign) append(b []byte) []byte {
-	return appendBy(record.AppendString(o.Leadership.append(b), o.Reason), o.By)
-}
-
-func (o *Resign) read(r *record.Reader) {
-	o.Leadership.read(r)
-	o.Reason = r.String()
+func (o *Resign) code(c record.Codec) record.Codec {
+	o.Leadership.code(&c)
+	record.String(&c, &o.Reason)
+	codeBy(&c, &o.By)
+	return c
 }
 
 func (o *Resign) check() error {
@@ -356,15 +339,12 @@ func (*Transfer) kind() byte      { return kindTransfer }
 func (o *Transfer) level() Level  { return levelIf(o.By != "") }
 func (o *Transfer) audited() bool { return o.Session == 0 }
 
-func (o *Transfer) append(b []byte) []byte {
-	b = o.Leadership.append(b)
-	b = record.AppendUint(b, o.To)
-	return appendBy(record.AppendString(b, o.Reason), o.By)
-}
-
-func (o *Transfer) read(r *record.Reader) {
-	o.Leadership.read(r)
-	o.To, o.Reason = sessions.ID(r.Uint()), r.String()
+func (o *Transfer) code(c record.Codec) record.Codec {
+	o.Leadership.code(&c)
+	record.Uint(&c, &o.To)
+	record.String(&c, &o.Reason)
+	codeBy(&c, &o.By)
+	return c
 }
 
 func (o *Transfer) check() error {

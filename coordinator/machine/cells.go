@@ -62,17 +62,17 @@ func (*ChangeCell) kind() byte     { return kindChangeCell }
 func (*ChangeCell) level() Level   { return 4 }
 func (*ChangeCell) audited() bool  { return true }
 
-func (o *ChangeCell) append(b []byte) []byte {
-	b = record.AppendString(append(b, byte(o.Change)), o.Name)
-	b = appendUints(b, o.Number, o.At, uint64(o.Stay), o.QuotaBytes, o.KeepRevisions, o.KeepMillis, o.Nonce, o.Backup, o.Above)
-	b = appendList(appendList(b, o.Nodes, appendNode), o.On, record.AppendString[string])
-	return record.AppendString(o.Administrator.append(b), o.Holder)
-}
-
-func (o *ChangeCell) read(r *record.Reader) {
-	o.Change, o.Name, o.Number, o.At, o.Stay = CellChange(r.Byte()), r.String(), r.Uint(), r.Uint(), readStay(r)
-	o.QuotaBytes, o.KeepRevisions, o.KeepMillis, o.Nonce, o.Backup, o.Above = r.Uint(), r.Uint(), r.Uint(), r.Uint(), r.Uint(), r.Uint()
-	o.Nodes, o.On, o.Administrator, o.Holder = readList(r, readNode), readList(r, (*record.Reader).String), readKey(r), r.String()
+func (o *ChangeCell) code(c record.Codec) record.Codec {
+	record.Byte(&c, &o.Change)
+	record.String(&c, &o.Name)
+	record.Uint(&c, &o.Number, &o.At)
+	codeStay(&c, &o.Stay)
+	record.Uint(&c, &o.QuotaBytes, &o.KeepRevisions, &o.KeepMillis, &o.Nonce, &o.Backup, &o.Above)
+	codeNodes(&c, &o.Nodes)
+	codeNames(&c, &o.On)
+	o.Administrator.code(&c)
+	record.String(&c, &o.Holder)
+	return c
 }
 
 func (o *ChangeCell) check() error {
@@ -287,11 +287,12 @@ func (*NoteSeat) level() Level   { return 4 }
 func (*NoteSeat) audited() bool  { return false }
 func (*NoteSeat) check() error   { return nil }
 
-func (o *NoteSeat) append(b []byte) []byte {
-	return record.AppendBool(appendUints(b, o.Number, uint64(o.Stay)), o.Gone)
+func (o *NoteSeat) code(c record.Codec) record.Codec {
+	record.Uint(&c, &o.Number)
+	codeStay(&c, &o.Stay)
+	record.Bool(&c, &o.Gone)
+	return c
 }
-
-func (o *NoteSeat) read(r *record.Reader) { o.Number, o.Stay, o.Gone = r.Uint(), readStay(r), r.Bool() }
 
 func (o *NoteSeat) apply(m *Machine) Reply {
 	c := m.cells.Find(o.Number)
@@ -333,11 +334,11 @@ func (*NoteNodes) level() Level   { return 4 }
 func (*NoteNodes) audited() bool  { return false }
 func (o *NoteNodes) check() error { return checkNodes(o.Nodes) }
 
-func (o *NoteNodes) append(b []byte) []byte {
-	return appendList(record.AppendUint(b, o.At), o.Nodes, appendNode)
+func (o *NoteNodes) code(c record.Codec) record.Codec {
+	record.Uint(&c, &o.At)
+	codeNodes(&c, &o.Nodes)
+	return c
 }
-
-func (o *NoteNodes) read(r *record.Reader) { o.At, o.Nodes = r.Uint(), readList(r, readNode) }
 
 func (o *NoteNodes) apply(m *Machine) Reply {
 	if m.cells.Version != 0 && o.At > m.cells.NodesAt {

@@ -135,7 +135,7 @@ func TestSeats(t *testing.T) {
 		}
 		again := New(Limits{})
 		index, term := l.m.Applied()
-		if err := again.Restore(bytes.NewReader(everything(l.m)), index, term); err != nil || !bytes.Equal(again.Directory().Find(n).append(nil), l.m.Directory().Find(n).append(nil)) {
+		if err := again.Restore(bytes.NewReader(everything(l.m)), index, term); err != nil || !bytes.Equal(again.Directory().Find(n).encoded(), l.m.Directory().Find(n).encoded()) {
 			t.Fatalf("after %+v and a restart: %v", step.op, err)
 		}
 		again.Close()

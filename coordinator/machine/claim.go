@@ -18,6 +18,8 @@ type Request struct {
 	Acked    sessions.Sequence // replies up to there may be forgotten
 }
 
+func (q *Request) code(c *record.Codec) { c.Pair(q.append, q.read) }
+
 func (q *Request) append(b []byte) []byte {
 	b = record.AppendUint(b, q.Session)
 	b = record.AppendUint(b, q.Sequence)
@@ -90,6 +92,13 @@ func (*Acquire) kind() byte     { return kindAcquire }
 func (o *Acquire) level() Level { return levelIf(!o.Hold.none()) }
 func (*Acquire) audited() bool  { return false }
 
+// code keeps a function for each direction, as that of [Release] does: they run for every lock.
+func (o *Acquire) code(c record.Codec) record.Codec {
+	c.Pair(o.append, o.read)
+	o.Hold.code(&c)
+	return c
+}
+
 func (o *Acquire) append(b []byte) []byte {
 	b = o.Request.append(b)
 	b = record.AppendUint(b, uint64(len(o.Items)))
@@ -99,7 +108,7 @@ func (o *Acquire) append(b []byte) []byte {
 	b = record.AppendBool(b, o.Try)
 	b = record.AppendUint(b, o.Wait)
 	b = record.AppendUint(b, o.Delay)
-	return o.Hold.append(o.Labels.Append(b))
+	return o.Labels.Append(b)
 }
 
 func (o *Acquire) read(r *record.Reader) {
@@ -251,6 +260,11 @@ func (*Release) kind() byte    { return kindRelease }
 func (*Release) level() Level  { return Released }
 func (*Release) audited() bool { return false }
 
+func (o *Release) code(c record.Codec) record.Codec {
+	c.Pair(o.append, o.read)
+	return c
+}
+
 func (o *Release) append(b []byte) []byte {
 	b = o.Request.append(b)
 	b = record.AppendString(b, o.Name)
@@ -311,13 +325,10 @@ func (*Cancel) kind() byte    { return kindCancel }
 func (*Cancel) level() Level  { return Released }
 func (*Cancel) audited() bool { return false }
 
-func (o *Cancel) append(b []byte) []byte {
-	return record.AppendUint(o.Request.append(b), o.Claim)
-}
-
-func (o *Cancel) read(r *record.Reader) {
-	o.Request.read(r)
-	o.Claim = sessions.Sequence(r.Uint())
+func (o *Cancel) code(c record.Codec) record.Codec {
+	o.Request.code(&c)
+	record.Uint(&c, &o.Claim)
+	return c
 }
 
 func (o *Cancel) check() error {
@@ -375,14 +386,12 @@ func (*Break) kind() byte     { return kindBreak }
 func (o *Break) level() Level { return levelIf(o.By != "") }
 func (*Break) audited() bool  { return true }
 
-func (o *Break) append(b []byte) []byte {
-	b = record.AppendString(b, o.Name)
-	b = record.AppendUint(b, o.Token)
-	return appendBy(record.AppendString(b, o.Reason), o.By)
-}
-
-func (o *Break) read(r *record.Reader) {
-	o.Name, o.Token, o.Reason = locks.Name(r.String()), locks.Token(r.Uint()), r.String()
+func (o *Break) code(c record.Codec) record.Codec {
+	record.String(&c, &o.Name)
+	record.Uint(&c, &o.Token)
+	record.String(&c, &o.Reason)
+	codeBy(&c, &o.By)
+	return c
 }
 
 func (o *Break) check() error {

@@ -148,8 +148,8 @@ type Command struct {
 // each.
 type Op interface {
 	kind() byte
-	append(b []byte) []byte
-	read(r *record.Reader)
+	// code encodes or decodes the fields outside the block: see [withFields].
+	code(c record.Codec) record.Codec
 	check() error           // of the bounds of its fields; the only validation
 	apply(m *Machine) Reply // what it does, in its turn of the log
 
@@ -209,21 +209,38 @@ const (
 // withFields is an Op with fields that are newer than level 3. They stand in a block of numbered fields, so that
 // each is there only if it is used, and a program that does not know one stops instead of ignoring it.
 type withFields interface {
+	fields(c record.Codec) record.Codec
+}
+
+// withHotFields is withFields for [Acquire] and [Release], which have a function for each direction.
+type withHotFields interface {
 	appendFields(block []byte) []byte
 	readField(f record.Field, value *record.Reader) bool // false: it has no such field
 }
 
 // fields returns the block of an Op, with the level that it needs.
 func fields(op Op) (block []byte, needs Level) {
-	o, ok := op.(withFields)
-	if !ok {
-		return nil, 0
+	switch o := op.(type) {
+	case withHotFields:
+		block = o.appendFields(nil)
+	case withFields:
+		block = o.fields(record.Encoder(nil)).Encoded()
 	}
-	block = o.appendFields(nil)
 	if len(block) > 0 {
 		needs = 4
 	}
 	return block, needs
+}
+
+// readBlock reads the block of an Op.
+func readBlock(op Op, block []byte) error {
+	switch o := op.(type) {
+	case withHotFields:
+		return record.ReadFields(block, o.readField)
+	case withFields:
+		return record.ReadFields(block, record.FieldReader(o.fields))
+	}
+	return record.ReadFields(block, func(record.Field, *record.Reader) bool { return false })
 }
 
 var newOps = [...]func() Op{
@@ -273,13 +290,13 @@ func (c Command) Append(b []byte) []byte {
 	}
 	if c.Asker != nil {
 		b[start+4] |= asked
-		b = c.Asker.append(b)
+		b = c.Asker.code(record.Encoder(b)).Encoded()
 	}
 	if block, _ := fields(c.Op); len(block) > 0 {
 		b[start+4] |= more
 		b = record.AppendBlock(b, block)
 	}
-	b = c.Op.append(b)
+	b = c.Op.code(record.Encoder(b)).Encoded()
 	n := len(b) - start - 4
 	b[start], b[start+1], b[start+2], b[start+3] = byte(n>>24), byte(n>>16), byte(n>>8), byte(n)
 	return b
@@ -342,7 +359,8 @@ func decode(r *record.Reader, newOp func(kind byte) Op, l Level) (Command, error
 	}
 	if kind&asked != 0 && l >= 3 {
 		kind &^= asked
-		c.Asker = readAsker(r)
+		c.Asker = new(Asker)
+		c.Asker.code(record.Decoder(r))
 	}
 	var block []byte
 	if kind&more != 0 && l >= 4 {
@@ -355,71 +373,40 @@ func decode(r *record.Reader, newOp func(kind byte) Op, l Level) (Command, error
 	if c.Op == nil || kind >= kindConfigure && l < 3 || kind >= kindChangeCell && l < 4 {
 		return c, fmt.Errorf("command kind %d is not known", kind)
 	}
-	if t, ok := c.Op.(*Txn); ok && l < 3 {
-		t.readWithin(r, store.Released())
-		if err := r.Done(); err != nil {
-			return c, err
-		}
-		return c, t.checkWithin(store.Released())
-	}
-	c.Op.read(r)
-	if r.Len() > 0 && l >= 3 {
-		switch o := c.Op.(type) {
-		case extended:
-			o.readMore(r)
-		case operated:
-			if *o.by() = r.String(); *o.by() == "" {
-				r.Fail("an empty name of the operator: it is left out")
-			}
-		}
-	}
+	c.Op.code(record.DecoderAt(r, uint8(l)))
 	if err := r.Done(); err != nil {
 		return c, err
 	}
 	if block != nil {
-		o, _ := c.Op.(withFields)
-		if err := record.ReadFields(block, func(f record.Field, v *record.Reader) bool { return o != nil && o.readField(f, v) }); err != nil {
+		if err := readBlock(c.Op, block); err != nil {
 			return c, err
 		}
+	}
+	if t, ok := c.Op.(*Txn); ok && l < 3 {
+		return c, t.checkWithin(store.Released())
 	}
 	return c, c.Op.check()
 }
 
-// extended is an Op with fields that are new in level 3, which is closed: later ones are in a block, see
-// [withFields]. They are at the end of the command, and only if they are not zero, so that other commands have the
-// form of level 2. Below level 3 these bytes make a command malformed, as they do for the first release.
-type extended interface{ readMore(r *record.Reader) }
-
-// operated is an Op that can name an operator, which is new in level 3 in the same way.
-type operated interface{ by() *string }
-
-func appendBy(b []byte, by string) []byte {
-	if by == "" {
-		return b
+// codeBy codes the name of an operator, which is new in level 3. Such fields are at the end of a command, and only if
+// they are not zero, so that other commands have the form of level 2. Below level 3 these bytes make a command
+// malformed, as they do for the first release.
+func codeBy(c *record.Codec, by *string) {
+	if c.Tail(3, *by != "") {
+		if record.String(c, by); *by == "" {
+			c.Fail("an empty name of the operator: it is left out")
+		}
 	}
-	return record.AppendString(b, by)
 }
+
+func codeLabels(c *record.Codec, l *sessions.Labels) {
+	c.Pair(l.Append, func(r *record.Reader) { *l = sessions.ReadLabels(r) })
+}
+
+// operated is an Op that can name an operator.
+type operated interface{ by() *string }
 
 func (o *EndSession) by() *string { return &o.By }
 func (o *Break) by() *string      { return &o.By }
 func (o *Resign) by() *string     { return &o.By }
 func (o *Transfer) by() *string   { return &o.By }
-
-func (o *OpenSession) readMore(r *record.Reader) {
-	o.Lease, o.Wanted, o.Opener = r.Bool(), sessions.ID(r.Uint()), r.String()
-	if !o.Lease && (o.Opener == "" || o.Wanted != 0) {
-		r.Fail("neither a lease nor an owner, or an id without a lease")
-	}
-}
-
-func (o *Campaign) readMore(r *record.Reader) {
-	o.Delay = r.Uint()
-	switch {
-	case r.Len() > 0:
-		o.Hold = readHold(r)
-	case o.Delay == 0:
-		r.Fail("a lock delay of 0: it is left out")
-	}
-}
-
-func (o *Acquire) readMore(r *record.Reader) { o.Hold = readHold(r) }

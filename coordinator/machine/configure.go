@@ -37,15 +37,10 @@ func (*Configure) kind() byte      { return kindConfigure }
 func (*Configure) level() Level    { return 3 }
 func (o *Configure) audited() bool { return !o.Initial }
 
-func (o *Configure) append(b []byte) []byte {
-	b = record.AppendUint(b, o.QuotaBytes)
-	b = record.AppendUint(b, o.KeepRevisions)
-	b = record.AppendUint(b, o.KeepMillis)
-	return record.AppendBool(b, o.Initial)
-}
-
-func (o *Configure) read(r *record.Reader) {
-	o.QuotaBytes, o.KeepRevisions, o.KeepMillis, o.Initial = r.Uint(), r.Uint(), r.Uint(), r.Bool()
+func (o *Configure) code(c record.Codec) record.Codec {
+	record.Uint(&c, &o.QuotaBytes, &o.KeepRevisions, &o.KeepMillis)
+	record.Bool(&c, &o.Initial)
+	return c
 }
 
 func (o *Configure) check() error {
@@ -99,11 +94,14 @@ type StopGrowth struct {
 // Access implements [Op].
 func (*StopGrowth) Access() Access { return toAdminister() }
 
-func (*StopGrowth) kind() byte               { return kindStopGrowth }
-func (*StopGrowth) level() Level             { return 3 }
-func (*StopGrowth) audited() bool            { return false }
-func (o *StopGrowth) append(b []byte) []byte { return record.AppendString(b, o.Node) }
-func (o *StopGrowth) read(r *record.Reader)  { o.Node = r.String() }
+func (*StopGrowth) kind() byte    { return kindStopGrowth }
+func (*StopGrowth) level() Level  { return 3 }
+func (*StopGrowth) audited() bool { return false }
+
+func (o *StopGrowth) code(c record.Codec) record.Codec {
+	record.String(&c, &o.Node)
+	return c
+}
 
 func (o *StopGrowth) check() error {
 	if len(o.Node) > 255 {
@@ -126,12 +124,16 @@ type Compact struct {
 // Access implements [Op].
 func (*Compact) Access() Access { return toAdminister() }
 
-func (*Compact) kind() byte               { return kindCompact }
-func (*Compact) level() Level             { return Released }
-func (*Compact) audited() bool            { return false }
-func (o *Compact) append(b []byte) []byte { return record.AppendUint(b, o.Revision) }
-func (o *Compact) read(r *record.Reader)  { o.Revision = r.Uint() }
-func (o *Compact) check() error           { return nil }
+func (*Compact) kind() byte    { return kindCompact }
+func (*Compact) level() Level  { return Released }
+func (*Compact) audited() bool { return false }
+
+func (o *Compact) code(c record.Codec) record.Codec {
+	record.Uint(&c, &o.Revision)
+	return c
+}
+
+func (o *Compact) check() error { return nil }
 
 func (o *Compact) apply(m *Machine) Reply {
 	if m.level >= 3 && m.store.Full() && o.Revision == m.store.Revision() {
@@ -155,12 +157,13 @@ type Hash struct{ repeatable }
 // Access implements [Op].
 func (*Hash) Access() Access { return toAdminister() }
 
-func (*Hash) kind() byte             { return kindHash }
-func (*Hash) level() Level           { return Released }
-func (*Hash) audited() bool          { return false }
-func (*Hash) append(b []byte) []byte { return b }
-func (*Hash) read(*record.Reader)    {}
-func (*Hash) check() error           { return nil }
+func (*Hash) kind() byte    { return kindHash }
+func (*Hash) level() Level  { return Released }
+func (*Hash) audited() bool { return false }
+
+func (*Hash) code(c record.Codec) record.Codec { return c }
+
+func (*Hash) check() error { return nil }
 
 func (*Hash) apply(m *Machine) Reply {
 	m.out.Hashes = append(m.out.Hashes, m.pin())

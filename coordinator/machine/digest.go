@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"slices"
 
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/record"
@@ -78,15 +79,13 @@ func (m *Machine) claimedBy(op numbered) bool {
 	return m.locks.Find(id) != nil || m.elections.Find(id) != nil
 }
 
-// appendUnnumbered encodes a command without its Request.
+// appendUnnumbered encodes a command with zeros in place of its Request, with which it begins.
 func appendUnnumbered(b []byte, op numbered) []byte {
-	q := op.numbers()
-	was := *q
-	*q = Request{}
-	b = op.append(append(b, op.kind()))
-	*q = was
+	var memory [3 * binary.MaxVarintLen64]byte
+	start, n := len(b)+1, len(op.numbers().append(memory[:0]))
+	b = op.code(record.Encoder(append(b, op.kind()))).Encoded()
 	more, _ := fields(op)
-	return append(b, more...)
+	return append(slices.Replace(b, start, start+n, 0, 0, 0), more...)
 }
 
 var digestTable = crc32.MakeTable(crc32.Castagnoli)

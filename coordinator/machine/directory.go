@@ -265,17 +265,17 @@ func (d *directory) edit(f func(next *Directory)) {
 	for i, c := range next.Cells {
 		switch old := was.Find(c.Number); {
 		case old == c:
-		case old != nil && string(old.append(nil)) == string(c.append(nil)):
+		case old != nil && string(old.encoded()) == string(c.encoded()):
 			next.Cells[i] = old
 		default:
 			c.Changed = d.index
-			d.tx.Set(tableCell, d.key(c.Number), c.append(nil))
+			d.tx.Set(tableCell, d.key(c.Number), c.encoded())
 		}
 	}
 	if next.last != 0 {
 		next.Version = d.index
 	}
-	d.tx.Set(tableCell, d.key(0), next.append(nil))
+	d.tx.Set(tableCell, d.key(0), next.code(record.Encoder(nil)).Encoded())
 	d.cells = &next
 }
 
@@ -351,9 +351,11 @@ func (d *directory) rebuild() error {
 	return d.rows(tableCell, func(number uint64, row []byte) error {
 		r := record.NewReader(row)
 		if number == 0 {
-			next.read(r)
+			next.code(record.Decoder(r))
 		} else {
-			next.Cells = append(next.Cells, readCellRow(number, r))
+			c := &CellRow{Number: number}
+			c.code(record.Decoder(r))
+			next.Cells = append(next.Cells, c)
 		}
 		if r.Len() > 0 {
 			r.Block(func(record.Field, *record.Reader) bool { return false })

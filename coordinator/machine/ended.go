@@ -15,16 +15,21 @@ import (
 // Ended is a flag of a release or resignation: what ran under the grant has ended. Also if the grant was lost before.
 type Ended bool
 
-func (e Ended) appendFields(block []byte) []byte {
-	if !e {
+func (o *Release) appendFields(block []byte) []byte {
+	if !o.Ended {
 		return block
 	}
 	return record.AppendField(block, record.Ended, "")
 }
 
-func (e *Ended) readField(f record.Field, _ *record.Reader) bool {
-	*e = *e || f == record.Ended
+func (o *Release) readField(f record.Field, _ *record.Reader) bool {
+	o.Ended = o.Ended || f == record.Ended
 	return f == record.Ended
+}
+
+func (o *Resign) fields(c record.Codec) record.Codec {
+	record.Flag(&c, record.Ended, &o.Ended)
+	return c
 }
 
 // lost reports whether a session lost the grant with a token, and can end the delay that this left.

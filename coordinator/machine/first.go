@@ -87,10 +87,11 @@ func (*Adopt) level() Level   { return 4 }
 func (*Adopt) audited() bool  { return true }
 func (*Adopt) check() error   { return nil }
 
-func (o *Adopt) append(b []byte) []byte {
-	return o.Administrator.append(record.AppendUint(b, o.Number))
+func (o *Adopt) code(c record.Codec) record.Codec {
+	record.Uint(&c, &o.Number)
+	o.Administrator.code(&c)
+	return c
 }
-func (o *Adopt) read(r *record.Reader) { o.Number, o.Administrator = r.Uint(), readKey(r) }
 
 func (o *Adopt) apply(m *Machine) Reply {
 	if o.Number <= m.Adopted() {

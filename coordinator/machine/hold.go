@@ -14,20 +14,13 @@ type Hold struct {
 
 func (h Hold) none() bool { return h == Hold{} }
 
-// append encodes the bounds, if there are any.
-func (h Hold) append(b []byte) []byte {
-	if h.none() {
-		return b
+// code codes the bounds at the end of a command, if there are any.
+func (h *Hold) code(c *record.Codec) {
+	if c.Tail(3, !h.none()) {
+		if record.Uint(c, &h.Least, &h.Most); h.none() {
+			c.Fail("a hold without bounds: it is left out")
+		}
 	}
-	return record.AppendUint(record.AppendUint(b, h.Least), h.Most)
-}
-
-func readHold(r *record.Reader) Hold {
-	h := Hold{Least: r.Uint(), Most: r.Uint()}
-	if h.none() {
-		r.Fail("a hold without bounds: it is left out")
-	}
-	return h
 }
 
 // check cuts the bounds before it converts them: a large number could overflow in microseconds, and

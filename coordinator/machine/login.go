@@ -19,18 +19,11 @@ func (*Login) kind() byte      { return kindLogin }
 func (*Login) level() Level    { return 3 }
 func (o *Login) audited() bool { return o.Identity != "" }
 
-func (o *Login) append(b []byte) []byte {
-	b = record.AppendString(record.AppendString(b, o.ID), o.Identity)
-	return append(append(b, o.Hash[:]...), o.Salt[:]...)
-}
-
-func (o *Login) read(r *record.Reader) {
-	o.ID, o.Identity = r.String(), r.String()
-	for _, b := range [][]byte{o.Hash[:], o.Salt[:]} {
-		for i := range b {
-			b[i] = r.Byte()
-		}
-	}
+func (o *Login) code(c record.Codec) record.Codec {
+	record.String(&c, &o.ID, &o.Identity)
+	record.Array(&c, o.Hash[:])
+	record.Array(&c, o.Salt[:])
+	return c
 }
 
 func (o *Login) check() error { return o.Login.Check() }

@@ -30,24 +30,19 @@ func (*OpenSession) kind() byte     { return kindOpenSession }
 func (o *OpenSession) level() Level { return levelIf(o.Lease || o.Opener != "") }
 func (*OpenSession) audited() bool  { return false }
 
-func (o *OpenSession) append(b []byte) []byte {
-	b = append(b, o.Nonce[:]...)
-	b = record.AppendUint(b, o.TTL)
-	b = o.Labels.Append(b)
-	if !o.Lease && o.Opener == "" {
-		return b
+func (o *OpenSession) code(c record.Codec) record.Codec {
+	record.Array(&c, o.Nonce[:])
+	record.Uint(&c, &o.TTL)
+	codeLabels(&c, &o.Labels)
+	if c.Tail(3, o.Lease || o.Opener != "") {
+		record.Bool(&c, &o.Lease)
+		record.Uint(&c, &o.Wanted)
+		record.String(&c, &o.Opener)
+		if !o.Lease && (o.Opener == "" || o.Wanted != 0) {
+			c.Fail("neither a lease nor an owner, or an id without a lease")
+		}
 	}
-	b = record.AppendBool(b, o.Lease)
-	b = record.AppendUint(b, o.Wanted)
-	return record.AppendString(b, o.Opener)
-}
-
-func (o *OpenSession) read(r *record.Reader) {
-	for i := range o.Nonce {
-		o.Nonce[i] = r.Byte()
-	}
-	o.TTL = r.Uint()
-	o.Labels = sessions.ReadLabels(r)
+	return c
 }
 
 func (o *OpenSession) check() error {
@@ -129,14 +124,12 @@ func (*EndSession) kind() byte      { return kindEndSession }
 func (o *EndSession) level() Level  { return levelIf(o.By != "") }
 func (o *EndSession) audited() bool { return o.Why == locks.Ended }
 
-func (o *EndSession) append(b []byte) []byte {
-	b = record.AppendUint(b, o.Session)
-	b = append(b, byte(o.Why))
-	return appendBy(record.AppendString(b, o.Reason), o.By)
-}
-
-func (o *EndSession) read(r *record.Reader) {
-	o.Session, o.Why, o.Reason = sessions.ID(r.Uint()), locks.Why(r.Byte()), r.String()
+func (o *EndSession) code(c record.Codec) record.Codec {
+	record.Uint(&c, &o.Session)
+	record.Byte(&c, &o.Why)
+	record.String(&c, &o.Reason)
+	codeBy(&c, &o.By)
+	return c
 }
 
 func (o *EndSession) check() error {

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 
@@ -42,36 +43,23 @@ func (o *Txn) sent() uint32 {
 	return sum(appendUnnumbered(nil, o))
 }
 
-func (o *Txn) appendFields(block []byte) []byte {
-	if o.Txn.Most != 0 {
-		block = record.AppendField(block, record.TxnMost, record.AppendUint(nil, uint64(o.Txn.Most)))
+func (o *Txn) fields(c record.Codec) record.Codec {
+	if c.Field(record.TxnMost, o.Txn.Most != 0) {
+		most := uint64(o.Txn.Most)
+		if record.Uint(&c, &most); c.Decoding() {
+			o.Txn.Most = int(min(most, store.MaxVisited))
+		}
 	}
-	if o.Digest != 0 {
-		block = appendDigest(block, o.Digest)
+	if c.Field(record.Digest, o.Digest != 0) {
+		c.Pair(func(b []byte) []byte { return binary.BigEndian.AppendUint32(b, o.Digest) },
+			func(r *record.Reader) { o.Digest = readDigest(r) })
 	}
-	if counters := appendCounters(nil, &o.Txn); len(counters) > 0 {
-		block = record.AppendField(block, record.TxnCounters, counters)
+	if c.Field(record.TxnCounters, true) {
+		c.Pair(func(b []byte) []byte { return appendCounters(b, &o.Txn) },
+			func(r *record.Reader) { readCounters(r, &o.Txn) })
 	}
-	if o.Txn.Large {
-		block = record.AppendField(block, record.TxnLarge, "")
-	}
-	return block
-}
-
-func (o *Txn) readField(f record.Field, value *record.Reader) bool {
-	switch f {
-	case record.TxnMost:
-		o.Txn.Most = int(min(value.Uint(), store.MaxVisited))
-	case record.Digest:
-		o.Digest = readDigest(value)
-	case record.TxnCounters:
-		readCounters(value, &o.Txn)
-	case record.TxnLarge:
-		o.Txn.Large = true
-	default:
-		return false
-	}
-	return true
+	record.Flag(&c, record.TxnLarge, &o.Txn.Large)
+	return c
 }
 
 // Access implements [Op].
@@ -88,20 +76,20 @@ func (*Txn) kind() byte      { return kindTxn }
 func (o *Txn) level() Level  { return levelIf(!store.Released().Allow(&o.Txn)) }
 func (o *Txn) audited() bool { return clears(o.Txn.Success, o.Txn.Failure) }
 
-func (o *Txn) append(b []byte) []byte { return appendTxn(o.Request.append(b), &o.Txn) }
-
-// read allows what a large transaction may have, as the field that says so is read later. check refuses the others.
-func (o *Txn) read(r *record.Reader) { o.readWithin(r, store.Newest().Of(&store.Txn{Large: true})) }
+// code allows what a large transaction may have, as the field that says so is read later. check refuses the others.
+func (o *Txn) code(c record.Codec) record.Codec {
+	within := txnBounds{Bounds: store.Newest().Of(&store.Txn{Large: true})}
+	if c.Below(3) {
+		within.Bounds = store.Released()
+	}
+	o.Request.code(&c)
+	within.code(&c, &o.Txn, 1)
+	return c
+}
 
 func (o *Txn) check() error { return o.checkWithin(store.Newest()) }
 
-// readWithin and checkWithin are read and check for the bounds of a level.
-func (o *Txn) readWithin(r *record.Reader, b store.Bounds) {
-	o.Request.read(r)
-	left := b.Ops
-	o.Txn = readTxn(r, b, 1, &left)
-}
-
+// checkWithin is check for the bounds of a level.
 func (o *Txn) checkWithin(b store.Bounds) error {
 	if (o.Session == 0) != (o.Sequence == 0) {
 		return fmt.Errorf("session %d and sequence %d: a transaction has both or none", o.Session, o.Sequence)
@@ -205,22 +193,82 @@ func clears(lists ...[]store.Op) bool {
 	return false
 }
 
-func appendTxn(b []byte, t *store.Txn) []byte {
-	b = record.AppendUint(b, uint64(len(t.Compares)))
-	for _, c := range t.Compares {
-		b = append(b, byte(c.Target), byte(c.Relation))
-		b = record.AppendString(b, c.Key)
-		b = record.AppendString(b, c.End)
-		b = record.AppendString(b, c.Value)
-		b = record.AppendUint(b, c.Number)
+// txnBounds holds a transaction to its bounds while it is decoded.
+type txnBounds struct {
+	store.Bounds
+	seen int // compares and operations so far, at all depths
+}
+
+// count codes the length of a list of compares or operations.
+func (b *txnBounds) count(c *record.Codec, n int) int {
+	n = c.Count(n)
+	if b.seen += n; c.Decoding() && b.seen > b.Ops {
+		c.Fail("more than %d compares and operations", b.Ops)
+		return 0
 	}
-	for _, ops := range [2][]store.Op{t.Success, t.Failure} {
-		b = record.AppendUint(b, uint64(len(ops)))
-		for i := range ops {
-			b = appendOp(b, &ops[i])
+	return n
+}
+
+func (b *txnBounds) code(c *record.Codec, t *store.Txn, depth int) {
+	if c.Decoding() && depth > b.Depth {
+		c.Fail("transactions nested more than %d deep", b.Depth)
+		return
+	}
+	for i := range record.Elements(c, &t.Compares, b.count(c, len(t.Compares))) {
+		x := &t.Compares[i]
+		record.Byte(c, &x.Target)
+		record.Byte(c, &x.Relation)
+		record.String(c, &x.Key, &x.End, &x.Value)
+		record.Uint(c, &x.Number)
+	}
+	for _, ops := range [...]*[]store.Op{&t.Success, &t.Failure} {
+		for i := range record.Elements(c, ops, b.count(c, len(*ops))) {
+			b.codeOp(c, &(*ops)[i], depth)
 		}
 	}
-	return b
+}
+
+func (b *txnBounds) codeOp(c *record.Codec, op *store.Op, depth int) {
+	kind := kindOfOp(op)
+	switch record.Byte(c, &kind); kind {
+	case opRange:
+		q := record.Pointer(c, &op.Range)
+		record.Byte(c, &q.Space)
+		record.String(c, &q.Key, &q.End)
+		record.Uint(c, &q.Revision, &q.Limit)
+		record.Bool(c, &q.KeysOnly, &q.CountOnly, &q.NoCount)
+		record.Byte(c, &q.Order)
+		record.Bool(c, &q.Descending)
+		record.Uint(c, &q.MinMod, &q.MaxMod, &q.MinCreate, &q.MaxCreate)
+	case opPut:
+		p := record.Pointer(c, &op.Put)
+		record.String(c, &p.Key)
+		record.Bytes(c, &p.Value)
+		record.Uint(c, &p.Session)
+		record.Bool(c, &p.Prev, &p.KeepValue, &p.KeepSession)
+	case opDelete:
+		d := record.Pointer(c, &op.Delete)
+		record.String(c, &d.Key, &d.End)
+		record.Bool(c, &d.Prev)
+	case opTxn:
+		b.code(c, record.Pointer(c, &op.Txn), depth+1)
+	default:
+		c.Fail("operation kind %d is not known", kind)
+	}
+}
+
+func kindOfOp(op *store.Op) byte {
+	switch {
+	case op.Range != nil:
+		return opRange
+	case op.Put != nil:
+		return opPut
+	case op.Delete != nil:
+		return opDelete
+	case op.Txn != nil:
+		return opTxn
+	}
+	return 0
 }
 
 // The kinds of operations within a transaction.
@@ -231,105 +279,6 @@ const (
 	opTxn
 	opNumbered // only as a result
 )
-
-func appendOp(b []byte, op *store.Op) []byte {
-	switch {
-	case op.Range != nil:
-		q := op.Range
-		b = append(b, opRange, byte(q.Space))
-		b = record.AppendString(b, q.Key)
-		b = record.AppendString(b, q.End)
-		b = record.AppendUint(b, q.Revision)
-		b = record.AppendUint(b, q.Limit)
-		b = record.AppendBool(b, q.KeysOnly)
-		b = record.AppendBool(b, q.CountOnly)
-		b = record.AppendBool(b, q.NoCount)
-		b = append(b, byte(q.Order))
-		b = record.AppendBool(b, q.Descending)
-		b = record.AppendUint(b, q.MinMod)
-		b = record.AppendUint(b, q.MaxMod)
-		b = record.AppendUint(b, q.MinCreate)
-		b = record.AppendUint(b, q.MaxCreate)
-	case op.Put != nil:
-		p := op.Put
-		b = append(b, opPut)
-		b = record.AppendString(b, p.Key)
-		b = record.AppendString(b, p.Value)
-		b = record.AppendUint(b, p.Session)
-		b = record.AppendBool(b, p.Prev)
-		b = record.AppendBool(b, p.KeepValue)
-		b = record.AppendBool(b, p.KeepSession)
-	case op.Delete != nil:
-		d := op.Delete
-		b = append(b, opDelete)
-		b = record.AppendString(b, d.Key)
-		b = record.AppendString(b, d.End)
-		b = record.AppendBool(b, d.Prev)
-	case op.Txn != nil:
-		b = appendTxn(append(b, opTxn), op.Txn)
-	default:
-		b = append(b, 0)
-	}
-	return b
-}
-
-// readTxn reads a transaction of at most *left compares and operations.
-func readTxn(r *record.Reader, b store.Bounds, depth int, left *int) (t store.Txn) {
-	if depth > b.Depth {
-		r.Fail("transactions nested more than %d deep", b.Depth)
-		return t
-	}
-	count := func() int {
-		n := r.Count()
-		if *left -= n; *left < 0 {
-			r.Fail("more than %d compares and operations", b.Ops)
-			return 0
-		}
-		return n
-	}
-	for range count() {
-		t.Compares = append(t.Compares, store.Compare{
-			Target: store.Target(r.Byte()), Relation: store.Relation(r.Byte()),
-			Key: r.String(), End: r.String(), Value: r.String(), Number: r.Uint(),
-		})
-		if r.Err() != nil {
-			return t
-		}
-	}
-	for _, ops := range [2]*[]store.Op{&t.Success, &t.Failure} {
-		for range count() {
-			*ops = append(*ops, readOp(r, b, depth, left))
-			if r.Err() != nil {
-				return t
-			}
-		}
-	}
-	return t
-}
-
-func readOp(r *record.Reader, b store.Bounds, depth int, left *int) (op store.Op) {
-	switch kind := r.Byte(); kind {
-	case opRange:
-		q := &store.Query{Space: store.Space(r.Byte()), Key: r.String(), End: r.String()}
-		q.Revision, q.Limit = r.Uint(), r.Uint()
-		q.KeysOnly, q.CountOnly, q.NoCount = r.Bool(), r.Bool(), r.Bool()
-		q.Order, q.Descending = store.Order(r.Byte()), r.Bool()
-		q.MinMod, q.MaxMod, q.MinCreate, q.MaxCreate = r.Uint(), r.Uint(), r.Uint(), r.Uint()
-		op.Range = q
-	case opPut:
-		p := &store.PutOp{Key: r.String(), Value: append([]byte(nil), r.Bytes()...), Session: r.Uint()}
-		p.Prev, p.KeepValue, p.KeepSession = r.Bool(), r.Bool(), r.Bool()
-		op.Put = p
-	case opDelete:
-		op.Delete = &store.DeleteOp{Key: r.String(), End: r.String(), Prev: r.Bool()}
-	case opTxn:
-		nested := readTxn(r, b, depth+1, left)
-		op.Txn = &nested
-	default:
-		r.Fail("operation kind %d is not known", kind)
-	}
-	return op
-}
 
 func appendTxnResult(b []byte, t *store.TxnResult) []byte {
 	b = record.AppendBool(b, t.Succeeded)

@@ -5,7 +5,6 @@ import (
 
 	"github.com/conch-lock/conch/record"
 	"github.com/conch-lock/conch/rights"
-	"github.com/conch-lock/conch/sessions"
 )
 
 // HourOf returns the beginning of the hour of a wall time, both in milliseconds since 1970. The state has the use of an
@@ -37,23 +36,11 @@ func (*Used) kind() byte    { return kindUsed }
 func (*Used) level() Level  { return 3 }
 func (*Used) audited() bool { return false }
 
-func (o *Used) append(b []byte) []byte {
-	b = record.AppendUint(b, uint64(len(o.Tokens)))
-	for _, x := range o.Tokens {
-		b = record.AppendString(record.AppendString(b, x.ID), x.Address)
+func (o *Used) code(c record.Codec) record.Codec {
+	for i := range record.ListUpTo(&c, &o.Tokens, MaxUsed, "%d access tokens") {
+		record.String(&c, &o.Tokens[i].ID, &o.Tokens[i].Address)
 	}
-	return b
-}
-
-func (o *Used) read(r *record.Reader) {
-	n := r.Count()
-	if n > MaxUsed {
-		r.Fail("%d access tokens: at most %d are allowed", n, MaxUsed)
-		return
-	}
-	for range n {
-		o.Tokens = append(o.Tokens, UsedToken{r.String(), r.String()})
-	}
+	return c
 }
 
 func (o *Used) check() error {
@@ -75,7 +62,7 @@ func (o *Used) apply(m *Machine) Reply {
 		if m.rights.Credential(x.ID) == nil || m.LastUse(x.ID).Millis == now { // revoked, or another node was first
 			continue
 		}
-		m.row = record.AppendString(record.AppendInt(m.row[:0], sessions.Time(now)), x.Address)
+		m.row = (&Use{now, x.Address}).code(record.Encoder(m.row[:0])).Encoded()
 		m.tx.Set(tableUse, []byte(x.ID), m.row)
 	}
 	return Reply{}
@@ -94,9 +81,15 @@ func (a *authority) LastUse(id string) Use {
 	return u
 }
 
-func readUse(row string) (Use, error) {
+func (u *Use) code(c record.Codec) record.Codec {
+	record.Int(&c, &u.Millis)
+	record.String(&c, &u.Address)
+	return c
+}
+
+func readUse(row string) (u Use, err error) {
 	r := record.NewReader([]byte(row))
-	u := Use{Millis: r.Int(), Address: r.String()}
+	u.code(record.Decoder(r))
 	return u, r.Done()
 }
 

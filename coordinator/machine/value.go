@@ -11,16 +11,9 @@ import (
 // From level 4 on, the holder of an exclusive lock can proclaim a value, as a leader does. The next holder finds it in its
 // predecessor.
 
-func (o *Proclaim) appendFields(block []byte) []byte {
-	if !o.OfLock {
-		return block
-	}
-	return record.AppendField(block, record.OfLock, "")
-}
-
-func (o *Proclaim) readField(f record.Field, _ *record.Reader) bool {
-	o.OfLock = o.OfLock || f == record.OfLock
-	return f == record.OfLock
+func (o *Proclaim) fields(c record.Codec) record.Codec {
+	record.Flag(&c, record.OfLock, &o.OfLock)
+	return c
 }
 
 func (o *Proclaim) checkOfLock() error {
