@@ -213,6 +213,12 @@ func idOf(op Op) locks.ClaimID {
 
 // note judges the reply to a request whose sequence was used before, and remembers one that is new.
 func (s sequences) note(t *rapid.T, op Op, p Reply, l Level) {
+	if _, err := Decode(Command{Op: op}.Append(nil)[4:]); err != nil { // it does not reach its session, and takes no sequence
+		if p.Code != InvalidArgument {
+			t.Fatalf("%T %+v is malformed (%v), and was answered %s", op, op, err, spelt(p))
+		}
+		return
+	}
 	id := idOf(op)
 	first, known := s[id]
 	p.Audit = nil                                               // a repeated one adds none
@@ -228,7 +234,8 @@ func (s sequences) note(t *rapid.T, op Op, p Reply, l Level) {
 	if !same && (first.level < 4 || first.reply.Code == ClaimCancelled) { // answered as a claim that was cancelled before it came
 		return
 	}
-	if refused := p.Code == InvalidArgument && first.reply.Code != InvalidArgument; same && !sameOutcome(first.reply, p) || !same && !refused && !alike(first.op, op) {
+	refused := p.Code == InvalidArgument && (first.reply.Code != InvalidArgument || p.Message == usedTwice(requestOf(op)).Message)
+	if same && !sameOutcome(first.reply, p) || !same && !refused && !alike(first.op, op) {
 		t.Fatalf("%T %+v was answered %s, and then %T %+v %s", first.op, first.op, spelt(first.reply), op, op, spelt(p))
 	}
 }
