@@ -2,7 +2,6 @@ package sdk
 
 import (
 	"context"
-	"errors"
 	"math/rand/v2"
 	"time"
 
@@ -98,37 +97,31 @@ func (c *Client) CreateCell(ctx context.Context, name string, cfg CellConfig) er
 			return err
 		}
 	}
-	return c.changeCell(ctx, op, name, q, repeatable)
+	return c.changeCell(ctx, op, name, q)
 }
 
 // DeleteCell ends a cell for good, and has its data removed. Without force, ErrCellRefused says that it has sessions or no leader.
-// With force, holders of its locks may work on until their TTL is over.
+// With force, holders of its locks may work on until their TTL is over. After ErrUnknownOutcome, [Client.Cells] shows whether it is
+// gone: Created tells it from a later cell of its name.
 func (c *Client) DeleteCell(ctx context.Context, name string, force bool) error {
-	for first := true; ; first = false {
-		err := c.changeCell(ctx, "delete cell", name, &api.ChangeCellRequest{Change: api.CellChange_DELETE_CELL, Force: force}, once)
-		switch {
-		case !first && errors.Is(err, ErrCellNotFound):
-			return nil
-		case !errors.Is(err, ErrUnknownOutcome) || ctx.Err() != nil:
-			return err
-		}
-	}
+	return c.changeCell(ctx, "delete cell", name, &api.ChangeCellRequest{Change: api.CellChange_DELETE_CELL, Force: force})
 }
 
 // MoveCell gives a cell other nodes. It serves meanwhile, and the move is complete when [Client.Cells] shows it as Settled.
+// After ErrUnknownOutcome, that shows its Nodes, too.
 func (c *Client) MoveCell(ctx context.Context, name string, to CellMove) error {
-	return c.changeCell(ctx, "move cell", name, &api.ChangeCellRequest{Change: api.CellChange_MOVE_CELL, On: to.On, From: to.From, To: to.To, Force: to.Force}, repeatable)
+	return c.changeCell(ctx, "move cell", name, &api.ChangeCellRequest{Change: api.CellChange_MOVE_CELL, On: to.On, From: to.From, To: to.To, Force: to.Force})
 }
 
 // AdministerCell gives all rights in a cell to its identity admin, with an access token from [NewCredential] in place of its earlier ones.
-// The cell accepts it once [Client.Cells] shows no AdminPending.
+// The cell accepts it once [Client.Cells] shows no AdminPending. After ErrUnknownOutcome, its earlier tokens may have ended.
 func (c *Client) AdministerCell(ctx context.Context, name, token string) error {
 	const op = "administer cell"
 	q := &api.ChangeCellRequest{Change: api.CellChange_ADMINISTER_CELL}
 	if err := administrator(q, op, name, token); err != nil {
 		return err
 	}
-	return c.changeCell(ctx, op, name, q, repeatable)
+	return c.changeCell(ctx, op, name, q)
 }
 
 // administrator puts the id and the hash of an access token into a request.
@@ -142,8 +135,14 @@ func administrator(q *api.ChangeCellRequest, op, name, secret string) error {
 	return nil
 }
 
-func (c *Client) changeCell(ctx context.Context, op, name string, q *api.ChangeCellRequest, k kind) error {
+// changeCell repeats a creation alone, which the cluster knows by its nonce. Any other change could reach a later cell of the name, or
+// undo what another client has done since.
+func (c *Client) changeCell(ctx context.Context, op, name string, q *api.ChangeCellRequest) error {
 	q.Cell, q.Name = c.cfg.Cell, name
+	k := once
+	if q.GetChange() == api.CellChange_CREATE_CELL {
+		k = repeatable
+	}
 	_, err := c.calls.do(ctx, op, name, &api.Request{Op: &api.Request_ChangeCell{ChangeCell: q}}, k)
 	return err
 }

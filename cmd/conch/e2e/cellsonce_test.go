@@ -1,0 +1,95 @@
+//go:build linux
+
+package e2e
+
+import (
+	"context"
+	"errors"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/sdk"
+)
+
+// deaf is a client's network that can lose all answers.
+type deaf struct {
+	mended atomic.Pointer[chan struct{}] // closed when it works again; nil: it works
+}
+
+// deafConn holds what it reads while its network is deaf, and then breaks.
+type deafConn struct {
+	net.Conn
+	of *deaf
+}
+
+func (d *deaf) dial(ctx context.Context, endpoint string) (net.Conn, error) {
+	c, err := new(net.Dialer).DialContext(ctx, "tcp", endpoint)
+	if err != nil {
+		return nil, err
+	}
+	return deafConn{c, d}, nil
+}
+
+func (c deafConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if mended := c.of.mended.Load(); mended != nil {
+		<-*mended
+		return 0, net.ErrClosed
+	}
+	return n, err
+}
+
+// TestLostAnswersAboutCells: a change whose answer is lost does not happen again, when another operator has changed the cell since.
+func TestLostAnswersAboutCells(t *testing.T) {
+	f := newFleet(t, cluster.Config{})
+	ctx, network := within(t, 5*time.Minute), &deaf{}
+	exists := func() bool { return f.cells()["c"].Name != "" }
+	// lose makes a change, waits until it has happened, does more, and then breaks the connection.
+	lose := func(change func(*sdk.Client) error, happened func() bool, meanwhile func()) error {
+		client, err := sdk.Dial(ctx, sdk.Config{Endpoints: f.Endpoints(), Dial: network.dial, DialTimeout: time.Minute})
+		must(t, err)
+		defer client.Close()
+		_, err = client.Cells(ctx) // its node has caught up afterwards
+		must(t, err)
+		mended, result := make(chan struct{}), make(chan error, 1)
+		func() {
+			defer close(mended)
+			defer network.mended.Store(nil)
+			network.mended.Store(&mended)
+			go func() { result <- change(client) }()
+			f.until("the change to happen", happened)
+			meanwhile()
+		}()
+		return <-result
+	}
+	again := func() { f.soon("cells create c") }
+	anew := func() { f.do("cells delete c --force"); again() }
+
+	err := lose(func(c *sdk.Client) error { return c.CreateCell(ctx, "c", sdk.CellConfig{}) }, exists, func() { f.do("cells delete c --force") })
+	if err != nil || exists() {
+		t.Fatalf("a repeated creation: %v; the deleted cell is back: %v", err, exists())
+	}
+	again()
+	token, _, _ := sdk.NewCredential(rights.Administrator, 0)
+	administered := func() bool { return strings.Contains(f.run("audit").out, "credential ") }
+	for _, c := range []struct {
+		name      string
+		change    func(*sdk.Client) error
+		happened  func() bool
+		meanwhile func()
+	}{
+		{"delete", func(c *sdk.Client) error { return c.DeleteCell(ctx, "c", true) }, func() bool { return len(f.cells()) == 1 }, again},
+		{"move", func(c *sdk.Client) error { return c.MoveCell(ctx, "c", sdk.CellMove{On: []string{"n1", "n2", "n3"}}) }, func() bool { c := f.cells()["c"]; return c.Name != "" && !c.Follows }, anew},
+		{"admin", func(c *sdk.Client) error { return c.AdministerCell(ctx, "c", token) }, administered, anew},
+	} {
+		if err := lose(c.change, c.happened, c.meanwhile); !errors.Is(err, sdk.ErrUnknownOutcome) {
+			t.Errorf("%s: %v; want an unknown outcome", c.name, err)
+		}
+		f.until("the new cell, unchanged by "+c.name, func() bool { return f.cells()["c"].Follows })
+	}
+}
