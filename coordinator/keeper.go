@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -30,9 +29,8 @@ type keeper struct {
 	// fail ends the node. It does not wait for that.
 	fail func(error)
 
-	wake   chan struct{} // has a token when the directory has changed, or a replica has failed
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
+	wake chan struct{} // has a token when the directory has changed, or a replica has failed
+	work *work
 
 	// Of its goroutine.
 	started map[raftnode.GroupID]bool // in this process, also if it has failed
@@ -51,34 +49,10 @@ type pause struct {
 type running struct {
 	server *cellServer
 	group  *raftnode.Group
-	work   *work
+	work   *work // beside its turns
 
 	stepping atomic.Bool // a step of its leader is under way
 	served   bool        // clients could use it when [keeper.guide] looked last
-}
-
-// work are the goroutines of a replica beside its turns.
-type work struct {
-	ctx    context.Context
-	cancel context.CancelFunc
-	mu     sync.Mutex // orders the start of goroutines and the end
-	wg     sync.WaitGroup
-}
-
-// background runs f on a goroutine that end waits for.
-func (w *work) background(f func(context.Context)) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.ctx.Err() == nil {
-		w.wg.Go(func() { f(w.ctx) })
-	}
-}
-
-func (w *work) end() {
-	w.mu.Lock()
-	w.cancel()
-	w.mu.Unlock()
-	w.wg.Wait()
 }
 
 // nudge has the keeper look for steps.
@@ -98,16 +72,11 @@ func (k *keeper) begin() {
 		}
 	}
 	k.started, k.paused = map[raftnode.GroupID]bool{}, map[pause]time.Time{}
-	ctx, cancel := context.WithCancel(context.Background())
-	k.cancel = cancel
-	k.wg.Go(func() { k.run(ctx) })
+	k.work.background(k.run)
 }
 
 // halt takes no more steps. The replicas run on.
-func (k *keeper) halt() {
-	k.cancel()
-	k.wg.Wait()
-}
+func (k *keeper) halt() { k.work.end() }
 
 // close ends all replicas, after halt.
 func (k *keeper) close() {
@@ -123,7 +92,7 @@ func (k *keeper) run(ctx context.Context) {
 		stays, seen := k.host.Stays().List()
 		if !k.guiding && (d.Version != 0 || len(stays) > 0) {
 			k.guiding = true
-			k.wg.Go(func() { k.guide(ctx) })
+			k.work.background(k.guide)
 		}
 		steps := fleet.Next(d, fleet.Node{ID: k.node.self, Stays: stays, Seen: seen, Started: func(x raftnode.Stay) bool { return k.started[x.Group] }})
 		if k.takeAll(ctx, steps) {
@@ -256,8 +225,7 @@ func (k *keeper) start(x raftnode.Stay, origin *machine.CellRow) error {
 		config.Initial, config.First = fleet.Founders(origin), &raftnode.FirstState{State: state}
 		config.First.Index, config.First.Term = m.Applied()
 	}
-	w := &work{}
-	w.ctx, w.cancel = context.WithCancel(context.Background())
+	w := newWork()
 	cfg := k.node
 	cfg.cell, cfg.self, cfg.log, cfg.background = x.Cell, raftnode.ReplicaID(cfg.self, x.Number), cfg.log.With().Str("cell", x.Cell).Logger(), w.background
 	cfg.Settings, cfg.listed, cfg.replicas, cfg.host = store.Settings{}, nil, nil, guest{k.host, x.Group}

@@ -203,7 +203,7 @@ type LocalStream struct {
 
 // Stream opens a stream. It must be closed.
 func (l *Local) Stream(who Caller) *LocalStream {
-	s, e := l.find(l.server.ctx, who, nil)
+	s, e := l.find(l.server.work.ctx, who, nil)
 	if e != nil { // it has ended from the start
 		s, who = l.server.cell, Caller{Address: who.Address, Conn: who.Conn}
 	}

@@ -32,7 +32,7 @@ func (s *Server) openMetrics(cfg clientport.Config) {
 		Handler: mux, ReadTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
 		ErrorLog: stdlog.New(io.Discard, "", 0),
 	}
-	s.wg.Go(func() {
+	s.work.background(func(context.Context) {
 		_ = server.Serve(l) // ends with the listener
 		_ = server.Close()
 	})

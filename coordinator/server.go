@@ -44,10 +44,8 @@ type Server struct {
 	certificates *certificates
 	room         diskRoom
 
-	ctx    context.Context // ends when the node begins to end
-	cancel context.CancelFunc
-	wg     sync.WaitGroup // goroutines of the server's own
-	joined chan struct{}  // closed when the cell has its group
+	work   *work         // goroutines of the server's own, and those beside the turns of `default`
+	joined chan struct{} // closed when the cell has its group
 	ready  chan struct{}
 	done   chan struct{}
 	ending atomic.Bool // shutdown has begun
@@ -61,7 +59,7 @@ type Server struct {
 // After an error nothing is left running, and the given listeners are closed.
 func Start(cfg Config) (*Server, error) {
 	cfg = cfg.withDefaults()
-	s := &Server{cfg: cfg, joined: make(chan struct{}), ready: make(chan struct{}), done: make(chan struct{})}
+	s := &Server{cfg: cfg, work: newWork(), joined: make(chan struct{}), ready: make(chan struct{}), done: make(chan struct{})}
 	if err := s.start(); err != nil {
 		s.abandon()
 		return nil, fmt.Errorf("start node %q: %w", cfg.Name, err)
@@ -78,7 +76,6 @@ func (s *Server) start() error {
 	if err := s.cfg.listen(); err != nil {
 		return err
 	}
-	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.logs = newLogWriter(s.cfg.Log)
 	s.SetLogLevel(s.cfg.LogLevel)
 	s.log = newLogger(s.logs, s.cfg.Name, &s.level)
@@ -109,11 +106,11 @@ func (s *Server) start() error {
 	s.serve(s.listener)
 	s.openSocket(port)
 	s.openMetrics(port)
-	s.wg.Go(func() { s.cell.ticking(s.ctx) })
-	s.wg.Go(s.awaitReady)
-	s.wg.Go(func() { s.certificates.watch(s.ctx) })
-	s.wg.Go(func() { s.cell.resetAdministrator(s.ctx) })
-	s.wg.Go(func() { s.room.watch(s.ctx, s.cfg.DataDir) })
+	s.work.background(s.cell.ticking)
+	s.work.background(s.awaitReady)
+	s.work.background(s.certificates.watch)
+	s.work.background(s.cell.resetAdministrator)
+	s.work.background(func(ctx context.Context) { s.room.watch(ctx, s.cfg.DataDir) })
 	go s.guard() // it ends with the group, which end waits for
 	s.log.Info().Str("client", s.cfg.AdvertiseClient).Str("peer", s.PeerAddress()).Str("data_dir", s.cfg.DataDir).
 		Str("version", s.cfg.Version).Msg("the node has started")
@@ -123,9 +120,9 @@ func (s *Server) start() error {
 // serve serves the clients of a port until it is closed.
 func (s *Server) serve(l *clientport.Listener) {
 	s.ports = append(s.ports, l)
-	s.wg.Go(func() { _ = s.http.Serve(l) })
+	s.work.background(func(context.Context) { _ = s.http.Serve(l) })
 	if serve := s.fronts.http2(); serve != nil {
-		s.wg.Go(func() { _ = serve(l.HTTP2()) })
+		s.work.background(func(context.Context) { _ = serve(l.HTTP2()) })
 	}
 }
 
@@ -237,16 +234,16 @@ func (s *Server) startCell() error {
 		return err
 	}
 	k := &keeper{
-		cells: &s.cells, host: s.host, wake: make(chan struct{}, 1),
+		cells: &s.cells, host: s.host, wake: make(chan struct{}, 1), work: newWork(),
 		fail: func(err error) { go s.shutdown(context.Background(), false, err) }, // which waits for the keeper
 	}
 	k.uploads = newUploads(s.cfg, &s.room, func() *machine.Directory { return s.cell.directory() }, k.nudge)
 	k.node = cellConfig{
 		Config: s.cfg, cell: DefaultCell, self: s.host.Self().Node, boot: boot, log: s.log, load: s.load, host: s.host,
-		background: s.background, expires: s.certificates.first.Load, losses: s.transport.Losses, room: &s.room, memory: measureMemory,
+		background: s.work.background, expires: s.certificates.first.Load, losses: s.transport.Losses, room: &s.room, memory: measureMemory,
 		shares: newShares(), listed: k.nudge, replicas: s.cells.reports,
 	}
-	s.keeper, s.cell = k, newServedCell(s.ctx, k.node)
+	s.keeper, s.cell = k, newServedCell(s.work.ctx, k.node)
 	s.cells.first = s.cell
 	initial := s.cfg.members()
 	if s.cfg.Join || s.host.Joined() {
@@ -281,10 +278,8 @@ func (s *Server) asksToJoin(name, address string) {
 
 // abandon closes what a failed start has opened.
 func (s *Server) abandon() {
-	if s.cancel != nil {
-		s.cancel()
-	}
-	s.fronts.stop(s.ctx)
+	s.work.cancel()
+	s.fronts.stop(s.work.ctx)
 	for _, l := range s.ports {
 		l.End()
 	}
@@ -308,10 +303,10 @@ func (s *Server) abandon() {
 }
 
 // awaitReady closes ready once a linearizable read has succeeded.
-func (s *Server) awaitReady() {
-	for s.ctx.Err() == nil {
-		ctx, cancel := context.WithTimeout(s.ctx, 5*time.Second)
-		err := s.CheckReady(ctx)
+func (s *Server) awaitReady(ctx context.Context) {
+	for ctx.Err() == nil {
+		attempt, cancel := context.WithTimeout(ctx, 5*time.Second)
+		err := s.CheckReady(attempt)
 		cancel()
 		if err == nil {
 			s.log.Info().Msg("the node is ready")
@@ -330,7 +325,7 @@ func (s *Server) awaitReady() {
 		}
 		select {
 		case <-time.After(20 * time.Millisecond):
-		case <-s.ctx.Done():
+		case <-ctx.Done():
 		}
 	}
 }
@@ -362,15 +357,6 @@ func (s *Server) compareMembers() {
 	if names(listed) != names(members) && !s.cfg.Join {
 		s.log.Warn().Str("initial_cluster", names(listed)).Str("members", names(members)).
 			Msg("--initial-cluster differs from the members; it has no effect after the first start")
-	}
-}
-
-// background runs f on a goroutine that Stop and Close wait for.
-func (s *Server) background(f func(ctx context.Context)) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.ctx.Err() == nil {
-		s.wg.Go(func() { f(s.ctx) })
 	}
 }
 

@@ -80,9 +80,7 @@ func (s *Server) end(ctx context.Context, order bool) {
 	if order {
 		s.awaitStreams(ctx, all)
 	}
-	s.mu.Lock()
-	s.cancel()
-	s.mu.Unlock()
+	s.work.cancel()
 	httpCtx, cancel := context.WithTimeout(ctx, flushPatience)
 	if !order {
 		cancel()
@@ -103,7 +101,7 @@ func (s *Server) end(ctx context.Context, order bool) {
 	for _, l := range s.ports {
 		l.End()
 	}
-	s.wg.Wait()
+	s.work.end()
 	c.Machine().Close()
 	s.log.Info().Msg("the node has ended")
 	s.logs.close()
@@ -143,7 +141,7 @@ func (s *Server) awaitStreams(ctx context.Context, all []*cellServer) {
 	ctx, cancel := context.WithTimeout(ctx, flushPatience)
 	defer cancel()
 	gone := make(chan struct{})
-	s.wg.Go(func() { // ends with the connections at the latest
+	s.work.background(func(context.Context) { // ends with the connections at the latest
 		for _, c := range all {
 			c.running.Wait()
 		}
