@@ -139,12 +139,12 @@ func TestBadMessagesAreRefused(t *testing.T) {
 
 // A replica that has not begun knows no members. What they send it is dropped, and is not counted.
 func TestMessagesBeforeTheFirstMembers(t *testing.T) {
-	r := &Replica{cfg: ReplicaConfig{Node: 4}}
 	l := newCluster(t, 5, 3, smallTuning()).leader()
-	r.log = l.replica.log
+	r, from := l.replica, l.id%3+1
+	r.applied.members = membership{}
 	for _, kind := range []raftpb.MessageType{raftpb.MsgTimeoutNow, raftpb.MsgPreVoteResp, raftpb.MsgAppResp, raftpb.MsgHeartbeatResp} {
-		m := &raftpb.Message{Type: kind.Enum(), From: new(uint64(l.id)), To: new(uint64(4)), Term: new(l.replica.Status().Term)}
-		if r.checked(l.id, m) || r.refused != 0 {
+		m := &raftpb.Message{Type: kind.Enum(), From: new(uint64(from)), To: new(uint64(l.id)), Term: new(r.log.hard.GetTerm())}
+		if r.checked(from, m) || r.refused != 0 {
 			t.Errorf("a %v is taken, or counted: %d", kind, r.refused)
 		}
 	}
