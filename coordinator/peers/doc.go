@@ -2,7 +2,8 @@
 // messages, applied entries and the time, and hands on messages and work for elsewhere.
 //
 //   - Every node reports its state to all others four times a second (reports.go). From the reports follow the status of the
-//     cell (status.go), the health of this node (health.go), and whether disks and memory have room (room.go).
+//     cell (status.go), the health of this node (health.go), and whether disks and memory have room (room.go). Learners get
+//     the reports of each other through the leader (relay.go).
 //   - Nodes compare hashes of their states, and one that differs from the majority ends (hashes.go).
 //   - Any node asks the leader to hand over (transfers.go) or to change the members (members.go).
 //   - Any node of `default` asks the others how their replicas of all cells are (survey.go).

@@ -134,6 +134,7 @@ const (
 	messageChanged                     // the answer to that
 	messageSurvey                      // asks for the replicas of all cells
 	messageReplicas                    // the answer to that
+	messageRelay                       // the reports of all learners, from the leader
 )
 
 // Takes reports whether a message is for [Peers.Receive], and not for the cell.
@@ -147,6 +148,8 @@ func (p *Peers) Receive(from raftnode.NodeID, payload []byte) {
 	switch r := record.NewReader(payload[1:]); payload[0] {
 	case messageReport:
 		p.nodes.receive(from, r)
+	case messageRelay:
+		p.nodes.relayed(r)
 	case messageHash:
 		p.hashes.receive(from, r)
 	case messageWantHash:

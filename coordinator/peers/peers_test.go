@@ -14,12 +14,13 @@ import (
 	"github.com/conch-lock/conch/record"
 )
 
-// trio is three nodes with a clock that the test moves. The first one leads. Entries and messages reach all at once.
+// trio is three voters, and perhaps learners, with a clock that the test moves. The first one leads. Entries and messages reach all at once.
 type trio struct {
 	now   time.Duration
 	index uint64
 	nodes []*node
 	todo  []func()
+	sent  int // messages
 }
 
 // node is all that the peers of one have around them.
@@ -28,12 +29,16 @@ type node struct {
 	of         *trio
 	ahead      time.Duration // of its wall clock
 	distrusted uint64
+	down       bool                         // it has no ticks
+	cut        raftnode.NodeID              // what it sends there is lost
 	changing   func(raftnode.Member, error) // ends the change that it makes
 }
 
-func newTrio(t *testing.T) *trio {
+func newTrio(t *testing.T) *trio { return newTrioWith(t, 0) }
+
+func newTrioWith(t *testing.T, learners raftnode.NodeID) *trio {
 	c := &trio{now: time.Second}
-	for id := raftnode.NodeID(1); id <= 3; id++ {
+	for id := raftnode.NodeID(1); id <= 3+learners; id++ {
 		n := &node{of: c}
 		wall := func() int64 { return 1_800_000_000_000 + (c.now + n.ahead).Milliseconds() }
 		own := cell.New(cell.Config{
@@ -50,8 +55,9 @@ func newTrio(t *testing.T) *trio {
 	}
 	c.apply((&machine.Header{Level: machine.Newest}).Append(nil))
 	c.nodes[0].cell.Lead(1)
-	c.nodes[1].cell.Unlead(1)
-	c.nodes[2].cell.Unlead(1)
+	for _, n := range c.nodes[1:] {
+		n.cell.Unlead(1)
+	}
 	c.pass(time.Second)
 	return c
 }
@@ -67,7 +73,9 @@ func (c *trio) apply(entry []byte) {
 func (c *trio) pass(d time.Duration) {
 	c.now += d
 	for _, n := range c.nodes {
-		n.Tick()
+		if !n.down {
+			n.Tick()
+		}
 	}
 	c.run()
 }
@@ -84,13 +92,15 @@ func (c *trio) run() {
 
 func (n *node) Status() (s raftnode.Status) {
 	for _, m := range n.of.nodes {
-		s.Members = append(s.Members, raftnode.Member{ID: m.self, Name: m.cfg.Self.Name})
+		s.Members = append(s.Members, raftnode.Member{ID: m.self, Name: m.cfg.Self.Name, Learner: m.self > 3})
 	}
 	return s
 }
 
 func (n *node) Send(to raftnode.NodeID, payload []byte) bool {
-	n.of.todo = append(n.of.todo, func() { n.of.nodes[to-1].Receive(n.self, payload) })
+	if n.of.sent++; to != n.cut {
+		n.of.todo = append(n.of.todo, func() { n.of.nodes[to-1].Receive(n.self, payload) })
+	}
 	return true
 }
 

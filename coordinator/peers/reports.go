@@ -30,6 +30,7 @@ type nodes struct {
 	reported time.Duration // when this node last sent its own
 	state    State         // of this node, as health has judged it
 	use      memoryUse     // of this node, as memory has measured it
+	relay    relay
 
 	hint   *api.LeaderHint // as last pushed
 	leader raftnode.NodeID // as last noted; 0: none
@@ -105,17 +106,14 @@ func decodePlaces(places string) (list []raftnode.Whereabouts, err error) {
 	return list, r.Done()
 }
 
-// receive keeps the report of another node. It ignores further bytes, which a later
-// version may send.
-func (ns *nodes) receive(from raftnode.NodeID, r *record.Reader) {
-	n := report{endpoint: r.String(), version: r.String(), role: raftnode.Role(r.Byte()), term: r.Uint(), applied: r.Uint(), at: ns.now()}
-	n.healthy, n.losses = true, ns.cfg.Node.Losses(from)
+// readReport decodes a report, and says whether it is well formed. It ignores further bytes, which a later version may send.
+func readReport(r *record.Reader) (n report, ok bool) {
+	n = report{endpoint: r.String(), version: r.String(), role: raftnode.Role(r.Byte()), term: r.Uint(), applied: r.Uint(), healthy: true}
 	if r.Len() > 0 {
 		n.awaitsVote, n.places, n.expires = r.Bool(), r.String(), r.Uint()
 	}
 	if r.Len() > 0 {
 		n.healthy, n.state, n.wall = r.Bool(), r.String(), r.Uint()
-		n.ahead = time.Duration(min(max(int64(n.wall)-ns.cfg.Wall(), -farOff), farOff)) * time.Millisecond
 	}
 	if r.Len() > 0 {
 		n.memory = memoryUse{needed: r.Uint(), limit: r.Uint(), short: r.Bool()}
@@ -126,11 +124,24 @@ func (ns *nodes) receive(from raftnode.NodeID, r *record.Reader) {
 	if r.Len() > 0 {
 		n.doors = r.String()
 	}
-	if r.Err() != nil || len(n.doors) > 1024 || len(n.endpoint) > 255 || len(n.version) > 255 || len(n.state) > 32 || n.role > raftnode.Learner {
-		return
+	return n, r.Err() == nil && len(n.doors) <= 1024 && len(n.endpoint) <= 255 && len(n.version) <= 255 && len(n.state) <= 32 && n.role <= raftnode.Learner
+}
+
+// receive keeps the report that another node has sent.
+func (ns *nodes) receive(from raftnode.NodeID, r *record.Reader) {
+	if n, ok := readReport(r); ok {
+		ns.keep(from, n, 0)
 	}
+}
+
+// keep keeps the report of a node, which has an age if the leader has passed it on.
+func (ns *nodes) keep(from raftnode.NodeID, n report, age time.Duration) {
 	if len(ns.reports) >= 256 && ns.reports[from].at == 0 {
 		return
+	}
+	n.at, n.losses = max(ns.now()-age, 1), ns.cfg.Node.Losses(from)
+	if n.wall != 0 {
+		n.ahead = time.Duration(min(max(int64(n.wall)-ns.cfg.Wall(), -farOff), farOff))*time.Millisecond + age
 	}
 	old := ns.reports[from]
 	ns.reports[from] = n
@@ -166,22 +177,26 @@ func (ns *nodes) own() report {
 }
 
 // send reports this node to all others.
-func (ns *nodes) send(now time.Duration) {
-	ns.reported = now
+func (ns *nodes) send(now time.Duration) { ns.sendTo(now, true) }
+
+// sendTo reports this node to all others, or to those that do not get it from the leader.
+func (ns *nodes) sendTo(now time.Duration, all bool) {
+	ns.reported, ns.relay.relied = now, !all
 	n := ns.own()
 	b := n.append([]byte{messageReport})
 	for _, m := range ns.group.Status().Members {
-		if m.ID != ns.self {
+		if m.ID != ns.self && (all || !ns.hearsLeader(m)) {
 			ns.group.Send(m.ID, b) // lost ones are replaced by the next
 		}
 	}
 }
 
 func (ns *nodes) sweep(now time.Duration) {
-	if now-ns.reported >= reportEvery {
-		ns.send(now)
+	if relayed := ns.relay.works(now); now-ns.reported >= reportEvery || ns.relay.relied && !relayed {
+		ns.sendTo(now, !relayed)
 		ns.forget(now)
 	}
+	ns.passOn(now)
 }
 
 // forget drops old reports of nodes that are no members. Those of members show since when a node is

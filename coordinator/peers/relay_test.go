@@ -1,0 +1,105 @@
+package peers
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/record"
+)
+
+// ticks lets time pass in ticks, and calls each after every one.
+func (c *trio) ticks(d time.Duration, each func()) {
+	for range d / (100 * time.Millisecond) {
+		c.pass(100 * time.Millisecond)
+		each()
+	}
+}
+
+// unheard lists the members of which a node shows no state.
+func (n *node) unheard() (names []string) {
+	for _, s := range n.Overview().GetNodes() {
+		if s.GetState() == "" {
+			names = append(names, s.GetName())
+		}
+	}
+	return names
+}
+
+// TestReportsOfLearners grow with their number, not with its square, and each node shows all others at all times.
+func TestReportsOfLearners(t *testing.T) {
+	const learners, rounds = 30, 10
+	c := newTrioWith(t, learners)
+	c.ticks(time.Second, func() {})
+	c.sent = 0
+	c.ticks(rounds*300*time.Millisecond, func() {
+		for _, n := range c.nodes {
+			if list := n.unheard(); list != nil {
+				t.Fatalf("%s has not heard of %v", n.cfg.Self.Name, list)
+			}
+		}
+	})
+	// The voters report to all, the learners to the voters, and the leader passes that on.
+	if want := rounds * (3*(learners+2) + learners*3 + learners); c.sent != want {
+		t.Errorf("%d messages, want %d", c.sent, want)
+	}
+}
+
+// TestLearnersInTrouble: whenever a fault begins, a learner goes on to show the nodes that run, and soon not those that do not.
+func TestLearnersInTrouble(t *testing.T) {
+	for name, f := range map[string]struct {
+		begin   func(c *trio)
+		unheard []string // by n4 in the end; all others it hears at all times
+	}{
+		"a learner stops":                   {func(c *trio) { c.nodes[4].down = true }, []string{"n5"}},
+		"all voters stop":                   {func(c *trio) { c.nodes[0].down, c.nodes[1].down, c.nodes[2].down = true, true, true }, []string{"n1", "n2", "n3"}},
+		"the leader does not hear another":  {func(c *trio) { c.nodes[4].cut = 1 }, nil},
+		"it has lost the leader":            {func(c *trio) { c.nodes[0].cut = 4; c.nodes[3].cell.Unlead(0) }, []string{"n1"}},
+		"the clock of another is set back":  {func(c *trio) { c.nodes[4].ahead = -time.Hour }, nil},
+		"the same, by less than one second": {func(c *trio) { c.nodes[4].ahead = -900 * time.Millisecond }, nil},
+	} {
+		for phase := range time.Duration(3) {
+			c := newTrioWith(t, 3)
+			c.ticks(time.Second+phase*100*time.Millisecond, func() {})
+			f.begin(c)
+			c.ticks(3*time.Second, func() {
+				for _, silent := range c.nodes[3].unheard() {
+					if !slices.Contains(f.unheard, silent) {
+						t.Fatalf("%s: n4 has not heard of %s", name, silent)
+					}
+				}
+			})
+			if got := c.nodes[3].unheard(); !slices.Equal(got, f.unheard) {
+				t.Errorf("%s: n4 has not heard of %v, want %v", name, got, f.unheard)
+			}
+		}
+	}
+}
+
+// TestRelayIsOlder: a learner that has said that it stops is not shown as serving again.
+func TestRelayIsOlder(t *testing.T) {
+	c := newTrioWith(t, 2)
+	c.ticks(time.Second, func() {})
+	c.now += 10 * time.Millisecond
+	c.nodes[4].cut, c.nodes[4].down = 1, true
+	c.nodes[4].Stop()
+	c.ticks(time.Second, func() {
+		if got := c.nodes[3].Overview().GetNodes()[4].GetState(); got != string(Stopping) {
+			t.Fatalf("n5 is shown as %q", got)
+		}
+	})
+}
+
+// FuzzRelayed: no message makes a node panic, or keep a report that is not of the past.
+func FuzzRelayed(f *testing.F) {
+	f.Add(record.AppendString([]byte{1, 5, 100}, (&report{endpoint: "h:1", wall: 1}).append(nil)))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		c := newTrio(t)
+		c.nodes[1].Receive(1, append([]byte{messageRelay}, b...))
+		for id, n := range c.nodes[1].reports {
+			if n.at <= 0 || n.at > c.now {
+				t.Errorf("the report of %v is of %v, at %v", id, n.at, c.now)
+			}
+		}
+	})
+}
