@@ -219,7 +219,7 @@ func (s *cellServer) report() *api.CellReplica {
 	return r
 }
 
-// forCells is [service.Cells], in the turns of `default`.
+// forCells is [service.Cells], in the turns of a cell. All methods but Raise are for `default`.
 type forCells struct{ s *cellServer }
 
 // List implements [service.Cells].
@@ -238,7 +238,59 @@ func (n forCells) List() service.Errand {
 
 // Command implements [service.Cells].
 func (n forCells) Command(q *api.ChangeCellRequest, list *api.ListCellsResponse) (*machine.ChangeCell, *api.Error) {
-	return fleet.Command(fleet.Cluster{Directory: n.s.Machine().Directory(), Status: n.s.group.Status(), Nodes: n.s.peers.Overview().GetNodes(), Cells: list}, q)
+	return fleet.Command(n.cluster(list), q)
+}
+
+func (n forCells) cluster(list *api.ListCellsResponse) fleet.Cluster {
+	return fleet.Cluster{Directory: n.s.Machine().Directory(), Status: n.s.group.Status(), Nodes: n.s.peers.Overview().GetNodes(), Cells: list}
+}
+
+// Raise implements [service.Cells]. A survey needs no leader of `default`, and without an answer the quota is allowed: no cell
+// depends on another one.
+func (n forCells) Raise(quota uint64) service.Errand {
+	first := n.s.node.cells.first
+	if !slices.ContainsFunc(first.directory().Cells, func(c *machine.CellRow) bool { return !c.Ended }) {
+		return nil
+	}
+	result := make(chan *api.Response, 1)
+	n.s.background(func(ctx context.Context) {
+		k, _ := forCells{first}.survey(ctx)
+		result <- &api.Response{Error: fleet.Raise(k, n.s.name, quota)}
+		n.s.soon(func() {}) // the errand is asked after every piece of work
+	})
+	return func(last bool) *api.Response {
+		if last {
+			return &api.Response{Error: refusal.Stopping()}
+		}
+		select {
+		case r := <-result:
+			return r
+		default:
+			return nil
+		}
+	}
+}
+
+// survey asks the nodes how their cells are, and reports whether that has ended in time. It is not for the loop.
+func (n forCells) survey(ctx context.Context) (fleet.Cluster, bool) {
+	var list service.Errand
+	answer := make(chan fleet.Cluster, 1)
+	n.s.await(ctx, peers.ChangePatience, func() bool {
+		if list == nil {
+			list = n.List()
+		}
+		r := list(false)
+		if r != nil {
+			answer <- n.cluster(r.GetListCells())
+		}
+		return r != nil
+	})
+	select {
+	case k := <-answer:
+		return k, true
+	default:
+		return fleet.Cluster{}, false
+	}
 }
 
 // keeps returns why the other cells still need a member of `default`; nil: they do not. It is not for the loop.
@@ -246,25 +298,12 @@ func (n forCells) keeps(ctx context.Context, m raftnode.Member) error {
 	if n.s.directory().Carried(uint64(m.ID)) == 0 {
 		return nil
 	}
-	var list service.Errand
-	answer := make(chan *api.Response, 1)
-	n.s.await(ctx, peers.ChangePatience, func() bool {
-		if list == nil {
-			list = n.List()
-		}
-		r := list(false)
-		if r != nil {
-			answer <- r
-		}
-		return r != nil
-	})
-	select {
-	case r := <-answer:
-		if why := fleet.Keeps(n.s.directory(), r.GetListCells(), machine.Node{ID: uint64(m.ID), Name: m.Name}); why != "" {
-			return peers.RefuseChange(api.Code_MEMBER_REFUSED, "%s", why)
-		}
-		return nil
-	default:
+	k, ok := n.survey(ctx)
+	if !ok {
 		return peers.RefuseChange(api.Code_UNAVAILABLE, "the nodes did not say in time how their cells are")
 	}
+	if why := fleet.Keeps(k.Directory, k.Cells, machine.Node{ID: uint64(m.ID), Name: m.Name}); why != "" {
+		return peers.RefuseChange(api.Code_MEMBER_REFUSED, "%s", why)
+	}
+	return nil
 }

@@ -100,6 +100,38 @@ func TestFailedSyncOfACell(t *testing.T) {
 	}
 }
 
+// TestQuotaWithinMemory: a cell's quota does not rise beyond the memory of its node, and rises within it while `default` is away.
+func TestQuotaWithinMemory(t *testing.T) {
+	c := newCluster(t, 3, nil)
+	s := c.nodes[0]
+	s.cell.do(t.Context(), func() { s.cell.node.memory = func() (uint64, uint64) { return 1, 1 << 30 } })
+	eventually(t, "the limit to be measured", func() bool {
+		var limit uint64
+		s.cell.do(t.Context(), func() { _, limit = s.cell.peers.Memory() })
+		return limit == 1<<30
+	})
+	quota := func(cell string, mib uint64, want api.Code) {
+		t.Helper()
+		if _, e := inCell(t, s, cell, &api.ConfigureRequest{QuotaBytes: mib << 20}); e.GetCode() != want {
+			t.Fatalf("%d MiB for %s: %v; want %v", mib, cell, e, want)
+		}
+	}
+	var allowed api.Code
+	quota("default", 512, allowed)
+	quota("default", 4096, allowed) // it is the only cell
+	quota("default", 512, allowed)
+	eventually(t, "the cell to be created", func() bool {
+		_, e := inCell(t, s, "", &api.ChangeCellRequest{Change: api.CellChange_CREATE_CELL, Name: "billing", On: []string{"n1"}, Nonce: 1})
+		return e == nil
+	})
+	eventually(t, "the cell to serve", func() bool { return putInCell(t, s, "billing") == nil })
+	quota("default", 769, api.Code_CELL_REFUSED)
+	c.kill(1)
+	c.kill(2)
+	quota("billing", 513, api.Code_CELL_REFUSED)
+	quota("billing", 512, allowed)
+}
+
 // A stream that opens while its cell stops is ended, and does not wait for events for ever.
 func TestStreamOfAStoppingCell(t *testing.T) {
 	s := newCluster(t, 1, nil).nodes[0]

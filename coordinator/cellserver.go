@@ -73,6 +73,7 @@ type cellConfig struct {
 	// memory is how many bytes the process needs, and its limit.
 	memory func() (needed, limit uint64)
 	shares *shares // nil: the cell has its own
+	cells  *cells  // all of the node; nil in tests without a node
 
 	// Only `default` has these. listed is called in a turn when the directory has changed, and replicas describes those of all cells.
 	listed   func()
@@ -123,7 +124,7 @@ func newCellServer(cfg cellConfig) *cellServer {
 	s.members.silent = s.peers.Silent
 	s.members.keeps = forCells{s}.keeps
 	var others service.Cells
-	if cfg.replicas != nil {
+	if cfg.cells != nil {
 		others = forCells{s}
 	}
 	counters := cfg.load.metrics

@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"strings"
 
@@ -166,16 +167,48 @@ func (k Cluster) fits(on, has []string, quota uint64, force bool) *api.Error {
 		if force || limit == 0 || slices.Contains(has, name) || !slices.Contains(on, name) && (len(on) > 0 || n.GetLearner()) {
 			continue
 		}
-		sum := quota
-		for _, c := range k.Cells.GetCells() {
-			if c.GetNumber() == firstNumber || slices.Contains(c.GetNodes(), name) {
-				sum += c.GetQuotaBytes()
-			}
-		}
-		if sum > limit {
-			return refuse("the quotas of the cells on %s, with that of default, would be %d MiB, and its memory limit is %d MiB: lower a quota (--quota, conch settings), or use --force",
-				name, sum>>20, limit>>20)
+		if sum := quota + quotasOf(k.carried(name)); sum > limit {
+			return exceeds(n, sum, "lower a quota (--quota, conch settings), or use --force")
 		}
 	}
 	return nil
+}
+
+// Raise refuses a quota for a cell with which the quotas on one of its nodes would no longer fit into the memory limit. It leaves out
+// nodes that have `default` alone, and those whose quotas exceed the limit already, as after a forced change.
+func Raise(k Cluster, cell string, quota uint64) *api.Error {
+	for _, n := range k.Nodes {
+		cells := k.carried(n.GetName())
+		i := slices.IndexFunc(cells, func(c *api.CellInfo) bool { return c.GetName() == cell })
+		sum, limit := quotasOf(cells), n.GetMemoryLimitBytes()
+		if i < 0 || len(cells) == 1 || sum > limit {
+			continue
+		}
+		if others := sum - cells[i].GetQuotaBytes(); quota > limit-others {
+			return exceeds(n, others+min(quota, math.MaxUint64-others), "lower the quota of another cell, move one away, or give the node more memory")
+		}
+	}
+	return nil
+}
+
+// carried lists the cells that are to run on a node, with `default`.
+func (k Cluster) carried(node string) (list []*api.CellInfo) {
+	for _, c := range k.Cells.GetCells() {
+		if c.GetNumber() == firstNumber || slices.Contains(c.GetNodes(), node) {
+			list = append(list, c)
+		}
+	}
+	return list
+}
+
+func quotasOf(cells []*api.CellInfo) (sum uint64) {
+	for _, c := range cells {
+		sum += c.GetQuotaBytes()
+	}
+	return sum
+}
+
+func exceeds(n *api.NodeStatus, sum uint64, remedy string) *api.Error {
+	return refuse("the quotas of the cells on %s, with that of default, would be %d MiB, and its memory limit is %d MiB: %s",
+		n.GetName(), sum>>20, n.GetMemoryLimitBytes()>>20, remedy)
 }

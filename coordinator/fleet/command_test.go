@@ -67,6 +67,34 @@ func TestCommand(t *testing.T) {
 	}
 }
 
+// TestRaise: a quota rises as far as the memory of the cell's nodes allows, where several cells share a node and have fitted so far.
+func TestRaise(t *testing.T) {
+	for _, c := range []struct {
+		cell       string
+		quota      uint64 // MiB, as is the limit
+		node       int
+		limit      uint64
+		wouldBeMiB string // empty: it is allowed
+	}{
+		{"billing", 512, 4, 1024, ""},
+		{"billing", 513, 4, 1024, "1025"},
+		{"default", 769, 4, 1024, "1025"},
+		{"billing", 9000, 5, 1024, ""}, // it is not on that node
+		{"default", 9000, 5, 1024, ""}, // it is alone there
+		{"billing", 9000, 4, 700, ""},  // the limit was overruled
+		{"billing", 9000, 4, 0, ""},
+		{"unknown", 9000, 4, 1024, ""},
+	} {
+		k := someCluster()
+		k.Nodes[3].MemoryLimitBytes = 0
+		k.Nodes[c.node-1].MemoryLimitBytes = c.limit << 20
+		e := Raise(k, c.cell, c.quota<<20)
+		if (e == nil) != (c.wouldBeMiB == "") || e != nil && !strings.Contains(e.GetMessage(), "on n4, with that of default, would be "+c.wouldBeMiB+" MiB") {
+			t.Errorf("%+v: %v", c, e)
+		}
+	}
+}
+
 // TestKeeps: a node stays while a cell names it, or could not go on without it.
 func TestKeeps(t *testing.T) {
 	k := someCluster()

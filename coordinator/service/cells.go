@@ -15,6 +15,15 @@ type Cells interface {
 	List() Errand
 	// Command turns a request into a change of the directory, by such a list.
 	Command(q *api.ChangeCellRequest, list *api.ListCellsResponse) (*machine.ChangeCell, *api.Error)
+	// Raise asks the nodes whether they have memory for a larger quota of this cell; nil: the cluster has one cell.
+	Raise(quota uint64) Errand
+}
+
+// maxSurveys is how many requests of one kind may wait for the nodes to say how their cells are.
+const maxSurveys = 4 * maxErrands
+
+func tooManySurveys() *api.Error {
+	return refusal.Overloaded("%d such requests about cells are under way, which is the limit", maxSurveys)
 }
 
 // endPatience is how long the answer to a deletion waits until the name can be used again.
@@ -49,8 +58,8 @@ func (cs cells) survey(c *Call, then func(*api.Response)) {
 	case e != nil:
 	case cs.cfg.Cells == nil:
 		e = refusal.Unavailable("this node runs no other cells")
-	case cs.waiting.like(c) >= 4*maxErrands:
-		e = refusal.Overloaded("%d such requests about cells are under way, which is the limit", 4*maxErrands)
+	case cs.waiting.like(c) >= maxSurveys:
+		e = tooManySurveys()
 	}
 	if e != nil {
 		cs.refuse(c, e)
@@ -83,6 +92,39 @@ func (cs cells) change(c *Call, q *api.ChangeCellRequest) {
 			}
 			cs.again(c, func() { cs.command(c, op, encodeChangeCell) })
 		})
+	})
+}
+
+// withinMemory has the handler of [api.ConfigureRequest] refuse a quota for which the nodes of the cell have no memory.
+func withinMemory(h handler) handler {
+	prepare := h.prepare
+	h.prepare = func(s *Service, c *Call, q any) (func(), *api.Error) {
+		run, e := prepare(s, c, q)
+		return func() { ofCells(s).raise(c, q.(*api.ConfigureRequest).GetQuotaBytes(), run) }, e
+	}
+	return h
+}
+
+// raise calls then unless the nodes have no memory for a quota.
+func (cs cells) raise(c *Call, quota uint64, then func()) {
+	if cs.waiting.like(c) >= maxSurveys {
+		cs.refuse(c, tooManySurveys())
+		return
+	}
+	var asking Errand
+	if cs.cfg.Cells != nil && quota > uint64(cs.machine().Store().Settings().QuotaBytes) {
+		asking = cs.cfg.Cells.Raise(quota)
+	}
+	if asking == nil {
+		then()
+		return
+	}
+	cs.cluster.await(c, asking, func(r *api.Response) {
+		if e := r.GetError(); e != nil {
+			cs.refuse(c, e)
+			return
+		}
+		cs.again(c, then)
 	})
 }
 

@@ -48,7 +48,7 @@ var table = []row{
 
 	{handler: action(ofCluster, (*cluster).status, toStatus)},
 	{handler: command(decodeHash, encodeHash)},
-	{handler: command(decodeConfigure, encodeConfigure)},
+	{handler: withinMemory(command(decodeConfigure, encodeConfigure))},
 	{handler: action(ofCluster, (*cluster).transferLeader, forCell[api.TransferLeaderRequest](rights.Admin))},
 	{handler: action(ofCluster, (*cluster).changeMember, forCell[api.ChangeMemberRequest](rights.Admin))},
 

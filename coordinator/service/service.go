@@ -30,7 +30,7 @@ type Config struct {
 
 	Node    Node
 	Peers   Peers
-	Cells   Cells // of `default`
+	Cells   Cells // nil: the node runs no other cells
 	Secrets Secrets
 	Denials Denials
 	Log     Log
