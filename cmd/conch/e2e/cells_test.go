@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"log"
 	"net/http"
 	"os"
 	"os/exec"
@@ -16,6 +17,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/go-zookeeper/zk"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/sdk"
@@ -201,6 +204,22 @@ func (f *fleet) answers(n *cluster.Node, method, path, body string, status int, 
 	})
 }
 
+// znode creates a node through ZooKeeper's door unless it is there, and returns its data.
+func (f *fleet) znode(n *cluster.Node, path string) string {
+	f.t.Helper()
+	conn, _, err := zk.Connect([]string{n.Endpoint}, 20*time.Second, zk.WithLogger(log.New(io.Discard, "", 0)))
+	must(f.t, err)
+	defer conn.Close()
+	var data []byte
+	f.until("ZooKeeper's door", func() bool {
+		if _, err = conn.Create(path, []byte("made at "+n.Name), 0, zk.WorldACL(zk.PermAll)); err == nil || errors.Is(err, zk.ErrNodeExists) {
+			data, _, err = conn.Get(path)
+		}
+		return err == nil
+	})
+	return string(data)
+}
+
 // gone waits until a node has no files of a cell.
 func (f *fleet) gone(n *cluster.Node, cell string) {
 	f.t.Helper()
@@ -227,7 +246,7 @@ func (f *fleet) damage(n *cluster.Node, cell string) {
 
 // TestCells: cells on the nodes of a cluster, from their creation to a second life of a name.
 func TestCells(t *testing.T) {
-	f := newFleet(t, cluster.Config{Args: []string{"--etcd-cell", "billing"}})
+	f := newFleet(t, cluster.Config{Args: []string{"--etcd-cell", "billing", "--zookeeper-cell", "billing"}})
 	n1, n2, n3 := f.node("n1"), f.node("n2"), f.node("n3")
 	first := f.client("default")
 	outside := f.hold(first, "invoices")
@@ -262,6 +281,9 @@ func TestCells(t *testing.T) {
 	f.answers(n1, "POST", "/cells/billing/conch.v1.Conch/ChangeCell", `{"change":"DELETE_CELL","name":"orders"}`, 400, "belong to the cell default")
 	f.answers(n1, "GET", "/cells/billing/", "", 200, "<title>")
 	f.answers(n2, "POST", "/v3/kv/range?cell=default", `{"key":"aw=="}`, 200, `"value":"YmlsbGluZw=="`)
+	f.znode(n2, "/door")
+	f.answers(n1, "GET", "/keys/zk%2F%2Fdoor?cell=billing", "", 200, "made at n2")
+	f.answers(n1, "GET", "/keys/zk%2F%2Fdoor", "", 404, "NOT_FOUND")
 	f.answers(n2, "GET", "/metrics", "", 200, `conch_cell_failed{cell="billing"} 0`)
 	f.answers(n2, "GET", "/metrics", "", 200, `conch_raft_term{cell="orders"}`)
 
@@ -303,6 +325,9 @@ func TestCells(t *testing.T) {
 	f.well("billing")
 	if got := f.do("--cell billing kv get k --raw"); got != "billing" {
 		t.Errorf("the restored key is %q", got)
+	}
+	if got := f.znode(n1, "/door"); got != "made at n2" {
+		t.Errorf("ZooKeeper's door shows %q in the restored cell", got)
 	}
 	f.holds(first, outside)
 
