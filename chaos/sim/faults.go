@@ -174,7 +174,8 @@ func (w *world) clockFault(kind Fault, rng *rand.Rand, n *node) bool {
 	return true
 }
 
-// setWrong sets the wall clock of a node. Those of others are set right if a majority of the voters would be wrong.
+// setWrong sets the wall clock of a node. Those of others are set right if a majority of the voters would be wrong. The
+// clocks of learners count, too: theirs are set right if the wrong ones would not be a minority of all nodes.
 func (w *world) setWrong(n *node, by time.Duration) {
 	n.wall += by
 	voters := w.voters()
@@ -186,6 +187,16 @@ func (w *world) setWrong(n *node, by time.Duration) {
 	}
 	for _, p := range voters {
 		if p != n && p.wall != 0 && 2*wrong >= len(voters) {
+			p.wall = 0
+			wrong--
+		}
+	}
+	learners := slices.DeleteFunc(w.running(), func(p *node) bool { return len(voters) == 0 || slices.Contains(voters, p) })
+	for _, p := range learners {
+		if p.wall == 0 {
+			continue
+		}
+		if wrong++; 2*wrong >= len(voters)+len(learners) {
 			p.wall = 0
 			wrong--
 		}
