@@ -170,11 +170,12 @@ const (
 	Rights                     // what they do is judged by rights that change meanwhile
 	Keeping                    // keep locks between tenures, and claim any of several
 	Watching                   // watch and read ranges, slowly at times
+	Staying                    // the same as without it, in a cell with stays in its ids, whose nodes leave and come back
 
 	works
 )
 
-var workNames = [...]string{"exclusive", "shared", "permits", "many", "elections", "keys", "crowd", "ailing", "damaged", "rights", "keeping", "watching"}
+var workNames = [...]string{"exclusive", "shared", "permits", "many", "elections", "keys", "crowd", "ailing", "damaged", "rights", "keeping", "watching", "staying"}
 
 // String lists the names, with commas.
 func (k Work) String() string {

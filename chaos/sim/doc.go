@@ -38,6 +38,10 @@
 // In one run of 5 clients keep locks ([Keeping]): they number their tenures from blocks of tokens, and answer notices late or
 // not at all. Their claims of several locks are mostly for any of them.
 //
+// In one run of 16 the cell has stays in its ids, as all cells but `default` have ([Staying]). Members change more often, and
+// most that join are nodes that have left before: they come back with the next stay and without files, while messages of their
+// earlier stay arrive late. Which replicas a node starts, and the steps of a leader, are the matter of package fleetsim.
+//
 // No more than a minority of the voters ever loses its data. Damage of the very last batch of a log with nothing after it
 // is left out: it looks like a write that a crash tore, as package wal says.
 //
@@ -62,6 +66,7 @@
 //     needs a higher level than the cell has (levelCheck);
 //   - a term has one leader, which has everything that was committed before; a removed node never comes back; no node
 //     promises anything in an earlier term than before, or votes for two candidates in one (raftCheck, complete);
+//   - a leader credits a node that has come back with no entry that only its earlier stay had (ownProgress);
 //   - snapshots of one entry have the same bytes on all nodes, and give the same state back (snapshotCheck);
 //   - the invariants of sessions, locks, elections and store hold, and the holders of a lock may hold it together
 //     (compatible);

@@ -20,7 +20,7 @@ const (
 	groupID   = raftnode.GroupID(1)
 )
 
-// node is one machine. Its disk outlives its processes.
+// node is one machine, or one stay of the cell on a machine. Its disk outlives its processes.
 type node struct {
 	w     *world
 	id    raftnode.NodeID
@@ -29,6 +29,7 @@ type node struct {
 	wall  time.Duration // how far its wall clock is off
 	boot  uint32
 	drive
+	stay
 
 	founder bool // one of the initial members
 	retired bool // it was removed from the group, and does not start again
@@ -76,20 +77,30 @@ type node struct {
 	quorums  *quorums               // of the members as it applied them last; nil: it has just begun with them
 }
 
-func (w *world) newNode() *node {
-	id := raftnode.NodeID(len(w.nodes) + 1)
-	rng := w.stream(streamNode, uint64(id))
-	n := &node{w: w, id: id, rng: rng, drive: newDrive(), clock: newClock(rng), programs: w.stream(streamProgram, uint64(id))}
+// newNode makes a node on a machine of its own.
+func (w *world) newNode() *node { return w.newNodeOn(raftnode.NodeID(len(w.nodes)+1) << machineShift) }
+
+// newNodeOn makes a node. In a run with stays its id has that of the machine, and the next stay.
+func (w *world) newNodeOn(host raftnode.NodeID) *node {
+	number := uint64(len(w.nodes) + 1)
+	id := raftnode.NodeID(number)
+	if w.set.work&Staying != 0 {
+		id = raftnode.ReplicaID(host, uint16(number))
+	}
+	rng := w.stream(streamNode, number)
+	n := &node{w: w, id: id, rng: rng, drive: newDrive(), clock: newClock(rng), programs: w.stream(streamProgram, number)}
+	n.stay.sampling = w.stream(streamStays, number)
 	n.fs.SetHook(n.hook)
 	w.nodes = append(w.nodes, n)
 	return n
 }
 
+// node finds a node by its id, whose last bits are its number with and without stays; nil: there is none.
 func (w *world) node(id raftnode.NodeID) *node {
-	if id < 1 || int(id) > len(w.nodes) {
-		return nil
+	if i := int(id.Stay()) - 1; i >= 0 && i < len(w.nodes) && w.nodes[i].id == id {
+		return w.nodes[i]
 	}
-	return w.nodes[id-1]
+	return nil
 }
 
 // start starts the process from what is on the disk.
@@ -135,8 +146,8 @@ func (n *node) start() {
 	n.server = newServer(n)
 	var initial []raftnode.Member
 	if n.founder {
-		for i := range n.w.cfg.Nodes {
-			initial = append(initial, member(raftnode.NodeID(i+1)))
+		for _, founder := range n.w.nodes[:n.w.cfg.Nodes] {
+			initial = append(initial, member(founder.id))
 		}
 	}
 	replica, err := raftnode.NewReplica(raftnode.ReplicaConfig{
@@ -172,6 +183,9 @@ func (n *node) start() {
 }
 
 func member(id raftnode.NodeID) raftnode.Member {
+	if host := id >> machineShift; host != 0 { // all its stays have one name, and no address
+		return raftnode.Member{ID: id, Name: fmt.Sprint("n", host)}
+	}
 	return raftnode.Member{ID: id, Name: fmt.Sprint("n", id), Address: fmt.Sprint("n", id, ":1")}
 }
 

@@ -95,7 +95,7 @@ func (o *operator) look() {
 	}
 	g := &o.goals[0]
 	if g.add && g.node == nil {
-		g.node = o.w.newNode()
+		g.node = o.joiner()
 		g.node.start()
 		if o.rng.IntN(3) == 0 {
 			g.vote = o.w.now + between(o.rng, 0, 5*time.Second)
@@ -156,6 +156,9 @@ func (o *operator) ask(l *node, kind raftnode.ChangeKind, about, leaves *node) {
 	o.asking = true
 	o.asked++
 	o.before = o.w.witness.checked
+	if kind == raftnode.AddLearner && about.before != nil {
+		about.before.haunt()
+	}
 	if kind == raftnode.Remove && about == l {
 		o.led[about] = true
 	}
@@ -170,7 +173,7 @@ func (o *operator) ask(l *node, kind raftnode.ChangeKind, about, leaves *node) {
 		o.w.logf("operator: %v %v: %v", kind, about.id, err)
 		if err == nil {
 			o.learn(l)
-			o.done(kind)
+			o.done(kind, about)
 		}
 	}
 	req := raftnode.ChangeRequest{Kind: kind, Member: member(about.id), Force: true, Done: func(err error) {
@@ -190,12 +193,15 @@ func (o *operator) ask(l *node, kind raftnode.ChangeKind, about, leaves *node) {
 	})
 }
 
-func (o *operator) done(kind raftnode.ChangeKind) {
+func (o *operator) done(kind raftnode.ChangeKind, about *node) {
 	switch kind {
 	case raftnode.AddLearner:
 		o.w.sometimes(learnerAdded)
 	case raftnode.Promote:
 		o.w.sometimes(learnerPromoted)
+		if about.before != nil {
+			o.w.sometimes(cameBack)
+		}
 		if o.w.witness.checked-o.before >= loadOfPromotion {
 			o.w.sometimes(learnerPromotedLoaded)
 		}
@@ -248,6 +254,7 @@ func (o *operator) learn(l *node) raftnode.Status {
 		o.w.check(Raft, o.w.witness.raft.members(st.Term, st.Applied, st.Members))
 		o.w.check(Levels, o.w.witness.levels.members(st.Applied, st.Members))
 	}
+	o.w.check(Raft, o.w.ownProgress(st))
 	return st
 }
 

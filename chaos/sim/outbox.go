@@ -46,6 +46,9 @@ func (n *node) Send(m *raftpb.Message) {
 		return
 	}
 	n.w.mix(uint64(m.GetType())<<48 ^ m.GetIndex() ^ m.GetTerm()<<24 ^ m.GetTo()<<60)
+	if place := n.sample(); place != nil {
+		*place = n.w.net.letter(wayTo(n, to), m)
+	}
 	after, times := n.w.net.arrivals()
 	if times == 0 {
 		n.w.net.stale(n.w.now, staleAfter, m) // lost, which is no better
@@ -72,6 +75,9 @@ func (n *node) sendPayload(id raftnode.NodeID, payload []byte) bool {
 	to := n.w.node(id)
 	if to == nil || !n.up {
 		return false
+	}
+	if place := n.sample(); place != nil {
+		*place = &packet{wayTo(n, to), bytes.Clone(payload)}
 	}
 	after, times := n.w.net.arrivals()
 	for _, d := range after[:times] {

@@ -38,10 +38,13 @@ const keepingRuns = 5
 // watchingRuns is in how many runs there is one in which clients watch.
 const watchingRuns = 3
 
+// stayingRuns is in how many runs of today's program alone there is one with stays.
+const stayingRuns = 4
+
 func newSetting(rng *rand.Rand, cfg Config) setting {
 	s := setting{work: drawWork(rng)}
-	if cfg.Work != 0 {
-		s.work = cfg.Work
+	if own := cfg.Work &^ Staying; own != 0 {
+		s.work = own
 	}
 	all := rng.IntN(4) == 0
 	for k := range faultDamagedFirst {
@@ -136,6 +139,11 @@ func newSetting(rng *rand.Rand, cfg Config) setting {
 	}
 	if s.work&Rights != 0 || cfg.Work == 0 && s.work&(Ailing|Crowd) == 0 && rng.IntN(watchingRuns) == 0 {
 		s.work |= Watching
+	}
+	drawn := cfg.Work == 0 && cfg.Programs == 0 && s.programs == Today && rng.IntN(stayingRuns) == 2
+	if (drawn || cfg.Work&Staying != 0) && s.work&(Ailing|Damaged) == 0 {
+		s.work, s.programs = s.work|Staying, Today // no release has such cells
+		s.weights[faultAdd], s.weights[faultRemove], s.weights[faultReplace] = 3, 3, 12
 	}
 	return s
 }

@@ -61,6 +61,8 @@ var (
 	leaderRemoved            = situation("leader removed")
 	memberReplaced           = situation("damaged member replaced by a new one")
 	removedStillRuns         = situation("removed member still runs")
+	cameBack                 = situation("node votes again with its next stay")
+	earlierStayHeard         = situation("message of an earlier stay arrived while the next one is a member")
 	snapshotTaken            = situation("snapshot taken")
 	snapshotWithImages       = situation("snapshot taken during writes, with before-images")
 	backupRestored           = situation("backup restored")

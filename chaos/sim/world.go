@@ -21,7 +21,7 @@ type world struct {
 	failed *Violation
 
 	net      network
-	nodes    []*node // by id, from 1
+	nodes    []*node // in the order in which they were made
 	operator *operator
 	clients  []*client
 	witness  *witness
@@ -64,6 +64,7 @@ const (
 	streamViewer
 	streamCareless
 	streamJobs
+	streamStays
 )
 
 // seeded is the source of raft's election jitter during a run.

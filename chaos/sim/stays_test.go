@@ -1,0 +1,45 @@
+package sim
+
+import (
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/raftnode"
+)
+
+// TestStaying: nodes leave a cell and come back, while messages of their earlier stays arrive.
+func TestStaying(t *testing.T) {
+	var all Tally
+	for s := *from; s < *from+max(3, uint64(*seeds)/8); s++ {
+		r, err := Run(Config{Seed: s, Work: Staying})
+		if err != nil {
+			t.Fatal(err)
+		}
+		all.Add(&r.Tally)
+	}
+	for _, s := range []Situation{cameBack, earlierStayHeard} {
+		if t.Logf("%v: %d times", s, all.Situations[s]); all.Situations[s] == 0 {
+			t.Errorf("it never happened: %v", s)
+		}
+	}
+}
+
+// A leader that takes the progress of an earlier stay for that of the next one is found.
+func TestProgressOfAnEarlierStay(t *testing.T) {
+	w := newQuietWith(t, Config{Seed: 1, Work: Staying | Exclusive})
+	w.until(t, "a leader", 10*time.Second, func() bool { return w.leader() != nil })
+	old := w.nodes[0]
+	w.operator.goals = []goal{{add: true, remove: old}}
+	w.until(t, "the node to leave", 30*time.Second, func() bool { return old.retired && w.leader() != nil })
+	for old.next == nil {
+		w.operator.joiner().start()
+	}
+	leader := w.leader().replica.Status()
+	leader.Followers = []raftnode.FollowerStatus{{Node: old.next.id}}
+	if err := w.ownProgress(leader); err != nil || !raftnode.SameNode(old.id, old.next.id) || old.id == old.next.id {
+		t.Fatalf("%v comes back as %v: %v", old.id, old.next.id, err)
+	}
+	if leader.Followers[0].Match = leader.Last; w.ownProgress(leader) == nil {
+		t.Error("a node without a log is taken for one that has all entries")
+	}
+}
