@@ -137,10 +137,22 @@ func (c *client) keepAlive() {
 		}
 		if c.chance(0.5) { // it connects to another node
 			c.move()
-			for _, q := range slices.Sorted(maps.Keys(c.open)) {
-				c.ask(q)
-			}
+			c.askAgain()
 		}
+	} else if st := c.stream; st.greeted && st.sent-c.w.now > stalled && c.chance(0.5) {
+		c.disconnect() // the node reads the keep-alive after the first requests of the next stream
+		c.connected()
+		c.askAgain()
+	}
+}
+
+// stalled is the delay of a keep-alive from which its client may connect to the same node again.
+const stalled = 100 * time.Millisecond
+
+// askAgain repeats the open requests.
+func (c *client) askAgain() {
+	for _, q := range slices.Sorted(maps.Keys(c.open)) {
+		c.ask(q)
 	}
 }
 
