@@ -1,6 +1,7 @@
 package zookeeper
 
 import (
+	"context"
 	"crypto/rand"
 	"errors"
 	mathrand "math/rand/v2"
@@ -72,7 +73,10 @@ func (c *conn) begin() (err error) {
 	if len(s.password) != passwordBytes {
 		return errExpired
 	}
-	if c.zxid, err = c.catchUp(c.ctx); err != nil {
+	// A leader without a majority notices that late, and the client is to try another node meanwhile.
+	soon, cancel := context.WithTimeout(c.ctx, leaderless)
+	defer cancel()
+	if c.zxid, err = c.catchUp(soon); err != nil {
 		return err
 	}
 	me, err := ask[*api.WhoAmIResponse](c.ctx, c.client, &api.WhoAmIRequest{Cell: c.cell})
