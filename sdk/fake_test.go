@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"io"
 	"net"
 	"slices"
 	"strings"
@@ -15,8 +14,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 	"storj.io/drpc/drpcerr"
-	"storj.io/drpc/drpcmux"
-	"storj.io/drpc/drpcserver"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/internal/testing/memcell"
@@ -86,11 +83,9 @@ type fault struct {
 }
 
 type fakeStream struct {
-	node   *fakeNode
-	conn   *faultConn // the client's end
-	out    chan *api.Response
-	closed chan struct{}
-	once   sync.Once
+	node *fakeNode
+	conn *faultConn          // the client's end
+	put  func(*api.Response) // sends it now
 
 	real    *memcell.Stream
 	request *api.Request // that the cell is given just now
@@ -172,75 +167,37 @@ func (f *fakeCell) plug() {
 
 // serve serves one connection, of which near is the client's end.
 func (n *fakeNode) serve(far net.Conn, near *faultConn) {
-	defer far.Close()
-	head := make([]byte, 8)
-	if _, err := io.ReadFull(far, head); err != nil || string(head) != "DRPC!!!1" {
-		return
-	}
-	mux := drpcmux.New()
-	if err := api.DRPCRegisterConch(mux, &fakeServer{node: n, conn: near}); err != nil {
-		n.cell.t.Error(err)
-	}
-	_ = drpcserver.New(mux).ServeOne(context.Background(), far)
-}
-
-type fakeServer struct {
-	api.DRPCConchUnimplementedServer
-	node *fakeNode
-	conn *faultConn
-}
-
-func (s *fakeServer) Stream(stream api.DRPCConch_StreamStream) error {
-	f := s.node.cell
-	if s.node.full {
-		return drpcerr.WithCode(errors.New("this node is stopping"), uint64(api.Code_UNAVAILABLE))
-	}
-	st := &fakeStream{node: s.node, conn: s.conn, out: make(chan *api.Response, 1<<16), closed: make(chan struct{})}
-	f.mu.Lock()
-	s.node.streams[st] = true
-	st.real = f.real.Open(st.respond)
-	f.mu.Unlock()
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		for {
-			select {
-			case r := <-st.out:
-				if stream.Send(&api.ServerFrames{Responses: []*api.Response{r}}) != nil {
-					return
-				}
-			case <-st.closed:
-				return
-			}
-		}
-	}()
-	for {
-		frames, err := stream.Recv()
-		if err != nil {
-			break
-		}
+	f := n.cell
+	memcell.Serve(f.t, far, func(put func(*api.Response)) (memcell.Handler, error) {
 		f.mu.Lock()
-		s.node.frames = append(s.node.frames, len(frames.GetRequests()))
-		for _, r := range frames.GetRequests() {
-			st.handle(r)
+		defer f.mu.Unlock()
+		if n.full {
+			return nil, drpcerr.WithCode(errors.New("this node is stopping"), uint64(api.Code_UNAVAILABLE))
 		}
-		f.mu.Unlock()
-	}
-	st.break_()
-	<-done
-	f.mu.Lock()
-	delete(s.node.streams, st)
-	st.real.Close()
-	f.mu.Unlock()
-	return nil
-}
-
-func (st *fakeStream) break_() {
-	st.once.Do(func() {
-		close(st.closed)
-		_ = st.conn.Conn.Close()
+		st := &fakeStream{node: n, conn: near, put: put}
+		n.streams[st] = true
+		st.real = f.real.Open(st.respond)
+		return st, nil
 	})
 }
+
+func (st *fakeStream) Take(requests []*api.Request) {
+	st.node.cell.with(func() {
+		st.node.frames = append(st.node.frames, len(requests))
+		for _, r := range requests {
+			st.handle(r)
+		}
+	})
+}
+
+func (st *fakeStream) Close() {
+	st.node.cell.with(func() {
+		delete(st.node.streams, st)
+		st.real.Close()
+	})
+}
+
+func (st *fakeStream) break_() { _ = st.conn.Conn.Close() }
 
 // send answers. Needs mu.
 func (st *fakeStream) send(r *api.Response) {
@@ -249,14 +206,6 @@ func (st *fakeStream) send(r *api.Response) {
 		return
 	}
 	st.put(r)
-}
-
-func (st *fakeStream) put(r *api.Response) {
-	select {
-	case st.out <- r:
-	default:
-		st.node.cell.t.Error("the fake server's queue is full")
-	}
 }
 
 // handle does to a request what its node's hook says, and passes it on to the cell. Needs mu.

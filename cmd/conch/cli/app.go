@@ -38,7 +38,7 @@ type App struct {
 	// ErrTerminal and OutTerminal report whether Err and Out are terminals.
 	ErrTerminal, OutTerminal bool
 
-	dial func(ctx context.Context, cfg sdk.Config) (cell, error)
+	dial func(ctx context.Context, cfg sdk.Config) (*sdk.Client, error)
 	// login asks for an access token for a password.
 	login func(ctx context.Context, cfg sdk.Config, identity, password string) (token string, err error)
 	start func(host.Spec) (host.Node, error)
@@ -64,7 +64,7 @@ func New() *App {
 		In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Now: time.Now, Zone: time.Local,
 		Getenv: os.LookupEnv, Environ: os.Environ, ErrTerminal: isTerminal(os.Stderr), OutTerminal: isTerminal(os.Stdout),
 		addresses: ownAddresses,
-		dial:      dialSDK, login: sdk.Login, configDir: os.UserConfigDir, settings: packagedSettings, start: host.Start, die: child.Die, browse: openBrowser(os.LookupEnv),
+		dial:      sdk.Dial, login: sdk.Login, configDir: os.UserConfigDir, settings: packagedSettings, start: host.Start, die: child.Die, browse: openBrowser(os.LookupEnv),
 	}
 }
 
@@ -189,9 +189,9 @@ func action(f func(ctx context.Context, a *App, args []string) error) func(*cobr
 }
 
 // prints makes the RunE of a command that asks the cell one thing and prints the answer.
-func prints[T any](ask func(cell, context.Context) (T, error), print func(*report.Printer, T) error) func(*cobra.Command, []string) error {
+func prints[T any](ask func(*sdk.Client, context.Context) (T, error), print func(*report.Printer, T) error) func(*cobra.Command, []string) error {
 	return action(func(ctx context.Context, a *App, _ []string) error {
-		return a.ask(ctx, func(ctx context.Context, c cell) error {
+		return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 			answer, err := ask(c, ctx)
 			if err != nil {
 				return err

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/cmd/conch/run/runtest"
-	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
 // A command is sent the signal of --on-contention when others wait, and gives way.
@@ -41,12 +41,13 @@ func there(dir, name string) bool {
 
 // A node that cannot tell who waits is named, once, and the command runs on.
 func TestContentionIsNotTold(t *testing.T) {
-	l := runtest.NewLock()
-	l.Waiting, l.Refuse = make(chan struct{}), &sdk.Error{Code: sdk.CodeNotEnabled, Message: "upgrade it"}
-	close(l.Waiting)
-	got := execute(granting(l), "lock", "x", "--on-contention", "TERM", "--", "sleep", "0.2")
-	if got.code != 0 || !strings.Contains(got.err, "lock x: --on-contention has no effect: upgrade it") {
-		t.Errorf("exit status %d: %s", got.code, got.err)
+	c, said := newCell(t), filepath.Join(t.TempDir(), "said")
+	memcell.Fail[*api.WatchContentionRequest](c, memcell.Refuse(api.Code_NOT_ENABLED, "upgrade it"))
+	a, _, errs := runner(c, nil, nil)
+	a.Err = after(errs, func(string) { _ = os.WriteFile(said, nil, 0o600) })
+	code := a.Run([]string{"lock", "x", "--on-contention", "TERM", "--", "sh", "-c", `until [ -e "$0" ]; do sleep 0.01; done`, said})
+	if code != 0 || errs.String() != `conch: lock x: --on-contention has no effect: watch contention "x": upgrade it`+"\n" {
+		t.Errorf("exit status %d: %s", code, errs)
 	}
 }
 

@@ -32,9 +32,9 @@ with --from-revision.`,
 				return err
 			}
 			if q.Follow {
-				return a.follow(ctx, func(ctx context.Context, c cell) error { return printAudit(a, q, c.Audit(ctx, q)) })
+				return a.follow(ctx, func(ctx context.Context, c *sdk.Client) error { return printAudit(a, q, c.Audit(ctx, q)) })
 			}
-			ask := func(ctx context.Context, c cell) iter.Seq2[[]sdk.AuditEvent, error] { return c.Audit(ctx, q) }
+			ask := func(ctx context.Context, c *sdk.Client) iter.Seq2[[]sdk.AuditEvent, error] { return c.Audit(ctx, q) }
 			return list(ctx, a, "events", ask, entries, true, func(pages iter.Seq2[[]sdk.AuditEvent, error]) error { return printAudit(a, q, pages) })
 		}),
 	}

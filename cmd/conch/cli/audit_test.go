@@ -1,40 +1,48 @@
 package cli
 
 import (
-	"errors"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
 func TestAuditReports(t *testing.T) {
-	c := &fakeCell{events: []sdk.AuditEvent{
+	events := []*api.AuditEvent{
 		{
-			Number: 4, Revision: 90, Time: noon.Add(-26 * time.Hour), Identity: "team-a/ann", Credential: "k5vx7qjc3dzzq2pa", Address: "10.0.0.5:4711", Node: "n1", By: "ann@laptop",
+			Number: 4, Revision: 90, TimeUnixMs: ago(26 * time.Hour), Identity: "team-a/ann", Credential: "k5vx7qjc3dzzq2pa", Address: "10.0.0.5:4711", Node: "n1", By: "ann@laptop",
 			Action: "break", Kind: "locks", Name: "db/\x1bprimary", Owner: "team-a/cron", Session: 17, Token: 91, Reason: "it hangs", Outcome: "done",
 		},
-		{Number: 7, Revision: 91, Time: noon, Address: "10.0.0.5:4712", Node: "n1", By: "ann@laptop", Action: "end", Kind: "sessions", Name: "18", Owner: "team-a/cron", Session: 18, Outcome: "done"},
-		{Number: 8, Revision: 92, Time: noon, Address: "10.0.0.5:4713", Node: "n2", Action: "delete", Kind: "keys", Name: "under jobs", Count: 12, Outcome: "done"},
-		{Number: 9, Revision: 92, Time: noon, Identity: "admin", Node: "n2", Action: "add", Kind: "cluster", Name: "member n4", Outcome: "begun"},
-		{Number: 10, Revision: 92, Time: noon, Node: "n2", Action: "reset", Kind: "identities", Name: "credential k5vx7qjc3dzzq2pb", Owner: "admin", Outcome: "done"},
-	}}
-	var script strings.Builder
-	for _, words := range []string{"audit", "audit --follow --from-revision 90 -o json"} {
-		got := execute(c, strings.Fields(words)...)
-		script.WriteString("$ conch " + words + "\n" + got.out + got.err + "\n")
+		{Number: 7, Revision: 91, TimeUnixMs: ago(0), Address: "10.0.0.5:4712", Node: "n1", By: "ann@laptop", Action: "end", Kind: "sessions", Name: "18", Owner: "team-a/cron", Session: 18, Outcome: "done"},
+		{Number: 8, Revision: 92, TimeUnixMs: ago(0), Address: "10.0.0.5:4713", Node: "n2", Action: "delete", Kind: "keys", Name: "under jobs", Count: 12, Outcome: "done"},
+		{Number: 9, Revision: 92, TimeUnixMs: ago(0), Identity: "admin", Node: "n2", Action: "add", Kind: "cluster", Name: "member n4", Outcome: "begun"},
+		{Number: 10, Revision: 92, TimeUnixMs: ago(0), Node: "n2", Action: "reset", Kind: "identities", Name: "credential k5vx7qjc3dzzq2pb", Owner: "admin", Outcome: "done"},
 	}
-	golden(t, "audit.txt", script.String())
+	audited := func() *memcell.Node {
+		c := newCell(t)
+		memcell.On(c, func(q *api.AuditRequest) memcell.Fault {
+			if len(q.After) > 0 {
+				return memcell.Fault{Lose: true} // nothing more happens
+			}
+			return memcell.Answer(&api.AuditResponse{Events: events, Next: []byte{1}})
+		})
+		return c
+	}
+	c := audited()
+	const following = "audit --follow --from-revision 90 -o json"
+	golden(t, "audit.txt", transcript("audit", execute(c, "audit"))+transcript(following, follow(audited(), len(events), strings.Fields(following)...)))
 	got := execute(c, "audit", "--name", "db/", "--identity", "team-a/ann", "--since", "24h")
-	if want := (sdk.AuditQuery{Name: "db/", Identity: "team-a/ann", Since: noon.Add(-24 * time.Hour)}); got.err != "" || c.picked != want {
-		t.Errorf("%+v, want %+v: %s", c.picked, want, got.err)
+	asked := memcell.Asked[*api.AuditRequest](c)
+	if q := asked[len(asked)-1]; got.err != "" || q.Name != "db/" || q.Identity != "team-a/ann" || q.SinceUnixMs != ago(24*time.Hour) || q.FromRevision != 0 || q.WaitMs != 0 {
+		t.Errorf("it asked %v: %s", q, got.err)
 	}
 	if got := execute(c, "audit", "--since", "yesterday"); got.code != 64 {
 		t.Errorf("exit status %d: %s", got.code, got.err)
 	}
-	c.events, c.err = nil, errors.New("refused")
-	if got := execute(c, "audit", "-f"); got.code != 1 || got.err != "conch: refused\n" {
+	memcell.Fail[*api.AuditRequest](c, memcell.Refuse(api.Code_PERMISSION_DENIED, "refused"))
+	if got := execute(c, "audit", "-f"); got.code != 1 || got.err != "conch: audit: refused\n" {
 		t.Errorf("exit status %d, %q", got.code, got.err)
 	}
 }

@@ -29,12 +29,12 @@ func authCommand() *cobra.Command {
 type rightsEditor struct {
 	ctx context.Context
 	a   *App
-	c   cell
+	c   *sdk.Client
 }
 
 // editRights has f change the rights of the cell, within --timeout.
 func (a *App) editRights(ctx context.Context, f func(e *rightsEditor) error) error {
-	return a.ask(ctx, func(ctx context.Context, c cell) error { return f(&rightsEditor{ctx, a, c}) })
+	return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error { return f(&rightsEditor{ctx, a, c}) })
 }
 
 // edits makes the RunE of a command that changes rights, and has nothing to check before.
@@ -253,7 +253,7 @@ func whoamiCommand() *cobra.Command {
 		Use: "whoami", Short: "Show which identity the cell knows you as, and what it may do",
 		Example: "  conch auth whoami",
 		Args:    exactly(),
-		RunE:    prints(cell.WhoAmI, (*report.Printer).Identity),
+		RunE:    prints((*sdk.Client).WhoAmI, (*report.Printer).Identity),
 	}
 }
 

@@ -4,55 +4,74 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/sdk"
+	"google.golang.org/protobuf/encoding/prototext"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
-// withRights is a cell whose rights are on.
-func withRights() *fakeCell {
-	later := noon.Add(48 * time.Hour)
-	return &fakeCell{
-		identity: sdk.Identity{
-			Name: "team-a/cron", Credential: "k5vx7qjc3dzzq2pa", Expires: &later, Mode: sdk.RightsTrial,
+// withRights gives a cell the answers of one whose rights are on trial. It accepts all changes, and makes none.
+func withRights(c *memcell.Node) {
+	const later = 48 * 3600 * 1000 // milliseconds
+	item := func(text string) *api.RightsItem {
+		x := &api.RightsItem{}
+		if err := prototext.Unmarshal([]byte(text), x); err != nil {
+			panic(err)
+		}
+		return x
+	}
+	created := fmt.Sprint(" created_unix_ms: ", ago(time.Hour))
+	items := map[api.RightsItems][]*api.RightsItem{
+		api.RightsItems_RIGHTS_ROLES: {
+			item(`role {name: "reader" rules: ["observe locks everything", "read keys everything"] built_in: true}`),
+			item(`role {name: "deploys" rules: "acquire locks under deploy"}`),
+		},
+		api.RightsItems_RIGHTS_GRANTS:     {item(`grant {identity: "ci/" role: "deploys"}`), item(`grant {identity: "team-a/cron" role: "client" names: "under team-a"}`)},
+		api.RightsItems_RIGHTS_PASSWORDS:  {item(`password {identity: "ann"}`), item(`password {identity: "patroni"}`)},
+		api.RightsItems_RIGHTS_IDENTITIES: {item(`identity {name: "cert/old" blocked: true}`), item(`identity {name: "ci/x"}`)},
+		api.RightsItems_RIGHTS_ISSUERS: {
+			item(`issuer {name: "k8s" url: "https://kubernetes.default.svc" audience: "conch" keys: "{}"}`),
+			item(`issuer {name: "ci" url: "https://ci.example" audience: "conch" claim: "sub"}`),
+		},
+		api.RightsItems_RIGHTS_CREDENTIALS: {
+			item(`credential {id: "aaaaaaaaaaaaaaaa" identity: "admin"` + created + `}`),
+			item(fmt.Sprintf(`credential {id: "k5vx7qjc3dzzq2pa" identity: "team-a/cron" %s expires_in_ms: %d last_used_unix_ms: %d last_address: "10.0.0.5"}`, created, later, ago(0))),
+			item(`credential {id: "zzzzzzzzzzzzzzzz" identity: "team-a/cron" expired: true` + created + `}`),
+		},
+		api.RightsItems_RIGHTS_REVOCATIONS: {item(fmt.Sprintf(`revocation {identity: "k8s/" before_unix_ms: %d}`, ago(0)))},
+		api.RightsItems_RIGHTS_QUOTAS: {
+			item(`quota {identity: "/" limits {requests_per_second: 5000} used {sessions: 120 locks: 7}}`),
+			item(`quota {identity: "team-a/" limits {sessions: 100 locks: 1000 key_bytes: 0x4000000} used {sessions: 100 locks: 7 key_bytes: 5000}}`),
+		},
+	}
+	memcell.On(c, func(q *api.ListRightsRequest) memcell.Fault {
+		return memcell.Answer(&api.ListRightsResponse{Items: items[q.Items]})
+	})
+	c.Set(
+		&api.ChangeRightsResponse{}, &api.ListCellsResponse{},
+		&api.WhoAmIResponse{
+			Identity: "team-a/cron", Credential: "k5vx7qjc3dzzq2pa", ExpiresInMs: later, Mode: api.RightsMode_RIGHTS_TRIAL,
 			Rules: []string{"acquire locks under team-a", "read,write keys everything"},
 		},
-		roles: []sdk.Role{
-			{Name: "reader", Rules: []string{"observe locks everything", "read keys everything"}, BuiltIn: true},
-			{Name: "deploys", Rules: []string{"acquire locks under deploy"}},
-		},
-		grants:     []sdk.RoleGrant{{Identity: "ci/", Role: "deploys"}, {Identity: "team-a/cron", Role: "client", Names: "under team-a"}},
-		passwords:  []string{"ann", "patroni"},
-		issuers:    []sdk.Issuer{{Name: "k8s", URL: "https://kubernetes.default.svc", Audience: "conch", Keys: "{}"}, {Name: "ci", URL: "https://ci.example", Audience: "conch", Claim: "sub"}},
-		identities: []sdk.IdentityRecord{{Name: "cert/old", Blocked: true}, {Name: "ci/x"}},
-		credentials: []sdk.Credential{
-			{ID: "aaaaaaaaaaaaaaaa", Identity: "admin", Created: noon.Add(-time.Hour)},
-			{ID: "k5vx7qjc3dzzq2pa", Identity: "team-a/cron", Created: noon.Add(-time.Hour), Expires: &later, LastUsed: &noon, LastAddress: "10.0.0.5"},
-			{ID: "zzzzzzzzzzzzzzzz", Identity: "team-a/cron", Created: noon.Add(-time.Hour), Expired: true},
-		},
-		revocations: []sdk.Revocation{{Identity: "k8s/", Before: noon}},
-		quotas: []sdk.Quota{
-			{Identity: "/", Limits: sdk.Amounts{RequestsPerSecond: 5000}, Used: sdk.Amounts{Sessions: 120, Locks: 7}},
-			{Identity: "team-a/", Limits: sdk.Amounts{Sessions: 100, Locks: 1000, KeyBytes: 64 << 20}, Used: sdk.Amounts{Sessions: 100, Locks: 7, KeyBytes: 5000}},
-		},
-		status: sdk.Status{Nodes: []sdk.NodeStatus{{Name: "n1", Endpoint: "127.0.0.1:7654"}}, Quotas: []sdk.Quota{
-			{Identity: "team-a/", Limits: sdk.Amounts{Sessions: 100, Locks: 1000, KeyBytes: 64 << 20}, Used: sdk.Amounts{Sessions: 100, Locks: 7, KeyBytes: 63 << 20}},
-			{Identity: "x", Limits: sdk.Amounts{Waiting: 100}, Used: sdk.Amounts{Waiting: 90}},
+		&api.StatusResponse{Looked: true, Nodes: []*api.NodeStatus{{Name: "n1", Endpoint: "127.0.0.1:7654"}}, Quotas: []*api.RightsQuota{
+			{Identity: "team-a/", Limits: &api.RightsAmounts{Sessions: 100, Locks: 1000, KeyBytes: 64 << 20}, Used: &api.RightsAmounts{Sessions: 100, Locks: 7, KeyBytes: 63 << 20}},
+			{Identity: "x", Limits: &api.RightsAmounts{Waiting: 100}, Used: &api.RightsAmounts{Waiting: 90}},
 		}},
-		refused: sdk.RefusalReport{Node: "n1", Since: noon.Add(-time.Hour), Refusals: []sdk.Refusals{
-			{Identity: "team-a/cron", Rule: "acquire locks under team-b", Reason: "team-a/cron may not acquire locks exactly team-b/x", Count: 3, Last: noon.Add(-time.Minute)},
-			{Identity: "anonymous", Rule: "observe cluster", Reason: "anonymous may not observe cluster", Count: 1, Last: noon.Add(-time.Minute), Address: "10.0.0.5"},
-			{Identity: "team-a/cron", Rule: "read keys exactly k", Reason: "team-a/cron may not read keys exactly k", Count: 1, Last: noon.Add(-time.Hour)},
+		&api.ReportRefusalsResponse{Node: "n1", SinceUnixMs: ago(time.Hour), Refusals: []*api.Refusals{
+			{Identity: "team-a/cron", Rule: "acquire locks under team-b", Reason: "team-a/cron may not acquire locks exactly team-b/x", Count: 3, LastUnixMs: ago(time.Minute)},
+			{Identity: "anonymous", Rule: "observe cluster", Reason: "anonymous may not observe cluster", Count: 1, LastUnixMs: ago(time.Minute), LastAddress: "10.0.0.5"},
+			{Identity: "team-a/cron", Rule: "read keys exactly k", Reason: "team-a/cron may not read keys exactly k", Count: 1, LastUnixMs: ago(time.Hour)},
 		}},
-	}
+	)
 }
 
 func TestAuthReports(t *testing.T) {
 	var script strings.Builder
-	for _, c := range []string{
+	for _, line := range []string{
 		"auth status", "auth status -o json", "auth whoami", "auth whoami -o json", "auth role ls", "auth role ls -o json",
 		"auth role rm deploys", "auth grant ls", "auth grant ls -o json", "auth grant add client team-a/cron --under team-a",
 		"auth grant add client team-a/cron --exactly x -o json", "auth grant add client team-a/crn", "auth grant add client team-a/", "auth grant add client k8s/x/y", "auth grant rm client team-a/cron", "auth grant add client x --under a --exactly b",
@@ -68,25 +87,29 @@ func TestAuthReports(t *testing.T) {
 		"auth issuer ls", "auth issuer ls -o json", "auth issuer add ci", "auth issuer add ci --url https://ci.example", "auth issuer add team-a --url https://ci.example", "auth issuer rm ci",
 		"status", "auth report", "auth report -o json", "auth enable", "auth enable --now", "auth enable --now --out admin.token", "auth disable", "auth disable -o json",
 	} {
-		got := execute(withRights(), strings.Fields(c)...)
-		fmt.Fprintf(&script, "$ conch %s\n%s%s", c, got.out, got.err)
-		if got.code != 0 {
-			fmt.Fprintf(&script, "(exit status %d)\n", got.code)
-		}
-		script.WriteString("\n")
+		atNoon(t, func(_ *testing.T, c *memcell.Node) {
+			withRights(c)
+			script.WriteString(transcript(line, execute(c, strings.Fields(line)...)))
+		})
 	}
 	golden(t, "auth.txt", script.String())
 }
 
 // The first administrator's access token is shown once, or written to a file of its own.
 func TestFirstAdministrator(t *testing.T) {
-	c := &fakeCell{identity: sdk.Identity{Name: "anonymous", Mode: sdk.RightsOff}}
+	c := newCell(t)
 	got := execute(c, "auth", "enable")
-	if got.code != 0 || !strings.HasPrefix(got.out, "conch_") || strings.Contains(got.err, strings.TrimSpace(got.out)) || !slices.Contains(c.calls, "change 3 rights") {
-		t.Errorf("%d, %q, %q, %q", got.code, got.out, got.err, c.calls)
+	if got.code != 0 || !strings.HasPrefix(got.out, "conch_") || strings.Contains(got.err, strings.TrimSpace(got.out)) {
+		t.Errorf("%d, %q, %q", got.code, got.out, got.err)
+	}
+	if asked := memcell.Asked[*api.ChangeRightsRequest](c); len(asked) != 1 || len(asked[0].Changes) != 3 {
+		t.Errorf("the access token, its role and the mode are not one change: %v", asked)
+	}
+	if got := execute(c, "kv", "put", "k", "v"); got.code != 1 || !strings.Contains(got.err, "anonymous") {
+		t.Errorf("without the access token: %d, %q", got.code, got.err)
 	}
 	file := filepath.Join(t.TempDir(), "admin.token")
-	got = execute(c, "auth", "enable", "--out", file)
+	got = execute(newCell(t), "auth", "enable", "--out", file)
 	text, err := os.ReadFile(file)
 	if got.code != 0 || err != nil || !strings.HasPrefix(string(text), "conch_") || strings.Contains(got.out+got.err, string(text[:40])) {
 		t.Errorf("%d, %q, %q, %v", got.code, got.out, got.err, err)
@@ -94,17 +117,18 @@ func TestFirstAdministrator(t *testing.T) {
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("%v, %v", info.Mode(), err)
 	}
-	if got := execute(c, "auth", "enable", "--out", file); got.code != 1 || !strings.Contains(got.err, "file exists") {
+	if got := execute(newCell(t), "auth", "enable", "--out", file); got.code != 1 || !strings.Contains(got.err, "file exists") {
 		t.Errorf("%d, %q", got.code, got.err)
 	}
-	c.sessions = []sdk.SessionInfo{{ID: 7, Labels: map[string]string{"host": "a"}}}
-	if got := execute(c, "auth", "enable"); got.code != 1 || !strings.Contains(got.err, "1 session open, such as session 7 (host=a)") {
+	c = newCell(t)
+	open := c.Session(map[string]string{"host": "a"})
+	if got := execute(c, "auth", "enable"); got.code != 1 || !strings.Contains(got.err, fmt.Sprintf("1 session open, such as session %d (host=a)", open)) {
 		t.Errorf("%d, %q", got.code, got.err)
 	}
 	// What cannot be made leaves no file behind.
-	failing := &fakeCell{err: &sdk.Error{Code: sdk.CodePermissionDenied, Message: "no"}}
+	c.FailAll(memcell.Refuse(api.Code_PERMISSION_DENIED, "no"))
 	other := filepath.Join(t.TempDir(), "x.token")
-	if got := execute(failing, "auth", "credential", "create", "x", "--out", other); got.code != 1 {
+	if got := execute(c, "auth", "credential", "create", "x", "--out", other); got.code != 1 {
 		t.Errorf("%d, %q", got.code, got.err)
 	}
 	if _, err := os.Stat(other); err == nil {

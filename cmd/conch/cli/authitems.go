@@ -47,7 +47,7 @@ func roleCommand() *cobra.Command {
 	rm := rmCommand("NAME", "Remove a role that no identity has", "conch auth role rm deploys",
 		"role %s is removed", sdk.RemoveRole)
 	return group("role", "List and change roles", "  conch auth role ls",
-		itemsCommand("List the roles and their rules", "conch auth role ls", cell.Roles, (*report.Printer).Roles), set, rm)
+		itemsCommand("List the roles and their rules", "conch auth role ls", (*sdk.Client).Roles, (*report.Printer).Roles), set, rm)
 }
 
 func grantCommand() *cobra.Command {
@@ -97,7 +97,7 @@ The roles reader, client, operator and admin exist in every cell: conch auth rol
 	namesFlags(add, &give)
 	namesFlags(rm, &take)
 	return group("grant", "Say who has which role", "  conch auth grant ls",
-		itemsCommand("List who has which role", "conch auth grant ls", cell.Grants, (*report.Printer).Grants), add, rm)
+		itemsCommand("List who has which role", "conch auth grant ls", (*sdk.Client).Grants, (*report.Printer).Grants), add, rm)
 }
 
 // namesFlags adds the flags that narrow a grant.
@@ -189,7 +189,7 @@ func identityCommand() *cobra.Command {
 		}
 	}
 	return group("identity", "Block and remove identities", "  conch auth identity block team-a/cron",
-		itemsCommand("List the identities with a record of their own", "conch auth identity ls", cell.Identities, (*report.Printer).Identities),
+		itemsCommand("List the identities with a record of their own", "conch auth identity ls", (*sdk.Client).Identities, (*report.Printer).Identities),
 		one("block", "Refuse an identity, whatever it shows", "blocked", blocked(true)),
 		one("unblock", "Accept a blocked identity again", "accepted again", blocked(false)),
 		one("rm", "Remove an identity with its grants and credentials; a blocked one stays blocked", "removed", sdk.RemoveIdentity))
@@ -219,7 +219,7 @@ for each job, so that no job can use the session of another.`,
 				return err
 			}
 			token.identity = args[0]
-			return a.ask(ctx, func(ctx context.Context, c cell) error {
+			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				return token.make(a, map[string]any{}, func(_ accesstoken.Token, x sdk.RightsChange) error { return c.ChangeRights(ctx, x) })
 			})
 		}),
@@ -240,7 +240,7 @@ holder may start while the last one is at work, and only resources that check th
 	}
 	revoke.Flags().BoolVar(&endSessions, "end-sessions", false, "end all sessions of its identity at once, those of other access tokens, too")
 	return group("credential", "Make and revoke access tokens", "  conch auth credential create team-a/cron --out cron.token",
-		itemsCommand("List the access tokens, without their secrets", "conch auth credential ls", cell.Credentials, (*report.Printer).Credentials), create, revoke)
+		itemsCommand("List the access tokens, without their secrets", "conch auth credential ls", (*sdk.Client).Credentials, (*report.Printer).Credentials), create, revoke)
 }
 
 // revoke ends an access token, and the sessions of its identity or says until when they can last.
@@ -293,7 +293,7 @@ func (e *rightsEditor) revoke(id string, endSessions bool) error {
 }
 
 // itemsCommand lists one kind of items.
-func itemsCommand[T any](short, example string, ask func(cell, context.Context) ([]T, error), print func(*report.Printer, []T) error) *cobra.Command {
+func itemsCommand[T any](short, example string, ask func(*sdk.Client, context.Context) ([]T, error), print func(*report.Printer, []T) error) *cobra.Command {
 	return &cobra.Command{
 		Use: "ls", Short: short, Example: "  " + example,
 		Args: exactly(),

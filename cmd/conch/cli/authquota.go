@@ -44,7 +44,7 @@ off all clients are.`,
 	rm := rmCommand("IDENTITY", "Remove a quota", "conch auth quota rm team-a/",
 		"the quota of %s is removed", sdk.RemoveQuota)
 	return group("quota", "Limit what identities may have", "  conch auth quota ls",
-		itemsCommand("List the quotas, and what is in use", "conch auth quota ls", cell.Quotas, (*report.Printer).Quotas), set, rm)
+		itemsCommand("List the quotas, and what is in use", "conch auth quota ls", (*sdk.Client).Quotas, (*report.Printer).Quotas), set, rm)
 }
 
 // limitFlag is the flag of one limit.

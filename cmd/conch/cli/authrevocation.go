@@ -41,7 +41,7 @@ Passwords and certificates stay: set another password, or block the identity.`,
 	rm := rmCommand("IDENTITY", "Accept the revoked tokens again that have not expired", "conch auth revocation rm k8s/team-a/cron",
 		"the revocation of %s is removed", sdk.LiftRevocation)
 	return group("revocation", "Refuse tokens by the time at which they were issued", "  conch auth revocation add k8s/team-a/cron",
-		itemsCommand("List whose tokens are refused, and from before when", "conch auth revocation ls", cell.Revocations, (*report.Printer).Revocations), add, rm)
+		itemsCommand("List whose tokens are refused, and from before when", "conch auth revocation ls", (*sdk.Client).Revocations, (*report.Printer).Revocations), add, rm)
 }
 
 // moment reads a date and a time.

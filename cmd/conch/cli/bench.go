@@ -15,7 +15,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/cmd/conch/report"
-	"github.com/conch-lock/conch/cmd/conch/run"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -111,7 +110,7 @@ func (b *benchmark) run(ctx context.Context) error {
 }
 
 // prepare prepares the load. clean ends what it left in the cell.
-func (b *benchmark) prepare(ctx context.Context, c cell) (work load, clean func(), err error) {
+func (b *benchmark) prepare(ctx context.Context, c *sdk.Client) (work load, clean func(), err error) {
 	if b.load == "kv" {
 		value := []byte(strings.Repeat("x", 64))
 		work = func(ctx context.Context, n int) error {
@@ -125,12 +124,12 @@ func (b *benchmark) prepare(ctx context.Context, c cell) (work load, clean func(
 		}
 		return work, clean, nil
 	}
-	open := make([]run.Session, b.clients)
+	open := make([]*sdk.Session, b.clients)
 	var opening sync.WaitGroup
 	wrong := make([]error, b.clients)
 	for i := range open {
 		opening.Go(func() {
-			open[i], wrong[i] = c.Open(ctx, sdk.WithLabels(ownLabels([]string{"conch", "bench", b.load}, true)))
+			open[i], wrong[i] = c.NewSession(ctx, sdk.WithLabels(ownLabels([]string{"conch", "bench", b.load}, true)))
 		})
 	}
 	opening.Wait()
@@ -142,7 +141,7 @@ func (b *benchmark) prepare(ctx context.Context, c cell) (work load, clean func(
 		if b.load == "own" {
 			name = fmt.Sprintf("conch-bench/%d", n)
 		}
-		h, err := open[n].Claim(ctx, name)
+		h, err := open[n].Lock(ctx, name)
 		if err != nil {
 			return err
 		}
@@ -153,7 +152,7 @@ func (b *benchmark) prepare(ctx context.Context, c cell) (work load, clean func(
 
 // deleteAll deletes keys, however many: in parts, as a transaction has bounds. Each may take as
 // long as timeout says.
-func deleteAll(c cell, keys sdk.KeyRange, timeout time.Duration) error {
+func deleteAll(c *sdk.Client, keys sdk.KeyRange, timeout time.Duration) error {
 	for more := true; more; {
 		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		page, err := c.Range(ctx, keys, sdk.KeysOnly(), sdk.NoCount(), sdk.Limit(50_000))

@@ -1,40 +1,32 @@
 package cli
 
 import (
-	"context"
 	"fmt"
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/sdk"
 )
 
-// pagedCell has so many keys and tells of a few at a time.
-type pagedCell struct {
-	fakeCell
-	keys, page, txns int
-}
-
-func (p *pagedCell) Range(context.Context, sdk.KeyRange, ...sdk.RangeOption) (r sdk.RangeResult, err error) {
-	for i := range min(p.keys, p.page) {
-		r.KVs = append(r.KVs, sdk.KeyValue{Key: fmt.Sprintf("k/%d.%d", p.txns, i)})
-	}
-	r.More = p.keys > p.page
-	return r, nil
-}
-
-func (p *pagedCell) Txn(context.Context, sdk.Txn) (sdk.TxnResult, error) {
-	p.keys -= min(p.keys, p.page)
-	p.txns++
-	return sdk.TxnResult{}, nil
-}
-
 // TestDeleteAll: what a benchmark left is deleted in parts, however much it is.
 func TestDeleteAll(t *testing.T) {
-	for keys, txns := range map[int]int{0: 0, 1: 1, 10: 1, 11: 2, 95: 10} {
-		c := &pagedCell{keys: keys, page: 10}
-		if err := deleteAll(c, sdk.Prefix("k/"), time.Minute); err != nil || c.keys != 0 || c.txns != txns {
-			t.Errorf("%d keys: %d are left after %d transactions, want %d: %v", keys, c.keys, c.txns, txns, err)
-		}
+	for keys, want := range map[int]int{0: 0, 1: 1, 10: 1, 11: 2, 95: 10} {
+		atNoon(t, func(t *testing.T, c *memcell.Node) {
+			c.Put("l", "stays", 0)
+			for i := range keys {
+				c.Put(fmt.Sprint("k/", i), "", 0)
+			}
+			memcell.On(c, func(q *api.RangeRequest) memcell.Fault {
+				q.Limit = 10
+				return memcell.Fault{}
+			})
+			err := deleteAll(clientOf(t, c), sdk.Prefix("k/"), time.Minute)
+			left := c.Ask(&api.RangeRequest{Key: []byte("k"), RangeEnd: []byte("m")}).GetRange().GetKvs()
+			if txns := len(memcell.Asked[*api.TxnRequest](c)); err != nil || len(left) != 1 || string(left[0].Key) != "l" || txns != want {
+				t.Errorf("%d keys: %v are left after %d transactions, want %d: %v", keys, left, txns, want, err)
+			}
+		})
 	}
 }

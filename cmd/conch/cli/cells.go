@@ -48,7 +48,7 @@ func cellsLsCommand() *cobra.Command {
 		Use: "ls", Short: "List the cells, their nodes, and what is wrong with them",
 		Example: "  conch cells ls\n  conch cells ls -o json | jq -r 'select(.problem != \"\") | .name'",
 		Args:    exactly(),
-		RunE:    prints(cell.Cells, (*report.Printer).Cells),
+		RunE:    prints((*sdk.Client).Cells, (*report.Printer).Cells),
 	}
 }
 
@@ -91,7 +91,7 @@ With --from it begins with the keys and rights of a backup, as after conch snaps
 					return err
 				}
 			}
-			return a.ask(ctx, func(ctx context.Context, c cell) error { return c.CreateCell(ctx, name, cfg) })
+			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error { return c.CreateCell(ctx, name, cfg) })
 		}
 		var err error
 		if given(a.cmd, "out") {
@@ -143,7 +143,7 @@ The name can be used again. Tokens then go on above all earlier ones.`,
 		Example: "  conch cells delete billing",
 		Args:    cellArgument(exactly("NAME")),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
-			if err := a.ask(ctx, func(ctx context.Context, c cell) error { return c.DeleteCell(ctx, args[0], force) }); err != nil {
+			if err := a.ask(ctx, func(ctx context.Context, c *sdk.Client) error { return c.DeleteCell(ctx, args[0], force) }); err != nil {
 				return err
 			}
 			return a.results().Done("cell "+args[0]+" is deleted", map[string]any{"name": args[0]})
@@ -177,7 +177,7 @@ The command waits until the move is complete. When it is interrupted, the rest h
 		}
 		nodes := append(slices.Clone(args[1:]), "", "")
 		to.From, to.To = nodes[0], nodes[1]
-		if err := a.ask(ctx, func(ctx context.Context, c cell) error { return c.MoveCell(ctx, args[0], to) }); err != nil {
+		if err := a.ask(ctx, func(ctx context.Context, c *sdk.Client) error { return c.MoveCell(ctx, args[0], to) }); err != nil {
 			return err
 		}
 		return a.awaitCell(ctx, args[0], "moved", isSettled)
@@ -198,7 +198,7 @@ earlier ones. It is for the administrator of default, who has no rights in other
 				return usage("--out is missing: name a new file for the access token")
 			}
 			err := withAdministrator(out, func(secret string) error {
-				return a.ask(ctx, func(ctx context.Context, c cell) error { return c.AdministerCell(ctx, args[0], secret) })
+				return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error { return c.AdministerCell(ctx, args[0], secret) })
 			})
 			if err != nil {
 				return err
@@ -221,7 +221,7 @@ The node may be down. Cells that run on the voters of default stay: they leave w
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
 			node := args[0]
 			var list []sdk.Cell
-			err := a.ask(ctx, func(ctx context.Context, c cell) error {
+			err := a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				s, err := c.Status(ctx)
 				if err == nil && !slices.ContainsFunc(s.Nodes, func(n sdk.NodeStatus) bool { return n.Name == node }) {
 					return fmt.Errorf("the cluster has no node %s: conch members ls", quote(node))
@@ -237,7 +237,7 @@ The node may be down. Cells that run on the voters of default stay: they leave w
 					continue
 				}
 				if slices.Contains(x.Nodes, node) {
-					err = a.ask(ctx, func(ctx context.Context, c cell) error {
+					err = a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 						return c.MoveCell(ctx, x.Name, sdk.CellMove{From: node, Force: force})
 					})
 				}

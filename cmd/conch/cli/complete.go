@@ -17,11 +17,11 @@ import (
 const maxCompleted = 500
 
 // nameSource returns the names that begin with a prefix.
-type nameSource func(ctx context.Context, c cell, prefix string) ([]string, error)
+type nameSource func(ctx context.Context, c *sdk.Client, prefix string) ([]string, error)
 
 // namesIn lists the records of a space below a path. Those of locks include free ones, while the history has them.
 func namesIn(space sdk.Space, path string) nameSource {
-	return func(ctx context.Context, c cell, prefix string) (names []string, err error) {
+	return func(ctx context.Context, c *sdk.Client, prefix string) (names []string, err error) {
 		found, err := c.Range(ctx, sdk.Prefix(path+prefix), sdk.InSpace(space), sdk.KeysOnly(), sdk.NoCount(), sdk.Limit(maxCompleted))
 		for _, kv := range found.KVs {
 			names = append(names, strings.TrimPrefix(kv.Key, path))
@@ -30,7 +30,7 @@ func namesIn(space sdk.Space, path string) nameSource {
 	}
 }
 
-func nodeNames(ctx context.Context, c cell, prefix string) (names []string, err error) {
+func nodeNames(ctx context.Context, c *sdk.Client, prefix string) (names []string, err error) {
 	s, err := c.Status(ctx)
 	for _, n := range s.Nodes {
 		if strings.HasPrefix(n.Name, prefix) {
@@ -76,7 +76,7 @@ func (a *App) complete(cmd *cobra.Command, source nameSource, prefix string) (na
 	}
 	a.stayHere(cmd)
 	a.global.endpoints = slices.Compact(slices.Sorted(slices.Values(a.global.endpoints))) // cobra has read the flags twice
-	_ = a.briefly(cmd.Root().Context(), func(ctx context.Context, c cell) (err error) {
+	_ = a.briefly(cmd.Root().Context(), func(ctx context.Context, c *sdk.Client) (err error) {
 		names, err = source(ctx, c, prefix)
 		return err
 	})

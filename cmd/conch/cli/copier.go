@@ -22,7 +22,7 @@ const (
 // copier writes keys, many in a transaction.
 type copier struct {
 	report.Import
-	to    cell
+	to    *sdk.Client
 	dry   bool
 	ops   []sdk.Op
 	bytes int
@@ -94,7 +94,7 @@ func (c *copier) flush(ctx context.Context) error {
 }
 
 // repeated runs a transaction that may run twice, until its outcome is known.
-func repeated(ctx context.Context, to cell, t sdk.Txn) (r sdk.TxnResult, err error) {
+func repeated(ctx context.Context, to *sdk.Client, t sdk.Txn) (r sdk.TxnResult, err error) {
 	for {
 		if r, err = to.Txn(ctx, t); !errors.Is(err, sdk.ErrUnknownOutcome) || ctx.Err() != nil {
 			return r, err

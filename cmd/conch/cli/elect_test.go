@@ -1,56 +1,44 @@
 package cli
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
-	"github.com/conch-lock/conch/cmd/conch/run/runtest"
-	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
 func TestElectRunsTheCommand(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "env")
-	l := runtest.NewLead()
-	l.Before = sdk.Predecessor{Token: 60, Session: 3, Ended: sdk.ReasonExpired, Value: sdk.Value("half done")}
-	c := electing(l)
-	t.Setenv("CONCH_LOCK", "of an outer command")
-	t.Setenv("CONCH_TOKEN", "an older one")
-	a, _, errs := runner(c, nil, map[string]string{"CONCH_ENDPOINTS": "127.0.0.1:1,127.0.0.1:2"})
-	code := a.Run([]string{"elect", "primary", "--", "sh", "-c", `env | grep ^CONCH_ | grep -v ^CONCH_UNDER= | sort > "$0"; exit 3`, file})
-	if code != 3 || errs.Len() > 0 {
-		t.Errorf("exit status %d, stderr %s", code, errs)
+	c := newCell(t)
+	before := c.Campaign(&api.CampaignRequest{Name: "primary", Value: []byte("half done")})
+	c.End(before.Session)
+	got := executeWith(c, map[string]string{"CONCH_ENDPOINTS": "127.0.0.1:1,127.0.0.1:2", "CONCH_LOCK": "of an outer command", "CONCH_TOKEN": "an older one"},
+		"elect", "primary", "--", "sh", "-c", `env | grep ^CONCH_ | grep -v ^CONCH_UNDER= | sort > "$0"; exit 3`, file)
+	led := terms(c, "primary")
+	if got.code != 3 || got.err != "" || ends(led) != "ended released" {
+		t.Fatalf("exit status %d, stderr %s, terms: %s", got.code, got.err, ends(led))
 	}
-	got, _ := os.ReadFile(file)
-	want := "CONCH_ELECTION=primary\nCONCH_ENDPOINTS=127.0.0.1:1,127.0.0.1:2\n" +
-		"CONCH_PREDECESSOR_ENDED=expired\nCONCH_PREDECESSOR_TOKEN=60\nCONCH_PREDECESSOR_VALUE=half done\nCONCH_SESSION=17\nCONCH_TOKEN=91\n"
-	if string(got) != want {
-		t.Errorf("environment\n%swant\n%s", got, want)
+	env, _ := os.ReadFile(file)
+	want := fmt.Sprintf("CONCH_ELECTION=primary\nCONCH_ENDPOINTS=127.0.0.1:1,127.0.0.1:2\nCONCH_PREDECESSOR_ENDED=ended\nCONCH_PREDECESSOR_REASON=a test\n"+
+		"CONCH_PREDECESSOR_TOKEN=%d\nCONCH_PREDECESSOR_VALUE=half done\nCONCH_SESSION=%d\nCONCH_TOKEN=%d\n", before.Token, led[1].Session, led[1].Token)
+	if string(env) != want {
+		t.Errorf("environment\n%swant\n%s", env, want)
 	}
-	if !l.Released || !c.session.Closed {
-		t.Errorf("resigned %t, session closed %t: both should be", l.Released, c.session.Closed)
-	}
+	awaitSessions(t, c)
 }
 
-// loseWhen loses the leadership once the file is there.
-func loseWhen(l *runtest.Lead, file string, why error) {
-	waitForFile(file)
-	l.Lose(why)
-}
-
-func waitForFile(file string) {
-	for { // ends with the condition or the test's time
-		if _, err := os.Stat(file); err == nil {
-			return
-		}
-		time.Sleep(time.Millisecond)
-	}
+// handOver gives the leadership of x to another candidate, which leaves at once.
+func handOver(c *memcell.Node) {
+	other := c.Campaign(&api.CampaignRequest{Name: "x"})
+	c.Ask(&api.TransferRequest{Name: "x", Token: c.Election("x").GetToken(), To: other.Session, Reason: "a test"})
+	c.End(other.Session)
 }
 
 // counting is a command that appends to the file runs, and goes on until it is
@@ -58,24 +46,26 @@ func waitForFile(file string) {
 const counting = `cd "$0"; trap "exit 0" TERM; echo x >> runs; touch "run$(wc -l < runs | tr -d ' ')"; [ $(wc -l < runs) -lt $1 ] || exit 4; while :; do sleep 0.05; done`
 
 func TestElectStandsAgain(t *testing.T) {
-	dir := t.TempDir()
-	first, second := runtest.NewLead(), runtest.NewLead()
-	go loseWhen(first, filepath.Join(dir, "run1"), sdk.ErrTransferred)
-	got := execute(electing(first, second), "elect", "x", "--", "sh", "-c", counting, dir, "2")
-	if got.code != 4 || got.err != "conch: leadership of x was lost: the leadership was handed over; sh was stopped; standing again\n" {
+	dir, c := t.TempDir(), newCell(t)
+	when(t, filepath.Join(dir, "run1"), func() { handOver(c) })
+	got := execute(c, "elect", "x", "--kill-after", deadline.String(), "--", "sh", "-c", counting, dir, "2")
+	if got.code != 4 || !strings.HasPrefix(got.err, "conch: leadership of x was lost: handed over by an operator: a test; sh was stopped; standing again\n") {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
-	if first.Released || !second.Released {
-		t.Errorf("resigned a lost leadership %t, and one that ended in order %t", first.Released, second.Released)
+	led := terms(c, "x")
+	if ended := ends(led); !strings.HasPrefix(ended, "transferred") || !strings.HasSuffix(ended, " released") {
+		t.Fatalf("terms: %s", ended)
+	}
+	if slices.ContainsFunc(memcell.Asked[*api.ResignRequest](c), func(q *api.ResignRequest) bool { return q.Token == led[0].Token && !q.Ended }) {
+		t.Error("it resigned a lost leadership")
 	}
 }
 
 func TestElectOnce(t *testing.T) {
-	dir := t.TempDir()
-	l := runtest.NewLead()
-	go loseWhen(l, filepath.Join(dir, "run1"), sdk.ErrBroken)
-	got := execute(electing(l), "elect", "x", "--once", "--", "sh", "-c", counting, dir, "2")
-	if got.code != 70 || !strings.HasPrefix(got.err, "conch: leadership of x was lost: ") || strings.Contains(got.err, "again") {
+	dir, c := t.TempDir(), newCell(t)
+	when(t, filepath.Join(dir, "run1"), func() { c.Ask(&api.ResignRequest{Name: "x", Token: c.Election("x").GetToken(), Reason: "a test"}) })
+	got := execute(c, "elect", "x", "--once", "--", "sh", "-c", counting, dir, "2")
+	if got.code != 70 || !strings.Contains(got.err, "conch: leadership of x was lost: ") || strings.Contains(got.err, "again") {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
 }
@@ -83,15 +73,11 @@ func TestElectOnce(t *testing.T) {
 // A SIGTERM that went on to the command is not forgotten when the leadership is
 // lost before the command has ended.
 func TestElectTerminatedAndLost(t *testing.T) {
-	dir := t.TempDir()
-	l := runtest.NewLead()
-	go func() {
-		waitForFile(filepath.Join(dir, "runs"))
-		_ = syscall.Kill(os.Getpid(), syscall.SIGTERM)
-		loseWhen(l, filepath.Join(dir, "told"), sdk.ErrSessionExpired)
-	}()
-	got := execute(electing(l, runtest.NewLead()), "elect", "x", "--", "sh", "-c",
-		`cd "$0"; trap "touch told" TERM; echo x >> runs; while [ ! -e told ]; do sleep 0.05; done; while :; do sleep 0.01; done`, dir)
+	dir, c := t.TempDir(), newCell(t)
+	when(t, filepath.Join(dir, "runs"), signalOnce(syscall.SIGTERM))
+	when(t, filepath.Join(dir, "told"), func() { c.End(c.Sessions()...) })
+	got := execute(c, "elect", "x", "--kill-after", "1h", "--lock-delay", "0s", "--", "sh", "-c",
+		`cd "$0"; trap "touch told" TERM; echo x >> runs; while :; do sleep 0.01; done`, dir)
 	if got.code != 70 || !strings.HasPrefix(got.err, "conch: leadership of x was lost: ") || strings.Contains(got.err, "again") {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
@@ -100,107 +86,99 @@ func TestElectTerminatedAndLost(t *testing.T) {
 // After a session was lost it stands in another one, also when that takes a
 // while to open.
 func TestElectAfterALostSession(t *testing.T) {
-	dir := t.TempDir()
-	lost := runtest.NewLead()
-	first := &fakeSession{}
-	second := electing(runtest.NewLead()).session
-	opened := 0
-	c := &fakeCell{open: func(context.Context) (session, error) {
-		opened++
-		switch opened {
-		case 1:
-			return first, nil
-		case 2:
-			return nil, sdk.ErrUnreachable
-		}
-		return second, nil
-	}}
-	first.OnStand = func(context.Context) (leading, error) {
-		first.End(sdk.ErrSessionExpired) // looked at once it does not lead any more
-		go loseWhen(lost, filepath.Join(dir, "run1"), sdk.ErrSessionExpired)
-		return lost, nil
-	}
-	got := execute(c, "elect", "x", "--", "sh", "-c", counting, dir, "2")
-	if got.code != 4 || opened != 3 || strings.Count(got.err, "standing again") != 2 || !strings.Contains(got.err, "conch: no endpoint could be reached; standing again\n") {
-		t.Errorf("exit status %d, %d sessions, stderr %s", got.code, opened, got.err)
+	dir, c := t.TempDir(), newCell(t)
+	var refused atomic.Bool
+	when(t, filepath.Join(dir, "run1"), func() {
+		memcell.On(c, func(*api.OpenSessionRequest) memcell.Fault {
+			if refused.Swap(true) {
+				return memcell.Fault{}
+			}
+			return memcell.Refuse(api.Code_NO_LEADER, "")
+		})
+		c.End(c.Sessions()...)
+	})
+	got := execute(c, "elect", "x", "--lock-delay", "0s", "--", "sh", "-c", counting, dir, "2")
+	if ended := ends(terms(c, "x")); got.code != 4 || !refused.Load() || ended != "ended released" || strings.Count(got.err, "standing again") != 1 {
+		t.Errorf("exit status %d, terms: %s, stderr %s", got.code, ended, got.err)
 	}
 }
 
 func TestElectExitStatus(t *testing.T) {
-	refusal := &sdk.Error{
-		Op: "campaign", Name: "x", Code: sdk.CodeHeld, Definite: true, Holder: 17, Token: 91,
-		Since: noon.Add(time.Minute), HolderLabels: map[string]string{"host": "a"},
-	}
 	for _, tt := range []struct {
-		name string
-		err  error
-		args []string
-		code int
-		says string
+		name  string
+		fault func(*memcell.Node)
+		args  string
+		code  int
+		says  string
 	}{
-		{"led", refusal, []string{"--try", "--", "true"}, 75, "conch: x is led by session 17 (host=a) since 12:01:00, token 91\n"},
-		{"led, as success", refusal, []string{"--try", "-E", "0", "--", "true"}, 0, "is led by"},
-		{"wait ran out", &sdk.Error{Op: "campaign", Name: "primary", Code: sdk.CodeWaitTimedOut, Definite: true}, []string{"--wait", "1s", "--", "true"}, 75, "ran out"},
-		{"another interval", &sdk.Error{Op: "campaign", Name: "x", Code: sdk.CodeAgingMismatch, Message: "aging of 1m0s is in use", Definite: true}, []string{"--aging", "2m", "--", "true"}, 1, "aging of 1m0s is in use"},
-		{"unknown command", nil, []string{"--", "no-such-command-of-conch"}, 127, "no-such-command-of-conch"},
+		{"led", nil, "x --try -- true", 75, "conch: x is led by session $S (host=a) since 12:00:00, token $T"},
+		{"led, as success", nil, "x --try -E 0 -- true", 0, "is led by"},
+		{"wait ran out", nil, "x --wait 1s -- true", 75, "x did not come free in time: led by session $S"},
+		{"wait ran out, without a leader", refusing(api.Code_WAIT_TIMED_OUT, ""), "y --wait 1s -- true", 75, "ran out"},
+		{"another interval", func(c *memcell.Node) { c.Campaign(&api.CampaignRequest{Name: "y", AgingMs: 60_000}) }, "y --aging 2m -- true", 1, "aging"},
+		{"unknown command", nil, "x -- no-such-command-of-conch", 127, "no-such-command-of-conch"},
+		{"unreachable", func(c *memcell.Node) { c.Down(true) }, "x -- true", 69, "name its nodes in CONCH_ENDPOINTS"},
+		{"no session", leaderless, "x -- true", 69, "no leader"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			c := &fakeCell{session: &fakeSession{OnStand: func(context.Context) (leading, error) { return nil, tt.err }}}
-			got := execute(c, append([]string{"elect", "x"}, tt.args...)...)
-			if got.code != tt.code || !strings.Contains(got.err, tt.says) || got.out != "" {
-				t.Errorf("exit status %d, stdout %q, stderr %s\nwant %d, %s", got.code, got.out, got.err, tt.code, tt.says)
-			}
+			atNoon(t, func(t *testing.T, c *memcell.Node) {
+				leader := c.Campaign(&api.CampaignRequest{Name: "x", Labels: map[string]string{"host": "a"}})
+				if tt.fault != nil {
+					tt.fault(c)
+				}
+				got, says := execute(c, strings.Fields("elect "+tt.args)...), naming(leader, tt.says)
+				if got.code != tt.code || !strings.Contains(got.err, says) || got.out != "" {
+					t.Errorf("exit status %d, stdout %q, stderr %s\nwant %d, %s", got.code, got.out, got.err, tt.code, says)
+				}
+			})
 		})
-	}
-	a, _, errs := runner(nil, sdk.ErrUnreachable, nil)
-	if code := a.Run([]string{"elect", "x", "--", "true"}); code != 69 || !strings.Contains(errs.String(), "name its nodes in CONCH_ENDPOINTS") {
-		t.Errorf("unreachable: exit status %d, %s", code, errs)
-	}
-	if got := execute(&fakeCell{err: sdk.ErrNoLeader}, "elect", "x", "--", "true"); got.code != 69 {
-		t.Errorf("no session: exit status %d, %s", got.code, got.err)
 	}
 }
 
 func TestSignalEndsTheCandidacy(t *testing.T) {
-	c := &fakeCell{session: &fakeSession{OnStand: func(ctx context.Context) (leading, error) {
-		if err := syscall.Kill(os.Getpid(), syscall.SIGTERM); err != nil {
-			return nil, err
-		}
-		<-ctx.Done()
-		return nil, context.Cause(ctx)
-	}}}
+	c, terminate := newCell(t), signalOnce(syscall.SIGTERM)
+	leader := c.Campaign(&api.CampaignRequest{Name: "x"})
+	memcell.On(c, func(*api.CampaignRequest) memcell.Fault {
+		terminate()
+		return memcell.Fault{}
+	})
 	got := execute(c, "elect", "x", "--", "true")
-	if got.code != 143 || !strings.Contains(got.err, "leadership of x: stopped waiting: terminated") || !c.session.Closed {
-		t.Errorf("exit status %d, stderr %s, session closed %t", got.code, got.err, c.session.Closed)
+	if got.code != 143 || !strings.Contains(got.err, "leadership of x: stopped waiting: terminated") {
+		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
+	awaitSessions(t, c, leader.Session)
 }
 
 // Without a command it says how it stands.
 func TestStandings(t *testing.T) {
-	for format, want := range map[string]string{
-		"text": "x candidate\nx leader 91\nx lost 91 the leadership was handed over\nx candidate\nx leader 91\nx resigned 91\n",
-		"json": `{"name":"x","standing":"candidate","session":17,"value":"v"}` + "\n" +
-			`{"name":"x","standing":"leader","session":17,"value":"v","token":91,"term":3}` + "\n" +
-			`{"name":"x","standing":"lost","session":17,"value":"v","token":91,"term":3,"reason":"the leadership was handed over"}` + "\n" +
-			`{"name":"x","standing":"candidate","session":17,"value":"v"}` + "\n" +
-			`{"name":"x","standing":"leader","session":17,"value":"v","token":91,"term":3}` + "\n" +
-			`{"name":"x","standing":"resigned","session":17,"value":"v","token":91,"term":3}` + "\n",
+	for format, want := range map[string][2]string{
+		"text": {"x candidate\nx leader $T\nx lost $T campaign \"x\": handed over by an operator: a test\n", "x candidate\nx leader $T\nx resigned $T\n"},
+		"json": {
+			`{"name":"x","standing":"candidate","session":$S,"value":"v"}` + "\n" +
+				`{"name":"x","standing":"leader","session":$S,"value":"v","token":$T,"term":1}` + "\n" +
+				`{"name":"x","standing":"lost","session":$S,"value":"v","token":$T,"term":1,"reason":"campaign \"x\": handed over by an operator: a test"}` + "\n",
+			`{"name":"x","standing":"candidate","session":$S,"value":"v"}` + "\n" +
+				`{"name":"x","standing":"leader","session":$S,"value":"v","token":$T,"term":3}` + "\n" +
+				`{"name":"x","standing":"resigned","session":$S,"value":"v","token":$T,"term":3}` + "\n",
+		},
 	} {
-		first, second := runtest.NewLead(), runtest.NewLead()
-		a, out, _ := runner(electing(first, second), nil, nil)
-		led := 0
-		a.Out = writerFunc(func(p []byte) (int, error) {
-			if strings.Contains(string(p), "leader 91") || strings.Contains(string(p), `"leader"`) {
-				if led++; led == 1 {
-					first.Lose(sdk.ErrTransferred)
-				} else {
-					defer func() { _ = syscall.Kill(os.Getpid(), syscall.SIGINT) }()
-				}
+		c := newCell(t)
+		a, out, _ := runner(c, nil, nil)
+		var led []memcell.Claim
+		a.Out = after(out, func(line string) {
+			if !strings.HasPrefix(line, "x leader") && !strings.Contains(line, `"leader"`) {
+				return
 			}
-			return out.Write(p)
+			l := c.Election("x").GetLeader()
+			if led = append(led, memcell.Claim{Session: l.GetSession(), Token: l.GetToken()}); len(led) == 1 {
+				handOver(c)
+			} else {
+				signalOnce(syscall.SIGINT)()
+			}
 		})
-		if code := a.Run([]string{"elect", "x", "--value", "v", "-o", format}); code != 0 || out.String() != want || !second.Released {
-			t.Errorf("exit status %d, stdout\n%swant\n%sresigned %t", code, out, want, second.Released)
+		code := a.Run([]string{"elect", "x", "--value", "v", "-o", format})
+		if ended := ends(terms(c, "x")); code != 0 || ended != "transferred ended released" || out.String() != naming(led[0], want[0])+naming(led[1], want[1]) {
+			t.Errorf("exit status %d, terms: %s, stdout\n%swant\n%s", code, ended, out, want)
 		}
 	}
 }
@@ -208,61 +186,72 @@ func TestStandings(t *testing.T) {
 // Commands under conch elect act for their own leadership, others for the
 // present one.
 func TestActsForTheLeader(t *testing.T) {
+	// $S and $T are the session and token of the leader, and 60 is another token. The candidates have the values b, c, d and d.
+	const own, stale, other = "CONCH_ELECTION=primary CONCH_TOKEN=$T", "CONCH_ELECTION=primary CONCH_TOKEN=60", "CONCH_ELECTION=another CONCH_TOKEN=60"
 	for _, tt := range []struct {
-		env  map[string]string
-		args string
-		call string
+		env, args string
+		code      int
+		then      string // the value of the leader, and how the terms have ended
+		says      string
 	}{
-		{nil, "proclaim primary v", "proclaim primary 91 v"},
-		{map[string]string{"CONCH_ELECTION": "primary", "CONCH_TOKEN": "60"}, "proclaim primary v", "proclaim primary 60 v"},
-		{map[string]string{"CONCH_ELECTION": "another", "CONCH_TOKEN": "60"}, "proclaim primary v", "proclaim primary 91 v"},
-		{map[string]string{"CONCH_ELECTION": "primary", "CONCH_TOKEN": "60"}, "resign primary --token 8 --reason r", "resign primary 8 r"},
-		{map[string]string{"CONCH_ELECTION": "primary", "CONCH_TOKEN": "60", "CONCH_SESSION": "17"}, "resign primary --reason r", "resign as 17 primary 60 r"},
-		{map[string]string{"CONCH_ELECTION": "another", "CONCH_TOKEN": "91", "CONCH_SESSION": "17"}, "resign primary --reason r", "resign primary 91 r"},
-		{map[string]string{"CONCH_ELECTION": "primary", "CONCH_TOKEN": "60", "CONCH_SESSION": "17"}, "resign primary --token 8 --reason r", "resign primary 8 r"},
-		{map[string]string{"CONCH_LEADER_TOKEN": "9"}, "resign primary --reason r", "resign primary 9 r"},
-		{nil, "transfer primary --to 10.0.0.8:5432 --reason r", "transfer primary 91 to 18 r"},
-		{nil, "transfer primary --to 99 --reason r", "transfer primary 91 to 99 r"},
+		{"", "proclaim primary v", 0, "v: none", ""},
+		{own, "proclaim primary v", 0, "v: none", ""},
+		{stale, "proclaim primary v", 1, "a: none", "60"},
+		{other, "proclaim primary v", 0, "v: none", ""},
+		{stale, "resign primary --token $T --reason r", 0, "b: broken none r", ""},
+		{own + " CONCH_SESSION=$S", "resign primary --reason r", 0, "b: released none r", ""},
+		{"CONCH_ELECTION=another CONCH_TOKEN=$T CONCH_SESSION=$S", "resign primary --reason r", 0, "b: broken none r", ""},
+		{stale + " CONCH_SESSION=$S", "resign primary --token $T --reason r", 0, "b: broken none r", ""},
+		{"CONCH_LEADER_TOKEN=60", "resign primary --reason r", 1, "a: none", "60"},
+		{"", "transfer primary --to c --reason r", 0, "c: transferred none r", ""},
+		{"", "transfer primary --to LAST --reason r", 0, "d: transferred none r", ""},
+		{"", "transfer primary --to d", 1, "a: none", `2 candidates wait with the value "d"`},
+		{"CONCH_ELECTION=primary CONCH_TOKEN=x", "resign primary", 64, "a: none", `CONCH_TOKEN "x"`},
 	} {
-		c := sample(t)
-		a, _, errs := runner(c, nil, tt.env)
-		if code := a.Run(append([]string{"elections"}, strings.Fields(tt.args)...)); code != 0 || !slices.Contains(c.calls, tt.call) {
-			t.Errorf("%v %s: exit status %d, asked %q, want %q; %s", tt.env, tt.args, code, c.calls, tt.call, errs)
-		}
-	}
-	c := sample(t)
-	c.elections[0].Candidates[1].Value = c.elections[0].Candidates[0].Value
-	if got := execute(c, "elections", "transfer", "primary", "--to", "10.0.0.8:5432"); got.code != 1 || !strings.Contains(got.err, `2 candidates wait with the value "10.0.0.8:5432"`) {
-		t.Errorf("exit status %d, %s", got.code, got.err)
-	}
-	a, _, errs := runner(sample(t), nil, map[string]string{"CONCH_ELECTION": "primary", "CONCH_TOKEN": "x"})
-	if code := a.Run([]string{"elections", "resign", "primary"}); code != 64 || !strings.Contains(errs.String(), `CONCH_TOKEN "x"`) {
-		t.Errorf("exit status %d, %s", code, errs)
+		atNoon(t, func(t *testing.T, c *memcell.Node) {
+			var all []memcell.Claim
+			for _, value := range "abcdd" {
+				all = append(all, c.Campaign(&api.CampaignRequest{Name: "primary", Value: []byte{byte(value)}}))
+			}
+			env := map[string]string{}
+			for _, variable := range strings.Fields(naming(all[0], tt.env)) {
+				name, value, _ := strings.Cut(variable, "=")
+				env[name] = value
+			}
+			args := strings.ReplaceAll(naming(all[0], tt.args), "LAST", fmt.Sprint(all[4].Session))
+			got, led := executeWith(c, env, strings.Fields("elections "+args)...), terms(c, "primary")
+			then := strings.TrimSpace(fmt.Sprintf("%s: %s %s", c.Election("primary").GetLeader().GetValue(), ends(led), led[0].Reason))
+			if got.code != tt.code || then != tt.then || !strings.Contains(got.err, tt.says) {
+				t.Errorf("%s %s: exit status %d, then %q, want %q; %s", tt.env, tt.args, got.code, then, tt.then, got.err)
+			}
+		})
 	}
 }
 
 func TestObserveEndsWithTheReason(t *testing.T) {
-	c := sample(t)
-	c.err = &sdk.Error{Op: "observe", Name: "x", Code: sdk.CodeCompacted, Definite: true, Revision: 9}
-	if got := execute(c, "elections", "observe", "x", "--from-revision", "1"); got.code != 1 || !strings.Contains(got.err, "compacted") {
-		t.Errorf("exit status %d, %s", got.code, got.err)
-	}
-	c.err = fmt.Errorf("x: %w", sdk.ErrNoLeader)
-	if got := execute(c, "elections", "ls"); got.code != 69 {
-		t.Errorf("exit status %d, %s", got.code, got.err)
-	}
+	atNoon(t, func(t *testing.T, c *memcell.Node) {
+		c.Campaign(&api.CampaignRequest{Name: "x"})
+		c.Ask(&api.CompactRequest{Revision: c.Put("k", "", 0)})
+		if got := execute(c, "elections", "observe", "x", "--from-revision", "1"); got.code != 1 || !strings.Contains(got.err, "compacted") {
+			t.Errorf("exit status %d, %s", got.code, got.err)
+		}
+		leaderless(c)
+		if got := execute(c, "elections", "ls"); got.code != 69 {
+			t.Errorf("exit status %d, %s", got.code, got.err)
+		}
+	})
 }
 
 // An election that nobody has led is waited for, and said to be unknown; or it
 // is refused.
 func TestObserveOfAnUnknownElection(t *testing.T) {
-	if got := execute(&fakeCell{}, "elections", "observe", "nobody", "--must-exist"); got.code != 1 || got.out != "" || !strings.HasPrefix(got.err, `conch: observe "nobody": `) {
+	if got := execute(newCell(t), "elections", "observe", "nobody", "--must-exist"); got.code != 1 || got.out != "" || !strings.HasPrefix(got.err, `conch: observe "nobody": `) {
 		t.Errorf("exit status %d: %s%s", got.code, got.out, got.err)
 	}
-	if got := execute(&fakeCell{}, "elections", "observe", "nobody"); got.code != 0 || !strings.Contains(got.err, `observe "nobody": `) || !strings.Contains(got.err, "waiting for its first leader") {
+	if got := follow(newCell(t), 1, "elections", "observe", "nobody"); got.code != 0 || !strings.Contains(got.err, `observe "nobody": `) || !strings.Contains(got.err, "waiting for its first leader") {
 		t.Errorf("exit status %d: %s%s", got.code, got.out, got.err)
 	}
-	if got := execute(&fakeCell{}, "elections", "observe", "x", "--prefix", "--must-exist"); got.code != 64 {
+	if got := execute(newCell(t), "elections", "observe", "x", "--prefix", "--must-exist"); got.code != 64 {
 		t.Errorf("exit status %d: %s", got.code, got.err)
 	}
 }

@@ -15,11 +15,11 @@ import (
 func electionsCommand() *cobra.Command {
 	return group("elections", "See who leads, and act for leaders", "  conch elections ls\n  conch elections observe primary",
 		lsCommand("elections", "List elections that have a leader, or whose last leader is known",
-			"  conch elections ls\n  conch elections ls db/ -o json | jq -r '.elections[] | select(.leader) | .name'", cell.ElectionPages, (*report.Printer).Elections),
+			"  conch elections ls\n  conch elections ls db/ -o json | jq -r '.elections[] | select(.leader) | .name'", (*sdk.Client).ElectionPages, (*report.Printer).Elections),
 		showCommand("Show the leader of an election and its candidates, in order",
-			"  conch elections show primary\n  conch elections show primary -o json | jq -r .leader.value", cell.ShowElection, (*report.Printer).Election),
+			"  conch elections show primary\n  conch elections show primary -o json | jq -r .leader.value", (*sdk.Client).ShowElection, (*report.Printer).Election),
 		historyCommand("Show who led an election, from when to when, and how it ended", "  conch elections history primary --limit 20",
-			"at most the newest `N` (default 1000)", cell.ElectionHistory, (*report.Printer).LeaderHistory),
+			"at most the newest `N` (default 1000)", (*sdk.Client).ElectionHistory, (*report.Printer).LeaderHistory),
 		electionsObserve(), electionsProclaim(), electionsResign(), electionsTransfer())
 }
 
@@ -46,7 +46,7 @@ unknown, and its first leader is shown when it comes. With --must-exist it is re
 			if prefix && mustExist {
 				return usage("--prefix and --must-exist: only one of them is allowed")
 			}
-			return a.follow(ctx, func(ctx context.Context, c cell) error {
+			return a.follow(ctx, func(ctx context.Context, c *sdk.Client) error {
 				observe := c.Observe
 				if prefix {
 					observe = c.ObservePrefix
@@ -117,7 +117,7 @@ func (f *forLeader) check(a *App, name string) error {
 }
 
 // leader is the token of the leader to act for.
-func (f *forLeader) leader(ctx context.Context, c cell) (sdk.Token, error) {
+func (f *forLeader) leader(ctx context.Context, c *sdk.Client) (sdk.Token, error) {
 	what, token := "--token", f.token
 	if election, _ := f.a.Getenv("CONCH_ELECTION"); token == "" && election == f.name {
 		what = "CONCH_TOKEN"
@@ -165,7 +165,7 @@ func electionsProclaim() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.ask(ctx, func(ctx context.Context, c cell) error {
+			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				t, err := f.leader(ctx, c)
 				if err != nil {
 					return err
@@ -196,7 +196,7 @@ when a command under conch elect resigns for its own leader, and as broken other
 			if err := f.check(a, args[0]); err != nil {
 				return err
 			}
-			return a.ask(ctx, func(ctx context.Context, c cell) error {
+			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				t, err := f.leader(ctx, c)
 				if err != nil {
 					return err
@@ -240,7 +240,7 @@ then CANDIDATE leads, if it still waits.
 			if to == "" {
 				return usage("--to is missing: conch elections show %s lists the candidates", f.name)
 			}
-			return a.ask(ctx, func(ctx context.Context, c cell) error {
+			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				t, err := f.leader(ctx, c)
 				if err != nil {
 					return err
@@ -269,7 +269,7 @@ then CANDIDATE leads, if it still waits.
 
 // candidate is the session that --to means: a number is one, anything else the
 // value of exactly one candidate.
-func candidate(ctx context.Context, c cell, name, to string) (sdk.SessionID, error) {
+func candidate(ctx context.Context, c *sdk.Client, name, to string) (sdk.SessionID, error) {
 	if id, err := strconv.ParseUint(to, 10, 64); err == nil {
 		return sdk.SessionID(id), nil
 	}

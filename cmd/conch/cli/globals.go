@@ -105,7 +105,7 @@ func (a *App) clientTLS() (func() *tls.Config, error) {
 }
 
 // connect dials the cell within --timeout.
-func (a *App) connect(ctx context.Context) (cell, error) {
+func (a *App) connect(ctx context.Context) (*sdk.Client, error) {
 	cfg, err := a.clientConfig()
 	if err != nil {
 		return nil, err
@@ -128,7 +128,7 @@ func (a *App) clientConfig() (sdk.Config, error) {
 }
 
 // ask dials the cell and has f ask it something, all within --timeout.
-func (a *App) ask(ctx context.Context, f func(ctx context.Context, c cell) error) error {
+func (a *App) ask(ctx context.Context, f func(ctx context.Context, c *sdk.Client) error) error {
 	ctx, cancel := context.WithTimeout(ctx, a.global.timeout)
 	defer cancel()
 	c, err := a.reach(ctx)

@@ -6,14 +6,16 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/cmd/conch/run/runtest"
+	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -68,103 +70,129 @@ func TestHelp(t *testing.T) {
 	walk(a.root())
 }
 
-// lockRecord is the record of a lock as a watch delivers it.
-func lockRecord(t *testing.T, l *api.LockInfo) []byte {
-	t.Helper()
-	b, err := l.MarshalVT()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return b
+// change is the event of a watch for the record of a lock or an election.
+func change(name string, revision uint64, at time.Time, record proto.Message) *api.WatchEvent {
+	value, _ := proto.Marshal(record) // it fails for invalid UTF-8 alone
+	return &api.WatchEvent{Kv: &api.KeyValue{Key: []byte(name), Value: value, ModRevision: revision}, UnixMs: at.UnixMilli()}
 }
 
-// sample is a cell with something of everything.
-func sample(t *testing.T) *fakeCell {
-	ago := func(d time.Duration) time.Time { return noon.Add(-d) }
-	since := ago(time.Hour)
-	later := noon.Add(25 * time.Second)
-	began, ended := ago(3*time.Hour), ago(time.Hour)
-	labels := map[string]string{"host": "a", "pid": "123", "user": "ann", "cmd": "./backup.sh /srv"}
-	return &fakeCell{
-		locks: []sdk.LockInfo{
-			{
-				Name: "backup", Mode: sdk.ModeExclusive, Token: 91, Revision: 402, WaiterCount: 3,
-				Holders: []sdk.Holder{{Session: 17, Token: 91, Since: ago(252 * time.Second), SinceRevision: 402, Labels: labels, Until: &later}},
-				Waiters: []sdk.Waiter{
-					{Session: 18, Position: 1, Since: ago(90 * time.Second), Labels: map[string]string{"host": "b"}, Mode: sdk.ModeExclusive},
-					{Session: 21, Position: 2, Since: ago(3 * time.Second), Deadline: &later, Labels: map[string]string{}, Mode: sdk.ModeShared},
-				},
+// ago is a time before noon as the wire has it.
+func ago(d time.Duration) int64 { return noon.Add(-d).UnixMilli() }
+
+// sample gives a cell keys, and set answers with something of everything else, also with what takes several nodes or
+// days, or what no node should send.
+func sample(c *memcell.Node) {
+	const later = 25_000 // milliseconds
+	labels, b := map[string]string{"host": "a", "pid": "123", "user": "ann", "cmd": "./backup.sh /srv"}, map[string]string{"host": "b"}
+	since, began, ended := ago(252*time.Second), ago(3*time.Hour), ago(time.Hour)
+	locks := []*api.LockInfo{
+		{
+			Name: "backup", Token: 91, Revision: 402, WaiterCount: 3,
+			Holders: []*api.LockHolder{{Session: 17, Token: 91, SinceUnixMs: since, SinceRevision: 402, Labels: labels, AtMostMs: later}},
+			Waiters: []*api.LockWaiter{
+				{Session: 18, Position: 1, SinceUnixMs: ago(90 * time.Second), Labels: b},
+				{Session: 21, Position: 2, SinceUnixMs: ago(3 * time.Second), DeadlineMs: later, Mode: api.Mode_SHARED},
 			},
-			{Name: "empty", Mode: sdk.ModeExclusive, Token: 7, Revision: 12, DelayedUntil: &later},
-			{
-				Name: "render", Mode: sdk.ModePermits, Capacity: 4, Token: 88, Revision: 399,
-				Holders: []sdk.Holder{
-					{Session: 5, Token: 80, Since: ago(26 * time.Hour), Permits: 1, Labels: map[string]string{"job": "nightly run"}},
-					{Session: 6, Token: 88, Since: ago(time.Second), Permits: 2, Waits: []sdk.HolderWait{
-						{Names: []string{"gpu0", ""}, Any: true, Session: 6, Since: ago(time.Second), Under: true},
-					}},
-				},
+		},
+		{Name: "empty", Token: 7, Revision: 12, DelayedMs: later},
+		{
+			Name: "render", Mode: api.Mode_PERMITS, Capacity: 4, Token: 88, Revision: 399,
+			Holders: []*api.LockHolder{
+				{Session: 5, Token: 80, SinceUnixMs: ago(26 * time.Hour), Permits: 1, Labels: map[string]string{"job": "nightly run"}},
+				{Session: 6, Token: 88, SinceUnixMs: ago(time.Second), Permits: 2, Waits: []*api.HolderWait{
+					{Names: []string{"gpu0", ""}, Any: true, Session: 6, SinceUnixMs: ago(time.Second), Under: true},
+				}},
 			},
-			{Name: "tricky\x1b[31m", Mode: sdk.ModeShared, Token: 90, Revision: 400, Holders: []sdk.Holder{{Session: 9, Token: 90, Since: ago(0), Kept: true}}},
 		},
-		usualHold: map[string]int64{"backup": 95_000},
-		history: sdk.History{CompactedRevision: 100, Revision: 402, Tenures: []sdk.Tenure{
-			{Name: "backup", Token: 60, Session: 3, Labels: map[string]string{"host": "b"}, FromRevision: 120, ToRevision: 200, FromTime: ago(3 * time.Hour), ToTime: &ended, Ended: sdk.ReasonExpired, LastToken: 72, Value: sdk.Value("row 7")},
-			{Name: "backup", Token: 91, Session: 17, Labels: labels, FromRevision: 402, FromTime: ago(252 * time.Second)},
-		}},
-		elections: []sdk.ElectionInfo{
-			{
-				Name: "primary", Term: 3, Token: 91, Revision: 402, CreateRevision: 120, CandidateCount: 3, AgingMillis: 60000, PreemptedAt: &later,
-				Leader: &sdk.Leader{Session: 17, Token: 91, Value: sdk.Value("10.0.0.7:5432"), Since: ago(252 * time.Second), SinceRevision: 402, Labels: labels},
-				Candidates: []sdk.Candidate{
-					{Session: 18, Position: 1, Priority: 10, Effective: 11, Preempt: true, Since: ago(90 * time.Second), Value: sdk.Value("10.0.0.8:5432"), Labels: map[string]string{"host": "b"}},
-					{Session: 21, Position: 2, Since: ago(3 * time.Second), Deadline: &later, Value: sdk.Value("two\nlines"), Labels: map[string]string{}},
-				},
-				Last: &sdk.Predecessor{Token: 60, Session: 3, Ended: sdk.ReasonExpired, Value: sdk.Value("10.0.0.6:5432")},
-			},
-			{Name: "delayed", Term: 2, Token: 9, Revision: 14, CreateRevision: 13, DelayedUntil: &later, Last: &sdk.Predecessor{Token: 9, Session: 2, Ended: sdk.ReasonExpired}},
-			{Name: "vacant", Term: 1, Token: 7, Revision: 12, CreateRevision: 10, Last: &sdk.Predecessor{Token: 7, Session: 2, Ended: sdk.ReasonReleased}},
-		},
-		leaders: sdk.LeaderHistory{CompactedRevision: 100, Revision: 402, Tenures: []sdk.LeaderTenure{
-			{Name: "primary", Term: 1, Token: 5, Session: 2, ToRevision: 120, ToTime: &began, Ended: sdk.ReasonClosed},
-			{Name: "primary", Term: 2, Token: 60, Session: 3, Labels: map[string]string{"host": "b"}, Value: sdk.Value("10.0.0.6:5432"), FromRevision: 120, ToRevision: 402, FromTime: &began, ToTime: &ended, Ended: sdk.ReasonExpired},
-			{Name: "primary", Term: 3, Token: 91, Session: 17, Labels: labels, Value: sdk.Value("10.0.0.7:5432"), FromRevision: 402, FromTime: &ended},
-		}},
-		changes: []sdk.LeaderChange{
-			{Election: "primary", Change: sdk.Elected, Revision: 120, Term: 2, Token: 60, Leader: &sdk.Leader{Session: 3, Token: 60, Since: began, SinceRevision: 120}},
-			{Election: "primary", Change: sdk.Proclaimed, Revision: 130, Time: began, Term: 2, Token: 60, Leader: &sdk.Leader{Session: 3, Token: 60, Value: sdk.Value("10.0.0.6:5432"), Since: began, SinceRevision: 120}},
-			{Election: "primary", Change: sdk.Vacant, Revision: 140, Time: ended, Term: 2, Token: 60, Last: &sdk.Predecessor{Token: 60, Session: 3, Ended: sdk.ReasonExpired, Value: sdk.Value("10.0.0.6:5432")}},
-			{Election: "primary", Change: sdk.Elected, Revision: 402, Time: ended, Term: 3, Token: 91, Leader: &sdk.Leader{Session: 17, Token: 91, Value: sdk.Value("10.0.0.7:5432"), Since: ended, SinceRevision: 402, Labels: labels}},
-		},
-		check: sdk.TokenCheck{Current: false, CurrentToken: 91, Revision: 402},
-		sessions: []sdk.SessionInfo{
-			{ID: 17, TTLMillis: 10000, RemainingMillis: 7345, Labels: labels, Locks: []string{"backup"}, LockCount: 1, Elections: []string{}, Keys: []string{"k1", "k2"}, KeyCount: 2, CreatedRevision: 401},
-			{ID: 18, TTLMillis: 86400000, RemainingMillis: 500, Labels: map[string]string{}, Locks: []string{}, Elections: []string{}, Keys: []string{}, CreatedRevision: 401},
-		},
-		status: sdk.Status{
-			Cell: "default", Revision: 402, Leader: "n1", Sessions: 12, Locks: 1, Waiters: 2, StateBytes: 1_300_000, QuotaBytes: 2 << 30, Node: "n2",
-			HistoryMillis: 3_600_000, HistoryRevisions: 500_000,
-			Nodes: []sdk.NodeStatus{
-				{Name: "n1", ID: "00f3a1b2c3d4e5f6", Endpoint: "127.0.0.1:7654", Peer: "127.0.0.1:7754", Role: "leader", Term: 3, Applied: 812, Version: "v0.1.0", Healthy: true, State: "serving"},
-				{Name: "n2", ID: "10f3a1b2c3d4e5f6", Endpoint: "127.0.0.1:7655", Peer: "127.0.0.1:7755", Role: "follower", Term: 3, Applied: 812, Version: "v0.1.0", Healthy: true},
-				{Name: "n3", ID: "20f3a1b2c3d4e5f6", Peer: "127.0.0.1:7756", Role: "unknown"},
-				{Name: "n4", ID: "30f3a1b2c3d4e5f6", Endpoint: "127.0.0.1:7657", Peer: "127.0.0.1:7757", Role: "unknown", Term: 3, Applied: 700, Version: "v0.1.0", HeardMillis: 2300},
-				{Name: "n5", ID: "40f3a1b2c3d4e5f6", Endpoint: "127.0.0.1:7658", Peer: "127.0.0.1:7758", Role: "follower", Term: 3, Applied: 12, Version: "v0.1.0", HeardMillis: 100, State: "catching-up"},
-				{Name: "n6", ID: "50f3a1b2c3d4e5f6", Endpoint: "127.0.0.1:7659", Peer: "127.0.0.1:7759", Role: "follower", Term: 3, Applied: 812, Version: "v0.1.0", HeardMillis: 100, Healthy: true, State: "read-only"},
-			},
-			Looks: []sdk.Look{{What: "node", Name: "n3"}, {What: "held", Name: "backup", Host: "a", Since: &since, UsualMillis: 95_000, Waiting: 2}},
-		},
-		hashes: sdk.Hashes{Nodes: []sdk.NodeHash{
-			{Name: "n1", ID: "00f3a1b2c3d4e5f6", Index: 812, Revision: 402, Hash: "5f2c9b"},
-			{Name: "n3", ID: "20f3a1b2c3d4e5f6", Error: "it does not answer"},
-		}},
-		keys: sdk.RangeResult{Count: 5, More: true, Revision: 402, KVs: []sdk.KeyValue{
-			{Key: "config/limit", Value: []byte("12"), CreateRevision: 5, ModRevision: 9, Version: 2},
-			{Key: "config/motd", Value: []byte("two\nlines\n"), CreateRevision: 6, ModRevision: 6, Version: 1, Session: 17},
-			{Key: "config/raw", Value: []byte{0xff, 0x00}, CreateRevision: 7, ModRevision: 7, Version: 1},
-		}},
-		txn: sdk.TxnResult{Succeeded: true, Revision: 403, Results: []sdk.OpResult{{Put: &sdk.PutResult{}}, {Delete: &sdk.DeleteResult{Deleted: 2}}}},
+		{Name: "tricky\x1b[31m", Mode: api.Mode_SHARED, Token: 90, Revision: 400, Holders: []*api.LockHolder{{Session: 9, Token: 90, SinceUnixMs: ago(0), Kept: true}}},
 	}
+	elections := []*api.ElectionInfo{
+		{
+			Name: "primary", Term: 3, Token: 91, Revision: 402, CreateRevision: 120, CandidateCount: 3, AgingMs: 60000, PreemptMs: later,
+			Leader: &api.Leader{Session: 17, Token: 91, Value: []byte("10.0.0.7:5432"), SinceUnixMs: since, SinceRevision: 402, Labels: labels},
+			Candidates: []*api.Candidate{
+				{Session: 18, Position: 1, Priority: 10, Effective: 11, Preempt: true, SinceUnixMs: ago(90 * time.Second), Value: []byte("10.0.0.8:5432"), Labels: b},
+				{Session: 21, Position: 2, SinceUnixMs: ago(3 * time.Second), DeadlineMs: later, Value: []byte("two\nlines")},
+			},
+			Last: &api.Predecessor{Token: 60, Session: 3, Ended: api.EndReason_END_EXPIRED, Value: []byte("10.0.0.6:5432")},
+		},
+		{Name: "delayed", Term: 2, Token: 9, Revision: 14, CreateRevision: 13, DelayedMs: later, Last: &api.Predecessor{Token: 9, Session: 2, Ended: api.EndReason_END_EXPIRED}},
+		{Name: "vacant", Term: 1, Token: 7, Revision: 12, CreateRevision: 10, Last: &api.Predecessor{Token: 7, Session: 2, Ended: api.EndReason_END_RELEASED}},
+	}
+	sessions := []*api.SessionInfo{
+		{Id: 17, TtlMs: 10000, RemainingMs: 7345, Labels: labels, Locks: []string{"backup"}, Keys: [][]byte{[]byte("k1"), []byte("k2")}, CreatedRevision: 401},
+		{Id: 18, TtlMs: 86400000, RemainingMs: 500, CreatedRevision: 401},
+	}
+	memcell.On(c, func(q *api.ShowLockRequest) memcell.Fault {
+		if i := slices.IndexFunc(locks, func(l *api.LockInfo) bool { return l.Name == q.Name }); i >= 0 {
+			return memcell.Answer(&api.ShowLockResponse{Lock: locks[i], UsualHoldMs: map[string]uint64{"backup": 95_000}[q.Name]})
+		}
+		return memcell.Fault{}
+	})
+	memcell.On(c, func(q *api.ListLocksRequest) memcell.Fault { // one a page
+		i := slices.IndexFunc(locks, func(l *api.LockInfo) bool { return l.Name > q.After })
+		return memcell.Answer(&api.ListLocksResponse{Locks: locks[i : i+1], More: i+1 < len(locks)})
+	})
+	memcell.On(c, func(q *api.ShowElectionRequest) memcell.Fault {
+		if i := slices.IndexFunc(elections, func(e *api.ElectionInfo) bool { return e.Name == q.Name }); i >= 0 {
+			return memcell.Answer(&api.ShowElectionResponse{Election: elections[i]})
+		}
+		return memcell.Fault{}
+	})
+	c.Set(
+		&api.ListElectionsResponse{Elections: elections}, &api.ListSessionsResponse{Sessions: sessions}, &api.ShowSessionResponse{Session: sessions[0]},
+		&api.BreakLockResponse{}, &api.ProclaimResponse{}, &api.ResignResponse{}, &api.TransferResponse{Token: 92}, &api.EndSessionResponse{},
+		&api.CheckTokenResponse{CurrentToken: 91, Revision: 402}, &api.TransferLeaderResponse{Leader: "n2"},
+		&api.LockHistoryResponse{CompactedRevision: 100, Revision: 402, Tenures: []*api.LockTenure{
+			{Name: "backup", Token: 60, Session: 3, Labels: b, FromRevision: 120, ToRevision: 200, FromUnixMs: began, ToUnixMs: ended, Ended: api.EndReason_END_EXPIRED, LastToken: 72, Value: []byte("row 7")},
+			{Name: "backup", Token: 91, Session: 17, Labels: labels, FromRevision: 402, FromUnixMs: since},
+		}},
+		&api.ElectionHistoryResponse{CompactedRevision: 100, Revision: 402, Tenures: []*api.LeaderTenure{
+			{Name: "primary", Term: 1, Token: 5, Session: 2, ToRevision: 120, ToUnixMs: began, Ended: api.EndReason_END_CLOSED},
+			{Name: "primary", Term: 2, Token: 60, Session: 3, Labels: b, Value: []byte("10.0.0.6:5432"), FromRevision: 120, ToRevision: 402, FromUnixMs: began, ToUnixMs: ended, Ended: api.EndReason_END_EXPIRED},
+			{Name: "primary", Term: 3, Token: 91, Session: 17, Labels: labels, Value: []byte("10.0.0.7:5432"), FromRevision: 402, FromUnixMs: ended},
+		}},
+		&api.StatusResponse{
+			Cell: "default", Revision: 402, Leader: "n1", Sessions: 12, Locks: 1, Waiters: 2, StateBytes: 1_300_000, QuotaBytes: 2 << 30, Node: "n2",
+			HistoryAgeMs: 3_600_000, HistoryRevisions: 500_000,
+			Nodes: []*api.NodeStatus{
+				{Name: "n1", Id: "00f3a1b2c3d4e5f6", Endpoint: "127.0.0.1:7654", Peer: "127.0.0.1:7754", Role: "leader", Term: 3, Applied: 812, Version: "v0.1.0", Healthy: true, State: "serving"},
+				{Name: "n2", Id: "10f3a1b2c3d4e5f6", Endpoint: "127.0.0.1:7655", Peer: "127.0.0.1:7755", Role: "follower", Term: 3, Applied: 812, Version: "v0.1.0", Healthy: true},
+				{Name: "n3", Id: "20f3a1b2c3d4e5f6", Peer: "127.0.0.1:7756", Role: "unknown"},
+				{Name: "n4", Id: "30f3a1b2c3d4e5f6", Endpoint: "127.0.0.1:7657", Peer: "127.0.0.1:7757", Role: "unknown", Term: 3, Applied: 700, Version: "v0.1.0", HeardMs: 2300},
+				{Name: "n5", Id: "40f3a1b2c3d4e5f6", Endpoint: "127.0.0.1:7658", Peer: "127.0.0.1:7758", Role: "follower", Term: 3, Applied: 12, Version: "v0.1.0", HeardMs: 100, State: "catching-up"},
+				{Name: "n6", Id: "50f3a1b2c3d4e5f6", Endpoint: "127.0.0.1:7659", Peer: "127.0.0.1:7759", Role: "follower", Term: 3, Applied: 812, Version: "v0.1.0", HeardMs: 100, Healthy: true, State: "read-only"},
+			},
+			Looked: true, Looks: []*api.Look{{What: "node", Name: "n3"}, {What: "held", Name: "backup", Host: "a", SinceUnixMs: ended, UsualMs: 95_000, Waiting: 2}},
+		},
+		&api.HashResponse{Nodes: []*api.NodeHash{
+			{Name: "n1", Id: "00f3a1b2c3d4e5f6", Index: 812, Revision: 402, Hash: "5f2c9b"},
+			{Name: "n3", Id: "20f3a1b2c3d4e5f6", Error: "it does not answer"},
+		}},
+	)
+	c.Put("config/limit", "11", 0)
+	c.Put("config/motd", "two\nlines\n", c.Session(nil))
+	c.Put("config/raw", "\xff\x00", 0)
+	c.Put("config/x", "", 0)
+	c.Put("config/y", "", 0)
+	c.Put("config/limit", "12", 0)
+}
+
+// leaders answers observers with a leader, and three changes after it.
+func leaders(c *memcell.Node) {
+	began, ended := noon.Add(-3*time.Hour), noon.Add(-time.Hour)
+	second := func(value string) *api.ElectionInfo {
+		return &api.ElectionInfo{Term: 2, Token: 60, Leader: &api.Leader{Session: 3, Token: 60, Value: []byte(value), SinceUnixMs: began.UnixMilli(), SinceRevision: 120}}
+	}
+	c.Set(&api.RangeResponse{Revision: 120, Kvs: []*api.KeyValue{change("primary", 120, began, second("")).Kv}})
+	memcell.Fail[*api.WatchRequest](c, memcell.Answer(&api.WatchResponse{Started: true, Revision: 120}, &api.WatchResponse{Revision: 402, Events: []*api.WatchEvent{
+		change("primary", 130, began, second("10.0.0.6:5432")),
+		change("primary", 140, ended, &api.ElectionInfo{Term: 2, Token: 60, Last: &api.Predecessor{Token: 60, Session: 3, Ended: api.EndReason_END_EXPIRED, Value: []byte("10.0.0.6:5432")}}),
+		change("primary", 402, ended, &api.ElectionInfo{Term: 3, Token: 91, Leader: &api.Leader{
+			Session: 17, Token: 91, Value: []byte("10.0.0.7:5432"), SinceUnixMs: ended.UnixMilli(), SinceRevision: 402,
+			Labels: map[string]string{"host": "a", "pid": "123", "user": "ann", "cmd": "./backup.sh /srv"},
+		}}),
+	}}))
 }
 
 // A script of commands and what they print: testdata/reports.txt. The cell is
@@ -186,133 +214,165 @@ func TestReports(t *testing.T) {
 		"status", "status -o json", "status --check", "settings", "settings --quota 4GiB --history-age 2h -o json", "settings --quota 5", "settings --history-age 0", "settings --history-revisions 0", "hash", "hash -o json", "leader transfer n2", "leader transfer n2 -o json",
 		"kv get config/limit", "kv get config/limit -o json", "kv get config/ --prefix --limit 3", "kv get config/ --prefix --limit 3 -o json", "kv get config/ --prefix --keys-only --limit 3",
 		"kv get config/ --prefix --count-only", "kv get config/ --prefix --count-only -o json",
-		"kv put config/limit 13", "kv put config/limit 13 -o json", "kv del config/limit", "kv del config/limit -o json", "kv compact", "kv compact 400 -o json",
+		"kv put config/limit 13", "kv put config/limit 13 -o json", "kv del config/limit", "kv del config/limit -o json", "kv compact", "kv compact 4 -o json",
 	}
-	for _, c := range commands {
-		got := execute(sample(t), strings.Fields(c)...)
-		fmt.Fprintf(&script, "$ conch %s\n%s%s", c, got.out, got.err)
-		if got.code != 0 {
-			fmt.Fprintf(&script, "(exit status %d)\n", got.code)
+	for _, line := range commands {
+		if args := strings.Fields(line); slices.Contains(args, "observe") {
+			c := newCell(t)
+			sample(c)
+			leaders(c)
+			script.WriteString(transcript(line, follow(c, 4, args...)))
+		} else {
+			atNoon(t, func(_ *testing.T, c *memcell.Node) {
+				sample(c)
+				script.WriteString(transcript(line, execute(c, args...)))
+			})
 		}
-		script.WriteString("\n")
 	}
 	golden(t, "reports.txt", script.String())
 }
 
 func TestNothingToReport(t *testing.T) {
+	c := newCell(t)
+	c.Set(&api.LockHistoryResponse{}, &api.ElectionHistoryResponse{}) // of names that are known
 	for command, want := range map[string]string{
 		"locks ls":                  "no locks\n",
 		"locks ls -o json":          `{"locks":[]}` + "\n",
 		"sessions ls":               "no sessions\n",
 		"sessions ls -o json":       `{"sessions":[]}` + "\n",
 		"kv get k --prefix":         "no keys\n",
-		"kv get k --prefix -o json": `{"keys":[],"more":false,"count":0,"revision":0}` + "\n",
+		"kv get k --prefix -o json": `{"keys":[],"more":false,"count":0,"revision":1}` + "\n",
 		"locks history x":           "no recorded holder of x\n",
 		"elections ls":              "no elections\n",
 		"elections ls -o json":      `{"elections":[]}` + "\n",
 		"elections history x":       "no recorded leader of x\n",
 	} {
-		if got := execute(&fakeCell{}, strings.Fields(command)...); got.code != 0 || got.out != want {
+		if got := execute(c, strings.Fields(command)...); got.code != 0 || got.out != want {
 			t.Errorf("%s: exit status %d, %q, want %q", command, got.code, got.out, want)
 		}
 	}
-	if got := execute(&fakeCell{}, "kv", "get", "k"); got.code != 1 || !strings.Contains(got.err, `get "k": no such key`) {
+	if got := execute(newCell(t), "kv", "get", "k"); got.code != 1 || !strings.Contains(got.err, `get "k": no such key`) {
 		t.Errorf("kv get: exit status %d, %s", got.code, got.err)
 	}
 }
 
 func TestWriteConditions(t *testing.T) {
-	c := &fakeCell{txn: sdk.TxnResult{Results: []sdk.OpResult{{Range: &sdk.RangeResult{KVs: []sdk.KeyValue{{Key: "k", ModRevision: 9, Version: 2}}}}}}}
-	got := execute(c, "kv", "put", "k", "v", "--if-mod-revision", "5")
-	if got.code != 1 || got.err != `conch: put "k": the condition does not hold, nothing was written: revision 9 changed it last, to version 2`+"\n" {
+	c := newCell(t)
+	first, last := c.Put("k", "1", 0), c.Put("k", "2", 0)
+	got := execute(c, "kv", "put", "k", "v", "--if-mod-revision", fmt.Sprint(first))
+	if got.code != 1 || got.err != fmt.Sprintf(`conch: put "k": the condition does not hold, nothing was written: revision %d changed it last, to version 2`+"\n", last) {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
-	c.txn.Results[0].Range.KVs = nil
-	if got := execute(c, "kv", "del", "k", "--if-value", ""); got.code != 1 || !strings.Contains(got.err, "there is no such key") {
+	if got := execute(c, "kv", "get", "k"); got.out != "2\n" {
+		t.Errorf("the value is %q", got.out)
+	}
+	if got := execute(c, "kv", "del", "other", "--if-value", ""); got.code != 1 || !strings.Contains(got.err, "there is no such key") {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
 }
 
 func TestLocksWatch(t *testing.T) {
-	at := noon.Add(-time.Minute)
-	labels := map[string]string{"host": "a"}
-	granted := lockRecord(t, &api.LockInfo{
-		Name: "backup", Token: 1, Holders: []*api.LockHolder{{Session: 17, Token: 1, SinceRevision: 8, Labels: labels}},
-	})
-	handed := lockRecord(t, &api.LockInfo{
-		Name: "backup", Token: 3, Mode: api.Mode_SHARED,
-		Holders: []*api.LockHolder{{Session: 18, Token: 2, SinceRevision: 9}, {Session: 19, Token: 3, SinceRevision: 10}},
-		Ended:   []*api.Predecessor{{Token: 1, Session: 17, Ended: api.EndReason_END_EXPIRED}},
-	})
-	released := lockRecord(t, &api.LockInfo{Name: "backup", Token: 3, Ended: []*api.Predecessor{
-		{Token: 2, Session: 18, Ended: api.EndReason_END_RELEASED}, {Token: 3, Session: 19, Ended: api.EndReason_END_BROKEN},
+	c, at := newCell(t), noon.Add(-time.Minute)
+	c.Set(&api.WatchResponse{Revision: 12, Events: []*api.WatchEvent{
+		{Deleted: true, Kv: &api.KeyValue{Key: []byte("backup"), ModRevision: 7}},
+		change("backup", 8, at, &api.LockInfo{
+			Name: "backup", Token: 1, Holders: []*api.LockHolder{{Session: 17, Token: 1, SinceRevision: 8, Labels: map[string]string{"host": "a"}}},
+		}),
+		change("backup", 10, at.Add(time.Second), &api.LockInfo{
+			Name: "backup", Token: 3, Mode: api.Mode_SHARED,
+			Holders: []*api.LockHolder{{Session: 18, Token: 2, SinceRevision: 9}, {Session: 19, Token: 3, SinceRevision: 10}},
+			Ended:   []*api.Predecessor{{Token: 1, Session: 17, Ended: api.EndReason_END_EXPIRED}},
+		}),
+		change("backup", 11, at.Add(2*time.Second), &api.LockInfo{Name: "backup", Token: 3, Ended: []*api.Predecessor{
+			{Token: 2, Session: 18, Ended: api.EndReason_END_RELEASED}, {Token: 3, Session: 19, Ended: api.EndReason_END_BROKEN},
+		}}),
 	}})
-	c := &fakeCell{batches: []sdk.Batch{
-		{Revision: 8, Events: []sdk.Event{{KV: sdk.KeyValue{Key: "backup", Value: granted, ModRevision: 8}, Time: at}}},
-		{Revision: 10, Events: []sdk.Event{{KV: sdk.KeyValue{Key: "backup", Value: handed, ModRevision: 10}, Time: at.Add(time.Second)}}},
-		{Revision: 11, Events: []sdk.Event{{KV: sdk.KeyValue{Key: "backup", Value: released, ModRevision: 11}, Time: at.Add(2 * time.Second)}}},
-		{Revision: 12, Events: []sdk.Event{{Deleted: true, KV: sdk.KeyValue{Key: "backup", ModRevision: 12}}}},
-	}}
-	got := execute(c, "locks", "watch") // the end of the batches ends it
-	golden(t, "watch.txt", got.out+got.err+execute(c, "locks", "watch", "backup", "-o", "json").out)
+	got := follow(c, 5, "locks", "watch")
+	golden(t, "watch.txt", got.out+got.err+follow(c, 5, "locks", "watch", "backup", "-o", "json").out)
 }
 
 func TestKeyWatchAndHistory(t *testing.T) {
-	c := &fakeCell{
-		status: sdk.Status{Revision: 7, CompactedRevision: 4},
-		keys:   sdk.RangeResult{KVs: []sdk.KeyValue{{Key: "k", Value: []byte("old"), ModRevision: 3, Version: 1}}, Revision: 7},
-		batches: []sdk.Batch{
-			{Revision: 6, Events: []sdk.Event{{KV: sdk.KeyValue{Key: "k", Value: []byte("new"), ModRevision: 6, Version: 2}, Time: noon}}},
-			{Revision: 7, Events: []sdk.Event{{Deleted: true, KV: sdk.KeyValue{Key: "k", ModRevision: 7}, Time: noon}}},
-			{Revision: 8, Events: []sdk.Event{{KV: sdk.KeyValue{Key: "k", Value: []byte("later"), ModRevision: 8, Version: 1}}}},
-		},
+	var old, put, deleted uint64
+	versions := func(c *memcell.Node) {
+		old = c.Put("k", "old", 0)
+		c.Ask(&api.CompactRequest{Revision: c.Put("other", "", 0)})
+		put, deleted = c.Put("k", "new", 0), c.Delete("k")
 	}
-	if got, want := execute(c, "kv", "history", "k"), "3  put k = old\n12:00:00  6  put k = new\n12:00:00  7  delete k\n"; got.out != want || got.code != 0 {
-		t.Errorf("history: exit status %d, %s%s\nwant %s", got.code, got.out, got.err, want)
+	atNoon(t, func(t *testing.T, c *memcell.Node) {
+		versions(c)
+		memcell.On(c, func(*api.WatchRequest) memcell.Fault {
+			c.Put("k", "later than the command", 0)
+			return memcell.Fault{}
+		})
+		if got, want := execute(c, "kv", "history", "k"), fmt.Sprintf("%d  put k = old\n12:00:00  %d  put k = new\n12:00:00  %d  delete k\n", old, put, deleted); got.out != want || got.code != 0 {
+			t.Errorf("history: exit status %d, %s%s\nwant %s", got.code, got.out, got.err, want)
+		}
+	})
+	c := newCell(t)
+	versions(c)
+	c.Put("k", "later", 0)
+	from := fmt.Sprintf("--from-revision=%d", put)
+	for prev, before := range map[string][2]string{"--prev": {"old", "new"}, "--prev=false": {"none", "none"}} {
+		file := filepath.Join(t.TempDir(), "seen")
+		got := executeWith(c, map[string]string{"CONCH_VALUE": "of an outer command"}, "kv", "watch", "k", from, prev, "--",
+			"sh", "-c", `echo "$CONCH_EVENT $CONCH_KEY $CONCH_REVISION ${CONCH_VALUE-none} ${CONCH_PREV_VALUE-none} $CONCH_ENDPOINTS" >> "$0"; test "$CONCH_EVENT" = put || exit 4`, file)
+		seen, _ := os.ReadFile(file)
+		want := fmt.Sprintf("put k %d new %s 127.0.0.1:7654\ndelete k %d none %s 127.0.0.1:7654\n", put, before[0], deleted, before[1])
+		if got.code != 4 || string(seen) != want || got.err != fmt.Sprintf("conch: sh failed with status 4 at revision %d\n", deleted) {
+			t.Errorf("watch %s: exit status %d, %q want %q; stderr %s", prev, got.code, seen, want, got.err)
+		}
 	}
-	file := filepath.Join(t.TempDir(), "seen")
-	t.Setenv("CONCH_VALUE", "of an outer command")
-	c.batches[0].Events[0].Prev = &sdk.KeyValue{Value: []byte("old")}
-	got := execute(c, "kv", "watch", "k", "--", "sh", "-c", `echo "$CONCH_EVENT $CONCH_KEY $CONCH_REVISION ${CONCH_VALUE-none} ${CONCH_PREV_VALUE-none} $CONCH_ENDPOINTS" >> "$0"; test "$CONCH_EVENT" = put || exit 4`, file)
-	seen, _ := os.ReadFile(file)
-	if want := "put k 6 new old 127.0.0.1:7654\ndelete k 7 none none 127.0.0.1:7654\n"; got.code != 4 || string(seen) != want || got.err != "conch: sh failed with status 4 at revision 7\n" {
-		t.Errorf("watch: exit status %d, %q want %q; stderr %s", got.code, seen, want, got.err)
-	}
-	if got, want := execute(c, "kv", "watch", "k", "--prev", "-o", "json"), `{"event":"put","revision":6,"time":"2026-03-14T12:00:00Z","key":"k","value":"new","create_revision":0,"mod_revision":6,"version":2,"session":0,`+
-		`"prev":{"key":"","value":"old","create_revision":0,"mod_revision":0,"version":0,"session":0}}`; !strings.HasPrefix(got.out, want) {
-		t.Errorf("watch: %s, want %s", got.out, want)
+	got := follow(c, 1, "kv", "watch", "k", from, "--prev", "-o", "json")
+	head, tail := fmt.Sprintf(`{"event":"put","revision":%d,"time":"2026-03-14T12:`, put),
+		fmt.Sprintf(`Z","key":"k","value":"new","create_revision":%d,"mod_revision":%d,"version":2,"session":0,`+
+			`"prev":{"key":"k","value":"old","create_revision":%[1]d,"mod_revision":%[1]d,"version":1,"session":0}}`, old, put)
+	if first, _, _ := strings.Cut(got.out, "\n"); !strings.HasPrefix(first, head) || !strings.HasSuffix(first, tail) {
+		t.Errorf("watch: %s, want %s…%s", got.out, head, tail)
 	}
 }
 
 // A watch that fell behind goes on; any other error ends it.
 func TestWatchFallsBehind(t *testing.T) {
-	behind := &sdk.Error{Op: "watch", Name: "k", Code: sdk.CodeLagging, Definite: true, Revision: 7}
-	c := &fakeCell{err: behind, batches: []sdk.Batch{{Revision: 6, Events: []sdk.Event{{KV: sdk.KeyValue{Key: "k", Value: []byte("v"), ModRevision: 6}}}}}}
-	if got := execute(c, "kv", "watch", "k"); got.code != 0 || got.out != "6  put k = v\n" || got.err != "conch: the watch fell behind; it goes on at revision 7\n" {
+	c := newCell(t)
+	put := c.Put("k", "v", 0)
+	memcell.On(c, func(q *api.WatchRequest) memcell.Fault {
+		if q.FromRevision == 0 {
+			return memcell.Answer(&api.Error{Code: api.Code_LAGGING, Definite: true, Revision: put})
+		}
+		return memcell.Fault{}
+	})
+	got := follow(c, 1, "kv", "watch", "k")
+	if got.code != 0 || !strings.HasSuffix(got.out, fmt.Sprintf("  %d  put k = v\n", put)) || got.err != fmt.Sprintf("conch: the watch fell behind; it goes on at revision %d\n", put) {
 		t.Errorf("exit status %d, %s, %s", got.code, got.out, got.err)
 	}
-	c.err = &sdk.Error{Op: "watch", Name: "k", Code: sdk.CodeCompacted, Definite: true, Revision: 9}
-	if got := execute(c, "kv", "watch", "k"); got.code != 1 || !strings.Contains(got.err, "compacted") {
+	c.Ask(&api.CompactRequest{Revision: c.Put("k", "w", 0)})
+	if got := execute(c, "kv", "watch", "k", "--from-revision", "1"); got.code != 1 || !strings.Contains(got.err, "compacted") {
 		t.Errorf("exit status %d, %s, %s", got.code, got.out, got.err)
 	}
 }
 
 func TestErrorsOfTheCell(t *testing.T) {
-	unknown := &sdk.Error{Op: "break lock", Name: "x", Code: sdk.CodeUnknownOutcome, Message: "the connection broke"}
 	for _, tt := range []struct {
-		err  error
-		code int
-		json string
+		refusal *api.Error
+		dialErr error // without a refusal
+		code    int
+		json    string
 	}{
-		{unknown, 1, `{"code":"UNKNOWN_OUTCOME","message":"break lock \"x\": the connection broke","definite":false}`},
-		{&sdk.Error{Code: sdk.CodeTokenMismatch, Message: "token 5 is not current", Definite: true, Holder: 17, Token: 91}, 1,
-			`{"code":"TOKEN_MISMATCH","message":"token 5 is not current: held by session 17, token 91","definite":true,"holder":17,"token":91}`},
-		{fmt.Errorf("x: %w", sdk.ErrNoLeader), 69, `{"code":"NO_LEADER","message":"x: the cell has no leader","definite":false}`},
-		{errors.New("odd"), 1, `{"code":"FAILED","message":"odd","definite":false}`},
+		{&api.Error{Code: api.Code_UNKNOWN_OUTCOME, Message: "the connection broke"}, nil, 1,
+			`{"code":"UNKNOWN_OUTCOME","message":"break lock \"x\": the connection broke","definite":false}`},
+		{&api.Error{Code: api.Code_TOKEN_MISMATCH, Message: "token 5 is not current", Definite: true, Holder: 17, Token: 91}, nil, 1,
+			`{"code":"TOKEN_MISMATCH","message":"x: token 5 is not current: held by session 17, token 91","definite":true,"holder":17,"token":91}`},
+		{nil, fmt.Errorf("x: %w", sdk.ErrNoLeader), 69, `{"code":"NO_LEADER","message":"x: the cell has no leader","definite":false}`},
+		{nil, errors.New("odd"), 1, `{"code":"FAILED","message":"odd","definite":false}`},
 	} {
-		got := execute(&fakeCell{err: tt.err}, "locks", "break", "x", "--token", "5", "--reason", "r", "-o", "json")
-		if got.code != tt.code || got.err != tt.json+"\n" {
-			t.Errorf("exit status %d, %s\nwant %d, %s", got.code, got.err, tt.code, tt.json)
+		var c *memcell.Node
+		if tt.refusal != nil {
+			c = newCell(t)
+			memcell.Fail[*api.BreakLockRequest](c, memcell.Answer(tt.refusal))
+		}
+		a, _, errs := runner(c, tt.dialErr, nil)
+		if code := a.Run(strings.Fields("locks break x --token 5 --reason r -o json")); code != tt.code || errs.String() != tt.json+"\n" {
+			t.Errorf("exit status %d, %s\nwant %d, %s", code, errs, tt.code, tt.json)
 		}
 	}
 }
@@ -344,18 +404,22 @@ func TestParseTxn(t *testing.T) {
 }
 
 func TestBench(t *testing.T) {
-	c := granting(runtest.NewLock())
-	for _, load := range []string{"own", "contended", "kv"} {
-		got := execute(c, "bench", load, "--clients", "2", "--duration", "20ms", "-o", "json")
-		if got.code != 0 || !strings.Contains(got.out, `"load":"`+load+`","clients":2,`) || !strings.Contains(got.out, `"p99":`) {
-			t.Errorf("%s: exit status %d, %s%s", load, got.code, got.out, got.err)
+	atNoon(t, func(t *testing.T, c *memcell.Node) {
+		c.FailAll(memcell.Fault{Delay: time.Millisecond}) // or no time would pass
+		for _, load := range []string{"own", "contended", "kv"} {
+			got := execute(c, "bench", load, "--clients", "2", "--duration", "20500us", "-o", "json")
+			if got.code != 0 || !strings.Contains(got.out, `"load":"`+load+`","clients":2,`) || !strings.Contains(got.out, `"p99":`) {
+				t.Errorf("%s: exit status %d, %s%s", load, got.code, got.out, got.err)
+			}
 		}
-	}
-	c.session.OnClaim = nil
-	c.err = errors.New("out of order")
-	if got := execute(c, "bench", "kv", "--clients", "2", "--duration", "10s"); got.code != 1 || !strings.Contains(got.err, "out of order") {
-		t.Errorf("exit status %d, %s", got.code, got.err)
-	}
+		if keys := execute(c, "kv", "get", "conch-bench/", "--prefix"); keys.out != "no keys\n" || len(c.Sessions()) > 0 {
+			t.Errorf("it left the sessions %v, and %s", c.Sessions(), keys.out)
+		}
+		memcell.Fail[*api.TxnRequest](c, memcell.Refuse(api.Code_INTERNAL, "out of order"))
+		if got := execute(c, "bench", "kv", "--clients", "2", "--duration", "10s"); got.code != 1 || !strings.Contains(got.err, "out of order") {
+			t.Errorf("exit status %d, %s", got.code, got.err)
+		}
+	})
 }
 
 func TestCompletion(t *testing.T) {

@@ -90,7 +90,7 @@ func listening(own []net.Addr) string {
 const localTimeout = 200 * time.Millisecond
 
 // connectHere dials the cell through the socket in a data directory that the command line names, or else as reach does.
-func (a *App) connectHere(ctx context.Context, dir string) (cell, error) {
+func (a *App) connectHere(ctx context.Context, dir string) (*sdk.Client, error) {
 	if typed(a.cmd, config.KeyDataDir) {
 		return a.dialSocket(ctx, dir)
 	}
@@ -99,7 +99,7 @@ func (a *App) connectHere(ctx context.Context, dir string) (cell, error) {
 
 // reach dials the cell. A user who can read the data directory of the node on this machine gets there through its socket
 // when no address was given, whatever addresses and certificates the node has.
-func (a *App) reach(ctx context.Context) (cell, error) {
+func (a *App) reach(ctx context.Context) (*sdk.Client, error) {
 	if !given(a.cmd, "endpoints") && a.global.cert == "" && a.global.cell == defaultCell { // a certificate is to be shown, and another cell may be on other nodes
 		if node := a.here(a.cmd); node.DataDir != "" {
 			if c, err := a.dialSocket(ctx, node.DataDir); err == nil {
@@ -111,7 +111,7 @@ func (a *App) reach(ctx context.Context) (cell, error) {
 }
 
 // dialSocket connects through the socket in a data directory, which can be that of conch dev.
-func (a *App) dialSocket(ctx context.Context, dir string) (cell, error) {
+func (a *App) dialSocket(ctx context.Context, dir string) (*sdk.Client, error) {
 	var reason error
 	for _, dir := range []string{dir, filepath.Join(dir, "n1")} {
 		dial := func(ctx context.Context, _ string) (net.Conn, error) { return coordinator.DialSocket(ctx, dir) }
@@ -140,7 +140,7 @@ func (e *rightsEditor) makeFirst(changes ...sdk.RightsChange) error {
 	if !errors.Is(refused, sdk.ErrPermissionDenied) {
 		return refused
 	}
-	try := func(c cell, err error) error {
+	try := func(c *sdk.Client, err error) error {
 		if err != nil {
 			return err
 		}
@@ -167,8 +167,8 @@ func (e *rightsEditor) makeFirst(changes ...sdk.RightsChange) error {
 }
 
 // sameCell reports whether another connection leads to the same cell, by what the nodes say of its members.
-func (e *rightsEditor) sameCell(other cell) bool {
-	members := func(c cell) (list []string) {
+func (e *rightsEditor) sameCell(other *sdk.Client) bool {
+	members := func(c *sdk.Client) (list []string) {
 		s, err := c.Status(e.ctx)
 		if err != nil {
 			return []string{err.Error()}

@@ -13,6 +13,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/certificates"
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/etcd/source"
+	"github.com/conch-lock/conch/sdk"
 )
 
 func importCommand() *cobra.Command {
@@ -115,7 +116,7 @@ func (i etcdImport) dial(ctx context.Context, patience time.Duration) (*source.E
 }
 
 // run copies the keys, deletes what is no more, and then copies the changes if that is wanted.
-func (i etcdImport) run(ctx context.Context, a *App, from *source.Etcd, to cell) error {
+func (i etcdImport) run(ctx context.Context, a *App, from *source.Etcd, to *sdk.Client) error {
 	last := ctx
 	if i.follow {
 		var stop func()

@@ -12,6 +12,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/certificates"
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/zookeeper/source"
 	"github.com/conch-lock/conch/zookeeper/znode"
 )
@@ -109,7 +110,7 @@ func (i zooKeeperImport) config(patience time.Duration) (cfg source.Config, err 
 }
 
 // run copies the nodes, looks for those that only Conch has, and then copies the changes if that is wanted.
-func (i zooKeeperImport) run(ctx context.Context, a *App, from *source.ZooKeeper, to cell) error {
+func (i zooKeeperImport) run(ctx context.Context, a *App, from *source.ZooKeeper, to *sdk.Client) error {
 	last, stop := ctx, func() {}
 	if i.follow {
 		last, stop = untilStopped(ctx)

@@ -84,7 +84,7 @@ file if they cannot: kubectl get --raw /openid/v1/jwks > keys.json`,
 	rm := rmCommand("NAME", "Refuse the tokens of an issuer", "conch auth issuer rm ci",
 		"issuer %s is removed", sdk.RemoveIssuer)
 	return group("issuer", "Say whose tokens are accepted", "  conch auth issuer ls",
-		itemsCommand("List the issuers whose tokens are accepted", "conch auth issuer ls", cell.Issuers, (*report.Printer).Issuers), add, rm)
+		itemsCommand("List the issuers whose tokens are accepted", "conch auth issuer ls", (*sdk.Client).Issuers, (*report.Printer).Issuers), add, rm)
 }
 
 // readInto reads a file that a flag names, if it does.

@@ -68,10 +68,10 @@ and exits with 1 when it does not.`,
 			case byMod:
 				w.only = []sdk.Compare{sdk.ModRevisionIs(args[0], sdk.Equal, ifMod)}
 			}
-			return a.ask(ctx, func(ctx context.Context, c cell) error {
+			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				// In a session of its own the sequence number makes it safe to repeat the write when
 				// its answer was lost. The session outlasts --timeout, and ends with c.
-				s, err := c.Open(ctx, sdk.WithTTL(min(max(2*a.global.timeout, sdk.DefaultTTL), sdk.MaxTTL)))
+				s, err := c.NewSession(ctx, sdk.WithTTL(min(max(2*a.global.timeout, sdk.DefaultTTL), sdk.MaxTTL)))
 				if err != nil {
 					return named(err, w.op, w.key)
 				}
@@ -175,7 +175,7 @@ func kvDel() *cobra.Command {
 			if byMod {
 				w.only = append(w.only, sdk.ModRevisionIs(args[0], sdk.Equal, ifMod))
 			}
-			return a.ask(ctx, func(ctx context.Context, c cell) error {
+			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				r, err := w.run(ctx, c)
 				if err != nil {
 					return err
@@ -209,7 +209,7 @@ func kvCompact() *cobra.Command {
 					return err
 				}
 			}
-			return a.ask(ctx, func(ctx context.Context, c cell) error {
+			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				upTo := revision
 				if upTo == 0 {
 					var err error

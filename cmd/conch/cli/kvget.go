@@ -60,7 +60,7 @@ own state, which may be stale.`,
 			if countOnly {
 				opts = append(opts, sdk.CountOnly())
 			}
-			return a.ask(ctx, func(ctx context.Context, c cell) error {
+			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				res, err := c.Range(ctx, keys, opts...)
 				if err != nil {
 					return err
@@ -106,7 +106,7 @@ type listing struct {
 }
 
 // pages asks for the keys, as of one revision, so that a list is as long as it was asked for.
-func (q *listing) pages(ctx context.Context, c cell) iter.Seq2[sdk.RangeResult, error] {
+func (q *listing) pages(ctx context.Context, c *sdk.Client) iter.Seq2[sdk.RangeResult, error] {
 	sorted := q.by != sdk.ByKey || q.descending
 	if sorted && (q.limited || q.keysOnly) { // the cell knows which are first, and the values
 		return func(yield func(sdk.RangeResult, error) bool) {

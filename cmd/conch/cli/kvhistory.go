@@ -23,7 +23,7 @@ recorded, without its time. Exit status 1 when nothing is.`,
 			if err != nil {
 				return err
 			}
-			return a.ask(ctx, func(ctx context.Context, c cell) error {
+			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				return (&keyHistory{c: c, keys: keys, out: a.results()}).print(ctx)
 			})
 		}),
@@ -32,7 +32,7 @@ recorded, without its time. Exit status 1 when nothing is.`,
 
 // keyHistory prints what is recorded of a key.
 type keyHistory struct {
-	c    cell
+	c    *sdk.Client
 	keys sdk.KeyRange
 	out  *report.Printer
 	n    int // how many versions are printed
@@ -110,7 +110,7 @@ func (h *keyHistory) event(e sdk.Event) error {
 }
 
 // newest is the revision of the cell, at least as it was when it was asked. It needs a leader.
-func newest(ctx context.Context, c cell) (uint64, error) {
+func newest(ctx context.Context, c *sdk.Client) (uint64, error) {
 	res, err := c.Range(ctx, sdk.One("\x00"), sdk.CountOnly()) // any key does
 	if errors.Is(err, sdk.ErrPermissionDenied) {
 		s, err := c.Status(ctx) // a node catches up with the leader before it refuses

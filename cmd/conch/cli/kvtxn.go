@@ -46,7 +46,7 @@ did not hold.`,
 			if err != nil {
 				return err
 			}
-			return a.ask(ctx, func(ctx context.Context, c cell) error {
+			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				res, err := c.Txn(ctx, t)
 				if err != nil {
 					return err

@@ -6,6 +6,8 @@ import (
 	"iter"
 	"strings"
 	"time"
+
+	"github.com/conch-lock/conch/sdk"
 )
 
 // A terminal shows after a second how far a command is, and then five times a second.
@@ -17,7 +19,7 @@ const (
 // list asks the cell for a listing and has it written page by page. However long it is, --timeout
 // bounds the wait for each page alone. count is how many entries a page has; streams says that
 // write writes before the end.
-func list[P any](ctx context.Context, a *App, what string, ask func(context.Context, cell) iter.Seq2[P, error], count func(P) int, streams bool, write func(iter.Seq2[P, error]) error) error {
+func list[P any](ctx context.Context, a *App, what string, ask func(context.Context, *sdk.Client) iter.Seq2[P, error], count func(P) int, streams bool, write func(iter.Seq2[P, error]) error) error {
 	c, err := a.connect(ctx)
 	if err != nil {
 		return err

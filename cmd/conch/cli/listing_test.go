@@ -1,37 +1,13 @@
 package cli
 
 import (
-	"context"
-	"iter"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/memcell"
 )
-
-// slowCell lists its locks one at a time, each after a pause.
-type slowCell struct {
-	fakeCell
-	pause time.Duration
-}
-
-func (s *slowCell) LockPages(ctx context.Context, prefix string) iter.Seq2[[]sdk.LockInfo, error] {
-	return func(yield func([]sdk.LockInfo, error) bool) {
-		for page := range s.fakeCell.LockPages(ctx, prefix) {
-			select {
-			case <-time.After(s.pause):
-			case <-ctx.Done():
-				yield(nil, context.Cause(ctx))
-				return
-			}
-			if !yield(page, nil) {
-				return
-			}
-		}
-	}
-}
 
 // TestLongListing: a listing may take longer than --timeout, which bounds the wait for each page.
 // Who waits at a terminal sees how far it is, and nothing of that afterwards.
@@ -48,17 +24,22 @@ func TestLongListing(t *testing.T) {
 		"slow without anybody": {pause: 4 * time.Second},
 		"into a file":          {pause: 4 * time.Second, terminals: "e", args: " -o json", shown: "\r1 locks so far\r2 locks so far\r3 locks so far\r              \r"},
 		"what is written soon": {pause: 4 * time.Second, terminals: "eo", args: " -o json"},
-		"too slow":             {pause: 6 * time.Second, code: exitNoCluster, shown: "conch: no answer within 5s\n"},
+		"too slow":             {pause: 6 * time.Second, code: exitNoCluster, shown: "conch: list locks: no answer within 5s (no answer from 127.0.0.1:7654)\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := &slowCell{pause: tc.pause}
-				c.locks = []sdk.LockInfo{{Name: "a"}, {Name: "b"}, {Name: "c"}}
+			atNoon(t, func(t *testing.T, c *memcell.Node) {
+				for _, name := range []string{"a", "b", "zz"} {
+					c.Claim(name)
+				}
+				memcell.On(c, func(q *api.ListLocksRequest) memcell.Fault {
+					q.Limit = 1
+					return memcell.Fault{Delay: tc.pause}
+				})
 				a, out, errs := runner(c, nil, nil)
 				a.Now = time.Now
 				a.ErrTerminal, a.OutTerminal = strings.Contains(tc.terminals, "e"), strings.Contains(tc.terminals, "o")
 				code := a.Run(strings.Fields("locks ls" + tc.args))
-				if code != tc.code || errs.String() != tc.shown || strings.Contains(out.String(), "c") != (code == 0) {
+				if code != tc.code || errs.String() != tc.shown || strings.Contains(out.String(), "zz") != (code == 0) {
 					t.Errorf("exit status %d, %q on standard error, output:\n%s", code, errs, out)
 				}
 			})

@@ -16,9 +16,9 @@ import (
 func locksCommand() *cobra.Command {
 	return group("locks", "See and break locks", "  conch locks ls\n  conch locks show backup",
 		locksLs(),
-		showCommand("Show the holders of a lock and its waiters, in order", "  conch locks show backup", cell.ShowLock, (*report.Printer).Lock),
+		showCommand("Show the holders of a lock and its waiters, in order", "  conch locks show backup", (*sdk.Client).ShowLock, (*report.Printer).Lock),
 		historyCommand("Show who held a lock, from when to when, and how it ended", "  conch locks history backup --limit 10",
-			"only the newest `N` (default: all that are recorded)", cell.LockHistory, (*report.Printer).History),
+			"only the newest `N` (default: all that are recorded)", (*sdk.Client).LockHistory, (*report.Printer).History),
 		locksTop(), locksWatch(), locksBreak(), locksKeys())
 }
 
@@ -26,7 +26,7 @@ func locksLs() *cobra.Command {
 	s := selection{}
 	c := lsCommand("locks", "List locks that are held or waited for",
 		"  conch locks ls\n  conch locks ls batch/ -o json | jq -r '.locks[].name'\n  conch locks ls --host db-1 --sort held --limit 20",
-		cell.LockPages, func(p *report.Printer, pages iter.Seq2[[]sdk.LockInfo, error]) error { return p.Locks(s.of(pages)) })
+		(*sdk.Client).LockPages, func(p *report.Printer, pages iter.Seq2[[]sdk.LockInfo, error]) error { return p.Locks(s.of(pages)) })
 	c.Flags().StringVar(&s.host, "host", "", "only those that the machine with this `NAME` holds")
 	c.Flags().Var(&s.order, "sort", "`ORDER` of the list: name, held (the longest first) or waiting (most first)")
 	c.Flags().IntVar(&s.limit, "limit", 0, "only the first `N` (default: all)")
@@ -61,7 +61,7 @@ stops it.`,
 			if err := checkReason(reason); err != nil {
 				return err
 			}
-			return a.ask(ctx, func(ctx context.Context, c cell) error {
+			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				if err := c.BreakLock(ctx, args[0], sdk.Token(t), reason); err != nil {
 					return err
 				}

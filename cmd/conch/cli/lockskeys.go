@@ -28,7 +28,7 @@ To take one away, end the session: conch sessions end ID.`,
 		Example: "  conch locks keys\n  conch locks keys jobs/ -o json",
 		Args:    between(0, "PREFIX"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
-			return a.ask(ctx, func(ctx context.Context, c cell) error {
+			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				list, err := keyLocks(ctx, c, strings.Join(args, ""))
 				if err != nil {
 					return err
@@ -40,7 +40,7 @@ To take one away, end the session: conch sessions end ID.`,
 }
 
 // keyLocks finds the locks by the keys of sessions, and their holders by the age of the keys.
-func keyLocks(ctx context.Context, c cell, prefix string) (list []report.KeyLock, err error) {
+func keyLocks(ctx context.Context, c *sdk.Client, prefix string) (list []report.KeyLock, err error) {
 	names := map[string]bool{} // true: it is one of ZooKeeper's clients
 	for page, err := range c.SessionPages(ctx) {
 		if err != nil {
@@ -80,7 +80,7 @@ func keyLocks(ctx context.Context, c cell, prefix string) (list []report.KeyLock
 }
 
 // appendNodeLock appends a lock of ZooKeeper's clients, unless it is over.
-func appendNodeLock(ctx context.Context, c cell, list []report.KeyLock, name string) ([]report.KeyLock, error) {
+func appendNodeLock(ctx context.Context, c *sdk.Client, list []report.KeyLock, name string) ([]report.KeyLock, error) {
 	var queue locks.NodeQueue
 	var first sdk.KeyValue
 	for span, more := sdk.Prefix(name+"/"), true; more; {

@@ -32,7 +32,9 @@ conch_lock_hold_seconds of the nodes say how that develops.`,
 			if limit < 1 || limit > maxTop {
 				return usage("--limit %d: 1 to %d are allowed", limit, maxTop)
 			}
-			ask := func(ctx context.Context, c cell) iter.Seq2[[]sdk.LockInfo, error] { return c.LockPages(ctx, prefix) }
+			ask := func(ctx context.Context, c *sdk.Client) iter.Seq2[[]sdk.LockInfo, error] {
+				return c.LockPages(ctx, prefix)
+			}
 			return list(ctx, a, "locks", ask, entries, false, func(pages iter.Seq2[[]sdk.LockInfo, error]) error {
 				longest, contended := top{limit: limit, before: heldLonger}, top{limit: limit, before: moreContended}
 				for page, err := range pages {

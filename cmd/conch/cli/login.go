@@ -123,7 +123,9 @@ func logoutCommand() *cobra.Command {
 			}
 			a.global.credential = path
 			if token, err := accesstoken.Parse(strings.TrimSpace(string(text))); err == nil {
-				err = a.ask(ctx, func(ctx context.Context, c cell) error { return c.ChangeRights(ctx, sdk.RevokeCredential(token.ID())) })
+				err = a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
+					return c.ChangeRights(ctx, sdk.RevokeCredential(token.ID()))
+				})
 				if err != nil && !errors.Is(err, sdk.ErrUnauthenticated) { // it is over
 					a.say("the cell does not know of this yet, and the login ends in an hour at most: %v", err)
 				}

@@ -16,11 +16,11 @@ func TestLogin(t *testing.T) {
 	var shown []string
 	at := func(stdin string, args ...string) outcome {
 		t.Helper()
-		a, out, errs := runner(&fakeCell{}, nil, nil)
+		a, out, errs := runner(newCell(t), nil, nil)
 		a.In = strings.NewReader(stdin)
 		a.configDir = func() (string, error) { return dir, nil }
 		dial := a.dial
-		a.dial = func(ctx context.Context, cfg sdk.Config) (cell, error) {
+		a.dial = func(ctx context.Context, cfg sdk.Config) (*sdk.Client, error) {
 			text, err := cfg.Credential(nil)
 			shown = append(shown, text)
 			if err != nil {

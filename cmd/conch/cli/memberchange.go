@@ -24,7 +24,7 @@ const (
 type memberChange struct {
 	done  string // what the member is then: "added"
 	votes bool   // it is to get a vote
-	do    func(context.Context, cell) (sdk.Member, error)
+	do    func(context.Context, *sdk.Client) (sdk.Member, error)
 }
 
 // errStuck ends a change because nothing leads the cell.
@@ -74,7 +74,7 @@ type leaderWatch struct {
 }
 
 // watchLeader returns a context that ends when the cell has had no leader for the given time.
-func watchLeader(ctx context.Context, c cell, patience time.Duration) (context.Context, *leaderWatch) {
+func watchLeader(ctx context.Context, c *sdk.Client, patience time.Duration) (context.Context, *leaderWatch) {
 	w := &leaderWatch{}
 	ctx, w.cancel = context.WithCancelCause(ctx)
 	w.wg.Go(func() {
@@ -114,7 +114,7 @@ func (w *leaderWatch) explain(done string) error {
 }
 
 // awaitVote waits until a new member has its vote, and says how far it is.
-func awaitVote(ctx context.Context, a *App, c cell, m sdk.Member) error {
+func awaitVote(ctx context.Context, a *App, c *sdk.Client, m sdk.Member) error {
 	begun, said := time.Now(), time.Time{}
 	heard := begun
 	for {

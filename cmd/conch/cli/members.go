@@ -20,7 +20,7 @@ func membersLsCommand() *cobra.Command {
 		Use: "ls", Short: "List the nodes, their addresses and whether they have a vote",
 		Example: "  conch members ls\n  conch members ls -o json | jq -r .name",
 		Args:    exactly(),
-		RunE:    prints(cell.Status, (*report.Printer).Members),
+		RunE:    prints((*sdk.Client).Status, (*report.Printer).Members),
 	}
 }
 
@@ -43,7 +43,7 @@ func membersAddCommand() *cobra.Command {
 			if learner {
 				opts = append(opts, sdk.AsLearner())
 			}
-			return memberChange{"added", !learner, func(ctx context.Context, c cell) (sdk.Member, error) {
+			return memberChange{"added", !learner, func(ctx context.Context, c *sdk.Client) (sdk.Member, error) {
 				return c.AddMember(ctx, args[0], config.Address(args[1]), opts...)
 			}}.make(ctx, a)
 		}),
@@ -65,7 +65,7 @@ func membersReplaceCommand() *cobra.Command {
 			if len(args) == 2 {
 				peer = config.Address(args[1])
 			}
-			return memberChange{"replaced", true, func(ctx context.Context, c cell) (sdk.Member, error) {
+			return memberChange{"replaced", true, func(ctx context.Context, c *sdk.Client) (sdk.Member, error) {
 				return c.ReplaceMember(ctx, args[0], peer, byForce(force)...)
 			}}.make(ctx, a)
 		}),
@@ -86,7 +86,7 @@ which a cell names: first conch members drain.`,
 		Example: "  conch members remove n4",
 		Args:    exactly("NAME"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
-			return memberChange{"removed", false, func(ctx context.Context, c cell) (sdk.Member, error) {
+			return memberChange{"removed", false, func(ctx context.Context, c *sdk.Client) (sdk.Member, error) {
 				return c.RemoveMember(ctx, args[0], byForce(force)...)
 			}}.make(ctx, a)
 		}),
@@ -101,7 +101,7 @@ func membersPromoteCommand() *cobra.Command {
 		Example: "  conch members promote n4",
 		Args:    exactly("NAME"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
-			return memberChange{"promoted", false, func(ctx context.Context, c cell) (sdk.Member, error) {
+			return memberChange{"promoted", false, func(ctx context.Context, c *sdk.Client) (sdk.Member, error) {
 				return c.PromoteMember(ctx, args[0])
 			}}.make(ctx, a)
 		}),

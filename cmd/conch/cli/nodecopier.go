@@ -19,7 +19,7 @@ const maxNodeData = 1 << 20
 // nodeCopier writes the nodes of a ZooKeeper as keys. It implements [source.Target].
 type nodeCopier struct {
 	report.NodeImport
-	to     cell
+	to     *sdk.Client
 	top    string // the nodes above it are written only if they are missing
 	dry    bool
 	copied func(nodes int)

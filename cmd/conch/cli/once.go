@@ -182,7 +182,7 @@ func onceStatus() *cobra.Command {
 		Example: "  conch once status backup\n  conch once status backup -o json | jq '.runs[-1].exit'",
 		Args:    nameAnd(),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
-			return a.ask(ctx, func(ctx context.Context, c cell) error {
+			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				found, err := c.Range(ctx, sdk.One(once.Key(args[0])), sdk.WithClock())
 				if err != nil {
 					return err
@@ -208,7 +208,7 @@ lost, and the periods without a run, of the last 50 periods.`,
 		Example: "  conch once ls\n  conch once ls -o json | jq -r '.jobs[] | select(.missed > 0).name'",
 		Args:    between(0, "PREFIX"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
-			return a.ask(ctx, func(ctx context.Context, c cell) error {
+			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				return a.results().Jobs(jobPages(ctx, a, c, strings.Join(args, "")))
 			})
 		}),
@@ -216,7 +216,7 @@ lost, and the periods without a run, of the last 50 periods.`,
 }
 
 // jobPages reads all jobs. A key that is no record was not written by conch, and is left out.
-func jobPages(ctx context.Context, a *App, c cell, prefix string) iter.Seq2[[]report.Job, error] {
+func jobPages(ctx context.Context, a *App, c *sdk.Client, prefix string) iter.Seq2[[]report.Job, error] {
 	return func(yield func([]report.Job, error) bool) {
 		for page, err := range c.RangePages(ctx, sdk.Prefix(once.Key(prefix)), sdk.WithClock()) {
 			var list []report.Job
@@ -238,7 +238,7 @@ func jobPages(ctx context.Context, a *App, c cell, prefix string) iter.Seq2[[]re
 }
 
 // jobOf reads the record of a job, and asks whether its last run is under way.
-func jobOf(ctx context.Context, a *App, c cell, kv sdk.KeyValue, clock once.Clock) (report.Job, error) {
+func jobOf(ctx context.Context, a *App, c *sdk.Client, kv sdk.KeyValue, clock once.Clock) (report.Job, error) {
 	j := report.Job{Name: strings.TrimPrefix(kv.Key, once.Key("")), Now: clock.Now}
 	if j.Now.IsZero() {
 		j.Now = a.Now()

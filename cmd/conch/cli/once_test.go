@@ -1,32 +1,32 @@
 package cli
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/cmd/conch/run"
-	"github.com/conch-lock/conch/cmd/conch/run/runtest"
-	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/sdk/once"
 )
 
-// recorded is a cell with the record of a job's runs.
-func recorded(t *testing.T, l *runtest.Lock, runs ...once.Run) *fakeCell {
+// recorded is a cell with the record of the runs of the job backup.
+func recorded(t *testing.T, runs ...once.Run) *memcell.Node {
 	t.Helper()
 	value, err := json.Marshal(once.Record{EveryMillis: 24 * 3600 * 1000, Runs: runs})
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := granting(l)
-	c.keys = sdk.RangeResult{KVs: []sdk.KeyValue{{Key: "once/backup", Value: value}}}
-	c.session.Result.Succeeded = true
+	c := newCell(t)
+	c.Put(once.Key("backup"), string(value), 0)
 	return c
 }
 
@@ -59,18 +59,19 @@ func TestOnce(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "ran")
-			l := runtest.NewLock()
+			c := recorded(t, tt.run)
 			args := append(strings.Fields("once backup --every 24h "+tt.flags), "--", "sh", "-c", `echo "$CONCH_LOCK $CONCH_TOKEN $CONCH_PERIOD" > "$0"; exit 3`, file)
-			got := execute(recorded(t, l, tt.run), args...)
+			got := execute(c, args...)
 			ran, _ := os.ReadFile(file)
 			if got.code != tt.code || (len(ran) > 0) != tt.ran || !strings.Contains(got.err, tt.says) || tt.says == "" && got.err != "" {
 				t.Errorf("exit status %d, ran %q, said %q", got.code, ran, got.err)
 			}
-			if tt.ran && string(ran) != "backup 91 2026-03-14T00:00:00Z\n" {
-				t.Errorf("the command saw %q", ran)
+			held := tenures(c, "backup")
+			if ends(held) != "released" {
+				t.Fatalf("grants: %s", ends(held))
 			}
-			if !l.Released {
-				t.Error("the lock was not released")
+			if tt.ran && string(ran) != fmt.Sprintf("backup %d 2026-03-14T00:00:00Z\n", held[0].Token) {
+				t.Errorf("the command saw %q", ran)
 			}
 		})
 	}
@@ -79,8 +80,12 @@ func TestOnce(t *testing.T) {
 // A call that has lost the lock before its run is written down starts nothing.
 func TestOnceLostBeforeTheStart(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "ran")
-	c := recorded(t, runtest.NewLock(), nightly(1, 0))
-	c.session.Result.Succeeded = false
+	c := recorded(t, nightly(1, 0))
+	breakOnce := sync.OnceFunc(func() { c.Break("backup") })
+	memcell.On(c, func(*api.TxnRequest) memcell.Fault {
+		breakOnce()
+		return memcell.Fault{}
+	})
 	got := execute(c, "once", "backup", "--every", "24h", "--", "touch", file)
 	if _, err := os.Stat(file); !errors.Is(err, os.ErrNotExist) || got.code != run.ExitLost || !strings.Contains(got.err, "the lock was lost") {
 		t.Errorf("exit status %d, %s; the file: %v", got.code, got.err, err)
@@ -90,12 +95,10 @@ func TestOnceLostBeforeTheStart(t *testing.T) {
 // Ctrl-C ends the call also when the command handles it and exits with a status of its own, as
 // rsync does.
 func TestOnceInterruptedIsNotRepeated(t *testing.T) {
-	l, claims := runtest.NewLock(), 0
-	c := recorded(t, l, nightly(1, 0))
-	c.session.OnClaim = func(context.Context, bool) (held, error) { claims++; return l, nil }
-	script := `trap "exit 20" INT; kill -INT "$0"; while :; do sleep 0.05; done`
-	got := execute(c, "once", "backup", "--every", "1s", "--retry", "--", "sh", "-c", script, strconv.Itoa(os.Getpid()))
-	if got.code != 20 || claims != 1 {
+	c := recorded(t, nightly(1, 0))
+	script := `[ ! -e "$1" ] || exit 0; touch "$1"; trap "exit 20" INT; kill -INT "$0"; while :; do sleep 0.05; done`
+	got := execute(c, "once", "backup", "--every", "24h", "--retry", "--", "sh", "-c", script, strconv.Itoa(os.Getpid()), filepath.Join(t.TempDir(), "ran"))
+	if claims := len(tenures(c, "backup")); got.code != 20 || claims != 1 {
 		t.Errorf("exit status %d after %d claims of the lock, %s; want that of the interrupted command, 20, after one", got.code, claims, got.err)
 	}
 }
@@ -103,12 +106,12 @@ func TestOnceInterruptedIsNotRepeated(t *testing.T) {
 // An extra run is for the present period, and needs to know the periods.
 func TestOnceRun(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "ran")
-	c := recorded(t, runtest.NewLock(), nightly(0, 1))
+	c := recorded(t, nightly(0, 1))
 	got := execute(c, "once", "run", "backup", "--", "sh", "-c", `echo "$CONCH_LOCK $CONCH_PERIOD" > "$0"`, file)
 	if ran, err := os.ReadFile(file); got.code != 0 || string(ran) != "backup 2026-03-14T00:00:00Z\n" {
 		t.Errorf("exit status %d, the command saw %q, %v, %s", got.code, ran, err, got.err)
 	}
-	c.keys.KVs = nil
+	c.Delete(once.Key("backup"))
 	got = execute(c, "once", "run", "backup", "--", "true")
 	if got.code != exitFailed || !strings.Contains(got.err, "the job has not run yet: conch once ls shows the names") {
 		t.Errorf("without a run before: exit status %d, %s", got.code, got.err)
@@ -116,7 +119,7 @@ func TestOnceRun(t *testing.T) {
 }
 
 func TestOnceSaysWhyItRepeats(t *testing.T) {
-	c := recorded(t, runtest.NewLock(), nightly(1, 0))
+	c := recorded(t, nightly(1, 0))
 	got := execute(c, "once", "backup", "--every", "1s", "--retry", "--", "sh", "-c", "exit 3")
 	if want := "backup, run 1: exit status 3; trying again within the period"; got.code != 3 || !strings.Contains(got.err, want) {
 		t.Errorf("exit status %d, %s; want %s", got.code, got.err, want)
@@ -135,7 +138,7 @@ func TestOnceInAnUnknownTimeZone(t *testing.T) {
 		{"UTC", "24h", 0},
 		{"", "24h", 0},
 	} {
-		a, _, errs := runner(recorded(t, runtest.NewLock(), nightly(1, 0)), nil, map[string]string{"TZ": tt.tz})
+		a, _, errs := runner(recorded(t, nightly(1, 0)), nil, map[string]string{"TZ": tt.tz})
 		code := a.Run([]string{"once", "backup", "--every", tt.every, "--", "true"})
 		if code != tt.code || code != 0 && !strings.Contains(errs.String(), "TZ="+tt.tz+": that time zone is not known") {
 			t.Errorf("TZ=%s, every %s: exit status %d, %s; want %d", tt.tz, tt.every, code, errs, tt.code)
@@ -146,19 +149,19 @@ func TestOnceInAnUnknownTimeZone(t *testing.T) {
 func TestOnceStatus(t *testing.T) {
 	failed := nightly(2, 3)
 	failed.Attempt, failed.Missed = 2, 1
-	c := recorded(t, runtest.NewLock(), nightly(4, 0), failed, nightly(1, -1), nightly(0, -1))
-	c.check.Current = true
+	c := recorded(t, nightly(4, 0), failed, nightly(1, -1), nightly(0, -1))
+	c.Set(&api.CheckTokenResponse{Current: true})
 	var script strings.Builder
 	script.WriteString(execute(c, "once", "status", "backup").out)
 	script.WriteString(execute(c, "once", "status", "backup", "-o", "json").out)
 	script.WriteString(execute(c, "once", "ls").out)
 	script.WriteString(execute(c, "once", "ls", "-o", "json").out)
-	c = recorded(t, runtest.NewLock(), nightly(4, 0))
+	c = recorded(t, nightly(4, 0))
 	script.WriteString(execute(c, "once", "status", "backup").out)
-	c = recorded(t, runtest.NewLock())
+	c = recorded(t)
 	script.WriteString(execute(c, "once", "status", "backup").out)
 	golden(t, "once.txt", script.String())
-	c.keys.KVs[0].Value = []byte("nonsense")
+	c.Put(once.Key("backup"), "nonsense", 0)
 	for _, line := range []string{"once status backup", "once backup --every 24h -- true"} {
 		if got := execute(c, strings.Fields(line)...); got.code != exitFailed || !strings.Contains(got.err, `key "once/backup": it is not a record of runs`) {
 			t.Errorf("%s, with nonsense in the key: exit status %d, %s", line, got.code, got.err)
@@ -180,7 +183,7 @@ func TestOnceJobNamedLikeACommand(t *testing.T) {
 	for _, name := range names {
 		for _, line := range []string{"once " + name + " --every 24h", "once --every=24h " + name, "--timeout 9s once --every 24h " + name + " --quiet"} {
 			file := filepath.Join(t.TempDir(), "ran")
-			got := execute(recorded(t, runtest.NewLock(), nightly(1, 0)), append(strings.Fields(line), "--", "sh", "-c", `echo "$CONCH_LOCK" > "$0"`, file)...)
+			got := execute(recorded(t, nightly(1, 0)), append(strings.Fields(line), "--", "sh", "-c", `echo "$CONCH_LOCK" > "$0"`, file)...)
 			if ran, _ := os.ReadFile(file); got.code != 0 || string(ran) != name+"\n" {
 				t.Errorf("conch %s: exit status %d, ran as %q: %s", line, got.code, ran, got.err)
 			}
@@ -201,8 +204,8 @@ func TestOnceRunWithASchedule(t *testing.T) {
 func TestOnceForeignKey(t *testing.T) {
 	for _, value := range []string{`{"owner":"me"}`, `{"at_ms":0,"runs":[{"called":"2026-01-01T00:00:00Z","moved_ms":5000}]}`} {
 		for line, want := range map[string]int{"once ls": 0, "once backup --every 1h -- true": 1, "once run backup -- true": 1, "once status backup": 1} {
-			c := recorded(t, runtest.NewLock())
-			c.keys.KVs[0].Value = []byte(value)
+			c := recorded(t)
+			c.Put(once.Key("backup"), value, 0)
 			if got := execute(c, strings.Fields(line)...); got.code != want || strings.Contains(got.out, "backup") || want == 1 && !strings.Contains(got.err, "not a record of runs") {
 				t.Errorf("%s with %s: exit status %d, %s%s", line, value, got.code, got.out, got.err)
 			}

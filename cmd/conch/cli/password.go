@@ -49,7 +49,7 @@ The cell gets only a hash. Logins with the old password end.`,
 	rm := rmCommand("IDENTITY", "Remove the password of an identity, and end its logins", "conch auth password rm ann",
 		"%s has no password", sdk.RemovePassword)
 	return group("password", "Set and remove passwords", "  conch auth password set ann",
-		itemsCommand("List the identities that have a password", "conch auth password ls", cell.Passwords, (*report.Printer).Passwords), set, rm)
+		itemsCommand("List the identities that have a password", "conch auth password ls", (*sdk.Client).Passwords, (*report.Printer).Passwords), set, rm)
 }
 
 // passwordInput is where a command reads a password from.

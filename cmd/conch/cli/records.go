@@ -7,12 +7,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/sdk"
 )
 
 // The commands that conch locks and conch elections have in common.
 
 // lsCommand lists the records whose names begin with a prefix. what names them.
-func lsCommand[T any](what, short, example string, pages func(cell, context.Context, string) iter.Seq2[[]T, error], print func(*report.Printer, iter.Seq2[[]T, error]) error) *cobra.Command {
+func lsCommand[T any](what, short, example string, pages func(*sdk.Client, context.Context, string) iter.Seq2[[]T, error], print func(*report.Printer, iter.Seq2[[]T, error]) error) *cobra.Command {
 	return &cobra.Command{
 		Use: "ls [PREFIX]", Short: short, Example: example, Args: between(0, "PREFIX"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
@@ -20,18 +21,18 @@ func lsCommand[T any](what, short, example string, pages func(cell, context.Cont
 			if err != nil {
 				return err
 			}
-			ask := func(ctx context.Context, c cell) iter.Seq2[[]T, error] { return pages(c, ctx, prefix) }
+			ask := func(ctx context.Context, c *sdk.Client) iter.Seq2[[]T, error] { return pages(c, ctx, prefix) }
 			return list(ctx, a, what, ask, entries, a.results().JSON, func(pages iter.Seq2[[]T, error]) error { return print(a.results(), pages) })
 		}),
 	}
 }
 
 // showCommand shows one record.
-func showCommand[T any](short, example string, ask func(cell, context.Context, string) (T, error), print func(*report.Printer, T) error) *cobra.Command {
+func showCommand[T any](short, example string, ask func(*sdk.Client, context.Context, string) (T, error), print func(*report.Printer, T) error) *cobra.Command {
 	return &cobra.Command{
 		Use: "show NAME", Short: short, Example: example, Args: nameAnd(),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
-			return a.ask(ctx, func(ctx context.Context, c cell) error {
+			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				record, err := ask(c, ctx, args[0])
 				if err != nil {
 					return err
@@ -43,7 +44,7 @@ func showCommand[T any](short, example string, ask func(cell, context.Context, s
 }
 
 // historyCommand shows the tenures of one record.
-func historyCommand[T any](short, example, limits string, ask func(cell, context.Context, string, int) (T, error), print func(*report.Printer, string, T) error) *cobra.Command {
+func historyCommand[T any](short, example, limits string, ask func(*sdk.Client, context.Context, string, int) (T, error), print func(*report.Printer, string, T) error) *cobra.Command {
 	limit := 0
 	c := &cobra.Command{
 		Use: "history NAME", Short: short, Example: example, Args: nameAnd(),
@@ -51,7 +52,7 @@ func historyCommand[T any](short, example, limits string, ask func(cell, context
 			if limit < 0 {
 				return usage("--limit %d: 0 or more is allowed", limit)
 			}
-			return a.ask(ctx, func(ctx context.Context, c cell) error {
+			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				h, err := ask(c, ctx, args[0], limit)
 				if err != nil {
 					return err

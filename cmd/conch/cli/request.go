@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"context"
 	"fmt"
 	"time"
 
@@ -133,7 +132,7 @@ func nameAndCommand(cmd *cobra.Command, args []string) error {
 // program is what package run needs of the App.
 func (a *App) program() *run.Program {
 	return &run.Program{
-		Connect: func(ctx context.Context) (run.Cell, error) { return a.connect(ctx) },
+		Connect: a.connect,
 		Timeout: a.global.timeout, Cell: a.global.cell, Endpoints: a.endpointsVariable(),
 		Results: a.results(), Messages: a.printer(a.Err), Insist: a.insist, SayHeld: a.sayHeld, Quiet: a.quiet, Terminal: a.ErrTerminal,
 		Getenv: a.Getenv, Environment: a.environment,

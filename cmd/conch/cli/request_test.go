@@ -1,53 +1,60 @@
 package cli
 
 import (
-	"context"
+	"fmt"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
-	"github.com/conch-lock/conch/cmd/conch/run/runtest"
-	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
 // With --quiet the exit status alone tells of conch. What would come back at each
 // run without anybody learning of it is said all the same.
 func TestQuiet(t *testing.T) {
-	refusal := &sdk.Error{Op: "lock", Name: "x", Code: sdk.CodeHeld, Definite: true, Holder: 17, Token: 91}
-	refusing := func(err error) *fakeCell {
-		return &fakeCell{session: &fakeSession{
-			OnClaim: func(context.Context, bool) (held, error) { return nil, err },
-			OnStand: func(context.Context) (leading, error) { return nil, err },
-		}}
+	taken := func(c *memcell.Node) {
+		c.Claim("x")
+		c.Campaign(&api.CampaignRequest{Name: "x"})
 	}
-	unreleased := runtest.NewLock()
-	unreleased.Refuse = sdk.ErrNoLeader
-	lost := runtest.NewLock()
-	lost.Lose(sdk.ErrBroken)
+	unreleased := func(c *memcell.Node) {
+		memcell.Fail[*api.ReleaseRequest](c, memcell.Refuse(api.Code_INTERNAL, "out of order"))
+	}
+	lost := func(c *memcell.Node) { // --on-contention asks for the queue when the lock is held
+		breakOnce := sync.OnceFunc(func() { c.Break("x") })
+		memcell.On(c, func(*api.WatchContentionRequest) memcell.Fault {
+			breakOnce()
+			return memcell.Fault{Lose: true}
+		})
+	}
 	for _, tt := range []struct {
 		name, args string
-		cell       *fakeCell
+		prepare    func(*memcell.Node)
 		code       int
 		says       string
 	}{
-		{"held", "lock x --try -E 0 -- true", refusing(refusal), 0, ""},
-		{"held, as JSON", "lock x --try -o json -- true", refusing(refusal), 75, ""},
-		{"led", "elect x --try -- true", refusing(refusal), 75, ""},
-		{"no leader", "lock x -- true", refusing(sdk.ErrNoLeader), 69, ""},
-		{"not released", "lock x -- true", granting(unreleased), 0, ""},
-		{"left behind", "lock x -- sh -c sleep${IFS}1000&exit${IFS}2", granting(runtest.NewLock()), 2, ""},
-		{"lost", "lock x -- true", granting(lost), 70, ""},
+		{"held", "lock x --try -E 0 -- true", taken, 0, ""},
+		{"held, as JSON", "lock x --try -o json -- true", taken, 75, ""},
+		{"led", "elect x --try -- true", taken, 75, ""},
+		{"no leader", "lock x --timeout 10ms -- true", leaderless, 69, ""},
+		{"not released", "lock x -- true", unreleased, 0, ""},
+		{"left behind", "lock x -- sh -c sleep${IFS}1000&exit${IFS}2", nil, 2, ""},
+		{"lost", "lock x --on-contention USR1 -- sleep 1000", lost, 70, ""},
 
 		{"wrong flag", "lock x --tty 1s -- true", nil, 64, "unknown flag: --tty"},
 		{"wrong value", "lock x --ttl 1ms -- true", nil, 64, "--ttl 1ms"},
-		{"refused as wrong", "lock x -- true", refusing(&sdk.Error{Code: sdk.CodeInvalidArgument, Message: "not like this", Definite: true}), 64, "not like this"},
+		{"refused as wrong", "lock x -- true", refusing(api.Code_INVALID_ARGUMENT, "not like this"), 64, "not like this"},
 		{"no --", "lock x df -h", nil, 64, "put -- before the command"},
 		{"no such program", "lock x -- no-such-command-of-conch", nil, 127, "cannot run no-such-command-of-conch"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			args := strings.Fields(tt.args)
-			got := execute(tt.cell, append([]string{args[0], "--quiet"}, args[1:]...)...)
+			c, args := newCell(t), strings.Fields(tt.args)
+			if tt.prepare != nil {
+				tt.prepare(c)
+			}
+			got := execute(c, append([]string{args[0], "--quiet"}, args[1:]...)...)
 			if got.code != tt.code || (got.err == "") != (tt.says == "") || !strings.Contains(got.err, tt.says) {
 				t.Errorf("exit status %d, stderr %q, want %d, %q", got.code, got.err, tt.code, tt.says)
 			}
@@ -76,17 +83,17 @@ func TestOwnLabels(t *testing.T) {
 // --try finds the lock of an outer command taken each time: also with --quiet that
 // is said.
 func TestTryUnderItself(t *testing.T) {
-	refusal := &sdk.Error{Op: "lock", Name: "x", Code: sdk.CodeHeld, Definite: true, Holder: 5, Token: 8}
-	for _, command := range []string{"lock", "elect"} {
-		c := &fakeCell{session: &fakeSession{
-			OnClaim: func(context.Context, bool) (held, error) { return nil, refusal },
-			OnStand: func(context.Context) (leading, error) { return nil, refusal },
-		}}
-		a, _, errs := runner(c, nil, map[string]string{"CONCH_SESSION": "5"})
-		if code := a.Run([]string{command, "x", "--try", "-E", "0", "--quiet", "--", "true"}); code != 0 || errs.String() != "conch: x is held by session 5, token 8: this command runs under it\n" {
-			t.Errorf("%s: exit status %d, %s", command, code, errs)
+	atNoon(t, func(t *testing.T, c *memcell.Node) {
+		for _, tt := range []struct {
+			command, is string
+			outer       memcell.Claim
+		}{{"lock", "held", c.Claim("x")}, {"elect", "led", c.Campaign(&api.CampaignRequest{Name: "x"})}} {
+			got := executeWith(c, map[string]string{"CONCH_SESSION": fmt.Sprint(tt.outer.Session)}, tt.command, "x", "--try", "-E", "0", "--quiet", "--", "true")
+			if got.code != 0 || got.err != "conch: x is "+tt.is+" "+by(tt.outer)+", you would be 1st: this command runs under it\n" {
+				t.Errorf("%s: exit status %d, %s", tt.command, got.code, got.err)
+			}
 		}
-	}
+	})
 }
 
 // A command that does not end on SIGTERM is gone before the next one begins, however the

@@ -15,7 +15,7 @@ func sessionsCommand() *cobra.Command {
 		Use: "ls", Short: "List sessions", Example: "  conch sessions ls\n  conch sessions ls --owner team-a/cron",
 		Args: exactly(),
 		RunE: action(func(ctx context.Context, a *App, _ []string) error {
-			ask := func(ctx context.Context, c cell) iter.Seq2[[]sdk.SessionInfo, error] {
+			ask := func(ctx context.Context, c *sdk.Client) iter.Seq2[[]sdk.SessionInfo, error] {
 				return c.SessionPagesOf(ctx, owner)
 			}
 			return list(ctx, a, "sessions", ask, entries, a.results().JSON, a.results().Sessions)
@@ -30,7 +30,7 @@ func sessionsCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.ask(ctx, func(ctx context.Context, c cell) error {
+			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				s, err := c.ShowSession(ctx, sdk.SessionID(id))
 				if err != nil {
 					return err
@@ -54,7 +54,7 @@ in one revision. Its client is notified, with the reason.`,
 			if err := checkReason(reason); err != nil {
 				return err
 			}
-			return a.ask(ctx, func(ctx context.Context, c cell) error {
+			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				if err := c.EndSession(ctx, sdk.SessionID(id), reason); err != nil {
 					return err
 				}

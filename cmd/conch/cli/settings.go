@@ -26,7 +26,7 @@ first: its age, its revisions, or a quarter of the quota.`,
 			if err := checkSettings(a.cmd, to); err != nil {
 				return withSource(err, a.cmd)
 			}
-			return a.ask(ctx, func(ctx context.Context, c cell) error {
+			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				if to != (sdk.Settings{}) {
 					is, err := c.Configure(ctx, to)
 					if err != nil {

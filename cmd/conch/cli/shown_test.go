@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"os"
 	"os/exec"
@@ -14,9 +13,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/cmd/conch/host"
+	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/internal/testing/shown"
-	"github.com/conch-lock/conch/sdk"
 )
 
 // recorder is a conch that keeps its arguments and its input, and does nothing.
@@ -139,13 +139,9 @@ func TestShownCommandsAreRight(t *testing.T) {
 // everything: what is wrong with the line itself is found before.
 func understands(t *testing.T, input string, args []string) (code int, errs string) {
 	t.Helper()
-	c := sample(t)
-	c.err = &sdk.Error{Code: sdk.CodeHeld, Definite: true}
-	c.session = &fakeSession{
-		OnClaim: func(context.Context, bool) (held, error) { return nil, c.err },
-		OnStand: func(context.Context) (leading, error) { return nil, c.err },
-	}
-	a, _, said := runner(c, nil, map[string]string{"CONCH_TOKEN": "91"})
+	c := newCell(t)
+	c.FailAll(memcell.Refuse(api.Code_HELD, ""))
+	a, _, said := runner(c, nil, map[string]string{"CONCH_TOKEN": "91", "CONCH_TIMEOUT": "", "CONCH_TTL": ""})
 	a.In = strings.NewReader(cmp.Or(input, "typed at the terminal\n"))
 	a.start = func(host.Spec) (host.Node, error) { return nil, errors.New("not started") }
 	if args[0] == "dev" { // would take its ports first

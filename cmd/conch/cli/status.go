@@ -18,7 +18,7 @@ func statusCommand() *cobra.Command {
 		Example: "  conch status\n  conch status -o json | jq -r .leader\n  conch status --check >/dev/null || echo \"look at conch status\"",
 		Args:    exactly(),
 		RunE: action(func(ctx context.Context, a *App, _ []string) error {
-			return a.ask(ctx, func(ctx context.Context, c cell) error {
+			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				s, err := c.Inspect(ctx)
 				if err == nil && check && s.Leader == "" {
 					s, err = awaitLeader(ctx, c, s)
@@ -44,7 +44,7 @@ func statusCommand() *cobra.Command {
 }
 
 // awaitLeader gives a cell without a leader time to elect one: that takes a second.
-func awaitLeader(ctx context.Context, c cell, s sdk.Status) (sdk.Status, error) {
+func awaitLeader(ctx context.Context, c *sdk.Client, s sdk.Status) (sdk.Status, error) {
 	deadline, _ := ctx.Deadline()
 	within, cancel := context.WithTimeout(ctx, time.Until(deadline)*3/4)
 	defer cancel()
@@ -103,7 +103,7 @@ func leaderCommand() *cobra.Command {
 			if args[0] == "" {
 				return usage(`NODE "": the name of a node is needed, conch status lists them`)
 			}
-			return a.ask(ctx, func(ctx context.Context, c cell) error {
+			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				leader, err := c.TransferLeader(ctx, args[0])
 				if err != nil {
 					return err

@@ -6,34 +6,37 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
 // conch status --check tells by its exit status how the cell is. Without the flag the status is 0 when a node has answered.
 func TestStatusCheck(t *testing.T) {
-	well := sdk.Status{Leader: "n1", Nodes: []sdk.NodeStatus{{Name: "n1", Healthy: true}}}
-	sick, alone := well, well
-	sick.Looks = []sdk.Look{{What: "lost", Name: "primary"}}
-	alone.Leader = ""
 	for name, x := range map[string]struct {
-		cell  *fakeCell
-		check int
-		plain int
-		says  string
+		status *api.StatusResponse // nil: the node is down
+		check  int
+		plain  int
+		says   string
 	}{
-		"well":                 {&fakeCell{status: well}, 0, 0, ""},
-		"something to see":     {&fakeCell{status: sick}, 1, 0, ""},
-		"a quota is used up":   {&fakeCell{status: sdk.Status{Leader: "n1", Quotas: []sdk.Quota{{Identity: "a", Limits: sdk.Amounts{Locks: 1}, Used: sdk.Amounts{Locks: 1}}}}}, 1, 0, ""},
-		"no leader":            {&fakeCell{status: alone}, 69, 0, "the cell has no leader"},
-		"no node that answers": {&fakeCell{err: sdk.ErrUnreachable}, 69, 69, ""},
+		"well":             {&api.StatusResponse{Leader: "n1", Nodes: []*api.NodeStatus{{Name: "n1", Healthy: true}}}, 0, 0, ""},
+		"something to see": {&api.StatusResponse{Leader: "n1", Looks: []*api.Look{{What: "lost", Name: "primary"}}}, 1, 0, ""},
+		"a quota is used up": {&api.StatusResponse{Leader: "n1", Quotas: []*api.RightsQuota{
+			{Identity: "a", Limits: &api.RightsAmounts{Locks: 1}, Used: &api.RightsAmounts{Locks: 1}},
+		}}, 1, 0, ""},
+		"no leader":            {&api.StatusResponse{Nodes: []*api.NodeStatus{{Name: "n1", Healthy: true}}}, 69, 0, "the cell has no leader"},
+		"no node that answers": {nil, 69, 69, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := execute(x.cell, "status", "--check"); got.code != x.check || !strings.Contains(got.err, x.says) {
-				t.Errorf("with --check: exit status %d, %s", got.code, got.err)
-			}
-			if got := execute(x.cell, "status"); got.code != x.plain {
-				t.Errorf("without: exit status %d, %s", got.code, got.err)
-			}
+			atNoon(t, func(t *testing.T, c *memcell.Node) {
+				c.Set(x.status)
+				c.Down(x.status == nil)
+				if got := execute(c, "status", "--check"); got.code != x.check || !strings.Contains(got.err, x.says) {
+					t.Errorf("with --check: exit status %d, %s", got.code, got.err)
+				}
+				if got := execute(c, "status"); got.code != x.plain {
+					t.Errorf("without: exit status %d, %s", got.code, got.err)
+				}
+			})
 		})
 	}
 }

@@ -17,7 +17,7 @@ import (
 // deleted in the etcd since, if it has a value that the etcd had. Keys of sessions are none: they are
 // never copied.
 type surplus struct {
-	to      cell
+	to      *sdk.Client
 	dry     bool
 	rest    sdk.KeyRange // not compared yet
 	ended   bool         // there is no rest
@@ -33,7 +33,7 @@ type copied struct {
 	value []byte
 }
 
-func newSurplus(to cell, prefix string, dry bool) *surplus {
+func newSurplus(to *sdk.Client, prefix string, dry bool) *surplus {
 	return &surplus{to: to, dry: dry, rest: sdk.Prefix(prefix), keys: map[string]bool{}}
 }
 

@@ -24,7 +24,7 @@ seen and refuses smaller ones closes it.`,
 			if err != nil {
 				return err
 			}
-			return a.ask(ctx, func(ctx context.Context, c cell) error {
+			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				answer, err := c.CheckToken(ctx, args[0], sdk.Token(token))
 				if err != nil {
 					return err

@@ -67,9 +67,13 @@ func TestFlagsAsTyped(t *testing.T) {
 		{[]string{"status", "--endpoints", "a:1 b:2", "--timeout=0.5 Minutes 30s", "--output=Json"}, nil},
 		{[]string{"status"}, map[string]string{"CONCH_ENDPOINTS": "\"a:1;http://b:2/\"", "CONCH_TIMEOUT": "60s ", "CONCH_OUTPUT": " JSON\r"}},
 	} {
+		c := newCell(t)
 		a, out, errs := runner(nil, nil, tt.env)
 		var dialled sdk.Config
-		a.dial = func(_ context.Context, cfg sdk.Config) (cell, error) { dialled = cfg; return sample(t), nil }
+		a.dial = func(ctx context.Context, cfg sdk.Config) (*sdk.Client, error) {
+			dialled = cfg
+			return dial(ctx, c, cfg)
+		}
 		if code := a.Run(tt.args); code != 0 || !strings.HasPrefix(out.String(), "{") || dialled.DialTimeout != time.Minute || !slices.Equal(dialled.Endpoints, []string{"a:1", "b:2"}) {
 			t.Errorf("%q %q: exit status %d, timeout %v, endpoints %q, %s%s", tt.args, tt.env, code, dialled.DialTimeout, dialled.Endpoints, out, errs)
 		}

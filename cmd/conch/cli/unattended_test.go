@@ -5,9 +5,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/conch-lock/conch/cmd/conch/run/runtest"
-	"github.com/conch-lock/conch/sdk"
 )
 
 // A lock without a command seems to hang. At a terminal conch says what it does, and a name that is
@@ -28,11 +25,13 @@ func TestHoldingIsExplained(t *testing.T) {
 		{"elect primary --once", false, ""},
 		{"elect ls --once", false, "; did you mean conch elections ls?\n"},
 	} {
-		lead := runtest.NewLead()
-		lead.Lose(sdk.ErrBroken)
-		c := electing(lead)
-		c.session.OnClaim = granting(lead.Lock).session.OnClaim
-		a, _, errs := runner(c, nil, nil)
+		c := newCell(t)
+		a, out, errs := runner(c, nil, nil)
+		a.Out = after(out, func(line string) { // it ends when it holds or leads
+			if !strings.Contains(line, "candidate") {
+				c.End(c.Sessions()...)
+			}
+		})
 		a.ErrTerminal = tt.terminal
 		a.Run(strings.Fields(tt.line))
 		if said := errs.String(); !strings.Contains(said, tt.says) || tt.says == "" && strings.Contains(said, "Ctrl-C") {

@@ -2,8 +2,6 @@ package cli
 
 import (
 	"testing"
-
-	"github.com/conch-lock/conch/cmd/conch/run/runtest"
 )
 
 func TestMistypedVariables(t *testing.T) {
@@ -28,7 +26,7 @@ func TestMistypedVariables(t *testing.T) {
 			t.Errorf("%s: exit status %d, it says %q, want %q", variable, code, errs, want)
 		}
 	}
-	a, _, errs := runner(granting(runtest.NewLock()), nil, map[string]string{"CONCH_ENDPOINT": "a:1"})
+	a, _, errs := runner(newCell(t), nil, map[string]string{"CONCH_ENDPOINT": "a:1"})
 	if code := a.Run([]string{"lock", "x", "--quiet", "--", "true"}); code != 0 || errs.Len() > 0 {
 		t.Errorf("with --quiet: exit status %d, it says %q", code, errs)
 	}

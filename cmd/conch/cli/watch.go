@@ -25,7 +25,7 @@ func untilStopped(ctx context.Context) (context.Context, context.CancelFunc) {
 }
 
 // follow runs f until the user interrupts it, which is its ordinary end, or it fails.
-func (a *App) follow(ctx context.Context, f func(ctx context.Context, c cell) error) error {
+func (a *App) follow(ctx context.Context, f func(ctx context.Context, c *sdk.Client) error) error {
 	ctx, stop := untilStopped(ctx)
 	defer stop()
 	c, err := a.connect(ctx)
@@ -42,7 +42,7 @@ func (a *App) follow(ctx context.Context, f func(ctx context.Context, c cell) er
 // watch hands every change to f until the user interrupts it. When f is slower than the
 // changes come, it says so and goes on where it stopped.
 func (a *App) watch(ctx context.Context, keys sdk.KeyRange, opts []sdk.WatchOption, f func(sdk.Event) error) error {
-	return a.follow(ctx, func(ctx context.Context, c cell) error {
+	return a.follow(ctx, func(ctx context.Context, c *sdk.Client) error {
 		for batch, err := range c.Watch(ctx, keys, opts...) {
 			if errors.Is(err, sdk.ErrLagging) { // nothing is lost by that
 				var behind *sdk.Error

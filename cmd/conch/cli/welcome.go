@@ -33,7 +33,7 @@ const (
 )
 
 // briefly asks the cell something within a glance.
-func (a *App) briefly(ctx context.Context, f func(ctx context.Context, c cell) error) error {
+func (a *App) briefly(ctx context.Context, f func(ctx context.Context, c *sdk.Client) error) error {
 	if !given(a.cmd, "timeout") {
 		a.global.timeout = glance
 	}
@@ -43,7 +43,7 @@ func (a *App) briefly(ctx context.Context, f func(ctx context.Context, c cell) e
 // welcome says whether a cluster answers, and what to do next. It succeeds in either case.
 func (a *App) welcome(ctx context.Context) error {
 	var s sdk.Status
-	err := a.briefly(ctx, func(ctx context.Context, c cell) (err error) {
+	err := a.briefly(ctx, func(ctx context.Context, c *sdk.Client) (err error) {
 		s, err = c.Status(ctx)
 		return err
 	})

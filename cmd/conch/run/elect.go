@@ -82,11 +82,11 @@ func again(err error, stoodBefore bool) bool {
 func (c *candidacy) stand(ctx context.Context) error {
 	r := c.election
 	l, err := waitFor(ctx, c.place,
-		func(ctx context.Context, s Session, wait time.Duration) (Leading, error) {
+		func(ctx context.Context, s *sdk.Session, wait time.Duration) (*sdk.Leadership, error) {
 			if err := c.report(report.Standing{Standing: "candidate", Session: s.ID()}); err != nil {
 				return nil, err
 			}
-			return s.Stand(ctx, r.Name, []byte(r.Value), c.options(wait)...)
+			return s.Campaign(ctx, r.Name, []byte(r.Value), c.options(wait)...)
 		}, c.obstacle, c.resign)
 	if err != nil {
 		return c.refused(ctx, err, c.leader)
@@ -123,7 +123,7 @@ func (c *candidacy) report(s report.Standing) error {
 }
 
 // leader adds to a refusal who leads, when it does not say. nil: that is not known.
-func (c *candidacy) leader(ctx context.Context, at Cell, refusal sdk.Error) *sdk.Error {
+func (c *candidacy) leader(ctx context.Context, at *sdk.Client, refusal sdk.Error) *sdk.Error {
 	if refusal.Holder != 0 {
 		return nil
 	}
@@ -140,10 +140,10 @@ func (c *candidacy) leader(ctx context.Context, at Cell, refusal sdk.Error) *sdk
 }
 
 // resign gives the leadership back.
-func (c *candidacy) resign(l Leading) { c.giveBack(l, l.Resign) }
+func (c *candidacy) resign(l *sdk.Leadership) { c.giveBack(l, l.Resign) }
 
 // obstacle finds who leads.
-func (c *candidacy) obstacle(ctx context.Context, at Cell, s Session) (o obstacle, err error) {
+func (c *candidacy) obstacle(ctx context.Context, at *sdk.Client, s *sdk.Session) (o obstacle, err error) {
 	name, words := report.Text(c.election.Name), c.a.Messages
 	info, err := at.ShowElection(ctx, c.election.Name)
 	if errors.Is(err, sdk.ErrNotFound) {

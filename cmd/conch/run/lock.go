@@ -52,12 +52,12 @@ func (l *lockClaim) run(ctx context.Context) error {
 }
 
 // acquire waits for the lock, or for a signal that ends the wait.
-func (l *lockClaim) acquire(ctx context.Context) (Held, error) {
+func (l *lockClaim) acquire(ctx context.Context) (*sdk.Lock, error) {
 	name := l.lock.Names[0]
 	h, err := waitFor(ctx, l.place,
-		func(ctx context.Context, s Session, wait time.Duration) (Held, error) {
+		func(ctx context.Context, s *sdk.Session, wait time.Duration) (*sdk.Lock, error) {
 			if l.r.Try {
-				return s.TryClaim(ctx, name, l.options(wait)...)
+				return s.TryLock(ctx, name, l.options(wait)...)
 			}
 			return l.claimUnder(ctx, s, wait)
 		}, l.obstacle, l.unlock)
@@ -68,9 +68,9 @@ func (l *lockClaim) acquire(ctx context.Context) (Held, error) {
 }
 
 // claimUnder waits for the lock, unless that could never end because outer commands wait for this one.
-func (l *lockClaim) claimUnder(ctx context.Context, s Session, wait time.Duration) (Held, error) {
-	claim := func(outer ...sdk.Token) (Held, error) {
-		return s.Claim(ctx, l.lock.Names[0], append(l.options(wait), sdk.Under(outer...))...)
+func (l *lockClaim) claimUnder(ctx context.Context, s *sdk.Session, wait time.Duration) (*sdk.Lock, error) {
+	claim := func(outer ...sdk.Token) (*sdk.Lock, error) {
+		return s.Lock(ctx, l.lock.Names[0], append(l.options(wait), sdk.Under(outer...))...)
 	}
 	h, err := claim(l.a.outerGrants()...)
 	if errors.Is(err, sdk.ErrDeadlock) {
@@ -83,7 +83,7 @@ func (l *lockClaim) claimUnder(ctx context.Context, s Session, wait time.Duratio
 
 // holder adds to a refusal who holds the lock, when it does not say, and which
 // one of several locks that is. nil: that is not known.
-func (l *lockClaim) holder(ctx context.Context, c Cell, refusal sdk.Error) *sdk.Error {
+func (l *lockClaim) holder(ctx context.Context, c *sdk.Client, refusal sdk.Error) *sdk.Error {
 	if refusal.Holder != 0 && len(l.lock.Names) == 1 {
 		return nil
 	}
@@ -106,10 +106,10 @@ func (l *lockClaim) holder(ctx context.Context, c Cell, refusal sdk.Error) *sdk.
 }
 
 // unlock releases the lock.
-func (l *lockClaim) unlock(h Held) { l.giveBack(h, h.Unlock) }
+func (l *lockClaim) unlock(h *sdk.Lock) { l.giveBack(h, h.Unlock) }
 
 // obstacle finds who holds the lock, or the one of several that is held.
-func (l *lockClaim) obstacle(ctx context.Context, c Cell, s Session) (o obstacle, err error) {
+func (l *lockClaim) obstacle(ctx context.Context, c *sdk.Client, s *sdk.Session) (o obstacle, err error) {
 	for _, name := range l.lock.Names {
 		info, err := c.ShowLock(ctx, name)
 		if errors.Is(err, sdk.ErrLockNotFound) {

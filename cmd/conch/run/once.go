@@ -119,7 +119,7 @@ func (j *call) Pause(d time.Duration) error { return j.pause(d) }
 // jobLock is the lock while this process holds it.
 type jobLock struct {
 	*call
-	held Held
+	held *sdk.Lock
 	ran  bool
 }
 

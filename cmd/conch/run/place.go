@@ -34,8 +34,8 @@ type place struct {
 	hurried atomic.Bool // a signal asked for the end, and nothing is left to do but to tell the cluster
 
 	mu sync.Mutex
-	c  Cell    // nil: not connected yet
-	s  Session // nil: none yet
+	c  *sdk.Client  // nil: not connected yet
+	s  *sdk.Session // nil: none yet
 }
 
 // inLine runs f with a place, and leaves that afterwards.
@@ -53,7 +53,7 @@ func (r *Request) inLine(a *Program, f func(p *place) error) (err error) {
 // take waits until a claim is decided, for as long as --wait says, and claims anew
 // when the place in line was lost. Only the first contact with the cluster must come
 // within --timeout. claim gets how much of the wait is left.
-func take[T any](ctx context.Context, p *place, claim func(ctx context.Context, s Session, wait time.Duration) (T, error)) (T, error) {
+func take[T any](ctx context.Context, p *place, claim func(ctx context.Context, s *sdk.Session, wait time.Duration) (T, error)) (T, error) {
 	var nothing T
 	a, r := p.a, p.r
 	if err := p.arrive(ctx); err != nil {
@@ -121,12 +121,12 @@ func (p *place) arrive(ctx context.Context) error {
 
 // enter returns the session, or a new one when it is over. That takes as long as
 // the cluster is away.
-func (p *place) enter(ctx context.Context) (Session, error) {
+func (p *place) enter(ctx context.Context) (*sdk.Session, error) {
 	c, s := p.now()
 	if s != nil && s.Err() == nil {
 		return s, nil
 	}
-	s, err := c.Open(ctx, append(p.r.sessionOptions(), sdk.WithTTL(p.r.TTL), sdk.WithLabels(p.r.Labels))...)
+	s, err := c.NewSession(ctx, append(p.r.sessionOptions(), sdk.WithTTL(p.r.TTL), sdk.WithLabels(p.r.Labels))...)
 	if err != nil {
 		return nil, err
 	}
@@ -149,7 +149,7 @@ func (p *place) tellSoon() {
 }
 
 // now returns the connection and the session, nil if there was none yet.
-func (p *place) now() (Cell, Session) {
+func (p *place) now() (*sdk.Client, *sdk.Session) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.c, p.s
@@ -157,7 +157,7 @@ func (p *place) now() (Cell, Session) {
 
 // refused gives the error of a claim its exit status. find adds to a refusal who holds what
 // was claimed, if it finds that.
-func (p *place) refused(ctx context.Context, err error, find func(ctx context.Context, c Cell, refusal sdk.Error) *sdk.Error) error {
+func (p *place) refused(ctx context.Context, err error, find func(ctx context.Context, c *sdk.Client, refusal sdk.Error) *sdk.Error) error {
 	switch {
 	case errors.Is(err, sdk.ErrHeld), errors.Is(err, sdk.ErrWaitTimedOut):
 		var refusal *sdk.Error

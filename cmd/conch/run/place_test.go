@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/conch-lock/conch/cmd/conch/run/runtest"
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -26,87 +29,87 @@ func (w waiting) String() string {
 
 const exitNotAcquired = 75
 
-type lockRequest struct {
+// scene is a conch lock x before it begins, and its cell.
+type scene struct {
+	c *memcell.Node
+	a *Program
 	Request
 	Claim
 }
 
-// wait runs it with the request that change makes of the usual one.
-func wait(t *testing.T, c Cell, change func(a *Program, r *lockRequest)) (w waiting) {
+// wait runs it after prepare. The sessions that are open by then end after the time free.
+func wait(t *testing.T, free time.Duration, prepare func(*scene)) (w waiting) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		a := program(c, nil, func(line string) {
+		s := &scene{c: memcell.NewNode(t, began), Request: Request{What: "lock x", TTL: 10 * time.Second, Conflict: exitNotAcquired}, Claim: Claim{Names: []string{"x"}}}
+		s.a = program(s.c, func(line string) {
 			w.lines = append(w.lines, fmt.Sprintf("%v %s", time.Since(began).Round(time.Second), line))
 		})
-		r := &lockRequest{Request{What: "lock x", TTL: 10 * time.Second, Conflict: exitNotAcquired}, Claim{Names: []string{"x"}}}
-		change(a, r)
-		r.Bounded = r.Wait > 0
-		p := &place{a: a, r: &r.Request}
-		_, w.err = (&lockClaim{p, &r.Claim}).acquire(t.Context())
+		prepare(s)
+		s.Bounded = s.Wait > 0
+		others := s.c.Sessions()
+		defer time.AfterFunc(free, func() { s.c.End(others...) }).Stop()
+		p := &place{a: s.a, r: &s.Request}
+		_, w.err = (&lockClaim{p, &s.Claim}).acquire(t.Context())
 		w.took = time.Since(began)
 		p.leave()
 	})
 	return w
 }
 
-// outage is a cell that is away from its 60th second on, for so long: a session
-// that waits then is over nine seconds later, and no new one opens. After it the
-// lock is granted within a minute.
-func outage(length time.Duration) *fakeCell {
-	c := &fakeCell{}
-	open := 0
-	c.open = func(ctx context.Context) (Session, error) {
-		open++
-		if open > 1 {
-			select {
-			case <-time.After(length - 9*time.Second):
-			case <-ctx.Done():
-				return nil, ctx.Err()
-			}
-			return &fakeSession{OnClaim: func(context.Context, bool) (Held, error) {
-				time.Sleep(time.Minute)
-				return runtest.NewLock(), nil
-			}}, nil
-		}
-		s := &fakeSession{}
-		s.OnClaim = func(ctx context.Context, _ bool) (Held, error) {
-			select {
-			case <-time.After(69 * time.Second):
-				s.End(sdk.ErrSessionExpired)
-				return nil, fmt.Errorf("lock: %w", sdk.ErrSessionExpired)
-			case <-ctx.Done():
-				return nil, ctx.Err()
-			}
-		}
-		return s, nil
-	}
-	return c
+// by is how messages name the client that has had a grant from the start.
+func by(holder memcell.Claim) string {
+	return fmt.Sprintf("by session %d since 00:00:00, token %d", holder.Session, holder.Token)
 }
 
-// Who stands in line goes on waiting through an outage, for as long as --wait says.
+// outage has the cell be away for a time.
+func outage(c *memcell.Node, from, length time.Duration) {
+	time.AfterFunc(from, func() { c.Down(true) })
+	time.AfterFunc(from+length, func() { c.Down(false) })
+}
+
+// A claim goes on waiting through an outage, for as long as --wait says.
 func TestWaitThroughAnOutage(t *testing.T) {
-	w := wait(t, outage(time.Hour), func(*Program, *lockRequest) {})
-	if w.err != nil || w.took < time.Hour+2*time.Minute || w.took > time.Hour+3*time.Minute {
-		t.Errorf("without --wait: %v", w)
+	const from, length = 61 * time.Second, 8 * time.Minute // the last keep-alive before is that of the 60th second
+	var holder memcell.Claim
+	var back time.Duration // when it stood in line again
+	w := wait(t, 10*time.Minute, func(s *scene) {
+		began := time.Now()
+		holder = s.c.Claim("x")
+		outage(s.c, from, length)
+		time.AfterFunc(from+time.Minute, func() { s.c.Claim("x") })
+		memcell.On(s.c, func(*api.AcquireRequest) memcell.Fault {
+			back = time.Since(began)
+			return memcell.Fault{}
+		})
+		time.AfterFunc(11*time.Minute, func() { s.c.Break("x") }) // of the one that came meanwhile
+	})
+	if w.err != nil || w.took != 11*time.Minute || back < from+length || back > from+length+5*time.Second || len(w.lines) != 3 {
+		t.Fatalf("without --wait, back after %v: %v", back, w)
 	}
-	if len(w.lines) != 1 || w.lines[0] != "1m9s conch: lock x: the place in line was lost: lock: the session expired; standing in line again" {
-		t.Errorf("it said %q", w.lines)
+	if lost := w.lines[1]; !strings.HasPrefix(lost, "1m9s conch: lock x: the place in line was lost: ") || !strings.Contains(lost, "it expired") || !strings.HasSuffix(lost, "; standing in line again") {
+		t.Errorf("it said %q", lost)
 	}
-	c := outage(time.Hour)
-	c.locks = []sdk.LockInfo{{Name: "x", Holders: []sdk.Holder{{Session: 5}}, Waiters: []sdk.Waiter{{Session: 17, Position: 4}}}}
-	w = wait(t, c, func(*Program, *lockRequest) {})
-	if last := w.lines[len(w.lines)-1]; last != "1h1m5s conch: waiting, 4th in line: x is held by session 5" {
-		t.Errorf("the new place in line is not told: %v", w)
+	if want := fmt.Sprintf("%v conch: waiting, 2nd in line: x is held %s", (back + 5*time.Second).Round(time.Second), by(holder)); w.lines[2] != want {
+		t.Errorf("the new place in line is not told: %v\nwant %s", w, want)
 	}
-	for _, most := range []time.Duration{10 * time.Second, 10 * time.Minute} {
-		w := wait(t, outage(time.Hour), func(_ *Program, r *lockRequest) { r.Wait = most })
+	for _, most := range []time.Duration{10 * time.Second, 5 * time.Minute} {
+		w := wait(t, time.Hour, func(s *scene) {
+			s.c.Claim("x")
+			s.Wait = most
+			outage(s.c, 5*time.Second, time.Hour)
+		})
 		if codeOf(w.err) != exitNotAcquired || w.took < most || w.took > most+2*waitSlack || !strings.Contains(w.err.Error(), "ran out") {
 			t.Errorf("with --wait %v: %v", most, w)
 		}
 	}
-	w = wait(t, outage(time.Minute), func(_ *Program, r *lockRequest) { r.Wait = 10 * time.Minute })
-	if w.err != nil {
+	w = wait(t, 3*time.Minute, func(s *scene) {
+		s.c.Claim("x")
+		s.Wait = 10 * time.Minute
+		outage(s.c, from, time.Minute)
+	})
+	if w.err != nil || w.took != 3*time.Minute {
 		t.Errorf("an outage that is shorter than --wait: %v", w)
 	}
 }
@@ -114,11 +117,9 @@ func TestWaitThroughAnOutage(t *testing.T) {
 // A new place in line is for what is left of the wait.
 func TestWhatIsLeftToWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := program(&fakeCell{session: &fakeSession{}}, nil, func(string) {})
-		a.Timeout = time.Second
-		p := &place{a: a, r: &Request{Wait: time.Minute, Bounded: true}}
+		_, p := arrived(t, &Request{Wait: time.Minute, Bounded: true}, func(string) {})
 		var waits []time.Duration
-		_, err := take(t.Context(), p, func(_ context.Context, _ Session, wait time.Duration) (int, error) {
+		_, err := take(t.Context(), p, func(_ context.Context, _ *sdk.Session, wait time.Duration) (int, error) {
 			waits = append(waits, wait)
 			time.Sleep(25 * time.Second)
 			return 0, sdk.ErrSessionExpired
@@ -131,12 +132,12 @@ func TestWhatIsLeftToWait(t *testing.T) {
 
 // The first contact must come within --timeout, whatever --wait says.
 func TestFirstContact(t *testing.T) {
-	c := &fakeCell{open: func(ctx context.Context) (Session, error) {
-		<-ctx.Done()
-		return nil, ctx.Err()
-	}}
 	for _, most := range []time.Duration{0, time.Hour} {
-		if w := wait(t, c, func(_ *Program, r *lockRequest) { r.Wait = most }); !errors.Is(w.err, context.DeadlineExceeded) || w.took != 5*time.Second {
+		w := wait(t, time.Hour, func(s *scene) {
+			memcell.Fail[*api.OpenSessionRequest](s.c, memcell.Fault{Lose: true})
+			s.Wait = most
+		})
+		if !errors.Is(w.err, context.DeadlineExceeded) || w.took != 5*time.Second {
 			t.Errorf("with --wait %v: %v", most, w)
 		}
 	}
@@ -144,73 +145,94 @@ func TestFirstContact(t *testing.T) {
 
 // A long wait says for whom, soon, and then ever more seldom.
 func TestSilenceGrows(t *testing.T) {
-	for _, terminal := range []bool{false, true} {
-		c := &fakeCell{
-			locks: []sdk.LockInfo{{
-				Name: "x", Holders: []sdk.Holder{{Session: 5, Token: 8, Since: noon.Add(-time.Minute)}},
-				Waiters: []sdk.Waiter{{Session: 17, Position: 1}},
-			}},
-			session: &fakeSession{OnClaim: func(context.Context, bool) (Held, error) {
-				time.Sleep(24 * time.Hour)
-				return runtest.NewLock(), nil
-			}},
-		}
-		w := wait(t, c, func(a *Program, _ *lockRequest) { a.Terminal = terminal })
-		first := map[bool]string{false: "5s", true: "1s"}[terminal] + " conch: waiting, 1st in line: x is held by session 5 since 11:59:00, token 8"
-		if w.err != nil || len(w.lines) < 5 || len(w.lines) > 12 || w.lines[0] != first || !strings.HasPrefix(w.lines[1], "10m") {
+	var holder memcell.Claim
+	forHours := func(terminal, quiet bool) waiting {
+		return wait(t, 3*time.Hour, func(s *scene) {
+			holder, s.a.Terminal, s.a.Quiet = s.c.Claim("x"), terminal, quiet
+			s.c.Freeze()
+			s.a.Connect = func(ctx context.Context) (*sdk.Client, error) {
+				cfg := client(s.c)
+				cfg.Now = func() time.Duration { return time.Second } // no keep-alives or pings, which would only cost time
+				return sdk.Dial(ctx, cfg)
+			}
+		})
+	}
+	for terminal, after := range map[bool]string{false: "5s", true: "1s"} {
+		w := forHours(terminal, false)
+		first := after + " conch: waiting, 1st in line: x is held " + by(holder)
+		if w.err != nil || len(w.lines) != 6 || w.lines[0] != first || !strings.HasPrefix(w.lines[1], "10m") {
 			t.Errorf("at a terminal %t: %v", terminal, w)
 		}
-		if w := wait(t, c, func(a *Program, _ *lockRequest) { a.Quiet = true }); len(w.lines) > 0 {
-			t.Errorf("with --quiet: %v", w)
-		}
+	}
+	if w := forHours(true, true); w.err != nil || len(w.lines) > 0 {
+		t.Errorf("with --quiet: %v", w)
 	}
 }
 
 // What is in the way is said whatever it is.
 func TestObstacles(t *testing.T) {
-	later := noon.Add(25 * time.Second)
-	holder := []sdk.Holder{{Session: 5, Token: 8}}
-	me := []sdk.Waiter{{Session: 17, Position: 2}}
-	outer := map[string]string{"CONCH_SESSION": "5", "CONCH_LOCK": "x"}
-	outermost := map[string]string{"CONCH_SESSION": "6", "CONCH_OUTER_SESSIONS": "5 4"}
-	const itself = "waiting for itself: x is held by session 5, token 8: this command runs under that lock"
-	for _, tt := range []struct {
-		name   string
-		locks  []sdk.LockInfo
-		err    error
-		env    map[string]string
-		change func(a *Program, r *lockRequest)
-		says   string
-	}{
-		{"a delay", []sdk.LockInfo{{Name: "x", DelayedUntil: &later, Waiters: me}}, nil, nil, nil,
-			"waiting, 2nd in line: x stays closed after its last holder, and is granted again in 25s"},
-		{"another one of several locks", []sdk.LockInfo{{Name: "x", Waiters: me}, {Name: "y", Holders: holder, Waiters: me}}, nil, nil,
-			func(_ *Program, r *lockRequest) { r.Names = []string{"x", "y"} }, "waiting, 2nd in line: y is held by session 5, token 8"},
-		{"the cluster", []sdk.LockInfo{{Name: "x"}}, sdk.ErrNoLeader, nil, nil, "lock x: waiting for the cluster: it does not answer"},
-		{"an outer command", []sdk.LockInfo{{Name: "x", Holders: holder, Waiters: me}}, nil, outer, nil, itself},
-		{"an outer command, with --quiet", []sdk.LockInfo{{Name: "x", Holders: holder, Waiters: me}}, nil, outer,
-			func(a *Program, _ *lockRequest) { a.Quiet = true }, itself},
-		{"the outermost command", []sdk.LockInfo{{Name: "x", Holders: append([]sdk.Holder{{Session: 9}}, holder...), Waiters: me}}, nil, outermost, nil, itself},
-		{"all permits of an outer command", []sdk.LockInfo{{Name: "x", Capacity: 3, Holders: []sdk.Holder{{Session: 5, Token: 8, Permits: 2}}, Waiters: me}}, nil, outer,
-			func(_ *Program, r *lockRequest) { r.Permits, r.Capacity = 2, 3 }, itself},
-		{"a long line", []sdk.LockInfo{{Name: "x", Holders: holder, Waiters: []sdk.Waiter{{Session: 9, Position: 1}}, WaiterCount: 5000}}, nil, nil, nil,
-			"waiting in a long line: x is held by session 5, token 8"},
-		{"permits of others", []sdk.LockInfo{{Name: "x", Capacity: 3, Holders: []sdk.Holder{{Session: 5, Token: 8, Permits: 1}, {Session: 9, Permits: 2}}, Waiters: me}}, nil, outer,
-			func(_ *Program, r *lockRequest) { r.Permits, r.Capacity = 2, 3 }, "waiting, 2nd in line: x is held by session 5, token 8"},
+	under := func(s *scene, outer memcell.Claim) (says string) {
+		s.a.Getenv = environment(map[string]string{"CONCH_SESSION": fmt.Sprint(outer.Session), "CONCH_LOCK": "x"})
+		return "waiting for itself: x is held " + by(outer) + ": this command runs under that lock"
+	}
+	claim := func(s *scene, mode api.Mode, permits, capacity uint32) memcell.Claim {
+		return s.c.Acquire(&api.AcquireRequest{Items: []*api.ClaimItem{{Name: "x", Mode: mode, Permits: permits, Capacity: capacity}}})
+	}
+	for name, prepare := range map[string]func(*scene) (says string){
+		"a delay": func(s *scene) string {
+			last := s.c.Acquire(&api.AcquireRequest{Items: []*api.ClaimItem{{Name: "x"}}, LockDelayMs: 30_000})
+			s.c.Claim("x")
+			s.c.End(last.Session)
+			return "waiting, 2nd in line: x stays closed after its last holder, and is granted again in 25s"
+		},
+		"another one of several locks": func(s *scene) string {
+			holder := s.c.Claim("y")
+			s.c.Claim("y")
+			s.Names = []string{"x", "y"}
+			return "waiting, 2nd in line: y is held " + by(holder)
+		},
+		"the cluster": func(s *scene) string {
+			s.c.Claim("x")
+			memcell.Fail[*api.ShowLockRequest](s.c, memcell.Refuse(api.Code_INTERNAL, "out of order"))
+			return "lock x: waiting for the cluster: it does not answer"
+		},
+		"an outer command": func(s *scene) string { return under(s, s.c.Claim("x")) },
+		"an outer command, with --quiet": func(s *scene) string {
+			s.a.Quiet = true
+			return under(s, s.c.Claim("x"))
+		},
+		"the outermost command": func(s *scene) string {
+			claim(s, api.Mode_SHARED, 0, 0)
+			outermost := claim(s, api.Mode_SHARED, 0, 0)
+			says := under(s, outermost)
+			s.a.Getenv = environment(map[string]string{"CONCH_SESSION": "77", OuterVariable: fmt.Sprint(outermost.Session, 76)})
+			return says
+		},
+		"all permits of an outer command": func(s *scene) string {
+			s.Permits, s.Capacity = 2, 3
+			return under(s, claim(s, api.Mode_PERMITS, 2, 3))
+		},
+		"a long line": func(s *scene) string {
+			holder := s.c.Claim("x")
+			s.c.Claim("x")
+			shown := s.c.Lock("x")
+			shown.WaiterCount = 5000
+			s.c.Set(&api.ShowLockResponse{Lock: shown})
+			return "waiting in a long line: x is held " + by(holder)
+		},
+		"permits of others": func(s *scene) string {
+			s.Permits, s.Capacity = 2, 3
+			outer := claim(s, api.Mode_PERMITS, 1, 3)
+			claim(s, api.Mode_PERMITS, 2, 3)
+			under(s, outer)
+			return "waiting, 1st in line: x is held " + by(outer)
+		},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
-			c := &fakeCell{locks: tt.locks, err: tt.err, session: &fakeSession{OnClaim: func(context.Context, bool) (Held, error) {
-				time.Sleep(6 * time.Second)
-				return runtest.NewLock(), nil
-			}}}
-			w := wait(t, c, func(a *Program, r *lockRequest) {
-				a.Getenv = func(name string) (string, bool) { v, ok := tt.env[name]; return v, ok }
-				if tt.change != nil {
-					tt.change(a, r)
-				}
-			})
-			if len(w.lines) != 1 || w.lines[0] != "5s conch: "+tt.says {
-				t.Errorf("%v\nwant %s", w, tt.says)
+		t.Run(name, func(t *testing.T) {
+			var says string
+			w := wait(t, 6*time.Second, func(s *scene) { says = prepare(s) })
+			if w.err != nil || len(w.lines) != 1 || w.lines[0] != "5s conch: "+says {
+				t.Errorf("%v\nwant %s", w, says)
 			}
 		})
 	}
@@ -218,42 +240,77 @@ func TestObstacles(t *testing.T) {
 
 // The silence before the first message counts from when the claim is in line.
 func TestSlowWayToTheCluster(t *testing.T) {
-	c := &fakeCell{locks: []sdk.LockInfo{{Name: "x", Holders: []sdk.Holder{{Session: 5}}, Waiters: []sdk.Waiter{{Session: 17, Position: 1}}}}}
-	c.open = func(context.Context) (Session, error) {
-		time.Sleep(8 * time.Second)
-		return &fakeSession{OnClaim: func(context.Context, bool) (Held, error) {
-			time.Sleep(time.Minute)
-			return runtest.NewLock(), nil
-		}}, nil
-	}
-	w := wait(t, c, func(a *Program, _ *lockRequest) { a.Timeout = 10 * time.Second })
-	if len(w.lines) != 1 || w.lines[0] != "13s conch: waiting, 1st in line: x is held by session 5" {
+	var holder memcell.Claim
+	w := wait(t, time.Minute, func(s *scene) {
+		holder, s.a.Timeout = s.c.Claim("x"), 10*time.Second
+		memcell.Fail[*api.OpenSessionRequest](s.c, memcell.Fault{Delay: 8 * time.Second})
+	})
+	if len(w.lines) != 1 || w.lines[0] != "13s conch: waiting, 1st in line: x is held "+by(holder) {
 		t.Errorf("%v", w)
 	}
 }
 
 // Candidates learn of the leader, and when they run under it.
 func TestCandidateLearnsOfTheLeader(t *testing.T) {
-	lead, later := &sdk.Leader{Session: 5, Token: 8}, noon.Add(25*time.Second)
-	me := []sdk.Candidate{{Session: 17, Position: 2}}
-	for _, tt := range []struct {
-		election sdk.ElectionInfo
-		env      map[string]string
-		says     string
-	}{
-		{sdk.ElectionInfo{Leader: lead, Candidates: me}, nil, "waiting, 2nd in line: x is led by session 5, token 8"},
-		{sdk.ElectionInfo{Candidates: me}, nil, "waiting, 2nd in line: x has no leader yet"},
-		{sdk.ElectionInfo{DelayedUntil: &later, Candidates: me}, nil, "waiting, 2nd in line: x stays without a leader after the last one; the next one leads in 25s"},
-		{sdk.ElectionInfo{Leader: lead, Candidates: me}, map[string]string{"CONCH_OUTER_SESSIONS": "5", "CONCH_SESSION": "6"},
-			"waiting for itself: x is led by session 5, token 8: this command runs under that leadership"},
+	for name, prepare := range map[string]func(c *memcell.Node, a *Program, leader memcell.Claim) (says string){
+		"a leader": func(_ *memcell.Node, _ *Program, leader memcell.Claim) string {
+			return "waiting, 2nd in line: x is led " + by(leader)
+		},
+		"none yet": func(c *memcell.Node, _ *Program, _ memcell.Claim) string {
+			shown := c.Election("x")
+			shown.Leader = nil
+			c.Set(&api.ShowElectionResponse{Election: shown})
+			return "waiting, 2nd in line: x has no leader yet"
+		},
+		"a delay": func(c *memcell.Node, _ *Program, leader memcell.Claim) string {
+			c.End(leader.Session)
+			return "waiting, 2nd in line: x stays without a leader after the last one; the next one leads in 25s"
+		},
+		"an outer command": func(_ *memcell.Node, a *Program, leader memcell.Claim) string {
+			a.Getenv = environment(map[string]string{OuterVariable: fmt.Sprint(leader.Session), "CONCH_SESSION": "77"})
+			return "waiting for itself: x is led " + by(leader) + ": this command runs under that leadership"
+		},
 	} {
-		tt.election.Name = "x"
-		var errs string
-		a := program(nil, tt.env, func(line string) { errs += line + "\n" })
-		p := &place{a: a, r: &Request{}, c: &fakeCell{elections: []sdk.ElectionInfo{tt.election}}, s: &fakeSession{}}
-		said := p.tell(t.Context(), (&candidacy{p, &Candidacy{Name: "x"}}).obstacle)
-		if !said || errs != "conch: "+tt.says+"\n" {
-			t.Errorf("%t, %s, want %s", said, errs, tt.says)
+		synctest.Test(t, func(t *testing.T) {
+			var errs string
+			c, p := arrived(t, &Request{}, func(line string) { errs += line + "\n" })
+			leader := c.Campaign(&api.CampaignRequest{Name: "x", LockDelayMs: 25_000})
+			c.Campaign(&api.CampaignRequest{Name: "x"})
+			go p.s.Campaign(t.Context(), "x", nil)
+			synctest.Wait()
+			says := prepare(c, p.a, leader)
+			if said := p.tell(t.Context(), (&candidacy{p, &Candidacy{Name: "x"}}).obstacle); !said || errs != "conch: "+says+"\n" {
+				t.Errorf("%s: %t, %s, want %s", name, said, errs, says)
+			}
+		})
+	}
+}
+
+// A grant that comes together with the signal is given back.
+func TestSignalRacesTheGrant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, p := arrived(t, &Request{What: "lock x"}, func(string) {})
+		signals := make(chan os.Signal, 1)
+		p.signals = signals
+		l := &lockClaim{p, &Claim{Names: []string{"x"}}}
+		_, err := waitFor(t.Context(), p, func(ctx context.Context, s *sdk.Session, _ time.Duration) (*sdk.Lock, error) {
+			h, err := s.Lock(ctx, "x")
+			signals <- syscall.SIGTERM
+			<-ctx.Done()
+			return h, err
+		}, l.obstacle, l.unlock)
+		held := c.Ask(&api.LockHistoryRequest{Name: "x"}).GetLockHistory().GetTenures()
+		if codeOf(err) != 143 || len(held) != 1 || held[0].Ended != api.EndReason_END_RELEASED {
+			t.Errorf("exit status %d, %v", codeOf(err), held)
+		}
+	})
+}
+
+// A candidate that has stood tries again while the cluster is away; a new one ends.
+func TestStandingAgainWithoutACluster(t *testing.T) {
+	for _, err := range []error{sdk.ErrUnreachable, sdk.ErrNoLeader, context.DeadlineExceeded} {
+		if !again(err, true) || again(err, false) {
+			t.Errorf("%v: %t after it stood, %t before", err, again(err, true), again(err, false))
 		}
 	}
 }

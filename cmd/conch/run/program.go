@@ -10,7 +10,7 @@ import (
 
 // Program is what a run needs of the process around it.
 type Program struct {
-	Connect func(context.Context) (Cell, error)
+	Connect func(context.Context) (*sdk.Client, error)
 	Timeout time.Duration // for the first contact with the cluster, and for each question
 	// Cell is the name of the cell, and Endpoints the variable that leads to it, as NAME=VALUE.
 	Cell, Endpoints string
@@ -36,28 +36,7 @@ func (a *Program) say(format string, args ...any) {
 	}
 }
 
-// Cell is what a run asks of a cluster.
-type Cell interface {
-	Open(ctx context.Context, opts ...sdk.SessionOption) (Session, error)
-	ShowLock(ctx context.Context, name string) (sdk.LockInfo, error)
-	ShowElection(ctx context.Context, name string) (sdk.ElectionInfo, error)
-	Range(ctx context.Context, keys sdk.KeyRange, opts ...sdk.RangeOption) (sdk.RangeResult, error)
-	Close() error
-}
-
-// Session is a session that this process keeps alive.
-type Session interface {
-	ID() sdk.SessionID
-	Claim(ctx context.Context, name string, opts ...sdk.LockOption) (Held, error)
-	TryClaim(ctx context.Context, name string, opts ...sdk.LockOption) (Held, error)
-	Stand(ctx context.Context, name string, value []byte, opts ...sdk.CampaignOption) (Leading, error)
-	Txn(ctx context.Context, t sdk.Txn) (sdk.TxnResult, error)
-	Done() <-chan struct{}
-	Err() error
-	Close(ctx context.Context) error
-}
-
-// Tenure is what this process holds until it gives it back or loses it.
+// Tenure is what this process holds until it gives it back or loses it: an *sdk.Lock or an *sdk.Leadership.
 type Tenure interface {
 	Token() sdk.Token
 	Done() <-chan struct{}
@@ -68,20 +47,4 @@ type Tenure interface {
 	Contended() <-chan struct{}
 	Contention() (sdk.Contention, error)
 	EndDelay(ctx context.Context) error // once it is lost, and what ran under it has ended
-}
-
-// Held is a lock that this process holds; *sdk.Lock is one.
-type Held interface {
-	Tenure
-	Name() string
-	Since() time.Time
-	Unlock(ctx context.Context) error
-}
-
-// Leading is a leadership of this process; *sdk.Leadership is one.
-type Leading interface {
-	Tenure
-	Term() uint64
-	Delay() time.Duration // for which the cell grants no other leadership after a loss
-	Resign(ctx context.Context) error
 }

@@ -99,10 +99,10 @@ func (t *Request) grace(delay time.Duration) time.Duration {
 	return min(max(delay-margin, 0), t.KillAfter)
 }
 
-// until is when a command must have ended that runs under what was just lost.
-func (t *Request) until(h Tenure, delay time.Duration) time.Time {
-	deadline, now := h.Deadline(), time.Now()
-	if errors.Is(h.Err(), sdk.ErrResigned) {
+// until is when a command must have ended that runs under a grant with this deadline, which was just lost.
+func (t *Request) until(deadline time.Time, why error, delay time.Duration) time.Time {
+	now := time.Now()
+	if errors.Is(why, sdk.ErrResigned) {
 		return now.Add(t.KillAfter) // it gave the leadership back itself, so its work is done
 	}
 	if deadline.Before(now) {

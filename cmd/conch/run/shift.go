@@ -42,7 +42,7 @@ func (s *shift) run(own ...string) error {
 	defer stop()
 	result, err := child.Run(child.Spec{
 		Path: t.path, Args: t.Cmd, Env: a.Environment(Variables(), slices.Concat(own, predecessorEnv(s.h.Predecessor()), []string{a.underEnv(s.h.Token())})...),
-		KillAfter: t.KillAfter, Overrun: t.grace(s.delay), Until: func() time.Time { return t.until(s.h, s.delay) },
+		KillAfter: t.KillAfter, Overrun: t.grace(s.delay), Until: func() time.Time { return t.until(s.h.Deadline(), s.h.Err(), s.delay) },
 		Leftovers: t.Leftovers, Signals: s.signals, Hints: hints, Lost: s.h.Done(),
 		Deadline: s.h.Deadline, DeadlineEvery: min(max(t.TTL/20, 10*time.Millisecond), time.Second),
 		Marks: append(own, a.Endpoints), Unstoppable: s.cannotStop,

@@ -1,6 +1,8 @@
 package run
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -8,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/conch-lock/conch/cmd/conch/child"
-	"github.com/conch-lock/conch/cmd/conch/run/runtest"
+	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -30,7 +32,7 @@ func TestLossNamesItOnce(t *testing.T) {
 
 func TestQuietNamesWhatRunsOn(t *testing.T) {
 	var errs string
-	a := program(nil, nil, func(line string) { errs += line })
+	a := program(nil, func(line string) { errs += line })
 	a.Quiet = true
 	under := shift{place: &place{a: a, r: &Request{What: "lock x"}}}
 	under.cannotStop([]child.Process{{PID: 9, Name: "backup"}}, true)
@@ -85,11 +87,58 @@ func TestTimeOfTheCommandAfterALoss(t *testing.T) {
 		{"expired during a standstill", -30 * time.Second, sdk.ErrSessionExpired, -20 * time.Second},
 		{"resigned", time.Hour, sdk.ErrResigned, time.Minute},
 	} {
-		l := runtest.NewLead()
-		l.Until = time.Now().Add(tt.deadline)
-		l.Lose(tt.why)
-		if got := time.Until(r.until(l, 10*time.Second+margin)); got > tt.want || got < tt.want-5*time.Second {
+		if got := time.Until(r.until(time.Now().Add(tt.deadline), tt.why, 10*time.Second+margin)); got > tt.want || got < tt.want-5*time.Second {
 			t.Errorf("%s: %v, want %v", tt.name, got, tt.want)
 		}
+	}
+}
+
+// holding is the shift of a command under the lock x.
+func holding(t *testing.T, cmd ...string) (*memcell.Node, *shift) {
+	t.Helper()
+	r := &Request{What: "lock x", Cmd: cmd, KillAfter: 50 * time.Millisecond}
+	if err := r.find(); err != nil {
+		t.Fatal(err)
+	}
+	c, p := arrived(t, r, func(line string) { t.Errorf("it says %s", line) })
+	l, err := p.s.Lock(t.Context(), "x")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c, &shift{place: p, h: l, delay: r.delay()}
+}
+
+func TestLossBeforeTheStart(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "started")
+	c, s := holding(t, "touch", file)
+	c.End(c.Sessions()...)
+	<-s.h.Done()
+	if err := s.run(); codeOf(err) != ExitLost || !strings.Contains(err.Error(), "lock x was lost before touch was started") {
+		t.Errorf("exit status %d, %v", codeOf(err), err)
+	}
+	if _, err := os.Stat(file); err == nil {
+		t.Error("the command was started without the lock")
+	}
+}
+
+// overdue is a grant whose deadline passes, once a file is there, before its client notices.
+type overdue struct {
+	Tenure
+	file string
+}
+
+func (o overdue) Deadline() time.Time {
+	if _, err := os.Stat(o.file); err == nil {
+		return time.Now().Add(-time.Millisecond)
+	}
+	return o.Tenure.Deadline()
+}
+
+func TestDeadlineStopsTheCommand(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "runs")
+	_, s := holding(t, "sh", "-c", `trap "" TERM; touch "$0"; while :; do sleep 0.01; done`, file)
+	s.h, s.r.TTL = overdue{s.h, file}, sdk.MinTTL // for frequent looks at the deadline
+	if err := s.run(); codeOf(err) != ExitLost || err.Error() != "lock x was lost: its time ran out; sh was killed" {
+		t.Errorf("exit status %d, %v", codeOf(err), err)
 	}
 }

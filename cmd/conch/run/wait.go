@@ -23,7 +23,7 @@ const (
 // waitFor takes a place in line for what claim claims and waits for it, or for a signal that
 // ends the wait, and now and then says what find finds in the way. A claim that is granted
 // together with a signal is given to giveBack.
-func waitFor[T any](ctx context.Context, p *place, claim func(ctx context.Context, s Session, wait time.Duration) (T, error), find finder, giveBack func(T)) (T, error) {
+func waitFor[T any](ctx context.Context, p *place, claim func(ctx context.Context, s *sdk.Session, wait time.Duration) (T, error), find finder, giveBack func(T)) (T, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var telling sync.WaitGroup
 	defer func() {
@@ -119,7 +119,7 @@ type obstacle struct {
 }
 
 // finder finds what a claim of session s waits for.
-type finder func(ctx context.Context, c Cell, s Session) (obstacle, error)
+type finder func(ctx context.Context, c *sdk.Client, s *sdk.Session) (obstacle, error)
 
 // tell prints what the claim waits for. It returns false when find finds nothing: the claim
 // may not be in line yet.

@@ -3,6 +3,7 @@
 // of testing/synctest.
 //
 // A test puts its faults in front of it: it decides which requests reach a [Stream], and which responses reach the client.
+// A [Node] is such a layer for one node, and [Serve] carries the streams of any layer over a connection.
 package memcell
 
 import (
@@ -23,8 +24,11 @@ import (
 // tickEvery is the longest time between two turns. A leader takes a longer one for a pause of its own.
 const tickEvery = 100 * time.Millisecond
 
-// virtualYear is when the time of testing/synctest begins.
-const virtualYear = 2000
+// Virtual reports whether the caller runs in the virtual time of testing/synctest, which has no monotonic clock.
+func Virtual() bool {
+	now := time.Now()
+	return now == now.Round(0)
+}
 
 // Cell is a cell of the newest level whose rights are off. Its methods and those of its streams need the lock that [New]
 // was given.
@@ -37,6 +41,7 @@ type Cell struct {
 	service *service.Service
 	began   time.Time
 	ticked  time.Duration
+	frozen  bool        // it takes turns for requests alone
 	timer   *time.Timer // for the next turn; nil: the cell is closed
 	index   uint64
 	opened  uint64 // streams
@@ -45,9 +50,12 @@ type Cell struct {
 }
 
 // New returns an empty cell, which ends with the test. mu guards it.
-func New(tb testing.TB, mu sync.Locker) *Cell {
+func New(tb testing.TB, mu sync.Locker) *Cell { return newCell(tb, mu, time.Now()) }
+
+// newCell is New for a cell whose clock begins at a time.
+func newCell(tb testing.TB, mu sync.Locker, at time.Time) *Cell {
 	c := &Cell{tb: tb, began: time.Now()}
-	wall := func() int64 { return time.Now().UnixMilli() }
+	wall := func() int64 { return at.Add(c.now()).UnixMilli() }
 	c.cell = cell.New(cell.Config{
 		Self: 1, Boot: 1, Wall: wall, Send: func(raftnode.NodeID, []byte) bool { return false },
 		Output: func(out machine.Output) { c.service.Output(out) }, Leadership: func(raftnode.NodeID) {}, Restored: func() {},
@@ -63,10 +71,12 @@ func New(tb testing.TB, mu sync.Locker) *Cell {
 	c.timer = time.AfterFunc(tickEvery, func() {
 		mu.Lock()
 		defer mu.Unlock()
-		if !c.Paused {
-			c.run()
-		} else if c.timer != nil {
+		switch {
+		case c.frozen || c.timer == nil:
+		case c.Paused:
 			c.timer.Reset(tickEvery)
+		default:
+			c.run()
 		}
 	})
 	tb.Cleanup(func() {
@@ -75,7 +85,7 @@ func New(tb testing.TB, mu sync.Locker) *Cell {
 		c.timer = nil
 		c.cell.Machine().Close()
 		mu.Unlock()
-		if c.began.Year() == virtualYear { // the goroutine of the store ends with its next tick, and a bubble must not end before
+		if Virtual() { // the goroutine of the store ends with its next tick, and a bubble must not end before
 			time.Sleep(2 * time.Second)
 		}
 	})
@@ -126,7 +136,7 @@ func (c *Cell) run() {
 	}
 }
 
-// node is the process around the service. It has no other nodes, logins or rights.
+// node is the process around the service. It has no other nodes and no logins, and counts no refusals.
 type node struct {
 	service.Peers
 	service.Secrets
@@ -144,6 +154,7 @@ func (n *node) Look(_ service.Caller, then func([]*api.Look)) { then(nil) }
 func (n *node) Panicked(p any, _ *service.Call)               { n.c.tb.Errorf("memcell: %v\n%s", p, debug.Stack()) }
 func (n *node) Warn(string, ...any)                           {}
 func (n *node) Error(message string, fields ...any)           { n.c.tb.Errorf("memcell: %s %v", message, fields) }
+func (n *node) Note(bool, string, string, string, string)     {}
 func (n *node) Random([]byte)                                 {}
 func (n *node) Hint() *api.LeaderHint                         { return nil }
 func (n *node) Refuses(machine.Op) *api.Error                 { return nil }
@@ -154,5 +165,7 @@ func (n *node) NotEnabled(what string) *api.Error {
 
 func (n *node) Overview() *api.StatusResponse {
 	m := n.c.Machine()
-	return &api.StatusResponse{Cell: "default", Node: "n1", Revision: m.Store().Revision(), Sessions: uint64(m.Sessions().Len())}
+	return &api.StatusResponse{
+		Cell: "default", Node: "n1", Revision: m.Store().Revision(), CompactedRevision: m.Store().Compacted(), Sessions: uint64(m.Sessions().Len()),
+	}
 }

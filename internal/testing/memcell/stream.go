@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
@@ -28,9 +29,15 @@ func (c *Cell) Open(send func(*api.Response)) *Stream {
 
 // Take does a request, and sends all responses that are due by then.
 func (st *Stream) Take(r *api.Request) {
+	_, q := opOf(r)
+	st.c.call(q, &st.stream, r.GetId(), st.stream.Out.Push)
+}
+
+// opOf returns the kind of a request, and what it asks.
+func opOf(r *api.Request) (protoreflect.Name, proto.Message) {
 	m := r.ProtoReflect()
 	op := m.WhichOneof(m.Descriptor().Oneofs().ByName("op"))
-	st.c.call(m.Get(op).Message().Interface(), &st.stream, r.GetId(), st.stream.Out.Push)
+	return op.Name(), m.Get(op).Message().Interface()
 }
 
 // Close ends the stream.

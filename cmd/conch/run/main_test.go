@@ -1,0 +1,78 @@
+package run
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/cmd/conch/child"
+	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/testing/memcell"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
+	"github.com/conch-lock/conch/sdk"
+)
+
+// The test binary is also the guard of the commands that it runs.
+func TestMain(m *testing.M) {
+	if len(os.Args) > 1 && os.Args[1] == child.GuardArg {
+		os.Exit(child.Guard(os.Args[2:]))
+	}
+	surroundings.Usual()
+	// The first use of package signal starts a goroutine, which must not belong to a test in virtual time.
+	first := make(chan os.Signal, 1)
+	signal.Notify(first, os.Interrupt)
+	signal.Stop(first)
+	os.Exit(m.Run())
+}
+
+// client is the configuration of a client of c, whose clock is that of package time.
+func client(c *memcell.Node) sdk.Config {
+	began := time.Now().Add(-time.Second)
+	return sdk.Config{Endpoints: []string{"n1:1"}, Dial: c.Dial, SilenceTimeout: time.Hour, Now: func() time.Duration { return time.Since(began) }}
+}
+
+// program reaches c, has an empty environment, and hands its messages to said.
+func program(c *memcell.Node, said func(string)) *Program {
+	p := report.New(io.Discard, false)
+	p.Zone = time.UTC
+	var saying sync.Mutex
+	return &Program{
+		Connect: func(ctx context.Context) (*sdk.Client, error) { return sdk.Dial(ctx, client(c)) },
+		Timeout: 5 * time.Second, Results: p, Messages: p,
+		Insist: func(format string, args ...any) {
+			saying.Lock()
+			defer saying.Unlock()
+			said("conch: " + fmt.Sprintf(format, args...))
+		},
+		Getenv:      environment(nil),
+		Environment: func([]string, ...string) []string { return os.Environ() },
+	}
+}
+
+func environment(env map[string]string) func(string) (string, bool) {
+	return func(name string) (string, bool) { v, ok := env[name]; return v, ok }
+}
+
+// arrived is a place with a session that does not run out, at an empty cell.
+func arrived(t *testing.T, r *Request, said func(string)) (*memcell.Node, *place) {
+	t.Helper()
+	c := memcell.NewNode(t, time.Now())
+	r.TTL = surroundings.Patience
+	p := &place{a: program(c, said), r: r}
+	p.a.Timeout = surroundings.Patience
+	p.a.Connect = func(ctx context.Context) (*sdk.Client, error) {
+		cfg := client(c)
+		cfg.DialTimeout = surroundings.Patience
+		return sdk.Dial(ctx, cfg)
+	}
+	t.Cleanup(p.leave)
+	if err := p.arrive(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return c, p
+}

@@ -1,0 +1,129 @@
+package memcell
+
+import (
+	"crypto/rand"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/machine"
+)
+
+// What other clients and operators do at the cell of a node, and see there. No fault applies to it.
+
+// Ask is [Cell.Ask].
+func (n *Node) Ask(request proto.Message) *api.Response {
+	n.tb.Helper()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.cell.Ask(request)
+}
+
+// Look calls f with the state, to be read.
+func (n *Node) Look(f func(*machine.Machine)) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	f(n.cell.Machine())
+}
+
+// Session opens a session that lasts for a day without keep-alives.
+func (n *Node) Session(labels map[string]string) uint64 {
+	n.tb.Helper()
+	nonce := make([]byte, 16)
+	rand.Read(nonce)
+	return n.Ask(&api.OpenSessionRequest{Nonce: nonce, TtlMs: uint64(24 * time.Hour / time.Millisecond), Labels: labels}).GetOpenSession().GetSession()
+}
+
+// Sessions lists those that are open.
+func (n *Node) Sessions() (ids []uint64) {
+	for _, s := range n.Ask(&api.ListSessionsRequest{}).GetListSessions().GetSessions() {
+		ids = append(ids, s.GetId())
+	}
+	return ids
+}
+
+// End ends sessions as an operator.
+func (n *Node) End(sessions ...uint64) {
+	n.tb.Helper()
+	for _, s := range sessions {
+		n.Ask(&api.EndSessionRequest{Session: s, Reason: "a test"})
+	}
+}
+
+// Claim is what a client has got for a lock or an election.
+type Claim struct {
+	Session uint64
+	Token   uint64 // 0: it waits in line
+}
+
+// Claim claims an exclusive lock in a new session.
+func (n *Node) Claim(name string) Claim {
+	n.tb.Helper()
+	return n.Acquire(&api.AcquireRequest{Items: []*api.ClaimItem{{Name: name}}})
+}
+
+// Acquire makes any claim of locks in a new session.
+func (n *Node) Acquire(q *api.AcquireRequest) Claim {
+	n.tb.Helper()
+	q.Session, q.Sequence = n.Session(q.GetLabels()), 1
+	return Claim{q.Session, n.onStream(q).GetAcquire().GetToken()}
+}
+
+// Campaign stands as a candidate in a new session.
+func (n *Node) Campaign(q *api.CampaignRequest) Claim {
+	n.tb.Helper()
+	q.Session, q.Sequence = n.Session(q.GetLabels()), 1
+	return Claim{q.Session, n.onStream(q).GetCampaign().GetToken()}
+}
+
+// onStream returns the first answer to a request that a unary call would wait with.
+func (n *Node) onStream(q proto.Message) (answer *api.Response) {
+	n.tb.Helper()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.cell.Open(func(r *api.Response) {
+		if answer == nil {
+			answer = r
+		}
+	}).Take(wrap(&api.Request{Id: 1}, q))
+	if answer == nil || answer.Error != nil {
+		n.tb.Errorf("memcell: %T %v is answered %v", q, q, answer)
+	}
+	return answer
+}
+
+// Lock shows a lock that has been claimed.
+func (n *Node) Lock(name string) *api.LockInfo {
+	n.tb.Helper()
+	return n.Ask(&api.ShowLockRequest{Name: name}).GetShowLock().GetLock()
+}
+
+// Election shows an election that has had a candidate.
+func (n *Node) Election(name string) *api.ElectionInfo {
+	n.tb.Helper()
+	return n.Ask(&api.ShowElectionRequest{Name: name}).GetShowElection().GetElection()
+}
+
+// Break breaks the newest grant of a lock.
+func (n *Node) Break(name string) {
+	n.tb.Helper()
+	n.Ask(&api.BreakLockRequest{Name: name, Token: n.Lock(name).GetToken(), Reason: "a test"})
+}
+
+// Put writes a key, which ends with a session unless that is 0, and returns the revision.
+func (n *Node) Put(key, value string, session uint64) uint64 {
+	n.tb.Helper()
+	return n.do(&api.Op{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte(key), Value: []byte(value), Session: session}}})
+}
+
+// Delete deletes a key, and returns the revision.
+func (n *Node) Delete(key string) uint64 {
+	n.tb.Helper()
+	return n.do(&api.Op{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: []byte(key)}}})
+}
+
+func (n *Node) do(op *api.Op) uint64 {
+	n.tb.Helper()
+	return n.Ask(&api.TxnRequest{Success: []*api.Op{op}}).GetTxn().GetRevision()
+}
