@@ -117,6 +117,8 @@ func (a *App) complain(err error, path string) {
 	isUsage := errors.As(err, &wrong)
 	p, note := a.printer(a.Err), ""
 	switch {
+	case errors.Is(err, sdk.ErrUnreachable) && errors.Is(err, sdk.ErrCellNotFound): // and not what each node has said
+		err = &sdk.Error{Code: sdk.CodeCellNotFound, Definite: true, Message: "the cluster has no cell " + quote(a.global.cell) + ": conch cells ls shows its cells"}
 	case errors.As(err, new(run.OuterHolder)):
 		note = ": this command runs under it"
 	case (errors.Is(err, sdk.ErrUnreachable) || errors.Is(err, errNoPage)) && slices.Equal(a.global.endpoints, []string{defaultEndpoint}):

@@ -81,7 +81,12 @@ they end. With --trial, requests are judged and none is refused.`,
 				return err
 			}
 			defer c.Close()
+			open := a.openCells(ctx, c) // afterwards this client may lack the right to ask
 			err = (&rightsEditor{ctx, a, c}).enable(mode, now, token)
+			if err == nil && len(open) > 0 {
+				a.say("each cell has its own rights, and these stay open to all clients: %s; close each like this: conch --cell %s auth enable --out %[2]s.token",
+					report.Text(strings.Join(open, ", ")), report.Text(open[0]))
+			}
 			if err == nil && mode == sdk.RightsOn {
 				a.say("GET /metrics of the client port needs an access token with the role reader from now on; nodes with --%s give metrics there without one", config.KeyListenMetrics)
 			}
@@ -93,6 +98,22 @@ they end. With --trial, requests are judged and none is refused.`,
 	c.Flags().StringVar(&dir, config.KeyDataDir, "", "ask the node on this machine whose data is in folder `DIR`")
 	token.outFlag(c)
 	return c
+}
+
+// openCells lists for a client of default the other cells that refuse nothing, as far as the node tells.
+func (a *App) openCells(ctx context.Context, c *sdk.Client) (names []string) {
+	if a.global.cell != defaultCell {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, a.global.timeout/4)
+	defer cancel()
+	list, _ := c.Cells(ctx) // a released node knows no cells
+	for _, x := range list {
+		if x.Name != defaultCell && x.Rights != sdk.RightsOn {
+			names = append(names, x.Name)
+		}
+	}
+	return names
 }
 
 // enable switches rights on, and makes an administrator with the token if there is none.

@@ -177,10 +177,23 @@ The command waits until the move is complete. When it is interrupted, the rest h
 		}
 		nodes := append(slices.Clone(args[1:]), "", "")
 		to.From, to.To = nodes[0], nodes[1]
-		if err := a.ask(ctx, func(ctx context.Context, c *sdk.Client) error { return c.MoveCell(ctx, args[0], to) }); err != nil {
+		had := 0
+		err := a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
+			list, _ := c.Cells(ctx) // what keeps it from listing keeps it from moving, or only from the warning
+			if i := slices.IndexFunc(list, func(x sdk.Cell) bool { return x.Name == args[0] }); i >= 0 {
+				had = len(list[i].Nodes)
+			}
+			return c.MoveCell(ctx, args[0], to)
+		})
+		if err != nil {
 			return err
 		}
-		return a.awaitCell(ctx, args[0], "moved", isSettled)
+		x, err := a.followCell(ctx, args[0], "moved", isSettled)
+		if err != nil {
+			return err
+		}
+		a.warnOfFewReplicas(x, had)
+		return a.printCell(x, "moved")
 	})
 	return c
 }
@@ -236,6 +249,7 @@ The node may be down. Cells that run on the voters of default stay: they leave w
 				if err != nil || x.Follows || !slices.Contains(slices.Concat(x.Nodes, x.Leaving), node) {
 					continue
 				}
+				had := len(x.Nodes)
 				if slices.Contains(x.Nodes, node) {
 					err = a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 						return c.MoveCell(ctx, x.Name, sdk.CellMove{From: node, Force: force})
@@ -246,6 +260,7 @@ The node may be down. Cells that run on the voters of default stay: they leave w
 				}
 				if moved = append(moved, x.Name); err == nil {
 					a.say("cell %s is on %s", x.Name, strings.Join(x.Nodes, ", "))
+					a.warnOfFewReplicas(x, had)
 				}
 			}
 			if err != nil {
@@ -266,14 +281,29 @@ func (a *App) awaitCell(ctx context.Context, name, done string, complete func(sd
 	if err != nil {
 		return err
 	}
+	return a.printCell(x, done)
+}
+
+// safeReplicas is how many a cell needs to outlast the failure of one.
+const safeReplicas = 3
+
+// warnOfFewReplicas says so if a move has left a cell with fewer replicas than it had, and too few for a failure.
+func (a *App) warnOfFewReplicas(x sdk.Cell, had int) {
+	if len(x.Nodes) < min(had, safeReplicas) {
+		a.say("cell %s is on %s now, and was on %d: it stops when one fails; conch cells move %[1]s --on NODES gives it more", x.Name, report.Count(len(x.Nodes), "node"), had)
+	}
+}
+
+// printCell prints a cell after a change.
+func (a *App) printCell(x sdk.Cell, done string) error {
 	if x.Problem != "" {
-		a.say("%s: %s", name, x.Problem)
+		a.say("%s: %s", x.Name, x.Problem)
 	}
 	p := a.results()
 	if p.JSON {
 		return p.Object(x)
 	}
-	return p.Done(fmt.Sprintf("cell %s is %s, on %s", name, done, strings.Join(x.Nodes, ", ")), nil)
+	return p.Done(fmt.Sprintf("cell %s is %s, on %s", x.Name, done, strings.Join(x.Nodes, ", ")), nil)
 }
 
 // followCell looks at a cell until it is as wanted. It ends after --timeout if that was given. Otherwise it goes on for as long as a

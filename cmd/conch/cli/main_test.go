@@ -45,7 +45,11 @@ func TestMain(m *testing.M) {
 var noon = time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
 
 // newCell is an empty cell in memory.
-func newCell(t *testing.T) *memcell.Node { return memcell.NewNode(t, noon) }
+func newCell(t *testing.T) *memcell.Node {
+	c := memcell.NewNode(t, noon)
+	c.Set(&api.ListCellsResponse{}) // it has no directory of cells
+	return c
+}
 
 // atNoon runs f with an empty cell in virtual time. It must not start processes or send signals.
 func atNoon(t *testing.T, f func(t *testing.T, c *memcell.Node)) {

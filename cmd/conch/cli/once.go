@@ -38,9 +38,10 @@ Of all calls for NAME in one period, one runs CMD, also when the machines' clock
 minute. The others end at once, with status 0 unless -E says otherwise. When the command of
 the last period still runs, they wait until it has ended, for a period at most.
 
-A period of up to an hour begins at a multiple of its length. A longer one begins by the
-wall clock of the calling machine: a day at --at, a week on Monday at that time. Summer time
-neither leaves a day out nor begins one twice. Give all machines the same --every and --at.
+Periods of up to an hour are counted from --at in UTC: with --every 1h --at 00:15 they begin
+at a quarter past the hour there. A longer one begins by the wall clock of the calling machine:
+a day at --at, a week on Monday at that time. Summer time neither leaves a day out nor begins
+one twice. Give all machines the same --every and --at.
 Machines in different time zones start no more than one run for each length of a period; the
 variable TZ, as in TZ=Europe/Rome, gives them the same days.
 

@@ -46,11 +46,7 @@ other cells are not touched, and the other nodes stay members with their data, w
 	f.Uint64Var(&cfg.Above, "above", 0, "make new tokens larger than `TOKEN`, which a resource remembers")
 	f.BoolVar(&look, "dry-run", false, "only show what the node has")
 	c.RunE = action(func(_ context.Context, a *App, _ []string) error {
-		setting := a.nodeSettings(a.cmd)
-		cfg.DataDir = cmp.Or(cfg.DataDir, setting(config.KeyDataDir))
-		if !given(a.cmd, "cluster") && filepath.Clean(cfg.DataDir) == filepath.Clean(setting(config.KeyDataDir)) {
-			cfg.Cluster = cmp.Or(setting("cluster"), cfg.Cluster)
-		}
+		a.findSurvivor(a.cmd, &cfg)
 		if cfg.DataDir == "" {
 			return usage("--data-dir is missing: name the folder of a node that does not run")
 		}
@@ -81,4 +77,15 @@ other cells are not touched, and the other nodes stay members with their data, w
 		return a.results().Recovered(r, &kept, s.Members, cfg.DataDir)
 	})
 	return c
+}
+
+// findSurvivor takes the folder and the name of the cluster from the settings of the node, unless the command line has them.
+// The file of the packages counts for its own folder alone.
+func (a *App) findSurvivor(cmd *cobra.Command, cfg *coordinator.RestoreConfig) {
+	setting := a.nodeSettings(cmd)
+	named, _ := a.Getenv("CONCH_CONFIG")
+	cfg.DataDir = cmp.Or(cfg.DataDir, setting(config.KeyDataDir))
+	if !given(cmd, "cluster") && (named != "" || filepath.Clean(cfg.DataDir) == filepath.Clean(setting(config.KeyDataDir))) {
+		cfg.Cluster = cmp.Or(setting("cluster"), cfg.Cluster)
+	}
 }

@@ -1,0 +1,57 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/memcell"
+)
+
+// Package e2e tests the commands for cells against real nodes.
+
+func TestEnableNamesOpenCells(t *testing.T) {
+	atNoon(t, func(t *testing.T, c *memcell.Node) {
+		c.Set(&api.ListCellsResponse{Cells: []*api.CellInfo{
+			{Name: "default"}, {Name: "billing"}, {Name: "closed", Rights: api.RightsMode_RIGHTS_ON}, {Name: "orders", Rights: api.RightsMode_RIGHTS_TRIAL},
+		}})
+		const want = "these stay open to all clients: billing, orders; close each like this: conch --cell billing auth enable --out billing.token\n"
+		if got := execute(c, "auth", "enable"); got.code != 0 || !strings.Contains(got.err, want) {
+			t.Errorf("exit status %d, %s", got.code, got.err)
+		}
+	})
+}
+
+func TestFewReplicasAreSaid(t *testing.T) {
+	for _, tt := range []struct{ line, before, then, says string }{
+		{"cells move orders --on n1,n2", "n1 n2 n3", "n1 n2", "cell orders is on 2 nodes now, and was on 3"},
+		{"members drain n3", "n1 n2 n3", "n1 n2", "cell orders is on 2 nodes now, and was on 3"},
+		{"cells move orders --on n1,n2,n3", "n1 n2 n3 n4 n5", "n1 n2 n3", ""},
+		{"cells move orders n3 n1", "n3", "n1", ""},
+	} {
+		atNoon(t, func(t *testing.T, c *memcell.Node) {
+			on := func(nodes string) {
+				c.Set(&api.ListCellsResponse{Cells: []*api.CellInfo{{Name: "orders", Nodes: strings.Fields(nodes), Settled: true}}})
+			}
+			on(tt.before)
+			c.Set(&api.StatusResponse{Nodes: []*api.NodeStatus{{Name: "n3"}}})
+			memcell.On(c, func(*api.ChangeCellRequest) memcell.Fault {
+				on(tt.then)
+				return memcell.Answer(&api.ChangeCellResponse{})
+			})
+			if got := execute(c, strings.Fields(tt.line)...); got.code != 0 || !strings.Contains(got.err, tt.says) || tt.says == "" && got.err != "" {
+				t.Errorf("%s: exit status %d, %s", tt.line, got.code, got.err)
+			}
+		})
+	}
+}
+
+func TestUnknownCell(t *testing.T) {
+	atNoon(t, func(t *testing.T, c *memcell.Node) {
+		memcell.Fail[*api.Hello](c, memcell.Refuse(api.Code_CELL_NOT_FOUND, "no such cell"))
+		got := execute(c, "--cell", "nope", "--endpoints", "n1:1,n2:1,n3:1", "status")
+		if got.code != exitNoCluster || got.err != `conch: the cluster has no cell "nope": conch cells ls shows its cells`+"\n" {
+			t.Errorf("exit status %d, %s", got.code, got.err)
+		}
+	})
+}
