@@ -140,6 +140,7 @@ func TestShownCommandsAreRight(t *testing.T) {
 func understands(t *testing.T, input string, args []string) (code int, errs string) {
 	t.Helper()
 	c := newCell(t)
+	c.Freeze() // there are hundreds of them until the test ends
 	c.FailAll(memcell.Refuse(api.Code_HELD, ""))
 	a, _, said := runner(c, nil, map[string]string{"CONCH_TOKEN": "91", "CONCH_TIMEOUT": "", "CONCH_TTL": ""})
 	a.In = strings.NewReader(cmp.Or(input, "typed at the terminal\n"))
