@@ -13,7 +13,7 @@ import (
 
 // Writer runs the writes of a replica's log beside its turns, one at a time.
 type Writer interface {
-	// Start begins to run write, and causes a turn when it has returned. It may also run write itself.
+	// Start begins to run write, and causes a turn when it has returned. Start may instead run write itself.
 	Start(write func())
 	// Wait returns when the write that was started last has returned.
 	Wait()

@@ -107,12 +107,12 @@ func withinMemory(h handler) handler {
 
 // raise calls then unless the nodes have no memory for a quota.
 func (cs cells) raise(c *Call, quota uint64, then func()) {
-	if cs.waiting.like(c) >= maxSurveys {
-		cs.refuse(c, tooManySurveys())
-		return
-	}
 	var asking Errand
 	if cs.cfg.Cells != nil && quota > uint64(cs.machine().Store().Settings().QuotaBytes) {
+		if cs.waiting.like(c) >= maxSurveys {
+			cs.refuse(c, tooManySurveys())
+			return
+		}
 		asking = cs.cfg.Cells.Raise(quota)
 	}
 	if asking == nil {
