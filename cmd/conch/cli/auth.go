@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -228,6 +229,9 @@ func keepSecret(flag, out, secret string, create func() error) error {
 	}
 	if err == nil {
 		err = create()
+	}
+	if errors.Is(err, sdk.ErrUnknownOutcome) || errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, sdk.ErrUnreachable) {
+		return fmt.Errorf("%w; %s is kept, since its access token may be valid", err, out)
 	}
 	if err != nil {
 		_ = os.Remove(out) // the first error counts

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/internal/testing/memcell"
+	"github.com/conch-lock/conch/sdk"
 )
 
 // withRights gives a cell the answers of one whose rights are on trial. It accepts all changes, and makes none.
@@ -133,5 +134,10 @@ func TestFirstAdministrator(t *testing.T) {
 	}
 	if _, err := os.Stat(other); err == nil {
 		t.Error("the access token of a refused credential is on the disk")
+	}
+	// A token that the cell may have taken in place of all others is kept.
+	err = keepSecret("--out", other, "secret", func() error { return fmt.Errorf("administer cell: %w", sdk.ErrUnknownOutcome) })
+	if text, _ := os.ReadFile(other); string(text) != "secret\n" || !strings.Contains(fmt.Sprint(err), "x.token is kept") {
+		t.Errorf("the file has %q after: %v", text, err)
 	}
 }
