@@ -3,6 +3,8 @@ package cli
 import (
 	"cmp"
 	"errors"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -142,7 +144,16 @@ func understands(t *testing.T, input string, args []string) (code int, errs stri
 	c := newCell(t)
 	c.Freeze() // there are hundreds of them until the test ends
 	c.FailAll(memcell.Refuse(api.Code_HELD, ""))
-	a, _, said := runner(c, nil, map[string]string{"CONCH_TOKEN": "91", "CONCH_TIMEOUT": "", "CONCH_TTL": ""})
+	env := map[string]string{"CONCH_TOKEN": "91", "CONCH_TIMEOUT": "", "CONCH_TTL": ""}
+	if slices.Contains(args, "import") || slices.Contains(args, "snapshot") || slices.Contains(args, "ui") { // these dial by themselves
+		own := httptest.NewServer(http.NotFoundHandler())
+		defer own.Close()
+		env["CONCH_ENDPOINTS"], env["CONCH_TIMEOUT"] = own.Listener.Addr().String(), "100ms"
+		for i := range args {
+			args[i] = regexp.MustCompile(`[\w.-]+:\d{4}\b`).ReplaceAllString(args[i], env["CONCH_ENDPOINTS"])
+		}
+	}
+	a, _, said := runner(c, nil, env)
 	a.In = strings.NewReader(cmp.Or(input, "typed at the terminal\n"))
 	a.start = func(host.Spec) (host.Node, error) { return nil, errors.New("not started") }
 	if args[0] == "dev" { // would take its ports first
