@@ -4,7 +4,7 @@
 // For every bug:
 //
 //  1. The tests of the package run in which the bug stands.
-//  2. The simulation runs seeds from 1 on until one fails; for bugs that need a kind of work,
+//  2. If the simulation has that package, it runs seeds from 1 on until one fails; for bugs that need a kind of work,
 //     such as changes of rights, 150 seeds of that.
 //  3. For bugs of files, 150 seeds of the simulation with damaged files run.
 //  4. If nothing found it, the tests of the packages that import that one run,

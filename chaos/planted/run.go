@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/conch-lock/conch/chaos/overlay"
 	"github.com/conch-lock/conch/chaos/planted/bug"
@@ -84,14 +85,18 @@ func (r *runner) hunt(ctx context.Context, b bug.Bug) (res *result, err error) {
 		}
 	}
 	home := packageAt(r.packages, r.places[b])
-	if test(home); wanted() {
+	others := leaning(r.packages, home)
+	if test(home); home.path() == "coordinator/fleet" { // it has a simulation of its own
+		others = slices.Insert(others, 0, packageAt(r.packages, "chaos/fleetsim"))
+	}
+	if wanted() && slices.Contains(others, packageAt(r.packages, "chaos/sim")) {
 		res.simulation, err = r.layer(ctx, b, "simulation "+b.Work(), func() (*layer, error) { return r.simulation(b.Work()) })
 	}
 	if name, build := r.wider(home); wanted() && !r.alone && build != nil && b.Work() == "" { // it does not do that work
 		res.met = true
 		res.wider, err = r.layer(ctx, b, name, build)
 	}
-	for _, p := range leaning(r.packages, home) {
+	for _, p := range others {
 		if err == nil && res.survived() {
 			test(p)
 		}
