@@ -30,6 +30,7 @@ func TestMetricsPort(t *testing.T) {
 	if p := <-enabled; p.Code != machine.OK {
 		t.Fatalf("%v %s", p.Code, p.Message)
 	}
+	s.do(t.Context(), func() {}) // the gate gets the rights later in the turn of the reply
 	for _, x := range []struct {
 		address, path string
 		status        int
