@@ -248,14 +248,13 @@ func (n forCells) cluster(list *api.ListCellsResponse) fleet.Cluster {
 // Raise implements [service.Cells]. A survey needs no leader of `default`, and without an answer the quota is allowed: no cell
 // depends on another one.
 func (n forCells) Raise(quota uint64) service.Errand {
-	first := n.s.node.cells.first
-	if !slices.ContainsFunc(first.directory().Cells, func(c *machine.CellRow) bool { return !c.Ended }) {
+	ask := n.s.node.survey()
+	if ask == nil {
 		return nil
 	}
 	result := make(chan *api.Response, 1)
 	n.s.background(func(ctx context.Context) {
-		k, _ := forCells{first}.survey(ctx)
-		result <- &api.Response{Error: fleet.Raise(k, n.s.name, quota)}
+		result <- &api.Response{Error: fleet.Raise(ask(ctx), n.s.name, quota)}
 		n.s.soon(func() {}) // the errand is asked after every piece of work
 	})
 	return func(last bool) *api.Response {
@@ -268,6 +267,17 @@ func (n forCells) Raise(quota uint64) service.Errand {
 		default:
 			return nil
 		}
+	}
+}
+
+// survey is that of [cellConfig].
+func (cs *cells) survey() func(context.Context) fleet.Cluster {
+	if !slices.ContainsFunc(cs.first.directory().Cells, func(c *machine.CellRow) bool { return !c.Ended }) {
+		return nil
+	}
+	return func(ctx context.Context) fleet.Cluster {
+		k, _ := forCells{cs.first}.survey(ctx) // without an answer it has no cells
+		return k
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/cell"
+	"github.com/conch-lock/conch/coordinator/fleet"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/page"
 	"github.com/conch-lock/conch/coordinator/peers"
@@ -73,7 +74,8 @@ type cellConfig struct {
 	// memory is how many bytes the process needs, and its limit.
 	memory func() (needed, limit uint64)
 	shares *shares // nil: the cell has its own
-	cells  *cells  // all of the node; nil in tests without a node
+	// survey returns how to ask `default` about all cells, beside the loop; nil: it is the only one. Tests without a node have none.
+	survey func() (ask func(context.Context) fleet.Cluster)
 
 	// Only `default` has these. listed is called in a turn when the directory has changed, and replicas describes those of all cells.
 	listed   func()
@@ -124,7 +126,7 @@ func newCellServer(cfg cellConfig) *cellServer {
 	s.members.silent = s.peers.Silent
 	s.members.keeps = forCells{s}.keeps
 	var others service.Cells
-	if cfg.cells != nil {
+	if cfg.survey != nil {
 		others = forCells{s}
 	}
 	counters := cfg.load.metrics

@@ -241,7 +241,7 @@ func (s *Server) startCell() error {
 	k.node = cellConfig{
 		Config: s.cfg, cell: DefaultCell, self: s.host.Self().Node, boot: boot, log: s.log, load: s.load, host: s.host,
 		background: s.work.background, expires: s.certificates.first.Load, losses: s.transport.Losses, room: &s.room, memory: measureMemory,
-		shares: newShares(), cells: &s.cells, listed: k.nudge, replicas: s.cells.reports,
+		shares: newShares(), survey: s.cells.survey, listed: k.nudge, replicas: s.cells.reports,
 	}
 	s.keeper, s.cell = k, newServedCell(s.work.ctx, k.node)
 	s.cells.first = s.cell
