@@ -278,8 +278,8 @@ func TestWaitingClaimSurvivesReconnect(t *testing.T) {
 			}
 		})
 		b := <-got
-		if b.Token() != 2 || f.applied["acquire"] != 2 {
-			t.Errorf("token %d after %d acquires", b.Token(), f.applied["acquire"])
+		if b.Token() != 2 || f.count("acquire") != 2 {
+			t.Errorf("token %d after %d acquires", b.Token(), f.count("acquire"))
 		}
 		<-a.Done()
 		want(t, "the lock broken meanwhile", a.Err(), ErrBroken)
@@ -348,8 +348,8 @@ func TestUnknownOutcomeIsTold(t *testing.T) {
 		want(t, "BreakLock", err, ErrUnknownOutcome)
 		<-l.Done()
 		want(t, "the lock", l.Err(), ErrBroken)
-		if f.applied["break_lock"] != 1 {
-			t.Errorf("%d breaks", f.applied["break_lock"])
+		if f.count("break_lock") != 1 {
+			t.Errorf("%d breaks", f.count("break_lock"))
 		}
 		// A refusal that says that nothing happened is repeated.
 		f.hook("n2:1", nth(1, fault{refuse: &api.Error{Code: api.Code_NO_LEADER, Definite: true}}, func(r *api.Request) bool { return r.GetTxn() != nil }))
@@ -371,11 +371,11 @@ func TestUnknownOutcomeIsTold(t *testing.T) {
 		want(t, "Put", err, ErrNotEnabled)
 		// With a session it is exactly-once.
 		f.hook("n2:1", nth(1, fault{loseReply: true, kill: true}, func(r *api.Request) bool { return r.GetTxn() != nil }))
-		before := f.applied["txn"]
+		before := f.count("txn")
 		if _, err := s.Txn(t.Context(), Txn{Then: []Op{PutOp("k", []byte("w"))}}); err != nil {
 			t.Errorf("Txn: %v", err)
 		}
-		if n := f.applied["txn"] - before; n != 1 {
+		if n := f.count("txn") - before; n != 1 {
 			t.Errorf("the transaction took effect %d times", n)
 		}
 	})
