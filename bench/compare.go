@@ -151,7 +151,7 @@ func (c *comparison) system(ctx context.Context, sys system.System) {
 	}); len(others) > 0 {
 		c.at(ctx, sys, func(cluster system.Cluster) {
 			for i := range sys.Recipes() {
-				column{c, sys, cluster, i}.runIn(ctx)
+				column{c, sys, cluster, i}.runIn(ctx, c.runInMost)
 			}
 			for i := range sys.Recipes() {
 				column{c, sys, cluster, i}.run(ctx)

@@ -11,10 +11,10 @@ import (
 // builds are the systems of a comparison of two builds of Conch.
 var builds = []string{(&conch.System{}).Name(), conch.Other}
 
-// inTurn runs the workloads of steady load on two builds that both run the whole time:
-// each workload on the one right after the other. Two builds differ by less than a shared
-// machine does within a minute. Each round ends with the floor. It takes these workloads off the list,
-// and leaves at most longRounds for the others.
+// inTurn runs the workloads of steady load on two builds, each workload on the one right after the other: two builds differ
+// by less than a shared machine does within a minute. Each round has new clusters, because two of the same build can differ
+// by a quarter for as long as they run, and ends with the floor. It takes these workloads off the list, and leaves at most
+// longRounds for the others.
 func (c *comparison) inTurn(ctx context.Context, both []system.System) {
 	steady := func(kind string) bool {
 		return slices.Contains([]string{"cycles", "background", "handover", "affinity", "observers", "kv"}, kind)
@@ -22,25 +22,26 @@ func (c *comparison) inTurn(ctx context.Context, both []system.System) {
 	if !slices.ContainsFunc(c.work, steady) {
 		return
 	}
-	c.at(ctx, both[0], func(first system.Cluster) {
-		c.at(ctx, both[1], func(second system.Cluster) {
-			for i := range both[0].Recipes() {
-				column{c, both[0], first, i}.runIn(ctx)
-				column{c, both[1], second, i}.runIn(ctx)
-			}
-			for c.round = 1; c.round <= c.rounds && ctx.Err() == nil; c.round++ {
-				c.begin()
-				for i := range both[0].Recipes() {
-					pair := []column{{c, both[0], first, i}, {c, both[1], second, i}}
-					if c.round%2 == 0 {
-						slices.Reverse(pair)
+	for c.round = 1; c.round <= c.rounds && ctx.Err() == nil; c.round++ {
+		c.begin()
+		first, second := both[0], both[1]
+		if c.round%2 == 0 {
+			first, second = second, first
+		}
+		c.at(ctx, first, func(one system.Cluster) {
+			c.at(ctx, second, func(other system.Cluster) {
+				for i := range first.Recipes() {
+					pair := []column{{c, first, one, i}, {c, second, other, i}}
+					if i == 0 {
+						pair[0].runIn(ctx, c.runInWindow/2)
+						pair[1].runIn(ctx, c.runInWindow/2)
 					}
 					c.pair(ctx, pair)
 				}
-				c.floor(ctx)
-			}
+			})
 		})
-	})
+		c.floor(ctx)
+	}
 	c.work = slices.DeleteFunc(slices.Clone(c.work), func(kind string) bool { return steady(kind) || kind == "floor" })
 	c.rounds = min(c.rounds, or(c.longRounds, c.rounds))
 }
