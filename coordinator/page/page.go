@@ -61,6 +61,7 @@ const (
 type Page struct {
 	cfg  Config
 	tabs atomic.Int64
+	turn chan struct{} // has an element while a tab has work on the loop
 
 	// The following belongs to the goroutine that owns the state.
 	catalogue *catalogue // nil if no tab has been open for a while
@@ -70,7 +71,9 @@ type Page struct {
 }
 
 // New makes the page of a node.
-func New(cfg Config) *Page { return &Page{cfg: cfg, uses: map[use]int{}} }
+func New(cfg Config) *Page {
+	return &Page{cfg: cfg, turn: make(chan struct{}, 1), uses: map[use]int{}}
+}
 
 // Register adds the page's routes.
 func (p *Page) Register(mux *http.ServeMux) {

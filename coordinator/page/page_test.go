@@ -15,6 +15,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/conch-lock/conch/api"
@@ -540,4 +541,24 @@ func TestKeyLocks(t *testing.T) {
 	}
 	change(put("night/1", "one", 1))
 	shows("", keyLockRow{Name: "night", Waiting: maxPlaces})
+}
+
+// However many tabs are open, one at a time has work on the loop.
+func TestTabsTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var waiting atomic.Int64
+		p := New(Config{Do: func(ctx context.Context, _ func()) bool {
+			waiting.Add(1)
+			<-ctx.Done()
+			return false
+		}})
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		for range 5 {
+			go p.follow(ctx, &tab{same: func() bool { return true }}, nil)
+		}
+		if synctest.Wait(); waiting.Load() != 1 {
+			t.Errorf("%d tabs have work on the loop", waiting.Load())
+		}
+	})
 }

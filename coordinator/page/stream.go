@@ -108,6 +108,17 @@ func (p *Page) stream(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
+// inTurn is Config.Do for one tab at a time, so that a turn of the loop has one step of the catalogue, however many tabs are open.
+func (p *Page) inTurn(ctx context.Context, f func()) bool {
+	select {
+	case p.turn <- struct{}{}:
+		defer func() { <-p.turn }()
+		return p.cfg.Do(ctx, f)
+	case <-ctx.Done():
+		return false
+	}
+}
+
 // follow sends a tab its changes until ctx ends or sending fails.
 func (p *Page) follow(ctx context.Context, t *tab, send func(*event) error) {
 	ticker := time.NewTicker(tickEvery)
@@ -120,7 +131,7 @@ func (p *Page) follow(ctx context.Context, t *tab, send func(*event) error) {
 		if !t.same() {
 			return // the browser asks again, and gets what it may see then
 		}
-		if p.cfg.Do(ctx, func() { pic, whole = p.take(t, time.Since(began) >= tickEvery); taken = true }) {
+		if p.inTurn(ctx, func() { pic, whole = p.take(t, time.Since(began) >= tickEvery); taken = true }) {
 			if !taken {
 				return // it panicked, which the node has logged
 			}
