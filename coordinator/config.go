@@ -131,7 +131,7 @@ type Config struct {
 	FS disk.FS
 
 	// MaxConnections bounds the connections to the client port. At the limit those make room first that nothing
-	// is done on, and then those of the client with most of them: see package clientport. Default 10,000, or
+	// is done on, and then those of the client with most of them: see package clientport. Default 10,256, or
 	// fewer if the process may not open as many files: some are kept for the node itself.
 	MaxConnections int
 	// MaxInFlight is how many requests the node may have under way before it limits each
@@ -188,7 +188,7 @@ func (c Config) withDefaults() Config {
 	defaultTo(&c.Limits.Store.QuotaBytes, defaultQuota)
 	// A command has up to 1.5 MiB, and the keep-alives that travel with it 0.4.
 	defaultTo(&c.Tuning.MaxProposal, 2<<20)
-	defaultTo(&c.MaxConnections, 10_000)
+	defaultTo(&c.MaxConnections, 10_256) // 10,000 beside the places that are kept
 	defaultTo(&c.MaxInFlight, 8192)
 	defaultTo(&c.MaxQueueBytes, 16<<20)
 	defaultTo(&c.WriteTimeout, 10*time.Second)
