@@ -185,7 +185,7 @@ example-terraform: examples ## two runs of OpenTofu or Terraform at once; needs 
 # go run ./chaos lists the ways of breaking Conch; chaos/README.md explains them.
 CHAOS := 45m
 
-full: installed check-types ## what takes longer than make test, some 70 minutes: every planted bug, etcd's own tests, Kubernetes, the clients of all doors, then CHAOS=45m of faults of all kinds
+full: installed check-types ## what takes longer than make test, some two hours: every planted bug, etcd's own tests, Kubernetes, the clients of all doors, then CHAOS=45m of faults of all kinds
 	cd coordinator/page/browser && go test -count=1 -timeout 30m .
 	go test -count=1 -timeout 30m $(PURE)
 	go test $(RACE) -count=1 -timeout 30m ./cmd/conch/cli ./coordinator ./raftnode
