@@ -236,19 +236,25 @@ type build struct {
 
 func (b *build) Recipes() []system.Recipe { return []system.Recipe{{Name: b.name}} }
 
+func (b *build) Start(ctx context.Context, dir string) (system.Cluster, error) {
+	*b.used = append(*b.used, "start")
+	return b.System.Start(ctx, dir)
+}
+
 func (b *build) Dial(ctx context.Context, endpoints []string, recipe, clients int, ttl time.Duration) (*system.Fleet, error) {
 	*b.used = append(*b.used, b.name)
 	return b.System.Dial(ctx, endpoints, recipe, clients, ttl)
 }
 
-// TestBuildsTakeTurns: who goes first changes with each round.
+// TestBuildsTakeTurns: each round has new clusters, and the build that goes first changes.
 func TestBuildsTakeTurns(t *testing.T) {
 	o := small(t, "-work", "cycles,idle", "-rounds", "2", "-time", "10ms")
 	var used []string
 	o.cycleClients, o.systems = []int{1, 4}, builds
 	o.find = func(name string) system.System { return &build{name: name, used: &used} }
 	text := page(t.Context(), t, o)
-	if want := strings.Fields("conch other conch other conch other other conch other conch"); !slices.Equal(used, want) {
+	const first, second, idle = "start start conch other conch other conch other ", "start start other conch other conch other conch ", "start start start start"
+	if want := strings.Fields(first + second + idle); !slices.Equal(used, want) {
 		t.Errorf("used %v; want %v", used, want)
 	}
 	for _, want := range []string{"own lock, 4 clients", "20 sessions idle", "round 2"} {
