@@ -39,6 +39,7 @@ func Serve(tb testing.TB, conn net.Conn, open func(send func(*api.Response)) (Ha
 	_ = drpcserver.New(mux).ServeOne(context.Background(), conn) // every connection ends with an error
 }
 
+// server serves streams. It refuses unary calls, which the Go client does not make.
 type server struct {
 	api.DRPCConchUnimplementedServer
 	tb   testing.TB
