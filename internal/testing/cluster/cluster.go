@@ -48,6 +48,7 @@ type Cluster struct {
 	nodes []*Node
 
 	mu     sync.Mutex
+	ports  []int       // reserved until Close
 	client *sdk.Client // for Status, opened when it is first needed
 }
 
@@ -60,7 +61,7 @@ func New(cfg Config) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{}
+	c := &Cluster{ports: ports}
 	var members []string
 	for i := range cfg.Nodes {
 		n := &Node{
@@ -205,8 +206,8 @@ func (c *Cluster) KillAll() error {
 // Close kills what runs. The data stays.
 func (c *Cluster) Close() {
 	c.mu.Lock()
-	client := c.client
-	c.client = nil
+	client, ports := c.client, c.ports
+	c.client, c.ports = nil, nil
 	c.mu.Unlock()
 	for _, n := range c.nodes {
 		if n.Running() {
@@ -216,6 +217,7 @@ func (c *Cluster) Close() {
 	for _, n := range c.nodes {
 		n.wait()
 	}
+	release(ports)
 	if client != nil {
 		_ = client.Close()
 	}

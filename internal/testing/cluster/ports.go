@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"sync"
 )
 
 // The ports that nodes get. The system hands out higher ones to outgoing
@@ -14,28 +15,46 @@ const (
 	lastPort  = 31999
 )
 
-// FreePorts finds ports on which nobody listens on 127.0.0.1. Somebody may take
-// one before it is used; a node then says so and does not start.
+// reserved has the ports that this process has handed out. Nobody listens on the port of a node that is down or not
+// started yet, so each has a token that all processes see: a UDP socket with a number below firstPort.
+var reserved sync.Map // from port to net.PacketConn
+
+// FreePorts finds ports on which nobody listens on 127.0.0.1. No other call gets them, in any process, while this one lives.
 func FreePorts(count int) ([]int, error) {
 	var out []int
-	var listening []net.Listener
-	defer func() {
-		for _, l := range listening {
-			l.Close()
-		}
-	}()
 	var last error
 	for range 50 * count {
 		port := firstPort + rand.IntN(lastPort-firstPort+1)
-		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
-		if err != nil {
-			last = err
+		if last = reserve(port); last != nil {
 			continue
 		}
-		listening = append(listening, l) // kept open, so that no port is found twice
 		if out = append(out, port); len(out) == count {
 			return out, nil
 		}
 	}
+	release(out)
 	return nil, errors.Join(fmt.Errorf("found %d of %d free ports from %d to %d", len(out), count, firstPort, lastPort), last)
+}
+
+func reserve(port int) error {
+	token, err := net.ListenPacket("udp", fmt.Sprintf("127.0.0.1:%d", port-(lastPort-firstPort+1)))
+	if err != nil {
+		return err
+	}
+	defer noForks()() // a child would keep the listener open until its program starts
+	l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
+	if err != nil {
+		return errors.Join(err, token.Close())
+	}
+	reserved.Store(port, token)
+	return l.Close()
+}
+
+// release lets others have ports again.
+func release(ports []int) {
+	for _, port := range ports {
+		if token, ok := reserved.LoadAndDelete(port); ok {
+			_ = token.(net.PacketConn).Close()
+		}
+	}
 }

@@ -1,0 +1,47 @@
+package cluster
+
+import (
+	"net"
+	"strconv"
+	"testing"
+)
+
+// Without reservations, 600 of 14,000 ports have a dozen pairs.
+func TestPortsAreHandedOutOnce(t *testing.T) {
+	seen := map[int]bool{}
+	for range 60 {
+		ports, err := FreePorts(10)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer release(ports)
+		for _, port := range ports {
+			if seen[port] {
+				t.Fatalf("port %d was handed out twice", port)
+			}
+			seen[port] = true
+			l, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(port))
+			if err != nil {
+				t.Fatal(err)
+			}
+			l.Close()
+		}
+	}
+}
+
+func TestClosedClusterReleasesItsPorts(t *testing.T) {
+	c, err := New(Config{Dir: t.TempDir()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ports := c.ports
+	if reserve(ports[0]) == nil {
+		t.Fatal("the port of a node that has not started is free")
+	}
+	c.Close()
+	for _, port := range ports {
+		if _, ok := reserved.Load(port); ok {
+			t.Errorf("port %d is still reserved", port)
+		}
+	}
+}
