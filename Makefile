@@ -26,7 +26,8 @@ STATICCHECK = go tool -modfile=$(CURDIR)/tools/go.mod staticcheck
 .PHONY: help build examples test check check-format check-vet check-static check-types unit unit-race unit-pure unit-long \
 	simulation beside end-to-end page-types page-test examples-test \
 	modules-test gocron-test etcdmodel-test etcdcompat-test zookeepercompat-test doorscompat-test packaging-test bench-test demo demo-cut example-batchjob example-campaign example-cronleader example-fencedwriter \
-	example-backup example-shards example-terraform example-postgres full chaos bench microbench pictures package release installed generate clean
+	example-backup example-shards example-terraform example-postgres full full-page full-unit full-cells full-beside \
+	full-planted full-etcd full-kubernetes full-zookeeper full-doors full-chaos chaos bench microbench pictures package release installed generate clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-22s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -39,16 +40,11 @@ examples: build ## build the examples
 
 # ---- tests --------------------------------------------------------------------
 
-STEPS := check unit simulation beside bench-test page-test examples-test demo demo-cut
-
-# The tests link some hundred programs, which need no information for debuggers. go vet is a step of its own, and without
-# their paths all clones share what was compiled. Property tests have one seed here, and draw theirs in make full and go test.
-test: export GOFLAGS := $(shell go env GOFLAGS) -trimpath -gcflags=all=-dwarf=false -ldflags=-w -vet=off
-test: export RAPID_SEED ?= 1
-test: ## everything: checks, unit tests, simulation, end to end, examples, other modules, demos
+# steps makes all targets of a list, also after a failure, and reports on each.
+define steps
 	@log=$$(mktemp); trap 'rm -f "$$log"' EXIT; trap 'exit 130' INT TERM; \
 	begin=$$SECONDS; report=; failed=; \
-	for step in $(STEPS); do \
+	for step in $(1); do \
 		start=$$SECONDS; echo; echo "=== $$step"; \
 		$(MAKE) -k --no-print-directory $$step 2>&1 | tee "$$log"; \
 		if [ "$${PIPESTATUS[0]}" = 0 ]; then report+="  ok      $$step, $$((SECONDS-start)) s"$$'\n'; continue; fi; \
@@ -56,8 +52,25 @@ test: ## everything: checks, unit tests, simulation, end to end, examples, other
 		report+="  FAILED  $$step, $$((SECONDS-start)) s"$$'\n'"$$(awk -f tools/failures.awk "$$log")"$$'\n'; \
 	done; \
 	echo; printf %s "$$report"; \
-	if [ -n "$$failed" ]; then echo "make test: FAILED in$$failed; make -k$$failed runs it alone"; exit 1; fi; \
-	echo "make test: OK, everything passed in $$((SECONDS-begin)) s"
+	if [ -n "$$failed" ]; then echo "make $@: FAILED in$$failed; make -k$$failed runs it alone"; exit 1; fi; \
+	echo "make $@: OK, everything passed in $$((SECONDS-begin)) s"
+endef
+
+# together makes two targets at the same time. The first goes first when both want the processors.
+define together
+	@log=$$(mktemp); nice $(MAKE) --no-print-directory $(2) >$$log 2>&1 & second=$$!; \
+		$(MAKE) --no-print-directory $(1); ended=$$?; \
+		wait $$second || ended=$$?; cat $$log; rm $$log; exit $$ended
+endef
+
+STEPS := check unit simulation beside bench-test page-test examples-test demo demo-cut
+
+# The tests link some hundred programs, which need no information for debuggers. go vet is a step of its own, and without
+# their paths all clones share what was compiled. Property tests have one seed here, and draw theirs in make full and go test.
+test: export GOFLAGS := $(shell go env GOFLAGS) -trimpath -gcflags=all=-dwarf=false -ldflags=-w -vet=off
+test: export RAPID_SEED ?= 1
+test: ## everything: checks, unit tests, simulation, end to end, examples, other modules, demos
+	$(call steps,$(STEPS))
 
 # What goes on after a failure is a target of its own: make -k runs all of them.
 check: check-format check-vet check-static check-types ## gofmt, go vet, staticcheck, and the types of the JavaScript
@@ -108,12 +121,9 @@ simulation: ## the short part of the simulations
 end-to-end: ## real processes: killed, stopped, cut from power
 	go test -count=1 -v -parallel 3 -timeout $(TIMEOUT) ./cmd/conch/e2e
 
-# The end-to-end tests leave the processors idle for most of their time, and go first
-# when both want them.
+# The end-to-end tests leave the processors idle for most of their time.
 beside: ## end-to-end and modules-test at the same time
-	@log=$$(mktemp); nice $(MAKE) --no-print-directory modules-test >$$log 2>&1 & modules=$$!; \
-		$(MAKE) --no-print-directory end-to-end; ended=$$?; \
-		wait $$modules || ended=$$?; cat $$log; rm $$log; exit $$ended
+	$(call together,end-to-end,modules-test)
 
 examples-test: ## the tests of the examples, with SQLite and PostgreSQL
 	cd examples && go test -count=1 -timeout $(TIMEOUT) ./...
@@ -185,17 +195,39 @@ example-terraform: examples ## two runs of OpenTofu or Terraform at once; needs 
 # go run ./chaos lists the ways of breaking Conch; chaos/README.md explains them.
 CHAOS := 45m
 
-full: installed check-types ## what takes longer than make test, some two hours: every planted bug, etcd's own tests, Kubernetes, the clients of all doors, then CHAOS=45m of faults of all kinds
+full: ## what takes longer than make test, some two hours: every planted bug, etcd's own tests, Kubernetes, the clients of all doors, then CHAOS=45m of faults of all kinds
+	$(call steps,installed check-types full-page full-unit full-cells full-beside full-chaos)
+
+full-page:
 	cd coordinator/page/browser && go test -count=1 -timeout 30m .
+
+full-unit:
 	go test -count=1 -timeout 30m $(PURE)
 	go test $(RACE) -count=1 -timeout 30m ./cmd/conch/cli ./coordinator ./raftnode
+
+full-cells:
 	go test -count=1 -timeout 30m ./chaos/fleetsim -seeds 20000
 	go test -count=1 -timeout 20m ./cmd/conch/e2e -run TestLongCells -cells
+
+full-beside: # the clients of other systems mostly wait
+	$(call together,full-etcd full-kubernetes full-zookeeper full-doors,full-planted)
+
+full-planted:
 	go run ./chaos planted -first
+
+full-etcd:
 	cd chaos/etcdcompat && go run ./suites
+
+full-kubernetes:
 	cd chaos/etcdcompat && go test -count=1 -v -timeout 30m ./kubernetes
+
+full-zookeeper:
 	cd chaos/zookeepercompat && go test -count=1 -v -timeout 40m .
+
+full-doors:
 	cd chaos/doorscompat && { ! command -v npm >/dev/null || npm ci --silent --ignore-scripts --prefix clients; } && go test -count=1 -timeout 30m .
+
+full-chaos:
 	go run ./chaos all -for $(CHAOS)
 
 chaos: ## ten minutes of faults of all kinds; the report is in reports/
