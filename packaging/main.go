@@ -29,7 +29,7 @@ func main() {
 		err = committed("..")
 	}
 	if err == nil {
-		err = run(*out, wanted, *whole, *version)
+		err = run(*out, wanted, *whole, *version, checkout)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "packaging:", err)
@@ -55,7 +55,7 @@ func choose(list string) (some []target, err error) {
 	return some, nil
 }
 
-func run(out string, targets []target, whole bool, version string) (err error) {
+func run(out string, targets []target, whole bool, version string, checkout func(dir string) error) (err error) {
 	r := &results{out: out, version: cli.Release}
 	var key *signer
 	if whole {

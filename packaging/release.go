@@ -76,22 +76,23 @@ func releasedAs(wanted string) (string, error) {
 // relativeLink is the end of a link of Markdown to a file of the repository.
 var relativeLink = regexp.MustCompile(`\]\(([^#:)][^:)]*)\)`)
 
-// notes writes the section of the changelog about this version, or about what is not released yet. Its links work outside
-// of the repository, too.
+// notes writes the section of the changelog about this version, the one that it is a candidate for, or what is not released
+// yet. Its links work outside of the repository, too.
 func notes(r *results, source string) error {
 	text, err := os.ReadFile(filepath.Join(source, "CHANGELOG.md"))
 	if err != nil {
 		return err
 	}
 	section := ""
+	final, _, _ := strings.Cut(r.version, "-")
 	for _, s := range strings.Split(string(text), "\n## ")[1:] {
 		title, rest, _ := strings.Cut(s, "\n")
-		if title = strings.Trim(strings.Fields(title + " ")[0], "[]"); title == r.version || title == "Unreleased" && section == "" {
+		if title = strings.Trim(strings.Fields(title + " ")[0], "[]"); title == r.version || (title == final || title == "Unreleased") && section == "" {
 			section = strings.TrimSpace(rest)
 		}
 	}
 	if section == "" {
-		return fmt.Errorf("CHANGELOG.md has no section for %s", r.version)
+		return fmt.Errorf("CHANGELOG.md has no section for %s: add one with the heading ## %s, and commit it", r.version, final)
 	}
 	section = relativeLink.ReplaceAllString(section, "]("+address+"/blob/v"+r.version+"/$1)")
 	return r.write("conch-"+r.version+"-changes.md", []byte("# Conch "+r.version+"\n\n"+section+"\n"))

@@ -59,11 +59,19 @@ func packed(t *testing.T) string {
 		key := filepath.Join(t.TempDir(), "key")
 		must(t, os.WriteFile(key, newKey(t), 0o600))
 		must(t, os.Setenv("SIGNING_KEY", key))
-		made.err = run(made.dir, []target{{runtime.GOOS, runtime.GOARCH}}, true, version)
+		made.err = run(made.dir, []target{{runtime.GOOS, runtime.GOARCH}}, true, version, withNotes)
 		must(t, os.Unsetenv("SIGNING_KEY"))
 	})
 	must(t, made.err)
 	return made.dir
+}
+
+// withNotes is checkout for a commit whose changelog knows the version of the tests.
+func withNotes(dir string) error {
+	if err := checkout(dir); err != nil {
+		return err
+	}
+	return replaceOnce(filepath.Join(dir, "CHANGELOG.md"), "# Changelog\n", "# Changelog\n\n## "+version+"\n\n- It is tested.\n")
 }
 
 func newKey(t *testing.T) []byte {
@@ -222,6 +230,12 @@ func TestFormula(t *testing.T) {
 	}
 	if ruby, err := exec.LookPath("ruby"); err == nil {
 		bash(t, dir, ruby+" -c conch.rb")
+	}
+}
+
+func TestChangelogHasTheComingRelease(t *testing.T) {
+	for _, coming := range []string{cli.Release, cli.Release + "-rc.1"} {
+		must(t, notes(&results{out: t.TempDir(), version: coming}, ".."))
 	}
 }
 
