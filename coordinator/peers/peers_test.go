@@ -49,6 +49,7 @@ func newTrioWith(t *testing.T, learners raftnode.NodeID) *trio {
 		n.Peers = New(Config{
 			Cell: own, Self: raftnode.Whereabouts{Node: id, Name: fmt.Sprint("n", uint64(id))}, Endpoint: "h:1", Version: "test",
 			Now: func() time.Duration { return c.now }, Wall: wall, Node: process{}, Beside: beside{n: n}, Log: process{},
+			Replicas: func() []*api.CellReplica { return []*api.CellReplica{{}} },
 		})
 		n.Join(n)
 		c.nodes = append(c.nodes, n)
@@ -236,5 +237,22 @@ func TestChangeOfMembers(t *testing.T) {
 	c.run()
 	if r := answered(false); r.GetChangeMember().GetId() != IDText(3) || len(asked.changes.errands) != 0 {
 		t.Errorf("the answer: %v; %d errands are left", r, len(asked.changes.errands))
+	}
+}
+
+func TestSurveysThatWereGivenUpAreForgotten(t *testing.T) {
+	c := newTrio(t)
+	n := c.nodes[0]
+	for range 2 * maxSurveys {
+		n.Survey()
+	}
+	if open := len(n.surveys.open); open > maxSurveys {
+		t.Errorf("%d surveys are open", open)
+	}
+	survey := n.Survey()
+	survey(false)
+	c.run()
+	if replicas, done := survey(false); !done || len(replicas) != 3 {
+		t.Errorf("the next survey has %d replicas, and is done: %t", len(replicas), done)
 	}
 }

@@ -16,6 +16,9 @@ const (
 	surveyRepeat   = 250 * time.Millisecond
 )
 
+// maxSurveys is how many surveys take answers at a time. It bounds those that their callers gave up.
+const maxSurveys = 1024
+
 // surveys ask the members of `default` how their replicas of all cells are. Nothing of that is sent unless it is asked for.
 type surveys struct {
 	*nodes
@@ -30,6 +33,7 @@ func (p *Peers) Survey() func(last bool) (replicas []*api.CellReplica, done bool
 	number, began, asked, members := ss.last, ss.now(), -surveyRepeat, ss.group.Status().Members
 	answers := map[raftnode.NodeID][]*api.CellReplica{ss.self: ss.cfg.Replicas()}
 	ss.open[number] = answers
+	delete(ss.open, number-maxSurveys)
 	return func(last bool) (replicas []*api.CellReplica, done bool) {
 		now, waits := ss.now(), false
 		repeat := now-asked >= surveyRepeat
