@@ -102,9 +102,7 @@ func (k column) steady() (steps []step) {
 // run runs what a cluster can be measured with in one life.
 func (k column) run(ctx context.Context) {
 	c, r := k.c, k.sys.Recipes()[k.recipe]
-	for _, s := range k.steady() {
-		k.with(ctx, s.kind, s.clients, s.do)
-	}
+	c.alternate(ctx, k)
 	if k.recipe != 0 { // what follows is a property of the servers
 		return
 	}

@@ -55,7 +55,7 @@ func compare(ctx context.Context, o options) (err error) {
 	if err != nil {
 		return err
 	}
-	if slices.Equal(o.systems, builds) {
+	if c.comparesBuilds() {
 		c.inTurn(ctx, systems)
 	}
 	for c.round = 1; c.round <= c.rounds && len(c.work) > 0 && ctx.Err() == nil; c.round++ {
@@ -84,7 +84,7 @@ func compare(ctx context.Context, o options) (err error) {
 
 // side says what runs beside what.
 func (c *comparison) side() string {
-	if slices.Equal(c.systems, builds) {
+	if c.comparesBuilds() {
 		return "servers and clients share the machine; steady load goes to the two builds in turn, anything else to one at a time"
 	}
 	return "servers, one system at a time, and clients share the machine"

@@ -11,11 +11,16 @@ import (
 // builds are the systems of a comparison of two builds of Conch.
 var builds = []string{(&conch.System{}).Name(), conch.Other}
 
+// comparesBuilds reports whether the systems begin with two builds.
+func (o *options) comparesBuilds() bool {
+	return len(o.systems) >= len(builds) && slices.Equal(o.systems[:len(builds)], builds)
+}
+
 // inTurn runs the workloads of steady load on two builds, each workload on the one right after the other: two builds differ
 // by less than a shared machine does within a minute. Each round has new clusters, because two of the same build can differ
-// by a quarter for as long as they run, and ends with the floor. It takes these workloads off the list, and leaves at most
-// longRounds for the others.
-func (c *comparison) inTurn(ctx context.Context, both []system.System) {
+// by a quarter for as long as they run, and ends with the further systems and the floor. It takes these workloads off the list,
+// and leaves at most longRounds for the others.
+func (c *comparison) inTurn(ctx context.Context, systems []system.System) {
 	steady := func(kind string) bool {
 		return slices.Contains([]string{"cycles", "background", "handover", "affinity", "observers", "kv"}, kind)
 	}
@@ -24,7 +29,7 @@ func (c *comparison) inTurn(ctx context.Context, both []system.System) {
 	}
 	for c.round = 1; c.round <= c.rounds && ctx.Err() == nil; c.round++ {
 		c.begin()
-		first, second := both[0], both[1]
+		first, second := systems[0], systems[1]
 		if c.round%2 == 0 {
 			first, second = second, first
 		}
@@ -36,22 +41,30 @@ func (c *comparison) inTurn(ctx context.Context, both []system.System) {
 						pair[0].runIn(ctx, c.runInWindow/2)
 						pair[1].runIn(ctx, c.runInWindow/2)
 					}
-					c.pair(ctx, pair)
+					c.alternate(ctx, pair...)
 				}
 			})
 		})
+		for _, sys := range systems[len(builds):] {
+			c.at(ctx, sys, func(cluster system.Cluster) {
+				column{c, sys, cluster, 0}.runIn(ctx, c.runInMost)
+				for i := range sys.Recipes() {
+					c.alternate(ctx, column{c, sys, cluster, i})
+				}
+			})
+		}
 		c.floor(ctx)
 	}
 	c.work = slices.DeleteFunc(slices.Clone(c.work), func(kind string) bool { return steady(kind) || kind == "floor" })
 	c.rounds = min(c.rounds, or(c.longRounds, c.rounds))
 }
 
-// pair runs the workloads of steady load on two columns in turn.
-func (c *comparison) pair(ctx context.Context, pair []column) {
-	steps := [][]step{pair[0].steady(), pair[1].steady()}
-	for n := range steps[0] {
-		for i, k := range pair {
-			k.with(ctx, steps[i][n].kind, steps[i][n].clients, steps[i][n].do)
+// alternate runs each workload of steady load on all columns, one after the other.
+func (c *comparison) alternate(ctx context.Context, columns ...column) {
+	for n := range columns[0].steady() {
+		for _, k := range columns {
+			s := k.steady()[n]
+			k.with(ctx, s.kind, s.clients, s.do)
 		}
 	}
 }

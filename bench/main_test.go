@@ -264,6 +264,18 @@ func TestBuildsTakeTurns(t *testing.T) {
 	}
 }
 
+func TestPeersFollowTheBuildsInEachRound(t *testing.T) {
+	o := small(t, "-work", "cycles", "-rounds", "2", "-time", "10ms")
+	var used []string
+	o.cycleClients, o.systems = []int{1}, append(slices.Clone(builds), "etcd")
+	o.find = func(name string) system.System { return &build{name: name, used: &used} }
+	page(t.Context(), t, o)
+	const first, second = "start start conch other conch other start etcd etcd ", "start start other conch other conch start etcd etcd"
+	if want := strings.Fields(first + second); !slices.Equal(used, want) {
+		t.Errorf("used %v; want %v", used, want)
+	}
+}
+
 func TestBadOptions(t *testing.T) {
 	for _, args := range [][]string{
 		{"-systems", "consul"}, {"-work", "everything"}, {"-rounds", "-1"}, {"-time", "-1s"}, {"-limit", "0s"}, {"-clients", "1,0"}, {"-long-rounds", "-1"}, {"extra"}, {"-data", "/no/such/folder"},
