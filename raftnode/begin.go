@@ -112,7 +112,7 @@ func (g *Group) replicaConfig() ReplicaConfig {
 		FS: disk.Timed{FS: h.cfg.FS, Synced: g.syncs.synced}, Dir: g.dir, Begun: g.hadData, Machine: g.machine,
 		Outbox:         outbox,
 		MembersChanged: func(m []Member, removed []NodeID) { h.membersChanged(g, m, removed) },
-		Tuning:         g.cfg.Tuning, Rand: g.rand, Background: g.background, Writer: &goWriter{wake: g.Wake}, Logger: g.log,
+		Tuning:         g.cfg.Tuning, Rand: g.rand, Background: g.background, Writer: &goWriter{now: g.host.now, wake: g.Wake}, Logger: g.log,
 	}
 }
 

@@ -193,7 +193,7 @@ func (c *cluster) mailAt(when time.Duration, to NodeID, deliver func(*simNode)) 
 const writeTakes = 300 * time.Microsecond
 
 // Start implements Writer.
-func (n *simNode) Start(write func(), _ bool) {
+func (n *simNode) Start(write func()) {
 	n.write, n.ends = write, n.c.now+writeTakes+n.slow
 	n.c.mailAt(n.ends, n.id, func(*simNode) {
 		if n.write != nil && n.ends <= n.c.now {

@@ -52,8 +52,8 @@
 //     time; if no client waits for it, a message that only reports a commit is delayed, and mostly replaced by the next
 //     round;
 //     c. hard state and entries go to the log, which writes them as one frame and syncs once, beside the turns; their
-//     promises wait for that. The turn waits for a new term or vote and for the mark of a snapshot, and may do a small
-//     write itself if no client waits for the rest of the turn;
+//     promises wait for that. The turn waits for a new term or vote and for the mark of a snapshot, and does the
+//     write itself while the disk is quick;
 //     d. committed entries that are on this disk are applied, before b on a leader that has nothing to write, and changes
 //     of members among them take effect;
 //     e. the machine starts to lead once it has applied an entry of its own term.

@@ -37,7 +37,7 @@ func (r *Replica) handle(now time.Duration, rd raft.Ready) error {
 	if err := r.write(now, rd, promises, voted); err != nil {
 		return err
 	}
-	if err := r.advanceLog(now, r.lead.role != Leader || applying == nil); err != nil {
+	if err := r.advanceLog(now); err != nil {
 		return err
 	}
 
@@ -167,13 +167,12 @@ func (r *Replica) write(now time.Duration, rd raft.Ready, promises []*raftpb.Mes
 	return nil
 }
 
-// advanceLog begins the next write if none is under way, and sends the promises that are durable. free says that no client
-// waits for the rest of the turn.
-func (r *Replica) advanceLog(now time.Duration, free bool) error {
+// advanceLog begins the next write if none is under way, and sends the promises that are durable.
+func (r *Replica) advanceLog(now time.Duration) error {
 	if err := r.sendPromises(); err != nil {
 		return err
 	}
-	r.log.disk.start(now, free)
+	r.log.disk.start(now)
 	return r.sendPromises()
 }
 
@@ -181,7 +180,7 @@ func (r *Replica) advanceLog(now time.Duration, free bool) error {
 func (r *Replica) awaitLog(now time.Duration) error {
 	for !r.log.disk.idle() {
 		r.log.disk.wait()
-		if err := r.advanceLog(now, true); err != nil {
+		if err := r.advanceLog(now); err != nil {
 			return err
 		}
 	}

@@ -87,7 +87,7 @@ func (r *Replica) turn(now time.Duration, in Inputs) (Outputs, error) {
 			return out, err
 		}
 	}
-	if err := r.advanceLog(now, false); err != nil {
+	if err := r.advanceLog(now); err != nil {
 		return out, err
 	}
 	if r.lead.leading && r.log.last() > last {

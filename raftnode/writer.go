@@ -13,28 +13,47 @@ import (
 
 // Writer runs the writes of a replica's log beside its turns, one at a time.
 type Writer interface {
-	// Start begins to run write, and causes a turn when it has returned. With brief the turn has little else to do, and
-	// Start may run write itself.
-	Start(write func(), brief bool)
+	// Start begins to run write, and causes a turn when it has returned. Start may instead run write itself.
+	Start(write func())
 	// Wait returns when the write that was started last has returned.
 	Wait()
 }
 
-// goWriter runs a write on a goroutine, unless it is brief: handing it over and back would make a lone request wait longer.
+const (
+	// quickWrite is the time of a synced write up to which the turn waits for it. On such a disk, writes beside the turns make
+	// rounds smaller, and cost more processor time than the wait.
+	quickWrite = 500 * time.Microsecond
+	// quickFor is for how many writes a quick one counts. On a busy machine, nearly all writes to a quick disk wait for a
+	// processor.
+	quickFor = 256
+)
+
+// goWriter runs writes on a goroutine, and during the turn while the disk is quick.
 type goWriter struct {
+	now     func() time.Duration
 	wake    func()
 	running sync.WaitGroup
+	quick   int // writes left to run during the turn; owned by the write under way
 }
 
-func (w *goWriter) Start(write func(), brief bool) {
-	if brief {
-		write()
+func (w *goWriter) Start(write func()) {
+	w.Wait() // the last write has returned, but its goroutine may not have
+	if w.quick > 0 {
+		w.quick--
+		w.measure(write)
 		return
 	}
 	w.running.Go(func() {
-		write()
+		w.measure(write)
 		w.wake()
 	})
+}
+
+func (w *goWriter) measure(write func()) {
+	began := w.now()
+	if write(); w.now()-began <= quickWrite {
+		w.quick = quickFor
+	}
 }
 
 func (w *goWriter) Wait() { w.running.Wait() }
@@ -42,7 +61,7 @@ func (w *goWriter) Wait() { w.running.Wait() }
 // turnWriter runs each write during the turn.
 type turnWriter struct{}
 
-func (turnWriter) Start(write func(), _ bool) { write() }
+func (turnWriter) Start(write func()) { write() }
 
 func (turnWriter) Wait() {}
 
@@ -159,9 +178,8 @@ func (d *diskLog) add(entries []*raftpb.Entry, promises []*raftpb.Message) {
 	}
 }
 
-// start begins the next write if one is due, and the last one's promises are returned. free says that no client waits for
-// the rest of the turn; the caller then calls kept at once.
-func (d *diskLog) start(now time.Duration, free bool) {
+// start begins the next write if one is due, and the last one's promises are returned.
+func (d *diskLog) start(now time.Duration) {
 	if d.running || !d.due {
 		return
 	}
@@ -174,7 +192,7 @@ func (d *diskLog) start(now time.Duration, free bool) {
 	d.writer.Start(func() {
 		d.err = d.current.run(d.wal)
 		d.ended.Store(true)
-	}, free && d.current.bytes < gatherBytes)
+	})
 }
 
 // kept passes each promise whose write is durable to send. After a failed write it passes none, and returns the error.
@@ -232,7 +250,7 @@ func (d *diskLog) tend(now time.Duration) error {
 		d.roomAt, err = now, d.wal.Retry()
 	case !full && (d.unsealed || len(d.next.state) > 0) && now-d.began >= sealAfter:
 		d.next.seal, d.due = true, true
-		d.start(now, false)
+		d.start(now)
 	}
 	if err != nil {
 		return fmt.Errorf("write to the log: %w", err)

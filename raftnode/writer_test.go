@@ -7,6 +7,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -17,7 +18,7 @@ import (
 // heldWriter runs a write only when the test or the replica waits for it.
 type heldWriter struct{ write func() }
 
-func (w *heldWriter) Start(write func(), _ bool) { w.write = write }
+func (w *heldWriter) Start(write func()) { w.write = write }
 
 func (w *heldWriter) Wait() {
 	write := w.write
@@ -213,4 +214,34 @@ func TestVotesFitIntoAFullFirstSegment(t *testing.T) {
 	if !f.up() || f.replica.Status().Term < before+50 {
 		t.Errorf("the full node did not follow 50 elections: %v", f.err)
 	}
+}
+
+// The turn waits for writes while the disk is quick, and for a bounded number of slow ones.
+func TestWriterFollowsTheDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		origin, woken := time.Now(), 0
+		w := &goWriter{now: func() time.Duration { return time.Since(origin) }, wake: func() { woken++ }}
+		beside := 0
+		expect := func(writes int, takes time.Duration, waits bool) {
+			t.Helper()
+			for i := range writes {
+				began := time.Now()
+				w.Start(func() { time.Sleep(takes) })
+				if waited := time.Since(began) > 0; waited != waits {
+					t.Fatalf("write %d of %v: the turn waited: %v", i, takes, waited)
+				}
+				if w.Wait(); !waits {
+					beside++
+				}
+			}
+		}
+		expect(3, 2*quickWrite, false)
+		expect(1, quickWrite, false)
+		expect(3*quickFor, quickWrite, true)
+		expect(quickFor, 2*quickWrite, true)
+		expect(3, 2*quickWrite, false)
+		if woken != beside {
+			t.Errorf("%d turns were caused by %d writes beside them", woken, beside)
+		}
+	})
 }

@@ -14,7 +14,7 @@ type logWriter struct {
 }
 
 // Start implements raftnode.Writer. Half of the writes happen in the turn, however long they take: both ways need many.
-func (l *logWriter) Start(write func(), _ bool) {
+func (l *logWriter) Start(write func()) {
 	n := l.n
 	l.number++
 	l.write, l.takes = write, between(n.rng, n.fast, n.slow)
