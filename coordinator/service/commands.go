@@ -37,6 +37,7 @@ func (s *Service) propose(c *Call, op machine.Op, work int, encode encoder) {
 	}
 	id := op.Owner()
 	command := s.gate.command(c, op)
+	asker := command.Asker
 	s.cell.SubmitLong(s.now(), command, work, func(p machine.Reply, err error) {
 		s.cfg.Node.Show() // no answer is ahead of it
 		if err != nil {
@@ -44,10 +45,11 @@ func (s *Service) propose(c *Call, op machine.Op, work int, encode encoder) {
 			return
 		}
 		if p.Code == machine.Outdated {
+			whole := op
 			if t, ok := c.request.(*machine.Txn); ok {
-				op = t // with all that it reads
+				whole = t // with all that it reads
 			}
-			s.again(c, func() { s.command(c, op, encode) })
+			s.again(c, func() { s.command(c, whole, encode) })
 			return
 		}
 		if p.Code == machine.NotEnabled {
@@ -67,7 +69,7 @@ func (s *Service) propose(c *Call, op machine.Op, work int, encode encoder) {
 			s.refuse(c, e)
 			return
 		}
-		s.logAudit(command.Asker, p.Audit)
+		s.logAudit(asker, p.Audit)
 		if r := encode(s, c, &p); r != nil {
 			s.reply(c, r)
 		}
