@@ -31,7 +31,7 @@ func TestRandomWatches(t *testing.T) {
 		}
 	}
 	t.Run("conch", judge(newFront))
-	t.Run("etcd", judge(func(t *testing.T) *etcd { return dialEtcd(t, serveEtcd(t).Clients[0].Addr().String()) }, reader.PrevLacks, reader.EarlierProgress, reader.EarlierEvents))
+	t.Run("etcd", judge(func(t *testing.T) *etcd { return dialEtcd(t, serveEtcd(t).Clients[0].Addr().String()) }, reader.PrevLacks, reader.EarlierProgress, reader.EarlierEvents, reader.Unfragmented))
 }
 
 // watched is a server with a client that has a stream of watches. It implements [reader.Server].

@@ -138,7 +138,7 @@ func (c *Client) Take(r *pb.WatchResponse) error {
 		delete(c.open, w.ID)
 		return nil
 	}
-	if size := proto.Size(r); w.Request.GetFragment() && len(r.GetEvents()) > 1 && size > mostFragment {
+	if size := proto.Size(r); w.Request.GetFragment() && len(r.GetEvents()) > 1 && size > mostFragment && !slices.Contains(c.Accepted, Unfragmented) {
 		return fmt.Errorf("%d bytes for a watch with fragments: %s", size, spell(r))
 	}
 	if c.part != nil {

@@ -50,6 +50,8 @@ const (
 	EarlierProgress
 	// EarlierEvents: a watch gets events of an earlier one that had its id.
 	EarlierEvents
+	// Unfragmented: events that wait for the answer to a creation are sent whole, also to a watch with fragments.
+	Unfragmented
 )
 
 // Run has a client open, cancel and ask watches, read them slowly and lose its connection, while keys are written and
