@@ -56,7 +56,7 @@ define steps
 	echo "make $@: OK, everything passed in $$((SECONDS-begin)) s"
 endef
 
-# together makes two targets at the same time. The first goes first when both want the processors.
+# together makes two lists of targets in parallel, the second with a lower priority.
 define together
 	@log=$$(mktemp); nice $(MAKE) --no-print-directory $(2) >$$log 2>&1 & second=$$!; \
 		$(MAKE) --no-print-directory $(1); ended=$$?; \

@@ -15,11 +15,11 @@ const (
 	lastPort  = 31999
 )
 
-// reserved has the ports that this process has handed out. Nobody listens on the port of a node that is down or not
-// started yet, so each has a token that all processes see: a UDP socket with a number below firstPort.
+// reserved maps each TCP port that FreePorts returned to its reservation: a bound UDP socket, whose port is lower by the size
+// of the range. It keeps other processes from choosing the port of a node that is stopped or not started yet.
 var reserved sync.Map // from port to net.PacketConn
 
-// FreePorts finds ports on which nobody listens on 127.0.0.1. No other call gets them, in any process, while this one lives.
+// FreePorts returns unused TCP ports of 127.0.0.1. They are reserved against other callers until this process exits.
 func FreePorts(count int) ([]int, error) {
 	var out []int
 	var last error
@@ -50,7 +50,7 @@ func reserve(port int) error {
 	return l.Close()
 }
 
-// release lets others have ports again.
+// release ends the reservations of ports.
 func release(ports []int) {
 	for _, port := range ports {
 		if token, ok := reserved.LoadAndDelete(port); ok {
