@@ -195,7 +195,7 @@ example-terraform: examples ## two runs of OpenTofu or Terraform at once; needs 
 # go run ./chaos lists the ways of breaking Conch; chaos/README.md explains them.
 CHAOS := 45m
 
-full: ## what takes longer than make test, some two hours: every planted bug, etcd's own tests, Kubernetes, the clients of all doors, then CHAOS=45m of faults of all kinds
+full: ## what takes longer than make test, some 90 minutes: every planted bug, etcd's own tests, Kubernetes, the clients of all doors, then CHAOS=45m of faults of all kinds
 	$(call steps,installed check-types full-page full-unit full-cells full-beside full-chaos)
 
 full-page:
