@@ -353,7 +353,9 @@ func FuzzJSON(f *testing.F) {
 		}
 		f.Add(byte(fd.Index()), string(text))
 	}
-	f.Add(byte(0), "")
+	for i := range ops.Len() {
+		f.Add(byte(i), "")
+	}
 	f.Add(byte(textBody+ops.ByName("txn").Index()), `{"success":[{"put":{"key":"a","valueBase64":"/w=="}}],"compares":[{"key":"\ud800"}]}`)
 	f.Add(byte(24), `{"success":[`+strings.Repeat(`{"txn":{"success":[`, 40))
 	f.Fuzz(func(t *testing.T, which byte, body string) {
@@ -394,6 +396,7 @@ func FuzzJSON(f *testing.F) {
 		} else {
 			s.server.submit(it)
 		}
+		c.room.Swap(nil).free() // as a unary call does when it returns
 		s.end()
 		if answers > 1 {
 			t.Fatalf("%d answers", answers)
