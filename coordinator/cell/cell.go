@@ -394,6 +394,7 @@ func (c *Cell) Restore(r io.Reader, index, term uint64) error {
 	if err := c.machine.Restore(r, index, term); err != nil {
 		return err
 	}
+	c.clocks.applied()
 	c.renew() // replies to this node's requests may lie in what was skipped
 	c.cfg.Restored()
 	return nil

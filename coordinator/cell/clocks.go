@@ -160,25 +160,20 @@ func (l *clocks) propose(corrects bool) (millis int64, correction bool) {
 	return millis, apart(millis, ranOn) || l.machine.Wall()-millis >= clockStep
 }
 
-// applied takes over the wall time of entries of another leader.
+// applied takes over the wall time of a snapshot, or of entries of another leader.
 func (l *clocks) applied() {
-	l.note()
-	if !l.leading && l.machine.Wall() != l.base {
-		l.set(l.machine.Wall(), l.leader != 0)
-	}
-}
-
-// note keeps when the wall time of the state has changed.
-func (l *clocks) note() {
-	if wall := l.machine.Wall(); wall != l.wall {
+	wall := l.machine.Wall()
+	if wall != l.wall {
 		l.wall, l.walled = wall, l.now
+	}
+	if !l.leading && wall != l.base {
+		l.set(wall, l.leader != 0)
 	}
 }
 
 // corrected returns the wall time of the cell, and the sum of the corrections that have led to it. Each node learns at its own
 // moment that clocks were set, before or after the entry that corrects the time. The sum includes that difference.
 func (l *clocks) corrected() (now, moved int64) {
-	l.note() // a snapshot can have brought it
 	now, _ = l.time()
 	moved = l.machine.Moved()
 	if by := now - l.wall - (l.now - l.walled).Milliseconds(); l.wall != 0 && (by <= -clockStep || by >= clockLag) {

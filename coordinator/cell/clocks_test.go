@@ -119,6 +119,22 @@ func TestClocksOfHalf(t *testing.T) {
 	}
 }
 
+// TestClockFromSnapshot: a node that has its state from a snapshot tells the cell's time before it has applied an entry or
+// knows the clocks of others, whatever its own clock shows.
+func TestClockFromSnapshot(t *testing.T) {
+	c := newClocked(t, 3)
+	c.off[3], c.cells[3].deaf = time.Hour, true
+	fresh := New(c.cells[3].cfg)
+	fresh.Sweep(c.now)
+	c.restore(fresh, 1)
+	c.now += 3 * time.Second
+	fresh.Sweep(c.now)
+	millis, moved := fresh.Clock()
+	if wrong := time.Duration(millis-firstMillis)*time.Millisecond - c.now; wrong.Abs() > time.Second || moved != 0 {
+		t.Errorf("its time is wrong by %v, and moved by %d ms", wrong, moved)
+	}
+}
+
 // TestClockOfEachNode: while the clocks of a majority go wrong and are set again, nodes see that at different moments. A job
 // that is recorded with a wrong time and without its correction is never moved back, and skips all periods up to then.
 func TestClockOfEachNode(t *testing.T) {

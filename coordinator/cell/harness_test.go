@@ -1,6 +1,7 @@
 package cell
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -68,6 +69,23 @@ func newCluster(t *testing.T, n int, change func(*Config)) *cluster {
 		c.cells[id] = x
 	}
 	return c
+}
+
+// restore gives a cell a snapshot of a node.
+func (c *cluster) restore(to *Cell, from raftnode.NodeID) {
+	c.t.Helper()
+	w := c.cells[from].Snapshot()
+	defer w.Close()
+	var all []byte
+	for done := false; !done; {
+		var piece []byte
+		piece, done = w.Next(nil)
+		all = append(all, piece...)
+	}
+	index, term := c.cells[from].Applied()
+	if err := to.Restore(bytes.NewReader(all), index, term); err != nil {
+		c.t.Fatal(err)
+	}
 }
 
 func (c *cluster) ids() []raftnode.NodeID {

@@ -1,7 +1,6 @@
 package cell
 
 import (
-	"bytes"
 	"fmt"
 	"strings"
 	"testing"
@@ -27,19 +26,7 @@ func TestSnapshotSkipsReplies(t *testing.T) {
 	c.log = append(c.log, raftnode.Entry{Index: uint64(len(c.log) + 1), Term: c.term, Data: payloads[0]})
 	c.cells[1].Apply(c.log[len(c.log)-1:])
 
-	var all []byte
-	for w := c.cells[1].Snapshot(); ; {
-		piece, done := w.Next(nil)
-		all = append(all, piece...)
-		if done {
-			w.Close()
-			break
-		}
-	}
-	index, term := c.cells[1].Applied()
-	if err := c.cells[2].Restore(bytes.NewReader(all), index, term); err != nil {
-		t.Fatal(err)
-	}
+	c.restore(c.cells[2].Cell, 1)
 	if c.cells[2].reset != 1 {
 		t.Fatal("nobody was told")
 	}
