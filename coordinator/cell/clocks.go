@@ -15,7 +15,8 @@ import (
 //  2. The leader proposes their median with every entry. Of an even number, time runs on between the middle two.
 //  3. An entry that takes the time back, or far ahead, says so: it is a correction ([machine.Header]).
 //
-// A new leader waits a moment for the clocks of a majority. Below level 4 its own clock counts alone, and time never goes back.
+// A new leader waits a moment for the clocks of a majority, and without them time runs on. Below level 4 its own clock counts
+// alone, and time never goes back.
 type clocks struct {
 	*core
 	others  []clock
@@ -140,9 +141,11 @@ func (l *clocks) time() (now, ranOn int64) {
 	least, most := l.shown[(len(l.shown)-1)/2], l.shown[len(l.shown)/2]
 	ranOn = l.base + (l.now - l.based).Milliseconds()
 	switch {
-	case !l.leading && !l.enough(): // the leader knows more
+	case !l.enough() && (l.live || !l.leading): // the few known clocks may be the wrong ones
 		return ranOn, ranOn
 	case !l.live && least < ranOn: // no node ran for a while, so a clock that is behind is wrong
+		return most, ranOn
+	case ranOn-least >= clockStep && most-ranOn < clockLag: // one clock is behind, and the last entry may have been applied late
 		return most, ranOn
 	}
 	return min(max(ranOn, least), most), ranOn

@@ -135,6 +135,39 @@ func TestClockFromSnapshot(t *testing.T) {
 	}
 }
 
+// TestClockAfterLateEntry: a node knows a right clock and one that is behind. An entry that it applies late does not take its time back.
+func TestClockAfterLateEntry(t *testing.T) {
+	c := newClocked(t, 3)
+	c.off[2], c.cells[3].deaf = -time.Hour, true
+	c.pass(clockOld + time.Second)
+	c.now += 100 * time.Millisecond
+	c.submit(1, put("k"))
+	late := c.propose(1)
+	c.now += 3 * time.Second
+	c.cells[2].Sweep(c.now)
+	c.commit(late...)
+	if wrong := time.Duration(c.cells[2].WallMillis()-firstMillis)*time.Millisecond - c.now; wrong.Abs() > time.Second {
+		t.Errorf("its time is wrong by %v", wrong)
+	}
+}
+
+// TestClockOfPausedLeader: to a leader a pause can look as if its clock was set, so that it forgets the clocks of the others.
+// Its own wrong one does not count alone then.
+func TestClockOfPausedLeader(t *testing.T) {
+	c := newClocked(t, 3)
+	c.off[1] = -time.Hour
+	c.pass(time.Second)
+	c.now += 1900 * time.Millisecond
+	c.off[1] += 100 * time.Millisecond // its steady clock is slow
+	c.cells[1].WallMillis()            // before it is given the new time
+	c.submit(1, put("k"))
+	proposed := c.propose(1)
+	c.commit(proposed...)
+	if wrong := c.wrong(); len(proposed) == 0 || wrong.Abs() > time.Second {
+		t.Errorf("after %d entries the cell's time is wrong by %v", len(proposed), wrong)
+	}
+}
+
 // TestClockOfEachNode: while the clocks of a majority go wrong and are set again, nodes see that at different moments. A job
 // that is recorded with a wrong time and without its correction is never moved back, and skips all periods up to then.
 func TestClockOfEachNode(t *testing.T) {
