@@ -55,6 +55,16 @@ func (t *Table) RevokedBefore(identity string) (millis int64) {
 	return millis
 }
 
+// revoked reports whether a credential is older than a revocation of its identity. Both times may be below 0.
+func (t *Table) revoked(c *Credential) bool {
+	for of := c.Identity; of != ""; of = Wider(of) {
+		if x, ok := get[*Revocation](t, KeyRevocation+of); ok && c.Created < x.Before {
+			return true
+		}
+	}
+	return false
+}
+
 // revocation sets or removes a revocation.
 func (e *editor) revocation(x *Revocation, remove bool) error {
 	if err := e.administer(identities(x.Of)); err != nil {

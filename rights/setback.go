@@ -8,7 +8,7 @@ func (t *Table) SetBack(millis int64) (*Table, []Row) {
 	t.Each(KeyCredential, "", func(_ string, x Item) bool {
 		c := *x.(*Credential)
 		latest := millis
-		if c.Created < t.RevokedBefore(c.Identity) {
+		if t.revoked(&c) {
 			latest--
 		}
 		if c.Created > latest {

@@ -174,7 +174,7 @@ func (t *Table) Valid(identity, id string, now int64) bool {
 		return true
 	}
 	c, ok := get[*Credential](t, KeyCredential+id)
-	return ok && c.Identity == identity && (c.Expires == 0 || now < c.Expires) && c.Created >= t.RevokedBefore(identity)
+	return ok && c.Identity == identity && (c.Expires == 0 || now < c.Expires) && !t.revoked(c)
 }
 
 // Restore makes a table of the rows that changes gave. rows calls its function with all of them.
