@@ -12,11 +12,12 @@ import (
 //
 //  1. Each node asks the others what their clocks show. An answer counts for the middle between question and answer, and not
 //     at all if it took long: a clock would seem to be behind by the time that a message was on its way.
-//  2. The leader proposes their median with every entry. Of an even number, time runs on between the middle two.
+//  2. The leader proposes their median with every entry. Of an even number, time runs on between the middle two. If the
+//     earlier one is clearly behind the cell's time, the later one counts, unless it is clockLag or more ahead.
 //  3. An entry that takes the time back, or far ahead, says so: it is a correction ([machine.Header]).
 //
-// A new leader waits a moment for the clocks of a majority, and without them time runs on. Below level 4 its own clock counts
-// alone, and time never goes back.
+// A new leader waits a moment for the clocks of a majority. Without them time runs on, or follows the known clocks if the last
+// entry may be old. Below level 4 the leader's own clock counts alone, and time never goes back.
 type clocks struct {
 	*core
 	others  []clock
