@@ -7,6 +7,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+
+	"github.com/conch-lock/conch/internal/testing/testcache"
 )
 
 // BinaryVariable names the environment variable with the path of a conch
@@ -18,6 +20,7 @@ const BinaryVariable = "CONCH_BINARY"
 // that this package is of, and returns its path. It can be called in every
 // module that uses this one.
 func Build(ctx context.Context, dir string) (string, error) {
+	testcache.Disable()
 	if path := os.Getenv(BinaryVariable); path != "" {
 		return path, nil
 	}
