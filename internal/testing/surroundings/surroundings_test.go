@@ -61,5 +61,11 @@ func TestStopwatch(t *testing.T) {
 		if w.lost.Add(int64(time.Second)); fails(9*time.Second) || !fails(4*time.Second) {
 			t.Error("a second that the machine was busy should excuse 5 s")
 		}
+		if got := w.Adjusted(); got != 5*time.Second {
+			t.Errorf("Adjusted() = %v, want 5s", got)
+		}
+		if w.lost.Add(int64(time.Minute)); w.Adjusted() != 0 {
+			t.Errorf("Adjusted() = %v on an overloaded machine, want 0", w.Adjusted())
+		}
 	})
 }

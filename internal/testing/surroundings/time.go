@@ -46,13 +46,19 @@ func Start(t testing.TB) *Stopwatch {
 	return w
 }
 
-// AtMost fails the test if more than d has passed since the start, and the machine was not
-// too busy for it: time that was lost counts five times, since the work of several processes
-// and goroutines waits for each other.
+// busyFactor is how often lost time is deducted, because the processes and goroutines of a test wait for each other.
+const busyFactor = 5
+
+// Adjusted returns the time since the start, less an allowance for a busy machine. On an idle
+// machine it equals the elapsed time. Use it to limit a statistic of several measurements.
+func (w *Stopwatch) Adjusted() time.Duration {
+	return max(0, time.Since(w.began)-busyFactor*time.Duration(w.lost.Load()))
+}
+
+// AtMost fails the test if the adjusted time since the start exceeds d.
 func (w *Stopwatch) AtMost(t testing.TB, d time.Duration, what string) {
 	t.Helper()
-	took, lost := time.Since(w.began), time.Duration(w.lost.Load())
-	if took > d+5*lost {
-		t.Errorf("%s took %v, at most %v are wanted; the machine was busy for %v of it", what, took, d, lost)
+	if w.Adjusted() > d {
+		t.Errorf("%s took %v, want at most %v; the machine was busy for %v of that time", what, time.Since(w.began), d, time.Duration(w.lost.Load()))
 	}
 }
