@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/chaos/runs"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // test is a test of the repository that runs for longer than make test has it, or under
@@ -74,9 +75,10 @@ func failover(args []string) int {
 		if said, err := build.CombinedOutput(); err != nil {
 			return nil, fmt.Errorf("build conch: %w\n%s", err, said)
 		}
-		// TestDiskFull moves hundreds of megabytes, for which such a server needs minutes.
-		t := test{pkg: "./cmd/conch/e2e", args: []string{"-skip", "^TestDiskFull$"}, count: countFailover,
-			env: []string{"CONCH_BINARY=" + program, "CONCH_E2E_LENGTH=" + length.String()}}
+		// The race detector makes servers several times slower. They need minutes for TestDiskFull, cannot keep up
+		// with the load of TestLongCells, and leave no CPU for more parallel tests.
+		t := test{pkg: "./cmd/conch/e2e", args: []string{"-parallel", "2", "-skip", "^(TestDiskFull|TestLongCells.*)$"}, count: countFailover,
+			env: []string{"CONCH_BINARY=" + program, "CONCH_E2E_LENGTH=" + length.String(), tier.FullVariable + "=1"}}
 		if *tests != "" {
 			t.args = append(t.args, "-run", *tests)
 		}

@@ -23,13 +23,14 @@ func atLevel4(t *testing.T) (*sdk.Client, []string) {
 		}
 	}
 	return client, []string{
-		"CONCH_ENDPOINTS=" + strings.Join(c.Endpoints(), ","), "PATH=" + filepath.Dir(binary) + ":" + os.Getenv("PATH"),
+		"CONCH_ENDPOINTS=" + strings.Join(c.Endpoints(), ","), pathWithConch(t),
 		"PYTHONDONTWRITEBYTECODE=1", "PYTHONPATH=" + filepath.Join(absolute(t, repository), "clients", "python"),
 	}
 }
 
 // TestLocksUnderLocks: the command line and the clients get one of several locks, and are refused a wait that can never end.
 func TestLocksUnderLocks(t *testing.T) {
+	requireShell(t)
 	t.Parallel()
 	client, env := atLevel4(t)
 	s, err := client.NewSession(within(t, time.Minute), sdk.WithTTL(5*time.Minute))
@@ -51,7 +52,7 @@ until test -e granted; do sleep 0.05; done`)
 	})
 	t.Run("deadlock", func(t *testing.T) {
 		if !showsWaits() {
-			t.Skip("the kernel does not show what processes wait for")
+			t.Skip("/proc does not show children and wait channels: use a kernel with CONFIG_PROC_CHILDREN and CONFIG_KALLSYMS")
 		}
 		run(t, t.TempDir(), env, "sh", "-exc", `
 conch lock x -- conch lock y -- sh -c 'conch lock x --quiet -- true; exit' 2> said && exit 1 || test $? = 75

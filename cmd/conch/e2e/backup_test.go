@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/fence"
 )
@@ -25,10 +27,11 @@ import (
 // begins again from the backup. The other nodes join it, and old data, sessions, watches and
 // tokens are refused.
 func TestRestore(t *testing.T) {
+	t.Parallel()
 	c := start(t)
 	risen(t, c)
 	client := dial(t, c)
-	session, err := client.NewSession(within(t, 10*time.Second), sdk.WithTTL(3*time.Second))
+	session, err := client.NewSession(within(t, 10*time.Second))
 	must(t, err)
 	held, err := session.Lock(within(t, 10*time.Second), "job")
 	must(t, err)
@@ -54,9 +57,7 @@ func TestRestore(t *testing.T) {
 			}
 		}
 	}()
-	for written.Load() < 200 {
-		time.Sleep(time.Millisecond)
-	}
+	waitFor(t, "200 writes", func() bool { return written.Load() >= 200 })
 	status, err := client.Status(within(t, 10*time.Second))
 	must(t, err)
 	follower := ""
@@ -120,8 +121,10 @@ func TestRestore(t *testing.T) {
 	}
 	n3.Data = lostData
 	must(t, n2.Start())
-	time.Sleep(2 * time.Second) // longer than an election takes
-	if err := n2.Ready(within(t, time.Millisecond)); err == nil {
+	waitsFor(t, n2, "") // It is running, and does not serve.
+	longerThanElection, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+	defer cancel()
+	if err := n2.Ready(longerThanElection); err == nil {
 		t.Error("a node with the data of the lost cluster serves")
 	}
 	must(t, n2.Kill())
@@ -142,12 +145,10 @@ func TestRestore(t *testing.T) {
 	votes(t, others, 3)
 
 	// 4. Nobody of the old cluster gets in the way of the new one.
-	select {
-	case <-held.Done():
-	case <-time.After(20 * time.Second):
-		t.Fatal("the old holder goes on")
-	}
-	if err := <-watched; !errors.Is(err, sdk.ErrCellReplaced) {
+	watch := surroundings.Start(t)
+	receive(t, "the old holder to lose its lock", held.Done())
+	watch.AtMost(t, 20*time.Second, "stopping the old holder")
+	if err := receive(t, "the old watch to end", watched); !errors.Is(err, sdk.ErrCellReplaced) {
 		t.Errorf("the old watch ended with %v", err)
 	}
 	fresh, err := others.NewSession(within(t, 10*time.Second))
@@ -174,6 +175,7 @@ func TestRestore(t *testing.T) {
 // TestScheduledBackups: conch snapshot save --every runs beside a node and outlives it. It says
 // that backups fail and are overdue, goes on when the node is back, and leaves whole files alone.
 func TestScheduledBackups(t *testing.T) {
+	tier.Require(t, tier.CI, "waits for several backup intervals")
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 1})
 	must(t, err)

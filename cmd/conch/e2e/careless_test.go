@@ -23,6 +23,8 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -31,6 +33,9 @@ const mostDelay = 50 * time.Millisecond
 
 // mostSlowed is up to which factor a machine that is busy with other things makes the delay longer.
 const mostSlowed = 10
+
+// minSamples is the minimum number of requests behind a median. It keeps a short stall of the machine from deciding the median.
+const minSamples = 100
 
 // careless are ways to take all that a node gives. Each is done over and over by several clients of one tenant.
 var careless = []struct {
@@ -130,6 +135,7 @@ func text(s string) string { return base64.StdEncoding.EncodeToString([]byte(s))
 // TestCarelessTenant: whatever way a tenant takes to ask for all it can get, another one keeps its sessions, is
 // refused nothing, and waits little longer than just before.
 func TestCarelessTenant(t *testing.T) {
+	tier.Require(t, tier.Full, "saturates the CPU for over a minute")
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 1, Args: []string{"--quota=128MiB"}})
 	must(t, err)
 	closing(t, c)
@@ -153,15 +159,9 @@ func TestCarelessTenant(t *testing.T) {
 		}
 		return path
 	}
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) { // until the cell can have rights
-		o := conch(within(t, 30*time.Second), dir, nil, endpoints(c), "auth", "enable", "--now", "--out", filepath.Join(dir, "admin"))
-		if o.code == 0 {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatal(o.errors)
-		}
-	}
+	waitForSuccess(t, "the feature level that has authentication", func() error {
+		return conch(within(t, 30*time.Second), dir, nil, endpoints(c), "auth", "enable", "--now", "--out", filepath.Join(dir, "admin")).err()
+	})
 	as := func(path string) *sdk.Client {
 		client, err := sdk.Dial(within(t, 10*time.Second), sdk.Config{Endpoints: c.Endpoints(), Name: "e2e", CredentialFile: path})
 		must(t, err)
@@ -174,18 +174,14 @@ func TestCarelessTenant(t *testing.T) {
 	t.Run("whole answers", bad.whole)
 	for _, way := range careless {
 		t.Run(way.name, func(t *testing.T) {
-			for attempt := 1; ; attempt++ {
-				before := good.work(t, time.Second, 20)
-				stop := bad.begin(t, way.clients, way.ask)
-				during := good.work(t, 3*time.Second, 20)
-				asked := stop()
-				t.Logf("%v; before: %v; the careless one asked %s", during, before, asked)
-				if during.median <= before.median+time.Duration(min(during.slowed, mostSlowed)*float64(mostDelay)) {
-					return
-				}
-				if attempt == 3 {
-					t.Fatalf("others wait %v longer", during.median-before.median)
-				}
+			before := good.work(t, time.Second, minSamples)
+			stop := bad.begin(t, way.clients, way.ask)
+			during := good.work(t, 3*time.Second, minSamples)
+			asked := stop()
+			t.Logf("%v; before: %v; the careless one asked %s", during, before, asked)
+			allowed := time.Duration(min(during.slowed, mostSlowed) * float64(mostDelay))
+			if delay := during.median - before.median; delay > allowed {
+				t.Errorf("the median latency of the other tenant rose by %v, want at most %v", delay, allowed)
 			}
 		})
 	}
@@ -349,7 +345,7 @@ func (w waits) String() string {
 // work does requests for a while, and at least so many.
 func (g *carefulTenant) work(t *testing.T, long time.Duration, least int) (w waits) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), surroundings.Patience)
 	defer cancel()
 	var took []time.Duration
 	ran, waited := processorTime(g.node)

@@ -11,7 +11,6 @@ import (
 	"log"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -20,7 +19,9 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
+	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -47,7 +48,8 @@ func newFleet(t *testing.T, cfg cluster.Config) *fleet {
 		}
 	}
 	f.start(c.Nodes()[:3]...)
-	f.until("the newest level", func() bool { return strings.Contains(f.do("status"), "\nlevel 4\n") })
+	_, newest := coordinator.Levels()
+	f.until("the newest level", func() bool { return strings.Contains(f.do("status"), fmt.Sprintf("\nlevel %d\n", newest)) })
 	for _, n := range c.Nodes()[3:] {
 		must(t, n.Start())
 	}
@@ -120,10 +122,8 @@ func (f *fleet) refused(reason, format string, args ...any) {
 
 func (f *fleet) until(what string, done func() bool) {
 	f.t.Helper()
-	for ctx := within(f.t, time.Minute); !done(); {
-		if !pause(ctx, 20*time.Millisecond) {
-			f.t.Fatalf("waiting for %s: it did not happen\n%s", what, f.run("cells ls --timeout 5s").out)
-		}
+	if !poll(f.t.Context(), done) {
+		f.t.Fatalf("timed out waiting for %s\n%s", what, f.run("cells ls --timeout 5s").out)
 	}
 }
 
@@ -246,6 +246,7 @@ func (f *fleet) damage(n *cluster.Node, cell string) {
 
 // TestCells: cells on the nodes of a cluster, from their creation to a second life of a name.
 func TestCells(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, cluster.Config{Args: []string{"--etcd-cell", "billing", "--zookeeper-cell", "billing"}})
 	n1, n2, n3 := f.node("n1"), f.node("n2"), f.node("n3")
 	first := f.client("default")
@@ -350,6 +351,8 @@ func TestCells(t *testing.T) {
 
 // TestFleet: cells on some of the nodes move, are found, and outlive `default`.
 func TestFleet(t *testing.T) {
+	tier.Require(t, tier.CI, "runs six nodes")
+	t.Parallel()
 	f := newFleet(t, cluster.Config{Nodes: 6})
 	n1, n2, n3, n4, n6 := f.node("n1"), f.node("n2"), f.node("n3"), f.node("n4"), f.node("n6")
 
@@ -365,9 +368,9 @@ func TestFleet(t *testing.T) {
 		"python3": {"-B", "-c", "import conch; assert conch.get('k') == 'v'"},
 		"node":    {"--input-type=module", "-e", `import { Client } from "` + clients + `/node/conch.mjs"; if (await new Client().get("k") !== "v") process.exit(1);`},
 	} {
-		if _, err := exec.LookPath(program); err == nil {
+		t.Run(program, func(t *testing.T) {
 			run(t, f.dir, []string{"PYTHONPATH=" + clients + "/python", "CONCH_CELL=orders", "CONCH_ENDPOINTS=" + n1.Endpoint}, append([]string{program}, args...)...)
-		}
+		})
 	}
 
 	// 2. It leaves a node and comes back, and then leaves that for good.

@@ -19,19 +19,11 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/shown"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
 
-var (
-	longCells = flag.Bool("cells", false, "run the long tests of cells, whose names begin with TestLongCells")
-	capacity  = flag.Bool("capacity", false, "run TestCapacityOfCells, which needs root for its cgroups")
-)
-
-func long(t *testing.T) {
-	if !*longCells {
-		t.Skip("it takes long: -cells runs it")
-	}
-}
+var capacity = flag.Bool("capacity", false, "run TestCapacityOfCells, which needs root for its cgroups")
 
 // cyclers take and release locks, each with a session of its own. A session that ends, or a token that does not rise, fails the test.
 type cyclers struct {
@@ -107,7 +99,7 @@ func (cs *cyclers) stop() time.Duration {
 
 // TestLongCellsApart: one cell is flooded, one fills its quota, and one is damaged. No session of another one ends.
 func TestLongCellsApart(t *testing.T) {
-	long(t)
+	tier.Require(t, tier.Full, "saturates the CPU with a flood of writes")
 	f := newFleet(t, cluster.Config{})
 	for _, how := range []string{"calm", "flooded", "filled --quota 2MiB", "damaged"} {
 		f.do("cells create %s", how)
@@ -117,7 +109,8 @@ func TestLongCellsApart(t *testing.T) {
 		others.add(f.client(name), 10*time.Second, 20*time.Millisecond)
 	}
 	value := make([]byte, 64<<10)
-	flooding, end := context.WithTimeout(t.Context(), 12*time.Second) // longer than the sessions live without keep-alives
+	floodUntil := time.Now().Add(12 * time.Second) // Longer than the TTL of the sessions.
+	flooding, end := context.WithCancel(t.Context())
 	defer end()
 	var flood sync.WaitGroup
 	var written atomic.Int64
@@ -138,10 +131,9 @@ func TestLongCellsApart(t *testing.T) {
 	if !errors.Is(err, sdk.ErrNoSpace) {
 		t.Errorf("the cell was not filled: %v", err)
 	}
+	f.until("the flood to write 128 values", func() bool { return written.Load() >= 128 && time.Now().After(floodUntil) })
+	end()
 	flood.Wait()
-	if written.Load() < 128 {
-		t.Errorf("the flood wrote %d values", written.Load())
-	}
 	n2 := f.node("n2")
 	must(t, n2.Kill())
 	f.damage(n2, "damaged")
@@ -157,7 +149,7 @@ func TestLongCellsApart(t *testing.T) {
 
 // TestLongCellsKilled: a node is killed while 64 cells are in use, and comes back to all.
 func TestLongCellsKilled(t *testing.T) {
-	long(t)
+	tier.Require(t, tier.Full, "saturates the CPU with 64 cells")
 	f := newFleet(t, cluster.Config{})
 	first, all := f.client("default"), f.cyclers()
 	for i := range 64 {
@@ -181,7 +173,7 @@ func TestLongCellsKilled(t *testing.T) {
 
 // TestLongCellsMoved: 10,000 sessions live through a move of their cell, from its leader's node and back.
 func TestLongCellsMoved(t *testing.T) {
-	long(t)
+	tier.Require(t, tier.Full, "saturates the CPU with 10,000 sessions")
 	f := newFleet(t, cluster.Config{Nodes: 4})
 	f.do("cells create orders --on n1,n2,n3")
 	sessions := make([]*sdk.Session, 10_000)
@@ -225,7 +217,8 @@ func TestLongCellsMoved(t *testing.T) {
 
 // TestLongCellsGuide runs every example of the guide in the cell billing. They leave default as it was.
 func TestLongCellsGuide(t *testing.T) {
-	long(t)
+	tier.Require(t, tier.Full, "runs the examples of the guide a second time")
+	t.Parallel()
 	pages, err := shown.Pages(repository)
 	must(t, err)
 	guide := pages[slices.IndexFunc(pages, func(p shown.Page) bool { return p.Name == "docs/guide.md" })]
@@ -250,7 +243,7 @@ curl() { command curl --url-query cell=billing "$@"; }
 // have three nodes each, of their own where there are enough.
 func TestCapacityOfCells(t *testing.T) {
 	if !*capacity {
-		t.Skip("it measures, and needs a quiet machine: -capacity runs it")
+		t.Skip("this measurement needs root and an idle machine: run it with -capacity")
 	}
 	const warmUp, measured, sessionsOfCell = 4 * time.Second, 15 * time.Second, 64
 	table := "| cells | nodes | cycles a second |\n| --- | --- | --- |\n"

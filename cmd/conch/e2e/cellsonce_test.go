@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -46,6 +47,8 @@ func (c deafConn) Read(b []byte) (int, error) {
 
 // TestLostAnswersAboutCells: a change whose answer is lost does not happen again, when another operator has changed the cell since.
 func TestLostAnswersAboutCells(t *testing.T) {
+	tier.Require(t, tier.CI, "starts many commands")
+	t.Parallel()
 	f := newFleet(t, cluster.Config{})
 	ctx, network := within(t, 5*time.Minute), &deaf{}
 	exists := func() bool { return f.cells()["c"].Name != "" }

@@ -5,7 +5,6 @@ package e2e
 import (
 	"bufio"
 	"bytes"
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -23,6 +22,8 @@ import (
 
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -32,10 +33,13 @@ var drivers = []struct {
 	command []string // below clients/
 	env     string
 }{
-	{"go", []string{os.Args[0]}, asClient + "=1"},
+	{"go", []string{testBinary}, asClient + "=1"},
 	{"python", []string{"python3", "python/driver.py"}, "PYTHONDONTWRITEBYTECODE=1"},
 	{"node", []string{"node", "node/driver.mjs"}, ""},
 }
+
+// clientPollInterval is the time between two questions to a driver whose state is expected to change.
+const clientPollInterval = 50 * time.Millisecond
 
 // TestClients runs the cases of clients/cases.txt.
 func TestClients(t *testing.T) {
@@ -45,6 +49,8 @@ func TestClients(t *testing.T) {
 
 // TestReleasedClients: what each release has of it works with today's nodes.
 func TestReleasedClients(t *testing.T) {
+	tier.Require(t, tier.CI, "runs all client cases again for each release")
+	t.Parallel()
 	for _, r := range released.All[1:] { // the first one has only the client for Go
 		t.Run(r.Commit, func(t *testing.T) {
 			t.Parallel()
@@ -60,7 +66,7 @@ func playAll(t *testing.T, clients string) {
 	s.operator = dial(t, s.c)
 	for _, d := range drivers {
 		if _, err := exec.LookPath(d.command[0]); err != nil {
-			t.Logf("the client for %s is not tested: %v", d.client, err)
+			t.Run(d.client, func(t *testing.T) { requirePrograms(t, d.command[0]) }) // Reports the skip.
 			continue
 		}
 		s.players = append(s.players, play(t, s.c, clients, d.client, d.command, d.env))
@@ -75,7 +81,7 @@ func playAll(t *testing.T, clients string) {
 		var all sync.WaitGroup
 		for i, p := range s.players {
 			all.Go(func() {
-				answer, err := s.step(p, d)
+				answer, err := s.step(t, p, d)
 				if err != nil {
 					answer = "error: " + err.Error()
 				}
@@ -155,7 +161,7 @@ func (s *stage) cause(t *testing.T, d *datadriven.TestData) (string, error) {
 }
 
 // step does what a line of the script says with one client.
-func (s *stage) step(p *player, d *datadriven.TestData) (string, error) {
+func (s *stage) step(t *testing.T, p *player, d *datadriven.TestData) (string, error) {
 	claim, q := d.CmdArgs[0].Key, map[string]any{"do": d.Cmd}
 	var limit time.Duration
 	for _, a := range d.CmdArgs[1:] {
@@ -187,17 +193,18 @@ func (s *stage) step(p *player, d *datadriven.TestData) (string, error) {
 	case d.Cmd == "answer":
 		return p.answer(claim)
 	case d.Cmd == "break":
-		return "done", s.operator.BreakLock(p.ctx, p.claims[claim].name, p.claims[claim].token, "test")
+		return "done", s.operator.BreakLock(within(t, time.Minute), p.claims[claim].name, p.claims[claim].token, "test")
 	case d.Cmd == "lost":
-		return "yes", p.lost(claim, limit)
+		return "yes", p.lost(t, claim, limit)
 	case d.HasArg("waits"):
 		if err := p.ask(claim, q); err != nil {
 			return "", err
 		}
-		for {
-			if l, err := s.operator.ShowLock(p.ctx, q["name"].(string)); err != nil || l.WaiterCount > 0 {
+		for ctx := within(t, time.Minute); ; {
+			if l, err := s.operator.ShowLock(ctx, q["name"].(string)); err != nil || l.WaiterCount > 0 {
 				return "waits", err
 			}
+			time.Sleep(clientPollInterval)
 		}
 	}
 	for began := time.Now(); ; {
@@ -209,13 +216,12 @@ func (s *stage) step(p *player, d *datadriven.TestData) (string, error) {
 		if err != nil || answer != "held" || time.Since(began) >= limit {
 			return answer, err
 		}
-		time.Sleep(10 * time.Millisecond)
+		time.Sleep(clientPollInterval)
 	}
 }
 
 // player is a client in a process of its own.
 type player struct {
-	ctx     context.Context
 	client  string
 	process *os.Process
 	in      io.Writer
@@ -234,7 +240,7 @@ type claimed struct {
 // play starts a driver, which is killed at the end of the test.
 func play(t *testing.T, c *cluster.Cluster, clients, client string, command []string, env string) *player {
 	t.Helper()
-	cmd := exec.CommandContext(within(t, 4*time.Minute), command[0], command[1:]...)
+	cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
 	cmd.Dir = clients
 	cmd.Env = append(os.Environ(), env, "CONCH_ENDPOINTS="+strings.Join(c.Endpoints(), ","))
 	var complaints bytes.Buffer
@@ -245,7 +251,7 @@ func play(t *testing.T, c *cluster.Cluster, clients, client string, command []st
 	must(t, err)
 	must(t, cmd.Start())
 	p := &player{
-		ctx: within(t, 4*time.Minute), client: client, process: cmd.Process, in: in,
+		client: client, process: cmd.Process, in: in,
 		lines: make(chan string, 16), early: map[string]string{}, claims: map[string]claimed{}, newest: map[string]sdk.Token{},
 	}
 	go func() {
@@ -288,7 +294,7 @@ func (p *player) answer(claim string) (string, error) {
 			}
 			about, text, _ := strings.Cut(line, " ")
 			p.early[about] = text
-		case <-time.After(time.Minute):
+		case <-time.After(surroundings.Patience):
 			return "", fmt.Errorf("no answer about %s", claim)
 		}
 	}
@@ -306,18 +312,30 @@ func (p *player) answer(claim string) (string, error) {
 	return text, nil
 }
 
-// lost waits until a client takes its claim for lost. A limit that is not 0 is the latest time for it.
-func (p *player) lost(claim string, limit time.Duration) error {
-	for began := time.Now(); ; time.Sleep(10 * time.Millisecond) {
+// lost waits until a client reports its claim as lost. A limit other than 0 is the latest time for that.
+//
+// A client that still holds the claim when it is asked after the limit has failed on any machine. A busy
+// machine only excuses a late response.
+func (p *player) lost(t *testing.T, claim string, limit time.Duration) error {
+	if limit == 0 {
+		limit = surroundings.Patience
+	}
+	began, watch := time.Now(), surroundings.Start(t)
+	for {
+		asked := time.Since(began)
 		if err := p.ask(claim, map[string]any{"do": "remaining"}); err != nil {
 			return err
 		}
 		left, err := p.answer(claim)
-		if took := time.Since(began); limit != 0 && took > limit {
-			return fmt.Errorf("the client relies on its session for %v, and still for %s ms", took, left)
-		}
-		if err != nil || left == "0" {
+		switch {
+		case err != nil:
 			return err
+		case left == "0":
+			watch.AtMost(t, limit, "the "+p.client+" client's report of the lost claim")
+			return nil
+		case asked > limit:
+			return fmt.Errorf("after %v the client still relies on its session for %s ms", asked, left)
 		}
+		time.Sleep(clientPollInterval)
 	}
 }

@@ -10,8 +10,13 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // increment is a read-modify-write of one file, as careless as scripts are.
@@ -21,92 +26,101 @@ const increment = `n=$(cat counter) && echo $((n+1)) > new.$$ && mv new.$$ count
 
 const competitors = 20
 
-// TestCounter: twenty competing commands lose no update of one file while the
-// leader is killed and started again every few seconds.
-func TestCounter(t *testing.T) {
-	length := 25 * time.Second
+// updatesPerPhase is how many updates must succeed before each kill of the leader, and again before its restart.
+const updatesPerPhase = 2 * competitors
+
+// counterWorkload returns how often TestCounter kills the leader, and for how long it runs, both at least.
+func counterWorkload(t *testing.T) (minKills int, minLength time.Duration) {
+	minKills = 3
+	if tier.Includes(tier.CI) {
+		minKills = 8
+	}
+	if tier.Includes(tier.Full) {
+		minLength = 25 * time.Second
+	}
 	if text := os.Getenv("CONCH_E2E_LENGTH"); text != "" {
 		var err error
-		if length, err = time.ParseDuration(text); err != nil {
+		if minLength, err = time.ParseDuration(text); err != nil {
 			t.Fatalf("CONCH_E2E_LENGTH: %v", err)
 		}
 	}
-	c := start(t)
-	dir := counterFolder(t)
-	ctx := within(t, length+2*time.Minute)
-	work, done := context.WithTimeout(ctx, length)
-	defer done()
+	return minKills, minLength
+}
 
-	// The commands.
-	var mu sync.Mutex
-	ended := map[int]int{} // by exit status
-	var wg sync.WaitGroup
-	for range competitors {
-		wg.Go(func() {
-			for work.Err() == nil {
-				o := conch(ctx, dir, nil, "lock", "counter", endpoints(c), "--", "sh", "-c", increment)
-				mu.Lock()
-				ended[o.code]++
-				mu.Unlock()
-				if o.code != 0 {
-					t.Errorf("conch lock ended with %d: %s", o.code, o.errors)
-					return
-				}
-			}
-		})
+// TestCounter checks that twenty competing commands lose no update of a file while the leader is
+// repeatedly killed and restarted.
+func TestCounter(t *testing.T) {
+	requireShell(t)
+	minKills, minLength := counterWorkload(t)
+	if minLength == 0 { // A long run saturates the CPU, so it runs alone.
+		t.Parallel()
 	}
-
-	// The killer.
+	c, dir := start(t), counterFolder(t)
+	began := time.Now()
+	updates, stop := startIncrements(t, c, dir)
+	waitForUpdates := func() {
+		t.Helper()
+		want := updates.Load() + updatesPerPhase
+		waitFor(t, "more updates", func() bool { return updates.Load() >= want || t.Failed() })
+	}
 	kills := 0
-	for work.Err() == nil {
-		if !pause(work, 2*time.Second) {
-			break
-		}
-		leader, err := c.Leader(ctx)
-		if err != nil {
-			t.Error(err)
-			break
-		}
-		if err := leader.Kill(); err != nil {
-			t.Error(err)
-			break
-		}
-		kills++
-		pause(work, time.Second)
-		if err := leader.Start(); err != nil {
-			t.Error(err)
-			break
-		}
-		if err := leader.Ready(ctx); err != nil {
-			t.Error(err)
-			break
-		}
+	for ; (kills < minKills || time.Since(began) < minLength) && !t.Failed(); kills++ {
+		waitForUpdates()
+		leader, err := c.Leader(within(t, time.Minute))
+		must(t, err)
+		must(t, leader.Kill())
+		waitForUpdates()
+		must(t, leader.Start())
+		must(t, leader.Ready(within(t, time.Minute)))
 	}
-	done()
-	wg.Wait()
+	stop()
 
 	lines, counter, err := countUpdates(dir)
 	if err != nil {
 		t.Error(err)
 	}
-	if lines != ended[0] || counter != ended[0] {
-		t.Errorf("%d commands ended well, the log has %d lines and the counter is %d: all must be the same", ended[0], lines, counter)
-	}
-	// Every three seconds on an idle machine; starting a node takes as long as twenty
-	// commands that start beside it let it.
-	if want := max(1, int(length/(15*time.Second))); kills < want {
-		t.Errorf("the leader was killed %d times, want %d at least", kills, want)
-	}
-	if ended[0] < competitors {
-		t.Errorf("%d updates were made, want %d at least", ended[0], competitors)
+	succeeded := int(updates.Load())
+	if lines != succeeded || counter != succeeded {
+		t.Errorf("%d commands succeeded, the log has %d lines and the counter is %d: all must be equal", succeeded, lines, counter)
 	}
 	sameState(t, c, dial(t, c))
-	t.Logf("%d updates by %d competing commands in %v, the leader killed %d times, no update lost, tokens strictly rising", ended[0], competitors, length, kills)
+	// The chaos command reads the number of kills from this line.
+	t.Logf("%d updates by %d competing commands in %v, the leader killed %d times", succeeded, competitors, time.Since(began).Round(time.Second), kills)
+}
+
+// startIncrements starts the competitors, which increment the counter in dir under a lock. It returns
+// the number of successful commands, and a function that waits for the running commands and starts no more.
+func startIncrements(t *testing.T, c *cluster.Cluster, dir string) (updates *atomic.Int64, stop func()) {
+	updates = new(atomic.Int64)
+	var stopped atomic.Bool
+	var wg sync.WaitGroup
+	for range competitors {
+		wg.Go(func() {
+			for !stopped.Load() {
+				ctx, cancel := context.WithTimeout(t.Context(), surroundings.Patience)
+				o := conch(ctx, dir, nil, "lock", "counter", endpoints(c), "--", "sh", "-c", increment)
+				cancel()
+				if o.code != 0 {
+					t.Errorf("conch lock exited with code %d: %s", o.code, o.errors)
+					return
+				}
+				updates.Add(1)
+			}
+		})
+	}
+	stop = func() {
+		stopped.Store(true)
+		wg.Wait()
+	}
+	t.Cleanup(stop)
+	return updates, stop
 }
 
 // TestCounterWithoutLock makes sure that lost updates are seen: without the
 // lock, the very same commands lose some.
 func TestCounterWithoutLock(t *testing.T) {
+	requireShell(t)
+	t.Parallel()
 	dir := counterFolder(t)
 	var wg sync.WaitGroup
 	for token := range competitors {
@@ -167,14 +181,4 @@ func countUpdates(dir string) (lines, counter int, err error) {
 		last = token
 	}
 	return lines, counter, errors.Join(wrong...)
-}
-
-// pause waits and tells whether the context is still on.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }

@@ -15,6 +15,7 @@ import (
 // TestKillAll: all nodes are killed at once under load, and everything that was
 // acknowledged is there when they are back.
 func TestKillAll(t *testing.T) {
+	t.Parallel()
 	c := start(t)
 	acknowledgedSurvives(t, c, 3, func() error {
 		if err := c.KillAll(); err != nil {
@@ -50,20 +51,13 @@ func acknowledgedSurvives(t *testing.T, c *cluster.Cluster, rounds int, crash fu
 				}
 			})
 		}
-		// Some hundred acknowledgements, then the crash in the middle of others.
-		deadline := time.Now().Add(30 * time.Second)
-		for all.count() < before+300 && time.Now().Before(deadline) {
-			pause(ctx, 5*time.Millisecond)
-		}
+		stop := func() { cancel(); wg.Wait() }
+		t.Cleanup(stop)
+		// The crash interrupts the workers in the middle of further requests.
+		waitFor(t, "300 acknowledgements", func() bool { return all.count() >= before+300 || t.Failed() })
 		err := crash()
-		cancel()
-		wg.Wait()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if n := all.count() - before; n < 100 {
-			t.Errorf("round %d: %d grants and releases were acknowledged: want some hundred", round, n)
-		}
+		stop()
+		must(t, err)
 		all.check(t, client)
 	}
 

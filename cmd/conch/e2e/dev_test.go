@@ -17,6 +17,8 @@ import (
 // TestDevIsReadySoon measures conch dev from its start to its ready line, takes
 // a lock, and sees that nothing is left at the end.
 func TestDevIsReadySoon(t *testing.T) {
+	requireShell(t)
+	t.Parallel()
 	const bound = 10 * time.Second // the aim is 2 s, on an idle machine
 	var took []time.Duration
 	for range 3 {

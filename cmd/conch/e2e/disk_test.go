@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -24,6 +25,7 @@ import (
 // disks: requests are refused, and locks stay held. With room again, all is as before. No
 // node is restarted.
 func TestDiskFull(t *testing.T) {
+	tier.Require(t, tier.CI, "needs root to mount disk images")
 	t.Parallel()
 	c, disks := onDisks(t)
 	client := dial(t, c)
@@ -93,6 +95,8 @@ func TestDiskFull(t *testing.T) {
 // TestDiskThatFails: the leader's disk fails: its process ends, says so, and is
 // replaced; what it had acknowledged is there.
 func TestDiskThatFails(t *testing.T) {
+	tier.Require(t, tier.CI, "needs root to mount disk images")
+	t.Parallel()
 	c, disks := onDisks(t)
 	w := &register{client: dial(t, c), value: []byte("x")}
 	for range 50 {

@@ -18,42 +18,74 @@ import (
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/shown"
+	"github.com/conch-lock/conch/internal/testing/testcache"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 const repository = "../../.."
 
+// defaultEndpoint is the client address in the examples.
+const defaultEndpoint = "127.0.0.1:7654"
+
+// loopbackSubnet is the first three bytes of loopback addresses, such as "127.70.80.". Examples use
+// fixed ports, so each page runs in a subnet of its own.
+type loopbackSubnet string
+
+// newLoopbackSubnet returns a subnet that no other test uses, in this process or another.
+// It derives the subnet from a reserved port.
+func newLoopbackSubnet(t *testing.T) loopbackSubnet {
+	t.Helper()
+	ports, err := cluster.FreePorts(1)
+	must(t, err)
+	return loopbackSubnet(fmt.Sprintf("127.%d.%d.", ports[0]/256, ports[0]%256))
+}
+
+// rewrite moves the addresses 127.0.0.x in a text to the subnet.
+func (s loopbackSubnet) rewrite(text string) string {
+	return strings.ReplaceAll(text, "127.0.0.", string(s))
+}
+
 // TestDocumentation runs the examples of each page in one shell, in their order. Package shown
 // says how an example is written that cannot run here.
 func TestDocumentation(t *testing.T) {
-	pages, err := shown.Pages(repository)
-	must(t, err)
-	documented(t, repository, pages)
+	t.Parallel()
+	documented(t, repository, append(markdownPages(t, repository), headers(t, repository), packages(t, repository)))
 }
 
-// TestReleasedDocumentation: what people have copied from the pages of a release runs with
-// today's program and Go client, and the clients of the release. Pages whose examples are
-// still the same are left to TestDocumentation.
+// TestReleasedDocumentation checks that the examples of each release run with today's binary and Go client,
+// and with the release's other clients. It leaves pages with unchanged examples to TestDocumentation.
 func TestReleasedDocumentation(t *testing.T) {
+	tier.Require(t, tier.CI, "runs the examples again for each release")
+	t.Parallel()
 	today := map[string]string{}
-	pages, err := shown.Pages(repository)
-	must(t, err)
-	for _, p := range pages {
+	for _, p := range append(markdownPages(t, repository), packages(t, repository)) {
 		today[p.Name] = commandsIn(p)
 	}
 	for _, r := range released.All[1:] { // the pages of the first one do not say which examples can run
 		t.Run(r.Commit, func(t *testing.T) {
+			t.Parallel()
 			source := r.NeedSource(t)
-			pages, err := shown.Pages(source)
-			must(t, err)
+			pages := markdownPages(t, source)
+			if r.Level >= 4 { // The package comments of earlier releases have no runnable examples.
+				pages = append(pages, packages(t, source))
+			}
 			pages = slices.DeleteFunc(pages, func(p shown.Page) bool { return commandsIn(p) == today[p.Name] })
 			for _, p := range pages {
 				for i := range p.Examples {
 					p.Examples[i].Prints = nil // texts for people may change
 				}
 			}
-			documented(t, source, pages)
+			documented(t, source, append(pages, headers(t, source)))
 		})
 	}
+}
+
+// markdownPages returns the Markdown files below root.
+func markdownPages(t *testing.T, root string) []shown.Page {
+	t.Helper()
+	pages, err := shown.Pages(root)
+	must(t, err)
+	return pages
 }
 
 func commandsIn(p shown.Page) (all string) {
@@ -63,25 +95,25 @@ func commandsIn(p shown.Page) (all string) {
 	return all
 }
 
-// documented runs the examples of pages, and of the clients below root.
+// documented runs the examples of each page in a parallel subtest, with the Python and Node clients below root.
 func documented(t *testing.T, root string, pages []shown.Page) {
-	pages = append(pages, headers(t, root))
-	if root == repository { // the releases have none
-		pages = append(pages, packages(t))
-	}
+	requireShell(t)
+	requirePrograms(t, "bash")
 	dir := t.TempDir()
-	steps := make([][]step, len(pages))
+	steps, subnets := make([][]step, len(pages)), make([]loopbackSubnet, len(pages))
 	for i, p := range pages {
 		if loose := regexp.MustCompile(`\n\n    (bin/|cd|conch|curl|go|make).*`).FindString(p.Text); loose != "" {
 			t.Errorf("%s: no test finds this example, since it stands in no fenced block: %s", p.Name, loose)
 		}
+		subnets[i] = newLoopbackSubnet(t)
 		for _, e := range p.Examples {
-			if s := (step{example: e, commands: commandsOf(t, dir, p, e)}); s.commands != "" {
+			if s := (step{example: e, commands: commandsOf(t, dir, subnets[i], p, e)}); s.commands != "" {
 				steps[i] = append(steps[i], s)
 			}
 		}
 	}
 	must(t, os.WriteFile(filepath.Join(dir, "main.go"), []byte(goMain), 0o600))
+	testcache.Disable()
 	build := exec.CommandContext(t.Context(), "go", "build", "-o", filepath.Join(dir, "examples"))
 	sources, err := filepath.Glob(filepath.Join(dir, "*.go"))
 	must(t, err)
@@ -95,22 +127,24 @@ func documented(t *testing.T, root string, pages []shown.Page) {
 	clients, err := filepath.Abs(filepath.Join(root, "clients"))
 	must(t, err)
 	must(t, os.Symlink(clients+"/node/conch.mjs", filepath.Join(dir, "conch.mjs")))
-	env := []string{
-		"PATH=" + dir + ":" + os.Getenv("PATH"), "PYTHONPATH=" + clients + "/python", "PYTHONDONTWRITEBYTECODE=1",
-		"CONCH_ENDPOINTS=" + elsewhere("127.0.0.1:7654"), "CONCH_LISTEN=" + elsewhere("127.0.0.1:7654"), "CONCH_TIMEOUT=1m",
-	}
 	for i, p := range pages {
 		if len(steps[i]) == 0 {
 			continue
 		}
 		t.Run(strings.ReplaceAll(p.Name, "/", "-"), func(t *testing.T) {
+			t.Parallel()
+			endpoint := subnets[i].rewrite(defaultEndpoint)
+			env := []string{
+				"PATH=" + dir + ":" + os.Getenv("PATH"), "PYTHONPATH=" + clients + "/python", "PYTHONDONTWRITEBYTECODE=1",
+				"CONCH_ENDPOINTS=" + endpoint, "CONCH_LISTEN=" + endpoint, "CONCH_TIMEOUT=1m",
+			}
 			begin, all := "set -e", ""
 			for _, s := range steps[i] {
 				all += s.commands
 			}
 			for program, call := range map[string]string{"curl": "curl", "jq": "jq", "openssl": "openssl", "python3": "python3", "node": "node " + dir} {
-				if _, err := exec.LookPath(program); err != nil && strings.Contains(all, call) {
-					t.Skipf("the examples need %s: %v", program, err)
+				if strings.Contains(all, call) {
+					requirePrograms(t, program)
 				}
 			}
 			if !strings.Contains(all, "conch dev") {
@@ -144,11 +178,11 @@ func headers(t *testing.T, root string) shown.Page {
 
 // packages are the examples with which the documentation of the Go packages for users begins. That of conchtest is a test, which
 // runs there, and that of sdk/gocron is in a module of its own.
-func packages(t *testing.T) shown.Page {
+func packages(t *testing.T, root string) shown.Page {
 	t.Helper()
 	page := shown.Page{Name: "packages"}
 	for i, name := range []string{"sdk", "sdk/fence", "sdk/group", "sdk/once"} {
-		text, err := os.ReadFile(filepath.Join(repository, name, "doc.go"))
+		text, err := os.ReadFile(filepath.Join(root, name, "doc.go"))
 		must(t, err)
 		about, _, _ := strings.Cut(string(text), "\n// # ")
 		example := regexp.MustCompile(`(?m)(?:^//\t.*\n)+`).FindString(about)
@@ -166,10 +200,10 @@ func packages(t *testing.T) shown.Page {
 
 // commandsOf is what a shell runs for an example; empty: nothing. Examples in other languages
 // are written to files in dir.
-func commandsOf(t *testing.T, dir string, p shown.Page, e shown.Example) string {
+func commandsOf(t *testing.T, dir string, subnet loopbackSubnet, p shown.Page, e shown.Example) string {
 	t.Helper()
 	name := regexp.MustCompile(`\W`).ReplaceAllString(p.Name, "_") + fmt.Sprint(e.Line)
-	text := elsewhere(e.Text)
+	text := subnet.rewrite(e.Text)
 	switch e.Language {
 	case "sh", "python", "js", "go":
 		if e.Reason != "" {
@@ -191,7 +225,7 @@ func commandsOf(t *testing.T, dir string, p shown.Page, e shown.Example) string 
 		must(t, os.WriteFile(file, []byte(text), 0o600))
 		return "node " + file
 	case "go":
-		must(t, os.WriteFile(filepath.Join(dir, name+".go"), []byte(goSource(name, text)), 0o600))
+		must(t, os.WriteFile(filepath.Join(dir, name+".go"), []byte(goSource(name, text, subnet.rewrite(defaultEndpoint))), 0o600))
 		return "examples " + name
 	}
 	return text
@@ -209,7 +243,7 @@ func main() { examples[os.Args[1]]() }
 
 // goSource makes an example a part of the program. It is a program itself, or what stands in a
 // function that has a context and a client, and returns an error.
-func goSource(name, text string) string {
+func goSource(name, text, endpoint string) string {
 	register := "\n\nfunc init() { examples[\"" + name + "\"] = " + name + " }\n"
 	if strings.HasPrefix(text, "package main\n") {
 		return strings.Replace(text, "func main()", "func "+name+"()", 1) + register
@@ -217,7 +251,7 @@ func goSource(name, text string) string {
 	source := "package main\n"
 	text = `func ` + name + `() {
 	ctx := context.Background()
-	client, err := sdk.Dial(ctx, sdk.Config{Endpoints: []string{"` + elsewhere("127.0.0.1:7654") + `"}})
+	client, err := sdk.Dial(ctx, sdk.Config{Endpoints: []string{"` + endpoint + `"}})
 	if err != nil {
 		log.Fatal(err)
 	}

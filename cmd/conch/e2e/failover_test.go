@@ -9,22 +9,29 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestFailOver measures how long after the death of the leader's process a new
-// lock can be taken, ten times, by a client that is there already and by one
-// that has to connect first.
+// TestFailOver measures the time from the kill of the leader to the next grant, in turn for a connected
+// client and for a client that has to connect first.
 func TestFailOver(t *testing.T) {
-	const kills = 10
-	const bound = 3 * time.Second // of the median; the aim is 600 ms
+	requireShell(t)
+	t.Parallel()
+	const maxMedian = 3 * time.Second // The target is 600 ms.
+	const maxFresh = 10 * time.Second
+	kills := 4
+	if tier.Includes(tier.CI) {
+		kills = 10
+	}
 	c := start(t)
 	client := dial(t, c)
 	session, err := client.NewSession(within(t, 10*time.Second), sdk.WithTTL(time.Minute))
 	if err != nil {
 		t.Fatal(err)
 	}
-	var known, fresh []time.Duration
+	var known, fresh, adjusted []time.Duration
 	for i := range kills {
 		ctx := within(t, time.Minute)
 		if err := c.Healthy(ctx); err != nil {
@@ -37,13 +44,13 @@ func TestFailOver(t *testing.T) {
 		if err := lock.Unlock(ctx); err != nil {
 			t.Fatal(err)
 		}
+		term := highestTerm(t, c)
 		leader, err := c.Leader(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
-		term := highestTerm(t, c)
 
-		killed := time.Now()
+		killed, watch := time.Now(), surroundings.Start(t)
 		if err := leader.Kill(); err != nil {
 			t.Fatal(err)
 		}
@@ -53,12 +60,14 @@ func TestFailOver(t *testing.T) {
 			}
 			known = append(known, time.Since(killed))
 		} else {
-			o := conch(ctx, t.TempDir(), nil, "lock", fmt.Sprintf("fresh/%d", i), "--timeout=10s", endpoints(c), "--", "true")
+			o := conch(ctx, t.TempDir(), nil, "lock", fmt.Sprintf("fresh/%d", i), "--timeout="+surroundings.Patience.String(), endpoints(c), "--", "true")
 			if o.code != 0 {
 				t.Fatalf("conch lock ended with %d: %s", o.code, o.errors)
 			}
 			fresh = append(fresh, time.Since(killed))
+			watch.AtMost(t, maxFresh, "conch lock after the kill of the leader")
 		}
+		adjusted = append(adjusted, watch.Adjusted())
 		next, err := c.Leader(ctx)
 		if err != nil {
 			t.Fatal(err)
@@ -81,8 +90,8 @@ func TestFailOver(t *testing.T) {
 	t.Logf("from SIGKILL of the leader to the next grant: median %v of %d", median(all), kills)
 	t.Logf("  by a client that was there: %v", rounded(known))
 	t.Logf("  by a conch lock that was started then, to its end: %v", rounded(fresh))
-	if median(all) > bound {
-		t.Errorf("the median is %v: want %v at most", median(all), bound)
+	if got := median(adjusted); got > maxMedian {
+		t.Errorf("the median, adjusted for a busy machine, is %v: want at most %v", got, maxMedian)
 	}
 }
 
@@ -114,6 +123,8 @@ func rounded(all []time.Duration) []time.Duration {
 
 // TestWithoutMajority: commands that take long say within --timeout that no leader is there, and what works without.
 func TestWithoutMajority(t *testing.T) {
+	tier.Require(t, tier.CI, "waits for timeouts")
+	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir()})
 	must(t, err)
 	closing(t, c)
@@ -127,7 +138,7 @@ func TestWithoutMajority(t *testing.T) {
 		{[]string{"hash"}, "no leader answers"},
 		{[]string{"snapshot", "save", filepath.Join(t.TempDir(), "backup")}, "--stale saves"},
 	} {
-		o := conch(within(t, 10*time.Second), "", nil, append(x.args, endpoints(c), "--timeout=1s")...)
+		o := conch(within(t, 10*time.Second), "", nil, append(x.args, endpoints(c), "--timeout=3s")...)
 		if o.code != 69 || !strings.Contains(o.errors, x.says) {
 			t.Errorf("conch %q: exit status %d: %s", x.args, o.code, o.errors)
 		}

@@ -19,6 +19,8 @@ import (
 // TestHandOverTakesAsLongAsTheCommand: when an operator ends or moves a tenure, the next command begins as soon as the one
 // before has ended, and not an hour later, when the lock delay is over.
 func TestHandOverTakesAsLongAsTheCommand(t *testing.T) {
+	requireShell(t)
+	t.Parallel()
 	c := start(t)
 	_, newest := coordinator.Levels()
 	levelIs(t, c, newest, "")
@@ -39,7 +41,7 @@ func TestHandOverTakesAsLongAsTheCommand(t *testing.T) {
 	run := func(args ...string) {
 		t.Helper()
 		p := exec.Command(binary, append(args, endpoints(c), "--lock-delay=1h", "--", "sh", "-c",
-			`trap 'sleep 0.2; echo ended >>"$0"; exit' TERM; echo began >>"$0"; while :; do sleep 0.01; done`, log)...)
+			`trap 'sleep 0.2; echo ended >>"$0"; exit' TERM; echo began >>"$0"; while :; do sleep 0.05; done`, log)...)
 		p.SysProcAttr = cluster.ProcessAttributes()
 		if err := p.Start(); err != nil {
 			t.Fatal(err)

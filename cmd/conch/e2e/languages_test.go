@@ -8,10 +8,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestPythonProcess: threads take turns with a lock, which can be used again, and a child does not hold its parent's.
 func TestPythonProcess(t *testing.T) {
+	requirePrograms(t, "python3")
 	t.Parallel()
 	run(t, t.TempDir(), []string{
 		"CONCH_ENDPOINTS=" + strings.Join(start(t).Endpoints(), ","), "PYTHONDONTWRITEBYTECODE=1", "CONCH=" + binary,
@@ -88,6 +92,7 @@ assert next(values) is None and next(leaders) is None
 
 // TestPythonTasks: the same for tasks of asyncio, and one that is cancelled while it waits never has the lock.
 func TestPythonTasks(t *testing.T) {
+	requirePrograms(t, "python3")
 	t.Parallel()
 	run(t, t.TempDir(), []string{
 		"CONCH_ENDPOINTS=" + strings.Join(start(t).Endpoints(), ","), "PYTHONDONTWRITEBYTECODE=1",
@@ -144,6 +149,7 @@ while any(t.name == "conch waits" for t in threading.enumerate()):
 
 // TestNodeWatches: keys and leaders can be watched, until a signal.
 func TestNodeWatches(t *testing.T) {
+	requirePrograms(t, "node")
 	t.Parallel()
 	run(t, filepath.Join(repository, "clients", "node"), []string{"CONCH_ENDPOINTS=" + strings.Join(start(t).Endpoints(), ",")},
 		"node", "--input-type=module", "-e", `
@@ -172,12 +178,17 @@ await assert.rejects(next(values), { name: "AbortError" });
 
 // TestInstalledClients: the packages for Python and Node are made without others, and work outside the repository.
 func TestInstalledClients(t *testing.T) {
+	tier.Require(t, tier.CI, "runs pip and npm")
 	t.Parallel()
-	dir, from := t.TempDir(), filepath.Join(absolute(t, repository), "clients")
-	env := []string{"CONCH_ENDPOINTS=" + strings.Join(start(t).Endpoints(), ","), "PYTHONPATH=" + dir + "/python", "HOME=" + dir}
-	if exec.Command("python3", "-m", "pip", "--version").Run() != nil {
-		t.Log("the package for Python is not tested: there is no pip")
-	} else {
+	from := filepath.Join(absolute(t, repository), "clients")
+	nodes := "CONCH_ENDPOINTS=" + strings.Join(start(t).Endpoints(), ",")
+	t.Run("python", func(t *testing.T) {
+		requirePrograms(t, "python3", "git")
+		if exec.Command("python3", "-m", "pip", "--version").Run() != nil {
+			t.Skip("python3 has no pip: install pip to run this test")
+		}
+		dir := t.TempDir()
+		env := []string{nodes, "PYTHONPATH=" + dir + "/python", "HOME=" + dir}
 		must(t, os.CopyFS(dir+"/repository/clients/python", os.DirFS(from+"/python")))
 		run(t, dir+"/repository", env, "git", "init", "-q")
 		run(t, dir+"/repository", env, "git", "add", ".")
@@ -187,21 +198,22 @@ func TestInstalledClients(t *testing.T) {
 import conch, os
 assert os.path.exists(os.path.join(os.path.dirname(conch.__file__), "py.typed"))
 with conch.lock("installed/python") as lock: lock.check()`)
-	}
-	if _, err := exec.LookPath("npm"); err != nil {
-		t.Log("the package for Node is not tested: there is no npm")
-		return
-	}
-	run(t, dir, env, "npm", "pack", "--silent", from+"/node")
-	packed, err := filepath.Glob(dir + "/conch-client-*.tgz")
-	if err != nil || len(packed) != 1 {
-		t.Fatalf("npm pack made %q, %v", packed, err)
-	}
-	run(t, dir, env, "npm", "install", "--silent", "--offline", "--no-audit", "--no-fund", packed[0])
-	must(t, os.WriteFile(dir+"/program.mjs", []byte(`
+	})
+	t.Run("node", func(t *testing.T) {
+		requirePrograms(t, "node", "npm")
+		dir := t.TempDir()
+		env := []string{nodes, "HOME=" + dir}
+		run(t, dir, env, "npm", "pack", "--silent", from+"/node")
+		packed, err := filepath.Glob(dir + "/conch-client-*.tgz")
+		if err != nil || len(packed) != 1 {
+			t.Fatalf("npm pack made %q, %v", packed, err)
+		}
+		run(t, dir, env, "npm", "install", "--silent", "--offline", "--no-audit", "--no-fund", packed[0])
+		must(t, os.WriteFile(dir+"/program.mjs", []byte(`
 import * as conch from "conch-client";
 await conch.lock("installed/node", (lock) => lock.check());`), 0o600))
-	run(t, dir, env, "node", "program.mjs")
+		run(t, dir, env, "node", "program.mjs")
+	})
 }
 
 func absolute(t *testing.T, path string) string {
@@ -210,10 +222,12 @@ func absolute(t *testing.T, path string) string {
 	return path
 }
 
-// run runs a command that has to succeed.
+// run runs a command that has to succeed. It skips the test if the program is not installed.
 func run(t *testing.T, dir string, env []string, command ...string) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
+	requirePrograms(t, command[0])
+	cmd := exec.CommandContext(within(t, time.Minute), command[0], command[1:]...)
+	cmd.WaitDelay = time.Minute // A child process may keep the output open after a timeout.
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), env...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", strings.Join(command[:min(3, len(command))], " "), err, out)

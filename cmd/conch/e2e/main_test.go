@@ -4,9 +4,13 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -20,6 +24,9 @@ import (
 // binary is the conch program under test.
 var binary string
 
+// testBinary is the path of this test binary, which some tests start as a client.
+var testBinary, _ = os.Executable()
+
 func TestMain(m *testing.M) {
 	if os.Getenv(asWriter) != "" {
 		os.Exit(writer()) // this program is the child of a conch lock, see stopped_test.go
@@ -28,22 +35,34 @@ func TestMain(m *testing.M) {
 		os.Exit(goClient()) // it plays the part of the Go client, see clients_test.go
 	}
 	surroundings.Usual()
-	os.Exit(build(m))
+	if err := buildAndRun(m); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
 }
 
-func build(m *testing.M) int {
+// minParallel is the lowest default of -parallel. The tests mostly wait, so the number of CPUs is too low a default.
+const minParallel = 6
+
+// buildAndRun builds conch and runs the tests. The build has no timeout: its duration depends on the build cache.
+func buildAndRun(m *testing.M) error {
+	// The command line is parsed later, and overrides this value.
+	if err := flag.Set("test.parallel", strconv.Itoa(max(minParallel, runtime.GOMAXPROCS(0)))); err != nil {
+		return err
+	}
 	dir, err := os.MkdirTemp("", "conch-e2e-")
-	if err == nil {
-		defer os.RemoveAll(dir)
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
-		defer cancel()
-		binary, err = cluster.Build(ctx, dir)
-	}
 	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
+		return err
 	}
-	return m.Run()
+	defer os.RemoveAll(dir)
+	if binary, err = cluster.Build(context.Background(), dir); err != nil {
+		return err
+	}
+	if binary, err = filepath.Abs(binary); err != nil { // Tests run it in other directories.
+		return err
+	}
+	m.Run() // The test binary exits with this result when TestMain returns.
+	return nil
 }
 
 // start starts three nodes that are killed at the end of the test. What they
@@ -139,6 +158,14 @@ func shellStatus(p *os.ProcessState) int {
 type outcome struct {
 	code        int
 	out, errors string
+}
+
+// err returns nil if the command succeeded, and otherwise its exit code and error output.
+func (o outcome) err() error {
+	if o.code != 0 {
+		return fmt.Errorf("exit code %d: %s", o.code, o.errors)
+	}
+	return nil
 }
 
 // conch runs the program to its end.

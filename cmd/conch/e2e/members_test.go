@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -140,6 +141,7 @@ func votes(t *testing.T, client *sdk.Client, want int) []sdk.NodeStatus {
 // StatefulSet. They are started late and in any order, one after the other loses its disk,
 // and the fleet grows, all without a command.
 func TestRejoin(t *testing.T) {
+	tier.Require(t, tier.CI, "repeats TestMembers with automatic rejoining")
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 4, Args: []string{"--rejoin"}})
 	must(t, err)
@@ -150,7 +152,9 @@ func TestRejoin(t *testing.T) {
 	for _, i := range []int{2, 0, 1} {
 		nodes[i].Members = three
 		must(t, nodes[i].Start())
-		time.Sleep(100 * time.Millisecond)
+		if i != 1 { // The cluster does not form before the last node starts.
+			waitsFor(t, nodes[i], "")
+		}
 	}
 	for _, n := range nodes[:3] {
 		must(t, n.Ready(within(t, time.Minute)))

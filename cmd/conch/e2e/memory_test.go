@@ -11,12 +11,15 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
 
 // TestNodeShortOfMemory fills a cell of which one node has little memory. That node must not be
 // lost: the cell refuses further growth, says why, and takes writes again after a deletion.
 func TestNodeShortOfMemory(t *testing.T) {
+	tier.Require(t, tier.Full, "writes hundreds of megabytes")
+	t.Parallel()
 	c := prepare(t)
 	small := c.Nodes()[1]
 	small.Env = []string{"GOMEMLIMIT=256MiB"}
@@ -79,9 +82,10 @@ func TestNodeShortOfMemory(t *testing.T) {
 // the guide advises for a quota: also a node that takes over the state of another one, and has two
 // states for a moment, stays below. CONCH_E2E_QUOTA has quotas in MiB, with commas between.
 func TestMemoryOfState(t *testing.T) {
+	tier.Require(t, tier.Full, "writes hundreds of megabytes")
 	t.Parallel()
 	if _, err := os.Stat("/proc/self/status"); err != nil {
-		t.Skip("there is no /proc here, from which the memory of a process is known")
+		t.Skip("/proc is needed to read the memory of a process: run the test on Linux")
 	}
 	sizes := os.Getenv("CONCH_E2E_QUOTA")
 	if sizes == "" {
@@ -100,7 +104,9 @@ func measureState(t *testing.T, mib uint64) {
 	must(t, err)
 	closing(t, c)
 	for _, n := range c.Nodes() {
-		n.Env = []string{fmt.Sprintf("GOMEMLIMIT=%dMiB", limit*9/10)} // what conch serve has with that limit
+		// conch serve derives this GOMEMLIMIT from the limit of a cgroup. A concurrent collector lets the heap grow
+		// while it waits for a CPU; a collector that stops the world makes the peak depend on allocations alone.
+		n.Env = []string{fmt.Sprintf("GOMEMLIMIT=%dMiB", limit*9/10), "GODEBUG=gcstoptheworld=2"}
 	}
 	startAll(t, c)
 	client := dial(t, c)
@@ -109,9 +115,7 @@ func measureState(t *testing.T, mib uint64) {
 		must(t, err)
 		return s
 	}
-	for status().QuotaBytes != mib<<20 {
-		time.Sleep(20 * time.Millisecond)
-	}
+	waitFor(t, "the quota to apply", func() bool { return status().QuotaBytes == mib<<20 })
 	// 1. Keys of 1 KiB fill 70 % of the quota. Their history may have a quarter.
 	next := 0
 	write := func() {

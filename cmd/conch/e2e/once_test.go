@@ -3,24 +3,33 @@ package e2e
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/surroundings"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestOnce: four machines call for each period, at least callers times in all. Some calls are
-// killed with SIGKILL at random moments, and no period has two runs.
+// onceWorkload is the minimum amount of work in a test of conch once.
+type onceWorkload struct{ periods, calls int }
+
+// TestOnce has four machines call conch once in every period. Some calls are killed with SIGKILL at
+// various moments, and no period has two runs.
 func TestOnce(t *testing.T) {
+	tier.Require(t, tier.CI, "waits for several periods")
 	t.Parallel()
-	began := callOnce(t, []string{"--every", "2s"}, `echo $CONCH_PERIOD >> began`, 10)
+	workload := onceWorkload{periods: 4, calls: 60}
+	if tier.Includes(tier.Full) {
+		workload = onceWorkload{periods: 10, calls: 200}
+	}
+	began := callOnce(t, []string{"--every", "2s"}, `echo $CONCH_PERIOD >> began`, workload)
 	for period, n := range began {
 		if n > 1 {
 			t.Errorf("the period from %s was started %d times", period, n)
@@ -31,76 +40,90 @@ func TestOnce(t *testing.T) {
 // TestOnceRetry: the first run of each period fails. Later ones follow until one has
 // succeeded, and never two at once.
 func TestOnceRetry(t *testing.T) {
+	tier.Require(t, tier.CI, "waits for several periods")
+	requirePrograms(t, "flock")
 	t.Parallel()
+	workload := onceWorkload{periods: 2, calls: 60}
+	if tier.Includes(tier.Full) {
+		workload = onceWorkload{periods: 4, calls: 200}
+	}
 	callOnce(t, []string{"--every", "5s", "--retry"}, `
 exec 9> running
 flock -n 9 || echo $CONCH_PERIOD >> two
 sleep 0.1
 mkdir failed-$CONCH_PERIOD && exit 1
-echo $CONCH_PERIOD >> began`, 4)
+echo $CONCH_PERIOD >> began`, workload)
 }
 
-// callers is how many processes call for a job at the least.
-const callers = 200
-
-// callOnce has four machines call conch once again and again until so many periods
-// are in the file began, and returns how often each is there.
-func callOnce(t *testing.T, flags []string, script string, periods int) map[string]int {
+// callOnce has four machines call conch once until the workload is done and a run has succeeded.
+// It returns how often the script wrote each period to the file began.
+func callOnce(t *testing.T, flags []string, script string, workload onceWorkload) map[string]int {
+	requireShell(t)
 	c, dir := start(t), t.TempDir()
-	ctx, cancel := context.WithTimeout(t.Context(), 4*surroundings.Patience) // to a busy machine many periods are lost
-	defer cancel()
-	args := append([]string{"once", "job", endpoints(c), "--ttl", "2s", "--kill-after", "100ms"}, flags...)
-	args = append(args, "--", "sh", "-c", script)
-	done := make(chan struct{})
-	var machines sync.WaitGroup
-	var calls atomic.Int64
-	for m := range 4 {
-		machines.Go(func() {
-			for call := 0; ; call++ {
-				select {
-				case <-done:
-					return
-				default:
-				}
-				cmd := exec.CommandContext(ctx, binary, args...)
-				cmd.Dir = dir
-				calls.Add(1)
-				if err := cmd.Start(); err != nil {
-					t.Error(err)
-					return
-				}
-				if (call+m)%5 == 0 {
-					time.AfterFunc(time.Duration(call*37%200)*time.Millisecond, func() { _ = cmd.Process.Signal(syscall.SIGKILL) })
-				}
-				_ = cmd.Wait()
-				time.Sleep(100 * time.Millisecond) // the pace of the calls; nothing waits for it
-			}
-		})
-	}
-	began := make(map[string]int)
-	for (len(began) < periods || calls.Load() < callers) && ctx.Err() == nil {
-		time.Sleep(100 * time.Millisecond)
+	args := slices.Concat([]string{"once", "job", endpoints(c), "--ttl", "2s", "--kill-after", "100ms"}, flags, []string{"--", "sh", "-c", script})
+	calls, stop := startCallers(t, dir, args)
+	countRuns := func() map[string]int {
 		text, err := os.ReadFile(filepath.Join(dir, "began"))
-		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			t.Fatal(err)
+		if !errors.Is(err, os.ErrNotExist) {
+			must(t, err)
 		}
-		clear(began)
+		runs := make(map[string]int)
 		for _, period := range strings.Fields(string(text)) {
-			began[period]++
+			runs[period]++
 		}
+		return runs
 	}
-	close(done)
-	machines.Wait()
-	if len(began) < periods {
-		t.Errorf("%d periods had a run in time, want %d", len(began), periods)
+	for periods := 1; periods <= workload.periods; periods++ {
+		waitFor(t, fmt.Sprintf("a run in %d periods", periods), func() bool { return len(countRuns()) >= periods })
 	}
+	waitFor(t, fmt.Sprintf("%d calls", workload.calls), func() bool { return calls.Load() >= int64(workload.calls) })
+	var status outcome
+	waitFor(t, "conch once status to show a successful run", func() bool {
+		if status = conch(within(t, time.Minute), dir, nil, "once", "status", "job", endpoints(c)); status.code != 0 {
+			t.Fatalf("conch once status exited with code %d: %s", status.code, status.errors)
+		}
+		return strings.Contains(status.out, "succeeded")
+	})
+	stop()
 	if two, err := os.ReadFile(filepath.Join(dir, "two")); err == nil {
 		t.Errorf("two commands ran at once in the periods from %s", two)
 	}
-	status := conch(within(t, time.Minute), dir, nil, "once", "status", "job", endpoints(c))
-	if status.code != 0 || !strings.Contains(status.out, "succeeded") {
-		t.Errorf("conch once status: exit status %d, %s%s", status.code, status.out, status.errors)
-	}
 	t.Logf("%d calls\n%s", calls.Load(), status.out)
-	return began
+	return countRuns()
+}
+
+// startCallers starts four loops that run conch with args, and kill every fifth call within its first 200 ms.
+// It returns the number of calls, and a function that waits for the running calls and starts no more.
+func startCallers(t *testing.T, dir string, args []string) (calls *atomic.Int64, stop func()) {
+	const callInterval = 200 * time.Millisecond
+	calls = new(atomic.Int64)
+	calling, cancel := context.WithCancel(t.Context())
+	var machines sync.WaitGroup
+	for machine := range 4 {
+		machines.Go(func() {
+			for call := 0; calling.Err() == nil; call++ {
+				next := time.Now().Add(callInterval)
+				cmd := exec.CommandContext(within(t, time.Minute), binary, args...)
+				cmd.Dir = dir
+				if err := cmd.Start(); err != nil {
+					if calling.Err() == nil {
+						t.Error(err)
+					}
+					return
+				}
+				calls.Add(1)
+				if (call+machine)%5 == 0 {
+					time.AfterFunc(time.Duration(call*37%200)*time.Millisecond, func() { _ = cmd.Process.Kill() })
+				}
+				_ = cmd.Wait() // Killed and skipped calls fail.
+				pause(calling, time.Until(next))
+			}
+		})
+	}
+	stop = func() {
+		cancel()
+		machines.Wait()
+	}
+	t.Cleanup(stop)
+	return calls, stop
 }

@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -15,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // requirePowerCut makes it a failure when power cannot be cut here.
@@ -32,6 +34,8 @@ const (
 // TestPowerCut: all nodes lose their power at once under load, and everything
 // that was acknowledged is there when they are back.
 func TestPowerCut(t *testing.T) {
+	tier.Require(t, tier.CI, "needs root to mount disk images")
+	t.Parallel()
 	c := prepare(t)
 	var disks []*disk
 	for _, n := range c.Nodes() {
@@ -110,7 +114,7 @@ func newDisk(t *testing.T, name string) *disk {
 	})
 	err := func() error {
 		if os.Geteuid() != 0 {
-			return errors.New("only root can mount")
+			return errors.New("mounting needs root: run the test as root")
 		}
 		if err := os.Mkdir(d.mount, 0o755); err != nil {
 			return err
@@ -148,8 +152,19 @@ func (d *disk) cut() error {
 	return nil
 }
 
-// remount mounts the disk, and takes it down before when it is mounted.
-func (d *disk) remount() error {
+// remount mounts the disk, and unmounts it first if it is mounted.
+//
+// Other processes can hold on to the old file system for a moment: a forked child has copies of open files, and
+// ip has copies of all mounts. Then the unmount fails with EBUSY, or the mount returns the file system that was shut down.
+func (d *disk) remount() (err error) {
+	poll(context.Background(), func() bool {
+		err = d.remountOnce()
+		return !errors.Is(err, unix.EBUSY) && !errors.Is(err, unix.EIO)
+	})
+	return err
+}
+
+func (d *disk) remountOnce() error {
 	if d.mounted {
 		if err := unix.Unmount(d.mount, 0); err != nil {
 			return fmt.Errorf("unmount %s: %w", d.mount, err)
@@ -160,5 +175,5 @@ func (d *disk) remount() error {
 		return fmt.Errorf("mount %s: %w: %s", d.image, err, out)
 	}
 	d.mounted = true
-	return nil
+	return os.WriteFile(filepath.Join(d.mount, "write-probe"), nil, 0o600)
 }

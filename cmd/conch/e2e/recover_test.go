@@ -8,11 +8,13 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestLostMajority: a copy of a node ends while the node runs. When two of three nodes have lost their disks, they name
 // the way out, and the cluster goes on with the keys of the third.
 func TestLostMajority(t *testing.T) {
+	tier.Require(t, tier.CI, "restarts nodes many times")
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 4})
 	must(t, err)

@@ -12,11 +12,15 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/surroundings"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestRefusedStarts: a node that is started with data, ports or settings that
 // are not right says what is wrong and does not run, and the others go on.
 func TestRefusedStarts(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a node with twelve wrong configurations")
+	requireShell(t)
+	t.Parallel()
 	c := start(t)
 	client := dial(t, c)
 	s, err := client.NewSession(within(t, 10*time.Second))
@@ -140,25 +144,25 @@ func TestRefusedStarts(t *testing.T) {
 // TestUnreachable: a client that reaches nobody says whom it tried and why that
 // failed, in time.
 func TestUnreachable(t *testing.T) {
+	tier.Require(t, tier.CI, "waits for timeouts")
+	t.Parallel()
 	silent, err := net.Listen("tcp", "127.0.0.1:0") // takes connections and says nothing
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer silent.Close()
-	closed, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	must(t, closed.Close())
+	ports, err := cluster.FreePorts(1) // The reservation keeps parallel tests from listening there.
+	must(t, err)
+	closed := fmt.Sprintf("127.0.0.1:%d", ports[0])
 	for _, command := range [][]string{{"locks", "ls"}, {"status"}, {"lock", "x", "--", "true"}, {"lock", "x", "--try"}, {"token", "check", "x", "1"}} {
 		watch := surroundings.Start(t)
 		o := conch(within(t, 30*time.Second), "", nil,
-			append([]string{"--timeout", "1s", "--endpoints", closed.Addr().String() + "," + silent.Addr().String()}, command...)...)
+			append([]string{"--timeout", "1s", "--endpoints", closed + "," + silent.Addr().String()}, command...)...)
 		watch.AtMost(t, 4*time.Second, fmt.Sprint(command, ", with a --timeout of 1s,"))
 		if o.code != 69 || o.out != "" {
 			t.Errorf("%v: exit status %d, printed %q", command, o.code, o.out)
 		}
-		for _, want := range []string{closed.Addr().String(), "connection refused", silent.Addr().String()} {
+		for _, want := range []string{closed, "connection refused", silent.Addr().String()} {
 			if !strings.Contains(o.errors, want) {
 				t.Errorf("%v: it does not say %q: %s", command, want, o.errors)
 			}

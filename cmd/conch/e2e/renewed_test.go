@@ -2,11 +2,14 @@ package e2e
 
 import (
 	"bufio"
+	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/x509"
 	"encoding/pem"
+	"errors"
+	"fmt"
 	"io"
 	"math/big"
 	"net"
@@ -19,7 +22,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/surroundings"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // authority signs the certificates of a cluster, in files.
@@ -61,8 +64,10 @@ func (a *authority) file(name string) string { return filepath.Join(a.dir, name)
 // TestRenewedCertificates: certificates that are replaced on disk in time expire without
 // a restart and without being noticed.
 func TestRenewedCertificates(t *testing.T) {
+	tier.Require(t, tier.CI, "waits for a certificate to expire")
 	t.Parallel()
-	const valid = 20 * time.Second // the nodes have to start in it
+	const valid = 6 * time.Second
+	const renewalMargin = 3 * time.Second // A node reads its certificate files every 2 s.
 	ca := &authority{t: t, dir: t.TempDir()}
 	ca.sign("ca", x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, NotAfter: time.Now().Add(time.Hour)})
 	node := func(end time.Time) x509.Certificate {
@@ -77,11 +82,33 @@ func TestRenewedCertificates(t *testing.T) {
 		t.Fatal(err)
 	}
 	closing(t, c)
-	if err := c.Start(within(t, time.Minute)); err != nil {
-		t.Fatal(err)
+	waitForLogs := func(message string) {
+		t.Helper()
+		for _, n := range c.Nodes() {
+			waitFor(t, fmt.Sprintf("%s to log %q", n.Name, message), func() bool {
+				log, err := os.ReadFile(n.LogFile)
+				must(t, err)
+				return strings.Contains(string(log), message)
+			})
+		}
 	}
+
+	// The nodes normally connect with the first certificate. On a machine that is too slow for that,
+	// they only load it, and connect after the renewal.
+	beforeRenewal, cancel := context.WithDeadline(t.Context(), expires.Add(-renewalMargin))
+	defer cancel()
+	for _, n := range c.Nodes() {
+		must(t, n.Start())
+	}
+	if err := c.Start(beforeRenewal); !errors.Is(err, context.DeadlineExceeded) {
+		must(t, err)
+	}
+	waitForLogs("the certificate of this node") // It "expires soon" or "has expired".
 	ca.sign("node", node(time.Now().Add(time.Hour)))
-	time.Sleep(time.Until(expires) + time.Second) // the real clock judges certificates
+	waitForLogs("certificates renewed")
+	must(t, c.Start(within(t, time.Minute)))
+	waitFor(t, "the first certificate to expire", func() bool { return time.Now().After(expires) })
+
 	n := c.Nodes()[2]
 	if err := n.Kill(); err != nil {
 		t.Fatal(err)
@@ -92,19 +119,19 @@ func TestRenewedCertificates(t *testing.T) {
 	if err := n.Ready(within(t, 30*time.Second)); err != nil {
 		t.Errorf("a node that is started again is not let in: %v", err)
 	}
-	for end := time.Now().Add(surroundings.Patience); ; time.Sleep(100 * time.Millisecond) { // the others hear that it is ready
-		got := conch(within(t, 30*time.Second), t.TempDir(), nil, "status", endpoints(c), "--cacert", ca.file("ca.crt"))
-		if got.code == 0 && strings.Contains(got.out, "3 of 3 nodes healthy") && strings.Contains(got.out, "expires soon") {
-			break
+	waitForSuccess(t, "three healthy nodes", func() error {
+		got := conch(within(t, 30*time.Second), "", nil, "status", endpoints(c), "--cacert", ca.file("ca.crt"))
+		if got.code != 0 || !strings.Contains(got.out, "3 of 3 nodes healthy") || !strings.Contains(got.out, "expires soon") {
+			return fmt.Errorf("conch status: %+v", got)
 		}
-		if time.Now().After(end) {
-			t.Fatalf("conch status: %+v", got)
-		}
-	}
+		return nil
+	})
 }
 
 // TestNodeWithoutReaders: a node outlives those who read its output, and SIGHUP.
 func TestNodeWithoutReaders(t *testing.T) {
+	requireShell(t)
+	t.Parallel()
 	c := prepare(t) // for its ports
 	address := c.Endpoints()[0]
 	node := exec.CommandContext(within(t, time.Minute), binary, "serve", "--data-dir", t.TempDir(), "--listen-client", address,
@@ -146,6 +173,8 @@ func TestNodeWithoutReaders(t *testing.T) {
 
 // TestLockWithoutReaders: conch has something to say about its command, and nobody reads it.
 func TestLockWithoutReaders(t *testing.T) {
+	requireShell(t)
+	t.Parallel()
 	c := start(t)
 	read, write, err := os.Pipe()
 	if err != nil {

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -18,6 +20,8 @@ import (
 // the holder's session and token are given again. The holder stops when it is back,
 // before anybody else gets the lock, and the new owner of its number is left alone.
 func TestClusterBegunAnew(t *testing.T) {
+	tier.Require(t, tier.CI, "bootstraps two clusters")
+	t.Parallel()
 	c := start(t)
 	risen(t, c)
 	var away atomic.Bool
@@ -33,7 +37,7 @@ func TestClusterBegunAnew(t *testing.T) {
 	defer holder.Close()
 	open := func(client *sdk.Client) *sdk.Session {
 		t.Helper()
-		s, err := client.NewSession(within(t, 10*time.Second), sdk.WithTTL(time.Minute))
+		s, err := client.NewSession(within(t, 10*time.Second), sdk.WithTTL(10*time.Minute))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -65,7 +69,7 @@ func TestClusterBegunAnew(t *testing.T) {
 			}
 		}
 	}()
-	<-inPlace
+	receive(t, "the watch to start", inPlace)
 
 	// 1. The cluster is begun anew, and has as many revisions as the old one had.
 	away.Store(true)
@@ -96,26 +100,19 @@ func TestClusterBegunAnew(t *testing.T) {
 	if err := held.Err(); err != nil {
 		t.Fatalf("it has stopped before: %v", err)
 	}
-	back := time.Now()
+	watch := surroundings.Start(t)
 	away.Store(false)
-	select {
-	case <-held.Done():
-		t.Logf("it stopped %v after it could be back, with a TTL of 1m: %v", time.Since(back).Round(time.Millisecond), held.Err())
-	case <-time.After(20 * time.Second):
-		t.Fatal("it goes on believing in the lock")
-	}
+	receive(t, "the holder to lose its lock", held.Done())
+	watch.AtMost(t, 20*time.Second, "stopping the holder")
 	if err := held.Err(); !errors.Is(err, sdk.ErrSessionNotFound) {
 		t.Errorf("the lock ended with %v", err)
 	}
 
-	select {
-	case err := <-watched:
-		if !errors.Is(err, sdk.ErrCellReplaced) {
-			t.Errorf("the watch ended with %v", err)
-		}
-	case <-time.After(20 * time.Second):
-		t.Error("the watch goes on in the new cluster")
+	watch = surroundings.Start(t)
+	if err := receive(t, "the watch to end", watched); !errors.Is(err, sdk.ErrCellReplaced) {
+		t.Errorf("the watch ended with %v", err)
 	}
+	watch.AtMost(t, 20*time.Second, "ending the watch")
 
 	// 3. A third one gets the lock; the owner of the number has kept its own.
 	if _, err := open(others).TryLock(within(t, 10*time.Second), "job"); err != nil {

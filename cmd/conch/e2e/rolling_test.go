@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -11,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -18,6 +18,8 @@ import (
 // healthy. Some of them are killed, which leaves no last word. The restarted node must
 // serve by then, so that stopping the next one leaves a majority.
 func TestRollingRestart(t *testing.T) {
+	tier.Require(t, tier.CI, "restarts nodes with 24 MiB of data")
+	t.Parallel()
 	c := start(t)
 	client := dial(t, c)
 	value := incompressible(t, 1<<20)
@@ -42,11 +44,9 @@ func TestRollingRestart(t *testing.T) {
 			if r.StatusCode != http.StatusOK {
 				t.Fatalf("round %d: all are healthy after %v, and %s is not ready: %s", round, took, n.Name, r.Status)
 			}
-			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-			if _, err := client.Put(ctx, "written", []byte("x")); err != nil && !errors.Is(err, sdk.ErrUnknownOutcome) {
+			if _, err := client.Put(within(t, 10*time.Second), "written", []byte("x")); err != nil && !errors.Is(err, sdk.ErrUnknownOutcome) {
 				t.Errorf("round %d: a write after the restart of %s: %v", round, n.Name, err)
 			}
-			cancel()
 			t.Logf("%s, %v: all are healthy after %v", n.Name, how, took.Round(time.Millisecond))
 		}
 	}

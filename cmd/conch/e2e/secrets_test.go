@@ -17,11 +17,15 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestNoSecretLeaks plants the secret of an access token, a private key and the value of a key in a cluster of
 // processes, uses them, also wrongly, and searches all that comes out for them.
 func TestNoSecretLeaks(t *testing.T) {
+	tier.Require(t, tier.CI, "starts many commands")
+	requireShell(t)
 	t.Parallel()
 	ca := &authority{t: t, dir: t.TempDir()}
 	ca.sign("ca", x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, NotAfter: time.Now().Add(time.Hour)})
@@ -40,7 +44,7 @@ func TestNoSecretLeaks(t *testing.T) {
 	const value = "planted-value-7d1f"
 	outputs := map[string][]byte{}
 	command := func(credential, stdin string, args ...string) *exec.Cmd {
-		all := append([]string{endpoints(c), "--cacert", ca.file("ca.crt"), "--timeout", "20s"}, args...)
+		all := append([]string{endpoints(c), "--cacert", ca.file("ca.crt"), "--timeout", surroundings.Patience.String()}, args...)
 		if credential != "" {
 			all = append([]string{"--credential-file", filepath.Join(dir, credential)}, all...)
 		}
@@ -56,15 +60,13 @@ func TestNoSecretLeaks(t *testing.T) {
 			t.Fatalf("conch %q: %v\n%s", args, err, out)
 		}
 	}
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) { // until the cell can have rights
+	waitForSuccess(t, "the feature level that has authentication", func() error {
 		out, err := command("", "", "auth", "enable", "--now", "--out", "admin.token").CombinedOutput()
-		if outputs["conch auth enable"] = out; err == nil {
-			break
+		if outputs["conch auth enable"] = out; err != nil {
+			return fmt.Errorf("%w: %s", err, out)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%s", out)
-		}
-	}
+		return nil
+	})
 	text, err := os.ReadFile(filepath.Join(dir, "admin.token"))
 	if err != nil {
 		t.Fatal(err)
@@ -81,22 +83,16 @@ func TestNoSecretLeaks(t *testing.T) {
 	run(true, "", "", "kv", "get", "planted")
 	run(true, "admin.token", value, "kv", "put", "planted", "-", "--if-absent")
 
-	holder := command("admin.token", "", "lock", "held", "--", "sleep", "60")
+	holder := command("admin.token", "", "lock", "held", "--", "sleep", "600")
 	var said bytes.Buffer
 	holder.Stdout, holder.Stderr = &said, &said
 	if err := holder.Start(); err != nil {
 		t.Fatal(err)
 	}
-	held := `"token":`
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
+	waitFor(t, "the lock to be held", func() bool {
 		out, _ := command("admin.token", "", "locks", "show", "held", "-o", "json").Output()
-		if strings.Contains(string(out), held) && strings.Contains(string(out), `"session":`) {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("the lock is not held: %s", out)
-		}
-	}
+		return bytes.Contains(out, []byte(`"token":`)) && bytes.Contains(out, []byte(`"session":`))
+	})
 	processes := map[string]int{"conch lock": holder.Process.Pid}
 	for _, n := range c.Nodes() {
 		processes[n.Name] = n.Pid()
@@ -118,7 +114,7 @@ func TestNoSecretLeaks(t *testing.T) {
 
 	pool := x509.NewCertPool()
 	pool.AddCert(ca.parsed())
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool}, DisableKeepAlives: true}, Timeout: 20 * time.Second}
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool}, DisableKeepAlives: true}, Timeout: surroundings.Patience}
 	for _, path := range []string{"/metrics", "/readyz", "/nothing?token=" + parts[1]} {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+c.Endpoints()[0]+path, nil)
 		if err != nil {

@@ -8,26 +8,28 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
 
 // TestSettings: the settings with which a cell begins are on all nodes, the error at the quota
 // names the remedy, and settings that were changed outlast a restart with other flags.
 func TestSettings(t *testing.T) {
+	tier.Require(t, tier.CI, "restarts a cluster")
+	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Args: []string{"--quota", "4MiB", "--history-age", "2h"}})
 	must(t, err)
 	closing(t, c)
 	startAll(t, c)
 	settings := func(wants string, args ...string) {
 		t.Helper()
-		var last outcome
-		for ctx := within(t, 30*time.Second); ctx.Err() == nil; {
-			last = conch(ctx, "", nil, append([]string{"settings", endpoints(c), "-o", "json"}, args...)...)
-			if last.code == 0 && strings.Contains(last.out, wants) {
-				return
+		waitForSuccess(t, fmt.Sprintf("conch settings %q to print %s", args, wants), func() error {
+			o := conch(within(t, 30*time.Second), "", nil, append([]string{"settings", endpoints(c), "-o", "json"}, args...)...)
+			if o.code == 0 && !strings.Contains(o.out, wants) {
+				return fmt.Errorf("it printed %s", o.out)
 			}
-		}
-		t.Fatalf("conch settings %q: exit status %d, want %s: %s%s", args, last.code, wants, last.out, last.errors)
+			return o.err()
+		})
 	}
 	settings(`{"history_age_ms":7200000,"history_revisions":500000,"quota_bytes":4194304}`)
 

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -15,8 +17,10 @@ import (
 // new lock can be taken. Nothing is closed or refused then: packets vanish, so
 // that only the lack of a sign of life tells the others.
 func TestSilentLeader(t *testing.T) {
+	tier.Require(t, tier.CI, "needs root for network namespaces")
+	t.Parallel()
 	const rounds = 5
-	const bound = 5 * time.Second // of the median; the aim is 1.5 s
+	const maxMedian = 5 * time.Second // The target is 1.5 s.
 	net := networks(t, 3)
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Hosts: net.hosts})
 	if err != nil {
@@ -25,7 +29,7 @@ func TestSilentLeader(t *testing.T) {
 	closing(t, c)
 	startAll(t, c)
 	client := dial(t, c)
-	var took []time.Duration
+	var took, adjusted []time.Duration
 	for i := range rounds {
 		ctx := within(t, time.Minute)
 		if err := c.Healthy(ctx); err != nil {
@@ -50,9 +54,9 @@ func TestSilentLeader(t *testing.T) {
 			t.Fatal(err)
 		}
 		net.silence(t, port, true)
-		since := time.Now()
+		since, watch := time.Now(), surroundings.Start(t)
 		_, err = session.Lock(ctx, fmt.Sprintf("silent/%d", i))
-		took = append(took, time.Since(since))
+		took, adjusted = append(took, time.Since(since)), append(adjusted, watch.Adjusted())
 		net.silence(t, port, false)
 		if err != nil {
 			t.Fatalf("round %d: no lock after the leader fell silent: %v", i, err)
@@ -62,8 +66,8 @@ func TestSilentLeader(t *testing.T) {
 		}
 	}
 	t.Logf("from the silence of the leader's network to the next grant: median %v of %v", median(took), rounded(took))
-	if median(took) > bound {
-		t.Errorf("the median is %v: want %v at most", median(took), bound)
+	if got := median(adjusted); got > maxMedian {
+		t.Errorf("the median, adjusted for a busy machine, is %v: want at most %v", got, maxMedian)
 	}
 }
 
@@ -77,7 +81,10 @@ type bridged struct {
 func networks(t *testing.T, n int) *bridged {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("network namespaces need root")
+		t.Skip("network namespaces need root: run the test as root")
+	}
+	if os.Getenv("REQUIRE_NETWORK") == "" {
+		requirePrograms(t, "ip", "bridge", "nsenter")
 	}
 	id := os.Getpid() % 10000
 	bridge := fmt.Sprintf("cnb%d", id)
@@ -86,7 +93,7 @@ func networks(t *testing.T, n int) *bridged {
 		if os.Getenv("REQUIRE_NETWORK") != "" {
 			t.Fatalf("a bridge cannot be made here: %v: %s", err, out)
 		}
-		t.Skipf("a bridge cannot be made here: %v: %s", err, out)
+		t.Skipf("cannot create a network bridge: run the test with CAP_NET_ADMIN: %v: %s", err, out)
 	}
 	t.Cleanup(func() { ip(t, "link", "del", bridge) })
 	ip(t, "addr", "add", subnet+".1/24", "dev", bridge)
@@ -102,7 +109,8 @@ func networks(t *testing.T, n int) *bridged {
 		ip(t, "-n", space, "addr", "add", address+"/24", "dev", "eth0")
 		ip(t, "-n", space, "link", "set", "eth0", "up")
 		ip(t, "-n", space, "link", "set", "lo", "up")
-		b.hosts = append(b.hosts, cluster.Host{Address: address, Enter: []string{"ip", "netns", "exec", space}})
+		// ip netns exec would copy all mounts, and so keep the disks of parallel tests mounted.
+		b.hosts = append(b.hosts, cluster.Host{Address: address, Enter: []string{"nsenter", "--net=/run/netns/" + space}})
 		b.ports = append(b.ports, port)
 	}
 	return b

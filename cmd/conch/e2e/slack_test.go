@@ -8,21 +8,25 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestTimerSlack: every thread of a server has the timer slack that saves it half
 // of its wakings, and the process is the one that was started.
 func TestTimerSlack(t *testing.T) {
+	tier.Require(t, tier.CI, "needs root to read the timer slack of another process")
+	t.Parallel()
 	c := start(t)
 	pid := c.Nodes()[0].Pid()
 	threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
 	if err != nil {
-		t.Skipf("there are no threads to look at: %v", err)
+		t.Skipf("cannot list the threads of a process: run the test on Linux: %v", err)
 	}
 	for _, thread := range threads {
 		b, err := os.ReadFile(fmt.Sprintf("/proc/%s/timerslack_ns", thread.Name()))
 		if errors.Is(err, fs.ErrPermission) {
-			t.Skipf("the slack of another process cannot be seen: %v", err)
+			t.Skipf("cannot read the timer slack of another process: run the test as root: %v", err)
 		}
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // it has ended

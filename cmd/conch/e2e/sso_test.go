@@ -13,11 +13,14 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/openid"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestLoginElsewhere: a person logs in at the company's provider, by a browser and by a code. The login is renewed
 // before it ends, until the person logs out.
 func TestLoginElsewhere(t *testing.T) {
+	tier.Require(t, tier.CI, "waits for logins to be renewed")
+	requireShell(t)
 	t.Parallel()
 	c, p, dir := start(t), openid.New(t), t.TempDir()
 	ctx := within(t, 3*time.Minute)
@@ -36,20 +39,10 @@ func TestLoginElsewhere(t *testing.T) {
 			t.Fatalf("conch %q: %v\n%s", args, err, out)
 		}
 	}
-	eventually := func(what string, done func() bool) {
-		t.Helper()
-		for !done() {
-			select {
-			case <-ctx.Done():
-				t.Fatal(what)
-			case <-time.After(100 * time.Millisecond):
-			}
-		}
-	}
-	eventually("the cell has no rights", func() bool {
+	waitFor(t, "authentication to be enabled", func() bool {
 		return command("auth", "enable", "--now", "--out", "admin.token").Run() == nil
 	})
-	eventually("no issuer is added", func() bool { // until the cell's level has risen
+	waitFor(t, "the issuer to be added", func() bool { // until the cell's level has risen
 		return command("--credential-file", "admin.token", "auth", "issuer", "add", "work", "--url", p.URL, "--client-id", p.ClientID, "--claim", "email", "--keys-cacert", "ca.pem").Run() == nil
 	})
 	run("", "--credential-file", "admin.token", "auth", "grant", "add", "client", "work/ann@work.example")
@@ -81,10 +74,10 @@ func TestLoginElsewhere(t *testing.T) {
 	}
 
 	p.Lock()
-	p.Lasts = 2 * time.Second
+	p.Lasts = 4 * time.Second
 	p.Unlock()
 	run("logged in as work/ann@work.example", "login", "--sso", "--code", "work")
-	eventually("the login is not renewed", func() bool {
+	waitFor(t, "two renewals of the login", func() bool {
 		run("work/ann@work.example", "auth", "whoami")
 		return p.Count("refresh_token") > 1
 	})

@@ -100,8 +100,9 @@ func (r *resource) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 // TestStoppedHolder: a holder is stopped past its time with everything that
 // belongs to it. The next one gets in, and the late write is refused.
 func TestStoppedHolder(t *testing.T) {
+	t.Parallel()
 	if _, err := os.Stat("/proc/self/stat"); err != nil {
-		t.Skip("there is no /proc here, from which the processes of a command are known")
+		t.Skip("/proc is needed to find the processes of a command: run the test on Linux")
 	}
 	c := start(t)
 	r := &resource{began: make(chan sdk.Token, 4), gate: make(chan struct{}), refusals: make(chan error, 4)}
@@ -109,8 +110,8 @@ func TestStoppedHolder(t *testing.T) {
 	defer server.Close()
 
 	// 1. The first holder has begun.
-	first := lockWriter(t, c, server.URL, "--kill-after=1m", "--lock-delay=0s")
-	if token := <-r.began; token != 1 {
+	first := lockWriter(t, c, server.URL, "--ttl=3s", "--kill-after=1m", "--lock-delay=0s")
+	if token := receive(t, "the first holder", r.began); token != 1 {
 		t.Fatalf("the first token of a new cell is %d, want 1", token)
 	}
 
@@ -124,7 +125,7 @@ func TestStoppedHolder(t *testing.T) {
 
 	// 3. The next one gets in and writes.
 	second := lockWriter(t, c, server.URL)
-	if token := <-r.began; token != 2 {
+	if token := receive(t, "the second holder", r.began); token != 2 {
 		t.Fatalf("the second token is %d, want 2", token)
 	}
 	t.Logf("the next holder got in %v after the first, with a TTL of 3s, was stopped", time.Since(stopped).Round(time.Millisecond))
@@ -163,8 +164,8 @@ type command struct {
 // lockWriter starts a conch lock whose command is the writer.
 func lockWriter(t *testing.T, c *cluster.Cluster, resource string, flags ...string) *command {
 	t.Helper()
-	args := append([]string{"lock", "resource", "--ttl=3s", endpoints(c)}, flags...)
-	l := &command{cmd: exec.Command(binary, append(args, "--", os.Args[0])...)}
+	args := append([]string{"lock", "resource", endpoints(c)}, flags...)
+	l := &command{cmd: exec.Command(binary, append(args, "--", testBinary)...)}
 	l.cmd.Env = append(os.Environ(), asWriter+"="+resource)
 	l.cmd.Stdout, l.cmd.Stderr = &l.out, &l.errors
 	l.cmd.SysProcAttr = cluster.ProcessAttributes()

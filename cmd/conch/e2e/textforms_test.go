@@ -26,28 +26,27 @@ func TestFormsOfFiles(t *testing.T) {
 		{"python3", "import conch; print(conch.Client().get('k'))"},
 		{"node", "import('./node/conch.mjs').then(async (c) => console.log(await new c.Client().get('k')))"},
 	} {
-		if _, err := exec.LookPath(client.name); err != nil {
-			t.Logf("the client for %s is not tested: %v", client.name, err)
-			continue
-		}
-		for _, x := range []struct{ what, token, authority, want string }{
-			{"as written here", "secret\n", authority, "Bearer secret"},
-			{"a byte-order mark and CRLF", "\ufeffsecret \r\n", "\ufeff" + strings.ReplaceAll(authority, "\n", "\r\n"), "Bearer secret"},
-			{"UTF-16", wide("secret\r\n"), authority, "must be text in UTF-8"},
-		} {
-			dir := t.TempDir()
-			for name, text := range map[string]string{"token": x.token, "ca": x.authority} {
-				if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
-					t.Fatal(err)
+		t.Run(client.name, func(t *testing.T) {
+			requirePrograms(t, client.name)
+			for _, x := range []struct{ what, token, authority, want string }{
+				{"as written here", "secret\n", authority, "Bearer secret"},
+				{"a byte-order mark and CRLF", "\ufeffsecret \r\n", "\ufeff" + strings.ReplaceAll(authority, "\n", "\r\n"), "Bearer secret"},
+				{"UTF-16", wide("secret\r\n"), authority, "must be text in UTF-8"},
+			} {
+				dir := t.TempDir()
+				for name, text := range map[string]string{"token": x.token, "ca": x.authority} {
+					if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
+						t.Fatal(err)
+					}
+				}
+				c := exec.CommandContext(t.Context(), client.name, map[string]string{"python3": "-c", "node": "-e"}[client.name], client.script)
+				c.Dir = "../../../clients"
+				c.Env = append(os.Environ(), "PYTHONPATH=python", "PYTHONDONTWRITEBYTECODE=1", "CONCH_ENDPOINTS="+s.Listener.Addr().String(),
+					"CONCH_CREDENTIAL_FILE="+filepath.Join(dir, "token"), "CONCH_CACERT="+filepath.Join(dir, "ca"), "CONCH_CERT=")
+				if out, _ := c.CombinedOutput(); !strings.Contains(string(out), x.want) {
+					t.Errorf("%s, %s: %s, want %s", client.name, x.what, out, x.want)
 				}
 			}
-			c := exec.CommandContext(t.Context(), client.name, map[string]string{"python3": "-c", "node": "-e"}[client.name], client.script)
-			c.Dir = "../../../clients"
-			c.Env = append(os.Environ(), "PYTHONPATH=python", "PYTHONDONTWRITEBYTECODE=1", "CONCH_ENDPOINTS="+s.Listener.Addr().String(),
-				"CONCH_CREDENTIAL_FILE="+filepath.Join(dir, "token"), "CONCH_CACERT="+filepath.Join(dir, "ca"), "CONCH_CERT=")
-			if out, _ := c.CombinedOutput(); !strings.Contains(string(out), x.want) {
-				t.Errorf("%s, %s: %s, want %s", client.name, x.what, out, x.want)
-			}
-		}
+		})
 	}
 }
