@@ -81,7 +81,7 @@ func TestStalled(t *testing.T) {
 // TestThreadWaits: the kernel counts how long a thread waits for a processor.
 func TestThreadWaits(t *testing.T) {
 	if _, err := os.Stat("/proc/self/schedstat"); err != nil {
-		t.Skip("this kernel does not count that")
+		t.Skip("/proc has no scheduler statistics: use a kernel with CONFIG_SCHED_INFO")
 	}
 	if waits := threadWaits(os.Getpid()); len(waits) == 0 {
 		t.Error("the threads of this process are missing")

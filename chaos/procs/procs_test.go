@@ -5,11 +5,15 @@ package procs
 import (
 	"bytes"
 	"os"
+	"os/exec"
 	"testing"
 	"time"
 
 	"github.com/conch-lock/conch/chaos/runs"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/surroundings"
+	"github.com/conch-lock/conch/internal/testing/testcache"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 func TestMain(m *testing.M) {
@@ -20,46 +24,67 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestShortRun breaks three nodes for a few seconds. As root it breaks their
-// network, too, where the tools for that are there.
+// TestShortRun injects faults into three nodes for a few seconds. As root it also breaks their network.
 func TestShortRun(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it runs real processes for a quarter of a minute")
+	tier.Require(t, tier.CI, "saturates the CPU with real processes")
+	binary, err := cluster.Build(t.Context(), t.TempDir())
+	if err != nil {
+		t.Fatal(err)
 	}
+	shortRun(t, binary, "")
+}
+
+// TestShortRunWithFailingSyncs is TestShortRun with a binary in which a sync of the log can fail.
+func TestShortRunWithFailingSyncs(t *testing.T) {
+	tier.Require(t, tier.Full, "builds a variant of conch")
+	testcache.Disable()
+	t.Setenv(cluster.BinaryVariable, "") // Without a binary, the run builds the variant.
+	shortRun(t, "", "a sync fails")
+}
+
+// shortRun injects faults until enough has happened to check, including the required kind of fault, if any.
+func shortRun(t *testing.T, binary, requiredFault string) {
 	var out bytes.Buffer
-	cfg := config{length: 12 * time.Second, seed: 5, nodes: 3, arrival: 400 * time.Millisecond, most: 4, calm: 10 * time.Second, dir: t.TempDir(), out: &out}
+	want := workload{operations: 300, revisions: 200, writes: 50, faultKinds: 3, fault: requiredFault}
+	cfg := config{
+		length: 12 * time.Second, minimum: want, seed: 5, nodes: 3, arrival: 400 * time.Millisecond, most: 4, calm: 10 * time.Second,
+		binary: binary, dir: t.TempDir(), out: &out,
+	}
 	if err := networkLacks(); err != nil {
 		if os.Getenv(requireNetwork) != "" {
 			t.Fatalf("%s is set, and the network cannot be broken here: %v", requireNetwork, err)
 		}
-		t.Logf("without faults of the network: %v", err)
+		skipPart(t, "network faults", "run the test as root, with iproute2 and nftables installed", err)
 		cfg.loopback = true
+	}
+	for _, client := range foreignClients {
+		if _, err := exec.LookPath(client.program[0]); err != nil {
+			skipPart(t, string(client.language)+" client", "install "+client.program[0], err)
+		}
 	}
 	r, err := run(t.Context(), cfg)
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out.Bytes())
 	}
 	r.print(&out)
-	if len(r.violations) > 0 {
+	if len(r.violations) > 0 || r.broken != nil {
 		t.Fatalf("%s", out.Bytes())
 	}
 	t.Logf("%s", out.Bytes())
-	// On a core that was shared with a dozen others it was four times that and more.
-	if r.history < 300 || r.revisions < 200 || r.operations["writes to what a lock protects"] < 50 {
-		t.Errorf("%d operations, %d revisions: too little has happened for it to prove anything", r.history, r.revisions)
+	if writes := r.operations[protectedWrites]; r.history < want.operations || r.revisions < want.revisions || writes < want.writes {
+		t.Errorf("%d operations, %d revisions and %d writes were checked, want at least %+v", r.history, r.revisions, writes, want)
 	}
-	kinds := 0
-	for _, n := range r.faults {
-		if n > 0 {
-			kinds++
-		}
+	if r.faultKinds() < want.faultKinds || requiredFault != "" && r.faults[requiredFault] == 0 {
+		t.Errorf("the faults were %v, want at least %+v", r.faults, want)
 	}
-	if kinds < 3 {
-		t.Errorf("faults of %d kinds: want more", kinds)
-	}
-	if sum := r.tally(); sum.Counts[runs.Checked] == 0 || sum.Kinds() != uint64(kinds) {
+	if sum := r.tally(); sum.Counts[runs.Checked] == 0 || sum.Kinds() != uint64(r.faultKinds()) {
 		t.Errorf("its tally: %+v", sum)
 	}
+}
+
+// skipPart reports a part that the test omits as a skipped subtest.
+func skipPart(t *testing.T, part, remedy string, cause error) {
+	t.Run(part, func(t *testing.T) { t.Skipf("%v: %s", cause, remedy) })
 }
 
 // TestLoopbackPlan: what cannot be done is not chosen.

@@ -36,6 +36,16 @@ type report struct {
 	stuck      bool // a client made no progress, and the run was broken off
 }
 
+// faultKinds returns how many kinds of faults took effect.
+func (r *report) faultKinds() (kinds int) {
+	for _, n := range r.faults {
+		if n > 0 {
+			kinds++
+		}
+	}
+	return kinds
+}
+
 // mostShown is how many violations are reported.
 const mostShown = 50
 

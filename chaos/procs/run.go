@@ -22,6 +22,7 @@ import (
 	"github.com/conch-lock/conch/chaos/overlay"
 	"github.com/conch-lock/conch/chaos/recorder"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -40,6 +41,33 @@ type config struct {
 	cuts     int    // power cuts, instead of all faults
 	report   string // a file for what was done and found; empty: none
 	out      io.Writer
+	minimum  workload // extends the run beyond length until this much has happened
+}
+
+// workload is an amount of work that a run has done.
+type workload struct {
+	operations int
+	revisions  uint64
+	writes     int    // to resources that a lock protects
+	faultKinds int    // that took effect
+	fault      string // a kind that must have taken effect; empty: none in particular
+}
+
+// maxExtension limits how long a run continues beyond its length to reach the minimum workload.
+const maxExtension = surroundings.Patience
+
+// protectedWrites is the name under which the journal counts writes to resources that a lock protects.
+const protectedWrites = "writes to what a lock protects"
+
+// reachedMinimum reports whether the run has done the minimum workload.
+func (r *runner) reachedMinimum(report *report) bool {
+	want := r.cfg.minimum
+	if want == (workload{}) {
+		return true
+	}
+	return len(r.history.Sofar()) >= want.operations && r.followers.Audited() >= want.revisions &&
+		r.history.Counts()[protectedWrites] >= want.writes && report.faultKinds() >= want.faultKinds &&
+		(want.fault == "" || report.faults[want.fault] > 0)
 }
 
 // runner is one run.
@@ -179,7 +207,7 @@ func (r *runner) setUp() error {
 
 // start starts the nodes, and connects to them.
 func (r *runner) start() (err error) {
-	ctx, cancel := context.WithTimeout(r.ctx, time.Minute)
+	ctx, cancel := context.WithTimeout(r.ctx, surroundings.Patience)
 	defer cancel()
 	r.started = true
 	if err := r.cluster.Start(ctx); err != nil {
@@ -300,6 +328,9 @@ func (r *runner) torment(ctx context.Context, report *report) error {
 		report.active = now() - stormed
 		if r.progress(ctx, report, now()); report.stuck {
 			return nil
+		}
+		if last && report.active < r.cfg.length+maxExtension && !r.reachedMinimum(report) {
+			last, end = false, time.Now().Add(r.cfg.calm)
 		}
 	}
 	return ctx.Err()
