@@ -170,7 +170,7 @@ func (cs *cells) reports() []*api.CellReplica {
 type figures struct {
 	life, applied, sessions, locks, bytes, quota atomic.Uint64
 	directory                                    atomic.Pointer[machine.Directory]
-	adopted                                      atomic.Uint64
+	adopted, level                               atomic.Uint64
 }
 
 // publish takes the figures of the state, and tells the node of a new directory.
@@ -178,6 +178,7 @@ func (s *cellServer) publish() {
 	m, f := s.Machine(), &s.figures
 	applied, _ := m.Applied()
 	f.life.Store(m.Life())
+	f.level.Store(uint64(m.Level()))
 	f.applied.Store(applied)
 	f.sessions.Store(uint64(m.Sessions().Len()))
 	f.locks.Store(uint64(m.Locks().Locked()))
@@ -195,6 +196,11 @@ func (s *cellServer) publish() {
 // directory is the newest one that this node has applied. Any goroutine may call it.
 func (s *cellServer) directory() *machine.Directory {
 	return cmp.Or(s.figures.directory.Load(), &machine.Directory{})
+}
+
+// appliedLevel returns the level of the state on this node. Any goroutine may call it.
+func (s *cellServer) appliedLevel() machine.Level {
+	return max(machine.Level(s.figures.level.Load()), machine.Released)
 }
 
 // report describes this replica. Any goroutine may call it.

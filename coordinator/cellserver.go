@@ -77,6 +77,9 @@ type cellConfig struct {
 	// survey returns how to ask `default` about all cells, beside the loop; nil: it is the only one. Tests without a node have none.
 	survey func() (ask func(context.Context) fleet.Cluster)
 
+	// clusterLevel returns the level of `default` on this node. It is nil for `default` itself.
+	clusterLevel func() machine.Level
+
 	// Only `default` has these. listed is called in a turn when the directory has changed, and replicas describes those of all cells.
 	listed   func()
 	replicas func() []*api.CellReplica
@@ -114,7 +117,7 @@ func newCellServer(cfg cellConfig) *cellServer {
 	l.Cell = cell.New(cell.Config{
 		Self: l.self, Boot: cfg.boot, Limits: cfg.Limits, Patience: cfg.Patience,
 		Members: s.voters, Floor: machine.Level(cfg.host.Floor()), RaiseFloor: s.raiseFloor, MaxLevel: machine.Level(cfg.MaxLevel),
-		Wall:   wall,
+		ClusterLevel: cfg.clusterLevel, Wall: wall,
 		Send:   func(to raftnode.NodeID, payload []byte) bool { return l.group != nil && l.group.Send(to, payload) },
 		Output: s.output, Leadership: s.leadership, Restored: s.restored,
 	})

@@ -229,6 +229,7 @@ func (k *keeper) start(x raftnode.Stay, origin *machine.CellRow) error {
 	cfg := k.node
 	cfg.cell, cfg.self, cfg.log, cfg.background = x.Cell, raftnode.ReplicaID(cfg.self, x.Number), cfg.log.With().Str("cell", x.Cell).Logger(), w.background
 	cfg.Settings, cfg.listed, cfg.replicas, cfg.host = store.Settings{}, nil, nil, guest{k.host, x.Group}
+	cfg.clusterLevel = k.cells.first.appliedLevel
 	cfg.losses = func(id raftnode.NodeID) uint64 { return k.node.losses(k.host.NodeOf(id)) }
 	server := newServedCell(w.ctx, cfg)
 	config.Machine = server

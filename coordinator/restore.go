@@ -207,7 +207,7 @@ func (b *Backup) Restore(cfg RestoreConfig) (Restored, error) {
 	defer state.Close()
 	err := raftnode.Restore(raftnode.RestoreConfig{
 		Identity: raftnode.Identity{Cluster: clusterID(cfg.Cluster), Node: nodeID(cfg.Cluster, cfg.Name), Name: cfg.Name},
-		Address:  cfg.Peer, FS: disk.OS{}, Dir: cfg.DataDir, Level: int(machine.Newest),
+		Address:  cfg.Peer, FS: disk.OS{}, Dir: cfg.DataDir, Level: int(m.Level()),
 		Group: groupOfDefault, Cell: DefaultCell, Index: index, Term: term, State: state,
 	})
 	if errors.Is(err, raftnode.ErrUnfinished) {

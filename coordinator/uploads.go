@@ -31,6 +31,8 @@ const (
 	// maxUploads is how many there may be, and uploadKept how long one stays that no cell waits for.
 	maxUploads = 4
 	uploadKept = 10 * time.Minute
+	// levelWaitTimeout is how long an upload waits for the cluster to reach the level of the backup.
+	levelWaitTimeout = 3 * time.Second
 )
 
 // uploads keeps backups until a cell has begun with them. A state is too large for the directory, so the node that has the file
@@ -41,6 +43,7 @@ type uploads struct {
 	node   string
 	room   *diskRoom
 	listed func() *machine.Directory // the newest one
+	level  func() machine.Level      // of `default`, at which new cells begin
 	stored func()                    // is called for a new file
 	one    chan struct{}             // has a token while a file is received
 
@@ -49,8 +52,8 @@ type uploads struct {
 }
 
 // newUploads finds the files of an earlier run.
-func newUploads(cfg Config, room *diskRoom, listed func() *machine.Directory, stored func()) *uploads {
-	u := &uploads{fs: cfg.FS, dir: path.Join(cfg.DataDir, uploadsDir), node: cfg.Name, room: room, listed: listed, stored: stored, one: make(chan struct{}, 1), since: map[uint64]time.Time{}}
+func newUploads(cfg Config, room *diskRoom, listed func() *machine.Directory, level func() machine.Level, stored func()) *uploads {
+	u := &uploads{fs: cfg.FS, dir: path.Join(cfg.DataDir, uploadsDir), node: cfg.Name, room: room, listed: listed, level: level, stored: stored, one: make(chan struct{}, 1), since: map[uint64]time.Time{}}
 	names, _ := u.fs.List(u.dir) // there seldom is such a directory
 	for _, name := range names {
 		if id, err := strconv.ParseUint(name, 16, 64); err == nil {
@@ -96,6 +99,17 @@ func (s spooled) Read(p []byte) (int, error) {
 	return s.Reader.Read(p)
 }
 
+// awaitLevel rejects a backup whose level some node may not support. It waits briefly, because a new cluster needs a
+// moment to reach its level.
+func (u *uploads) awaitLevel(backup machine.Level) *api.Error {
+	for deadline := time.Now().Add(levelWaitTimeout); u.level() < backup; time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			return refusal.New(api.Code_NOT_ENABLED, "the backup has level %d, but the cluster is at level %d: finish the upgrade first; conch status shows what it waits for", backup, u.level())
+		}
+	}
+	return nil
+}
+
 // receive stores a backup durably, and checks all of it.
 func (u *uploads) receive(body io.Reader) (*api.CellBackup, *api.Error) {
 	if !u.makeRoom() {
@@ -110,13 +124,15 @@ func (u *uploads) receive(body io.Reader) (*api.CellBackup, *api.Error) {
 		var err error
 		if b, err = u.load(id); err != nil {
 			e = refusal.Invalid("%v", err)
+		} else {
+			defer b.machine.Close()
+			e = u.awaitLevel(b.machine.Level())
 		}
 	}
 	if e != nil {
 		_ = u.fs.Remove(u.file(id)) // or the next start finds it
 		return nil, e
 	}
-	defer b.machine.Close()
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.since[id] = time.Now()

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/conch-lock/conch/api"
@@ -11,10 +12,12 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
+func newestLevel() machine.Level { return machine.Newest }
+
 // TestUploadsMakeRoom: the backups of refused creations give way to new ones, and those that cells wait for do not.
 func TestUploadsMakeRoom(t *testing.T) {
 	d := &machine.Directory{}
-	u := newUploads(Config{FS: memdisk.New(), DataDir: "data"}, &diskRoom{}, func() *machine.Directory { return d }, nil)
+	u := newUploads(Config{FS: memdisk.New(), DataDir: "data"}, &diskRoom{}, func() *machine.Directory { return d }, newestLevel, nil)
 	var file []byte
 	for _, file = range kept(t) {
 		break
@@ -45,11 +48,37 @@ func TestUploadsMakeRoom(t *testing.T) {
 }
 
 func TestUploadOfAWrongFile(t *testing.T) {
-	u := newUploads(Config{FS: memdisk.New(), DataDir: "data"}, &diskRoom{}, func() *machine.Directory { return &machine.Directory{} }, nil)
+	u := newUploads(Config{FS: memdisk.New(), DataDir: "data"}, &diskRoom{}, func() *machine.Directory { return &machine.Directory{} }, newestLevel, nil)
 	if _, e := u.receive(strings.NewReader("junk")); !strings.Contains(e.GetMessage(), "the file that was sent is damaged") {
 		t.Errorf("refused with %v", e)
 	}
 	if names, _ := u.fs.List(u.dir); len(names) > 0 {
 		t.Errorf("left behind: %v", names)
 	}
+}
+
+// TestUploadAboveClusterLevel checks that a backup is accepted only once the cluster has reached the backup's level.
+func TestUploadAboveClusterLevel(t *testing.T) {
+	m := smallCell(t)
+	file := backupFile(t, rowsOf(m), describe(m, "conch", DefaultCell, "n1"))
+	synctest.Test(t, func(t *testing.T) {
+		defer time.Sleep(time.Minute) // the goroutine of a closed store exits at its next tick
+		risesAt := time.Now().Add(levelWaitTimeout * 3 / 2)
+		level := func() machine.Level {
+			if time.Now().Before(risesAt) {
+				return machine.Newest - 1
+			}
+			return machine.Newest
+		}
+		u := newUploads(Config{FS: memdisk.New(), DataDir: "data"}, &diskRoom{}, func() *machine.Directory { return &machine.Directory{} }, level, nil)
+		if _, e := u.receive(bytes.NewReader(file)); e.GetCode() != api.Code_NOT_ENABLED {
+			t.Errorf("below the level of the backup: got %v, want NOT_ENABLED", e)
+		}
+		if names, _ := u.fs.List(u.dir); len(names) > 0 {
+			t.Errorf("the rejected upload left %v", names)
+		}
+		if _, e := u.receive(bytes.NewReader(file)); e != nil {
+			t.Errorf("while the level rises: %v", e)
+		}
+	})
 }

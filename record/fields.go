@@ -11,6 +11,14 @@ type Field uint64
 
 // The fields. A number is never used again, also when nothing writes it any more. The first program
 // that knows a field can be part of a cell only at the field's level or above.
+//
+// Level 4 is closed, and owns the numbers below 90. Level 5 assigns numbers by area:
+//
+//	90-99    holders and observers
+//	100-109  cluster operations
+//	110-119  compatible APIs
+//	120-129  locks, jobs and elections
+//	130-139  authentication and performance
 const (
 	RightsFields Field = 10 // of the command that changes rights: the fields of its records
 	GrantUntil   Field = 11 // of a grant: the cluster time at which it ends
@@ -72,6 +80,23 @@ func (f Field) Level() uint8 {
 		return 0
 	}
 	return levels[f]
+}
+
+// BlockLevel returns the highest level among the fields of a well-formed block, including the fields that are nested
+// in [RightsFields]. It returns 0 for an empty block.
+func BlockLevel(block []byte) (level uint8) {
+	for r := (Reader{b: block}); r.Len() > 0 && r.err == nil; {
+		f, value := Field(r.Uint()), r.Bytes()
+		level = max(level, f.Level())
+		if f != RightsFields {
+			continue
+		}
+		for records := (Reader{b: value}); records.Len() > 0 && records.err == nil; {
+			records.Uint() // the index of the change
+			level = max(level, BlockLevel(records.Bytes()))
+		}
+	}
+	return level
 }
 
 // ErrField is the kind of a [FieldError], for errors.Is.

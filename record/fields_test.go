@@ -47,6 +47,34 @@ func TestBlocks(t *testing.T) {
 	}
 }
 
+// TestBlockLevel checks that a block needs the level of its newest field, wherever that field is.
+func TestBlockLevel(t *testing.T) {
+	defer func(level uint8) { levels[GrantUntil] = level }(levels[GrantUntil])
+	levels[GrantUntil] = 9
+	older, newer := AppendField(nil, IssuerApart, ""), AppendField(nil, GrantUntil, "\x02")
+	nested := func(blocks ...[]byte) []byte {
+		var value []byte
+		for i, block := range blocks {
+			value = AppendBlock(AppendUint(value, uint64(i)), block)
+		}
+		return AppendField(nil, RightsFields, value)
+	}
+	for name, test := range map[string]struct {
+		block []byte
+		want  uint8
+	}{
+		"empty":              {nil, 0},
+		"older field":        {older, 4},
+		"newer field first":  {AppendField(newer, Ended, ""), 9},
+		"nested older field": {nested(older), 4},
+		"nested newer field": {nested(older, newer), 9},
+	} {
+		if got := BlockLevel(test.block); got != test.want {
+			t.Errorf("%s: level %d, want %d", name, got, test.want)
+		}
+	}
+}
+
 func FuzzBlock(f *testing.F) {
 	f.Add(AppendField(AppendField(nil, RightsFields, "abc"), GrantUntil, "\x02"))
 	f.Fuzz(func(t *testing.T, block []byte) {

@@ -15,7 +15,7 @@ import (
 // are wrong, and those of a minority of the nodes.
 type jobs struct {
 	w     *world
-	right time.Duration // since when a majority of the nodes has had right clocks, and the cell the newest level
+	right time.Duration // since when a majority of the nodes has had right clocks, and the cell at least level 4
 	ran   []once.Run
 }
 
@@ -64,7 +64,7 @@ func (j *jobs) watch() {
 			wrong++
 		}
 	}
-	if len(voters) == 0 || 2*wrong >= len(voters) || j.w.witness.machine.Level() < machine.Newest {
+	if len(voters) == 0 || 2*wrong >= len(voters) || j.w.witness.machine.Level() < 4 {
 		j.right = j.w.now
 	}
 	j.w.after(50*time.Millisecond, j.watch)

@@ -56,6 +56,9 @@ type Config struct {
 	RaiseFloor func(machine.Level)
 	// MaxLevel is the highest level that this node accepts. 0: the program's highest.
 	MaxLevel machine.Level
+	// ClusterLevel returns the level of the cell `default`, of which every node is a member. Another cell does not rise
+	// above that level, so that it can move to any node and does not prevent a rollback. Nil: this cell is `default`.
+	ClusterLevel func() machine.Level
 
 	// MaxQueue bounds the bytes of this node's requests that await a reply, and
 	// those of all nodes that wait to be proposed. Default 32 MiB.

@@ -152,11 +152,20 @@ func (l *levels) together(members []raftnode.NodeID) (can, floor machine.Level) 
 	return can, floor
 }
 
+// LevelLimit returns the highest level that the rest of the cluster allows for this cell: see [Config.ClusterLevel].
+func (l *levels) LevelLimit() machine.Level {
+	if l.cfg.ClusterLevel == nil {
+		return machine.Newest
+	}
+	return l.cfg.ClusterLevel()
+}
+
 // reachable returns the level to which the cell could rise, 0 for none, and whether all
 // floors allow it.
 func (l *levels) reachable() (to machine.Level, floored bool) {
 	members, changing := l.cfg.Members()
 	to, floor := l.together(members)
+	to = min(to, l.LevelLimit())
 	if changing || to <= l.Level() {
 		return 0, false
 	}

@@ -111,6 +111,42 @@ func TestNoRise(t *testing.T) {
 	}
 }
 
+// TestRiseToCommonLevel checks that a cell rises to the highest level that all members accept, and no further.
+func TestRiseToCommonLevel(t *testing.T) {
+	r := newRisers(t, 3, func(id raftnode.NodeID, cfg *Config) {
+		if id == 2 {
+			cfg.MaxLevel = 4
+		}
+	})
+	r.elect(1)
+	r.pass(5 * time.Second)
+	r.levels(4)
+	for _, id := range r.ids() {
+		if own, _ := r.cells[id].Levels(); own.Floor != 4 {
+			t.Errorf("node %d has floor %d, want 4", id, own.Floor)
+		}
+	}
+}
+
+// TestRiseFollowsCluster checks that neither the level of a cell nor a floor rises above the level of the cluster.
+func TestRiseFollowsCluster(t *testing.T) {
+	clusterLevel := machine.Level(4)
+	r := newRisers(t, 3, func(_ raftnode.NodeID, cfg *Config) {
+		cfg.ClusterLevel = func() machine.Level { return clusterLevel }
+	})
+	r.elect(1)
+	r.pass(5 * time.Second)
+	r.levels(4)
+	for _, id := range r.ids() {
+		if own, _ := r.cells[id].Levels(); own.Floor != 4 {
+			t.Errorf("node %d has floor %d, want 4", id, own.Floor)
+		}
+	}
+	clusterLevel = machine.Newest
+	r.pass(time.Second)
+	r.levels(machine.Newest)
+}
+
 // TestRiseLost: a new leader begins anew with what the lost one had proposed.
 func TestRiseLost(t *testing.T) {
 	r := newRisers(t, 3, nil)

@@ -196,7 +196,21 @@ const (
 	kindNoteSeat
 	kindNoteNodes
 	kindAdopt
+	// Kinds of level 5 follow.
 )
+
+// kindLevel returns the first level that has a kind of command.
+func kindLevel(kind byte) Level {
+	switch {
+	case kind < kindConfigure:
+		return Released
+	case kind < kindChangeCell:
+		return 3
+	case kind <= kindAdopt:
+		return 4
+	}
+	return 5
+}
 
 // Flags in the byte of the kind: the command has a number in Judged, an Asker, or a block of fields. They
 // follow Request, in this order.
@@ -218,18 +232,15 @@ type withHotFields interface {
 	readField(f record.Field, value *record.Reader) bool // false: it has no such field
 }
 
-// fields returns the block of an Op, with the level that it needs.
-func fields(op Op) (block []byte, needs Level) {
+// fields returns the block of numbered fields of an Op.
+func fields(op Op) (block []byte) {
 	switch o := op.(type) {
 	case withHotFields:
 		block = o.appendFields(nil)
 	case withFields:
 		block = o.fields(record.Encoder(nil)).Encoded()
 	}
-	if len(block) > 0 {
-		needs = 4
-	}
-	return block, needs
+	return block
 }
 
 // readBlock reads the block of an Op.
@@ -292,7 +303,7 @@ func (c Command) Append(b []byte) []byte {
 		b[start+4] |= asked
 		b = c.Asker.code(record.Encoder(b)).Encoded()
 	}
-	if block, _ := fields(c.Op); len(block) > 0 {
+	if block := fields(c.Op); len(block) > 0 {
 		b[start+4] |= more
 		b = record.AppendBlock(b, block)
 	}
@@ -370,7 +381,7 @@ func decode(r *record.Reader, newOp func(kind byte) Op, l Level) (Command, error
 		}
 	}
 	c.Op = newOp(kind)
-	if c.Op == nil || kind >= kindConfigure && l < 3 || kind >= kindChangeCell && l < 4 {
+	if c.Op == nil || kindLevel(kind) > l {
 		return c, fmt.Errorf("command kind %d is not known", kind)
 	}
 	c.Op.code(record.DecoderAt(r, uint8(l)))
@@ -380,6 +391,9 @@ func decode(r *record.Reader, newOp func(kind byte) Op, l Level) (Command, error
 	if block != nil {
 		if err := readBlock(c.Op, block); err != nil {
 			return c, err
+		}
+		if l < Newest && Level(record.BlockLevel(block)) > l { // the programs of level l stop here, too
+			return c, fmt.Errorf("%w at level %d", record.ErrField, l)
 		}
 	}
 	if t, ok := c.Op.(*Txn); ok && l < 3 {

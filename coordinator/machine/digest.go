@@ -84,7 +84,7 @@ func appendUnnumbered(b []byte, op numbered) []byte {
 	var memory [3 * binary.MaxVarintLen64]byte
 	start, n := len(b)+1, len(op.numbers().append(memory[:0]))
 	b = op.code(record.Encoder(append(b, op.kind()))).Encoded()
-	more, _ := fields(op)
+	more := fields(op)
 	return append(slices.Replace(b, start, start+n, 0, 0, 0), more...)
 }
 

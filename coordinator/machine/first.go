@@ -34,12 +34,20 @@ func First(l Limits, c *CellRow) (*Machine, error) {
 }
 
 // Become turns the state of a backup into the first one of a cell of the directory: see [Machine.Renew]. The rights of the backup
-// stay. The cell's administrator is added, and it enforces them at least as `default` does.
+// stay. The cell's administrator is added, and it enforces them at least as `default` does. The cell begins at the level of its
+// row, which all nodes support. A backup of a higher level is an error.
 func (m *Machine) Become(c *CellRow) error {
+	if err := checkLevel(c.Level); err != nil {
+		return err
+	}
+	if m.level > c.Level {
+		return fmt.Errorf("the backup has level %d, but cell %q was created at level %d", m.level, c.Name, c.Level)
+	}
 	if err := m.Renew(Renewal{Life: c.Life, Millis: c.Began, Above: min(c.Above, MaxAbove)}); err != nil {
 		return err
 	}
 	m.Begin()
+	m.rise(c.Level)
 	return m.begin(c)
 }
 

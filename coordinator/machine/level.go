@@ -38,7 +38,9 @@ import (
 //	   claims without labels have those of their session ([Header])
 //	   wall time that the nodes agree on, and correct ([wallTime])
 //	   claims for any of several locks, under other grants, and for kept locks ([Acquire]); values of locks ([Proclaim])
-//	   the other cells of the cluster ([Directory]), and their first states ([First])
+//	   the other cells of the cluster ([Directory]), and their first states ([First]);
+//	   closed by version 1.0.0
+//	5  open until version 1.1.0 is released; nothing is new yet
 //
 // What an entry does at a level never changes once a program with that level is in use: a recorded log with
 // the hash of its state stays with each addition.
@@ -47,8 +49,11 @@ type Level uint8
 // The levels that this program knows.
 const (
 	Released Level = 2
-	Newest   Level = 4
+	Newest   Level = 5
 )
+
+// minRenewedLevel is the lowest level of a state after [Machine.Renew], which writes rows of that level.
+const minRenewedLevel Level = 4
 
 // ErrLevel is the kind of a [LevelError], for errors.Is.
 var ErrLevel = errors.New("the cell is at a level that this program does not know")
@@ -87,10 +92,7 @@ func checkLevel(l Level) error {
 
 // Needs returns the lowest level of a cell that can apply a command with these fields.
 func Needs(op Op) Level {
-	if _, needs := fields(op); needs > 0 {
-		return needs
-	}
-	return op.level()
+	return max(op.level(), Level(record.BlockLevel(fields(op))))
 }
 
 // levelIf is the level of a command that may use what is new in level 3.

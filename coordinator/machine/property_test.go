@@ -155,7 +155,7 @@ func TestExactlyOnce(t *testing.T) {
 		defer func() { r.m.Close() }()
 		w := newWriter(rt)
 		w.lawless = true // a command that was judged too early is not answered as before
-		w.level = rapid.SampledFrom([]Level{Released, Newest}).Draw(rt, "level")
+		w.level = rapid.SampledFrom([]Level{Released, 4, Newest}).Draw(rt, "level")
 		taken := sequences{}
 		for range rapid.IntRange(1, 80).Draw(rt, "entries") {
 			m := r.m

@@ -25,6 +25,7 @@ type writer struct {
 	led      []led
 	acked    map[sessions.ID]sessions.Sequence // what it claims to have
 	level    Level
+	maxLevel Level // the highest level to which the entries rise
 	released grant // the last one
 	lawless  bool  // no rights are changed
 }
@@ -36,7 +37,7 @@ type grant struct {
 }
 
 func newWriter(t *rapid.T) *writer {
-	return &writer{t: t, sequence: map[sessions.ID]sessions.Sequence{}, keepers: map[sessions.ID]uint64{}, acked: map[sessions.ID]sessions.Sequence{}}
+	return &writer{t: t, maxLevel: Newest, sequence: map[sessions.ID]sessions.Sequence{}, keepers: map[sessions.ID]uint64{}, acked: map[sessions.ID]sessions.Sequence{}}
 }
 
 func (w *writer) draw(n int, what string) int { return rapid.IntRange(0, n-1).Draw(w.t, what) }
@@ -45,7 +46,7 @@ func (w *writer) draw(n int, what string) int { return rapid.IntRange(0, n-1).Dr
 func (w *writer) header() Header {
 	w.now += int64(w.draw(3, "millis")) * 40
 	if w.draw(40, "rise") == 0 {
-		w.level = Newest
+		w.level = max(w.level, []Level{w.maxLevel, closedLevel}[w.draw(2, "level")])
 	}
 	h := Header{Level: w.level, Digests: w.level >= 4, Losses: w.level >= 4}
 	if h.Corrects = w.level >= 4 && w.draw(25, "corrects") == 0; h.Corrects {
@@ -111,7 +112,7 @@ func (w *writer) fresh() Op {
 	if len(w.sent) > 0 && w.draw(6, "repeat") == 0 {
 		return w.sent[w.draw(len(w.sent), "which")]
 	}
-	if w.level == Newest && !w.lawless && w.draw(30, "rights") == 0 {
+	if w.level >= 4 && !w.lawless && w.draw(30, "rights") == 0 {
 		return w.changeRights()
 	}
 	if w.level >= 4 && w.draw(25, "cells") == 0 {
@@ -129,7 +130,7 @@ func (w *writer) fresh() Op {
 		if w.draw(2, "labels") == 0 {
 			o.Labels = sessions.Labels{{Key: "host", Value: fmt.Sprint("h", w.opened)}}
 		}
-		if w.level == Newest && w.draw(2, "owned") == 0 {
+		if w.level >= 4 && w.draw(2, "owned") == 0 {
 			o.Opener = w.owner()
 		}
 		if w.draw(6, "lease") == 0 { // malformed below level 3

@@ -79,6 +79,9 @@ var ErrClock = errors.New("the clock is behind the backup")
 //  4. There is no history, and earlier revisions are compacted.
 //  5. Credentials expire as if cluster time had gone on since the backup.
 //
+// The state keeps its level, or rises to level 4 from a lower one. The new cell raises the level further once all its
+// nodes support that.
+//
 // It counts as an entry, of a new term. After an error nothing has happened.
 func (m *Machine) Renew(r Renewal) error {
 	lag := m.millis - r.Millis
@@ -100,7 +103,7 @@ func (m *Machine) Renew(r Renewal) error {
 	if r.InPlace {
 		m.index, m.term = m.index+indexLeap, m.term+termLeap
 	}
-	m.rise(Newest)
+	m.rise(minRenewedLevel)
 	m.directory.renew(r.InPlace)
 	next, rows := m.rights.Age((r.Millis - m.millis) * int64(sessions.Millisecond))
 	m.replaceRights(next, rows, nil)

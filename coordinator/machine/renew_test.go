@@ -39,13 +39,14 @@ func TestRenewAny(t *testing.T) {
 				}
 			})
 		}
+		level := max(m.Level(), minRenewedLevel)
 		if err := m.Renew(Renewal{Life: 7, Millis: year2027}); err != nil {
 			rt.Fatal(err)
 		}
 		if err := m.Check(); err != nil {
 			rt.Fatal(err)
 		}
-		if m.Sessions().Len() != 0 || m.Locks().Waiting() != 0 || m.Locks().Locked() != 0 || m.Level() != Newest || m.Life() != 7 {
+		if m.Sessions().Len() != 0 || m.Locks().Waiting() != 0 || m.Locks().Locked() != 0 || m.Level() != level || m.Life() != 7 {
 			rt.Fatalf("%d sessions, %d waiters, %d locks, level %d, life %d", m.Sessions().Len(), m.Locks().Waiting(), m.Locks().Locked(), m.Level(), m.Life())
 		}
 		const least = (year2027/1000 - counterEpoch) * counterRate

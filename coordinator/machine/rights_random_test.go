@@ -9,7 +9,7 @@ import (
 
 // judgedAt draws a Judged, mostly newer than all restrictions. It is malformed below level 3.
 func (w *writer) judgedAt() uint64 {
-	if w.level < Newest || w.draw(3, "judged") == 0 {
+	if w.level < 4 || w.draw(3, "judged") == 0 {
 		return 0
 	}
 	return uint64(w.draw(4, "early")) * 1000
@@ -17,7 +17,7 @@ func (w *writer) judgedAt() uint64 {
 
 // asker draws the sender of a command, which is malformed below level 3.
 func (w *writer) asker() *Asker {
-	if w.level < Newest || w.draw(2, "asker") == 0 {
+	if w.level < 4 || w.draw(2, "asker") == 0 {
 		return nil
 	}
 	return &Asker{Identity: w.owner(), Address: "10.0.0.1:5", Node: "n1"}

@@ -60,11 +60,11 @@ func TestFieldOfALaterProgram(t *testing.T) {
 			break
 		}
 	}
-	for _, l := range []Level{3, Newest} {
+	for _, l := range []Level{3, 4, Newest} {
 		m := New(Limits{})
 		m.Begin()
 		err := m.Apply(1, 1, append((&Header{Level: l}).Append(nil), later...))
-		if errors.Is(err, ErrLevel) != (l == Newest) || (m.Malformed() == 1) != (l == 3) {
+		if errors.Is(err, ErrLevel) != (l >= 4) || (m.Malformed() == 1) != (l == 3) {
 			t.Errorf("level %d: %v, %d malformed", l, err, m.Malformed())
 		}
 	}

@@ -109,6 +109,9 @@ func (ns *nodes) levelWaits() string {
 			waits = append(waits, what)
 		}
 	}
+	if limit := ns.cell.LevelLimit(); len(waits) == 0 && limit <= at {
+		return fmt.Sprintf("the cell %s is at level %d", machine.DefaultCell, limit)
+	}
 	slices.Sort(waits)
 	return strings.Join(waits, "; ")
 }

@@ -1,0 +1,193 @@
+package machine
+
+import (
+	"bytes"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"math"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/record"
+	"pgregory.net/rapid"
+)
+
+// closedLevel is the highest level that a release has. The lists below describe the closed levels, and change only
+// when a release closes another level.
+const closedLevel Level = 4
+
+// firstOpenField is the lowest number that a field of an open level may have.
+const firstOpenField record.Field = 90
+
+var closedFields = map[string]record.Field{
+	"RightsFields": 10, "GrantUntil": 11, "Identity": 12, "IssuerApart": 13, "IssuerLogin": 14, "QuotaEach": 15, "TxnMost": 16,
+	"Digests": 20, "Digest": 21, "ClaimLabels": 22, "WallCorrects": 30, "WallSteps": 31, "Losses": 35, "Sole": 36, "Ended": 37,
+	"AnyLock": 70, "UnderGrants": 71, "KeepLock": 72, "BriefWait": 73, "OfLock": 74, "TokenBlock": 75, "TxnCounters": 80, "TxnLarge": 81,
+}
+
+// closedKinds lists the commands of each closed level, in the order of their kinds.
+var closedKinds = [closedLevel + 1][]Op{
+	2: {
+		&OpenSession{}, &EndSession{}, &Acquire{}, &Release{}, &Cancel{}, &Break{}, &Txn{}, &Compact{}, &Hash{},
+		&Campaign{}, &Proclaim{}, &Resign{}, &Transfer{},
+	},
+	3: {&Configure{}, &StopGrowth{}, &ChangeRights{}, &ResetRights{}, &Login{}, &Attest{}, &Used{}},
+	4: {&ChangeCell{}, &NoteSeat{}, &NoteNodes{}, &Adopt{}},
+}
+
+const closedTables = "acdelmoqstuw"
+
+// openTables lists the row tables that are new in the open level.
+const openTables = ""
+
+// TestClosedFields checks that the closed levels have exactly their released fields.
+func TestClosedFields(t *testing.T) {
+	declared := declaredConstants(t, "../../record", "Field")
+	for name, number := range closedFields {
+		if got := declared[name]; got != strconv.Itoa(int(number)) || Level(number.Level()) != closedLevel {
+			t.Errorf("field %s has number %q and level %d; it was released with number %d and level %d", name, got, number.Level(), number, closedLevel)
+		}
+	}
+	for name, literal := range declared {
+		if _, closed := closedFields[name]; closed {
+			continue
+		}
+		number, err := strconv.ParseUint(literal, 10, 64)
+		if f := record.Field(number); err != nil || f < firstOpenField || Level(f.Level()) != Newest {
+			t.Errorf("new field %s = %s has level %d: it must have level %d and a literal number of at least %d", name, literal, f.Level(), Newest, firstOpenField)
+		}
+	}
+}
+
+// TestClosedKinds checks that the closed levels have exactly their released kinds of commands.
+func TestClosedKinds(t *testing.T) {
+	kind := byte(1)
+	for level, ops := range closedKinds {
+		for _, op := range ops {
+			if reflect.TypeOf(newOp(kind)) != reflect.TypeOf(op) || kindLevel(kind) != Level(level) || Needs(op) != Level(level) {
+				t.Errorf("kind %d is %T of level %d; it was released as %T of level %d", kind, newOp(kind), kindLevel(kind), op, level)
+			}
+			kind++
+		}
+	}
+	for ; kind < more; kind++ {
+		if kindLevel(kind) <= closedLevel {
+			t.Errorf("kind %d is decoded at the closed level %d", kind, kindLevel(kind))
+		}
+		if op := newOp(kind); op != nil && Needs(op) != Newest {
+			t.Errorf("new command %T needs level %d: it must need level %d", op, Needs(op), Newest)
+		}
+	}
+}
+
+// TestClosedTables checks that every row table is assigned to a level, and that a state of a closed level has rows
+// only in released tables.
+func TestClosedTables(t *testing.T) {
+	var declared []byte
+	for name, literal := range declaredConstants(t, ".", "store.Table") {
+		letter, err := strconv.Unquote(literal)
+		if err != nil {
+			t.Fatalf("table %s = %s: it must be a character literal", name, literal)
+		}
+		declared = append(declared, letter...)
+	}
+	listed := []byte(closedTables + openTables)
+	slices.Sort(declared)
+	slices.Sort(listed)
+	if !bytes.Equal(declared, listed) {
+		t.Errorf("the declared tables are %q, want %q: list a new table in openTables, and write to it only at level %d", declared, listed, Newest)
+	}
+	for seed := range 10 {
+		rapid.Custom(func(rt *rapid.T) bool {
+			m, w := New(recordedLimits), newWriter(rt)
+			defer m.Close()
+			w.level, w.maxLevel = closedLevel, closedLevel
+			for i := range uint64(100) {
+				m.Begin()
+				if err := m.Apply(i+1, 1, w.entry()); err != nil {
+					break // a damaged entry has an unknown field
+				}
+				m.Commit()
+				w.learn(m)
+				for table := range byte(math.MaxUint8) {
+					if strings.IndexByte(closedTables, table) < 0 {
+						m.Store().Rows(store.Table(table), nil, func(string, string) bool {
+							t.Fatalf("seed %d, entry %d: table %q has a row at level %d", seed, i+1, table, m.Level())
+							return false
+						})
+					}
+				}
+			}
+			return true
+		}).Example(seed)
+	}
+}
+
+// declaredConstants returns the source text of the values of a package's constants of a type, by name.
+func declaredConstants(t *testing.T, dir, typeName string) map[string]string {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(dir, "*.go"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	values := map[string]string{}
+	for _, name := range files {
+		if strings.HasSuffix(name, "_test.go") {
+			continue
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.SkipObjectResolution)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, declaration := range file.Decls {
+			group, ok := declaration.(*ast.GenDecl)
+			if !ok || group.Tok != token.CONST {
+				continue
+			}
+			for _, spec := range group.Specs {
+				if spec := spec.(*ast.ValueSpec); spec.Type != nil && types.ExprString(spec.Type) == typeName {
+					for i, name := range spec.Names {
+						values[name.Name] = types.ExprString(spec.Values[i])
+					}
+				}
+			}
+		}
+	}
+	return values
+}
+
+// TestBecomeLevel checks that a cell which is created from a backup begins at the level of its row, which all nodes
+// support, and that a backup of a higher level is rejected.
+func TestBecomeLevel(t *testing.T) {
+	for _, test := range []struct {
+		backup, row Level
+		rejected    bool
+	}{{3, 4, false}, {4, 4, false}, {4, Newest, false}, {Newest, Newest, false}, {Newest, 4, true}} {
+		m := New(Limits{})
+		m.Begin()
+		if err := m.Apply(1, 1, (&Header{Level: test.backup, Millis: year2027}).Append(nil)); err != nil {
+			t.Fatal(err)
+		}
+		m.Commit()
+		err := m.Become(&CellRow{Name: "c", Origin: Origin{Level: test.row, Life: 1, Began: year2027}})
+		if (err != nil) != test.rejected {
+			t.Errorf("%+v: error %v", test, err)
+		}
+		if err == nil {
+			loaded := New(Limits{})
+			index, term := m.Applied()
+			if err := loaded.Restore(bytes.NewReader(everything(m)), index, term); err != nil || loaded.Level() != test.row {
+				t.Errorf("%+v: the first state has level %d: %v", test, loaded.Level(), err)
+			}
+			loaded.Close()
+		}
+		m.Close()
+	}
+}
