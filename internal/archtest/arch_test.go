@@ -1,24 +1,14 @@
-package conch_test
+package archtest
 
 import (
-	"bytes"
-	"encoding/json"
-	"errors"
-	"fmt"
 	"go/parser"
 	"go/token"
-	"io"
-	"io/fs"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 )
-
-const module = "github.com/conch-lock/conch"
 
 // direction says which packages of this module a package may import. The
 // first rule whose path fits counts; "x/..." fits x and everything below.
@@ -52,6 +42,8 @@ var direction = []struct {
 	{"internal/testing/surroundings", nil, "it is for tests, and no package that is tested may come with it"},
 	{"internal/testing/tier", nil, "every test may import it"},
 	{"internal/testing/testcache", nil, "every test may import it"},
+	{"internal/testing/runner/...", []string{"internal/testing/runner/...", "internal/testing/tier"}, "it runs the tests, and must build before any tested package"},
+	{"internal/archtest", nil, "it has only tests"},
 	{"internal/testing/openid", nil, "it is a provider for tests, which no package may need"},
 	{"internal/testing/shown", nil, "it reads the documentation for tests"},
 	{"internal/testing/memcell", []string{"api", "rights", "raftnode", "coordinator/cell", "coordinator/machine", "coordinator/refusal", "coordinator/service"},
@@ -75,7 +67,7 @@ var direction = []struct {
 	{"terraform", door(), "it translates, and the node decides"},
 	{"cmd/...", []string{"cmd/...", "api", "sdk/...", "coordinator/...", "etcd/...", "rest", "zookeeper/...", "redis/...", "consul/...", "terraform", "raftnode/...", "locks", "sessions", "record", "rights/...", "internal/testing/cluster/..."},
 		"the command is the top of the tree, and tools for breaking things stay out of it"},
-	{"examples/...", []string{"examples/...", "sdk/...", "internal/testing/cluster/...", "internal/testing/surroundings"}, "an example shows what a user can do, and users have the client"},
+	{"examples/...", []string{"examples/...", "sdk/...", "internal/testing/cluster/...", "internal/testing/surroundings", "internal/testing/testcache", "internal/testing/tier"}, "an example shows what a user can do, and users have the client"},
 	{"chaos/check", nil, "a defect of Conch must not be a defect of its judge"},
 	{"chaos/...", []string{"..."}, "it may look at everything"},
 	{"bench/...", []string{"..."}, "it may look at everything"},
@@ -155,12 +147,12 @@ func TestImportDirection(t *testing.T) {
 		}
 	}
 	// The examples are a module of their own, so go list does not show them here.
-	sources := exampleSources(t)
+	sources := goFiles(t, "examples")
 	if len(sources) == 0 {
 		t.Error("no source of an example was found: is the folder examples gone?")
 	}
 	for _, file := range sources {
-		parsed, err := parser.ParseFile(token.NewFileSet(), file, nil, parser.ImportsOnly)
+		parsed, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, file), nil, parser.ImportsOnly)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -263,75 +255,4 @@ func fits(pattern, path string) bool {
 
 func below(path, root string) bool {
 	return path == root || strings.HasPrefix(path, root+"/")
-}
-
-// pkg is what go list tells of a package.
-type pkg struct {
-	ImportPath, Dir, Export            string
-	GoFiles                            []string
-	Imports, TestImports, XTestImports []string
-	Standard                           bool
-	Error                              *struct{ Err string }
-}
-
-// path is the package's path below the module.
-func (p pkg) path() string {
-	return strings.TrimPrefix(strings.TrimPrefix(p.ImportPath, module), "/")
-}
-
-// listed asks the go command once for all packages, those that they import too.
-var listed = sync.OnceValues(func() ([]pkg, error) {
-	cmd := exec.Command("go", "list", "-e", "-export", "-deps",
-		"-json=ImportPath,Dir,Export,GoFiles,Imports,TestImports,XTestImports,Standard,Error",
-		"./...", "context", "math/rand/v2", "net", "os", "sync", "text/template") // what testdata/arch imports
-	var complaints bytes.Buffer
-	cmd.Stderr = &complaints
-	out, err := cmd.Output()
-	if err != nil {
-		return nil, fmt.Errorf("go list: %w\n%s", err, complaints.String())
-	}
-	var all []pkg
-	for dec := json.NewDecoder(bytes.NewReader(out)); ; {
-		var p pkg
-		if err := dec.Decode(&p); errors.Is(err, io.EOF) {
-			return all, nil
-		} else if err != nil {
-			return nil, fmt.Errorf("go list: %w", err)
-		}
-		all = append(all, p)
-	}
-})
-
-// packages are those of this module.
-func packages(t *testing.T) []pkg {
-	t.Helper()
-	all, err := listed()
-	if err != nil {
-		t.Fatal(err)
-	}
-	var out []pkg
-	for _, p := range all {
-		if below(p.ImportPath, module) {
-			out = append(out, p)
-		}
-	}
-	if len(out) < 10 {
-		t.Fatalf("go list names %d packages of this module: more were expected", len(out))
-	}
-	return out
-}
-
-func exampleSources(t *testing.T) []string {
-	t.Helper()
-	var out []string
-	err := filepath.WalkDir("examples", func(path string, d fs.DirEntry, err error) error {
-		if err == nil && !d.IsDir() && strings.HasSuffix(path, ".go") {
-			out = append(out, path)
-		}
-		return err
-	})
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		t.Fatal(err)
-	}
-	return out
 }

@@ -1,4 +1,4 @@
-package conch_test
+package archtest
 
 import (
 	"fmt"
@@ -90,11 +90,11 @@ func TestPurity(t *testing.T) {
 }
 
 // TestPuritySeesBadSource makes sure that the checker can fail: every line of
-// the sources in testdata/arch that ends in a comment "want: words" must be
+// testdata/impure.go that ends in a comment "want: words" must be
 // found with those words in the reason, and no other line.
 func TestPuritySeesBadSource(t *testing.T) {
-	const file = "testdata/arch/impure.go"
-	c := newChecker("testdata/arch", exportData(t))
+	const file = "testdata/impure.go"
+	c := newChecker("testdata", exportData(t))
 	if err := c.parse(file); err != nil {
 		t.Fatal(err)
 	}
@@ -323,18 +323,4 @@ func (c *checker) isMap(e ast.Expr) bool {
 	}
 	_, ok := t.Underlying().(*types.Map)
 	return ok
-}
-
-// exportData says where the compiled form of every package is.
-func exportData(t *testing.T) map[string]string {
-	t.Helper()
-	all, err := listed()
-	if err != nil {
-		t.Fatal(err)
-	}
-	out := make(map[string]string, len(all))
-	for _, p := range all {
-		out[p.ImportPath] = p.Export
-	}
-	return out
 }

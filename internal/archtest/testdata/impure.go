@@ -32,7 +32,7 @@ func (t *table) leak(c chan int) (string, error) {
 	_ = time.NewTimer(0)      // want: time.NewTimer
 	_ = time.Since(now)       // want: time.Since
 	out := ""
-	for n := range t.names { // want: testdata/arch: *table.leak: t.names
+	for n := range t.names { // want: testdata: *table.leak: t.names
 		out += n
 	}
 	for n := range maps.Keys(t.names) { // want: wrap it in slices.Sorted

@@ -1,4 +1,4 @@
-package conch_test
+package archtest
 
 import (
 	"os"
@@ -19,7 +19,7 @@ var (
 
 // Every link between the pages leads to a file, and to a heading if it names one.
 func TestLinks(t *testing.T) {
-	pages, err := shown.Pages(".")
+	pages, err := shown.Pages(root)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +36,7 @@ func TestLinks(t *testing.T) {
 				file = path.Base(p.Name)
 			}
 			file = path.Join(path.Dir(p.Name), file)
-			if _, err := os.Stat(file); err != nil || anchor != "" && !anchors[file+"#"+anchor] {
+			if _, err := os.Stat(path.Join(root, file)); err != nil || anchor != "" && !anchors[file+"#"+anchor] {
 				t.Errorf("%s: the link to %s leads nowhere", p.Name, l[1])
 			}
 		}

@@ -1,4 +1,4 @@
-package conch_test
+package archtest
 
 import (
 	"go/types"
@@ -11,11 +11,14 @@ import (
 // them all.
 const largestCircle = 4
 
+// serverPackages are the packages to which largestCircle applies.
+var serverPackages = []string{"coordinator", "coordinator/service", "coordinator/peers", "coordinator/cell", "raftnode"}
+
 // TestNoLargeCircle holds that rule for the server.
 func TestNoLargeCircle(t *testing.T) {
 	exports, found := exportData(t), 0
 	for _, p := range packages(t) {
-		if !slices.Contains([]string{"coordinator", "coordinator/service", "coordinator/peers", "coordinator/cell", "raftnode"}, p.path()) {
+		if !slices.Contains(serverPackages, p.path()) {
 			continue
 		}
 		c := newChecker(p.path(), exports)
