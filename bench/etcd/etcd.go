@@ -31,15 +31,15 @@ type System struct {
 // Name is etcd.
 func (s *System) Name() string { return "etcd" }
 
-// Prepare builds the server of the version that etcdserver/go.mod names.
+// Prepare builds the etcd server, which go.mod pins as a tool.
 func (s *System) Prepare(ctx context.Context, cache string) error {
 	out, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/conch-lock/conch/bench").Output()
 	if err != nil {
 		return fmt.Errorf("find the source of the benchmark: %w", err)
 	}
 	path := filepath.Join(cache, "etcd")
-	build := exec.CommandContext(ctx, "go", "build", "-o", path, ".")
-	build.Dir = filepath.Join(strings.TrimSpace(string(out)), "etcdserver")
+	build := exec.CommandContext(ctx, "go", "build", "-o", path, "go.etcd.io/etcd/server/v3")
+	build.Dir = strings.TrimSpace(string(out))
 	if said, err := build.CombinedOutput(); err != nil {
 		return &system.MissingError{
 			What: fmt.Sprintf("the etcd server (go build in %s: %v: %s)", build.Dir, err, strings.TrimSpace(string(said))),

@@ -1,0 +1,98 @@
+package etcd
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/sdk"
+)
+
+// connect opens a connection that sends some bytes and is left open.
+func (h *house) connect(first string) net.Conn {
+	h.Helper()
+	c := must[net.Conn](h.T)(net.Dial("tcp", h.endpoint))
+	h.Cleanup(func() { _ = c.Close() })
+	_, _ = io.WriteString(c, first) // the node may have closed it
+	return c
+}
+
+// TestCrowdedPort: connections that nothing is done on end neither what others hold nor what they wait for, whatever way
+// they came in. Then one client takes all places with what it needs them for, and others still get in.
+func TestCrowdedPort(t *testing.T) {
+	const most = 96
+	h := newHouse(t, sdk.RightsOn, func(cfg *coordinator.Config) { cfg.MaxConnections = most })
+	h.admit("team-b/job", "admin")
+	h.admit("team-a/leak", "client")
+	held := must[*sdk.Session](t)(h.root.NewSession(within(t)))
+	must[*sdk.Lock](t)(held.Lock(within(t), "taken"))
+	var all []*use
+	for name, hold := range holders {
+		u := hold(h, "team-b/job", "job/"+strings.ReplaceAll(name, " ", "-"))
+		u.wait(h)
+		all = append(all, u)
+	}
+	for _, wait := range waiters {
+		u := wait(h, "team-b/job", "taken")
+		u.wait(h)
+		all = append(all, u)
+	}
+	well := func(after string) {
+		t.Helper()
+		for _, u := range all {
+			select {
+			case <-u.over:
+				t.Errorf("%s: %s is over: %v", after, u.way, u.err)
+			default:
+			}
+		}
+		if t.Failed() {
+			t.FailNow()
+		}
+	}
+
+	for what, first := range map[string]string{
+		"connections that send nothing": "", "requests that never end": "GET /locks HTTP/1.1\r\nHost: x\r\n", "half a greeting": "DRPC", "greetings of HTTP/2": "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
+		"probes": "GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n", "refused requests": "GET /locks HTTP/1.1\r\nHost: x\r\n\r\n",
+	} {
+		for range 2 * most {
+			h.connect(first)
+		}
+		well(what)
+	}
+
+	// Now one client fills the node with locks that it holds.
+	full := false
+	for i := 0; i < 2*most && !full; i++ {
+		c := h.connect(fmt.Sprintf("POST /locks/leak-%d HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\nAuthorization: Bearer %s\r\n\r\n", i, h.token("team-a/leak")))
+		r, err := http.ReadResponse(bufio.NewReader(c), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if full = r.StatusCode != http.StatusOK; full {
+			b, _ := io.ReadAll(r.Body)
+			if r.StatusCode != http.StatusServiceUnavailable || !strings.Contains(string(b), "too many connections") || !strings.Contains(string(b), "team-a/leak has") {
+				t.Errorf("on a full node: %d %s", r.StatusCode, b)
+			}
+		}
+	}
+	if !full {
+		t.Error("the node never gets full")
+	}
+	refused := h.config("team-a/leak")
+	refused.DialTimeout = time.Second
+	if c, err := sdk.Dial(within(t), refused); err == nil || !strings.Contains(err.Error(), "too many connections") || strings.Contains(err.Error(), "TLS") {
+		t.Errorf("a client without a place: %v, %v", c, err)
+	}
+	well("locks of another client")
+	must[sdk.Status](t)(h.dial("root").Status(within(t)))
+	s := must[*sdk.Session](t)(h.dial("team-b/job").NewSession(within(t)))
+	must[*sdk.Lock](t)(s.Lock(within(t), "job/new"))
+	well("new clients")
+}

@@ -1,0 +1,318 @@
+package etcd
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+
+	"github.com/conch-lock/conch/internal/testing/cluster"
+)
+
+// exchange is a request over HTTP that an etcd and a node of Conch get alike.
+type exchange struct {
+	what, method, path, body string // POST if there is no method
+	header                   map[string]string
+	token                    map[string]string // by the address of the server
+	lines                    int               // of a stream that does not end; 0: the answer ends
+	differs                  string            // why the texts of the answers are not the same
+}
+
+// ownValues are the values that every cluster has of its own.
+var ownValues = map[string]bool{"cluster_id": true, "member_id": true, "raft_term": true}
+
+// TestExchanges sends the same requests to an etcd and to a node. The node answers with the same status, and with every
+// field that etcd has. Errors also have what older versions of etcd call them.
+func TestExchanges(t *testing.T) {
+	key, value := b64("k"), b64("v")
+	theirs, ours := realEtcd(t), own(t, 1).Endpoints()[0]
+	for _, x := range []exchange{
+		{what: "health", method: "GET", path: "/health"},
+		{what: "health without a leader", method: "GET", path: "/health?serializable=true"},
+		{what: "health by another method", path: "/health"},
+		{what: "alive", method: "GET", path: "/livez"},
+		{what: "ready", method: "GET", path: "/readyz"},
+		{what: "version by another method", path: "/version"},
+
+		{what: "put", path: "/v3/kv/put", body: `{"key":"` + key + `","value":"` + value + `"}`},
+		{what: "range", path: "/v3/kv/range", body: `{"key":"` + key + `"}`},
+		{what: "an older path", path: "/v3beta/kv/range", body: `{"key":"` + key + `"}`},
+		{what: "a path that is no more", path: "/v3alpha/kv/range", body: `{}`},
+		{what: "names in camel case", path: "/v3/kv/range", body: `{"key":"` + key + `","keysOnly":true}`},
+		{what: "unknown fields", path: "/v3/kv/range", body: `{"key":"` + key + `","x":{"y":[1]}}`},
+		{what: "an unknown name of an enumeration", path: "/v3/kv/range", body: `{"key":"` + key + `","sort_order":"X"}`},
+		{what: "a number of an enumeration", path: "/v3/kv/range", body: `{"key":"` + key + `","sort_order":1}`},
+		{what: "an unknown number of an enumeration", path: "/v3/kv/range", body: `{"key":"` + key + `","sort_order":9}`},
+		{what: "base64 for URLs", path: "/v3/kv/range", body: `{"key":"_w"}`},
+		{what: "two messages", path: "/v3/kv/range", body: `{"key":"` + key + `"}{}`},
+		{what: "a form", path: "/v3/kv/range", body: `{"key":"` + key + `"}`, header: map[string]string{"Content-Type": "application/x-www-form-urlencoded"}},
+		{what: "metadata", path: "/v3/kv/range", body: `{"key":"` + key + `"}`, header: map[string]string{"Grpc-Metadata-Hasleader": "true"}},
+		{what: "a timeout that is over", path: "/v3/kv/range", body: `{"key":"` + key + `"}`, header: map[string]string{"Grpc-Timeout": "1n"}},
+		{what: "a timeout without a unit", path: "/v3/kv/range", body: `{"key":"` + key + `"}`, header: map[string]string{"Grpc-Timeout": "10"}, differs: "says what is allowed"},
+
+		{what: "no key", path: "/v3/kv/range", body: `{}`},
+		{what: "a key that is a number", path: "/v3/kv/range", body: `{"key":1}`, differs: "says what is wrong with it"},
+		{what: "a key that is no base64", path: "/v3/kv/range", body: `{"key":"***"}`, differs: "says what is wrong with it"},
+		{what: "half a message", path: "/v3/kv/range", body: `{"key":`, differs: "says what is wrong with it"},
+		{what: "no message", path: "/v3/kv/range", body: `x`, differs: "says what is wrong with it"},
+		{what: "a list", path: "/v3/kv/range", body: `[]`, differs: "says what is wrong with it"},
+		{what: "null", path: "/v3/kv/range", body: `null`, differs: "says what is wrong with it"},
+		{what: "a field twice", path: "/v3/kv/range", body: `{"key":"","key":""}`, differs: "says what is wrong with it"},
+		{what: "a large value", path: "/v3/kv/put", body: `{"key":"` + key + `","value":"` + b64(strings.Repeat("x", 1<<21-1000)) + `"}`},
+		{what: "a large request", path: "/v3/kv/put", body: `{"key":"` + key + `","value":"` + b64(strings.Repeat("x", 1<<21)) + `"}`, differs: "names the limit"},
+		{what: "a huge request", path: "/v3/kv/put", body: `{"key":"` + key + `","value":"` + b64(strings.Repeat("x", 1<<23)) + `"}`, differs: "names the limit"},
+		{what: "a revision to come", path: "/v3/kv/range", body: `{"key":"` + key + `","revision":"99"}`},
+		{what: "an unknown path", path: "/v3/kv/no", body: `{}`},
+		{what: "a path with a slash behind it", path: "/v3/kv/range/", body: `{}`},
+		{what: "another method", method: "GET", path: "/v3/kv/range"},
+		{what: "PUT", method: "PUT", path: "/v3/kv/range", body: `{}`},
+
+		{what: "a lease", path: "/v3/lease/grant", body: `{"TTL":"600","ID":"7777777"}`},
+		{what: "a lease twice", path: "/v3/lease/grant", body: `{"TTL":"600","ID":"7777777"}`},
+		{what: "a keep-alive", path: "/v3/lease/keepalive", body: `{"ID":"7777777"}`},
+		{what: "two keep-alives", path: "/v3/lease/keepalive", body: `{"ID":"7777777"}{"ID":"7777777"}`},
+		{what: "a keep-alive of no lease", path: "/v3/lease/keepalive", body: `{"ID":"5"}`},
+		{what: "the leases", path: "/v3/lease/leases"},
+		{what: "a key of the lease", path: "/v3/kv/put", body: `{"key":"` + b64("l") + `","value":"","lease":7777777}`},
+		{what: "the keys of a lease", path: "/v3/kv/lease/timetolive", body: `{"ID":"7777777","keys":true}`},
+		{what: "a lock, with a timeout", path: "/v3/lock/lock", body: `{"name":"` + key + `","lease":7777777}`, header: map[string]string{"Grpc-Timeout": "20S"}},
+		{what: "a lock that is held", path: "/v3/lock/lock", body: `{"name":"` + key + `","lease":7777777}`},
+		{what: "an election", path: "/v3/election/campaign", body: `{"name":"` + b64("e") + `","lease":7777777,"value":"` + value + `"}`},
+		{what: "its leader", path: "/v3/election/leader", body: `{"name":"` + b64("e") + `"}`},
+		{what: "changes of the leader", path: "/v3/election/observe", body: `{"name":"` + b64("e") + `"}`, lines: 1},
+		{what: "the end of a lease", path: "/v3/kv/lease/revoke", body: `{"ID":"7777777"}`},
+		{what: "the end of no lease", path: "/v3/lease/revoke", body: `{"ID":"7777777"}`},
+
+		{what: "a transaction", path: "/v3/kv/txn", body: `{"compare":[{"key":"` + key + `","target":"VALUE","result":"EQUAL","value":"` + value + `"}],
+			"success":[{"request_put":{"key":"` + key + `","value":"` + value + `","prev_kv":true}},{"request_range":{"key":"` + key + `"}}],
+			"failure":[{"request_delete_range":{"key":"` + key + `"}}]}`},
+		{what: "a transaction with an empty operation", path: "/v3/kv/txn", body: `{"success":[{}]}`},
+		{what: "a compaction to come", path: "/v3/kv/compaction", body: `{"revision":"99"}`},
+		{what: "a deletion", path: "/v3/kv/deleterange", body: `{"key":"` + key + `","prev_kv":true}`},
+
+		{what: "a watch", path: "/v3/watch", body: `{"create_request":{"key":"` + key + `"}}`, lines: 1},
+		{what: "a watch from an earlier revision", path: "/v3/watch", body: `{"create_request":{"key":"` + key + `","start_revision":"2"}}`, lines: 2},
+		{what: "a watch of a revision to come", path: "/v3/watch", body: `{"create_request":{"key":"` + key + `","start_revision":"99"}}`, lines: 1},
+		{what: "a watch of nothing", path: "/v3/watch", body: `{"create_request":{"key":"` + b64("b") + `","range_end":"` + b64("a") + `"}}`, lines: 1},
+
+		{what: "an election without a leader", path: "/v3/election/leader", body: `{"name":"` + key + `"}`},
+		{what: "a proclamation of nobody", path: "/v3/election/proclaim", body: `{}`},
+		{what: "unlock what is not locked", path: "/v3/lock/unlock", body: `{"key":"` + key + `"}`},
+		{what: "a login without rights", path: "/v3/auth/authenticate", body: `{"name":"a","password":"b"}`},
+		{what: "an unknown user", path: "/v3/auth/user/get", body: `{"name":"nobody"}`},
+
+		{what: "range without a body", path: "/v3/kv/range"},
+		{what: "txn without a body", path: "/v3/kv/txn"},
+		{what: "leases without a body", path: "/v3/kv/lease/leases"},
+		{what: "alarms without a body", path: "/v3/maintenance/alarm"},
+		{what: "defragment without a body", path: "/v3/maintenance/defragment"},
+		{what: "auth status without a body", path: "/v3/auth/status"},
+		{what: "a user without a body", path: "/v3/auth/user/add"},
+		{what: "a keep-alive without a body", path: "/v3/lease/keepalive"},
+	} {
+		t.Run(x.what, func(t *testing.T) { x.compare(t, theirs, ours) })
+	}
+}
+
+// TestExchangesWithRights is the same with users.
+func TestExchangesWithRights(t *testing.T) {
+	key := b64("k")
+	theirs, ours := realEtcd(t), own(t, 1).Endpoints()[0]
+	all := map[string]string{theirs: "", ours: ""} // the token of a user who may read one key
+	for endpoint := range all {
+		for _, q := range [][2]string{
+			{"user/add", `{"name":"root","password":"secret"}`}, {"user/grant", `{"user":"root","role":"root"}`},
+			{"user/add", `{"name":"ann","password":"secret"}`}, {"role/add", `{"name":"r"}`},
+			{"role/grant", `{"name":"r","perm":{"permType":"READ","key":"` + key + `"}}`}, {"user/grant", `{"user":"ann","role":"r"}`}, {"enable", `{}`},
+		} {
+			if code, answer := post(t, endpoint, "/v3/auth/"+q[0], q[1]); code != http.StatusOK {
+				t.Fatalf("%s: %s: %v", endpoint, q, answer)
+			}
+		}
+		_, granted := post(t, endpoint, "/v3/auth/authenticate", `{"name":"ann","password":"secret"}`)
+		all[endpoint], _ = granted["token"].(string)
+	}
+	for _, x := range []exchange{
+		{what: "a wrong password", path: "/v3/auth/authenticate", body: `{"name":"root","password":"x"}`},
+		{what: "an unknown user", path: "/v3/auth/authenticate", body: `{"name":"x","password":"x"}`},
+		{what: "no token", path: "/v3/kv/range", body: `{"key":"` + key + `"}`},
+		{what: "a wrong token", path: "/v3/kv/range", body: `{"key":"` + key + `"}`, header: map[string]string{"Authorization": "x"}},
+		{what: "a watch without a token", path: "/v3/watch", body: `{"create_request":{"key":"` + key + `"}}`, lines: 1},
+		{what: "a lease without a token", path: "/v3/lease/grant", body: `{"TTL":"60"}`},
+		{what: "a keep-alive without a token", path: "/v3/lease/keepalive", body: `{"ID":"5"}`},
+		{what: "health", method: "GET", path: "/health"},
+
+		{what: "what the user may do", path: "/v3/kv/range", body: `{"key":"` + key + `"}`, token: all},
+		{what: "what it may not", path: "/v3/kv/put", body: `{"key":"` + key + `"}`, token: all},
+		{what: "a watch of what it may not see", path: "/v3/watch", body: `{"create_request":{"key":"` + b64("x") + `"}}`, token: all, lines: 1},
+		{what: "users", path: "/v3/auth/user/list", token: all},
+		{what: "itself", path: "/v3/auth/user/get", body: `{"name":"ann"}`, token: all},
+	} {
+		t.Run(x.what, func(t *testing.T) { x.compare(t, theirs, ours) })
+	}
+}
+
+// TestHealthService asks both as probes of Kubernetes do.
+func TestHealthService(t *testing.T) {
+	ask := func(endpoint string) (told []string) {
+		conn := must[*grpc.ClientConn](t)(grpc.NewClient(endpoint, grpc.WithTransportCredentials(insecure.NewCredentials())))
+		defer func() { _ = conn.Close() }()
+		c := healthpb.NewHealthClient(conn)
+		list, err := c.List(within(t), &healthpb.HealthListRequest{})
+		told = append(told, fmt.Sprint(len(list.GetStatuses()), list.GetStatuses()[""].GetStatus(), err))
+		for _, service := range []string{"", "etcdserverpb.KV"} {
+			one, err := c.Check(within(t), &healthpb.HealthCheckRequest{Service: service})
+			told = append(told, fmt.Sprint(one.GetStatus(), err))
+			s := must[grpc.ServerStreamingClient[healthpb.HealthCheckResponse]](t)(c.Watch(within(t), &healthpb.HealthCheckRequest{Service: service}))
+			one, err = s.Recv()
+			told = append(told, fmt.Sprint(one.GetStatus(), err))
+		}
+		return told
+	}
+	_, ours := client(t)
+	if want, got := ask(realEtcd(t)), ask(ours); !slices.Equal(want, got) {
+		t.Errorf("%q, etcd says %q", got, want)
+	}
+}
+
+// compare sends the request to both.
+func (x exchange) compare(t *testing.T, theirs, ours string) {
+	t.Helper()
+	status, want := x.send(t, theirs)
+	got, found := x.send(t, ours)
+	if got != status {
+		t.Errorf("status %d, etcd has %d\nConch: %s\netcd:  %s", got, status, found, want)
+		return
+	}
+	if wrong := differences(want, found); len(wrong) > 0 && x.differs == "" {
+		t.Errorf("%s\nConch: %s\netcd:  %s", strings.Join(wrong, "; "), found, want)
+	} else if len(wrong) == 0 && x.differs != "" {
+		t.Errorf("both say %s: the difference is no more: %s", found, x.differs)
+	}
+}
+
+// send returns the status and the text of an answer.
+func (x exchange) send(t *testing.T, endpoint string) (status int, text string) {
+	t.Helper()
+	method := x.method
+	if method == "" {
+		method = http.MethodPost
+	}
+	q := must[*http.Request](t)(http.NewRequestWithContext(within(t), method, "http://"+endpoint+x.path, strings.NewReader(x.body)))
+	for name, value := range x.header {
+		q.Header.Set(name, value)
+	}
+	if token := x.token[endpoint]; token != "" {
+		q.Header.Set("Authorization", token)
+	}
+	r := must[*http.Response](t)(http.DefaultClient.Do(q))
+	defer func() { _ = r.Body.Close() }()
+	if x.lines == 0 {
+		return r.StatusCode, string(must[[]byte](t)(io.ReadAll(r.Body)))
+	}
+	values := json.NewDecoder(r.Body)
+	var out bytes.Buffer
+	for range x.lines {
+		var line json.RawMessage
+		if err := values.Decode(&line); err != nil {
+			t.Fatalf("%s: %v behind %s", endpoint, err, out.String())
+		}
+		_, _ = fmt.Fprintln(&out, string(line))
+	}
+	return r.StatusCode, out.String()
+}
+
+// differences lists what an answer lacks of that of etcd, and what it has besides.
+func differences(want, got string) []string {
+	theirs, ours := values(want), values(got)
+	if len(theirs) != len(ours) {
+		return []string{fmt.Sprintf("%d messages instead of %d", len(ours), len(theirs))}
+	}
+	var list []string
+	for i := range theirs {
+		list = append(list, compareValues("", theirs[i], ours[i])...)
+	}
+	return list
+}
+
+// values returns the JSON values of a text, or the text if it is none.
+func values(text string) (list []any) {
+	d := json.NewDecoder(strings.NewReader(text))
+	for {
+		var v any
+		switch err := d.Decode(&v); err {
+		case nil:
+			list = append(list, v)
+		case io.EOF:
+			return list
+		default:
+			return []any{strings.TrimSpace(text)}
+		}
+	}
+}
+
+// olderFields are those that errors also have, for clients of older versions of etcd.
+var olderFields = map[string]bool{
+	".error": true, ".message": true, ".code": true, ".error.grpc_code": true, ".error.http_code": true, ".error.http_status": true,
+}
+
+func compareValues(path string, want, got any) (list []string) {
+	theirs, ok := want.(map[string]any)
+	ours, both := got.(map[string]any)
+	if !ok || !both {
+		if !reflect.DeepEqual(want, got) {
+			list = append(list, fmt.Sprintf("%s is %v instead of %v", path, got, want))
+		}
+		return list
+	}
+	for name, value := range theirs {
+		switch found, ok := ours[name]; {
+		case !ok:
+			list = append(list, path+"."+name+" is missing")
+		case !ownValues[name]:
+			list = append(list, compareValues(path+"."+name, value, found)...)
+		}
+	}
+	for name, value := range ours {
+		if _, ok := theirs[name]; !ok && (ours["error"] == nil && ours["grpc_code"] == nil || !olderFields[path+"."+name]) {
+			list = append(list, fmt.Sprintf("%s.%s is %v, and etcd has none", path, name, value))
+		}
+	}
+	return list
+}
+
+// TestClusterID: Patroni and others leave a node whose term is lower than one that they have seen of the same cluster. So a
+// cluster that begins anew has another id, and keeps it when it is restarted.
+func TestClusterID(t *testing.T) {
+	id := func(c *cluster.Cluster) any {
+		t.Helper()
+		_, answer := post(t, c.Endpoints()[0], "/v3/kv/range", `{"key":"aw=="}`)
+		header, _ := answer["header"].(map[string]any)
+		return header["cluster_id"]
+	}
+	first := own(t, 1)
+	before := id(first)
+	if err := errors.Join(first.KillAll(), first.Start(within(t))); err != nil {
+		t.Fatal(err)
+	}
+	if after := id(first); after != before {
+		t.Errorf("the id was %v before a restart, and is %v", before, after)
+	}
+	if err := errors.Join(first.KillAll(), os.RemoveAll(first.Nodes()[0].Data), first.Start(within(t))); err != nil {
+		t.Fatal(err)
+	}
+	if anew := id(first); anew == nil || anew == before {
+		t.Errorf("the id was %v, and is %v after a new beginning at the same addresses", before, anew)
+	}
+}

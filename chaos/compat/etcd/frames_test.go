@@ -1,0 +1,66 @@
+package etcd
+
+import (
+	"bytes"
+	"context"
+	"net"
+	"sync"
+	"testing"
+
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/net/http2"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+)
+
+// tap is a connection that keeps what is received.
+type tap struct {
+	net.Conn
+	mu       sync.Mutex
+	received bytes.Buffer
+}
+
+func (t *tap) Read(p []byte) (int, error) {
+	n, err := t.Conn.Read(p)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.received.Write(p[:n])
+	return n, err
+}
+
+// frames counts what was received by its type.
+func (t *tap) frames() map[http2.FrameType]int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	found := map[http2.FrameType]int{}
+	for read := http2.NewFramer(nil, &t.received); ; {
+		f, err := read.ReadFrame()
+		if err != nil { // the end
+			return found
+		}
+		if p, ok := f.(*http2.PingFrame); !ok || !p.IsAck() {
+			found[f.Header().Type]++
+		}
+	}
+}
+
+// TestFrames: a node answers calls, and sends nothing beside that: measuring how fast each
+// connection is would take a ping, and its answer, for each call.
+func TestFrames(t *testing.T) {
+	_, endpoint := client(t)
+	var tapped tap
+	conn := must[*grpc.ClientConn](t)(grpc.NewClient("passthrough:///"+endpoint, grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(func(ctx context.Context, address string) (_ net.Conn, err error) {
+			tapped.Conn, err = new(net.Dialer).DialContext(ctx, "tcp", address)
+			return &tapped, err
+		})))
+	defer conn.Close()
+	const calls = 20
+	for range calls {
+		must[*etcdserverpb.RangeResponse](t)(etcdserverpb.NewKVClient(conn).Range(within(t), &etcdserverpb.RangeRequest{Key: []byte("frames")}))
+	}
+	got := tapped.frames()
+	if got[http2.FrameData] != calls || got[http2.FrameHeaders] != 2*calls || got[http2.FramePing] != 0 || got[http2.FrameWindowUpdate] > 1 {
+		t.Errorf("%v after %d calls", got, calls)
+	}
+}

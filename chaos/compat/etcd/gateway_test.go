@@ -1,0 +1,109 @@
+package etcd
+
+import (
+	"bufio"
+	"encoding/base64"
+	"encoding/json"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+)
+
+// post sends JSON as clients in other languages do, and returns the answer.
+func post(t *testing.T, endpoint, path, body string) (code int, answer map[string]any) {
+	t.Helper()
+	r, err := http.Post("http://"+endpoint+path, "application/json", strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = r.Body.Close() }()
+	text, err := io.ReadAll(r.Body)
+	if err == nil {
+		err = json.Unmarshal(text, &answer)
+	}
+	if err != nil {
+		t.Fatalf("%s: %v: %s", path, err, text)
+	}
+	return r.StatusCode, answer
+}
+
+func b64(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
+
+func TestGateway(t *testing.T) {
+	_, endpoint := client(t)
+	key, value := b64("gateway/a"), b64("v")
+	// 1. Numbers are strings, bytes are base64, and names are those of the contract.
+	code, granted := post(t, endpoint, "/v3/lease/grant", `{"TTL": 60}`)
+	id, _ := granted["ID"].(string)
+	if code != 200 || id == "" || granted["TTL"] != "60" {
+		t.Fatalf("grant: %d, %v", code, granted)
+	}
+	code, put := post(t, endpoint, "/v3/kv/put", `{"key": "`+key+`", "value": "`+value+`", "lease": "`+id+`", "unknown": 1}`)
+	header, _ := put["header"].(map[string]any)
+	if revision, _ := header["revision"].(string); code != 200 || revision == "" || header["cluster_id"] == "" || header["raft_term"] == "" {
+		t.Errorf("put: %d, %v", code, put)
+	}
+	_, found := post(t, endpoint, "/v3/kv/range", `{"key": "`+key+`"}`)
+	kvs, _ := found["kvs"].([]any)
+	if len(kvs) != 1 || found["count"] != "1" || found["more"] != nil {
+		t.Fatalf("range: %v", found)
+	}
+	if kv := kvs[0].(map[string]any); kv["key"] != key || kv["value"] != value || kv["lease"] != id || kv["create_revision"] != header["revision"] {
+		t.Errorf("record: %v", kv)
+	}
+	// 2. A transaction with names of enumerations.
+	_, txn := post(t, endpoint, "/v3/kv/txn", `{
+		"compare": [{"target": "CREATE", "result": "GREATER", "key": "`+key+`", "create_revision": "0"}],
+		"success": [{"request_delete_range": {"key": "`+key+`"}}]}`)
+	if txn["succeeded"] != true {
+		t.Errorf("txn: %v", txn)
+	}
+	if _, older := post(t, endpoint, "/v3beta/kv/range", `{"key": "`+key+`"}`); older["header"] == nil {
+		t.Errorf("range by an older path: %v", older)
+	}
+	// 3. An older path, and an error with all the fields that clients look for.
+	post(t, endpoint, "/v3/kv/lease/revoke", `{"ID": "`+id+`"}`)
+	code, refused := post(t, endpoint, "/v3/lease/revoke", `{"ID": "`+id+`"}`)
+	if text := "etcdserver: requested lease not found"; code != 404 || refused["error"] != text || refused["message"] != text || refused["code"] != 5.0 {
+		t.Errorf("refusal: %d, %v", code, refused)
+	}
+	if code, _ := post(t, endpoint, "/v3/kv/range", `{"key": 1}`); code != 400 {
+		t.Errorf("a key that is a number: %d", code)
+	}
+}
+
+// TestGatewayWatch: the body of the request ends at once, and the watch goes on.
+func TestGatewayWatch(t *testing.T) {
+	_, endpoint := client(t)
+	r, err := http.Post("http://"+endpoint+"/v3/watch", "application/json", strings.NewReader(`{"create_request": {"key": "`+b64("gateway/w")+`"}}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = r.Body.Close() }()
+	lines := bufio.NewScanner(r.Body)
+	line := func() (got struct {
+		Result struct {
+			Created bool
+			Events  []struct{ Kv struct{ Value string } }
+		}
+	}) {
+		t.Helper()
+		if !lines.Scan() {
+			t.Fatal("the watch is over: ", lines.Err())
+		}
+		if err := json.Unmarshal(lines.Bytes(), &got); err != nil {
+			t.Fatalf("%v: %s", err, lines.Bytes())
+		}
+		return got
+	}
+	if !line().Result.Created {
+		t.Error("the first line does not say that the watch was created")
+	}
+	for _, value := range []string{b64("1"), b64("2")} {
+		post(t, endpoint, "/v3/kv/put", `{"key": "`+b64("gateway/w")+`", "value": "`+value+`"}`)
+		if got := line().Result.Events; len(got) != 1 || got[0].Kv.Value != value {
+			t.Errorf("events: %+v, want %s", got, value)
+		}
+	}
+}

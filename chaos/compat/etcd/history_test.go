@@ -1,0 +1,245 @@
+package etcd
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+
+	"github.com/conch-lock/conch/chaos/check"
+	"github.com/conch-lock/conch/internal/testing/cluster"
+)
+
+// recorder records the requests and answers of clients of etcd.
+type recorder struct {
+	begin time.Time
+
+	mu      sync.Mutex
+	history check.History
+}
+
+func (r *recorder) now() check.Time { return time.Since(r.begin) }
+
+// do sends a transaction and records it. An error leaves open whether it happened.
+func (r *recorder) do(ctx context.Context, who string, c *clientv3.Client, t check.Txn) *check.Result {
+	o := check.Operation{Client: who, Kind: check.Keys, Txn: &t, Invoke: r.now(), Return: check.Forever, Outcome: check.Unknown}
+	answer, err := c.Txn(ctx).If(compares(t.If)...).Then(operations(t.Then)...).Else(operations(t.Else)...).Commit()
+	if err == nil {
+		o.Return, o.Outcome, o.Revision = r.now(), check.Done, uint64(answer.Header.Revision)
+		o.Result = &check.Result{Succeeded: answer.Succeeded}
+		for _, x := range answer.Responses {
+			o.Result.Results = append(o.Result.Results, resultOf(x))
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.history.Operations = append(r.history.Operations, o)
+	return o.Result
+}
+
+// enough says whether the history proves something: much happened, and some of it went wrong.
+func (r *recorder) enough() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.history.Operations) >= 100 &&
+		slices.ContainsFunc(r.history.Operations, func(o check.Operation) bool { return o.Outcome == check.Unknown })
+}
+
+func compares(list []check.Compare) (out []clientv3.Cmp) {
+	for _, c := range list {
+		out = append(out, clientv3.Compare(clientv3.ModRevision(c.Key), c.Is, int64(c.Number)))
+	}
+	return out
+}
+
+func operations(list []check.KeyOp) (out []clientv3.Op) {
+	for _, o := range list {
+		switch o.Action {
+		case check.Put:
+			out = append(out, clientv3.OpPut(o.Key, o.Value))
+		case check.Delete:
+			out = append(out, clientv3.OpDelete(o.Key))
+		default:
+			out = append(out, clientv3.OpGet(o.Key))
+		}
+	}
+	return out
+}
+
+func resultOf(x *etcdserverpb.ResponseOp) (out check.KeyResult) {
+	for _, kv := range x.GetResponseRange().GetKvs() {
+		out.Records = append(out.Records, recordOf(kv))
+	}
+	out.Deleted = int(x.GetResponseDeleteRange().GetDeleted())
+	return out
+}
+
+func recordOf(kv *mvccpb.KeyValue) check.Record {
+	return check.Record{Key: string(kv.Key), Value: string(kv.Value), Create: uint64(kv.CreateRevision), Mod: uint64(kv.ModRevision), Version: uint64(kv.Version)}
+}
+
+func changesOf(events []*clientv3.Event) (out []check.Change) {
+	for _, e := range events {
+		c := check.Change{Revision: uint64(e.Kv.ModRevision), Space: check.OfKeys, Deleted: e.Type == clientv3.EventTypeDelete, Record: recordOf(e.Kv)}
+		if e.PrevKv != nil {
+			was := recordOf(e.PrevKv)
+			c.Prev = &was
+		}
+		out = append(out, c)
+	}
+	return out
+}
+
+// client asks for random transactions on few keys until ctx ends.
+func (r *recorder) client(ctx context.Context, t *testing.T, number int, endpoints []string) {
+	c, err := clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop()})
+	if err != nil {
+		t.Error(err)
+		return
+	}
+	defer func() { _ = c.Close() }()
+	who, rng, seen := fmt.Sprint("c", number), rand.New(rand.NewPCG(uint64(number), 0)), map[string]uint64{}
+	for n := 0; ctx.Err() == nil; n++ {
+		key := fmt.Sprint("k", rng.IntN(4))
+		get := check.KeyOp{Action: check.Get, Key: key}
+		put := check.KeyOp{Action: check.Put, Key: key, Value: fmt.Sprintf("%s-%d", who, n)} // of one attempt alone
+		var txn check.Txn
+		switch rng.IntN(6) {
+		case 0, 1:
+			txn.Then = []check.KeyOp{put}
+		case 2:
+			txn.Then = []check.KeyOp{{Action: check.Delete, Key: key}}
+		case 3:
+			txn.Then = []check.KeyOp{get}
+		default: // a compare-and-swap: it fails when another client has written the key meanwhile
+			txn = check.Txn{If: []check.Compare{{Target: check.ModOf, Is: "=", Key: key, Number: seen[key]}}, Then: []check.KeyOp{put}, Else: []check.KeyOp{get}}
+		}
+		one, cancel := context.WithTimeout(ctx, 3*time.Second)
+		result := r.do(one, who, c, txn)
+		cancel()
+		if result == nil {
+			continue
+		}
+		for _, x := range result.Results {
+			seen[key] = 0
+			for _, record := range x.Records {
+				seen[key] = record.Mod
+			}
+		}
+	}
+}
+
+// watch records the events of a watch of all keys, over all reconnects.
+func (r *recorder) watch(t *testing.T, c *clientv3.Client, upto uint64) []check.Change {
+	t.Helper()
+	w := check.Watch{Name: fmt.Sprint("up to ", upto), Space: check.OfKeys, Key: "\x00", End: "\x00", From: 2, Prev: true, Upto: upto}
+	var all []check.Change
+	answers := c.Watch(within(t), "", clientv3.WithPrefix(), clientv3.WithRev(2), clientv3.WithPrevKV())
+	for last := uint64(0); last < upto; {
+		answer := next(t, answers)
+		if answer.Err() != nil {
+			t.Fatal(answer.Err())
+		}
+		changes := changesOf(answer.Events)
+		last = changes[len(changes)-1].Revision
+		w.Deliveries = append(w.Deliveries, check.Delivery{At: r.now(), Changes: changes, Revision: last})
+		all = append(all, changes...)
+	}
+	r.history.Watches = append(r.history.Watches, w)
+	return all
+}
+
+// trouble kills the node that leads, and stops another one for a while, again and again.
+func trouble(ctx context.Context, t *testing.T, nodes *cluster.Cluster) {
+	for round := 0; ctx.Err() == nil; round++ {
+		leader, err := nodes.Leader(ctx)
+		if err != nil {
+			return // the time is over
+		}
+		if round%2 == 0 {
+			err = leader.Kill()
+		} else {
+			err = leader.Signal(syscall.SIGSTOP)
+		}
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		select {
+		case <-time.After(2 * time.Second):
+		case <-ctx.Done():
+		}
+		if round%2 == 0 {
+			err = leader.Start()
+		} else {
+			err = leader.Signal(syscall.SIGCONT)
+		}
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		select {
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// TestHistory: the answers to clients of etcd are linearizable while nodes are killed and stopped.
+func TestHistory(t *testing.T) {
+	nodes := own(t, 3)
+	r := &recorder{begin: time.Now()}
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	var all sync.WaitGroup
+	all.Go(func() {
+		for time.Since(r.begin) < 15*time.Second || !r.enough() && ctx.Err() == nil { // a busy machine takes longer
+			time.Sleep(50 * time.Millisecond)
+		}
+		cancel()
+	})
+	all.Go(func() { trouble(ctx, t, nodes) })
+	for i := range 8 {
+		all.Go(func() { r.client(ctx, t, i, nodes.Endpoints()) })
+	}
+	all.Wait()
+	healthy, stop := context.WithTimeout(t.Context(), patience)
+	defer stop()
+	if err := nodes.Healthy(healthy); err != nil {
+		t.Fatal(err)
+	}
+	c := dial(t, nodes.Endpoints()...)
+	// A last write, after which nothing that was given up can still happen.
+	last := must[*clientv3.PutResponse](t)(c.Put(within(t), "last", "v")).Header.Revision
+	put := &check.Txn{Then: []check.KeyOp{{Action: check.Put, Key: "last", Value: "v"}}}
+	r.history.Operations = append(r.history.Operations, check.Operation{
+		Client: "last", Kind: check.Keys, Txn: put, Invoke: r.now(), Return: r.now(), Outcome: check.Done, Revision: uint64(last),
+		Result: &check.Result{Succeeded: true, Results: []check.KeyResult{{}}},
+	})
+	r.history.Audit, r.history.AuditFrom, r.history.AuditTo = r.watch(t, c, uint64(last)), 2, uint64(last)
+	judged := check.Judge(&r.history)
+	for _, v := range judged.Violations[:min(len(judged.Violations), 10)] {
+		t.Error(v)
+	}
+	t.Logf("%d operations, %d revisions", len(r.history.Operations), last)
+	if !r.enough() {
+		t.Error("too little happened, or nothing went wrong: it proves little")
+	}
+	if os.Getenv("KEEP_HISTORY") != "" && t.Failed() {
+		file := must[*os.File](t)(os.Create(os.Getenv("KEEP_HISTORY")))
+		defer func() { _ = file.Close() }()
+		if err := r.history.Write(file); err != nil {
+			t.Error(err)
+		}
+	}
+}

@@ -1,0 +1,329 @@
+package etcd
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/server/v3/embed"
+	"go.uber.org/zap"
+
+	"github.com/conch-lock/conch/internal/testing/cluster"
+)
+
+// realEtcd starts a server of etcd in this process, and returns its address.
+func realEtcd(t *testing.T) string {
+	t.Helper()
+	cfg := etcdConfig(t)
+	runEtcd(t, cfg)
+	return cfg.ListenClientUrls[0].Host
+}
+
+// etcdConfig is that of a server of etcd on ports of its own.
+func etcdConfig(t *testing.T) *embed.Config {
+	t.Helper()
+	cfg := embed.NewConfig()
+	cfg.Dir, cfg.UnsafeNoFsync = t.TempDir(), true
+	cfg.ZapLoggerBuilder = embed.NewZapLoggerBuilder(zap.NewNop())
+	ports := must[[]int](t)(cluster.FreePorts(2)) // its gateway calls the address that it is given
+	at := func(port int) []url.URL { return []url.URL{{Scheme: "http", Host: fmt.Sprintf("127.0.0.1:%d", port)}} }
+	cfg.ListenClientUrls, cfg.ListenPeerUrls = at(ports[0]), at(ports[1])
+	return cfg
+}
+
+// runEtcd runs a server until the end of the test, or until it is stopped.
+func runEtcd(t *testing.T, cfg *embed.Config) (stop func()) {
+	t.Helper()
+	server := must[*embed.Etcd](t)(embed.StartEtcd(cfg))
+	stop = sync.OnceFunc(server.Close)
+	t.Cleanup(stop)
+	<-server.Server.ReadyNotify()
+	return stop
+}
+
+// TestImport moves from an etcd to Conch while the etcd is written to.
+func TestImport(t *testing.T) {
+	address := realEtcd(t)
+	from := dial(t, address)
+	to, endpoint := client(t)
+	put(t, from, "moved/", 2500, 100)
+	l := must[*clientv3.LeaseGrantResponse](t)(from.Grant(within(t), 600))
+	must[*clientv3.PutResponse](t)(from.Put(within(t), "moved/leased", "v", clientv3.WithLease(l.ID)))
+	must[*clientv3.PutResponse](t)(from.Put(within(t), "other", "v"))
+
+	program := must[string](t)(binary())
+	var out, said bytes.Buffer
+	c := exec.CommandContext(within(t), program, "import", "etcd", "--from", address, "--prefix", "moved/", "--follow", "--endpoints", endpoint, "-o", "json")
+	c.Stdout, c.Stderr = &out, &said
+	if err := c.Start(); err != nil {
+		t.Fatal(err)
+	}
+	until(t, "the first copy", func() bool {
+		r, err := to.Get(within(t), "moved/", clientv3.WithPrefix(), clientv3.WithCountOnly())
+		return err == nil && r.Count == 2500
+	})
+	for i := range 200 { // the same key several times, and deletions
+		must[*clientv3.PutResponse](t)(from.Put(within(t), fmt.Sprintf("moved/new/%d", i%20), fmt.Sprint(i)))
+	}
+	must[*clientv3.DeleteResponse](t)(from.Delete(within(t), "moved/000", clientv3.WithPrefix()))
+	last := must[*clientv3.PutResponse](t)(from.Put(within(t), "moved/last", "v")).Header.Revision
+	if err := c.Process.Signal(os.Interrupt); err != nil { // at once: what was written before still comes
+		t.Fatal(err)
+	}
+	if err := c.Wait(); err != nil {
+		t.Fatalf("%v: %s", err, said.String())
+	}
+	var result struct {
+		Revision, Leased int64
+	}
+	if err := json.Unmarshal(out.Bytes(), &result); err != nil || result.Revision < last || result.Leased != 1 {
+		t.Errorf("%v: %s, the last revision is %d", err, out.String(), last)
+	}
+	all := func(c *clientv3.Client) (list []string) {
+		for _, kv := range must[*clientv3.GetResponse](t)(c.Get(within(t), "", clientv3.WithPrefix())).Kvs {
+			if key := string(kv.Key); strings.HasPrefix(key, "moved/") && key != "moved/leased" || key == "other" {
+				list = append(list, key+"="+string(kv.Value))
+			}
+		}
+		return list
+	}
+	want, got := all(from), all(to)
+	if want = want[:len(want)-1]; strings.Join(want, "\n") != strings.Join(got, "\n") { // all but "other"
+		t.Errorf("%d keys, want %d", len(got), len(want))
+	}
+}
+
+// importer is a run of conch import etcd.
+type importer struct {
+	*exec.Cmd
+	out, said output
+}
+
+// output can be read while it is written.
+type output struct {
+	mu   sync.Mutex
+	text bytes.Buffer
+}
+
+// Write implements io.Writer.
+func (o *output) Write(p []byte) (int, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.text.Write(p)
+}
+
+// String implements [fmt.Stringer].
+func (o *output) String() string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.text.String()
+}
+
+// startImport copies the keys of an etcd to the shared cell.
+func startImport(t *testing.T, from string, args ...string) *importer {
+	t.Helper()
+	_, endpoint := client(t)
+	i := &importer{}
+	i.Cmd = exec.CommandContext(within(t), must[string](t)(binary()), append([]string{"import", "etcd", "--from", from, "--endpoints", endpoint}, args...)...)
+	i.Stdout, i.Stderr = &i.out, &i.said
+	if err := i.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = i.Process.Kill() })
+	return i
+}
+
+// says waits for a message.
+func (i *importer) says(t *testing.T, text string) {
+	t.Helper()
+	until(t, text, func() bool { return strings.Contains(i.said.String(), text) })
+}
+
+// ends waits for the end, with a status and a message.
+func (i *importer) ends(t *testing.T, status int, text string) {
+	t.Helper()
+	_ = i.Wait() // the status says it
+	if all := i.out.String() + i.said.String(); i.ProcessState.ExitCode() != status || !strings.Contains(all, text) {
+		t.Errorf("status %d, want %d and %q: %s", i.ProcessState.ExitCode(), status, text, all)
+	}
+}
+
+// interrupt asks for the end, as Ctrl-C does.
+func (i *importer) interrupt(t *testing.T) {
+	t.Helper()
+	if err := i.Process.Signal(os.Interrupt); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestImportAgain: what was deleted in the etcd between two runs is deleted, and nothing else.
+func TestImportAgain(t *testing.T) {
+	address := realEtcd(t)
+	from := dial(t, address)
+	to, _ := client(t)
+	set := func(c *clientv3.Client, key, value string, opts ...clientv3.OpOption) int64 {
+		t.Helper()
+		return must[*clientv3.PutResponse](t)(c.Put(within(t), "again/"+key, value, opts...)).Header.Revision
+	}
+	remove := func(key string) {
+		t.Helper()
+		must[*clientv3.DeleteResponse](t)(from.Delete(within(t), "again/"+key))
+	}
+	have := func(want string) {
+		t.Helper()
+		var list []string
+		for _, kv := range must[*clientv3.GetResponse](t)(to.Get(within(t), "again/", clientv3.WithPrefix())).Kvs {
+			list = append(list, strings.TrimPrefix(string(kv.Key), "again/"))
+		}
+		if got := strings.Join(list, " "); got != want {
+			t.Errorf("the keys are %q, want %q", got, want)
+		}
+	}
+	run := func(text string, args ...string) {
+		t.Helper()
+		startImport(t, address, append(args, "--prefix", "again/")...).ends(t, 0, text)
+	}
+	for _, key := range []string{"a", "changed", "deleted", "leased", "rewritten", "twice", "z-last"} {
+		set(from, key, "old")
+	}
+	run("7 keys")
+	// 1. Others use the cell already. One key gets a lease, one is changed before it is deleted, and one is deleted twice.
+	set(from, "rewritten", "new")
+	set(to, "changed", "here")
+	set(to, "ours", "v")
+	owned := must[*clientv3.LeaseGrantResponse](t)(to.Grant(within(t), 600)).ID
+	set(to, "owned", "v", clientv3.WithLease(owned))
+	for _, key := range []string{"changed", "deleted", "rewritten", "twice", "z-last"} {
+		remove(key)
+	}
+	set(from, "twice", "new")
+	remove("twice")
+	set(from, "leased", "v", clientv3.WithLease(must[*clientv3.LeaseGrantResponse](t)(from.Grant(within(t), 600)).ID))
+	run("5 deleted", "--dry-run")
+	have("a changed deleted leased ours owned rewritten twice z-last")
+	run("2 keys here are not in the etcd, such as again/changed")
+	have("a changed ours owned")
+	// 2. The etcd does not know any more what it had.
+	set(from, "compacted", "v")
+	run("2 keys of")
+	remove("compacted")
+	must[*clientv3.CompactResponse](t)(from.Compact(within(t), set(from, "a", "new")))
+	run("compacted its history")
+	have("a changed compacted ours owned")
+	run("3 deleted", "--delete")
+	have("a owned")
+}
+
+// TestImportLongKeys: the longest key that fits is copied. A longer one is named for as long as the etcd has it.
+func TestImportLongKeys(t *testing.T) {
+	address := realEtcd(t)
+	from := dial(t, address)
+	to, _ := client(t)
+	longest := "long/" + strings.Repeat("k", 4096-len("long/"))
+	for _, key := range []string{longest, longest + "k"} {
+		must[*clientv3.PutResponse](t)(from.Put(within(t), key, "v"))
+	}
+	follow := func() *importer {
+		i := startImport(t, address, "--prefix", "long/", "--follow")
+		i.says(t, "every change follows")
+		return i
+	}
+	i := follow()
+	i.interrupt(t)
+	i.ends(t, 1, "not everything has arrived: some keys do not fit")
+	if got := must[*clientv3.GetResponse](t)(to.Get(within(t), longest)); got.Count != 1 {
+		t.Error("the longest key was not copied")
+	}
+	i = follow()
+	must[*clientv3.DeleteResponse](t)(from.Delete(within(t), longest+"k"))
+	i.interrupt(t)
+	i.ends(t, 0, "everything that was written to the etcd has arrived")
+}
+
+// TestImportEnds: a copy that follows the changes ends when it is interrupted, and says whether everything has arrived.
+func TestImportEnds(t *testing.T) {
+	const all, some = "everything that was written to the etcd has arrived", "not everything has arrived"
+	t.Run("idle", func(t *testing.T) {
+		address := realEtcd(t)
+		i := startImport(t, address, "--prefix", "idle/", "--follow")
+		i.says(t, "every change follows")
+		i.interrupt(t)
+		i.ends(t, 0, all)
+	})
+	t.Run("writes elsewhere", func(t *testing.T) {
+		address := realEtcd(t)
+		i := startImport(t, address, "--prefix", "idle/", "--follow")
+		i.says(t, "every change follows")
+		put(t, dial(t, address), "elsewhere/", 10, 10)
+		i.interrupt(t)
+		i.ends(t, 0, all)
+	})
+	t.Run("a user of one prefix, whose login expires", func(t *testing.T) {
+		address := realEtcd(t)
+		for _, q := range [][2]string{
+			{"user/add", `{"name":"root","password":"secret"}`}, {"user/grant", `{"user":"root","role":"root"}`},
+			{"user/add", `{"name":"ann","password":"secret"}`}, {"role/add", `{"name":"r"}`}, {"user/grant", `{"user":"ann","role":"r"}`},
+			{"role/grant", `{"name":"r","perm":{"permType":"READ","key":"` + b64("user/") + `","range_end":"` + b64("user0") + `"}}`}, {"enable", `{}`},
+		} {
+			if code, answer := post(t, address, "/v3/auth/"+q[0], q[1]); code != 200 {
+				t.Fatalf("%s: %v", q, answer)
+			}
+		}
+		secret := filepath.Join(t.TempDir(), "password")
+		if err := os.WriteFile(secret, []byte("secret\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		i := startImport(t, address, "--prefix", "user/", "--follow", "--from-user", "ann", "--from-password-file", secret)
+		i.says(t, "every change follows")
+		// A new password, also the same one, ends all logins of a user.
+		_, root := post(t, address, "/v3/auth/authenticate", `{"name":"root","password":"secret"}`)
+		change := exchange{path: "/v3/auth/user/changepw", body: `{"name":"ann","password":"secret"}`, token: map[string]string{address: root["token"].(string)}}
+		if code, answer := change.send(t, address); code != 200 {
+			t.Fatal(answer)
+		}
+		i.interrupt(t)
+		i.ends(t, 0, all)
+	})
+	t.Run("away", func(t *testing.T) {
+		cfg := etcdConfig(t)
+		stop := runEtcd(t, cfg)
+		address := cfg.ListenClientUrls[0].Host
+		i := startImport(t, address, "--prefix", "away/", "--follow", "--timeout", "1s")
+		i.says(t, "every change follows")
+		stop()
+		i.says(t, "the etcd does not answer")
+		stop = runEtcd(t, cfg)
+		to, _ := client(t)
+		put(t, dial(t, address), "away/", 1, 10)
+		until(t, "a key that was written after the restart", func() bool {
+			r, err := to.Get(within(t), "away/", clientv3.WithPrefix())
+			return err == nil && r.Count == 1
+		})
+		stop()
+		i.interrupt(t)
+		i.ends(t, 1, some)
+	})
+}
+
+// TestImportWithoutUser: an etcd with users says what is missing.
+func TestImportWithoutUser(t *testing.T) {
+	address := realEtcd(t)
+	from := dial(t, address)
+	must[*clientv3.AuthUserAddResponse](t)(from.UserAdd(within(t), "root", "secret"))
+	must[*clientv3.AuthUserGrantRoleResponse](t)(from.UserGrantRole(within(t), "root", "root"))
+	must[*clientv3.AuthEnableResponse](t)(from.AuthEnable(within(t)))
+	_, endpoint := client(t)
+	program := must[string](t)(binary())
+	out, err := exec.CommandContext(within(t), program, "import", "etcd", "--from", address, "--endpoints", endpoint).CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "--from-user") {
+		t.Errorf("%v: %s", err, out)
+	}
+}

@@ -1,0 +1,163 @@
+package kubernetes
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/cluster"
+)
+
+const examples = "../../../../examples"
+
+// pod is what a kubelet needs to run one.
+type pod struct {
+	Metadata metadata
+	Spec     struct {
+		Containers []struct {
+			Args []string
+			Env  []struct {
+				Name, Value string
+				ValueFrom   struct{ FieldRef struct{ FieldPath string } }
+			}
+			Ports          []struct{ ContainerPort int }
+			ReadinessProbe struct{ HTTPGet struct{ Path string } }
+		}
+	}
+}
+
+// TestExampleManifest applies the manifest of examples/campaign, and runs the pods that Kubernetes makes of it as processes. Each
+// gives numbers, also after the primary was ended as in a rolling update.
+func TestExampleManifest(t *testing.T) {
+	s, dir := shared(t), t.TempDir()
+	manager, err := run(program(t, "kube-controller-manager"), filepath.Join(dir, "log"), "--kubeconfig="+s.config(t, s.cached, dir),
+		"--secure-port=0", "--leader-elect=false", "--controllers=deployment,replicaset,serviceaccount")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(manager.kill)
+	build := exec.CommandContext(t.Context(), "go", "build", "-o", dir, "./campaign")
+	build.Dir = examples
+	if said, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, said)
+	}
+	s.cached.do(t, http.MethodPost, "/api/v1/namespaces", nil, object{Metadata: metadata{Name: "example"}}, nil)
+	s.cached.apply(t, "example", examples+"/campaign/kubernetes.yaml")
+	var pods struct{ Items []pod }
+	until(t, "three pods", func() bool {
+		s.plain.do(t, http.MethodGet, "/api/v1/namespaces/example/pods", nil, nil, &pods)
+		return len(pods.Items) == 3
+	})
+
+	var members []*exec.Cmd
+	var addresses []string
+	last := 0
+	next := func(address string) {
+		t.Helper()
+		n := 0
+		until(t, "a number from "+address, func() bool {
+			n, _ = strconv.Atoi(answer(http.MethodPost, address+"/number"))
+			return n != 0
+		})
+		if n <= last {
+			t.Errorf("%s gives %d after %d", address, n, last)
+		}
+		last = n
+	}
+	for i, p := range pods.Items { // one after the other, so that the first one leads
+		ip := fmt.Sprintf("127.%d.%d.%d", 1+os.Getpid()/250%250, 1+os.Getpid()%250, 101+i)
+		c := p.Spec.Containers[0]
+		address := fmt.Sprintf("http://%s:%d", ip, c.Ports[0].ContainerPort)
+		members, addresses = append(members, s.startPod(t, filepath.Join(dir, "campaign"), p, ip)), append(addresses, address)
+		until(t, "a ready pod", func() bool { return answer(http.MethodGet, address+c.ReadinessProbe.HTTPGet.Path) == "" })
+		next(address)
+	}
+	if err := members[0].Process.Signal(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	if err := members[0].Wait(); err != nil {
+		t.Errorf("the primary ended: %v", err)
+	}
+	next(addresses[1])
+	next(addresses[2])
+}
+
+// apply creates the objects of a manifest. The server refuses fields that it does not know.
+func (s *server) apply(t *testing.T, namespace, file string) {
+	t.Helper()
+	text, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for document := range strings.SplitSeq(string(text), "\n---\n") {
+		head := regexp.MustCompile(`(?m)^apiVersion: (.+)\nkind: (.+)$`).FindStringSubmatch(document)
+		group := "/apis/" + head[1]
+		if head[1] == "v1" {
+			group = "/api/v1"
+		}
+		address := fmt.Sprintf("https://%s%s/namespaces/%s/%ss?fieldValidation=Strict", s.address, group, namespace, strings.ToLower(head[2]))
+		q, err := http.NewRequestWithContext(within(t), http.MethodPost, address, strings.NewReader(document))
+		if err != nil {
+			t.Fatal(err)
+		}
+		q.Header.Set("Authorization", "Bearer "+s.token)
+		q.Header.Set("Content-Type", "application/yaml")
+		a, err := s.http().Do(q)
+		if err != nil {
+			t.Fatal(err)
+		}
+		said, _ := io.ReadAll(a.Body)
+		if _ = a.Body.Close(); a.StatusCode != http.StatusCreated {
+			t.Fatalf("the %s is refused: %s", head[2], said)
+		}
+	}
+}
+
+// startPod runs the container of a pod with its arguments and environment. The cell of the site stands for the Service conch.
+func (s *site) startPod(t *testing.T, program string, p pod, ip string) *exec.Cmd {
+	t.Helper()
+	c, fields := p.Spec.Containers[0], map[string]string{"metadata.name": p.Metadata.Name, "status.podIP": ip}
+	cmd := exec.Command(program)
+	var known []string
+	for _, e := range c.Env {
+		value := strings.ReplaceAll(e.Value, "conch:7654", strings.Join(s.cell.Endpoints(), ",")) + fields[e.ValueFrom.FieldRef.FieldPath]
+		cmd.Env, known = append(cmd.Env, e.Name+"="+value), append(known, "$("+e.Name+")", value)
+	}
+	for _, arg := range c.Args {
+		cmd.Args = append(cmd.Args, strings.NewReplacer(known...).Replace(arg))
+	}
+	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = t.Output(), t.Output(), cluster.ProcessAttributes()
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait() // it was killed, or has been waited for
+	})
+	return cmd
+}
+
+// answer is the body of a successful request, or else what went wrong.
+func answer(method, address string) string {
+	q, err := http.NewRequest(method, address, nil)
+	if err != nil {
+		return err.Error()
+	}
+	a, err := (&http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}).Do(q)
+	if err != nil {
+		return err.Error()
+	}
+	defer a.Body.Close()
+	if said, _ := io.ReadAll(a.Body); a.StatusCode == http.StatusOK {
+		return strings.TrimSpace(string(said))
+	}
+	return a.Status
+}

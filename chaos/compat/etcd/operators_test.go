@@ -1,0 +1,120 @@
+package etcd
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// TestOperators runs what etcdctl and dashboards ask about a cluster.
+func TestOperators(t *testing.T) {
+	nodes := own(t, 3)
+	c := dial(t, nodes.Endpoints()...)
+	put(t, c, "operators/", 3000, 1000)
+	list := must[*clientv3.MemberListResponse](t)(c.MemberList(within(t)))
+	if len(list.Members) != 3 {
+		t.Fatalf("members: %v", list.Members)
+	}
+	revision := must[*clientv3.GetResponse](t)(c.Get(within(t), "operators/")).Header.Revision
+	sums := map[uint32]bool{}
+	var leader uint64
+	for _, m := range list.Members {
+		if len(m.ClientURLs) != 1 || len(m.PeerURLs) != 1 || m.Name == "" {
+			t.Errorf("member: %v", m)
+			continue
+		}
+		one := dial(t, m.ClientURLs[0])
+		must[*clientv3.GetResponse](t)(one.Get(within(t), "operators/")) // it has caught up
+		st := must[*clientv3.StatusResponse](t)(one.Status(within(t), m.ClientURLs[0]))
+		if st.Header.MemberId != m.ID || st.Version != "3.6.0" || st.Leader == 0 || leader != 0 && st.Leader != leader || st.DbSize < 3_000_000 || st.RaftIndex == 0 {
+			t.Errorf("status of %s: %v", m.Name, st)
+		}
+		leader = st.Leader
+		h := must[*clientv3.HashKVResponse](t)(one.HashKV(within(t), m.ClientURLs[0], revision))
+		sums[h.Hash] = true
+		must[*clientv3.DefragmentResponse](t)(one.Defragment(within(t), m.ClientURLs[0]))
+	}
+	if len(sums) != 1 {
+		t.Errorf("checksums of the same revision: %v", sums)
+	}
+	put(t, c, "operators/", 1, 1)
+	if h := must[*clientv3.HashKVResponse](t)(c.HashKV(within(t), nodes.Endpoints()[0], 0)); sums[h.Hash] {
+		t.Error("the checksum is the same after a change")
+	}
+	for _, m := range list.Members {
+		if m.ID == leader {
+			continue
+		}
+		must[*clientv3.MoveLeaderResponse](t)(c.MoveLeader(within(t), m.ID))
+		if st := must[*clientv3.StatusResponse](t)(c.Status(within(t), m.ClientURLs[0])); st.Leader != m.ID {
+			t.Errorf("%x leads after the move to %x", st.Leader, m.ID)
+		}
+		break
+	}
+	if r := must[*clientv3.AlarmResponse](t)(c.AlarmList(within(t))); len(r.Alarms) != 0 {
+		t.Errorf("alarms: %v", r.Alarms)
+	}
+	// What changes members in another way is refused with the command to use instead.
+	if _, err := c.MemberAdd(within(t), []string{"http://127.0.0.1:1"}); !strings.Contains(fmt.Sprint(err), "conch members add") {
+		t.Errorf("add a member: %v", err)
+	}
+	if _, err := c.MemberUpdate(within(t), leader, []string{"http://127.0.0.1:1"}); !strings.Contains(fmt.Sprint(err), "conch serve --advertise-peer") {
+		t.Errorf("update a member: %v", err)
+	}
+	if _, err := c.MemberPromote(within(t), leader); !errors.Is(err, rpctypes.ErrMemberNotLearner) {
+		t.Errorf("promote a member that has a vote: %v", err)
+	}
+	if r := must[*clientv3.AuthStatusResponse](t)(c.AuthStatus(within(t))); r.Enabled {
+		t.Error("users are asked for a password")
+	}
+}
+
+// TestAlarm: at its quota the cell refuses what etcd refuses, and goes on by itself when there
+// is room.
+func TestAlarm(t *testing.T) {
+	c := dial(t, own(t, 1, "--quota=1MiB").Endpoints()...)
+	value, keys := strings.Repeat("v", 50_000), 0
+	fill := func() {
+		var err error
+		for ; err == nil; keys++ {
+			_, err = c.Put(within(t), fmt.Sprint("full/", keys), value)
+		}
+		if !errors.Is(err, rpctypes.ErrNoSpace) {
+			t.Fatal(err)
+		}
+	}
+	alarmed := func() bool {
+		r := must[*clientv3.AlarmResponse](t)(c.AlarmList(within(t)))
+		return len(r.Alarms) == 1 && r.Alarms[0].Alarm == etcdserverpb.AlarmType_NOSPACE
+	}
+	until(t, "the alarm", func() bool {
+		fill() // again and again: the cell makes room by dropping history
+		return alarmed()
+	})
+	last := must[*clientv3.DeleteResponse](t)(c.Delete(within(t), "full/", clientv3.WithPrefix())).Header.Revision
+	if _, err := c.Compact(within(t), last); err != nil && !errors.Is(err, rpctypes.ErrCompacted) { // the cell compacts by itself, too
+		t.Fatal(err)
+	}
+	must[*clientv3.AlarmResponse](t)(c.AlarmDisarm(within(t), &clientv3.AlarmMember{}))
+	until(t, "room", func() bool {
+		_, err := c.Put(within(t), "full", "v")
+		return err == nil
+	})
+	until(t, "the end of the alarm", func() bool { return !alarmed() })
+}
+
+// until waits for a condition.
+func until(t *testing.T, what string, f func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(patience); !f(); time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("waited for %s", what)
+		}
+	}
+}

@@ -1,0 +1,192 @@
+package etcd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/concurrency"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
+)
+
+func session(t *testing.T, c *clientv3.Client) *concurrency.Session {
+	t.Helper()
+	s := must[*concurrency.Session](t)(concurrency.NewSession(c, concurrency.WithTTL(20)))
+	t.Cleanup(func() { _ = s.Close() })
+	return s
+}
+
+// TestMutex: locks of the library and of the service are one lock.
+func TestMutex(t *testing.T) {
+	c, endpoint := client(t)
+	service := v3lockpb.NewLockClient(c.ActiveConnection())
+	const name = "mutex"
+	var holders, rounds atomic.Int64
+	hold := func() {
+		if n := holders.Add(1); n != 1 {
+			t.Errorf("%d hold the lock", n)
+		}
+		time.Sleep(time.Millisecond)
+		rounds.Add(1)
+		holders.Add(-1)
+	}
+	var all sync.WaitGroup
+	for i := range 6 {
+		s := session(t, dial(t, endpoint))
+		all.Go(func() {
+			for range 10 {
+				if i%2 == 0 {
+					m := concurrency.NewMutex(s, name)
+					if err := m.Lock(within(t)); err != nil {
+						t.Error(err)
+						return
+					}
+					hold()
+					if err := m.Unlock(within(t)); err != nil {
+						t.Error(err)
+					}
+					continue
+				}
+				r, err := service.Lock(within(t), &v3lockpb.LockRequest{Name: []byte(name), Lease: int64(s.Lease())})
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				hold()
+				if _, err := service.Unlock(within(t), &v3lockpb.UnlockRequest{Key: r.Key}); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	all.Wait()
+	if rounds.Load() != 60 {
+		t.Errorf("%d rounds of 60", rounds.Load())
+	}
+}
+
+// TestLockGivenUp: a caller that goes leaves the queue, and its key does not hold up others.
+func TestLockGivenUp(t *testing.T) {
+	c, endpoint := client(t)
+	service := v3lockpb.NewLockClient(c.ActiveConnection())
+	lock := func(ctx context.Context, s *concurrency.Session) (*v3lockpb.LockResponse, error) {
+		return service.Lock(ctx, &v3lockpb.LockRequest{Name: []byte("given-up"), Lease: int64(s.Lease())})
+	}
+	held := must[*v3lockpb.LockResponse](t)(lock(within(t), session(t, c)))
+	for ms := range 20 { // some go before they have a place in the queue, or just then
+		short, cancel := context.WithTimeout(t.Context(), time.Duration(ms)*time.Millisecond)
+		defer cancel()
+		if _, err := lock(short, session(t, c)); err == nil {
+			t.Fatal("two hold the lock")
+		}
+	}
+	out, err := exec.CommandContext(within(t), must[string](t)(binary()), "locks", "keys", "given", "--endpoints", endpoint).Output()
+	if err != nil || !strings.Contains(string(out), "given-up") {
+		t.Errorf("conch locks keys: %v, %s", err, out)
+	}
+	must[*v3lockpb.UnlockResponse](t)(service.Unlock(within(t), &v3lockpb.UnlockRequest{Key: held.Key}))
+	must[*v3lockpb.LockResponse](t)(lock(within(t), session(t, c)))
+}
+
+func TestElection(t *testing.T) {
+	c, _ := client(t)
+	service := v3electionpb.NewElectionClient(c.ActiveConnection())
+	name := []byte("election")
+	if _, err := service.Leader(within(t), &v3electionpb.LeaderRequest{Name: name}); err == nil {
+		t.Error("there is a leader before the first campaign")
+	}
+	observed := must[v3electionpb.Election_ObserveClient](t)(service.Observe(within(t), &v3electionpb.LeaderRequest{Name: name}))
+	led := must[*v3electionpb.CampaignResponse](t)(service.Campaign(within(t), &v3electionpb.CampaignRequest{
+		Name: name, Value: []byte("first"), Lease: int64(session(t, c).Lease()),
+	}))
+	sees := func(want string) {
+		t.Helper()
+		if r := must[*v3electionpb.LeaderResponse](t)(observed.Recv()); string(r.Kv.Value) != want {
+			t.Errorf("observed %q, want %q", r.Kv.Value, want)
+		}
+	}
+	sees("first")
+	must[*v3electionpb.ProclaimResponse](t)(service.Proclaim(within(t), &v3electionpb.ProclaimRequest{Leader: led.Leader, Value: []byte("changed")}))
+	sees("changed")
+	// The next one uses the library.
+	e := concurrency.NewElection(session(t, c), string(name))
+	leads := make(chan error, 1)
+	go func() { leads <- e.Campaign(within(t), "second") }()
+	must[*v3electionpb.ResignResponse](t)(service.Resign(within(t), &v3electionpb.ResignRequest{Leader: led.Leader}))
+	if err := <-leads; err != nil {
+		t.Fatal(err)
+	}
+	sees("second")
+	if _, err := service.Proclaim(within(t), &v3electionpb.ProclaimRequest{Leader: led.Leader, Value: []byte("late")}); err == nil {
+		t.Error("a leader that resigned proclaims")
+	}
+}
+
+// TestLeaderKilled: clients notice no more than a pause when the node that leads is killed.
+func TestLeaderKilled(t *testing.T) {
+	nodes := own(t, 3)
+	c := dial(t, nodes.Endpoints()...)
+	s := session(t, c)
+	m := concurrency.NewMutex(s, "survives")
+	if err := m.Lock(within(t)); err != nil {
+		t.Fatal(err)
+	}
+	w := c.Watch(clientv3.WithRequireLeader(within(t)), "killed/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
+	next(t, w)
+	leader, err := nodes.Leader(within(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	const n = 200
+	done := make(chan error, 1)
+	go func() {
+		for i := range n {
+			if i == n/2 {
+				if err := leader.Kill(); err != nil {
+					done <- err
+					return
+				}
+			}
+			for { // the outcome of a put may be unknown: it is repeated, and changes nothing by that
+				_, err := c.Put(within(t), fmt.Sprintf("killed/%03d", i), "v")
+				if err == nil {
+					break
+				}
+				if errors.Is(err, context.DeadlineExceeded) {
+					done <- err
+					return
+				}
+			}
+		}
+		done <- nil
+	}()
+	seen, last := map[string]bool{}, int64(0)
+	for len(seen) < n {
+		for _, e := range events(t, w, 1) {
+			if e.Kv.ModRevision <= last {
+				t.Fatalf("revision %d after %d", e.Kv.ModRevision, last)
+			}
+			last = e.Kv.ModRevision
+			seen[string(e.Kv.Key)] = true
+		}
+	}
+	if err := <-done; err != nil {
+		t.Fatal(err)
+	}
+	select {
+	case <-s.Done():
+		t.Error("the session has ended")
+	default:
+	}
+	if r := must[*clientv3.TxnResponse](t)(c.Txn(within(t)).If(m.IsOwner()).Commit()); !r.Succeeded {
+		t.Error("the lock was lost")
+	}
+}

@@ -1,0 +1,102 @@
+package etcd
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/coder/websocket"
+)
+
+// sayAll opens a WebSocket and returns the answers to messages: as many as it wants, or all until the server closes it.
+func sayAll(t *testing.T, endpoint, path string, protocols, messages []string, want int) string {
+	t.Helper()
+	c, _, err := websocket.Dial(within(t), "ws://"+endpoint+path, &websocket.DialOptions{Subprotocols: protocols})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = c.CloseNow() }()
+	if len(protocols) > 0 && c.Subprotocol() != "Bearer" {
+		t.Errorf("%s: the protocol is %q", endpoint, c.Subprotocol())
+	}
+	for _, m := range messages {
+		if err := c.Write(within(t), websocket.MessageText, []byte(m)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var told []string
+	for len(told) < want || want == 0 {
+		_, m, err := c.Read(within(t))
+		if err != nil && want == 0 {
+			break
+		}
+		if err != nil {
+			t.Fatalf("%s: %v behind %q", endpoint, err, told)
+		}
+		told = append(told, string(m))
+	}
+	return strings.Join(told, "\n")
+}
+
+// TestWebSockets: pages in a browser use the gateway over WebSockets, with the same messages as with etcd.
+func TestWebSockets(t *testing.T) {
+	key := b64("k")
+	theirs, ours := realEtcd(t), own(t, 1).Endpoints()[0]
+	for _, endpoint := range []string{theirs, ours} {
+		post(t, endpoint, "/v3/kv/put", `{"key":"`+key+`"}`)
+	}
+	for _, x := range []struct {
+		what, path          string
+		protocols, messages []string
+		answers             int
+	}{
+		{"a watch", "/v3/watch", nil, []string{`{"create_request":{"key":"` + key + `"}}`}, 1},
+		{"two watches, and the end of one", "/v3/watch", nil, []string{
+			`{"create_request":{"key":"` + key + `"}}`, `{"create_request":{"key":"` + b64("l") + `"}}`, `{"cancel_request":{"watch_id":1}}`,
+		}, 3},
+		{"keep-alives", "/v3/lease/keepalive", nil, []string{`{"ID":"5"}`, `{"ID":"6"}`}, 2},
+		{"a token", "/v3/watch", []string{"Bearer", "x"}, []string{`{"create_request":{"key":"` + key + `"}}`}, 1},
+		{"an older path", "/v3beta/lease/keepalive", nil, []string{`{"ID":"5"}`}, 1},
+	} {
+		t.Run(x.what, func(t *testing.T) {
+			want := sayAll(t, theirs, x.path, x.protocols, x.messages, x.answers)
+			got := sayAll(t, ours, x.path, x.protocols, x.messages, x.answers)
+			if wrong := differences(want, got); len(wrong) > 0 {
+				t.Errorf("%s\nConch: %s\netcd:  %s", strings.Join(wrong, "; "), got, want)
+			}
+		})
+	}
+	// A method with one answer gives it at once, for which etcd waits until the client closes.
+	for _, body := range []string{`{"key":"` + key + `"}`, `{}`, `{"key":1}`} {
+		_, want := exchange{path: "/v3/kv/range", body: body}.send(t, ours)
+		if got := sayAll(t, ours, "/v3/kv/range", nil, []string{body}, 0); got != strings.TrimSpace(want) {
+			t.Errorf("%s: %s, want %s", body, got, want)
+		}
+	}
+}
+
+// TestOtherSites: with --allow-origin '*', pages of other sites may do what they may with etcd.
+func TestOtherSites(t *testing.T) {
+	theirs, ours := realEtcd(t), own(t, 1, "--allow-origin", "*").Endpoints()[0]
+	ask := func(endpoint, method string) (status int, headers []string) {
+		t.Helper()
+		q := must[*http.Request](t)(http.NewRequestWithContext(within(t), method, "http://"+endpoint+"/v3/kv/range", strings.NewReader(`{"key":"aw=="}`)))
+		q.Header.Set("Origin", "https://app.example")
+		r := must[*http.Response](t)(http.DefaultClient.Do(q))
+		_ = r.Body.Close()
+		for name, values := range r.Header {
+			if strings.HasPrefix(name, "Access-Control-") {
+				headers = append(headers, name+": "+strings.Join(values, "|"))
+			}
+		}
+		slices.Sort(headers)
+		return r.StatusCode, headers
+	}
+	for _, method := range []string{http.MethodPost, http.MethodOptions} {
+		status, want := ask(theirs, method)
+		if code, got := ask(ours, method); code != status || !slices.Equal(got, want) || len(want) == 0 {
+			t.Errorf("%s: %d %q, etcd says %d %q", method, code, got, status, want)
+		}
+	}
+}

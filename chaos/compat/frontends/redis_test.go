@@ -1,0 +1,87 @@
+package frontends
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/internal/door/doortest"
+)
+
+// TestRedisLibraries has two clients of each library share a lock, with rights on.
+func TestRedisLibraries(t *testing.T) {
+	c, _ := guarded(t, "default", "redis")
+	for name, open := range libraries {
+		t.Run(name, func(t *testing.T) {
+			s := settings{Addresses: c.Endpoints(), User: "default", Password: password, Name: name, Seconds: 600}
+			clients := []locker{open(t, s), open(t, s)}
+			for _, x := range []struct {
+				client     int
+				step, want string
+			}{{0, "take", "yes"}, {1, "take", "no"}, {0, "extend", "yes"}, {1, "take", "no"}, {0, "give", "yes"}, {1, "take", "yes"}, {0, "take", "no"}, {1, "give", "yes"}} {
+				if got := clients[x.client](x.step); got != x.want {
+					t.Fatalf("client %d, %s: %s, want %s", x.client, x.step, got, x.want)
+				}
+			}
+		})
+	}
+}
+
+// TestRedisOverKilledNodes has clients of several libraries compete for one lock, with the nodes as their sentinels. The
+// leader is killed while the lock is held; beyond the quick part each node is, twice.
+func TestRedisOverKilledNodes(t *testing.T) {
+	t.Parallel() // it mostly waits
+	c := start(t, 3)
+	s := settings{Addresses: c.Endpoints(), Name: "shared", Seconds: 3}
+	contest := newContest(s.ttl(), 5*time.Millisecond)
+	ctx, end := context.WithCancel(t.Context())
+	defer contest.verdict(t, 1)
+	defer end()
+	leader, err := c.Leader(within(t))
+	must(t, err)
+	var clients []string
+	for _, name := range []string{"redis-py", "redlock", "redsync", "redislock"} {
+		if !t.Run(name, func(t *testing.T) { libraries[name](t, s); clients = append(clients, name) }) { // says what is missing
+			return
+		}
+	}
+	var all []string
+	for _, name := range clients {
+		for i, first := range []string{leader.Endpoint, s.Addresses[(slices.Index(s.Addresses, leader.Endpoint)+1)%3]} {
+			own := s
+			own.Addresses = append([]string{first}, slices.DeleteFunc(slices.Clone(s.Addresses), func(a string) bool { return a == first })...)
+			all = append(all, name+" "+strconv.Itoa(i))
+			contest.join(ctx, all[len(all)-1], libraries[name](t, own))
+		}
+	}
+	victims := append(c.Nodes()[:0:0], leader)
+	if !testing.Short() {
+		victims = slices.Concat(victims, c.Nodes(), c.Nodes())
+	}
+	contest.turns(t, all)
+	for _, n := range victims {
+		must(t, c.Start(within(t)))
+		must(t, c.Healthy(within(t)))
+		contest.whileHeld(t, func() { err = n.Kill() })
+		must(t, err)
+		contest.turns(t, all)
+	}
+}
+
+// TestRedisAnswersAlike sends the commands of the door's own test to a Redis.
+func TestRedisAnswersAlike(t *testing.T) {
+	need(t, "redis-server")
+	dir, err := os.MkdirTemp("", "redis") // the path of a socket is short
+	must(t, err)
+	defer os.RemoveAll(dir)
+	socket := filepath.Join(dir, "socket")
+	server := foreign(t, nil, "redis-server", "--port", "0", "--unixsocket", socket, "--dir", dir, "--save", "")
+	must(t, server.Start())
+	t.Cleanup(func() { _ = server.Wait() })
+	doortest.Eventually(t, "the socket of Redis", func() bool { _, err := os.Stat(socket); return err == nil })
+	doortest.DialRedis(t, "unix", socket).ExpectFile("../../../redis/testdata/commands.txt", false)
+}

@@ -1,0 +1,109 @@
+package zookeeper
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/go-zookeeper/zk"
+)
+
+// dump returns what an import keeps of a node and all below it.
+func dump(t *testing.T, c *zk.Conn, path string) string {
+	data, s, err := c.Get(path)
+	check(t, err)
+	acl, _, err := c.GetACL(path)
+	check(t, err)
+	names, _, err := c.Children(path)
+	check(t, err)
+	text := fmt.Sprintf("%s %#v %v %v\n", path, data, acl, []int64{int64(s.Version), int64(s.Aversion), int64(s.Cversion), s.Ctime, s.Mtime})
+	for _, name := range slices.Sorted(slices.Values(names)) {
+		text += dump(t, c, path+"/"+name)
+	}
+	return text
+}
+
+func TestImportFromZooKeeper(t *testing.T) { testImport(t, zooKeeper(t)) }
+
+// TestImportFromConch needs no foreign program: the source is the door of another cluster.
+func TestImportFromConch(t *testing.T) { testImport(t, addresses(conch(t, 1))) }
+
+func testImport(t *testing.T, source string) {
+	target := addresses(conch(t, 1))
+	from, to := dial(t, source, nil), dial(t, target, nil)
+	create := func(c *zk.Conn, path, data string, flags int32) string {
+		return must[string](t)(c.Create(path, []byte(data), flags, open))
+	}
+	for _, c := range []*zk.Conn{from, to} {
+		check(t, c.AddAuth("digest", []byte("ann:secret")))
+	}
+	for _, path := range []string{"/app", "/app/queue", "/app/old", "/app/old/deep", "/app/again", "/other"} {
+		create(from, path, "first", 0)
+	}
+	for range 150 {
+		create(from, "/app/queue/n", "", zk.FlagSequence)
+	}
+	must[string](t)(from.Create("/app/own", nil, 0, zk.AuthACL(zk.PermAll)))
+	create(from, "/app/alive", "", zk.FlagEphemeral)
+	create(to, "/app", "", 0)
+	create(to, "/app/surplus", "", 0)
+
+	program, args := must[string](t)(binary()), []string{"import", "zookeeper", "--from", source, "--path", "/app", "--endpoints", target, "--timeout", "1m"}
+	if out, err := exec.Command(program, args...).CombinedOutput(); err == nil || !strings.Contains(string(out), "--from-user") {
+		t.Fatalf("without a user: %v: %s", err, out)
+	}
+	args = append(args, "--from-user", "ann", "--from-password-file", file(t, t.TempDir(), "password", "secret\n"))
+	contains(t, run(t, program, append(args, "--dry-run")...), "156 nodes", "without 1 ephemeral", "/app/surplus")
+	if there, _, _ := to.Exists("/app/own"); there {
+		t.Fatal("a dry run has written")
+	}
+
+	p := background(t, exec.Command(program, append(args, "--follow", "--delete")...))
+	p.await(t, "every change follows")
+	create(from, "/app/new", "", 0)
+	create(from, "/app/new/deep", "followed", 0)
+	eventually(t, "a change to arrive", func() bool {
+		data, _, _ := to.Get("/app/new/deep")
+		return string(data) == "followed"
+	})
+	for i := range 20 {
+		must[*zk.Stat](t)(from.Set("/app", fmt.Append(nil, i), -1))
+	}
+	for _, path := range []string{"/app/old/deep", "/app/old", "/app/again", "/app/queue/n0000000149", "/app/alive"} {
+		check(t, from.Delete(path, -1))
+	}
+	create(from, "/app/again", "second", 0)
+	must[*zk.Stat](t)(from.SetACL("/app/new", zk.WorldACL(zk.PermRead|zk.PermAdmin), -1)) // which fires no watch
+	check(t, p.Process.Signal(os.Interrupt))
+	p.await(t, "has arrived")
+	if <-p.done; !p.ProcessState.Success() {
+		t.Fatal(p.ProcessState)
+	}
+	if got, want := dump(t, to, "/app"), dump(t, from, "/app"); got != want {
+		t.Errorf("the copy:\n%s\nthe source:\n%s", got, want)
+	}
+	if other, _, _ := to.Exists("/other"); other || create(to, "/app/queue/n", "", zk.FlagSequence) != "/app/queue/n0000000150" {
+		t.Error("a node outside of the path is copied, or the numbers do not go on")
+	}
+}
+
+// TestWayBack runs the program of docs/zookeeper.md.
+func TestWayBack(t *testing.T) {
+	needs(t, python, "/usr/lib/python3/dist-packages/kazoo")
+	page := must[[]byte](t)(os.ReadFile("../../../docs/zookeeper.md"))
+	_, program, _ := strings.Cut(string(page), "```python (chaos/compat/zookeeper runs it)\n")
+	program, _, _ = strings.Cut(program, "```")
+	ours, theirs := addresses(conch(t, 1)), zooKeeper(t)
+	from, to := dial(t, ours, nil), dial(t, theirs, nil)
+	for _, path := range []string{"/app", "/app/a", "/app/a/b"} {
+		must[string](t)(from.Create(path, []byte(path), 0, open))
+	}
+	must[string](t)(to.Create("/app", []byte("old"), 0, open))
+	run(t, python, "-c", program, ours, theirs, "/app")
+	if data, _, err := to.Get("/app/a/b"); string(data) != "/app/a/b" {
+		t.Errorf("%q, %v", data, err)
+	}
+}

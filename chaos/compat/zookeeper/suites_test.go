@@ -1,0 +1,140 @@
+package zookeeper
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+const (
+	noReconfig = "members are changed with conch members"
+	noSASL     = "clients show a certificate, or a password with the scheme digest"
+)
+
+// goLeftOut are the tests of Go's zk that have no meaning here, and goQuick is the quick part of the others.
+var (
+	goLeftOut = map[string]string{"IncrementalReconfig": noReconfig, "Reconfig": noReconfig, "GetSetACL": "it sets an ACL of the scheme ip, which is refused"}
+	goQuick   = []string{"Lock", "Multi", "Auth", "ChildWatch"}
+)
+
+// TestGoSuite runs the tests of Go's zk as they are in its module. Each starts servers of its own, at ports that it
+// draws blindly, and some give those little time. So one that fails has a second chance, and is named.
+func TestGoSuite(t *testing.T) {
+	dir := t.TempDir()
+	suite := filepath.Join(dir, "zk.test")
+	run(t, "go", "build", "-o", filepath.Join(dir, "zkServer.sh"), "./standin")
+	run(t, "go", "test", "-vet=off", "-c", "-o", suite, "github.com/go-zookeeper/zk")
+	names := strings.Fields(run(t, suite, "-test.list", "^TestIntegration_"))
+	if len(names) < 28 {
+		t.Fatalf("the suite has only %q", names)
+	}
+	for _, test := range names {
+		name := strings.TrimPrefix(test, "TestIntegration_")
+		if testing.Short() && !slices.Contains(goQuick, name) {
+			continue
+		}
+		t.Run(name, func(t *testing.T) {
+			if reason := goLeftOut[name]; reason != "" {
+				t.Skip(reason)
+			}
+			try := func() ([]byte, error) {
+				cmd := exec.CommandContext(within(t), suite, "-test.run", "^"+test+"$", "-test.timeout", "280s")
+				cmd.Env = append(os.Environ(), "ZOOKEEPER_BIN_PATH="+dir, "CONCH_BINARY="+must[string](t)(binary()))
+				p := background(t, cmd)
+				if <-p.done; !cmd.ProcessState.Success() {
+					return []byte(p.output()), fmt.Errorf("%v", cmd.ProcessState)
+				}
+				return nil, nil
+			}
+			if out, err := try(); err != nil {
+				t.Logf("it gets a second chance after %v:\n%s", err, out[max(0, len(out)-1000):])
+				_, err = try()
+				check(t, err)
+			}
+		})
+	}
+}
+
+// kazooLeftOut are the tests of kazoo that have no meaning here, by the beginning of their names.
+var kazooLeftOut = map[string]string{
+	"test_sasl.py":                         noSASL,
+	"test_client.py::TestReconfig":         noReconfig,
+	"test_build.py":                        "it builds kazoo",
+	"test_eventlet_handler.py":             "the same tests with another library for threads",
+	"test_gevent_handler.py":               "the same tests with another library for threads",
+	"test_connection.py::TestReadOnlyMode": "a node without a majority serves no client",
+}
+
+// TestKazooSuite runs the tests of kazoo as Debian has them, against three nodes that they may stop and start.
+func TestKazooSuite(t *testing.T) {
+	const kazoo = "/usr/lib/python3/dist-packages/kazoo/tests"
+	needs(t, python, kazoo, "/usr/lib/python3/dist-packages/pytest", "/usr/lib/python3/dist-packages/objgraph.py")
+	c := conch(t, 3)
+	control := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		i, _ := strconv.Atoi(r.FormValue("node"))
+		var err error
+		if n := c.Nodes()[i]; r.URL.Path == "/stop" {
+			err = n.Kill()
+		} else if err = n.Start(); err == nil {
+			err = n.Ready(r.Context())
+		}
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+		}
+	}))
+	defer control.Close()
+	pytest := func(args ...string) map[string]string {
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
+		defer cancel()
+		cmd := exec.CommandContext(ctx, python, append([]string{"-B", "-m", "pytest", "-p", "conchplugin", "-p", "no:cacheprovider", "-v", "--tb=short", "--rootdir", kazoo}, args...)...)
+		cmd.Dir = kazoo
+		cmd.Env = append(os.Environ(), "PYTHONPATH="+must[string](t)(filepath.Abs("testdata")), "NODES="+addresses(c), "CONTROL="+control.URL, "ZOOKEEPER_VERSION=3.9.3")
+		out, err := cmd.CombinedOutput()
+		if _, failures, _ := strings.Cut(string(out), "\n====="); err != nil {
+			t.Logf("%v:\n%s", err, failures[max(0, len(failures)-8000):])
+		}
+		outcomes := map[string]string{}
+		for _, m := range regexp.MustCompile(`(?m)^(test_\S+::\S+) ([A-Z]+)`).FindAllStringSubmatch(string(out), -1) {
+			outcomes[m[1]] = m[2]
+		}
+		return outcomes
+	}
+	var args []string
+	for name, reason := range kazooLeftOut {
+		if strings.Contains(name, "::") {
+			args = append(args, "--deselect", name)
+		} else {
+			args = append(args, "--ignore", name)
+		}
+		t.Run(name, func(t *testing.T) { t.Skip(reason) })
+	}
+	outcomes := pytest(args...)
+	if len(outcomes) < 250 {
+		t.Errorf("only %d tests ran", len(outcomes))
+	}
+	for _, name := range slices.Sorted(maps.Keys(outcomes)) {
+		t.Run(name, func(t *testing.T) {
+			outcome := outcomes[name]
+			if outcome != "PASSED" && outcome != "SKIPPED" { // many wait for fractions of a second
+				t.Log("it gets a second chance")
+				outcome = pytest(name)[name]
+			}
+			if outcome == "SKIPPED" {
+				t.Skip("kazoo skips it")
+			} else if outcome != "PASSED" {
+				t.Error(outcome)
+			}
+		})
+	}
+}

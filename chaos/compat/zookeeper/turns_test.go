@@ -1,0 +1,147 @@
+package zookeeper
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+
+	"github.com/conch-lock/conch/internal/testing/cluster"
+)
+
+// judge reads the lines "enter CLIENT LOCK NUMBER" and "leave CLIENT LOCK" in the order in which they happened. It
+// returns how many turns each lock had, and an error if two clients held one at once or went before their turn.
+func judge(lines string) (turns map[string]int, err error) {
+	turns = map[string]int{}
+	holder, last := map[string]string{}, map[string]string{}
+	for line := range strings.Lines(lines) {
+		switch w := strings.Fields(line); {
+		case len(w) == 4 && w[0] == "enter" && strings.HasSuffix(line, "\n"):
+			if holder[w[2]] != "" {
+				return turns, fmt.Errorf("%s has the %s while %s holds it", w[1], w[2], holder[w[2]])
+			}
+			// The numbers begin anew when an empty container has been deleted.
+			if w[3] <= last[w[2]] && w[3] != "0000000000" {
+				return turns, fmt.Errorf("%s has the %s with number %s after %s", w[1], w[2], w[3], last[w[2]])
+			}
+			holder[w[2]], last[w[2]] = w[1], w[3]
+			turns[w[2]]++
+		case len(w) == 3 && w[0] == "leave" && holder[w[2]] == w[1]:
+			holder[w[2]] = ""
+		}
+	}
+	return turns, nil
+}
+
+func TestJudge(t *testing.T) {
+	for lines, sound := range map[string]bool{
+		"enter a lock 1\nenter b latch 1\nleave a lock\nenter b lock 2\n": true,
+		"enter a lock 1\nenter b lock 2\n":                                false,
+		"enter a lock 2\nleave a lock\nenter b lock 1\n":                  false,
+	} {
+		if _, err := judge(lines); (err == nil) != sound {
+			t.Errorf("%q: %v", lines, err)
+		}
+	}
+}
+
+// killInTurn kills each node and starts it again, the leader first. The locks must go on without it, and never have
+// two holders.
+func killInTurn(t *testing.T, c *cluster.Cluster, lines func() string, locks ...string) {
+	t.Helper()
+	goOn := func() {
+		t.Helper()
+		before := must[map[string]int](t)(judge(lines()))
+		for _, lock := range locks {
+			eventually(t, "more turns of the "+lock, func() bool { return must[map[string]int](t)(judge(lines()))[lock] >= before[lock]+30 })
+		}
+	}
+	goOn()
+	contains(t, run(t, must[string](t)(binary()), "locks", "keys", "--endpoints", addresses(c)), "zk/jobs/turns/")
+	order := []*cluster.Node{must[*cluster.Node](t)(c.Leader(within(t)))}
+	for _, n := range c.Nodes() {
+		if n != order[0] {
+			order = append(order, n)
+		}
+	}
+	for _, n := range order {
+		check(t, n.Kill())
+		goOn()
+		check(t, n.Start())
+		check(t, c.Healthy(within(t)))
+	}
+	t.Logf("turns: %v", must[map[string]int](t)(judge(lines())))
+}
+
+func TestKazooLockWhileNodesDie(t *testing.T) {
+	needs(t, python, "/usr/lib/python3/dist-packages/kazoo")
+	c := conch(t, 3)
+	killInTurn(t, c, background(t, exec.Command(python, "testdata/turns.py", addresses(c))).output, "lock")
+}
+
+func TestCuratorWhileNodesDie(t *testing.T) {
+	needs(t, "javac", jars+"curator-recipes.jar")
+	c := conch(t, 3)
+	killInTurn(t, c, background(t, exec.Command("java", java("Turns.java", c.Endpoints()[0])...)).output, "mutex", "latch")
+}
+
+// TestGoLockWhileNodesDie: the lock of Go's zk leaves its node behind when a call fails. So a client goes on with a new
+// session then, and the queue waits for the end of the old one.
+func TestGoLockWhileNodesDie(t *testing.T) {
+	c := conch(t, 3)
+	var mu sync.Mutex
+	var lines strings.Builder
+	say := func(format string, args ...any) {
+		mu.Lock()
+		defer mu.Unlock()
+		fmt.Fprintf(&lines, format, args...)
+	}
+	var clients sync.WaitGroup
+	t.Cleanup(clients.Wait)
+	for i := range 4 {
+		clients.Go(func() {
+			for t.Context().Err() == nil {
+				takeTurns(t, c.Endpoints(), fmt.Sprint("go-", i), say)
+			}
+		})
+	}
+	killInTurn(t, c, func() string {
+		mu.Lock()
+		defer mu.Unlock()
+		return lines.String()
+	}, "lock")
+}
+
+// takeTurns takes turns with one session, until a call fails.
+func takeTurns(t *testing.T, endpoints []string, name string, say func(string, ...any)) {
+	c, _, err := zk.Connect(endpoints, 10*time.Second, zk.WithLogger(silent{}))
+	if err != nil {
+		t.Error(err)
+		return
+	}
+	defer c.Close()
+	defer context.AfterFunc(t.Context(), c.Close)()
+	for lock := zk.NewLock(c, "/jobs/turns", open); lock.LockWithData([]byte(name)) == nil; {
+		first := "9999999999"
+		names, _, err := c.Children("/jobs/turns")
+		for _, name := range names {
+			first = min(first, name[len(name)-10:])
+		}
+		if err == nil {
+			say("enter %s lock %s\n", name, first)
+			time.Sleep(time.Millisecond)
+			say("leave %s lock\n", name)
+		}
+		for err := lock.Unlock(); err != nil; err = lock.Unlock() {
+			if err == zk.ErrNoNode || t.Context().Err() != nil {
+				return
+			}
+		}
+	}
+	_, _ = c.Sync("/") // waits for a connection, over which the session is closed
+}
