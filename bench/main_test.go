@@ -15,6 +15,7 @@ import (
 	"github.com/conch-lock/conch/bench/memory"
 	"github.com/conch-lock/conch/bench/system"
 	"github.com/conch-lock/conch/internal/testing/surroundings"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestMain is one of the program's helpers when it is called as one.
@@ -208,9 +209,7 @@ func TestLimitEndsTheRun(t *testing.T) {
 }
 
 func TestWholeRunOfConch(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it builds and starts real servers")
-	}
+	tier.Require(t, tier.Full, "runs six workloads against real servers")
 	ctx, cancel := context.WithTimeout(t.Context(), surroundings.Patience)
 	defer cancel()
 	text := page(ctx, t, small(t, "-systems", "conch", "-work", "cycles,handover,kv,idle,failover,crash", "-time", "300ms"))

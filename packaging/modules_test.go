@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"golang.org/x/mod/module"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // apart are the variables with which Go keeps the settings and modules of a test in a folder. It begins with the settings of this
@@ -59,8 +61,9 @@ go list -m github.com/conch-lock/conch`, apart(t, "file://"+dir+"/goproxy")...)
 
 // TestGetPrivate runs the lines of the README that import Conch from a copy of the repository.
 func TestGetPrivate(t *testing.T) {
-	if _, err := os.Stat("../.git"); err != nil || testing.Short() {
-		t.Skip("this builds a program, and needs a clone of the repository: make installed")
+	tier.Require(t, tier.Full, "builds two programs from a clone of the repository")
+	if _, err := os.Stat("../.git"); err != nil {
+		t.Skip("this needs a clone of the repository")
 	}
 	repository := filepath.Join(t.TempDir(), "conch.git")
 	bash(t, "..", `git clone --quiet --bare . "$TO"; git -C "$TO" branch --force main "$(git rev-parse HEAD)"; git -C "$TO" symbolic-ref HEAD refs/heads/main`, "TO="+repository)

@@ -22,6 +22,7 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/cli"
 	"github.com/conch-lock/conch/internal/testing/shown"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // version is that of the release that the tests make. No other place has it.
@@ -43,9 +44,7 @@ func TestMain(m *testing.M) {
 
 func packed(t *testing.T) string {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("this builds a release: make installed")
-	}
+	tier.Require(t, tier.Full, "builds a release")
 	if runtime.GOOS != "linux" {
 		t.Skip("the packages are for Linux")
 	}

@@ -5,11 +5,10 @@ import (
 
 	"github.com/conch-lock/conch/bench/redis"
 	"github.com/conch-lock/conch/bench/system/systemtest"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 func TestSuite(t *testing.T) {
-	if testing.Short() {
-		t.Skip("-short: the servers of a peer")
-	}
+	tier.Require(t, tier.Full, "starts a Redis server")
 	systemtest.Run(t, &redis.System{})
 }

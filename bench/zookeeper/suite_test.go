@@ -5,11 +5,10 @@ import (
 
 	"github.com/conch-lock/conch/bench/system/systemtest"
 	"github.com/conch-lock/conch/bench/zookeeper"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 func TestSuite(t *testing.T) {
-	if testing.Short() {
-		t.Skip("-short: the servers of a peer")
-	}
+	tier.Require(t, tier.Full, "starts ZooKeeper servers")
 	systemtest.Run(t, &zookeeper.System{})
 }

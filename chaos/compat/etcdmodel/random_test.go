@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/surroundings"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 var (
@@ -26,17 +27,13 @@ func TestRandomStore(t *testing.T) {
 }
 
 func TestRandomCell(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts real servers")
-	}
+	tier.Require(t, tier.CI, "starts real servers")
 	random(t, *seed, func(t *testing.T) system { return newCell(t) })
 }
 
 // TestRandomFront asks a cell with the client of etcd: it must not differ from etcd.
 func TestRandomFront(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts real servers")
-	}
+	tier.Require(t, tier.CI, "starts real servers")
 	random(t, *seed, func(t *testing.T) system { return newFront(t) })
 }
 

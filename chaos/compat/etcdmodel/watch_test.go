@@ -13,14 +13,13 @@ import (
 
 	"github.com/conch-lock/conch/etcd/watching/reader"
 	"github.com/conch-lock/conch/internal/testing/surroundings"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestRandomWatches judges what a server sends to a client that watches: a cell, and etcd itself, so that the judge asks for
 // nothing that etcd does not do.
 func TestRandomWatches(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts real servers")
-	}
+	tier.Require(t, tier.CI, "starts real servers")
 	judge := func(start func(t *testing.T) *etcd, accepted ...reader.Fault) func(t *testing.T) {
 		return func(t *testing.T) {
 			for n := range uint64(*runs) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/surroundings"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // binary is the conch program.
@@ -20,7 +21,7 @@ var binary string
 func TestMain(m *testing.M) {
 	surroundings.Usual()
 	dir, err := os.MkdirTemp("", "compat-frontends-")
-	if binary = os.Getenv(cluster.BinaryVariable); err == nil && binary == "" {
+	if err == nil {
 		binary, err = cluster.Build(context.Background(), dir)
 	}
 	code := 1
@@ -46,12 +47,10 @@ func within(t *testing.T) context.Context {
 	return ctx
 }
 
-// long marks a test that is not in the quick part.
+// long assigns a test to the full tier.
 func long(t *testing.T) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("not in the quick part")
-	}
+	tier.Require(t, tier.Full, "runs a slow scenario with a real client")
 }
 
 // lacking skips a test that needs a program, or fails it if that is required.

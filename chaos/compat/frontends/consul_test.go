@@ -17,6 +17,7 @@ import (
 
 	"github.com/conch-lock/conch/internal/door/doortest"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 func consulClient(t *testing.T, address, token string) *consul.Client {
@@ -52,7 +53,7 @@ func consulLocker(t *testing.T, c *consul.Client, limit int) locker {
 	}
 }
 
-// TestConsulGoClient has clients of all nodes compete for a lock and a semaphore. Beyond the quick part each node is killed.
+// TestConsulGoClient has clients of all nodes compete for a lock and a semaphore. In the full tier each node is killed.
 func TestConsulGoClient(t *testing.T) {
 	t.Parallel() // it mostly waits
 	c := start(t, 3)
@@ -72,7 +73,7 @@ func TestConsulGoClient(t *testing.T) {
 				t.Errorf("without a fault: %v", contest.failures)
 			}
 			contest.mu.Unlock()
-			for i := 0; i < 3 && !testing.Short(); i++ {
+			for i := 0; i < 3 && tier.Includes(tier.Full); i++ {
 				var err error
 				contest.whileHeld(t, func() { err = c.Nodes()[i].Kill() })
 				must(t, err)

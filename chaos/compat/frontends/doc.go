@@ -2,8 +2,8 @@
 // are.
 //
 //	npm ci --prefix clients    # once, for the libraries of Node
-//	go test -short .           # the quick part
-//	go test .                  # all of it
+//	go test .                  # the CI tier
+//	TEST_FULL=1 go test .      # all tests
 //
 // A test whose program is missing says so and is skipped. The programs are python3 with the package redis, node, php
 // with Laravel's cache and Symfony's lock, redis-server, tofu and consul. REQUIRE_CLIENTS names those, with spaces between

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/door/doortest"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestRedisLibraries has two clients of each library share a lock, with rights on.
@@ -32,7 +33,7 @@ func TestRedisLibraries(t *testing.T) {
 }
 
 // TestRedisOverKilledNodes has clients of several libraries compete for one lock, with the nodes as their sentinels. The
-// leader is killed while the lock is held; beyond the quick part each node is, twice.
+// leader is killed while the lock is held; in the full tier each node is, twice.
 func TestRedisOverKilledNodes(t *testing.T) {
 	t.Parallel() // it mostly waits
 	c := start(t, 3)
@@ -59,7 +60,7 @@ func TestRedisOverKilledNodes(t *testing.T) {
 		}
 	}
 	victims := append(c.Nodes()[:0:0], leader)
-	if !testing.Short() {
+	if tier.Includes(tier.Full) {
 		victims = slices.Concat(victims, c.Nodes(), c.Nodes())
 	}
 	contest.turns(t, all)

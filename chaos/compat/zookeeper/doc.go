@@ -1,8 +1,8 @@
 // Package zookeeper runs ZooKeeper's clients, their own tests and programs built on them against conch serve:
 //
-//	go test -short .           the quick part, which needs only Go
-//	go test -timeout 40m -v .  all, with a line for each foreign test
-//	go test -run '^$' -bench . the rates of Conch and of ZooKeeper, in turns
+//	go test .                              the CI tier, which needs only Go
+//	TEST_FULL=1 go test -timeout 40m -v .  all tests, with a line for each third-party test
+//	TEST_FULL=1 go test -run '^$' -bench . the rates of Conch and of ZooKeeper, in turns
 //
 // A test that needs a program which is missing says so and is skipped; REQUIRE_ZOOKEEPER=1 makes that a failure.
 // Debian has the programs in zookeeper, zookeeper-bin, libcurator-recipes-java, default-jdk-headless, python3-kazoo,

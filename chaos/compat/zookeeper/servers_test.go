@@ -18,6 +18,7 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/surroundings"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 const (
@@ -78,12 +79,10 @@ func eventually(t testing.TB, what string, f func() bool) {
 	}
 }
 
-// needs skips a test of the quick part, and one for which a file or a program on PATH is missing.
+// needs assigns a test to the full tier, and skips the test if a file or a program on PATH is missing.
 func needs(t testing.TB, names ...string) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("not in the quick part")
-	}
+	tier.Require(t, tier.Full, "runs programs of the ZooKeeper ecosystem")
 	for _, name := range names {
 		_, err := exec.LookPath(name)
 		if filepath.IsAbs(name) {

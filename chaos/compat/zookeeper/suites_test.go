@@ -15,6 +15,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 const (
@@ -41,7 +43,7 @@ func TestGoSuite(t *testing.T) {
 	}
 	for _, test := range names {
 		name := strings.TrimPrefix(test, "TestIntegration_")
-		if testing.Short() && !slices.Contains(goQuick, name) {
+		if !tier.Includes(tier.Full) && !slices.Contains(goQuick, name) {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -45,7 +46,7 @@ func TestAccessible(t *testing.T) {
 		}
 	}
 	sizes := []size{desktop, phone}
-	if testing.Short() {
+	if !tier.Includes(tier.Full) {
 		sizes = sizes[:1]
 	}
 	for _, s := range sizes {
@@ -116,9 +117,7 @@ func faults(t *testing.T, tab *Tab, source string) []string {
 
 // TestManyLocks: the page stays small and quick with 100,000 locks and 10,000 waiters. Times are logged, and fail nothing.
 func TestManyLocks(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it takes minutes: make full runs it")
-	}
+	tier.Require(t, tier.Full, "creates 100,000 locks and takes minutes")
 	w := newWorld(t)
 	s := w.session("batch")
 	const locks, together = 100_000, 50

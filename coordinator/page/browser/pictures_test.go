@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // maxPicture is how large a picture may be, since each clone of the repository gets it.
@@ -76,7 +78,7 @@ func TestFits(t *testing.T) {
 		[]string{long, "worker-with-a-long-name-02.eu-central-1.internal"}, 0, 0,
 	})
 	sizes := []size{phone, {720, 900, false}, {1280, 800, false}}
-	if testing.Short() {
+	if !tier.Includes(tier.Full) {
 		sizes = sizes[:2]
 	}
 	for _, s := range sizes {

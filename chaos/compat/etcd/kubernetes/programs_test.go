@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // patience is how long a test waits for what must happen.
@@ -115,6 +116,7 @@ func (p *process) tail() string {
 // shared is the site of all tests, which clean up nothing: each has its own names.
 func shared(t *testing.T) *site {
 	t.Helper()
+	tier.Require(t, tier.Full, "runs a Kubernetes control plane")
 	path := program(t, "kube-apiserver")
 	s, err := begin(path)
 	if err != nil {

@@ -1,11 +1,6 @@
 package main
 
-import (
-	"testing"
-
-	_ "go.etcd.io/etcd/tests/v3/common" // pins the suites in go.mod
-	_ "go.etcd.io/etcd/tests/v3/e2e"
-)
+import "testing"
 
 // TestReasons: what is left out has a reason, and the quick part is not.
 func TestReasons(t *testing.T) {
