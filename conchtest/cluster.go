@@ -101,7 +101,7 @@ func (c *Cluster) start(nodes int) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	return c.each(func(n *node) error { return n.awaitReady(ctx) })
+	return c.each(func(n *node) error { return n.server.AwaitReady(ctx) })
 }
 
 // each calls f for all nodes at once, and returns their errors.

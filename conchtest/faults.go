@@ -2,10 +2,12 @@ package conchtest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -62,7 +64,7 @@ func (c *Cluster) loseLeader() error {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	var lost *node
-	err := until(ctx, "a leader", func() bool {
+	err := poll.Until(ctx, "a leader", func() bool {
 		lost = c.leader()
 		return lost != nil
 	})
@@ -73,14 +75,14 @@ func (c *Cluster) loseLeader() error {
 		return err
 	}
 	if len(c.nodes) > 1 {
-		if err := until(ctx, "another leader than "+lost.name, func() bool { return c.leader() != nil }); err != nil {
+		if err := poll.Until(ctx, "another leader than "+lost.name, func() bool { return c.leader() != nil }); err != nil {
 			return err
 		}
 	}
 	if err := lost.start(); err != nil {
 		return err
 	}
-	return lost.awaitReady(ctx)
+	return lost.server.AwaitReady(ctx)
 }
 
 // leader is the node that leads and knows it; nil: none does.
@@ -97,7 +99,11 @@ func (c *Cluster) leader() *node {
 func (c *Cluster) do(request any) (any, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	answer, refused := c.nodes[0].local.Do(ctx, coordinator.Caller{}, request)
+	server := c.nodes[0].server
+	if server == nil {
+		return nil, errors.New("the cluster is closed")
+	}
+	answer, refused := server.Local.Do(ctx, coordinator.Caller{}, request)
 	if refused != nil {
 		return nil, fmt.Errorf("%s", refused.GetMessage())
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/internal/door/doortest"
+	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
 type client struct {
@@ -253,7 +254,7 @@ func TestWaits(t *testing.T) {
 
 	began := time.Now()
 	short := c.session(`{"TTL":"1s"}`)
-	doortest.Eventually(t, "the end of a session that is not renewed", func() bool {
+	poll.Eventually(t, "the end of a session that is not renewed", func() bool {
 		got, _ := c.send("GET session/info/"+short, "")
 		return got == "200 []"
 	})

@@ -4,36 +4,17 @@ import (
 	"bufio"
 	"context"
 	"io"
-	"net"
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/internal/testing/inproc"
 	"github.com/conch-lock/conch/internal/testing/surroundings"
 )
 
 // TestWatchOverJSON: a client sends requests on a stream over HTTP/1.1 after it has read the answers to earlier ones.
 func TestWatchOverJSON(t *testing.T) {
-	peer, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s, err := coordinator.Start(coordinator.Config{
-		Name: "n1", DataDir: t.TempDir(), InitialCluster: []coordinator.Member{{Name: "n1", Peer: peer.Addr().String()}},
-		ListenClient: "127.0.0.1:0", ListenPeer: peer.Addr().String(), PeerListener: peer, Version: "test",
-		Fronts: []func(*coordinator.Local) coordinator.Front{New},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = s.Close() })
-	select {
-	case <-s.Ready():
-	case <-time.After(surroundings.Patience):
-		t.Fatal("the node is not ready")
-	}
+	s := inproc.Cluster(t, inproc.Configs(t, 1, New))[0]
 	ctx, cancel := context.WithTimeout(t.Context(), surroundings.Patience)
 	defer cancel()
 	body, requests := io.Pipe()

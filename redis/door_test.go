@@ -12,6 +12,7 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/internal/door"
 	"github.com/conch-lock/conch/internal/door/doortest"
+	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/redis/resp"
 )
 
@@ -26,7 +27,7 @@ func dial(t *testing.T, n *doortest.Node) *doortest.Redis {
 
 func noSessions(t *testing.T, n *doortest.Node) {
 	t.Helper()
-	doortest.Eventually(t, "the end of the sessions without a key", func() bool {
+	poll.Eventually(t, "the end of the sessions without a key", func() bool {
 		return !slices.ContainsFunc(n.Sessions(), func(s *api.SessionInfo) bool { return s.GetKeyCount() == 0 })
 	})
 }
@@ -48,7 +49,7 @@ func TestKeysEnd(t *testing.T) {
 		name  string
 		least time.Duration
 	}{{"short", 500 * time.Millisecond}, {"extended", 700 * time.Millisecond}} {
-		doortest.Eventually(t, "the end of "+key.name, func() bool { return c.Do("GET", key.name) == "$-1" })
+		poll.Eventually(t, "the end of "+key.name, func() bool { return c.Do("GET", key.name) == "$-1" })
 		if took := time.Since(began); took < key.least {
 			t.Errorf("%s has ended after %v", key.name, took)
 		}

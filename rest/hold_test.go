@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/internal/testing/surroundings"
 )
 
@@ -47,7 +48,7 @@ func TestHold(t *testing.T) {
 		t.Errorf("granted to the second: %v", granted)
 	}
 	second.close()
-	eventually(t, "the lock to be free", func() bool {
+	poll.Eventually(t, "the lock to be free", func() bool {
 		status, _ := call(t, "GET", lock, "")
 		return status == http.StatusNotFound
 	})
@@ -56,7 +57,7 @@ func TestHold(t *testing.T) {
 // TestOrAndUnder: a connection gets the first free one of several locks, and is refused one that its caller holds.
 func TestOrAndUnder(t *testing.T) {
 	_, node := newNode(t)
-	eventually(t, "level 4", func() bool {
+	poll.Eventually(t, "level 4", func() bool {
 		_, status := call(t, "POST", node+"/conch.v1.Conch/Status", "{}")
 		level, _ := status["level"].(float64)
 		return level >= 4
@@ -87,7 +88,7 @@ func TestSequencesOfAHeldSession(t *testing.T) {
 		return answer
 	}
 	_, newest := coordinator.Levels()
-	eventually(t, "the newest level", func() bool {
+	poll.Eventually(t, "the newest level", func() bool {
 		_, status := call(t, "POST", node+"/conch.v1.Conch/Status", "{}")
 		return status["level"] == float64(newest)
 	})

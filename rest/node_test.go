@@ -4,15 +4,14 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
-	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/internal/testing/inproc"
 	"github.com/conch-lock/conch/internal/testing/surroundings"
 )
 
@@ -22,44 +21,17 @@ const (
 )
 
 // newNode starts a cluster of one node, and returns it with its address.
-func newNode(t *testing.T) (*coordinator.Server, string) {
+func newNode(t *testing.T) (*inproc.Node, string) {
 	t.Helper()
-	s := founders(t, 1)[0]()
-	select {
-	case <-s.Ready():
-	case <-time.After(limit):
-		t.Fatal("the node is not ready")
-	}
-	return s, "http://" + s.ClientAddress()
+	n := inproc.Cluster(t, clusterConfigs(t, 1))[0]
+	return n, "http://" + n.ClientAddress()
 }
 
-// founders returns functions that start the nodes of a new cluster.
-func founders(t *testing.T, count int) (starts []func() *coordinator.Server) {
+// clusterConfigs returns the configurations of a new cluster with this frontend.
+func clusterConfigs(t *testing.T, size int) []coordinator.Config {
 	t.Helper()
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
-	var members []coordinator.Member
-	for i := range count {
-		peer, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		name := fmt.Sprintf("n%d", i+1)
-		members = append(members, coordinator.Member{Name: name, Peer: peer.Addr().String()})
-		starts = append(starts, func() *coordinator.Server {
-			t.Helper()
-			s, err := coordinator.Start(coordinator.Config{
-				Name: name, DataDir: t.TempDir(), InitialCluster: members,
-				ListenClient: "127.0.0.1:0", ListenPeer: peer.Addr().String(), PeerListener: peer, Version: "test",
-				Fronts: []func(*coordinator.Local) coordinator.Front{func(l *coordinator.Local) coordinator.Front { return newFront(l, beat) }},
-			})
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { _ = s.Close() })
-			return s
-		})
-	}
-	return starts
+	return inproc.Configs(t, size, func(l *coordinator.Local) coordinator.Front { return newFront(l, beat) })
 }
 
 // call sends a request and returns the status and the JSON of the answer.
@@ -140,14 +112,4 @@ func (f *following) expect(event string) map[string]any {
 		f.t.Fatalf("event %s %v, want %s", got, data, event)
 	}
 	return data
-}
-
-// eventually waits for a condition.
-func eventually(t *testing.T, what string, f func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(limit); !f(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("waiting for %s: it did not happen", what)
-		}
-	}
 }

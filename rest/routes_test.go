@@ -11,6 +11,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/internal/testing/inproc"
 )
 
 // TestRoutes calls the routes that have no stream, one after the other.
@@ -134,16 +135,16 @@ func TestSilence(t *testing.T) {
 
 // TestEventsWithoutLeader: a browser that follows a lock gives up for good at any status but 200.
 func TestEventsWithoutLeader(t *testing.T) {
-	nodes := founders(t, 2)
-	changes := follow(t, "GET", "http://"+nodes[0]().ClientAddress()+"/locks/a")
-	nodes[1]()
+	configs := clusterConfigs(t, 2)
+	changes := follow(t, "GET", "http://"+inproc.Run(t, configs[0]).ClientAddress()+"/locks/a")
+	inproc.Run(t, configs[1])
 	changes.expect("gone")
 }
 
 // TestNodeThatStarts: a request waits until the nodes have begun their cell.
 func TestNodeThatStarts(t *testing.T) {
-	nodes := founders(t, 2)
-	url := "http://" + nodes[0]().ClientAddress() + "/locks"
+	configs := clusterConfigs(t, 2)
+	url := "http://" + inproc.Run(t, configs[0]).ClientAddress() + "/locks"
 	asked, answered := make(chan bool), make(chan bool)
 	go func() {
 		defer close(answered)
@@ -164,6 +165,6 @@ func TestNodeThatStarts(t *testing.T) {
 		}
 	}()
 	<-asked
-	nodes[1]()
+	inproc.Run(t, configs[1])
 	<-answered
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/internal/door"
 	"github.com/conch-lock/conch/internal/door/doortest"
+	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
 // client sends requests for one state.
@@ -187,7 +188,7 @@ func TestLargeStates(t *testing.T) {
 	n.EnableRights()
 	c = c.as("admin", doortest.Password)
 	n.Limit("terraform/", &api.RightsAmounts{KeyBytes: 7 * partSize / 2})
-	doortest.Eventually(t, "the count of the quota", func() bool {
+	poll.Eventually(t, "the count of the quota", func() bool {
 		quotas := doortest.Ask[*api.ListRightsResponse](n, &api.ListRightsRequest{Items: api.RightsItems_RIGHTS_QUOTAS}).GetItems()
 		return slices.ContainsFunc(quotas, func(q *api.RightsItem) bool { return q.GetQuota().GetUsed().GetKeyBytes() > 2*partSize })
 	})

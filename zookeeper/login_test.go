@@ -6,6 +6,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/internal/door/doortest"
+	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/zookeeper/tree"
 	"github.com/conch-lock/conch/zookeeper/znode"
 )
@@ -74,7 +75,7 @@ func TestRights(t *testing.T) {
 	p = resume(t, n, p.hello)
 	p.must(auth("admin:"+doortest.Password), auth("any:"+n.Token("ann")), remove("/team/box/0000000000"), []any{opGetEphemerals, "/"})
 	p.refused(create("/other/a", 0), tree.NoAuth) // the session is that of ann
-	doortest.Eventually(t, "the door to delete the container", func() bool { return !p.has("/team/box") })
+	poll.Eventually(t, "the door to delete the container", func() bool { return !p.has("/team/box") })
 
 	early = resume(t, n, early.hello) // opened while rights were off
 	early.must(ann, create("/team/late", tree.Ephemeral), []any{opClose})

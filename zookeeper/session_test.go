@@ -7,6 +7,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/internal/door/doortest"
+	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/zookeeper/jute"
 	"github.com/conch-lock/conch/zookeeper/tree"
 	"github.com/conch-lock/conch/zookeeper/znode"
@@ -59,7 +60,7 @@ func TestSilentClient(t *testing.T) {
 		p := dial(t, n)
 		p.write(append(message(0, int64(0), 1, int64(0), ""), message(1, create("/e", tree.Ephemeral))...))
 		welcome = []byte(p.closed())
-		doortest.Eventually(t, "the session to end", func() bool { return len(n.Sessions()) == 1 })
+		poll.Eventually(t, "the session to end", func() bool { return len(n.Sessions()) == 1 })
 		w.must([]any{opSync, "/"})
 	}
 	w.saw("created /e", "deleted /e")
@@ -87,7 +88,7 @@ func TestCutOff(t *testing.T) {
 		}
 	}
 	p.closed()
-	doortest.Eventually(t, "the node to say so", func() bool { return say(t, nodes[0], "srvr") == notServing })
+	poll.Eventually(t, "the node to say so", func() bool { return say(t, nodes[0], "srvr") == notServing })
 }
 
 func say(t *testing.T, n *doortest.Node, word string) string {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/internal/door/doortest"
+	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/zookeeper/tree"
 	"github.com/conch-lock/conch/zookeeper/znode"
 )
@@ -198,7 +199,7 @@ func TestContainersAndTTLs(t *testing.T) {
 	ttl := func(path string, ms int64) []any { return []any{opCreateTTL, path, "", znode.Open(), tree.WithTTL, ms} }
 	p.must(create("/unused", tree.Container), create("/used", tree.Container), create("/used/a", 0), ttl("/long", 3_600_000), multi(opMulti, ttl("/parent", 1), create("/parent/a", 0)))
 	p.must(create("/emptied", tree.Container), create("/emptied/a", 0), remove("/emptied/a"), ttl("/short", 1))
-	doortest.Eventually(t, "the nodes that are due to go", func() bool { return !p.has("/emptied") && !p.has("/short") })
+	poll.Eventually(t, "the nodes that are due to go", func() bool { return !p.has("/emptied") && !p.has("/short") })
 	if got := p.must(look(opGetChildren, "/", false)).Texts(); !slices.Equal(got, []string{"long", "parent", "unused", "used", "zookeeper"}) {
 		t.Errorf("%q are left", got)
 	}

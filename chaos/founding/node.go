@@ -13,6 +13,7 @@ import (
 
 	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/internal/testing/inproc"
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode"
 )
@@ -29,7 +30,7 @@ type node struct {
 
 	mu     sync.Mutex
 	rng    *rand.Rand
-	server *coordinator.Server
+	server *inproc.Node
 	host   *host
 	ending sync.WaitGroup // processes that were killed and have not noticed
 }
@@ -68,7 +69,7 @@ func (x *node) start() {
 		x.fail("node %s: %v", x.name, err)
 		return
 	}
-	server, err := coordinator.Start(coordinator.Config{
+	server, err := inproc.Start(coordinator.Config{
 		Name: x.name, DataDir: "/data", InitialCluster: x.all, FoundWithout: x.gone, FS: x.disk, Version: "test",
 		ClientListener: clients, PeerListener: peers, DialPeer: h.dial,
 		Log: x.log, LogLevel: zerolog.DebugLevel,
@@ -94,7 +95,7 @@ func (x *node) start() {
 }
 
 // take returns the process, which the caller must end; nil: none runs.
-func (x *node) take() (*coordinator.Server, *host) {
+func (x *node) take() (*inproc.Node, *host) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	s := x.server
@@ -103,7 +104,7 @@ func (x *node) take() (*coordinator.Server, *host) {
 }
 
 // running is the process; nil: none runs.
-func (x *node) running() *coordinator.Server {
+func (x *node) running() *inproc.Node {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.server

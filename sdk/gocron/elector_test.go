@@ -8,6 +8,7 @@ import (
 
 	"github.com/go-co-op/gocron/v2"
 
+	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -77,16 +78,16 @@ func TestTickRunsOnceAcrossLeaders(t *testing.T) {
 			return nil
 		})
 	}
-	leads := func() *Elector {
-		for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(time.Millisecond) {
-			for _, e := range []*Elector{first, second} {
-				if e.IsLeader(t.Context()) == nil {
-					return e
+	leads := func() (leader *Elector) {
+		poll.Eventually(t, "a leader", func() bool {
+			for _, leader = range []*Elector{first, second} {
+				if leader.IsLeader(t.Context()) == nil {
+					return true
 				}
 			}
-		}
-		t.Fatal("nobody leads")
-		return nil
+			return false
+		})
+		return leader
 	}
 	a := leads()
 	if err := tasks[a](t.Context()); err != nil || ran != 1 {

@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
 // realEtcd starts a server of etcd in this process, and returns its address.
@@ -66,7 +67,7 @@ func TestImport(t *testing.T) {
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the first copy", func() bool {
+	poll.Eventually(t, "the first copy", func() bool {
 		r, err := to.Get(within(t), "moved/", clientv3.WithPrefix(), clientv3.WithCountOnly())
 		return err == nil && r.Count == 2500
 	})
@@ -144,7 +145,7 @@ func startImport(t *testing.T, from string, args ...string) *importer {
 // says waits for a message.
 func (i *importer) says(t *testing.T, text string) {
 	t.Helper()
-	until(t, text, func() bool { return strings.Contains(i.said.String(), text) })
+	poll.Eventually(t, text, func() bool { return strings.Contains(i.said.String(), text) })
 }
 
 // ends waits for the end, with a status and a message.
@@ -303,7 +304,7 @@ func TestImportEnds(t *testing.T) {
 		stop = runEtcd(t, cfg)
 		to, _ := client(t)
 		put(t, dial(t, address), "away/", 1, 10)
-		until(t, "a key that was written after the restart", func() bool {
+		poll.Eventually(t, "a key that was written after the restart", func() bool {
 			r, err := to.Get(within(t), "away/", clientv3.WithPrefix())
 			return err == nil && r.Count == 1
 		})

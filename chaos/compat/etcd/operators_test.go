@@ -5,11 +5,12 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
 // TestOperators runs what etcdctl and dashboards ask about a cluster.
@@ -93,7 +94,7 @@ func TestAlarm(t *testing.T) {
 		r := must[*clientv3.AlarmResponse](t)(c.AlarmList(within(t)))
 		return len(r.Alarms) == 1 && r.Alarms[0].Alarm == etcdserverpb.AlarmType_NOSPACE
 	}
-	until(t, "the alarm", func() bool {
+	poll.Eventually(t, "the alarm", func() bool {
 		fill() // again and again: the cell makes room by dropping history
 		return alarmed()
 	})
@@ -102,19 +103,9 @@ func TestAlarm(t *testing.T) {
 		t.Fatal(err)
 	}
 	must[*clientv3.AlarmResponse](t)(c.AlarmDisarm(within(t), &clientv3.AlarmMember{}))
-	until(t, "room", func() bool {
+	poll.Eventually(t, "room", func() bool {
 		_, err := c.Put(within(t), "full", "v")
 		return err == nil
 	})
-	until(t, "the end of the alarm", func() bool { return !alarmed() })
-}
-
-// until waits for a condition.
-func until(t *testing.T, what string, f func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(patience); !f(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited for %s", what)
-		}
-	}
+	poll.Eventually(t, "the end of the alarm", func() bool { return !alarmed() })
 }

@@ -28,6 +28,8 @@ import (
 
 	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/etcd"
+	"github.com/conch-lock/conch/internal/testing/inproc"
+	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/rest"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -46,28 +48,13 @@ type house struct {
 // newHouse starts one. Rights are on, or in trial mode.
 func newHouse(t *testing.T, mode sdk.RightsMode, configure ...func(*coordinator.Config)) *house {
 	t.Helper()
-	cfg := coordinator.Config{
-		Name: "n1", DataDir: t.TempDir(), ListenClient: "127.0.0.1:0", ListenPeer: "127.0.0.1:0", Version: "test",
-		Fronts: []func(*coordinator.Local) coordinator.Front{etcd.New, rest.New},
-	}
-	peer := must[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
-	cfg.PeerListener, cfg.InitialCluster = peer, []coordinator.Member{{Name: "n1", Peer: peer.Addr().String()}}
+	configs := inproc.Configs(t, 1, etcd.New, rest.New)
 	for _, f := range configure {
-		f(&cfg)
+		f(&configs[0])
 	}
-	s := must[*coordinator.Server](t)(coordinator.Start(cfg))
-	t.Cleanup(func() { _ = s.Close() })
-	select {
-	case <-s.Ready():
-	case <-time.After(patience):
-		t.Fatal("the node is not ready")
-	}
+	s := inproc.Cluster(t, configs)[0]
 	h := &house{T: t, endpoint: s.ClientAddress(), tokens: map[string]string{}, ids: map[string]string{}}
-	first := h.dial("")
-	for level := 0; level < 3; {
-		level = int(must[sdk.Status](t)(first.Status(within(t))).Level)
-	}
-	h.change(first, h.credential("root"), sdk.Give(sdk.RoleGrant{Identity: "root", Role: "admin"}), sdk.SetRightsMode(mode))
+	h.change(h.dial(""), h.credential("root"), sdk.Give(sdk.RoleGrant{Identity: "root", Role: "admin"}), sdk.SetRightsMode(mode))
 	h.root = h.dial("root")
 	return h
 }
@@ -214,14 +201,10 @@ func (h *house) run(way string, f func(ctx context.Context, begun func()) error)
 
 // queued waits until another than its holder waits for a lock of the identity root.
 func (h *house) queued(ctx context.Context, name string) error {
-	for ctx.Err() == nil {
+	return poll.Until(ctx, "a waiter for "+name, func() bool {
 		l, err := h.root.ShowLock(ctx, name)
-		if err == nil && l.WaiterCount > 0 {
-			return nil
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
-	return ctx.Err()
+		return err == nil && l.WaiterCount > 0
+	})
 }
 
 // follow reads events from a response until it ends.
@@ -388,12 +371,11 @@ var waiters = map[string]func(h *house, identity, name string) *use{
 				return err
 			}
 			go func() {
-				for ctx.Err() == nil {
-					if r, err := root.Get(ctx, name, clientv3.WithPrefix()); err == nil && len(r.Kvs) > 1 {
-						begun()
-						return
-					}
-					time.Sleep(5 * time.Millisecond)
+				if poll.Until(ctx, "a waiter for "+name, func() bool {
+					r, err := root.Get(ctx, name, clientv3.WithPrefix())
+					return err == nil && len(r.Kvs) > 1
+				}) == nil {
+					begun()
 				}
 			}()
 			r, err := v3lockpb.NewLockClient(c.ActiveConnection()).Lock(h.shows(ctx, identity), &v3lockpb.LockRequest{Name: []byte(name), Lease: int64(lease.ID)})

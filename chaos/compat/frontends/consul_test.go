@@ -15,8 +15,8 @@ import (
 
 	consul "github.com/hashicorp/consul/api"
 
-	"github.com/conch-lock/conch/internal/door/doortest"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -162,7 +162,7 @@ func TestConsulAnswersAlike(t *testing.T) {
 	must(t, agent.Start())
 	t.Cleanup(func() { _ = agent.Wait() })
 	address := net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[0]))
-	doortest.Eventually(t, "a Consul that gives sessions", func() bool {
+	poll.Eventually(t, "a Consul that gives sessions", func() bool {
 		_, _, err := consulClient(t, address, "").Session().Create(nil, nil)
 		return err == nil
 	})

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/door/doortest"
+	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
 // tenure is a time in which a client certainly believed that it held the lock: from its answer until it was told to give
@@ -111,7 +111,7 @@ func (c *contest) turns(t *testing.T, clients []string) {
 	t.Helper()
 	since := time.Now()
 	for _, who := range clients {
-		doortest.Eventually(t, "a turn of "+who, func() bool {
+		poll.Eventually(t, "a turn of "+who, func() bool {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			return slices.ContainsFunc(c.tenures, func(x tenure) bool { return x.who == who && x.from.After(since) })

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/door/doortest"
+	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -83,6 +84,6 @@ func TestRedisAnswersAlike(t *testing.T) {
 	server := foreign(t, nil, "redis-server", "--port", "0", "--unixsocket", socket, "--dir", dir, "--save", "")
 	must(t, server.Start())
 	t.Cleanup(func() { _ = server.Wait() })
-	doortest.Eventually(t, "the socket of Redis", func() bool { _, err := os.Stat(socket); return err == nil })
+	poll.Eventually(t, "the socket of Redis", func() bool { _, err := os.Stat(socket); return err == nil })
 	doortest.DialRedis(t, "unix", socket).ExpectFile("../../../redis/testdata/commands.txt", false)
 }

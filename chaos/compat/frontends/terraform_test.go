@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/door/doortest"
+	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
 // configuration needs no provider. An apply with a gate says that it has begun, and waits until that file exists.
@@ -89,7 +89,7 @@ func (w *workplace) begin(args ...string) (wait func() (string, error)) {
 
 func (w *workplace) awaitBegun() {
 	w.t.Helper()
-	doortest.Eventually(w.t, "the provisioner", func() bool { return os.Remove(filepath.Join(w.dir, "begun")) == nil })
+	poll.Eventually(w.t, "the provisioner", func() bool { return os.Remove(filepath.Join(w.dir, "begun")) == nil })
 }
 
 // refused returns the id of the lock that keeps a plan from running.

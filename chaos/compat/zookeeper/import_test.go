@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/go-zookeeper/zk"
+
+	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
 // dump returns what an import keeps of a node and all below it.
@@ -65,7 +67,7 @@ func testImport(t *testing.T, source string) {
 	p.await(t, "every change follows")
 	create(from, "/app/new", "", 0)
 	create(from, "/app/new/deep", "followed", 0)
-	eventually(t, "a change to arrive", func() bool {
+	poll.Eventually(t, "a change to arrive", func() bool {
 		data, _, _ := to.Get("/app/new/deep")
 		return string(data) == "followed"
 	})

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
 // fetch returns the body of an answer with status 200, and otherwise nothing. With a body it posts JSON.
@@ -46,13 +47,13 @@ func TestSolr(t *testing.T) {
 	}
 	base := fmt.Sprint("http://127.0.0.1:", ports[0])
 	background(t, exec.Command("solr", "start", "--foreground", "--force", "--host", "127.0.0.1", "-p", strconv.Itoa(ports[0]), "--solr-home", dir, "-z", addresses(c)+"/solr"))
-	eventually(t, "Solr to serve", func() bool {
+	poll.Eventually(t, "Solr to serve", func() bool {
 		return strings.Contains(fetch(t, base+"/solr/admin/collections?action=CLUSTERSTATUS", ""), "_solr")
 	})
 	contains(t, fetch(t, base+"/solr/admin/zookeeper/status", ""), `"status":"green"`, `"mode":"ensemble"`)
 	contains(t, fetch(t, base+"/solr/admin/collections?action=CREATE&name=books&numShards=2", ""), `"success"`)
 	for i, title := range []string{"Before", "After"} {
-		eventually(t, "Solr to take a document", func() bool {
+		poll.Eventually(t, "Solr to take a document", func() bool {
 			return fetch(t, base+"/solr/books/update?commit=true", fmt.Sprintf(`[{"id":"%d","field%d":"%s"}]`, i, i, title)) != "" // a new field changes the schema
 		})
 		contains(t, fetch(t, base+"/solr/books/select?q=*:*", ""), title, fmt.Sprintf(`"numFound":%d`, i+1))
@@ -105,17 +106,17 @@ postgresql:
 		return background(t, cmd), fmt.Sprint("http://127.0.0.1:", ports[2*i])
 	}
 	first, firstAPI := start(0)
-	eventually(t, "a primary", func() bool { return fetch(t, firstAPI+"/primary", "") != "" })
+	poll.Eventually(t, "a primary", func() bool { return fetch(t, firstAPI+"/primary", "") != "" })
 	_, secondAPI := start(1)
-	eventually(t, "a replica", func() bool { return fetch(t, secondAPI+"/replica", "") != "" })
+	poll.Eventually(t, "a replica", func() bool { return fetch(t, secondAPI+"/replica", "") != "" })
 
 	check(t, must[*cluster.Node](t)(c.Leader(within(t))).Kill())
 	const leads = "the leader with the lock"
 	rounds := strings.Count(first.output(), leads)
-	eventually(t, "more rounds of the primary", func() bool { return strings.Count(first.output(), leads) >= rounds+3 })
+	poll.Eventually(t, "more rounds of the primary", func() bool { return strings.Count(first.output(), leads) >= rounds+3 })
 	if fetch(t, secondAPI+"/primary", "") != "" || strings.Contains(first.output(), "demot") {
 		t.Fatal("the primary has changed with Conch's leader")
 	}
 	check(t, first.Process.Signal(syscall.SIGTERM))
-	eventually(t, "the replica to take over", func() bool { return fetch(t, secondAPI+"/primary", "") != "" })
+	poll.Eventually(t, "the replica to take over", func() bool { return fetch(t, secondAPI+"/primary", "") != "" })
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/internal/testing/surroundings"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
@@ -70,15 +71,6 @@ func within(t testing.TB) context.Context {
 	return ctx
 }
 
-func eventually(t testing.TB, what string, f func() bool) {
-	t.Helper()
-	for end := time.Now().Add(patience); !f(); time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("waiting for %s: it did not happen", what)
-		}
-	}
-}
-
 // needs assigns a test to the full tier, and skips the test if a file or a program on PATH is missing.
 func needs(t testing.TB, names ...string) {
 	t.Helper()
@@ -117,7 +109,7 @@ func zooKeeper(t testing.TB) string {
 	config := file(t, t.TempDir(), "zoo.cfg", "dataDir=%s\nclientPort=%d\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\nadmin.enableServer=false\n", t.TempDir(), port)
 	background(t, exec.Command("java", "-Dzookeeper.extendedTypesEnabled=true", "-cp", jars+"zookeeper.jar", "org.apache.zookeeper.server.ZooKeeperServerMain", config))
 	address := fmt.Sprint("127.0.0.1:", port)
-	eventually(t, "ZooKeeper to serve", func() bool {
+	poll.Eventually(t, "ZooKeeper to serve", func() bool {
 		conn, err := net.Dial("tcp", address)
 		if err != nil {
 			return false
@@ -148,7 +140,7 @@ func dial(t testing.TB, addresses string, each zk.EventCallback) *zk.Conn {
 	c, _, err := zk.Connect(strings.Split(addresses, ","), 30*time.Second, zk.WithLogger(silent{}), zk.WithEventCallback(each))
 	check(t, err)
 	t.Cleanup(c.Close)
-	eventually(t, "a session", func() bool { return c.State() == zk.StateHasSession })
+	poll.Eventually(t, "a session", func() bool { return c.State() == zk.StateHasSession })
 	return c
 }
 
@@ -210,7 +202,7 @@ func (p *process) output() string {
 // await waits until the program has printed a text.
 func (p *process) await(t testing.TB, text string) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("%s to print %q", p.Path, text), func() bool {
+	poll.Eventually(t, fmt.Sprintf("%s to print %q", p.Path, text), func() bool {
 		select {
 		case <-p.done:
 			contains(t, p.output(), text)

@@ -12,6 +12,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
 // judge reads the lines "enter CLIENT LOCK NUMBER" and "leave CLIENT LOCK" in the order in which they happened. It
@@ -58,7 +59,7 @@ func killInTurn(t *testing.T, c *cluster.Cluster, lines func() string, locks ...
 		t.Helper()
 		before := must[map[string]int](t)(judge(lines()))
 		for _, lock := range locks {
-			eventually(t, "more turns of the "+lock, func() bool { return must[map[string]int](t)(judge(lines()))[lock] >= before[lock]+30 })
+			poll.Eventually(t, "more turns of the "+lock, func() bool { return must[map[string]int](t)(judge(lines()))[lock] >= before[lock]+30 })
 		}
 	}
 	goOn()

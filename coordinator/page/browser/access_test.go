@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -134,11 +135,7 @@ func TestManyLocks(t *testing.T) {
 	for range 10_000 {
 		go func() { _, _ = waits.Lock(t.Context(), "job/050000") }() // ends with the test
 	}
-	for deadline := time.Now().Add(patience); w.show("job/050000").WaiterCount < 10_000; time.Sleep(100 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("%d wait", w.show("job/050000").WaiterCount)
-		}
-	}
+	poll.Eventually(t, "10,000 waiters", func() bool { return w.show("job/050000").WaiterCount >= 10_000 })
 	began := time.Now()
 	tab := w.open(0, "#/locks", desktop)
 	w.must(sees(tab, "10 000"))

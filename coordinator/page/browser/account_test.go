@@ -10,6 +10,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/conch-lock/conch/internal/testing/openid"
+	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
 // TestAccount: a person logs in with the account at a provider, comes back to the view that was left, and stays logged in
@@ -35,12 +36,8 @@ func TestAccount(t *testing.T) {
 	)
 	tab := w.open(0, "#/lock/deploy", desktop)
 	renewed := func() error {
-		for before, late := p.Count("refresh_token"), time.Now().Add(patience); p.Count("refresh_token") < before+2; time.Sleep(20 * time.Millisecond) {
-			if time.Now().After(late) {
-				t.Error("the login is not renewed")
-				break
-			}
-		}
+		before := p.Count("refresh_token")
+		poll.Eventually(t, "two renewals of the login", func() bool { return p.Count("refresh_token") >= before+2 })
 		return nil
 	}
 	w.must(

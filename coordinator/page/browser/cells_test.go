@@ -2,8 +2,8 @@ package browser
 
 import (
 	"testing"
-	"time"
 
+	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -11,11 +11,7 @@ import (
 func TestCells(t *testing.T) {
 	w := newWorld(t)
 	inDefault := w.hold("of-default", "deploy")
-	for deadline := time.Now().Add(patience); w.conch("cells", "create", "billing", "--timeout", "1m") != nil; time.Sleep(200 * time.Millisecond) {
-		if time.Now().After(deadline) { // the level has to rise first
-			t.Fatal("the cell cannot be created")
-		}
-	}
+	poll.Eventually(t, "a feature level with cells", func() bool { return w.conch("cells", "create", "billing", "--timeout", "1m") == nil })
 	client, err := sdk.Dial(t.Context(), sdk.Config{Endpoints: w.nodes.Endpoints(), Cell: "billing", DialTimeout: patience})
 	if err != nil {
 		t.Fatal(err)

@@ -6,7 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
 // TestTenant: an identity that is limited to a path sees its part in each view, and no figures of what it may not know.
@@ -27,11 +28,7 @@ func TestTenant(t *testing.T) {
 			return err
 		}
 	}
-	for deadline := time.Now().Add(patience); conch("auth enable --now --out "+admin)() != nil; time.Sleep(200 * time.Millisecond) {
-		if time.Now().After(deadline) { // the level of the cell has to rise first
-			t.Fatal("rights cannot be switched on")
-		}
-	}
+	poll.Eventually(t, "a feature level with access control", func() bool { return conch("auth enable --now --out "+admin)() == nil })
 	w.must(
 		conch("--credential-file "+admin+" auth credential create team-a/ann --out "+tenant),
 		conch("--credential-file "+admin+" auth grant add client team-a/ --under team-a"),

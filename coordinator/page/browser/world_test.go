@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/internal/testing/surroundings"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -93,11 +94,7 @@ func (w *world) conch(args ...string) error {
 // enableRights switches rights on, and writes the access token of the administrator to a file.
 func (w *world) enableRights(admin string) {
 	w.t.Helper()
-	for deadline := time.Now().Add(patience); w.conch("auth", "enable", "--now", "--out", admin) != nil; time.Sleep(200 * time.Millisecond) {
-		if time.Now().After(deadline) { // the level of the cell has to rise first
-			w.t.Fatal("rights cannot be switched on")
-		}
-	}
+	poll.Eventually(w.t, "a feature level with access control", func() bool { return w.conch("auth", "enable", "--now", "--out", admin) == nil })
 }
 
 // session opens a session of a host.
@@ -130,11 +127,7 @@ func (w *world) await(host, name string) {
 	before := w.show(name).WaiterCount
 	s := w.session(host)
 	go func() { _, _ = s.Lock(w.t.Context(), name, sdk.WithLockLabels(labels(host))) }() // ends with the test
-	for deadline := time.Now().Add(patience); w.show(name).WaiterCount == before; time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			w.t.Fatalf("%s does not wait for %s", host, name)
-		}
-	}
+	poll.Eventually(w.t, host+" to queue for "+name, func() bool { return w.show(name).WaiterCount != before })
 }
 
 func (w *world) show(name string) sdk.LockInfo {

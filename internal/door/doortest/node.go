@@ -3,12 +3,9 @@ package doortest
 
 import (
 	"context"
-	"fmt"
-	"net"
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -16,7 +13,7 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/internal/door"
-	"github.com/conch-lock/conch/internal/testing/surroundings"
+	"github.com/conch-lock/conch/internal/testing/inproc"
 	"github.com/conch-lock/conch/rights/password"
 )
 
@@ -31,58 +28,19 @@ type Node struct {
 }
 
 // Start starts a cluster of one node with a front.
-func Start(t testing.TB, front func(*coordinator.Local) coordinator.Front) *Node {
+func Start(t testing.TB, front inproc.Frontend) *Node {
 	t.Helper()
 	return Cluster(t, 1, front)[0]
 }
 
 // Cluster starts so many nodes with a front each, and waits until they serve.
-func Cluster(t testing.TB, count int, front func(*coordinator.Local) coordinator.Front) (nodes []*Node) {
+func Cluster(t testing.TB, count int, front inproc.Frontend) (nodes []*Node) {
 	t.Helper()
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
-	var members []coordinator.Member
-	var peers []net.Listener
-	for i := range count {
-		peer, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		peers, members = append(peers, peer), append(members, coordinator.Member{Name: fmt.Sprintf("n%d", i+1), Peer: peer.Addr().String()})
-	}
-	for i, m := range members {
-		n := &Node{t: t}
-		var err error
-		n.Server, err = coordinator.Start(coordinator.Config{
-			Name: m.Name, DataDir: t.TempDir(), InitialCluster: members, Version: "test",
-			ListenClient: "127.0.0.1:0", ListenPeer: m.Peer, PeerListener: peers[i],
-			Fronts: []func(*coordinator.Local) coordinator.Front{func(l *coordinator.Local) coordinator.Front {
-				n.admin.Local = l
-				return front(l)
-			}},
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = n.Close() })
-		nodes = append(nodes, n)
-	}
-	for _, n := range nodes {
-		Eventually(t, "a cell of the newest level", func() bool {
-			s, _ := door.Ask[*api.StatusResponse](t.Context(), n.admin, &api.StatusRequest{})
-			return s.GetLevel() >= 4 && n.CheckReady(t.Context()) == nil
-		})
+	for _, n := range inproc.Cluster(t, inproc.Configs(t, count, front)) {
+		nodes = append(nodes, &Node{Server: n.Server, t: t, admin: door.Client{Local: n.Local}})
 	}
 	return nodes
-}
-
-// Eventually waits for a condition.
-func Eventually(t testing.TB, what string, f func() bool) {
-	t.Helper()
-	for end := time.Now().Add(surroundings.Patience); !f(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("waiting for %s: it did not happen", what)
-		}
-	}
 }
 
 // Ask sends a request as the administrator, and fails the test if it is refused.

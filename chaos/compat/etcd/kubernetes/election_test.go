@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
 // TestElection runs two controller managers, which elect a leader by a Lease. The leader stays while
@@ -45,7 +47,7 @@ func TestElection(t *testing.T) {
 		}
 		return leader
 	}
-	until(t, "a leader", func() bool { return leads() != nil })
+	poll.Eventually(t, "a leader", func() bool { return leads() != nil })
 	first := leads()
 	s.deploy(t, "first")
 
@@ -58,7 +60,7 @@ func TestElection(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.deploy(t, "second")
-	until(t, "the leader to renew its lease", func() bool { return s.lease(t).renewed != before.renewed })
+	poll.Eventually(t, "the leader to renew its lease", func() bool { return s.lease(t).renewed != before.renewed })
 	if now := s.lease(t); now.holder != before.holder || now.changes != before.changes {
 		t.Errorf("%+v leads after the end of a node, before that %+v", now, before)
 	}
@@ -68,13 +70,13 @@ func TestElection(t *testing.T) {
 
 	first.kill()
 	delete(managers, first.log)
-	until(t, "the other one to lead", func() bool { return leads() != nil })
+	poll.Eventually(t, "the other one to lead", func() bool { return leads() != nil })
 	if now := s.lease(t); now.holder == before.holder || now.changes != before.changes+1 {
 		t.Errorf("%+v leads after the end of %+v", now, before)
 	}
 	s.deploy(t, "third")
 	s.cached.do(t, http.MethodDelete, "/api/v1/namespaces/work", nil, nil, nil)
-	until(t, "the end of the namespace with all that is in it", func() bool {
+	poll.Eventually(t, "the end of the namespace with all that is in it", func() bool {
 		return code(s.plain.call(within(t), http.MethodGet, "/api/v1/namespaces/work", nil, nil, nil)) == http.StatusNotFound
 	})
 }
@@ -128,7 +130,7 @@ func (s *site) deploy(t *testing.T, name string) {
 			},
 		},
 	}, nil)
-	until(t, "the pods of "+name, func() bool {
+	poll.Eventually(t, "the pods of "+name, func() bool {
 		var pods list
 		s.plain.do(t, http.MethodGet, "/api/v1/namespaces/work/pods", map[string][]string{"labelSelector": {"app=" + name}}, nil, &pods)
 		return len(pods.Items) == 3

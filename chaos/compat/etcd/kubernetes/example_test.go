@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
 const examples = "../../../../examples"
@@ -52,7 +53,7 @@ func TestExampleManifest(t *testing.T) {
 	s.cached.do(t, http.MethodPost, "/api/v1/namespaces", nil, object{Metadata: metadata{Name: "example"}}, nil)
 	s.cached.apply(t, "example", examples+"/campaign/kubernetes.yaml")
 	var pods struct{ Items []pod }
-	until(t, "three pods", func() bool {
+	poll.Eventually(t, "three pods", func() bool {
 		s.plain.do(t, http.MethodGet, "/api/v1/namespaces/example/pods", nil, nil, &pods)
 		return len(pods.Items) == 3
 	})
@@ -63,7 +64,7 @@ func TestExampleManifest(t *testing.T) {
 	next := func(address string) {
 		t.Helper()
 		n := 0
-		until(t, "a number from "+address, func() bool {
+		poll.Eventually(t, "a number from "+address, func() bool {
 			n, _ = strconv.Atoi(answer(http.MethodPost, address+"/number"))
 			return n != 0
 		})
@@ -77,7 +78,7 @@ func TestExampleManifest(t *testing.T) {
 		c := p.Spec.Containers[0]
 		address := fmt.Sprintf("http://%s:%d", ip, c.Ports[0].ContainerPort)
 		members, addresses = append(members, s.startPod(t, filepath.Join(dir, "campaign"), p, ip)), append(addresses, address)
-		until(t, "a ready pod", func() bool { return answer(http.MethodGet, address+c.ReadinessProbe.HTTPGet.Path) == "" })
+		poll.Eventually(t, "a ready pod", func() bool { return answer(http.MethodGet, address+c.ReadinessProbe.HTTPGet.Path) == "" })
 		next(address)
 	}
 	if err := members[0].Process.Signal(syscall.SIGTERM); err != nil {

@@ -164,16 +164,6 @@ func (s *server) do(t *testing.T, method, path string, query url.Values, body, a
 	}
 }
 
-// until waits for a condition.
-func until(t *testing.T, what string, f func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(patience); !f(); time.Sleep(100 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited for %s", what)
-		}
-	}
-}
-
 // event is a line of a watch.
 type event struct {
 	Type   string `json:"type"`

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
 const (
@@ -42,7 +44,7 @@ func (s *site) space(t *testing.T, name string) (path string) {
 	s.cached.do(t, http.MethodPost, "/api/v1/namespaces", nil, object{Metadata: metadata{Name: name}}, nil)
 	path = fmt.Sprintf(widgets, name)
 	for _, api := range []*server{s.cached, s.plain} {
-		until(t, "the new kind", func() bool { return api.call(within(t), http.MethodGet, path, nil, nil, nil) == nil })
+		poll.Eventually(t, "the new kind", func() bool { return api.call(within(t), http.MethodGet, path, nil, nil, nil) == nil })
 	}
 	return path
 }
@@ -88,7 +90,7 @@ func TestManyObjects(t *testing.T) {
 		return s.cached.call(t.Context(), http.MethodPost, path, nil, w, nil)
 	})
 	for name, api := range map[string]*server{"cached": s.cached, "plain": s.plain} {
-		until(t, "a list that ends before its revision is compacted", func() bool { return pages(t, api, path, name) })
+		poll.Eventually(t, "a list that ends before its revision is compacted", func() bool { return pages(t, api, path, name) })
 	}
 	s.cached.do(t, http.MethodDelete, path, url.Values{"labelSelector": {"part=0"}}, nil, nil)
 	for _, api := range []*server{s.cached, s.plain} {
@@ -244,7 +246,7 @@ func TestCompaction(t *testing.T) {
 	s.plain.do(t, http.MethodGet, path, url.Values{"limit": {"2"}}, nil, &first)
 	rest := url.Values{"limit": {"2"}, "continue": {first.Metadata.Continue}}
 	var old *refused
-	until(t, "the compaction of the first page's revision", func() bool {
+	poll.Eventually(t, "the compaction of the first page's revision", func() bool {
 		return errors.As(s.plain.call(within(t), http.MethodGet, path, rest, nil, nil), &old)
 	})
 	var renewed list
@@ -257,7 +259,7 @@ func TestCompaction(t *testing.T) {
 	if len(second.Items) != 2 || second.Items[0].Metadata.Name != "w2" {
 		t.Errorf("the second page with the new token: %+v", second.Items)
 	}
-	until(t, "the refusal of a watch from there", func() bool {
+	poll.Eventually(t, "the refusal of a watch from there", func() bool {
 		old := s.plain.watch(t, path, url.Values{"resourceVersion": {first.Metadata.ResourceVersion}, "timeoutSeconds": {"1"}})
 		e, told := next(t, old)
 		return told && e.Type == "ERROR" && e.Object.Code == http.StatusGone
@@ -283,7 +285,7 @@ func TestEventsEnd(t *testing.T) {
 	const path = "/api/v1/namespaces/default/events"
 	s.cached.do(t, http.MethodPost, path, nil, object{Metadata: metadata{Name: "short"}, InvolvedObject: map[string]string{"namespace": "default"}}, nil)
 	s.plain.do(t, http.MethodGet, path+"/short", nil, nil, nil)
-	until(t, "the end of the event", func() bool {
+	poll.Eventually(t, "the end of the event", func() bool {
 		return code(s.plain.call(within(t), http.MethodGet, path+"/short", nil, nil, nil)) == http.StatusNotFound
 	})
 }

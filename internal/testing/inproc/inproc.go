@@ -1,0 +1,102 @@
+// Package inproc runs Conch nodes inside the test process.
+//
+// Package conchtest links this package into the tests of users, so it must not import any frontend.
+package inproc
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"testing"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/internal/testing/poll"
+)
+
+// Frontend creates a frontend of a node, as in [coordinator.Config.Fronts].
+type Frontend = func(*coordinator.Local) coordinator.Front
+
+// Node is a running server.
+type Node struct {
+	*coordinator.Server
+	// Local sends requests to the server without a connection.
+	Local *coordinator.Local
+}
+
+// Start starts a node, which the caller must close. It does not wait until the node is ready.
+func Start(cfg coordinator.Config) (*Node, error) {
+	n := &Node{}
+	cfg.Fronts = append(slices.Clip(cfg.Fronts), func(l *coordinator.Local) coordinator.Front {
+		n.Local = l
+		return coordinator.Front{Stop: func(context.Context) {}}
+	})
+	var err error
+	if n.Server, err = coordinator.Start(cfg); err != nil {
+		return nil, err
+	}
+	return n, nil
+}
+
+// AwaitReady waits until the node serves requests at the newest feature level.
+func (n *Node) AwaitReady(ctx context.Context) error {
+	select {
+	case <-n.Ready():
+	case <-n.Done():
+		return fmt.Errorf("node %s ended: %w", n.Name(), n.Err())
+	case <-ctx.Done():
+		return fmt.Errorf("node %s is not ready: %w", n.Name(), context.Cause(ctx))
+	}
+	_, newest := coordinator.Levels()
+	return poll.Until(ctx, fmt.Sprintf("node %s to reach level %d", n.Name(), newest), func() bool {
+		response, refused := n.Local.Do(ctx, coordinator.Caller{}, &api.StatusRequest{})
+		status, ok := response.(*api.StatusResponse)
+		return refused == nil && ok && int(status.GetLevel()) >= newest && n.CheckReady(ctx) == nil
+	})
+}
+
+// Configs returns the configurations of a new cluster on loopback, with nodes named n1, n2 and so on.
+func Configs(t testing.TB, size int, frontends ...Frontend) []coordinator.Config {
+	t.Helper()
+	configs, members := make([]coordinator.Config, size), make([]coordinator.Member, size)
+	for i := range size {
+		peer, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		members[i] = coordinator.Member{Name: fmt.Sprintf("n%d", i+1), Peer: peer.Addr().String()}
+		configs[i] = coordinator.Config{
+			Name: members[i].Name, DataDir: t.TempDir(), InitialCluster: members, Version: "test", Fronts: frontends,
+			ListenClient: "127.0.0.1:0", ListenPeer: members[i].Peer, PeerListener: peer,
+		}
+	}
+	return configs
+}
+
+// Run starts a node that is closed when the test ends. It does not wait until the node is ready.
+func Run(t testing.TB, cfg coordinator.Config) *Node {
+	t.Helper()
+	n, err := Start(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = n.Close() })
+	return n
+}
+
+// Cluster runs a node for each configuration, and waits until all nodes are ready.
+func Cluster(t testing.TB, configs []coordinator.Config) (nodes []*Node) {
+	t.Helper()
+	for _, cfg := range configs {
+		nodes = append(nodes, Run(t, cfg))
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
+	defer cancel()
+	for _, n := range nodes {
+		if err := n.AwaitReady(ctx); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return nodes
+}
