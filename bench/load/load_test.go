@@ -288,13 +288,17 @@ func TestIdle(t *testing.T) {
 func TestFailOver(t *testing.T) {
 	ctx, _, cluster, clients := start(t, 0, 2)
 	for _, fault := range []load.Fault{load.Killed, load.Stopped, load.Killed} {
+		watch, began := surroundings.Start(t), time.Now()
 		samples, err := load.FailOver(ctx, cluster, clients, fault)
 		if err != nil {
 			t.Fatal(err)
 		}
-		took := value(t, samples, "to the first write acknowledged")
-		if least := memory.Election.Seconds() * 1000; took < least || took > 100*least {
-			t.Errorf("%s: %v ms, where an election takes %v", fault, took, memory.Election)
+		took := time.Duration(value(t, samples, "to the first write acknowledged") * float64(time.Millisecond))
+		if elapsed := time.Since(began); took < memory.Election || took > elapsed {
+			t.Errorf("%s: measured %v, but an election takes %v and the whole workload took %v", fault, took, memory.Election, elapsed)
+		}
+		if limit := 100 * memory.Election; took > limit { // the stopwatch also counts the restart, which has no limit
+			watch.AtMost(t, limit, "the failover after "+string(fault))
 		}
 		for _, p := range cluster.Servers() {
 			if !p.Running() {

@@ -16,21 +16,26 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestRandomWatches judges what a server sends to a client that watches: a cell, and etcd itself, so that the judge asks for
-// nothing that etcd does not do.
+// TestRandomWatches checks everything that Conch sends to a client with random watches. No fault is accepted.
 func TestRandomWatches(t *testing.T) {
 	tier.Require(t, tier.CI, "starts real servers")
-	judge := func(start func(t *testing.T) *etcd, accepted ...reader.Fault) func(t *testing.T) {
-		return func(t *testing.T) {
-			for n := range uint64(*runs) {
-				if err := reader.Run(*seed+n, *steps, &watched{etcd: start(t), ctx: t.Context()}, accepted...); err != nil {
-					t.Fatalf("-seed %d: %v", *seed+n, err)
-				}
-			}
+	checkRandomWatches(t, newFront)
+}
+
+// TestWatchCheckerAcceptsEtcd shows that the checker demands nothing beyond etcd's behavior, apart from etcd's known faults.
+// No code of Conch's server runs: a failure means that the checker is too strict, or that etcd has another race.
+func TestWatchCheckerAcceptsEtcd(t *testing.T) {
+	tier.Require(t, tier.Full, "tests etcd and not Conch, and depends on races inside etcd")
+	start := func(t *testing.T) *etcd { return dialEtcd(t, serveEtcd(t).Clients[0].Addr().String()) }
+	checkRandomWatches(t, start, reader.PrevLacks, reader.EarlierProgress, reader.EarlierEvents, reader.Unfragmented)
+}
+
+func checkRandomWatches(t *testing.T, start func(*testing.T) *etcd, accepted ...reader.Fault) {
+	for n := range uint64(*runs) {
+		if err := reader.Run(*seed+n, *steps, &watched{etcd: start(t), ctx: t.Context()}, accepted...); err != nil {
+			t.Fatalf("-seed %d: %v", *seed+n, err)
 		}
 	}
-	t.Run("conch", judge(newFront))
-	t.Run("etcd", judge(func(t *testing.T) *etcd { return dialEtcd(t, serveEtcd(t).Clients[0].Addr().String()) }, reader.PrevLacks, reader.EarlierProgress, reader.EarlierEvents, reader.Unfragmented))
 }
 
 // watched is a server with a client that has a stream of watches. It implements [reader.Server].

@@ -2,7 +2,6 @@ package zookeeper
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -15,58 +14,12 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 const (
 	noReconfig = "members are changed with conch members"
 	noSASL     = "clients show a certificate, or a password with the scheme digest"
 )
-
-// goLeftOut are the tests of Go's zk that have no meaning here, and goQuick is the quick part of the others.
-var (
-	goLeftOut = map[string]string{"IncrementalReconfig": noReconfig, "Reconfig": noReconfig, "GetSetACL": "it sets an ACL of the scheme ip, which is refused"}
-	goQuick   = []string{"Lock", "Multi", "Auth", "ChildWatch"}
-)
-
-// TestGoSuite runs the tests of Go's zk as they are in its module. Each starts servers of its own, at ports that it
-// draws blindly, and some give those little time. So one that fails has a second chance, and is named.
-func TestGoSuite(t *testing.T) {
-	dir := t.TempDir()
-	suite := filepath.Join(dir, "zk.test")
-	run(t, "go", "build", "-o", filepath.Join(dir, "zkServer.sh"), "./standin")
-	run(t, "go", "test", "-vet=off", "-c", "-o", suite, "github.com/go-zookeeper/zk")
-	names := strings.Fields(run(t, suite, "-test.list", "^TestIntegration_"))
-	if len(names) < 28 {
-		t.Fatalf("the suite has only %q", names)
-	}
-	for _, test := range names {
-		name := strings.TrimPrefix(test, "TestIntegration_")
-		if !tier.Includes(tier.Full) && !slices.Contains(goQuick, name) {
-			continue
-		}
-		t.Run(name, func(t *testing.T) {
-			if reason := goLeftOut[name]; reason != "" {
-				t.Skip(reason)
-			}
-			try := func() ([]byte, error) {
-				cmd := exec.CommandContext(within(t), suite, "-test.run", "^"+test+"$", "-test.timeout", "280s")
-				cmd.Env = append(os.Environ(), "ZOOKEEPER_BIN_PATH="+dir, "CONCH_BINARY="+must[string](t)(binary()))
-				p := background(t, cmd)
-				if <-p.done; !cmd.ProcessState.Success() {
-					return []byte(p.output()), fmt.Errorf("%v", cmd.ProcessState)
-				}
-				return nil, nil
-			}
-			if out, err := try(); err != nil {
-				t.Logf("it gets a second chance after %v:\n%s", err, out[max(0, len(out)-1000):])
-				_, err = try()
-				check(t, err)
-			}
-		})
-	}
-}
 
 // kazooLeftOut are the tests of kazoo that have no meaning here, by the beginning of their names.
 var kazooLeftOut = map[string]string{

@@ -1,5 +1,5 @@
 // Standin takes the place of zkServer.sh for the tests of Go's zk: it reads ZooKeeper's configuration, and becomes
-// the program in CONCH_BINARY.
+// the program in CONCH_BINARY. A single server takes its peer port from the list in RESERVED_PORTS.
 //
 //	zkServer.sh start-foreground CONFIG
 package main
@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 )
@@ -44,8 +43,9 @@ func run(config string) error {
 	if len(members) > 0 {
 		args = append(args, "--listen-peer", settings["server."+id], "--initial-cluster", strings.Join(members, ","))
 	} else {
-		port, _ := strconv.Atoi(settings["clientPort"]) // conch refuses a wrong one
-		args = append(args, "--listen-peer", fmt.Sprint("127.0.0.1:", port+1))
+		_, others, _ := strings.Cut(os.Getenv("RESERVED_PORTS"), " ") // the first port is the client port
+		peerPort, _, _ := strings.Cut(others, " ")
+		args = append(args, "--listen-peer", "127.0.0.1:"+peerPort)
 	}
 	return syscall.Exec(conch, args, os.Environ())
 }

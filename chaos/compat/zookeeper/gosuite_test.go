@@ -1,0 +1,82 @@
+package zookeeper
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/testcache"
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+var (
+	// goLeftOut maps the tests of Go's zk that do not apply to Conch to the reason.
+	goLeftOut = map[string]string{"IncrementalReconfig": noReconfig, "Reconfig": noReconfig, "GetSetACL": "it sets an ACL of the scheme ip, which is refused"}
+	// goInCI lists the tests of the CI tier. The other tests belong to the full tier.
+	goInCI = []string{"Lock", "Multi", "Auth", "ChildWatch"}
+)
+
+// portsPerTest covers the largest cluster of the suite: three servers with three ports each.
+const portsPerTest = 9
+
+// TestGoSuite runs the integration tests of Go's zk, each in its own process and with its own servers.
+func TestGoSuite(t *testing.T) {
+	dir := t.TempDir()
+	suite := buildGoSuite(t, dir)
+	tests := strings.Fields(run(t, suite, "-test.list", "^TestIntegration_"))
+	if len(tests) < 28 {
+		t.Fatalf("the suite has only %q", tests)
+	}
+	for _, test := range tests {
+		name := strings.TrimPrefix(test, "TestIntegration_")
+		if !tier.Includes(tier.Full) && !slices.Contains(goInCI, name) {
+			continue
+		}
+		t.Run(name, func(t *testing.T) {
+			if reason := goLeftOut[name]; reason != "" {
+				t.Skip(reason)
+			}
+			t.Parallel()
+			ports := strings.Trim(fmt.Sprint(must[[]int](t)(cluster.FreePorts(portsPerTest))), "[]")
+			cmd := exec.CommandContext(within(t), suite, "-test.run", "^"+test+"$", "-test.timeout", "280s")
+			cmd.Env = append(os.Environ(), "ZOOKEEPER_BIN_PATH="+dir, "RESERVED_PORTS="+ports, "CONCH_BINARY="+must[string](t)(binary()))
+			p := background(t, cmd)
+			if <-p.done; !cmd.ProcessState.Success() {
+				t.Fatal(cmd.ProcessState)
+			}
+		})
+	}
+}
+
+// reservedPortSource is appended to the suite's helper, which otherwise picks random ports that may be in use.
+const reservedPortSource = `
+func reservedPort(i int) (port int) {
+	fmt.Sscan(strings.Fields(os.Getenv("RESERVED_PORTS"))[i], &port)
+	return port
+}
+`
+
+// buildGoSuite builds the suite and the replacement for zkServer.sh into dir, and returns the path of the suite.
+// The tests are unchanged; only the helper that starts their servers is patched to use reserved ports.
+func buildGoSuite(t *testing.T, dir string) string {
+	t.Helper()
+	testcache.Disable()
+	run(t, "go", "build", "-o", filepath.Join(dir, "zkServer.sh"), "./standin")
+
+	source, suite := filepath.Join(dir, "source"), filepath.Join(dir, "zk.test")
+	module := strings.TrimSpace(run(t, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/go-zookeeper/zk"))
+	check(t, os.CopyFS(source, os.DirFS(module)))
+	helper := string(must[[]byte](t)(os.ReadFile(filepath.Join(source, "server_help_test.go"))))
+	contains(t, helper, "startPort := ", "startPort + ")
+	helper = strings.Replace(helper, "startPort := ", "_ = ", 1)
+	helper = regexp.MustCompile(`startPort \+ ([^,\n]+)`).ReplaceAllString(helper, "reservedPort($1)")
+	file(t, source, "server_help_test.go", "%s", helper+reservedPortSource)
+	run(t, "env", "GOWORK=off", "go", "test", "-C", source, "-vet=off", "-c", "-o", suite) // the copy is in no workspace
+	return suite
+}
