@@ -7,10 +7,12 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/conch-lock/conch/bench/load"
 	"github.com/conch-lock/conch/bench/memory"
+	"github.com/conch-lock/conch/bench/process"
 	"github.com/conch-lock/conch/bench/system"
 	"github.com/conch-lock/conch/bench/table"
 	"github.com/conch-lock/conch/internal/testing/surroundings"
@@ -244,31 +246,29 @@ func (w *warming) Lock(context.Context, string) (func(context.Context) error, er
 	return func(context.Context) error { return nil }, nil
 }
 
-// TestRunIn: it goes on while a system gets faster, and ends with its time.
+// noServers is a cluster without processes, so that a workload can run in virtual time.
+type noServers struct{ system.Cluster }
+
+func (noServers) Servers() []*process.Process { return nil }
+
+// TestRunIn: the warm-up continues while a system gets faster, and ends at its time limit.
 func TestRunIn(t *testing.T) {
-	ctx, _, cluster, _ := start(t, 0, 1)
-	var w *warming
-	for tries := 0; ; tries++ { // to a busy machine a system may seem to get no faster
-		w = &warming{}
+	synctest.Test(t, func(t *testing.T) {
+		const window = 200 * time.Millisecond
+		w := &warming{}
 		w.took.Store(int64(20 * time.Millisecond))
-		if _, err := load.RunIn(ctx, 200*time.Millisecond, time.Minute, cluster, []system.Client{w}); err != nil {
+		if _, err := load.RunIn(t.Context(), window, time.Minute, noServers{}, []system.Client{w}); err != nil {
 			t.Fatal(err)
 		}
-		left := time.Duration(w.took.Load())
-		if left <= 10*time.Millisecond {
-			break
+		if left := time.Duration(w.took.Load()); left > 10*time.Millisecond {
+			t.Errorf("the warm-up ended while a lock took %v and the next lock less", left)
 		}
-		if tries == 9 {
-			t.Fatalf("it ended each time while a lock took %v and the next one less", left)
+		w.took.Store(int64(40 * time.Millisecond))
+		took, err := load.RunIn(t.Context(), window, 50*time.Millisecond, noServers{}, []system.Client{w})
+		if err != nil || took >= 2*window {
+			t.Errorf("a warm-up with a limit of 50 ms took %v, want one window: %v", took, err)
 		}
-	}
-	w = &warming{}
-	w.took.Store(int64(40 * time.Millisecond))
-	watch := surroundings.Start(t)
-	if _, err := load.RunIn(ctx, 200*time.Millisecond, 50*time.Millisecond, cluster, []system.Client{w}); err != nil {
-		t.Fatal(err)
-	}
-	watch.AtMost(t, 10*time.Second, "a run of 50 ms")
+	})
 }
 
 func TestIdle(t *testing.T) {

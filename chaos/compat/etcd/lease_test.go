@@ -5,11 +5,12 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
 func grant(t *testing.T, c *clientv3.Client, id, ttl int64) (*etcdserverpb.LeaseGrantResponse, error) {
@@ -93,13 +94,9 @@ func TestKeepAlive(t *testing.T) {
 		kept = append(kept, l.ID)
 	}
 	left := must[*clientv3.LeaseGrantResponse](t)(c.Grant(within(t), 5))
-	deadline := time.Now().Add(patience)
-	for must[*clientv3.LeaseTimeToLiveResponse](t)(c.TimeToLive(within(t), left.ID)).TTL != -1 {
-		if time.Now().After(deadline) {
-			t.Fatal("a lease without keep-alives does not end")
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
+	poll.Eventually(t, "a lease without keep-alives to expire", func() bool {
+		return must[*clientv3.LeaseTimeToLiveResponse](t)(c.TimeToLive(within(t), left.ID)).TTL == -1
+	})
 	for _, id := range kept {
 		if r := must[*clientv3.LeaseTimeToLiveResponse](t)(c.TimeToLive(within(t), id)); r.TTL < 0 {
 			t.Errorf("lease %d has ended although it was kept alive", id)
