@@ -7,7 +7,7 @@ replace github.com/conch-lock/conch => ../../../
 require (
 	github.com/chromedp/cdproto v0.161.4
 	github.com/chromedp/chromedp v0.24.8
-	github.com/conch-lock/conch v0.0.0-00010101000000-000000000000
+	github.com/conch-lock/conch v0.0.0-20261225191843-9ccb8ce6b059
 )
 
 require (
