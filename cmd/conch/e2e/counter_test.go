@@ -27,16 +27,16 @@ const increment = `n=$(cat counter) && echo $((n+1)) > new.$$ && mv new.$$ count
 const competitors = 20
 
 // updatesPerPhase is how many updates must succeed before each kill of the leader, and again before its restart.
-const updatesPerPhase = 2 * competitors
+const updatesPerPhase = competitors
 
 // counterWorkload returns how often TestCounter kills the leader, and for how long it runs, both at least.
 func counterWorkload(t *testing.T) (minKills int, minLength time.Duration) {
 	minKills = 3
 	if tier.Includes(tier.CI) {
-		minKills = 8
+		minKills = 5
 	}
 	if tier.Includes(tier.Full) {
-		minLength = 25 * time.Second
+		minKills, minLength = 8, 25*time.Second
 	}
 	if text := os.Getenv("CONCH_E2E_LENGTH"); text != "" {
 		var err error

@@ -43,7 +43,13 @@ func TestDiskFull(t *testing.T) {
 		leader, err = c.Leader(within(t, 30*time.Second))
 		must(t, err)
 	}
-	for range 100 { // more than the log of the node has room for
+	// These writes exceed the space that the log of the full node has preallocated. More writes make the log
+	// segments grow, so that filling all logs below takes hundreds of megabytes and also fails snapshots.
+	writes := 12
+	if tier.Includes(tier.Full) {
+		writes = 100
+	}
+	for range writes {
 		w.goesOn(t)
 	}
 	if o := conch(within(t, 30*time.Second), "", nil, endpoints(c), "status"); !strings.Contains(o.out, "2 of 3 nodes healthy") || !strings.Contains(o.out, "disk-full") {
