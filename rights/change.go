@@ -79,12 +79,12 @@ func (t *Table) Change(by string, at Moment, changes []Change) (*Table, []Row, e
 
 // copy returns a table that can be changed.
 func (t *Table) copy() *Table {
-	next := &Table{}
-	if t != nil {
-		*next = *t
-		next.items, next.quotas, next.ending = *t.items.Copy(), *t.quotas.Copy(), *t.ending.Copy()
+	if t.empty() {
+		return newTable()
 	}
-	return next
+	next := *t
+	next.items, next.quotas, next.ending, next.expiring = t.items.Clone(), t.quotas.Clone(), t.ending.Clone(), t.expiring.Clone()
+	return &next
 }
 
 // finish counts the request if it changes anything, and numbers it if it restricts anybody.

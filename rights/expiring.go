@@ -3,17 +3,8 @@ package rights
 import (
 	"encoding/binary"
 
-	"github.com/tidwall/btree"
+	"github.com/conch-lock/conch/internal/ordered"
 )
-
-// ends has records that end by themselves, in the order of their ends.
-type ends struct {
-	btree.Map[string, *Grant]
-	tokens btree.Map[string, *Credential]
-}
-
-// Copy returns a copy that can be changed.
-func (e *ends) Copy() *ends { return &ends{*e.Map.Copy(), *e.tokens.Copy()} }
 
 // replaceAhead is how long before its end an access token should be replaced, in microseconds.
 const replaceAhead int64 = 14 * 24 * 3600 * 1_000_000
@@ -36,8 +27,8 @@ func (c *Credential) ExpiresSoon(at Moment) bool {
 
 // Expiring calls f with the access tokens that are valid and expire, the first one first, until it returns false.
 func (t *Table) Expiring(now int64, f func(*Credential) bool) {
-	if t == nil {
+	if t.empty() {
 		return
 	}
-	t.ending.tokens.Ascend((&Credential{Expires: now + 1}).endKey(), func(_ string, c *Credential) bool { return f(c) })
+	ordered.Ascend(t.expiring, (&Credential{Expires: now + 1}).endKey(), func(_ string, c *Credential) bool { return f(c) })
 }

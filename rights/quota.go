@@ -158,7 +158,7 @@ func (q *Quota) Applies(identity string) bool {
 }
 
 // Limits reports whether there are quotas.
-func (t *Table) Limits() bool { return t != nil && t.quotas.Len() > 0 }
+func (t *Table) Limits() bool { return !t.empty() && t.quotas.Len() > 0 }
 
 // ForEach returns what an identity may have of a resource as each under some path may; 0: any number.
 func (t *Table) ForEach(identity string, r Resource) uint64 {
@@ -188,7 +188,7 @@ func (q *Quota) onlyEach() int {
 
 // Quotas returns the number of quotas of what an identity or path has altogether.
 func (t *Table) Quotas() int {
-	if t == nil {
+	if t.empty() {
 		return 0
 	}
 	return t.quotas.Len() - t.each
@@ -196,7 +196,7 @@ func (t *Table) Quotas() int {
 
 // Quota finds the quota of exactly an identity or path; nil: there is none.
 func (t *Table) Quota(of string) *Quota {
-	if t == nil {
+	if t.empty() {
 		return nil
 	}
 	q, _ := t.quotas.Get(of)
@@ -206,7 +206,7 @@ func (t *Table) Quota(of string) *Quota {
 // First returns the table of a new cell, with its row. One identity can have a quarter of what the cell has room for, so
 // that a careless client leaves the others theirs.
 func First() (*Table, []Row) {
-	e := &editor{next: &Table{}}
+	e := &editor{next: newTable()}
 	e.put(&Quota{Of: Everybody, Each: Amounts{OpenSessions: 250_000, HeldLocks: 1_000_000, WaitingClaims: 1_000_000}})
 	return e.next, e.rows
 }

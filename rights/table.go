@@ -5,22 +5,35 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/tidwall/btree"
-
+	"github.com/conch-lock/conch/internal/ordered"
 	"github.com/conch-lock/conch/record"
 )
 
 // Table has all records of a cell's rights. It never changes, and any goroutine may read it.
 // The nil table has no records.
 type Table struct {
-	items    btree.Map[string, Item]
-	quotas   btree.Map[string, *Quota] // those in items, by identity or path
-	ending   ends                      // those in items that end by themselves
+	items    ordered.Map[string, Item]
+	quotas   ordered.Map[string, *Quota]      // the quotas in items, by identity or path
+	ending   ordered.Map[string, *Grant]      // the temporary grants in items, by expiry time
+	expiring ordered.Map[string, *Credential] // the expiring access tokens in items, by expiry time
 	settings Settings
 	roles    int
 	each     int // quotas that limit each identity, and nothing together
 	bytes    int // of all keys and rows
 }
+
+// newTable returns an empty table that can be changed. It is not inlined, see [ordered.NewMap].
+//
+//go:noinline
+func newTable() *Table {
+	return &Table{
+		items: ordered.NewMap[string, Item](), quotas: ordered.NewMap[string, *Quota](),
+		ending: ordered.NewMap[string, *Grant](), expiring: ordered.NewMap[string, *Credential](),
+	}
+}
+
+// empty reports whether the table is nil or the zero Table, which have no maps.
+func (t *Table) empty() bool { return t == nil || t.items == nil }
 
 // Mode says whether requests are judged.
 func (t *Table) Mode() Mode {
@@ -57,7 +70,7 @@ func (t *Table) Judged() uint64 {
 
 // get finds a record.
 func get[T Item](t *Table, key string) (item T, ok bool) {
-	if t == nil {
+	if t.empty() {
 		return item, false
 	}
 	x, _ := t.items.Get(key)
@@ -100,10 +113,10 @@ func (t *Table) granted(identity string) (rules []Rule) {
 // Each calls f with the records whose keys begin with prefix and come after a key, in order,
 // until it returns false.
 func (t *Table) Each(prefix, after string, f func(key string, x Item) bool) {
-	if t == nil {
+	if t.empty() {
 		return
 	}
-	t.items.Ascend(max(prefix, after), func(key string, x Item) bool {
+	ordered.Ascend(t.items, max(prefix, after), func(key string, x Item) bool {
 		return strings.HasPrefix(key, prefix) && (key == after || f(key, x))
 	})
 }
@@ -179,7 +192,7 @@ func (t *Table) Valid(identity, id string, now int64) bool {
 
 // Restore makes a table of the rows that changes gave. rows calls its function with all of them.
 func Restore(rows func(f func(key, row string) error) error) (*Table, error) {
-	t := &Table{}
+	t := newTable()
 	err := rows(func(key, row string) error {
 		x, err := readItem(key, row)
 		if err != nil {
@@ -234,7 +247,7 @@ func (t *Table) put(x Item) []byte {
 		}
 	case *Credential:
 		if x.replaced() {
-			t.ending.tokens.Set(x.endKey(), x)
+			t.expiring.Set(x.endKey(), x)
 		}
 	}
 	return row
@@ -257,7 +270,7 @@ func (t *Table) remove(key string) bool {
 			}
 		case *Credential:
 			if x.replaced() {
-				t.ending.tokens.Delete(x.endKey())
+				t.expiring.Delete(x.endKey())
 			}
 		}
 	}

@@ -26,7 +26,7 @@ func (g *Grant) endKey() string {
 
 // NextEnd is the cluster time at which the next grant ends by itself; ok is false if none does.
 func (t *Table) NextEnd() (at int64, ok bool) {
-	if t == nil {
+	if t.empty() {
 		return 0, false
 	}
 	_, g, ok := t.ending.Min()
@@ -38,7 +38,7 @@ func (t *Table) NextEnd() (at int64, ok bool) {
 
 // endingGrants lists the grants that end by themselves, the next one first.
 func (t *Table) endingGrants() []*Grant {
-	if t == nil {
+	if t.empty() {
 		return nil
 	}
 	return t.ending.Values()

@@ -110,8 +110,23 @@ func (r *ranking) Full() bool { return len(r.entries) >= r.limit }
 type List struct {
 	words   []string
 	among   *Among
-	tree    *btree.BTreeG[*Entry]
+	tree    entryTree
 	partial bool // it may lack things that were there before it
+}
+
+// entryTree keeps entries sorted. It is an interface so that importers do not compile the B-tree again (see package ordered).
+type entryTree interface {
+	Len() int
+	Set(*Entry) (*Entry, bool)
+	Delete(*Entry) (*Entry, bool)
+	GetAt(index int) (*Entry, bool)
+	Ascend(from *Entry, yield func(*Entry) bool)
+	Descend(from *Entry, yield func(*Entry) bool)
+}
+
+//go:noinline
+func newEntryTree(less func(a, b *Entry) bool) entryTree {
+	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 
 // List finds a list. If there is none yet, it makes one, and made is set: the list is complete
@@ -120,7 +135,7 @@ func (r *ranking) List(k Key) (l *List, made bool) {
 	if l = r.lists[k]; l != nil {
 		return l, false
 	}
-	l = &List{partial: true, words: k.words(), among: k.Among, tree: btree.NewBTreeGOptions(k.Order.less, btree.Options{NoLocks: true})}
+	l = &List{partial: true, words: k.words(), among: k.Among, tree: newEntryTree(k.Order.less)}
 	r.lists[k] = l
 	return l, true
 }

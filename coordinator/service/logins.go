@@ -5,11 +5,10 @@ import (
 	"crypto/sha256"
 	"time"
 
-	"github.com/tidwall/btree"
-
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/internal/ordered"
 	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/rights/accesstoken"
 	"github.com/conch-lock/conch/rights/password"
@@ -36,7 +35,7 @@ type logins struct {
 	*loop
 	// A client that logs in again soon gets the same access token, without a hash and without an entry in the log. The key
 	// of a login is a hash of what was shown, under a random secret.
-	recent btree.Map[string, recentLogin]
+	recent ordered.Map[string, recentLogin]
 	secret [32]byte
 }
 
@@ -44,7 +43,7 @@ type logins struct {
 type recentLogin struct{ id, token string }
 
 func newLogins(l *loop) *logins {
-	ls := &logins{loop: l}
+	ls := &logins{loop: l, recent: ordered.NewMap[string, recentLogin]()}
 	l.cfg.Secrets.Random(ls.secret[:])
 	return ls
 }

@@ -87,7 +87,7 @@ func New(cfg Config) *Service {
 		loop: l, inspection: &inspection{l}, permissions: &permissions{l}, audit: &audit{l}, cluster: &cluster{l}, logins: newLogins(l),
 		attachments: &attachments{loop: l, waits: newWaits(), streams: map[sessions.ID]*Stream{}},
 	}
-	s.streams = &streams{loop: l, hub: newHub(s.inspection), waits: s.attachments.waits}
+	s.streams = newStreams(l, newHub(s.inspection), s.attachments.waits)
 	s.contention = &contention{loop: l, attachments: s.attachments, grants: map[locks.ClaimID]*contended{}}
 	return s
 }

@@ -3,13 +3,12 @@ package service
 import (
 	"time"
 
-	"github.com/tidwall/btree"
-
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/coordinator/watch"
+	"github.com/conch-lock/conch/internal/ordered"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/rights"
 )
@@ -22,11 +21,15 @@ type streams struct {
 	*loop
 	hub   *watch.Hub
 	waits *waits
-	open  btree.Map[uint64, *Stream] // by number
+	open  ordered.Map[uint64, *Stream] // by number
 
 	table    *rights.Table // that was followed last
 	unjudged uint64        // the last stream that was opened while rights were off
 	reviewed time.Duration // when review ran last
+}
+
+func newStreams(l *loop, hub *watch.Hub, waits *waits) *streams {
+	return &streams{loop: l, hub: hub, waits: waits, open: ordered.NewMap[uint64, *Stream]()}
 }
 
 // Join registers a stream that needs no hello, from when on it can have watches.
@@ -61,7 +64,9 @@ func (s *Service) Hint(h *api.LeaderHint) {
 }
 
 func (ss *streams) each(f func(*Stream)) {
-	ss.open.Scan(func(_ uint64, st *Stream) bool { f(st); return true })
+	for _, st := range ordered.All(ss.open) {
+		f(st)
+	}
 }
 
 func (ss *streams) join(st *Stream) {

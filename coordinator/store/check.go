@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tidwall/btree"
+	"github.com/conch-lock/conch/internal/ordered"
 )
 
 // Check verifies the counts, the history and the indexes against the rows. It is for
@@ -99,7 +99,7 @@ func (c *checker) walk() {
 	if c.taken != s.taken {
 		c.fail("%d bytes of records by space, counted as %d", c.taken, s.taken)
 	}
-	if !maps.EqualFunc(c.owned, s.owned, func(a, b *btree.Set[string]) bool { return slices.Equal(a.Keys(), b.Keys()) }) {
+	if !maps.EqualFunc(c.owned, s.owned, sameKeys) {
 		c.fail("the sessions that own keys disagree with the records")
 	}
 }
@@ -187,4 +187,13 @@ func (c *checker) replay() {
 func (c *checker) mayBeGone(space Space, r Record) bool {
 	return space != Keys && r.Exists() && r.Mod <= c.s.compacted &&
 		c.s.options.Disposable != nil && c.s.options.Disposable(space, r)
+}
+
+func sameKeys(a, b ordered.Map[string, struct{}]) bool {
+	for key := range ordered.All(a) {
+		if _, found := b.Get(key); !found {
+			return false
+		}
+	}
+	return a.Len() == b.Len()
 }

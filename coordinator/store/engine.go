@@ -12,7 +12,7 @@ import (
 // Once a second, a goroutine of buntdb takes its write lock. If a read called code of ours, and that read again, all three
 // could wait for each other for ever. So each transaction ends before anything else runs.
 type engine struct {
-	db *buntdb.DB
+	db any // a *buntdb.DB; that type reaches a generic B-tree, which every importer would compile (see package ordered)
 
 	// The rows that came and the keys of those that went since buntdb was told. It is never told of a row that comes and
 	// goes meanwhile, like that of a claim that waits.
@@ -50,7 +50,7 @@ func newEngine() engine {
 }
 
 // close ends buntdb, whose goroutine takes up to a second for it. In memory, the only error is that it has ended before.
-func (e *engine) close() { _ = e.db.Close() }
+func (e *engine) close() { _ = e.db.(*buntdb.DB).Close() }
 
 // must ends the process on what buntdb refuses: in memory, that is only the use of a store after its end.
 func must(err error) {
@@ -111,7 +111,7 @@ func (e *engine) flush() {
 	if len(e.batch) == 0 {
 		return
 	}
-	must(e.db.Update(func(tx *buntdb.Tx) (err error) {
+	must(e.db.(*buntdb.DB).Update(func(tx *buntdb.Tx) (err error) {
 		for _, c := range e.batch {
 			if c.gone {
 				_, err = tx.Delete(c.key)
@@ -130,7 +130,7 @@ func (e *engine) flush() {
 
 // get returns the value of a row; false: there is none.
 func (e *engine) get(key string) (value string, ok bool) {
-	err := e.db.View(func(tx *buntdb.Tx) (err error) {
+	err := e.db.(*buntdb.DB).View(func(tx *buntdb.Tx) (err error) {
 		value, err = tx.Get(key)
 		return err
 	})
@@ -163,7 +163,7 @@ func (e *engine) ascend(from, last string, fn func(item) bool) {
 	read := func(tx *buntdb.Tx) error { return tx.AscendGreaterOrEqual("", from, take) }
 	for ; ; most = min(pageGrowth*most, maxPage) {
 		page = page[:0]
-		must(e.db.View(read))
+		must(e.db.(*buntdb.DB).View(read))
 		for _, x := range page {
 			if !fn(x) {
 				return

@@ -3,7 +3,7 @@ package store
 import (
 	"fmt"
 
-	"github.com/tidwall/btree"
+	"github.com/conch-lock/conch/internal/ordered"
 )
 
 // past is a range of keys as they were at a revision. It can be read in pieces, between which
@@ -13,13 +13,15 @@ type past struct {
 
 	// The keys that have changed since then, as they were: the zero Record if they were absent.
 	// Events from revision `next` on are not in it yet, but for the first `seen` ones.
-	were btree.Map[string, Record]
+	were ordered.Map[string, Record]
 	next uint64
 	seen int
 }
 
 // pastOf begins to read a range at the query's revision.
-func pastOf(q Query) *past { return &past{q: q, next: q.Revision + 1} }
+func pastOf(q Query) *past {
+	return &past{q: q, were: ordered.NewMap[string, Record](), next: q.Revision + 1}
+}
 
 // learn reads what has changed since the revision. It calls look for every event, stops when
 // that returns false, and reports whether it has read all of them.
@@ -60,8 +62,7 @@ func (p *past) pass(e *Event) {
 // calls look for every present record, stops when either returns false, and reports whether it came to the end. It
 // also returns the key of the last record that it came to, behind which the next call can go on.
 func (p *past) within(s *Store, q Query, look func() bool, fn func(Record) bool) (last string, going bool) {
-	were := p.were.Iter()
-	more := were.Seek(q.Key)
+	were, more := p.were.Seek(q.Key)
 	going = true
 	upTo := func(key string, all bool) {
 		for going && more && (all && within(were.Key(), q.Key, q.End) || !all && were.Key() <= key) {

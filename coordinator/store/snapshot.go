@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/tidwall/btree"
+	"github.com/conch-lock/conch/internal/ordered"
 )
 
 // What a snapshot holds, numbers as uvarints:
@@ -27,21 +27,21 @@ const snapshotPiece = 64 << 10
 // walked to the end or closed soon.
 type Snapshot struct {
 	s      *Store
-	ready  []byte // made and not yet returned: the header
-	rest   string // what remains of the value of the last row
-	cursor string // key of the last row; "" before the first
-	rows   uint64 // how many have been made
-	ended  bool   // all rows and the end have been made
-	images *btree.BTreeG[image]
-	held   int64 // bytes of images
+	ready  []byte                     // made and not yet returned: the header
+	rest   string                     // what remains of the value of the last row
+	cursor string                     // key of the last row; "" before the first
+	rows   uint64                     // how many have been made
+	ended  bool                       // all rows and the end have been made
+	images ordered.Map[string, image] // by key
+	held   int64                      // bytes of images
 }
 
 // image is a row as it was when the walk began, if it has changed since, and before
 // the cursor had passed it. It is kept until the walk ends: taking one out of the
 // tree costs more than writing it.
 type image struct {
-	key, value string
-	had        bool // there was such a row
+	value string
+	had   bool // there was such a row
 }
 
 // Marks of a store in its snapshots. Released programs know markFull alone.
@@ -55,8 +55,7 @@ func (s *Store) Snapshot() *Snapshot {
 	if s.open {
 		panic("store: snapshot within a batch")
 	}
-	w := &Snapshot{s: s}
-	w.images = btree.NewBTreeGOptions(func(a, b image) bool { return a.key < b.key }, btree.Options{NoLocks: true})
+	w := &Snapshot{s: s, images: ordered.NewMap[string, image]()}
 	marks := uint64(0)
 	if s.full {
 		marks |= markFull
@@ -124,22 +123,21 @@ func (w *Snapshot) walk(b []byte) []byte {
 	if from != "" {
 		from += "\x00" // the smallest key after it
 	}
-	images := w.images.Iter()
-	defer images.Release()
-	going, more := true, images.Seek(image{key: from})
+	images, more := w.images.Seek(from)
+	going := true
 	// former emits the images up to and including key, or all; an image of key
 	// itself takes the place of the row.
 	former := func(key string, all bool) (replaced bool) {
 		for going && more {
-			i := images.Item()
-			if !all && i.key > key {
+			imageKey, i := images.Key(), images.Value()
+			if !all && imageKey > key {
 				break
 			}
 			more = images.Next()
-			replaced = i.key == key
-			w.cursor = i.key
+			replaced = imageKey == key
+			w.cursor = imageKey
 			if i.had {
-				going = emit(i.key, i.value)
+				going = emit(imageKey, i.value)
 			}
 		}
 		return replaced
@@ -173,7 +171,7 @@ func (r *rows) newest(key, value string) string {
 func (r *rows) keepImage(key, was string, had bool) {
 	for _, w := range r.snapshots {
 		if w.lacks(key) {
-			w.images.Set(image{key, was, had})
+			w.images.Set(key, image{was, had})
 			w.held += int64(len(key) + len(was) + rowOverhead)
 		}
 	}
@@ -184,7 +182,7 @@ func (w *Snapshot) lacks(key string) bool {
 	if w.ended || key <= w.cursor {
 		return false
 	}
-	_, has := w.images.Get(image{key: key})
+	_, has := w.images.Get(key)
 	return !has
 }
 

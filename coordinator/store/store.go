@@ -3,7 +3,7 @@ package store
 import (
 	"strings"
 
-	"github.com/tidwall/btree"
+	"github.com/conch-lock/conch/internal/ordered"
 )
 
 // Options of a store. They are the same on every node of a cell: they decide
@@ -106,7 +106,7 @@ func (r *rows) end() {
 
 // owned finds the keys of a session. It follows from the records and is
 // rebuilt at Restore.
-type owned map[uint64]*btree.Set[string]
+type owned map[uint64]ordered.Map[string, struct{}]
 
 // Owned returns the first keys of the Keys space that belong to a session, `most` at most.
 func (o owned) Owned(session uint64, most int) []string { return o.OwnedAfter(session, "", most) }
@@ -118,7 +118,7 @@ func (o owned) OwnedAfter(session uint64, after string, most int) []string {
 		return nil
 	}
 	keys := make([]string, 0, min(most, set.Len()))
-	set.Ascend(after+"\x00", func(key string) bool {
+	ordered.Ascend(set, after+"\x00", func(key string, _ struct{}) bool {
 		if len(keys) < most {
 			keys = append(keys, key)
 		}
@@ -147,8 +147,8 @@ func (o owned) move(key string, from, to uint64) {
 	}
 	if to != 0 {
 		if o[to] == nil {
-			o[to] = &btree.Set[string]{}
+			o[to] = ordered.NewMap[string, struct{}]()
 		}
-		o[to].Insert(strings.Clone(key)) // not to keep alive the row that key is part of
+		o[to].Set(strings.Clone(key), struct{}{}) // not to keep alive the row that key is part of
 	}
 }

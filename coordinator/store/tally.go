@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/conch-lock/conch/internal/ordered"
 )
 
 const (
@@ -79,7 +81,7 @@ func (r *Reading) remember() {
 
 // grown is how many more keys the prefix has than at the revision, modulo 2^64.
 func (r *Reading) grown() (n uint64) {
-	r.past.were.Ascend(r.prefix, func(key string, was Record) bool {
+	ordered.Ascend(r.past.were, r.prefix, func(key string, was Record) bool {
 		if !strings.HasPrefix(key, r.prefix) {
 			return false
 		}

@@ -7,10 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tidwall/btree"
-
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/internal/ordered"
 )
 
 // Bounds of watches.
@@ -101,11 +100,11 @@ type Config struct {
 type Hub struct {
 	cfg Config
 	index
-	made   uint64                  // sets
-	sets   btree.Map[uint64, *Set] // by number
-	behind btree.Map[uint64, *Set] // those with watches that can catch up now
-	going  bool                    // a step of catching up is due
-	lists  lists                   // of holders, where the steps are
+	made   uint64                    // sets
+	sets   ordered.Map[uint64, *Set] // by number
+	behind ordered.Map[uint64, *Set] // those with watches that can catch up now
+	going  bool                      // a step of catching up is due
+	lists  lists                     // of holders, where the steps are
 
 	progressAt time.Duration // when watches last got a progress report
 	progressTo uint64        // its revision
@@ -113,7 +112,7 @@ type Hub struct {
 
 // NewHub makes a hub without watches.
 func NewHub(cfg Config) *Hub {
-	return &Hub{cfg: cfg, index: newIndex()}
+	return &Hub{cfg: cfg, index: newIndex(), sets: ordered.NewMap[uint64, *Set](), behind: ordered.NewMap[uint64, *Set]()}
 }
 
 // Count is how many watches there are.
@@ -566,7 +565,7 @@ func (h *Hub) sendProgress(w *watch, revision uint64) {
 
 // Sweep ends watches whose clients do not read for too long, and sends progress reports.
 func (h *Hub) Sweep(now time.Duration) {
-	for _, st := range h.sets.Scan {
+	for _, st := range ordered.All(h.sets) {
 		st.confirmed() // its watches may have begun
 		if len(st.behind) > 0 && !st.Steady && st.stalled != 0 && now-st.stalled >= h.cfg.Stall {
 			for _, w := range slices.Clone(st.behind) {
@@ -585,7 +584,7 @@ func (h *Hub) Sweep(now time.Duration) {
 // progress sends a progress report to all live watches.
 func (h *Hub) progress() {
 	h.progressTo = h.cfg.Store().Revision()
-	for _, st := range h.sets.Scan {
+	for _, st := range ordered.All(h.sets) {
 		if st.midway != nil || !st.sink.Room(0) {
 			continue
 		}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/internal/ordered"
 )
 
 // The history of a lock that several may hold has what changed. Watches get the whole list of holders with each event, which is
@@ -74,7 +75,7 @@ func (l *lists) complete(events []store.Event, needs []need) []store.Event {
 func (h *Hub) listed(s *store.Store, m *matches, from, next uint64) (_ []store.Event, upTo uint64, ready bool) {
 	events := m.events
 	needs, some := make([]need, len(events)), false
-	for _, st := range h.behind.Scan {
+	for _, st := range ordered.All(h.behind) {
 		for _, w := range st.behind {
 			if w.space != store.Locks {
 				continue

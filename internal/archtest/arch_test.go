@@ -18,6 +18,7 @@ var direction = []struct {
 	reason string
 }{
 	{"bounds", nil, "every package may import it"},
+	{"internal/ordered", nil, "every package may import it"},
 	{"record", nil, "it is the spelling of bytes that everything durable shares"},
 	{"sessions", []string{"record"}, "sessions know of nothing that is held in them"},
 	{"locks", []string{"record", "sessions"}, "locks are held in sessions and know of nothing above"},
@@ -88,7 +89,7 @@ const releasedPath = module + "/chaos/released"
 // pure are the packages that must give the same outputs for the same inputs on
 // every node, today and at every replay of the log.
 var pure = []string{
-	"bounds", "record", "sessions", "locks", "elections", "rights", "rights/accesstoken",
+	"bounds", "internal/ordered", "record", "sessions", "locks", "elections", "rights", "rights/accesstoken",
 	"coordinator/store", "coordinator/machine", "coordinator/cell",
 	"coordinator/refusal", "coordinator/service", "coordinator/peers", "coordinator/watch", "coordinator/fleet", "etcd/watching",
 }
@@ -226,7 +227,7 @@ func TestOnlyTheFrontHasGRPC(t *testing.T) {
 // forbidden says why the package at path, below the module, may not import a
 // package; empty: it may.
 func forbidden(path, imported string) string {
-	if !below(imported, module) || imported == module+"/bounds" {
+	if !below(imported, module) || imported == module+"/bounds" || imported == module+"/internal/ordered" {
 		return ""
 	}
 	imported = strings.TrimPrefix(strings.TrimPrefix(imported, module), "/")

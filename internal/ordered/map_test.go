@@ -1,0 +1,39 @@
+package ordered
+
+import (
+	"slices"
+	"testing"
+)
+
+func TestSeek(t *testing.T) {
+	m := NewMap[int, string]()
+	if _, ok := m.Seek(0); ok {
+		t.Error("an empty map has an entry")
+	}
+	m.Set(30, "c")
+	m.Set(10, "a")
+	m.Set(20, "b")
+	for from, want := range map[int][]string{0: {"a", "b", "c"}, 20: {"b", "c"}, 21: {"c"}, 31: nil} {
+		var got []string
+		for cursor, ok := m.Seek(from); ok; ok = cursor.Next() {
+			got = append(got, cursor.Value())
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("from %d: got %q, want %q", from, got, want)
+		}
+	}
+}
+
+func TestCloneIsIndependent(t *testing.T) {
+	original := NewMap[int, string]()
+	original.Set(1, "a")
+	clone := original.Clone()
+	clone.Set(1, "changed")
+	original.Set(2, "b")
+	if got := original.Values(); !slices.Equal(got, []string{"a", "b"}) {
+		t.Errorf("the original has %q", got)
+	}
+	if got := clone.Values(); !slices.Equal(got, []string{"changed"}) {
+		t.Errorf("the clone has %q", got)
+	}
+}
