@@ -97,7 +97,9 @@ func TestKilledProcessIsReportedAtOnce(t *testing.T) {
 	receive(t, a.lost, "the loss")
 	watch.AtMost(t, 500*time.Millisecond, "the report of a kill")
 	_ = cmd.Wait()
-	if s := a.waitFor(t, 2, "gone", func(s PeerStats) bool { return !s.Connected }); s.Broken != 1 || s.Silent != 0 {
+	// The connection is marked as closed before its end is counted.
+	counted := func(s PeerStats) bool { return !s.Connected && s.Broken+s.Silent > 0 }
+	if s := a.waitFor(t, 2, "gone", counted); s.Broken != 1 || s.Silent != 0 {
 		t.Errorf("stats: %+v", s)
 	}
 }
