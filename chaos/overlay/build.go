@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/conch-lock/conch/internal/testing/testcache"
 )
 
 // Source is what differs in one build. Paths are below the root of the module.
@@ -71,6 +73,7 @@ func Build(ctx context.Context, root, main, program string, source Source) error
 // with what the source changes. The changed files are in the folder work, which stays
 // until the command has ended.
 func Flags(root, work string, s Source) ([]string, error) {
+	testcache.Disable()
 	root, err := filepath.Abs(root)
 	if err != nil {
 		return nil, err
@@ -101,6 +104,7 @@ func Flags(root, work string, s Source) ([]string, error) {
 
 // Root is the folder of the module that Conch is built from.
 func Root(ctx context.Context) (string, error) {
+	testcache.Disable()
 	root, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/conch-lock/conch").Output()
 	if err != nil {
 		return "", fmt.Errorf("overlay: where the source of conch is: %w", err)

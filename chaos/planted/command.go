@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/chaos/planted/bug"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // Command hunts the bugs that the flags choose and returns the exit status.
@@ -20,14 +21,23 @@ func Command(args []string) int {
 	seeds := f.Int("seeds", 300, "how many seeds of the simulation a bug may survive")
 	first := f.Bool("first", false, "stop with each bug at the first that finds it")
 	alone := f.Bool("simulation", false, "run the simulation alone")
+	in := tier.Full
+	f.Func("tier", "run only the tests of a `tier`, quick or ci, to count the bugs that it finds by itself", func(name string) (err error) {
+		in, err = tier.Parse(name)
+		return err
+	})
 	_ = f.Parse(args) // it exits on an error
+	if *alone && in != tier.Full {
+		fmt.Fprintln(os.Stderr, "chaos planted: -simulation cannot be combined with -tier")
+		return 2
+	}
 	if f.NArg() > 0 || *seeds < 1 {
 		fmt.Fprintln(os.Stderr, "chaos planted: no arguments and at least 1 seed are allowed")
 		return 2
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	r := &runner{seeds: *seeds, first: *first, alone: *alone, out: os.Stdout, layers: map[string]*layer{}}
+	r := &runner{seeds: *seeds, first: *first, alone: *alone, tier: in, out: os.Stdout, layers: map[string]*layer{}}
 	survivors, err := run(ctx, r, *names)
 	if err != nil {
 		fmt.Fprintf(os.Stderr, "chaos planted: %v\n", err)

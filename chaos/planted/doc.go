@@ -19,6 +19,7 @@
 //	go run ./chaos planted -bugs vote-not-written,…   these
 //	go run ./chaos planted -first                     each until the first that finds it
 //	go run ./chaos planted -simulation                nothing but it
+//	go run ./chaos planted -tier quick                only the tests that make test runs; ci: only those of CI
 //
 // It exits with 1 when a bug survives, and with 2 when something cannot be run.
 package planted

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // working is how many seeds of one kind of work a bug may survive; those with damaged files are some seven times each.
@@ -56,8 +58,8 @@ func (r *runner) tests(p *pkg) (*layer, error) {
 		name: p.path(), dir: p.Dir, program: filepath.Join(r.bin, strings.ReplaceAll(p.path(), "/", "-")+".test"), limit: 10 * time.Minute,
 		args: []string{"-test.failfast", "-test.timeout", "5m"},
 	}
-	if p.path() == "raftnode/wal" {
-		l.args = append(l.args, "-test.short") // all damage there is takes too long
+	if r.tier == tier.Quick {
+		l.args = append(l.args, "-test.short")
 	}
 	if p.tests("pgregory.net/rapid") {
 		l.args = append(l.args, "-rapid.seed", "1", "-rapid.nofailfile", "-rapid.shrinktime", "1s")

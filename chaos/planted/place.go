@@ -10,6 +10,8 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+
+	"github.com/conch-lock/conch/internal/testing/testcache"
 )
 
 // module is the path of this module, and of its root package.
@@ -39,6 +41,7 @@ func (p *pkg) tests(path string) bool {
 
 // packages lists those of this module, those before that others import.
 func packages() ([]*pkg, error) {
+	testcache.Disable()
 	cmd := exec.Command("go", "list", "-deps", "-json=ImportPath,Dir,GoFiles,Imports,TestImports,XTestImports,TestGoFiles,XTestGoFiles", "./...")
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()

@@ -9,16 +9,15 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/chaos/planted/bug"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestHandful switches on some bugs that the simulation finds at once.
 func TestHandful(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it builds the simulation anew")
-	}
+	tier.Require(t, tier.Full, "it builds the simulation with the bugs in it")
 	t.Chdir("../..")
 	var out bytes.Buffer
-	r := &runner{bin: t.TempDir(), seeds: 20, alone: true, out: &out, layers: map[string]*layer{}}
+	r := &runner{bin: t.TempDir(), seeds: 20, alone: true, tier: tier.Full, out: &out, layers: map[string]*layer{}}
 	if err := r.plant(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -53,15 +52,23 @@ func TestHowOf(t *testing.T) {
 	}
 }
 
-// TestPlaces: every bug fits the source, the whole with all of them compiles, and the
-// packages that lean on one are found, the nearest first.
-func TestPlaces(t *testing.T) {
+func TestBugsCompile(t *testing.T) {
+	tier.Require(t, tier.Full, "it builds every package with the bugs in it")
 	t.Chdir("../..")
 	r := &runner{bin: t.TempDir()}
 	if err := r.plant(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if err := r.build("build", "./..."); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestPlaces checks that every bug fits the source, and that the importers of its package are found, the nearest first.
+func TestPlaces(t *testing.T) {
+	t.Chdir("../..")
+	r := &runner{bin: t.TempDir()}
+	if err := r.plant(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if at := r.places[bug.ExpiresEarly]; at != "sessions" {

@@ -8,14 +8,16 @@ import (
 
 	"github.com/conch-lock/conch/chaos/overlay"
 	"github.com/conch-lock/conch/chaos/planted/bug"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // runner goes through the bugs.
 type runner struct {
-	bin   string // where programs are built
-	seeds int    // of the simulation, for each bug
-	first bool   // the first finding is enough
-	alone bool   // the simulation runs alone
+	bin   string    // where programs are built
+	seeds int       // of the simulation, for each bug
+	first bool      // the first finding is enough
+	alone bool      // the simulation runs alone
+	tier  tier.Tier // below the full tier, only the tests of this tier run, and no further seeds of the simulation
 	out   io.Writer
 
 	flags    []string // that put the bugs into a build
@@ -89,10 +91,15 @@ func (r *runner) hunt(ctx context.Context, b bug.Bug) (res *result, err error) {
 	if test(home); home.path() == "coordinator/fleet" { // it has a simulation of its own
 		others = slices.Insert(others, 0, packageAt(r.packages, "chaos/fleetsim"))
 	}
-	if wanted() && slices.Contains(others, packageAt(r.packages, "chaos/sim")) {
+	simulation := packageAt(r.packages, "chaos/sim")
+	simulated, searches := slices.Contains(others, simulation), r.tier == tier.Full
+	if simulated && !searches { // Its tests run some seeds, which find the most.
+		others = slices.Insert(slices.DeleteFunc(others, func(p *pkg) bool { return p == simulation }), 0, simulation)
+	}
+	if wanted() && simulated && searches {
 		res.simulation, err = r.layer(ctx, b, "simulation "+b.Work(), func() (*layer, error) { return r.simulation(b.Work()) })
 	}
-	if name, build := r.wider(home); wanted() && !r.alone && build != nil && b.Work() == "" { // it does not do that work
+	if name, build := r.wider(home); wanted() && searches && !r.alone && build != nil && b.Work() == "" { // it does not do that work
 		res.met = true
 		res.wider, err = r.layer(ctx, b, name, build)
 	}
