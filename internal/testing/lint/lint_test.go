@@ -1,0 +1,104 @@
+package main
+
+import (
+	"bytes"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/testcache"
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+// newRepository creates a Git repository with the given files.
+func newRepository(t *testing.T, exempt string, files map[string]string) string {
+	t.Helper()
+	if _, err := exec.LookPath("git"); err != nil {
+		t.Skip("git is not on the PATH")
+	}
+	root := t.TempDir()
+	files = maps.Clone(files)
+	files[configDir+"/exempt.txt"] = exempt
+	for name, text := range files {
+		name = filepath.Join(root, name)
+		if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(name, []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if output, err := exec.Command("git", "init", "--quiet", root).CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, output)
+	}
+	return root
+}
+
+func TestFindFiles(t *testing.T) {
+	root := newRepository(t, "# A comment.\r\nold.py\r\n", map[string]string{
+		"old.py": "", "new.py": "", "a b/tool": "#!/usr/bin/env python3\n", "web.mjs": "", "run": "#!/bin/bash -e\n", "lib.sh": "",
+		"notes.md": "# sh \n", "fish": "#!/usr/bin/fish\n", ".gitignore": "ignored.js\n", "ignored.js": "",
+	})
+	files, err := findFiles(root)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for lang, want := range map[language][]string{python: {"a b/tool", "new.py"}, javaScript: {"web.mjs"}, shell: {"lib.sh", "run"}} {
+		if !slices.Equal(files[lang], want) {
+			t.Errorf("got %q, want %q", files[lang], want)
+		}
+	}
+}
+
+func TestExemptFileMustExist(t *testing.T) {
+	if _, err := findFiles(newRepository(t, "moved.py\n", map[string]string{})); err == nil || !strings.Contains(err.Error(), "moved.py") {
+		t.Errorf("got %v", err)
+	}
+}
+
+// TestLinters shows that each linter, with the repository's settings, accepts good files and rejects bad files.
+func TestLinters(t *testing.T) {
+	tier.Require(t, tier.CI, "it needs ruff, mypy, oxlint and shellcheck")
+	testcache.Disable() // Child processes read the settings.
+	repository, err := filepath.Abs("../../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const untyped = "def double(n):\n    return 2 * n\n"
+	good := map[string]string{
+		"old.py":      "import os\n" + untyped,
+		"main.py":     "import old\n\n\ndef quadruple(n: int) -> int:\n    return 2 * int(old.double(n))\n",
+		"b/main.py":   "LIMIT = 1\n",
+		"test_new.py": untyped,
+		"good.mjs":    "console.log(process.argv, document.title);\n",
+		"good.sh":     "#!/bin/sh\necho \"$1\"\n",
+	}
+	bad := map[string]map[string]string{
+		"ruff":       {"test_unused.py": "import os\n"},
+		"mypy":       {"untyped.py": untyped},
+		"oxlint":     {"undefined.test.mjs": "console.log(misspelled);\n"},
+		"shellcheck": {"testdata/run": "#!/bin/sh\nrm $1\n"},
+	}
+	for _, l := range linters(repository) {
+		t.Run(l.name(), func(t *testing.T) {
+			if _, err := exec.LookPath(l.command[0]); err != nil && os.Getenv("REQUIRE_LINTERS") == "" {
+				t.Skipf("%s is missing: %s", l.name(), l.install)
+			}
+			var output bytes.Buffer
+			if err := lintRepository(newRepository(t, "old.py\n", good), []linter{l}, &output); err != nil {
+				t.Errorf("good files: %v\n%s", err, &output)
+			}
+			for file := range bad[l.name()] {
+				output.Reset()
+				err := lintRepository(newRepository(t, "", bad[l.name()]), []linter{l}, &output)
+				if err == nil || !strings.Contains(output.String(), file) {
+					t.Errorf("%s was not reported: %v\n%s", file, err, &output)
+				}
+			}
+		})
+	}
+}
