@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -91,7 +92,7 @@ func observe(ctx context.Context, changes func(context.Context) func(func(sdk.Le
 func TestObserversOverLeaderKills(t *testing.T) {
 	const observers, leaders, kills = 100, 1000, 6
 	count := leaders
-	if testing.Short() {
+	if !tier.Includes(tier.Full) {
 		count = leaders / 10
 	}
 	endpoints, change := fixedPorts(t, "n1", "n2", "n3")

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/conch-lock/conch/internal/testing/memdisk"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestFailStopAtEveryOperation fails every single operation on a node's disk, one
@@ -20,9 +21,7 @@ import (
 // snapshot, which no promise rests on, it ends at the latest a turn later. The
 // reason stays with it, and what was acknowledged is there.
 func TestFailStopAtEveryOperation(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it fails some hundred operations")
-	}
+	tier.Require(t, tier.CI, "it injects a failure into each of several hundred disk operations")
 	kinds := []memdisk.OpKind{memdisk.OpWrite, memdisk.OpSync, memdisk.OpCreate, memdisk.OpRename, memdisk.OpSyncDir, memdisk.OpRemove}
 	ended := map[string]int{}
 	for _, lead := range []bool{true, false} {

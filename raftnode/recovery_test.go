@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/memdisk"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // snapshotTuning takes snapshots all the time and keeps little of the log.
@@ -168,7 +169,7 @@ func crashAt(t *testing.T, at uint64, survival memdisk.Survival) bool {
 // all the time: no two replicas ever apply different entries, and in the end all go on.
 func TestChaos(t *testing.T) {
 	seeds := uint64(30)
-	if testing.Short() {
+	if !tier.Includes(tier.CI) {
 		seeds = 5
 	}
 	for seed := range seeds {

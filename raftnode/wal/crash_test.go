@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/memdisk"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // model is what a log has to hold after some batches.
@@ -148,7 +149,7 @@ func (d *driver) batch(cur model) Batch {
 // is never taken for corruption. Some recoveries crash again on the way.
 func TestCrashAtEveryOperation(t *testing.T) {
 	seeds, steps := uint64(6), 250
-	if testing.Short() {
+	if !tier.Includes(tier.Full) {
 		seeds, steps = 2, 60
 	}
 	for seed := range seeds {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/memdisk"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
@@ -80,10 +81,9 @@ func (d *damageLog) nothingLost(t *testing.T, path string, data []byte, what str
 	return err != nil
 }
 
-// sample is the step through an enumeration: 1, all of it, unless tests are to
-// be short.
+// sample is the step through an enumeration: only the full tier tries every case.
 func sample(step int) int {
-	if testing.Short() {
+	if !tier.Includes(tier.Full) {
 		return step
 	}
 	return 1
@@ -98,7 +98,7 @@ func TestEveryBitFlip(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			step := 1
-			if testing.Short() {
+			if !tier.Includes(tier.Full) {
 				step = 67
 			} else if name != "one segment" {
 				step = 5

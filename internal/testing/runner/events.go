@@ -1,0 +1,145 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// skip is a test that did not run.
+type skip struct{ pkg, test, reason string }
+
+// failure is a package that failed, with its failed top-level tests. There are no tests if the
+// package did not compile, or failed outside a test.
+type failure struct {
+	pkg   string
+	tests []string
+}
+
+// event is a line of go test -json; see go doc test2json.
+type event struct{ Action, Package, Test, Output string }
+
+// eventReader consumes the output of go test -json. It prints one line for each package and the
+// whole output of failed tests, and collects skips and failures.
+type eventReader struct {
+	out      io.Writer
+	partial  []byte // the beginning of the next line
+	packages map[string]*packageRun
+
+	skips    []skip
+	failures []failure
+}
+
+// packageRun is the state of a package whose tests have not ended.
+type packageRun struct {
+	output map[string][]string // of the tests that have not ended; "" is the package itself
+	paused map[string]bool     // parallel tests that wait for their turn
+	failed []string
+}
+
+func newEventReader(out io.Writer) *eventReader {
+	return &eventReader{out: out, packages: map[string]*packageRun{}}
+}
+
+// Write implements io.Writer. Lines that are not events, such as errors of the go command, are printed unchanged.
+func (r *eventReader) Write(p []byte) (int, error) {
+	r.partial = append(r.partial, p...)
+	for {
+		line, rest, complete := bytes.Cut(r.partial, []byte("\n"))
+		if !complete {
+			return len(p), nil
+		}
+		r.partial = rest
+		var e event
+		if json.Unmarshal(line, &e) != nil || e.Action == "" {
+			fmt.Fprintf(r.out, "%s\n", line)
+			continue
+		}
+		r.handle(e)
+	}
+}
+
+func (r *eventReader) handle(e event) {
+	if e.Package == "" { // The compiler's events have no package.
+		fmt.Fprint(r.out, e.Output)
+		return
+	}
+	run := r.packages[e.Package]
+	if run == nil {
+		run = &packageRun{output: map[string][]string{}, paused: map[string]bool{}}
+		r.packages[e.Package] = run
+	}
+	switch e.Action {
+	case "run":
+		run.output[e.Test] = nil
+	case "pause", "cont":
+		run.paused[e.Test] = e.Action == "pause"
+	case "output":
+		if !progressLine.MatchString(e.Output) {
+			run.output[e.Test] = append(run.output[e.Test], e.Output)
+		}
+	case "pass", "fail", "skip":
+		if e.Test == "" {
+			r.endPackage(e, run)
+		} else {
+			r.endTest(e, run)
+		}
+	}
+}
+
+func (r *eventReader) endTest(e event, run *packageRun) {
+	switch e.Action {
+	case "skip":
+		r.skips = append(r.skips, skip{e.Package, e.Test, skipReason(run.output[e.Test])})
+	case "fail":
+		fmt.Fprint(r.out, strings.Join(run.output[e.Test], ""))
+		if topLevel, _, _ := strings.Cut(e.Test, "/"); !slices.Contains(run.failed, topLevel) {
+			run.failed = append(run.failed, topLevel)
+		}
+	}
+	delete(run.output, e.Test)
+}
+
+func (r *eventReader) endPackage(e event, run *packageRun) {
+	delete(r.packages, e.Package)
+	own := run.output[""]
+	switch {
+	case e.Action == "pass" && len(own) > 0:
+		fmt.Fprint(r.out, own[len(own)-1])
+	case e.Action == "fail":
+		// After a timeout or a crash, the tests that were running have no result.
+		for _, test := range slices.Sorted(maps.Keys(run.output)) {
+			if test != "" && !run.paused[test] {
+				r.endTest(event{Action: "fail", Test: test}, run)
+			}
+		}
+		fmt.Fprint(r.out, strings.Join(own, ""))
+		r.failures = append(r.failures, failure{e.Package, run.failed})
+	}
+}
+
+var (
+	progressLine = regexp.MustCompile(`^=== (RUN|PAUSE|CONT|NAME) `)
+	logPrefix    = regexp.MustCompile(`^\s+\S+\.go:\d+: `)
+)
+
+// skipReason returns the last message that a skipped test logged, as one line.
+func skipReason(output []string) string {
+	var words []string
+	for _, line := range output {
+		if prefix := logPrefix.FindString(line); prefix != "" {
+			words = strings.Fields(line[len(prefix):])
+		} else if len(words) > 0 && !strings.Contains(line, "--- SKIP: ") {
+			words = append(words, strings.Fields(line)...)
+		}
+	}
+	if len(words) == 0 {
+		return "no reason given"
+	}
+	return strings.Join(words, " ")
+}

@@ -1,0 +1,170 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	// parallelSteps is how many steps run at a time. Many tests wait more than they compute, so one step leaves CPUs idle.
+	parallelSteps = 3
+	// binaryVariable tells the tests which conch binary to start instead of building their own.
+	binaryVariable = "CONCH_BINARY"
+	// interruptTimeout is how long an interrupted step may take to clean up before it is killed.
+	interruptTimeout = 30 * time.Second
+)
+
+// result is the outcome of a step.
+type result struct {
+	step     step
+	err      error
+	wall     time.Duration
+	cpu      time.Duration // includes the child processes that were waited for
+	skips    []skip
+	failures []failure
+}
+
+// executor runs steps and prints their progress.
+type executor struct {
+	root   string
+	binary string // the binary that a step has built; only exclusive steps write it
+
+	mu  sync.Mutex
+	out io.Writer
+}
+
+func newExecutor(root string, out io.Writer) *executor { return &executor{root: root, out: out} }
+
+// Write prints p in one piece, so that the lines of concurrent steps do not mix.
+func (e *executor) Write(p []byte) (int, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.out.Write(p)
+}
+
+// runAll starts the steps in order, and returns their results in the same order.
+func (e *executor) runAll(ctx context.Context, steps []step) []result {
+	results := make([]result, len(steps))
+	slots := make(chan struct{}, parallelSteps)
+	var running sync.WaitGroup
+	for i, s := range steps {
+		if s.exclusive {
+			running.Wait()
+			results[i] = e.run(ctx, s)
+			continue
+		}
+		slots <- struct{}{}
+		running.Go(func() {
+			results[i] = e.run(ctx, s)
+			<-slots
+		})
+	}
+	running.Wait()
+	return results
+}
+
+func (e *executor) run(ctx context.Context, s step) result {
+	r := result{step: s}
+	if ctx.Err() != nil {
+		r.err = errors.New("not started because of an interrupt")
+		return r
+	}
+	fmt.Fprintf(e, "=== %s\n", s.name)
+	began := time.Now()
+	if len(s.packages) > 0 {
+		r.err = e.runTests(ctx, &r)
+	} else {
+		r.err = e.runCommand(ctx, &r)
+	}
+	r.wall = time.Since(began)
+	if r.err != nil {
+		fmt.Fprintf(e, "=== %s FAILED: %v\n", s.name, r.err)
+	}
+	return r
+}
+
+// runCommand prints the output of the command when it has ended, or at once if no other step is running.
+func (e *executor) runCommand(ctx context.Context, r *result) error {
+	var output bytes.Buffer
+	cmd := e.command(ctx, r.step, r.step.command...)
+	cmd.Stdout = &output
+	if r.step.exclusive {
+		cmd.Stdout = e
+	}
+	cmd.Stderr = cmd.Stdout
+	err := r.execute(cmd)
+	if output.Len() > 0 {
+		fmt.Fprintf(e, "=== output of %s\n%s\n", r.step.name, bytes.TrimRight(output.Bytes(), "\n"))
+	}
+	// After a failed build the file may be an older binary, which must not be tested.
+	if err == nil && r.step.builds != "" && os.Getenv(binaryVariable) == "" {
+		e.binary = filepath.Join(e.root, r.step.builds)
+	}
+	return err
+}
+
+func (e *executor) runTests(ctx context.Context, r *result) error {
+	packages, err := e.listPackages(ctx, r.step)
+	if err != nil {
+		return err
+	}
+	events := newEventReader(e)
+	cmd := e.command(ctx, r.step, slices.Concat([]string{"go", "test", "-json"}, r.step.flags, packages)...)
+	cmd.Stdout, cmd.Stderr = events, events
+	err = r.execute(cmd)
+	r.skips, r.failures = events.skips, events.failures
+	return err
+}
+
+// listPackages returns the import paths of the packages that a step selects.
+func (e *executor) listPackages(ctx context.Context, s step) ([]string, error) {
+	cmd := e.command(ctx, s, "go", "list", "-e", "-find", "-f", "{{.ImportPath}} {{.Module.Path}}", "./...")
+	cmd.Stderr = e
+	listed, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("go list: %w", err)
+	}
+	var packages []string
+	for line := range strings.Lines(string(listed)) {
+		importPath, module, _ := strings.Cut(strings.TrimSpace(line), " ")
+		dir := filepath.ToSlash(filepath.Clean("." + strings.TrimPrefix(importPath, module)))
+		if s.selects(dir) {
+			packages = append(packages, importPath)
+		}
+	}
+	if len(packages) == 0 {
+		return nil, fmt.Errorf("no package matches %q", s.packages)
+	}
+	return packages, nil
+}
+
+func (e *executor) command(ctx context.Context, s step, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
+	cmd.Dir = filepath.Join(e.root, s.dir)
+	cmd.Env = append(cmd.Environ(), s.env...)
+	if e.binary != "" {
+		cmd.Env = append(cmd.Env, binaryVariable+"="+e.binary)
+	}
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	cmd.WaitDelay = interruptTimeout
+	return cmd
+}
+
+// execute runs a command and records its CPU time.
+func (r *result) execute(cmd *exec.Cmd) error {
+	err := cmd.Run()
+	if state := cmd.ProcessState; state != nil {
+		r.cpu = state.UserTime() + state.SystemTime()
+	}
+	return err
+}

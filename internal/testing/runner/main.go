@@ -1,0 +1,71 @@
+// Runner runs one test tier for make test, .ci/run and make full.
+//
+//  1. It selects the steps of the tier from the table in plan.go.
+//  2. It runs a few steps at a time, and continues after a failure.
+//  3. It prints a summary: each skipped test with its reason, the time of each step, and for each
+//     failure a command that repeats it with the same flags and seed.
+//
+// The exit code is 0 if all steps passed, 1 if a step failed, and 2 for invalid arguments.
+// Start it through make, which sets the compiler flags that all steps share.
+package main
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/signal"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+func main() {
+	tierName := flag.String("tier", "quick", "the tier to run: quick, ci or full")
+	only := flag.String("steps", "", "run only these steps of the tier, separated by spaces or commas")
+	flag.Parse()
+
+	t, err := tier.Parse(*tierName)
+	if err != nil {
+		exitUsage(err)
+	}
+	steps, err := selectSteps(plan(t), strings.Fields(strings.ReplaceAll(*only, ",", " ")))
+	if err != nil {
+		exitUsage(err)
+	}
+	root, err := os.Getwd()
+	if err != nil {
+		exitUsage(err)
+	}
+	if os.Getenv(seedVariable) == "" {
+		_ = os.Setenv(seedVariable, defaultSeed(t))
+	}
+
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	began := time.Now()
+	results := newExecutor(root, os.Stdout).runAll(ctx, steps)
+	stop()
+	if !printSummary(os.Stdout, t, results, time.Since(began)) {
+		os.Exit(1)
+	}
+}
+
+// seedVariable names the environment variable with the seed of the property tests.
+const seedVariable = "RAPID_SEED"
+
+// defaultSeed is fixed in the tiers that gate a change, and random in the tier that searches for new bugs.
+func defaultSeed(t tier.Tier) string {
+	if t == tier.Full {
+		return strconv.FormatUint(rand.Uint64()|1, 10) // rapid treats 0 as no seed.
+	}
+	return "1"
+}
+
+func exitUsage(err error) {
+	fmt.Fprintln(os.Stderr, "runner:", err)
+	os.Exit(2)
+}

@@ -1,0 +1,107 @@
+package main
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+const endToEnd = "cmd/conch/e2e"
+
+// withoutRace lists the packages of the root module that CI tests without the race detector.
+var withoutRace = []string{
+	// These packages start no goroutines.
+	"bounds", "record", "sessions", "locks", "elections", "rights", "sdk/once", "internal/ordered",
+	"coordinator/store", "coordinator/machine", "coordinator/cell", "coordinator/service", "coordinator/peers",
+	"coordinator/watch", "coordinator/fleet",
+	// These packages test the repository, or processes that they start.
+	"chaos/...", "internal/archtest", "internal/testing/lint", "internal/testing/testcache",
+	// The race detector makes these packages several times slower, so they have race steps of their own.
+	"cmd/conch/cli", "raftnode", "raftnode/wal",
+}
+
+// otherModules lists the modules beside the root module that have tests. Each is a step of CI.
+var otherModules = []struct{ step, dir string }{
+	{"compat", "chaos/compat"},
+	{"examples", "examples"},
+	{"web-ui", "coordinator/page/browser"},
+	{"packaging", "packaging"},
+	{"bench", "bench"},
+	{"gocron", "sdk/gocron"},
+}
+
+// plan returns the steps of a tier in the order in which they start. Long steps come first, so that
+// the CPUs are busy until the end.
+func plan(t tier.Tier) []step {
+	// Concurrent go commands do not share work in progress, so the packages that most steps need are compiled first.
+	build := step{name: "build", command: makeTargets("build"), builds: "bin/conch", exclusive: true}
+	switch t {
+	case tier.Quick:
+		return append([]step{build}, quickSteps()...)
+	case tier.CI:
+		return append([]step{build, {name: "npm", command: makeTargets("npm-tools"), exclusive: true}}, ciSteps()...)
+	}
+	return append([]step{build, {name: "npm", command: makeTargets("npm-tools", "compat-clients"), exclusive: true}}, fullSteps()...)
+}
+
+func quickSteps() []step {
+	return []step{
+		goTest("unit", "", []string{"./...", "-" + endToEnd}, "-short", "-p=4"),
+		goTest("end-to-end", "", []string{endToEnd}, "-short"),
+		{name: "demo", command: makeTargets("demo")},
+	}
+}
+
+func ciSteps() []step {
+	steps := []step{
+		goTest("end-to-end", "", []string{endToEnd}),
+		goTest("unit", "", withoutRace),
+		goTest("race", "", append([]string{"./...", "-" + endToEnd}, excluded(withoutRace)...), "-race"),
+		{name: "demo", command: makeTargets("demo", "demo-cut")},
+		{name: "lint-other", command: makeTargets("lint-other", "page-types")},
+	}
+	for _, m := range otherModules {
+		steps = append(steps, goTest(m.step, m.dir, []string{"./..."}))
+	}
+	return append(steps,
+		goTest("race-raftnode", "", []string{"raftnode"}, "-race", "-short"),
+		goTest("race-wal", "", []string{"raftnode/wal"}, "-race", "-short", "-run=TestPrepared|TestLocked"),
+		step{name: "vet", command: makeTargets("vet")},
+		step{name: "staticcheck", command: makeTargets("staticcheck")},
+		step{name: "tidy", command: makeTargets("check-tidy")},
+	)
+}
+
+func fullSteps() []step {
+	var steps []step
+	for _, s := range append(ciSteps(), goTest("race-slow", "", []string{"cmd/conch/cli", "raftnode"}, "-race")) {
+		if len(s.packages) > 0 {
+			s.env = []string{tier.FullVariable + "=1"}
+		}
+		steps = append(steps, s)
+	}
+	return append(steps,
+		step{name: "fleet-simulation", command: strings.Fields("go test -count=1 -timeout=60m ./chaos/fleetsim -seeds 20000")},
+		step{name: "etcd-suites", dir: "chaos/compat/etcd", command: strings.Fields("go run ./suites")},
+		step{name: "planted", command: strings.Fields("go run ./chaos planted -first")},
+		step{name: "chaos", command: makeTargets("full-chaos"), exclusive: true},
+	)
+}
+
+// goTest returns a step that tests packages. Its timeout is for a hung test, and is generous for a busy machine.
+func goTest(name, module string, packages []string, flags ...string) step {
+	return step{name: name, dir: module, packages: packages, flags: append(flags, "-timeout=60m")}
+}
+
+func makeTargets(targets ...string) []string {
+	return append([]string{"make", "-k", "--no-print-directory"}, targets...)
+}
+
+func excluded(patterns []string) []string {
+	patterns = slices.Clone(patterns)
+	for i, pattern := range patterns {
+		patterns[i] = "-" + pattern
+	}
+	return patterns
+}

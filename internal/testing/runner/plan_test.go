@@ -1,0 +1,108 @@
+package main
+
+import (
+	"io/fs"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+	"testing/fstest"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+// goPackage is a directory with tests.
+type goPackage struct{ module, dir string }
+
+// testedPackages finds the packages of all modules that have tests.
+func testedPackages(t *testing.T, repository fs.FS) (packages []goPackage) {
+	t.Helper()
+	err := fs.WalkDir(repository, ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		base := entry.Name()
+		if entry.IsDir() && name != "." && (base[0] == '.' || base == "testdata" || base == "node_modules") {
+			return fs.SkipDir
+		}
+		if !strings.HasSuffix(base, "_test.go") {
+			return nil
+		}
+		p := goPackage{module: path.Dir(name), dir: "."}
+		for ; p.module != "."; p.module = path.Dir(p.module) {
+			if _, err := fs.Stat(repository, path.Join(p.module, "go.mod")); err == nil {
+				break
+			}
+			p.dir = path.Join(path.Base(p.module), p.dir)
+		}
+		if !slices.Contains(packages, p) {
+			packages = append(packages, p)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return packages
+}
+
+// runsWhole reports whether a step of the tier runs all the tests that a package has for this tier.
+func runsWhole(in tier.Tier, p goPackage) bool {
+	return slices.ContainsFunc(plan(in), func(s step) bool {
+		partial := slices.ContainsFunc(s.flags, func(flag string) bool {
+			return strings.HasPrefix(flag, "-run") || flag == "-short" && in != tier.Quick
+		})
+		return path.Clean(s.dir) == p.module && s.selects(p.dir) && !partial
+	})
+}
+
+func TestEveryPackageBelongsToATier(t *testing.T) {
+	packages := testedPackages(t, os.DirFS("../../.."))
+	if !slices.Contains(packages, goPackage{".", "sdk"}) || !slices.Contains(packages, goPackage{"sdk/gocron", "."}) {
+		t.Fatalf("the search misses known packages: %v", packages)
+	}
+	for _, p := range packages {
+		for in := tier.Quick; in <= tier.Full; in++ {
+			if in == tier.Quick && p.module != "." {
+				continue // The other modules have large dependencies, and begin in CI.
+			}
+			if !runsWhole(in, p) {
+				t.Errorf("%s does not test %s: add it to plan.go", in.Command(), path.Join(p.module, p.dir))
+			}
+		}
+	}
+}
+
+func TestNewModuleBelongsToNoTier(t *testing.T) {
+	packages := testedPackages(t, fstest.MapFS{"go.mod": {}, "sdk/new/go.mod": {}, "sdk/new/sub/a_test.go": {}})
+	if want := []goPackage{{"sdk/new", "sub"}}; !slices.Equal(packages, want) {
+		t.Fatalf("found %v, want %v", packages, want)
+	}
+	if runsWhole(tier.Full, packages[0]) {
+		t.Error("a module that the plan does not name counts as tested")
+	}
+}
+
+// A pattern that matches nothing is left over from a move, and the moved package may have lost its step.
+func TestEveryPatternMatches(t *testing.T) {
+	packages := testedPackages(t, os.DirFS("../../.."))
+	for _, s := range plan(tier.Full) {
+		for _, pattern := range s.packages {
+			only := step{packages: []string{strings.TrimPrefix(pattern, "-")}}
+			if !slices.ContainsFunc(packages, func(p goPackage) bool { return p.module == path.Clean(s.dir) && only.selects(p.dir) }) {
+				t.Errorf("step %s: no package with tests matches %q", s.name, pattern)
+			}
+		}
+	}
+}
+
+func TestSelectSteps(t *testing.T) {
+	steps, err := selectSteps(plan(tier.CI), []string{"race", "build"})
+	if err != nil || len(steps) != 2 || steps[0].name != "build" || steps[1].name != "race" {
+		t.Errorf("got %v, %v", steps, err)
+	}
+	if _, err := selectSteps(plan(tier.Quick), []string{"race"}); err == nil || !strings.Contains(err.Error(), "unit") {
+		t.Errorf("the error for an unknown step does not list the steps: %v", err)
+	}
+}

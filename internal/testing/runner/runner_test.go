@@ -1,0 +1,140 @@
+package main
+
+import (
+	"bytes"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/internal/testing/testcache"
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+const sampleTests = `package a
+
+import (
+	"os"
+	"testing"
+)
+
+func TestPasses(t *testing.T) { t.Log("output of a passing test") }
+
+func TestFails(t *testing.T) {
+	t.Run("part", func(t *testing.T) { t.Errorf("seed %s, short %v, step %s", os.Getenv("RAPID_SEED"), testing.Short(), os.Getenv("OF_STEP")) })
+}
+
+func TestNeedsRoot(t *testing.T) { t.Log("not the reason"); t.Skip("needs root:\nrun it with sudo") }
+
+func TestIsLong(t *testing.T) { t.Skip("runs in make full: it takes an hour") }
+`
+
+const crashingTests = `package b
+
+import (
+	"os"
+	"testing"
+)
+
+func TestWaitsForItsTurn(t *testing.T) { t.Parallel() }
+
+func TestExits(t *testing.T) { os.Exit(3) }
+`
+
+// runSteps runs steps in a directory with the given files, and returns the progress output and the summary.
+func runSteps(t *testing.T, root string, files map[string]string, steps ...step) (progress, summary string, passed bool) {
+	t.Helper()
+	testcache.Disable()
+	for name, text := range files {
+		name = filepath.Join(root, name)
+		if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(name, []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var during, after bytes.Buffer
+	results := newExecutor(root, &during).runAll(t.Context(), steps)
+	passed = printSummary(&after, tier.Quick, results, time.Second)
+	return during.String(), after.String(), passed
+}
+
+func requireContains(t *testing.T, text string, wants ...string) {
+	t.Helper()
+	for _, want := range wants {
+		if !strings.Contains(text, want) {
+			t.Errorf("%q is missing from:\n%s", want, text)
+		}
+	}
+}
+
+func TestSummaryOfFailuresAndSkips(t *testing.T) {
+	t.Setenv(seedVariable, "77")
+	root := t.TempDir()
+	tests := goTest("tests", "my module", []string{"./...", "-ignored"}, "-short")
+	tests.env = []string{"OF_STEP=it's set"}
+	progress, summary, passed := runSteps(t, root, map[string]string{
+		"my module/go.mod":            "module sample\n\ngo 1.26\n",
+		"my module/a/a_test.go":       sampleTests,
+		"my module/b/b_test.go":       crashingTests,
+		"my module/c/c_test.go":       "package c\n\nvar _ = undefinedName\n",
+		"my module/ignored/i_test.go": "package ignored\n\nvar _ = ignoredName\n",
+	},
+		step{name: "broken", command: []string{"sh", "-c", "echo first step failed; exit 3"}, exclusive: true},
+		tests,
+		step{name: "last", command: []string{"echo", "last step ran"}},
+	)
+	if passed {
+		t.Error("the run passed")
+	}
+	const failureMessage = "seed 77, short true, step it's set"
+	requireContains(t, progress, "first step failed", "last step ran", failureMessage, "undefinedName")
+	for _, noise := range []string{"output of a passing test", "ignoredName"} {
+		if strings.Contains(progress, noise) {
+			t.Errorf("%q is in the output:\n%s", noise, progress)
+		}
+	}
+	requireContains(t, summary,
+		"longer tier:\n  sample/a TestIsLong: runs in make full: it takes an hour\n",
+		"other reasons:\n  sample/a TestNeedsRoot: needs root: run it with sudo\n",
+		"sh -c 'echo first step failed; exit 3'\n",
+		"-run '^(TestFails)$' sample/a)\n", "-run '^(TestExits)$' sample/b)\n", "-count=1 sample/c)\n",
+		"make test: FAILED in broken, tests after",
+	)
+
+	// The offered command reproduces the failure in a shell that has none of the settings.
+	t.Setenv(seedVariable, "")
+	for line := range strings.Lines(summary) {
+		if strings.Contains(line, "TestFails") {
+			rerun := exec.CommandContext(t.Context(), "sh", "-c", line)
+			rerun.Dir = root
+			output, _ := rerun.CombinedOutput()
+			requireContains(t, string(output), failureMessage)
+		}
+	}
+}
+
+func TestRerunCommandKeepsSettings(t *testing.T) {
+	r := result{step: goTest("race", "", []string{"./..."}, "-race"), failures: []failure{{"m/p", []string{"TestA", "TestB"}}}}
+	got := rerunCommands(r, []string{"RAPID_SEED=5", "HOME=/home", "GOFLAGS=-vet=off -ldflags=-w", "REQUIRE_HISTORY=1", "TEST_FULL="})
+	want := `GOFLAGS='-vet=off -ldflags=-w' RAPID_SEED=5 REQUIRE_HISTORY=1 go test -race -timeout=60m -count=1 -run '^(TestA|TestB)$' m/p`
+	if len(got) != 1 || got[0] != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestOnlyAFreshBinaryIsTested(t *testing.T) {
+	t.Setenv(binaryVariable, "")
+	root := t.TempDir()
+	show := step{name: "show", command: []string{"sh", "-c", `echo "binary=$CONCH_BINARY."`}}
+	for build, want := range map[string]string{"true": filepath.Join(root, "conch"), "false": ""} {
+		progress, _, passed := runSteps(t, root, nil, step{name: "build", command: []string{build}, builds: "conch", exclusive: true}, show)
+		requireContains(t, progress, "binary="+want+".\n")
+		if passed != (build == "true") {
+			t.Errorf("after the build command %q, passed is %v", build, passed)
+		}
+	}
+}

@@ -1,0 +1,56 @@
+package main
+
+import (
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+)
+
+// step is either one run of go test or one other command.
+type step struct {
+	name string
+	dir  string   // the working directory, relative to the repository; for go test, the directory of a module
+	env  []string // additional environment variables
+
+	// packages selects what go test runs: directories relative to dir, where "x/..." includes the
+	// subdirectories of x and a leading "-" excludes. The last matching pattern decides.
+	packages []string
+	flags    []string // of go test
+
+	command []string // runs if there are no packages
+
+	exclusive bool   // no other step runs at the same time
+	builds    string // the conch binary that the command writes, which later steps then test
+}
+
+// selects reports whether the step tests the package in a directory, which is relative to the module.
+func (s step) selects(dir string) bool {
+	selected := false
+	for _, pattern := range s.packages {
+		pattern, exclude := strings.CutPrefix(pattern, "-")
+		parent, recursive := strings.CutSuffix(pattern, "/...")
+		parent = path.Clean(parent)
+		if dir == parent || recursive && (parent == "." || strings.HasPrefix(dir, parent+"/")) {
+			selected = !exclude
+		}
+	}
+	return selected
+}
+
+// selectSteps returns the steps with the given names, or all steps if there are no names.
+func selectSteps(steps []step, names []string) ([]step, error) {
+	if len(names) == 0 {
+		return steps, nil
+	}
+	var known []string
+	for _, s := range steps {
+		known = append(known, s.name)
+	}
+	for _, name := range names {
+		if !slices.Contains(known, name) {
+			return nil, fmt.Errorf("this tier has no step %q: must be one of %s", name, strings.Join(known, ", "))
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(steps), func(s step) bool { return !slices.Contains(names, s.name) }), nil
+}

@@ -1,0 +1,42 @@
+package tier
+
+import (
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+const childVariable = "TIER_TEST_CHILD"
+
+// TestRequire runs itself in a child process, where it has a subtest for each tier.
+func TestRequire(t *testing.T) {
+	if os.Getenv(childVariable) != "" {
+		for in := Quick; in <= Full; in++ {
+			t.Run(in.String(), func(t *testing.T) { Require(t, in, "it is a sample") })
+		}
+		return
+	}
+	passed := regexp.MustCompile(`--- PASS: TestRequire/(\w+)`)
+	for _, c := range []struct{ args, full, want string }{
+		{"-test.run=Require -test.short", "", "quick"},
+		{"-test.run=Require", "", "quick ci"},
+		{"-test.run=Require", "1", "quick ci full"},
+		{"-test.run=Require -test.short", "1", "quick"},
+		{"-test.run=^(TestOther|TestRequire)$", "", "quick ci full"},
+		{"-test.run=TestRequire -test.short", "", "quick"},
+		{"-test.run=TestRequir", "", "quick ci"},
+	} {
+		cmd := exec.CommandContext(t.Context(), os.Args[0], append(strings.Fields(c.args), "-test.v")...)
+		cmd.Env = append(os.Environ(), childVariable+"=1", FullVariable+"="+c.full)
+		output, err := cmd.CombinedOutput()
+		var ran []string
+		for _, match := range passed.FindAllSubmatch(output, -1) {
+			ran = append(ran, string(match[1]))
+		}
+		if got := strings.Join(ran, " "); err != nil || got != c.want {
+			t.Errorf("%s=%s %s ran %q, want %q: %v\n%s", FullVariable, c.full, c.args, got, c.want, err, output)
+		}
+	}
+}
