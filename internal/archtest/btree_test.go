@@ -1,0 +1,34 @@
+package archtest
+
+import (
+	"bytes"
+	"os"
+	"slices"
+	"testing"
+)
+
+// btreeUsers are the packages that create B-trees, and so compile their methods.
+var btreeUsers = []string{"internal/ordered", "rights", "coordinator/store", "coordinator/watch", "coordinator/service", "coordinator/page"}
+
+// TestBTreesAreHidden checks that no other package compiles those methods again, which doubles the
+// time of a build after a change in the core. Package ordered has the explanation.
+func TestBTreesAreHidden(t *testing.T) {
+	exports := exportData(t)
+	for _, p := range packages(t) {
+		archive := exports[p.ImportPath]
+		if archive == "" {
+			continue
+		}
+		compiled, err := os.ReadFile(archive)
+		if err != nil {
+			t.Fatal(err)
+		}
+		hasMethods := bytes.Contains(compiled, []byte("tidwall/btree.(*Map[go.shape")) || bytes.Contains(compiled, []byte("tidwall/btree.(*BTreeG[go.shape"))
+		switch {
+		case hasMethods && !slices.Contains(btreeUsers, p.path()):
+			t.Errorf("%s compiles a B-tree that it reaches through an imported type: use ordered.Map there", p.path())
+		case !hasMethods && p.path() == "rights":
+			t.Error("package rights has no B-tree methods: this test no longer recognizes them")
+		}
+	}
+}
