@@ -9,7 +9,13 @@ import (
 
 	"github.com/conch-lock/conch/chaos/runs"
 	"github.com/conch-lock/conch/chaos/sim"
+	"github.com/conch-lock/conch/internal/testing/testcache"
 )
+
+func TestMain(m *testing.M) {
+	testcache.Disable() // the commands under test run the go command
+	m.Run()
+}
 
 // TestRun: a test that passes, one that is skipped, and one that is not there.
 func TestRun(t *testing.T) {

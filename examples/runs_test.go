@@ -15,6 +15,7 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/surroundings"
+	"github.com/conch-lock/conch/internal/testing/testcache"
 )
 
 func TestMain(m *testing.M) {
@@ -31,6 +32,7 @@ func TestRuns(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	testcache.Disable()
 	if said, err := exec.CommandContext(t.Context(), "go", "build", "-o", bin, "./batchjob", "./shards").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, said)
 	}

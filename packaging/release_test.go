@@ -22,6 +22,7 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/cli"
 	"github.com/conch-lock/conch/internal/testing/shown"
+	"github.com/conch-lock/conch/internal/testing/testcache"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -37,6 +38,7 @@ var made struct {
 }
 
 func TestMain(m *testing.M) {
+	testcache.Disable()
 	code := m.Run()
 	_ = os.RemoveAll(made.dir)
 	os.Exit(code)

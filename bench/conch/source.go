@@ -5,6 +5,8 @@ import (
 	"debug/buildinfo"
 	"os/exec"
 	"strings"
+
+	"github.com/conch-lock/conch/internal/testing/testcache"
 )
 
 // builtFrom says of which commit a program is, how it was built when that is not
@@ -38,6 +40,7 @@ func builtFrom(ctx context.Context, path string, named bool) string {
 
 // sourceCommit is that of the source, as git knows it; empty: it does not.
 func sourceCommit(ctx context.Context) string {
+	testcache.Disable()
 	dir, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/conch-lock/conch").Output()
 	if err != nil {
 		return ""

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conch-lock/conch/bench/process"
 	"github.com/conch-lock/conch/bench/system"
+	"github.com/conch-lock/conch/internal/testing/testcache"
 )
 
 const nodes = 3
@@ -33,6 +34,7 @@ func (s *System) Name() string { return "etcd" }
 
 // Prepare builds the etcd server, which go.mod pins as a tool.
 func (s *System) Prepare(ctx context.Context, cache string) error {
+	testcache.Disable()
 	out, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/conch-lock/conch/bench").Output()
 	if err != nil {
 		return fmt.Errorf("find the source of the benchmark: %w", err)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conch-lock/conch/internal/testing/testcache"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -16,6 +17,7 @@ const working = 150
 
 // build builds a command or the tests of a package with all bugs in it.
 func (r *runner) build(args ...string) error {
+	testcache.Disable()
 	cmd := exec.Command("go", slices.Concat(args[:1], r.flags, args[1:])...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("go %s: %w\n%s", strings.Join(args, " "), err, out)

@@ -3,6 +3,7 @@
 //   - Imports point one way (arch_test.go).
 //   - The packages of the state machine are deterministic (purity_test.go).
 //   - Few types of the server refer to each other in a cycle (circles_test.go).
+//   - Tests that run the go command are never cached (testcache_test.go).
 //   - Links between Markdown files resolve (links_test.go).
 //
 // The package has no code besides its tests.

@@ -13,6 +13,11 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
+func TestMain(m *testing.M) {
+	testcache.Disable() // the runner runs the go command
+	m.Run()
+}
+
 const sampleTests = `package a
 
 import (
@@ -46,7 +51,6 @@ func TestExits(t *testing.T) { os.Exit(3) }
 // runSteps runs steps in a directory with the given files, and returns the progress output and the summary.
 func runSteps(t *testing.T, root string, files map[string]string, steps ...step) (progress, summary string, passed bool) {
 	t.Helper()
-	testcache.Disable()
 	for name, text := range files {
 		name = filepath.Join(root, name)
 		if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/testcache"
 )
 
 const examples = "../../../../examples"
@@ -45,6 +46,7 @@ func TestExampleManifest(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(manager.kill)
+	testcache.Disable()
 	build := exec.CommandContext(t.Context(), "go", "build", "-o", dir, "./campaign")
 	build.Dir = examples
 	if said, err := build.CombinedOutput(); err != nil {

@@ -28,6 +28,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/testcache"
 )
 
 // patience is how long a test may take.
@@ -46,6 +47,7 @@ func main() {
 }
 
 func run(ctx context.Context, quick bool, only string) error {
+	testcache.Disable()
 	match, err := regexp.Compile(only)
 	if err != nil {
 		return err
@@ -118,6 +120,7 @@ func run(ctx context.Context, quick bool, only string) error {
 
 // programs builds what the suites start.
 func programs(ctx context.Context, dir string) error {
+	testcache.Disable()
 	conch, err := cluster.Build(ctx, dir)
 	if err != nil {
 		return err
