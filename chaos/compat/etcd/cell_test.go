@@ -30,8 +30,8 @@ func TestMain(m *testing.M) {
 	}
 	scratch = dir
 	code := m.Run()
-	if nodes, err := shared(); err == nil {
-		nodes.Close()
+	if sharedNodes != nil {
+		sharedNodes.Close()
 	}
 	_ = os.RemoveAll(dir)
 	os.Exit(code)
@@ -40,9 +40,13 @@ func TestMain(m *testing.M) {
 var binary = sync.OnceValues(func() (string, error) { return cluster.Build(context.Background(), scratch) })
 
 // shared is a cell of one node for all tests that break nothing.
-var shared = sync.OnceValues(func() (*cluster.Cluster, error) {
-	return start(filepath.Join(scratch, "shared"), 1)
+var shared = sync.OnceValues(func() (_ *cluster.Cluster, err error) {
+	sharedNodes, err = start(filepath.Join(scratch, "shared"), 1)
+	return sharedNodes, err
 })
+
+// sharedNodes is nil unless a test has called shared.
+var sharedNodes *cluster.Cluster
 
 func start(dir string, nodes int, args ...string) (*cluster.Cluster, error) {
 	path, err := binary()

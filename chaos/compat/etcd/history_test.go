@@ -197,6 +197,7 @@ func trouble(ctx context.Context, t *testing.T, nodes *cluster.Cluster) {
 
 // TestHistory: the answers to clients of etcd are linearizable while nodes are killed and stopped.
 func TestHistory(t *testing.T) {
+	t.Parallel() // it mostly waits
 	nodes := own(t, 3)
 	r := &recorder{begin: time.Now()}
 	ctx, cancel := context.WithTimeout(t.Context(), patience)

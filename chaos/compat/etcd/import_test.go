@@ -251,6 +251,7 @@ func TestImportLongKeys(t *testing.T) {
 
 // TestImportEnds: a copy that follows the changes ends when it is interrupted, and says whether everything has arrived.
 func TestImportEnds(t *testing.T) {
+	t.Parallel() // it mostly waits
 	const all, some = "everything that was written to the etcd has arrived", "not everything has arrived"
 	t.Run("idle", func(t *testing.T) {
 		address := realEtcd(t)

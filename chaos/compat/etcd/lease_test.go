@@ -82,6 +82,7 @@ func TestLeaseOfKeys(t *testing.T) {
 
 // TestKeepAlive keeps many leases of a client, which has one stream for all, and lets one end.
 func TestKeepAlive(t *testing.T) {
+	t.Parallel() // it mostly waits
 	c, _ := client(t)
 	var kept []clientv3.LeaseID
 	for range 200 {

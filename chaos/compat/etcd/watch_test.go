@@ -179,6 +179,7 @@ func TestWatchProgress(t *testing.T) {
 
 // TestWatchProgressNotify: a watch that asks for it hears of its progress while nothing changes.
 func TestWatchProgressNotify(t *testing.T) {
+	t.Parallel() // it mostly waits
 	c, _ := client(t)
 	w := c.Watch(within(t), "quiet", clientv3.WithProgressNotify())
 	last := must[*clientv3.PutResponse](t)(c.Put(within(t), "quiet", "v")).Header.Revision
@@ -192,6 +193,7 @@ func TestWatchProgressNotify(t *testing.T) {
 
 // TestWatchSlowReader: a client that reads slowly misses nothing.
 func TestWatchSlowReader(t *testing.T) {
+	t.Parallel() // it mostly waits
 	c, _ := client(t)
 	s := stream(t, c)
 	create(t, s, &etcdserverpb.WatchCreateRequest{Key: []byte("slow/"), RangeEnd: []byte("slow0")})
