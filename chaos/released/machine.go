@@ -2,6 +2,7 @@ package released
 
 import (
 	"context"
+	_ "embed" // present.go
 	"fmt"
 	"go/build"
 	"os"
@@ -18,6 +19,12 @@ const module = "github.com/conch-lock/conch"
 // code is where the released packages are in a build that has them, below a folder for each release.
 const code = "chaos/released/code"
 
+// present is the file of package witness that imports the released packages. It is kept in testdata,
+// because go mod tidy ignores build tags and would search for packages that exist only in an overlay.
+//
+//go:embed witness/testdata/present.go
+var present string
+
 // Machines changes a build of this module so that it has the released state machines beside today's:
 // their packages are added below chaos/released/code, and the build tag "released" has package witness
 // use them.
@@ -25,8 +32,9 @@ func Machines(ctx context.Context) (overlay.Source, error) {
 	s := overlay.Source{
 		Added: map[string]string{}, Flags: []string{"-tags=released"},
 		// They stay as they are. That they are read has go test see that a result depends on it.
-		Module: map[string]overlay.File{"chaos/released/witness/present.go": {}, "chaos/released/witness/adapter.go": {}},
+		Module: map[string]overlay.File{"chaos/released/witness/adapter.go": {}},
 	}
+	s.Added["chaos/released/witness/present.go"] = present
 	for _, r := range All {
 		source, err := r.Source(ctx)
 		if err != nil {

@@ -6,7 +6,7 @@
 // reworded refusal is enough to part them, since the state remembers replies.
 //
 //  1. [released.Machines] adds the released packages to a build. Only such a build has
-//     them ([Here]); a plain one compiles without. present.go has a line for each release.
+//     them ([Here]); a plain one compiles without. testdata/present.go has a line for each release.
 //  2. [New] makes the witness of a new cell.
 //  3. [Witness.Rise] takes leave of the releases that do not know the level of the next
 //     entry. Their nodes can be part of the cell no longer.
