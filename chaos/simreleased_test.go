@@ -10,11 +10,13 @@ import (
 	"github.com/conch-lock/conch/chaos/overlay"
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/chaos/sim"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestBesideRelease: the released state machines go through whole runs with the
 // same state as today's, and one reworded reply is found.
 func TestBesideRelease(t *testing.T) {
+	tier.Require(t, tier.Full, "it builds the simulation twice with the released state machines")
 	source := released.NeedMachines(t)
 	out, err := simulate(t, source)
 	if matched := regexp.MustCompile(`(\d+)  entries with the same outcome`).FindStringSubmatch(out); err != nil || matched == nil || len(matched[1]) < 4 {

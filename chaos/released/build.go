@@ -5,32 +5,76 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"os"
 	"path/filepath"
 	"testing"
 
 	"github.com/conch-lock/conch/chaos/overlay"
+	"github.com/conch-lock/conch/internal/testing/testcache"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// Program returns the path of the released conch program, with what a change adds to it. Each is built
-// once, and stays in .cache of the repository.
-func (r Release) Program(ctx context.Context, change overlay.Source) (path string, err error) {
+// listCommandsVariable names the environment variable that makes a released binary print its commands and flags, and
+// exit. With this hook, all tests share one binary of each release.
+const listCommandsVariable = "LIST_CONCH_COMMANDS"
+
+const listCommandsHook = `package cli
+
+import (
+	"fmt"
+	"os"
+	"strings"
+
+	"` + module + `/cmd/conch/cli/commandlist"
+)
+
+func init() {
+	if os.Getenv("` + listCommandsVariable + `") != "" {
+		fmt.Println(strings.Join(commandlist.Lines(New().root()), "\n"))
+		os.Exit(0)
+	}
+}
+`
+
+// buildFlags returns the flags for a build with released code in the packages that match pattern. That code is compiled
+// without optimization, which is much faster, and the build never has the race detector, whatever GOFLAGS says.
+func buildFlags(pattern string) []string {
+	return []string{"-buildvcs=false", "-race=false", "-gcflags=" + pattern + "=-N -l -dwarf=false"}
+}
+
+// Program returns the path of the released conch binary. The binary is built once for all processes, and stays in .cache
+// of the repository.
+func (r Release) Program(ctx context.Context) (path string, err error) {
+	testcache.Disable()
 	source, err := r.Source(ctx)
 	if err != nil {
 		return "", err
 	}
-	text, err := json.Marshal(change)
+	root, err := repository(ctx)
 	if err != nil {
 		return "", err
 	}
-	path = filepath.Join(filepath.Dir(source), fmt.Sprintf("conch-%s-%.4x", r, sha256.Sum256(text)))
-	change.Flags = append([]string{"-buildvcs=false"}, change.Flags...)
+	commandList, err := os.ReadFile(filepath.Join(root, "chaos", "released", "commandlist", "list.go"))
+	if err != nil {
+		return "", err
+	}
+	change := overlay.Source{
+		Added: map[string]string{"cmd/conch/cli/listcommands.go": listCommandsHook, "cmd/conch/cli/commandlist/list.go": string(commandList)},
+		Flags: buildFlags(module + "/..."),
+	}
+	key, err := json.Marshal(change)
+	if err != nil {
+		return "", err
+	}
+	path = filepath.Join(filepath.Dir(source), fmt.Sprintf("conch-%s-%.4x", r, sha256.Sum256(key)))
 	return once(path, func(fresh string) error { return overlay.Build(ctx, source, "./cmd/conch", fresh, change) })
 }
 
-// NeedProgram is Program for a test, as it was released. It skips the test as NeedSource does.
+// NeedProgram is Program for a test. It skips the test in the quick tier, and as NeedSource does.
 func (r Release) NeedProgram(t testing.TB) (path string) {
 	t.Helper()
-	path, err := r.Program(t.Context(), overlay.Source{})
+	tier.Require(t, tier.CI, "it builds a released binary")
+	path, err := r.Program(t.Context())
 	need(t, err)
 	return path
 }

@@ -6,10 +6,12 @@
 // of today's module: package witness compares them. What is unpacked and built stays in
 // .cache. A clone without history has no released source: tests then skip by name
 // ([Release.NeedSource] and its like), unless REQUIRE_HISTORY is set, as it is in CI.
+// No test of the quick tier uses a release.
 //
 // The package's own tests compare the contracts with users; additions are fine:
 //
-//	sdk_test.go       the exported API of the Go client, and of the other packages for users
-//	wire_test.go      api/conch.proto
+//	api_test.go       the exported API of every importable package outside chaos and cmd
+//	wire_test.go      api/conch.proto and etcd/queue/queue.proto
+//	openapi_test.go   the HTTP routes and JSON fields in docs/openapi.json
 //	commands_test.go  commands and flags of conch
 package released

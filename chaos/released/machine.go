@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/chaos/overlay"
+	"github.com/conch-lock/conch/internal/testing/testcache"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // module is the path of this module.
@@ -30,7 +32,7 @@ var present string
 // use them.
 func Machines(ctx context.Context) (overlay.Source, error) {
 	s := overlay.Source{
-		Added: map[string]string{}, Flags: []string{"-tags=released"},
+		Added: map[string]string{}, Flags: append(buildFlags(module+"/"+code+"/..."), "-tags=released"),
 		// They stay as they are. That they are read has go test see that a result depends on it.
 		Module: map[string]overlay.File{"chaos/released/witness/adapter.go": {}},
 	}
@@ -80,6 +82,8 @@ func (r Release) place() string { return code + "/" + r.Commit }
 // NeedMachines is Machines for a test, which it skips as NeedSource does.
 func NeedMachines(t testing.TB) overlay.Source {
 	t.Helper()
+	tier.Require(t, tier.CI, "it builds the released state machines")
+	testcache.Disable()
 	s, err := Machines(t.Context())
 	need(t, err)
 	return s

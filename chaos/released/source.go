@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // Release is a commit that clusters, clients and data have to go on from.
@@ -22,6 +24,7 @@ type Release struct {
 var All = []Release{
 	{Commit: "690a838", Level: 2},
 	{Commit: "c2e00c8", Level: 3},
+	{Commit: "84e56e2", Level: 4}, // version 1.0.0
 }
 
 // Newest is the latest release.
@@ -62,13 +65,24 @@ func (r Release) Source(ctx context.Context) (folder string, err error) {
 }
 
 // once returns a path of the cache. If nothing is there, create puts it at another path first, so that it
-// appears whole, also when several tests want it at the same time.
+// appears whole. Processes that need the same path at the same time wait for the first one to create it.
 func once(path string, create func(path string) error) (string, error) {
 	if _, err := os.Stat(path); err == nil {
 		return path, nil
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return "", err
+	}
+	lock, err := os.Create(path + ".lock")
+	if err != nil {
+		return "", err
+	}
+	defer lock.Close()
+	if err := lockExclusive(lock); err != nil {
+		return "", fmt.Errorf("lock %s: %w", lock.Name(), err)
+	}
+	if _, err := os.Stat(path); err == nil {
+		return path, nil
 	}
 	dir, err := os.MkdirTemp(filepath.Dir(path), "new-")
 	if err != nil {
@@ -94,10 +108,11 @@ func repository(ctx context.Context) (string, error) {
 	return strings.TrimSpace(string(top)), nil
 }
 
-// NeedSource is Source for a test. Without the history it skips the test, or fails it where
-// REQUIRE_HISTORY is set.
+// NeedSource is Source for a test. It skips the test in the quick tier. Without the history it also skips the test, or
+// fails it where REQUIRE_HISTORY is set.
 func (r Release) NeedSource(t testing.TB) (folder string) {
 	t.Helper()
+	tier.Require(t, tier.CI, "it compares with a release")
 	folder, err := r.Source(t.Context())
 	need(t, err)
 	return folder

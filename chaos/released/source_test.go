@@ -4,8 +4,11 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 )
 
@@ -49,7 +52,37 @@ func TestOnce(t *testing.T) {
 			t.Errorf("%s, %v", got, err)
 		}
 	}
-	if left, err := os.ReadDir(filepath.Dir(path)); calls != 2 || len(left) != 1 || err != nil {
+	// The cache has the file and its lock.
+	if left, err := os.ReadDir(filepath.Dir(path)); calls != 2 || len(left) != 2 || err != nil {
 		t.Errorf("it was made %d times, and the cache has %v: %v", calls, left, err)
+	}
+}
+
+// TestOnceConcurrently checks that callers which need the same path at the same time create it only once.
+func TestOnceConcurrently(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("the cache has no file lock on Windows")
+	}
+	const callers = 8
+	path := filepath.Join(t.TempDir(), "thing")
+	var started, done sync.WaitGroup
+	var calls atomic.Int32
+	started.Add(callers)
+	for range callers {
+		done.Go(func() {
+			started.Done()
+			_, err := once(path, func(fresh string) error {
+				calls.Add(1)
+				started.Wait()
+				return os.WriteFile(fresh, nil, 0o644)
+			})
+			if err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	done.Wait()
+	if calls.Load() != 1 {
+		t.Errorf("the file was created %d times", calls.Load())
 	}
 }

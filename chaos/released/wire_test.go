@@ -18,22 +18,35 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/etcd/queue"
 )
 
 // TestWire: every method, field and enum value of the released contracts has the
 // number, name, type and cardinality today that it had.
 func TestWire(t *testing.T) {
-	now := contract(api.File_conch_proto)
-	for _, r := range All {
-		t.Run(r.Commit, func(t *testing.T) {
-			then := contract(releasedWire(t, r))
-			if len(then) < 500 {
-				t.Fatalf("the released contract has only %d lines", len(then))
+	for _, c := range []struct {
+		generated  string // the file with the generated code
+		current    protoreflect.FileDescriptor
+		sinceLevel int // of the first release that has the contract
+		minLines   int
+	}{
+		{"api/conch.pb.go", api.File_conch_proto, 2, 500},
+		{"etcd/queue/queue.pb.go", queue.File_queue_proto, 3, 30},
+	} {
+		for _, r := range All {
+			if r.Level < c.sinceLevel {
+				continue
 			}
-			for _, line := range missing(then, now) {
-				t.Errorf("today's contract lacks: %s", line)
-			}
-		})
+			t.Run(r.Commit+"/"+c.current.Path(), func(t *testing.T) {
+				old := contract(releasedWire(t, filepath.Join(r.NeedSource(t), c.generated)))
+				if len(old) < c.minLines {
+					t.Fatalf("the released contract has only %d lines", len(old))
+				}
+				for _, line := range missing(old, contract(c.current)) {
+					t.Errorf("today's contract lacks: %s", line)
+				}
+			})
+		}
 	}
 	if got := missing([]string{"a = 1", "b = 2"}, []string{"a = 1", "b = 3", "c = 4"}); !slices.Equal(got, []string{"b = 2"}) {
 		t.Errorf("the comparison finds that %q are missing", got)
@@ -104,9 +117,8 @@ func field(f protoreflect.FieldDescriptor) string {
 
 // releasedWire is a released contract. It is read out of the generated code, which
 // has it as one constant of many strings.
-func releasedWire(t *testing.T, r Release) protoreflect.FileDescriptor {
+func releasedWire(t *testing.T, source string) protoreflect.FileDescriptor {
 	t.Helper()
-	source := filepath.Join(r.NeedSource(t), "api", "conch.pb.go")
 	parsed, err := parser.ParseFile(token.NewFileSet(), source, nil, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -114,7 +126,7 @@ func releasedWire(t *testing.T, r Release) protoreflect.FileDescriptor {
 	var raw strings.Builder
 	ast.Inspect(parsed, func(n ast.Node) bool {
 		spec, ok := n.(*ast.ValueSpec)
-		if !ok || spec.Names[0].Name != "file_conch_proto_rawDesc" {
+		if !ok || !strings.HasSuffix(spec.Names[0].Name, "_proto_rawDesc") {
 			return true
 		}
 		ast.Inspect(spec.Values[0], func(n ast.Node) bool {

@@ -25,14 +25,23 @@ type writer struct {
 	large   bool         // some values are
 	lasting bool         // there is one session for long, and it acknowledges no reply
 	level   machine.Level
-	rises   int // the number of entries until the level is that of the newest release
+	target  machine.Level    // the level to which the entries rise
+	rises   int              // the number of entries until the next rise
+	cacher  sessions.ID      // the session that caches a lock
+	broken  *machine.Release // for a grant that an operator has just broken
 }
 
-func newWriter(seed uint64) *writer {
-	return &writer{
+// newWriter returns a writer whose entries begin at the level of the first release. Depending on the seed they rise to the
+// target level at once, half-way, or not at all. Some writers pass through the levels between.
+func newWriter(seed uint64, target machine.Level) *writer {
+	w := &writer{
 		Rand: rand.New(rand.NewPCG(seed, 0)), newest: map[sessions.ID]sessions.Sequence{}, large: seed%40 == 0, lasting: seed%40 == 1,
-		level: machine.Level(released.All[0].Level), rises: int(seed%3) * 125,
+		level: machine.Level(released.All[0].Level), target: target, rises: int(seed%3) * 125,
 	}
+	if target > w.level+1 && seed%3 == 2 { // the runs for the release before have covered the logs that never rise
+		w.level, w.rises = target-1, 80
+	}
+	return w
 }
 
 // limits draws some that are reached.
@@ -40,6 +49,9 @@ func (w *writer) limits() machine.Limits {
 	pick := func(from ...int) int { return from[w.IntN(len(from))] }
 	l := machine.Limits{Sessions: pick(5, 12), Claims: pick(8, 60), ClaimsOfSession: pick(3, 20), Waiters: pick(4, 30)}
 	l.Store = store.Options{KeepRevisions: uint64(pick(20, 90)), KeepMillis: int64(pick(2000, 20_000))}
+	if w.target >= 4 {
+		l.Tenures, l.Audit = pick(0, 20), pick(0, 20)
+	}
 	switch {
 	case w.large:
 		l.Store.KeepRevisions = 5
@@ -95,9 +107,12 @@ func (w *writer) entry() ([]byte, []machine.Op) {
 func (w *writer) header() machine.Header {
 	w.millis += w.Int64N(100)
 	if w.rises--; w.rises < 0 {
-		w.level = machine.Level(released.Newest().Level)
+		w.level = w.target
 	}
 	h := machine.Header{Level: w.level, Millis: w.millis}
+	if w.level >= 4 {
+		w.extendHeader(&h)
+	}
 	if w.one(3) {
 		h.Elapsed = sessions.Duration(w.IntN(600)) * sessions.Millisecond
 	}
@@ -114,7 +129,12 @@ func (w *writer) op() machine.Op {
 	if len(w.sent) > 0 && w.one(8) {
 		return w.sent[max(0, len(w.sent)-1-w.IntN(40))]
 	}
-	op := w.sensible()
+	var op machine.Op
+	if w.level >= 4 && w.one(2) || w.one(100) {
+		op = w.level4Op()
+	} else {
+		op = w.sensible()
+	}
 	if w.one(8) && !w.lasting {
 		w.spoil(op)
 	}

@@ -17,9 +17,11 @@ func (s situations) note(ops []machine.Op, last uint64, out machine.Output) {
 	for _, r := range out.Results {
 		if i := r.Request - first; i < uint64(len(ops)) { // otherwise it was damaged
 			s[fmt.Sprintf("%T %v", ops[i], r.Reply.Code == machine.OK)]++
+			s.noteLevel4(ops[i], r.Reply)
 		}
 		s[fmt.Sprint("code ", r.Reply.Code)]++
 	}
+	s.count("cached lock recalled", len(out.Wanted) > 0)
 	for _, e := range out.Events {
 		s[fmt.Sprint("event ", e.Kind)]++
 		if e.Reply != nil {
@@ -28,6 +30,26 @@ func (s situations) note(ops []machine.Op, last uint64, out machine.Output) {
 	}
 }
 
+func (s situations) count(what string, occurred bool) {
+	if occurred {
+		s[what]++
+	}
+}
+
+// checkLevel4 requires what level 4 added.
+func (s situations) checkLevel4(t *testing.T) {
+	for _, op := range []machine.Op{&machine.ChangeCell{}, &machine.NoteSeat{}, &machine.NoteNodes{}, &machine.Adopt{}} {
+		s.must(t, fmt.Sprintf("%T true", op))
+	}
+	for _, c := range []machine.Code{machine.CellNotFound, machine.CellRefused, machine.Deadlock} {
+		s.must(t, fmt.Sprint("code ", c))
+	}
+	for _, what := range level4Situations {
+		s.must(t, what)
+	}
+}
+
+// check requires what the levels up to 3 have.
 func (s situations) check(t *testing.T) {
 	for _, op := range []machine.Op{
 		&machine.OpenSession{}, &machine.EndSession{}, &machine.Acquire{}, &machine.Release{}, &machine.Cancel{}, &machine.Break{},

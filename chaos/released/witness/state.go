@@ -15,6 +15,13 @@ type state interface {
 	close()
 }
 
+// stateWithCells is the state of a release that has a cell directory.
+type stateWithCells struct {
+	state
+	// firstStateHash returns the hash of the state with which the cell with a number begins.
+	firstStateHash func(number uint64) ([32]byte, error)
+}
+
 // Snapshot is a walk over a state; see [store.Snapshot].
 type Snapshot interface {
 	Next(buf []byte) (piece []byte, done bool)

@@ -2,6 +2,7 @@ package witness
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os/exec"
 	"strings"
@@ -10,6 +11,8 @@ import (
 	"github.com/conch-lock/conch/chaos/overlay"
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/record"
 )
 
 // TestSameAsReleased: whatever the entries, the released state machines and today's
@@ -23,13 +26,21 @@ func TestSameAsReleased(t *testing.T) {
 		}
 		return
 	}
-	met := situations{}
-	for seed := range uint64(40) {
-		if err := compare(seed, 250, met); err != nil {
-			t.Fatalf("seed %d: %v", seed, err)
-		}
+	for _, r := range released.All[1:] { // the runs for the second release also cover the first one
+		t.Run(fmt.Sprint("level", r.Level), func(t *testing.T) {
+			t.Parallel()
+			met := situations{}
+			for seed := range uint64(40) {
+				if err := compare(seed, machine.Level(r.Level), 250, met); err != nil {
+					t.Fatalf("seed %d: %v", seed, err)
+				}
+			}
+			met.check(t)
+			if r.Level >= 4 {
+				met.checkLevel4(t)
+			}
+		})
 	}
-	met.check(t)
 }
 
 // TestSeesDifference: one changed word or number in a release is found.
@@ -37,9 +48,12 @@ func TestSeesDifference(t *testing.T) {
 	if Here {
 		t.Skip("it builds this package itself")
 	}
+	tier.Require(t, tier.Full, "it builds the released state machines once for each change")
 	for _, x := range []struct{ release, file, was, is string }{
 		{"690a838", "locks/table.go", "not a grant of that session", "not a grant of this session"},
 		{"c2e00c8", "rights/login.go", "LoginLasts int64 = 3600", "LoginLasts int64 = 3601"},
+		{"84e56e2", "coordinator/machine/wall.go", "maxWallSteps = 8", "maxWallSteps = 7"},
+		{"84e56e2", "coordinator/machine/first.go", "m.tx.Jump(c.Above)", "m.tx.Jump(c.Above + 1)"},
 	} {
 		source := released.NeedMachines(t)
 		file := "chaos/released/code/" + x.release + "/" + x.file
@@ -72,8 +86,9 @@ func rebuilt(t *testing.T, source overlay.Source) (said string, err error) {
 }
 
 // compare applies drawn entries on all sides until they differ.
-func compare(seed uint64, entries int, met situations) error {
-	w := newWriter(seed)
+func compare(seed uint64, level machine.Level, entries int, met situations) error {
+	met.beginRun()
+	w := newWriter(seed, level)
 	limits := w.limits()
 	today, old := machine.New(limits), New(limits)
 	defer func() { today.Close(); old.Close() }()
@@ -86,14 +101,26 @@ func compare(seed uint64, entries int, met situations) error {
 					return err
 				}
 			}
+			before := observe(today)
 			today.Begin()
-			if err := today.Apply(i+1, 1+i/50, data); err != nil {
+			if err := today.Apply(i+1, 1+i/50, data); errors.Is(err, record.ErrField) {
+				today.Commit()
+				return bothStop(old, i+1, 1+i/50, data)
+			} else if err != nil {
 				return err
 			}
 			out := today.Commit()
 			met.note(ops, w.request, out)
 			if err := old.Apply(data, today, out); err != nil {
 				return err
+			}
+			met.noteState(before, today)
+			for _, row := range today.Directory().Cells {
+				if before.directory.Find(row.Number) == nil {
+					if err := compareFirstState(old, limits, row, met); err != nil {
+						return err
+					}
+				}
 			}
 			if w.one(20) {
 				if err := exchange(today, old); err != nil {
@@ -102,9 +129,46 @@ func compare(seed uint64, entries int, met situations) error {
 			}
 			return old.Compare(today)
 		}()
+		if errors.Is(err, errStopped) {
+			return nil
+		}
 		if err != nil {
 			return fmt.Errorf("entry %d: %w\nafter the operations %s", i+1, err, spelt(ops))
 		}
+	}
+	return nil
+}
+
+// errStopped ends a run at a damaged entry that all state machines reject.
+var errStopped = errors.New("all state machines have stopped")
+
+// bothStop checks that the releases also stop at an entry in which today's machine has found an unknown field.
+func bothStop(old *Witness, index, term uint64, data []byte) error {
+	for _, p := range old.beside {
+		p.Begin()
+		err := p.Apply(index, term, data)
+		p.commit()
+		if err == nil {
+			return fmt.Errorf("%s: the release applies an entry at which today's machine stops", p)
+		}
+	}
+	return errStopped
+}
+
+// compareFirstState compares the state with which a new cell begins, which every node computes by itself.
+func compareFirstState(old *Witness, limits machine.Limits, row *machine.CellRow, met situations) error {
+	var today [32]byte
+	first, todayErr := machine.First(limits, row)
+	if todayErr == nil {
+		today = first.Store().Hash()
+		first.Close()
+	}
+	for _, p := range old.beside {
+		hash, err := p.state.(stateWithCells).firstStateHash(row.Number)
+		if hash != today || (err == nil) != (todayErr == nil) {
+			return fmt.Errorf("%s: the first state of cell %q has the hash %x (%v) in the release, %x (%v) today", p, row.Name, hash, err, today, todayErr)
+		}
+		met.count("first state compared", err == nil)
 	}
 	return nil
 }

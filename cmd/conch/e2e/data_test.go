@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/chaos/released"
+	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -14,6 +15,7 @@ import (
 // TestReleasedData: the data directory of a node of each release, which was killed, has for
 // today's program all that it had, rights and jobs as well as what ended and what is held.
 func TestReleasedData(t *testing.T) {
+	t.Parallel()
 	for _, r := range released.All {
 		t.Run(r.Commit, func(t *testing.T) {
 			t.Parallel()
@@ -55,6 +57,8 @@ func TestReleasedData(t *testing.T) {
 
 			n.Binary, u.program, u.saw = binary, binary, nil
 			startAll(t, c)
+			_, newest := coordinator.Levels()
+			levelIs(t, c, newest, "")
 			for i, words := range reports {
 				u.does(words)
 				if got := u.saw[i]; got.code != 0 || want[i].code != 0 {

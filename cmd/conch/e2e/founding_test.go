@@ -12,12 +12,15 @@ import (
 
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestEditedList: a cell of one node runs. Its list of nodes is changed to three,
 // and all three are started. Were the other two to begin, two cells of one name
 // would both grant what the first one has granted.
 func TestEditedList(t *testing.T) {
+	tier.Require(t, tier.CI, "it repeats a test of chaos/founding with real processes")
+	t.Parallel()
 	c := prepare(t)
 	n1, others := c.Nodes()[0], c.Nodes()[1:]
 	all := n1.Members
@@ -54,6 +57,8 @@ func TestEditedList(t *testing.T) {
 // TestWipedData: a node whose data directory is gone waits and says what to do, the
 // others go on, it can be told to stop, and with its directory it is back.
 func TestWipedData(t *testing.T) {
+	tier.Require(t, tier.CI, "it repeats a test of chaos/founding with real processes")
+	t.Parallel()
 	c := start(t)
 	n3 := c.Nodes()[2]
 	must(t, n3.Kill())
@@ -102,9 +107,11 @@ func waitsFor(t *testing.T, n *cluster.Node, why string) {
 // released a node behaves as they do: one that has lost its data is refused by them,
 // and stops.
 func TestFoundingWithReleasedNodes(t *testing.T) {
+	t.Parallel()
+	old := released.All[0].NeedProgram(t)
 	c := prepare(t)
 	n1, n2, n3 := c.Nodes()[0], c.Nodes()[1], c.Nodes()[2]
-	n1.Binary = released.All[0].NeedProgram(t)
+	n1.Binary = old
 	startAll(t, c)
 	sameState(t, c, dial(t, c))
 
@@ -119,4 +126,20 @@ func TestFoundingWithReleasedNodes(t *testing.T) {
 		t.Errorf("%s without its data: exit status %d, %v", n3.Name, code, err)
 	}
 	said(t, n3, "another data directory than before", "Give it that directory back")
+}
+
+// TestBootstrapWithLastRelease checks that a new cluster with a node of the last release stays at that release's level,
+// and can create cells.
+func TestBootstrapWithLastRelease(t *testing.T) {
+	t.Parallel()
+	r := released.Newest()
+	old := r.NeedProgram(t)
+	c := prepare(t)
+	c.Nodes()[2].Binary = old
+	startAll(t, c)
+	levelIs(t, c, r.Level, "n3 runs an older program")
+	mustRun(t, binary, c.Nodes()[0], "cells create billing")
+	awaitCellLevel(t, c.Nodes()[0], "billing", r.Level, "n3 runs an older program")
+	sameState(t, c, dial(t, c))
+	sameState(t, c, dialCell(t, c, "billing"))
 }

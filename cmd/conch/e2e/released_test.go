@@ -16,13 +16,18 @@ import (
 
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestReleasedScripts: a script that was written for a released conch sees the same
 // exit codes and the same JSON when the program, the server or both are today's.
 func TestReleasedScripts(t *testing.T) {
+	t.Parallel()
 	for _, r := range released.All {
 		t.Run(r.Commit, func(t *testing.T) {
+			if r != released.Newest() {
+				tier.Require(t, tier.Full, "the script for the last release includes this one")
+			}
 			t.Parallel()
 			releasedScript(t, r)
 		})
@@ -37,11 +42,18 @@ func releasedScript(t *testing.T, r released.Release) {
 	for _, pair := range []struct {
 		name, client, server string
 		level                int
+		inCI                 bool
 	}{
-		{"both of today", binary, binary, newest}, {"the same at the released level", binary, binary, r.Level},
-		{"released client", then, binary, newest}, {"released server", binary, then, 0},
+		{"both of today", binary, binary, newest, true},
+		{"the same at the released level", binary, binary, r.Level, false},
+		{"released client", then, binary, newest, true},
+		{"released server", binary, then, 0, true},
 	} {
 		t.Run(pair.name, func(t *testing.T) {
+			if !pair.inCI {
+				tier.Require(t, tier.Full, "it repeats the script with another combination of versions")
+			}
+			t.Parallel()
 			got := script(t, r, pair.client, pair.server, pair.level)
 			if len(got) != len(want) {
 				t.Fatalf("%d answers, not %d", len(got), len(want))
@@ -50,7 +62,11 @@ func releasedScript(t *testing.T, r released.Release) {
 				if got[i].code != a.code {
 					t.Errorf("%s: status %d, the release has %d: %v", a.to, got[i].code, a.code, got[i].said)
 				}
-				for _, difference := range differences("", a.said, withoutEnds(got[i].said)) {
+				said := got[i].said
+				if r.Level < 4 {
+					said = withoutEnds(said)
+				}
+				for _, difference := range differences("", a.said, said) {
 					t.Errorf("%s: %s", a.to, difference)
 				}
 			}
@@ -62,7 +78,7 @@ func releasedScript(t *testing.T, r released.Release) {
 // texts that mean the same whatever they are: only their type is compared.
 var varies = regexp.MustCompile(`(?i)(token|session|revision|time|since|unix_?ms|remaining_?ms|delayed_?ms|elapsed_ms|hold_ms|bytes|endpoints?(\[0\])?|file|` +
 	`\.(id|holder|message|reason|deadline|delayed_until|preempted_at|hash|index|ops|ops_per_second|pid|cmd|level|applied|peer|term)|` +
-	`\.(created|expires|last|last_used|address|credential|begin|end|ended|started)|latency_ms\.\w+|usage\.\w+|` +
+	`\.(created|expires|last|last_used|address|credential|begin|end|ended|started|called|CONCH_UNDER)|latency_ms\.\w+|usage\.\w+|` +
 	`\.nodes\[0\]\.(heard_ms|version)|out\[\d+\]\.number|out\[0\]\.(version|commit|go))$`)
 
 // drawn are the ids of access tokens.
@@ -99,7 +115,7 @@ func differences(at string, then, now any) (out []string) {
 	return out
 }
 
-// withoutEnds removes the ends of backups from an audit, which the releases did not note.
+// withoutEnds removes the ends of backups from an audit, which the releases before 1.0.0 did not note.
 func withoutEnds(v any) any {
 	said, _ := v.(map[string]any)
 	if out, ok := said["out"].([]any); ok {
@@ -118,12 +134,18 @@ func spelt(v any) []byte {
 
 // unseen are fields that need what the script does not have: for the first release a node
 // that does not tell its hash, and for others TLS, several nodes, little memory or disk,
-// years, or clients of etcd.
+// years, clients of other systems, or a login provider.
 var unseen = map[released.Release][]string{
 	released.All[0]: {"error"},
 	released.All[1]: {
 		"anonymous_sessions", "backup_time", "certificate_expires", "certificates", "data_dir", "differs_index", "error", "expired", "exposed",
 		"leased", "level_waits", "longest_hold_ms", "memory_limit_bytes", "other_administrators", "short_of_memory", "too_large", "until",
+	},
+	released.All[2]: {
+		"admin_pending", "anonymous_sessions", "awaits", "backup_time", "certificate_expires", "certificates", "circle", "client", "data_dir",
+		"differs_index", "doors", "ends", "ephemeral", "error", "expired", "expiring", "exposed", "foreign_acl", "kept", "last_token",
+		"leased", "leaving", "level_waits", "longest_hold_ms", "looks", "memory_limit_bytes", "moved", "other_administrators",
+		"own", "providers", "short_of_memory", "spare", "too_large", "unfit", "until", "usual_ms", "what",
 	},
 }
 

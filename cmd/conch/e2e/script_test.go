@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -60,6 +61,9 @@ func script(t *testing.T, r released.Release, client, server string, level int) 
 	u.routes()
 	if r.Level >= 3 {
 		u.since3(server)
+	}
+	if r.Level >= 4 {
+		u.since4()
 	}
 	u.does("hash")
 	u.does("leader transfer n1")
@@ -322,6 +326,19 @@ func (u *user) notes(to string, code int, out, errs []any) {
 // until repeats a command until what it prints is as wanted, and writes that down.
 func (u *user) until(words string, wanted func(map[string]any) bool) {
 	u.t.Helper()
+	u.poll(words, func(said []any) bool { return wanted(said[0].(map[string]any)) })
+}
+
+// untilAll is until for a command that prints several values, all of which must be as wanted.
+func (u *user) untilAll(words string, wanted func(map[string]any) bool) {
+	u.t.Helper()
+	u.poll(words, func(said []any) bool {
+		return !slices.ContainsFunc(said, func(v any) bool { return !wanted(v.(map[string]any)) })
+	})
+}
+
+func (u *user) poll(words string, wanted func(said []any) bool) {
+	u.t.Helper()
 	ctx := within(u.t, time.Minute)
 	for {
 		out, err := u.conch(u.program, words).Output()
@@ -329,7 +346,7 @@ func (u *user) until(words string, wanted func(map[string]any) bool) {
 			u.t.Fatalf("%s: %v", words, err)
 		}
 		said := values(out)
-		if wanted(said[0].(map[string]any)) {
+		if wanted(said) {
 			u.notes(words, 0, said, nil)
 			return
 		}

@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"reflect"
@@ -16,14 +17,16 @@ import (
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
 	"github.com/conch-lock/conch/sdk"
 )
 
 // TestUpgrade: under load, three nodes of a release become three of today's, one by one,
-// with steps back in between. No session is lost, no request fails that a retry does
-// not cure, tokens grow, and what the release wrote is read whole. Then the cell's
-// level rises, and the data refuses the released program.
+// with steps back in between. No session is lost, no request fails, tokens grow, and
+// what the release wrote is read whole. Then the level rises, and the data refuses the
+// released program. A release that has cells is upgraded with several: see upgradeCells.
 func TestUpgrade(t *testing.T) {
+	t.Parallel()
 	for _, r := range released.All {
 		t.Run(r.Commit, func(t *testing.T) {
 			t.Parallel()
@@ -50,10 +53,15 @@ func upgrade(t *testing.T, r released.Release) {
 	}
 	client := dial(t, c)
 	past := pastOf(t, client)
-	l := newLoad(t, c, client, then)
+	loads := []*load{newLoad(t, c, "default", then)}
+	var cells *upgradeCells
+	if r.Level >= 4 {
+		cells = newUpgradeCells(t, c, r)
+		loads = append(loads, newLoad(t, c, loadedCell, then))
+	}
 
 	held := fmt.Sprintf("CONCH_MAX_LEVEL=%d", r.Level)
-	for _, step := range []struct {
+	for i, step := range []struct {
 		node    int
 		program string
 		env     []string
@@ -73,29 +81,35 @@ func upgrade(t *testing.T, r released.Release) {
 		if err := c.Healthy(within(t, 30*time.Second)); err != nil {
 			t.Fatal(err)
 		}
-		// Both programs lead cells of both, and leaders are replaced as well.
-		l.again("hand over the lead", func(ctx context.Context) error {
-			_, err := client.TransferLeader(ctx, n.Name)
-			return err
-		})
+		for _, l := range loads { // both programs lead cells of both, and leaders are replaced as well
+			l.transferLeader(n.Name)
+		}
 		if step.waits != "" {
 			levelIs(t, c, r.Level, step.waits)
 		}
-		l.goesOn(t)
-		sameState(t, c, client)
-		t.Logf("%s runs %s after %v, %d requests so far", n.Name, step.program, time.Since(begin).Round(time.Millisecond), l.done.Load())
+		if cells != nil && i == 1 { // n1 and n2 are upgraded, and n2 steps back next
+			cells.checkMixed()
+		}
+		for _, l := range loads {
+			l.goesOn(t)
+			sameState(t, c, l.client)
+		}
+		t.Logf("%s runs %s after %v", n.Name, step.program, time.Since(begin).Round(time.Millisecond))
 	}
-	begin := time.Now()
 	levelIs(t, c, newest, "")
-	t.Logf("the level rose within %v", time.Since(begin).Round(time.Millisecond))
+	if cells != nil {
+		cells.checkAll(newest, "")
+	}
 	refused(t, c.Nodes()[2], r, then)
-	l.goesOn(t)
-	l.end(t)
+	for _, l := range loads {
+		l.goesOn(t)
+		l.end(t)
+		sameState(t, c, l.client)
+		t.Logf("%d requests; tokens up to %d", l.done.Load(), l.newest)
+	}
 	if now := pastOf(t, client); !reflect.DeepEqual(now, past) {
 		t.Errorf("what the release wrote is read as %+v, not %+v", now, past)
 	}
-	sameState(t, c, client)
-	t.Logf("%d requests, of which %d needed a retry; tokens up to %d", l.done.Load(), l.cured.Load(), l.newest)
 }
 
 // replace stops a node as an operator does and starts it with another program.
@@ -120,10 +134,16 @@ func replace(t *testing.T, n *cluster.Node, program string, env ...string) {
 // it from rising.
 func levelIs(t *testing.T, c *cluster.Cluster, level int, waits string) {
 	t.Helper()
+	awaitCellLevel(t, c.Nodes()[0], "default", level, waits)
+}
+
+// awaitCellLevel waits until a node reports a level for a cell, and the reason why the level does not rise.
+func awaitCellLevel(t *testing.T, n *cluster.Node, cell string, level int, waits string) {
+	t.Helper()
 	ctx := within(t, 20*time.Second)
 	last := "nothing"
 	for {
-		o := conch(ctx, t.TempDir(), nil, "status", "-o", "json", "--endpoints", c.Nodes()[0].Endpoint)
+		o := conch(ctx, "", nil, "status", "-o", "json", "--cell", cell, "--endpoints", n.Endpoint)
 		var s sdk.Status
 		if err := json.Unmarshal([]byte(o.out), &s); err == nil && s.Level == level && s.LevelWaits == waits {
 			return
@@ -131,7 +151,7 @@ func levelIs(t *testing.T, c *cluster.Cluster, level int, waits string) {
 			last = fmt.Sprintf("level %d, which waits for %q", s.Level, s.LevelWaits)
 		}
 		if !pause(ctx, 50*time.Millisecond) {
-			t.Fatalf("the level is to be %d and to wait for %q; conch status last said %s", level, waits, last)
+			t.Fatalf("the level of %s is to be %d and to wait for %q; conch status last said %s", cell, level, waits, last)
 		}
 	}
 }
@@ -256,7 +276,6 @@ type load struct {
 	stop   context.CancelFunc
 	wg     sync.WaitGroup
 	done   atomic.Int64 // requests that were acknowledged
-	cured  atomic.Int64 // requests that failed and then did not
 
 	sessions []*sdk.Session
 	locks    []*sdk.Lock // held all the time, one by each session
@@ -268,10 +287,15 @@ type load struct {
 	written map[string]string // keys with their acknowledged values
 }
 
-const upgradeTTL = 5 * time.Second
+const (
+	upgradeTTL = 5 * time.Second
+	// loadPause is the time between the turns of a session. It leaves CPU time to the tests that run in parallel.
+	loadPause = 20 * time.Millisecond
+)
 
-func newLoad(t *testing.T, c *cluster.Cluster, client *sdk.Client, then string) *load {
+func newLoad(t *testing.T, c *cluster.Cluster, cell, then string) *load {
 	t.Helper()
+	client := dialCell(t, c, cell)
 	ctx, stop := context.WithCancel(t.Context())
 	l := &load{t: t, client: client, stop: stop, written: make(map[string]string)}
 	for i := range 4 {
@@ -292,12 +316,13 @@ func newLoad(t *testing.T, c *cluster.Cluster, client *sdk.Client, then string) 
 	l.leader = leader
 	script := &user{t: t, program: then, endpoint: strings.Join(c.Endpoints(), ",")}
 	for i := range 2 {
-		l.commands = append(l.commands, script.holds(fmt.Sprintf("lock command/%d --ttl %v", i, upgradeTTL)))
+		l.commands = append(l.commands, script.holds(fmt.Sprintf("--cell %s lock command/%d --ttl %v", cell, i, upgradeTTL)))
 	}
 	for i, s := range l.sessions {
 		l.wg.Go(func() {
 			for k := 0; ctx.Err() == nil; k++ {
 				l.turn(s, fmt.Sprintf("written/%d/%d", i, k%500), fmt.Sprint(k))
+				pause(ctx, loadPause)
 			}
 		})
 	}
@@ -308,7 +333,7 @@ func newLoad(t *testing.T, c *cluster.Cluster, client *sdk.Client, then string) 
 // turn writes a key under a lock for which all sessions compete.
 func (l *load) turn(s *sdk.Session, key, value string) {
 	var lock *sdk.Lock
-	if !l.again("lock", func(ctx context.Context) (err error) { lock, err = s.Lock(ctx, "turn"); return err }) {
+	if !l.request("lock", func(ctx context.Context) (err error) { lock, err = s.Lock(ctx, "turn"); return err }) {
 		return
 	}
 	if !l.turns.TryLock() {
@@ -319,39 +344,56 @@ func (l *load) turn(s *sdk.Session, key, value string) {
 		l.t.Errorf("token %d was given after token %d", lock.Token(), l.newest)
 	}
 	l.newest = lock.Token()
-	if l.again("put", func(ctx context.Context) error { _, err := l.client.Put(ctx, key, []byte(value)); return err }) {
+	if l.request("put", func(ctx context.Context) error { return l.put(ctx, key, value) }) {
 		l.written[key] = value
 	}
 	l.turns.Unlock()
-	l.again("unlock", lock.Unlock)
+	l.request("unlock", lock.Unlock)
 }
 
-// again makes a request, and once more if it fails: then it has to work.
-func (l *load) again(what string, request func(context.Context) error) bool {
-	var first error
+// request makes a request that must succeed, and reports whether it did.
+func (l *load) request(what string, send func(context.Context) error) bool {
+	ctx, cancel := context.WithTimeout(context.Background(), surroundings.Patient(10*time.Second))
+	defer cancel()
+	if err := send(ctx); err != nil {
+		l.t.Errorf("%s: %v", what, err)
+		return false
+	}
+	l.done.Add(1)
+	return true
+}
+
+// put writes a key. A write without a session has an unknown outcome if its node stops before the response. The
+// contract then leaves it to the caller to send the write again.
+func (l *load) put(ctx context.Context, key, value string) error {
 	for {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-		err := request(ctx)
-		cancel()
-		switch {
-		case err == nil:
-			l.done.Add(1)
-			return true
-		case first != nil:
-			l.t.Errorf("%s: %v; and before: %v", what, err, first)
-			return false
+		if _, err := l.client.Put(ctx, key, []byte(value)); !errors.Is(err, sdk.ErrUnknownOutcome) || ctx.Err() != nil {
+			return err
 		}
-		first = err
-		l.cured.Add(1)
-		l.t.Logf("%s is tried again: %v", what, err)
 	}
 }
 
-// goesOn waits until some hundred more requests were acknowledged.
+// transferLeader waits until a node has caught up and leads the cell.
+func (l *load) transferLeader(node string) {
+	l.t.Helper()
+	ctx := within(l.t, 30*time.Second)
+	for {
+		_, err := l.client.TransferLeader(ctx, node)
+		if err == nil {
+			return
+		}
+		l.t.Logf("%s does not lead yet: %v", node, err)
+		if !pause(ctx, 50*time.Millisecond) {
+			l.t.FailNow()
+		}
+	}
+}
+
+// goesOn waits until a hundred more requests were acknowledged.
 func (l *load) goesOn(t *testing.T) {
 	t.Helper()
 	ctx := within(t, 30*time.Second)
-	for enough := l.done.Load() + 200; l.done.Load() < enough; {
+	for enough := l.done.Load() + 100; l.done.Load() < enough; {
 		if !pause(ctx, 10*time.Millisecond) {
 			t.Fatalf("%d requests were acknowledged, and no more", l.done.Load())
 		}

@@ -4,6 +4,7 @@ package witness
 
 import (
 	first "github.com/conch-lock/conch/chaos/released/code/690a838/coordinator/machine"
+	third "github.com/conch-lock/conch/chaos/released/code/84e56e2/coordinator/machine"
 	second "github.com/conch-lock/conch/chaos/released/code/c2e00c8/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/machine"
 )
@@ -14,4 +15,16 @@ const Here = true
 var machines = map[string]func(machine.Limits) state{
 	"690a838": func(l machine.Limits) state { return beside(first.New(like[first.Limits](l))) },
 	"c2e00c8": func(l machine.Limits) state { return beside(second.New(like[second.Limits](l))) },
+	"84e56e2": func(l machine.Limits) state {
+		limits := like[third.Limits](l)
+		m := third.New(limits)
+		return stateWithCells{beside(m), func(number uint64) ([32]byte, error) {
+			cell, err := third.First(limits, m.Directory().Find(number))
+			if err != nil {
+				return [32]byte{}, err
+			}
+			defer cell.Close()
+			return cell.Store().Hash(), nil
+		}}
+	},
 }

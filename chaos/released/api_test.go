@@ -1,0 +1,226 @@
+package released
+
+import (
+	"errors"
+	"go/build"
+	"io/fs"
+	"maps"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/conch-lock/conch/chaos/overlay"
+	"github.com/conch-lock/conch/internal/testing/testcache"
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+// allowedChanges lists the only incompatible changes that the comparison accepts: constants whose purpose is to change.
+// Each entry is the beginning of a reported line, and must occur.
+var allowedChanges = []string{
+	// Newest is the highest feature level that a binary supports, so each version that opens a level raises it.
+	module + "/coordinator/machine: Newest: value changed from 4 to ",
+}
+
+// ciModules are the modules whose API is compared in CI. The others need large downloads, and belong to the full tier.
+var ciModules = []string{".", "sdk/gocron"}
+
+// guarantees reports whether a release promises the API of the importable package in a directory. Before version 1.0.0
+// only the packages for clients had that promise.
+func (r Release) guarantees(dir string) bool {
+	top, _, _ := strings.Cut(dir, "/")
+	return r.Level >= 4 || top == "sdk" || top == "conchtest"
+}
+
+// TestAPI checks that code which compiles with the packages of a release also compiles with today's packages.
+func TestAPI(t *testing.T) {
+	t.Parallel()
+	tool := buildAPICompare(t)
+	root := repositoryRoot(t)
+	for _, r := range All {
+		t.Run(r.Commit, func(t *testing.T) {
+			source := r.NeedSource(t)
+			modules := importablePackages(t, source, r.guarantees)
+			if !slices.Contains(modules["."], "sdk") || r.Level >= 4 && len(modules["."]) < 40 {
+				t.Fatalf("too few packages were found: %v", modules)
+			}
+			for _, dir := range slices.Sorted(maps.Keys(modules)) {
+				t.Run(path.Join("conch", dir), func(t *testing.T) {
+					if !slices.Contains(ciModules, dir) {
+						tier.Require(t, tier.Full, "it downloads the dependencies of the module")
+					}
+					changes := incompatibleChanges(t, tool, source, root, dir, modules[dir])
+					if r == Newest() && dir == "." {
+						changes = withoutAllowed(t, changes)
+					}
+					for _, change := range changes {
+						t.Error(change)
+					}
+				})
+			}
+		})
+	}
+}
+
+func withoutAllowed(t *testing.T, changes []string) []string {
+	for _, allowed := range allowedChanges {
+		i := slices.IndexFunc(changes, func(change string) bool { return strings.HasPrefix(change, allowed) })
+		if i < 0 {
+			t.Errorf("the comparison did not report the allowed change %q", allowed)
+			continue
+		}
+		changes = slices.Delete(changes, i, i+1)
+	}
+	return changes
+}
+
+// TestAPIChangesAreFound runs the discovery and the comparison of TestAPI on two versions of a small repository.
+func TestAPIChangesAreFound(t *testing.T) {
+	t.Parallel()
+	tool := buildAPICompare(t)
+	const goMod = "module example.com/m\n\ngo 1.26\n"
+	old := writeTree(t, map[string]string{
+		"go.mod":          goMod,
+		"a/a.go":          "package a\nconst Limit = 1\ntype T struct{ Field, Kept int }\nfunc (T) Method() {}\nfunc Removed() {}\nfunc Changed(int) {}\nfunc private() {}",
+		"a/b/b.go":        "package b\nfunc F() {}",
+		"a/internal/i.go": "package internal\nfunc F() {}",
+		"chaos/c.go":      "package chaos\nfunc F() {}",
+		"cmd/cli/c.go":    "package cli\nfunc F() {}",
+		"tool/main.go":    "package main\nfunc F() {}",
+		"nested/go.mod":   "module example.com/m/nested\n\ngo 1.26\n",
+		"nested/n.go":     "package nested\nfunc F() {}",
+	})
+	current := writeTree(t, map[string]string{
+		"go.mod": goMod,
+		"a/a.go": "package a\nconst Limit = 2\ntype T struct{ Kept, Added int }\nfunc Changed(string) {}\nfunc Added() {}",
+	})
+	var got []string
+	for dir, packages := range importablePackages(t, old, Newest().guarantees) {
+		got = append(got, incompatibleChanges(t, tool, old, current, dir, packages)...)
+	}
+	slices.Sort(got)
+	want := []string{
+		"a/b: package removed",
+		"example.com/m/a: Changed: changed from func(int) to func(string)",
+		"example.com/m/a: Limit: value changed from 1 to 2",
+		"example.com/m/a: Removed: removed",
+		"example.com/m/a: T.Field: removed",
+		"example.com/m/a: T.Method: removed",
+		"nested: package removed",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("reported changes:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+	}
+}
+
+func writeTree(t *testing.T, files map[string]string) (root string) {
+	root = t.TempDir()
+	for name, text := range files {
+		file := filepath.Join(root, name)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(text), 0o644)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return root
+}
+
+// importablePackages returns the directories of the packages outside chaos and cmd that another module can import,
+// grouped by the directory of their module. All directories are relative to root.
+func importablePackages(t *testing.T, root string, include func(dir string) bool) map[string][]string {
+	t.Helper()
+	tree, modules := os.DirFS(root), map[string][]string{}
+	err := fs.WalkDir(tree, ".", func(dir string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil || !entry.IsDir():
+			return err
+		case dir == "chaos" || dir == "cmd" || entry.Name() == "internal" || entry.Name() == "testdata":
+			return fs.SkipDir
+		case !include(dir) || !isLibrary(t, filepath.Join(root, dir)):
+			return nil
+		}
+		moduleDir := dir
+		for ; moduleDir != "."; moduleDir = path.Dir(moduleDir) {
+			if _, err := fs.Stat(tree, path.Join(moduleDir, "go.mod")); err == nil {
+				break
+			}
+		}
+		modules[moduleDir] = append(modules[moduleDir], dir)
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return modules
+}
+
+// isLibrary reports whether a directory exists and has a package that is neither a command nor only tests.
+func isLibrary(t *testing.T, dir string) bool {
+	t.Helper()
+	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+		return false
+	}
+	p, err := build.ImportDir(dir, 0)
+	if _, empty := errors.AsType[*build.NoGoError](err); err != nil && !empty {
+		t.Fatal(err)
+	}
+	return len(p.GoFiles) > 0 && !p.IsCommand()
+}
+
+// incompatibleChanges compares packages of one module in two source trees, and returns a line for each change that can
+// break a caller.
+func incompatibleChanges(t *testing.T, tool, oldRoot, newRoot, moduleDir string, packages []string) (changes []string) {
+	t.Helper()
+	var patterns []string
+	for _, dir := range packages {
+		if isLibrary(t, filepath.Join(newRoot, dir)) {
+			patterns = append(patterns, "./"+strings.TrimPrefix(dir+"/", moduleDir+"/"))
+		} else {
+			changes = append(changes, dir+": package removed")
+		}
+	}
+	if len(patterns) == 0 {
+		return changes
+	}
+	var stderr strings.Builder
+	cmd := exec.CommandContext(t.Context(), tool, append([]string{filepath.Join(oldRoot, moduleDir), filepath.Join(newRoot, moduleDir)}, patterns...)...)
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("apicompare: %v\n%s", err, &stderr)
+	}
+	for line := range strings.Lines(string(out)) {
+		changes = append(changes, strings.TrimSpace(line))
+	}
+	return changes
+}
+
+// buildAPICompare builds the comparison tool with the dependencies that tools/go.mod pins.
+func buildAPICompare(t *testing.T) (tool string) {
+	t.Helper()
+	tier.Require(t, tier.CI, "it builds the API comparison tool")
+	testcache.Disable()
+	tool = filepath.Join(t.TempDir(), "apicompare")
+	buildMutex.Lock()
+	defer buildMutex.Unlock()
+	flags := overlay.Source{Flags: []string{"-modfile=tools/go.mod", "-race=false"}}
+	if err := overlay.Build(t.Context(), repositoryRoot(t), "./chaos/released/testdata/apicompare", tool, flags); err != nil {
+		t.Fatal(err)
+	}
+	return tool
+}
+
+// buildMutex lets the second test that needs the tool find its packages in the build cache.
+var buildMutex sync.Mutex
+
+func repositoryRoot(t *testing.T) string {
+	t.Helper()
+	root, err := filepath.Abs("../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return root
+}

@@ -1,0 +1,351 @@
+package e2e
+
+import (
+	"bufio"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+
+	"github.com/conch-lock/conch/chaos/released"
+	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/surroundings"
+)
+
+// frontendCell serves ZooKeeper, Redis and Terraform in TestReleasedFrontendData. The cell default serves etcd and Consul.
+const frontendCell = "frontends"
+
+// TestReleasedFrontendData has a release write data through every frontend into two cells. Today's binary must return the
+// same data through the same frontends, whether it starts from the log, from snapshots or from backups.
+func TestReleasedFrontendData(t *testing.T) {
+	t.Parallel()
+	for _, r := range released.All {
+		if r.Level >= 4 { // earlier releases have neither cells nor most of the frontends
+			t.Run(r.Commit, func(t *testing.T) { releasedFrontendData(t, r) })
+		}
+	}
+}
+
+func releasedFrontendData(t *testing.T, r released.Release) {
+	old, dir := r.NeedProgram(t), t.TempDir()
+	cells := []string{"default", frontendCell}
+	c := frontendNode(t, old)
+	n := c.Nodes()[0]
+	startAll(t, c)
+	levelIs(t, c, r.Level, "")
+	mustRun(t, old, n, "cells create "+frontendCell)
+	awaitCellLevel(t, n, frontendCell, r.Level, "")
+	f := &frontends{t: t, node: n}
+	f.write()
+	durable, leased := f.readDurable(), f.readLeased()
+	for _, cell := range cells {
+		mustRun(t, old, n, "--cell "+cell+" snapshot save", filepath.Join(dir, cell+".backup"))
+	}
+	must(t, n.Kill())
+	logOnly := filepath.Join(dir, "log")
+	must(t, os.RemoveAll(filepath.Join(n.Data, "local", "socket"))) // CopyFS cannot copy a socket
+	must(t, os.CopyFS(logOnly, os.DirFS(n.Data)))
+
+	startAll(t, c)
+	for _, cell := range cells {
+		forceSnapshot(t, c, cell)
+	}
+	must(t, n.Kill())
+
+	// open starts today's binary on a data directory. The node keeps its addresses, which are part of the data.
+	_, newest := coordinator.Levels()
+	open := func(t *testing.T, data string) *frontends {
+		n.Binary, n.Data = binary, data
+		t.Cleanup(func() { must(t, n.Kill()) })
+		startAll(t, c)
+		levelIs(t, c, newest, "")
+		return &frontends{t: t, node: n, consulSession: f.consulSession}
+	}
+	for _, source := range []struct{ name, data string }{{"snapshot", n.Data}, {"log", logOnly}} {
+		t.Run(source.name, func(t *testing.T) {
+			f := open(t, source.data)
+			awaitCellLevel(t, n, frontendCell, newest, "")
+			f.compare(durable, f.readDurable())
+			f.compare(leased, f.readLeased())
+			f.continueWork()
+		})
+	}
+	t.Run("backup", func(t *testing.T) {
+		data := filepath.Join(dir, "restored")
+		mustRun(t, binary, n, "snapshot restore --name n1 --peer "+n.Peer+" --data-dir", data, filepath.Join(dir, "default.backup"))
+
+		// The restored directory must still open in the release, so that a rollback remains possible.
+		n.Binary, n.Data = old, data
+		startAll(t, c)
+		must(t, n.Kill())
+
+		f := open(t, data)
+		mustRun(t, binary, n, "cells create "+frontendCell+" --from", filepath.Join(dir, frontendCell+".backup"))
+		awaitCellLevel(t, n, frontendCell, newest, "")
+		f.compare(durable, f.readDurable())
+	})
+}
+
+// frontendNode prepares a cluster of one node with all frontends enabled.
+func frontendNode(t *testing.T, program string) *cluster.Cluster {
+	t.Helper()
+	c, err := cluster.New(cluster.Config{
+		Binary: program, Dir: t.TempDir(), Nodes: 1,
+		Args: []string{"--consul-cell", "default", "--zookeeper-cell", frontendCell, "--redis-cell", frontendCell},
+	})
+	must(t, err)
+	closing(t, c)
+	return c
+}
+
+// forceSnapshot writes to a cell until its node has a snapshot that is newer than all earlier writes.
+func forceSnapshot(t *testing.T, c *cluster.Cluster, cell string) {
+	t.Helper()
+	snapshots := func() []string {
+		names, err := filepath.Glob(filepath.Join(c.Nodes()[0].Data, "cells", cell, "*", "*.snap"))
+		must(t, err)
+		return names
+	}
+	client, ctx, before := dialCell(t, c, cell), within(t, 30*time.Second), snapshots()
+	for written := 0; slices.Equal(snapshots(), before); written++ {
+		if written < 20 { // a node takes a snapshot after 16 MiB of entries
+			_, err := client.Put(ctx, "filler", make([]byte, 1<<20))
+			must(t, err)
+		} else if !pause(ctx, 20*time.Millisecond) {
+			t.Fatalf("cell %s has no new snapshot beside %q", cell, before)
+		}
+	}
+}
+
+// frontends writes and reads data through all frontends of a node.
+type frontends struct {
+	t             *testing.T
+	node          *cluster.Node
+	consulSession string
+}
+
+// frontendRead is the response to a read, without the values that may change.
+type frontendRead struct {
+	request  string
+	response any
+}
+
+const (
+	terraformState  = "/terraform/team-a/prod?cell=" + frontendCell
+	terraformLocked = "/terraform/team-a/locked?cell=" + frontendCell
+	terraformRun    = `{"ID": "run-1", "Who": "ann@desk", "Operation": "apply"}`
+	etcdLease       = "4711"
+)
+
+func (f *frontends) write() {
+	f.http("POST", "/v3/kv/put", etcdPut("etcd/a", "first", "0"), 200)
+	f.http("POST", "/v3/kv/put", etcdPut("etcd/a", "second", "0"), 200)
+	f.http("POST", "/v3/lease/grant", `{"TTL": 3600, "ID": `+etcdLease+`}`, 200)
+	f.http("POST", "/v3/kv/put", etcdPut("leased/etcd", "leased", etcdLease), 200)
+	f.http("POST", "/v3/lock/lock", `{"name": "`+base64Of("leased/lock")+`", "lease": `+etcdLease+`}`, 200)
+
+	f.http("PUT", "/v1/kv/config/limit?flags=42", "twelve", 200)
+	var session struct{ ID string }
+	must(f.t, json.Unmarshal([]byte(f.http("PUT", "/v1/session/create", `{"Name": "worker", "TTL": "3600s"}`, 200)), &session))
+	f.consulSession = session.ID
+	f.http("PUT", "/v1/kv/jobs/report?acquire="+session.ID, "running", 200)
+
+	f.http("POST", terraformState, `{"version": 4, "serial": 7, "lineage": "small"}`, 200)
+	f.http("POST", strings.Replace(terraformState, "prod", "large", 1), largeTerraformState, 200)
+	f.http("LOCK", terraformLocked, terraformRun, 200)
+
+	f.http("PUT", "/keys/rest%2Fa", "in default", 200)
+	f.http("PUT", "/keys/rest%2Fa?cell="+frontendCell, "in the second cell", 200)
+
+	f.redis("SET plain value")
+	f.redis("INCRBY fence 41")
+	f.redis("SET jobs:report holder NX PX 3600000")
+
+	conn := f.zooKeeper()
+	defer conn.Close()
+	acl := zk.WorldACL(zk.PermAll)
+	_, err := conn.Create("/app", []byte("first"), 0, acl)
+	must(f.t, err)
+	_, err = conn.Set("/app", []byte("second"), 0)
+	must(f.t, err)
+	for range 2 {
+		_, err = conn.Create("/app/item-", []byte("item"), zk.FlagSequence, acl)
+		must(f.t, err)
+	}
+}
+
+// largeTerraformState is larger than a value may be, so the frontend stores it compressed.
+var largeTerraformState = `{"version": 4, "lineage": "` + strings.Repeat("large ", 400_000) + `"}`
+
+// readDurable reads the data that belongs to no session, and so survives a restore.
+func (f *frontends) readDurable() []frontendRead {
+	f.t.Helper()
+	large := f.http("GET", strings.Replace(terraformState, "prod", "large", 1), "", 200)
+	if large != largeTerraformState {
+		f.t.Errorf("the large Terraform state has %d bytes, want %d, or other content", len(large), len(largeTerraformState))
+	}
+	conn := f.zooKeeper()
+	defer conn.Close()
+	data, stat, err := conn.Get("/app")
+	must(f.t, err)
+	children, _, err := conn.Children("/app")
+	must(f.t, err)
+	slices.Sort(children)
+	return []frontendRead{
+		f.read("etcd key", f.http("POST", "/v3/kv/range", `{"key": "`+base64Of("etcd/a")+`"}`, 200), base64Of("second")),
+		f.read("Consul key", f.http("GET", "/v1/kv/config/limit", "", 200), base64Of("twelve"), `"Flags":42`),
+		f.read("Terraform state", f.http("GET", terraformState, "", 200), "small"),
+		f.read("REST key", f.http("GET", "/keys/rest%2Fa", "", 200), "in default"),
+		f.read("REST key of a cell", f.http("GET", "/keys/rest%2Fa?cell="+frontendCell, "", 200), "in the second cell"),
+		f.read("Redis string", f.redis("GET plain"), "value"),
+		f.read("Redis counter", f.redis("GET fence"), "41"),
+		f.read("ZooKeeper node", fmt.Sprintf("%s %+v %s", data, *stat, children), "second", "item-0000000001"),
+	}
+}
+
+// readLeased reads the data that belongs to sessions.
+func (f *frontends) readLeased() []frontendRead {
+	f.t.Helper()
+	if ttl, err := strconv.Atoi(f.redis("TTL jobs:report")); err != nil || ttl <= 0 || ttl > 3600 {
+		f.t.Errorf("the Redis lock has a TTL of %d s: %v", ttl, err)
+	}
+	return []frontendRead{
+		f.read("etcd keys of a lease", f.http("POST", "/v3/kv/range", `{"key": "`+base64Of("leased/")+`", "range_end": "`+base64Of("leased0")+`"}`, 200), `"count":"2"`, etcdLease),
+		f.read("Consul lock", f.http("GET", "/v1/kv/jobs/report", "", 200), f.consulSession),
+		f.read("Consul session", f.http("GET", "/v1/session/info/"+f.consulSession, "", 200), "worker"),
+		f.read("Terraform lock", f.http("LOCK", terraformLocked, `{"ID": "run-2"}`, http.StatusLocked), "ann@desk"),
+		f.read("Redis lock", f.redis("GET jobs:report"), "holder"),
+	}
+}
+
+// continueWork checks that counters continue, and that the holders can give up the locks that the release granted.
+func (f *frontends) continueWork() {
+	f.t.Helper()
+	f.read("Redis counter", f.redis("INCR fence"), "42")
+	f.read("Redis unlock", f.redis("DEL jobs:report"), "1")
+	f.read("Consul unlock", f.http("PUT", "/v1/kv/jobs/report?release="+f.consulSession, "", 200), "true")
+	f.http("UNLOCK", terraformLocked, terraformRun, 200)
+	f.http("LOCK", terraformLocked, `{"ID": "run-2"}`, 200)
+	f.http("POST", "/v3/lease/revoke", `{"ID": `+etcdLease+`}`, 200)
+	f.http("GET", "/keys/leased%2Fetcd", "", http.StatusNotFound)
+	conn := f.zooKeeper()
+	defer conn.Close()
+	name, err := conn.Create("/app/item-", nil, zk.FlagSequence, zk.WorldACL(zk.PermAll))
+	must(f.t, err)
+	f.read("ZooKeeper sequence", name, "/app/item-0000000002")
+}
+
+// read checks that a response contains what was written. It drops the revision of the cell, which keeps growing.
+func (f *frontends) read(request, response string, wants ...string) frontendRead {
+	f.t.Helper()
+	for _, want := range wants {
+		if !strings.Contains(response, want) {
+			f.t.Errorf("%s: %s lacks %s", request, response, want)
+		}
+	}
+	var parsed any
+	if json.Unmarshal([]byte(response), &parsed) != nil {
+		return frontendRead{request, response}
+	}
+	if object, ok := parsed.(map[string]any); ok {
+		for _, name := range []string{"header", "revision", "compactedRevision"} {
+			delete(object, name)
+		}
+	}
+	return frontendRead{request, parsed}
+}
+
+// compare requires every value that the release returned. Additional JSON fields are allowed.
+func (f *frontends) compare(want, got []frontendRead) {
+	f.t.Helper()
+	for i, w := range want {
+		if !containsJSON(got[i].response, w.response) {
+			f.t.Errorf("%s: got %s, the release returned %s", w.request, spelt(got[i].response), spelt(w.response))
+		}
+	}
+}
+
+// containsJSON reports whether got equals want, except for additional fields in objects.
+func containsJSON(got, want any) bool {
+	switch want := want.(type) {
+	case map[string]any:
+		object, ok := got.(map[string]any)
+		for name, value := range want {
+			ok = ok && containsJSON(object[name], value)
+		}
+		return ok
+	case []any:
+		list, ok := got.([]any)
+		return ok && slices.EqualFunc(list, want, containsJSON)
+	}
+	return got == want
+}
+
+// http sends a request that must get a status, and returns the body of the response.
+func (f *frontends) http(method, path, body string, status int) string {
+	f.t.Helper()
+	request, err := http.NewRequestWithContext(within(f.t, 30*time.Second), method, "http://"+f.node.Endpoint+path, strings.NewReader(body))
+	must(f.t, err)
+	request.Close = true // the node is restarted between requests
+	response, err := http.DefaultClient.Do(request)
+	must(f.t, err)
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	must(f.t, err)
+	if response.StatusCode != status {
+		f.t.Fatalf("%s %s: status %d, want %d: %.500s", method, path, response.StatusCode, status, text)
+	}
+	return string(text)
+}
+
+// redis sends a command that must succeed, and returns its string or integer response.
+func (f *frontends) redis(command string) string {
+	f.t.Helper()
+	conn, err := net.Dial("tcp", f.node.Endpoint)
+	must(f.t, err)
+	defer conn.Close()
+	must(f.t, conn.SetDeadline(time.Now().Add(surroundings.Patience)))
+	words := strings.Fields(command)
+	request := fmt.Sprintf("*%d\r\n", len(words))
+	for _, word := range words {
+		request += fmt.Sprintf("$%d\r\n%s\r\n", len(word), word)
+	}
+	_, err = io.WriteString(conn, request)
+	must(f.t, err)
+	lines := bufio.NewScanner(conn)
+	if !lines.Scan() || strings.HasPrefix(lines.Text(), "-") || lines.Text() == "$-1" {
+		f.t.Fatalf("%s: %q, %v", command, lines.Text(), lines.Err())
+	}
+	if first := lines.Text(); first[0] != '$' {
+		return first[1:]
+	}
+	lines.Scan()
+	return lines.Text()
+}
+
+// zooKeeper connects a client, which the caller must close.
+func (f *frontends) zooKeeper() *zk.Conn {
+	f.t.Helper()
+	conn, _, err := zk.Connect([]string{f.node.Endpoint}, time.Minute, zk.WithLogger(log.New(io.Discard, "", 0)))
+	must(f.t, err)
+	return conn
+}
+
+func etcdPut(key, value, lease string) string {
+	return fmt.Sprintf(`{"key": %q, "value": %q, "lease": %s}`, base64Of(key), base64Of(value), lease)
+}
+
+func base64Of(text string) string { return base64.StdEncoding.EncodeToString([]byte(text)) }
