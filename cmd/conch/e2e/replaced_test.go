@@ -11,7 +11,6 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/surroundings"
-	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -20,7 +19,6 @@ import (
 // the holder's session and token are given again. The holder stops when it is back,
 // before anybody else gets the lock, and the new owner of its number is left alone.
 func TestClusterBegunAnew(t *testing.T) {
-	tier.Require(t, tier.CI, "bootstraps two clusters")
 	t.Parallel()
 	c := start(t)
 	risen(t, c)

@@ -18,13 +18,11 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/surroundings"
-	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestNoSecretLeaks plants the secret of an access token, a private key and the value of a key in a cluster of
 // processes, uses them, also wrongly, and searches all that comes out for them.
 func TestNoSecretLeaks(t *testing.T) {
-	tier.Require(t, tier.CI, "starts many commands")
 	requireShell(t)
 	t.Parallel()
 	ca := &authority{t: t, dir: t.TempDir()}

@@ -8,14 +8,12 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
 
 // TestSettings: the settings with which a cell begins are on all nodes, the error at the quota
 // names the remedy, and settings that were changed outlast a restart with other flags.
 func TestSettings(t *testing.T) {
-	tier.Require(t, tier.CI, "restarts a cluster")
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Args: []string{"--quota", "4MiB", "--history-age", "2h"}})
 	must(t, err)
