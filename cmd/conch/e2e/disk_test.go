@@ -43,13 +43,10 @@ func TestDiskFull(t *testing.T) {
 		leader, err = c.Leader(within(t, 30*time.Second))
 		must(t, err)
 	}
-	// These writes exceed the space that the log of the full node has preallocated. More writes make the log
-	// segments grow, so that filling all logs below takes hundreds of megabytes and also fails snapshots.
-	writes := 12
-	if tier.Includes(tier.Full) {
-		writes = 100
-	}
-	for range writes {
+	// These writes exceed the space that the log of the full node has preallocated. They also grow the log segments
+	// to their full size. A node notices a full disk a ninth of a segment ahead, so with a smaller segment one large
+	// write can use up the space that the keep-alives need below, and the lock is lost.
+	for range 100 {
 		w.goesOn(t)
 	}
 	if o := conch(within(t, 30*time.Second), "", nil, endpoints(c), "status"); !strings.Contains(o.out, "2 of 3 nodes healthy") || !strings.Contains(o.out, "disk-full") {
