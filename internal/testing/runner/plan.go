@@ -10,39 +10,34 @@ import (
 const endToEnd = "cmd/conch/e2e"
 
 // withoutRace lists the packages of the root module that CI tests without the race detector.
-var withoutRace = []string{
+var withoutRace = append([]string{
 	// These packages start no goroutines.
-	"bounds", "record", "sessions", "locks", "elections", "rights", "sdk/once", "internal/ordered",
+	"bounds", "record", "sessions", "locks", "elections", "rights/...", "sdk/once", "internal/ordered",
 	"coordinator/store", "coordinator/machine", "coordinator/cell", "coordinator/service", "coordinator/peers",
-	"coordinator/watch", "coordinator/fleet",
+	"coordinator/watch", "coordinator/fleet", "raftnode/snapshot", "etcd/watching", "redis/resp", "zookeeper/znode",
+	"cmd/conch/certificates", "cmd/conch/config", "cmd/conch/report",
 	// These packages test the repository, or processes that they start.
-	"chaos/...", "internal/archtest", "internal/testing/lint", "internal/testing/testcache",
-	// The race detector makes these packages several times slower, so they have race steps of their own.
-	"cmd/conch/cli", "raftnode", "raftnode/wal",
-}
+	"chaos/...", "internal/archtest", "internal/testing/lint", "internal/testing/testcache", "internal/testing/tier",
+	// The tests of this package that have goroutines are in the step race-wal.
+	"raftnode/wal",
+}, slowWithRace...)
 
-// otherModules lists the modules beside the root module that have tests. Each is a step of CI.
-var otherModules = []struct{ step, dir string }{
-	{"compat", "chaos/compat"},
-	{"examples", "examples"},
-	{"web-ui", "coordinator/page/browser"},
-	{"packaging", "packaging"},
-	{"bench", "bench"},
-	{"gocron", "sdk/gocron"},
-}
+// slowWithRace lists the packages that take so long to compile or run with the race detector that only the full tier does it.
+var slowWithRace = []string{"cmd/conch/backup", "cmd/conch/cli", "raftnode", "sdk/fence/internal/sqltest"}
 
 // plan returns the steps of a tier in the order in which they start. Long steps come first, so that
 // the CPUs are busy until the end.
 func plan(t tier.Tier) []step {
 	// Concurrent go commands do not share work in progress, so the packages that most steps need are compiled first.
 	build := step{name: "build", command: makeTargets("build"), builds: "bin/conch", exclusive: true}
+	npm := step{name: "npm", command: makeTargets("npm-tools", "compat-clients"), exclusive: true}
 	switch t {
 	case tier.Quick:
 		return append([]step{build}, quickSteps()...)
 	case tier.CI:
-		return append([]step{build, {name: "npm", command: makeTargets("npm-tools"), exclusive: true}}, ciSteps()...)
+		return append([]step{build, npm}, ciSteps()...)
 	}
-	return append([]step{build, {name: "npm", command: makeTargets("npm-tools", "compat-clients"), exclusive: true}}, fullSteps()...)
+	return append([]step{build, npm}, fullSteps()...)
 }
 
 func quickSteps() []step {
@@ -54,30 +49,35 @@ func quickSteps() []step {
 }
 
 func ciSteps() []step {
-	steps := []step{
+	return []step{
+		goTest("race", "", append([]string{"./...", "-" + endToEnd}, excluded(withoutRace)...), "-race", "-p=3"),
 		goTest("end-to-end", "", []string{endToEnd}),
 		goTest("unit", "", withoutRace),
-		goTest("race", "", append([]string{"./...", "-" + endToEnd}, excluded(withoutRace)...), "-race"),
+		goTest("compat", "chaos/compat", []string{"./..."}),
+		goTest("web-ui", "coordinator/page/browser", []string{"./..."}),
+		goTest("examples", "examples", []string{"./..."}),
 		{name: "demo", command: makeTargets("demo", "demo-cut")},
-		{name: "lint-other", command: makeTargets("lint-other", "page-types")},
-	}
-	for _, m := range otherModules {
-		steps = append(steps, goTest(m.step, m.dir, []string{"./..."}))
-	}
-	return append(steps,
 		goTest("race-raftnode", "", []string{"raftnode"}, "-race", "-short"),
+		{name: "staticcheck", command: makeTargets("staticcheck", "EXCEPT=examples")},
+		{name: "vet", command: makeTargets("vet", "EXCEPT=packaging")},
+		goTest("gocron", "sdk/gocron", []string{"./..."}),
 		goTest("race-wal", "", []string{"raftnode/wal"}, "-race", "-short", "-run=TestPrepared|TestLocked"),
-		step{name: "vet", command: makeTargets("vet")},
-		step{name: "staticcheck", command: makeTargets("staticcheck")},
-		step{name: "tidy", command: makeTargets("check-tidy")},
-	)
+		{name: "lint-other", command: makeTargets("lint-other", "page-types")},
+		{name: "tidy", command: makeTargets("check-tidy")},
+	}
 }
 
 func fullSteps() []step {
 	var steps []step
-	for _, s := range append(ciSteps(), goTest("race-slow", "", []string{"cmd/conch/cli", "raftnode"}, "-race")) {
+	for _, s := range append(ciSteps(),
+		goTest("race-slow", "", slowWithRace, "-race"),
+		goTest("packaging", "packaging", []string{"./..."}),
+		goTest("bench", "bench", []string{"./..."}),
+		step{name: "lint-modules", command: makeTargets("vet", "staticcheck")},
+	) {
 		if len(s.packages) > 0 {
 			s.env = []string{tier.FullVariable + "=1"}
+			s.exclusive = s.name == "end-to-end" // Some of its long tests saturate the CPUs.
 		}
 		steps = append(steps, s)
 	}

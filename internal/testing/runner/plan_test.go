@@ -63,10 +63,11 @@ func TestEveryPackageBelongsToATier(t *testing.T) {
 		t.Fatalf("the search misses known packages: %v", packages)
 	}
 	for _, p := range packages {
-		for in := tier.Quick; in <= tier.Full; in++ {
-			if in == tier.Quick && p.module != "." {
-				continue // The other modules have large dependencies, and begin in CI.
-			}
+		first := tier.Quick
+		if p.module != "." { // The other modules have large dependencies, and begin in a longer tier.
+			first = tier.Full
+		}
+		for in := first; in <= tier.Full; in++ {
 			if !runsWhole(in, p) {
 				t.Errorf("%s does not test %s: add it to plan.go", in.Command(), path.Join(p.module, p.dir))
 			}

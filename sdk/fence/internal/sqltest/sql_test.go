@@ -1,4 +1,6 @@
-package fence
+// Package sqltest tests fence.SQL against SQLite. It is separate from the other tests of package fence so
+// that CI need not compile SQLite with the race detector.
+package sqltest
 
 import (
 	"context"
@@ -11,6 +13,7 @@ import (
 	_ "modernc.org/sqlite"
 
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/sdk/fence"
 )
 
 // databases runs a test against every database there is.
@@ -34,7 +37,7 @@ func connect(t *testing.T, driver, dsn string) *sql.DB {
 		}
 	}
 	for range 2 { // the second time it is there
-		if err := (SQL{}).Create(t.Context(), db); err != nil {
+		if err := (fence.SQL{}).Create(t.Context(), db); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -48,7 +51,7 @@ func write(ctx context.Context, db *sql.DB, resource string, token sdk.Token) er
 		return err
 	}
 	defer func() { _ = tx.Rollback() }()
-	if err := (SQL{}).Check(ctx, tx, resource, token); err != nil {
+	if err := (fence.SQL{}).Check(ctx, tx, resource, token); err != nil {
 		return err
 	}
 	if _, err := tx.ExecContext(ctx, `INSERT INTO written (token) VALUES ($1)`, int64(token)); err != nil {
@@ -66,18 +69,18 @@ func TestSQLRefusesSmallerTokens(t *testing.T) {
 		}{
 			{"accounts", 5, nil},
 			{"accounts", 5, nil},
-			{"accounts", 4, ErrStale},
+			{"accounts", 4, fence.ErrStale},
 			{"accounts", 9, nil},
-			{"accounts", 5, ErrStale},
+			{"accounts", 5, fence.ErrStale},
 			{"other", 1, nil},
-			{"accounts", 0, ErrInvalid},
+			{"accounts", 0, fence.ErrInvalid},
 			{"accounts", 1<<63 - 1, nil},
 		} {
 			if err := write(t.Context(), db, step.resource, step.token); !errors.Is(err, step.want) {
 				t.Errorf("token %d of %q: %v, want %v", step.token, step.resource, err, step.want)
 			}
 		}
-		var stale *StaleError
+		var stale *fence.StaleError
 		if err := write(t.Context(), db, "accounts", 7); !errors.As(err, &stale) || stale.Seen != 1<<63-1 {
 			t.Errorf("got %+v", stale)
 		}
@@ -94,7 +97,7 @@ func TestSQLForgetsATokenThatWasRolledBack(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := (SQL{}).Check(t.Context(), tx, "accounts", 9); err != nil {
+		if err := (fence.SQL{}).Check(t.Context(), tx, "accounts", 9); err != nil {
 			t.Fatal(err)
 		}
 		if err := tx.Rollback(); err != nil {
@@ -111,7 +114,7 @@ func TestSQLWritersInAnyOrder(t *testing.T) {
 		var wg sync.WaitGroup
 		for token := sdk.Token(1); token <= 30; token++ {
 			wg.Go(func() {
-				if err := write(t.Context(), db, "accounts", token); err != nil && !errors.Is(err, ErrStale) {
+				if err := write(t.Context(), db, "accounts", token); err != nil && !errors.Is(err, fence.ErrStale) {
 					t.Errorf("token %d: %v", token, err)
 				}
 			})
