@@ -35,12 +35,12 @@ func TestGoSuite(t *testing.T) {
 	}
 	for _, test := range tests {
 		name := strings.TrimPrefix(test, "TestIntegration_")
-		if !tier.Includes(tier.Full) && !slices.Contains(goInCI, name) {
-			continue
-		}
 		t.Run(name, func(t *testing.T) {
 			if reason := goLeftOut[name]; reason != "" {
 				t.Skip(reason)
+			}
+			if !slices.Contains(goInCI, name) {
+				tier.Require(t, tier.Full, "CI runs a sample of the suite")
 			}
 			t.Parallel()
 			ports := strings.Trim(fmt.Sprint(must[[]int](t)(cluster.FreePorts(portsPerTest))), "[]")

@@ -5,7 +5,6 @@ package e2e
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -221,13 +220,4 @@ func (w *register) check(t *testing.T) {
 			t.Errorf("%s has write %q: write %d was acknowledged", key, number, acked)
 		}
 	}
-}
-
-func incompressible(t *testing.T, size int) []byte {
-	t.Helper()
-	b := make([]byte, size)
-	if _, err := rand.Read(b); err != nil {
-		t.Fatal(err)
-	}
-	return b
 }

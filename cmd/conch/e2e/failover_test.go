@@ -14,11 +14,18 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
+// parallelUnlessFull runs a test with a time limit alone in the full tier, where the stopwatch then excuses no delay.
+func parallelUnlessFull(t *testing.T) {
+	if !tier.Includes(tier.Full) {
+		t.Parallel()
+	}
+}
+
 // TestFailOver measures the time from the kill of the leader to the next grant, in turn for a connected
 // client and for a client that has to connect first.
 func TestFailOver(t *testing.T) {
 	requireShell(t)
-	t.Parallel()
+	parallelUnlessFull(t)
 	const maxMedian = 3 * time.Second // The target is 600 ms.
 	const maxFresh = 10 * time.Second
 	kills := 4

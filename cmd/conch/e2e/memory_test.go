@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -104,9 +105,12 @@ func measureState(t *testing.T, mib uint64) {
 	must(t, err)
 	closing(t, c)
 	for _, n := range c.Nodes() {
-		// conch serve derives this GOMEMLIMIT from the limit of a cgroup. A concurrent collector lets the heap grow
-		// while it waits for a CPU; a collector that stops the world makes the peak depend on allocations alone.
-		n.Env = []string{fmt.Sprintf("GOMEMLIMIT=%dMiB", limit*9/10), "GODEBUG=gcstoptheworld=2"}
+		n.Env = []string{fmt.Sprintf("GOMEMLIMIT=%dMiB", limit*9/10)} // conch serve derives this from the limit of a cgroup.
+		// A concurrent collector lets the heap grow while it waits for a CPU; a collector that stops the world makes
+		// the peak depend on allocations alone. A requested measurement uses the production collector.
+		if os.Getenv("CONCH_E2E_QUOTA") == "" {
+			n.Env = append(n.Env, "GODEBUG=gcstoptheworld=2")
+		}
 	}
 	startAll(t, c)
 	client := dial(t, c)
@@ -165,4 +169,13 @@ func peakMemory(t *testing.T, pid int) uint64 {
 	kib, err := strconv.ParseUint(strings.Fields(after)[0], 10, 64)
 	must(t, err)
 	return kib << 10
+}
+
+func incompressible(t *testing.T, size int) []byte {
+	t.Helper()
+	b := make([]byte, size)
+	if _, err := rand.Read(b); err != nil {
+		t.Fatal(err)
+	}
+	return b
 }

@@ -150,7 +150,8 @@ var unseen = map[released.Release][]string{
 }
 
 // everyField fails unless the answers have every JSON field that the source of the
-// released conch names: what the script does not see is not compared.
+// released conch names: what the script does not see is not compared. The fields in
+// unseen must at least still be in today's source.
 func everyField(t *testing.T, r released.Release, answers []answer) {
 	t.Helper()
 	seen := make(map[string]bool)
@@ -172,9 +173,14 @@ func everyField(t *testing.T, r released.Release, answers []answer) {
 		look(a.said)
 	}
 	var missing []string
-	for _, name := range fieldNames(t, r) {
-		if !seen[name] {
-			missing = append(missing, name)
+	current := fieldNames(t, "../../..")
+	for _, name := range fieldNames(t, r.NeedSource(t)) {
+		if seen[name] {
+			continue
+		}
+		missing = append(missing, name)
+		if !slices.Contains(current, name) {
+			t.Errorf("the source no longer has the JSON field %q of the release", name)
 		}
 	}
 	if !slices.Equal(missing, unseen[r]) {
@@ -182,14 +188,14 @@ func everyField(t *testing.T, r released.Release, answers []answer) {
 	}
 }
 
-// fieldNames are the names in the JSON tags of the released source, and the keys of
+// fieldNames are the names in the JSON tags of a source tree, and the keys of
 // the maps that it prints.
-func fieldNames(t *testing.T, r released.Release) []string {
+func fieldNames(t *testing.T, root string) []string {
 	t.Helper()
 	tag := regexp.MustCompile("json:\"([a-z0-9_]+)")
 	var out []string
 	for _, dir := range []string{"sdk", "cmd/conch/report", "cmd/conch/cli"} {
-		files, err := filepath.Glob(filepath.Join(r.NeedSource(t), dir, "*.go"))
+		files, err := filepath.Glob(filepath.Join(root, dir, "*.go"))
 		if err != nil {
 			t.Fatal(err)
 		}

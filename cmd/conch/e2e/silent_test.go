@@ -18,7 +18,7 @@ import (
 // that only the lack of a sign of life tells the others.
 func TestSilentLeader(t *testing.T) {
 	tier.Require(t, tier.CI, "needs root for network namespaces")
-	t.Parallel()
+	parallelUnlessFull(t)
 	const rounds = 5
 	const maxMedian = 5 * time.Second // The target is 1.5 s.
 	net := networks(t, 3)

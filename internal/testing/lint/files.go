@@ -27,7 +27,7 @@ var (
 		".py": python, ".pyi": python,
 		".js": javaScript, ".mjs": javaScript, ".cjs": javaScript, ".jsx": javaScript,
 		".ts": javaScript, ".mts": javaScript, ".cts": javaScript, ".tsx": javaScript,
-		".sh": shell, ".bash": shell,
+		".sh": shell, ".bash": shell, ".bats": shell,
 	}
 	interpreters = map[string]language{"python": python, "node": javaScript, "sh": shell, "bash": shell, "dash": shell}
 	shebang      = regexp.MustCompile(`^#!.*?[/ ](python|node|sh|bash|dash)[\d.]*\s`)
@@ -54,6 +54,9 @@ func findFiles(root string) (map[language][]string, error) {
 		lang, err := detectLanguage(filepath.Join(root, file))
 		if err != nil {
 			return nil, err
+		}
+		if lang == javaScript && (extensions[path.Ext(file)] != javaScript || strings.Contains(path.Base(file), ".min.")) {
+			return nil, fmt.Errorf("oxlint would silently ignore %s: give the file the extension .mjs or .js, without .min", file)
 		}
 		files[lang] = append(files[lang], file)
 	}

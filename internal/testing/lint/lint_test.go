@@ -60,6 +60,15 @@ func TestExemptFileMustExist(t *testing.T) {
 	}
 }
 
+func TestJavaScriptThatOxlintIgnores(t *testing.T) {
+	for _, file := range []string{"script", "lib.min.js"} {
+		_, err := findFiles(newRepository(t, "", map[string]string{file: "#!/usr/bin/env node\n"}))
+		if err == nil || !strings.Contains(err.Error(), "ignore "+file) {
+			t.Errorf("%s: got %v", file, err)
+		}
+	}
+}
+
 // TestLinters shows that each linter, with the repository's settings, accepts good files and rejects bad files.
 func TestLinters(t *testing.T) {
 	tier.Require(t, tier.CI, "it needs ruff, mypy, oxlint and shellcheck")

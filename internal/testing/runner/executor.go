@@ -152,7 +152,7 @@ func (e *executor) command(ctx context.Context, s step, args ...string) *exec.Cm
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir = filepath.Join(e.root, s.dir)
 	cmd.Env = append(cmd.Environ(), s.env...)
-	if e.binary != "" {
+	if e.binary != "" && len(s.packages) > 0 { // With this variable, a chaos run would not build its variants of conch.
 		cmd.Env = append(cmd.Env, binaryVariable+"="+e.binary)
 	}
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }

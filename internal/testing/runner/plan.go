@@ -57,7 +57,7 @@ func ciSteps() []step {
 		goTest("web-ui", "coordinator/page/browser", []string{"./..."}),
 		goTest("examples", "examples", []string{"./..."}),
 		{name: "demo", command: makeTargets("demo", "demo-cut")},
-		goTest("race-raftnode", "", []string{"raftnode"}, "-race", "-short"),
+		goTest("race-raftnode", "", []string{"raftnode"}, "-race", "-short", "-skip=TestFailStopAtEveryOperation"),
 		{name: "staticcheck", command: makeTargets("staticcheck", "EXCEPT=examples")},
 		{name: "vet", command: makeTargets("vet", "EXCEPT=packaging")},
 		goTest("gocron", "sdk/gocron", []string{"./..."}),

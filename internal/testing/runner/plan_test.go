@@ -51,7 +51,7 @@ func testedPackages(t *testing.T, repository fs.FS) (packages []goPackage) {
 func runsWhole(in tier.Tier, p goPackage) bool {
 	return slices.ContainsFunc(plan(in), func(s step) bool {
 		partial := slices.ContainsFunc(s.flags, func(flag string) bool {
-			return strings.HasPrefix(flag, "-run") || flag == "-short" && in != tier.Quick
+			return strings.HasPrefix(flag, "-run") || strings.HasPrefix(flag, "-skip") || flag == "-short" && in != tier.Quick
 		})
 		return path.Clean(s.dir) == p.module && s.selects(p.dir) && !partial
 	})

@@ -133,10 +133,18 @@ func TestRerunCommandKeepsSettings(t *testing.T) {
 func TestOnlyAFreshBinaryIsTested(t *testing.T) {
 	t.Setenv(binaryVariable, "")
 	root := t.TempDir()
-	show := step{name: "show", command: []string{"sh", "-c", `echo "binary=$CONCH_BINARY."`}}
+	files := map[string]string{
+		"go.mod":    "module sample\n\ngo 1.26\n",
+		"a_test.go": `package a; import ("os"; "testing"); func TestA(t *testing.T) { t.Skipf("test has <%s>", os.Getenv("CONCH_BINARY")) }`,
+	}
 	for build, want := range map[string]string{"true": filepath.Join(root, "conch"), "false": ""} {
-		progress, _, passed := runSteps(t, root, nil, step{name: "build", command: []string{build}, builds: "conch", exclusive: true}, show)
-		requireContains(t, progress, "binary="+want+".\n")
+		progress, summary, passed := runSteps(t, root, files,
+			step{name: "build", command: []string{build}, builds: "conch", exclusive: true},
+			goTest("tests", "", []string{"./..."}),
+			step{name: "command", command: []string{"sh", "-c", `echo "command has <$CONCH_BINARY>"`}},
+		)
+		requireContains(t, summary, "test has <"+want+">")
+		requireContains(t, progress, "command has <>")
 		if passed != (build == "true") {
 			t.Errorf("after the build command %q, passed is %v", build, passed)
 		}

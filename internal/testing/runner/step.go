@@ -21,7 +21,7 @@ type step struct {
 	command []string // runs if there are no packages
 
 	exclusive bool   // no other step runs at the same time
-	builds    string // the conch binary that the command writes, which later steps then test
+	builds    string // the conch binary that the command writes, which later runs of go test then use
 }
 
 // selects reports whether the step tests the package in a directory, which is relative to the module.

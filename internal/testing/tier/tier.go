@@ -60,7 +60,7 @@ func Includes(t Tier) bool {
 }
 
 // Require skips the test unless the running tests include tier t. The reason says what makes the test
-// expensive. Without -short, a test also runs if the -run flag spells out its whole name.
+// expensive. Without -short, a top-level test also runs if the -run flag spells out its whole name.
 func Require(tb testing.TB, t Tier, reason string) {
 	tb.Helper()
 	if Includes(t) || !testing.Short() && isNamed(tb.Name(), flag.Lookup("test.run").Value.String()) {
@@ -69,8 +69,8 @@ func Require(tb testing.TB, t Tier, reason string) {
 	tb.Skip(t.SkipPrefix() + reason)
 }
 
-// isNamed reports whether a -run pattern contains the top-level name of a test as a whole word.
+// isNamed reports whether a -run pattern contains the name of a top-level test as a whole word. Subtests do
+// not count, so that the rerun of a failed test does not add subtests of a longer tier.
 func isNamed(test, pattern string) bool {
-	topLevel, _, _ := strings.Cut(test, "/")
-	return regexp.MustCompile(`\b` + regexp.QuoteMeta(topLevel) + `\b`).MatchString(pattern)
+	return !strings.Contains(test, "/") && regexp.MustCompile(`\b`+regexp.QuoteMeta(test)+`\b`).MatchString(pattern)
 }

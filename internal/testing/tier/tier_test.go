@@ -24,9 +24,7 @@ func TestRequire(t *testing.T) {
 		{"-test.run=Require", "", "quick ci"},
 		{"-test.run=Require", "1", "quick ci full"},
 		{"-test.run=Require -test.short", "1", "quick"},
-		{"-test.run=^(TestOther|TestRequire)$", "", "quick ci full"},
-		{"-test.run=TestRequire -test.short", "", "quick"},
-		{"-test.run=TestRequir", "", "quick ci"},
+		{"-test.run=^TestRequire$", "", "quick ci"},
 	} {
 		cmd := exec.CommandContext(t.Context(), os.Args[0], append(strings.Fields(c.args), "-test.v")...)
 		cmd.Env = append(os.Environ(), childVariable+"=1", FullVariable+"="+c.full)
@@ -37,6 +35,14 @@ func TestRequire(t *testing.T) {
 		}
 		if got := strings.Join(ran, " "); err != nil || got != c.want {
 			t.Errorf("%s=%s %s ran %q, want %q: %v\n%s", FullVariable, c.full, c.args, got, c.want, err, output)
+		}
+	}
+}
+
+func TestIsNamed(t *testing.T) {
+	for pattern, want := range map[string]bool{"TestLong": true, "^(TestA|TestLong)$": true, "": false, "Long": false, "TestLon": false, "TestLonger": false} {
+		if got := isNamed("TestLong", pattern); got != want {
+			t.Errorf("-run %q: got %v, want %v", pattern, got, want)
 		}
 	}
 }
