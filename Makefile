@@ -45,16 +45,15 @@ test: ## run the quick test tier; TIER=ci runs the steps of CI, STEPS=unit runs 
 full: ## run every test, every planted bug, and CHAOS=45m of faults
 	@$(MAKE) --no-print-directory test TIER=full
 
-# each-module runs a command in the given modules, except those in EXCEPT, and fails at the end if it failed in any.
-EXCEPT :=
-each-module = @status=0; for module in $(filter-out $(EXCEPT),$(1)); do (cd $$module && $(2)) || { echo "failed in $$module"; status=1; }; done; exit $$status
+# each-module runs a command in the given modules, and fails at the end if it failed in any.
+each-module = @status=0; for module in $(1); do (cd $$module && $(2)) || { echo "failed in $$module"; status=1; }; done; exit $$status
 
 vet: ## run go vet in every module
-	$(call each-module,$(filter-out tools,$(MODULES)),go vet ./...)
+	$(call each-module,$(filter-out tools $(NO_VET),$(MODULES)),go vet ./...)
 
 staticcheck: ## run staticcheck on the root module and the examples
 	go build -modfile=tools/go.mod -o $(TOOLS)/ honnef.co/go/tools/cmd/staticcheck
-	$(call each-module,. examples,GOGC=300 $(TOOLS)/staticcheck ./...)
+	$(call each-module,$(filter-out $(NO_STATICCHECK),. examples),GOGC=300 $(TOOLS)/staticcheck ./...)
 
 check-tidy: ## check that go mod tidy changes nothing in any module
 	$(call each-module,$(MODULES),go mod tidy -diff)

@@ -54,12 +54,10 @@ func ciSteps() []step {
 		goTest("end-to-end", "", []string{endToEnd}),
 		goTest("unit", "", withoutRace),
 		goTest("compat", "chaos/compat", []string{"./..."}),
-		goTest("web-ui", "coordinator/page/browser", []string{"./..."}),
-		goTest("examples", "examples", []string{"./..."}),
+		// One step runs both linters, because they compile the same test packages. The exceptions have large dependencies.
+		{name: "lint-go", command: makeTargets("vet", "staticcheck", "NO_VET=packaging", "NO_STATICCHECK=examples")},
 		{name: "demo", command: makeTargets("demo", "demo-cut")},
 		goTest("race-raftnode", "", []string{"raftnode"}, "-race", "-short", "-skip=TestFailStopAtEveryOperation"),
-		{name: "staticcheck", command: makeTargets("staticcheck", "EXCEPT=examples")},
-		{name: "vet", command: makeTargets("vet", "EXCEPT=packaging")},
 		goTest("gocron", "sdk/gocron", []string{"./..."}),
 		goTest("race-wal", "", []string{"raftnode/wal"}, "-race", "-short", "-run=TestPrepared|TestLocked"),
 		{name: "lint-other", command: makeTargets("lint-other", "page-types")},
@@ -71,9 +69,11 @@ func fullSteps() []step {
 	var steps []step
 	for _, s := range append(ciSteps(),
 		goTest("race-slow", "", slowWithRace, "-race"),
+		goTest("web-ui", "coordinator/page/browser", []string{"./..."}),
+		goTest("examples", "examples", []string{"./..."}),
 		goTest("packaging", "packaging", []string{"./..."}),
 		goTest("bench", "bench", []string{"./..."}),
-		step{name: "lint-modules", command: makeTargets("vet", "staticcheck")},
+		step{name: "lint-go-all", command: makeTargets("vet", "staticcheck")},
 	) {
 		if len(s.packages) > 0 {
 			s.env = []string{tier.FullVariable + "=1"}
