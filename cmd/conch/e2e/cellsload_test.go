@@ -221,7 +221,7 @@ func TestLongCellsGuide(t *testing.T) {
 	t.Parallel()
 	pages, err := shown.Pages(repository)
 	must(t, err)
-	guide := pages[slices.IndexFunc(pages, func(p shown.Page) bool { return p.Name == "docs/guide.md" })]
+	guide := pages[slices.IndexFunc(pages, func(p shown.Page) bool { return p.Name == "docs/go-client.md" })]
 	guide.Examples[0].Text += `until conch cells create billing; do sleep 0.1; done
 export CONCH_CELL=billing
 curl() { command curl --url-query cell=billing "$@"; }
