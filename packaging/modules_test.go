@@ -59,7 +59,7 @@ go list -m github.com/conch-lock/conch`, apart(t, "file://"+dir+"/goproxy")...)
 	}
 }
 
-// TestGetPrivate runs the lines of the README that import Conch from a copy of the repository.
+// TestGetPrivate runs the documented commands that import Conch from a private copy of the repository.
 func TestGetPrivate(t *testing.T) {
 	tier.Require(t, tier.Full, "builds two programs from a clone of the repository")
 	if _, err := os.Stat("../.git"); err != nil {
@@ -68,13 +68,13 @@ func TestGetPrivate(t *testing.T) {
 	repository := filepath.Join(t.TempDir(), "conch.git")
 	bash(t, "..", `git clone --quiet --bare . "$TO"; git -C "$TO" branch --force main "$(git rev-parse HEAD)"; git -C "$TO" symbolic-ref HEAD refs/heads/main`, "TO="+repository)
 	const theirs = "https://git.example.com/you/conch"
-	lines := example(t, "README.md", "needs the address of your copy")
+	lines := example(t, "docs/go-client.md", "needs the address of your copy")
 	if !strings.Contains(lines, theirs) {
 		t.Fatalf("the lines name no copy at %s:\n%s", theirs, lines)
 	}
 	lines = strings.ReplaceAll(lines, theirs, "file://"+repository)
 	user := t.TempDir()
-	must(t, os.WriteFile(filepath.Join(user, "main.go"), []byte(firstOf(t, "README.md", "go")), 0o644))
+	must(t, os.WriteFile(filepath.Join(user, "main.go"), []byte(firstOf(t, "docs/go-client.md", "go")), 0o644))
 	bash(t, user, "go mod init user\n"+lines+"go build", apart(t)...)
 
 	// This module brings the version of the other one that its go.mod names.

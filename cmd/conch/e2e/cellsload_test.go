@@ -215,28 +215,33 @@ func TestLongCellsMoved(t *testing.T) {
 	t.Logf("both moves took %v, the longest cycle %v", took.Round(time.Millisecond), probe.stop())
 }
 
-// TestLongCellsGuide runs every example of the guide in the cell billing. They leave default as it was.
+// TestLongCellsGuide runs the examples of every client in the cell billing. The examples must leave the default cell unchanged.
 func TestLongCellsGuide(t *testing.T) {
-	tier.Require(t, tier.Full, "runs the examples of the guide a second time")
+	tier.Require(t, tier.Full, "runs the examples of the clients a second time")
 	t.Parallel()
-	pages, err := shown.Pages(repository)
-	must(t, err)
-	guide := pages[slices.IndexFunc(pages, func(p shown.Page) bool { return p.Name == "docs/go-client.md" })]
-	guide.Examples[0].Text += `until conch cells create billing; do sleep 0.1; done
+	setup := shown.Example{Language: "sh", Text: `conch dev &
+until conch cells create billing; do sleep 0.1; done
 export CONCH_CELL=billing
 curl() { command curl --url-query cell=billing "$@"; }
-`
-	for i, e := range guide.Examples {
-		if e.Language != "go" {
-			continue
+`}
+	check := shown.Example{Language: "sh", Text: "conch --cell default status\n", Prints: []string{"cell default …, revision 1"}}
+	all := markdownPages(t, repository)
+	var pages []shown.Page
+	for _, name := range []string{"docs/go-client.md", "docs/jobs.md", "docs/http.md", "clients/README.md"} {
+		page := all[slices.IndexFunc(all, func(p shown.Page) bool { return p.Name == name })]
+		for i, e := range page.Examples {
+			if e.Language != "go" {
+				continue
+			}
+			if !strings.HasPrefix(e.Text, "package main") {
+				e.Text = "client, _ := sdk.Dial(ctx, sdk.Config{Endpoints: []string{\"127.0.0.1:7654\"}})\ndefer client.Close()\n" + e.Text
+			}
+			page.Examples[i].Text = strings.ReplaceAll(e.Text, "sdk.Config{", `sdk.Config{Cell: "billing", `)
 		}
-		if !strings.HasPrefix(e.Text, "package main") {
-			e.Text = "client, _ := sdk.Dial(ctx, sdk.Config{Endpoints: []string{\"127.0.0.1:7654\"}})\ndefer client.Close()\n" + e.Text
-		}
-		guide.Examples[i].Text = strings.ReplaceAll(e.Text, "sdk.Config{", `sdk.Config{Cell: "billing", `)
+		page.Examples = slices.Concat([]shown.Example{setup}, page.Examples, []shown.Example{check})
+		pages = append(pages, page)
 	}
-	guide.Examples = append(guide.Examples, shown.Example{Language: "sh", Text: "conch --cell default status\n", Prints: []string{"cell default …, revision 1"}})
-	documented(t, repository, []shown.Page{guide})
+	documented(t, repository, pages)
 }
 
 // TestCapacityOfCells prints how many cycles of lock and unlock a fleet does in a second, when each node has 8 % of a core. Cells
