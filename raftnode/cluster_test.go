@@ -192,9 +192,9 @@ func (c *cluster) mailAt(when time.Duration, to NodeID, deliver func(*simNode)) 
 // writeTakes is how long a write of the log takes.
 const writeTakes = 300 * time.Microsecond
 
-// Start implements Writer.
+// Start implements Writer. A write that follows an awaited write in the same turn starts when that write has ended.
 func (n *simNode) Start(write func()) {
-	n.write, n.ends = write, n.c.now+writeTakes+n.slow
+	n.write, n.ends = write, max(n.c.now, n.busy)+writeTakes+n.slow
 	n.c.mailAt(n.ends, n.id, func(*simNode) {
 		if n.write != nil && n.ends <= n.c.now {
 			n.Wait()

@@ -7,6 +7,7 @@ import (
 	"math/bits"
 	"time"
 
+	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 )
@@ -35,10 +36,9 @@ func (r *Replica) step(now time.Duration, messages []PeerMessage) {
 				m.Commit = new(certain)
 			}
 		case raftpb.MsgReadIndex:
-			if r.lead.role == Leader && !r.lead.leading {
-				if r.parked++; r.parked > maxParked {
-					continue // the follower retries
-				}
+			if !r.lead.leading {
+				r.park(m)
+				continue
 			}
 		}
 		if r.lead.role == Leader {
@@ -54,6 +54,23 @@ func (r *Replica) step(now time.Duration, messages []PeerMessage) {
 			r.lead.refusedForTerm(now)
 		}
 	}
+}
+
+// park holds back a peer's read until this replica has applied an entry of its own term as the leader. Before that its commit
+// index may be too low, and raft answers with that index at once if the group has a single voter. A read is dropped if this
+// replica is not the leader or holds too many; the peer retries.
+func (r *Replica) park(read *raftpb.Message) {
+	if r.node.BasicStatus().RaftState == raft.StateLeader && len(r.parked) < maxParked {
+		r.parked = append(r.parked, read)
+	}
+}
+
+// stepParked passes the parked reads to raft.
+func (r *Replica) stepParked() {
+	for _, m := range r.parked {
+		_ = r.node.Step(m) // the error only says that raft ignored the message
+	}
+	r.parked = nil
 }
 
 // While members change, correct peers send messages that fail for these reasons: the sender does not know yet that it has left, or

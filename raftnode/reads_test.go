@@ -10,6 +10,8 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
 func TestReadRounds(t *testing.T) {
@@ -175,6 +177,49 @@ func TestReadsAreNotPassedOn(t *testing.T) {
 	result := errors.New("no answer")
 	asks.in.Reads = append(asks.in.Reads, func(err error) { result = err })
 	c.until("a read of the node that asked", 5*time.Second, func() bool { return result == nil })
+}
+
+// TestReadsAfterRestartOfSingleVoter restarts the only voter after it has acknowledged a write, but before its disk or the
+// learner knows that the write is committed. Every later read must see the write, and must not need a retry once the voter leads.
+func TestReadsAfterRestartOfSingleVoter(t *testing.T) {
+	for _, reader := range []NodeID{1, 2} {
+		for _, slowSync := range []time.Duration{0, 5 * time.Millisecond, 20 * time.Millisecond} {
+			for seed := range uint64(10) {
+				t.Run(fmt.Sprintf("n%d/%v/%d", reader, slowSync, seed), func(t *testing.T) {
+					c := newCluster(t, seed, 1, snapshotTuning())
+					voter := c.leader()
+					voter.propose(numbered("v", 30)...)
+					c.everywhere("v29")
+					c.add(2, nil)
+					if err := voter.change(AddLearner, Member{ID: 2, Name: "n2", Address: "n2:1"}); err != nil {
+						t.Fatal(err)
+					}
+					voter.propose("old")
+					c.everywhere("old")
+					c.run(2 * time.Second)
+
+					voter.slow = slowSync
+					c.partition(1, 2)
+					voter.propose("new")
+					c.until("the write is acknowledged", time.Second, func() bool { return slices.Contains(voter.machine.values, "new") })
+					voter.crash(memdisk.KeepUnsynced(), false)
+					c.run(100*time.Millisecond + time.Duration(seed)*20*time.Millisecond)
+					c.heal()
+					voter.start()
+
+					n, done := c.node(reader), false
+					n.in.Reads = append(n.in.Reads, func(err error) {
+						done = true
+						if err != nil || !slices.Contains(n.machine.values, "new") {
+							t.Errorf("the read returned error %v at a state that ends with %q, want the acknowledged write", err, n.machine.values[len(n.machine.values)-1:])
+						}
+					})
+					n.due = c.now
+					c.until("the read returns", 150*time.Millisecond, func() bool { return done })
+				})
+			}
+		}
+	}
 }
 
 func TestReadsAreBounded(t *testing.T) {

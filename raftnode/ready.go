@@ -49,7 +49,8 @@ func (r *Replica) handle(now time.Duration, rd raft.Ready) error {
 
 	// 5. The machine starts to lead once it has applied everything from earlier leaders.
 	if r.lead.role == Leader && !r.lead.leading && r.applied.term == r.log.hard.GetTerm() {
-		r.lead.leading, r.parked, r.changes.ledSince = true, 0, now
+		r.lead.leading, r.changes.ledSince = true, now
+		r.stepParked()
 		r.changes.unsettle()
 		r.cfg.Machine.Lead(r.log.hard.GetTerm())
 	}
@@ -97,7 +98,7 @@ func (r *Replica) notice(rd raft.Ready) (voted bool) {
 		r.log.hard = rd.HardState
 	}
 	if newTerm {
-		r.heartbeat, r.parked = 0, 0
+		r.heartbeat, r.parked = 0, nil
 	}
 	changed, lostLead := r.lead.notice(rd.SoftState, newTerm)
 	if !changed && !lostLead {

@@ -80,7 +80,9 @@ func TestDamagedSnapshotFallsBackToTheOneBefore(t *testing.T) {
 	if !slices.Equal(n.machine.values, want) {
 		t.Errorf("restored %d values", len(n.machine.values))
 	}
-	// With both damaged the start is refused, and says which files.
+	// With both damaged the start is refused, and says which files. The node may have made a new snapshot meanwhile.
+	c.run(time.Second)
+	files = slices.Clone(n.replica.snapshots.files)
 	n.crash(memdisk.KeepUnsynced(), false)
 	for _, f := range files {
 		if b, err := n.fs.ReadFile(f.path); err == nil {

@@ -86,9 +86,9 @@ type Replica struct {
 	reads     reads
 
 	// Messages.
-	heartbeat uint64 // highest context of a heartbeat sent in this term
-	parked    int    // reads of followers that raft keeps until this new leader has committed an entry
-	refused   uint64 // invalid messages of peers
+	heartbeat uint64            // highest context of a heartbeat sent in this term
+	parked    []*raftpb.Message // reads of peers that wait until this new leader has applied an entry of its term
+	refused   uint64            // invalid messages of peers
 	delayed   delayedCommits
 
 	// Proposals.
@@ -126,7 +126,7 @@ const (
 	// maxRounds limits the proposed entries that are not committed yet. An overloaded leader leaves the rest in the machine,
 	// which can still refuse requests.
 	maxRounds = 64
-	// maxParked limits the reads of followers that raft keeps.
+	// maxParked limits the parked reads of peers.
 	maxParked = 1024
 )
 
