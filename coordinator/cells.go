@@ -248,7 +248,10 @@ func (n forCells) Command(q *api.ChangeCellRequest, list *api.ListCellsResponse)
 }
 
 func (n forCells) cluster(list *api.ListCellsResponse) fleet.Cluster {
-	return fleet.Cluster{Directory: n.s.Machine().Directory(), Status: n.s.group.Status(), Nodes: n.s.peers.Overview().GetNodes(), Cells: list}
+	m := n.s.Machine()
+	return fleet.Cluster{
+		Directory: m.Directory(), Status: n.s.group.Status(), Nodes: n.s.peers.Overview().GetNodes(), Cells: list, Level: m.Level(), Millis: n.s.WallMillis(),
+	}
 }
 
 // Raise implements [service.Cells]. A survey needs no leader of `default`, and without an answer the quota is allowed: no cell

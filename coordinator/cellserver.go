@@ -221,6 +221,15 @@ func (s *cellServer) show() {
 // health is the state of the node as last judged. Any goroutine may call it.
 func (s *cellServer) health() peers.State { return s.state.Load().(peers.State) }
 
+// agreedWall returns the wall time that the nodes agree on, or false if the loop is busy or has ended. It must not be called from the loop.
+func (s *cellServer) agreedWall() (millis int64, ok bool) {
+	result := make(chan int64, 1)
+	if !s.do(context.Background(), func() { result <- s.WallMillis() }) {
+		return 0, false
+	}
+	return <-result, true
+}
+
 // output passes on what the applied entries have changed.
 func (s *cellServer) output(out machine.Output) {
 	defer s.service.Settle()

@@ -237,7 +237,8 @@ func (s *Server) startCell() error {
 		cells: &s.cells, host: s.host, wake: make(chan struct{}, 1), work: newWork(),
 		fail: func(err error) { go s.shutdown(context.Background(), false, err) }, // which waits for the keeper
 	}
-	k.uploads = newUploads(s.cfg, &s.room, func() *machine.Directory { return s.cell.directory() }, func() machine.Level { return s.cell.appliedLevel() }, k.nudge)
+	k.uploads = newUploads(s.cfg, &s.room, func() *machine.Directory { return s.cell.directory() }, func() machine.Level { return s.cell.appliedLevel() },
+		func() (int64, bool) { return s.cell.agreedWall() }, k.nudge)
 	k.node = cellConfig{
 		Config: s.cfg, cell: DefaultCell, self: s.host.Self().Node, boot: boot, log: s.log, load: s.load, host: s.host,
 		background: s.work.background, expires: s.certificates.first.Load, losses: s.transport.Losses, room: &s.room, memory: measureMemory,

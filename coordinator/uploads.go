@@ -44,6 +44,7 @@ type uploads struct {
 	room   *diskRoom
 	listed func() *machine.Directory // the newest one
 	level  func() machine.Level      // of `default`, at which new cells begin
+	wall   func() (int64, bool)      // returns the wall time that the nodes agree on, and whether it is known
 	stored func()                    // is called for a new file
 	one    chan struct{}             // has a token while a file is received
 
@@ -52,8 +53,8 @@ type uploads struct {
 }
 
 // newUploads finds the files of an earlier run.
-func newUploads(cfg Config, room *diskRoom, listed func() *machine.Directory, level func() machine.Level, stored func()) *uploads {
-	u := &uploads{fs: cfg.FS, dir: path.Join(cfg.DataDir, uploadsDir), node: cfg.Name, room: room, listed: listed, level: level, stored: stored, one: make(chan struct{}, 1), since: map[uint64]time.Time{}}
+func newUploads(cfg Config, room *diskRoom, listed func() *machine.Directory, level func() machine.Level, wall func() (int64, bool), stored func()) *uploads {
+	u := &uploads{fs: cfg.FS, dir: path.Join(cfg.DataDir, uploadsDir), node: cfg.Name, room: room, listed: listed, level: level, wall: wall, stored: stored, one: make(chan struct{}, 1), since: map[uint64]time.Time{}}
 	names, _ := u.fs.List(u.dir) // there seldom is such a directory
 	for _, name := range names {
 		if id, err := strconv.ParseUint(name, 16, 64); err == nil {
@@ -129,6 +130,10 @@ func (u *uploads) receive(body io.Reader) (*api.CellBackup, *api.Error) {
 			e = u.awaitLevel(b.machine.Level())
 		}
 	}
+	now, ok := u.wall()
+	if e == nil && !ok {
+		e = refusal.Unavailable("the backup was not stored because this node is overloaded or stopping: retry, or use another node")
+	}
 	if e != nil {
 		_ = u.fs.Remove(u.file(id)) // or the next start finds it
 		return nil, e
@@ -136,7 +141,7 @@ func (u *uploads) receive(body io.Reader) (*api.CellBackup, *api.Error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.since[id] = time.Now()
-	return &api.CellBackup{Node: u.node, Id: id, Above: b.machine.Onward(), QuotaBytes: uint64(b.machine.Store().Settings().QuotaBytes)}, nil
+	return &api.CellBackup{Node: u.node, Id: id, Above: b.machine.OnwardAt(now), QuotaBytes: uint64(b.machine.Store().Settings().QuotaBytes)}, nil
 }
 
 // makeRoom reports whether there may be another file. At the limit it removes the oldest one that no cell waits for: each creation

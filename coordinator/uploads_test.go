@@ -17,7 +17,7 @@ func newestLevel() machine.Level { return machine.Newest }
 // TestUploadsMakeRoom: the backups of refused creations give way to new ones, and those that cells wait for do not.
 func TestUploadsMakeRoom(t *testing.T) {
 	d := &machine.Directory{}
-	u := newUploads(Config{FS: memdisk.New(), DataDir: "data"}, &diskRoom{}, func() *machine.Directory { return d }, newestLevel, nil)
+	u := newUploads(Config{FS: memdisk.New(), DataDir: "data"}, &diskRoom{}, func() *machine.Directory { return d }, newestLevel, fixedWall, nil)
 	var file []byte
 	for _, file = range kept(t) {
 		break
@@ -48,7 +48,7 @@ func TestUploadsMakeRoom(t *testing.T) {
 }
 
 func TestUploadOfAWrongFile(t *testing.T) {
-	u := newUploads(Config{FS: memdisk.New(), DataDir: "data"}, &diskRoom{}, func() *machine.Directory { return &machine.Directory{} }, newestLevel, nil)
+	u := newUploads(Config{FS: memdisk.New(), DataDir: "data"}, &diskRoom{}, func() *machine.Directory { return &machine.Directory{} }, newestLevel, fixedWall, nil)
 	if _, e := u.receive(strings.NewReader("junk")); !strings.Contains(e.GetMessage(), "the file that was sent is damaged") {
 		t.Errorf("refused with %v", e)
 	}
@@ -70,7 +70,7 @@ func TestUploadAboveClusterLevel(t *testing.T) {
 			}
 			return machine.Newest
 		}
-		u := newUploads(Config{FS: memdisk.New(), DataDir: "data"}, &diskRoom{}, func() *machine.Directory { return &machine.Directory{} }, level, nil)
+		u := newUploads(Config{FS: memdisk.New(), DataDir: "data"}, &diskRoom{}, func() *machine.Directory { return &machine.Directory{} }, level, fixedWall, nil)
 		if _, e := u.receive(bytes.NewReader(file)); e.GetCode() != api.Code_NOT_ENABLED {
 			t.Errorf("below the level of the backup: got %v, want NOT_ENABLED", e)
 		}
@@ -82,3 +82,5 @@ func TestUploadAboveClusterLevel(t *testing.T) {
 		}
 	})
 }
+
+func fixedWall() (int64, bool) { return 1_800_000_000_000, true }

@@ -47,7 +47,7 @@ func (w *world) fail(judge, format string, args ...any) {
 }
 
 // judgeCreation compares the first token of a cell with the most that earlier ones of its name can have given: one for each
-// value, or blocks up to what their clocks allow, which are half a minute ahead.
+// value, or blocks up to a minute below the watermark, by clocks that are half a minute ahead.
 func (w *world) judgeCreation(row *machine.CellRow) {
 	m, err := machine.First(machine.Limits{}, row)
 	if err != nil {
@@ -59,7 +59,7 @@ func (w *world) judgeCreation(row *machine.CellRow) {
 		if old.name != c.name {
 			continue
 		}
-		if most := max(old.token+old.proposed+1, uint64(w.highest/1000+30-1_735_689_600)<<20); c.token < most {
+		if most := max(old.token+old.proposed+1, machine.Watermark(w.highest-30_000)); c.token < most {
 			w.fail(tokens, "%s goes on at %d, and may have given %d", c.name, c.token, most)
 		}
 		if !old.followed {

@@ -45,7 +45,7 @@ func backUpLater(w *world) {
 // restoreDate is the wall time of the restores. The simulation's own begins at 0.
 const restoreDate = 1_800_000_000_000
 
-// restore begins two cells with the backup, the second one a second after the first. No token, session or revision of a
+// restore begins two cells with the backup, the second one a millisecond after the first. No token, session or revision of a
 // cell before may come back in them.
 func (b *backup) restore(w *world) error {
 	if b == nil || w.failed != nil {
@@ -60,7 +60,7 @@ func (b *backup) restore(w *world) error {
 		if err := m.Restore(bytes.NewReader(b.state), b.index, b.term); err != nil {
 			return fmt.Errorf("the backup cannot be loaded: %w", err)
 		}
-		if err := m.Renew(machine.Renewal{Life: i + 1, Millis: restoreDate + int64(w.now/time.Millisecond) + int64(i)*1000}); err != nil {
+		if err := m.Renew(machine.Renewal{Life: i + 1, Millis: restoreDate + int64(w.now/time.Millisecond) + int64(i)}); err != nil {
 			return fmt.Errorf("the backup cannot be renewed: %w", err)
 		}
 		if err := m.Check(); err != nil {

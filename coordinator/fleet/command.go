@@ -25,6 +25,8 @@ type Cluster struct {
 	Status    raftnode.Status        // of `default`
 	Nodes     []*api.NodeStatus      // its members, as they have reported
 	Cells     *api.ListCellsResponse // from Describe
+	Level     machine.Level          // of `default`
+	Millis    int64                  // the wall time that the nodes agree on
 }
 
 // Command turns a request into a change of the directory. It chooses nodes, and refuses by what the nodes have reported. The
@@ -81,8 +83,14 @@ func (k Cluster) create(op *machine.ChangeCell, q *api.ChangeCellRequest) *api.E
 	op.Change, op.Nonce = machine.CreateCell, q.GetNonce()
 	op.QuotaBytes, op.KeepMillis, op.KeepRevisions = cmp.Or(q.GetQuotaBytes(), b.GetQuotaBytes(), DefaultQuota), q.GetHistoryAgeMs(), q.GetHistoryRevisions()
 	op.Backup, op.Above, op.Holder = b.GetId(), b.GetAbove(), b.GetNode()
-	if b != nil && (op.Backup == 0 || op.Holder == "" || len(op.Holder) > 64) {
-		return refusal.Invalid("backup: it is not an answer to PUT /snapshot")
+	onlyAbove := op.Above != 0 && op.Backup == 0 && op.Holder == ""
+	switch {
+	case onlyAbove && k.Level < 5:
+		return refusal.New(api.Code_NOT_ENABLED, "--above without --from requires feature level 5, but the cluster is at level %d: finish the upgrade first", k.Level)
+	case b != nil && !onlyAbove && (op.Backup == 0 || op.Holder == "" || len(op.Holder) > 64):
+		return refusal.Invalid("backup must be a response to PUT /snapshot, or have only the field above")
+	case k.Level < 5: // the directory does not know the watermark yet
+		op.Above = max(op.Above, min(machine.Watermark(k.Millis), machine.MaxAbove))
 	}
 	if k.Directory.Named(op.Name) != nil || k.Directory.Created(op.Name, op.Nonce) != nil {
 		return nil // the command refuses it, or answers it as a repetition

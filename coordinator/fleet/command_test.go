@@ -67,6 +67,33 @@ func TestCommand(t *testing.T) {
 	}
 }
 
+// TestCreateAbove checks which number a new cell must exceed. Below level 5 the command carries the watermark, and needs a backup
+// for a number of the user.
+func TestCreateAbove(t *testing.T) {
+	const now = 1_800_000_000_000
+	for _, test := range []struct {
+		level  machine.Level
+		backup *api.CellBackup
+		above  uint64
+		code   api.Code // of the error, if one is expected
+	}{
+		{level: 5},
+		{level: 5, backup: &api.CellBackup{Above: 9}, above: 9},
+		{level: 5, backup: &api.CellBackup{Above: 9, Node: "n1"}, code: api.Code_INVALID_ARGUMENT},
+		{level: 4, above: machine.Watermark(now)},
+		{level: 4, backup: &api.CellBackup{Above: 9, Node: "n1", Id: 7}, above: machine.Watermark(now)},
+		{level: 4, backup: &api.CellBackup{Above: 1 << 50, Node: "n1", Id: 7}, above: 1 << 50},
+		{level: 4, backup: &api.CellBackup{Above: 9}, code: api.Code_NOT_ENABLED},
+	} {
+		k := someCluster()
+		k.Level, k.Millis = test.level, now
+		op, e := Command(k, &api.ChangeCellRequest{Change: api.CellChange_CREATE_CELL, Name: "new", Backup: test.backup})
+		if e.GetCode() != test.code || e == nil && op.Above != test.above {
+			t.Errorf("%+v: got %+v, error %v", test, op, e)
+		}
+	}
+}
+
 // TestRaise: a quota rises as far as the memory of the cell's nodes allows, where several cells share a node and have fitted so far.
 func TestRaise(t *testing.T) {
 	for _, c := range []struct {

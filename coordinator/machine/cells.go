@@ -51,7 +51,8 @@ type ChangeCell struct {
 	QuotaBytes, KeepRevisions, KeepMillis uint64
 	Nonce                                 uint64 // random; the same in a repeated request
 	Administrator                         Key
-	// With Backup, the node Holder has the first state in a file and begins the cell alone. Its tokens go on at Above.
+	// With Backup, the node Holder has the first state in a file and begins the cell alone. The cell's tokens exceed Above.
+	// Below level 5, Above has an effect only with a backup, or for a name that may have been used before.
 	Backup, Above uint64
 	Holder        string
 }
@@ -214,8 +215,14 @@ func (o *ChangeCell) create(m *Machine, d *Directory) (*CellRow, Reply) {
 		},
 	}}
 	c.Life = max(crc64.Update(m.chain, crcTable, m.key(c.Number)), 1)
-	if used || o.Backup != 0 {
+	switch {
+	case !used && o.Backup == 0 && (o.Above == 0 || m.level < 5): // it counts from 0
+	case m.level < 5:
 		c.countOn(m.latest, lead, o.Above)
+	case m.clockAdvancedSince(d.lastCreation(o.Name)):
+		c.beginAtWatermark(m.latest, lead, o.Above)
+	default:
+		c.countOn(m.latest, lead, max(o.Above, Watermark(m.latest)))
 	}
 	if o.Backup != 0 {
 		c.Wanted, c.Quorum = []Seat{c.newSeat(holder.ID, holder.Name)}, 1
@@ -225,6 +232,19 @@ func (o *ChangeCell) create(m *Machine, d *Directory) (*CellRow, Reply) {
 		c.First = slices.Clone(c.Wanted)
 	}
 	return c, Reply{}
+}
+
+// clockAdvancedSince reports whether the wall time is plausible, has not been set back, and is later than a given time.
+func (w *wallTime) clockAdvancedSince(millis int64) bool {
+	return Watermark(w.millis) != 0 && w.millis == w.latest && w.millis > millis
+}
+
+// beginAtWatermark has a cell begin where a restore at that wall time would, so that any later restore is above it. It begins
+// higher only if least requires that, or if an earlier cell of its name had a larger lead.
+func (c *CellRow) beginAtWatermark(millis int64, lead, least uint64) {
+	now := Watermark(millis) - watermarkLead
+	c.Lead = max(lead, watermarkLead, least-min(least, now))
+	c.Above = now + c.Lead
 }
 
 // countOn has a cell begin above all that earlier ones of its name can have counted until a wall time. None was further ahead

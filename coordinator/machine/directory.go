@@ -131,6 +131,16 @@ func (d *Directory) Created(name string, nonce uint64) *CellRow {
 	return nil
 }
 
+// lastCreation returns the latest wall time at which a cell with this name can have been created; 0: never.
+func (d *Directory) lastCreation(name string) (millis int64) {
+	for _, c := range d.Cells {
+		if c.Name == name || d.lead != 0 { // a dropped row may have had the name, and is older than other rows
+			millis = max(millis, c.Began)
+		}
+	}
+	return millis
+}
+
 // Carried is how many cells besides `default` have a seat on a node, or are leaving it.
 func (d *Directory) Carried(node uint64) (n int) {
 	for _, c := range d.Cells {

@@ -43,7 +43,15 @@ func (m *Machine) Become(c *CellRow) error {
 	if m.level > c.Level {
 		return fmt.Errorf("the backup has level %d, but cell %q was created at level %d", m.level, c.Name, c.Level)
 	}
-	if err := m.Renew(Renewal{Life: c.Life, Millis: c.Began, Above: min(c.Above, MaxAbove)}); err != nil {
+	// The counters begin exactly where the row says, because the next cell of this name begins above the row's number.
+	saved := m.wallTime
+	after := func(n uint64) uint64 {
+		if n < c.Above {
+			return c.Above
+		}
+		return saved.continueAt(n, c.Began)
+	}
+	if err := m.renewWith(Renewal{Life: c.Life, Millis: c.Began, Above: min(c.Above, MaxAbove)}, after); err != nil {
 		return err
 	}
 	m.Begin()
@@ -51,10 +59,13 @@ func (m *Machine) Become(c *CellRow) error {
 	return m.begin(c)
 }
 
-// Onward is where the counters of a backup go on at the least.
-func (m *Machine) Onward() uint64 {
-	return max(max(uint64(m.token), uint64(m.sessions.Last()), m.store.Revision())+counterGap, counterAt(m.latest))
-}
+// OnwardAt returns the lowest number at which the counters of a backup may continue if it is restored at a wall time.
+func (m *Machine) OnwardAt(millis int64) uint64 { return m.continueAt(m.highestCounter(), millis) }
+
+// Onward is [Machine.OnwardAt] for the time of the backup.
+//
+// Deprecated: Use OnwardAt with the time of the restore.
+func (m *Machine) Onward() uint64 { return m.OnwardAt(m.millis) }
 
 // begin gives a cell its settings and rights, and commits.
 func (m *Machine) begin(c *CellRow) error {

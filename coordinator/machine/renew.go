@@ -32,25 +32,6 @@ type Renewal struct {
 	InPlace bool
 }
 
-// Counters of a renewed cell continue at counterRate for each second since counterEpoch, and at
-// least counterGap after the backup. No cell counts that fast, so the numbers exceed those of the
-// lost cell and of every cell that was restored earlier. If a clock is wrong, the gap alone is
-// enough for half a day at a hundred thousand a second.
-const (
-	counterRate  = 1 << 20
-	counterEpoch = 1_735_689_600 // 2025-01-01, in seconds since 1970
-	counterGap   = 1 << 32
-)
-
-// ceiling is the token that no block may exceed at a wall time, because blocks could count faster than counterRate. Every renewed
-// cell continues above it, also with a clock that is far behind.
-func ceiling(millis int64) locks.Token {
-	return locks.Token(max(counterGap/2, counterAt(millis)))
-}
-
-// counterAt is where counters continue at a wall time.
-func counterAt(millis int64) uint64 { return uint64(max(0, millis/1000-counterEpoch)) * counterRate }
-
 // No surviving node is ahead of another one by as many entries and terms.
 const (
 	indexLeap = 1 << 32
@@ -63,9 +44,6 @@ const maxCounter = 1 << 62
 // MaxAbove is the largest Renewal.Above. It leaves room below 2^53, where JSON numbers end.
 const MaxAbove = 1 << 52
 
-// maxClockLag is how far the clock of a restore may be behind that of the backup.
-const maxClockLag = 60_000
-
 // ErrClock refuses a renewal whose clock is behind the state's.
 var ErrClock = errors.New("the clock is behind the backup")
 
@@ -75,7 +53,7 @@ var ErrClock = errors.New("the clock is behind the backup")
 //  1. All sessions end, with their claims and keys. No waiting claim is granted.
 //  2. Locks and elections that were held stay closed for the TTL of the holder's session and its
 //     lock delay, because the holder may still be running. A lease of more than a day counts as an hour.
-//  3. Tokens, revisions and session ids continue above any that the lost cell can have used.
+//  3. Tokens, revisions and session ids continue above any that an earlier cell can have used: see [Watermark].
 //  4. There is no history, and earlier revisions are compacted.
 //  5. Credentials expire as if cluster time had gone on since the backup.
 //
@@ -84,8 +62,18 @@ var ErrClock = errors.New("the clock is behind the backup")
 //
 // It counts as an entry, of a new term. After an error nothing has happened.
 func (m *Machine) Renew(r Renewal) error {
-	lag := m.millis - r.Millis
-	newest := max(uint64(m.token), uint64(m.sessions.Last()), m.store.Revision())
+	saved := m.wallTime
+	return m.renewWith(r, func(n uint64) uint64 { return max(r.Above, saved.continueAt(n, r.Millis)) })
+}
+
+// highestCounter returns the largest of the last token, session id and revision.
+func (m *Machine) highestCounter() uint64 {
+	return max(uint64(m.token), uint64(m.sessions.Last()), m.store.Revision())
+}
+
+// renewWith is [Machine.Renew] with a function that returns where each counter continues.
+func (m *Machine) renewWith(r Renewal, after func(n uint64) uint64) error {
+	lag, newest := m.millis-r.Millis, m.highestCounter()
 	switch {
 	case r.Life == 0 || r.Above > MaxAbove:
 		return fmt.Errorf("life %d, above %d: a life is not 0, and at most %d is allowed", r.Life, r.Above, uint64(MaxAbove))
@@ -94,9 +82,6 @@ func (m *Machine) Renew(r Renewal) error {
 	case lag > maxClockLag && r.Above == 0:
 		return fmt.Errorf("%w by %d s", ErrClock, lag/1000)
 	}
-	from := m.wallTime
-	least := max(r.Above, counterAt(from.renew(r.Millis)))
-	after := func(n uint64) uint64 { return max(n+counterGap, least) }
 
 	m.Begin()
 	m.index, m.term = m.index+1, m.term+1
@@ -113,7 +98,7 @@ func (m *Machine) Renew(r Renewal) error {
 	if len(r.Blocked) > 0 {
 		m.replaceRights(m.rights.Block(r.Blocked))
 	}
-	m.wallTime = from
+	m.wallTime.renew(r.Millis)
 	m.life, m.short = r.Life, ""
 	m.chain = crc64.Update(m.chain, crcTable, m.key(r.Life))
 	m.endAll()

@@ -49,7 +49,7 @@ func TestRenewAny(t *testing.T) {
 		if m.Sessions().Len() != 0 || m.Locks().Waiting() != 0 || m.Locks().Locked() != 0 || m.Level() != level || m.Life() != 7 {
 			rt.Fatalf("%d sessions, %d waiters, %d locks, level %d, life %d", m.Sessions().Len(), m.Locks().Waiting(), m.Locks().Locked(), m.Level(), m.Life())
 		}
-		const least = (year2027/1000 - counterEpoch) * counterRate
+		const least = (year2027/1000-counterEpoch)*counterRate + watermarkLead
 		if uint64(m.Token()) < max(token+counterGap, least) || uint64(m.Sessions().Last()) < max(last+counterGap, least) || m.Store().Revision() < max(revision+counterGap, least) {
 			rt.Fatalf("token %d, session %d, revision %d", m.Token(), m.Sessions().Last(), m.Store().Revision())
 		}
@@ -157,7 +157,7 @@ func TestBlocksStayBelowTheNextRenewal(t *testing.T) {
 		t.Fatal(err)
 	}
 	q := Request{Session: applied(t, m, year2027, &OpenSession{Nonce: sessions.Nonce{1}, TTL: 1000}).Session}
-	for _, later := range []int64{0, 0, 1000} {
+	for _, later := range []int64{0, 0, (watermarkLead/counterRate + 1) * 1000} {
 		q.Sequence++
 		c := applied(t, m, year2027+later, &Acquire{Request: q, Items: []locks.Item{{Name: "a"}}, Keep: true}).Claim
 		if c.Kept != (later > 0) {

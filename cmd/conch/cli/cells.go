@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/cmd/conch/backup"
 	"github.com/conch-lock/conch/cmd/conch/report"
@@ -55,7 +57,7 @@ func cellsLsCommand() *cobra.Command {
 const forceMemoryUsage = "also if the quotas of the cells on a node exceed its memory limit"
 
 func cellsCreateCommand() *cobra.Command {
-	cfg, out, from := sdk.CellConfig{}, "", ""
+	cfg, out, from, above := sdk.CellConfig{}, "", "", uint64(0)
 	c := &cobra.Command{
 		Use: "create NAME", Short: "Create a cell, with its own locks, keys, tokens, quota and rights",
 		Long: `Create adds a cell, and waits until it serves. Commands use it with --cell NAME or CONCH_CELL.
@@ -76,6 +78,7 @@ With --from it begins with the keys and rights of a backup, as after conch snaps
 	f.StringSliceVar(&cfg.On, "on", nil, "the `NODES` that it runs on, with commas between")
 	f.StringVar(&out, "out", "", "write the access token of its first administrator to a new `FILE`")
 	f.StringVar(&from, "from", "", "begin with the backup in `FILE`, or on standard input for -")
+	f.Uint64Var(&above, "above", 0, aboveUsage)
 	f.BoolVar(&cfg.Force, "force", false, forceMemoryUsage)
 	c.RunE = action(func(ctx context.Context, a *App, args []string) error {
 		name := args[0]
@@ -85,11 +88,18 @@ With --from it begins with the keys and rights of a backup, as after conch snaps
 		if given(a.cmd, "on") && len(cfg.On) == 0 {
 			return usage("--on: at least one node is needed")
 		}
+		if err := checkAbove(above); err != nil {
+			return err
+		}
 		create := func(secret string) (err error) {
 			if cfg.Administrator = secret; given(a.cmd, "from") {
 				if err := a.upload(ctx, from, &cfg); err != nil {
 					return err
 				}
+			}
+			if above > cfg.Backup.GetAbove() {
+				cfg.Backup = cmp.Or(cfg.Backup, &api.CellBackup{})
+				cfg.Backup.Above = above
 			}
 			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error { return c.CreateCell(ctx, name, cfg) })
 		}

@@ -43,15 +43,15 @@ other cells are not touched, and the other nodes stay members with their data, w
 	f.StringVar(&cfg.DataDir, "data-dir", "", "folder `DIR` of a node that does not run")
 	f.StringVar(&cfg.Cluster, "cluster", "conch", "`NAME` of the cluster, as for conch serve")
 	f.StringVar(&cfg.Peer, "peer", "", "`HOST:PORT` at which other nodes will reach it (default: as before)")
-	f.Uint64Var(&cfg.Above, "above", 0, "make new tokens larger than `TOKEN`, which a resource remembers")
+	f.Uint64Var(&cfg.Above, "above", 0, aboveUsage)
 	f.BoolVar(&look, "dry-run", false, "only show what the node has")
 	c.RunE = action(func(_ context.Context, a *App, _ []string) error {
 		a.findSurvivor(a.cmd, &cfg)
 		if cfg.DataDir == "" {
 			return usage("--data-dir is missing: name the folder of a node that does not run")
 		}
-		if cfg.Above > machine.MaxAbove {
-			return usage("--above %d: at most %d is allowed", cfg.Above, uint64(machine.MaxAbove))
+		if err := checkAbove(cfg.Above); err != nil {
+			return err
 		}
 		s, err := coordinator.ReadSurvivor(cfg)
 		if errors.Is(err, fs.ErrNotExist) {

@@ -299,6 +299,16 @@ func (a *App) openBackup(ctx context.Context, name string) (in io.ReadCloser, ca
 	return in, name, err
 }
 
+const aboveUsage = "issue fencing tokens larger than `TOKEN`, the highest that any resource has seen"
+
+// checkAbove validates the value of --above.
+func checkAbove(above uint64) error {
+	if above > machine.MaxAbove {
+		return usage("--above must be at most %d, got %d", uint64(machine.MaxAbove), above)
+	}
+	return nil
+}
+
 func snapshotRestoreCommand() *cobra.Command {
 	cfg, administrator := coordinator.RestoreConfig{}, ""
 	c := &cobra.Command{
@@ -313,9 +323,8 @@ Stop all nodes of the old cluster first. Neither they nor their data can take pa
   - All sessions are over, and locks are free. One that was held in the backup stays closed for the
     TTL of its holder's session and its lock delay, since the holder may still be running.
   - New tokens, revisions and session ids are larger than any that the old cluster can have used,
-    so that a resource that checks tokens refuses every old holder. They continue at 2^20 for each
-    second since 2025, and at least 2^32 above the backup. If a resource remembers a larger
-    token, give --above.
+    so that a resource that checks tokens refuses every old holder. They are derived from the clock. If a
+    resource remembers a larger token, give --above.
   - Access tokens and passwords are as in the backup: those that were revoked later are valid again.
     With --revoke-credentials, all of them end, and so do the tokens that issuers have given so far.
   - Identities that were blocked after the backup, such as those of certificates, are accepted again: name
@@ -329,15 +338,15 @@ Stop all nodes of the old cluster first. Neither they nor their data can take pa
 	f.StringVar(&cfg.Name, "name", "n1", "`NAME` of the new node")
 	f.StringVar(&cfg.Peer, "peer", "127.0.0.1:7754", "`HOST:PORT` at which other nodes will reach it")
 	f.StringVar(&cfg.Cluster, "cluster", "", "`NAME` of the new cluster (default: as in the backup)")
-	f.Uint64Var(&cfg.Above, "above", 0, "make new tokens larger than `TOKEN`, which a resource remembers")
+	f.Uint64Var(&cfg.Above, "above", 0, aboveUsage)
 	f.StringVar(&administrator, "revoke-credentials", "", "end all access tokens and passwords, and write a new access token of admin to a new `FILE`")
 	f.StringSliceVar(&cfg.Blocked, "block", nil, "refuse an `IDENTITY`, which was blocked after the backup; can be repeated")
 	c.RunE = action(func(ctx context.Context, a *App, args []string) error {
 		if cfg.DataDir == "" {
 			return usage("--data-dir is missing: name an empty folder for the data of the new node")
 		}
-		if cfg.Above > machine.MaxAbove {
-			return usage("--above %d: at most %d is allowed", cfg.Above, uint64(machine.MaxAbove))
+		if err := checkAbove(cfg.Above); err != nil {
+			return err
 		}
 		if err := cfg.Check(); err != nil {
 			return usage("%v", err)

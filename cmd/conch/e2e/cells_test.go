@@ -323,6 +323,12 @@ func TestCells(t *testing.T) {
 		}
 		l = next
 	}
+	const above = 1 << 50
+	f.do("cells create ahead --on n1 --above %d", uint64(above))
+	if token := f.hold(f.client("ahead"), "other").Token(); token <= above {
+		t.Errorf("create --above %d: token %v", uint64(above), token)
+	}
+	f.do("cells delete ahead --force")
 	f.well("billing")
 	if got := f.do("--cell billing kv get k --raw"); got != "billing" {
 		t.Errorf("the restored key is %q", got)

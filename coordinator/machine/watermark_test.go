@@ -1,0 +1,197 @@
+package machine
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/conch-lock/conch/locks"
+	"github.com/conch-lock/conch/sessions"
+)
+
+// savedState is a backup.
+type savedState struct {
+	state       []byte
+	index, term uint64
+}
+
+func save(m *Machine) savedState {
+	index, term := m.Applied()
+	return savedState{everything(m), index, term}
+}
+
+func (s savedState) load(t *testing.T) *Machine {
+	t.Helper()
+	m := New(Limits{})
+	t.Cleanup(m.Close)
+	if err := m.Restore(bytes.NewReader(s.state), s.index, s.term); err != nil {
+		t.Fatal(err)
+	}
+	return m
+}
+
+func lowestCounter(m *Machine) uint64 {
+	return min(uint64(m.Token()), uint64(m.Sessions().Last()), m.Store().Revision())
+}
+
+// restoreHistory is a cluster with at most one other cell, both of which are backed up and restored at random. All clocks are correct.
+type restoreHistory struct {
+	*lister // the default cell, and the time
+	rng     *rand.Rand
+	cell    *Machine // nil: the cluster has no other cell
+	backups []savedState
+	highest uint64 // counter that any cell has used
+}
+
+// work lets time pass, in which the cells count as fast as they can and may be backed up.
+func (h *restoreHistory) work() {
+	elapsed := 1 + h.rng.Int64N([]int64{1, 1000, 100_000, 10_000_000}[h.rng.IntN(4)])
+	h.millis += elapsed
+	for _, m := range []*Machine{h.m, h.cell} {
+		if m == nil {
+			continue
+		}
+		if h.rng.IntN(4) > 0 { // otherwise the cell is idle, and a new one has no wall time yet
+			m.token += locks.Token(h.rng.Int64N(elapsed * counterRate / 2000))
+			if h.rng.IntN(4) == 0 {
+				m.token = max(m.token, ceiling(h.millis))
+			}
+			open := &OpenSession{Nonce: sessions.Nonce{1}, TTL: 1000}
+			for i := range open.Nonce {
+				open.Nonce[i] = byte(h.rng.Uint32())
+			}
+			id := applied(h.t, m, h.millis, open).Session
+			applied(h.t, m, h.millis, &Acquire{Request: Request{Session: id, Sequence: 1}, Items: []locks.Item{{Name: locks.Name(fmt.Sprint(id))}}})
+		}
+		h.highest = max(h.highest, m.highestCounter())
+		if len(h.backups) == 0 || h.rng.IntN(2) == 0 {
+			h.backups = append(h.backups, save(m))
+		}
+	}
+	h.millis++
+}
+
+func (h *restoreHistory) anyBackup() *Machine {
+	return h.backups[max(0, len(h.backups)-1-h.rng.IntN([]int{2, len(h.backups)}[h.rng.IntN(2)]))].load(h.t)
+}
+
+func (h *restoreHistory) check(err error) {
+	h.t.Helper()
+	if err != nil {
+		h.t.Fatal(err)
+	}
+}
+
+// restoreAsReleased restores the cluster as versions up to 1.0.0 do.
+func (h *restoreHistory) restoreAsReleased() {
+	h.m = h.anyBackup()
+	h.check(h.m.renewWith(Renewal{Life: 1, Millis: h.millis}, func(n uint64) uint64 { return max(n+counterGap, counterAt(h.millis)) }))
+}
+
+// restore performs one kind of restore, and returns its name and the new state.
+func (h *restoreHistory) restore() (string, *Machine) {
+	switch h.rng.IntN(4) {
+	case 0:
+		h.m, h.cell = h.anyBackup(), nil
+		h.check(h.m.Renew(Renewal{Life: 1, Millis: h.millis}))
+		return "snapshot restore", h.m
+	case 1:
+		h.check(h.m.Renew(Renewal{Life: 1, Millis: h.millis, InPlace: true}))
+		return "members recover", h.m
+	}
+	old := h.m.Directory().Named("c")
+	if old != nil {
+		h.remove(old)
+	}
+	if (old != nil || h.m.Token() >= counterGap) && h.rng.IntN(2) == 0 {
+		m, err := First(Limits{}, h.must(&ChangeCell{Change: CreateCell, Name: "c"}))
+		h.check(err)
+		h.t.Cleanup(m.Close)
+		h.cell = m
+		return "cells create", m
+	}
+	h.cell = h.anyBackup()
+	create := &ChangeCell{Change: CreateCell, Name: "c", Backup: 7, Holder: "n1", Above: h.cell.OnwardAt(h.millis)}
+	h.millis += h.rng.Int64N(2000)
+	h.check(h.cell.Become(h.must(create)))
+	return "cells create --from", h.cell
+}
+
+// TestCountersRiseOverAnyRestores checks that every restore continues above all counters that were used before, whichever
+// backup it takes and however soon it follows another restore. No restore may end up ahead of the watermark.
+func TestCountersRiseOverAnyRestores(t *testing.T) {
+	for seed := range uint64(40) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			h := &restoreHistory{lister: newLister(t), rng: rand.New(rand.NewPCG(seed, 1))}
+			h.do(&NoteNodes{Nodes: someNodes})
+			for range h.rng.IntN(2) * h.rng.IntN(16) {
+				h.work()
+				h.restoreAsReleased()
+			}
+			for step := range 25 {
+				h.work()
+				kind, m := h.restore()
+				if got := lowestCounter(m); got < h.highest {
+					t.Fatalf("step %d, %s: a counter continues at %d, but %d was used before", step, kind, got, h.highest)
+				}
+				if got, limit := m.highestCounter(), Watermark(h.millis+1); got >= limit {
+					t.Fatalf("step %d, %s: a counter continues at %d, but the next restore may continue at %d", step, kind, got, limit)
+				}
+			}
+		})
+	}
+}
+
+// TestRestoreWithWrongClock checks that the counters keep a gap to the backup whenever the clocks do not account for them.
+func TestRestoreWithWrongClock(t *testing.T) {
+	const hour, year = 3_600_000, 365 * 24 * 3_600_000
+	for name, test := range map[string]struct {
+		earlier        Renewal // of the cell that is backed up
+		millis         int64
+		above          uint64
+		risesWithClock bool
+	}{
+		"always in 1970":           {earlier: Renewal{Millis: hour}, millis: 2 * hour},
+		"backup from 1970":         {earlier: Renewal{Millis: hour}, millis: year2027, risesWithClock: true},
+		"restore in 1970":          {earlier: Renewal{Millis: year2027}, millis: hour, above: 1},
+		"behind the backup":        {earlier: Renewal{Millis: year2027}, millis: year2027 - 30_000},
+		"backup from the future":   {earlier: Renewal{Millis: year2027 + 50*year}, millis: year2027, above: 1},
+		"moved ahead":              {earlier: Renewal{Millis: year2027, Above: 1 << 50}, millis: year2027 + hour, risesWithClock: true},
+		"moved ahead to the limit": {earlier: Renewal{Millis: year2027, Above: MaxAbove}, millis: year2027 + 200*year, risesWithClock: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			lost := newMachine(t)
+			test.earlier.Life = 1
+			if err := lost.Renew(test.earlier); err != nil {
+				t.Fatal(err)
+			}
+			restoreAt := func(millis int64) *Machine {
+				m := save(lost).load(t)
+				if err := m.Renew(Renewal{Life: 2, Millis: millis, Above: test.above}); err != nil {
+					t.Fatal(err)
+				}
+				return m
+			}
+			m := restoreAt(test.millis)
+			if got, least := lowestCounter(m), lowestCounter(lost)+counterGap; got < least || m.highestCounter() >= 1<<53 {
+				t.Errorf("the counters continue at %d to %d, want %d to 2^53", got, m.highestCounter(), least)
+			}
+			if later := restoreAt(test.millis + 1); test.risesWithClock && lowestCounter(later) <= m.highestCounter() {
+				t.Errorf("a later restore continues at %d, the first one at %d", lowestCounter(later), m.highestCounter())
+			}
+		})
+	}
+}
+
+// TestNewCellAbove checks that a name that was never used begins above a requested number, and so does its successor.
+func TestNewCellAbove(t *testing.T) {
+	const above = 1 << 50
+	l := newLister(t)
+	first := l.must(&ChangeCell{Change: CreateCell, Name: "c", Above: above})
+	l.remove(first)
+	l.millis++
+	if second := l.must(&ChangeCell{Change: CreateCell, Name: "c"}); first.Above != above || second.Above <= above {
+		t.Errorf("the cells begin at %d and %d, want %d and more", first.Above, second.Above, above)
+	}
+}
