@@ -128,8 +128,8 @@ func (c *call) getNames(ctx context.Context) (any, uint64, *api.Error) {
 }
 
 // await waits for a change of a range of keys or of their locks from a revision on, and reports false if there was none.
-// What it cannot know counts as a change: a revision outside of the history, and anything on a node without a leader. The
-// read that follows then tells a holder that it is cut off.
+// What it cannot know counts as a change: a revision outside of the history, and anything on a node that is stale or has no
+// leader. The read that follows then tells a holder that it is cut off.
 func (c *call) await(ctx context.Context, key, end string, from uint64, wait time.Duration) (changed bool, _ *api.Error) {
 	stream := c.Local.Stream(c.Who)
 	defer stream.Close()
@@ -150,6 +150,8 @@ func (c *call) await(ctx context.Context, key, end string, from uint64, wait tim
 		for _, r := range list {
 			switch code := r.GetError().GetCode(); {
 			case len(r.GetWatch().GetEvents()) > 0 || code == api.Code_COMPACTED || code == api.Code_FUTURE_REVISION || code == api.Code_LAGGING:
+				return true, nil
+			case code == api.Code_NO_LEADER:
 				return true, nil
 			case code != api.Code_OK:
 				return false, r.GetError()

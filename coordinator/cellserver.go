@@ -52,6 +52,7 @@ type cellServer struct {
 	// For other goroutines.
 	revision, compacted atomic.Uint64
 	state               atomic.Value // a peers.State
+	stale               atomic.Bool  // see [service.StaleAfter]
 	figures             figures
 }
 
@@ -137,7 +138,8 @@ func newCellServer(cfg cellConfig) *cellServer {
 		Cell: l.Cell, CellName: cfg.cell, NodeName: cfg.Name, Version: cfg.Version,
 		Now: l.now, Wall: wall, WatchStall: cfg.WatchStall, CrowdedStay: cfg.crowdedStay, Questions: cfg.questions,
 		Node: forService{s}, Secrets: secrets{s.passwords, s.gate}, Peers: s.peers, Cells: others, Denials: s.gate.denials, Log: lines{&l.log},
-		Delivered: func(events int) { counters.watchEvents.Add(float64(events)) }, Lagging: counters.lagging.Inc, Beyond: counters.beyond,
+		StaleChanged: s.stale.Store,
+		Delivered:    func(events int) { counters.watchEvents.Add(float64(events)) }, Lagging: counters.lagging.Inc, Beyond: counters.beyond,
 	})
 	s.Machine().ObserveLocks(func(at locks.Step, c *locks.Claim, why locks.Why) {
 		if s.Leader() == s.self {

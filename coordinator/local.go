@@ -175,6 +175,7 @@ type Place struct {
 	Cluster, Node uint64
 	Term          uint64 // of the consensus; it never falls
 	Leader        uint64 // the node that leads; 0: none is known
+	Stale         bool   // the node has been out of sync with a leader for 3 s, even if it still knows one
 	Revision      uint64 // of the state on the node
 	Compacted     uint64 // the oldest revision that can be read at; 0: all can
 	Rights        uint64 // how many changes of rights the node has applied
@@ -188,7 +189,7 @@ func (l *Local) Place() Place {
 	}
 	st := cell.group.Status()
 	return Place{
-		Cluster: uint64(l.server.host.Self().Cluster), Node: uint64(st.Node), Term: st.Term, Leader: uint64(st.Leader),
+		Cluster: uint64(l.server.host.Self().Cluster), Node: uint64(st.Node), Term: st.Term, Leader: uint64(st.Leader), Stale: cell.stale.Load(),
 		Revision: max(1, cell.revision.Load()), Compacted: cell.compacted.Load(), Rights: cell.gate.table.Load().Changes(),
 	}
 }

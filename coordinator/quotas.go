@@ -148,6 +148,10 @@ func (s *cellServer) pay(c *call, q any) *api.Error {
 	switch q := q.(type) {
 	case *api.LoginRequest: // a client is anonymous until then, and attempts have a limit of their own
 		return nil
+	case *api.WhoAmIRequest:
+		if c.stream != nil { // clients send it every few seconds to check that their node has a quorum
+			return nil
+		}
 	case *api.TxnRequest:
 		if onlyDeletes(q) {
 			return nil

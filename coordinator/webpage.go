@@ -20,6 +20,9 @@ func newPage(ctx context.Context, c *cellServer) *page.Page {
 		Do:      func(ctx context.Context, f func()) bool { return c.do(ctx, func() { c.guard(f) }) },
 		Machine: c.Machine, Status: func(part bool) *api.StatusResponse {
 			s := c.peers.Overview()
+			if c.stale.Load() && s.Leader != "" { // the web UI then warns that it may be out of date
+				s.Leader, s.LeaderSinceUnixMs = "", 0
+			}
 			if part {
 				s = service.WithoutCluster(s)
 			}

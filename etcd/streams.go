@@ -48,9 +48,9 @@ func (l *leadership) watch() {
 	for {
 		select {
 		case now := <-ticker.C:
-			if l.node.local.Place().Leader != 0 {
+			if at := l.node.local.Place(); at.Leader != 0 && !at.Stale {
 				seen = now
-			} else if now.Sub(seen) >= leaderPatience {
+			} else if at.Stale || now.Sub(seen) >= leaderPatience {
 				old := l.now.Load()
 				l.begin()
 				old.end()

@@ -172,6 +172,9 @@ func (s *watchStream) heard(ctx context.Context, list []*api.Response) ([]watchi
 			continue
 		}
 		if r.GetError().GetCode() == api.Code_NO_LEADER {
+			if wantsLeader(ctx) {
+				return nil, rpctypes.ErrGRPCNoLeader
+			}
 			return nil, elsewhere(r.GetError()) // nobody says what comes next here, and clients take a refusal for final
 		}
 		out = append(out, heardOf(r, compacted, func(e *api.Error) string { return reason(s.refusal(ctx, e)) }))

@@ -135,10 +135,18 @@ func TestSilence(t *testing.T) {
 
 // TestEventsWithoutLeader: a browser that follows a lock gives up for good at any status but 200.
 func TestEventsWithoutLeader(t *testing.T) {
+	t.Parallel()
 	configs := clusterConfigs(t, 2)
-	changes := follow(t, "GET", "http://"+inproc.Run(t, configs[0]).ClientAddress()+"/locks/a")
+	node := inproc.Run(t, configs[0])
+	url := "http://" + node.ClientAddress() + "/locks/a"
+	if e := follow(t, "GET", url).expect("over"); e["code"] != "NO_LEADER" {
+		t.Errorf("without a leader: %v", e)
+	}
 	inproc.Run(t, configs[1])
-	changes.expect("gone")
+	if err := node.AwaitReady(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	follow(t, "GET", url).expect("gone")
 }
 
 // TestNodeThatStarts: a request waits until the nodes have begun their cell.

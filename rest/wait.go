@@ -87,15 +87,15 @@ func (f *front) wait(ctx context.Context, w http.ResponseWriter, r *http.Request
 	f.answer(ctx, out, g)
 }
 
-// follow writes an event for each change until the client is gone, or something is wrong for good. While the cell has no
-// leader it waits.
+// follow writes an event for each change until the client is gone, or something is wrong for good. It waits for a leader
+// until the node is stale, and then ends the stream so that the client can use another node.
 func (f *front) follow(ctx context.Context, out *events, g *waiting, after uint64) {
 	for {
 		e := f.changes(ctx, out, g, after)
 		if errors.Is(context.Cause(ctx), errStopping) {
 			e = unavailable(errStopping.Error())
 		}
-		if ctx.Err() != nil || !passing(e) {
+		if ctx.Err() != nil || !passing(e) || f.local.In(g.who.Cell).Place().Stale {
 			out.over(e)
 			return
 		}

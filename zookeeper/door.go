@@ -81,15 +81,15 @@ func Front(cell string) func(*coordinator.Local) coordinator.Front {
 	}
 }
 
-// watchLeader closes the door while the node has no leader, until ctx ends.
+// watchLeader closes the door while the node has no leader or is stale, until ctx ends.
 func (d *door) watchLeader(ctx context.Context) {
 	for led := time.Now(); pause(ctx, lookEvery) == nil; {
-		if d.local.Place().Leader != 0 {
+		if at := d.local.Place(); at.Leader != 0 && !at.Stale {
 			led = time.Now()
 			d.mu.Lock()
 			d.closed = ctx.Err() != nil
 			d.mu.Unlock()
-		} else if time.Since(led) >= leaderless {
+		} else if at.Stale || time.Since(led) >= leaderless {
 			d.close(errNoLeader)
 		}
 	}

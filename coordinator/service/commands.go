@@ -19,6 +19,10 @@ func (s *Service) command(c *Call, op machine.Op, encode encoder) {
 		s.refuse(c, e)
 		return
 	}
+	if s.staleness.stale && isUnaryClaim(c, op) {
+		s.refuse(c, staleError(api.Code_NO_LEADER))
+		return
+	}
 	if a, ok := op.(*machine.Acquire); ok && c.Stream == nil {
 		a.Keep = false // no notice would reach its client
 	}
@@ -38,8 +42,12 @@ func (s *Service) propose(c *Call, op machine.Op, work int, encode encoder) {
 	id := op.Owner()
 	command := s.gate.command(c, op)
 	asker := command.Asker
+	if isUnaryClaim(c, op) {
+		s.attachments.waits.proposed[c] = struct{}{}
+	}
 	s.cell.SubmitLong(s.now(), command, work, func(p machine.Reply, err error) {
 		s.cfg.Node.Show() // no answer is ahead of it
+		delete(s.attachments.waits.proposed, c)
 		if err != nil {
 			s.refuse(c, s.failure(err))
 			return
@@ -77,6 +85,15 @@ func (s *Service) propose(c *Call, op machine.Op, work int, encode encoder) {
 	if c.Stream != nil && id != 0 && !c.Over() {
 		s.attachments.attach(c.Stream, id)
 	}
+}
+
+// isUnaryClaim reports whether a call is an acquire or a campaign without a stream. Such a call is a long poll.
+func isUnaryClaim(c *Call, op machine.Op) bool {
+	switch op.(type) {
+	case *machine.Acquire, *machine.Campaign:
+		return c.Stream == nil
+	}
+	return false
 }
 
 // newIn names the field of a request that the cell's level may not have yet; empty: the

@@ -13,6 +13,9 @@
 //  5. [Service.Settle] ends each piece of work: calls that wait get their answers (waiting.go), the leader is asked once for
 //     all reads, and each stream with news is written once.
 //
+// [Service.Tick] also checks that the node is up to date (staleness.go). A stale node ends and rejects whatever waits for
+// events, so that clients move to another node.
+//
 // sessions.go, locks.go, elections.go and keys.go have all that decodes, answers and lists one kind.
 //
 // # Who owns what

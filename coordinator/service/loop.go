@@ -24,8 +24,9 @@ type loop struct {
 	reads reads
 	gate  gate
 
-	waiting waiting
-	dirty   []*Stream // with new responses
+	staleness staleness
+	waiting   waiting
+	dirty     []*Stream // with new responses
 }
 
 func newLoop(cfg Config) *loop {
@@ -33,6 +34,7 @@ func newLoop(cfg Config) *loop {
 	l.line = line{loop: l, of: map[string]*queue{}}
 	l.reads = reads{loop: l, credit: cfg.Questions}
 	l.gate = gate{loop: l, renewing: map[string]struct{}{}}
+	l.staleness = staleness{log: cfg.Log, changed: cfg.StaleChanged}
 	return l
 }
 

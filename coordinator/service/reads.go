@@ -100,6 +100,9 @@ func (rs *reads) ask() {
 // newer than its confirmation, so the rest of many can wait for another turn.
 func (rs *reads) confirmed(list []awaitedRead, err error) {
 	defer rs.settle()
+	if err == nil {
+		rs.staleness.confirm(rs.now())
+	}
 	began, crowded := rs.now(), !rs.line.empty()
 	for _, r := range list {
 		if r.call != nil && err == nil && crowded {

@@ -12,7 +12,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// Config is what a service needs around it. All fields are needed, except Cells.
+// Config is what a service needs around it. All fields are needed, except Cells and StaleChanged.
 type Config struct {
 	Cell     *cell.Cell
 	CellName string
@@ -34,6 +34,8 @@ type Config struct {
 	Secrets Secrets
 	Denials Denials
 	Log     Log
+	// StaleChanged is called when the node becomes stale, and when it is up to date again. See [StaleAfter].
+	StaleChanged func(stale bool)
 
 	// Counters.
 	Delivered func(events int)                       // of watches
@@ -145,6 +147,13 @@ func (s *Service) Tick() {
 	s.guard(s.contention.sweep)
 	s.guard(func() { s.streams.sweep(now) })
 	s.reads.allowQuestion()
+	if s.staleness.tick(now, s.cell.Leader() != 0) {
+		s.reads.add(s.staleness.probeDone)
+	}
+	if s.staleness.stale {
+		s.guard(s.streams.evict)
+		s.guard(s.attachments.waits.evict)
+	}
 }
 
 // Stop ends all calls that wait.

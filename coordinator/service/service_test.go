@@ -44,7 +44,8 @@ func newNode(tb testing.TB, questions int) *node {
 	n.service = New(Config{
 		Cell: n.cell, CellName: "default", NodeName: "n1", Now: func() time.Duration { return n.now }, Wall: wall,
 		WatchStall: time.Second, CrowdedStay: 3 * time.Millisecond, Questions: questions,
-		Node: n, Peers: n, Secrets: noSecrets{}, Denials: n,
+		Node: n, Peers: n, Secrets: noSecrets{}, Denials: n, Log: n,
+		Delivered: func(int) {},
 	})
 	n.apply((&machine.Header{Level: machine.Newest, Millis: wall()}).Append(nil))
 	n.cell.Lead(1)
@@ -59,6 +60,10 @@ func (n *node) Follow(*rights.Table) uint64    { return 0 }
 func (n *node) Look(Caller, func([]*api.Look)) {}
 func (n *node) Panicked(p any, _ *Call)        { n.tb.Errorf("panic: %v\n%s", p, debug.Stack()) }
 func (n *node) Refuses(machine.Op) *api.Error  { return nil }
+
+func (n *node) Hint() *api.LeaderHint               { return nil }
+func (n *node) Warn(string, ...any)                 {}
+func (n *node) Error(message string, fields ...any) { n.tb.Error(message, fields) }
 
 func (n *node) Note(bool, string, string, string, string) {}
 func (n *node) Report() *api.ReportRefusalsResponse       { return nil }

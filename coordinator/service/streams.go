@@ -132,6 +132,20 @@ func (ss *streams) sweep(now time.Duration) {
 	}
 }
 
+// evict sends away the clients that wait for events on a stale node. A connection with sessions or watches ends, so that
+// its client also moves if it has a single address behind a load balancer. A frontend's stream loses only its watches,
+// because its sessions may be unable to move.
+func (ss *streams) evict() {
+	ss.each(func(st *Stream) {
+		switch {
+		case st.Local:
+			st.watches.Review(func(api.Space, string, string) *api.Error { return staleError(api.Code_NO_LEADER) })
+		case len(st.attached) > 0 || st.watches.Any():
+			st.Out.End(staleError(api.Code_UNAVAILABLE))
+		}
+	})
+}
+
 // follow takes over the rights after entries were applied, before anything of these entries is shown to clients.
 func (ss *streams) follow() {
 	t, was := ss.machine().Rights(), ss.table
@@ -223,6 +237,9 @@ func (ss *streams) watch(c *Call, q *api.WatchRequest) {
 	e := checkSpace(q.GetSpace())
 	if e == nil {
 		e = checkSpan(q.GetKey(), q.GetRangeEnd())
+	}
+	if e == nil && ss.staleness.stale {
+		e = staleError(api.Code_NO_LEADER)
 	}
 	if e != nil {
 		ss.refuse(c, e)

@@ -21,10 +21,12 @@ const MaxUnaryWait = 10 * time.Minute
 type waits struct {
 	claims map[sessions.ID]map[sessions.Sequence][]*claimWait
 	beats  map[sessions.ID][]*beatWait
+	// proposed are the acquires and campaigns whose commands have not been applied yet.
+	proposed map[*Call]struct{}
 }
 
 func newWaits() *waits {
-	return &waits{claims: map[sessions.ID]map[sessions.Sequence][]*claimWait{}, beats: map[sessions.ID][]*beatWait{}}
+	return &waits{claims: map[sessions.ID]map[sessions.Sequence][]*claimWait{}, beats: map[sessions.ID][]*beatWait{}, proposed: map[*Call]struct{}{}}
 }
 
 type claimWait struct {
@@ -202,6 +204,20 @@ func (w *waits) lose() {
 			e := stillWaits(id)
 			e.Message = "the node may have missed the decision: repeat the request with the same session and sequence"
 			x.call.Refuse(e)
+		}
+	})
+	clear(w.claims)
+}
+
+// evict ends all acquires and campaigns on a stale node. Their claims keep their places in the queues.
+func (w *waits) evict() {
+	for c := range w.proposed {
+		c.Refuse(staleError(api.Code_UNKNOWN_OUTCOME))
+	}
+	clear(w.proposed)
+	w.eachClaim(func(_ locks.ClaimID, list []*claimWait) {
+		for _, x := range list {
+			x.call.Refuse(staleError(api.Code_UNKNOWN_OUTCOME))
 		}
 	})
 	clear(w.claims)

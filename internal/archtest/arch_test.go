@@ -121,6 +121,7 @@ var mapRanges = map[string]string{
 	"coordinator/service: *waits.eachClaim: of":              unaryCalls,
 	"coordinator/service: *waits.eachClaim: w.claims":        unaryCalls,
 	"coordinator/service: *waits.event: w.claims[e.Session]": unaryCalls,
+	"coordinator/service: *waits.evict: w.proposed":          unaryCalls,
 	"coordinator/service: *waits.stop: w.beats":              unaryCalls,
 	"coordinator/service: *waits.sweep: w.beats":             unaryCalls,
 

@@ -1,0 +1,72 @@
+package service
+
+import (
+	"time"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/refusal"
+)
+
+const (
+	// StaleAfter is how long a node may wait for a linearizable read before it is stale. A leader election takes less time.
+	StaleAfter = 3 * time.Second
+	// ProbeInterval is how long after its last linearizable read a node starts another read to check that it is up to date.
+	ProbeInterval = time.Second
+)
+
+// staleness detects that this node may be missing changes. The test is a linearizable read, which succeeds only if the node
+// reaches a leader, the leader has a quorum, and the node has applied all committed entries. The known leader is no such
+// test: a learner keeps the ID of a leader that is gone, and a node can receive heartbeats without applying entries.
+type staleness struct {
+	log     Log
+	changed func(stale bool) // may be nil
+
+	confirmedAt  time.Duration // when the last linearizable read succeeded
+	waiting      bool          // a probe has become due since confirmedAt
+	waitingSince time.Duration // when that probe became due
+	probing      bool          // a probe is in flight
+	stale        bool
+}
+
+// tick marks the node as stale if no probe has succeeded for too long. It reports whether the caller must start a probe,
+// which ends with a call of probeDone.
+func (s *staleness) tick(now time.Duration, hasLeader bool) (probe bool) {
+	if !s.waiting {
+		if hasLeader && now-s.confirmedAt < ProbeInterval {
+			return false
+		}
+		s.waiting, s.waitingSince = true, now
+	}
+	if !s.stale && now-s.waitingSince >= StaleAfter {
+		s.log.Warn("node is stale: disconnecting watchers and waiters", "unconfirmed_ms", (now - s.waitingSince).Milliseconds())
+		s.set(true)
+	}
+	probe, s.probing = !s.probing, true
+	return probe
+}
+
+func (s *staleness) probeDone(error) { s.probing = false }
+
+// confirm records that a linearizable read has succeeded, whether it was a probe or a client's read.
+func (s *staleness) confirm(now time.Duration) {
+	s.confirmedAt, s.waiting = now, false
+	if s.stale {
+		s.set(false)
+	}
+}
+
+func (s *staleness) set(stale bool) {
+	s.stale = stale
+	if s.changed != nil {
+		s.changed(stale)
+	}
+}
+
+// staleError returns the error with which a stale node rejects a request or ends a stream. Clients retry all of the codes
+// NO_LEADER, UNAVAILABLE and UNKNOWN_OUTCOME. The error names no leader, because the node's knowledge is out of date.
+func staleError(code api.Code) *api.Error {
+	e := refusal.New(code, "this node has been out of sync with a leader for %v and may miss changes: retry on another node", StaleAfter)
+	e.RetryAfterMs = refusal.RetryElection
+	e.Definite = code != api.Code_UNKNOWN_OUTCOME
+	return e
+}

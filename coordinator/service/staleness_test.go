@@ -1,0 +1,122 @@
+package service
+
+import (
+	"bytes"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/raftnode"
+	"github.com/conch-lock/conch/sessions"
+)
+
+// recorder is an outlet that records how its stream and the stream's watches end.
+type recorder struct {
+	silent
+	ended, watchEnded *api.Error
+}
+
+func (r *recorder) End(e *api.Error) { r.ended = e }
+func (r *recorder) Room(int) bool    { return true }
+
+func (r *recorder) Push(response *api.Response) {
+	if response.GetError() != nil {
+		r.watchEnded = response.GetError()
+	}
+}
+
+// join opens a stream.
+func (n *node) join(local bool) (*Stream, *recorder) {
+	out := &recorder{}
+	st := &Stream{Number: uint64(n.service.streams.open.Len() + 1), Caller: &identity{name: "me"}, Local: local, Out: out}
+	n.service.Join(st)
+	return st, out
+}
+
+func (n *node) openSession(nonce byte) uint64 {
+	c := n.ask("me", nil, "open_session", &api.OpenSessionRequest{TtlMs: 3_600_000, Nonce: bytes.Repeat([]byte{nonce}, len(sessions.Nonce{}))})
+	n.run()
+	return c.answer.GetOpenSession().GetSession()
+}
+
+// stall lets time pass while no entry is applied and no read is confirmed. The node still knows a leader, like a learner
+// that is cut off.
+func (n *node) stall(d time.Duration) {
+	for end := n.now + d; n.now < end; {
+		n.now += 100 * time.Millisecond
+		items := n.inbox
+		n.inbox = nil
+		n.service.Turn(items)
+		n.service.Tick()
+		n.service.Settle()
+	}
+}
+
+func TestStaleNodeEvictsClients(t *testing.T) {
+	n := newNode(t, 1)
+	acquire := func(st *Stream, session uint64) *client {
+		return n.ask("me", st, "acquire", &api.AcquireRequest{Session: session, Sequence: 1, Items: []*api.ClaimItem{{Name: "a"}}})
+	}
+	watch := func(st *Stream) *client {
+		return n.ask("me", st, "watch", &api.WatchRequest{Key: []byte("k"), FromRevision: n.cell.Machine().Store().Revision() + 1})
+	}
+	first, second, third, fourth := n.openSession(1), n.openSession(2), n.openSession(3), n.openSession(4)
+	holder, holderOut := n.join(false)
+	watcher, watcherOut := n.join(false)
+	frontend, frontendOut := n.join(true)
+	idle, idleOut := n.join(false)
+	acquire(holder, first)
+	acquire(frontend, second)
+	watch(watcher)
+	watch(frontend)
+	queued := acquire(nil, third)
+	n.run()
+
+	// An election, even a slow one that begins just before a probe is due, disturbs no client.
+	for range 3 {
+		n.now += ProbeInterval
+		n.stall(StaleAfter - 100*time.Millisecond)
+		n.run()
+	}
+	if holderOut.ended != nil || watcherOut.ended != nil || frontendOut.watchEnded != nil || queued.over {
+		t.Fatalf("after elections: holder %v, watcher %v, frontend %v, waiter %v", holderOut.ended, watcherOut.ended, frontendOut.watchEnded, queued.answer)
+	}
+
+	proposed := acquire(nil, fourth)
+	n.stall(ProbeInterval + StaleAfter)
+	newWatch, newAcquire := watch(idle), acquire(nil, third)
+	n.stall(100 * time.Millisecond)
+	for _, c := range []struct {
+		name     string
+		got      *api.Error
+		want     api.Code
+		definite bool
+	}{
+		{"stream of a holder", holderOut.ended, api.Code_UNAVAILABLE, true},
+		{"stream of a watcher", watcherOut.ended, api.Code_UNAVAILABLE, true},
+		{"watch of a frontend", frontendOut.watchEnded, api.Code_NO_LEADER, true},
+		{"stream of a frontend", frontendOut.ended, api.Code_OK, false},
+		{"idle stream", idleOut.ended, api.Code_OK, false},
+		{"queued acquire", queued.answer.GetError(), api.Code_UNKNOWN_OUTCOME, false},
+		{"proposed acquire", proposed.answer.GetError(), api.Code_UNKNOWN_OUTCOME, false},
+		{"new watch", newWatch.answer.GetError(), api.Code_NO_LEADER, true},
+		{"new acquire", newAcquire.answer.GetError(), api.Code_NO_LEADER, true},
+	} {
+		if c.got.GetCode() != c.want || c.got.GetDefinite() != c.definite {
+			t.Errorf("%s: got %v, want %v with definite=%t", c.name, c.got, c.want, c.definite)
+		}
+	}
+
+	// A probe that times out is repeated, and the first successful probe ends the staleness.
+	timedOut := n.reads
+	n.reads = nil
+	for _, done := range timedOut {
+		done(raftnode.ErrReadTimeout)
+	}
+	n.stall(100 * time.Millisecond)
+	n.run()
+	resumed := watch(idle)
+	if n.run(); !resumed.answer.GetWatch().GetStarted() {
+		t.Errorf("watch after the recovery: %v", resumed.answer)
+	}
+}

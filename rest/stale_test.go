@@ -1,0 +1,41 @@
+package rest
+
+import (
+	"fmt"
+	"net/http"
+	"sync"
+	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/inproc"
+)
+
+func TestStaleNodeEndsLongPolls(t *testing.T) {
+	t.Parallel()
+	nodes := inproc.Cluster(t, clusterConfigs(t, 2))
+	node := "http://" + nodes[0].ClientAddress()
+	revision := follow(t, "POST", node+"/locks/a?ttlMs=3600000").expect("granted")["revision"]
+	session := follow(t, "POST", node+"/sessions?ttlMs=3600000").expect("opened")["session"]
+	events := follow(t, "GET", node+"/locks/a")
+	events.expect("changed")
+	poll, acquire := fmt.Sprintf("%s/locks/a?after=%v", node, revision), fmt.Sprintf("%s/locks/a?session=%v&sequence=1", node, session)
+
+	_ = nodes[1].Close()
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		if _, e := call(t, "GET", poll, ""); e["code"] != "NO_LEADER" {
+			t.Errorf("open long poll: %v", e)
+		}
+	})
+	wg.Go(func() {
+		if _, e := call(t, "PUT", acquire, ""); e["code"] != "UNKNOWN_OUTCOME" {
+			t.Errorf("waiting acquire: %v", e)
+		}
+	})
+	if e := events.expect("over"); e["code"] != "NO_LEADER" {
+		t.Errorf("event stream: %v", e)
+	}
+	wg.Wait()
+	if status, e := call(t, "GET", poll, ""); status != http.StatusServiceUnavailable || e["code"] != "NO_LEADER" {
+		t.Errorf("new long poll: %d %v", status, e)
+	}
+}
