@@ -3,7 +3,7 @@
 //
 // Keys, revisions, transactions and their errors are as with etcd. Keys are those of Conch,
 // and leases are its sessions, so that its own tools show what etcd's clients did. What has
-// no meaning here is refused as unimplemented. docs/etcd.md lists the differences.
+// no meaning here is refused as unimplemented. docs/compatibility/etcd.md lists the differences.
 //
 // The gateway for JSON calls the services directly, and finds their paths in etcd's descriptions. The gateway that etcd
 // itself generates would need a connection from the node to itself, on which the client's address and certificate are

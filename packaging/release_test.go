@@ -131,16 +131,16 @@ until grep -q ready ready; do sleep 0.1; done
 export CONCH_ENDPOINTS=$(cut -d' ' -f2 ready)
 `
 
-// TestFirstLines runs the README's way from nothing to a first lock, with this release at the address of the newest one.
+// TestFirstLines runs the download commands of docs/installation.md against this release, and takes a first lock.
 func TestFirstLines(t *testing.T) {
 	server := httptest.NewServer(http.FileServer(http.Dir(packed(t))))
 	defer server.Close()
-	lines := strings.ReplaceAll(example(t, "README.md", "once there is a release"), address+"/releases/latest/download", server.URL)
+	lines := strings.ReplaceAll(example(t, "docs/installation.md", "once there is a release"), address+"/releases/latest/download", server.URL)
 	out := bash(t, t.TempDir(), lines+locked+`
 conch version
 conch lock first -- conch locks show first`)
 	if !strings.HasPrefix(out[max(0, strings.Index(out, "conch "+version)):], "conch "+version+" ") || !strings.Contains(out, "first: held, exclusive") {
-		t.Errorf("the lines of the README print\n%s", out)
+		t.Errorf("the download commands print\n%s", out)
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// The table of docs/operating.md.
+// These cases are the table under "Remove a node" in docs/operations.md.
 func TestQuorumRule(t *testing.T) {
 	const now = time.Minute
 	for _, tt := range []struct {

@@ -1,4 +1,4 @@
-// Package zookeeper serves the clients of ZooKeeper on the client port of a node. docs/zookeeper.md lists what they
+// Package zookeeper serves the clients of ZooKeeper on the client port of a node. docs/compatibility/zookeeper.md lists what they
 // get, and how that differs from ZooKeeper.
 //
 // A session of such a client is a session of the cell, and its nodes are keys: see package znode. Package tree decides

@@ -33,47 +33,47 @@ tests:
         eval_time: 1m
         exp_alerts:
           - exp_labels: {severity: critical, job: conch}
-            exp_annotations: {summary: "No node of conch sees a leader. Locks stay held, and none is granted."}
+            exp_annotations: {summary: "Cluster conch has no leader. No locks are granted, and holders stop within their TTL."}
       - alertname: ConchNodeDown
         eval_time: 19m
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, instance: sick}
-            exp_annotations: {summary: The node sick does not answer.}
+            exp_annotations: {summary: Node sick is down.}
       - alertname: ConchNodeUnwell
         eval_time: 5m
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, instance: sick}
-            exp_annotations: {summary: "The node sick is not healthy: see conch status."}
+            exp_annotations: {summary: "Node sick is not healthy: see conch status."}
       - alertname: ConchWrongClock
         eval_time: 19m
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, instance: sick, state: wrong-clock}
-            exp_annotations: {summary: "The clock of sick differs from those of most nodes: set it, or repair its time service."}
+            exp_annotations: {summary: "The clock of sick differs from the majority of the nodes: fix the clock or its time service."}
       - alertname: ConchReadOnly
         eval_time: 19m
         exp_alerts:
           - exp_labels: {severity: critical, job: conch, instance: sick, state: read-only}
-            exp_annotations: {summary: "The state cannot grow, as it has reached its quota or a node is short of memory."}
+            exp_annotations: {summary: "Writes that add data are rejected, because the storage quota is reached or a node is low on memory."}
       - alertname: ConchStateAlmostFull
         eval_time: 19m
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, instance: sick}
-            exp_annotations: {summary: "The state takes 1.676GiB, more than 80 % of its quota."}
+            exp_annotations: {summary: "The data size is 1.676GiB, more than 80 % of the storage quota."}
       - alertname: ConchMemoryShort
         eval_time: 19m
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, instance: sick}
-            exp_annotations: {summary: The node sick needs more than 75 % of the memory that it may use.}
+            exp_annotations: {summary: Node sick needs more than 75 % of its memory limit.}
       - alertname: ConchSlowDisk
         eval_time: 19m
         exp_alerts:
           - exp_labels: {severity: warning, instance: sick}
-            exp_annotations: {summary: "A sync of the disk of sick takes 280ms, and every write waits for it."}
+            exp_annotations: {summary: "An fsync on sick takes 280ms, which slows down writes."}
       - alertname: ConchCertificateExpires
         eval_time: 0m
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, instance: sick, port: client}
-            exp_annotations: {summary: The certificate of sick for the port of client expires in 6d 22h 40m 0s.}
+            exp_annotations: {summary: The client port certificate of sick expires in 6d 22h 40m 0s.}
       - alertname: ConchAccessTokenExpires
         eval_time: 0m
         exp_alerts:
@@ -83,17 +83,17 @@ tests:
         eval_time: 19m
         exp_alerts:
           - exp_labels: {severity: warning, job: conch}
-            exp_annotations: {summary: The last whole backup of conch is 1d 4h 5m 40s old.}
+            exp_annotations: {summary: The last complete backup of conch is 1d 4h 5m 40s old.}
       - alertname: ConchTooBusy
         eval_time: 19m
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, instance: sick}
-            exp_annotations: {summary: The node sick gets too little processor time.}
+            exp_annotations: {summary: Node sick gets too little CPU time.}
       - alertname: ConchDefect
         eval_time: 19m
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, instance: sick}
-            exp_annotations: {summary: "The node sick met a defect, or a foreign program uses its port. Its log says more."}
+            exp_annotations: {summary: "Node sick hit a bug, or another program is connecting to its port. Check its log."}
       - alertname: ConchJobFailed
         eval_time: 0m
         exp_alerts:
@@ -103,7 +103,7 @@ tests:
         eval_time: 0m
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, name: backup}
-            exp_annotations: {summary: "backup had no run in its last period: see conch once status backup."}
+            exp_annotations: {summary: "backup did not run in its last period: see conch once status backup."}
   - name: a cell that is well hides no sick one
     interval: 10s
     input_series:
@@ -115,9 +115,9 @@ tests:
         eval_time: 1m
         exp_alerts:
           - exp_labels: {severity: critical, job: conch, cell: billing}
-            exp_annotations: {summary: "No node of conch sees a leader of cell billing. Locks stay held, and none is granted."}
+            exp_annotations: {summary: "Cluster conch has no leader in cell billing. No locks are granted, and holders stop within their TTL."}
       - alertname: ConchCellFailed
         eval_time: 2m
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, instance: n1, cell: orders}
-            exp_annotations: {summary: "The cell orders has stopped on n1: see conch cells ls."}
+            exp_annotations: {summary: "Cell orders has stopped on n1: see conch cells ls."}

@@ -8,7 +8,7 @@
 // whether each was told the truth.
 //
 // The package has only tests. The generator leaves out where Conch differs on purpose.
-// TestDifferences has these differences with their reasons, as docs/etcd.md
+// TestDifferences has these differences with their reasons, as docs/compatibility/etcd.md
 // does:
 //
 //	go test ./...                            # a few sequences

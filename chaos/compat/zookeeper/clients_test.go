@@ -94,7 +94,7 @@ func randomCalls(t *testing.T, address string, calls int) (lines []string) {
 		}
 	}
 	for call := range calls {
-		// A multi that changes a node twice fires for the outcome alone, as docs/zookeeper.md says. So the first half
+		// A multi that changes a node twice fires for the outcome alone, as docs/compatibility/zookeeper.md says. So the first half
 		// has no such multi, and the second no events.
 		var line string
 		twice := call >= calls/2

@@ -92,10 +92,10 @@ func testImport(t *testing.T, source string) {
 	}
 }
 
-// TestWayBack runs the program of docs/zookeeper.md.
+// TestWayBack runs the program of docs/compatibility/zookeeper.md.
 func TestWayBack(t *testing.T) {
 	needs(t, python, "/usr/lib/python3/dist-packages/kazoo")
-	page := must[[]byte](t)(os.ReadFile("../../../docs/zookeeper.md"))
+	page := must[[]byte](t)(os.ReadFile("../../../docs/compatibility/zookeeper.md"))
 	_, program, _ := strings.Cut(string(page), "```python (chaos/compat/zookeeper runs it)\n")
 	program, _, _ = strings.Cut(program, "```")
 	ours, theirs := addresses(conch(t, 1)), zooKeeper(t)

@@ -14,8 +14,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestFireDrill runs the commands of the guide's fire drill in one shell, and compares what they
-// print with what the guide says. The cluster begins with the newest release.
+// TestFireDrill runs the commands of docs/drill.md in one shell, and compares their output
+// with the page. The cluster starts on the newest release.
 func TestFireDrill(t *testing.T) {
 	tier.Require(t, tier.CI, "needs root and the newest release")
 	t.Parallel()
@@ -36,7 +36,7 @@ func TestFireDrill(t *testing.T) {
 	typed(t, dir, []string{pathWithConch(t), "OLD=" + released.Newest().NeedProgram(t)}, "", drill(t))
 }
 
-// drill reads the steps from the guide.
+// drill reads the steps from docs/drill.md.
 func drill(t *testing.T) (steps []step) {
 	t.Helper()
 	subnet := newLoopbackSubnet(t)
@@ -48,7 +48,7 @@ func drill(t *testing.T) (steps []step) {
 		}
 	}
 	if len(steps) < 8 {
-		t.Fatalf("the guide has %d steps", len(steps))
+		t.Fatalf("the fire drill has only %d steps", len(steps))
 	}
 	return steps
 }

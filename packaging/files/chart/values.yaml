@@ -1,19 +1,19 @@
-# Where you keep the image of the release.
+# The Conch image in your registry.
 image: conch
 # For a registry that needs a login, as in [{name: my-registry}].
 imagePullSecrets: []
-# How many nodes. Three tolerate the loss of one, five the loss of two.
+# Number of nodes. Three tolerate one failure, and five tolerate two.
 replicas: 3
-# The disk of each node. Without a class, the default one of the cluster is used.
+# The volume of each node. An empty storageClass selects the default class.
 storage: 20Gi
 storageClass: ""
-# 2.5 times the quota of the state and 256 MiB more.
+# Set the memory limit to 2.5 times the storage quota plus 256 MiB.
 resources:
   requests: {cpu: 500m, memory: 1Gi}
   limits: {memory: 5376Mi}
-# Further settings of `conch serve --help`, as names and values of environment variables.
+# Extra settings from `conch serve --help`, as environment variables (name and value).
 env: []
-# With certificates: the volumes that have them, and HTTPS, by which the nodes are then probed.
+# For TLS: mount the certificates, and set scheme to HTTPS for the probes.
 volumes: []
 volumeMounts: []
 scheme: HTTP

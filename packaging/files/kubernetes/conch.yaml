@@ -1,7 +1,7 @@
 # kubectl apply -f conch.yaml, or install the Helm chart, of which this is the result.
 # 3 nodes, each with a disk of its own.
 # Clients connect to conch:7654. Keep the port in a network that you trust, or give the nodes
-# certificates (docs/operating.md, TLS and certificates).
+# certificates (docs/security.md, "Enable TLS").
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,5 +1,5 @@
-# Alerts for Prometheus. docs/operating.md says what to do about each.
-# Series of cells other than default have the label cell, and so have their alerts.
+# Alerts for Prometheus. docs/monitoring.md lists the causes and what to do.
+# Series and alerts for cells other than default have a cell label.
 groups:
   - name: conch
     rules:
@@ -8,60 +8,60 @@ groups:
         for: 10s
         labels: {severity: critical}
         annotations:
-          summary: No node of {{ $labels.job }} sees a leader{{ with $labels.cell }} of cell {{ . }}{{ end }}. Locks stay held, and none is granted.
+          summary: Cluster {{ $labels.job }} has no leader{{ with $labels.cell }} in cell {{ . }}{{ end }}. No locks are granted, and holders stop within their TTL.
       - alert: ConchNodeDown
         expr: up == 0 and on (job, instance) last_over_time(conch_node_info[1w])
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: The node {{ $labels.instance }} does not answer.
+          summary: Node {{ $labels.instance }} is down.
       - alert: ConchNodeUnwell
         expr: max by (job, instance, cell) (conch_node_state{state=~"serving|read-only|wrong-clock"}) == 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The node {{ $labels.instance }} is not healthy: see conch status."
+          summary: "Node {{ $labels.instance }} is not healthy: see conch status."
       - alert: ConchCellFailed
         expr: conch_cell_failed == 1
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The cell {{ $labels.cell }} has stopped on {{ $labels.instance }}: see conch cells ls."
+          summary: "Cell {{ $labels.cell }} has stopped on {{ $labels.instance }}: see conch cells ls."
       - alert: ConchWrongClock
         expr: conch_node_state{state="wrong-clock"} == 1
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The clock of {{ $labels.instance }} differs from those of most nodes: set it, or repair its time service."
+          summary: "The clock of {{ $labels.instance }} differs from the majority of the nodes: fix the clock or its time service."
       - alert: ConchReadOnly
         expr: conch_node_state{state="read-only"} == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: The state cannot grow, as it has reached its quota or a node is short of memory.
+          summary: Writes that add data are rejected, because the storage quota is reached or a node is low on memory.
       - alert: ConchStateAlmostFull
         expr: conch_state_bytes > 0.8 * conch_quota_bytes
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: The state takes {{ $value | humanize1024 }}B, more than 80 % of its quota.
+          summary: The data size is {{ $value | humanize1024 }}B, more than 80 % of the storage quota.
       - alert: ConchMemoryShort
         expr: conch_memory_limit_bytes > 0 and conch_memory_needed_bytes > 0.75 * conch_memory_limit_bytes
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: The node {{ $labels.instance }} needs more than 75 % of the memory that it may use.
+          summary: Node {{ $labels.instance }} needs more than 75 % of its memory limit.
       - alert: ConchSlowDisk
         expr: histogram_quantile(0.9, sum by (instance, le) (rate(conch_fsync_seconds_bucket[5m]))) > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: A sync of the disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }}, and every write waits for it.
+          summary: An fsync on {{ $labels.instance }} takes {{ $value | humanizeDuration }}, which slows down writes.
       - alert: ConchCertificateExpires
         expr: conch_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
-          summary: The certificate of {{ $labels.instance }} for the port of {{ $labels.port }} expires in {{ $value | humanizeDuration }}.
+          summary: The {{ $labels.port }} port certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
       - alert: ConchAccessTokenExpires
         expr: max by (job, cell) (conch_credentials_expiring) > 0
         labels: {severity: warning}
@@ -72,18 +72,18 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: The last whole backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old.
+          summary: The last complete backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old.
       - alert: ConchTooBusy
         expr: rate(conch_raft_late_turns_total[10m]) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: The node {{ $labels.instance }} gets too little processor time.
+          summary: Node {{ $labels.instance }} gets too little CPU time.
       - alert: ConchDefect
         expr: increase(conch_panics_total[1h]) > 0 or increase(conch_raft_refused_total[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: The node {{ $labels.instance }} met a defect, or a foreign program uses its port. Its log says more.
+          summary: Node {{ $labels.instance }} hit a bug, or another program is connecting to its port. Check its log.
       - alert: ConchJobFailed
         expr: max by (job, cell, name) (conch_job_last_run_failed) == 1
         labels: {severity: warning}
@@ -93,4 +93,4 @@ groups:
         expr: max by (job, cell, name) (time() - conch_job_next_period_timestamp_seconds - conch_job_period_seconds) > 3600
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.name }} had no run in its last period: see conch once status {{ $labels.name }}."
+          summary: "{{ $labels.name }} did not run in its last period: see conch once status {{ $labels.name }}."

@@ -1,6 +1,6 @@
 # {{ .Values.replicas }} nodes, each with a disk of its own.
 # Clients connect to {{ .Release.Name }}:7654. Keep the port in a network that you trust, or give the nodes
-# certificates (docs/operating.md, TLS and certificates).
+# certificates (docs/security.md, "Enable TLS").
 apiVersion: v1
 kind: Service
 metadata:
