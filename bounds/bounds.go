@@ -22,6 +22,9 @@ const (
 	LabelValue = 256
 	LabelBytes = 1024 // of all keys and values together
 
+	// Replies is how many responses a cell remembers for a session until the client acknowledges them.
+	Replies = 1024
+
 	Key   = 4096
 	Value = 3<<19 - 10<<10
 )

@@ -132,7 +132,7 @@ func (b *block) recall() {
 func (b *block) release(r *release) *call {
 	s := b.grant.session
 	b.grant.end(ErrReleased)
-	return s.next("unlock", b.turns.name, s.releaseOf(b.turns.name, b.newest(), b.grant.delay > 0), func(_ *api.Response, err error) {
+	return s.newCleanup("unlock", b.turns.name, s.releaseOf(b.turns.name, b.newest(), b.grant.delay > 0), func(_ *api.Response, err error) {
 		b.forget()
 		if r != nil {
 			r.finish(err)
@@ -159,7 +159,7 @@ func (b *block) over(err error) {
 func (b *block) stopped(g *grant, tell bool) (all bool) {
 	b.tenures = slices.DeleteFunc(b.tenures, func(o *grant) bool { return o == g })
 	if s := b.grant.session; tell && len(b.tenures) == 0 && b.grant.delay > 0 && s.err == nil {
-		s.enqueue("end delay", b.turns.name, s.releaseOf(b.turns.name, b.newest(), true), func(*api.Response, error) {})
+		s.enqueue("end delay", b.turns.name, s.releaseOf(b.turns.name, b.newest(), true), nil)
 	}
 	return len(b.tenures) == 0
 }

@@ -3,6 +3,7 @@ package sdk
 import (
 	"cmp"
 	"container/heap"
+	"container/list"
 	"context"
 	"errors"
 	"fmt"
@@ -64,8 +65,13 @@ type call struct {
 	// one does not mean that nothing happened.
 	maybeDone bool
 	over      bool
-	// background: it is a release that its user does not wait for, and outlives the closing of its session.
-	background bool
+
+	// A command of a session has these; see sequences.
+	build    requestBuilder
+	seq      uint64        // 0: it has no number yet
+	heldBack *list.Element // its place among the commands that wait for a number
+	cleanup  bool          // see Session.newCleanup
+
 	// finish takes the answer, once, with mu held: it must not block.
 	finish func(*api.Response, error)
 }
@@ -165,13 +171,13 @@ func (c *calls) release(ca *call) {
 // while nothing else is under way: waking the writer would take longer. It needs mu
 // and unlocks it.
 func (c *calls) sendOff(ca *call) {
+	c.number(ca)
 	l := c.conns.current
 	if l == nil || !l.idle() || ca.size > promptBytes || !ca.allowed(l) {
-		c.enqueue(ca)
+		c.send(ca)
 		c.mu.Unlock()
 		return
 	}
-	c.number(ca)
 	l.add(outgoing{req: ca.req, call: ca})
 	c.mu.Unlock()
 	l.writeNow()
@@ -189,8 +195,11 @@ func (c *calls) nextID() uint64 {
 	return c.lastID
 }
 
-// number gives a call its id.
+// number gives a call its id, and a command its sequence number as soon as that is possible.
 func (c *calls) number(ca *call) {
+	if ca.build != nil {
+		ca.session.sequences.admit(ca)
+	}
 	ca.req.Id = c.nextID()
 	c.open[ca.req.Id] = ca
 	if ca.session != nil {
@@ -218,10 +227,10 @@ func (c *calls) send(ca *call) {
 
 // allowed reports whether a call may go out on a connection. A request of a session
 // may after the cell has confirmed there that it knows the session; before, it might
-// take effect in another session of the same id. The session is closed after its releases.
+// take effect in another session of the same id. The session is closed when it is no longer busy.
 func (ca *call) allowed(l *conn) bool {
 	s := ca.session
-	return s == nil || s.on == l && (ca != s.closing || s.releasing == 0) || ca.req.GetAttachSession() != nil
+	return s == nil || s.on == l && ca.heldBack == nil && (ca != s.closing || !s.busy()) || ca.req.GetAttachSession() != nil
 }
 
 // complete ends a call with its answer.
@@ -244,6 +253,7 @@ func (c *calls) remove(ca *call) {
 	delete(c.open, ca.req.Id)
 	if ca.session != nil {
 		delete(ca.session.calls, ca.req.Id)
+		ca.session.sequences.withdraw(ca)
 	}
 }
 
@@ -278,6 +288,11 @@ func (c *calls) refused(l *conn, ca *call, e *api.Error) {
 	case CodeNoLeader, CodeUnavailable:
 		l.inTrouble(err)
 	case CodeOverloaded, CodeUnknownOutcome:
+	case CodeLimitReached:
+		if !ca.renumber(err) {
+			c.complete(ca, nil, err)
+		}
+		return
 	case CodeNotEnabled:
 		if err.RetryAfter == 0 || ca.session != nil { // else the cell is new, and its level rises in a moment
 			c.complete(ca, nil, err)

@@ -10,22 +10,25 @@ import (
 )
 
 // claim is one request for a lock or a leadership, until its grant has ended.
-// core.mu guards all fields but the first five, which do not change.
+// core.mu guards all fields but the first three, which do not change.
 type claim struct {
 	s     *Session
 	op    string
 	names []string
 	req   *api.Request
-	seq   uint64
+	seq   uint64 // 0: its request waits for a number
 
-	unkept   error         // the cell ignores its bounds or Or, so it is being withdrawn
-	early    time.Duration // since when the cell has refused its bounds; 0: it has not
-	call     *call         // awaits the first answer; nil when it is queued in the cell
-	decided  bool
-	recalled bool          // its lock may not be kept
-	done     chan struct{} // closed when it is decided
-	grant    *grant        // granted
-	err      error         // not granted
+	unkept    error         // the cell ignores its bounds or Or, so it is being withdrawn
+	early     time.Duration // since when the cell has refused its bounds; 0: it has not
+	call      *call         // awaits the first answer; nil when it is queued in the cell
+	sentAt    time.Duration // when its request was first sent; valid once that is answered
+	overtaken bool          // its grant was announced while call was under way; see announced
+	decided   bool
+	received  bool          // its caller has got the grant
+	recalled  bool          // its lock may not be kept
+	done      chan struct{} // closed when it is decided
+	grant     *grant        // granted
+	err       error         // not granted
 }
 
 // name is the lock or election; of several locks, the first one.
@@ -46,9 +49,12 @@ func (cl *claim) await(ctx context.Context, number func(seq, acked uint64)) (*gr
 		c.mu.Unlock()
 		return nil, err
 	}
-	cl.seq = s.sequences.next()
-	number(cl.seq, s.sequences.acked)
-	s.claims.bySequence[cl.seq] = cl
+	ca.build = func(seq, acked uint64) *api.Request {
+		delete(s.claims.bySequence, cl.seq)
+		cl.seq, s.claims.bySequence[seq] = seq, cl
+		number(seq, acked)
+		return cl.req
+	}
 	ca.finish = cl.answered
 	c.calls.sendOff(ca)
 
@@ -58,57 +64,127 @@ func (cl *claim) await(ctx context.Context, number func(seq, acked uint64)) (*gr
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !cl.decided {
+	if cl.err != nil {
+		return nil, cl.err
+	}
+	if ctx.Err() != nil { // also if the claim was granted at the same moment: its caller would release the lock unused
 		err := cl.waitError(ctx)
 		cl.cancel(err)
 		return nil, err
-	}
-	if cl.err != nil {
-		return nil, cl.err
 	}
 	// The grant may have been long under way: it counts only if the session's
 	// own deadline has not passed, and if nothing has ended it since.
 	if err := cl.grant.check(); err != nil {
 		return nil, err
 	}
+	cl.received = true
 	return cl.grant, nil
 }
 
 // answered handles the answer to the request.
 func (cl *claim) answered(resp *api.Response, err error) {
+	ca := cl.call
 	cl.call = nil
+	if ca.build != nil {
+		cl.sentAt = ca.firstSent
+	}
 	if err != nil {
 		if !cl.tooEarly(err) && !cl.undelayed(err) {
-			cl.refuse(err)
+			cl.rejected(err, ca.build == nil || ca.maybeDone)
 		}
 		return
 	}
-	var r outcome = resp.GetAcquire()
-	if cl.req.GetCampaign() != nil {
-		r = resp.GetCampaign()
-	}
-	if !cl.decided && (cl.unbounded(r) || cl.unchosen(r)) {
+	r := cl.outcomeOf(resp)
+	if cl.decided || cl.unbounded(r) || cl.unchosen(r) {
 		return
 	}
-	switch r.GetState() {
-	case api.ClaimState_CLAIM_GRANTED:
-		cl.granted(r)
-	default:
-		// Queued. The cell may forget this answer, or a claim that waits for long would
-		// make it remember the replies to all later commands. A repetition finds the
-		// claim itself.
-		cl.s.sequences.resolve(cl.seq)
-		cl.s.claims.queued(cl)
+	if r.GetState() == api.ClaimState_CLAIM_GRANTED {
+		cl.grantAnswered(r, ca.sentAt)
+		return
+	}
+	// Queued. The cell may forget this answer, or a claim that waits for long would
+	// make it remember the replies to all later commands. A repetition finds the
+	// claim itself.
+	cl.s.resolve(cl.seq)
+	cl.s.claims.queued(cl)
+	if cl.overtaken {
+		cl.overtaken = false
+		cl.repeat()
 	}
 }
 
-// granted makes the grant.
-func (cl *claim) granted(r outcome) {
+// outcomeOf returns the part of a response that describes the claim.
+func (cl *claim) outcomeOf(resp *api.Response) outcome {
+	if cl.req.GetCampaign() != nil {
+		return resp.GetCampaign()
+	}
+	return resp.GetAcquire()
+}
+
+// rejected ends the claim with the error of its request. After a repetition the cell may still have the claim, unless the
+// error says how the claim ended.
+func (cl *claim) rejected(err error, repeated bool) {
+	switch code := codeOf(err); {
+	case code == CodeSequenceTooOld:
+		cl.refuse(cl.forgottenEnd())
+	case repeated && cl.s.err == nil && !endsClaim(code):
+		cl.cancel(err)
+	default:
+		cl.refuse(err)
+	}
+}
+
+// codeOf returns the code of an error of the cell; empty for other errors.
+func codeOf(err error) Code {
+	if e, ok := err.(*Error); ok {
+		return e.Code
+	}
+	return ""
+}
+
+// endsClaim reports whether an error with that code says how a claim ended in the cell.
+func endsClaim(code Code) bool {
+	switch code {
+	case CodeHeld, CodeWaitTimedOut, CodeClaimBroken, CodeClaimTransferred, CodeClaimCancelled, CodeClaimExpired:
+		return true
+	}
+	return false
+}
+
+// forgottenEnd returns the error of a queued claim that ended while the client was disconnected. The cell remembers the
+// reason for the last few claims of a session only, so the client infers it from the request.
+func (cl *claim) forgottenEnd() error {
+	var asked interface {
+		heldFor
+		GetTry() bool
+		GetWaitMs() uint64
+	} = cl.req.GetAcquire()
+	if c := cl.req.GetCampaign(); c != nil {
+		asked = c
+	}
+	err := &Error{Op: cl.op, Name: cl.name(), Definite: true}
+	switch wait := millis(asked.GetWaitMs()); {
+	case asked.GetTry():
+		err.Code = CodeHeld
+	case wait > 0 && cl.s.all.cfg.Now()-cl.sentAt >= wait/safeDen*safeNum:
+		err.Code = CodeWaitTimedOut
+	case asked.GetAtMostMs() > 0:
+		err.Code = CodeClaimExpired
+	default:
+		err.Code, err.Message = CodeClaimBroken, "the request was ended while the client was disconnected"
+	}
+	return err
+}
+
+// granted makes the grant, which ends at the given time of the client's clock at the latest.
+func (cl *claim) granted(r outcome, until time.Duration) {
 	if cl.decided || cl.unkept != nil || cl.unchosen(r) {
 		return
 	}
 	cl.decide()
-	cl.grant = newGrant(cl, r)
+	if cl.grant = newGrant(cl, r); until != never {
+		cl.grant.limit(until)
+	}
 	// A node that lags may report a grant that had ended when another node listed
 	// the claims of the session.
 	cl.s.claims.review(cl)
@@ -144,35 +220,32 @@ func (cl *claim) refuse(err error) {
 // decide notes that the outcome is known, and forgets the request.
 func (cl *claim) decide() {
 	cl.decided = true
-	cl.s.sequences.resolve(cl.seq)
 	if cl.call != nil {
 		cl.s.all.calls.remove(cl.call)
 		cl.call = nil
 	}
+	cl.s.resolve(cl.seq)
 }
 
-// cancel withdraws the claim by its number, in the background, whether it is queued or
-// granted.
+// cancel ends a claim whose caller has not received the grant, whether the claim is queued or granted. The cell then treats
+// the claim as if it had never held the lock.
 func (cl *claim) cancel(err error) {
-	s, c := cl.s, cl.s.all
-	cl.decided, cl.err = true, err
-	close(cl.done)
-	if cl.call != nil {
-		sent := cl.call.sent
-		c.calls.remove(cl.call)
-		cl.call = nil
-		if !sent {
-			delete(s.claims.bySequence, cl.seq)
-			s.sequences.resolve(cl.seq)
-			return
+	switch {
+	case cl.grant != nil && cl.grant.err == nil:
+		cl.grant.end(err)
+		cl.withdraw()
+	case !cl.decided:
+		sent := cl.call == nil || cl.call.sent
+		if cl.refuse(err); sent {
+			cl.withdraw()
 		}
 	}
-	cl.withdraw()
 }
 
-// withdraw cancels the claim in the cell.
+// withdraw cancels the claim in the cell, in the background. A copy of the claim that arrives later takes no effect.
 func (cl *claim) withdraw() {
 	s, c := cl.s, cl.s.all
+	defer s.resolve(cl.seq) // or the cancellation could wait for ever for a number
 	s.enqueue("cancel claim", cl.name(), func(seq, acked uint64) *api.Request {
 		return &api.Request{Op: &api.Request_CancelClaim{CancelClaim: &api.CancelClaimRequest{
 			Cell: c.cfg.Cell, Session: uint64(s.id), Sequence: seq, Acked: acked, ClaimSequence: cl.seq,
@@ -181,8 +254,6 @@ func (cl *claim) withdraw() {
 		if err != nil && s.err == nil {
 			c.log.Warn("cannot withdraw claim", "session", uint64(s.id), "name", cl.name(), "error", err)
 		}
-		delete(s.claims.bySequence, cl.seq)
-		s.sequences.resolve(cl.seq)
 		if cl.unkept != nil {
 			cl.refuse(cl.unkept)
 		}
@@ -232,27 +303,26 @@ func (cl *claim) confirmed(err error) {
 	if err == nil || cl.grant.err != nil {
 		return
 	}
-	refused, _ := err.(*Error)
-	switch {
-	case refused != nil && refused.Code == CodeSequenceTooOld:
-		cl.grant.endedUnheard(cl.op, nil) // the cell has forgotten why
-	case refused != nil && (refused.Code == CodeClaimBroken || refused.Code == CodeClaimTransferred || refused.Code == CodeClaimCancelled || refused.Code == CodeClaimExpired):
-		cl.grant.ended(refused)
+	switch g, code := cl.grant, codeOf(err); {
+	case code == CodeSequenceTooOld:
+		g.endedUnheard(cl.op, nil) // the cell has forgotten why
+	case endsClaim(code):
+		g.ended(err.(*Error))
 	default:
 		// The grant cannot be relied upon without a confirmation. The cell may still
-		// have it, so it is withdrawn, or it would keep others out.
-		cl.grant.end(err)
-		cl.withdraw()
+		// have it, so it is released, or it would keep others out.
+		g.end(err)
+		cl.s.enqueue("release", g.Name(), g.releaseRequest, nil)
 	}
 }
 
 // claims are those of one session.
 type claims struct {
 	s          *Session
-	bySequence map[uint64]*claim // until they and their grants are over
-	limited    []*grant          // those whose time has an end
-	held       int               // grants that stand
-	delayed    *Leadership       // that was lost, whose delay ends when this session stands again; nil: none
+	bySequence map[uint64]*claim   // until they and their grants are over
+	limited    map[*grant]struct{} // the grants with AtMost that stand
+	held       int                 // grants that stand
+	delayed    *Leadership         // that was lost, whose delay ends when this session stands again; nil: none
 
 	// What the cell listed when the session was attached last.
 	listedAt uint64                // the revision; 0: it has not listed them
@@ -278,9 +348,9 @@ func (cs *claims) event(e *api.ClaimEvent) {
 	}
 	switch {
 	case e.GetGranted() != nil:
-		cl.granted(e.GetGranted())
+		cl.announced(e.GetGranted())
 	case e.GetLeads() != nil:
-		cl.granted(e.GetLeads())
+		cl.announced(e.GetLeads())
 	case e.GetError() != nil:
 		err := fromWire(cl.op, cl.name(), e.GetError())
 		switch {
@@ -320,7 +390,7 @@ func (cs *claims) compare(r *api.AttachSessionResponse) {
 	}
 	for _, claimed := range listed {
 		if cl := cs.bySequence[claimed.GetSequence()]; cl != nil && claimed.GetState() == api.ClaimState_CLAIM_GRANTED {
-			cl.granted(claimed)
+			cl.announced(claimed)
 		}
 	}
 }

@@ -7,15 +7,10 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-const (
-	// closeGrace is how long Close waits for the cell to acknowledge the end
-	// of the client's sessions.
-	closeGrace = time.Second
-	// look is how often the clock is read while there are sessions. Timers stand still
-	// while the machine is suspended and the clock does not, so a timer for a far
-	// deadline alone would fire too late.
-	look = time.Second
-)
+// look is how often the clock is read while there are sessions. Timers stand still
+// while the machine is suspended and the clock does not, so a timer for a far
+// deadline alone would fire too late.
+const look = time.Second
 
 // Client talks to one cell over one connection at a time, whatever the number
 // of sessions, locks and watches. It is safe for concurrent use.
@@ -66,68 +61,6 @@ func Dial(ctx context.Context, cfg Config) (*Client, error) {
 	go c.conns.manage(l)
 	go c.keep()
 	return c, nil
-}
-
-// Close closes the client's sessions, which releases their locks, waits for
-// the cell to acknowledge that for at most a second, and ends everything else:
-// calls under way fail with ErrClosed. All goroutines have ended when it returns.
-func (c *Client) Close() error {
-	c.mu.Lock()
-	if c.closing {
-		c.mu.Unlock()
-		c.wg.Wait()
-		return nil
-	}
-	c.closing = true
-	var over []<-chan struct{}
-	sessions := c.sessions.inOrder()
-	for _, s := range sessions { // all of them before the first request: losing one looks through the calls
-		s.lose(ErrSessionClosed)
-	}
-	for _, s := range sessions {
-		s.closeInCell()
-	}
-	for _, ca := range c.calls.inOrder() {
-		if ca.req.GetCloseSession() != nil {
-			done, finish := make(chan struct{}), ca.finish
-			ca.finish = func(r *api.Response, err error) { finish(r, err); close(done) }
-			over = append(over, done)
-		}
-	}
-	connected := c.conns.current != nil
-	c.mu.Unlock()
-
-	if connected {
-		grace := time.NewTimer(closeGrace)
-		defer grace.Stop()
-		for _, done := range over {
-			select {
-			case <-done:
-				continue
-			case <-grace.C:
-			}
-			break
-		}
-	}
-
-	c.mu.Lock()
-	for _, s := range c.sessions.inOrder() { // opened in the meantime
-		s.lose(ErrSessionClosed)
-	}
-	for _, ca := range c.calls.inOrder() {
-		code := CodeUnavailable
-		if ca.kind == once && ca.on != nil {
-			code = CodeUnknownOutcome
-		}
-		c.calls.complete(ca, nil, &Error{Op: ca.op, Name: ca.name, Code: code, Definite: code == CodeUnavailable && !ca.sent, cause: ErrClosed})
-	}
-	for w := range c.watches.all {
-		w.fail(ErrClosed)
-	}
-	c.mu.Unlock()
-	c.cancel()
-	c.wg.Wait()
-	return nil
 }
 
 // keep is the goroutine that handles timeouts: keep-alives, deadlines of sessions,

@@ -36,13 +36,24 @@ type opening struct {
 // All calls of Do and Lead share one session with Config.SessionTTL, which is opened
 // by the first and again after it was lost.
 func (c *Client) Do(ctx context.Context, name string, fn func(ctx context.Context, token Token) error, opts ...LockOption) error {
-	s, err := c.shared.get(ctx)
+	const op = "lock"
+	var o lockOptions
+	req, lock, err := c.sessions.prepare(ctx, op, name, &o, opts)
 	if err != nil {
 		return err
 	}
-	lock, err := s.Lock(ctx, name, opts...)
-	if err != nil {
+	var s *Session
+	if lock != nil {
+		s = lock.session
+	} else if s, err = c.shared.get(ctx); err != nil {
 		return err
+	}
+	s.beginFunction()
+	defer s.endFunction()
+	if lock == nil {
+		if lock, err = s.claimLock(ctx, op, req, &o); err != nil {
+			return err
+		}
 	}
 	// Deferred, so that a panic of fn releases the lock on its way.
 	defer func() { lock.giveUp(ctx, lock.Unlock, lock.EndDelay) }()
@@ -75,6 +86,7 @@ func while(ctx context.Context, g *grant, fn func(context.Context, Token) error)
 // giveUp unlocks or resigns by back, also after the end of ctx. If the grant was lost meanwhile, it ends
 // the delay.
 func (g *grant) giveUp(ctx context.Context, back, endDelay func(context.Context) error) {
+	defer g.releaseIfClosed()
 	if g.Err() != nil {
 		back = endDelay
 	}
@@ -160,21 +172,12 @@ var ErrStop = errors.New("stop leading")
 func (c *Client) Lead(ctx context.Context, name string, fn func(ctx context.Context, token Token) error, opts ...CampaignOption) error {
 	pause := newBackoff(leadPause, leadPauseMost)
 	for {
-		l, err := c.shared.stand(ctx, name, opts)
-		var tenure time.Duration
-		if err == nil {
-			var done bool
-			began := c.cfg.Now()
-			if done, err = l.reign(ctx, fn); done {
-				return err
-			}
-			tenure = c.cfg.Now() - began
-		}
-		switch {
-		case ctx.Err() != nil:
-			return &waitError{op: "lead", name: shorten(name), ctx: causeOf(ctx), reason: unlessContext(ctx, err)}
-		case l == nil && pointless(err):
+		tenure, done, err := c.shared.leadOnce(ctx, name, fn, opts)
+		if done {
 			return err
+		}
+		if ctx.Err() != nil {
+			return &waitError{op: "lead", name: shorten(name), ctx: causeOf(ctx), reason: unlessContext(ctx, err)}
 		}
 		if tenure >= leadSettled {
 			pause.Reset()
@@ -185,17 +188,26 @@ func (c *Client) Lead(ctx context.Context, name string, fn func(ctx context.Cont
 	}
 }
 
-// stand campaigns in the session.
-func (sh *sharedSession) stand(ctx context.Context, name string, opts []CampaignOption) (*Leadership, error) {
+// leadOnce campaigns, and runs fn while it leads. It returns how long it led. If Lead is done, err is its result, and
+// otherwise the reason to campaign again.
+func (sh *sharedSession) leadOnce(ctx context.Context, name string, fn func(context.Context, Token) error, opts []CampaignOption) (tenure time.Duration, done bool, err error) {
 	s, err := sh.get(ctx)
 	if err != nil {
-		return nil, err
+		return 0, ctx.Err() == nil && pointless(err), err
 	}
+	s.beginFunction()
+	defer s.endFunction()
 	o := campaignOptions{}
 	for _, opt := range opts {
 		opt.campaign(&o)
 	}
-	return s.Campaign(ctx, name, o.value, opts...)
+	l, err := s.Campaign(ctx, name, o.value, opts...)
+	if err != nil {
+		return 0, ctx.Err() == nil && pointless(err), err
+	}
+	began := sh.all.cfg.Now()
+	done, err = l.reign(ctx, fn)
+	return sh.all.cfg.Now() - began, done, err
 }
 
 // reign runs fn while l leads. If Lead is done, err is its result, and otherwise the
@@ -203,9 +215,6 @@ func (sh *sharedSession) stand(ctx context.Context, name string, opts []Campaign
 func (l *Leadership) reign(ctx context.Context, fn func(context.Context, Token) error) (done bool, err error) {
 	// Deferred, so that a panic of fn resigns on its way.
 	defer func() { l.giveUp(ctx, l.Resign, l.EndDelay) }()
-	if ctx.Err() != nil { // at the same moment
-		return false, nil
-	}
 	err = while(context.WithValue(ctx, leadershipKey{}, l), l.grant, fn)
 	lost := l.Err()
 	switch {

@@ -58,7 +58,7 @@ func (l *Leadership) ended(seq, acked uint64) *api.Request {
 }
 
 // endDelay sends a request of EndDelay, if there is a delay. Locks mu.
-func (g *grant) endDelay(ctx context.Context, ask func(seq, acked uint64) *api.Request) error {
+func (g *grant) endDelay(ctx context.Context, build requestBuilder) error {
 	s := g.session
 	if g.delay == 0 || errors.Is(g.Err(), ErrReleased) || errors.Is(g.Err(), ErrResigned) {
 		return nil
@@ -68,7 +68,7 @@ func (g *grant) endDelay(ctx context.Context, ask func(seq, acked uint64) *api.R
 			return invalid("end delay", g.Name(), "it is still held")
 		}
 		return s.check()
-	}, ask, nil)
+	}, build, nil)
 	return err
 }
 
@@ -79,5 +79,5 @@ func (cs *claims) queued(cl *claim) {
 		return
 	}
 	cs.delayed = nil
-	cs.s.enqueue("end delay", l.Name(), l.ended, func(*api.Response, error) {})
+	cs.s.enqueue("end delay", l.Name(), l.ended, nil)
 }

@@ -86,6 +86,7 @@ type fakeStream struct {
 	node *fakeNode
 	conn *faultConn          // the client's end
 	put  func(*api.Response) // sends it now
+	late []*api.Response     // responses of a slow node that are under way, oldest first
 
 	real    *memcell.Stream
 	request *api.Request // that the cell is given just now
@@ -202,7 +203,13 @@ func (st *fakeStream) break_() { _ = st.conn.Conn.Close() }
 // send answers. Needs mu.
 func (st *fakeStream) send(r *api.Response) {
 	if late := st.node.slow; late > 0 {
-		time.AfterFunc(late, func() { st.put(r) })
+		st.late = append(st.late, r)
+		time.AfterFunc(late, func() { // timers of the same moment run in any order
+			st.node.cell.with(func() {
+				st.put(st.late[0])
+				st.late = st.late[1:]
+			})
+		})
 		return
 	}
 	st.put(r)

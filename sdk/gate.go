@@ -1,6 +1,7 @@
 package sdk
 
 import (
+	"container/list"
 	"context"
 	"sync"
 )
@@ -12,8 +13,8 @@ type gate struct {
 	mu    sync.Mutex
 	room  int // requests
 	bytes int
-	most  int // of bytes
-	queue []*gateWaiter
+	most  int       // of bytes
+	queue list.List // of *gateWaiter
 }
 
 type gateWaiter struct {
@@ -30,14 +31,14 @@ func newGate(requests, bytes int) *gate {
 func (g *gate) enter(ctx context.Context, bytes int) error {
 	g.mu.Lock()
 	bytes = min(bytes, g.most)
-	if len(g.queue) == 0 && g.room > 0 && g.bytes >= bytes {
+	if g.queue.Len() == 0 && g.room > 0 && g.bytes >= bytes {
 		g.room--
 		g.bytes -= bytes
 		g.mu.Unlock()
 		return nil
 	}
 	w := &gateWaiter{bytes: bytes, in: make(chan struct{})}
-	g.queue = append(g.queue, w)
+	place := g.queue.PushBack(w)
 	g.mu.Unlock()
 	select {
 	case <-w.in:
@@ -46,15 +47,13 @@ func (g *gate) enter(ctx context.Context, bytes int) error {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for i, other := range g.queue {
-		if other == w {
-			g.queue = append(g.queue[:i], g.queue[i+1:]...)
-			g.admit() // it may have kept back a smaller one
-			return causeOf(ctx)
-		}
+	select {
+	case <-w.in: // it was admitted at the same moment
+		g.give(w.bytes)
+	default:
+		g.queue.Remove(place)
+		g.admit() // it may have kept back a smaller one
 	}
-	// It was admitted at the same moment: give the room back.
-	g.give(w.bytes)
 	return causeOf(ctx)
 }
 
@@ -73,10 +72,8 @@ func (g *gate) give(bytes int) {
 
 // admit admits the head of the queue while there is room for it.
 func (g *gate) admit() {
-	for len(g.queue) > 0 && g.room > 0 && g.bytes >= g.queue[0].bytes {
-		w := g.queue[0]
-		g.queue[0] = nil
-		g.queue = g.queue[1:]
+	for g.queue.Len() > 0 && g.room > 0 && g.bytes >= g.queue.Front().Value.(*gateWaiter).bytes {
+		w := g.queue.Remove(g.queue.Front()).(*gateWaiter)
 		g.room--
 		g.bytes -= w.bytes
 		close(w.in)

@@ -43,24 +43,8 @@ func TestGateIsBoundedAndFair(t *testing.T) {
 		g.leave(500)
 		<-order
 		g.leave(500)
-		if g.room != 2 || g.bytes != 100 || len(g.queue) != 0 {
-			t.Errorf("room %d, bytes %d, %d in line", g.room, g.bytes, len(g.queue))
+		if g.room != 2 || g.bytes != 100 || g.queue.Len() != 0 {
+			t.Errorf("room %d, bytes %d, %d in line", g.room, g.bytes, g.queue.Len())
 		}
 	})
-}
-
-func TestSequences(t *testing.T) {
-	var q sequences
-	for range 4 {
-		q.next()
-	}
-	for _, step := range []struct{ resolve, acked uint64 }{{2, 0}, {1, 2}, {1, 2}, {4, 2}, {9, 2}, {3, 4}} {
-		q.resolve(step.resolve)
-		if q.acked != step.acked {
-			t.Errorf("after %d: acknowledged %d, want %d", step.resolve, q.acked, step.acked)
-		}
-	}
-	if q.next() != 5 || len(q.open) != 1 {
-		t.Errorf("%d open", len(q.open))
-	}
 }

@@ -20,7 +20,6 @@ type grant struct {
 	delay       time.Duration // until others are granted it, if it is lost
 	revision    uint64
 	since       time.Time
-	until       time.Duration // on the client's clock, when its time is over; never: it has no end
 	predecessor Predecessor
 	done        chan struct{}
 	ctx         context.Context
@@ -31,11 +30,13 @@ type grant struct {
 	background  bool   // its user does not wait for its release
 
 	// Guarded by core.mu.
-	err     error    // why it has ended; nil while it stands
-	release *release // begun by its user
-	queue   *queue   // of those that wait for it; nil: its user has not asked
-	block   *block   // that gives its tokens to tenures
-	leaving int      // hand-overs by its user that are under way
+	err     error         // why it has ended; nil while it stands
+	release *release      // begun by its user
+	queue   *queue        // of those that wait for it; nil: its user has not asked
+	block   *block        // that gives its tokens to tenures
+	until   time.Duration // on the client's clock, when AtMost ends it; never: it has no end. Unused if it has an outer grant
+	turn    *turnstile    // for its inner locks; nil: none was entered
+	leaving int           // hand-overs by its user that are under way
 }
 
 // Predecessor describes how the last holder of a lock, or the last leader of an
@@ -67,7 +68,7 @@ type outcome interface {
 func newGrant(cl *claim, r outcome) *grant {
 	g := &grant{
 		session: cl.s, op: cl.op, seq: cl.seq, names: cl.names, token: Token(r.GetToken()), revision: r.GetRevision(),
-		since: time.UnixMilli(r.GetSinceUnixMs()), done: make(chan struct{}), predecessor: predecessorOf(r.GetPredecessor()),
+		since: time.UnixMilli(r.GetSinceUnixMs()), done: make(chan struct{}), predecessor: predecessorOf(r.GetPredecessor()), until: never,
 	}
 	if l, ok := r.(*api.CampaignResponse); ok {
 		g.term, g.delay = l.GetTerm(), millis(l.GetLockDelayMs())
@@ -87,7 +88,6 @@ func newGrant(cl *claim, r outcome) *grant {
 		s.progressed = s.all.cfg.Now()
 		s.wakeBy(s.stallsAt())
 	}
-	g.limit(r.GetAtMostMs())
 	return g
 }
 
@@ -134,14 +134,14 @@ func (g *grant) Err() error {
 
 // check is Err for callers that hold mu.
 func (g *grant) check() error {
-	if g.outer != nil && g.err == nil {
+	switch {
+	case g.err != nil:
+	case g.outer != nil:
 		if err := g.outer.check(); err != nil {
 			g.end(err)
 		}
-		return g.err
-	}
-	if g.session.check() == nil && g.until != never {
-		g.session.claims.endLimited(g.session.all.cfg.Now())
+	case g.session.check() == nil && g.until != never:
+		g.expireBy(g.session.all.cfg.Now())
 	}
 	return g.err
 }
@@ -154,14 +154,10 @@ func (g *grant) Context() context.Context { return g.ctx }
 // session is acknowledged; see Session.Deadline. With [AtMost] it is never after the end of
 // that time.
 func (g *grant) Deadline() time.Time {
-	deadline := g.session.Deadline()
-	if g.until == never {
-		return deadline
-	}
-	if end := time.Now().Add(g.until - g.session.all.cfg.Now()); end.Before(deadline) {
-		return end
-	}
-	return deadline
+	s := g.session
+	s.all.mu.Lock()
+	defer s.all.mu.Unlock()
+	return time.Now().Add(min(s.beats.acked+s.safe, g.root().until) - s.all.cfg.Now())
 }
 
 // end ends the grant for its user.
@@ -170,9 +166,12 @@ func (g *grant) end(err error) {
 		return
 	}
 	g.err = err
-	if g.outer == nil && g.block == nil {
+	if g.outer != nil {
+		g.outer.turn.leave(g)
+	} else if g.block == nil {
 		g.session.claims.held--
 	}
+	delete(g.session.claims.limited, g)
 	delete(g.session.claims.bySequence, g.seq) // only grants of the cell have one
 	close(g.done)
 	g.cancel(err)

@@ -22,9 +22,9 @@ type holdingKey struct{}
 
 // in returns a context that knows that its caller holds the lock. It must end with the lock.
 func (l *Lock) in(ctx context.Context) context.Context {
-	g, outer := l.grant, holdingOf(ctx)
-	if g.outer != nil {
-		g = g.outer
+	g, outer := l.root(), holdingOf(ctx)
+	if g != l.grant {
+		ctx = context.WithValue(ctx, innermostKey{g}, l.grant)
 	}
 	for h := outer; h != nil; h = h.outer {
 		if h.grant == g {
@@ -68,20 +68,20 @@ func endsWith(ctx context.Context, ended <-chan struct{}) bool {
 // again handles a claim of a caller that holds one of its locks already. It enters the lock again if that is asked for and
 // possible, and refuses a claim that would wait for its own caller. Without a lock and an error, the claim is one like
 // others. Locks mu.
-func (s *Session) again(all *holding, op string, req *api.AcquireRequest, reentrant bool) (*Lock, error) {
+func (c *sessions) again(ctx context.Context, op string, req *api.AcquireRequest, reentrant bool) (*Lock, error) {
 	var refusal error
-	excluded := 0
+	all, excluded := holdingOf(ctx), 0
 	for i, it := range req.GetItems() {
 		permits, needed := uint32(0), req.GetItems()
 		if req.GetAny() {
 			needed = needed[i : i+1]
 		}
 		for h := all; h != nil; h = h.outer {
-			if h.session.all != s.all || !slices.Contains(h.names, it.GetName()) || h.Err() != nil {
+			if h.session.all != c || !slices.Contains(h.names, it.GetName()) || h.Err() != nil {
 				continue
 			}
 			if reentrant && h.covers(needed) {
-				return h.enter(op)
+				return h.enter(ctx, op, req)
 			}
 			if h.item.GetMode() == api.Mode_PERMITS {
 				permits += h.item.GetPermits()
@@ -173,27 +173,4 @@ func (h *holding) excludes(it *api.ClaimItem, permits uint32) string {
 		return fmt.Sprintf("the caller holds it already, together with others, with token %d; pass Reentrant to enter it again", h.token)
 	}
 	return fmt.Sprintf("the caller holds it already, with token %d; pass Reentrant to enter it again", h.token)
-}
-
-// Reentrant lets a caller enter a lock again that it holds already: it gets the same token at once, and its release leaves
-// the lock to the outer holder, with whose grant the inner one ends. The other options then have no effect. What a caller
-// holds is known from the context that [Client.Do] passes to its function, and from [Lock.Context].
-//
-// Without the option such a claim fails with ErrDeadlock if it could never be granted. A caller with a shared lock cannot
-// enter it exclusively.
-func Reentrant() LockOption { return lockOption(func(o *lockOptions) { o.reentrant = true }) }
-
-// enter makes a grant within this one, which ends with it and gives nothing back. Locks mu.
-func (h *holding) enter(op string) (*Lock, error) {
-	g := h.grant
-	in := &grant{
-		session: g.session, op: op, names: g.names, token: g.token, revision: g.revision, since: g.since, until: g.until,
-		predecessor: g.predecessor, done: make(chan struct{}), outer: g,
-	}
-	in.ctx, in.cancel = context.WithCancelCause(g.ctx)
-	context.AfterFunc(in.ctx, func() { _ = in.Err() }) // closes Done with the outer grant
-	if err := in.Err(); err != nil {
-		return nil, err
-	}
-	return &Lock{in, h.item}, nil
 }

@@ -3,6 +3,8 @@ package sdk
 import (
 	"errors"
 	"time"
+
+	"github.com/conch-lock/conch/api"
 )
 
 // Bounds of how long a lock or a leadership is held.
@@ -35,7 +37,8 @@ func (d atMostOption) campaign(o *campaignOptions)  { o.atMost = time.Duration(d
 func AtLeast(d time.Duration) ClaimOption { return atLeastOption(d) }
 
 // AtMost makes the cell end the grant after d, at most 365 days. Its holder finds ErrHoldExpired
-// in Err, and the next claim in line is granted, after the lock delay if there is one.
+// in Err before the next claim in line is granted, which happens after the lock delay if there is one.
+// Time in the queue does not count, but the time that the grant takes to reach the client does.
 // ErrNotEnabled as for [AtLeast].
 func AtMost(d time.Duration) ClaimOption { return atMostOption(d) }
 
@@ -98,33 +101,78 @@ func (cl *claim) unbounded(answer heldFor) bool {
 	return true
 }
 
-// limit makes the grant end by the client's own clock, too, for a holder that is cut off from
-// the cell.
-func (g *grant) limit(atMostMs uint64) {
-	g.until = never
-	if atMostMs == 0 {
+// The client ends a grant with AtMost by its own clock, so that the holder knows first. The cell reports how much time is
+// left. That is counted from when the client sent the request that the report answers, which is provably not after the cell
+// made it. A grant that comes as an event has no such moment, so the client repeats the claim to get an answer.
+
+// announced handles a grant that is not the answer to a request.
+func (cl *claim) announced(r outcome) {
+	switch {
+	case r.GetAtMostMs() == 0:
+		cl.granted(r, never)
+	case cl.decided || cl.unkept != nil:
+	case cl.call == nil:
+		cl.repeat()
+	default: // the answer that is under way may still say that the claim is queued
+		cl.overtaken = true
+	}
+}
+
+// grantAnswered handles a grant that answers a request which was sent at the given time.
+func (cl *claim) grantAnswered(r outcome, sentAt time.Duration) {
+	left := millis(r.GetAtMostMs())
+	if left == 0 {
+		cl.granted(r, never)
 		return
 	}
-	s := g.session
-	g.until = s.all.cfg.Now() + millis(atMostMs)
-	s.claims.limited = append(s.claims.limited, g)
-	s.wakeBy(g.until)
+	roundTrip := cl.s.all.cfg.Now() - sentAt
+	if roundTrip >= left { // either the time is over, or the request was slow to reach the cell
+		cl.repeat()
+		return
+	}
+	if cl.granted(r, sentAt+left); cl.grant != nil && roundTrip > left/slowRoundTrip {
+		cl.measureAgain()
+	}
+}
+
+// slowRoundTrip says that a round trip is slow if it takes more than this part of the time that is left.
+const slowRoundTrip = 20
+
+// measureAgain gives a holder back the time that a slow request spent on its way to the cell.
+func (cl *claim) measureAgain() {
+	ca := &call{op: cl.op, name: cl.name(), kind: perConn, session: cl.s, req: &api.Request{Op: cl.req.Op}}
+	ca.finish = func(resp *api.Response, err error) {
+		if g := cl.grant; err == nil && g.check() == nil {
+			g.until = max(g.until, ca.sentAt+millis(cl.outcomeOf(resp).GetAtMostMs()))
+		}
+	}
+	cl.s.all.calls.enqueue(ca)
+}
+
+// limit makes the grant end at a time of the client's clock.
+func (g *grant) limit(until time.Duration) {
+	cs := &g.session.claims
+	if cs.limited == nil {
+		cs.limited = map[*grant]struct{}{}
+	}
+	g.until, cs.limited[g] = until, struct{}{}
+	g.session.wakeBy(until)
+}
+
+// expireBy ends the grant if its time is over.
+func (g *grant) expireBy(now time.Duration) {
+	if g.until <= now {
+		g.end(&Error{Op: g.op, Name: g.Name(), Code: CodeClaimExpired, Definite: true, Token: g.token})
+	}
 }
 
 // endLimited ends the grants whose time is over, and returns when to look again.
 func (cs *claims) endLimited(now time.Duration) time.Duration {
-	next, kept := never, cs.limited[:0]
-	for _, g := range cs.limited {
-		switch {
-		case g.err != nil:
-		case g.until <= now:
-			g.end(&Error{Op: g.op, Name: g.Name(), Code: CodeClaimExpired, Definite: true, Token: g.token})
-		default:
+	next := never
+	for g := range cs.limited {
+		if g.expireBy(now); g.err == nil {
 			next = min(next, g.until)
-			kept = append(kept, g)
 		}
 	}
-	clear(cs.limited[len(kept):])
-	cs.limited = kept
 	return next
 }

@@ -4,6 +4,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
 // A holder that is cut off from the cell ends with its time, not with its session.
@@ -70,4 +73,53 @@ func TestBoundsThatAreNotAllowed(t *testing.T) {
 		_, err := s.Lock(t.Context(), "job", Shared(), AtLeast(time.Second))
 		want(t, "shared lock", err, ErrInvalid)
 	})
+}
+
+// A leader with AtMost stops when the cell ends its leadership: not later if responses are late, and not earlier because it
+// waited, even if it was disconnected at its grant. TestOptionPairs has the same for locks.
+func TestAtMostOfALeaderThatWaited(t *testing.T) {
+	for _, disconnected := range []bool{false, true} {
+		lateWorld(t, func(t *testing.T, f *fakeCell, c *Client) {
+			first, s := open(t, c), open(t, c, WithTTL(time.Hour))
+			lead(t, first, "site", "")
+			var granted time.Time
+			time.AfterFunc(time.Minute, func() {
+				grant := func() { f.end(first.ID()); granted = time.Now() }
+				if disconnected {
+					away(f, time.Second, grant)
+				} else {
+					f.with(grant)
+				}
+			})
+			l := lead(t, s, "site", "", AtMost(5*time.Second))
+			if left := l.Deadline().Sub(granted); left > 5*time.Second || left < 5*time.Second-time.Millisecond {
+				t.Errorf("disconnected %v: the deadline is %v after the grant", disconnected, left)
+			}
+		})
+	}
+}
+
+// Time that a request spends on its way to the cell is not deducted for good.
+func TestAtMostAfterASlowRequest(t *testing.T) {
+	for _, delay := range []time.Duration{300 * time.Millisecond, 900 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			node, start := memcell.NewNode(t, time.Now()), time.Now()
+			first := true
+			memcell.On(node, func(*api.AcquireRequest) (f memcell.Fault) {
+				if first {
+					first, f.Delay = false, delay
+				}
+				return f
+			})
+			c, err := Dial(t.Context(), Config{Endpoints: []string{"n1:1"}, Dial: node.Dial, Now: func() time.Duration { return time.Since(start) + time.Hour }})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			<-take(t, open(t, c), "job", AtMost(500*time.Millisecond)).Done()
+			if took := time.Since(start); took != delay+500*time.Millisecond {
+				t.Errorf("with a delay of %v the lock ended after %v", delay, took)
+			}
+		})
+	}
 }

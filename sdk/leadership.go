@@ -82,12 +82,7 @@ func (l *Leadership) Proclaim(ctx context.Context, value []byte) error {
 // same request. A leadership that was lost before is reported with the reason
 // for which it was lost.
 func (l *Leadership) Resign(ctx context.Context) error {
-	s := l.session
-	return l.giveBack(ctx, "resign", ErrResigned, func(seq, acked uint64) *api.Request {
-		return &api.Request{Op: &api.Request_Resign{Resign: &api.ResignRequest{
-			Cell: s.all.cfg.Cell, Session: uint64(s.id), Sequence: seq, Acked: acked, Name: l.Name(), Token: uint64(l.token),
-		}}}
-	})
+	return l.giveBack(ctx, "resign", ErrResigned)
 }
 
 // Transfer hands the leadership over to a candidate that waits, named by its

@@ -41,17 +41,30 @@ func (s *Session) TryLock(ctx context.Context, name string, opts ...LockOption) 
 
 // acquire is Lock and TryLock. Locks mu.
 func (s *Session) acquire(ctx context.Context, op, name string, o lockOptions, opts []LockOption) (*Lock, error) {
+	req, entered, err := s.all.prepare(ctx, op, name, &o, opts)
+	if entered != nil || err != nil {
+		return entered, err
+	}
+	return s.claimLock(ctx, op, req, &o)
+}
+
+// prepare applies and checks the options of a call. It returns the request for the cell, or the lock if the caller holds it
+// already and has entered it again. Locks mu.
+func (c *sessions) prepare(ctx context.Context, op, name string, o *lockOptions, opts []LockOption) (*api.AcquireRequest, *Lock, error) {
 	for _, opt := range opts {
-		opt.lock(&o)
+		opt.lock(o)
 	}
 	req, err := o.request(op, name)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
+	entered, err := c.again(ctx, op, req, o.reentrant)
+	return req, entered, err
+}
+
+// claimLock gets a lock from the cell, or from the session's cache. Locks mu.
+func (s *Session) claimLock(ctx context.Context, op string, req *api.AcquireRequest, o *lockOptions) (_ *Lock, err error) {
 	outer := holdingOf(ctx)
-	if l, err := s.again(outer, op, req, o.reentrant); l != nil || err != nil {
-		return l, err
-	}
 	if req.Labels = s.labelled(req.Labels); !req.Try {
 		req.Under = outer.tokens(s.all, o.under)
 	}
@@ -100,11 +113,11 @@ func (l *Lock) Names() []string { return slices.Clone(l.names) }
 // lost before is reported with the reason for which it was lost. If the session
 // keeps the lock ([KeepFor]), and with [BackgroundRelease], Unlock returns at once.
 func (l *Lock) Unlock(ctx context.Context) error {
-	return l.giveBack(ctx, "unlock", ErrReleased, l.session.releaseOf(l.Name(), l.token, false))
+	return l.giveBack(ctx, "unlock", ErrReleased)
 }
 
 // releaseOf makes the request that releases a lock. With ended it ends the lock delay if the lock was lost.
-func (s *Session) releaseOf(name string, token Token, ended bool) func(seq, acked uint64) *api.Request {
+func (s *Session) releaseOf(name string, token Token, ended bool) requestBuilder {
 	return func(seq, acked uint64) *api.Request {
 		return &api.Request{Op: &api.Request_Release{Release: &api.ReleaseRequest{
 			Cell: s.all.cfg.Cell, Session: uint64(s.id), Sequence: seq, Acked: acked, Name: name, Token: uint64(token), Ended: ended,
@@ -144,7 +157,8 @@ func (w waits) try() bool { return w.waitSet && w.wait == 0 }
 type lockOptions struct {
 	names    []string // of And
 	others   []string // of Or
-	mode     api.Mode
+	shared   bool
+	counted  bool // Permits was given
 	permits  int
 	capacity int
 	try      bool
@@ -165,11 +179,11 @@ type lockOptions struct {
 func WithWait(d time.Duration) ClaimOption { return waitOption(d) }
 
 // Shared claims the lock together with other shared holders.
-func Shared() LockOption { return lockOption(func(o *lockOptions) { o.mode = api.Mode_SHARED }) }
+func Shared() LockOption { return lockOption(func(o *lockOptions) { o.shared = true }) }
 
 // Permits claims n of capacity permits; a lock in use has one capacity.
 func Permits(n, capacity int) LockOption {
-	return lockOption(func(o *lockOptions) { o.mode, o.permits, o.capacity = api.Mode_PERMITS, n, capacity })
+	return lockOption(func(o *lockOptions) { o.counted, o.permits, o.capacity = true, n, capacity })
 }
 
 // And claims further locks together with the first, all or none, in the same
@@ -207,6 +221,18 @@ func (o *lockOptions) request(op, name string) (*api.AcquireRequest, error) {
 	if len(names) > bounds.Locks {
 		return nil, invalid(op, shorten(name), "%d locks in one claim: at most %d are allowed", len(names), bounds.Locks)
 	}
+	if len(o.names) > 0 && len(o.others) > 0 {
+		return nil, invalid(op, shorten(name), "And and Or cannot be combined: request all of the locks, or one of them")
+	}
+	mode := api.Mode_EXCLUSIVE
+	switch {
+	case o.shared && o.counted:
+		return nil, invalid(op, shorten(name), "Shared and Permits cannot be combined: request a shared lock, or permits of a semaphore")
+	case o.shared:
+		mode = api.Mode_SHARED
+	case o.counted:
+		mode = api.Mode_PERMITS
+	}
 	seen := make(map[string]bool, len(names))
 	for _, n := range names {
 		if err := checkName(op, n); err != nil {
@@ -217,22 +243,19 @@ func (o *lockOptions) request(op, name string) (*api.AcquireRequest, error) {
 		}
 		seen[n] = true
 	}
-	if o.mode == api.Mode_PERMITS && (o.permits < 1 || o.capacity < o.permits || o.capacity > 1<<31-1) {
+	if mode == api.Mode_PERMITS && (o.permits < 1 || o.capacity < o.permits || o.capacity > 1<<31-1) {
 		return nil, invalid(op, name, "%d of %d permits: at least 1, at most the capacity", o.permits, o.capacity)
 	}
 	if o.wait < 0 || o.delay < 0 || o.delay > time.Hour {
 		return nil, invalid(op, name, "wait %v, lock delay %v: neither may be negative, and a lock delay is at most 1h", o.wait, o.delay)
 	}
-	if o.atLeast > 0 && o.mode != api.Mode_EXCLUSIVE {
+	if o.atLeast > 0 && mode != api.Mode_EXCLUSIVE {
 		return nil, invalid(op, name, "held for at least %v: only exclusive locks can be", o.atLeast)
-	}
-	if len(o.names) > 0 && len(o.others) > 0 {
-		return nil, invalid(op, name, "And and Or in one claim: it is for all of its locks, or for one of them")
 	}
 	if o.keepFor < 0 || o.keepFor > MaxKeepFor {
 		return nil, invalid(op, name, "kept for %v: 0 to %v are allowed", o.keepFor, MaxKeepFor)
 	}
-	if o.keepFor > 0 && (len(names) > 1 || o.mode == api.Mode_PERMITS || o.hold != hold{}) {
+	if o.keepFor > 0 && (len(names) > 1 || mode == api.Mode_PERMITS || o.hold != hold{}) {
 		return nil, invalid(op, name, "KeepFor is for one exclusive or shared lock: leave out And, Or, Permits, AtLeast and AtMost")
 	}
 	if err := o.hold.check(op, name); err != nil {
@@ -248,7 +271,7 @@ func (o *lockOptions) request(op, name string) (*api.AcquireRequest, error) {
 	}
 	for _, n := range names {
 		req.Items = append(req.Items, &api.ClaimItem{
-			Name: n, Mode: o.mode, Permits: uint32(o.permits), Capacity: uint32(o.capacity),
+			Name: n, Mode: mode, Permits: uint32(o.permits), Capacity: uint32(o.capacity),
 		})
 	}
 	return req, nil

@@ -32,8 +32,8 @@ func (r *release) finish(err error) {
 }
 
 // giveBack ends the grant for its user at once, and returns when the cell has
-// acknowledged the request that ask makes, or ctx ends. Locks mu.
-func (g *grant) giveBack(ctx context.Context, op string, reason error, ask func(seq, acked uint64) *api.Request) error {
+// acknowledged the release, or ctx ends. Locks mu.
+func (g *grant) giveBack(ctx context.Context, op string, reason error) error {
 	s, c := g.session, g.session.all
 	c.mu.Lock()
 	_ = g.check()
@@ -55,7 +55,7 @@ func (g *grant) giveBack(ctx context.Context, op string, reason error, ask func(
 				g.within.turns.advance()
 			}
 		case g.outer == nil:
-			ca = s.next(op, g.Name(), ask, func(_ *api.Response, err error) { r.finish(err) })
+			ca = s.newCleanup(op, g.Name(), g.releaseRequest, func(_ *api.Response, err error) { r.finish(err) })
 		}
 		switch {
 		case ca == nil:
@@ -83,18 +83,23 @@ func (g *grant) giveBack(ctx context.Context, op string, reason error, ask func(
 }
 
 // releaseInBackground leaves a release to the connection's writer, which lets other goroutines run before it makes a frame.
-// The session is not closed in the cell before it: the grant would end as a lost one, with its delay.
 func (s *Session) releaseInBackground(ca *call) {
 	finish := ca.finish
-	ca.background = true
-	s.releasing++
 	ca.finish = func(r *api.Response, err error) {
 		if finish(r, err); err != nil && s.err == nil {
 			s.all.log.Warn("release failed", "name", ca.name, "error", err)
 		}
-		if s.releasing--; s.releasing == 0 && s.closing != nil && !s.closing.over {
-			s.all.calls.send(s.closing)
-		}
 	}
 	s.all.calls.enqueue(ca)
+}
+
+// releaseRequest builds the release of a lock, or the resignation of a leader.
+func (g *grant) releaseRequest(seq, acked uint64) *api.Request {
+	s := g.session
+	if g.term == 0 {
+		return s.releaseOf(g.Name(), g.token, false)(seq, acked)
+	}
+	return &api.Request{Op: &api.Request_Resign{Resign: &api.ResignRequest{
+		Cell: s.all.cfg.Cell, Session: uint64(s.id), Sequence: seq, Acked: acked, Name: g.Name(), Token: uint64(g.token),
+	}}}
 }

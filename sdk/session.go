@@ -90,7 +90,8 @@ type Session struct {
 	closed     chan struct{}    // closed when the cell has acknowledged Close; nil: not begun
 	closeErr   error
 	closing    *call // that closes it in the cell; nil: none yet
-	releasing  int   // releases in the background that are not acknowledged
+	cleanups   int   // releases and withdrawals that the cell has not acknowledged
+	functions  int   // calls of Do and Lead that may be running a function under its locks
 }
 
 // ID is the session's name in the cell.
@@ -153,63 +154,6 @@ func (s *Session) States(ctx context.Context) iter.Seq[State] {
 	}
 }
 
-// Close ends the session and releases its locks. It is over for its user at
-// once; Close returns when the cell has acknowledged it, and may be called
-// again to wait on. When ctx ends first the request goes on in the background
-// until the session would have expired anyway. Closing a session that is
-// already over is no error.
-func (s *Session) Close(ctx context.Context) error {
-	c := s.all
-	c.mu.Lock()
-	s.shut()
-	lost, closed := s.err != ErrSessionClosed, s.closed
-	c.mu.Unlock()
-	if lost {
-		return nil
-	}
-	select {
-	case <-closed:
-		return s.closeErr
-	case <-ctx.Done():
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	err := &waitError{op: "close session", name: s.id.String(), ctx: causeOf(ctx), note: "it goes on in the background"}
-	if c.conns.current == nil {
-		err.reason = c.conns.dialer.unreachable(nil)
-	}
-	return err
-}
-
-// shut ends the session for its user and closes it in the cell.
-func (s *Session) shut() {
-	if s.err == nil {
-		s.lose(ErrSessionClosed)
-		s.closeInCell()
-	}
-}
-
-// closeInCell asks the cell to end the session, in the background, until it
-// would have ended by itself.
-func (s *Session) closeInCell() {
-	s.closed = make(chan struct{})
-	if l := s.all.conns.current; l != nil && s.on != l {
-		s.attach(l)
-	}
-	s.closing = &call{
-		op: "close session", name: s.id.String(), kind: repeatable, session: s, until: s.all.cfg.Now() + 2*s.ttl,
-		req: &api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Cell: s.all.cfg.Cell, Session: uint64(s.id)}}},
-		finish: func(_ *api.Response, err error) {
-			if e, ok := err.(*Error); ok && e.Code == CodeSessionNotFound {
-				err = nil // over: by an earlier copy of this request, or by itself
-			}
-			s.closeErr = err
-			close(s.closed)
-		},
-	}
-	s.all.calls.enqueue(s.closing)
-}
-
 // lose ends the session for its user: claims and locks end with the same
 // reason.
 func (s *Session) lose(err error) {
@@ -229,13 +173,13 @@ func (s *Session) lose(err error) {
 	s.endCalls(err)
 }
 
-// endCalls answers all calls of the session with an error. If its user closes it, releases in the background go on for as
+// endCalls answers all calls of the session with an error. If its user closes it, cleanups go on for as
 // long as the request that closes it.
 func (s *Session) endCalls(err error) {
 	for _, id := range slices.Sorted(maps.Keys(s.calls)) {
 		switch ca := s.calls[id]; {
 		case ca == nil: // what ended before has ended this one, too
-		case ca.background && err == ErrSessionClosed:
+		case ca.cleanup && err == ErrSessionClosed:
 			s.all.calls.giveUpAt(ca, s.all.cfg.Now()+2*s.ttl)
 		default:
 			s.all.calls.complete(ca, nil, err)

@@ -38,10 +38,7 @@ func (l *Lock) Proclaim(ctx context.Context, value []byte) error {
 
 // stopKeeping has a kept lock released when this tenure ends.
 func (g *grant) stopKeeping() {
-	if g.outer != nil {
-		g = g.outer
-	}
-	if g.within != nil && g.err == nil {
+	if g = g.root(); g.within != nil && g.err == nil {
 		g.within.recall()
 	}
 }

@@ -43,7 +43,7 @@ const (
 
 	// MaxReplies is from how many unacknowledged replies on a session is
 	// refused what would add more.
-	MaxReplies = 1024
+	MaxReplies = bounds.Replies
 	// MaxReplyBytes is the same for what they take together.
 	MaxReplyBytes = 4 << 20
 )

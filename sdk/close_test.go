@@ -1,0 +1,108 @@
+package sdk
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/conch-lock/conch/api"
+)
+
+// anotherSession opens a session of a second client, which is closed by the returned function.
+func anotherSession(t *testing.T, f *fakeCell) (*Session, func() error) {
+	c, err := Dial(t.Context(), f.config())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return open(t, c), c.Close
+}
+
+// The next leader begins when the function of Lead has returned: at once if that is within the grace period of Close, and
+// otherwise after the TTL. TestOptionPairs has the same for Do.
+func TestCloseWaitsForTheFunctionOfLead(t *testing.T) {
+	for drain, reason := range map[time.Duration]EndReason{closeGrace / 2: ReasonReleased, 3 * closeGrace: ReasonExpired} {
+		world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+			next, closeNext := anotherSession(t, f)
+			defer closeNext()
+			result := make(chan error, 1)
+			go func() {
+				result <- c.Lead(t.Context(), "site", func(ctx context.Context, _ Token) error {
+					<-ctx.Done()
+					time.Sleep(drain)
+					return nil
+				})
+			}()
+			synctest.Wait()
+			began := time.Now()
+			if err := c.Close(); err != nil || time.Since(began) != min(drain, closeGrace) {
+				t.Errorf("Close returned %v after %v", err, time.Since(began))
+			}
+			l := lead(t, next, "site", "")
+			if took := time.Since(began); took < drain || l.Predecessor().Ended != reason {
+				t.Errorf("the next leader began after %v, and found %+v", took, l.Predecessor())
+			}
+			want(t, "Lead", <-result, ErrClosed)
+		})
+	}
+}
+
+// One function that does not return in time keeps only its own lock.
+func TestCloseReleasesWhatHasReturned(t *testing.T) {
+	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		for name, drain := range map[string]time.Duration{"quick": 0, "slow": time.Minute} {
+			go c.Do(t.Context(), name, func(ctx context.Context, _ Token) error {
+				<-ctx.Done()
+				time.Sleep(drain)
+				return nil
+			})
+		}
+		synctest.Wait()
+		go c.Do(t.Context(), "slow", doNothing)
+		take(t, open(t, c), "plain")
+		synctest.Wait()
+		want(t, "Close", c.Close(), nil)
+		for name, wanted := range map[string]int{"quick": 0, "plain": 0, "slow": 1} {
+			if holders, waiters := f.queue(name); holders != wanted || waiters != 0 {
+				t.Errorf("%s has %d holders and %d waiters", name, holders, waiters)
+			}
+		}
+		time.Sleep(time.Minute)
+	})
+}
+
+// A function that has entered the lock of another session keeps that session in the cell, also when it closes it itself.
+func TestSessionCloseInsideAFunction(t *testing.T) {
+	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		s := open(t, c)
+		err := c.Do(take(t, s, "a").Context(), "a", func(ctx context.Context, _ Token) error {
+			want(t, "Close", s.Close(context.Background()), nil)
+			if holders, _ := f.queue("a"); holders != 1 || ctx.Err() == nil {
+				t.Errorf("%d holders while the function runs; its context has the error %v", holders, ctx.Err())
+			}
+			return nil
+		}, Reentrant())
+		want(t, "Do", err, ErrSessionClosed)
+		want(t, "second Close", s.Close(t.Context()), nil)
+		if holders, _ := f.queue("a"); holders != 0 {
+			t.Error("the lock is still held")
+		}
+	})
+}
+
+// A release that is under way when the client closes still counts as one.
+func TestCloseFollowsARelease(t *testing.T) {
+	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		next, closeNext := anotherSession(t, f)
+		defer closeNext()
+		l := take(t, open(t, c), "a", WithLockDelay(time.Hour))
+		f.hook("n1:1", nth(1, fault{refuse: &api.Error{Code: api.Code_OVERLOADED, Definite: true}}, isRelease))
+		unlocked := make(chan error, 1)
+		go func() { unlocked <- l.Unlock(t.Context()) }()
+		synctest.Wait()
+		want(t, "Close and Unlock", errors.Join(c.Close(), <-unlocked), nil)
+		_, err := next.TryLock(t.Context(), "a")
+		want(t, "try", err, nil)
+	})
+}

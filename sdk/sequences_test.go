@@ -1,0 +1,169 @@
+package sdk
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/bounds"
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+func TestSequences(t *testing.T) {
+	var q sequences
+	for range 4 {
+		q.next()
+	}
+	for _, step := range []struct{ resolve, acked uint64 }{{2, 0}, {1, 2}, {1, 2}, {4, 2}, {9, 2}, {3, 4}} {
+		q.resolve(step.resolve)
+		if q.acked != step.acked {
+			t.Errorf("after %d: acknowledged %d, want %d", step.resolve, q.acked, step.acked)
+		}
+	}
+	if q.next() != 5 || len(q.open) != 1 {
+		t.Errorf("%d open", len(q.open))
+	}
+}
+
+// crowd is more commands than the cell remembers responses for.
+const crowd = bounds.Replies * 3 / 2
+
+func doNothing(context.Context, Token) error { return nil }
+
+// inGoroutines calls f in n goroutines, and fails the test once if any of them returns an error.
+func inGoroutines(t *testing.T, n int, f func(i int) error) {
+	t.Helper()
+	var failed atomic.Int32
+	var last atomic.Pointer[error]
+	var all sync.WaitGroup
+	for i := range n {
+		all.Go(func() {
+			if err := f(i); err != nil {
+				failed.Add(1)
+				last.Store(&err)
+			}
+		})
+	}
+	if all.Wait(); failed.Load() > 0 {
+		t.Errorf("%d of %d goroutines failed: %v", failed.Load(), n, *last.Load())
+	}
+}
+
+// lateWorld is world with responses that come late, so that many requests are under way at once.
+func lateWorld(t *testing.T, test func(t *testing.T, f *fakeCell, c *Client)) {
+	world(t, func(c *Config) { c.Endpoints = c.Endpoints[:1] }, func(t *testing.T, f *fakeCell, c *Client) {
+		f.with(func() { f.nodes["n1:1"].slow = 10 * time.Millisecond })
+		test(t, f, c)
+	})
+}
+
+// Any number of goroutines can share a client, and the cell never rejects one of their commands for lack of room.
+func TestBurstStaysWithinTheRememberedResponses(t *testing.T) {
+	n := crowd
+	if tier.Includes(tier.Full) {
+		n = 50_000
+	}
+	for name, opts := range map[string][]LockOption{"plain": nil, "background release": {BackgroundRelease()}} {
+		t.Run(name, func(t *testing.T) {
+			lateWorld(t, func(t *testing.T, f *fakeCell, c *Client) {
+				inGoroutines(t, n, func(i int) error {
+					if err := c.Do(t.Context(), fmt.Sprint("first/", i), doNothing, opts...); err != nil {
+						return err
+					}
+					return c.Do(t.Context(), fmt.Sprint("second/", i), doNothing, opts...)
+				})
+				if sent := f.count("acquire"); sent != 2*n {
+					t.Errorf("%d claims were sent for %d calls", sent, 2*n)
+				}
+			})
+		})
+	}
+}
+
+// Cancellations of claims that are queued, under way or still held back leave nothing behind, and block nothing.
+func TestBurstOfCancellations(t *testing.T) {
+	for _, after := range []time.Duration{0, time.Second} {
+		lateWorld(t, func(t *testing.T, f *fakeCell, c *Client) {
+			take(t, open(t, c), "busy")
+			want(t, "first call", c.Do(t.Context(), "free", doNothing), nil)
+			ctx := within(t, after+time.Millisecond)
+			inGoroutines(t, crowd, func(int) error {
+				if err := c.Do(ctx, "busy", doNothing); ctx.Err() == nil {
+					return fmt.Errorf("Do returned early: %w", err)
+				}
+				return nil
+			})
+			want(t, "a free lock", c.Do(t.Context(), "free", doNothing), nil)
+			time.Sleep(time.Second)
+			synctest.Wait()
+			q := &c.shared.session.sequences
+			if _, waiters := f.queue("busy"); waiters != 0 || q.acked != q.last || q.others.Len()+q.cleanups.Len() != 0 {
+				t.Errorf("%d waiters; %d of %d commands are acknowledged", waiters, q.acked, q.last)
+			}
+		})
+	}
+}
+
+// One command that the cell delays does not make later ones fail.
+func TestBurstBehindADelayedCommand(t *testing.T) {
+	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		f.hook("n1:1", nth(1, fault{refuse: &api.Error{Code: api.Code_OVERLOADED, Definite: true, RetryAfterMs: 1000}}, isAcquire))
+		inGoroutines(t, crowd, func(i int) error { return c.Do(t.Context(), fmt.Sprint(i), doNothing) })
+	})
+}
+
+// Large responses fill the room of a session long before their number does. Each transaction still takes effect once.
+func TestBurstOfLargeResponses(t *testing.T) {
+	const n = 50
+	lateWorld(t, func(t *testing.T, f *fakeCell, c *Client) {
+		s := open(t, c)
+		f.with(func() { f.put(strings.Repeat("x", 200<<10), "large") })
+		inGoroutines(t, n, func(i int) error {
+			if _, err := s.Txn(t.Context(), Txn{Then: []Op{RangeOp(One("large")), PutOp("counter", nil)}}); err != nil {
+				return err
+			}
+			_, err := s.Lock(t.Context(), fmt.Sprint(i))
+			return err
+		})
+		if got, err := c.Range(t.Context(), One("counter")); err != nil || got.KVs[0].Version != n || f.count("txn") <= n {
+			t.Errorf("%d transactions were sent, and the counter is %+v, %v", f.count("txn"), got.KVs, err)
+		}
+	})
+}
+
+// The cell remembers why only the last few claims of a session ended. The callers of the others get the right error, too.
+func TestClaimsThatEndWhileTheClientIsAway(t *testing.T) {
+	const n = 100
+	for name, tt := range map[string]struct {
+		option LockOption
+		wanted error
+	}{
+		"wait":    {WithWait(time.Second), ErrWaitTimedOut},
+		"at most": {AtMost(10 * time.Millisecond), ErrHoldExpired},
+	} {
+		t.Run(name, func(t *testing.T) {
+			world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+				holder, s := open(t, c, WithTTL(time.Hour)), open(t, c, WithTTL(time.Hour))
+				take(t, holder, "busy")
+				var results []<-chan error
+				for range n {
+					results = append(results, waiting(t.Context(), s, "busy", tt.option))
+				}
+				away(f, 20*time.Second, func() {
+					if tt.wanted == ErrHoldExpired {
+						f.end(holder.ID())
+					}
+				})
+				for _, result := range results {
+					want(t, "lock", <-result, tt.wanted)
+				}
+			})
+		})
+	}
+}
