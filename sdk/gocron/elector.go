@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
@@ -32,14 +33,25 @@ type Elector struct {
 	cfg    ElectorConfig
 	ticks  ticks
 
-	stop context.CancelFunc
-	done chan struct{} // closed when it has left the election
+	stop     context.CancelCauseFunc
+	done     chan struct{} // closed when it has left the election
+	draining atomic.Bool   // a tenure is ending, and waits for its jobs
 
 	mu      sync.Mutex
-	lead    *sdk.Leadership // nil: it does not lead
-	err     error           // why it has left the election; nil: it has not
-	changed chan struct{}   // closed and replaced when lead changes
+	lead    *tenure       // nil: it does not lead
+	err     error         // why it has left the election; nil: it has not
+	changed chan struct{} // closed and replaced when lead changes
 }
+
+// tenure is one leadership of an Elector, with the jobs that run under it.
+type tenure struct {
+	*sdk.Leadership
+	ending  context.Context // is cancelled when the jobs must stop
+	running sync.WaitGroup  // the jobs
+}
+
+// closeGrace is how long Close waits for running jobs.
+const closeGrace = time.Second
 
 var _ gocron.Elector = (*Elector)(nil)
 
@@ -53,7 +65,7 @@ func NewElector(client *sdk.Client, cfg ElectorConfig) (*Elector, error) {
 	if cfg.Election == "" {
 		return nil, errors.New("conchcron: Election is empty: the name of an election is needed")
 	}
-	ctx, stop := context.WithCancel(context.Background())
+	ctx, stop := context.WithCancelCause(context.Background())
 	e := &Elector{client: client, cfg: cfg, ticks: t, stop: stop, done: make(chan struct{}), changed: make(chan struct{})}
 	go e.stand(ctx)
 	return e, nil
@@ -64,9 +76,13 @@ func (e *Elector) stand(ctx context.Context) {
 	defer close(e.done)
 	err := e.client.Lead(ctx, e.cfg.Election, func(ctx context.Context, _ sdk.Token) error {
 		l, _ := sdk.LeadershipOf(ctx)
-		e.set(l)
+		t := &tenure{Leadership: l, ending: ctx}
+		e.set(t)
 		<-ctx.Done()
 		e.set(nil)
+		e.draining.Store(true)
+		t.running.Wait()
+		e.draining.Store(false)
 		return context.Cause(ctx)
 	}, e.cfg.Options...)
 	if ctx.Err() != nil {
@@ -77,10 +93,10 @@ func (e *Elector) stand(ctx context.Context) {
 	e.err = err
 }
 
-func (e *Elector) set(l *sdk.Leadership) {
+func (e *Elector) set(t *tenure) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.lead = l
+	e.lead = t
 	close(e.changed)
 	e.changed = make(chan struct{})
 }
@@ -90,23 +106,34 @@ func (e *Elector) set(l *sdk.Leadership) {
 // compares the deadline of the leadership with the clock, so it is right also
 // after the process was suspended.
 func (e *Elector) IsLeader(context.Context) error {
-	_, err := e.leadership()
-	return err
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.checkLeader()
 }
 
-func (e *Elector) leadership() (*sdk.Leadership, error) {
-	e.mu.Lock()
-	l, err := e.lead, e.err
-	e.mu.Unlock()
-	if l != nil {
-		if err = l.Err(); err == nil {
-			return l, nil
+// checkLeader is IsLeader for callers that hold mu.
+func (e *Elector) checkLeader() error {
+	err := e.err
+	if e.lead != nil {
+		if err = e.lead.Err(); err == nil {
+			return nil
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrNotLeader, err)
+		return fmt.Errorf("%w: %w", ErrNotLeader, err)
 	}
-	return nil, ErrNotLeader
+	return ErrNotLeader
+}
+
+// beginJob counts a job in the current tenure, which is not given up until the job calls running.Done.
+func (e *Elector) beginJob() (*tenure, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if err := e.checkLeader(); err != nil {
+		return nil, err
+	}
+	e.lead.running.Add(1)
+	return e.lead, nil
 }
 
 // Lead waits until this process leads and returns its leadership, to proclaim
@@ -118,7 +145,7 @@ func (e *Elector) Lead(ctx context.Context) (*sdk.Leadership, error) {
 		l, changed := e.lead, e.changed
 		e.mu.Unlock()
 		if l != nil && l.Err() == nil {
-			return l, nil
+			return l.Leadership, nil
 		}
 		select {
 		case <-changed:
@@ -141,14 +168,18 @@ func (e *Elector) Lead(ctx context.Context) (*sdk.Leadership, error) {
 func (e *Elector) Task(job string, fn Func) func(ctx context.Context) error {
 	name := DefaultPrefix + e.cfg.Election + "/" + job
 	return func(ctx context.Context) error {
-		l, err := e.leadership()
+		t, err := e.beginJob()
 		if err != nil {
 			return err
 		}
-		b, err := e.write(ctx, l, name)
+		defer t.running.Done()
+		b, err := e.write(ctx, t.Leadership, name)
 		if err != nil {
 			return err
 		}
+		ctx, cancel := context.WithCancelCause(ctx)
+		defer cancel(nil)
+		defer context.AfterFunc(t.ending, func() { cancel(context.Cause(t.ending)) })()
 		return b.do(ctx, fn)
 	}
 }
@@ -160,14 +191,21 @@ func (e *Elector) write(ctx context.Context, l *sdk.Leadership, job string) (*be
 	return e.ticks.take(ctx, e.client, l, job)
 }
 
-// Close leaves the election, and resigns if this process leads. The contexts of
-// running jobs of Task end. A second call waits for the same end.
+// Close leaves the election, and cancels the contexts of the running jobs of Task. If this process leads, it resigns when
+// those jobs have returned. Close waits for them for at most a second, and may be called again to keep waiting.
 func (e *Elector) Close(ctx context.Context) error {
-	e.stop()
-	select {
-	case <-e.done:
-	case <-ctx.Done():
-		return fmt.Errorf("conchcron: close: %w", context.Cause(ctx))
+	e.stop(ErrClosed)
+	grace := time.After(closeGrace)
+	for {
+		select {
+		case <-e.done:
+			return nil
+		case <-grace:
+			if e.draining.Load() {
+				return nil
+			}
+		case <-ctx.Done():
+			return fmt.Errorf("conchcron: close: %w", context.Cause(ctx))
+		}
 	}
-	return nil
 }

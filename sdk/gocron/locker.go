@@ -103,12 +103,22 @@ func (l *Locker) Task(key string, fn Func) func(ctx context.Context) error {
 		if h == nil {
 			return fmt.Errorf("%w: no job %q is locked here", ErrLost, key)
 		}
-		return h.begun.do(ctx, fn)
+		// The job enters the lock again with Do, so that closing the session or the client does not hand the lock over while
+		// the job runs.
+		result := ErrLost
+		err := l.client.Do(h.lock.Context(), h.lock.Name(), func(context.Context, sdk.Token) error {
+			result = h.begun.do(ctx, fn)
+			return nil
+		}, sdk.Reentrant())
+		if result == ErrLost {
+			return fmt.Errorf("%w: %w", ErrLost, err)
+		}
+		return result
 	}
 }
 
-// Close releases what is locked and ends the session. Locks that are asked for
-// later are refused with ErrClosed.
+// Close cancels the contexts of the running jobs of Task and ends the session, as [sdk.Session.Close] does: the locks are
+// released when those jobs have returned, or after the TTL. Later calls of Lock fail with ErrClosed.
 func (l *Locker) Close(ctx context.Context) error { return l.session.close(ctx) }
 
 // heldLock is a gocron.Lock.

@@ -1,0 +1,64 @@
+package conchcron
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/sdk"
+)
+
+// A job that closes its Elector or Locker, and then the client, keeps the others out until it returns.
+func TestCloseDoesNotHandOverUnderAJob(t *testing.T) {
+	t.Run("elector", func(t *testing.T) {
+		t.Parallel()
+		name := unique(t)
+		e, _ := elector(t, name)
+		if _, err := e.Lead(within(t)); err != nil {
+			t.Fatal(err)
+		}
+		other, err := dial(t).NewSession(within(t))
+		if err != nil {
+			t.Fatal(err)
+		}
+		try := func() error {
+			_, err := other.Campaign(within(t), name, nil, sdk.WithWait(0))
+			return err
+		}
+		_ = e.Task("job", func(ctx context.Context, _ Run) error {
+			if err := e.Close(context.Background()); err != nil || !errors.Is(context.Cause(ctx), ErrClosed) {
+				t.Errorf("Close returned %v, and the job's context ended with %v", err, context.Cause(ctx))
+			}
+			if err := try(); !errors.Is(err, sdk.ErrHeld) {
+				t.Errorf("another candidate while the job runs: %v", err)
+			}
+			return nil
+		})(t.Context())
+		poll.Eventually(t, "the resignation", func() bool { return try() == nil })
+	})
+	t.Run("locker", func(t *testing.T) {
+		t.Parallel()
+		prefix, client := unique(t)+"/", dial(t)
+		l, err := NewLocker(client, LockerConfig{Every: time.Minute, Prefix: prefix, TTL: time.Minute})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := l.Lock(within(t), "job"); err != nil {
+			t.Fatal(err)
+		}
+		err = l.Task("job", func(ctx context.Context, _ Run) error {
+			if err := errors.Join(l.Close(context.Background()), client.Close()); err != nil || ctx.Err() == nil {
+				t.Errorf("Close returned %v, and the job's context has the error %v", err, ctx.Err())
+			}
+			if info, err := dial(t).ShowLock(within(t), prefix+"job"); err != nil || len(info.Holders) != 1 {
+				t.Errorf("the lock while the job runs: %+v, %v", info, err)
+			}
+			return nil
+		})(t.Context())
+		if !errors.Is(err, sdk.ErrSessionClosed) {
+			t.Errorf("the job returned %v", err)
+		}
+	})
+}
