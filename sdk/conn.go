@@ -46,6 +46,7 @@ type conn struct {
 	searchedAt   time.Duration    // when unanswered requests were last looked for
 	refusedSince time.Duration    // since when the node refuses everything; 0: it does not
 	refusal      error            // its last refusal
+	quorum       quorumCheck
 }
 
 // outgoing is a request in the queue of a connection; call is nil for requests

@@ -35,7 +35,7 @@ const (
 )
 
 // connector decides which node the client uses: it replaces a connection that has
-// failed, moves to the leader, and leaves a node that acknowledges no keep-alives.
+// failed, moves to the leader, and leaves a node that acknowledges no keep-alives or has no quorum.
 // manage is its goroutine, which runs its methods. They lock mu themselves, but for
 // hint.
 type connector struct {
@@ -51,7 +51,9 @@ type connector struct {
 	movedAt time.Duration            // when the client moved to the leader last
 	triedAt time.Duration            // when another node was last tried beside the current one
 
-	current *conn // guarded by core.mu; nil: not connected
+	// Guarded by core.mu.
+	current          *conn         // nil: not connected
+	unconfirmedSince time.Duration // since when the client has waited for any node to confirm a quorum; 0: it does not wait
 
 	warned atomic.Bool // that the credential expires soon
 }
@@ -65,7 +67,8 @@ func (c *connector) newConn(l *link.Link) *conn {
 func (c *connector) manage(first *link.Link) {
 	defer c.wg.Done()
 	l := c.newConn(first)
-	var old *conn // that the client has just moved away from
+	l.quorum.confirmedAt = c.cfg.Now() // a short-lived client needs no probe; later connections are probed at once
+	var old *conn                      // that the client has just moved away from
 	pause := newBackoff(firstPause, mostPause)
 	for {
 		if l == nil {
@@ -120,7 +123,7 @@ func (c *connector) linger(old, next *conn) {
 
 // attend returns when a connection has failed (nil), or when there is a better one,
 // which the caller adopts: to the leader, or to any other node when this one
-// acknowledges no keep-alives. pause is that between connections that live for a short
+// acknowledges no keep-alives or has no quorum. pause is that between connections that live for a short
 // time.
 func (c *connector) attend(l *conn, pause *backoff.ExponentialBackOff) *conn {
 	c.triedAt = 0
@@ -243,8 +246,8 @@ func (c *connector) drain(ctx context.Context, l *conn) bool {
 	return false
 }
 
-// replace connects to another node beside one that acknowledges no keep-alives. nil:
-// the client stays, because they are acknowledged again, or the connection has failed.
+// replace connects to another node while the current node is suspect. It returns nil if the client stays, because the node
+// has recovered or no other node is better, and if the connection has failed.
 func (c *connector) replace(l *conn, pause *backoff.ExponentialBackOff) *conn {
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
@@ -256,8 +259,7 @@ func (c *connector) replace(l *conn, pause *backoff.ExponentialBackOff) *conn {
 	}
 	var next *link.Link
 	if !c.recovered(l) {
-		others := slices.DeleteFunc(c.dialer.order(), func(e string) bool { return e == l.Endpoint })
-		next = c.dialer.round(ctx, others)
+		next = c.dialOther(ctx, l)
 	}
 	if next != nil && c.leave(l) {
 		return c.newConn(next)
@@ -272,12 +274,26 @@ func (c *connector) replace(l *conn, pause *backoff.ExponentialBackOff) *conn {
 	return nil
 }
 
-// recovered reports whether a suspect node acknowledges keep-alives again. That no
+// dialOther connects to another node than that of l; nil: that failed. After a failed quorum check it accepts only a node that
+// has a quorum, so that the client stays where it is when no node has one.
+func (c *connector) dialOther(ctx context.Context, l *conn) *link.Link {
+	others := slices.DeleteFunc(c.dialer.order(), func(e string) bool { return e == l.Endpoint })
+	c.mu.Lock()
+	failed := l.quorum.failed
+	c.mu.Unlock()
+	if !failed {
+		return c.dialer.round(ctx, others, c.dialer.open)
+	}
+	// The same endpoint comes last: behind a load balancer it can lead to another node.
+	return c.dialer.round(ctx, append(others, l.Endpoint), c.dialer.openWithQuorum)
+}
+
+// recovered reports whether a suspect node acknowledges keep-alives or answers probes again. That no
 // session is left says nothing about the node.
 func (c *connector) recovered(l *conn) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return l.Context().Err() == nil && l.ackedAt > l.suspectSince && !c.sessions.unacknowledged(l)
+	return l.Context().Err() == nil && max(l.ackedAt, l.quorum.confirmedAt) > l.suspectSince && !l.quorum.failed && !c.sessions.unacknowledged(l)
 }
 
 // leave gives up a suspect connection, unless it has recovered.
@@ -285,9 +301,13 @@ func (c *connector) leave(l *conn) bool {
 	if c.recovered(l) {
 		return false
 	}
-	l.Fail(errUnacknowledged)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if l.quorum.failed {
+		l.Fail(errNoQuorum)
+	} else {
+		l.Fail(errUnacknowledged)
+	}
 	err := context.Cause(l.Context())
 	c.dialer.noteFailure(l.Endpoint, err)
 	c.log.Debug("connection given up", "endpoint", l.Endpoint, "error", err)
@@ -342,6 +362,7 @@ func (c *connector) detach(l *conn, err error) {
 	}
 	c.calls.detach(l, err)
 	c.watches.detach()
+	c.wakeBy(c.cfg.Now())
 	l.queue, l.beats = nil, nil
 }
 

@@ -57,17 +57,29 @@ func (d *dialer) open(ctx context.Context, endpoint string) (*link.Link, error) 
 	return l, err
 }
 
+// openWithQuorum is like open, but also waits until the node has confirmed that it has a quorum.
+func (d *dialer) openWithQuorum(ctx context.Context, endpoint string) (*link.Link, error) {
+	l, err := d.open(ctx, endpoint)
+	if err != nil {
+		return nil, err
+	}
+	if err := l.AwaitQuorum(ctx); err != nil {
+		return nil, err
+	}
+	return l, nil
+}
+
 // connect tries the endpoints, round after round, until one answers or ctx ends
 // (nil). It also gives up when the client's credential is still rejected after some time.
 func (d *dialer) connect(ctx context.Context, patience time.Duration) *link.Link {
 	pause, began := newBackoff(50*time.Millisecond, 2*time.Second), d.cfg.Now()
 	for {
 		tried := d.order()
-		if l := d.round(ctx, tried); l != nil {
+		if l := d.round(ctx, tried, d.open); l != nil {
 			return l
 		}
 		if named := slices.DeleteFunc(d.order(), func(e string) bool { return slices.Contains(tried, e) }); len(named) > 0 {
-			if l := d.round(ctx, named); l != nil {
+			if l := d.round(ctx, named, d.open); l != nil {
 				return l
 			}
 		}
@@ -82,7 +94,7 @@ func (d *dialer) connect(ctx context.Context, patience time.Duration) *link.Link
 
 // round tries each endpoint once, a little after the one before it, and returns the
 // first connection; nil: none answered.
-func (d *dialer) round(parent context.Context, endpoints []string) *link.Link {
+func (d *dialer) round(parent context.Context, endpoints []string, open func(context.Context, string) (*link.Link, error)) *link.Link {
 	ctx, cancel := context.WithTimeout(parent, d.cfg.DialTimeout)
 	defer cancel()
 	var (
@@ -94,7 +106,7 @@ func (d *dialer) round(parent context.Context, endpoints []string) *link.Link {
 	defer close(quit)
 	try := func(endpoint string) {
 		defer d.wg.Done()
-		l, err := d.open(ctx, endpoint)
+		l, err := open(ctx, endpoint)
 		if err != nil {
 			d.failed(ctx, endpoint, err)
 		}

@@ -62,6 +62,7 @@ type fakeNode struct {
 	// Guarded by cell.mu.
 	down     bool          // refuses connections
 	mute     bool          // swallows everything
+	cutOff   bool          // answers only requests that need no leader, and sends no events
 	full     bool          // ends streams with an error
 	deaf     bool          // hears keep-alives and acknowledges none
 	slow     time.Duration // all of its answers come so late
@@ -202,6 +203,9 @@ func (st *fakeStream) break_() { _ = st.conn.Conn.Close() }
 
 // send answers. Needs mu.
 func (st *fakeStream) send(r *api.Response) {
+	if q := st.request; st.node.cutOff && (q == nil || r.GetId() != q.GetId() || len(r.GetWatch().GetEvents()) > 0) {
+		return
+	}
 	if late := st.node.slow; late > 0 {
 		st.late = append(st.late, r)
 		time.AfterFunc(late, func() { // timers of the same moment run in any order
@@ -221,6 +225,7 @@ func (st *fakeStream) handle(r *api.Request) {
 	if st.node.hook != nil && r.GetHello() == nil {
 		ft = st.node.hook(r)
 	}
+	ft.lose = ft.lose || st.node.cutOff && r.GetHello() == nil && r.GetCancelWatch() == nil && r.GetWatch().GetFromRevision() == 0
 	switch {
 	case ft.refuse != nil:
 		st.send(&api.Response{Id: r.GetId(), Error: ft.refuse})

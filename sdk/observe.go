@@ -44,7 +44,10 @@ type LeaderChange struct {
 // ObserveOption changes the changes that an observer gets.
 type ObserveOption interface{ observe(*observeOptions) }
 
-type observeOptions struct{ from uint64 }
+type observeOptions struct {
+	from         uint64
+	onConnection func(error)
+}
 
 // Observe yields every leader of an election in order, and the values it proclaims:
 // first the present state (the leader, or that there is none), then each change;
@@ -82,7 +85,7 @@ func (c *Client) observe(ctx context.Context, names KeyRange, opts []ObserveOpti
 		opt.observe(&o)
 	}
 	return func(yield func(LeaderChange, error) bool) {
-		seen := observer{client: c, names: names, from: o.from, elections: map[string]standing{}}
+		seen := observer{client: c, names: names, from: o.from, onConnection: o.onConnection, elections: map[string]standing{}}
 		seen.watch(ctx, o.from)
 		defer func() { seen.stop() }()
 		// 1. The present state, read once the watch is in place. The watch has all
@@ -177,6 +180,9 @@ type observer struct {
 	next   func() (Batch, error, bool) // of the watch
 	stop   func()
 
+	onConnection func(error) // nil: the connection state is not reported
+	disconnected bool        // the last call of onConnection had an error
+
 	from      uint64 // every change from this revision on is delivered
 	elections map[string]standing
 	forgotten uint64 // revision in which an election was forgotten last
@@ -184,7 +190,19 @@ type observer struct {
 
 // watch begins a watch.
 func (o *observer) watch(ctx context.Context, from uint64) {
-	o.next, o.stop = iter.Pull2(o.client.Watch(ctx, o.names, WatchSpace(Elections), FromRevision(from), whenInPlace()))
+	opts := []WatchOption{WatchSpace(Elections), FromRevision(from), whenInPlace()}
+	if o.onConnection != nil {
+		opts = append(opts, OnConnectionChange(o.reportConnection))
+	}
+	o.next, o.stop = iter.Pull2(o.client.Watch(ctx, o.names, opts...))
+}
+
+// reportConnection passes on changes of the connection state, which outlasts the observer's individual watches.
+func (o *observer) reportConnection(err error) {
+	if o.disconnected != (err != nil) {
+		o.disconnected = err != nil
+		o.onConnection(err)
+	}
 }
 
 // read returns the records of the elections as of one revision. It begins again when that is
@@ -225,6 +243,7 @@ func (o *observer) unchanged(ctx context.Context, before error) (bool, error) {
 		return false, before
 	}
 	o.from = now.revision + 1
+	o.reportConnection(nil)
 	return true, nil
 }
 

@@ -8,9 +8,6 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// idlePing is after how much silence an idle connection is tested.
-const idlePing = 5 * time.Second
-
 // errUnacknowledged is why a client leaves a node that it is connected to.
 var errUnacknowledged = errors.New("keep-alives were not acknowledged there")
 
@@ -30,6 +27,10 @@ func (l *conn) Receive(frames *api.ServerFrames) {
 	for _, r := range frames.GetResponses() {
 		if r.GetId() == 0 {
 			l.event(r, now)
+			continue
+		}
+		if r.GetId() == l.quorum.probeID {
+			l.receiveProbe(r, now)
 			continue
 		}
 		if w := l.conns.watches.placed[r.GetId()]; w != nil {
@@ -95,6 +96,9 @@ func (l *conn) alive(r *api.Alive, now time.Duration) {
 			continue
 		}
 		l.ackedAt = now
+		if l.conns.current == l {
+			l.confirmQuorum(s.beats.acked)
+		}
 		signal(l.proven)
 	}
 }
@@ -106,8 +110,8 @@ func (l *conn) hintFromError(e *api.Error) {
 	}
 }
 
-// suspect has another node tried, because this one acknowledges no keep-alives. The
-// connection goes on meanwhile: the node may only be slow.
+// suspect has another node tried, because this one acknowledges no keep-alives or fails
+// the quorum check. The connection goes on meanwhile: the node may only be slow.
 func (l *conn) suspect() {
 	if l.suspectSince != 0 {
 		return
@@ -130,8 +134,9 @@ func (l *conn) inTrouble(err error) {
 }
 
 // listen gives the connection up when its node refuses everything, is silent, or has
-// lost a request. It returns when to look again.
+// lost a request, and checks that the node has a quorum. It returns when to look again.
 func (l *conn) listen(now time.Duration) time.Duration {
+	next := l.checkQuorum(now)
 	if now-l.searchedAt >= look && l.inFlight > 0 {
 		l.searchedAt = now
 		if ca := l.conns.calls.overdue(l, now); ca != nil {
@@ -145,9 +150,9 @@ func (l *conn) listen(now time.Duration) time.Duration {
 			l.Fail(fmt.Errorf("it has refused everything for %v: %w", now-l.refusedSince, l.refusal))
 			return never
 		}
-		return min(deadline, l.probe(now))
+		return min(next, deadline, l.probe(now))
 	}
-	return l.probe(now)
+	return min(next, l.probe(now))
 }
 
 // probe pings a silent node, and gives the connection up when that is not answered.
@@ -163,26 +168,21 @@ func (l *conn) probe(now time.Duration) time.Duration {
 			return deadline
 		}
 	}
-	patience, since := idlePing, l.heardAt
-	if l.inFlight > 0 {
-		patience, since = silence/3, max(l.heardAt, l.waitingSince)
-	} else if len(l.conns.sessions.byID) == 0 && len(l.conns.watches.all) == 0 {
-		return never
+	if l.inFlight == 0 {
+		return never // an idle connection that carries events has its quorum probes
 	}
-	if due := since + patience; now < due {
+	if due := max(l.heardAt, l.waitingSince) + silence/3; now < due {
 		return due
 	}
 	l.ping(now)
 	return now + silence*2/3
 }
 
-// ping sends a read that any node answers at once by itself.
+// ping cancels a watch that does not exist. Any node answers that at once, without a leader, a permission or a quota.
 func (l *conn) ping(now time.Duration) {
 	l.pingedAt = now
 	l.conns.calls.enqueue(&call{
 		op: "ping", kind: perConn, finish: func(*api.Response, error) {},
-		req: &api.Request{Op: &api.Request_Range{Range: &api.RangeRequest{
-			Cell: l.cfg.Cell, Key: []byte{0}, Serializable: true, CountOnly: true, Limit: 1,
-		}}},
+		req: &api.Request{Op: &api.Request_CancelWatch{CancelWatch: &api.CancelWatchRequest{}}},
 	})
 }

@@ -46,6 +46,8 @@ type watchOptions struct {
 	noDelete bool
 	progress bool
 	inPlace  bool // also one batch without events, when the watch is in place
+
+	onConnection func(error) // nil: the connection state is not reported
 }
 
 // WatchSpace watches another space than Keys.
@@ -93,6 +95,8 @@ type Event struct {
 // gone, ErrFutureRevision when it is beyond the next one, or another refusal. If the
 // cell was begun anew or restored meanwhile, errors.Is also finds ErrCellReplaced.
 //
+// While no node has a quorum, the watch retries. [OnConnectionChange] reports that.
+//
 // One error is not the last: ErrLagging. All watches share one connection with the
 // locks, so a slow consumer must not hold it up: each watch keeps at most
 // Config.WatchBuffer batches. When they are full, the client cancels the watch, and
@@ -116,6 +120,7 @@ func (c *Client) Watch(ctx context.Context, keys KeyRange, opts ...WatchOption) 
 		c.mu.Unlock()
 		defer w.stop()
 		for {
+			w.reportConnection()
 			b, err, ok := w.take()
 			switch {
 			case ok && err == nil:
@@ -152,6 +157,9 @@ type watches struct {
 // add keeps a new watch and puts it in place.
 func (c *watches) add(w *watch) {
 	c.all[w] = struct{}{}
+	if len(c.all) == 1 || w.opts.onConnection != nil {
+		c.wakeBy(c.cfg.Now()) // to begin the checks of the connection
+	}
 	c.place(w)
 }
 
@@ -186,8 +194,8 @@ func (c *watches) detach() {
 	clear(c.placed)
 }
 
-// tend puts watches in place again that were refused for a while, and returns when to
-// look again.
+// tend puts watches in place again that were refused for a while, updates their connection
+// state, and returns when to look again.
 func (c *watches) tend(now time.Duration) time.Duration {
 	next := never
 	for w := range c.all {
@@ -196,6 +204,9 @@ func (c *watches) tend(now time.Duration) time.Duration {
 			c.place(w)
 		} else if w.due != 0 {
 			next = min(next, w.due)
+		}
+		if w.opts.onConnection != nil {
+			next = min(next, w.checkConnection(now))
 		}
 	}
 	return next
@@ -221,6 +232,7 @@ type watch struct {
 	err          error         // it is over, once the buffer is taken
 	due          time.Duration // when to put it in place again; 0: not after a pause
 	pause        *backoff.ExponentialBackOff
+	connection   watchConnection
 }
 
 // place asks for a watch on the current connection.
@@ -266,6 +278,11 @@ func (w *watch) receive(r *api.Response, now time.Duration) {
 		return
 	}
 	w.pause = nil
+	if w.connection.rejection != nil {
+		w.connection.rejection = nil
+		w.of.conns.current.refusedSince = 0
+		w.of.wakeBy(now)
+	}
 	resp := r.GetWatch()
 	if resp.GetStarted() && w.next == 0 {
 		w.next = resp.GetRevision() + 1
@@ -349,6 +366,10 @@ func (w *watch) retry(err *Error, now time.Duration) {
 	if w.of.conns.current != nil && (err.Code == CodeNoLeader || err.Code == CodeUnavailable) {
 		w.of.conns.current.inTrouble(err)
 	}
+	if w.connection.rejection == nil {
+		w.of.wakeBy(now)
+	}
+	w.connection.rejection = err
 	if w.pause == nil {
 		w.pause = newBackoff(50*time.Millisecond, 2*time.Second)
 	}

@@ -57,7 +57,7 @@ unknown, and its first leader is shown when it comes. With --must-exist it is re
 					}
 					a.say("%s; waiting for its first leader", a.explain(err))
 				}
-				for change, err := range observe(ctx, args[0], sdk.FromRevision(from)) {
+				for change, err := range observe(ctx, args[0], sdk.FromRevision(from), a.reportConnection()) {
 					if err != nil {
 						return err
 					}

@@ -39,11 +39,22 @@ func (a *App) follow(ctx context.Context, f func(ctx context.Context, c *sdk.Cli
 	return nil
 }
 
+// reportConnection returns the option that prints a line to standard error when a watch is disconnected and when it resumes.
+func (a *App) reportConnection() sdk.StartOption {
+	return sdk.OnConnectionChange(func(err error) {
+		if err == nil {
+			a.say("reconnected; resuming without a gap")
+			return
+		}
+		a.say("disconnected, the output may be out of date; retrying: %v", err)
+	})
+}
+
 // watch hands every change to f until the user interrupts it. When f is slower than the
 // changes come, it says so and goes on where it stopped.
 func (a *App) watch(ctx context.Context, keys sdk.KeyRange, opts []sdk.WatchOption, f func(sdk.Event) error) error {
 	return a.follow(ctx, func(ctx context.Context, c *sdk.Client) error {
-		for batch, err := range c.Watch(ctx, keys, opts...) {
+		for batch, err := range c.Watch(ctx, keys, append(opts, a.reportConnection())...) {
 			if errors.Is(err, sdk.ErrLagging) { // nothing is lost by that
 				var behind *sdk.Error
 				if errors.As(err, &behind) && a.global.output == "text" {

@@ -60,6 +60,7 @@ type Link struct {
 	Expires  time.Duration   // for how long the credential is valid from then on; 0: for ever
 	Soon     bool            // the credential has to be replaced soon
 
+	cell    string
 	stream  *stream
 	refusal func(op string, e *api.Error) error
 	ctx     context.Context // ends when the link failed; its cause says why
@@ -114,7 +115,7 @@ func greet(ctx context.Context, raw net.Conn, endpoint string, set Settings) (*L
 		}
 		raw = tc
 	}
-	l := &Link{Endpoint: endpoint, stream: newStream(raw, set.Shapes), refusal: set.Refusal}
+	l := &Link{Endpoint: endpoint, cell: set.Cell, stream: newStream(raw, set.Shapes), refusal: set.Refusal}
 	l.ctx, l.fail = context.WithCancelCause(context.Background())
 	return l, l.hello(set)
 }

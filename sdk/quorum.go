@@ -1,0 +1,103 @@
+package sdk
+
+import (
+	"errors"
+	"time"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/sdk/internal/link"
+)
+
+// A client leaves a node without a quorum after quorumInterval + quorumTimeout at most. The sum leaves time to reconnect
+// within the 10 s in which holders and watches must learn of a change.
+const (
+	// quorumInterval is how long a confirmation is valid. It exceeds the interval between the keep-alives of a session
+	// with the default TTL, so such a session needs no probes.
+	quorumInterval = 4 * time.Second
+	// quorumTimeout is how long a probe may take before other nodes are tried. A leader election takes less time.
+	quorumTimeout = 3 * time.Second
+	// quorumRetry is the pause before a rejected probe is repeated.
+	quorumRetry = 250 * time.Millisecond
+)
+
+// errNoQuorum is the reason for leaving a node that fails the quorum check.
+var errNoQuorum = errors.New("the node is not in sync with a leader: it may be cut off, or quorum may be lost")
+
+// quorumCheck is the state of the check that the node of a connection still receives the cell's changes. An acknowledged
+// keep-alive confirms that, and so does the response to a probe.
+type quorumCheck struct {
+	confirmedAt  time.Duration // when the node was last known to be in sync; 0: never
+	waitingSince time.Duration // when the pending check began; 0: none is pending
+	probeID      uint64        // request ID of the probe in flight; 0: none is
+	retryAt      time.Duration // when to repeat a rejected probe
+	failed       bool          // the pending check has timed out
+}
+
+// checkQuorum probes the node while the client waits for events, and has other nodes tried when the check times out. It
+// returns when to call it again.
+func (l *conn) checkQuorum(now time.Duration) time.Duration {
+	q := &l.quorum
+	if len(l.conns.sessions.byID) == 0 && len(l.conns.watches.all) == 0 {
+		l.endQuorumCheck()
+		return never
+	}
+	if q.waitingSince == 0 {
+		if due := q.confirmedAt + quorumInterval; q.confirmedAt != 0 && now < due {
+			return due
+		}
+		q.waitingSince = now
+		if l.conns.unconfirmedSince == 0 {
+			l.conns.unconfirmedSince = now
+			l.wakeBy(now) // so that the watches see it
+		}
+	}
+	next := q.waitingSince + quorumTimeout
+	if now >= next {
+		q.failed, next = true, now+look
+		l.suspect()
+	}
+	switch {
+	case q.probeID != 0:
+	case now < q.retryAt:
+		next = min(next, q.retryAt)
+	default:
+		q.probeID = l.conns.calls.nextID()
+		l.push(outgoing{req: l.QuorumProbe(q.probeID)})
+		l.awaits(perConn, now)
+	}
+	return next
+}
+
+// receiveProbe handles the response to the probe in flight.
+func (l *conn) receiveProbe(r *api.Response, now time.Duration) {
+	if !link.LacksQuorum(r) {
+		l.confirmQuorum(now)
+		return
+	}
+	l.forgetProbe()
+	l.quorum.retryAt = now + quorumRetry
+	l.wakeBy(l.quorum.retryAt)
+}
+
+// confirmQuorum records that the node was in sync at a time.
+func (l *conn) confirmQuorum(at time.Duration) {
+	q := &l.quorum
+	q.confirmedAt = max(q.confirmedAt, at)
+	if q.waitingSince != 0 && at >= q.waitingSince {
+		l.endQuorumCheck()
+		l.wakeBy(at)
+	}
+}
+
+// endQuorumCheck ends the pending check. A late response to its probe is ignored.
+func (l *conn) endQuorumCheck() {
+	l.forgetProbe()
+	l.quorum.waitingSince, l.quorum.failed, l.conns.unconfirmedSince = 0, false, 0
+}
+
+func (l *conn) forgetProbe() {
+	if l.quorum.probeID != 0 {
+		l.quorum.probeID = 0
+		l.settled(perConn)
+	}
+}

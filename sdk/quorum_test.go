@@ -1,0 +1,232 @@
+package sdk
+
+import (
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/conch-lock/conch/api"
+)
+
+// maxStaleness is the time within which a client must learn of a change if it can reach a node that has a quorum.
+const maxStaleness = 10 * time.Second
+
+// watchLog records the values and the connection changes that a watch of the key "k" delivers.
+type watchLog struct {
+	mu    sync.Mutex
+	lines []string
+}
+
+func (l *watchLog) add(line string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.lines = append(l.lines, line)
+}
+
+func (l *watchLog) option() StartOption {
+	return OnConnectionChange(func(err error) {
+		if err != nil {
+			l.add("disconnected")
+		} else {
+			l.add("connected")
+		}
+	})
+}
+
+// expect lets time pass and compares the lines since the last call, in any order.
+func (l *watchLog) expect(t *testing.T, after time.Duration, want ...string) {
+	t.Helper()
+	time.Sleep(after)
+	synctest.Wait()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if slices.Sort(l.lines); !slices.Equal(l.lines, want) {
+		t.Errorf("after %v: got %q, want %q", after, l.lines, want)
+	}
+	l.lines = nil
+}
+
+func logWatch(t *testing.T, c *Client) *watchLog {
+	l := &watchLog{}
+	go func() {
+		for batch := range c.Watch(t.Context(), One("k"), l.option()) {
+			for _, e := range batch.Events {
+				l.add(string(e.KV.Value))
+			}
+		}
+	}()
+	synctest.Wait()
+	return l
+}
+
+// The fake nodes send no client away, like the released servers.
+func TestLeavesStaleNode(t *testing.T) {
+	faults := map[string]func(*fakeCell){
+		"cut off":     func(f *fakeCell) { f.nodes["n1:1"].cutOff = true },
+		"hung":        func(f *fakeCell) { f.nodes["n1:1"].mute = true },
+		"two cut off": func(f *fakeCell) { f.nodes["n1:1"].cutOff, f.nodes["n2:1"].cutOff = true, true },
+		"hung and cut off": func(f *fakeCell) {
+			f.nodes["n1:1"].mute, f.nodes["n2:1"].cutOff = true, true
+		},
+	}
+	// Each client returns a change, and a function that reports whether the client has learned of the change.
+	clients := map[string]func(*testing.T, *fakeCell, *Client) (change func(), learned func() bool){
+		"watch": func(t *testing.T, f *fakeCell, c *Client) (func(), func() bool) {
+			l := logWatch(t, c)
+			return func() { f.put("new", "k") }, func() bool {
+				l.mu.Lock()
+				defer l.mu.Unlock()
+				return slices.Contains(l.lines, "new")
+			}
+		},
+		"holder": func(t *testing.T, f *fakeCell, c *Client) (func(), func() bool) {
+			l := take(t, open(t, c, WithTTL(time.Hour)), "a")
+			return func() { f.breakLock("a", "a test") }, func() bool { return errors.Is(l.Err(), ErrBroken) }
+		},
+		"waiter": func(t *testing.T, f *fakeCell, c *Client) (func(), func() bool) {
+			take(t, open(t, c, WithTTL(time.Hour)), "a")
+			s, granted := open(t, c, WithTTL(time.Hour)), make(chan error, 1)
+			go func() {
+				_, err := s.Lock(t.Context(), "a")
+				granted <- err
+			}()
+			return func() { f.breakLock("a", "a test") }, func() bool { return len(granted) == 1 && <-granted == nil }
+		},
+	}
+	for faultName, fault := range faults {
+		for clientName, start := range clients {
+			t.Run(faultName+"/"+clientName, func(t *testing.T) {
+				// The fault begins just after a probe, or just before the next one.
+				for _, idle := range []time.Duration{quorumInterval + 10*time.Millisecond, 2*quorumInterval - 10*time.Millisecond} {
+					world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+						change, learned := start(t, f, c)
+						time.Sleep(idle)
+						f.with(func() { fault(f); change() })
+						time.Sleep(maxStaleness)
+						if synctest.Wait(); !learned() {
+							t.Errorf("after %v idle: the client has not learned of the change within %v", idle, maxStaleness)
+						}
+					})
+				}
+			})
+		}
+	}
+}
+
+func TestLeavesStaleNodeBehindLoadBalancer(t *testing.T) {
+	world(t, func(cfg *Config) {
+		dial, backends, next := cfg.Dial, cfg.Endpoints, -1
+		cfg.Endpoints = []string{"balancer:1"}
+		cfg.Dial = func(ctx context.Context, _ string) (net.Conn, error) {
+			next++
+			return dial(ctx, backends[next%len(backends)])
+		}
+	}, func(t *testing.T, f *fakeCell, c *Client) {
+		l := logWatch(t, c)
+		f.with(func() { f.nodes["n1:1"].cutOff = true; f.put("new", "k") })
+		l.expect(t, maxStaleness, "new")
+	})
+}
+
+func TestWatchReportsDisconnect(t *testing.T) {
+	noLeader := func(r *api.Request) fault {
+		if r.GetCancelWatch() != nil {
+			return fault{}
+		}
+		return fault{refuse: &api.Error{Code: api.Code_NO_LEADER, Definite: true}}
+	}
+	for name, outage := range map[string]struct {
+		set       func(n *fakeNode, on bool)
+		dropConns bool
+	}{
+		"nodes are silent about the lost quorum": {set: func(n *fakeNode, on bool) { n.cutOff = on }},
+		"nodes are down":                         {set: func(n *fakeNode, on bool) { n.down = on }, dropConns: true},
+		"nodes send clients away": {dropConns: true, set: func(n *fakeNode, on bool) {
+			if n.hook = nil; on {
+				n.hook = noLeader
+			}
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+				watch, observer := logWatch(t, c), &watchLog{}
+				go func() {
+					for range c.Observe(t.Context(), "e", observer.option()) {
+					}
+				}()
+				synctest.Wait()
+				for _, n := range f.nodes {
+					f.with(func() { outage.set(n, true) })
+				}
+				for endpoint := range f.nodes {
+					if outage.dropConns {
+						f.cut(endpoint)
+					}
+				}
+				watch.expect(t, maxStaleness, "disconnected")
+				watch.expect(t, time.Minute)
+				observer.expect(t, 0, "disconnected")
+
+				// The change happens before the client is back at n3.
+				f.with(func() { f.put("new", "k"); outage.set(f.nodes["n3:1"], false) })
+				watch.expect(t, maxStaleness, "connected", "new")
+				observer.expect(t, 0, "connected")
+			})
+		})
+	}
+}
+
+func TestLeaderChangeDisturbsNoWatch(t *testing.T) {
+	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		l := logWatch(t, c)
+		for endpoint := range f.nodes {
+			f.hook(endpoint, func(r *api.Request) fault { // every probe meets an election
+				if r.GetWhoAmI() != nil {
+					return fault{delay: quorumTimeout - 100*time.Millisecond}
+				}
+				return fault{}
+			})
+		}
+		l.expect(t, time.Minute)
+		f.with(func() {
+			if n := f.nodes["n1:1"].accepted + f.nodes["n2:1"].accepted + f.nodes["n3:1"].accepted; n != 1 {
+				t.Errorf("the client has opened %d connections, want 1", n)
+			}
+		})
+		f.cut("n1:1") // the client's own node was the leader
+		l.expect(t, time.Minute)
+	})
+}
+
+func TestQuorumProbes(t *testing.T) {
+	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		time.Sleep(quorumInterval / 2)
+		s := open(t, c)
+		time.Sleep(time.Minute)
+		if n := f.count("who_am_i"); n > 1 {
+			t.Errorf("%d probes although keep-alives confirm the quorum", n)
+		}
+		if err := s.Close(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		before := f.count("who_am_i")
+		time.Sleep(time.Minute)
+		if n := f.count("who_am_i") - before; n != 0 {
+			t.Errorf("%d probes from a client without sessions and watches", n)
+		}
+
+		// The first release has no WhoAmI, and no life in its greeting.
+		f.with(func() { f.life = 0 })
+		f.cut("n1:1")
+		logWatch(t, c)
+		time.Sleep(time.Minute)
+		if f.count("who_am_i") != before || f.count("range") == 0 {
+			t.Errorf("probes of an old server: %d WhoAmI and %d Range requests", f.count("who_am_i")-before, f.count("range"))
+		}
+	})
+}
