@@ -250,7 +250,7 @@ func TestRandomBytes(t *testing.T) {
 }
 
 func TestOverload(t *testing.T) {
-	c := newCluster(t, 3, func(cfg *Config) { cfg.MaxInFlight = 4 })
+	c := newCluster(t, 3, func(cfg *Config) { cfg.MaxInFlight, cfg.Patience = 4, time.Second }) // requests time out before the node is stale
 	follower := c.follower()
 	a := connect(t, c.address(follower))
 	session := a.open(time.Minute)

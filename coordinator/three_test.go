@@ -218,6 +218,7 @@ func TestNoLeader(t *testing.T) {
 	if e := r.GetError(); e.GetCode() != api.Code_NO_LEADER || !e.GetDefinite() || e.GetRetryAfterMs() == 0 {
 		t.Errorf("acquire: %v", r)
 	}
+	a = connect(t, c.address(follower)) // a stale node keeps only connections without sessions and watches
 	r = a.call(&api.Request{Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Name: "x"}}})
 	if e := r.GetError(); e.GetCode() != api.Code_NO_LEADER {
 		t.Errorf("show: %v", r)

@@ -97,6 +97,8 @@
 //   - ranges have all keys there are, and a watch shows every change in its range once and in order, with the record before
 //     if it asks for that, wherever it continues after a broken connection (sight);
 //   - the events of a session go to the newest stream that it was attached to (judgePushes);
+//   - a node that has lacked an applied entry for 8 s has ended its watches, the streams of its sessions and its waiting unary
+//     claims (lagCheck);
 //   - sessions, locks, places in queues and keys are as many as the cell counts; no quota is exceeded, and none refuses a
 //     request that gives something back (quotaCheck);
 //   - each period of a job has one run, and none is missing while machines call for it, though the clocks of some machines and

@@ -111,7 +111,7 @@ func (x *witness) answered(c command, p machine.Reply) {
 		return // the node judges it again, and sends another one
 	}
 	if p.Code == machine.OK {
-		x.permitted(c)
+		x.permitted(c, p)
 	}
 	if q := numbered(c.op); q.Sequence != 0 {
 		other, err := x.uses.answered(c.op, q, x.machine.Level(), p)
@@ -135,9 +135,6 @@ func (x *witness) answered(c command, p machine.Reply) {
 		if p.Code == machine.OK {
 			x.opened(o, p.Session)
 			x.owned(p.Session, o.Opener)
-			if o.Opener == "" {
-				x.rights.unowned[o.Nonce] = true
-			}
 		}
 		return
 	case *machine.ChangeRights:

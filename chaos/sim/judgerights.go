@@ -10,7 +10,7 @@ import (
 )
 
 // permitted judges a command that was answered with success, while rights are enforced.
-func (x *witness) permitted(c command) {
+func (x *witness) permitted(c command, p machine.Reply) {
 	if !x.rights.now().on {
 		return
 	}
@@ -18,8 +18,8 @@ func (x *witness) permitted(c command) {
 	if s := x.lives.sessions[c.op.Owner()]; s != nil {
 		who = s.client.identity()
 	}
-	if o, ok := c.op.(*machine.OpenSession); ok && x.rights.unowned[o.Nonce] {
-		x.w.check(Permitted, x.rights.now().permits(who, nil)) // a client that shows the nonce of its session makes it its own
+	if o, ok := c.op.(*machine.OpenSession); ok {
+		x.w.check(Permitted, x.rights.opened(o, p.Session, who))
 		return
 	}
 	x.w.check(Permitted, x.rights.did(c.op, who))
@@ -29,7 +29,7 @@ func (x *witness) permitted(c command) {
 func (x *witness) owned(id sessions.ID, owner string) {
 	was, known := x.rights.owners[id]
 	if known && was == "" && owner != "" {
-		x.quotas.reset = true
+		x.quotas.reset, x.rights.adopted[id] = true, true
 		for claim := range x.waits.waiting {
 			if claim.Session == id {
 				x.rights.before[claim] = true

@@ -43,6 +43,23 @@ func (w *world) linkFault(kind Fault, rng *rand.Rand, n *node) bool {
 // the clients.
 func (w *world) partition(rng *rand.Rand, n *node, in, out bool) {
 	d := between(rng, 50*time.Millisecond, 6*time.Second)
+	if w.set.work&Watching != 0 && rng.IntN(3) == 0 {
+		w.sometimes(longPartition)
+		d += maxLag
+		w.clients[rng.IntN(len(w.clients))].watchUntilEvicted(n, d, rng.IntN(2) == 0)
+	}
+	w.cutOff(n, d, in, out)
+	if rng.IntN(2) == 0 {
+		for _, c := range w.clients {
+			if rng.IntN(2) == 0 {
+				c.cutFor(n.id, d)
+			}
+		}
+	}
+}
+
+// cutOff cuts the incoming or the outgoing links of a node for a time, or both.
+func (w *world) cutOff(n *node, d time.Duration, in, out bool) {
 	w.logf("node %v is cut off for %v, in %v, out %v", n.id, d, in, out)
 	for _, p := range w.nodes {
 		if in {
@@ -50,13 +67,6 @@ func (w *world) partition(rng *rand.Rand, n *node, in, out bool) {
 		}
 		if out {
 			w.cutFor(n.id, p.id, d)
-		}
-	}
-	if rng.IntN(2) == 0 {
-		for _, c := range w.clients {
-			if rng.IntN(2) == 0 {
-				c.cutFor(n.id, d)
-			}
 		}
 	}
 }

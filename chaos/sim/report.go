@@ -70,6 +70,7 @@ const (
 	Hidden      Property = "nothing is shown after the change of rights that forbids it"
 	Withheld    Property = "a request that the rights allow is not refused, and a watch shows everything"
 	Notified    Property = "the events of a session go to the newest stream that it was attached to"
+	NotStale    Property = "nobody stays attached to a stale node"
 	Quotas      Property = "quotas are not exceeded, count what there is, and refuse nothing that gives back"
 	Panics      Property = "nothing panics"
 	Harness     Property = "the simulation itself"

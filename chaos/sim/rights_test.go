@@ -47,6 +47,25 @@ func (c *rightsCheck) takeBack(index uint64, g *rights.Grant) {
 	c.changed(index, &machine.ChangeRights{Changes: []rights.Change{{Item: g, Remove: true}}})
 }
 
+func TestAdoptionCheck(t *testing.T) {
+	c, open := newRightsCheck(), &machine.OpenSession{}
+	c.owners[1] = ""
+	c.changes(2, &rights.Settings{Mode: rights.On})
+	if err := c.opened(open, 1, "team/a"); err != nil {
+		t.Errorf("adoption without permissions: %v", err)
+	}
+	c.owners[1], c.adopted[1] = "team/a", true
+	if err := c.opened(open, 1, "team/a"); err != nil {
+		t.Errorf("retry of the adoption: %v", err)
+	}
+	if c.opened(open, 1, "team/b") == nil {
+		t.Error("a second identity adopts the session, and the checker accepts that")
+	}
+	if c.opened(open, 2, "team/a") == nil {
+		t.Error("the nonce opens a new session without permissions, and the checker accepts that")
+	}
+}
+
 // TestRightsCheck: the checker finds what takes effect without a right, and allows what had one when it
 // took effect.
 func TestRightsCheck(t *testing.T) {

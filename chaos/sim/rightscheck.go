@@ -16,17 +16,17 @@ import (
 // judges by the rights at its last applied entry. For a linearizable read that entry must include every change of rights
 // that was acknowledged before the read began.
 type rightsCheck struct {
-	books   []*rulebook             // that entries left, in order
-	stages  []*rulebook             // within this entry: before it, and after each change
-	acked   uint64                  // the entry of the newest change that was acknowledged
-	owners  map[sessions.ID]string  // empty: the session was opened while rights were off
-	ended   map[locks.ClaimID]bool  // claims that a restriction has ended
-	before  map[locks.ClaimID]bool  // claims that waited before their session got an owner
-	unowned map[sessions.Nonce]bool // of sessions that were opened while rights were off
+	books   []*rulebook            // that entries left, in order
+	stages  []*rulebook            // within this entry: before it, and after each change
+	acked   uint64                 // the entry of the newest change that was acknowledged
+	owners  map[sessions.ID]string // empty: the session was opened while rights were off
+	ended   map[locks.ClaimID]bool // claims that a restriction has ended
+	before  map[locks.ClaimID]bool // claims that waited before their session got an owner
+	adopted map[sessions.ID]bool   // sessions that were opened while rights were off, and have an owner now
 }
 
 func newRightsCheck() rightsCheck {
-	c := rightsCheck{books: []*rulebook{newRulebook()}, owners: map[sessions.ID]string{}, unowned: map[sessions.Nonce]bool{}, before: map[locks.ClaimID]bool{}, ended: map[locks.ClaimID]bool{}}
+	c := rightsCheck{books: []*rulebook{newRulebook()}, owners: map[sessions.ID]string{}, adopted: map[sessions.ID]bool{}, before: map[locks.ClaimID]bool{}, ended: map[locks.ClaimID]bool{}}
 	c.begin()
 	return c
 }
@@ -74,6 +74,19 @@ func (c *rightsCheck) did(op machine.Op, who string) error {
 		return fmt.Errorf("a %T took effect for session %d, which was opened while rights were off and takes nothing new", op, id)
 	}
 	return nil
+}
+
+// opened checks an OpenSession that returned the session id. An identity that shows the nonce of a session without an owner
+// adopts that session, and needs no permission for that or for a retry. No other identity gets the session afterwards. Once
+// the session has ended, its nonce opens a new session, which needs the usual permission.
+func (c *rightsCheck) opened(o *machine.OpenSession, id sessions.ID, who string) error {
+	switch owner, known := c.owners[id]; {
+	case owner != "" && owner != who:
+		return fmt.Errorf("%s got session %d, which belongs to %s", who, id, owner)
+	case known && owner == "", c.adopted[id]:
+		return c.now().permits(who, nil)
+	}
+	return c.did(o, who)
 }
 
 // granted judges a claim that waited: its owner must have had all rights at some place within the entry that granted it.

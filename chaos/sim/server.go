@@ -36,6 +36,8 @@ type server struct {
 	opened  uint64        // streams
 	answers []*call       // unary ones of this turn
 
+	subscribers subscribers
+
 	attached map[sessions.ID]*stream // on which the service has confirmed a session, until its client opens a newer one here
 	pushed   map[sessions.ID]*stream // that got the events of the present output
 }
@@ -67,6 +69,7 @@ func (s *server) accept(c *call) {
 		return
 	}
 	c.allowed = !c.Denied()
+	s.subscribers.add(c)
 	s.Submit(it)
 }
 
@@ -79,6 +82,7 @@ func (s *server) turn(now time.Duration) {
 	if now-s.ticked >= tickEvery {
 		s.ticked = now
 		s.service.Tick()
+		s.checkSubscribers()
 	}
 	s.service.Settle()
 }

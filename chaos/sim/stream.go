@@ -40,12 +40,14 @@ type stream struct {
 	ended   bool
 	full    bool             // watches wait for room
 	watches map[uint64]*call // that were asked for
-	newer   bool             // its client has opened another one for its session at this node
+	running map[uint64]bool  // watches that have started and not ended
+	lag     lagCheck
+	newer   bool // its client has opened another one for its session at this node
 }
 
 // dial opens a stream to a node.
 func (c *client) dial(n *node, take func(*api.Response)) *stream {
-	st := &stream{c: c, n: n, run: n.run, take: take, calls: map[uint64]*call{}, watches: map[uint64]*call{}}
+	st := &stream{c: c, n: n, run: n.run, take: take, calls: map[uint64]*call{}, watches: map[uint64]*call{}, running: map[uint64]bool{}}
 	st.Caller, st.Out = &c.caller, st
 	st.transmit(c.newCall("hello", &api.Hello{}, func(r *api.Response) {
 		if r.Error != nil {
@@ -128,6 +130,10 @@ func (st *stream) leave() {
 func (st *stream) Push(r *api.Response) {
 	if !st.ended && st.at.runs() {
 		st.judgePush(r)
+		if st.running[r.Id] && r.Error.GetCode() == api.Code_NO_LEADER {
+			st.c.w.sometimes(watcherEvicted)
+		}
+		st.trackWatches(nil, r)
 		st.queue = append(st.queue, r)
 	}
 }
@@ -177,6 +183,9 @@ func (st *stream) End(e *api.Error) {
 		return
 	}
 	st.c.w.sometimes(streamEnded)
+	if len(st.running) > 0 && e.Code == api.Code_UNAVAILABLE && e.RetryAfterMs != 0 {
+		st.c.w.sometimes(watcherEvicted)
+	}
 	if e.Code == api.Code_UNAUTHENTICATED {
 		st.at.judgeBarred(st.c)
 	}
@@ -224,6 +233,7 @@ type call struct {
 	over     bool
 	answer   *api.Response
 	revision uint64 // of the node when it answered
+	lag      lagCheck
 }
 
 func (c *client) newCall(kind string, request any, then func(*api.Response)) *call {
@@ -252,6 +262,7 @@ func (c *call) Deliver(r *api.Response) {
 	if c.stream == nil {
 		c.at.answers = append(c.at.answers, c)
 	} else {
+		c.stream.trackWatches(c.request, r)
 		c.stream.queue = append(c.stream.queue, r)
 	}
 }

@@ -129,6 +129,7 @@ const (
 	ProgressTooSoon
 	FragmentsMixed
 	OldStreamAttached
+	StaleNodeTrustsLeader
 
 	// The client.
 
@@ -249,13 +250,14 @@ var bugs = [...]struct{ name, breaks string }{
 	CounterDoesNotJump: {"counter-does-not-jump", "the tokens of a block are granted again"},
 	NoticeLost:         {"notice-lost", "the holder of a kept lock is not told of the first waiter"},
 
-	ResumedOneLate:    {"resumed-one-late", "a watch from a revision begins with the one after it"},
-	SkippedAtLag:      {"skipped-at-lag", "a watch that falls behind goes on with what is new"},
-	PrevDropped:       {"prev-dropped", "a watch that asked for the value before is not told it"},
-	GapNotTold:        {"gap-not-told", "a watch that fell behind what is kept goes on without a word"},
-	ProgressTooSoon:   {"progress-too-soon", "a client of etcd is told that it has all changes while a watch is behind"},
-	FragmentsMixed:    {"fragments-mixed", "other responses come between the fragments of a revision, where clients of etcd drop them"},
-	OldStreamAttached: {"old-stream-attached", "what is read late from a stream that was given up takes the session back to it"},
+	ResumedOneLate:        {"resumed-one-late", "a watch from a revision begins with the one after it"},
+	SkippedAtLag:          {"skipped-at-lag", "a watch that falls behind goes on with what is new"},
+	PrevDropped:           {"prev-dropped", "a watch that asked for the value before is not told it"},
+	GapNotTold:            {"gap-not-told", "a watch that fell behind what is kept goes on without a word"},
+	ProgressTooSoon:       {"progress-too-soon", "a client of etcd is told that it has all changes while a watch is behind"},
+	FragmentsMixed:        {"fragments-mixed", "other responses come between the fragments of a revision, where clients of etcd drop them"},
+	OldStreamAttached:     {"old-stream-attached", "what is read late from a stream that was given up takes the session back to it"},
+	StaleNodeTrustsLeader: {"stale-node-trusts-leader", "a node that knows a leader keeps its watchers, although no read succeeds"},
 
 	BelievesTooLong:   {"believes-too-long", "a client believes in its session for two times the TTL"},
 	CountsFromReceipt: {"counts-from-receipt", "a client counts its deadline from the answer to a keep-alive, not from its sending"},

@@ -1,0 +1,78 @@
+package sim
+
+import (
+	"testing"
+	"time"
+)
+
+func TestLagCheck(t *testing.T) {
+	for _, history := range []struct {
+		name     string
+		entries  func(second uint64) (applied, newest uint64)
+		rejected bool
+	}{
+		{"up to date", func(s uint64) (uint64, uint64) { return s, s }, false},
+		{"no quorum anywhere", func(uint64) (uint64, uint64) { return 5, 5 }, false},
+		{"three seconds behind", func(s uint64) (uint64, uint64) { return s, s + 3 }, false},
+		{"cut off", func(s uint64) (uint64, uint64) { return min(s, 5), s }, true},
+		{"misses a single entry", func(uint64) (uint64, uint64) { return 5, 6 }, true},
+		{"applies too slowly", func(s uint64) (uint64, uint64) { return s / 4, s }, true},
+	} {
+		var check lagCheck
+		var err error
+		for second := uint64(1); second < 60 && err == nil; second++ {
+			applied, newest := history.entries(second)
+			err = check.observe(applied, newest, time.Second)
+		}
+		if (err != nil) != history.rejected {
+			t.Errorf("%s: got %v, want a rejection: %t", history.name, err, history.rejected)
+		}
+	}
+}
+
+func TestCutOffNodeEvictsWatchers(t *testing.T) {
+	for _, c := range []struct {
+		name            string
+		leader, in, out bool
+	}{
+		{"follower", false, true, true},
+		{"follower that receives nothing", false, true, false},
+		{"follower that cannot send", false, false, true},
+		{"leader", true, true, true},
+		{"leader that receives nothing", true, true, false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			w := newQuietWith(t, Config{Seed: 1, Clients: 1, Work: Keys})
+			w.until(t, "the first entries", 10*time.Second, func() bool { return w.leader() != nil && w.witness.index > 10 })
+			n := w.leader()
+			for _, other := range w.nodes {
+				if !c.leader && other != w.leader() {
+					n = other
+				}
+			}
+			d := maxLag + 2*time.Second
+			w.clients[0].watchUntilEvicted(n, d, false)
+			w.clients[0].watchUntilEvicted(n, d, true)
+			w.cutOff(n, d, c.in, c.out)
+			w.run(w.now + d) // the checker fails the run if the node keeps a watch
+			if got := w.tally.Situations[watcherEvicted]; got < 2 {
+				t.Errorf("%d watchers were sent away, want 2", got)
+			}
+		})
+	}
+}
+
+func TestLeaderChangeEvictsNoWatcher(t *testing.T) {
+	w := newQuietWith(t, Config{Seed: 1, Clients: 1, Work: Keys})
+	w.until(t, "the first entries", 10*time.Second, func() bool { return w.leader() != nil && w.witness.index > 10 })
+	for _, n := range w.nodes {
+		if n != w.leader() {
+			w.clients[0].watchUntilEvicted(n, time.Minute, false)
+		}
+	}
+	w.leader().pause(time.Minute) // no connection breaks, so the followers wait for a whole election timeout
+	w.run(w.now + maxLag)
+	if got := w.tally.Situations[watcherEvicted]; got != 0 {
+		t.Errorf("%d watchers were sent away", got)
+	}
+}
