@@ -32,6 +32,7 @@ const (
 	ReadBeforeApplied
 	ReadContextReused
 	ReadByLease
+	ReadBeforeOwnTerm
 	RemovedMemberHeard
 	SlowLeaderStays
 	FormerLifeBelieved
@@ -68,6 +69,7 @@ const (
 	HolderRowStays
 	TenureForgotten
 	TokensAgain
+	RestoreRunsAhead
 	TokenOfEachLock
 	ReleasedByName
 	CancelledGrantStays
@@ -177,6 +179,7 @@ var bugs = [...]struct{ name, breaks string }{
 	ReadBeforeApplied:  {"read-before-applied", "a confirmed read does not wait for the log to be applied so far"},
 	ReadContextReused:  {"read-context-reused", "all rounds of reads have one context, so that an old answer confirms new reads"},
 	ReadByLease:        {"read-by-lease", "a leader confirms reads by its clock alone"},
+	ReadBeforeOwnTerm:  {"read-before-own-term", "a single voter confirms a learner's read before it has committed in its term"},
 	RemovedMemberHeard: {"removed-member-heard", "a node that was removed still takes part"},
 	SlowLeaderStays:    {"slow-leader-stays", "a leader whose disk is slow does not hand over"},
 	FormerLifeBelieved: {"former-life-believed", "who hears from a leader believes in it, though it asks to be elected meanwhile"},
@@ -209,6 +212,7 @@ var bugs = [...]struct{ name, breaks string }{
 	HolderRowStays:        {"holder-row-stays", "the row of a shared holder stays when its tenure ends"},
 	TenureForgotten:       {"tenure-forgotten", "the last tenures of a lock go with its history"},
 	TokensAgain:           {"tokens-again", "after a restore tokens are drawn again from the first"},
+	RestoreRunsAhead:      {"restore-runs-ahead", "every restore adds a gap to its backup, and so runs ahead of the next restore"},
 	TokenOfEachLock:       {"token-of-each-lock", "every lock counts tokens of its own"},
 	ReleasedByName:        {"released-by-name", "a release, a break and a fence look at the name and not at the token"},
 	CancelledGrantStays:   {"cancelled-grant-stays", "a claim that is granted when it is cancelled stays so"},
