@@ -18,8 +18,11 @@ import (
 //go:embed bugs.diff
 var bugsDiff string
 
-// importBug makes the package bug known to a file.
-var importBug = overlay.Text{From: "\nimport (\n", To: "\nimport (\n\t\"github.com/conch-lock/conch/chaos/planted/bug\"\n"}
+// importBug adds the import of package bug to a file, which need not have other imports.
+func importBug(file string) overlay.Text {
+	clause := "package " + path.Base(path.Dir(file)) + "\n"
+	return overlay.Text{From: clause, To: clause + "\nimport \"github.com/conch-lock/conch/chaos/planted/bug\"\n"}
+}
 
 // bugs is the source with all of them, for one build.
 func bugs() (overlay.Source, error) {
@@ -29,7 +32,7 @@ func bugs() (overlay.Source, error) {
 		if from != "" || to != "" {
 			f := s.Module[file]
 			if f.Texts == nil {
-				f.Texts = []overlay.Text{importBug}
+				f.Texts = []overlay.Text{importBug(file)}
 			}
 			f.Texts = append(f.Texts, overlay.Text{From: from, To: to})
 			s.Module[file] = f
