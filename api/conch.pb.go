@@ -4240,7 +4240,7 @@ type AcquireRequest struct {
 	Sequence    uint64                 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`           // from 1, rising within the session
 	Acked       uint64                 `protobuf:"varint,4,opt,name=acked,proto3" json:"acked,omitempty"`                 // every sequence up to this one was answered (QUEUED is an answer), and its reply may be forgotten
 	Items       []*ClaimItem           `protobuf:"bytes,5,rep,name=items,proto3" json:"items,omitempty"`                  // 1 to 64
-	Try         bool                   `protobuf:"varint,6,opt,name=try,proto3" json:"try,omitempty"`                     // do not wait: granted now or refused with HELD; behind locks that are only kept it is queued for 100 ms first
+	Try         bool                   `protobuf:"varint,6,opt,name=try,proto3" json:"try,omitempty"`                     // do not wait: granted now or refused with HELD; behind cached locks it is queued first, for at most 2 s
 	WaitMs      uint64                 `protobuf:"varint,7,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"` // decided by the cell; 0: for ever
 	Labels      map[string]string      `protobuf:"bytes,8,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	LockDelayMs uint64                 `protobuf:"varint,9,opt,name=lock_delay_ms,json=lockDelayMs,proto3" json:"lock_delay_ms,omitempty"` // on ending otherwise than by release, nobody else is granted for so long; at most 3,600,000
@@ -4251,7 +4251,7 @@ type AcquireRequest struct {
 	// their answer has several names and no `any`.
 	Any bool `protobuf:"varint,12,opt,name=any,proto3" json:"any,omitempty"`
 	// The tokens of up to 64 grants that the caller keeps while it waits; of a block the first one. A claim that would close a circle
-	// of such callers is refused with DEADLOCK. Ignored below level 4.
+	// of such callers is refused with DEADLOCK. Ignored below level 4. From level 5 on, the claim passes waiters that these grants block.
 	Under []uint64 `protobuf:"varint,13,rep,packed,name=under,proto3" json:"under,omitempty"`
 	// The client would keep the lock between uses, and gives it back when a Contention says so. Only for one exclusive or shared
 	// lock, without at_least_ms and at_most_ms. Ignored below level 4, and in a call without a stream.
@@ -4491,7 +4491,7 @@ type AcquireResponse struct {
 	Position      uint32                 `protobuf:"varint,6,opt,name=position,proto3" json:"position,omitempty"` // queued: 1 is next
 	SinceUnixMs   int64                  `protobuf:"varint,7,opt,name=since_unix_ms,json=sinceUnixMs,proto3" json:"since_unix_ms,omitempty"`
 	Names         []string               `protobuf:"bytes,8,rep,name=names,proto3" json:"names,omitempty"`
-	Predecessor   *Predecessor           `protobuf:"bytes,9,opt,name=predecessor,proto3" json:"predecessor,omitempty"`
+	Predecessor   *Predecessor           `protobuf:"bytes,9,opt,name=predecessor,proto3" json:"predecessor,omitempty"`                  // of the first lock in items; below level 5, of the first lock by name
 	AtLeastMs     uint64                 `protobuf:"varint,10,opt,name=at_least_ms,json=atLeastMs,proto3" json:"at_least_ms,omitempty"` // as the cell keeps it; 0: none
 	AtMostMs      uint64                 `protobuf:"varint,11,opt,name=at_most_ms,json=atMostMs,proto3" json:"at_most_ms,omitempty"`    // for how long it may be held; granted: from now on; 0: without an end
 	Any           bool                   `protobuf:"varint,12,opt,name=any,proto3" json:"any,omitempty"`                                // queued: it waits for one of the names. Once it is granted, names has that one alone
@@ -4712,10 +4712,13 @@ func (x *ClaimEvent) GetLeads() *CampaignResponse {
 // the first waiter of a lock at once, other changes at most ten times a second. NOT_HOLDER: the claim holds nothing.
 // The holder of a block of tokens is told of the first waiter without asking.
 type WatchContentionRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Cell          string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
-	Session       uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
-	Sequence      uint64                 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"` // of the claim
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Cell     string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
+	Session  uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
+	Sequence uint64                 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"` // of the claim
+	// The response to give_back for a cached lock whose tenure is still running. Claims that only waited for an idle lock to be
+	// returned then end at their own deadline. Changes of the queue are not pushed. Older servers ignore the field.
+	InUse         bool `protobuf:"varint,4,opt,name=in_use,json=inUse,proto3" json:"in_use,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4769,6 +4772,13 @@ func (x *WatchContentionRequest) GetSequence() uint64 {
 		return x.Sequence
 	}
 	return 0
+}
+
+func (x *WatchContentionRequest) GetInUse() bool {
+	if x != nil {
+		return x.InUse
+	}
+	return false
 }
 
 type Contention struct {
@@ -4984,7 +4994,8 @@ func (x *ReleaseResponse) GetRevision() uint64 {
 }
 
 // CancelClaim ends the claim whatever its state: a waiting one is withdrawn,
-// a granted one is released.
+// a granted one is released. Send it only if the caller never held the lock: from level 5 on, a
+// cancelled grant that has not proclaimed passes its predecessor on, and its at_least_ms has no effect.
 type CancelClaimRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cell          string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
@@ -6062,6 +6073,8 @@ func (x *LockHistoryResponse) GetRevision() uint64 {
 	return 0
 }
 
+// BreakLock ends the grant with the token. From level 5 on, the token of the grant that ended last
+// ends the rest of its at_least_ms. A lock delay is never shortened.
 type BreakLockRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cell          string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
@@ -13804,11 +13817,12 @@ const file_conch_proto_rawDesc = "" +
 	"\agranted\x18\x03 \x01(\v2\x19.conch.v1.AcquireResponseR\agranted\x12%\n" +
 	"\x05error\x18\x04 \x01(\v2\x0f.conch.v1.ErrorR\x05error\x12\x1a\n" +
 	"\brevision\x18\x05 \x01(\x04R\brevision\x120\n" +
-	"\x05leads\x18\x06 \x01(\v2\x1a.conch.v1.CampaignResponseR\x05leads\"b\n" +
+	"\x05leads\x18\x06 \x01(\v2\x1a.conch.v1.CampaignResponseR\x05leads\"y\n" +
 	"\x16WatchContentionRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12\x1a\n" +
-	"\bsequence\x18\x03 \x01(\x04R\bsequence\"\x83\x02\n" +
+	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12\x15\n" +
+	"\x06in_use\x18\x04 \x01(\bR\x05inUse\"\x83\x02\n" +
 	"\n" +
 	"Contention\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x1a\n" +

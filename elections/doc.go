@@ -10,7 +10,8 @@
 //  2. A new leader gets the next token of the cell's one counter and the next
 //     term of the election. It learns about its predecessor: how its tenure
 //     ended, its token, and the last value that it proclaimed, also when there
-//     was no leader in between.
+//     was no leader in between. A leader that is cancelled before its caller
+//     has led passes its own predecessor on.
 //  3. The leader may proclaim another value, which makes a new revision and
 //     leaves token and term as they are.
 //  4. It resigns, hands over to a candidate that it names, is broken by an

@@ -15,6 +15,7 @@ type Election struct {
 	leader *Candidate        // nil during a delay, and within the step that ends the last tenure
 	heir   locks.ClaimID     // of the candidate that leads after the delay, if it still waits; zero: the first in the queue
 	aging  sessions.Duration // of the leader and of all that wait; 0: there are none
+	unused locks.Tenure      // the newest tenure whose caller never led; zero: none
 
 	// challengers wait and may pre-empt, the one that would lead first on top.
 	challengers *sessions.Deadlines[*Candidate, *Candidate]
@@ -56,7 +57,11 @@ func (e *Election) challenger() *Candidate {
 // Record is the election as it stands now.
 func (e *Election) Record() Record {
 	held := e.lock.Record()
-	r := Record{Term: e.term, Token: held.Token, Last: held.Last, Ended: len(held.Ended) > 0, Delayed: held.Delayed, Heir: e.heir}
+	r := Record{Term: e.term, Token: held.Token, Last: held.Last, Ended: len(held.Ended) > 0, Delayed: held.Delayed, Surplus: held.Surplus, Heir: e.heir}
+	if e.unused.Token > held.Last.Token {
+		found := held.Last
+		r.Last, r.PassedOn = e.unused, &found
+	}
 	if c := e.leader; c != nil {
 		r.Leader = &Leader{
 			Claim: c.ID, Order: c.Order, Revision: c.Revision, Since: c.Since, Labels: c.Labels, Value: c.Value,

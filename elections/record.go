@@ -12,13 +12,17 @@ type Record struct {
 	Term   uint64       // of the newest leader, 1 for the first
 	Token  locks.Token  // of the newest leader
 	Leader *Leader      // nil: none
-	Last   locks.Tenure // the tenure that ended last: the leader's predecessor
+	Last   locks.Tenure // the tenure that ended last
 	Ended  bool         // it ended in the very revision of this record
+
+	// PassedOn is the predecessor that Last found, if its caller never led; nil otherwise.
+	PassedOn *locks.Tenure
 
 	// Delayed is the end of the delay after a leader; 0: there is none. The record does not
 	// change when the delay is over.
 	Delayed sessions.Time
-	Heir    locks.ClaimID // leads after the delay if it still waits; zero: the first in the queue
+	Surplus sessions.Duration // how much of the delay an operator can end
+	Heir    locks.ClaimID     // leads after the delay if it still waits; zero: the first in the queue
 }
 
 // Leader is the leader in the record of an election.
@@ -36,10 +40,27 @@ type Leader struct {
 	Stood, Began sessions.Time
 }
 
+// Predecessor returns the predecessor of the leader, or of the next leader if there is none.
+func (r *Record) Predecessor() locks.Tenure {
+	if r.PassedOn != nil {
+		return *r.PassedOn
+	}
+	return r.Last
+}
+
+// unused returns the last tenure if its caller never led, and the zero value otherwise.
+func (r *Record) unused() locks.Tenure {
+	if r.PassedOn != nil {
+		return r.Last
+	}
+	return locks.Tenure{}
+}
+
 // Disposable reports whether the record can go with its history: there is no leader and no
 // delay, and the last leader resigned or closed its session.
 func (r *Record) Disposable(now sessions.Time) bool {
-	return r.Leader == nil && r.Delayed <= now && (r.Last.Ended == locks.Released || r.Last.Ended == locks.Closed)
+	ended := r.Predecessor().Ended
+	return r.Leader == nil && r.Delayed <= now && (ended == locks.NotEnded || ended == locks.Released || ended == locks.Closed)
 }
 
 // The versions of a record: a plain one, one that ends with what it has of delays, and one
@@ -89,10 +110,34 @@ func (r *Record) Append(b []byte) []byte {
 		b = record.AppendUint(b, r.Heir.Session)
 		b = record.AppendUint(b, r.Heir.Sequence)
 	}
-	if r.Leader != nil {
-		b = record.AppendIdentity(b, r.Leader.Identity)
+	return record.AppendBlock(b, r.fields())
+}
+
+// fields encodes the block at the end of the record.
+func (r *Record) fields() (block []byte) {
+	if r.Leader != nil && r.Leader.Identity != "" {
+		block = record.AppendField(block, record.Identity, r.Leader.Identity)
 	}
-	return b
+	block = locks.AppendSurplus(block, r.Surplus)
+	if r.PassedOn != nil {
+		block = record.AppendField(block, record.PassedOn, r.PassedOn.Append(nil))
+	}
+	return block
+}
+
+func (rec *Record) readField(f record.Field, value *record.Reader) bool {
+	switch {
+	case f == record.Identity && rec.Leader != nil:
+		rec.Leader.Identity = value.Rest()
+	case f == record.DelaySurplus:
+		rec.Surplus = locks.ReadSurplus(value, rec.Delayed)
+	case f == record.PassedOn:
+		found := locks.ReadTenure(value)
+		rec.PassedOn = &found
+	default:
+		return false
+	}
+	return true
 }
 
 // ReadRecord reads what Append wrote.
@@ -117,8 +162,8 @@ func ReadRecord(data []byte) (Record, error) {
 	if version > recordVersion {
 		rec.readDelay(r, version)
 	}
-	if rec.Leader != nil && r.Len() > 0 {
-		rec.Leader.Identity = r.Identity()
+	if r.Len() > 0 {
+		r.Block(rec.readField)
 	}
 	if rec.Term == 0 || rec.Token == 0 {
 		r.Fail("an election with term %d and token %d was never led", rec.Term, rec.Token)

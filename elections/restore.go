@@ -9,6 +9,9 @@ import (
 
 // Restorer puts a table back from its records and rows.
 type Restorer struct {
+	// Amend, if it is set, applies to each record the changes of [Table.EndSurplus].
+	Amend func(*Record)
+
 	t       *Table
 	now     sessions.Time
 	queues  *locks.Restorer
@@ -28,6 +31,9 @@ func (r *Restorer) Election(n locks.Name, data []byte) error {
 	if err != nil {
 		return fmt.Errorf("election %q: %w", n, err)
 	}
+	if r.Amend != nil {
+		r.Amend(&rec)
+	}
 	if rec.Leader == nil && rec.Delayed <= r.now {
 		return nil
 	}
@@ -35,10 +41,10 @@ func (r *Restorer) Election(n locks.Name, data []byte) error {
 		return fmt.Errorf("election %q stands twice", n)
 	}
 	e := newElection(n)
-	e.term, e.heir = rec.Term, rec.Heir
+	e.term, e.heir, e.unused = rec.Term, rec.Heir, rec.unused()
 	r.t.byName[n] = e
 	r.known = append(r.known, e)
-	queue := locks.Record{Token: rec.Token, Last: rec.Last, Delayed: rec.Delayed}
+	queue := locks.Record{Token: rec.Token, Last: rec.Predecessor(), Delayed: rec.Delayed, Surplus: rec.Surplus}
 	if l := rec.Leader; l != nil {
 		if r.t.byID[l.Claim] != nil {
 			return fmt.Errorf("election %q: claim %d of session %d stands twice", n, l.Claim.Sequence, l.Claim.Session)
@@ -49,7 +55,7 @@ func (r *Restorer) Election(n locks.Name, data []byte) error {
 		r.t.byID[l.Claim] = e.leader
 		queue.Holders = []locks.Holder{{
 			Claim: l.Claim, Order: l.Order, Token: rec.Token, Revision: l.Revision, Since: l.Since,
-			Delay: l.Delay, Hold: l.Hold, Labels: l.Labels, Value: l.Value, Predecessor: rec.Last,
+			Delay: l.Delay, Hold: l.Hold, Labels: l.Labels, Value: l.Value, Predecessor: rec.Predecessor(),
 		}}
 	}
 	r.queues.Record(n, &queue)

@@ -52,7 +52,7 @@ func NewTable(limits locks.Limits, token *locks.Token) *Table {
 	}
 	t.queues.Recall = func(n locks.Name) (locks.Token, locks.Tenure) {
 		r := t.recall(n)
-		return r.Token, r.Last
+		return r.Token, r.Predecessor()
 	}
 	t.queues.Next = t.next
 	return t
@@ -129,7 +129,8 @@ func (t *Table) Campaign(at locks.Step, q Request) (c, preempted *Candidate, err
 	}
 	if e == nil {
 		e = newElection(q.Name)
-		e.lock, e.term = t.queues.Get(q.Name), t.recall(q.Name).Term
+		past := t.recall(q.Name)
+		e.lock, e.term, e.unused = t.queues.Get(q.Name), past.Term, past.unused()
 		t.byName[q.Name] = e
 	}
 	t.byID[c.ID], e.aging = c, c.Aging
@@ -149,7 +150,7 @@ func (t *Table) Campaign(at locks.Step, q Request) (c, preempted *Candidate, err
 // Free reports whether a candidate would lead at once.
 func (t *Table) Free(at locks.Step, q *Request) bool {
 	return t.byName[q.Name].yields(&Candidate{Terms: q.Terms}, at.Now) ||
-		t.queues.Free(&locks.Request{Items: []locks.Item{{Name: q.Name}}, Labels: q.Labels, Value: string(q.Value)})
+		t.queues.Free(at, &locks.Request{Items: []locks.Item{{Name: q.Name}}, Labels: q.Labels, Value: string(q.Value)})
 }
 
 // yields reports whether a new candidate would pre-empt the leader at once.
@@ -374,6 +375,23 @@ func (t *Table) Cancel(at locks.Step, c *Candidate) (led bool) {
 	led = t.queues.Cancel(at, c.Claim)
 	t.review(at, e)
 	return led
+}
+
+// CancelUnused ends the tenure of a leader whose caller never led. Observers see it resign, but the next leader finds the
+// predecessor that it found: see [locks.Claim.MarkUnused].
+func (t *Table) CancelUnused(at locks.Step, c *Candidate) {
+	c.MarkUnused()
+	t.byName[c.Election].unused = locks.Tenure{Token: c.Token, Session: c.ID.Session, Ended: locks.Released, Value: c.Value}
+	t.Cancel(at, c)
+}
+
+// EndSurplus ends the rest of the minimum hold time of the last leader, as [locks.Table.EndSurplus] does. Unless a candidate
+// leads at once, no record is written, so the caller has to store the change.
+func (t *Table) EndSurplus(at locks.Step, n locks.Name, token locks.Token) (ok bool) {
+	if _, ok = t.queues.EndSurplus(at, n, token); ok {
+		t.review(at, t.byName[n])
+	}
+	return ok
 }
 
 // EndSession withdraws and ends the `most` oldest candidacies of a session.

@@ -4,16 +4,16 @@ package locks
 // lock alone.
 
 // pick leaves a request for one of several locks with the first one that is free, if there is one.
-func (t *Table) pick(q *Request) {
+func (t *Table) pick(at Step, q *Request) {
 	for i, it := range q.Items {
-		if l := t.byName[it.Name]; l == nil || l.open(it, q.weight()) {
+		if t.available(at, q, it) {
 			q.Items, q.Any = q.Items[i:i+1], false
 			return
 		}
 	}
 }
 
-// choose leaves a claim that is first in the queue of a lock with that lock alone, if the lock admits it. The claim then
+// choose leaves a claim whose turn at a lock has come with that lock alone, if the lock admits it. The claim then
 // stands in no queue.
 func (t *Table) choose(c *Claim, l *Lock) bool {
 	chosen := part{claim: c, lock: l}
@@ -25,6 +25,7 @@ func (t *Table) choose(c *Claim, l *Lock) bool {
 	if !l.admits(chosen.item, c.weight()) {
 		return false
 	}
+	t.setGrace(c, grace{})
 	for i := range c.parts {
 		p := &c.parts[i]
 		p.lock.dequeue(p)

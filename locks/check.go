@@ -66,6 +66,16 @@ func (t *Table) Check(now sessions.Time, open func(sessions.ID) bool) error {
 	if callers != len(t.keeps) {
 		return fmt.Errorf("locks: %d claims wait under grants, %d are known", callers, len(t.keeps))
 	}
+	for c := range t.graces {
+		if !waiting[c] || c.Deadline == 0 {
+			return fmt.Errorf("claim %v has a grace period, and does not wait for a limited time", c.ID)
+		}
+	}
+	for token, list := range t.surpluses {
+		if len(list) == 0 || slices.ContainsFunc(list, func(l *Lock) bool { return l.surplus == 0 || l.last.Token != token }) {
+			return fmt.Errorf("token %d is listed with a surplus that its locks do not have", token)
+		}
+	}
 	if err := t.deadlines.Check(); err != nil {
 		return fmt.Errorf("locks: deadlines: %w", err)
 	}
@@ -105,9 +115,15 @@ func (t *Table) checkLock(l *Lock, now sessions.Time, waiting map[*Claim]bool) e
 	if used != l.used || len(l.holders) > 0 && l.holders[0].item.Mode == Permits && used > l.holders[0].item.Capacity {
 		return fmt.Errorf("%d permits in use, %d counted", used, l.used)
 	}
-	n, order := int32(0), uint64(0)
+	n, joint, pending, order := int32(0), int32(0), int32(0), uint64(0)
 	for p := l.head; p != nil; p = p.next {
 		n++
+		if p.claim.joint() {
+			joint++
+		}
+		if t.graces[p.claim].pending&p.bit() != 0 {
+			pending++
+		}
 		waiting[p.claim] = true
 		ahead := p.prev != nil && p.prev.claim.Rank < p.claim.Rank
 		if p.lock != l || p.claim.Granted() || !ahead && p.claim.Order <= order || p.prev != nil && p.prev.claim.Rank > p.claim.Rank {
@@ -126,6 +142,12 @@ func (t *Table) checkLock(l *Lock, now sessions.Time, waiting map[*Claim]bool) e
 	}
 	if n != l.waiting || permits != l.permits || weight != int(l.weight) {
 		return fmt.Errorf("%d waiters, %d counted; %d for permits, %d counted; %d bytes held, %d counted", n, l.waiting, permits, l.permits, weight, l.weight)
+	}
+	if joint != l.joint || pending != l.pending {
+		return fmt.Errorf("%d waiters for several locks, %d counted; %d in a grace period, %d counted", joint, l.joint, pending, l.pending)
+	}
+	if l.surplus > 0 && (l.delayed == 0 || len(l.holders) > 0 || !slices.Contains(t.surpluses[l.last.Token], l)) {
+		return fmt.Errorf("a surplus of %d µs with %d holders and a delay until %d", l.surplus, len(l.holders), l.delayed)
 	}
 	if err := l.checkPlaces(); err != nil {
 		return err

@@ -13,7 +13,8 @@ import (
 // for, and keep, was settled when they claimed.
 //
 // The search does not go through claims that end by themselves, because they wait for a limited time, and through those for
-// any of several locks. Of permits it knows only holders without whose permits there are not enough.
+// any of several locks. Of permits it knows only holders without whose permits there are not enough. From level 5 on it
+// follows only holders, because a cycle through a place in a queue is resolved by passing.
 
 // MaxUnder is how many grants of its caller a claim can name.
 const MaxUnder = 64
@@ -129,6 +130,8 @@ type search struct {
 	t     *Table
 	under []Token
 	left  int // of maxSearch
+	// holdersOnly: the search ignores the waiters ahead of a claim.
+	holdersOnly bool
 	// reached has the claims that were reached, the new one first; next is the index of the one to go on from.
 	reached []reached
 	next    int
@@ -143,11 +146,11 @@ type reached struct {
 }
 
 // circle returns the circle that a request would close if it waited; nil: there is none.
-func (t *Table) circle(q *Request) []Link {
-	if len(q.Under) == 0 || q.Any || q.Try || t.Free(q) {
+func (t *Table) circle(at Step, q *Request) []Link {
+	if len(q.Under) == 0 || q.Any || q.Try || t.Free(at, q) {
 		return nil
 	}
-	s := &search{t: t, under: q.Under, left: maxSearch, reached: make([]reached, 1, 8), known: map[*Claim]bool{}}
+	s := &search{t: t, under: q.Under, left: maxSearch, holdersOnly: at.Level5, reached: make([]reached, 1, 8), known: map[*Claim]bool{}}
 	for _, it := range q.Items {
 		if l := t.byName[it.Name]; l != nil {
 			if own := s.look(l, it, l.tail); own != nil {
@@ -173,7 +176,7 @@ func (t *Table) circle(q *Request) []Link {
 func (s *search) look(l *Lock, it Item, ahead *part) (own *Link) {
 	wanted := wish{}
 	wanted.add(it)
-	for p := ahead; p != nil && s.left > 0; p = p.prev {
+	for p := ahead; p != nil && s.left > 0 && !s.holdersOnly; p = p.prev {
 		s.left--
 		if p.claim.any || p.claim.Deadline != 0 {
 			continue

@@ -65,7 +65,7 @@ func TestCircles(t *testing.T) {
 // stuck says whether a new claim is never granted if each caller that can go on does so, and gives back all that it
 // has in the end. Claims that wait for a limited time or for any of several locks give up.
 func (m *model) stuck(q *modelClaim) bool {
-	future := model{}
+	future := model{level5: m.level5}
 	for _, c := range append(slices.Clone(m.claims), q) {
 		if c == q || c.token != 0 || c.deadline == 0 && !c.Any {
 			later := *c
@@ -83,7 +83,7 @@ func (m *model) stuck(q *modelClaim) bool {
 			}
 		}
 		for _, c := range future.claims {
-			if c.token == 0 && !slices.ContainsFunc(c.Items, func(it Item) bool { return future.first(it.Name) != c || !future.beside(it) }) {
+			if c.token == 0 && future.ready(c) {
 				c.token = 1 << 50 // nobody waits under it
 				more = true
 			}

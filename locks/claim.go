@@ -129,7 +129,7 @@ type Claim struct {
 	Revision uint64 // of the grant
 	Since    int64  // wall milliseconds of the grant, for people
 
-	// Predecessor is the tenure that had ended last on the first of its locks when the claim was granted.
+	// Predecessor is the tenure that had ended last on its primary lock when the claim was granted.
 	Predecessor Tenure
 
 	parts []part // one for each lock, sorted by name
@@ -137,7 +137,7 @@ type Claim struct {
 
 	due            int32 // index among the deadlines, -1 for none
 	any            bool  // it waits for one of its locks, and not for all
-	sole           bool  // it has ended, and alone left its locks a delay of its own length
+	primary        uint8 // index of the part that gives it its Predecessor
 	fresh          bool  // accepted in this step: it has no row, and its answer is on its way
 	marks          marks
 	younger, elder *Claim // the session's next and previous claim, in order of acceptance
@@ -190,9 +190,14 @@ func (c *Claim) setItems(items []Item) {
 	}
 }
 
-// append encodes the row of a waiting claim, without its order, which is the key. under are the grants that
-// its caller keeps.
-func (c *Claim) append(b []byte, under []Token) []byte {
+// waiting is what the table keeps beside a waiting claim, because few claims have it.
+type waiting struct {
+	under []Token // the grants that its caller keeps
+	grace grace
+}
+
+// append encodes the row of a waiting claim, without its order, which is the key.
+func (c *Claim) append(b []byte, w waiting) []byte {
 	b = append(b, rowVersion)
 	b = record.AppendUint(b, c.ID.Session)
 	b = record.AppendUint(b, c.ID.Sequence)
@@ -209,14 +214,20 @@ func (c *Claim) append(b []byte, under []Token) []byte {
 	if c.any {
 		block = record.AppendField(block, record.AnyLock, "")
 	}
-	if len(under) > 0 {
-		block = record.AppendField(block, record.UnderGrants, AppendTokens(nil, under))
+	if len(w.under) > 0 {
+		block = record.AppendField(block, record.UnderGrants, AppendTokens(nil, w.under))
 	}
 	if c.marks&wantsBlock != 0 {
 		block = record.AppendField(block, record.KeepLock, "")
 	}
 	if c.Brief() {
 		block = record.AppendField(block, record.BriefWait, "")
+	}
+	if c.primary > 0 {
+		block = record.AppendField(block, record.PrimaryLock, []byte{c.primary})
+	}
+	if w.grace.pending != 0 {
+		block = record.AppendField(block, record.GracePeriod, w.grace.append(nil))
 	}
 	switch {
 	case c.Hold != nil:
@@ -262,7 +273,7 @@ func ReadItem(r *record.Reader) Item {
 	return Item{Name: Name(r.String()), Mode: Mode(r.Byte()), Permits: r.Uint32(), Capacity: r.Uint32()}
 }
 
-func readClaim(order uint64, row []byte) (c *Claim, under []Token, err error) {
+func readClaim(order uint64, row []byte) (c *Claim, w waiting, err error) {
 	r := record.NewReader(row)
 	if v := r.Byte(); v != rowVersion {
 		r.Fail("version %d of a claim: %d is known", v, rowVersion)
@@ -294,11 +305,19 @@ func readClaim(order uint64, row []byte) (c *Claim, under []Token, err error) {
 			case record.AnyLock:
 				c.any = true
 			case record.UnderGrants:
-				under = ReadTokens(value)
+				w.under = ReadTokens(value)
 			case record.KeepLock:
 				c.marks |= wantsBlock
 			case record.BriefWait:
 				c.marks |= brief
+			case record.PrimaryLock:
+				if c.primary = value.Byte(); c.primary == 0 || int(c.primary) >= len(items) || c.any {
+					value.Fail("lock %d of %d cannot be the primary one", c.primary, len(items))
+				}
+			case record.GracePeriod:
+				if w.grace = readGrace(value, len(items)); c.Deadline == 0 {
+					value.Fail("a grace period without a deadline")
+				}
 			default:
 				return false
 			}
@@ -309,10 +328,10 @@ func readClaim(order uint64, row []byte) (c *Claim, under []Token, err error) {
 		}
 	}
 	if err := r.Done(); err != nil {
-		return nil, nil, fmt.Errorf("claim %d: %w", order, err)
+		return nil, waiting{}, fmt.Errorf("claim %d: %w", order, err)
 	}
 	c.setItems(items)
-	return c, under, nil
+	return c, w, nil
 }
 
 func readDuration(r *record.Reader) sessions.Duration { return sessions.Duration(r.Int()) }

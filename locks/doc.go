@@ -19,14 +19,14 @@
 // first lock that is free when it is first in that queue, and leaves the others in the same step.
 // If one step frees several, they are offered in the order in which it freed them.
 //
-// A claim that does not want to wait is refused when it cannot be granted at
-// once; it never overtakes a waiting one. If only kept locks are in its way, it waits for [Yield] first.
+// A claim that does not want to wait is refused when it cannot be granted at once. If only kept locks
+// are in its way, it first waits for [Yield], and up to [MaxGrace] while their clients do not respond.
 //
 // A claim can ask to keep its lock between uses. It gets a [Block] of tokens instead of one if its session
 // released the lock last and no other claim waits. [Sink.Wanted] reports the first claim that waits behind it.
 //
-// A claim can name the grants that its caller keeps while it waits. It is refused if it would close a circle
-// of callers that wait for each other.
+// A claim can name the grants that its caller keeps while it waits. It passes the waiters that these grants
+// block, and no others. It is refused if it would close a cycle of callers that wait for each other's grants.
 //
 // Packages built on the table may rank claims, so that some stand before others
 // that were accepted earlier, and may choose which one is next when a lock is

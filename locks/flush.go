@@ -32,11 +32,17 @@ func (t *Table) Flush(to Sink) {
 		if c.Granted() || t.byID[c.ID] != c {
 			continue
 		}
-		t.row = c.append(t.row[:0], t.keeps[c])
-		to.Queue(c.Order, t.row)
+		t.writeRow(to, c)
 		c.markStale()
 		c.wanted(to)
 	}
+	for _, c := range t.rewritten {
+		if !c.Granted() && t.byID[c.ID] == c {
+			t.writeRow(to, c)
+		}
+	}
+	clear(t.rewritten)
+	t.rewritten = t.rewritten[:0]
 	for _, c := range t.granted {
 		to.Granted(c)
 	}
@@ -55,6 +61,12 @@ func (t *Table) Flush(to Sink) {
 	clear(t.queued)
 	clear(t.granted)
 	t.changed, t.queued, t.granted, t.settled = t.changed[:0], t.queued[:0], t.granted[:0], t.settled[:0]
+}
+
+// writeRow hands over the row of a waiting claim.
+func (t *Table) writeRow(to Sink, c *Claim) {
+	t.row = c.append(t.row[:0], waiting{t.keeps[c], t.graces[c]})
+	to.Queue(c.Order, t.row)
 }
 
 // show calls Seen with the locks that the step changed.

@@ -10,7 +10,7 @@ import (
 // Hold bounds how long a claim holds its locks. Most claims have no bounds.
 type Hold struct {
 	// Least is how long no other claim is granted its locks, counted from the grant, also when
-	// the claim ends before. An operator who breaks the grant ends it; 0: no bound.
+	// the claim ends before. An operator can end it; 0: no bound.
 	Least sessions.Duration
 	// Most is how long after the grant the cell ends it; 0: no bound.
 	Most sessions.Duration
@@ -68,6 +68,14 @@ func (c *Claim) ClosedUntil(now sessions.Time, why Why) (until sessions.Time) {
 	return until
 }
 
+// lockDelayEnd is when the lock delay ends if the claim ends so; now if it has none.
+func (c *Claim) lockDelayEnd(now sessions.Time, why Why) sessions.Time {
+	if why == Released {
+		return now
+	}
+	return now + c.Delay
+}
+
 // Waive lets another claim be granted as soon as this one ends.
 func (c *Claim) Waive() {
 	c.Delay = 0
@@ -78,7 +86,7 @@ func (c *Claim) Waive() {
 
 // Sole reports whether a claim that has ended is the only reason for the delay of its locks, with nothing but its
 // Delay. Its holder can end that.
-func (c *Claim) Sole() bool { return c.sole }
+func (c *Claim) Sole() bool { return c.marks&sole != 0 }
 
 // bounded is added to the mode of a holder that a Hold follows.
 const bounded = 0x80

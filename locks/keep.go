@@ -11,7 +11,7 @@ import (
 const (
 	// Block is how many tokens the grant of a kept lock has.
 	Block = 256
-	// Yield is how long a claim that does not want to wait gives clients to return the locks that they keep.
+	// Yield is how long a claim that does not want to wait gives clients to return the locks that they keep. See also MaxGrace.
 	Yield = 100 * sessions.Millisecond
 )
 
@@ -22,6 +22,8 @@ const (
 	wantsBlock marks = 1 << iota // it waits, and asks to keep its lock
 	hasBlock                     // it was granted a block
 	brief                        // it does not want to wait, and is queued for Yield
+	unused                       // it is being cancelled, and its caller never held its locks
+	sole                         // it has ended, and alone left its locks a delay of its own length
 )
 
 // Kept reports whether the claim was granted a block of tokens, so that its lock may be idle.
@@ -57,26 +59,29 @@ func (t *Table) draw(at Step, c *Claim) {
 
 // Yields reports whether a request that does not want to wait is queued all the same: only kept locks are in its way, which may
 // be idle.
-func (t *Table) Yields(q *Request) bool {
-	if !q.Try || t.Free(q) {
+func (t *Table) Yields(at Step, q *Request) bool {
+	if !q.Try || t.Free(at, q) {
 		return false
 	}
 	for _, it := range q.Items {
-		if l := t.byName[it.Name]; (l == nil || l.open(it, q.weight()) || l.yields()) == q.Any {
+		if (t.available(at, q, it) || t.byName[it.Name].yields()) == q.Any {
 			return q.Any
 		}
 	}
 	return !q.Any
 }
 
-// yields reports whether all holders of the lock keep it, and no claim waits for longer than Yield.
-func (l *Lock) yields() bool {
+// yields reports whether the lock is cached, and its last waiter, if any, is a try.
+func (l *Lock) yields() bool { return l.cached() && (l.tail == nil || l.tail.claim.Brief()) }
+
+// cached reports whether all holders of the lock keep it between uses, and no delay is running.
+func (l *Lock) cached() bool {
 	for _, p := range l.holders {
 		if !p.claim.Kept() {
 			return false
 		}
 	}
-	return len(l.holders) > 0 && l.delayed == 0 && (l.tail == nil || l.tail.claim.Brief())
+	return len(l.holders) > 0 && l.delayed == 0
 }
 
 // InTheWay is the refusal of a brief claim whose time is over.

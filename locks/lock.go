@@ -75,6 +75,7 @@ type Holder struct {
 	Value    string
 	Hold     *Hold  // nil: no bounds
 	Kept     bool   // it has a Block of tokens
+	Primary  bool   // the lock gives the claim its predecessor, and is not its first by name
 	Identity string // that opened the session, as of level 4; empty: not known
 
 	// Predecessor is the last tenure that had ended when this one began. Only the records
@@ -89,8 +90,9 @@ type Record struct {
 	Apart   int      // how many holders there are whose rows were not read with the record
 	Token   Token    // the newest that was granted
 	Delayed sessions.Time
-	Last    Tenure   // the tenure that ended last
-	Ended   []Tenure // those that ended in the very revision of this record
+	Surplus sessions.Duration // how much of the delay an operator can end
+	Last    Tenure            // the tenure that ended last, except for unused grants
+	Ended   []Tenure          // those that ended in the very revision of this record
 }
 
 // Free reports whether the lock has no holders.
@@ -113,10 +115,13 @@ type Lock struct {
 
 	delayed sessions.Time // when Expire ends the delay, during which no claim is granted; 0: no delay
 
-	earlier []Tenure // those that ended in this step before the last one
+	earlier []Tenure // those that ended in this step, except last while over is set
 	one     [1]*part // memory of most locks' holders
 
 	delay    int32  // index among the delays, -1 for none
+	joint    int32  // how many waiters need other locks as well
+	pending  int32  // how many waiters have a grace period for this lock
+	surplus  uint32 // microseconds at the end of the delay that are due to Hold.Least alone
 	used     uint32 // permits that the holders have
 	capacity uint32 // which all that are for permits agree on, while there are any
 	recalled bool   // token and last are right; else the store is to be asked before they are relied on
@@ -180,6 +185,11 @@ func (l *Lock) admits(it Item, weight int) bool {
 	if l.delayed != 0 {
 		return false
 	}
+	return l.fits(it, weight)
+}
+
+// fits is admits without regard to a delay.
+func (l *Lock) fits(it Item, weight int) bool {
 	if len(l.holders) == 0 {
 		return true
 	}
@@ -214,6 +224,9 @@ func (l *Lock) enqueue(p *part) {
 		l.places.add(p)
 	}
 	l.waiting++
+	if p.claim.joint() {
+		l.joint++
+	}
 	l.count(p.item, 1)
 }
 
@@ -254,6 +267,9 @@ func (l *Lock) dequeue(p *part) {
 	}
 	p.prev, p.next = nil, nil
 	l.waiting--
+	if p.claim.joint() {
+		l.joint--
+	}
 	if l.waiting < longWalk/2 {
 		l.places = nil
 	} else if l.places != nil {
@@ -292,6 +308,14 @@ func (l *Lock) end(t Tenure) {
 	l.last, l.over = t, true
 }
 
+// endUnused is end for a tenure that does not become the predecessor of the next one.
+func (l *Lock) endUnused(t Tenure) {
+	if l.over {
+		l.earlier = append(l.earlier, l.last)
+	}
+	l.earlier, l.over = append(l.earlier, t), false
+}
+
 // ended yields the tenures that ended in this step.
 func (l *Lock) ended(yield func(Tenure) bool) {
 	for _, t := range l.earlier {
@@ -323,7 +347,7 @@ func (l *Lock) idle() bool { return l.free() && l.head == nil }
 
 // Record is the lock as it stands now.
 func (l *Lock) Record() Record {
-	r := Record{Token: l.token, Delayed: l.delayed, Last: l.last, Ended: slices.Collect(l.ended)}
+	r := Record{Token: l.token, Delayed: l.delayed, Surplus: sessions.Duration(l.surplus), Last: l.last, Ended: slices.Collect(l.ended)}
 	for _, p := range l.holders {
 		r.Holders = append(r.Holders, p.holder())
 	}
@@ -335,9 +359,12 @@ func (p *part) holder() Holder {
 	return Holder{
 		Claim: c.ID, Order: c.Order, Token: c.Token, Revision: c.Revision, Since: c.Since,
 		Mode: p.item.Mode, Permits: p.item.Permits, Capacity: p.item.Capacity,
-		Delay: c.Delay, Labels: c.Labels, Value: c.Value, Hold: c.Hold, Kept: c.Kept(), Predecessor: c.Predecessor,
+		Delay: c.Delay, Labels: c.Labels, Value: c.Value, Hold: c.Hold, Kept: c.Kept(), Primary: p.primary(), Predecessor: c.Predecessor,
 	}
 }
+
+// primary reports whether the part gives its claim the predecessor in place of the first part.
+func (p *part) primary() bool { return p.claim.primary > 0 && p == &p.claim.parts[p.claim.primary] }
 
 // Owners tells which identity opened a session; empty: none is known. A nil one knows none.
 type Owners func(sessions.ID) string
@@ -349,7 +376,7 @@ func (l *Lock) Append(b []byte, owners Owners) []byte {
 	for _, p := range l.holders {
 		b = p.append(b, owners)
 	}
-	return l.appendPast(b)
+	return record.AppendBlock(l.appendPast(b), AppendSurplus(nil, sessions.Duration(l.surplus)))
 }
 
 // appendPast encodes all of the record but the holders.
@@ -379,6 +406,9 @@ func (p *part) append(b []byte, owners Owners) []byte {
 	}
 	if c.Kept() {
 		block = appendTokenCount(block, Block)
+	}
+	if p.primary() {
+		block = record.AppendField(block, record.PrimaryLock, "")
 	}
 	if len(block) > 0 {
 		mode |= fielded
@@ -458,11 +488,19 @@ func ReadRecord(data []byte) (Record, error) {
 // Read replaces the record as ReadRecord reads it. It uses the memory of its lists again.
 func (rec *Record) Read(data []byte) error {
 	r := record.NewReader(data)
-	rec.Holders, rec.Ended, rec.Apart = rec.Holders[:0], rec.Ended[:0], 0
+	rec.Holders, rec.Ended, rec.Apart, rec.Surplus = rec.Holders[:0], rec.Ended[:0], 0, 0
 	switch v := r.Byte(); v {
 	case rowVersion:
 		rec.readHolders(r, r.Count())
 		rec.readPast(r)
+		if r.Len() > 0 {
+			r.Block(func(f record.Field, value *record.Reader) bool {
+				if f == record.DelaySurplus {
+					rec.Surplus = ReadSurplus(value, rec.Delayed)
+				}
+				return f == record.DelaySurplus
+			})
+		}
 	case countedVersion:
 		rec.readPast(r)
 		if n := r.Uint(); n == 0 || n > MaxHolders {
@@ -528,6 +566,8 @@ func readHolder(r *record.Reader) Holder {
 				h.Identity = value.Rest()
 			case record.TokenBlock:
 				h.Kept = readTokenCount(value) > 0
+			case record.PrimaryLock:
+				h.Primary = true
 			default:
 				return false
 			}

@@ -21,6 +21,9 @@ type model struct {
 	delayed map[Name]sessions.Time
 	last    map[Name]Tenure
 	freed   []Name // whose holders or queues this step has changed, in that order
+
+	level5    bool
+	lockDelay map[Name]sessions.Time // when the lock delay ends, of the locks that Least keeps closed for longer
 }
 
 type modelClaim struct {
@@ -33,6 +36,10 @@ type modelClaim struct {
 	tokens      int  // that it was granted
 	used        int  // of them, as far as the table is told
 	brief       bool // it does not want to wait, and was queued
+	unused      bool // it is cancelled, and its caller never held it
+
+	pending     []Name        // the cached locks of its grace period
+	ownDeadline sessions.Time // without the grace period
 }
 
 func (c *modelClaim) item(n Name) (Item, bool) {
@@ -45,10 +52,10 @@ func (c *modelClaim) item(n Name) (Item, bool) {
 }
 
 // beside says whether an item is admitted, holders and delays considered.
-func (m *model) beside(it Item) bool {
-	if m.delayed[it.Name] != 0 {
-		return false
-	}
+func (m *model) beside(it Item) bool { return m.delayed[it.Name] == 0 && m.fits(it) }
+
+// fits says whether the holders admit an item.
+func (m *model) fits(it Item) bool {
 	used, holders := it.Permits, 0
 	for _, c := range m.claims {
 		held, ok := c.item(it.Name)
@@ -98,21 +105,8 @@ func (m *model) free(items []Item) {
 func (m *model) grant(now sessions.Time) (granted []ClaimID) {
 	offer := func(n Name) (some bool) {
 		for c := m.first(n); c != nil && m.grantable(c, n); c = m.first(n) {
-			if it, _ := c.item(n); c.Any {
-				m.free(slices.DeleteFunc(slices.Clone(c.Items), func(o Item) bool { return o == it }))
-				c.Items, c.Any = []Item{it}, false
-			}
-			c.token, c.predecessor, c.tokens, c.brief = m.token+1, m.last[c.Items[0].Name], 1, false
-			if was := c.predecessor; c.Keep && was.Session == c.ID.Session && was.Ended == Released && m.first(n) == nil && m.token+Block <= m.ceiling {
-				c.tokens = Block
-			}
-			m.token, c.used = m.token+Token(c.tokens), c.tokens
-			c.began, c.deadline = now, 0
-			if c.Most > 0 {
-				c.deadline = now + c.Most
-			}
+			m.take(c, n, now)
 			granted, some = append(granted, c.ID), true
-			m.free(c.Items)
 		}
 		return some
 	}
@@ -126,10 +120,28 @@ func (m *model) grant(now sessions.Time) (granted []ClaimID) {
 	return granted
 }
 
+// take grants a claim; n is the lock that it gets if it is for any.
+func (m *model) take(c *modelClaim, n Name, now sessions.Time) {
+	if it, _ := c.item(n); c.Any {
+		m.free(slices.DeleteFunc(slices.Clone(c.Items), func(o Item) bool { return o == it }))
+		c.Items, c.Any = []Item{it}, false
+	}
+	c.token, c.predecessor, c.tokens, c.brief = m.token+1, m.last[c.Items[c.Primary].Name], 1, false
+	if was := c.predecessor; c.Keep && was.Session == c.ID.Session && was.Ended == Released && m.first(n) == nil && m.token+Block <= m.ceiling {
+		c.tokens = Block
+	}
+	m.token, c.used = m.token+Token(c.tokens), c.tokens
+	c.began, c.deadline = now, 0
+	if c.Most > 0 {
+		c.deadline = now + c.Most
+	}
+	m.free(c.Items)
+}
+
 func (m *model) remove(c *modelClaim, now sessions.Time, why Why) {
 	m.claims = slices.DeleteFunc(m.claims, func(o *modelClaim) bool { return o == c })
 	m.free(c.Items)
-	if c.token == 0 {
+	if c.token == 0 || c.unused {
 		return
 	}
 	for _, it := range c.Items {
@@ -142,6 +154,9 @@ func (m *model) remove(c *modelClaim, now sessions.Time, why Why) {
 			m.delayed[it.Name] = max(m.delayed[it.Name], now+c.Delay)
 		}
 		if why != Broken && c.began+c.Least > now {
+			if end := max(now, m.delayed[it.Name]); m.level5 && it.Mode == Exclusive && end < c.began+c.Least {
+				m.lockDelay[it.Name] = end
+			}
 			m.delayed[it.Name] = max(m.delayed[it.Name], c.began+c.Least)
 		}
 	}
@@ -165,7 +180,7 @@ func (m *model) yields(q *modelClaim) bool {
 	for _, it := range q.Items {
 		holders, waiters := m.on(it.Name)
 		switch {
-		case len(waiters) == 0 && m.beside(it):
+		case m.available(q, it):
 			open++
 		case len(holders) > 0 && m.delayed[it.Name] == 0 &&
 			!slices.ContainsFunc(holders, func(c *modelClaim) bool { return c.tokens == 1 }) &&
@@ -274,7 +289,7 @@ func TestTableAgainstModel(t *testing.T) {
 		rise := rapid.IntRange(0, 60).Draw(rt, "rise") // from then on holders get rows
 		for i := range rapid.IntRange(1, 120).Draw(rt, "steps") {
 			w.sink.spread = i >= rise
-			switch rapid.IntRange(0, 16).Draw(rt, "step") {
+			switch rapid.IntRange(0, 18).Draw(rt, "step") {
 			default:
 				w.claim()
 			case 0, 1:
@@ -297,6 +312,10 @@ func TestTableAgainstModel(t *testing.T) {
 				w.again()
 			case 11:
 				w.proclaim()
+			case 12:
+				w.reportInUse()
+			case 13:
+				w.endSurplus()
 			}
 			w.check()
 		}

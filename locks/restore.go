@@ -13,13 +13,14 @@ type Restorer struct {
 	rows []*Claim
 	rec  Record // used again for every record
 
-	apart []*Lock // whose holders have rows
+	graces map[*Claim]grace // of the rows that have one
+	apart  []*Lock          // whose holders have rows
 }
 
 // NewRestorer fills an empty table, which is to have about so many locks.
 func NewRestorer(t *Table, locks int) *Restorer {
 	t.byName, t.byID = make(map[Name]*Lock, locks), make(map[ClaimID]*Claim, locks)
-	return &Restorer{t: t, held: make([]*Claim, 0, locks)}
+	return &Restorer{t: t, held: make([]*Claim, 0, locks), graces: map[*Claim]grace{}}
 }
 
 // Lock takes the newest record of a lock, in order of names.
@@ -41,6 +42,7 @@ func (r *Restorer) Record(n Name, rec *Record) {
 	r.t.byName[n] = l
 	if l.delayed != 0 {
 		r.t.delays.Push(l)
+		r.t.setSurplus(l, rec.Surplus)
 	}
 	if rec.Apart > 0 {
 		l.rows, l.unwritten = true, int32(-rec.Apart)
@@ -73,6 +75,9 @@ func (r *Restorer) hold(l *Lock, h *Holder) {
 	if h.Kept {
 		c.marks = hasBlock
 	}
+	if h.Primary {
+		c.primary = 1 // assemble replaces it by the index
+	}
 	c.one[0] = part{claim: c, lock: l, item: Item{Name: l.Name, Mode: h.Mode, Permits: h.Permits, Capacity: h.Capacity}}
 	c.parts = c.one[:]
 	r.held = append(r.held, c)
@@ -86,11 +91,14 @@ func (r *Restorer) Claim(order uint64, row []byte) error {
 
 // Ranked is Claim for a claim with a rank, which is not in its row.
 func (r *Restorer) Ranked(order uint64, row []byte, rank int64) (*Claim, error) {
-	c, under, err := readClaim(order, row)
+	c, w, err := readClaim(order, row)
 	if err != nil {
 		return nil, err
 	}
-	r.t.addCaller(c, under)
+	if w.grace.pending != 0 {
+		r.graces[c] = w.grace
+	}
+	r.t.addCaller(c, w.under)
 	c.Rank = rank
 	r.rows = append(r.rows, c)
 	return c, nil
@@ -141,6 +149,7 @@ func (r *Restorer) Finish(order uint64) error {
 	slices.SortStableFunc(r.rows, func(a, b *Claim) int { return cmp.Compare(a.Rank, b.Rank) })
 	for _, c := range r.rows {
 		t.enqueue(c)
+		t.setGrace(c, r.graces[c])
 		c.markStale()
 		if c.Deadline != 0 {
 			t.deadlines.Push(c)
@@ -162,9 +171,13 @@ func (r *Restorer) assemble() {
 		if n := len(whole); n > 0 && whole[n-1].Order == c.Order && whole[n-1].ID == c.ID {
 			first, p := whole[n-1], c.parts[0]
 			p.claim = first
+			if c.primary > 0 {
+				first.primary, first.Predecessor = uint8(len(first.parts)), c.Predecessor
+			}
 			first.parts = append(first.parts, p)
 			continue
 		}
+		c.primary = 0
 		whole = append(whole, c)
 	}
 	clear(r.held[len(whole):])

@@ -20,6 +20,7 @@ type Step struct {
 	Millis   int64  // wall time, for people
 	Note     *Note  // of an operator who requested it; nil: none
 	Ceiling  Token  // that no block of tokens may exceed
+	Level5   bool   // claims pass blocked waiters and get grace periods, and delays have a surplus
 }
 
 // Table is all locks that are held, awaited or delayed.
@@ -52,6 +53,9 @@ type Table struct {
 	waiting   int
 	locked    int // locks with holders
 
+	graces    map[*Claim]grace  // of the waiting claims that have a grace period
+	surpluses map[Token][]*Lock // the locks that have a surplus, by the token of their last tenure, sorted by name
+
 	// What this step did, in order; taken by Flush.
 	changed []*Lock
 	touched []*Lock
@@ -59,6 +63,10 @@ type Table struct {
 	queued  []*Claim
 	settled []uint64 // orders whose rows go
 	emptied []*Lock  // that may have become idle without a change of their record
+
+	rewritten []*Claim // waiting claims whose rows have changed
+	offered   int      // how many of touched the pump has offered to their first waiters
+	searched  int      // how much of maxPassSearch the pump has used
 
 	row []byte // reused for every row that is encoded
 }
@@ -79,7 +87,7 @@ type (
 func NewTable(limits Limits, token *Token) *Table {
 	return &Table{
 		limits: limits, token: token,
-		claims: newClaims(), byName: map[Name]*Lock{},
+		claims: newClaims(), byName: map[Name]*Lock{}, graces: map[*Claim]grace{}, surpluses: map[Token][]*Lock{},
 		deadlines: sessions.NewDeadlines(
 			func(c *Claim) claimDue { return claimDue{c.Deadline, c.Order} },
 			func(a, b claimDue) bool { return a.at < b.at || a.at == b.at && a.order < b.order },
@@ -106,36 +114,53 @@ type Request struct {
 	Most   sessions.Duration // the same
 	Value  string
 	Rank   int64 // a smaller one goes first; 0 for locks: first come, first served
+
+	// Primary is the index of the item whose last tenure is the predecessor of the grant. It must be 0 with Any.
+	Primary uint8
 }
 
 // Claim accepts a request: granted at once, queued, or refused with a Refusal.
 // The ID must not be in use.
 func (t *Table) Claim(at Step, q Request) (*Claim, error) {
 	if q.Any {
-		t.pick(&q)
+		t.pick(at, &q)
 	}
 	var m marks
 	if q.Keep {
 		m |= wantsBlock
 	}
-	if t.Yields(&q) {
+	if t.Yields(at, &q) {
 		m, q.Wait = m|brief, Yield
 	}
-	if err := t.refuse(q, m&brief != 0); err != nil {
+	if err := t.refuse(at, q, m&brief != 0); err != nil {
 		return nil, err
 	}
-	if circle := t.circle(&q); circle != nil {
+	if circle := t.circle(at, &q); circle != nil {
 		return nil, deadlock(circle)
 	}
-	c := &Claim{ID: q.ID, Labels: q.Labels, Value: q.Value, Delay: q.Delay, Hold: q.hold(), Rank: q.Rank, Queued: at.Millis, due: -1, any: q.Any, marks: m}
+	passes := at.Level5 && len(q.Under) > 0
+	free, grace := passes && t.Free(at, &q), t.graceOf(at, &q)
+	c := &Claim{
+		ID: q.ID, Labels: q.Labels, Value: q.Value, Delay: q.Delay, Hold: q.hold(), Rank: q.Rank, Queued: at.Millis,
+		due: -1, any: q.Any, marks: m, primary: q.Primary,
+	}
 	c.setItems(q.Items)
 	t.order++
 	c.Order = t.order
 	t.add(c)
 	t.enqueue(c)
+	if free {
+		t.grant(at, c)
+		t.pump(at)
+		return c, nil
+	}
 	if t.grantable(c) {
 		t.grant(at, c)
 		return c, nil
+	}
+	if grace.pending != 0 {
+		q.Wait = MaxGrace
+		t.setGrace(c, grace)
 	}
 	if q.Wait > 0 {
 		c.Deadline = at.Now + q.Wait
@@ -144,6 +169,10 @@ func (t *Table) Claim(at Step, q Request) (*Claim, error) {
 	c.fresh = true
 	t.queued = append(t.queued, c)
 	t.addCaller(c, q.Under)
+	if passes {
+		t.touchCycles(c)
+		t.pump(at)
+	}
 	return c, nil
 }
 
@@ -203,8 +232,9 @@ func (t *Table) grant(at Step, c *Claim) {
 		}
 	}
 	t.draw(at, c)
-	c.Revision, c.Since, c.Predecessor = at.Revision, at.Millis, c.parts[0].lock.last
+	c.Revision, c.Since, c.Predecessor = at.Revision, at.Millis, c.parts[c.primary].lock.last
 	t.begin(at, c)
+	t.setGrace(c, grace{})
 	for i := range c.parts {
 		p := &c.parts[i]
 		if !c.any { // else choose has done it
@@ -232,6 +262,7 @@ func (t *Table) withdraw(c *Claim) {
 	if c.due >= 0 {
 		t.deadlines.Remove(c)
 	}
+	t.setGrace(c, grace{})
 	for i := range c.parts {
 		p := &c.parts[i]
 		p.lock.dequeue(p)
@@ -260,51 +291,82 @@ func (t *Table) endAfter(at Step, c *Claim, why Why, used int) {
 		t.Observe(at, c, why)
 	}
 	until := c.ClosedUntil(at.Now, why)
-	c.sole = c.Delay > 0 && until == at.Now+c.Delay
+	alone := c.Delay > 0 && until == at.Now+c.Delay
 	for i := range c.parts {
 		l := c.parts[i].lock
 		l.drop(&c.parts[i])
-		c.sole = c.sole && len(l.holders) == 0 && l.delayed == 0
+		alone = alone && len(l.holders) == 0 && l.delayed == 0
 		if len(l.holders) == 0 {
 			t.locked--
 		}
-		l.end(tenure)
+		if c.marks&unused != 0 {
+			l.endUnused(tenure)
+		} else {
+			l.end(tenure)
+		}
 		if until > at.Now && until > l.delayed {
-			l.delayed = until
-			if l.delay < 0 {
-				t.delays.Push(l)
-			} else {
-				t.delays.Fix(l)
+			t.delay(l, until)
+			if at.Level5 && c.parts[i].item.Mode == Exclusive {
+				t.setSurplus(l, until-c.lockDelayEnd(at.Now, why))
 			}
 		}
 		t.change(l)
 		t.touch(l)
 	}
+	if alone {
+		c.marks |= sole
+	}
 	t.remove(c)
 }
 
-// pump grants all claims that this step has made grantable.
-//
-// Only claims of the touched locks can have become grantable. Within a lock the order is
-// strict: if the first claim cannot be granted yet, because it is exclusive or waits for
-// another lock, all claims behind it wait too, so that it cannot starve. A claim for any of
-// several locks gets the one that the step freed first.
+// pump grants all claims that this step has made grantable. Only claims of the touched locks can have become grantable.
 func (t *Table) pump(at Step) {
-	for i := 0; i < len(t.touched); i++ {
+	t.offered, t.searched = 0, 0
+	t.offer(at)
+	for i := 0; at.Level5 && i < len(t.touched); i++ {
 		l := t.touched[i]
+		for _, c := range t.passers(l) {
+			if t.canPass(c, l) && (!c.any || t.choose(c, l)) {
+				t.grantWaiter(at, c)
+				t.offer(at)
+			}
+		}
+	}
+	for _, l := range t.touched {
+		if l.pending > 0 && len(l.holders) > 0 && !l.holders[len(l.holders)-1].claim.Kept() {
+			t.endGrace(at, l)
+		}
+	}
+	clear(t.touched)
+	t.touched = t.touched[:0]
+}
+
+// offer grants the touched locks to their first waiters.
+//
+// If the first claim cannot be granted yet, because it is exclusive or waits for another lock,
+// all claims behind it wait too, so that it cannot starve. A claim for any of several locks
+// gets the one that the step freed first.
+func (t *Table) offer(at Step) {
+	for ; t.offered < len(t.touched); t.offered++ {
+		l := t.touched[t.offered]
 		l.touched = false
 		for l.head != nil {
 			c := t.next(l)
 			if c.any && !t.choose(c, l) || !c.any && !t.grantable(c) {
 				break
 			}
-			t.grant(at, c)
-			t.granted = append(t.granted, c)
-			t.settled = append(t.settled, c.Order)
+			t.grantWaiter(at, c)
 		}
 	}
-	clear(t.touched)
-	t.touched = t.touched[:0]
+}
+
+// grantWaiter grants a queued claim. A claim that was accepted in this step has no row, and gets the grant as its response.
+func (t *Table) grantWaiter(at Step, c *Claim) {
+	t.grant(at, c)
+	if !c.fresh {
+		t.granted = append(t.granted, c)
+		t.settled = append(t.settled, c.Order)
+	}
 }
 
 func (t *Table) change(l *Lock) {
@@ -351,11 +413,7 @@ func (t *Table) Release(at Step, id sessions.ID, n Name, token Token) (*Claim, e
 func (t *Table) Transfer(at Step, from, to *Claim) {
 	t.end(at, from, Transferred)
 	if from.parts[0].lock.delayed == 0 {
-		t.grant(at, to)
-		if !to.fresh {
-			t.granted = append(t.granted, to)
-			t.settled = append(t.settled, to.Order)
-		}
+		t.grantWaiter(at, to)
 	}
 	t.pump(at)
 }
@@ -381,6 +439,21 @@ func (t *Table) Cancel(at Step, c *Claim) (wasGranted bool) {
 	}
 	t.pump(at)
 	return wasGranted
+}
+
+// MarkUnused notes that the caller of a granted claim never held its locks; [Table.Cancel] must follow. The tenure is then in the
+// history, but the next holder finds the predecessor that this claim found, and Hold.Least has no effect.
+func (c *Claim) MarkUnused() {
+	c.marks |= unused
+	c.Waive()
+}
+
+// Withdraw cancels waiting claims together, so that none of them is granted.
+func (t *Table) Withdraw(at Step, claims []*Claim) {
+	for _, c := range claims {
+		t.withdraw(c)
+	}
+	t.pump(at)
 }
 
 // Break ends the grant with that token against its holder's will; it must be a
@@ -437,33 +510,4 @@ func (t *Table) Expire(at Step) (undelayed *Lock, timedOut *Claim) {
 	}
 	t.pump(at)
 	return nil, c
-}
-
-// undelay ends the delay of a lock.
-func (t *Table) undelay(at Step, l *Lock) {
-	t.delays.Remove(l)
-	l.delayed = 0
-	t.change(l)
-	t.touch(l)
-	t.pump(at)
-}
-
-// FirstToken returns the first token of a block, if token is of the block whose tenure has delayed the lock. Otherwise it
-// returns token.
-func (t *Table) FirstToken(n Name, token Token) Token {
-	if l := t.byName[n]; l != nil && l.delayed != 0 && l.last.Token <= token && token <= l.last.Newest() {
-		return l.last.Token
-	}
-	return token
-}
-
-// EndDelay ends the delay that a claim has left its locks, if it was [Claim.Sole]. So it is the holder's word that it cannot
-// act any more. ok is false if the delay is over.
-func (t *Table) EndDelay(at Step, n Name, token Token) (ok bool) {
-	l := t.byName[n]
-	if l == nil || l.delayed == 0 || l.last.Token != token {
-		return false
-	}
-	t.undelay(at, l)
-	return true
 }

@@ -34,6 +34,7 @@ func newWorld(t *rapid.T) *world {
 		sink: recorder{records: map[Name][]byte{}, rows: map[uint64][]byte{}, holders: map[heldBy][]byte{}},
 	}
 	w.model.ceiling = rapid.SampledFrom([]Token{1 << 30, 1 << 30, 3 * Block}).Draw(t, "ceiling")
+	w.model.level5, w.model.lockDelay = rapid.IntRange(0, 2).Draw(t, "level") < 2, map[Name]sessions.Time{}
 	w.table = NewTable(testLimits, &w.token)
 	w.table.Recall = w.sink.recall
 	return w
@@ -41,7 +42,7 @@ func newWorld(t *rapid.T) *world {
 
 func (w *world) step() Step {
 	w.revision++
-	return Step{Now: w.now, Revision: w.revision, Millis: int64(w.now), Ceiling: w.model.ceiling}
+	return Step{Now: w.now, Revision: w.revision, Millis: int64(w.now), Ceiling: w.model.ceiling, Level5: w.model.level5}
 }
 
 func (w *world) items() []Item {
@@ -84,6 +85,9 @@ func (w *world) claim() {
 	if own := w.some(func(c *modelClaim) bool { return c.token != 0 }); own != nil && rapid.Bool().Draw(w.t, "under") {
 		q.Under = []Token{own.token, 1 << 40} // the second one has ended
 	}
+	if w.model.level5 && !q.Any {
+		q.Primary = uint8(rapid.IntRange(0, len(q.Items)-1).Draw(w.t, "primary"))
+	}
 	q.Keep = len(q.Items) == 1 && !q.Any && q.Items[0].Mode != Permits && q.Least+q.Most == 0 && rapid.Bool().Draw(w.t, "keep")
 	w.ask(q)
 }
@@ -119,8 +123,14 @@ func (w *world) proclaim() {
 // ask has both decide about a claim.
 func (w *world) ask(q Request) *Claim {
 	c := &modelClaim{Request: q, order: w.model.order + 1}
+	if i := slices.IndexFunc(q.Items, func(it Item) bool { return w.model.available(c, it) }); q.Any && i >= 0 {
+		c.Items, c.Any = q.Items[i:i+1], false
+	}
 	if c.brief = w.model.yields(c); c.brief {
 		c.Wait = Yield
+	}
+	if c.pending = w.model.cachedInTheWay(c); c.pending != nil {
+		c.ownDeadline, c.Wait = w.now+c.Wait, MaxGrace
 	}
 	want := w.refusal(c)
 	got, err := w.table.Claim(w.step(), q)
@@ -139,7 +149,8 @@ func (w *world) ask(q Request) *Claim {
 	}
 	w.model.claims = append(w.model.claims, c)
 	w.model.free(q.Items)
-	if granted := w.model.grant(w.now); len(granted) > 1 || len(granted) == 1 != got.Granted() {
+	granted := w.grant()
+	if slices.Contains(granted, q.ID) != got.Granted() {
 		w.t.Fatalf("claim %+v granted: %v, the model says %v", q, got.Granted(), granted)
 	}
 	var told []ClaimID // the holders behind which it is the only one that waits
@@ -150,7 +161,11 @@ func (w *world) ask(q Request) *Claim {
 			}
 		}
 	}
+	w.sink.granted = nil
 	w.table.Flush(&w.sink)
+	if others := slices.DeleteFunc(granted, func(id ClaimID) bool { return id == q.ID }); len(others) != len(w.sink.granted) {
+		w.t.Fatalf("claim %+v lets %v be granted, the model says %v", q, w.sink.granted, others)
+	}
 	bySequence := func(a, b ClaimID) int { return int(a.Sequence) - int(b.Sequence) }
 	if !slices.Equal(slices.SortedFunc(slices.Values(w.sink.wanted), bySequence), slices.SortedFunc(slices.Values(told), bySequence)) {
 		w.t.Fatalf("claim %+v: the holders %v are told, the model says %v", q, w.sink.wanted, told)
@@ -171,9 +186,6 @@ func (w *world) refusal(c *modelClaim) error {
 	if of >= testLimits.ClaimsOfSession || len(m.claims) >= testLimits.Claims {
 		return ErrTooMany
 	}
-	if c.Any && slices.ContainsFunc(c.Items, func(it Item) bool { return m.first(it.Name) == nil && m.beside(it) }) {
-		return nil
-	}
 	for _, it := range c.Items {
 		waiting := 0
 		for _, o := range m.claims {
@@ -188,7 +200,7 @@ func (w *world) refusal(c *modelClaim) error {
 				waiting++
 			}
 		}
-		if c.Try && !c.brief && (waiting > 0 || !m.beside(it)) {
+		if c.Try && !c.brief && !m.available(c, it) {
 			return ErrHeld
 		}
 		if waiting >= testLimits.Waiters {
@@ -246,6 +258,9 @@ func (w *world) cancel() {
 	if c == nil {
 		return
 	}
+	if c.unused = w.model.level5 && c.token != 0 && c.Value == ""; c.unused {
+		w.table.Find(c.ID).MarkUnused()
+	}
 	if was := w.table.Cancel(w.step(), w.table.Find(c.ID)); was != (c.token != 0) {
 		w.t.Fatalf("cancelled %v: granted %v, the model says token %d", c.ID, was, c.token)
 	}
@@ -290,6 +305,29 @@ func (w *world) endDelay() {
 	w.settle()
 }
 
+// endSurplus has an operator end the rest of the minimum hold time of a lock.
+func (w *world) endSurplus() {
+	n, m := rapid.SampledFrom(testNames).Draw(w.t, "name"), &w.model
+	token := m.last[n].Token
+	if _, ok := w.table.EndSurplus(w.step(), n, token+1); ok {
+		w.t.Fatalf("the surplus of %q after token %d ended with another token", n, token)
+	}
+	_, want := m.lockDelay[n]
+	if _, ok := w.table.EndSurplus(w.step(), n, token); ok != want {
+		w.t.Fatalf("the surplus of %q after token %d ended: %v, the model says %v", n, token, ok, want)
+	}
+	for _, o := range sortedKeys(m.lockDelay) {
+		if want && m.last[o].Token == token {
+			if m.delayed[o] = m.lockDelay[o]; m.delayed[o] <= w.now {
+				delete(m.delayed, o)
+				m.free([]Item{{Name: o}})
+			}
+			delete(m.lockDelay, o)
+		}
+	}
+	w.settle()
+}
+
 func (w *world) endSession() {
 	id := sessions.ID(rapid.IntRange(1, 4).Draw(w.t, "session"))
 	w.table.EndSession(w.step(), id, Expired, 1<<20)
@@ -305,7 +343,7 @@ func (w *world) endSession() {
 func (w *world) pass() {
 	w.now += sessions.Duration(rapid.IntRange(1, 25).Draw(w.t, "time"))
 	if rapid.IntRange(0, 4).Draw(w.t, "long") == 0 {
-		w.now += Yield
+		w.now += rapid.SampledFrom([]sessions.Duration{Yield, Yield, MaxGrace}).Draw(w.t, "how long")
 	}
 	for {
 		due, ok := w.table.Due()
@@ -322,6 +360,7 @@ func (w *world) pass() {
 				w.t.Fatalf("claim %v timed out before the delay of %q ended", c.ID, n)
 			}
 			delete(w.model.delayed, n)
+			delete(w.model.lockDelay, n)
 			w.model.free([]Item{{Name: n}})
 		} else {
 			q := w.model.nextWait()
@@ -367,7 +406,7 @@ func (m *model) due() (due sessions.Time, ok bool) {
 func (w *world) settle() {
 	w.sink.granted = nil
 	w.table.Flush(&w.sink)
-	want := w.model.grant(w.now)
+	want := w.grant()
 	got := slices.Clone(w.sink.granted)
 	less := func(a, b ClaimID) int { return int(a.Sequence) - int(b.Sequence) }
 	slices.SortFunc(got, less)
@@ -394,7 +433,12 @@ func (w *world) check() {
 	if len(w.sink.wanted) > 0 {
 		w.t.Fatalf("the holders %v are told without a new claim", w.sink.wanted)
 	}
+	// A grant of permits can block a waiter together with older holders. Their claims need not pass before the next change.
+	exact := !slices.ContainsFunc(w.model.claims, (*modelClaim).permits)
 	for _, a := range w.model.claims {
+		if exact && a.token == 0 && w.model.ready(a) {
+			w.t.Fatalf("claim %v waits and could pass", a.ID)
+		}
 		for _, b := range w.model.claims {
 			if a != b && a.token != 0 && a.token <= b.token && b.token < a.token+Token(a.tokens) {
 				w.t.Fatalf("token %d of %v is among the %d from %d on of %v", b.token, b.ID, a.tokens, a.token, a.ID)

@@ -44,6 +44,12 @@ const (
 
 	TxnCounters Field = 80 // of a transaction: the counters of its puts
 	TxnLarge    Field = 81 // of a transaction: it may have more operations
+
+	LockRules    Field = 95 // of a header: the rules of level 5 apply to locks and elections
+	PrimaryLock  Field = 96 // of a claim or holder: which of its locks gives it its predecessor
+	GracePeriod  Field = 97 // of a waiting claim: it waits longer, for cached locks to be returned
+	DelaySurplus Field = 98 // of a lock or election: the part of its delay that an operator can end
+	PassedOn     Field = 99 // of an election: the predecessor that its last leader, which was cancelled, passed on
 )
 
 // levels has the level of each field. Two fields with one number do not compile.
@@ -72,6 +78,12 @@ var levels = [...]uint8{
 
 	TxnCounters: 4,
 	TxnLarge:    4,
+
+	LockRules:    5,
+	PrimaryLock:  5,
+	GracePeriod:  5,
+	DelaySurplus: 5,
+	PassedOn:     5,
 }
 
 // Level is the first level of a cell that has the field; 0: this program does not know it.

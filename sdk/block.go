@@ -127,6 +127,19 @@ func (b *block) recall() {
 	b.turns.advance()
 }
 
+// reportInUse tells the cell if a recalled lock cannot be returned yet, so that tries stop waiting for it. While the session is
+// not attached, nothing is sent: the lock is recalled again after the reconnect.
+func (b *block) reportInUse() {
+	g, s := b.grant, b.grant.session
+	if len(b.tenures) == 0 || g.err != nil || s.on == nil || s.on != s.all.conns.current {
+		return
+	}
+	s.all.calls.enqueue(&call{op: "report use", name: g.Name(), kind: perConn, session: s, finish: func(*api.Response, error) {},
+		req: &api.Request{Op: &api.Request_WatchContention{WatchContention: &api.WatchContentionRequest{
+			Cell: s.all.cfg.Cell, Session: uint64(s.id), Sequence: g.seq, InUse: true,
+		}}}})
+}
+
 // release ends the grant, and returns the request that tells the cell. It also ends a lock delay: no tenure is left. r gets the
 // answer; it may be nil.
 func (b *block) release(r *release) *call {

@@ -95,6 +95,7 @@ func (s *Session) keeping(ctx context.Context, u *turn, outer *holding) (*grant,
 	g = t.block.begin(u)
 	if cl.recalled {
 		g.within.spend()
+		g.within.reportInUse()
 	}
 	return g, nil
 }
@@ -241,6 +242,7 @@ func (cl *claim) recall() {
 	cl.recalled = true
 	if g := cl.grant; g != nil && g.block != nil {
 		g.block.recall()
+		g.block.reportInUse()
 	}
 }
 

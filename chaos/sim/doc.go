@@ -71,7 +71,10 @@
 //   - the invariants of sessions, locks, elections and store hold, and the holders of a lock may hold it together
 //     (compatible);
 //   - tokens rise, also those of tenures that clients grant, and a claim never has two (tokenCheck);
-//   - locks are granted in the order in which claims were accepted (firstCome);
+//   - locks are granted in the order in which claims were accepted, except that a claim passes exactly the waiters that
+//     its caller's grants block; callers that keep one lock order are never refused as a deadlock (firstCome, waitGraph);
+//   - a grant names the last tenure of its primary lock that was not cancelled (predecessorCheck);
+//   - a try waits for a cached lock until its client responds, and no longer than the grace period (gracePeriod);
 //   - a claim waits for as long as it asked to, and no lock is granted and no election led during a delay; none waits behind a
 //     kept lock whose holder got no notice (waitCheck);
 //   - a repeated request gets the same answer through every node, and no value is put twice (onceCheck);

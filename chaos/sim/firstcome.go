@@ -8,7 +8,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// firstCome checks that locks are granted in the order in which claims were accepted. It has queues of its own, which it
+// firstCome checks that locks are granted in the order in which claims were accepted, except for passing (nested.go). It has queues of its own, which it
 // makes of commands and answers, and does not look at those of the state machine.
 type firstCome struct {
 	ending map[sessions.ID]bool           // that are over and may still have claims
@@ -16,12 +16,15 @@ type firstCome struct {
 	open   map[locks.ClaimID][]locks.Item // that are neither granted nor over
 	any    map[locks.ClaimID]bool         // that are for one of their locks
 	queues map[locks.Name][]locks.ClaimID
+
+	entry   []*graphClaim                 // that have waited during the present entry, in order of acceptance
+	details map[locks.ClaimID]*graphClaim // the same by id
 }
 
 func newFirstCome() firstCome {
 	return firstCome{
 		ending: map[sessions.ID]bool{}, known: map[locks.ClaimID]bool{}, open: map[locks.ClaimID][]locks.Item{}, queues: map[locks.Name][]locks.ClaimID{},
-		any: map[locks.ClaimID]bool{},
+		any: map[locks.ClaimID]bool{}, details: map[locks.ClaimID]*graphClaim{},
 	}
 }
 

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/machine"
@@ -33,7 +34,7 @@ func (x *witness) judge(out machine.Output) {
 		p := results[0].Reply
 		results = results[1:]
 		x.checked++
-		x.answered(c, p)
+		x.answered(c, p, out)
 		if p.Claim != nil && p.Claim.Granted {
 			grants = append(grants, p.Claim)
 		}
@@ -72,6 +73,12 @@ func (x *witness) judge(out machine.Output) {
 			x.tokens.block(c.Token)
 		}
 		x.w.check(FirstServed, x.firstCome.chosen(c.ID, c.Names))
+		if x.machine.Level() >= 5 && x.firstCome.passes(c.ID, x.holdersDuring(grants)) {
+			x.w.sometimes(passedAtOnce)
+			if slices.ContainsFunc(out.Events, func(e machine.Event) bool { return e.Reply != nil && e.Reply.Claim == c }) {
+				x.w.sometimes(passedLater)
+			}
+		}
 		x.w.check(FirstServed, x.firstCome.granted(c.ID))
 		x.waits.granted(c.ID, c.Token)
 		x.quotas.of[c.Token] = c.ID.Session
@@ -79,6 +86,7 @@ func (x *witness) judge(out machine.Output) {
 			x.w.sometimes(severalGranted)
 		}
 	}
+	x.before.granted(grants, x.tokens.of)
 	for i := range out.Changes {
 		x.changed(&out.Changes[i])
 	}
@@ -89,8 +97,10 @@ func (x *witness) judge(out machine.Output) {
 	if x.w.set.work&Rights != 0 {
 		x.limited()
 	}
-	x.w.check(FirstServed, x.firstCome.forgotten(
-		func(n locks.Name) []locks.Holder { return x.held[n] }, func(n locks.Name) bool { return x.waits.done < x.waits.delayed[n] }))
+	holders := func(n locks.Name) []locks.Holder { return x.held[n] }
+	delayed := func(n locks.Name) bool { return x.waits.done < x.waits.delayed[n] }
+	x.w.check(FirstServed, x.firstCome.forgotten(holders, delayed))
+	x.w.check(FirstServed, x.firstCome.stuck(holders, delayed))
 	for _, w := range out.Wanted {
 		if w.Kept {
 			x.waits.told[w.Claim] = true
@@ -105,7 +115,7 @@ func (x *witness) judge(out machine.Output) {
 }
 
 // answered judges the answer to a command.
-func (x *witness) answered(c command, p machine.Reply) {
+func (x *witness) answered(c command, p machine.Reply, out machine.Output) {
 	if p.Code == machine.Outdated {
 		x.w.sometimes(judgedAgain)
 		return // the node judges it again, and sends another one
@@ -145,10 +155,18 @@ func (x *witness) answered(c command, p machine.Reply) {
 			}
 		}
 		return
+	case *machine.InUse:
+		if p.Code == machine.OK {
+			x.reportedInUse(o)
+		}
+		return
 	case *machine.Acquire:
 		q, claim = &o.Request, true
+		if p.Code == machine.Deadlock && x.machine.Level() >= 5 {
+			x.w.fail(FirstServed, "claim %d of session %d keeps the lock order, and was refused as a deadlock", q.Sequence, q.Session)
+		}
 		if p.Claim != nil {
-			x.firstCome.accepted(locks.ClaimID{Session: q.Session, Sequence: q.Sequence}, o.Items)
+			x.accepted(p.Claim, o, out)
 			if o.Any {
 				x.firstCome.any[p.Claim.ID] = true
 			}
@@ -171,6 +189,9 @@ func (x *witness) answered(c command, p machine.Reply) {
 				x.w.sometimes(cancelledGranted)
 			}
 			id := locks.ClaimID{Session: q.Session, Sequence: o.Claim}
+			if p.WasGranted && x.machine.Level() >= 5 {
+				x.before.cancels = append(x.before.cancels, id)
+			}
 			x.w.check(InTime, x.waits.over(id, false, machine.OK))
 			x.firstCome.over(id)
 		}
@@ -214,6 +235,24 @@ func (x *witness) answered(c command, p machine.Reply) {
 	}
 }
 
+// accepted takes a claim for locks that the cell has accepted, now or before.
+func (x *witness) accepted(c *machine.Claimed, o *machine.Acquire, out machine.Output) {
+	if o.Keep {
+		x.waits.cachedBy[c.ID] = o.Items[0].Name
+	}
+	if x.firstCome.known[c.ID] {
+		return
+	}
+	x.firstCome.accepted(c.ID, o.Items)
+	x.firstCome.asked(c.ID, o, x.machine.Level())
+	if o.Primary > 0 {
+		x.before.primary[c.ID] = o.Items[o.Primary].Name
+	}
+	if !c.Granted && x.machine.Level() >= 5 && x.w.set.work&Keeping != 0 {
+		x.waits.allowGrace(c.ID, o, x.cached(o, out), len(x.firstCome.queues[o.Items[0].Name]) == 1)
+	}
+}
+
 // opened notes a new session and its client, which drew the nonce.
 func (x *witness) opened(o *machine.OpenSession, id sessions.ID) {
 	if x.lives.sessions[id] != nil {
@@ -233,6 +272,7 @@ func (x *witness) over(e machine.Event) {
 	for id := range x.waits.waiting {
 		if id.Session == e.Session {
 			delete(x.waits.waiting, id)
+			delete(x.waits.graces, id)
 			waited = true
 		}
 	}
@@ -294,6 +334,9 @@ func (x *witness) led(e *store.Event) {
 	if err != nil {
 		x.w.fail(InTime, "%s at revision %d: %v", e.Record.Key, e.Revision(), err)
 	}
+	if r.Ended && x.before.unused[r.Last.Token] {
+		x.leaders.markUnused(locks.Name(e.Record.Key), r.Last.Token)
+	}
 	if r.Delayed != 0 {
 		x.w.sometimes(electionDelayed)
 	}
@@ -348,6 +391,13 @@ func (x *witness) shared(e *store.Event) {
 	x.keys.lock(name, e.Revision(), r)
 	if err := x.waits.lock(name, r); err != nil {
 		x.w.fail(InTime, "lock %q at revision %d: %v", name, e.Revision(), err)
+	}
+	if e.Record.Create == e.Revision() { // the record of a free lock is forgotten with its history
+		delete(x.before.last, name)
+	}
+	skipped, err := x.before.lock(name, e.Revision(), r)
+	if x.w.check(Invariants, err); skipped {
+		x.w.sometimes(passedOn)
 	}
 	if err := compatible(r); err != nil {
 		x.w.fail(Invariants, "lock %q at revision %d: %v", e.Record.Key, e.Revision(), err)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/locks"
 )
@@ -67,6 +68,9 @@ func (c *client) recalled(id locks.ClaimID) {
 		if b.wanted = true; c.held == b && b.idle {
 			c.w.sometimes(keptAsked)
 			b.release()
+		} else if c.held == b {
+			report := &api.WatchContentionRequest{Session: uint64(id.Session), Sequence: uint64(id.Sequence), InUse: true}
+			c.connected().send(c.newCall("watch_contention", report, nil))
 		}
 	})
 }

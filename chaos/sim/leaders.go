@@ -18,6 +18,7 @@ type tenure struct {
 	token    locks.Token
 	value    string // what it proclaimed last
 	over     bool
+	unused   bool // it was cancelled at level 5, and passed its predecessor on
 }
 
 // leaders has all leaders of each election, in order.
@@ -72,6 +73,13 @@ func (l leaders) record(as store.Record, r elections.Record) (wrong string) {
 		create: as.Create, revision: as.Mod, term: r.Term, token: r.Token, value: string(r.Leader.Value),
 	})
 	return ""
+}
+
+// markUnused notes that the tenure with a token has just ended unused.
+func (l leaders) markUnused(n locks.Name, t locks.Token) {
+	for i := len(l[n]) - 1; i >= 0 && l[n][i].token >= t; i-- {
+		l[n][i].unused = l[n][i].token == t
+	}
 }
 
 // carriedOut checks the effect of a leader's request that was answered with success: a proclamation is in the record of

@@ -99,6 +99,9 @@ func (c *client) act() {
 	if work&Keeping != 0 {
 		c.vary(op)
 	}
+	if !op.Any {
+		op.Primary = uint8(c.id % len(op.Items))
+	}
 	c.stand(c.next(op, &op.Request), op)
 }
 
@@ -172,7 +175,7 @@ func (c *client) granted(g *machine.Claimed) {
 			b.lead()
 		case b.kept:
 			b.keep()
-		default:
+		case !b.nest():
 			b.release()
 		}
 	})

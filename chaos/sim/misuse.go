@@ -43,9 +43,9 @@ func (c *useCheck) answered(op machine.Op, q machine.Request, l machine.Level, p
 		return false, nil // the request is not remembered
 	}
 	id := locks.ClaimID{Session: q.Session, Sequence: q.Sequence}
-	if o, ok := op.(*machine.Acquire); ok { // a node that lags leaves Keep out
+	if o, ok := op.(*machine.Acquire); ok { // a node that lags leaves out what its level does not have
 		plain := *o
-		op, plain.Keep = &plain, false
+		op, plain.Keep, plain.Under, plain.Primary = &plain, false, nil, 0
 	}
 	if o, ok := op.(*machine.Txn); ok { // each node estimates the work by its own state
 		plain := *o

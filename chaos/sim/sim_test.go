@@ -94,7 +94,7 @@ func TestKeeping(t *testing.T) {
 		}
 		all.Add(&r.Tally)
 	}
-	for _, s := range []Situation{keptAgain, keptAsked, keptTried, anyAfterAll} {
+	for _, s := range []Situation{keptAgain, keptAsked, keptTried, graceEnded, anyAfterAll} {
 		if all.Situations[s] == 0 {
 			t.Errorf("it never happened: %v", s)
 		}

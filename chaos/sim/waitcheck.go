@@ -24,6 +24,9 @@ type waitCheck struct {
 	told    map[locks.ClaimID]bool       // holders of kept locks that were asked to give them back
 
 	causes map[locks.Name]map[locks.Token]sessions.Time // the delay after each holder that was lost
+
+	graces   map[locks.ClaimID]gracePeriod // of waiting claims
+	cachedBy map[locks.ClaimID]locks.Name  // the lock of each grant with a block of tokens
 }
 
 func newWaitCheck() waitCheck {
@@ -32,6 +35,7 @@ func newWaitCheck() waitCheck {
 		ofToken: map[locks.Token]sessions.Duration{}, holders: map[locks.Name]map[locks.Token]bool{},
 		delayed: map[locks.Name]sessions.Time{}, handed: map[locks.Token]bool{}, told: map[locks.ClaimID]bool{},
 		causes: map[locks.Name]map[locks.Token]sessions.Time{},
+		graces: map[locks.ClaimID]gracePeriod{}, cachedBy: map[locks.ClaimID]locks.Name{},
 	}
 }
 
@@ -53,7 +57,9 @@ func (c *waitCheck) waits(id locks.ClaimID, wait uint64) {
 // over takes a claim that does not wait any more: it is granted, timed out or withdrawn.
 func (c *waitCheck) over(id locks.ClaimID, granted bool, code machine.Code) error {
 	until, known := c.waiting[id]
+	latest, early := c.latest(id, until), c.refusedEarly(id, code)
 	delete(c.waiting, id)
+	delete(c.graces, id)
 	if code == machine.Held { // a try that waited for a kept lock
 		code = machine.WaitTimedOut
 	}
@@ -61,16 +67,16 @@ func (c *waitCheck) over(id locks.ClaimID, granted bool, code machine.Code) erro
 	case !known || until == 0 && code != machine.WaitTimedOut:
 	case code == machine.WaitTimedOut && (until == 0 || c.now < until):
 		return fmt.Errorf("claim %v was to wait until %v, and its time was over at %v", id, until, c.now)
-	case granted && until <= c.before: // an entry before this one was to end it
-		return fmt.Errorf("claim %v was to wait until %v, and was granted after %v", id, until, c.before)
+	case granted && latest <= c.before: // an entry before this one was to end it
+		return fmt.Errorf("claim %v was to wait until %v, and was granted after %v", id, latest, c.before)
 	}
-	return nil
+	return early
 }
 
 // overdue returns an error if a claim waits for longer than it asked to.
 func (c *waitCheck) overdue() error {
 	for id, until := range c.waiting {
-		if until != 0 && until <= c.done {
+		if until != 0 && c.latest(id, until) <= c.done {
 			return fmt.Errorf("claim %v was to wait until %v, and still waits at %v", id, until, c.done)
 		}
 	}
@@ -93,6 +99,7 @@ func (c *waitCheck) granted(id locks.ClaimID, t locks.Token) {
 
 // lock takes a change of who holds a lock.
 func (c *waitCheck) lock(n locks.Name, r locks.Record) error {
+	c.endGrace(n, false)
 	for _, x := range r.Ended {
 		c.ended(n, x.Token, x.Ended != locks.Released)
 	}

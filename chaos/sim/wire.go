@@ -28,6 +28,10 @@ func requestOf(op machine.Op) (kind string, request any) {
 		for _, it := range o.Items {
 			q.Items = append(q.Items, &api.ClaimItem{Name: string(it.Name), Mode: api.Mode(it.Mode), Permits: it.Permits, Capacity: it.Capacity})
 		}
+		q.Items[0], q.Items[o.Primary] = q.Items[o.Primary], q.Items[0]
+		for _, t := range o.Under {
+			q.Under = append(q.Under, uint64(t))
+		}
 		return "acquire", q
 	case *machine.Release:
 		return "release", &api.ReleaseRequest{Session: session, Sequence: sequence, Acked: acked, Name: string(o.Name), Token: uint64(o.Token), Ended: bool(o.Ended)}

@@ -36,6 +36,7 @@ type witness struct {
 	floor     floorCheck
 	leaders   leaders
 	firstCome firstCome
+	before    predecessorCheck
 	held      map[locks.Name][]locks.Holder // by the records
 	rows      holderRows
 	keys      keyCheck
@@ -79,7 +80,7 @@ func newWitness(w *world) *witness {
 		tokens: tokenCheck{of: map[locks.ClaimID]locks.Token{}},
 		lives:  lifeCheck{sessions: map[sessions.ID]*life{}},
 		once:   onceCheck{map[locks.ClaimID]answer{}}, uses: useCheck{map[locks.ClaimID]use{}},
-		floor: floorCheck{newest: 1}, leaders: leaders{}, firstCome: newFirstCome(), held: map[locks.Name][]locks.Holder{}, rows: holderRows{}, keys: newKeyCheck(), waits: newWaitCheck(), rights: newRightsCheck(), quotas: newQuotaCheck(),
+		floor: floorCheck{newest: 1}, leaders: leaders{}, firstCome: newFirstCome(), before: newPredecessorCheck(), held: map[locks.Name][]locks.Holder{}, rows: holderRows{}, keys: newKeyCheck(), waits: newWaitCheck(), rights: newRightsCheck(), quotas: newQuotaCheck(),
 		byNonce: map[sessions.Nonce]*opening{}, values: map[string]bool{},
 	}
 }
@@ -267,8 +268,14 @@ func (x *witness) leads(c *client, g *machine.Claimed) {
 				x.w.fail(Leaders, "client %d leads %s in term %d by its answer, and in term %d by the record", c.id, g.Names[0], g.Term, t.term)
 			}
 			p := g.Predecessor
-			if i > 0 && list[i-1].create == t.create && (list[i-1].token != p.Token || list[i-1].value != string(p.Value)) {
-				x.w.fail(Leaders, "client %d received the predecessor %+v, which was %+v", c.id, p, list[i-1])
+			var want tenure // the last leader that was not cancelled
+			for _, earlier := range list[:i] {
+				if earlier.create == t.create && !earlier.unused {
+					want = earlier
+				}
+			}
+			if want.token != p.Token || want.value != p.Value {
+				x.w.fail(Leaders, "client %d received the predecessor %+v, which was %+v", c.id, p, want)
 			}
 			if p.Ended == locks.Transferred {
 				x.w.sometimes(handedOver)

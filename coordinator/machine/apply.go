@@ -18,6 +18,7 @@ func (m *Machine) entry(data []byte) error {
 		return unknown(err)
 	}
 	m.digests, m.labels, m.losses = m.header.Digests, m.header.ClaimLabels, m.header.Losses
+	m.lockRules = m.header.LockRules
 	m.tick(&m.header)
 	for len(commands) > 0 {
 		var one []byte

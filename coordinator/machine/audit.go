@@ -156,12 +156,12 @@ func (a *audit) add(e AuditEvent) {
 }
 
 // interfered adds an event for a grant or leadership that an operator ended.
-func (a *audit) interfered(did Action, k rights.Kind, n locks.Name, c *locks.Claim, reason, by string) {
+func (a *audit) interfered(did Action, k rights.Kind, n locks.Name, id sessions.ID, token locks.Token, reason, by string) {
 	owner := ""
-	if s := a.sessions.Get(c.ID.Session); s != nil {
+	if s := a.sessions.Get(id); s != nil {
 		owner = s.Owner()
 	}
-	a.add(AuditEvent{Action: did, Kind: k, Name: string(n), Owner: owner, Session: c.ID.Session, Token: c.Token, Reason: reason, By: by})
+	a.add(AuditEvent{Action: did, Kind: k, Name: string(n), Owner: owner, Session: id, Token: token, Reason: reason, By: by})
 }
 
 // deleted adds one event for all ranges of keys that a transaction has deleted.

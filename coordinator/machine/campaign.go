@@ -144,8 +144,7 @@ func (o *Campaign) made(m *Machine, c *elections.Candidate) bool {
 	if c.Election != o.Name || int64(c.Priority) != o.Priority || c.Preempt != o.Preempt {
 		return false
 	}
-	rec, _ := m.store.Get(store.Elections, string(o.Name))
-	return c.Value == string(o.Value) || c.Granted() && rec.Mod > c.Revision
+	return c.Value == string(o.Value) || c.Granted() && m.proclaimed(store.Elections, c.Claim)
 }
 
 // Leadership is the common part of a leader's commands. With session and sequence, a command is
@@ -247,7 +246,7 @@ func (o *Proclaim) apply(m *Machine) Reply {
 	})
 }
 
-// Resign ends the leadership (Name, Token). An operator's breaks it. One without a sequence comes from
+// Resign ends the leadership (Name, Token). An operator's breaks it, or ends the rest of its minimum hold time. One without a sequence comes from
 // another process that works under the leader's token, and the cell notifies the leader's session. If the
 // leadership was lost before and has Ended, it ends the delay of the election.
 type Resign struct {
@@ -298,6 +297,9 @@ func (o *Resign) apply(m *Machine) Reply {
 				return Reply{}
 			}
 		}
+		if o.Session == 0 && o.breakSurplus(m) {
+			return Reply{}
+		}
 		var c *elections.Candidate
 		var err error
 		note := m.note(o.Reason, o.By)
@@ -309,12 +311,15 @@ func (o *Resign) apply(m *Machine) Reply {
 				c, err = m.elections.Resign(at, o.Session, o.Name, o.Token)
 			}
 		})
-		switch {
+		switch e := m.elections.Get(o.Name); {
+		case err != nil && o.Session == 0 && e != nil:
+			r := e.Record()
+			return m.refuseBreak(err, o.Token, r.Token, r.Delayed)
 		case err != nil:
 			return refuseLeader(err)
 		case o.Session == 0:
 			m.leaderOver(c, ClaimBroken, "an operator ended the leadership: "+o.Reason, note)
-			m.audit.interfered(ActionBreak, rights.Elections, o.Name, c.Claim, o.Reason, o.By)
+			m.audit.interfered(ActionBreak, rights.Elections, o.Name, c.ID.Session, c.Token, o.Reason, o.By)
 		case o.Sequence == 0:
 			m.leaderOver(c, ClaimCancelled, "it was resigned in the leader's name: "+o.Reason, note)
 		default:
@@ -371,7 +376,7 @@ func (o *Transfer) apply(m *Machine) Reply {
 			return refuseLeader(err)
 		case o.Session == 0:
 			m.leaderOver(c, ClaimTransferred, fmt.Sprintf("an operator handed the leadership over to session %d: %s", o.To, o.Reason), note)
-			m.audit.interfered(ActionTransfer, rights.Elections, o.Name, c.Claim, o.Reason, o.By)
+			m.audit.interfered(ActionTransfer, rights.Elections, o.Name, c.ID.Session, c.Token, o.Reason, o.By)
 		default:
 			m.rejectReplay(kindCampaign, c.Claim, "was handed over")
 		}

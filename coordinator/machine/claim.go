@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/record"
 	"github.com/conch-lock/conch/rights"
@@ -54,6 +55,9 @@ type Acquire struct {
 	Any   bool
 	Under []locks.Token
 	Keep  bool
+
+	// Primary is the index of the item that the caller named first; new in level 5.
+	Primary uint8
 }
 
 func (o *Acquire) appendFields(block []byte) []byte {
@@ -65,6 +69,9 @@ func (o *Acquire) appendFields(block []byte) []byte {
 	}
 	if o.Keep {
 		block = record.AppendField(block, record.KeepLock, "")
+	}
+	if o.Primary > 0 {
+		block = record.AppendField(block, record.PrimaryLock, []byte{o.Primary})
 	}
 	return block
 }
@@ -79,6 +86,10 @@ func (o *Acquire) readField(f record.Field, value *record.Reader) bool {
 		}
 	case record.KeepLock:
 		o.Keep = true
+	case record.PrimaryLock:
+		if o.Primary = value.Byte(); o.Primary == 0 {
+			value.Fail("the first lock is the primary one: the field is left out")
+		}
 	default:
 		return false
 	}
@@ -155,6 +166,9 @@ func (o *Acquire) check() error {
 	if len(o.Under) > locks.MaxUnder {
 		return fmt.Errorf("under %d grants: at most %d are allowed", len(o.Under), locks.MaxUnder)
 	}
+	if int(o.Primary) >= len(o.Items) || o.Any && o.Primary > 0 {
+		return fmt.Errorf("primary lock %d: it must be one of the %d locks of a claim for all of them", o.Primary, len(o.Items))
+	}
 	if o.Keep && (len(o.Items) > 1 || o.Any || o.Items[0].Mode == locks.Permits || !o.Hold.none()) {
 		return errors.New("keep: only a single exclusive or shared lock can be kept, without any and without bounds of how long it is held")
 	}
@@ -189,7 +203,7 @@ func (o *Acquire) apply(m *Machine) Reply {
 		least, most := o.bounds()
 		q := locks.Request{
 			ID: id, Items: o.Items, Try: o.Try, Labels: m.labelsOf(o.Session, o.Labels), Least: least, Most: most,
-			Any: o.Any, Keep: o.Keep,
+			Any: o.Any, Keep: o.Keep, Primary: o.Primary,
 			Wait:  sessions.Duration(o.Wait) * sessions.Millisecond,
 			Delay: sessions.Duration(o.Delay) * sessions.Millisecond,
 		}
@@ -312,7 +326,7 @@ func checkGrant(n locks.Name, t locks.Token) error {
 }
 
 // Cancel ends the claim of an earlier sequence in any state. A claim that is still under way
-// never takes effect.
+// never takes effect. From level 5 on, a grant that has not proclaimed counts as unused: see [locks.Claim.MarkUnused].
 type Cancel struct {
 	Request
 	Claim sessions.Sequence
@@ -353,9 +367,16 @@ func (o *Cancel) apply(m *Machine) Reply {
 		}
 		var was bool
 		m.change(func(at locks.Step) {
-			if d != nil {
+			switch {
+			case d != nil && at.Level5 && d.Granted() && !m.proclaimed(store.Elections, d.Claim):
+				was = true
+				m.elections.CancelUnused(at, d)
+			case d != nil:
 				was = m.elections.Cancel(at, d)
-			} else {
+			default:
+				if at.Level5 && c.Granted() && !m.proclaimed(store.Locks, c) {
+					c.MarkUnused()
+				}
 				was = m.locks.Cancel(at, c)
 			}
 		})
@@ -368,7 +389,7 @@ func (o *Cancel) apply(m *Machine) Reply {
 	})
 }
 
-// Break ends a grant against its holder's will.
+// Break ends a grant against its holder's will, or the rest of the minimum hold time of a grant that is over.
 type Break struct {
 	plain
 	Name   locks.Name
@@ -402,6 +423,9 @@ func (o *Break) check() error {
 }
 
 func (o *Break) apply(m *Machine) Reply {
+	if o.breakSurplus(m) {
+		return Reply{}
+	}
 	var c *locks.Claim
 	var err error
 	note := m.note(o.Reason, o.By)
@@ -409,6 +433,10 @@ func (o *Break) apply(m *Machine) Reply {
 		at.Note = note
 		c, err = m.locks.Break(at, o.Name, o.Token)
 	})
+	if l := m.locks.Get(o.Name); err != nil && l != nil {
+		r := l.Record()
+		return m.refuseBreak(err, o.Token, r.Token, r.Delayed)
+	}
 	if err != nil {
 		return refuse(TokenMismatch, err)
 	}
@@ -416,6 +444,6 @@ func (o *Break) apply(m *Machine) Reply {
 		Code: ClaimBroken, Revision: m.store.Revision(), Token: c.Token, Operator: note,
 		Message: fmt.Sprintf("lock %q, token %d: an operator broke the grant: %s", o.Name, o.Token, o.Reason),
 	})
-	m.audit.interfered(ActionBreak, rights.Locks, o.Name, c, o.Reason, o.By)
+	m.audit.interfered(ActionBreak, rights.Locks, o.Name, c.ID.Session, c.Token, o.Reason, o.By)
 	return Reply{}
 }

@@ -32,6 +32,9 @@ type Header struct {
 	ClaimLabels bool
 	// Losses: a holder that was lost can end its lock delay, see [Release]. The same.
 	Losses bool
+	// LockRules: the rules of level 5 apply to locks and elections, see [Level]. Entries of level 5 have it, except for
+	// some recorded ones.
+	LockRules bool
 }
 
 // Heard is a keep-alive: its number rises within the session.
@@ -71,6 +74,9 @@ func (h *Header) Append(b []byte) []byte {
 	if h.Losses {
 		block = record.AppendField(block, record.Losses, "")
 	}
+	if h.LockRules {
+		block = record.AppendField(block, record.LockRules, "")
+	}
 	return record.AppendBlock(b, block)
 }
 
@@ -103,7 +109,7 @@ func (h *Header) read(data []byte) (commands []byte, err error) {
 		last += step
 		h.Heard = append(h.Heard, Heard{last, r.Uint()})
 	}
-	h.Digests, h.ClaimLabels, h.Corrects, h.Losses = false, false, false, false
+	h.Digests, h.ClaimLabels, h.Corrects, h.Losses, h.LockRules = false, false, false, false, false
 	// The length of a command begins with a zero byte, that of a block does not.
 	if rest := data[len(data)-r.Len():]; h.Level >= 4 && len(rest) > 0 && rest[0] != 0 {
 		r.Block(func(f record.Field, _ *record.Reader) bool {
@@ -116,6 +122,9 @@ func (h *Header) read(data []byte) (commands []byte, err error) {
 				h.Corrects = true
 			case record.Losses:
 				h.Losses = true
+			case record.LockRules:
+				h.LockRules = true
+				return h.Level >= 5
 			default:
 				return false
 			}
@@ -196,7 +205,7 @@ const (
 	kindNoteSeat
 	kindNoteNodes
 	kindAdopt
-	// Kinds of level 5 follow.
+	kindInUse // level 5, as those that follow
 )
 
 // kindLevel returns the first level that has a kind of command.
@@ -279,6 +288,7 @@ var newOps = [...]func() Op{
 	kindNoteSeat:     func() Op { return new(NoteSeat) },
 	kindNoteNodes:    func() Op { return new(NoteNodes) },
 	kindAdopt:        func() Op { return new(Adopt) },
+	kindInUse:        func() Op { return new(InUse) },
 }
 
 // newOp returns an empty command of a kind; nil: this program does not know it.

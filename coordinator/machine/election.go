@@ -112,6 +112,7 @@ func (g *grants) recreateElections() {
 // rebuildElections makes the table of elections from the rows of the store.
 func (g *grants) rebuildElections(order uint64) (err error) {
 	restorer := elections.NewRestorer(g.elections, g.now, int(g.store.Len(store.Elections)))
+	restorer.Amend = g.shortenDelay
 	g.store.Visit(store.Query{Space: store.Elections, End: store.Everything}, func(rec store.Record) bool {
 		err = restorer.Election(locks.Name(rec.Key), []byte(rec.Value))
 		return err == nil
@@ -162,6 +163,7 @@ func (g *grants) Election(n locks.Name, candidates int) (v ElectionView, ok bool
 // from the store as it is now.
 func (g *grants) ElectionOf(rec store.Record, candidates int) (v ElectionView, ok bool) {
 	v, ok = ReadElection(rec)
+	g.shortenDelay(&v.Record)
 	e := g.elections.Get(v.Name)
 	if !ok || e == nil {
 		return v, ok

@@ -46,10 +46,22 @@ func (g *grants) recall(n locks.Name) (locks.Token, locks.Tenure) {
 // leader changed, they get one revision.
 func (g *grants) change(f func(at locks.Step)) {
 	g.tx.BeginRevision(g.millis)
-	f(locks.Step{Now: g.now, Revision: g.store.Revision() + 1, Millis: g.millis, Ceiling: ceiling(g.millis)})
+	f(g.step())
 	g.locks.Flush((*lockSink)(g))
 	g.elections.Flush((*electionSink)(g))
 	g.tx.EndRevision()
+}
+
+// step describes the next step.
+func (g *grants) step() locks.Step {
+	return locks.Step{Now: g.now, Revision: g.store.Revision() + 1, Millis: g.millis, Ceiling: ceiling(g.millis), Level5: g.lockRules}
+}
+
+// proclaimed reports whether the holder of a grant has set a value. Nothing else changes the record of a lock while it is held
+// exclusively.
+func (g *grants) proclaimed(space store.Space, c *locks.Claim) bool {
+	rec, _ := g.store.Get(space, string(c.First()))
+	return rec.Mod > c.Revision && !slices.ContainsFunc(c.Items(), func(it locks.Item) bool { return it.Mode != locks.Exclusive })
 }
 
 // lockSink writes what a step changed of the locks.
@@ -226,12 +238,16 @@ func (g *grants) recallKept(of []*sessions.Session, pick func(*sessions.Session,
 	}
 }
 
-// withdraw cancels waiting claims and candidacies without granting one of them: the latest claim goes
+// withdraw cancels waiting claims and candidacies without granting one of them. Below level 5 the latest claim goes
 // first, because it is last in its queues.
 func (g *grants) withdraw(at locks.Step, claims []*locks.Claim, candidates []*elections.Candidate) {
 	slices.SortFunc(claims, func(a, b *locks.Claim) int { return cmp.Compare(b.Order, a.Order) })
-	for _, c := range claims {
-		g.locks.Cancel(at, c)
+	if at.Level5 {
+		g.locks.Withdraw(at, claims)
+	} else {
+		for _, c := range claims {
+			g.locks.Cancel(at, c)
+		}
 	}
 	for _, c := range candidates { // behind a leader or a delay, in any order
 		g.elections.Cancel(at, c)

@@ -40,7 +40,10 @@ import (
 //	   claims for any of several locks, under other grants, and for kept locks ([Acquire]); values of locks ([Proclaim])
 //	   the other cells of the cluster ([Directory]), and their first states ([First]);
 //	   closed by version 1.0.0
-//	5  open until version 1.1.0 is released; nothing is new yet
+//	5  open until version 1.1.0 is released:
+//	   claims pass the waiters that their caller's grants block, and wait longer for cached locks ([locks.Step], [InUse]);
+//	   the primary lock of a claim ([Acquire]); cancelled grants pass their predecessor on ([Cancel]);
+//	   a break ends the rest of a minimum hold time ([Break], [Resign])
 //
 // What an entry does at a level never changes once a program with that level is in use: a recorded log with
 // the hash of its state stays with each addition.
@@ -104,7 +107,7 @@ func levelIf(uses bool) Level {
 }
 
 // Fit reports whether a cell of a level can apply a command. To make it fit, it removes what the cell can do without: that
-// a holder has ended or would keep its lock, the grants of a claim's caller, the name of the operator if the history of that level has none, and what tells issuers with one URL
+// a holder has ended or would keep its lock, the grants of a claim's caller, its primary lock, the name of the operator if the history of that level has none, and what tells issuers with one URL
 // apart.
 func Fit(op Op, l Level) bool {
 	if Needs(op) <= l {
@@ -112,7 +115,9 @@ func Fit(op Op, l Level) bool {
 	}
 	switch o := op.(type) {
 	case *Acquire:
-		o.Under, o.Keep = nil, false
+		if o.Primary = 0; l < 4 {
+			o.Under, o.Keep = nil, false
+		}
 	case *Release:
 		o.Ended = false
 	case *Resign:

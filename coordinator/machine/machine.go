@@ -97,6 +97,7 @@ func assemble(s *shared, rows *store.Store) *Machine {
 // Begin opens the transaction for entries that are applied together.
 func (m *Machine) Begin() {
 	m.tx = m.store.Begin()
+	m.lockRules = m.level >= 5 // for changes outside the log, such as Renew; each entry brings its own
 	clear(m.changes)
 	m.changes = m.changes[:0]
 	m.out.Results, m.out.Events, m.out.Hashes, m.out.Changes = again(m.out.Results), again(m.out.Events), m.out.Hashes[:0], nil

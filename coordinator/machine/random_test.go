@@ -22,6 +22,7 @@ type writer struct {
 	keepers  map[sessions.ID]uint64            // keep-alive numbers
 	sent     []Op                              // everything, for repetitions
 	granted  []grant                           // as far as the writer knows
+	cached   []locks.ClaimID                   // the grants with a block of tokens
 	led      []led
 	acked    map[sessions.ID]sessions.Sequence // what it claims to have
 	level    Level
@@ -48,7 +49,7 @@ func (w *writer) header() Header {
 	if w.draw(40, "rise") == 0 {
 		w.level = max(w.level, []Level{w.maxLevel, closedLevel}[w.draw(2, "level")])
 	}
-	h := Header{Level: w.level, Digests: w.level >= 4, Losses: w.level >= 4}
+	h := Header{Level: w.level, Digests: w.level >= 4, Losses: w.level >= 4, LockRules: w.level >= 5}
 	if h.Corrects = w.level >= 4 && w.draw(25, "corrects") == 0; h.Corrects {
 		w.now = max(0, w.now+int64(w.draw(40, "by")-20)*1000)
 	}
@@ -122,6 +123,9 @@ func (w *writer) fresh() Op {
 		g := w.granted[n-1-w.draw(min(n, 3), "grant")]
 		return &Proclaim{Leadership: Leadership{w.once(g.session), g.name, g.token}, Value: fmt.Append(nil, w.request), OfLock: true}
 	}
+	if n := len(w.cached); w.level >= 5 && n > 0 && w.draw(12, "in use") == 0 {
+		return &InUse{Claim: w.cached[n-1]}
+	}
 	switch k := w.draw(34, "kind"); {
 	case k < 2 || w.opened == 0:
 		w.opened++
@@ -157,6 +161,9 @@ func (w *writer) fresh() Op {
 		}
 		if w.level >= 4 {
 			w.vary(o)
+		}
+		if w.level >= 5 && !o.Any {
+			o.Primary = uint8(w.draw(len(o.Items), "primary"))
 		}
 		return o
 	case k < 16:
@@ -281,6 +288,9 @@ func (w *writer) saw(out Output) {
 			w.led = append(w.led, led{c.ID.Session, c.Names[0], c.Token})
 		default:
 			w.granted = append(w.granted, grant{c.ID.Session, c.Names[0], c.Token})
+			if c.Kept {
+				w.cached = append(w.cached, c.ID)
+			}
 		}
 	}
 	for _, r := range out.Results {

@@ -23,10 +23,11 @@ import (
 //	    open NONCE ttl=MS [label=KEY:VALUE]
 //	    lease NONCE ttl=MS [id=SESSION]
 //	    close SESSION | end SESSION REASON
-//	    acquire SESSION SEQUENCE LOCK[:shared|:PERMITS/CAPACITY]… [any] [keep] [under=TOKEN] [try] [wait=MS] [delay=MS] [least=MS] [most=MS] [acked=N] [label=…]
+//	    acquire SESSION SEQUENCE LOCK[:shared|:PERMITS/CAPACITY]… [any] [keep] [under=TOKEN] [primary=INDEX] [try] [wait=MS] [delay=MS] [least=MS] [most=MS] [acked=N] [label=…]
 //	    release SESSION SEQUENCE LOCK TOKEN [acked=N]
 //	    value SESSION SEQUENCE LOCK TOKEN VALUE
 //	    cancel SESSION SEQUENCE CLAIM [acked=N]
+//	    inuse SESSION CLAIM
 //	    break LOCK TOKEN REASON
 //	    campaign SESSION SEQUENCE ELECTION VALUE [priority=N] [preempt] [tenure=MS] [aging=MS] [try] [wait=MS] [delay=MS] [least=MS] [most=MS] [acked=N]
 //	    proclaim SESSION SEQUENCE ELECTION TOKEN VALUE      these three with session and sequence 0: an operator's
@@ -123,7 +124,7 @@ func argument(d *datadriven.TestData, key string) (n int) {
 
 func (s *script) entry(d *datadriven.TestData) string {
 	h := Header{Level: Level(argument(d, "level")), Millis: 1_000_000 + int64(s.index)*100, Elapsed: sessions.Duration(argument(d, "elapsed")) * sessions.Millisecond}
-	h.Digests, h.Losses = h.Level >= 4, h.Level >= 4
+	h.Digests, h.Losses, h.LockRules = h.Level >= 4, h.Level >= 4, h.Level >= 5
 	by := argument(d, "corrects") // the wall time from then on
 	h.Corrects, s.ahead = by != 0, s.ahead+int64(by+argument(d, "later"))
 	h.Millis += s.ahead
@@ -228,6 +229,7 @@ func parse(words []string) Op {
 	case "acquire":
 		_, try := o["try"]
 		op := &Acquire{Request: request(), Try: try, Wait: number(o["wait"]), Delay: number(o["delay"]), Labels: labels, Hold: hold}
+		op.Primary = uint8(number(o["primary"]))
 		_, op.Any = o["any"]
 		_, op.Keep = o["keep"]
 		if t := number(o["under"]); t != 0 {
@@ -242,6 +244,8 @@ func parse(words []string) Op {
 		return &Release{Request: request(), Name: locks.Name(w[3]), Token: locks.Token(at(4)), Ended: Ended(ended)}
 	case "cancel":
 		return &Cancel{Request: request(), Claim: sessions.Sequence(at(3))}
+	case "inuse":
+		return &InUse{Claim: locks.ClaimID{Session: sessions.ID(at(1)), Sequence: sessions.Sequence(at(2))}}
 	case "break":
 		return &Break{Name: locks.Name(w[1]), Token: locks.Token(at(2)), Reason: strings.Join(w[3:], " ")}
 	case "campaign":

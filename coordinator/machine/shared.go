@@ -18,6 +18,7 @@ const (
 
 	tableClaim     store.Table = 'w' // grants
 	tableCandidate store.Table = 'c'
+	tableSurplus   store.Table = 'b'
 
 	tableEnding   store.Table = 'e' // endings
 	tableTenure   store.Table = 't' // tenures
@@ -34,15 +35,16 @@ const (
 type shared struct {
 	limits Limits
 	meta
-	store    *store.Store
-	tx       *store.Tx
-	sessions *sessions.Table
-	digests  bool // of the entry that is applied, see Header
-	labels   bool // ClaimLabels, the same
-	losses   bool // the same
-	out      Output
-	row      []byte  // reused for every row that is encoded
-	number   [8]byte // and for every key
+	store     *store.Store
+	tx        *store.Tx
+	sessions  *sessions.Table
+	digests   bool // of the entry that is applied, see Header
+	labels    bool // ClaimLabels, the same
+	losses    bool // the same
+	lockRules bool // the same
+	out       Output
+	row       []byte  // reused for every row that is encoded
+	number    [8]byte // and for every key
 }
 
 // newShared makes that of an empty state. It has no store yet, whose options come from its limits.

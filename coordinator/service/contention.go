@@ -42,6 +42,10 @@ func (n *contention) watch(c *Call, q *api.WatchContentionRequest) {
 	case !held:
 		n.refuse(c, refusal.New(api.Code_NOT_HOLDER, "claim %d of session %d: it holds nothing", id.Sequence, id.Session))
 		return
+	case q.GetInUse():
+		n.reportInUse(id)
+		n.reply(c, (&contended{}).tell(id, waiters, first))
+		return
 	case n.grants[id] == nil && len(n.grants) >= maxContended:
 		n.refuse(c, refusal.New(api.Code_LIMIT_REACHED, "%d holders are told of their queues by this node, which is the limit", len(n.grants)))
 		return
@@ -49,6 +53,14 @@ func (n *contention) watch(c *Call, q *api.WatchContentionRequest) {
 	g := &contended{stream: c.Stream}
 	n.grants[id] = g
 	n.reply(c, g.tell(id, waiters, first))
+}
+
+// reportInUse tells the cell that a cached lock is not idle, if a claim is waiting to learn that. If the command is lost, the
+// claim waits until its grace period is over.
+func (n *contention) reportInUse(id locks.ClaimID) {
+	if c := n.machine().Locks().Find(id); c != nil && c.AwaitsReturn() {
+		n.cell.Submit(n.now(), &machine.InUse{Claim: id}, func(machine.Reply, error) {})
+	}
 }
 
 // queue returns how many wait for what a claim holds, and the first of them. Of several

@@ -24,6 +24,9 @@ func decodeAcquire(q *api.AcquireRequest) (*machine.Acquire, *api.Error) {
 		Request: requestOf(q), Items: items, Try: q.GetTry(), Wait: q.GetWaitMs(), Delay: q.GetLockDelayMs(), Labels: labels,
 		Hold: holdOf(q), Any: q.GetAny() && len(items) > 1, Keep: q.GetKeep(),
 	}
+	if first := locks.Name(q.GetItems()[0].GetName()); !op.Any {
+		op.Primary = uint8(slices.IndexFunc(items, func(it locks.Item) bool { return it.Name == first }))
+	}
 	if n := len(q.GetUnder()); n > locks.MaxUnder {
 		return nil, refusal.Invalid("under: %d tokens: at most %d are allowed", n, locks.MaxUnder)
 	}

@@ -47,7 +47,11 @@ func locksBreak() *cobra.Command {
 		Long: `Break ends the grant of NAME that has the token T, and the next in line is granted.
 It is refused when T is not a current token, so that the lock of a later holder is not
 broken by mistake. The holder is notified; if it ignores that, the fencing token alone
-stops it.`,
+stops it.
+
+If the last holder has ended but its --at-least still keeps NAME closed, its token T ends
+that time. conch locks show NAME prints it as the newest token. A break never shortens a
+lock delay, because the holder may still be running.`,
 		Example: `  conch locks break backup --token 91 --reason "host a is gone"`,
 		Args:    nameAnd(),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {

@@ -1,0 +1,43 @@
+package machine
+
+import (
+	"errors"
+
+	"github.com/conch-lock/conch/locks"
+	"github.com/conch-lock/conch/record"
+)
+
+// InUse reports that a cached lock is not idle: see [locks.Table.InUse]. The node of the holder's stream sends it.
+type InUse struct {
+	repeatable
+	Claim locks.ClaimID // of the grant
+}
+
+// Access implements [Op].
+func (*InUse) Access() Access { return toAdminister() }
+
+func (*InUse) kind() byte    { return kindInUse }
+func (*InUse) level() Level  { return 5 }
+func (*InUse) audited() bool { return false }
+
+func (o *InUse) code(c record.Codec) record.Codec {
+	record.Uint(&c, &o.Claim.Session)
+	record.Uint(&c, &o.Claim.Sequence)
+	return c
+}
+
+func (o *InUse) check() error {
+	if o.Claim.Session == 0 || o.Claim.Sequence == 0 {
+		return errors.New("the claim is missing: its session and sequence must not be 0")
+	}
+	return nil
+}
+
+func (o *InUse) apply(m *Machine) Reply {
+	c := m.locks.Find(o.Claim)
+	if c == nil || !c.Kept() {
+		return Reply{Code: NotHolder}
+	}
+	m.change(func(at locks.Step) { m.locks.InUse(at, c) })
+	return Reply{}
+}

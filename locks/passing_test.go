@@ -1,0 +1,190 @@
+package locks
+
+import (
+	"errors"
+	"slices"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/conch-lock/conch/sessions"
+)
+
+// blockers adds to found the tokens of the grants that block the place of a waiter in the queue of a lock.
+func (m *model) blockers(c *modelClaim, n Name, seen map[[2]any]bool, found map[Token]bool) {
+	if seen[[2]any{c, n}] {
+		return
+	}
+	seen[[2]any{c, n}] = true
+	holders, waiters := m.on(n)
+	if it, _ := c.item(n); !m.fits(it) {
+		for _, h := range holders {
+			found[h.token] = true
+			for _, o := range m.claims {
+				if o.token == 0 && slices.Contains(o.Under, h.token) {
+					for _, it := range o.Items {
+						m.blockers(o, it.Name, seen, found)
+					}
+				}
+			}
+		}
+	}
+	for _, o := range waiters[:slices.Index(waiters, c)] {
+		m.blockers(o, n, seen, found)
+	}
+	for _, it := range c.Items {
+		if !c.Any {
+			m.blockers(c, it.Name, seen, found)
+		}
+	}
+}
+
+// available says whether a claim, queued or new, can have a lock: its own grants block each waiter ahead of it.
+func (m *model) available(c *modelClaim, it Item) bool {
+	_, waiters := m.on(it.Name)
+	for _, ahead := range waiters {
+		if ahead == c {
+			break
+		}
+		found := map[Token]bool{}
+		if m.level5 {
+			m.blockers(ahead, it.Name, map[[2]any]bool{}, found)
+		}
+		if !slices.ContainsFunc(c.Under, func(t Token) bool { return found[t] }) {
+			return false
+		}
+	}
+	return m.beside(it)
+}
+
+// ready says whether a claim can be granted.
+func (m *model) ready(c *modelClaim) bool {
+	return slices.ContainsFunc(c.Items, func(it Item) bool { return m.available(c, it) == c.Any }) == c.Any
+}
+
+// grant lets the model grant what it can. Which of several claims passes first is the choice of the table; the model verifies it.
+func (w *world) grant() (granted []ClaimID) {
+	for {
+		granted = append(granted, w.model.grant(w.now)...)
+		var next *modelClaim
+		var got *Claim
+		for _, c := range w.model.claims {
+			if o := w.table.Find(c.ID); c.token == 0 && o.Granted() && (got == nil || o.Token < got.Token) {
+				next, got = c, o
+			}
+		}
+		if next == nil {
+			w.model.endGraces(w.now)
+			return granted
+		}
+		if slices.ContainsFunc(got.Items(), func(it Item) bool { return !w.model.available(next, it) }) {
+			w.t.Fatalf("claim %v under %v passed a waiter that these grants do not block", next.ID, next.Under)
+		}
+		w.model.take(next, got.First(), w.now)
+		granted = append(granted, next.ID)
+	}
+}
+
+// TestLockOrder checks that callers which keep one lock order are never refused, and all finish.
+func TestLockOrder(t *testing.T) {
+	rapid.Check(t, func(rt *rapid.T) {
+		w := newWorld(rt)
+		w.model.level5 = true
+		var callers [6][]*modelClaim // of each caller, the innermost last
+		waits := func(i int) bool { return len(callers[i]) > 0 && callers[i][len(callers[i])-1].token == 0 }
+		release := func(i int) {
+			w.releaseOf(callers[i][len(callers[i])-1])
+			callers[i] = callers[i][:len(callers[i])-1]
+		}
+		for range rapid.IntRange(5, 80).Draw(rt, "steps") {
+			i := rapid.IntRange(0, len(callers)-1).Draw(rt, "caller")
+			switch {
+			case waits(i):
+			case len(callers[i]) > 0 && rapid.IntRange(0, 4).Draw(rt, "release") == 0:
+				release(i)
+			default:
+				if c := w.nest(sessions.ID(i%4+1), callers[i]); c != nil {
+					callers[i] = append(callers[i], c)
+				}
+			}
+			if w.check(); rapid.IntRange(0, 9).Draw(rt, "restore") == 0 {
+				w.restore()
+			}
+		}
+		for len(w.model.claims) > 0 {
+			before := len(w.model.claims)
+			for i := range callers {
+				if len(callers[i]) > 0 && !waits(i) {
+					release(i)
+				}
+			}
+			if len(w.model.claims) == before {
+				rt.Fatalf("%d claims are left, and all their callers wait", before)
+			}
+		}
+	})
+}
+
+// nest claims some locks that come after all locks of the caller's grants; nil: it drew none.
+func (w *world) nest(id sessions.ID, held []*modelClaim) *modelClaim {
+	q, highest := Request{Any: rapid.IntRange(0, 4).Draw(w.t, "any") == 0}, Name("")
+	for _, c := range held {
+		q.Under, highest = append(q.Under, c.token), c.Items[len(c.Items)-1].Name
+	}
+	for _, n := range testNames {
+		if n > highest && rapid.IntRange(0, 2).Draw(w.t, "take") == 0 {
+			it := rapid.SampledFrom([]Item{{}, {}, {Mode: Shared}, {Mode: Permits, Permits: 1, Capacity: 2}}).Draw(w.t, "mode")
+			it.Name = n
+			q.Items = append(q.Items, it)
+		}
+	}
+	if len(q.Items) == 0 {
+		return nil
+	}
+	w.sequence++
+	if q.ID = (ClaimID{id, w.sequence}); w.ask(q) == nil {
+		w.t.Fatalf("claim %+v keeps the lock order, and was refused", q)
+	}
+	return w.model.claims[len(w.model.claims)-1]
+}
+
+// TestPassingLongQueues checks that the limit of the search does not stop a claim from passing a long queue.
+func TestPassingLongQueues(t *testing.T) {
+	const many = 2 * maxSearch
+	var token Token
+	table, at := NewTable(Limits{Claims: 1e6, ClaimsOfSession: 1e6, Waiters: 1e6}, &token), Step{Level5: true}
+	sink := recorder{records: map[Name][]byte{}, rows: map[uint64][]byte{}}
+	claim := func(under *Claim, names ...Name) (*Claim, error) {
+		q := Request{ID: ClaimID{1, sessions.Sequence(table.Order() + 1)}}
+		for _, n := range names {
+			q.Items = append(q.Items, Item{Name: n})
+		}
+		if under != nil {
+			q.Under = []Token{under.Token}
+		}
+		defer table.Flush(&sink)
+		return table.Claim(at, q)
+	}
+	must := func(under *Claim, names ...Name) *Claim {
+		c, err := claim(under, names...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return c
+	}
+	a, c := must(nil, "a"), must(nil, "c")
+	for _, names := range [][]Name{{"a"}, {"a", "b"}, {"b"}, {"b", "c", "d"}} {
+		for range many {
+			must(nil, names...)
+		}
+	}
+	if d := must(a, "d"); !d.Granted() {
+		t.Error("the holder of a waits for d behind claims that wait for a")
+	}
+	if must(a, "c").Granted() {
+		t.Error("c has two holders")
+	}
+	if _, err := claim(c, "a"); !errors.Is(err, ErrDeadlock) {
+		t.Errorf("the holders of a and c wait for each other: %v", err)
+	}
+}

@@ -1,0 +1,104 @@
+package sdk
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/conch-lock/conch/locks"
+)
+
+// farSession opens a session whose client gets all responses late, and lets it cache some locks. The caller closes the client.
+func farSession(t *testing.T, f *fakeCell, late time.Duration, names ...string) (*Client, *Session) {
+	t.Helper()
+	cfg := f.config()
+	cfg.Endpoints = []string{"n2:1"}
+	far, err := Dial(t.Context(), cfg)
+	want(t, "dial", err, nil)
+	s := regular(t, f, far, names...)
+	f.with(func() { f.nodes["n2:1"].slow = late })
+	return far, s
+}
+
+// TestTryAgainstFarCachedLock checks that a try or a short wait gets a cached lock exactly if it is idle, one round trip later.
+func TestTryAgainstFarCachedLock(t *testing.T) {
+	const maxGrace = time.Duration(locks.MaxGrace) * time.Microsecond
+	claims := map[string]struct {
+		opts    []LockOption
+		refused error
+	}{
+		"try":        {[]LockOption{WithWait(0)}, ErrHeld},
+		"short wait": {[]LockOption{WithWait(20 * time.Millisecond)}, ErrWaitTimedOut},
+		"and":        {[]LockOption{WithWait(0), And("b")}, ErrHeld},
+		"or":         {[]LockOption{WithWait(0), Or("b")}, ErrHeld},
+	}
+	for name, claim := range claims {
+		for _, roundTrip := range []time.Duration{140 * time.Millisecond, 600 * time.Millisecond} {
+			for _, state := range []string{"idle", "in use", "silent"} {
+				t.Run(fmt.Sprint(name, "/", roundTrip, "/", state), func(t *testing.T) {
+					world(t, func(c *Config) { c.Endpoints = []string{"n1:1"} }, func(t *testing.T, f *fakeCell, c *Client) {
+						client, far := farSession(t, f, roundTrip, "a", "b")
+						defer func() { _ = client.Close() }()
+						near := open(t, c)
+						for _, lock := range []string{"a", "b"} {
+							if l := take(t, far, lock, kept); state != "in use" {
+								want(t, "unlock", l.Unlock(t.Context()), nil)
+							}
+						}
+						expected, limit := claim.refused, roundTrip+250*time.Millisecond
+						switch state {
+						case "idle":
+							expected = nil
+						case "silent":
+							limit = maxGrace + 250*time.Millisecond
+							f.with(func() { f.nodes["n2:1"].mute = true })
+						}
+						began := time.Now()
+						_, err := near.Lock(t.Context(), "a", claim.opts...)
+						if want(t, "lock", err, expected); time.Since(began) > limit {
+							t.Errorf("it took %v, want at most %v", time.Since(began), limit)
+						}
+						f.with(func() { f.nodes["n2:1"].mute, f.nodes["n2:1"].slow = false, 0 })
+					})
+				})
+			}
+		}
+	}
+}
+
+// TestPredecessorIsThatOfName checks that, with And, the predecessor belongs to the lock that the caller named first.
+func TestPredecessorIsThatOfName(t *testing.T) {
+	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		s := open(t, c)
+		use(t, s, "a")
+		last := use(t, s, "b")
+		both := take(t, s, "b", And("a"))
+		if got := both.Predecessor().Token; both.Name() != "b" || got != last {
+			t.Errorf("at once: lock %q follows token %d, want b after %d", both.Name(), got, last)
+		}
+		want(t, "unlock", both.Unlock(t.Context()), nil)
+
+		b := take(t, s, "b")
+		queued := locking(t.Context(), t, s, "b", And("a"))
+		want(t, "unlock", b.Unlock(t.Context()), nil)
+		if got := (<-queued).Predecessor().Token; got != b.Token() {
+			t.Errorf("after waiting: it follows token %d, want %d", got, b.Token())
+		}
+	})
+}
+
+// TestHolderPassesClaimForBoth checks that the holder of a gets b although a claim for both waits ahead of it.
+func TestHolderPassesClaimForBoth(t *testing.T) {
+	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		var both <-chan *Lock
+		want(t, "do", c.Do(t.Context(), "a", func(ctx context.Context, _ Token) error {
+			both = locking(t.Context(), t, open(t, c), "a", And("b"))
+			return c.Do(ctx, "b", func(context.Context, Token) error { return nil })
+		}), nil)
+		if synctest.Wait(); len(both) == 0 {
+			t.Error("the claim for both still waits")
+		}
+	})
+}
