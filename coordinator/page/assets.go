@@ -15,17 +15,17 @@ import (
 	"sync"
 )
 
-//go:embed files/*.html files/*.css files/*.js files/*.svg files/*.txt
+//go:embed files/*.html files/*.css files/*.js files/*.svg
 var embedded embed.FS
 
 // policy allows the page to load and reach this node alone, and no code or style within it: names
 // and labels of users cannot become either.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
-	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types lit-html"
+	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
 var types = map[string]string{
 	".html": "text/html; charset=utf-8", ".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8",
-	".svg": "image/svg+xml", ".txt": "text/plain; charset=utf-8",
+	".svg": "image/svg+xml",
 }
 
 // asset is a file for the browser.

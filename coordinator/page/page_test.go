@@ -457,9 +457,9 @@ func TestRestored(t *testing.T) {
 
 func TestBadRequests(t *testing.T) {
 	for body, says := range map[string]string{
-		``: "not the JSON", `{"view":"locks","more":1}`: "unknown field", `{"view":"doors"}`: "locks", `{"view":"locks","order":"up"}`: "waiting",
-		`{"view":"locks","rows":201}`: "1 to 200", `{"view":"locks","first":-1}`: "0 is the top", `{"view":"lock"}`: "name is empty",
-		`{"view":"election"}`: "name is empty", `{"view":"session","name":"-1"}`: "a number above 0", `{"view":"host"}`: "1 to 256",
+		``: "invalid JSON", `{"view":"locks","more":1}`: "unknown field", `{"view":"doors"}`: "locks", `{"view":"locks","order":"up"}`: "waiting",
+		`{"view":"locks","rows":201}`: "between 1 and 200", `{"view":"locks","first":-1}`: "must not be negative", `{"view":"lock"}`: "name is empty",
+		`{"view":"election"}`: "name is empty", `{"view":"session","name":"-1"}`: "a positive integer", `{"view":"host"}`: "between 1 and 256",
 		`{"view":"locks","search":"` + strings.Repeat("x", 257) + `"}`: "at most 256",
 	} {
 		if _, err := readRequest(strings.NewReader(body)); err == nil || !strings.Contains(err.Error(), says) {

@@ -44,7 +44,7 @@ func readRequest(r io.Reader) (q Request, err error) {
 	in := json.NewDecoder(io.LimitReader(r, maxRequest))
 	in.DisallowUnknownFields()
 	if err := in.Decode(&q); err != nil {
-		return q, fmt.Errorf("the body of the request is not the JSON of a view: %w", err)
+		return q, fmt.Errorf("invalid JSON in the request body: %w", err)
 	}
 	if q.Rows == 0 {
 		q.Rows = 100
@@ -53,19 +53,19 @@ func readRequest(r io.Reader) (q Request, err error) {
 	_, knownOrder := orders[q.Order]
 	switch {
 	case !knownView:
-		return q, fmt.Errorf("view %.20q: overview, locks, lock, elections, election, sessions, session, host and cluster are allowed", q.View)
+		return q, fmt.Errorf("unknown view %.20q: must be overview, locks, lock, elections, election, sessions, session, host or cluster", q.View)
 	case q.Order != "" && !knownOrder:
-		return q, fmt.Errorf("order %.20q: name, host, since, waiting, first and urgent are allowed", q.Order)
+		return q, fmt.Errorf("unknown order %.20q: must be name, host, since, waiting, first or urgent", q.Order)
 	case q.Rows < 1 || q.Rows > maxRows:
-		return q, fmt.Errorf("rows %d: 1 to %d are allowed", q.Rows, maxRows)
+		return q, fmt.Errorf("invalid rows %d: must be between 1 and %d", q.Rows, maxRows)
 	case q.First < 0:
-		return q, fmt.Errorf("first %d: 0 is the top", q.First)
+		return q, fmt.Errorf("invalid first %d: must not be negative", q.First)
 	case len(q.Search) > maxSearch:
-		return q, fmt.Errorf("search: it has %d bytes, at most %d are allowed", len(q.Search), maxSearch)
+		return q, fmt.Errorf("search is %d bytes long: must be at most %d", len(q.Search), maxSearch)
 	case q.View == "session" && q.session() == 0:
-		return q, fmt.Errorf("session %.30q: the id of a session is a number above 0", q.Name)
+		return q, fmt.Errorf("invalid session ID %.30q: must be a positive integer", q.Name)
 	case q.View == "host" && (q.Name == "" || len(q.Name) > maxSearch):
-		return q, fmt.Errorf("host: its name has %d bytes, 1 to %d are allowed", len(q.Name), maxSearch)
+		return q, fmt.Errorf("host name is %d bytes long: must be between 1 and %d", len(q.Name), maxSearch)
 	case q.View == "lock" || q.View == "election":
 		if err := locks.Name(q.Name).Check(); err != nil {
 			return q, fmt.Errorf("name: %w", err)

@@ -53,9 +53,9 @@ func TestAccessible(t *testing.T) {
 	for _, s := range sizes {
 		tab := w.open(0, "", s)
 		for _, x := range []struct{ view, says string }{
-			{"#/overview", "leads"}, {"#/locks", "ci-runner-07"}, {"#/lock/deploy", "1 waits"}, {"#/elections", "primary"},
-			{"#/sessions", "holds deploy"}, {"#/cluster", "Can still fail"}, {"#/locks?q=nothing", "Nothing here matches"},
-			{"#/election/primary", "1 candidate waits"}, {"#/host/ci-runner-07", "holds deploy"}, {fmt.Sprint("#/session/", uint64(owner)), "It owns 1 key"},
+			{"#/overview", "Raft leader"}, {"#/locks", "ci-runner-07"}, {"#/lock/deploy", "1 waiting"}, {"#/elections", "primary"},
+			{"#/sessions", "holds deploy"}, {"#/cluster", "Failure tolerance"}, {"#/locks?q=nothing", "No matches in this view"},
+			{"#/election/primary", "1 candidate waiting"}, {"#/host/ci-runner-07", "holds deploy"}, {fmt.Sprint("#/session/", uint64(owner)), "Owns 1 key"},
 			{"#/locks?q=night", fmt.Sprint("session ", uint64(owner))},
 		} {
 			w.must(func() error { return tab.eval(fmt.Sprintf("location.hash = %q", x.view)) }, sees(tab, x.says))
@@ -171,7 +171,7 @@ func TestManyLocks(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		w.must(sees(tab, "Nothing here matches"))
+		w.must(sees(tab, "No matches in this view"))
 	}
 	t.Logf("%d bytes to begin with; the heap of the page had %.1f MB, and then %.1f", sent, before/1e6, heap()/1e6)
 }

@@ -48,7 +48,7 @@ func TestAccount(t *testing.T) {
 		click(tab, ".login [type=button]"), sees(tab, "Held by ci-runner-07"), sees(tab, "work/ann@work.example Log out"),
 		until(tab, "location.hash === '#/lock/deploy' && !location.search"),
 		renewed, sees(tab, "work/ann@work.example Log out"),
-		click(tab, "#who button"), sees(tab, "Who are you?"), until(tab, "sessionStorage.length === 0"),
-		func() error { return tab.eval("location.href = '/?code=the-code&state=foreign'") }, sees(tab, "not the answer to a login that this tab has begun"),
+		click(tab, "#who button"), sees(tab, "Log in to Conch"), until(tab, "sessionStorage.length === 0"),
+		func() error { return tab.eval("location.href = '/?code=the-code&state=foreign'") }, sees(tab, "it was not started in this tab"),
 	)
 }

@@ -26,7 +26,7 @@ func TestCells(t *testing.T) {
 		},
 		sees(tab, "of-billing"), until(tab, "location.pathname === '/cells/billing/' && document.querySelector('header select')?.value === 'billing'"),
 		click(tab, "[data-table=locks] a"), sees(tab, "Held by of-billing"), sees(tab, "--cell billing deploy"),
-		click(tab, "[data-break]"), sees(tab, "What will happen"), press(tab, "Tab", "m", "Tab", "Tab", "Enter"), sees(tab, "It was taken from of-billing"),
+		click(tab, "[data-break]"), sees(tab, "What will happen"), press(tab, "Tab", "m", "Tab", "Tab", "Enter"), sees(tab, "while held by of-billing"),
 	)
 	if l := w.show("deploy"); len(l.Holders) != 1 || l.Token != inDefault.Token() {
 		t.Errorf("the lock in default has changed: %+v", l)

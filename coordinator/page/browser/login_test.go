@@ -51,11 +51,12 @@ func TestLogin(t *testing.T) {
 	}
 	tab := w.open(0, "#/lock/deploy", desktop)
 	w.must(
-		sees(tab, "Who are you?"), login(tab, "conch_wrong"), sees(tab, "access token"), until(tab, "document.getElementById('token').value === ''"),
-		login(tab, secret["reader"]), sees(tab, "Held by ci-runner-07"), sees(tab, "You may look, not act"), until(tab, "!document.querySelector('[data-break]')"),
-		press(tab, "4"), sees(tab, "The node refuses to show this"), click(tab, "main button"),
+		sees(tab, "This view requires authentication."), login(tab, "conch_wrong"),
+		until(tab, "document.querySelector('.login [role=alert]').textContent.includes('token')"), until(tab, "document.getElementById('token').value === ''"),
+		login(tab, secret["reader"]), sees(tab, "Held by ci-runner-07"), sees(tab, "requires the break permission"), until(tab, "!document.querySelector('[data-break]')"),
+		press(tab, "4"), sees(tab, "Permission denied"), click(tab, "main button"),
 		login(tab, secret["operator"]), sees(tab, "holds deploy"), press(tab, "2"), click(tab, "main td a"),
-		press(tab, "Tab"), click(tab, "[data-break]"), press(tab, "Tab", "m", "Tab", "Tab", "Enter"), sees(tab, "Broken. ci-runner-07 has lost it."),
+		press(tab, "Tab"), click(tab, "[data-break]"), press(tab, "Tab", "m", "Tab", "Tab", "Enter"), sees(tab, "Lock broken: ci-runner-07 no longer holds it."),
 		click(tab, "#who button"), named(tab, "some-reader", "wrong-horse"), sees(tab, "the name or the password is wrong"),
 		named(tab, "some-reader", "right-horse"), sees(tab, "some-reader Log out"),
 	)

@@ -34,12 +34,12 @@ func TestBreakByKeyboard(t *testing.T) {
 				}
 				return tab.eval(fmt.Sprintf("[...document.querySelectorAll('main td a')].find((a) => a.textContent === %q).focus()", name))
 			},
-			press(tab, "Enter"), sees(tab, "Held by ci-runner-07"), sees(tab, "1 waits, the first for"),
-			press(tab, "b"), sees(tab, "ci-runner-03 gets it at once"),
+			press(tab, "Enter"), sees(tab, "Held by ci-runner-07"), sees(tab, "1 waiting (longest"),
+			press(tab, "b"), sees(tab, "ci-runner-03 acquires the lock immediately"),
 			press(tab, "Enter"), until(tab, "document.querySelector('dialog[open]')"), // Enter alone does nothing
 			until(tab, "document.activeElement.tagName === 'H1'"),
 			press(tab, "Tab"), press(tab, strings.Split("job of yesterday hangs", "")...), press(tab, "Tab", "Tab", "Enter"),
-			sees(tab, "Broken. ci-runner-07 has lost it."), sees(tab, "Held by ci-runner-03"), sees(tab, "job of yesterday hangs"),
+			sees(tab, "Lock broken: ci-runner-07 no longer holds it."), sees(tab, "Held by ci-runner-03"), sees(tab, "job of yesterday hangs"),
 		)
 		if l := w.show(name); l.Token == seen || len(l.Holders) != 1 || l.Holders[0].Labels["host"] != "ci-runner-03" {
 			t.Errorf("%s: %+v", name, l)
@@ -54,11 +54,11 @@ func TestChangedUnderTheDialog(t *testing.T) {
 	w.await("ci-runner-03", "deploy")
 	tab := w.open(1, "#/lock/deploy", desktop)
 	w.must(
-		click(tab, "[data-break]"), sees(tab, "It also loses stage"),
+		click(tab, "[data-break]"), sees(tab, "ci-runner-07 also loses stage"),
 		func() error { return held.Unlock(t.Context()) },
 		sees(tab, "Held by ci-runner-03"),
 		press(tab, "Tab", "x", "Tab", "Tab", "Enter"),
-		sees(tab, "Nothing was broken: ci-runner-07 does not hold it with this token any more. ci-runner-03 holds it now"),
+		sees(tab, "The lock was not broken: ci-runner-07 no longer holds it with this token. ci-runner-03 holds it now"),
 		until(tab, "document.querySelector('dialog[open]')"),
 	)
 	if l := w.show("deploy"); len(l.Holders) != 1 || l.Holders[0].Labels["host"] != "ci-runner-03" {
@@ -96,12 +96,28 @@ func TestRowsStay(t *testing.T) {
 	w.must(order("b a c"), press(tab, "j"), until(tab, "document.activeElement.textContent === 'b'"))
 	w.await("a-2", "a")
 	w.await("a-3", "a")
-	w.must(func() error { return short.Unlock(t.Context()) }, sees(tab, "c gone"))
-	w.must(sees(tab, "2 changes, reorder"), order("b a c"), until(tab, "document.activeElement.textContent === 'b'"))
+	w.must(func() error { return short.Unlock(t.Context()) }, sees(tab, "c removed"))
+	w.must(sees(tab, "Update order (2 changes)"), order("b a c"), until(tab, "document.activeElement.textContent === 'b'"))
 	w.must(until(tab, "document.querySelectorAll('main tbody tr')[1].innerText.includes('2')")) // it waits for a
 	w.must(click(tab, ".moved button"), order("a b"), until(tab, "!document.querySelector('.moved button')"))
+	w.must(until(tab, "document.activeElement.textContent === 'b'")) // The focus has moved with its row.
 	// The way back from a lock leads to its row.
 	w.must(press(tab, "j", "j", "Enter"), sees(tab, "Held by b-1"), press(tab, "Escape"), order("a b"), until(tab, "document.activeElement.textContent === 'b'"))
+}
+
+// TestHolderLabels checks that the lock view shows every label of every holder as text, on a phone too.
+func TestHolderLabels(t *testing.T) {
+	w := newWorld(t)
+	for host, ticket := range map[string]string{"reader-1": "OPS-17", "reader-2": "<b>OPS-18</b>"} {
+		labels := map[string]string{"host": host, "ticket": ticket}
+		if _, err := w.session(host).Lock(t.Context(), "catalogue", sdk.Shared(), sdk.WithLockLabels(labels)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, s := range []size{desktop, phone} {
+		tab := w.open(0, "#/lock/catalogue", s)
+		w.must(sees(tab, "host=reader-1 ticket=OPS-17"), sees(tab, "host=reader-2 ticket=<b>OPS-18</b>"))
+	}
 }
 
 // TestSingleKeys: keys without Ctrl can be switched off, and stay off when the page is loaded again.
@@ -129,7 +145,7 @@ func TestJobs(t *testing.T) {
 		},
 	)
 	tab := w.open(0, "#/locks", desktop)
-	w.must(press(tab, "6"), sees(tab, "nightly/<b>"), sees(tab, "succeeded"), sees(tab, "exit status 3"))
+	w.must(press(tab, "6"), sees(tab, "nightly/<b>"), sees(tab, "succeeded"), sees(tab, "exit code 3"))
 }
 
 // TestNothingHeld: a new cell says how to begin, and one whose jobs have ended shows them.
@@ -140,7 +156,7 @@ func TestNothingHeld(t *testing.T) {
 	if err := w.hold("db-1", "backup").Unlock(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	w.must(sees(tab, "No lock is held or awaited."), sees(tab, "backup db-1"), sees(tab, "ago released"), sees(tab, "Rights are off"), sees(tab, "3 of 3 nodes are up"))
+	w.must(sees(tab, "No active locks."), sees(tab, "backup db-1"), sees(tab, "ago released"), sees(tab, "Authentication is disabled"), sees(tab, "3 of 3 nodes are up"))
 }
 
 // TestActions: a session is ended, and an election is handed over.
@@ -155,7 +171,7 @@ func TestActions(t *testing.T) {
 	}()
 	tab := w.open(2, "#/elections", desktop)
 	w.must(
-		sees(tab, "10.0.0.1:5432"), click(tab, "main td button"), sees(tab, "db-2 leads at once"), press(tab, "Tab", "m", "Tab", "Tab", "Enter"),
+		sees(tab, "10.0.0.1:5432"), click(tab, "main td button"), sees(tab, "db-2 becomes the leader"), press(tab, "Tab", "m", "Tab", "Tab", "Enter"),
 		sees(tab, "10.0.0.2:5432"), until(tab, "!document.querySelector('dialog[open]')"),
 		press(tab, "4"), sees(tab, fmt.Sprint(b.ID())), click(tab, fmt.Sprintf("[aria-label='End session %d']", b.ID())),
 		sees(tab, "leads primary"), press(tab, "Tab", "m", "Tab", "Tab", "Enter"), until(tab, fmt.Sprintf("!document.querySelector(\"[aria-label='End session %d']\")", b.ID())),
@@ -179,7 +195,7 @@ func TestNodeKilled(t *testing.T) {
 		t.Fatal(err)
 	}
 	began := time.Now()
-	w.must(sees(tab, "Connection to n1 lost. This is how it was at"), until(tab, "!document.querySelector('[data-break]')"))
+	w.must(sees(tab, "Connection to n1 lost. Showing data from"), until(tab, "!document.querySelector('[data-break]')"))
 	t.Logf("the page said so after %v", time.Since(began).Round(time.Millisecond))
 	w.must(until(tab, fmt.Sprintf("location.host !== %q", nodes[0].Endpoint)), sees(tab, "Held by ci-runner-07"), sees(tab, "Break…"))
 	t.Logf("it went on at another node after %v", time.Since(began).Round(time.Millisecond))
@@ -194,7 +210,7 @@ func TestNodeKilled(t *testing.T) {
 			}
 		}
 	}
-	w.must(sees(tab, "No leader since"), sees(tab, "every holder keeps its lock"), until(tab, "!document.querySelector('[data-break]')"))
+	w.must(sees(tab, "No leader since"), sees(tab, "holders stop their work within one TTL"), until(tab, "!document.querySelector('[data-break]')"))
 }
 
 // TestHiddenText: characters that hide or reverse others are seen, and the lock that has them in its name can be broken. Other

@@ -34,7 +34,7 @@ func TestPictures(t *testing.T) {
 		name, view, says string
 		size             size
 	}{
-		{"overview", "#/overview", "By ci-runner-07 for 14h 22m, usually", size{1280, 780, false}},
+		{"overview", "#/overview", "Held by ci-runner-07 for 14h 22m (typically", size{1280, 780, false}},
 		{"lock", "#/lock/deploy", "runner was rebooted", size{1280, 780, false}},
 	} {
 		tab, stop, err := open(browser, address+"/"+x.view, x.size)

@@ -62,7 +62,7 @@ func TestTenant(t *testing.T) {
 		if strings.Contains(text, "team-a/job") != listed {
 			t.Errorf("view %s: %s", view, text)
 		}
-		for _, hidden := range []string{"team-b", "host-b", "State 0 B", "0 %", "Disk free", "Certificate"} {
+		for _, hidden := range []string{"team-b", "host-b", "Data size", "0 %", "Disk free", "Certificate"} {
 			if strings.Contains(text, hidden) {
 				t.Errorf("view %s has %q: %s", view, hidden, text)
 			}

@@ -26,7 +26,7 @@ func TestWays(t *testing.T) {
 	}
 	w.must(
 		click(tab, "a[href='#/host/batch-01']"), sees(tab, "holds cron/invoices"), click(tab, "[data-table=elections] a"), sees(tab, "Led by batch-01 for"),
-		click(tab, "[data-table=queue] a[href^='#/session/']"), sees(tab, "Of batch-02"), sees(tab, "scheduler stands for it"),
+		click(tab, "[data-table=queue] a[href^='#/session/']"), sees(tab, "Host: batch-02"), sees(tab, "scheduler candidate"),
 		enter("pay-01"), at("#/lock/payments%2Fsettlement"), sees(tab, "Held by pay-02"), // a host that waits
 		until(tab, "document.querySelectorAll('.time rect.waits').length === 1 && document.querySelectorAll('.time rect.held').length === 1"),
 		enter("ledger/"), at("#/election/ledger%2Fwriter"), sees(tab, "Led by ledger-1"), // in another view than that of locks
@@ -50,7 +50,7 @@ func TestWays(t *testing.T) {
 		func() error {
 			return small.eval("const r = document.querySelector('main tbody tr').getBoundingClientRect(); document.elementFromPoint(r.left + 2, r.bottom - 3).click()")
 		},
-		sees(small, "Its TTL is"), sees(small, "End…"),
+		sees(small, "TTL:"), sees(small, "End session…"),
 	)
 	if faults := slices.Concat(tab.wrong(), small.wrong()); len(faults) > 0 {
 		t.Errorf("the page has faults: %q", faults)

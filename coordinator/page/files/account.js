@@ -46,11 +46,11 @@ export async function arrive() {
   sessionStorage.removeItem(key);
   history.replaceState(null, '', location.pathname + (asked.view ?? ''));
   const refuse = (/** @type {string} */ why) => { throw Object.assign(new Error(why), { code: 'UNAUTHENTICATED' }); };
-  if (state !== asked.state) refuse('This is not the answer to a login that this tab has begun: log in again.');
+  if (state !== asked.state) refuse('Login failed: it was not started in this tab. Log in again.');
   const code = q.get('code');
-  if (!code) refuse(`${asked.provider} refuses the login: ${q.get('error') ?? ''} ${q.get('error_description') ?? ''}`);
+  if (!code) refuse(`${asked.provider} rejected the login: ${q.get('error') ?? ''} ${q.get('error_description') ?? ''}`);
   const account = accountOf(asked.provider, await ask('page/account', { provider: asked.provider, code, verifier: asked.verifier }));
-  if (account.nonce !== asked.nonce) refuse('The provider has sent the token of another login: log in again.');
+  if (account.nonce !== asked.nonce) refuse('Login failed: the identity provider returned the token of another login. Log in again.');
   return account;
 }
 

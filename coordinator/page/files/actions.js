@@ -24,44 +24,44 @@ function question(a, v) {
   if (a.does === 'break') {
     const h = a.holder, who = host(h.labels, h.session);
     return {
-      verb: 'Break lock', title: html`Break the lock <span class="code">${a.name}</span>?`,
+      verb: 'Break lock', title: html`Break lock <span class="code">${a.name}</span>?`,
       facts: [
-        ['Held by', who + (command(h.labels) ? `, ${command(h.labels)}` : '')], ['For', `${lasting(v.now - h.since)}, since ${moment(h.since, v.now)}`],
-        ['Token seen', html`<span class="code">${h.token}</span>. If it has changed by then, nothing is broken.`],
+        ['Holder', who + (command(h.labels) ? `, ${command(h.labels)}` : '')], ['Held for', `${lasting(v.now - h.since)}, since ${moment(h.since, v.now)}`],
+        ['Fencing token', html`<span class="code">${h.token}</span>. The lock is broken only if it still has this token.`],
       ],
       happens: [
-        html`<b>${who} loses it now.</b> Under conch lock, its command gets SIGTERM, and SIGKILL after 5s.`,
-        ...(h.with?.length ? [html`<b>It also loses ${h.with.map((n, i) => html`${i ? ', ' : ''}<span class="code">${n}</span>`)}</b>, which it took together with this lock.`] : []),
-        a.others ? html`<b>${count(a.others)} ${a.others === 1 ? 'other still has' : 'others still have'} it.</b> The next in line gets it when there is room.`
-          : html`<b>${a.next || 'The next to ask'} gets it ${h.delay ? `in ${lasting(h.delay)}` : 'at once'}</b>, with a larger token.${h.delay ? ` ${who} has that long to stop.` : ''}`,
-        html`If ${who} is paused or cut off, it does not hear of this and may still write. Only what checks the token stops it.`,
+        html`<b>${who} loses the lock immediately.</b> A command that runs under conch lock receives SIGTERM, then SIGKILL after 5s by default.`,
+        ...(h.with?.length ? [html`<b>${who} also loses ${h.with.map((n, i) => html`${i ? ', ' : ''}<span class="code">${n}</span>`)}</b>, acquired together with this lock.`] : []),
+        a.others ? html`<b>${count(a.others)} ${a.others === 1 ? 'other holder keeps' : 'other holders keep'} the lock.</b> The next waiter acquires it as soon as the remaining holders allow.`
+          : html`<b>${a.next || 'The next client'} acquires the lock ${h.delay ? `in ${lasting(h.delay)}` : 'immediately'}</b>, with a higher fencing token.${h.delay ? ` This lock delay gives ${who} time to stop.` : ''}`,
+        html`If ${who} is paused or disconnected, it may keep writing. Only a resource that checks the fencing token rejects those writes.`,
       ],
       shell: conch(v, 'locks break', a.name, `--token ${h.token} --reason "…"`),
-      method: 'BreakLock', request: { name: a.name, token: h.token }, done: `Broken. ${who} has lost it.`,
-      stale: `Nothing was broken: ${who} does not hold it with this token any more.`,
+      method: 'BreakLock', request: { name: a.name, token: h.token }, done: `Lock broken: ${who} no longer holds it.`,
+      stale: `The lock was not broken: ${who} no longer holds it with this token.`,
     };
   }
   if (a.does === 'end') {
     const s = a.session;
     return {
       verb: 'End session', title: html`End session <span class="code">${s.id}</span>?`,
-      facts: [['Host', host(s.labels) || 'not stated'], ['It', s.claims || s.keys ? belongings(s, false) : 'holds nothing']],
+      facts: [['Host', host(s.labels) || 'unknown'], ['Activity', s.claims || s.keys ? belongings(s, false) : 'none']],
       happens: [
-        html`<b>All that it holds goes to the next in line</b>, its places in queues are given up and its keys deleted.`,
-        'Its client is told, with your reason.',
+        html`<b>The session loses its locks and leaderships.</b> Its queued requests are cancelled, and its keys are deleted.`,
+        'The client is notified and receives your reason.',
       ],
       shell: conch(v, 'sessions end', s.id, '--reason "…"'),
-      method: 'EndSession', request: { session: s.id }, done: `Session ${s.id} has ended.`, stale: 'Nothing was done: the session is over already.',
+      method: 'EndSession', request: { session: s.id }, done: `Session ${s.id} ended.`, stale: 'The session has already ended.',
     };
   }
   const e = a.election, next = e.next?.[0], who = host(e.labels, e.session), heir = host(next?.labels, next?.session);
   return {
-    verb: 'Hand over', title: html`Hand over <span class="code">${e.name}</span>?`,
-    facts: [['Leads now', who], ['Leads next', `${heir}, the first in line`], ['Token seen', html`<span class="code">${e.token}</span>. If it has changed by then, nothing is done.`]],
-    happens: [html`<b>${heir} leads at once</b>, with a larger token. If ${who} has a lock delay, that passes first.`, `${who} is told that it leads no more.`],
+    verb: 'Transfer leadership', title: html`Transfer the leadership of <span class="code">${e.name}</span>?`,
+    facts: [['Current leader', who], ['Next leader', `${heir} (first in the queue)`], ['Fencing token', html`<span class="code">${e.token}</span>. The leadership is transferred only if it still has this token.`]],
+    happens: [html`<b>${heir} becomes the leader</b>, with a higher fencing token. If ${who} has a lock delay, the transfer waits for it.`, `${who} is notified that it is no longer the leader.`],
     shell: conch(v, 'elections transfer', e.name, `--token ${e.token} --to ${next?.session} --reason "…"`),
-    method: 'Transfer', request: { name: e.name, token: e.token, to: next?.session }, done: `${heir} leads ${e.name}.`,
-    stale: 'Nothing was done: the leader or the candidate has changed.',
+    method: 'Transfer', request: { name: e.name, token: e.token, to: next?.session }, done: `Leadership of ${e.name} transferred to ${heir}.`,
+    stale: 'The leadership was not transferred: the leader or the candidate has changed.',
   };
 }
 
@@ -79,7 +79,7 @@ function instead(a, v) {
   const l = v.picture.lock;
   if (a.does !== 'break' || l?.name !== a.name) return '';
   const others = [...v.picture.tables.holders?.rows.values() ?? []].filter((h) => h.token !== a.holder.token);
-  if (!others.length) return ' Nobody holds it now.';
+  if (!others.length) return ' The lock has no holder now.';
   const more = others.length > 1 ? ` and ${count(others.length - 1)} more` : '';
   return ` ${host(others[0].labels, others[0].session)}${more} ${more ? 'hold' : 'holds'} it now, with token ${others[0].token}.`;
 }
@@ -116,7 +116,7 @@ export class Dialog {
     if (!this.action || this.sending || this.stale) return;
     const field = /** @type {HTMLTextAreaElement} */ (this.element.querySelector('textarea')), reason = field.value.trim();
     const q = question(this.action, v), action = this.action;
-    this.error = reason ? '' : 'Say why, in a few words.';
+    this.error = reason ? '' : 'Enter a reason.';
     if (!reason) field.focus();
     else {
       this.sending = true;
@@ -128,7 +128,7 @@ export class Dialog {
       } catch (e) {
         const { code, message } = /** @type {Error & { code?: string }} */ (e);
         this.stale = changed.includes(code ?? '');
-        this.error = this.stale ? q.stale : code ? message : `The node did not answer, so it may or may not have happened: look again. (${message})`;
+        this.error = this.stale ? q.stale : code ? message : `No response from the node. The action may have succeeded: check before you retry. (${message})`;
         if (this.action !== action) return;
       }
       this.sending = false;
@@ -144,14 +144,14 @@ export class Dialog {
       <dl>${q.facts.map(([name, value]) => html`<dt>${name}</dt><dd>${value}</dd>`)}</dl>
       <h2>What will happen</h2>
       <ol>${q.happens.map((line) => html`<li>${line}</li>`)}</ol>
-      <h2><label for="why">Reason</label> <small>told to the holder, kept in the history</small></h2>`}
+      <h2><label for="why">Reason</label> <small>sent to the holder and recorded in the audit log</small></h2>`}
       <textarea id="why" rows="2" maxlength="200" required aria-describedby="refused" ?hidden=${!q}></textarea>
       <p id="refused" class="red" role="alert">${this.error}${this.stale && this.action ? instead(this.action, v) : ''}</p>
       <menu>
         <li><button class="button" @click=${() => this.element.close()}>${this.stale ? 'Close' : 'Cancel'}</button></li>
         <li ?hidden=${this.stale}><button class="button bad" ?disabled=${this.sending} @click=${() => this.act(v)}>${q?.verb}</button></li>
       </menu>
-      ${q ? html`<div class="shell"><h2>The same at the shell</h2>${copyable(v, q.shell)}</div>` : nothing}
+      ${q ? html`<div class="shell"><h2>Equivalent command</h2>${copyable(v, q.shell)}</div>` : nothing}
     </dialog>`;
   }
 }

@@ -25,5 +25,5 @@ export async function ask(path, request, headers) {
 /** What to tell people of an error of ask. @param {unknown} e */
 export function reason(e) {
   const { code, message } = /** @type {Error & { code?: string }} */ (e);
-  return code ? message : `The node did not answer. (${message})`;
+  return code ? message : `No response from the node. (${message})`;
 }

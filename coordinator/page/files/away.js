@@ -26,17 +26,17 @@ export function banner({ picture, connection, since, now }) {
     stays = false;
     if (!c || c.leader) return nothing;
     return html`<p class="banner" role="alert"><b class="red">No leader${c.since ? ` since ${moment(c.since, now)}` : ''}.</b>
-      Nothing can be granted or taken away now. Session time stands still: every holder keeps its lock.</p>`;
+      Locks cannot be acquired or released. Sessions do not expire without a leader, but holders stop their work within one TTL.</p>`;
   }
   if (connection.state !== 'lost' || !c) {
-    return connection.state === 'lost' ? html`<p class="banner" role="alert"><b class="red">The node does not answer.</b> ${connection.message} Trying again.</p>` : nothing;
+    return connection.state === 'lost' ? html`<p class="banner" role="alert"><b class="red">The node is unavailable.</b> ${connection.message} Retrying…</p>` : nothing;
   }
   const others = c.others ?? [], left = Math.ceil((since + patience - performance.now()) / 1000), goes = !stays && others.length > 0 && direct(c.endpoint);
   if (goes && left <= 0) {
     stays = true; // once; the way back leads to this picture
     location.assign(at(others[Math.floor(Math.random() * others.length)]));
   }
-  return html`<p class="banner" role="alert"><b class="red">Connection to ${c.node} lost.</b> This is how it was at ${moment(picture.now, now)}. ${connection.message}</p>
-    <p class="banner">${goes ? html`Opening the page at another node in ${Math.max(0, left)}s. <button class="button" @click=${() => { stays = true; }}>Stay here</button>` : 'Trying again.'}
+  return html`<p class="banner" role="alert"><b class="red">Connection to ${c.node} lost.</b> Showing data from ${moment(picture.now, now)}. ${connection.message}</p>
+    <p class="banner">${goes ? html`Switching to another node in ${Math.max(0, left)}s. <button class="button" @click=${() => { stays = true; }}>Stay on this node</button>` : 'Retrying…'}
       ${others.length ? html`Other nodes: ${others.map((o) => html`<a href=${at(o)}>${o}</a> `)}` : nothing}</p>`;
 }

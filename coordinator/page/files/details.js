@@ -12,24 +12,24 @@ import { count, lasting, moment } from './words.js';
 /** Says so if a table has only its first rows. @param {View} v @param {keyof import('./types.js').Rows} name */
 function first(v, name) {
   const t = v.picture.tables[name];
-  return t && t.total > t.keys.length ? html`<p class="none">The first ${count(t.keys.length)} of ${count(t.total)}.</p>` : nothing;
+  return t && t.total > t.keys.length ? html`<p class="none">Showing the first ${count(t.keys.length)} of ${count(t.total)}.</p>` : nothing;
 }
 
 /** @param {View} v */
 export function election(v) {
   const e = v.picture.election, { name } = v.route;
   if (e?.name !== name) return title(v);
-  const stand = e.waiting ? `${count(e.waiting)} ${e.waiting === 1 ? 'candidate waits' : 'candidates wait'}.` : 'No candidate waits.';
+  const stand = e.waiting ? `${count(e.waiting)} ${e.waiting === 1 ? 'candidate' : 'candidates'} waiting.` : 'No candidates waiting.';
   return html`${title(v, e.found ? `term ${e.term}` : '')}
-    <p class="answer">${e.session ? html`Led by <b>${owner(v, e)}</b> for <b>${lasting(v.now - (e.since ?? 0))}</b>, since ${moment(e.since ?? 0, v.now)}, with token ${e.token}.`
-      : html`<b class=${e.lost ? 'amber' : ''}>No leader.</b>${e.delayed ? ` The next one leads in ${lasting(e.delayed - v.now)}.` : ''}`} ${stand}</p>
-    ${e.value ? html`<p class="answer">It proclaims <code>${e.value}</code></p>` : nothing}
+    <p class="answer">${e.session ? html`Led by <b>${owner(v, e)}</b> for <b>${lasting(v.now - (e.since ?? 0))}</b>, since ${moment(e.since ?? 0, v.now)}, with fencing token ${e.token}.`
+      : html`<b class=${e.lost ? 'amber' : ''}>No leader.</b>${e.delayed ? ` The lock delay ends in ${lasting(e.delayed - v.now)}.` : ''}`} ${stand}</p>
+    ${e.value ? html`<p class="answer">Value: <code>${e.value}</code></p>` : nothing}
     <p class="answer" role="status">${v.told}</p>
-    ${v.acts && e.may && e.session && e.next?.length ? html`<p class="act"><button class="button" @click=${() => v.ask({ does: 'hand over', election: e })}>Hand over…</button></p>` : nothing}
-    ${e.waiting ? html`<h2>Candidates <small>next first</small></h2>${queue(v)}${first(v, 'queue')}` : nothing}${past(v, 'Led')}
+    ${v.acts && e.may && e.session && e.next?.length ? html`<p class="act"><button class="button" @click=${() => v.ask({ does: 'hand over', election: e })}>Transfer leadership…</button></p>` : nothing}
+    ${e.waiting ? html`<h2>Candidates</h2>${queue(v)}${first(v, 'queue')}` : nothing}${past(v, 'Led')}
     ${commands(v, [
-    ['Follow its leaders', conch(v, 'elections observe', name)], ['All earlier leaders', conch(v, 'elections history', name)],
-    !!e.session && ['End this leadership', conch(v, 'elections resign', name, `--token ${e.token}`)],
+    ['Watch leader changes', conch(v, 'elections observe', name)], ['Show the history', conch(v, 'elections history', name)],
+    !!e.session && ['Force the leader to resign', conch(v, 'elections resign', name, `--token ${e.token}`)],
   ])}`;
 }
 
@@ -38,28 +38,28 @@ export function session(v) {
   const s = v.picture.session;
   if (s?.id !== v.route.name) return title(v);
   const told = html`<p class="answer" role="status">${v.told}</p>`;
-  if (!s.found) return html`${title(v)}<p class="answer">There is no such session${v.picture.cell?.part ? ' that your rights cover' : ' any more'}.</p>${told}`;
+  if (!s.found) return html`${title(v)}<p class="answer">Session not found. It may have ended${v.picture.cell?.part ? ', or you may lack permission to view it' : ''}.</p>${told}`;
   /** @type {Column<Has>[]} */
   const columns = [
-    { head: 'Lock or election', class: 'wrap', show: claimLink }, { head: 'The session', class: 'sub', show: (h) => `${h.verb} it` },
-    { head: 'For', class: 'right top', show: (h) => lasting(v.now - h.since) }, { head: 'Token', class: 'code low', label: 'token', show: (h) => h.token },
+    { head: 'Lock or election', class: 'wrap', show: claimLink }, { head: 'Role', class: 'sub', show: (h) => ({ holds: 'holder', 'waits for': 'waiter', leads: 'leader', 'stands for': 'candidate' })[h.verb] },
+    { head: 'Duration', class: 'right top', show: (h) => lasting(v.now - h.since) }, { head: 'Token', class: 'code low', label: 'token', show: (h) => h.token },
   ];
   return html`${title(v)}
-    <p class="answer">${s.labels?.host ? html`Of <b>${owner(v, s)}</b>. ` : nothing}${s.ends ? html`<b class="amber">Not heard lately: it ends in ${lasting(s.ends - v.now)}.</b>` : 'Heard on time.'}
-      Its TTL is ${lasting(s.ttl)}.${s.keys ? ` It owns ${count(s.keys)} ${s.keys === 1 ? 'key' : 'keys'}.` : ''}</p>${told}
-    ${v.acts && s.may ? html`<p class="act"><button class="button" @click=${() => v.ask({ does: 'end', session: s })}>End…</button></p>` : nothing}
-    <h2>Holds or awaits</h2>${s.claims ? html`${live(v, 'claims', 'Holds or awaits', columns)}${first(v, 'claims')}` : html`<p class="none">Nothing.</p>`}
-    ${s.all || s.identity ? html`<h2>Labels</h2><dl>${s.identity ? html`<dt>Opened by</dt><dd class="code">${s.identity}</dd>` : nothing}${
+    <p class="answer">${s.labels?.host ? html`Host: <b>${owner(v, s)}</b>. ` : nothing}${s.ends ? html`<b class="amber">Keep-alive overdue: expires in ${lasting(s.ends - v.now)}.</b>` : 'Keep-alives are on time.'}
+      TTL: ${lasting(s.ttl)}.${s.keys ? ` Owns ${count(s.keys)} ${s.keys === 1 ? 'key' : 'keys'}.` : ''}</p>${told}
+    ${v.acts && s.may ? html`<p class="act"><button class="button" @click=${() => v.ask({ does: 'end', session: s })}>End session…</button></p>` : nothing}
+    <h2>Locks and elections</h2>${s.claims ? html`${live(v, 'claims', 'Locks and elections', columns)}${first(v, 'claims')}` : html`<p class="none">None.</p>`}
+    ${s.all || s.identity ? html`<h2>Labels</h2><dl>${s.identity ? html`<dt>Identity</dt><dd class="code">${s.identity}</dd>` : nothing}${
       Object.entries(s.all ?? {}).map(([key, value]) => html`<dt>${key}</dt><dd>${value}</dd>`)}</dl>` : nothing}
-    ${commands(v, [['With its keys', conch(v, 'sessions show', s.id)]])}`;
+    ${commands(v, [['Show the session and its keys', conch(v, 'sessions show', s.id)]])}`;
 }
 
 /** @param {View} v */
 export function host(v) {
-  const parts = /** @type {const} */ ([['locks', 'Locks', 'that it holds or awaits', lockTable], ['elections', 'Elections', 'that it leads or stands for', electionTable], ['sessions', 'Sessions', '', sessionTable]])
+  const parts = /** @type {const} */ ([['locks', 'Locks', 'as holder or waiter', lockTable], ['elections', 'Elections', 'as leader or candidate', electionTable], ['sessions', 'Sessions', '', sessionTable]])
     .filter(([name]) => v.picture.tables[name]?.total);
   return html`${title(v, 'host')}<p class="answer" role="status">${v.told}</p>
     ${parts.map(([name, heading, note, table]) => html`<h2>${heading} <small>${note}</small></h2>${table(v)}${first(v, name)}`)}
-    ${parts.length || !v.picture.tables.locks ? nothing : html`<p class="answer">${v.picture.cell?.reading ? 'Reading…' : 'This host holds and awaits nothing now.'}</p>`}
-    ${commands(v, [['Locks that it holds', conch(v, 'locks ls', '', `--host ${quoted(v.route.name)}`)]])}`;
+    ${parts.length || !v.picture.tables.locks ? nothing : html`<p class="answer">${v.picture.cell?.reading ? 'Loading…' : 'This host has no locks, elections or sessions.'}</p>`}
+    ${commands(v, [['List locks held by this host', conch(v, 'locks ls', '', `--host ${quoted(v.route.name)}`)]])}`;
 }

@@ -24,16 +24,16 @@ export function hue(name) {
 export function header(v, connection, logout) {
   const c = v.picture.cell, shown = lists[v.route.view] ?? v.route.view;
   const beside = /** @type {Record<string, unknown>} */ (c ? { locks: count(c.locks), elections: count(c.elections), sessions: c.sessions < 0 ? '' : count(c.sessions), cluster: `${c.up}/${c.voters}` } : {});
-  const state = connection.state === 'live' ? (!c?.leader ? 'no leader' : c.reading ? 'reading' : 'live') : connection.state === 'opening' ? 'opening' : 'not connected';
+  const state = connection.state === 'live' ? (!c?.leader ? 'no leader' : c.reading ? 'loading' : 'live') : connection.state === 'opening' ? 'connecting' : connection.status === 401 ? 'logged out' : 'disconnected';
   if (c) document.documentElement.style.setProperty('--hue', String(hue(c.cluster)));
   return html`<header>
-    <span id="where"><b id="cluster" title="The name of this cluster">${c?.cluster || 'conch'}</b>${cells(v)}</span>
+    <span id="where"><b id="cluster" title="Cluster name">${c?.cluster || 'conch'}</b>${cells(v)}</span>
     <nav aria-label="Views">${views.map((name) => html`
       <a href=${address({ view: name, search: v.route.search })} aria-current=${name === shown ? 'page' : nothing}>${names[name]} <span>${beside[name]}</span></a>`)}</nav>
     ${field()}
-    ${c && c.rights !== 'on' ? html`<a id="rights" class="amber" href=${address({ view: 'cluster' })}>${c.rights === 'off' ? 'rights off' : 'rights on trial'}</a>` : nothing}
+    ${c && c.rights !== 'on' ? html`<a id="rights" class="amber" href=${address({ view: 'cluster' })}>${c.rights === 'off' ? 'auth disabled' : 'auth dry run'}</a>` : nothing}
     ${c?.who ? html`<span id="who">${c.who} <button class="button" @click=${logout}>Log out</button></span>` : nothing}
-    <span id="state" role="status" class=${['live', 'reading'].includes(state) ? 'good' : 'red'}>${state}</span>
+    <span id="state" role="status" class=${['live', 'loading'].includes(state) ? 'good' : 'red'}>${state}</span>
   </header>`;
 }
 
@@ -41,7 +41,7 @@ export function header(v, connection, logout) {
 export function unguarded(v) {
   const c = v.picture.cell;
   if (!c || c.rights === 'on') return nothing;
-  return html`<p class="warning"><span><b class="amber">${c.rights === 'off' ? 'Rights are off.' : 'Rights are on trial.'}</b>
-    Every client that reaches ${c.exposed || 'a node'} can take and break every lock.${c.rights === 'off' ? ' On the machine of a node:' : ''}</span>
+  return html`<p class="warning"><span><b class="amber">${c.rights === 'off' ? 'Authentication is disabled.' : 'Access control is in dry-run mode.'}</b>
+    Any client that can reach ${c.exposed || 'a node'} can acquire or break any lock.${c.rights === 'off' ? ' To enable authentication, run this on a node:' : ' To list the requests that would be denied:'}</span>
     ${copyable(v, conch(v, c.rights === 'off' ? 'auth enable' : 'auth report'))}</p>`;
 }

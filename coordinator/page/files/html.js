@@ -1,10 +1,10 @@
-// The templates of the page: those of lit-html, which escapes what would be markup. Here the text in them is made safe to
+// The templates of the page: those of render.js, which never turns a value into markup. Here the text in them is made safe to
 // look at, too, wherever it comes from.
 
-import { html as template, svg as drawing } from './lit-html.js';
+import { html as template, svg as drawing } from './render.js';
 import { text } from './text.js';
 
-export { nothing, render } from './lit-html.js';
+export { keyed, nothing, render } from './render.js';
 
 /** @param {unknown} value @returns {unknown} */
 const shown = (value) => (typeof value === 'string' ? text(value) : Array.isArray(value) ? value.map(shown) : value);

@@ -20,7 +20,7 @@ const utf8 = (/** @type {string} */ base64) => new TextDecoder().decode(Uint8Arr
 
 /** How a run ended, or that it runs. @param {string} name @param {JobRun} run */
 async function result(name, run) {
-  if (run.ended) return run.exit === null ? 'ended' : run.exit === 0 ? 'succeeded' : `exit status ${run.exit}`;
+  if (run.ended) return run.exit === null ? 'ended' : run.exit === 0 ? 'succeeded' : `exit code ${run.exit}`;
   const { current } = await call('CheckToken', { name: run.under || name, token: run.token });
   return current ? 'running' : 'lost';
 }
@@ -68,10 +68,10 @@ async function read(v) {
 /** @type {(v: View) => Column<Job>[]} */
 const columns = (v) => [
   { head: 'Job', class: 'wrap', show: (j) => lockLink(j.name) },
-  { head: 'Last run', class: 'top right', show: (j) => j.started && moment(j.started, v.now) },
+  { head: 'Last run', class: 'top right', label: 'last run', show: (j) => j.started && moment(j.started, v.now) },
   { head: 'Result', class: 'sub', mark: (j) => (/^exit|lost/.test(j.result) ? 'red' : ''), show: (j) => j.result },
   { head: 'Host', class: 'rest wrap', show: (j) => hostLink(j.host) },
-  { head: 'Every', class: 'right quiet rest spare', show: (j) => lasting(j.every).replace(/ 0+\w$/, '') },
+  { head: 'Period', class: 'right quiet rest spare', show: (j) => lasting(j.every).replace(/ 0+\w$/, '') },
   { head: 'Next period', class: 'right rest', show: (j) => j.next && moment(j.next, v.now) },
   { head: 'Failed', class: 'right low', label: 'failed', show: (j) => (j.failed ? count(j.failed) : '') },
   { head: 'Missed', class: 'right full', label: 'missed', mark: (j) => (j.missed ? 'amber' : ''), show: (j) => (j.missed ? count(j.missed) : '') },
@@ -82,9 +82,9 @@ export function jobs(v) {
   read(v);
   const words = v.route.search.toLowerCase().split(/\s+/), list = known.list?.filter((j) => words.every((w) => `${j.name} ${j.host}`.toLowerCase().includes(w)));
   return html`<h1 class="hidden">Jobs</h1>
-    ${known.failed ? html`<p class="red" role="alert">${known.failed}</p>${v.picture.cell?.part ? html`<p><code>conch once ls PREFIX</code> lists the jobs whose names begin with what your rights cover.</p>` : ''}` : ''}
-    ${list?.length ? table(v, 'Jobs', columns(v), list)
-      : html`<p class="none">${!list ? (known.failed ? '' : 'Reading…') : v.route.search ? 'Nothing here matches.' : 'There are none.'}</p>`}
-    ${known.more ? html`<p>The first ${count(most)}. <code>conch once ls</code> lists all.</p>` : ''}
-    ${list ? commands(v, [list.length ? ['The runs of a job', conch(v, 'once status', (list.find((j) => j.failed) ?? list[0]).name)] : ['Run one', conch(v, 'once', 'report', '--every 24h -- date')]]) : ''}`;
+    ${known.failed ? html`<p class="red" role="alert">${known.failed}</p>${v.picture.cell?.part ? html`<p><code>conch once ls PREFIX</code> lists the jobs under a prefix that you have permission to read.</p>` : ''}` : ''}
+    ${list?.length ? table(v, 'Jobs', columns(v), list, list.map((j) => j.name))
+      : html`<p class="none">${!list ? (known.failed ? '' : 'Loading…') : v.route.search ? 'No matches in this view.' : 'No jobs.'}</p>`}
+    ${known.more ? html`<p>Showing the first ${count(most)}. <code>conch once ls</code> lists all jobs.</p>` : ''}
+    ${list ? commands(v, [list.length ? ['Show the runs of a job', conch(v, 'once status', (list.find((j) => j.failed) ?? list[0]).name)] : ['Run a job once a day', conch(v, 'once', 'report', '--every 24h -- date')]]) : ''}`;
 }

@@ -8,12 +8,12 @@ const off = 'conch-keys-off';
 const allowed = () => !localStorage.getItem(off);
 
 /** What the foot of the page says about keys. */
-export const keys = () => html`<span class="keys"><kbd>/</kbd> search, <kbd>1</kbd>–<kbd>6</kbd> views, <kbd>j</kbd> <kbd>k</kbd> next, previous row,
-  <kbd>Enter</kbd> open, <kbd>b</kbd> break, <kbd>Esc</kbd> back</span>
+export const keys = () => html`<span class="keys"><kbd>/</kbd> search, <kbd>1</kbd>–<kbd>6</kbd> views, <kbd>j</kbd> <kbd>k</kbd> next/previous row,
+  <kbd>Enter</kbd> open, <kbd>b</kbd> break lock, <kbd>Esc</kbd> back</span>
   <label class="keys"><input type="checkbox" .checked=${allowed()} @change=${(/** @type {Event} */ e) => {
     if (/** @type {HTMLInputElement} */ (e.target).checked) localStorage.removeItem(off);
     else localStorage.setItem(off, '1');
-  }}> Single keys</label>`;
+  }}> Keyboard shortcuts</label>`;
 
 /**
  * Listens to the keyboard.

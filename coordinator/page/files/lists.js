@@ -16,42 +16,42 @@ export const mode = (l) => (l.capacity ? `${l.used ?? 0} of ${l.capacity} permit
 
 /** Who holds a lock. @param {View} v @param {Lock} l */
 export function holders(v, l) {
-  if (!l.holders) return html`<b class="amber">nobody${l.delayed ? `, next in ${lasting(l.delayed - v.now)}` : ''}</b>`;
+  if (!l.holders) return html`<b class="amber">none${l.delayed ? `, lock delay ends in ${lasting(l.delayed - v.now)}` : ''}</b>`;
   return html`${owner(v, l)}${l.holders > 1 ? ` and ${count(l.holders - 1)} more` : ''}`;
 }
 
 /** @param {View} v @returns {Record<string, Column<Lock>>} */
 const ofLock = (v) => ({
   name: { head: 'Lock', order: 'name', class: 'wrap', show: (l) => lockLink(l.name) },
-  host: { head: 'Held by', order: 'host', class: 'sub wrap', show: (l) => html`${holders(v, l)}${l.kept ? ', may keep it' : ''}` },
+  host: { head: 'Holder', order: 'host', class: 'sub wrap', show: (l) => html`${holders(v, l)}${l.kept ? ', cached' : ''}` },
   command: { head: 'Command', optional: true, class: 'rest spare cut', show: (l) => command(l.labels) },
   team: { head: 'Team', optional: true, class: 'rest wrap', show: (l) => l.labels?.team },
   mode: { head: 'Mode', optional: true, class: 'rest spare', show: (l) => (l.mode === 'exclusive' ? '' : mode(l)) },
   since: { head: 'Held for', order: 'since', class: 'right top', mark: (l) => heldVeryLong(v, l), show: (l) => l.since && lasting(v.now - l.since) },
-  usual: { head: 'Usually', optional: true, class: 'right quiet rest', show: (l) => l.usual && took(l.usual) },
+  usual: { head: 'Typical hold', optional: true, class: 'right quiet rest', show: (l) => l.usual && took(l.usual) },
   waiting: { head: 'Waiting', order: 'waiting', class: 'right low', label: 'waiting', show: (l) => l.waiting && count(l.waiting) },
-  first: { head: 'First waits', order: 'first', class: 'right rest spare', show: (l) => l.first && lasting(v.now - l.first) },
+  first: { head: 'Longest wait', order: 'first', class: 'right rest spare', show: (l) => l.first && lasting(v.now - l.first) },
   token: { head: 'Token', class: 'right quiet rest spare', show: (l) => l.token },
 });
 
 /** What stands in place of an empty list. @param {View} v @param {string} text */
-const none = (v, text) => html`<p class="none">${v.picture.cell?.reading ? 'Reading…' : text}</p>`;
+const none = (v, text) => html`<p class="none">${v.picture.cell?.reading ? 'Loading…' : text}</p>`;
 
 /** @param {View} v */
 export function mostAwaited(v) {
   const c = ofLock(v);
-  return v.picture.tables.locks?.total === 0 ? none(v, 'No lock is held or awaited.')
-    : live(v, 'locks', 'Most awaited locks', [c.name, c.host, c.since, c.waiting, c.first]);
+  return v.picture.tables.locks?.total === 0 ? none(v, 'No active locks.')
+    : live(v, 'locks', 'Most contended locks', [c.name, c.host, c.since, c.waiting, c.first]);
 }
 
 /** @param {View} v @param {keyof import('./types.js').Rows} name */
 const whole = (v, name) => (v.picture.tables[name]?.total === 0
-  ? none(v, v.route.search ? 'Nothing here matches. The numbers above say where else something does.' : 'There are none.') : pages(v, name));
+  ? none(v, v.route.search ? 'No matches in this view.' : `No active ${name}.`) : pages(v, name));
 
 /** @param {View} v @returns {Column<KeyLock>[]} */
 const ofKeyLock = (v) => [
   { head: 'Lock', class: 'wrap', show: (l) => html`<b class="name">${l.name}</b>` },
-  { head: 'Held by', class: 'sub', show: (l) => (l.session ? owner(v, l) : 'too many keys to tell') },
+  { head: 'Holder', class: 'sub', show: (l) => (l.session ? owner(v, l) : 'unknown (too many keys)') },
   { head: 'Value', optional: true, class: 'code rest cut', show: (l) => l.value },
   { head: 'Waiting', class: 'right low', label: 'waiting', show: (l) => l.waiting && count(l.waiting) },
 ];
@@ -60,9 +60,9 @@ const ofKeyLock = (v) => [
 function keyLocks(v) {
   const t = v.picture.tables.keylocks;
   if (!t?.total) return nothing;
-  return html`<h2>Made of keys <small>by clients of etcd and ZooKeeper; they do not exclude the locks above</small></h2>
-    ${live(v, 'keylocks', 'Locks made of keys', ofKeyLock(v))}
-    ${t.total > t.keys.length ? html`<p>The first ${count(t.keys.length)} of ${count(t.total)}. <code>conch locks keys</code> lists all.</p>` : nothing}`;
+  return html`<h2>etcd and ZooKeeper locks <small>stored as keys, independent of the locks above</small></h2>
+    ${live(v, 'keylocks', 'etcd and ZooKeeper locks', ofKeyLock(v))}
+    ${t.total > t.keys.length ? html`<p>Showing the first ${count(t.keys.length)} of ${count(t.total)}. <code>conch locks keys</code> lists them all.</p>` : nothing}`;
 }
 
 /** @param {View} v */
@@ -73,31 +73,31 @@ export const locks = (v) => html`<h1 class="hidden">Locks</h1>${lockTable(v)}${w
 
 /** @param {View} v @param {Election} e */
 const leader = (v, e) => (e.session ? owner(v, e)
-  : html`<b class=${e.lost ? 'amber' : 'quiet'}>nobody${e.delayed ? `, next in ${lasting(e.delayed - v.now)}` : ''}</b>`);
+  : html`<b class=${e.lost ? 'amber' : 'quiet'}>none${e.delayed ? `, lock delay ends in ${lasting(e.delayed - v.now)}` : ''}</b>`);
 
 /** @param {View} v @returns {Record<string, Column<Election>>} */
 const ofElection = (v) => ({
   name: { head: 'Election', order: 'name', class: 'wrap', show: (e) => electionLink(e.name) },
   leader: { head: 'Leader', order: 'host', class: 'sub wrap', show: (e) => leader(v, e) },
-  since: { head: 'Leads for', order: 'since', class: 'right top', show: (e) => e.since && lasting(v.now - e.since) },
+  since: { head: 'Leader for', order: 'since', class: 'right top', show: (e) => e.since && lasting(v.now - e.since) },
   value: { head: 'Value', optional: true, class: 'code rest cut', show: (e) => e.value },
   term: { head: 'Term', class: 'right rest spare', show: (e) => e.term },
   token: { head: 'Token', class: 'right quiet rest spare', show: (e) => e.token },
   next: {
-    head: 'Next in line', class: 'full wrap', label: 'next',
+    head: 'Candidates', class: 'full wrap', label: 'candidates',
     show: (e) => e.next && html`${e.next.map((c, i) => html`${i ? ', ' : ''}${owner(v, c)}`)}${(e.waiting ?? 0) > e.next.length ? ', …' : ''}`,
   },
   act: {
     head: html`<span class="hidden">Action</span>`, class: 'rest',
     show: (e) => (v.acts && e.may && e.session && e.next?.length
-      ? html`<button class="do" @click=${() => v.ask({ does: 'hand over', election: e })} aria-label="Hand over ${e.name}">Hand over…</button>` : nothing),
+      ? html`<button class="do" @click=${() => v.ask({ does: 'hand over', election: e })} aria-label="Transfer the leadership of ${e.name}">Transfer…</button>` : nothing),
   },
 });
 
 /** @param {View} v */
 export function leaders(v) {
   const c = ofElection(v);
-  return v.picture.tables.elections?.total === 0 ? none(v, 'There are none.') : live(v, 'elections', 'Elections', [c.name, c.leader, c.since]);
+  return v.picture.tables.elections?.total === 0 ? none(v, 'No active elections.') : live(v, 'elections', 'Elections', [c.name, c.leader, c.since]);
 }
 
 /** @param {View} v */
@@ -112,8 +112,8 @@ export const claimLink = (h) => (/lead|stand/.test(h.verb) ? electionLink(h.name
 /** @param {Session} s */
 export const belongings = (s, links = true) => {
   const some = s.has ?? [], more = s.claims - some.length;
-  return html`${some.map((h, i) => html`${i ? ', ' : ''}${h.verb} ${links ? claimLink(h) : html`<span class="code">${h.name}</span>`}`)}${
-    more > 0 ? ` and ${count(more)} more` : ''}${s.keys ? `${some.length ? ', ' : ''}has ${count(s.keys)} ${s.keys === 1 ? 'key' : 'keys'}` : ''}`;
+  return html`${some.map((h, i) => html`${i ? ', ' : ''}${h.verb.replace('stands for', 'campaigns in')} ${links ? claimLink(h) : html`<span class="code">${h.name}</span>`}`)}${
+    more > 0 ? ` and ${count(more)} more` : ''}${s.keys ? `${some.length ? ', ' : ''}owns ${count(s.keys)} ${s.keys === 1 ? 'key' : 'keys'}` : ''}`;
 };
 
 /** @param {View} v */
@@ -124,10 +124,10 @@ export function sessionTable(v) {
     { head: 'Host', order: 'host', class: 'wrap', show: (s) => hostLink(s.labels?.host) },
     { head: 'Command', optional: true, class: 'rest spare cut', show: (s) => command(s.labels) },
     { head: 'Team', optional: true, class: 'rest wrap', show: (s) => s.labels?.team },
-    { head: 'Holds or awaits', class: 'sub wrap', show: (s) => belongings(s) },
+    { head: 'Activity', class: 'sub wrap', show: (s) => belongings(s) },
     {
-      head: 'Heard', order: 'urgent', class: 'low', mark: (s) => (s.ends ? 'amber' : 'quiet'),
-      show: (s) => (s.ends ? `ends in ${lasting(s.ends - v.now)}` : 'on time'),
+      head: 'Keep-alive', order: 'urgent', class: 'low', mark: (s) => (s.ends ? 'amber' : 'quiet'),
+      show: (s) => (s.ends ? `expires in ${lasting(s.ends - v.now)}` : 'on time'),
     },
     {
       head: html`<span class="hidden">Action</span>`, class: 'rest',
@@ -153,16 +153,16 @@ function doing(v, n) {
 const ofNode = (v) => ({
   name: { head: 'Node', show: (n) => html`<b class="name">${n.name}</b>` },
   state: { head: 'State', class: 'top', show: (n) => doing(v, n) },
-  clients: { head: 'Clients', class: 'code rest spare', show: (n) => n.endpoint },
-  heard: { head: 'Last heard', class: 'right rest', show: (n) => (n.up ? 'now' : n.heard ? `${lasting(v.now - n.heard)} ago` : 'not yet') },
-  behind: { head: 'Behind', class: 'right rest', show: (n) => (n.up ? count(n.behind ?? 0) : '') },
+  clients: { head: 'Client address', class: 'code rest spare', show: (n) => n.endpoint },
+  heard: { head: 'Last seen', class: 'right rest', show: (n) => (n.up ? 'now' : n.heard ? `${lasting(v.now - n.heard)} ago` : 'never') },
+  behind: { head: 'Lag (entries)', class: 'right rest', show: (n) => (n.up ? count(n.behind ?? 0) : '') },
   free: {
     head: 'Disk free', class: 'right low', label: 'disk free', mark: (n) => (n.scarce ? 'amber' : ''),
     show: (n) => (n.disk ? `${bytes(n.free ?? 0)} of ${bytes(n.disk)}` : 'unknown'),
   },
   certificate: {
     head: 'Certificate', class: 'full wrap', label: 'certificate', mark: (n) => (n.expiring ? 'amber' : ''),
-    show: (n) => (!n.certificate ? 'none' : `until ${date(n.certificate)}` + (n.expiring ? `, in ${lasting(n.certificate - v.now)}` : '')),
+    show: (n) => (!n.certificate ? 'none' : `expires ${date(n.certificate)}` + (n.expiring ? `, in ${lasting(n.certificate - v.now)}` : '')),
   },
   version: { head: 'Version', class: 'rest', show: (n) => n.version },
 });
@@ -180,15 +180,15 @@ export function cluster(v) {
   const down = [...v.picture.tables.nodes?.rows.values() ?? []].find((n) => !n.up);
   const spare = c.up - Math.floor(c.voters / 2) - 1, of = ofNode(v);
   return html`<h1 class="hidden">Cluster</h1>${unguarded(v)}${live(v, 'nodes', 'Nodes', c.part ? [of.name, of.state, of.clients, of.heard] : Object.values(of))}
-    <h2>State</h2>
+    <h2>Status</h2>
     <dl>
-      ${c.part ? nothing : html`<dt>Used</dt><dd>${bytes(c.bytes)} of ${bytes(c.quota)} (${Math.round(100 * c.bytes / c.quota)} %). At the quota new locks are refused, releases are not.</dd>`}
-      <dt>Revision</dt><dd>${v.picture.revision}, history since ${c.kept ?? 'the beginning'}</dd>
-      <dt>Can still fail</dt><dd>${spare < 0 ? html`<b class="red">Too many nodes are down: nothing can be granted.</b>`
-        : `${spare} ${spare === 1 ? 'node' : 'nodes'} of the ${c.up} that are up`}</dd>
+      ${c.part ? nothing : html`<dt>Data size</dt><dd>${bytes(c.bytes)} of ${bytes(c.quota)} (${Math.round(100 * c.bytes / c.quota)} %). At the quota, new locks are rejected; releases still succeed.</dd>`}
+      <dt>Revision</dt><dd>${v.picture.revision} (${c.kept ? `compacted up to ${c.kept}` : 'not compacted'})</dd>
+      <dt>Failure tolerance</dt><dd>${spare < 0 ? html`<b class="red">Quorum is lost: locks cannot be acquired or released.</b>`
+        : `${spare} ${spare === 1 ? 'node' : 'nodes'} (${c.up} of ${c.voters} up)`}</dd>
     </dl>
     ${c.part ? nothing : commands(v, [
-    ['Check it from a script', conch(v, 'status', '', '--check')], ['Save a backup', conch(v, 'snapshot save', 'backup.snap')],
-    down && [`Replace ${down.name}, if its data is lost`, conch(v, 'members replace', down.name)], ['Who changed what', conch(v, 'audit')],
+    ['Run a health check', conch(v, 'status', '', '--check')], ['Save a backup', conch(v, 'snapshot save', 'backup.snap')],
+    down && [`Replace ${down.name} if its data is lost`, conch(v, 'members replace', down.name)], ['Show the audit log', conch(v, 'audit')],
   ])}`;
 }

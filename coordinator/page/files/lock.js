@@ -20,7 +20,7 @@ const person = (v) => [
   identity,
   { head: 'Command', optional: true, class: 'rest spare cut', show: (x) => command(x.labels) },
   { head: 'Team', optional: true, class: 'rest spare wrap', show: (x) => x.labels?.team },
-  { head: 'Process', optional: true, class: 'code rest spare', show: (x) => x.labels?.pid },
+  { head: 'PID', optional: true, class: 'code rest spare', show: (x) => x.labels?.pid },
   { head: 'Session', class: 'code rest', show: (x) => sessionLink(v, x.session) },
 ];
 
@@ -30,7 +30,7 @@ function lastEnd(v) {
   if (!t?.toUnixMs) return '';
   const who = host(t.labels, t.session), ago = `${lasting(v.now - to(t, 0))} ago`;
   return /** @type {Record<string, string>} */ ({
-    released: `${who} released it ${ago}.`, broken: `It was taken from ${who} ${ago}.`, expired: `It expired for ${who} ${ago}.`,
+    released: `Released by ${who} ${ago}.`, broken: `Broken ${ago} while held by ${who}.`, expired: `Expired ${ago} while held by ${who}.`,
   })[ended(t)] ?? `The session of ${who} ended ${ago}.`;
 }
 
@@ -38,26 +38,32 @@ function lastEnd(v) {
 function answer(v, l) {
   const held = v.now - (l.since ?? 0);
   return html`<p class="answer">${l.holders
-    ? html`Held by <b>${holders(v, l)}</b>${held < 1000 ? ', just granted' : html` for <b class=${heldVeryLong(v, l)}>${lasting(held)}</b>, since ${moment(l.since ?? 0, v.now)}`}.`
-    : html`<b>${l.delayed ? 'Not held.' : 'Free.'}</b> ${lastEnd(v)}${l.delayed ? ` Its lock delay ends in ${lasting(l.delayed - v.now)}.` : ''}`}
-    ${l.usual ? `Usually it is held for ${took(l.usual)}.` : ''}
-    ${l.waiting ? html`<b>${count(l.waiting)}</b> ${l.waiting === 1 ? 'waits' : 'wait'}, the first for ${lasting(v.now - (l.first ?? 0))}.` : 'Nobody waits.'}</p>`;
+    ? html`Held by <b>${holders(v, l)}</b>${held < 1000 ? ', just acquired' : html` for <b class=${heldVeryLong(v, l)}>${lasting(held)}</b>, since ${moment(l.since ?? 0, v.now)}`}.`
+    : html`<b>${l.delayed ? 'Not held.' : 'Free.'}</b> ${lastEnd(v)}${l.delayed ? ` The lock delay ends in ${lasting(l.delayed - v.now)}.` : ''}`}
+    ${l.usual ? `Typical hold time: ${took(l.usual)}.` : ''}
+    ${l.waiting ? html`<b>${count(l.waiting)}</b> waiting (longest ${lasting(v.now - (l.first ?? 0))}).` : 'No waiters.'}</p>`;
 }
 
 /** What a holder waits for itself. @param {View} v @param {Wait} w */
 function awaits(v, w) {
   const names = w.names.map((n, i) => html`${i ? (w.any ? ' or ' : ' and ') : ''}${n ? lockLink(n) : 'another lock'}`);
-  return html`, ${w.under ? 'waits' : 'its session waits'} for ${names} (${lasting(v.now - w.since)})`;
+  return html`, ${w.under ? 'waiting' : 'session is waiting'} for ${names} (${lasting(v.now - w.since)})`;
+}
+
+/** All labels of a holder, as key=value. @param {Holder} h */
+function labelList(h) {
+  const labels = Object.entries(h.labels ?? {});
+  return labels.length ? labels.map(([key, value]) => html`<code><bdi>${key}</bdi>=<bdi>${value}</bdi></code> `) : nothing;
 }
 
 /** @param {View} v @param {LockFact} l */
 function held(v, l) {
   /** @type {Column<Holder>[]} */
   const columns = [
-    ...person(v),
+    ...person(v).filter((c) => !c.optional || c === identity), // the other optional columns are labels
     {
       head: 'State', class: 'sub wrap', mark: (h) => (h.ends ? 'amber' : ''),
-      show: (h) => html`${h.ends ? `not heard, ends in ${lasting(h.ends - v.now)}` : 'alive'}${h.until ? `, has it for ${lasting(h.until - v.now)} more at most` : ''}${h.with?.length ? html`, with ${h.with.map((n, i) => html`${i ? ', ' : ''}${lockLink(n)}`)}` : nothing}${h.kept ? ', may keep it' : ''}${h.value ? `, value ${h.value}` : ''}${h.waits?.map((w) => awaits(v, w))}`,
+      show: (h) => html`${h.ends ? `keep-alive overdue, expires in ${lasting(h.ends - v.now)}` : 'active'}${h.until ? `, hold limit in ${lasting(h.until - v.now)}` : ''}${h.with?.length ? html`, acquired together with ${h.with.map((n, i) => html`${i ? ', ' : ''}${lockLink(n)}`)}` : nothing}${h.kept ? ', cached' : ''}${h.value ? `, value ${h.value}` : ''}${h.waits?.map((w) => awaits(v, w))}`,
     },
     { head: 'Held for', class: 'right top', show: (h) => lasting(v.now - h.since) },
     { head: 'Token', class: 'code rest', show: (h) => h.token },
@@ -66,9 +72,10 @@ function held(v, l) {
       show: (h) => (v.acts && h.may
         ? html`<button class="do bad" data-break @click=${() => v.ask({ does: 'break', name: l.name, holder: h, next: l.next ?? '', others: (l.holders ?? 1) - 1 })}>Break…</button>` : nothing),
     },
+    { head: html`<span class="hidden">Labels</span>`, optional: true, class: 'labels full', label: 'Labels', show: labelList },
   ];
-  return l.holders ? html`<h2>Held by</h2>${live(v, 'holders', 'Held by', columns)}
-    ${v.acts && !l.may ? html`<p class="quiet">You may look, not act: to break this lock, you need the right to break on its name.</p>` : nothing}` : nothing;
+  return l.holders ? html`<h2>${l.holders > 1 ? 'Holders' : 'Holder'}</h2>${live(v, 'holders', 'Holders', columns)}
+    ${v.acts && !l.may ? html`<p class="quiet">Breaking this lock requires the break permission on its name.</p>` : nothing}` : nothing;
 }
 
 /** The waiters of a lock, or the candidates of an election. @param {View} v */
@@ -78,8 +85,8 @@ export function queue(v) {
   /** @type {Column<Waiter>[]} */
   const columns = [
     { ...first, show: (w) => html`<span class="place">${place.get(w)}</span>${first.show(w)}` }, ...others,
-    { head: 'Waits for', class: 'right top', show: (w) => lasting(v.now - w.since) },
-    { head: 'Gives up', optional: true, class: 'quiet sub', label: 'gives up', show: (w) => w.deadline && `in ${lasting(w.deadline - v.now)}` },
+    { head: 'Wait time', class: 'right top', show: (w) => lasting(v.now - w.since) },
+    { head: 'Times out', optional: true, class: 'quiet sub', label: 'times out', show: (w) => w.deadline && `in ${lasting(w.deadline - v.now)}` },
   ];
   return live(v, 'queue', 'Queue', columns);
 }
@@ -97,23 +104,23 @@ function free(all, t) {
 /** The graph of holds and waits, and the tenures. @param {View} v @param {string} verb Held or Led */
 export function past(v, verb) {
   if (v.history.name !== v.route.name) return nothing;
-  const all = [...v.history.tenures].reverse(), now = `${verb.toLowerCase()} now`;
+  const all = [...v.history.tenures].reverse(), now = 'current';
   if (v.history.failed) return html`<h2>History</h2><p class="quiet">${v.history.failed}</p>`;
   if (!all.length) return nothing;
   /** @type {Column<Tenure>[]} */
   const columns = [
-    { head: `${verb} by`, class: 'wrap', show: (t) => owner(v, t) }, identity,
-    { head: 'From', class: 'sub', show: (t) => from(t) && moment(from(t), v.now) },
-    { head: 'To', class: 'quiet rest', show: (t) => t.toUnixMs && moment(to(t, 0), v.now) },
-    { head: `${verb} for`, class: 'right top', show: (t) => from(t) && (t.toUnixMs ? took : lasting)(to(t, v.now) - from(t)) },
-    { head: 'Then free for', optional: true, class: 'right quiet rest spare', show: (t) => free(all, t) },
+    { head: verb === 'Led' ? 'Leader' : 'Holder', class: 'wrap', show: (t) => owner(v, t) }, identity,
+    { head: 'Start', class: 'sub', show: (t) => from(t) && moment(from(t), v.now) },
+    { head: 'End', class: 'quiet rest', show: (t) => t.toUnixMs && moment(to(t, 0), v.now) },
+    { head: 'Duration', class: 'right top', show: (t) => from(t) && (t.toUnixMs ? took : lasting)(to(t, v.now) - from(t)) },
+    { head: 'Idle after', optional: true, class: 'right quiet rest spare', show: (t) => free(all, t) },
     { head: 'Token', class: 'code rest', show: (t) => t.token + (t.lastToken && t.lastToken !== t.token ? `–${t.lastToken}` : '') },
-    { head: 'Ended', class: 'low', mark: (t) => colour(ended(t)), show: (t) => (ended(t) === 'held' ? now : ended(t)) },
-    { head: 'Why', optional: true, class: 'full wrap', show: (t) => t.reason && t.reason + (t.by ? ` (${t.by})` : '') },
+    { head: 'Outcome', class: 'low', mark: (t) => colour(ended(t)), show: (t) => (ended(t) === 'held' ? now : ended(t)) },
+    { head: 'Reason', optional: true, class: 'full wrap', show: (t) => t.reason && t.reason + (t.by ? ` (${t.by})` : '') },
   ];
   return html`<h2>History <small class="key">${[['held', now], ['waits', 'waiting'], ['', 'released'], ['expired', 'expired'], ['broken', 'broken']].map(
       ([how, word]) => html`<span><i class=${how}></i>${word}</span>`)}</small></h2>
-    ${timeline(v, all)}${table(v, 'History', columns, all)}`;
+    ${timeline(v, all)}${table(v, 'History', columns, all, all.map((t) => t.token))}`;
 }
 
 /** The way back to the list, and the name of what a view is about. @param {View} v @param {string} [note] */
@@ -129,9 +136,9 @@ export function lock(v) {
   if (l?.name !== name) return title(v);
   return html`${title(v, l.found ? mode(l) : '')}${answer(v, l)}
     <p class="answer" role="status">${v.told}</p>
-    ${held(v, l)}${l.waiting ? html`<h2>Queue <small>next first</small></h2>${queue(v)}${pages(v, 'queue')}` : nothing}${past(v, 'Held')}
+    ${held(v, l)}${l.waiting ? html`<h2>Queue</h2>${queue(v)}${pages(v, 'queue')}` : nothing}${past(v, 'Held')}
     ${commands(v, [
-    ['Follow its grants', conch(v, 'locks watch', name)], ['All earlier holders', conch(v, 'locks history', name)],
-    !name.startsWith('-') && ['Take it, until Ctrl-C', conch(v, 'lock', name)],
+    ['Watch this lock', conch(v, 'locks watch', name)], ['Show the history', conch(v, 'locks history', name)],
+    !name.startsWith('-') && ['Hold the lock until Ctrl-C', conch(v, 'lock', name)],
   ])}`;
 }

@@ -115,7 +115,7 @@ function accounts(redraw) {
     }, () => { providers = undefined; }); // and the next drawing asks again
   }
   if (!providers.length) return nothing;
-  if (!possible) return html`<p>To log in with your account at ${providers.join(' or ')}, open this page with https.</p>`;
+  if (!possible) return html`<p>Single sign-on with ${providers.join(' or ')} requires HTTPS.</p>`;
   return html`<p>${providers.map((name) => html`<button type="button" class="button" @click=${() => {
     wrong = '';
     leave(name).catch((e) => { wrong = reason(e); redraw(); });
@@ -133,13 +133,13 @@ export const loginForm = (why, then, redraw) => html`
     e.preventDefault();
     enter(/** @type {HTMLFormElement} */ (e.target), then);
   }}>
-    <h1>Who are you?</h1>
+    <h1>Log in to Conch</h1>
     <p role="alert">${wrong || why}</p>
     ${accounts(redraw)}
-    <label for="identity">Name</label>
+    <label for="identity">User name (leave empty for an access token)</label>
     <input id="identity" name="identity" autocomplete="username" autocapitalize="none" spellcheck="false" maxlength="256">
-    <label for="token">Password, or without a name an access token</label>
+    <label for="token">Password or access token</label>
     <input id="token" name="token" type="password" autocomplete="current-password" required>
     <button class="button">Log in</button>
-    <p class="quiet">The login is kept in this tab, for 12 hours at most.</p>
+    <p class="quiet">You stay logged in for up to 12 hours, in this tab only.</p>
   </form>`;

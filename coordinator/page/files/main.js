@@ -1,4 +1,4 @@
-// The page of a node. It is drawn anew whenever something has changed, and each second for the times: lit-html
+// The page of a node. It is drawn anew whenever something has changed, and each second for the times: render.js
 // then touches only the text that differs, so that focus, selection and what is being typed stay.
 //
 //   stream.js    gets changes from the node and keeps the picture that all views draw
@@ -10,6 +10,7 @@
 //   actions.js   the dialog that confirms an action, and the request by ask.js
 //   away.js      what happens when the node is gone
 //   html.js      templates, whose text is made safe to look at by text.js
+//   render.js, template.js   the renderer and its parser
 //   keys.js      the keyboard
 
 /** @import { Connection, Picture, Tenure, View } from './types.js' */
@@ -90,7 +91,7 @@ async function remember() {
     if (history.of === of) history = { name, of, tenures: answer.tenures ?? [], failed: '' };
   } catch (e) {
     const { code, message } = /** @type {Error & { code?: string }} */ (e);
-    if (history.of === of) history = { name, of, tenures: [], failed: code?.endsWith('NOT_FOUND') ? 'Nothing is known of earlier holders.' : message };
+    if (history.of === of) history = { name, of, tenures: [], failed: code?.endsWith('NOT_FOUND') ? 'No history is available.' : message };
   }
   draw();
 }
@@ -102,8 +103,8 @@ function leave() {
 
 function body() {
   if (connection.state === 'refused') {
-    return connection.status === 401 ? loginForm(connection.message, open, draw) : html`<h1>The node refuses to show this</h1><p>${connection.message}</p>
-      ${loggedIn() ? html`<p><button class="button" @click=${leave}>Log in as somebody else</button></p>` : nothing}`;
+    return connection.status === 401 ? loginForm(connection.message, open, draw) : html`<h1>${connection.status === 403 ? 'Permission denied' : 'Request rejected'}</h1><p>${connection.message}</p>
+      ${loggedIn() ? html`<p><button class="button" @click=${leave}>Log in as another user</button></p>` : nothing}`;
   }
   return picture.cell ? draws[current.view](view()) : nothing;
 }
@@ -113,7 +114,7 @@ function draw() {
   document.title = `${text(current.name) || names[current.view]} · ${c?.cluster || 'conch'}${cell && ` ${text(cell)}`}`;
   render(html`${header(v, connection, leave)}${banner({ picture, connection, since, now: now() })}
     <main tabindex="-1" class=${connection.state === 'live' ? '' : 'old'}>${c?.exposed && current.view !== 'cluster' ? unguarded(v) : nothing}${body()}</main>
-    <footer><span>Conch</span><span>Times in ${zone}</span>${c?.part ? html`<span>You see what your rights cover</span>` : nothing}${keys()}</footer>${dialog.view(v)}`, document.body);
+    <footer><span>Conch</span><span>Times in ${zone}</span>${c?.part ? html`<span>Filtered by your permissions</span>` : nothing}${keys()}</footer>${dialog.view(v)}`, document.body);
   back();
   if (fresh) settle(v);
 }

@@ -45,5 +45,5 @@ export const copyable = (v, line) => html`<span class="command"><code>${line}</c
  * @param {(string[] | false | undefined)[]} list what each is for, and its line
  * @param {string} [heading]
  */
-export const commands = (v, list, heading = 'At the shell') => html`<h2>${heading}</h2>
+export const commands = (v, list, heading = 'CLI commands') => html`<h2>${heading}</h2>
   <dl class="commands">${list.map((c) => (c ? html`<dt>${c[0]}</dt><dd>${copyable(v, c[1])}</dd>` : ''))}</dl>`;

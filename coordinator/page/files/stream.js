@@ -80,7 +80,7 @@ export async function follow(route, picture, signal, tell) {
         tell(picture, { state: 'live', message: '', status: 200 });
       }
     } else if (response) {
-      const message = await response.text().catch(() => '');
+      const message = response.status === 401 && !who.Authorization ? 'This view requires authentication.' : await response.text().catch(() => '');
       lost = { state: response.status === 503 ? 'lost' : 'refused', message: message.trim(), status: response.status };
     }
     clearTimeout(timer);

@@ -1,7 +1,7 @@
 // Tables of rows that change while somebody reads them.
 
 /** @import { Column, Rows, Table, View } from './types.js' */
-import { html, nothing } from './html.js';
+import { html, keyed, nothing } from './html.js';
 import { address } from './route.js';
 import { count } from './words.js';
 
@@ -28,17 +28,19 @@ function head(v, c) {
  * @param {string} label what a screen reader calls it
  * @param {Column<R>[]} columns
  * @param {R[]} rows
+ * @param {string[]} keys identify the rows, so that focus and selection follow a row that moves
  * @param {string} [kind] its class
  * @param {(row: R) => boolean} [gone] whether a row keeps its place and has nothing more to say
  */
-export function table(v, label, columns, rows, kind = '', gone = () => false) {
+export function table(v, label, columns, rows, keys, kind = '', gone = () => false) {
+  const all = columns;
   columns = columns.filter((c) => !c.optional || rows.some((r) => c.show(r) && c.show(r) !== nothing));
   return html`
   <table role="table" aria-label=${label} class=${kind}>
-    <thead role="rowgroup"><tr role="row">${columns.map((c) => head(v, c))}</tr></thead>
-    <tbody role="rowgroup">${rows.map((r) => html`<tr role="row">${columns.map((c, i) => html`
+    <thead role="rowgroup"><tr role="row">${columns.map((c) => keyed(all.indexOf(c), head(v, c)))}</tr></thead>
+    <tbody role="rowgroup">${rows.map((r, row) => keyed(keys[row], html`<tr role="row">${columns.map((c, i) => keyed(all.indexOf(c), html`
       <td role="cell" class="${c.class ?? ''} ${c.mark?.(r) ?? ''}" data-label=${c.label ?? nothing}>${
-        gone(r) ? (i ? '' : html`${c.show(r)} <small>gone</small>`) : c.show(r) || ''}</td>`)}</tr>`)}</tbody>
+        gone(r) ? (i ? '' : html`${c.show(r)} <small>removed</small>`) : c.show(r) || ''}</td>`))}</tr>`))}</tbody>
   </table>`;
 }
 
@@ -77,8 +79,8 @@ export function live(v, name, label, columns, kind) {
     v.redraw();
   };
   return html`<div data-table=${name}>
-    ${table(v, label, columns, [...rows.values()], kind, (r) => !current.has(r))}
-    <p class="moved" role="status">${moved ? html`<button class="button" @click=${reorder}>${count(moved)} ${moved === 1 ? 'change' : 'changes'}, reorder</button>` : nothing}</p>
+    ${table(v, label, columns, [...rows.values()], [...rows.keys()], kind, (r) => !current.has(r))}
+    <p class="moved" role="status">${moved ? html`<button class="button" @click=${reorder}>Update order (${count(moved)} ${moved === 1 ? 'change' : 'changes'})</button>` : nothing}</p>
   </div>`;
 }
 

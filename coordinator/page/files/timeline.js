@@ -42,7 +42,7 @@ export function timeline(v, tenures) {
   };
   return html`<div class="time" aria-hidden="true">
     ${names.map((name) => html`<span>${name}</span><svg height="20" width="100%">${all.filter((s) => s.who === name).map(bar)}</svg>`)}
-    <span class="quiet">${hosts.length > maxLines ? `${hosts.length - maxLines} more` : ''}</span><svg class="axis" height="20" width="100%">${marks.map((at) => svg`
+    <span class="quiet">${hosts.length > maxLines ? `${hosts.length - maxLines} more hosts` : ''}</span><svg class="axis" height="20" width="100%">${marks.map((at) => svg`
       <line x1=${part(at - begin)} x2=${part(at - begin)} y1="0" y2="18"></line><text x=${part(at - begin)} dx="5" y="13">${mark(at)}</text>`)}</svg>
   </div>`;
 }
