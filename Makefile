@@ -141,7 +141,7 @@ microbench: ## the benchmarks of the packages
 
 # ---- pictures -----------------------------------------------------------------
 
-pictures: ## docs/pictures, the pictures of the page; needs Chromium
+pictures: ## retake the screenshots of the web UI in docs/pictures; needs Chromium
 	cd coordinator/page/browser && PICTURES=$(CURDIR)/docs/pictures go test -count=1 -run TestPictures .
 
 # ---- code that is written by tools -------------------------------------------
