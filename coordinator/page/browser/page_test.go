@@ -109,14 +109,14 @@ func TestRowsStay(t *testing.T) {
 func TestHolderLabels(t *testing.T) {
 	w := newWorld(t)
 	for host, ticket := range map[string]string{"reader-1": "OPS-17", "reader-2": "<b>OPS-18</b>"} {
-		labels := map[string]string{"host": host, "ticket": ticket}
+		labels := map[string]string{"ticket": ticket} // The holder also has the labels of its session.
 		if _, err := w.session(host).Lock(t.Context(), "catalogue", sdk.Shared(), sdk.WithLockLabels(labels)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for _, s := range []size{desktop, phone} {
 		tab := w.open(0, "#/lock/catalogue", s)
-		w.must(sees(tab, "host=reader-1 ticket=OPS-17"), sees(tab, "host=reader-2 ticket=<b>OPS-18</b>"))
+		w.must(sees(tab, "host=reader-1 pid=4711 team=platform ticket=OPS-17"), sees(tab, "host=reader-2 pid=4711 team=platform ticket=<b>OPS-18</b>"))
 	}
 }
 

@@ -35,7 +35,7 @@ func TestPictures(t *testing.T) {
 		size             size
 	}{
 		{"overview", "#/overview", "Held by ci-runner-07 for 14h 22m (typically", size{1280, 780, false}},
-		{"lock", "#/lock/deploy", "runner was rebooted", size{1280, 780, false}},
+		{"lock", "#/lock/deploy", "runner was rebooted", size{1280, 756, false}},
 	} {
 		tab, stop, err := open(browser, address+"/"+x.view, x.size)
 		if err != nil {
