@@ -208,9 +208,9 @@ func TestImportAgain(t *testing.T) {
 	set(from, "twice", "new")
 	remove("twice")
 	set(from, "leased", "v", clientv3.WithLease(must[*clientv3.LeaseGrantResponse](t)(from.Grant(within(t), 600)).ID))
-	run("5 deleted", "--dry-run")
+	run("deleted 5", "--dry-run")
 	have("a changed deleted leased ours owned rewritten twice z-last")
-	run("2 keys here are not in the etcd, such as again/changed")
+	run("kept 2 keys that are not in etcd, such as again/changed")
 	have("a changed ours owned")
 	// 2. The etcd does not know any more what it had.
 	set(from, "compacted", "v")
@@ -219,7 +219,7 @@ func TestImportAgain(t *testing.T) {
 	must[*clientv3.CompactResponse](t)(from.Compact(within(t), set(from, "a", "new")))
 	run("compacted its history")
 	have("a changed compacted ours owned")
-	run("3 deleted", "--delete")
+	run("deleted 3", "--delete")
 	have("a owned")
 }
 
@@ -234,36 +234,36 @@ func TestImportLongKeys(t *testing.T) {
 	}
 	follow := func() *importer {
 		i := startImport(t, address, "--prefix", "long/", "--follow")
-		i.says(t, "every change follows")
+		i.says(t, "following changes")
 		return i
 	}
 	i := follow()
 	i.interrupt(t)
-	i.ends(t, 1, "not everything has arrived: some keys do not fit")
+	i.ends(t, 1, "import incomplete: some keys exceed the size limits")
 	if got := must[*clientv3.GetResponse](t)(to.Get(within(t), longest)); got.Count != 1 {
 		t.Error("the longest key was not copied")
 	}
 	i = follow()
 	must[*clientv3.DeleteResponse](t)(from.Delete(within(t), longest+"k"))
 	i.interrupt(t)
-	i.ends(t, 0, "everything that was written to the etcd has arrived")
+	i.ends(t, 0, "import complete: all writes to etcd were copied")
 }
 
 // TestImportEnds: a copy that follows the changes ends when it is interrupted, and says whether everything has arrived.
 func TestImportEnds(t *testing.T) {
 	t.Parallel() // it mostly waits
-	const all, some = "everything that was written to the etcd has arrived", "not everything has arrived"
+	const all, some = "import complete: all writes to etcd were copied", "import incomplete"
 	t.Run("idle", func(t *testing.T) {
 		address := realEtcd(t)
 		i := startImport(t, address, "--prefix", "idle/", "--follow")
-		i.says(t, "every change follows")
+		i.says(t, "following changes")
 		i.interrupt(t)
 		i.ends(t, 0, all)
 	})
 	t.Run("writes elsewhere", func(t *testing.T) {
 		address := realEtcd(t)
 		i := startImport(t, address, "--prefix", "idle/", "--follow")
-		i.says(t, "every change follows")
+		i.says(t, "following changes")
 		put(t, dial(t, address), "elsewhere/", 10, 10)
 		i.interrupt(t)
 		i.ends(t, 0, all)
@@ -284,7 +284,7 @@ func TestImportEnds(t *testing.T) {
 			t.Fatal(err)
 		}
 		i := startImport(t, address, "--prefix", "user/", "--follow", "--from-user", "ann", "--from-password-file", secret)
-		i.says(t, "every change follows")
+		i.says(t, "following changes")
 		// A new password, also the same one, ends all logins of a user.
 		_, root := post(t, address, "/v3/auth/authenticate", `{"name":"root","password":"secret"}`)
 		change := exchange{path: "/v3/auth/user/changepw", body: `{"name":"ann","password":"secret"}`, token: map[string]string{address: root["token"].(string)}}
@@ -299,7 +299,7 @@ func TestImportEnds(t *testing.T) {
 		stop := runEtcd(t, cfg)
 		address := cfg.ListenClientUrls[0].Host
 		i := startImport(t, address, "--prefix", "away/", "--follow", "--timeout", "1s")
-		i.says(t, "every change follows")
+		i.says(t, "following changes")
 		stop()
 		i.says(t, "the etcd does not answer")
 		stop = runEtcd(t, cfg)

@@ -58,13 +58,13 @@ func testImport(t *testing.T, source string) {
 		t.Fatalf("without a user: %v: %s", err, out)
 	}
 	args = append(args, "--from-user", "ann", "--from-password-file", file(t, t.TempDir(), "password", "secret\n"))
-	contains(t, run(t, program, append(args, "--dry-run")...), "156 nodes", "without 1 ephemeral", "/app/surplus")
+	contains(t, run(t, program, append(args, "--dry-run")...), "156 nodes", "skipped 1 ephemeral", "/app/surplus")
 	if there, _, _ := to.Exists("/app/own"); there {
 		t.Fatal("a dry run has written")
 	}
 
 	p := background(t, exec.Command(program, append(args, "--follow", "--delete")...))
-	p.await(t, "every change follows")
+	p.await(t, "following changes")
 	create(from, "/app/new", "", 0)
 	create(from, "/app/new/deep", "followed", 0)
 	poll.Eventually(t, "a change to arrive", func() bool {
@@ -80,7 +80,7 @@ func testImport(t *testing.T, source string) {
 	create(from, "/app/again", "second", 0)
 	must[*zk.Stat](t)(from.SetACL("/app/new", zk.WorldACL(zk.PermRead|zk.PermAdmin), -1)) // which fires no watch
 	check(t, p.Process.Signal(os.Interrupt))
-	p.await(t, "has arrived")
+	p.await(t, "import complete")
 	if <-p.done; !p.ProcessState.Success() {
 		t.Fatal(p.ProcessState)
 	}

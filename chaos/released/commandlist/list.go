@@ -10,7 +10,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Lines returns one line for each command, alias, flag and shorthand that a script can rely on.
+// Lines returns one line for each command, alias, flag and shorthand that a script can rely on. Hidden flags count,
+// because a renamed flag keeps its former name as a hidden alias.
 func Lines(c *cobra.Command) []string {
 	path := c.CommandPath()
 	lines := []string{path}
@@ -20,9 +21,6 @@ func Lines(c *cobra.Command) []string {
 	c.InitDefaultHelpFlag()
 	c.InheritedFlags() // merges the inherited flags into Flags
 	c.Flags().VisitAll(func(f *pflag.Flag) {
-		if f.Hidden {
-			return
-		}
 		lines = append(lines, fmt.Sprintf("%s --%s %s, default %q, alone %q, variable %q",
 			path, f.Name, f.Value.Type(), f.DefValue, f.NoOptDefVal, f.Annotations["conch.env"]))
 		if f.Shorthand != "" {

@@ -75,7 +75,7 @@ func TestCopy(t *testing.T) {
 		says     string
 	}{
 		{"the second gives one", []http.HandlerFunc{refuses(503, "NO_LEADER", "none"), gives}, nil, ""},
-		{"the first release", []http.HandlerFunc{http.NotFound}, sdk.ErrNotEnabled, "first release"},
+		{"the first release", []http.HandlerFunc{http.NotFound}, sdk.ErrNotEnabled, "too old to support backups"},
 		{"no leader", []http.HandlerFunc{refuses(503, "NO_LEADER", "nobody leads")}, sdk.ErrNoLeader, "nobody leads"},
 		{"another cell", []http.HandlerFunc{refuses(404, "CELL_NOT_FOUND", "no such cell"), gives}, sdk.ErrCellNotFound, "no such cell"},
 		{"given up", []http.HandlerFunc{func(w http.ResponseWriter, _ *http.Request) {
@@ -86,7 +86,7 @@ func TestCopy(t *testing.T) {
 		{"cut", []http.HandlerFunc{func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = w.Write(file[:100_000])
 			panic(http.ErrAbortHandler)
-		}}, nil, "ended after"},
+		}}, nil, "lost the connection"},
 		{"damaged", []http.HandlerFunc{func(w http.ResponseWriter, _ *http.Request) {
 			damaged := bytes.Clone(file)
 			damaged[150_000] ^= 1
@@ -150,7 +150,7 @@ func TestUnwritten(t *testing.T) {
 		{func() (Backup, error) { return toFull(nil) }, "cannot write the backup: write /backup/.part: no space left on device"},
 		{func() (Backup, error) { return Save(toFull, plain) }, "cannot write " + plain + ": no space left on device"},
 		{func() (Backup, error) { return series.Add(toFull) }, "cannot write " + dir + "/: no space left on device"},
-		{func() (Backup, error) { return Save(toFull, filepath.Join(dir, "no", "x")) }, "cannot write " + dir + "/no/x: there is no directory " + dir + "/no"},
+		{func() (Backup, error) { return Save(toFull, filepath.Join(dir, "no", "x")) }, "cannot write " + dir + "/no/x: the directory " + dir + "/no does not exist"},
 		{func() (Backup, error) { return Save(toFull, filepath.Join(plain, "x")) }, "cannot write " + plain + "/x: not a directory"},
 	} {
 		if _, err := c.save(); err == nil || err.Error() != c.want {

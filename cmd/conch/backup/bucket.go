@@ -60,17 +60,17 @@ func OpenBucket(ctx context.Context, name string, getenv func(string) (string, b
 	b := &Bucket{ctx: ctx, patience: patience}
 	b.bucket, b.key, _ = strings.Cut(strings.TrimPrefix(name, bucketScheme), "/")
 	if b.bucket == "" {
-		return nil, fmt.Errorf("%s: a name in object storage is s3://BUCKET/NAME", name)
+		return nil, fmt.Errorf("invalid S3 URL %s: must be s3://BUCKET/NAME", name)
 	}
 	id, secret := variable("AWS_ACCESS_KEY_ID"), variable("AWS_SECRET_ACCESS_KEY")
 	if id == "" || secret == "" {
-		return nil, fmt.Errorf("%s: object storage needs keys: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", name)
+		return nil, fmt.Errorf("%s: missing S3 credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", name)
 	}
 	region := cmp.Or(variable("AWS_REGION", "AWS_DEFAULT_REGION"), "us-east-1")
 	endpoint := cmp.Or(variable("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"), "https://s3.amazonaws.com")
 	at, err := url.Parse(endpoint)
 	if err != nil || at.Host == "" || at.Scheme != "http" && at.Scheme != "https" || strings.Trim(at.Path, "/") != "" {
-		return nil, fmt.Errorf("AWS_ENDPOINT_URL %q: an address of object storage is like https://HOST:PORT", endpoint)
+		return nil, fmt.Errorf("AWS_ENDPOINT_URL must be a URL such as https://HOST:PORT, got %q", endpoint)
 	}
 	b.endpoint = at.Host
 	client, err := minio.New(at.Host, &minio.Options{
@@ -134,7 +134,7 @@ func (b *Bucket) put(get Getter, named func(coordinator.BackupInfo) string) (sav
 		}
 		return err
 	})
-	_ = r.CloseWithError(errors.New("the backup cannot be stored"))
+	_ = r.CloseWithError(errors.New("cannot store the backup"))
 	if failed := <-got; failed != nil && (err == nil || errors.As(err, new(*sourceError)) || name == "") {
 		return Backup{}, failed
 	}
@@ -229,9 +229,9 @@ func (b *Bucket) begin() (ctx context.Context, end func(error) error) {
 		case cause != nil && !errors.Is(cause, errSilent):
 			return cause // it was stopped
 		case failure != nil:
-			return fmt.Errorf("%s cannot be reached: %w", b.endpoint, *failure)
+			return fmt.Errorf("cannot reach %s: %w", b.endpoint, *failure)
 		case cause != nil:
-			return fmt.Errorf("%s has not answered for %v", b.endpoint, b.patience)
+			return fmt.Errorf("no response from %s for %v", b.endpoint, b.patience)
 		}
 		return err
 	}

@@ -150,7 +150,7 @@ func TestBucketSilent(t *testing.T) {
 	defer silent.Close()
 	gone := httptest.NewServer(nil)
 	gone.Close()
-	for address, says := range map[string]string{silent.URL: "has not answered for", gone.URL: "cannot be reached"} {
+	for address, says := range map[string]string{silent.URL: "no response from", gone.URL: "cannot reach"} {
 		env := map[string]string{"AWS_ACCESS_KEY_ID": "conch", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_ENDPOINT_URL": address}
 		b := open(t, env, "s3://backups/one")
 		b.patience = 300 * time.Millisecond
@@ -172,7 +172,7 @@ func TestBucketNames(t *testing.T) {
 	env := map[string]string{"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b"}
 	for _, x := range []struct{ name, variable, value, says string }{
 		{"s3:///x", "", "", "s3://BUCKET/NAME"},
-		{"s3://b/x", "AWS_SECRET_ACCESS_KEY", "", "needs keys"},
+		{"s3://b/x", "AWS_SECRET_ACCESS_KEY", "", "missing S3 credentials"},
 		{"s3://b/x", "AWS_ENDPOINT_URL", "localhost:9000", "https://HOST:PORT"},
 		{"s3://b/x", "AWS_ENDPOINT_URL", "http://localhost:9000/path", "https://HOST:PORT"},
 	} {

@@ -35,7 +35,7 @@ const (
 func OpenSeries(dir string, keep int) (*Series, error) {
 	lock, err := disk.OS{}.Lock(filepath.Join(dir, folderLock))
 	if err != nil {
-		return nil, fmt.Errorf("keep backups in %s: %w", dir, err)
+		return nil, fmt.Errorf("cannot lock the backup directory %s: %w", dir, err)
 	}
 	f := &folder{dir: dir, lock: lock}
 	entries, err := os.ReadDir(dir)

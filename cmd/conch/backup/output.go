@@ -24,7 +24,7 @@ func (e *writeError) Error() string {
 		return fmt.Sprintf("cannot write the backup: %v", e.err)
 	}
 	if errors.Is(e.err, fs.ErrNotExist) {
-		return fmt.Sprintf("cannot write %s: there is no directory %s", e.file, filepath.Dir(e.file))
+		return fmt.Sprintf("cannot write %s: the directory %s does not exist", e.file, filepath.Dir(e.file))
 	}
 	cause := e.err // without the temporary name
 	var path *fs.PathError

@@ -26,7 +26,7 @@ type timedReader struct {
 }
 
 func (r *timedReader) Read(p []byte) (int, error) {
-	defer time.AfterFunc(r.patience, func() { _ = r.source.CloseWithError(fmt.Errorf("nothing came for %v", r.patience)) }).Stop()
+	defer time.AfterFunc(r.patience, func() { _ = r.source.CloseWithError(fmt.Errorf("received no data for %v", r.patience)) }).Stop()
 	return r.PipeReader.Read(p)
 }
 
@@ -55,7 +55,7 @@ func (w *timedWriter) Write(p []byte) (n int, err error) {
 		select {
 		case w.stuck = <-written:
 		case <-time.After(w.patience):
-			w.stuck = fmt.Errorf("its reader took nothing for %v", w.patience)
+			w.stuck = fmt.Errorf("the output was not read for %v", w.patience)
 		}
 		if w.stuck == nil {
 			n += len(piece)

@@ -19,7 +19,7 @@ func TestTimed(t *testing.T) {
 				_, _ = w.Write([]byte("x"))
 			}
 		}()
-		if got, err := io.ReadAll(TimedReader(r, 5*time.Second)); string(got) != "xxx" || err == nil || err.Error() != "nothing came for 5s" {
+		if got, err := io.ReadAll(TimedReader(r, 5*time.Second)); string(got) != "xxx" || err == nil || err.Error() != "received no data for 5s" {
 			t.Errorf("read %q, %v", got, err)
 		}
 		_ = w.Close()
@@ -31,7 +31,7 @@ func TestTimed(t *testing.T) {
 				_, _ = io.CopyN(io.Discard, r, pieceBytes)
 			}
 		}()
-		if n, err := TimedWriter(w, 5*time.Second).Write(make([]byte, 4*pieceBytes)); n != 3*pieceBytes || err == nil || !strings.Contains(err.Error(), "took nothing for 5s") {
+		if n, err := TimedWriter(w, 5*time.Second).Write(make([]byte, 4*pieceBytes)); n != 3*pieceBytes || err == nil || !strings.Contains(err.Error(), "was not read for 5s") {
 			t.Errorf("wrote %d bytes, %v", n, err)
 		}
 		_ = r.Close()

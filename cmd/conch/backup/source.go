@@ -62,7 +62,7 @@ func (s *Source) Copy(ctx context.Context, out io.Writer) (Backup, error) {
 	defer resp.Body.Close()
 	body := &watched{in: resp.Body, endpoint: endpoint, stall: s.Stall, progress: s.Progress}
 	body.timer = time.AfterFunc(s.Stall, func() {
-		cancel(fmt.Errorf("%s sent nothing for %v", endpoint, s.Stall))
+		cancel(fmt.Errorf("received no data from %s for %v", endpoint, s.Stall))
 	})
 	defer body.timer.Stop()
 	b, err := copyChecked("from "+endpoint, body, out)
@@ -150,9 +150,9 @@ func elsewhere(e *sdk.Error) bool {
 // silent is the failure of a node that did not begin in time.
 func (s *Source) silent() error {
 	if s.Stale {
-		return errors.New("it does not answer in time")
+		return errors.New("timed out")
 	}
-	return errors.New("it does not answer in time; --stale saves what a node has without a leader")
+	return errors.New("timed out; if the cluster has no leader, use --stale to back up a node's local data")
 }
 
 // ask asks one endpoint. The response is that of a backup that has begun.
@@ -222,7 +222,7 @@ func refusalOf(resp *http.Response) error {
 		return e
 	}
 	e.Code, e.Definite = sdk.CodeNotEnabled, true
-	e.Message = fmt.Sprintf("the node answers with %s: is it of the first release, which has no backups?", resp.Status)
+	e.Message = fmt.Sprintf("unexpected HTTP status %s: the node may be too old to support backups", resp.Status)
 	return e
 }
 
@@ -257,7 +257,7 @@ func (w *watched) Read(p []byte) (int, error) {
 		}
 	}
 	if err != nil && err != io.EOF {
-		err = fmt.Errorf("the connection to %s ended after %d bytes: %v", w.endpoint, w.bytes, err) // an io.ErrUnexpectedEOF would look like a damaged file
+		err = fmt.Errorf("lost the connection to %s after %d bytes: %v", w.endpoint, w.bytes, err) // an io.ErrUnexpectedEOF would look like a damaged file
 	}
 	return n, err
 }

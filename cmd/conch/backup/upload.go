@@ -46,11 +46,11 @@ func (s *Source) upload(ctx context.Context, conn net.Conn, endpoint string, bac
 	req.Header.Set("Expect", "100-continue")
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
-		return nil, fmt.Errorf("send the backup to %s: %w", endpoint, err)
+		return nil, fmt.Errorf("cannot upload the backup to %s: %w", endpoint, err)
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode == http.StatusMethodNotAllowed {
-		return nil, errors.New(endpoint + " runs a version without cells: upgrade it")
+		return nil, errors.New(endpoint + " runs a version that does not support cells: upgrade it")
 	}
 	if resp.StatusCode != http.StatusOK {
 		return nil, refusalOf(resp)
@@ -61,7 +61,7 @@ func (s *Source) upload(ctx context.Context, conn net.Conn, endpoint string, bac
 		err = protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(text, kept)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the answer of %s to the backup: %w", endpoint, err)
+		return nil, fmt.Errorf("invalid response from %s to the backup upload: %w", endpoint, err)
 	}
 	return kept, nil
 }

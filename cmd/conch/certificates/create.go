@@ -72,7 +72,7 @@ func ReadAuthority(dir, name string, now time.Time) (*Authority, error) {
 		a.key, err = parse(text, x509.ParseECPrivateKey)
 	}
 	if err == nil && !a.key.PublicKey.Equal(a.cert.PublicKey) {
-		err = errors.New("it is not the key of the certificate beside it")
+		err = errors.New("the key does not match the CA certificate")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", keyFile, err)
@@ -83,7 +83,7 @@ func ReadAuthority(dir, name string, now time.Time) (*Authority, error) {
 func parse[T any](text []byte, read func([]byte) (T, error)) (x T, err error) {
 	block, _ := pem.Decode(text)
 	if block == nil {
-		return x, errors.New("no PEM block is in it")
+		return x, errors.New("not a PEM file")
 	}
 	return read(block.Bytes)
 }
@@ -164,7 +164,7 @@ func (a *Authority) sign(template, issuer *x509.Certificate, signer *ecdsa.Priva
 func writeNew(path, kind string, der []byte, mode fs.FileMode) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("%s exists: move it away to have a new one made", path)
+		return fmt.Errorf("%s already exists: move or delete it to create a new one", path)
 	}
 	if err != nil {
 		return err

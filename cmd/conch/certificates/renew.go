@@ -26,7 +26,7 @@ type Renewed struct {
 }
 
 // ErrNothing is returned by [Renew] for a folder without certificates of its authorities.
-var ErrNothing = errors.New("no certificate in it is by an authority whose key is there, too")
+var ErrNothing = errors.New("the directory has no certificate together with its CA key")
 
 // Renew makes each certificate in a folder anew that an authority there has signed. It keeps its names and its key, so that
 // only the certificate has to be brought to its node or client, and no secret. lifetime is how long it is valid; 0: as long
@@ -45,7 +45,7 @@ func Renew(dir string, lifetime time.Duration, now time.Time) (list []Renewed, e
 		if errors.Is(unusable, fs.ErrNotExist) {
 			unusable = fmt.Errorf("%s is missing", keyFile)
 		} else if unusable == nil && !now.Before(a.cert.NotAfter) {
-			unusable = fmt.Errorf("%s: this authority has expired: make a new one with conch certs create in another folder", certFile)
+			unusable = fmt.Errorf("the CA %s has expired: create a new one with conch certs create in another directory", certFile)
 		}
 		for _, f := range files {
 			if f.cert.IsCA || f.cert.CheckSignatureFrom(files[i].cert) != nil {
@@ -56,7 +56,7 @@ func Renew(dir string, lifetime time.Duration, now time.Time) (list []Renewed, e
 				r, err = a.renew(f, lifetime)
 			}
 			if err != nil {
-				left = errors.Join(left, fmt.Errorf("%s is not renewed: %w", f.name, err))
+				left = errors.Join(left, fmt.Errorf("cannot renew %s: %w", f.name, err))
 				continue
 			}
 			r.Node = of == "nodes"
@@ -107,7 +107,7 @@ func readPEM(name string) (f pemFile, err error) {
 		f.blocks = append(f.blocks, block)
 	}
 	if len(f.blocks) == 0 {
-		return f, fmt.Errorf("%s: no PEM block is in it", name)
+		return f, fmt.Errorf("%s: not a PEM file", name)
 	}
 	if f.first = slices.IndexFunc(f.blocks, func(b *pem.Block) bool { return b.Type == "CERTIFICATE" }); f.first < 0 {
 		return f, nil

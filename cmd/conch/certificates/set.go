@@ -140,7 +140,7 @@ func (f File) pool() (text []byte, pool *x509.CertPool, err error) {
 	}
 	pool = x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(text) {
-		return nil, nil, fmt.Errorf("%v: no PEM certificate is in it", f)
+		return nil, nil, fmt.Errorf("%v: the file contains no PEM certificate", f)
 	}
 	return text, pool, nil
 }
@@ -152,7 +152,7 @@ func whole(text []byte) error {
 		complete++
 	}
 	if complete < begun {
-		return fmt.Errorf("%d of %d PEM blocks are complete", complete, begun)
+		return fmt.Errorf("the file is truncated: only %d of %d PEM blocks are complete", complete, begun)
 	}
 	return nil
 }
@@ -166,9 +166,9 @@ func (s *Set) usable(c *content) error {
 	cert := pair.Leaf
 	switch {
 	case now.After(cert.NotAfter):
-		return fmt.Errorf("%v: it expired on %s", name, cert.NotAfter.Format(time.RFC3339))
+		return fmt.Errorf("%v: the certificate expired on %s", name, cert.NotAfter.Format(time.RFC3339))
 	case now.Before(cert.NotBefore):
-		return fmt.Errorf("%v: it is not valid before %s", name, cert.NotBefore.Format(time.RFC3339))
+		return fmt.Errorf("%v: the certificate is not valid before %s", name, cert.NotBefore.Format(time.RFC3339))
 	case !s.files.Nodes:
 		return nil
 	}
@@ -186,7 +186,7 @@ func (s *Set) usable(c *content) error {
 		err = s.files.Own(cert)
 	}
 	if err != nil {
-		return fmt.Errorf("%v: other nodes would refuse it: %w", name, err)
+		return fmt.Errorf("%v: peers would reject the certificate: %w", name, err)
 	}
 	return nil
 }
@@ -206,9 +206,9 @@ func forNodes(cert *x509.Certificate) error {
 	}
 	switch {
 	case !may(x509.ExtKeyUsageClientAuth):
-		return errors.New("it is for servers alone, and a node also connects to the others with it: its extended key usage needs clientAuth beside serverAuth")
+		return errors.New("the certificate lacks the extended key usage clientAuth: a node needs both serverAuth and clientAuth, because it also connects to its peers")
 	case !may(x509.ExtKeyUsageServerAuth):
-		return errors.New("it is for clients alone, and the other nodes connect to this one: its extended key usage needs serverAuth beside clientAuth")
+		return errors.New("the certificate lacks the extended key usage serverAuth: a node needs both serverAuth and clientAuth, because its peers connect to it")
 	}
 	return nil
 }

@@ -129,11 +129,11 @@ func TestRenew(t *testing.T) {
 		{"half of a certificate", newCert[:len(newCert)/2], newKey, nil, "0 of 1 PEM blocks are complete"},
 		{"half of the authorities", nil, nil, both[:len(both)-40], "1 of 2 PEM blocks are complete"},
 		{"empty", []byte{}, newKey, nil, "--cert"},
-		{"no authorities", nil, nil, []byte{}, "no PEM certificate is in it"},
-		{"an expired one", oldCert, oldKey, nil, "it expired on"},
-		{"of an unknown authority", strange, strangeKey, nil, "other nodes would refuse it"},
+		{"no authorities", nil, nil, []byte{}, "contains no PEM certificate"},
+		{"an expired one", oldCert, oldKey, nil, "the certificate expired on"},
+		{"of an unknown authority", strange, strangeKey, nil, "peers would reject the certificate"},
 		{"of another host", elsewhere, elsewhereKey, nil, "is valid for elsewhere, not localhost"},
-		{"for servers alone", forServers, forServersKey, nil, "it is for servers alone"},
+		{"for servers alone", forServers, forServersKey, nil, "lacks the extended key usage clientAuth"},
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			f := folder{t, t.TempDir()}
@@ -191,7 +191,7 @@ func TestForNodes(t *testing.T) {
 		says  string
 	}{
 		{nil, ""}, {[]x509.ExtKeyUsage{server, client}, ""}, {[]x509.ExtKeyUsage{x509.ExtKeyUsageAny}, ""},
-		{[]x509.ExtKeyUsage{server}, "needs clientAuth beside serverAuth"}, {[]x509.ExtKeyUsage{client}, "needs serverAuth beside clientAuth"},
+		{[]x509.ExtKeyUsage{server}, "lacks the extended key usage clientAuth"}, {[]x509.ExtKeyUsage{client}, "lacks the extended key usage serverAuth"},
 	} {
 		f := folder{t, t.TempDir()}
 		cert, key := ca.pair(t, time.Hour, x.usage...)

@@ -200,11 +200,11 @@ func TestNamesWhatItMayNotSignal(t *testing.T) {
 			})
 			c.signal(unix.SIGTERM)
 			c.await("it is named as one that holds the lock", func() bool {
-				return strings.Contains(c.read("stderr"), "unstoppable: "+itoa(pid)+" (sleep) of user root: conch may not signal it, lost=false\n")
+				return strings.Contains(c.read("stderr"), "unstoppable: "+itoa(pid)+" (sleep) of user root: no permission to signal it, lost=false\n")
 			})
 			lostWrite.Close()
 			c.await("it is named", func() bool {
-				return strings.Contains(c.read("stderr"), "unstoppable: "+itoa(pid)+" (sleep) of user root: conch may not signal it, lost=true\n")
+				return strings.Contains(c.read("stderr"), "unstoppable: "+itoa(pid)+" (sleep) of user root: no permission to signal it, lost=true\n")
 			})
 			time.Sleep(500 * time.Millisecond) // past the time for SIGKILL, and for killing the guard
 			if !alive(pid) || !alive(c.cmd.Process.Pid) {
@@ -246,7 +246,7 @@ func TestNamesACommandThatIsHidden(t *testing.T) {
 	defer func() { _ = unix.Kill(pid, unix.SIGKILL) }()
 	lostWrite.Close()
 	c.await("it is named", func() bool {
-		return strings.Contains(c.read("stderr"), "unstoppable: "+itoa(pid)+" (root): conch may not signal it, lost=true\n")
+		return strings.Contains(c.read("stderr"), "unstoppable: "+itoa(pid)+" (root): no permission to signal it, lost=true\n")
 	})
 	if err := unix.Kill(pid, unix.SIGKILL); err != nil {
 		t.Fatal(err)
@@ -268,7 +268,7 @@ func TestNamesTheWorkOfADaemon(t *testing.T) {
 	}
 	c.lose()
 	c.await("it is named", func() bool {
-		return strings.Contains(c.read("stderr"), "unstoppable: "+itoa(work.Process.Pid)+" (sleep)") && strings.Contains(c.read("stderr"), "a daemon runs it")
+		return strings.Contains(c.read("stderr"), "unstoppable: "+itoa(work.Process.Pid)+" (sleep)") && strings.Contains(c.read("stderr"), "it was started by a daemon")
 	})
 	if !alive(c.cmd.Process.Pid) {
 		t.Error("conch did not wait for it")

@@ -53,7 +53,7 @@ func Guard(args []string) int {
 
 	socket, ok := guardSocket(args)
 	if !ok {
-		fmt.Fprintf(os.Stderr, "conch: %s is for conch itself; use conch lock NAME -- CMD\n", GuardArg)
+		fmt.Fprintf(os.Stderr, "conch: %s is an internal command; use conch lock NAME -- CMD\n", GuardArg)
 		return 64
 	}
 	g := &guard{
@@ -186,7 +186,7 @@ func (g *guard) outlive() {
 		}
 		if ps := unstoppable(true); w.due(ps) {
 			for _, p := range ps {
-				fmt.Fprintf(os.Stderr, "conch: it was killed, and nothing renews its lock, but %v runs on: %s\n", p, p.Why)
+				fmt.Fprintf(os.Stderr, "conch: conch was killed and no longer renews the lock, but process %v is still running: %s\n", p, p.Why)
 			}
 		}
 	}

@@ -111,11 +111,11 @@ func (r *runner) startGuard() (socket *os.File, err error) {
 	if err != nil {
 		socket.Close()
 		if _, missing := os.Stat("/proc/self/exe"); missing != nil {
-			err = errors.New("/proc is not there: mount it, as with mount -t proc proc /proc")
+			err = errors.New("/proc is not mounted: run mount -t proc proc /proc")
 		} else if errors.Is(err, syscall.EAGAIN) {
 			err = errors.New(tooManyProcesses)
 		}
-		return nil, fmt.Errorf("start the guard process: %w", err)
+		return nil, fmt.Errorf("cannot start the guard process that supervises the command: %w", err)
 	}
 	return socket, nil
 }

@@ -9,7 +9,7 @@ import (
 
 // errOnlyLinux: keeping the promise of this package needs child subreapers and
 // parent-death signals.
-var errOnlyLinux = errors.New("running a command under a lock is possible on Linux only; nothing was started")
+var errOnlyLinux = errors.New("running a command under a lock is supported only on Linux; nothing was started")
 
 // Run fails: see doc.go for what it does on Linux.
 func Run(Spec) (Result, error) { return Result{}, errOnlyLinux }

@@ -79,10 +79,10 @@ type Why string
 
 // The reasons.
 const (
-	Forbidden Why = "conch may not signal it"
-	Stuck     Why = "the kernel does not let it die"
-	Elsewhere Why = "a daemon runs it"
-	Front     Why = "a daemon does its work"
+	Forbidden Why = "no permission to signal it"
+	Stuck     Why = "it is stuck in the kernel and ignores SIGKILL"
+	Elsewhere Why = "it was started by a daemon"
+	Front     Why = "its work runs in a daemon"
 )
 
 // String is the process id, the name, and the user where that is known.

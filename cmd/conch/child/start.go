@@ -42,7 +42,7 @@ var shellWords = []string{
 }
 
 // tooManyProcesses says more than the kernel, which advises to try again.
-const tooManyProcesses = "the limit of processes is reached: raise that of the user (ulimit -u) or of the container (pids.max)"
+const tooManyProcesses = "process limit reached: raise the user's limit (ulimit -u) or the container's limit (pids.max)"
 
 // reason says more than the kernel, which has one word for a missing program and for a
 // program whose interpreter is missing.
@@ -51,29 +51,29 @@ func (e *StartError) reason() string {
 	file, named := err == nil && info.Mode().IsRegular(), strings.Contains(e.Path, "/")
 	switch {
 	case e.Path == "":
-		return "the command is an empty word"
+		return "the command name is empty"
 	case e.Err == syscall.ENOENT && file && named:
 		return interpreterMissing(e.Path)
 	case e.Err == syscall.EAGAIN:
 		return tooManyProcesses
 	case e.Err == syscall.ENOEXEC:
-		return "it is no program for this machine"
+		return "not an executable for this platform"
 	case e.Err == syscall.EACCES && file && named && info.Mode()&0o111 == 0:
 		return "it is not executable: chmod +x makes it so"
 	case e.Err != syscall.ENOENT:
 		return e.Err.Error()
 	case file && !named:
-		return "it is not in PATH: ./" + e.Path + " is the one in this folder"
+		return "not found in PATH: to run the file in the current directory, write ./" + e.Path
 	case strings.ContainsFunc(e.Path, unicode.IsSpace):
-		return "there is no such program: a whole command line needs a shell: sh -c '…'"
+		return "command not found: to run a whole command line, use sh -c '…'"
 	case slices.Contains(shellWords, e.Path):
-		return "it is a word of the shell: sh -c '…' runs it"
+		return "it is a shell builtin or keyword: use sh -c '…'"
 	case named:
 		return e.Err.Error()
 	case strings.Contains(e.Path, "="):
-		return "there is no such program: env sets variables for a command: env NAME=VALUE CMD"
+		return "command not found: to set a variable, use env NAME=VALUE CMD"
 	}
-	return "it is not in PATH"
+	return "not found in PATH"
 }
 
 // interpreterMissing says what the file at path needs and this machine does not have.
@@ -82,11 +82,11 @@ func interpreterMissing(path string) string {
 	interpreter, script := bytes.CutPrefix(line, []byte("#!"))
 	switch {
 	case script && bytes.HasSuffix(line, []byte("\r")):
-		return "its lines end as on Windows, and so does the name of its interpreter: sed -i 's/\\r$//' mends that"
+		return "the script has Windows line endings, which break its #! line: fix them with sed -i 's/\\r$//'"
 	case script:
-		return fmt.Sprintf("its interpreter %s is not there", shown(string(bytes.TrimSpace(interpreter))))
+		return fmt.Sprintf("its interpreter %s does not exist", shown(string(bytes.TrimSpace(interpreter))))
 	}
-	return "the loader that it needs is not there: it was built for another system"
+	return "its dynamic loader does not exist: the binary was built for another system"
 }
 
 // binary says whether the file at path is no script, whatever its first line.

@@ -34,19 +34,19 @@ func TestReasonsNotToStart(t *testing.T) {
 		code    int
 		says    string
 	}{
-		{"./crlf", 127, "cannot run ./crlf: its lines end as on Windows"},
-		{"./lost", 127, "its interpreter /no/such/sh -e is not there"},
-		{"./other", 126, "it is no program for this machine"},
+		{"./crlf", 127, "cannot run ./crlf: the script has Windows line endings"},
+		{"./lost", 127, "its interpreter /no/such/sh -e does not exist"},
+		{"./other", 126, "not an executable for this platform"},
 		{"./plain", 126, "chmod +x"},
 		{"./nothing", 127, "no such file"},
-		{"here", 127, "it is not in PATH: ./here is"},
-		{"no-such-command-of-conch", 127, "it is not in PATH"},
-		{"df -h | head", 127, "a whole command line needs a shell: sh -c"},
+		{"here", 127, "not found in PATH: to run the file in the current directory, write ./here"},
+		{"no-such-command-of-conch", 127, "not found in PATH"},
+		{"df -h | head", 127, "to run a whole command line, use sh -c"},
 		{"a\nb", 127, `cannot run "a\nb": `},
 		{"cd", 127, "sh -c"},
 		{"A=1", 127, "env NAME=VALUE CMD"},
-		{"", 127, `cannot run "": the command is an empty word`},
-		{".", 127, "cannot run .: it is a word of the shell"},
+		{"", 127, `cannot run "": the command name is empty`},
+		{".", 127, "cannot run .: it is a shell builtin"},
 	} {
 		path, err := Lookup(tt.command)
 		if err == nil {

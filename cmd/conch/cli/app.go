@@ -118,11 +118,11 @@ func (a *App) complain(err error, path string) {
 	p, note := a.printer(a.Err), ""
 	switch {
 	case errors.Is(err, sdk.ErrUnreachable) && errors.Is(err, sdk.ErrCellNotFound): // and not what each node has said
-		err = &sdk.Error{Code: sdk.CodeCellNotFound, Definite: true, Message: "the cluster has no cell " + quote(a.global.cell) + ": conch cells ls shows its cells"}
+		err = &sdk.Error{Code: sdk.CodeCellNotFound, Definite: true, Message: "cell " + quote(a.global.cell) + " not found: list the cells with conch cells ls"}
 	case errors.As(err, new(run.OuterHolder)):
-		note = ": this command runs under it"
+		note = ": this command already runs under that holder"
 	case (errors.Is(err, sdk.ErrUnreachable) || errors.Is(err, errNoPage)) && slices.Equal(a.global.endpoints, []string{defaultEndpoint}):
-		note = "; if the cluster is elsewhere, name its nodes in CONCH_ENDPOINTS or with --endpoints"
+		note = "; if the cluster runs elsewhere, set --endpoints or CONCH_ENDPOINTS"
 	}
 	if p.JSON {
 		f := p.FailureOf(err)

@@ -41,7 +41,7 @@ func TestDevKeepsItsNumberOfNodes(t *testing.T) {
 		}
 	}
 	err := keepNodes(dir, 5)
-	if err == nil || codeOf(err) != exitUsage || !strings.Contains(err.Error(), "--nodes 5: the cluster in --data-dir "+dir+" has 3: use --nodes 3") {
+	if err == nil || codeOf(err) != exitUsage || !strings.Contains(err.Error(), "--nodes 5 does not match the cluster in --data-dir "+dir+", which has 3: use --nodes 3") {
 		t.Errorf("five nodes over the data of three: %v", err)
 	}
 	if err := os.WriteFile(filepath.Join(dir, nodesFile), []byte("many"), 0o600); err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/cmd/conch/config"
+	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -15,7 +16,7 @@ import (
 // flag that it came with.
 func checkName(what, name string) error {
 	if err := bounds.CheckName(name); err != nil {
-		return usage("%s %s: a name is %v", what, quote(name), err)
+		return usage("invalid %s %s: a name must be %v", what, quote(name), err)
 	}
 	return nil
 }
@@ -38,20 +39,20 @@ func quote(s string) string {
 
 func checkTTL(ttl time.Duration) error {
 	if ttl < sdk.MinTTL || ttl > sdk.MaxTTL {
-		return usage("--ttl %v: %v to %v are allowed", ttl, sdk.MinTTL, sdk.MaxTTL)
+		return durationOutOfRange("--ttl", ttl, sdk.MinTTL, sdk.MaxTTL)
 	}
 	if ttl%time.Millisecond != 0 {
-		return usage("--ttl %v: it is counted in whole milliseconds", ttl)
+		return usage("--ttl must be a whole number of milliseconds, got %v", ttl)
 	}
 	return nil
 }
 
 func checkReason(reason string) error {
 	if reason == "" {
-		return usage("--reason is missing: say why, others will read it")
+		return usage("--reason is required: it is recorded in the audit log")
 	}
 	if !bounds.Text(reason, bounds.Reason) {
-		return usage("--reason %s: at most %d bytes of UTF-8 are allowed, not %d", quote(reason), bounds.Reason, len(reason))
+		return usage("--reason must be at most %d bytes of UTF-8, got %d bytes: %s", bounds.Reason, len(reason), quote(reason))
 	}
 	return nil
 }
@@ -62,14 +63,14 @@ func parseLabels(into map[string]string, words []string) error {
 		k, v, ok := strings.Cut(w, "=")
 		switch {
 		case !ok || k == "":
-			return usage("--label %s: KEY=VALUE is allowed", quote(w))
+			return usage("--label must be KEY=VALUE, got %s", quote(w))
 		case len(k) > bounds.LabelKey || len(v) > bounds.LabelValue || !utf8.ValidString(w):
-			return usage("--label %s: a key is at most %d and a value at most %d bytes of UTF-8", quote(w), bounds.LabelKey, bounds.LabelValue)
+			return usage("invalid --label %s: the key must be at most %d and the value at most %d bytes of UTF-8", quote(w), bounds.LabelKey, bounds.LabelValue)
 		}
 		into[k] = v
 	}
 	if len(into) > bounds.Labels {
-		return usage("--label: %d labels with host, pid, user and cmd: at most %d are allowed", len(into), bounds.Labels)
+		return usage("too many labels: got %d including host, pid, user and cmd, and the limit is %d; remove a --label", len(into), bounds.Labels)
 	}
 	return nil
 }
@@ -78,7 +79,12 @@ func parseLabels(into map[string]string, words []string) error {
 func parseNumber(what, text string) (uint64, error) {
 	n, err := strconv.ParseUint(config.Bare(text), 10, 64)
 	if err != nil || n == 0 {
-		return 0, usage("%s %s: a number from 1 on is allowed", what, quote(text))
+		return 0, usage("%s must be a positive integer, got %s", what, quote(text))
 	}
 	return n, nil
+}
+
+// durationOutOfRange returns the usage error for a duration flag whose value is not between least and most.
+func durationOutOfRange(flag string, got, least, most time.Duration) error {
+	return usage("%s must be between %s and %s, got %s", flag, report.ExactDuration(least), report.ExactDuration(most), report.ExactDuration(got))
 }

@@ -59,7 +59,7 @@ func TestWatchFile(t *testing.T) {
 	began := time.Now()
 	got := c.does("lock", "hangs", "--watch-file", file, "--stale", stale.String(), "--", "sh", "-c",
 		fmt.Sprintf(`for i in 1 2 3 4 5 6 7 8; do echo $i >> %s; sleep 0.2; done; exec sleep 1000`, file))
-	if want := fmt.Sprintf("lock hangs was lost: %s has not changed for %v; sh was stopped", file, stale); got.code != 70 || !strings.Contains(got.err, want) {
+	if want := fmt.Sprintf("lost lock hangs: %s was not modified for %v; stopped sh", file, stale); got.code != 70 || !strings.Contains(got.err, want) {
 		t.Errorf("exit status %d: %s; want %s", got.code, got.err, want)
 	}
 	if took := time.Since(began); took < 7*200*time.Millisecond+stale/2 { // the last change is 1.4 s after the start
@@ -86,12 +86,12 @@ func TestWatchFileThatIsNotThere(t *testing.T) {
 			cmd.Dir = dir
 			got, absent := finish(t, cmd), absent
 			if tt.file != "jbo.log" {
-				absent = filepath.Join(dir, tt.file) + " cannot be seen: not a directory"
+				absent = "cannot access " + filepath.Join(dir, tt.file) + ": not a directory"
 			}
-			if want := "lock hangs was lost: " + absent + ", and should change every 2s; sh was stopped"; got.code != 70 || !strings.Contains(got.err, want) {
+			if want := "lost lock hangs: " + absent + ", but must be modified every 2s; stopped sh"; got.code != 70 || !strings.Contains(got.err, want) {
 				t.Errorf("exit status %d: %s; want %s", got.code, got.err, want)
 			}
-			if want := "--watch-file: " + absent + "; lock hangs is lost after 2s without a change"; tt.warned && !strings.Contains(got.err, want) {
+			if want := "--watch-file: " + absent + "; giving up lock hangs unless the file is modified within 2s"; tt.warned && !strings.Contains(got.err, want) {
 				t.Errorf("it did not warn before: %s; want %s", got.err, want)
 			}
 		})

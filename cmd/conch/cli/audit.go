@@ -16,15 +16,14 @@ func auditCommand() *cobra.Command {
 	var q sdk.AuditQuery
 	var since string
 	c := &cobra.Command{
-		Use: "audit", Short: "Show who interfered with others, or changed the cluster",
-		Long: `Audit prints a line for each broken lock or leadership, each session that an operator ended,
-each deleted range of keys, each backup and restore, and each change of members, settings and
-rights: when, who, from where, and why.
+		Use: "audit", Short: "Show the audit log",
+		Long: `The audit log records administrative actions: broken locks and leaderships, sessions ended by an
+operator, deleted key ranges, backups, restores, and changes to members, settings and permissions.
+Each line shows the time, the identity, its address and the reason.
 
-The cell keeps 100,000 events, or 32 MiB of them. When it has more, the team with most of them
-loses its own oldest ones first. With --follow, audit goes on as they happen: it misses none and
-repeats none, also over lost connections. To keep them for longer, write them to a file, and go on
-with --from-revision.`,
+The cluster keeps up to 100,000 events or 32 MiB. At that limit it drops the oldest events of the
+team that has the most. To keep events longer, write them to a file with --follow, and resume with
+--from-revision. --follow neither skips nor repeats events, even after a reconnect.`,
 		Example: "  conch audit\n  conch audit --name db/primary --since 24h\n  conch audit --identity team-a/\n  conch audit --follow -o json >> audit.jsonl",
 		Args:    exactly(),
 		RunE: action(func(ctx context.Context, a *App, _ []string) (err error) {
@@ -39,11 +38,11 @@ with --from-revision.`,
 		}),
 	}
 	f := c.Flags()
-	f.BoolVarP(&q.Follow, "follow", "f", false, "go on with new events, until it is interrupted")
-	f.Uint64Var(&q.FromRevision, "from-revision", 0, "begin at revision `R` (default: the oldest event)")
-	f.StringVar(&q.Name, "name", "", "only events about the lock, election, identity or other thing `NAME`, or with a slash at its end all below it")
-	f.StringVar(&q.Identity, "identity", "", "only what `IDENTITY` did, or with a slash at its end all under that path")
-	f.StringVar(&since, "since", "", "only events since `TIME`, like 24h for the last day, \"2025-05-01 10:30:00\" or 2025-05-01T08:30:00Z")
+	f.BoolVarP(&q.Follow, "follow", "f", false, "keep printing new events until interrupted")
+	f.Uint64Var(&q.FromRevision, "from-revision", 0, "start at revision `R` (default: the oldest event)")
+	f.StringVar(&q.Name, "name", "", "show only events about this lock, election, identity or other `NAME`; a trailing slash matches a prefix")
+	f.StringVar(&q.Identity, "identity", "", "show only actions of this `IDENTITY`; a trailing slash matches a prefix")
+	f.StringVar(&since, "since", "", "show only events since `TIME`, such as 24h (the last day), \"2025-05-01 10:30:00\" or 2025-05-01T08:30:00Z")
 	return c
 }
 
@@ -76,7 +75,7 @@ func printAudit(a *App, q sdk.AuditQuery, pages iter.Seq2[[]sdk.AuditEvent, erro
 			}
 		}
 		if missing > 0 && q.Name == "" && q.Identity == "" {
-			a.say("%s between these had to make room for newer ones", report.Count(missing, "event"))
+			a.say("the audit log reached its size limit and dropped %s in this range", report.Count(missing, "event"))
 		}
 	}
 	return nil

@@ -21,7 +21,7 @@ import (
 )
 
 func authCommand() *cobra.Command {
-	return group("auth", "Say who may do what", "  conch auth enable --out admin.token\n  conch auth whoami",
+	return group("auth", "Manage authentication, roles and access tokens", "  conch auth enable --out admin.token\n  conch auth whoami",
 		authEnableCommand(), authDisableCommand(), authStatusCommand(), authReportCommand(), whoamiCommand(), authResetCommand(),
 		roleCommand(), grantCommand(), identityCommand(), credentialCommand(), revocationCommand(), passwordCommand(), issuerCommand(), quotaCommand())
 }
@@ -57,15 +57,16 @@ func authEnableCommand() *cobra.Command {
 	var trial, now bool
 	dir, token := "", newToken{identity: rights.Administrator}
 	c := &cobra.Command{
-		Use: "enable", Short: "Have the cell judge requests by the rights of their senders",
-		Long: `Enable switches the rights of the cell on. The first time it also makes the identity admin,
-and prints its access token, which is shown only once. For that, run it on the machine of a
-node as root or as the node's user (sudo): whoever can read the data directory of a node may
-make the first administrator. It is found as conch serve finds it: CONCH_DATA_DIR, or the
-file of CONCH_CONFIG or /etc/conch.toml.
+		Use: "enable", Short: "Enable authentication and access control",
+		Long: `Enables authentication and role-based access control (RBAC). From then on, clients without
+credentials are rejected. Their existing sessions keep their locks until the sessions expire.
 
-Clients without a credential are refused from then on. Their locks and sessions stay until
-they end. With --trial, requests are judged and none is refused.`,
+The first run creates the identity admin and prints its access token, which is shown only once.
+Run it on a node's machine, as root or as the node's user: creating the first administrator
+requires read access to the node's data directory. The directory is taken from --data-dir,
+CONCH_DATA_DIR, or the configuration file (CONCH_CONFIG or /etc/conch.toml).
+
+--trial is a dry run: denials are recorded but not enforced. List them with conch auth report.`,
 		Example: `  conch auth enable --out admin.token
   conch --credential-file admin.token auth whoami
   conch auth enable --data-dir ./data`,
@@ -85,18 +86,18 @@ they end. With --trial, requests are judged and none is refused.`,
 			open := a.openCells(ctx, c) // afterwards this client may lack the right to ask
 			err = (&rightsEditor{ctx, a, c}).enable(mode, now, token)
 			if err == nil && len(open) > 0 {
-				a.say("each cell has its own rights, and these stay open to all clients: %s; close each like this: conch --cell %s auth enable --out %[2]s.token",
+				a.say("authentication is configured per cell, and is not enforced in: %s; enable it for each cell, for example: conch --cell %s auth enable --out %[2]s.token",
 					report.Text(strings.Join(open, ", ")), report.Text(open[0]))
 			}
 			if err == nil && mode == sdk.RightsOn {
-				a.say("GET /metrics of the client port needs an access token with the role reader from now on; nodes with --%s give metrics there without one", config.KeyListenMetrics)
+				a.say("GET /metrics on the client port now requires an access token with the role reader; to serve metrics without a token, start the nodes with --%s", config.KeyListenMetrics)
 			}
 			return err
 		}),
 	}
-	c.Flags().BoolVar(&trial, "trial", false, "refuse nothing yet")
-	c.Flags().BoolVar(&now, "now", false, "also when clients would be cut off, or that is not known")
-	c.Flags().StringVar(&dir, config.KeyDataDir, "", "ask the node on this machine whose data is in folder `DIR`")
+	c.Flags().BoolVar(&trial, "trial", false, "dry run: record denials without enforcing them")
+	c.Flags().BoolVar(&now, "now", false, "skip the safety check, even if clients may lose access")
+	c.Flags().StringVar(&dir, config.KeyDataDir, "", "connect to the local node that uses this data `DIRECTORY`")
 	token.outFlag(c)
 	return c
 }
@@ -142,11 +143,11 @@ func (e *rightsEditor) enable(mode sdk.RightsMode, now bool, token newToken) err
 	}
 	is := func(g sdk.RoleGrant) bool { return g.Role == "admin" && g.Names == "" }
 	if me.Mode != sdk.RightsOff || slices.ContainsFunc(grants, is) {
-		if err := e.change("rights: "+string(mode), map[string]any{"mode": mode}, sdk.SetRightsMode(mode)); err != nil {
+		if err := e.change("authentication: "+string(mode), map[string]any{"mode": mode}, sdk.SetRightsMode(mode)); err != nil {
 			return err
 		}
 		if token.out != "" {
-			e.a.say("there is an administrator already: no access token is made, and %s is not written", report.Text(token.out))
+			e.a.say("an administrator already exists: no access token was created, and %s was not written", report.Text(token.out))
 		}
 		return nil
 	}
@@ -171,8 +172,8 @@ func (e *rightsEditor) checkSessions() error {
 	if count == 0 {
 		return nil
 	}
-	return fmt.Errorf("%s open, such as %s: their clients are cut off if they have no credential. "+
-		"Run conch auth enable --trial first, or enable with --now", report.Count(count, "session"), example)
+	return fmt.Errorf("%s open, such as %s: clients without credentials would lose access. "+
+		"Run conch auth enable --trial first, or skip this check with --now", report.Count(count, "session"), example)
 }
 
 // newToken is an access token that is to be made.
@@ -183,7 +184,7 @@ type newToken struct {
 }
 
 func (t *newToken) outFlag(c *cobra.Command) {
-	c.Flags().StringVar(&t.out, "out", "", "write the access token to a new `FILE` that only you can read, and not to standard output")
+	c.Flags().StringVar(&t.out, "out", "", "write the access token to a new `FILE` that only you can read, instead of standard output")
 }
 
 // make draws the access token, has create make it known to the cell, and shows it once, with further fields.
@@ -211,7 +212,7 @@ func (t newToken) make(a *App, fields map[string]any, create func(accesstoken.To
 	case t.out != "":
 		return p.Line("the access token of %s is in %s", report.Text(t.identity), report.Text(t.out))
 	default:
-		a.say("this access token of %s is shown only once; clients read it from a file: --credential-file FILE", report.Text(t.identity))
+		a.say("the access token of %s is shown only once; save it in a file, and pass that to clients with --credential-file", report.Text(t.identity))
 		return p.Line("%s", secret)
 	}
 }
@@ -231,7 +232,7 @@ func keepSecret(flag, out, secret string, create func() error) error {
 		err = create()
 	}
 	if errors.Is(err, sdk.ErrUnknownOutcome) || errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, sdk.ErrUnreachable) {
-		return fmt.Errorf("%w; %s is kept, since its access token may be valid", err, out)
+		return fmt.Errorf("%w; kept %s because its access token may be valid", err, out)
 	}
 	if err != nil {
 		_ = os.Remove(out) // the first error counts
@@ -241,19 +242,19 @@ func keepSecret(flag, out, secret string, create func() error) error {
 
 func authDisableCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "disable", Short: "Stop judging requests: all clients may do everything",
-		Long:    "Disable switches the rights of the cell off. Roles, grants and credentials stay, and count again\nafter conch auth enable.",
+		Use: "disable", Short: "Disable authentication and access control",
+		Long:    "Gives every client full access. Roles, grants and credentials are kept, and apply again after\nconch auth enable.",
 		Example: "  conch auth disable",
 		Args:    exactly(),
 		RunE: edits(func(e *rightsEditor, _ []string) error {
-			return e.change("rights: off", map[string]any{"mode": sdk.RightsOff}, sdk.SetRightsMode(sdk.RightsOff))
+			return e.change("authentication: off", map[string]any{"mode": sdk.RightsOff}, sdk.SetRightsMode(sdk.RightsOff))
 		}),
 	}
 }
 
 func authStatusCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "Show whether rights are on, and how many records there are",
+		Use: "status", Short: "Show whether authentication is enabled, and count roles, grants and tokens",
 		Example: "  conch auth status",
 		Args:    exactly(),
 		RunE: edits(func(e *rightsEditor, _ []string) error {
@@ -275,7 +276,7 @@ func authStatusCommand() *cobra.Command {
 
 func whoamiCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "whoami", Short: "Show which identity the cell knows you as, and what it may do",
+		Use: "whoami", Short: "Show your identity and permissions",
 		Example: "  conch auth whoami",
 		Args:    exactly(),
 		RunE:    prints((*sdk.Client).WhoAmI, (*report.Printer).Identity),
@@ -285,14 +286,16 @@ func whoamiCommand() *cobra.Command {
 func authResetCommand() *cobra.Command {
 	dir, token := "", newToken{identity: rights.Administrator}
 	c := &cobra.Command{
-		Use: "reset", Short: "Make a new access token for admin when no administrator can log in",
-		Long: `Reset leaves the hash of a new access token in the data directory of a node that does not run.
-When the node is started, the cell accepts this access token for the identity admin, with all
-rights, and none of the earlier ones. That works once. The folder is found as conch serve finds
-it: CONCH_DATA_DIR, or the file of CONCH_CONFIG or /etc/conch.toml.
+		Use: "reset", Short: "Recover admin access by creating a new access token offline",
+		Long: `Use this when no administrator can log in. Stop a node, run this command on its data directory, and
+start the node again. The cluster then accepts the new access token for the identity admin, with
+full permissions, and rejects all earlier tokens of admin. The reset is applied only once.
 
-It names the other administrators that the node knows. What has changed since it stopped is in
-conch auth grant ls and conch auth credential ls.`,
+The data directory is taken from --data-dir, CONCH_DATA_DIR, or the configuration file
+(CONCH_CONFIG or /etc/conch.toml).
+
+The command also lists the other administrators, as of the time the node stopped. For the current
+state, run conch auth grant ls and conch auth credential ls.`,
 		Example: "  conch auth reset --data-dir /var/lib/conch --out admin.token",
 		Args:    exactly(),
 		RunE: action(func(_ context.Context, a *App, _ []string) error {
@@ -300,12 +303,12 @@ conch auth grant ls and conch auth credential ls.`,
 				dir = a.here(a.cmd).DataDir
 			}
 			if dir == "" {
-				return usage("--data-dir is missing: name the folder of a node that does not run")
+				return usage("--data-dir is required: the data directory of a stopped node")
 			}
 			others, unknown := coordinator.Administrators(dir)
 			others = slices.DeleteFunc(others, func(who string) bool { return who == rights.Administrator })
 			if len(others) > 0 {
-				a.say("these are administrators, too, and keep their access tokens: %s", report.Text(strings.Join(others, ", ")))
+				a.say("these other administrators keep their access tokens: %s", report.Text(strings.Join(others, ", ")))
 			}
 			fields := map[string]any{"other_administrators": append([]string{}, others...)}
 			return token.make(a, fields, func(token accesstoken.Token, _ sdk.RightsChange) error {
@@ -313,13 +316,13 @@ conch auth grant ls and conch auth credential ls.`,
 					return err // mostly the same one
 				}
 				if unknown != nil {
-					a.say("the other administrators are not known: %s", a.explain(unknown))
+					a.say("cannot list the other administrators: %s", a.explain(unknown))
 				}
 				return nil
 			})
 		}),
 	}
-	c.Flags().StringVar(&dir, "data-dir", "", "folder `DIR` of a node that does not run")
+	c.Flags().StringVar(&dir, "data-dir", "", "data `DIRECTORY` of a stopped node")
 	token.outFlag(c)
 	return c
 }

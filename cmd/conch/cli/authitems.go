@@ -21,18 +21,19 @@ import (
 func roleCommand() *cobra.Command {
 	set := &cobra.Command{
 		Use: "set NAME RULE...", Short: "Create a role, or replace its rules",
-		Long: `Set gives the role NAME these rules and no others. Each is one word for the shell:
+		Long: `Replaces all rules of the role NAME. Quote each rule as one shell argument:
 
   VERB[,VERB...] KIND everything | exactly NAME | under PATH
 
-"under team-a" means all names that begin with team-a/, but not team-a itself.
+"under team-a" matches all names that start with team-a/, but not team-a itself.
 
-  locks, elections   observe; acquire and break, which include it
-  keys               read; write, which does not include it
-  sessions           observe; break. Their names are the identities that own them
-  identities         observe; admin, which includes it
-  cluster            observe; admin, which includes it. Without names
-  snapshots          read; admin. Without names`,
+  KIND               VERBS
+  locks, elections   observe, acquire, break (acquire and break include observe)
+  keys               read, write (write does not include read)
+  sessions           observe, break (the name is the identity that owns the session)
+  identities         observe, admin (admin includes observe)
+  cluster            observe, admin (admin includes observe; takes no names)
+  snapshots          read, admin (takes no names)`,
 		Example: `  conch auth role set deploys "acquire locks under deploy" "read keys exactly version"`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) < 2 {
@@ -44,9 +45,9 @@ func roleCommand() *cobra.Command {
 			return e.change("role "+args[0]+" is set", map[string]any{"name": args[0], "rules": args[1:]}, sdk.SetRole(args[0], args[1:]...))
 		}),
 	}
-	rm := rmCommand("NAME", "Remove a role that no identity has", "conch auth role rm deploys",
+	rm := rmCommand("NAME", "Remove a role that is not granted to any identity", "conch auth role rm deploys",
 		"role %s is removed", sdk.RemoveRole)
-	return group("role", "List and change roles", "  conch auth role ls",
+	return group("role", "Manage roles", "  conch auth role ls",
 		itemsCommand("List the roles and their rules", "conch auth role ls", (*sdk.Client).Roles, (*report.Printer).Roles), set, rm)
 }
 
@@ -54,12 +55,13 @@ func grantCommand() *cobra.Command {
 	var give, take sdk.RoleGrant
 	var lifetime time.Duration
 	add := &cobra.Command{
-		Use: "add ROLE IDENTITY", Short: "Give a role to an identity",
-		Long: `Add gives a role to an identity. With a slash at its end, IDENTITY means all identities under
-that path, those to come, too. --under and --exactly narrow all rules of the role. With --lifetime
-the cell takes the role back by itself. What the identity holds then stays held.
+		Use: "add ROLE IDENTITY", Short: "Grant a role to an identity",
+		Long: `An IDENTITY with a trailing slash matches all current and future identities with that prefix.
+--under and --exactly restrict every rule of the role to those names.
 
-The roles reader, client, operator and admin exist in every cell: conch auth role ls.`,
+With --lifetime the grant expires automatically. The identity keeps the locks that it already holds.
+
+The roles reader, client, operator and admin are built in. List their rules with conch auth role ls.`,
 		Example: `  conch auth grant add client team-a/cron --under team-a
   conch auth grant add reader team-a/
   conch auth grant add operator team-a/ann --lifetime 8h`,
@@ -81,8 +83,8 @@ The roles reader, client, operator and admin exist in every cell: conch auth rol
 		}),
 	}
 	rm := &cobra.Command{
-		Use: "rm ROLE IDENTITY", Short: "Take a role back",
-		Long:    "Rm takes a grant back, which is named as it was given. What the identity holds stays held.",
+		Use: "rm ROLE IDENTITY", Short: "Revoke a role from an identity",
+		Long:    "Pass the same arguments and flags that created the grant. The identity keeps the locks that it\nalready holds.",
 		Example: "  conch auth grant rm client team-a/cron --under team-a",
 		Args:    exactly("ROLE", "IDENTITY"),
 		RunE: edits(func(e *rightsEditor, args []string) error {
@@ -93,11 +95,11 @@ The roles reader, client, operator and admin exist in every cell: conch auth rol
 			return nil
 		}),
 	}
-	add.Flags().DurationVar(&lifetime, "lifetime", 0, "`DURATION` after which the cell takes the role back; 0: never")
+	add.Flags().DurationVar(&lifetime, "lifetime", 0, "revoke the role automatically after this `DURATION` (default: never)")
 	namesFlags(add, &give)
 	namesFlags(rm, &take)
-	return group("grant", "Say who has which role", "  conch auth grant ls",
-		itemsCommand("List who has which role", "conch auth grant ls", (*sdk.Client).Grants, (*report.Printer).Grants), add, rm)
+	return group("grant", "Grant and revoke roles", "  conch auth grant ls",
+		itemsCommand("List role grants", "conch auth grant ls", (*sdk.Client).Grants, (*report.Printer).Grants), add, rm)
 }
 
 // namesFlags adds the flags that narrow a grant.
@@ -105,14 +107,14 @@ func namesFlags(c *cobra.Command, g *sdk.RoleGrant) {
 	narrow := func(word string) func(string) error {
 		return func(name string) error {
 			if g.Names != "" {
-				return usage("--under and --exactly: only one of them is allowed, once")
+				return usage("only one --under or --exactly may be given")
 			}
 			g.Names = word + " " + name
 			return nil
 		}
 	}
-	c.Flags().Func("under", "only for names under this `PATH`: they begin with it and a slash", narrow("under"))
-	c.Flags().Func("exactly", "only for this `NAME`", narrow("exactly"))
+	c.Flags().Func("under", "restrict the role to names that start with this `PATH` and a slash", narrow("under"))
+	c.Flags().Func("exactly", "restrict the role to this `NAME`", narrow("exactly"))
 }
 
 func (e *rightsEditor) changeGrant(g sdk.RoleGrant, args []string, verb, lasts string, change func(sdk.RoleGrant) sdk.RightsChange) error {
@@ -132,7 +134,7 @@ func (e *rightsEditor) nameHolders(identity string) {
 		}
 		for _, s := range page {
 			if s.LockCount > 0 {
-				e.a.say("session %d of %s keeps %s: conch sessions end %d --reason TEXT takes them away",
+				e.a.say("session %d of %s still holds %s; to release by force, run conch sessions end %d --reason TEXT",
 					s.ID, report.Text(identity), report.Count(s.LockCount, "lock"), s.ID)
 			}
 		}
@@ -156,10 +158,10 @@ func (e *rightsEditor) warnUnknown(identity string) {
 	}
 	if slices.ContainsFunc(credentials, func(x sdk.Credential) bool { return within(x.Identity) }) || slices.ContainsFunc(passwords, within) ||
 		slices.ContainsFunc(issuers, func(x sdk.Issuer) bool { return x.Name == identity }) {
-		e.a.say("%s is one identity, without an access token or a password: %[1]s/, with the slash, means all under that path", report.Text(identity))
+		e.a.say("%s matches a single identity, which has no access token or password; to match all identities with that prefix, write %[1]s/", report.Text(identity))
 		return
 	}
-	e.a.say("there is no access token, password or issuer for %s yet: is the name right?", report.Text(identity))
+	e.a.say("%s has no access token, password or issuer yet; check the name", report.Text(identity))
 }
 
 func identityCommand() *cobra.Command {
@@ -177,7 +179,7 @@ func identityCommand() *cobra.Command {
 				}
 				list, err := e.c.Identities(e.ctx)
 				if err == nil && slices.ContainsFunc(list, func(x sdk.IdentityRecord) bool { return x.Name == args[0] && x.Blocked }) {
-					e.a.say("it stays blocked: conch auth identity unblock %s ends that", report.Text(args[0]))
+					e.a.say("the identity remains blocked; to unblock it, run conch auth identity unblock %s", report.Text(args[0]))
 				}
 				return nil
 			}),
@@ -189,10 +191,10 @@ func identityCommand() *cobra.Command {
 		}
 	}
 	return group("identity", "Block and remove identities", "  conch auth identity block team-a/cron",
-		itemsCommand("List the identities with a record of their own", "conch auth identity ls", (*sdk.Client).Identities, (*report.Printer).Identities),
-		one("block", "Refuse an identity, whatever it shows", "blocked", blocked(true)),
-		one("unblock", "Accept a blocked identity again", "accepted again", blocked(false)),
-		one("rm", "Remove an identity with its grants and credentials; a blocked one stays blocked", "removed", sdk.RemoveIdentity))
+		itemsCommand("List identities that were blocked or unblocked", "conch auth identity ls", (*sdk.Client).Identities, (*report.Printer).Identities),
+		one("block", "Block an identity, regardless of its credentials", "blocked", blocked(true)),
+		one("unblock", "Unblock an identity", "accepted again", blocked(false)),
+		one("rm", "Remove an identity with its grants and credentials; a block remains in effect", "removed", sdk.RemoveIdentity))
 }
 
 // defaultLifetime is for how long a new access token is valid.
@@ -200,7 +202,7 @@ const defaultLifetime = 90 * 24 * time.Hour
 
 func checkLifetime(d time.Duration) error {
 	if d < 0 || d%time.Millisecond != 0 {
-		return usage("--lifetime %v: whole milliseconds are allowed, and 0 for ever", d)
+		return usage("--lifetime must be a positive whole number of milliseconds, or 0 for no expiry, got %v", d)
 	}
 	return nil
 }
@@ -208,9 +210,9 @@ func checkLifetime(d time.Duration) error {
 func credentialCommand() *cobra.Command {
 	token := newToken{}
 	create := &cobra.Command{
-		Use: "create IDENTITY", Short: "Make an access token for an identity",
-		Long: `Create makes an access token and shows it once: the cell keeps only its hash. Use one identity
-for each job, so that no job can use the session of another.`,
+		Use: "create IDENTITY", Short: "Create an access token for an identity",
+		Long: `The token is shown only once, because the cluster stores only its hash. Give each job its own
+identity, so that one job cannot use another job's session.`,
 		Example: `  conch auth credential create team-a/cron --out cron.token
   conch --credential-file cron.token lock backup -- ./backup.sh`,
 		Args: exactly("IDENTITY"),
@@ -224,22 +226,23 @@ for each job, so that no job can use the session of another.`,
 			})
 		}),
 	}
-	create.Flags().DurationVar(&token.lifetime, "lifetime", defaultLifetime, "`DURATION` for which it is valid; 0: for ever")
+	create.Flags().DurationVar(&token.lifetime, "lifetime", defaultLifetime, "`DURATION` until the token expires; 0 for no expiry")
 	token.outFlag(create)
 	endSessions := false
 	revoke := &cobra.Command{
-		Use: "revoke ID", Short: "End an access token on all nodes",
-		Long: `Revoke ends an access token. Its clients are cut off at once. Their sessions end when their time to
-live has passed, so that each holder stops before the next one starts.
+		Use: "revoke ID", Short: "Revoke an access token",
+		Long: `Clients that use the token lose access immediately. Their sessions expire after their TTL, so each
+lock holder stops before the next one starts.
 
-With --end-sessions all sessions of the identity end at once. That is for a stolen token: the next
-holder may start while the last one is at work, and only resources that check the fencing token are safe.`,
+Use --end-sessions if the token was stolen: it ends all sessions of the identity immediately. The
+next holder may then start while the previous one is still working, so only resources that check the
+fencing token are protected.`,
 		Example: "  conch auth credential revoke k5vx7qjc3dzzq2pa",
 		Args:    exactly("ID"),
 		RunE:    edits(func(e *rightsEditor, args []string) error { return e.revoke(args[0], endSessions) }),
 	}
-	revoke.Flags().BoolVar(&endSessions, "end-sessions", false, "end all sessions of its identity at once, those of other access tokens, too")
-	return group("credential", "Make and revoke access tokens", "  conch auth credential create team-a/cron --out cron.token",
+	revoke.Flags().BoolVar(&endSessions, "end-sessions", false, "immediately end all sessions of the token's identity, including sessions that use other tokens")
+	return group("credential", "Create and revoke access tokens", "  conch auth credential create team-a/cron --out cron.token",
 		itemsCommand("List the access tokens, without their secrets", "conch auth credential ls", (*sdk.Client).Credentials, (*report.Printer).Credentials), create, revoke)
 }
 
@@ -255,7 +258,7 @@ func (e *rightsEditor) revoke(id string, endSessions bool) error {
 	text, fields := "credential "+id+" is revoked", map[string]any{"id": id}
 	i := slices.IndexFunc(list, func(x sdk.Credential) bool { return x.ID == id })
 	if i < 0 && endSessions {
-		return fmt.Errorf("%s, but whose it was may not be seen: no session is ended", text)
+		return fmt.Errorf("%s, but no session was ended: you do not have permission to see the token's identity", text)
 	}
 	if i < 0 {
 		return e.a.results().Done(text, fields)
@@ -263,10 +266,10 @@ func (e *rightsEditor) revoke(id string, endSessions bool) error {
 	last, ended := int64(0), 0
 	for page, err := range e.c.SessionPagesOf(e.ctx, list[i].Identity) {
 		if err != nil && endSessions {
-			return fmt.Errorf("%s, but its sessions are not ended: %w", text, err)
+			return fmt.Errorf("%s, but ending its sessions failed: %w", text, err)
 		}
 		if err != nil {
-			e.a.say("the sessions of %s cannot be listed: %v", report.Text(list[i].Identity), err)
+			e.a.say("cannot list the sessions of %s: %v", report.Text(list[i].Identity), err)
 			break
 		}
 		for _, s := range page {
@@ -275,7 +278,7 @@ func (e *rightsEditor) revoke(id string, endSessions bool) error {
 				continue
 			}
 			if err := e.c.EndSession(e.ctx, s.ID, "access token "+id+" was revoked"); err != nil && !errors.Is(err, sdk.ErrSessionNotFound) {
-				return fmt.Errorf("%s, but session %d is not ended: %w", text, s.ID, err)
+				return fmt.Errorf("%s, but ending session %d failed: %w", text, s.ID, err)
 			}
 			ended++
 		}
@@ -286,7 +289,7 @@ func (e *rightsEditor) revoke(id string, endSessions bool) error {
 	}
 	if last > 0 {
 		until := e.a.Now().Add(time.Duration(last) * time.Millisecond)
-		text += "; sessions of " + list[i].Identity + " that no other one keeps alive end by " + e.a.results().Clock(until.Add(time.Second))
+		text += "; sessions of " + list[i].Identity + " that depend on this token expire by " + e.a.results().Clock(until.Add(time.Second))
 		fields["sessions_end_by"] = until.UTC()
 	}
 	return e.a.results().Done(text, fields)

@@ -15,16 +15,17 @@ func quotaCommand() *cobra.Command {
 	var limits sdk.Amounts
 	each := false
 	set := &cobra.Command{
-		Use: "set IDENTITY [flags]", Short: "Limit what an identity may have",
-		Long: `Set gives IDENTITY these limits and no others. With a slash at its end, IDENTITY means all identities
-under that path together, and / means all clients. A request needs room in every quota that applies.
+		Use: "set IDENTITY [flags]", Short: "Set the resource limits of an identity",
+		Long: `Replaces all limits of IDENTITY. An IDENTITY with a trailing slash sets one shared quota for all
+identities with that prefix, and / sets one for all clients. A request must fit every quota that
+applies to it.
 
-With --each, every identity under the path may have as much by itself, unless it has a quota of its own.
-What they may have together then stays as it is.
+With --each, the limits apply separately to each identity with the prefix, unless the identity has
+its own quota. The shared quota of the prefix is not changed.
 
-What is there stays, also when it is more than a new limit. Keep-alives, and all that gives something
-back, are never refused. Clients without a credential are the identity anonymous, and while rights are
-off all clients are.`,
+Lowering a limit does not remove existing sessions, locks or keys. Keep-alives and requests that free
+resources are never rejected. Clients without credentials count as the identity anonymous. While
+authentication is disabled, all clients do.`,
 		Example: `  conch auth quota set team-a/ --sessions 100 --locks 1000 --requests 500
   conch auth quota set team-a/ --keys 10000 --key-bytes 64MiB
   conch auth quota set team-a/ --each --locks 100
@@ -32,7 +33,7 @@ off all clients are.`,
 		Args: exactly("IDENTITY"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
 			if limits == (sdk.Amounts{}) {
-				return usage("no limit: name one at least, or remove the quota with conch auth quota rm")
+				return usage("no limit given: set at least one, or remove the quota with conch auth quota rm")
 			}
 			return a.editRights(ctx, func(e *rightsEditor) error { return e.setQuota(args[0], limits, each) })
 		}),
@@ -40,11 +41,11 @@ off all clients are.`,
 	for _, f := range limitFlags(&limits) {
 		set.Flags().Uint64Var(f.to, f.name, 0, f.help)
 	}
-	set.Flags().BoolVar(&each, "each", false, "limit each identity under the path by itself: --sessions, --locks and --waiting")
+	set.Flags().BoolVar(&each, "each", false, "apply --sessions, --locks and --waiting to each identity with the prefix separately")
 	rm := rmCommand("IDENTITY", "Remove a quota", "conch auth quota rm team-a/",
 		"the quota of %s is removed", sdk.RemoveQuota)
-	return group("quota", "Limit what identities may have", "  conch auth quota ls",
-		itemsCommand("List the quotas, and what is in use", "conch auth quota ls", (*sdk.Client).Quotas, (*report.Printer).Quotas), set, rm)
+	return group("quota", "Manage per-identity quotas", "  conch auth quota ls",
+		itemsCommand("List quotas and their usage", "conch auth quota ls", (*sdk.Client).Quotas, (*report.Printer).Quotas), set, rm)
 }
 
 // limitFlag is the flag of one limit.
@@ -55,12 +56,12 @@ type limitFlag struct {
 
 func limitFlags(x *sdk.Amounts) []limitFlag {
 	return []limitFlag{
-		{"sessions", "at most `N` sessions", &x.Sessions},
-		{"locks", "at most `N` locks that are held and elections that are led", &x.Locks},
-		{"waiting", "at most `N` places in queues of locks and elections", &x.Waiting},
-		{"keys", "at most `N` keys under the path, of all clients", &x.Keys},
-		{"key-bytes", "at most this `SIZE` of keys and values under the path, like 64MiB", &x.KeyBytes},
-		{"requests", "at most `N` requests a second on each node", &x.RequestsPerSecond},
+		{"sessions", "allow at most `N` sessions", &x.Sessions},
+		{"locks", "allow at most `N` held locks and leaderships", &x.Locks},
+		{"waiting", "allow at most `N` queued lock requests and candidates", &x.Waiting},
+		{"keys", "allow at most `N` keys with the prefix, whichever client writes them", &x.Keys},
+		{"key-bytes", "maximum total `SIZE` of keys and values with the prefix, such as 64MiB", &x.KeyBytes},
+		{"requests", "allow at most `N` requests per second on each node", &x.RequestsPerSecond},
 	}
 }
 
@@ -88,7 +89,7 @@ func (e *rightsEditor) setQuota(identity string, limits sdk.Amounts, each bool) 
 		}
 	}
 	if ended != "" {
-		e.a.say("these limits of %s are removed, since they were not named:%s", report.Text(identity), ended)
+		e.a.say("removed the limits of %s that this command did not repeat:%s", report.Text(identity), ended)
 	}
 	if text := report.Scarce(quota()); text != "" {
 		e.a.say("%s", text)

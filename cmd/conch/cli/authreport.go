@@ -15,9 +15,10 @@ import (
 
 func authReportCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "report", Short: "Show who was refused what, or would be, and how to allow it",
-		Long: `Report asks all nodes which requests they have refused since rights were switched on or to
-trial, or since the node was started. For each identity it shows the command that allows them.`,
+		Use: "report", Short: "Show denied requests, and the commands that would allow them",
+		Long: `Lists the requests that the nodes denied, or would have denied in dry-run mode (--trial). Each node
+reports denials since authentication was enabled or since its last restart. For each identity, the
+report shows the command that grants the missing permissions.`,
 		Example: "  conch auth enable --trial\n  conch auth report",
 		Args:    exactly(),
 		RunE: edits(func(e *rightsEditor, _ []string) error {
@@ -46,7 +47,7 @@ func (e *rightsEditor) refused() (sdk.RefusalReport, error) {
 	for _, n := range s.Nodes {
 		r, err := e.refusedBy(n)
 		if err != nil {
-			return out, fmt.Errorf("the report of %s: %w", n.Name, err)
+			return out, fmt.Errorf("cannot get the report from node %s: %w", n.Name, err)
 		}
 		if r.Since.After(out.Since) {
 			out.Since = r.Since
@@ -116,11 +117,11 @@ func (e *rightsEditor) checkTrial() error {
 		return err
 	}
 	if tried := e.a.Now().Sub(r.Since); tried < quietTrial {
-		return fmt.Errorf("all nodes have judged requests for %s, and %s without a refusal are needed: wait, or enable with --now", report.Duration(tried), report.Duration(quietTrial))
+		return fmt.Errorf("the dry run has lasted %s on all nodes, and must last %s without a denial: wait, or skip this check with --now", report.Duration(tried), report.ExactDuration(quietTrial))
 	}
 	for _, x := range r.Refusals {
 		if e.a.Now().Sub(x.Last) < quietTrial {
-			return fmt.Errorf("%s would have been refused lately: %s: conch auth report shows all, --now enables all the same", report.Text(x.Identity), report.Text(x.Reason))
+			return fmt.Errorf("the dry run recently recorded a denial for %s: %s; see conch auth report, or skip this check with --now", report.Text(x.Identity), report.Text(x.Reason))
 		}
 	}
 	return nil

@@ -12,20 +12,20 @@ import (
 func revocationCommand() *cobra.Command {
 	before := time.Time{}
 	add := &cobra.Command{
-		Use: "add IDENTITY", Short: "Refuse the tokens that an identity got until now",
-		Long: `Add refuses all tokens of IDENTITY that were issued before a moment: access tokens, logins and the tokens of
-trusted issuers. Those that are issued later are accepted. With a slash at its end, IDENTITY means all
-under that path: k8s/ are all identities of the issuer k8s.
+		Use: "add IDENTITY", Short: "Revoke all tokens issued to an identity so far",
+		Long: `Revokes all tokens of IDENTITY that were issued before now, or before --before: access tokens, logins
+and JWTs from trusted issuers. Tokens issued later are accepted. An IDENTITY with a trailing slash
+matches a prefix: k8s/ matches all identities of the issuer k8s.
 
-Clients with such a token are cut off at once. Their sessions end when their time to live has passed.
-Passwords and certificates stay: set another password, or block the identity.`,
+Clients with a revoked token lose access immediately. Their sessions expire after their TTL.
+Passwords and certificates remain valid: change the password, or block the identity.`,
 		Example: `  conch auth revocation add k8s/team-a/cron
   conch auth revocation add k8s/ --before "2025-05-01 10:30:00"`,
 		Args: exactly("IDENTITY"),
 		RunE: edits(func(e *rightsEditor, args []string) error {
-			text, fields := "the tokens that "+args[0]+" got until now are revoked", map[string]any{"identity": args[0]}
+			text, fields := "revoked all tokens issued to "+args[0]+" so far", map[string]any{"identity": args[0]}
 			if !before.IsZero() {
-				text, fields["before"] = "the tokens that "+args[0]+" got before "+e.a.results().Clock(before)+" are revoked", before.UTC()
+				text, fields["before"] = "revoked all tokens issued to "+args[0]+" before "+e.a.results().Clock(before), before.UTC()
 			}
 			if err := e.change(text, fields, sdk.Revoke(args[0], before)); err != nil {
 				return err
@@ -34,14 +34,14 @@ Passwords and certificates stay: set another password, or block the identity.`,
 			return nil
 		}),
 	}
-	add.Flags().Func("before", "the moment, as a `TIME` like \"2025-05-01 10:30:00\" or 2025-05-01T08:30:00Z; without it: now", func(text string) (err error) {
+	add.Flags().Func("before", "revoke tokens issued before `TIME`, such as \"2025-05-01 10:30:00\" or 2025-05-01T08:30:00Z (default: now)", func(text string) (err error) {
 		before, err = moment(text)
 		return err
 	})
-	rm := rmCommand("IDENTITY", "Accept the revoked tokens again that have not expired", "conch auth revocation rm k8s/team-a/cron",
+	rm := rmCommand("IDENTITY", "Remove a revocation, so that its unexpired tokens are valid again", "conch auth revocation rm k8s/team-a/cron",
 		"the revocation of %s is removed", sdk.LiftRevocation)
-	return group("revocation", "Refuse tokens by the time at which they were issued", "  conch auth revocation add k8s/team-a/cron",
-		itemsCommand("List whose tokens are refused, and from before when", "conch auth revocation ls", (*sdk.Client).Revocations, (*report.Printer).Revocations), add, rm)
+	return group("revocation", "Revoke tokens by issue time", "  conch auth revocation add k8s/team-a/cron",
+		itemsCommand("List revocations and their cutoff times", "conch auth revocation ls", (*sdk.Client).Revocations, (*report.Printer).Revocations), add, rm)
 }
 
 // moment reads a date and a time.
@@ -51,7 +51,7 @@ func moment(text string) (time.Time, error) {
 		at, err = time.Parse(time.RFC3339, text)
 	}
 	if err != nil || at.Unix() <= 0 {
-		return at, usage("a date and a time since 1970 are needed, like \"2025-05-01 10:30:00\" or 2025-05-01T08:30:00Z")
+		return at, usage("the time must be after 1970, and written like \"2025-05-01 10:30:00\" or 2025-05-01T08:30:00Z")
 	}
 	return at, nil
 }

@@ -24,33 +24,33 @@ type load func(ctx context.Context, n int) error
 func benchCommand() *cobra.Command {
 	b := benchmark{}
 	c := &cobra.Command{
-		Use: "bench own|contended|kv", Short: "Run a load against a cluster and print throughput and latency",
-		Long: `Bench has a number of clients work at once and prints what they got done:
+		Use: "bench own|contended|kv", Short: "Measure the throughput and latency of a cluster",
+		Long: `Runs one of these workloads with concurrent clients:
 
-  own         each takes and releases a lock of its own
-  contended   all of them take and release the same lock
-  kv          each writes a key of its own
+  own         each client acquires and releases its own lock
+  contended   all clients acquire and release the same lock
+  kv          each client writes its own key
 
-Latency is that of one operation: for locks, from asking for it to its release being
-acknowledged. Locks and keys are named conch-bench/…; the keys are deleted at the end.`,
+Latency is measured per operation: for locks, from the lock request until the release is
+acknowledged. Lock and key names start with conch-bench/. The keys are deleted at the end.`,
 		Example: "  conch bench own --clients 64 --duration 10s",
 		Args:    exactly("LOAD"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
 			if !slices.Contains([]string{"own", "contended", "kv"}, args[0]) {
-				return usage("LOAD %s: own, contended and kv are allowed", quote(args[0]))
+				return usage("LOAD must be own, contended or kv, got %s", quote(args[0]))
 			}
 			if b.clients < 1 || b.clients > 10000 {
-				return usage("--clients %d: 1 to 10000 are allowed", b.clients)
+				return usage("--clients must be between 1 and 10000, got %d", b.clients)
 			}
 			if b.duration <= 0 || b.duration > time.Hour {
-				return usage("--duration %v: more than 0, at most 1h, is allowed", b.duration)
+				return usage("--duration must be positive and at most 1h, got %v", b.duration)
 			}
 			b.a, b.load = a, args[0]
 			return b.run(ctx)
 		}),
 	}
-	c.Flags().IntVar(&b.clients, "clients", 16, "how many work at once: `N`")
-	c.Flags().DurationVar(&b.duration, "duration", 5*time.Second, "how long")
+	c.Flags().IntVar(&b.clients, "clients", 16, "number of concurrent clients")
+	c.Flags().DurationVar(&b.duration, "duration", 5*time.Second, "how long to run the workload")
 	return c
 }
 
@@ -119,7 +119,7 @@ func (b *benchmark) prepare(ctx context.Context, c *sdk.Client) (work load, clea
 		}
 		clean = func() {
 			if err := deleteAll(c, sdk.Prefix("conch-bench/"), b.a.global.timeout); err != nil {
-				b.a.say("the keys conch-bench/… were not deleted: %v", err)
+				b.a.say("cannot delete the keys under conch-bench/: %v", err)
 			}
 		}
 		return work, clean, nil

@@ -15,7 +15,7 @@ func TestEnableNamesOpenCells(t *testing.T) {
 		c.Set(&api.ListCellsResponse{Cells: []*api.CellInfo{
 			{Name: "default"}, {Name: "billing"}, {Name: "closed", Rights: api.RightsMode_RIGHTS_ON}, {Name: "orders", Rights: api.RightsMode_RIGHTS_TRIAL},
 		}})
-		const want = "these stay open to all clients: billing, orders; close each like this: conch --cell billing auth enable --out billing.token\n"
+		const want = "is not enforced in: billing, orders; enable it for each cell, for example: conch --cell billing auth enable --out billing.token\n"
 		if got := execute(c, "auth", "enable"); got.code != 0 || !strings.Contains(got.err, want) {
 			t.Errorf("exit status %d, %s", got.code, got.err)
 		}
@@ -50,7 +50,7 @@ func TestUnknownCell(t *testing.T) {
 	atNoon(t, func(t *testing.T, c *memcell.Node) {
 		memcell.Fail[*api.Hello](c, memcell.Refuse(api.Code_CELL_NOT_FOUND, "no such cell"))
 		got := execute(c, "--cell", "nope", "--endpoints", "n1:1,n2:1,n3:1", "status")
-		if got.code != exitNoCluster || got.err != `conch: the cluster has no cell "nope": conch cells ls shows its cells`+"\n" {
+		if got.code != exitNoCluster || got.err != `conch: cell "nope" not found: list the cells with conch cells ls`+"\n" {
 			t.Errorf("exit status %d, %s", got.code, got.err)
 		}
 	})

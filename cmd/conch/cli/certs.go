@@ -18,43 +18,43 @@ import (
 )
 
 func certsCommand() *cobra.Command {
-	return group("certs", "Make and renew certificates", "  conch certs create --dir certs --client bob\n  conch certs renew --dir certs", certsCreateCommand(), certsRenewCommand())
+	return group("certs", "Create and renew TLS certificates", "  conch certs create --dir certs --client bob\n  conch certs renew --dir certs", certsCreateCommand(), certsRenewCommand())
 }
 
 func certsRenewCommand() *cobra.Command {
 	dir, lifetime := "", time.Duration(0)
 	cmd := &cobra.Command{
-		Use: "renew --dir DIR", Short: "Make the certificates in a folder valid for longer",
-		Long: `Renew makes the certificates anew that conch certs create has made in the folder DIR. Run it where the keys of
-the authorities are, and never on a node: the keys would have to be there.
+		Use: "renew --dir DIR", Short: "Renew the certificates in a directory",
+		Long: `Renews the certificates that conch certs create wrote to DIR. Run it on the machine that has the CA
+keys. Do not run it on a node, because the CA keys should never be stored there.
 
-Each certificate keeps its names and its key. So copy only the files that end in .pem, over those that the nodes and
-clients have. They use them within seconds, without a restart.`,
+Each certificate keeps its names and its private key, so copy only the .pem files to the nodes and
+clients. They load the new files within seconds, without a restart.`,
 		Example: "  conch certs renew --dir certs",
 		Args:    exactly(),
 		RunE: action(func(_ context.Context, a *App, _ []string) error {
 			switch {
 			case dir == "":
-				return usage("--dir is missing: name the folder of conch certs create")
+				return usage("--dir is required: the directory that conch certs create wrote to")
 			case lifetime != 0 && lifetime < time.Hour:
-				return usage("--lifetime %v: at least 1h is allowed", lifetime)
+				return usage("--lifetime must be at least 1h, got %v", lifetime)
 			}
 			list, err := certificates.Renew(dir, lifetime, a.Now())
 			if errors.Is(err, certificates.ErrNothing) {
-				return fmt.Errorf("--dir %s: %w: run this where conch certs create was run, not on a node", quote(dir), err)
+				return fmt.Errorf("cannot renew --dir %s: %w: run this command where you ran conch certs create, not on a node", quote(dir), err)
 			}
 			if len(list) == 0 {
 				return err
 			}
 			if i := slices.IndexFunc(list, func(c certificates.Renewed) bool { return c.Cut }); i >= 0 {
-				a.say("%s ends earlier than asked for, with its authority: before then, make new ones with conch certs create in another folder", report.Text(list[i].File))
+				a.say("%s expires earlier than requested, together with its CA: before then, run conch certs create in a new directory", report.Text(list[i].File))
 			}
 			return errors.Join(showRenewed(a.results(), list), err)
 		}),
 	}
 	f := cmd.Flags()
-	f.StringVar(&dir, "dir", "", "folder `DIR` with the certificates and the keys of their authorities")
-	f.DurationVar(&lifetime, "lifetime", 0, "`DURATION` for which the certificates are valid (default: as long as before)")
+	f.StringVar(&dir, "dir", "", "`DIR` that contains the certificates and the CA keys")
+	f.DurationVar(&lifetime, "lifetime", 0, "`DURATION` until the certificates expire (default: their previous lifetime)")
 	return cmd
 }
 
@@ -76,12 +76,12 @@ func showRenewed(p *report.Printer, list []certificates.Renewed) error {
 func certsCreateCommand() *cobra.Command {
 	c := certsToCreate{lifetime: 365 * 24 * time.Hour}
 	cmd := &cobra.Command{
-		Use: "create --dir DIR", Short: "Make certificates for nodes and clients, without an authority of your own",
-		Long: `Create makes an authority for nodes and another one for clients in the folder DIR, unless they are
-there, and certificates that they sign. Keep the files that end in -ca.key offline: with them,
-an attacker can be any node or client.
+		Use: "create --dir DIR", Short: "Create CAs and TLS certificates for nodes and clients",
+		Long: `Creates one CA for nodes and one for clients in DIR, unless they already exist, and signs the
+requested certificates. Keep the CA keys (the files that end in -ca.key) offline: anyone who has them
+can impersonate any node or client.
 
-A client with the certificate of NAME has the identity cert/NAME.`,
+A client that presents the certificate of NAME (mTLS) has the identity cert/NAME.`,
 		Example: `  conch certs create --dir certs --node n1=10.0.0.1 --node n2=10.0.0.2 --client ann
   conch serve --data-dir /var/lib/conch --cert certs/n1.pem --key certs/n1.key \
     --cacert certs/nodes-ca.pem --client-cacert certs/clients-ca.pem
@@ -92,15 +92,15 @@ A client with the certificate of NAME has the identity cert/NAME.`,
 			if err != nil {
 				return err
 			}
-			return a.results().Done("made "+strings.Join(made, ", ")+", each with its key beside it", map[string]any{"certificates": made})
+			return a.results().Done("created "+strings.Join(made, ", ")+", each with a matching .key file", map[string]any{"certificates": made})
 		}),
 	}
 	f := cmd.Flags()
-	f.StringVar(&c.dir, "dir", "", "folder `DIR` for the files")
-	f.StringVar(&c.cluster, "cluster", "conch", "`NAME` of the cluster, as for conch serve")
-	f.StringArrayVar(&c.nodes, "node", nil, "a node and the hosts of its addresses, `NAME=HOST[,HOST...]`; can be repeated")
-	f.StringArrayVar(&c.clients, "client", nil, "`NAME` of a client; can be repeated")
-	f.DurationVar(&c.lifetime, "lifetime", c.lifetime, "`DURATION` for which the certificates are valid")
+	f.StringVar(&c.dir, "dir", "", "`DIR` to write the certificates and keys to")
+	f.StringVar(&c.cluster, "cluster", "conch", "cluster `NAME`; must match conch serve --cluster")
+	f.StringArrayVar(&c.nodes, "node", nil, "create a node certificate for these host names or IP addresses, as `NAME=HOST[,HOST...]` (repeatable)")
+	f.StringArrayVar(&c.clients, "client", nil, "create a client certificate for `NAME` (repeatable)")
+	f.DurationVar(&c.lifetime, "lifetime", c.lifetime, "`DURATION` until the certificates expire")
 	return cmd
 }
 
@@ -114,23 +114,23 @@ type certsToCreate struct {
 func (c certsToCreate) create(now time.Time) (made []string, err error) {
 	switch {
 	case c.dir == "":
-		return nil, usage("--dir is missing: name a folder for the files")
+		return nil, usage("--dir is required: the output directory")
 	case len(c.nodes)+len(c.clients) == 0:
-		return nil, usage("--node NAME=HOST or --client NAME is missing")
+		return nil, usage("at least one --node NAME=HOST or --client NAME is required")
 	case c.lifetime < time.Hour:
-		return nil, usage("--lifetime %v: at least 1h is allowed", c.lifetime)
+		return nil, usage("--lifetime must be at least 1h, got %v", c.lifetime)
 	}
 	hosts := map[string][]string{}
 	for _, n := range c.nodes {
 		name, list, ok := strings.Cut(n, "=")
 		if !ok || !fileName(name) || !hostNames(strings.Split(list, ",")) {
-			return nil, usage("--node %s: NAME=HOST[,HOST...] is allowed, hosts without a port", quote(n))
+			return nil, usage("--node must be NAME=HOST[,HOST...] without ports, got %s", quote(n))
 		}
 		hosts[name] = append(strings.Split(list, ","), "localhost", "127.0.0.1", "::1")
 	}
 	for _, name := range c.clients {
 		if !fileName(name) {
-			return nil, usage("--client %s: letters, digits, '-', '_' and '.' are allowed", quote(name))
+			return nil, usage("--client must contain only letters, digits, '-', '_' and '.', got %s", quote(name))
 		}
 	}
 	if err := os.MkdirAll(c.dir, 0o700); err != nil {

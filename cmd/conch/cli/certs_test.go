@@ -46,10 +46,10 @@ func TestCertsCreate(t *testing.T) {
 		}
 	}
 	for args, want := range map[string]string{
-		"--node n1=10.0.0.1":           "exists: move it away",
-		"":                             "--node NAME=HOST or --client NAME is missing",
-		"--node n1":                    "hosts without a port",
-		"--node n3=10.0.0.1:7754":      "hosts without a port",
+		"--node n1=10.0.0.1":           "already exists: move or delete it",
+		"":                             "--node NAME=HOST or --client NAME is required",
+		"--node n1":                    "without ports",
+		"--node n3=10.0.0.1:7754":      "without ports",
 		"--client ../x":                "letters, digits",
 		"--client nodes-ca":            "letters, digits",
 		"--client bob --lifetime 1min": "at least 1h",
@@ -99,7 +99,7 @@ func TestCertsRenew(t *testing.T) {
 	if err := os.Remove(file("clients-ca.key")); err != nil {
 		t.Fatal(err)
 	}
-	if got := execute(nil, "certs", "renew", "--dir", dir); got.code != 1 || !strings.Contains(got.err, "run this where conch certs create was run, not on a node") {
+	if got := execute(nil, "certs", "renew", "--dir", dir); got.code != 1 || !strings.Contains(got.err, "run this command where you ran conch certs create, not on a node") {
 		t.Errorf("%d %s", got.code, got.err)
 	}
 }
@@ -143,11 +143,11 @@ func TestCertsRenewFilesAsPeopleKeepThem(t *testing.T) {
 	if info, err := os.Stat("ann.pem"); err != nil || runtime.GOOS != "windows" && info.Mode().Perm() != 0o600 {
 		t.Errorf("a file with a key: %v, %v", info, err)
 	}
-	renew(0, "node n2", "ends earlier than asked for, with its authority", "--lifetime", "9000d")
+	renew(0, "node n2", "expires earlier than requested, together with its CA", "--lifetime", "9000d")
 	write("n2.pem", read("n2.pem")[:100])
-	renew(1, "node n1", "n2.pem: no PEM block is in it", "--lifetime", "1d")
+	renew(1, "node n1", "n2.pem: not a PEM file", "--lifetime", "1d")
 	if err := os.Remove("nodes-ca.key"); err != nil {
 		t.Fatal(err)
 	}
-	renew(1, "client ann", "n1.pem is not renewed: nodes-ca.key is missing")
+	renew(1, "client ann", "cannot renew n1.pem: nodes-ca.key is missing")
 }

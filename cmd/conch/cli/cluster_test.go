@@ -366,7 +366,7 @@ func TestCluster(t *testing.T) {
 			t.Errorf("break with a wrong token: exit status %d, %s", got.code, got.err)
 		}
 		c.must("locks", "break", "broken", "--token", strconv.FormatUint(lock.Token, 10), "--reason", "test")
-		if got := h.exit(); got.code != 70 || !strings.Contains(got.err, "lock broken was lost") || h.alive() {
+		if got := h.exit(); got.code != 70 || !strings.Contains(got.err, "lost lock broken") || h.alive() {
 			t.Errorf("exit status %d: %s", got.code, got.err)
 		}
 	})
@@ -612,7 +612,7 @@ func TestCluster(t *testing.T) {
 		a.runs()
 		next("  a")
 		_ = a.cmd.Process.Signal(syscall.SIGTERM)
-		if got := a.exit(); got.code != 143 || !strings.Contains(got.err, "leadership of primary was lost: ") || !strings.Contains(got.err, "; standing again\n") {
+		if got := a.exit(); got.code != 143 || !strings.Contains(got.err, "lost leadership of primary: ") || !strings.Contains(got.err, "; campaigning again\n") {
 			t.Errorf("a: exit status %d: %s", got.code, got.err)
 		}
 		next("no leader, the last one released")
@@ -647,7 +647,7 @@ func TestCluster(t *testing.T) {
 		h := c.start("elect", "short", "--once")
 		h.runs()
 		c.must("elections", "resign", "short", "--reason", "test")
-		if got := h.exit(); got.code != 70 || !strings.Contains(got.err, "leadership of short was lost") || h.alive() {
+		if got := h.exit(); got.code != 70 || !strings.Contains(got.err, "lost leadership of short") || h.alive() {
 			t.Errorf("exit status %d: %s", got.code, got.err)
 		}
 	})

@@ -37,14 +37,17 @@ type devRequest struct {
 func devCommand() *cobra.Command {
 	r := devRequest{}
 	c := &cobra.Command{
-		Use: "dev", Short: "Run a whole cluster in this process, for a first look and for tests",
-		Long: `Dev runs a real cluster in one process until it gets SIGINT or SIGTERM. It prints
-"ready ENDPOINTS" on standard output once a lock can be taken. Client ports count up
-from --listen, the ports between nodes from 100 above it; with port 0 the system
-chooses. Without --data-dir the data is in a temporary folder that is removed at the
-end; with it the cluster is there again at the next start.
+		Use: "dev", Short: "Run a local cluster in one process, for development and tests",
+		Long: `Runs a complete cluster in one process until SIGINT or SIGTERM. Prints "ready ENDPOINTS" on standard
+output when the cluster accepts lock requests.
 
-It runs on when its terminal is closed, and then needs SIGTERM to stop.`,
+Client ports count up from --listen, and peer ports start 100 higher. With port 0 the operating
+system chooses the ports.
+
+By default the data is stored in a temporary directory that is removed on exit. Use --data-dir to
+keep it across restarts.
+
+The cluster keeps running when its terminal is closed. Stop it with SIGTERM.`,
 		Example: `  conch dev
   conch dev --nodes 1 --listen 127.0.0.1:0
   conch dev --data-dir ./conch-data`,
@@ -54,13 +57,13 @@ It runs on when its terminal is closed, and then needs SIGTERM to stop.`,
 		}),
 	}
 	f := c.Flags()
-	f.IntVar(&r.nodes, "nodes", 3, "how many nodes: `N`")
-	f.StringVar(&r.dataDir, "data-dir", "", "keep the data in folder `DIR`")
-	f.StringVar(&r.listen, "listen", defaultEndpoint, "`HOST:PORT` of the first node's clients")
+	f.IntVar(&r.nodes, "nodes", 3, "number of nodes")
+	f.StringVar(&r.dataDir, "data-dir", "", "keep the data in this `DIRECTORY` (default: a temporary directory)")
+	f.StringVar(&r.listen, "listen", defaultEndpoint, "`HOST:PORT` client address of the first node")
 	f.StringSliceVar(&r.allowHosts, config.KeyAllowHost, nil, allowHostUsage)
 	f.StringSliceVar(&r.origins, config.KeyAllowOrigin, nil, allowOriginUsage)
 	doorFlags(f, &r.doors)
-	f.StringVar(&r.level, config.KeyLogLevel, "warn", "`LEVEL` of logs: debug, info, warn or error")
+	f.StringVar(&r.level, config.KeyLogLevel, "warn", "log `LEVEL`: debug, info, warn or error")
 	return c
 }
 
@@ -83,7 +86,7 @@ func (a *App) dev(ctx context.Context, r devRequest) error {
 	}
 	if r.dataDir == "" {
 		if r.dataDir, err = os.MkdirTemp("", "conch-dev-"); err != nil {
-			return fmt.Errorf("dev: make a temporary folder: %w", err)
+			return fmt.Errorf("dev: cannot create a temporary directory: %w", err)
 		}
 		defer os.RemoveAll(r.dataDir)
 	}
@@ -101,7 +104,7 @@ func (a *App) dev(ctx context.Context, r devRequest) error {
 	h.Ready = func(endpoints []string) {
 		a.announce(endpoints)
 		if a.ErrTerminal {
-			a.say("to see it in a browser: conch ui --endpoints %s", endpoints[0])
+			a.say("to open the web UI, run conch ui --endpoints %s", endpoints[0])
 		}
 	}
 	if err := h.Cluster(specs); err != nil {
@@ -132,10 +135,10 @@ func keepNodes(dir string, nodes int) error {
 	}
 	had, err := strconv.Atoi(strings.TrimSpace(string(text)))
 	if err != nil {
-		return fmt.Errorf("dev: --data-dir %s: %s does not say how many nodes it has: %.40q", dir, file, text)
+		return fmt.Errorf("dev: invalid --data-dir %s: %s must contain the number of nodes, got %.40q", dir, file, text)
 	}
 	if had != nodes {
-		return usage("--nodes %d: the cluster in --data-dir %s has %d: use --nodes %d, or another folder", nodes, dir, had, had)
+		return usage("--nodes %d does not match the cluster in --data-dir %s, which has %d: use --nodes %d, or another directory", nodes, dir, had, had)
 	}
 	return nil
 }
@@ -144,21 +147,21 @@ func keepNodes(dir string, nodes int) error {
 // closed, also with an error.
 func (r devRequest) specs() ([]host.Spec, error) {
 	if r.nodes < 1 || r.nodes > maxDevNodes {
-		return nil, usage("--nodes %d: 1 to %d are allowed", r.nodes, maxDevNodes)
+		return nil, usage("--nodes must be between 1 and %d, got %d", maxDevNodes, r.nodes)
 	}
 	if err := config.CheckListen("--listen", r.listen); err != nil {
 		return nil, exitWith(exitUsage, &usageError{err.Error()})
 	}
 	hostname, portText, _ := net.SplitHostPort(r.listen)
 	if ip := net.ParseIP(hostname); hostname == "" || ip != nil && ip.IsUnspecified() {
-		return nil, usage("--listen %q: name one address, like 127.0.0.1:7654, at which nodes and clients connect", r.listen)
+		return nil, usage("--listen must be a specific address such as 127.0.0.1:7654, got %q", r.listen)
 	}
 	port, _ := strconv.Atoi(portText)
 	if port == 0 && r.dataDir != "" {
-		return nil, usage("--listen %q with --data-dir %s: name a port, the nodes must find each other there at the next start too", r.listen, r.dataDir)
+		return nil, usage("--listen %q cannot be used with --data-dir %s: choose a fixed port, so that the nodes find each other after a restart", r.listen, r.dataDir)
 	}
 	if most := 65535 - peerOffset - r.nodes; port > most {
-		return nil, usage("--listen %q: a port up to %d is allowed with --nodes %d", r.listen, most, r.nodes)
+		return nil, usage("invalid --listen %q: the port must be at most %d with --nodes %d", r.listen, most, r.nodes)
 	}
 	listen := func(offset int) (net.Listener, error) {
 		p := 0 // the system chooses

@@ -19,46 +19,47 @@ func electCommand() *cobra.Command {
 	r := &electRequest{}
 	c := &cobra.Command{
 		Use:   "elect NAME [flags] [-- CMD ARG…]",
-		Short: "Run a command while leading an election",
-		Long: `Elect stands as a candidate in the election NAME, and runs CMD while it leads. When the
-leadership is lost it stops CMD, stands again, and starts CMD again when it leads again;
-with --once, or when a SIGTERM came before CMD had ended, it exits with status 70
-instead. When CMD ends by itself it resigns and exits with the status of CMD, 128+n when
-signal n killed it.
+		Short: "Run a command while being the leader of an election",
+		Long: `Campaigns in the election NAME, and runs CMD while this process is the leader. If the leadership is
+lost, conch stops CMD, campaigns again, and restarts CMD when it is re-elected. With --once, or after
+a SIGTERM, a lost leadership ends conch with exit code 70 instead.
 
-CMD runs and ends as under conch lock, also after a transfer or a pre-emption. In a cell
-below level 3, which conch status shows, the next leader begins at once after a loss:
-SIGKILL comes together with SIGTERM there. In the environment of CMD are
+When CMD exits, conch resigns and returns the exit code of CMD (128+n if signal n killed it).
 
-  CONCH_ELECTION            NAME
-  CONCH_TOKEN               the fencing token: have what CMD writes to refuse smaller ones
-  CONCH_SESSION             the session that leads
-  CONCH_ENDPOINTS           the cluster's, for conch commands that CMD runs
-  CONCH_PREDECESSOR_ENDED   how the leader before ended: released, expired, closed, ended,
-                            broken or transferred; absent when there was none
-  CONCH_PREDECESSOR_TOKEN   its token
-  CONCH_PREDECESSOR_REASON  why an operator ended it, and
-  CONCH_PREDECESSOR_BY      which one, as that client stated it; absent otherwise
-  CONCH_PREDECESSOR_VALUE   what it proclaimed last; absent when empty or with a zero byte in it
+Signals, the lock delay and waiting through an outage work as in conch lock. A transfer or a
+preemption stops CMD like any other loss. CMD gets these environment variables:
 
-and in it conch elections proclaim, resign and transfer act for this leadership alone.
+  CONCH_ELECTION            the election's name
+  CONCH_TOKEN               the fencing token; resources should reject writes with a lower token
+  CONCH_SESSION             the leader's session ID
+  CONCH_ENDPOINTS           the cluster's addresses, for conch commands that CMD runs
+  CONCH_PREDECESSOR_ENDED   how the previous leadership ended: released, expired, closed, ended,
+                            broken or transferred; unset if there was no previous leader
+  CONCH_PREDECESSOR_TOKEN   the previous leader's fencing token
+  CONCH_PREDECESSOR_REASON  the reason, if an operator ended the previous leadership
+  CONCH_PREDECESSOR_BY      that operator's name, as reported by the operator's client
+  CONCH_PREDECESSOR_VALUE   the previous leader's last value; unset if empty or if it has a NUL byte
 
-A candidate waits as conch lock does, also through an outage of the cluster.
-Candidates lead in the order in which they stood. A priority of n counts like waiting for n times
---aging longer.
+Inside CMD, conch elections proclaim, resign and transfer affect only this leadership.
 
-With --at-least the next grant comes at least that long after this one, also when CMD ends
-sooner: a short job does not run again on each machine whose clock is late. With --at-most the
-cell ends the grant after that time, and CMD is stopped as after any other loss. Both need a
-cell of level 3, which conch status shows.
+Candidates are elected in arrival order. Each --priority point counts as one extra minute in the
+queue; --aging changes that interval.
 
-Without CMD it prints a line whenever its own standing changes, until it is interrupted or
-the process that started it has ended:
-NAME candidate, NAME leader TOKEN, NAME lost TOKEN REASON, NAME resigned TOKEN.`,
+--at-least delays the next leader until that long after this one was elected, even if CMD exits
+sooner. This keeps a short job from running again on a machine whose clock is behind. --at-most ends
+the leadership after that time, and stops CMD.
+
+Without CMD, conch prints a line for each state change, until it is interrupted or its parent process
+exits:
+
+  NAME candidate
+  NAME leader TOKEN
+  NAME lost TOKEN REASON
+  NAME resigned TOKEN`,
 		Example: `  conch elect primary --value 10.0.0.7:5432 -- ./serve --primary
-  conch elect nightly --once --try --at-least 1m -E 0 --quiet -- ./report.sh   # nothing while another one leads
-  conch elect primary --priority 10 --preempt -- ./serve # take over from those of lower priority
-  conch elect primary --value "$(hostname)"              # only stand, and say how it goes`,
+  conch elect nightly --once --try --at-least 1m -E 0 --quiet -- ./report.sh   # skip if there is a leader
+  conch elect primary --priority 10 --preempt -- ./serve # replace a leader with a lower priority
+  conch elect primary --value "$(hostname)"              # campaign without a command, and print state changes`,
 		Args: nameAndCommand,
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
 			r.Name, r.Cmd = args[0], args[1:]
@@ -71,18 +72,18 @@ NAME candidate, NAME leader TOKEN, NAME lost TOKEN REASON, NAME resigned TOKEN.`
 		}),
 	}
 	f := c.Flags()
-	f.StringVar(&r.Value, "value", "", "show `V` to observers, such as an address, at most 64 KiB")
-	f.DurationVar(&r.TTL, "ttl", sdk.DefaultTTL, "how long a leader stays without contact to the cell")
-	f.BoolVar(&r.Once, "once", false, "do not stand again after a loss")
-	f.DurationVar(&r.Wait, "wait", 0, "stop waiting after this time (default: wait for ever)")
-	f.BoolVar(&r.Try, "try", false, "do not wait: lead now or not at all")
-	f.IntVar(&r.Priority, "priority", 0, "lead before those of less: `N` from -1000 to 1000")
-	f.BoolVar(&r.Preempt, "preempt", false, "end the tenure of a leader of lower priority")
-	f.DurationVar(&r.Tenure, "tenure", 0, "time for which it cannot be pre-empted once it leads, at most 720h")
-	f.DurationVar(&r.Aging, "aging", 0, "time in which a waiting candidate gains one priority (default: what is in use, or 1m)")
+	f.StringVar(&r.Value, "value", "", "`VALUE` that observers see, such as an address (at most 64 KiB)")
+	f.DurationVar(&r.TTL, "ttl", sdk.DefaultTTL, "session TTL: how long the leadership lasts without contact to the cluster")
+	f.BoolVar(&r.Once, "once", false, "exit after losing the leadership, instead of campaigning again")
+	f.DurationVar(&r.Wait, "wait", 0, "give up if not elected within this time (default: wait forever)")
+	f.BoolVar(&r.Try, "try", false, "give up if not elected immediately")
+	f.IntVar(&r.Priority, "priority", 0, "candidates with a higher priority win (-1000 to 1000)")
+	f.BoolVar(&r.Preempt, "preempt", false, "replace a current leader that has a lower priority")
+	f.DurationVar(&r.Tenure, "tenure", 0, "protect this leader from preemption for this long after its election (at most 720h)")
+	f.DurationVar(&r.Aging, "aging", 0, "waiting time that equals one priority point (default: the election's current setting, or 1m)")
 	f.DurationVar(&r.AtLeast, "at-least", 0, atLeastUsage)
 	r.flags(c, "leadership")
-	f.IntVarP(&r.Conflict, "conflict-exit-code", "E", exitNotAcquired, "exit status `N` when it did not come to lead")
+	f.IntVarP(&r.Conflict, "conflict-exit-code", "E", exitNotAcquired, "exit code `N` if this candidate was not elected")
 	setEnv(f, "value", "CONCH_ELECT_VALUE")
 	return c
 }
@@ -94,13 +95,13 @@ func (r *electRequest) check() error {
 	}
 	switch {
 	case len(r.Value) > sdk.MaxValue:
-		return usage("--value: it has %d bytes: at most %d are allowed", len(r.Value), sdk.MaxValue)
+		return usage("--value must be at most %d bytes, got %d", sdk.MaxValue, len(r.Value))
 	case r.Priority < sdk.MinPriority || r.Priority > sdk.MaxPriority:
-		return usage("--priority %d: %d to %d are allowed", r.Priority, sdk.MinPriority, sdk.MaxPriority)
+		return usage("--priority must be between %d and %d, got %d", sdk.MinPriority, sdk.MaxPriority, r.Priority)
 	case r.Tenure < 0 || r.Tenure > sdk.MaxTenure:
-		return usage("--tenure %v: 0 to %v are allowed", r.Tenure, sdk.MaxTenure)
+		return durationOutOfRange("--tenure", r.Tenure, 0, sdk.MaxTenure)
 	case r.Aging != 0 && (r.Aging < sdk.MinAging || r.Aging > sdk.MaxAging):
-		return usage("--aging %v: %v to %v are allowed", r.Aging, sdk.MinAging, sdk.MaxAging)
+		return durationOutOfRange("--aging", r.Aging, sdk.MinAging, sdk.MaxAging)
 	}
 	return r.request.check()
 }

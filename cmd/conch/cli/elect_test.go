@@ -49,7 +49,7 @@ func TestElectStandsAgain(t *testing.T) {
 	dir, c := t.TempDir(), newCell(t)
 	when(t, filepath.Join(dir, "run1"), func() { handOver(c) })
 	got := execute(c, "elect", "x", "--kill-after", deadline.String(), "--", "sh", "-c", counting, dir, "2")
-	if got.code != 4 || !strings.HasPrefix(got.err, "conch: leadership of x was lost: handed over by an operator: a test; sh was stopped; standing again\n") {
+	if got.code != 4 || !strings.HasPrefix(got.err, "conch: lost leadership of x: handed over by an operator: a test; stopped sh; campaigning again\n") {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
 	led := terms(c, "x")
@@ -65,7 +65,7 @@ func TestElectOnce(t *testing.T) {
 	dir, c := t.TempDir(), newCell(t)
 	when(t, filepath.Join(dir, "run1"), func() { c.Ask(&api.ResignRequest{Name: "x", Token: c.Election("x").GetToken(), Reason: "a test"}) })
 	got := execute(c, "elect", "x", "--once", "--", "sh", "-c", counting, dir, "2")
-	if got.code != 70 || !strings.Contains(got.err, "conch: leadership of x was lost: ") || strings.Contains(got.err, "again") {
+	if got.code != 70 || !strings.Contains(got.err, "conch: lost leadership of x: ") || strings.Contains(got.err, "again") {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
 }
@@ -78,7 +78,7 @@ func TestElectTerminatedAndLost(t *testing.T) {
 	when(t, filepath.Join(dir, "told"), func() { c.End(c.Sessions()...) })
 	got := execute(c, "elect", "x", "--kill-after", "1h", "--lock-delay", "0s", "--", "sh", "-c",
 		`cd "$0"; trap "touch told" TERM; echo x >> runs; while :; do sleep 0.01; done`, dir)
-	if got.code != 70 || !strings.HasPrefix(got.err, "conch: leadership of x was lost: ") || strings.Contains(got.err, "again") {
+	if got.code != 70 || !strings.HasPrefix(got.err, "conch: lost leadership of x: ") || strings.Contains(got.err, "again") {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
 }
@@ -98,7 +98,7 @@ func TestElectAfterALostSession(t *testing.T) {
 		c.End(c.Sessions()...)
 	})
 	got := execute(c, "elect", "x", "--lock-delay", "0s", "--", "sh", "-c", counting, dir, "2")
-	if ended := ends(terms(c, "x")); got.code != 4 || !refused.Load() || ended != "ended released" || strings.Count(got.err, "standing again") != 1 {
+	if ended := ends(terms(c, "x")); got.code != 4 || !refused.Load() || ended != "ended released" || strings.Count(got.err, "campaigning again") != 1 {
 		t.Errorf("exit status %d, terms: %s, stderr %s", got.code, ended, got.err)
 	}
 }
@@ -113,11 +113,11 @@ func TestElectExitStatus(t *testing.T) {
 	}{
 		{"led", nil, "x --try -- true", 75, "conch: x is led by session $S (host=a) since 12:00:00, token $T"},
 		{"led, as success", nil, "x --try -E 0 -- true", 0, "is led by"},
-		{"wait ran out", nil, "x --wait 1s -- true", 75, "x did not come free in time: led by session $S"},
+		{"wait ran out", nil, "x --wait 1s -- true", 75, "x: timed out waiting for the leadership: led by session $S"},
 		{"wait ran out, without a leader", refusing(api.Code_WAIT_TIMED_OUT, ""), "y --wait 1s -- true", 75, "ran out"},
 		{"another interval", func(c *memcell.Node) { c.Campaign(&api.CampaignRequest{Name: "y", AgingMs: 60_000}) }, "y --aging 2m -- true", 1, "aging"},
 		{"unknown command", nil, "x -- no-such-command-of-conch", 127, "no-such-command-of-conch"},
-		{"unreachable", func(c *memcell.Node) { c.Down(true) }, "x -- true", 69, "name its nodes in CONCH_ENDPOINTS"},
+		{"unreachable", func(c *memcell.Node) { c.Down(true) }, "x -- true", 69, "set --endpoints or CONCH_ENDPOINTS"},
 		{"no session", leaderless, "x -- true", 69, "no leader"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -206,7 +206,7 @@ func TestActsForTheLeader(t *testing.T) {
 		{"", "transfer primary --to c --reason r", 0, "c: transferred none r", ""},
 		{"", "transfer primary --to LAST --reason r", 0, "d: transferred none r", ""},
 		{"", "transfer primary --to d", 1, "a: none", `2 candidates wait with the value "d"`},
-		{"CONCH_ELECTION=primary CONCH_TOKEN=x", "resign primary", 64, "a: none", `CONCH_TOKEN "x"`},
+		{"CONCH_ELECTION=primary CONCH_TOKEN=x", "resign primary", 64, "a: none", `CONCH_TOKEN must be a positive integer, got "x"`},
 	} {
 		atNoon(t, func(t *testing.T, c *memcell.Node) {
 			var all []memcell.Claim

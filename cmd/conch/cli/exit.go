@@ -21,6 +21,30 @@ const (
 	exitMustNotRun  = 78 // a node whose program is too old for the cell, or that was removed
 )
 
+// exitCodes explains the exit codes, for the help and the command reference.
+var exitCodes = []struct{ code, meaning string }{
+	{fmt.Sprint(exitDone), "success"},
+	{fmt.Sprint(exitFailed), "the request failed or was rejected, or a check did not pass"},
+	{fmt.Sprint(exitUsage), "invalid usage: an unknown command, or an invalid flag, argument or setting"},
+	{fmt.Sprint(exitNoCluster), "the cluster is unreachable or has no leader (quorum is lost)"},
+	{fmt.Sprint(run.ExitLost), "the lock or leadership was lost while the command ran"},
+	{fmt.Sprint(exitNotAcquired), "not acquired: lock held by another client, --wait timed out, or deadlock (-E sets another code)"},
+	{fmt.Sprint(exitMustNotRun), "conch serve must not restart: the node was removed, or its version is too old"},
+	{"126", "the command is not executable"},
+	{"127", "the command was not found"},
+	{"128+n", "signal n killed the command, or interrupted the wait"},
+	{"any", "conch lock, once and elect return the exit code of the command that they ran"},
+}
+
+// exitCodesHelp formats exitCodes as the last section of a help text.
+func exitCodesHelp() string {
+	text := "\n\nExit codes:\n"
+	for _, e := range exitCodes {
+		text += fmt.Sprintf("\n  %-6s %s", e.code, e.meaning)
+	}
+	return text
+}
+
 // exitWith gives err an exit status; err may be nil: then nothing is printed.
 func exitWith(code int, err error) error { return &run.Status{Code: code, Err: err} }
 

@@ -35,15 +35,15 @@ type globals struct {
 }
 
 func (g *globals) add(flags *pflag.FlagSet) {
-	flags.StringSliceVar(&g.endpoints, "endpoints", []string{defaultEndpoint}, "client addresses of nodes, `HOST:PORT` with commas between")
-	flags.DurationVar(&g.timeout, "timeout", 5*time.Second, "how long to try to reach the cluster")
-	flags.StringVarP(&g.output, "output", "o", "text", "`FORMAT` of results and errors: text or json")
-	flags.StringVar(&g.cacert, "cacert", "", "`FILE` of the authorities that servers must be certified by; switches TLS on")
-	flags.StringVar(&g.cert, "cert", "", "certificate `FILE` to show to servers; needs --key")
-	flags.StringVar(&g.key, "key", "", "key `FILE` of --cert")
-	flags.StringVar(&g.credential, "credential-file", "", "`FILE` with the access token to show to servers")
-	flags.BoolVar(&g.insecure, "insecure", false, "accept that other machines reach a node without rights, and that they get the access token without TLS")
-	flags.StringVar(&g.cell, "cell", defaultCell, "`NAME` of the cell")
+	flags.StringSliceVar(&g.endpoints, "endpoints", []string{defaultEndpoint}, "comma-separated `HOST:PORT` client addresses of the nodes")
+	flags.DurationVar(&g.timeout, "timeout", 5*time.Second, "timeout for reaching the cluster")
+	flags.StringVarP(&g.output, "output", "o", "text", "output `FORMAT`: text or json")
+	flags.StringVar(&g.cacert, "cacert", "", "CA certificate `FILE` for verifying servers; enables TLS")
+	flags.StringVar(&g.cert, "cert", "", "TLS certificate `FILE`; requires --key")
+	flags.StringVar(&g.key, "key", "", "private key `FILE` for --cert")
+	flags.StringVar(&g.credential, "credential-file", "", "`FILE` that contains the access token")
+	flags.BoolVar(&g.insecure, "insecure", false, "allow a node to serve other machines without authentication, and a client to send its access token without TLS")
+	flags.StringVar(&g.cell, "cell", defaultCell, "`NAME` of the cell, an independent Raft group in the cluster")
 }
 
 // check refuses values that no command can use.
@@ -51,16 +51,16 @@ func (g *globals) check() error {
 	if g.output != "text" && g.output != "json" {
 		value := g.output
 		g.output = "text"
-		return usage("--output %q: text and json are allowed", value)
+		return usage("--output must be text or json, got %q", value)
 	}
 	if g.timeout <= 0 {
-		return usage("--timeout %v: more than 0 is allowed, like 5s", g.timeout)
+		return usage("--timeout must be positive, such as 5s, got %v", g.timeout)
 	}
 	if g.cell == "" {
-		return usage(`--cell "": the name of a cell is not empty`)
+		return usage("--cell must not be empty")
 	}
 	if len(g.endpoints) == 0 {
-		return usage("--endpoints: at least one HOST:PORT is needed")
+		return usage("--endpoints must list at least one HOST:PORT")
 	}
 	for _, e := range g.endpoints {
 		if err := config.CheckAddress("--endpoints", e); err != nil {
@@ -68,7 +68,7 @@ func (g *globals) check() error {
 		}
 	}
 	if (g.cert == "") != (g.key == "") {
-		return usage("--cert %q and --key %q: both or none are allowed", g.cert, g.key)
+		return usage("--cert and --key must be used together, got --cert %q and --key %q", g.cert, g.key)
 	}
 	return nil
 }
@@ -87,7 +87,7 @@ func (a *App) clientTLS() (func() *tls.Config, error) {
 	g := a.global
 	if g.cacert == "" && g.cert == "" {
 		if slices.Contains(g.secured, "endpoints") {
-			return nil, usage("--endpoints: https:// asks for TLS: give --cacert FILE with the authorities that servers are certified by")
+			return nil, usage("--endpoints with https:// requires --cacert FILE, the CA certificate for verifying servers")
 		}
 		return nil, nil
 	}
@@ -98,7 +98,7 @@ func (a *App) clientTLS() (func() *tls.Config, error) {
 	var complaint atomic.Value
 	return func() *tls.Config {
 		if _, err := set.Renew(); err != nil && complaint.Swap(err.Error()) != err.Error() {
-			a.say("%v; the certificates that were read before are used", err)
+			a.say("%v; still using the previous certificates", err)
 		}
 		return set.Client()
 	}, nil

@@ -24,7 +24,12 @@ var update = flag.Bool("update", false, "write the golden files anew")
 // golden compares text with a file of testdata.
 func golden(t *testing.T, name, text string) {
 	t.Helper()
-	path := filepath.Join("testdata", name)
+	goldenFile(t, filepath.Join("testdata", name), text)
+}
+
+// goldenFile compares text with the file at path, or writes the file with -update.
+func goldenFile(t *testing.T, path, text string) {
+	t.Helper()
 	if *update {
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 			t.Fatal(err)
@@ -260,13 +265,13 @@ func TestWriteConditions(t *testing.T) {
 	c := newCell(t)
 	first, last := c.Put("k", "1", 0), c.Put("k", "2", 0)
 	got := execute(c, "kv", "put", "k", "v", "--if-mod-revision", fmt.Sprint(first))
-	if got.code != 1 || got.err != fmt.Sprintf(`conch: put "k": the condition does not hold, nothing was written: revision %d changed it last, to version 2`+"\n", last) {
+	if got.code != 1 || got.err != fmt.Sprintf(`conch: put "k": condition failed, nothing was written: the key was last modified at revision %d and has version 2`+"\n", last) {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
 	if got := execute(c, "kv", "get", "k"); got.out != "2\n" {
 		t.Errorf("the value is %q", got.out)
 	}
-	if got := execute(c, "kv", "del", "other", "--if-value", ""); got.code != 1 || !strings.Contains(got.err, "there is no such key") {
+	if got := execute(c, "kv", "del", "other", "--if-value", ""); got.code != 1 || !strings.Contains(got.err, "the key does not exist") {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
 }
@@ -384,17 +389,17 @@ func TestParseTxn(t *testing.T) {
 		t.Errorf("%v: %d conditions, %d and %d operations", err, len(txn.If), len(txn.Then), len(txn.Else))
 	}
 	for text, says := range map[string]string{
-		"put k":               `line 1 of standard input: "put k": put KEY VALUE`,
-		"put k v x":           `put: session "x": a number from 1 on is allowed`,
-		"get a b":             `"get a b": put KEY VALUE`,
-		"get k\nif mod k = 1": "line 2 of standard input: conditions come before operations",
-		"if mod k = x":        `mod "x": a number is allowed`,
-		"if mod k ~ 1":        `"~": =, !=, < and > are allowed`,
-		"if colour k = 1":     `"colour": value, version`,
-		"if lock k > 1":       "only = is allowed",
-		"if mod k":            "a condition is",
-		"else\nelse":          "one line with else alone",
-		`put "k v`:            "the quotes are not closed",
+		"put k":               `line 1 of standard input: cannot parse "put k": expected put KEY VALUE`,
+		"put k v x":           `put: the session ID must be a positive integer, got "x"`,
+		"get a b":             `"get a b": expected put KEY VALUE`,
+		"get k\nif mod k = 1": "line 2 of standard input: conditions must come before operations",
+		"if mod k = x":        `mod must be compared with a number, got "x"`,
+		"if mod k ~ 1":        `the operator must be =, !=, < or >, got "~"`,
+		"if colour k = 1":     `session or lock, got "colour"`,
+		"if lock k > 1":       "must use =",
+		"if mod k":            "a condition must have the form",
+		"else\nelse":          "else must appear only once",
+		`put "k v`:            "unclosed quote",
 		"\n#\n":               "no transaction",
 	} {
 		if _, err := parseTxn(strings.NewReader(text)); err == nil || !strings.Contains(err.Error(), says) || codeOf(err) != exitUsage {

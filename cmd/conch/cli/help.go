@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// longFlag adds the explanation and the global flags to a help.
+	// longFlag adds the explanation and all global flags to a help.
 	longFlag = "long"
 	// helpWidth is where the descriptions of flags are wrapped.
 	helpWidth = 120
@@ -18,7 +18,7 @@ const (
 
 // addHelp has all commands print their help with writeHelp.
 func addHelp(root *cobra.Command) {
-	root.PersistentFlags().Bool(longFlag, false, "with --help: explain the command in full")
+	root.PersistentFlags().Bool(longFlag, false, "with --help: show the full description and all global flags")
 	root.SetHelpFunc(func(c *cobra.Command, _ []string) {
 		writeHelp(c.OutOrStdout(), c, root.PersistentFlags().Lookup(longFlag).Value.String() == "true")
 	})
@@ -27,7 +27,7 @@ func addHelp(root *cobra.Command) {
 // checkLong refuses --long where no help is printed, since it would have no effect.
 func checkLong(cmd *cobra.Command) error {
 	if cmd.Flags().Changed(longFlag) && cmd.Name() != "help" {
-		return usage("--long belongs to a help: %s --help --long", cmd.CommandPath())
+		return usage("--long requires --help: %s --help --long", cmd.CommandPath())
 	}
 	return nil
 }
@@ -48,17 +48,31 @@ func writeHelp(out io.Writer, c *cobra.Command, long bool) {
 	section("Commands:", commandLines(c, ""))
 	section("Flags:", flagLines(c.LocalNonPersistentFlags()))
 	if !long {
-		more := "lists the global flags, such as --endpoints and -o json"
+		section("Global flags:", flagLines(commonFlags(c)))
+		more := "all global flags"
 		if c.Long != "" {
-			more = "explains more, and " + more
+			more = "the full description and " + more
 		}
-		fmt.Fprintf(out, "\n%s --help --long %s.\n", c.CommandPath(), more)
+		fmt.Fprintf(out, "\nRun %s --help --long for %s.\n", c.CommandPath(), more)
 		return
 	}
 	section("Global flags:", flagLines(c.Root().PersistentFlags()))
 	if c.Long != "" {
 		fmt.Fprintf(out, "\n%s\n", c.Long)
 	}
+}
+
+// commonFlags returns the global flags that the short help of c shows.
+func commonFlags(c *cobra.Command) *pflag.FlagSet {
+	names := []string{"endpoints", "output"}
+	if c.GroupID == groupServer { // a server connects to no endpoints
+		names = []string{"cacert", "cert", "key", "output"}
+	}
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	for _, name := range names {
+		flags.AddFlag(c.Root().PersistentFlags().Lookup(name))
+	}
+	return flags
 }
 
 func usageLines(c *cobra.Command) (lines string) {

@@ -20,7 +20,11 @@ func TestShortHelp(t *testing.T) {
 		if at := slices.Index(lines, "Examples:"); lines[2] != "Usage:" || at < 0 || at > 6 || strings.Contains(long, "[=") {
 			t.Errorf("%s --help:\n%s", c.CommandPath(), short)
 		}
-		if first, _, _ := strings.Cut(short, "\n\n"+c.CommandPath()+" --help --long"); !strings.HasPrefix(long, first) || !strings.Contains(long, c.Long) ||
+		first, globals, _ := strings.Cut(short, "\nGlobal flags:\n")
+		if !strings.Contains(globals, "-o, --output") || strings.Contains(globals, "--endpoints") == (c.GroupID == groupServer) {
+			t.Errorf("%s --help lacks the common global flags:\n%s", c.CommandPath(), short)
+		}
+		if !strings.HasPrefix(long, first) || !strings.Contains(long, c.Long) ||
 			c.Long != "" && strings.Contains(short, c.Long) {
 			t.Errorf("%s --help --long is not the short help and the explanation:\n%s", c.CommandPath(), long)
 		}
@@ -40,7 +44,7 @@ func TestShortHelp(t *testing.T) {
 // TestWelcome: conch alone succeeds, and says what fits.
 func TestWelcome(t *testing.T) {
 	for err, says := range map[error]string{
-		sdk.ErrUnreachable: "No cluster answers at 127.0.0.1:7654.\n\n  conch dev", sdk.ErrUnauthenticated: "conch login", sdk.ErrNoLeader: "has no leader",
+		sdk.ErrUnreachable: "No cluster is reachable at 127.0.0.1:7654.\n\n  conch dev", sdk.ErrUnauthenticated: "conch login", sdk.ErrNoLeader: "has no leader",
 	} {
 		a, out, errs := runner(nil, err, nil)
 		if code := a.Run([]string{}); code != 0 || errs.Len() > 0 || !strings.Contains(out.String(), says) {

@@ -17,7 +17,7 @@ import (
 )
 
 func importCommand() *cobra.Command {
-	return group("import", "Take over the keys of another system", "  conch import etcd --from 10.0.0.7:2379 --follow", importEtcd(), importZooKeeper())
+	return group("import", "Import keys from etcd or ZooKeeper", "  conch import etcd --from 10.0.0.7:2379 --follow", importEtcd(), importZooKeeper())
 }
 
 // etcdImport are the flags of conch import etcd.
@@ -32,34 +32,39 @@ type etcdImport struct {
 func importEtcd() *cobra.Command {
 	i := etcdImport{}
 	c := &cobra.Command{
-		Use: "etcd", Short: "Copy the keys of an etcd",
-		Long: `Etcd copies all keys of an etcd, which stay as they are there. Run again, it copies them again,
-and deletes those that were deleted in the etcd meanwhile. Keys that the etcd never had stay, and
-so do those that have got another value here.
+		Use: "etcd", Short: "Import keys from etcd",
+		Long: `Copies all keys from an etcd cluster, without modifying that cluster. Keys with a lease are skipped,
+because their owners recreate them. Revision numbers are not preserved.
 
-With --follow it then copies every change, until it is interrupted: it ends when all that was
-written before has arrived, and says so. So stop the programs that write, interrupt it, and start
-them with the address of Conch. If the etcd cannot be reached at the end, it fails.
+Running the import again copies the keys again, and deletes the keys that were deleted in etcd since.
+It does not delete keys that etcd never had, or whose value was changed in Conch.
 
-Keys of leases are left out: the programs that own them write them again. Revisions begin
-anew. With --dry-run nothing is written, and what does not fit is named.`,
+With --follow, the import keeps copying changes. To migrate:
+
+  1. Start the import with --follow.
+  2. Stop the applications that write to etcd.
+  3. Interrupt the import. It copies the remaining changes and confirms that it is complete.
+     It fails if etcd is unreachable at that point.
+  4. Start the applications with the address of Conch.
+
+--dry-run writes nothing, and reports keys that exceed Conch's size limits.`,
 		Example: "  conch import etcd --from 10.0.0.7:2379 --dry-run\n  conch import etcd --from 10.0.0.7:2379 --follow",
 		Args:    exactly(),
 	}
 	f := c.Flags()
-	f.StringVar(&i.from, "from", "", "`HOST:PORT` of the etcd, with https:// for TLS")
-	f.StringVar(&i.prefix, "prefix", "", "copy the keys that begin with `PREFIX` alone")
-	f.BoolVar(&i.follow, "follow", false, "go on with every change until interrupted")
-	f.BoolVar(&i.remove, "delete", false, "also delete all other keys that the etcd does not have; not those of sessions")
-	f.BoolVar(&i.dryRun, "dry-run", false, "write nothing, and say what does not fit")
-	f.StringVar(&i.cacert, "from-cacert", "", "`FILE` of the authorities that the etcd is certified by")
-	f.StringVar(&i.cert, "from-cert", "", "certificate `FILE` to show to the etcd")
-	f.StringVar(&i.key, "from-key", "", "key `FILE` of --from-cert")
-	f.StringVar(&i.user, "from-user", "", "`NAME` of a user of the etcd")
-	f.StringVar(&i.password, "from-password-file", "", "`FILE` with the password of --from-user")
+	f.StringVar(&i.from, "from", "", "`HOST:PORT` of an etcd member; prefix it with https:// for TLS")
+	f.StringVar(&i.prefix, "prefix", "", "import only keys that start with `PREFIX`")
+	f.BoolVar(&i.follow, "follow", false, "keep copying changes until interrupted")
+	f.BoolVar(&i.remove, "delete", false, "also delete all keys that etcd does not have, except keys owned by a session")
+	f.BoolVar(&i.dryRun, "dry-run", false, "write nothing, and report keys that exceed the size limits")
+	f.StringVar(&i.cacert, "from-cacert", "", "CA certificate `FILE` for verifying etcd")
+	f.StringVar(&i.cert, "from-cert", "", "client certificate `FILE` for etcd")
+	f.StringVar(&i.key, "from-key", "", "private key `FILE` for --from-cert")
+	f.StringVar(&i.user, "from-user", "", "etcd user `NAME`")
+	f.StringVar(&i.password, "from-password-file", "", "`FILE` that contains the password of --from-user")
 	c.RunE = action(func(ctx context.Context, a *App, _ []string) error {
 		if i.follow && i.dryRun {
-			return usage("--follow and --dry-run: only one of them is allowed")
+			return usage("--follow and --dry-run cannot be used together")
 		}
 		from, err := i.dial(ctx, a.global.timeout)
 		if err != nil {
@@ -82,11 +87,11 @@ func (i etcdImport) dial(ctx context.Context, patience time.Duration) (*source.E
 	address, https := strings.CutPrefix(strings.TrimPrefix(strings.TrimSuffix(i.from, "/"), "http://"), "https://")
 	switch cfg.Address = address; {
 	case address == "":
-		return nil, usage("--from is missing: the HOST:PORT of the etcd")
+		return nil, usage("--from is required: the HOST:PORT of an etcd member")
 	case strings.Contains(address, ","):
-		return nil, usage("--from %s: one HOST:PORT is allowed, of any member of the etcd", quote(i.from))
+		return nil, usage("--from must be the HOST:PORT of a single etcd member, got %s", quote(i.from))
 	case i.user != "" && i.password == "":
-		return nil, usage("--from-password-file is missing: the file with the password of --from-user")
+		return nil, usage("--from-user requires --from-password-file")
 	case https || i.cacert != "" || i.cert != "":
 		set, err := openCertificates(certificates.Files{
 			Cert: certificates.File{Flag: "--from-cert", Path: i.cert}, Key: certificates.File{Flag: "--from-key", Path: i.key},
@@ -100,7 +105,7 @@ func (i etcdImport) dial(ctx context.Context, patience time.Duration) (*source.E
 	if i.user != "" {
 		password, err := config.ReadText(i.password)
 		if err != nil {
-			return nil, fmt.Errorf("log in to the etcd as %s: %w", i.user, err)
+			return nil, fmt.Errorf("cannot log in to etcd as %s: %w", i.user, err)
 		}
 		cfg.Password = strings.TrimRight(string(password), "\r\n")
 	}
@@ -110,7 +115,7 @@ func (i etcdImport) dial(ctx context.Context, patience time.Duration) (*source.E
 	}
 	if err := from.Login(ctx); err != nil {
 		_ = from.Close()
-		return nil, fmt.Errorf("log in to the etcd as %s: %w", i.user, err)
+		return nil, fmt.Errorf("cannot log in to etcd as %s: %w", i.user, err)
 	}
 	return from, nil
 }
@@ -123,7 +128,7 @@ func (i etcdImport) run(ctx context.Context, a *App, from *source.Etcd, to *sdk.
 		last, stop = untilStopped(ctx)
 		defer stop() // after told: the end of the command is no interruption
 		told := context.AfterFunc(last, func() {
-			a.say("interrupted: copying what was written to the etcd until now; interrupt again to stop at once")
+			a.say("interrupted: copying the remaining changes from etcd; interrupt again to stop immediately")
 		})
 		defer told()
 	}
@@ -147,21 +152,21 @@ func (i etcdImport) run(ctx context.Context, a *App, from *source.Etcd, to *sdk.
 	}
 	shown.clear()
 	if errors.Is(err, source.ErrNoUser) {
-		return fmt.Errorf("copy the keys of %s: %w: name one that may read them, with --from-user and --from-password-file", i.from, err)
+		return fmt.Errorf("cannot copy keys from %s: %w: set --from-user and --from-password-file to a user with read permission", i.from, err)
 	}
 	if err != nil {
-		return fmt.Errorf("copy the keys of %s: %w", i.from, err)
+		return fmt.Errorf("cannot copy keys from %s: %w", i.from, err)
 	}
 	c.Revision = revision
 	if err := i.clean(ctx, a, from, rest); err != nil {
-		return fmt.Errorf("delete what was deleted in %s: %w", i.from, err)
+		return fmt.Errorf("cannot apply the deletions from %s: %w", i.from, err)
 	}
 	c.Deleted = rest.deleted
 	if !i.follow {
 		return a.results().Imported(c.result())
 	}
 	if last.Err() == nil {
-		a.say("copied up to revision %d of the etcd; every change follows until this is interrupted", revision)
+		a.say("copied up to etcd revision %d; following changes until interrupted", revision)
 	}
 	c.Revision, err = from.Changes(ctx, last, source.Follow{Range: keys, After: revision, Each: func(events []*mvccpb.Event) error {
 		for _, e := range events {
@@ -170,15 +175,15 @@ func (i etcdImport) run(ctx context.Context, a *App, from *source.Etcd, to *sdk.
 			}
 		}
 		return c.flush(ctx)
-	}, Away: func(err error) { a.say("%v; it is asked again", err) }})
+	}, Away: func(err error) { a.say("%v; retrying", err) }})
 	if err != nil {
-		return fmt.Errorf("not everything has arrived: what was written to %s after revision %d may be missing: %w: "+
-			"leave the programs where they are, and run this again", i.from, c.Revision, err)
+		return fmt.Errorf("import incomplete: writes to %s after revision %d may be missing: %w: "+
+			"do not switch the applications yet, and run the import again", i.from, c.Revision, err)
 	}
 	if len(c.large) == 0 {
-		a.say("everything that was written to the etcd has arrived")
+		a.say("import complete: all writes to etcd were copied")
 	} else {
-		a.say("not everything has arrived: some keys do not fit")
+		a.say("import incomplete: some keys exceed the size limits")
 	}
 	return a.results().Imported(c.result())
 }
@@ -200,10 +205,10 @@ func (i etcdImport) clean(ctx context.Context, a *App, from *source.Etcd, rest *
 	if err != nil || len(rest.keys) == 0 {
 		return err
 	}
-	why := "it never had them, or they were changed here"
+	why := "etcd never had them, or they were changed in Conch"
 	if compacted != 0 {
-		why = "it may have had them, but has compacted its history"
+		why = "etcd compacted its history, so it is unknown whether they were deleted there"
 	}
-	a.say("%d keys here are not in the etcd, such as %s, and stay: %s; --delete deletes them", len(rest.keys), rest.first(), why)
+	a.say("kept %d keys that are not in etcd, such as %s: %s; use --delete to delete them", len(rest.keys), rest.first(), why)
 	return nil
 }

@@ -29,31 +29,36 @@ type zooKeeperImport struct {
 func importZooKeeper() *cobra.Command {
 	i := zooKeeperImport{}
 	c := &cobra.Command{
-		Use: "zookeeper", Short: "Copy the nodes of a ZooKeeper",
-		Long: `Zookeeper copies the nodes of a ZooKeeper with their data, ACLs, versions, times and sequence
-numbers. They stay as they are there. Nodes that only Conch has stay too, unless --delete is given.
+		Use: "zookeeper", Short: "Import znodes from ZooKeeper",
+		Long: `Copies znodes with their data, ACLs, versions, timestamps and sequence numbers, without modifying
+ZooKeeper. Znodes that exist only in Conch are kept, unless you pass --delete.
 
-With --follow it then copies every change, until it is interrupted: it ends when all that was
-written before has arrived, and says so. So stop the programs that write, interrupt it, and start
-them with the address of Conch. If the ZooKeeper cannot be reached, it fails.
+Ephemeral znodes are skipped, because their owners recreate them. Container and TTL znodes become
+persistent, because ZooKeeper does not report their type. Zxids are not preserved.
 
-Ephemeral nodes are left out: the programs that own them create them again. Containers and nodes
-with a TTL become persistent, as ZooKeeper does not tell them apart. Zxids begin anew. With
---dry-run nothing is written, and what does not fit is named.`,
+With --follow, the import keeps copying changes. To migrate:
+
+  1. Start the import with --follow.
+  2. Stop the applications that write to ZooKeeper.
+  3. Interrupt the import. It copies the remaining changes and confirms that it is complete.
+     It fails if ZooKeeper is unreachable.
+  4. Start the applications with the address of Conch.
+
+--dry-run writes nothing, and reports znodes that exceed Conch's size limits.`,
 		Example: "  conch import zookeeper --from 10.0.0.7:2181 --dry-run\n  conch import zookeeper --from 10.0.0.7:2181 --path /solr --follow",
 		Args:    exactly(),
 	}
 	f := c.Flags()
-	f.StringVar(&i.from, "from", "", "`HOST:PORT` of the ZooKeeper; several with commas")
-	f.StringVar(&i.path, "path", znode.Root, "copy the node `PATH` alone, with all below and those above it")
-	f.BoolVar(&i.follow, "follow", false, "go on with every change until interrupted")
-	f.BoolVar(&i.remove, "delete", false, "also delete all other nodes that the ZooKeeper does not have; not ephemeral ones")
-	f.BoolVar(&i.dryRun, "dry-run", false, "write nothing, and say what does not fit")
-	f.StringVar(&i.cacert, "from-cacert", "", "`FILE` of the authorities that the ZooKeeper is certified by")
-	f.StringVar(&i.cert, "from-cert", "", "certificate `FILE` to show to the ZooKeeper")
-	f.StringVar(&i.key, "from-key", "", "key `FILE` of --from-cert")
-	f.StringVar(&i.user, "from-user", "", "`NAME` to show with the scheme digest")
-	f.StringVar(&i.password, "from-password-file", "", "`FILE` with the password of --from-user")
+	f.StringVar(&i.from, "from", "", "comma-separated `HOST:PORT` addresses of ZooKeeper")
+	f.StringVar(&i.path, "path", znode.Root, "import only the subtree at `PATH`, and its ancestors")
+	f.BoolVar(&i.follow, "follow", false, "keep copying changes until interrupted")
+	f.BoolVar(&i.remove, "delete", false, "also delete all znodes that ZooKeeper does not have, except ephemeral znodes")
+	f.BoolVar(&i.dryRun, "dry-run", false, "write nothing, and report znodes that exceed the size limits")
+	f.StringVar(&i.cacert, "from-cacert", "", "CA certificate `FILE` for verifying ZooKeeper")
+	f.StringVar(&i.cert, "from-cert", "", "client certificate `FILE` for ZooKeeper")
+	f.StringVar(&i.key, "from-key", "", "private key `FILE` for --from-cert")
+	f.StringVar(&i.user, "from-user", "", "user `NAME` for digest authentication")
+	f.StringVar(&i.password, "from-password-file", "", "`FILE` that contains the password of --from-user")
 	c.RunE = action(func(ctx context.Context, a *App, _ []string) error {
 		cfg, err := i.config(a.global.timeout)
 		if err != nil {
@@ -78,15 +83,15 @@ with a TTL become persistent, as ZooKeeper does not tell them apart. Zxids begin
 func (i zooKeeperImport) config(patience time.Duration) (cfg source.Config, err error) {
 	switch {
 	case i.follow && i.dryRun:
-		return cfg, usage("--follow and --dry-run: only one of them is allowed")
+		return cfg, usage("--follow and --dry-run cannot be used together")
 	case i.from == "":
-		return cfg, usage("--from is missing: the HOST:PORT of the ZooKeeper")
+		return cfg, usage("--from is required: the HOST:PORT of ZooKeeper")
 	case strings.Contains(i.from, "/"):
-		return cfg, usage("--from %q: it has addresses alone: name a node with --path", i.from)
+		return cfg, usage("--from must contain only addresses, got %q: use --path to select a subtree", i.from)
 	case !znode.Valid(i.path) || znode.InSystem(i.path):
-		return cfg, usage("--path %q: a path such as /solr is needed, outside of %s", i.path, znode.System)
+		return cfg, usage("--path must be a path such as /solr, outside %s, got %q", znode.System, i.path)
 	case (i.user == "") != (i.password == ""):
-		return cfg, usage("--from-user and --from-password-file: each needs the other")
+		return cfg, usage("--from-user and --from-password-file must be used together")
 	}
 	cfg = source.Config{Addresses: strings.Split(i.from, ","), Patience: patience}
 	if i.cacert != "" || i.cert != "" || i.key != "" {
@@ -102,7 +107,7 @@ func (i zooKeeperImport) config(patience time.Duration) (cfg source.Config, err 
 	if i.user != "" {
 		password, err := config.ReadText(i.password)
 		if err != nil {
-			return cfg, fmt.Errorf("log in to the ZooKeeper as %s: %w", i.user, err)
+			return cfg, fmt.Errorf("cannot log in to ZooKeeper as %s: %w", i.user, err)
 		}
 		cfg.Digest = i.user + ":" + strings.TrimRight(string(password), "\r\n")
 	}
@@ -115,7 +120,7 @@ func (i zooKeeperImport) run(ctx context.Context, a *App, from *source.ZooKeeper
 	if i.follow {
 		last, stop = untilStopped(ctx)
 		told := context.AfterFunc(last, func() {
-			a.say("interrupted: copying what was written to the ZooKeeper until now; interrupt again to stop at once")
+			a.say("interrupted: copying the remaining changes from ZooKeeper; interrupt again to stop immediately")
 		})
 		defer told()
 	}
@@ -126,29 +131,29 @@ func (i zooKeeperImport) run(ctx context.Context, a *App, from *source.ZooKeeper
 	err := mirror.Copy(ctx, i.follow)
 	shown.clear()
 	if c.copied = func(int) {}; errors.Is(err, source.ErrNoUser) {
-		return fmt.Errorf("copy the nodes of %s: %w: name a user with the permissions read and admin, with --from-user and --from-password-file", i.from, err)
+		return fmt.Errorf("cannot copy znodes from %s: %w: set --from-user and --from-password-file to a user with the read and admin permissions", i.from, err)
 	}
 	if err != nil {
-		return fmt.Errorf("copy the nodes of %s: %w", i.from, err)
+		return fmt.Errorf("cannot copy znodes from %s: %w", i.from, err)
 	}
 	stay, first, err := c.prune(ctx, i.path, mirror.Has, i.remove)
 	if err != nil {
-		return fmt.Errorf("look for nodes that %s does not have: %w", i.from, err)
+		return fmt.Errorf("cannot check for znodes that %s does not have: %w", i.from, err)
 	}
 	if stay > 0 {
-		a.say("%d nodes here are not in the ZooKeeper, such as %s, and stay; --delete deletes them", stay, report.Text(first))
+		a.say("kept %d znodes that are not in ZooKeeper, such as %s; use --delete to delete them", stay, report.Text(first))
 	}
 	if i.follow {
 		if last.Err() == nil {
-			a.say("copied %d nodes; every change follows until this is interrupted", c.Nodes)
+			a.say("copied %d znodes; following changes until interrupted", c.Nodes)
 		}
 		if err := mirror.Follow(ctx, last); err != nil {
-			return fmt.Errorf("not everything has arrived from %s: %w: leave the programs where they are, and run this again with --delete", i.from, err)
+			return fmt.Errorf("import from %s incomplete: %w: do not switch the applications yet, and run the import again with --delete", i.from, err)
 		}
-		a.say("everything that was written to the ZooKeeper has arrived")
+		a.say("import complete: all writes to ZooKeeper were copied")
 	}
 	if n := len(c.ForeignACL); n > 0 {
-		a.say("%d nodes, such as %s, have an ACL with another scheme than world and digest, which allows nothing here: change it in the ZooKeeper, and run this again",
+		a.say("%d znodes, such as %s, use an ACL scheme other than world or digest, which grants no access in Conch: change their ACLs in ZooKeeper, and run the import again",
 			n, report.Text(c.ForeignACL[0]))
 	}
 	c.Ephemeral = mirror.Ephemeral()

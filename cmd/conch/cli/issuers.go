@@ -26,7 +26,7 @@ func (e *rightsEditor) warnNamed(issuer string) {
 		names = append(names, x.Identity)
 	}
 	if i := slices.IndexFunc(names, func(name string) bool { return strings.HasPrefix(name, issuer+"/") }); i >= 0 {
-		e.a.say("%s has a credential here, and tokens of this issuer can name it, too: if they should not, remove the issuer and add it under another NAME", report.Text(names[i]))
+		e.a.say("the identity %s already has a credential, and tokens from this issuer can now authenticate as it too; to prevent that, remove the issuer and add it under another NAME", report.Text(names[i]))
 	}
 }
 
@@ -34,14 +34,16 @@ func issuerCommand() *cobra.Command {
 	i := sdk.Issuer{}
 	keys, cacert, client := "", "", ""
 	add := &cobra.Command{
-		Use: "add NAME --url URL", Short: "Trust the tokens of an issuer, such as Kubernetes",
-		Long: `Add has the cell take signed tokens (JWT) of an issuer for credentials. Without --claim they are
-those of Kubernetes for its service accounts: cron in the namespace team-a is the identity
-NAME/team-a/cron. Clients name the file with the token as --credential-file. It is read again
-before it expires.
+		Use: "add NAME --url URL", Short: "Trust a JWT issuer, such as Kubernetes or an OIDC provider",
+		Long: `Accepts JWTs signed by the issuer as credentials. Without --claim, the tokens must be Kubernetes
+service account tokens: the account cron in the namespace team-a becomes the identity
+NAME/team-a/cron. Clients pass the token file with --credential-file, and reload it before the token
+expires.
 
-Nodes fetch the keys of the issuer from the address that it tells, or from that of --keys. Use a
-file if they cannot: kubectl get --raw /openid/v1/jwks > keys.json`,
+Nodes fetch the issuer's signing keys (JWKS) through OIDC discovery, or from the URL in --keys. If the
+nodes cannot reach the issuer, pass the keys as a file:
+
+  kubectl get --raw /openid/v1/jwks > keys.json`,
 		Example: `  conch auth issuer add k8s --url https://kubernetes.default.svc.cluster.local --keys keys.json
   conch auth issuer add ci --url https://gitlab.example.com --claim project_path
   conch auth issuer add sso --url https://login.example.com --client-id conch --claim email
@@ -49,11 +51,11 @@ file if they cannot: kubectl get --raw /openid/v1/jwks > keys.json`,
 		Args: exactly("NAME"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
 			if i.Name = args[0]; i.URL == "" {
-				return usage("--url is missing: the issuer as its tokens name it")
+				return usage("--url is required: the issuer URL, as in the iss claim of its tokens")
 			}
 			if client != "" {
 				if i.Claim == "" {
-					return usage("--claim is missing: the claim that names people, such as email")
+					return usage("--client-id requires --claim: the claim that identifies users, such as email")
 				}
 				i.Audience, i.Login = client, true
 			}
@@ -75,16 +77,16 @@ file if they cannot: kubectl get --raw /openid/v1/jwks > keys.json`,
 		}),
 	}
 	f := add.Flags()
-	f.StringVar(&i.URL, "url", "", "`URL` of the issuer, as its tokens have it")
-	f.StringVar(&i.Audience, "audience", "conch", "`AUDIENCE` that the tokens must be made for")
-	f.StringVar(&i.Claim, "claim", "", "`CLAIM` of the tokens that names the identity, such as sub")
-	f.StringVar(&client, "client-id", "", "`ID` that the issuer has for conch: people log in with their account there, by conch login --sso and on the page")
-	f.StringVar(&keys, "keys", "", "`FILE` with the keys of the issuer, or the https:// address from where nodes fetch them")
-	f.StringVar(&cacert, "keys-cacert", "", "`FILE` of the authorities that certify that server")
-	rm := rmCommand("NAME", "Refuse the tokens of an issuer", "conch auth issuer rm ci",
+	f.StringVar(&i.URL, "url", "", "issuer `URL`, as in the iss claim of its tokens")
+	f.StringVar(&i.Audience, "audience", "conch", "`AUDIENCE` that tokens must have in their aud claim")
+	f.StringVar(&i.Claim, "claim", "", "token `CLAIM` that contains the identity, such as sub")
+	f.StringVar(&client, "client-id", "", "OIDC client `ID` of Conch; enables single sign-on for conch login --sso and the web UI")
+	f.StringVar(&keys, "keys", "", "JWKS `FILE` with the issuer's signing keys, or an https:// URL to fetch them from")
+	f.StringVar(&cacert, "keys-cacert", "", "CA certificate `FILE` for verifying the issuer's server")
+	rm := rmCommand("NAME", "Stop trusting an issuer", "conch auth issuer rm ci",
 		"issuer %s is removed", sdk.RemoveIssuer)
-	return group("issuer", "Say whose tokens are accepted", "  conch auth issuer ls",
-		itemsCommand("List the issuers whose tokens are accepted", "conch auth issuer ls", (*sdk.Client).Issuers, (*report.Printer).Issuers), add, rm)
+	return group("issuer", "Manage trusted JWT issuers and single sign-on (OIDC)", "  conch auth issuer ls",
+		itemsCommand("List trusted issuers", "conch auth issuer ls", (*sdk.Client).Issuers, (*report.Printer).Issuers), add, rm)
 }
 
 // readInto reads a file that a flag names, if it does.
@@ -97,7 +99,7 @@ func readInto(text *string, flag, path string) error {
 		return fmt.Errorf("%s: %w", flag, err)
 	}
 	if *text = string(b); strings.TrimSpace(*text) == "" {
-		return fmt.Errorf("%s: %s is empty: was it written?", flag, path)
+		return fmt.Errorf("%s: the file %s is empty", flag, path)
 	}
 	return nil
 }

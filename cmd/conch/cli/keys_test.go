@@ -79,7 +79,7 @@ func keysOfAUser(t *testing.T, c *cluster) {
 
 	// A transaction is run as a whole or not at all, also when it is too long.
 	long := "put cut 1\n" + strings.Repeat("# "+strings.Repeat("x", 1<<20)+"\n", 4) + "del cut\nput cut 2\n"
-	if got := c.feeds(long, "kv", "txn"); got.code != 64 || !strings.Contains(got.err, "standard input has more than") {
+	if got := c.feeds(long, "kv", "txn"); got.code != 64 || !strings.Contains(got.err, "the transaction on standard input must be at most") {
 		t.Errorf("txn: exit status %d: %s", got.code, got.err)
 	}
 	if got := c.does("kv", "get", "cut"); got.code != 1 {

@@ -17,20 +17,20 @@ import (
 const codeCondition sdk.Code = "CONDITION_FAILED"
 
 func kvCommand() *cobra.Command {
-	return group("kv", "Read and write keys", "  conch kv put config/limit 12\n  conch kv get config/limit",
+	return group("kv", "Read and write the key-value store", "  conch kv put config/limit 12\n  conch kv get config/limit",
 		kvGet(), kvPut(), kvDel(), kvTxn(), kvWatch(), kvHistory(), kvCompact())
 }
 
 // keyRange is one key, or all that begin with it.
 func keyRange(key string, prefix bool) (sdk.KeyRange, error) {
 	if len(key) > bounds.Key {
-		return sdk.KeyRange{}, usage("KEY %s: it has %d bytes: 1 to %d are allowed", quote(key), len(key), bounds.Key)
+		return sdk.KeyRange{}, usage("KEY must be 1 to %d bytes, got %d bytes: %s", bounds.Key, len(key), quote(key))
 	}
 	if prefix {
 		return sdk.Prefix(key), nil
 	}
 	if key == "" {
-		return sdk.KeyRange{}, usage(`KEY "": a key is not empty; --prefix with "" means all keys`)
+		return sdk.KeyRange{}, usage(`KEY must not be empty; to select all keys, use "" with --prefix`)
 	}
 	return sdk.One(key), nil
 }
@@ -39,10 +39,10 @@ func kvPut() *cobra.Command {
 	var session, ifMod uint64
 	var ifAbsent bool
 	c := &cobra.Command{
-		Use: "put KEY VALUE|-", Short: "Write a key; - reads the value from standard input",
-		Long: `Put writes KEY exactly once: while the cluster does not answer it tries again, for as long
-as --timeout says. With --if-absent or --if-mod-revision it writes only while that holds,
-and exits with 1 when it does not.`,
+		Use: "put KEY VALUE|-", Short: "Write a key; a VALUE of - reads standard input", SuggestFor: []string{"set"},
+		Long: `The write is applied exactly once. If the cluster does not respond, conch retries until --timeout.
+With --if-absent or --if-mod-revision, conch writes only if the condition is met, and exits with
+code 1 otherwise.`,
 		Example: "  conch kv put config/limit 12\n  conch kv put config/offset -5\n  conch kv put motd - < motd.txt\n  conch kv put config/limit 13 --if-mod-revision 7",
 		Args:    exactly("KEY", "VALUE"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
@@ -55,7 +55,7 @@ and exits with 1 when it does not.`,
 			}
 			byMod := a.cmd.Flags().Changed("if-mod-revision")
 			if ifAbsent && byMod {
-				return usage("--if-absent and --if-mod-revision %d: only one of them is allowed", ifMod)
+				return usage("--if-absent and --if-mod-revision %d cannot be used together", ifMod)
 			}
 			var opts []sdk.PutOption
 			if session != 0 {
@@ -85,8 +85,8 @@ and exits with 1 when it does not.`,
 	}
 	f := c.Flags()
 	f.Uint64Var(&session, "session", 0, "delete the key when session `ID` ends")
-	f.Uint64Var(&ifMod, "if-mod-revision", 0, "only if revision `R` changed it last")
-	f.BoolVar(&ifAbsent, "if-absent", false, "only if there is no such key")
+	f.Uint64Var(&ifMod, "if-mod-revision", 0, "only if the key was last modified at revision `R`")
+	f.BoolVar(&ifAbsent, "if-absent", false, "only if the key does not exist")
 	setEnv(f, "session", "CONCH_KEY_SESSION")
 	return c
 }
@@ -97,11 +97,11 @@ func (a *App) value(arg string, most int) ([]byte, error) {
 	if arg == "-" {
 		var err error
 		if value, err = io.ReadAll(io.LimitReader(a.In, int64(most)+1)); err != nil {
-			return nil, fmt.Errorf("read the value from standard input: %w", err)
+			return nil, fmt.Errorf("cannot read the value from standard input: %w", err)
 		}
 	}
 	if len(value) > most {
-		return nil, usage("VALUE: it has more than %d bytes, which is the most that is allowed", most)
+		return nil, usage("VALUE must be at most %d bytes", most)
 	}
 	return value, nil
 }
@@ -143,12 +143,12 @@ func (w keyWrite) run(ctx context.Context, by transactor) (sdk.TxnResult, error)
 	if res.Succeeded {
 		return res, nil
 	}
-	now := "there is no such key"
+	now := "the key does not exist"
 	if len(res.Results) == 1 && res.Results[0].Range != nil && len(res.Results[0].Range.KVs) == 1 {
 		kv := res.Results[0].Range.KVs[0]
-		now = fmt.Sprintf("revision %d changed it last, to version %d", kv.ModRevision, kv.Version)
+		now = fmt.Sprintf("the key was last modified at revision %d and has version %d", kv.ModRevision, kv.Version)
 	}
-	return res, &sdk.Error{Op: w.op, Name: w.key, Code: codeCondition, Definite: true, Message: "the condition does not hold, nothing was written: " + now}
+	return res, &sdk.Error{Op: w.op, Name: w.key, Code: codeCondition, Definite: true, Message: "condition failed, nothing was written: " + now}
 }
 
 func kvDel() *cobra.Command {
@@ -156,7 +156,7 @@ func kvDel() *cobra.Command {
 	var ifValue string
 	var ifMod uint64
 	c := &cobra.Command{
-		Use: "del KEY", Short: "Delete a key, or all keys that begin with it",
+		Use: "del KEY", Short: "Delete a key, or all keys with a prefix",
 		Example: "  conch kv del config/limit\n  conch kv del config/ --prefix\n  conch kv del owner --if-value a",
 		Args:    exactly("KEY"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
@@ -166,7 +166,7 @@ func kvDel() *cobra.Command {
 			}
 			byValue, byMod := a.cmd.Flags().Changed("if-value"), a.cmd.Flags().Changed("if-mod-revision")
 			if prefix && (byValue || byMod) {
-				return usage("--prefix: --if-value and --if-mod-revision are about one key and not allowed with it")
+				return usage("--prefix cannot be used with --if-value or --if-mod-revision")
 			}
 			w := keyWrite{op: "delete", key: args[0], do: sdk.DeleteOp(keys, false)}
 			if byValue {
@@ -189,16 +189,16 @@ func kvDel() *cobra.Command {
 		}),
 	}
 	f := c.Flags()
-	f.BoolVar(&prefix, "prefix", false, "all keys that begin with KEY, up to 65,536 at once")
-	f.StringVar(&ifValue, "if-value", "", "only if its value is `V`")
-	f.Uint64Var(&ifMod, "if-mod-revision", 0, "only if revision `R` changed it last")
+	f.BoolVar(&prefix, "prefix", false, "delete all keys that start with KEY (at most 65,536)")
+	f.StringVar(&ifValue, "if-value", "", "only if the key has this `VALUE`")
+	f.Uint64Var(&ifMod, "if-mod-revision", 0, "only if the key was last modified at revision `R`")
 	return c
 }
 
 func kvCompact() *cobra.Command {
 	return &cobra.Command{
-		Use: "compact [REVISION]", Short: "Forget the history of keys and locks up to a revision (default: now)",
-		Long:    "Compact forgets what keys, locks and elections were up to REVISION. What they are now stays.",
+		Use: "compact [REVISION]", Short: "Discard history up to a revision (default: the current revision)",
+		Long:    "Discards the history of keys, locks and elections up to REVISION. Their current state is kept.",
 		Example: "  conch kv compact 1000",
 		Args:    between(0, "REVISION"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {

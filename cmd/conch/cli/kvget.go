@@ -20,10 +20,11 @@ func kvGet() *cobra.Command {
 	var order string
 	c := &cobra.Command{
 		Use: "get KEY", Short: "Print the value of a key, or a list of keys",
-		Long: `Get prints the value of KEY and a line end, unless it has one; with --raw exactly its
-bytes. Exit status 1 when there is no such key. With --prefix it lists. The answer has all
-that was written before the request, unless --serializable allows a node to answer from its
-own state, which may be stale.`,
+		Long: `Prints the value of KEY, and adds a trailing newline if the value has none. --raw prints the exact
+bytes. The exit code is 1 if the key does not exist. --prefix lists all keys that start with KEY.
+
+Reads are linearizable by default. With --serializable a node responds from its local state, which
+may be stale.`,
 		Example: "  conch kv get config/limit\n  conch kv get motd --raw > motd.txt\n  conch kv get config/ --prefix\n  conch kv get '' --prefix --keys-only --limit 100",
 		Args:    exactly("KEY"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
@@ -32,16 +33,16 @@ own state, which may be stale.`,
 				return err
 			}
 			if raw && (prefix || keysOnly || countOnly) {
-				return usage("--raw is about the value of one key: --prefix, --keys-only and --count-only are not allowed with it")
+				return usage("--raw cannot be used with --prefix, --keys-only or --count-only")
 			}
 			if limit < 0 {
-				return usage("--limit %d: 0 or more is allowed", limit)
+				return usage("--limit must not be negative, got %d", limit)
 			}
 			by, ok := map[string]sdk.Order{
 				"key": sdk.ByKey, "version": sdk.ByVersion, "create": sdk.ByCreateRevision, "mod": sdk.ByModRevision, "value": sdk.ByValue,
 			}[order]
 			if !ok {
-				return usage("--order %s: key, version, create, mod and value are allowed", quote(order))
+				return usage("--order must be key, version, create, mod or value, got %s", quote(order))
 			}
 			opts := []sdk.RangeOption{sdk.AtRevision(revision), sdk.Limit(limit)}
 			if serializable {
@@ -83,15 +84,15 @@ own state, which may be stale.`,
 		}),
 	}
 	f := c.Flags()
-	f.BoolVar(&prefix, "prefix", false, "all keys that begin with KEY")
-	f.BoolVar(&raw, "raw", false, "exactly the bytes of the value, whatever --output says")
-	f.Uint64Var(&revision, "revision", 0, "as it was at revision `R`")
-	f.BoolVar(&serializable, "serializable", false, "allow an answer that may be stale; cheaper")
-	f.BoolVar(&keysOnly, "keys-only", false, "without values")
-	f.BoolVar(&countOnly, "count-only", false, "only how many there are")
-	f.IntVar(&limit, "limit", 0, "at most `N` keys")
-	f.StringVar(&order, "order", "key", "sort by `WHAT`: key, version, create, mod or value")
-	f.BoolVar(&descending, "descending", false, "sort downwards")
+	f.BoolVar(&prefix, "prefix", false, "list all keys that start with KEY")
+	f.BoolVar(&raw, "raw", false, "print the exact bytes of the value, ignoring --output")
+	f.Uint64Var(&revision, "revision", 0, "read at revision `R`")
+	f.BoolVar(&serializable, "serializable", false, "allow a stale read, which is faster")
+	f.BoolVar(&keysOnly, "keys-only", false, "print only the keys")
+	f.BoolVar(&countOnly, "count-only", false, "print only the number of keys")
+	f.IntVar(&limit, "limit", 0, "list at most `N` keys")
+	f.StringVar(&order, "order", "key", "sort by `FIELD`: key, version, create, mod or value")
+	f.BoolVar(&descending, "descending", false, "sort in descending order")
 	return c
 }
 

@@ -12,10 +12,9 @@ import (
 
 func kvHistory() *cobra.Command {
 	return &cobra.Command{
-		Use: "history KEY", Short: "Print every version of a key that is recorded, oldest first",
-		Long: `History prints every version of KEY that is recorded, oldest first: when it was put or
-deleted, in which revision, with which value. Of what was compacted the last version is
-recorded, without its time. Exit status 1 when nothing is.`,
+		Use: "history KEY", Short: "Print the recorded versions of a key, oldest first",
+		Long: `Prints the time, revision and value of each put and delete of KEY. From compacted history only the
+last version remains, without its time. The exit code is 1 if no version is recorded.`,
 		Example: "  conch kv history config/limit",
 		Args:    exactly("KEY"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {

@@ -22,23 +22,23 @@ const maxTxnText = 4 << 20
 func kvTxn() *cobra.Command {
 	return &cobra.Command{
 		Use: "txn", Short: "Run a transaction from standard input",
-		Long: `Txn reads one condition or operation a line, and runs them in one revision:
+		Long: `Reads one condition or operation per line, and applies the operations atomically in one revision:
 
-  if value KEY = TEXT       also !=, < and >
-  if version KEY = N        0: there is no such key
-  if create KEY = N         the revision that created it
-  if mod KEY = N            the revision that changed it last
-  if session KEY = ID       the session that owns it, 0: none
-  if lock NAME = TOKEN      TOKEN is a current grant of the lock, or leads the election
-  put KEY VALUE [ID]        with ID the key is deleted when session ID ends
-  get [prefix] KEY          with the word prefix all keys that begin with KEY
-  del [prefix] KEY
-  else                      what follows is done when a condition does not hold
+  if value KEY = TEXT       compare the value; also !=, < and >
+  if version KEY = N        compare the version; 0 means that the key does not exist
+  if create KEY = N         compare the revision at which the key was created
+  if mod KEY = N            compare the revision at which the key was last modified
+  if session KEY = ID       compare the session that owns the key; 0 means no session
+  if lock NAME = TOKEN      check that TOKEN currently holds the lock or leads the election
+  put KEY VALUE [ID]        write a key; with ID, the key is deleted when that session ends
+  get [prefix] KEY          read a key, or all keys that start with KEY
+  del [prefix] KEY          delete a key, or all keys that start with KEY
+  else                      the following operations run if a condition fails
 
-Words with spaces are in quotes: in single ones as they are, in double ones with the
-escapes of Go. Empty lines and lines that begin with # are skipped. At most 128 conditions
-and operations. All is done in one revision or nothing is. Exit status 1 when a condition
-did not hold.`,
+Quote words that contain spaces. Single quotes are literal, and double quotes support Go escape
+sequences. Empty lines and lines that start with # are ignored.
+
+A transaction can have at most 128 conditions and operations. The exit code is 1 if a condition fails.`,
 		Example: `  printf '%s\n' "if lock backup = $CONCH_TOKEN" "put backup/last \"$(date)\"" | conch kv txn`,
 		Args:    exactly(),
 		RunE: action(func(ctx context.Context, a *App, _ []string) error {
@@ -69,10 +69,10 @@ func parseTxn(in io.Reader) (sdk.Txn, error) {
 	otherwise := false
 	text, err := io.ReadAll(io.LimitReader(in, maxTxnText+1))
 	if err != nil {
-		return t, fmt.Errorf("read the transaction from standard input: %w", err)
+		return t, fmt.Errorf("cannot read the transaction from standard input: %w", err)
 	}
 	if len(text) > maxTxnText { // a part of it must not be run for the whole
-		return t, usage("standard input has more than %d bytes, which is the most that is allowed", maxTxnText)
+		return t, usage("the transaction on standard input must be at most %d bytes", maxTxnText)
 	}
 	if text, err = config.Text(text); err != nil {
 		return t, usage("standard input: %v", err)
@@ -90,7 +90,7 @@ func parseTxn(in io.Reader) (sdk.Txn, error) {
 		switch words[0] {
 		case "if":
 			if otherwise || len(t.Then) > 0 {
-				return t, usage("line %d of standard input: conditions come before operations", n)
+				return t, usage("line %d of standard input: conditions must come before operations", n)
 			}
 			c, err := parseCompare(words[1:])
 			if err != nil {
@@ -99,7 +99,7 @@ func parseTxn(in io.Reader) (sdk.Txn, error) {
 			t.If = append(t.If, c)
 		case "else":
 			if otherwise || len(words) > 1 {
-				return t, usage("line %d of standard input: one line with else alone is allowed", n)
+				return t, usage("line %d of standard input: else must appear only once, on its own line", n)
 			}
 			otherwise = true
 		default:
@@ -115,26 +115,26 @@ func parseTxn(in io.Reader) (sdk.Txn, error) {
 		}
 	}
 	if len(t.If)+len(t.Then)+len(t.Else) == 0 {
-		return t, usage("standard input has no transaction (see conch kv txn --help --long)")
+		return t, usage("standard input contains no transaction (see conch kv txn --help --long)")
 	}
 	return t, nil
 }
 
 func parseCompare(words []string) (c sdk.Compare, err error) {
 	if len(words) != 4 {
-		return c, fmt.Errorf("a condition is: if TARGET KEY = VALUE")
+		return c, fmt.Errorf("a condition must have the form: if TARGET KEY = VALUE")
 	}
 	target, key, value := words[0], words[1], words[3]
 	is, ok := map[string]sdk.Is{"=": sdk.Equal, "!=": sdk.NotEqual, "<": sdk.Less, ">": sdk.Greater}[words[2]]
 	if !ok {
-		return c, fmt.Errorf("%q: =, !=, < and > are allowed", words[2])
+		return c, fmt.Errorf("the operator must be =, !=, < or >, got %q", words[2])
 	}
 	if target == "value" {
 		return sdk.ValueIs(key, is, []byte(value)), nil
 	}
 	n, err := strconv.ParseUint(value, 10, 64)
 	if err != nil {
-		return c, fmt.Errorf("%s %q: a number is allowed", target, value)
+		return c, fmt.Errorf("%s must be compared with a number, got %q", target, value)
 	}
 	switch target {
 	case "version":
@@ -147,11 +147,11 @@ func parseCompare(words []string) (c sdk.Compare, err error) {
 		return sdk.SessionIs(key, is, sdk.SessionID(n)), nil
 	case "lock":
 		if is != sdk.Equal {
-			return c, fmt.Errorf("lock: only = is allowed")
+			return c, fmt.Errorf("a lock condition must use =")
 		}
 		return sdk.LockHeld(key, sdk.Token(n)), nil
 	}
-	return c, fmt.Errorf("%q: value, version, create, mod, session and lock are allowed", target)
+	return c, fmt.Errorf("the target must be value, version, create, mod, session or lock, got %q", target)
 }
 
 func parseOp(words []string) (op sdk.Op, err error) {
@@ -169,7 +169,7 @@ func parseOp(words []string) (op sdk.Op, err error) {
 	case verb == "put" && len(rest) == 3:
 		id, err := strconv.ParseUint(rest[2], 10, 64)
 		if err != nil || id == 0 {
-			return op, fmt.Errorf("put: session %q: a number from 1 on is allowed", rest[2])
+			return op, fmt.Errorf("put: the session ID must be a positive integer, got %q", rest[2])
 		}
 		return sdk.PutOp(rest[0], []byte(rest[1]), sdk.OwnedBy(sdk.SessionID(id))), nil
 	case verb == "get" && (len(rest) == 1 || many):
@@ -177,7 +177,7 @@ func parseOp(words []string) (op sdk.Op, err error) {
 	case verb == "del" && (len(rest) == 1 || many):
 		return sdk.DeleteOp(keys(), false), nil
 	}
-	return op, fmt.Errorf("%q: put KEY VALUE [ID], get [prefix] KEY, del [prefix] KEY, if and else are allowed", strings.Join(words, " "))
+	return op, fmt.Errorf("cannot parse %q: expected put KEY VALUE [ID], get [prefix] KEY, del [prefix] KEY, if or else", strings.Join(words, " "))
 }
 
 // splitWords splits at white space; a word may be in quotes.
@@ -193,13 +193,13 @@ func splitWords(line string) (words []string, err error) {
 			end := strings.IndexByte(line[1:], '\'') + 1
 			after := strings.TrimLeftFunc(line[end+1:], unicode.IsSpace)
 			if end == 0 || after != "" && after == line[end+1:] {
-				return nil, fmt.Errorf("%s: a word in single quotes ends at the next one, before white space: put a word that has one in double quotes", line)
+				return nil, fmt.Errorf("%s: a single-quoted word must end with a quote followed by a space; use double quotes for a word that contains a single quote", line)
 			}
 			word, line = line[1:end], after
 		case '"':
 			quoted, err := strconv.QuotedPrefix(line)
 			if err != nil {
-				return nil, fmt.Errorf("%s: the quotes are not closed, or an escape is wrong", line)
+				return nil, fmt.Errorf("%s: unclosed quote or invalid escape sequence", line)
 			}
 			line = line[len(quoted):]
 			if word, err = strconv.Unquote(quoted); err != nil {

@@ -49,7 +49,7 @@ func list[P any](ctx context.Context, a *App, what string, ask func(context.Cont
 // silence is the error of a wait that took too long.
 type silence time.Duration
 
-func (s silence) Error() string { return fmt.Sprintf("no answer within %v", time.Duration(s)) }
+func (s silence) Error() string { return fmt.Sprintf("no response within %v", time.Duration(s)) }
 
 // Is makes it equal to the errors of a context that ended, by its deadline or otherwise.
 func (s silence) Is(err error) bool {

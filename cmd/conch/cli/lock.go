@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"math"
 	"slices"
 	"strings"
 
@@ -24,46 +25,51 @@ func lockCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "lock NAME [flags] [-- CMD ARG…]",
 		Short: "Run a command while holding a lock",
-		Long: `Lock waits for the lock NAME, runs CMD while it holds it, and releases it. During a long wait
-it says what it waits for, at growing intervals. An outage of the cluster does not end the
-wait: if the place in line is lost, lock joins the line again. Only the first connection must
-succeed within --timeout.
+		Long: `Waits for the lock NAME, runs CMD, and releases the lock when CMD exits. During a long wait, conch
+reports the holder and the queue position. It keeps waiting through a cluster outage, and rejoins the
+queue if its session expires. Only the first connection must succeed within --timeout.
 
-CMD has CONCH_LOCK, CONCH_TOKEN, CONCH_SESSION and CONCH_ENDPOINTS in its environment,
-and CONCH_PREDECESSOR_ENDED (released, expired, closed, ended, broken) and
-CONCH_PREDECESSOR_TOKEN when there was a holder before, with CONCH_PREDECESSOR_REASON and
-CONCH_PREDECESSOR_BY when an operator ended it, and CONCH_PREDECESSOR_VALUE when it left a
-value. Send CONCH_TOKEN with each write to the resource that the lock protects, and have the
-resource refuse tokens that are smaller than the largest it has seen. That stops a holder
-that was paused and resumes too late.
+The exit code is that of CMD (128+n if signal n killed it), 75 if the lock was not acquired, and 70
+if the lock was lost.
 
-The exit status is that of CMD, 128+n when signal n killed it, and 70 when the lock was
-lost.
+CMD gets these environment variables:
 
-With --or it takes one of several locks, the first that is free; CONCH_LOCK says which. A
-conch lock that an outer one waits for is refused (status 75) if its own wait could never
-end, and names the locks of the deadlock. Both need a cell of level 4.
+  CONCH_LOCK                the lock's name
+  CONCH_TOKEN               the fencing token
+  CONCH_SESSION             the holder's session ID
+  CONCH_ENDPOINTS           the cluster's addresses, for conch commands that CMD runs
+  CONCH_PREDECESSOR_ENDED   how the previous holder lost or released the lock: released, expired,
+                            closed, ended or broken; unset if there was no previous holder
+  CONCH_PREDECESSOR_TOKEN   the previous holder's fencing token
+  CONCH_PREDECESSOR_REASON  the reason, if an operator took the lock from the previous holder
+  CONCH_PREDECESSOR_BY      that operator's name
+  CONCH_PREDECESSOR_VALUE   the value that the previous holder left, if any
+
+Send CONCH_TOKEN with each write to the protected resource. The resource should reject a token that is
+lower than the highest token it has seen. This stops a holder that was paused and resumes too late.
+
+With --or, conch acquires whichever lock is free first, and CONCH_LOCK names that lock. A nested
+conch lock that would deadlock fails with exit code 75, and lists the locks in the cycle.
 
 ` + endOfCommand + `
 
-Without CMD it prints NAME and TOKEN and holds the lock until it is interrupted, or until
-the process that started it has ended; not so where SIGHUP is ignored, as under nohup, or
-where process 1 started it.
+Without CMD, conch prints NAME and TOKEN, and holds the lock until it is interrupted or its parent
+process exits. The parent's exit is ignored if SIGHUP is ignored (as under nohup) or the parent is
+PID 1.
 
-With --at-least the next grant comes at least that long after this one, also when CMD ends
-sooner: a short job does not run again on each machine whose clock is late. With --at-most the
-cell ends the grant after that time, and CMD is stopped as after any other loss. Both need a
-cell of level 3, which conch status shows.
+--at-least delays the next holder until that long after this one acquired the lock, even if CMD exits
+sooner. This keeps a short job from running again on a machine whose clock is behind. --at-most
+revokes the lock after that time, and stops CMD.
 
-In a crontab use --quiet: cron mails all output, and a lock that is held elsewhere is no
-failure. With -E 0 the status is 0 then, too, so that "|| echo" reports only failures: of the
-command, of the lock (70: lost), or of the cluster (69: not reached).`,
+In a crontab, use --try -E 0 --quiet. A lock that is held elsewhere then causes no mail and exit
+code 0. A non-zero exit code means that CMD failed, the lock was lost (70), or the cluster was
+unreachable (69).`,
 		Example: `  conch lock backup -- ./backup.sh /srv
-  conch lock backup --try --at-least 1m -E 0 --quiet -- ./backup.sh || echo "backup: status $?"   # in a crontab
+  conch lock backup --try --at-least 1m -E 0 --quiet -- ./backup.sh || echo "backup: exit code $?"   # in a crontab
   conch lock report --wait 30s --ttl 5s -- make report
-  conch lock index --shared -- ./query             # together with other readers
-  conch lock db --and cache -- ./migrate           # both or none
-  conch lock gpu0 --or gpu1 -- ./train             # whichever is free first
+  conch lock index --shared -- ./query             # share the lock with other readers
+  conch lock db --and cache -- ./migrate           # acquire both locks atomically
+  conch lock gpu0 --or gpu1 -- ./train             # acquire whichever lock is free first
   conch lock render --permits 1 --capacity 4 -- ./render frame.dat`,
 		Args: nameAndCommand,
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
@@ -77,17 +83,17 @@ command, of the lock (70: lost), or of the cluster (69: not reached).`,
 		}),
 	}
 	f := c.Flags()
-	f.DurationVar(&r.TTL, "ttl", sdk.DefaultTTL, "how long a holder keeps the lock without contact to the cell")
-	f.DurationVar(&r.Wait, "wait", 0, "stop waiting after this time (default: wait for ever)")
-	f.BoolVar(&r.Try, "try", false, "do not wait")
-	f.BoolVar(&r.Shared, "shared", false, "hold it together with other shared holders")
-	f.IntVar(&r.Permits, "permits", 0, "hold `N` of the permits of a semaphore; needs --capacity")
-	f.IntVar(&r.Capacity, "capacity", 0, "how many permits the semaphore has: `C`")
-	f.StringArrayVar(&r.and, "and", nil, "another lock `NAME` to hold as well, all or none; can be repeated")
-	f.StringArrayVar(&r.or, "or", nil, "another lock `NAME` to take instead, whichever is free first; can be repeated")
+	f.DurationVar(&r.TTL, "ttl", sdk.DefaultTTL, "session TTL: how long the lock stays held without contact to the cluster")
+	f.DurationVar(&r.Wait, "wait", 0, "give up if the lock is not acquired within this time (default: wait forever)")
+	f.BoolVar(&r.Try, "try", false, "give up if the lock is not available immediately")
+	f.BoolVar(&r.Shared, "shared", false, "acquire a shared (read) lock")
+	f.IntVar(&r.Permits, "permits", 0, "acquire `N` permits of a semaphore; requires --capacity")
+	f.IntVar(&r.Capacity, "capacity", 0, "total permits of the semaphore")
+	f.StringArrayVar(&r.and, "and", nil, "also acquire the lock `NAME`, atomically with the others (repeatable)")
+	f.StringArrayVar(&r.or, "or", nil, "acquire the lock `NAME` instead if it is free first (repeatable)")
 	f.DurationVar(&r.AtLeast, "at-least", 0, atLeastUsage)
 	r.flags(c, "lock")
-	f.IntVarP(&r.Conflict, "conflict-exit-code", "E", exitNotAcquired, "exit status `N` when the lock was not acquired")
+	f.IntVarP(&r.Conflict, "conflict-exit-code", "E", exitNotAcquired, "exit code `N` if the lock was not acquired")
 	f.SetInterspersed(true)
 	return c
 }
@@ -103,11 +109,11 @@ func (r *lockRequest) joiner() string {
 // check refuses what can be seen to be wrong without a cluster.
 func (r *lockRequest) check(cmd *cobra.Command) error {
 	if len(r.and) > 0 && len(r.or) > 0 {
-		return usage("--and and --or: only one of them is allowed")
+		return usage("--and and --or cannot be used together")
 	}
 	flag := "--" + r.joiner()
 	if len(r.Names) > bounds.Locks {
-		return usage("%s: %d locks in all: at most %d are allowed", flag, len(r.Names), bounds.Locks)
+		return usage("too many locks with %s: got %d, and the limit is %d", flag, len(r.Names), bounds.Locks)
 	}
 	seen := make(map[string]bool)
 	for i, n := range r.Names {
@@ -119,18 +125,24 @@ func (r *lockRequest) check(cmd *cobra.Command) error {
 			return err
 		}
 		if seen[n] {
-			return usage("%s %s: that lock is named twice", flag, quote(n))
+			return usage("%s %s: the lock is listed twice", flag, quote(n))
 		}
 		seen[n] = true
 	}
 	permits := cmd.Flags().Changed("permits") || cmd.Flags().Changed("capacity")
 	switch {
 	case r.AtLeast > 0 && (permits || r.Shared):
-		return usage("--at-least %v: it is for exclusive locks, without --shared and --permits", r.AtLeast)
+		return usage("--at-least %v requires an exclusive lock: remove --shared or --permits", r.AtLeast)
 	case permits && r.Shared:
-		return usage("--shared and --permits %d: only one of them is allowed", r.Permits)
-	case permits && (r.Permits < 1 || r.Capacity < r.Permits || r.Capacity > 1<<31-1):
-		return usage("--permits %d --capacity %d: at least 1 permit, at most the capacity, is allowed; both are needed", r.Permits, r.Capacity)
+		return usage("--shared and --permits %d cannot be used together", r.Permits)
+	case permits && !cmd.Flags().Changed("capacity"):
+		return usage("--permits requires --capacity")
+	case permits && !cmd.Flags().Changed("permits"):
+		return usage("--capacity requires --permits")
+	case r.Capacity > math.MaxInt32:
+		return usage("--capacity must be at most %d, got %d", math.MaxInt32, r.Capacity)
+	case permits && (r.Permits < 1 || r.Capacity < r.Permits):
+		return usage("--permits must be between 1 and --capacity (%d), got %d", r.Capacity, r.Permits)
 	}
 	return r.request.check()
 }

@@ -66,7 +66,7 @@ func TestWhichOfSeveralLocks(t *testing.T) {
 		y, z := c.Claim("y"), c.Claim("z")
 		for said, want := range map[uint64]string{0: "y is held " + by(y), z.Session: "z is held " + by(z)} {
 			memcell.Fail[*api.AcquireRequest](c, memcell.Answer(&api.Error{Code: api.Code_HELD, Definite: true, Holder: said, Position: 1}))
-			if got := execute(c, "lock", "x", "--and", "y", "--and", "z", "--try", "--", "true"); got.code != 75 || got.err != "conch: "+want+", you would be 1st\n" {
+			if got := execute(c, "lock", "x", "--and", "y", "--and", "z", "--try", "--", "true"); got.code != 75 || got.err != "conch: "+want+", you would be 1st in line\n" {
 				t.Errorf("exit status %d, %s, want %s", got.code, got.err, want)
 			}
 		}
@@ -82,15 +82,15 @@ func TestLockExitStatus(t *testing.T) {
 		code  int
 		says  string
 	}{
-		{"held", nil, "--try -- true", 75, "conch: backup is " + held + ", you would be 3rd\n"},
+		{"held", nil, "--try -- true", 75, "conch: backup is " + held + ", you would be 3rd in line\n"},
 		{"held, other status", nil, "--try -E 9 -- true", 9, "is held by"},
 		{"held, as success", nil, "--try -E 0 -- true", 0, "is held by"},
-		{"held, as JSON", nil, "--try -o json -- true", 75, `{"code":"HELD","message":"backup is ` + held + `, you would be 3rd",` +
+		{"held, as JSON", nil, "--try -o json -- true", 75, `{"code":"HELD","message":"backup is ` + held + `, you would be 3rd in line",` +
 			`"definite":true,"holder":$S,"token":$T,"since":"2026-03-14T12:00:00Z","position":3}` + "\n"},
-		{"wait ran out", nil, "--wait 1s -- true", 75, "conch: backup was not granted in time: " + held + "\n"},
+		{"wait ran out", nil, "--wait 1s -- true", 75, "conch: backup: timed out waiting for the lock: " + held + "\n"},
 		{"wait ran out, with the place", func(c *memcell.Node) {
 			memcell.Fail[*api.AcquireRequest](c, memcell.Answer(&api.Error{Code: api.Code_WAIT_TIMED_OUT, Definite: true, Position: 3}))
-		}, "--wait 1s -- true", 75, "conch: backup was not granted in time: " + held + ", you were 3rd\n"},
+		}, "--wait 1s -- true", 75, "conch: backup: timed out waiting for the lock: " + held + ", you were 3rd in line\n"},
 		{"no leader", leaderless, "-- true", 69, "no leader"},
 		{"refused by the server", refusing(api.Code_INVALID_ARGUMENT, "permits: not yet"), "--permits 1 --capacity 2 -- true", 64, "permits: not yet"},
 		{"a limit", refusing(api.Code_LIMIT_REACHED, "too much"), "-- true", 1, "too much"},
@@ -151,7 +151,7 @@ func TestLossStopsTheCommand(t *testing.T) {
 	when(t, filepath.Join(dir, "runs"), func() { c.Break("x") })
 	got := execute(c, "lock", "x", "--kill-after", "1h", "--", "sh", "-c",
 		`cd "$0"; trap "touch stopped; exit 0" TERM; touch runs; while :; do sleep 0.01; done`, dir)
-	if got.code != 70 || got.err != "conch: lock x was lost: broken by an operator: a test; sh was stopped\n" {
+	if got.code != 70 || got.err != "conch: lost lock x: broken by an operator: a test; stopped sh\n" {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
 	if !there(dir, "stopped") {
@@ -172,7 +172,7 @@ func TestTryAndWaitFromTheEnvironment(t *testing.T) {
 		says string
 	}{
 		{map[string]string{"CONCH_WAIT": "1s"}, "--try", 75, "x is held by"},
-		{map[string]string{"CONCH_TRY": "1"}, "--wait 1s", 75, "x was not granted in time"},
+		{map[string]string{"CONCH_TRY": "1"}, "--wait 1s", 75, "x: timed out waiting for the lock"},
 		{map[string]string{"CONCH_TRY": "1", "CONCH_WAIT": "1s"}, "", 64, "--try"},
 	} {
 		atNoon(t, func(t *testing.T, c *memcell.Node) {
@@ -188,7 +188,7 @@ func TestUnconfirmedReleaseIsSaid(t *testing.T) {
 	c := newCell(t)
 	memcell.Fail[*api.ReleaseRequest](c, memcell.Refuse(api.Code_INTERNAL, "out of order"))
 	got := execute(c, "lock", "x", "--", "true")
-	if got.code != 0 || !strings.Contains(got.err, "the release was not confirmed") {
+	if got.code != 0 || !strings.Contains(got.err, "did not confirm the release") {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
 }
@@ -202,14 +202,14 @@ func TestSignalEndsTheRelease(t *testing.T) {
 	})
 	began := time.Now()
 	got := execute(c, "lock", "x", "--timeout", "1h", "--", "true")
-	if got.code != 130 || !strings.Contains(got.err, "the release was not confirmed") || time.Since(began) > deadline {
+	if got.code != 130 || !strings.Contains(got.err, "did not confirm the release") || time.Since(began) > deadline {
 		t.Errorf("exit status %d after %v, stderr %s", got.code, time.Since(began), got.err)
 	}
 }
 
 func TestLeftoversAreNamed(t *testing.T) {
 	got := execute(newCell(t), "lock", "x", "--", "sh", "-c", "sleep 1000 & exit 2")
-	if got.code != 2 || !strings.Contains(got.err, "stopped what sh left behind: ") || !strings.Contains(got.err, "(sleep)") {
+	if got.code != 2 || !strings.Contains(got.err, "stopped the processes that sh left behind: ") || !strings.Contains(got.err, "(sleep)") {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
 }
@@ -250,7 +250,7 @@ func TestHoldIsLost(t *testing.T) {
 	atNoon(t, func(t *testing.T, c *memcell.Node) {
 		time.AfterFunc(time.Second, func() { c.Down(true) })
 		got := execute(c, "lock", "x")
-		want := fmt.Sprintf(`conch: lock x was lost: session "%d": it expired: the last acknowledged keep-alive was sent 9s ago, and its safe time is 9s`+"\n", tenures(c, "x")[0].Session)
+		want := "conch: lost lock x: it expired: the last acknowledged keep-alive was sent 9s ago, and its safe time is 9s\n"
 		if got.code != 70 || got.err != want {
 			t.Errorf("exit status %d, stderr %s", got.code, got.err)
 		}
@@ -265,7 +265,7 @@ func TestTellsWhomItWaitsFor(t *testing.T) {
 		a, _, errs := runner(c, nil, nil)
 		a.ErrTerminal = true
 		code := a.Run([]string{"lock", "x", "--wait", "2s", "--", "true"})
-		if code != 75 || !strings.HasPrefix(errs.String(), "conch: waiting, 2nd in line: x is held "+by(holder)+"\nconch: x was not granted in time") {
+		if code != 75 || !strings.HasPrefix(errs.String(), "conch: waiting, 2nd in line: x is held "+by(holder)+"\nconch: x: timed out waiting for the lock") {
 			t.Errorf("exit status %d, stderr %s", code, errs)
 		}
 	})

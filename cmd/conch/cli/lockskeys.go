@@ -17,14 +17,15 @@ import (
 // locksKeys lists the locks and elections that clients of etcd and ZooKeeper make of keys.
 func locksKeys() *cobra.Command {
 	return &cobra.Command{
-		Use: "keys [PREFIX]", Short: "List the locks that clients of etcd and ZooKeeper make of keys",
-		Long: `Keys lists the locks and elections of programs that use the API of etcd. Each of them waits
-with a key NAME/SESSION, and the one with the oldest key holds the lock, or leads.
+		Use: "keys [PREFIX]", Short: "List the key-based locks of etcd and ZooKeeper clients",
+		Long: `Lists the locks and elections that etcd clients build from keys. Each client creates a key
+NAME/SESSION, and the client with the oldest key is the holder or leader.
 
-It also lists the queues of ZooKeeper's recipes, which wait with ephemeral sequential nodes: the
-lock /a/b has the name zk/a/b/. Neither kind excludes the locks of conch locks ls.
+Also lists the locks that ZooKeeper recipes build from ephemeral sequential znodes. The ZooKeeper lock
+/a/b appears as zk/a/b/.
 
-To take one away, end the session: conch sessions end ID.`,
+Both kinds are independent of the native locks in conch locks ls, even if the names are equal. To
+force a release, end the holder's session with conch sessions end ID.`,
 		Example: "  conch locks keys\n  conch locks keys jobs/ -o json",
 		Args:    between(0, "PREFIX"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {

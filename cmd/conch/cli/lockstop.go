@@ -18,10 +18,9 @@ const maxTop = 1000
 func locksTop() *cobra.Command {
 	limit := 10
 	c := &cobra.Command{
-		Use: "top [PREFIX]", Short: "Show the locks that are held longest, and those that most wait for",
-		Long: `Top looks through all locks, or those whose names begin with PREFIX, and shows which have
-been held longest, and for which most others wait. The metrics conch_lock_wait_seconds and
-conch_lock_hold_seconds of the nodes say how that develops.`,
+		Use: "top [PREFIX]", Short: "Show the longest-held and most contended locks",
+		Long: `Scans all locks, or the locks whose names start with PREFIX. For trends over time, use the metrics
+conch_lock_wait_seconds and conch_lock_hold_seconds.`,
 		Example: "  conch locks top\n  conch locks top batch/ --limit 3 -o json | jq '.contended[0].name'",
 		Args:    between(0, "PREFIX"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
@@ -30,7 +29,7 @@ conch_lock_hold_seconds of the nodes say how that develops.`,
 				return err
 			}
 			if limit < 1 || limit > maxTop {
-				return usage("--limit %d: 1 to %d are allowed", limit, maxTop)
+				return usage("--limit must be between 1 and %d, got %d", maxTop, limit)
 			}
 			ask := func(ctx context.Context, c *sdk.Client) iter.Seq2[[]sdk.LockInfo, error] {
 				return c.LockPages(ctx, prefix)
@@ -54,7 +53,7 @@ conch_lock_hold_seconds of the nodes say how that develops.`,
 			})
 		}),
 	}
-	c.Flags().IntVar(&limit, "limit", limit, "show `N` of each")
+	c.Flags().IntVar(&limit, "limit", limit, "show `N` locks in each list")
 	return c
 }
 

@@ -23,14 +23,14 @@ import (
 func loginCommand() *cobra.Command {
 	input, other, with := passwordInput{}, false, elsewhere{}
 	c := &cobra.Command{
-		Use: "login IDENTITY", Short: "Log in with a password, or with your company's account",
-		Long: `Login asks for the password of an identity, and keeps an access token in a file that only you can
-read. The commands for the same --endpoints and --cell show it from then on, if they have no
---credential-file. It lasts an hour, which use renews, or until conch logout.
+		Use: "login IDENTITY", Short: "Log in with a password or single sign-on (OIDC)",
+		Long: `Prompts for the password of IDENTITY, and saves an access token in a file that only you can read.
+Later commands with the same --endpoints and --cell use that token, unless --credential-file is set.
+The login expires after one hour without use, or with conch logout.
 
-With --sso, you log in at your company's provider (OpenID Connect), in a browser on this machine, or
-with --code on any device. If the cell has several, name one: conch login --sso NAME. The login
-lasts for as long as the provider renews it.`,
+--sso logs in through an OpenID Connect provider, in a browser on this machine. Add --code to log in
+from another device. If the cluster has several providers, choose one: conch login --sso NAME. The
+login lasts as long as the provider renews it.`,
 		Example: "  conch login ann\n  conch login --sso\n  conch auth whoami",
 		Args: func(c *cobra.Command, args []string) error {
 			if other && len(args) == 0 {
@@ -42,13 +42,13 @@ lasts for as long as the provider renews it.`,
 			if other {
 				return with.login(ctx, a, strings.Join(args, ""))
 			}
-			password, err := input.read(ctx, a, "Password of "+args[0])
+			password, err := input.read(ctx, a, "Password for "+args[0])
 			if err != nil {
 				return err
 			}
 			path, err := a.loginFile()
 			if err != nil {
-				return fmt.Errorf("no place for the login: %w", err)
+				return fmt.Errorf("cannot find a directory to save the login in: %w", err)
 			}
 			cfg, err := a.clientConfig()
 			if err != nil {
@@ -61,7 +61,7 @@ lasts for as long as the provider renews it.`,
 				return err
 			}
 			if err := writeSecret(path, token); err != nil {
-				return fmt.Errorf("keep the login: %w", err)
+				return fmt.Errorf("cannot save the login: %w", err)
 			}
 			if err := a.forgetLogin(ctx, path); err != nil {
 				return err
@@ -72,16 +72,16 @@ lasts for as long as the provider renews it.`,
 	}
 	input.flag(c)
 	f := c.Flags()
-	f.BoolVar(&other, "sso", false, "log in with your account at the provider that the cell trusts")
-	f.BoolVar(&with.code, "code", false, "with --sso: type a code on any device with a browser")
-	f.StringVar(&with.callback, "callback", "127.0.0.1:0", "with --sso: `HOST:PORT` of this machine where the browser comes back to, if the provider allows only one")
+	f.BoolVar(&other, "sso", false, "log in with single sign-on (OIDC)")
+	f.BoolVar(&with.code, "code", false, "with --sso: log in by entering a code on another device")
+	f.StringVar(&with.callback, "callback", "127.0.0.1:0", "with --sso: local `HOST:PORT` of the redirect URI, if the provider requires a fixed one")
 	return c
 }
 
 // warnOfOther says so if a login has no effect.
 func (a *App) warnOfOther() {
 	if a.global.credential != "" {
-		a.say("commands go on to show %s, from --credential-file or %s", report.Text(a.global.credential), credentialVariable)
+		a.say("commands will still use %s instead of this login, because --credential-file or %s is set", report.Text(a.global.credential), credentialVariable)
 	}
 }
 
@@ -106,7 +106,7 @@ func writeSecret(path, text string) error {
 
 func logoutCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "logout", Short: "End the login of conch login",
+		Use: "logout", Short: "Log out and delete the saved token",
 		Example: "  conch logout",
 		Args:    exactly(),
 		RunE: action(func(ctx context.Context, a *App, _ []string) error {
@@ -116,7 +116,7 @@ func logoutCommand() *cobra.Command {
 			}
 			text, err := os.ReadFile(path)
 			if errors.Is(err, fs.ErrNotExist) {
-				return a.results().Done("there was no login", map[string]any{"done": false})
+				return a.results().Done("not logged in", map[string]any{"done": false})
 			}
 			if err != nil {
 				return err
@@ -127,7 +127,7 @@ func logoutCommand() *cobra.Command {
 					return c.ChangeRights(ctx, sdk.RevokeCredential(token.ID()))
 				})
 				if err != nil && !errors.Is(err, sdk.ErrUnauthenticated) { // it is over
-					a.say("the cell does not know of this yet, and the login ends in an hour at most: %v", err)
+					a.say("cannot revoke the token in the cluster; it expires within an hour: %v", err)
 				}
 			}
 			if err := cmp.Or(a.forgetLogin(ctx, path), os.Remove(path)); err != nil {
@@ -142,7 +142,7 @@ func logoutCommand() *cobra.Command {
 // its secret.
 func (a *App) loginFile() (string, error) {
 	if a.configDir == nil {
-		return "", errors.New("there is no folder for it")
+		return "", errors.New("no user configuration directory")
 	}
 	dir, err := a.configDir()
 	if err != nil {
@@ -155,7 +155,7 @@ func (a *App) loginFile() (string, error) {
 
 // warnOfExpiry says that the access token has to be replaced soon.
 func (a *App) warnOfExpiry(at time.Time) {
-	a.say("the access token in %s expires soon, at %s: ask for a new one", report.Text(a.credentialFile()), a.printer(a.Err).Clock(at))
+	a.say("the access token in %s expires soon, at %s: ask an administrator for a new token", report.Text(a.credentialFile()), a.printer(a.Err).Clock(at))
 }
 
 // credentialFile is what --credential-file names, or else the file of a login; empty: there is none.

@@ -58,7 +58,7 @@ func TestLogin(t *testing.T) {
 	for _, x := range []struct {
 		stdin string
 		want  string
-	}{{"wrong horse", "the name or the password is wrong"}, {"", "one line"}, {"right\nhorse", "one line"}} {
+	}{{"wrong horse", "the name or the password is wrong"}, {"", "a single non-empty line"}, {"right\nhorse", "a single non-empty line"}} {
 		if got := at(x.stdin, "login", "ann"); got.code == 0 || !strings.Contains(got.err, x.want) {
 			t.Errorf("%q: %+v", x.stdin, got)
 		}

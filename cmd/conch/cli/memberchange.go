@@ -28,7 +28,7 @@ type memberChange struct {
 }
 
 // errStuck ends a change because nothing leads the cell.
-var errStuck = errors.New("the cell has no leader")
+var errStuck = errors.New("the cluster has no leader")
 
 // make makes the change and, when the node is to get a vote, waits for that. It ends after --timeout if that was given,
 // and otherwise when the cell has had no leader for that long.
@@ -107,10 +107,10 @@ func (w *leaderWatch) stop() {
 // explain says why a change was given up.
 func (w *leaderWatch) explain(done string) error {
 	if w.last == "" {
-		return exitWith(exitNoCluster, fmt.Errorf("the node is not %s: the cell has no leader, so a majority of its nodes may be down or cut off: "+
-			"conch status names them. Start them; if their data is lost for good: conch members recover", done))
+		return exitWith(exitNoCluster, fmt.Errorf("the node was not %s: the cluster has no leader, and may have lost quorum. "+
+			"Start the nodes that conch status shows as unreachable; if their data is permanently lost, use conch members recover", done))
 	}
-	return exitWith(exitFailed, fmt.Errorf("the node is not %s yet, and the cluster may go on with it: see conch members ls, or repeat the command", done))
+	return exitWith(exitFailed, fmt.Errorf("timed out before the node was %s; the change may still complete: check conch members ls, or repeat the command", done))
 }
 
 // awaitVote waits until a new member has its vote, and says how far it is.
@@ -131,17 +131,17 @@ func awaitVote(ctx context.Context, a *App, c *sdk.Client, m sdk.Member) error {
 			heard = now
 		}
 		if now.Sub(heard) > memberTimeout {
-			return exitWith(exitFailed, fmt.Errorf("%s is a member without a vote, and has not been heard of for %s: look at its log; it gets its vote by itself when it has caught up",
+			return exitWith(exitFailed, fmt.Errorf("%s is a learner and has been unreachable for %s: check its log; it is promoted automatically once it catches up",
 				report.Text(m.Name), report.Duration(memberTimeout)))
 		}
 		if i >= 0 && now.Sub(begun) > 2*time.Second && now.Sub(said) > 10*time.Second {
 			said = now
-			a.say("%s receives the state: %s", report.Text(m.Name), a.printer(a.Err).Progress(s, s.Nodes[i]))
+			a.say("%s is catching up: %s", report.Text(m.Name), a.printer(a.Err).Progress(s, s.Nodes[i]))
 		}
 		select {
 		case <-time.After(memberLook):
 		case <-ctx.Done():
-			a.say("%s gets its vote by itself when it has caught up: conch members ls", report.Text(m.Name))
+			a.say("%s is promoted automatically once it catches up; check with conch members ls", report.Text(m.Name))
 			return ctx.Err()
 		}
 	}

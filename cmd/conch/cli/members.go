@@ -11,13 +11,13 @@ import (
 )
 
 func membersCommand() *cobra.Command {
-	return ofCluster(group("members", "List and change the nodes of the cluster", "  conch members ls\n  conch members replace n3",
+	return ofCluster(group("members", "Manage cluster membership", "  conch members ls\n  conch members replace n3",
 		membersLsCommand(), membersAddCommand(), membersRemoveCommand(), membersPromoteCommand(), membersReplaceCommand(), membersDrainCommand(), membersRecoverCommand()))
 }
 
 func membersLsCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "ls", Short: "List the nodes, their addresses and whether they have a vote",
+		Use: "ls", Short: "List the nodes with their addresses and voting status",
 		Example: "  conch members ls\n  conch members ls -o json | jq -r .name",
 		Args:    exactly(),
 		RunE:    prints((*sdk.Client).Status, (*report.Printer).Members),
@@ -25,15 +25,15 @@ func membersLsCommand() *cobra.Command {
 }
 
 const growHelp = `
-The node must run, with an empty directory: it waits until it is added. It receives the
-state while the cluster serves, and gets its vote when it has caught up. The command waits
-for that; when it is interrupted, the rest happens all the same.`
+The new node must already be running with an empty data directory. It joins as a learner (a non-voting
+member), receives the data while the cluster keeps serving, and becomes a voter once it catches up.
+The command waits for that. Interrupting the command does not cancel the change.`
 
 func membersAddCommand() *cobra.Command {
 	var learner bool
 	c := &cobra.Command{
-		Use: "add NAME HOST:PORT", Short: "Add a node, which runs at this peer address",
-		Long: "Add makes the node NAME a member of the cluster.\n" + growHelp,
+		Use: "add NAME HOST:PORT", Short: "Add a node by its name and peer address",
+		Long: "Adds the node NAME to the cluster. HOST:PORT is its peer address.\n" + growHelp,
 		Example: `  conch serve --name n4 --join --data-dir /var/lib/conch \
     --listen-client 10.0.0.4:7654 --listen-peer 10.0.0.4:7754      # on the new machine
   conch members add n4 10.0.0.4:7754`,
@@ -48,7 +48,7 @@ func membersAddCommand() *cobra.Command {
 			}}.make(ctx, a)
 		}),
 	}
-	c.Flags().BoolVar(&learner, "learner", false, "give it no vote until conch members promote: it keeps a copy of default, and can carry other cells")
+	c.Flags().BoolVar(&learner, "learner", false, "keep the node a learner until conch members promote; it replicates the default cell, and can host other cells")
 	return c
 }
 
@@ -56,8 +56,8 @@ func membersReplaceCommand() *cobra.Command {
 	var force bool
 	c := &cobra.Command{
 		Use: "replace NAME [HOST:PORT]", Short: "Replace a node that lost its data",
-		Long: "Replace lets a node that was started anew take the place of the old node NAME, whose data is\nlost. " +
-			"HOST:PORT is its peer address, if that has changed.\n" + growHelp,
+		Long: "Replaces the member NAME, whose data is lost, with a new node of the same name.\n" +
+			"Pass HOST:PORT if the peer address has changed.\n" + growHelp,
 		Example: "  conch members replace n3",
 		Args:    between(1, "NAME", "HOST:PORT"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
@@ -70,19 +70,19 @@ func membersReplaceCommand() *cobra.Command {
 			}}.make(ctx, a)
 		}),
 	}
-	c.Flags().BoolVar(&force, "force", false, "do not wait until the old node was silent for 10 seconds")
+	c.Flags().BoolVar(&force, "force", false, "do not wait until the old node has been unreachable for 10 seconds")
 	return c
 }
 
 func membersRemoveCommand() *cobra.Command {
 	var force bool
 	c := &cobra.Command{
-		Use: "remove NAME", Short: "Remove a node for good",
-		Long: `Remove takes the node NAME out of the cluster. The node stops by itself with status 78, and its
-data directory is of no more use. It comes back with an empty one: conch members add.
+		Use: "remove NAME", Short: "Remove a node permanently",
+		Long: `The removed node stops with exit code 78, and its data directory cannot be used again. To bring the
+node back, start it with an empty data directory and run conch members add.
 
-A removal after which the nodes that answer could decide nothing is refused. So is that of a node
-which a cell names: first conch members drain.`,
+The removal is rejected if the remaining reachable nodes would not form a quorum. It is also rejected
+if the node hosts other cells: run conch members drain first.`,
 		Example: "  conch members remove n4",
 		Args:    exactly("NAME"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
@@ -91,13 +91,13 @@ which a cell names: first conch members drain.`,
 			}}.make(ctx, a)
 		}),
 	}
-	c.Flags().BoolVar(&force, "force", false, "also when the cluster stops with the next failure afterwards")
+	c.Flags().BoolVar(&force, "force", false, "remove the node even if one more failure would then lose quorum")
 	return c
 }
 
 func membersPromoteCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "promote NAME", Short: "Give a node that was added with --learner its vote",
+		Use: "promote NAME", Short: "Promote a learner to a voting member",
 		Example: "  conch members promote n4",
 		Args:    exactly("NAME"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {

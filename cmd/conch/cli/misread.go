@@ -41,28 +41,11 @@ func misread(root *cobra.Command, args []string) (*cobra.Command, error) {
 	if cmd.HasSubCommands() && !takesCommand(cmd) {
 		return cmd, unknownCommand(cmd, wrong[0])
 	}
+	if err := misplacedVerb(cmd, rest[words[0]], wrong, slices.ContainsFunc(rest, isEveryFlag)); err != nil {
+		return cmd, err
+	}
 	own = slices.DeleteFunc(slices.Clone(own), func(w string) bool { return w == "-h" || w == "--help" })
-	meant := ""
-	if other := lookalike(cmd, rest[words[0]]); other != "" {
-		meant = "; or did you mean " + other + " " + shellWords(wrong) + "?"
-	}
-	return cmd, usage("put -- before the command: %s %s -- %s%s", cmd.CommandPath(), shellWords(own), shellWords(wrong), meant)
-}
-
-// lookalike is the command that was probably meant where cmd, lock or elect, has word for a name:
-// "conch locks ls" for "conch lock ls". It is empty for other words.
-func lookalike(cmd *cobra.Command, word string) string {
-	for _, group := range cmd.Parent().Commands() {
-		if group == cmd || !strings.HasPrefix(group.Name(), cmd.Name()) {
-			continue
-		}
-		for _, c := range group.Commands() {
-			if c.Name() == word {
-				return c.CommandPath()
-			}
-		}
-	}
-	return ""
+	return cmd, usage("put -- before the command: %s %s -- %s", cmd.CommandPath(), shellWords(own), shellWords(wrong))
 }
 
 // takesCommand reports whether cmd runs another program, which its usage shows
@@ -144,34 +127,6 @@ func readFlag(flags *pflag.FlagSet, arg string) (known, awaitsValue bool) {
 	return true, false
 }
 
-// unknownCommand says what word may stand for below cmd: a command with nearly
-// that name, or those further down that have it.
-func unknownCommand(cmd *cobra.Command, word string) error {
-	var known, meant, below []string
-	for _, c := range cmd.Commands() {
-		if !c.IsAvailableCommand() {
-			continue
-		}
-		known = append(known, c.Name())
-		for _, c := range c.Commands() {
-			if c.Name() == word || slices.Contains(c.SuggestFor, word) {
-				below = append(below, c.CommandPath())
-			}
-		}
-	}
-	for _, name := range config.Nearest(word, known) {
-		meant = append(meant, cmd.CommandPath()+" "+name)
-	}
-	meant = append(meant, below...)
-	switch {
-	case len(meant) > 0:
-		return usage("unknown command %s: did you mean %s?", quote(word), either(meant))
-	case cmd.HasParent():
-		return usage("unknown command %s: %s has %s", quote(word), cmd.CommandPath(), strings.Join(known, ", "))
-	}
-	return usage("unknown command %s", quote(word))
-}
-
 // either is "a", "a or b" or "a, b or c".
 func either(words []string) string {
 	last := len(words) - 1
@@ -195,16 +150,20 @@ func wrongFlag(cmd *cobra.Command, err error) error {
 	}
 	if unknown.GetSpecifiedShortnames() == "" {
 		var known []string
-		cmd.Flags().VisitAll(func(f *pflag.Flag) { known = append(known, f.Name) })
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			if !f.Hidden {
+				known = append(known, f.Name)
+			}
+		})
 		if near := config.Nearest(unknown.GetSpecifiedName(), known); len(near) > 0 {
 			return usage("%v: did you mean --%s?", err, strings.Join(near, " or --"))
 		}
 	}
 	switch {
 	case takesCommand(cmd):
-		return usage("%v; a command and its flags follow after --", err)
+		return usage("%v; put the command and its flags after --", err)
 	case strings.Contains(cmd.Use, " "):
-		return usage("%v; a word that begins with - is written after --", err)
+		return usage("%v; put an argument that starts with - after --", err)
 	}
 	return usage("%v", err)
 }

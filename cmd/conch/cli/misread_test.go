@@ -65,7 +65,7 @@ func TestCommandWithDashes(t *testing.T) {
 
 func TestMistypedCommand(t *testing.T) {
 	for args, want := range map[string]string{
-		"unlock x --token 5":       `unknown command "unlock": did you mean conch lock or conch locks break?`,
+		"unlock x --token 5":       `unknown command "unlock": did you mean conch locks break?`,
 		"lokc x -- df -h":          `unknown command "lokc": did you mean conch lock?`,
 		"electon":                  `unknown command "electon": did you mean conch elect or conch elections?`,
 		"comp":                     `unknown command "comp": did you mean conch completion?`,
@@ -75,22 +75,22 @@ func TestMistypedCommand(t *testing.T) {
 		"locks shwo x":             `unknown command "shwo": did you mean conch locks show?`,
 		"locks brek x --token 5":   `unknown command "brek": did you mean conch locks break?`,
 		"--timeout 1s kv gte":      `unknown command "gte": did you mean conch kv get?`,
-		"leader move":              `unknown command "move": conch leader has transfer`,
-		"help unlock":              `unknown command "unlock": did you mean conch lock or conch locks break?`,
+		"leader move":              `unknown command "move": expected conch leader transfer NODE`,
+		"help unlock":              `unknown command "unlock": did you mean conch locks break?`,
 		"help locks brek":          `unknown command "brek": did you mean conch locks break?`,
 		"status --timeuot 5s":      "unknown flag: --timeuot: did you mean --timeout?",
-		"lock x --nonsense -- df":  "unknown flag: --nonsense; a command and its flags follow after --",
+		"lock x --nonsense -- df":  "unknown flag: --nonsense; put the command and its flags after --",
 		"lock -n x -- df":          "unknown shorthand flag: 'n' in -n: did you mean --try?",
 		"elect x -w 5 -- df":       "unknown shorthand flag: 'w' in -w: did you mean --wait?",
-		"elect x -s -- df":         "unknown shorthand flag: 's' in -s; a command and its flags follow after --",
-		"lock x -l":                "unknown shorthand flag: 'l' in -l; a command and its flags follow after --",
+		"elect x -s -- df":         "unknown shorthand flag: 's' in -s; put the command and its flags after --",
+		"lock x -l":                "unknown shorthand flag: 'l' in -l; put the command and its flags after --",
 		"locks break x --reson no": "unknown flag: --reson: did you mean --reason?",
 	} {
 		if got := usageMessage(t, strings.Fields(args)...); got != want {
 			t.Errorf("conch %s: %s\nwant %s", args, got, want)
 		}
 	}
-	if got := execute(nil, "-o", "json", "unlock"); got.err != `{"code":"USAGE","message":"unknown command \"unlock\": did you mean conch lock or conch locks break?","definite":true}`+"\n" {
+	if got := execute(nil, "-o", "json", "unlock"); got.err != `{"code":"USAGE","message":"unknown command \"unlock\": did you mean conch locks break?","definite":true}`+"\n" {
 		t.Errorf("as JSON: %s", got.err)
 	}
 }

@@ -29,51 +29,49 @@ func onceCommand() *cobra.Command {
 	r := &onceRequest{}
 	c := &cobra.Command{
 		Use:   "once NAME --every DURATION [flags] -- CMD ARG…",
-		Short: "Run a command once in each period, on one of many machines",
-		Long: `Once is for the crontab that many machines have in common:
+		Short: "Run a command once per period across many machines (distributed cron)",
+		Long: `Put the same line in the crontab of every machine:
 
   30 2 * * *   conch once backup --every 24h --at 02:30 --quiet -- ./backup.sh
 
-Of all calls for NAME in one period, one runs CMD, also when the machines' clocks differ by a
-minute. The others end at once, with status 0 unless -E says otherwise. When the command of
-the last period still runs, they wait until it has ended, for a period at most.
+In each period, exactly one call for NAME runs CMD, even if the machines' clocks differ by a minute.
+The other calls exit immediately with code 0 (see -E). If the previous period's command is still
+running, calls wait for it, for at most one period.
 
-Periods of up to an hour are counted from --at in UTC: with --every 1h --at 00:15 they begin
-at a quarter past the hour there. A longer one begins by the wall clock of the calling machine:
-a day at --at, a week on Monday at that time. Summer time neither leaves a day out nor begins
-one twice. Give all machines the same --every and --at.
-Machines in different time zones start no more than one run for each length of a period; the
-variable TZ, as in TZ=Europe/Rome, gives them the same days.
+Use the same --every and --at on all machines. Periods of up to one hour are aligned to --at in UTC:
+with --every 1h --at 00:15, each period starts at a quarter past the hour. Longer periods use the
+caller's local time: days start at --at, and weeks start on Monday at --at. Daylight saving time
+neither skips nor repeats a day. Machines in different time zones still start at most one run per
+period length; set TZ (such as TZ=Europe/Rome) to give them the same day boundaries.
 
-A run counts from its start: when CMD fails or its machine dies, the period has had its run.
-With --retry CMD is started again, here or on another machine that has called, until it has
-ended with status 0 or the period is over. Calls then wait for the one that runs, and the
-pauses grow to 5 minutes. A run that ended while its machine lost the cluster may be repeated.
+A run counts as soon as it starts, so by default a failed or crashed run is not repeated. With
+--retry, CMD is restarted on any calling machine until it exits with code 0 or the period ends. The
+other calls then wait instead of exiting, and the backoff between attempts grows to 5 minutes. A
+successful run may be repeated if its machine was disconnected from the cluster when it finished.
 
-CMD runs while conch holds the lock NAME, and ends as under conch lock, with the same
-variables in its environment. CONCH_PERIOD is when the period began.
+CMD runs under the lock NAME, with the same signal handling and environment variables as in
+conch lock. CONCH_PERIOD contains the start time of the period.
 
-conch once ls shows all jobs, and conch once status NAME the runs of the last periods, and those
-without one. conch once run NAME -- CMD is one more run on purpose. With --every the word after
-once is always the name of a job, also ls, run and status.`,
-		Example: `  conch once backup --every 24h --at 02:30 --quiet -- ./backup.sh || echo "backup: status $?"
-  conch once report --every 1h --retry -- ./report.sh   # until it has succeeded
+The key once/NAME stores a job's history. To remove a job, delete its crontab line and that key.
+With --every, the word after once is always a job name, even if it is ls, run or status.`,
+		Example: `  conch once backup --every 24h --at 02:30 --quiet -- ./backup.sh || echo "backup: exit code $?"
+  conch once report --every 1h --retry -- ./report.sh   # retry until it succeeds
   conch once ls`,
 		Args: nameAndCommand,
 		RunE: action(r.run),
 	}
 	f := c.Flags()
-	f.DurationVar(&r.Schedule.Every, "every", 0, "length of a period, 1s to 366d")
-	f.StringVar(&r.at, "at", "00:00", "when a day begins, as `HH:MM`; shorter periods are counted from there")
-	f.BoolVar(&r.Retry, "retry", false, "run CMD again until it has succeeded or the period is over")
+	f.DurationVar(&r.Schedule.Every, "every", 0, "length of the period, from 1s to 366d")
+	f.StringVar(&r.at, "at", "00:00", "time of day `HH:MM` at which each period starts; shorter periods are aligned to it")
+	f.BoolVar(&r.Retry, "retry", false, "rerun CMD until it succeeds or the period ends")
 	r.lockFlags(c)
-	f.IntVarP(&r.Skipped, "conflict-exit-code", "E", exitDone, "exit status `N` when the period has its run")
+	f.IntVarP(&r.Skipped, "conflict-exit-code", "E", exitDone, "exit code `N` if the job already ran in this period")
 	c.AddCommand(onceStatus(), onceLs(), onceRun())
 	return c
 }
 
 func (r *onceRequest) lockFlags(c *cobra.Command) {
-	c.Flags().DurationVar(&r.TTL, "ttl", sdk.DefaultTTL, "how long a machine keeps the lock without contact to the cell")
+	c.Flags().DurationVar(&r.TTL, "ttl", sdk.DefaultTTL, "session TTL: how long the lock stays held without contact to the cluster")
 	r.flags(c, "lock")
 }
 
@@ -93,10 +91,10 @@ func (r *onceRequest) run(ctx context.Context, a *App, args []string) error {
 func onceRun() *cobra.Command {
 	r := &onceRequest{Job: run.Job{Extra: true}, at: "00:00"}
 	c := &cobra.Command{
-		Use: "run NAME [flags] -- CMD ARG…", Short: "Run a job once more on purpose",
-		Long: `Run is for a job whose last run failed or is missing. CMD runs now, and counts for the period that
-has begun: if that had no run, later calls start none. The next period has its own run. A run that is
-under way ends first.`,
+		Use: "run NAME [flags] -- CMD ARG…", Short: "Run a job now, even if it already ran in this period",
+		Long: `Use this to repeat a failed run or make up for a missed one. If the job has not run in this period
+yet, this counts as the period's run. The next period is not affected. If the job is currently
+running, the command waits for that run to finish.`,
 		Example: "  conch once run backup -- ./backup.sh",
 		Args:    nameAndCommand,
 		RunE:    action(r.run),
@@ -105,6 +103,8 @@ under way ends first.`,
 	return c
 }
 
+func isEveryFlag(arg string) bool { return arg == "--every" || strings.HasPrefix(arg, "--every=") }
+
 // preferJob has the word after once be the name of a job where --every is given, also when it is
 // that of a command below once. It refuses such a command with a name of its own, as when run is put into a line of a crontab.
 func preferJob(root *cobra.Command, args []string) (*cobra.Command, error) {
@@ -112,7 +112,7 @@ func preferJob(root *cobra.Command, args []string) (*cobra.Command, error) {
 	if dash >= 0 {
 		args = args[:dash]
 	}
-	if !slices.ContainsFunc(args, func(arg string) bool { return arg == "--every" || strings.HasPrefix(arg, "--every=") }) {
+	if !slices.ContainsFunc(args, isEveryFlag) {
 		return root, nil
 	}
 	cmd, rest, err := root.Find(args)
@@ -121,7 +121,7 @@ func preferJob(root *cobra.Command, args []string) (*cobra.Command, error) {
 	}
 	job := cmd.Parent()
 	if words := wordsOf(job, rest); len(words) > 0 && dash >= 0 {
-		return cmd, usage("%s takes the periods from the job's last run: leave out --every, --at, --retry and -E", cmd.CommandPath())
+		return cmd, usage("%s uses the schedule of the job's last run: remove --every, --at, --retry and -E", cmd.CommandPath())
 	}
 	job.RemoveCommand(job.Commands()...)
 	return root, nil
@@ -131,24 +131,24 @@ func preferJob(root *cobra.Command, args []string) (*cobra.Command, error) {
 func (r *onceRequest) check() error {
 	switch {
 	case len(r.Cmd) == 0 && r.Extra:
-		return usage("there is no command: put it behind --, as in conch once run NAME -- CMD")
+		return usage("missing command: put it after --, as in conch once run NAME -- CMD")
 	case len(r.Cmd) == 0:
-		return usage("there is no command: put it behind --, as in conch once NAME --every 24h -- CMD")
+		return usage("missing command: put it after --, as in conch once NAME --every 24h -- CMD")
 	case r.Extra:
 		r.Schedule.Every = once.MaxEvery // until the record tells
 	case r.Schedule.Every == 0:
-		return usage("--every is missing: how long is a period? 24h for a nightly job")
+		return usage("--every is required: the length of the period, such as 24h for a nightly job")
 	}
 	at, err := time.Parse("15:04", config.Bare(r.at))
 	if err != nil {
-		return usage("--at %s: a time of day like 02:30 is allowed", quote(r.at))
+		return usage("--at must be a time of day such as 02:30, got %s", quote(r.at))
 	}
 	r.Schedule.At = time.Duration(at.Hour())*time.Hour + time.Duration(at.Minute())*time.Minute
 	if err := r.Schedule.Check(); err != nil {
-		return usage("--every: %v", err)
+		return usage("invalid --every: %v", err)
 	}
 	if r.Skipped < 0 || r.Skipped > 255 {
-		return usage("-E %d: 0 to 255 are allowed", r.Skipped)
+		return usage("-E must be between 0 and 255, got %d", r.Skipped)
 	}
 	r.Conflict = exitNotAcquired
 	if err := checkName("NAME", r.Name); err != nil {
@@ -174,12 +174,12 @@ func (r *onceRequest) setZone(zone *time.Location, tz string) error {
 	if r.Schedule.Every <= time.Hour || zone.String() != "UTC" {
 		return nil
 	}
-	return usage("TZ=%s: that time zone is not known here: a name like Europe/Rome is allowed", tz)
+	return usage("unknown time zone TZ=%s: use a name such as Europe/Rome", tz)
 }
 
 func onceStatus() *cobra.Command {
 	return &cobra.Command{
-		Use: "status NAME", Short: "Show the runs of the last periods, and which had none",
+		Use: "status NAME", Short: "Show the recent runs and missed periods of a job",
 		Example: "  conch once status backup\n  conch once status backup -o json | jq '.runs[-1].exit'",
 		Args:    nameAnd(),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
@@ -203,9 +203,9 @@ func onceStatus() *cobra.Command {
 
 func onceLs() *cobra.Command {
 	return &cobra.Command{
-		Use: "ls [PREFIX]", Short: "List the jobs: the last run, the next period, failures and misses",
-		Long: `Ls lists the jobs of conch once and of sdk/gocron. FAILED and MISSED count the runs that failed or were
-lost, and the periods without a run, of the last 50 periods.`,
+		Use: "ls [PREFIX]", Short: "List jobs with their last run, next period, failures and missed periods",
+		Long: `Lists the jobs of conch once and sdk/gocron. FAILED counts runs that failed or lost their lock, and
+MISSED counts periods without a run. Both cover the last 50 periods.`,
 		Example: "  conch once ls\n  conch once ls -o json | jq -r '.jobs[] | select(.missed > 0).name'",
 		Args:    between(0, "PREFIX"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {

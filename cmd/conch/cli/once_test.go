@@ -51,11 +51,11 @@ func TestOnce(t *testing.T) {
 		says  string
 	}{
 		{"yesterday's run does not count", nightly(1, 0), "", 3, true, ""},
-		{"today's does", nightly(0, 0), "", 0, false, "backup: this period had its run: on a, at 00:00:01"},
+		{"today's does", nightly(0, 0), "", 0, false, "backup: skipped, already ran on a at 00:00:01"},
 		{"and -E tells", nightly(0, 0), "-E 7 --quiet", 7, false, ""},
-		{"also when it failed", nightly(0, 1), "", 0, false, "which ended with status 1"},
-		{"or was lost", nightly(0, -1), "", 0, false, "the run of this period has begun"},
-		{"a day begins at --at", nightly(0, 0), "--at 11:30", 0, false, "had its run"},
+		{"also when it failed", nightly(0, 1), "", 0, false, "and failed with exit code 1"},
+		{"or was lost", nightly(0, -1), "", 0, false, "skipped, already started"},
+		{"a day begins at --at", nightly(0, 0), "--at 11:30", 0, false, "skipped, already ran"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "ran")
@@ -113,7 +113,7 @@ func TestOnceRun(t *testing.T) {
 	}
 	c.Delete(once.Key("backup"))
 	got = execute(c, "once", "run", "backup", "--", "true")
-	if got.code != exitFailed || !strings.Contains(got.err, "the job has not run yet: conch once ls shows the names") {
+	if got.code != exitFailed || !strings.Contains(got.err, "the job has not run yet: check the name with conch once ls") {
 		t.Errorf("without a run before: exit status %d, %s", got.code, got.err)
 	}
 }
@@ -121,7 +121,7 @@ func TestOnceRun(t *testing.T) {
 func TestOnceSaysWhyItRepeats(t *testing.T) {
 	c := recorded(t, nightly(1, 0))
 	got := execute(c, "once", "backup", "--every", "1s", "--retry", "--", "sh", "-c", "exit 3")
-	if want := "backup, run 1: exit status 3; trying again within the period"; got.code != 3 || !strings.Contains(got.err, want) {
+	if want := "backup, attempt 1: exit code 3; retrying in this period"; got.code != 3 || !strings.Contains(got.err, want) {
 		t.Errorf("exit status %d, %s; want %s", got.code, got.err, want)
 	}
 }
@@ -140,7 +140,7 @@ func TestOnceInAnUnknownTimeZone(t *testing.T) {
 	} {
 		a, _, errs := runner(recorded(t, nightly(1, 0)), nil, map[string]string{"TZ": tt.tz})
 		code := a.Run([]string{"once", "backup", "--every", tt.every, "--", "true"})
-		if code != tt.code || code != 0 && !strings.Contains(errs.String(), "TZ="+tt.tz+": that time zone is not known") {
+		if code != tt.code || code != 0 && !strings.Contains(errs.String(), "unknown time zone TZ="+tt.tz) {
 			t.Errorf("TZ=%s, every %s: exit status %d, %s; want %d", tt.tz, tt.every, code, errs, tt.code)
 		}
 	}
@@ -194,7 +194,7 @@ func TestOnceJobNamedLikeACommand(t *testing.T) {
 // A line of the crontab with run put into it is told what to leave out.
 func TestOnceRunWithASchedule(t *testing.T) {
 	for _, line := range []string{"once run backup --every 24h --at 02:30 -- true", "once run --every=24h backup -- true"} {
-		if got := execute(nil, strings.Fields(line)...); got.code != exitUsage || !strings.Contains(got.err, "conch once run takes the periods from the job's last run: leave out --every") {
+		if got := execute(nil, strings.Fields(line)...); got.code != exitUsage || !strings.Contains(got.err, "conch once run uses the schedule of the job's last run: remove --every") {
 			t.Errorf("%s: exit status %d, %s", line, got.code, got.err)
 		}
 	}

@@ -24,21 +24,21 @@ func passwordCommand() *cobra.Command {
 	input := passwordInput{fresh: true}
 	set := &cobra.Command{
 		Use: "set IDENTITY", Short: "Set the password of an identity",
-		Long: `Set asks for the new password on the terminal, or reads it from --password-file or standard
-input. People show it to the page and to conch login, and clients of etcd as theirs. Jobs
-are better off with an access token: conch auth credential create.
+		Long: `Prompts for the new password, or reads it from --password-file or standard input. The cluster stores
+only a hash. Existing logins with the old password end.
 
-The cell gets only a hash. Logins with the old password end.`,
+Passwords work in the web UI, in conch login and in etcd clients. For jobs, prefer an access token
+from conch auth credential create.`,
 		Example: `  conch auth password set ann
   conch auth password set patroni --password-file patroni.password`,
 		Args: exactly("IDENTITY"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
-			text, err := input.read(ctx, a, "New password of "+args[0])
+			text, err := input.read(ctx, a, "New password for "+args[0])
 			if err != nil {
 				return err
 			}
 			if len(text) < leastPassword || len(text) > password.MaxSize {
-				return usage("the password has %d bytes: %d to %d are allowed", len(text), leastPassword, password.MaxSize)
+				return usage("the password must be %d to %d bytes, got %d", leastPassword, password.MaxSize, len(text))
 			}
 			return a.editRights(ctx, func(e *rightsEditor) error {
 				return e.change("the password of "+args[0]+" is set", map[string]any{"identity": args[0]}, sdk.SetPassword(args[0], text))
@@ -59,7 +59,7 @@ type passwordInput struct {
 }
 
 func (p *passwordInput) flag(c *cobra.Command) {
-	c.Flags().StringVar(&p.file, "password-file", "", "read the password from `FILE`, and not from the terminal or standard input")
+	c.Flags().StringVar(&p.file, "password-file", "", "read the password from `FILE` instead of the terminal or standard input")
 }
 
 // read reads the password from the file, or else from the terminal, without showing it, or from
@@ -79,7 +79,7 @@ func (p *passwordInput) read(ctx context.Context, a *App, prompt string) (string
 			text, err = config.Text(text)
 		}
 		if err != nil {
-			return "", fmt.Errorf("read the password from standard input: %w", err)
+			return "", fmt.Errorf("cannot read the password from standard input: %w", err)
 		}
 		return firstLine(text)
 	}
@@ -87,9 +87,9 @@ func (p *passwordInput) read(ctx context.Context, a *App, prompt string) (string
 	if err != nil || !p.fresh {
 		return text, err
 	}
-	again, err := askHidden(ctx, in, a.Err, "The same again")
+	again, err := askHidden(ctx, in, a.Err, "Repeat the password")
 	if err == nil && again != text {
-		err = errors.New("the two passwords differ: nothing was changed")
+		err = errors.New("the passwords do not match: nothing was changed")
 	}
 	return text, err
 }
@@ -98,7 +98,7 @@ func (p *passwordInput) read(ctx context.Context, a *App, prompt string) (string
 func firstLine(text []byte) (string, error) {
 	line := strings.TrimSuffix(strings.TrimSuffix(string(text), "\n"), "\r")
 	if line == "" || strings.ContainsAny(line, "\r\n") {
-		return "", errors.New("one line with the password is needed")
+		return "", errors.New("the password must be a single non-empty line")
 	}
 	return line, nil
 }
@@ -108,7 +108,7 @@ func firstLine(text []byte) (string, error) {
 func askHidden(ctx context.Context, in *os.File, out io.Writer, prompt string) (string, error) {
 	before, err := term.GetState(int(in.Fd()))
 	if err != nil {
-		return "", fmt.Errorf("read from the terminal: %w", err)
+		return "", fmt.Errorf("cannot read from the terminal: %w", err)
 	}
 	defer fmt.Fprintln(out)
 	fmt.Fprintf(out, "%s: ", report.Text(prompt))
@@ -124,7 +124,7 @@ func askHidden(ctx context.Context, in *os.File, out io.Writer, prompt string) (
 	select {
 	case l := <-typed:
 		if l.err != nil {
-			return "", fmt.Errorf("read from the terminal: %w", l.err)
+			return "", fmt.Errorf("cannot read from the terminal: %w", l.err)
 		}
 		return string(l.text), nil
 	case <-ctx.Done():

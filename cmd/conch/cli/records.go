@@ -50,7 +50,7 @@ func historyCommand[T any](short, example, limits string, ask func(*sdk.Client, 
 		Use: "history NAME", Short: short, Example: example, Args: nameAnd(),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
 			if limit < 0 {
-				return usage("--limit %d: 0 or more is allowed", limit)
+				return usage("--limit must not be negative, got %d", limit)
 			}
 			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				h, err := ask(c, ctx, args[0], limit)

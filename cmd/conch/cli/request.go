@@ -11,30 +11,33 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-const atLeastUsage = "keep others out for this long after the grant, also when CMD ends sooner, at most 1h"
+const atLeastUsage = "minimum time until the next holder or leader, even if CMD exits sooner (at most 1h)"
 
 const defaultStale = 5 * time.Minute
 
 // endOfCommand is the part of the help about how a command ends.
-const endOfCommand = `Signals are sent on to CMD's process group. At a terminal that is the one of conch, so
-that keys, questions and pagers work as without it. When the lock is lost, CMD and all that
-it started get SIGTERM at once, and SIGKILL after --kill-after.
+const endOfCommand = `Signals are forwarded to CMD's process group. In a terminal, CMD shares conch's process group, so
+Ctrl-C, prompts and pagers work as usual. If the lock is lost, CMD and all its child processes get
+SIGTERM immediately, and SIGKILL after --kill-after.
 
-No two commands run at once: after a loss the cell waits for --lock-delay before the next
-grant, by default for --kill-after and half a second more. A dead holder is replaced that much
-later than --ttl. With a shorter --lock-delay SIGKILL comes half a second before the delay
-ends. With 0 a dead holder is replaced soonest, but CMD gets no time to clean up, and the next
-command may begin a moment before CMD has ended when an operator or a pre-emption ended the
-grant. Two commands can still overlap when a machine was paused, when conch and its guard
-process were stopped together, or when a holder had no connection while its lock was broken or
-its session ended: CONCH_TOKEN is for those cases.
+After a lost lock, the cluster waits for the lock delay before it grants the lock again, so that CMD
+has time to stop. The default --lock-delay is --kill-after plus 0.5s. A crashed holder is therefore
+replaced after --ttl plus the lock delay. With a shorter --lock-delay, SIGKILL is sent 0.5s before the
+delay ends. With --lock-delay 0, failover is fastest, but CMD has no time to clean up. It may then
+briefly overlap with the next command after an operator breaks the lock or after a preemption.
 
-Conch cannot stop a process that it may not signal, such as one that sudo started, nor the
-work of a daemon, such as that of docker run or systemd-run. It names them when the lock is
-lost, and again until they have ended. A process that a daemon started is found by the
-CONCH_ variables: hand on all of them.
+Two commands can still overlap in these cases, which only the fencing token protects against:
 
-What CMD leaves running is stopped a second after its end, unless --leftovers says otherwise.`
+  - The holder's machine was paused.
+  - Both conch and its supervising (guard) process were suspended.
+  - The holder was disconnected when its lock was broken or its session was ended.
+
+Conch cannot stop processes that it has no permission to signal (such as those started by sudo), or
+work that a daemon runs (such as docker run or systemd-run). After a lost lock, conch reports these
+processes until they exit. It recognizes a daemon's processes by their CONCH_ environment variables,
+so pass all of those variables on.
+
+Background processes that CMD leaves behind are stopped one second after CMD exits (see --leftovers).`
 
 // leftovers are the values of --leftovers.
 var leftovers = map[string]child.Leftovers{
@@ -52,16 +55,16 @@ type request struct {
 // flags adds those that both commands have. held is what the command runs under.
 func (r *request) flags(c *cobra.Command, held string) {
 	f := c.Flags()
-	f.DurationVar(&r.AtMost, "at-most", 0, "lose the "+held+" after this time, at most 8760h (default: no limit)")
-	f.StringArrayVar(&r.labels, "label", nil, "show `KEY=VALUE` to others, besides host, pid, user and cmd, the program's name; can be repeated")
-	f.BoolVar(&r.showArgs, "show-args", false, "show the arguments of CMD to others, too")
-	f.Bool("quiet", false, "write nothing about conch itself to standard error, and only set the exit status")
+	f.DurationVar(&r.AtMost, "at-most", 0, "give up the "+held+" and stop CMD after this time, at most 8760h (default: no limit)")
+	f.StringArrayVar(&r.labels, "label", nil, "add the label `KEY=VALUE`, which other clients can see; host, pid, user and cmd are set automatically (repeatable)")
+	f.BoolVar(&r.showArgs, "show-args", false, "include the arguments of CMD in the cmd label")
+	f.Bool("quiet", false, "suppress conch's own messages on standard error; check the exit code instead")
 	f.DurationVar(&r.KillAfter, "kill-after", 5*time.Second, "time between SIGTERM and SIGKILL when the "+held+" is lost")
-	f.StringVar(&r.leftovers, "leftovers", "end", "what becomes of processes that CMD leaves running, `end|wait|leave`: they are stopped after a second, waited for with the "+held+" held, or run on without it")
-	f.Var(&r.Contention, "on-contention", "send CMD this `SIGNAL` once others wait for the "+held+", such as USR1 or TERM")
-	f.StringVar(&r.WatchFile, "watch-file", "", "lose the "+held+" when `FILE` has not changed for --stale: CMD hangs")
-	f.DurationVar(&r.Stale, "stale", defaultStale, "how long the file of --watch-file may stay as it is")
-	f.Var(&r.LockDelay, "lock-delay", "time between the loss of the "+held+" and the next grant, at most 1h (default: --kill-after and 0.5s more; 0s without CMD)")
+	f.StringVar(&r.leftovers, "leftovers", "end", "`end|wait|leave` for processes that CMD leaves behind: stop them after 1s, keep the "+held+" until they exit, or leave them running")
+	f.Var(&r.Contention, "on-contention", "send this `SIGNAL` (such as USR1 or TERM) to CMD when another client waits for the "+held)
+	f.StringVar(&r.WatchFile, "watch-file", "", "treat CMD as hung, and stop it, if `FILE` is not modified within --stale")
+	f.DurationVar(&r.Stale, "stale", defaultStale, "maximum time between modifications of --watch-file")
+	f.Var(&r.LockDelay, "lock-delay", "how long the cluster waits before it reassigns a lost "+held+", at most 1h (default: --kill-after plus 0.5s; 0s without CMD)")
 }
 
 // check refuses what can be seen to be wrong without a cluster.
@@ -71,19 +74,19 @@ func (r *request) check() error {
 	}
 	switch {
 	case r.Wait < 0:
-		return usage("--wait %v: 0 or more is allowed", r.Wait)
+		return usage("--wait must not be negative, got %v", r.Wait)
 	case r.Try && r.Bounded:
-		return usage("--try and --wait %v: only one of them is allowed", r.Wait)
+		return usage("--try and --wait %v cannot be used together", r.Wait)
 	case r.LockDelay.Duration < 0 || r.LockDelay.Duration > run.MaxLockDelay:
-		return usage("--lock-delay %v: 0 to %v are allowed", r.LockDelay.Duration, run.MaxLockDelay)
+		return durationOutOfRange("--lock-delay", r.LockDelay.Duration, 0, run.MaxLockDelay)
 	case r.KillAfter < 0:
-		return usage("--kill-after %v: 0 or more is allowed", r.KillAfter)
+		return usage("--kill-after must not be negative, got %v", r.KillAfter)
 	case r.Conflict < 0 || r.Conflict > 255:
-		return usage("-E %d: 0 to 255 are allowed", r.Conflict)
+		return usage("-E must be between 0 and 255, got %d", r.Conflict)
 	case r.AtLeast < 0 || r.AtLeast > sdk.MaxAtLeast:
-		return usage("--at-least %v: 0 to %v are allowed; conch once is for longer periods", r.AtLeast, sdk.MaxAtLeast)
+		return usage("%v; use conch once for longer periods", durationOutOfRange("--at-least", r.AtLeast, 0, sdk.MaxAtLeast))
 	case r.AtMost < 0 || r.AtMost > sdk.MaxAtMost:
-		return usage("--at-most %v: 0 to %v are allowed", r.AtMost, sdk.MaxAtMost)
+		return durationOutOfRange("--at-most", r.AtMost, 0, sdk.MaxAtMost)
 	}
 	r.Labels = ownLabels(r.Cmd, r.showArgs)
 	if err := parseLabels(r.Labels, r.labels); err != nil {
@@ -92,15 +95,15 @@ func (r *request) check() error {
 	var known bool
 	switch r.Leftovers, known = leftovers[r.leftovers]; {
 	case !known:
-		return usage("--leftovers %s: end, wait and leave are allowed", quote(r.leftovers))
+		return usage("--leftovers must be end, wait or leave, got %s", quote(r.leftovers))
 	case len(r.Cmd) == 0 && r.Contention.Signal != 0:
-		return usage("--on-contention %v: it is for a command, and there is none", &r.Contention)
+		return usage("--on-contention %v requires a command after --", &r.Contention)
 	case len(r.Cmd) == 0 && r.WatchFile != "":
-		return usage("--watch-file %s: it is for a command, and there is none", quote(r.WatchFile))
+		return usage("--watch-file %s requires a command after --", quote(r.WatchFile))
 	case r.WatchFile == "" && r.Stale != defaultStale:
-		return usage("--stale %v: it goes with --watch-file", r.Stale)
+		return usage("--stale %v requires --watch-file", r.Stale)
 	case r.Stale <= 0:
-		return usage("--stale %v: more than 0 is allowed", r.Stale)
+		return usage("--stale must be positive, got %v", r.Stale)
 	}
 	return nil
 }
@@ -120,7 +123,7 @@ func nameAndCommand(cmd *cobra.Command, args []string) error {
 	if dash := cmd.ArgsLenAtDash(); dash >= 0 {
 		own = dash
 		if dash == len(args) {
-			return usage("there is no command after --")
+			return usage("missing command after --")
 		}
 	}
 	if own == 0 {
@@ -146,7 +149,7 @@ func (a *App) sayHeld(what, name string) {
 	if meant == "" && !a.ErrTerminal {
 		return
 	}
-	text := fmt.Sprintf("%s until you press Ctrl-C; %s %s -- CMD runs a command meanwhile", what, a.cmd.CommandPath(), shellWords([]string{name}))
+	text := fmt.Sprintf("%s until you press Ctrl-C; to run a command instead, use %s %s -- CMD", what, a.cmd.CommandPath(), shellWords([]string{name}))
 	if meant != "" {
 		text += "; did you mean " + meant + "?"
 	}

@@ -44,7 +44,7 @@ func TestQuiet(t *testing.T) {
 		{"lost", "lock x --on-contention USR1 -- sleep 1000", lost, 70, ""},
 
 		{"wrong flag", "lock x --tty 1s -- true", nil, 64, "unknown flag: --tty"},
-		{"wrong value", "lock x --ttl 1ms -- true", nil, 64, "--ttl 1ms"},
+		{"wrong value", "lock x --ttl 1ms -- true", nil, 64, "--ttl must be between"},
 		{"refused as wrong", "lock x -- true", refusing(api.Code_INVALID_ARGUMENT, "not like this"), 64, "not like this"},
 		{"no --", "lock x df -h", nil, 64, "put -- before the command"},
 		{"no such program", "lock x -- no-such-command-of-conch", nil, 127, "cannot run no-such-command-of-conch"},
@@ -89,7 +89,7 @@ func TestTryUnderItself(t *testing.T) {
 			outer       memcell.Claim
 		}{{"lock", "held", c.Claim("x")}, {"elect", "led", c.Campaign(&api.CampaignRequest{Name: "x"})}} {
 			got := executeWith(c, map[string]string{"CONCH_SESSION": fmt.Sprint(tt.outer.Session)}, tt.command, "x", "--try", "-E", "0", "--quiet", "--", "true")
-			if got.code != 0 || got.err != "conch: x is "+tt.is+" "+by(tt.outer)+", you would be 1st: this command runs under it\n" {
+			if got.code != 0 || got.err != "conch: x is "+tt.is+" "+by(tt.outer)+", you would be 1st in line: this command already runs under that holder\n" {
 				t.Errorf("%s: exit status %d, %s", tt.command, got.code, got.err)
 			}
 		}

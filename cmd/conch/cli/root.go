@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"strings"
 
 	"github.com/spf13/cobra"
 )
@@ -13,7 +12,9 @@ const (
 	groupServer    = "server"
 	groupLocks     = "locks"
 	groupElections = "elections"
+	groupData      = "data"
 	groupCluster   = "cluster"
+	groupSecurity  = "security"
 	groupOther     = "other"
 )
 
@@ -25,19 +26,15 @@ func (a *App) root() *cobra.Command {
 	version := false
 	root := &cobra.Command{
 		Use:   "conch",
-		Short: "A distributed lock service: server and command line",
-		Long: `Conch is a distributed lock and leader-election service. Claims are granted in order,
-and every grant has a higher token, by which a resource rejects stale writers.
+		Short: "A distributed lock and leader-election service",
+		Long: `Locks are granted in request order. Each grant has a higher fencing token than the previous one, so
+the protected resource can reject writes from a stale holder.
 
-Results are on standard output, messages on standard error. Every flag has an
-environment variable: CONCH_ and its name in capitals, unless its help says otherwise.
+Results go to standard output, and messages to standard error. Every flag has an environment variable,
+such as CONCH_ENDPOINTS for --endpoints. The help of a flag shows the variable if its name differs.
 
-A duration is like 500ms, 30s, 1h30m or 2d. Lists have commas between their values. A word
-that begins with - is not taken for a flag when it follows --, or when it is a number.
-
-Exit status: 0 done; 1 refused or failed; 64 wrong usage; 69 no cluster; 70 the
-lock or the leadership was lost while the command ran; 75 not acquired. A command
-that ran under a lock or as a leader has its own status passed on.`,
+Write durations as 500ms, 30s, 1h30m or 2d, and separate list items with commas. Put an argument that
+starts with - after --, unless it is a number. Every ls command also accepts the name list.` + exitCodesHelp(),
 		Example: `  conch dev
   conch lock backup -- ./backup.sh
   conch elect primary -- ./serve
@@ -68,7 +65,7 @@ that ran under a lock or as a leader has its own status passed on.`,
 		}),
 	}
 	root.SetContext(context.WithValue(context.Background(), appKey{}, a))
-	root.Flags().BoolVar(&version, "version", false, "print the version of this program")
+	root.Flags().BoolVar(&version, "version", false, "print the version")
 	a.global.add(root.PersistentFlags())
 	addHelp(root)
 	root.SetFlagErrorFunc(wrongFlag)
@@ -76,7 +73,9 @@ that ran under a lock or as a leader has its own status passed on.`,
 		&cobra.Group{ID: groupServer, Title: "Server:"},
 		&cobra.Group{ID: groupLocks, Title: "Locks:"},
 		&cobra.Group{ID: groupElections, Title: "Elections:"},
-		&cobra.Group{ID: groupCluster, Title: "Sessions, keys, cluster:"},
+		&cobra.Group{ID: groupData, Title: "Data:"},
+		&cobra.Group{ID: groupCluster, Title: "Cluster:"},
+		&cobra.Group{ID: groupSecurity, Title: "Security:"},
 		&cobra.Group{ID: groupOther, Title: "Other:"},
 	)
 	root.SetHelpCommandGroupID(groupOther)
@@ -87,16 +86,19 @@ that ran under a lock or as a leader has its own status passed on.`,
 		{groupServer, []*cobra.Command{devCommand(), serveCommand()}},
 		{groupLocks, []*cobra.Command{lockCommand(), onceCommand(), locksCommand(), tokenCommand()}},
 		{groupElections, []*cobra.Command{electCommand(), electionsCommand()}},
+		{groupData, []*cobra.Command{kvCommand(), sessionsCommand(), importCommand()}},
 		{groupCluster, []*cobra.Command{
-			sessionsCommand(), kvCommand(), statusCommand(), uiCommand(), membersCommand(), cellsCommand(), leaderCommand(), snapshotCommand(), importCommand(), settingsCommand(), authCommand(), auditCommand(), loginCommand(), logoutCommand(), certsCommand(), hashCommand(), benchCommand(),
+			statusCommand(), uiCommand(), membersCommand(), cellsCommand(), leaderCommand(), snapshotCommand(), settingsCommand(), hashCommand(),
 		}},
-		{groupOther, []*cobra.Command{versionCommand(), completionCommand()}},
+		{groupSecurity, []*cobra.Command{authCommand(), auditCommand(), loginCommand(), logoutCommand(), certsCommand()}},
+		{groupOther, []*cobra.Command{benchCommand(), versionCommand(), completionCommand()}},
 	} {
 		for _, c := range g.commands {
 			c.GroupID = g.id
 			root.AddCommand(c)
 		}
 	}
+	addListAliases(root)
 	visitFlags(root, describeVariable)
 	visitFlags(root, a.readAsTyped)
 	a.addCompletion(root)
@@ -108,7 +110,7 @@ func group(use, short, example string, below ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{
 		Use: use, Short: short, Example: example,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return usage("%s: one of %s is needed", cmd.Name(), strings.Join(names(cmd), ", "))
+			return usage("missing subcommand: %s", subcommandChoices(cmd))
 		},
 	}
 	c.AddCommand(below...)
@@ -137,7 +139,7 @@ func between(least int, what ...string) cobra.PositionalArgs {
 		case len(args) < least:
 			return usage("%s is missing", what[len(args)])
 		case len(args) > len(what):
-			return usage("%q is one argument too many", args[len(what)])
+			return usage("unexpected argument %q", args[len(what)])
 		}
 		return nil
 	}

@@ -15,10 +15,10 @@ import (
 // each other. Clients need none.
 func (g *globals) serverTLS(node config.Serve, several bool) (s host.TLS, err error) {
 	if g.cell != coordinator.DefaultCell {
-		return s, usage("--cell %q: a server hosts the cell %q alone", g.cell, coordinator.DefaultCell)
+		return s, usage("--cell %q cannot be used with a server, which always starts with the cell %q; add cells with conch cells create", g.cell, coordinator.DefaultCell)
 	}
 	if (node.PeerCert == "") != (node.PeerKey == "") {
-		return s, usage("--peer-cert %q and --peer-key %q: both or none are allowed", node.PeerCert, node.PeerKey)
+		return s, usage("--peer-cert and --peer-key must be used together, got --peer-cert %q and --peer-key %q", node.PeerCert, node.PeerKey)
 	}
 	files, clients := g.files(), g.files().Authorities
 	if node.ClientCacert != "" {
@@ -33,16 +33,16 @@ func (g *globals) serverTLS(node config.Serve, several bool) (s host.TLS, err er
 		files.Authorities = certificates.File{Flag: "--peer-cacert", Path: node.PeerCacert}
 	}
 	if node.ClientCacert != "" && g.cert == "" {
-		return s, usage("--client-cacert %q: clients show certificates over TLS alone: give --cert, --key and --cacert", node.ClientCacert)
+		return s, usage("--client-cacert %q requires TLS: set --cert, --key and --cacert", node.ClientCacert)
 	}
 	if files.Cert.Path == "" && files.Authorities.Path == "" {
 		if i := slices.IndexFunc(g.secured, func(flag string) bool { return flag != "endpoints" }); i >= 0 {
-			return s, usage("--%s: https:// asks for TLS: give --cert, --key and --cacert", g.secured[i])
+			return s, usage("--%s with https:// requires TLS: set --cert, --key and --cacert", g.secured[i])
 		}
 		return s, nil
 	}
 	if files.Cert.Path == "" || files.Authorities.Path == "" || g.cert == "" && g.cacert != "" {
-		return s, usage("a node needs all of --cert %q, --key %q and --cacert %q, or none; --peer-cert %q, --peer-key %q and --peer-cacert %q take their place between nodes",
+		return s, usage("TLS requires all of --cert %q, --key %q and --cacert %q; for the peer port, --peer-cert %q, --peer-key %q and --peer-cacert %q override them",
 			g.cert, g.key, g.cacert, node.PeerCert, node.PeerKey, node.PeerCacert)
 	}
 	if s.Peer, err = openCertificates(files); err != nil {

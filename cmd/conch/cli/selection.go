@@ -34,7 +34,7 @@ var lockOrders = map[lockOrder]func(a, b sdk.LockInfo) int{
 func (o *lockOrder) Set(text string) error {
 	text = strings.ToLower(text)
 	if _, known := lockOrders[lockOrder(text)]; !known {
-		return errors.New("name, held and waiting are allowed")
+		return errors.New("must be name, held or waiting")
 	}
 	*o = lockOrder(text)
 	return nil

@@ -21,27 +21,26 @@ func serveCommand() *cobra.Command {
 	cluster, file := "", ""
 	c := &cobra.Command{
 		Use: "serve", Short: "Run one node of a cluster",
-		Long: `Serve runs one node until it gets SIGINT or SIGTERM: it then hands leadership over and
-stops. It prints "ready CLIENT-ADDRESS" on standard output once it serves. Logs are on
-standard error.
+		Long: `Runs one node until SIGINT or SIGTERM. On shutdown, the node first transfers the Raft leadership. It
+prints "ready CLIENT-ADDRESS" on standard output when it is serving, and logs to standard error. It
+keeps running when its terminal or output is closed, even without nohup.
 
-It runs on when its terminal or its output is closed, also without nohup. Certificates
-are read again when their files change. SIGHUP has them read at once, and log-level from
-the file of --config too.
+A single node needs only --data-dir. In a larger cluster, each node needs a unique --name and the same
+--initial-cluster.
 
-A single node needs --data-dir alone. Each node of a larger cluster has its own --name,
-and the same --initial-cluster as the others.
+The cluster bootstraps once all nodes in --initial-cluster are running with the same list. Until then,
+a node is not ready, and both its log and GET /readyz show what it is waiting for. After bootstrap,
+the node ignores the list and uses the membership stored in its data directory.
 
-At the first start a cluster begins once all nodes of --initial-cluster run and have the
-same list. Until then a node is not ready and says what it waits for, also at GET /readyz.
-A node that has data goes on with the members that it knows, whatever the list says.
+--cert, --key and --cacert enable TLS on the client and peer ports. Nodes authenticate each other with
+mTLS. Client certificates are optional, and identify the client. Use --peer-cert, --peer-key and
+--peer-cacert for separate certificates on the peer port.
 
-With --cert, --key and --cacert both ports use TLS. Nodes show their certificate to each
-other. Clients need none, but can show one to identify themselves. The port between nodes can
-have certificates of its own.
+Certificates are reloaded when their files change. SIGHUP reloads them immediately, and also reloads
+log-level from the configuration file.
 
-Settings come from flags, else from the environment, else from the TOML file of
---config, whose keys are the names of these flags.`,
+Flags override environment variables, which override the TOML file given by --config. The keys in that
+file are the flag names.`,
 		Example: `  conch serve --data-dir /var/lib/conch
   conch serve --name n1 --data-dir /var/lib/conch \
     --listen-client 10.0.0.1:7654 --listen-peer 10.0.0.1:7754 \
@@ -50,33 +49,38 @@ Settings come from flags, else from the environment, else from the TOML file of
 		Args: exactly(),
 	}
 	f := c.Flags()
-	f.StringVar(&s.Name, config.KeyName, "", "this node's `NAME`, one of --initial-cluster (default for a single node: n1)")
-	f.StringVar(&s.Cluster, config.KeyCluster, "conch", "`NAME` of the cluster, the same on all nodes: those of another one are refused, and so is their data")
-	f.StringVar(&s.DataDir, config.KeyDataDir, "", "folder `DIR` of this node's data, its alone")
+	f.StringVar(&s.Name, config.KeyName, "", "`NAME` of this node, as listed in --initial-cluster (default for a single node: n1)")
+	f.StringVar(&s.Cluster, config.KeyCluster, "conch", "cluster `NAME`, the same on all nodes; peers and data directories of another cluster are rejected")
+	f.StringVar(&s.DataDir, config.KeyDataDir, "", "data `DIRECTORY` (one per node)")
 	f.StringVar(&s.ListenClient, config.KeyListenClient, defaultEndpoint, "`HOST:PORT` to listen on for clients")
-	f.StringVar(&s.ListenPeer, config.KeyListenPeer, "127.0.0.1:7754", "`HOST:PORT` to listen on for other nodes")
-	f.StringVar(&s.ListenMetrics, config.KeyListenMetrics, "", "`HOST:PORT` to listen on for GET /metrics, /healthz and /readyz alone, without TLS and credentials")
+	f.StringVar(&s.ListenPeer, config.KeyListenPeer, "127.0.0.1:7754", "`HOST:PORT` to listen on for peer nodes")
+	f.StringVar(&s.ListenMetrics, config.KeyListenMetrics, "", "additional `HOST:PORT` that serves only /metrics, /healthz and /readyz, without TLS or authentication")
 	f.StringVar(&s.AdvertiseClient, config.KeyAdvertiseClient, "", "`HOST:PORT` at which clients reach this node (default: --listen-client)")
-	f.StringVar(&s.AdvertisePeer, config.KeyAdvertisePeer, "", "`HOST:PORT` at which other nodes find this one (default: as in --initial-cluster)")
+	f.StringVar(&s.AdvertisePeer, config.KeyAdvertisePeer, "", "`HOST:PORT` at which peers reach this node (default: its address in --initial-cluster)")
 	f.StringSliceVar(&s.AllowHosts, config.KeyAllowHost, nil, allowHostUsage)
 	f.StringSliceVar(&s.AllowOrigins, config.KeyAllowOrigin, nil, allowOriginUsage)
 	doorFlags(f, &s.Doors)
-	f.BoolVar(&s.AdminBySocket, config.KeyAdminSocket, false, "accept the first administrator only through the socket in --data-dir, or with a client certificate")
-	f.StringVar(&cluster, config.KeyInitialCluster, "", "all nodes with their peer addresses, `NAME=HOST:PORT` with commas between (default: this node alone)")
-	f.StringSliceVar(&s.FoundWithout, config.KeyFoundWithout, nil, "begin the cluster although this node of --initial-cluster, `NAME`, does not answer: only for one that is gone for good")
-	f.BoolVar(&s.Join, config.KeyJoin, false, "begin no cluster, and wait until one adds this node: conch members add")
-	f.BoolVar(&s.Rejoin, config.KeyRejoin, false, "with an empty directory, ask the cluster of --initial-cluster to add this node, or to let it replace itself")
-	f.IntVar(&s.MaxLevel, config.KeyMaxLevel, 0, "keep the cell at level `N`, so that the version before can take over again (default: it rises once all nodes can)")
-	settingsFlags(f, &s.Settings, "; counts when the cell begins, see conch settings")
-	f.StringVar(&s.PeerCert, config.KeyPeerCert, "", "certificate `FILE` for the other nodes (default: --cert)")
-	f.StringVar(&s.PeerKey, config.KeyPeerKey, "", "key `FILE` of --peer-cert")
-	f.StringVar(&s.PeerCacert, config.KeyPeerCacert, "", "`FILE` of the authorities that the other nodes must be certified by (default: --cacert)")
-	f.StringVar(&s.ClientCacert, config.KeyClientCacert, "", "`FILE` of the authorities whose certificates identify clients (default: --cacert)")
-	f.StringVar(&s.LogLevel, config.KeyLogLevel, "info", "`LEVEL`: debug, info, warn or error")
-	f.StringVar(&s.LogFormat, config.KeyLogFormat, "json", "`FORMAT` of logs: json or text")
-	f.StringVar(&file, "config", "", "TOML `FILE` with the same names")
+	f.BoolVar(&s.AdminBySocket, config.KeyAdminSocket, false, "allow creating the first administrator only through the Unix socket in --data-dir, or with a client certificate")
+	f.StringVar(&cluster, config.KeyInitialCluster, "", "comma-separated `NAME=HOST:PORT` peer addresses of all nodes, for bootstrap (default: only this node)")
+	f.StringSliceVar(&s.FoundWithout, config.KeyBootstrapWithout, nil, "bootstrap without waiting for the node `NAME` of --initial-cluster; use only if that node is permanently lost")
+	foundWithout := f.StringSlice(config.KeyFoundWithout, nil, "")
+	hideAlias(f, config.KeyFoundWithout, config.KeyBootstrapWithout)
+	f.BoolVar(&s.Join, config.KeyJoin, false, "join an existing cluster instead of bootstrapping; wait for conch members add")
+	f.BoolVar(&s.Rejoin, config.KeyRejoin, false, "if the data directory is empty, automatically join the cluster in --initial-cluster, as a new or replacement member")
+	f.IntVar(&s.MaxLevel, config.KeyMaxLevel, 0, "during an upgrade, stay at feature level `N` so that a rollback remains possible (default: advance once all nodes are upgraded)")
+	settingsFlags(f, &s.Settings, " (bootstrap only; change it later with conch settings)")
+	f.StringVar(&s.PeerCert, config.KeyPeerCert, "", "TLS certificate `FILE` for the peer port (default: --cert)")
+	f.StringVar(&s.PeerKey, config.KeyPeerKey, "", "private key `FILE` for --peer-cert")
+	f.StringVar(&s.PeerCacert, config.KeyPeerCacert, "", "CA certificate `FILE` for verifying peers (default: --cacert)")
+	f.StringVar(&s.ClientCacert, config.KeyClientCacert, "", "CA certificate `FILE` for verifying mTLS client certificates (default: --cacert)")
+	f.StringVar(&s.LogLevel, config.KeyLogLevel, "info", "log `LEVEL`: debug, info, warn or error")
+	f.StringVar(&s.LogFormat, config.KeyLogFormat, "json", "log `FORMAT`: json or text")
+	f.StringVar(&file, "config", "", "TOML configuration `FILE`; its keys are the flag names")
 	c.RunE = action(func(ctx context.Context, a *App, _ []string) error {
 		settings, err := fromFile(c, file)
+		if effectiveFlag(c, config.KeyBootstrapWithout).Hidden {
+			s.FoundWithout = *foundWithout
+		}
 		switch {
 		case err != nil:
 		case given(c, config.KeyInitialCluster): // also when it is empty, as a variable that is not set leaves it
@@ -92,7 +96,7 @@ Settings come from flags, else from the environment, else from the TOML file of
 			err = checkSettings(c, s.Settings)
 		}
 		if least, most := coordinator.Levels(); err == nil && s.MaxLevel != 0 && (s.MaxLevel < least || s.MaxLevel > most) {
-			err = &config.Error{Key: config.KeyMaxLevel, Value: strconv.Itoa(s.MaxLevel), Allowed: fmt.Sprintf("%d to %d are allowed", least, most)}
+			err = &config.Error{Key: config.KeyMaxLevel, Value: strconv.Itoa(s.MaxLevel), Allowed: fmt.Sprintf("must be between %d and %d", least, most)}
 		}
 		if err != nil {
 			return withSource(err, c)
@@ -104,15 +108,15 @@ Settings come from flags, else from the environment, else from the TOML file of
 
 // doorFlags adds the flags that let clients of other systems in.
 func doorFlags(f *pflag.FlagSet, d *config.Doors) {
-	f.StringVar(&d.Etcd, config.KeyEtcdCell, config.DefaultCell, "`CELL` that clients of etcd see on the client port, or none")
-	f.StringVar(&d.ZooKeeper, config.KeyZooKeeperCell, config.NoCell, "`CELL` that clients of ZooKeeper see on the client port, or none")
-	f.StringVar(&d.Redis, config.KeyRedisCell, config.NoCell, "`CELL` that lock libraries for Redis see on the client port, or none")
-	f.StringVar(&d.Consul, config.KeyConsulCell, config.NoCell, "`CELL` that Consul's clients of locks and keys see on the client port, or none")
+	f.StringVar(&d.Etcd, config.KeyEtcdCell, config.DefaultCell, "serve the etcd-compatible API for this `CELL` on the client port; \"none\" disables it")
+	f.StringVar(&d.ZooKeeper, config.KeyZooKeeperCell, config.NoCell, "enable the ZooKeeper-compatible API for this `CELL`, such as \"default\"")
+	f.StringVar(&d.Redis, config.KeyRedisCell, config.NoCell, "enable the Redis-compatible lock API for this `CELL`, such as \"default\"")
+	f.StringVar(&d.Consul, config.KeyConsulCell, config.NoCell, "enable the Consul-compatible lock and KV API for this `CELL`, such as \"default\"")
 }
 
-const allowOriginUsage = "`ORIGIN` of another site whose pages may call this server from a browser, like https://app.example; * allows all"
+const allowOriginUsage = "allow cross-origin (CORS) requests from this `ORIGIN`, such as https://app.example; * allows all"
 
-const allowHostUsage = "further host `NAME` of this server for pages in a browser; other programs may use any name"
+const allowHostUsage = "additional host `NAME` under which browsers may reach this server; other clients may use any name"
 
 // serve runs one node until a signal stops it.
 func (a *App) serve(ctx context.Context, s config.Serve, settings *settingsFile) error {

@@ -150,17 +150,17 @@ func TestServeNamesTheSource(t *testing.T) {
 		args       []string
 		says       string
 	}{
-		{"flag", "", nil, []string{"--name", "n4"}, `--name: "n4": it is not in initial-cluster (n1=127.0.0.1:2)`},
-		{"environment", "", map[string]string{"CONCH_NAME": "n5"}, nil, `CONCH_NAME: "n5": it is not in`},
-		{"file", `name = "n6"`, nil, nil, file + `: name: "n6": it is not in`},
-		{"missing", "", nil, nil, "--name: the name of a node is empty"},
+		{"flag", "", nil, []string{"--name", "n4"}, `--name: "n4": must be one of the nodes in initial-cluster (n1=127.0.0.1:2)`},
+		{"environment", "", map[string]string{"CONCH_NAME": "n5"}, nil, `CONCH_NAME: "n5": must be one of the nodes in`},
+		{"file", `name = "n6"`, nil, nil, file + `: name: "n6": must be one of the nodes in`},
+		{"missing", "", nil, nil, "--name: the node name must not be empty"},
 		{"unknown key", `nmae = "n1"`, nil, nil, file + `: unknown key "nmae": did you mean "name"?`},
-		{"not of its type", `join = "perhaps"`, nil, nil, file + `: join: "perhaps"`},
-		{"founded without a stranger", "", nil, []string{"--name", "n1", "--found-without", "n4"}, `--found-without: "n4": allowed are other nodes of initial-cluster`},
-		{"founded without itself", "", map[string]string{"CONCH_FOUND_WITHOUT": "n1"}, []string{"--name", "n1"}, `CONCH_FOUND_WITHOUT: "n1": allowed are other nodes`},
-		{"founded without a majority", "", nil, []string{"--name", "n1", "--initial-cluster", "n1=a:1,n2=b:1", "--found-without", "n2"}, "more than half of the 2 nodes"},
-		{"two of one name", "", nil, []string{"--name", "n1", "--initial-cluster", "n1=a:1,n1=b:1"}, "two nodes have the name"},
-		{"not a list of nodes", "", nil, []string{"--name", "n1", "--initial-cluster", "n1"}, "--initial-cluster: \"n1\": \"n1\" is not NAME=HOST:PORT"},
+		{"not of its type", `join = "perhaps"`, nil, nil, file + `: join: must be true or false without quotes, got "perhaps"`},
+		{"founded without a stranger", "", nil, []string{"--name", "n1", "--found-without", "n4"}, `--found-without: "n4": must be another node in initial-cluster`},
+		{"founded without itself", "", map[string]string{"CONCH_FOUND_WITHOUT": "n1"}, []string{"--name", "n1"}, `CONCH_FOUND_WITHOUT: "n1": must be another node`},
+		{"founded without a majority", "", nil, []string{"--name", "n1", "--initial-cluster", "n1=a:1,n2=b:1", "--found-without", "n2"}, "a majority of the 2 nodes"},
+		{"two of one name", "", nil, []string{"--name", "n1", "--initial-cluster", "n1=a:1,n1=b:1"}, "node names must be unique"},
+		{"not a list of nodes", "", nil, []string{"--name", "n1", "--initial-cluster", "n1"}, "--initial-cluster: \"n1\": \"n1\" must be NAME=HOST:PORT"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -183,7 +183,7 @@ func TestServeReportsItsEnd(t *testing.T) {
 		close(n.done)
 		return nil
 	})
-	if code := a.Run(args); code != 1 || !strings.Contains(errs.String(), "the node ended: the disk is full") {
+	if code := a.Run(args); code != 1 || !strings.Contains(errs.String(), "the node stopped: the disk is full") {
 		t.Errorf("exit status %d, stderr %s", code, errs)
 	}
 	a, _, errs = runner(nil, nil, nil)
@@ -260,7 +260,7 @@ func TestDevNodeEnds(t *testing.T) {
 		}
 		return nil
 	})
-	if code := a.Run([]string{"dev", "--listen", "127.0.0.1:0"}); code != 1 || !strings.Contains(errs.String(), "ended: fsync failed") {
+	if code := a.Run([]string{"dev", "--listen", "127.0.0.1:0"}); code != 1 || !strings.Contains(errs.String(), "stopped: fsync failed") {
 		t.Errorf("exit status %d, stderr %s", code, errs)
 	}
 }

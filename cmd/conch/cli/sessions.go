@@ -21,9 +21,9 @@ func sessionsCommand() *cobra.Command {
 			return list(ctx, a, "sessions", ask, entries, a.results().JSON, a.results().Sessions)
 		}),
 	}
-	ls.Flags().StringVar(&owner, "owner", "", "only sessions that this `IDENTITY` has opened; yours need no right")
+	ls.Flags().StringVar(&owner, "owner", "", "list only the sessions of this `IDENTITY`; listing your own requires no permission")
 	show := &cobra.Command{
-		Use: "show ID", Short: "Show a session and what belongs to it", Example: "  conch sessions show 17",
+		Use: "show ID", Short: "Show a session with its locks, elections and keys", Example: "  conch sessions show 17",
 		Args: exactly("ID"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
 			id, err := parseNumber("ID", args[0])
@@ -41,9 +41,9 @@ func sessionsCommand() *cobra.Command {
 	}
 	reason := ""
 	end := &cobra.Command{
-		Use: "end ID --reason TEXT", Short: "End the session of a client",
-		Long: `End ends a session: its locks are released, its claims withdrawn and its keys deleted,
-in one revision. Its client is notified, with the reason.`,
+		Use: "end ID --reason TEXT", Short: "End a client's session, and release its locks",
+		Long: `Atomically releases the session's locks, cancels its queued lock requests and deletes its keys. The
+client is notified, and sees the reason.`,
 		Example: `  conch sessions end 17 --reason "host a is gone"`,
 		Args:    exactly("ID"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
@@ -62,6 +62,6 @@ in one revision. Its client is notified, with the reason.`,
 			})
 		}),
 	}
-	end.Flags().StringVar(&reason, "reason", "", "why, as `TEXT` of at most 256 bytes")
-	return group("sessions", "See and end sessions", "  conch sessions ls\n  conch sessions show 17", ls, show, end)
+	end.Flags().StringVar(&reason, "reason", "", "reason `TEXT` for the client and the audit log (at most 256 bytes)")
+	return group("sessions", "Inspect and end sessions (leases that own locks and keys)", "  conch sessions ls\n  conch sessions show 17", ls, show, end)
 }

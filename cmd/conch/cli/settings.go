@@ -14,12 +14,12 @@ import (
 func settingsCommand() *cobra.Command {
 	var to sdk.Settings
 	c := &cobra.Command{
-		Use: "settings", Short: "Show or change the quota and the retention of history",
-		Long: `Settings shows the settings of the cell, which all nodes share. With flags it changes them,
-at once and without a restart.
+		Use: "settings", Short: "Show or change the storage quota and history retention",
+		Long: `Without flags, shows the current settings. With flags, changes them on all nodes immediately, without
+a restart.
 
-At the quota the cell refuses what makes its state grow. History ends with what is reached
-first: its age, its revisions, or a quarter of the quota.`,
+When the data reaches the quota, the cluster rejects requests that would add data. History is
+compacted when it exceeds --history-age, --history-revisions or a quarter of the quota.`,
 		Example: "  conch settings\n  conch settings --quota 4GiB --history-age 2h",
 		Args:    exactly(),
 		RunE: action(func(ctx context.Context, a *App, _ []string) error {
@@ -50,9 +50,9 @@ first: its age, its revisions, or a quarter of the quota.`,
 
 // settingsFlags adds the flags of the cell's settings. when is added to what each says.
 func settingsFlags(f *pflag.FlagSet, s *sdk.Settings, when string) {
-	f.Uint64Var(&s.QuotaBytes, config.KeyQuota, 0, "`SIZE` of the state from which on it cannot grow, like 4GiB"+when)
-	f.DurationVar(&s.HistoryAge, config.KeyHistoryAge, 0, "`DURATION` for which history is kept at most"+when)
-	f.Uint64Var(&s.HistoryRevisions, config.KeyHistoryRevs, 0, "how many revisions, `N`, history is kept for at most"+when)
+	f.Uint64Var(&s.QuotaBytes, config.KeyQuota, 0, "maximum data `SIZE`, such as 4GiB"+when)
+	f.DurationVar(&s.HistoryAge, config.KeyHistoryAge, 0, "keep history for at most this `DURATION`"+when)
+	f.Uint64Var(&s.HistoryRevisions, config.KeyHistoryRevs, 0, "keep at most `N` revisions of history"+when)
 }
 
 // checkSettings refuses settings that no cell can have. Those that were not given are 0.
@@ -62,9 +62,9 @@ func checkSettings(cmd *cobra.Command, s sdk.Settings) error {
 		wrong   bool
 		allowed string
 	}{
-		{config.KeyQuota, s.QuotaBytes < 1<<20 || s.QuotaBytes > 1<<50, "1 MiB to 1 PiB is allowed"},
-		{config.KeyHistoryAge, s.HistoryAge < time.Second || s.HistoryAge%time.Millisecond != 0, "at least 1s is allowed, in whole milliseconds"},
-		{config.KeyHistoryRevs, s.HistoryRevisions < 1 || s.HistoryRevisions > 1<<50, "1 to 2^50 are allowed"},
+		{config.KeyQuota, s.QuotaBytes < 1<<20 || s.QuotaBytes > 1<<50, "must be between 1 MiB and 1 PiB"},
+		{config.KeyHistoryAge, s.HistoryAge < time.Second || s.HistoryAge%time.Millisecond != 0, "must be at least 1s, in whole milliseconds"},
+		{config.KeyHistoryRevs, s.HistoryRevisions < 1 || s.HistoryRevisions > 1<<50, "must be between 1 and 2^50"},
 	} {
 		if x.wrong && given(cmd, x.key) {
 			return &config.Error{Key: x.key, Value: cmd.Flags().Lookup(x.key).Value.String(), Allowed: x.allowed}

@@ -55,10 +55,11 @@ func withSource(err error, cmd *cobra.Command) error {
 		return err
 	}
 	e.Source = "--" + e.Key
-	f := cmd.Flags().Lookup(e.Key)
+	f := effectiveFlag(cmd, e.Key)
 	if f == nil {
 		return err
 	}
+	e.Source = "--" + f.Name
 	if source := f.Annotations[sourceAnnotation]; source != nil {
 		e.Source = source[0]
 	}

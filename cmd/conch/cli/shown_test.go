@@ -130,7 +130,7 @@ func TestShownCommandsAreRight(t *testing.T) {
 			if i := slices.Index(words, "/etc/conch.toml"); i > 0 {
 				words[i] = settings
 			}
-			if code, errs := understands(t, words[0], words[1:]); code == exitUsage && !strings.Contains(errs, "object storage needs keys") {
+			if code, errs := understands(t, words[0], words[1:]); code == exitUsage && !strings.Contains(errs, "missing S3 credentials") {
 				t.Errorf("%s: %s\n%s", it.where, it.text, errs)
 			}
 		}

@@ -25,7 +25,7 @@ func TestBackupThatCannotBeRead(t *testing.T) {
 		}{
 			{"-", bytes.NewReader(packed.Bytes()), exitFailed, "standard input is compressed: gzip -dc FILE | conch snapshot "},
 			{"-", strings.NewReader(""), exitFailed, "standard input is damaged at byte 0"},
-			{"- --timeout 10ms", silent, exitFailed, "standard input cannot be read: nothing came for 10ms"},
+			{"- --timeout 10ms", silent, exitFailed, "standard input cannot be read: received no data for 10ms"},
 			{"gs://backups/one", nil, exitUsage, "s3://BUCKET/NAME and - are allowed"},
 		} {
 			a, _, said := runner(nil, nil, nil)

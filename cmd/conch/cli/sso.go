@@ -35,7 +35,7 @@ type elsewhere struct {
 func (e elsewhere) login(ctx context.Context, a *App, name string) error {
 	path, err := a.loginFile()
 	if err != nil {
-		return fmt.Errorf("no place for the login: %w", err)
+		return fmt.Errorf("cannot find a directory to save the login in: %w", err)
 	}
 	provider, err := a.provider(ctx, name)
 	if err != nil {
@@ -46,14 +46,14 @@ func (e elsewhere) login(ctx context.Context, a *App, name string) error {
 	var l *sso.Login
 	if e.code {
 		l, err = provider.ByCode(at, func(address, code string) {
-			a.insist("open %s on any device, and type the code %s", report.Text(address), report.Text(code))
+			a.insist("open %s on any device, and enter the code %s", report.Text(address), report.Text(code))
 		})
 	} else {
 		l, err = provider.InBrowser(at, e.callback, func(address string) {
 			a.insist("log in at %s", address)
 			go func() { // it may last as long as the browser
 				if err := a.browse(context.WithoutCancel(ctx), address); err != nil {
-					a.say("no browser was opened (%v): open the address on this machine, or use --code", err)
+					a.say("cannot open a browser (%v): open the URL on this machine, or use --code", err)
 				}
 			}()
 		})
@@ -63,10 +63,10 @@ func (e elsewhere) login(ctx context.Context, a *App, name string) error {
 	}
 	me, err := a.whoIs(ctx, l.Token)
 	if err != nil {
-		return fmt.Errorf("the cell does not accept the account: %w", err)
+		return fmt.Errorf("the cluster rejected the account: %w", err)
 	}
 	if err := keepLogin(path, l); err != nil {
-		return fmt.Errorf("keep the login: %w", err)
+		return fmt.Errorf("cannot save the login: %w", err)
 	}
 	a.warnOfOther()
 	return a.results().Done("logged in as "+report.Text(me.Name), map[string]any{"identity": me.Name, "file": path})
@@ -102,11 +102,11 @@ func (a *App) provider(ctx context.Context, name string) (sso.Provider, error) {
 	i := slices.Index(names, name)
 	switch {
 	case len(names) == 0:
-		return sso.Provider{}, errors.New("this cell has no provider to log in at: an administrator can add one with conch auth issuer add --client-id")
+		return sso.Provider{}, errors.New("single sign-on is not configured: an administrator can add a provider with conch auth issuer add --client-id")
 	case name == "" && len(names) == 1:
 		i = 0
 	case i < 0:
-		return sso.Provider{}, usage("name the provider to log in at: %s", report.Text(strings.Join(names, ", ")))
+		return sso.Provider{}, usage("choose a provider with conch login --sso NAME; available: %s", report.Text(strings.Join(names, ", ")))
 	}
 	p := me.Providers[i]
 	return sso.Provider{Name: p.Name, URL: p.URL, Client: p.Client, Authorities: p.Authorities}, nil
@@ -145,7 +145,7 @@ func (a *App) forgetLogin(ctx context.Context, path string) error {
 		ctx, cancel := context.WithTimeout(ctx, renewal)
 		defer cancel()
 		if err := l.End(ctx); err != nil {
-			a.say("%s does not know of this yet: %v", report.Text(l.Provider.URL), err)
+			a.say("cannot revoke the login at %s: %v", report.Text(l.Provider.URL), err)
 		}
 	}
 	if err := os.Remove(path + renewable); !errors.Is(err, fs.ErrNotExist) {
@@ -181,7 +181,7 @@ func (a *App) renewing(path string) func() (string, error) {
 			return other.Token, nil
 		}
 		if time.Now().After(l.Expires) {
-			return "", fmt.Errorf("the login is over, log in again with conch login --sso: %w", err)
+			return "", fmt.Errorf("the login has expired; run conch login --sso again: %w", err)
 		}
 		return l.Token, nil
 	}

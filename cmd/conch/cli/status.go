@@ -14,8 +14,8 @@ import (
 func statusCommand() *cobra.Command {
 	check := false
 	c := &cobra.Command{
-		Use: "status", Short: "Show the nodes, the leader, the size of the cell, and what needs a look",
-		Example: "  conch status\n  conch status -o json | jq -r .leader\n  conch status --check >/dev/null || echo \"look at conch status\"",
+		Use: "status", Short: "Show cluster health: nodes, leader, data size and warnings",
+		Example: "  conch status\n  conch status -o json | jq -r .leader\n  conch status --check >/dev/null || echo \"conch is unhealthy\"",
 		Args:    exactly(),
 		RunE: action(func(ctx context.Context, a *App, _ []string) error {
 			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
@@ -31,7 +31,7 @@ func statusCommand() *cobra.Command {
 				}
 				switch {
 				case s.Leader == "":
-					return exitWith(exitNoCluster, errors.New("the cell has no leader"))
+					return exitWith(exitNoCluster, errors.New("the cluster has no leader"))
 				case len(a.results().Attention(s)) > 0:
 					return exitWith(exitFailed, nil)
 				}
@@ -39,7 +39,7 @@ func statusCommand() *cobra.Command {
 			})
 		}),
 	}
-	c.Flags().BoolVar(&check, "check", false, "exit status 1 when something needs a look, and 69 when there is no leader or no node answers")
+	c.Flags().BoolVar(&check, "check", false, "exit with code 1 if there are warnings, and 69 if the cluster has no leader or is unreachable")
 	return c
 }
 
@@ -56,9 +56,10 @@ func awaitLeader(ctx context.Context, c *sdk.Client, s sdk.Status) (sdk.Status, 
 
 func hashCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "hash", Short: "Compare the state of all nodes at one index",
-		Long: `Hash has every node hash its state at one index of the log, while it goes on serving. Exit status 1 when they differ
-or one did not answer. A node whose state is not that of the majority ends: replace it with conch members replace.`,
+		Use: "hash", Short: "Check that all nodes have the same data",
+		Long: `Each node hashes its data at the same Raft log index, while it keeps serving. The exit code is 1 if
+the hashes differ or a node does not respond. A node whose data differs from the majority shuts down.
+Replace that node with conch members replace.`,
 		Example: "  conch hash",
 		Args:    exactly(),
 		RunE: action(func(ctx context.Context, a *App, _ []string) error {
@@ -71,7 +72,7 @@ or one did not answer. A node whose state is not that of the majority ends: repl
 			defer c.Close()
 			// A read needs a leader, and so does a hash, which takes longer.
 			if _, err := newest(first, c); err != nil {
-				return fmt.Errorf("no leader answers: %w", err)
+				return fmt.Errorf("cannot reach the leader: %w", err)
 			}
 			ctx, cancel = context.WithTimeout(ctx, max(hashTimeout, a.global.timeout))
 			defer cancel()
@@ -96,12 +97,12 @@ const hashTimeout = 2 * time.Minute
 
 func leaderCommand() *cobra.Command {
 	transfer := &cobra.Command{
-		Use: "transfer NODE", Short: "Hand leadership to a node",
+		Use: "transfer NODE", Short: "Transfer the Raft leadership to a node",
 		Example: "  conch leader transfer n2",
 		Args:    exactly("NODE"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
 			if args[0] == "" {
-				return usage(`NODE "": the name of a node is needed, conch status lists them`)
+				return usage("NODE must not be empty: conch status lists the node names")
 			}
 			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				leader, err := c.TransferLeader(ctx, args[0])
@@ -112,5 +113,5 @@ func leaderCommand() *cobra.Command {
 			})
 		}),
 	}
-	return group("leader", "Move leadership", "  conch leader transfer n2", transfer)
+	return group("leader", "Transfer the Raft leadership to another node", "  conch leader transfer n2", transfer)
 }

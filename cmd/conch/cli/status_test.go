@@ -23,7 +23,7 @@ func TestStatusCheck(t *testing.T) {
 		"a quota is used up": {&api.StatusResponse{Leader: "n1", Quotas: []*api.RightsQuota{
 			{Identity: "a", Limits: &api.RightsAmounts{Locks: 1}, Used: &api.RightsAmounts{Locks: 1}},
 		}}, 1, 0, ""},
-		"no leader":            {&api.StatusResponse{Nodes: []*api.NodeStatus{{Name: "n1", Healthy: true}}}, 69, 0, "the cell has no leader"},
+		"no leader":            {&api.StatusResponse{Nodes: []*api.NodeStatus{{Name: "n1", Healthy: true}}}, 69, 0, "the cluster has no leader"},
 		"no node that answers": {nil, 69, 69, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -60,7 +60,7 @@ func TestStatusOfACluster(t *testing.T) {
 	_ = leader.Process.Kill()
 	_ = leader.Wait() // it was killed
 	var got outcome
-	for end := time.Now().Add(20 * time.Second); !strings.Contains(got.out, "nobody leads primary"); {
+	for end := time.Now().Add(20 * time.Second); !strings.Contains(got.out, "election primary has had no leader"); {
 		if got = c.does("status", "--check"); time.Now().After(end) {
 			t.Fatalf("the status does not show an election without a leader: %d %s", got.code, got.out)
 		}

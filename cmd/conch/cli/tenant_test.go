@@ -45,7 +45,7 @@ func TestNarrowRights(t *testing.T) {
 // TestEmptyKeys: a file of keys that was not written is no reason to fetch them from the issuer.
 func TestEmptyKeys(t *testing.T) {
 	got := execute(newCell(t), "auth", "issuer", "add", "ci", "--url", "https://ci.example", "--keys", os.DevNull)
-	if got.code == 0 || !strings.Contains(got.err, "--keys: /dev/null is empty") {
+	if got.code == 0 || !strings.Contains(got.err, "--keys: the file /dev/null is empty") {
 		t.Errorf("exit status %d: %s", got.code, got.err)
 	}
 }

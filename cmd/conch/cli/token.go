@@ -10,13 +10,13 @@ import (
 
 func tokenCommand() *cobra.Command {
 	check := &cobra.Command{
-		Use: "check NAME TOKEN", Short: "Exit 0 while TOKEN is a current grant of NAME, 1 when it is not",
-		Long: `Check asks the cell whether TOKEN is a current grant of the lock NAME.
+		Use: "check NAME TOKEN", Short: "Check that a fencing token is current (exit code 0) or stale (exit code 1)",
+		Long: `Checks whether TOKEN belongs to a current holder of the lock NAME. Use it in a script immediately
+before writing to a resource that cannot check fencing tokens itself.
 
-It is for scripts that act on resources which cannot check tokens themselves, right
-before they act. It narrows the gap but does not close it: the lock may be lost
-between the answer and the act. A resource that remembers the largest token it has
-seen and refuses smaller ones closes it.`,
+The check reduces the risk but does not remove it: the lock can be lost between the check and the
+write. For full protection, the resource must remember the highest token it has seen, and reject
+lower tokens.`,
 		Example: `  conch token check backup "$CONCH_TOKEN" && mv out.tmp out`,
 		Args:    nameAnd("TOKEN"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {

@@ -40,7 +40,7 @@ func (a *App) readAsTyped(f *pflag.Flag) {
 func (a *App) reader(f *pflag.Flag) func(string) (string, error) {
 	switch f.Name {
 	case "endpoints", "listen", "peer", config.KeyListenClient, config.KeyListenPeer, config.KeyListenMetrics, config.KeyAdvertiseClient,
-		config.KeyAdvertisePeer, config.KeyInitialCluster, config.KeyAllowHost, config.KeyFoundWithout:
+		config.KeyAdvertisePeer, config.KeyInitialCluster, config.KeyAllowHost, config.KeyBootstrapWithout, config.KeyFoundWithout:
 		return func(text string) (string, error) {
 			list, err := config.Addresses(text)
 			if config.NeedsTLS(text) {

@@ -89,7 +89,7 @@ func TestQuotesOfTransactions(t *testing.T) {
 		}
 	}
 	for _, line := range []string{"put a 'b", "put a 'it's'", "'", "put 'a'b"} {
-		if got, err := splitWords(line); err == nil || !strings.Contains(err.Error(), "put a word that has one in double quotes") {
+		if got, err := splitWords(line); err == nil || !strings.Contains(err.Error(), "use double quotes for a word that contains a single quote") {
 			t.Errorf("%s: %q, %v", line, got, err)
 		}
 	}

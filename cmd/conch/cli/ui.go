@@ -16,10 +16,10 @@ import (
 func uiCommand() *cobra.Command {
 	print := false
 	c := &cobra.Command{
-		Use: "ui", Short: "Open the page that shows the cluster in a browser",
-		Long: `Ui opens the page of the first node of --endpoints that answers. It shows locks with their holders
-and waiters, elections, sessions, nodes and problems. Ui prints the address, too, and only that
-where there is no browser, as over SSH.`,
+		Use: "ui", Short: "Open the web UI",
+		Long: `Opens the web UI of the first reachable node in --endpoints, and prints its URL. If no browser is
+available, such as over SSH, it only prints the URL. The web UI shows locks with their holders and
+waiters, elections, sessions, nodes and warnings.`,
 		Example: "  conch ui\n  conch ui --endpoints 10.0.0.1:7654 --print",
 		Args:    exactly(),
 		RunE: action(func(ctx context.Context, a *App, _ []string) error {
@@ -33,17 +33,17 @@ where there is no browser, as over SSH.`,
 				return err
 			}
 			if err := a.browse(ctx, address); err != nil {
-				a.say("no browser was opened: %v", err)
+				a.say("cannot open a browser: %v", err)
 			}
 			return nil
 		}),
 	}
-	c.Flags().BoolVar(&print, "print", false, "print the address alone")
+	c.Flags().BoolVar(&print, "print", false, "print the URL without opening a browser")
 	setEnv(c.Flags(), "print", "CONCH_UI_PRINT")
 	return c
 }
 
-var errNoPage = errors.New("no node shows a page")
+var errNoPage = errors.New("cannot reach the web UI on any node")
 
 // pageAddress returns the page of the first endpoint that has one.
 func (a *App) pageAddress(ctx context.Context) (string, error) {
@@ -82,7 +82,7 @@ func hasPage(ctx context.Context, client *http.Client, address string) error {
 	defer resp.Body.Close()
 	_, _ = io.Copy(io.Discard, resp.Body) // the status says enough
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("it answers %s: is it a node of this version?", resp.Status)
+		return fmt.Errorf("unexpected HTTP status %s: check that this is a Conch node of the same version", resp.Status)
 	}
 	return nil
 }
@@ -100,7 +100,7 @@ func openBrowser(getenv func(string) (string, bool)) func(context.Context, strin
 			_, x := getenv("DISPLAY")
 			_, wayland := getenv("WAYLAND_DISPLAY")
 			if !x && !wayland {
-				return errors.New("there is no display")
+				return errors.New("no graphical display")
 			}
 		}
 		return exec.CommandContext(ctx, with[0], append(with[1:], address)...).Run()

@@ -27,7 +27,7 @@ func TestUI(t *testing.T) {
 		{"the first that has one", "--endpoints " + without + "," + with, nil, exitDone, page.URL + "/", ""},
 		{"another cell", "--cell billing --endpoints " + with, nil, exitDone, page.URL + "/cells/billing/", ""},
 		{"the address alone", "--print --endpoints " + with, nil, exitDone, "", ""},
-		{"without a browser", "--endpoints " + with, errors.New("there is no display"), exitDone, page.URL + "/", "no browser was opened: there is no display"},
+		{"without a browser", "--endpoints " + with, errors.New("there is no display"), exitDone, page.URL + "/", "cannot open a browser: there is no display"},
 		{"an older node", "--endpoints " + without, nil, exitNoCluster, "", "404 Not Found"},
 	} {
 		t.Run(x.what, func(t *testing.T) {
@@ -54,7 +54,7 @@ func TestNoPage(t *testing.T) {
 	a.Err, a.Getenv = &messages, func(string) (string, bool) { return "", false }
 	a.global.endpoints = []string{defaultEndpoint}
 	a.complain(fmt.Errorf("%w: connection refused", errNoPage), "conch ui")
-	if !strings.Contains(messages.String(), "no node shows a page: connection refused; if the cluster is elsewhere, name its nodes in CONCH_ENDPOINTS") {
+	if !strings.Contains(messages.String(), "cannot reach the web UI on any node: connection refused; if the cluster runs elsewhere, set --endpoints or CONCH_ENDPOINTS") {
 		t.Errorf("said %q", messages.String())
 	}
 }

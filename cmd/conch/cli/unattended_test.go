@@ -10,18 +10,18 @@ import (
 // A lock without a command seems to hang. At a terminal conch says what it does, and a name that is
 // also a command is taken for a slip everywhere.
 func TestHoldingIsExplained(t *testing.T) {
-	const until = " until you press Ctrl-C; conch "
+	const until = " until you press Ctrl-C; to run a command instead, use conch "
 	for _, tt := range []struct {
 		line     string
 		terminal bool
 		says     string
 	}{
-		{"lock backup", true, "conch: lock backup is held" + until + "lock backup -- CMD runs a command meanwhile\n"},
+		{"lock backup", true, "conch: lock backup is held" + until + "lock backup -- CMD\n"},
 		{"lock backup", false, ""},
 		{"lock backup --quiet", true, ""},
 		{"lock ls", true, "; did you mean conch locks ls?\n"},
 		{"lock ls", false, "; did you mean conch locks ls?\n"},
-		{"elect primary --once", true, "conch: this process is a candidate in primary" + until + "elect primary -- CMD runs a command meanwhile\n"},
+		{"elect primary --once", true, "conch: this process is a candidate in primary" + until + "elect primary -- CMD\n"},
 		{"elect primary --once", false, ""},
 		{"elect ls --once", false, "; did you mean conch elections ls?\n"},
 	} {

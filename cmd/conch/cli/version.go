@@ -29,7 +29,7 @@ func commit() string {
 
 func versionCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "version", Short: "Print the version of this program", Example: "  conch version",
+		Use: "version", Short: "Print the version", Example: "  conch version",
 		Args: exactly(),
 		RunE: action(func(_ context.Context, a *App, _ []string) error { return a.showVersion() }),
 	}
@@ -47,7 +47,7 @@ func (a *App) showVersion() error {
 
 func completionCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "completion SHELL", Short: "Print a completion script for bash, zsh, fish or powershell",
+		Use: "completion SHELL", Short: "Generate shell completion for bash, zsh, fish or powershell",
 		Example: `  source <(conch completion bash)
   conch completion zsh > "${fpath[1]}/_conch"
   conch completion fish > ~/.config/fish/completions/conch.fish`,
@@ -64,7 +64,7 @@ func completionCommand() *cobra.Command {
 			case "powershell":
 				return root.GenPowerShellCompletionWithDesc(a.Out)
 			}
-			return usage("SHELL %s: bash, zsh, fish and powershell are allowed", quote(args[0]))
+			return usage("SHELL must be bash, zsh, fish or powershell, got %s", quote(args[0]))
 		}),
 	}
 }

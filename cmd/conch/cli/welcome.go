@@ -16,19 +16,19 @@ const glance = time.Second
 
 // What conch without a command suggests.
 const (
-	nextWithCluster = `  conch lock NAME -- COMMAND    run a command while it holds a lock
-  conch locks ls                see who holds what
-  conch status                  see the nodes, and what needs a look
-  conch ui                      open the page in a browser
+	nextWithCluster = `  conch lock NAME -- COMMAND    run a command while holding a lock
+  conch locks ls                list the locks and their holders
+  conch status                  show cluster health
+  conch ui                      open the web UI
 `
-	nextWithoutCluster = `  conch dev                           start a cluster here, for a first look
-  export CONCH_ENDPOINTS=HOST:7654    use one that runs elsewhere
-  conch serve --help                  run a node of your own
-  conch status                        wait longer, and see why there is no answer
+	nextWithoutCluster = `  conch dev                           start a local development cluster
+  export CONCH_ENDPOINTS=HOST:7654    connect to an existing cluster
+  conch serve --help                  learn how to run a node
+  conch status                        retry, and show the connection error
 `
 	nextWithoutRights = `  conch login NAME                       log in with a password
-  export CONCH_CREDENTIAL_FILE=FILE      show an access token
-  conch auth whoami                      see who the cluster takes you for
+  export CONCH_CREDENTIAL_FILE=FILE      use an access token
+  conch auth whoami                      show your identity and permissions
 `
 )
 
@@ -51,7 +51,7 @@ func (a *App) welcome(ctx context.Context) error {
 	state, next := "", nextWithCluster
 	switch {
 	case err == nil && len(s.Nodes) == 0:
-		state = "A node answers at " + where + ", and waits for the first start of its cluster"
+		state = "A node is running at " + where + ", and is waiting for its cluster to bootstrap"
 	case err == nil:
 		healthy := 0
 		for _, n := range s.Nodes {
@@ -59,18 +59,18 @@ func (a *App) welcome(ctx context.Context) error {
 				healthy++
 			}
 		}
-		state = fmt.Sprintf("A cluster answers at %s: %d of %d nodes healthy", where, healthy, len(s.Nodes))
+		state = fmt.Sprintf("Connected to the cluster at %s: %d of %d nodes healthy", where, healthy, len(s.Nodes))
 		if s.Leader == "" {
 			state += ", and no leader"
 		}
 	case errors.Is(err, sdk.ErrUnauthenticated) || errors.Is(err, sdk.ErrPermissionDenied):
-		state, next = "The cluster at "+where+" wants to know who you are", nextWithoutRights
+		state, next = "The cluster at "+where+" requires authentication", nextWithoutRights
 	case errors.Is(err, sdk.ErrNoLeader):
 		state = "The cluster at " + where + " has no leader"
 	case errors.Is(err, sdk.ErrUnreachable) || errors.Is(err, context.DeadlineExceeded):
-		state, next = "No cluster answers at "+where, nextWithoutCluster
+		state, next = "No cluster is reachable at "+where, nextWithoutCluster
 	default:
-		state, next = "No cluster can be asked: "+report.Line(a.explain(err)), nextWithoutCluster
+		state, next = "Cannot connect to a cluster: "+report.Line(a.explain(err)), nextWithoutCluster
 	}
 	_, err = fmt.Fprintf(a.Out, "Conch is a lock and leader-election service. %s.\n\n%s\nconch --help lists all commands.\n", state, next)
 	return err

@@ -31,7 +31,7 @@ func (d Doors) each() []door {
 func (d Doors) Check() error {
 	for _, door := range d.each() {
 		if bounds.CheckCell(cmp.Or(door.cell, door.usual)) != nil {
-			return refuse(door.key, door.cell, "the name of a cell, in lower-case letters, digits and hyphens, opens the door, and %s closes it", NoCell)
+			return refuse(door.key, door.cell, "must be a cell name (lowercase letters, digits and hyphens) to enable the API, or %s to disable it", NoCell)
 		}
 	}
 	return nil

@@ -23,7 +23,7 @@ func File(path string, known []string) (map[string]string, error) {
 		return nil, fmt.Errorf("configuration file: %w", err)
 	}
 	if info.Size() > maxFile {
-		return nil, fmt.Errorf("configuration file %s has %d bytes: at most %d are allowed", path, info.Size(), maxFile)
+		return nil, fmt.Errorf("configuration file %s must be at most %d bytes, got %d", path, maxFile, info.Size())
 	}
 	text, err := ReadText(path)
 	if err != nil {
@@ -48,7 +48,7 @@ func parse(path, text string, known []string) (map[string]string, error) {
 	out := make(map[string]string, len(tree))
 	for _, key := range slices.Sorted(maps.Keys(tree)) {
 		if _, section := tree[key].(map[string]any); section && !slices.Contains(known, key) {
-			return nil, fmt.Errorf("configuration file %s: unknown section [%s]: the settings stand in none, so remove that line", path, key)
+			return nil, fmt.Errorf("configuration file %s: unknown section [%s]: all settings are top-level, so remove that line", path, key)
 		}
 		if !slices.Contains(known, key) {
 			return nil, fmt.Errorf("configuration file %s: unknown key %q%s", path, key, suggestion(key, known))
@@ -78,7 +78,7 @@ func shallow(text string) error {
 			depth = max(0, depth-1)
 		}
 		if depth > maxDepth {
-			return fmt.Errorf("more than %d brackets are open at a time", maxDepth)
+			return fmt.Errorf("brackets are nested more than %d levels deep", maxDepth)
 		}
 	}
 	return nil
@@ -92,12 +92,12 @@ func asFlag(key string, v any) (string, error) {
 		if b, ok := v.(bool); ok {
 			return strconv.FormatBool(b), nil
 		}
-		return "", fmt.Errorf("%s: true or false is allowed, without quotes%s", show(v), instead(key, v))
+		return "", fmt.Errorf("must be true or false without quotes, got %s%s", show(v), instead(key, v))
 	case KeyMaxLevel, KeyQuota, KeyHistoryRevs:
 		if n, ok := v.(int64); ok {
 			return strconv.FormatInt(n, 10), nil
 		}
-	case KeyAllowHost, KeyAllowOrigin, KeyFoundWithout:
+	case KeyAllowHost, KeyAllowOrigin, KeyBootstrapWithout, KeyFoundWithout:
 		if list, ok := v.([]any); ok {
 			return listAsFlag(list)
 		}
@@ -113,13 +113,13 @@ func asFlag(key string, v any) (string, error) {
 		return s, nil
 	}
 	if key == KeyInitialCluster {
-		return "", fmt.Errorf("%s: a string, or a list or a table of strings is allowed", show(v))
+		return "", fmt.Errorf("must be a string, a list of strings or a table of strings, got %s", show(v))
 	}
 	if n, ok := v.(int64); ok && key == KeyHistoryAge {
 		_, err := Duration(strconv.FormatInt(n, 10))
-		return "", fmt.Errorf("%d: a string is allowed, in quotes: %w", n, err)
+		return "", fmt.Errorf("must be a quoted string, got %d: %w", n, err)
 	}
-	return "", fmt.Errorf("%s: a string is allowed, in quotes%s", show(v), instead(key, v))
+	return "", fmt.Errorf("must be a quoted string, got %s%s", show(v), instead(key, v))
 }
 
 func listAsFlag(list []any) (string, error) {
@@ -127,7 +127,7 @@ func listAsFlag(list []any) (string, error) {
 	for i, e := range list {
 		s, ok := e.(string)
 		if !ok {
-			return "", fmt.Errorf("element %d is %s: a string is allowed", i+1, show(e))
+			return "", fmt.Errorf("element %d must be a string, got %s", i+1, show(e))
 		}
 		parts[i] = s
 	}
@@ -139,7 +139,7 @@ func tableAsFlag(table map[string]any) (string, error) {
 	for _, k := range slices.Sorted(maps.Keys(table)) {
 		s, ok := table[k].(string)
 		if !ok || !strings.Contains(s, ":") {
-			return "", fmt.Errorf("%s is %s: the address of a node is allowed, in quotes. Other settings stand above the line [%s]", k, show(table[k]), KeyInitialCluster)
+			return "", fmt.Errorf("%s must be a node's address in quotes, got %s; put other settings above the line [%s]", k, show(table[k]), KeyInitialCluster)
 		}
 		parts = append(parts, k+"="+s)
 	}
@@ -160,9 +160,10 @@ func show(v any) string {
 
 // suggestion names the known key that is most similar, or all of them.
 func suggestion(key string, known []string) string {
+	known = slices.DeleteFunc(slices.Clone(known), func(k string) bool { return k == KeyFoundWithout }) // a hidden alias
 	if near := Nearest(keyLike(key), known); len(near) > 0 {
 		return fmt.Sprintf(": did you mean %q?", near[0])
 	}
 	sorted := slices.Sorted(slices.Values(known))
-	return ": the known ones are " + strings.Join(sorted, ", ")
+	return ": valid keys are " + strings.Join(sorted, ", ")
 }

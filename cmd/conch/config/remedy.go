@@ -26,7 +26,7 @@ var (
 func unreadable(text string, syntax toml.ParseError, known []string) error {
 	number := syntax.Position.Line
 	if strings.HasPrefix(strings.TrimSpace(text), "{") {
-		return errors.New(`it looks like JSON: TOML is needed, with lines like name = "n1"`)
+		return errors.New(`the file looks like JSON, but must be TOML, with lines such as name = "n1"`)
 	}
 	lines := strings.Split(text, "\n")
 	if number < 1 || number > len(lines) {
@@ -37,9 +37,9 @@ func unreadable(text string, syntax toml.ParseError, known []string) error {
 		return fmt.Errorf("line %d: %s", number, syntax.Message)
 	}
 	if len(right) > 1 {
-		return fmt.Errorf("line %d has several settings: write each on a line of its own: %s", number, strings.Join(right, " and "))
+		return fmt.Errorf("line %d has several settings: put each on its own line: %s", number, strings.Join(right, " and "))
 	}
-	return fmt.Errorf("line %d cannot be read: write %s", number, right[0])
+	return fmt.Errorf("line %d has a syntax error: write %s", number, right[0])
 }
 
 // corrected returns the settings on a line as they should be, one for each line; nil: they are not clear.
@@ -82,7 +82,7 @@ func assign(key, value string) (line string, ok bool) {
 			return "", false
 		}
 		switch key {
-		case KeyAllowHost, KeyAllowOrigin, KeyFoundWithout, KeyInitialCluster:
+		case KeyAllowHost, KeyAllowOrigin, KeyBootstrapWithout, KeyFoundWithout, KeyInitialCluster:
 			for i, e := range elements {
 				elements[i] = quoted(e)
 			}

@@ -59,7 +59,7 @@ func TestSlips(t *testing.T) {
 		"Name = \"n1\"":          `did you mean "name"`,
 		"data_dir = \"/d\"":      `did you mean "data-dir"`,
 		"initial-cluster = [\n\"n1=a:1\"\n\"n2=b:2\"\n]":        "line 3: expected a comma",
-		"[initial-cluster]\nn1 = \"a:1\"\nlog-level = \"info\"": "Other settings stand above the line [initial-cluster]",
+		"[initial-cluster]\nn1 = \"a:1\"\nlog-level = \"info\"": "put other settings above the line [initial-cluster]",
 		"name = \"n1\"\nname = \"n1\"":                          "line 2",
 	} {
 		if _, err := parse("conch.toml", text, known); err == nil || !strings.Contains(err.Error(), want) {

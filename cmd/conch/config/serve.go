@@ -17,35 +17,36 @@ import (
 
 // Names of the settings of a node: flags, keys of the file.
 const (
-	KeyName            = "name"
-	KeyCluster         = "cluster"
-	KeyDataDir         = "data-dir"
-	KeyListenClient    = "listen-client"
-	KeyListenPeer      = "listen-peer"
-	KeyListenMetrics   = "listen-metrics"
-	KeyAdvertiseClient = "advertise-client"
-	KeyAdvertisePeer   = "advertise-peer"
-	KeyAllowHost       = "allow-host"
-	KeyAllowOrigin     = "allow-origin"
-	KeyAdminSocket     = "admin-by-socket"
-	KeyEtcdCell        = "etcd-cell"
-	KeyZooKeeperCell   = "zookeeper-cell"
-	KeyRedisCell       = "redis-cell"
-	KeyConsulCell      = "consul-cell"
-	KeyInitialCluster  = "initial-cluster"
-	KeyFoundWithout    = "found-without"
-	KeyJoin            = "join"
-	KeyRejoin          = "rejoin"
-	KeyMaxLevel        = "max-level"
-	KeyQuota           = "quota"
-	KeyHistoryAge      = "history-age"
-	KeyHistoryRevs     = "history-revisions"
-	KeyPeerCert        = "peer-cert"
-	KeyPeerKey         = "peer-key"
-	KeyPeerCacert      = "peer-cacert"
-	KeyClientCacert    = "client-cacert"
-	KeyLogLevel        = "log-level"
-	KeyLogFormat       = "log-format"
+	KeyName             = "name"
+	KeyCluster          = "cluster"
+	KeyDataDir          = "data-dir"
+	KeyListenClient     = "listen-client"
+	KeyListenPeer       = "listen-peer"
+	KeyListenMetrics    = "listen-metrics"
+	KeyAdvertiseClient  = "advertise-client"
+	KeyAdvertisePeer    = "advertise-peer"
+	KeyAllowHost        = "allow-host"
+	KeyAllowOrigin      = "allow-origin"
+	KeyAdminSocket      = "admin-by-socket"
+	KeyEtcdCell         = "etcd-cell"
+	KeyZooKeeperCell    = "zookeeper-cell"
+	KeyRedisCell        = "redis-cell"
+	KeyConsulCell       = "consul-cell"
+	KeyInitialCluster   = "initial-cluster"
+	KeyBootstrapWithout = "bootstrap-without"
+	KeyFoundWithout     = "found-without" // the former name of KeyBootstrapWithout
+	KeyJoin             = "join"
+	KeyRejoin           = "rejoin"
+	KeyMaxLevel         = "max-level"
+	KeyQuota            = "quota"
+	KeyHistoryAge       = "history-age"
+	KeyHistoryRevs      = "history-revisions"
+	KeyPeerCert         = "peer-cert"
+	KeyPeerKey          = "peer-key"
+	KeyPeerCacert       = "peer-cacert"
+	KeyClientCacert     = "client-cacert"
+	KeyLogLevel         = "log-level"
+	KeyLogFormat        = "log-format"
 )
 
 const (
@@ -144,7 +145,7 @@ func ParseCluster(text string) ([]Node, error) {
 	for part := range strings.SplitSeq(text, ",") {
 		name, peer, ok := strings.Cut(strings.TrimSpace(part), "=")
 		if !ok {
-			return nil, refuse(KeyInitialCluster, text, "%q is not NAME=HOST:PORT; write them with commas between, like n1=10.0.0.1:7754,n2=10.0.0.2:7754", part)
+			return nil, refuse(KeyInitialCluster, text, "%q must be NAME=HOST:PORT; separate nodes with commas, as in n1=10.0.0.1:7754,n2=10.0.0.2:7754", part)
 		}
 		out = append(out, Node{Name: name, Peer: peer})
 	}
@@ -162,7 +163,7 @@ func (s Serve) Single() (Serve, error) {
 		return s, CheckListen(KeyListenPeer, s.ListenPeer)
 	}
 	if port == "0" {
-		return s, refuse(KeyListenPeer, s.ListenPeer, "name a port: other nodes find this one there once the cluster grows")
+		return s, refuse(KeyListenPeer, s.ListenPeer, "must have a fixed port, so that nodes added later can reach this node")
 	}
 	if wildcard(s.ListenPeer) {
 		host = "127.0.0.1"
@@ -196,10 +197,10 @@ func (s Serve) Check() error {
 		}
 	}
 	if s.DataDir == "" {
-		return refuse(KeyDataDir, "", "it is not set: name the folder that keeps this node's data")
+		return refuse(KeyDataDir, "", "must be set to this node's data directory")
 	}
 	if strings.ContainsRune(s.DataDir, 0) || filepath.Clean(s.DataDir) == "/" {
-		return refuse(KeyDataDir, s.DataDir, "name a folder that is this node's alone")
+		return refuse(KeyDataDir, s.DataDir, "must be a directory that only this node uses")
 	}
 	if err := CheckListen(KeyListenClient, s.ListenClient); err != nil {
 		return err
@@ -224,7 +225,7 @@ func (s Serve) Check() error {
 	}
 	for _, host := range s.AllowHosts {
 		if _, err := netip.ParseAddr(host); err != nil && !hostPattern(host) {
-			return refuse(KeyAllowHost, host, "it is not the name of a host, like conch.example: write it without a port; a * can stand for a label between others, as in conch.*.svc")
+			return refuse(KeyAllowHost, host, "must be a host name without a port, such as conch.example; * may replace an inner label, as in conch.*.svc")
 		}
 	}
 	for _, origin := range s.AllowOrigins {
@@ -247,13 +248,13 @@ func (s Serve) Check() error {
 	}
 	// 3. Addresses that must differ, and that others can reach.
 	if s.ListenClient == s.ListenPeer && !strings.HasSuffix(s.ListenClient, ":0") {
-		return refuse(KeyListenPeer, s.ListenPeer, "it is the address of %s too: the two must differ", KeyListenClient)
+		return refuse(KeyListenPeer, s.ListenPeer, "must differ from %s", KeyListenClient)
 	}
 	if m := s.ListenMetrics; m != "" && (m == s.ListenClient || m == s.ListenPeer) && !strings.HasSuffix(m, ":0") {
-		return refuse(KeyListenMetrics, m, "it is the address of another port of this node: they must differ")
+		return refuse(KeyListenMetrics, m, "must differ from the client and peer addresses")
 	}
 	if s.AdvertiseClient == "" && wildcard(s.ListenClient) {
-		return refuse(KeyAdvertiseClient, "", "it is not set, and %s %q listens on every address: say at which one clients reach this node", KeyListenClient, s.ListenClient)
+		return refuse(KeyAdvertiseClient, "", "must be set to the address that clients use to reach this node, because %s %q listens on all interfaces", KeyListenClient, s.ListenClient)
 	}
 	return nil
 }
@@ -261,7 +262,7 @@ func (s Serve) Check() error {
 func (s Serve) checkCluster() error {
 	text := clusterText(s.InitialCluster)
 	if n := len(s.InitialCluster); n == 0 || n > maxNodes {
-		return refuse(KeyInitialCluster, text, "it has %d nodes: 1 to %d are allowed, as NAME=HOST:PORT with commas between", n, maxNodes)
+		return refuse(KeyInitialCluster, text, "must list 1 to %d nodes as comma-separated NAME=HOST:PORT, got %d", maxNodes, n)
 	}
 	byName, byPeer := make(map[string]string), make(map[string]string)
 	for _, n := range s.InitialCluster {
@@ -272,26 +273,26 @@ func (s Serve) checkCluster() error {
 			return err
 		}
 		if _, twice := byName[n.Name]; twice {
-			return refuse(KeyInitialCluster, text, "two nodes have the name %q: each needs its own", n.Name)
+			return refuse(KeyInitialCluster, text, "the name %q is used twice: node names must be unique", n.Name)
 		}
 		if other, twice := byPeer[n.Peer]; twice {
-			return refuse(KeyInitialCluster, text, "nodes %q and %q have the same address %s: each needs its own", other, n.Name, n.Peer)
+			return refuse(KeyInitialCluster, text, "nodes %q and %q have the same address %s: peer addresses must be unique", other, n.Name, n.Peer)
 		}
 		byName[n.Name], byPeer[n.Peer] = n.Peer, n.Name
 	}
 	if _, ok := byName[s.Name]; !ok {
-		return refuse(KeyName, s.Name, "it is not in %s (%s): this node must be listed there with its own peer address", KeyInitialCluster, text)
+		return refuse(KeyName, s.Name, "must be one of the nodes in %s (%s); add this node there with its peer address", KeyInitialCluster, text)
 	}
 	for _, name := range s.FoundWithout {
 		if _, ok := byName[name]; !ok || name == s.Name {
-			return refuse(KeyFoundWithout, name, "allowed are other nodes of %s (%s)", KeyInitialCluster, text)
+			return refuse(KeyBootstrapWithout, name, "must be another node in %s (%s)", KeyInitialCluster, text)
 		}
 	}
 	if gone := strings.Join(s.FoundWithout, ","); gone != "" && 2*len(s.FoundWithout) >= len(s.InitialCluster) {
-		return refuse(KeyFoundWithout, gone, "more than half of the %d nodes in %s must be there to decide anything", len(s.InitialCluster), KeyInitialCluster)
+		return refuse(KeyBootstrapWithout, gone, "a majority of the %d nodes in %s must remain to form a quorum", len(s.InitialCluster), KeyInitialCluster)
 	}
 	if s.Rejoin && len(s.InitialCluster) == 1 {
-		return refuse(KeyRejoin, "true", "%s has this node alone: list the nodes that it is to ask, too", KeyInitialCluster)
+		return refuse(KeyRejoin, "true", "requires the other nodes of the cluster in %s, which lists only this node", KeyInitialCluster)
 	}
 	return nil
 }
@@ -318,18 +319,18 @@ func clusterText(nodes []Node) string {
 
 func checkNodeName(key, name string) error {
 	if name == "" {
-		return refuse(key, "", "the name of a node is empty: 1 to %d letters, digits, '-', '_' and '.' are allowed", maxNodeName)
+		return refuse(key, "", "the node name must not be empty: use 1 to %d letters, digits, '-', '_' or '.'", maxNodeName)
 	}
-	what := "the name of a node"
+	what := "a node name"
 	if key == KeyCluster {
-		what = "the name of a cluster"
+		what = "a cluster name"
 	}
 	ok := len(name) <= maxNodeName && utf8.ValidString(name)
 	for _, r := range name {
 		ok = ok && (unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("-_.", r))
 	}
 	if !ok {
-		return refuse(key, name, "%s is 1 to %d letters, digits, '-', '_' and '.'", what, maxNodeName)
+		return refuse(key, name, "%s must be 1 to %d letters, digits, '-', '_' or '.'", what, maxNodeName)
 	}
 	return nil
 }
@@ -346,10 +347,10 @@ func CheckAddress(key, address string) error {
 		return err
 	}
 	if port == 0 {
-		return refuse(key, address, "port 0 cannot be reached: 1 to 65535 are allowed")
+		return refuse(key, address, "the port must be between 1 and 65535")
 	}
 	if wildcard(address) {
-		return refuse(key, address, "it means every address: name one that others can reach")
+		return refuse(key, address, "must be a specific address that others can reach, not a wildcard")
 	}
 	return nil
 }
@@ -363,15 +364,15 @@ func CheckListen(key, address string) error {
 
 func checkHostPort(key, address string) (port int, err error) {
 	if address == "" {
-		return 0, refuse(key, "", "it is not set: HOST:PORT is allowed, like 127.0.0.1:7654")
+		return 0, refuse(key, "", "must be set to HOST:PORT, such as 127.0.0.1:7654")
 	}
 	_, portText, err := net.SplitHostPort(address)
 	if err != nil {
-		return 0, refuse(key, address, "it is not HOST:PORT, like 127.0.0.1:7654 or [::1]:7654")
+		return 0, refuse(key, address, "must be HOST:PORT, such as 127.0.0.1:7654 or [::1]:7654")
 	}
 	port, err = strconv.Atoi(portText)
 	if err != nil || port < 0 || port > 65535 {
-		return 0, refuse(key, address, "port %q: a number up to 65535 is allowed", portText)
+		return 0, refuse(key, address, "the port must be a number up to 65535, got %q", portText)
 	}
 	return port, nil
 }
@@ -388,7 +389,7 @@ func wildcard(address string) bool {
 
 func oneOf(key, value string, allowed ...string) error {
 	if !slices.Contains(allowed, value) {
-		return refuse(key, value, "allowed are %s", strings.Join(allowed, ", "))
+		return refuse(key, value, "must be one of %s", strings.Join(allowed, ", "))
 	}
 	return nil
 }
@@ -399,5 +400,5 @@ func checkOrigin(origin string) error {
 	if origin == "*" || err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Host != "" && u.Scheme+"://"+u.Host == origin {
 		return nil
 	}
-	return refuse(KeyAllowOrigin, origin, "it is not the origin of web pages, like https://app.example or http://localhost:3000, as browsers send it; * allows all")
+	return refuse(KeyAllowOrigin, origin, "must be a web origin without a path, such as https://app.example or http://localhost:3000, or * for all origins")
 }

@@ -21,12 +21,12 @@ func Text(b []byte) ([]byte, error) {
 	case bytes.HasPrefix(b, []byte("\xfe\xff")):
 		order = binary.BigEndian
 	case len(b) >= 2 && (b[0] == 0) != (b[1] == 0):
-		return nil, errors.New("it seems to be UTF-16 without a byte-order mark: save it as UTF-8")
+		return nil, errors.New("the text looks like UTF-16 without a byte-order mark: save it as UTF-8")
 	default:
 		return b, nil
 	}
 	if len(b)%2 != 0 {
-		return nil, fmt.Errorf("it begins as UTF-16 and has %d bytes, an odd number: it was cut, or save it as UTF-8", len(b))
+		return nil, fmt.Errorf("invalid UTF-16 with an odd length of %d bytes: the text may be truncated; save it as UTF-8", len(b))
 	}
 	letters := make([]uint16, 0, len(b)/2)
 	for rest := b[2:]; len(rest) > 0; rest = rest[2:] {

@@ -27,7 +27,7 @@ func Bool(text string) (bool, error) {
 	case "false", "f", "no", "n", "off", "0":
 		return false, nil
 	}
-	return false, errors.New("true or false is allowed")
+	return false, errors.New("must be true or false")
 }
 
 // Level returns the name of a log level as the settings have it.
@@ -54,8 +54,8 @@ var units = map[string]struct {
 }
 
 var (
-	errDuration = errors.New("a duration like 30s, 5m, 1h30m or 2d is allowed")
-	errTooLong  = fmt.Errorf("it is too long: at most %v is allowed", time.Duration(math.MaxInt64).Truncate(time.Hour))
+	errDuration = errors.New("must be a duration such as 30s, 5m, 1h30m or 2d")
+	errTooLong  = fmt.Errorf("the duration must be at most %v", time.Duration(math.MaxInt64).Truncate(time.Hour))
 )
 
 // Duration reads a duration: Go's forms, and days, weeks, spaces and whole words, as
@@ -67,9 +67,9 @@ func Duration(text string) (time.Duration, error) {
 	}
 	switch {
 	case rest != "" && strings.Trim(rest, "+-.0123456789") == "":
-		return 0, fmt.Errorf("its unit is missing: write %ss for seconds, %sm for minutes", rest, rest)
+		return 0, fmt.Errorf("the unit is missing: write %ss for seconds, %sm for minutes", rest, rest)
 	case strings.Contains(rest, ","):
-		return 0, errors.New("it has a comma: write 1.5h, or 1h30m")
+		return 0, errors.New("a duration must not contain a comma: write 1.5h or 1h30m")
 	}
 	sign := ""
 	if rest != "" && (rest[0] == '-' || rest[0] == '+') {
@@ -136,7 +136,7 @@ func Size(text string) (uint64, error) {
 	number, err := strconv.ParseFloat(text[:end], 64)
 	unit, ok := sizes[strings.ToLower(strings.TrimSpace(text[end:]))]
 	if err != nil || !ok || number*unit >= 1<<63 {
-		return 0, errors.New("a size like 500MiB, 2GiB or 4 GB is allowed")
+		return 0, errors.New("must be a size such as 500MiB, 2GiB or 4 GB")
 	}
 	return uint64(number * unit), nil
 }
@@ -157,7 +157,7 @@ func List(text string) ([]string, error) {
 	}
 	for i, value := range list {
 		if value == "" {
-			return nil, fmt.Errorf("value %d of the list is empty: write it, or remove a comma", i+1)
+			return nil, fmt.Errorf("item %d of the list is empty: add a value, or remove the extra comma", i+1)
 		}
 	}
 	return list, nil

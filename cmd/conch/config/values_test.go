@@ -25,8 +25,8 @@ func TestDuration(t *testing.T) {
 	}
 	for text, says := range map[string]string{
 		"30": "unit is missing: write 30s for seconds", "1.5": "unit is missing", "1,5h": "a comma: write 1.5h", "5M": "minutes or months",
-		"": "a duration like", "soon": "a duration like", "1 month": "a duration like", "1d 5": "a duration like", "1.2.3s": "a duration like", "1:30": "a duration like",
-		"200000d": "too long", "100000d 100000d": "too long", "-100000d 100000d": "too long", "99999999999999999999d": "a duration like",
+		"": "a duration such as", "soon": "a duration such as", "1 month": "a duration such as", "1d 5": "a duration such as", "1.2.3s": "a duration such as", "1:30": "a duration such as",
+		"200000d": "must be at most", "100000d 100000d": "must be at most", "-100000d 100000d": "must be at most", "99999999999999999999d": "a duration such as",
 	} {
 		if got, err := Duration(text); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("Duration(%q) = %v, %v, want %q", text, got, err, says)
@@ -43,7 +43,7 @@ func TestSize(t *testing.T) {
 		}
 	}
 	for _, text := range []string{"", "GiB", "-1G", "1,5G", "1.2.3G", "10 apples", "9000000TiB"} {
-		if got, err := Size(text); err == nil || !strings.Contains(err.Error(), "a size like") {
+		if got, err := Size(text); err == nil || !strings.Contains(err.Error(), "a size such as") {
 			t.Errorf("Size(%q) = %v, %v", text, got, err)
 		}
 	}
@@ -61,7 +61,7 @@ func TestAddresses(t *testing.T) {
 			t.Errorf("Addresses(%q) = %q, %v, want %q", text, got, err, want)
 		}
 	}
-	for text, says := range map[string]string{"a:1,,b:2": "value 2 of the list is empty", ",a:1": "value 1", ",": "value 1", "a:1,,": "value 2"} {
+	for text, says := range map[string]string{"a:1,,b:2": "item 2 of the list is empty", ",a:1": "item 1", ",": "item 1", "a:1,,": "item 2"} {
 		if got, err := Addresses(text); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("Addresses(%q) = %q, %v, want %q", text, got, err, says)
 		}
@@ -116,7 +116,7 @@ func TestText(t *testing.T) {
 			t.Errorf("%s as a configuration: %v, %v", what, got, err)
 		}
 	}
-	for saved, says := range map[string]string{"n\x00a\x00": "save it as UTF-8", "\x00n\x00a": "save it as UTF-8", "\xff\xfen": "it was cut"} {
+	for saved, says := range map[string]string{"n\x00a\x00": "save it as UTF-8", "\x00n\x00a": "save it as UTF-8", "\xff\xfen": "may be truncated"} {
 		if _, err := Text([]byte(saved)); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%q: %v, want %q", saved, err, says)
 		}

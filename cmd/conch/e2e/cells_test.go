@@ -49,7 +49,7 @@ func newFleet(t *testing.T, cfg cluster.Config) *fleet {
 	}
 	f.start(c.Nodes()[:3]...)
 	_, newest := coordinator.Levels()
-	f.until("the newest level", func() bool { return strings.Contains(f.do("status"), fmt.Sprintf("\nlevel %d\n", newest)) })
+	f.until("the newest level", func() bool { return strings.Contains(f.do("status -o json"), fmt.Sprintf(`"level":%d`, newest)) })
 	for _, n := range c.Nodes()[3:] {
 		must(t, n.Start())
 	}

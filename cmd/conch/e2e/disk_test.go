@@ -117,7 +117,7 @@ func TestDiskThatFails(t *testing.T) {
 	if code, err := leader.Ended(within(t, 30*time.Second)); code != 1 || err != nil {
 		t.Errorf("%s with a broken disk: exit status %d, %v", leader.Name, code, err)
 	}
-	said(t, leader, "the node ended", "input/output error", leader.Data)
+	said(t, leader, "the node stopped", "input/output error", leader.Data)
 	w.check(t)
 	must(t, disks[leader].remount())
 	startAll(t, c)

@@ -142,8 +142,8 @@ func TestWithoutMajority(t *testing.T) {
 		args []string
 		says string
 	}{
-		{[]string{"hash"}, "no leader answers"},
-		{[]string{"snapshot", "save", filepath.Join(t.TempDir(), "backup")}, "--stale saves"},
+		{[]string{"hash"}, "cannot reach the leader"},
+		{[]string{"snapshot", "save", filepath.Join(t.TempDir(), "backup")}, "use --stale"},
 	} {
 		o := conch(within(t, 10*time.Second), "", nil, append(x.args, endpoints(c), "--timeout=3s")...)
 		if o.code != 69 || !strings.Contains(o.errors, x.says) {

@@ -39,7 +39,7 @@ func TestNodeShortOfMemory(t *testing.T) {
 		t.Fatalf("write %d: %v", written, err)
 	}
 	t.Logf("after %d values of 900 KiB: %v", written, err)
-	if o := conch(within(t, 10*time.Second), "", nil, "status", endpoints(c)); !strings.Contains(o.out, "n2 is SHORT OF MEMORY") {
+	if o := conch(within(t, 10*time.Second), "", nil, "status", endpoints(c)); !strings.Contains(o.out, "n2 is LOW ON MEMORY") {
 		t.Errorf("conch status: %s%s", o.out, o.errors)
 	}
 	if log, err := os.ReadFile(small.LogFile); !strings.Contains(string(log), "this node is short of memory") {

@@ -96,7 +96,7 @@ func TestRefusedStarts(t *testing.T) {
 		}, []string{"the peer port cannot listen on " + taken.Addr().String(), "address already in use"}},
 		{"two nodes of one name", 64, func(t *testing.T, _ string, settings map[string]string) {
 			settings["initial-cluster"] += ",n1=127.0.0.1:1"
-		}, []string{"--initial-cluster", `two nodes have the name "n1"`}},
+		}, []string{"--initial-cluster", `the name "n1" is used twice`}},
 		{"a folder that is a file", 1, func(t *testing.T, dir string, _ map[string]string) {
 			must(t, os.RemoveAll(dir))
 			must(t, os.WriteFile(dir, nil, 0o600))

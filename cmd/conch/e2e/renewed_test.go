@@ -105,7 +105,7 @@ func TestRenewedCertificates(t *testing.T) {
 	}
 	waitForLogs("the certificate of this node") // It "expires soon" or "has expired".
 	ca.sign("node", node(time.Now().Add(time.Hour)))
-	waitForLogs("certificates renewed")
+	waitForLogs("certificates reloaded")
 	must(t, c.Start(within(t, time.Minute)))
 	waitFor(t, "the first certificate to expire", func() bool { return time.Now().After(expires) })
 
@@ -167,7 +167,7 @@ func TestNodeWithoutReaders(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := node.Wait(); err != nil {
-		t.Errorf("the node ended with %v", err)
+		t.Errorf("the node stopped with %v", err)
 	}
 }
 

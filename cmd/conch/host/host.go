@@ -95,13 +95,13 @@ func (h *Host) serveOnce(s Spec) error {
 	}
 	select {
 	case <-n.Done():
-		return fmt.Errorf("the node ended: %w", n.Err())
+		return fmt.Errorf("the node stopped: %w", n.Err())
 	case <-h.ctx.Done():
 	}
 	h.stop()
 	h.manager.tell("STOPPING=1")
 	if h.leave(s, n) {
-		return fmt.Errorf("the node ended: %w", n.Err())
+		return fmt.Errorf("the node stopped: %w", n.Err())
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), stopPatience)
 	defer cancel()
@@ -121,7 +121,7 @@ func (h *Host) Cluster(specs []Spec) (err error) {
 	for _, s := range specs {
 		n, err := h.start(s)
 		if err != nil {
-			return fmt.Errorf("start node %s: %w", s.Name, err)
+			return fmt.Errorf("cannot start node %s: %w", s.Name, err)
 		}
 		nodes, endpoints = append(nodes, n), append(endpoints, n.ClientAddress())
 	}
@@ -131,7 +131,7 @@ func (h *Host) Cluster(specs []Spec) (err error) {
 		select {
 		case <-n.Ready():
 		case n := <-ended:
-			return fmt.Errorf("node %s ended: %w", n.ClientAddress(), n.Err())
+			return fmt.Errorf("node %s stopped: %w", n.ClientAddress(), n.Err())
 		case <-late:
 			return fmt.Errorf("node %s is not ready after %v", n.ClientAddress(), readyPatience)
 		case <-h.ctx.Done():
@@ -141,7 +141,7 @@ func (h *Host) Cluster(specs []Spec) (err error) {
 	h.Ready(endpoints)
 	select {
 	case n := <-ended:
-		return fmt.Errorf("node %s ended: %w", n.ClientAddress(), n.Err())
+		return fmt.Errorf("node %s stopped: %w", n.ClientAddress(), n.Err())
 	case <-h.ctx.Done():
 		h.stop()
 		return nil
@@ -182,10 +182,10 @@ func within(most time.Duration, stop func() error) error {
 	select {
 	case err := <-stopped:
 		if err != nil {
-			return fmt.Errorf("stop: %w", err)
+			return fmt.Errorf("shutdown failed: %w", err)
 		}
 		return nil
 	case <-time.After(most):
-		return fmt.Errorf("stop: a node has not ended after %v", most)
+		return fmt.Errorf("shutdown timed out: a node is still running after %v", most)
 	}
 }

@@ -38,7 +38,7 @@ func (h *Host) FindManager(getenv func(string) (string, bool)) error {
 	}
 	conn, err := net.Dial("unixgram", address)
 	if err != nil {
-		return fmt.Errorf("the service manager cannot be notified that the node serves: %w", err)
+		return fmt.Errorf("cannot notify the service manager (NOTIFY_SOCKET): %w", err)
 	}
 	h.manager = manager{conn: conn}
 	micros, _ := getenv("WATCHDOG_USEC")

@@ -49,7 +49,7 @@ func (r *reloader) renew(now bool) {
 	for port, set := range r.certificates {
 		changed, err := set.Renew()
 		if changed {
-			r.log().Info().Str("port", port).Msg("certificates renewed")
+			r.log().Info().Str("port", port).Msg("certificates reloaded")
 		}
 		if err == nil {
 			delete(r.problems, port)
@@ -58,7 +58,7 @@ func (r *reloader) renew(now bool) {
 		const logged = "logged: "
 		switch text := err.Error(); {
 		case now || r.problems[port] == text:
-			r.log().Error().Str("port", port).Err(err).Msg("new certificates refused, the old ones stay")
+			r.log().Error().Str("port", port).Err(err).Msg("cannot load the new certificates, keeping the previous ones")
 			r.problems[port] = logged + text
 		case r.problems[port] != logged+text:
 			r.problems[port] = text
@@ -72,20 +72,20 @@ func (r *reloader) readAll() {
 		r.manager.tell("RELOADING=1", fmt.Sprintf("MONOTONIC_USEC=%d", monotonic().Microseconds()))
 		defer r.manager.tell("READY=1")
 	}
-	r.log().Info().Msg("reading certificates and log level again")
+	r.log().Info().Msg("reloading certificates and log level")
 	r.renew(true)
 	if r.Reread == nil {
 		return
 	}
 	level, others, err := r.Reread()
 	if err != nil {
-		r.log().Error().Err(err).Msg("configuration file refused, the old settings stay")
+		r.log().Error().Err(err).Msg("invalid configuration file, keeping the previous settings")
 		return
 	}
 	for _, n := range r.nodes {
 		n.SetLogLevel(level)
 	}
 	if len(others) > 0 {
-		r.log().Warn().Str("settings", strings.Join(others, ", ")).Msg("changed settings count at the next start")
+		r.log().Warn().Str("settings", strings.Join(others, ", ")).Msg("changed settings take effect after a restart")
 	}
 }

@@ -52,7 +52,7 @@ func findStatefulSet(getenv func(string) (string, bool), root fs.FS) statefulSet
 func (s statefulSet) leavesOut(ctx context.Context, pod string) (bool, error) {
 	ordinal, err := strconv.Atoi(strings.TrimPrefix(pod, s.name+"-"))
 	if err != nil || ordinal < 0 {
-		return false, fmt.Errorf("the name of this node, %s, is not that of a pod of the StatefulSet %s", pod, s.name)
+		return false, fmt.Errorf("the node name %s does not match a pod of the StatefulSet %s", pod, s.name)
 	}
 	now, err := s.read(ctx)
 	if err != nil {
@@ -82,7 +82,7 @@ func (s statefulSet) read(ctx context.Context) (now set, err error) {
 	}
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM([]byte(files[2])) {
-		return now, fmt.Errorf("/%sca.crt has no certificate", account)
+		return now, fmt.Errorf("/%sca.crt contains no certificate", account)
 	}
 	ctx, cancel := context.WithTimeout(ctx, askPatience)
 	defer cancel()
@@ -119,19 +119,19 @@ func (h *Host) leave(s Spec, n Node) bool {
 	defer cancel()
 	out, err := h.set.leavesOut(ctx, s.Name)
 	if err != nil {
-		n.Log().Warn().Err(err).Str("statefulset", h.set.name).Msg("Kubernetes does not say whether this node is needed again: it stays a member")
+		n.Log().Warn().Err(err).Str("statefulset", h.set.name).Msg("cannot check whether the StatefulSet was scaled down; this node remains a member")
 		return false
 	}
 	if !out {
 		return false
 	}
-	n.Log().Info().Str("statefulset", h.set.name).Msg("this node leaves the cluster, which was scaled down")
+	n.Log().Info().Str("statefulset", h.set.name).Msg("the StatefulSet was scaled down; leaving the cluster")
 	err = os.WriteFile(filepath.Join(s.DataDir, leavingFile), nil, 0o600)
 	if err == nil {
 		err = n.Leave(ctx)
 	}
 	if err != nil {
-		n.Log().Error().Err(err).Str("remedy", "conch members remove "+s.Name).Msg("this node stays a member, although it was scaled down")
+		n.Log().Error().Err(err).Str("remedy", "conch members remove "+s.Name).Msg("cannot leave the cluster after the scale-down; this node remains a member")
 	}
 	return err == nil
 }

@@ -40,7 +40,7 @@ func TestLeavesOut(t *testing.T) {
 		{"numbers from 1 on, scaled down", "conch-3", `{"spec":{"replicas":2,"ordinals":{"start":1}}}`, true, ""},
 		{"without rights", "conch-2", "", false, "403"},
 		{"no answer of the API", "conch-2", "<html>", false, "invalid character"},
-		{"another pod", "other-2", `{"spec":{"replicas":1}}`, false, "is not that of a pod of the StatefulSet conch"},
+		{"another pod", "other-2", `{"spec":{"replicas":1}}`, false, "does not match a pod of the StatefulSet conch"},
 	} {
 		answer = x.answer
 		out, err := set.leavesOut(t.Context(), x.pod)

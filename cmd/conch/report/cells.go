@@ -51,7 +51,7 @@ func (t *page) doors(s sdk.Status) {
 	if len(nodes) < 2 {
 		return
 	}
-	t.line("the nodes differ in what clients of other systems see; start all with the same settings:")
+	t.line("the nodes enable different compatible APIs; start all nodes with the same settings:")
 	for _, doors := range slices.Sorted(maps.Keys(nodes)) {
 		slices.Sort(nodes[doors])
 		has := doors

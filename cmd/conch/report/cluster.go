@@ -93,7 +93,7 @@ func (p *Printer) Status(s sdk.Status) error {
 	t := p.page()
 	t.width = statusWidth
 	if len(s.Nodes) == 0 && s.Leader == "" {
-		t.line("cell %s has no nodes yet: it waits for its first start", s.Cell)
+		t.notFormed(s)
 	} else {
 		t.line("cell %s %s, %d of %s healthy, revision %d", s.Cell, leader, healthy, Count(len(s.Nodes), "node"), s.Revision)
 	}
@@ -105,7 +105,7 @@ func (p *Printer) Status(s sdk.Status) error {
 		t.cell(s)
 	}
 	if list := p.Attention(s); len(list) > 0 {
-		t.line("needs a look:")
+		t.line("warnings:")
 		for _, text := range list {
 			t.line("  %s", text)
 		}
@@ -122,7 +122,7 @@ func (t *page) cell(s sdk.Status) {
 	if s.QuotaBytes > 0 {
 		size += " of " + Bytes(s.QuotaBytes)
 	}
-	t.line("%s, %s, %s, %s, %s, state %s", Count(s.Sessions, "session"), Count(s.Locks, "lock"), Count(s.Waiters, "waiter"),
+	t.line("%s, %s, %s, %s, %s, data %s", Count(s.Sessions, "session"), Count(s.Locks, "lock"), Count(s.Waiters, "waiter"),
 		Count(s.Elections, "election"), Count(s.Candidates, "candidate"), size)
 	t.usage(s)
 	t.level(s)
@@ -149,7 +149,7 @@ func (t *page) usage(s sdk.Status) {
 	if u == (sdk.Usage{}) || s.StateBytes < s.QuotaBytes/2 {
 		return
 	}
-	t.line("of the state, keys take %s, history %s, locks %s, elections %s, sessions and waiting claims %s",
+	t.line("data size by type: keys %s, history %s, locks %s, elections %s, sessions and waiters %s",
 		Bytes(u.Keys), Bytes(u.History), Bytes(u.Locks), Bytes(u.Elections), Bytes(u.Sessions))
 }
 
@@ -169,7 +169,7 @@ func (p *Printer) Members(s sdk.Status) error {
 		vote := "yes"
 		switch {
 		case n.AwaitsVote:
-			vote = "when it has caught up: " + p.Progress(s, n)
+			vote = "after catching up: " + p.Progress(s, n)
 		case n.Learner:
 			vote = "no"
 		}
@@ -197,19 +197,21 @@ func health(n sdk.NodeStatus) string {
 	case state != "":
 		return state
 	case n.HeardMillis > 0:
-		return "not heard for " + millis(n.HeardMillis)
+		return "unreachable for " + millis(n.HeardMillis)
 	}
 	return "unreachable"
 }
 
-// level says at which level the cell is, and what it waits for to rise.
+// notFormed says what a node waits for before its cluster can bootstrap.
+func (t *page) notFormed(s sdk.Status) {
+	_, reason, _ := strings.Cut(s.LevelWaits, ": ") // the part before the colon repeats that the cell has not bootstrapped
+	t.line("cluster is not formed yet: %s", Text(cmp.Or(reason, "waiting for its nodes to bootstrap")))
+}
+
+// level shows the feature level while an upgrade is pending, and what the upgrade waits for.
 func (t *page) level(s sdk.Status) {
-	switch {
-	case s.Level == 0: // the node that answers runs a program without levels
-	case s.LevelWaits != "":
-		t.line("level %d; a higher one waits: %s", s.Level, Text(s.LevelWaits))
-	default:
-		t.line("level %d", s.Level)
+	if s.LevelWaits != "" && len(s.Nodes) > 0 {
+		t.line("upgrade pending, still at feature level %d: %s", s.Level, Text(s.LevelWaits))
 	}
 }
 
@@ -252,7 +254,7 @@ func (p *Printer) Hashes(h sdk.Hashes) error {
 	case h.Equal:
 		t.line("all equal")
 	case silent > 0 && len(hashes) < 2:
-		t.line("unknown whether all are equal: %d of %d nodes gave no hash", silent, len(h.Nodes))
+		t.line("inconclusive: %d of %d nodes returned no hash", silent, len(h.Nodes))
 	default:
 		t.line("NOT equal")
 	}

@@ -17,7 +17,7 @@ func TestHashes(t *testing.T) {
 		{sdk.Hashes{Nodes: []sdk.NodeHash{a, a}, Equal: true}, "all equal"},
 		{sdk.Hashes{Nodes: []sdk.NodeHash{a, b}}, "NOT equal"},
 		{sdk.Hashes{Nodes: []sdk.NodeHash{a, b, none}}, "NOT equal"},
-		{sdk.Hashes{Nodes: []sdk.NodeHash{a, a, none}}, "unknown whether all are equal: 1 of 3 nodes gave no hash"},
+		{sdk.Hashes{Nodes: []sdk.NodeHash{a, a, none}}, "inconclusive: 1 of 3 nodes returned no hash"},
 	} {
 		var out strings.Builder
 		if err := New(&out, false).Hashes(c.h); err != nil {

@@ -20,7 +20,7 @@ func (p *Printer) electionRow(e sdk.ElectionInfo) []string {
 		row[3], row[5] = p.Since(l.Since), clip(who(l.Identity, l.Session, l.Labels), labelColumn)
 		row[6] = clip(Text(l.Value.String()), labelColumn)
 	} else if e.DelayedUntil != nil {
-		row[5] = "none, a lock delay ends " + p.Until(e.DelayedUntil)
+		row[5] = "none, lock delay ends " + p.Until(e.DelayedUntil)
 	}
 	if e.CandidateCount > 0 {
 		row[4] = strconv.Itoa(e.CandidateCount)
@@ -38,7 +38,7 @@ func (p *Printer) Election(e sdk.ElectionInfo) error {
 	case e.Leader != nil:
 		state = "led"
 	case e.DelayedUntil != nil:
-		state = "no leader yet: a lock delay ends " + p.Until(e.DelayedUntil)
+		state = "no leader yet: the lock delay ends " + p.Until(e.DelayedUntil)
 	}
 	t := p.page()
 	t.line("%s: %s, term %d, newest token %d, changed at revision %d", Text(e.Name), state, e.Term, e.Token, e.Revision)
@@ -48,16 +48,16 @@ func (p *Printer) Election(e sdk.ElectionInfo) error {
 		}})
 	}
 	if e.PreemptedAt != nil {
-		t.line("  will be pre-empted %s", p.Until(e.PreemptedAt))
+		t.line("  will be preempted %s", p.Until(e.PreemptedAt))
 	}
 	if last := e.Last; last != nil {
-		t.line("before: %s", predecessor(*last))
+		t.line("previous leader: %s", predecessor(*last))
 	}
 	var rows [][]string
 	for _, c := range e.Candidates {
 		priority := unlessZero(c.Priority)
 		if c.Effective != c.Priority {
-			priority = fmt.Sprintf("%d, by waiting %d", c.Priority, c.Effective)
+			priority = fmt.Sprintf("%d (%d with aging)", c.Priority, c.Effective)
 		}
 		rows = append(rows, []string{
 			strconv.Itoa(c.Position), c.Session.String(), p.Since(c.Since), p.Until(c.Deadline), priority, Text(c.Value.String()), Text(c.Identity), Labels(c.Labels),
@@ -110,7 +110,7 @@ func (p *Printer) LeaderHistory(name string, h sdk.LeaderHistory) error {
 	}
 	out := p.page()
 	if h.CompactedRevision > 0 {
-		out.line("what ended up to revision %d has been compacted", h.CompactedRevision)
+		out.line("history up to revision %d was compacted", h.CompactedRevision)
 	}
 	if len(h.Tenures) == 0 {
 		out.line("no recorded leader of %s", Text(name))

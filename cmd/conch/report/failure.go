@@ -58,9 +58,9 @@ func (p *Printer) Explain(err error) string {
 	case errors.Is(e, sdk.ErrHeld):
 		text = name + " is held by " + holder
 	case errors.Is(e, sdk.ErrWaitTimedOut) && campaign:
-		text, place = name+" did not come free in time: led by "+holder, "you were"
+		text, place = name+": timed out waiting for the leadership: led by "+holder, "you were"
 	case errors.Is(e, sdk.ErrWaitTimedOut):
-		text, place = name+" was not granted in time: held by "+holder, "you were"
+		text, place = name+": timed out waiting for the lock: held by "+holder, "you were"
 	default: // refused for another reason
 		text = Text(reason(e))
 		if !strings.Contains(text, name) {
@@ -72,7 +72,7 @@ func (p *Printer) Explain(err error) string {
 		return text + ": held by " + holder
 	}
 	if e.Position > 0 {
-		text += ", " + place + " " + Ordinal(e.Position)
+		text += ", " + place + " " + Ordinal(e.Position) + " in line"
 	}
 	return text
 }

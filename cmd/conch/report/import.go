@@ -21,17 +21,17 @@ func (p *Printer) Imported(i Import) error {
 	} else {
 		text := fmt.Sprintf("%d keys of %s, up to revision %d", i.Keys, Bytes(i.Bytes), i.Revision)
 		if i.Deleted > 0 {
-			text += fmt.Sprintf("; %d deleted, as they are there", i.Deleted)
+			text += fmt.Sprintf("; deleted %d that the source no longer has", i.Deleted)
 		}
 		if i.Leased > 0 {
-			text += fmt.Sprintf("; without %d of leases", i.Leased)
+			text += fmt.Sprintf("; skipped %d with a lease", i.Leased)
 		}
 		if err := p.Line("%s", text); err != nil {
 			return err
 		}
 	}
 	if n := len(i.TooLarge); n > 0 {
-		return fmt.Errorf("%d keys do not fit, since keys have up to 4 KiB and values 1,562,624 bytes; the first is %s", n, Text(i.TooLarge[0]))
+		return fmt.Errorf("skipped %d keys that exceed the size limits (4 KiB per key, 1,562,624 bytes per value); the first is %s", n, Text(i.TooLarge[0]))
 	}
 	return nil
 }
@@ -54,15 +54,15 @@ func (p *Printer) NodesImported(i NodeImport) (err error) {
 	} else {
 		text := fmt.Sprintf("%d nodes of %s", i.Nodes, Bytes(i.Bytes))
 		if i.Deleted > 0 {
-			text += fmt.Sprintf("; %d deleted, as they are there", i.Deleted)
+			text += fmt.Sprintf("; deleted %d that the source no longer has", i.Deleted)
 		}
 		if i.Ephemeral > 0 {
-			text += fmt.Sprintf("; without %d ephemeral ones", i.Ephemeral)
+			text += fmt.Sprintf("; skipped %d ephemeral", i.Ephemeral)
 		}
 		err = p.Line("%s", text)
 	}
 	if n := len(i.Unfit); n > 0 && err == nil {
-		return fmt.Errorf("%d nodes do not fit, since paths have up to 4,000 bytes and data 1 MiB; the first is %s", n, Text(i.Unfit[0]))
+		return fmt.Errorf("skipped %d znodes that exceed the size limits (4,000 bytes per path, 1 MiB of data); the first is %s", n, Text(i.Unfit[0]))
 	}
 	return err
 }

@@ -29,12 +29,12 @@ func (p *Printer) lockRow(l sdk.LockInfo) []string {
 	case 0:
 		holder = "free"
 		if l.DelayedUntil != nil {
-			holder = "delayed, granted " + p.Until(l.DelayedUntil)
+			holder = "lock delay ends " + p.Until(l.DelayedUntil)
 		}
 	case 1:
 		holder, since = clip(who(l.Holders[0].Identity, l.Holders[0].Session, l.Holders[0].Labels), labelColumn), p.Since(l.Holders[0].Since)
 		if l.Holders[0].Kept {
-			holder += " (may keep it)"
+			holder += " (cached)"
 		}
 	default:
 		holder, since = Count(len(l.Holders), "holder"), p.Since(l.Holders[0].Since)
@@ -68,7 +68,7 @@ func (p *Printer) Lock(l sdk.LockInfo) error {
 	case len(l.Holders) > 0:
 		state = "held, " + mode(l)
 	case l.DelayedUntil != nil:
-		state = "free, but not granted yet: a lock delay ends " + p.Until(l.DelayedUntil)
+		state = "free, but unavailable: the lock delay ends " + p.Until(l.DelayedUntil)
 	}
 	t := p.page()
 	t.line("%s: %s, newest token %d, changed at revision %d", Text(l.Name), state, l.Token, l.Revision)
@@ -78,7 +78,7 @@ func (p *Printer) Lock(l sdk.LockInfo) error {
 	var rows [][]string
 	for _, h := range l.Holders {
 		if h.Kept {
-			t.line("session %d may keep it between uses, and gives it back when another one asks", h.Session)
+			t.line("session %d has cached the lock, and releases it when another client requests it", h.Session)
 		}
 		for _, w := range h.Waits {
 			t.line("%s", p.holderWait(w))
@@ -117,9 +117,9 @@ func (p *Printer) holderWait(w sdk.HolderWait) string {
 		joiner = " or "
 	}
 	if w.Under {
-		meanwhile = ", and this lock stays held meanwhile"
+		meanwhile = ", while holding this lock"
 	}
-	return fmt.Sprintf("session %d waits for %s since %s%s", w.Session, strings.Join(names, joiner), Duration(max(0, p.Now().Sub(w.Since))), meanwhile)
+	return fmt.Sprintf("session %d has been waiting for %s for %s%s", w.Session, strings.Join(names, joiner), Duration(max(0, p.Now().Sub(w.Since))), meanwhile)
 }
 
 func permits(n int, mode sdk.Mode) string {
@@ -142,7 +142,7 @@ func (p *Printer) History(name string, h sdk.History) error {
 	}
 	out := p.page()
 	if h.CompactedRevision > 0 {
-		out.line("of what ended before revision %d, only the last tenures are kept", h.CompactedRevision)
+		out.line("history before revision %d was compacted; only the most recent holders are kept", h.CompactedRevision)
 	}
 	if len(h.Tenures) == 0 {
 		out.line("no recorded holder of %s", Text(name))

@@ -16,7 +16,7 @@ const renewing = "conch certs renew --dir DIR"
 func (p *Printer) Attention(s sdk.Status) (list []string) {
 	add := func(format string, args ...any) { list = append(list, fmt.Sprintf(format, args...)) }
 	if away := majorityAway(s); len(away) > 0 {
-		add("no leader, since a majority is away: start %s, or if their data is lost for good, see conch members recover --help --long", Text(strings.Join(away, ", ")))
+		add("quorum lost, no leader: start %s; if their data is permanently lost, see conch members recover --help --long", Text(strings.Join(away, ", ")))
 	}
 	for _, l := range s.Looks {
 		add("%s", p.look(s, l))
@@ -69,40 +69,40 @@ func (p *Printer) look(s sdk.Status, l sdk.Look) string {
 			return name + ": " + health(n)
 		}
 		if l.Spare == 0 {
-			return fmt.Sprintf("%s: %s; no further node may fail", name, health(n))
+			return fmt.Sprintf("%s: %s; one more failure would lose quorum", name, health(n))
 		}
-		return fmt.Sprintf("%s: %s; %s may fail", name, health(n), Count(l.Spare, "more node"))
+		return fmt.Sprintf("%s: %s; the cluster tolerates the loss of %s", name, health(n), Count(l.Spare, "more node"))
 	case "differs":
-		return fmt.Sprintf("the state of %[1]s DIFFERS from that of the majority at entry %[2]d: empty its directory, start it, and run: conch members replace %[1]s",
+		return fmt.Sprintf("the data of %[1]s DIFFERS from the majority at log index %[2]d: empty its data directory, start it, and run: conch members replace %[1]s",
 			name, n.DiffersIndex)
 	case "disk":
-		return fmt.Sprintf("the disk of %s has %s free: a node without room cannot store anything", name, Bytes(n.DiskFreeBytes))
+		return fmt.Sprintf("%s is low on disk space (%s free): writes fail when the disk is full", name, Bytes(n.DiskFreeBytes))
 	case "memory":
-		return fmt.Sprintf("%s is SHORT OF MEMORY: it needs %s of %s, so the cell refuses what makes its state grow", name, Bytes(n.MemoryBytes), Bytes(n.MemoryLimitBytes))
+		return fmt.Sprintf("%s is LOW ON MEMORY (needs %s of %s): the cluster rejects requests that add data", name, Bytes(n.MemoryBytes), Bytes(n.MemoryLimitBytes))
 	case "quota":
-		return "the state comes near its quota: there new locks are refused, and releases are not"
+		return "the data is close to the quota, at which new locks are rejected: delete data, or raise it with conch settings --quota SIZE"
 	case "clock":
-		return fmt.Sprintf("the clock of %s differs from those of the others: times that it shows are wrong", name)
+		return fmt.Sprintf("clock skew on %s: the times that this node reports are wrong", name)
 	case "certificate":
 		return p.certificate(l)
 	case "held":
-		text := fmt.Sprintf("%s is held by %s for %s, and usually for %s", name, host, p.ago(l.Since), millis(l.UsualMillis))
+		text := fmt.Sprintf("%s has been held by %s for %s (usually %s)", name, host, p.ago(l.Since), millis(l.UsualMillis))
 		if l.Waiting > 0 {
-			text += fmt.Sprintf("; %d wait", l.Waiting)
+			text += fmt.Sprintf("; %d waiting", l.Waiting)
 		}
 		return text + ": conch locks show " + name
 	case "expiring":
-		text := fmt.Sprintf("%s may expire: %s was not heard for %s, and its session ends %s", name, host, p.ago(l.Since), p.Until(l.Ends))
+		text := fmt.Sprintf("%s may expire: no keep-alive from %s for %s, and its session expires %s", name, host, p.ago(l.Since), p.Until(l.Ends))
 		if l.Next != "" {
-			text += "; then " + Text(l.Next) + " is next"
+			text += "; next in line is " + Text(l.Next)
 		}
 		return text
 	case "lost":
-		text := "nobody leads " + name
+		text := "election " + name + " has no leader"
 		if l.Since != nil {
-			text += " for " + p.ago(l.Since)
+			text = "election " + name + " has had no leader for " + p.ago(l.Since)
 		}
-		return text + ", and nobody stands for it"
+		return text + ", and has no candidates"
 	}
 	return strings.TrimSpace(Text(l.What) + " " + name)
 }

@@ -22,18 +22,18 @@ func TestAttention(t *testing.T) {
 			look sdk.Look
 			want string
 		}{
-			{sdk.Look{What: "node", Name: name}, ": catching-up; no further node may fail"},
-			{sdk.Look{What: "node", Name: name, Spare: 1}, ": catching-up; 1 more node may fail"},
-			{sdk.Look{What: "differs", Name: name}, "DIFFERS from that of the majority at entry 812"},
-			{sdk.Look{What: "disk", Name: name}, "has 3.0 MiB free"},
-			{sdk.Look{What: "memory", Name: name}, "SHORT OF MEMORY: it needs 4.0 GiB of 5.0 GiB"},
-			{sdk.Look{What: "quota"}, "the state comes near its quota"},
-			{sdk.Look{What: "clock", Name: name}, "the clock of " + name},
+			{sdk.Look{What: "node", Name: name}, ": catching-up; one more failure would lose quorum"},
+			{sdk.Look{What: "node", Name: name, Spare: 1}, ": catching-up; the cluster tolerates the loss of 1 more node"},
+			{sdk.Look{What: "differs", Name: name}, "DIFFERS from the majority at log index 812"},
+			{sdk.Look{What: "disk", Name: name}, "low on disk space (3.0 MiB free)"},
+			{sdk.Look{What: "memory", Name: name}, "LOW ON MEMORY (needs 4.0 GiB of 5.0 GiB"},
+			{sdk.Look{What: "quota"}, "the data is close to the quota"},
+			{sdk.Look{What: "clock", Name: name}, "clock skew on " + name},
 			{sdk.Look{What: "certificate", Name: name, Ends: &soon}, "expires soon, at 12:00:03"},
 			{sdk.Look{What: "certificate", Name: name, Ends: &ago}, "HAS EXPIRED at 2026-03-13 22:00:00"},
-			{sdk.Look{What: "held", Name: "backup", Host: name, Since: &ago, UsualMillis: 95_000, Waiting: 2}, "for 14h00m, and usually for 1m35s; 2 wait"},
-			{sdk.Look{What: "expiring", Name: "backup", Since: &ago, Ends: &soon, Next: "b"}, "its session ends in 3s; then b is next"},
-			{sdk.Look{What: "lost", Name: "primary", Since: &ago}, "nobody leads primary for 14h00m"},
+			{sdk.Look{What: "held", Name: "backup", Host: name, Since: &ago, UsualMillis: 95_000, Waiting: 2}, "for 14h00m (usually 1m35s); 2 waiting"},
+			{sdk.Look{What: "expiring", Name: "backup", Since: &ago, Ends: &soon, Next: "b"}, "its session expires in 3s; next in line is b"},
+			{sdk.Look{What: "lost", Name: "primary", Since: &ago}, "election primary has had no leader for 14h00m"},
 			{sdk.Look{What: "of a later version", Name: "x"}, "of a later version x"},
 		} {
 			var out strings.Builder
@@ -46,7 +46,7 @@ func TestAttention(t *testing.T) {
 			if err := p.Status(s); err != nil {
 				t.Fatal(err)
 			}
-			if joined := strings.Join(strings.Fields(out.String()), " "); !strings.Contains(joined, "needs a look: ") || !strings.Contains(joined, strings.TrimSpace(x.want)) {
+			if joined := strings.Join(strings.Fields(out.String()), " "); !strings.Contains(joined, "warnings: ") || !strings.Contains(joined, strings.TrimSpace(x.want)) {
 				t.Errorf("%+v: want %q in\n%s", x.look, x.want, &out)
 			}
 			for line := range strings.Lines(out.String()) {
@@ -69,7 +69,7 @@ func TestMajorityAway(t *testing.T) {
 		{"n1", []sdk.NodeStatus{up, away, away}, ""},
 		{"", []sdk.NodeStatus{up, up, away}, ""},
 		{"", []sdk.NodeStatus{up, up, away, {Name: "copy", Role: "unknown", Learner: true}}, ""},
-		{"", []sdk.NodeStatus{up, {Name: "n3", Role: "unknown"}, away}, "start n2, n3, or if their data is lost"},
+		{"", []sdk.NodeStatus{up, {Name: "n3", Role: "unknown"}, away}, "start n2, n3; if their data is permanently lost"},
 	} {
 		list := New(&strings.Builder{}, false).Attention(sdk.Status{Leader: x.leader, Nodes: x.nodes})
 		if got := strings.Join(list, "\n"); !strings.Contains(got, x.want) || x.want == "" && got != "" {
@@ -92,9 +92,31 @@ func TestStatusOfANewCluster(t *testing.T) {
 	if err := New(&out, false).Status(sdk.Status{Cell: "default", Exposed: "10.0.0.1:7654"}); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"cell default has no nodes yet", "\n  conch auth enable\n"} {
+	for _, want := range []string{"cluster is not formed yet", " conch auth enable\n"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("it does not say %q:\n%s", want, &out)
+		}
+	}
+}
+
+// TestLevelOnlyDuringUpgrade checks that the status mentions the feature level only while an upgrade is pending.
+func TestLevelOnlyDuringUpgrade(t *testing.T) {
+	nodes := []sdk.NodeStatus{{Name: "n1", Healthy: true}}
+	for _, tt := range []struct {
+		status sdk.Status
+		want   string
+		level  bool
+	}{
+		{sdk.Status{Level: 4, Leader: "n1", Nodes: nodes}, "led by n1", false},
+		{sdk.Status{Level: 3, Leader: "n1", Nodes: nodes, LevelWaits: "--max-level 3 on n1"}, "feature level 3: --max-level 3 on n1", true},
+		{sdk.Status{Level: 2, LevelWaits: "the cell has not begun on n1: waiting for n2"}, "cluster is not formed yet: waiting for n2\n", false},
+	} {
+		var out strings.Builder
+		if err := New(&out, false).Status(tt.status); err != nil {
+			t.Fatal(err)
+		}
+		if !strings.Contains(out.String(), tt.want) || strings.Contains(out.String(), "level") != tt.level {
+			t.Errorf("want %q, and the level shown: %v\n%s", tt.want, tt.level, &out)
 		}
 	}
 }

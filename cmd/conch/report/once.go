@@ -65,7 +65,7 @@ func (p *Printer) Jobs(pages iter.Seq2[[]Job, error]) error {
 				return []string{Text(e.Name), "", "", "", "", "", "", ""}
 			}
 			return []string{
-				Text(e.Name), length(time.Duration(e.EveryMillis) * time.Millisecond), p.Clock(e.Last.Started), resultOf(*e.Last), Text(e.Last.Host),
+				Text(e.Name), ExactDuration(time.Duration(e.EveryMillis) * time.Millisecond), p.Clock(e.Last.Started), resultOf(*e.Last), Text(e.Last.Host),
 				p.Clock(*e.Next), fmt.Sprint(e.Failed), fmt.Sprint(e.Missed),
 			}
 		})
@@ -74,7 +74,7 @@ func (p *Printer) Jobs(pages iter.Seq2[[]Job, error]) error {
 // resultOf is how a run ended, in a word or two.
 func resultOf(run onceRun) string {
 	if run.State == "failed" {
-		return fmt.Sprintf("exit status %d", *run.Exit)
+		return fmt.Sprintf("exit code %d", *run.Exit)
 	}
 	return run.State
 }
@@ -116,7 +116,7 @@ func (p *Printer) Job(j Job) error {
 		rows = append(rows, []string{p.Clock(gap.Begin), Count(missed, "period") + " missed"})
 	}
 	t := p.page()
-	t.line("%s: every %s", Text(name), length(time.Duration(r.EveryMillis)*time.Millisecond))
+	t.line("%s: every %s", Text(name), ExactDuration(time.Duration(r.EveryMillis)*time.Millisecond))
 	t.table("", []string{"PERIOD", "RESULT", "STARTED", "TOOK", "HOST", "USER", "TOKEN"}, rows)
 	return t.write()
 }
@@ -136,8 +136,8 @@ func stateOf(r once.Run, running bool) string {
 	}
 }
 
-// length is a period as people write it: 24h, not 24h0m0s.
-func length(d time.Duration) string {
+// ExactDuration formats a duration as people write it: 24h, not 24h0m0s.
+func ExactDuration(d time.Duration) string {
 	s := d.String()
 	if strings.HasSuffix(s, "m0s") {
 		s = strings.TrimSuffix(s, "0s")

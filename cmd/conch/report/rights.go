@@ -18,7 +18,7 @@ func (p *Printer) Rights(mode sdk.RightsMode, roles, grants, credentials int, ex
 		return p.Object(fields)
 	}
 	t := p.page()
-	t.line("rights: %s, %s, %s, %s", mode, Count(roles, "role"), Count(grants, "grant"), Count(credentials, "access token"))
+	t.line("authentication: %s, %s, %s, %s", mode, Count(roles, "role"), Count(grants, "grant"), Count(credentials, "access token"))
 	for _, c := range expiring {
 		if c.Expires != nil {
 			t.line("%s", p.expires(c))
@@ -31,12 +31,12 @@ func (p *Printer) Rights(mode sdk.RightsMode, roles, grants, credentials int, ex
 func (t *page) rights(s sdk.Status) {
 	switch {
 	case s.Exposed != "":
-		t.line("RIGHTS ARE OFF: every client that reaches %s can take and break every lock: conch auth enable", s.Exposed)
+		t.line("AUTHENTICATION IS DISABLED: any client that can reach %s can acquire and break any lock; to enable it: conch auth enable", s.Exposed)
 	case s.Rights != sdk.RightsOn && s.Rights != sdk.RightsTrial:
 	case s.AnonymousSessions > 0:
-		t.line("rights: %s; %s of clients that showed no credential", s.Rights, Count(s.AnonymousSessions, "session"))
+		t.line("authentication: %s; %s without credentials", s.Rights, Count(s.AnonymousSessions, "session"))
 	default:
-		t.line("rights: %s", s.Rights)
+		t.line("authentication: %s", s.Rights)
 	}
 }
 
@@ -52,13 +52,13 @@ func (p *Printer) Identity(i sdk.Identity) error {
 	}
 	text := Text(i.Name)
 	if i.Credential != "" {
-		text += ", by access token " + Text(i.Credential)
+		text += ", authenticated with access token " + Text(i.Credential)
 	}
 	if i.Expires != nil {
 		text += ", which expires at " + p.Clock(*i.Expires)
 	}
 	if i.Mode != sdk.RightsOn {
-		text += "; rights are " + map[sdk.RightsMode]string{sdk.RightsOff: "off", sdk.RightsTrial: "on trial"}[i.Mode]
+		text += "; authentication is " + map[sdk.RightsMode]string{sdk.RightsOff: "disabled", sdk.RightsTrial: "in dry-run mode (trial)"}[i.Mode]
 	}
 	t := p.page()
 	t.line("%s", text)
@@ -179,17 +179,17 @@ func Scarce(q sdk.Quota) string {
 	count := func(n uint64) string { return fmt.Sprint(n) }
 	add("sessions", q.Used.Sessions, q.Limits.Sessions, count)
 	add("locks", q.Used.Locks, q.Limits.Locks, count)
-	add("places in queues", q.Used.Waiting, q.Limits.Waiting, count)
+	add("waiters", q.Used.Waiting, q.Limits.Waiting, count)
 	add("keys", q.Used.Keys, q.Limits.Keys, count)
 	add("of keys and values", q.Used.KeyBytes, q.Limits.KeyBytes, Bytes)
-	state := "IS USED UP"
+	state := "IS EXHAUSTED"
 	if len(full) == 0 {
-		state = "is nearly used up"
+		state = "is nearly exhausted"
 	}
 	if len(full)+len(nearly) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("the quota of %s %s: %s: have some given back, or set a larger one with conch auth quota set",
+	return fmt.Sprintf("the quota of %s %s: %s: free some resources, or raise it with conch auth quota set",
 		Text(q.Identity), state, strings.Join(append(full, nearly...), ", "))
 }
 
@@ -218,10 +218,10 @@ func (p *Printer) Refusals(r sdk.RefusalReport, allowing func(identity string, r
 		return p.Object(r)
 	}
 	if r.Since.IsZero() {
-		return p.Line("rights are off: conch auth enable --trial judges requests and refuses none")
+		return p.Line("authentication is disabled; to record denials without enforcing them, run conch auth enable --trial")
 	}
 	if len(r.Refusals) == 0 {
-		return p.Line("no request was refused since %s", p.Clock(r.Since))
+		return p.Line("no request was denied since %s", p.Clock(r.Since))
 	}
 	t := p.page()
 	var rules []string

@@ -81,9 +81,9 @@ func (t *Request) stalled(why error) string {
 		return ""
 	}
 	if absent := t.absent(); absent != "" {
-		return fmt.Sprintf("%s, and should change every %v", absent, t.Stale)
+		return fmt.Sprintf("%s, but must be modified every %v", absent, t.Stale)
 	}
-	return fmt.Sprintf("%s has not changed for %v", report.Text(t.WatchFile), t.Stale)
+	return fmt.Sprintf("%s was not modified for %v", report.Text(t.WatchFile), t.Stale)
 }
 
 // absent says why the file of --watch-file cannot be seen, and where it was looked for; empty: it is
@@ -104,7 +104,7 @@ func (t *Request) absent() string {
 	if errors.As(err, &cause) {
 		err = cause.Err
 	}
-	return fmt.Sprintf("%s cannot be seen: %v", report.Text(path), err)
+	return fmt.Sprintf("cannot access %s: %v", report.Text(path), err)
 }
 
 // mostPatience is how long a command may take to make the file of --watch-file before conch says that
@@ -120,7 +120,7 @@ func (s *shift) warnOfAbsence(ctx context.Context) {
 		return
 	}
 	if absent := t.absent(); absent != "" {
-		s.a.say("--watch-file: %s; %s is lost after %v without a change", absent, s.r.What, t.Stale)
+		s.a.say("--watch-file: %s; giving up %s unless the file is modified within %v", absent, s.r.What, t.Stale)
 	}
 }
 
@@ -159,7 +159,7 @@ type ContentionSignal struct{ syscall.Signal }
 func (s *ContentionSignal) Set(text string) error {
 	signal, ok := child.Signals[strings.TrimPrefix(strings.ToUpper(text), "SIG")]
 	if !ok {
-		return fmt.Errorf("%s are allowed", strings.Join(slices.Sorted(maps.Keys(child.Signals)), ", "))
+		return fmt.Errorf("must be one of %s", strings.Join(slices.Sorted(maps.Keys(child.Signals)), ", "))
 	}
 	s.Signal = signal
 	return nil

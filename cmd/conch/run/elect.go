@@ -45,7 +45,7 @@ func (c *candidacy) run(ctx context.Context) error {
 		if _, s := c.now(); c.election.Once || !again(err, s != nil) {
 			return err
 		}
-		c.a.say("%s; standing again", c.a.Messages.Explain(err))
+		c.a.say("%s; campaigning again", c.a.Messages.Explain(err))
 		if err := c.pause(pause.next(time.Since(began))); err != nil {
 			if c.r.path == "" {
 				return nil
@@ -154,7 +154,7 @@ func (c *candidacy) obstacle(ctx context.Context, at *sdk.Client, s *sdk.Session
 	}
 	o.why = name + " has no leader yet"
 	if info.DelayedUntil != nil {
-		o.why = name + " stays without a leader after the last one; the next one leads " + words.Until(info.DelayedUntil)
+		o.why = name + " is in its lock delay; the next leader is elected " + words.Until(info.DelayedUntil)
 	}
 	if l := info.Leader; l != nil {
 		o.why = words.LedBy(c.election.Name, *l)

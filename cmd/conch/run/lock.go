@@ -126,7 +126,7 @@ func (l *lockClaim) obstacle(ctx context.Context, c *sdk.Client, s *sdk.Session)
 			}
 			o.why = words.HeldBy(name, h)
 		case info.DelayedUntil != nil:
-			o.why = report.Text(name) + " stays closed after its last holder, and is granted again " + words.Until(info.DelayedUntil)
+			o.why = report.Text(name) + " is in its lock delay, and becomes available " + words.Until(info.DelayedUntil)
 		default:
 			continue // another one is in the way
 		}

@@ -46,11 +46,10 @@ func (j *call) run() error {
 	err := caller.Call()
 	var skipped *once.Skipped
 	if errors.As(err, &skipped) {
-		run := skipped.Run
-		return exitWith(j.job.Skipped, fmt.Errorf("%s: %w: on %s, at %s", report.Text(j.lock.Names[0]), err, report.Text(run.Host), j.a.Messages.Clock(run.Started)))
+		return exitWith(j.job.Skipped, j.skipped(skipped.Run))
 	}
 	if errors.Is(err, once.ErrNone) {
-		return fmt.Errorf("%s: %w: conch once ls shows the names; the first run needs --every, as in conch once NAME --every 24h -- CMD", report.Text(j.lock.Names[0]), err)
+		return fmt.Errorf("%s: %w: check the name with conch once ls, or start the first run with conch once NAME --every 24h -- CMD", report.Text(j.lock.Names[0]), err)
 	}
 	return err
 }
@@ -108,7 +107,7 @@ func ClockOf(r sdk.RangeResult) once.Clock { return once.Clock{Now: r.Clock.Now,
 func ParseRecord(kv sdk.KeyValue) (once.Record, error) {
 	r, err := once.Parse(kv.Value)
 	if err != nil {
-		err = fmt.Errorf("key %s: %w; conch kv del removes it", strconv.Quote(kv.Key), err)
+		err = fmt.Errorf("key %s: %w; delete the key with conch kv del", strconv.Quote(kv.Key), err)
 	}
 	return r, err
 }
@@ -138,10 +137,10 @@ func (l *jobLock) Write(record []byte) error {
 		Then: []sdk.Op{sdk.PutOp(once.Key(name), record)},
 	})
 	if l.held.Err() != nil || err == nil && !res.Succeeded {
-		err = exitWith(ExitLost, fmt.Errorf("%s: %w before the run was written down", report.Text(name), once.ErrLost))
+		err = exitWith(ExitLost, fmt.Errorf("%s: %w before the run was recorded", report.Text(name), once.ErrLost))
 	}
 	if err != nil && l.ran {
-		l.a.say("%s has run, but its end was not written down: %s", l.r.Cmd[0], l.a.Messages.Explain(err))
+		l.a.say("%s finished, but its result could not be recorded: %s", l.r.Cmd[0], l.a.Messages.Explain(err))
 	}
 	return err
 }
@@ -152,7 +151,7 @@ func (l *jobLock) Run(run once.Run) once.Ending {
 	err := under.run("CONCH_LOCK="+name, "CONCH_PERIOD="+run.Begin.In(l.a.Results.Zone).Format(time.RFC3339))
 	l.ran = true
 	if err != nil && l.job.Retry && !final(err) {
-		l.a.say("%s, run %d: %s; trying again within the period", report.Text(name), run.Attempt, l.a.Messages.Explain(err))
+		l.a.say("%s, attempt %d: %s; retrying in this period", report.Text(name), run.Attempt, l.a.Messages.Explain(err))
 	}
 	return once.Ending{Exit: codeOf(err), Err: err, Lost: l.held.Err() != nil, Final: final(err)}
 }
@@ -171,4 +170,15 @@ func (l *jobLock) rivals(ctx context.Context, next map[string]string) bool {
 	c, _ := l.now()
 	info, err := c.ShowLock(ctx, l.lock.Names[0])
 	return err == nil && slices.ContainsFunc(info.Waiters, func(w sdk.Waiter) bool { return w.Labels[CallLabel] == "" })
+}
+
+// skipped returns the message for a call that ran nothing, because the period already has the given run.
+func (j *call) skipped(run once.Run) error {
+	verb, result := "ran", ""
+	if run.Exit == nil {
+		verb = "started"
+	} else if *run.Exit != 0 {
+		result = fmt.Sprintf(" and failed with exit code %d", *run.Exit)
+	}
+	return fmt.Errorf("%s: skipped, already %s on %s at %s%s", report.Text(j.lock.Names[0]), verb, report.Text(run.Host), j.a.Messages.Clock(run.Started), result)
 }

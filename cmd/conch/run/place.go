@@ -86,13 +86,13 @@ func take[T any](ctx context.Context, p *place, claim func(ctx context.Context, 
 		}
 		switch {
 		case r.Bounded && ctx.Err() == context.DeadlineExceeded:
-			return nothing, exitWith(r.Conflict, fmt.Errorf("%s: --wait %v ran out while the cluster was away: %s", r.What, r.Wait, noAnswer(err)))
+			return nothing, exitWith(r.Conflict, fmt.Errorf("%s: --wait %v expired while the cluster was unreachable: %s", r.What, r.Wait, noAnswer(err)))
 		case r.Try || ctx.Err() != nil || !errors.Is(err, sdk.ErrSessionExpired):
 			return nothing, err
 		}
 		if lost = reported.IsZero() || time.Since(reported) >= lossSilence; lost {
 			reported = time.Now()
-			a.say("%s: the place in line was lost: %s; standing in line again", r.What, a.Messages.Explain(err))
+			a.say("%s: lost the queue position: %s; rejoining the queue", r.What, a.Messages.Explain(err))
 		}
 		select {
 		case <-time.After(again.next(time.Since(entered))):
@@ -173,14 +173,14 @@ func (p *place) refused(ctx context.Context, err error, find func(ctx context.Co
 	case errors.Is(err, sdk.ErrDeadlock):
 		return exitWith(p.r.Conflict, OuterHolder{err})
 	case errors.Is(err, sdk.ErrSessionExpired): // with --try alone
-		return exitWith(ExitNoCluster, fmt.Errorf("%s: no contact with the cluster: %w", p.r.What, err))
+		return exitWith(ExitNoCluster, fmt.Errorf("%s: lost contact with the cluster: %w", p.r.What, err))
 	}
 	return err
 }
 
 // delayed is a refusal during a lock delay, which follows a loss or is the rest of --at-least.
 func (p *place) delayed(refusal sdk.Error, until *time.Time) *sdk.Error {
-	refusal.Message = "a lock delay after the last holder ends " + p.a.Messages.Until(until)
+	refusal.Message = "the lock delay after the previous holder ends " + p.a.Messages.Until(until)
 	return &refusal
 }
 
@@ -260,7 +260,7 @@ func (p *place) giveBack(h Tenure, end func(context.Context) error) {
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		why = noAnswer(err)
 	}
-	p.a.say("%s: the release was not confirmed; it happens %v after the cluster last heard of this client: %s", p.r.What, p.r.TTL, why)
+	p.a.say("%s: the cluster did not confirm the release, which now happens when the session expires (TTL %v): %s", p.r.What, p.r.TTL, why)
 }
 
 // leave ends the session and the connection.

@@ -88,7 +88,7 @@ func TestWaitThroughAnOutage(t *testing.T) {
 	if w.err != nil || w.took != 11*time.Minute || back < from+length || back > from+length+5*time.Second || len(w.lines) != 3 {
 		t.Fatalf("without --wait, back after %v: %v", back, w)
 	}
-	if lost := w.lines[1]; !strings.HasPrefix(lost, "1m9s conch: lock x: the place in line was lost: ") || !strings.Contains(lost, "it expired") || !strings.HasSuffix(lost, "; standing in line again") {
+	if lost := w.lines[1]; !strings.HasPrefix(lost, "1m9s conch: lock x: lost the queue position: ") || !strings.Contains(lost, "it expired") || !strings.HasSuffix(lost, "; rejoining the queue") {
 		t.Errorf("it said %q", lost)
 	}
 	if want := fmt.Sprintf("%v conch: waiting, 2nd in line: x is held %s", (back + 5*time.Second).Round(time.Second), by(holder)); w.lines[2] != want {
@@ -100,7 +100,7 @@ func TestWaitThroughAnOutage(t *testing.T) {
 			s.Wait = most
 			outage(s.c, 5*time.Second, time.Hour)
 		})
-		if codeOf(w.err) != exitNotAcquired || w.took < most || w.took > most+2*waitSlack || !strings.Contains(w.err.Error(), "ran out") {
+		if codeOf(w.err) != exitNotAcquired || w.took < most || w.took > most+2*waitSlack || !strings.Contains(w.err.Error(), "expired while the cluster was unreachable") {
 			t.Errorf("with --wait %v: %v", most, w)
 		}
 	}
@@ -173,7 +173,7 @@ func TestSilenceGrows(t *testing.T) {
 func TestObstacles(t *testing.T) {
 	under := func(s *scene, outer memcell.Claim) (says string) {
 		s.a.Getenv = environment(map[string]string{"CONCH_SESSION": fmt.Sprint(outer.Session), "CONCH_LOCK": "x"})
-		return "waiting for itself: x is held " + by(outer) + ": this command runs under that lock"
+		return "deadlock: x is held " + by(outer) + ", and this command already runs under that lock"
 	}
 	claim := func(s *scene, mode api.Mode, permits, capacity uint32) memcell.Claim {
 		return s.c.Acquire(&api.AcquireRequest{Items: []*api.ClaimItem{{Name: "x", Mode: mode, Permits: permits, Capacity: capacity}}})
@@ -183,7 +183,7 @@ func TestObstacles(t *testing.T) {
 			last := s.c.Acquire(&api.AcquireRequest{Items: []*api.ClaimItem{{Name: "x"}}, LockDelayMs: 30_000})
 			s.c.Claim("x")
 			s.c.End(last.Session)
-			return "waiting, 2nd in line: x stays closed after its last holder, and is granted again in 25s"
+			return "waiting, 2nd in line: x is in its lock delay, and becomes available in 25s"
 		},
 		"another one of several locks": func(s *scene) string {
 			holder := s.c.Claim("y")
@@ -194,7 +194,7 @@ func TestObstacles(t *testing.T) {
 		"the cluster": func(s *scene) string {
 			s.c.Claim("x")
 			memcell.Fail[*api.ShowLockRequest](s.c, memcell.Refuse(api.Code_INTERNAL, "out of order"))
-			return "lock x: waiting for the cluster: it does not answer"
+			return "lock x: waiting for the cluster: no response"
 		},
 		"an outer command": func(s *scene) string { return under(s, s.c.Claim("x")) },
 		"an outer command, with --quiet": func(s *scene) string {
@@ -218,7 +218,7 @@ func TestObstacles(t *testing.T) {
 			shown := s.c.Lock("x")
 			shown.WaiterCount = 5000
 			s.c.Set(&api.ShowLockResponse{Lock: shown})
-			return "waiting in a long line: x is held " + by(holder)
+			return "waiting in a long queue: x is held " + by(holder)
 		},
 		"permits of others": func(s *scene) string {
 			s.Permits, s.Capacity = 2, 3
@@ -264,11 +264,11 @@ func TestCandidateLearnsOfTheLeader(t *testing.T) {
 		},
 		"a delay": func(c *memcell.Node, _ *Program, leader memcell.Claim) string {
 			c.End(leader.Session)
-			return "waiting, 2nd in line: x stays without a leader after the last one; the next one leads in 25s"
+			return "waiting, 2nd in line: x is in its lock delay; the next leader is elected in 25s"
 		},
 		"an outer command": func(_ *memcell.Node, a *Program, leader memcell.Claim) string {
 			a.Getenv = environment(map[string]string{OuterVariable: fmt.Sprint(leader.Session), "CONCH_SESSION": "77"})
-			return "waiting for itself: x is led " + by(leader) + ": this command runs under that leadership"
+			return "deadlock: x is led " + by(leader) + ", and this command already runs under that leadership"
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -55,11 +55,11 @@ func (s *shift) run(own ...string) error {
 		for _, p := range result.Left {
 			left = append(left, p.String())
 		}
-		a.say("stopped what %s left behind: %s", report.Text(t.Cmd[0]), report.Text(strings.Join(left, ", ")))
+		a.say("stopped the processes that %s left behind: %s", report.Text(t.Cmd[0]), report.Text(strings.Join(left, ", ")))
 	}
 	if lost := s.h.Err(); result.Lost || lost != nil {
 		if lost == nil {
-			lost = errors.New("its time ran out")
+			lost = errors.New("the lease expired")
 		}
 		s.ended(result)
 		e := t.lost(lost, ": %v; %s", endOf(t.Cmd[0], result))
@@ -67,7 +67,7 @@ func (s *shift) run(own ...string) error {
 		return exitWith(ExitLost, e)
 	}
 	if result.GuardDied {
-		return exitWith(result.Code, fmt.Errorf("the guard process was killed, and %s with it", t.Cmd[0]))
+		return exitWith(result.Code, fmt.Errorf("the supervising (guard) process was killed, which also killed %s", t.Cmd[0]))
 	}
 	if result.Signal != 0 {
 		return diedOf(result.Signal, nil)
@@ -94,9 +94,9 @@ func (s *shift) ended(r child.Result) {
 func (s *shift) cannotStop(ps []child.Process, lost bool) {
 	for _, p := range ps {
 		if lost {
-			s.a.Insist("%s was lost, and conch cannot stop %s: %s", s.r.What, report.Text(p.String()), p.Why)
+			s.a.Insist("lost %s, but cannot stop process %s: %s", s.r.What, report.Text(p.String()), p.Why)
 		} else {
-			s.a.Insist("conch cannot stop %s: %s; %s is held until that has ended", report.Text(p.String()), p.Why, s.r.What)
+			s.a.Insist("cannot stop process %s: %s; keeping %s until the process exits", report.Text(p.String()), p.Why, s.r.What)
 		}
 	}
 }
@@ -107,17 +107,17 @@ func endOf(command string, r child.Result) string {
 	for _, p := range r.Unstoppable {
 		switch {
 		case p.Why == child.Front:
-			return fmt.Sprintf("what a daemon does for %v may go on", p)
+			return fmt.Sprintf("the work that a daemon runs for process %v may continue", p)
 		case r.GaveUp:
-			return fmt.Sprintf("%v could not be stopped and runs on", p)
+			return fmt.Sprintf("process %v could not be stopped and is still running", p)
 		default:
-			return fmt.Sprintf("%v could not be stopped and has ended by itself", p)
+			return fmt.Sprintf("process %v could not be stopped, and exited on its own", p)
 		}
 	}
 	if r.Killed {
-		return command + " was killed"
+		return "killed " + command
 	}
-	return command + " was stopped"
+	return "stopped " + command
 }
 
 // hold keeps what is held until it is lost or the process is interrupted.

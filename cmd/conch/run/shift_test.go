@@ -24,7 +24,7 @@ func TestLossNamesItOnce(t *testing.T) {
 		{"session", "5", "it expired", `session "5": it expired`},
 	} {
 		err := (&Request{What: "lock x"}).lost(&sdk.Error{Op: tt.op, Name: tt.name, Message: tt.message}, ": %v")
-		if want := "lock x was lost: " + tt.want; err.Error() != want {
+		if want := "lost lock x: " + tt.want; err.Error() != want {
 			t.Errorf("%q, want %q", err, want)
 		}
 	}
@@ -36,7 +36,7 @@ func TestQuietNamesWhatRunsOn(t *testing.T) {
 	a.Quiet = true
 	under := shift{place: &place{a: a, r: &Request{What: "lock x"}}}
 	under.cannotStop([]child.Process{{PID: 9, Name: "backup"}}, true)
-	if !strings.Contains(errs, "lock x was lost, and conch cannot stop 9 (backup") {
+	if !strings.Contains(errs, "lost lock x, but cannot stop process 9 (backup") {
 		t.Errorf("it says %q", errs)
 	}
 }
@@ -113,7 +113,7 @@ func TestLossBeforeTheStart(t *testing.T) {
 	c, s := holding(t, "touch", file)
 	c.End(c.Sessions()...)
 	<-s.h.Done()
-	if err := s.run(); codeOf(err) != ExitLost || !strings.Contains(err.Error(), "lock x was lost before touch was started") {
+	if err := s.run(); codeOf(err) != ExitLost || !strings.Contains(err.Error(), "lost lock x before touch was started") {
 		t.Errorf("exit status %d, %v", codeOf(err), err)
 	}
 	if _, err := os.Stat(file); err == nil {
@@ -138,7 +138,7 @@ func TestDeadlineStopsTheCommand(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "runs")
 	_, s := holding(t, "sh", "-c", `trap "" TERM; touch "$0"; while :; do sleep 0.01; done`, file)
 	s.h, s.r.TTL = overdue{s.h, file}, sdk.MinTTL // for frequent looks at the deadline
-	if err := s.run(); codeOf(err) != ExitLost || err.Error() != "lock x was lost: its time ran out; sh was killed" {
+	if err := s.run(); codeOf(err) != ExitLost || err.Error() != "lost lock x: the lease expired; killed sh" {
 		t.Errorf("exit status %d, %v", codeOf(err), err)
 	}
 }

@@ -29,7 +29,7 @@ type Status struct {
 // Error is the message of Err, or else names the exit status.
 func (s *Status) Error() string {
 	if s.Err == nil {
-		return fmt.Sprintf("exit status %d", s.Code)
+		return fmt.Sprintf("exit code %d", s.Code)
 	}
 	return s.Err.Error()
 }
@@ -92,7 +92,7 @@ func (t *Request) lost(why error, format string, args ...any) *lossError {
 		reason = reasonOfLoss(why)
 	}
 	args = append([]any{t.What, reason}, args...)
-	return &lossError{text: fmt.Sprintf("%s was lost"+format, args...), why: why}
+	return &lossError{text: fmt.Sprintf("lost %s"+format, args...), why: why}
 }
 
 // reasonOfLoss is why without the name of the lock or election, which the sentence
@@ -101,6 +101,9 @@ func reasonOfLoss(why error) string {
 	e, ok := why.(*sdk.Error)
 	if ok && e.Op == "session" && strings.HasPrefix(e.Message, "session ") {
 		return e.Message
+	}
+	if ok && e.Op == "session" && !e.Definite && e.Message != "" && errors.Is(e, sdk.ErrSessionExpired) {
+		return e.Message // the client timed out: the session's ID explains nothing
 	}
 	if !ok || e.Op == "session" {
 		return why.Error()

@@ -142,11 +142,11 @@ func (p *place) tell(ctx context.Context, find finder) bool {
 	case s.Err() != nil: // the place was lost meanwhile
 		return false
 	case o.outer != "":
-		a.Insist("waiting for itself: %s: this command runs under that %s", o.why, o.outer)
+		a.Insist("deadlock: %s, and this command already runs under that %s", o.why, o.outer)
 	case o.why == "":
 		return false
 	case o.place == 0:
-		a.say("waiting in a long line: %s", o.why)
+		a.say("waiting in a long queue: %s", o.why)
 	default:
 		a.say("waiting, %s in line: %s", report.Ordinal(o.place), o.why)
 	}
@@ -159,5 +159,5 @@ func noAnswer(err error) string {
 	if errors.As(err, &away) {
 		return report.Text(away.Error())
 	}
-	return "it does not answer"
+	return "no response"
 }

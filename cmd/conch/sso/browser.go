@@ -22,11 +22,11 @@ func (p Provider) InBrowser(ctx context.Context, callback string, show func(addr
 	}
 	host, _, err := net.SplitHostPort(callback)
 	if ip := net.ParseIP(host); err != nil || host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-		return nil, fmt.Errorf("%q: an address of this machine alone is needed, like 127.0.0.1:0 or localhost:8000", callback)
+		return nil, fmt.Errorf("--callback must be a loopback address such as 127.0.0.1:0 or localhost:8000, got %q", callback)
 	}
 	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", callback)
 	if err != nil {
-		return nil, fmt.Errorf("wait for the browser: %w", err)
+		return nil, fmt.Errorf("cannot listen for the browser's redirect: %w", err)
 	}
 	_, port, _ := net.SplitHostPort(listener.Addr().String())
 	s.oauth.RedirectURL = "http://" + net.JoinHostPort(host, port) + "/"
@@ -40,13 +40,13 @@ func (p Provider) InBrowser(ctx context.Context, callback string, show func(addr
 	server := &http.Server{ReadHeaderTimeout: patience, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		q := r.URL.Query()
 		if q.Get("state") != state {
-			http.Error(w, "This is not the answer to the login that conch waits for.", http.StatusBadRequest)
+			http.Error(w, "This response does not belong to the current conch login.", http.StatusBadRequest)
 			return
 		}
-		a, text := answer{code: q.Get("code")}, "You are logged in. Close this window, and go on in the terminal."
+		a, text := answer{code: q.Get("code")}, "You are logged in. Close this window and return to the terminal."
 		if a.code == "" {
-			a.err = fmt.Errorf("%s refuses the login: %.100q %.300q", p.URL, q.Get("error"), q.Get("error_description"))
-			text = "The login was refused. The terminal says why."
+			a.err = fmt.Errorf("%s rejected the login: %.100q %.300q", p.URL, q.Get("error"), q.Get("error_description"))
+			text = "The login was rejected. See the terminal for details."
 		}
 		select {
 		case answers <- a:
@@ -73,10 +73,10 @@ func (p Provider) InBrowser(ctx context.Context, callback string, show func(addr
 		}
 		token, err := s.oauth.Exchange(s.ctx, a.code, oauth2.VerifierOption(verifier))
 		if err != nil {
-			return nil, fmt.Errorf("get the ID token from %s: %w", p.URL, err)
+			return nil, fmt.Errorf("cannot get the ID token from %s: %w", p.URL, err)
 		}
 		return s.login(token, nonce)
 	case <-ctx.Done():
-		return nil, errors.Join(errors.New("nobody has logged in"), context.Cause(ctx))
+		return nil, errors.Join(errors.New("the login was not completed in the browser"), context.Cause(ctx))
 	}
 }

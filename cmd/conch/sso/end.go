@@ -36,7 +36,7 @@ func (l *Login) End(ctx context.Context) error {
 	}
 	defer answer.Body.Close()
 	if answer.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s answers with status %d", about.Revocation, answer.StatusCode)
+		return fmt.Errorf("%s returned HTTP status %d", about.Revocation, answer.StatusCode)
 	}
 	return nil
 }

@@ -57,7 +57,7 @@ type session struct {
 // begin asks a provider how it is spoken to.
 func (p Provider) begin(ctx context.Context) (*session, error) {
 	if !strings.HasPrefix(p.URL, "https://") {
-		return nil, fmt.Errorf("the address of %s is %s: https:// is needed", p.Name, p.URL)
+		return nil, fmt.Errorf("the URL of the provider %s must start with https://, got %s", p.Name, p.URL)
 	}
 	conf := &tls.Config{MinVersion: tls.VersionTLS12}
 	if p.Authorities != "" {
@@ -69,7 +69,7 @@ func (p Provider) begin(ctx context.Context) (*session, error) {
 	ctx = oidc.ClientContext(ctx, client)
 	found, err := oidc.NewProvider(ctx, p.URL)
 	if err != nil {
-		return nil, fmt.Errorf("ask %s how to log in: %w", p.URL, err)
+		return nil, fmt.Errorf("OIDC discovery at %s failed: %w", p.URL, err)
 	}
 	var about struct {
 		Scopes []string `json:"scopes_supported"`
@@ -93,14 +93,14 @@ func (p Provider) begin(ctx context.Context) (*session, error) {
 func (s *session) login(token *oauth2.Token, nonce string) (*Login, error) {
 	text, _ := token.Extra("id_token").(string)
 	if text == "" {
-		return nil, fmt.Errorf("%s has sent no ID token: log in again", s.URL)
+		return nil, fmt.Errorf("%s returned no ID token: log in again", s.URL)
 	}
 	id, err := s.found.VerifierContext(s.ctx, &oidc.Config{ClientID: s.Client}).Verify(s.ctx, text)
 	if err != nil {
-		return nil, fmt.Errorf("the ID token of %s is not valid: %w", s.URL, err)
+		return nil, fmt.Errorf("invalid ID token from %s: %w", s.URL, err)
 	}
 	if nonce != "" && id.Nonce != nonce {
-		return nil, errors.New("the ID token is for another login: log in again")
+		return nil, errors.New("the ID token belongs to another login: log in again")
 	}
 	return &Login{Provider: s.Provider, Token: text, Issued: time.Now(), Expires: id.Expiry, Refresh: token.RefreshToken}, nil
 }
@@ -113,7 +113,7 @@ func (l *Login) Renew(ctx context.Context) (*Login, error) {
 	}
 	token, err := s.oauth.TokenSource(s.ctx, &oauth2.Token{RefreshToken: l.Refresh}).Token()
 	if err != nil {
-		return nil, fmt.Errorf("%s does not renew the login: %w", l.Provider.URL, err)
+		return nil, fmt.Errorf("cannot refresh the login at %s: %w", l.Provider.URL, err)
 	}
 	return s.login(token, "") // it keeps the refresh token if there is no new one
 }
@@ -125,16 +125,16 @@ func (p Provider) ByCode(ctx context.Context, show func(address, code string)) (
 		return nil, err
 	}
 	if s.oauth.Endpoint.DeviceAuthURL == "" {
-		return nil, fmt.Errorf("%s offers no login by a code: log in on a machine with a browser", p.URL)
+		return nil, fmt.Errorf("%s does not support login with a device code: log in on a machine with a browser", p.URL)
 	}
 	asked, err := s.oauth.DeviceAuth(s.ctx)
 	if err != nil {
-		return nil, fmt.Errorf("ask %s for a code: %w", p.URL, err)
+		return nil, fmt.Errorf("cannot get a device code from %s: %w", p.URL, err)
 	}
 	show(asked.VerificationURI, asked.UserCode)
 	token, err := s.oauth.DeviceAccessToken(s.ctx, asked)
 	if err != nil {
-		return nil, fmt.Errorf("log in at %s: %w", p.URL, err)
+		return nil, fmt.Errorf("login at %s failed: %w", p.URL, err)
 	}
 	return s.login(token, "")
 }

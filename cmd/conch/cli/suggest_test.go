@@ -1,0 +1,68 @@
+package cli
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+)
+
+// TestVerbsOfOtherTools checks that a hint names the command with the same meaning, and never tells the user to run a
+// name as a program.
+func TestVerbsOfOtherTools(t *testing.T) {
+	const job = " (to run a job: conch once NAME --every DURATION -- CMD)"
+	for args, want := range map[string]string{
+		"kv set a b":             `unknown command "set": did you mean conch kv put?`,
+		"set a b":                `unknown command "set": did you mean conch kv put?`,
+		"kv rm a":                `unknown command "rm": did you mean conch kv del?`,
+		"members rm n3":          `unknown command "rm": did you mean conch members remove?`,
+		"sessions kill 7":        `unknown command "kill": did you mean conch sessions end?`,
+		"auth role create r":     `unknown command "create": did you mean conch auth role set?`,
+		"auth password get ann":  `unknown command "get": expected conch auth password ls|rm|set`,
+		"snapshot backup f":      `unknown command "backup": did you mean conch snapshot save?`,
+		"leader":                 "missing subcommand: conch leader transfer NODE",
+		"once rm backup":         `unknown command "rm": expected conch once ls|run|status` + job,
+		"once pause backup":      `unknown command "pause": expected conch once ls|run|status` + job,
+		"once show backup":       `unknown command "show": did you mean conch once status?` + job,
+		"lock release backup":    "did you mean conch locks break backup? (to run a command: conch lock NAME -- CMD)",
+		"lock acquire backup":    "did you mean conch lock backup? (to run a command: conch lock NAME -- CMD)",
+		"elect watch primary":    "did you mean conch elections observe primary? (to run a command: conch elect NAME -- CMD)",
+		"once rm x --every 1h":   "put -- before the command: conch once rm -- x --every 1h",
+		"serve --found-withou x": "unknown flag: --found-withou",
+	} {
+		if got := usageMessage(t, strings.Fields(args)...); got != want {
+			t.Errorf("conch %s: %s\nwant %s", args, got, want)
+		}
+	}
+}
+
+// TestListAlias checks that list is accepted wherever ls is.
+func TestListAlias(t *testing.T) {
+	root, found := (&App{}).root(), 0
+	var walk func(c *cobra.Command)
+	walk = func(c *cobra.Command) {
+		if c.Name() == "ls" {
+			found++
+			args := append(strings.Fields(c.Parent().CommandPath())[1:], "list")
+			if got, _, err := root.Find(args); err != nil || got != c {
+				t.Errorf("conch %s runs %s: %v", strings.Join(args, " "), got.CommandPath(), err)
+			}
+		}
+		for _, below := range c.Commands() {
+			walk(below)
+		}
+	}
+	if walk(root); found == 0 {
+		t.Error("no ls command was found")
+	}
+	c := newCell(t)
+	for _, group := range []string{"locks", "once"} {
+		if ls, list := execute(c, group, "ls"), execute(c, group, "list"); ls.code != 0 || ls != list {
+			t.Errorf("conch %s: ls gives %+v, and list %+v", group, ls, list)
+		}
+	}
+	if got := execute(c, "once", "list", "--every", "1h", "--", "true"); got.code != 0 || !slices.Contains(strings.Fields(execute(c, "once", "ls").out), "list") {
+		t.Errorf("a job called list: %+v", got)
+	}
+}
