@@ -44,6 +44,17 @@ export type Take<O extends Options> = {
     <T>(name: string, work: (claim: Claim) => T): Promise<Awaited<T>>;
     <T>(name: string, options: O, work: (claim: Claim) => T): Promise<Awaited<T>>;
 };
+export type WatchOptions = {
+    /**
+     * Ends the watch.
+     */
+    signal?: AbortSignal;
+    /**
+     * Is called with false when no node with a quorum has answered for 3 s,
+     * so that the last value may be stale, and with true when the watch has resumed. Both happen while the next value is awaited.
+     */
+    onConnection?: (connected: boolean) => void;
+};
 export type TLS = {
     ca?: string | Buffer;
     cert?: string | Buffer;
@@ -73,7 +84,7 @@ export type ClientOptions = {
 /**
  * With shared, others that do the same hold it, too. With or, the first free one of the name and these is taken; the claim's
  * name says which. under are claims that the caller keeps while it waits: a wait that could never end because of them throws
- * a ConchError with the code DEADLOCK.
+ * a ConchError with the code DEADLOCK, and the claim passes the waiters that they block.
  * @typedef {Options & { shared?: boolean, or?: string[], under?: Claim[] }} LockOptions
  */
 /** @typedef {Options & { value?: string }} ElectOptions All clients can read the value of a leader. */
@@ -85,6 +96,12 @@ export type ClientOptions = {
  *   <T>(name: string, work: (claim: Claim) => T): Promise<Awaited<T>>;
  *   <T>(name: string, options: O, work: (claim: Claim) => T): Promise<Awaited<T>>;
  * }} Take
+ */
+/**
+ * @typedef {object} WatchOptions
+ * @property {AbortSignal} [signal] Ends the watch.
+ * @property {(connected: boolean) => void} [onConnection] Is called with false when no node with a quorum has answered for 3 s,
+ *   so that the last value may be stale, and with true when the watch has resumed. Both happen while the next value is awaited.
  */
 /** @typedef {{ ca?: string | Buffer, cert?: string | Buffer, key?: string | Buffer }} TLS Texts in PEM. */
 /**
@@ -133,21 +150,17 @@ export declare class Client {
     /**
      * Yields the text of a key, and again whenever it has changed; undefined: there is no such key.
      * @param {string} key
-     * @param {{ signal?: AbortSignal }} [options] The signal ends it.
+     * @param {WatchOptions} [options]
      * @returns {AsyncGenerator<string | undefined, void, void>}
      */
-    watch(key: string, { signal }?: {
-        signal?: AbortSignal;
-    }): AsyncGenerator<string | undefined, void, void>;
+    watch(key: string, options?: WatchOptions): AsyncGenerator<string | undefined, void, void>;
     /**
      * Yields the value of an election's leader, and again whenever it has changed; undefined: nobody leads.
      * @param {string} name
-     * @param {{ signal?: AbortSignal }} [options] The signal ends it.
+     * @param {WatchOptions} [options]
      * @returns {AsyncGenerator<string | undefined, void, void>}
      */
-    watchLeader(name: string, { signal }?: {
-        signal?: AbortSignal;
-    }): AsyncGenerator<string | undefined, void, void>;
+    watchLeader(name: string, options?: WatchOptions): AsyncGenerator<string | undefined, void, void>;
 }
 /** A lock or a leadership. It has a session of its own. Once it is lost or released, it stays so. */
 export declare class Claim {

@@ -37,6 +37,19 @@ const leastMs = 5_000; // the same, however short the caller waits, and for find
 const firstMs = 1_000; // for the first answer of a node; a node that hangs costs no more
 const yearMs = 31_536_000_000; // the cell counts no longer wait
 const listenMs = 30_000; // in which a connection that waits for news may be silent
+const probeMs = 3_000; // between the linearizable reads by which holders, waiters and watches check their node
+const probeTimeoutMs = 4_000; // for such a read at most, so that two nodes that hang delay a change by less than 10 s
+
+// Each request in progress takes a connection. Requests beyond these limits of a client wait in a queue.
+const maxRequests = 32; // that a node answers at once; also the limit for releases, and for idle connections
+const maxPolls = 256; // long polls of waiters; also the limit for those of holders and watches, of which the rest only probe
+const maxWaiters = (maxPolls * 3) / 4; // in the cluster's queues; further waiters queue in the client ...
+const minWaiters = 4; // ... if this many of the client's waiters for the same lock are ahead of them
+
+const maxKeepAlives = 1024; // sessions in one request, as the cluster allows
+const maxCompares = 128; // in one transaction, as the cluster allows
+const maxMissed = 1000; // values that a watch reads from the history at a time
+
 const repeatable = ["UNKNOWN_OUTCOME", "NO_LEADER", "OVERLOADED", "UNAVAILABLE"];
 const renewable = [...repeatable, "UNAUTHENTICATED"]; // of a session: it outlives an access token that is renewed
 
@@ -49,7 +62,7 @@ const renewable = [...repeatable, "UNAUTHENTICATED"]; // of a session: it outliv
 /**
  * With shared, others that do the same hold it, too. With or, the first free one of the name and these is taken; the claim's
  * name says which. under are claims that the caller keeps while it waits: a wait that could never end because of them throws
- * a ConchError with the code DEADLOCK.
+ * a ConchError with the code DEADLOCK, and the claim passes the waiters that they block.
  * @typedef {Options & { shared?: boolean, or?: string[], under?: Claim[] }} LockOptions
  */
 /** @typedef {Options & { value?: string }} ElectOptions All clients can read the value of a leader. */
@@ -61,6 +74,12 @@ const renewable = [...repeatable, "UNAUTHENTICATED"]; // of a session: it outliv
  *   <T>(name: string, work: (claim: Claim) => T): Promise<Awaited<T>>;
  *   <T>(name: string, options: O, work: (claim: Claim) => T): Promise<Awaited<T>>;
  * }} Take
+ */
+/**
+ * @typedef {object} WatchOptions
+ * @property {AbortSignal} [signal] Ends the watch.
+ * @property {(connected: boolean) => void} [onConnection] Is called with false when no node with a quorum has answered for 3 s,
+ *   so that the last value may be stale, and with true when the watch has resumed. Both happen while the next value is awaited.
  */
 /** @typedef {{ ca?: string | Buffer, cert?: string | Buffer, key?: string | Buffer }} TLS Texts in PEM. */
 /**
@@ -102,7 +121,8 @@ const mostNodes = 128; // that a client knows of
 const failed = new Map(); // when the last request to an endpoint failed
 /** @type {Map<string, import("node:dns").LookupAddress[]>} */
 const addresses = new Map(); // of hosts, so that a name server that is away harms nothing
-const agents = { http: new http.Agent({ keepAlive: true, maxFreeSockets: 8 }), https: new https.Agent({ keepAlive: true, maxFreeSockets: 8 }) };
+const pooling = { keepAlive: true, maxFreeSockets: maxRequests };
+const agents = { http: new http.Agent(pooling), https: new https.Agent(pooling) };
 
 /** @param {string} host @param {(error: Error | null, found?: import("node:dns").LookupAddress[]) => void} [done] */
 function lookUp(host, done) {
@@ -140,11 +160,226 @@ function readEndpoints(text) {
   });
 }
 
+/** @type {WeakMap<AbortSignal, { callbacks: Set<() => void>, listener: () => void }>} */
+const subscriptions = new WeakMap();
+
+/**
+ * Calls a function when a signal aborts, until the returned function is called. All callers share one listener of the signal,
+ * because Node warns of more than ten.
+ * @param {AbortSignal | undefined} signal @param {() => void} callback
+ */
+function onAbort(signal, callback) {
+  if (signal?.aborted) callback();
+  if (!signal || signal.aborted) return () => {};
+  const callbacks = subscriptions.get(signal)?.callbacks ?? new Set();
+  const listener = subscriptions.get(signal)?.listener ?? (() => callbacks.forEach((call) => call()));
+  subscriptions.set(signal, { callbacks, listener });
+  if (!callbacks.size) signal.addEventListener("abort", listener);
+  callbacks.add(callback);
+  return () => {
+    if (callbacks.delete(callback) && !callbacks.size) signal.removeEventListener("abort", listener);
+  };
+}
+
+/** Admits perKey callers for each key, and more while fewer than total are inside. The others wait in order. */
+class Gate {
+  /** How many callers wait. */
+  waiting = 0;
+  #perKey;
+  #total;
+  #inside = 0;
+  /** @type {Map<string, { inside: number, queue: Set<() => void> }>} */
+  #keys = new Map();
+
+  /** @param {number} perKey @param {number} [total] */
+  constructor(perKey, total = 0) {
+    this.#perKey = perKey;
+    this.#total = total;
+  }
+
+  /** Admits the caller if it need not wait. A caller that was admitted must call leave. */
+  tryEnter(key = "") {
+    const state = this.#keys.get(key) ?? { inside: 0, queue: new Set() };
+    if (state.queue.size || (state.inside >= this.#perKey && this.#inside >= this.#total)) return false;
+    this.#keys.set(key, state);
+    state.inside++;
+    this.#inside++;
+    return true;
+  }
+
+  /**
+   * Reports whether the caller was admitted before the timeout.
+   * @param {string} key @param {AbortSignal} [signal] @param {number} [timeoutMs]
+   * @returns {Promise<boolean>}
+   */
+  async enter(key, signal, timeoutMs = Infinity) {
+    signal?.throwIfAborted();
+    const queue = this.tryEnter(key) ? undefined : this.#keys.get(key)?.queue;
+    if (!queue) return true;
+    return new Promise((resolve, reject) => {
+      const end = (/** @type {() => void} */ settle) => {
+        queue.delete(admit);
+        this.waiting--;
+        clearTimeout(timer);
+        unsubscribe();
+        settle();
+      };
+      const admit = () => end(() => resolve(true));
+      const timer = timeoutMs < 2 ** 31 ? setTimeout(end, timeoutMs, () => resolve(false)) : undefined;
+      const unsubscribe = onAbort(signal, () => end(() => reject(signal?.reason)));
+      queue.add(admit);
+      this.waiting++;
+    });
+  }
+
+  leave(key = "") {
+    const state = this.#keys.get(key);
+    if (!state) return;
+    const [admit] = state.queue;
+    if (admit) return admit();
+    this.#inside--;
+    if (!--state.inside) this.#keys.delete(key);
+  }
+
+  /** Returns the result of work, which runs once it is admitted. @template T @param {() => Promise<T>} work @param {AbortSignal} [signal] */
+  async run(work, signal) {
+    await this.enter("", signal);
+    try {
+      return await work();
+    } finally {
+      this.leave();
+    }
+  }
+}
+
+/** Keeps the sessions of a client alive and probes its node, with few requests however many claims there are. */
+class Sessions {
+  #client;
+  #number = 0; // of the last keep-alive
+  #batches = true; // the client may check many tokens in one transaction
+  /** @type {Map<number, Set<Claim>>} */
+  #groups = new Map(); // a loop each: by TTL for keep-alives, and 0 for probes
+
+  /** @param {Client} client */
+  constructor(client) {
+    this.#client = client;
+  }
+
+  /** @param {Claim} claim */
+  add(claim) {
+    for (const key of [claim.ttlMs, 0]) {
+      const running = this.#groups.get(key), group = running ?? new Set();
+      this.#groups.set(key, group.add(claim));
+      if (!running) key ? this.#keepAlive(key, group) : this.#probe(group);
+    }
+  }
+
+  /** @param {Claim} claim */
+  remove(claim) {
+    for (const key of [claim.ttlMs, 0]) this.#groups.get(key)?.delete(claim);
+  }
+
+  /**
+   * Sends one keep-alive for sessions of the same TTL. false: it failed, and the pause before the next one is over.
+   * @param {Claim[]} claims @param {boolean} background
+   */
+  async renew(claims, background) {
+    const [{ ttlMs }] = claims, sent = now(), number = ++this.#number;
+    const body = { sessions: claims.map((c) => ({ session: c.session, number })) };
+    try {
+      const timeoutMs = Math.min(ttlMs / 3, Math.max(ttlMs / 6, 2 * this.#client.latencyMs));
+      const { alive = [] } = await this.#client.once("KeepAlive", body, timeoutMs, undefined, background);
+      const heard = new Set(alive.map((/** @type {any} */ a) => a.session));
+      for (const c of claims) heard.has(c.session) ? c.extend(sent) : c.expire();
+      return true;
+    } catch (e) {
+      if (!mayRepeat(e, renewable)) for (const c of claims) c.expire(e);
+      await pause(Math.min(1000, ttlMs / 20), undefined, background);
+      return false;
+    }
+  }
+
+  /** @param {number} ttlMs @param {Set<Claim>} group */
+  async #keepAlive(ttlMs, group) {
+    const tickMs = Math.min(1000, ttlMs / 20); // a longer timer would stand still while the machine is suspended
+    const deadlines = setInterval(() => group.forEach((c) => now() >= c.deadline && c.remainingMs()), tickMs).unref();
+    while (group.size) {
+      const claims = [...group].sort((a, b) => a.deadline - b.deadline);
+      const dueMs = claims[0].deadline - ttlMs * (safe - 1 / 3) - now(); // a third of the TTL after the last one was sent
+      if (dueMs > 0) {
+        await pause(Math.min(dueMs, 2 * tickMs), undefined, true);
+        continue;
+      }
+      for (let i = 0; i < claims.length; i += maxKeepAlives) {
+        if (!(await this.renew(claims.slice(i, i + maxKeepAlives), true))) break;
+      }
+    }
+    clearInterval(deadlines);
+    this.#groups.delete(ttlMs);
+  }
+
+  /**
+   * Checks with linearizable reads that the node has a quorum and that the locks are held, whatever long polls deliver.
+   * @param {Set<Claim>} group
+   */
+  async #probe(group) {
+    for (let dueMs = probeMs, tries = 0; ; ) {
+      await pause(dueMs, undefined, true);
+      if (!group.size) break;
+      const began = now(), timeoutMs = Math.min(this.#client.timeoutMs(tries), probeTimeoutMs);
+      const all = [...group], held = all.filter((c) => c.token);
+      try {
+        await (held[0] ?? all[0]).verify(timeoutMs);
+        for (const c of group) c.follow();
+        for (let i = 1; i < held.length; i += maxCompares) await this.#verify(held.slice(i, i + maxCompares), timeoutMs);
+        dueMs = Math.max(0, began + probeMs - now());
+        tries = 0;
+      } catch (e) {
+        this.#batches &&= mayRepeat(e, renewable); // a batch needs permission to observe both locks and elections
+        dueMs = pauseMs * Math.min(++tries, 5);
+      }
+    }
+    this.#groups.delete(0);
+  }
+
+  /**
+   * Ends the claims that the cluster has ended. One transaction checks many, and bisection finds the lost ones.
+   * @param {Claim[]} claims @param {number} timeoutMs
+   */
+  async #verify(claims, timeoutMs) {
+    const held = claims.filter((c) => !c.signal.aborted);
+    if (held.length <= 4 || !this.#batches) {
+      for (const c of held) await c.verify(timeoutMs);
+      return;
+    }
+    const { succeeded } = await this.#client.once("Txn", { compares: held.map(heldCompare) }, timeoutMs, undefined, true);
+    if (succeeded) return;
+    await this.#verify(held.slice(0, held.length >> 1), timeoutMs);
+    await this.#verify(held.slice(held.length >> 1), timeoutMs);
+  }
+}
+
+/** Returns the condition of a transaction that a claim is held. @param {Claim} claim */
+const heldCompare = (claim) => ({ target: "HELD_LOCK", key: claim.name, number: claim.token });
+
 /** Sends requests to any node that answers. */
 export class Client {
   #endpoints;
   #options;
   #cell;
+  #heard = -Infinity; // when a node last responded
+  #gaveUp = -Infinity; // when a request last failed because no node decided it in time
+  /** When a node last decided a request. @internal */
+  served = -Infinity;
+  /** How long recent responses took, with more weight on slow ones. @internal */
+  latencyMs = 0;
+  /** Releases have a limit of their own, so that none waits behind new requests. @internal */
+  gates = {
+    requests: new Gate(maxRequests), releases: new Gate(maxRequests), waiters: new Gate(maxPolls), listeners: new Gate(maxPolls),
+    admission: new Gate(minWaiters, maxWaiters),
+  };
+  /** @internal */
+  sessions = new Sessions(this);
 
   /**
    * What is not given is as the environment says.
@@ -179,89 +414,148 @@ export class Client {
   /**
    * Yields the text of a key, and again whenever it has changed; undefined: there is no such key.
    * @param {string} key
-   * @param {{ signal?: AbortSignal }} [options] The signal ends it.
+   * @param {WatchOptions} [options]
    * @returns {AsyncGenerator<string | undefined, void, void>}
    */
-  watch(key, { signal } = {}) {
-    return this.#watch(pathOf("keys", key), (answer) => textOf(key, answer.kvs?.[0]), signal);
+  watch(key, options = {}) {
+    const read = (/** @type {any} */ answer) => textOf(key, answer.kvs?.[0]);
+    return this.#watch(pathOf("keys", key), read, options, async (seen, answer, polled, once, values) => {
+      if (polled) return; // a caller that is slower than the writers gets the newest value
+      while (values.length <= maxMissed && answer.kvs?.[0]?.modRevision - 1 > Number(seen.revision)) {
+        answer = await once("Range", { key, revision: answer.kvs[0].modRevision - 1 });
+        values.push(read(answer));
+      }
+    });
   }
 
   /**
    * Yields the value of an election's leader, and again whenever it has changed; undefined: nobody leads.
    * @param {string} name
-   * @param {{ signal?: AbortSignal }} [options] The signal ends it.
+   * @param {WatchOptions} [options]
    * @returns {AsyncGenerator<string | undefined, void, void>}
    */
-  watchLeader(name, { signal } = {}) {
-    return this.#watch(pathOf("elections", name), (answer) => textOf(name, answer.election?.leader), signal);
+  watchLeader(name, options = {}) {
+    const read = (/** @type {any} */ answer) => textOf(name, answer.election?.leader);
+    return this.#watch(pathOf("elections", name), read, options, async (seen, { election = {} }, _, once, values) => {
+      const first = seen.election?.createRevision === election.createRevision ? Number(seen.election?.term ?? 0) + 1 : 1;
+      const last = Number(election.term ?? 0) - (election.leader ? 1 : 0);
+      if (first > last) return;
+      const limit = Math.min(last - first + 17, maxMissed); // further leaders may have followed
+      const { tenures = [] } = await once("ElectionHistory", { name, limit });
+      for (const t of tenures.reverse()) {
+        if (t.term >= first && t.term <= last && t.fromRevision > Number(seen.revision)) values.push(textOf(name, t));
+      }
+    });
   }
 
-  /** @param {string} path @param {(answer: any) => string | undefined} read @param {AbortSignal} [signal] */
-  async *#watch(path, read, signal) {
-    let after = "", last;
-    for (let first = true; ; ) {
-      let answer;
+  /**
+   * Follows a path. A long poll reports a change at once; after 3 s of silence a linearizable read checks the node.
+   * @param {string} path @param {(answer: any) => string | undefined} read @param {WatchOptions} options
+   * @param {(seen: any, answer: any, polled: boolean, once: (method: string, body: object) => Promise<any>, values: (string | undefined)[]) => Promise<void>} addMissed
+   *   Appends the values between two answers, newest first. polled: the second answer is that of a long poll.
+   */
+  async *#watch(path, read, { signal, onConnection }, addMissed) {
+    const { requests, listeners } = this.gates;
+    let seen = await this.find(path, undefined, openingMs, signal).catch(absent), last = read(seen);
+    yield last;
+
+    /** Returns the values up to an answer, oldest first. @param {any} answer @param {boolean} polled @param {number} timeoutMs */
+    const accept = async (answer, polled, timeoutMs) => {
+      const values = [read(answer)];
+      await addMissed(seen, answer, polled, (method, body) => this.once(method, body, timeoutMs, signal), values).catch((e) => {
+        if (!(e instanceof ConchError) || mayRepeat(e, renewable)) throw e; // after other errors, such as COMPACTED, the history is not to be had
+      });
+      seen = answer;
+      return values.reverse();
+    };
+    const poll = async () => {
+      if (!listeners.tryEnter()) return pause(probeMs, signal);
       try {
-        answer = after ? await this.listen(path + after, signal, false) : await this.find(path, undefined, openingMs, signal);
-      } catch (/** @type {any} */ e) {
-        if (!first && mayRepeat(e, renewable)) {
-          after = ""; // the node may be gone: read again at another one
-          await pause(pauseMs, signal);
-          continue;
-        }
-        if (e.code !== "NOT_FOUND") throw e;
-        answer = e.details;
+        const answer = await this.poll(`${path}?after=${seen.revision}`, undefined, probeMs, new Exchange(signal)).catch(absent);
+        if (answer) return await accept(answer, true, this.timeoutMs());
+      } catch (e) {
+        if (!mayRepeat(e, renewable)) throw e;
+        await pause(pauseMs, signal);
+      } finally {
+        listeners.leave();
       }
-      after = `?after=${answer.revision}`;
-      const value = read(answer);
-      if (first || value !== last) yield value;
-      last = value;
-      first = false;
+    };
+    // Reads the present state, from one node after the other, until a node with a quorum answers.
+    const reconnect = async () => {
+      for (let began = now(), connected = true, tries = 0; ; ) {
+        const timeoutMs = Math.min(this.timeoutMs(tries), probeTimeoutMs);
+        const attempt = async () => accept(await this.once(path, undefined, timeoutMs, signal).catch(absent), false, timeoutMs);
+        const values = await requests.run(attempt, signal).catch((e) => {
+          if (!mayRepeat(e, renewable)) throw e;
+        });
+        if (values) {
+          if (!connected) onConnection?.(true);
+          return values;
+        }
+        if (connected && now() - began >= probeMs) onConnection?.((connected = false));
+        await pause(pauseMs * Math.min(++tries, 5), signal);
+      }
+    };
+    for (;;) {
+      for (const value of (await poll()) || (await reconnect())) {
+        if (value !== last) yield (last = value);
+      }
     }
   }
 
   /**
    * Calls without knowing whether any node answers: the next one is asked soon, and silence is an error after 5 s.
+   * The time that the request waits in the client counts only if the requests ahead of it failed.
    * @internal
    * @param {string} method @param {object | undefined} body @param {number} patienceMs @param {AbortSignal} [signal]
+   * @param {() => void} [onStart] Is called before the first attempt.
    */
-  async find(method, body, patienceMs, signal) {
-    const until = now() + patienceMs;
-    /** @type {Map<string, string>} */
-    const silent = new Map(); // why, by node
-    for (let heard = now(), tries = 0; ; tries++) {
-      try {
-        const timeoutMs = Math.min(patienceMs / 3, firstMs * 2 ** Math.floor(tries / this.#endpoints.length), heard + leastMs - now());
-        return await this.once(method, body, Math.max(50, timeoutMs), signal);
-      } catch (e) {
-        if (e instanceof ConchError && e.cause) {
-          silent.set(e.message.split(" ")[0], e.message.replace(/ \(\w+\)$/, ""));
-        } else { // a node has answered
-          heard = now();
-          silent.clear();
+  find(method, body, patienceMs, signal, onStart) {
+    const began = now();
+    return this.gates.requests.run(async () => {
+      let start = this.#gaveUp > Math.max(began, this.served) ? began : now();
+      const silentUntil = () => Math.max(start, this.#heard) + leastMs;
+      /** @type {Map<string, string>} */
+      const silent = new Map(); // why, by node
+      onStart?.();
+      for (let tries = 0; ; tries++) {
+        const sent = now(), timeoutMs = Math.max(50, Math.min(patienceMs / 3, this.timeoutMs(tries), silentUntil() - sent));
+        try {
+          return await this.once(method, body, timeoutMs, signal);
+        } catch (e) {
+          if (!mayRepeat(e)) throw e;
+          if (e instanceof ConchError && e.cause) silent.set(e.message.split(" ")[0], e.message.replace(/ \(\w+\)$/, ""));
+          else silent.clear(); // a node has answered
+          if (!tries) start += Math.max(0, now() - sent - timeoutMs); // the event loop was blocked, so give the nodes their time
+          if (now() + pauseMs >= Math.min(start + patienceMs, silentUntil())) {
+            this.#gaveUp = now();
+            throw silent.size ? new ConchError("UNAVAILABLE", `${[...silent.values()].join("; ")}; the nodes are named in CONCH_ENDPOINTS`) : e;
+          }
         }
-        if (!mayRepeat(e) || now() + pauseMs >= Math.min(until, heard + leastMs)) {
-          throw silent.size ? new ConchError("UNAVAILABLE", `${[...silent.values()].join("; ")}; the nodes are named in CONCH_ENDPOINTS`) : e;
-        }
+        await pause(pauseMs, signal);
       }
-      await pause(pauseMs, signal);
-    }
+    }, signal);
   }
 
   /**
    * Repeats a request unchanged until a node has decided it, or the time is over.
    * @internal
-   * @param {string} method @param {object} body @param {number} until @param {number} patienceMs @param {AbortSignal} [signal]
+   * @param {string} method @param {object} body @param {number} until @param {AbortSignal} [signal]
    */
-  async call(method, body, until, patienceMs, signal) {
-    for (;;) {
+  async call(method, body, until, signal) {
+    for (let tries = 0; ; tries++) {
       try {
-        return await this.once(method, body, Math.max(50, Math.min(patienceMs, until - now())), signal);
+        return await this.once(method, body, Math.max(50, Math.min(this.timeoutMs(tries), until - now())), signal);
       } catch (e) {
         if (!mayRepeat(e) || now() + pauseMs >= until) throw e;
       }
       await pause(pauseMs, signal);
     }
+  }
+
+  /** Returns how long to wait for a response after so many failed attempts. That doubles once all nodes were tried. @internal */
+  timeoutMs(tries = 0) {
+    return Math.min(Math.max(firstMs, 2 * this.latencyMs), leastMs / 2) * 2 ** Math.min(Math.floor(tries / this.#endpoints.length), 6);
   }
 
   /**
@@ -271,23 +565,44 @@ export class Client {
    * @param {boolean} [background] It does not keep the process alive.
    */
   async once(method, body, timeoutMs, signal, background) {
-    const endpoint = this.#best();
+    const endpoint = this.#best(), sent = now();
     try {
-      const path = body ? `/text/conch.v1.Conch/${method}` : method;
-      return await this.#ask(endpoint, path, body && JSON.stringify(body), timeoutMs, signal, background);
+      const answer = await this.#ask(endpoint, method, body, timeoutMs, new Exchange(signal, background));
+      this.#recordResponse(sent);
+      return answer;
     } catch (e) {
-      if (mayRepeat(e)) failed.set(endpoint.text, now());
+      if (mayRepeat(e)) avoid(endpoint);
+      else if (!signal?.aborted) this.#recordResponse(sent);
       throw e;
     }
   }
 
   /**
-   * Returns what there is on a path once it has changed.
+   * Sends a request that a node answers only after a change. undefined: it timed out or was moved, which is no failure.
    * @internal
-   * @param {string} path @param {AbortSignal} [signal] @param {boolean} [background]
+   * @param {string} method @param {object | undefined} body @param {number} timeoutMs @param {Exchange} exchange
    */
-  listen(path, signal, background) {
-    return this.#ask(this.#best(), path, undefined, listenMs, signal, background);
+  async poll(method, body, timeoutMs, exchange) {
+    const endpoint = this.#best();
+    exchange.endpoint = endpoint.text;
+    try {
+      return await this.#ask(endpoint, method, body, timeoutMs, exchange);
+    } catch (e) {
+      if (e instanceof ConchError && e.cause instanceof Abandoned) return undefined;
+      if (mayRepeat(e)) avoid(endpoint);
+      throw e;
+    }
+  }
+
+  /** Ends a long poll unless it is at the node that the next request would go to. @internal @param {Exchange} exchange */
+  follow(exchange) {
+    if (exchange.endpoint !== this.#best().text) exchange.abandon?.();
+  }
+
+  /** @param {number} sent */
+  #recordResponse(sent) {
+    this.served = now();
+    this.latencyMs = Math.max(this.served - sent, this.latencyMs / 2);
   }
 
   /** Returns the node that never failed, or whose last failure is the oldest. */
@@ -309,11 +624,13 @@ export class Client {
 
   /**
    * @param {{ text: string, host: string, port: string }} endpoint
-   * @param {string} path @param {string | undefined} body @param {number} timeoutMs @param {AbortSignal} [signal] @param {boolean} [background]
+   * @param {string} method @param {object | undefined} message @param {number} timeoutMs @param {Exchange} exchange
    * @returns {Promise<any>}
    */
-  async #ask({ text: endpoint, host, port }, path, body, timeoutMs, signal, background) {
-    let credentials;
+  async #ask({ text: endpoint, host, port }, method, message, timeoutMs, exchange) {
+    const { signal, background } = exchange, body = message && JSON.stringify(message);
+    let path = body ? `/text/conch.v1.Conch/${method}` : method, credentials;
+    signal?.throwIfAborted();
     try {
       credentials = this.#credentials();
     } catch (e) { // they are being renewed
@@ -335,10 +652,15 @@ export class Client {
     for (;;) {
       /** @type {http.ClientRequest | undefined} */
       let request;
+      /** @type {Abandoned | undefined} */
+      let abandoned;
+      const abandon = (why = "it was given up") => request?.destroy((abandoned ??= new Abandoned(why)));
+      const unsubscribe = onAbort(signal, abandon);
+      exchange.abandon = abandon;
       try {
-        const options = { ...tls, host, port, method: body ? "POST" : "GET", path, headers, signal, lookup: find };
+        const options = { ...tls, host, port, method: body ? "POST" : "GET", path, headers, lookup: find };
         const sent = (request = tls ? https.request({ ...options, agent: agents.https }) : http.request({ ...options, agent: agents.http }));
-        timer = setTimeout(() => sent.destroy(new Error(`no answer within ${Math.round(timeoutMs)} ms`)), timeoutMs);
+        timer = setTimeout(abandon, timeoutMs, `no answer within ${Math.round(timeoutMs)} ms`);
         if (background) {
           timer.unref();
           sent.on("socket", (socket) => socket.unref());
@@ -354,11 +676,13 @@ export class Client {
         break;
       } catch (/** @type {any} */ e) {
         signal?.throwIfAborted();
-        if (request?.reusedSocket && e.code === "ECONNRESET" && !text) continue; // the node has closed it since the last request
-        if (addresses.has(host)) lookUp(host); // it may have moved
-        throw Object.assign(new ConchError("UNKNOWN_OUTCOME", `${endpoint} does not answer: ${reason(e)}`), { cause: e });
+        if (!abandoned && request?.reusedSocket && e.code === "ECONNRESET" && !text) continue; // the node has closed it since the last request
+        const cause = abandoned ?? e;
+        throw Object.assign(new ConchError("UNKNOWN_OUTCOME", `${endpoint} does not answer: ${reason(cause)}`), { cause });
       } finally {
         clearTimeout(timer);
+        unsubscribe();
+        exchange.abandon = undefined;
       }
     }
     let answer;
@@ -368,6 +692,7 @@ export class Client {
       const code = [502, 503, 504].includes(status) ? "UNKNOWN_OUTCOME" : "INTERNAL"; // a proxy may have answered
       throw new ConchError(code, `${endpoint} answered ${status} ${JSON.stringify(text.slice(0, 200))}, which is not of Conch`);
     }
+    this.#heard = now();
     if (status === 200 && !("definite" in answer)) return answer; // one that took long has begun with 200
     if (answer.code === "CELL_ELSEWHERE") { // the nodes that have it come first from now on
       const others = this.#endpoints.filter((e) => !answer.endpoints.includes(e.text));
@@ -376,6 +701,40 @@ export class Client {
     }
     throw new ConchError(answer.code ?? "INTERNAL", answer.message ?? text, answer);
   }
+}
+
+/** How a request is sent, and what it offers while it is in progress. */
+class Exchange {
+  endpoint = ""; // the node of a long poll
+  /** @type {(() => void) | undefined} */
+  abandon; // ends the request
+
+  /** @param {AbortSignal} [signal] @param {boolean} [background] The request does not keep the process alive. */
+  constructor(signal, background) {
+    this.signal = signal;
+    this.background = background;
+  }
+}
+
+/** The client has ended a request without an answer. */
+class Abandoned extends Error {}
+
+/**
+ * Sends the next requests to another node. Idle connections may be as dead as the one that failed, so it closes them.
+ * @param {{ text: string, host: string, port: string }} endpoint
+ */
+function avoid({ text, host, port }) {
+  failed.set(text, now());
+  if (addresses.has(host)) lookUp(host); // it may have moved
+  for (const [name, sockets = []] of [...Object.entries(agents.http.freeSockets), ...Object.entries(agents.https.freeSockets)]) {
+    if (name.startsWith(`${host}:${port}:`)) for (const socket of sockets) socket.destroy();
+  }
+}
+
+/** Returns the answer to a read of a key or election that does not exist, which has only the revision. @param {any} e */
+function absent(e) {
+  if (e?.code !== "NOT_FOUND") throw e;
+  return e.details;
 }
 
 /** @param {string} kind @param {string} name */
@@ -401,7 +760,9 @@ const reason = (e) => e.message || e.code || String(e);
 
 /** @param {number} ms @param {AbortSignal} [signal] @param {boolean} [background] */
 async function pause(ms, signal, background) {
-  await sleep(ms, undefined, { signal, ref: !background }).catch(() => signal?.throwIfAborted());
+  if (!signal) return sleep(ms, undefined, { ref: !background });
+  const stop = new AbortController(), unsubscribe = onAbort(signal, () => stop.abort());
+  await sleep(ms, undefined, { signal: stop.signal, ref: !background }).catch(() => signal.throwIfAborted()).finally(unsubscribe);
 }
 
 /** Returns what tells operators who holds a lock, as the conch command does. */
@@ -421,17 +782,18 @@ export class Claim {
   #kind;
   #ttlMs;
   #session = "";
-  #deadline = 0;
+  #deadline = Infinity; // until there is a session
   #lost = new AbortController();
   #told = false; // the caller has got the error that says it is lost
-  #closing = new AbortController(); // ends what runs in the background
-  #ear = new AbortController(); // the same for the connection on which news of the claim come
+  #closing = new AbortController(); // ends the waiting, and what runs in the background
+  #ear = new Exchange(this.#closing.signal); // the long poll that hears of the grant, and then of the end of the claim
+  #listening = false;
+  #revision = ""; // up to which the claim is known to be held
   /** @type {Promise<void> | undefined} */
   #closed; // once it was released
-  #method = "";
-  /** @type {object} */
-  #request = {}; // that claimed it, and also tells what became of it
-  #beat = 0;
+  #method;
+  /** @type {object | undefined} */
+  #request; // that claimed it, and also tells what became of it; undefined: unsent or refused
   #sequence = 1; // of the last request that changed something
   #writing = Promise.resolve(); // the last put: they go one by one
 
@@ -441,6 +803,7 @@ export class Claim {
     this.#client = client;
     this.#kind = kind;
     this.#ttlMs = ttlMs;
+    this.#method = kind === "locks" ? "Acquire" : "Campaign";
   }
 
   /** @internal @param {Client} client @param {"locks" | "elections"} kind @param {string} name @param {any[]} rest */
@@ -457,16 +820,20 @@ export class Claim {
     if (kind !== "locks" && or.length + under.length) throw new ConchError("INVALID_ARGUMENT", `${name}: or and under are options of locks`);
     for (const n of [name, ...or]) pathOf(kind, n); // which checks it
     const items = [name, ...or].map((n) => ({ name: n, mode: shared ? "SHARED" : "EXCLUSIVE" }));
-    const what = kind === "locks" ? { items, ...(or.length && { any: true }), ...(under.length && { under: under.map((c) => c.token) }) } : { name, value };
-    const wait = waitMs > 0 ? { waitMs: Math.min(Math.ceil(waitMs), yearMs) } : { try: waitMs !== undefined };
+    const tokens = under.filter((c) => c.remainingMs() > 0).map((c) => c.token);
+    const what = kind === "locks" ? { items, ...(or.length && { any: true }), ...(tokens.length && { under: tokens }) } : { name, value };
     const claim = new Claim(client, kind, name, ttlMs);
+    const unsubscribe = onAbort(signal, () => claim.#end("NOT_HOLDER", "the wait was aborted"));
     try {
-      await claim.#open(Math.min(openingMs, Math.max(leastMs, waitMs ?? openingMs)), signal);
-      await claim.#acquire({ ...what, ...wait }, signal);
+      await claim.#acquire(what, JSON.stringify([kind, items, tokens]), waitMs);
+      claim.check(); // the signal may have aborted at the moment of the grant
     } catch (e) {
-      const closed = claim.#close();
-      if (!signal?.aborted) await closed;
+      const closed = claim.#close(true);
+      signal?.throwIfAborted();
+      await closed;
       throw e;
+    } finally {
+      unsubscribe();
     }
     if (!work) return claim;
     const alive = setInterval(() => {}, 2 ** 30); // nothing else keeps the process alive while work waits for the lock to end
@@ -534,60 +901,82 @@ export class Claim {
   /** @param {{ key: string, value: string, session: string }} put */
   async #put(put) {
     this.check();
-    const compares = [{ target: "HELD_LOCK", key: this.name, number: this.token }];
     const sequence = ++this.#sequence; // with it a repeated request takes effect once
-    const body = { compares, success: [{ put }], session: this.#session, sequence, acked: sequence - 1 };
-    const done = await this.#client.call("Txn", body, this.#deadline, this.#ttlMs / 3);
+    const body = { compares: [heldCompare(this)], success: [{ put }], session: this.#session, sequence, acked: sequence - 1 };
+    const done = await this.#client.gates.requests.run(() => this.#client.call("Txn", body, this.#deadline));
     if (done.succeeded) return;
     this.#end("NOT_HOLDER", `another may hold it, and ${put.key} was not written`);
     this.check();
   }
 
-  /** @param {number} patienceMs @param {AbortSignal} [signal] */
-  async #open(patienceMs, signal) {
-    const began = now();
-    const nonceBase64 = randomBytes(16).toString("base64"); // with it a repeated request opens one session
-    const body = { nonceBase64, ttlMs: Math.round(this.#ttlMs), labels: labels() };
-    this.#session = (await this.#client.find("OpenSession", body, patienceMs, signal)).session;
-    this.#deadline = began + this.#ttlMs * safe; // an earlier attempt may have opened it
-    if (now() - began > this.#ttlMs / 3) {
-      this.#deadline = now() + this.#ttlMs; // until a keep-alive tells
-      await this.#keepAlive(false);
+  /**
+   * Opens the session and waits for the grant.
+   * @param {object} what @param {string} queue Is equal for claims that are granted in order. @param {number} [waitMs]
+   */
+  async #acquire(what, queue, waitMs) {
+    const { signal } = this.#closing, { admission, requests, waiters } = this.#client.gates;
+    const until = now() + (waitMs ?? 0);
+    const admitted = waitMs !== 0 && (await admission.enter(queue, signal, waitMs)); // after a timeout, the cell has the last word
+    let granted;
+    try {
+      await this.#open(Math.min(openingMs, Math.max(leastMs, waitMs ?? openingMs)));
+      while (!granted) {
+        granted = await (waitMs === 0 ? requests : waiters).run(() => {
+          const wait = waitMs ? { waitMs: Math.min(Math.max(1, Math.ceil(until - now())), yearMs) } : { try: waitMs === 0 };
+          return this.#send((this.#request ??= { ...what, ...wait, session: this.#session, sequence: 1, labels: labels() }));
+        }, signal);
+      }
+    } finally {
+      if (admitted) admission.leave(queue);
     }
-    this.#keep();
+    if (granted.names?.length > 1) throw new ConchError("NOT_ENABLED", `${this.name}: the node runs a version that cannot grant one of several locks`);
+    this.name = granted.names?.[0] ?? this.name;
+    this.#revision = granted.revision;
+    this.token = Number(granted.token);
+    this.follow();
   }
 
-  /** @param {object} what @param {AbortSignal} [signal] */
-  async #acquire(what, signal) {
-    this.#request = { ...what, session: this.#session, sequence: 1, labels: labels() };
-    this.#method = this.#kind === "locks" ? "Acquire" : "Campaign";
-    let revision = "";
-    while (!this.token) {
-      this.check();
-      try {
-        // A node that is gone may never answer, so ask again now and then. The claim keeps its place.
-        const granted = await this.#client.call(this.#method, this.#request, this.#deadline, this.#ttlMs / 2, signal);
-        if (granted.names?.length > 1) throw new ConchError("NOT_ENABLED", `${this.name}: the node runs a version that cannot grant one of several locks`);
-        this.name = granted.names?.[0] ?? this.name;
-        revision = granted.revision;
-        this.token = Number(granted.token);
-      } catch (/** @type {any} */ e) {
-        if (["HELD", "WAIT_TIMED_OUT"].includes(e.code)) {
-          const labels = Object.entries(e.details.holder_labels ?? {}).map(([k, v]) => `${k}=${v}`);
-          throw new NotGranted(e.code, [`${this.name}: ${e.details.message}`, ...(labels.length ? [labels.join(" ")] : [])].join(", "), e.details);
-        }
-        if (!mayRepeat(e)) throw e;
+  /** @param {number} patienceMs */
+  async #open(patienceMs) {
+    let began = 0;
+    const nonceBase64 = randomBytes(16).toString("base64"); // with it a repeated request opens one session
+    const body = { nonceBase64, ttlMs: Math.round(this.#ttlMs), labels: labels() };
+    this.#session = (await this.#client.find("OpenSession", body, patienceMs, this.#closing.signal, () => (began = now()))).session;
+    this.#deadline = began + this.#ttlMs * safe; // an earlier attempt may have opened it
+    if (now() - began > this.#ttlMs / 3) {
+      const unconfirmed = (this.#deadline = now() + this.#ttlMs); // until a keep-alive tells
+      while (this.#deadline === unconfirmed && !this.#over()) {
+        await this.#client.gates.requests.run(() => this.#client.sessions.renew([this], false), this.#closing.signal);
       }
     }
     this.check();
-    this.#listen(revision);
+    this.#client.sessions.add(this);
   }
 
-  /** Ends the claim for its user, with the first reason. @param {string} code @param {string} why */
+  /** Sends the claim once. undefined: it is not decided, and keeps its place. @param {{ try?: boolean }} request */
+  async #send(request) {
+    const client = this.#client, { signal } = this.#closing;
+    this.check();
+    try {
+      if (request.try) return await client.call(this.#method, request, this.#deadline, signal);
+      // The connection may be dead, so ask again now and then, and sooner if other waiters need a connection.
+      const timeoutMs = (Math.min(probeTimeoutMs, this.#ttlMs / 2) * maxPolls) / (maxPolls + client.gates.waiters.waiting);
+      return await client.poll(this.#method, request, Math.max(timeoutMs, 250 + 2 * client.latencyMs), this.#ear);
+    } catch (/** @type {any} */ e) {
+      if (mayRepeat(e)) return pause(pauseMs, signal);
+      if (["HELD", "WAIT_TIMED_OUT", "DEADLOCK"].includes(e.code)) this.#request = undefined;
+      if (!["HELD", "WAIT_TIMED_OUT"].includes(e.code)) throw e;
+      const labels = Object.entries(e.details.holder_labels ?? {}).map(([k, v]) => `${k}=${v}`);
+      throw new NotGranted(e.code, [`${this.name}: ${e.details.message}`, ...(labels.length ? [labels.join(" ")] : [])].join(", "), e.details);
+    }
+  }
+
+  /** Ends the claim for its user, with the first reason. Its keep-alives stop. @param {string} code @param {string} why */
   #end(code, why) {
+    if (this.signal.aborted) return;
+    this.#client.sessions.remove(this);
     this.#lost.abort(new Lost(code, `${this.name}: ${why}`));
-    this.#closing.abort();
-    this.#ear.abort();
+    this.#closing.abort(this.signal.reason);
   }
 
   /** Reports whether the lock may be another's. */
@@ -596,111 +985,143 @@ export class Claim {
     return this.signal.aborted;
   }
 
-  /** Keeps the session alive until the claim is closed or lost. */
-  async #keep() {
-    const { signal } = this.#closing;
-    const watch = setInterval(() => this.#over(), this.#ttlMs / 20).unref(); // a longer timer would stand still while the machine is suspended
+  /** @internal */
+  get ttlMs() {
+    return this.#ttlMs;
+  }
+
+  /** @internal */
+  get deadline() {
+    return this.#deadline;
+  }
+
+  /** Notes that the cluster has heard a keep-alive that was sent at a time. @internal @param {number} sent */
+  extend(sent) {
+    if (this.#over()) return; // an answer after the deadline does not bring the claim back
+    this.#deadline = sent + this.#ttlMs * safe;
+    this.follow();
+  }
+
+  /** Ends the claim, because its session is over or its keep-alive was refused. @internal @param {any} [refusal] */
+  async expire(refusal) {
+    const { releases } = this.#client.gates;
+    this.#client.sessions.remove(this);
+    if (refusal) return this.#end(refusal.code, refusal.details?.message ?? refusal.message);
+    if (!this.token || this.#over() || !releases.tryEnter()) return this.#end("SESSION_OVER", "the cluster has ended the session");
+    this.#end("SESSION_OVER", await this.#whyOver());
+    releases.leave();
+  }
+
+  /** Moves the long poll to the node that the client's other requests go to. A holder that has none starts one. @internal */
+  follow() {
+    const { listeners } = this.#client.gates;
+    this.#client.follow(this.#ear);
+    if (!this.token || this.#listening || this.signal.aborted || !listeners.tryEnter()) return;
+    this.#listening = this.#ear.background = true;
+    this.#listen().catch(() => {}).finally(() => { // after an error, the next probe or keep-alive starts it again
+      this.#listening = false;
+      listeners.leave();
+    });
+  }
+
+  /** Reads whether the claim is still held, and ends it if not. It throws if no node with a quorum answers. @internal @param {number} timeoutMs */
+  async verify(timeoutMs) {
+    const { token } = this;
+    let held;
     try {
-      for (;;) {
-        await pause(this.#deadline - now() - this.#ttlMs * (safe - 1 / 3), signal, true); // a third of the TTL after the last one was sent
-        await this.#keepAlive(true);
-      }
-    } catch (/** @type {any} */ e) {
-      this.#end(e.code, e.details?.message ?? e.message); // unless it has ended before
-    } finally {
-      clearInterval(watch);
+      const { session } = await this.#client.once("ShowSession", { session: this.#session }, timeoutMs, undefined, true); // needs no permission
+      held = (session[this.#kind] ?? []).includes(this.name);
+    } catch (e) {
+      if (mayRepeat(e, renewable)) throw e;
     }
+    if (!token || held) return;
+    await this.#askForEnd(timeoutMs);
+    if (held === false) this.#end("NOT_HOLDER", "another may hold it");
   }
 
-  /** Extends the deadline, or throws an error if it passes first. @param {boolean} background */
-  async #keepAlive(background) {
-    const { signal } = this.#closing;
-    for (;;) {
-      if (this.#over()) throw this.signal.reason;
-      const body = { sessions: [{ session: this.#session, number: ++this.#beat }] };
-      const sent = now();
-      try {
-        const { alive } = await this.#client.once("KeepAlive", body, this.#ttlMs / 6, signal, background);
-        if (this.#over()) throw this.signal.reason; // an answer after the deadline does not bring the claim back
-        if (!alive?.length) this.#end("SESSION_OVER", await this.#whyOver());
-        else this.#deadline = sent + this.#ttlMs * safe;
-        if (alive?.length) return;
-      } catch (e) {
-        if (!mayRepeat(e, renewable)) throw this.signal.aborted ? this.signal.reason : e;
-        this.#ear.abort(); // the node may hang
-        await pause(this.#ttlMs / 20, signal, background);
-      }
-    }
-  }
-
-  /** Hears from the cell that the claim has ended, when it does. @param {string} revision */
-  async #listen(revision) {
+  /** Hears from the cell that the claim has ended, when it does. */
+  async #listen() {
     const { signal } = this.#closing;
     const path = `${pathOf(this.#kind, this.name)}?after=`;
-    while (!signal.aborted) {
-      this.#ear = new AbortController();
-      try {
-        const shown = await this.#client.listen(path + revision, this.#ear.signal, true);
-        const holders = shown.lock ? (shown.lock.holders ?? []) : [shown.election.leader ?? {}];
-        if (holders.some((/** @type {any} */ h) => h.token === String(this.token))) {
-          revision = shown.revision;
-          await pause(Math.min(1000, 5 * holders.length), signal, true).catch(() => {}); // many may hold it, and come and go
-          continue;
-        }
-      } catch (/** @type {any} */ e) {
-        if (!["LOCK_NOT_FOUND", "NOT_FOUND"].includes(e.code)) await pause(5 * pauseMs, signal, true).catch(() => {});
-      }
-      if (!signal.aborted) await this.#askForEnd();
+    for (;;) {
+      const shown = await this.#client.poll(path + this.#revision, undefined, listenMs, this.#ear).catch((e) => {
+        if (mayRepeat(e)) return pause(5 * pauseMs, signal, true);
+        if (!["LOCK_NOT_FOUND", "NOT_FOUND"].includes(e.code)) throw e;
+        return { lock: {} };
+      });
+      if (!shown) continue;
+      const holders = shown.lock ? (shown.lock.holders ?? []) : [shown.election.leader ?? {}];
+      if (!holders.some((/** @type {any} */ h) => h.token === String(this.token))) return this.#askForEnd(this.#client.timeoutMs());
+      this.#revision = shown.revision;
+      await pause(5 * holders.length, signal, true); // many may hold it, and come and go
     }
   }
 
-  /** Repeats the claim, whose answer says how it has ended. */
-  async #askForEnd() {
+  /** Repeats the claim, whose answer says how it has ended. It throws if no node with a quorum answers. @param {number} timeoutMs */
+  async #askForEnd(timeoutMs) {
     try {
-      await this.#client.once(this.#method, this.#request, this.#ttlMs / 6, this.#closing.signal, true);
+      await this.#client.once(this.#method, this.#request, timeoutMs, this.#closing.signal, true);
     } catch (/** @type {any} */ e) {
+      if (this.signal.aborted) return;
       if (e.code?.startsWith?.("CLAIM_")) this.#end(e.code, e.details.message);
       else if (e.code?.startsWith?.("SESSION_")) this.#end("SESSION_OVER", await this.#whyOver());
+      else if (mayRepeat(e, renewable)) throw e;
     }
-    await pause(pauseMs, this.#closing.signal, true).catch(() => {});
   }
 
   /** Returns why the cluster has ended the session, with what an operator gave as the reason. */
   async #whyOver() {
-    const method = this.#kind === "locks" ? "LockHistory" : "ElectionHistory";
-    const { tenures = [] } = await this.#client.once(method, { name: this.name, limit: 100 }, this.#ttlMs / 6, undefined, true).catch(() => ({}));
+    const method = this.#kind === "locks" ? "LockHistory" : "ElectionHistory", timeoutMs = Math.min(this.#ttlMs / 6, this.#client.timeoutMs());
+    const { tenures = [] } = await this.#client.once(method, { name: this.name, limit: 100 }, timeoutMs, undefined, true).catch(() => ({}));
     const ended = tenures.find((/** @type {any} */ t) => t.token === String(this.token) && t.reason);
     return ended ? `its session was ended by an operator (${ended.by ?? ""}): ${ended.reason}` : "the cluster has ended the session";
   }
 
-  /** Ends the session, and the claim with it. If no node answers, its TTL ends it. */
-  #close() {
-    this.#closed ??= (async () => {
-      this.#end("NOT_HOLDER", "it was released");
-      if (!this.#session) return;
-      const until = Math.min(this.#deadline, now() + leastMs);
-      await this.#client.call("CloseSession", { session: this.#session }, until, this.#ttlMs / 3).catch(() => {}); // it is over, or will be
-    })();
+  /**
+   * Ends the session, and the claim with it. If no node answers, its TTL ends it.
+   * @param {boolean} [withdraw] The caller never held the lock. If it was granted meanwhile, the next holder gets its predecessor's value.
+   */
+  #close(withdraw) {
+    const client = this.#client, session = this.#session, began = now();
+    const close = async () => {
+      const until = Math.min(Math.max(this.#deadline, withdraw ? now() + firstMs : 0), Math.max(began, client.served) + leastMs);
+      // Errors do not matter: the session is over, or will be.
+      if (withdraw && this.#request) await client.call("CancelClaim", { session, sequence: 2, claimSequence: 1 }, until).catch(() => {});
+      await client.call("CloseSession", { session }, until).catch(() => {});
+    };
+    this.#closed ??= session ? client.gates.releases.run(close) : Promise.resolve(); // close runs after the listeners of the signal
+    this.#end("NOT_HOLDER", "it was released");
     return this.#closed;
   }
+}
+
+/** @type {{ environment: string, client: Client } | undefined} */
+let cached;
+
+/** Returns the same client while the environment stays the same, so that its limits hold for all callers together. */
+function defaultClient() {
+  const client = new Client(); // which checks the environment
+  const environment = JSON.stringify(["CONCH_ENDPOINTS", "CONCH_CELL", "CONCH_CREDENTIAL_FILE", "CONCH_CERT"].map((name) => process.env[name]));
+  if (cached?.environment !== environment) cached = { environment, client };
+  return cached.client;
 }
 
 /**
  * Client.lock, for the cluster of the environment.
  * @type {Take<LockOptions>}
  */
-export const lock = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => Claim.take(new Client(), "locks", name, rest);
+export const lock = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => Claim.take(defaultClient(), "locks", name, rest);
 
 /**
  * Client.elect, for the cluster of the environment.
  * @type {Take<ElectOptions>}
  */
-export const elect = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => Claim.take(new Client(), "elections", name, rest);
+export const elect = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => Claim.take(defaultClient(), "elections", name, rest);
 
 /**
  * Client.get, for the cluster of the environment.
  * @param {string} key
  */
 export async function get(key) {
-  return new Client().get(key);
+  return defaultClient().get(key);
 }

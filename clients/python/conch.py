@@ -9,8 +9,8 @@
 
 Nodes are found in the environment variable CONCH_ENDPOINTS (host:port, with commas between them), or
 given as Client("host:port,host:port"). The access token is in the file that CONCH_CREDENTIAL_FILE names,
-and CONCH_CACERT, CONCH_CERT and CONCH_KEY name the files for TLS, as for the conch command. A session is
-kept alive by a thread, and another one hears from the cluster when the lock is taken away. The lock counts
+and CONCH_CACERT, CONCH_CERT and CONCH_KEY name the files for TLS, as for the conch command. Background
+threads keep sessions alive, and hear from the cluster when a lock is taken away. The lock counts
 as lost before the cluster ends its session: the time counts from when the last keep-alive that was heard
 was sent.
 """
@@ -19,9 +19,13 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import contextlib
+import functools
 import getpass
 import http.client
+import inspect
 import ipaddress
+import itertools
 import json
 import math
 import os
@@ -31,8 +35,12 @@ import ssl
 import sys
 import threading
 import time
+import weakref
+from collections import Counter, OrderedDict, deque
+from concurrent.futures import Future
+from contextvars import ContextVar
 from types import TracebackType
-from typing import Any, AsyncIterator, Callable, Dict, Iterable, Iterator, List, Mapping, Optional, Tuple, Type, TypeVar
+from typing import Any, AsyncIterator, Callable, Coroutine, Dict, Hashable, Iterable, Iterator, List, Mapping, Optional, Tuple, Type, TypeVar
 from urllib.parse import quote
 
 __all__ = ["Client", "Claim", "AsyncClient", "AsyncClaim", "ConchError", "NotGranted", "Lost", "lock", "elect", "get"]
@@ -45,9 +53,21 @@ _OPENING = 30.0  # seconds for a cluster without a leader, unless the caller wai
 _LEAST = 5.0  # the same, however short the caller waits, and for finding a node that answers
 _FIRST = 1.0  # seconds for the first answer of a node; a node that hangs costs no more
 _YEAR = 31536000.0  # seconds; the cell counts no longer wait
-_IDLE = 8  # connections that a client keeps for its next requests
 _MOST_NODES = 128  # that a client knows of
 _LISTEN = 30.0  # seconds in which a connection that waits for news may be silent
+_PROBE = 3.0  # seconds between the linearizable reads by which holders, waiters and watches check their node
+_PROBE_TIMEOUT = 4.0  # seconds for such a read at most, so that two nodes that hang delay a change by less than 10 s
+
+# Each request in progress takes a connection and a thread. Requests beyond these limits of a client wait in a queue.
+_MAX_REQUESTS = 32  # that a node answers at once; also the limit for releases, and for idle connections
+_MAX_POLLS = 256  # long polls of waiters; also the limit for those of holders and watches, of which the rest only probe
+_MAX_WAITERS = _MAX_POLLS * 3 // 4  # in the cluster's queues; further waiters queue in the client ...
+_MIN_WAITERS = 4  # ... if this many of the client's waiters for the same lock are ahead of them
+
+_MAX_KEEP_ALIVES = 1024  # sessions in one request, as the cluster allows
+_MAX_COMPARES = 128  # in one transaction, as the cluster allows
+_MAX_UNDER = 64  # tokens in one request, as the cluster allows
+_MAX_MISSED = 1000  # values that a watch reads from the history at a time
 
 
 class ConchError(Exception):
@@ -84,6 +104,7 @@ def _in_cell(path: str, cell: str) -> str:
 
 _T = TypeVar("_T")
 _C = TypeVar("_C", bound="_Claim")
+_OnConnection = Optional[Callable[[bool], object]]
 
 
 class Client:
@@ -104,6 +125,11 @@ class Client:
         text = endpoints or os.environ.get("CONCH_ENDPOINTS") or "127.0.0.1:7654"
         self._endpoints = _read_endpoints(text)
         self._cell = cell or os.environ.get("CONCH_CELL", "").strip()
+        self._cluster = frozenset(self._endpoints), self._cell or "default"  # clients that are equal in this share their tokens
+        self._runtimes: Dict[int, _Runtime] = {}  # by process ID: a forked process has none of its parent's threads
+        self._latency = 0.0  # seconds that recent responses took, with more weight on slow ones
+        self._heard = self._served = -math.inf  # when a node last responded, and when one last decided a request
+        self._gave_up = -math.inf  # when a request last failed because no node decided it in time
         self._token, self._tls = token, tls  # None: as the environment says
         self._insecure = insecure or os.environ.get("CONCH_INSECURE", "").strip().lower() in ("true", "t", "yes", "y", "on", "1")
         if not self._secured() and "https://" in text.lower():
@@ -121,6 +147,7 @@ class Client:
 
         With or_ it takes the first free one of name and these; the lock's name then says which. under are locks that the
         caller keeps while it waits: a wait that could never end because of them raises ConchError with the code DEADLOCK.
+        The locks of enclosing with statements in the same thread or task are added to under.
         """
         return Claim(self, "locks", name, _items(name, shared, or_), wait, ttl, under)
 
@@ -130,79 +157,111 @@ class Client:
 
     def get(self, key: str) -> Optional[str]:
         """Return the text of a key; None: there is no such key."""
-        return _text_of(key, self._find("Range", {"key": key}, _OPENING).get("kvs"))
+        return _complete(self._get(key, blocking=True))
 
-    def watch(self, key: str) -> Iterator[Optional[str]]:
-        """Yield the text of a key, and again whenever it has changed; None: there is no such key."""
-        return self._watch(*_key(key), _Ear())
+    def watch(self, key: str, *, on_connection: _OnConnection = None) -> Iterator[Optional[str]]:
+        """Yield the text of a key, and again whenever it has changed; None: there is no such key.
 
-    def watch_leader(self, name: str) -> Iterator[Optional[str]]:
-        """Yield the value of an election's leader, and again whenever it has changed; None: nobody leads."""
-        return self._watch(*_leader(name), _Ear())
+        on_connection is called with False when no node with a quorum has answered for 3 s, so that the last value may be
+        stale, and with True when the watch has resumed. It runs in the thread or task that waits for the next value.
+        """
+        return _KeyWatch(self, key, on_connection).values()
 
-    def _watch(self, path: str, read: Callable[[Mapping[str, Any]], Optional[str]], ear: _Ear) -> Iterator[Optional[str]]:
-        after, last, first = "", None, True
-        while not ear.closed.is_set():
-            try:
-                if after:
-                    answer = self._ask(self._best(), "GET", path + after, None, _LISTEN, ear.opened)
-                else:
-                    answer = self._find(path, None, _OPENING)
-            except ConchError as e:
-                if e.code in _RENEWED and not first:
-                    after = ""  # the node may be gone: read again at another one
-                    ear.closed.wait(_PAUSE)
-                    continue
-                if e.code != "NOT_FOUND":
-                    raise
-                answer = e.details
-            after, value = f"?after={answer['revision']}", read(answer)
-            if first or value != last:
-                yield value
-            last, first = value, False
+    def watch_leader(self, name: str, *, on_connection: _OnConnection = None) -> Iterator[Optional[str]]:
+        """Yield the value of an election's leader, and again whenever it has changed; None: nobody leads. See watch."""
+        return _LeaderWatch(self, name, on_connection).values()
 
-    def _find(self, method: str, body: Optional[Mapping[str, Any]], patience: float) -> Dict[str, Any]:
-        """Call without knowing whether any node answers: the next one is asked soon, and silence is an error after 5 s."""
-        until, heard, tries = _now() + patience, _now(), 0
+    @property
+    def _runtime(self) -> _Runtime:
+        process = os.getpid()
+        return self._runtimes.get(process) or self._runtimes.setdefault(process, _Runtime())
+
+    async def _get(self, key: str, blocking: bool) -> Optional[str]:
+        began = _now()
+        answer = await self._runtime.requests.run(lambda: self._find("Range", {"key": key}, began, _OPENING), blocking)
+        return _text_of(key, answer.get("kvs"))
+
+    def _find(
+        self, method: str, body: Optional[Mapping[str, Any]], began: float, patience: float, stop: Optional[threading.Event] = None
+    ) -> Dict[str, Any]:
+        """Call without knowing whether any node answers: the next one is asked soon, and silence is an error after 5 s.
+
+        The request was queued at the time began. Its time in the queue counts only if the requests ahead of it failed.
+        """
+        start, tries = began if self._gave_up > max(began, self._served) else _now(), 0
         silent: Dict[str, str] = {}  # why, by node
         while True:
+            sent = _now()
+            timeout = max(0.05, min(patience / 3, self._timeout(tries), max(start, self._heard) + _LEAST - sent))
             try:
-                timeout = min(patience / 3, _FIRST * 2 ** (tries // len(self._endpoints)), heard + _LEAST - _now())
-                return self._once(method, body, max(0.05, timeout))
+                return self._once(method, body, timeout)
             except ConchError as e:
+                if e.code not in _REPEAT or stop and stop.is_set():
+                    raise
                 if e.code != "UNKNOWN_OUTCOME" or not e.__cause__:  # a node has answered
-                    heard = _now()
                     silent.clear()
                 else:
                     silent[e.message.split(" ")[0]] = e.message
-                if e.code not in _REPEAT or _now() + _PAUSE >= min(until, heard + _LEAST):
+                if not tries:
+                    start += max(0.0, _now() - sent - timeout)  # the process was stalled, so give the nodes their time
+                if _now() + _PAUSE >= min(start + patience, max(start, self._heard) + _LEAST):
+                    self._gave_up = _now()
                     if silent:
                         raise ConchError("UNAVAILABLE", f"{'; '.join(silent.values())}; the nodes are named in CONCH_ENDPOINTS") from e
                     raise
             tries += 1
             time.sleep(_PAUSE)
 
-    def _call(self, method: str, body: Mapping[str, Any], until: float, patience: float) -> Dict[str, Any]:
-        """Repeat a request unchanged until a node has decided it, or the time is over."""
+    def _call(self, method: str, body: Mapping[str, Any], until: float, stop: Optional[threading.Event] = None) -> Dict[str, Any]:
+        """Repeat a request unchanged until a node has decided it, the time is over, or stop is set."""
+        tries = 0
         while True:
             try:
-                return self._once(method, body, max(0.05, min(patience, until - _now())))
+                return self._once(method, body, max(0.05, min(self._timeout(tries), until - _now())))
             except ConchError as e:
-                if e.code not in _REPEAT or _now() + _PAUSE >= until:
+                if e.code not in _REPEAT or _now() + _PAUSE >= until or stop and stop.is_set():
                     raise
+            tries += 1
             time.sleep(_PAUSE)
+
+    def _timeout(self, tries: int = 0) -> float:
+        """Return the seconds to wait for a response after so many failed attempts. They double once all nodes were tried."""
+        return min(max(_FIRST, 2 * self._latency), _LEAST / 2) * 2.0 ** min(tries // len(self._endpoints), 6)
 
     def _once(self, method: str, body: Optional[Mapping[str, Any]], timeout: float) -> Dict[str, Any]:
         """Call the best node, or read a path of it (no body). If it fails, the next request goes to another one."""
-        endpoint = self._best()
+        endpoint, sent = self._best(), _now()
         try:
-            if body is None:
-                return self._ask(endpoint, "GET", method, None, timeout)
-            return self._ask(endpoint, "POST", f"/text/conch.v1.Conch/{method}", _utf8(json.dumps(body, ensure_ascii=False)), timeout)
+            answer = self._ask(endpoint, method, body, timeout)
         except ConchError as e:
             if e.code in _REPEAT:
-                _failed[endpoint] = _now()
+                self._avoid(endpoint)
+            else:
+                self._record_response(sent)
             raise
+        self._record_response(sent)
+        return answer
+
+    def _poll(self, method: str, body: Optional[Mapping[str, Any]], timeout: float, ear: _Ear) -> Optional[Dict[str, Any]]:
+        """Send a request that a node answers only after a change. None: it timed out or was interrupted, which is no failure."""
+        endpoint = ear.endpoint = self._best()
+        try:
+            return self._ask(endpoint, method, body, timeout, ear)
+        except ConchError as e:
+            if isinstance(e.__cause__, (socket.timeout, InterruptedError)):
+                return None
+            if e.code in _REPEAT:
+                self._avoid(endpoint)
+            raise
+
+    def _record_response(self, sent: float) -> None:
+        self._served = _now()
+        self._latency = max(self._served - sent, self._latency / 2)
+
+    def _avoid(self, endpoint: str) -> None:
+        """Send the next requests to another node. Idle connections may be as dead as the one that failed, so close them."""
+        _failed[endpoint] = _now()
+        self._kept("")
 
     def _best(self) -> str:
         """Return the node that never failed, or whose last failure is the oldest."""
@@ -222,11 +281,11 @@ class Client:
         """Return TLS for a new connection. Its files are read each time, since they are renewed."""
         return self._tls or _tls_of_environment()
 
-    def _ask(
-        self, endpoint: str, verb: str, path: str, body: Optional[bytes], timeout: float,
-        opened: Optional[Callable[[http.client.HTTPConnection], None]] = None,
-    ) -> Dict[str, Any]:
-        """Send a request that may be repeated, and return the answer. opened gets the connection, and may end it."""
+    def _ask(self, endpoint: str, method: str, body: Optional[Mapping[str, Any]], timeout: float, ear: Optional[_Ear] = None) -> Dict[str, Any]:
+        """Send a request that may be repeated, and return the answer. ear gets the connection, and may end it."""
+        verb, path, data = "GET", method, None
+        if body is not None:
+            verb, path, data = "POST", f"/text/conch.v1.Conch/{method}", _utf8(json.dumps(body, ensure_ascii=False))
         host = endpoint.rpartition(":")[0].strip("[]")
         headers = {"Content-Type": "application/json"}
         try:
@@ -245,18 +304,19 @@ class Client:
             connection.sock.settimeout(timeout)
             if verb == "GET" and not token and not self._secured():
                 headers["Host"] = _address_of(connection.sock)  # nodes do not know all names that lead to them
-            if opened:
-                opened(connection)
-            connection.request(verb, _in_cell(path, self._cell), body, headers)
-            response = connection.getresponse()
-            text = response.read()
-        except (OSError, ValueError, http.client.HTTPException) as e:
+            with ear.attached(connection) if ear else contextlib.nullcontext():
+                connection.request(verb, _in_cell(path, self._cell), data, headers)
+                response = connection.getresponse()
+                text = response.read()
+        except BaseException as e:
             if connection:
                 connection.close()
-            if kept and not opened and not isinstance(e, socket.timeout):  # the node has closed it since the last request
-                return self._ask(endpoint, verb, path, body, timeout)
+            if not isinstance(e, (OSError, ValueError, http.client.HTTPException)):
+                raise
+            if kept and not isinstance(e, (socket.timeout, InterruptedError)):  # the node has closed it since the last request
+                return self._ask(endpoint, method, body, timeout, ear)
             raise ConchError("UNKNOWN_OUTCOME", f"{endpoint} does not answer: {str(e) or repr(e)}") from e
-        if connection.sock and len(self._idle) < _IDLE:
+        if connection.sock and len(self._idle) < _MAX_REQUESTS:
             self._idle.append((endpoint, connection))
         else:
             connection.close()
@@ -265,6 +325,7 @@ class Client:
         except ValueError as e:
             code = "UNKNOWN_OUTCOME" if response.status in (502, 503, 504) else "INTERNAL"  # a proxy may have answered
             raise ConchError(code, f"{endpoint} answered {response.status} {text[:200]!r}, which is not of Conch") from e
+        self._heard = _now()
         if answer.get("code") == "CELL_ELSEWHERE":  # the nodes that have it come first from now on
             named = _read_endpoints(",".join(answer["endpoints"]))
             self._endpoints = [*named, *(e for e in self._endpoints if e not in named)][:_MOST_NODES]
@@ -341,44 +402,421 @@ def _text_of(name: str, found: Optional[List[Any]]) -> Optional[str]:
     return found[0].get("value", "") if found else None
 
 
-_Shown = Tuple[str, Callable[[Mapping[str, Any]], Optional[str]]]  # a path, and what reads the text in its answer
-
-
-def _key(key: str) -> _Shown:
-    return _path("keys", key), lambda answer: _text_of(key, answer.get("kvs"))
-
-
-def _leader(name: str) -> _Shown:
-    def read(answer: Mapping[str, Any]) -> Optional[str]:
-        leader = answer.get("election", {}).get("leader")
-        return _text_of(name, [leader] if leader else None)
-
-    return _path("elections", name), read
-
-
 class _Ear:
     """A connection on which news come. Another thread can end the wait for them."""
 
     def __init__(self) -> None:
         self.closed = threading.Event()
+        self.endpoint = ""  # of the last request
+        self._lock = threading.RLock()
         self._connection: Optional[http.client.HTTPConnection] = None
 
-    def opened(self, connection: http.client.HTTPConnection) -> None:
+    @contextlib.contextmanager
+    def attached(self, connection: http.client.HTTPConnection) -> Iterator[None]:
+        """Let other threads interrupt a request, which then raises InterruptedError."""
         self._connection = connection
         if self.closed.is_set():
             self.interrupt()
+        try:
+            yield
+        finally:
+            with self._lock:
+                interrupted, self._connection = self._connection is None, None
+            if interrupted:
+                raise InterruptedError("the request was interrupted")
 
     def interrupt(self) -> None:
-        connection, self._connection = self._connection, None
-        if connection and connection.sock:
-            try:
-                socket.socket.shutdown(connection.sock, socket.SHUT_RDWR)  # below TLS, which another thread reads
-            except OSError:
-                pass  # it is closed
+        with self._lock:
+            connection, self._connection = self._connection, None
+            sock = connection.sock if connection else None
+            if sock:
+                try:
+                    socket.socket.shutdown(sock, socket.SHUT_RDWR)  # below TLS, which another thread reads
+                except OSError:
+                    pass  # it is closed
 
     def close(self) -> None:
         self.closed.set()
         self.interrupt()
+
+
+# Threads and tasks of asyncio run the same coroutines. With blocking=True a coroutine blocks its thread and never suspends.
+
+
+def _complete(coroutine: Coroutine[Any, Any, _T]) -> _T:
+    """Run a coroutine that was created with blocking=True, and return its result."""
+    try:
+        coroutine.send(None)
+    except StopIteration as stop:
+        result: _T = stop.value
+        return result
+    raise RuntimeError("a blocking call was suspended")
+
+
+async def _wait_for(future: Future[Any], timeout: Optional[float], blocking: bool) -> None:
+    """Wait until a future is done or the timeout has passed. A task needs no thread for this."""
+    if future.done():
+        return
+    if blocking:
+        done = threading.Event()
+        future.add_done_callback(lambda _: done.set())
+        done.wait(None if timeout is None else min(timeout, threading.TIMEOUT_MAX))
+        return
+    loop, woken = asyncio.get_running_loop(), asyncio.Event()
+
+    def wake(_: object) -> None:
+        with contextlib.suppress(RuntimeError):  # the event loop has ended
+            loop.call_soon_threadsafe(woken.set)
+
+    future.add_done_callback(wake)
+    timer = None if timeout is None else loop.call_later(timeout, woken.set)
+    try:
+        await woken.wait()
+    finally:
+        if timer:
+            timer.cancel()
+
+
+class _Pool:
+    """Runs blocking jobs in order, a limited number at a time. Its threads end when no job is queued."""
+
+    def __init__(self, size: int, name: str) -> None:
+        self._name = name
+        self._lock = threading.RLock()
+        self._free = size  # above 0 only while the queue is empty
+        self.queue: deque[Tuple[Future[Any], Callable[[], Any]]] = deque()  # one job for each caller that waits
+
+    async def run(self, work: Callable[[], _T], blocking: bool) -> _T:
+        """Return the result of work. If the caller is cancelled first, work that has not begun is dropped."""
+        future = self.submit(work, inline=blocking)
+        try:
+            await _wait_for(future, None, blocking)
+        finally:
+            future.cancel()
+        return future.result()
+
+    def submit(self, work: Callable[[], _T], inline: bool = False, queue: bool = True) -> Future[_T]:
+        """Start work, with inline in the calling thread. A full pool queues it, or without queue returns a cancelled future."""
+        future: Future[_T] = Future()
+        with self._lock:
+            if not self._free:
+                if queue:
+                    self.queue.append((future, work))
+                else:
+                    future.cancel()
+                return future
+            self._free -= 1
+        job = self._execute(future, work) if inline else (future, work)
+        if job:
+            try:
+                threading.Thread(target=self._drain, args=job, name=self._name, daemon=True).start()
+            except RuntimeError as e:  # the process may start no more threads
+                with self._lock:
+                    self._free += 1
+                if job[0].set_running_or_notify_cancel():
+                    job[0].set_exception(e)
+        return future
+
+    def _drain(self, future: Future[Any], work: Callable[[], Any]) -> None:
+        while job := self._execute(future, work):
+            future, work = job
+
+    def _execute(self, future: Future[Any], work: Callable[[], Any]) -> Optional[Tuple[Future[Any], Callable[[], Any]]]:
+        """Run a job and return the next one, or free its place in the pool."""
+        if future.set_running_or_notify_cancel():
+            try:
+                future.set_result(work())
+            except BaseException as e:
+                future.set_exception(e)
+        with self._lock:
+            if self.queue:
+                return self.queue.popleft()
+            self._free += 1
+            return None
+
+
+class _Gate:
+    """Admits per_key callers for each key, and more while fewer than total are inside. The others wait in order."""
+
+    def __init__(self, per_key: int, total: int = 0) -> None:
+        self._per_key, self._total = per_key, total
+        self._lock = threading.RLock()
+        self._inside: Counter[Hashable] = Counter()
+        self._count = 0  # the sum of _inside
+        self._queues: Dict[Hashable, OrderedDict[Future[None], None]] = {}  # never empty ones
+
+    async def enter(self, key: Hashable, timeout: Optional[float], blocking: bool) -> bool:
+        """Report whether the caller was admitted in time. If so, it must call leave."""
+        with self._lock:
+            if key not in self._queues and (self._inside[key] < self._per_key or self._count < self._total):
+                self._inside[key] += 1
+                self._count += 1
+                return True
+            ticket: Future[None] = Future()
+            self._queues.setdefault(key, OrderedDict())[ticket] = None
+        try:
+            await _wait_for(ticket, timeout, blocking)
+        except BaseException:
+            if not self._dequeue(key, ticket):
+                self.leave(key)
+            raise
+        return not self._dequeue(key, ticket)
+
+    def leave(self, key: Hashable) -> None:
+        with self._lock:
+            if key in self._queues:
+                ticket = next(iter(self._queues[key]))
+                self._dequeue(key, ticket)
+                ticket.set_result(None)
+                return
+            self._count -= 1
+            self._inside[key] -= 1
+            if not self._inside[key]:
+                del self._inside[key]
+
+    def _dequeue(self, key: Hashable, ticket: Future[None]) -> bool:
+        """Remove a ticket from its queue. False: it has been admitted."""
+        with self._lock:
+            queue = self._queues.get(key)
+            if not queue or ticket not in queue:
+                return False
+            del queue[ticket]
+            if not queue:
+                del self._queues[key]
+            return True
+
+
+class _Runtime:
+    """The threads and queues of a client in one process. Their number does not grow with the number of callers."""
+
+    def __init__(self) -> None:
+        self.requests = _Pool(_MAX_REQUESTS, "conch requests")
+        self.releases = _Pool(_MAX_REQUESTS, "conch releases")  # so that no release waits behind new requests
+        self.waiters = _Pool(_MAX_POLLS, "conch waits")
+        self.listeners = _Pool(_MAX_POLLS, "conch listens")
+        self.admission = _Gate(_MIN_WAITERS, _MAX_WAITERS)
+        self._numbers = itertools.count(1)  # of keep-alives
+        self._lock = threading.RLock()
+        self._groups: Dict[Optional[float], List[_Hold]] = {}  # a thread each: by TTL for keep-alives, and None for probes
+
+    def add(self, hold: _Hold) -> None:
+        """Keep the session of a hold alive, and probe its node, until the hold is over."""
+        with self._lock:
+            for group in hold.ttl, None:
+                if group not in self._groups:
+                    threading.Thread(target=self._serve, args=(hold.client, group), name="conch keeps sessions", daemon=True).start()
+                self._groups.setdefault(group, []).append(hold)
+
+    def renew(self, client: Client, holds: List[_Hold]) -> bool:
+        """Send one keep-alive for sessions of the same TTL. False: it failed, and the pause before the next one is over."""
+        ttl, sent = holds[0].ttl, _now()
+        number = next(self._numbers)
+        body = {"sessions": [{"session": h.session, "number": number} for h in holds]}
+        try:
+            answer = client._once("KeepAlive", body, min(ttl / 3, max(ttl / 6, 2 * client._latency)))
+        except ConchError as e:
+            if e.code not in _RENEWED:
+                for hold in holds:
+                    hold.end(e.code, e.message)
+            time.sleep(min(1.0, ttl / 20))
+            return False
+        alive = {a["session"] for a in answer.get("alive", [])}
+        for hold in holds:
+            if hold.session not in alive:
+                hold.expire()
+            elif not hold.over():  # an answer after the deadline does not bring the claim back
+                hold.deadline = sent + ttl * _SAFE
+                hold.follow()
+        return True
+
+    def _serve(self, client: Client, group: Optional[float]) -> None:
+        try:
+            self._probe(client) if group is None else self._keep_alive(client, group)
+        except BaseException:
+            with self._lock:
+                del self._groups[group]  # its holds end at their deadlines, and the next hold starts a new thread
+            raise
+
+    def _members(self, group: Optional[float]) -> List[_Hold]:
+        """Return the holds of a group that are not over. If there are none, the group and its thread end."""
+        with self._lock:
+            holds = self._groups[group] = [h for h in self._groups[group] if not h.expired and not h.over()]
+            if not holds:
+                del self._groups[group]
+            return list(holds)
+
+    def _keep_alive(self, client: Client, ttl: float) -> None:
+        while holds := self._members(ttl):
+            holds.sort(key=lambda h: h.deadline)
+            due = holds[0].deadline - ttl * (_SAFE - 1 / 3) - _now()  # a third of the TTL after the last one was sent
+            if due > 0:
+                time.sleep(min(due, ttl / 10, 1.0))
+                continue
+            for i in range(0, len(holds), _MAX_KEEP_ALIVES):
+                if not self.renew(client, holds[i : i + _MAX_KEEP_ALIVES]):
+                    break
+
+    def _probe(self, client: Client) -> None:
+        """Check with linearizable reads that the node has a quorum and that the locks are held, whatever long polls deliver."""
+        due, tries, batches = _now() + _PROBE, 0, True
+        while holds := self._members(None):
+            began = _now()
+            if began < due:
+                time.sleep(min(due - began, 1.0))
+                continue
+            timeout = min(client._timeout(tries), _PROBE_TIMEOUT)
+            held = [h for h in holds if h.token]
+            try:
+                (held or holds)[0].verify(timeout)
+                for hold in holds:
+                    hold.follow()
+                for i in range(1, len(held), _MAX_COMPARES):
+                    self._verify(client, held[i : i + _MAX_COMPARES], timeout, batches)
+                due, tries = began + _PROBE, 0
+            except ConchError as e:
+                batches = batches and e.code in _RENEWED  # a batch needs permission to observe both locks and elections
+                tries += 1
+                due = _now() + _PAUSE * min(tries, 5)
+
+    def _verify(self, client: Client, holds: List[_Hold], timeout: float, batches: bool) -> None:
+        """End the holds that the cluster has ended. One transaction checks many, and bisection finds the lost ones."""
+        if len(holds) <= 4 or not batches:
+            for hold in holds:
+                hold.verify(timeout)
+        elif not client._once("Txn", {"compares": [h.compare() for h in holds]}, timeout).get("succeeded"):
+            for half in holds[: len(holds) // 2], holds[len(holds) // 2 :]:
+                self._verify(client, [h for h in half if not h.over()], timeout, batches)
+
+
+class _Watch:
+    """Follows a key or an election. A long poll reports a change at once; after 3 s of silence a linearizable read checks the node."""
+
+    def __init__(self, client: Client, kind: str, name: str, on_connection: _OnConnection) -> None:
+        self._client, self._name, self._path, self._on_connection = client, name, _path(kind, name), on_connection
+        self._ear = _Ear()
+        self._seen: Mapping[str, Any] = {}  # the last answer
+        self._pending: deque[Optional[str]] = deque()  # values that the caller has not got yet
+        self._last: Optional[str] = None  # the newest value
+
+    def values(self) -> Iterator[Optional[str]]:
+        while True:
+            yield _complete(self._next(blocking=True))
+
+    async def async_values(self) -> AsyncIterator[Optional[str]]:
+        try:
+            while True:
+                yield await self._next(blocking=False)
+        finally:
+            self._ear.close()  # ends the thread of a task that was cancelled
+
+    def _value(self, answer: Mapping[str, Any]) -> Optional[str]:
+        raise NotImplementedError
+
+    def _missed(self, answer: Mapping[str, Any], polled: bool, timeout: float) -> Iterator[Optional[str]]:
+        """Yield the values between the last answer and this one, newest first. polled: the answer is that of a long poll."""
+        raise NotImplementedError
+
+    async def _next(self, blocking: bool) -> Optional[str]:
+        client, began = self._client, _now()
+        if not self._seen:
+            self._seen = await client._runtime.requests.run(lambda: _shown(client._find, self._path, None, began, _OPENING, self._ear.closed), blocking)
+            self._last = self._value(self._seen)
+            return self._last
+        while not self._pending:
+            poll = client._runtime.listeners.submit(self._poll, inline=blocking, queue=False)
+            await (_wait_for(Future(), _PROBE, blocking) if poll.cancelled() else _wait_for(poll, None, blocking))
+            if poll.cancelled() or not poll.result():
+                await self._reconnect(blocking)
+        return self._pending.popleft()
+
+    def _poll(self) -> bool:
+        """Wait for a change, and report whether a node has told of one."""
+        try:
+            answer = _shown(self._client._poll, f"{self._path}?after={self._seen['revision']}", None, _PROBE, self._ear)
+            if answer:
+                self._accept(answer, True, self._client._timeout())
+            return bool(answer)
+        except ConchError as e:
+            if e.code not in _RENEWED:
+                raise
+            self._ear.closed.wait(_PAUSE)
+            return False
+
+    async def _reconnect(self, blocking: bool) -> None:
+        """Read the present state, from one node after the other, until a node with a quorum answers."""
+        client, began, connected = self._client, _now(), True
+        for tries in itertools.count():
+            timeout = min(client._timeout(tries), _PROBE_TIMEOUT)
+            try:
+                await client._runtime.requests.run(lambda: self._accept(_shown(client._once, self._path, None, timeout), False, timeout), blocking)
+                break
+            except ConchError as e:
+                if e.code not in _RENEWED:
+                    raise
+            if connected and self._on_connection and _now() - began >= _PROBE:
+                connected = False
+                self._on_connection(False)
+            await _wait_for(Future(), _PAUSE * min(tries + 1, 5), blocking)
+        if not connected and self._on_connection:
+            self._on_connection(True)
+
+    def _accept(self, answer: Mapping[str, Any], polled: bool, timeout: float) -> None:
+        values = [self._value(answer)]
+        try:
+            for value in itertools.islice(self._missed(answer, polled, timeout), _MAX_MISSED):
+                values.append(value)
+        except ConchError as e:
+            if e.code in _RENEWED:  # after other errors, such as COMPACTED, the history is not to be had
+                raise
+        self._seen = answer
+        for value in reversed(values):
+            if value != self._last:
+                self._pending.append(value)
+                self._last = value
+
+
+class _KeyWatch(_Watch):
+    def __init__(self, client: Client, key: str, on_connection: _OnConnection) -> None:
+        super().__init__(client, "keys", key, on_connection)
+
+    def _value(self, answer: Mapping[str, Any]) -> Optional[str]:
+        return _text_of(self._name, answer.get("kvs"))
+
+    def _missed(self, answer: Mapping[str, Any], polled: bool, timeout: float) -> Iterator[Optional[str]]:
+        if polled:
+            return  # a caller that is slower than the writers gets the newest value
+        while answer.get("kvs") and (revision := int(answer["kvs"][0]["modRevision"]) - 1) > int(self._seen["revision"]):
+            answer = self._client._once("Range", {"key": self._name, "revision": revision}, timeout)
+            yield self._value(answer)
+
+
+class _LeaderWatch(_Watch):
+    def __init__(self, client: Client, name: str, on_connection: _OnConnection) -> None:
+        super().__init__(client, "elections", name, on_connection)
+
+    def _value(self, answer: Mapping[str, Any]) -> Optional[str]:
+        leader = answer.get("election", {}).get("leader")
+        return _text_of(self._name, [leader] if leader else None)
+
+    def _missed(self, answer: Mapping[str, Any], polled: bool, timeout: float) -> Iterator[Optional[str]]:
+        before, after = self._seen.get("election", {}), answer.get("election", {})
+        first = int(before.get("term", 0)) + 1 if before.get("createRevision") == after.get("createRevision") else 1
+        terms = range(first, int(after.get("term", 0)) + (0 if after.get("leader") else 1))
+        if terms:
+            body = {"name": self._name, "limit": min(len(terms) + 16, _MAX_MISSED)}  # further leaders may have followed
+            for tenure in reversed(self._client._once("ElectionHistory", body, timeout).get("tenures", [])):
+                if int(tenure["term"]) in terms and int(tenure["fromRevision"]) > int(self._seen["revision"]):
+                    yield _text_of(self._name, [tenure])
+
+
+def _shown(request: Callable[..., Any], *arguments: Any) -> Any:
+    """Return the answer to a read. If there is no such key or election, the answer has only the revision."""
+    try:
+        return request(*arguments)
+    except ConchError as e:
+        if e.code != "NOT_FOUND":
+            raise
+        return e.details
 
 
 def _look_up(endpoint: str, timeout: float) -> None:
@@ -469,6 +907,17 @@ def _labels() -> Dict[str, str]:
     return {k: v.encode("utf-8", "replace")[:200].decode("utf-8", "ignore") for k, v in labels.items() if v}
 
 
+def _caller() -> object:
+    """Return the task of asyncio that is running, or else the thread."""
+    try:
+        return asyncio.current_task() or threading.current_thread()
+    except RuntimeError:  # no event loop runs
+        return threading.current_thread()
+
+
+_enclosing: ContextVar[Tuple[_Hold, ...]] = ContextVar("conch", default=())  # the holds of with statements, outermost first
+
+
 class _Claim:
     """What a lock or a leadership is to threads and to tasks of asyncio alike."""
 
@@ -479,9 +928,11 @@ class _Claim:
         self._under = list(under)
         self._client, self._kind, self._fields, self._wait, self._ttl = client, kind, fields, wait, ttl
         self._process = os.getpid()
-        self._turn = threading.Lock()  # of the thread that uses it
+        self._turn = _Gate(1)  # admits the thread or task that uses it
         self._hold: Optional[_Hold] = None  # the last one
         self._entered: List[_Hold] = []  # those whose with statement has not ended
+        # The hold that each thread or task last acquired or released; None: its last attempt to acquire failed.
+        self._used: weakref.WeakKeyDictionary[Any, Optional[_Hold]] = weakref.WeakKeyDictionary()
 
     @property
     def token(self) -> int:
@@ -494,19 +945,24 @@ class _Claim:
         return self._hold.session if self._hold else ""
 
     async def __aenter__(self: _C) -> _C:
-        self._entered.append(await self._take_in_task(self._wait))
+        await self._enter(blocking=False)
         return self
 
     async def __aexit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException], trace: Optional[TracebackType]) -> None:
-        hold = self._leave(asyncio.current_task())
-        await _in_thread(lambda: self._give_back(hold, check=error is None))
+        await self._exit(check=error is None, blocking=False)
 
-    def _leave(self, owner: object) -> _Hold:
-        """Return the use whose with statement ends. That of a generator may end in another thread or task than it began in."""
-        entered = list(self._entered)
-        hold = next((h for h in reversed(entered) if h.owner == owner), entered[0])
+    async def _enter(self, blocking: bool) -> None:
+        hold = await self._take(self._wait, _caller(), blocking, scoped=True)
+        self._entered.append(hold)
+        _enclosing.set((*(h for h in _enclosing.get() if not h.over()), hold))
+
+    async def _exit(self, check: bool, blocking: bool) -> None:
+        """End a with statement. That of a generator may end in another thread or task than it began in."""
+        caller, entered = _caller(), list(self._entered)
+        hold = next((h for h in reversed(entered) if h.owner() is caller), entered[0])
         self._entered.remove(hold)
-        return hold
+        _enclosing.set(tuple(h for h in _enclosing.get() if h is not hold))
+        await self._give_back(hold, caller, check, blocking)
 
     def locked(self) -> bool:
         """Report whether this object holds the lock."""
@@ -519,42 +975,58 @@ class _Claim:
 
     def check(self) -> None:
         """Raise Lost if the lock may be another's."""
-        hold = self._hold
+        self._checked(_caller())
+
+    def _checked(self, caller: object) -> _Hold:
+        """Return the hold that a caller relies on, or raise Lost. A former holder cannot rely on that of its successor."""
+        hold, own = self._hold, self._used.get(caller)
+        if hold and own and own.owner() is caller and hold not in _enclosing.get() and not self._acts_for(caller, hold):
+            hold = own
         over = hold.over() if hold else None
         if over:
             raise over
         if not hold or not hold.token:
             raise Lost("NOT_HOLDER", f"{self.name}: it is not held yet")
+        return hold
+
+    def _acts_for(self, caller: object, hold: _Hold) -> bool:
+        """Report whether a release by the caller means this hold, and not an earlier use of the lock by the caller."""
+        if hold.owner() is caller or caller not in self._used:
+            return True
+        last = self._used[caller]
+        if not last or hold.scoped:
+            return False
+        # The caller only releases for others, or it and the owner release for each other.
+        return last.owner() is not caller or last.releaser == hold.owner
 
     def _wait_of(self, blocking: bool, timeout: Optional[float]) -> Optional[float]:
         return 0 if not blocking else self._wait if timeout is None or timeout < 0 else timeout
 
-    def _put(self, key: str, value: str, temporary: bool) -> None:
+    async def _put(self, key: str, value: str, temporary: bool, caller: object, blocking: bool) -> None:
         _utf8(value)
-        self.check()
-        assert self._hold
-        self._hold.put(key, value, temporary)
+        hold = self._checked(caller)
+        await self._client._runtime.requests.run(lambda: hold.put(key, value, temporary), blocking)
 
-    def _release(self) -> None:
-        if not self._hold:
-            self.check()
-        else:
-            self._give_back(self._hold, check=True)
-
-    async def _take_in_task(self, wait: Optional[float]) -> _Hold:
-        task, given_up = asyncio.current_task(), threading.Event()
+    async def _acquire(self, wait: Optional[float], caller: object, blocking: bool) -> bool:
         try:
-            return await _in_thread(lambda: self._take(wait, task, given_up))
-        except asyncio.CancelledError:
-            given_up.set()
-            hold = self._hold
-            if hold and hold.owner is task:  # it waits, or was granted at this moment
-                await _in_thread(lambda: self._give_back(hold, check=False))
-            raise
+            await self._take(wait, caller, blocking)
+        except NotGranted:
+            return False
+        return True
 
-    def _take(self, wait: Optional[float], owner: object = None, given_up: Optional[threading.Event] = None) -> _Hold:
-        """Take the lock for a thread, or a task of asyncio, which sets given_up when it does not want it any more."""
-        owner = owner or threading.get_ident()
+    async def _release(self, caller: object, blocking: bool) -> None:
+        hold = self._hold
+        if not hold:
+            self._checked(caller)
+        elif hold.token and self._acts_for(caller, hold):
+            self._used[caller] = hold
+            if hold.scoped and hold.owner() is not caller and hold not in _enclosing.get():
+                hold.end("NOT_HOLDER", "it was released by another thread or task")  # the body may still run
+            else:
+                await self._give_back(hold, caller, True, blocking)
+
+    async def _take(self, wait: Optional[float], caller: object, blocking: bool, scoped: bool = False) -> _Hold:
+        """Take the lock for a thread or a task. scoped: for a with statement."""
         if not self.name:
             raise ConchError("INVALID_ARGUMENT", "name: it is empty: 1 to 512 bytes are allowed")
         _utf8(self.name)
@@ -563,38 +1035,62 @@ class _Claim:
         if wait is not None and wait >= _YEAR:
             wait = None
         if self._process != os.getpid():  # this is a copy of the parent's, whose threads are not here
-            self._process, self._turn, self._hold = os.getpid(), threading.Lock(), None
+            self._process, self._turn, self._hold = os.getpid(), _Gate(1), None
         hold, began = self._hold, _now()
-        if hold and hold.owner == owner and hold.over():
-            self._give_back(hold, check=False)  # there is nothing to release
-        elif wait is None and self._turn.locked() and hold and hold.owner == owner:
+        waiter = threading.current_thread() if blocking else _caller()  # under wait_for, this is not the caller
+        if hold and hold.token and caller in (hold.owner(), hold.waiter()) and hold.over():
+            await self._give_back(hold, caller, False, blocking)  # there is nothing to release
+        elif wait is None and hold and hold.waiter() is waiter and not hold.ending.locked():
             raise ConchError("INVALID_ARGUMENT", f"{self.name}: this thread or task holds it already, and would wait for itself")
-        if not self._turn.acquire(timeout=-1 if wait is None else min(wait, threading.TIMEOUT_MAX)):
+        self._used[caller] = None
+        if not await self._turn.enter(None, wait, blocking):
             raise NotGranted("WAIT_TIMED_OUT" if wait else "HELD", f"{self.name}: another thread of this program holds it")
-        hold = self._hold = _Hold(self._client, self._kind, self.name, self._ttl, owner)
+        hold = self._hold = _Hold(self._client, self._kind, self.name, self._ttl, caller, waiter, scoped)
         try:
-            if given_up and given_up.is_set():
-                raise Lost("NOT_HOLDER", f"{self.name}: the task was cancelled")
-            hold.open(wait)
             under = [c.token for c in self._under if c.locked()]
-            fields = {**self._fields, "under": under} if under else self._fields
-            self.name = hold.acquire(fields, max(0.001, wait - (_now() - began)) if wait else wait)
-        except BaseException:  # also Ctrl-C: nobody waits for the claim any more
-            self._give_back(hold, check=False)
+            await hold.acquire(self._fields, under, self._enclosing_tokens(under), began, wait, blocking)
+        except BaseException as e:  # also Ctrl-C and cancellation: nobody waits for the claim any more
+            withdrawn = self._close(hold, withdraw=True, inline=blocking)
+            if withdrawn and not isinstance(e, GeneratorExit):
+                await _wait_for(withdrawn, _FIRST, blocking)  # after that it goes on in the background
             raise
+        self.name, self._used[caller] = hold.name, hold
         return hold
 
-    def _give_back(self, hold: _Hold, check: bool) -> None:
-        if not hold.ending.acquire(blocking=False):
-            return  # it was given back before
+    def _enclosing_tokens(self, under: List[int]) -> List[int]:
+        """Return the tokens, beside under, of the locks that this thread or task cannot release while it waits."""
+        caller, cluster = _caller(), self._client._cluster
+        holds = [h for h in _enclosing.get() if h.owner() is caller and h.kind == self._kind == "locks" and h.client._cluster == cluster]
+        return [h.token for h in reversed(holds) if h.token not in under and not h.over()][: max(0, _MAX_UNDER - len(under))]
+
+    async def _give_back(self, hold: _Hold, caller: object, check: bool, blocking: bool) -> None:
         over = hold.over() if check else None
-        if hold.process == os.getpid():
+        hold.releaser = hold.releaser or weakref.ref(caller)
+        closed = self._close(hold, withdraw=False, inline=blocking)
+        if closed:
+            await _wait_for(closed, None, blocking)
+            closed.result()
+            if over:
+                raise over
+
+    def _close(self, hold: _Hold, withdraw: bool, inline: bool) -> Optional[Future[None]]:
+        """Start to end a hold, which no cancellation stops. None: it was given back before."""
+        if not hold.ending.acquire(blocking=False):
+            return None
+        closed: Future[None] = Future()
+        if hold.process != os.getpid():
+            closed.set_result(None)
+            return closed
+        hold.end("NOT_HOLDER", "it was released")
+        began = _now()
+
+        def close() -> None:
             try:
-                hold.close()
+                hold.close(began, withdraw)
             finally:
-                self._turn.release()
-        if over:
-            raise over
+                self._turn.leave(None)
+
+        return self._client._runtime.releases.submit(close, inline)
 
 
 class Claim(_Claim):
@@ -604,241 +1100,285 @@ class Claim(_Claim):
     """
 
     def __enter__(self) -> Claim:
-        self._entered.append(self._take(self._wait))
+        _complete(self._enter(blocking=True))
         return self
 
     def __exit__(self, kind: Optional[Type[BaseException]], error: Optional[BaseException], trace: Optional[TracebackType]) -> None:
-        self._give_back(self._leave(threading.get_ident()), check=error is None)  # the work was not protected until its end
+        _complete(self._exit(check=error is None, blocking=True))  # the work was not protected until its end
 
     def acquire(self, blocking: bool = True, timeout: Optional[float] = None) -> bool:
         """Take the lock, as that of a threading.Lock. False: it is held by another. Without arguments it waits as lock() said."""
-        try:
-            self._take(self._wait_of(blocking, timeout))
-        except NotGranted:
-            return False
-        return True
+        return _complete(self._acquire(self._wait_of(blocking, timeout), _caller(), True))
 
     def release(self) -> None:
-        """Give the lock back. It raises Lost if the lock was lost; a second time does nothing."""
-        self._release()
+        """Give the lock back. It raises Lost if the lock was lost; a second time does nothing.
+
+        A thread that has called acquire() releases only its own use of the lock. Another thread may release for the holder.
+        If that holder is inside a with statement, it finds the lock lost, and the lock is free after the statement or the TTL.
+        """
+        _complete(self._release(_caller(), True))
 
     def put(self, key: str, value: str, *, temporary: bool = False) -> None:
         """Set a key. The cell does it only while the lock is held; else this raises Lost.
 
         A temporary key is deleted when the lock is released or lost.
         """
-        self._put(key, value, temporary)
+        _complete(self._put(key, value, temporary, _caller(), True))
+
+
+def _coroutine_function(function: _T) -> _T:
+    """Mark a function that returns a coroutine, so that asyncio and unittest.mock treat it like async def."""
+    setattr(function, "_is_coroutine", getattr(asyncio.coroutines, "_is_coroutine", None))  # before Python 3.12
+    getattr(inspect, "markcoroutinefunction", id)(function)
+    return function
 
 
 class AsyncClaim(_Claim):
     """The same for tasks of asyncio: async with, or await acquire() and await release()."""
 
-    async def acquire(self, blocking: bool = True, timeout: Optional[float] = None) -> bool:
+    # These methods note the calling task before they return a coroutine, because wait_for and shield run it in another task.
+
+    @_coroutine_function
+    def acquire(self, blocking: bool = True, timeout: Optional[float] = None) -> Coroutine[Any, Any, bool]:
         """Take the lock. False: it is held by another. Without arguments it waits as lock() said."""
-        try:
-            await self._take_in_task(self._wait_of(blocking, timeout))
-        except NotGranted:
-            return False
-        return True
+        return self._acquire(self._wait_of(blocking, timeout), _caller(), False)
 
-    async def release(self) -> None:
-        """Give the lock back. It raises Lost if the lock was lost; a second time does nothing."""
-        await _in_thread(self._release)
+    @_coroutine_function
+    def release(self) -> Coroutine[Any, Any, None]:
+        """Give the lock back, as Claim.release. It raises Lost if the lock was lost; a second time does nothing."""
+        return self._release(_caller(), False)
 
-    async def put(self, key: str, value: str, *, temporary: bool = False) -> None:
+    @_coroutine_function
+    def put(self, key: str, value: str, *, temporary: bool = False) -> Coroutine[Any, Any, None]:
         """Set a key, as Claim.put."""
-        await _in_thread(lambda: self._put(key, value, temporary))
-
-
-async def _in_thread(work: Callable[[], _T]) -> _T:
-    """Run what waits for the cluster. Each has its own thread: those of the event loop may all wait for the same lock."""
-    loop = asyncio.get_running_loop()
-    done: asyncio.Future[_T] = loop.create_future()
-
-    def tell(set_outcome: Callable[[Any], None], outcome: Any) -> None:
-        if not done.done():  # it was not cancelled
-            set_outcome(outcome)
-
-    def run() -> None:
-        outcome: Tuple[Callable[[Any], None], Any]
-        try:
-            outcome = done.set_result, work()
-        except BaseException as e:
-            outcome = done.set_exception, e
-        try:
-            loop.call_soon_threadsafe(tell, *outcome)
-        except RuntimeError:
-            pass  # the event loop has ended
-
-    threading.Thread(target=run, name="conch waits", daemon=True).start()
-    return await done
+        return self._put(key, value, temporary, _caller(), False)
 
 
 class _Hold:
     """One use of a claim: asked, waiting, held, in doubt, then lost or released. It never comes back from these two."""
 
-    def __init__(self, client: Client, kind: str, name: str, ttl: float, owner: object) -> None:
-        self.process, self.owner = os.getpid(), owner
+    def __init__(self, client: Client, kind: str, name: str, ttl: float, owner: object, waiter: object, scoped: bool) -> None:
+        self.client, self.kind, self.name, self.ttl = client, kind, name, ttl
+        self.process = os.getpid()
+        self.owner = weakref.ref(owner)  # the thread or task that asked for it
+        self.waiter = weakref.ref(waiter)  # the thread or task that was suspended until the grant
+        self.releaser: Optional[weakref.ref[object]] = None
+        self.scoped = scoped  # it belongs to a with statement
         self.token = 0  # until it is held
         self.deadline = math.inf  # until a session is there
         self.ending = threading.Lock()  # taken by whoever gives it back
-        self._client, self._kind, self._name, self._ttl = client, kind, name, ttl
         self.session = ""
+        self.expired = False  # the cluster has ended the session
+        self._runtime = client._runtime
         self._over: Optional[Tuple[str, str]] = None  # the first reason
-        self._ear = _Ear()  # hears of the end of the claim
+        self._ear = _Ear()  # hears of the grant, and then of the end of the claim
         self._closed = self._ear.closed
-        self._beat = 0
-        self._claim: Tuple[str, Dict[str, Any]] = ("", {})  # the request, which also tells what became of it
-        self._writing = threading.Lock()  # guards _sequence
-        self._sequence = 1  # of the last request that changed something
+        self._listener: Optional[Future[None]] = None
+        self._revision = ""  # up to which the claim is known to be held
+        self._method = "Acquire" if kind == "locks" else "Campaign"
+        self._request: Optional[Dict[str, Any]] = None  # also tells what became of the claim; None: unsent or refused
+        self._writing = threading.Lock()  # held while the session is opened or writes
+        self._sequence = 0  # of the last request that changed something
 
     def over(self) -> Optional[Lost]:
         """Return why the claim is over; None: it is not."""
         if os.getpid() != self.process:
-            return Lost("NOT_HOLDER", f"{self._name}: it is held by the process that this one was forked from")
-        if _now() >= self.deadline:
-            self._end("SESSION_OVER", "the cluster was not reached in time")
-        return Lost(self._over[0], f"{self._name}: {self._over[1]}") if self._over else None
+            return Lost("NOT_HOLDER", f"{self.name}: it is held by the process that this one was forked from")
+        if not self._over and _now() >= self.deadline:
+            self.end("SESSION_OVER", "the cluster was not reached in time")
+        return Lost(self._over[0], f"{self.name}: {self._over[1]}") if self._over else None
 
-    def open(self, wait: Optional[float]) -> None:
-        began = _now()
-        nonce = base64.b64encode(os.urandom(16)).decode()  # with it a repeated request opens one session
-        body = {"nonceBase64": nonce, "ttlMs": round(self._ttl * 1000), "labels": _labels()}
-        self.session = self._client._find("OpenSession", body, _OPENING if wait is None else min(_OPENING, max(_LEAST, wait)))["session"]
-        self.deadline = began + self._ttl * _SAFE  # an earlier attempt may have opened it
-        if _now() - began > self._ttl / 3:
-            self.deadline = _now() + self._ttl  # until a keep-alive tells
-            self._keep_alive()
-        threading.Thread(target=self._keep, name=f"conch {self._name}", daemon=True).start()
-
-    def acquire(self, fields: Mapping[str, Any], wait: Optional[float]) -> str:
-        """Wait for the grant, and return the name of what is held."""
-        body = {**fields, "session": self.session, "sequence": 1, "labels": _labels()}
-        if wait is not None:
-            body.update({"waitMs": math.ceil(wait * 1000)} if wait > 0 else {"try": True})
-        self._claim = ("Acquire" if self._kind == "locks" else "Campaign", body)
-        while True:
-            self._check()
+    async def acquire(self, fields: Mapping[str, Any], under: List[int], enclosing: List[int], began: float, wait: Optional[float], blocking: bool) -> None:
+        """Open the session and wait for the grant. enclosing are the tokens that the caller holds without having named them."""
+        runtime = self._runtime
+        queue = (self.kind, repr(fields.get("items", self.name)), *under, *enclosing, blocking)  # its waiters are granted in order
+        admitted = wait != 0 and await runtime.admission.enter(queue, wait, blocking)  # after a timeout, the cell has the last word
+        try:
+            await runtime.requests.run(functools.partial(self._open, _now(), wait), blocking)
             try:
-                # A node that is gone may never answer, so ask again now and then. The claim keeps its place.
-                granted = self._client._call(*self._claim, self.deadline, self._ttl / 2)
-                break
+                granted = await self._claim({**fields, "under": under + enclosing} if under or enclosing else fields, began, wait, blocking)
             except ConchError as e:
-                if e.code in ("HELD", "WAIT_TIMED_OUT"):
-                    labels = " ".join(f"{k}={v}" for k, v in sorted(e.details.get("holder_labels", {}).items()))
-                    raise NotGranted(e.code, f"{self._name}: {e.message}" + (labels and f", {labels}"), e.details) from None
-                if e.code not in _REPEAT:
+                if e.code != "DEADLOCK" or not enclosing or wait is None:
                     raise
+                granted = await self._claim({**fields, "under": under}, began, wait, blocking)  # the caller expects a timeout
+        finally:
+            if admitted:
+                runtime.admission.leave(queue)
         self._check()
         if fields.get("any"):
             if len(granted["names"]) != 1:
-                raise ConchError("NOT_ENABLED", f"{self._name}: the node runs a version that cannot grant one of several locks")
-            self._name = granted["names"][0]
-        self.token = int(granted["token"])
-        threading.Thread(target=self._listen, args=(granted["revision"],), name=f"conch {self._name} news", daemon=True).start()
-        return self._name
+                raise ConchError("NOT_ENABLED", f"{self.name}: the node runs a version that cannot grant one of several locks")
+            self.name = granted["names"][0]
+        self._revision, self.token = granted["revision"], int(granted["token"])
+        self.follow()
+
+    def _open(self, queued: float, wait: Optional[float]) -> None:
+        with self._writing:
+            self._check()
+            began = _now()
+            nonce = base64.b64encode(os.urandom(16)).decode()  # with it a repeated request opens one session
+            body = {"nonceBase64": nonce, "ttlMs": round(self.ttl * 1000), "labels": _labels()}
+            patience = _OPENING if wait is None else min(_OPENING, max(_LEAST, wait))
+            self.session = self.client._find("OpenSession", body, queued, patience, self._closed)["session"]
+        if _now() - began <= self.ttl / 3:
+            self.deadline = began + self.ttl * _SAFE  # an earlier attempt may have opened it
+        else:
+            self.deadline = unconfirmed = _now() + self.ttl  # until a keep-alive tells
+            while self.deadline == unconfirmed:
+                self._check()
+                self._runtime.renew(self.client, [self])
+        self._runtime.add(self)
+
+    async def _claim(self, fields: Mapping[str, Any], began: float, wait: Optional[float], blocking: bool) -> Dict[str, Any]:
+        """Send the claim until it is decided, and return the grant."""
+        pool = self._runtime.requests if wait == 0 else self._runtime.waiters
+        while True:
+            granted = await pool.run(lambda: self._send(fields, began, wait), blocking)
+            if granted:
+                return granted
+
+    def _send(self, fields: Mapping[str, Any], began: float, wait: Optional[float]) -> Optional[Dict[str, Any]]:
+        """Send the claim once. None: it is not decided, and keeps its place."""
+        with self._writing:
+            self._check()
+            if not self._request:
+                self._sequence += 1
+                self._request = {**fields, "session": self.session, "sequence": self._sequence, "labels": _labels()}
+                if wait is not None:
+                    self._request.update({"waitMs": max(1, math.ceil((began + wait - _now()) * 1000))} if wait else {"try": True})
+            request = self._request
+        try:
+            if wait == 0:
+                return self.client._call(self._method, request, self.deadline, self._closed)
+            # The connection may be dead, so ask again now and then, and sooner if other waiters need a connection.
+            timeout = min(_PROBE_TIMEOUT, self.ttl / 2) * _MAX_POLLS / (_MAX_POLLS + len(self._runtime.waiters.queue))
+            return self.client._poll(self._method, request, max(timeout, 0.25 + 2 * self.client._latency), self._ear)
+        except ConchError as e:
+            if e.code in _REPEAT:
+                self._closed.wait(_PAUSE)
+                return None
+            if e.code in ("HELD", "WAIT_TIMED_OUT", "DEADLOCK"):
+                self._request = None
+            if e.code in ("HELD", "WAIT_TIMED_OUT"):
+                labels = " ".join(f"{k}={v}" for k, v in sorted(e.details.get("holder_labels", {}).items()))
+                raise NotGranted(e.code, f"{self.name}: {e.message}" + (labels and f", {labels}"), e.details) from None
+            raise
+
+    def compare(self) -> Dict[str, Any]:
+        """Return the condition of a transaction that the claim is held."""
+        return {"target": "HELD_LOCK", "key": self.name, "number": self.token}
 
     def put(self, key: str, value: str, temporary: bool) -> None:
         put = {"key": key, "value": value, "session": self.session if temporary else 0}
-        held = {"target": "HELD_LOCK", "key": self._name, "number": self.token}
         with self._writing:
             self._check()
-            body = {"compares": [held], "success": [{"put": put}], "session": self.session}
+            body: Dict[str, Any] = {"compares": [self.compare()], "success": [{"put": put}], "session": self.session}
             self._sequence += 1  # with it a repeated request takes effect once
             body.update(sequence=self._sequence, acked=self._sequence - 1)
-            done = self._client._call("Txn", body, self.deadline, self._ttl / 3)
+            done = self.client._call("Txn", body, self.deadline)
         if not done.get("succeeded"):
-            self._end("NOT_HOLDER", f"another may hold it, and {key} was not written")
+            self.end("NOT_HOLDER", f"another may hold it, and {key} was not written")
             self._check()
 
-    def close(self) -> None:
-        """End the session, and the claim with it. If no node answers, its TTL ends it."""
-        self._end("NOT_HOLDER", "it was released")
-        if not self.session:
+    def close(self, began: float, withdraw: bool) -> None:
+        """End the session, and the claim with it. If no node answers, its TTL ends it.
+
+        withdraw: the caller never held the lock. If it was granted meanwhile, the next holder gets its predecessor's value.
+        """
+        with self._writing if withdraw else contextlib.nullcontext():
+            session, request = self.session, self._request
+        if not session:
             return
-        try:
-            self._client._call("CloseSession", {"session": self.session}, min(self.deadline, _now() + _LEAST), self._ttl / 3)
-        except ConchError:
-            pass  # it is over, or will be
+        until = min(max(self.deadline, _now() + _FIRST) if withdraw else self.deadline, max(began, self.client._served) + _LEAST)
+        if withdraw and request:
+            with contextlib.suppress(ConchError):  # the end of the session ends the claim, too
+                self.client._call("CancelClaim", {"session": session, "sequence": self._sequence + 1, "claimSequence": request["sequence"]}, until)
+        with contextlib.suppress(ConchError):  # it is over, or will be
+            self.client._call("CloseSession", {"session": session}, until)
 
     def _check(self) -> None:
         over = self.over()
         if over:
             raise over
 
-    def _end(self, code: str, why: str) -> None:
+    def end(self, code: str, why: str) -> None:
+        """End the claim for its user, with the first reason. Its keep-alives stop."""
         self._over = self._over or (code, why)
         self._ear.close()
 
-    def _keep(self) -> None:
-        # The next keep-alive goes a third of the TTL after the last one was sent.
-        while not self._closed.wait(max(0.0, self.deadline - _now() - self._ttl * (_SAFE - 1 / 3))):
-            try:
-                self._keep_alive()
-            except ConchError as e:
-                self._end(e.code, e.message)
+    def expire(self) -> None:
+        """End the claim because the cluster has ended its session. Looking up the reason must not delay other keep-alives."""
+        self.expired = True
+        if self.token and not self._over:
+            if not self._runtime.releases.submit(lambda: self.end("SESSION_OVER", self._reason()), queue=False).cancelled():
+                return
+        self.end("SESSION_OVER", "the cluster has ended the session")
 
-    def _keep_alive(self) -> None:
-        """Extend the deadline, or raise an error if it passes first."""
-        while not self._closed.is_set():
-            self._check()
-            self._beat += 1
-            body = {"sessions": [{"session": self.session, "number": self._beat}]}
-            sent = _now()
-            try:
-                answer = self._client._once("KeepAlive", body, self._ttl / 6)
-            except ConchError as e:
-                if e.code not in _RENEWED:
-                    raise
-                self._ear.interrupt()  # the node may hang
-                self._closed.wait(self._ttl / 20)
-                continue
-            self._check()  # an answer after the deadline does not bring the claim back
-            if not answer.get("alive"):
-                raise Lost("SESSION_OVER", self._reason() or "the cluster has ended the session")
-            self.deadline = sent + self._ttl * _SAFE
-            return
+    def follow(self) -> None:
+        """Move the long poll to the node that the client's other requests go to. A holder that has none starts one."""
+        if self._ear.endpoint != self.client._best():
+            self._ear.interrupt()
+        if self.token and not self._over and (not self._listener or self._listener.done()):
+            self._listener = self._runtime.listeners.submit(self._listen, queue=False)
 
-    def _listen(self, revision: str) -> None:
-        """Hear from the cell that the claim has ended, when it does."""
-        path = _path(self._kind, self._name) + "?after="
+    def verify(self, timeout: float) -> None:
+        """Read whether the claim is still held, and end it if not. It raises ConchError if no node with a quorum answers."""
+        token, held = self.token, None
+        try:
+            session = self.client._once("ShowSession", {"session": self.session}, timeout)["session"]  # needs no permission
+            held = self.name in session.get(self.kind, [])
+        except ConchError as e:
+            if e.code in _RENEWED:
+                raise
+        if token and not held:
+            self._ask_for_end(timeout)
+            if held is False:
+                self.end("NOT_HOLDER", "another may hold it")
+
+    def _listen(self) -> None:
+        """Hear from the cell that the claim has ended, when it does. After an error, follow starts this again."""
+        path = _path(self.kind, self.name) + "?after="
         while not self._closed.is_set():
             try:
-                shown = self._client._ask(self._client._best(), "GET", path + revision, None, _LISTEN, self._ear.opened)
-                holders = shown["lock"].get("holders", []) if "lock" in shown else [shown["election"].get("leader", {})]
-                if any(h.get("token") == str(self.token) for h in holders):
-                    revision = shown["revision"]
-                    self._closed.wait(min(1, len(holders) / 200))  # many may hold it, and come and go
-                    continue
+                shown = self.client._poll(path + self._revision, None, _LISTEN, self._ear)
             except ConchError as e:
-                if isinstance(e.__cause__, socket.timeout):
-                    continue  # nothing has changed
-                if e.code not in ("LOCK_NOT_FOUND", "NOT_FOUND"):
+                if e.code in _REPEAT:
                     self._closed.wait(_PAUSE * 5)
-            self._ask_for_end()
+                    continue
+                if e.code not in ("LOCK_NOT_FOUND", "NOT_FOUND"):
+                    return
+                shown = {"lock": {}}
+            if shown:
+                holders = shown["lock"].get("holders", []) if "lock" in shown else [shown["election"].get("leader", {})]
+                if not any(h.get("token") == str(self.token) for h in holders):
+                    self._ask_for_end(self.client._timeout())
+                    return
+                self._revision = shown["revision"]
+                self._closed.wait(len(holders) / 200)  # many may hold it, and come and go
 
-    def _ask_for_end(self) -> None:
-        """Repeat the claim, whose answer says how it has ended."""
+    def _ask_for_end(self, timeout: float) -> None:
+        """Repeat the claim, whose answer says how it has ended. It raises ConchError if no node with a quorum answers."""
         if self._closed.is_set():
             return
         try:
-            self._client._once(*self._claim, self._ttl / 6)
+            self.client._once(self._method, self._request, timeout)
         except ConchError as e:
             if e.code.startswith("CLAIM_"):
-                self._end(e.code, e.message)
+                self.end(e.code, e.message)
             elif e.code.startswith("SESSION_"):
-                self._end("SESSION_OVER", self._reason() or "the cluster has ended the session")
-        self._closed.wait(_PAUSE)
+                self.end("SESSION_OVER", self._reason())
+            elif e.code in _RENEWED:
+                raise
 
     def _reason(self) -> str:
-        """Return what an operator gave as the reason for ending the session."""
-        method = "LockHistory" if self._kind == "locks" else "ElectionHistory"
+        """Return why the cluster has ended the session, with what an operator gave as the reason."""
+        method = "LockHistory" if self.kind == "locks" else "ElectionHistory"
         try:
-            tenures = self._client._once(method, {"name": self._name, "limit": 100}, self._ttl / 6)["tenures"]
+            tenures = self.client._once(method, {"name": self.name, "limit": 100}, min(self.ttl / 6, self.client._timeout()))["tenures"]
         except (ConchError, KeyError):
-            return ""
+            tenures = []
         ended = [t for t in tenures if t["token"] == str(self.token) and t.get("reason")]
-        return f"its session was ended by an operator ({ended[0].get('by', '')}): {ended[0]['reason']}" if ended else ""
+        return f"its session was ended by an operator ({ended[0].get('by', '')}): {ended[0]['reason']}" if ended else "the cluster has ended the session"
 
 
 class AsyncClient:
@@ -867,38 +1407,42 @@ class AsyncClient:
 
     async def get(self, key: str) -> Optional[str]:
         """Return the text of a key; None: there is no such key."""
-        return await _in_thread(lambda: self._client.get(key))
+        return await self._client._get(key, blocking=False)
 
-    def watch(self, key: str) -> AsyncIterator[Optional[str]]:
-        """Yield the text of a key, and again whenever it has changed; None: there is no such key."""
-        return self._watch(*_key(key))
+    def watch(self, key: str, *, on_connection: _OnConnection = None) -> AsyncIterator[Optional[str]]:
+        """Yield the text of a key, and again whenever it has changed; None: there is no such key. See Client.watch."""
+        return _KeyWatch(self._client, key, on_connection).async_values()
 
-    def watch_leader(self, name: str) -> AsyncIterator[Optional[str]]:
-        """Yield the value of an election's leader, and again whenever it has changed; None: nobody leads."""
-        return self._watch(*_leader(name))
+    def watch_leader(self, name: str, *, on_connection: _OnConnection = None) -> AsyncIterator[Optional[str]]:
+        """Yield the value of an election's leader, and again whenever it has changed; None: nobody leads. See Client.watch."""
+        return _LeaderWatch(self._client, name, on_connection).async_values()
 
-    async def _watch(self, path: str, read: Callable[[Mapping[str, Any]], Optional[str]]) -> AsyncIterator[Optional[str]]:
-        ear = _Ear()
-        values = self._client._watch(path, read, ear)
-        try:
-            while True:
-                yield await _in_thread(lambda: next(values))
-        finally:
-            ear.close()  # a task that is cancelled leaves its thread waiting
+
+_default: Optional[Tuple[Dict[str, str], Client]] = None  # the client of the functions below, and its environment
+
+
+def _default_client() -> Client:
+    """Return the same client while the environment stays the same, so that its limits hold for all callers together."""
+    global _default
+    client = Client()  # which checks the environment
+    environment = {name: os.environ[name] for name in os.environ if name.startswith("CONCH_")}
+    if not _default or _default[0] != environment:
+        _default = environment, client
+    return _default[1]
 
 
 def lock(
     name: str, *, wait: Optional[float] = None, ttl: float = 10.0, shared: bool = False, or_: Iterable[str] = (), under: Iterable[_Claim] = ()
 ) -> Claim:
     """Client().lock, for the cluster of the environment."""
-    return Client().lock(name, wait=wait, ttl=ttl, shared=shared, or_=or_, under=under)
+    return _default_client().lock(name, wait=wait, ttl=ttl, shared=shared, or_=or_, under=under)
 
 
 def elect(name: str, value: str = "", *, wait: Optional[float] = None, ttl: float = 10.0) -> Claim:
     """Client().elect, for the cluster of the environment."""
-    return Client().elect(name, value, wait=wait, ttl=ttl)
+    return _default_client().elect(name, value, wait=wait, ttl=ttl)
 
 
 def get(key: str) -> Optional[str]:
     """Client().get, for the cluster of the environment."""
-    return Client().get(key)
+    return _default_client().get(key)
