@@ -5,6 +5,8 @@ import * as conch from "./conch.mjs";
 
 /** @type {Record<string, { held: conch.Claim, release: (value?: unknown) => void }>} */
 const claims = {};
+/** @type {Record<string, string[]>} By watch: whether it is connected, and then its values. */
+const seen = {};
 
 /** @param {string} claim @param {unknown} answer */
 const say = (claim, answer) => console.log(`${claim} ${answer}`);
@@ -19,10 +21,21 @@ async function hold({ claim, do: kind, name, ...options }) {
   return "released";
 }
 
+/** @param {any} request */
+async function follow({ claim, key, name }) {
+  const client = new conch.Client(), report = (seen[claim] = ["connected"]);
+  const options = { onConnection: (/** @type {boolean} */ connected) => (report[0] = connected ? "connected" : "disconnected") };
+  say(claim, "started");
+  for await (const value of key ? client.watch(key, options) : client.watchLeader(name, options)) if (value) report.push(value);
+}
+
 /** @type {Record<string, (q: any) => unknown>} */
 const actions = {
   lock: hold,
   elect: hold,
+  watch: follow,
+  observe: follow,
+  seen: ({ claim }) => seen[claim].join(" "),
   get: async ({ key }) => (await conch.get(key)) ?? "none",
   put: ({ claim, key, value, temporary }) => claims[claim].held.put(key, value, { temporary }).then(() => "done"),
   remaining: ({ claim }) => Math.ceil(claims[claim].held.remainingMs()),

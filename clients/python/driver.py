@@ -5,11 +5,12 @@ import math
 import queue
 import sys
 import threading
-from typing import Any, Dict
+from typing import Any, Dict, List
 
 import conch
 
 claims: Dict[str, "queue.Queue[Dict[str, Any]]"] = {}
+seen: Dict[str, List[str]] = {}  # by watch: whether it is connected, and then its values
 
 
 def say(claim: str, answer: object) -> None:
@@ -52,12 +53,29 @@ def hold(claim: str, q: Dict[str, Any], requests: "queue.Queue[Dict[str, Any]]")
     serve(claim, taken, requests)
 
 
+def follow(report: List[str], q: Dict[str, Any]) -> None:
+    def on_connection(connected: bool) -> None:
+        report[0] = "connected" if connected else "disconnected"
+
+    client = conch.Client()
+    watch, name = (client.watch, q["key"]) if q["do"] == "watch" else (client.watch_leader, q["name"])
+    for value in watch(name, on_connection=on_connection):
+        if value:
+            report.append(value)
+
+
 for line in sys.stdin:
     request = json.loads(line)
     name = request["claim"]
     if request["do"] == "get":
         value = conch.get(request["key"])
         say(name, "none" if value is None else value)
+    elif request["do"] in ("watch", "observe"):
+        seen[name] = ["connected"]
+        threading.Thread(target=follow, args=(seen[name], request), daemon=True).start()
+        say(name, "started")
+    elif request["do"] == "seen":
+        say(name, " ".join(seen[name]))
     elif request["do"] in ("lock", "elect"):
         claims[name] = queue.Queue()
         threading.Thread(target=hold, args=(name, request, claims[name]), daemon=True).start()

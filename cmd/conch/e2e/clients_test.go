@@ -5,9 +5,11 @@ package e2e
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -44,7 +46,7 @@ const clientPollInterval = 50 * time.Millisecond
 // TestClients runs the cases of clients/cases.txt.
 func TestClients(t *testing.T) {
 	t.Parallel()
-	playAll(t, filepath.Join(repository, "clients"))
+	playAll(t, filepath.Join(repository, "clients"), binary)
 }
 
 // TestReleasedClients: what each release has of it works with today's nodes.
@@ -54,24 +56,99 @@ func TestReleasedClients(t *testing.T) {
 	for _, r := range released.All[1:] { // the first one has only the client for Go
 		t.Run(r.Commit, func(t *testing.T) {
 			t.Parallel()
-			playAll(t, filepath.Join(r.NeedSource(t), "clients"))
+			playAll(t, filepath.Join(r.NeedSource(t), "clients"), binary)
 		})
 	}
 }
 
-// playAll runs the cases of a folder with its clients, and that for Go. Each step is one of all clients
-// at the same time.
-func playAll(t *testing.T, clients string) {
-	s := &stage{c: start(t)}
-	s.operator = dial(t, s.c)
+// TestClientsWithReleasedNodes runs today's cases with nodes that do not send clients away when they have no quorum.
+func TestClientsWithReleasedNodes(t *testing.T) {
+	tier.Require(t, tier.Full, "runs all client cases again")
+	t.Parallel()
+	playAll(t, filepath.Join(repository, "clients"), released.Newest().NeedProgram(t))
+}
+
+// faultHeading begins a line of cases.txt that lists faults. The cases up to the next such line run once for each
+// fault, on a cluster of their own, with the fault in place of faultStep.
+const (
+	faultHeading = "## "
+	faultStep    = "$fault"
+)
+
+// playAll runs the cases of a folder with its clients, and that for Go, against nodes of the binary server. All sections
+// run at the same time.
+func playAll(t *testing.T, clients, server string) {
+	text, err := os.ReadFile(filepath.Join(clients, "cases.txt"))
+	must(t, err)
+	sections := strings.Split(string(text), "\n"+faultHeading)
+	prepared := func(t *testing.T) *cluster.Cluster {
+		c := prepare(t)
+		for _, n := range c.Nodes() {
+			n.Binary = server
+		}
+		return c
+	}
+	var running sync.WaitGroup // The sections mostly wait, so they take no turns with other parallel tests.
+	defer running.Wait()
+	running.Go(func() {
+		t.Run("basics", func(t *testing.T) {
+			c := prepared(t)
+			startAll(t, c)
+			(&stage{c: c, operator: dial(t, c), endpoints: c.Endpoints()}).play(t, clients, sections[0])
+		})
+	})
+	lines := strings.Count(sections[0], "\n") + 1
+	for _, section := range sections[1:] {
+		heading, cases, _ := strings.Cut(section, "\n")
+		cases = strings.Repeat("\n", lines+1) + cases // Failures name the line in the file.
+		lines += strings.Count(section, "\n") + 1
+		for fault := range strings.SplitSeq(heading, ", ") {
+			running.Go(func() {
+				t.Run(fault, func(t *testing.T) {
+					relayedStage(t, prepared(t)).play(t, clients, strings.ReplaceAll(cases, faultStep, fault))
+				})
+			})
+		}
+	}
+}
+
+// relayedStage starts a cluster that clients and nodes reach through relays. Its first node leads, so that all
+// clients use that node. The operator uses the other nodes, without relays.
+func relayedStage(t *testing.T, c *cluster.Cluster) *stage {
+	s := &stage{c: c}
+	var members []string
+	for _, n := range s.c.Nodes() {
+		client, peer := startRelay(t, n.Endpoint), startRelay(t, n.Peer)
+		s.clientRelays, s.peerRelays = append(s.clientRelays, client), append(s.peerRelays, peer)
+		s.endpoints, members = append(s.endpoints, client.address), append(members, n.Name+"="+peer.address)
+		n.Env = []string{"CONCH_ADVERTISE_CLIENT=" + client.address}
+	}
+	for _, n := range s.c.Nodes() {
+		n.Members = strings.Join(members, ",")
+	}
+	startAll(t, s.c)
+	var err error
+	s.operator, err = sdk.Dial(within(t, time.Minute), sdk.Config{Endpoints: s.c.Endpoints()[1:], IgnoreLeader: true})
+	must(t, err)
+	t.Cleanup(func() { s.operator.Close() })
+	for ctx, first, leader := within(t, time.Minute), s.c.Nodes()[0].Name, ""; leader != first; {
+		if leader, err = s.operator.TransferLeader(ctx, first); ctx.Err() != nil {
+			t.Fatalf("%s does not become the leader: %v", first, err)
+		}
+	}
+	return s
+}
+
+// play runs cases. Each step is one of all clients at the same time.
+func (s *stage) play(t *testing.T, clients, cases string) {
 	for _, d := range drivers {
 		if _, err := exec.LookPath(d.command[0]); err != nil {
 			t.Run(d.client, func(t *testing.T) { requirePrograms(t, d.command[0]) }) // Reports the skip.
 			continue
 		}
-		s.players = append(s.players, play(t, s.c, clients, d.client, d.command, d.env))
+		s.players = append(s.players, play(t, s.endpoints, clients, d.client, d.command, d.env))
 	}
-	datadriven.RunTest(t, filepath.Join(clients, "cases.txt"), func(t *testing.T, d *datadriven.TestData) string {
+	datadriven.RunTestFromString(t, cases, func(t *testing.T, d *datadriven.TestData) string {
 		if answer, err := s.cause(t, d); err != nil {
 			t.Fatalf("%s: %v", d.Pos, err)
 		} else if answer != "" {
@@ -106,6 +183,9 @@ type stage struct {
 	c        *cluster.Cluster
 	operator *sdk.Client
 	players  []*player
+
+	endpoints                []string // that the players get
+	clientRelays, peerRelays []*relay // in front of each node; empty: there are none
 }
 
 // cause does what happens to all clients together; empty: it is a step of each client.
@@ -121,6 +201,22 @@ func (s *stage) cause(t *testing.T, d *datadriven.TestData) (string, error) {
 		var leader *cluster.Node
 		if leader, err = s.c.Leader(within(t, time.Minute)); err == nil {
 			err = leader.Signal(syscall.SIGSTOP)
+		}
+	case "hang first":
+		err = s.c.Nodes()[0].Signal(syscall.SIGSTOP)
+	case "hang second":
+		err = s.c.Nodes()[1].Signal(syscall.SIGSTOP)
+	case "cut first": // The node hears nothing from the other nodes, and still serves its clients.
+		s.peerRelays[0].stalled.Store(math.MaxInt64)
+	case "stall connections": // Those that clients have open carry nothing any more. New ones work.
+		for _, r := range s.clientRelays {
+			r.stalled.Store(r.accepted.Load())
+		}
+	case "delay responses":
+		var delay time.Duration
+		delay, err = time.ParseDuration(strings.Join(d.CmdArgs[0].Vals, ""))
+		for _, r := range s.clientRelays {
+			r.delay.Store(int64(delay))
 		}
 	case "resume all":
 		for _, n := range s.c.Nodes() {
@@ -182,7 +278,7 @@ func (s *stage) step(t *testing.T, p *player, d *datadriven.TestData) (string, e
 			q[a.Key] = value
 		case "shared", "temporary":
 			q[a.Key] = true
-		case "for", "within":
+		case "for", "within", "below":
 			var err error
 			if limit, err = time.ParseDuration(value); err != nil {
 				return "", err
@@ -191,9 +287,26 @@ func (s *stage) step(t *testing.T, p *player, d *datadriven.TestData) (string, e
 	}
 	switch {
 	case d.Cmd == "answer":
+		defer p.learned(t, limit, "the grant")
 		return p.answer(claim)
+	case d.Cmd == "seen":
+		defer p.learned(t, limit, "the change")
+		return p.seen(claim, strings.TrimSpace(d.Expected))
 	case d.Cmd == "break":
+		defer p.changed(t)
 		return "done", s.operator.BreakLock(within(t, time.Minute), p.claims[claim].name, p.claims[claim].token, "test")
+	case d.Cmd == "set", d.Cmd == "lead":
+		defer p.changed(t)
+		return "done", s.change(within(t, time.Minute), d.Cmd, p, p.claims[claim], strings.Split(q["value"].(string), ","))
+	case d.Cmd == "remaining":
+		if err := p.ask(claim, q); err != nil {
+			return "", err
+		}
+		left, err := p.answer(claim)
+		if ms, wrong := strconv.ParseInt(left, 10, 64); wrong == nil && 0 < ms && ms <= limit.Milliseconds() {
+			return "yes", nil
+		}
+		return left, err
 	case d.Cmd == "lost":
 		return "yes", p.lost(t, claim, limit)
 	case d.HasArg("waits"):
@@ -220,6 +333,30 @@ func (s *stage) step(t *testing.T, p *player, d *datadriven.TestData) (string, e
 	}
 }
 
+// change has the operator give the key of a watch each value in turn ("set"), or become the leader of an observed
+// election with each value in turn ("lead"). The last leader stays.
+func (s *stage) change(ctx context.Context, how string, p *player, c claimed, values []string) error {
+	for _, value := range values {
+		session, err := s.operator.NewSession(ctx, sdk.WithTTL(time.Hour)) // Its requests are retried when the leader changes.
+		if err != nil {
+			return err
+		}
+		if how == "set" {
+			_, err = session.Txn(ctx, sdk.Txn{Then: []sdk.Op{sdk.PutOp(c.key, []byte(value))}})
+		} else if last := p.leaders[c.name]; last != nil {
+			err = last.Close(ctx)
+		}
+		if how == "lead" && err == nil {
+			p.leaders[c.name] = session
+			_, err = session.Campaign(ctx, c.name, []byte(value))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // player is a client in a process of its own.
 type player struct {
 	client  string
@@ -229,20 +366,23 @@ type player struct {
 	early   map[string]string // answers that were not asked for yet, by claim
 	claims  map[string]claimed
 	newest  map[string]sdk.Token // by lock
+
+	leaders     map[string]*sdk.Session // of the operator, by election
+	sinceChange *surroundings.Stopwatch // started by the operator's last change
 }
 
 // claimed is what a claim is about.
 type claimed struct {
-	name  string
-	token sdk.Token
+	name, key string
+	token     sdk.Token
 }
 
 // play starts a driver, which is killed at the end of the test.
-func play(t *testing.T, c *cluster.Cluster, clients, client string, command []string, env string) *player {
+func play(t *testing.T, endpoints []string, clients, client string, command []string, env string) *player {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
 	cmd.Dir = clients
-	cmd.Env = append(os.Environ(), env, "CONCH_ENDPOINTS="+strings.Join(c.Endpoints(), ","))
+	cmd.Env = append(os.Environ(), env, "CONCH_ENDPOINTS="+strings.Join(endpoints, ","))
 	var complaints bytes.Buffer
 	cmd.Stderr = &complaints
 	in, err := cmd.StdinPipe()
@@ -253,6 +393,7 @@ func play(t *testing.T, c *cluster.Cluster, clients, client string, command []st
 	p := &player{
 		client: client, process: cmd.Process, in: in,
 		lines: make(chan string, 16), early: map[string]string{}, claims: map[string]claimed{}, newest: map[string]sdk.Token{},
+		leaders: map[string]*sdk.Session{},
 	}
 	go func() {
 		defer close(p.lines)
@@ -276,6 +417,8 @@ func (p *player) ask(claim string, q map[string]any) error {
 	q["claim"] = claim
 	if name, ok := q["name"]; ok {
 		p.claims[claim] = claimed{name: name.(string)}
+	} else if q["do"] == "watch" {
+		p.claims[claim] = claimed{key: q["key"].(string)}
 	}
 	line, err := json.Marshal(q)
 	if err == nil {
@@ -337,5 +480,27 @@ func (p *player) lost(t *testing.T, claim string, limit time.Duration) error {
 			return fmt.Errorf("after %v the client still relies on its session for %s ms", asked, left)
 		}
 		time.Sleep(clientPollInterval)
+	}
+}
+
+// changed notes that the operator has changed something that the client must learn.
+func (p *player) changed(t *testing.T) { p.sinceChange = surroundings.Start(t) }
+
+// learned checks the time since the operator's last change, unless the limit is 0.
+func (p *player) learned(t *testing.T, limit time.Duration, what string) {
+	if limit != 0 {
+		p.sinceChange.AtMost(t, limit, "the "+p.client+" client's report of "+what)
+	}
+}
+
+// seen waits until a watch has seen the wanted values, and returns what it has seen by then or after a timeout.
+func (p *player) seen(claim, want string) (string, error) {
+	for end := time.Now().Add(surroundings.Patient(3 * time.Second)); ; time.Sleep(clientPollInterval) {
+		if err := p.ask(claim, map[string]any{"do": "seen"}); err != nil {
+			return "", err
+		}
+		if seen, err := p.answer(claim); err != nil || seen == want || time.Now().After(end) {
+			return seen, err
+		}
 	}
 }

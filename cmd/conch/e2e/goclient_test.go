@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/conch-lock/conch/sdk"
@@ -39,6 +40,7 @@ func goClient() int {
 	}
 	defer client.Close()
 	claims := map[string]chan wanted{}
+	watches := map[string]*watched{}
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		var q wanted
 		if err := json.Unmarshal(lines.Bytes(), &q); err != nil {
@@ -52,6 +54,13 @@ func goClient() int {
 				kv.Value, err = []byte("none"), nil
 			}
 			say(q.Claim, string(kv.Value), err)
+		case "watch", "observe":
+			w := &watched{state: "connected"}
+			watches[q.Claim] = w
+			go w.follow(client, q)
+			say(q.Claim, "started", nil)
+		case "seen":
+			say(q.Claim, watches[q.Claim].String(), nil)
 		case "lock", "elect":
 			requests := make(chan wanted)
 			claims[q.Claim] = requests
@@ -65,6 +74,53 @@ func goClient() int {
 		}
 	}
 	return 0
+}
+
+// watched is what a watch or an observer has reported.
+type watched struct {
+	mu     sync.Mutex
+	state  string
+	values []string
+}
+
+// follow records the values of a key, or of the leaders of an election, until an error.
+func (w *watched) follow(client *sdk.Client, q wanted) {
+	record := func(value []byte, err error) {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if err != nil {
+			w.state = err.Error()
+		} else if len(value) > 0 {
+			w.values = append(w.values, string(value))
+		}
+	}
+	onConnection := sdk.OnConnectionChange(func(err error) {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if w.state = "connected"; err != nil {
+			w.state = "disconnected"
+		}
+	})
+	if q.Do == "observe" {
+		for change, err := range client.Observe(context.Background(), q.Name, onConnection) {
+			if record(nil, err); change.Leader != nil {
+				record(change.Leader.Value, nil)
+			}
+		}
+		return
+	}
+	for batch, err := range client.Watch(context.Background(), sdk.One(q.Key), sdk.FromRevision(1), onConnection) {
+		record(nil, err)
+		for _, e := range batch.Events {
+			record(e.KV.Value, nil)
+		}
+	}
+}
+
+func (w *watched) String() string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return strings.Join(append([]string{w.state}, w.values...), " ")
 }
 
 // hold serves the requests of a claim, also after its release. An error says that it was not granted.
