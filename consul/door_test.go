@@ -202,6 +202,18 @@ func TestSessionLastsThroughManyLocks(t *testing.T) {
 	all.Wait()
 }
 
+// TestCachedLocks checks that a lock which a Go client caches can be acquired exactly while it is idle.
+func TestCachedLocks(t *testing.T) {
+	n, c := start(t)
+	s := c.session(`{"TTL":"1h"}`)
+	n.CacheLock(t, "consul/used")
+	c.expect("PUT kv/used?acquire="+s, "a", "200 false")
+	if err := n.CacheLock(t, "consul/idle").Unlock(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	c.expect("PUT kv/idle?acquire="+s, "a", "200 true")
+}
+
 func TestOneWins(t *testing.T) {
 	_, c := start(t)
 	answers := make([]string, 8)

@@ -73,7 +73,7 @@ func (c *call) acquire(ctx context.Context, next *entry, id string) (bool, *api.
 	if s == nil {
 		return false, cmp.Or(e, invalidSession(id))
 	}
-	for end := time.Now().Add(settling); next.LockIndex == 0; {
+	for end, claimed := time.Now().Add(settling), false; next.LockIndex == 0; {
 		x, revision, e := c.entry(ctx, c.key())
 		switch {
 		case e != nil:
@@ -82,7 +82,7 @@ func (c *call) acquire(ctx context.Context, next *entry, id string) (bool, *api.
 			next.LockIndex = x.holder.GetToken()
 		case x.acquired() || x.holder != nil && time.Now().After(end):
 			return false, nil
-		case x.holder != nil:
+		case x.holder != nil && (claimed || !x.holder.GetKept()): // a cached lock may be idle, and only a claim recalls it
 			if _, e := c.await(ctx, c.key(), "", revision+1, time.Until(end)); e != nil {
 				return false, e
 			}
@@ -91,6 +91,7 @@ func (c *call) acquire(ctx context.Context, next *entry, id string) (bool, *api.
 			if next.LockIndex, delayed, e = c.claim(ctx, s); delayed || e != nil {
 				return false, e
 			}
+			claimed = true
 		}
 	}
 	op := door.Put(c.key(), next.stored(), 0)
@@ -120,7 +121,7 @@ func (c *call) claim(ctx context.Context, s *session) (token uint64, delayed boo
 	shown, e := door.Insist[*api.ShowLockResponse](ctx, c.Client, &api.ShowLockRequest{Name: c.key()})
 	if l := shown.GetLock(); e != nil && e.GetCode() != api.Code_LOCK_NOT_FOUND {
 		return 0, false, e
-	} else if len(l.GetHolders()) > 0 || l.GetDelayedMs() > 0 || l.GetWaiterCount() > 0 {
+	} else if !door.MayBeFree(l) {
 		return 0, len(l.GetHolders()) == 0, nil
 	}
 	r, e := numbered[*api.AcquireResponse](ctx, c, func(sequence, acked uint64) proto.Message {

@@ -240,3 +240,17 @@ func TestRights(t *testing.T) {
 		t.Errorf("in the audit: %v; sessions: %v", got, left)
 	}
 }
+
+// TestCachedLocks checks that a run gets a lock which a Go client caches exactly while it is idle.
+func TestCachedLocks(t *testing.T) {
+	n, c := start(t)
+	used := n.CacheLock(t, "terraform/a/prod")
+	c.expect("LOCK", run("one"), 423, `"ID":"token-`)
+	if err := used.Unlock(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if err := n.CacheLock(t, "terraform/a/prod").Unlock(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	c.expect("LOCK", run("two"), 200, "")
+}

@@ -72,6 +72,7 @@ type holder struct {
 	session, token uint64 // 0: the lock is in its delay after a holder
 	ours           bool   // a claim of this door
 	brief          bool   // for one write without a lock
+	cached         bool   // by a Go client that may not be using it
 	info           info
 }
 
@@ -91,7 +92,7 @@ func (c *call) holder(ctx context.Context) (*holder, *api.Error) {
 	first := r.GetLock().GetHolders()[0]
 	l := first.GetLabels()
 	ours := l["client"] == kind
-	return &holder{session: first.GetSession(), token: first.GetToken(), ours: ours, brief: ours && l["id"] == "", info: info{
+	return &holder{session: first.GetSession(), token: first.GetToken(), ours: ours, brief: ours && l["id"] == "", cached: door.MayBeFree(r.GetLock()), info: info{
 		ID: cmp.Or(l["id"], fmt.Sprintf("token-%d", first.GetToken())), Operation: l["operation"], Info: l["info"], Version: l["version"],
 		Who: strings.Trim(l["user"]+"@"+l["host"], "@"), Created: time.UnixMilli(first.GetSinceUnixMs()).UTC(), Path: c.key,
 	}}, nil
@@ -100,14 +101,15 @@ func (c *call) holder(ctx context.Context) (*holder, *api.Error) {
 // take claims the lock with a new session, and returns the holder: the run itself if taken is set. It waits while the lock is
 // held for one write.
 func (c *call) take(ctx context.Context, i info, lasts time.Duration) (h *holder, taken bool, e *api.Error) {
-	for end := time.Now().Add(door.Patience); ; {
+	for end, claimed := time.Now().Add(door.Patience), false; ; {
 		if h, e = c.holder(ctx); e != nil {
 			return nil, false, e
 		}
-		if h == nil {
+		if h == nil || h.cached && !claimed {
 			if h, e = c.claim(ctx, i, lasts); e.GetCode() != api.Code_HELD {
 				return h, e == nil, e
 			}
+			claimed = true
 		} else if !h.brief {
 			return h, false, nil
 		}

@@ -1,0 +1,34 @@
+package doortest
+
+import (
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/sdk"
+)
+
+// CacheLock makes a Go client hold a lock that it caches. After the lock's Unlock, the client keeps it idle for a minute.
+func (n *Node) CacheLock(t testing.TB, name string) *sdk.Lock {
+	t.Helper()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	client, err := sdk.Dial(t.Context(), sdk.Config{Endpoints: []string{n.ClientAddress()}})
+	must(err)
+	t.Cleanup(func() { _ = client.Close() })
+	session, err := client.NewSession(t.Context(), sdk.WithTTL(time.Hour))
+	must(err)
+	first, err := session.Lock(t.Context(), name) // only the session that released a lock last may cache it
+	must(err)
+	must(first.Unlock(t.Context()))
+	lock, err := session.Lock(t.Context(), name, sdk.KeepFor(time.Minute))
+	must(err)
+	info, err := client.ShowLock(t.Context(), name)
+	if must(err); !info.Holders[0].Kept {
+		t.Fatalf("lock %q is not cached", name)
+	}
+	return lock
+}
