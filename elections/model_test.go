@@ -27,8 +27,9 @@ type modelElection struct {
 	last    locks.Tenure
 	tenures []Tenure // over, and the one that is not
 
-	delayed sessions.Time   // nobody leads until then; 0: no delay
-	heir    *modelCandidate // who is to lead then, unless it has gone
+	delayed   sessions.Time   // nobody leads until then; 0: no delay
+	lockDelay sessions.Time   // when the lock delay ends, which is before delayed if Least closes the election for longer
+	heir      *modelCandidate // who is to lead then, unless it has gone
 }
 
 type modelCandidate struct {
@@ -38,6 +39,7 @@ type modelCandidate struct {
 	deadline     sessions.Time
 	token        locks.Token
 	predecessor  locks.Tenure
+	unused       bool // it is cancelled, and its caller never led
 }
 
 func (c *modelCandidate) rank() int64 {
@@ -136,11 +138,14 @@ func (m *model) remove(c *modelCandidate, why locks.Why, now sessions.Time, revi
 	}
 	e := m.election(c.Name)
 	e.leader = nil
-	e.last = locks.Tenure{Token: c.token, Session: c.ID.Session, Ended: why, Value: string(c.Value)}
+	if !c.unused {
+		e.last = locks.Tenure{Token: c.token, Session: c.ID.Session, Ended: why, Value: string(c.Value)}
+	}
 	if why != locks.Released && c.Delay > 0 {
 		e.delayed = now + c.Delay
 	}
-	if why != locks.Broken && c.began+c.Least > now {
+	e.lockDelay = max(e.delayed, now)
+	if why != locks.Broken && !c.unused && c.began+c.Least > now {
 		e.delayed = max(e.delayed, c.began+c.Least)
 	}
 	t := &e.tenures[len(e.tenures)-1]
@@ -173,8 +178,9 @@ func (m *model) due() (at sessions.Time, preempted, timedOut *modelCandidate, un
 func TestTableAgainstModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := &world{cell: newCell(modelLimits), t: rt, model: model{led: map[locks.Name]*modelElection{}}}
+		w.level5 = w.draw(3, "level") < 2
 		for range rapid.IntRange(1, 120).Draw(rt, "steps") {
-			switch w.draw(17, "step") {
+			switch w.draw(19, "step") {
 			default:
 				w.campaign()
 			case 0, 1:
@@ -193,6 +199,8 @@ func TestTableAgainstModel(t *testing.T) {
 				w.dispose()
 			case 12:
 				w.endDelay()
+			case 13:
+				w.endSurplus()
 			}
 			w.check()
 		}

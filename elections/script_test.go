@@ -42,6 +42,9 @@ type cell struct {
 	now      sessions.Time
 	revision uint64
 	store    keeper
+
+	level5 bool
+	broken map[locks.Token]bool // the tenures whose surplus an operator has ended
 }
 
 // keeper is a Sink that keeps everything, as the store would.
@@ -62,7 +65,7 @@ type change struct {
 }
 
 func newCell(limits locks.Limits) *cell {
-	c := &cell{revision: 1, store: keeper{records: map[locks.Name][]byte{}, rows: map[uint64][]byte{}}}
+	c := &cell{revision: 1, broken: map[locks.Token]bool{}, store: keeper{records: map[locks.Name][]byte{}, rows: map[uint64][]byte{}}}
 	c.table = NewTable(limits, &c.token)
 	c.table.Recall = c.store.recall
 	return c
@@ -84,7 +87,7 @@ func (k *keeper) recall(n locks.Name) (Record, bool) {
 
 // step does something at the next revision, and says whether it took it.
 func (c *cell) step(do func(at locks.Step)) (wrote bool) {
-	do(locks.Step{Now: c.now, Revision: c.revision + 1, Millis: int64(c.now / sessions.Millisecond)})
+	do(locks.Step{Now: c.now, Revision: c.revision + 1, Millis: int64(c.now / sessions.Millisecond), Level5: c.level5})
 	c.store.changed, c.store.granted = nil, nil
 	c.table.Flush(&c.store)
 	if len(c.store.changed) > 0 {
@@ -102,6 +105,11 @@ func (c *cell) restored(limits locks.Limits) (*Table, error) {
 	t := NewTable(limits, &c.token)
 	t.Recall = c.store.recall
 	r := NewRestorer(t, c.now, 0)
+	r.Amend = func(rec *Record) {
+		if c.broken[rec.Token] {
+			rec.Delayed, rec.Surplus = rec.Delayed-rec.Surplus, 0
+		}
+	}
 	for _, n := range sorted(c.store.records) {
 		if err := r.Election(n, c.store.records[n]); err != nil {
 			return nil, err

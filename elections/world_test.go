@@ -187,6 +187,9 @@ func (w *world) end() {
 	w.apply(func(at locks.Step) {
 		var err error
 		switch k := w.draw(3, "how"); {
+		case k == 0 && c.token != 0 && w.level5:
+			c.unused = true
+			w.table.CancelUnused(at, w.table.Find(c.ID))
 		case k == 0 || c.token == 0:
 			if led := w.table.Cancel(at, w.table.Find(c.ID)); led != (c.token != 0) {
 				w.t.Fatalf("%v had led: %v", c.ID, led)
@@ -220,6 +223,23 @@ func (w *world) endDelay() {
 	if ended {
 		e.delayed = 0
 		w.model.next(n, w.now, revision)
+	}
+}
+
+// endSurplus has an operator end the rest of the minimum hold time of the last leader.
+func (w *world) endSurplus() {
+	n := testNames[w.draw(len(testNames), "name")]
+	e, revision, ended := w.model.election(n), w.revision+1, false
+	token := e.last.Token + locks.Token(w.draw(4, "wrong")/3)
+	w.apply(func(at locks.Step) { ended = w.table.EndSurplus(at, n, token) })
+	if want := w.level5 && e.delayed > e.lockDelay && token == e.last.Token; ended != want {
+		w.t.Fatalf("the surplus of %q ended: %v, the model says %v", n, ended, want)
+	}
+	if ended {
+		if w.broken[token], e.delayed = true, e.lockDelay; e.delayed <= w.now {
+			e.delayed = 0
+			w.model.next(n, w.now, revision)
+		}
 	}
 }
 
