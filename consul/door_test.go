@@ -13,6 +13,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/internal/door/doortest"
+	"github.com/conch-lock/conch/internal/testing/cachedlock"
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
@@ -206,9 +207,9 @@ func TestSessionLastsThroughManyLocks(t *testing.T) {
 func TestCachedLocks(t *testing.T) {
 	n, c := start(t)
 	s := c.session(`{"TTL":"1h"}`)
-	n.CacheLock(t, "consul/used")
+	cachedlock.Hold(t, n.ClientAddress(), "consul/used")
 	c.expect("PUT kv/used?acquire="+s, "a", "200 false")
-	if err := n.CacheLock(t, "consul/idle").Unlock(t.Context()); err != nil {
+	if err := cachedlock.Hold(t, n.ClientAddress(), "consul/idle").Unlock(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	c.expect("PUT kv/idle?acquire="+s, "a", "200 true")

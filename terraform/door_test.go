@@ -13,6 +13,7 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/internal/door"
 	"github.com/conch-lock/conch/internal/door/doortest"
+	"github.com/conch-lock/conch/internal/testing/cachedlock"
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
@@ -244,12 +245,12 @@ func TestRights(t *testing.T) {
 // TestCachedLocks checks that a run gets a lock which a Go client caches exactly while it is idle.
 func TestCachedLocks(t *testing.T) {
 	n, c := start(t)
-	used := n.CacheLock(t, "terraform/a/prod")
+	used := cachedlock.Hold(t, n.ClientAddress(), "terraform/a/prod")
 	c.expect("LOCK", run("one"), 423, `"ID":"token-`)
 	if err := used.Unlock(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.CacheLock(t, "terraform/a/prod").Unlock(t.Context()); err != nil {
+	if err := cachedlock.Hold(t, n.ClientAddress(), "terraform/a/prod").Unlock(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	c.expect("LOCK", run("two"), 200, "")

@@ -48,6 +48,7 @@ var direction = []struct {
 	{"internal/archtest", nil, "it has only tests"},
 	{"internal/testing/poll", nil, "every test may import it"},
 	{"internal/testing/inproc", []string{"api", "coordinator", "internal/testing/poll"}, "conchtest links it into the tests of users, who need no frontend"},
+	{"internal/testing/cachedlock", []string{"sdk"}, "it is a client for the tests of frontends"},
 	{"internal/testing/openid", nil, "it is a provider for tests, which no package may need"},
 	{"internal/testing/shown", nil, "it reads the documentation for tests"},
 	{"internal/testing/memcell", []string{"api", "rights", "raftnode", "coordinator/cell", "coordinator/machine", "coordinator/refusal", "coordinator/service"},

@@ -1,4 +1,5 @@
-package doortest
+// Package cachedlock gives the tests of frontends a lock that a Go client caches.
+package cachedlock
 
 import (
 	"testing"
@@ -7,8 +8,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// CacheLock makes a Go client hold a lock that it caches. After the lock's Unlock, the client keeps it idle for a minute.
-func (n *Node) CacheLock(t testing.TB, name string) *sdk.Lock {
+// Hold connects a client to a node, and returns a lock that it caches. After Unlock, the client keeps it idle for a minute.
+func Hold(t testing.TB, address, name string) *sdk.Lock {
 	t.Helper()
 	must := func(err error) {
 		t.Helper()
@@ -16,7 +17,7 @@ func (n *Node) CacheLock(t testing.TB, name string) *sdk.Lock {
 			t.Fatal(err)
 		}
 	}
-	client, err := sdk.Dial(t.Context(), sdk.Config{Endpoints: []string{n.ClientAddress()}})
+	client, err := sdk.Dial(t.Context(), sdk.Config{Endpoints: []string{address}})
 	must(err)
 	t.Cleanup(func() { _ = client.Close() })
 	session, err := client.NewSession(t.Context(), sdk.WithTTL(time.Hour))
