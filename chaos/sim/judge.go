@@ -162,7 +162,8 @@ func (x *witness) answered(c command, p machine.Reply, out machine.Output) {
 		return
 	case *machine.Acquire:
 		q, claim = &o.Request, true
-		if p.Code == machine.Deadlock && x.machine.Level() >= 5 {
+		_, repeated := x.once.answers[locks.ClaimID{Session: q.Session, Sequence: q.Sequence}] // it may have been refused at level 4
+		if p.Code == machine.Deadlock && x.machine.Level() >= 5 && !repeated {
 			x.w.fail(FirstServed, "claim %d of session %d keeps the lock order, and was refused as a deadlock", q.Sequence, q.Session)
 		}
 		if p.Claim != nil {
