@@ -75,7 +75,7 @@ type accountRequest struct {
 func (a *accounts) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	q := &accountRequest{}
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxAccountRequest)).Decode(q); err != nil {
-		RefuseHTTP(w, refusal.Invalid("the body of the request is not the JSON of a login: %v", err))
+		RefuseHTTP(w, refusal.Invalid("invalid JSON in the login request: %v", err))
 		return
 	}
 	answer, e := a.answer(r.Context(), q, r.Header.Get("Origin"))
@@ -92,15 +92,15 @@ func (a *accounts) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (a *accounts) answer(ctx context.Context, q *accountRequest, origin string) (any, *api.Error) {
 	issuer := a.issuer(q.Provider)
 	if issuer == nil {
-		return nil, refusal.Invalid("people cannot log in at %.100q here: an administrator can add it with conch auth issuer add --client-id", q.Provider)
+		return nil, refusal.Invalid("single sign-on is not configured for provider %.100q: an administrator can add it with conch auth issuer add --client-id", q.Provider)
 	}
 	if q.Code != "" && origin == "" {
-		return nil, refusal.Invalid("a code is for the page in a browser, which sends its origin: use conch login --sso")
+		return nil, refusal.Invalid("a login with an authorization code must come from the web UI and have an Origin header: use conch login --sso")
 	}
 	who, _ := CallerOf(ctx)
 	from := clientport.Source(who.Address)
 	if !a.enter(from) {
-		return nil, refusal.Overloaded("too many logins with accounts are under way on this node, which allows %d, and %d from one address: try again",
+		return nil, refusal.Overloaded("too many concurrent single sign-on logins on this node (limit %d, or %d per address): retry later",
 			accountsAtOnce, accountsOfAddress)
 	}
 	defer a.leave(from)
@@ -122,8 +122,8 @@ func (a *accounts) answer(ctx context.Context, q *accountRequest, origin string)
 		return nil, refusal.Unauthenticated("%v", refused)
 	}
 	if err != nil {
-		a.cell.log.Warn().Str("issuer", issuer.Name).Err(err).Msg("an issuer does not answer for a login")
-		return nil, refusal.New(api.Code_UNAVAILABLE, "this node gets no answer of use from %s: try again, or ask an administrator, whom its log tells why", issuer.Name)
+		a.cell.log.Warn().Str("issuer", issuer.Name).Err(err).Msg("login failed: no valid response from the issuer")
+		return nil, refusal.New(api.Code_UNAVAILABLE, "no valid response from issuer %s: retry, or ask an administrator to check this node's log", issuer.Name)
 	}
 	return answer, nil
 }

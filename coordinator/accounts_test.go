@@ -82,17 +82,17 @@ func TestAccounts(t *testing.T) {
 	}{
 		{"where to log in", home, home, `{"provider":"work"}`, nil, 200, `"address":"` + p.URL + `/authorize"`},
 		{"the code", home, home, good, nil, 200, `"id_token":"ey`},
-		{"a wrong code", home, home, `{"provider":"work","code":"x","verifier":"y"}`, nil, 401, "refuses the login"},
-		{"a code that was sent elsewhere", "https://elsewhere.example", home, good, nil, 401, "refuses the login"},
-		{"a page of another site", "https://elsewhere.example", "https://elsewhere.example", good, nil, 403, "another site"},
+		{"a wrong code", home, home, `{"provider":"work","code":"x","verifier":"y"}`, nil, 401, "rejected the login"},
+		{"a code that was sent elsewhere", "https://elsewhere.example", home, good, nil, 401, "rejected the login"},
+		{"a page of another site", "https://elsewhere.example", "https://elsewhere.example", good, nil, 403, "cross-origin request detected"},
 		{"no page", home, "", good, nil, 400, "conch login --sso"},
-		{"another provider", home, home, `{"provider":"https://127.0.0.1"}`, nil, 400, "cannot log in"},
-		{"no JSON", home, home, `x`, nil, 400, "not the JSON"},
+		{"another provider", home, home, `{"provider":"https://127.0.0.1"}`, nil, 400, "single sign-on is not configured"},
+		{"no JSON", home, home, `x`, nil, 400, "invalid JSON"},
 		{"too much", home, home, `{"provider":"` + strings.Repeat("x", maxAccountRequest) + `"}`, nil, 400, "too large"},
 		{"a provider that demands a secret", home, home, good, says(401, `{"error":"invalid_client"}`), 401, "as a public client"},
-		{"one that answers with too much", home, home, good, says(200, `{"id_token":"`+strings.Repeat("x", 1<<20)+`"}`), 503, "no answer of use"},
-		{"one that leads elsewhere", home, home, good, func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/keys", http.StatusFound) }, 503, "no answer of use"},
-		{"one that is slow", home, home, good, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, 503, "no answer of use"},
+		{"one that answers with too much", home, home, good, says(200, `{"id_token":"`+strings.Repeat("x", 1<<20)+`"}`), 503, "no valid response"},
+		{"one that leads elsewhere", home, home, good, func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/keys", http.StatusFound) }, 503, "no valid response"},
+		{"one that is slow", home, home, good, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, 503, "no valid response"},
 	} {
 		p.Lock()
 		p.Token = x.token
@@ -125,7 +125,7 @@ func TestAccounts(t *testing.T) {
 	}
 	p.Unlock()
 	p.Close()
-	if status, text := ask(home, good); status != 503 || !strings.Contains(text, "no answer of use") {
+	if status, text := ask(home, good); status != 503 || !strings.Contains(text, "no valid response") {
 		t.Errorf("a provider that is away: %d %s", status, text)
 	}
 	changeOver(t, connect(t, c.address(0)), issuer("work", false))

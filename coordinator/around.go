@@ -122,7 +122,7 @@ func (n forPeers) Changed(q *api.ChangeMemberRequest, reason string) {
 func (n forPeers) NotePlaces(list []raftnode.Whereabouts) {
 	n.s.background(func(context.Context) {
 		if err := n.s.node.host.Moved(list); err != nil {
-			n.s.log.Error().Err(err).Msg("cannot note the addresses of other nodes")
+			n.s.log.Error().Err(err).Msg("failed to save the peer addresses")
 		}
 	})
 }
@@ -212,7 +212,7 @@ func (n forPeers) Promote(m raftnode.Member) {
 		ctx, cancel := context.WithTimeout(ctx, peers.ChangePatience)
 		defer cancel()
 		if err := n.s.members.promote(ctx, m); err != nil && !errors.Is(err, raftnode.ErrNotCaughtUp) {
-			n.s.log.Warn().Err(err).Str("member", m.Name).Msg("cannot give a new member its vote yet")
+			n.s.log.Warn().Err(err).Str("member", m.Name).Msg("cannot promote the new member to voter yet")
 		}
 	})
 }

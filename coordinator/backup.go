@@ -131,7 +131,7 @@ func (bs *backups) pin(ctx context.Context, reader Caller, stale bool) (*backup,
 	case <-bs.group.Done():
 		return nil, &rpcError{refusal.Stopping()}
 	case <-patience.C:
-		return nil, &rpcError{refusal.New(api.Code_NO_LEADER, "no leader confirmed in time that this node has the newest state: ask for a stale backup, which may lack what was written last")}
+		return nil, &rpcError{refusal.New(api.Code_NO_LEADER, "no leader confirmed in time that this node is up to date: retry, or request a stale backup (--stale), which may lack the latest writes")}
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
@@ -198,7 +198,7 @@ func (bs *backups) next(b *backup, buf []byte) pieces {
 func (bs *backups) walk(b *backup, buf []byte) (p pieces) {
 	began := bs.now()
 	if e := bs.forbids(b.reader, rights.ToAll(rights.Snapshots, rights.Read)); e != nil && b.err == nil {
-		b.err = fmt.Errorf("the backup was given up: %s", e.GetMessage())
+		b.err = fmt.Errorf("backup aborted: %s", e.GetMessage())
 		bs.close(b)
 	}
 	p.bytes = buf[:0]
@@ -217,8 +217,8 @@ func (bs *backups) sweep() {
 		case b.ctx.Err() != nil:
 			b.err = context.Cause(b.ctx)
 		case b.source.Held() > bs.cfg.backupHeld:
-			b.err = fmt.Errorf("the backup was given up: %d MiB of the state changed before they were read, and at most %d MiB are kept: "+
-				"read it faster, or when less is written", b.source.Held()>>20, bs.cfg.backupHeld>>20)
+			b.err = fmt.Errorf("backup aborted: %d MiB of data changed before the client read it (limit %d MiB): "+
+				"read the backup faster, or retry when there are fewer writes", b.source.Held()>>20, bs.cfg.backupHeld>>20)
 		}
 		if b.err != nil {
 			bs.close(b)
@@ -251,12 +251,12 @@ func (bs *backups) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case bs.places <- struct{}{}:
 		defer func() { <-bs.places }()
 	default:
-		writeError(w, &rpcError{refusal.Overloaded("%d backups of this node are under way, which is the limit: try again later, or another node", maxBackups)})
+		writeError(w, &rpcError{refusal.Overloaded("too many concurrent backups on this node (limit %d): retry later, or use another node", maxBackups)})
 		return
 	}
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // that of requests; without it a long response ends
 	ctx, cancel := context.WithTimeoutCause(r.Context(), maxBackupTime,
-		fmt.Errorf("the backup was given up after %v: read it faster", maxBackupTime))
+		fmt.Errorf("backup timed out after %v: read it faster", maxBackupTime))
 	defer cancel()
 	reader, _ := CallerOf(ctx)
 	reader.login = bs.senderOf(r)
@@ -271,11 +271,11 @@ func (bs *backups) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	size, err := bs.write(w, b)
 	if err != nil {
 		w.Header().Set(BackupError, err.Error())
-		bs.log.Warn().Err(err).Str("client", r.RemoteAddr).Msg("a backup was not completed")
+		bs.log.Warn().Err(err).Str("client", r.RemoteAddr).Msg("backup failed")
 		return
 	}
 	bs.log.Info().Str("client", r.RemoteAddr).Uint64("revision", b.info.Revision).Int64("bytes", size).
-		Dur("took", time.Since(began)).Msg("a backup was read")
+		Dur("took", time.Since(began)).Msg("backup completed")
 	bs.soon(func() { // every node of the cell has its time from the audit
 		o := &machine.Attest{Action: machine.ActionRead, Kind: rights.Snapshots, Outcome: machine.Done}
 		bs.service.Attest(reader.login, reader.Address, 0, o, func(bool, *api.Error) {})

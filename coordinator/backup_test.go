@@ -126,7 +126,7 @@ func TestBackupSlowReader(t *testing.T) {
 	if _, err := io.Copy(io.Discard, resp.Body); err != nil {
 		t.Error(err)
 	}
-	if reason := resp.Trailer.Get(BackupError); !strings.Contains(reason, "at most 1 MiB are kept") {
+	if reason := resp.Trailer.Get(BackupError); !strings.Contains(reason, "(limit 1 MiB)") {
 		t.Errorf("the reason is %q", reason)
 	}
 }

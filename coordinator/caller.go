@@ -151,7 +151,7 @@ func (c *caller) identify(x *shown, t *rights.Table, now int64) (identity, crede
 		if identity, ok := t.Identify(x.token, x.hash, now); ok {
 			return identity, x.token, nil
 		}
-		return rights.Anonymous, "", refusal.Unauthenticated("the access token %s is wrong, expired or revoked: ask for a new one, or log in again", x.token)
+		return rights.Anonymous, "", refusal.Unauthenticated("access token %s is invalid, expired or revoked: get a new token, or log in again", x.token)
 	}
 	var err error
 	if x.by != nil {
@@ -258,7 +258,7 @@ func (g *gate) callerOverHTTP(r *http.Request) *caller {
 	credential, ok := strings.CutPrefix(header, "Bearer ")
 	if header != "" && !ok && !strings.HasPrefix(r.URL.Path, "/v3/") && !strings.HasPrefix(r.URL.Path, "/v3beta/") {
 		c := g.newCaller(r.Context(), "", cert, headers)
-		c.shown.Store(&shown{bad: errors.New("the header Authorization is not understood: Bearer and an access token are needed")})
+		c.shown.Store(&shown{bad: errors.New("invalid Authorization header: it must be Bearer followed by an access token")})
 		return c
 	}
 	return g.newCaller(r.Context(), credential, cert, headers)

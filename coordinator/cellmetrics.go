@@ -25,7 +25,7 @@ type cellsCollector struct {
 
 func newCellsCollector(cs *cells) *cellsCollector {
 	c := &cellsCollector{cells: cs, descs: map[string]*prometheus.Desc{
-		cellFailed: prometheus.NewDesc(cellFailed, "1 if the cell has stopped on this node; conch cells ls says why.", []string{"cell"}, nil),
+		cellFailed: prometheus.NewDesc(cellFailed, "1 if the cell has failed on this node; conch cells ls shows the reason.", []string{"cell"}, nil),
 	}}
 	for _, g := range gauges {
 		if !strings.HasPrefix(g.name, "conch_memory_") { // that is the node's

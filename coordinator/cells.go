@@ -111,7 +111,7 @@ func (cs *cells) find(ctx context.Context, name string) (*cellServer, *api.Error
 		case confirmed:
 			return nil, fleet.NotFound(name)
 		case cs.first.gate.catchUp(patient) != nil: // it may have been created a moment ago
-			return nil, refusal.Unavailable("this node knows no cell %q, and no leader of %s confirms that there is none: ask another node", name, DefaultCell)
+			return nil, refusal.Unavailable("cell %q is unknown to this node, and %s has no leader to confirm that it does not exist: try another node", name, DefaultCell)
 		default:
 			confirmed = true
 		}
@@ -136,15 +136,15 @@ func (cs *cells) elsewhere(ctx context.Context, row *machine.CellRow, here *repl
 			silent = append(silent, n.GetEndpoint())
 		}
 	}
-	why := "is not on this node"
+	why := "is not hosted on this node"
 	if here != nil {
-		why = "does not serve on this node now"
+		why = "is currently unavailable on this node"
 	}
 	endpoints := append(heard, silent...)
 	if len(endpoints) == 0 {
-		return refusal.Unavailable("the cell %s %s, and no other node of it was heard of: conch cells ls", row.Name, why)
+		return refusal.Unavailable("cell %s %s, and none of its other nodes is known to be up: see conch cells ls", row.Name, why)
 	}
-	e := refusal.New(api.Code_CELL_ELSEWHERE, "the cell %s %s: connect to %s", row.Name, why, strings.Join(endpoints, ", "))
+	e := refusal.New(api.Code_CELL_ELSEWHERE, "cell %s %s: connect to %s", row.Name, why, strings.Join(endpoints, ", "))
 	e.Endpoints = endpoints
 	return e
 }
@@ -319,7 +319,7 @@ func (n forCells) keeps(ctx context.Context, m raftnode.Member) error {
 	}
 	k, ok := n.survey(ctx)
 	if !ok {
-		return peers.RefuseChange(api.Code_UNAVAILABLE, "the nodes did not say in time how their cells are")
+		return peers.RefuseChange(api.Code_UNAVAILABLE, "timed out waiting for the nodes to report the status of their cells")
 	}
 	if why := fleet.Keeps(k.Directory, k.Cells, machine.Node{ID: uint64(m.ID), Name: m.Name}); why != "" {
 		return peers.RefuseChange(api.Code_MEMBER_REFUSED, "%s", why)

@@ -60,7 +60,7 @@ func TestFailureOfOneCell(t *testing.T) {
 		eventually(t, "the reason to be listed", func() bool {
 			list, _ := inCell(t, c.nodes[1], "", &api.ListCellsRequest{})
 			for _, info := range list.(*api.ListCellsResponse).GetCells() {
-				if _, reason, _ := strings.Cut(info.GetProblem(), "stopped on n1: "); info.GetName() == name {
+				if _, reason, _ := strings.Cut(info.GetProblem(), "failed on n1: "); info.GetName() == name {
 					return strings.Contains(strings.Split(reason, ";")[0], name)
 				}
 			}

@@ -240,7 +240,7 @@ func (s *cellServer) output(out machine.Output) {
 	s.gate.clock.Store(int64(s.Machine().Now()))
 	if by := s.Machine().Moved() - s.moved; by != 0 {
 		s.moved += by
-		s.log.Warn().Str("by", (time.Duration(by) * time.Millisecond).String()).Msg("the wall time of the cell was corrected")
+		s.log.Warn().Str("by", (time.Duration(by) * time.Millisecond).String()).Msg("cluster wall clock corrected")
 	}
 	s.service.Output(out)
 	s.guard(func() { s.peers.Pinned(out.Hashes) })
@@ -263,7 +263,7 @@ func (s *cellServer) restored() {
 	s.gate.clock.Store(int64(s.Machine().Now()))
 	s.service.Restored()
 	s.peers.Restored()
-	s.backups.stop("the backup was given up: the node took over the state of another one")
+	s.backups.stop("backup aborted: the node installed a snapshot from the leader")
 	if s.page != nil {
 		s.page.Restored()
 	}
@@ -282,11 +282,13 @@ func (s *cellServer) voters() (members []raftnode.NodeID, changing bool) {
 func (s *cellServer) raiseFloor(level machine.Level) {
 	s.background(func(context.Context) {
 		if err := s.node.host.RaiseFloor(int(level)); err != nil {
-			s.log.Error().Err(err).Msg("writing the lowest level that may open the data failed")
+			s.log.Error().Err(err).Msg("failed to record the feature level in the data directory")
 			s.soon(s.NotFloored)
 			return
 		}
-		s.log.Info().Uint8("level", uint8(level)).Msg("the data directory refuses older programs from now on")
+		if s.node.boot > 1 { // at the first start no older version has used the directory
+			s.log.Info().Uint8("level", uint8(level)).Msg("feature level recorded: older versions can no longer open the data directory")
+		}
 		s.soon(func() { s.Floored(level) })
 	})
 }
@@ -318,7 +320,7 @@ func (s *cellServer) ended() {
 // checkCell refuses a request for another cell.
 func (s *cellServer) checkCell(cell string) *api.Error {
 	if cell != "" && cell != s.name {
-		return refusal.New(api.Code_CELL_NOT_FOUND, "cell %.80q: this stream or path is for the cell %q", cell, s.name)
+		return refusal.New(api.Code_CELL_NOT_FOUND, "request for cell %.80q was sent to the stream or path of cell %q", cell, s.name)
 	}
 	return nil
 }

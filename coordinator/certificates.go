@@ -16,7 +16,7 @@ const (
 	expiryWarning = 14 * 24 * time.Hour
 	// expiryEvery is how often the node looks at its certificates.
 	expiryEvery = 10 * time.Second
-	renewing    = "conch certs renew --dir DIR, where the authority's keys are"
+	renewing    = "run conch certs renew --dir DIR on the machine that has the CA keys"
 )
 
 // certificates are those of a node's two ports, as far as they expire.
@@ -130,9 +130,9 @@ func (c *certificates) warn(port string, end time.Time, said map[string]int) {
 	said[port] = days
 	if left <= 0 {
 		c.log.Error().Str("port", port).Time("expired", end).Str("remedy", renewing).
-			Msg("the certificate of this node has expired")
+			Msg("node certificate has expired")
 		return
 	}
 	c.log.Warn().Str("port", port).Time("expires", end).Int("days", days).Str("remedy", renewing).
-		Msg("the certificate of this node expires soon")
+		Msg("node certificate expires soon")
 }

@@ -36,7 +36,7 @@ func (c *certified) name() (string, error) {
 	}
 	c.once.Do(func() { c.identity, c.err = c.verify() })
 	if c.over() {
-		return "", fmt.Errorf("the certificate expired at %s: show a new one", c.expires.UTC().Format(time.RFC3339))
+		return "", fmt.Errorf("client certificate expired at %s: use a new certificate", c.expires.UTC().Format(time.RFC3339))
 	}
 	return c.identity, c.err
 }
@@ -64,19 +64,19 @@ func (c *certified) verify() (string, error) {
 		check.Intermediates.AddCert(x)
 	}
 	if _, err := leaf.Verify(check); err != nil {
-		return "", fmt.Errorf("the certificate is not accepted: %w (the clock of this node says %s)", err, now.UTC().Format(time.RFC3339))
+		return "", fmt.Errorf("client certificate rejected: %w (this node's clock: %s)", err, now.UTC().Format(time.RFC3339))
 	}
 	name := leaf.Subject.CommonName
 	if len(leaf.URIs) > 0 {
 		name = leaf.URIs[0].String()
 	}
 	if name == "" {
-		return "", errors.New("the certificate has no name: it needs a URI or a common name")
+		return "", errors.New("client certificate has no identity: it must have a URI SAN or a common name")
 	}
 	c.expires = leaf.NotAfter
 	identity := rights.Certified + name
 	if err := rights.CheckIdentity(identity); err != nil {
-		return "", fmt.Errorf("the name of the certificate cannot be used: %w", err)
+		return "", fmt.Errorf("invalid identity in the client certificate: %w", err)
 	}
 	return identity, nil
 }

@@ -228,7 +228,7 @@ func (c Config) validate() error {
 		bad("Cluster: %w", err)
 	}
 	if c.DataDir == "" {
-		bad("DataDir is not set: name the folder that keeps this node's data")
+		bad("DataDir is required: set it to the data directory of this node")
 	}
 	if c.ClientListener == nil {
 		if err := checkAddress(c.ListenClient, true); err != nil {
@@ -259,7 +259,7 @@ func (c Config) validate() error {
 		bad("InitialCluster: %w", err)
 	}
 	if (c.PeerServerTLS == nil) != (c.PeerClientTLS == nil) {
-		bad("only one of PeerServerTLS and PeerClientTLS is set: set both or neither")
+		bad("PeerServerTLS and PeerClientTLS must be set together")
 	}
 	for _, n := range []struct {
 		name         string
@@ -271,11 +271,11 @@ func (c Config) validate() error {
 		{"Limits.Store.QuotaBytes", c.Limits.Store.QuotaBytes, 1 << 20},
 	} {
 		if n.value < n.least {
-			bad("%s is %d: at least %d is allowed", n.name, n.value, n.least)
+			bad("%s is %d: it must be at least %d", n.name, n.value, n.least)
 		}
 	}
 	if c.MaxLevel != 0 && (c.MaxLevel < int(machine.Released) || c.MaxLevel > int(machine.Newest)) {
-		bad("MaxLevel is %d: %d to %d are allowed", c.MaxLevel, machine.Released, machine.Newest)
+		bad("MaxLevel is %d: it must be between %d and %d", c.MaxLevel, machine.Released, machine.Newest)
 	}
 	if err := peers.InitialSettings(c.Settings).Check(); err != nil {
 		bad("Settings: %w", err)
@@ -287,7 +287,7 @@ func (c Config) validate() error {
 		{"WriteTimeout", c.WriteTimeout}, {"WatchStall", c.WatchStall}, {"Patience", c.Patience}, {"HandOver", c.HandOver},
 	} {
 		if d.value < time.Millisecond {
-			bad("%s is %v: at least 1ms is allowed", d.name, d.value)
+			bad("%s is %v: it must be at least 1ms", d.name, d.value)
 		}
 	}
 	if err := errors.Join(problems...); err != nil {
@@ -298,7 +298,7 @@ func (c Config) validate() error {
 
 func (c Config) checkCluster() error {
 	if n := len(c.InitialCluster); n < 1 || n > maxNodes {
-		return fmt.Errorf("it has %d nodes: 1 to %d are allowed", n, maxNodes)
+		return fmt.Errorf("%d nodes are listed: the list must have 1 to %d", n, maxNodes)
 	}
 	byName, byPeer := map[string]string{}, map[string]string{}
 	for _, m := range c.InitialCluster {
@@ -309,26 +309,26 @@ func (c Config) checkCluster() error {
 			return fmt.Errorf("node %q: %w", m.Name, err)
 		}
 		if _, twice := byName[m.Name]; twice {
-			return fmt.Errorf("two nodes have the name %q: each needs its own", m.Name)
+			return fmt.Errorf("duplicate node name %q: names must be unique", m.Name)
 		}
 		if other, twice := byPeer[m.Peer]; twice {
-			return fmt.Errorf("nodes %q and %q have the same address %s: each needs its own", other, m.Name, m.Peer)
+			return fmt.Errorf("nodes %q and %q have the same address %s: addresses must be unique", other, m.Name, m.Peer)
 		}
 		byName[m.Name], byPeer[m.Peer] = m.Peer, m.Name
 	}
 	if _, ok := byName[c.Name]; !ok {
-		return fmt.Errorf("this node, %q, is not in it: it must be listed there with its own address", c.Name)
+		return fmt.Errorf("this node (%q) is not listed: add it with its peer address", c.Name)
 	}
 	for _, name := range c.FoundWithout {
 		if _, ok := byName[name]; !ok || name == c.Name {
-			return fmt.Errorf("FoundWithout names %q: another node of the list is allowed", name)
+			return fmt.Errorf("FoundWithout has %q: it must name another node of the list", name)
 		}
 	}
 	if gone := len(c.FoundWithout); gone > 0 && 2*gone >= len(c.InitialCluster) {
-		return fmt.Errorf("FoundWithout names %d of its %d nodes: more than half must be there to decide anything", gone, len(c.InitialCluster))
+		return fmt.Errorf("FoundWithout excludes %d of %d nodes: a quorum (more than half) must remain", gone, len(c.InitialCluster))
 	}
 	if c.Rejoin && len(c.InitialCluster) == 1 {
-		return fmt.Errorf("it has this node alone, which is to ask others to add it: list them too")
+		return fmt.Errorf("only this node is listed, but it is set to join a cluster: list the existing members too")
 	}
 	return nil
 }
@@ -336,22 +336,22 @@ func (c Config) checkCluster() error {
 // checkAddress refuses an address that is not host:port. Port 0 is only for listening.
 func checkAddress(address string, listen bool) error {
 	if address == "" {
-		return errors.New("it is not set: host:port is allowed")
+		return errors.New("address is missing: it must be host:port")
 	}
 	host, text, err := net.SplitHostPort(address)
 	if err != nil || len(address) > 255 {
-		return fmt.Errorf("%.260q: host:port of at most 255 bytes is allowed", address)
+		return fmt.Errorf("invalid address %.260q: it must be host:port, at most 255 bytes", address)
 	}
 	port, err := strconv.ParseUint(text, 10, 16)
 	switch {
 	case err != nil:
-		return fmt.Errorf("%q: port %q: a number up to 65535 is allowed", address, text)
+		return fmt.Errorf("invalid address %q: port %q must be a number up to 65535", address, text)
 	case listen:
 		return nil
 	case port == 0:
-		return fmt.Errorf("%q: port 0 cannot be reached: 1 to 65535 are allowed", address)
+		return fmt.Errorf("invalid address %q: the port must be between 1 and 65535", address)
 	case host == "" || net.ParseIP(host).IsUnspecified():
-		return fmt.Errorf("%q: it means every address: name one that can be reached", address)
+		return fmt.Errorf("invalid address %q: a wildcard address is not reachable; use the node's host name or IP address", address)
 	}
 	return nil
 }

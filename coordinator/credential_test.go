@@ -185,7 +185,7 @@ func TestClientCertificate(t *testing.T) {
 	}{
 		{"a common name", clients, named("ann"), 200, `"identity":"cert/ann"`},
 		{"a URI", clients, &x509.Certificate{Subject: pkix.Name{CommonName: "ann"}, URIs: []*url.URL{spiffe}, ExtKeyUsage: usage}, 200, `"identity":"cert/spiffe://example/cron"`},
-		{"no name", clients, named(""), 401, "has no name"},
+		{"no name", clients, named(""), 401, "has no identity"},
 		{"another authority", strangers, named("ann"), 401, "unknown authority"},
 		{"a certificate for servers", clients, &x509.Certificate{Subject: pkix.Name{CommonName: "ann"}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}, 401, "incompatible key usage"},
 		{"none", nil, nil, 200, `"identity":"` + rights.Anonymous + `"`},

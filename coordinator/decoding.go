@@ -43,7 +43,7 @@ func (d *decoding) decode(b []byte, msg any) (release func(), err error) {
 	}
 	if err != nil {
 		release()
-		return nil, &rpcError{refusal.Invalid("a message that cannot be read: %v", err)}
+		return nil, &rpcError{refusal.Invalid("cannot decode the message: %v", err)}
 	}
 	return release, nil
 }
@@ -62,13 +62,13 @@ func (d *decoding) place(size int) (leave func()) {
 func (d *decoding) decodeJSON(body io.Reader, text bool, msg proto.Message) error {
 	b, err := io.ReadAll(body)
 	if err != nil {
-		return &rpcError{refusal.Invalid("the body of the request: %v", err)}
+		return &rpcError{refusal.Invalid("cannot read the request body: %v", err)}
 	}
 	if len(b) == 0 {
 		return nil
 	}
 	if err := api.MeasureJSON(b); err != nil {
-		return &rpcError{refusal.Invalid("the body of the request %v", err)}
+		return &rpcError{refusal.Invalid("the request body %v", err)}
 	}
 	defer d.place(len(b))()
 	if text {
@@ -78,7 +78,7 @@ func (d *decoding) decodeJSON(body io.Reader, text bool, msg proto.Message) erro
 		err = protojson.Unmarshal(b, msg)
 	}
 	if err != nil {
-		return &rpcError{refusal.Invalid("the body of the request is not the JSON of its message: %v", err)}
+		return &rpcError{refusal.Invalid("invalid JSON in the request body: %v", err)}
 	}
 	return nil
 }

@@ -85,7 +85,7 @@ func (r *denials) tell(trial bool, identity, address, reason string, now time.Ti
 	if line.count++; now.Sub(line.at) < refusalPause {
 		return
 	}
-	r.log.Warn().Str("identity", identity).Str("client", address).Str("reason", reason).Int("count", line.count).Bool("trial", trial).Msg("requests lack a right")
+	r.log.Warn().Str("identity", identity).Str("client", address).Str("reason", reason).Int("count", line.count).Bool("trial", trial).Msg("permission denied")
 	line.at, line.count = now, 0
 }
 

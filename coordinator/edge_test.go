@@ -124,7 +124,7 @@ func TestBounds(t *testing.T) {
 		{"empty operation", &api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{}}}}}, "range, put, delete and txn are allowed"},
 		{"unknown compare", &api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Compares: []*api.Compare{{Target: 6, Key: []byte("k")}}}}}, "compares[0]: target 6"},
 		{"nothing", &api.Request{}, "is empty or of an unknown kind"},
-		{"bad node", &api.Request{Op: &api.Request_TransferLeader{TransferLeader: &api.TransferLeaderRequest{Node: "a b"}}}, `node: "a b"`},
+		{"bad node", &api.Request{Op: &api.Request_TransferLeader{TransferLeader: &api.TransferLeaderRequest{Node: "a b"}}}, `node: invalid name "a b"`},
 	} {
 		e := a.call(x.req).GetError()
 		if e.GetCode() != api.Code_INVALID_ARGUMENT || !e.GetDefinite() || !strings.Contains(e.GetMessage(), x.want) {
@@ -153,22 +153,22 @@ func TestConfig(t *testing.T) {
 		change func(*Config)
 		want   string
 	}{
-		{"no name", func(c *Config) { c.Name = "" }, `Name: ""`},
-		{"stranger", func(c *Config) { c.Name = "n3" }, `this node, "n3", is not in it`},
-		{"two of one name", func(c *Config) { c.InitialCluster[1].Name = "n1" }, `two nodes have the name "n1"`},
+		{"no name", func(c *Config) { c.Name = "" }, `Name: invalid name ""`},
+		{"stranger", func(c *Config) { c.Name = "n3" }, `this node ("n3") is not listed`},
+		{"two of one name", func(c *Config) { c.InitialCluster[1].Name = "n1" }, `duplicate node name "n1"`},
 		{"two of one address", func(c *Config) { c.InitialCluster[1].Peer = "127.0.0.1:7001" }, `nodes "n1" and "n2" have the same address 127.0.0.1:7001`},
-		{"no cluster", func(c *Config) { c.InitialCluster = nil }, "it has 0 nodes: 1 to 15"},
-		{"no folder", func(c *Config) { c.DataDir = "" }, "DataDir is not set"},
-		{"bad address", func(c *Config) { c.ListenClient = "localhost" }, `ListenClient: "localhost": host:port`},
-		{"bad port", func(c *Config) { c.ListenPeer = "localhost:99999" }, `port "99999": a number up to 65535`},
-		{"peer at port 0", func(c *Config) { c.InitialCluster[1].Peer = "h:0" }, "port 0 cannot be reached"},
-		{"everywhere", func(c *Config) { c.ListenClient = "0.0.0.0:0" }, "AdvertiseClient is not set"},
-		{"rejoin alone", func(c *Config) { c.InitialCluster, c.Rejoin = c.InitialCluster[:1], true }, "list them too"},
-		{"founded without a stranger", func(c *Config) { c.FoundWithout = []string{"n3"} }, `FoundWithout names "n3": another node of the list`},
-		{"founded without a majority", func(c *Config) { c.FoundWithout = []string{"n2"} }, "FoundWithout names 1 of its 2 nodes"},
-		{"small queue", func(c *Config) { c.MaxQueueBytes = 1 }, "MaxQueueBytes is 1: at least 8388608"},
+		{"no cluster", func(c *Config) { c.InitialCluster = nil }, "0 nodes are listed: the list must have 1 to 15"},
+		{"no folder", func(c *Config) { c.DataDir = "" }, "DataDir is required"},
+		{"bad address", func(c *Config) { c.ListenClient = "localhost" }, `ListenClient: invalid address "localhost": it must be host:port`},
+		{"bad port", func(c *Config) { c.ListenPeer = "localhost:99999" }, `port "99999" must be a number up to 65535`},
+		{"peer at port 0", func(c *Config) { c.InitialCluster[1].Peer = "h:0" }, "the port must be between 1 and 65535"},
+		{"everywhere", func(c *Config) { c.ListenClient = "0.0.0.0:0" }, "AdvertiseClient is required"},
+		{"rejoin alone", func(c *Config) { c.InitialCluster, c.Rejoin = c.InitialCluster[:1], true }, "list the existing members too"},
+		{"founded without a stranger", func(c *Config) { c.FoundWithout = []string{"n3"} }, `FoundWithout has "n3": it must name another node of the list`},
+		{"founded without a majority", func(c *Config) { c.FoundWithout = []string{"n2"} }, "FoundWithout excludes 1 of 2 nodes"},
+		{"small queue", func(c *Config) { c.MaxQueueBytes = 1 }, "MaxQueueBytes is 1: it must be at least 8388608"},
 		{"small quota", func(c *Config) { c.Settings.QuotaBytes = 5 }, "Settings: a quota of 5 bytes: 1048576 to"},
-		{"negative time", func(c *Config) { c.Patience = -1 }, "Patience is -1ns: at least 1ms"},
+		{"negative time", func(c *Config) { c.Patience = -1 }, "Patience is -1ns: it must be at least 1ms"},
 	} {
 		cfg := good()
 		x.change(&cfg)
@@ -188,13 +188,13 @@ func TestPortInUse(t *testing.T) {
 		Name: "n9", DataDir: t.TempDir(), ListenClient: c.address(0), ListenPeer: "127.0.0.1:0",
 		InitialCluster: []Member{{"n9", "127.0.0.1:7009"}},
 	})
-	if err == nil || !strings.Contains(err.Error(), "the client port cannot listen on "+c.address(0)) {
+	if err == nil || !strings.Contains(err.Error(), "cannot open the client port on "+c.address(0)) {
 		t.Errorf("a port in use: %v", err)
 	}
 	_, err = Start(Config{
 		Name: "n1", DataDir: c.nodes[0].cfg.DataDir, ListenClient: "127.0.0.1:0", ListenPeer: "127.0.0.1:0", InitialCluster: c.members,
 	})
-	if err == nil || !strings.Contains(err.Error(), "cannot be used") {
+	if err == nil || !strings.Contains(err.Error(), "cannot use data directory") {
 		t.Errorf("a data directory in use: %v", err)
 	}
 }

@@ -19,7 +19,7 @@ import (
 var connectionTables = []string{"/proc/net/tcp", "/proc/net/tcp6"}
 
 // errElsewhere means that the other end of a connection is not on this machine.
-var errElsewhere = errors.New("it comes from another machine")
+var errElsewhere = errors.New("the request comes from another machine")
 
 // ownerOfFarEnd returns the user whose process has the other end of a connection. here and there are
 // its addresses as this end sees them.
@@ -30,7 +30,7 @@ func ownerOfFarEnd(here, there netip.AddrPort) (uid int, err error) {
 			continue // a machine without IPv6
 		}
 		if err != nil {
-			return 0, fmt.Errorf("this system does not tell which user sends it: %w", err)
+			return 0, fmt.Errorf("cannot determine the local user who sent the request: %w", err)
 		}
 		uid, err := findOwner(f, there, here) // the other end sees them the other way round
 		_ = f.Close()
@@ -55,12 +55,12 @@ func findOwner(table io.Reader, local, remote netip.AddrPort) (uid int, err erro
 		}
 		// For a connection that no process has any more, the kernel names root.
 		if f[columnState] != established || f[columnInode] == "0" {
-			return 0, errors.New("its sender has closed the connection")
+			return 0, errors.New("the sender has closed the connection")
 		}
 		return strconv.Atoi(f[columnUser])
 	}
 	if err := lines.Err(); err != nil {
-		return 0, fmt.Errorf("this system does not tell which user sends it: %w", err)
+		return 0, fmt.Errorf("cannot determine the local user who sent the request: %w", err)
 	}
 	return 0, errElsewhere
 }

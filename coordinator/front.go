@@ -40,7 +40,7 @@ func (fs *fronts) open(makers []func(*Local) Front, l *Local) error {
 		f := open(l)
 		if f.Serve != nil && fs.http2() != nil {
 			f.Stop(context.Background())
-			return errors.New("configuration: Fronts: two of them serve HTTP/2: one is allowed")
+			return errors.New("configuration: Fronts: only one frontend may serve HTTP/2, but two do")
 		}
 		*fs = append(*fs, f)
 	}

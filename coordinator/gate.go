@@ -29,13 +29,13 @@ type gate struct {
 func newGate(l *loop) *gate {
 	var whole *budget
 	if l.name != DefaultCell {
-		whole = &budget{of: "the cell " + l.name}
+		whole = &budget{of: "cell " + l.name}
 	}
 	return &gate{
 		whole: whole,
 		loop:  l, denials: newDenials(&l.log), uses: uses{loop: l, gathered: map[string]string{}},
 		verifier: issuers.New(func(issuer string, err error) {
-			l.log.Warn().Str("issuer", issuer).Err(err).Msg("the keys of an issuer cannot be fetched")
+			l.log.Warn().Str("issuer", issuer).Err(err).Msg("failed to fetch the issuer's signing keys")
 		}),
 	}
 }
@@ -46,7 +46,7 @@ func (g *gate) follow(t *rights.Table) {
 	g.quotas.follow(t)
 	if t.Mode() != was.Mode() {
 		g.denials.begin(t.Mode() != rights.Off)
-		g.log.Info().Stringer("mode", t.Mode()).Msg("the mode of rights has changed")
+		g.log.Info().Stringer("mode", t.Mode()).Msg("authentication mode changed")
 	}
 }
 
@@ -103,6 +103,6 @@ func (g *gate) catchUp(ctx context.Context) *api.Error {
 	case <-g.group.Done():
 		return refusal.Stopping()
 	case <-ctx.Done():
-		return refusal.New(api.Code_UNAVAILABLE, "the node did not catch up with its leader in time, and nothing happened: ask another one")
+		return refusal.New(api.Code_UNAVAILABLE, "this node did not catch up with the leader in time; the request was not applied: try another node")
 	}
 }

@@ -45,7 +45,7 @@ func (r *replica) dismiss() {
 	was := r.served
 	if r.served = r.serves(); was && !r.served {
 		r.server.soon(func() {
-			r.server.service.EndStreams(refusal.Unavailable("the cell %s has left this node: connect again", r.stay.Cell))
+			r.server.service.EndStreams(refusal.Unavailable("cell %s has moved off this node: reconnect", r.stay.Cell))
 		})
 	}
 }
@@ -77,12 +77,12 @@ func (r *replica) lead(row *machine.CellRow, first *cellServer) {
 			err = r.group.ChangeMembers(ctx, change.Request)
 		}
 		if err == nil && change.Left != 0 && !first.record(ctx, &machine.NoteSeat{Number: row.Number, Stay: change.Left}) {
-			err = errors.New("the directory did not take note that a member has left")
+			err = errors.New("failed to record the member's removal in the cell directory")
 		}
 		if err == nil || errors.Is(err, raftnode.ErrNotCaughtUp) {
 			return
 		}
-		r.server.log.Debug().Err(err).Msg("a step towards the wanted members failed, and is taken again")
+		r.server.log.Debug().Err(err).Msg("membership change failed; retrying")
 		select {
 		case <-time.After(keepAgain / 4):
 		case <-ctx.Done():

@@ -338,7 +338,7 @@ func TestConnectionCap(t *testing.T) {
 		t.Error("the third connection of two was not closed")
 	}
 	_ = b.conn.Close()
-	eventually(t, "room for another", func() bool { return c.nodes[0].listener.Stats().Connections == 1 })
+	eventually(t, "evicted for another", func() bool { return c.nodes[0].listener.Stats().Connections == 1 })
 	connect(t, c.address(0)).put("k", "v")
 	a.put("k", "w")
 }

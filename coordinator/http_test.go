@@ -127,8 +127,8 @@ func TestTextOverHTTP(t *testing.T) {
 		t.Errorf("without /text: %v", r)
 	}
 	for body, says := range map[string]string{
-		"{\"key\":\"caf\xe9\"}": "key is not UTF-8: give it in base64 as keyBase64", `{"key":"\ud800"}`: "key is not UTF-8", `{"key":7}`: "JSON",
-		`{"key":"a"} {}`: "something follows", `{"key":`: "JSON", `{"keyBase64":"?"}`: "JSON", `{"key":"a","keyBase64":"YQ=="}`: "JSON", `[]`: "JSON", `7`: "JSON",
+		"{\"key\":\"caf\xe9\"}": "key is not valid UTF-8: send it base64-encoded as keyBase64", `{"key":"\ud800"}`: "key is not valid UTF-8", `{"key":7}`: "JSON",
+		`{"key":"a"} {}`: "unexpected data after", `{"key":`: "JSON", `{"keyBase64":"?"}`: "JSON", `{"key":"a","keyBase64":"YQ=="}`: "JSON", `[]`: "JSON", `7`: "JSON",
 	} {
 		if got := call("Range", body, 400); !strings.Contains(got, says) {
 			t.Errorf("%s: %s, want %q", body, got, says)
@@ -153,9 +153,9 @@ func TestWebPages(t *testing.T) {
 		status                   int
 		says                     string
 	}{
-		{"a page of another site", "POST", "", "127.0.0.1", http.Header{"Origin": {"http://elsewhere.example"}}, 403, "a web page of another site"},
-		{"one whose site is hidden", "POST", "", "127.0.0.1", http.Header{"Origin": {"null"}}, 403, "a web page of another site"},
-		{"one of another port", "POST", "", "localhost", http.Header{"Origin": {"http://localhost:3000"}}, 403, "a web page of another site"},
+		{"a page of another site", "POST", "", "127.0.0.1", http.Header{"Origin": {"http://elsewhere.example"}}, 403, "cross-origin request detected"},
+		{"one whose site is hidden", "POST", "", "127.0.0.1", http.Header{"Origin": {"null"}}, 403, "cross-origin request detected"},
+		{"one of another port", "POST", "", "localhost", http.Header{"Origin": {"http://localhost:3000"}}, 403, "cross-origin request detected"},
 		{"a name of another site's", "POST", "", "rebound.example", http.Header{"Origin": {"http://rebound.example:" + port}}, 403, "--allow-host rebound.example"},
 		{"the same, by what new browsers say", "POST", "", "rebound.example", http.Header{"Sec-Fetch-Site": {"same-origin"}}, 403, "--allow-host rebound.example"},
 		{"a name that begins like an address", "POST", "", "127.0.0.1.rebound.example", http.Header{"Origin": {"http://127.0.0.1.rebound.example:" + port}}, 403, "--allow-host"},
@@ -164,7 +164,7 @@ func TestWebPages(t *testing.T) {
 		{"a name with a label too many", "POST", "", "conch.x.prod.svc", http.Header{"Origin": {"http://conch.x.prod.svc:" + port}}, 403, "--allow-host"},
 		{"a name that begins like one that is allowed", "POST", "", "conch.prod.svc.example", http.Header{"Origin": {"http://conch.prod.svc.example:" + port}}, 403, "--allow-host"},
 
-		{"a WebSocket of another site", "GET", "/readyz", "127.0.0.1", http.Header{"Origin": {"http://elsewhere.example"}, "Upgrade": {"websocket"}}, 403, "a web page of another site"},
+		{"a WebSocket of another site", "GET", "/readyz", "127.0.0.1", http.Header{"Origin": {"http://elsewhere.example"}, "Upgrade": {"websocket"}}, 403, "cross-origin request detected"},
 		{"an allowed site without TLS", "POST", "", "127.0.0.1", http.Header{"Origin": {"http://app.example"}}, 403, "--allow-origin"},
 
 		{"a page of an allowed site", "POST", "", "conch.example", http.Header{"Origin": {"https://app.example"}, "Sec-Fetch-Site": {"cross-site"}}, 200, "default"},

@@ -48,14 +48,14 @@ const bootFile = "boot"
 func nextBoot(filesystem disk.FS, dir string) (uint32, error) {
 	boot, err := readBoot(filesystem, dir)
 	if err == nil && boot == 1<<32-1 {
-		err = errors.New("it is at its maximum, 4294967295")
+		err = errors.New("the counter has reached its maximum, 4294967295")
 	}
 	if err == nil {
 		boot++
 		err = writeBoot(filesystem, dir, boot)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("count the start of the node in %s: %w", path.Join(dir, bootFile), err)
+		return 0, fmt.Errorf("update the boot counter in %s: %w", path.Join(dir, bootFile), err)
 	}
 	return boot, nil
 }
@@ -70,7 +70,7 @@ func readBoot(filesystem disk.FS, dir string) (uint32, error) {
 	}
 	var boot uint32
 	if _, err := fmt.Sscanf(string(b), "%d\n", &boot); err != nil {
-		return 0, fmt.Errorf("%q is not a number; write into it a number above the starts so far: %w", b, err)
+		return 0, fmt.Errorf("%q is not a number; replace it with a number larger than this node's number of starts: %w", b, err)
 	}
 	return boot, nil
 }
@@ -132,7 +132,7 @@ type peerCertificates struct {
 // nodes is valid for these nodes only, at any address.
 func (c peerCertificates) verify(id raftnode.NodeID, address string, state tls.ConnectionState) error {
 	if len(state.PeerCertificates) == 0 {
-		return errors.New("the node showed none")
+		return errors.New("the peer presented no certificate")
 	}
 	node := c.known(id)
 	certificate, name := state.PeerCertificates[0], node.Name
@@ -146,14 +146,14 @@ func (c peerCertificates) verify(id raftnode.NodeID, address string, state tls.C
 		host, _, _ = net.SplitHostPort(cmp.Or(address, node.Address))
 	}
 	if host == "" { // Verify would compare nothing
-		return fmt.Errorf("node %q has no known address, so its certificate cannot be checked", name)
+		return fmt.Errorf("cannot verify the certificate of node %q: its address is unknown", name)
 	}
 	check := x509.VerifyOptions{Roots: dialing.RootCAs, Intermediates: x509.NewCertPool(), DNSName: host}
 	for _, issuer := range state.PeerCertificates[1:] {
 		check.Intermediates.AddCert(issuer)
 	}
 	if _, err := certificate.Verify(check); err != nil {
-		return fmt.Errorf("%w; node %q needs one that servers may use and that is valid for %q, the host of its peer address", err, name, host)
+		return fmt.Errorf("%w; node %q needs a server certificate that is valid for %q, the host of its peer address", err, name, host)
 	}
 	return nil
 }
@@ -169,7 +169,7 @@ func CheckCertificate(cluster, node, host string, certificate *x509.Certificate)
 
 func checkNames(nodes []string, cluster, node string) error {
 	if own := nodeURI(cluster, node); !slices.Contains(nodes, own) {
-		return fmt.Errorf("it is for %s, and node %q needs one for %s", strings.Join(nodes, ", "), node, own)
+		return fmt.Errorf("the certificate is for %s, but node %q needs a certificate for %s", strings.Join(nodes, ", "), node, own)
 	}
 	return nil
 }

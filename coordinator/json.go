@@ -218,7 +218,7 @@ func (w *JSONWriter) value(f protoreflect.FieldDescriptor, v protoreflect.Value,
 	case protoreflect.Int64Kind, protoreflect.Uint64Kind:
 		w.text(`"` + fmt.Sprint(v.Interface()) + `"`)
 	default:
-		w.err = fmt.Errorf("%s: fields of the kind %v have no JSON here", f.FullName(), f.Kind())
+		w.err = fmt.Errorf("%s: cannot encode fields of kind %v as JSON", f.FullName(), f.Kind())
 	}
 }
 

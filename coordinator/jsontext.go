@@ -22,7 +22,7 @@ func textAsBytes(request []byte, of proto.Message) ([]byte, error) {
 			switch {
 			case encoded:
 			case !isText(v):
-				return "", fmt.Errorf("%s is not UTF-8: give it in base64 as %sBase64", name, name)
+				return "", fmt.Errorf("%s is not valid UTF-8: send it base64-encoded as %sBase64", name, name)
 			default:
 				values[i] = base64.StdEncoding.EncodeToString([]byte(v))
 			}
@@ -52,7 +52,7 @@ func rewriteBytes(message []byte, of proto.Message, field func(string, bool, []s
 		return nil, err
 	}
 	if _, err := w.in.Token(); !errors.Is(err, io.EOF) {
-		return nil, errors.New("something follows the message")
+		return nil, errors.New("unexpected data after the message")
 	}
 	return w.out.Bytes(), nil
 }

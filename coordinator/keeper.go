@@ -146,11 +146,11 @@ func (k *keeper) take(step fleet.Step) error {
 	case fleet.Condemn:
 		r := k.cells.replicas()[x.Cell]
 		k.cells.set(x.Cell, nil)
-		k.stop(r, refusal.Unavailable("the cell %s has left this node, or was deleted: connect again", x.Cell))
+		k.stop(r, refusal.Unavailable("cell %s was moved off this node or deleted: reconnect", x.Cell))
 		delete(k.started, x.Group)
 		return stays.Condemn(x.Group, step.Version)
 	case fleet.Remove:
-		k.node.log.Info().Str("cell", x.Cell).Msg("removing the files of a cell that has left this node")
+		k.node.log.Info().Str("cell", x.Cell).Msg("removing the files of a moved or deleted cell")
 		return stays.Remove(x.Group)
 	case fleet.See:
 		return stays.See(step.Version)
@@ -167,11 +167,11 @@ func (k *keeper) failed(step fleet.Step, err error) {
 		k.fail(err)
 	}
 	if step.Action != fleet.Add && step.Action != fleet.Start {
-		k.node.log.Error().Err(err).Str("cell", x.Cell).Msg("a cell that has left this node cannot be removed yet")
+		k.node.log.Error().Err(err).Str("cell", x.Cell).Msg("failed to remove the files of a moved or deleted cell; will retry")
 		return
 	}
 	if r := k.cells.replicas()[x.Cell]; r == nil || r.problem != problemOf(err) {
-		k.node.log.Error().Err(err).Str("cell", x.Cell).Msg("a cell cannot run on this node; conch cells ls has the remedy")
+		k.node.log.Error().Err(err).Str("cell", x.Cell).Msg("cell failed on this node; see conch cells ls for how to repair it")
 	}
 	k.started[x.Group] = step.Action == fleet.Start && !passes
 	k.cells.set(x.Cell, &replica{stay: x, problem: problemOf(err)})
@@ -207,7 +207,7 @@ func (k *keeper) reap() {
 			k.fail(err)
 		}
 		k.cells.set(name, &replica{stay: r.stay, problem: problemOf(err)})
-		k.stop(r, refusal.Unavailable("the cell %s has failed on this node: connect to another one", name))
+		k.stop(r, refusal.Unavailable("cell %s has failed on this node: connect to another node", name))
 	}
 }
 
@@ -217,7 +217,7 @@ func (k *keeper) start(x raftnode.Stay, origin *machine.CellRow) error {
 	if origin != nil {
 		m, err := k.firstState(origin)
 		if err != nil {
-			return fmt.Errorf("its first state: %w", err)
+			return fmt.Errorf("create the initial state: %w", err)
 		}
 		defer m.Close()
 		state := m.Snapshot()
@@ -254,7 +254,7 @@ func (k *keeper) start(x raftnode.Stay, origin *machine.CellRow) error {
 	})
 	k.started[x.Group] = true
 	k.cells.set(x.Cell, r)
-	cfg.log.Info().Bool("first", origin != nil).Msg("the cell has started on this node")
+	cfg.log.Info().Bool("first", origin != nil).Msg("cell started")
 	return nil
 }
 

@@ -34,8 +34,8 @@ func newLockTimes() *lockTimes {
 		}, []string{"prefix"})
 	}
 	return &lockTimes{
-		wait: histogram("conch_lock_wait_seconds", "Time from a claim to its grant, by the name of the lock up to the first slash. The leader counts."),
-		hold: histogram("conch_lock_hold_seconds", "Time from a grant to its end, by the name of the lock up to the first slash. The leader counts."),
+		wait: histogram("conch_lock_wait_seconds", "Time from a lock request to its grant, by lock name up to the first slash. Recorded by the leader."),
+		hold: histogram("conch_lock_hold_seconds", "Time for which a lock was held, by lock name up to the first slash. Recorded by the leader."),
 
 		prefixes: make(map[string]lockTime),
 	}

@@ -110,7 +110,7 @@ func (l *loop) schedule() *api.Error {
 	case err == nil:
 		return nil
 	case errors.Is(err, raftnode.ErrBusy):
-		e := refusal.Overloaded("the queue of the node's loop is full; nothing happened")
+		e := refusal.Overloaded("the node's request queue is full; the request was not applied")
 		l.refuseInbox(e, false)
 		return e
 	default:
@@ -161,7 +161,7 @@ func (l *loop) panicked(p any, c *service.Call) {
 	if c != nil {
 		e = e.Str("method", c.Kind.Name).Stringer("client", c.Address)
 	}
-	e.Msg("serving a request panicked")
+	e.Msg("panic while serving a request")
 }
 
 // guard runs f; a panic in it is logged.

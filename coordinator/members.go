@@ -63,11 +63,11 @@ func (v *members) change(ctx context.Context, q *api.ChangeMemberRequest, level 
 	switch q.GetChange() {
 	case api.MemberChange_ADD_MEMBER:
 		if voter.ID != 0 {
-			return voter, peers.RefuseChange(api.Code_MEMBER_REFUSED, "it is a member already, at %s; if it lost its directory: conch members replace %s", voter.Address, name)
+			return voter, peers.RefuseChange(api.Code_MEMBER_REFUSED, "the node is already a member, at %s; if it lost its data directory, run conch members replace %s", voter.Address, name)
 		}
 		for _, m := range v.group.Status().Members {
 			if m.Name != name && v.host.AddressOf(m) == q.GetPeer() {
-				return m, peers.RefuseChange(api.Code_MEMBER_REFUSED, "%s is the address of %s, a member already", q.GetPeer(), m.Name)
+				return m, peers.RefuseChange(api.Code_MEMBER_REFUSED, "%s is already the address of member %s", q.GetPeer(), m.Name)
 			}
 		}
 		return v.add(ctx, q, learner, q.GetPeer(), level)
@@ -76,7 +76,7 @@ func (v *members) change(ctx context.Context, q *api.ChangeMemberRequest, level 
 			voter, q = learner, &api.ChangeMemberRequest{Node: name, Peer: q.GetPeer(), Force: q.GetForce(), Learner: true}
 		}
 		if voter.ID == 0 {
-			return voter, peers.RefuseChange(api.Code_NOT_FOUND, "no member has this name; a new one is added: conch members add %s ADDRESS", name)
+			return voter, peers.RefuseChange(api.Code_NOT_FOUND, "no member has this name; to add a new member, run conch members add %s ADDRESS", name)
 		}
 		if err := v.awaitSilence(ctx, voter, q.GetForce()); err != nil {
 			return voter, err
@@ -91,7 +91,7 @@ func (v *members) change(ctx context.Context, q *api.ChangeMemberRequest, level 
 			return voter, nil // done already
 		}
 		if learner.ID == 0 {
-			return learner, peers.RefuseChange(api.Code_NOT_FOUND, "it is no member of the cell")
+			return learner, peers.RefuseChange(api.Code_NOT_FOUND, "the node is not a member of the cluster")
 		}
 		return learner, v.promoteNow(ctx, learner, q.GetForce())
 	default:
@@ -123,7 +123,7 @@ func (v *members) awaitSilence(ctx context.Context, m raftnode.Member, force boo
 		silent := v.silentFor(ctx, m.ID)
 		switch {
 		case m.ID == v.self || silent < time.Since(begun):
-			return peers.RefuseChange(api.Code_MEMBER_REFUSED, "it runs, with its data; only a member that has ended is replaced")
+			return peers.RefuseChange(api.Code_MEMBER_REFUSED, "the node is running and has its data; only a stopped or emptied member can be replaced")
 		case silent >= silentBefore:
 			return nil
 		}
@@ -162,12 +162,12 @@ func (v *members) remove(ctx context.Context, q *api.ChangeMemberRequest, voter,
 	case err != nil:
 		return m, err
 	case m.ID == 0:
-		return m, peers.RefuseChange(api.Code_NOT_FOUND, "it is no member of the cell")
+		return m, peers.RefuseChange(api.Code_NOT_FOUND, "the node is not a member of the cluster")
 	case m.ID == v.self && len(v.group.Status().Members) == 1:
-		return m, peers.RefuseChange(api.Code_MEMBER_REFUSED, "it is the last member: to end the cluster, stop the node")
+		return m, peers.RefuseChange(api.Code_MEMBER_REFUSED, "cannot remove the last member: to shut the cluster down, stop the node")
 	case m.ID == v.self:
 		if err := v.group.TransferLeader(ctx, 0); err != nil {
-			return m, fmt.Errorf("it leads, and cannot hand over: %w", err)
+			return m, fmt.Errorf("the node is the leader, and leadership transfer failed: %w", err)
 		}
 		return m, raftnode.ErrNotLeader
 	}
@@ -203,11 +203,11 @@ func (s *Server) Leave(ctx context.Context) error {
 		case <-ticker.C:
 		case <-s.done:
 			if err := s.Err(); !errors.Is(err, raftnode.ErrRemoved) {
-				return fmt.Errorf("the node ended before it was removed: %w", err)
+				return fmt.Errorf("the node stopped before it was removed: %w", err)
 			}
 			return nil
 		case <-ctx.Done():
-			return fmt.Errorf("the cell did not remove this node in time: %w", ctx.Err())
+			return fmt.Errorf("timed out waiting for the cluster to remove this node: %w", ctx.Err())
 		}
 	}
 }

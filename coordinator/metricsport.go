@@ -49,7 +49,7 @@ func (s *Server) clientMetrics() http.Handler {
 			all.ServeHTTP(w, r)
 		case r.Header.Get("X-Prometheus-Scrape-Timeout-Seconds") != "":
 			w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
-			_, _ = fmt.Fprint(w, "# HELP conch_scrape_refused 1: Prometheus needs an access token here, or the address of --listen-metrics.\n"+
+			_, _ = fmt.Fprint(w, "# HELP conch_scrape_refused 1 if the scrape was rejected: use an access token, or scrape the --listen-metrics address.\n"+
 				"# TYPE conch_scrape_refused gauge\nconch_scrape_refused 1\n") // the client is gone
 		default:
 			writeError(w, &rpcError{e})

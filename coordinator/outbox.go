@@ -76,7 +76,7 @@ func (o *outbox) add(r *api.Response) (cut bool) {
 	if o.bytes+size > o.limit || o.bytes+size > fairQueue && o.all.full() {
 		o.ended = &api.Error{
 			Code: api.Code_OVERLOADED, RetryAfterMs: refusal.RetryOverload,
-			Message: "the client did not read what it was sent: too much waits for it, and it was cut off",
+			Message: "stream closed: the client did not read its responses, and the send buffer is full",
 		}
 		o.cut = true
 		o.queue, o.sizes = nil, nil
@@ -95,7 +95,7 @@ func (o *outbox) add(r *api.Response) (cut bool) {
 func tooLarge(r *api.Response, size int) *api.Response {
 	return &api.Response{Id: r.Id, Error: &api.Error{
 		Code: api.Code_LIMIT_REACHED, // not definite: a transaction has taken effect
-		Message: fmt.Sprintf("the request was carried out, but its answer has %d bytes and at most %d are allowed: ask for less at a time",
+		Message: fmt.Sprintf("the request was applied, but its response is too large: %d bytes (limit %d); request less data at a time",
 			size, maxResponse),
 	}}
 }
@@ -123,7 +123,7 @@ func (o *outbox) close() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.ended == nil {
-		o.ended = refusal.Unavailable("the stream is over")
+		o.ended = refusal.Unavailable("the stream is closed")
 	}
 	o.queue, o.sizes, o.bytes, o.taken = nil, nil, 0, 0
 	o.count()

@@ -108,7 +108,7 @@ func (ls *passwords) compare(ctx context.Context, known *rights.Password, text s
 // hash makes the record of a new password, in turn with the others.
 func (ls *passwords) hash(ctx context.Context, identity, text string) (*api.RightsPassword, *api.Error) {
 	if n := len(text); n > password.MaxSize {
-		return nil, refusal.Invalid("a password of %d bytes: at most %d are allowed", n, password.MaxSize)
+		return nil, refusal.Invalid("password too long: %d bytes (limit %d)", n, password.MaxSize)
 	}
 	defer ls.hashing.Add(-1)
 	if ls.hashing.Add(1) > hashesAtOnce+hashesWaiting {
@@ -119,12 +119,12 @@ func (ls *passwords) hash(ctx context.Context, identity, text string) (*api.Righ
 		defer func() { <-ls.turns }()
 		return password.New(identity, text), nil
 	case <-ctx.Done():
-		return nil, refusal.New(api.Code_UNAVAILABLE, "the call ended before the password was hashed, and nothing happened")
+		return nil, refusal.New(api.Code_UNAVAILABLE, "the request ended before the password was hashed; it was not applied")
 	}
 }
 
 func tooManyLogins() *api.Error {
-	return refusal.Overloaded("%d logins wait on this node, which is the limit", hashesWaiting)
+	return refusal.Overloaded("too many pending logins on this node (limit %d)", hashesWaiting)
 }
 
 const (

@@ -97,14 +97,14 @@ func TestCertificateOfANode(t *testing.T) {
 		{"by URI beside another one", "n2.example:7754", x509.Certificate{URIs: append(uri("spiffe://prod/conch"), uri("conch://prod/node/n2")...)}, ""},
 
 		{"another node's", "n2.example:7754", x509.Certificate{DNSNames: []string{"n3.example"}}, "valid for n3.example, not n2.example"},
-		{"a user's", "n2.example:7754", x509.Certificate{Subject: pkix.Name{CommonName: "n2.example"}}, `node "n2" needs one`},
-		{"a user's, by mail", "n2.example:7754", x509.Certificate{EmailAddresses: []string{"a@n2.example"}}, `node "n2" needs one`},
+		{"a user's", "n2.example:7754", x509.Certificate{Subject: pkix.Name{CommonName: "n2.example"}}, `node "n2" needs a server certificate`},
+		{"a user's, by mail", "n2.example:7754", x509.Certificate{EmailAddresses: []string{"a@n2.example"}}, `node "n2" needs a server certificate`},
 		{"a job's on the node's machine", "10.0.0.2:7754", x509.Certificate{IPAddresses: []net.IP{net.IPv4(10, 0, 0, 2)}, ExtKeyUsage: forClients}, "incompatible key usage"},
 		{"another node's of the same machine", "10.0.0.2:7754", x509.Certificate{
 			IPAddresses: []net.IP{net.IPv4(10, 0, 0, 2)}, URIs: uri("conch://prod/node/n3"),
-		}, `it is for conch://prod/node/n3, and node "n2" needs one for conch://prod/node/n2`},
-		{"that of a node of another cluster", "n2.example:7754", x509.Certificate{URIs: uri("conch://test/node/n2")}, "it is for conch://test/node/n2"},
-		{"no address is known", "", x509.Certificate{DNSNames: []string{"n2.example"}}, `node "n2" has no known address`},
+		}, `the certificate is for conch://prod/node/n3, but node "n2" needs a certificate for conch://prod/node/n2`},
+		{"that of a node of another cluster", "n2.example:7754", x509.Certificate{URIs: uri("conch://test/node/n2")}, "the certificate is for conch://test/node/n2"},
+		{"no address is known", "", x509.Certificate{DNSNames: []string{"n2.example"}}, `node "n2": its address is unknown`},
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			cert, _ := ca.sign(t, &x.cert)
@@ -131,7 +131,7 @@ func TestNodeWithTheCertificateOfAClient(t *testing.T) {
 	eventually(t, "the refusals of both other nodes", func() bool {
 		refused := 0
 		for _, p := range s.transport.Stats().Peers {
-			if strings.Contains(p.LastError, "the certificate is not that of node") && !p.Connected {
+			if strings.Contains(p.LastError, "the certificate does not belong to node") && !p.Connected {
 				refused++
 			}
 		}

@@ -15,7 +15,7 @@ import (
 
 // noPlace is the refusal for a client whose connection gets no place on a crowded node.
 func noPlace(why error) *api.Error {
-	e := refusal.New(api.Code_UNAVAILABLE, "%v: connect to another node, or try again later", why)
+	e := refusal.New(api.Code_UNAVAILABLE, "%v: connect to another node, or retry later", why)
 	e.RetryAfterMs = refusal.RetryOverload
 	return e
 }
@@ -139,5 +139,5 @@ func (s *cellServer) keeps(conn *clientport.Conn, alive ...*api.KeepAlive) {
 
 // interrupted answers a call that was under way when its connection had to make room.
 func interrupted(why error) *api.Error {
-	return &api.Error{Code: api.Code_UNKNOWN_OUTCOME, Message: fmt.Sprintf("%v: it may or may not happen; repeat the request unchanged", why)}
+	return &api.Error{Code: api.Code_UNKNOWN_OUTCOME, Message: fmt.Sprintf("%v: the outcome is unknown; repeat the request unchanged", why)}
 }

@@ -40,7 +40,7 @@ func (c *caller) Unproven() error {
 // is not for the loop.
 func (p *proof) missing() error {
 	if p == nil || p.conn == nil {
-		return errors.New("it has no connection of its own")
+		return errors.New("the request has no connection of its own")
 	}
 	p.once.Do(func() { p.lacks = p.find() })
 	return p.lacks
@@ -49,7 +49,7 @@ func (p *proof) missing() error {
 func (p *proof) find() error {
 	if p.headers != nil {
 		if name := forwarding(p.headers()); name != "" {
-			return fmt.Errorf("a proxy has passed it on, as its header %s says", name)
+			return fmt.Errorf("the request was forwarded by a proxy (header %s)", name)
 		}
 	}
 	if _, ok := p.conn.RemoteAddr().(socketClient); ok {
@@ -61,14 +61,14 @@ func (p *proof) find() error {
 	case !ok || !ok2:
 		return errElsewhere
 	case p.alone:
-		return errors.New("it does not come through the socket in the data directory")
+		return errors.New("the request did not come through the socket in the data directory")
 	}
 	owner, err := ownerOfFarEnd(here.AddrPort(), there.AddrPort())
 	if err != nil {
 		return err
 	}
 	if owner != 0 && owner != os.Geteuid() {
-		return fmt.Errorf("it comes from the user %d, neither root nor that of the node", owner)
+		return fmt.Errorf("the request comes from uid %d, which is neither root nor the node's user", owner)
 	}
 	return nil
 }

@@ -75,7 +75,7 @@ func TestFirstAdministrator(t *testing.T) {
 					_ = syscall.Setfsuid(65534) // the sockets of this thread belong to another user
 					return port(ctx, network, address)
 				})
-				refused("another user", "the user 65534", status, answer)
+				refused("another user", "uid 65534", status, answer)
 			}
 			if c.nodes[0].cell.gate.table.Load().Administers("cert/first") {
 				t.Fatal("there is an administrator")

@@ -119,7 +119,7 @@ func (s *spender) spend(now time.Time) (from *budget, e *api.Error) {
 			for _, r := range taken {
 				r.CancelAt(now)
 			}
-			e := refusal.Overloaded("%s: more than %.0f requests a second on this node: make fewer, or ask for more (conch auth quota set)", b.of, limit.Limit())
+			e := refusal.Overloaded("%s: rate limit of %.0f requests per second exceeded on this node: send fewer requests, or raise the quota (conch auth quota set)", b.of, limit.Limit())
 			e.RetryAfterMs = max(refusal.RetryOverload, uint64((wait+time.Millisecond-1)/time.Millisecond))
 			return b, e
 		}
@@ -230,9 +230,9 @@ func (l *load) greedy(c *call, calls int) *api.Error {
 	share, t := l.share(), c.tenant()
 	switch {
 	case t == nil && calls > share:
-		return refusal.Overloaded("%d requests are under way on this node, of which a stream may have %d", l.calls.Load(), share)
+		return refusal.Overloaded("too many concurrent requests: %d on this node, and a stream is limited to %d", l.calls.Load(), share)
 	case t != nil && t.calls.Load() > int64(share) && (c.stream == nil || calls > share/int(max(1, t.streams.Load()))):
-		return refusal.Overloaded("%d requests are under way on this node, of which %s may have %d", l.calls.Load(), t.of, share)
+		return refusal.Overloaded("too many concurrent requests: %d on this node, and %s is limited to %d", l.calls.Load(), t.of, share)
 	}
 	return nil
 }

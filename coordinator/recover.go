@@ -73,7 +73,7 @@ func ReadSurvivor(cfg RestoreConfig) (*Survivor, error) {
 func (s *Survivor) Recover() (Restored, error) {
 	dir := s.cfg.DataDir
 	if _, err := os.Lstat(filepath.Join(dir, KeptDir)); !errors.Is(err, fs.ErrNotExist) {
-		return Restored{}, errors.Join(err, fmt.Errorf("%s has %s from an earlier recovery: move it away first; nothing was changed", dir, KeptDir))
+		return Restored{}, errors.Join(err, fmt.Errorf("%s contains %s from an earlier recovery: move it elsewhere first; nothing was changed", dir, KeptDir))
 	}
 	if len(s.Cells) > 0 {
 		return s.recoverInPlace()
@@ -137,7 +137,7 @@ func finishRecovery(dir string) error {
 	}
 	lock, err := disk.OS{}.Lock(filepath.Join(dir, "lock"))
 	if err != nil {
-		return fmt.Errorf("the data directory %s cannot be recovered while a node uses it: %w", dir, err)
+		return fmt.Errorf("cannot recover data directory %s while a node is using it: %w", dir, err)
 	}
 	defer lock.Close()
 	// 1. The old data goes, its owner first, so that no node starts in between.

@@ -66,7 +66,7 @@ func TestIssuedTokens(t *testing.T) {
 	token := func(subject string, lasts time.Duration) string { return sign(subject, lasts, nil) }
 	b := withRights(t, rights.On, "client")
 	b.mustDo(&machine.ChangeRights{By: "root", Changes: []rights.Change{issuer, {Item: &rights.Grant{To: "ci/", Role: "client"}}}})
-	if _, r := b.show(token("job", -2*time.Minute)); r.GetError().GetCode() != api.Code_UNAUTHENTICATED || !strings.Contains(r.GetError().GetMessage(), "the clock of this node says") {
+	if _, r := b.show(token("job", -2*time.Minute)); r.GetError().GetCode() != api.Code_UNAUTHENTICATED || !strings.Contains(r.GetError().GetMessage(), "this node's clock") {
 		t.Errorf("an expired token: %v", r)
 	}
 	st, r := b.show(token("job", time.Minute))
@@ -143,7 +143,7 @@ func TestRevocationByTime(t *testing.T) {
 		t.Errorf("old tokens of an issuer: %v", got)
 	}
 	_, r := b.show(sign("job", time.Hour, now-10))
-	if !strings.Contains(r.GetError().GetMessage(), "revoked: get a new one") {
+	if !strings.Contains(r.GetError().GetMessage(), "revoked: get a new token") {
 		t.Errorf("%v", r)
 	}
 	if _, ok := accepted(sign("job", time.Hour, now)); !ok {

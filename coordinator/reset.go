@@ -60,7 +60,7 @@ const resetEvery = time.Second
 func (s *cellServer) resetAdministrator(ctx context.Context) {
 	c, err := readReset(s.cfg.FS, s.cfg.DataDir)
 	if err != nil {
-		s.log.Error().Err(err).Msg("the new administrator is not known: run conch auth reset again")
+		s.log.Error().Err(err).Msg("failed to reset the administrator: run conch auth reset again")
 		return
 	}
 	for c != nil && !s.record(ctx, &machine.ResetRights{ID: c.ID, Hash: c.Hash}) {
@@ -78,7 +78,7 @@ func (s *cellServer) resetAdministrator(ctx context.Context) {
 		err = s.cfg.FS.SyncDir(s.cfg.DataDir)
 	}
 	if err != nil {
-		s.log.Error().Err(err).Str("file", resetFile).Msg("the reset would happen again at the next start: remove the file")
+		s.log.Error().Err(err).Str("file", resetFile).Msg("failed to remove the reset file: remove it, or the reset is repeated at the next start")
 	}
-	s.log.Warn().Str("credential", c.ID).Msg("the access to the cell was reset: admin has one new access token")
+	s.log.Warn().Str("credential", c.ID).Msg("authentication was reset: admin has one new access token")
 }

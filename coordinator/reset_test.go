@@ -14,7 +14,7 @@ func TestReset(t *testing.T) {
 	atNewestLevel(t, c.nodes[0])
 	changeOver(t, connect(t, c.address(0)), credentialChange("admin"), grantChange("admin", "admin"), modeChange(api.RightsMode_RIGHTS_ON))
 	dir, token := c.nodes[0].cfg.DataDir, tokenOf("new")
-	if err := ResetAdministrator(dir, token.ID(), token.Hash()); err == nil || !strings.Contains(err.Error(), "while a node uses it") {
+	if err := ResetAdministrator(dir, token.ID(), token.Hash()); err == nil || !strings.Contains(err.Error(), "while a node is using it") {
 		t.Fatalf("of a node that runs: %v", err)
 	}
 	c.kill(0)

@@ -52,7 +52,7 @@ func openBackup(name string, in io.Reader) (r *snapshot.Reader, info BackupInfo,
 		return nil, info, err
 	}
 	if err := json.Unmarshal(r.Meta().Conf, &info); err != nil {
-		return nil, info, fmt.Errorf("backup %s: its description cannot be read: %w", name, err)
+		return nil, info, fmt.Errorf("backup %s: cannot read its metadata: %w", name, err)
 	}
 	return r, info, nil
 }
@@ -95,10 +95,10 @@ func (b *Backup) read(r *snapshot.Reader) error {
 		return err
 	}
 	if m.Store().Revision() != b.Revision || uint64(m.Token()) != b.Token {
-		return fmt.Errorf("its description says revision %d and token %d, and its state has %d and %d", b.Revision, b.Token, m.Store().Revision(), m.Token())
+		return fmt.Errorf("its metadata has revision %d and token %d, but its state has %d and %d", b.Revision, b.Token, m.Store().Revision(), m.Token())
 	}
 	if err := m.Check(); err != nil {
-		return fmt.Errorf("its state contradicts itself: %w", err)
+		return fmt.Errorf("its state is inconsistent: %w", err)
 	}
 	b.count()
 	return nil
@@ -137,11 +137,11 @@ type RestoreConfig struct {
 // Check returns what is wrong with the names and the address.
 func (cfg RestoreConfig) Check() error {
 	if err := peers.CheckName(cfg.Name); err != nil {
-		return fmt.Errorf("name of the node: %w", err)
+		return fmt.Errorf("node name: %w", err)
 	}
 	if cfg.Cluster != "" {
 		if err := peers.CheckName(cfg.Cluster); err != nil {
-			return fmt.Errorf("name of the cluster: %w", err)
+			return fmt.Errorf("cluster name: %w", err)
 		}
 	}
 	if err := checkAddress(cfg.Peer, false); err != nil {
@@ -227,7 +227,7 @@ func (b *Backup) Restore(cfg RestoreConfig) (Restored, error) {
 func (b *Backup) renew(cfg RestoreConfig, inPlace bool) error {
 	var life [8]byte
 	if _, err := crand.Read(life[:]); err != nil {
-		return fmt.Errorf("draw the life of the cell: %w", err)
+		return fmt.Errorf("generate a random id for the restored cluster: %w", err)
 	}
 	renewal := machine.Renewal{Life: binary.LittleEndian.Uint64(life[:]) | 1, Millis: time.Now().UnixMilli(), Above: cfg.Above, Blocked: cfg.Blocked, InPlace: inPlace}
 	if t := cfg.Administrator; t != nil {
@@ -257,7 +257,7 @@ func checkNew(dir string) error {
 	}
 	for _, e := range entries {
 		if e.Name() != lostAndFound {
-			return fmt.Errorf("%w: %s has %q in it; nothing was changed: name a new directory", raftnode.ErrNotEmpty, dir, e.Name())
+			return fmt.Errorf("%w: %s contains %q; nothing was changed: use a new directory", raftnode.ErrNotEmpty, dir, e.Name())
 		}
 	}
 	return nil

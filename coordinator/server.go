@@ -113,7 +113,7 @@ func (s *Server) start() error {
 	s.work.background(func(ctx context.Context) { s.room.watch(ctx, s.cfg.DataDir) })
 	go s.guard() // it ends with the group, which end waits for
 	s.log.Info().Str("client", s.cfg.AdvertiseClient).Str("peer", s.PeerAddress()).Str("data_dir", s.cfg.DataDir).
-		Str("version", s.cfg.Version).Msg("the node has started")
+		Str("version", s.cfg.Version).Msg("node started")
 	return nil
 }
 
@@ -138,7 +138,7 @@ func (c *Config) listen() error {
 			if errors.As(err, &op) {
 				err = op.Err // the rest repeats the address
 			}
-			return nil, fmt.Errorf("the %s port cannot listen on %s: %w", name, address, err)
+			return nil, fmt.Errorf("cannot open the %s port on %s: %w", name, address, err)
 		}
 		return l, nil
 	}
@@ -157,7 +157,7 @@ func (c *Config) listen() error {
 	if c.AdvertiseClient == "" {
 		c.AdvertiseClient = c.ClientListener.Addr().String()
 		if err := checkAddress(c.AdvertiseClient, false); err != nil {
-			return fmt.Errorf("configuration: AdvertiseClient is not set, and the client port listens on every address (%s): set the address at which clients reach the node",
+			return fmt.Errorf("configuration: AdvertiseClient is required when the client port listens on all interfaces (%s): set it to the address that clients connect to",
 				c.AdvertiseClient)
 		}
 	}
@@ -182,7 +182,7 @@ func (s *Server) spareFiles(limit uint64) {
 		return
 	}
 	s.log.Warn().Uint64("files_allowed", limit).Int("wanted", s.cfg.MaxConnections).Int64("connections_allowed", most).
-		Msg("fewer clients are allowed: the process may not open enough files (ulimit -n)")
+		Msg("connection limit lowered because the open file limit is too low (ulimit -n)")
 	s.cfg.MaxConnections = int(most)
 }
 
@@ -314,7 +314,7 @@ func (s *Server) awaitReady(ctx context.Context) {
 			s.compareMembers()
 			s.warnExposed()
 			if floor := s.host.Floor(); s.cfg.MaxLevel != 0 && s.cfg.MaxLevel < floor {
-				s.log.Warn().Int("max_level", s.cfg.MaxLevel).Int("level", floor).Msg("--max-level has no effect: the level has risen already")
+				s.log.Warn().Int("max_level", s.cfg.MaxLevel).Int("level", floor).Msg("--max-level has no effect: the feature level is already higher")
 			}
 			_ = s.cell.group.Do(func() { // the next ticks would do it, too
 				s.cell.peers.Ready()                                // so that conch status calls the node healthy once it is ready
@@ -338,7 +338,7 @@ func (s *Server) warnExposed() {
 		return
 	}
 	s.log.Warn().Str("client", address).Bool("plain_text", s.cfg.ClientTLS == nil).
-		Msg("RIGHTS ARE OFF: every client that reaches this port can take and break every lock; run conch auth enable, or silence this with --insecure")
+		Msg("AUTHENTICATION IS DISABLED: any client that reaches this port can acquire and break any lock; run conch auth enable, or silence this warning with --insecure")
 }
 
 // compareMembers warns if InitialCluster differs from the members of the cell, because
@@ -357,7 +357,7 @@ func (s *Server) compareMembers() {
 	}
 	if names(listed) != names(members) && !s.cfg.Join {
 		s.log.Warn().Str("initial_cluster", names(listed)).Str("members", names(members)).
-			Msg("--initial-cluster differs from the members; it has no effect after the first start")
+			Msg("--initial-cluster differs from the current members; it only matters at bootstrap")
 	}
 }
 
@@ -429,7 +429,7 @@ func (s *Server) CheckAlive(ctx context.Context) error {
 	case <-turned:
 		return nil
 	case <-ctx.Done():
-		return errors.New("the loop of the cell made no progress in time")
+		return errors.New("the node's event loop is stalled")
 	}
 }
 
@@ -453,7 +453,7 @@ func (s *Server) guard() {
 }
 
 var errStoppingNode = &api.Error{
-	Code: api.Code_UNAVAILABLE, Definite: true, Message: "the node is stopping: connect to another one",
+	Code: api.Code_UNAVAILABLE, Definite: true, Message: "the node is stopping: connect to another node",
 }
 
 // MustNotRun reports whether a node ended, or did not start, for a reason that a restart does

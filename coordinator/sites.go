@@ -71,11 +71,11 @@ func (p *webPages) check(r *http.Request) error {
 		r.Method = http.MethodPost
 	}
 	if err := p.sites.Check(r); err != nil {
-		return fmt.Errorf("a web page of another site sent this request: %w: start the node with --allow-origin to allow the site", err)
+		return fmt.Errorf("browser request rejected: %w: start the node with --allow-origin to allow the site", err)
 	}
 	browser := r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != ""
 	if name := hostName(r.Host); browser && r.Method != http.MethodGet && r.Method != http.MethodHead && !p.own(name) {
-		return fmt.Errorf("a web page sent this request to %q, which is not a known name of this node: "+
+		return fmt.Errorf("browser request rejected: %q is not a known host name of this node: "+
 			"use the node's address, or start the node with --allow-host %s", name, name)
 	}
 	return nil
@@ -98,7 +98,7 @@ func (p *webPages) onlyOwn(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		read := r.Method == http.MethodGet || r.Method == http.MethodHead
 		if name := hostName(r.Host); read && !p.own(name) && r.Header.Get("Authorization") == "" {
-			RefuseHTTP(w, refusal.New(api.Code_PERMISSION_DENIED, "%q is not a known name of this node, and web pages of others could use it: "+
+			RefuseHTTP(w, refusal.New(api.Code_PERMISSION_DENIED, "%q is not a known host name of this node, and is rejected to prevent DNS rebinding: "+
 				"use the node's address, or start the node with --allow-host %s", name, name))
 			return
 		}

@@ -36,9 +36,9 @@ func DialSocket(ctx context.Context, dir string) (c net.Conn, err error) {
 	case err == nil:
 		return c, nil
 	case errors.Is(err, fs.ErrPermission):
-		return nil, fmt.Errorf("only root and its owner may use the data directory %s (sudo): %w", dir, reasonOf(err))
+		return nil, fmt.Errorf("only root and the owner can access data directory %s (use sudo): %w", dir, reasonOf(err))
 	}
-	return nil, fmt.Errorf("no node on this machine serves the data directory %s: %w", dir, reasonOf(err))
+	return nil, fmt.Errorf("no node on this machine is running with data directory %s: %w", dir, reasonOf(err))
 }
 
 // reasonOf removes from an error of package net what the caller says better.
@@ -138,7 +138,7 @@ func (s *Server) openSocket(cfg clientport.Config) {
 	}
 	base, err := listenSocket(s.cfg.DataDir)
 	if err != nil {
-		s.log.Warn().Err(reasonOf(err)).Str("data_dir", s.cfg.DataDir).Msg("the data directory has no socket: conch auth enable needs the client port")
+		s.log.Warn().Err(reasonOf(err)).Str("data_dir", s.cfg.DataDir).Msg("failed to create the socket in the data directory: conch auth enable must use the client port")
 		return
 	}
 	cfg.TLS, cfg.MaxConnections = nil, socketConnections

@@ -41,9 +41,9 @@ func (s *Server) shutdown(ctx context.Context, order bool, reason error) {
 		s.err = reason
 		s.mu.Unlock()
 		if StartAgain(reason) {
-			s.log.Info().Msg("a cell invites this node, which starts again as a new member")
+			s.log.Info().Msg("added to a cluster; restarting as a new member")
 		} else {
-			s.log.Error().Err(reason).Msg("the node ends because its cell has failed")
+			s.log.Error().Err(reason).Msg("stopping the node because the default cell has failed")
 		}
 	}
 	s.end(ctx, order)
@@ -93,7 +93,7 @@ func (s *Server) end(ctx context.Context, order bool) {
 	// 5. The consensus and the disk.
 	s.keeper.close()
 	if err := s.host.Close(); err != nil {
-		s.log.Error().Err(err).Msg("closing the data directory failed")
+		s.log.Error().Err(err).Msg("failed to close the data directory")
 	}
 	<-c.group.Done()
 	c.ended()
@@ -103,7 +103,7 @@ func (s *Server) end(ctx context.Context, order bool) {
 	}
 	s.work.end()
 	c.Machine().Close()
-	s.log.Info().Msg("the node has ended")
+	s.log.Info().Msg("node stopped")
 	s.logs.close()
 }
 
@@ -132,7 +132,7 @@ func (s *cellServer) giveUpLead(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.HandOver)
 	defer cancel()
 	if err := s.group.TransferLeader(ctx, 0); err != nil {
-		s.log.Warn().Err(err).Msg("stopping without a hand-over of leadership")
+		s.log.Warn().Err(err).Msg("stopping without a leadership transfer")
 	}
 }
 

@@ -32,7 +32,7 @@ func Administrators(dir string) ([]string, error) {
 // belongs returns an error unless a data directory belongs to the cluster of that name.
 func belongs(id raftnode.Identity, dir, cluster string) error {
 	if id.Cluster != clusterID(cluster) {
-		return fmt.Errorf("%s belongs to a cluster that is not named %q: name it with --cluster, as for conch serve", dir, cluster)
+		return fmt.Errorf("%s does not belong to cluster %q: pass the same --cluster as for conch serve", dir, cluster)
 	}
 	return nil
 }

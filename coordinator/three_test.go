@@ -179,7 +179,7 @@ func TestStatusBeforeTheCellBegins(t *testing.T) {
 	a := connect(t, s.ClientAddress())
 	eventually(t, "the status names the node that is missing", func() bool {
 		waits := a.must(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetLevelWaits()
-		return strings.HasPrefix(waits, "the cell has not begun on n1: waiting for n2 at "+free.Addr().String())
+		return strings.HasPrefix(waits, "the cluster is not formed yet on n1: waiting for n2 at "+free.Addr().String())
 	})
 }
 

@@ -191,7 +191,7 @@ func withTurn(queue []*awaitedRoom, served int) []*awaitedRoom {
 
 // noRoom refuses a request whose answer found no room. Nothing has happened.
 func noRoom(tenant string) *api.Error {
-	return refusal.Overloaded("this node has no room for more answers that %s has not read yet: read them, ask for less at a time, or for one after the other", tenant)
+	return refusal.Overloaded("too many unread responses for %s on this node: read them, request less data at a time, or send requests sequentially", tenant)
 }
 
 // payer names the tenant whose share of the node a caller uses: that of its quota, or its identity, or where it has none
@@ -219,7 +219,7 @@ func (g *gate) payerWithin(c *caller, from fmt.Stringer) string {
 	if err != nil {
 		host = from.String()
 	}
-	return "the address " + host
+	return "address " + host
 }
 
 // portion is what an answer has of the room; nil: nothing.

@@ -72,7 +72,7 @@ func (u *uploads) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case u.one <- struct{}{}:
 		defer func() { <-u.one }()
 	default:
-		RefuseHTTP(w, refusal.Overloaded("this node receives another backup: try again later, or another node"))
+		RefuseHTTP(w, refusal.Overloaded("this node is already receiving a backup: retry later, or use another node"))
 		return
 	}
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(maxBackupTime)) // a connection that is gone fails below
@@ -105,7 +105,7 @@ func (s spooled) Read(p []byte) (int, error) {
 func (u *uploads) awaitLevel(backup machine.Level) *api.Error {
 	for deadline := time.Now().Add(levelWaitTimeout); u.level() < backup; time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			return refusal.New(api.Code_NOT_ENABLED, "the backup has level %d, but the cluster is at level %d: finish the upgrade first; conch status shows what it waits for", backup, u.level())
+			return refusal.New(api.Code_NOT_ENABLED, "the backup has feature level %d, but the cluster is at level %d: finish the upgrade first; conch status shows what it waits for", backup, u.level())
 		}
 	}
 	return nil
@@ -114,7 +114,7 @@ func (u *uploads) awaitLevel(backup machine.Level) *api.Error {
 // receive stores a backup durably, and checks all of it.
 func (u *uploads) receive(body io.Reader) (*api.CellBackup, *api.Error) {
 	if !u.makeRoom() {
-		return nil, refusal.New(api.Code_LIMIT_REACHED, "this node has %d backups that cells are still to begin with, which is the limit: use another node, or see conch cells ls", maxUploads)
+		return nil, refusal.New(api.Code_LIMIT_REACHED, "too many uploaded backups are waiting for their cells on this node (limit %d): use another node, or check conch cells ls", maxUploads)
 	}
 	var random [8]byte
 	_, _ = crand.Read(random[:]) // it cannot fail
@@ -183,9 +183,9 @@ func (u *uploads) write(id uint64, body io.Reader) *api.Error {
 	}
 	switch {
 	case err != nil:
-		return refusal.Unavailable("the backup was not stored, and nothing happened: %v", err)
+		return refusal.Unavailable("failed to store the backup; nothing was changed: %v", err)
 	case size > most:
-		return refusal.New(api.Code_NO_SPACE, "the backup has more than %d MiB, a quarter of the free room on the disk of %s: make room there, or use another node", most>>20, u.node)
+		return refusal.New(api.Code_NO_SPACE, "the backup exceeds %d MiB, a quarter of the free disk space on %s: free disk space there, or use another node", most>>20, u.node)
 	}
 	return nil
 }
@@ -194,7 +194,7 @@ func (u *uploads) write(id uint64, body io.Reader) *api.Error {
 func (u *uploads) load(id uint64) (*Backup, error) {
 	f, err := u.fs.Open(u.file(id))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("its backup is not on %s any more: delete the cell, and create it again", u.node)
+		return nil, fmt.Errorf("the uploaded backup is no longer on %s: delete the cell and create it again", u.node)
 	}
 	if err != nil {
 		return nil, err
@@ -204,7 +204,7 @@ func (u *uploads) load(id uint64) (*Backup, error) {
 	if err != nil {
 		return nil, err
 	}
-	return ReadBackup("the file that was sent", bufio.NewReader(io.NewSectionReader(f, 0, size)))
+	return ReadBackup("(uploaded file)", bufio.NewReader(io.NewSectionReader(f, 0, size)))
 }
 
 // sweep removes the files that cells have begun with, and old ones that no cell waits for. It reports whether any are left.

@@ -49,7 +49,7 @@ func TestUploadsMakeRoom(t *testing.T) {
 
 func TestUploadOfAWrongFile(t *testing.T) {
 	u := newUploads(Config{FS: memdisk.New(), DataDir: "data"}, &diskRoom{}, func() *machine.Directory { return &machine.Directory{} }, newestLevel, fixedWall, nil)
-	if _, e := u.receive(strings.NewReader("junk")); !strings.Contains(e.GetMessage(), "the file that was sent is damaged") {
+	if _, e := u.receive(strings.NewReader("junk")); !strings.Contains(e.GetMessage(), "(uploaded file) is corrupt") {
 		t.Errorf("refused with %v", e)
 	}
 	if names, _ := u.fs.List(u.dir); len(names) > 0 {

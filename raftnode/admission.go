@@ -60,7 +60,7 @@ func openAdmission(filesystem disk.FS, dir string) (*admission, error) {
 		return nil, err
 	}
 	if s.Version != 1 {
-		return nil, fmt.Errorf("raftnode: %s has version %d, this program reads version 1: start the program that wrote it, or a newer one", name, s.Version)
+		return nil, fmt.Errorf("raftnode: %s has format version %d, but this binary reads version 1: use the binary that wrote it, or a newer one", name, s.Version)
 	}
 	for node, directory := range s.Directories {
 		id, err1 := strconv.ParseUint(node, 16, 64)
@@ -124,10 +124,10 @@ func (a *admission) settle(found map[NodeID]uint64) error {
 func (a *admission) write(known map[NodeID]uint64) error {
 	s := storedPeers{Version: 1, Directories: map[string]string{}, Addresses: map[string]whereabouts{}}
 	for id, number := range known {
-		s.Directories[id.String()] = strconv.FormatUint(number, 16)
+		s.Directories[id.encoded()] = strconv.FormatUint(number, 16)
 	}
 	for id, w := range a.addresses {
-		s.Addresses[id.String()] = w
+		s.Addresses[id.encoded()] = w
 	}
 	if err := writeChecked(a.fs, a.dir, peersFile, s); err != nil {
 		return err
@@ -196,12 +196,12 @@ func (h *Host) Removed(id NodeID) bool {
 func (h *Host) Expelled(by NodeID, reason error) {
 	self := h.cfg.Identity
 	if errors.Is(reason, ErrRemoved) {
-		h.fail(errors.Join(fmt.Errorf("%w, as node %v says; %s", ErrRemoved, by, comeBack(self.Name)), h.dir.remove()))
+		h.fail(errors.Join(fmt.Errorf("%w, according to node %v; %s", ErrRemoved, by, comeBack(self.Name)), h.dir.remove()))
 		return
 	}
-	h.fail(fmt.Errorf("%w, and what it promised is lost with that one: node %v knows this node, %v (%q), but not %s. "+
-		"Give it that directory back, or replace it: start it with an empty directory and run: conch members replace %s. "+
-		"If those are nodes of another cluster, check the addresses (%w)",
+	h.fail(fmt.Errorf("%w, so its votes and log are lost: node %v knows this node, %v (%q), with a directory other than %s. "+
+		"Restore the original directory, or start the node with an empty directory and run: conch members replace %s. "+
+		"If the peers belong to another cluster, check their addresses (%w)",
 		ErrOtherDirectory, by, self.Node, self.Name, h.cfg.Dir, self.Name, reason))
 }
 

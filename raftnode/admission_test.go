@@ -41,7 +41,7 @@ func TestAdmissionRemembers(t *testing.T) {
 	if err := fs.FlipBit("/data/peers", 10, 1); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := openAdmission(fs, "/data"); err == nil || !strings.Contains(err.Error(), "/data/peers is damaged") {
+	if _, err := openAdmission(fs, "/data"); err == nil || !strings.Contains(err.Error(), "/data/peers is corrupt") {
 		t.Errorf("a damaged file: %v", err)
 	}
 }
@@ -163,16 +163,16 @@ func TestLostDataIsNotBegunAgain(t *testing.T) {
 		lose func(t *testing.T, fs *memdisk.Disk)
 		want string
 	}{
-		{"log", func(t *testing.T, fs *memdisk.Disk) { remove(t, fs, "/data/cells/default/log") }, "its log is gone"},
+		{"log", func(t *testing.T, fs *memdisk.Disk) { remove(t, fs, "/data/cells/default/log") }, "votes and acknowledged entries are lost"},
 		{"log and snapshots", func(t *testing.T, fs *memdisk.Disk) {
 			remove(t, fs, "/data/cells/default/log")
 			remove(t, fs, "/data/cells/default/snapshots")
-		}, "its log is gone"},
+		}, "votes and acknowledged entries are lost"},
 		{"identity", func(t *testing.T, fs *memdisk.Disk) {
 			if err := fs.Remove("/data/identity"); err != nil {
 				t.Fatal(err)
 			}
-		}, `not the file "identity"`},
+		}, `identity file "identity" is missing`},
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

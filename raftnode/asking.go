@@ -212,10 +212,10 @@ func (f *founding) askOne(ctx context.Context, m Member) answer {
 	}
 	var a answer
 	if err := json.Unmarshal(b, &a); err != nil || a.Stage == "" {
-		return answer{noAnswer: fmt.Sprintf("its answer is not understood: %.100q", b)}
+		return answer{noAnswer: fmt.Sprintf("invalid response: %.100q", b)}
 	}
 	if a.Name != m.Name {
-		return answer{noAnswer: fmt.Sprintf("%s (node %.64q is there)", notReached, a.Name)}
+		return answer{noAnswer: fmt.Sprintf("%s (node %.64q is at that address)", notReached, a.Name)}
 	}
 	return a
 }
@@ -310,7 +310,7 @@ func (r *reminder) waits(why string) {
 
 func (r *reminder) remind(why string) {
 	if why != r.said || !r.soon { // else it was another reason for a moment only
-		r.log.Warn().Str("reason", why).Msg("this node has no data and does not begin yet")
+		r.log.Warn().Str("reason", why).Msg("waiting for peers to bootstrap the cluster")
 	}
 	r.said, r.soon = why, false
 	r.timer.Reset(remindEvery)

@@ -42,7 +42,7 @@ func (g *Group) prepare() error {
 	h := g.host
 	founders, err := readFounders(h.cfg.FS, g.dir)
 	if g.hadData && err != nil {
-		g.log.Warn().Err(err).Msg("list of founders not readable; continuing without it, because the cell has begun")
+		g.log.Warn().Err(err).Msg("cannot read the list of initial members; ignoring it because the cluster is already bootstrapped")
 		return nil
 	}
 	if err != nil {
@@ -58,7 +58,7 @@ func (g *Group) prepare() error {
 	if members, err := newMembership(g.cfg.Initial); err != nil {
 		return err
 	} else if !members.voter(h.cfg.Identity.Node) {
-		return fmt.Errorf("raftnode: this node, %v, is not among the initial members of group %v", h.cfg.Identity.Node, g.id)
+		return fmt.Errorf("raftnode: this node (%v) is not an initial member of group %v", h.cfg.Identity.Node, g.id)
 	}
 	g.founding = newFounding(g, founders)
 	return nil
@@ -83,9 +83,9 @@ func (g *Group) found() {
 	cfg.Initial = founders
 	begin := func() {
 		if founders == nil {
-			g.log.Info().Msg("joining the existing cell")
+			g.log.Info().Msg("joining the existing cluster")
 		} else {
-			g.log.Info().Str("founders", namesOf(founders)).Msg("beginning a new cell")
+			g.log.Info().Str("founders", namesOf(founders)).Msg("bootstrapping a new cluster")
 		}
 		g.founders = founders
 		if err := g.open(cfg, directories); err != nil {
@@ -136,7 +136,7 @@ func (g *Group) open(cfg ReplicaConfig, directories map[NodeID]uint64) (err erro
 func (h *Host) Asked(group GroupID, from NodeID, directory uint64, b []byte) ([]byte, error) {
 	var q question
 	if err := json.Unmarshal(b, &q); err != nil {
-		return nil, fmt.Errorf("raftnode: a question that cannot be read: %w", err)
+		return nil, fmt.Errorf("raftnode: cannot decode a peer's request: %w", err)
 	}
 	a := answer{Stage: stageStarting, Name: h.cfg.Identity.Name}
 	switch g := h.Group(group); {
@@ -155,7 +155,7 @@ func (h *Host) Asked(group GroupID, from NodeID, directory uint64, b []byte) ([]
 	}
 	b, err := json.Marshal(a)
 	if err != nil {
-		return nil, fmt.Errorf("raftnode: answer node %v: %w", from, err)
+		return nil, fmt.Errorf("raftnode: respond to node %v: %w", from, err)
 	}
 	return b, nil
 }

@@ -138,18 +138,18 @@ func (c *memberChanges) mayChange(now time.Duration, req ChangeRequest) error {
 			return fmt.Errorf("%w: %v is already a member", ErrBadChange, id)
 		}
 		if c.applied.members.wasRemoved(id) {
-			return fmt.Errorf("%w: %v was removed from the group and its id cannot be used again: add the node under a new id, with an empty data directory", ErrBadChange, id)
+			return fmt.Errorf("%w: %v was removed from the cluster, and its id cannot be reused: add the node again with an empty data directory", ErrBadChange, id)
 		}
 		if len(c.applied.members.names) >= maxMembers || len(c.applied.members.removed) >= maxRemoved {
-			return fmt.Errorf("%w: %d members and %d former ones; allowed are %d and %d", ErrBadChange,
+			return fmt.Errorf("%w: too many members: %d current and %d former (limits %d and %d)", ErrBadChange,
 				len(c.applied.members.names), len(c.applied.members.removed), maxMembers, maxRemoved)
 		}
 	case Promote:
 		if !c.applied.members.learner(id) {
-			return fmt.Errorf("%w: %v is not a learner of the group", ErrBadChange, id)
+			return fmt.Errorf("%w: %v is not a learner", ErrBadChange, id)
 		}
 		if req.Replaces != 0 && !c.applied.members.has(req.Replaces) {
-			return fmt.Errorf("%w: %v, which is to be replaced, is no member of the group", ErrBadChange, req.Replaces)
+			return fmt.Errorf("%w: cannot replace %v: it is not a member", ErrBadChange, req.Replaces)
 		}
 		if err := c.lead.caughtUp(id); err != nil {
 			return err
@@ -157,7 +157,7 @@ func (c *memberChanges) mayChange(now time.Duration, req ChangeRequest) error {
 		return c.endangers(voters, votersAfter(voters, id, req.Replaces), now, req.Force)
 	case Remove:
 		if !c.applied.members.has(id) && !c.applied.members.wasRemoved(id) {
-			return fmt.Errorf("%w: %v is not a member of the group", ErrBadChange, id)
+			return fmt.Errorf("%w: %v is not a member", ErrBadChange, id)
 		}
 		if c.applied.members.voter(id) {
 			return c.endangers(voters, votersAfter(voters, 0, id), now, req.Force)
@@ -172,7 +172,7 @@ func (c *memberChanges) mayChange(now time.Duration, req ChangeRequest) error {
 // otherwise take a live one for down, and remove it without Force.
 func (c *memberChanges) endangers(before, after []NodeID, now time.Duration, force bool) error {
 	if q := c.answers.quorum(before, c.cfg.Node, now); q.answer < q.voters && now-c.ledSince < answering {
-		return fmt.Errorf("%w: the new leader has not heard all voters yet", ErrChangeInProgress)
+		return fmt.Errorf("%w: the new leader has not heard from all voters yet", ErrChangeInProgress)
 	}
 	return c.answers.endangers(before, after, c.cfg.Node, now, force)
 }
@@ -184,7 +184,7 @@ func (c *memberChanges) apply(e *raftpb.Entry) {
 		err = possible(c.applied.members.conf, cc)
 	}
 	if err != nil {
-		c.cfg.Logger.Warn().Uint64("index", e.GetIndex()).Err(err).Msg("impossible change of members skipped")
+		c.cfg.Logger.Warn().Uint64("index", e.GetIndex()).Err(err).Msg("skipped an invalid membership change")
 		return
 	}
 	number, about := decodeChangeContext(cc.GetContext())
@@ -195,7 +195,7 @@ func (c *memberChanges) apply(e *raftpb.Entry) {
 	if c.pending != nil && number == c.pending.number {
 		c.pending.applied = true
 	}
-	c.applied.members.log(c.cfg.Logger.Info().Uint64("index", e.GetIndex())).Msg("members changed")
+	c.applied.members.log(c.cfg.Logger.Info().Uint64("index", e.GetIndex())).Msg("membership changed")
 	if c.cfg.MembersChanged != nil {
 		c.cfg.MembersChanged(c.applied.members.members(), c.applied.members.removed)
 	}
@@ -210,9 +210,9 @@ func (c *memberChanges) check(now time.Duration) {
 	case p.applied && c.settled:
 		c.end(nil)
 	case c.lead.role != Leader:
-		c.end(fmt.Errorf("%w: this node lost leadership meanwhile", ErrUnknownOutcome))
+		c.end(fmt.Errorf("%w: this node lost leadership during the change", ErrUnknownOutcome))
 	case now >= p.deadline:
-		c.end(fmt.Errorf("%w: the change was not complete after %v", ErrUnknownOutcome, c.cfg.Tuning.ChangeTimeout))
+		c.end(fmt.Errorf("%w: the change did not complete within %v", ErrUnknownOutcome, c.cfg.Tuning.ChangeTimeout))
 	}
 }
 

@@ -153,28 +153,28 @@ func (t Tuning) withDefaults() Tuning {
 func (t Tuning) validate() error {
 	switch {
 	case t.Tick < time.Millisecond || t.Tick > 10*time.Second:
-		return fmt.Errorf("raftnode: tick of %v: allowed are 1 ms to 10 s", t.Tick)
+		return fmt.Errorf("raftnode: tick is %v: it must be between 1ms and 10s", t.Tick)
 	case t.ElectionTicks < 4 || t.ElectionTicks > 1000:
-		return fmt.Errorf("raftnode: %d election ticks: allowed are 4 to 1000", t.ElectionTicks)
+		return fmt.Errorf("raftnode: election ticks is %d: it must be between 4 and 1000", t.ElectionTicks)
 	case t.CampaignJitter < 0 || t.CampaignJitter > time.Duration(t.ElectionTicks)*t.Tick:
-		return fmt.Errorf("raftnode: campaign jitter of %v: allowed are 0 to the election time of %v",
+		return fmt.Errorf("raftnode: campaign jitter is %v: it must be between 0 and the election timeout (%v)",
 			t.CampaignJitter, time.Duration(t.ElectionTicks)*t.Tick)
 	case t.GatherTime < 0 || t.GatherTime > t.Tick || t.CommitDelay < 0 || t.CommitDelay > t.Tick:
-		return fmt.Errorf("raftnode: gather time of %v, commit delay of %v: allowed are 0 to a tick (%v)", t.GatherTime, t.CommitDelay, t.Tick)
+		return fmt.Errorf("raftnode: gather time is %v and commit delay is %v: both must be between 0 and one tick (%v)", t.GatherTime, t.CommitDelay, t.Tick)
 	case t.MaxProposal < 1 || t.MaxProposal > 4<<20:
-		return fmt.Errorf("raftnode: proposals of %d bytes: allowed are 1 to 4 MiB", t.MaxProposal)
+		return fmt.Errorf("raftnode: proposal limit is %d bytes: it must be between 1 byte and 4 MiB", t.MaxProposal)
 	case t.MaxUncommitted < 1:
-		return fmt.Errorf("raftnode: %d uncommitted bytes: at least 1", t.MaxUncommitted)
+		return fmt.Errorf("raftnode: limit of uncommitted bytes is %d: it must be at least 1", t.MaxUncommitted)
 	case t.SnapshotBytes < 1 || t.SnapshotSlices < 1 || t.SnapshotHold < 0 || t.SegmentBytes < 1:
 		return fmt.Errorf("raftnode: snapshot bytes %d, slices %d, hold %v, segment bytes %d: all must be positive",
 			t.SnapshotBytes, t.SnapshotSlices, t.SnapshotHold, t.SegmentBytes)
 	case t.ReadRetry < t.Tick || t.ReadTimeout < t.ReadRetry:
-		return fmt.Errorf("raftnode: read retry of %v, read timeout of %v: the retry must be at least a tick (%v), and the timeout at least the retry",
+		return fmt.Errorf("raftnode: read retry is %v and read timeout is %v: the retry must be at least one tick (%v), and the timeout at least the retry",
 			t.ReadRetry, t.ReadTimeout, t.Tick)
 	case t.MaxReads < 1:
-		return fmt.Errorf("raftnode: %d waiting reads: at least 1", t.MaxReads)
+		return fmt.Errorf("raftnode: limit of waiting reads is %d: it must be at least 1", t.MaxReads)
 	case t.ChangeTimeout < t.Tick:
-		return fmt.Errorf("raftnode: change timeout of %v: at least a tick (%v)", t.ChangeTimeout, t.Tick)
+		return fmt.Errorf("raftnode: change timeout is %v: it must be at least one tick (%v)", t.ChangeTimeout, t.Tick)
 	}
 	return nil
 }

@@ -72,15 +72,15 @@ func claimDir(filesystem disk.FS, dir string, self Identity, level int) (*dataDi
 		return nil, err
 	}
 	if found.Cluster != self.Cluster || found.Node != self.Node && !(d.stored.Joined && found.Name == self.Name) {
-		return nil, fmt.Errorf("%w: %s belongs to node %v (%q) of cluster %x; this is node %v (%q) of cluster %x; nothing was changed: check the directory, and the node's name and cluster",
+		return nil, fmt.Errorf("%w: %s belongs to node %v (%q) of cluster %x, but this is node %v (%q) of cluster %x; nothing was changed: check --data-dir, --name and --cluster",
 			ErrWrongDir, dir, found.Node, found.Name, found.Cluster, self.Node, self.Name, self.Cluster)
 	}
 	if d.stored.Floor > level {
-		return nil, fmt.Errorf("%w: %s needs a program that supports level %d of a cell, this one supports levels up to %d; nothing was changed: start the program that ran here before, or a newer one",
+		return nil, fmt.Errorf("%w: %s requires feature level %d, but this binary supports up to level %d; nothing was changed: use the version that ran here before, or a newer one",
 			ErrOldProgram, dir, d.stored.Floor, level)
 	}
 	if d.stored.Removed {
-		return nil, fmt.Errorf("%w, and %s is its directory; %s", ErrRemoved, dir, comeBack(self.Name))
+		return nil, fmt.Errorf("%w (data directory %s); %s", ErrRemoved, dir, comeBack(self.Name))
 	}
 	if d.stored.Differs != 0 {
 		return nil, d.differs()
@@ -91,7 +91,7 @@ func claimDir(filesystem disk.FS, dir string, self Identity, level int) (*dataDi
 
 // comeBack says how a node that was removed becomes a member again.
 func comeBack(name string) string {
-	return fmt.Sprintf("to have it back, start it with an empty directory and run: conch members add %s ADDRESS", name)
+	return fmt.Sprintf("to add it again, start it with an empty directory and run: conch members add %s ADDRESS", name)
 }
 
 // join gives the directory an id of its own, durably, with which the node can be added to a group that exists. The one
@@ -106,7 +106,7 @@ func (d *dataDir) join(level int, learner bool) (id NodeID, changed bool, err er
 	}
 	before := d.stored
 	changed = !d.stored.Joined
-	d.stored.Node, d.stored.Joined, d.stored.Learner = id.String(), true, learner
+	d.stored.Node, d.stored.Joined, d.stored.Learner = id.encoded(), true, learner
 	d.stored.Version, d.stored.Floor = 2, max(d.stored.Floor, level)
 	if err := d.write(); err != nil {
 		d.stored = before
@@ -138,7 +138,7 @@ func (d *dataDir) distrust(index uint64) error {
 }
 
 func (d *dataDir) differs() error {
-	return fmt.Errorf("%w at entry %d; to take their state, empty %s, start the node and run: conch members replace %s",
+	return fmt.Errorf("%w at entry %d; to resynchronize it, empty %s, start the node and run: conch members replace %s",
 		ErrDiffers, d.stored.Differs, d.path, d.self.Name)
 }
 
@@ -149,7 +149,7 @@ func (d *dataDir) create() error {
 		return fmt.Errorf("raftnode: list %s: %w", d.path, err)
 	}
 	if err == nil {
-		return fmt.Errorf("raftnode: %s has data, but not the file %q that names its node; nothing was changed: restore the file, or use another directory",
+		return fmt.Errorf("raftnode: %s contains data, but the node's identity file %q is missing; nothing was changed: restore the file, or use another directory",
 			d.path, identityFile)
 	}
 	if _, err := d.fs.List(path.Join(d.path, RecoveredDir)); err == nil {
@@ -165,11 +165,11 @@ func (d *dataDir) create() error {
 func (d *dataDir) draw() error {
 	var b [8]byte
 	if _, err := crand.Read(b[:]); err != nil {
-		return fmt.Errorf("raftnode: get a random number for the data directory: %w", err)
+		return fmt.Errorf("raftnode: generate a random id for the data directory: %w", err)
 	}
 	d.self.Directory = binary.LittleEndian.Uint64(b[:]) | 1
 	d.stored = storedIdentity{
-		Version: 1, Cluster: strconv.FormatUint(d.self.Cluster, 16), Node: d.self.Node.String(), Name: d.self.Name,
+		Version: 1, Cluster: strconv.FormatUint(d.self.Cluster, 16), Node: d.self.Node.encoded(), Name: d.self.Name,
 		Directory: strconv.FormatUint(d.self.Directory, 16),
 	}
 	return nil
@@ -185,7 +185,7 @@ func (d *dataDir) read() (Identity, error) {
 		return Identity{}, err
 	}
 	if s.Version < 1 || s.Version > 2 {
-		return Identity{}, fmt.Errorf("raftnode: %s has version %d, this program reads versions up to 2: start the program that wrote it, or a newer one", name, s.Version)
+		return Identity{}, fmt.Errorf("raftnode: %s has format version %d, but this binary reads up to version 2: use the binary that wrote it, or a newer one", name, s.Version)
 	}
 	cluster, err1 := strconv.ParseUint(s.Cluster, 16, 64)
 	node, err2 := strconv.ParseUint(s.Node, 16, 64)
@@ -252,7 +252,7 @@ func readChecked(filesystem disk.FS, name string, max int64, v any) error {
 	defer f.Close()
 	size, err := f.Size()
 	if err == nil && size > max {
-		err = fmt.Errorf("it has %d bytes, at most %d are allowed", size, max)
+		err = fmt.Errorf("file too large: %d bytes (limit %d)", size, max)
 	}
 	b := make([]byte, min(size, max))
 	if err == nil && len(b) > 0 {
@@ -263,7 +263,7 @@ func readChecked(filesystem disk.FS, name string, max int64, v any) error {
 	}
 	line, sum, _ := strings.Cut(string(b), "\n")
 	if want := checksum(line); strings.TrimSpace(sum) != want {
-		return fmt.Errorf("raftnode: %s is damaged: its checksum is %s and not the %.16q it states; restore the file from a copy, or start the node with an empty directory and replace it: conch members replace NAME",
+		return fmt.Errorf("raftnode: %s is corrupt: its checksum is %s, expected %.16q; restore the file from a copy, or start the node with an empty directory and run: conch members replace NAME",
 			name, want, strings.TrimSpace(sum))
 	}
 	if err := json.Unmarshal([]byte(line), v); err != nil {

@@ -36,7 +36,7 @@ func TestDataDirectoryIsOneNodes(t *testing.T) {
 	if err := f.fs[0].FlipBit("/data/identity", 20, 1); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := NewHost(f.config(0)); err == nil || !strings.Contains(err.Error(), "damaged") {
+	if _, err := NewHost(f.config(0)); err == nil || !strings.Contains(err.Error(), "corrupt") {
 		t.Errorf("with a damaged identity: %v", err)
 	}
 	if err := f.fs[0].FlipBit("/data/identity", 20, 1); err != nil {

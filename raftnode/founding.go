@@ -153,7 +153,7 @@ func (q inquiry) answer(id NodeID) answer {
 }
 
 // notReached is the reason why most nodes do not answer.
-const notReached = "not reached"
+const notReached = "unreachable"
 
 // others returns the listed nodes except this one.
 func (q inquiry) others() []Member {
@@ -179,7 +179,7 @@ func (q inquiry) decide() (step, string) {
 			}
 		case a.Stage == stageReleased:
 		case a.Stage == stageJoining:
-			return stepWait, fmt.Sprintf("%s waits for a cell that adds it, and founds none: start it with an empty directory, or correct --initial-cluster", m.Name)
+			return stepWait, fmt.Sprintf("%s is waiting to be added to an existing cluster and cannot bootstrap: start it with an empty directory, or correct --initial-cluster", m.Name)
 		case a.Stage != stageEmpty && a.Stage != stageAgreed:
 			return stepWait, fmt.Sprintf("waiting for %s at %s, which is starting", m.Name, m.Address)
 		case !sameNodes(membersOf(a.Founders), founders):
@@ -197,7 +197,7 @@ func (q inquiry) decide() (step, string) {
 	case len(missing) > 0:
 		return stepWait, q.unreached(missing)
 	case !all:
-		return stepWait, "waiting for the other nodes to agree on the founding"
+		return stepWait, "waiting for the other nodes to agree on the initial members"
 	}
 	return stepBegin, ""
 }
@@ -212,8 +212,8 @@ func (q inquiry) existing() (next step, why string, exists bool) {
 		}
 		switch a.Knows {
 		case knowsOther:
-			return stepWait, q.asksToJoin(fmt.Sprintf("%s knows this node with another data directory, and what it promised is lost with that one", m.Name),
-				"give this node that directory back (is the disk mounted?), or replace it: conch members replace "+q.name()), true
+			return stepWait, q.asksToJoin(fmt.Sprintf("%s knows this node with a different data directory, so its votes and log are lost", m.Name),
+				"restore the original directory (is the disk mounted?), or run conch members replace "+q.name()), true
 		case knowsMember:
 			own = &m
 		default:
@@ -229,12 +229,12 @@ func (q inquiry) existing() (next step, why string, exists bool) {
 		if sameNodes(membersOf(a.Founders), q.agreed) {
 			return stepBegin, "", true
 		}
-		return stepWait, fmt.Sprintf("%s began with %s, and this data directory has agreed to begin with %s: start this node with an empty directory",
+		return stepWait, fmt.Sprintf("%s bootstrapped with %s, but this data directory agreed to bootstrap with %s: start this node with an empty directory",
 			own.Name, namesOf(membersOf(a.Founders)), namesOf(q.agreed)), true
 	case foreign != nil:
-		return stepWait, q.asksToJoin(fmt.Sprintf("%s has a cell already, whose members are %s, and this node is none of them",
+		return stepWait, q.asksToJoin(fmt.Sprintf("%s already belongs to a cluster with the members %s, and this node is not a member",
 			foreign.Name, strings.Join(q.answers[foreign.ID].Members, ", ")),
-			fmt.Sprintf("add it: conch members add %s %s, or correct --initial-cluster", q.name(), q.address())), true
+			fmt.Sprintf("run conch members add %s %s, or correct --initial-cluster", q.name(), q.address())), true
 	}
 	return stepWait, "", false
 }
@@ -247,7 +247,7 @@ func (q inquiry) asksToJoin(why, remedy string) string {
 		}
 	}
 	if q.joins {
-		return why + "; it has asked to be added"
+		return why + "; this node has requested to join"
 	}
 	return why + ": " + remedy
 }
@@ -278,14 +278,14 @@ func (q inquiry) unreached(missing []Member) string {
 	}
 	text := fmt.Sprintf("waiting for %s; start %s", strings.Join(parts, ", "), what)
 	if gone := len(missing) + len(q.without); 2*gone < len(q.founders()) {
-		text += ", or say --found-without " + strings.Join(append(namesOfIDs(q.founders(), q.without), names...), ",")
+		text += ", or use --bootstrap-without " + strings.Join(append(namesOfIDs(q.founders(), q.without), names...), ",")
 	}
 	return text + q.bound()
 }
 
 // differs says that another node has another list.
 func (q inquiry) differs(m Member, a answer) string {
-	return fmt.Sprintf("%s has the nodes %s in --initial-cluster, and this node has %s: make the lists the same%s",
+	return fmt.Sprintf("%s has %s in --initial-cluster, but this node has %s: use the same list on all nodes%s",
 		m.Name, namesOf(membersOf(a.Founders)), namesOf(q.founders()), q.bound())
 }
 
@@ -294,7 +294,7 @@ func (q inquiry) bound() string {
 	if q.agreed == nil || sameNodes(q.agreed, q.list) {
 		return ""
 	}
-	return fmt.Sprintf(". This data directory has agreed to found a cell with %s, which counts and not --initial-cluster (%s): to begin with another list, empty the directories of all these nodes",
+	return fmt.Sprintf(". This data directory already agreed to bootstrap with %s, which overrides --initial-cluster (%s): to use another list, empty the data directories of all these nodes",
 		namesOf(q.agreed), namesOf(q.list))
 }
 
@@ -360,7 +360,7 @@ func readFounders(filesystem disk.FS, dir string) ([]Member, error) {
 	}
 	list := membersOf(s.Founders)
 	if s.Version != 1 || len(list) == 0 {
-		return nil, fmt.Errorf("raftnode: %s has version %d and %d nodes, this program reads version 1 with at least one node: start the program that wrote it, or a newer one", name, s.Version, len(list))
+		return nil, fmt.Errorf("raftnode: %s has format version %d and %d nodes, but this binary reads version 1 with at least one node: use the binary that wrote it, or a newer one", name, s.Version, len(list))
 	}
 	return list, nil
 }
@@ -381,7 +381,7 @@ func writeFounders(filesystem disk.FS, dir string, list []Member) error {
 func storedMembers(list []Member) []storedMember {
 	var out []storedMember
 	for _, m := range list {
-		out = append(out, storedMember{ID: m.ID.String(), Name: m.Name})
+		out = append(out, storedMember{ID: m.ID.encoded(), Name: m.Name})
 	}
 	return out
 }

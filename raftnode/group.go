@@ -294,7 +294,7 @@ func (g *Group) fail(reason error) {
 // end closes the replica, and ends all waiting requests with an error.
 func (g *Group) end(err error) {
 	if !errors.Is(err, ErrStopped) && !errors.Is(err, ErrInvited) {
-		g.log.Error().Err(err).Msg("the group has stopped because of a failure")
+		g.log.Error().Err(err).Msg("Raft group stopped after a failure")
 	}
 	g.inbox.close()
 	g.in, g.do = g.inbox.take(g.in, g.do)

@@ -58,7 +58,7 @@ var _ Receiver = (*Host)(nil)
 func NewHost(cfg HostConfig) (*Host, error) {
 	id := cfg.Identity
 	if id.Cluster == 0 || id.Node == 0 || id.Node >= maxNodeID || len(id.Name) > maxName {
-		return nil, fmt.Errorf("raftnode: cluster %x, node %v, name %q: cluster and node must not be 0, node ids are at most %v, and names have at most %d bytes",
+		return nil, fmt.Errorf("raftnode: invalid identity (cluster %x, node %v, name %q): cluster and node must not be 0, the node id must be at most %v, and the name at most %d bytes",
 			id.Cluster, id.Node, id.Name, maxNodeID-1, maxName)
 	}
 	cfg.FS = cmp.Or[disk.FS](cfg.FS, disk.OS{})
@@ -95,11 +95,11 @@ func NewHost(cfg HostConfig) (*Host, error) {
 // claim locks the data directory and checks that it belongs to this node.
 func (h *Host) claim() error {
 	if err := h.cfg.FS.MkdirAll(h.cfg.Dir); err != nil {
-		return fmt.Errorf("raftnode: make the data directory %s: %w", h.cfg.Dir, err)
+		return fmt.Errorf("raftnode: create data directory %s: %w", h.cfg.Dir, err)
 	}
 	lock, err := h.cfg.FS.Lock(path.Join(h.cfg.Dir, lockFile))
 	if err != nil {
-		return fmt.Errorf("raftnode: the data directory %s cannot be used: %w", h.cfg.Dir, err)
+		return fmt.Errorf("raftnode: cannot use data directory %s: %w", h.cfg.Dir, err)
 	}
 	h.dir, err = claimDir(h.cfg.FS, h.cfg.Dir, h.cfg.Identity, h.cfg.Level)
 	if err == nil {
@@ -197,7 +197,7 @@ func validateCell(name string) error {
 		ok = ok && (c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || c == '-')
 	}
 	if !ok {
-		return fmt.Errorf("raftnode: cell name %q: allowed are 1 to 63 lower-case letters, digits and hyphens", name)
+		return fmt.Errorf("raftnode: invalid cell name %q: it must be 1 to 63 lower-case letters, digits and hyphens", name)
 	}
 	return nil
 }

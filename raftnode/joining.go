@@ -50,12 +50,12 @@ func (h *Host) Invite(ctx context.Context, group GroupID, in Invitation) (Member
 		case err == nil:
 			answered = time.Now()
 		case time.Since(answered) >= inviteTimeout || ctx.Err() != nil:
-			return Member{}, fmt.Errorf("%w: no node can be added at %s, which must be the peer address of one that runs with an empty directory: %w", ErrNotInvited, address, err)
+			return Member{}, fmt.Errorf("%w: %s must be the peer address of a running node with an empty data directory: %w", ErrNotInvited, address, err)
 		}
 		select { // it starts
 		case <-time.After(100 * time.Millisecond):
 		case <-ctx.Done():
-			return Member{}, fmt.Errorf("%w: the node at %s is starting, and was not ready in time", ErrNotInvited, address)
+			return Member{}, fmt.Errorf("%w: the node at %s is still starting: retry in a moment", ErrNotInvited, address)
 		}
 	}
 }
@@ -66,7 +66,7 @@ func (h *Host) inviteOnce(ctx context.Context, group GroupID, address string, qu
 		return a, err
 	}
 	if err := json.Unmarshal(b, &a); err != nil {
-		return a, fmt.Errorf("raftnode: an answer that cannot be read: %w", err)
+		return a, fmt.Errorf("raftnode: cannot decode a peer's response: %w", err)
 	}
 	return a, nil
 }
@@ -89,9 +89,9 @@ func (h *Host) invited(g *Group, in *invitation) answer {
 	case in.Name != a.Name:
 		a.Refusal = fmt.Sprintf("its name is %q, not %q", a.Name, in.Name)
 	case g.hadData || len(g.Status().Members) > 0:
-		a.Refusal = "it has data already; a new member begins with an empty directory"
+		a.Refusal = "it already has data; a new member must start with an empty directory"
 	case in.Level > h.cfg.Level:
-		a.Refusal = fmt.Sprintf("its program knows levels up to %d, and the cell has level %d: start a newer one there", h.cfg.Level, in.Level)
+		a.Refusal = fmt.Sprintf("its version supports up to feature level %d, but the cluster is at level %d: upgrade it first", h.cfg.Level, in.Level)
 	}
 	if a.Refusal != "" {
 		a.Stage = stageMember
@@ -108,7 +108,7 @@ func (h *Host) invited(g *Group, in *invitation) answer {
 		h.fail(err)
 		return answer{Stage: stageStarting}
 	}
-	a.Stage, a.Node = stageJoining, id.String()
+	a.Stage, a.Node = stageJoining, id.encoded()
 	if changed {
 		// The leader hears of the id before this node ends; if not, it asks again.
 		time.AfterFunc(50*time.Millisecond, func() { h.fail(ErrInvited) })

@@ -77,7 +77,7 @@ func (l *leadership) caughtUp(id NodeID) error {
 		}
 	})
 	if lag := l.log.last() - min(match, l.log.last()); !active || !follows || lag > l.cfg.Tuning.PromoteLag {
-		return fmt.Errorf("%w: %v has the log up to %d of %d, recently active: %v, replicating: %v; it may lack at most %d entries. Try again later",
+		return fmt.Errorf("%w: %v has replicated %d of %d entries (recently active: %v, replicating: %v), and must be at most %d entries behind. Retry later",
 			ErrNotCaughtUp, id, match, l.log.last(), active, follows, l.cfg.Tuning.PromoteLag)
 	}
 	return nil
@@ -104,7 +104,7 @@ func (l *leadership) beginTransfer(now time.Duration, req TransferRequest) {
 	case req.To == 0 && !l.applied.members.otherVoter(l.cfg.Node):
 		req.Done(fmt.Errorf("%w: there is no other voter", ErrTransferFailed))
 	case req.To != 0 && !l.applied.members.voter(req.To):
-		req.Done(fmt.Errorf("%w: %v is no voter of the group", ErrTransferFailed, req.To))
+		req.Done(fmt.Errorf("%w: %v is not a voter", ErrTransferFailed, req.To))
 	default:
 		l.transfer = &transfer{to: req.To, done: req.Done, deadline: now + 2*l.electionTime()}
 		l.checkTransfer(now)
@@ -131,11 +131,11 @@ func (l *leadership) checkTransfer(now time.Duration) {
 	case l.role != Leader && l.leader != 0 && (l.leader == t.to || t.to == 0):
 		l.endTransfer(nil)
 	case l.role != Leader && l.leader != 0:
-		l.endTransfer(fmt.Errorf("%w: %v leads instead of %v", ErrTransferFailed, l.leader, t.to))
+		l.endTransfer(fmt.Errorf("%w: %v became leader instead of %v", ErrTransferFailed, l.leader, t.to))
 	case l.role != Leader && !t.begun:
-		l.endTransfer(fmt.Errorf("%w: this node lost leadership before the transfer began, and knows no leader", ErrTransferFailed))
+		l.endTransfer(fmt.Errorf("%w: this node lost leadership before the transfer started, and there is no leader", ErrTransferFailed))
 	case t.begun && now >= t.deadline:
-		l.endTransfer(fmt.Errorf("%w: %v did not take over in time", ErrTransferFailed, t.to))
+		l.endTransfer(fmt.Errorf("%w: %v did not become leader in time", ErrTransferFailed, t.to))
 	case !t.begun:
 		to := t.to
 		if to == 0 {
@@ -192,7 +192,7 @@ func (l *leadership) disconnected(now time.Duration, id NodeID) {
 	if id != l.leader || l.role == Learner {
 		return
 	}
-	l.cfg.Logger.Info().Stringer("leader", id).Str("leader_name", l.applied.members.name(id)).Msg("the connection to the leader broke")
+	l.cfg.Logger.Info().Stringer("leader", id).Str("leader_name", l.applied.members.name(id)).Msg("lost the connection to the leader")
 	l.searchLeader(now, id)
 }
 
@@ -308,7 +308,7 @@ func (l *leadership) checkDisk(now time.Duration, in *Inputs) {
 		return
 	}
 	l.cfg.Logger.Warn().Dur("sync", p.synced).Int("syncs", p.slow).
-		Msg("leadership is handed over because of a slow disk")
+		Msg("transferring leadership because the disk is slow")
 	p.slow, p.gaveUpAt = 0, now
 	l.beginTransfer(now, TransferRequest{Done: func(err error) {
 		if err != nil {

@@ -192,7 +192,7 @@ func parseHardState(b []byte) (*raftpb.HardState, error) {
 		return newHardState(0, 0, 0), nil
 	}
 	if len(b) != hardStateBytes || b[0] != hardStateVersion {
-		return nil, fmt.Errorf("raftnode: hard state has %d bytes and version %d, this program reads %d bytes and version %d: start the program that wrote it, or a newer one",
+		return nil, fmt.Errorf("raftnode: hard state has %d bytes and version %d, but this binary reads %d bytes and version %d: use the binary that wrote it, or a newer one",
 			len(b), b[0], hardStateBytes, hardStateVersion)
 	}
 	return newHardState(

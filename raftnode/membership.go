@@ -39,7 +39,7 @@ func newMembership(initial []Member) (membership, error) {
 	slices.SortFunc(m.names, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
 	for _, n := range m.names {
 		if n.Learner {
-			return membership{}, fmt.Errorf("raftnode: initial member %q (%v) is a learner: a group begins with voters only", n.Name, n.ID)
+			return membership{}, fmt.Errorf("raftnode: initial member %q (%v) is a learner: all initial members must be voters", n.Name, n.ID)
 		}
 		if err := n.validate(); err != nil {
 			return membership{}, err
@@ -53,11 +53,11 @@ func newMembership(initial []Member) (membership, error) {
 func (m Member) validate() error {
 	switch {
 	case m.ID == 0 || m.ID >= maxNodeID:
-		return fmt.Errorf("raftnode: member %q has the id %v: allowed are 1 to %x", m.Name, m.ID, uint64(maxNodeID-1))
+		return fmt.Errorf("raftnode: member %q has id %v: it must be between 1 and %x", m.Name, m.ID, uint64(maxNodeID-1))
 	case len(m.Name) > maxName:
-		return fmt.Errorf("raftnode: the name of member %v has %d bytes: allowed are %d", m.ID, len(m.Name), maxName)
+		return fmt.Errorf("raftnode: the name of member %v is too long: %d bytes (limit %d)", m.ID, len(m.Name), maxName)
 	case len(m.Address) > maxAddress:
-		return fmt.Errorf("raftnode: the address of member %v has %d bytes: allowed are %d", m.ID, len(m.Address), maxAddress)
+		return fmt.Errorf("raftnode: the address of member %v is too long: %d bytes (limit %d)", m.ID, len(m.Address), maxAddress)
 	}
 	return nil
 }
@@ -66,7 +66,7 @@ func (m Member) validate() error {
 func (m membership) validate() error {
 	for i := 1; i < len(m.names); i++ {
 		if m.names[i].ID == m.names[i-1].ID {
-			return fmt.Errorf("raftnode: member id %v is given twice (%q and %q)", m.names[i].ID, m.names[i-1].Name, m.names[i].Name)
+			return fmt.Errorf("raftnode: duplicate member id %v (%q and %q)", m.names[i].ID, m.names[i-1].Name, m.names[i].Name)
 		}
 	}
 	return validateConf(m.conf)
@@ -206,13 +206,13 @@ func (m membership) encode() []byte {
 // cannot use.
 func decodeMembership(b []byte) (membership, error) {
 	if len(b) == 0 || b[0] != membershipVersion {
-		return membership{}, fmt.Errorf("raftnode: membership of %d bytes has an unknown version, this program reads version %d: start the program that wrote it, or a newer one", len(b), membershipVersion)
+		return membership{}, fmt.Errorf("raftnode: membership record of %d bytes has an unknown version, and this binary reads version %d: use the binary that wrote it, or a newer one", len(b), membershipVersion)
 	}
 	r := record.NewReader(b[1:])
 	count := func(limit int) int {
 		n := r.Count()
 		if n > limit {
-			r.Fail("%d elements: at most %d are allowed", n, limit)
+			r.Fail("too many elements: %d (limit %d)", n, limit)
 			return 0
 		}
 		return n
@@ -235,7 +235,7 @@ func decodeMembership(b []byte) (membership, error) {
 		m.removed = append(m.removed, NodeID(r.Uint()))
 	}
 	if err := r.Done(); err != nil {
-		return membership{}, fmt.Errorf("raftnode: membership of %d bytes is damaged: %w", len(b), err)
+		return membership{}, fmt.Errorf("raftnode: membership record of %d bytes is corrupt: %w", len(b), err)
 	}
 	return m, m.validate()
 }
@@ -243,26 +243,26 @@ func decodeMembership(b []byte) (membership, error) {
 // validateConf reports what is wrong with a configuration. Raft itself would panic.
 func validateConf(cs *raftpb.ConfState) error {
 	if len(cs.GetVoters()) == 0 {
-		return errors.New("raftnode: a configuration without voters")
+		return errors.New("raftnode: the configuration has no voters")
 	}
 	for _, ids := range [][]uint64{cs.GetVoters(), cs.GetLearners(), cs.GetVotersOutgoing(), cs.GetLearnersNext()} {
 		if len(ids) > maxMembers {
-			return fmt.Errorf("raftnode: a configuration with %d nodes of one kind: allowed are %d", len(ids), maxMembers)
+			return fmt.Errorf("raftnode: the configuration has too many voters or learners: %d (limit %d)", len(ids), maxMembers)
 		}
 		for _, id := range ids {
 			if id == 0 || NodeID(id) >= maxNodeID {
-				return fmt.Errorf("raftnode: a configuration with the node id %x: allowed are 1 to %x", id, uint64(maxNodeID-1))
+				return fmt.Errorf("raftnode: the configuration has node id %x: it must be between 1 and %x", id, uint64(maxNodeID-1))
 			}
 		}
 	}
 	t := tracker.MakeProgressTracker(1, 0)
 	cfg, _, err := confchange.Restore(confchange.Changer{Tracker: t, LastIndex: 1}, cs)
 	if err != nil {
-		return fmt.Errorf("raftnode: a configuration that contradicts itself (%v): %w", cs, err)
+		return fmt.Errorf("raftnode: inconsistent configuration (%v): %w", cs, err)
 	}
 	t.Config = cfg
 	if err := cs.Equivalent(t.ConfState()); err != nil {
-		return fmt.Errorf("raftnode: a configuration that contradicts itself: %w", err)
+		return fmt.Errorf("raftnode: inconsistent configuration: %w", err)
 	}
 	return nil
 }
@@ -307,7 +307,7 @@ func possible(cs *raftpb.ConfState, cc *raftpb.ConfChangeV2) error {
 		return err
 	}
 	if len(cfg.Voters[0]) == 0 {
-		return errors.New("it would leave no voter")
+		return errors.New("no voter would remain")
 	}
 	return nil
 }
@@ -319,12 +319,12 @@ func validateChange(cc *raftpb.ConfChangeV2) error {
 	}
 	for _, c := range cc.GetChanges() {
 		if c == nil || c.GetNodeId() == 0 || NodeID(c.GetNodeId()) >= maxNodeID {
-			return fmt.Errorf("change of node %x: allowed are 1 to %x", c.GetNodeId(), uint64(maxNodeID-1))
+			return fmt.Errorf("invalid node id %x in a change: it must be between 1 and %x", c.GetNodeId(), uint64(maxNodeID-1))
 		}
 		switch c.GetType() {
 		case raftpb.ConfChangeAddNode, raftpb.ConfChangeAddLearnerNode, raftpb.ConfChangeRemoveNode:
 		default:
-			return fmt.Errorf("unknown kind of change %d", c.GetType())
+			return fmt.Errorf("unknown change type %d", c.GetType())
 		}
 	}
 	return nil

@@ -76,8 +76,8 @@ func (r *Replica) stepParked() {
 // While members change, correct peers send messages that fail for these reasons: the sender does not know yet that it has left, or
 // this replica does not know yet that the sender is a member.
 var (
-	errLeft      = errors.New("that node was removed from the group")
-	errNotMember = errors.New("not a member of the group")
+	errLeft      = errors.New("the sender was removed from the cluster")
+	errNotMember = errors.New("the sender is not a member")
 )
 
 // checked reports whether a message is valid. Those that no correct peer sends are counted, and logged at the 1st, 2nd, 4th, 8th time
@@ -90,12 +90,12 @@ func (r *Replica) checked(from NodeID, m *raftpb.Message) bool {
 		return true
 	}
 	if errors.Is(err, errLeft) || errors.Is(err, errNotMember) {
-		r.cfg.Logger.Debug().Err(err).Msg("a message of a node that is no member was dropped")
+		r.cfg.Logger.Debug().Err(err).Msg("dropped a message from a non-member")
 		return false
 	}
 	r.refused++
 	if bits.OnesCount64(r.refused) == 1 {
-		r.cfg.Logger.Warn().Err(err).Uint64("refused", r.refused).Msg("a message was refused")
+		r.cfg.Logger.Warn().Err(err).Uint64("refused", r.refused).Msg("rejected an invalid Raft message")
 	}
 	return false
 }
@@ -126,7 +126,7 @@ func (c messageCheck) check(from NodeID, m *raftpb.Message) error {
 		return fmt.Errorf("%w: empty", ErrBadMessage)
 	}
 	if err := c.checkEnvelope(from, m); err != nil {
-		return fmt.Errorf("%w: %v from %v to %x, term %d: %w", ErrBadMessage, m.GetType(), from, m.GetTo(), m.GetTerm(), err)
+		return fmt.Errorf("%w: %v from %v to %v, term %d: %w", ErrBadMessage, m.GetType(), from, NodeID(m.GetTo()), m.GetTerm(), err)
 	}
 	if err := c.checkContent(from, m); err != nil {
 		return fmt.Errorf("%w: %v from %v, term %d: %w", ErrBadMessage, m.GetType(), from, m.GetTerm(), err)
@@ -138,23 +138,23 @@ func (c messageCheck) check(from NodeID, m *raftpb.Message) error {
 func (c messageCheck) checkEnvelope(from NodeID, m *raftpb.Message) error {
 	switch sender := NodeID(m.GetFrom()); {
 	case sender != from:
-		return fmt.Errorf("it names %v as its sender", sender)
+		return fmt.Errorf("the message claims to be from %v", sender)
 	case sender == 0 || sender >= maxNodeID || sender == c.self:
-		return fmt.Errorf("no peer has the id %v", sender)
+		return fmt.Errorf("invalid sender id %v", sender)
 	case NodeID(m.GetTo()) != c.self:
 		return fmt.Errorf("it is not for this node, %v", c.self)
 	case c.members.wasRemoved(sender):
 		return errLeft
 	case m.GetType() == raftpb.MsgReadIndex && m.GetTerm() != 0:
-		return fmt.Errorf("a read carries no term")
+		return fmt.Errorf("a read request must not have a term")
 	case m.GetType() != raftpb.MsgReadIndex && (m.GetTerm() == 0 || m.GetTerm() > maxTerm):
 		return fmt.Errorf("the term must be 1 to %d", uint64(maxTerm))
 	case len(m.GetResponses()) != 0:
-		return fmt.Errorf("it carries %d messages inside", len(m.GetResponses()))
+		return fmt.Errorf("unexpected nested messages: %d", len(m.GetResponses()))
 	case m.GetType() != raftpb.MsgSnap && m.GetSnapshot() != nil:
-		return fmt.Errorf("it carries a snapshot")
+		return fmt.Errorf("unexpected snapshot")
 	case m.GetType() != raftpb.MsgApp && m.GetType() != raftpb.MsgReadIndex && m.GetType() != raftpb.MsgReadIndexResp && len(m.GetEntries()) != 0:
-		return fmt.Errorf("it carries %d entries", len(m.GetEntries()))
+		return fmt.Errorf("unexpected entries: %d", len(m.GetEntries()))
 	}
 	return nil
 }
@@ -186,11 +186,11 @@ func (c messageCheck) checkContent(from NodeID, m *raftpb.Message) error {
 		return c.checkHeartbeatAnswer(from, m)
 	case raftpb.MsgReadIndex, raftpb.MsgReadIndexResp:
 		if n := len(m.GetEntries()); n != 1 || m.GetEntries()[0] == nil || len(m.GetEntries()[0].GetData()) != readContextBytes {
-			return fmt.Errorf("%d entries, want one with a context of %d bytes", n, readContextBytes)
+			return fmt.Errorf("got %d entries, expected one with a context of %d bytes", n, readContextBytes)
 		}
 		return c.checkMember(from)
 	}
-	return fmt.Errorf("messages of type %d are never sent between nodes", m.GetType())
+	return fmt.Errorf("message type %d is not valid between nodes", m.GetType())
 }
 
 func (c messageCheck) checkMember(from NodeID) error {
@@ -204,15 +204,15 @@ func (c messageCheck) checkMember(from NodeID) error {
 func (c messageCheck) checkAppend(m *raftpb.Message) error {
 	index, term := m.GetIndex(), m.GetLogTerm()
 	if term > m.GetTerm() {
-		return fmt.Errorf("entries after one of term %d", term)
+		return fmt.Errorf("the previous entry has the future term %d", term)
 	}
 	if index > 1<<62 {
-		return fmt.Errorf("entries after index %d", index)
+		return fmt.Errorf("the previous index %d is out of range", index)
 	}
 	for _, e := range m.GetEntries() {
 		switch {
 		case e == nil:
-			return fmt.Errorf("no entry after index %d", index)
+			return fmt.Errorf("missing entry after index %d", index)
 		case e.GetIndex() != index+1:
 			return fmt.Errorf("entry %d follows entry %d", e.GetIndex(), index)
 		case e.GetTerm() < term || e.GetTerm() > m.GetTerm() || e.GetTerm() == 0:
@@ -241,24 +241,24 @@ func parseChange(e *raftpb.Entry) (*raftpb.ConfChangeV2, error) {
 	case raftpb.EntryConfChange:
 		one := &raftpb.ConfChange{}
 		if err := proto.Unmarshal(e.GetData(), one); err != nil {
-			return nil, fmt.Errorf("change of members: %w", err)
+			return nil, fmt.Errorf("membership change: %w", err)
 		}
 		return one.AsV2(), validateChange(one.AsV2())
 	case raftpb.EntryConfChangeV2:
 		cc := &raftpb.ConfChangeV2{}
 		if err := proto.Unmarshal(e.GetData(), cc); err != nil {
-			return nil, fmt.Errorf("change of members: %w", err)
+			return nil, fmt.Errorf("membership change: %w", err)
 		}
 		return cc, validateChange(cc)
 	}
-	return nil, fmt.Errorf("unknown type %d", e.GetType())
+	return nil, fmt.Errorf("unknown entry type %d", e.GetType())
 }
 
 // checkSnapshot checks a snapshot's metadata. Its content was checked when the file was received.
 func (c messageCheck) checkSnapshot(m *raftpb.Message) error {
 	meta := m.GetSnapshot().GetMetadata()
 	if meta.GetIndex() == 0 || meta.GetTerm() == 0 || meta.GetTerm() > m.GetTerm() || meta.GetIndex() > 1<<62 {
-		return fmt.Errorf("snapshot at index %d of term %d", meta.GetIndex(), meta.GetTerm())
+		return fmt.Errorf("invalid snapshot index %d or term %d", meta.GetIndex(), meta.GetTerm())
 	}
 	return validateConf(meta.GetConfState())
 }
@@ -266,7 +266,7 @@ func (c messageCheck) checkSnapshot(m *raftpb.Message) error {
 // checkAppendAnswer checks that a follower acknowledges only entries that this leader has.
 func (c messageCheck) checkAppendAnswer(from NodeID, m *raftpb.Message) error {
 	if m.GetTerm() == c.term && (m.GetIndex() > c.last || m.GetRejectHint() > c.last) {
-		return fmt.Errorf("it answers for entry %d (hint %d), but the log ends at %d", m.GetIndex(), m.GetRejectHint(), c.last)
+		return fmt.Errorf("it acknowledges entry %d (hint %d), but the log ends at %d", m.GetIndex(), m.GetRejectHint(), c.last)
 	}
 	return c.checkMember(from)
 }
@@ -277,7 +277,7 @@ func (c messageCheck) checkHeartbeatAnswer(from NodeID, m *raftpb.Message) error
 		return err
 	}
 	if n := contextNumber(m.GetContext()); m.GetTerm() == c.term && n > c.heartbeat {
-		return fmt.Errorf("it answers heartbeat %d, but the last one sent was %d", n, c.heartbeat)
+		return fmt.Errorf("it acknowledges heartbeat %d, but the last one sent was %d", n, c.heartbeat)
 	}
 	return c.checkMember(from)
 }
@@ -285,7 +285,7 @@ func (c messageCheck) checkHeartbeatAnswer(from NodeID, m *raftpb.Message) error
 // checkContext checks the size of the context that raft attaches to heartbeats that confirm reads.
 func checkContext(b []byte) error {
 	if len(b) != 0 && len(b) != 8 {
-		return fmt.Errorf("a context of %d bytes, want 0 or 8", len(b))
+		return fmt.Errorf("the context has %d bytes, expected 0 or 8", len(b))
 	}
 	return nil
 }

@@ -1,6 +1,9 @@
 package raftnode
 
-import "strconv"
+import (
+	"fmt"
+	"strconv"
+)
 
 // NodeID identifies a node of a cluster. An id is never reused, not even after its node was removed. Zero is no node.
 type NodeID uint64
@@ -8,8 +11,16 @@ type NodeID uint64
 // maxNodeID is larger than all valid ids. Raft uses the highest numbers itself.
 const maxNodeID NodeID = 1 << 63
 
-// String prints the id in hexadecimal, the form used in messages and logs.
-func (id NodeID) String() string { return strconv.FormatUint(uint64(id), 16) }
+// String returns the id as 16 hexadecimal digits, the form used in messages, logs and the list of members. No node is "0".
+func (id NodeID) String() string {
+	if id == 0 {
+		return "0"
+	}
+	return fmt.Sprintf("%016x", uint64(id))
+}
+
+// encoded returns the id as it is stored in files and sent to peers: hexadecimal, without leading zeros.
+func (id NodeID) encoded() string { return strconv.FormatUint(uint64(id), 16) }
 
 // GroupID identifies a replicated group in a cluster. Zero is no group.
 type GroupID uint64

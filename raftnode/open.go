@@ -38,7 +38,7 @@ func openLog(cfg ReplicaConfig) (openedLog, error) {
 	dir := path.Join(cfg.Dir, logName)
 	for _, dir := range []string{dir, snapshotDir(cfg.Dir)} {
 		if err := cfg.FS.MkdirAll(dir); err != nil {
-			return openedLog{}, fmt.Errorf("raftnode: make the directories of group %v: %w", cfg.Group, err)
+			return openedLog{}, fmt.Errorf("raftnode: create the directories of group %v: %w", cfg.Group, err)
 		}
 	}
 	log, found, err := wal.Open(cfg.FS, dir, wal.Options{
@@ -64,14 +64,14 @@ func (r *Replica) open() (err error) {
 		return fmt.Errorf("raftnode: clean %s: %w", r.snapshots.dir(), err)
 	}
 	if found.Torn > 0 {
-		r.cfg.Logger.Info().Int64("bytes", found.Torn).Msg("an incomplete write was cut from the log")
+		r.cfg.Logger.Info().Int64("bytes", found.Torn).Msg("truncated an incomplete write at the end of the log")
 	}
 	if r.log.hard, err = parseHardState(found.State); err != nil {
 		return err
 	}
 	if found.Base == 0 && r.cfg.Begun {
-		return fmt.Errorf("raftnode: group %v has had data in %s, and its log is gone: what this node promised to others is lost with it, so it was not started. "+
-			"Restore the directory from an intact copy of this very node's last state, or start the node with an empty directory and replace it: conch members replace NAME",
+		return fmt.Errorf("raftnode: the log of group %v is missing from %s: the node cannot start, because its votes and acknowledged entries are lost. "+
+			"Restore the directory from an intact copy of this node's latest state, or start the node with an empty directory and run: conch members replace NAME",
 			r.cfg.Group, r.cfg.Dir)
 	}
 	if found.Base == 0 {
@@ -90,7 +90,7 @@ func logIdentity(cluster uint64, group GroupID) uint64 {
 // begin starts a replica without data: as one of the initial members, or as a new member that waits for a snapshot.
 func (r *Replica) begin(found wal.Contents) error {
 	if len(found.Entries) > 0 {
-		return fmt.Errorf("raftnode: the log of group %v has entries from %d on but no snapshot before them: restore the directory from an intact copy of this node's last state", r.cfg.Group, found.Entries[0].Index)
+		return fmt.Errorf("raftnode: the log of group %v starts at entry %d, but the snapshot before it is missing: restore the directory from an intact copy of this node's latest state", r.cfg.Group, found.Entries[0].Index)
 	}
 	if len(r.cfg.Initial) == 0 {
 		// A new member of a running group: its leader will send a snapshot.
@@ -99,7 +99,7 @@ func (r *Replica) begin(found wal.Contents) error {
 		return nil
 	}
 	if r.log.hard.GetTerm() > firstTerm {
-		return fmt.Errorf("raftnode: group %v is in term %d, so it was joining a running group and cannot begin a new one: start it without initial members, or with an empty directory",
+		return fmt.Errorf("raftnode: cannot bootstrap group %v: it is in term %d, so it was joining an existing cluster; start it without initial members, or with an empty directory",
 			r.cfg.Group, r.log.hard.GetTerm())
 	}
 	members, err := newMembership(r.cfg.Initial)
@@ -107,7 +107,7 @@ func (r *Replica) begin(found wal.Contents) error {
 		return err
 	}
 	if !members.voter(r.cfg.Node) {
-		return fmt.Errorf("raftnode: this node, %v, is not among the initial members of group %v", r.cfg.Node, r.cfg.Group)
+		return fmt.Errorf("raftnode: this node (%v) is not an initial member of group %v", r.cfg.Node, r.cfg.Group)
 	}
 	// 1. Write the snapshot. 2. Write mark and hard state in one frame. After a crash in between, the snapshot is written
 	// again.
@@ -117,25 +117,25 @@ func (r *Replica) begin(found wal.Contents) error {
 	}
 	w, err := snapshot.Create(r.cfg.FS, r.snapshots.dir(), r.snapshots.meta(index, term, members))
 	if err != nil {
-		return fmt.Errorf("raftnode: begin group %v: %w", r.cfg.Group, err)
+		return fmt.Errorf("raftnode: bootstrap group %v: %w", r.cfg.Group, err)
 	}
 	if first := r.cfg.First; first != nil {
 		if err := copyState(w, first.State); err != nil {
 			w.Abort()
-			return fmt.Errorf("raftnode: begin group %v: %w", r.cfg.Group, err)
+			return fmt.Errorf("raftnode: bootstrap group %v: %w", r.cfg.Group, err)
 		}
 	}
 	file, err := w.Commit()
 	if err != nil {
-		return fmt.Errorf("raftnode: begin group %v: %w", r.cfg.Group, err)
+		return fmt.Errorf("raftnode: bootstrap group %v: %w", r.cfg.Group, err)
 	}
 	r.log.hard = newHardState(term, 0, index)
 	err = r.log.disk.wal.Append(wal.Batch{State: appendHardState(nil, r.log.hard), Mark: wal.Mark{Index: index, Term: term}, Sync: true})
 	if err != nil {
-		return fmt.Errorf("raftnode: begin group %v: %w", r.cfg.Group, err)
+		return fmt.Errorf("raftnode: bootstrap group %v: %w", r.cfg.Group, err)
 	}
 	if err := r.snapshots.load(file, index, term); err != nil {
-		return fmt.Errorf("raftnode: begin group %v: %w", r.cfg.Group, err)
+		return fmt.Errorf("raftnode: bootstrap group %v: %w", r.cfg.Group, err)
 	}
 	r.snapshots.files, r.founded = []snapshotFile{{index, term, file}}, true
 	r.log.install(raftSnapshot(index, term, r.applied.members))

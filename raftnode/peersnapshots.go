@@ -45,10 +45,10 @@ func (s *snapshotSends) send(m *raftpb.Message, files []snapshotFile) {
 			path = f.path
 		}
 	}
-	s.cfg.Logger.Info().Stringer("to", to).Str("to_name", s.applied.members.name(to)).Uint64("index", index).Msg("a snapshot is sent")
+	s.cfg.Logger.Info().Stringer("to", to).Str("to_name", s.applied.members.name(to)).Uint64("index", index).Msg("sending a snapshot")
 	s.cfg.Outbox.SendSnapshot(m, func() (io.ReadCloser, error) {
 		if path == "" {
-			return nil, fmt.Errorf("raftnode: the snapshot at index %d was removed meanwhile", index)
+			return nil, fmt.Errorf("raftnode: the snapshot at index %d no longer exists", index)
 		}
 		return openStream(fs, path, meta)
 	})
@@ -61,7 +61,7 @@ func (s *snapshotSends) sent(now time.Duration, end SnapshotResult) {
 		return
 	}
 	if end.Err != nil {
-		s.cfg.Logger.Warn().Stringer("to", end.To).Str("to_name", s.applied.members.name(end.To)).Uint64("index", end.Index).Err(end.Err).Msg("a snapshot was not received")
+		s.cfg.Logger.Warn().Stringer("to", end.To).Str("to_name", s.applied.members.name(end.To)).Uint64("index", end.Index).Err(end.Err).Msg("snapshot transfer failed")
 		delete(s.holds, end.To)
 		s.node.ReportSnapshot(uint64(end.To), raft.SnapshotFailure)
 		return
@@ -152,7 +152,7 @@ func streamHash(m snapshot.Meta) hash.Hash {
 }
 
 // errStream is wrapped when a received snapshot differs from what was sent.
-var errStream = errors.New("raftnode: the snapshot was not received completely")
+var errStream = errors.New("raftnode: incomplete snapshot transfer")
 
 // Spool stores the snapshot that belongs to the message m in a file, verified and durable, and returns the file's path
 // for ReceivedSnapshot. It may run beside the replica's turns. After an error, at most a temporary file is left, which
@@ -203,7 +203,7 @@ func copyChecked(w io.Writer, r io.Reader, h hash.Hash) error {
 		}
 	}
 	if held != sha256.Size || string(h.Sum(nil)) != string(buf[:held]) {
-		return fmt.Errorf("%w: its hash does not match", errStream)
+		return fmt.Errorf("%w: hash mismatch", errStream)
 	}
 	return nil
 }
@@ -212,7 +212,7 @@ func copyChecked(w io.Writer, r io.Reader, h hash.Hash) error {
 // installed before the function returns, or its file is removed.
 func (r *Replica) receiveSnapshot(now time.Duration, s ReceivedSnapshot) error {
 	if s.Message.GetType() != raftpb.MsgSnap || !r.checked(s.From, s.Message) {
-		s.answer(fmt.Errorf("%w: snapshot from node %v refused", ErrBadMessage, s.From))
+		s.answer(fmt.Errorf("%w: rejected a snapshot from node %v", ErrBadMessage, s.From))
 		return r.discard(s)
 	}
 	// Everything earlier is handled and written first, so that the next Ready shows whether raft accepted the snapshot, and
@@ -260,11 +260,11 @@ func (r *Replica) discard(s ReceivedSnapshot) error {
 func (r *Replica) adopt(s *raftpb.Snapshot) error {
 	index := s.GetMetadata().GetIndex()
 	if r.incoming == nil || r.incoming.Message.GetSnapshot().GetMetadata().GetIndex() != index {
-		return fmt.Errorf("raft installs a snapshot at index %d that was not received", index)
+		return fmt.Errorf("cannot install the snapshot at index %d: it was not received", index)
 	}
 	file, err := snapshot.Adopt(r.cfg.FS, r.incoming.Path)
 	if err != nil {
-		return fmt.Errorf("adopt a snapshot: %w", err)
+		return fmt.Errorf("install a received snapshot: %w", err)
 	}
 	r.incoming.Path = file
 	return nil
@@ -288,7 +288,7 @@ func (r *Replica) install(now time.Duration, s *raftpb.Snapshot) error {
 	r.log.install(raftSnapshot(meta.GetIndex(), meta.GetTerm(), r.applied.members))
 	r.log.lacking = false
 	r.lead.role = r.lead.passiveRole()
-	r.cfg.Logger.Info().Uint64("index", meta.GetIndex()).Msg("a snapshot was installed")
+	r.cfg.Logger.Info().Uint64("index", meta.GetIndex()).Msg("snapshot installed")
 	if r.cfg.MembersChanged != nil {
 		r.cfg.MembersChanged(r.applied.members.members(), r.applied.members.removed)
 	}

@@ -41,7 +41,7 @@ func (a answers) quorum(voters []NodeID, self NodeID, now time.Duration) quorum 
 func (q quorum) spare() int { return q.answer - q.needs }
 
 func (q quorum) String() string {
-	return fmt.Sprintf("%d of %d voters answer and %d are needed", q.answer, q.voters, q.needs)
+	return fmt.Sprintf("%d of %d voters are reachable and quorum is %d", q.answer, q.voters, q.needs)
 }
 
 // endangers says why a change of the voters is refused.
@@ -50,9 +50,9 @@ func (a answers) endangers(before, after []NodeID, self NodeID, now time.Duratio
 	switch {
 	case len(after) == 0: // possible refuses it
 	case is.spare() < 0:
-		return fmt.Errorf("%w: then %v; today %v", ErrQuorum, is, was)
+		return fmt.Errorf("%w (after the change, %v; now %v)", ErrQuorum, is, was)
 	case is.spare() == 0 && was.spare() > 0 && !force:
-		return fmt.Errorf("%w: then %v; today %v", ErrNoSpare, is, was)
+		return fmt.Errorf("%w (after the change, %v; now %v)", ErrNoSpare, is, was)
 	}
 	return nil
 }

@@ -140,7 +140,7 @@ func NewReplica(cfg ReplicaConfig) (*Replica, error) {
 		return nil, err
 	}
 	if cfg.Cluster == 0 || cfg.Group == 0 || cfg.Node == 0 || cfg.Node >= maxNodeID {
-		return nil, fmt.Errorf("raftnode: cluster %x, group %v, node %v: none may be 0, and node ids end at %v",
+		return nil, fmt.Errorf("raftnode: invalid identity (cluster %x, group %v, node %v): none may be 0, and the node id must be at most %v",
 			cfg.Cluster, cfg.Group, cfg.Node, maxNodeID-1)
 	}
 	if cfg.Background == nil {

@@ -17,7 +17,7 @@ var (
 	// ErrNotEmpty refuses a data directory that has data in it.
 	ErrNotEmpty = errors.New("the data directory is not empty")
 	// ErrUnfinished: a restore failed and has left files in the directory, which was empty.
-	ErrUnfinished = errors.New("the restored state could not be written")
+	ErrUnfinished = errors.New("failed to write the restored state")
 )
 
 // RestoreConfig describes a group that begins with a given state, and its one member.
@@ -46,11 +46,11 @@ func Restore(cfg RestoreConfig) error {
 		return err
 	}
 	if err := cfg.FS.MkdirAll(cfg.Dir); err != nil {
-		return fmt.Errorf("raftnode: make the data directory %s: %w", cfg.Dir, err)
+		return fmt.Errorf("raftnode: create data directory %s: %w", cfg.Dir, err)
 	}
 	lock, err := cfg.FS.Lock(path.Join(cfg.Dir, lockFile))
 	if err != nil {
-		return fmt.Errorf("raftnode: the data directory %s cannot be used: %w", cfg.Dir, err)
+		return fmt.Errorf("raftnode: cannot use data directory %s: %w", cfg.Dir, err)
 	}
 	defer lock.Close()
 	if err := checkEmpty(cfg.FS, cfg.Dir); err != nil {
@@ -65,7 +65,7 @@ func Restore(cfg RestoreConfig) error {
 	if err != nil {
 		return err
 	}
-	d.stored.Node, d.stored.Joined, d.stored.Begun = id.String(), true, []string{cfg.Cell}
+	d.stored.Node, d.stored.Joined, d.stored.Begun = id.encoded(), true, []string{cfg.Cell}
 	d.stored.Version, d.stored.Floor = 2, cfg.Level
 	// The identity comes last, since no node starts without it where data is.
 	if err = cfg.write(members); err == nil {
@@ -106,17 +106,17 @@ func Reform(cfg RestoreConfig, members []Member) error {
 func checkEmpty(filesystem disk.FS, dir string) error {
 	names, err := filesystem.List(dir)
 	if err != nil {
-		return fmt.Errorf("raftnode: look into %s: %w", dir, err)
+		return fmt.Errorf("raftnode: list %s: %w", dir, err)
 	}
 	names = slices.DeleteFunc(names, func(name string) bool { return name == lockFile })
 	if len(names) > 0 {
-		return fmt.Errorf("%w: %s has the file %q; nothing was changed", ErrNotEmpty, dir, names[0])
+		return fmt.Errorf("%w: %s contains the file %q; nothing was changed", ErrNotEmpty, dir, names[0])
 	}
 	switch _, err := filesystem.List(path.Join(dir, cellsDir)); {
 	case err == nil:
-		return fmt.Errorf("%w: %s has the directory %q; nothing was changed", ErrNotEmpty, dir, cellsDir)
+		return fmt.Errorf("%w: %s contains the directory %q; nothing was changed", ErrNotEmpty, dir, cellsDir)
 	case !errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("raftnode: look into %s: %w", dir, err)
+		return fmt.Errorf("raftnode: list %s: %w", dir, err)
 	}
 	return nil
 }

@@ -62,7 +62,7 @@ func (g *Group) search(s Status) {
 		return
 	}
 	if found.former != "" && !found.known {
-		h.fail(fmt.Errorf("%w, as %s says; %s", ErrRemoved, found.former, comeBack(h.cfg.Identity.Name)))
+		h.fail(fmt.Errorf("%w, according to %s; %s", ErrRemoved, found.former, comeBack(h.cfg.Identity.Name)))
 		return
 	}
 	if err := h.follow(found.places); err != nil {
@@ -71,7 +71,7 @@ func (g *Group) search(s Status) {
 	}
 	trouble := found.trouble()
 	if old := g.trouble.Swap(&trouble); trouble != "" && (old == nil || *old != trouble) {
-		g.log.Warn().Str("reason", trouble).Msg("this node finds no leader")
+		g.log.Warn().Str("reason", trouble).Msg("no leader found")
 	}
 }
 
@@ -146,23 +146,23 @@ func (f *finding) trouble() string {
 	}
 	slices.Sort(f.emptied)
 	slices.Sort(away)
-	recover := fmt.Sprintf("stop %s and run there: conch members recover --data-dir %s", f.self.Name, f.dir)
-	emptied := strings.Join(f.emptied, ", ") + " runs without its data"
+	recover := fmt.Sprintf("stop %s and run on its machine: conch members recover --data-dir %s", f.self.Name, f.dir)
+	emptied := strings.Join(f.emptied, ", ") + " has lost its data"
 	if len(f.emptied) > 1 {
-		emptied = strings.Join(f.emptied, ", ") + " run without their data"
+		emptied = strings.Join(f.emptied, ", ") + " have lost their data"
 	}
 	switch {
 	case f.foreign != "" && !f.known:
-		return fmt.Sprintf("the cell of %s does not know this node: it was restored from a backup, or begun anew, after the data in %s was written. "+
-			"To take part, start this node with an empty directory", f.foreign, f.dir)
+		return fmt.Sprintf("the cluster of %s does not know this node: it was restored from a backup or recreated after the data in %s was written. "+
+			"To join it, start this node with an empty directory", f.foreign, f.dir)
 	case voters-len(f.emptied) <= voters/2:
-		return fmt.Sprintf("a majority of the nodes is lost: %s. Mount their disks again; if those are gone for good, %s", emptied, recover)
+		return fmt.Sprintf("quorum lost: %s. Mount the disks again; if the data is permanently lost, %s", emptied, recover)
 	case voters-len(f.emptied)-len(away) <= voters/2:
-		text := "a majority of the nodes is away: start " + strings.Join(away, ", ")
+		text := "quorum lost: start " + strings.Join(away, ", ")
 		if len(f.emptied) > 0 {
 			text += "; " + emptied
 		}
-		return text + "; if their data is lost for good, " + recover
+		return text + "; if their data is permanently lost, " + recover
 	}
 	return ""
 }

@@ -62,11 +62,11 @@ func TestTrouble(t *testing.T) {
 	}{
 		"an election goes on":  {[]answer{from("n2", knows), from("n3", knows)}, ""},
 		"one is away":          {[]answer{from("n2", knows)}, ""},
-		"two are away":         {nil, "a majority of the nodes is away: start n2, n3; if their data is lost for good, stop n1 and run there: conch members recover --data-dir /data"},
+		"two are away":         {nil, "quorum lost: start n2, n3; if their data is permanently lost, stop n1 and run on its machine: conch members recover --data-dir /data"},
 		"one lost its disk":    {[]answer{from("n2", knows), from("n3", empty)}, ""},
-		"one lost, one away":   {[]answer{from("n3", empty)}, "start n2; n3 runs without its data"},
-		"two lost their disks": {[]answer{from("n2", empty), from("n3", answer{Stage: stageJoining})}, "a majority of the nodes is lost: n2, n3 run without"},
-		"a restored cell":      {[]answer{from("n2", answer{Stage: stageMember, Knows: knowsNotMember})}, "the cell of n2 does not know this node: it was restored from a backup"},
+		"one lost, one away":   {[]answer{from("n3", empty)}, "start n2; n3 has lost its data"},
+		"two lost their disks": {[]answer{from("n2", empty), from("n3", answer{Stage: stageJoining})}, "quorum lost: n2, n3 have lost their data"},
+		"a restored cell":      {[]answer{from("n2", answer{Stage: stageMember, Knows: knowsNotMember})}, "the cluster of n2 does not know this node: it was restored from a backup"},
 		"both":                 {[]answer{from("n2", answer{Stage: stageMember, Knows: knowsNotMember}), from("n3", knows)}, ""},
 	} {
 		f := finding{self: Identity{Node: 1, Name: "n1"}, dir: "/data", members: members, directoryOf: func(NodeID) (uint64, bool) { return 5, true }}

@@ -157,7 +157,7 @@ func (s *snapshots) putOff(now time.Duration, err error) error {
 	s.abort()
 	s.since = max(s.since, s.cfg.Tuning.SnapshotBytes) // so that it stays due
 	s.refusedAt, s.noRoom = now, true
-	s.cfg.Logger.Error().Err(err).Dur("retry_after", s.retryAfter()).Msg("no room for a snapshot")
+	s.cfg.Logger.Error().Err(err).Dur("retry_after", s.retryAfter()).Msg("not enough disk space for a snapshot")
 	return nil
 }
 
@@ -185,7 +185,7 @@ func (s *snapshots) begin(now time.Duration) error {
 	meta := s.meta(s.applied.index, s.applied.term, s.applied.members)
 	file, err := snapshot.Create(s.cfg.FS, s.dir(), meta)
 	if err != nil {
-		return fmt.Errorf("begin a snapshot: %w", err)
+		return fmt.Errorf("start a snapshot: %w", err)
 	}
 	s.writer = &snapshotWriter{
 		source: s.cfg.Machine.Snapshot(), file: file,
@@ -251,7 +251,7 @@ func (s *snapshots) add(f snapshotFile) error {
 	}
 	oldest := kept[len(kept)-1]
 	if err := s.log.disk.Release(oldest.index); err != nil {
-		return fmt.Errorf("remove old parts of the log: %w", err)
+		return fmt.Errorf("remove old log segments: %w", err)
 	}
 	return nil
 }
@@ -297,7 +297,7 @@ func (s *snapshots) find(base uint64) error {
 		file := path.Join(s.dir(), info.Name)
 		if info.Index > base {
 			if err := s.cfg.FS.Remove(file); err != nil {
-				return fmt.Errorf("raftnode: remove a snapshot that is newer than the mark of the log: %w", err)
+				return fmt.Errorf("raftnode: remove a snapshot that the log does not record: %w", err)
 			}
 			continue
 		}
@@ -308,7 +308,7 @@ func (s *snapshots) find(base uint64) error {
 
 // loadNewest restores the newest intact snapshot from which the log continues.
 func (s *snapshots) loadNewest(entries []wal.Entry, base uint64) (snapshotFile, error) {
-	failures := []error{errors.New("the log continues from none of the snapshots")}
+	failures := []error{errors.New("no snapshot matches the start of the log")}
 	for i, f := range s.files {
 		if f.index < base && (len(entries) == 0 || entries[0].Index > f.index+1) {
 			break // entries are missing between this snapshot and the log
@@ -323,13 +323,13 @@ func (s *snapshots) loadNewest(entries []wal.Entry, base uint64) (snapshotFile, 
 		if !errors.As(err, &corrupt) {
 			return f, fmt.Errorf("raftnode: group %v: %w", s.cfg.Group, err)
 		}
-		s.cfg.Logger.Error().Err(err).Msg("a snapshot is damaged; trying an older one")
+		s.cfg.Logger.Error().Err(err).Msg("snapshot is corrupt; trying an older snapshot")
 		failures = append(failures, err)
 	}
 	if len(failures) > 1 {
 		failures = failures[1:]
 	}
-	return snapshotFile{}, fmt.Errorf("raftnode: group %v has no usable snapshot, and its log begins at %d: restore the snapshots from an intact copy: %w",
+	return snapshotFile{}, fmt.Errorf("raftnode: group %v has no usable snapshot, and its log starts at %d: restore the snapshots from an intact copy: %w",
 		s.cfg.Group, base, errors.Join(failures...))
 }
 
@@ -342,7 +342,7 @@ func (s *snapshots) load(path string, index, term uint64) error {
 	defer f.Close()
 	m := f.Meta()
 	if m.Index != index || m.Term != term || m.Cluster != s.cfg.Cluster || m.Group != uint64(s.cfg.Group) {
-		return fmt.Errorf("snapshot %s has index %d, term %d, cluster %x, group %x; want %d, %d, %x, %x",
+		return fmt.Errorf("snapshot %s has index %d, term %d, cluster %x, group %x; expected %d, %d, %x, %x",
 			path, m.Index, m.Term, m.Cluster, m.Group, index, term, s.cfg.Cluster, uint64(s.cfg.Group))
 	}
 	members, err := decodeMembership(m.Conf)
@@ -357,7 +357,7 @@ func (s *snapshots) load(path string, index, term uint64) error {
 		return fmt.Errorf("restore the state from %s: %w", path, err)
 	}
 	if i, t := s.cfg.Machine.Applied(); i != index || t != term {
-		return fmt.Errorf("the machine restored from %s is at index %d, term %d; want %d, %d", path, i, t, index, term)
+		return fmt.Errorf("the state restored from %s is at index %d, term %d; expected %d, %d", path, i, t, index, term)
 	}
 	s.applied.members, s.applied.index, s.applied.term, s.since = members, index, term, 0
 	return nil

@@ -54,14 +54,14 @@ func (s Stays) Add(cell string, group GroupID, number uint16) error {
 		return err
 	}
 	if group == 0 || group > maxStayGroup || number == 0 {
-		return fmt.Errorf("raftnode: stay %d of group %v: neither may be 0, and groups end at %v", number, group, GroupID(maxStayGroup))
+		return fmt.Errorf("raftnode: invalid replica number %d of group %v: neither may be 0, and the group must be at most %v", number, group, GroupID(maxStayGroup))
 	}
 	if names, _ := s.dir.fs.List(path.Join(s.Dir(cell), logName)); len(names) > 0 {
-		return fmt.Errorf("raftnode: %s has a log that the file %q does not list; nothing was changed: move that directory away", s.Dir(cell), identityFile)
+		return fmt.Errorf("raftnode: %s contains a log that is not listed in the file %q; nothing was changed: move that directory elsewhere", s.Dir(cell), identityFile)
 	}
 	return s.change(func(d *storedIdentity) error {
 		if len(d.Stays) >= maxStays || slices.ContainsFunc(d.Stays, func(x Stay) bool { return x.Cell == cell || x.Group == group }) {
-			return fmt.Errorf("raftnode: cell %q or group %v is here already, or %d others are, which is the limit", cell, group, maxStays)
+			return fmt.Errorf("raftnode: cell %q or group %v already exists on this node, or the node has reached its limit of %d cells", cell, group, maxStays)
 		}
 		d.Stays = append(d.Stays, Stay{Cell: cell, Group: group, Number: number})
 		return nil
@@ -88,7 +88,7 @@ func (s Stays) Condemn(group GroupID, version uint64) error {
 func (s Stays) Remove(group GroupID) error {
 	x, _ := s.find(group)
 	if !x.Condemned {
-		return fmt.Errorf("raftnode: group %v is not condemned here; nothing was removed", group)
+		return fmt.Errorf("raftnode: group %v is not marked for removal on this node; nothing was removed", group)
 	}
 	dir := s.Dir(x.Cell)
 	for _, dir := range []string{path.Join(dir, logName), snapshotDir(dir), dir} {
@@ -158,7 +158,7 @@ func (s Stays) change(f func(*storedIdentity) error) error {
 func (s Stays) usable(cfg GroupConfig) (begun bool, err error) {
 	switch x, ok := s.find(cfg.ID); {
 	case !ok || x.Cell != cfg.Cell || x.Number != cfg.Stay || x.Condemned:
-		return false, fmt.Errorf("raftnode: stay %d of group %v is not listed for cell %q, or has ended", cfg.Stay, cfg.ID, cfg.Cell)
+		return false, fmt.Errorf("raftnode: replica %d of group %v is not listed for cell %q, or was removed", cfg.Stay, cfg.ID, cfg.Cell)
 	case x.Differs != 0:
 		return false, fmt.Errorf("%w at entry %d", ErrDiffers, x.Differs)
 	default:
@@ -177,7 +177,7 @@ func findStay(filesystem disk.FS, dir, cell string) (Stay, error) {
 			return x, nil
 		}
 	}
-	return Stay{}, fmt.Errorf("raftnode: %s has no data of a cell %.80q: use the directory of a node that has the cell", dir, cell)
+	return Stay{}, fmt.Errorf("raftnode: %s has no data of cell %.80q: use the data directory of a node that hosts the cell", dir, cell)
 }
 
 // stayMembersChanged is [Host.membersChanged] for a group with stays. Its members are no concern of the connections, which follow
@@ -216,7 +216,7 @@ func (g *Group) survive(err *error) {
 	if p == nil {
 		return
 	}
-	g.log.Error().Interface("panic", p).Bytes("stack", debug.Stack()).Msg("the replica panicked")
+	g.log.Error().Interface("panic", p).Bytes("stack", debug.Stack()).Msg("panic in the Raft replica")
 	if cause, ok := p.(error); ok {
 		*err = fmt.Errorf("raftnode: panic: %w", cause)
 	} else {

@@ -63,7 +63,7 @@ func LockStopped(filesystem disk.FS, dir string) (id Identity, lock io.Closer, e
 		return id, nil, err
 	}
 	if lock, err = filesystem.Lock(path.Join(dir, lockFile)); err != nil {
-		return id, nil, fmt.Errorf("raftnode: the data directory %s cannot be read while a node uses it: %w", dir, err)
+		return id, nil, fmt.Errorf("raftnode: cannot read data directory %s while a node is using it: %w", dir, err)
 	}
 	return id, lock, nil
 }

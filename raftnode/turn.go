@@ -151,7 +151,7 @@ func (r *Replica) start(now time.Duration) {
 func (r *Replica) checkLate(now time.Duration) {
 	if d := now - r.nextTurn; d > r.lead.electionTime() {
 		r.lateTurns++
-		r.cfg.Logger.Warn().Dur("by", d).Msg("process was paused or starved")
+		r.cfg.Logger.Warn().Dur("by", d).Int64("paused_ms", d.Milliseconds()).Msg("process was paused or starved of CPU")
 	}
 }
 
@@ -230,7 +230,7 @@ func (r *Replica) propose(now time.Duration) {
 	r.again = again
 	for _, p := range payloads {
 		if len(p) == 0 || len(p) > limit {
-			r.cfg.Logger.Error().Int("bytes", len(p)).Int("allowed", limit).Msg("proposal dropped because of its size")
+			r.cfg.Logger.Error().Int("bytes", len(p)).Int("allowed", limit).Msg("proposal dropped: invalid size")
 			r.cfg.Machine.ProposalDropped(p)
 			continue
 		}

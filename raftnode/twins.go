@@ -187,7 +187,7 @@ func twinError(t twin, name string) error {
 	if t.Address != "" {
 		where = ", at " + t.Address
 	}
-	return fmt.Errorf("%w as %s%s; stop one of them: a copy becomes a node of its own with another name and an empty directory", ErrTwin, name, where)
+	return fmt.Errorf("%w as %s%s; stop one of them: to add a separate node, use another name and an empty directory", ErrTwin, name, where)
 }
 
 // suspicion is that this node has a twin which runs.
@@ -215,7 +215,7 @@ func (s *suspicion) check(ctx context.Context, h *Host) {
 		h.fail(twinError(*t, h.cfg.Identity.Name))
 		return
 	}
-	h.cfg.Logger.Error().Str("address", t.Address).Msg("another process runs with a copy of this data directory; it was started later, and ends")
+	h.cfg.Logger.Error().Str("address", t.Address).Msg("another process is running with a copy of this data directory; it started later and will stop")
 	s.seen = 0
 }
 

@@ -183,7 +183,7 @@ func TestLogIsSealed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if n.start(); n.err == nil || !strings.Contains(n.err.Error(), "is damaged") {
+		if n.start(); n.err == nil || !strings.Contains(n.err.Error(), "is corrupt") {
 			t.Errorf("%s: a start with a damaged last entry: %v", name, n.err)
 		}
 	}

@@ -69,7 +69,7 @@ func (c *connection) attempt(ctx context.Context, work func(*view) resp.Reply) (
 func definite(e *api.Error) *api.Error { return door.Refusal(e.GetCode(), "%s", e.GetMessage()) }
 
 func contended() *api.Error {
-	return door.Refusal(api.Code_OVERLOADED, "other clients kept changing these keys for %v, and nothing happened", maxCommand)
+	return door.Refusal(api.Code_OVERLOADED, "conflicting writes to these keys persisted for %v; the command was not applied", maxCommand)
 }
 
 // read returns what is wanted, linearizably.
@@ -90,7 +90,7 @@ func (c *connection) read(ctx context.Context, want *wanted) (snapshot, *api.Err
 		}
 		// The key has ended or changed meanwhile, or its session is hidden from this client.
 		if s, e = c.readKeys(ctx, want.keys); e == nil && s.keys[key].revision == k.revision {
-			e = door.Refusal(api.Code_PERMISSION_DENIED, "the time of %q is that of another identity's session: it needs the right to observe that", key)
+			e = door.Refusal(api.Code_PERMISSION_DENIED, "the TTL of %q belongs to another identity's session: permission to observe that session is required", key)
 		}
 		i = -1
 	}

@@ -112,11 +112,11 @@ func (t table) find(words []string) (command, resp.Reply) {
 
 // unknown refuses a command by its name. Clients look for the first words.
 func unknown(name string) resp.Reply {
-	return resp.Errorf("unknown command '%.64s': Conch serves the commands that locks need", name)
+	return resp.Errorf("unknown command '%.64s': Conch supports only the commands that lock libraries use", name)
 }
 
 func unknownSubcommand(name, sub string) resp.Reply {
-	return resp.Errorf("unknown subcommand '%.64s' of %s: Conch serves the commands that locks need", sub, name)
+	return resp.Errorf("unknown subcommand '%.64s' of %s: Conch supports only the commands that lock libraries use", sub, name)
 }
 
 func wrongCount(name string) resp.Reply {

@@ -132,8 +132,8 @@ func (c *connection) answer(words []string) (reply resp.Reply) {
 	}
 	defer func() {
 		if p := recover(); p != nil {
-			c.client.Local.Log().Error().Interface("panic", p).Str("command", words[0]).Str("stack", string(debug.Stack())).Msg("serving a call panicked")
-			reply, c.last = resp.Errorf("internal error of the server, see its log"), true
+			c.client.Local.Log().Error().Interface("panic", p).Str("command", words[0]).Str("stack", string(debug.Stack())).Msg("panic while serving a command")
+			reply, c.last = resp.Errorf("internal server error, see the node's log"), true
 		}
 	}()
 	ctx, cancel := context.WithTimeout(c.front.aborted, maxCommand)
@@ -179,7 +179,7 @@ func (c *connection) failure(ctx context.Context, e *api.Error) resp.Reply {
 		}
 	}
 	if !e.GetDefinite() {
-		return resp.Errorf("the command may or may not have happened: %s", e.GetMessage())
+		return resp.Errorf("the command may or may not have been applied: %s", e.GetMessage())
 	}
 	return resp.Error(kind + " " + e.GetMessage())
 }

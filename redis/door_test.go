@@ -131,12 +131,12 @@ func TestWire(t *testing.T) {
 			t.Errorf("after %q: %s, want %s", step[0], got, step[1])
 		}
 	}
-	c.Expect("SET k "+strings.Repeat("v", 2<<20)+" → -ERR the command is too large…", "MULTI → +OK")
+	c.Expect("SET k "+strings.Repeat("v", 2<<20)+" → -ERR command too large…", "MULTI → +OK")
 	for range maxQueued {
 		c.Expect("PING → +QUEUED")
 	}
-	c.Expect("PING → -ERR the transaction is too large…", "EXEC → -EXECABORT…")
-	c.Expect("SET k "+strings.Repeat("v", maxValue)+" → +OK", "MGET"+strings.Repeat(" k", 100)+" → -ERR a reply of…")
+	c.Expect("PING → -ERR transaction too large…", "EXEC → -EXECABORT…")
+	c.Expect("SET k "+strings.Repeat("v", maxValue)+" → +OK", "MGET"+strings.Repeat(" k", 100)+" → -ERR reply too large…")
 	if _, err := io.WriteString(c, "*1\r\nPING\r\n"); err != nil {
 		t.Fatal(err)
 	}
@@ -164,7 +164,7 @@ func TestRights(t *testing.T) {
 	c := dial(t, n)
 	c.Expect("GET a/lock → -NOAUTH…", `EVAL "while true do end" 0 → -NOAUTH…`, `SCRIPT LOAD "return 1" → -NOAUTH…`,
 		"AUTH ann wrong → -WRONGPASS…", "HELLO 3 AUTH none wrong → -WRONGPASS…", "GET a/lock → -NOAUTH…")
-	c.Expect("AUTH "+secret+" → +OK", "SET a/lock other NX EX 60 → $-1", "TTL a/lock → -NOPERM the time of…", "DEL a/lock → :1", "RESET → +RESET", "GET b/free → -NOAUTH…")
+	c.Expect("AUTH "+secret+" → +OK", "SET a/lock other NX EX 60 → $-1", "TTL a/lock → -NOPERM the TTL of…", "DEL a/lock → :1", "RESET → +RESET", "GET b/free → -NOAUTH…")
 	c.Expect("HELLO 3 AUTH any "+n.Token("ann")+" → %7…", "GET a/lock → _", "GET b/free → -NOPERM…")
 
 	// A pool that connects at once shares one login, and so one hash of the password.

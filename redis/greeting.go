@@ -23,7 +23,7 @@ func (c *connection) auth(ctx context.Context, args []string) (resp.Reply, *api.
 		l.name = args[0]
 	}
 	if n := len(l.name) + len(l.password); n > maxLogin {
-		return resp.Errorf("a name and password of %d bytes: at most %d are allowed", n, maxLogin), nil
+		return resp.Errorf("username and password too long: %d bytes (limit %d)", n, maxLogin), nil
 	}
 	switch e := c.logIn(ctx, l); e.GetCode() {
 	case api.Code_OK:
@@ -130,7 +130,7 @@ func (c *connection) clientCommand(_ context.Context, args []string) (resp.Reply
 
 func (c *connection) setName(name string) resp.Reply {
 	if len(name) > maxName {
-		return resp.Errorf("a name of %d bytes: at most %d are allowed", len(name), maxName)
+		return resp.Errorf("client name too long: %d bytes (limit %d)", len(name), maxName)
 	}
 	c.name = name
 	return resp.OK

@@ -52,7 +52,7 @@ func (s *scripts) inTurn(ctx context.Context, f func() error) error {
 		defer func() { <-s.running }()
 		return f()
 	case <-ctx.Done():
-		return fmt.Errorf("other scripts kept this node busy for %v, and nothing happened", maxCommand)
+		return fmt.Errorf("this node was busy with other scripts for %v; the script was not run", maxCommand)
 	}
 }
 
@@ -101,7 +101,7 @@ func (c *connection) evalHash(ctx context.Context, args []string) func(*view) re
 }
 
 // errMissed ends a run that needs what was not read.
-var errMissed = errors.New("the view lacks something")
+var errMissed = errors.New("a key has not been loaded yet")
 
 // scripted returns the work of a script with the number of its keys, the keys, and its arguments. The script is neither
 // compiled nor run before the cell has answered a request of its client, and so has judged its rights and quota.
@@ -183,7 +183,7 @@ func (c *connection) scriptCommand(ctx context.Context, args []string) (resp.Rep
 func (c *connection) admitted(ctx context.Context) *api.Error {
 	who, e := door.Insist[*api.WhoAmIResponse](ctx, c.client, &api.WhoAmIRequest{})
 	if who.GetMode() == api.RightsMode_RIGHTS_ON && len(who.GetRules()) == 0 {
-		return door.Refusal(api.Code_PERMISSION_DENIED, "%s has no rights, and so runs no scripts", who.GetIdentity())
+		return door.Refusal(api.Code_PERMISSION_DENIED, "%s has no permissions, and cannot run scripts", who.GetIdentity())
 	}
 	return e
 }

@@ -70,11 +70,11 @@ func (c *connection) sentinel(ctx context.Context, args []string) (resp.Reply, *
 		return unknownSubcommand("SENTINEL", args[0]), nil
 	}
 	if c.client.Local.CheckReady(ctx) != nil {
-		return nil, door.Refusal(api.Code_NO_LEADER, "this node has no leader, or has not caught up with it: ask another one")
+		return nil, door.Refusal(api.Code_NO_LEADER, "this node has no leader, or has not caught up with the leader: try another node")
 	}
 	host, port, err := net.SplitHostPort(c.conn.LocalAddr().String())
 	if err != nil {
-		return resp.Errorf("this connection has no address to name: connect over TCP"), nil
+		return resp.Errorf("this connection has no network address to report: connect over TCP"), nil
 	}
 	var master resp.Map
 	for _, field := range []string{"name", name, "ip", host, "port", port, "flags", "master", "num-slaves", "0", "num-other-sentinels", "0"} {

@@ -30,7 +30,7 @@ func onSet(f func(s *sortedSet, args []string) resp.Reply) func(*view, []string)
 		s := &sortedSet{list: list}
 		reply := f(s, args[1:])
 		if len(s.list) > maxMembers {
-			v.failed = fmt.Errorf("a sorted set of %d members: at most %d are allowed: Conch serves locks, and is no cache", len(s.list), maxMembers)
+			v.failed = fmt.Errorf("sorted set too large: %d members (limit %d): Conch is a lock service, not a cache", len(s.list), maxMembers)
 		} else if s.changed {
 			v.setMembers(e, s.list)
 		}
@@ -149,7 +149,7 @@ func ranked(reverse bool) func(*sortedSet, []string) resp.Reply {
 	return func(s *sortedSet, args []string) resp.Reply {
 		for _, option := range args[2:] {
 			if !strings.EqualFold(option, "WITHSCORES") {
-				return resp.Errorf("syntax error: unknown option '%.64s': Conch serves ranges by rank, also WITHSCORES", option)
+				return resp.Errorf("syntax error: unknown option '%.64s': Conch supports only ranges by rank, optionally WITHSCORES", option)
 			}
 		}
 		first, ok := integer(args[0])

@@ -27,7 +27,7 @@ func (t *transaction) add(row command, words []string) resp.Reply {
 		return resp.Errorf("the command '%s' is not allowed inside a transaction", words[0])
 	case len(t.queued) == maxQueued || t.bytes > resp.MaxBytes:
 		t.broken = true
-		return resp.Errorf("the transaction is too large: at most %d commands of %d bytes together are allowed", maxQueued, resp.MaxBytes)
+		return resp.Errorf("transaction too large: the limit is %d commands and %d bytes in total", maxQueued, resp.MaxBytes)
 	}
 	t.queued = append(t.queued, words)
 	return resp.Status("QUEUED")

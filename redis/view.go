@@ -79,7 +79,7 @@ type view struct {
 // get returns the entry of a name in the view's database.
 func (v *view) get(name string) *entry {
 	if len(name) > maxKey {
-		v.failed = fmt.Errorf("a key of %d bytes: at most %d are allowed", len(name), maxKey)
+		v.failed = fmt.Errorf("key too long: %d bytes (limit %d)", len(name), maxKey)
 		return &entry{}
 	}
 	return v.entry(keyOf(v.database, name))
@@ -92,7 +92,7 @@ func (v *view) entry(key string) *entry {
 	was, read := v.keys[key]
 	if !read {
 		if len(v.want.keys) == maxKeys {
-			v.failed = fmt.Errorf("more than %d keys in one command, script or transaction, which is the limit", maxKeys)
+			v.failed = fmt.Errorf("too many keys in one command, script or transaction (limit %d)", maxKeys)
 			return &entry{}
 		}
 		v.missed, v.want.keys = true, append(v.want.keys, key)
@@ -130,7 +130,7 @@ func (v *view) left(e *entry) int64 {
 // set gives an entry a value in its stored form. Its lifetime stays.
 func (v *view) set(e *entry, value string) {
 	if len(value) > maxValue {
-		v.failed = fmt.Errorf("a value of %d bytes: at most %d are allowed: Conch serves locks, and is no cache", len(value), maxValue)
+		v.failed = fmt.Errorf("value too large: %d bytes (limit %d): Conch is a lock service, not a cache", len(value), maxValue)
 	}
 	e.exists, e.value, e.written = true, value, true
 }
@@ -171,6 +171,6 @@ const maxReply = 1 << 20
 
 func (v *view) limitReply(size int) {
 	if size > maxReply {
-		v.failed = fmt.Errorf("a reply of %d bytes: at most %d are allowed", size, maxReply)
+		v.failed = fmt.Errorf("reply too large: %d bytes (limit %d)", size, maxReply)
 	}
 }

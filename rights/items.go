@@ -53,7 +53,7 @@ func Remedy(identity string) string {
 	if identity == Anonymous {
 		return "show an access token (CONCH_CREDENTIAL_FILE names its file) or a certificate, or log in"
 	}
-	return "an administrator can give it a role with conch auth grant add"
+	return "an administrator can grant it a role with conch auth grant add"
 }
 
 // Certified begins the names of identities that a certificate vouches for.

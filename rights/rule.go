@@ -32,7 +32,7 @@ func ParseRule(text string) (Rule, error) {
 	r := Rule{}
 	k := slices.Index(kindNames[:], kind)
 	if k < 0 {
-		return r, fmt.Errorf("rule %.100q: %.50q is not a kind of things: %s are", text, kind, strings.Join(kindNames[:], ", "))
+		return r, fmt.Errorf("rule %.100q: unknown resource kind %.50q: it must be one of %s", text, kind, strings.Join(kindNames[:], ", "))
 	}
 	r.Kind = Kind(k)
 	for verb := range strings.SplitSeq(verbs, ",") {
@@ -41,7 +41,7 @@ func ParseRule(text string) (Rule, error) {
 			v = 1 << i & verbsOf[r.Kind]
 		}
 		if v == 0 {
-			return r, fmt.Errorf("rule %.100q: %.50q is not a verb for %s: %v are", text, verb, kind, verbsOf[r.Kind])
+			return r, fmt.Errorf("rule %.100q: %.50q is not a verb for %s: valid verbs are %v", text, verb, kind, verbsOf[r.Kind])
 		}
 		r.Verbs |= v
 	}
@@ -50,7 +50,7 @@ func ParseRule(text string) (Rule, error) {
 		return r, nil
 	}
 	if err == nil && !r.Kind.named() {
-		err = fmt.Errorf("%v has no names", r.Kind)
+		err = fmt.Errorf("%v does not take names", r.Kind)
 	}
 	if err != nil {
 		return r, fmt.Errorf("rule %.100q: %w", text, err)
@@ -76,13 +76,13 @@ func ParseNames(text string) (Range, error) {
 			return Exactly(name), nil
 		}
 		if strings.HasSuffix(name, "/") {
-			return Range{}, fmt.Errorf("under %q: leave out the last slash", name)
+			return Range{}, fmt.Errorf("under %q: remove the trailing slash", name)
 		}
 		return Under(name), nil
 	case "from":
 		return parseSpan(rest)
 	}
-	return Range{}, fmt.Errorf(`names %.50q: "everything", "exactly NAME" or "under PATH" is needed`, text)
+	return Range{}, fmt.Errorf(`invalid names %.50q: expected "everything", "exactly NAME" or "under PATH"`, text)
 }
 
 // parseName reads a name that is the whole text.
@@ -90,12 +90,12 @@ func parseName(text string) (string, error) {
 	if strings.HasPrefix(text, `"`) {
 		name, err := strconv.Unquote(text)
 		if err != nil {
-			return "", fmt.Errorf("name %.50s: it begins with a quote and is no string in double quotes", text)
+			return "", fmt.Errorf("name %.50s starts with a quote, but is not a valid double-quoted string", text)
 		}
 		text = name
 	}
 	if text == "" || len(text) > MaxName {
-		return "", fmt.Errorf("a name of %d bytes: 1 to %d are allowed", len(text), MaxName)
+		return "", fmt.Errorf("a name has %d bytes: it must have 1 to %d", len(text), MaxName)
 	}
 	return text, nil
 }
@@ -104,7 +104,7 @@ func parseName(text string) (string, error) {
 func parseSpan(text string) (r Range, err error) {
 	first, err := strconv.QuotedPrefix(text)
 	if err != nil {
-		return r, fmt.Errorf(`from %.50s: "NAME" in double quotes is needed`, text)
+		return r, fmt.Errorf(`from %.50s: expected "NAME" in double quotes`, text)
 	}
 	r.From, _ = strconv.Unquote(first)
 	rest := strings.TrimSpace(text[len(first):])
@@ -113,7 +113,7 @@ func parseSpan(text string) (r Range, err error) {
 	}
 	last, ok := strings.CutPrefix(rest, "to ")
 	if r.To, err = strconv.Unquote(strings.TrimSpace(last)); !ok || err != nil || r.To == "" {
-		return r, fmt.Errorf(`from %.50s: to "NAME" in double quotes, or nothing, may follow`, text)
+		return r, fmt.Errorf(`from %.50s: expected nothing more, or to "NAME" in double quotes`, text)
 	}
 	return r, r.check()
 }

@@ -30,21 +30,21 @@ func TestRules(t *testing.T) {
 
 func TestWrongRulesSayWhatIsAllowed(t *testing.T) {
 	for text, want := range map[string]string{
-		"":                                    "is not a kind",
-		"acquire":                             "is not a kind",
-		"acquire keys everything":             "read,write are",
-		"lock locks everything":               "observe,acquire,break are",
+		"":                                    "unknown resource kind",
+		"acquire":                             "unknown resource kind",
+		"acquire keys everything":             "are read,write",
+		"lock locks everything":               "are observe,acquire,break",
 		"acquire locks":                       `"everything", "exactly NAME" or "under PATH"`,
 		"acquire locks team-a":                `"everything", "exactly NAME" or "under PATH"`,
 		"acquire locks everything else":       `"everything", "exactly NAME" or "under PATH"`,
-		"acquire locks under team-a/":         "leave out the last slash",
+		"acquire locks under team-a/":         "remove the trailing slash",
 		"acquire locks exactly":               "1 to 4096",
-		"admin cluster everything":            "no names",
-		"admin cluster exactly x":             "no names",
+		"admin cluster everything":            "does not take names",
+		"admin cluster exactly x":             "does not take names",
 		`read keys from "b" to "a"`:           "no name is between",
 		`read keys from a to b`:               "in double quotes",
-		`read keys from "a" until "b"`:        "may follow",
-		`read keys exactly "a`:                "double quotes",
+		`read keys from "a" until "b"`:        "expected nothing more",
+		`read keys exactly "a`:                "double-quoted",
 		"read keys exactly " + longName(5000): "1 to 4096",
 	} {
 		if _, err := ParseRule(text); err == nil || !strings.Contains(err.Error(), want) {

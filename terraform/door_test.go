@@ -81,13 +81,13 @@ func TestRuns(t *testing.T) {
 	c.expect("LOCK", run("one"), 200, "") // its answer was lost
 	c.expect("LOCK", run("two"), 423, `"ID":"one","Operation":"OperationTypeApply","Info":"","Who":"ann@desk"`)
 	c.expect("POST ?ID=one", `{"serial":1}`, 200, "")
-	c.expect("POST ?ID=two", `{"serial":9}`, 409, "does not hold the lock")
+	c.expect("POST ?ID=two", `{"serial":9}`, 409, "no longer holds lock")
 	c.expect("POST", `{"serial":9}`, 423, `"ID":"one"`)
 	c.expect("DELETE", "", 423, `"ID":"one"`)
 	c.expect("UNLOCK", run("two"), 423, `"ID":"one"`)
 	c.expect("UNLOCK", run("one"), 200, "")
 	c.expect("UNLOCK", run("one"), 200, "")
-	c.expect("POST ?ID=one", `{"serial":9}`, 409, "does not hold the lock")
+	c.expect("POST ?ID=one", `{"serial":9}`, 409, "no longer holds lock")
 	if got := n.Value("terraform/a/prod"); got != `{"serial":1}` {
 		t.Errorf("the key has %s", got)
 	}
@@ -129,17 +129,17 @@ func TestBadRequests(t *testing.T) {
 	_, c := start(t)
 	c.expect("POST", `{"serial":1}`, 200, "")
 	for _, body := range []string{"", "[]", `{"serial":`, "conch: gzip"} {
-		c.expect("POST", body, 400, "is no state")
+		c.expect("POST", body, 400, "is not a valid state")
 	}
 	c.expect("POST", "{}", 400, "Content-MD5", "Content-MD5", "AAAAAAAAAAAAAAAAAAAAAA==")
-	c.expect("LOCK", "", 400, "not understood")
-	c.expect("LOCK", `{"ID":"a\n"}`, 400, "the ID of a lock")
+	c.expect("LOCK", "", 400, "invalid lock info")
+	c.expect("LOCK", `{"ID":"a\n"}`, 400, "invalid lock ID")
 	c.expect("LOCK", strings.Repeat(" ", maxInfo+1), 400, "limit")
 	c.expect("PATCH", "", 400, "no route")
 	c.expect("GET ?cell=other", "", 400, "CELL_NOT_FOUND") // 404 would mean that there are no resources
-	c.expect("GET ?Cell=other", "", 400, "no parameter")
-	c.expect("LOCK ?lock?cell=other", run("1"), 400, "no parameter")
-	c.expect("GET ?cell=other;lock", "", 400, "not understood")
+	c.expect("GET ?Cell=other", "", 400, "unknown parameter")
+	c.expect("LOCK ?lock?cell=other", run("1"), 400, "unknown parameter")
+	c.expect("GET ?cell=other;lock", "", 400, "invalid query parameters")
 	c.expect("GET ?cell=&cell=other", "", 400, "2 times")
 	c.expect("GET /", "", 400, "empty segment")
 	c.expect("GET %2F%2Fx", "", 400, "empty segment")

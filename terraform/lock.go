@@ -40,17 +40,17 @@ func readInfo(body io.Reader, mayBeEmpty bool) (i info, e *api.Error) {
 	text, err := io.ReadAll(io.LimitReader(body, maxInfo+1))
 	switch {
 	case err != nil:
-		return i, door.Refusal(api.Code_UNAVAILABLE, "the request did not arrive: %v", err)
+		return i, door.Refusal(api.Code_UNAVAILABLE, "failed to receive the request: %v", err)
 	case len(text) > maxInfo:
-		return i, door.Invalid("the description of a lock has more than %d bytes, which is the limit", maxInfo)
+		return i, door.Invalid("lock info too large (limit %d bytes)", maxInfo)
 	case mayBeEmpty && len(bytes.TrimSpace(text)) == 0:
 		return i, nil
 	}
 	if err := json.Unmarshal(text, &i); err != nil {
-		return i, door.Invalid(`the description of a lock is not understood: an object such as {"ID": "…"} is needed: %v`, err)
+		return i, door.Invalid(`invalid lock info: it must be a JSON object such as {"ID": "…"}: %v`, err)
 	}
 	if i.ID == "" || door.Label(i.ID, maxID) != i.ID {
-		return i, door.Invalid("the ID of a lock, %.140q: 1 to %d bytes without control characters are allowed", i.ID, maxID)
+		return i, door.Invalid("invalid lock ID %.140q: it must be 1 to %d bytes without control characters", i.ID, maxID)
 	}
 	return i, nil
 }
@@ -87,7 +87,7 @@ func (c *call) holder(ctx context.Context) (*holder, *api.Error) {
 	case len(r.GetLock().GetHolders()) == 0 && r.GetLock().GetDelayedMs() == 0 && r.GetLock().GetWaiterCount() == 0:
 		return nil, nil
 	case len(r.GetLock().GetHolders()) == 0:
-		return &holder{info: info{ID: "none", Path: c.key, Info: "the lock is in its delay after a lost holder, or kept for a claim that waits"}}, nil
+		return &holder{info: info{ID: "none", Path: c.key, Info: "the lock is in its lock delay after a lost holder, or reserved for a waiter"}}, nil
 	}
 	first := r.GetLock().GetHolders()[0]
 	l := first.GetLabels()
@@ -212,6 +212,6 @@ func (c *call) underLock(ctx context.Context, id, operation string, change func(
 }
 
 func (c *call) lost() *api.Error {
-	return door.Refusal(api.Code_NOT_HOLDER, "this run does not hold the lock %s any more, and the state was not changed: "+
+	return door.Refusal(api.Code_NOT_HOLDER, "this run no longer holds lock %s, and the state was not changed: "+
 		"see conch locks history, and push errored.tfstate if no other run has written since", c.key)
 }

@@ -94,7 +94,7 @@ func (c *call) part(ctx context.Context, key string, revision uint64) ([]byte, *
 }
 
 func damaged(key, how string) *api.Error {
-	return door.Refusal(api.Code_INTERNAL, "the parts of the state %s were changed by another client: %s: push a copy of the state", key, how)
+	return door.Refusal(api.Code_INTERNAL, "the chunks of state %s were modified by another client: %s: push a copy of the state", key, how)
 }
 
 // partReader reads parts one after the other.
@@ -161,7 +161,7 @@ func (c *call) write(ctx context.Context, token uint64, state []byte) *api.Error
 	if h, e := c.holder(ctx); e == nil && (h == nil || h.token != token) {
 		return c.lost()
 	}
-	return door.Refusal(api.Code_UNAVAILABLE, "another write of the state %s under the same lock came between, and this one has not happened: try again", c.key)
+	return door.Refusal(api.Code_UNAVAILABLE, "a concurrent write to state %s under the same lock came first, and this write was not applied: retry", c.key)
 }
 
 const (

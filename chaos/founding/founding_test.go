@@ -84,7 +84,7 @@ func (f *founders) waits(x *node, why string) {
 	}
 	logged := 0
 	for _, line := range x.log.lines {
-		if strings.Contains(line, "does not begin yet") && strings.Contains(line, why) {
+		if strings.Contains(line, "waiting for peers to bootstrap") && strings.Contains(line, why) {
 			logged++
 		}
 	}
@@ -140,11 +140,11 @@ func TestEditedList(t *testing.T) {
 		n1.listed("n1", "n2", "n3")
 		n2.start()
 		n3.start()
-		f.waits(n2, "waiting for n1 at n1:2: not reached")
+		f.waits(n2, "waiting for n1 at n1:2: unreachable")
 		n1.start()
 		f.ready(n1)
 		for _, x := range []*node{n2, n3} {
-			f.waits(x, "n1 has a cell already, whose members are n1, and this node is none of them")
+			f.waits(x, "n1 already belongs to a cluster with the members n1, and this node is not a member")
 		}
 		if !strings.Contains(strings.Join(n1.log.lines, ""), `"initial_cluster":"n1, n2, n3","members":"n1"`) {
 			t.Error("n1 does not say that its list does not count")
@@ -170,7 +170,7 @@ func TestOldDirectory(t *testing.T) {
 		kept := n3.disk
 		n3.disk = memdisk.New()
 		n3.start()
-		f.waits(n3, "knows this node with another data directory")
+		f.waits(n3, "knows this node with a different data directory")
 		f.ready(f.nodes[:2]...)
 		n3.stop()
 		n3.disk = kept
@@ -188,7 +188,7 @@ func TestAnotherList(t *testing.T) {
 		for _, x := range f.nodes {
 			x.start()
 		}
-		f.waits(f.nodes[0], "n3 has the nodes n1, n3, n4 in --initial-cluster, and this node has n1, n2, n3")
+		f.waits(f.nodes[0], "n3 has n1, n3, n4 in --initial-cluster, but this node has n1, n2, n3")
 		n3.stop()
 		n3.listed("n1", "n2", "n3")
 		n3.start()
@@ -202,7 +202,7 @@ func TestFoundWithout(t *testing.T) {
 		n1, n2, n3 := f.nodes[0], f.nodes[1], f.nodes[2]
 		n1.start()
 		n2.start()
-		f.waits(n1, "waiting for n3 at n3:2: not reached; start it, or say --found-without n3")
+		f.waits(n1, "waiting for n3 at n3:2: unreachable; start it, or use --bootstrap-without n3")
 		n1.stop()
 		n1.gone = []string{"n3"}
 		n1.start()

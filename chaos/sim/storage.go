@@ -191,7 +191,7 @@ func (n *node) startFailed(err error) {
 	n.w.logf("node %v does not start: %v", n.id, err)
 	if n.wounded && named(err) {
 		n.w.sometimes(damageRefused)
-		if strings.Contains(err.Error(), "its log is gone") {
+		if strings.Contains(err.Error(), "votes and acknowledged entries are lost") {
 			n.w.sometimes(diskLost)
 		}
 		n.refused = true
@@ -212,7 +212,7 @@ func (n *node) startFailed(err error) {
 func named(err error) bool {
 	var log *wal.CorruptError
 	var file *snapshot.CorruptError
-	return errors.As(err, &log) || errors.As(err, &file) || strings.Contains(err.Error(), "its log is gone") ||
+	return errors.As(err, &log) || errors.As(err, &file) || strings.Contains(err.Error(), "votes and acknowledged entries are lost") ||
 		strings.Contains(err.Error(), "no usable snapshot")
 }
 
@@ -223,22 +223,22 @@ type logWatch struct{ n *node }
 func (l logWatch) Write(line []byte) (int, error) {
 	w, text := l.n.w, string(line)
 	switch {
-	case strings.Contains(text, "was cut from the log"):
+	case strings.Contains(text, "truncated an incomplete write"):
 		w.sometimes(tornTail)
-	case strings.Contains(text, "a snapshot is damaged"):
+	case strings.Contains(text, "snapshot is corrupt; trying"):
 		w.sometimes(damageRepaired)
-	case strings.Contains(text, "no room for a snapshot"):
+	case strings.Contains(text, "not enough disk space for a snapshot"):
 		w.sometimes(snapshotPutOff)
-	case strings.Contains(text, "a snapshot was installed"):
+	case strings.Contains(text, "snapshot installed"):
 		w.witness.installed(l.n)
-	case strings.Contains(text, "a message was refused") && !excused(text):
+	case strings.Contains(text, "rejected an invalid Raft message") && !excused(text):
 		w.fail(RefusedPeer, "node %v: %s", l.n.id, text)
 	}
 	return len(line), nil
 }
 
 // excused reports whether a correct peer may have sent a message that was refused: it answers one from before a crash of this node.
-func excused(text string) bool { return strings.Contains(text, "it answers") }
+func excused(text string) bool { return strings.Contains(text, "it acknowledges") }
 
 // died notes how far the others were when a leader crashed.
 func (n *node) died() {

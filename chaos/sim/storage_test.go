@@ -17,7 +17,7 @@ func TestNamed(t *testing.T) {
 	}{
 		{fmt.Errorf("open: %w", &wal.CorruptError{File: "1.wal"}), true},
 		{fmt.Errorf("open: %w", &snapshot.CorruptError{File: "1.snap"}), true},
-		{errors.New("group 1 has had data, and its log is gone: no"), true},
+		{errors.New("the log of group 1 is missing: its votes and acknowledged entries are lost"), true},
 		{errors.New("group 1 has no usable snapshot although its log begins at 5"), true},
 		{errors.New("something is wrong"), false},
 		{errors.New("wal: 1.wal cannot be read"), false},

@@ -15,13 +15,13 @@ import (
 // Outcomes other than a reply of the machine.
 var (
 	// ErrUnknown: the request may or may not have taken effect.
-	ErrUnknown = errors.New("the outcome is unknown: the leader changed or did not answer in time")
+	ErrUnknown = errors.New("outcome unknown: the leader changed or did not respond in time")
 	// ErrNoLeader: no leader accepted the request; nothing happened.
-	ErrNoLeader = errors.New("no leader took the request in time, nothing happened")
+	ErrNoLeader = errors.New("no leader accepted the request in time; it was not applied")
 	// ErrOverloaded: too much waits already; nothing happened.
-	ErrOverloaded = errors.New("too many requests wait, nothing happened")
+	ErrOverloaded = errors.New("too many pending requests; the request was not applied")
 	// ErrCrowded: too many transactions wait that take long; nothing happened.
-	ErrCrowded = errors.New("too many transactions that compare or delete many keys wait, nothing happened")
+	ErrCrowded = errors.New("too many pending transactions that compare or delete many keys; the request was not applied")
 	// ErrStopped: the node stops.
 	ErrStopped = errors.New("the node is stopping")
 )

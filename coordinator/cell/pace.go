@@ -71,7 +71,7 @@ func (p *pace) due(now time.Duration, t *ticker) bool {
 func (p *pace) take(now time.Duration) []byte {
 	_, rest, err := machine.Split(p.queue)
 	if err != nil {
-		panic("cell: a command that was queued cannot be read: " + err.Error())
+		panic("cell: cannot decode a queued command: " + err.Error())
 	}
 	command := p.queue[:len(p.queue)-len(rest)]
 	p.last, p.at = p.works[0], now

@@ -125,7 +125,7 @@ func (c *Cell) SubmitLong(now time.Duration, command machine.Command, work int, 
 func tooLong(n, most int) machine.Reply {
 	return machine.Reply{
 		Code: machine.InvalidArgument, Cause: machine.OutOfBounds,
-		Message: fmt.Sprintf("the request has %d bytes: at most %d are allowed", n, most),
+		Message: fmt.Sprintf("request too large: %d bytes (limit %d)", n, most),
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 // freeIntake is the size up to which a message does not count.
 const freeIntake = 64 << 10
 
-var errIntake = errors.New("unfinished messages use too much memory: the connection is closed")
+var errIntake = errors.New("connection closed: incomplete messages use too much memory")
 
 // intake bounds the memory of messages that clients are sending. A connection keeps buffers
 // of up to about four times its largest message until it ends, so it counts with that

@@ -137,7 +137,7 @@ func (l *Listener) forget(c *Conn) {
 func (l *Listener) route(c *Conn) {
 	defer func() {
 		if p := recover(); p != nil {
-			l.cfg.Log.Error().Interface("panic", p).Str("stack", string(debug.Stack())).Msg("serving a connection panicked")
+			l.cfg.Log.Error().Interface("panic", p).Str("stack", string(debug.Stack())).Msg("panic while serving a connection")
 			_ = c.Close()
 		}
 	}()

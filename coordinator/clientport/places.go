@@ -142,7 +142,7 @@ func (p *places) free(c *Conn) {
 	c.placed.Store(false)
 }
 
-var errMadeRoom = errors.New("too many connections: this one made room for another client")
+var errMadeRoom = errors.New("too many connections: this connection was evicted for another client")
 
 // give gives a connection a place, for which a victim may have to end. Others stay strangers; an error tells
 // those why who can do nothing without a place.
@@ -162,7 +162,7 @@ func (p *places) give(c *Conn, d Demand, who Client, now time.Time) (victim *Con
 	default:
 		victim = p.yields(who, now)
 		if victim == nil {
-			return nil, fmt.Errorf("too many connections: this node has %d places for clients, all are in use, and %s has %d of them", p.most-p.kept, who.Name, len(p.clients[who.Name]))
+			return nil, fmt.Errorf("too many connections: all %d client slots of this node are in use, and %s holds %d of them", p.most-p.kept, who.Name, len(p.clients[who.Name]))
 		}
 		if d == Greeting {
 			return nil, nil // its first request gets the place

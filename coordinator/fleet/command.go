@@ -36,12 +36,12 @@ func Command(k Cluster, q *api.ChangeCellRequest) (*machine.ChangeCell, *api.Err
 		return nil, refusal.Invalid("name: %v", err)
 	}
 	if len(q.GetOn()) > machine.MaxCellOn {
-		return nil, refusal.Invalid("on: %d nodes: at most %d are allowed", len(q.GetOn()), machine.MaxCellOn)
+		return nil, refusal.Invalid("on: too many nodes: %d (limit %d)", len(q.GetOn()), machine.MaxCellOn)
 	}
 	op := &machine.ChangeCell{Name: q.GetName(), Nodes: Nodes(k.Status.Members), At: k.Status.Applied, On: slices.Sorted(slices.Values(q.GetOn()))}
 	if a := q.GetAdministrator(); a != nil {
 		if op.Administrator.ID = a.GetId(); a.GetId() == "" || len(a.GetHash()) != len(op.Administrator.Hash) {
-			return nil, refusal.Invalid("administrator: the id of an access token and its hash of %d bytes are needed", len(op.Administrator.Hash))
+			return nil, refusal.Invalid("administrator must have an access token id and a hash of %d bytes", len(op.Administrator.Hash))
 		}
 		copy(op.Administrator.Hash[:], a.GetHash())
 	}
@@ -51,7 +51,7 @@ func Command(k Cluster, q *api.ChangeCellRequest) (*machine.ChangeCell, *api.Err
 	c := k.Directory.Named(op.Name)
 	switch {
 	case op.Name == machine.DefaultCell:
-		return nil, refusal.Invalid("name: %s lists the other cells, and stays: conch members changes its nodes", op.Name)
+		return nil, refusal.Invalid("name: cell %s cannot be deleted, moved or administered this way: use conch members to change its nodes", op.Name)
 	case c == nil:
 		return nil, NotFound(op.Name)
 	}
@@ -66,12 +66,12 @@ func Command(k Cluster, q *api.ChangeCellRequest) (*machine.ChangeCell, *api.Err
 		op.Change = machine.AdministerCell
 		return op, nil
 	}
-	return nil, refusal.Invalid("change %d: allowed are CREATE_CELL, DELETE_CELL, MOVE_CELL and ADMINISTER_CELL", q.GetChange())
+	return nil, refusal.Invalid("invalid change %d: it must be CREATE_CELL, DELETE_CELL, MOVE_CELL or ADMINISTER_CELL", q.GetChange())
 }
 
 // NotFound refuses a request for a cell that the directory does not have.
 func NotFound(name string) *api.Error {
-	return refusal.New(api.Code_CELL_NOT_FOUND, "the cluster has no cell %.80q: conch cells ls", name)
+	return refusal.New(api.Code_CELL_NOT_FOUND, "the cluster has no cell %.80q: see conch cells ls", name)
 }
 
 func refuse(format string, args ...any) *api.Error {
@@ -99,7 +99,7 @@ func (k Cluster) create(op *machine.ChangeCell, q *api.ChangeCellRequest) *api.E
 	if len(op.On) == 0 && fleet {
 		free := k.emptiest(nil)
 		if want := min(defaultNodes, len(k.Nodes)); len(free) < want {
-			return refuse("%d nodes are healthy, and a cell is placed on %d: start the others, or name nodes with --on", len(free), want)
+			return refuse("only %d nodes are healthy, but a new cell needs %d: start the other nodes, or choose nodes with --on", len(free), want)
 		}
 		op.On = slices.Sorted(slices.Values(free[:min(defaultNodes, len(free))]))
 	}
@@ -111,9 +111,9 @@ func (k Cluster) inUse(c *machine.CellRow, force bool) *api.Error {
 	switch info := infoOf(k.Cells, c.Number); {
 	case force:
 	case info.GetLeader() == "":
-		return refuse("the cell %s has no leader, so it is not known whether it has sessions: --force deletes it all the same", c.Name)
+		return refuse("cell %s has no leader, so it may still have sessions: use --force to delete it anyway", c.Name)
 	case info.GetSessions() > 0:
-		return refuse("the cell %s is in use, by sessions: %d. End them, or delete it with --force", c.Name, info.GetSessions())
+		return refuse("cell %s is in use (open sessions: %d): end the sessions, or use --force", c.Name, info.GetSessions())
 	}
 	return nil
 }
@@ -127,21 +127,21 @@ func (k Cluster) move(op *machine.ChangeCell, c *machine.CellRow, q *api.ChangeC
 	case from == "" && to == "":
 		return k.fits(op.On, now, infoOf(k.Cells, c.Number).GetQuotaBytes(), q.GetForce())
 	case from == "" || len(op.On) > 0:
-		return refusal.Invalid("a move has the nodes of `on`, or `from` and perhaps `to`")
+		return refusal.Invalid("a move must set either `on`, or `from` with an optional `to`")
 	case at < 0 && member && slices.Contains(now, to): // it is repeated
 		op.On = c.On
 		return nil
 	case at < 0:
-		return refuse("the cell %s is not on %.80q, but on %s", c.Name, from, strings.Join(now, ", "))
+		return refuse("cell %s is not on node %.80q: it runs on %s", c.Name, from, strings.Join(now, ", "))
 	case from == to:
 		op.Change, op.Stay = machine.CopyCell, c.Wanted[at].Stay
 		return nil
 	case slices.Contains(now, to):
-		return refuse("the cell %s is on %s already: to have it on fewer nodes, name them with --on", c.Name, to)
+		return refuse("cell %s is already on %s: to run it on fewer nodes, list them with --on", c.Name, to)
 	case to == "":
 		free := k.emptiest(now)
 		if len(free) == 0 {
-			return refuse("no other healthy node can take the cell %s: conch members add --learner, or name fewer nodes: conch cells move %[1]s --on NODES", c.Name)
+			return refuse("no other healthy node can host cell %s: add one with conch members add --learner, or use fewer nodes: conch cells move %[1]s --on NODES", c.Name)
 		}
 		to = free[0]
 	}
@@ -193,7 +193,7 @@ func Raise(k Cluster, cell string, quota uint64) *api.Error {
 			continue
 		}
 		if others := sum - cells[i].GetQuotaBytes(); quota > limit-others {
-			return exceeds(n, others+min(quota, math.MaxUint64-others), "lower the quota of another cell, move one away, or give the node more memory")
+			return exceeds(n, others+min(quota, math.MaxUint64-others), "lower the quota of another cell, move a cell to another node, or give the node more memory")
 		}
 	}
 	return nil
@@ -217,6 +217,6 @@ func quotasOf(cells []*api.CellInfo) (sum uint64) {
 }
 
 func exceeds(n *api.NodeStatus, sum uint64, remedy string) *api.Error {
-	return refuse("the quotas of the cells on %s, with that of default, would be %d MiB, and its memory limit is %d MiB: %s",
+	return refuse("the quotas of all cells on %s, including default, would total %d MiB, above its memory limit of %d MiB: %s",
 		n.GetName(), sum>>20, n.GetMemoryLimitBytes()>>20, remedy)
 }

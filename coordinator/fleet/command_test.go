@@ -37,7 +37,7 @@ func TestCommand(t *testing.T) {
 		want string // the nodes, or a part of the refusal
 	}{
 		{&api.ChangeCellRequest{Change: create, Name: "new"}, "[n3 n4 n5]"},
-		{&api.ChangeCellRequest{Change: create, Name: "new", QuotaBytes: 257 << 20}, "cells on n4, with that of default, would be 1025 MiB"},
+		{&api.ChangeCellRequest{Change: create, Name: "new", QuotaBytes: 257 << 20}, "cells on n4, including default, would total 1025 MiB"},
 		{&api.ChangeCellRequest{Change: create, Name: "new", QuotaBytes: 257 << 20, Force: true}, "[n3 n4 n5]"},
 		{&api.ChangeCellRequest{Change: create, Name: "new", QuotaBytes: 8 << 30, On: []string{"n6", "n1"}}, "[n1 n6]"},
 		{&api.ChangeCellRequest{Change: create, Name: "New"}, "cannot be the name"},
@@ -48,13 +48,13 @@ func TestCommand(t *testing.T) {
 		{&api.ChangeCellRequest{Change: move, Name: "billing", From: "n3", To: "n4"}, "[n1 n2 n4]"},
 		{&api.ChangeCellRequest{Change: move, Name: "billing", From: "n3"}, "is not on"},
 		{&api.ChangeCellRequest{Change: move, Name: "billing", From: "n11", To: "n4"}, "is not on"},
-		{&api.ChangeCellRequest{Change: move, Name: "billing", From: "n1", To: "n2"}, "on n2 already"},
-		{&api.ChangeCellRequest{Change: move, Name: "billing", To: "n3"}, "a move has"},
+		{&api.ChangeCellRequest{Change: move, Name: "billing", From: "n1", To: "n2"}, "already on n2"},
+		{&api.ChangeCellRequest{Change: move, Name: "billing", To: "n3"}, "a move must set"},
 		{&api.ChangeCellRequest{Change: move, Name: "default"}, "conch members"},
-		{&api.ChangeCellRequest{Change: remove, Name: "billing"}, "by sessions: 3"},
+		{&api.ChangeCellRequest{Change: remove, Name: "billing"}, "open sessions: 3"},
 		{&api.ChangeCellRequest{Change: remove, Name: "billing", Force: true}, "[]"},
 		{&api.ChangeCellRequest{Change: remove, Name: "other"}, "no cell"},
-		{&api.ChangeCellRequest{Name: "billing"}, "allowed are"},
+		{&api.ChangeCellRequest{Name: "billing"}, "it must be CREATE_CELL"},
 	} {
 		op, e := Command(someCluster(), c.q)
 		got := e.GetMessage()
@@ -116,7 +116,7 @@ func TestRaise(t *testing.T) {
 		k.Nodes[3].MemoryLimitBytes = 0
 		k.Nodes[c.node-1].MemoryLimitBytes = c.limit << 20
 		e := Raise(k, c.cell, c.quota<<20)
-		if (e == nil) != (c.wouldBeMiB == "") || e != nil && !strings.Contains(e.GetMessage(), "on n4, with that of default, would be "+c.wouldBeMiB+" MiB") {
+		if (e == nil) != (c.wouldBeMiB == "") || e != nil && !strings.Contains(e.GetMessage(), "on n4, including default, would total "+c.wouldBeMiB+" MiB") {
 			t.Errorf("%+v: %v", c, e)
 		}
 	}

@@ -59,20 +59,20 @@ func describe(c *machine.CellRow, replicas []*api.CellReplica, answered func(nod
 	}
 	var problems []string
 	if leader == nil {
-		problems = append(problems, "it has no leader")
+		problems = append(problems, "no leader")
 	}
 	if leader.GetState() == "read-only" {
-		problems = append(problems, "its state cannot grow: conch --cell "+c.Name+" status")
+		problems = append(problems, "writes that add data are rejected: see conch --cell "+c.Name+" status")
 	}
 	for _, s := range c.Wanted {
 		r := replicaOf(replicas, s)
 		switch {
 		case !answered(s.Name):
-			problems = append(problems, s.Name+" does not answer")
+			problems = append(problems, s.Name+" is unreachable")
 		case r.GetProblem() != "" && len(c.Wanted) > 1:
-			problems = append(problems, fmt.Sprintf("it has stopped on %s: %s; for a new copy there: conch cells move %s %s %[1]s", s.Name, r.GetProblem(), c.Name, s.Name))
+			problems = append(problems, fmt.Sprintf("failed on %s: %s; to rebuild that replica, run conch cells move %s %s %[1]s", s.Name, r.GetProblem(), c.Name, s.Name))
 		case r.GetProblem() != "":
-			problems = append(problems, fmt.Sprintf("it has stopped on %s: %s", s.Name, r.GetProblem()))
+			problems = append(problems, fmt.Sprintf("failed on %s: %s", s.Name, r.GetProblem()))
 		case votes(r):
 			info.Endpoints = append(info.Endpoints, endpoints[s.Name])
 		default:
@@ -126,13 +126,13 @@ func Keeps(d *machine.Directory, list *api.ListCellsResponse, node machine.Node)
 		case len(c.On) > 0:
 			named = append(named, c.Name)
 		case !info.GetSettled():
-			why = fmt.Sprintf("the cell %s has no leader, or its nodes are being changed: see conch cells ls, and try again", c.Name)
+			why = fmt.Sprintf("cell %s has no leader, or its membership is changing: check conch cells ls, and retry", c.Name)
 		case 2*others <= len(c.Wanted):
-			why = fmt.Sprintf("the cell %s would have %d of its %d nodes left, and needs more than half to go on: first conch cells move %[1]s --on NODES", c.Name, others, len(c.Wanted))
+			why = fmt.Sprintf("cell %s would lose quorum, with %d of its %d nodes left: first run conch cells move %[1]s --on NODES", c.Name, others, len(c.Wanted))
 		}
 	}
 	if len(named) > 0 {
-		return fmt.Sprintf("it has cells (%.200s): first conch members drain %s", strings.Join(named, ", "), node.Name)
+		return fmt.Sprintf("the node still hosts cells (%.200s): first run conch members drain %s", strings.Join(named, ", "), node.Name)
 	}
 	return why
 }

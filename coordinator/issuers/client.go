@@ -29,12 +29,12 @@ func clientOf(issuer *rights.Issuer) (*client, error) {
 	if issuer.Authorities != "" {
 		conf.RootCAs = x509.NewCertPool()
 		if !conf.RootCAs.AppendCertsFromPEM([]byte(issuer.Authorities)) {
-			return nil, errors.New("there is no certificate among the authorities of its server")
+			return nil, errors.New("the issuer's CA bundle contains no certificate")
 		}
 	}
 	transport := &http.Transport{TLSClientConfig: conf, Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
 	return &client{issuer: issuer, http: &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error {
-		return errors.New("it answers with another address")
+		return errors.New("the issuer responded with a redirect")
 	}}}, nil
 }
 
@@ -56,10 +56,10 @@ func (c *client) discover(ctx context.Context) (*discovery, error) {
 	}
 	about := &discovery{}
 	if err := json.Unmarshal(text, about); err != nil {
-		return nil, fmt.Errorf("%s does not tell of an issuer: %w", from, err)
+		return nil, fmt.Errorf("%s is not a valid OIDC discovery document: %w", from, err)
 	}
 	if about.Issuer != c.issuer.URL {
-		return nil, fmt.Errorf("%s tells of the issuer %.200q, and not of %q", from, about.Issuer, c.issuer.URL)
+		return nil, fmt.Errorf("%s reports the issuer %.200q, expected %q", from, about.Issuer, c.issuer.URL)
 	}
 	return about, nil
 }
@@ -72,7 +72,7 @@ func (c *client) get(ctx context.Context, from string) ([]byte, error) {
 	}
 	status, text, err := c.do(q)
 	if err == nil && status != http.StatusOK {
-		err = fmt.Errorf("%s answers with status %d", from, status)
+		err = fmt.Errorf("%s returned HTTP status %d", from, status)
 	}
 	return text, err
 }
@@ -80,7 +80,7 @@ func (c *client) get(ctx context.Context, from string) ([]byte, error) {
 // post sends a form, and returns the answer whatever its status.
 func (c *client) post(ctx context.Context, to string, form url.Values) (status int, text []byte, err error) {
 	if !strings.HasPrefix(to, "https://") {
-		return 0, nil, fmt.Errorf("it names the address %.200q for this: one with https:// is needed", to)
+		return 0, nil, fmt.Errorf("the issuer's endpoint %.200q must use https://", to)
 	}
 	q, err := http.NewRequestWithContext(ctx, http.MethodPost, to, strings.NewReader(form.Encode()))
 	if err != nil {
@@ -99,7 +99,7 @@ func (c *client) do(q *http.Request) (status int, text []byte, err error) {
 	defer answer.Body.Close()
 	text, err = io.ReadAll(io.LimitReader(answer.Body, maxAnswer+1))
 	if err == nil && len(text) > maxAnswer {
-		err = fmt.Errorf("%s answers with more than %d bytes", q.URL, maxAnswer)
+		err = fmt.Errorf("the response from %s exceeds %d bytes", q.URL, maxAnswer)
 	}
 	return answer.StatusCode, text, err
 }

@@ -76,13 +76,13 @@ func (t *Token) Revoked(before int64) error {
 	case before == 0:
 		return nil
 	case t.Issued.IsZero():
-		return errors.New("the token does not tell when it was issued, and old ones are revoked: one with the claim iat is needed")
+		return errors.New("the token has no iat claim, which is required because older tokens are revoked")
 	case t.Issued.Sub(t.verified) > Leeway:
-		return fmt.Errorf("the token was issued at %s, which is still to come, and old ones are revoked: set the clock of its issuer", stamp(t.Issued))
+		return fmt.Errorf("the token's issue time %s is in the future, and older tokens are revoked: correct the issuer's clock", stamp(t.Issued))
 	case issued.UnixMilli() >= before:
 		return nil
 	}
-	return fmt.Errorf("the token was issued at %s, and those from before %s are revoked: get a new one", stamp(t.Issued), stamp(time.UnixMilli(before)))
+	return fmt.Errorf("the token was issued at %s, but tokens issued before %s are revoked: get a new token", stamp(t.Issued), stamp(time.UnixMilli(before)))
 }
 
 // Is reports whether a text looks like such a token.
@@ -107,13 +107,13 @@ func New(failed func(issuer string, err error)) *Verifier {
 }
 
 var (
-	errForm      = errors.New("the token cannot be read: a signed JWT of at most 16 KiB is needed, with RS256, PS256, ES256, their kin of 384 and 512 bits, or EdDSA")
-	errUntrusted = errors.New("the issuer of the token is not trusted here: an administrator can add it with conch auth issuer add")
-	errSignature = errors.New("the signature of the token is not valid")
+	errForm      = errors.New("malformed token: it must be a JWT of at most 16 KiB, signed with RS256, PS256, ES256, their 384-bit or 512-bit variants, or EdDSA")
+	errUntrusted = errors.New("the token's issuer is not trusted: an administrator can add it with conch auth issuer add")
+	errSignature = errors.New("the token's signature is invalid")
 )
 
 func expired(at, now time.Time) error {
-	return fmt.Errorf("the token expired at %s, and the clock of this node says %s: get a new one, or set the clocks", stamp(at), stamp(now))
+	return fmt.Errorf("the token expired at %s (this node's clock: %s): get a new token, or correct the clocks", stamp(at), stamp(now))
 }
 
 func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
@@ -183,7 +183,7 @@ func decide(ctx context.Context, sets []*keySet, signed *jose.JSONWebSignature, 
 	best := verdicts[0]
 	for _, x := range verdicts[1:] {
 		if x.token != nil && best.token != nil {
-			return nil, fmt.Errorf("the token fits two issuers, %q and %q: an administrator can remove one, or give it another audience", best.token.Issuer.Name, x.token.Issuer.Name)
+			return nil, fmt.Errorf("the token matches two issuers, %q and %q: an administrator must remove one, or change its audience", best.token.Issuer.Name, x.token.Issuer.Name)
 		}
 		if x.token != nil || best.token == nil && x.signed && !best.signed {
 			best = x
@@ -252,7 +252,7 @@ func read(ctx context.Context, issuer *rights.Issuer, text string, payload []byt
 	}
 	// Before oidc looks at it, which allows five minutes and gives no reason.
 	if from, ok := claims["nbf"].(float64); ok && time.Unix(int64(from), 0).After(now.Add(Leeway)) {
-		return nil, fmt.Errorf("the token is valid from %s on, and the clock of this node says %s: set the clocks", stamp(time.Unix(int64(from), 0)), stamp(now))
+		return nil, fmt.Errorf("the token is not valid before %s (this node's clock: %s): correct the clocks", stamp(time.Unix(int64(from), 0)), stamp(now))
 	}
 	config := &oidc.Config{ClientID: issuer.Audience, Now: func() time.Time { return now.Add(-Leeway) }}
 	for _, a := range algorithms {
@@ -262,11 +262,11 @@ func read(ctx context.Context, issuer *rights.Issuer, text string, payload []byt
 	var late *oidc.TokenExpiredError
 	switch {
 	case errors.As(err, &late) && late.Expiry.Unix() <= 0:
-		return nil, errors.New("the token never expires: one with an expiry is needed")
+		return nil, errors.New("the token never expires: it must have an exp claim")
 	case errors.As(err, &late):
 		return nil, expired(late.Expiry, now)
 	case err != nil:
-		return nil, fmt.Errorf("the token is not accepted: it must be made for the audience %q", issuer.Audience)
+		return nil, fmt.Errorf("wrong token audience: it must be %q", issuer.Audience)
 	}
 	name, err := nameIn(claims, issuer.Claim)
 	if err != nil {
@@ -274,7 +274,7 @@ func read(ctx context.Context, issuer *rights.Issuer, text string, payload []byt
 	}
 	identity := issuer.Name + "/" + name
 	if err := rights.CheckIdentity(identity); err != nil {
-		return nil, fmt.Errorf("the name in the token cannot be used: %w", err)
+		return nil, fmt.Errorf("invalid identity in the token: %w", err)
 	}
 	return &Token{Identity: identity, Issued: token.IssuedAt, Expires: token.Expiry, Issuer: issuer, verified: now}, nil
 }
@@ -284,17 +284,17 @@ func nameIn(claims map[string]any, claim string) (string, error) {
 	if claim != "" {
 		name, _ := claims[claim].(string)
 		if name == "" {
-			return "", fmt.Errorf("the token has no text in its claim %q, which names the identity", claim)
+			return "", fmt.Errorf("the token's identity claim %q is missing or not a string", claim)
 		}
 		if claim == "email" && !isVerified(claims["email_verified"]) {
-			return "", errors.New("the issuer has not verified the address in the token (email_verified), so it names nobody")
+			return "", errors.New("the token's email address is not verified (email_verified), so it cannot be used as an identity")
 		}
 		return name, nil
 	}
 	subject, _ := claims["sub"].(string)
 	space, name, ok := strings.Cut(strings.TrimPrefix(subject, "system:serviceaccount:"), ":")
 	if !ok || !strings.HasPrefix(subject, "system:serviceaccount:") || space == "" || name == "" || strings.ContainsAny(space+name, ":/") {
-		return "", fmt.Errorf("the token is for %.100q, and not for a service account of Kubernetes: add its issuer with --claim sub", subject)
+		return "", fmt.Errorf("the token's subject %.100q is not a Kubernetes service account: add its issuer with --claim sub", subject)
 	}
 	return space + "/" + name, nil
 }

@@ -122,19 +122,19 @@ func TestTokens(t *testing.T) {
 		{"a subject", &byClaim, map[string]any{"sub": "repo:a/b"}, "k8s/repo:a/b"},
 		{"a clock that differs a little", given, map[string]any{"exp": at(-30 * time.Second), "nbf": at(30 * time.Second)}, "k8s/team-a/cron"},
 		{"another kind of subject", given, map[string]any{"sub": "repo:a/b"}, "--claim sub"},
-		{"no subject", &byClaim, map[string]any{"sub": nil}, "no text in its claim"},
+		{"no subject", &byClaim, map[string]any{"sub": nil}, "is missing or not a string"},
 		{"expired", given, map[string]any{"exp": at(-2 * time.Minute)}, "expired at"},
-		{"not yet valid", given, map[string]any{"nbf": at(2 * time.Minute)}, "set the clocks"},
-		{"valid much later", given, map[string]any{"nbf": at(time.Hour)}, "set the clocks"},
+		{"not yet valid", given, map[string]any{"nbf": at(2 * time.Minute)}, "correct the clocks"},
+		{"valid much later", given, map[string]any{"nbf": at(time.Hour)}, "correct the clocks"},
 		{"without an end", given, map[string]any{"exp": nil}, "never expires"},
 		{"another audience", given, map[string]any{"aud": "x"}, "audience"},
 		{"another issuer", given, map[string]any{"iss": "https://other.example"}, "not trusted"},
-		{"a name that cannot be used", &byClaim, map[string]any{"sub": "a\nb"}, "cannot be used"},
+		{"a name that cannot be used", &byClaim, map[string]any{"sub": "a\nb"}, "invalid identity"},
 		{"an address that is verified", &byEmail, map[string]any{"email": "a@x.example", "email_verified": true}, "k8s/a@x.example"},
 		{"one that is, as text", &byEmail, map[string]any{"email": "a@x.example", "email_verified": "true"}, "k8s/a@x.example"},
 		{"one of which nothing is said", &byEmail, map[string]any{"email": "a@x.example"}, "k8s/a@x.example"},
-		{"one that is not verified", &byEmail, map[string]any{"email": "a@x.example", "email_verified": false}, "names nobody"},
-		{"one that is not, as text", &byEmail, map[string]any{"email": "a@x.example", "email_verified": "false"}, "names nobody"},
+		{"one that is not verified", &byEmail, map[string]any{"email": "a@x.example", "email_verified": false}, "is not verified"},
+		{"one that is not, as text", &byEmail, map[string]any{"email": "a@x.example", "email_verified": "false"}, "is not verified"},
 		{"one that does not name the identity", &byClaim, map[string]any{"sub": "a", "email_verified": false}, "k8s/a"},
 		{"too long", given, map[string]any{"x": strings.Repeat("x", MaxSize)}, "16 KiB"},
 	} {
@@ -240,7 +240,7 @@ func TestFetchedKeys(t *testing.T) {
 	set.fetched = set.fetched.Add(-fetchEvery)
 	verify("k8s/team-a/cron") // by the old keys
 	m.rotate("third")
-	verify("could not fetch the keys")
+	verify("failed to fetch the issuer's signing keys")
 	if failures != 1 {
 		t.Errorf("%d failures are told, want 1", failures)
 	}

@@ -26,13 +26,13 @@ func readKeys(text []byte) (keys []jose.JSONWebKey, err error) {
 	}
 	switch err := json.Unmarshal(text, &set); {
 	case bytes.HasPrefix(text, []byte("-----BEGIN")):
-		return nil, errors.New("they are PEM, and a JSON Web Key Set is needed, which the issuer has at its jwks_uri")
+		return nil, errors.New("the keys are in PEM format: use the JSON Web Key Set from the issuer's jwks_uri")
 	case err != nil:
-		return nil, fmt.Errorf("they are no JSON Web Key Set: %w", err)
+		return nil, fmt.Errorf("invalid JSON Web Key Set: %w", err)
 	case set.Keys == nil && set.Type != "":
-		return nil, errors.New(`this is a single key, and a JSON Web Key Set is needed: {"keys": [KEY]}`)
+		return nil, errors.New(`got a single key, expected a JSON Web Key Set: {"keys": [KEY]}`)
 	case len(set.Keys) == 0:
-		return nil, errors.New(`they are no JSON Web Key Set with keys: {"keys": [KEY, …]}`)
+		return nil, errors.New(`the JSON Web Key Set has no keys: expected {"keys": [KEY, …]}`)
 	}
 	var first error
 	for i, text := range set.Keys {
@@ -44,7 +44,7 @@ func readKeys(text []byte) (keys []jose.JSONWebKey, err error) {
 		}
 	}
 	if len(keys) == 0 {
-		return nil, fmt.Errorf("none of %d keys can verify a token: %w", len(set.Keys), first)
+		return nil, fmt.Errorf("none of the %d keys can verify a token: %w", len(set.Keys), first)
 	}
 	return keys, nil
 }
@@ -58,20 +58,20 @@ func readKey(text []byte) (key jose.JSONWebKey, err error) {
 		Algorithm  string   `json:"alg"`
 	}
 	if err := json.Unmarshal(text, &about); err != nil {
-		return key, fmt.Errorf("is none: %w", err)
+		return key, fmt.Errorf("is not a valid key: %w", err)
 	}
 	err = json.Unmarshal(text, &key)
 	switch {
 	case about.Use == "enc", len(about.Operations) > 0 && !slices.Contains(about.Operations, "verify") && !slices.Contains(about.Operations, "sign"):
-		return key, errors.New("is for encryption")
+		return key, errors.New("is an encryption key")
 	case about.Algorithm != "" && !slices.Contains(algorithms, jose.SignatureAlgorithm(about.Algorithm)):
-		return key, fmt.Errorf("is for the algorithm %.50q, which is not known", about.Algorithm)
+		return key, fmt.Errorf("has the unsupported algorithm %.50q", about.Algorithm)
 	case errors.Is(err, jose.ErrUnsupportedKeyType):
-		return key, fmt.Errorf("is of a kind that is not known: %.50q", about.Type)
+		return key, fmt.Errorf("has the unsupported key type %.50q", about.Type)
 	case err != nil:
-		return key, fmt.Errorf("is damaged: %w", err)
+		return key, fmt.Errorf("is malformed: %w", err)
 	case !key.Valid() || !key.IsPublic():
-		return key, errors.New("is not public: no other may know it")
+		return key, errors.New("is a private or symmetric key: use the public key")
 	}
 	return key, nil
 }

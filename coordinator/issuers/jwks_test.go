@@ -22,30 +22,30 @@ func TestKeySets(t *testing.T) {
 	with := func(key, fields string) string { return strings.Replace(key, "{", "{"+fields+",", 1) }
 	const x25519 = `{"kty":"OKP","crv":"X25519","kid":"b","x":"7Jk5x0mYFHZXl9PoKRmBgvNw1lBY8SAzp0uRAqOTgHM"}`
 	for _, x := range []struct{ what, key, reason string }{
-		{"a curve that is not known", x25519, `kind that is not known: "OKP"`},
-		{"another curve", `{"kty":"EC","crv":"secp256k1","x":"AA","y":"AA"}`, "not known"},
-		{"a kind of the future", `{"kty":"XYZ","alg":"XYZ-1","k":5}`, `"XYZ-1", which is not known`},
-		{"for encryption", with(public, `"use":"enc"`), "for encryption"},
-		{"for encryption, by its operations", with(public, `"key_ops":["wrapKey"]`), "for encryption"},
+		{"a curve that is not known", x25519, `unsupported key type "OKP"`},
+		{"another curve", `{"kty":"EC","crv":"secp256k1","x":"AA","y":"AA"}`, "unsupported"},
+		{"a kind of the future", `{"kty":"XYZ","alg":"XYZ-1","k":5}`, `unsupported algorithm "XYZ-1"`},
+		{"for encryption", with(public, `"use":"enc"`), "an encryption key"},
+		{"for encryption, by its operations", with(public, `"key_ops":["wrapKey"]`), "an encryption key"},
 		{"for encryption, by its algorithm", with(public, `"alg":"ECDH-ES"`), "ECDH-ES"},
-		{"without its members", `{"kty":"RSA"}`, "damaged"},
-		{"no object", `5`, "is none"},
-		{"a private one", private, "not public"},
-		{"a shared one", `{"kty":"oct","k":"c2VjcmV0"}`, "not public"},
+		{"without its members", `{"kty":"RSA"}`, "malformed"},
+		{"no object", `5`, "is not a valid key"},
+		{"a private one", private, "use the public key"},
+		{"a shared one", `{"kty":"oct","k":"c2VjcmV0"}`, "use the public key"},
 	} {
 		keys, err := readKeys([]byte("\ufeff" + `{"keys":[` + x.key + "," + public + "," + x.key + "," + public + "]}\r\n"))
 		if err != nil || len(keys) != 2 {
 			t.Errorf("%s, beside good ones: %d keys, %v", x.what, len(keys), err)
 		}
-		if err := CheckKeys([]byte(`{"keys":[` + x.key + "]}")); err == nil || !strings.Contains(err.Error(), "none of 1 keys can verify a token: key 1 is") || !strings.Contains(err.Error(), x.reason) {
+		if err := CheckKeys([]byte(`{"keys":[` + x.key + "]}")); err == nil || !strings.Contains(err.Error(), "none of the 1 keys can verify a token: key 1 ") || !strings.Contains(err.Error(), x.reason) {
 			t.Errorf("%s, alone: %v, want %s", x.what, err, x.reason)
 		}
 	}
 	for text, want := range map[string]string{
-		"":                             "no JSON Web Key Set",
-		"<html>":                       "no JSON Web Key Set",
-		"[]":                           "no JSON Web Key Set",
-		`{"keys":[]}`:                  "with keys",
+		"":                             "JSON Web Key Set",
+		"<html>":                       "JSON Web Key Set",
+		"[]":                           "JSON Web Key Set",
+		`{"keys":[]}`:                  "has no keys",
 		public:                         "a single key",
 		"-----BEGIN PUBLIC KEY-----\n": "PEM",
 	} {

@@ -49,7 +49,7 @@ func (k *keySet) verify(ctx context.Context, signed *jose.JSONWebSignature) ([]b
 	case k.turn <- struct{}{}:
 		defer func() { <-k.turn }()
 	case <-ctx.Done():
-		return nil, fmt.Errorf("the keys of the issuer are being fetched: %w", context.Cause(ctx))
+		return nil, fmt.Errorf("still fetching the issuer's signing keys: %w", context.Cause(ctx))
 	}
 	payload, known := k.try(signed)
 	age := time.Since(k.fetched)
@@ -61,7 +61,7 @@ func (k *keySet) verify(ctx context.Context, signed *jose.JSONWebSignature) ([]b
 	case payload != nil:
 		return payload, nil
 	case !known && k.err != nil:
-		return nil, fmt.Errorf("this node could not fetch the keys of the token's issuer at %s, and tries again %v later: its log says why", stamp(k.fetched), fetchUnknown)
+		return nil, fmt.Errorf("this node failed to fetch the issuer's signing keys at %s, and retries after %v: see its log", stamp(k.fetched), fetchUnknown)
 	}
 	return nil, errSignature
 }
@@ -109,7 +109,7 @@ func fetchKeys(ctx context.Context, issuer *rights.Issuer) ([]jose.JSONWebKey, e
 			return nil, err
 		}
 		if from = about.Keys; !strings.HasPrefix(from, "https://") {
-			return nil, errors.New("it does not tell where its keys are: give their address with --keys")
+			return nil, errors.New("the discovery document has no jwks_uri: set the URL of the keys with --keys")
 		}
 	}
 	text, err := to.get(ctx, from)

@@ -43,7 +43,7 @@ func Enter(ctx context.Context, issuer *rights.Issuer) (*Entrance, error) {
 		return nil, err
 	}
 	if !strings.HasPrefix(about.Authorize, "https://") {
-		return nil, errors.New("it does not tell where people log in")
+		return nil, errors.New("the discovery document has no https:// authorization_endpoint")
 	}
 	scopes := []string{"openid"}
 	for _, s := range []string{"email", "profile", "offline_access"} {
@@ -89,18 +89,18 @@ func ask(ctx context.Context, issuer *rights.Issuer, form url.Values) (*Tokens, 
 		Description string `json:"error_description"`
 	}
 	if err := json.Unmarshal(text, &answer); err != nil {
-		return nil, fmt.Errorf("%s answers with status %d, and not with the JSON of tokens: %w", about.Token, status, err)
+		return nil, fmt.Errorf("%s returned HTTP status %d without a valid token response: %w", about.Token, status, err)
 	}
 	switch {
 	case answer.Error == "invalid_client", answer.Error == "unauthorized_client", strings.Contains(answer.Description, "client_secret"):
-		return nil, &Refusal{fmt.Sprintf("%s accepts Conch only with a client secret, which this page cannot have: "+
-			"an administrator has to register Conch there as a public client (PKCE, no secret). It says: %.50q %.300q", issuer.Name, answer.Error, answer.Description)}
+		return nil, &Refusal{fmt.Sprintf("%s requires a client secret, which the web UI cannot use: "+
+			"an administrator must register Conch there as a public client (PKCE, no secret). Provider error: %.50q %.300q", issuer.Name, answer.Error, answer.Description)}
 	case answer.Error != "":
-		return nil, &Refusal{fmt.Sprintf("%s refuses the login, try again: %.50q %.300q", issuer.Name, answer.Error, answer.Description)}
+		return nil, &Refusal{fmt.Sprintf("%s rejected the login, try again: %.50q %.300q", issuer.Name, answer.Error, answer.Description)}
 	case status != http.StatusOK:
-		return nil, fmt.Errorf("%s answers with status %d", about.Token, status)
+		return nil, fmt.Errorf("%s returned HTTP status %d", about.Token, status)
 	case !Is(answer.ID) || len(answer.ID) > MaxSize:
-		return nil, fmt.Errorf("%s answers with an ID token of %d bytes: a signed JWT of at most %d is needed", about.Token, len(answer.ID), MaxSize)
+		return nil, fmt.Errorf("%s returned an ID token of %d bytes: it must be a signed JWT of at most %d bytes", about.Token, len(answer.ID), MaxSize)
 	}
 	return &answer.Tokens, nil
 }
@@ -117,7 +117,7 @@ func Forget(ctx context.Context, issuer *rights.Issuer, refresh string) error {
 	}
 	status, _, err := to.post(ctx, about.Revoke, url.Values{"token": {refresh}, "token_type_hint": {"refresh_token"}, "client_id": {issuer.Audience}})
 	if err == nil && status != http.StatusOK {
-		err = fmt.Errorf("%s answers with status %d", about.Revoke, status)
+		err = fmt.Errorf("%s returned HTTP status %d", about.Revoke, status)
 	}
 	return err
 }

@@ -194,7 +194,7 @@ func (hs *hashes) judge(index uint64) {
 			continue
 		}
 		hs.differs[m.ID] = index
-		hs.log.Error("the state of a node differs from that of the majority", "differing", m.Name, "index", index)
+		hs.log.Error("state hash mismatch: a node's state differs from the majority", "differing", m.Name, "index", index)
 		if m.ID == hs.self {
 			hs.cfg.Beside.Distrust(index)
 		}
@@ -247,7 +247,7 @@ func (p *Peers) Gather() func(last bool) *api.Response {
 		case ok && (hs.complete(now, g) || now >= g.deadline):
 			return &api.Response{Result: &api.Response_Hash{Hash: hs.answer(g, own)}}
 		case !ok && g.index != 0 && !slices.ContainsFunc(hs.hashing, func(h *hashing) bool { return h.index == g.index }):
-			return &api.Response{Error: refusal.Overloaded("this node cannot hash its state: it hashes %d others, or took over the state of another node", len(hs.hashing))}
+			return &api.Response{Error: refusal.Overloaded("this node cannot hash its state now: %d other hashes are in progress, or it has just installed a snapshot", len(hs.hashing))}
 		}
 		return nil
 	}
@@ -283,7 +283,7 @@ func (hs *hashes) answer(g *gathering, own stateHash) *api.HashResponse {
 		if ok {
 			n.Index, n.Revision, n.Hash = h.index, h.revision, hex.EncodeToString(h.sum[:])
 		} else {
-			n.Error = "timed out waiting for its hash"
+			n.Error = "timed out waiting for the node's hash"
 		}
 		r.Equal = r.Equal && ok && h.sum == own.sum
 		r.Nodes = append(r.Nodes, n)

@@ -55,7 +55,7 @@ func CheckName(name string) error {
 		ok = ok && (unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("-_.", r))
 	}
 	if !ok {
-		return fmt.Errorf("%.80q: 1 to %d bytes of letters, digits, '-', '_' and '.' are allowed", name, maxName)
+		return fmt.Errorf("invalid name %.80q: it must be 1 to %d bytes of letters, digits, '-', '_' and '.'", name, maxName)
 	}
 	return nil
 }
@@ -81,14 +81,14 @@ func (ns *nodes) CheckChange(q *api.ChangeMemberRequest) *api.Error {
 	}
 	change, known := api.MemberChange_name[int32(q.GetChange())]
 	if !known || q.GetChange() == api.MemberChange_MEMBER_CHANGE_UNSPECIFIED {
-		return refusal.Invalid("change %d: allowed are ADD_MEMBER, REMOVE_MEMBER, PROMOTE_MEMBER and REPLACE_MEMBER", q.GetChange())
+		return refusal.Invalid("invalid change %d: it must be ADD_MEMBER, REMOVE_MEMBER, PROMOTE_MEMBER or REPLACE_MEMBER", q.GetChange())
 	}
 	if q.GetPeer() == "" && q.GetChange() == api.MemberChange_ADD_MEMBER {
-		return refusal.Invalid("peer: it is missing: where is the peer port of %q?", q.GetNode())
+		return refusal.Invalid("peer is required: give the peer address of %q", q.GetNode())
 	}
 	if q.GetPeer() != "" {
 		if q.GetChange() == api.MemberChange_REMOVE_MEMBER || q.GetChange() == api.MemberChange_PROMOTE_MEMBER {
-			return refusal.Invalid("peer %q: %s takes no address", q.GetPeer(), change)
+			return refusal.Invalid("peer %q: %s does not take an address", q.GetPeer(), change)
 		}
 		if err := ns.cfg.Node.CheckAddress(q.GetPeer()); err != nil {
 			return refusal.Invalid("peer: %v", err)
@@ -109,7 +109,7 @@ func (p *Peers) Change(q *api.ChangeMemberRequest) func(last bool) *api.Response
 		case last && e.leader == 0:
 			e.answer = &api.Response{Error: refusal.Stopping()}
 		case last: // the leader ends this node if it removes it
-			e.answer = &api.Response{Error: &api.Error{Code: api.Code_UNKNOWN_OUTCOME, Message: "the node is stopping, and the change may have been made: repeat it with another one"}}
+			e.answer = &api.Response{Error: &api.Error{Code: api.Code_UNKNOWN_OUTCOME, Message: "the node is stopping, and the change may have been applied: repeat it on another node"}}
 		case now >= deadline:
 			e.answer = &api.Response{Error: cs.failed(e)}
 		case leader != 0 && (leader != e.leader || now-e.asked >= changeRepeat):
@@ -145,12 +145,12 @@ func (p *Peers) AsksToJoin(name, address string) {
 // failed returns why no leader has answered in time.
 func (cs *changes) failed(e *errand) *api.Error {
 	if e.leader == 0 {
-		return refusal.New(api.Code_NO_LEADER, "the cell had no leader for %v that could change its members", ChangePatience)
+		return refusal.New(api.Code_NO_LEADER, "cannot change the membership: the cluster had no leader for %v", ChangePatience)
 	}
 	if _, others := cs.cell.Levels(); e.leader != cs.self && others[e.leader].At == 0 {
-		return refusal.New(api.Code_NOT_ENABLED, "%s leads with a program that cannot change members: conch leader transfer %s, and try again", cs.nameOf(e.leader), cs.cfg.Self.Name)
+		return refusal.New(api.Code_NOT_ENABLED, "the leader %s runs a version that cannot change the membership: run conch leader transfer %s, and retry", cs.nameOf(e.leader), cs.cfg.Self.Name)
 	}
-	return &api.Error{Code: api.Code_UNKNOWN_OUTCOME, Message: fmt.Sprintf("the change was not complete after %v: look at the members, and repeat it if needed", ChangePatience)}
+	return &api.Error{Code: api.Code_UNKNOWN_OUTCOME, Message: fmt.Sprintf("the membership change did not complete within %v: check conch members ls, and repeat it if necessary", ChangePatience)}
 }
 
 // ask hands a change to the leader.
@@ -246,7 +246,7 @@ func memberError(err error) *api.Error {
 	text := strings.TrimPrefix(err.Error(), "raftnode: ")
 	switch {
 	case errors.Is(err, raftnode.ErrNoSpare):
-		return refusal.New(api.Code_NO_QUORUM, "%s; --force does it all the same", text)
+		return refusal.New(api.Code_NO_QUORUM, "%s; use --force to proceed anyway", text)
 	case errors.Is(err, raftnode.ErrQuorum):
 		return refusal.New(api.Code_NO_QUORUM, "%s", text)
 	case errors.Is(err, raftnode.ErrUnknownOutcome):

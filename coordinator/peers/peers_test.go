@@ -212,7 +212,7 @@ func TestFailedHandOver(t *testing.T) {
 		t.Fatalf("it does not begin: %v", e)
 	}
 	c.run()
-	if e := errand(false).GetError(); e.GetMessage() != `leadership was not handed to "n3": it is behind` || len(c.nodes[1].transfers.asked) != 0 {
+	if e := errand(false).GetError(); e.GetMessage() != `leadership transfer to "n3" failed: it is behind` || len(c.nodes[1].transfers.asked) != 0 {
 		t.Errorf("got %v", e)
 	}
 }

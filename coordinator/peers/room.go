@@ -16,7 +16,7 @@ func (p *Peers) Refuses(op machine.Op) *api.Error {
 	if p.disks.full == "" || op.Relieves() {
 		return nil
 	}
-	e := refusal.Overloaded("no disk space is left on %s, nothing happened: make room there", p.disks.full)
+	e := refusal.Overloaded("no disk space is left on %s; the request was not applied: free disk space on that node", p.disks.full)
 	e.RetryAfterMs = refusal.RetryDisk
 	return e
 }
@@ -67,7 +67,7 @@ func (d *disks) sweep(now time.Duration) {
 		return
 	}
 	d.gaveUpAt = now
-	d.log.Warn("leadership is handed over because of a full disk", "to", successor.String(), "to_name", d.nameOf(successor))
+	d.log.Warn("transferring leadership because the disk is full", "to", successor.String(), "to_name", d.nameOf(successor))
 	d.transfers.handOver(d.self, successor)
 }
 
@@ -135,7 +135,7 @@ func (m *memory) judge(now time.Duration, collected bool) {
 		return // what is needed was measured at the last collection: answers of then may be gone
 	}
 	if u.short = short; short && !was {
-		m.log.Warn("this node is short of memory", "needed_bytes", u.needed, "limit_bytes", u.limit)
+		m.log.Warn("this node is low on memory", "needed_bytes", u.needed, "limit_bytes", u.limit)
 	}
 }
 
@@ -160,9 +160,9 @@ func (m *memory) logChange() {
 	case short == m.refused:
 		return
 	case short != "":
-		m.log.Warn("the cell refuses what makes its state grow", "short_of_memory", short)
+		m.log.Warn("rejecting writes that add data: a node is low on memory", "short_of_memory", short)
 	default:
-		m.log.Info("the state of the cell can grow again")
+		m.log.Info("accepting writes that add data again")
 	}
 	m.refused = m.machine().Short()
 }

@@ -53,7 +53,7 @@ func (ss *settings) compare(has store.Settings) {
 		KeepMillis: cmp.Or(own.KeepMillis, has.KeepMillis),
 	}
 	if wanted != has {
-		ss.log.Warn("the cell has other settings than this node was started with; conch settings changes them",
+		ss.log.Warn("the cluster's settings differ from this node's flags, which apply only at bootstrap; change them with conch settings",
 			"quota_bytes", has.QuotaBytes, "history_age_ms", has.KeepMillis, "history_revisions", has.KeepRevisions)
 	}
 }

@@ -90,7 +90,7 @@ func IDText(id raftnode.NodeID) string { return fmt.Sprintf("%016x", uint64(id))
 func (ns *nodes) levelWaits() string {
 	status := ns.group.Status()
 	if status.NotBegun != "" {
-		return fmt.Sprintf("the cell has not begun on %s: %s", ns.cfg.Self.Name, status.NotBegun)
+		return fmt.Sprintf("the cluster is not formed yet on %s: %s", ns.cfg.Self.Name, status.NotBegun)
 	}
 	own, others := ns.cell.Levels()
 	at := ns.machine().Level()
@@ -110,7 +110,7 @@ func (ns *nodes) levelWaits() string {
 		}
 	}
 	if limit := ns.cell.LevelLimit(); len(waits) == 0 && limit <= at {
-		return fmt.Sprintf("the cell %s is at level %d", machine.DefaultCell, limit)
+		return fmt.Sprintf("cell %s is at feature level %d", machine.DefaultCell, limit)
 	}
 	slices.Sort(waits)
 	return strings.Join(waits, "; ")
@@ -124,17 +124,17 @@ func (ns *nodes) holdsLevel(m raftnode.Member, s cell.Standing, known bool, at m
 	}
 	switch silent := ns.now() - heard; {
 	case heard == 0:
-		return fmt.Sprintf("%s was not heard of: start it", m.Name)
+		return fmt.Sprintf("%s has not been seen: start it", m.Name)
 	case silent > ReportOld:
-		return fmt.Sprintf("%s unheard for %v: start it", m.Name, silent.Round(time.Second))
+		return fmt.Sprintf("%s has been unreachable for %v: start it", m.Name, silent.Round(time.Second))
 	case !known && ns.now() < ReportOld:
-		return m.Name + " has not said yet what it runs"
+		return m.Name + " has not reported its version yet"
 	case !known && at <= machine.Released:
-		return m.Name + " runs the released program"
+		return m.Name + " runs an older version (feature level 2)"
 	case known && s.Held && s.Can <= at:
 		return fmt.Sprintf("--max-level %d on %s", s.Can, m.Name)
 	case !known || s.Can <= at: // a program at its newest level reports seldom
-		return m.Name + " runs an older program"
+		return m.Name + " runs an older version"
 	}
 	return ""
 }
@@ -144,9 +144,9 @@ func (ns *nodes) holdsLevel(m raftnode.Member, s cell.Standing, known bool, at m
 func (ns *nodes) NotEnabled(what string) *api.Error {
 	why, retry := ns.levelWaits(), uint64(0)
 	if why == "" {
-		why, retry = "the level is rising, try again in a moment", refusal.RetryElection
+		why, retry = "the feature level is being raised; retry in a moment", refusal.RetryElection
 	}
-	e := refusal.New(api.Code_NOT_ENABLED, "%snot enabled until all nodes run version %s or a later one: %s", what, ns.cfg.Version, why)
+	e := refusal.New(api.Code_NOT_ENABLED, "%snot enabled until all nodes run version %s or later: %s", what, ns.cfg.Version, why)
 	e.RetryAfterMs = retry
 	return e
 }

@@ -49,7 +49,7 @@ func (p *Peers) Transfer(name string) (func(last bool) *api.Response, *api.Error
 			r = &api.Response{Error: refusal.Stopping()}
 		case ts.now() >= deadline:
 			r = &api.Response{Error: &api.Error{
-				Code: api.Code_UNKNOWN_OUTCOME, Message: "the hand-over began, but the node did not become leader in time: check which node leads",
+				Code: api.Code_UNKNOWN_OUTCOME, Message: "the leadership transfer started, but the node did not become leader in time: check the leader with conch status",
 			}}
 		default:
 			return nil
@@ -67,11 +67,11 @@ func (ts *transfers) successor(name string) (raftnode.NodeID, *api.Error) {
 	voter, learner := Named(ts.group.Status().Members, name)
 	switch {
 	case learner.ID != 0:
-		return 0, refusal.Invalid("node: %q has no vote and cannot lead", name)
+		return 0, refusal.Invalid("node: %q is a learner and cannot become leader", name)
 	case voter.ID == 0:
-		return 0, refusal.New(api.Code_NOT_FOUND, "node %q: it is not a member of the cell", name)
+		return 0, refusal.New(api.Code_NOT_FOUND, "node %q is not a member of the cluster", name)
 	case ts.cell.Leader() == 0:
-		e := refusal.New(api.Code_NO_LEADER, "the cell has no leader that could hand over")
+		e := refusal.New(api.Code_NO_LEADER, "cannot transfer leadership: the cluster has no leader")
 		e.RetryAfterMs = refusal.RetryElection
 		return 0, e
 	}
@@ -110,7 +110,7 @@ func (ts *transfers) refused(r *record.Reader) {
 func (ts *transfers) refuseAll(to raftnode.NodeID, text string) {
 	for _, t := range ts.asked {
 		if t.to == to {
-			t.failed = refusal.Unavailable("leadership was not handed to %q: %s", ts.nameOf(to), text)
+			t.failed = refusal.Unavailable("leadership transfer to %q failed: %s", ts.nameOf(to), text)
 		}
 	}
 }

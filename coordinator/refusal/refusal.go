@@ -54,12 +54,12 @@ func Unavailable(format string, args ...any) *api.Error {
 
 // Stopping refuses requests while the node stops.
 func Stopping() *api.Error {
-	return Unavailable("the node is stopping, nothing happened: ask another one")
+	return Unavailable("the node is stopping; the request was not applied: try another node")
 }
 
 // Internal reports a defect of the server. The request may have taken effect.
 func Internal(what any) *api.Error {
-	return &api.Error{Code: api.Code_INTERNAL, Message: fmt.Sprintf("internal error of the server, see its log: %v", what)}
+	return &api.Error{Code: api.Code_INTERNAL, Message: fmt.Sprintf("internal server error, see the node's log: %v", what)}
 }
 
 // Of converts an error of the cell or the consensus for the client.

@@ -32,7 +32,7 @@ func (l *Logins) Credential(ctx context.Context, c Client, name, password string
 	}
 	done, _ := l.turns.Take(ctx, name+"\x00"+password)
 	if done == nil {
-		return "", Refusal(api.Code_OVERLOADED, "too many logins of %q wait on this node: try again", Label(name, 64))
+		return "", Refusal(api.Code_OVERLOADED, "too many pending logins for %q on this node: retry later", Label(name, 64))
 	}
 	defer done()
 	c.Who = coordinator.Caller{Address: c.Who.Address}

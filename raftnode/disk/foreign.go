@@ -18,8 +18,8 @@ type foreign struct {
 }
 
 var (
-	errNotRegular = errors.New("it is not a regular file, and root follows no link in a folder of another user")
-	errLeadsOut   = errors.New("root follows no link out of a folder of another user: name the folder that the link leads to")
+	errNotRegular = errors.New("not a regular file; as root, conch does not follow symlinks in another user's directory")
+	errLeadsOut   = errors.New("as root, conch does not follow a symlink out of another user's directory: use the path that the link points to")
 )
 
 // foreignOf returns the folder that name is in, and what name is called there. It returns nil if that folder and all above

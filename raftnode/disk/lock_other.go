@@ -11,5 +11,5 @@ import (
 // Lock implements [FS]: it refuses, since without flock(2) two processes could
 // open one directory.
 func (OS) Lock(name string) (io.Closer, error) {
-	return nil, fmt.Errorf("lock %s: %w: this system has no flock", name, errors.ErrUnsupported)
+	return nil, fmt.Errorf("lock %s: %w: flock is not available on this system", name, errors.ErrUnsupported)
 }

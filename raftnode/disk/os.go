@@ -141,7 +141,7 @@ func (OS) SyncDir(dir string) error {
 // it durable.
 func SameDir(from, to string) error {
 	if filepath.Dir(from) != filepath.Dir(to) {
-		return fmt.Errorf("rename %s to %s: not in one directory, nothing was renamed: %w", from, to, fs.ErrInvalid)
+		return fmt.Errorf("rename %s to %s: the paths must be in the same directory; nothing was renamed: %w", from, to, fs.ErrInvalid)
 	}
 	return nil
 }

@@ -102,7 +102,7 @@ func TestLinks(t *testing.T) {
 		"rename in it":        OS{}.Rename(filepath.Join(dir, "folder", "secret"), filepath.Join(dir, "folder", "other")),
 		"make a folder in it": OS{}.MkdirAll(filepath.Join(dir, "folder", "new")),
 	} {
-		if err == nil || !strings.Contains(err.Error(), "root follows no link") {
+		if err == nil || !strings.Contains(err.Error(), "as root, conch does not follow") {
 			t.Errorf("%s through a link out of the folder: %v", what, err)
 		}
 	}

@@ -37,7 +37,7 @@ type form struct {
 var (
 	snapshotForm = form{
 		magic: "conchsn\n", what: "snapshot",
-		remedy: "Keep the file for inspection; restore it from an intact copy, or start the node with an empty directory and replace it: conch members replace NAME",
+		remedy: "Keep the file for inspection; restore it from an intact copy, or start the node with an empty directory and run: conch members replace NAME",
 	}
 	backupForm = form{magic: "conchbk\n", what: "backup", remedy: "Use another backup"}
 )

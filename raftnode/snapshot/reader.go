@@ -74,7 +74,7 @@ func (r *Reader) readHeader() error {
 	}
 	n := le.Uint32(header[12:])
 	if n > MaxConfBytes {
-		return r.corrupt(12, fmt.Sprintf("its membership has %d bytes, more than allowed", n))
+		return r.corrupt(12, fmt.Sprintf("its membership record is too large: %d bytes", n))
 	}
 	header = append(header, make([]byte, n+checkBytes)...)
 	if err := r.read(header[headerBytes:]); err != nil {
@@ -82,10 +82,10 @@ func (r *Reader) readHeader() error {
 	}
 	body := header[:headerBytes+n]
 	if crc32.Checksum(body, castagnoli) != le.Uint32(header[len(body):]) {
-		return r.corrupt(0, "the checksum of the header is wrong")
+		return r.corrupt(0, "header checksum mismatch")
 	}
 	if v := le.Uint32(header[8:]); v != formatVersion {
-		return fmt.Errorf("snapshot: %s has version %d, this program reads version %d: start the program that wrote it, or a newer one", r.name, v, formatVersion)
+		return fmt.Errorf("snapshot: %s has format version %d, but this binary reads version %d: use the binary that wrote it, or a newer one", r.name, v, formatVersion)
 	}
 	r.meta = Meta{
 		Index: le.Uint64(header[16:]), Term: le.Uint64(header[24:]),
@@ -134,10 +134,10 @@ func (r *Reader) nextBlock() error {
 		return r.readTrailer(at)
 	}
 	if n > BlockBytes {
-		return r.corrupt(at, fmt.Sprintf("a block has %d bytes, more than allowed", n))
+		return r.corrupt(at, fmt.Sprintf("a block is too large: %d bytes", n))
 	}
 	if r.total%BlockBytes != 0 {
-		return r.corrupt(at, "a block follows one that is not full")
+		return r.corrupt(at, "a block follows a partial block")
 	}
 	if n > len(r.buf) {
 		r.buf = make([]byte, n) // the first block is the largest
@@ -147,7 +147,7 @@ func (r *Reader) nextBlock() error {
 		return err
 	}
 	if blockCheck(r.count, block) != le.Uint32(header[4:]) {
-		return r.corrupt(at, fmt.Sprintf("the checksum of block %d is wrong", r.count))
+		return r.corrupt(at, fmt.Sprintf("checksum mismatch in block %d", r.count))
 	}
 	r.sum.Write(block)
 	r.count++
@@ -165,18 +165,18 @@ func (r *Reader) readTrailer(at int64) error {
 	}
 	switch {
 	case trailerCheck(trailer) != le.Uint32(trailer[4:]):
-		return r.corrupt(at, "the checksum of the trailer is wrong")
+		return r.corrupt(at, "trailer checksum mismatch")
 	case le.Uint64(trailer[8:]) != r.total:
 		return r.corrupt(at, fmt.Sprintf("the content has %d bytes, but %d were written", r.total, le.Uint64(trailer[8:])))
 	case !bytes.Equal(r.sum.Sum(nil), trailer[16:]):
-		return r.corrupt(at, "the hash of the content is wrong")
+		return r.corrupt(at, "content hash mismatch")
 	}
 	end := r.pos
 	switch _, err := io.ReadFull(r.in, trailer[:1]); err {
 	case io.EOF:
 		return io.EOF
 	case nil:
-		return r.corrupt(end, "there are bytes after the end")
+		return r.corrupt(end, "unexpected data after the end")
 	default:
 		return fmt.Errorf("snapshot: read %s at byte %d: %w", r.name, end, err)
 	}
@@ -190,7 +190,7 @@ func (r *Reader) read(p []byte) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF):
-		return r.corrupt(r.pos, "the file was truncated here")
+		return r.corrupt(r.pos, "the file is truncated")
 	}
 	return fmt.Errorf("snapshot: read %s at byte %d: %w", r.name, r.pos, err)
 }

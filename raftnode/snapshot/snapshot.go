@@ -19,7 +19,7 @@ type Meta struct {
 
 func (m *Meta) check() error {
 	if len(m.Conf) > MaxConfBytes {
-		return fmt.Errorf("snapshot: membership of %d bytes, at most %d are allowed; nothing was written", len(m.Conf), MaxConfBytes)
+		return fmt.Errorf("snapshot: membership record too large: %d bytes (limit %d); nothing was written", len(m.Conf), MaxConfBytes)
 	}
 	return nil
 }
@@ -41,5 +41,5 @@ type CorruptError struct {
 
 // Error returns what is wrong, where, and what to do about it.
 func (e *CorruptError) Error() string {
-	return fmt.Sprintf("snapshot: %s is damaged at byte %d: %s; it was not used and nothing was changed. %s", e.File, e.Offset, e.Reason, e.remedy)
+	return fmt.Sprintf("snapshot: %s is corrupt at byte %d: %s; it was not used and nothing was changed. %s", e.File, e.Offset, e.Reason, e.remedy)
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // ErrFinished is returned by a Writer after Commit or Abort.
-var ErrFinished = errors.New("snapshot: the writer is finished")
+var ErrFinished = errors.New("snapshot: the writer is closed")
 
 // Writer writes a new snapshot. It is not safe for concurrent use.
 type Writer struct {
@@ -42,7 +42,7 @@ func Receive(fs disk.FS, dir string, m Meta) (*Writer, error) {
 func Adopt(fs disk.FS, path string) (string, error) {
 	base, ok := strings.CutSuffix(path, receivedSuffix)
 	if !ok {
-		return "", fmt.Errorf("snapshot: %s is not a received snapshot; nothing was done", path)
+		return "", fmt.Errorf("snapshot: %s is not a received snapshot; nothing was changed", path)
 	}
 	err := fs.Rename(path, base+suffix)
 	if err == nil {

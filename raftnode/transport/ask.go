@@ -36,7 +36,7 @@ func (t *Transport) Ask(ctx context.Context, group raftnode.GroupID, to raftnode
 		return nil, o.blame(p, err)
 	}
 	if reply.kind != kindAnswer || len(reply.data) > maxAnswer {
-		return nil, fmt.Errorf("transport: node %v answered a question with %d bytes of kind %d", to.ID, len(reply.data), reply.kind)
+		return nil, fmt.Errorf("transport: invalid response from node %v: %d bytes of kind %d", to.ID, len(reply.data), reply.kind)
 	}
 	return reply.data, nil
 }
@@ -60,7 +60,7 @@ func (t *Transport) answer(in *incoming) error {
 		return nil
 	}
 	if err != nil || f.kind != kindQuestion {
-		return refuse(RefusedMessage, "cannot read a question: a message of kind %d, %v", f.kind, err)
+		return refuse(RefusedMessage, "cannot decode a request: message kind %d, %v", f.kind, err)
 	}
 	var reply []byte
 	panicked := t.guard(in.from.from, func() { reply, err = t.receiver.Asked(f.group, in.from.from, in.from.directory, f.data) })
@@ -68,7 +68,7 @@ func (t *Transport) answer(in *incoming) error {
 		return panicked
 	}
 	if err != nil {
-		return refuse(RefusedFailed, "node %v cannot answer: %v", t.self.Node, err)
+		return refuse(RefusedFailed, "node %v cannot respond: %v", t.self.Node, err)
 	}
 	// The asking node may close the stream before this returns, and asks again when it got nothing.
 	_ = in.send(&frame{kind: kindAnswer, group: f.group, data: reply})

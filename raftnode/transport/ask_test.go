@@ -34,7 +34,7 @@ func TestAsk(t *testing.T) {
 	to := raftnode.Member{ID: 2, Address: b.addr}
 	for range 50 { // more than may wait in a handshake
 		got, err := a.Ask(t.Context(), 9, to, []byte("how?"))
-		if err != nil || string(got) != "9 1 77 how?" {
+		if err != nil || string(got) != "9 0000000000000001 77 how?" {
 			t.Fatalf("the answer is %q, %v", got, err)
 		}
 	}

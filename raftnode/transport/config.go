@@ -136,16 +136,16 @@ func (c Config) validate() error {
 		problems = append(problems, fmt.Errorf("transport: "+format, args...))
 	}
 	if c.Listener == nil {
-		bad("Listener is not set")
+		bad("Listener is required")
 	}
 	if (c.ServerTLS == nil) != (c.ClientTLS == nil) {
-		bad("only one of ServerTLS and ClientTLS is set: set both or neither")
+		bad("ServerTLS and ClientTLS must be set together")
 	}
 	if c.VerifyPeer != nil && c.ServerTLS == nil {
-		bad("VerifyPeer is set, but there are no certificates without ServerTLS and ClientTLS")
+		bad("VerifyPeer requires ServerTLS and ClientTLS")
 	}
 	if c.MaxMessageBytes < 1024 || c.MaxMessageBytes > maxMessageBytes {
-		bad("MaxMessageBytes is %d: from 1024 to %d is allowed", c.MaxMessageBytes, maxMessageBytes)
+		bad("MaxMessageBytes is %d: it must be between 1024 and %d", c.MaxMessageBytes, maxMessageBytes)
 	}
 	for name, n := range map[string]int{
 		"Urgent.Messages": c.Urgent.Messages, "Urgent.Bytes": c.Urgent.Bytes,
@@ -154,7 +154,7 @@ func (c Config) validate() error {
 		"MaxSnapshots": c.MaxSnapshots, "MaxConnections": c.MaxConnections, "MaxHandshakes": c.MaxHandshakes,
 	} {
 		if n < 1 {
-			bad("%s is %d: at least 1 is needed", name, n)
+			bad("%s is %d: it must be at least 1", name, n)
 		}
 	}
 	for name, d := range map[string]time.Duration{
@@ -163,14 +163,14 @@ func (c Config) validate() error {
 		"SnapshotStallTimeout": c.SnapshotStallTimeout, "SnapshotFinishTimeout": c.SnapshotFinishTimeout,
 	} {
 		if d < time.Millisecond {
-			bad("%s is %v: at least 1ms is needed", name, d)
+			bad("%s is %v: it must be at least 1ms", name, d)
 		}
 	}
 	if c.SilenceTimeout < time.Second {
-		bad("SilenceTimeout is %v: at least 1s is needed", c.SilenceTimeout)
+		bad("SilenceTimeout is %v: it must be at least 1s", c.SilenceTimeout)
 	}
 	if c.RetryMax < c.RetryMin {
-		bad("RetryMax %v is less than RetryMin %v", c.RetryMax, c.RetryMin)
+		bad("RetryMax (%v) must be at least RetryMin (%v)", c.RetryMax, c.RetryMin)
 	}
 	return errors.Join(problems...)
 }

@@ -233,7 +233,7 @@ func TestSilenceIsNotALoss(t *testing.T) {
 func TestRemovedPeerIsCutOff(t *testing.T) {
 	a, b := pair(t, nil)
 	a.SetPeers(map[raftnode.NodeID][]string{3: {"127.0.0.1:1"}})
-	expect := "node 2 is not a member known to node 1"
+	expect := "node 0000000000000002 is not a member, according to node 0000000000000001"
 	b.waitFor(t, 1, "refused", func(s PeerStats) bool { return !s.Connected && !s.Receiving && strings.Contains(s.LastError, expect) })
 	if len(a.lost) != 0 {
 		t.Error("the removal was reported as a loss")
@@ -300,7 +300,7 @@ func TestConfigIsChecked(t *testing.T) {
 	l := listen(t, "127.0.0.1:0")
 	_, err := New(Config{Listener: l, MaxMessageBytes: 9 << 20, SilenceTimeout: 1, RetryMin: time.Second, MaxSnapshots: -1},
 		raftnode.Identity{}, nil)
-	for _, want := range []string{"MaxMessageBytes is 9437184", "SilenceTimeout is 1ns", "RetryMax", "MaxSnapshots is -1", "identity", "receiver"} {
+	for _, want := range []string{"MaxMessageBytes is 9437184", "SilenceTimeout is 1ns", "RetryMax", "MaxSnapshots is -1", "node id", "receiver"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("error %v does not mention %q", err, want)
 		}

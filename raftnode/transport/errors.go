@@ -16,7 +16,7 @@ var (
 	ErrUnknownPeer = errors.New("transport: unknown peer")
 	// ErrBusy: a snapshot of this group is on its way to that peer already, or
 	// too many snapshots are being sent to or received by it.
-	ErrBusy = errors.New("transport: too many snapshots at a time")
+	ErrBusy = errors.New("transport: too many concurrent snapshots")
 	// ErrTooLarge: the message is larger than Config.MaxMessageBytes.
 	ErrTooLarge = errors.New("transport: message too large")
 	// ErrAborted: a snapshot was not transferred completely.
@@ -53,7 +53,7 @@ type RefusedError struct {
 
 // Error names the refusing node and its reason.
 func (e *RefusedError) Error() string {
-	return fmt.Sprintf("transport: node %v refused: %s", e.Peer, e.Text)
+	return fmt.Sprintf("transport: rejected by node %v: %s", e.Peer, e.Text)
 }
 
 // Unwrap makes a refusal for too many snapshots an ErrBusy.

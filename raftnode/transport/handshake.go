@@ -47,15 +47,15 @@ func (h hello) encode() []byte {
 func decodeHello(f *frame) (hello, error) {
 	b := f.data
 	if f.kind != kindHello || len(b) < 6 || string(b[:4]) != helloMagic {
-		return hello{}, refuse(RefusedMessage, "a connection between nodes starts with a hello, this one did not")
+		return hello{}, refuse(RefusedMessage, "a peer connection must start with a hello message")
 	}
 	h := hello{version: binary.BigEndian.Uint16(b[4:])}
 	if h.version != protocolVersion {
-		return h, refuse(RefusedVersion, "this node speaks version %d of the protocol between nodes, the dialing one version %d",
+		return h, refuse(RefusedVersion, "peer protocol mismatch: this node has version %d, the connecting node version %d",
 			protocolVersion, h.version)
 	}
 	if len(b) != helloBytes {
-		return h, refuse(RefusedMessage, "a hello has %d bytes, this one has %d", helloBytes, len(b))
+		return h, refuse(RefusedMessage, "a hello message must have %d bytes, got %d", helloBytes, len(b))
 	}
 	h.cluster = binary.BigEndian.Uint64(b[6:])
 	h.from = raftnode.NodeID(binary.BigEndian.Uint64(b[14:]))
@@ -69,12 +69,12 @@ func decodeHello(f *frame) (hello, error) {
 func (t *Transport) check(h hello, asks bool) error {
 	switch {
 	case h.cluster != t.self.Cluster:
-		return refuse(RefusedCluster, "this node belongs to cluster %x, the dialing one to cluster %x", t.self.Cluster, h.cluster)
+		return refuse(RefusedCluster, "cluster mismatch: this node belongs to cluster %x, the connecting node to cluster %x", t.self.Cluster, h.cluster)
 	case h.to != t.self.Node && !(asks && h.to == 0):
-		return refuse(RefusedNode, "this is node %v (%s), the dialing one looks for node %v: check the address that it has for it",
+		return refuse(RefusedNode, "this is node %v (%s), but the connecting node expects node %v: check the peer address",
 			t.self.Node, t.self.Name, h.to)
 	case h.from == t.self.Node || h.from == 0:
-		return refuse(RefusedNode, "the dialing node calls itself %v, and this one is %v", h.from, t.self.Node)
+		return refuse(RefusedNode, "the connecting node has the invalid id %v (this node is %v)", h.from, t.self.Node)
 	}
 	return nil
 }
@@ -86,10 +86,10 @@ func (t *Transport) ask(h hello) error {
 		return panicked
 	}
 	if errors.Is(err, raftnode.ErrOtherDirectory) {
-		return refuse(RefusedDirectory, "node %v (%s) knows node %v with another data directory than the one that it has now", t.self.Node, t.self.Name, h.from)
+		return refuse(RefusedDirectory, "node %v (%s) knows node %v with a different data directory", t.self.Node, t.self.Name, h.from)
 	}
 	if err != nil {
-		return refuse(RefusedFailed, "node %v cannot take note of node %v: %v", t.self.Node, h.from, err)
+		return refuse(RefusedFailed, "node %v failed to register node %v: %v", t.self.Node, h.from, err)
 	}
 	return nil
 }
@@ -107,7 +107,7 @@ func (t *Transport) introduce(l *link, to raftnode.NodeID) error {
 		return err
 	}
 	if b := reply.data; reply.kind != kindWelcome || len(b) < 6 || string(b[:4]) != helloMagic {
-		return fmt.Errorf("transport: node %v answered a hello with a message of kind %d", to, reply.kind)
+		return fmt.Errorf("transport: node %v responded to the hello with message kind %d", to, reply.kind)
 	}
 	return nil
 }
@@ -153,11 +153,11 @@ func (p *peer) dial(ctx context.Context, address, rpc string) (_ *link, err erro
 	}
 	if state != nil {
 		if err := state.HandshakeContext(ctx); err != nil {
-			return nil, fmt.Errorf("transport: TLS with node %v: %w", p.id, err)
+			return nil, fmt.Errorf("transport: TLS handshake with node %v: %w", p.id, err)
 		}
 		if t.cfg.VerifyPeer != nil && p.id != 0 { // a question to 0 is for the node at that address, as TLS has verified it
 			if err := t.cfg.VerifyPeer(p.id, address, state.ConnectionState()); err != nil {
-				return nil, fmt.Errorf("transport: certificate at %s is not that of node %v: %w", address, p.id, err)
+				return nil, fmt.Errorf("transport: the certificate at %s does not belong to node %v: %w", address, p.id, err)
 			}
 		}
 	}
@@ -193,7 +193,7 @@ func (t *Transport) shake(c *conn) (*incoming, error) {
 	secured, _ := c.Conn.(*tls.Conn)
 	if secured != nil {
 		if err := secured.HandshakeContext(t.ctx); err != nil {
-			return nil, fmt.Errorf("transport: TLS: %w", err)
+			return nil, fmt.Errorf("transport: TLS handshake: %w", err)
 		}
 	}
 	in := &incoming{link: newLink(c, t.codec)}
@@ -202,16 +202,16 @@ func (t *Transport) shake(c *conn) (*incoming, error) {
 		if cause := c.why(); cause != nil && cause != errClosedHere {
 			err = cause
 		}
-		return nil, fmt.Errorf("transport: no hello: %w", err)
+		return nil, fmt.Errorf("transport: no hello received: %w", err)
 	}
 	in.rpc = call.Method
 	in.out.Begin(call.Number)
 	if in.rpc != rpcMessages && in.rpc != rpcSnapshot && in.rpc != rpcAsk {
-		return in, refuse(RefusedMessage, "unknown method %.64q: this port is for the nodes of a cluster, clients have another", in.rpc)
+		return in, refuse(RefusedMessage, "unknown method %.64q: this is the peer port; clients must use the client port", in.rpc)
 	}
 	var f frame
 	if err := in.receive(&f); err != nil {
-		return in, refuse(RefusedMessage, "cannot read a hello: %v", err)
+		return in, refuse(RefusedMessage, "cannot decode the hello: %v", err)
 	}
 	h, err := decodeHello(&f)
 	if err == nil {
@@ -228,7 +228,7 @@ func (t *Transport) shake(c *conn) (*incoming, error) {
 	}
 	if err == nil && t.cfg.VerifyPeer != nil {
 		if err = t.cfg.VerifyPeer(h.from, in.peer.address(), secured.ConnectionState()); err != nil {
-			err = refuse(RefusedCertificate, "the certificate is not that of node %v: %v", h.from, err)
+			err = refuse(RefusedCertificate, "the certificate does not belong to node %v: %v", h.from, err)
 		}
 	}
 	if err == nil {

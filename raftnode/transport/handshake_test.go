@@ -29,7 +29,7 @@ func TestUnidentifiedAreRefused(t *testing.T) {
 			b.SetPeers(map[raftnode.NodeID][]string{1: {"127.0.0.1:1"}})
 			tr.SetPeers(map[raftnode.NodeID][]string{2: {b.addr}})
 			n := &node{Transport: tr, recorder: a, id: 1, log: &syncBuffer{}}
-			expectRefusal(t, n, 2, "this node belongs to cluster c0c4, the dialing one to cluster 5")
+			expectRefusal(t, n, 2, "this node belongs to cluster c0c4, the connecting node to cluster 5")
 		}
 	}
 	for name, try := range map[string]func(*testing.T, *node){
@@ -37,18 +37,18 @@ func TestUnidentifiedAreRefused(t *testing.T) {
 		"wrong node": func(t *testing.T, b *node) {
 			a := start(t, 1, nil)
 			a.SetPeers(map[raftnode.NodeID][]string{3: {b.addr}})
-			expectRefusal(t, a, 3, "this is node 2 (n2), the dialing one looks for node 3")
+			expectRefusal(t, a, 3, "this is node 0000000000000002 (n2), but the connecting node expects node 0000000000000003")
 		},
 		"unknown node": func(t *testing.T, b *node) {
 			a := start(t, 1, nil)
 			b.SetPeers(map[raftnode.NodeID][]string{7: {"127.0.0.1:1"}})
 			a.SetPeers(map[raftnode.NodeID][]string{2: {b.addr}})
-			expectRefusal(t, a, 2, "node 1 is not a member known to node 2")
+			expectRefusal(t, a, 2, "node 0000000000000001 is not a member, according to node 0000000000000002")
 		},
 		"same id": func(t *testing.T, b *node) {
 			a := start(t, 2, nil)
 			a.SetPeers(map[raftnode.NodeID][]string{3: {b.addr}})
-			expectRefusal(t, a, 3, "this is node 2")
+			expectRefusal(t, a, 3, "this is node 0000000000000002")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

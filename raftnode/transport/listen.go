@@ -72,7 +72,7 @@ func (t *Transport) take(raw net.Conn) {
 	}
 	t.limited.Add(1)
 	if pass, n := t.quiet.pass(); pass {
-		t.log.Warn().Stringer("remote", raw.RemoteAddr()).Int("suppressed", n).Msg("connection closed: too many at a time")
+		t.log.Warn().Stringer("remote", raw.RemoteAddr()).Int("suppressed", n).Msg("connection closed: too many concurrent connections")
 	}
 }
 
@@ -121,7 +121,7 @@ func (t *Transport) serve(c *conn) {
 	t.mu.Unlock()
 	if err != nil {
 		if pass, n := t.quiet.pass(); pass && t.ctx.Err() == nil {
-			t.log.Warn().Err(err).Stringer("remote", c.RemoteAddr()).Int("suppressed", n).Msg("connection refused")
+			t.log.Warn().Err(err).Stringer("remote", c.RemoteAddr()).Int("suppressed", n).Msg("peer connection rejected")
 		}
 		return
 	}
@@ -194,7 +194,7 @@ func (p *peer) deliver(in *incoming) error {
 	for {
 		if err := in.receive(&f); err != nil {
 			if in.conn.why() == nil {
-				err = refuse(RefusedMessage, "unreadable message: %v", err)
+				err = refuse(RefusedMessage, "cannot decode a message: %v", err)
 			}
 			return err
 		}
@@ -215,7 +215,7 @@ func (p *peer) deliver(in *incoming) error {
 				return err
 			}
 		default:
-			return refuse(RefusedMessage, "message of kind %d among Raft's", f.kind)
+			return refuse(RefusedMessage, "unexpected message kind %d on the Raft stream", f.kind)
 		}
 	}
 }
@@ -223,10 +223,10 @@ func (p *peer) deliver(in *incoming) error {
 // checkMessage checks that sender and recipient are the two ends of the connection.
 func (p *peer) checkMessage(m *raftpb.Message) error {
 	if from := raftnode.NodeID(m.GetFrom()); from != p.id {
-		return refuse(RefusedMessage, "a %v from node %v came from node %v", m.GetType(), from, p.id)
+		return refuse(RefusedMessage, "a %v with sender %v was received from node %v", m.GetType(), from, p.id)
 	}
 	if to := raftnode.NodeID(m.GetTo()); to != p.t.self.Node {
-		return refuse(RefusedMessage, "a %v for node %v came to node %v", m.GetType(), to, p.t.self.Node)
+		return refuse(RefusedMessage, "a %v for node %v was received by node %v", m.GetType(), to, p.t.self.Node)
 	}
 	return nil
 }

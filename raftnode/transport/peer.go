@@ -182,17 +182,17 @@ func (p *peer) lost(err error) (silent bool) {
 	if closedByPeer(err) {
 		p.broken.Add(1)
 		p.reportLost()
-		p.log.Warn().Err(err).Msg("connection to peer broken")
+		p.log.Warn().Err(err).Msg("connection to peer lost")
 		p.setError(err)
 		return false
 	}
 	p.setError(err)
 	if errors.Is(err, errMoved) {
-		p.log.Info().Err(err).Msg("connection to peer ended")
+		p.log.Info().Err(err).Msg("connection to peer closed")
 		return false
 	}
 	p.silent.Add(1)
-	p.log.Warn().Err(err).Msg("connection to peer ended")
+	p.log.Warn().Err(err).Msg("connection to peer closed")
 	return refusal(p.id, err) == nil
 }
 

@@ -38,7 +38,7 @@ func (p *peer) sendSnapshot(group raftnode.GroupID, m *raftpb.Message, open func
 	defer p.endSnapshot(p.sending, group)
 	address := p.address()
 	if address == "" {
-		return fmt.Errorf("transport: snapshot for node %v, whose address is not known: %w", p.id, ErrUnknownPeer)
+		return fmt.Errorf("transport: snapshot for node %v: address unknown: %w", p.id, ErrUnknownPeer)
 	}
 	content, err := open()
 	if err != nil {
@@ -56,7 +56,7 @@ func (p *peer) sendSnapshot(group raftnode.GroupID, m *raftpb.Message, open func
 	}
 	if err != nil {
 		p.snapshotsFailed.Add(1)
-		p.log.Warn().Err(err).Stringer("group", group).Uint64("bytes", sent).Msg("snapshot not sent")
+		p.log.Warn().Err(err).Stringer("group", group).Uint64("bytes", sent).Msg("failed to send a snapshot")
 		return fmt.Errorf("transport: snapshot of group %v for node %v: %w", group, p.id, err)
 	}
 	p.snapshotsSent.Add(1)
@@ -72,7 +72,7 @@ func (p *peer) stream(o *link, group raftnode.GroupID, m *raftpb.Message, conten
 		var f frame
 		err := o.receive(&f)
 		if err == nil && f.kind != kindResult {
-			err = fmt.Errorf("%w: answered by a message of kind %d", ErrAborted, f.kind)
+			err = fmt.Errorf("%w: unexpected response of kind %d", ErrAborted, f.kind)
 		}
 		if err != nil {
 			o.close() // nobody wants the rest
@@ -121,7 +121,7 @@ func (l *link) sendContent(group raftnode.GroupID, m *raftpb.Message, content io
 		}
 		if readErr != nil {
 			l.refuse(refuse(RefusedFailed, "the sender cannot read its snapshot: %v", readErr))
-			return sent, fmt.Errorf("%w: cannot read it: %w", ErrAborted, readErr)
+			return sent, fmt.Errorf("%w: read failed: %w", ErrAborted, readErr)
 		}
 	}
 	end := binary.BigEndian.AppendUint64(nil, sent)
@@ -152,12 +152,12 @@ func (p *peer) takeSnapshot(in *incoming) {
 	if err == nil {
 		p.snapshotsReceived.Add(1)
 		if err := in.send(&frame{kind: kindResult}); err != nil {
-			p.log.Warn().Err(err).Msg("snapshot received, but its sender was not notified")
+			p.log.Warn().Err(err).Msg("snapshot received, but the acknowledgement could not be sent")
 		}
 		return
 	}
 	p.snapshotsFailed.Add(1)
-	p.log.Warn().Err(err).Msg("snapshot not received")
+	p.log.Warn().Err(err).Msg("failed to receive a snapshot")
 	if refusal(p.id, err) == nil {
 		err = refuse(RefusedFailed, "%v", err)
 	}
@@ -174,21 +174,21 @@ func (p *peer) readSnapshot(in *incoming) error {
 		return err
 	}
 	if r.frame.kind != kindHeader {
-		return refuse(RefusedMessage, "a snapshot starts with a header, this one with a message of kind %d", r.frame.kind)
+		return refuse(RefusedMessage, "a snapshot must start with a header, got message kind %d", r.frame.kind)
 	}
 	group, msg := r.frame.group, r.frame.msg
 	if err := p.checkMessage(msg); err != nil {
 		return err
 	}
 	if msg.GetType() != raftpb.MsgSnap {
-		return refuse(RefusedMessage, "a snapshot came with a %v", msg.GetType())
+		return refuse(RefusedMessage, "a snapshot header has the unexpected type %v", msg.GetType())
 	}
 	if !p.beginSnapshot(p.receiving, group) {
-		return refuse(RefusedBusy, "a snapshot of group %v from node %v is being received already", group, p.id)
+		return refuse(RefusedBusy, "already receiving a snapshot of group %v from node %v", group, p.id)
 	}
 	defer p.endSnapshot(p.receiving, group)
 	if !p.t.beginReceiving() {
-		return refuse(RefusedBusy, "node %v is receiving %d snapshots already", p.t.self.Node, p.t.cfg.MaxSnapshots)
+		return refuse(RefusedBusy, "node %v is already receiving %d snapshots", p.t.self.Node, p.t.cfg.MaxSnapshots)
 	}
 	defer p.t.endReceiving()
 	var err error
@@ -200,7 +200,7 @@ func (p *peer) readSnapshot(in *incoming) error {
 	}
 	// A receiver that knows where its snapshot ends need not read up to io.EOF.
 	if n, err := io.ReadFull(r, make([]byte, 1)); err != io.EOF {
-		return fmt.Errorf("transport: snapshot of group %v taken, but not to its end: %d bytes more (%v)", group, n, err)
+		return fmt.Errorf("transport: snapshot of group %v was accepted with %d bytes unread (%v)", group, n, err)
 	}
 	return nil
 }
@@ -264,16 +264,16 @@ func (r *snapshotReader) next() error {
 			return err
 		}
 		if len(data) != 12 {
-			return refuse(RefusedMessage, "%w: its end has %d bytes, not 12", ErrAborted, len(data))
+			return refuse(RefusedMessage, "%w: the trailer has %d bytes, expected 12", ErrAborted, len(data))
 		}
 		length, sum := binary.BigEndian.Uint64(data), binary.BigEndian.Uint32(data[8:])
 		if length != r.total || sum != r.sum.Sum32() {
-			return refuse(RefusedMessage, "%w: %d bytes with checksum %08x arrived, %d bytes with %08x were sent",
+			return refuse(RefusedMessage, "%w: received %d bytes with checksum %08x, but %d bytes with checksum %08x were sent",
 				ErrAborted, r.total, r.sum.Sum32(), length, sum)
 		}
 		return io.EOF
 	default:
-		return refuse(RefusedMessage, "message of kind %d in a snapshot", r.frame.kind)
+		return refuse(RefusedMessage, "unexpected message kind %d in a snapshot", r.frame.kind)
 	}
 }
 

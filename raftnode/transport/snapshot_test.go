@@ -121,10 +121,10 @@ func TestAbortedSnapshotFailsOnBothSides(t *testing.T) {
 		got    []string         // in the receiver's
 	}{
 		"source fails":    {sender: broken, sent: []string{"the disk is broken"}, got: []string{"aborted by its sender", "the disk is broken"}},
-		"receiver fails":  {refuse: broken, sent: []string{"node 2 refused: the disk is broken"}},
+		"receiver fails":  {refuse: broken, sent: []string{"rejected by node 0000000000000002: the disk is broken"}},
 		"sender ends":     {during: func(a, b *node) { go a.Close() }, got: []string{"aborted: connection lost"}},
 		"receiver ends":   {during: func(a, b *node) { go b.Close() }, sent: []string{"aborted"}, got: []string{"aborted: connection lost"}},
-		"receiver panics": {during: func(a, b *node) { panic("no snapshots today") }, sent: []string{"node 2 refused", "failed on a message"}},
+		"receiver panics": {during: func(a, b *node) { panic("no snapshots today") }, sent: []string{"rejected by node 0000000000000002", "failed to handle a message"}},
 		"sender removed":  {during: func(a, b *node) { b.SetPeers(map[raftnode.NodeID][]string{9: {a.addr}}) }, sent: []string{"aborted"}, got: []string{"aborted"}},
 	} {
 		t.Run(name, func(t *testing.T) {

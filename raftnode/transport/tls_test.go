@@ -107,10 +107,10 @@ func TestCertificatesAreChecked(t *testing.T) {
 		want   string
 	}{
 		"signed by somebody else": {other.configure(t, ca, 1), "tls: "},
-		"of another node":         {ca.configure(t, ca, 5), "the certificate is not that of node 1: it names node-5"},
+		"of another node":         {ca.configure(t, ca, 5), "the certificate does not belong to node 0000000000000001: it names node-0000000000000005"},
 		"no TLS":                  {nil, ""},
 		"other side not trusted":  {ca.configure(t, other, 1), "certificate signed by unknown authority"},
-		"other side another node": {func(c *Config) { ca.configure(t, ca, 1)(c); c.VerifyPeer = never }, "is not that of node 2: never"},
+		"other side another node": {func(c *Config) { ca.configure(t, ca, 1)(c); c.VerifyPeer = never }, "does not belong to node 0000000000000002: never"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, b := start(t, 1, c.dialer), start(t, 2, ca.configure(t, ca, 2))
@@ -133,7 +133,7 @@ func TestUnidentifiedCannotProveThemselves(t *testing.T) {
 	a, b := start(t, 1, ca.configure(t, ca, 1)), start(t, 2, ca.configure(t, ca, 2))
 	a.SetPeers(map[raftnode.NodeID][]string{2: {b.addr}})
 	a.waitFor(t, 2, "refused", func(s PeerStats) bool {
-		return strings.Contains(s.LastError, "node 1 is not a member known to node 2")
+		return strings.Contains(s.LastError, "node 0000000000000001 is not a member, according to node 0000000000000002")
 	})
 }
 

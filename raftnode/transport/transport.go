@@ -56,10 +56,10 @@ func New(cfg Config, self raftnode.Identity, r raftnode.Receiver) (*Transport, e
 	cfg = cfg.withDefaults()
 	err := cfg.validate()
 	if self.Cluster == 0 || self.Node == 0 {
-		err = errors.Join(err, errors.New("transport: the identity needs a cluster and a node that are not 0"))
+		err = errors.Join(err, errors.New("transport: the cluster id and the node id must not be 0"))
 	}
 	if r == nil {
-		err = errors.Join(err, errors.New("transport: a receiver is needed"))
+		err = errors.Join(err, errors.New("transport: a receiver is required"))
 	}
 	if err != nil {
 		if cfg.Listener != nil {
@@ -202,7 +202,7 @@ func (t *Transport) admit(id raftnode.NodeID) (*peer, error) {
 		return p, nil
 	}
 	if !t.open || t.cfg.VerifyPeer != nil || len(t.peers) >= t.cfg.MaxConnections {
-		return nil, refuse(RefusedUnknown, "node %v is not a member known to node %v", id, t.self.Node)
+		return nil, refuse(RefusedUnknown, "node %v is not a member, according to node %v", id, t.self.Node)
 	}
 	return t.addPeer(id, nil), nil
 }
@@ -241,8 +241,8 @@ func (t *Transport) guard(from raftnode.NodeID, call func()) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			t.panics.Add(1)
-			t.log.Error().Stringer("peer", from).Interface("panic", r).Str("stack", stack()).Msg("the receiver of a message panicked: its connection is closed")
-			err = refuse(RefusedFailed, "node %v failed on a message", t.self.Node)
+			t.log.Error().Stringer("peer", from).Interface("panic", r).Str("stack", stack()).Msg("panic while handling a peer message; closing the connection")
+			err = refuse(RefusedFailed, "node %v failed to handle a message", t.self.Node)
 		}
 	}()
 	call()

@@ -66,7 +66,7 @@ func (f *frame) atLeast() int {
 type sizeError struct{ size, max int }
 
 func (e *sizeError) Error() string {
-	return fmt.Sprintf("message of %d bytes: at most %d are allowed", e.size, e.max)
+	return fmt.Sprintf("message too large: %d bytes (limit %d)", e.size, e.max)
 }
 
 func (e *sizeError) Unwrap() error { return ErrTooLarge }
@@ -99,7 +99,7 @@ func (c *codec) encode(buf []byte, f *frame) ([]byte, error) {
 	return buf, nil
 }
 
-var errShort = errors.New("transport: message cut short")
+var errShort = errors.New("transport: truncated message")
 
 // decode copies what it needs of buf. It reuses data of the frame for all kinds but kindApp,
 // which is given away.
@@ -132,7 +132,7 @@ func (c *codec) decode(buf []byte, f *frame) error {
 		f.data = append(f.data, buf...)
 		return nil
 	default:
-		return fmt.Errorf("transport: unknown kind %d of message", f.kind)
+		return fmt.Errorf("transport: unknown message kind %d", f.kind)
 	}
 }
 
@@ -165,10 +165,10 @@ func measure(b []byte) error {
 		case number == fieldEntries:
 			entries++
 		case number == fieldResponses:
-			return errors.New("transport: a raft message with messages within")
+			return errors.New("transport: raft message has nested messages")
 		}
 		if entries > maxEntries {
-			return fmt.Errorf("transport: a raft message with more than %d entries", maxEntries)
+			return fmt.Errorf("transport: raft message has more than %d entries", maxEntries)
 		}
 	}
 	return nil

@@ -21,7 +21,7 @@ var (
 	// ErrNoSpace is wrapped if the disk has no room for another segment. Nothing of
 	// the batch was written. Everything acknowledged is safe, and the log can be
 	// opened again when there is room.
-	ErrNoSpace = errors.New("wal: no space left for another segment")
+	ErrNoSpace = errors.New("wal: no disk space left for a new segment")
 
 	// errVersion is wrapped for a segment that a newer program wrote.
 	errVersion = errors.New("wal: unknown format")
@@ -37,7 +37,7 @@ type CorruptError struct {
 
 // Error returns what is wrong, where, and what to do about it.
 func (e *CorruptError) Error() string {
-	return fmt.Sprintf("wal: %s is damaged at byte %d: %s; acknowledged entries may be lost, so the log was not opened and nothing was changed. "+
-		"Keep the directory for inspection; restore it from an intact copy of this very node's last state, or start the node with an empty directory and replace it: conch members replace NAME. Do not truncate or delete the file to get past this message",
+	return fmt.Sprintf("wal: %s is corrupt at byte %d: %s; acknowledged entries may be lost, so the log was not opened and nothing was changed. "+
+		"Keep the directory for inspection; restore it from an intact copy of this node's latest state, or start the node with an empty directory and run: conch members replace NAME. Do not truncate or delete the file to bypass this error",
 		e.File, e.Offset, e.Reason)
 }

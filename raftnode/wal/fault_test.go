@@ -112,7 +112,7 @@ func TestFullDisk(t *testing.T) {
 			}
 			must(t, l.Seal())
 		}
-		if !errors.Is(err, ErrNoSpace) || !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "nothing of the batch was written") {
+		if !errors.Is(err, ErrNoSpace) || !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "the batch was not written") {
 			t.Fatalf("%v: %v", early, err)
 		}
 		if len(all) < 15 {

@@ -139,7 +139,7 @@ func (l *Log) sync() error {
 // synced notes the result of making everything durable.
 func (l *Log) synced(err error) error {
 	if err != nil {
-		return fmt.Errorf("wal: the disk failed to sync, so its content is unknown: check the disk and start again: %w", err)
+		return fmt.Errorf("wal: fsync failed, so the data on disk is unknown: check the disk and restart the node: %w", err)
 	}
 	l.durable = l.pos
 	return nil

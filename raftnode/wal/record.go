@@ -67,10 +67,10 @@ func (h *head) encode(p []byte) []byte {
 
 func decodeHead(p []byte) (head, error) {
 	if len(p) < headBytes || p[0] != kindHead {
-		return head{}, errors.New("the segment does not begin with a head")
+		return head{}, errors.New("the segment has no header")
 	}
 	if p[1] != formatVersion {
-		return head{}, fmt.Errorf("%w: version %d, this program reads %d", errVersion, p[1], formatVersion)
+		return head{}, fmt.Errorf("%w: version %d, but this binary reads version %d", errVersion, p[1], formatVersion)
 	}
 	h := head{
 		number:        le.Uint64(p[8:]),
@@ -83,7 +83,7 @@ func decodeHead(p []byte) (head, error) {
 	}
 	n := int(le.Uint32(p[4:]))
 	if p[2] > 1 || n != len(p)-headBytes || n > MaxStateBytes || h.size < MinSegment || h.previousEnd < 0 || h.last < h.base.Index {
-		return head{}, errors.New("the head of the segment has invalid values")
+		return head{}, errors.New("the segment header has invalid values")
 	}
 	if p[2] == 1 {
 		h.state = append([]byte{}, p[headBytes:]...)

@@ -52,7 +52,7 @@ func (r *recovery) run(numbers []uint64) error {
 	if r.last > r.base.Index && r.first > r.base.Index+1 {
 		return &CorruptError{
 			File: filepath.Join(r.dir, segmentName(numbers[0]-1)),
-			Reason: fmt.Sprintf("the file is missing: it or earlier files had the entries from %d to %d, and the last snapshot is at %d",
+			Reason: fmt.Sprintf("the file is missing: this or an earlier segment had entries %d to %d, and the last snapshot is at %d",
 				r.base.Index+1, r.first-1, r.base.Index),
 		}
 	}
@@ -75,7 +75,7 @@ func (r *recovery) readHead(number uint64) (opened, error) {
 	if err := readFull(file, p, o.path); err != nil {
 		return o, err
 	}
-	bad := &CorruptError{File: o.path, Reason: "the checksum of the segment's head is wrong"}
+	bad := &CorruptError{File: o.path, Reason: "checksum mismatch in the segment header"}
 	var ok bool
 	if o.header, ok = parseHeader(p, 0); !ok || o.header.length > len(p)-headerBytes || frameSize(o.header.length) > len(p) {
 		return o, bad
@@ -92,11 +92,11 @@ func (r *recovery) readHead(number uint64) (opened, error) {
 	}
 	switch {
 	case o.head.identity != r.identity:
-		return o, fmt.Errorf("%w: %s has identity %#x, this group's is %#x; nothing was changed", ErrIdentity, o.path, o.head.identity, r.identity)
+		return o, fmt.Errorf("%w: %s has identity %#x, expected %#x; nothing was changed", ErrIdentity, o.path, o.head.identity, r.identity)
 	case o.head.number != number:
-		return o, &CorruptError{File: o.path, Reason: fmt.Sprintf("it is segment %d, which has another name", o.head.number)}
+		return o, &CorruptError{File: o.path, Reason: fmt.Sprintf("the file contains segment %d, which does not match its name", o.head.number)}
 	case size < o.head.size:
-		return o, &CorruptError{File: o.path, Offset: size, Reason: fmt.Sprintf("the file was truncated here: it had %d bytes", o.head.size)}
+		return o, &CorruptError{File: o.path, Offset: size, Reason: fmt.Sprintf("the file is truncated: it had %d bytes", o.head.size)}
 	}
 	return o, nil
 }
@@ -128,7 +128,7 @@ func (r *recovery) readSegment(all []opened, i int) error {
 		r.state = o.head.state
 	}
 	if i > 0 && (o.header.seq != r.seq || o.head.base != r.base || o.head.last != r.last || !bytes.Equal(o.head.state, r.state)) {
-		return &CorruptError{File: o.path, Reason: "the head of the segment does not match the end of the one before it"}
+		return &CorruptError{File: o.path, Reason: "the segment header does not match the end of the previous segment"}
 	}
 	r.salt, r.previous, r.seq = o.header.payloadCheck, o.header.headerCheck, o.header.seq+1
 	r.pos = int64(frameSize(o.header.length))
@@ -139,7 +139,7 @@ func (r *recovery) readSegment(all []opened, i int) error {
 	end := o.head.size
 	if !last {
 		if end = all[i+1].head.previousEnd; end < r.pos || end > o.head.size {
-			return &CorruptError{File: all[i+1].path, Reason: "the head of the segment records an impossible end of the one before it"}
+			return &CorruptError{File: all[i+1].path, Reason: "the segment header records an invalid end for the previous segment"}
 		}
 	}
 	bad, err := r.readFrames(o, data[:end], last)
@@ -155,7 +155,7 @@ func (r *recovery) readSegment(all []opened, i int) error {
 	case bad != nil:
 		return &CorruptError{File: o.path, Offset: r.pos, Reason: bad.reason}
 	case r.previous != all[i+1].head.previousCheck:
-		return &CorruptError{File: o.path, Offset: r.pos, Reason: "the next segment follows a different last frame"}
+		return &CorruptError{File: o.path, Offset: r.pos, Reason: "the next segment expects a different last frame"}
 	case i == len(all)-2:
 		return r.repairNext(file, data, all[i+1].head.number)
 	}
@@ -171,11 +171,11 @@ func (r *recovery) readFrames(o opened, data []byte, last bool) (*damage, error)
 		}
 		if len(payload) > 0 && payload[0] == kindNext {
 			if !last || len(payload) != nextBytes {
-				return &damage{reason: "the frame that ends a segment is in the middle of it", sure: true}, nil
+				return &damage{reason: "the end-of-segment frame is in the middle of the segment", sure: true}, nil
 			}
 			return nil, &CorruptError{
 				File:   filepath.Join(r.dir, segmentName(le.Uint64(payload[8:]))),
-				Reason: fmt.Sprintf("the file is missing: %s records at byte %d that the log continues there", o.path, r.pos),
+				Reason: fmt.Sprintf("the file is missing: %s records at byte %d that the log continues in it", o.path, r.pos),
 			}
 		}
 		if err := r.replay(payload); err != nil {
@@ -194,15 +194,15 @@ func (r *recovery) frame(p []byte) (h header, payload []byte, bad *damage) {
 	h, ok := parseHeader(p, r.salt)
 	switch {
 	case !ok:
-		return h, nil, &damage{reason: "there is no frame header here"}
+		return h, nil, &damage{reason: "no valid frame header"}
 	case frameSize(h.length) > len(p):
-		return h, nil, &damage{reason: "the frame here is longer than the rest of the segment", sure: true}
+		return h, nil, &damage{reason: "the frame extends beyond the end of the segment", sure: true}
 	case h.seq != r.seq:
-		return h, nil, &damage{reason: fmt.Sprintf("the frame here has sequence number %d, not %d", h.seq, r.seq), sure: true}
+		return h, nil, &damage{reason: fmt.Sprintf("the frame has sequence number %d, expected %d", h.seq, r.seq), sure: true}
 	case h.durable > r.pos:
-		return h, nil, &damage{reason: "the frame here records that bytes after it were durable before it was written", sure: true}
+		return h, nil, &damage{reason: "the frame records a synced offset beyond its own position", sure: true}
 	case crc32.Update(r.previous, castagnoli, p[headerBytes:frameSize(h.length)]) != h.payloadCheck:
-		return h, nil, &damage{reason: "the checksum of the frame here is wrong, or it does not follow the one before it", sure: h.length == 0}
+		return h, nil, &damage{reason: "frame checksum mismatch, or the frame does not follow the previous frame", sure: h.length == 0}
 	}
 	return h, p[headerBytes : headerBytes+h.length], nil
 }
@@ -213,7 +213,7 @@ func (r *recovery) replay(payload []byte) error {
 		return nil
 	}
 	if payload[0] != kindBatch {
-		return fmt.Errorf("the frame here has the unknown kind %d", payload[0])
+		return fmt.Errorf("the frame has the unknown kind %d", payload[0])
 	}
 	b, reset, err := decodeBatch(payload)
 	if err != nil {
@@ -221,7 +221,7 @@ func (r *recovery) replay(payload []byte) error {
 	}
 	if m := b.Mark; m != (Mark{}) {
 		if m.Index < r.base.Index || (!reset && m.Index > r.last) {
-			return fmt.Errorf("the mark here is at %d, but the log has entries %d to %d", m.Index, r.base.Index, r.last)
+			return fmt.Errorf("the snapshot mark is at %d, but the log has entries %d to %d", m.Index, r.base.Index, r.last)
 		}
 	}
 	if reset {
@@ -236,7 +236,7 @@ func (r *recovery) replay(payload []byte) error {
 			last = base
 		}
 		if first <= base || first > last+1 {
-			return fmt.Errorf("the entries here begin at %d, but the log has entries %d to %d", first, base, last)
+			return fmt.Errorf("the frame's entries start at %d, but the log has entries %d to %d", first, base, last)
 		}
 		if n := len(r.entries); n > 0 {
 			r.entries = r.entries[:max(first, r.entries[0].Index)-r.entries[0].Index]
@@ -253,7 +253,7 @@ func (r *recovery) replay(payload []byte) error {
 // write. It overwrites a torn write with zeros.
 func (r *recovery) repairTail(o opened, data []byte, bad *damage) error {
 	if bad == nil {
-		bad = &damage{reason: "the segment is full to its end", sure: true}
+		bad = &damage{reason: "the segment is full but has no end frame", sure: true}
 	}
 	rest := bytes.TrimRight(data[r.pos:], "\x00")
 	if len(rest) > 0 {
@@ -262,7 +262,7 @@ func (r *recovery) repairTail(o opened, data []byte, bad *damage) error {
 		}
 		if at, durable := r.search(data); durable > r.pos {
 			return &CorruptError{File: o.path, Offset: r.pos,
-				Reason: fmt.Sprintf("%s, and the frame at byte %d records that the log was durable up to byte %d", bad.reason, at, durable)}
+				Reason: fmt.Sprintf("%s, but the frame at byte %d records that the log was synced up to byte %d", bad.reason, at, durable)}
 		}
 	}
 	if n := len(rest); n > 0 {

@@ -60,7 +60,7 @@ func (l *Log) rotate(need int) error {
 	if err := l.prepare(size); err != nil {
 		if isNoSpace(err) {
 			l.noSpace, l.paused = true, true
-			err = fmt.Errorf("%w of %d bytes; nothing of the batch was written, free some and start again: %w", ErrNoSpace, size, err)
+			err = fmt.Errorf("%w of %d bytes; the batch was not written: free disk space and restart the node: %w", ErrNoSpace, size, err)
 		}
 		return err
 	}
@@ -81,27 +81,27 @@ func (l *Log) rotate(need int) error {
 	first := sealFrame(frame, payload, 0, 0, l.seq, 0)
 	path := filepath.Join(l.dir, segmentName(h.number))
 	if _, err := l.next.file.WriteAt(frame, 0); err != nil {
-		return fmt.Errorf("wal: begin segment %s: %w", path, err)
+		return fmt.Errorf("wal: create segment %s: %w", path, err)
 	}
 	l.stats.Syncs++
 	if err := l.next.file.Sync(); err != nil {
-		return fmt.Errorf("wal: begin segment %s: %w", path, err)
+		return fmt.Errorf("wal: create segment %s: %w", path, err)
 	}
 	if err := l.fs.Rename(l.preparedPath(), path); err != nil {
-		return fmt.Errorf("wal: begin segment %s: %w", path, err)
+		return fmt.Errorf("wal: create segment %s: %w", path, err)
 	}
 	if err := l.fs.SyncDir(l.dir); err != nil {
-		return fmt.Errorf("wal: begin segment %s: %w", path, err)
+		return fmt.Errorf("wal: create segment %s: %w", path, err)
 	}
 	// Reopened, because a handle keeps its old name, which errors would show.
 	file, err := l.fs.Open(path)
 	if err != nil {
-		return fmt.Errorf("wal: begin segment %s: %w", path, err)
+		return fmt.Errorf("wal: create segment %s: %w", path, err)
 	}
 	err = l.next.file.Close()
 	l.next = prepared{file: file}
 	if err != nil {
-		return fmt.Errorf("wal: begin segment %s: %w", path, err)
+		return fmt.Errorf("wal: create segment %s: %w", path, err)
 	}
 
 	// 4. Record in the old one that it has a successor, before anything is logged
@@ -134,11 +134,11 @@ func (l *Log) writeNext(number uint64) error {
 	le.PutUint64(frame[headerBytes+8:], number)
 	sealFrame(frame[:], nextBytes, l.salt, l.previous, l.seq, l.pos)
 	if _, err := l.file.WriteAt(frame[:], l.pos); err != nil {
-		return fmt.Errorf("wal: end a full segment: %w", err)
+		return fmt.Errorf("wal: seal a full segment: %w", err)
 	}
 	l.stats.Syncs++
 	if err := l.file.Sync(); err != nil {
-		return fmt.Errorf("wal: end a full segment: %w", err)
+		return fmt.Errorf("wal: seal a full segment: %w", err)
 	}
 	return nil
 }

@@ -20,7 +20,7 @@ type run struct {
 // That is so if the log ends before the mark, or has a different entry there.
 func (s *span) check(b *Batch) (reset bool, err error) {
 	if len(b.State) > MaxStateBytes {
-		return false, fmt.Errorf("%w: state of %d bytes, at most %d are allowed; nothing was written", ErrInvalid, len(b.State), MaxStateBytes)
+		return false, fmt.Errorf("%w: state too large: %d bytes (limit %d); nothing was written", ErrInvalid, len(b.State), MaxStateBytes)
 	}
 	if n := b.size(); n > MaxFrameBytes {
 		return false, fmt.Errorf("%w: more than %d bytes in one batch; nothing was written", ErrInvalid, MaxFrameBytes)
@@ -42,11 +42,11 @@ func (s *span) check(b *Batch) (reset bool, err error) {
 		return reset, nil
 	}
 	if first := b.Entries[0].Index; first <= base.Index || first > last+1 {
-		return false, fmt.Errorf("%w: entries from index %d on, but they must begin at %d to %d; nothing was written", ErrInvalid, first, base.Index+1, last+1)
+		return false, fmt.Errorf("%w: the entries start at index %d, but must start between %d and %d; nothing was written", ErrInvalid, first, base.Index+1, last+1)
 	}
 	for i := range b.Entries {
 		if want := b.Entries[0].Index + uint64(i); b.Entries[i].Index != want {
-			return false, fmt.Errorf("%w: entry %d in the place of entry %d; nothing was written", ErrInvalid, b.Entries[i].Index, want)
+			return false, fmt.Errorf("%w: got entry %d, expected entry %d; nothing was written", ErrInvalid, b.Entries[i].Index, want)
 		}
 	}
 	return reset, nil

@@ -20,7 +20,7 @@ const (
 )
 
 // ErrTooLarge is for a command past the bounds. It has been skipped, and the next one can be read.
-var ErrTooLarge = fmt.Errorf("the command is too large: at most %d words of %d bytes together are allowed", MaxWords, MaxBytes)
+var ErrTooLarge = fmt.Errorf("command too large: the limit is %d arguments and %d bytes in total", MaxWords, MaxBytes)
 
 // ErrProtocol is for bytes that are no command. Nothing can be read after them.
 var ErrProtocol = errors.New("protocol error")
@@ -114,7 +114,7 @@ func bulk(r *bufio.Reader, n int, keep bool) (string, error) {
 		return "", err
 	}
 	if string(end) != "\r\n" {
-		return "", fmt.Errorf("%w: a word is longer than its length says", ErrProtocol)
+		return "", fmt.Errorf("%w: a bulk string is longer than its declared length", ErrProtocol)
 	}
 	_, _ = r.Discard(2)
 	return word.String(), nil

@@ -24,7 +24,7 @@ type guarding struct {
 
 func (g *guarding) enter(at ast.PositionHolder) bool {
 	if g.depth++; g.depth > maxDepth && g.err == nil {
-		g.err = fmt.Errorf("line %d: nested more than %d deep", at.Line(), maxDepth)
+		g.err = fmt.Errorf("line %d: nested more than %d levels deep", at.Line(), maxDepth)
 	}
 	return g.err == nil
 }

@@ -49,7 +49,7 @@ func (r *run) open(keys, args []string) {
 	globals.RawSetString("ARGV", listOf(l, args))
 	missing := l.CreateTable(0, 1)
 	missing.RawSetString("__index", l.NewFunction(func(l *lua.LState) int {
-		l.RaiseError("Script attempted to access nonexistent global variable '%.64s': Conch has the part of Lua that locks need", l.ToString(2))
+		l.RaiseError("Script attempted to access nonexistent global variable '%.64s': Conch supports only the subset of Lua that lock libraries use", l.ToString(2))
 		return 0
 	}))
 	globals.Metatable = missing
@@ -141,7 +141,7 @@ func (r *run) index(l *lua.LState) int {
 func (r *run) element(key lua.LValue) {
 	r.charge(elementCost)
 	if n, ok := key.(lua.LNumber); ok && n > maxElements && float64(n) <= float64(lua.MaxArrayIndex) && float64(n) == math.Trunc(float64(n)) {
-		r.end(fmt.Errorf("the script sets element %v of a table: at most %d are allowed", n, maxElements))
+		r.end(fmt.Errorf("the script sets table index %v (limit %d)", n, maxElements))
 	}
 }
 

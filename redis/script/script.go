@@ -46,7 +46,7 @@ func Hash(source string) string {
 // Compile checks and compiles a script.
 func Compile(source string) (s *Script, err error) {
 	if len(source) > MaxSource {
-		return nil, fmt.Errorf("a script of %d bytes: at most %d are allowed", len(source), MaxSource)
+		return nil, fmt.Errorf("script too large: %d bytes (limit %d)", len(source), MaxSource)
 	}
 	defer func() {
 		if p := recover(); p != nil { // gopher-lua's way to refuse some scripts
@@ -98,7 +98,7 @@ var over = func() chan struct{} {
 func (r *run) Done() <-chan struct{} {
 	if r.steps++; r.steps%16 == 0 && r.ended == nil {
 		if took := time.Since(r.began); took > stalledTime || took > MaxTime && r.steps > fewSteps {
-			r.ended = fmt.Errorf("the script ran for more than %v", MaxTime)
+			r.ended = fmt.Errorf("the script timed out after %v", MaxTime)
 		}
 	}
 	if r.ended != nil {
@@ -119,14 +119,14 @@ func (r *run) end(why error) {
 // charge counts memory, before it is taken where that can be much. It is never given back.
 func (r *run) charge(bytes int) {
 	if r.used += bytes; r.used > MaxMemory {
-		r.end(fmt.Errorf("the script needs more than %d MiB of memory: a table or function counts %d KiB", MaxMemory>>20, objectCost>>10))
+		r.end(fmt.Errorf("the script exceeds its memory limit of %d MiB (each table or function counts as %d KiB)", MaxMemory>>20, objectCost>>10))
 	}
 }
 
 // chargeText counts a text that is about to be made.
 func (r *run) chargeText(bytes int) {
 	if bytes > maxText {
-		r.end(fmt.Errorf("the script makes a text of more than %d bytes", maxText))
+		r.end(fmt.Errorf("the script creates a string of more than %d bytes", maxText))
 	}
 	r.charge(bytes + 16)
 }
@@ -156,7 +156,7 @@ func (s *Script) Run(keys, args []string, call Call) (resp.Reply, error) {
 	room := maxReply
 	reply := replyOf(l.Get(-1), 0, &room)
 	if room < 0 {
-		return nil, fmt.Errorf("the reply of the script has more than %d bytes, or is nested more than %d deep", maxReply, maxCalls)
+		return nil, fmt.Errorf("the script's reply exceeds %d bytes, or is nested more than %d levels deep", maxReply, maxCalls)
 	}
 	return reply, nil
 }

@@ -55,8 +55,8 @@ func TestScripts(t *testing.T) {
 		`return "a" .. nil`:                                "-ERR user_script:1: attempt to concatenate a nil value",
 		`return (`:                                         "not compiled: user_script",
 		`::a:: goto a`:                                     "not compiled: line 1: this statement",
-		`return 1` + strings.Repeat("+1", 1000):            "not compiled: line 1: nested more than 200 deep",
-		strings.Repeat(" ", MaxSource+1):                   "not compiled: a script of",
+		`return 1` + strings.Repeat("+1", 1000):            "not compiled: line 1: nested more than 200 levels deep",
+		strings.Repeat(" ", MaxSource+1):                   "not compiled: script too large",
 		`local function f() return 1 + f() end return f()`: "-ERR user_script:1: stack overflow",
 		`return unpack({}, 1, 1e9)`:                        "-ERR user_script:1: registry overflow",
 		`return string.format("%999999999d", 1)`:           "-ERR user_script:1: invalid option",
@@ -75,7 +75,7 @@ func TestWhatIsMissing(t *testing.T) {
 		}
 	}
 	for _, call := range []string{`string.match("a", "a")`, `("a"):gsub("a", "b")`, `("a"):gmatch("a")`, `("a"):find("a*")`} {
-		if got := outcome("return " + call); !strings.Contains(got, "string patterns are not served") {
+		if got := outcome("return " + call); !strings.Contains(got, "string patterns are not supported") {
 			t.Errorf("%s: %s", call, got)
 		}
 	}

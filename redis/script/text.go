@@ -185,6 +185,6 @@ func find(l *lua.LState) int {
 }
 
 func noPatterns(l *lua.LState) int {
-	l.RaiseError("string patterns are not served, as their time has no bound: use string.sub, or string.find with plain text")
+	l.RaiseError("string patterns are not supported because their run time is unbounded: use string.sub, or string.find with plain text")
 	return 0
 }

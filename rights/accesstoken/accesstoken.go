@@ -33,9 +33,9 @@ const prefix = "conch_"
 var (
 	alphabet = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
 
-	errForm = errors.New("the credential is neither an access token, which reads conch_ID_SECRET_CHECK, nor a signed token (JWT): check its file")
+	errForm = errors.New("the credential must be an access token (conch_ID_SECRET_CHECK) or a JWT: check the credential file")
 	// errCheck means that the form is right.
-	errCheck = errors.New("the access token is incomplete or mistyped: its last part does not fit the rest")
+	errCheck = errors.New("the access token is incomplete or mistyped: its checksum does not match")
 )
 
 // ID names the token. It is not secret.

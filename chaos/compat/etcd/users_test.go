@@ -26,7 +26,7 @@ func TestUsers(t *testing.T) {
 		}
 	}
 	proxied := metadata.AppendToOutgoingContext(within(t), "x-forwarded-for", "203.0.113.9")
-	if _, err := c.UserAdd(proxied, "root", "of a stranger"); err == nil || !strings.Contains(err.Error(), "a proxy has passed it on") {
+	if _, err := c.UserAdd(proxied, "root", "of a stranger"); err == nil || !strings.Contains(err.Error(), "forwarded by a proxy") {
 		t.Errorf("a client behind a proxy makes the first administrator: %v", err)
 	}
 	refused(rpctypes.ErrRootUserNotExist, func(ctx context.Context) error { _, err := c.AuthEnable(ctx); return err })

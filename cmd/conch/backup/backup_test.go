@@ -91,7 +91,7 @@ func TestCopy(t *testing.T) {
 			damaged := bytes.Clone(file)
 			damaged[150_000] ^= 1
 			_, _ = w.Write(damaged)
-		}}, nil, "damaged at byte"},
+		}}, nil, "corrupt at byte"},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			var out bytes.Buffer

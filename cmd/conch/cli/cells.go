@@ -47,26 +47,28 @@ func cellArgument(count cobra.PositionalArgs) cobra.PositionalArgs {
 
 func cellsLsCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "ls", Short: "List the cells, their nodes, and what is wrong with them",
+		Use: "ls", Short: "List the cells with their nodes and problems",
 		Example: "  conch cells ls\n  conch cells ls -o json | jq -r 'select(.problem != \"\") | .name'",
 		Args:    exactly(),
 		RunE:    prints((*sdk.Client).Cells, (*report.Printer).Cells),
 	}
 }
 
-const forceMemoryUsage = "also if the quotas of the cells on a node exceed its memory limit"
+const forceMemoryUsage = "proceed even if the quotas of a node's cells exceed its memory limit"
 
 func cellsCreateCommand() *cobra.Command {
 	cfg, out, from, above := sdk.CellConfig{}, "", "", uint64(0)
 	c := &cobra.Command{
-		Use: "create NAME", Short: "Create a cell, with its own locks, keys, tokens, quota and rights",
-		Long: `Create adds a cell, and waits until it serves. Commands use it with --cell NAME or CONCH_CELL.
+		Use: "create NAME", Short: "Create a cell with its own locks, keys, quota and access control",
+		Long: `Create adds a cell (an independent Raft group), and waits until it is ready. Select the cell in
+other commands with --cell NAME or CONCH_CELL.
 
-Its quota is 256 MiB unless stated, and it keeps history as default does. It runs on the voters of
-default, now and later. If the cluster has nodes without a vote, it runs on the three nodes with
-the fewest cells. Where rights are on, it begins with them on, and needs --out.
+The quota is 256 MiB by default, and the history retention is copied from the default cell. The cell
+runs on the voters of the default cell, and follows when they change. If the cluster has learners,
+it runs on the three nodes with the fewest cells instead. If authentication is enabled, it is also
+enabled in the new cell, and --out is required.
 
-With --from it begins with the keys and rights of a backup, as after conch snapshot restore.`,
+--from restores the keys and permissions of a backup, as conch snapshot restore does.`,
 		Example: `  conch cells create billing --quota 64MiB
   conch cells create billing --out billing.token
   conch cells create orders --on n4,n5,n6
@@ -75,9 +77,9 @@ With --from it begins with the keys and rights of a backup, as after conch snaps
 	}
 	f := c.Flags()
 	settingsFlags(f, &cfg.Settings, "")
-	f.StringSliceVar(&cfg.On, "on", nil, "the `NODES` that it runs on, with commas between")
-	f.StringVar(&out, "out", "", "write the access token of its first administrator to a new `FILE`")
-	f.StringVar(&from, "from", "", "begin with the backup in `FILE`, or on standard input for -")
+	f.StringSliceVar(&cfg.On, "on", nil, "comma-separated `NODES` that host the cell")
+	f.StringVar(&out, "out", "", "write the access token of the cell's first administrator to the new `FILE`")
+	f.StringVar(&from, "from", "", "restore the backup in `FILE`, or on standard input for -")
 	f.Uint64Var(&above, "above", 0, aboveUsage)
 	f.BoolVar(&cfg.Force, "force", false, forceMemoryUsage)
 	c.RunE = action(func(ctx context.Context, a *App, args []string) error {
@@ -86,7 +88,7 @@ With --from it begins with the keys and rights of a backup, as after conch snaps
 			return withSource(err, a.cmd)
 		}
 		if given(a.cmd, "on") && len(cfg.On) == 0 {
-			return usage("--on: at least one node is needed")
+			return usage("--on requires at least one node")
 		}
 		if err := checkAbove(above); err != nil {
 			return err
@@ -145,11 +147,11 @@ func (a *App) upload(ctx context.Context, file string, cfg *sdk.CellConfig) erro
 func cellsDeleteCommand() *cobra.Command {
 	force := false
 	c := &cobra.Command{
-		Use: "delete NAME", Short: "Delete a cell with all its data",
-		Long: `Delete ends a cell for good, and its nodes remove its files. It is refused while the cell has
-sessions or no leader. After --force, holders of its locks may work on until their TTL is over.
+		Use: "delete NAME", Short: "Delete a cell and all its data",
+		Long: `Delete permanently removes a cell and its files. It is rejected while the cell has sessions or no
+leader. With --force, lock holders may keep working until their TTL expires.
 
-The name can be used again. Tokens then go on above all earlier ones.`,
+The name can be reused. The new cell's fencing tokens are larger than all earlier ones.`,
 		Example: "  conch cells delete billing",
 		Args:    cellArgument(exactly("NAME")),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
@@ -159,31 +161,31 @@ The name can be used again. Tokens then go on above all earlier ones.`,
 			return a.results().Done("cell "+args[0]+" is deleted", map[string]any{"name": args[0]})
 		}),
 	}
-	c.Flags().BoolVar(&force, "force", false, "also while it has sessions, or no leader")
+	c.Flags().BoolVar(&force, "force", false, "delete the cell even if it has sessions or no leader")
 	return c
 }
 
 func cellsMoveCommand() *cobra.Command {
 	to, follow := sdk.CellMove{}, false
 	c := &cobra.Command{
-		Use: "move NAME [FROM [TO]]", Short: "Move a cell to other nodes, while it serves",
-		Long: `Move has the node TO take the place of FROM in a cell. Without TO, that is the node with the fewest
-cells. If TO is FROM, that node gets a new copy of the cell, as it needs after damage.
+		Use: "move NAME [FROM [TO]]", Short: "Move a cell to other nodes without downtime",
+		Long: `Move replaces the cell's replica on node FROM with a replica on node TO. TO defaults to the node with
+the fewest cells. If TO equals FROM, the replica is rebuilt, which repairs corrupt data.
 
-The command waits until the move is complete. When it is interrupted, the rest happens all the same.`,
+The command waits until the move is complete. If it is interrupted, the move continues.`,
 		Example: `  conch cells move orders n4 n1
   conch cells move orders n4 n4
   conch cells move orders --on n1,n2,n3,n4,n5`,
 		Args: cellArgument(between(1, "NAME", "FROM", "TO")),
 	}
 	f := c.Flags()
-	f.StringSliceVar(&to.On, "on", nil, "all `NODES` that it is to run on, instead of FROM and TO")
-	f.BoolVar(&follow, "follow", false, "run it on the voters of default, now and later, instead of FROM and TO")
+	f.StringSliceVar(&to.On, "on", nil, "all `NODES` that should host the cell, instead of FROM and TO")
+	f.BoolVar(&follow, "follow", false, "keep the cell on the voters of the default cell, instead of FROM and TO")
 	f.BoolVar(&to.Force, "force", false, forceMemoryUsage)
 	c.RunE = action(func(ctx context.Context, a *App, args []string) error {
 		ways := slices.DeleteFunc([]bool{len(args) > 1, len(to.On) > 0, follow}, func(used bool) bool { return !used })
 		if len(ways) != 1 || slices.Contains(args, "") {
-			return usage("say where the cell is to run in one way: FROM and perhaps TO, or --on, or --follow")
+			return usage("give exactly one destination: FROM [TO], --on or --follow")
 		}
 		nodes := append(slices.Clone(args[1:]), "", "")
 		to.From, to.To = nodes[0], nodes[1]
@@ -211,14 +213,15 @@ The command waits until the move is complete. When it is interrupted, the rest h
 func cellsAdminCommand() *cobra.Command {
 	out := ""
 	c := &cobra.Command{
-		Use: "admin NAME --out FILE", Short: "Get a new access token for the administrator of a cell",
-		Long: `Admin gives the identity admin of a cell all rights there and a new access token, and ends its
-earlier ones. It is for the administrator of default, who has no rights in other cells otherwise.`,
+		Use: "admin NAME --out FILE", Short: "Create a new access token for a cell's administrator",
+		Long: `Admin grants all permissions in a cell to its identity admin, issues a new access token for it, and
+revokes its old tokens. Run it as the administrator of the default cell, who otherwise has no
+permissions in other cells.`,
 		Example: "  conch cells admin billing --out billing.token",
 		Args:    cellArgument(exactly("NAME")),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
 			if out == "" {
-				return usage("--out is missing: name a new file for the access token")
+				return usage("--out is required: give a new file for the access token")
 			}
 			err := withAdministrator(out, func(secret string) error {
 				return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error { return c.AdministerCell(ctx, args[0], secret) })
@@ -229,16 +232,16 @@ earlier ones. It is for the administrator of default, who has no rights in other
 			return a.awaitCell(ctx, args[0], "administered with "+out, func(c sdk.Cell) bool { return !c.AdminPending })
 		}),
 	}
-	c.Flags().StringVar(&out, "out", "", "write the access token to a new `FILE`")
+	c.Flags().StringVar(&out, "out", "", "write the access token to the new `FILE`")
 	return c
 }
 
 func membersDrainCommand() *cobra.Command {
 	force := false
 	c := &cobra.Command{
-		Use: "drain NAME", Short: "Move the cells of a node to other nodes",
-		Long: `Drain moves the cells of the node NAME, one after the other, each to the node with the fewest cells.
-The node may be down. Cells that run on the voters of default stay: they leave with conch members remove.`,
+		Use: "drain NAME", Short: "Move all cells off a node",
+		Long: `Drain moves the cells of node NAME, one at a time, each to the node with the fewest cells. The node
+may be down. Cells that follow the voters of the default cell stay until conch members remove.`,
 		Example: "  conch members drain n4\n  conch members remove n4",
 		Args:    exactly("NAME"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
@@ -247,7 +250,7 @@ The node may be down. Cells that run on the voters of default stay: they leave w
 			err := a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				s, err := c.Status(ctx)
 				if err == nil && !slices.ContainsFunc(s.Nodes, func(n sdk.NodeStatus) bool { return n.Name == node }) {
-					return fmt.Errorf("the cluster has no node %s: conch members ls", quote(node))
+					return fmt.Errorf("the cluster has no node %s: see conch members ls", quote(node))
 				}
 				if err == nil {
 					list, err = c.Cells(ctx)
@@ -300,7 +303,7 @@ const safeReplicas = 3
 // warnOfFewReplicas says so if a move has left a cell with fewer replicas than it had, and too few for a failure.
 func (a *App) warnOfFewReplicas(x sdk.Cell, had int) {
 	if len(x.Nodes) < min(had, safeReplicas) {
-		a.say("cell %s is on %s now, and was on %d: it stops when one fails; conch cells move %[1]s --on NODES gives it more", x.Name, report.Count(len(x.Nodes), "node"), had)
+		a.say("cell %s now runs on %s instead of %d, and cannot survive a node failure: add nodes with conch cells move %[1]s --on NODES", x.Name, report.Count(len(x.Nodes), "node"), had)
 	}
 }
 
@@ -335,7 +338,7 @@ func (a *App) followCell(ctx context.Context, name, done string, complete func(s
 		case err != nil:
 			x.Problem = a.explain(err)
 		case i < 0:
-			return x, fmt.Errorf("the cell %s was deleted meanwhile", name)
+			return x, fmt.Errorf("cell %s was deleted while this command was waiting", name)
 		case complete(list[i]):
 			return list[i], nil
 		default:
@@ -346,11 +349,11 @@ func (a *App) followCell(ctx context.Context, name, done string, complete func(s
 		}
 		why := strings.TrimSuffix("; "+x.Problem, "; ")
 		if ctx.Err() != nil || time.Since(well) > memberTimeout || given(a.cmd, "timeout") && time.Since(began) > a.global.timeout {
-			return x, fmt.Errorf("the cell %s is not %s yet, and the cluster goes on with it: see conch cells ls%s", name, done, why)
+			return x, fmt.Errorf("cell %s is not %s yet; the change continues in the background: see conch cells ls%s", name, done, why)
 		}
 		if time.Since(said) > 10*time.Second {
 			said = time.Now()
-			a.say("waiting until the cell %s is %s%s", name, done, why)
+			a.say("waiting until cell %s is %s%s", name, done, why)
 		}
 		select {
 		case <-time.After(memberLook):

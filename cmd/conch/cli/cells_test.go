@@ -24,8 +24,8 @@ func TestEnableNamesOpenCells(t *testing.T) {
 
 func TestFewReplicasAreSaid(t *testing.T) {
 	for _, tt := range []struct{ line, before, then, says string }{
-		{"cells move orders --on n1,n2", "n1 n2 n3", "n1 n2", "cell orders is on 2 nodes now, and was on 3"},
-		{"members drain n3", "n1 n2 n3", "n1 n2", "cell orders is on 2 nodes now, and was on 3"},
+		{"cells move orders --on n1,n2", "n1 n2 n3", "n1 n2", "cell orders now runs on 2 nodes instead of 3"},
+		{"members drain n3", "n1 n2 n3", "n1 n2", "cell orders now runs on 2 nodes instead of 3"},
 		{"cells move orders --on n1,n2,n3", "n1 n2 n3 n4 n5", "n1 n2 n3", ""},
 		{"cells move orders n3 n1", "n3", "n1", ""},
 	} {

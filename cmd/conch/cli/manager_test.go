@@ -120,7 +120,7 @@ func TestFirstMachine(t *testing.T) {
 		}
 		heard += next + "\n"
 	}
-	if !strings.Contains(heard, "STATUS=starting: ") || !strings.Contains(heard, "waiting for n2 at 127.0.0.1:1: not reached, n3 at 127.0.0.1:2") {
+	if !strings.Contains(heard, "STATUS=starting: ") || !strings.Contains(heard, "waiting for n2 at 127.0.0.1:1: unreachable, n3 at 127.0.0.1:2") {
 		t.Errorf("systemd heard %s", heard)
 	}
 }

@@ -19,43 +19,43 @@ import (
 func membersRecoverCommand() *cobra.Command {
 	cfg, look := coordinator.RestoreConfig{}, false
 	c := &cobra.Command{
-		Use: "recover", Short: "Begin the cluster again with the data of one node, when a majority is lost for good",
-		Long: `Recover makes a node that does not run the only member of the cluster, with its own data. It is
-for a majority of nodes whose data is lost for good: with a majority, nodes are replaced, and nothing
-is lost. The folder is found as conch serve finds it: CONCH_DATA_DIR, or the file of CONCH_CONFIG or
-/etc/conch.toml.
+		Use: "recover", Short: "Recover the cluster from one node after permanent quorum loss",
+		Long: `Recover turns a stopped node into a single-node cluster with that node's data. Use it only when a
+majority of the nodes have permanently lost their data. While the cluster has a quorum, use conch
+members replace, which loses nothing. The data directory is found as for conch serve: in
+CONCH_DATA_DIR, or in the configuration file (CONCH_CONFIG or /etc/conch.toml).
 
-What it can lose: all that the lost nodes had confirmed and this one had not received yet. Of several
-nodes that are left, take the one with the highest term, and then the highest index: --dry-run shows
-them and changes nothing. It is newer than every backup.
+Writes that the lost nodes acknowledged but this node had not received are lost. If several nodes
+survive, choose the node with the highest term, then the highest index; --dry-run shows both. Its
+data is newer than any backup.
 
-As after conch snapshot restore, all sessions are over, and the locks that were held stay closed for
-the TTL and the lock delay of their holders. New tokens are larger than all earlier ones. The data
-from before stays in the folder before-recovery of the data directory.
+As after conch snapshot restore, all sessions end, and a lock that was held cannot be acquired for
+its holder's TTL plus its lock delay. New fencing tokens are larger than all earlier ones. The old
+data is kept in the subdirectory before-recovery.
 
-In a cluster with other cells, only default begins again. The node may be one without a vote. Its
-other cells are not touched, and the other nodes stay members with their data, without a vote.`,
+In a cluster with several cells, only the default cell is recovered, and the node may be a learner.
+Its other cells are unchanged. The other nodes keep their data and remain members, as learners.`,
 		Example: `  conch members recover --data-dir /var/lib/conch --dry-run
   conch members recover --data-dir /var/lib/conch`,
 		Args: exactly(),
 	}
 	f := c.Flags()
-	f.StringVar(&cfg.DataDir, "data-dir", "", "folder `DIR` of a node that does not run")
+	f.StringVar(&cfg.DataDir, "data-dir", "", "data directory `DIR` of a stopped node")
 	f.StringVar(&cfg.Cluster, "cluster", "conch", "`NAME` of the cluster, as for conch serve")
-	f.StringVar(&cfg.Peer, "peer", "", "`HOST:PORT` at which other nodes will reach it (default: as before)")
+	f.StringVar(&cfg.Peer, "peer", "", "peer address `HOST:PORT` of the node (default: unchanged)")
 	f.Uint64Var(&cfg.Above, "above", 0, aboveUsage)
-	f.BoolVar(&look, "dry-run", false, "only show what the node has")
+	f.BoolVar(&look, "dry-run", false, "show the node's state without changing it")
 	c.RunE = action(func(_ context.Context, a *App, _ []string) error {
 		a.findSurvivor(a.cmd, &cfg)
 		if cfg.DataDir == "" {
-			return usage("--data-dir is missing: name the folder of a node that does not run")
+			return usage("--data-dir is required: give the data directory of a stopped node")
 		}
 		if err := checkAbove(cfg.Above); err != nil {
 			return err
 		}
 		s, err := coordinator.ReadSurvivor(cfg)
 		if errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("%s lacks the data of a node: run this on a node that has kept its data, or restore a backup (%w)", report.Text(cfg.DataDir), err)
+			return fmt.Errorf("%s contains no node data: run this command on a node that still has its data, or restore a backup (%w)", report.Text(cfg.DataDir), err)
 		}
 		if err != nil {
 			return err
@@ -66,7 +66,7 @@ other cells are not touched, and the other nodes stay members with their data, w
 		kept := *s.Backup // Recover changes the state
 		r, err := s.Recover()
 		if errors.Is(err, machine.ErrClock) {
-			return usage("%v, and new tokens depend on it: set the clock, or give --above with a token that is larger than all that resources remember", err)
+			return usage("%v, and new fencing tokens depend on it: correct the clock, or pass --above with the highest token that any resource has seen", err)
 		}
 		if err != nil {
 			return err

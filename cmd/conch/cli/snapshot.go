@@ -26,7 +26,7 @@ import (
 )
 
 func snapshotCommand() *cobra.Command {
-	return group("snapshot", "Back up the cluster, and restore it",
+	return group("snapshot", "Back up and restore the cluster",
 		"  conch snapshot save /backup/conch.snapshot\n  conch snapshot verify /backup/conch.snapshot",
 		snapshotSaveCommand(), snapshotVerifyCommand(), snapshotRestoreCommand())
 }
@@ -43,23 +43,23 @@ type snapshotSave struct {
 func snapshotSaveCommand() *cobra.Command {
 	s := snapshotSave{}
 	c := &cobra.Command{
-		Use: "save FILE|DIR|-", Short: "Save all that the cluster has, while it serves",
-		Long: `Save writes the state of one cell to FILE, or to standard output for -. Any node can be
-asked. The backup has everything that was acknowledged before. FILE is complete and checked, or
-what was there before is untouched. Its owner alone can read it.
+		Use: "save FILE|DIR|-", Short: "Save a backup of a running cluster",
+		Long: `Save writes a backup of one cell to FILE, or to standard output for -. Any node can serve the
+request. The backup contains every write acknowledged before it started. FILE is replaced only by a
+complete, verified backup, and only its owner can read it.
 
-For a directory DIR, the backup is named by its time in UTC, and only the newest --keep backups of
-the cluster stay. Other files are never removed. With --every the command goes on until it is
-stopped, also when the cluster or the disk fails for a while: it then says so, tries again, and
-says when a backup is overdue. Started again, it continues where it was.
+With a directory DIR, each backup is named by its time in UTC, and only the newest --keep backups of
+the cluster are kept. Other files are never removed. With --every, the command runs until it is
+stopped. It reports and retries failures, and warns when a backup is overdue. After a restart it
+continues the schedule.
 
-s3://BUCKET/NAME is a file in object storage, and s3://BUCKET/FOLDER/ stands for a directory there.
-The keys are in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and the address of a storage other than
-that of AWS in AWS_ENDPOINT_URL. conch snapshot verify and restore read from there, too.
+For object storage, use s3://BUCKET/NAME as a file, or s3://BUCKET/PREFIX/ as a directory. Set the
+credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and for S3-compatible storage the URL in
+AWS_ENDPOINT_URL. conch snapshot verify and restore also accept these names.
 
-When the cluster cannot run any more, --data-dir reads the data directory of a stopped node, which
-stays as it is. Of several, the newest state has the highest term, and then the highest index: see
-conch snapshot verify.`,
+If the cluster cannot start, --data-dir reads the data directory of a stopped node without changing
+it. Among several nodes, the latest state has the highest term, then the highest index; conch
+snapshot verify shows both.`,
 		Example: `  conch snapshot save /backup/conch.snapshot
   conch snapshot save /backup --every 1h --keep 48
   conch snapshot save s3://backups/conch/ --every 1h --keep 48
@@ -68,10 +68,10 @@ conch snapshot verify.`,
 		Args: exactly("FILE"),
 	}
 	f := c.Flags()
-	f.BoolVar(&s.stale, "stale", false, "also without a leader: what was written last may be missing")
-	f.DurationVar(&s.every, "every", 0, "save again after this time, for as long as the command runs")
-	f.IntVar(&s.keep, "keep", 48, "how many backups of the cluster stay in DIR")
-	f.StringVar(&s.dataDir, "data-dir", "", "read the data directory `FOLDER` of a stopped node")
+	f.BoolVar(&s.stale, "stale", false, "allow a backup without a leader; it may lack the latest writes")
+	f.DurationVar(&s.every, "every", 0, "keep running, and save a backup at this interval")
+	f.IntVar(&s.keep, "keep", 48, "number of this cluster's backups to keep in DIR")
+	f.StringVar(&s.dataDir, "data-dir", "", "read from the data directory `DIR` of a stopped node")
 	setEnv(f, "data-dir", "CONCH_SNAPSHOT_DATA_DIR") // that of a node which runs may be in the environment
 	f.StringVar(&s.cluster, "cluster", "conch", "`NAME` of the cluster that --data-dir belongs to")
 	c.RunE = action(func(ctx context.Context, a *App, args []string) error {
@@ -79,9 +79,9 @@ conch snapshot verify.`,
 		case err != nil:
 			return err
 		case s.every < 0 || s.every > 0 && s.every < time.Second:
-			return usage("--every %v: at least 1s is allowed", s.every)
+			return usage("--every must be at least 1s, got %v", s.every)
 		case s.keep < 1:
-			return usage("--keep %d: at least 1 is allowed", s.keep)
+			return usage("--keep must be at least 1, got %d", s.keep)
 		}
 		ctx, stop := untilStopped(ctx)
 		defer stop()
@@ -96,7 +96,7 @@ conch snapshot verify.`,
 		switch {
 		case args[0] == "-":
 			if out, ok := a.Out.(*os.File); ok && isTerminal(out) {
-				return usage("standard output is a terminal: name a file, or redirect it")
+				return usage("cannot write a backup to a terminal: give a file name, or redirect standard output")
 			}
 			out := a.Out
 			if given(a.cmd, "timeout") {
@@ -115,9 +115,9 @@ conch snapshot verify.`,
 			return s.series(ctx, a, series, get)
 		case s.every > 0 || typed(c, "keep"):
 			if err != nil { // its disk may not be mounted
-				return fmt.Errorf("--every and --keep need a directory that exists: %w", err)
+				return fmt.Errorf("--every and --keep require an existing directory: %w", err)
 			}
-			return usage("--every and --keep need a directory, and %s is a file", args[0])
+			return usage("--every and --keep require a directory, but %s is a file", args[0])
 		}
 		b, err := backup.Save(get, args[0])
 		if err != nil {
@@ -171,7 +171,7 @@ func (s snapshotSave) toBucket(ctx context.Context, a *App, name string, get bac
 	case b.Series():
 		return s.series(ctx, a, b.Keep(s.keep), get)
 	case s.every > 0 || typed(a.cmd, "keep"):
-		return usage("--every and --keep need a name that ends with a slash, as %s/ does", name)
+		return usage("--every and --keep require a name that ends with a slash, such as %s/", name)
 	}
 	saved, err := b.Save(get)
 	if err != nil {
@@ -198,14 +198,14 @@ func (s snapshotSave) series(ctx context.Context, a *App, series *backup.Series,
 		Saved: func(b backup.Backup) {
 			_ = a.results().Saved(b)
 			if err := series.Prune(b); err != nil {
-				a.say("old backups stay: %s", a.explain(err))
+				a.say("failed to remove old backups: %s", a.explain(err))
 			}
 		},
 		Failed: func(err error, retryIn time.Duration) {
-			a.say("no backup: %s; trying again in %s", a.explain(err), report.Duration(retryIn))
+			a.say("backup failed: %s; retrying in %s", a.explain(err), report.Duration(retryIn))
 		},
 		Overdue: func(age time.Duration) {
-			a.say("a backup is overdue: there was none for %s, and --every is %s", report.Duration(age), report.Duration(s.every))
+			a.say("backup is overdue: none for %s (--every is %s)", report.Duration(age), report.Duration(s.every))
 		},
 	}
 	schedule.Run(ctx)
@@ -214,9 +214,9 @@ func (s snapshotSave) series(ctx context.Context, a *App, series *backup.Series,
 
 func snapshotVerifyCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "verify FILE|-", Short: "Check a backup, and show what it has",
-		Long: `Verify loads a backup as a restore does, and checks every byte and that the state is sound. It
-needs no cluster, and as much memory as a node. It reads standard input for -.`,
+		Use: "verify FILE|-", Short: "Verify a backup and show its contents",
+		Long: `Verify loads a backup as a restore does, and checks its checksums and the consistency of its data. It
+needs no cluster, but as much memory as a node. It reads standard input for -.`,
 		Example: "  conch snapshot verify /backup/conch.snapshot",
 		Args:    exactly("FILE"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
@@ -236,9 +236,9 @@ var addressForm = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9+]+://`)
 func checkFile(name string) error {
 	switch {
 	case name == "":
-		return usage(`FILE "": the name of a file is needed`)
+		return usage(`FILE must not be empty`)
 	case addressForm.MatchString(name) && !backup.InBucket(name):
-		return usage("FILE %s: a file, s3://BUCKET/NAME and - are allowed; the address of a storage that speaks the protocol of S3 belongs in AWS_ENDPOINT_URL", quote(name))
+		return usage("invalid FILE %s: it must be a file, s3://BUCKET/NAME or -; for S3-compatible storage, set its URL in AWS_ENDPOINT_URL", quote(name))
 	}
 	return nil
 }
@@ -260,11 +260,11 @@ func (a *App) readBackup(ctx context.Context, name string) (*coordinator.Backup,
 	content := bufio.NewReader(in)
 	head, err := content.Peek(4)
 	if err != nil && err != io.EOF {
-		return nil, fmt.Errorf("%s cannot be read: %w", name, err)
+		return nil, fmt.Errorf("cannot read %s: %w", name, err)
 	}
 	for mark, program := range compressors {
 		if strings.HasPrefix(string(head), mark) {
-			return nil, fmt.Errorf("%s is compressed: %s -dc FILE | %s -", name, program, a.cmd.CommandPath())
+			return nil, fmt.Errorf("%s is compressed: run %s -dc FILE | %s -", name, program, a.cmd.CommandPath())
 		}
 	}
 	defer host.DeferGC()()
@@ -281,19 +281,19 @@ func (a *App) openBackup(ctx context.Context, name string) (in io.ReadCloser, ca
 			return nil, "", usage("%v", err)
 		}
 		if b.Series() {
-			return nil, "", usage("%s has a series of backups: name one of them", name)
+			return nil, "", usage("%s is a directory of backups: give the name of one backup", name)
 		}
 		in, err := b.Open()
 		return in, name, err
 	}
 	if name == "-" {
 		if in, ok := a.In.(*os.File); ok && isTerminal(in) {
-			return nil, "", usage("standard input is a terminal: redirect a backup to it, or name a file")
+			return nil, "", usage("cannot read a backup from a terminal: give a file name, or redirect standard input")
 		}
 		return io.NopCloser(a.In), "standard input", nil
 	}
 	if info, err := os.Stat(name); err == nil && info.IsDir() {
-		return nil, "", usage("%s is a directory: name one of the backups in it", name)
+		return nil, "", usage("%s is a directory: give the name of one backup in it", name)
 	}
 	in, err = os.Open(name)
 	return in, name, err
@@ -312,38 +312,38 @@ func checkAbove(above uint64) error {
 func snapshotRestoreCommand() *cobra.Command {
 	cfg, administrator := coordinator.RestoreConfig{}, ""
 	c := &cobra.Command{
-		Use: "restore FILE|-", Short: "Begin a new cluster with the keys of a backup",
-		Long: `Restore makes an empty directory that of the first node of a new cluster, from a backup in FILE
-or, for -, on standard input. It needs no running node. Start the node there, and add the others
-with empty directories: conch members add.
+		Use: "restore FILE|-", Short: "Restore a backup as a new cluster",
+		Long: `Restore creates the data directory for the first node of a new cluster, from a backup in FILE, or on
+standard input for -. It needs no running node. Start that node, then add the other nodes with empty
+data directories: conch members add.
 
-Stop all nodes of the old cluster first. Neither they nor their data can take part in the new one.
+Stop all nodes of the old cluster first. They cannot join the new cluster with their old data.
 
-  - Keys are as they were at the time of the backup. Those that belonged to a session are gone.
-  - All sessions are over, and locks are free. One that was held in the backup stays closed for the
-    TTL of its holder's session and its lock delay, since the holder may still be running.
-  - New tokens, revisions and session ids are larger than any that the old cluster can have used,
-    so that a resource that checks tokens refuses every old holder. They are derived from the clock. If a
-    resource remembers a larger token, give --above.
-  - Access tokens and passwords are as in the backup: those that were revoked later are valid again.
-    With --revoke-credentials, all of them end, and so do the tokens that issuers have given so far.
-  - Identities that were blocked after the backup, such as those of certificates, are accepted again: name
-    them with --block.`,
+  - Keys have the values that they had in the backup. Keys attached to a session are deleted.
+  - All sessions end, and all locks are released. A lock that was held in the backup cannot be
+    acquired for its holder's TTL plus its lock delay, because the holder may still be running.
+  - If the clocks are correct, new fencing tokens, revisions and session ids are larger than those
+    of the old cluster and of every earlier restore. If a resource has seen a higher token, because
+    a clock was wrong or an earlier restore used --above, pass --above.
+  - Access tokens and passwords revoked after the backup are valid again. --revoke-credentials
+    revokes all of them, and all JWTs issued so far.
+  - Identities blocked after the backup, such as those of client certificates, are accepted again.
+    Block them with --block.`,
 		Example: `  conch snapshot restore /backup/conch.snapshot --data-dir /var/lib/conch --name n1 --peer 10.0.0.1:7754
   ssh backup 'cat conch.snapshot' | conch snapshot restore - --data-dir /var/lib/conch --name n1 --peer 10.0.0.1:7754`,
 		Args: exactly("FILE"),
 	}
 	f := c.Flags()
-	f.StringVar(&cfg.DataDir, "data-dir", "", "folder `DIR` for the data of the new node: empty, or not there yet")
+	f.StringVar(&cfg.DataDir, "data-dir", "", "data directory `DIR` of the new node; it must be empty or not exist")
 	f.StringVar(&cfg.Name, "name", "n1", "`NAME` of the new node")
-	f.StringVar(&cfg.Peer, "peer", "127.0.0.1:7754", "`HOST:PORT` at which other nodes will reach it")
+	f.StringVar(&cfg.Peer, "peer", "127.0.0.1:7754", "peer address `HOST:PORT` of the new node")
 	f.StringVar(&cfg.Cluster, "cluster", "", "`NAME` of the new cluster (default: as in the backup)")
 	f.Uint64Var(&cfg.Above, "above", 0, aboveUsage)
-	f.StringVar(&administrator, "revoke-credentials", "", "end all access tokens and passwords, and write a new access token of admin to a new `FILE`")
-	f.StringSliceVar(&cfg.Blocked, "block", nil, "refuse an `IDENTITY`, which was blocked after the backup; can be repeated")
+	f.StringVar(&administrator, "revoke-credentials", "", "revoke all access tokens and passwords, and write a new admin token to the new `FILE`")
+	f.StringSliceVar(&cfg.Blocked, "block", nil, "block an `IDENTITY` that was blocked after the backup (repeatable)")
 	c.RunE = action(func(ctx context.Context, a *App, args []string) error {
 		if cfg.DataDir == "" {
-			return usage("--data-dir is missing: name an empty folder for the data of the new node")
+			return usage("--data-dir is required: give an empty directory for the new node")
 		}
 		if err := checkAbove(cfg.Above); err != nil {
 			return err
@@ -370,7 +370,7 @@ Stop all nodes of the old cluster first. Neither they nor their data can take pa
 			err = keepSecret("--revoke-credentials", administrator, secret, restore)
 		}
 		if errors.Is(err, machine.ErrClock) {
-			return usage("%v, and new tokens depend on it: set the clock, or give --above with a token that is larger than all that resources remember", err)
+			return usage("%v, and new fencing tokens depend on it: correct the clock, or pass --above with the highest token that any resource has seen", err)
 		}
 		if err != nil {
 			return err

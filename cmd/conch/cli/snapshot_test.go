@@ -23,10 +23,10 @@ func TestBackupThatCannotBeRead(t *testing.T) {
 			code int
 			says string
 		}{
-			{"-", bytes.NewReader(packed.Bytes()), exitFailed, "standard input is compressed: gzip -dc FILE | conch snapshot "},
-			{"-", strings.NewReader(""), exitFailed, "standard input is damaged at byte 0"},
-			{"- --timeout 10ms", silent, exitFailed, "standard input cannot be read: received no data for 10ms"},
-			{"gs://backups/one", nil, exitUsage, "s3://BUCKET/NAME and - are allowed"},
+			{"-", bytes.NewReader(packed.Bytes()), exitFailed, "standard input is compressed: run gzip -dc FILE | conch snapshot "},
+			{"-", strings.NewReader(""), exitFailed, "standard input is corrupt at byte 0"},
+			{"- --timeout 10ms", silent, exitFailed, "cannot read standard input: received no data for 10ms"},
+			{"gs://backups/one", nil, exitUsage, "must be a file, s3://BUCKET/NAME or -"},
 		} {
 			a, _, said := runner(nil, nil, nil)
 			a.In = tt.in

@@ -205,8 +205,8 @@ func TestScheduledBackups(t *testing.T) {
 	}
 	must(t, c.KillAll())
 	must(t, save.Process.Signal(syscall.SIGHUP)) // its terminal is closed
-	says("no backup: ")
-	says("a backup is overdue")
+	says("backup failed: ")
+	says("backup is overdue")
 	startAll(t, c)
 	says("saved " + dir)
 	must(t, save.Process.Signal(syscall.SIGTERM))

@@ -296,7 +296,7 @@ func TestCells(t *testing.T) {
 	f.answers(n2, "GET", "/keys/put?cell=orders", "", 200, `"value":"v"`)
 	f.answers(n2, "GET", "/keys/k?cell=billing", "", 421, n1.Endpoint)
 	f.answers(n2, "GET", "/metrics", "", 200, `conch_cell_failed{cell="billing"} 1`)
-	f.refused("billing would have 1 of its 3 nodes left", "members remove n3 --force")
+	f.refused("billing would lose quorum, with 1 of its 3 nodes left", "members remove n3 --force")
 	f.do("cells move billing n2 n2")
 	f.well("billing")
 

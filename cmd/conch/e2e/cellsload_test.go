@@ -140,7 +140,7 @@ func TestLongCellsApart(t *testing.T) {
 	f.start(n2)
 	f.until("the problems to be named", func() bool {
 		all := f.cells()
-		return strings.Contains(all["damaged"].Problem, "stopped on n2") && strings.Contains(all["filled"].Problem, "cannot grow")
+		return strings.Contains(all["damaged"].Problem, "failed on n2") && strings.Contains(all["filled"].Problem, "writes that add data are rejected")
 	})
 	f.well("calm", "flooded")
 	others.goOn()

@@ -42,7 +42,7 @@ func TestEditedList(t *testing.T) {
 	}
 	must(t, n1.Ready(within(t, time.Minute)))
 	for _, n := range others {
-		waitsFor(t, n, "n1 has a cell already, whose members are n1")
+		waitsFor(t, n, "n1 already belongs to a cluster with the members n1")
 		o := conch(within(t, 30*time.Second), "", nil, "--timeout=1s", "--endpoints="+n.Endpoint, "lock", "L", "--try", "--", "true")
 		if o.code != 69 {
 			t.Errorf("through %s the lock has another holder than token %d: exit status %d: %s", n.Name, held.Token(), o.code, o.errors)
@@ -65,7 +65,7 @@ func TestWipedData(t *testing.T) {
 	kept := n3.Data
 	n3.Data = filepath.Join(t.TempDir(), "empty")
 	must(t, n3.Start())
-	waitsFor(t, n3, "give this node that directory back")
+	waitsFor(t, n3, "restore the original directory")
 	if o := conch(within(t, 30*time.Second), "", nil, "lock", "meanwhile", endpoints(c), "--", "true"); o.code != 0 {
 		t.Errorf("the others do not go on: exit status %d: %s", o.code, o.errors)
 	}
@@ -125,7 +125,7 @@ func TestFoundingWithReleasedNodes(t *testing.T) {
 	if code, err := n3.Ended(within(t, time.Minute)); code != 1 || err != nil {
 		t.Errorf("%s without its data: exit status %d, %v", n3.Name, code, err)
 	}
-	said(t, n3, "another data directory than before", "Give it that directory back")
+	said(t, n3, "data directory has changed", "Restore the original directory")
 }
 
 // TestBootstrapWithLastRelease checks that a new cluster with a node of the last release stays at that release's level,
@@ -137,9 +137,9 @@ func TestBootstrapWithLastRelease(t *testing.T) {
 	c := prepare(t)
 	c.Nodes()[2].Binary = old
 	startAll(t, c)
-	levelIs(t, c, r.Level, "n3 runs an older program")
+	levelIs(t, c, r.Level, "n3 runs an older")
 	mustRun(t, binary, c.Nodes()[0], "cells create billing")
-	awaitCellLevel(t, c.Nodes()[0], "billing", r.Level, "n3 runs an older program")
+	awaitCellLevel(t, c.Nodes()[0], "billing", r.Level, "n3 runs an older")
 	sameState(t, c, dial(t, c))
 	sameState(t, c, dialCell(t, c, "billing"))
 }

@@ -83,16 +83,16 @@ func TestMembers(t *testing.T) {
 		if code, err := n4.Ended(within(t, time.Minute)); code != 78 || err != nil {
 			t.Errorf("the removed node ended with status %d, %v", code, err)
 		}
-		said(t, n4, "removed from its group", "conch members add n4")
+		said(t, n4, "removed from the cluster", "conch members add n4")
 		must(t, n4.Start())
 	}
 
 	// 5. What would end the cluster is refused, with the numbers.
-	if o := change("remove", "n2"); o.code != 1 || !strings.Contains(o.errors, "2 of 2 voters answer and 2 are needed") {
+	if o := change("remove", "n2"); o.code != 1 || !strings.Contains(o.errors, "2 of 2 voters are reachable and quorum is 2") {
 		t.Errorf("remove a live one of three: exit status %d: %s", o.code, o.errors)
 	}
 	must(t, n3.Kill())
-	if o := change("remove", "n2", "--force"); o.code != 1 || !strings.Contains(o.errors, "1 of 2 voters answer and 2 are needed") {
+	if o := change("remove", "n2", "--force"); o.code != 1 || !strings.Contains(o.errors, "1 of 2 voters are reachable and quorum is 2") {
 		t.Errorf("remove a live one while another one is down: exit status %d: %s", o.code, o.errors)
 	}
 
@@ -100,7 +100,7 @@ func TestMembers(t *testing.T) {
 	changed("remove", n3.Name)
 	leader := leads(t, client)
 	changed("remove", leader, "--force")
-	if o := change("remove", leads(t, client), "--force"); o.code != 1 || !strings.Contains(o.errors, "it is the last member") {
+	if o := change("remove", leads(t, client), "--force"); o.code != 1 || !strings.Contains(o.errors, "cannot remove the last member") {
 		t.Errorf("remove the last one: exit status %d: %s", o.code, o.errors)
 	}
 	if check, err := client.CheckToken(within(t, 10*time.Second), "kept", held.Token()); err != nil || !check.Current {

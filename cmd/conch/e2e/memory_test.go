@@ -42,7 +42,7 @@ func TestNodeShortOfMemory(t *testing.T) {
 	if o := conch(within(t, 10*time.Second), "", nil, "status", endpoints(c)); !strings.Contains(o.out, "n2 is LOW ON MEMORY") {
 		t.Errorf("conch status: %s%s", o.out, o.errors)
 	}
-	if log, err := os.ReadFile(small.LogFile); !strings.Contains(string(log), "this node is short of memory") {
+	if log, err := os.ReadFile(small.LogFile); !strings.Contains(string(log), "this node is low on memory") {
 		t.Errorf("the log of n2 does not say it: %v", err)
 	}
 
@@ -143,7 +143,7 @@ func measureState(t *testing.T, mib uint64) {
 	}
 	must(t, late.Start())
 	must(t, c.Healthy(within(t, 5*time.Minute)))
-	if log, err := os.ReadFile(late.LogFile); !strings.Contains(string(log), "a snapshot was installed") {
+	if log, err := os.ReadFile(late.LogFile); !strings.Contains(string(log), "snapshot installed") {
 		t.Errorf("the node has not taken over a state: %v", err)
 	}
 	s := status()

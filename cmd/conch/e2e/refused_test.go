@@ -60,10 +60,10 @@ func TestRefusedStarts(t *testing.T) {
 	}{
 		{"lost log", 1, func(t *testing.T, dir string, _ map[string]string) {
 			must(t, os.RemoveAll(filepath.Join(dir, "cells")))
-		}, []string{"its log is gone", "conch members replace NAME"}},
+		}, []string{"votes and acknowledged entries are lost", "conch members replace NAME"}},
 		{"lost identity", 1, func(t *testing.T, dir string, _ map[string]string) {
 			must(t, os.Remove(filepath.Join(dir, "identity")))
-		}, []string{`not the file "identity"`}},
+		}, []string{`identity file "identity" is missing`}},
 		{"data of another node", 1, func(t *testing.T, dir string, settings map[string]string) {
 			settings["name"] = n2.Name
 		}, []string{"belongs to another node", `("` + n3.Name + `")`, `("` + n2.Name + `")`, "nothing was changed"}},
@@ -72,10 +72,10 @@ func TestRefusedStarts(t *testing.T) {
 		}, []string{"belongs to another node", "of cluster ", "nothing was changed"}},
 		{"data in use", 1, func(t *testing.T, _ string, settings map[string]string) {
 			settings["name"], settings["data-dir"] = n1.Name, n1.Data
-		}, []string{"the data directory " + n1.Data + " cannot be used", "locked by another process"}},
+		}, []string{"cannot use data directory " + n1.Data, "locked by another process"}},
 		{"a bit of the log", 1, func(t *testing.T, dir string, _ map[string]string) {
 			flip(t, filepath.Join(dir, log), 500)
-		}, []string{log, "is damaged at byte ", "nothing was changed", "restore it from an intact copy"}},
+		}, []string{log, "is corrupt at byte ", "nothing was changed", "restore it from an intact copy"}},
 		{"a bit of the snapshot", 1, func(t *testing.T, dir string, _ map[string]string) {
 			files, err := filepath.Glob(filepath.Join(dir, snapshots, "*.snap"))
 			if err != nil || len(files) == 0 {
@@ -84,23 +84,23 @@ func TestRefusedStarts(t *testing.T) {
 			for _, f := range files {
 				flip(t, f, 150)
 			}
-		}, []string{snapshots, "is damaged at byte ", "nothing was changed", "restore it from an intact copy"}},
+		}, []string{snapshots, "is corrupt at byte ", "nothing was changed", "restore it from an intact copy"}},
 		{"a bit of the identity", 1, func(t *testing.T, dir string, _ map[string]string) {
 			flip(t, filepath.Join(dir, "identity"), 20)
-		}, []string{"identity is damaged", "restore the file from a copy"}},
+		}, []string{"identity is corrupt", "restore the file from a copy"}},
 		{"client port in use", 1, func(t *testing.T, _ string, settings map[string]string) {
 			settings["listen-client"] = taken.Addr().String()
-		}, []string{"the client port cannot listen on " + taken.Addr().String(), "address already in use"}},
+		}, []string{"cannot open the client port on " + taken.Addr().String(), "address already in use"}},
 		{"peer port in use", 1, func(t *testing.T, _ string, settings map[string]string) {
 			settings["listen-peer"] = taken.Addr().String()
-		}, []string{"the peer port cannot listen on " + taken.Addr().String(), "address already in use"}},
+		}, []string{"cannot open the peer port on " + taken.Addr().String(), "address already in use"}},
 		{"two nodes of one name", 64, func(t *testing.T, _ string, settings map[string]string) {
 			settings["initial-cluster"] += ",n1=127.0.0.1:1"
 		}, []string{"--initial-cluster", `the name "n1" is used twice`}},
 		{"a folder that is a file", 1, func(t *testing.T, dir string, _ map[string]string) {
 			must(t, os.RemoveAll(dir))
 			must(t, os.WriteFile(dir, nil, 0o600))
-		}, []string{"make the data directory", "not a directory"}},
+		}, []string{"create data directory", "not a directory"}},
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "data")

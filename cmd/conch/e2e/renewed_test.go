@@ -103,7 +103,7 @@ func TestRenewedCertificates(t *testing.T) {
 	if err := c.Start(beforeRenewal); !errors.Is(err, context.DeadlineExceeded) {
 		must(t, err)
 	}
-	waitForLogs("the certificate of this node") // It "expires soon" or "has expired".
+	waitForLogs("node certificate") // It "expires soon" or "has expired".
 	ca.sign("node", node(time.Now().Add(time.Hour)))
 	waitForLogs("certificates reloaded")
 	must(t, c.Start(within(t, time.Minute)))

@@ -38,9 +38,9 @@ func TestUpgrade(t *testing.T) {
 func upgrade(t *testing.T, r released.Release) {
 	then := r.NeedProgram(t)
 	_, newest := coordinator.Levels()
-	runs := " runs an older program"
+	runs := " runs an older version"
 	if r == released.All[0] { // which does not say what level it knows
-		runs = " runs the released program"
+		runs = " runs an older version (feature level 2)"
 	}
 	c, err := cluster.New(cluster.Config{Binary: then, Dir: t.TempDir()})
 	if err != nil {

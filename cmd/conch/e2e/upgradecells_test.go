@@ -48,7 +48,7 @@ func (u *upgradeCells) checkMixed() {
 	mustRun(t, binary, n2, "cells create "+restoredCell+" --from", backup)
 	mustRun(t, binary, n2, "cells create "+mixedCell)
 	mustRun(t, binary, n2, "--cell "+mixedCell+" kv put origin release")
-	u.checkAll(u.release.Level, "n3 runs an older program")
+	u.checkAll(u.release.Level, "n3 runs an older")
 }
 
 // checkAll waits until every cell is at a level, and checks that its replicas agree and have their data.
@@ -60,7 +60,7 @@ func (u *upgradeCells) checkAll(level int, waits string) {
 		sameState(t, u.cluster, dialCell(t, u.cluster, cell))
 	}
 	if waits != "" {
-		waits = fmt.Sprintf("the cell default is at level %d", level)
+		waits = fmt.Sprintf("cell default is at feature level %d", level)
 	}
 	awaitCellLevel(t, n2, singleCell, level, waits)
 	for _, cell := range []string{singleCell, mixedCell, restoredCell} {

@@ -259,7 +259,7 @@ func TestNamesStayText(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stop()
-	w.must(sees(other, "a web page of another site sent this request"))
+	w.must(sees(other, "cross-origin request detected"))
 	if l := w.show(evil); l.Token != lock.Token() {
 		t.Errorf("the lock was broken by a page of another site: %+v", l)
 	}
