@@ -45,6 +45,7 @@ type holding struct {
 	deadline time.Time
 
 	request  *api.Request // not answered yet
+	granted  bool         // the client was sent the grant of the claim
 	repeatAt time.Time    // zero: it is under way
 
 	beat   uint64               // number of the last keep-alive
@@ -76,6 +77,9 @@ func (f *front) hold(ctx context.Context, w http.ResponseWriter, who coordinator
 	if h.session != 0 && !errors.Is(context.Cause(ctx), errStopping) && over.GetCode() != api.Code_UNAVAILABLE {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closing)
 		defer cancel()
+		if over == nil && c.request != nil && !h.granted { // a grant that the client never saw passes its predecessor on
+			_, _ = f.local.Do(ctx, who, &api.CancelClaimRequest{Session: h.session, Sequence: ownSequence + 1, ClaimSequence: ownSequence})
+		}
 		_, _ = f.local.Do(ctx, who, &api.CloseSessionRequest{Session: h.session}) // else its TTL ends it
 	}
 }
@@ -180,10 +184,10 @@ func (h *holding) take(r *api.Response) *api.Error {
 		h.request, h.repeatAt = h.claim.request(h.session), time.Now()
 		h.request.Id = 2
 	case r.GetAcquire() != nil:
-		h.request = nil
+		h.request, h.granted = nil, h.granted || r.GetAcquire().GetState() == api.ClaimState_CLAIM_GRANTED
 		return h.tell(nameOf(r.GetAcquire().GetState()), r.GetAcquire())
 	case r.GetCampaign() != nil:
-		h.request = nil
+		h.request, h.granted = nil, h.granted || r.GetCampaign().GetState() == api.ClaimState_CLAIM_GRANTED
 		return h.tell(nameOf(r.GetCampaign().GetState()), r.GetCampaign())
 	case r.GetClaim() != nil:
 		return h.decided(r.GetClaim())
@@ -219,8 +223,10 @@ func (h *holding) decided(c *api.ClaimEvent) *api.Error {
 	case h.claim.request == nil || c.GetSequence() != ownSequence: // others use the session, too
 		return h.tell("claim", c)
 	case c.GetGranted() != nil:
+		h.granted = true
 		return h.tell("granted", c.GetGranted())
 	case c.GetLeads() != nil:
+		h.granted = true
 		return h.tell("granted", c.GetLeads())
 	}
 	return c.GetError()
