@@ -145,6 +145,9 @@ const (
 	GrantsInJeopardy
 	WaitHidesCircle
 	FenceOpen
+	AtMostFromArrival
+	CloseUnderFunction
+	NoBackpressure
 
 	FilesWithoutRow
 	StayIgnored
@@ -263,16 +266,19 @@ var bugs = [...]struct{ name, breaks string }{
 	OldStreamAttached:     {"old-stream-attached", "what is read late from a stream that was given up takes the session back to it"},
 	StaleNodeTrustsLeader: {"stale-node-trusts-leader", "a node that knows a leader keeps its watchers, although no read succeeds"},
 
-	BelievesTooLong:   {"believes-too-long", "a client believes in its session for two times the TTL"},
-	CountsFromReceipt: {"counts-from-receipt", "a client counts its deadline from the answer to a keep-alive, not from its sending"},
-	UnlockedOnce:      {"unlocked-once", "an unlock whose answer is lost is not repeated"},
-	LateGrantTaken:    {"late-grant-taken", "a grant is handed out after the session's own deadline"},
-	OldNewsBelieved:   {"old-news-believed", "a client believes in a grant that it was told had ended before"},
-	ClaimNotResent:    {"claim-not-resent", "a client does not ask what became of queued claims when it connects anew"},
-	GrantsAfterNotice: {"grants-after-notice", "a client goes on granting a kept lock for which another claim waits"},
-	GrantsInJeopardy:  {"grants-in-jeopardy", "a client grants a kept lock while no notice can reach it"},
-	WaitHidesCircle:   {"wait-hides-circle", "a caller that holds a lock waits for a kept one in its client, where the cell sees no deadlock"},
-	FenceOpen:         {"fence-open", "a fence lets a smaller token pass"},
+	BelievesTooLong:    {"believes-too-long", "a client believes in its session for two times the TTL"},
+	CountsFromReceipt:  {"counts-from-receipt", "a client counts its deadline from the answer to a keep-alive, not from its sending"},
+	UnlockedOnce:       {"unlocked-once", "an unlock whose answer is lost is not repeated"},
+	LateGrantTaken:     {"late-grant-taken", "a grant is handed out after the session's own deadline"},
+	OldNewsBelieved:    {"old-news-believed", "a client believes in a grant that it was told had ended before"},
+	ClaimNotResent:     {"claim-not-resent", "a client does not ask what became of queued claims when it connects anew"},
+	GrantsAfterNotice:  {"grants-after-notice", "a client goes on granting a kept lock for which another claim waits"},
+	GrantsInJeopardy:   {"grants-in-jeopardy", "a client grants a kept lock while no notice can reach it"},
+	WaitHidesCircle:    {"wait-hides-circle", "a caller that holds a lock waits for a kept one in its client, where the cell sees no deadlock"},
+	FenceOpen:          {"fence-open", "a fence lets a smaller token pass"},
+	AtMostFromArrival:  {"at-most-from-arrival", "a client counts AtMost from when the grant arrives"},
+	CloseUnderFunction: {"close-under-function", "a client closes its session in the cell while a function of Do or Lead still runs"},
+	NoBackpressure:     {"no-backpressure", "a client sends more commands than the cell remembers responses for"},
 
 	FilesWithoutRow:  {"files-without-row", "the files of a cell are removed because the directory has no row of it"},
 	StayIgnored:      {"stay-ignored", "a replica is taken for an earlier one of its cell on the same node"},
