@@ -187,3 +187,20 @@ func TestReentrantLockIsLost(t *testing.T) {
 		want(t, "outer", err, ErrBroken)
 	})
 }
+
+// Callers that take a before b never deadlock, although a claim for both waits at b ahead of the holder of a.
+func TestHolderPassesAWaiterThatItBlocks(t *testing.T) {
+	for name, opts := range map[string][]LockOption{"wait": nil, "try": {WithWait(0)}, "cached": {KeepFor(time.Second)}, "shared": {Shared()}} {
+		t.Run(name, func(t *testing.T) {
+			world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+				var both <-chan error
+				err := c.Do(t.Context(), "a", func(ctx context.Context, _ Token) error {
+					both = waiting(t.Context(), open(t, c), "a", And("b"))
+					return c.Do(ctx, "b", doNothing, opts...)
+				})
+				want(t, "the holder of a", err, nil)
+				want(t, "the claim for both", <-both, nil)
+			})
+		})
+	}
+}

@@ -4,7 +4,6 @@ import (
 	"container/list"
 	"context"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/conch-lock/conch/api"
@@ -40,9 +39,9 @@ type keeps struct {
 type turns struct {
 	all      *keeps
 	name     string
-	block    *block  // that may give further tenures; nil: none
-	claiming bool    // a user asks the cell
-	line     []*turn // the others
+	block    *block    // that may give further tenures; nil: none
+	claiming bool      // a user asks the cell
+	line     list.List // of *turn: the others
 }
 
 // turn is one call of Lock or TryLock with KeepFor.
@@ -55,6 +54,7 @@ type turn struct {
 	tenure  *grant
 	claims  bool          // it asks the cell for all
 	decided chan struct{} // closed when it leaves the line; nil: it never stood there
+	place   *list.Element // in the line; nil: it is not there
 }
 
 // keeping is acquire with KeepFor. Locks mu.
@@ -114,14 +114,14 @@ func (k *keeps) join(name string, u *turn) (*turns, error) {
 		k.byName[name] = t
 	}
 	switch b := t.block; {
-	case len(t.line) == 0 && t.serve(u):
+	case t.line.Len() == 0 && t.serve(u):
 	case u.req.GetTry() && b != nil && b.occupied():
 		in := b.tenures[0]
 		return nil, &Error{Op: u.op, Name: name, Code: CodeHeld, Definite: true, Holder: k.s.id, Token: in.token, Since: in.since, HolderLabels: b.labels}
 	case u.req.GetTry() || len(u.req.GetUnder()) > 0: // the cell must see the wait of a caller that holds other locks
 	default:
 		u.decided = make(chan struct{})
-		t.line = append(t.line, u)
+		u.place = t.line.PushBack(u)
 	}
 	return t, nil
 }
@@ -148,24 +148,29 @@ func (t *turns) serve(u *turn) bool {
 
 // advance serves the line as far as that is possible.
 func (t *turns) advance() {
-	for len(t.line) > 0 && t.all.s.check() == nil && t.serve(t.line[0]) {
+	for t.line.Len() > 0 && t.all.s.check() == nil && t.serve(t.first()) {
 		t.next()
 	}
-	if t.block == nil && !t.claiming && len(t.line) == 0 && t.all.byName[t.name] == t {
+	if t.block == nil && !t.claiming && t.line.Len() == 0 && t.all.byName[t.name] == t {
 		delete(t.all.byName, t.name)
 	}
 }
 
 // next lets the first call in line go on.
 func (t *turns) next() {
-	close(t.line[0].decided)
-	t.line[0], t.line = nil, t.line[1:]
+	u := t.first()
+	t.line.Remove(u.place)
+	u.place = nil
+	close(u.decided)
 }
+
+// first returns the first call in line, which must not be empty.
+func (t *turns) first() *turn { return t.line.Front().Value.(*turn) }
 
 // dismissReaders lets the readers behind one that got no block make claims of their own, so that they read together.
 func (t *turns) dismissReaders(first *turn) {
 	reads := func(u *turn) bool { return u.req.GetItems()[0].GetMode() == api.Mode_SHARED }
-	for reads(first) && len(t.line) > 0 && reads(t.line[0]) {
+	for reads(first) && t.line.Len() > 0 && reads(t.first()) {
 		t.next()
 	}
 }
@@ -192,8 +197,8 @@ func (t *turns) await(ctx context.Context, u *turn) error {
 	s.all.mu.Lock()
 	defer s.all.mu.Unlock()
 	if err != nil || s.err != nil {
-		if i := slices.Index(t.line, u); i >= 0 {
-			t.line = slices.Delete(t.line, i, i+1)
+		if u.place != nil {
+			t.line.Remove(u.place)
 			t.advance()
 			if err == nil {
 				err = s.err

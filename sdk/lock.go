@@ -65,9 +65,7 @@ func (c *sessions) prepare(ctx context.Context, op, name string, o *lockOptions,
 // claimLock gets a lock from the cell, or from the session's cache. Locks mu.
 func (s *Session) claimLock(ctx context.Context, op string, req *api.AcquireRequest, o *lockOptions) (_ *Lock, err error) {
 	outer := holdingOf(ctx)
-	if req.Labels = s.labelled(req.Labels); !req.Try {
-		req.Under = outer.tokens(s.all, o.under)
-	}
+	req.Labels, req.Under = s.labelled(req.Labels), outer.tokens(s.all, o.under)
 	var g *grant
 	if o.keepFor > 0 {
 		g, err = s.keeping(ctx, &turn{op: op, req: req, keepFor: o.keepFor}, outer)

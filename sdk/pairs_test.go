@@ -1,0 +1,148 @@
+package sdk
+
+import (
+	"context"
+	"errors"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// The durations that the options of the table get.
+const (
+	pairLockDelay = 2 * time.Second
+	pairAtLeast   = 3 * time.Second
+	pairWait      = 4 * time.Second
+	pairAtMost    = 5 * time.Second
+	pairKeepFor   = 30 * time.Second
+	// pairLatency is how late the late responses are.
+	pairLatency = 300 * time.Millisecond
+)
+
+// pairOptions has a row for each lock option, under the name of its function. The lock is "b", so that it is not the first
+// name of a claim that also has "a".
+var pairOptions = []struct {
+	name   string
+	option LockOption // nil: the scenario makes a call instead
+}{
+	{"Shared", Shared()},
+	{"Permits", Permits(2, 3)},
+	{"And", And("a")},
+	{"Or", Or("a")},
+	{"KeepFor", KeepFor(pairKeepFor)},
+	{"AtLeast", AtLeast(pairAtLeast)},
+	{"AtMost", AtMost(pairAtMost)},
+	{"WithLockDelay", WithLockDelay(pairLockDelay)},
+	{"Proclaim", nil},
+	{"Reentrant", Reentrant()},
+	{"BackgroundRelease", BackgroundRelease()},
+	{"WithWait", WithWait(pairWait)},
+	{"WithWait(0)", WithWait(0)},
+	{"WithLockLabels", WithLockLabels(map[string]string{"job": "import"})},
+	{"Under", Under(1 << 40)},
+}
+
+// rejectedPairs are the pairs that make no sense, each with a part of its error.
+var rejectedPairs = map[[2]string]string{
+	{"Shared", "Permits"}:   "Shared and Permits",
+	{"Shared", "AtLeast"}:   "exclusive",
+	{"Shared", "Proclaim"}:  "exclusive",
+	{"Permits", "KeepFor"}:  "KeepFor",
+	{"Permits", "AtLeast"}:  "exclusive",
+	{"Permits", "Proclaim"}: "exclusive",
+	{"And", "Or"}:           "And and Or",
+	{"And", "KeepFor"}:      "KeepFor",
+	{"Or", "KeepFor"}:       "KeepFor",
+	{"KeepFor", "AtLeast"}:  "KeepFor",
+	{"KeepFor", "AtMost"}:   "KeepFor",
+}
+
+// TestOptionPairs crosses every option and every pair of options with every way to end, with prompt and with late responses.
+// The promises of docs/semantics.md are the oracle; see pairScenario.
+func TestOptionPairs(t *testing.T) {
+	for i, first := range pairOptions {
+		for _, second := range pairOptions[i:] {
+			pair := [2]string{first.name, second.name}
+			if pair == [2]string{"WithWait", "WithWait(0)"} {
+				continue // the later value replaces the earlier one
+			}
+			options := slices.DeleteFunc([]LockOption{first.option, second.option}, func(o LockOption) bool { return o == nil })
+			if first.name == second.name {
+				options = options[:len(options)/2]
+			}
+			t.Run(first.name+"+"+second.name, func(t *testing.T) {
+				t.Parallel()
+				if reason, rejected := rejectedPairs[pair]; rejected {
+					checkRejected(t, pair, options, reason)
+					return
+				}
+				for _, ending := range pairEndings {
+					for _, latency := range []time.Duration{0, pairLatency} {
+						t.Run(ending.name+"/"+latency.String(), func(t *testing.T) {
+							runPair(t, pair, options, latency, ending.run)
+						})
+					}
+				}
+			})
+		}
+	}
+}
+
+// checkRejected checks that a pair is rejected in both orders, and that nothing stays behind.
+func checkRejected(t *testing.T, pair [2]string, options []LockOption, reason string) {
+	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		for range 2 {
+			err := c.Do(t.Context(), "b", func(ctx context.Context, _ Token) error {
+				if l, _ := HeldLock(ctx); pair[1] == "Proclaim" {
+					return l.Proclaim(ctx, []byte("value"))
+				}
+				return nil
+			}, options...)
+			if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), reason) {
+				t.Errorf("got %v, want ErrInvalid with %q", err, reason)
+			}
+			slices.Reverse(options)
+		}
+		if holders, waiters := f.queue("b"); holders+waiters > 0 {
+			t.Errorf("%d holders and %d waiters stay behind", holders, waiters)
+		}
+	})
+}
+
+// TestEveryLockOptionHasARow fails for an exported option that TestOptionPairs does not try.
+func TestEveryLockOptionHasARow(t *testing.T) {
+	rows := map[string]bool{}
+	for _, row := range pairOptions {
+		rows[row.name] = true
+	}
+	paths, err := filepath.Glob("*.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	found := 0
+	for _, path := range paths {
+		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, decl := range file.Decls {
+			fn, ok := decl.(*ast.FuncDecl)
+			if !ok || !fn.Name.IsExported() || fn.Type.Results.NumFields() != 1 {
+				continue
+			}
+			if result, ok := fn.Type.Results.List[0].Type.(*ast.Ident); ok && (result.Name == "LockOption" || result.Name == "ClaimOption") {
+				if found++; !rows[fn.Name.Name] {
+					t.Errorf("%s: the option %s has no row in pairOptions", path, fn.Name)
+				}
+			}
+		}
+	}
+	if found == 0 {
+		t.Error("found no option in the source files")
+	}
+}

@@ -1,0 +1,391 @@
+package sdk
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// pairScenario is one run of TestOptionPairs. The subject uses the options, on a node whose responses may be late. It
+// follows a previous holder and is followed by a successor, who both use another node and no options.
+type pairScenario struct {
+	*testing.T
+	cell    *fakeCell
+	pair    [2]string
+	options []LockOption
+	latency time.Duration
+
+	subject *Client
+	ctx     context.Context // of the subject's calls
+	cancel  context.CancelFunc
+	others  *Client
+
+	newest  Token       // the largest token so far
+	working atomic.Bool // the subject's function runs
+}
+
+// The nodes of the subject and of the other clients.
+const subjectNode, othersNode = "n1:1", "n2:1"
+
+// pairEndings are the ways in which a wait or a tenure ends.
+var pairEndings = []struct {
+	name string
+	run  func(*pairScenario)
+}{
+	{"wait times out", (*pairScenario).waitTimesOut},
+	{"wait is cancelled at the grant", func(s *pairScenario) { s.waitEndsAtGrant(s.cancel) }},
+	{"client closes at the grant", func(s *pairScenario) { s.waitEndsAtGrant(func() { s.subject.Close() }) }},
+	{"client closes when idle", (*pairScenario).closeWhenIdle},
+	{"try when idle", (*pairScenario).tryWhenIdle},
+	{"release after a wait", func(s *pairScenario) { s.tenure(true, ending{reason: ReasonReleased}) }},
+	{"release", func(s *pairScenario) { s.tenure(false, ending{reason: ReasonReleased}) }},
+	{"long work after a wait", func(s *pairScenario) { s.tenure(true, s.longWork()) }},
+	{"long work", func(s *pairScenario) { s.tenure(false, s.longWork()) }},
+	{"cancel", func(s *pairScenario) {
+		s.tenure(false, ending{cause: func(*Lock) { s.cancel() }, drain: time.Second, reason: ReasonReleased})
+	}},
+	{"close", func(s *pairScenario) {
+		s.tenure(false, ending{cause: func(*Lock) { go s.closePromptly() }, drain: closeGrace / 4, reason: ReasonReleased, err: ErrSessionClosed})
+	}},
+	{"close from inside", func(s *pairScenario) {
+		s.tenure(false, ending{cause: func(*Lock) { s.closePromptly() }, drain: time.Second, reason: ReasonExpired, err: ErrSessionClosed})
+	}},
+	{"expiry", func(s *pairScenario) {
+		e := ending{cause: func(*Lock) { s.cutOff() }, reason: ReasonExpired, err: ErrSessionExpired}
+		if s.has("AtMost") {
+			e.err = ErrHoldExpired
+		}
+		s.tenure(false, e)
+	}},
+	{"break", func(s *pairScenario) {
+		s.tenure(false, ending{cause: func(l *Lock) { s.must(s.others.BreakLock(s.Context(), l.Name(), l.Token(), "a test")) }, reason: ReasonBroken, err: ErrBroken})
+	}},
+}
+
+// ending says how a tenure ends, and what must follow.
+type ending struct {
+	cause  func(*Lock)   // is called in the subject's function, which then waits for the end of its context; nil: it does not wait
+	work   time.Duration // without a cause: how long the function works, unless its context ends
+	drain  time.Duration // how long the function goes on after that
+	reason EndReason     // that the successor must find
+	err    error         // that Do must return
+}
+
+func runPair(t *testing.T, pair [2]string, options []LockOption, latency time.Duration, run func(*pairScenario)) {
+	world(t, func(c *Config) { c.Endpoints = []string{subjectNode} }, func(t *testing.T, f *fakeCell, c *Client) {
+		s := &pairScenario{T: t, cell: f, pair: pair, options: options, latency: latency, subject: c}
+		s.ctx, s.cancel = context.WithTimeout(t.Context(), time.Minute)
+		defer s.cancel()
+		cfg := f.config()
+		cfg.Endpoints = []string{othersNode}
+		var err error
+		s.others, err = Dial(t.Context(), cfg)
+		s.must(err)
+		defer s.others.Close()
+		s.must(c.Do(s.ctx, "opens the session", func(context.Context, Token) error { return nil }))
+		f.with(func() { f.nodes[subjectNode].slow = latency })
+
+		run(s)
+
+		for _, name := range []string{"a", "b"} {
+			if holders, waiters := f.queue(name); holders > 1 || waiters > 0 {
+				t.Errorf("lock %s ends with %d holders and %d waiters", name, holders, waiters)
+			}
+		}
+		f.with(func() { err = f.real.Machine().Check() })
+		s.must(err)
+	})
+}
+
+func (s *pairScenario) has(option string) bool { return slices.Contains(s.pair[:], option) }
+
+func (s *pairScenario) must(err error) {
+	s.Helper()
+	if err != nil {
+		s.Fatal(err)
+	}
+}
+
+// slack is how much later than promised something may happen: the cell's tick, and a few late responses.
+func (s *pairScenario) slack() time.Duration { return 200*time.Millisecond + 2*s.latency }
+
+func (s *pairScenario) closePromptly() {
+	began := time.Now()
+	if err := s.subject.Close(); err != nil || time.Since(began) > closeGrace {
+		s.Errorf("Close returned %v after %v", err, time.Since(began))
+	}
+}
+
+func (s *pairScenario) cutOff() {
+	s.cell.with(func() { s.cell.nodes[subjectNode].down = true })
+	s.cell.cut(subjectNode)
+}
+
+// previousHolder takes both locks and gives each its name as its value. crash ends its session.
+func (s *pairScenario) previousHolder() (tokens map[string]Token, crash func()) {
+	session, tokens := open(s.T, s.others), map[string]Token{}
+	for _, name := range []string{"a", "b"} {
+		l := take(s.T, session, name)
+		s.must(l.Proclaim(s.Context(), []byte(name)))
+		tokens[name], s.newest = l.Token(), l.Token()
+	}
+	return tokens, func() { s.cell.with(func() { s.cell.end(session.ID()) }) }
+}
+
+// checkEvidence checks that a holder learns of the previous holder's crash and value.
+func (s *pairScenario) checkEvidence(l *Lock, tokens map[string]Token) {
+	if p := l.Predecessor(); p.Token != tokens[l.Name()] || p.Ended != ReasonEnded || string(p.Value) != l.Name() {
+		s.Errorf("the holder of %s finds the predecessor %+v, want token %d with its value, ended by an operator", l.Name(), p, tokens[l.Name()])
+	}
+}
+
+// checkNothingHappened checks that both locks are free at once, as if the subject had never asked.
+func (s *pairScenario) checkNothingHappened(tokens map[string]Token) {
+	session := open(s.T, s.others)
+	for _, name := range []string{"a", "b"} {
+		l, err := session.Lock(s.Context(), name, WithWait(s.slack()))
+		s.must(err)
+		s.checkEvidence(l, tokens)
+	}
+}
+
+// waitWithoutGrant makes a call that must not get the lock, and returns its error.
+func (s *pairScenario) waitWithoutGrant(ctx context.Context) error {
+	return s.subject.Do(ctx, "b", func(context.Context, Token) error {
+		s.Error("the function runs without the lock")
+		return nil
+	}, s.options...)
+}
+
+func (s *pairScenario) waitTimesOut() {
+	tokens, crash := s.previousHolder()
+	limit, wanted := pairWait+time.Second, context.DeadlineExceeded
+	ctx := within(s.T, limit)
+	switch {
+	case s.has("WithWait(0)"):
+		limit, wanted = 0, ErrHeld
+	case s.has("WithWait"):
+		limit, wanted = pairWait, ErrWaitTimedOut
+	}
+	began := time.Now()
+	want(s.T, "Do", s.waitWithoutGrant(ctx), wanted)
+	if took := time.Since(began); took < limit || took > limit+s.slack() {
+		s.Errorf("the wait took %v, want %v", took, limit)
+	}
+	synctest.Wait()
+	crash()
+	s.checkNothingHappened(tokens)
+}
+
+// waitEndsAtGrant has the subject give up after the cell has granted the lock, and before the subject hears of it.
+func (s *pairScenario) waitEndsAtGrant(giveUp func()) {
+	tokens, crash := s.previousHolder()
+	var waiter sync.WaitGroup
+	waiter.Go(func() {
+		if s.waitWithoutGrant(s.ctx) == nil {
+			s.Error("Do returns no error")
+		}
+	})
+	time.Sleep(time.Second)
+	s.cell.with(func() { s.cell.nodes[subjectNode].slow = max(s.latency, time.Millisecond) })
+	crash()
+	giveUp()
+	waiter.Wait()
+	s.checkNothingHappened(tokens)
+}
+
+// useTwice has the subject hold the lock twice, after which KeepFor has cached it. It returns the name of the lock.
+func (s *pairScenario) useTwice() (name string) {
+	for range 2 {
+		s.must(s.subject.Do(s.ctx, "b", func(ctx context.Context, _ Token) error {
+			name = s.begin(ctx).Name()
+			return nil
+		}, s.options...))
+		time.Sleep(s.latency)
+		if s.has("AtLeast") {
+			time.Sleep(pairAtLeast + s.slack())
+		}
+	}
+	synctest.Wait()
+	return name
+}
+
+func (s *pairScenario) closeWhenIdle() {
+	name := s.useTwice()
+	s.closePromptly()
+	s.checkIdleLockIsFree(name)
+}
+
+func (s *pairScenario) tryWhenIdle() { s.checkIdleLockIsFree(s.useTwice()) }
+
+func (s *pairScenario) checkIdleLockIsFree(name string) {
+	l, err := open(s.T, s.others).TryLock(s.Context(), name)
+	s.must(err)
+	if p := l.Predecessor(); p.Ended != ReasonReleased || l.Token() <= s.newest {
+		s.Errorf("token %d follows %d, and finds the predecessor %+v", l.Token(), s.newest, p)
+	}
+}
+
+// begin checks the token of the subject's function, and uses the options that need a call.
+func (s *pairScenario) begin(ctx context.Context) *Lock {
+	l, _ := HeldLock(ctx)
+	if l.Token() <= s.newest || l.Err() != nil {
+		s.Errorf("token %d follows %d; Err is %v", l.Token(), s.newest, l.Err())
+	}
+	s.newest = l.Token()
+	if s.has("Proclaim") {
+		s.must(l.Proclaim(ctx, []byte("new")))
+	}
+	if s.has("Reentrant") {
+		s.enterFromSiblings(ctx, l)
+	}
+	return l
+}
+
+// enterFromSiblings has three goroutines enter the lock, and enter it again from within.
+func (s *pairScenario) enterFromSiblings(ctx context.Context, l *Lock) {
+	var inside, entered atomic.Int32
+	var siblings sync.WaitGroup
+	for range 3 {
+		siblings.Go(func() {
+			err := s.subject.Do(ctx, "b", func(ctx context.Context, _ Token) error {
+				if inside.Add(1) > 1 && !s.has("Shared") {
+					s.Error("two siblings are inside at once")
+				}
+				defer inside.Add(-1)
+				time.Sleep(time.Millisecond)
+				return s.subject.Do(ctx, "b", func(_ context.Context, token Token) error {
+					if entered.Add(1); token != l.Token() {
+						s.Errorf("a nested call has token %d, want %d", token, l.Token())
+					}
+					return nil
+				}, s.options...)
+			}, s.options...)
+			if err != nil && !(s.has("WithWait(0)") && errors.Is(err, ErrHeld)) {
+				s.Errorf("a sibling: %v", err)
+			}
+		})
+	}
+	siblings.Wait()
+	if entered.Load() == 0 {
+		s.Error("no sibling entered")
+	}
+}
+
+func (s *pairScenario) longWork() ending {
+	if s.has("AtMost") {
+		return ending{work: 2 * pairAtMost, reason: ReasonExpired, err: ErrHoldExpired}
+	}
+	return ending{work: pairAtMost, reason: ReasonReleased}
+}
+
+// succession is what the successor found at the moment of its grant.
+type succession struct {
+	lock       *Lock
+	err        error
+	at         time.Time
+	subjectErr error
+	overlap    bool // the subject's function still ran
+}
+
+// tenure gives the subject the lock, after a wait in the queue or after two earlier tenures. A successor waits behind it.
+func (s *pairScenario) tenure(queued bool, e ending) {
+	var tokens map[string]Token
+	granted := time.Now() // by the cell
+	if queued {
+		var crash func()
+		if tokens, crash = s.previousHolder(); s.has("WithWait(0)") {
+			crash()
+		} else {
+			granted = granted.Add(pairWait / 2)
+			time.AfterFunc(pairWait/2, crash)
+		}
+	} else {
+		s.useTwice()
+		granted = time.Now()
+	}
+
+	next, successor := make(chan succession, 1), open(s.T, s.others)
+	var held *Lock
+	var caused, notified, returned time.Time
+	err := s.subject.Do(s.ctx, "b", func(ctx context.Context, _ Token) error {
+		s.working.Store(true)
+		defer s.working.Store(false)
+		if held = s.begin(ctx); queued {
+			s.checkEvidence(held, tokens)
+		}
+		go func() {
+			l, err := successor.Lock(within(s.T, time.Minute), held.Name())
+			next <- succession{l, err, time.Now(), held.Err(), s.working.Load()}
+		}()
+		synctest.Wait()
+		if caused = time.Now(); e.cause != nil {
+			e.cause(held)
+			<-ctx.Done()
+		} else {
+			rest(ctx, e.work)
+		}
+		notified = time.Now()
+		time.Sleep(e.drain)
+		returned = time.Now()
+		return nil
+	}, s.options...)
+	if !errors.Is(err, e.err) || held == nil {
+		s.Fatalf("Do returned %v, want %v", err, e.err)
+	}
+	got := <-next
+	s.must(got.err)
+
+	// One holder, who knows first unless an operator intervenes. Tokens increase.
+	if e.reason != ReasonBroken && (got.subjectErr == nil || got.overlap && e.err != ErrHoldExpired) {
+		s.Errorf("when the successor began, the subject's Err was %v; its function ran: %v", got.subjectErr, got.overlap)
+	}
+	if got.lock.Token() <= s.newest {
+		s.Errorf("token %d follows %d", got.lock.Token(), s.newest)
+	}
+	if e.reason == ReasonBroken && notified.Sub(caused) > s.slack() {
+		s.Errorf("the subject heard of the break after %v", notified.Sub(caused))
+	}
+	if e.err == ErrHoldExpired && notified.Sub(granted) < pairAtMost {
+		s.Errorf("AtMost ended the tenure %v after the grant", notified.Sub(granted))
+	}
+
+	// The successor learns how the tenure ended.
+	p := got.lock.Predecessor()
+	if max(p.Token, p.LastToken) < held.Token() || p.Token > held.Token() || s.has("Proclaim") != (string(p.Value) == "new") {
+		s.Errorf("the successor of token %d finds %+v", held.Token(), p)
+	}
+	// A holder that stops at the very end of AtMost may still be in time to release.
+	if p.Ended != e.reason && !(e.err == ErrHoldExpired && p.Ended == ReasonReleased) {
+		s.Errorf("the tenure ended as %q, want %q", p.Ended, e.reason)
+	}
+
+	// The successor waits as long as the options say, and no longer.
+	earliest, latest := caused, returned
+	if e.reason == ReasonExpired && e.cause != nil { // the cell hears nothing more of the subject
+		latest = caused.Add(DefaultTTL)
+		if s.has("WithLockDelay") {
+			earliest, latest = returned.Add(pairLockDelay), latest.Add(pairLockDelay)
+		}
+	} else if s.has("WithLockDelay") {
+		earliest = returned
+	}
+	if s.has("AtLeast") && e.reason != ReasonBroken {
+		earliest, latest = later(earliest, granted.Add(pairAtLeast)), later(latest, granted.Add(pairAtLeast))
+	}
+	if got.at.Before(earliest) || got.at.After(latest.Add(s.slack())) {
+		s.Errorf("the successor began %v after the grant, want %v to %v", got.at.Sub(granted), earliest.Sub(granted), latest.Sub(granted))
+	}
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}
