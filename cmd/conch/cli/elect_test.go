@@ -205,7 +205,7 @@ func TestActsForTheLeader(t *testing.T) {
 		{"CONCH_LEADER_TOKEN=60", "resign primary --reason r", 1, "a: none", "60"},
 		{"", "transfer primary --to c --reason r", 0, "c: transferred none r", ""},
 		{"", "transfer primary --to LAST --reason r", 0, "d: transferred none r", ""},
-		{"", "transfer primary --to d", 1, "a: none", `2 candidates wait with the value "d"`},
+		{"", "transfer primary --to d", 1, "a: none", `2 candidates have the value "d"`},
 		{"CONCH_ELECTION=primary CONCH_TOKEN=x", "resign primary", 64, "a: none", `CONCH_TOKEN must be a positive integer, got "x"`},
 	} {
 		atNoon(t, func(t *testing.T, c *memcell.Node) {

@@ -13,13 +13,13 @@ import (
 )
 
 func electionsCommand() *cobra.Command {
-	return group("elections", "See who leads, and act for leaders", "  conch elections ls\n  conch elections observe primary",
-		lsCommand("elections", "List elections that have a leader, or whose last leader is known",
+	return group("elections", "Inspect and manage elections", "  conch elections ls\n  conch elections observe primary",
+		lsCommand("elections", "List elections with their current leaders",
 			"  conch elections ls\n  conch elections ls db/ -o json | jq -r '.elections[] | select(.leader) | .name'", (*sdk.Client).ElectionPages, (*report.Printer).Elections),
-		showCommand("Show the leader of an election and its candidates, in order",
+		showCommand("Show the leader of an election and its queue of candidates",
 			"  conch elections show primary\n  conch elections show primary -o json | jq -r .leader.value", (*sdk.Client).ShowElection, (*report.Printer).Election),
-		historyCommand("Show who led an election, from when to when, and how it ended", "  conch elections history primary --limit 20",
-			"at most the newest `N` (default 1000)", (*sdk.Client).ElectionHistory, (*report.Printer).LeaderHistory),
+		historyCommand("Show the past leaders of an election, and how each term ended", "  conch elections history primary --limit 20",
+			"show only the last `N` leaders (default 1000)", (*sdk.Client).ElectionHistory, (*report.Printer).LeaderHistory),
 		electionsObserve(), electionsProclaim(), electionsResign(), electionsTransfer())
 }
 
@@ -27,14 +27,13 @@ func electionsObserve() *cobra.Command {
 	var from uint64
 	var prefix, mustExist bool
 	c := &cobra.Command{
-		Use: "observe NAME", Short: "Print a line for every leader, in order, as they come",
-		Long: `Observe prints the present leader and then a line for every change: the revision, the
-token, who leads and what it proclaims. It misses none and repeats none, also over lost
-connections. A leader that proclaims another value gets another line with its token;
-"no leader" says how the last one ended.
+		Use: "observe NAME", Short: "Watch an election, and print each leader change",
+		Long: `Prints the current leader, and then one line per change: the revision, the fencing token, the leader
+and its value. No change is skipped or repeated, even after a reconnect. When a leader sets a new
+value, a line with the same token follows. A "no leader" line shows how the last term ended.
 
-An election that never had a leader can be observed, too: standard error says that it is
-unknown, and its first leader is shown when it comes. With --must-exist it is refused.`,
+If the election does not exist yet, conch reports that on standard error and waits for the first
+leader. With --must-exist it fails instead.`,
 		Example: "  conch elections observe primary\n  conch elections observe db/ --prefix --from-revision 1 -o json",
 		Args:    exactly("NAME"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
@@ -44,7 +43,7 @@ unknown, and its first leader is shown when it comes. With --must-exist it is re
 				}
 			}
 			if prefix && mustExist {
-				return usage("--prefix and --must-exist: only one of them is allowed")
+				return usage("--prefix and --must-exist cannot be used together")
 			}
 			return a.follow(ctx, func(ctx context.Context, c *sdk.Client) error {
 				observe := c.Observe
@@ -69,16 +68,16 @@ unknown, and its first leader is shown when it comes. With --must-exist it is re
 			})
 		}),
 	}
-	c.Flags().Uint64Var(&from, "from-revision", 0, "every change from revision `R` on (default: the present leader, then changes)")
-	c.Flags().BoolVar(&prefix, "prefix", false, "all elections whose names begin with NAME")
-	c.Flags().BoolVar(&mustExist, "must-exist", false, "refuse an election that is unknown")
+	c.Flags().Uint64Var(&from, "from-revision", 0, "start at revision `R` (default: the current leader)")
+	c.Flags().BoolVar(&prefix, "prefix", false, "watch all elections whose names start with NAME")
+	c.Flags().BoolVar(&mustExist, "must-exist", false, "fail if the election does not exist")
 	return c
 }
 
 // actsFor is the text of --token.
-const actsFor = `Without --token it acts for CONCH_TOKEN where CONCH_ELECTION is NAME, as in a command
-under conch elect, and otherwise for the present leader. It is refused when that one does not
-lead any more: the next leader is not affected by mistake.`
+const actsFor = `The command applies to the leader with the fencing token --token. Inside a command that runs under
+conch elect NAME, the default is CONCH_TOKEN. Elsewhere it is the current leader's token. If that
+leader has been replaced, the command fails, so it never affects the next leader by mistake.`
 
 // forLeader is a command that acts for the leader of an election.
 type forLeader struct {
@@ -92,12 +91,12 @@ type forLeader struct {
 }
 
 func (f *forLeader) tokenFlag(c *cobra.Command) {
-	c.Flags().StringVar(&f.token, "token", "", "act for the leader with token `T` only")
+	c.Flags().StringVar(&f.token, "token", "", "apply only to the leader with this fencing token `T`")
 	setEnv(c.Flags(), "token", "CONCH_LEADER_TOKEN")
 }
 
 func (f *forLeader) reasonFlag(c *cobra.Command) {
-	c.Flags().StringVar(&f.reason, "reason", "", "why, as `TEXT` of at most 256 bytes (default: who did it)")
+	c.Flags().StringVar(&f.reason, "reason", "", "reason `TEXT` for the history, at most 256 bytes (default: your user and host name)")
 }
 
 // check refuses wrong arguments before anything is asked of a cluster.
@@ -132,7 +131,7 @@ func (f *forLeader) leader(ctx context.Context, c *sdk.Client) (sdk.Token, error
 		return 0, named(err, f.op, f.name)
 	}
 	if e.Leader == nil {
-		return 0, &sdk.Error{Op: f.op, Name: f.name, Code: sdk.CodeNotFound, Definite: true, Message: "it has no leader"}
+		return 0, &sdk.Error{Op: f.op, Name: f.name, Code: sdk.CodeNotFound, Definite: true, Message: "the election has no leader"}
 	}
 	return e.Leader.Token, nil
 }
@@ -153,8 +152,8 @@ func (f *forLeader) own(token sdk.Token) sdk.SessionID {
 func electionsProclaim() *cobra.Command {
 	f := forLeader{op: "proclaim"}
 	c := &cobra.Command{
-		Use: "proclaim NAME VALUE|-", Short: "Replace the value that a leader shows; - reads it from standard input",
-		Long:    "Proclaim replaces what the leader of NAME shows to observers, at most 64 KiB.\n\n" + actsFor,
+		Use: "proclaim NAME VALUE|-", Short: "Set the leader's value; a VALUE of - reads standard input",
+		Long:    "Sets the value that observers of the election NAME see (at most 64 KiB).\n\n" + actsFor,
 		Example: "  conch elections proclaim primary 10.0.0.7:5432\n  conch elections proclaim primary --token 91 - < state.json",
 		Args:    nameAnd("VALUE"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
@@ -184,10 +183,10 @@ func electionsProclaim() *cobra.Command {
 func electionsResign() *cobra.Command {
 	f := forLeader{op: "resign", did: "resigned"}
 	c := &cobra.Command{
-		Use: "resign NAME", Short: "End a leadership; the next candidate leads",
-		Long: `Resign ends the leadership of NAME, and the next candidate leads. The leader is notified; if
-it ignores that, the fencing token alone stops it. The history has the leadership as released
-when a command under conch elect resigns for its own leader, and as broken otherwise.
+		Use: "resign NAME", Short: "End the current term, so that the next candidate is elected",
+		Long: `The leader is notified. If it ignores the notification, only the fencing token stops it. The history
+records the term as released if a command under conch elect resigns its own leadership, and as broken
+otherwise.
 
 ` + actsFor,
 		Example: `  conch elections resign primary --reason "maintenance of host a"`,
@@ -221,15 +220,16 @@ when a command under conch elect resigns for its own leader, and as broken other
 func electionsTransfer() *cobra.Command {
 	f, to := forLeader{op: "transfer", did: "transferred"}, ""
 	c := &cobra.Command{
-		Use: "transfer NAME --to CANDIDATE", Short: "Hand a leadership over to a waiting candidate",
-		Long: `Transfer hands the leadership of NAME over to CANDIDATE, wherever it stands in the queue,
-in one revision: observers see one change. CANDIDATE is the session of a waiting candidate, or
-a value that exactly one of them has. Without such a candidate it is refused, and nothing
-happens. When the leader has a lock delay, the election has no leader until that is over, and
-then CANDIDATE leads, if it still waits.
+		Use: "transfer NAME --to CANDIDATE", Short: "Transfer the leadership to a waiting candidate",
+		Long: `Makes CANDIDATE the leader, regardless of its queue position. The transfer is atomic, so observers see
+one change. CANDIDATE is the session ID of a waiting candidate, or a value that exactly one candidate
+has. If no candidate matches, nothing changes.
+
+If the current leader has a lock delay, the election has no leader until the delay ends. CANDIDATE is
+then elected if it is still waiting.
 
 ` + actsFor,
-		Example: `  conch elections show primary       # who waits
+		Example: `  conch elections show primary       # list the candidates
   conch elections transfer primary --to 23 --reason "host a is drained"
   conch elections transfer primary --to 10.0.0.8:5432`,
 		Args: nameAnd(),
@@ -238,7 +238,7 @@ then CANDIDATE leads, if it still waits.
 				return err
 			}
 			if to == "" {
-				return usage("--to is missing: conch elections show %s lists the candidates", f.name)
+				return usage("--to is required: list the candidates with conch elections show %s", f.name)
 			}
 			return a.ask(ctx, func(ctx context.Context, c *sdk.Client) error {
 				t, err := f.leader(ctx, c)
@@ -255,7 +255,7 @@ then CANDIDATE leads, if it still waits.
 				}
 				text := fmt.Sprintf("%s is led by session %d, token %d", f.name, session, next)
 				if next == 0 {
-					text = fmt.Sprintf("%s is led by session %d after the lock delay of its last leader", f.name, session)
+					text = fmt.Sprintf("%s will be led by session %d after the previous leader's lock delay", f.name, session)
 				}
 				return a.results().Done(text, map[string]any{"name": f.name, "session": session, "token": next})
 			})
@@ -263,7 +263,7 @@ then CANDIDATE leads, if it still waits.
 	}
 	f.tokenFlag(c)
 	f.reasonFlag(c)
-	c.Flags().StringVar(&to, "to", "", "`CANDIDATE`: a session that waits, or the value of exactly one")
+	c.Flags().StringVar(&to, "to", "", "the new leader: a waiting `CANDIDATE`'s session ID or unique value")
 	return c
 }
 
@@ -287,5 +287,5 @@ func candidate(ctx context.Context, c *sdk.Client, name, to string) (sdk.Session
 		return found[0], nil
 	}
 	return 0, &sdk.Error{Op: "transfer", Name: name, Code: sdk.CodeNotFound, Definite: true,
-		Message: fmt.Sprintf("%d candidates wait with the value %s: name one by its session", len(found), quote(to))}
+		Message: fmt.Sprintf("%d candidates have the value %s, expected exactly 1: pass a session ID instead", len(found), quote(to))}
 }

@@ -323,7 +323,7 @@ func TestKeyWatchAndHistory(t *testing.T) {
 			"sh", "-c", `echo "$CONCH_EVENT $CONCH_KEY $CONCH_REVISION ${CONCH_VALUE-none} ${CONCH_PREV_VALUE-none} $CONCH_ENDPOINTS" >> "$0"; test "$CONCH_EVENT" = put || exit 4`, file)
 		seen, _ := os.ReadFile(file)
 		want := fmt.Sprintf("put k %d new %s 127.0.0.1:7654\ndelete k %d none %s 127.0.0.1:7654\n", put, before[0], deleted, before[1])
-		if got.code != 4 || string(seen) != want || got.err != fmt.Sprintf("conch: sh failed with status 4 at revision %d\n", deleted) {
+		if got.code != 4 || string(seen) != want || got.err != fmt.Sprintf("conch: sh failed with exit code 4 at revision %d\n", deleted) {
 			t.Errorf("watch %s: exit status %d, %q want %q; stderr %s", prev, got.code, seen, want, got.err)
 		}
 	}
@@ -347,7 +347,7 @@ func TestWatchFallsBehind(t *testing.T) {
 		return memcell.Fault{}
 	})
 	got := follow(c, 1, "kv", "watch", "k")
-	if got.code != 0 || !strings.HasSuffix(got.out, fmt.Sprintf("  %d  put k = v\n", put)) || got.err != fmt.Sprintf("conch: the watch fell behind; it goes on at revision %d\n", put) {
+	if got.code != 0 || !strings.HasSuffix(got.out, fmt.Sprintf("  %d  put k = v\n", put)) || got.err != fmt.Sprintf("conch: the watch fell behind; resuming at revision %d\n", put) {
 		t.Errorf("exit status %d, %s, %s", got.code, got.out, got.err)
 	}
 	c.Ask(&api.CompactRequest{Revision: c.Put("k", "w", 0)})

@@ -18,20 +18,19 @@ func kvWatch() *cobra.Command {
 	var prefix, prev, noPut, noDelete bool
 	var from uint64
 	c := &cobra.Command{
-		Use: "watch KEY [flags] [-- CMD ARG…]", Short: "Print every change of a key, or run a command for each",
-		Long: `Watch prints a line for every change of KEY, in order, without a gap and without a
-repeat, also over lost connections. With CMD it runs CMD for each change instead, one
-after the other, with this in its environment:
+		Use: "watch KEY [flags] [-- CMD ARG…]", Short: "Watch a key, and print each change or run a command for it",
+		Long: `Prints one line per change of KEY, in order. No change is skipped or repeated, even after a reconnect.
+With CMD, conch instead runs CMD once per change, one at a time, with these environment variables:
 
   CONCH_EVENT       put or delete
-  CONCH_KEY         the key, unless it has a zero byte
-  CONCH_VALUE       put: the value, unless it has a zero byte or more than 64 KiB
-  CONCH_PREV_VALUE  with --prev: the value before, likewise; absent when there was none
-  CONCH_REVISION    the revision that made the change
-  CONCH_ENDPOINTS   the cluster's, for conch commands that CMD runs
+  CONCH_KEY         the key; unset if it has a NUL byte
+  CONCH_VALUE       the new value of a put; unset if it has a NUL byte or exceeds 64 KiB
+  CONCH_PREV_VALUE  with --prev, the previous value, if there was one; same limits as CONCH_VALUE
+  CONCH_REVISION    the revision of the change
+  CONCH_ENDPOINTS   the cluster's addresses, for conch commands that CMD runs
 
-It ends when CMD fails, with the status of CMD, and the revision of that change tells
-where to go on with --from-revision. Signals are sent on to CMD while one runs.`,
+If CMD fails, the watch ends with the exit code of CMD, and prints the revision of that change. Resume
+with --from-revision. Signals are forwarded to CMD while it runs.`,
 		Example: `  conch kv watch config/ --prefix
   conch kv watch config/limit -- sh -c 'echo "limit is now $CONCH_VALUE"'
   conch kv watch jobs/ --prefix --no-delete --from-revision 4711 -- ./handle.sh`,
@@ -40,7 +39,7 @@ where to go on with --from-revision. Signals are sent on to CMD while one runs.`
 			if dash := cmd.ArgsLenAtDash(); dash >= 0 {
 				own = dash
 				if dash == len(args) {
-					return usage("there is no command after --")
+					return usage("missing command after --")
 				}
 			}
 			return exactly("KEY")(cmd, args[:own])
@@ -51,7 +50,7 @@ where to go on with --from-revision. Signals are sent on to CMD while one runs.`
 				return err
 			}
 			if noPut && noDelete {
-				return usage("--no-put and --no-delete: only one of them is allowed, nothing would be left")
+				return usage("--no-put and --no-delete cannot be used together")
 			}
 			opts := []sdk.WatchOption{sdk.FromRevision(from)}
 			if prev {
@@ -78,18 +77,18 @@ where to go on with --from-revision. Signals are sent on to CMD while one runs.`
 					return run.CannotStart(err)
 				}
 				if result.Code != 0 {
-					return exitWith(result.Code, fmt.Errorf("%s failed with status %d at revision %d", args[1], result.Code, e.KV.ModRevision))
+					return exitWith(result.Code, fmt.Errorf("%s failed with exit code %d at revision %d", args[1], result.Code, e.KV.ModRevision))
 				}
 				return nil
 			})
 		}),
 	}
 	f := c.Flags()
-	f.BoolVar(&prefix, "prefix", false, "all keys that begin with KEY")
-	f.Uint64Var(&from, "from-revision", 0, "begin at revision `R` (default: now)")
-	f.BoolVar(&prev, "prev", false, "with the value before each change")
-	f.BoolVar(&noPut, "no-put", false, "without puts")
-	f.BoolVar(&noDelete, "no-delete", false, "without deletes")
+	f.BoolVar(&prefix, "prefix", false, "watch all keys that start with KEY")
+	f.Uint64Var(&from, "from-revision", 0, "start at revision `R` (default: now)")
+	f.BoolVar(&prev, "prev", false, "include the previous value of each change")
+	f.BoolVar(&noPut, "no-put", false, "skip put events")
+	f.BoolVar(&noDelete, "no-delete", false, "skip delete events")
 	return c
 }
 

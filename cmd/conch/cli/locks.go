@@ -14,11 +14,11 @@ import (
 )
 
 func locksCommand() *cobra.Command {
-	return group("locks", "See and break locks", "  conch locks ls\n  conch locks show backup",
+	return group("locks", "Inspect locks, and release them by force", "  conch locks ls\n  conch locks show backup",
 		locksLs(),
-		showCommand("Show the holders of a lock and its waiters, in order", "  conch locks show backup", (*sdk.Client).ShowLock, (*report.Printer).Lock),
-		historyCommand("Show who held a lock, from when to when, and how it ended", "  conch locks history backup --limit 10",
-			"only the newest `N` (default: all that are recorded)", (*sdk.Client).LockHistory, (*report.Printer).History),
+		showCommand("Show the holders of a lock and its queue of waiters", "  conch locks show backup", (*sdk.Client).ShowLock, (*report.Printer).Lock),
+		historyCommand("Show the past holders of a lock, and how each hold ended", "  conch locks history backup --limit 10",
+			"show only the last `N` holders (default: all)", (*sdk.Client).LockHistory, (*report.Printer).History),
 		locksTop(), locksWatch(), locksBreak(), locksKeys())
 }
 
@@ -27,13 +27,13 @@ func locksLs() *cobra.Command {
 	c := lsCommand("locks", "List locks that are held or waited for",
 		"  conch locks ls\n  conch locks ls batch/ -o json | jq -r '.locks[].name'\n  conch locks ls --host db-1 --sort held --limit 20",
 		(*sdk.Client).LockPages, func(p *report.Printer, pages iter.Seq2[[]sdk.LockInfo, error]) error { return p.Locks(s.of(pages)) })
-	c.Flags().StringVar(&s.host, "host", "", "only those that the machine with this `NAME` holds")
-	c.Flags().Var(&s.order, "sort", "`ORDER` of the list: name, held (the longest first) or waiting (most first)")
-	c.Flags().IntVar(&s.limit, "limit", 0, "only the first `N` (default: all)")
+	c.Flags().StringVar(&s.host, "host", "", "list only locks held by the host `NAME`")
+	c.Flags().Var(&s.order, "sort", "sort `ORDER`: name, held (longest first) or waiting (most waiters first)")
+	c.Flags().IntVar(&s.limit, "limit", 0, "list at most `N` locks (default: all)")
 	run := c.RunE
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		if s.limit < 0 {
-			return usage("--limit %d: 0 or more is allowed", s.limit)
+			return usage("--limit must not be negative, got %d", s.limit)
 		}
 		return run(cmd, args)
 	}
@@ -43,20 +43,19 @@ func locksLs() *cobra.Command {
 func locksBreak() *cobra.Command {
 	token, reason := "", ""
 	c := &cobra.Command{
-		Use: "break NAME --token T --reason TEXT", Short: "Take a lock from its holder", SuggestFor: []string{"unlock", "release"},
-		Long: `Break ends the grant of NAME that has the token T, and the next in line is granted.
-It is refused when T is not a current token, so that the lock of a later holder is not
-broken by mistake. The holder is notified; if it ignores that, the fencing token alone
-stops it.
+		Use: "break NAME --token T --reason TEXT", Short: "Release a lock by force", SuggestFor: []string{"unlock", "release"},
+		Long: `Takes the lock NAME from the holder with the fencing token T, and grants it to the next waiter. The
+command fails if T is not a current token, so it never breaks a later holder's lock by mistake. The
+holder is notified. If it ignores the notification, only the fencing token stops it.
 
-If the last holder has ended but its --at-least still keeps NAME closed, its token T ends
-that time. conch locks show NAME prints it as the newest token. A break never shortens a
-lock delay, because the holder may still be running.`,
+If the last holder is gone but its --at-least still blocks the lock, breaking that holder's token ends
+the wait. conch locks show NAME prints it as the newest token. A break never shortens a lock delay,
+because the holder may still be running.`,
 		Example: `  conch locks break backup --token 91 --reason "host a is gone"`,
 		Args:    nameAnd(),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
 			if token == "" {
-				return usage("--token is missing: conch locks show %s has the current one", args[0])
+				return usage("--token is required: find the current token with conch locks show %s", args[0])
 			}
 			t, err := parseNumber("--token", token)
 			if err != nil {
@@ -73,8 +72,8 @@ lock delay, because the holder may still be running.`,
 			})
 		}),
 	}
-	c.Flags().StringVar(&token, "token", "", "the current token `T`")
-	c.Flags().StringVar(&reason, "reason", "", "why, as `TEXT` of at most 256 bytes")
+	c.Flags().StringVar(&token, "token", "", "the holder's fencing token `T`")
+	c.Flags().StringVar(&reason, "reason", "", "reason `TEXT` for the holder and the audit log (at most 256 bytes)")
 	setEnv(c.Flags(), "token", "CONCH_BREAK_TOKEN")
 	return c
 }
@@ -82,7 +81,7 @@ lock delay, because the holder may still be running.`,
 func locksWatch() *cobra.Command {
 	from := uint64(0)
 	c := &cobra.Command{
-		Use: "watch [NAME]", Short: "Print a line for every grant and every end of one, as they happen",
+		Use: "watch [NAME]", Short: "Watch locks, and print each acquisition, release and loss",
 		Example: "  conch locks watch\n  conch locks watch backup --from-revision 1",
 		Args:    between(0, "NAME"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
@@ -98,7 +97,7 @@ func locksWatch() *cobra.Command {
 			})
 		}),
 	}
-	c.Flags().Uint64Var(&from, "from-revision", 0, "begin at revision `R` (default: now)")
+	c.Flags().Uint64Var(&from, "from-revision", 0, "start at revision `R` (default: now)")
 	return c
 }
 
@@ -110,7 +109,7 @@ func printLockEvents(out *report.Printer, e sdk.Event) error {
 	}
 	var lock api.LockInfo
 	if err := lock.UnmarshalVT(e.KV.Value); err != nil {
-		return fmt.Errorf("the record of lock %s at revision %d: %w", quote(e.KV.Key), e.KV.ModRevision, err)
+		return fmt.Errorf("cannot decode lock %s at revision %d: %w", quote(e.KV.Key), e.KV.ModRevision, err)
 	}
 	at := report.LockEvent{Name: e.KV.Key, Revision: e.KV.ModRevision, Time: e.Time}
 	for _, t := range lock.GetEnded() {

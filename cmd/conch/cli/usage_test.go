@@ -80,7 +80,7 @@ func TestUsageErrors(t *testing.T) {
 		{[]string{"locks", "show", "\x00"}, `NAME "\x00"`},
 		{[]string{"locks", "ls", "a\nb"}, `PREFIX "a\nb"`},
 		{[]string{"locks", "history", "x", "--limit", "-1"}, "--limit must not be negative, got -1"},
-		{[]string{"locks", "break", "x"}, "--token is missing"},
+		{[]string{"locks", "break", "x"}, "--token is required"},
 		{[]string{"locks", "break", "x", "--token", "0"}, `--token must be a positive integer, got "0"`},
 		{[]string{"locks", "break", "x", "--token", "1"}, "--reason is required"},
 		{[]string{"locks", "break", "x", "--token", "1", "--reason", strings.Repeat("r", 257)}, "at most 256 bytes of UTF-8, got 257 bytes"},
@@ -116,7 +116,7 @@ func TestUsageErrors(t *testing.T) {
 		{[]string{"elections", "proclaim", "x", "v", "--token", "0"}, `--token must be a positive integer, got "0"`},
 		{[]string{"elections", "resign", "x", "--token", "t"}, `--token must be a positive integer, got "t"`},
 		{[]string{"elections", "resign", "x", "--reason", strings.Repeat("r", 257)}, "at most 256 bytes"},
-		{[]string{"elections", "transfer", "x"}, "--to is missing: conch elections show x lists the candidates"},
+		{[]string{"elections", "transfer", "x"}, "--to is required: list the candidates with conch elections show x"},
 		{[]string{"token", "check", "x"}, "TOKEN is missing"},
 		{[]string{"token", "check", "x", "-1"}, `TOKEN must be a positive integer, got "-1"`},
 		{[]string{"token", "check", "x", "1e3"}, `TOKEN must be a positive integer, got "1e3"`},
@@ -128,7 +128,7 @@ func TestUsageErrors(t *testing.T) {
 		{[]string{"kv", "get", ""}, `KEY must not be empty`},
 		{[]string{"kv", "get", "k", "--limit", "-1"}, "--limit must not be negative, got -1"},
 		{[]string{"kv", "get", "k", "--prefix", "--order", "age"}, `--order must be key, version, create, mod or value, got "age"`},
-		{[]string{"kv", "watch", "k", "--no-put", "--no-delete"}, "only one of them is allowed"},
+		{[]string{"kv", "watch", "k", "--no-put", "--no-delete"}, "--no-put and --no-delete cannot be used together"},
 		{[]string{"kv", "put", "k"}, "VALUE is missing"},
 		{[]string{"kv", "put", "k", strings.Repeat("x", bounds.Value+1)}, "at most 1562624 bytes"},
 		{[]string{"kv", "put", "k", "v", "--if-absent", "--if-mod-revision", "3"}, "--if-absent and --if-mod-revision 3"},
@@ -140,7 +140,7 @@ func TestUsageErrors(t *testing.T) {
 		{[]string{"serve", "--data-dir", "x", "--listen-client", "https://127.0.0.1:1"}, "--listen-client with https:// requires TLS: set --cert, --key and --cacert"},
 		{[]string{"kv", "del", "k", "--prefix", "--if-value", "v"}, "--prefix cannot be used with --if-value"},
 		{[]string{"kv", "txn"}, "standard input contains no transaction"},
-		{[]string{"kv", "watch", "k", "--"}, "there is no command after --"},
+		{[]string{"kv", "watch", "k", "--"}, "missing command after --"},
 		{[]string{"kv", "compact", "x"}, `REVISION must be a positive integer, got "x"`},
 
 		{[]string{"bench", "everything"}, `LOAD must be own, contended or kv, got "everything"`},
@@ -213,7 +213,7 @@ func TestEnvironment(t *testing.T) {
 func TestChildEnvironmentIsNoFlag(t *testing.T) {
 	env := map[string]string{"CONCH_TOKEN": "91", "CONCH_SESSION": "17", "CONCH_LOCK": "x"}
 	a, _, errs := runner(nil, nil, env)
-	if code := a.Run([]string{"locks", "break", "y", "--reason", "r"}); code != 64 || !strings.Contains(errs.String(), "--token is missing") {
+	if code := a.Run([]string{"locks", "break", "y", "--reason", "r"}); code != 64 || !strings.Contains(errs.String(), "--token is required") {
 		t.Errorf("exit status %d, stderr %s", code, errs)
 	}
 }

@@ -58,7 +58,7 @@ func (a *App) watch(ctx context.Context, keys sdk.KeyRange, opts []sdk.WatchOpti
 			if errors.Is(err, sdk.ErrLagging) { // nothing is lost by that
 				var behind *sdk.Error
 				if errors.As(err, &behind) && a.global.output == "text" {
-					a.say("the watch fell behind; it goes on at revision %d", behind.Revision)
+					a.say("the watch fell behind; resuming at revision %d", behind.Revision)
 				}
 				continue
 			}

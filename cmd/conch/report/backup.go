@@ -28,19 +28,19 @@ func (p *Printer) Backup(b *coordinator.Backup) error {
 		return p.Object(b)
 	}
 	t := p.page()
-	t.line("the backup is complete and sound")
+	t.line("the backup is complete and valid")
 	from := b.Node
 	if b.Stale {
-		from += ", without a leader: what was written last may be missing"
+		from += ", without a leader: the latest writes may be missing"
 	}
 	t.facts([][]string{
 		{"time", b.Time.In(p.Zone).Format(time.RFC3339)},
-		{"cluster", b.Cluster + ", cell " + b.Cell + ", level " + strconv.Itoa(b.Level)},
+		{"cluster", b.Cluster + ", cell " + b.Cell},
 		{"node", from},
 		{"log", fmt.Sprintf("term %d, index %d", b.Term, b.Index)},
 		{"revision", strconv.FormatUint(b.Revision, 10)},
 		{"token", strconv.FormatUint(b.Token, 10)},
-		{"state", Bytes(uint64(b.StateBytes))},
+		{"data", Bytes(uint64(b.StateBytes))},
 		{"keys", some(b.Keys)},
 		{"sessions", some(b.Sessions)},
 		{"locks", some(b.Locks)},
@@ -70,7 +70,7 @@ func (p *Printer) Restored(r coordinator.Restored, b *coordinator.Backup, cfg co
 	}
 	hold := ""
 	if b.LongestHold > 0 {
-		hold = ": the longest in the backup is " + Duration(b.LongestHold)
+		hold = " (in the backup, at most " + Duration(b.LongestHold) + ")"
 	}
 	lines := []string{
 		"restored " + Text(cfg.DataDir) + " from the backup of " + b.Time.In(p.Zone).Format(time.RFC3339) + " with " + Count(r.Keys, "key"),
@@ -78,20 +78,20 @@ func (p *Printer) Restored(r coordinator.Restored, b *coordinator.Backup, cfg co
 		"",
 		"Next:",
 		"1. Stop all nodes of the old cluster.",
-		"2. Locks that were taken after the backup are unknown here. Wait for the TTL and lock delay of",
+		"2. This node does not know the locks acquired after the backup. Wait for the TTL plus the lock delay of",
 		"   their holders" + hold + ".",
 		"3. Start this node: conch serve --name " + r.Name + cluster + " --data-dir " + Text(cfg.DataDir) + " --listen-peer " + cfg.Peer + " …",
-		"4. Start the others with empty directories and --join, and add them: conch members add NAME HOST:PORT",
-		"   Do not restore the backup on them: each restore begins a cluster of its own, which grants all locks.",
+		"4. Start the other nodes with empty data directories and --join, and add each: conch members add NAME HOST:PORT",
+		"   Do not restore the backup on them: each restore creates a separate cluster, which would grant the same locks.",
 	}
 	next := 5
 	if r.Judges {
-		lines = append(lines, fmt.Sprintf("%d. Block the identities that were blocked after the backup, such as those of certificates, since they are", next),
-			"   accepted again: conch auth identity block NAME. To have them refused from the start, restore with --block NAME.")
+		lines = append(lines, fmt.Sprintf("%d. Identities that were blocked after the backup, such as those of client certificates, are accepted again.", next),
+			"   Block them with conch auth identity block NAME, or restore with --block NAME to reject them from the start.")
 		next++
 	}
 	if list := r.AccessTokens; len(list) > 0 {
-		lines = append(lines, fmt.Sprintf("%d. Revoke the access tokens that were revoked after the backup, since they are valid again:", next))
+		lines = append(lines, fmt.Sprintf("%d. These access tokens are valid. Revoke any that you had revoked after the backup:", next))
 		for _, t := range list[:min(len(list), shownTokens)] {
 			lines = append(lines, "   conch auth credential revoke "+t.ID+"   # "+Text(t.Identity))
 		}

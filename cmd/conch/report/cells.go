@@ -23,7 +23,7 @@ func (p *Printer) Cells(list []sdk.Cell) error {
 	for _, c := range list {
 		nodes := strings.Join(c.Nodes, ",")
 		if len(c.Leaving) > 0 {
-			nodes += " (leaves " + strings.Join(c.Leaving, ",") + ")"
+			nodes += " (leaving " + strings.Join(c.Leaving, ",") + ")"
 		}
 		rows = append(rows, []string{
 			Text(c.Name), Text(c.Leader), Text(nodes), strconv.FormatUint(c.Sessions, 10), strconv.FormatUint(c.Locks, 10),
@@ -31,7 +31,7 @@ func (p *Printer) Cells(list []sdk.Cell) error {
 		})
 	}
 	t := p.page()
-	t.table("", []string{"CELL", "LEADER", "NODES", "SESSIONS", "LOCKS", "STATE", "RIGHTS"}, rows)
+	t.table("", []string{"CELL", "LEADER", "NODES", "SESSIONS", "LOCKS", "DATA", "AUTH"}, rows)
 	for _, c := range list {
 		if c.Problem != "" {
 			t.line("%s: %s", Text(c.Name), Line(c.Problem))

@@ -109,7 +109,7 @@ func TestLevelOnlyDuringUpgrade(t *testing.T) {
 	}{
 		{sdk.Status{Level: 4, Leader: "n1", Nodes: nodes}, "led by n1", false},
 		{sdk.Status{Level: 3, Leader: "n1", Nodes: nodes, LevelWaits: "--max-level 3 on n1"}, "feature level 3: --max-level 3 on n1", true},
-		{sdk.Status{Level: 2, LevelWaits: "the cell has not begun on n1: waiting for n2"}, "cluster is not formed yet: waiting for n2\n", false},
+		{sdk.Status{Level: 2, LevelWaits: "the cluster is not formed yet on n1: waiting for n2"}, "cluster is not formed yet: waiting for n2\n", false},
 	} {
 		var out strings.Builder
 		if err := New(&out, false).Status(tt.status); err != nil {

@@ -32,7 +32,7 @@ func (p *Printer) Recovered(r coordinator.Restored, b *coordinator.Backup, membe
 	}
 	hold := ""
 	if b.LongestHold > 0 {
-		hold = ": the longest is " + Duration(b.LongestHold)
+		hold = " (at most " + Duration(b.LongestHold) + ")"
 	}
 	others := slices.DeleteFunc(slices.Clone(members), func(name string) bool { return name == r.Name })
 	return p.Line("%s", strings.Join([]string{
@@ -40,12 +40,12 @@ func (p *Printer) Recovered(r coordinator.Restored, b *coordinator.Backup, membe
 		"new tokens are above " + fmt.Sprint(r.Token),
 		"",
 		"Next:",
-		"1. Stop " + strings.Join(others, ", ") + " for good: their data cannot take part any more.",
-		"2. Wait for the TTL and lock delay of the old holders" + hold + ".",
-		"3. Start " + Text(r.Name) + " with its usual settings. It serves alone.",
-		"4. Start the others with empty directories, and add them: conch members add NAME HOST:PORT.",
-		"   With --rejoin they are added by themselves.",
-		"5. When all is well, remove " + Text(kept) + ", which has the data from before.",
+		"1. Stop " + strings.Join(others, ", ") + " permanently: they cannot rejoin with their old data.",
+		"2. Wait for the TTL plus the lock delay of the previous lock holders" + hold + ".",
+		"3. Start " + Text(r.Name) + " with its usual settings. It runs as a single-node cluster.",
+		"4. Start the other nodes with empty data directories, and add each: conch members add NAME HOST:PORT.",
+		"   Nodes that run with --rejoin are added automatically.",
+		"5. Once the cluster is healthy, remove " + Text(kept) + ", which contains the data from before the recovery.",
 	}, "\n"))
 }
 
@@ -56,15 +56,15 @@ func (p *Printer) RecoveredInPlace(r coordinator.Restored, b *coordinator.Backup
 	}
 	return p.Line("%s", strings.Join([]string{
 		fmt.Sprintf("%s is now the only voter of default, with %s, up to term %d, index %d", Text(r.Name), Count(r.Keys, "key"), b.Term, b.Index),
-		"new tokens of default are above " + fmt.Sprint(r.Token) + "; the other cells are as they were",
+		"new tokens of default are above " + fmt.Sprint(r.Token) + "; the other cells are unchanged",
 		"",
 		"Next:",
-		"1. Make sure that the lost nodes stay off. Leave the others running, with their data.",
-		"2. Wait for the TTL and lock delay of the old holders in default.",
-		"3. Start " + Text(r.Name) + " with its usual settings. The others take its state of default, without a vote.",
-		"4. Give nodes their votes: conch members promote NAME.",
-		"5. Start the lost nodes with empty directories and run conch members replace NAME, or drain and remove them.",
-		"6. conch cells ls names the cells that have lost their majority, too.",
-		"7. When all is well, remove " + Text(filepath.Join(dir, coordinator.KeptDir)) + ", which has a backup of default from before.",
+		"1. Make sure that the lost nodes stay stopped. Keep the other nodes running, with their data.",
+		"2. Wait for the TTL plus the lock delay of the previous lock holders in the default cell.",
+		"3. Start " + Text(r.Name) + " with its usual settings. The other nodes copy its default cell, as learners.",
+		"4. Promote the learners to voters: conch members promote NAME.",
+		"5. Start the lost nodes with empty data directories and run conch members replace NAME, or drain and remove them.",
+		"6. Run conch cells ls to find other cells that have lost quorum.",
+		"7. Once the cluster is healthy, remove " + Text(filepath.Join(dir, coordinator.KeptDir)) + ", which contains a backup of the default cell from before the recovery.",
 	}, "\n"))
 }
