@@ -28,6 +28,12 @@ IFS= read -r -d '' input
 printf '%s\0' "$input" "$@" > "$RECORDED/$$"
 `
 
+// prelude prepares the shell for an example. A polling loop ends at its first sleep, because its condition never changes here.
+const prelude = `fpath=(- .)
+shopt -s expand_aliases
+alias sleep='break; :'
+`
+
 // example is what a user is shown to be typed or pasted into a shell.
 type example struct{ where, text string }
 
@@ -114,7 +120,7 @@ func TestShownCommandsAreRight(t *testing.T) {
 	for _, it := range all {
 		recorded := t.TempDir()
 		// No program but conch is there: what else a line would do is not done.
-		shell := exec.Command(bash, "-c", "fpath=(- .)\n"+it.text+"\nwait")
+		shell := exec.Command(bash, "-c", prelude+it.text+"\nwait")
 		shell.Dir, shell.Env = home, []string{"PATH=" + home, "HOME=" + home, "RECORDED=" + recorded, "CONCH_TOKEN=91"}
 		said, _ := shell.CombinedOutput() // jq and others are missing
 		calls, err := os.ReadDir(recorded)
