@@ -45,6 +45,7 @@ const maxRequests = 32; // that a node answers at once; also the limit for relea
 const maxPolls = 256; // long polls of waiters; also the limit for those of holders and watches, of which the rest only probe
 const maxWaiters = (maxPolls * 3) / 4; // in the cluster's queues; further waiters queue in the client ...
 const minWaiters = 4; // ... if this many of the client's waiters for the same lock are ahead of them
+const maxSingleProbes = 32; // holders that are checked one by one; more are checked in batches, if the client is permitted to
 
 const maxKeepAlives = 1024; // sessions in one request, as the cluster allows
 const maxCompares = 128; // in one transaction, as the cluster allows
@@ -331,7 +332,8 @@ class Sessions {
       try {
         await (held[0] ?? all[0]).verify(timeoutMs);
         for (const c of group) c.follow();
-        for (let i = 1; i < held.length; i += maxCompares) await this.#verify(held.slice(i, i + maxCompares), timeoutMs);
+        const size = this.#batches && held.length > maxSingleProbes ? maxCompares : 1;
+        for (let i = 1; i < held.length; i += size) await this.#verify(held.slice(i, i + size), timeoutMs);
         dueMs = Math.max(0, began + probeMs - now());
         tries = 0;
       } catch (e) {
@@ -348,7 +350,7 @@ class Sessions {
    */
   async #verify(claims, timeoutMs) {
     const held = claims.filter((c) => !c.signal.aborted);
-    if (held.length <= 4 || !this.#batches) {
+    if (held.length <= 4) {
       for (const c of held) await c.verify(timeoutMs);
       return;
     }

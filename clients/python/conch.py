@@ -63,6 +63,7 @@ _MAX_REQUESTS = 32  # that a node answers at once; also the limit for releases, 
 _MAX_POLLS = 256  # long polls of waiters; also the limit for those of holders and watches, of which the rest only probe
 _MAX_WAITERS = _MAX_POLLS * 3 // 4  # in the cluster's queues; further waiters queue in the client ...
 _MIN_WAITERS = 4  # ... if this many of the client's waiters for the same lock are ahead of them
+_MAX_SINGLE_PROBES = 32  # holders that are checked one by one; more are checked in batches, if the client is permitted to
 
 _MAX_KEEP_ALIVES = 1024  # sessions in one request, as the cluster allows
 _MAX_COMPARES = 128  # in one transaction, as the cluster allows
@@ -122,6 +123,7 @@ class Client:
         """With insecure the access token may go to other machines without TLS. cell is CONCH_CELL unless given, or else default."""
         self._idle: List[Tuple[str, http.client.HTTPConnection]] = []  # connections for the next requests
         self._process = os.getpid()  # that uses them
+        weakref.finalize(self, _close_all, self._idle)  # unlike __del__, it runs before the sockets of a reference cycle are collected
         text = endpoints or os.environ.get("CONCH_ENDPOINTS") or "127.0.0.1:7654"
         self._endpoints = _read_endpoints(text)
         self._cell = cell or os.environ.get("CONCH_CELL", "").strip()
@@ -135,10 +137,6 @@ class Client:
         if not self._secured() and "https://" in text.lower():
             raise ConchError("INVALID_ARGUMENT", "https:// asks for TLS: name the file with the authorities of the nodes in CONCH_CACERT")
         self._secure(), self._bearer()  # a file that is missing is an error of the caller
-
-    def __del__(self) -> None:
-        for _, connection in self._idle:
-            connection.close()
 
     def lock(
         self, name: str, *, wait: Optional[float] = None, ttl: float = 10.0, shared: bool = False, or_: Iterable[str] = (), under: Iterable[_Claim] = ()
@@ -337,9 +335,8 @@ class Client:
     def _kept(self, endpoint: str) -> Optional[http.client.HTTPConnection]:
         """Return an idle connection to a node; those to others are closed."""
         if self._process != os.getpid():  # they are those of the parent, which goes on to use them
-            for _, connection in self._idle:
-                connection.close()  # here alone
-            self._process, self._idle = os.getpid(), []
+            _close_all(self._idle)  # here alone
+            self._process = os.getpid()
         while True:
             try:
                 at, connection = self._idle.pop()
@@ -354,6 +351,12 @@ class Client:
 _failed: Dict[str, float] = {}  # when the last request failed
 _addresses: Dict[str, List[Any]] = {}  # where the node is, so that a name server that is away harms nothing
 _lookups: Dict[str, threading.Thread] = {}  # a thread each, since nothing else ends one that gets no answer
+
+
+def _close_all(idle: List[Tuple[str, http.client.HTTPConnection]]) -> None:
+    with contextlib.suppress(IndexError):
+        while True:
+            idle.pop()[1].close()
 
 
 def _read_endpoints(text: str) -> List[str]:
@@ -671,7 +674,7 @@ class _Runtime:
                 for hold in holds:
                     hold.follow()
                 for i in range(1, len(held), _MAX_COMPARES):
-                    self._verify(client, held[i : i + _MAX_COMPARES], timeout, batches)
+                    self._verify(client, held[i : i + _MAX_COMPARES], timeout, batches and len(held) > _MAX_SINGLE_PROBES)
                 due, tries = began + _PROBE, 0
             except ConchError as e:
                 batches = batches and e.code in _RENEWED  # a batch needs permission to observe both locks and elections
@@ -680,12 +683,13 @@ class _Runtime:
 
     def _verify(self, client: Client, holds: List[_Hold], timeout: float, batches: bool) -> None:
         """End the holds that the cluster has ended. One transaction checks many, and bisection finds the lost ones."""
+        holds = [h for h in holds if not h.over()]
         if len(holds) <= 4 or not batches:
             for hold in holds:
                 hold.verify(timeout)
         elif not client._once("Txn", {"compares": [h.compare() for h in holds]}, timeout).get("succeeded"):
             for half in holds[: len(holds) // 2], holds[len(holds) // 2 :]:
-                self._verify(client, [h for h in half if not h.over()], timeout, batches)
+                self._verify(client, half, timeout, batches)
 
 
 class _Watch:
