@@ -50,6 +50,7 @@ const maxSingleProbes = 32; // holders that are checked one by one; more are che
 const maxKeepAlives = 1024; // sessions in one request, as the cluster allows
 const maxCompares = 128; // in one transaction, as the cluster allows
 const maxMissed = 1000; // values that a watch reads from the history at a time
+const slowCallerMs = 1_000; // a caller that takes longer for the values of a key is given the newest one next
 
 const repeatable = ["UNKNOWN_OUTCOME", "NO_LEADER", "OVERLOADED", "UNAVAILABLE"];
 const renewable = [...repeatable, "UNAUTHENTICATED"]; // of a session: it outlives an access token that is renewed
@@ -421,8 +422,8 @@ export class Client {
    */
   watch(key, options = {}) {
     const read = (/** @type {any} */ answer) => textOf(key, answer.kvs?.[0]);
-    return this.#watch(pathOf("keys", key), read, options, async (seen, answer, polled, once, values) => {
-      if (polled) return; // a caller that is slower than the writers gets the newest value
+    return this.#watch(pathOf("keys", key), read, options, async (seen, answer, slow, once, values) => {
+      if (slow) return; // a caller that is slower than the writers gets the newest value
       while (values.length <= maxMissed && answer.kvs?.[0]?.modRevision - 1 > Number(seen.revision)) {
         answer = await once("Range", { key, revision: answer.kvs[0].modRevision - 1 });
         values.push(read(answer));
@@ -453,28 +454,30 @@ export class Client {
   /**
    * Follows a path. A long poll reports a change at once; after 3 s of silence a linearizable read checks the node.
    * @param {string} path @param {(answer: any) => string | undefined} read @param {WatchOptions} options
-   * @param {(seen: any, answer: any, polled: boolean, once: (method: string, body: object) => Promise<any>, values: (string | undefined)[]) => Promise<void>} addMissed
-   *   Appends the values between two answers, newest first. polled: the second answer is that of a long poll.
+   * @param {(seen: any, answer: any, slow: boolean, once: (method: string, body: object) => Promise<any>, values: (string | undefined)[]) => Promise<void>} addMissed
+   *   Appends the values between two answers, newest first. slow: the caller has fallen behind.
    */
   async *#watch(path, read, { signal, onConnection }, addMissed) {
     const { requests, listeners } = this.gates;
-    let seen = await this.find(path, undefined, openingMs, signal).catch(absent), last = read(seen);
+    let seen = await this.find(path, undefined, openingMs, signal).catch(absent), seenAt = now(), last = read(seen);
     yield last;
 
-    /** Returns the values up to an answer, oldest first. @param {any} answer @param {boolean} polled @param {number} timeoutMs */
-    const accept = async (answer, polled, timeoutMs) => {
+    /** Returns the values up to an answer, oldest first. @param {any} answer @param {boolean} slow @param {number} timeoutMs */
+    const accept = async (answer, slow, timeoutMs) => {
       const values = [read(answer)];
-      await addMissed(seen, answer, polled, (method, body) => this.once(method, body, timeoutMs, signal), values).catch((e) => {
+      await addMissed(seen, answer, slow, (method, body) => this.once(method, body, timeoutMs, signal), values).catch((e) => {
         if (!(e instanceof ConchError) || mayRepeat(e, renewable)) throw e; // after other errors, such as COMPACTED, the history is not to be had
       });
       seen = answer;
+      seenAt = now();
       return values.reverse();
     };
     const poll = async () => {
       if (!listeners.tryEnter()) return pause(probeMs, signal);
+      const slow = now() - seenAt > slowCallerMs;
       try {
         const answer = await this.poll(`${path}?after=${seen.revision}`, undefined, probeMs, new Exchange(signal)).catch(absent);
-        if (answer) return await accept(answer, true, this.timeoutMs());
+        if (answer) return await accept(answer, slow, this.timeoutMs());
       } catch (e) {
         if (!mayRepeat(e, renewable)) throw e;
         await pause(pauseMs, signal);
@@ -528,7 +531,7 @@ export class Client {
           if (!mayRepeat(e)) throw e;
           if (e instanceof ConchError && e.cause) silent.set(e.message.split(" ")[0], e.message.replace(/ \(\w+\)$/, ""));
           else silent.clear(); // a node has answered
-          if (!tries) start += Math.max(0, now() - sent - timeoutMs); // the event loop was blocked, so give the nodes their time
+          start += Math.max(0, now() - sent - timeoutMs); // time in which the event loop was blocked is no silence of the nodes
           if (now() + pauseMs >= Math.min(start + patienceMs, silentUntil())) {
             this.#gaveUp = now();
             throw silent.size ? new ConchError("UNAVAILABLE", `${[...silent.values()].join("; ")}; the nodes are named in CONCH_ENDPOINTS`) : e;
@@ -662,7 +665,8 @@ export class Client {
       try {
         const options = { ...tls, host, port, method: body ? "POST" : "GET", path, headers, lookup: find };
         const sent = (request = tls ? https.request({ ...options, agent: agents.https }) : http.request({ ...options, agent: agents.http }));
-        timer = setTimeout(abandon, timeoutMs, `no answer within ${Math.round(timeoutMs)} ms`);
+        // After a blocked event loop, timers run before sockets are read: let an answer that has arrived come first.
+        timer = setTimeout(() => setImmediate(() => exchange.abandon === abandon && abandon(`no answer within ${Math.round(timeoutMs)} ms`)), timeoutMs);
         if (background) {
           timer.unref();
           sent.on("socket", (socket) => socket.unref());

@@ -69,6 +69,7 @@ _MAX_KEEP_ALIVES = 1024  # sessions in one request, as the cluster allows
 _MAX_COMPARES = 128  # in one transaction, as the cluster allows
 _MAX_UNDER = 64  # tokens in one request, as the cluster allows
 _MAX_MISSED = 1000  # values that a watch reads from the history at a time
+_SLOW_CALLER = 1.0  # seconds; a caller that takes longer for the values of a key is given the newest one next
 
 
 class ConchError(Exception):
@@ -200,8 +201,7 @@ class Client:
                     silent.clear()
                 else:
                     silent[e.message.split(" ")[0]] = e.message
-                if not tries:
-                    start += max(0.0, _now() - sent - timeout)  # the process was stalled, so give the nodes their time
+                start += max(0.0, _now() - sent - timeout)  # time in which the process was stalled is no silence of the nodes
                 if _now() + _PAUSE >= min(start + patience, max(start, self._heard) + _LEAST):
                     self._gave_up = _now()
                     if silent:
@@ -699,6 +699,7 @@ class _Watch:
         self._client, self._name, self._path, self._on_connection = client, name, _path(kind, name), on_connection
         self._ear = _Ear()
         self._seen: Mapping[str, Any] = {}  # the last answer
+        self._seen_at = 0.0
         self._pending: deque[Optional[str]] = deque()  # values that the caller has not got yet
         self._last: Optional[str] = None  # the newest value
 
@@ -716,15 +717,15 @@ class _Watch:
     def _value(self, answer: Mapping[str, Any]) -> Optional[str]:
         raise NotImplementedError
 
-    def _missed(self, answer: Mapping[str, Any], polled: bool, timeout: float) -> Iterator[Optional[str]]:
-        """Yield the values between the last answer and this one, newest first. polled: the answer is that of a long poll."""
+    def _missed(self, answer: Mapping[str, Any], slow: bool, timeout: float) -> Iterator[Optional[str]]:
+        """Yield the values between the last answer and this one, newest first. slow: the caller has fallen behind."""
         raise NotImplementedError
 
     async def _next(self, blocking: bool) -> Optional[str]:
         client, began = self._client, _now()
         if not self._seen:
             self._seen = await client._runtime.requests.run(lambda: _shown(client._find, self._path, None, began, _OPENING, self._ear.closed), blocking)
-            self._last = self._value(self._seen)
+            self._seen_at, self._last = _now(), self._value(self._seen)
             return self._last
         while not self._pending:
             poll = client._runtime.listeners.submit(self._poll, inline=blocking, queue=False)
@@ -735,10 +736,11 @@ class _Watch:
 
     def _poll(self) -> bool:
         """Wait for a change, and report whether a node has told of one."""
+        slow = _now() - self._seen_at > _SLOW_CALLER
         try:
             answer = _shown(self._client._poll, f"{self._path}?after={self._seen['revision']}", None, _PROBE, self._ear)
             if answer:
-                self._accept(answer, True, self._client._timeout())
+                self._accept(answer, slow, self._client._timeout())
             return bool(answer)
         except ConchError as e:
             if e.code not in _RENEWED:
@@ -764,15 +766,15 @@ class _Watch:
         if not connected and self._on_connection:
             self._on_connection(True)
 
-    def _accept(self, answer: Mapping[str, Any], polled: bool, timeout: float) -> None:
+    def _accept(self, answer: Mapping[str, Any], slow: bool, timeout: float) -> None:
         values = [self._value(answer)]
         try:
-            for value in itertools.islice(self._missed(answer, polled, timeout), _MAX_MISSED):
+            for value in itertools.islice(self._missed(answer, slow, timeout), _MAX_MISSED):
                 values.append(value)
         except ConchError as e:
             if e.code in _RENEWED:  # after other errors, such as COMPACTED, the history is not to be had
                 raise
-        self._seen = answer
+        self._seen, self._seen_at = answer, _now()
         for value in reversed(values):
             if value != self._last:
                 self._pending.append(value)
@@ -786,8 +788,8 @@ class _KeyWatch(_Watch):
     def _value(self, answer: Mapping[str, Any]) -> Optional[str]:
         return _text_of(self._name, answer.get("kvs"))
 
-    def _missed(self, answer: Mapping[str, Any], polled: bool, timeout: float) -> Iterator[Optional[str]]:
-        if polled:
+    def _missed(self, answer: Mapping[str, Any], slow: bool, timeout: float) -> Iterator[Optional[str]]:
+        if slow:
             return  # a caller that is slower than the writers gets the newest value
         while answer.get("kvs") and (revision := int(answer["kvs"][0]["modRevision"]) - 1) > int(self._seen["revision"]):
             answer = self._client._once("Range", {"key": self._name, "revision": revision}, timeout)
@@ -802,7 +804,7 @@ class _LeaderWatch(_Watch):
         leader = answer.get("election", {}).get("leader")
         return _text_of(self._name, [leader] if leader else None)
 
-    def _missed(self, answer: Mapping[str, Any], polled: bool, timeout: float) -> Iterator[Optional[str]]:
+    def _missed(self, answer: Mapping[str, Any], slow: bool, timeout: float) -> Iterator[Optional[str]]:
         before, after = self._seen.get("election", {}), answer.get("election", {})
         first = int(before.get("term", 0)) + 1 if before.get("createRevision") == after.get("createRevision") else 1
         terms = range(first, int(after.get("term", 0)) + (0 if after.get("leader") else 1))

@@ -148,6 +148,14 @@ func (s *stage) play(t *testing.T, clients, cases string) {
 		}
 		s.players = append(s.players, play(t, s.endpoints, clients, d.client, d.command, d.env))
 	}
+	// On a busy machine a driver's first request can time out while its runtime loads, so it is not one of the cases.
+	for _, p := range s.players {
+		must(t, p.ask("first", map[string]any{"do": "get", "key": "first"}))
+	}
+	for _, p := range s.players {
+		_, err := p.answer("first")
+		must(t, err)
+	}
 	datadriven.RunTestFromString(t, cases, func(t *testing.T, d *datadriven.TestData) string {
 		if answer, err := s.cause(t, d); err != nil {
 			t.Fatalf("%s: %v", d.Pos, err)
