@@ -150,7 +150,7 @@ func (t *Table) Campaign(at locks.Step, q Request) (c, preempted *Candidate, err
 // Free reports whether a candidate would lead at once.
 func (t *Table) Free(at locks.Step, q *Request) bool {
 	return t.byName[q.Name].yields(&Candidate{Terms: q.Terms}, at.Now) ||
-		t.queues.Free(at, &locks.Request{Items: []locks.Item{{Name: q.Name}}, Labels: q.Labels, Value: string(q.Value)})
+		t.queues.Free(&locks.Request{Items: []locks.Item{{Name: q.Name}}, Labels: q.Labels, Value: string(q.Value)})
 }
 
 // yields reports whether a new candidate would pre-empt the leader at once.

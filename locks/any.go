@@ -4,9 +4,9 @@ package locks
 // lock alone.
 
 // pick leaves a request for one of several locks with the first one that is free, if there is one.
-func (t *Table) pick(at Step, q *Request) {
+func (t *Table) pick(q *Request) {
 	for i, it := range q.Items {
-		if t.available(at, q, it) {
+		if t.available(q, it) {
 			q.Items, q.Any = q.Items[i:i+1], false
 			return
 		}

@@ -147,7 +147,7 @@ type reached struct {
 
 // circle returns the circle that a request would close if it waited; nil: there is none.
 func (t *Table) circle(at Step, q *Request) []Link {
-	if len(q.Under) == 0 || q.Any || q.Try || t.Free(at, q) {
+	if len(q.Under) == 0 || q.Any || q.Try || t.Free(q) {
 		return nil
 	}
 	s := &search{t: t, under: q.Under, left: maxSearch, holdersOnly: at.Level5, reached: make([]reached, 1, 8), known: map[*Claim]bool{}}

@@ -28,7 +28,7 @@ func (t *Table) graceOf(at Step, q *Request) grace {
 	g := grace{deadline: at.Now + q.Wait}
 	for i, it := range q.Items {
 		switch l := t.byName[it.Name]; {
-		case t.available(at, q, it):
+		case t.available(q, it):
 		case l.cached() && (l.tail == nil || t.graces[l.tail.claim].pending&l.tail.bit() != 0):
 			g.pending |= 1 << i
 		case !q.Any:

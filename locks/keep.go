@@ -59,12 +59,12 @@ func (t *Table) draw(at Step, c *Claim) {
 
 // Yields reports whether a request that does not want to wait is queued all the same: only kept locks are in its way, which may
 // be idle.
-func (t *Table) Yields(at Step, q *Request) bool {
-	if !q.Try || t.Free(at, q) {
+func (t *Table) Yields(q *Request) bool {
+	if !q.Try || t.Free(q) {
 		return false
 	}
 	for _, it := range q.Items {
-		if (t.available(at, q, it) || t.byName[it.Name].yields()) == q.Any {
+		if (t.available(q, it) || t.byName[it.Name].yields()) == q.Any {
 			return q.Any
 		}
 	}

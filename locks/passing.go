@@ -132,12 +132,12 @@ func (t *Table) queueBlockedBy(l *Lock, grants []Token) (blocked bool, cost int)
 }
 
 // available reports whether a new claim would get one of its locks at once.
-func (t *Table) available(at Step, q *Request, it Item) bool {
+func (t *Table) available(q *Request, it Item) bool {
 	l := t.byName[it.Name]
 	switch {
 	case l == nil || l.open(it, q.weight()):
 		return true
-	case !at.Level5 || len(q.Under) == 0 || !l.admits(it, q.weight()):
+	case !q.Level5 || len(q.Under) == 0 || !l.admits(it, q.weight()):
 		return false
 	}
 	blocked, _ := t.queueBlockedBy(l, q.Under)

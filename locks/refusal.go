@@ -42,7 +42,7 @@ func (r *Refusal) Error() string { return r.Message }
 func (r *Refusal) Unwrap() error { return r.Err }
 
 // refuse returns why a request is refused; nil if it is accepted. With yields it is queued although it does not want to wait.
-func (t *Table) refuse(at Step, q Request, yields bool) error {
+func (t *Table) refuse(q Request, yields bool) error {
 	if n := int(t.bySession[q.ID.Session].n); n >= t.limits.ClaimsOfSession {
 		return &Refusal{Err: ErrTooMany, Number: uint64(n), Limit: uint64(t.limits.ClaimsOfSession),
 			Message: fmt.Sprintf("session %d has %d claims, which is the limit", q.ID.Session, n)}
@@ -61,7 +61,7 @@ func (t *Table) refuse(at Step, q Request, yields bool) error {
 			r.Number, r.Limit = uint64(l.capacity), uint64(it.Capacity)
 			return r
 		}
-		if q.Try && !yields && !t.available(at, &q, it) {
+		if q.Try && !yields && !t.available(&q, it) {
 			return t.refusal(l, ErrHeld, "")
 		}
 		if l.Waiting() >= t.limits.Waiters {
@@ -80,9 +80,9 @@ func (q *Request) weight() int { return q.Labels.Bytes() + len(q.Value) }
 func (l *Lock) open(it Item, weight int) bool { return l.head == nil && l.admits(it, weight) }
 
 // Free reports whether a request would be granted at once.
-func (t *Table) Free(at Step, q *Request) bool {
+func (t *Table) Free(q *Request) bool {
 	for _, it := range q.Items {
-		if t.available(at, q, it) == q.Any {
+		if t.available(q, it) == q.Any {
 			return q.Any
 		}
 	}

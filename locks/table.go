@@ -117,29 +117,32 @@ type Request struct {
 
 	// Primary is the index of the item whose last tenure is the predecessor of the grant. It must be 0 with Any.
 	Primary uint8
+	// Level5 is Step.Level5 for [Table.Free] and [Table.Yields]. [Table.Claim] takes it from its step.
+	Level5 bool
 }
 
 // Claim accepts a request: granted at once, queued, or refused with a Refusal.
 // The ID must not be in use.
 func (t *Table) Claim(at Step, q Request) (*Claim, error) {
+	q.Level5 = at.Level5
 	if q.Any {
-		t.pick(at, &q)
+		t.pick(&q)
 	}
 	var m marks
 	if q.Keep {
 		m |= wantsBlock
 	}
-	if t.Yields(at, &q) {
+	if t.Yields(&q) {
 		m, q.Wait = m|brief, Yield
 	}
-	if err := t.refuse(at, q, m&brief != 0); err != nil {
+	if err := t.refuse(q, m&brief != 0); err != nil {
 		return nil, err
 	}
 	if circle := t.circle(at, &q); circle != nil {
 		return nil, deadlock(circle)
 	}
 	passes := at.Level5 && len(q.Under) > 0
-	free, grace := passes && t.Free(at, &q), t.graceOf(at, &q)
+	free, grace := passes && t.Free(&q), t.graceOf(at, &q)
 	c := &Claim{
 		ID: q.ID, Labels: q.Labels, Value: q.Value, Delay: q.Delay, Hold: q.hold(), Rank: q.Rank, Queued: at.Millis,
 		due: -1, any: q.Any, marks: m, primary: q.Primary,

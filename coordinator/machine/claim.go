@@ -203,7 +203,7 @@ func (o *Acquire) apply(m *Machine) Reply {
 		least, most := o.bounds()
 		q := locks.Request{
 			ID: id, Items: o.Items, Try: o.Try, Labels: m.labelsOf(o.Session, o.Labels), Least: least, Most: most,
-			Any: o.Any, Keep: o.Keep, Primary: o.Primary,
+			Any: o.Any, Keep: o.Keep, Primary: o.Primary, Level5: m.lockRules,
 			Wait:  sessions.Duration(o.Wait) * sessions.Millisecond,
 			Delay: sessions.Duration(o.Delay) * sessions.Millisecond,
 		}

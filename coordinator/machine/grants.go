@@ -46,15 +46,10 @@ func (g *grants) recall(n locks.Name) (locks.Token, locks.Tenure) {
 // leader changed, they get one revision.
 func (g *grants) change(f func(at locks.Step)) {
 	g.tx.BeginRevision(g.millis)
-	f(g.step())
+	f(locks.Step{Now: g.now, Revision: g.store.Revision() + 1, Millis: g.millis, Ceiling: ceiling(g.millis), Level5: g.lockRules})
 	g.locks.Flush((*lockSink)(g))
 	g.elections.Flush((*electionSink)(g))
 	g.tx.EndRevision()
-}
-
-// step describes the next step.
-func (g *grants) step() locks.Step {
-	return locks.Step{Now: g.now, Revision: g.store.Revision() + 1, Millis: g.millis, Ceiling: ceiling(g.millis), Level5: g.lockRules}
 }
 
 // proclaimed reports whether the holder of a grant has set a value. Nothing else changes the record of a lock while it is held

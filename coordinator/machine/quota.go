@@ -141,9 +141,8 @@ func (a *accounts) beyondClaims(q *locks.Request) (Reply, bool) {
 	if !a.authority.rights.Limits() {
 		return Reply{}, false
 	}
-	at := a.grants.step()
-	items, free := len(q.Items), a.grants.locks.Free(at, q)
-	if a.grants.locks.Yields(at, q) { // it takes places in queues for a moment, and does not get a lock beyond the quota
+	items, free := len(q.Items), a.grants.locks.Free(q)
+	if a.grants.locks.Yields(q) { // it takes places in queues for a moment, and does not get a lock beyond the quota
 		if p, refused := a.beyondTurn(q.ID.Session, items, false, false); refused {
 			return p, true
 		}
