@@ -38,7 +38,9 @@ func (s *staleness) tick(now time.Duration, hasLeader bool) (probe bool) {
 		s.waiting, s.waitingSince = true, now
 	}
 	if !s.stale && now-s.waitingSince >= StaleAfter {
-		s.log.Warn("node is stale: disconnecting watchers and waiters", "unconfirmed_ms", (now - s.waitingSince).Milliseconds())
+		if s.confirmedAt != 0 { // a node that is still starting has no clients to lose
+			s.log.Warn("node is stale: disconnecting watchers and waiters", "unconfirmed_ms", (now - s.waitingSince).Milliseconds())
+		}
 		s.set(true)
 	}
 	probe, s.probing = !s.probing, true
