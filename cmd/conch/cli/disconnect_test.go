@@ -1,0 +1,31 @@
+package cli
+
+import (
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+
+	"github.com/conch-lock/conch/api"
+)
+
+func TestWatchCommandsReportDisconnect(t *testing.T) {
+	for _, args := range [][]string{{"kv", "watch", "k", "--from-revision", "1"}, {"elections", "observe", "e"}} {
+		c := newCell(t)
+		c.Put("k", "v", 0)
+		c.Campaign(&api.CampaignRequest{Name: "e"})
+		a, out, errs := runner(c, nil, nil)
+		disconnect, stop := sync.OnceFunc(func() { c.Down(true) }), signalOnce(syscall.SIGTERM)
+		a.Out = after(out, func(string) { disconnect() })
+		a.Err = after(errs, func(line string) {
+			if c.Down(false); strings.Contains(line, "reconnected") {
+				stop()
+			}
+		})
+		code := a.Run(args)
+		lines := strings.Split(strings.TrimSpace(errs.String()), "\n")
+		if code != 0 || len(lines) != 2 || !strings.HasPrefix(lines[0], "conch: disconnected") || strings.Count(out.String(), "\n") != 1 {
+			t.Errorf("conch %q: exit code %d\nstdout: %s\nstderr: %s", args, code, out, errs)
+		}
+	}
+}
