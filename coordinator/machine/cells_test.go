@@ -193,7 +193,7 @@ func TestTokensOfAName(t *testing.T) {
 			if err != nil || uint64(m.Token()) < highest || m.Check() != nil {
 				t.Fatalf("tokens go on at %d after %d: %v", m.Token(), highest, err)
 			}
-			highest = max(uint64(m.Token())+counterRate*2/5, uint64(ceiling(l.millis+maxClockLag-1000))) // 400 ms at the full rate
+			highest = max(uint64(m.Token())+counterRate*2/5, uint64(ceiling(true, l.millis+maxClockLag-1000))) // 400 ms at the full rate
 			m.Close()
 		}
 		return c

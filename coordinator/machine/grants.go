@@ -46,7 +46,7 @@ func (g *grants) recall(n locks.Name) (locks.Token, locks.Tenure) {
 // leader changed, they get one revision.
 func (g *grants) change(f func(at locks.Step)) {
 	g.tx.BeginRevision(g.millis)
-	f(locks.Step{Now: g.now, Revision: g.store.Revision() + 1, Millis: g.millis, Ceiling: ceiling(g.millis), Level5: g.lockRules})
+	f(locks.Step{Now: g.now, Revision: g.store.Revision() + 1, Millis: g.millis, Ceiling: ceiling(g.lockRules, g.millis), Level5: g.lockRules})
 	g.locks.Flush((*lockSink)(g))
 	g.elections.Flush((*electionSink)(g))
 	g.tx.EndRevision()

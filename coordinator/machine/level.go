@@ -43,7 +43,9 @@ import (
 //	5  open until version 1.1.0 is released:
 //	   claims pass the waiters that their caller's grants block, and wait longer for cached locks ([locks.Step], [InUse]);
 //	   the primary lock of a claim ([Acquire]); cancelled grants pass their predecessor on ([Cancel]);
-//	   a break ends the rest of a minimum hold time ([Break], [Resign])
+//	   a break ends the rest of a minimum hold time ([Break], [Resign]);
+//	   recreated cells begin at the [Watermark], and blocks of tokens end a minute below it;
+//	   any new cell can begin above a number ([ChangeCell])
 //
 // What an entry does at a level never changes once a program with that level is in use: a recorded log with
 // the hash of its state stays with each addition.

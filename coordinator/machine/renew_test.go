@@ -157,10 +157,10 @@ func TestBlocksStayBelowTheNextRenewal(t *testing.T) {
 		t.Fatal(err)
 	}
 	q := Request{Session: applied(t, m, year2027, &OpenSession{Nonce: sessions.Nonce{1}, TTL: 1000}).Session}
-	for _, later := range []int64{0, 0, (watermarkLead/counterRate + 1) * 1000} {
+	for _, later := range []int64{0, 0, maxClockLag, maxClockLag + 1000} {
 		q.Sequence++
 		c := applied(t, m, year2027+later, &Acquire{Request: q, Items: []locks.Item{{Name: "a"}}, Keep: true}).Claim
-		if c.Kept != (later > 0) {
+		if c.Kept != (later > maxClockLag) {
 			t.Errorf("%d ms after the restore: %+v", later, c)
 		}
 		q.Sequence++

@@ -33,9 +33,13 @@ func Watermark(millis int64) uint64 {
 func counterAt(millis int64) uint64 { return uint64(max(0, millis/1000-counterEpoch)) * counterRate }
 
 // ceiling is the token that no block may exceed at a wall time, because blocks could count faster than counterRate. Every renewed
-// cell continues above it, also with a clock that is far behind.
-func ceiling(millis int64) locks.Token {
-	return locks.Token(max(counterGap/2, counterAt(millis)))
+// cell continues above it, also with a clock that is maxClockLag behind. A renewed cell therefore grants no blocks for a
+// minute, or below level 5 for as long as watermarkLead lasts.
+func ceiling(level5 bool, millis int64) locks.Token {
+	if !level5 {
+		return locks.Token(max(counterGap/2, counterAt(millis)))
+	}
+	return locks.Token(max(counterGap/2, Watermark(millis-maxClockLag)))
 }
 
 // continueAt returns where a counter of this state, now at n, continues if the state is restored at a wall time.

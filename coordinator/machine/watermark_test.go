@@ -39,6 +39,7 @@ func lowestCounter(m *Machine) uint64 {
 type restoreHistory struct {
 	*lister // the default cell, and the time
 	rng     *rand.Rand
+	level   Level    // decides how far blocks of tokens reach
 	cell    *Machine // nil: the cluster has no other cell
 	backups []savedState
 	highest uint64 // counter that any cell has used
@@ -55,7 +56,7 @@ func (h *restoreHistory) work() {
 		if h.rng.IntN(4) > 0 { // otherwise the cell is idle, and a new one has no wall time yet
 			m.token += locks.Token(h.rng.Int64N(elapsed * counterRate / 2000))
 			if h.rng.IntN(4) == 0 {
-				m.token = max(m.token, ceiling(h.millis))
+				m.token = max(m.token, ceiling(h.level >= 5, h.millis))
 			}
 			open := &OpenSession{Nonce: sessions.Nonce{1}, TTL: 1000}
 			for i := range open.Nonce {
@@ -123,12 +124,13 @@ func (h *restoreHistory) restore() (string, *Machine) {
 func TestCountersRiseOverAnyRestores(t *testing.T) {
 	for seed := range uint64(40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			h := &restoreHistory{lister: newLister(t), rng: rand.New(rand.NewPCG(seed, 1))}
+			h := &restoreHistory{lister: newLister(t), rng: rand.New(rand.NewPCG(seed, 1)), level: closedLevel}
 			h.do(&NoteNodes{Nodes: someNodes})
 			for range h.rng.IntN(2) * h.rng.IntN(16) {
 				h.work()
 				h.restoreAsReleased()
 			}
+			h.level = Newest
 			for step := range 25 {
 				h.work()
 				kind, m := h.restore()
