@@ -61,13 +61,13 @@ func TestLeadOverLeaderKill(t *testing.T) {
 	if err := first.l.Proclaim(ctx, []byte("half done")); err != nil {
 		t.Fatal(err)
 	}
-	// The worker's client goes, and with it its session.
+	// The worker's client closes. Its function returns, so the leadership ends as released.
 	if err := clients[first.worker].Close(); err != nil {
 		t.Fatal(err)
 	}
 	second := <-begun
 	if p := second.l.Predecessor(); second.worker == first.worker || second.l.Term() != first.l.Term()+1 ||
-		p.Ended != sdk.ReasonClosed || p.Value.String() != "half done" || p.Token != first.l.Token() {
+		p.Ended != sdk.ReasonReleased || p.Value.String() != "half done" || p.Token != first.l.Token() {
 		t.Errorf("worker %d leads term %d after %+v", second.worker, second.l.Term(), p)
 	}
 	if err := <-over[first.worker]; !errors.Is(err, sdk.ErrClosed) {

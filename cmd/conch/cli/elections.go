@@ -188,6 +188,9 @@ func electionsResign() *cobra.Command {
 records the term as released if a command under conch elect resigns its own leadership, and as broken
 otherwise.
 
+If the last leader has ended but its --at-least still blocks the election, pass its token with --token
+to end that time.
+
 ` + actsFor,
 		Example: `  conch elections resign primary --reason "maintenance of host a"`,
 		Args:    nameAnd(),

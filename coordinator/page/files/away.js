@@ -26,7 +26,7 @@ export function banner({ picture, connection, since, now }) {
     stays = false;
     if (!c || c.leader) return nothing;
     return html`<p class="banner" role="alert"><b class="red">No leader${c.since ? ` since ${moment(c.since, now)}` : ''}.</b>
-      Locks cannot be acquired or released. Sessions do not expire without a leader, but holders stop their work within one TTL.</p>`;
+      This node cannot grant or release locks, and its data may be out of date. Sessions do not expire without a leader, but holders stop their work within one TTL.</p>`;
   }
   if (connection.state !== 'lost' || !c) {
     return connection.state === 'lost' ? html`<p class="banner" role="alert"><b class="red">The node is unavailable.</b> ${connection.message} Retrying…</p>` : nothing;
