@@ -119,7 +119,7 @@ func (p *Printer) holderWait(w sdk.HolderWait) string {
 	if w.Under {
 		meanwhile = ", while holding this lock"
 	}
-	return fmt.Sprintf("session %d has been waiting for %s for %s%s", w.Session, strings.Join(names, joiner), Duration(max(0, p.Now().Sub(w.Since))), meanwhile)
+	return fmt.Sprintf("session %d waits for %s (started %s ago)%s", w.Session, strings.Join(names, joiner), Duration(max(0, p.Now().Sub(w.Since))), meanwhile)
 }
 
 func permits(n int, mode sdk.Mode) string {
