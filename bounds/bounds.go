@@ -1,7 +1,8 @@
-// Package bounds has the limits of names, labels and sizes that the command line, the client and the cell share, and the
-// words with which the first two refuse what is past them. The cell words its own refusals: old ones are stored.
+// Package bounds defines the limits on names, labels and sizes that the command line, the client and the server
+// share. It also has the validation errors of the command line and the client. The server has its own error texts,
+// because some of them are stored.
 //
-// The package is pure, and imports nothing of Conch.
+// The package is pure, and imports no other Conch package.
 package bounds
 
 import (
@@ -12,15 +13,15 @@ import (
 
 // The limits, in bytes unless they count things.
 const (
-	Name     = 512 // of a lock or election
-	Locks    = 64  // of one claim
-	Reason   = 256 // that an operator gives
-	Operator = 128 // the name of one
+	Name     = 512 // length of a lock or election name
+	Locks    = 64  // number of locks in one request
+	Reason   = 256 // length of the reason that an operator gives
+	Operator = 128 // length of an operator's name
 
-	Labels     = 16 // of a session or claim
+	Labels     = 16 // number of labels of a session or lock request
 	LabelKey   = 64
 	LabelValue = 256
-	LabelBytes = 1024 // of all keys and values together
+	LabelBytes = 1024 // total size of all label keys and values
 
 	// Replies is how many responses a cell remembers for a session until the client acknowledges them.
 	Replies = 1024
@@ -29,7 +30,8 @@ const (
 	Value = 3<<19 - 10<<10
 )
 
-// CheckName returns an error if a text cannot name a lock or election. It continues the sentence "the name is".
+// CheckName returns an error if name is not a valid lock or election name. The error text completes the sentence
+// "the name must be".
 func CheckName(name string) error {
 	why := badName(name)
 	if why == "" {
@@ -55,21 +57,21 @@ func badName(name string) string {
 	return ""
 }
 
-// Text reports whether s is UTF-8 of at most so many bytes.
+// Text reports whether s is valid UTF-8 and no longer than most bytes.
 func Text(s string, most int) bool { return len(s) <= most && utf8.ValidString(s) }
 
-// Cell is the length of the name of a cell.
+// Cell is the maximum length of a cell name.
 const Cell = 63
 
-// CheckCell returns an error if a text cannot be the name of a cell. Such a name is that of a directory on every system, and
-// needs no escaping in a path, a label or a command.
+// CheckCell returns an error if name is not a valid cell name. A valid name works as a directory name on every
+// system, and needs no escaping in a path, label or command.
 func CheckCell(name string) error {
 	ok := name != "" && len(name) <= Cell && name[0] != '-'
 	for _, c := range []byte(name) {
 		ok = ok && (c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || c == '-')
 	}
 	if !ok {
-		return fmt.Errorf("%.80q cannot be the name of a cell: 1 to %d lower-case letters, digits and hyphens are allowed, and no hyphen at the beginning", name, Cell)
+		return fmt.Errorf("invalid cell name %.80q: must be 1 to %d lower-case letters, digits and hyphens, and must not start with a hyphen", name, Cell)
 	}
 	return nil
 }

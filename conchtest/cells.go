@@ -6,8 +6,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// Cell creates a cell, and returns a client of it. Tests that share a cluster have locks, keys and tokens of their own that way.
-// [Cluster.Dial] with [sdk.Config.Cell] gives further clients.
+// Cell creates a cell (an independent Raft group) and returns a client for it. Tests that share a cluster can each
+// use a cell to isolate their locks, keys and tokens. For more clients, call [Cluster.Dial] with [sdk.Config.Cell].
 func (c *Cluster) Cell(name string) *sdk.Client {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)

@@ -7,14 +7,14 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// Client returns a new client with a connection of its own. It is closed with the cluster.
+// Client returns a new client with its own connection. Closing the cluster closes the client.
 func (c *Cluster) Client() *sdk.Client {
 	c.t.Helper()
 	return c.Dial(sdk.Config{})
 }
 
-// Dial is [Cluster.Client] with other settings, such as a short SessionTTL. The cluster sets Endpoints
-// and Dial.
+// Dial is like [Cluster.Client], but takes a configuration, for example with a short SessionTTL. It overwrites
+// Endpoints and Dial.
 func (c *Cluster) Dial(cfg sdk.Config) *sdk.Client {
 	c.t.Helper()
 	own := &lines{}
@@ -39,15 +39,15 @@ func (c *Cluster) Dial(cfg sdk.Config) *sdk.Client {
 	return client
 }
 
-// Disconnect cuts a client of this cluster off until reconnect is called. Its sessions expire after about
-// their TTL, and the cell then grants their locks to others.
+// Disconnect cuts a client off from the cluster until reconnect is called. The client's sessions expire after about
+// their TTL, and the cluster then grants their locks to other clients.
 func (c *Cluster) Disconnect(client *sdk.Client) (reconnect func()) {
 	c.t.Helper()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	own := c.clients[client]
 	if own == nil {
-		c.t.Fatalf("conchtest: Disconnect: the client is not of this cluster: make it with Client or Dial")
+		c.t.Fatalf("conchtest: Disconnect: the client does not belong to this cluster: create it with Client or Dial")
 	}
 	own.cut(true)
 	return own.revive

@@ -19,8 +19,8 @@ const (
 	patience = 30 * time.Second
 )
 
-// Cluster is a running cluster. Its methods end the test if they fail, so call them on the test's
-// own goroutine; those of a cluster from [Start] panic. Faults happen one after the other.
+// Cluster is a running test cluster. Its methods stop the test on failure, so call them from the test's goroutine.
+// If the cluster comes from [Start], they panic instead. Faults are injected one at a time.
 type Cluster struct {
 	t     failer
 	nodes []*node
@@ -42,15 +42,15 @@ type panics struct{}
 func (panics) Helper()                           {}
 func (panics) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
 
-// Option changes the cluster that New and Start run.
+// Option configures the cluster that New or Start runs.
 type Option func(*options)
 
 type options struct{ nodes int }
 
-// Nodes sets the number of nodes, 1 to 5; 1 unless stated.
+// Nodes sets the number of nodes, from 1 to 5. The default is 1.
 func Nodes(n int) Option { return func(o *options) { o.nodes = n } }
 
-// New runs a cluster until the test ends, and returns once it serves.
+// New starts a cluster that runs until the test ends. It returns when the cluster is ready for requests.
 func New(t testing.TB, opts ...Option) *Cluster {
 	t.Helper()
 	c, err := Start(opts...)
@@ -66,14 +66,14 @@ func New(t testing.TB, opts ...Option) *Cluster {
 	return c
 }
 
-// Start runs a cluster that several tests share, from TestMain. It must be closed.
+// Start starts a cluster that several tests can share. Call it from TestMain, and close the cluster afterwards.
 func Start(opts ...Option) (*Cluster, error) {
 	o := options{nodes: 1}
 	for _, change := range opts {
 		change(&o)
 	}
 	if o.nodes < 1 || o.nodes > maxNodes {
-		return nil, fmt.Errorf("conchtest: a cluster of %d nodes: 1 to %d are allowed", o.nodes, maxNodes)
+		return nil, fmt.Errorf("conchtest: invalid number of nodes %d: must be between 1 and %d", o.nodes, maxNodes)
 	}
 	c := &Cluster{t: panics{}, clients: map[*sdk.Client]*lines{}}
 	if err := c.start(o.nodes); err != nil {
@@ -115,8 +115,8 @@ func (c *Cluster) each(f func(*node) error) error {
 	return errors.Join(errs...)
 }
 
-// Endpoints are the addresses of the nodes, for [sdk.Config] and for --endpoints of conch. They
-// stay the same when a node restarts.
+// Endpoints returns the client addresses of the nodes, for [sdk.Config] or conch --endpoints. A node keeps its
+// address when it restarts.
 func (c *Cluster) Endpoints() []string {
 	var out []string
 	for _, n := range c.nodes {
@@ -125,8 +125,9 @@ func (c *Cluster) Endpoints() []string {
 	return out
 }
 
-// Close closes the clients and ends the cluster, and returns when all of it has ended. The error says which
-// node had ended before, and why. A cluster from [New] closes by itself; a test may do it earlier.
+// Close closes the clients, stops the cluster, and waits until everything has stopped. If a node had stopped
+// unexpectedly, the error names the node and the cause. A cluster from [New] is closed automatically, but a test
+// may close it earlier.
 func (c *Cluster) Close() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -181,7 +181,7 @@ func TestCloseLeavesNothing(t *testing.T) {
 // What cannot be done is refused with a reason.
 func TestMisuse(t *testing.T) {
 	for _, n := range []int{-1, 0, 6} {
-		if _, err := conchtest.Start(conchtest.Nodes(n)); err == nil || !strings.Contains(err.Error(), "1 to 5 are allowed") {
+		if _, err := conchtest.Start(conchtest.Nodes(n)); err == nil || !strings.Contains(err.Error(), "must be between 1 and 5") {
 			t.Errorf("%d nodes: %v", n, err)
 		}
 	}
@@ -198,8 +198,8 @@ func TestMisuse(t *testing.T) {
 	for want, f := range map[string]func(){
 		"Expire: session 99":                        func() { c.Expire(99) },
 		`Break: lock "free"`:                        func() { c.Break("free") },
-		"Disconnect: the client is not of this":     func() { c.Disconnect(foreign) },
-		"conchtest: dial: config: session ttl 1ns:": func() { c.Dial(sdk.Config{SessionTTL: 1}) },
+		"Disconnect: the client does not belong to this":     func() { c.Disconnect(foreign) },
+		"conchtest: dial: config: invalid session ttl 1ns:": func() { c.Dial(sdk.Config{SessionTTL: 1}) },
 	} {
 		func() {
 			defer func() {

@@ -1,4 +1,4 @@
-// Package conchtest runs a real cluster inside a test, and breaks it on request.
+// Package conchtest runs a real Conch cluster inside a test, and injects faults on demand.
 //
 //	func TestImportStops(t *testing.T) {
 //		c := conchtest.New(t)
@@ -11,24 +11,24 @@
 //		}
 //	}
 //
-// The cluster is ready when [New] returns, after some milliseconds, and ends with the test. It is
-// the server that conch serve runs, with its data in memory and its ports on loopback. Programs
-// that dial by themselves get its [Cluster.Endpoints].
+// [New] returns a ready cluster within milliseconds, and the cluster stops when the test ends. It runs the same
+// server as conch serve, with data in memory and ports on the loopback interface. Code that creates its own client
+// can connect to [Cluster.Endpoints].
 //
-// A cluster has one node unless [Nodes] asks for more, which take a tenth of a second to find each
-// other. Clients see no difference: a single node that loses its leadership is back with all
-// sessions and locks, too.
+// A cluster has one node by default. [Nodes] adds more, which take about 100 ms to form a cluster. Clients behave
+// the same either way: even a single node keeps all sessions and locks when it loses its leadership.
 //
-// Questions about a program that uses locks, and the method that answers each:
+// Use these methods to test how a program that holds a lock handles failures:
 //
-//	Does it stop when its session expires?         Cluster.Expire
-//	… when an operator takes its lock away?        Cluster.Break
-//	… when it is cut off for longer than its TTL?  Cluster.Disconnect
-//	Does it go on when it is cut off for a moment? Cluster.Disconnect
-//	… when the cluster changes its leader?         Cluster.LoseLeader
+//	failure                            the program  method
+//	its session expires                stops        Cluster.Expire
+//	an operator breaks its lock        stops        Cluster.Break
+//	it is disconnected beyond its TTL  stops        Cluster.Disconnect
+//	it is disconnected briefly         continues    Cluster.Disconnect
+//	the Raft leader fails              continues    Cluster.LoseLeader
 //
-// A cluster needs real time, and does not work in a bubble of testing/synctest. Tests that wait for
-// a TTL are fast with short sessions, of at least [sdk.MinTTL].
+// The cluster uses real time, so it does not work in a testing/synctest bubble. To speed up tests that wait for
+// expiry, use a short TTL, down to [sdk.MinTTL].
 //
-// The package links the server, so import it only in tests.
+// This package links in the server, so import it only in tests.
 package conchtest

@@ -11,8 +11,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// A job must stop when its lock is lost. In a test, conchtest.New(t) takes the place of Start and
-// Close.
+// A job must stop when its lock is lost. In a test, use conchtest.New(t) instead of Start and Close.
 func Example() {
 	c, err := conchtest.Start()
 	if err != nil {
@@ -36,7 +35,7 @@ func Example() {
 	// broken: true
 }
 
-// The next in line gets the lock of a session that expired, with a larger token.
+// When a session expires, the next waiter gets its lock with a higher token.
 func ExampleCluster_Expire() {
 	c, err := conchtest.Start()
 	if err != nil {
@@ -67,7 +66,7 @@ func ExampleCluster_Expire() {
 	// larger token: true
 }
 
-// A lock outlives the leader of the cluster.
+// A lock survives a Raft leader failover.
 func ExampleCluster_LoseLeader() {
 	c, err := conchtest.Start(conchtest.Nodes(3))
 	if err != nil {

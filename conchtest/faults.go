@@ -11,10 +11,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// Expire ends a session of any client as if it had expired. Its locks go to the next in line at once, and
-// some milliseconds later the session and its locks have the error [sdk.ErrSessionExpired]. All clients lose
-// their connections for a moment, which other sessions survive. In the history of a lock the session is ended,
-// not expired.
+// Expire ends a session of any client as if it had expired. The session's locks pass to the next waiters
+// immediately. A few milliseconds later, the session and its locks report [sdk.ErrSessionExpired]. All clients are
+// disconnected briefly, but other sessions survive. The lock history shows the session as ended, not as expired.
 func (c *Cluster) Expire(session sdk.SessionID) {
 	c.t.Helper()
 	c.mu.Lock()
@@ -31,8 +30,8 @@ func (c *Cluster) Expire(session sdk.SessionID) {
 	}
 }
 
-// Break takes a lock away from all its holders, as an operator does with conch locks break. They
-// find [sdk.ErrBroken] in the lock, and keep their sessions.
+// Break takes a lock away from all its holders, like conch locks break. Each holder's lock reports [sdk.ErrBroken],
+// and its session survives.
 func (c *Cluster) Break(lock string) {
 	c.t.Helper()
 	c.mu.Lock()
@@ -48,9 +47,8 @@ func (c *Cluster) Break(lock string) {
 	}
 }
 
-// LoseLeader kills the leader, waits until another node leads if there is one, and starts the killed node
-// again with its data. It returns when all nodes serve. Sessions and locks survive, and clients retry their
-// requests.
+// LoseLeader kills the Raft leader, waits for another node (if any) to take over, and restarts the killed node with
+// its data. It returns when all nodes are ready. Sessions and locks survive, and clients retry their requests.
 func (c *Cluster) LoseLeader() {
 	c.t.Helper()
 	c.mu.Lock()
@@ -75,7 +73,7 @@ func (c *Cluster) loseLeader() error {
 		return err
 	}
 	if len(c.nodes) > 1 {
-		if err := poll.Until(ctx, "another leader than "+lost.name, func() bool { return c.leader() != nil }); err != nil {
+		if err := poll.Until(ctx, "a leader other than "+lost.name, func() bool { return c.leader() != nil }); err != nil {
 			return err
 		}
 	}

@@ -51,7 +51,7 @@ func (n *node) kill() error {
 	err := n.server.Close()
 	n.server = nil
 	if err != nil {
-		return fmt.Errorf("node %s had ended: %w", n.name, err)
+		return fmt.Errorf("node %s stopped unexpectedly: %w", n.name, err)
 	}
 	return nil
 }

@@ -7,13 +7,12 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// Locks lists the locks that LockPages yields.
+// Locks returns all results of [Client.LockPages] in one slice.
 func (c *Client) Locks(ctx context.Context, prefix string) ([]LockInfo, error) {
 	return all(c.LockPages(ctx, prefix))
 }
 
-// ShowLock returns one lock with its holders and its queue. ErrLockNotFound: it has
-// neither.
+// ShowLock returns a lock with its holders and waiters. It returns ErrLockNotFound if the lock has neither.
 func (c *Client) ShowLock(ctx context.Context, name string) (LockInfo, error) {
 	if err := checkName("show lock", name); err != nil {
 		return LockInfo{}, err
@@ -29,14 +28,14 @@ func (c *Client) ShowLock(ctx context.Context, name string) (LockInfo, error) {
 	return info, nil
 }
 
-// LockHistory returns the newest limit tenures of a lock, oldest first; a limit
-// of 0 means 1000.
+// LockHistory returns the most recent holders of a lock, oldest first. It returns at most limit entries, or 1000 if
+// limit is 0.
 func (c *Client) LockHistory(ctx context.Context, name string, limit int) (History, error) {
 	if err := checkName("lock history", name); err != nil {
 		return History{}, err
 	}
 	if limit < 0 || limit > 1<<31-1 {
-		return History{}, invalid("lock history", name, "limit %d: 0 or more are allowed", limit)
+		return History{}, invalid("lock history", name, "invalid limit %d: must not be negative", limit)
 	}
 	resp, err := c.calls.do(ctx, "lock history", name, &api.Request{Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{
 		Cell: c.cfg.Cell, Name: name, Limit: uint32(limit),
@@ -52,9 +51,11 @@ func (c *Client) LockHistory(ctx context.Context, name string, limit int) (Histo
 	return out, nil
 }
 
-// BreakLock ends the grant of a lock that has that token, whichever session holds it.
-// ErrTokenMismatch: token is not a current one. ErrUnknownOutcome: the
-// connection broke; ShowLock shows whether it happened.
+// BreakLock forcibly releases a lock from the holder with the given fencing token, in any session. If the last
+// holder has already ended, its token ends the remaining [AtLeast] time. BreakLock never shortens a lock delay.
+//
+// It returns ErrTokenMismatch if the token is not current, and ErrUnknownOutcome if the connection broke. In that
+// case, call ShowLock to see whether the lock was broken.
 func (c *Client) BreakLock(ctx context.Context, name string, token Token, reason string) error {
 	if err := checkName("break lock", name); err != nil {
 		return err
@@ -68,9 +69,8 @@ func (c *Client) BreakLock(ctx context.Context, name string, token Token, reason
 	return err
 }
 
-// CheckToken asks whether a token is a current grant of a lock. The answer is
-// linearizable and may be out of date when it arrives: a resource that can
-// compare tokens itself is safer.
+// CheckToken reports whether a fencing token belongs to a current holder of a lock. The read is linearizable, but
+// the result may be out of date when it arrives. It is safer to let the protected resource compare tokens itself.
 func (c *Client) CheckToken(ctx context.Context, name string, token Token) (TokenCheck, error) {
 	if err := checkName("check token", name); err != nil {
 		return TokenCheck{}, err
@@ -88,12 +88,12 @@ func (c *Client) CheckToken(ctx context.Context, name string, token Token) (Toke
 	return TokenCheck{Current: r.GetCurrent() && (kept == nil || stands), CurrentToken: Token(r.GetCurrentToken()), Revision: r.GetRevision()}, nil
 }
 
-// Sessions lists the sessions that SessionPages yields.
+// Sessions returns all results of [Client.SessionPages] in one slice.
 func (c *Client) Sessions(ctx context.Context) ([]SessionInfo, error) {
 	return all(c.SessionPages(ctx))
 }
 
-// ShowSession returns one session. ErrSessionNotFound: it is over or never existed.
+// ShowSession returns one session. It returns ErrSessionNotFound if the session has ended or never existed.
 func (c *Client) ShowSession(ctx context.Context, id SessionID) (SessionInfo, error) {
 	resp, err := c.calls.do(ctx, "show session", id.String(), &api.Request{Op: &api.Request_ShowSession{ShowSession: &api.ShowSessionRequest{
 		Cell: c.cfg.Cell, Session: uint64(id),
@@ -104,9 +104,9 @@ func (c *Client) ShowSession(ctx context.Context, id SessionID) (SessionInfo, er
 	return sessionInfoOf(resp.GetShowSession().GetSession()), nil
 }
 
-// EndSession ends a session of any client: its locks are released, its claims
-// withdrawn and its keys deleted. ErrUnknownOutcome: the connection broke;
-// ShowSession shows whether it happened.
+// EndSession ends a session of any client. This releases the session's locks, cancels its waiting requests and
+// deletes its keys. After ErrUnknownOutcome (the connection broke), call ShowSession to see whether the session has
+// ended.
 func (c *Client) EndSession(ctx context.Context, id SessionID, reason string) error {
 	if err := checkReason("end session", reason); err != nil {
 		return err
@@ -117,11 +117,11 @@ func (c *Client) EndSession(ctx context.Context, id SessionID, reason string) er
 	return err
 }
 
-// Status returns the state of the cell and its nodes, as one node sees them.
+// Status returns the state of the cluster and its nodes, as seen by one node.
 func (c *Client) Status(ctx context.Context) (Status, error) { return c.status(ctx, false) }
 
-// Inspect returns the Status with what needs somebody's attention, which the page in the browser shows, too. The node
-// looks at all locks for that, so it costs more. A node of an older version only names nodes that are not healthy.
+// Inspect is like Status, but also returns the warnings that the web UI shows. It is more expensive, because the
+// node scans all locks. A node that has not been upgraded warns only about unhealthy nodes.
 func (c *Client) Inspect(ctx context.Context) (Status, error) { return c.status(ctx, true) }
 
 func (c *Client) status(ctx context.Context, look bool) (Status, error) {
@@ -170,11 +170,11 @@ func (c *Client) status(ctx context.Context, look bool) (Status, error) {
 	return out, nil
 }
 
-// Configure changes the settings of the cell that are not 0, and returns those that are then
-// in force. ErrNotEnabled: a node runs a program that does not know them.
+// Configure applies the non-zero fields of s, and returns the settings now in effect. It returns ErrNotEnabled
+// until all nodes are upgraded to support these settings.
 func (c *Client) Configure(ctx context.Context, s Settings) (Settings, error) {
 	if s.HistoryAge < 0 || s.HistoryAge%time.Millisecond != 0 {
-		return Settings{}, invalid("configure", "", "a history of %v: whole milliseconds are allowed", s.HistoryAge)
+		return Settings{}, invalid("configure", "", "invalid history age %v: must be a whole, non-negative number of milliseconds", s.HistoryAge)
 	}
 	resp, err := c.calls.do(ctx, "configure", "", &api.Request{Op: &api.Request_Configure{Configure: &api.ConfigureRequest{
 		Cell: c.cfg.Cell, QuotaBytes: s.QuotaBytes, HistoryAgeMs: uint64(s.HistoryAge.Milliseconds()), HistoryRevisions: s.HistoryRevisions,
@@ -189,7 +189,7 @@ func (c *Client) Configure(ctx context.Context, s Settings) (Settings, error) {
 	}, nil
 }
 
-// Hash compares the hash of every node's state at one index of the log.
+// Hash compares the state hashes of all nodes at the same log index.
 func (c *Client) Hash(ctx context.Context) (Hashes, error) {
 	resp, err := c.calls.do(ctx, "hash", "", &api.Request{Op: &api.Request_Hash{Hash: &api.HashRequest{Cell: c.cfg.Cell}}}, repeatable)
 	if err != nil {
@@ -204,8 +204,8 @@ func (c *Client) Hash(ctx context.Context) (Hashes, error) {
 	return out, nil
 }
 
-// TransferLeader hands leadership to the node of that name and returns the
-// name of the leader then. ErrNotFound: there is no such node.
+// TransferLeader transfers the Raft leadership to the named node, and returns the name of the resulting leader. It
+// returns ErrNotFound if there is no such node.
 func (c *Client) TransferLeader(ctx context.Context, node string) (string, error) {
 	resp, err := c.calls.do(ctx, "transfer leader", node, &api.Request{Op: &api.Request_TransferLeader{TransferLeader: &api.TransferLeaderRequest{
 		Cell: c.cfg.Cell, Node: node,

@@ -10,25 +10,24 @@ import (
 
 // AuditEvent is an entry of the audit log. Fields that do not apply to its action are empty.
 type AuditEvent struct {
-	// Number is 1 for the first event of the cell, 2 for the next one. A gap shows that some were
-	// dropped, or were not asked for.
+	// Number counts the events of a cell, starting at 1. A gap means that events were dropped or filtered out.
 	Number   uint64    `json:"number"`
-	Revision uint64    `json:"revision"` // of the cell after it
+	Revision uint64    `json:"revision"` // revision after the event
 	Time     time.Time `json:"time"`
 
-	Identity   string `json:"identity,omitempty"`   // of the client; empty: rights were off, or a node did it
-	Credential string `json:"credential,omitempty"` // id of the access token
-	Address    string `json:"address,omitempty"`    // of the client
-	Node       string `json:"node,omitempty"`       // that was asked
-	By         string `json:"by,omitempty"`         // the name that the client gives itself
+	Identity   string `json:"identity,omitempty"`   // client's identity; empty if authentication was disabled or a node acted
+	Credential string `json:"credential,omitempty"` // ID of the access token
+	Address    string `json:"address,omitempty"`    // client's address
+	Node       string `json:"node,omitempty"`       // node that received the request
+	By         string `json:"by,omitempty"`         // operator name that the client reported
 
 	Action  string    `json:"action"` // such as "break"
-	Kind    string    `json:"kind"`   // of the thing, such as "locks"
+	Kind    string    `json:"kind"`   // kind of the affected object, such as "locks"
 	Name    string    `json:"name"`
-	Owner   string    `json:"owner,omitempty"`   // the identity that had the thing
-	Session SessionID `json:"session,omitempty"` // that had it
-	Token   Token     `json:"token,omitempty"`   // with which
-	Count   uint64    `json:"count,omitempty"`   // of keys that were deleted
+	Owner   string    `json:"owner,omitempty"`   // identity that held or owned the object
+	Session SessionID `json:"session,omitempty"` // session that held the object
+	Token   Token     `json:"token,omitempty"`   // fencing token of that holder
+	Count   uint64    `json:"count,omitempty"`   // number of deleted keys
 	Reason  string    `json:"reason,omitempty"`
 	Outcome string    `json:"outcome"` // "done", "begun" or "failed"
 }
@@ -36,22 +35,22 @@ type AuditEvent struct {
 // auditWait is how long a request waits for the next event.
 const auditWait = 30 * time.Second
 
-// AuditQuery picks events of the audit. What is left zero picks all.
+// AuditQuery filters the audit log. A zero field matches all events.
 type AuditQuery struct {
 	FromRevision uint64
-	// Name is that of the thing; with a slash at its end it picks all below it. Of deleted keys it is a part
-	// of what the event says.
+	// Name matches the name of the affected object. A name that ends in a slash matches all names under that path. For
+	// deleted keys, Name matches a substring of the event's description.
 	Name string
-	// Identity did it; with a slash at its end it picks all identities under that path.
+	// Identity matches the identity that acted. A name that ends in a slash matches all identities under that path.
 	Identity string
 	Since    time.Time
-	// Follow continues with new events as they happen, until the context or the loop ends. It misses none
-	// and repeats none, also when connections break.
+	// Follow keeps yielding new events until the context is done or the loop exits. No event is missed or repeated,
+	// even across reconnects.
 	Follow bool
 }
 
-// Audit yields the events of the audit that a query picks, in their order: a page of up to 1000 at a
-// time. An error is the last that is yielded.
+// Audit yields the audit log events that match q, in order, in pages of up to 1000. The iteration stops after an
+// error.
 func (c *Client) Audit(ctx context.Context, q AuditQuery) iter.Seq2[[]AuditEvent, error] {
 	since, wait := int64(0), time.Duration(0)
 	if !q.Since.IsZero() {
@@ -74,12 +73,12 @@ func (c *Client) Audit(ctx context.Context, q AuditQuery) iter.Seq2[[]AuditEvent
 	}
 }
 
-// AuditPages is Audit with all events from a revision on.
+// AuditPages is like Audit, and yields all events starting at a revision.
 func (c *Client) AuditPages(ctx context.Context, from uint64) iter.Seq2[[]AuditEvent, error] {
 	return c.Audit(ctx, AuditQuery{FromRevision: from})
 }
 
-// FollowAudit is AuditPages that follows new events.
+// FollowAudit is like AuditPages, but keeps yielding new events.
 func (c *Client) FollowAudit(ctx context.Context, from uint64) iter.Seq2[[]AuditEvent, error] {
 	return c.Audit(ctx, AuditQuery{FromRevision: from, Follow: true})
 }

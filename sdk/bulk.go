@@ -6,11 +6,11 @@ import "context"
 // them the cell would need less time for all, and other clients would wait longer.
 const together = 128
 
-// NewSessions opens n sessions with the same options, many at a time: far sooner than one after the other. When it
-// fails, it closes those that it has opened.
+// NewSessions opens n sessions with the same options. It opens them concurrently, which is much faster than calling
+// NewSession in a loop. On failure it closes the sessions that it has opened.
 func (c *Client) NewSessions(ctx context.Context, n int, opts ...SessionOption) ([]*Session, error) {
 	if n < 0 {
-		return nil, invalid("open sessions", "", "%d sessions: 0 or more are allowed", n)
+		return nil, invalid("open sessions", "", "invalid number of sessions %d: must not be negative", n)
 	}
 	o, err := sessionOptionsOf(opts)
 	if err != nil {
@@ -41,7 +41,7 @@ func (c *Client) NewSessions(ctx context.Context, n int, opts ...SessionOption) 
 	return open, nil
 }
 
-// CloseSessions closes sessions as [Session.Close] does, many at a time. It returns the first error.
+// CloseSessions closes sessions concurrently, like [Session.Close]. It returns the first error.
 func (c *Client) CloseSessions(ctx context.Context, sessions ...*Session) error {
 	var first error
 	for len(sessions) > 0 {

@@ -149,11 +149,11 @@ func (c *calls) admit(ctx context.Context, ca *call) error {
 	}
 	ca.size = ca.req.SizeVT()
 	if ca.size > maxRequest {
-		return invalid(ca.op, ca.name, "a request of %d bytes: at most %d are allowed", ca.size, maxRequest)
+		return invalid(ca.op, ca.name, "request is too large: %d bytes (limit %d)", ca.size, maxRequest)
 	}
 	if err := c.gate.enter(ctx, ca.size); err != nil {
 		return &waitError{op: ca.op, name: ca.name, ctx: err, reason: c.conns.trouble(),
-			note: "too many requests await an answer; this one was not sent"}
+			note: "not sent: too many requests are pending"}
 	}
 	ca.gated = true
 	return nil
@@ -366,7 +366,7 @@ func (c *calls) detach(l *conn, err error) {
 			c.remove(ca)
 		case once:
 			c.complete(ca, nil, &Error{Op: ca.op, Name: ca.name, Code: CodeUnknownOutcome,
-				cause: fmt.Errorf("the connection to %s broke before the answer: %w", l.Endpoint, err)})
+				cause: fmt.Errorf("the connection to %s broke before the response arrived: %w", l.Endpoint, err)})
 		}
 	}
 }
@@ -460,9 +460,9 @@ func (c *calls) waitError(ctx context.Context, ca *call) *waitError {
 		err.reason = ca.refusal
 	}
 	if ca.on != nil {
-		err.note = "no answer from " + c.conns.current.Endpoint
+		err.note = "no response from " + c.conns.current.Endpoint
 		if h := c.conns.current.leader; h != nil && h.GetNode() == "" {
-			err.note += ", which knows of no leader: a majority of the nodes may be down or cut off"
+			err.note += ", which has no leader: quorum may be lost, or the node may be cut off"
 		}
 	}
 	return err
@@ -471,8 +471,8 @@ func (c *calls) waitError(ctx context.Context, ca *call) *waitError {
 // sessionLost is the error of a session that the cell does not know.
 func sessionLost(s *Session, code Code) error {
 	return &Error{Op: "session", Name: s.id.String(), Code: code, Definite: true,
-		Message: "the cell does not know it any more: it expired or was ended, or the cell was begun anew", cause: ErrSessionExpired}
+		Message: "unknown to the cluster: the session expired or was ended, or the cluster was recreated", cause: ErrSessionExpired}
 }
 
 // errGivenUp ends a call in the background at the time of its until.
-var errGivenUp = errors.New("given up: it has become pointless")
+var errGivenUp = errors.New("request abandoned: it is no longer needed")

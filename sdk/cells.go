@@ -9,54 +9,58 @@ import (
 	"github.com/conch-lock/conch/rights/accesstoken"
 )
 
-// Cell is a cell of the cluster as its nodes report it. The methods about cells are for a client of the cell "default", which lists
-// the others. A client uses another cell by [Config.Cell].
+// Cell describes a cell, which is one of the independent Raft groups of a cluster. Only a client of the cell
+// "default" can list and manage cells. To use another cell, set [Config.Cell].
 type Cell struct {
 	Name   string `json:"name"`
-	Leader string `json:"leader"` // empty: none
-	// Nodes are those that it is to run on, and Leaving those that it is about to leave.
+	Leader string `json:"leader"` // empty if there is no leader
+	// Nodes lists the nodes that the cell is assigned to. Leaving lists the nodes that it is moving away from.
 	Nodes   []string `json:"nodes"`
 	Leaving []string `json:"leaving,omitempty"`
-	// Endpoints are the client addresses of the nodes that serve it.
+	// Endpoints are the client addresses of the nodes that serve the cell.
 	Endpoints []string `json:"endpoints"`
-	// Follows: its nodes are the voters of "default", whichever these are.
+	// Follows is true if the cell always runs on the current voters of "default".
 	Follows bool `json:"follows"`
-	// Settled: it has a leader, and exactly its Nodes vote in it.
+	// Settled is true if the cell has a leader and its voters are exactly Nodes.
 	Settled    bool       `json:"settled"`
 	Sessions   uint64     `json:"sessions"`
 	Locks      uint64     `json:"locks"`
 	StateBytes uint64     `json:"state_bytes"`
 	QuotaBytes uint64     `json:"quota_bytes"`
 	Rights     RightsMode `json:"rights"`
-	// Problem says what is wrong, and what to do; empty: nothing.
+	// Problem describes what is wrong and how to fix it. It is empty if there is no problem.
 	Problem string    `json:"problem"`
 	Created time.Time `json:"created,omitzero"`
-	// AdminPending: it does not accept the access token of the last AdministerCell yet.
+	// AdminPending is true until the cell accepts the access token from the last AdministerCell call.
 	AdminPending bool `json:"admin_pending,omitempty"`
 }
 
-// CellConfig describes a new cell. Its zero value is a good one while rights are off.
+// CellConfig describes a new cell. The zero value is valid while authentication is disabled.
 type CellConfig struct {
-	// Settings that are 0 are 256 MiB for the quota, and those of "default" for the history.
+	// Settings default to a quota of 256 MiB, and to the history limits of "default".
 	Settings
-	// On names its nodes. Without any, it runs on the voters of "default", now and later. If the cluster has nodes without a vote, it
-	// runs on the three nodes with the fewest cells.
+	// On lists the nodes to run the cell on. If it is empty, the cell follows the voters of "default", or, if the
+	// cluster has non-voting nodes, runs on the three nodes with the fewest cells.
 	On []string
-	// Administrator is an access token from [NewCredential], which the identity admin of the new cell gets. It is needed unless rights are
-	// off in "default". The cell begins in the same mode.
+	// Administrator is an access token from [NewCredential] for the new cell's admin identity. It is required unless
+	// authentication is disabled in "default". The cell starts in the same authentication mode as "default".
 	Administrator string
-	// Backup is the state that it begins with, as a node has answered PUT /snapshot; nil: it begins empty.
+	// Backup is the cell's initial state: a node's response to PUT /snapshot. If it is nil, the cell starts empty. The
+	// cell's tokens exceed Backup.Above, which the caller may raise. A value with only Above creates an empty cell
+	// whose tokens exceed it.
 	Backup *api.CellBackup
-	// Force: also if the quotas of the cells on a node exceed its memory limit.
+	// Force proceeds even if the quotas of the cells on a node exceed the node's memory limit.
 	Force bool
 }
 
-// CellMove says where a cell is to run: on the nodes of On, or on To instead of From. With neither, it runs on the voters of "default".
+// CellMove specifies where to run a cell: either on the nodes in On, or on To instead of From. The zero value moves
+// the cell to the voters of "default".
 type CellMove struct {
 	On []string
-	// An empty To is the node with the fewest cells. If it is From, that node gets a new copy, as it needs after damage.
+	// An empty To selects the node with the fewest cells. If To equals From, that node gets a fresh replica, which
+	// repairs corrupted data.
 	From, To string
-	// Force is as in [CellConfig].
+	// Force has the same meaning as in [CellConfig].
 	Force bool
 }
 
@@ -81,12 +85,13 @@ func (c *Client) Cells(ctx context.Context) ([]Cell, error) {
 	return list, nil
 }
 
-// CreateCell adds a cell. Clients can dial it at once, and it has a leader a moment later. If the name was used before, its tokens are
-// larger than all of that time. ErrCellRefused: it exists, or does not fit on its nodes.
+// CreateCell creates a cell. Clients can dial it immediately, and it elects a leader shortly after. If the name was
+// used before, the new cell's fencing tokens exceed those of the earlier cell. CreateCell returns ErrCellRefused if
+// the cell exists or does not fit on its nodes.
 func (c *Client) CreateCell(ctx context.Context, name string, cfg CellConfig) error {
 	const op = "create cell"
 	if cfg.HistoryAge < 0 {
-		return invalid(op, name, "history age %v: 0 or more is allowed", cfg.HistoryAge)
+		return invalid(op, name, "invalid history age %v: must not be negative", cfg.HistoryAge)
 	}
 	q := &api.ChangeCellRequest{
 		Change: api.CellChange_CREATE_CELL, On: cfg.On, Backup: cfg.Backup, Force: cfg.Force, Nonce: rand.Uint64() | 1,
@@ -100,21 +105,24 @@ func (c *Client) CreateCell(ctx context.Context, name string, cfg CellConfig) er
 	return c.changeCell(ctx, op, name, q)
 }
 
-// DeleteCell ends a cell for good, and has its data removed. Without force, ErrCellRefused says that it has sessions or no leader.
-// With force, holders of its locks may work on until their TTL is over. After ErrUnknownOutcome, [Client.Cells] shows whether it is
-// gone: Created tells it from a later cell of its name.
+// DeleteCell permanently deletes a cell and its data. Without force, it returns ErrCellRefused if the cell has
+// sessions or no leader. With force, lock holders may keep working until their TTL expires.
+//
+// After ErrUnknownOutcome, call [Client.Cells] to see whether the cell is gone. The Created field distinguishes it
+// from a later cell with the same name.
 func (c *Client) DeleteCell(ctx context.Context, name string, force bool) error {
 	return c.changeCell(ctx, "delete cell", name, &api.ChangeCellRequest{Change: api.CellChange_DELETE_CELL, Force: force})
 }
 
-// MoveCell gives a cell other nodes. It serves meanwhile, and the move is complete when [Client.Cells] shows it as Settled.
-// After ErrUnknownOutcome, that shows its Nodes, too.
+// MoveCell moves a cell to other nodes. The cell keeps serving requests, and the move is complete when
+// [Client.Cells] reports it as Settled. After ErrUnknownOutcome, check the cell's Nodes there.
 func (c *Client) MoveCell(ctx context.Context, name string, to CellMove) error {
 	return c.changeCell(ctx, "move cell", name, &api.ChangeCellRequest{Change: api.CellChange_MOVE_CELL, On: to.On, From: to.From, To: to.To, Force: to.Force})
 }
 
-// AdministerCell gives all rights in a cell to its identity admin, with an access token from [NewCredential] in place of its earlier ones.
-// The cell accepts it once [Client.Cells] shows no AdminPending. After ErrUnknownOutcome, its earlier tokens may have ended.
+// AdministerCell grants all permissions in a cell to the cell's admin identity, and replaces that identity's access
+// tokens with one from [NewCredential]. The new token works once [Client.Cells] no longer reports AdminPending.
+// After ErrUnknownOutcome, the earlier tokens may already be revoked.
 func (c *Client) AdministerCell(ctx context.Context, name, token string) error {
 	const op = "administer cell"
 	q := &api.ChangeCellRequest{Change: api.CellChange_ADMINISTER_CELL}

@@ -200,7 +200,7 @@ func (cl *claim) unchosen(r outcome) bool {
 	}
 	if cl.unkept == nil {
 		cl.unkept = &Error{Op: cl.op, Name: cl.name(), Code: CodeNotEnabled, Definite: true,
-			Message: "the node that was asked runs a version that cannot grant one of several locks: upgrade it, or ask another node"}
+			Message: "this node's version cannot grant one of several locks: upgrade the node, or use another one"}
 		cl.withdraw()
 	}
 	return true
@@ -252,7 +252,7 @@ func (cl *claim) withdraw() {
 		}}}
 	}, func(_ *api.Response, err error) {
 		if err != nil && s.err == nil {
-			c.log.Warn("cannot withdraw claim", "session", uint64(s.id), "name", cl.name(), "error", err)
+			c.log.Warn("cannot cancel lock request", "session", uint64(s.id), "name", cl.name(), "error", err)
 		}
 		if cl.unkept != nil {
 			cl.refuse(cl.unkept)
@@ -273,7 +273,7 @@ func (cl *claim) waitError(ctx context.Context) *waitError {
 	if cl.call != nil {
 		return cl.s.all.calls.waitError(ctx, cl.call)
 	}
-	err := &waitError{op: cl.op, name: cl.name(), ctx: causeOf(ctx), note: "it waited in the queue"}
+	err := &waitError{op: cl.op, name: cl.name(), ctx: causeOf(ctx), note: "still waiting in the queue"}
 	if cl.s.all.conns.current == nil {
 		err.reason = cl.s.all.conns.dialer.unreachable(nil)
 	}

@@ -12,8 +12,8 @@ import (
 // deadline alone would fire too late.
 const look = time.Second
 
-// Client talks to one cell over one connection at a time, whatever the number
-// of sessions, locks and watches. It is safe for concurrent use.
+// Client is a client of a Conch cluster. It uses one connection for all its sessions, locks and watches. It is safe
+// for concurrent use.
 type Client struct {
 	*core    // says what the parts are, and what their lock guards
 	calls    *calls
@@ -35,9 +35,9 @@ func newClient(cfg Config) *Client {
 	return &Client{core: co, calls: calls, sessions: sessions, watches: watches, conns: conns, shared: sharedSession{all: sessions}}
 }
 
-// Dial connects to the cell and returns when one endpoint has answered. It
-// tries all of them until ctx or Config.DialTimeout ends, whichever is first;
-// errors.As then finds the UnreachableError that says why each failed.
+// Dial connects to the cluster, and returns as soon as one endpoint responds. It tries all endpoints until ctx is
+// done or Config.DialTimeout expires. The error then wraps an [UnreachableError], which says why each endpoint
+// failed.
 func Dial(ctx context.Context, cfg Config) (*Client, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {

@@ -105,7 +105,7 @@ func TestDialTellsWhyEachEndpointFailed(t *testing.T) {
 		if took := time.Since(start); took != 5*time.Second {
 			t.Errorf("Dial took %v, want the dial timeout", took)
 		}
-		for _, part := range []string{"n1:1: connection refused", "n2:1: no answer", "n3:1: connection refused"} {
+		for _, part := range []string{"n1:1: connection refused", "n2:1: no response", "n3:1: connection refused"} {
 			if !strings.Contains(err.Error(), part) {
 				t.Errorf("error %q does not say %q", err, part)
 			}
@@ -121,8 +121,8 @@ func TestDialTellsWhyEachEndpointFailed(t *testing.T) {
 func TestDialRefusesBadConfigs(t *testing.T) {
 	for name, cfg := range map[string]Config{
 		"0 endpoints":         {},
-		`want host:port`:      {Endpoints: []string{"nowhere"}},
-		"named twice":         {Endpoints: []string{"a:1", "a:1"}},
+		`must be host:port`:      {Endpoints: []string{"nowhere"}},
+		"listed twice":         {Endpoints: []string{"a:1", "a:1"}},
 		"session ttl 1ms":     {Endpoints: []string{"a:1"}, SessionTTL: time.Millisecond},
 		"silence timeout 1ns": {Endpoints: []string{"a:1"}, SilenceTimeout: 1},
 		"max pending -1":      {Endpoints: []string{"a:1"}, MaxPending: -1},
@@ -478,7 +478,7 @@ func TestNoAnswerForWantOfALeader(t *testing.T) {
 				}
 			}
 		})
-		if err := ask(); !strings.Contains(err.Error(), "knows of no leader") {
+		if err := ask(); !strings.Contains(err.Error(), "which has no leader") {
 			t.Errorf("%v: does not say that there is no leader", err)
 		}
 	})

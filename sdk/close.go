@@ -20,12 +20,12 @@ import (
 // closeGrace is how long Close waits for running functions, and for the cell to acknowledge the end of the client's sessions.
 const closeGrace = time.Second
 
-// Close closes the client's sessions, which releases their locks, and ends everything else: calls under way fail with
-// ErrClosed. It waits for at most a second, and the client's goroutines have ended when it returns.
+// Close closes the client and its sessions, which releases their locks, including idle cached locks. Pending calls
+// fail with ErrClosed. Close waits for at most a second, and the client's goroutines have exited when it returns.
 //
-// Close cancels the contexts of the functions that [Client.Do] and [Client.Lead] are running. The lock or leadership of a
-// function that returns within that second is released. If a function still runs after it, its lock stays held until
-// Config.SessionTTL expires. Close may be called from inside such a function.
+// Close cancels the contexts of running [Client.Do] and [Client.Lead] functions. If such a function returns within
+// that second, its lock or leadership is released. Otherwise its lock stays held until Config.SessionTTL expires.
+// Close may be called from inside such a function.
 func (c *Client) Close() error {
 	c.mu.Lock()
 	if c.closing {
@@ -74,12 +74,13 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// Close ends the session and releases its locks. The session is over for its user at once. Close returns when the cell has
-// acknowledged the end, and may be called again to keep waiting. If ctx ends first, the request continues in the background
-// until the session would have expired anyway. Closing a session that is already over is no error.
+// Close ends the session and releases its locks. The caller must treat the session as ended immediately. Close
+// returns when the cluster acknowledges the request. If ctx is done first, the request continues in the background
+// until the session would have expired, and calling Close again resumes the wait. Closing a session that has
+// already ended is not an error.
 //
-// While functions of [Client.Do] or [Client.Lead] run under the session's locks, the cell keeps the session until they return
-// or its TTL expires. Close waits for them for at most a second.
+// While [Client.Do] or [Client.Lead] functions run under the session's locks, the cluster keeps the session until
+// they return or its TTL expires. Close waits for them for at most a second.
 func (s *Session) Close(ctx context.Context) error {
 	c := s.all
 	c.mu.Lock()
@@ -100,7 +101,7 @@ func (s *Session) Close(ctx context.Context) error {
 				return nil
 			}
 		case <-ctx.Done():
-			return &waitError{op: "close session", name: s.id.String(), ctx: causeOf(ctx), reason: c.conns.trouble(), note: "it goes on in the background"}
+			return &waitError{op: "close session", name: s.id.String(), ctx: causeOf(ctx), reason: c.conns.trouble(), note: "the request continues in the background"}
 		}
 	}
 }

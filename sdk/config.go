@@ -14,13 +14,12 @@ import (
 	"github.com/conch-lock/conch/bounds"
 )
 
-// Bounds of what a client accepts.
+// Limits and default of a session's TTL.
 const (
-	// MinTTL and MaxTTL bound the time to live of a session. A value outside
-	// is refused and never silently changed.
+	// MinTTL and MaxTTL are the limits of a session's time to live. A TTL outside them is rejected, never adjusted.
 	MinTTL = 500 * time.Millisecond
 	MaxTTL = 24 * time.Hour
-	// DefaultTTL is the time to live of a session without WithTTL.
+	// DefaultTTL is the TTL of a session that is opened without WithTTL.
 	DefaultTTL = 10 * time.Second
 
 	defaultCell           = "default"
@@ -32,67 +31,60 @@ const (
 	maxEndpoints = 64
 )
 
-// Config says which cell a client talks to and how. Only Endpoints is needed.
+// Config configures a Client. Only Endpoints is required.
 type Config struct {
-	// Endpoints are host:port addresses of the client ports of nodes of the
-	// cell, 1 to 64, tried in turn. One that can be reached is enough: the client
-	// learns the address of the leader and moves there.
+	// Endpoints lists 1 to 64 client addresses (host:port) of nodes, which are tried in order. One reachable node is
+	// enough: the client discovers the leader and connects to it.
 	Endpoints []string
-	// Cell is the cell's name; empty: "default".
+	// Cell selects a cell, one of the cluster's independent Raft groups. The default is "default".
 	Cell string
-	// TLS makes connections TLS; nil: plain TCP. Without a ServerName the
-	// host of the endpoint is verified.
+	// TLS enables TLS. If it is nil, the client uses plain TCP. If ServerName is empty, the certificate is verified
+	// against the endpoint's host.
 	TLS *tls.Config
-	// GetTLS replaces TLS: the client calls it for each connection, and so uses renewed
-	// certificates and authorities.
+	// GetTLS overrides TLS. The client calls it for each connection, so it can return renewed certificates and CAs.
 	GetTLS func() *tls.Config
-	// CredentialFile names the file with the access token by which the cell knows this client, or
-	// one (JWT) of an issuer that the cell trusts. It is read at each connection, and again before
-	// the credential expires, so that it can be replaced. Other users of the machine must not be
-	// able to read it.
+	// CredentialFile is the path of a file that contains the client's access token, or a JWT from a trusted issuer.
+	// The client reads the file for each connection and again before the credential expires, so you can rotate it. The
+	// file must not be world-readable.
 	CredentialFile string
-	// GetCredential replaces CredentialFile: the client calls it when it would read the file.
+	// GetCredential overrides CredentialFile. The client calls it whenever it would read the file.
 	GetCredential func() (string, error)
-	// CredentialExpires is called once when the access token has to be replaced soon: 14 days or a third of its time
-	// are left. [Client.Close] waits for it. Logger gets a warning, too.
+	// CredentialExpires is called once when the access token is about to expire: when less than 14 days, and less than
+	// a third of its lifetime, remain. The client also logs a warning. [Client.Close] waits for the call to return.
 	CredentialExpires func(at time.Time)
-	// PlainCredential allows sending the credential to another machine without TLS, where the
-	// network can read it.
+	// PlainCredential allows sending the credential to another machine without TLS, which exposes it to the network.
 	PlainCredential bool
-	// Name is shown to operators as the label client of sessions and their claims; at most 128 bytes.
+	// Name identifies the client to operators. It becomes the "client" label of its sessions and locks. The limit is
+	// 128 bytes.
 	Name string
-	// Operator names the person, such as root@host, in the history when this client
-	// ends a lock or session of another. At most 128 bytes.
+	// Operator names the person, such as root@host, who is recorded in the history when this client breaks a lock or
+	// ends another client's session. The limit is 128 bytes.
 	Operator string
-	// Logger gets connection changes and lost sessions; the zero value is silent.
+	// Logger logs connection changes and lost sessions. The zero value logs nothing.
 	Logger zerolog.Logger
-	// Slog replaces Logger. Its handler must not call the client, which waits for it.
+	// Slog overrides Logger. Its handler must not call the client, because the client waits for the handler.
 	Slog *slog.Logger
 
-	// DialTimeout bounds Dial, and later each attempt to connect; default 5 s.
+	// DialTimeout is the timeout of Dial and of each later connection attempt. The default is 5 s.
 	DialTimeout time.Duration
-	// SilenceTimeout is how long a connection may be silent although an
-	// answer is due before it is given up and another endpoint is tried;
-	// default 1.5 s, at least 100 ms.
+	// SilenceTimeout is how long the client waits on a silent connection for an expected response before it tries
+	// another endpoint. The default is 1.5 s, and the minimum is 100 ms.
 	SilenceTimeout time.Duration
-	// SessionTTL is the time to live of the session that Do opens; default 10 s.
+	// SessionTTL is the TTL of the session that Do and Lead share. The default is 10 s.
 	SessionTTL time.Duration
-	// MaxPending bounds the requests that await their first answer; further
-	// calls wait for room until their context ends. Default 4096.
+	// MaxPending limits the number of requests that are waiting for their first response. Further calls block until a
+	// slot is free or their context is done. The default is 4096.
 	MaxPending int
-	// WatchBuffer bounds the batches of changes that one watch keeps for its
-	// consumer; default 1024.
+	// WatchBuffer is the maximum number of event batches that each watch buffers. The default is 1024.
 	WatchBuffer int
-	// IgnoreLeader keeps the client from connecting to the address of the leader
-	// that the cell reports, or to the nodes of its cell that another node names, for use behind a proxy.
+	// IgnoreLeader makes the client connect only to Endpoints. It then follows no redirect to the leader or to the
+	// nodes that host its cell. Set it behind a proxy.
 	IgnoreLeader bool
 
-	// Dial connects to an endpoint instead of a TCP dialer; TLS is put on top
-	// of what it returns. For tunnels and tests.
+	// Dial replaces the TCP dialer, for tunnels and tests. TLS, if enabled, runs over the returned connection.
 	Dial func(ctx context.Context, endpoint string) (net.Conn, error)
-	// Now reads a clock that never goes back and counts the time in which
-	// the machine is suspended, from any starting point. Default on Linux:
-	// CLOCK_BOOTTIME. For tests.
+	// Now replaces the client's clock, for tests. The clock must be monotonic and keep counting while the machine is
+	// suspended; its origin does not matter. The default on Linux is CLOCK_BOOTTIME.
 	Now func() time.Duration
 }
 
@@ -100,21 +92,21 @@ type Config struct {
 // field that is wrong and what is allowed.
 func (c Config) withDefaults() (Config, error) {
 	if len(c.Endpoints) == 0 || len(c.Endpoints) > maxEndpoints {
-		return c, invalid("dial", "", "config: %d endpoints: 1 to %d are allowed", len(c.Endpoints), maxEndpoints)
+		return c, invalid("dial", "", "config: got %d endpoints: must be between 1 and %d", len(c.Endpoints), maxEndpoints)
 	}
 	seen := make(map[string]bool, len(c.Endpoints))
 	for _, e := range c.Endpoints {
 		host, port, err := net.SplitHostPort(e)
 		if err != nil || host == "" || port == "" {
-			return c, invalid("dial", "", "config: endpoint %q: want host:port", e)
+			return c, invalid("dial", "", "config: invalid endpoint %q: must be host:port", e)
 		}
 		if seen[e] {
-			return c, invalid("dial", "", "config: endpoint %q is named twice", e)
+			return c, invalid("dial", "", "config: endpoint %q is listed twice", e)
 		}
 		seen[e] = true
 	}
 	if len(c.Name) > 128 {
-		return c, invalid("dial", "", "config: name of %d bytes: at most 128 are allowed", len(c.Name))
+		return c, invalid("dial", "", "config: name has %d bytes: must be at most 128", len(c.Name))
 	}
 	if c.Cell == "" {
 		c.Cell = defaultCell
@@ -134,7 +126,7 @@ func (c Config) withDefaults() (Config, error) {
 			*d.value = d.dflt
 		}
 		if *d.value < d.least || *d.value > d.most {
-			return c, invalid("dial", "", "config: %s %v: %v to %v are allowed", d.name, *d.value, d.least, d.most)
+			return c, invalid("dial", "", "config: invalid %s %v: must be between %v and %v", d.name, *d.value, d.least, d.most)
 		}
 	}
 	for _, n := range []struct {
@@ -149,11 +141,11 @@ func (c Config) withDefaults() (Config, error) {
 			*n.value = n.dflt
 		}
 		if *n.value < 1 || *n.value > 1<<20 {
-			return c, invalid("dial", "", "config: %s %d: 1 to %d are allowed", n.name, *n.value, 1<<20)
+			return c, invalid("dial", "", "config: invalid %s %d: must be between 1 and %d", n.name, *n.value, 1<<20)
 		}
 	}
 	if len(c.Operator) > bounds.Operator || !utf8.ValidString(c.Operator) {
-		return c, invalid("dial", "", "config: the operator has %d bytes: at most %d bytes of UTF-8 are allowed", len(c.Operator), bounds.Operator)
+		return c, invalid("dial", "", "config: invalid operator (%d bytes): must be at most %d bytes of UTF-8", len(c.Operator), bounds.Operator)
 	}
 	if c.GetTLS == nil {
 		fixed := c.TLS
@@ -170,7 +162,7 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Now == nil {
 		now, err := bootClock()
 		if err != nil {
-			return c, fmt.Errorf("dial: read the clock that counts suspension: %w", err)
+			return c, fmt.Errorf("dial: read the suspend-aware clock: %w", err)
 		}
 		c.Now = now
 	}

@@ -20,7 +20,7 @@ const maxCredential = 16 << 10
 func readCredential(path string) (string, error) {
 	f, err := os.Open(path)
 	if err != nil && isCredential(path) {
-		return "", errors.New("read the credential: the name of a file is needed, and this is the credential itself: write it to a file that only you can read")
+		return "", errors.New("read the credential: expected a file name, but got the credential itself: write it to a file that only you can read")
 	}
 	if err != nil {
 		return "", fmt.Errorf("read the credential: %w", err)
@@ -31,7 +31,7 @@ func readCredential(path string) (string, error) {
 		return "", fmt.Errorf("read the credential: %w", err)
 	}
 	if open := info.Mode().Perm() & 0o007; runtime.GOOS != "windows" && info.Mode().IsRegular() && open != 0 && (open != 0o004 || !isHandedOut(path, f)) {
-		return "", fmt.Errorf("read the credential: every user of this machine may read or write %s: chmod 600 %[1]s", path)
+		return "", fmt.Errorf("read the credential: %s is readable or writable by all users: run chmod 600 %[1]s", path)
 	}
 	b, err := io.ReadAll(io.LimitReader(f, maxCredential+1))
 	if err != nil {
@@ -42,7 +42,7 @@ func readCredential(path string) (string, error) {
 	}
 	text := strings.TrimSpace(strings.TrimPrefix(string(b), "\ufeff")) // some editors begin a file with this mark
 	if text == "" || len(b) > maxCredential {
-		return "", fmt.Errorf("read the credential: %s has %d bytes: one credential of at most %d is needed", path, len(b), maxCredential)
+		return "", fmt.Errorf("read the credential: %s has %d bytes: it must contain one credential of at most %d bytes", path, len(b), maxCredential)
 	}
 	return text, nil
 }
@@ -60,10 +60,11 @@ func (e *credentialError) Unwrap() error { return e.error }
 // Is finds ErrUnauthenticated.
 func (e *credentialError) Is(target error) bool { return target == ErrUnauthenticated }
 
-// Credential reads the credential of this configuration; empty: there is none. It fails for a
-// connection to another machine without TLS, unless PlainCredential allows that; conn may be nil.
-// It is for programs that call a node over HTTP with the header "Authorization: Bearer …": a
-// [Client] does all this itself.
+// Credential returns the configured credential, or "" if there is none. It fails if conn leads to another machine
+// without TLS, unless PlainCredential is set. conn may be nil.
+//
+// Use it to fill the "Authorization: Bearer" header of your own HTTP requests. A [Client] sends the credential
+// automatically.
 func (c *Config) Credential(conn net.Conn) (text string, err error) {
 	switch {
 	case c.GetCredential != nil:
@@ -75,7 +76,7 @@ func (c *Config) Credential(conn net.Conn) (text string, err error) {
 		return "", err
 	}
 	if conn != nil && !c.mayShow(conn) {
-		return "", errors.New("the credential is not sent in plain text to another machine: use TLS, or allow it with PlainCredential (conch: --insecure)")
+		return "", errors.New("refusing to send the credential to another machine in plain text: use TLS, or set PlainCredential (conch: --insecure)")
 	}
 	return text, nil
 }

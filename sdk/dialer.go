@@ -52,7 +52,7 @@ func (d *dialer) open(ctx context.Context, endpoint string) (*link.Link, error) 
 		Refusal: func(op string, e *api.Error) error { return fromWire(op, "", e) },
 	})
 	if err != nil && ctx.Err() != nil {
-		return nil, fmt.Errorf("no answer to the greeting: %w", causeOf(ctx))
+		return nil, fmt.Errorf("no response to the handshake: %w", causeOf(ctx))
 	}
 	return l, err
 }
@@ -248,7 +248,7 @@ func (d *dialer) failed(ctx context.Context, endpoint string, err error) {
 		if d.failures[endpoint] != nil {
 			return // cut short: the reason of an earlier attempt says more
 		}
-		err = fmt.Errorf("no answer in time: %w", err)
+		err = fmt.Errorf("no response in time: %w", err)
 	}
 	d.noteFailure(endpoint, err)
 	d.log.Debug("cannot connect", "endpoint", endpoint, "error", err)

@@ -25,16 +25,15 @@ type opening struct {
 	err  error         // why it failed, for all callers that wait; valid once it is over
 }
 
-// Do acquires the lock, runs fn and releases the lock. The context of fn ends with
-// ctx, and when the lock is lost, with the reason as its cause; fn must then stop
-// writing at once.
+// Do acquires a lock, runs fn, and releases the lock. The context passed to fn is canceled when ctx is done or the
+// lock is lost, and context.Cause returns the reason. fn must then stop writing immediately.
 //
-// Do returns why the lock was not acquired, or the error of fn. If the lock was lost
-// while fn ran, the error also has the reason, even if fn returned nil: fn may have
-// run beside another holder, unless the resource checked the token.
+// Do returns the error from acquiring the lock, or the error from fn. If the lock was lost while fn ran, the error
+// also wraps the reason for the loss, even if fn returned nil. In that case fn may have overlapped with another
+// holder, unless the resource checked the fencing token.
 //
-// All calls of Do and Lead share one session with Config.SessionTTL, which is opened
-// by the first and again after it was lost.
+// All calls of Do and Lead share one session, whose TTL is Config.SessionTTL. The client opens it on first use, and
+// opens a new one if it is lost.
 func (c *Client) Do(ctx context.Context, name string, fn func(ctx context.Context, token Token) error, opts ...LockOption) error {
 	const op = "lock"
 	var o lockOptions
@@ -68,8 +67,8 @@ func (c *Client) Do(ctx context.Context, name string, fn func(ctx context.Contex
 
 type lockKey struct{}
 
-// HeldLock finds the lock in the context that [Client.Do] hands to its function, or in one that descends from it: to learn which
-// one [Or] got, to proclaim a value, or to read how the predecessor ended.
+// HeldLock returns the lock from the context that [Client.Do] passes to its function, or from a derived context.
+// Use it to see which lock [Or] acquired, to set the lock's value, or to check how the previous holder ended.
 func HeldLock(ctx context.Context) (l *Lock, ok bool) {
 	l, ok = ctx.Value(lockKey{}).(*Lock)
 	return l, ok
@@ -140,35 +139,30 @@ const (
 	leadSettled = 30 * time.Second
 )
 
-// ErrStop ends [Client.Lead] when the function returns it, or an error that
-// wraps it.
+// ErrStop makes [Client.Lead] return. The function may return it directly or wrapped.
 var ErrStop = errors.New("stop leading")
 
-// Lead is the loop of a worker that must run once: it stands in the election
-// until it leads, runs fn while it leads, and stands again, until the context
-// ends or fn is done.
+// Lead runs a singleton worker. It campaigns in an election, runs fn while it is the leader, and campaigns again,
+// until ctx is done or fn has finished its work.
 //
-// The context of fn ends with ctx and when the leadership is lost, with the reason
-// as its cause; fn must then stop writing at once. [LeadershipOf] finds the
-// leadership in it, to proclaim, to hand over, or to read how the predecessor
-// ended. Lead always waits for fn to return, and never runs it twice at a time. The
-// result of fn decides:
+// The context passed to fn is canceled when ctx is done or the leadership is lost, and context.Cause returns the
+// reason. fn must then stop writing immediately. It can call [LeadershipOf] to set the value, transfer the
+// leadership, or check how the previous leader ended. Lead always waits for fn to return, and never runs two calls
+// of fn concurrently. What happens next depends on the result of fn:
 //
-//   - nil, while it leads: the work is done. Lead resigns and returns nil.
+//   - nil, while still the leader: the work is done. Lead resigns and returns nil.
 //   - ErrStop, or an error that wraps it: Lead resigns and returns that error.
-//   - any other error, while it leads: Lead resigns, so that another candidate
-//     can try, and stands again after a pause.
-//   - any result, after the leadership was lost or given up by fn: Lead stands
-//     again after a pause.
+//   - Any other error, while still the leader: Lead resigns so that another candidate can try, and campaigns again
+//     after a backoff.
+//   - Any result, after the leadership was lost or fn gave it up: Lead campaigns again after a backoff.
 //
-// The pauses have jitter and grow from 100 ms to 15 s while leaderships last
-// less than 30 s. When ctx ends, Lead resigns and returns an error in which
-// errors.Is finds that of the context. It also returns when another attempt would
-// fail, too: if an option is out of bounds or does not fit the election, if the wait
-// given with [WithWait] ran out, and if the client is closed.
+// The backoff has jitter, and grows from 100 ms to 15 s as long as each term lasts less than 30 s. When ctx is
+// done, Lead resigns and returns an error that wraps the context's error. Lead also returns if a retry cannot
+// succeed: an option is invalid or conflicts with the election, the [WithWait] timeout has expired, or the client
+// is closed.
 //
-// [WithValue] gives the value to stand with. All calls of Lead and Do
-// share one session with Config.SessionTTL.
+// [WithValue] sets the candidate's value. All calls of Lead and Do share one session, whose TTL is
+// Config.SessionTTL.
 func (c *Client) Lead(ctx context.Context, name string, fn func(ctx context.Context, token Token) error, opts ...CampaignOption) error {
 	pause := newBackoff(leadPause, leadPauseMost)
 	for {
@@ -183,7 +177,7 @@ func (c *Client) Lead(ctx context.Context, name string, fn func(ctx context.Cont
 			pause.Reset()
 		}
 		wait := pause.NextBackOff()
-		c.log.Info("standing again", "election", name, "pause", wait, "error", err)
+		c.log.Info("campaigning again", "election", name, "pause", wait, "error", err)
 		rest(ctx, wait)
 	}
 }
@@ -250,8 +244,8 @@ func unlessContext(ctx context.Context, err error) error {
 
 type leadershipKey struct{}
 
-// LeadershipOf finds the leadership in the context that [Client.Lead] hands to
-// its function, or in one that descends from it.
+// LeadershipOf returns the leadership from the context that [Client.Lead] passes to its function, or from a derived
+// context.
 func LeadershipOf(ctx context.Context) (l *Leadership, ok bool) {
 	l, ok = ctx.Value(leadershipKey{}).(*Leadership)
 	return l, ok

@@ -1,4 +1,4 @@
-// Package sdk is the Go client of Conch, a distributed lock service.
+// Package sdk is the Go client of Conch, a distributed lock and leader election service.
 //
 //	client, err := sdk.Dial(ctx, sdk.Config{Endpoints: []string{"127.0.0.1:7654"}}) // conch dev runs there
 //	if err != nil {
@@ -13,78 +13,97 @@
 //		return err
 //	}
 //
-// # What is not guaranteed
+// # Terms
 //
-// That a paused client notices in time. A process that is stopped, swapped out
-// or starved may continue after its session has ended and another client was
-// granted the lock, and may write before it looks at its clock. No client
-// library can prevent that. The token prevents the damage: every grant carries
-// a larger number than all earlier grants, and the resource must refuse a
-// number smaller than the largest that it has seen. Package sdk/fence does that
-// check for resources written in Go and for SQL databases.
+//   - A session is a lease that owns locks. The client renews it in the background, and the cluster releases its
+//     locks when it expires.
+//   - A fencing token is a number that increases each time a lock is acquired.
+//   - A tenure is the time for which one holder has a lock, or one leader leads.
+//   - A lock delay keeps a lock unavailable after its holder has lost it, so that the holder has time to stop.
+//   - A revision is a counter that increases with every change to locks, elections or keys.
+//   - A cell is one of the independent Raft groups of a cluster. Most clusters have only the cell "default". A
+//     client uses one cell, which this documentation calls "the cluster" unless the difference matters.
 //
 // # What is guaranteed
 //
-// [Lock.Err], [Lock.Done] and [Lock.Context] report the end of a lock before the
-// cell grants it to another client. The client's deadline counts from when a
-// keep-alive was sent, the cell's from when it arrived, and the client also gives
-// up a tenth of the TTL earlier. A nil error of [Session.Lock] means that the lock
-// is held. A request whose reply was lost is repeated under its own number and
-// takes effect once. A cancelled call leaves no waiter behind.
+// When a session expires, [Lock.Err], [Lock.Done] and [Lock.Context] report the loss of its locks before the
+// cluster grants them to another client. The client counts the TTL from sending a keep-alive, and the cluster
+// counts it from receiving that keep-alive. The client also gives up 10% of the TTL early.
 //
-// # How to use it
+// If [Session.Lock] returns a nil error, the lock is held. A session's request is retried if its response is lost,
+// and takes effect exactly once. A canceled call leaves no waiter in the queue. Locks are granted in request order;
+// see [Session.Lock] for the one exception.
 //
-//  1. [Dial] a [Client] with the endpoints of any nodes of the cell. It keeps
-//     one connection, whatever the number of sessions, locks and watches.
-//  2. Open a session with [Client.NewSession]. It is kept alive in the
-//     background until it is closed or lost.
-//  3. Take locks with [Session.Lock] and [Session.TryLock], pass [Lock.Token]
-//     to the resource, stop when [Lock.Done] is closed, and [Lock.Unlock].
+// # What is not guaranteed
 //
-// [Client.Do] does 2 and 3 around a function. [Or] takes the first free one of several
-// locks, [KeepFor] keeps a lock in the client between uses, and [Lock.Proclaim] leaves
-// a value for the next holder.
+// A paused client may not notice in time that it has lost a lock. A process that is stopped, swapped out or starved
+// of CPU can resume after another client has acquired the lock, and write before it checks its clock. No client
+// library can prevent that.
 //
-// # Elections
+// A holder also learns only after a delay that an operator has broken its lock or ended its session. Until then, a
+// cached lock ([KeepFor]) can even start new tenures, with tokens lower than the next holder's.
 //
-// An election is an exclusive lock with observers: its leader has a token like
-// the holder of a lock, and a value that every client can see.
+// Fencing tokens make both cases safe. Each holder gets a higher token than all earlier holders, and the protected
+// resource must reject a token that is lower than the highest it has seen. Package sdk/fence implements this check
+// for Go code and SQL databases.
 //
-//   - [Session.Campaign] stands as a candidate and waits to lead. A
-//     [Leadership] is a grant like a [Lock], with the same guarantees. It can
-//     proclaim another value, resign, and hand over to a named candidate.
-//     [Leadership.Predecessor] has how the last leader ended and its last value.
-//   - [Client.Lead] is the loop of a worker of which exactly one must run: it
-//     stands, runs a function while it leads, and stands again.
-//   - [Client.Observe] and [Client.ObservePrefix] yield every leader in order,
-//     without gaps or repetitions, and check this by the number of each
-//     leader's term.
+// # Acquiring locks
+//
+//  1. [Dial] a [Client] with the endpoints of any nodes. It uses one connection for all sessions, locks and
+//     watches, and any number of goroutines can share it.
+//  2. Open a session with [Client.NewSession]. The client keeps it alive until it is closed or lost.
+//  3. Acquire a lock with [Session.Lock] or [Session.TryLock], and pass [Lock.Token] to the resource. Stop working
+//     if [Lock.Done] is closed. Release the lock with [Lock.Unlock].
+//
+// [Client.Do] performs steps 2 and 3 around a function. [Or] acquires the first free lock of several, [KeepFor]
+// caches a lock in the client, and [Lock.Proclaim] leaves a value for the next holder.
+//
+// These combinations are rejected with [ErrInvalid]:
+//
+//   - [Shared] with [Permits]
+//   - [And] with [Or]
+//   - [AtLeast] or [Lock.Proclaim] with Shared or Permits
+//   - [KeepFor] with And, Or, Permits, AtLeast or [AtMost]
+//
+// # Leader election
+//
+// An election is an exclusive lock that clients can observe. Its leader has a fencing token, and a value that every
+// client can read.
+//
+//   - [Session.Campaign] blocks until the caller is elected. The resulting [Leadership] has the same guarantees as
+//     a [Lock]. The leader can change its value, resign, or transfer the leadership to a chosen candidate.
+//     [Leadership.Predecessor] reports how the previous leader ended, and its last value.
+//   - [Client.Lead] runs a singleton worker: it campaigns, runs a function while it is the leader, and campaigns
+//     again.
+//   - [Client.Observe] and [Client.ObservePrefix] yield every leader in order, without gaps or duplicates. They
+//     verify this with the term numbers.
 //
 // # Contexts
 //
-// The context of a call limits how long that call waits, and nothing else. It
-// does not end the session, the lock that was acquired under it, or a release
-// that was begun: these continue in the background until the cell has
-// acknowledged them or the session is over.
+// The context of a call limits only how long that call waits. Canceling it does not end the session or release an
+// acquired lock. A release that has started continues in the background until the cluster acknowledges it or the
+// session ends.
 //
 // # Losing a session
 //
-// A session is [Healthy] while keep-alives are acknowledged, in [Jeopardy] when
-// the connection is gone or half of the safe time has passed without an
-// acknowledgement, and [Lost] for good when it is over. [Session.States]
-// reports each change, so that an application can finish or save its work in
-// jeopardy, while the lock is still its own.
+// A session is [Healthy] while its keep-alives are acknowledged. It is in [Jeopardy] when the connection is lost,
+// or after 45% of the TTL without an acknowledgement. It is [Lost] once it has ended. [Session.States] reports each
+// change, so an application can finish or save its work while it is in jeopardy and still holds its locks.
 //
-// A client whose keep-alives are not acknowledged tries another node while it
-// keeps the first connection, and moves only if the first stays silent. The cause
-// may be a node that is cut off or a slow cell, and a move on every delay could
-// end a short session.
+// If keep-alives are not acknowledged, the client connects to a second node, and switches only if the first node
+// stays silent. It cannot tell a partitioned node from a slow cluster, and switching on every delay could cost it a
+// session with a short TTL.
+//
+// # Closing
+//
+// [Client.Close] cancels running [Client.Do] and [Client.Lead] functions, and waits for at most a second. If a
+// function is still running after that, its lock stays held until the TTL expires. To hand over immediately, cancel
+// the context and wait for Do or Lead to return before you call Close.
 //
 // # Errors
 //
-// Refusals of the cell are [*Error] values with the holder of the lock, its token
-// and the time of the grant. errors.Is finds the sentinels of this package in
-// them ([ErrHeld], [ErrWaitTimedOut], [ErrSessionExpired], …).
-// [ErrUnknownOutcome] means that a request which cannot be repeated safely was
-// under way when its connection broke: it may or may not have happened.
+// A rejected request returns an [*Error]. If the lock is held, the error includes the holder, its token and the
+// time at which it acquired the lock. Use errors.Is to test for [ErrHeld], [ErrWaitTimedOut], [ErrSessionExpired]
+// and the other sentinel errors. [ErrUnknownOutcome] means that the connection broke during a request that is not
+// safe to retry, so the request may or may not have taken effect.
 package sdk

@@ -9,13 +9,13 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// Elections lists the elections that ElectionPages yields.
+// Elections returns all results of [Client.ElectionPages] in one slice.
 func (c *Client) Elections(ctx context.Context, prefix string) ([]ElectionInfo, error) {
 	return all(c.ElectionPages(ctx, prefix))
 }
 
-// ShowElection returns one election with its leader and its candidates.
-// ErrNotFound: it never had a leader, or that is forgotten.
+// ShowElection returns an election with its leader and candidates. It returns ErrNotFound if the election never had
+// a leader, or its record has been compacted.
 func (c *Client) ShowElection(ctx context.Context, name string) (ElectionInfo, error) {
 	if err := checkElection("show election", name); err != nil {
 		return ElectionInfo{}, err
@@ -29,14 +29,14 @@ func (c *Client) ShowElection(ctx context.Context, name string) (ElectionInfo, e
 	return electionInfoOf(resp.GetShowElection().GetElection(), time.Now()), nil
 }
 
-// ElectionHistory returns the newest limit tenures of an election, oldest first; a
-// limit of 0 means 1000.
+// ElectionHistory returns the most recent leaders of an election, oldest first. It returns at most limit entries,
+// or 1000 if limit is 0.
 func (c *Client) ElectionHistory(ctx context.Context, name string, limit int) (LeaderHistory, error) {
 	if err := checkElection("election history", name); err != nil {
 		return LeaderHistory{}, err
 	}
 	if limit < 0 || limit > 1<<31-1 {
-		return LeaderHistory{}, invalid("election history", name, "limit %d: 0 or more are allowed", limit)
+		return LeaderHistory{}, invalid("election history", name, "invalid limit %d: must not be negative", limit)
 	}
 	resp, err := c.calls.do(ctx, "election history", name, &api.Request{Op: &api.Request_ElectionHistory{ElectionHistory: &api.ElectionHistoryRequest{
 		Cell: c.cfg.Cell, Name: name, Limit: uint32(limit),
@@ -56,7 +56,8 @@ func (c *Client) ElectionHistory(ctx context.Context, name string, limit int) (L
 // they are given. ErrTokenMismatch: token is not the leader's, and nothing
 // happened. ErrUnknownOutcome: the connection broke; ShowElection shows whether it happened.
 
-// ProclaimAs replaces the value of the leader that has that token.
+// ProclaimAs sets the value of the leader with the given fencing token. It returns ErrTokenMismatch if the token is
+// not current, and ErrUnknownOutcome if the connection broke.
 func (c *Client) ProclaimAs(ctx context.Context, name string, token Token, value []byte) error {
 	if err := checkElection("proclaim", name); err != nil {
 		return err
@@ -70,21 +71,21 @@ func (c *Client) ProclaimAs(ctx context.Context, name string, token Token, value
 	return err
 }
 
-// ResignElection ends the leadership that has that token, as broken; the leader
-// learns of it, with the reason. ErrTokenMismatch and ErrUnknownOutcome as for
-// ProclaimAs.
+// ResignElection forcibly ends the leadership with the given fencing token. The leader gets ErrBroken with the
+// reason. If that leader has already ended, the call ends its remaining [AtLeast] time. ErrTokenMismatch and
+// ErrUnknownOutcome mean the same as for ProclaimAs.
 func (c *Client) ResignElection(ctx context.Context, name string, token Token, reason string) error {
 	return c.resign(ctx, name, 0, token, reason)
 }
 
-// ResignAs ends the leadership of a session as released, in its name: it is for
-// what acts for the leader and does not have its [Session], such as a command
-// that it runs. The leader learns of it: its Err is ErrResigned. ErrNotHolder: the
-// session does not lead with that token, and nothing happened;
-// ErrUnknownOutcome as for ProclaimAs.
+// ResignAs resigns on behalf of a leader, which counts as a normal release. It is for code that acts for the leader
+// but does not have its [Session], such as a child process. The leader's Err then returns ErrResigned.
+//
+// ResignAs returns ErrNotHolder, and changes nothing, if the session is not the leader with that token. It returns
+// ErrUnknownOutcome if the connection broke.
 func (c *Client) ResignAs(ctx context.Context, name string, session SessionID, token Token, reason string) error {
 	if session == 0 {
-		return invalid("resign", name, "the session is missing: 0 is no session")
+		return invalid("resign", name, "the session is missing: its ID must not be 0")
 	}
 	return c.resign(ctx, name, session, token, reason)
 }
@@ -102,12 +103,12 @@ func (c *Client) resign(ctx context.Context, name string, session SessionID, tok
 	return err
 }
 
-// TransferElection hands the leadership that has that token to a candidate that
-// waits, named by its session, and returns the token of the new leader; the old
-// one learns of it, with the reason. The token is 0 when the old leader has a lock delay:
-// the candidate leads after it, if it still waits. ErrNotFound: there is no such
-// candidate, and nothing happened; ErrTokenMismatch and ErrUnknownOutcome as for
-// ProclaimAs.
+// TransferElection transfers the leadership with the given fencing token to the waiting candidate of session to,
+// and returns the new leader's token. The old leader is notified with the reason. If the old leader has a lock
+// delay, the returned token is 0, and the candidate is elected after the delay if it is still waiting.
+//
+// It returns ErrNotFound, and changes nothing, if there is no such candidate. ErrTokenMismatch and
+// ErrUnknownOutcome mean the same as for ProclaimAs.
 func (c *Client) TransferElection(ctx context.Context, name string, token Token, to SessionID, reason string) (Token, error) {
 	if err := checkElection("transfer", name); err != nil {
 		return 0, err
@@ -116,7 +117,7 @@ func (c *Client) TransferElection(ctx context.Context, name string, token Token,
 		return 0, err
 	}
 	if to == 0 {
-		return 0, invalid("transfer", name, "the candidate is missing: 0 is no session")
+		return 0, invalid("transfer", name, "the candidate is missing: its session ID must not be 0")
 	}
 	resp, err := c.calls.do(ctx, "transfer", name, &api.Request{Op: &api.Request_Transfer{Transfer: &api.TransferRequest{
 		Cell: c.cfg.Cell, Name: name, Token: uint64(token), To: uint64(to), Reason: reason, By: c.cfg.Operator,
@@ -127,45 +128,39 @@ func (c *Client) TransferElection(ctx context.Context, name string, token Token,
 	return Token(resp.GetTransfer().GetToken()), nil
 }
 
-// Value is the value that a leader proclaims: any bytes. In JSON it is a string.
+// Value is the value that a leader or lock holder sets. It can contain any bytes, and is a string in JSON.
 type Value []byte
 
-// MarshalJSON writes the value as text; bytes that are no UTF-8 are replaced.
+// MarshalJSON encodes the value as a string, and replaces invalid UTF-8.
 func (v Value) MarshalJSON() ([]byte, error) { return json.Marshal(string(v)) }
 
-// String is the value as text.
+// String returns the value as a string.
 func (v Value) String() string { return string(v) }
 
-// ElectionInfo describes an election. Times are those of the
-// cell's leader; use them for people, not for decisions.
+// ElectionInfo describes an election. Its times come from the Raft leader's clock, and are for display only.
 type ElectionInfo struct {
 	Name string `json:"name"`
-	// Term is the number of leaders that the election has had: 1 for the first,
-	// one more for each. Token is that of the newest.
+	// Term counts the leaders that the election has had, starting at 1. Token is the latest leader's fencing token.
 	Term  uint64 `json:"term"`
 	Token Token  `json:"token"`
-	// Leader is nil while there is none.
+	// Leader is nil if the election has no leader.
 	Leader *Leader `json:"leader"`
-	// Candidates are those that wait, in the order in which they will lead
-	// unless one of them pre-empts, cut at 1000; Elections leaves them out.
-	// CandidateCount counts them all.
+	// Candidates lists up to 1000 waiting candidates, in the order in which they will be elected unless one preempts
+	// the leader. Elections omits the list. CandidateCount is the total number.
 	Candidates     []Candidate `json:"candidates"`
 	CandidateCount int         `json:"candidate_count"`
-	// Revision is when the leader, or what it proclaims, changed last;
-	// CreateRevision is that of the first leader. Another one than before: the
-	// election was forgotten meanwhile, and terms began at 1 again.
+	// Revision is the revision at which the leader or its value last changed. CreateRevision is the revision at which
+	// the first leader was elected. If CreateRevision changes, the election's record was compacted and terms restarted
+	// at 1.
 	Revision       uint64 `json:"revision"`
 	CreateRevision uint64 `json:"create_revision"`
-	// Last is the tenure that ended last, nil when none has.
+	// Last describes the most recent leader that has ended, or is nil.
 	Last *Predecessor `json:"last"`
-	// AgingMillis is the time in which a waiting candidate gains one priority; 0: there
-	// is no leader.
+	// AgingMillis is how long a candidate must wait to gain one priority point. It is 0 if there is no leader.
 	AgingMillis int64 `json:"aging_ms"`
-	// PreemptedAt is when the leader will be pre-empted, unless something
-	// changes; nil: no candidate waits to.
+	// PreemptedAt is when the leader is due to be preempted. It is nil if no candidate is waiting to preempt it.
 	PreemptedAt *time.Time `json:"preempted_at"`
-	// DelayedUntil is when the lock delay of the last leader ends; until then no candidate leads. nil:
-	// no delay.
+	// DelayedUntil is when the previous leader's lock delay ends, or nil. No candidate is elected before then.
 	DelayedUntil *time.Time `json:"delayed_until"`
 }
 
@@ -176,70 +171,72 @@ type Leader struct {
 	Value   Value             `json:"value"`
 	Since   time.Time         `json:"since"`
 	Labels  map[string]string `json:"labels"`
-	// SinceRevision is the revision in which it began to lead.
+	// SinceRevision is the revision at which the leader was elected.
 	SinceRevision uint64 `json:"since_revision"`
 	Priority      int    `json:"priority"`
-	// TenureMillis is for how long from its beginning it is not pre-empted.
+	// TenureMillis is how long after its election the leader is protected from preemption.
 	TenureMillis int64 `json:"tenure_ms"`
-	// Until is when the cell ends its leadership, see [AtMost]; nil: it has no end.
+	// Until is when the leadership expires because of [AtMost], or nil.
 	Until *time.Time `json:"until,omitempty"`
-	// Identity opened the session, see [Holder].
+	// Identity is the identity that opened the session; see [Holder].
 	Identity string `json:"identity,omitempty"`
 }
 
-// Candidate is one that waits to lead.
+// Candidate is a session that is waiting to be elected.
 type Candidate struct {
 	Session SessionID `json:"session"`
 	Value   Value     `json:"value"`
-	// Position counts from 1, which is next.
+	// Position is the place in the queue; 1 is next.
 	Position int `json:"position"`
-	// Priority is the one that it stated, Effective the one that it has by waiting.
+	// Priority is the priority that the candidate requested. Effective includes the points that it has gained by
+	// waiting.
 	Priority  int       `json:"priority"`
 	Effective int       `json:"effective"`
 	Preempt   bool      `json:"preempt"`
 	Since     time.Time `json:"since"`
-	// Deadline is until when it waits; nil: for ever.
+	// Deadline is when the candidate's wait times out, or nil if it has no timeout.
 	Deadline *time.Time        `json:"deadline"`
 	Labels   map[string]string `json:"labels"`
 	Identity string            `json:"identity,omitempty"` // see [Holder]
 }
 
-// LeaderTenure is the time of one leader in the history of an election.
+// LeaderTenure is the entry for one leader in an election's history.
 type LeaderTenure struct {
 	Name    string            `json:"name"`
 	Term    uint64            `json:"term"`
 	Token   Token             `json:"token"`
 	Session SessionID         `json:"session"`
-	Value   Value             `json:"value"` // the last that it proclaimed
+	Value   Value             `json:"value"` // the leader's last value
 	Labels  map[string]string `json:"labels"`
-	// FromRevision is 0 and FromTime nil when its beginning is not kept any
-	// more, ToRevision is 0 and ToTime nil while it leads.
+	// FromRevision is 0 and FromTime is nil if the start has been compacted. ToRevision is 0 and ToTime is nil for the
+	// current leader.
 	FromRevision uint64     `json:"from_revision"`
 	ToRevision   uint64     `json:"to_revision"`
 	FromTime     *time.Time `json:"from_time"`
 	ToTime       *time.Time `json:"to_time"`
 	Ended        EndReason  `json:"ended"`
-	// Reason and By are the reason and the name that an operator gave for ending it.
+	// Reason and By are the operator's reason and name, if an operator ended the leadership.
 	Reason string `json:"reason,omitempty"`
 	By     string `json:"by,omitempty"`
-	// Identity opened the session, see [Holder]. It is kept when the session is over.
+	// Identity is the identity that opened the session; see [Holder]. It remains after the session has ended.
 	Identity string `json:"identity,omitempty"`
 }
 
-// LeaderHistory is the recorded tenures of an election, oldest first.
+// LeaderHistory lists the recorded leaders of an election, oldest first.
 type LeaderHistory struct {
 	Tenures []LeaderTenure `json:"tenures"`
-	// CompactedRevision: tenures that ended up to there may be missing.
+	// CompactedRevision is the revision up to which the history was compacted. Tenures that ended by then may be
+	// missing.
 	CompactedRevision uint64 `json:"compacted_revision"`
 	Revision          uint64 `json:"revision"`
 }
 
-// ElectionOf reads the record of an election that Range or Watch found in the
-// space Elections. It has the leader, not the candidates.
+// ElectionOf decodes a record that Range or Watch returned from the Elections space. The result includes the
+// leader, but not the candidates.
 func ElectionOf(kv KeyValue) (ElectionInfo, error) {
 	var e api.ElectionInfo
 	if err := e.UnmarshalVT(kv.Value); err != nil {
-		return ElectionInfo{}, fmt.Errorf("the value of key %q is not the record of an election: %w", shorten(kv.Key), err)
+		return ElectionInfo{}, fmt.Errorf("the value of key %q is not an election record: %w", shorten(kv.Key), err)
 	}
 	return electionInfoOf(&e, time.Now()), nil
 }

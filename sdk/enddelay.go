@@ -7,12 +7,12 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// EndDelay tells the cell that what ran under a lost lock has ended, so that the next claim need not wait for
-// the rest of the lock delay ([WithLockDelay]). Nothing that was protected by the lock may run any more. [Client.Do] does
-// it by itself.
+// EndDelay ends the lock delay ([WithLockDelay]) of a lost lock early, so that the next waiter can acquire it. Call
+// it only after all work that the lock protected has stopped. [Client.Do] calls it automatically.
 //
-// The delay stays if others have shared the lock and may still be running, and until all nodes of the cell support
-// this. ErrInvalid: the lock is still held. After the end of the session EndDelay returns the reason for that.
+// The delay remains if other holders shared the lock and may still be running. EndDelay has no effect until all
+// nodes are upgraded to support it. It returns ErrInvalid if the lock is still held, and the session's error if the
+// session has ended.
 func (l *Lock) EndDelay(ctx context.Context) error {
 	if l.othersMayRun() {
 		return nil
@@ -35,8 +35,8 @@ func (l *Lock) othersMayRun() bool {
 	return l.within != nil && l.check() != nil && l.release == nil && !l.within.stopped(l.grant, false)
 }
 
-// EndDelay is [Lock.EndDelay] for a lost leadership and its delay ([WithElectionDelay]). If no candidate waits, the delay ends
-// when this session stands again. [Client.Lead] does it by itself.
+// EndDelay is like [Lock.EndDelay], for the delay of a lost leadership ([WithElectionDelay]). If no candidate is
+// waiting, the delay ends when this session campaigns again. [Client.Lead] calls it automatically.
 func (l *Leadership) EndDelay(ctx context.Context) error {
 	err := l.endDelay(ctx, l.ended)
 	if !errors.Is(err, ErrNotHolder) {

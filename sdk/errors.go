@@ -10,11 +10,11 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// Code names the kind of a refusal or failure, as it crosses the wire:
-// "HELD", "NO_LEADER" and so on. The table is append-only.
+// Code is an error code of the wire protocol, such as "HELD" or "NO_LEADER". New codes may be added, but existing
+// codes never change.
 type Code string
 
-// The codes, with the meaning the wire contract gives them.
+// The error codes. The enum Code in api/conch.proto describes each one.
 const (
 	CodeInvalidArgument  Code = "INVALID_ARGUMENT"
 	CodeUnknownOutcome   Code = "UNKNOWN_OUTCOME"
@@ -44,113 +44,108 @@ const (
 	CodeClaimTransferred Code = "CLAIM_TRANSFERRED"
 	CodeAgingMismatch    Code = "AGING_MISMATCH"
 	CodeNotEnabled       Code = "NOT_ENABLED"
-	CodeNoQuorum         Code = "NO_QUORUM"      // of a change of members
-	CodeMemberRefused    Code = "MEMBER_REFUSED" // of a change of members
+	CodeNoQuorum         Code = "NO_QUORUM"      // only for membership changes
+	CodeMemberRefused    Code = "MEMBER_REFUSED" // only for membership changes
 	CodeClaimExpired     Code = "CLAIM_EXPIRED"
 	CodeUnauthenticated  Code = "UNAUTHENTICATED"
 	CodePermissionDenied Code = "PERMISSION_DENIED"
 	CodeDeadlock         Code = "DEADLOCK"
 	CodeCellElsewhere    Code = "CELL_ELSEWHERE"
-	CodeCellRefused      Code = "CELL_REFUSED" // of a change of a cell
+	CodeCellRefused      Code = "CELL_REFUSED" // only for creating, moving or deleting a cell
 )
 
-// The errors of this package. Find them with errors.Is.
+// The sentinel errors of this package. Test for them with errors.Is.
 var (
-	// ErrInvalid: an argument is malformed or out of bounds; nothing happened.
+	// ErrInvalid means that an argument is malformed or out of range. The request had no effect.
 	ErrInvalid = errors.New("invalid argument")
-	// ErrUnknownOutcome: the request may or may not have happened, and
-	// repeating it could make it happen twice, so it was not repeated.
+	// ErrUnknownOutcome means that the request may or may not have taken effect. The client did not retry it, because
+	// it could have taken effect twice.
 	ErrUnknownOutcome = errors.New("outcome unknown: it may or may not have happened")
-	// ErrNoLeader: the cell had no leader for as long as the call waited.
-	ErrNoLeader = errors.New("the cell has no leader")
-	// ErrOverloaded: the cell was too busy for the request for as long as the call waited.
-	ErrOverloaded = errors.New("the cell is overloaded")
-	// ErrUnavailable: the node was stopping or had not caught up.
+	// ErrNoLeader means that the cluster had no Raft leader for as long as the call waited.
+	ErrNoLeader = errors.New("the cluster has no leader")
+	// ErrOverloaded means that the cluster was too busy for as long as the call waited.
+	ErrOverloaded = errors.New("the cluster is overloaded")
+	// ErrUnavailable means that the node was shutting down or had not caught up.
 	ErrUnavailable = errors.New("the node is unavailable")
-	// ErrUnreachable: no endpoint could be reached; errors.As finds the
-	// [UnreachableError] that says why each failed.
+	// ErrUnreachable means that no endpoint could be reached. Use errors.As to get the [UnreachableError], which says
+	// why each one failed.
 	ErrUnreachable = errors.New("no endpoint could be reached")
-	// ErrClosed: the client was closed.
+	// ErrClosed means that the client was closed.
 	ErrClosed = errors.New("the client is closed")
-	// ErrCellNotFound: the cluster has no such cell.
+	// ErrCellNotFound means that the cluster has no such cell.
 	ErrCellNotFound = errors.New("no such cell")
-	// ErrCellElsewhere: other nodes have the cell. The client goes there by itself, unless [Config.IgnoreLeader] is set.
+	// ErrCellElsewhere means that other nodes host the cell. The client follows this redirect unless
+	// [Config.IgnoreLeader] is set.
 	ErrCellElsewhere = errors.New("the cell is on other nodes")
-	// ErrCellRefused: a cell cannot be created, moved or deleted so.
-	ErrCellRefused = errors.New("the change of the cell is refused")
+	// ErrCellRefused means that a cell cannot be created, moved or deleted as requested.
+	ErrCellRefused = errors.New("the cell change was rejected")
 
-	// ErrHeld: a try found the lock taken, or the election led.
+	// ErrHeld means that a non-blocking request found the lock held, or the election with a leader.
 	ErrHeld = errors.New("the lock is held")
-	// ErrDeadlock: the claim could never be granted while its caller keeps what it
-	// holds, directly or through other callers ([Error.Circle]). Nothing happened. Release
-	// that first, or pass [Reentrant].
-	ErrDeadlock = errors.New("the claim would wait for its own caller")
-	// ErrWaitTimedOut: the wait given with [WithWait] ran out.
-	ErrWaitTimedOut = errors.New("the wait for the lock ran out")
-	// ErrReleased: the lock was released by [Lock.Unlock].
+	// ErrDeadlock means that the request would wait for a lock that its own caller holds, directly or through other
+	// callers ([Error.Circle]). The request had no effect. Release the held lock first, or pass [Reentrant].
+	ErrDeadlock = errors.New("deadlock: the request would wait for its own caller")
+	// ErrWaitTimedOut means that the [WithWait] timeout expired.
+	ErrWaitTimedOut = errors.New("timed out waiting for the lock")
+	// ErrReleased means that the lock was released with [Lock.Unlock].
 	ErrReleased = errors.New("the lock was released")
-	// ErrBroken: an operator broke the grant, or ended the leadership.
+	// ErrBroken means that an operator broke the lock or ended the leadership.
 	ErrBroken = errors.New("the lock was broken by an operator")
-	// ErrHoldExpired: the time of [AtMost] is over.
-	ErrHoldExpired = errors.New("it was held for as long as it may be")
-	// ErrResigned: the leader resigned by [Leadership.Resign], or a command that it
-	// runs did, by [Client.ResignAs].
+	// ErrHoldExpired means that the maximum hold time ([AtMost]) has passed.
+	ErrHoldExpired = errors.New("the maximum hold time has passed")
+	// ErrResigned means that the leader resigned, through [Leadership.Resign] or [Client.ResignAs].
 	ErrResigned = errors.New("the leader resigned")
-	// ErrTransferred: the leadership went to another candidate: the leader
-	// handed it over, a candidate of higher priority pre-empted it, or an
-	// operator did it.
+	// ErrTransferred means that the leadership passed to another candidate, through a transfer by the leader or an
+	// operator, or through preemption.
 	ErrTransferred = errors.New("the leadership was handed over")
-	// ErrNotHolder: (lock, token) is not a grant of the session, or (election,
-	// token) not its leadership.
+	// ErrNotHolder means that the session does not hold the lock, or lead the election, with that token.
 	ErrNotHolder = errors.New("not the holder")
-	// ErrTokenMismatch: the token named is not the current one.
+	// ErrTokenMismatch means that the given fencing token is not the current one.
 	ErrTokenMismatch = errors.New("not the current token")
-	// ErrLockNotFound: the lock has no holder and no waiter. For LockHistory: it never
-	// had a holder, or its history is forgotten.
+	// ErrLockNotFound means that the lock has no holder and no waiter. From LockHistory, it means that the lock was
+	// never held, or that its history has been dropped.
 	ErrLockNotFound = errors.New("no such lock")
-	// ErrCapacityMismatch: the lock is in use with another capacity.
+	// ErrCapacityMismatch means that the semaphore is in use with a different capacity.
 	ErrCapacityMismatch = errors.New("the lock is in use with another capacity")
-	// ErrAgingMismatch: the election is in use with another aging interval.
+	// ErrAgingMismatch means that the election is in use with a different aging interval.
 	ErrAgingMismatch = errors.New("the election is in use with another aging interval")
-	// ErrLimitReached: a table or a queue of the cell is full, or a transaction
-	// asks for too much at once.
-	ErrLimitReached = errors.New("a limit of the cell is reached")
-	// ErrNoSpace: the state of the cell has reached its quota, or a node comes near its
-	// memory limit.
-	ErrNoSpace = errors.New("the cell has reached its quota")
+	// ErrLimitReached means that a server table or queue is full, or that a transaction is too large.
+	ErrLimitReached = errors.New("a server limit was reached")
+	// ErrNoSpace means that the cluster has reached its storage quota, or that a node is close to its memory limit.
+	ErrNoSpace = errors.New("the storage quota is exhausted")
 
-	// ErrSessionExpired: the client's own safe deadline passed without an
-	// acknowledged keep-alive, or the cell does not know the session.
+	// ErrSessionExpired means that no keep-alive was acknowledged before the session's deadline, or that the cluster
+	// no longer knows the session.
 	ErrSessionExpired = errors.New("the session expired")
-	// ErrSessionEnded: an operator ended the session.
+	// ErrSessionEnded means that an operator ended the session.
 	ErrSessionEnded = errors.New("the session was ended by an operator")
-	// ErrSessionClosed: the session was closed by [Session.Close] or with its client.
+	// ErrSessionClosed means that the session or its client was closed.
 	ErrSessionClosed = errors.New("the session is closed")
-	// ErrStalled: no progress was reported for too long; see [WithStall].
+	// ErrStalled means that no progress was reported in time; see [WithStall].
 	ErrStalled = errors.New("no progress was reported")
-	// ErrSessionNotFound: no such session: it is over or never was.
+	// ErrSessionNotFound means that the session has ended or never existed.
 	ErrSessionNotFound = errors.New("no such session")
 
-	// ErrNotFound: no such key, election, candidate or node.
+	// ErrNotFound means that there is no such key, election, candidate or node.
 	ErrNotFound = errors.New("not found")
-	// ErrCompacted: the history of that revision is gone; [Error.Revision] is
-	// the oldest one that is left.
+	// ErrCompacted means that the requested revision has been compacted. [Error.Revision] is the oldest available
+	// revision.
 	ErrCompacted = errors.New("that revision has been compacted")
-	// ErrCellReplaced: the cell was begun anew or restored from a backup, so that
-	// earlier revisions are not valid in it. errors.Is also finds ErrCompacted.
-	ErrCellReplaced = errors.New("the cell was begun anew or restored from a backup")
-	// ErrFutureRevision: that revision has not happened yet.
-	ErrFutureRevision = errors.New("that revision has not happened yet")
-	// ErrLagging: the consumer of a watch fell behind; see [Client.Watch].
+	// ErrCellReplaced means that the cluster was recreated or restored from a backup, so earlier revisions are
+	// invalid. The error also matches ErrCompacted.
+	ErrCellReplaced = errors.New("the cluster was recreated or restored from a backup")
+	// ErrFutureRevision means that the requested revision does not exist yet.
+	ErrFutureRevision = errors.New("that revision does not exist yet")
+	// ErrLagging means that the consumer of a watch fell behind; see [Client.Watch].
 	ErrLagging = errors.New("the watch fell behind")
-	// ErrNotEnabled: a node of the cell still runs an older program, which does not
-	// know the request; nothing happened.
+	// ErrNotEnabled means that the request is unavailable until all nodes are upgraded. The request had no effect.
 	ErrNotEnabled = errors.New("not enabled until all nodes run a newer version")
-	// ErrUnauthenticated: the credential is wrong, expired or revoked.
+	// ErrUnauthenticated means that the credential is wrong, expired or revoked.
 	ErrUnauthenticated = errors.New("the credential is not valid")
-	// ErrPermissionDenied: the client's identity lacks a right; nothing happened.
-	ErrPermissionDenied = errors.New("not allowed")
-	// ErrReadOnly: only the lock and election commands write that space.
+	// ErrPermissionDenied means that the client's identity lacks a permission. The request had no effect.
+	ErrPermissionDenied = errors.New("permission denied")
+	// ErrReadOnly means that the request tried to write to the Locks or Elections space, which only lock and election
+	// calls can change.
 	ErrReadOnly = errors.New("that space is read-only")
 )
 
@@ -189,17 +184,16 @@ var sentinels = map[Code]error{
 	CodeCellRefused:      ErrCellRefused,
 }
 
-// Error is a refusal or failure that the cell reported, or that the client found
-// before anything was sent. Fields that are not known are zero.
+// Error is an error that the cluster returned, or that the client detected before it sent the request. Unknown
+// fields are zero.
 type Error struct {
-	// Op is the operation, such as "lock"; Name its object, such as the name of the
-	// lock.
+	// Op is the operation, such as "lock". Name is its object, such as the lock's name.
 	Op   string `json:"-"`
 	Name string `json:"-"`
 
 	Code    Code   `json:"code"`
 	Message string `json:"message"`
-	// Definite: nothing happened. Otherwise the outcome is not known.
+	// Definite is true if the request had no effect. Otherwise the outcome is unknown.
 	Definite bool `json:"definite"`
 	// Holder, Token, Since and HolderLabels describe the holder or leader.
 	Holder       SessionID         `json:"holder,omitempty"`
@@ -210,20 +204,21 @@ type Error struct {
 	Position int `json:"position,omitempty"`
 	// RetryAfter is the minimum delay before retrying.
 	RetryAfter time.Duration `json:"-"`
-	// Revision is the one to resume at (ErrLagging), the oldest one kept
-	// (ErrCompacted) or the current one (ErrFutureRevision).
+	// Revision is the revision to resume from (ErrLagging), the oldest available revision (ErrCompacted), or the
+	// current revision (ErrFutureRevision).
 	Revision uint64 `json:"-"`
-	// Circle has the steps of a deadlock that the cell has found, from a lock of the claim to one that its caller holds. Of more than 8
-	// it has the first 7 and the last.
+	// Circle is the cycle of a deadlock, from a requested lock to a lock that the caller holds. If the cycle has more
+	// than 8 steps, Circle has the first 7 and the last.
 	Circle []CircleStep `json:"circle,omitempty"`
-	// Endpoints are the nodes that have the cell (ErrCellElsewhere).
+	// Endpoints lists the nodes that host the cell (ErrCellElsewhere).
 	Endpoints []string `json:"endpoints,omitempty"`
 
 	// cause is what errors.Is and errors.As also find.
 	cause error
 }
 
-// CircleStep is a lock in a deadlock, with the session that is in the way there. It is zero for a lock that the client may not read.
+// CircleStep is one lock in a deadlock cycle, with the session that blocks it. It is zero if the client may not
+// read the lock.
 type CircleStep struct {
 	Name    string            `json:"name"`
 	Session SessionID         `json:"session"`
@@ -232,7 +227,7 @@ type CircleStep struct {
 	Own     bool              `json:"own,omitempty"`    // the caller holds the lock itself
 }
 
-// Error has the operation, its object, the reason, and the holder of the lock.
+// Error returns the operation, its object, the reason and the lock's holder.
 func (e *Error) Error() string {
 	var b strings.Builder
 	if e.Op != "" {
@@ -289,8 +284,8 @@ func (e *Error) reason() string {
 	return strings.Replace(m, " for key "+quoted, "", 1)
 }
 
-// Is reports whether target is the sentinel of the error's code. A session that is over
-// has its own cause, if that is known: one ended by an operator has not expired.
+// Is reports whether target is the sentinel error for e's code. For an ended session with a known cause, only that
+// cause matches. For example, a session that an operator ended does not match ErrSessionExpired.
 func (e *Error) Is(target error) bool {
 	if e.Code == CodeSessionOver && e.cause != nil {
 		return false
@@ -299,7 +294,7 @@ func (e *Error) Is(target error) bool {
 	return s != nil && s == target
 }
 
-// Unwrap returns the cause of the error; nil: none is known.
+// Unwrap returns the cause of the error, or nil if it is unknown.
 func (e *Error) Unwrap() error { return e.cause }
 
 // releasedUnknown ends the refusal of a request that a server of the first release does not know.
@@ -321,7 +316,7 @@ func fromWire(op, name string, e *api.Error) *Error {
 		Endpoints:    e.GetEndpoints(),
 	}
 	if out.Code == CodeInvalidArgument && strings.HasSuffix(out.Message, releasedUnknown) {
-		out.Code, out.Message = CodeNotEnabled, "the node that was asked runs the first release, which does not know this request: upgrade it, or ask another node"
+		out.Code, out.Message = CodeNotEnabled, "this node's version does not support the request: upgrade the node, or use another one"
 	}
 	for _, x := range e.GetCircle() {
 		out.Circle = append(out.Circle, CircleStep{Name: x.GetName(), Session: SessionID(x.GetSession()), Labels: labelsOf(x.GetLabels()), Awaits: x.GetAwaits(), Own: x.GetOwn()})
@@ -337,20 +332,19 @@ func invalid(op, name, format string, args ...any) *Error {
 	return &Error{Op: op, Name: name, Code: CodeInvalidArgument, Definite: true, Message: fmt.Sprintf(format, args...)}
 }
 
-// Attempt is one endpoint that could not be reached.
+// Attempt is a failed attempt to connect to an endpoint.
 type Attempt struct {
 	Endpoint string
 	Err      error
 }
 
-// UnreachableError says which endpoints were tried and why each failed, the
-// latest failure of each. errors.Is finds ErrUnreachable in it.
+// UnreachableError lists the endpoints that were tried, with the latest error of each. It matches ErrUnreachable.
 type UnreachableError struct {
 	Attempts []Attempt
 	cause    error
 }
 
-// Error lists the endpoints in the order of the configuration.
+// Error lists the endpoints in their configured order.
 func (e *UnreachableError) Error() string {
 	var b strings.Builder
 	b.WriteString(ErrUnreachable.Error())
@@ -369,8 +363,7 @@ func (e *UnreachableError) Error() string {
 	return b.String()
 }
 
-// Unwrap lets errors.Is find ErrUnreachable, the context's error and the
-// reason of each attempt.
+// Unwrap returns ErrUnreachable, the context's error and the error of each attempt.
 func (e *UnreachableError) Unwrap() []error {
 	errs := []error{ErrUnreachable}
 	if e.cause != nil {

@@ -44,8 +44,8 @@ func TestErrorsNameAThingOnce(t *testing.T) {
 // An endpoint that was tried in vain is named once.
 func TestUnreachableNamesEndpointsOnce(t *testing.T) {
 	refused := &net.OpError{Op: "dial", Net: "tcp", Addr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 7}, Err: errors.New("connect: connection refused")}
-	err := &UnreachableError{Attempts: []Attempt{{"127.0.0.1:7", refused}, {"h:7", fmt.Errorf("no answer in time: %w", refused)}}}
-	want := "no endpoint could be reached: 127.0.0.1:7: connect: connection refused; h:7: no answer in time: dial tcp 127.0.0.1:7: connect: connection refused"
+	err := &UnreachableError{Attempts: []Attempt{{"127.0.0.1:7", refused}, {"h:7", fmt.Errorf("no response in time: %w", refused)}}}
+	want := "no endpoint could be reached: 127.0.0.1:7: connect: connection refused; h:7: no response in time: dial tcp 127.0.0.1:7: connect: connection refused"
 	if got := err.Error(); got != want {
 		t.Errorf("%s\nwant %s", got, want)
 	}
@@ -54,7 +54,7 @@ func TestUnreachableNamesEndpointsOnce(t *testing.T) {
 // A node of the first release refuses what it does not know as malformed.
 func TestRequestUnknownToTheFirstRelease(t *testing.T) {
 	err := fromWire("add member", "n4", &api.Error{Code: api.Code_INVALID_ARGUMENT, Message: "op: the request 1 asks for nothing that is known", Definite: true})
-	if err.Code != CodeNotEnabled || errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "upgrade it") {
+	if err.Code != CodeNotEnabled || errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "upgrade the node") {
 		t.Errorf("%s: %v", err.Code, err)
 	}
 }

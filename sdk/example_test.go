@@ -10,7 +10,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// Do is the short way: take the lock, run a function, release.
+// Do acquires a lock, runs a function, and releases the lock.
 func ExampleClient_Do() {
 	ctx := context.Background()
 	c, err := sdk.Dial(ctx, sdk.Config{Endpoints: []string{"127.0.0.1:7654"}})
@@ -20,7 +20,7 @@ func ExampleClient_Do() {
 	defer c.Close()
 
 	err = c.Do(ctx, "nightly-report", func(ctx context.Context, token sdk.Token) error {
-		// Hand the token to whatever is written to, and stop when ctx ends.
+		// Pass the token to the protected resource, and stop when ctx is done.
 		return writeReport(ctx, token)
 	}, sdk.WithWait(time.Minute))
 	switch {
@@ -31,7 +31,7 @@ func ExampleClient_Do() {
 	}
 }
 
-// The error of a try has the holder of the lock.
+// The error from TryLock names the lock's holder.
 func ExampleSession_TryLock() {
 	ctx := context.Background()
 	c, err := sdk.Dial(ctx, sdk.Config{Endpoints: []string{"127.0.0.1:7654"}})
@@ -60,8 +60,7 @@ func ExampleSession_TryLock() {
 	}
 }
 
-// A holder that can stop between two steps gives way when others wait, and loses the lock
-// when a step hangs.
+// This holder releases the lock between two steps if others are waiting, and loses it if a step hangs.
 func ExampleLock_Contended() {
 	ctx := context.Background()
 	c, err := sdk.Dial(ctx, sdk.Config{Endpoints: []string{"127.0.0.1:7654"}})
@@ -85,15 +84,14 @@ func ExampleLock_Contended() {
 		s.Progress()
 		select {
 		case <-lock.Contended():
-			return // the next one goes on
+			return // let the next waiter continue
 		default:
 		}
 	}
 	log.Print("lost: ", lock.Err())
 }
 
-// An application that needs some time to stop begins in jeopardy, while the
-// lock is still its own.
+// An application that needs time to stop can start doing so in Jeopardy, while it still holds the lock.
 func ExampleSession_States() {
 	ctx := context.Background()
 	c, err := sdk.Dial(ctx, sdk.Config{Endpoints: []string{"127.0.0.1:7654"}})
@@ -117,7 +115,7 @@ func ExampleSession_States() {
 	}
 }
 
-// A watch continues across reconnects, and after the error ErrLagging.
+// A watch continues across reconnects, and after ErrLagging.
 func ExampleClient_Watch() {
 	ctx := context.Background()
 	c, err := sdk.Dial(ctx, sdk.Config{Endpoints: []string{"127.0.0.1:7654"}})
@@ -127,7 +125,7 @@ func ExampleClient_Watch() {
 	defer c.Close()
 	for batch, err := range c.Watch(ctx, sdk.Prefix("config/"), sdk.FromRevision(2)) {
 		if errors.Is(err, sdk.ErrLagging) {
-			log.Print(err) // the rest follows
+			log.Print(err) // the watch resumes
 			continue
 		}
 		if err != nil {
@@ -141,9 +139,9 @@ func ExampleClient_Watch() {
 
 func writeReport(context.Context, sdk.Token) error { return nil }
 
-// Lead is the loop of a worker of which exactly one must run.
+// Lead runs a singleton worker.
 func ExampleClient_Lead() {
-	ctx := context.Background() // that of the process: it ends at its shutdown
+	ctx := context.Background() // in a real program, canceled at shutdown
 	c, err := sdk.Dial(ctx, sdk.Config{Endpoints: []string{"127.0.0.1:7654"}})
 	if err != nil {
 		log.Fatal(err)
@@ -157,7 +155,7 @@ func ExampleClient_Lead() {
 		}
 		for batch := 0; ctx.Err() == nil; batch++ {
 			if err := writeReport(ctx, token); err != nil {
-				return err // resigns: another one has a go
+				return err // resigns, so that another candidate can try
 			}
 			if err := l.Proclaim(ctx, fmt.Appendf(nil, "batch %d", batch)); err != nil {
 				return err
@@ -170,7 +168,7 @@ func ExampleClient_Lead() {
 	}
 }
 
-// A client that follows the leader.
+// This client tracks the current leader.
 func ExampleClient_Observe() {
 	ctx := context.Background()
 	c, err := sdk.Dial(ctx, sdk.Config{Endpoints: []string{"127.0.0.1:7654"}})

@@ -39,17 +39,18 @@ type grant struct {
 	leaving int           // hand-overs by its user that are under way
 }
 
-// Predecessor describes how the last holder of a lock, or the last leader of an
-// election, ended, so that its successor knows whether to clean up after it.
+// Predecessor describes how the previous holder of a lock, or the previous leader of an election, ended. Its
+// successor can use it to decide whether to clean up.
 type Predecessor struct {
 	Token   Token     `json:"token"`
 	Session SessionID `json:"session"`
-	Ended   EndReason `json:"ended"` // empty: there is none that is known
-	// Value is the last one that it proclaimed.
+	Ended   EndReason `json:"ended"` // empty if no predecessor is known
+	// Value is the last value that the predecessor set.
 	Value Value `json:"value"`
-	// LastToken is not 0 if it kept the lock ([KeepFor]): its tenures had tokens from Token up to this one at most.
+	// LastToken is non-zero if the predecessor cached the lock ([KeepFor]). Its tokens were between Token and
+	// LastToken.
 	LastToken Token `json:"last_token,omitempty"`
-	// Reason and By are the reason and the name that an operator gave for ending it.
+	// Reason and By are the operator's reason and name, if an operator ended the tenure.
 	Reason string `json:"reason,omitempty"`
 	By     string `json:"by,omitempty"`
 }
@@ -98,33 +99,36 @@ func predecessorOf(p *api.Predecessor) Predecessor {
 	}
 }
 
-// Name is the name of the lock or election; with [And] the first one, and with [Or] the one that was granted.
+// Name returns the name of the lock or election. With [And] it is the first name, and with [Or] the lock that was
+// granted.
 func (g *grant) Name() string { return g.names[0] }
 
-// Token is the fencing token of the grant. Pass it to the resource with every write:
-// the resource must refuse a token smaller than the largest that it has seen.
+// Token returns the fencing token. Pass it to the protected resource with every write. The resource must reject a
+// token that is lower than the highest it has seen.
 func (g *grant) Token() Token { return g.token }
 
-// Session is the session that holds it.
+// Session returns the session that holds the lock or leadership.
 func (g *grant) Session() *Session { return g.session }
 
-// Revision is the revision of the grant.
+// Revision returns the revision at which the lock or leadership was acquired.
 func (g *grant) Revision() uint64 { return g.revision }
 
-// Since is when it was granted, on the clock of the cell's leader, or on this machine's if the client has granted it ([KeepFor]).
+// Since returns when the lock or leadership was acquired, on the Raft leader's clock. For a cached lock ([KeepFor])
+// that was acquired locally, it is on this machine's clock.
 func (g *grant) Since() time.Time { return g.since }
 
-// Predecessor describes how the last holder or leader ended.
+// Predecessor describes how the previous holder or leader ended. With several locks, it refers to the lock that
+// Name returns.
 func (g *grant) Predecessor() Predecessor { return g.predecessor }
 
-// Done is closed when the grant ends: its user gave it back, it was taken away, or
-// its session is over. Err has the reason.
+// Done returns a channel that is closed when the lock or leadership is released or lost. Err then returns the
+// reason.
 func (g *grant) Done() <-chan struct{} { return g.done }
 
-// Err returns why the grant has ended; nil while it is held. For a lock errors.Is
-// finds ErrReleased or ErrBroken in it, for a leadership ErrResigned,
-// ErrTransferred or ErrBroken, for both ErrHoldExpired, ErrSessionExpired,
-// ErrSessionEnded and ErrSessionClosed. It reads the clock itself.
+// Err returns nil while the lock or leadership is held, and checks the clock on every call. After that it returns
+// the reason; test it with errors.Is. A lock can end with ErrReleased, and a leadership with ErrResigned or
+// ErrTransferred. Both can end with ErrBroken, ErrHoldExpired, ErrSessionExpired, ErrSessionEnded or
+// ErrSessionClosed.
 func (g *grant) Err() error {
 	c := g.session.all
 	c.mu.Lock()
@@ -146,13 +150,12 @@ func (g *grant) check() error {
 	return g.err
 }
 
-// Context is cancelled when the grant ends, with the error of Err as its cause. It
-// does not descend from the context of the call that claimed it.
+// Context returns a context that is canceled when the lock or leadership ends. Its cause is the error that Err
+// returns. It is not derived from the context that was passed to Lock or Campaign.
 func (g *grant) Context() context.Context { return g.ctx }
 
-// Deadline is until when the grant can be relied upon if no further keep-alive of its
-// session is acknowledged; see Session.Deadline. With [AtMost] it is never after the end of
-// that time.
+// Deadline returns the time until which the lock or leadership is valid without another acknowledged keep-alive;
+// see [Session.Deadline]. With [AtMost], it is never later than the end of the maximum hold time.
 func (g *grant) Deadline() time.Time {
 	s := g.session
 	s.all.mu.Lock()
@@ -197,7 +200,7 @@ func (g *grant) endedUnheard(op string, why *api.Error) {
 		return
 	}
 	err := &Error{Op: op, Name: g.Name(), Code: CodeClaimBroken, Definite: true, Token: g.token,
-		Message: "it was taken away while the client was not connected"}
+		Message: "it was taken away while the client was disconnected"}
 	if g.leaving > 0 {
 		err.Code, err.Message = CodeClaimTransferred, "it was handed over"
 	}

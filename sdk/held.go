@@ -102,12 +102,13 @@ func (c *sessions) again(ctx context.Context, op string, req *api.AcquireRequest
 // maxUnder is how many grants of its caller a claim can name.
 const maxUnder = 64
 
-// Under names grants of other processes that stay held for as long as this claim waits, such as that of a parent which waits for
-// this process. The claim fails with ErrDeadlock if it would wait for one of them, directly or through other callers. The locks of
-// this process are known from the context, see [Reentrant].
+// Under declares locks that other processes hold while this request waits, by their fencing tokens. An example is
+// the lock of a parent process that waits for this process. The request fails with ErrDeadlock if it would wait for
+// one of these locks, directly or through other callers. The client finds this process's own locks in the context;
+// see [Reentrant].
 //
-// The tokens must be of the same cell, and of locks without [KeepFor]. Those of grants that have ended have no effect. Of more than
-// 64 the last ones count.
+// The tokens must come from the same cell, and from locks without [KeepFor]. Tokens of locks that are no longer
+// held are ignored. Only the last 64 tokens are used.
 func Under(tokens ...Token) LockOption {
 	return lockOption(func(o *lockOptions) { o.under = append(o.under, tokens...) })
 }
@@ -163,14 +164,14 @@ func (h *holding) excludes(it *api.ClaimItem, permits uint32) string {
 		if h.item.GetCapacity() != it.GetCapacity() || permits <= it.GetCapacity() && it.GetPermits() <= it.GetCapacity()-permits {
 			return "" // the cell refuses another capacity
 		}
-		return fmt.Sprintf("the caller holds %d of its %d permits already, and %d more are never free while it waits: claim them all at once",
+		return fmt.Sprintf("the caller already holds %d of the %d permits, so %d more can never become free: request all permits at once",
 			permits, it.GetCapacity(), it.GetPermits())
 	case held == api.Mode_SHARED && wanted == api.Mode_EXCLUSIVE:
-		return fmt.Sprintf("the caller holds it already as a shared lock, with token %d: release that, claim it exclusively, and read again", h.token)
+		return fmt.Sprintf("the caller already holds it as a shared lock, with token %d: release it, acquire it exclusively, and read again", h.token)
 	case held != api.Mode_EXCLUSIVE:
-		return fmt.Sprintf("the caller holds it already in another mode, with token %d: release that first", h.token)
+		return fmt.Sprintf("the caller already holds it in another mode, with token %d: release it first", h.token)
 	case len(h.names) > 1 || h.names[0] != it.GetName():
-		return fmt.Sprintf("the caller holds it already, together with others, with token %d; pass Reentrant to enter it again", h.token)
+		return fmt.Sprintf("the caller already holds it together with other locks, with token %d; pass Reentrant to enter it again", h.token)
 	}
-	return fmt.Sprintf("the caller holds it already, with token %d; pass Reentrant to enter it again", h.token)
+	return fmt.Sprintf("the caller already holds it, with token %d; pass Reentrant to enter it again", h.token)
 }

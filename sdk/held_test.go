@@ -79,7 +79,7 @@ func TestLockOfACallerThatHoldsIt(t *testing.T) {
 // Which claims of a holder could never be granted.
 func TestClaimsBesideOwnLocks(t *testing.T) {
 	type opts = []LockOption
-	const already = "the caller holds it already, with token 1; pass Reentrant to enter it again"
+	const already = "the caller already holds it, with token 1; pass Reentrant to enter it again"
 	for name, tt := range map[string]struct {
 		held, wanted opts
 		refusal      string // empty: it is sent to the cell
@@ -88,14 +88,14 @@ func TestClaimsBesideOwnLocks(t *testing.T) {
 		"with a bound":         {nil, opts{WithWait(time.Minute)}, `lock "a": ` + already},
 		"shared in exclusive":  {nil, opts{Shared()}, `lock "a": ` + already},
 		"one of several":       {nil, opts{And("b")}, `lock "a": ` + already},
-		"held with others":     {opts{And("b")}, nil, `lock "a": the caller holds it already, together with others, with token 1; pass Reentrant to enter it again`},
+		"held with others":     {opts{And("b")}, nil, `lock "a": the caller already holds it together with other locks, with token 1; pass Reentrant to enter it again`},
 		"shared":               {opts{Shared()}, opts{Shared()}, ""},
-		"upgrade":              {opts{Shared()}, nil, `lock "a": the caller holds it already as a shared lock, with token 1: release that, claim it exclusively, and read again`},
-		"re-entrant upgrade":   {opts{Shared()}, opts{Reentrant()}, `lock "a": the caller holds it already as a shared lock, with token 1: release that, claim it exclusively, and read again`},
+		"upgrade":              {opts{Shared()}, nil, `lock "a": the caller already holds it as a shared lock, with token 1: release it, acquire it exclusively, and read again`},
+		"re-entrant upgrade":   {opts{Shared()}, opts{Reentrant()}, `lock "a": the caller already holds it as a shared lock, with token 1: release it, acquire it exclusively, and read again`},
 		"permits that fit":     {opts{Permits(1, 3)}, opts{Permits(2, 3)}, ""},
-		"permits beyond":       {opts{Permits(2, 3)}, opts{Permits(2, 3)}, `lock "a": the caller holds 2 of its 3 permits already, and 2 more are never free while it waits: claim them all at once`},
+		"permits beyond":       {opts{Permits(2, 3)}, opts{Permits(2, 3)}, `lock "a": the caller already holds 2 of the 3 permits, so 2 more can never become free: request all permits at once`},
 		"permits in exclusive": {nil, opts{Permits(2, 3)}, `lock "a": ` + already},
-		"exclusive in permits": {opts{Permits(2, 3)}, nil, `lock "a": the caller holds it already in another mode, with token 1: release that first`},
+		"exclusive in permits": {opts{Permits(2, 3)}, nil, `lock "a": the caller already holds it in another mode, with token 1: release it first`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {

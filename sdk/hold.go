@@ -7,11 +7,11 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// Bounds of how long a lock or a leadership is held.
+// Limits on the hold time of a lock or leadership.
 const (
-	// MaxAtLeast is the longest [AtLeast].
+	// MaxAtLeast is the maximum duration for [AtLeast].
 	MaxAtLeast = time.Hour
-	// MaxAtMost is the longest [AtMost].
+	// MaxAtMost is the maximum duration for [AtMost].
 	MaxAtMost = 365 * 24 * time.Hour
 )
 
@@ -28,27 +28,29 @@ func (d atLeastOption) campaign(o *campaignOptions) { o.atLeast = time.Duration(
 func (d atMostOption) lock(o *lockOptions)          { o.atMost = time.Duration(d) }
 func (d atMostOption) campaign(o *campaignOptions)  { o.atMost = time.Duration(d) }
 
-// AtLeast keeps the lock or the leadership from all other clients for d from the grant, at most 1 h,
-// even if the holder releases it or resigns earlier. So a short job does not run again on a machine
-// whose clock is late. An operator can break the grant earlier, and a leader can hand over.
+// AtLeast sets a minimum hold time of up to 1 h. No other client gets the lock or leadership until d after it was
+// acquired, even if the holder releases it earlier. This keeps a short job from running again on a machine whose
+// clock is behind. An operator's break, or a transfer by the leader, ends the time early.
 //
-// It is for exclusive locks and for elections. ErrNotEnabled: a node of the cell still runs
-// a version without this option.
+// AtLeast applies to exclusive locks and elections. It fails with ErrNotEnabled until all nodes are upgraded to
+// support it.
 func AtLeast(d time.Duration) ClaimOption { return atLeastOption(d) }
 
-// AtMost makes the cell end the grant after d, at most 365 days. Its holder finds ErrHoldExpired
-// in Err before the next claim in line is granted, which happens after the lock delay if there is one.
-// Time in the queue does not count, but the time that the grant takes to reach the client does.
-// ErrNotEnabled as for [AtLeast].
+// AtMost sets a maximum hold time of up to 365 days, after which the cluster ends the lock or leadership. The
+// holder's Err returns ErrHoldExpired before the next waiter is granted, which happens after any lock delay.
+//
+// Time in the queue does not count, but the time that the response takes to reach the client does. If no time is
+// left when the response arrives, the call returns ErrHoldExpired. Unlike the TTL, d has no margin for clock drift;
+// add a lock delay to cover that. AtMost fails with ErrNotEnabled until all nodes are upgraded to support it.
 func AtMost(d time.Duration) ClaimOption { return atMostOption(d) }
 
 // check refuses bounds that are not allowed.
 func (h hold) check(op, name string) error {
 	switch {
 	case h.atLeast < 0 || h.atLeast > MaxAtLeast:
-		return invalid(op, name, "held for at least %v: 0 to %v are allowed", h.atLeast, MaxAtLeast)
+		return invalid(op, name, "invalid minimum hold time %v: must be between 0 and %v", h.atLeast, MaxAtLeast)
 	case h.atMost < 0 || h.atMost > MaxAtMost:
-		return invalid(op, name, "held for at most %v: 0 to %v are allowed", h.atMost, MaxAtMost)
+		return invalid(op, name, "invalid maximum hold time %v: must be between 0 and %v", h.atMost, MaxAtMost)
 	}
 	return nil
 }
@@ -96,7 +98,7 @@ func (cl *claim) unbounded(answer heldFor) bool {
 		return false
 	}
 	cl.unkept = &Error{Op: cl.op, Name: cl.name(), Code: CodeNotEnabled, Definite: true,
-		Message: "the node that was asked runs the first release, which cannot bound how long a lock is held: upgrade it, or ask another node"}
+		Message: "this node's version does not support hold time limits: upgrade the node, or use another one"}
 	cl.withdraw()
 	return true
 }

@@ -26,7 +26,7 @@ func TestAtMostWithoutTheCell(t *testing.T) {
 		}
 		want(t, "lock", l.Err(), ErrHoldExpired)
 		want(t, "unlock", l.Unlock(t.Context()), ErrHoldExpired)
-		if got := l.Err().Error(); got != `lock "job": it was held for as long as it may be` {
+		if got := l.Err().Error(); got != `lock "job": the maximum hold time has passed` {
 			t.Error(got)
 		}
 		<-e.Done()

@@ -8,17 +8,16 @@ import (
 	"github.com/conch-lock/conch/bounds"
 )
 
-// SessionID names a session of a cell. The cell chooses it and never reuses it.
+// SessionID identifies a session. The cluster assigns it and never reuses it.
 type SessionID uint64
 
-// String is the number in decimal.
+// String returns the ID in decimal.
 func (id SessionID) String() string { return strconv.FormatUint(uint64(id), 10) }
 
 // exactInJSON is the largest number that all programs read exactly from JSON.
 const exactInJSON = 1 << 53
 
-// MarshalJSON writes the number. One beyond 2^53, which only clients of etcd choose, is a
-// string.
+// MarshalJSON encodes the ID as a number, or as a string if it exceeds 2^53. Only etcd clients choose such IDs.
 func (id SessionID) MarshalJSON() ([]byte, error) {
 	if id > exactInJSON {
 		return strconv.AppendQuote(nil, id.String()), nil
@@ -26,7 +25,7 @@ func (id SessionID) MarshalJSON() ([]byte, error) {
 	return strconv.AppendUint(nil, uint64(id), 10), nil
 }
 
-// UnmarshalJSON reads both.
+// UnmarshalJSON accepts a number or a string.
 func (id *SessionID) UnmarshalJSON(text []byte) error {
 	if string(text) == "null" {
 		return nil
@@ -39,11 +38,11 @@ func (id *SessionID) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// Token is the fencing token of a grant: larger than that of every earlier
-// grant of the cell. Hand it to the resource with every write.
+// Token is a fencing token. It is higher than every token that the cluster granted before. Pass it to the protected
+// resource with every write.
 type Token uint64
 
-// String is the number in decimal.
+// String returns the token in decimal.
 func (t Token) String() string { return strconv.FormatUint(uint64(t), 10) }
 
 // checkName refuses an invalid name of a lock.
@@ -54,7 +53,7 @@ func checkElection(op, name string) error { return checkNameOf("an election", op
 
 func checkNameOf(what, op, name string) error {
 	if err := bounds.CheckName(name); err != nil {
-		return invalid(op, shorten(name), "the name of %s is %v", what, err)
+		return invalid(op, shorten(name), "the name of %s must be %v", what, err)
 	}
 	return nil
 }
@@ -69,7 +68,7 @@ func shorten(name string) string {
 
 func checkReason(op, reason string) error {
 	if !bounds.Text(reason, bounds.Reason) {
-		return invalid(op, "", "a reason is at most %d bytes of UTF-8, not %d", bounds.Reason, len(reason))
+		return invalid(op, "", "the reason must be at most %d bytes of UTF-8, got %d", bounds.Reason, len(reason))
 	}
 	return nil
 }

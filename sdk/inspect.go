@@ -7,27 +7,27 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// Mode is how a lock is held.
+// Mode is the mode in which a lock is held.
 type Mode string
 
-// The modes.
+// The lock modes.
 const (
 	ModeExclusive Mode = "exclusive" // one holder
 	ModeShared    Mode = "shared"    // any number of holders, none of them exclusive
-	ModePermits   Mode = "permits"   // holders whose permits fit the capacity
+	ModePermits   Mode = "permits"   // a semaphore: the holders' permits fit within the capacity
 )
 
-// EndReason says how a tenure or a session ended; empty: it has not.
+// EndReason says how a tenure or session ended. It is empty until then.
 type EndReason string
 
-// The reasons.
+// The end reasons.
 const (
-	ReasonReleased    EndReason = "released"    // by its holder
-	ReasonExpired     EndReason = "expired"     // its session's time ran out
-	ReasonClosed      EndReason = "closed"      // its session was closed by its owner
-	ReasonEnded       EndReason = "ended"       // its session was ended by an operator
-	ReasonBroken      EndReason = "broken"      // an operator broke the grant
-	ReasonTransferred EndReason = "transferred" // handed over
+	ReasonReleased    EndReason = "released"    // the holder released the lock
+	ReasonExpired     EndReason = "expired"     // the session expired
+	ReasonClosed      EndReason = "closed"      // the client closed the session
+	ReasonEnded       EndReason = "ended"       // an operator ended the session
+	ReasonBroken      EndReason = "broken"      // an operator broke the lock
+	ReasonTransferred EndReason = "transferred" // the leadership was transferred
 )
 
 // MarshalJSON writes null for a tenure that has not ended.
@@ -38,30 +38,28 @@ func (r EndReason) MarshalJSON() ([]byte, error) {
 	return []byte(`"` + string(r) + `"`), nil
 }
 
-// LockInfo describes a lock. Times are those of the cell's
-// leader; use them for people, not for decisions.
+// LockInfo describes a lock. Its times come from the Raft leader's clock, and are for display only.
 type LockInfo struct {
 	Name string `json:"name"`
 	Mode Mode   `json:"mode"`
-	// Token is the newest one granted of this lock.
+	// Token is the lock's most recent fencing token.
 	Token   Token    `json:"token"`
 	Holders []Holder `json:"holders"`
-	// Waiters are in order, cut at 1000; Locks leaves them out. WaiterCount
-	// counts them all.
+	// Waiters lists the first 1000 waiters in queue order. Locks omits the list. WaiterCount is the total number.
 	Waiters     []Waiter `json:"waiters"`
 	WaiterCount int      `json:"waiter_count"`
-	// Capacity is that of a lock with permits, otherwise 0.
+	// Capacity is the total number of permits of a semaphore, and 0 for other locks.
 	Capacity int `json:"capacity"`
-	// DelayedUntil is when the lock delay ends; until then the lock is not granted. nil: no delay.
+	// DelayedUntil is when the lock delay ends, or nil. The lock is not granted before then.
 	DelayedUntil *time.Time `json:"delayed_until"`
-	// Revision is when the record changed last.
+	// Revision is the revision at which the lock's record last changed.
 	Revision uint64 `json:"revision"`
-	// UsualHoldMillis is for how many milliseconds the lock is usually held: the median of its
-	// last tenures that are over, up to 20. Only ShowLock knows it; 0: there was none.
+	// UsualHoldMillis is the median hold time of up to 20 recent holders, or 0 if none has ended. Only ShowLock sets
+	// it.
 	UsualHoldMillis int64 `json:"usual_hold_ms,omitempty"`
 }
 
-// Holder is one grant of a lock.
+// Holder describes one holder of a lock.
 type Holder struct {
 	Session       SessionID         `json:"session"`
 	Token         Token             `json:"token"`
@@ -69,37 +67,40 @@ type Holder struct {
 	SinceRevision uint64            `json:"-"`
 	Labels        map[string]string `json:"labels"`
 	Permits       int               `json:"permits"`
-	// Until is when the cell ends the grant, see [AtMost]; nil: it has no end.
+	// Until is when the lock expires because of [AtMost], or nil.
 	Until *time.Time `json:"until,omitempty"`
-	// Identity opened the session, and the client cannot choose it, as it does the labels. It is empty
-	// if rights were off then, or if you may not see the sessions of that identity.
+	// Identity is the authenticated identity that opened the session. Unlike labels, the client cannot choose it. It
+	// is empty if authentication was disabled at the time, or if you may not see that identity's sessions.
 	Identity string `json:"identity,omitempty"`
-	// Kept: its client may be keeping the lock without using it, see [KeepFor].
+	// Kept is true if the client may be caching the lock without using it; see [KeepFor].
 	Kept bool `json:"kept,omitempty"`
-	// Value is the last one that it has proclaimed.
+	// Value is the last value that the holder set.
 	Value Value `json:"value,omitempty"`
-	// Waits is what it waits for itself: up to 3 claims, of up to 16 holders. Only ShowLock knows it.
+	// Waits lists up to 3 lock requests that this holder is itself waiting for. Only ShowLock sets it, for up to 16
+	// holders.
 	Waits []HolderWait `json:"waits,omitempty"`
 }
 
-// HolderWait is a claim that the holder of a lock waits for.
+// HolderWait is a waiting request of a lock's holder.
 type HolderWait struct {
-	// Names are its locks; an empty one is a lock that you may not read. Any: it waits for one of them, see [Or].
+	// Names lists the requested locks. A name is empty if you may not read that lock. Any is true if one of the locks
+	// is enough; see [Or].
 	Names   []string  `json:"names"`
 	Any     bool      `json:"any,omitempty"`
 	Session SessionID `json:"session"`
 	Since   time.Time `json:"since"`
-	// Under: its caller keeps the lock until the claim is granted. Otherwise it is only known to be of the same session.
+	// Under is true if the caller keeps the held lock until this request is granted. Otherwise the request is only
+	// known to come from the same session.
 	Under bool `json:"under"`
 }
 
-// Waiter is one claim in the queue of a lock.
+// Waiter is a request in the queue of a lock.
 type Waiter struct {
 	Session SessionID `json:"session"`
-	// Position counts from 1, which is next.
+	// Position is the place in the queue; 1 is next.
 	Position int       `json:"position"`
 	Since    time.Time `json:"since"`
-	// Deadline is until when it waits; nil: for ever.
+	// Deadline is when the wait times out, or nil if it has no timeout.
 	Deadline *time.Time        `json:"deadline"`
 	Labels   map[string]string `json:"labels"`
 	Mode     Mode              `json:"-"`
@@ -107,33 +108,33 @@ type Waiter struct {
 	Identity string            `json:"identity,omitempty"` // see [Holder]
 }
 
-// Tenure is one grant in the history of a lock.
+// Tenure is the entry for one holder in a lock's history.
 type Tenure struct {
 	Name    string            `json:"name"`
 	Token   Token             `json:"token"`
 	Session SessionID         `json:"session"`
 	Labels  map[string]string `json:"labels"`
-	// ToRevision is 0 and ToTime nil while it is held.
+	// ToRevision is 0 and ToTime is nil for a current holder.
 	FromRevision uint64     `json:"from_revision"`
 	ToRevision   uint64     `json:"to_revision"`
 	FromTime     time.Time  `json:"from_time"`
 	ToTime       *time.Time `json:"to_time"`
 	Ended        EndReason  `json:"ended"`
-	// Reason and By are the reason and the name that an operator gave for ending it.
+	// Reason and By are the operator's reason and name, if an operator ended the tenure.
 	Reason string `json:"reason,omitempty"`
 	By     string `json:"by,omitempty"`
-	// Identity opened the session, see [Holder]. It is kept when the session is over.
+	// Identity is the identity that opened the session; see [Holder]. It remains after the session has ended.
 	Identity string `json:"identity,omitempty"`
-	// LastToken and Value are those of [Predecessor].
+	// LastToken and Value have the same meaning as in [Predecessor].
 	LastToken Token `json:"last_token,omitempty"`
 	Value     Value `json:"value,omitempty"`
 }
 
-// History is the recorded tenures of a lock, oldest first.
+// History lists the recorded holders of a lock, oldest first.
 type History struct {
 	Tenures []Tenure `json:"tenures"`
-	// CompactedRevision: of the tenures that ended before it, there are only the last ones of a
-	// lock, up to 20 and for 30 days.
+	// CompactedRevision is the revision up to which the history was compacted. Before it, only the last 20 tenures of
+	// a lock are kept, for 30 days.
 	CompactedRevision uint64 `json:"compacted_revision"`
 	Revision          uint64 `json:"revision"`
 }
@@ -141,113 +142,113 @@ type History struct {
 // SessionInfo describes a session.
 type SessionInfo struct {
 	ID SessionID `json:"id"`
-	// TTLMillis and RemainingMillis are milliseconds; the remaining time is
-	// the cell's, which is longer than what the session's client counts.
+	// TTLMillis and RemainingMillis are in milliseconds. RemainingMillis is the cluster's count; the session's client
+	// gives up earlier.
 	TTLMillis       int64             `json:"ttl_ms"`
 	RemainingMillis int64             `json:"remaining_ms"`
 	Labels          map[string]string `json:"labels"`
-	// Locks, Elections and Keys are cut at 1000; the counts are not.
+	// Locks, Elections and Keys list at most 1000 names each. The counts are complete.
 	Locks           []string `json:"locks"`
 	LockCount       int      `json:"lock_count"`
 	Elections       []string `json:"elections"`
 	Keys            []string `json:"keys"`
 	KeyCount        int      `json:"key_count"`
 	CreatedRevision uint64   `json:"created_revision"`
-	Owner           string   `json:"owner,omitempty"` // identity that opened it; empty: rights were off
+	Owner           string   `json:"owner,omitempty"` // identity that opened the session; empty if authentication was disabled
 }
 
-// TokenCheck is the answer to whether a token is a current grant.
+// TokenCheck is the result of [Client.CheckToken].
 type TokenCheck struct {
 	Current bool `json:"current"`
-	// CurrentToken is the newest one granted of the lock; 0: the lock is free.
+	// CurrentToken is the lock's most recent fencing token, or 0 if the lock is free.
 	CurrentToken Token  `json:"current_token"`
 	Revision     uint64 `json:"revision"`
 }
 
-// Status is the state of a cell as the node that was asked sees it.
+// Status is the state of the cluster as seen by the responding node.
 type Status struct {
 	Cell     string       `json:"cell"`
 	Revision uint64       `json:"revision"`
-	Leader   string       `json:"leader"` // name; empty while unknown
+	Leader   string       `json:"leader"` // name of the Raft leader; empty if unknown
 	Nodes    []NodeStatus `json:"nodes"`
 	Sessions uint64       `json:"sessions"`
 	Locks    uint64       `json:"locks"`
 	Waiters  uint64       `json:"waiters"`
-	// Elections counts those with a leader, Candidates the candidates that wait.
+	// Elections is the number of elections that have a leader. Candidates is the number of waiting candidates.
 	Elections  uint64 `json:"elections"`
 	Candidates uint64 `json:"candidates"`
-	// StateBytes is the size of the state, QuotaBytes what it may grow to (0: no quota).
+	// StateBytes is the size of the data. QuotaBytes is the storage quota, or 0 if there is none.
 	StateBytes        uint64 `json:"state_bytes"`
 	QuotaBytes        uint64 `json:"quota_bytes"`
 	CompactedRevision uint64 `json:"compacted_revision"`
-	Node              string `json:"node"` // the node that answered
-	// Level is the version of the cell's log and requests; it rises by itself once all
-	// nodes run a newer program. LevelWaits says what it waits for.
+	Node              string `json:"node"` // the responding node
+	// Level is the feature level, the version of the log format and requests. It rises automatically once all nodes
+	// are upgraded. LevelWaits says what a pending upgrade is waiting for.
 	Level      int    `json:"level"`
 	LevelWaits string `json:"level_waits,omitempty"`
-	// HistoryMillis and HistoryRevisions are for how long and for how many revisions history
-	// is kept at most.
+	// HistoryMillis and HistoryRevisions limit the retained history by age and by number of revisions.
 	HistoryMillis    int64  `json:"history_age_ms,omitempty"`
 	HistoryRevisions uint64 `json:"history_revisions,omitempty"`
-	// ShortOfMemory is the node for whose memory the state does not grow: it comes near its
-	// limit. Empty: none.
+	// ShortOfMemory names a node that is close to its memory limit, if any. While it is set, the data cannot grow.
 	ShortOfMemory string `json:"short_of_memory,omitempty"`
-	// Rights says whether the cell judges requests; empty: the node runs a version without rights.
+	// Rights is the authentication mode. It is empty if the node's version has no authentication.
 	Rights RightsMode `json:"rights,omitempty"`
-	// Exposed is where other machines reach the node that answered, although rights are off.
+	// Exposed is the address at which other machines can reach the responding node while authentication is disabled.
 	Exposed string `json:"exposed,omitempty"`
-	// AnonymousSessions are those of clients that showed no credential, while rights are on or on trial.
+	// AnonymousSessions counts the sessions of clients without a credential, while authentication is enabled or in
+	// trial mode.
 	AnonymousSessions int `json:"anonymous_sessions,omitempty"`
-	// Quotas are those of which nine tenths are used, and that this client may see.
+	// Quotas lists the quotas that are at least 90% used and that this client may see.
 	Quotas []Quota `json:"quotas,omitempty"`
-	// Expiring are access tokens that are in use and expire soon, the first one first, as far as this client may see them.
+	// Expiring lists the access tokens that are in use, expire soon and are visible to this client, earliest first.
 	Expiring []Credential `json:"expiring,omitempty"`
-	// Usage divides StateBytes by kind; zero: the node runs an older version.
+	// Usage breaks StateBytes down by kind. It is zero if the node's version does not report it.
 	Usage Usage `json:"usage"`
-	// Own: this client may not look at the cluster. Sessions, Locks and Waiters are its own, and what only
-	// operators need is left out.
+	// Own is true if this client lacks permission to inspect the cluster. Sessions, Locks and Waiters then count only
+	// its own, and operator details are omitted.
 	Own bool `json:"own,omitempty"`
-	// Looks is what needs somebody's attention, the most important first; only from [Client.Inspect].
+	// Looks lists warnings, most important first. Only [Client.Inspect] sets it.
 	Looks []Look `json:"looks,omitempty"`
 }
 
-// Look is a warning about the cell for its operator, such as a node that is down. Its field What decides which others are set.
+// Look is a warning for the operator, such as a node that is down. The field What determines which other fields are
+// set.
 type Look struct {
-	// What is node, differs, disk, memory, quota, clock, certificate, held (a lock for much longer than usual), expiring (the
-	// session of a lock's holder) or lost (the leader of an election that nobody stands for). Later versions add others.
+	// What is the kind of warning: node, differs (a node's state has diverged), disk, memory, quota, clock,
+	// certificate, held (a lock is held much longer than usual), expiring (a holder's session is about to expire) or
+	// lost (an election has lost its leader and has no candidate). More kinds may be added.
 	What string `json:"what"`
-	Name string `json:"name,omitempty"` // of the node, lock or election; empty: it is about the state
-	Host string `json:"host,omitempty"` // of the holder
-	// Since is when the holder got the lock or was heard last, or the election lost its leader. Ends is when the certificate
-	// or the session of the holder does.
+	Name string `json:"name,omitempty"` // the node, lock or election; empty if the warning concerns all data
+	Host string `json:"host,omitempty"` // the holder's host
+	// Since is when the holder acquired the lock or last sent a keep-alive, or when the election lost its leader. Ends
+	// is when the certificate or the holder's session expires.
 	Since       *time.Time `json:"since,omitempty"`
 	Ends        *time.Time `json:"ends,omitempty"`
-	UsualMillis int64      `json:"usual_ms,omitempty"` // for how long the lock is usually held
+	UsualMillis int64      `json:"usual_ms,omitempty"` // the lock's usual hold time
 	Waiting     uint64     `json:"waiting,omitempty"`
-	Next        string     `json:"next,omitempty"`  // the host of the first that waits
-	Spare       int        `json:"spare,omitempty"` // node: how many more may fail
+	Next        string     `json:"next,omitempty"`  // the first waiter's host
+	Spare       int        `json:"spare,omitempty"` // for node warnings: how many more nodes may fail
 }
 
-// Usage is the size of the parts of the state, in bytes.
+// Usage is the size of each kind of data, in bytes.
 type Usage struct {
 	Keys      uint64 `json:"keys"`
 	History   uint64 `json:"history"`
 	Locks     uint64 `json:"locks"`
 	Elections uint64 `json:"elections"`
-	Sessions  uint64 `json:"sessions"` // with remembered replies and waiting claims
+	Sessions  uint64 `json:"sessions"` // includes cached responses and waiting requests
 }
 
-// Settings are those of the cell, which all its nodes share.
+// Settings are the cluster-wide settings.
 type Settings struct {
-	// QuotaBytes is the size from which on the state cannot grow.
+	// QuotaBytes is the storage quota: the maximum size of the data.
 	QuotaBytes uint64
-	// HistoryAge and HistoryRevisions are for how long and for how many revisions history is
-	// kept at most.
+	// HistoryAge and HistoryRevisions limit the retained history by age and by number of revisions.
 	HistoryAge       time.Duration
 	HistoryRevisions uint64
 }
 
-// NodeStatus is one node of a cell.
+// NodeStatus describes one node.
 type NodeStatus struct {
 	Name     string `json:"name"`
 	ID       string `json:"id"` // sixteen hexadecimal digits
@@ -257,43 +258,41 @@ type NodeStatus struct {
 	Term     uint64 `json:"term"`
 	Applied  uint64 `json:"applied"`
 	Version  string `json:"version"`
-	// Healthy: it has a leader, has caught up with it, and has reported so within the last
-	// second or so. A node of the first release is healthy if it sends messages.
-	// HeardMillis is how long ago a node reported last; 0 for the node that answers, and
-	// for one that never did.
+	// Healthy is true if the node reported within about a second that it has a leader and has caught up. A node whose
+	// version sends no such reports is healthy if it sends any messages. HeardMillis is the age of the last report. It
+	// is 0 for the responding node and for a node that has never reported.
 	Healthy     bool  `json:"healthy"`
 	HeardMillis int64 `json:"heard_ms"`
-	// State is what the node does: starting, leaderless, catching-up, serving,
-	// read-only (the cell has reached its quota, or a node comes near its memory limit),
-	// wrong-clock, disk-full or stopping. Later versions add others. Empty: it has not reported
-	// lately, or runs the first release.
+	// State is starting, leaderless, catching-up, serving, read-only (the storage quota is exhausted, or a node is
+	// close to its memory limit), wrong-clock, disk-full or stopping. More states may be added. It is empty if the
+	// node has not reported recently, or its version sends no reports.
 	State string `json:"state"`
-	// Level is the highest that the node supports.
+	// Level is the highest feature level that the node supports.
 	Level int `json:"level"`
-	// Learner: it has no vote. AwaitsVote: it gets one when it has caught up.
+	// Learner is true for a non-voting node. AwaitsVote is true if the node will be promoted once it has caught up.
 	Learner    bool `json:"learner"`
 	AwaitsVote bool `json:"awaits_vote"`
-	// CertificateExpires is when the first of its certificates does; nil: without TLS.
+	// CertificateExpires is the earliest expiry of the node's certificates, or nil without TLS.
 	CertificateExpires *time.Time `json:"certificate_expires,omitempty"`
-	// DiffersIndex is the entry of the log at which the node's state was not that of the
-	// majority. Such a node ends and must be replaced. 0: none is known.
+	// DiffersIndex is the log index at which the node's state diverged from the majority's, or 0. A diverged node
+	// stops and must be replaced.
 	DiffersIndex uint64 `json:"differs_index,omitempty"`
-	// MemoryBytes is what the node needs, without what it could free, and MemoryLimitBytes
-	// what it may use; 0: without a limit, or not known.
+	// MemoryBytes is the node's memory use, excluding reclaimable memory. MemoryLimitBytes is its limit. 0 means
+	// unlimited or unknown.
 	MemoryBytes      uint64 `json:"memory_bytes,omitempty"`
 	MemoryLimitBytes uint64 `json:"memory_limit_bytes,omitempty"`
-	// DiskBytes is the size of the file system that has the node's data, and DiskFreeBytes what
-	// is free of it; 0: not known.
+	// DiskBytes and DiskFreeBytes are the total and free size of the file system that holds the data directory, or 0
+	// if unknown.
 	DiskBytes     uint64 `json:"disk_bytes,omitempty"`
 	DiskFreeBytes uint64 `json:"disk_free_bytes,omitempty"`
-	// Doors are its settings for clients of other systems that are not the default, such as "etcd-cell=billing".
+	// Doors lists the node's non-default settings for the compatible APIs, such as "etcd-cell=billing".
 	Doors string `json:"doors,omitempty"`
 }
 
-// Hashes are the hashes of the state of every node.
+// Hashes holds the state hashes of all nodes.
 type Hashes struct {
 	Nodes []NodeHash `json:"nodes"`
-	// Equal: every node answered, with the same hash at the same index.
+	// Equal is true if all nodes responded with the same hash at the same index.
 	Equal bool `json:"equal"`
 }
 
@@ -307,12 +306,12 @@ type NodeHash struct {
 	Error    string `json:"error,omitempty"` // why there is no hash
 }
 
-// LockOf reads the record of a lock that Range or Watch found in the space
-// Locks. It has the holders, not the waiters.
+// LockOf decodes a record that Range or Watch returned from the Locks space. The result includes the holders, but
+// not the waiters.
 func LockOf(kv KeyValue) (LockInfo, error) {
 	var l api.LockInfo
 	if err := l.UnmarshalVT(kv.Value); err != nil {
-		return LockInfo{}, fmt.Errorf("the value of key %q is not the record of a lock: %w", shorten(kv.Key), err)
+		return LockInfo{}, fmt.Errorf("the value of key %q is not a lock record: %w", shorten(kv.Key), err)
 	}
 	return lockInfoOf(&l, time.Now()), nil
 }

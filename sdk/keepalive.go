@@ -125,10 +125,10 @@ func (s *Session) judge(now time.Duration) {
 	case quiet >= s.safe:
 		why := ""
 		if err := s.all.conns.dialer.rejection(); err != nil {
-			why = fmt.Sprintf(". The cell rejects the client: %v", err)
+			why = fmt.Sprintf(". The cluster rejects the client: %v", err)
 		}
 		s.lose(&Error{Op: "session", Name: s.id.String(), Code: CodeSessionOver, cause: ErrSessionExpired,
-			Message: fmt.Sprintf("it expired: the last acknowledged keep-alive was sent %v ago, and its safe time is %v%s", quiet.Round(time.Millisecond), s.safe, why)})
+			Message: fmt.Sprintf("no response from the cluster for %v (TTL %v)%s", quiet.Round(time.Millisecond), s.ttl, why)})
 		// The cell may still have it, for example after an outage in which the cell's
 		// time stood still. Close it there, too, or it would keep its locks.
 		s.closeInCell()
@@ -226,7 +226,7 @@ func (s *Session) attach(l *conn) {
 		case err == nil && s.err == nil:
 			s.claims.compare(resp.GetAttachSession())
 		case err != nil && s.err == nil:
-			s.all.log.Warn("cannot list the claims of the session, asking for each", "session", uint64(s.id), "error", err)
+			s.all.log.Warn("cannot list the session's lock requests, checking each one", "session", uint64(s.id), "error", err)
 			defer s.claims.askForGrants()
 		}
 		s.confirmed(l)

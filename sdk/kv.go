@@ -7,28 +7,27 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// Space is one of the key spaces of a cell. Only keys can be written with the
-// calls of this file; locks and elections can be read and watched.
+// Space is a key space. Put, Delete and Txn can write only to Keys. Locks and Elections can be read and watched.
 type Space int
 
-// The spaces.
+// The key spaces.
 const (
-	Keys      Space = iota // the users' keys
-	Locks                  // the records of locks, keyed by name
-	Elections              // the records of elections, keyed by name
+	Keys      Space = iota // the key-value store
+	Locks                  // lock records, keyed by name
+	Elections              // election records, keyed by name
 )
 
-// KeyRange is the keys from Key up to, and without, End. An empty End means
-// Key alone; End "\x00" means all keys from Key on.
+// KeyRange is the range [Key, End). If End is empty, the range contains only Key. If End is "\x00", it contains Key
+// and all later keys.
 type KeyRange struct{ Key, End string }
 
-// One is the range of a single key.
+// One returns the range that contains only key.
 func One(key string) KeyRange { return KeyRange{Key: key} }
 
-// From is the range of all keys from key on.
+// From returns the range of all keys greater than or equal to key.
 func From(key string) KeyRange { return KeyRange{Key: key, End: "\x00"} }
 
-// Prefix is the range of all keys that begin with prefix; "" means all keys.
+// Prefix returns the range of all keys that start with prefix. An empty prefix matches all keys.
 func Prefix(prefix string) KeyRange {
 	end := []byte(prefix)
 	for len(end) > 0 && end[len(end)-1] == 0xff {
@@ -59,13 +58,13 @@ type KeyValue struct {
 	CreateRevision uint64    `json:"create_revision"`
 	ModRevision    uint64    `json:"mod_revision"`
 	Version        uint64    `json:"version"`
-	Session        SessionID `json:"session"` // its end deletes the key; 0: no session owns it
+	Session        SessionID `json:"session"` // the key is deleted when this session ends; 0 if it has no owner
 }
 
 // Order is the sort key of a Range.
 type Order int
 
-// The orders.
+// The sort orders.
 const (
 	ByKey Order = iota
 	ByVersion
@@ -74,29 +73,30 @@ const (
 	ByValue
 )
 
-// RangeOption changes what Range and Get return.
+// RangeOption configures Range and Get.
 type RangeOption func(*api.RangeRequest)
 
-// AtRevision reads the state at an earlier revision. ErrCompacted: it is gone.
+// AtRevision reads at an earlier revision. The read fails with ErrCompacted if that revision has been compacted.
 func AtRevision(rev uint64) RangeOption { return func(r *api.RangeRequest) { r.Revision = rev } }
 
 // Limit returns at most n keys; RangeResult.More reports whether there are others.
 func Limit(n int) RangeOption { return func(r *api.RangeRequest) { r.Limit = uint64(max(n, 0)) } }
 
-// Serializable answers from the node that is asked: cheaper, perhaps stale.
+// Serializable reads from the connected node's local state. This is cheaper than a linearizable read, but may be
+// stale.
 func Serializable() RangeOption { return func(r *api.RangeRequest) { r.Serializable = true } }
 
-// KeysOnly leaves out the values.
+// KeysOnly omits the values.
 func KeysOnly() RangeOption { return func(r *api.RangeRequest) { r.KeysOnly = true } }
 
-// CountOnly leaves out the keys, too.
+// CountOnly returns only the number of keys.
 func CountOnly() RangeOption { return func(r *api.RangeRequest) { r.CountOnly = true } }
 
-// NoCount leaves out RangeResult.Count, for which the cell looks at all keys of the range, however
-// few the limit allows. It is for results in the order of the keys.
+// NoCount omits RangeResult.Count. Counting scans the whole range, even with a small limit. NoCount applies only to
+// results in key order.
 func NoCount() RangeOption { return func(r *api.RangeRequest) { r.NoCount = true } }
 
-// WithClock also returns what the cell's clock shows.
+// WithClock also returns the cluster's clock.
 func WithClock() RangeOption { return func(r *api.RangeRequest) { r.Clock = true } }
 
 // SortBy sorts the result.
@@ -104,15 +104,17 @@ func SortBy(o Order, descending bool) RangeOption {
 	return func(r *api.RangeRequest) { r.Order, r.Descending = api.Order(o), descending }
 }
 
-// InSpace reads another space than Keys.
+// InSpace reads from the given space instead of Keys.
 func InSpace(s Space) RangeOption { return func(r *api.RangeRequest) { r.Space = api.Space(s) } }
 
-// ModRevisions leaves out keys changed last before least or, if most is not 0, after most.
+// ModRevisions returns only keys whose mod revision is between least and most, inclusive. If most is 0, there is no
+// upper limit.
 func ModRevisions(least, most uint64) RangeOption {
 	return func(r *api.RangeRequest) { r.MinModRevision, r.MaxModRevision = least, most }
 }
 
-// CreateRevisions leaves out keys created before least or, if most is not 0, after most.
+// CreateRevisions returns only keys whose create revision is between least and most, inclusive. If most is 0, there
+// is no upper limit.
 func CreateRevisions(least, most uint64) RangeOption {
 	return func(r *api.RangeRequest) { r.MinCreateRevision, r.MaxCreateRevision = least, most }
 }
@@ -120,22 +122,22 @@ func CreateRevisions(least, most uint64) RangeOption {
 // RangeResult is the result of a Range.
 type RangeResult struct {
 	KVs      []KeyValue
-	More     bool   // the limit, or the bound of a result, left some out
-	Count    uint64 // keys in the range, without the limit
-	Revision uint64 // of the cell when it answered
-	Clock    Clock  // with [WithClock]; zero: the cell does not tell
+	More     bool   // the limit or the maximum response size cut the result short
+	Count    uint64 // number of keys in the range, ignoring the limit
+	Revision uint64 // the cluster's revision at the time of the read
+	Clock    Clock  // set with [WithClock]; zero if the server does not report it
 }
 
-// Clock is the clock of a cell, which dates what people see. Its nodes agree on it, and correct it if most of them were
-// wrong. No session or lock depends on it.
+// Clock is the cluster's wall clock, which provides the timestamps shown to users. The nodes agree on it, and
+// correct it if most of their clocks were wrong. Sessions and locks do not depend on it.
 type Clock struct {
 	Now   time.Time
-	Moved time.Duration // the sum of all corrections; the time during which no node ran counts as one
+	Moved time.Duration // sum of all corrections, including time during which no node was running
 }
 
-// Range reads the keys of a range, in their order unless [SortBy] names another. A
-// result has at most 65,536 keys and about 2 MiB, whatever the limit: RangeResult.More
-// reports whether there are others. RangePages reads them all.
+// Range reads the keys in a range, in key order unless [SortBy] is given. A result has at most 65,536 keys and
+// about 2 MiB, regardless of the limit. RangeResult.More reports whether keys remain. Use RangePages to read them
+// all.
 func (c *Client) Range(ctx context.Context, keys KeyRange, opts ...RangeOption) (RangeResult, error) {
 	req := rangeRequest(keys, opts)
 	req.Cell = c.cfg.Cell
@@ -146,7 +148,7 @@ func (c *Client) Range(ctx context.Context, keys KeyRange, opts ...RangeOption) 
 	return rangeResultOf(resp.GetRange()), nil
 }
 
-// Get reads one key. ErrNotFound: there is none.
+// Get reads one key. It returns ErrNotFound if the key does not exist.
 func (c *Client) Get(ctx context.Context, key string, opts ...RangeOption) (KeyValue, error) {
 	res, err := c.Range(ctx, One(key), opts...)
 	if err != nil {
@@ -158,29 +160,30 @@ func (c *Client) Get(ctx context.Context, key string, opts ...RangeOption) (KeyV
 	return res.KVs[0], nil
 }
 
-// PutOption changes how a key is put.
+// PutOption configures a put.
 type PutOption func(*api.PutOp)
 
-// OwnedBy makes the end of the session delete the key, in the same revision.
+// OwnedBy attaches the key to a session, like an etcd lease. The key is deleted in the revision in which the
+// session ends.
 func OwnedBy(id SessionID) PutOption { return func(p *api.PutOp) { p.Session = uint64(id) } }
 
 // PutPrev returns the version that the put replaced.
 func PutPrev() PutOption { return func(p *api.PutOp) { p.Prev = true } }
 
-// KeepValue leaves the value as it is.
+// KeepValue keeps the key's current value.
 func KeepValue() PutOption { return func(p *api.PutOp) { p.KeepValue = true } }
 
-// KeepSession leaves the owner as it is.
+// KeepSession keeps the key attached to its current session.
 func KeepSession() PutOption { return func(p *api.PutOp) { p.KeepSession = true } }
 
 // PutResult is the result of a put.
 type PutResult struct {
-	Revision uint64    // that the put made
-	Prev     *KeyValue // with PutPrev; nil: there was none
+	Revision uint64    // the revision of the put
+	Prev     *KeyValue // set with PutPrev; nil if the key did not exist
 }
 
-// Put writes a key; a value has at most 1,562,624 bytes. ErrUnknownOutcome: the
-// connection broke before the answer; Session.Txn is exactly-once.
+// Put writes a key, with a value of at most 1,562,624 bytes. It returns ErrUnknownOutcome if the connection broke
+// before the response arrived. For exactly-once writes, use [Session.Txn].
 func (c *Client) Put(ctx context.Context, key string, value []byte, opts ...PutOption) (PutResult, error) {
 	res, err := c.txn(ctx, "put", key, Txn{Then: []Op{PutOp(key, value, opts...)}})
 	if err != nil {
@@ -197,12 +200,12 @@ func (c *Client) Put(ctx context.Context, key string, value []byte, opts ...PutO
 type DeleteResult struct {
 	Revision uint64
 	Deleted  uint64
-	Prevs    []KeyValue // of a DeleteOp that asked for them
+	Prevs    []KeyValue // the deleted keys, if DeleteOp requested them
 }
 
-// Delete deletes the keys of a range. Of more than 65,536 keys or 64 MiB it deletes none
-// (ErrLimitReached): delete such a range in parts, whose ends a Range with a Limit
-// finds. ErrUnknownOutcome as for Put.
+// Delete deletes the keys in a range. If the range exceeds 65,536 keys or 64 MiB, Delete returns ErrLimitReached
+// and deletes nothing. Delete such a range in parts, using Range with Limit to find their boundaries.
+// ErrUnknownOutcome means the same as for Put.
 func (c *Client) Delete(ctx context.Context, keys KeyRange) (DeleteResult, error) {
 	res, err := c.txn(ctx, "delete", keys.Key, Txn{Then: []Op{DeleteOp(keys, false)}})
 	if err != nil {

@@ -13,14 +13,14 @@ import (
 
 func checkLabels(op string, labels map[string]string) error {
 	if len(labels) > bounds.Labels {
-		return invalid(op, "", "%d labels: at most %d are allowed", len(labels), bounds.Labels)
+		return invalid(op, "", "too many labels: %d (limit %d)", len(labels), bounds.Labels)
 	}
 	for k, v := range labels {
 		if k == "" || !bounds.Text(k, bounds.LabelKey) {
-			return invalid(op, "", "label %q: a key is 1 to %d bytes of UTF-8", shorten(k), bounds.LabelKey)
+			return invalid(op, "", "invalid label %q: the key must be 1 to %d bytes of UTF-8", shorten(k), bounds.LabelKey)
 		}
 		if !bounds.Text(v, bounds.LabelValue) {
-			return invalid(op, "", "label %q: a value is at most %d bytes of UTF-8, not %d", k, bounds.LabelValue, len(v))
+			return invalid(op, "", "invalid label %q: the value must be at most %d bytes of UTF-8, got %d", k, bounds.LabelValue, len(v))
 		}
 	}
 	return nil

@@ -11,23 +11,19 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// Leadership is the lead of an election, from its grant to its end. It is safe
-// for concurrent use.
+// Leadership represents one term as the leader of an election. It is safe for concurrent use.
 //
-// A leader that is pre-empted, or ended by an operator, is notified with a delay, like
-// the holder of a lock that is broken. Until then the resource must refuse its writes by
-// their token.
+// A leader learns only after a delay that it was preempted or that an operator ended its term. Until then, the
+// resource must reject its writes by checking the fencing token.
 type Leadership struct{ *grant }
 
-// Campaign stands as a candidate in an election with a value, of at most 64
-// KiB, and waits until it leads. A nil error means that it leads. When the
-// context ends first, the candidacy is withdrawn in the background until the
-// cell has acknowledged that, so no candidate stays behind.
+// Campaign enters an election with a value of at most 64 KiB, and blocks until the caller is elected. If the error
+// is nil, the caller is the leader. If ctx is done first, the client withdraws the candidate in the background, and
+// retries until the cluster acknowledges the withdrawal.
 //
-// Candidates lead in the order in which they stood, unless they state a
-// priority; see [WithPriority]. [WithWait] bounds the wait; with a wait of 0,
-// ErrHeld says that there is a leader, with an [*Error] that names it.
-// ErrAgingMismatch: the election is in use with another aging interval.
+// Candidates are elected in the order in which they campaigned, unless they use [WithPriority]. [WithWait] sets a
+// timeout. With a timeout of 0, Campaign returns ErrHeld if there is a leader, in an [*Error] that names the
+// leader. It returns ErrAgingMismatch if the election is in use with a different aging interval.
 func (s *Session) Campaign(ctx context.Context, name string, value []byte, opts ...CampaignOption) (*Leadership, error) {
 	o := campaignOptions{value: value}
 	for _, opt := range opts {
@@ -49,19 +45,18 @@ func (s *Session) Campaign(ctx context.Context, name string, value []byte, opts 
 	return &Leadership{g}, nil
 }
 
-// Term is the number of leaders that the election has had, this one included.
+// Term returns the number of leaders that the election has had, including this one.
 func (l *Leadership) Term() uint64 { return l.term }
 
-// Delay is for how long the cell lets no other candidate lead when this leadership ends
-// otherwise than by Resign or Transfer; see [WithElectionDelay]. 0: the next
-// candidate leads at once, while this one may not know yet.
+// Delay returns the lock delay: how long no other candidate is elected if this leadership ends without Resign or
+// Transfer. See [WithElectionDelay]. If it is 0, the next candidate is elected immediately, possibly before this
+// leader is notified.
 func (l *Leadership) Delay() time.Duration { return l.delay }
 
-// Proclaim replaces the value of the leader, exactly once: when its answer is
-// lost it is repeated by its number. It returns when observers can see it. When
-// ctx ends first it is not withdrawn, and its outcome is unknown to the caller.
-// After the end of the leadership it returns the error of Err, or ErrNotHolder, and
-// nothing happened.
+// Proclaim sets the leader's value, and returns when observers can see it. The request is retried if its response
+// is lost, and takes effect exactly once. If ctx is done first, the request is not canceled, and its outcome is
+// unknown. If the leadership has ended, Proclaim changes nothing and returns the same error as Err, or
+// ErrNotHolder.
 func (l *Leadership) Proclaim(ctx context.Context, value []byte) error {
 	if err := checkValue("proclaim", l.Name(), value); err != nil {
 		return err
@@ -75,27 +70,23 @@ func (l *Leadership) Proclaim(ctx context.Context, value []byte) error {
 	return err
 }
 
-// Resign ends the leadership; the next candidate leads. It counts as ended for
-// its user at once, and Resign returns when the cell has acknowledged that. When
-// ctx ends first, the request goes on in the background until it is
-// acknowledged or the session is over; calling Resign again waits on for the
-// same request. A leadership that was lost before is reported with the reason
-// for which it was lost.
+// Resign ends the leadership, so that the next candidate is elected. The caller must treat the leadership as ended
+// immediately. Resign returns when the cluster acknowledges the request. If ctx is done first, the request
+// continues in the background until it is acknowledged or the session ends, and calling Resign again resumes the
+// wait. If the leadership was already lost, Resign returns the reason.
 func (l *Leadership) Resign(ctx context.Context) error {
 	return l.giveBack(ctx, "resign", ErrResigned)
 }
 
-// Transfer hands the leadership over to a candidate that waits, named by its
-// session, wherever it stands in the queue; observers see one change.
-// ErrNotFound: that session is no candidate that waits, and this one leads on.
+// Transfer passes the leadership to the waiting candidate of session to, regardless of its place in the queue.
+// Observers see a single change. If that session is not a waiting candidate, Transfer returns ErrNotFound and the
+// caller remains the leader.
 //
-// The new leader begins before the old one has the answer: a leader stops its
-// work, or lets the resource check the token, before it calls Transfer. When
-// ctx ends first the request goes on in the background, and Done is closed when
-// it turns out to have been successful.
+// The new leader starts before Transfer returns. So stop your work before the call, or have the resource check
+// fencing tokens. If ctx is done first, the request continues in the background, and Done is closed if it succeeds.
 func (l *Leadership) Transfer(ctx context.Context, to SessionID) error {
 	if to == 0 {
-		return invalid("transfer", l.Name(), "the candidate is missing: 0 is no session")
+		return invalid("transfer", l.Name(), "the candidate is missing: its session ID must not be 0")
 	}
 	s := l.session
 	check := func() error {
@@ -118,19 +109,19 @@ func (l *Leadership) Transfer(ctx context.Context, to SessionID) error {
 	return err
 }
 
-// Bounds of a candidacy.
+// Limits on campaign options.
 const (
-	// MaxValue is the most bytes of a value that a leader proclaims.
+	// MaxValue is the maximum size of a leader's value, in bytes.
 	MaxValue = 64 << 10
-	// MinPriority and MaxPriority bound the priority of a candidate.
+	// MinPriority and MaxPriority are the limits for [WithPriority].
 	MinPriority, MaxPriority = -1000, 1000
-	// MaxTenure bounds a minimum tenure.
+	// MaxTenure is the maximum duration for [WithTenure].
 	MaxTenure = 30 * 24 * time.Hour
-	// MinAging and MaxAging bound the interval in which a waiting candidate gains one priority.
+	// MinAging and MaxAging are the limits for [WithAging].
 	MinAging, MaxAging = time.Second, 365 * 24 * time.Hour
 )
 
-// CampaignOption changes how a candidate stands.
+// CampaignOption configures a campaign.
 type CampaignOption interface{ campaign(*campaignOptions) }
 
 // campaignOption is one of elections alone.
@@ -151,50 +142,46 @@ type campaignOptions struct {
 	background bool
 }
 
-// WithPriority has the candidate lead before those of lower priority: -1000 to
-// 1000, 0 unless stated. A candidate that waits gains one for each aging
-// interval that it has waited, so that newcomers do not keep it back for ever.
+// WithPriority sets the candidate's priority, from -1000 to 1000. The default is 0, and higher priorities are
+// elected first. A waiting candidate gains one point per aging interval ([WithAging]), which prevents starvation.
 func WithPriority(priority int) CampaignOption {
 	return campaignOption(func(o *campaignOptions) { o.priority = priority })
 }
 
-// WithPreemption ends the tenure of a leader whose stated priority is lower,
-// once that has led for its minimum tenure. Waiting raises neither. A leader with a
-// lock delay, see [WithElectionDelay], keeps the candidate waiting for that long, and is
-// not pre-empted by one that has a wait of 0.
+// WithPreemption lets the candidate replace a leader with a lower priority, once that leader has served its minimum
+// tenure. Points gained by waiting do not count for preemption. If the leader has a lock delay
+// ([WithElectionDelay]), the candidate must wait out the delay, so a candidate with a timeout of 0 does not preempt
+// that leader.
 func WithPreemption() CampaignOption {
 	return campaignOption(func(o *campaignOptions) { o.preempt = true })
 }
 
-// WithTenure protects the leader from pre-emption until it has led for so long: at
-// most 30 days.
+// WithTenure sets a minimum tenure of up to 30 days, during which the leader cannot be preempted.
 func WithTenure(least time.Duration) CampaignOption {
 	return campaignOption(func(o *campaignOptions) { o.tenure = least })
 }
 
-// WithAging sets the interval in which a candidate that waits gains one
-// priority: 1 s to 365 days, the same for all candidates of an election, a
-// minute unless stated. ErrAgingMismatch: the election is in use with another.
+// WithAging sets how long a candidate must wait to gain one priority point, from 1 s to 365 days. The default is
+// one minute. All candidates of an election must use the same interval, or the campaign fails with
+// ErrAgingMismatch.
 func WithAging(interval time.Duration) CampaignOption {
 	return campaignOption(func(o *campaignOptions) { o.aging = interval })
 }
 
-// WithElectionDelay lets no other candidate lead for d, at most 1 h, when the leadership
-// ends otherwise than by its own Resign or Transfer, so that its work has time to stop. The
-// option has no effect until all nodes of the cell support it; [Leadership.Delay] returns
-// the delay in force.
+// WithElectionDelay sets a lock delay of up to 1 h. If the leadership ends without the leader's own Resign or
+// Transfer, no other candidate is elected for d, so that the leader's work has time to stop. The option has no
+// effect until all nodes are upgraded to support it. [Leadership.Delay] returns the delay in effect.
 func WithElectionDelay(d time.Duration) CampaignOption {
 	return campaignOption(func(o *campaignOptions) { o.delay = d })
 }
 
-// WithCandidateLabels shows labels with the candidate and leader, beside those of its
-// session; bounds as for WithLabels.
+// WithCandidateLabels attaches labels to the candidate and leader, in addition to the session's labels. The limits
+// of [WithLabels] apply.
 func WithCandidateLabels(labels map[string]string) CampaignOption {
 	return campaignOption(func(o *campaignOptions) { o.labels = labels })
 }
 
-// WithValue gives the value of a candidate of [Client.Lead], which has no parameter for
-// it.
+// WithValue sets the candidate's value for [Client.Lead], which has no value parameter.
 func WithValue(value []byte) CampaignOption {
 	return campaignOption(func(o *campaignOptions) { o.value = value })
 }
@@ -210,15 +197,15 @@ func (o *campaignOptions) request(name string) (*api.CampaignRequest, error) {
 	}
 	switch {
 	case o.priority < MinPriority || o.priority > MaxPriority:
-		return nil, invalid(op, name, "priority %d: %d to %d are allowed", o.priority, MinPriority, MaxPriority)
+		return nil, invalid(op, name, "invalid priority %d: must be between %d and %d", o.priority, MinPriority, MaxPriority)
 	case o.tenure < 0 || o.tenure > MaxTenure:
-		return nil, invalid(op, name, "minimum tenure %v: 0 to %v are allowed", o.tenure, MaxTenure)
+		return nil, invalid(op, name, "invalid minimum tenure %v: must be between 0 and %v", o.tenure, MaxTenure)
 	case o.aging != 0 && (o.aging < MinAging || o.aging > MaxAging):
-		return nil, invalid(op, name, "aging interval %v: %v to %v are allowed", o.aging, MinAging, MaxAging)
+		return nil, invalid(op, name, "invalid aging interval %v: must be between %v and %v", o.aging, MinAging, MaxAging)
 	case o.wait < 0:
-		return nil, invalid(op, name, "wait %v: it may not be negative", o.wait)
+		return nil, invalid(op, name, "invalid wait %v: must not be negative", o.wait)
 	case o.delay < 0 || o.delay > time.Hour:
-		return nil, invalid(op, name, "lock delay %v: 0 to 1h are allowed", o.delay)
+		return nil, invalid(op, name, "invalid lock delay %v: must be between 0 and 1h", o.delay)
 	}
 	if err := o.hold.check(op, name); err != nil {
 		return nil, err
@@ -235,7 +222,7 @@ func (o *campaignOptions) request(name string) (*api.CampaignRequest, error) {
 
 func checkValue(op, name string, value []byte) error {
 	if len(value) > MaxValue {
-		return invalid(op, name, "a value of %d bytes: at most %d are allowed", len(value), MaxValue)
+		return invalid(op, name, "value is too large: %d bytes (limit %d)", len(value), MaxValue)
 	}
 	return nil
 }

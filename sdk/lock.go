@@ -9,32 +9,30 @@ import (
 	"github.com/conch-lock/conch/bounds"
 )
 
-// Lock is a grant: of one lock, or of several as a whole. It is safe for
-// concurrent use.
+// Lock is an acquired lock, or a set of locks that were acquired together. It is safe for concurrent use.
 type Lock struct {
 	*grant
 	item *api.ClaimItem // the first of the claim; all have the same mode
 }
 
-// Lock claims a lock and waits until it is granted. A nil error means that it
-// is held. When the context ends first, the claim is withdrawn in the
-// background until the cell has acknowledged that, so no waiter stays behind.
+// Lock blocks until it has acquired the named lock. If the error is nil, the lock is held. If ctx is done first,
+// the client cancels the request in the background, and retries until the cluster acknowledges the cancellation.
 //
-// A claim keeps its place in line when the leader of the cell changes, and loses it when
-// its session ends, as when the client reaches no node for too long (ErrSessionExpired). To
-// continue waiting, open another session and claim anew, at the end of the line.
+// Requests are granted in order, with one exception: a request passes the waiters that are blocked by a lock that
+// its own caller holds. A request keeps its place in the queue during a Raft leader failover. It loses its place
+// when its session ends, for example because no node was reachable for too long (ErrSessionExpired). To keep
+// waiting, open a new session and call Lock again, which joins the end of the queue.
 //
-// Claims of one session are independent: a second claim of a lock that the
-// session holds waits behind the first. If the context shows that the caller holds the
-// lock itself, the claim could never be granted, and fails at once with ErrDeadlock;
-// see [Reentrant]. So does a claim that would close a circle of callers that wait for each
-// other's locks.
+// Requests of one session are independent, so a second request for a lock that the session holds waits behind the
+// first. If ctx shows that the caller itself holds the lock, Lock fails immediately with ErrDeadlock; see
+// [Reentrant]. It also fails with ErrDeadlock if the request would complete a cycle of holders that wait for each
+// other.
 func (s *Session) Lock(ctx context.Context, name string, opts ...LockOption) (*Lock, error) {
 	return s.acquire(ctx, "lock", name, lockOptions{}, opts)
 }
 
-// TryLock claims a lock without waiting for it: ErrHeld when it is taken,
-// with an [*Error] that names the holder.
+// TryLock acquires a lock if it is free. Otherwise it returns ErrHeld, in an [*Error] that names the holder. If
+// another client has cached the lock ([KeepFor]), TryLock waits for up to 2 s for that client to return it.
 func (s *Session) TryLock(ctx context.Context, name string, opts ...LockOption) (*Lock, error) {
 	return s.acquire(ctx, "try lock", name, lockOptions{try: true}, opts)
 }
@@ -97,19 +95,19 @@ func (cl *claim) send(ctx context.Context, outer *holding) (*grant, error) {
 	})
 }
 
-// Context is cancelled when the lock is released or lost, with the error of Err as its cause. It
-// does not descend from the context of the call that claimed it.
+// Context returns a context that is canceled when the lock is released or lost. Its cause is the error that Err
+// returns. It is not derived from the context that was passed to Lock.
 func (l *Lock) Context() context.Context { return l.in(l.ctx) }
 
-// Names are the names of all locks of the claim; with [Or], the one that was granted.
+// Names returns the names of all acquired locks. With [Or], that is the one lock that was granted.
 func (l *Lock) Names() []string { return slices.Clone(l.names) }
 
-// Unlock releases the lock. It counts as released for its user at once, and
-// Unlock returns when the cell has acknowledged that. When ctx ends first, the
-// request goes on in the background until it is acknowledged or the session is
-// over; calling Unlock again waits on for the same request. A lock that was
-// lost before is reported with the reason for which it was lost. If the session
-// keeps the lock ([KeepFor]), and with [BackgroundRelease], Unlock returns at once.
+// Unlock releases the lock. The caller must treat the lock as released immediately. Unlock returns when the cluster
+// acknowledges the request. If ctx is done first, the request continues in the background until it is acknowledged
+// or the session ends, and calling Unlock again resumes the wait. If the lock was already lost, Unlock returns the
+// reason.
+//
+// Unlock returns immediately with [BackgroundRelease], or if the session caches the lock ([KeepFor]).
 func (l *Lock) Unlock(ctx context.Context) error {
 	return l.giveBack(ctx, "unlock", ErrReleased)
 }
@@ -123,7 +121,7 @@ func (s *Session) releaseOf(name string, token Token, ended bool) requestBuilder
 	}
 }
 
-// LockOption changes how a lock is claimed.
+// LockOption configures a lock request.
 type LockOption interface{ lock(*lockOptions) }
 
 // lockOption is one of locks alone.
@@ -131,7 +129,7 @@ type lockOption func(*lockOptions)
 
 func (f lockOption) lock(o *lockOptions) { f(o) }
 
-// ClaimOption is one of locks and of elections.
+// ClaimOption is an option for both lock requests and campaigns.
 type ClaimOption interface {
 	LockOption
 	CampaignOption
@@ -170,40 +168,43 @@ type lockOptions struct {
 	background bool
 }
 
-// WithWait bounds the wait in the queue of a lock or an election; the cell
-// decides when it has run out, and the claim then ends with ErrWaitTimedOut.
-// Without it the claim waits until its context ends. Zero means not to wait, as
-// with TryLock.
+// WithWait sets a timeout for waiting in the queue of a lock or election. The cluster enforces it, and the request
+// then fails with ErrWaitTimedOut. A timeout of 0 does not wait, like TryLock. Without this option, the request
+// waits until its context is done.
 func WithWait(d time.Duration) ClaimOption { return waitOption(d) }
 
-// Shared claims the lock together with other shared holders.
+// Shared requests a shared (read) lock, which several holders can have at the same time.
 func Shared() LockOption { return lockOption(func(o *lockOptions) { o.shared = true }) }
 
-// Permits claims n of capacity permits; a lock in use has one capacity.
+// Permits uses the lock as a semaphore, and requests n of its capacity permits. All concurrent users must pass the
+// same capacity.
 func Permits(n, capacity int) LockOption {
 	return lockOption(func(o *lockOptions) { o.counted, o.permits, o.capacity = true, n, capacity })
 }
 
-// And claims further locks together with the first, all or none, in the same
-// mode and under one token; at most 64 in all.
+// And requests more locks atomically with the first, up to 64 in total. All are acquired in the same mode and with
+// one token.
 func And(names ...string) LockOption {
 	return lockOption(func(o *lockOptions) { o.names = append(o.names, names...) })
 }
 
-// Or claims one of several locks, the first that is free: of those that are free at once, the first by name. [Lock.Name]
-// says which, and [HeldLock] finds the lock within [Client.Do]. With TryLock it skips the locks that are held, as SKIP LOCKED does
-// in SQL. At most 64 in all, and not with [And]. ErrNotEnabled: a node of the cell still runs a version without this option.
+// Or names alternatives to the first lock, up to 64 locks in total, and acquires whichever becomes free first. If
+// several are free, it picks the first in name order. [Lock.Name] reports the acquired lock; inside [Client.Do],
+// get it from [HeldLock]. With TryLock, Or skips held locks, like SKIP LOCKED in SQL.
+//
+// Or cannot be combined with [And]. It fails with ErrNotEnabled until all nodes are upgraded to support it.
 func Or(names ...string) LockOption {
 	return lockOption(func(o *lockOptions) { o.others = append(o.others, names...) })
 }
 
-// WithLockDelay grants the lock to no other client for d, at most 1 h, when the grant
-// ends otherwise than by release.
+// WithLockDelay sets a lock delay of up to 1 h. If the holder loses the lock without releasing it, no other client
+// can acquire it for d.
 func WithLockDelay(d time.Duration) LockOption {
 	return lockOption(func(o *lockOptions) { o.delay = d })
 }
 
-// WithLockLabels shows labels with the claim, beside those of its session; bounds as for WithLabels.
+// WithLockLabels attaches labels to the request, in addition to the session's labels. The limits of [WithLabels]
+// apply.
 func WithLockLabels(labels map[string]string) LockOption {
 	return lockOption(func(o *lockOptions) { o.labels = labels })
 }
@@ -217,7 +218,7 @@ func (o *lockOptions) all(name string) []string {
 func (o *lockOptions) request(op, name string) (*api.AcquireRequest, error) {
 	names := o.all(name)
 	if len(names) > bounds.Locks {
-		return nil, invalid(op, shorten(name), "%d locks in one claim: at most %d are allowed", len(names), bounds.Locks)
+		return nil, invalid(op, shorten(name), "too many locks in one request: %d (limit %d)", len(names), bounds.Locks)
 	}
 	if len(o.names) > 0 && len(o.others) > 0 {
 		return nil, invalid(op, shorten(name), "And and Or cannot be combined: request all of the locks, or one of them")
@@ -237,24 +238,24 @@ func (o *lockOptions) request(op, name string) (*api.AcquireRequest, error) {
 			return nil, err
 		}
 		if seen[n] {
-			return nil, invalid(op, shorten(name), "lock %q is named twice in one claim", n)
+			return nil, invalid(op, shorten(name), "lock %q is named twice in one request", n)
 		}
 		seen[n] = true
 	}
 	if mode == api.Mode_PERMITS && (o.permits < 1 || o.capacity < o.permits || o.capacity > 1<<31-1) {
-		return nil, invalid(op, name, "%d of %d permits: at least 1, at most the capacity", o.permits, o.capacity)
+		return nil, invalid(op, name, "cannot request %d of %d permits: must be between 1 and the capacity", o.permits, o.capacity)
 	}
 	if o.wait < 0 || o.delay < 0 || o.delay > time.Hour {
-		return nil, invalid(op, name, "wait %v, lock delay %v: neither may be negative, and a lock delay is at most 1h", o.wait, o.delay)
+		return nil, invalid(op, name, "invalid wait %v or lock delay %v: neither may be negative, and the lock delay must be at most 1h", o.wait, o.delay)
 	}
 	if o.atLeast > 0 && mode != api.Mode_EXCLUSIVE {
-		return nil, invalid(op, name, "held for at least %v: only exclusive locks can be", o.atLeast)
+		return nil, invalid(op, name, "a minimum hold time (%v) requires an exclusive lock", o.atLeast)
 	}
 	if o.keepFor < 0 || o.keepFor > MaxKeepFor {
-		return nil, invalid(op, name, "kept for %v: 0 to %v are allowed", o.keepFor, MaxKeepFor)
+		return nil, invalid(op, name, "invalid KeepFor %v: must be between 0 and %v", o.keepFor, MaxKeepFor)
 	}
 	if o.keepFor > 0 && (len(names) > 1 || mode == api.Mode_PERMITS || o.hold != hold{}) {
-		return nil, invalid(op, name, "KeepFor is for one exclusive or shared lock: leave out And, Or, Permits, AtLeast and AtMost")
+		return nil, invalid(op, name, "KeepFor requires a single exclusive or shared lock: remove And, Or, Permits, AtLeast and AtMost")
 	}
 	if err := o.hold.check(op, name); err != nil {
 		return nil, err

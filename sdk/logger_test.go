@@ -17,12 +17,12 @@ func TestLoggers(t *testing.T) {
 		log := loggerOf(cfg)
 		log.Debug("hidden")
 		log.Warn("session lost", "session", uint64(7), "error", errors.New("it expired"))
-		log.Info("standing again", "pause", 1500*time.Millisecond)
+		log.Info("campaigning again", "pause", 1500*time.Millisecond)
 	}
 	var old, standard bytes.Buffer
 	write(Config{Logger: zerolog.New(&old).Level(zerolog.InfoLevel)})
 	if want := `{"level":"warn","session":7,"error":"it expired","message":"session lost"}
-{"level":"info","pause":1500,"message":"standing again"}
+{"level":"info","pause":1500,"message":"campaigning again"}
 `; old.String() != want {
 		t.Errorf("zerolog wrote\n%swant\n%s", old.String(), want)
 	}
@@ -34,7 +34,7 @@ func TestLoggers(t *testing.T) {
 	}})
 	write(Config{Slog: slog.New(plain), Logger: zerolog.New(&old)})
 	if want := `level=WARN msg="session lost" session=7 error="it expired"
-level=INFO msg="standing again" pause=1.5s
+level=INFO msg="campaigning again" pause=1.5s
 `; standard.String() != want {
 		t.Errorf("slog wrote\n%swant\n%s", standard.String(), want)
 	}

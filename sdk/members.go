@@ -7,44 +7,43 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// Member is a node of the cluster as it was changed.
+// Member describes a node after a membership change.
 type Member struct {
 	Name string `json:"name"`
 	ID   string `json:"id"` // sixteen hexadecimal digits
 	Peer string `json:"peer"`
 }
 
-// MemberOption refines a change of members.
+// MemberOption configures a membership change.
 type MemberOption func(*api.ChangeMemberRequest)
 
-// AsLearner adds a node that gets no vote until PromoteMember gives it one.
+// AsLearner adds the node as a learner, which does not vote until PromoteMember is called.
 func AsLearner() MemberOption { return func(q *api.ChangeMemberRequest) { q.Learner = true } }
 
-// ByForce allows a change after which the next failure of a node stops the cluster, and the
-// replacement of a node that has reported lately. It does not allow a change that would stop
-// the cluster at once.
+// ByForce allows a change that leaves the cluster unable to tolerate another node failure. It also allows replacing
+// a node that was recently alive. It never allows a change that would lose quorum immediately.
 func ByForce() MemberOption { return func(q *api.ChangeMemberRequest) { q.Force = true } }
 
-// AddMember adds the node that runs at that peer address with an empty directory. It
-// receives the state, and gets its vote by itself when it has caught up, as [Client.Status]
-// shows. All methods that change members can be repeated when the outcome is unknown.
+// AddMember adds the node at the given peer address, which must be running with an empty data directory. The node
+// receives the data, and is promoted to a voter once it has caught up; [Client.Status] shows the progress. All
+// membership changes are safe to retry after an unknown outcome.
 func (c *Client) AddMember(ctx context.Context, name, peer string, opts ...MemberOption) (Member, error) {
 	return c.changeMember(ctx, "add member", api.MemberChange_ADD_MEMBER, name, peer, opts)
 }
 
-// ReplaceMember gives the place of a node that lost its directory to one of the same name
-// that runs with an empty one. An empty peer stands for the address of the old one.
+// ReplaceMember replaces a node that has lost its data directory. The new node must be running with the same name
+// and an empty data directory. If peer is empty, the old node's address is used.
 func (c *Client) ReplaceMember(ctx context.Context, name, peer string, opts ...MemberOption) (Member, error) {
 	return c.changeMember(ctx, "replace member", api.MemberChange_REPLACE_MEMBER, name, peer, opts)
 }
 
-// RemoveMember removes a node for good. The node stops by itself, and its directory cannot
-// be used again. ErrNotFound: there is no such node.
+// RemoveMember permanently removes a node. The node shuts itself down, and its data directory cannot be reused.
+// RemoveMember returns ErrNotFound if there is no such node.
 func (c *Client) RemoveMember(ctx context.Context, name string, opts ...MemberOption) (Member, error) {
 	return c.changeMember(ctx, "remove member", api.MemberChange_REMOVE_MEMBER, name, "", opts)
 }
 
-// PromoteMember gives a learner its vote.
+// PromoteMember promotes a learner to a voter.
 func (c *Client) PromoteMember(ctx context.Context, name string, opts ...MemberOption) (Member, error) {
 	return c.changeMember(ctx, "promote member", api.MemberChange_PROMOTE_MEMBER, name, "", opts)
 }

@@ -17,10 +17,9 @@ const (
 	pageKeys = 10_000
 )
 
-// LockPages yields the locks whose names begin with prefix, in the order of their names, without
-// their waiters: a page of 1000 at a time, so that there may be millions. The next page is
-// requested while the last one is used. Each page is linearizable, the whole is not one snapshot.
-// An error is the last that is yielded.
+// LockPages yields the locks whose names start with prefix, in name order and without their waiters. It yields
+// pages of 1000, so it scales to millions of locks, and prefetches the next page. Each page is linearizable, but
+// the pages are not one snapshot. The iteration stops after an error.
 func (c *Client) LockPages(ctx context.Context, prefix string) iter.Seq2[[]LockInfo, error] {
 	return pages(ctx, func(ctx context.Context, before []LockInfo) ([]LockInfo, bool, error) {
 		q := &api.ListLocksRequest{Cell: c.cfg.Cell, Prefix: prefix, Limit: pageSize}
@@ -33,9 +32,8 @@ func (c *Client) LockPages(ctx context.Context, prefix string) iter.Seq2[[]LockI
 	})
 }
 
-// ElectionPages yields the elections whose names begin with prefix as LockPages does locks,
-// without their candidates: those that have a leader, and those of which the cell still knows the
-// last leader.
+// ElectionPages is like LockPages for elections, and omits their candidates. It yields the elections that have a
+// leader, or whose last leader is still recorded.
 func (c *Client) ElectionPages(ctx context.Context, prefix string) iter.Seq2[[]ElectionInfo, error] {
 	return pages(ctx, func(ctx context.Context, before []ElectionInfo) ([]ElectionInfo, bool, error) {
 		q := &api.ListElectionsRequest{Cell: c.cfg.Cell, Prefix: prefix, Limit: pageSize}
@@ -48,13 +46,13 @@ func (c *Client) ElectionPages(ctx context.Context, prefix string) iter.Seq2[[]E
 	})
 }
 
-// SessionPages yields all sessions in the order of their ids, as LockPages does locks.
+// SessionPages is like LockPages for sessions, and yields them in ID order.
 func (c *Client) SessionPages(ctx context.Context) iter.Seq2[[]SessionInfo, error] {
 	return c.SessionPagesOf(ctx, "")
 }
 
-// SessionPagesOf is SessionPages for the sessions that an identity has opened. Every identity may see
-// its own.
+// SessionPagesOf is like SessionPages for the sessions that one identity opened. Every identity may list its own
+// sessions.
 func (c *Client) SessionPagesOf(ctx context.Context, owner string) iter.Seq2[[]SessionInfo, error] {
 	return pages(ctx, func(ctx context.Context, before []SessionInfo) ([]SessionInfo, bool, error) {
 		q := &api.ListSessionsRequest{Cell: c.cfg.Cell, Limit: pageSize, Owner: owner}
@@ -67,14 +65,13 @@ func (c *Client) SessionPagesOf(ctx context.Context, owner string) iter.Seq2[[]S
 	})
 }
 
-// RangePages yields the keys of a range in their order, all as of the revision of the first page:
-// up to 10,000 keys of about 2 MiB at a time, so that there may be millions. The next page is
-// requested while the last one is used. The first page has the Count, unless [NoCount] leaves it
-// out. An error is the last that is yielded; ErrCompacted: the revision was compacted meanwhile.
+// RangePages yields the keys in a range in key order, all at the revision of the first page. Each page has up to
+// 10,000 keys and about 2 MiB, and the next page is prefetched. The first page includes Count, unless [NoCount] is
+// given. The iteration stops after an error, such as ErrCompacted if the revision is compacted meanwhile.
 func (c *Client) RangePages(ctx context.Context, keys KeyRange, opts ...RangeOption) iter.Seq2[RangeResult, error] {
 	asked := rangeRequest(keys, opts)
 	if asked.Order != api.Order_ORDER_KEY || asked.Descending {
-		err := invalid("range", keys.Key, "pages in another order than that of the keys: ask for them in that order, or use Range with a limit")
+		err := invalid("range", keys.Key, "pages must be in key order: remove SortBy, or use Range with a limit")
 		return func(yield func(RangeResult, error) bool) { yield(RangeResult{}, err) }
 	}
 	return func(yield func(RangeResult, error) bool) {
@@ -85,7 +82,7 @@ func (c *Client) RangePages(ctx context.Context, keys KeyRange, opts ...RangeOpt
 				next := before.KVs[n-1].Key + "\x00"
 				if next <= from.Key {
 					return RangeResult{}, false, &Error{Op: "range", Name: shorten(keys.Key), Code: CodeInternal,
-						Message: fmt.Sprintf("the server's answer for keys from %q on ends before them, with %q", shorten(from.Key), shorten(next))}
+						Message: fmt.Sprintf("invalid response from the server: the page that starts at %q ends with the earlier key %q", shorten(from.Key), shorten(next))}
 				}
 				from.Key = next
 				left -= n

@@ -9,14 +9,14 @@ import (
 	"github.com/conch-lock/conch/rights/password"
 )
 
-// SetPassword sets the password of an identity, for people and for clients of etcd. The cell gets
-// only a hash, which this computes: it takes some tens of milliseconds and 19 MiB. Logins with the
-// old password end.
+// SetPassword sets an identity's password, for people and for etcd clients. It hashes the password locally, which
+// takes tens of milliseconds and 19 MiB, and the cluster receives only the hash. Logins with the old password are
+// revoked.
 func SetPassword(identity, text string) RightsChange {
 	return rightsChange(&api.RightsItem{Item: &api.RightsItem_Password{Password: password.New(identity, text)}}, false)
 }
 
-// RemovePassword removes the password of an identity, and ends its logins.
+// RemovePassword removes an identity's password, and revokes its logins.
 func RemovePassword(identity string) RightsChange {
 	return rightsChange(&api.RightsItem{Item: &api.RightsItem_Password{Password: &api.RightsPassword{Identity: identity}}}, true)
 }
@@ -26,8 +26,8 @@ func (c *Client) Passwords(ctx context.Context) ([]string, error) {
 	return rightsItems(ctx, c, api.RightsItems_RIGHTS_PASSWORDS, func(x *api.RightsItem) string { return x.GetPassword().GetIdentity() })
 }
 
-// Login returns an access token for an identity and its password. All nodes accept it for an hour
-// after its last use. The configuration needs no credential.
+// Login exchanges an identity and its password for an access token. The token is valid on all nodes until an hour
+// after its last use. cfg needs no credential.
 func Login(ctx context.Context, cfg Config, identity, text string) (token string, err error) {
 	cfg, err = cfg.withDefaults()
 	if err != nil {
@@ -39,7 +39,7 @@ func Login(ctx context.Context, cfg Config, identity, text string) (token string
 		conn, err := dial(ctx, endpoint)
 		if err == nil && !cfg.mayShow(conn) {
 			_ = conn.Close()
-			err = errors.New("the password is not sent in plain text to another machine: use TLS, or allow it with PlainCredential (conch: --insecure)")
+			err = errors.New("refusing to send the password to another machine in plain text: use TLS, or set PlainCredential (conch: --insecure)")
 		}
 		return conn, err
 	}

@@ -5,15 +5,14 @@ import (
 	"time"
 )
 
-// WithStall ends the session when it holds a lock or leads, and [Session.Progress] was not
-// called for d: a process that hangs would otherwise keep them for ever, since the client
-// goes on renewing the session. The session is then over with ErrStalled.
+// WithStall enables a watchdog. The session ends with ErrStalled if it holds a lock or leadership and
+// [Session.Progress] is not called for d. Without a watchdog, a hung process keeps its locks forever, because the
+// client keeps renewing the session.
 func WithStall(d time.Duration) SessionOption {
 	return func(o *sessionOptions) { o.progress = d }
 }
 
-// Progress says that the work under the session's locks goes on; see [WithStall]. A grant
-// counts as progress, too.
+// Progress resets the watchdog of [WithStall]. Acquiring a lock or leadership also resets it.
 func (s *Session) Progress() {
 	s.all.mu.Lock()
 	defer s.all.mu.Unlock()
@@ -34,6 +33,6 @@ func (s *Session) stallsAt() time.Duration {
 // time to live.
 func (s *Session) stall() {
 	s.lose(&Error{Op: "session", Name: s.id.String(), Code: CodeSessionOver, cause: ErrStalled,
-		Message: fmt.Sprintf("it was given up: no progress was reported for %v", s.progress)})
+		Message: fmt.Sprintf("no progress was reported for %v", s.progress)})
 	s.closeInCell()
 }

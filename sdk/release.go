@@ -6,13 +6,13 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// BackgroundRelease makes [Lock.Unlock] and [Leadership.Resign], and so [Client.Do] and [Client.Lead], return as soon as
-// the release is queued. It is sent at once, in one frame with the client's next request if that is ready by then, so that a
-// loop which takes and releases locks waits for one commit in place of two.
+// BackgroundRelease makes [Lock.Unlock] and [Leadership.Resign] return as soon as the release is queued. It also
+// applies to [Client.Do] and [Client.Lead]. The release is sent immediately, batched with the client's next request
+// if that is ready. A loop that acquires and releases locks then waits for one commit per iteration instead of two.
 //
-// The release takes effect exactly once, and is repeated until the cell acknowledges it; Close of the session or the client
-// waits for that, and so does a second call of Unlock or Resign. Until then other clients may still find the lock held, and so
-// may this one if the release had to be repeated. A release that fails is logged.
+// The client retries the release until the cluster acknowledges it, and it takes effect exactly once. To wait for
+// the acknowledgement, call Unlock or Resign again, or close the session or client. Until then, other clients may
+// still see the lock as held, and so may this client if the release was retried. A failed release is logged.
 func BackgroundRelease() ClaimOption { return backgroundOption{} }
 
 type backgroundOption struct{}
@@ -79,7 +79,7 @@ func (g *grant) giveBack(ctx context.Context, op string, reason error) error {
 		return r.err
 	default:
 	}
-	return &waitError{op: op, name: g.Name(), ctx: causeOf(ctx), reason: c.conns.trouble(), note: "it goes on in the background"}
+	return &waitError{op: op, name: g.Name(), ctx: causeOf(ctx), reason: c.conns.trouble(), note: "the request continues in the background"}
 }
 
 // releaseInBackground leaves a release to the connection's writer, which lets other goroutines run before it makes a frame.

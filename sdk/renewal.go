@@ -25,7 +25,7 @@ func (l *conn) renewCredential() {
 		}
 		next, err := l.showCredential()
 		if err != nil {
-			l.log.Debug("the credential is not renewed", "endpoint", l.Endpoint, "error", err)
+			l.log.Debug("cannot renew the credential", "endpoint", l.Endpoint, "error", err)
 			next = left - pause
 		}
 		left = next

@@ -9,10 +9,10 @@ import (
 	"github.com/conch-lock/conch/rights/accesstoken"
 )
 
-// RightsMode says whether a cell judges requests by the rights of their senders.
+// RightsMode is the authentication mode, which determines whether the cluster enforces access control.
 type RightsMode string
 
-// The modes. In RightsTrial, requests are judged and none is refused.
+// The authentication modes. RightsTrial is a dry run: it checks permissions, but denies no request.
 const (
 	RightsOff   RightsMode = "off"
 	RightsTrial RightsMode = "trial"
@@ -28,26 +28,26 @@ func rightsModeOf(m api.RightsMode) RightsMode {
 	return rightsModes[m]
 }
 
-// Identity is what the cell knows a client as.
+// Identity describes the identity as which a client is authenticated.
 type Identity struct {
 	Name       string     `json:"identity"` // "anonymous" without a credential
 	Credential string     `json:"credential,omitempty"`
-	Expires    *time.Time `json:"expires,omitempty"` // of the credential
+	Expires    *time.Time `json:"expires,omitempty"` // when the credential expires
 	Mode       RightsMode `json:"mode"`
-	Rules      []string   `json:"rules"` // what it may do
-	// Providers are where people can log in with their account. All clients learn them.
+	Rules      []string   `json:"rules"` // the identity's permissions
+	// Providers lists the single sign-on providers. Every client can see them.
 	Providers []LoginProvider `json:"providers,omitempty"`
 }
 
-// LoginProvider is an issuer by which people log in (OpenID Connect). Its ID tokens are credentials of the cell.
+// LoginProvider is a single sign-on (OpenID Connect) provider. The cluster accepts its ID tokens as credentials.
 type LoginProvider struct {
 	Name        string `json:"name"`
 	URL         string `json:"url"`
-	Client      string `json:"client"`                // the id of Conch there
-	Authorities string `json:"authorities,omitempty"` // PEM, certify its server; empty: those of the system do
+	Client      string `json:"client"`                // Conch's OIDC client ID
+	Authorities string `json:"authorities,omitempty"` // PEM CA certificates for the provider; empty for the system CAs
 }
 
-// WhoAmI returns the identity of this client. It works while rights are off, too.
+// WhoAmI returns this client's identity. It also works while authentication is disabled.
 func (c *Client) WhoAmI(ctx context.Context) (Identity, error) {
 	resp, err := c.calls.do(ctx, "who am i", "", &api.Request{Op: &api.Request_WhoAmI{WhoAmI: &api.WhoAmIRequest{Cell: c.cfg.Cell}}}, repeatable)
 	if err != nil {
@@ -77,39 +77,39 @@ func expiry(ms uint64) *time.Time {
 type Role struct {
 	Name    string   `json:"name"`
 	Rules   []string `json:"rules"`
-	BuiltIn bool     `json:"built_in"` // every cell has it, and it cannot be changed
+	BuiltIn bool     `json:"built_in"` // built-in roles always exist and cannot be changed
 }
 
-// RoleGrant is a role that an identity has. With a slash at its end, the identity is a path, and stands
-// for all identities under it.
+// RoleGrant assigns a role to an identity. An identity that ends in a slash stands for all identities under that
+// path.
 type RoleGrant struct {
 	Identity string `json:"identity"`
 	Role     string `json:"role"`
-	Names    string `json:"names,omitempty"` // narrows all rules of the role, as "under team-a"; empty: the rules apply as they are
-	// Expires is when the cell takes the role back by itself; nil: never. [GiveFor] sets it.
+	Names    string `json:"names,omitempty"` // restricts all rules of the role, such as "under team-a"; empty for no restriction
+	// Expires is when the grant is revoked automatically, or nil for never. [GiveFor] sets it.
 	Expires *time.Time `json:"expires,omitempty"`
 }
 
-// IdentityRecord is what the cell keeps of an identity besides its grants and credentials.
+// IdentityRecord holds an identity's settings, apart from its grants and credentials.
 type IdentityRecord struct {
 	Name    string `json:"name"`
-	Blocked bool   `json:"blocked"` // its credentials are refused, certificates too
+	Blocked bool   `json:"blocked"` // all its credentials are rejected, including certificates
 }
 
-// Credential is an access token of an identity, without its secret.
+// Credential describes an access token, without its secret.
 type Credential struct {
 	ID       string     `json:"id"`
 	Identity string     `json:"identity"`
 	Created  time.Time  `json:"created"`
 	Expires  *time.Time `json:"expires,omitempty"`
 	Expired  bool       `json:"expired,omitempty"`
-	Login    bool       `json:"login,omitempty"` // made by a password: use renews it
-	// LastUsed is the beginning of the hour in which it was used last; nil: it was never used.
+	Login    bool       `json:"login,omitempty"` // issued by a password login, and renewed on use
+	// LastUsed is the start of the hour in which the token was last used, or nil if it was never used.
 	LastUsed    *time.Time `json:"last_used,omitempty"`
-	LastAddress string     `json:"last_address,omitempty"` // of the first client in that hour
+	LastAddress string     `json:"last_address,omitempty"` // address of the first client in that hour
 }
 
-// Roles lists the roles of the cell, the built-in ones first.
+// Roles lists all roles, with the built-in roles first.
 func (c *Client) Roles(ctx context.Context) ([]Role, error) {
 	return rightsItems(ctx, c, api.RightsItems_RIGHTS_ROLES, func(x *api.RightsItem) Role {
 		r := x.GetRole()
@@ -117,7 +117,7 @@ func (c *Client) Roles(ctx context.Context) ([]Role, error) {
 	})
 }
 
-// Grants lists the roles of all identities.
+// Grants lists the role assignments of all identities.
 func (c *Client) Grants(ctx context.Context) ([]RoleGrant, error) {
 	return rightsItems(ctx, c, api.RightsItems_RIGHTS_GRANTS, func(x *api.RightsItem) RoleGrant {
 		g := x.GetGrant()
@@ -125,14 +125,14 @@ func (c *Client) Grants(ctx context.Context) ([]RoleGrant, error) {
 	})
 }
 
-// Identities lists the identities that have a record of their own. Most need none.
+// Identities lists the identities that have an IdentityRecord. Most identities need none.
 func (c *Client) Identities(ctx context.Context) ([]IdentityRecord, error) {
 	return rightsItems(ctx, c, api.RightsItems_RIGHTS_IDENTITIES, func(x *api.RightsItem) IdentityRecord {
 		return IdentityRecord{Name: x.GetIdentity().GetName(), Blocked: x.GetIdentity().GetBlocked()}
 	})
 }
 
-// Credentials lists the access tokens of the cell.
+// Credentials lists all access tokens.
 func (c *Client) Credentials(ctx context.Context) ([]Credential, error) {
 	return rightsItems(ctx, c, api.RightsItems_RIGHTS_CREDENTIALS, func(x *api.RightsItem) Credential {
 		return credentialOf(x.GetCredential())
@@ -147,31 +147,31 @@ func credentialOf(r *api.RightsCredential) Credential {
 	}
 }
 
-// Amounts are what a quota limits. 0: no limit, or nothing is used.
+// Amounts holds the limits or the usage of a quota. A limit of 0 means unlimited.
 type Amounts struct {
 	Sessions uint64 `json:"sessions"`
-	Locks    uint64 `json:"locks"`   // held, and elections that are led
-	Waiting  uint64 `json:"waiting"` // places in queues of locks and elections
-	// RequestsPerSecond is for each node. Used has no value for it.
+	Locks    uint64 `json:"locks"`   // held locks and leaderships
+	Waiting  uint64 `json:"waiting"` // waiting lock requests and candidates
+	// RequestsPerSecond applies to each node separately. Quota.Used does not report it.
 	RequestsPerSecond uint64 `json:"requests_per_second,omitempty"`
-	// Keys and KeyBytes are of all keys under the path, also those that other identities have put. They are
-	// counted only where they are limited.
+	// Keys and KeyBytes cover all keys under the path, including keys that other identities wrote. They are counted
+	// only if they have a limit.
 	Keys     uint64 `json:"keys"`
-	KeyBytes uint64 `json:"key_bytes"` // of names and values
+	KeyBytes uint64 `json:"key_bytes"` // total size of keys and values
 }
 
-// Quota limits what an identity may have. With a slash at its end, the identity is a path, and the limits
-// are for all identities under it together; "/" stands for all identities.
+// Quota limits the resources of an identity. If the identity ends in a slash, all identities under that path share
+// the limits. "/" covers all identities.
 type Quota struct {
 	Identity string  `json:"identity"`
 	Limits   Amounts `json:"limits"`
 	Used     Amounts `json:"used"`
-	// Each is what every identity under the path may have by itself, where neither its own quota nor that of a
-	// narrower path says more. Only sessions, locks and waiting claims are limited so.
+	// Each limits every identity under the path individually, unless the identity or a longer path has its own limit.
+	// It applies only to sessions, locks and waiting requests.
 	Each Amounts `json:"each"`
 }
 
-// Quotas lists the quotas of the cell, with what is in use.
+// Quotas lists all quotas with their usage.
 func (c *Client) Quotas(ctx context.Context) ([]Quota, error) {
 	return rightsItems(ctx, c, api.RightsItems_RIGHTS_QUOTAS, func(x *api.RightsItem) Quota { return quotaOf(x.GetQuota()) })
 }
@@ -202,20 +202,20 @@ func rightsItems[T any](ctx context.Context, c *Client, kind api.RightsItems, de
 	}
 }
 
-// Issuer is an identity provider whose tokens (JWT) the cell accepts.
+// Issuer is an identity provider whose JWTs the cluster accepts.
 type Issuer struct {
-	Name        string `json:"name"` // begins the names of its identities: NAME/…
-	URL         string `json:"url"`  // "iss" of the tokens
+	Name        string `json:"name"` // prefix of its identities: NAME/…
+	URL         string `json:"url"`  // the tokens' "iss" claim
 	Audience    string `json:"audience"`
-	Claim       string `json:"claim,omitempty"`    // with the rest of an identity; empty: a service account of Kubernetes
-	Keys        string `json:"keys,omitempty"`     // a JSON Web Key Set; empty: nodes fetch it
-	KeysURL     string `json:"keys_url,omitempty"` // https, where nodes fetch them; empty: the address that the issuer publishes
+	Claim       string `json:"claim,omitempty"`    // JWT claim that completes the identity; empty for Kubernetes service accounts
+	Keys        string `json:"keys,omitempty"`     // a JSON Web Key Set; if empty, the nodes fetch it
+	KeysURL     string `json:"keys_url,omitempty"` // HTTPS URL of the key set; if empty, the URL that the issuer publishes
 	Authorities string `json:"authorities,omitempty"`
-	// Login: people log in with their account there, and the audience is the id of Conch as its client.
+	// Login enables single sign-on with this issuer. The audience is then Conch's OIDC client ID.
 	Login bool `json:"login,omitempty"`
 }
 
-// Issuers lists the issuers that the cell trusts.
+// Issuers lists the trusted JWT issuers.
 func (c *Client) Issuers(ctx context.Context) ([]Issuer, error) {
 	return rightsItems(ctx, c, api.RightsItems_RIGHTS_ISSUERS, func(x *api.RightsItem) Issuer {
 		i := x.GetIssuer()
@@ -226,7 +226,7 @@ func (c *Client) Issuers(ctx context.Context) ([]Issuer, error) {
 	})
 }
 
-// SetIssuer makes the cell trust an issuer, or changes its settings.
+// SetIssuer adds a trusted issuer, or changes its settings.
 func SetIssuer(i Issuer) RightsChange {
 	return rightsChange(&api.RightsItem{Item: &api.RightsItem_Issuer{Issuer: &api.RightsIssuer{
 		Name: i.Name, Url: i.URL, Audience: i.Audience, Claim: i.Claim, Keys: i.Keys, KeysUrl: i.KeysURL, Authorities: i.Authorities,
@@ -234,19 +234,19 @@ func SetIssuer(i Issuer) RightsChange {
 	}}}, false)
 }
 
-// RemoveIssuer makes the cell refuse the tokens of an issuer.
+// RemoveIssuer removes an issuer, so that its tokens are rejected.
 func RemoveIssuer(name string) RightsChange {
 	return rightsChange(&api.RightsItem{Item: &api.RightsItem_Issuer{Issuer: &api.RightsIssuer{Name: name}}}, true)
 }
 
-// Revocation refuses the tokens of an identity that were issued before a moment: access tokens, logins, and those of
-// issuers. With a slash at its end it is for all identities under that path, and "/" stands for all identities.
+// Revocation rejects all access tokens, logins and JWTs of an identity that were issued before a given time. An
+// identity that ends in a slash covers all identities under that path, and "/" covers all identities.
 type Revocation struct {
 	Identity string    `json:"identity"`
 	Before   time.Time `json:"before"`
 }
 
-// Revocations lists the revocations by time.
+// Revocations lists the time-based revocations.
 func (c *Client) Revocations(ctx context.Context) ([]Revocation, error) {
 	return rightsItems(ctx, c, api.RightsItems_RIGHTS_REVOCATIONS, func(x *api.RightsItem) Revocation {
 		return Revocation{Identity: x.GetRevocation().GetIdentity(), Before: time.UnixMilli(x.GetRevocation().GetBeforeUnixMs())}
@@ -257,8 +257,8 @@ func revocationItem(identity string, before int64) *api.RightsItem {
 	return &api.RightsItem{Item: &api.RightsItem_Revocation{Revocation: &api.RightsRevocation{Identity: identity, BeforeUnixMs: before}}}
 }
 
-// Revoke refuses the tokens of an identity or path that were issued before a moment; zero: until now, by the
-// clock of the cell. Streams with such tokens end.
+// Revoke revokes the tokens of an identity or path that were issued before the given time. The zero time means now,
+// on the cluster's clock. Streams that use these tokens are closed.
 func Revoke(identity string, before time.Time) RightsChange {
 	ms := int64(0)
 	if !before.IsZero() {
@@ -267,20 +267,20 @@ func Revoke(identity string, before time.Time) RightsChange {
 	return rightsChange(revocationItem(identity, ms), false)
 }
 
-// LiftRevocation makes the cell accept the tokens again that Revoke refuses.
+// LiftRevocation undoes Revoke, so that the tokens are accepted again.
 func LiftRevocation(identity string) RightsChange {
 	return rightsChange(revocationItem(identity, 0), true)
 }
 
-// RightsChange is a change for [Client.ChangeRights].
+// RightsChange is an access control change for [Client.ChangeRights].
 type RightsChange struct{ change *api.RightsChange }
 
 func rightsChange(x *api.RightsItem, remove bool) RightsChange {
 	return RightsChange{&api.RightsChange{Item: x, Remove: remove}}
 }
 
-// SetRightsMode switches the rights of the cell on, on trial or off. The cell needs an administrator
-// first: an identity with the role admin and a credential. Earlier changes of the same call count.
+// SetRightsMode enables or disables authentication, or selects trial mode. Enabling requires an administrator: an
+// identity with the admin role and a credential. An earlier change in the same call can create one.
 func SetRightsMode(m RightsMode) RightsChange {
 	mode := api.RightsMode(-1) // refused by the cell
 	for i, known := range rightsModes {
@@ -296,7 +296,7 @@ func SetRole(name string, rules ...string) RightsChange {
 	return rightsChange(&api.RightsItem{Item: &api.RightsItem_Role{Role: &api.RightsRole{Name: name, Rules: rules}}}, false)
 }
 
-// RemoveRole removes a role that no identity has.
+// RemoveRole removes a role. The role must not be assigned to any identity.
 func RemoveRole(name string) RightsChange {
 	return rightsChange(&api.RightsItem{Item: &api.RightsItem_Role{Role: &api.RightsRole{Name: name}}}, true)
 }
@@ -305,32 +305,32 @@ func grantItem(g RoleGrant) *api.RightsItem {
 	return &api.RightsItem{Item: &api.RightsItem_Grant{Grant: &api.RightsGrant{Identity: g.Identity, Role: g.Role, Names: g.Names}}}
 }
 
-// Give gives a role to an identity, and Take takes it back.
+// Give assigns a role to an identity. [Take] reverses it.
 func Give(g RoleGrant) RightsChange { return rightsChange(grantItem(g), false) }
 
-// GiveFor gives a role to an identity for a time, after which the cell takes it back by itself. A later
-// Give or GiveFor of the same grant replaces the time.
+// GiveFor assigns a role to an identity for a limited time. A later Give or GiveFor of the same grant replaces the
+// expiry.
 func GiveFor(g RoleGrant, lifetime time.Duration) RightsChange {
 	item := grantItem(g)
 	item.GetGrant().ExpiresInMs = uint64(max(lifetime, time.Millisecond).Milliseconds())
 	return rightsChange(item, false)
 }
 
-// Take takes a role back. Identity, Role and Names must be as in the call of Give.
+// Take removes a role from an identity. Identity, Role and Names must match the call of Give.
 func Take(g RoleGrant) RightsChange { return rightsChange(grantItem(g), true) }
 
-// SetIdentity blocks an identity, or unblocks it.
+// SetIdentity blocks or unblocks an identity.
 func SetIdentity(i IdentityRecord) RightsChange {
 	return rightsChange(&api.RightsItem{Item: &api.RightsItem_Identity{Identity: &api.RightsIdentity{Name: i.Name, Blocked: i.Blocked}}}, false)
 }
 
-// RemoveIdentity removes all records of an identity, its grants and credentials among them.
+// RemoveIdentity removes all records of an identity, including its grants and credentials.
 func RemoveIdentity(name string) RightsChange {
 	return rightsChange(&api.RightsItem{Item: &api.RightsItem_Identity{Identity: &api.RightsIdentity{Name: name}}}, true)
 }
 
-// NewCredential makes a random access token for an identity. Only this function returns the secret:
-// the cell gets its hash. A lifetime of 0 is for ever.
+// NewCredential generates a random access token for an identity. The secret cannot be retrieved later, because the
+// cluster stores only its hash. With a lifetime of 0, the token never expires.
 func NewCredential(identity string, lifetime time.Duration) (secret, id string, change RightsChange) {
 	var random [accesstoken.Random]byte
 	_, _ = rand.Read(random[:]) // it cannot fail
@@ -341,13 +341,13 @@ func NewCredential(identity string, lifetime time.Duration) (secret, id string, 
 	}}}, false)
 }
 
-// SetQuota replaces the limits of an identity or path. It ends nothing that is in use.
+// SetQuota replaces the limits of an identity or path. Existing sessions, locks and keys are not affected.
 func SetQuota(identity string, limits Amounts) RightsChange {
 	return rightsChange(&api.RightsItem{Item: &api.RightsItem_Quota{Quota: &api.RightsQuota{Identity: identity, Limits: amountsFor(limits)}}}, false)
 }
 
-// SetQuotaOfEach replaces what each identity under a path may have by itself: sessions, locks and waiting
-// claims. What they may have together stays.
+// SetQuotaOfEach replaces the per-identity limits on sessions, locks and waiting requests under a path. The path's
+// shared limits do not change.
 func SetQuotaOfEach(path string, limits Amounts) RightsChange {
 	return rightsChange(&api.RightsItem{Item: &api.RightsItem_Quota{Quota: &api.RightsQuota{Identity: path, Each: amountsFor(limits)}}}, false)
 }
@@ -361,14 +361,14 @@ func RemoveQuota(identity string) RightsChange {
 	return rightsChange(&api.RightsItem{Item: &api.RightsItem_Quota{Quota: &api.RightsQuota{Identity: identity}}}, true)
 }
 
-// RevokeCredential ends an access token on all nodes.
+// RevokeCredential revokes an access token on all nodes.
 func RevokeCredential(id string) RightsChange {
 	return rightsChange(&api.RightsItem{Item: &api.RightsItem_Credential{Credential: &api.RightsCredential{Id: id}}}, true)
 }
 
-// ChangeRights makes changes in one step, all or none. Only administrators of all identities may
-// give rights that they do not have, and the last of these administrators cannot be removed.
-// ErrUnknownOutcome: the connection broke; the lists show whether it happened.
+// ChangeRights applies access control changes atomically. Only administrators of all identities may grant
+// permissions that they do not have themselves, and the last such administrator cannot be removed. After
+// ErrUnknownOutcome (the connection broke), use the list methods to see whether the changes were applied.
 func (c *Client) ChangeRights(ctx context.Context, changes ...RightsChange) error {
 	q := &api.ChangeRightsRequest{Cell: c.cfg.Cell}
 	for _, x := range changes {
@@ -378,25 +378,25 @@ func (c *Client) ChangeRights(ctx context.Context, changes ...RightsChange) erro
 	return err
 }
 
-// Refusals are requests of one identity that lacked the same right.
+// Refusals summarizes the denied requests of one identity that lacked the same permission.
 type Refusals struct {
 	Identity string    `json:"identity"`
-	Rule     string    `json:"rule,omitempty"` // that would allow them; empty: no rule would
-	Reason   string    `json:"reason"`         // of the last one
+	Rule     string    `json:"rule,omitempty"` // the rule that would allow them; empty if no rule would
+	Reason   string    `json:"reason"`         // why the last request was denied
 	Count    uint64    `json:"count"`
 	Last     time.Time `json:"last"`
-	Address  string    `json:"last_address,omitempty"` // of the client that sent the last one
+	Address  string    `json:"last_address,omitempty"` // client address of the last request
 }
 
-// RefusalReport is what a node has refused since it began to judge requests, or would have in
-// trial mode.
+// RefusalReport lists the requests that a node has denied since it started to check permissions. In trial mode, it
+// lists the requests that the node would have denied.
 type RefusalReport struct {
 	Node     string     `json:"node,omitempty"`
-	Since    time.Time  `json:"since,omitzero"` // zero: rights are off
+	Since    time.Time  `json:"since,omitzero"` // zero if authentication is disabled
 	Refusals []Refusals `json:"refusals"`
 }
 
-// Refused returns the report of the node that this client is connected to.
+// Refused returns the report of denied requests from the connected node.
 func (c *Client) Refused(ctx context.Context) (RefusalReport, error) {
 	resp, err := c.calls.do(ctx, "refusals", "", &api.Request{Op: &api.Request_ReportRefusals{ReportRefusals: &api.ReportRefusalsRequest{Cell: c.cfg.Cell}}}, repeatable)
 	if err != nil {

@@ -11,22 +11,22 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// State is how far a session can be relied upon.
+// State is the health of a session.
 type State int
 
-// The states. A session goes to and fro between the first two and ends in the third.
+// The session states. A session alternates between Healthy and Jeopardy until it is Lost.
 const (
-	// Healthy: connected, and a keep-alive sent within half of the safe time
-	// was acknowledged.
+	// Healthy means that the client is connected, and that a keep-alive sent within the last 45% of the TTL was
+	// acknowledged.
 	Healthy State = iota
-	// Jeopardy: not connected, or no acknowledgement for over half of the
-	// safe time. Its locks are still held.
+	// Jeopardy means that the client is disconnected, or has had no acknowledgement for 45% of the TTL. The session
+	// still holds its locks.
 	Jeopardy
-	// Lost: over for good. It holds no locks.
+	// Lost means that the session has ended and holds no locks. This state is final.
 	Lost
 )
 
-// String names the state.
+// String returns the name of the state.
 func (s State) String() string {
 	switch s {
 	case Healthy:
@@ -60,8 +60,8 @@ const (
 	switchPart = 4
 )
 
-// Session is what locks are held in: when it is over, they are released. It
-// is kept alive until it is closed or lost. It is safe for concurrent use.
+// Session is a lease that owns locks. Its locks are released when it ends. The client keeps it alive until it is
+// closed or lost. It is safe for concurrent use.
 type Session struct {
 	all  *sessions // those of its client
 	id   SessionID
@@ -94,34 +94,32 @@ type Session struct {
 	functions  int   // calls of Do and Lead that may be running a function under its locks
 }
 
-// ID is the session's name in the cell.
+// ID returns the session's ID.
 func (s *Session) ID() SessionID { return s.id }
 
-// TTL is after how long without a keep-alive the cell ends the session.
+// TTL returns how long the cluster keeps the session without a keep-alive.
 func (s *Session) TTL() time.Duration { return s.ttl }
 
-// Done is closed when the session is over; Err then has the reason.
+// Done returns a channel that is closed when the session ends. Err then returns the reason.
 func (s *Session) Done() <-chan struct{} { return s.done }
 
-// Err returns why the session is over: errors.Is finds ErrSessionExpired,
-// ErrSessionEnded or ErrSessionClosed in it. It is nil while the session can
-// be relied upon, and reads the clock itself.
+// Err returns nil while the session is valid. After that it returns the reason, such as ErrSessionExpired,
+// ErrSessionEnded or ErrSessionClosed; test it with errors.Is. Err checks the clock on every call.
 func (s *Session) Err() error {
 	s.all.mu.Lock()
 	defer s.all.mu.Unlock()
 	return s.check()
 }
 
-// Deadline is until when the session can be relied upon if no further
-// keep-alive is acknowledged, on the wall clock as it is now. It moves on with
-// every acknowledgement.
+// Deadline returns the wall-clock time until which the session is valid without another acknowledged keep-alive.
+// Each acknowledgement extends it.
 func (s *Session) Deadline() time.Time {
 	s.all.mu.Lock()
 	defer s.all.mu.Unlock()
 	return time.Now().Add(s.beats.acked + s.safe - s.all.cfg.Now())
 }
 
-// State returns the present state.
+// State returns the current state.
 func (s *Session) State() State {
 	s.all.mu.Lock()
 	defer s.all.mu.Unlock()
@@ -129,9 +127,8 @@ func (s *Session) State() State {
 	return s.state
 }
 
-// States yields the present state and then the newest one whenever it has
-// changed, until the context ends or Lost was yielded. A slow consumer misses
-// intermediate states and never the last.
+// States yields the current state and then each change, until ctx is done or the session is Lost. A slow consumer
+// may miss intermediate states, but never the last one.
 func (s *Session) States(ctx context.Context) iter.Seq[State] {
 	return func(yield func(State) bool) {
 		for first, last := true, Healthy; ; first = false {
@@ -196,7 +193,7 @@ func endedBy(s *Session, e *api.SessionEnded) error {
 	case api.EndReason_END_CLOSED:
 		out.Message, out.cause = "closed", ErrSessionClosed
 	default:
-		out.Message, out.cause = "the cell ended it", ErrSessionExpired
+		out.Message, out.cause = "the cluster ended it", ErrSessionExpired
 	}
 	if e.GetMessage() != "" {
 		out.Message = e.GetMessage()

@@ -12,7 +12,7 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// SessionOption changes how a session is opened.
+// SessionOption configures a new session.
 type SessionOption func(*sessionOptions)
 
 type sessionOptions struct {
@@ -21,14 +21,13 @@ type sessionOptions struct {
 	progress time.Duration
 }
 
-// WithTTL sets the time to live of a session: 500 ms to 24 h, in whole
-// milliseconds. The cell ends a session after so long without a keep-alive; the
-// client relies on it for nine tenths of that.
+// WithTTL sets the session's time to live, from 500 ms to 24 h in whole milliseconds. The cluster ends the session
+// after that long without a keep-alive. The client gives the session up after 90% of the TTL.
 func WithTTL(ttl time.Duration) SessionOption { return func(o *sessionOptions) { o.ttl = ttl } }
 
-// WithLabels shows labels with the session and its claims to operators: at most 16, with
-// keys of 64 and values of 256 bytes. Those named host, pid, cmd (the program) and client
-// ([Config.Name]) are there without it.
+// WithLabels attaches labels to the session and its locks, where operators can see them. A session can have 16
+// labels, with keys of up to 64 bytes and values of up to 256 bytes. The labels host, pid, cmd (the binary) and
+// client ([Config.Name]) are set automatically.
 func WithLabels(labels map[string]string) SessionOption {
 	return func(o *sessionOptions) { o.labels = labels }
 }
@@ -43,20 +42,19 @@ func sessionOptionsOf(opts []SessionOption) (sessionOptions, error) {
 
 func (o *sessionOptions) check() error {
 	if o.ttl < MinTTL || o.ttl > MaxTTL {
-		return invalid("open session", "", "ttl %v: %v to %v are allowed", o.ttl, MinTTL, MaxTTL)
+		return invalid("open session", "", "invalid TTL %v: must be between %v and %v", o.ttl, MinTTL, MaxTTL)
 	}
 	if o.ttl%time.Millisecond != 0 {
-		return invalid("open session", "", "ttl %v: it is counted in whole milliseconds", o.ttl)
+		return invalid("open session", "", "invalid TTL %v: must be a whole number of milliseconds", o.ttl)
 	}
 	if o.progress < 0 {
-		return invalid("open session", "", "progress every %v: it may not be negative", o.progress)
+		return invalid("open session", "", "invalid stall timeout %v: must not be negative", o.progress)
 	}
 	return checkLabels("open session", o.labels)
 }
 
-// NewSession opens a session. It is exactly-once: a lost reply opens no
-// second one. The context bounds the opening alone; the session lives until
-// Close, until the client is closed, or until it is lost.
+// NewSession opens a session. A retry after a lost response never opens a second one. ctx limits only this call:
+// the session lasts until it is closed or lost, or the client is closed.
 func (c *Client) NewSession(ctx context.Context, opts ...SessionOption) (*Session, error) {
 	return c.sessions.openNew(ctx, opts)
 }
@@ -170,7 +168,7 @@ func (op *newSession) wait(ctx context.Context) (*Session, error) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		s.shut()
-		return nil, &waitError{op: "open session", ctx: causeOf(ctx), note: "the cell was too slow to open it; it is closed again"}
+		return nil, &waitError{op: "open session", ctx: causeOf(ctx), note: "the cluster opened the session too late, so it is being closed"}
 	}
 }
 
@@ -183,7 +181,7 @@ func (c *sessions) checkOpened(r *api.OpenSessionResponse) error {
 		return nil
 	}
 	return &Error{Op: "open session", Code: CodeInternal,
-		Message: fmt.Sprintf("the server answered with session %v and a time to live of %d ms, which no cell does", id, r.GetTtlMs())}
+		Message: fmt.Sprintf("invalid response from the server: session %v with a TTL of %d ms", id, r.GetTtlMs())}
 }
 
 // add makes the session of a reply. Its time counts from when the request was first

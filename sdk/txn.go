@@ -6,25 +6,28 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// Txn runs Then when every compare holds and Else otherwise, in one revision:
-// at most 512 compares and operations in all, nested at most 16 deep. Together
-// they read at most 1,048,576 records, return at most 2 MiB of records (32 bytes
-// for each besides its key and value), and delete at most 65,536 records of 64 MiB.
-// Beyond that nothing happens, and the error is ErrLimitReached.
+// Txn is a transaction. It runs Then if all comparisons succeed, and Else otherwise, atomically in one revision.
+//
+// A transaction that exceeds one of these limits fails with ErrLimitReached and has no effect:
+//
+//   - 512 comparisons and operations in total, nested up to 16 deep
+//   - 1,048,576 records read
+//   - 2 MiB of records returned, counting 32 bytes per record in addition to its key and value
+//   - 65,536 records or 64 MiB deleted
 type Txn struct {
 	If   []Compare
 	Then []Op
 	Else []Op
 }
 
-// Compare is a condition on keys or on a lock. Make it with the functions of
-// this file.
+// Compare is a condition on keys or on a lock. Create one with [ValueIs], [VersionIs], [LockHeld] or a similar
+// function.
 type Compare struct{ wire *api.Compare }
 
-// Is is how a Compare compares what is stored with what is given.
+// Is is the operator of a Compare. The stored value is its left operand.
 type Is int
 
-// The comparisons.
+// The comparison operators.
 const (
 	Equal Is = iota
 	Greater
@@ -37,28 +40,28 @@ func ValueIs(key string, is Is, value []byte) Compare {
 	return Compare{&api.Compare{Target: api.Compare_VALUE, Result: api.Compare_Result(is), Key: []byte(key), Value: value}}
 }
 
-// VersionIs compares the version of a key; 0: there is none.
+// VersionIs compares a key's version, which is 0 if the key does not exist.
 func VersionIs(key string, is Is, n uint64) Compare {
 	return number(api.Compare_VERSION, key, is, n)
 }
 
-// CreateRevisionIs compares the revision that created a key; 0: there is none.
+// CreateRevisionIs compares a key's create revision, which is 0 if the key does not exist.
 func CreateRevisionIs(key string, is Is, n uint64) Compare {
 	return number(api.Compare_CREATE, key, is, n)
 }
 
-// ModRevisionIs compares the revision that changed a key last; 0: there is none.
+// ModRevisionIs compares a key's mod revision, which is 0 if the key does not exist.
 func ModRevisionIs(key string, is Is, n uint64) Compare {
 	return number(api.Compare_MOD, key, is, n)
 }
 
-// SessionIs compares the session that owns a key; 0: none.
+// SessionIs compares the ID of the session that owns a key, which is 0 if the key has no owner.
 func SessionIs(key string, is Is, id SessionID) Compare {
 	return number(api.Compare_SESSION, key, is, uint64(id))
 }
 
-// LockHeld holds while token is a current grant of the lock, so that a write
-// to the cell can be fenced in the cell itself.
+// LockHeld succeeds if token belongs to a current holder of the lock. Use it to fence writes to the key-value
+// store.
 func LockHeld(lock string, token Token) Compare {
 	return number(api.Compare_HELD_LOCK, lock, Equal, uint64(token))
 }
@@ -67,10 +70,10 @@ func number(target api.Compare_Target, key string, is Is, n uint64) Compare {
 	return Compare{&api.Compare{Target: target, Result: api.Compare_Result(is), Key: []byte(key), Number: n}}
 }
 
-// Op is one operation of a transaction. Make it with the functions of this file.
+// Op is one operation of a transaction. Create one with [RangeOp], [PutOp], [DeleteOp] or [TxnOp].
 type Op struct{ wire *api.Op }
 
-// RangeOp reads.
+// RangeOp reads a range of keys.
 func RangeOp(keys KeyRange, opts ...RangeOption) Op {
 	return Op{&api.Op{Op: &api.Op_Range{Range: rangeRequest(keys, opts)}}}
 }
@@ -84,7 +87,7 @@ func PutOp(key string, value []byte, opts ...PutOption) Op {
 	return Op{&api.Op{Op: &api.Op_Put{Put: put}}}
 }
 
-// DeleteOp deletes a range; with prev the result has the deleted keys.
+// DeleteOp deletes a range of keys. If prev is true, the result includes the deleted keys.
 func DeleteOp(keys KeyRange, prev bool) Op {
 	return Op{&api.Op{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: []byte(keys.Key), RangeEnd: []byte(keys.End), Prev: prev}}}}
 }
@@ -92,9 +95,9 @@ func DeleteOp(keys KeyRange, prev bool) Op {
 // TxnOp nests a transaction.
 func TxnOp(t Txn) Op { return Op{&api.Op{Op: &api.Op_Txn{Txn: t.request()}}} }
 
-// TxnResult has the branch that ran and the result of each of its operations.
+// TxnResult reports which branch ran, and the result of each of its operations.
 type TxnResult struct {
-	Succeeded bool // the compares held
+	Succeeded bool // all comparisons succeeded
 	Results   []OpResult
 	Revision  uint64
 }
@@ -107,8 +110,8 @@ type OpResult struct {
 	Txn    *TxnResult
 }
 
-// Txn runs a transaction. ErrUnknownOutcome: the connection broke before the
-// answer, and it was not repeated; Session.Txn is exactly-once.
+// Txn runs a transaction. If the connection breaks before the response arrives, it returns ErrUnknownOutcome and
+// does not retry. For exactly-once transactions, use [Session.Txn].
 func (c *Client) Txn(ctx context.Context, t Txn) (TxnResult, error) { return c.txn(ctx, "txn", "", t) }
 
 func (c *Client) txn(ctx context.Context, op, name string, t Txn) (TxnResult, error) {
@@ -168,9 +171,8 @@ func txnResultOf(r *api.TxnResponse) TxnResult {
 	return out
 }
 
-// Txn runs a transaction exactly once: when its answer is lost it is repeated
-// by its number. When the context ends first the outcome is unknown to the
-// caller, and the transaction is not withdrawn.
+// Txn runs a transaction exactly once, and retries safely if the response is lost. If ctx is done first, the
+// transaction is not canceled, and its outcome is unknown.
 func (s *Session) Txn(ctx context.Context, t Txn) (TxnResult, error) { return s.txn(ctx, "txn", "", t) }
 
 // txn is Txn, with the name of the operation for errors. Locks mu.
@@ -183,54 +185,52 @@ func (s *Session) txn(ctx context.Context, op, name string, t Txn) (TxnResult, e
 	return txnResultOf(resp.GetTxn()), err
 }
 
-// Condition is the condition of CompareAndSwap and CompareAndDelete. Make it with the
-// functions of this file.
+// Condition is the condition of CompareAndSwap and CompareAndDelete. Create one with [IfAbsent], [IfVersion],
+// [IfModRevision] or [IfValue].
 type Condition struct{ compare func(key string) Compare }
 
-// IfAbsent holds while there is no such key.
+// IfAbsent succeeds if the key does not exist.
 func IfAbsent() Condition { return IfVersion(0) }
 
-// IfVersion holds while the key has that version; 0: there is none.
+// IfVersion succeeds if the key has version n. A missing key has version 0.
 func IfVersion(n uint64) Condition {
 	return Condition{func(key string) Compare { return VersionIs(key, Equal, n) }}
 }
 
-// IfModRevision holds while that revision changed the key last; 0: there is none.
+// IfModRevision succeeds if the key was last modified at rev. A missing key has mod revision 0.
 func IfModRevision(rev uint64) Condition {
 	return Condition{func(key string) Compare { return ModRevisionIs(key, Equal, rev) }}
 }
 
-// IfValue holds while the key has that value; it does not when there is no such
-// key, whatever the value.
+// IfValue succeeds if the key has the given value. It always fails for a missing key.
 func IfValue(value []byte) Condition {
 	return Condition{func(key string) Compare { return ValueIs(key, Equal, value) }}
 }
 
 // Swap is the outcome of a CompareAndSwap or CompareAndDelete.
 type Swap struct {
-	Done     bool      // the condition held, and it was written or deleted
-	Revision uint64    // of the cell after it
-	Now      *KeyValue // not Done: the key as it is; nil: there is none
+	Done     bool      // the condition succeeded, and the key was written or deleted
+	Revision uint64    // the cluster's revision after the call
+	Now      *KeyValue // if not Done, the current key; nil if it does not exist
 }
 
-// CompareAndSwap writes a key if the condition holds, in one step of the cell.
-// If it does not hold, that is no error: Swap has the key as it is.
-// ErrUnknownOutcome as for Put.
+// CompareAndSwap atomically writes a key if the condition succeeds. A failed condition is not an error: the Swap
+// then contains the current key. ErrUnknownOutcome means the same as for Put.
 func (c *Client) CompareAndSwap(ctx context.Context, key string, is Condition, value []byte, opts ...PutOption) (Swap, error) {
 	return swapOf(c.txn(ctx, "compare and swap", key, is.then(key, PutOp(key, value, opts...))))
 }
 
-// CompareAndDelete deletes a key if the condition holds, likewise.
+// CompareAndDelete is like CompareAndSwap, but deletes the key.
 func (c *Client) CompareAndDelete(ctx context.Context, key string, is Condition) (Swap, error) {
 	return swapOf(c.txn(ctx, "compare and delete", key, is.then(key, DeleteOp(One(key), false))))
 }
 
-// CompareAndSwap is that of Client, exactly once; see [Session.Txn].
+// CompareAndSwap is like [Client.CompareAndSwap], but runs exactly once; see [Session.Txn].
 func (s *Session) CompareAndSwap(ctx context.Context, key string, is Condition, value []byte, opts ...PutOption) (Swap, error) {
 	return swapOf(s.txn(ctx, "compare and swap", key, is.then(key, PutOp(key, value, opts...))))
 }
 
-// CompareAndDelete is that of Client, exactly once; see [Session.Txn].
+// CompareAndDelete is like [Client.CompareAndDelete], but runs exactly once; see [Session.Txn].
 func (s *Session) CompareAndDelete(ctx context.Context, key string, is Condition) (Swap, error) {
 	return swapOf(s.txn(ctx, "compare and delete", key, is.then(key, DeleteOp(One(key), false))))
 }

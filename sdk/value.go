@@ -7,22 +7,22 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// MaxLockValue is the largest value of a lock, in bytes.
+// MaxLockValue is the maximum size of a lock's value, in bytes.
 const MaxLockValue = 1 << 10
 
-// Proclaim gives an exclusive lock a value, such as how far the work has come. The next holder finds the last one in its
-// Predecessor, also if this one dies; to pass it further on, it proclaims it again. The value of a free lock is forgotten with
-// the history of the cell, so put data that must last into a key.
+// Proclaim sets the value of an exclusive lock, such as a progress checkpoint. The next holder finds the last value
+// in its Predecessor, even if this holder dies. To pass the value on, that holder must set it again. The value of a
+// free lock is dropped with the history, so store durable data in a key.
 //
-// The error is that of Err if the lock is not held, and ErrNotEnabled until all nodes of the cell support values. A lock with a value
-// is not kept ([KeepFor]).
+// If the lock is not held, Proclaim returns the same error as Err. It returns ErrNotEnabled until all nodes are
+// upgraded to support lock values. A lock with a value is not cached ([KeepFor]).
 func (l *Lock) Proclaim(ctx context.Context, value []byte) error {
 	const op = "proclaim"
 	if len(value) > MaxLockValue {
-		return invalid(op, l.Name(), "a value of %d bytes: a lock has at most %d; put larger data into a key", len(value), MaxLockValue)
+		return invalid(op, l.Name(), "value is too large: %d bytes (limit %d); store larger data in a key", len(value), MaxLockValue)
 	}
 	if l.item.GetMode() != api.Mode_EXCLUSIVE {
-		return invalid(op, l.Name(), "it is not held exclusively, so it can have no value")
+		return invalid(op, l.Name(), "only an exclusive lock can have a value")
 	}
 	s, value := l.session, slices.Clone(value)
 	_, err := s.command(ctx, op, l.Name(), func() error {

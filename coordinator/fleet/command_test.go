@@ -40,7 +40,7 @@ func TestCommand(t *testing.T) {
 		{&api.ChangeCellRequest{Change: create, Name: "new", QuotaBytes: 257 << 20}, "cells on n4, including default, would total 1025 MiB"},
 		{&api.ChangeCellRequest{Change: create, Name: "new", QuotaBytes: 257 << 20, Force: true}, "[n3 n4 n5]"},
 		{&api.ChangeCellRequest{Change: create, Name: "new", QuotaBytes: 8 << 30, On: []string{"n6", "n1"}}, "[n1 n6]"},
-		{&api.ChangeCellRequest{Change: create, Name: "New"}, "cannot be the name"},
+		{&api.ChangeCellRequest{Change: create, Name: "New"}, "invalid cell name"},
 		{&api.ChangeCellRequest{Change: create, Name: "new", Administrator: &api.RightsCredential{Id: "x"}}, "hash of 32 bytes"},
 		{&api.ChangeCellRequest{Change: create, Name: "new", Backup: &api.CellBackup{}}, "backup"},
 		{&api.ChangeCellRequest{Change: move, Name: "billing", From: "n4"}, "[n1 n2 n5]"},

@@ -1,5 +1,5 @@
-// Package fence is the resource's side of a lock: it refuses writes that carry
-// a token older than one that was seen before.
+// Package fence checks fencing tokens at the protected resource. It rejects a write whose token is lower than a
+// token that the resource has already seen.
 //
 //	var guard fence.Guard // beside the data
 //	write := func(token sdk.Token, text string) error {
@@ -8,25 +8,21 @@
 //	fmt.Println(write(42, "by the holder"))
 //	fmt.Println(write(41, "by the one before, which was paused")) // is not written
 //
-// # What is not promised
+// # Why fencing is needed
 //
-// A lock service cannot keep a paused client from writing late: the client may
-// be stopped between looking at its lock and writing, for as long as it takes
-// for another client to be granted the lock. Only the resource that is written
-// to can refuse that write. A check is worth something only where it is
-// atomic with the write: under the mutex that guards the data ([Guard.Do]), or
-// in the transaction that changes it ([SQL.Check]). A check before the write,
-// without either, only makes the gap smaller.
+// A lock service cannot stop a paused client from writing late. The client may pause between checking its lock and
+// writing, and another client may acquire the lock meanwhile. Only the resource can reject that write.
 //
-// # The rule
+// The check must be atomic with the write. Run it under the mutex that guards the data ([Guard.Do]), or in the
+// transaction that changes the data ([SQL.Check]). A separate check before the write only narrows the race.
 //
-// Every grant of a cell carries a larger token than all grants before it. A
-// resource remembers the largest token that it has seen and refuses smaller
-// ones with [ErrStale]; an equal one is the same grant writing again. The
-// tokens of one resource must come from one lock, or from one election, of one
-// cell: those of different cells do not compare.
+// # How tokens are checked
 //
-// [Guard] keeps the tokens in memory and forgets them with the process, so it
-// fits resources that die with it. [SQL] keeps them in a table beside the
-// data.
+// Each holder of a lock gets a higher token than all earlier holders. A resource remembers the highest token that
+// it has seen, and rejects lower tokens with [ErrStale]. It accepts an equal token, which is the same holder
+// writing again. All tokens for one resource must come from one lock or election. Tokens from different clusters or
+// cells are not comparable.
+//
+// [Guard] keeps the tokens in memory, so it suits resources that do not outlive the process. [SQL] keeps them in a
+// table next to the data.
 package fence

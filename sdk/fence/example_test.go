@@ -23,14 +23,14 @@ func ExampleGuard_Do() {
 	}
 	write(41, "by the first holder")
 	write(42, "by the second holder")
-	write(41, "by the first, which was paused") // does not get through
+	write(41, "by the first, which was paused") // rejected
 	// Output:
 	// written: by the first holder
 	// written: by the second holder
 	// fence: "report": token 41 is stale: 42 has been seen; nothing was written
 }
 
-// The check and the writes that it guards are one transaction.
+// The check and the protected writes share one transaction.
 func ExampleSQL_Check() {
 	var db *sql.DB // opened elsewhere
 	pay := func(ctx context.Context, token sdk.Token, account int, amount int64) error {

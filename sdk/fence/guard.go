@@ -7,11 +7,11 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// DefaultResources is how many resources a Guard knows at most by default.
+// DefaultResources is the default limit on the number of resources in a Guard.
 const DefaultResources = 1 << 16
 
-// Guard remembers the largest token of each resource in memory. It is safe for
-// concurrent use. The zero value is ready and knows DefaultResources.
+// Guard remembers the highest token of each resource in memory. It is safe for concurrent use. The zero value is
+// ready to use, and tracks up to DefaultResources resources.
 type Guard struct {
 	max int
 
@@ -19,20 +19,18 @@ type Guard struct {
 	seen map[string]sdk.Token
 }
 
-// NewGuard returns a Guard for at most max resources; 0: DefaultResources. A
-// resource is never forgotten by itself, since forgetting it would let the
-// next stale token pass: past the bound new ones are refused with ErrFull.
+// NewGuard returns a Guard that tracks up to max resources, or DefaultResources if max is 0. A full Guard rejects
+// new resources with ErrFull. It never evicts a resource, because a stale token would then be accepted.
 func NewGuard(max int) *Guard { return &Guard{max: max} }
 
-// Check notes a token of a resource, and refuses it with ErrStale when a
-// larger one was noted before. A write after Check is not guarded against a
-// larger token in between: use Do, or a mutex of your own around both.
+// Check records a token for a resource. It returns ErrStale if a higher token was recorded before. A higher token
+// can still arrive between Check and your write, so use Do, or hold your own mutex around both.
 func (g *Guard) Check(resource string, token sdk.Token) error {
 	return g.Do(resource, token, func() error { return nil })
 }
 
-// Do checks a token as Check does and runs write while no other token can be
-// checked. It returns the error of write, which must not call the Guard.
+// Do checks a token like Check, and then calls write while it blocks all other checks. It returns the error from
+// write, which must not call the Guard.
 func (g *Guard) Do(resource string, token sdk.Token, write func() error) error {
 	if err := check(resource, token); err != nil {
 		return err
@@ -44,7 +42,7 @@ func (g *Guard) Do(resource string, token sdk.Token, write func() error) error {
 	case token < seen:
 		return &StaleError{Resource: resource, Token: token, Seen: seen}
 	case !known && len(g.seen) >= g.bound():
-		return fmt.Errorf("fence: %q: %w: it knows %d resources; Forget some that are gone", resource, ErrFull, len(g.seen))
+		return fmt.Errorf("fence: %q: %w (%d resources): call Forget for resources that no longer exist", resource, ErrFull, len(g.seen))
 	}
 	if g.seen == nil {
 		g.seen = make(map[string]sdk.Token)
@@ -53,14 +51,14 @@ func (g *Guard) Do(resource string, token sdk.Token, write func() error) error {
 	return write()
 }
 
-// Seen is the largest token noted of a resource; 0: none.
+// Seen returns the highest token recorded for a resource, or 0 if there is none.
 func (g *Guard) Seen(resource string) sdk.Token {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.seen[resource]
 }
 
-// Forget forgets a resource that is gone for good.
+// Forget removes a resource from the Guard. Call it only if the resource is permanently gone.
 func (g *Guard) Forget(resource string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -9,13 +9,11 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// SQL keeps the largest token of each resource in the table conch_fence of the
-// database that it guards:
+// SQL stores the highest token of each resource in the table conch_fence of the protected database:
 //
 //	CREATE TABLE conch_fence (resource VARCHAR(512) PRIMARY KEY, token BIGINT NOT NULL)
 //
-// Its statements are understood by SQLite (3.24 or newer) and PostgreSQL. The
-// zero value is ready.
+// It works with PostgreSQL, and with SQLite 3.24 or newer. The zero value is ready to use.
 type SQL struct{}
 
 const (
@@ -30,12 +28,12 @@ ON CONFLICT (resource) DO UPDATE SET token = excluded.token WHERE conch_fence.to
 	seenToken = `SELECT token FROM conch_fence WHERE resource = $1`
 )
 
-// Execer is what Create needs of a *sql.DB, *sql.Conn or *sql.Tx.
+// Execer is the method of *sql.DB, *sql.Conn and *sql.Tx that Create uses.
 type Execer interface {
 	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
 }
 
-// Create makes the table if there is none.
+// Create creates the table if it does not exist.
 func (SQL) Create(ctx context.Context, db Execer) error {
 	if _, err := db.ExecContext(ctx, createTable); err != nil {
 		return fmt.Errorf("fence: create the table conch_fence: %w", err)
@@ -43,26 +41,24 @@ func (SQL) Create(ctx context.Context, db Execer) error {
 	return nil
 }
 
-// Check notes a token of a resource within the caller's transaction, and
-// refuses it with ErrStale when a larger one was committed before. Call it
-// before the writes that it guards and in the same transaction: then they
-// commit together or not at all, and a writer with a smaller token waits, and
-// is refused. After any error the transaction must be rolled back.
+// Check records a token for a resource in the caller's transaction. It returns ErrStale if a higher token was
+// committed before. Call it in the same transaction as the protected writes, and before them. The token and the
+// writes then commit atomically, and a concurrent writer with a lower token blocks and is rejected. After any
+// error, roll the transaction back.
 //
-// A database that cannot serialise two such transactions reports an error of
-// its own (PostgreSQL under repeatable read or stricter, SQLite when the
-// database is locked); the caller may try the whole transaction again.
+// The database returns its own error if it cannot serialize two such transactions: PostgreSQL at repeatable read or
+// stricter, and SQLite when the database is locked. You can then retry the whole transaction.
 func (SQL) Check(ctx context.Context, tx *sql.Tx, resource string, token sdk.Token) error {
 	if err := check(resource, token); err != nil {
 		return err
 	}
 	res, err := tx.ExecContext(ctx, noteToken, resource, int64(token))
 	if err != nil {
-		return fmt.Errorf("fence: %q: note token %d: %w", resource, token, err)
+		return fmt.Errorf("fence: %q: record token %d: %w", resource, token, err)
 	}
 	n, err := res.RowsAffected()
 	if err != nil {
-		return fmt.Errorf("fence: %q: note token %d: %w", resource, token, err)
+		return fmt.Errorf("fence: %q: record token %d: %w", resource, token, err)
 	}
 	if n == 1 {
 		return nil

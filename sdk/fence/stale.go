@@ -9,21 +9,19 @@ import (
 )
 
 var (
-	// ErrStale: the resource has seen a larger token, so the holder of this one
-	// has lost the lock. Nothing may be written.
+	// ErrStale means that the resource has seen a higher token, so the caller has lost the lock and must not write.
 	ErrStale = errors.New("the token is stale")
-	// ErrInvalid: the token is zero or too large, or the name of the resource
-	// is out of bounds.
-	ErrInvalid = errors.New("not a token or not a name of a resource")
-	// ErrFull: a Guard knows as many resources as it may.
+	// ErrInvalid means that the token is zero or too large, or that the resource name is invalid.
+	ErrInvalid = errors.New("invalid token or resource name")
+	// ErrFull means that a Guard has reached its limit of resources.
 	ErrFull = errors.New("the guard is full")
 )
 
-// StaleError says which token was refused, and because of which.
+// StaleError reports a rejected token, and the higher token that made it stale.
 type StaleError struct {
 	Resource string
-	Token    sdk.Token // refused
-	Seen     sdk.Token // the largest seen
+	Token    sdk.Token // the rejected token
+	Seen     sdk.Token // the highest token seen
 }
 
 // Error names the resource and both tokens.
@@ -41,10 +39,10 @@ const (
 
 func check(resource string, token sdk.Token) error {
 	if resource == "" || len(resource) > maxResource || !utf8.ValidString(resource) {
-		return fmt.Errorf("fence: %w: a resource of %d bytes: 1 to %d bytes of UTF-8 are allowed", ErrInvalid, len(resource), maxResource)
+		return fmt.Errorf("fence: %w: the resource name has %d bytes: must be 1 to %d bytes of UTF-8", ErrInvalid, len(resource), maxResource)
 	}
 	if token == 0 || token > maxToken {
-		return fmt.Errorf("fence: %q: %w: token %d: 1 to %d are allowed", resource, ErrInvalid, token, int64(maxToken))
+		return fmt.Errorf("fence: %q: %w: token %d must be between 1 and %d", resource, ErrInvalid, token, int64(maxToken))
 	}
 	return nil
 }

@@ -1,6 +1,5 @@
-// Package conchcron lets any number of processes run the same gocron schedule
-// and each of its ticks happen in one of them, by the elections and locks of
-// Conch:
+// Package conchcron provides a distributed elector and a distributed locker for gocron. Any number of processes can
+// run the same schedule, and each tick (one scheduled run of a job) runs in only one of them:
 //
 //	locker, err := conchcron.NewLocker(client, conchcron.LockerConfig{Every: time.Second})
 //	if err != nil {
@@ -17,52 +16,45 @@
 //	}
 //	scheduler.Start() // and so in every process: one of them runs each report
 //
-// The client is that of package sdk, and the import is
+// The client comes from package sdk. Import this package as
 //
 //	import conchcron "github.com/conch-lock/conch/sdk/gocron"
 //
-// It is a module of its own, so that the client library does not bring gocron
-// along.
+// It is a separate module, so that the Conch client does not depend on gocron.
 //
-// # Two ways
+// # Elector or locker
 //
-//   - [Elector]: the processes elect a leader, and the leader runs every tick of
-//     every job. Another one takes over at once when it resigns, and within the
-//     time to live of its session when it is killed.
-//     gocron.WithDistributedElector takes it.
-//   - [Locker]: for each tick of each job the processes try to take a lock, and
-//     the one that gets it runs the job. So the jobs spread over the processes.
-//     gocron.WithDistributedLocker takes it, or gocron.WithDistributedJobLocker
-//     for one job.
+//   - With an [Elector], the processes elect a leader, which runs every tick of every job. Another process takes
+//     over immediately if the leader resigns, and within the session's TTL if the leader is killed. Pass it to
+//     gocron.WithDistributedElector.
+//   - With a [Locker], the processes compete for a lock on each tick of each job, and the winner runs the job. This
+//     spreads the jobs over the processes. Pass it to gocron.WithDistributedLocker, or to
+//     gocron.WithDistributedJobLocker for one job.
 //
-// gocron asks one of them only: a scheduler with an elector does not look at
-// its locker.
+// A scheduler that has an elector ignores its locker.
 //
-// # What is promised
+// # What is guaranteed
 //
-// That no tick runs twice. Leading or holding a lock does not ensure that. A leader
-// can run a tick and resign, and its successor, whose clock is a little late, then
-// finds the same tick due. A lock can be free again before a process with a late
-// clock asks for it. Therefore each run is recorded in the cell before it begins,
-// in one key for each job. Only the leader or the holder of the lock can write it,
-// and a tick that is recorded already, or an earlier one, is refused.
+// No tick runs twice. A leadership or lock alone does not ensure this: after one process has run a tick and
+// released the lock, a process with a slower clock can find the same tick due. So each run is recorded in the
+// cluster before it starts, in one key per job. Only the leader or lock holder can write that key. A tick is
+// rejected if it, or a later tick, is already recorded.
 //
-// gocron does not say which tick is due, so a tick is identified by the time of the
-// request: within half of Every after the last run it is the same tick. Every is the
-// shortest time between two ticks of a job, such as an hour for a job at minute 29 of
-// each hour. A scheduler may be late by less than half of that. A gocron.DurationJob
-// counts from the start of its process, so processes ask at different times: the job
-// still runs once in every interval. If the clock of a new leader is behind, it skips
-// the ticks that its predecessor has run. A clock that is further than two minutes, or a
-// tenth of Every, from the cell's does not count, so that one wrong clock stops no job.
+// gocron does not report which tick is due, so this package identifies a tick by the time of the request. Set Every
+// to the shortest interval between two ticks of a job, such as one hour for a job that runs at minute 29 of each
+// hour. A request within half of Every after the last run counts as the same tick, so a scheduler must be less late
+// than that.
 //
-// # What is not promised
+// A gocron.DurationJob counts from the start of its process, so the processes request it at different times. The
+// job still runs once per interval. A new leader whose clock is behind skips the ticks that its predecessor has
+// run. Clock skew against the cluster is capped at 2 minutes, or 10% of Every if that is less, so one wrong clock
+// cannot block a job.
 //
-// That every tick runs. A tick that is due while no process leads, or whose process
-// dies, is not repeated.
+// # What is not guaranteed
 //
-// That a paused process notices the loss of its lead: it can be paused in the middle of
-// a job, and write after another process has taken over. [Elector.Task] and
-// [Locker.Task] pass a fencing token to the job, by which the resource rejects such stale
-// writes: see package sdk/fence.
+// A tick may be missed. It is not repeated if it is due while there is no leader, or if its process dies.
+//
+// A process that is paused during a job may write after another process has taken over. [Elector.Task] and
+// [Locker.Task] pass a fencing token to the job, so that the resource can reject such stale writes. See package
+// sdk/fence.
 package conchcron

@@ -13,21 +13,18 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// ElectorConfig has the settings of an Elector. Election and Every are needed.
+// ElectorConfig configures an Elector. Election and Every are required.
 type ElectorConfig struct {
-	// Election is the name of the election, the same in all processes of a
-	// schedule.
+	// Election is the name of the election. All processes that share a schedule must use the same name.
 	Election string
-	// Every is the shortest time between two ticks of a job; see the package's
-	// promise. It matters to Task alone.
+	// Every is the shortest interval between two ticks of a job; see the package documentation. Only Task uses it.
 	Every time.Duration
-	// Options are those of the candidacy, such as a value for observers
-	// (sdk.WithValue) or a priority.
+	// Options are campaign options, such as a value for observers (sdk.WithValue) or a priority.
 	Options []sdk.CampaignOption
 }
 
-// Elector is a gocron.Elector. It is a candidate in the election until it is
-// closed, also after it has led, and is safe for concurrent use.
+// Elector implements gocron.Elector. It campaigns until it is closed, and campaigns again if it loses the
+// leadership. It is safe for concurrent use.
 type Elector struct {
 	client *sdk.Client
 	cfg    ElectorConfig
@@ -55,15 +52,15 @@ const closeGrace = time.Second
 
 var _ gocron.Elector = (*Elector)(nil)
 
-// NewElector makes this process a candidate until Close. The client must outlive
-// it. A leader that dies is replaced after the SessionTTL of the client's Config.
+// NewElector makes this process a candidate until Close is called. The client must outlive the Elector. A leader
+// that dies is replaced after its client's Config.SessionTTL.
 func NewElector(client *sdk.Client, cfg ElectorConfig) (*Elector, error) {
 	t, err := newTicks(cfg.Every)
 	if err != nil {
 		return nil, err
 	}
 	if cfg.Election == "" {
-		return nil, errors.New("conchcron: Election is empty: the name of an election is needed")
+		return nil, errors.New("conchcron: Election is required")
 	}
 	ctx, stop := context.WithCancelCause(context.Background())
 	e := &Elector{client: client, cfg: cfg, ticks: t, stop: stop, done: make(chan struct{}), changed: make(chan struct{})}
@@ -101,10 +98,9 @@ func (e *Elector) set(t *tenure) {
 	e.changed = make(chan struct{})
 }
 
-// IsLeader returns nil while this process leads, and otherwise ErrNotLeader,
-// which wraps the reason if it has left the election. It sends no request: it
-// compares the deadline of the leadership with the clock, so it is right also
-// after the process was suspended.
+// IsLeader returns nil if this process is the leader, and ErrNotLeader otherwise. If the elector has left the
+// election, the error also wraps the reason. IsLeader sends no request. It compares the leadership's deadline with
+// the clock, so it is correct even after the process was suspended.
 func (e *Elector) IsLeader(context.Context) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -136,9 +132,9 @@ func (e *Elector) beginJob() (*tenure, error) {
 	return e.lead, nil
 }
 
-// Lead waits until this process leads and returns its leadership, to proclaim
-// a value or hand over. The error is that of the context, or the reason why the
-// elector has left the election, such as ErrClosed.
+// Lead blocks until this process is the leader, and returns the leadership, which can set a value or be
+// transferred. The error is the context's error, or the reason why the elector left the election, such as
+// ErrClosed.
 func (e *Elector) Lead(ctx context.Context) (*sdk.Leadership, error) {
 	for {
 		e.mu.Lock()
@@ -159,12 +155,11 @@ func (e *Elector) Lead(ctx context.Context) (*sdk.Leadership, error) {
 	}
 }
 
-// Task makes the function of the job of that name, for gocron.NewTask. It
-// records the tick in the cell and then calls fn with the tick and the token of
-// the leadership. It does not call fn, and returns ErrRan for a tick that was run
-// already, and ErrNotLeader or ErrLost if this process has lost the lead.
+// Task wraps fn as the function of the named job, for gocron.NewTask. The wrapper records the tick in the cluster,
+// and then calls fn with the tick and the leader's fencing token. It skips fn and returns ErrRan if the tick has
+// already run, or ErrNotLeader or ErrLost if this process is no longer the leader.
 //
-// For a job without Task the elector promises only that no other process leads.
+// For a job that does not use Task, the elector guarantees only that no other process is the leader.
 func (e *Elector) Task(job string, fn Func) func(ctx context.Context) error {
 	name := DefaultPrefix + e.cfg.Election + "/" + job
 	return func(ctx context.Context) error {

@@ -2,16 +2,16 @@ package conchcron
 
 import "errors"
 
-// The reasons for which a tick does not run here, found with errors.Is.
+// These errors say why a tick did not run in this process. Test for them with errors.Is.
 var (
-	// ErrNotLeader: another process leads, or none does.
+	// ErrNotLeader means that another process is the leader, or that there is no leader.
 	ErrNotLeader = errors.New("conchcron: not the leader")
-	// ErrLocked: another process runs this job now.
-	ErrLocked = errors.New("conchcron: the job runs elsewhere")
-	// ErrRan: this tick, or a later one, has been run already.
-	ErrRan = errors.New("conchcron: that tick has been run")
-	// ErrLost: the lead or the lock was lost before the job began.
-	ErrLost = errors.New("conchcron: lost before the job began")
-	// ErrClosed: the elector or locker was closed.
+	// ErrLocked means that another process is running the job.
+	ErrLocked = errors.New("conchcron: the job is running in another process")
+	// ErrRan means that this tick, or a later one, has already run.
+	ErrRan = errors.New("conchcron: the tick has already run")
+	// ErrLost means that the leadership or lock was lost before the job started.
+	ErrLost = errors.New("conchcron: lock or leadership lost before the job started")
+	// ErrClosed means that the elector or locker was closed.
 	ErrClosed = errors.New("conchcron: closed")
 )

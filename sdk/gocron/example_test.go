@@ -11,7 +11,7 @@ import (
 	conchcron "github.com/conch-lock/conch/sdk/gocron"
 )
 
-// Any number of processes may run this: one sends the report, at nine.
+// Any number of processes can run this code, and one of them sends the report at 09:00.
 func ExampleElector() {
 	client, err := sdk.Dial(context.Background(), sdk.Config{Endpoints: []string{"127.0.0.1:7654"}, SessionTTL: 5 * time.Second})
 	if err != nil {
@@ -29,7 +29,7 @@ func ExampleElector() {
 	}
 	_, err = scheduler.NewJob(gocron.CronJob("0 9 * * *", false), gocron.NewTask(
 		elector.Task("daily", func(ctx context.Context, r conchcron.Run) error {
-			return send(ctx, r) // which refuses a token smaller than one it has seen
+			return send(ctx, r) // send must reject stale tokens
 		}),
 	))
 	if err != nil {
@@ -38,7 +38,7 @@ func ExampleElector() {
 	scheduler.Start()
 }
 
-// The same with a lock for each run: the processes share the work.
+// A locker takes a lock for each run, so the processes share the work.
 func ExampleLocker() {
 	client, err := sdk.Dial(context.Background(), sdk.Config{Endpoints: []string{"127.0.0.1:7654"}})
 	if err != nil {

@@ -12,27 +12,24 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// DefaultPrefix is in front of the names of locks and keys.
+// DefaultPrefix is the default prefix of lock names and keys.
 const DefaultPrefix = "gocron/"
 
-// LockerConfig says how a Locker locks. Every is needed.
+// LockerConfig configures a Locker. Every is required.
 type LockerConfig struct {
-	// Every is the shortest time between two ticks of a job that is locked
-	// here; see the package's promise. Jobs of very different schedules should
-	// have a locker each.
+	// Every is the shortest interval between two ticks of any job that uses this locker; see the package
+	// documentation. Use separate lockers for jobs with very different schedules.
 	Every time.Duration
-	// Prefix comes before the job's name in the name of its lock, and of the
-	// key of its last tick; empty: DefaultPrefix. Independent schedules need
-	// different ones.
+	// Prefix is prepended to a job's name to form the names of its lock and of the key that records its ticks. The
+	// default is DefaultPrefix. Independent schedules need different prefixes.
 	Prefix string
-	// TTL is how long after its death a process loses its locks: 500 ms to 24 h;
-	// 0: 10 s.
+	// TTL is how long a dead process keeps its locks, from 500 ms to 24 h. The default is 10 s.
 	TTL time.Duration
-	// Labels are shown to operators with the session.
+	// Labels are attached to the session, where operators can see them.
 	Labels map[string]string
 }
 
-// Locker is a gocron.Locker. It is safe for concurrent use.
+// Locker implements gocron.Locker. It is safe for concurrent use.
 type Locker struct {
 	client  *sdk.Client
 	prefix  string
@@ -45,8 +42,7 @@ type Locker struct {
 
 var _ gocron.Locker = (*Locker)(nil)
 
-// NewLocker returns a Locker on a client, which must outlive it. Nothing is
-// asked of the cell yet.
+// NewLocker returns a Locker, without sending a request. The client must outlive the Locker.
 func NewLocker(client *sdk.Client, cfg LockerConfig) (*Locker, error) {
 	t, err := newTicks(cfg.Every)
 	if err != nil {
@@ -62,9 +58,9 @@ func NewLocker(client *sdk.Client, cfg LockerConfig) (*Locker, error) {
 	return &Locker{client: client, prefix: cfg.Prefix, ticks: t, session: s, held: make(map[string]*heldLock)}, nil
 }
 
-// Lock takes the lock of a job for the tick that is due. The error says why the
-// job does not run here: ErrLocked, ErrRan, or a failure. Lock does not wait for
-// another holder, and waits for the cell for less than half of Every.
+// Lock acquires a job's lock for the tick that is due. If the job must not run in this process, it returns
+// ErrLocked, ErrRan or another error. Lock does not wait for another holder, and waits for the cluster for less
+// than half of Every.
 func (l *Locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
 	ctx, cancel := context.WithTimeout(ctx, l.ticks.every/2)
 	defer cancel()
@@ -91,17 +87,16 @@ func (l *Locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
 	return h, nil
 }
 
-// Task makes the function of the job named key, for gocron.NewTask. It calls fn
-// with the tick and the token of the lock. It returns ErrLost, and does not call
-// fn, if this Locker does not hold the lock of that job: the name must be the one
-// given to gocron.WithName.
+// Task wraps fn as the function of the job named key, for gocron.NewTask. The wrapper calls fn with the tick and
+// the lock's fencing token. It skips fn and returns ErrLost if this Locker does not hold the job's lock. key must
+// be the name passed to gocron.WithName.
 func (l *Locker) Task(key string, fn Func) func(ctx context.Context) error {
 	return func(ctx context.Context) error {
 		l.mu.Lock()
 		h := l.held[key]
 		l.mu.Unlock()
 		if h == nil {
-			return fmt.Errorf("%w: no job %q is locked here", ErrLost, key)
+			return fmt.Errorf("%w: this locker does not hold the lock of job %q", ErrLost, key)
 		}
 		// The job enters the lock again with Do, so that closing the session or the client does not hand the lock over while
 		// the job runs.

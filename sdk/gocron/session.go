@@ -27,7 +27,7 @@ func newSession(client *sdk.Client, ttl time.Duration, labels map[string]string)
 		ttl = sdk.DefaultTTL
 	}
 	if ttl < sdk.MinTTL || ttl > sdk.MaxTTL {
-		return nil, fmt.Errorf("conchcron: TTL %v: %v to %v are allowed, 0 for %v", ttl, sdk.MinTTL, sdk.MaxTTL, sdk.DefaultTTL)
+		return nil, fmt.Errorf("conchcron: invalid TTL %v: must be between %v and %v, or 0 for the default of %v", ttl, sdk.MinTTL, sdk.MaxTTL, sdk.DefaultTTL)
 	}
 	k := &session{client: client, opts: []sdk.SessionOption{sdk.WithTTL(ttl), sdk.WithLabels(labels)}, turn: make(chan struct{}, 1)}
 	k.turn <- struct{}{}

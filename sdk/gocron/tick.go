@@ -11,7 +11,7 @@ import (
 	"github.com/conch-lock/conch/sdk/once"
 )
 
-// MinEvery is the shortest time between two ticks.
+// MinEvery is the minimum value of Every.
 const MinEvery = 10 * time.Millisecond
 
 // ticks distinguishes ticks, and records in the cell when the last one was run.
@@ -26,7 +26,7 @@ type ticks struct {
 
 func newTicks(every time.Duration) (ticks, error) {
 	if every < MinEvery {
-		return ticks{}, fmt.Errorf("conchcron: Every %v: the shortest time between two ticks, at least %v, is needed", every, MinEvery)
+		return ticks{}, fmt.Errorf("conchcron: invalid Every %v: must be the shortest interval between two ticks, and at least %v", every, MinEvery)
 	}
 	return ticks{every: every, now: time.Now, clock: clockOf}, nil
 }
@@ -79,7 +79,7 @@ func (t ticks) take(ctx context.Context, client *sdk.Client, h holder, job strin
 	now := t.schedule().Called(called, clock.Now)
 	run, due := record.Next(t.schedule(), now, false)
 	if !due {
-		return nil, fmt.Errorf("%w: the last one ran at %s, and the next is %v later", ErrRan, record.Last().Begin.Format(time.RFC3339Nano), t.every)
+		return nil, fmt.Errorf("%w: the last tick ran at %s, and the next is due %v later", ErrRan, record.Last().Begin.Format(time.RFC3339Nano), t.every)
 	}
 	run.Token = uint64(h.Token())
 	run.At(called, clock)
@@ -134,7 +134,7 @@ func (t ticks) last(ctx context.Context, client *sdk.Client, job string) (r once
 	if released.ModRevision > kv.ModRevision {
 		ran, err := time.Parse(time.RFC3339Nano, string(released.Value))
 		if err != nil {
-			return r, clock, 0, fmt.Errorf("conchcron: key %q should hold the time of the tick that was run last: %w", released.Key, err)
+			return r, clock, 0, fmt.Errorf("conchcron: key %q must contain the time of the last tick: %w", released.Key, err)
 		}
 		r.Put(t.schedule(), once.Run{Period: once.Period{Begin: ran, End: ran.Add(t.every)}, Attempt: 1, Started: ran})
 	}
@@ -167,7 +167,7 @@ func (b *begun) do(ctx context.Context, fn Func) error {
 	err := fn(runs, b.Run)
 	if lost := b.h.Err(); lost != nil {
 		if !errors.Is(err, lost) {
-			err = errors.Join(fmt.Errorf("conchcron: lost while the job ran: %w", lost), err)
+			err = errors.Join(fmt.Errorf("conchcron: lock or leadership lost while the job ran: %w", lost), err)
 		}
 		return err
 	}
@@ -192,17 +192,16 @@ func (b *begun) end(ctx context.Context, exit *int) {
 	_, _ = b.write(ctx, nil)
 }
 
-// Run is one run of one tick.
+// Run describes the run of one tick.
 type Run struct {
-	// Token is the fencing token of the lead or the lock.
+	// Token is the fencing token of the leadership or lock.
 	Token sdk.Token
-	// Due is the tick: when it was due, to the minute for a schedule that is due at
-	// whole minutes, as a crontab is, and otherwise to the second or the multiple of
-	// a shorter Every. Of a job no two runs have the same.
+	// Due is when the tick was due, and is unique among the runs of a job. It is rounded to the minute for schedules
+	// that fire on whole minutes, such as crontabs. Otherwise it is rounded to the second, or to a multiple of Every
+	// if Every is shorter.
 	Due time.Time
 }
 
-// Func is a job. It gets its tick and the fencing token. The context ends when the
-// scheduler stops, and when the lead or the lock is lost; the job must then stop
-// at once and write nothing more.
+// Func is a job. It receives its tick and fencing token. The context is canceled when the scheduler stops, or when
+// the leadership or lock is lost. The job must then stop writing immediately.
 type Func func(ctx context.Context, r Run) error

@@ -1,4 +1,4 @@
-// Package group has groups and barriers, for programs that know them from ZooKeeper.
+// Package group provides group membership and barriers, like the ZooKeeper recipes.
 //
 //	session, err := client.NewSession(ctx)
 //	if err != nil {
@@ -13,14 +13,15 @@
 //		break
 //	}
 //
-//	ZooKeeper (Curator)       here
-//	GroupMember               [Group.Join], and [Group.Members] to see the members
-//	DistributedDoubleBarrier  [Group.Join], [Member.Meet] and [Member.Part]
-//	DistributedBarrier        [Group.Join] closes it, [Member.Leave] opens it, [Group.Empty] waits for that
+// The Curator recipes map to this package as follows:
 //
-// A member is a key of the cell that its session owns. It leaves when the session ends: that of a process
-// that dies ends after its time to live. A group needs no setup, and is gone with its last member.
+//   - GroupMember: call [Group.Join], and [Group.Members] to list the members.
+//   - DistributedDoubleBarrier: call [Group.Join], then [Member.Meet] to enter and [Member.Part] to leave.
+//   - DistributedBarrier: [Group.Join] sets the barrier, [Member.Leave] removes it, and [Group.Empty] waits for its
+//     removal.
 //
-// Membership is not exclusive and has no fencing token. Take a lock for work that only one process may do at a
-// time.
+// A member is a key that its session owns, so it leaves the group when the session ends. If a process dies, that
+// happens after the session's TTL. A group needs no setup, and disappears with its last member.
+//
+// Membership is not exclusive and has no fencing token. Use a lock for work that only one process may do at a time.
 package group

@@ -9,7 +9,7 @@ import (
 	"github.com/conch-lock/conch/sdk/group"
 )
 
-// Every worker is a member for as long as its session lives, and all clients can see the members.
+// Each worker is a member until its session ends, and all clients can list the members.
 func ExampleGroup_Members() {
 	ctx := context.Background()
 	client, err := dial(ctx)
@@ -36,14 +36,14 @@ func ExampleGroup_Members() {
 		for _, m := range members {
 			fmt.Printf("%s at %s\n", m.Name, m.Value)
 		}
-		break // or go on, to learn of every change
+		break // or continue, to see every change
 	}
 	// Output:
 	// w1 at 10.0.0.1:80
 	// w2 at 10.0.0.2:80
 }
 
-// Three workers begin together, and go on when all have done their part.
+// Three workers start together, and continue when all have finished.
 func ExampleMember_Meet() {
 	ctx := context.Background()
 	client, err := dial(ctx)
@@ -83,7 +83,7 @@ func ExampleMember_Meet() {
 	// all are done
 }
 
-// A barrier is closed while its group has a member. It opens also when the member dies.
+// A barrier blocks while its group has a member. It also opens if the member dies.
 func ExampleGroup_Empty() {
 	ctx := context.Background()
 	client, err := dial(ctx)

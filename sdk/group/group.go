@@ -15,27 +15,27 @@ import (
 )
 
 var (
-	// ErrTaken means that the group has a member of that name.
-	ErrTaken = errors.New("the group has a member of that name")
-	// ErrForeign means that a member is not one that Join has returned.
-	ErrForeign = errors.New("only the member that Join has returned can do that")
+	// ErrTaken means that the group already has a member with that name.
+	ErrTaken = errors.New("the group already has a member with that name")
+	// ErrForeign means that the Member was not returned by Join.
+	ErrForeign = errors.New("this call requires the member that Join returned")
 )
 
-// Group is a group of sessions, each with a name in it.
+// Group is a set of sessions, each with its own member name.
 type Group struct {
 	client *sdk.Client
 	name   string
 }
 
-// New returns the group of that name. Nothing is asked of the cell yet.
+// New returns a handle for the named group, without sending a request.
 func New(c *sdk.Client, name string) *Group { return &Group{c, name} }
 
-// Member is a member of a group. Only one that Join has returned can Leave, Meet and Part.
+// Member is a member of a group. Leave, Meet and Part work only on a Member that Join returned.
 type Member struct {
 	Name    string
 	Value   []byte
 	Session sdk.SessionID
-	Joined  uint64 // the revision in which it joined
+	Joined  uint64 // the revision at which the member joined
 
 	group   *Group       // nil: Join has not returned it
 	session *sdk.Session // likewise
@@ -49,8 +49,8 @@ func (g *Group) fail(what string, err error) error {
 	return fmt.Errorf("%s group %q: %w", what, g.name, err)
 }
 
-// Join makes the session a member of the group until it leaves or the session ends. All clients can
-// see the name and the value.
+// Join adds the session to the group until the member leaves or the session ends. All clients can see the member's
+// name and value.
 func (g *Group) Join(ctx context.Context, s *sdk.Session, name string, value []byte) (*Member, error) {
 	swap, err := s.CompareAndSwap(ctx, g.prefix()+name, sdk.IfAbsent(), value, sdk.OwnedBy(s.ID()))
 	if err == nil && !swap.Done {
@@ -62,7 +62,7 @@ func (g *Group) Join(ctx context.Context, s *sdk.Session, name string, value []b
 	return &Member{Name: name, Value: value, Session: s.ID(), Joined: swap.Revision, group: g, session: s}, nil
 }
 
-// Leave ends a membership that Join began.
+// Leave removes the member from the group.
 func (m *Member) Leave(ctx context.Context) error {
 	_, err := m.leave(ctx)
 	return err
@@ -83,9 +83,9 @@ func (m *Member) foreign(what string) error {
 	return fmt.Errorf("%s: member %q: %w", what, m.Name, ErrForeign)
 }
 
-// Meet waits until the group has had n members at the same time since this one joined. They may have
-// left again. Call it soon after Join: after an hour, by default, the cell has compacted the history that
-// Meet reads, and the error is sdk.ErrCompacted.
+// Meet blocks until the group has had n members at the same time since this member joined, even if some have left
+// again. Call it soon after Join. Meet reads the history, which is compacted after an hour by default, and it then
+// returns sdk.ErrCompacted.
 func (m *Member) Meet(ctx context.Context, n int) error {
 	if m.group == nil {
 		return m.foreign("meet")
@@ -93,7 +93,7 @@ func (m *Member) Meet(ctx context.Context, n int) error {
 	return m.group.until(ctx, m.Joined, func(members int) bool { return members >= n })
 }
 
-// Part leaves the group, and waits until all others have left it, too.
+// Part leaves the group, and blocks until all other members have left too.
 func (m *Member) Part(ctx context.Context) error {
 	revision, err := m.leave(ctx)
 	if err != nil {
@@ -102,7 +102,7 @@ func (m *Member) Part(ctx context.Context) error {
 	return m.group.until(ctx, revision, none)
 }
 
-// Empty waits until the group has no members.
+// Empty blocks until the group has no members.
 func (g *Group) Empty(ctx context.Context) error { return g.until(ctx, 0, none) }
 
 func none(members int) bool { return members == 0 }
@@ -135,8 +135,8 @@ func (g *Group) until(ctx context.Context, revision uint64, condition func(membe
 	return ctx.Err()
 }
 
-// Members yields the members of the group, in the order in which they joined, and again after each change.
-// It ends with an error, such as that of the context.
+// Members yields the members of the group in the order in which they joined, and yields the list again after each
+// change. The iteration ends with an error, such as the context's error.
 func (g *Group) Members(ctx context.Context) iter.Seq2[[]Member, error] {
 	return func(yield func([]Member, error) bool) {
 		prefix, here, revision := g.prefix(), make(map[string]Member), uint64(0)

@@ -15,40 +15,39 @@ const (
 // ErrLost means that the lock was lost before the run was recorded.
 var ErrLost = errors.New("the lock was lost")
 
-// ErrNone refuses an extra run of a job that has not run yet, whose periods are not known.
+// ErrNone means that an extra run was requested for a job that has never run, so its periods are unknown.
 var ErrNone = errors.New("the job has not run yet")
 
-// Cell is what a Caller uses of a cell: the lock of a job, and its record.
+// Cell is a Caller's interface to the cluster: the job's lock and its record.
 type Cell interface {
-	// TryLock takes the lock if it is free. Otherwise the lock is nil, and holder the
-	// token of its holder, 0 if that is unknown.
+	// TryLock acquires the lock if it is free. Otherwise l is nil, and holder is the holder's token, or 0 if unknown.
 	TryLock() (l Lock, holder uint64, err error)
-	// Lock waits for the lock.
+	// Lock blocks until it has acquired the lock.
 	Lock() (Lock, error)
-	// Read returns the record as it is now, nothing if there is none.
+	// Read returns the current record, or no bytes if there is none.
 	Read() ([]byte, error)
-	// Pause returns after d, or earlier with an error that ends the call.
+	// Pause sleeps for d. It returns early with an error if the call must end.
 	Pause(d time.Duration) error
 }
 
-// Clocked is a Cell that also tells its clock. Then periods follow that clock when it is corrected; otherwise
-// Lock.Since alone shows it.
+// Clocked is a Cell that also reports the cluster's clock, so that periods follow corrections of that clock.
+// Without it, the only source of cluster time is Lock.Since.
 type Clocked interface {
 	Cell
-	// Clock is what the cell's clock showed at the last Read.
+	// Clock returns the cluster's clock as of the last Read.
 	Clock() Clock
 }
 
-// Clock is the clock of a cell. The nodes agree on it, and correct it if most of them were wrong.
+// Clock is the cluster's wall clock. The nodes agree on it, and correct it if most of their clocks were wrong.
 type Clock struct {
 	Now   time.Time
 	Moved time.Duration // the sum of all corrections
 }
 
-// Lock is the lock while it is held.
+// Lock is a job's lock while it is held.
 type Lock interface {
 	Token() uint64
-	// Since is when the cell granted it, on the cell's clock.
+	// Since returns when the lock was granted, on the cluster's clock.
 	Since() time.Time
 	// Write replaces the record if the lock is held; otherwise it returns ErrLost.
 	Write(record []byte) error
@@ -57,40 +56,40 @@ type Lock interface {
 	Unlock()
 }
 
-// Ending is how a run of the command ended.
+// Ending describes how a run of the command ended.
 type Ending struct {
 	Exit  int
-	Err   error // what the call returns if this is its last run
-	Lost  bool  // the lock was lost while it ran
-	Final bool  // no further run may follow, as the caller has to end
+	Err   error // Call returns this error if the run is its last
+	Lost  bool  // the lock was lost during the run
+	Final bool  // the caller must exit, so no retry may follow
 }
 
-// Skipped is the error of a call that ran nothing, since the period has its run.
+// Skipped is the error of a call that did not run the job, because it already ran in this period.
 type Skipped struct{ Run Run }
 
-// Error says how the run of the period went.
+// Error describes the period's run.
 func (s *Skipped) Error() string {
 	switch r := s.Run; {
 	case r.Exit == nil:
-		return "the run of this period has begun"
+		return "the job has already started in this period"
 	case *r.Exit == 0:
-		return "this period had its run"
+		return "the job already ran in this period"
 	default:
-		return fmt.Sprintf("this period had its run, which ended with status %d", *r.Exit)
+		return fmt.Sprintf("the job already ran in this period, with exit code %d", *r.Exit)
 	}
 }
 
-// Caller is one call for a job.
+// Caller makes one attempt to run a job.
 type Caller struct {
 	Cell       Cell
 	Schedule   Schedule         // not needed with Extra
-	Retry      bool             // repeat runs until one has succeeded
-	Extra      bool             // run once more on purpose, whether or not the period has had its run
-	Host, User string           // who calls, for the record
+	Retry      bool             // retry until a run succeeds
+	Extra      bool             // run now, even if the job already ran in this period
+	Host, User string           // the caller, as stored in the record
 	Now        func() time.Time // the caller's clock
 }
 
-// Call runs the command if the period needs it, and returns the Err of its last run.
+// Call runs the command if it is due in this period, and returns the Err of its last run.
 func (c *Caller) Call() error {
 	var last Ending
 	lock, err := c.arrive()

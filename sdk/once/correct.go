@@ -2,11 +2,12 @@ package once
 
 import "time"
 
-// Correct puts the runs where they are on the cell's clock as it is now. If that clock was wrong when a job ran,
-// the run would otherwise count for another period: the job would run again, or not for as long as the clock was ahead.
+// Correct adjusts the recorded runs after the cluster's clock was corrected. Without this, a run under a wrong
+// clock would count for the wrong period. The job would then run again, or be skipped for as long as the clock had
+// been ahead.
 //
-// Corrections include the time during which no node ran. So they say how late a run can have been at most, and the clock of
-// its caller tells when it was. Nothing changes if the clock is not known.
+// Corrections include time during which no node was running, so they give only the latest possible time of a run.
+// The caller's recorded clock gives the actual time. Correct does nothing if the cluster's clock is unknown.
 func (r *Record) Correct(zone *time.Location, now Clock) {
 	if now.Now.IsZero() {
 		return

@@ -1,5 +1,5 @@
-// Package once starts a job in each period on one machine, however many call
-// for it. conch once runs it, and sdk/gocron uses its record and its rules.
+// Package once runs a job once per period, however many machines try to start it. It implements conch once, and
+// sdk/gocron uses its record and rules.
 //
 //	nightly := once.Schedule{Every: 24 * time.Hour, At: 2*time.Hour + 30*time.Minute}
 //	now := time.Date(2026, 3, 14, 1, 0, 0, 0, time.UTC)
@@ -7,39 +7,37 @@
 //
 // # Periods
 //
-// A [Schedule] cuts time into periods. Those of up to an hour have equal length;
-// longer ones begin at times of the wall clock, so that a day also begins at
-// 02:30 when it has 23 or 25 hours.
+// A [Schedule] divides time into periods. Periods of up to an hour have equal length. Longer periods follow the
+// wall clock, so a day that starts at 02:30 does so even if it has 23 or 25 hours.
 //
-// The clock of the calling machine decides which period a call is for, since cron goes
-// by it, too: at 02:30 all machines ask for the period that begins at 02:30, also those
-// whose clocks are early or late. A clock counts as at most two minutes, or a tenth of a
-// short period, away from that of the cell.
+// The calling machine's clock determines the period of a call, because cron uses that clock too. At its own 02:30,
+// every machine requests the period that starts at 02:30, even if its clock is early or late. Clock skew against
+// the cluster is capped at 2 minutes, or 10% of the period for periods under 20 minutes.
 //
-// A floating schedule has no times of its own: a period begins with its run, and calls
-// within half a period after the last run are for the same one.
+// A floating schedule has no fixed times. Each period starts with its run, and calls within half a period after the
+// last run belong to the same period.
 //
-// # One run for each period
+// # One run per period
 //
-// A call
+// A call takes these steps:
 //
-//  1. takes the lock. If another call runs its command in this period, it ends here.
-//  2. reads the [Record], one key of the cell.
-//  3. starts a run only if its period begins when the last started period is over, or later.
-//     So a late clock does not repeat a period, and an early clock does not start the next
-//     one twice. After a change of the schedule that would leave a night out. Then the next
-//     period may begin earlier: a shorter Every counts from the begin of the last period, and
-//     with another At, half of Every after that begin is enough.
-//  4. records the run before the command starts. Only the holder of the lock can write
-//     the record, so a call that has lost the lock starts nothing.
-//  5. records how the command ended, and releases the lock.
+//  1. It acquires the lock. If another call is running the command in this period, it stops here.
+//  2. It reads the [Record], which is stored in one key.
+//  3. It continues only if its period starts at or after the end of the last started period. So a late clock cannot
+//     repeat a period, and an early clock cannot start the next period twice.
+//  4. It records the run, and then starts the command. Only the lock holder can write the record, so a call that
+//     has lost the lock starts nothing.
+//  5. It records how the command ended, and releases the lock.
 //
-// With [Caller.Retry] a call waits for the lock, and step 3 also starts a run for
-// the last period again, until one has succeeded or the period is over.
+// After a schedule change, step 3 could skip a run, so the next period may start earlier. A shorter Every counts
+// from the start of the last period. With a different At, half of Every after that start is enough.
 //
-// # What is not promised
+// With [Caller.Retry], a call waits for the lock, and step 3 also repeats the last period's run until a run
+// succeeds or the period ends.
 //
-// That a command runs only once with Retry: a machine can die between the end of its
-// command and step 5. And that a paused machine notices the loss of its lock in time:
-// the resource has to check the fencing token.
+// # What is not guaranteed
+//
+// With Retry, a command may succeed more than once, because a machine can die between the end of the command and
+// step 5. A paused machine may not notice in time that it has lost the lock, so the resource must check the fencing
+// token.
 package once

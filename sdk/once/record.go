@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// MaxRuns is how many periods a Record remembers.
+// MaxRuns is the number of periods that a Record retains.
 const MaxRuns = 50
 
 // maxText bounds each text in a run.
@@ -15,45 +15,45 @@ const maxText = 256
 // maxRecorded bounds the period of a record. That of a floating schedule can be longer than MaxEvery.
 const maxRecorded = 100 * MaxEvery
 
-// Key is the key of a job's record.
+// Key returns the key of a job's record.
 func Key(job string) string { return "once/" + job }
 
-// Record is what the cell keeps of a job, in one key.
+// Record is a job's run history, which is stored in one key.
 type Record struct {
-	// EveryMillis is the length of a period in the schedule of the newest run.
+	// EveryMillis is the period length in the latest run's schedule.
 	EveryMillis int64 `json:"every_ms"`
-	// AtMillis is At of that schedule; nil: it is floating, or not known.
+	// AtMillis is the At of that schedule, or nil if the schedule is floating or unknown.
 	AtMillis *int64 `json:"at_ms,omitempty"`
-	// Runs has the newest run of each period, oldest first.
+	// Runs holds the latest run of each period, oldest first.
 	Runs []Run `json:"runs"`
 }
 
 // Run is a run of the command.
 type Run struct {
 	Period
-	// Missed counts the periods without a run between this one and the one before.
+	// Missed is the number of periods without a run between the previous run and this one.
 	Missed int `json:"missed"`
-	// Attempt counts the runs for the period from 1.
+	// Attempt numbers the runs within the period, starting at 1.
 	Attempt int `json:"attempt"`
-	// Token is the fencing token under which it ran.
+	// Token is the run's fencing token.
 	Token uint64 `json:"token"`
-	// Under is the lock or election that the token is of; empty: the lock with the name of
-	// the job.
+	// Under names the lock or election that issued the token. If it is empty, the lock has the job's name.
 	Under   string     `json:"under,omitempty"`
 	Host    string     `json:"host"`
 	User    string     `json:"user"`
-	Started time.Time  `json:"started"` // on the cell's clock
-	Ended   *time.Time `json:"ended"`   // nil: it runs, or its machine or its lock was lost
-	Exit    *int       `json:"exit"`    // the exit status; nil: it is not known
-	// Called is when it started on the caller's clock, and MovedMillis how far the cell's clock had been corrected by
-	// then. See Record.Correct.
+	Started time.Time  `json:"started"` // on the cluster's clock
+	Ended   *time.Time `json:"ended"`   // nil while running, or if the machine or lock was lost
+	Exit    *int       `json:"exit"`    // the exit code; nil if unknown
+	// Called is the start time on the caller's clock. MovedMillis is the total correction of the cluster's clock at
+	// that time. See Record.Correct.
 	Called      time.Time `json:"called,omitzero"`
 	MovedMillis int64     `json:"moved_ms,omitempty"`
-	// Done: an earlier run for the period has succeeded. This one was started on purpose.
+	// Done is true for an extra run in a period that already had a successful run.
 	Done bool `json:"done,omitempty"`
 }
 
-// At notes when it starts, on the caller's clock and on the cell's. If that is not known, the run is never corrected.
+// At records the run's start time on the caller's clock and the cluster's clock. If the cluster's clock is unknown,
+// the run is never corrected.
 func (r *Run) At(called time.Time, cell Clock) {
 	if cell.Now.IsZero() {
 		r.Started = called.UTC().Round(0)
@@ -62,17 +62,18 @@ func (r *Run) At(called time.Time, cell Clock) {
 	r.Called, r.Started, r.MovedMillis = called.UTC().Round(0), cell.Now.UTC(), cell.Moved.Milliseconds()
 }
 
-// Succeeded reports whether it has ended with exit status 0.
+// Succeeded reports whether the run ended with exit code 0.
 func (r Run) Succeeded() bool { return r.Exit != nil && *r.Exit == 0 }
 
-// Parse reads a record; no bytes are an empty one. It refuses what another program has written, so that no run replaces that.
+// Parse decodes a record. Empty input is an empty record. Parse rejects a value that another program wrote, so that
+// a run never overwrites it.
 func Parse(value []byte) (Record, error) {
 	var r Record
 	if len(value) == 0 {
 		return r, nil
 	}
 	if err := json.Unmarshal(value, &r); err != nil {
-		return Record{}, fmt.Errorf("it is not a record of runs: %w", err)
+		return Record{}, fmt.Errorf("not a job record: %w", err)
 	}
 	var fields map[string]json.RawMessage
 	if r.EveryMillis == 0 && json.Unmarshal(value, &fields) == nil && len(r.Runs) == 0 {
@@ -84,14 +85,14 @@ func Parse(value []byte) (Record, error) {
 	}
 	switch {
 	case r.EveryMillis <= 0 || r.EveryMillis > maxRecorded.Milliseconds():
-		return Record{}, fmt.Errorf("it is not a record of runs: every_ms is %d, and no length of a period", r.EveryMillis)
+		return Record{}, fmt.Errorf("not a job record: every_ms %d is not a valid period", r.EveryMillis)
 	case r.AtMillis != nil && (*r.AtMillis < 0 || *r.AtMillis >= (24*time.Hour).Milliseconds()):
-		return Record{}, fmt.Errorf("it is not a record of runs: at_ms is %d, and no time of day", *r.AtMillis)
+		return Record{}, fmt.Errorf("not a job record: at_ms %d is not a valid time of day", *r.AtMillis)
 	}
 	return r, nil
 }
 
-// Last is the newest run, nil without any.
+// Last returns the latest run, or nil if there is none.
 func (r *Record) Last() *Run {
 	if len(r.Runs) == 0 {
 		return nil
@@ -99,7 +100,7 @@ func (r *Record) Last() *Run {
 	return &r.Runs[len(r.Runs)-1]
 }
 
-// Next is the run that a call at t may start. ok is false when the period has its run.
+// Next returns the run that a call at t may start. ok is false if the job already ran in that period.
 func (r *Record) Next(s Schedule, t time.Time, retry bool) (run Run, ok bool) {
 	if s.Floating {
 		return r.nextFloating(s, t)
@@ -198,8 +199,8 @@ func (r *Record) nextFloating(s Schedule, t time.Time) (run Run, ok bool) {
 
 func (r *Record) every() time.Duration { return time.Duration(r.EveryMillis) * time.Millisecond }
 
-// Missed is the time in which periods have passed without a run since the last one, and
-// how many; summer time may delay the count by an hour.
+// Missed returns the span and number of the periods that have passed without a run since the last run. Daylight
+// saving time can delay the count by an hour.
 func (r *Record) Missed(now time.Time) (Period, int) {
 	last := r.Last()
 	if last == nil || r.every() <= 0 {
@@ -213,7 +214,7 @@ func (r *Record) Missed(now time.Time) (Period, int) {
 	return Period{last.End, last.End.Add(time.Duration(n) * r.every())}, n
 }
 
-// Put writes a run down: instead of an earlier attempt for its period, or as a new one.
+// Put records a run, and replaces any earlier attempt in the same period.
 func (r *Record) Put(s Schedule, run Run) {
 	r.EveryMillis, r.AtMillis = s.Every.Milliseconds(), nil
 	if at := s.At.Milliseconds(); !s.Floating {
@@ -231,5 +232,5 @@ func (r *Record) Put(s Schedule, run Run) {
 	r.Runs = r.Runs[max(0, len(r.Runs)-keep):]
 }
 
-// Encode is what Parse reads.
+// Encode returns the record in the format that Parse reads.
 func (r *Record) Encode() ([]byte, error) { return json.Marshal(r) }

@@ -13,13 +13,13 @@ var parsed = map[string]string{
 	`{"every_ms":0,"runs":null}`: "",
 	`{"every_ms":1000,"at_ms":0,"runs":[{"called":"2026-01-01T00:00:00Z","moved_ms":5000}],"of_a_later_program":1}`:                "",
 	`{"every_ms":86400000,"at_ms":0,"runs":[{"called":"9999-01-01T00:00:00Z","started":"9999-01-01T00:00:00Z","moved_ms":-5000}]}`: "",
-	`hello`:          "not a record",
-	`{"owner":"me"}`: "every_ms is 0",
-	`{"runs":[{}]}`:  "every_ms is 0",
-	`{"at_ms":0,"runs":[{"called":"2026-01-01T00:00:00Z","moved_ms":5000}]}`: "every_ms is 0",
-	`{"every_ms":-1,"runs":[{}]}`:                                            "every_ms is -1",
-	`{"every_ms":288230376151711744,"runs":[{}]}`:                            "no length of a period",
-	`{"every_ms":1000,"at_ms":-1,"runs":[{}]}`:                               "no time of day",
+	`hello`:          "not a job record",
+	`{"owner":"me"}`: "every_ms 0 is not",
+	`{"runs":[{}]}`:  "every_ms 0 is not",
+	`{"at_ms":0,"runs":[{"called":"2026-01-01T00:00:00Z","moved_ms":5000}]}`: "every_ms 0 is not",
+	`{"every_ms":-1,"runs":[{}]}`:                                            "every_ms -1 is not",
+	`{"every_ms":288230376151711744,"runs":[{}]}`:                            "not a valid period",
+	`{"every_ms":1000,"at_ms":-1,"runs":[{}]}`:                               "not a valid time of day",
 }
 
 func TestParse(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// The shortest and the longest period.
+// The minimum and maximum period lengths.
 const (
 	MinEvery = time.Second
 	MaxEvery = 366 * 24 * time.Hour
@@ -28,37 +28,37 @@ var monday = time.Date(1970, time.January, 5, 0, 0, 0, 0, time.UTC)
 // Periods are counted between these times: a time.Duration holds their distance from monday, and a period more.
 var earliestTime, latestTime = monday.AddDate(-180, 0, 0), monday.AddDate(180, 0, 0)
 
-// Schedule says when periods begin.
+// Schedule defines when periods start.
 type Schedule struct {
 	Every time.Duration  // length of a period
-	At    time.Duration  // when one begins, from midnight
-	Zone  *time.Location // whose midnight; nil: UTC, as for periods of up to an hour
+	At    time.Duration  // start of a period, as an offset from midnight
+	Zone  *time.Location // time zone of At; UTC if nil, and for periods of up to an hour
 
-	// Floating has each period begin when its run does, for callers that do not tell at what
-	// times their schedule is due. Every may then be shorter than MinEvery.
+	// Floating starts each period with its run, for callers that do not know when their schedule is due. Every may
+	// then be shorter than MinEvery.
 	Floating bool
 }
 
-// Check refuses a schedule that makes no sense.
+// Check returns an error if the schedule is invalid.
 func (s Schedule) Check() error {
 	switch {
 	case s.Every < MinEvery || s.Every > MaxEvery:
-		return fmt.Errorf("a period of %v: 1s to 366d are allowed", s.Every)
+		return fmt.Errorf("invalid period %v: must be between 1s and 366d", s.Every)
 	case s.Every%time.Millisecond != 0:
-		return fmt.Errorf("a period of %v: it is counted in whole milliseconds", s.Every)
+		return fmt.Errorf("invalid period %v: must be a whole number of milliseconds", s.Every)
 	case s.At < 0 || s.At >= 24*time.Hour:
-		return fmt.Errorf("a begin %v after midnight: 0 to 24h are allowed", s.At)
+		return fmt.Errorf("invalid start %v after midnight: must be between 0 and 24h", s.At)
 	}
 	return nil
 }
 
-// Period is the time from Begin until right before End.
+// Period is the time range [Begin, End).
 type Period struct {
 	Begin time.Time `json:"begin"`
 	End   time.Time `json:"end"`
 }
 
-// Period returns the period that t is in.
+// Period returns the period that contains t.
 func (s Schedule) Period(t time.Time) Period {
 	n := s.number(t)
 	return Period{s.begin(n), s.begin(n + 1)}
@@ -126,8 +126,7 @@ func offset(t time.Time, zone *time.Location) time.Duration {
 // skew is how far the clock of a caller may be from the cell's.
 func (s Schedule) skew() time.Duration { return min(maxSkew, max(s.Every/10, minSkew)) }
 
-// Called returns the time that counts for a call: that of the caller, within a limited distance from the
-// cell's.
+// Called returns the effective time of a call: the caller's time, with its skew against the cluster's time capped.
 func (s Schedule) Called(caller, cell time.Time) time.Time {
 	if cell.IsZero() { // it is a released one, and does not tell
 		return caller

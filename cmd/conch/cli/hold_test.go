@@ -24,7 +24,7 @@ func TestAtMost(t *testing.T) {
 			args = append(args, "--once")
 		}
 		got := c.does(append(args, "--", "sleep", "1000")...)
-		if got.code != 70 || !strings.Contains(got.err, "hangs: it was held for as long as it may be; ") {
+		if got.code != 70 || !strings.Contains(got.err, "hangs: the maximum hold time has passed; ") {
 			t.Errorf("%s: exit status %d: %s", command, got.code, got.err)
 		}
 		c.must(command, "hangs", "--", "true")

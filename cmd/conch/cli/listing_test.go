@@ -24,7 +24,7 @@ func TestLongListing(t *testing.T) {
 		"slow without anybody": {pause: 4 * time.Second},
 		"into a file":          {pause: 4 * time.Second, terminals: "e", args: " -o json", shown: "\r1 locks so far\r2 locks so far\r3 locks so far\r              \r"},
 		"what is written soon": {pause: 4 * time.Second, terminals: "eo", args: " -o json"},
-		"too slow":             {pause: 6 * time.Second, code: exitNoCluster, shown: "conch: list locks: no response within 5s (no answer from 127.0.0.1:7654)\n"},
+		"too slow":             {pause: 6 * time.Second, code: exitNoCluster, shown: "conch: list locks: no response within 5s (no response from 127.0.0.1:7654)\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			atNoon(t, func(t *testing.T, c *memcell.Node) {

@@ -250,7 +250,7 @@ func TestHoldIsLost(t *testing.T) {
 	atNoon(t, func(t *testing.T, c *memcell.Node) {
 		time.AfterFunc(time.Second, func() { c.Down(true) })
 		got := execute(c, "lock", "x")
-		want := "conch: lost lock x: it expired: the last acknowledged keep-alive was sent 9s ago, and its safe time is 9s\n"
+		want := "conch: lost lock x: no response from the cluster for 9s (TTL 10s)\n"
 		if got.code != 70 || got.err != want {
 			t.Errorf("exit status %d, stderr %s", got.code, got.err)
 		}

@@ -163,7 +163,7 @@ func TestOnceStatus(t *testing.T) {
 	golden(t, "once.txt", script.String())
 	c.Put(once.Key("backup"), "nonsense", 0)
 	for _, line := range []string{"once status backup", "once backup --every 24h -- true"} {
-		if got := execute(c, strings.Fields(line)...); got.code != exitFailed || !strings.Contains(got.err, `key "once/backup": it is not a record of runs`) {
+		if got := execute(c, strings.Fields(line)...); got.code != exitFailed || !strings.Contains(got.err, `key "once/backup": not a job record`) {
 			t.Errorf("%s, with nonsense in the key: exit status %d, %s", line, got.code, got.err)
 		}
 	}
@@ -206,7 +206,7 @@ func TestOnceForeignKey(t *testing.T) {
 		for line, want := range map[string]int{"once ls": 0, "once backup --every 1h -- true": 1, "once run backup -- true": 1, "once status backup": 1} {
 			c := recorded(t)
 			c.Put(once.Key("backup"), value, 0)
-			if got := execute(c, strings.Fields(line)...); got.code != want || strings.Contains(got.out, "backup") || want == 1 && !strings.Contains(got.err, "not a record of runs") {
+			if got := execute(c, strings.Fields(line)...); got.code != want || strings.Contains(got.out, "backup") || want == 1 && !strings.Contains(got.err, "not a job record") {
 				t.Errorf("%s with %s: exit status %d, %s%s", line, value, got.code, got.out, got.err)
 			}
 		}
