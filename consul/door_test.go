@@ -118,9 +118,9 @@ func TestBadRequests(t *testing.T) {
 		{"GET kv/", "", "400 Missing key name"},
 		{"PUT kv/", "", "400 Missing key name"},
 		{"DELETE kv/", "", "400 Missing key name"},
-		{"PUT kv/a?flags=-1", "", "400 the parameter flags"},
+		{"PUT kv/a?flags=-1", "", "400 invalid parameter flags"},
 		{"PUT kv/a?cas=1&acquire=x", "", "400 Conflicting flags"},
-		{"GET kv/a?index=x", "", "400 the parameter index"},
+		{"GET kv/a?index=x", "", "400 invalid parameter index"},
 		{"GET kv/a?index=1&wait=x", "", "400 Invalid wait time"},
 		{"PUT kv/a", strings.Repeat("x", maxValue+1), "413 "},
 		{"PUT kv/a?acquire=", "", "500 invalid session"},
@@ -131,8 +131,8 @@ func TestBadRequests(t *testing.T) {
 		{"PUT session/create", `{"TTL":"25h"}`, "400 Invalid Session TTL"},
 		{"PUT session/create", `{"LockDelay":"-1s"}`, "400 Invalid LockDelay"},
 		{"PUT session/create", `{"Behavior":"keep"}`, "400 Invalid Behavior"},
-		{"PUT session/create", `{"Checks":["web"]}`, "400 a session with health checks"},
-		{"GET catalog/services", "", "501 GET /v1/catalog/services is not served"},
+		{"PUT session/create", `{"Checks":["web"]}`, "400 sessions with health checks"},
+		{"GET catalog/services", "", "501 GET /v1/catalog/services is not supported"},
 	} {
 		c.expect(bad[0], bad[1], bad[2])
 	}

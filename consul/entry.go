@@ -126,5 +126,5 @@ func (c *call) records(ctx context.Context, q *api.RangeRequest, under string) (
 		}
 		q.Key = append(bytes.Clone(list[len(list)-1].GetKey()), 0)
 	}
-	return nil, 0, door.Invalid("the list has more than %d keys or %d MiB, which is the limit: ask for a longer prefix", maxEntries, maxListBytes>>20)
+	return nil, 0, door.Invalid("the list exceeds the limit of %d keys or %d MiB: use a longer prefix", maxEntries, maxListBytes>>20)
 }

@@ -54,8 +54,8 @@ func Front(cell string) func(*coordinator.Local) coordinator.Front {
 }
 
 func notServed(w http.ResponseWriter, r *http.Request) {
-	http.Error(w, fmt.Sprintf("%.16s %.256s is not served: Conch has Consul's keys and sessions, for locks; "+
-		"transactions and service discovery are not served", r.Method, r.URL.EscapedPath()), http.StatusNotImplemented)
+	http.Error(w, fmt.Sprintf("%.16s %.256s is not supported: Conch implements Consul's key-value and session APIs for locks, but not "+
+		"transactions or service discovery", r.Method, r.URL.EscapedPath()), http.StatusNotImplemented)
 }
 
 // call is one request.
@@ -155,10 +155,10 @@ func refuse(w http.ResponseWriter, e *api.Error) {
 func (c *call) body(most int) ([]byte, *api.Error) {
 	b, err := io.ReadAll(io.LimitReader(c.request.Body, int64(most)+1))
 	if err != nil {
-		return nil, door.Invalid("the body of the request did not arrive: %v", err)
+		return nil, door.Invalid("cannot read the request body: %v", err)
 	}
 	if len(b) > most {
-		e := door.Invalid("the body of the request is too large: at most %d bytes are allowed", most)
+		e := door.Invalid("the request body is too large: must be at most %d bytes", most)
 		e.Cause = api.Cause_OUT_OF_BOUNDS
 		return nil, e
 	}
@@ -172,7 +172,7 @@ func (c *call) number(name string) (uint64, *api.Error) {
 	}
 	n, err := strconv.ParseUint(c.query.Get(name), 10, 64)
 	if err != nil {
-		return 0, door.Invalid("the parameter %s=%.32q: a whole number from 0 to 2^64-1 is needed", name, c.query.Get(name))
+		return 0, door.Invalid("invalid parameter %s=%.32q: must be an integer between 0 and 2^64-1", name, c.query.Get(name))
 	}
 	return n, nil
 }
@@ -186,7 +186,7 @@ func (c *call) atMostOne(names ...string) *api.Error {
 		}
 	}
 	if len(given) > 1 {
-		return door.Invalid("Conflicting flags: %s and %s exclude each other", given[0], given[1])
+		return door.Invalid("Conflicting flags: %s and %s cannot be combined", given[0], given[1])
 	}
 	return nil
 }

@@ -28,7 +28,7 @@ func (c *call) blocking() (index uint64, wait time.Duration, e *api.Error) {
 	if text := c.query.Get("wait"); text != "" {
 		var err error
 		if wait, err = time.ParseDuration(text); err != nil {
-			return 0, 0, door.Invalid("Invalid wait time %.32q: a duration such as 10s is needed", text)
+			return 0, 0, door.Invalid("Invalid wait time %.32q: must be a duration such as 10s", text)
 		}
 	}
 	if wait <= 0 {
@@ -141,7 +141,7 @@ func (c *call) await(ctx context.Context, key, end string, from uint64, wait tim
 	for i, space := range []api.Space{api.Space_KEYS, api.Space_LOCKS} {
 		q := &api.WatchRequest{Cell: c.Cell, Space: space, Key: []byte(key), RangeEnd: []byte(end), FromRevision: from}
 		if err := stream.Send(ctx, &api.Request{Id: uint64(i + 1), Op: &api.Request_Watch{Watch: q}}); err != nil {
-			return false, door.Refusal(api.Code_UNAVAILABLE, "the wait has ended: %v", err)
+			return false, door.Refusal(api.Code_UNAVAILABLE, "the wait was interrupted: %v", err)
 		}
 	}
 	over, look := time.After(wait), time.Tick(time.Second)
@@ -172,7 +172,7 @@ func (c *call) await(ctx context.Context, key, end string, from uint64, wait tim
 				return true, nil
 			}
 		case <-ctx.Done():
-			return false, door.Refusal(api.Code_UNAVAILABLE, "this node is stopping: use another one")
+			return false, door.Refusal(api.Code_UNAVAILABLE, "this node is shutting down: use another node")
 		}
 	}
 }

@@ -47,7 +47,7 @@ func (c *call) life(ctx context.Context) (uint64, *api.Error) {
 			return life, nil
 		}
 		if time.Now().After(end) || !door.Sleep(ctx, 20*time.Millisecond) {
-			return 0, door.Refusal(api.Code_UNAVAILABLE, "the cell has no leader yet, is not on this node, or a node runs the first release: see conch status")
+			return 0, door.Refusal(api.Code_UNAVAILABLE, "the cell has no leader yet, is not hosted on this node, or has a node that must be upgraded: see conch status")
 		}
 	}
 }
@@ -117,7 +117,7 @@ func (q *creation) delay() (time.Duration, *api.Error) {
 		d = -1
 	}
 	if err != nil || d < 0 {
-		return 0, door.Invalid("Invalid LockDelay %.32q: a duration such as \"15s\" is needed", fmt.Sprint(q.LockDelay))
+		return 0, door.Invalid("Invalid LockDelay %.32q: must be a duration such as \"15s\"", fmt.Sprint(q.LockDelay))
 	}
 	if d < 1000 {
 		d *= time.Second
@@ -132,7 +132,7 @@ func (q *creation) lasts() (time.Duration, *api.Error) {
 	case err == nil && ttl == 0:
 		return maxTTL, nil
 	case err != nil || ttl < minTTL || ttl > maxTTL:
-		return 0, door.Invalid("Invalid Session TTL %.32q: %v to %v are allowed", q.TTL, minTTL, maxTTL)
+		return 0, door.Invalid("Invalid Session TTL %.32q: must be between %v and %v", q.TTL, minTTL, maxTTL)
 	}
 	return min(2*ttl, maxTTL), nil
 }
@@ -152,9 +152,9 @@ func (c *call) create(ctx context.Context) (any, *api.Error) {
 	case e != nil || e2 != nil:
 		return nil, cmp.Or(e, e2)
 	case q.Behavior != "release" && q.Behavior != "delete":
-		return nil, door.Invalid("Invalid Behavior setting %.32q: release and delete are allowed", q.Behavior)
+		return nil, door.Invalid("Invalid Behavior setting %.32q: must be release or delete", q.Behavior)
 	case len(q.ServiceChecks) > 0 || slices.ContainsFunc(append(q.Checks, q.NodeChecks...), func(id string) bool { return id != "serfHealth" }):
-		return nil, door.Invalid("a session with health checks: service discovery is not served: give it a TTL, and renew it")
+		return nil, door.Invalid("sessions with health checks are not supported: set a TTL, and renew the session")
 	}
 	life, e := c.life(ctx)
 	if e != nil {
@@ -196,7 +196,7 @@ func (c *call) destroy(ctx context.Context) (any, *api.Error) {
 		return true, e
 	}
 	if s, e = c.find(ctx, s.ID); s != nil {
-		return nil, door.Refusal(api.Code_PERMISSION_DENIED, "session %s is another identity's: ending it needs the right to break its sessions", s.ID)
+		return nil, door.Refusal(api.Code_PERMISSION_DENIED, "session %s belongs to another identity: ending it requires the break permission on that identity's sessions", s.ID)
 	}
 	return true, e
 }
@@ -230,7 +230,7 @@ func (c *call) list(ctx context.Context) (any, *api.Error) {
 				return list, e
 			}
 		}
-		return nil, door.Refusal(api.Code_LIMIT_REACHED, "more than %d sessions, which is the limit of a list: use conch sessions ls", maxListed)
+		return nil, door.Refusal(api.Code_LIMIT_REACHED, "too many sessions to list (limit %d): use conch sessions ls", maxListed)
 	})
 }
 

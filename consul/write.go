@@ -111,7 +111,7 @@ func (c *call) acquire(ctx context.Context, next *entry, id string) (bool, *api.
 }
 
 func invalidSession(id string) *api.Error {
-	return door.Refusal(api.Code_SESSION_NOT_FOUND, "invalid session %.64q: it has ended, or is another identity's", id)
+	return door.Refusal(api.Code_SESSION_NOT_FOUND, "invalid session %.64q: it has ended, or belongs to another identity", id)
 }
 
 // claim tries to take the lock of the key, and returns the token; 0: another session was faster, or with delayed, the lock is

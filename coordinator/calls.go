@@ -108,7 +108,7 @@ func checkIssuers(q *api.ChangeRightsRequest) *api.Error {
 	for i, x := range q.GetChanges() {
 		if issuer := x.GetItem().GetIssuer(); issuer.GetKeys() != "" {
 			if err := issuers.CheckKeys([]byte(issuer.GetKeys())); err != nil {
-				return refusal.Invalid("changes[%d]: the keys of issuer %q: %v", i, issuer.GetName(), err)
+				return refusal.Invalid("changes[%d]: invalid keys for issuer %q: %v", i, issuer.GetName(), err)
 			}
 		}
 	}
@@ -157,9 +157,9 @@ func (l *load) admit(c *call) *api.Error {
 	case l.stopping.Load():
 		return refusal.Stopping()
 	case bytes > maxStreamBytes:
-		return refusal.Overloaded("the requests under way of this stream have %d bytes: at most %d are allowed", bytes, maxStreamBytes)
+		return refusal.Overloaded("too much pending request data on this stream: %d bytes (limit %d)", bytes, maxStreamBytes)
 	case n > maxLoadBytes:
-		return refusal.Overloaded("the requests under way on this node have %d bytes: at most %d are allowed", n, maxLoadBytes)
+		return refusal.Overloaded("too much pending request data on this node: %d bytes (limit %d)", n, maxLoadBytes)
 	case all > int64(l.maxInFlight):
 		return l.greedy(c, calls)
 	}

@@ -284,7 +284,7 @@ func TestElectionBounds(t *testing.T) {
 		{"long reason", &api.Request{Op: &api.Request_Resign{Resign: &api.ResignRequest{Name: "e", Token: 1, Reason: strings.Repeat("r", 257)}}}, "the reason has 257 bytes: at most 256 bytes of UTF-8 are allowed"},
 		{"no election", showElection(""), "name: the name is empty"},
 		{"history of none", electionHistory(""), "name: the name is empty"},
-		{"long page", &api.Request{Op: &api.Request_ListElections{ListElections: &api.ListElectionsRequest{Limit: 10_001}}}, "limit: 10001: at most 10000"},
+		{"long page", &api.Request{Op: &api.Request_ListElections{ListElections: &api.ListElectionsRequest{Limit: 10_001}}}, "limit: got 10001: must be at most 10000"},
 	} {
 		e := a.call(x.req).GetError()
 		if e.GetCode() != api.Code_INVALID_ARGUMENT || !e.GetDefinite() || !strings.Contains(e.GetMessage(), x.want) {

@@ -73,7 +73,7 @@ func TestHTTP(t *testing.T) {
 		{"ShowLock", `{"name":"nothing"}`, 404, "LOCK_NOT_FOUND", "nothing"},
 		{"ShowLock", `{"name":`, 400, "INVALID_ARGUMENT", "JSON"},
 		{"ShowLock", `{"name":"x","cell":"other"}`, 404, "CELL_NOT_FOUND", "other"},
-		{"Acquire", `{"session":"1","sequence":3}`, 400, "INVALID_ARGUMENT", "items: 0 locks"},
+		{"Acquire", `{"session":"1","sequence":3}`, 400, "INVALID_ARGUMENT", "items: got 0 locks"},
 		{"Nothing", ``, 404, "INVALID_ARGUMENT", "unknown rpc"},
 	} {
 		code, r := post(t, c, x.method, x.body)

@@ -142,7 +142,7 @@ func (l *Local) Overview(ctx context.Context, who Caller) (r *api.StatusResponse
 	}
 	t := s.gate.table.Load()
 	if t.Mode() == rights.On && c.Under(t, s.gate.clock.Load()).Identity == rights.Anonymous {
-		return nil, refusal.New(api.Code_PERMISSION_DENIED, "say who you are")
+		return nil, refusal.New(api.Code_PERMISSION_DENIED, "authentication is required")
 	}
 	if !s.do(ctx, func() { r = s.peers.Overview() }) {
 		return nil, refusal.Stopping()
@@ -263,7 +263,7 @@ func (s *LocalStream) Receive(ctx context.Context) ([]*api.Response, *api.Error)
 		select {
 		case <-s.Ready():
 		case <-ctx.Done():
-			return nil, refusal.Unavailable("the client is gone: %v", context.Cause(ctx))
+			return nil, refusal.Unavailable("the client has disconnected: %v", context.Cause(ctx))
 		}
 	}
 }

@@ -26,7 +26,7 @@ func TestShortOfMemory(t *testing.T) {
 	a := connect(t, c.address(c.leader()))
 	refused := func(a *client) bool {
 		e := a.call(&api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte("k")}}}}}}}).GetError()
-		if e != nil && (e.GetCode() != api.Code_NO_SPACE || !strings.Contains(e.GetMessage(), "node "+name+" comes near its memory limit")) {
+		if e != nil && (e.GetCode() != api.Code_NO_SPACE || !strings.Contains(e.GetMessage(), "node "+name+" is close to its memory limit")) {
 			t.Fatalf("a write: %v", e)
 		}
 		return e != nil

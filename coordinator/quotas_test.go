@@ -193,7 +193,7 @@ func TestQuotaOverTheWire(t *testing.T) {
 	if r := openAs(3); r.GetError() != nil {
 		t.Fatal(r)
 	}
-	want := "the quota of me has no room: 1 of 1 sessions are in use. Give some back, or ask for more (conch auth quota set)"
+	want := "the quota of me is exhausted: 1 of 1 sessions are in use. Release some, or raise the quota (conch auth quota set)"
 	if e := openAs(4).GetError(); e.GetCode() != api.Code_LIMIT_REACHED || e.GetMessage() != want {
 		t.Errorf("%v", e)
 	}
@@ -215,9 +215,9 @@ func TestQuotaOverTheWire(t *testing.T) {
 		size int
 		want string
 	}{
-		{"k/1", 200, "the quota of k/ has no room: 0 of 100 bytes of keys and values are in use. Give some back, or ask for more (conch auth quota set)"},
+		{"k/1", 200, "the quota of k/ is exhausted: 0 of 100 bytes of keys and values are in use. Release some, or raise the quota (conch auth quota set)"},
 		{"k/1", 7, ""},
-		{"k/2", 7, "the quota of k/ has no room: 1 of 1 keys are in use. Give some back, or ask for more (conch auth quota set)"},
+		{"k/2", 7, "the quota of k/ is exhausted: 1 of 1 keys are in use. Release some, or raise the quota (conch auth quota set)"},
 	} {
 		if e := put(uint64(10+i), x.key, x.size).GetError(); e.GetMessage() != x.want {
 			t.Errorf("%v, want %q", e, x.want)

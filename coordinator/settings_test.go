@@ -86,7 +86,7 @@ func TestFullState(t *testing.T) {
 	for i := 0; e == nil && i < 100; i++ {
 		e = put(i)
 	}
-	for _, part := range []string{"its quota is 4.0 MiB", "below 3.8 MiB", "Keys take ", "history ", "conch settings"} {
+	for _, part := range []string{"of 4.0 MiB", "below 3.8 MiB", "Keys take ", "history ", "conch settings"} {
 		if e.GetCode() != api.Code_NO_SPACE || !strings.Contains(e.GetMessage(), part) {
 			t.Errorf("want %q: %v", part, e)
 		}

@@ -113,7 +113,7 @@ func (s *cellServer) endStream(st *stream) {
 }
 
 // errOver ends the reader of a stream that the node has ended.
-var errOver = errors.New("the stream is over")
+var errOver = errors.New("the stream has ended")
 
 // messages supplies what a client says on its stream.
 type messages interface {
@@ -158,7 +158,7 @@ func (st *stream) take(ctx context.Context, b []byte, items *[]service.Item) err
 	}
 	defer release()
 	if n := len(frame.Requests); n > maxRequests {
-		return &rpcError{refusal.Invalid("a frame with %d requests: 1 to %d are allowed", n, maxRequests)}
+		return &rpcError{refusal.Invalid("the frame has %d requests: must be between 1 and %d", n, maxRequests)}
 	}
 	began := time.Now()
 	st.conn.Asked(began)
@@ -207,9 +207,9 @@ func (st *stream) accept(ctx context.Context, req *api.Request, began time.Time)
 	}
 	if st.greeted == k.Greets {
 		if st.greeted {
-			return service.Item{}, &rpcError{refusal.Invalid("hello: it was already sent")}
+			return service.Item{}, &rpcError{refusal.Invalid("hello: already sent on this stream")}
 		}
-		return service.Item{}, &rpcError{refusal.Invalid("the first request of a stream is hello, not %s", k.Name)}
+		return service.Item{}, &rpcError{refusal.Invalid("the first request of a stream must be hello, not %s", k.Name)}
 	}
 	c := st.server.newCall(k, st.who, st.caller(), req.SizeVT()+k.Weight(q), began)
 	c.ID, c.Stream, c.stream = req.GetId(), &st.Stream, st
@@ -218,7 +218,7 @@ func (st *stream) accept(ctx context.Context, req *api.Request, began time.Time)
 		return service.Item{}, nil
 	}
 	if c.ID == 0 && !k.Unnumbered {
-		c.Refuse(refusal.Invalid("id: it is 0, but %s needs one", k.Name))
+		c.Refuse(refusal.Invalid("id: must be non-zero for %s", k.Name))
 		return service.Item{}, nil
 	}
 	if k.Greets {
@@ -341,7 +341,7 @@ func (st *stream) Holds(holds bool) { st.holds.Store(holds) }
 func (st *stream) cutOff() {
 	st.server.load.metrics.cutOff.Inc()
 	st.server.log.Warn().Stringer("client", st.who.Address).Int("bytes_waiting", st.out.waiting()).Int("bytes_allowed", st.server.cfg.MaxQueueBytes).
-		Msg("client cut off: it does not read its answers")
+		Msg("disconnected a client that does not read its responses")
 }
 
 // write writes what is queued until the stream ends.
@@ -380,7 +380,7 @@ func (st *stream) writeNext() (wrote bool, err error) {
 	_, err = st.frame.MarshalToSizedBufferVT(st.buf)
 	clear(st.frame.Responses)
 	if err != nil {
-		st.server.log.Error().Err(err).Msg("an answer cannot be encoded: the stream ends")
+		st.server.log.Error().Err(err).Msg("cannot encode a response: closing the stream")
 		st.out.written()
 		return false, &rpcError{refusal.Internal(err)}
 	}
@@ -417,6 +417,6 @@ func (st *stream) broken(err error) {
 	if errors.Is(err, os.ErrDeadlineExceeded) && !st.out.isCut() { // WriteTimeout
 		st.cutOff()
 	}
-	st.server.log.Debug().Err(err).Stringer("client", st.who.Address).Msg("a client cannot be written to")
+	st.server.log.Debug().Err(err).Stringer("client", st.who.Address).Msg("cannot write to a client")
 	_ = st.conn.Close()
 }

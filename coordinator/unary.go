@@ -97,7 +97,7 @@ func (s *cellServer) answer(ctx context.Context, who Caller, q any) (result any,
 	case <-ctx.Done():
 		c.Finish(api.Code_UNKNOWN_OUTCOME)
 		return nil, &api.Error{
-			Code: api.Code_UNKNOWN_OUTCOME, Message: "the call ended before it was answered: it may or may not happen",
+			Code: api.Code_UNKNOWN_OUTCOME, Message: "the call ended before its response: the request may or may not take effect",
 		}
 	}
 }

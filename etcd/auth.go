@@ -20,7 +20,7 @@ type auth struct {
 }
 
 // errHashed refuses hashes that the cell could not compare.
-var errHashed = status.Error(codes.InvalidArgument, "conch: a hash of bcrypt cannot be taken over: send the password")
+var errHashed = status.Error(codes.InvalidArgument, "conch: bcrypt password hashes are not supported: send the password")
 
 // enabled reports whether clients are asked who they are.
 func (a *auth) enabled(ctx context.Context) (bool, error) {

@@ -118,7 +118,7 @@ func (n *node) member(ctx context.Context, id uint64) (*api.NodeStatus, error) {
 
 // MemberAdd is refused: etcd's request has no name for the node.
 func (c *cluster) MemberAdd(context.Context, *pb.MemberAddRequest) (*pb.MemberAddResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "conch: a node is added by its name: start it with --join, and run conch members add NAME HOST:PORT")
+	return nil, status.Error(codes.Unimplemented, "conch: MemberAdd is not supported: start the node with --join, and run conch members add NAME HOST:PORT")
 }
 
 // MemberUpdate is refused: nodes tell the others themselves where they are.

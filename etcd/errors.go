@@ -29,7 +29,7 @@ var refusals = map[api.Code]error{
 }
 
 // errNotEnabled refuses what the cell's level does not have.
-var errNotEnabled = status.Error(codes.FailedPrecondition, "conch: a node of the cluster still runs a version without this: upgrade it, or try again in a moment")
+var errNotEnabled = status.Error(codes.FailedPrecondition, "conch: not available until all nodes are upgraded: upgrade them, or retry in a moment")
 
 // causes are those of invalid requests.
 var causes = map[api.Cause]error{

@@ -79,13 +79,13 @@ func timeoutOf(text string) (time.Duration, error) {
 	n, err := strconv.ParseUint(digits, 10, 32)
 	unit := timeoutUnits[text[len(text)-1]]
 	if err != nil || unit == 0 || len(digits) > 8 {
-		return 0, status.Errorf(codes.InvalidArgument, "conch: the header Grpc-Timeout is %q: up to eight digits and one of H, M, S, m, u, n are allowed", text)
+		return 0, status.Errorf(codes.InvalidArgument, "conch: invalid Grpc-Timeout header %q: must be up to eight digits followed by H, M, S, m, u or n", text)
 	}
 	return time.Duration(n) * unit, nil
 }
 
 // errLongRequest has the code with which gRPC refuses such a message.
-var errLongRequest = status.Errorf(codes.ResourceExhausted, "conch: the request has more than %d MiB, which is the limit", maxRequest>>20)
+var errLongRequest = status.Errorf(codes.ResourceExhausted, "conch: the request exceeds the limit of %d MiB", maxRequest>>20)
 
 // completer counts what a connection has read of a message.
 type completer interface{ Complete() }
@@ -140,7 +140,7 @@ func (c *jsonCall) receive(m any) error {
 		return errLongRequest
 	}
 	if err != nil {
-		return status.Errorf(codes.InvalidArgument, "conch: the body of the request is not the JSON of its message: %v", err)
+		return status.Errorf(codes.InvalidArgument, "conch: the request body is not valid JSON for this method: %v", err)
 	}
 	return nil
 }

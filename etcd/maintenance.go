@@ -63,7 +63,7 @@ func alarms(st *api.StatusResponse) (list []*pb.AlarmMember) {
 // nothing to do to disarm one.
 func (m *maintenance) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
 	if r.GetAction() == pb.AlarmRequest_ACTIVATE {
-		return nil, status.Error(codes.Unimplemented, "conch: an alarm is raised by the cell alone")
+		return nil, status.Error(codes.Unimplemented, "conch: clients cannot activate alarms")
 	}
 	if r.GetAction() == pb.AlarmRequest_DEACTIVATE {
 		if e := m.local.Administers(ctx, callerOf(ctx)); e != nil {
@@ -156,5 +156,5 @@ func (m *maintenance) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (
 
 // Snapshot is refused: etcd's has the form of its own files.
 func (m *maintenance) Snapshot(*pb.SnapshotRequest, pb.Maintenance_SnapshotServer) error {
-	return status.Error(codes.Unimplemented, "conch: for a backup run conch snapshot save; etcdctl make-mirror copies all keys to an etcd")
+	return status.Error(codes.Unimplemented, "conch: etcd snapshots are not supported: use conch snapshot save for a backup, or etcdctl make-mirror to copy all keys to etcd")
 }

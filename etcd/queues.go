@@ -159,7 +159,7 @@ func (q *queues) leave(ctx context.Context, p *place) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leavePatience)
 	defer cancel()
 	if _, err := q.give(ctx, p); err != nil {
-		q.local.Log().Warn().Err(err).Bytes("key", p.key).Msg("a caller that has gone stays in its queue until its lease ends")
+		q.local.Log().Warn().Err(err).Bytes("key", p.key).Msg("cannot remove a disconnected caller from its queue: it stays until its lease expires")
 	}
 }
 

@@ -26,7 +26,7 @@ const (
 
 // errLongRange refuses a range that is too long for one answer.
 var errLongRange = status.Errorf(codes.ResourceExhausted,
-	"conch: the range has more than %d MiB, which is the limit of an answer: read it in pages, with a limit", maxAnswer>>20)
+	"conch: the range exceeds the response limit of %d MiB: set a limit, and read it in pages", maxAnswer>>20)
 
 // Range reads keys.
 func (k *keys) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {

@@ -53,7 +53,7 @@ func Front(cell string) func(*coordinator.Local) coordinator.Front {
 func newFront(local *coordinator.Local) coordinator.Front {
 	stopping, stop := context.WithCancel(context.Background())
 	n := &node{local: local, stopping: stopping, calls: prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "conch_etcd_calls_total", Help: "Calls of etcd's API that have ended, by method and code.",
+		Name: "conch_etcd_calls_total", Help: "Completed etcd API calls, by method and code.",
 	}, []string{"method", "code"})}
 	local.Register(n.calls)
 	n.leadership = newLeadership(n)
@@ -214,7 +214,7 @@ func wantsLeader(ctx context.Context) bool {
 func (n *node) done(method string, err *error) {
 	if p := recover(); p != nil {
 		n.local.Log().Error().Interface("panic", p).Str("method", method).Str("stack", string(debug.Stack())).Msg("serving a call panicked")
-		*err = status.Errorf(codes.Internal, "internal error of the server, see its log: %v", p)
+		*err = status.Errorf(codes.Internal, "internal server error, see the node's log: %v", p)
 	}
 	n.calls.WithLabelValues(method, status.Code(*err).String()).Inc()
 }

@@ -52,7 +52,7 @@ func isSocket(r *http.Request) bool { return strings.EqualFold(r.Header.Get("Upg
 // Each message of the client is one of the request, and each line of the answer is a message.
 func (s *sockets) serve(w http.ResponseWriter, r *http.Request, method http.HandlerFunc) {
 	if !s.begin() {
-		http.Error(w, "the node is stopping", http.StatusServiceUnavailable)
+		http.Error(w, "the node is shutting down", http.StatusServiceUnavailable)
 		return
 	}
 	defer s.running.Done()

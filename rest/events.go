@@ -114,7 +114,7 @@ func (l *late) Unwrap() http.ResponseWriter { return l.ResponseWriter }
 
 // gone is the error for a client that cannot be written to.
 func gone(err error) *api.Error {
-	return &api.Error{Code: api.Code_CLAIM_CANCELLED, Message: "the client cannot be written to: " + err.Error(), Definite: true}
+	return &api.Error{Code: api.Code_CLAIM_CANCELLED, Message: "cannot write to the client: " + err.Error(), Definite: true}
 }
 
 // refuse writes an error: as the answer, or as the last event.

@@ -50,7 +50,7 @@ func newFront(local *coordinator.Local, beat time.Duration) coordinator.Front {
 
 // noRoute refuses a path without a route. Most often a slash in a name was not encoded.
 func noRoute(w http.ResponseWriter, q *http.Request) {
-	e := invalid("there is no route %s %s: a name is one segment of the path, so write %%2F for a slash in it; GET /openapi.json describes the routes", q.Method, q.URL.EscapedPath())
+	e := invalid("there is no route %s %s: a name must be one path segment, so write %%2F for a slash in it; GET /openapi.json describes the routes", q.Method, q.URL.EscapedPath())
 	coordinator.RefuseHTTP(w, e)
 }
 
@@ -108,7 +108,7 @@ func (f *front) during(w http.ResponseWriter, q *http.Request, stream func(ctx c
 	f.mu.Lock()
 	if f.stopped {
 		f.mu.Unlock()
-		e := &api.Error{Code: api.Code_UNAVAILABLE, Message: "this node is stopping: use another one", Definite: true}
+		e := &api.Error{Code: api.Code_UNAVAILABLE, Message: "this node is shutting down: use another node", Definite: true}
 		if asksForEvents(q) {
 			f.events(w).over(e)
 		} else {

@@ -23,7 +23,7 @@ const (
 	closing     = 2 * time.Second        // what ending a session may take; then its TTL ends it
 )
 
-var errStopping = errors.New("the node is stopping")
+var errStopping = errors.New("the node is shutting down")
 
 // claim is what a connection opens and claims.
 type claim struct {
@@ -60,7 +60,7 @@ func (f *front) hold(ctx context.Context, w http.ResponseWriter, who coordinator
 		// The lock of a machine that is gone must become free. But the machine may only be cut off, and its client
 		// then needs up to a TTL to notice that, and curl some seconds more.
 		if err := conn.EndAfterSilence(2 * ttl); err != nil {
-			coordinator.RefuseHTTP(w, unavailable("this connection cannot carry a session: "+err.Error()))
+			coordinator.RefuseHTTP(w, unavailable("cannot hold a session on this connection: "+err.Error()))
 			return
 		}
 	}
@@ -100,7 +100,7 @@ func (h *holding) run(ctx context.Context) *api.Error {
 		cancel()
 		switch {
 		case errors.Is(context.Cause(ctx), errStopping):
-			return unavailable("this node is stopping")
+			return unavailable("this node is shutting down")
 		case ctx.Err() != nil:
 			return nil
 		case ended != nil && !over:
@@ -119,7 +119,7 @@ func (h *holding) run(ctx context.Context) *api.Error {
 }
 
 func unavailable(why string) *api.Error {
-	return &api.Error{Code: api.Code_UNAVAILABLE, Message: why + ": connect to another one", Definite: true}
+	return &api.Error{Code: api.Code_UNAVAILABLE, Message: why + ": connect to another node", Definite: true}
 }
 
 // next is when there is something to do.

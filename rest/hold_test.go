@@ -128,20 +128,20 @@ func TestRefusals(t *testing.T) {
 		status       int
 		text         string
 	}{
-		{"POST", "/locks/a?ttl=5", 400, "ttl: there is no such parameter: this route has "},
+		{"POST", "/locks/a?ttl=5", 400, "ttl: unknown parameter: this route accepts "},
 		{"POST", "/locks/a?ttlMs=5", 400, "500"},
 		{"POST", "/locks/a?ttlMs=0", 400, "TTL 0 ms: 500 to 86400000 ms are allowed"},
 		{"POST", "/locks/a?ttlMs=18446744073709551615", 400, "500 to 86400000 ms are allowed"},
-		{"POST", "/locks/a?ttlMs=x", 400, "ttlMs: \"x\" is not a number from 0 to 18446744073709551615"},
-		{"POST", "/locks/a?ttlMs=1000&ttlMs=2000", 400, "ttlMs: it is given 2 times"},
+		{"POST", "/locks/a?ttlMs=x", 400, "ttlMs: \"x\" must be an integer between 0 and 18446744073709551615"},
+		{"POST", "/locks/a?ttlMs=1000&ttlMs=2000", 400, "ttlMs: given 2 times"},
 		{"POST", "/locks/a?mode=mine", 400, "EXCLUSIVE, SHARED, PERMITS"},
 		{"POST", "/locks/a?labels=x", 400, "KEY=VALUE"},
-		{"POST", "/locks/a?try=perhaps", 400, "neither true nor false"},
-		{"POST", "/locks/a?session=1", 400, "session: there is no such parameter"},
-		{"POST", "/locks/a?name=b", 400, "name: it is in the path already"},
+		{"POST", "/locks/a?try=perhaps", 400, "must be true or false"},
+		{"POST", "/locks/a?session=1", 400, "session: unknown parameter"},
+		{"POST", "/locks/a?name=b", 400, "name: already given in the path"},
 		{"POST", "/locks/%01", 400, "control"},
 		{"GET", "/locks/a", 404, "a"},
-		{"GET", "/locks?limit=%zz", 400, "cannot be read"},
+		{"GET", "/locks?limit=%zz", 400, "cannot parse the parameters"},
 	} {
 		status, e := call(t, x.method, node+x.path, "")
 		if status != x.status || !strings.Contains(fmt.Sprint(e["message"]), x.text) {

@@ -50,7 +50,7 @@ var errorSchema = object{
 	"type": "object", "required": []string{"code", "message", "definite"},
 	"properties": object{
 		"code": object{"type": "string"}, "message": object{"type": "string"},
-		"definite": object{"type": "boolean", "description": "nothing has happened"},
+		"definite": object{"type": "boolean", "description": "true if the request had no effect"},
 		"holder":   object{"type": "integer", "format": "int64"}, "token": object{"type": "integer", "format": "int64"},
 		"since": object{"type": "string", "format": "date-time"}, "position": object{"type": "integer"},
 		"holder_labels":  object{"type": "object", "additionalProperties": object{"type": "string"}},
@@ -78,18 +78,18 @@ func (d description) operation(r route) object {
 	if r.watches != nil {
 		parameters = append(parameters, object{
 			"name": afterParameter, "in": "query", "schema": object{"type": "string", "format": "uint64"},
-			"description": "answer once something has changed after this revision",
+			"description": "long poll: respond once there is a change after this revision",
 		})
 	}
 	if r.claims {
 		parameters = append(parameters, object{
 			"name": orParameter, "in": "query", "schema": object{"type": "array", "items": object{"type": "string"}},
-			"description": "other locks, of which the first that is free is granted instead",
+			"description": "alternative locks; the first free lock is granted",
 		})
 	}
 	if r.lists {
 		parameters = append(parameters, object{
-			"name": prefixParameter, "in": "query", "schema": object{"type": "string"}, "description": "only keys that begin so",
+			"name": prefixParameter, "in": "query", "schema": object{"type": "string"}, "description": "list only keys with this prefix",
 		})
 	}
 	events := object{"schema": object{"type": "string", "description": "server-sent events"}}

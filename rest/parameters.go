@@ -35,7 +35,7 @@ func (r route) read(w http.ResponseWriter, q *http.Request) ([]proto.Message, *a
 	if r.body {
 		value, err := io.ReadAll(http.MaxBytesReader(w, q.Body, store.MaxValue))
 		if err != nil {
-			return nil, invalid("the value cannot be read: %v: at most %d bytes are allowed", err, store.MaxValue)
+			return nil, invalid("cannot read the value: %v: it must be at most %d bytes", err, store.MaxValue)
 		}
 		parts[1].(*api.PutOp).Value = value
 	}
@@ -46,7 +46,7 @@ func (r route) read(w http.ResponseWriter, q *http.Request) ([]proto.Message, *a
 	}
 	values, err := url.ParseQuery(q.URL.RawQuery)
 	if err != nil {
-		return nil, invalid("the parameters cannot be read: %v", err)
+		return nil, invalid("cannot parse the parameters: %v", err)
 	}
 	if r.watches != nil {
 		values.Del(afterParameter)
@@ -63,7 +63,7 @@ func (r route) read(w http.ResponseWriter, q *http.Request) ([]proto.Message, *a
 	}
 	for name, list := range values {
 		if slices.Contains(r.wildcards(), name) {
-			return nil, invalid("%s: it is in the path already", name)
+			return nil, invalid("%s: already given in the path", name)
 		}
 		if err := r.set(parts, name, list); err != nil {
 			return nil, invalid("%s: %v", name, err)
@@ -139,7 +139,7 @@ func (r route) set(parts []proto.Message, name string, values []string) error {
 		}
 		return nil
 	}
-	return fmt.Errorf("there is no such parameter: this route has %s", strings.Join(known, ", "))
+	return fmt.Errorf("unknown parameter: this route accepts %s", strings.Join(known, ", "))
 }
 
 func setField(m protoreflect.Message, f protoreflect.FieldDescriptor, values []string) error {
@@ -148,7 +148,7 @@ func setField(m protoreflect.Message, f protoreflect.FieldDescriptor, values []s
 		for _, v := range values {
 			key, value, ok := strings.Cut(v, "=")
 			if !ok {
-				return fmt.Errorf("%q is not KEY=VALUE", v)
+				return fmt.Errorf("%q must be KEY=VALUE", v)
 			}
 			entries.Set(protoreflect.ValueOfString(key).MapKey(), protoreflect.ValueOfString(value))
 		}
@@ -165,7 +165,7 @@ func setField(m protoreflect.Message, f protoreflect.FieldDescriptor, values []s
 		return nil
 	}
 	if len(values) != 1 {
-		return fmt.Errorf("it is given %d times: once is allowed", len(values))
+		return fmt.Errorf("given %d times: must be given only once", len(values))
 	}
 	v, err := parse(f, values[0])
 	if err == nil {
@@ -188,7 +188,7 @@ func parse(f protoreflect.FieldDescriptor, text string) (v protoreflect.Value, e
 		case "false":
 			return protoreflect.ValueOfBool(false), nil
 		}
-		return v, fmt.Errorf("%q is neither true nor false", text)
+		return v, fmt.Errorf("%q must be true or false", text)
 	case protoreflect.EnumKind:
 		values := f.Enum().Values()
 		names := make([]string, values.Len())
@@ -197,7 +197,7 @@ func parse(f protoreflect.FieldDescriptor, text string) (v protoreflect.Value, e
 				return protoreflect.ValueOfEnum(values.Get(i).Number()), nil
 			}
 		}
-		return v, fmt.Errorf("%q is none of %s", text, strings.Join(names, ", "))
+		return v, fmt.Errorf("%q must be one of %s", text, strings.Join(names, ", "))
 	case protoreflect.Uint64Kind, protoreflect.Uint32Kind:
 		bits := 64
 		if f.Kind() == protoreflect.Uint32Kind {
@@ -205,7 +205,7 @@ func parse(f protoreflect.FieldDescriptor, text string) (v protoreflect.Value, e
 		}
 		n, err := strconv.ParseUint(text, 10, bits)
 		if err != nil {
-			return v, fmt.Errorf("%q is not a number from 0 to %d", text, uint64(1)<<bits-1)
+			return v, fmt.Errorf("%q must be an integer between 0 and %d", text, uint64(1)<<bits-1)
 		}
 		if bits == 32 {
 			return protoreflect.ValueOfUint32(uint32(n)), nil
@@ -214,9 +214,9 @@ func parse(f protoreflect.FieldDescriptor, text string) (v protoreflect.Value, e
 	case protoreflect.Sint32Kind:
 		n, err := strconv.ParseInt(text, 10, 32)
 		if err != nil {
-			return v, fmt.Errorf("%q is not a whole number of 32 bits", text)
+			return v, fmt.Errorf("%q must be a 32-bit integer", text)
 		}
 		return protoreflect.ValueOfInt32(int32(n)), nil
 	}
-	return v, fmt.Errorf("fields of the kind %v are not parameters", f.Kind())
+	return v, fmt.Errorf("fields of kind %v cannot be set as parameters", f.Kind())
 }

@@ -30,27 +30,27 @@ type route struct {
 var routes = []route{
 	{method: "GET", path: "/locks", summary: "List locks", parts: one[api.ListLocksRequest]},
 	{method: "GET", path: "/locks/{name}", summary: "Show a lock, its holders and its queue", parts: one[api.ShowLockRequest], watches: api.Space_LOCKS.Enum()},
-	{method: "GET", path: "/locks/{name}/history", summary: "Show who held a lock", parts: one[api.LockHistoryRequest]},
+	{method: "GET", path: "/locks/{name}/history", summary: "Show a lock's history", parts: one[api.LockHistoryRequest]},
 	{method: "POST", path: "/locks/{name}", summary: "Hold a lock while the connection is open", parts: toHold, holds: lockClaim, claims: true},
-	{method: "PUT", path: "/locks/{name}", summary: "Claim a lock for a session", parts: toClaim, claims: true},
-	{method: "DELETE", path: "/locks/{name}", summary: "Release a lock of a session", parts: one[api.ReleaseRequest]},
-	{method: "POST", path: "/locks/{name}/break", summary: "Take a lock away from its holder", parts: one[api.BreakLockRequest]},
+	{method: "PUT", path: "/locks/{name}", summary: "Acquire a lock for a session", parts: toClaim, claims: true},
+	{method: "DELETE", path: "/locks/{name}", summary: "Release a session's lock", parts: one[api.ReleaseRequest]},
+	{method: "POST", path: "/locks/{name}/break", summary: "Break a lock", parts: one[api.BreakLockRequest]},
 
 	{method: "GET", path: "/elections", summary: "List elections", parts: one[api.ListElectionsRequest]},
 	{method: "GET", path: "/elections/{name}", summary: "Show an election, its leader and its candidates", parts: one[api.ShowElectionRequest], watches: api.Space_ELECTIONS.Enum()},
-	{method: "GET", path: "/elections/{name}/history", summary: "Show who led", parts: one[api.ElectionHistoryRequest]},
-	{method: "POST", path: "/elections/{name}", summary: "Stand for an election, and lead, while the connection is open", parts: toLead, holds: leaderClaim},
-	{method: "PUT", path: "/elections/{name}", summary: "Make a session a candidate", parts: one[api.CampaignRequest]},
+	{method: "GET", path: "/elections/{name}/history", summary: "Show an election's history", parts: one[api.ElectionHistoryRequest]},
+	{method: "POST", path: "/elections/{name}", summary: "Campaign, and lead while the connection is open", parts: toLead, holds: leaderClaim},
+	{method: "PUT", path: "/elections/{name}", summary: "Campaign with a session", parts: one[api.CampaignRequest]},
 	{method: "DELETE", path: "/elections/{name}", summary: "Resign", parts: one[api.ResignRequest]},
 
 	{method: "GET", path: "/sessions", summary: "List sessions", parts: one[api.ListSessionsRequest]},
-	{method: "GET", path: "/sessions/{session}", summary: "Show a session and what belongs to it", parts: one[api.ShowSessionRequest]},
+	{method: "GET", path: "/sessions/{session}", summary: "Show a session with its locks, elections and keys", parts: one[api.ShowSessionRequest]},
 	{method: "POST", path: "/sessions", summary: "Open a session that lives as long as the connection", parts: toOpen, holds: noClaim},
 	{method: "DELETE", path: "/sessions/{session}", summary: "Close a session", parts: one[api.CloseSessionRequest]},
 
 	{method: "GET", path: "/keys", summary: "List keys", parts: one[api.RangeRequest], lists: true},
 	{method: "GET", path: "/keys/{key}", summary: "Show a key", parts: one[api.RangeRequest], watches: api.Space_KEYS.Enum()},
-	{method: "PUT", path: "/keys/{key}", summary: "Set a key to the body of the request", parts: toPut, body: true},
+	{method: "PUT", path: "/keys/{key}", summary: "Set a key to the request body", parts: toPut, body: true},
 	{method: "DELETE", path: "/keys/{key}", summary: "Delete a key", parts: toDelete},
 }
 

@@ -153,7 +153,7 @@ func afterOf(r *http.Request) (uint64, *api.Error) {
 	}
 	after, err := strconv.ParseUint(text, 10, 63)
 	if err != nil || after == 0 {
-		return 0, invalid("after: %q is not a revision: give the one of an earlier answer", text)
+		return 0, invalid("after: %q is not a revision: use the revision from an earlier response", text)
 	}
 	return after, nil
 }

@@ -310,7 +310,7 @@ func (c *connector) leave(l *conn) bool {
 	}
 	err := context.Cause(l.Context())
 	c.dialer.noteFailure(l.Endpoint, err)
-	c.log.Debug("connection given up", "endpoint", l.Endpoint, "error", err)
+	c.log.Debug("connection abandoned", "endpoint", l.Endpoint, "error", err)
 	return true
 }
 

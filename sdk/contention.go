@@ -2,11 +2,12 @@ package sdk
 
 import "github.com/conch-lock/conch/api"
 
-// Contention describes the queue behind a grant.
+// Contention describes the waiters behind the holder of a lock.
 type Contention struct {
-	// Waiters is how many claims wait in line; of several locks, in the longest one.
+	// Waiters is the number of waiting requests. If the holder has several locks, it is the length of the longest
+	// queue.
 	Waiters int
-	// First has the labels of the one that is next.
+	// First holds the labels of the first waiter.
 	First map[string]string
 }
 
@@ -17,8 +18,8 @@ type queue struct {
 	begun chan struct{} // closed while others wait; nil: the cell does not report the queue
 }
 
-// Contended is closed while others wait for the lock or the leadership, so that its holder
-// can give way:
+// Contended returns a channel that is closed while others are waiting for the lock or leadership, so that the holder
+// can yield:
 //
 //	for more() {
 //		step()
@@ -29,12 +30,11 @@ type queue struct {
 //		}
 //	}
 //
-// When the queue is empty again, the next call returns another channel. The cell reports a
-// queue only after the first call, within a fraction of a second, and holders that never
-// call cost nothing.
+// Once the queue is empty again, the next call returns a new channel. The cluster starts to report the queue within
+// a fraction of a second after the first call, so holders that never call Contended cost nothing.
 //
-// If the cell cannot report it, the channel is closed and Contention has the error. Later calls
-// return nil, so that a loop does not spin. A lock whose holder has asked is not kept ([KeepFor]).
+// If the cluster cannot report the queue, the channel is closed and Contention returns the error. Later calls then
+// return nil, so that a loop does not spin. After a call of Contended, the lock is not cached ([KeepFor]).
 func (g *grant) Contended() <-chan struct{} {
 	if g.outer != nil {
 		return g.outer.Contended()
@@ -55,9 +55,8 @@ func (g *grant) Contended() <-chan struct{} {
 	return begun
 }
 
-// Contention returns the queue as the cell has reported it since the first call of Contended. The
-// error is that of Err, or why the queue is unknown: ErrNotEnabled, if the node runs an older
-// version.
+// Contention returns the state of the queue, which the cluster reports after the first call of Contended. The error
+// is the same as from Err, or says why the queue is unknown, such as ErrNotEnabled if the node must be upgraded.
 func (g *grant) Contention() (Contention, error) {
 	if g.outer != nil {
 		return g.outer.Contention()

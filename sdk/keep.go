@@ -10,22 +10,31 @@ import (
 )
 
 const (
-	// MaxKeepFor is the longest [KeepFor].
+	// MaxKeepFor is the maximum duration for [KeepFor].
 	MaxKeepFor = time.Minute
 	// maxIdle is how many locks a session keeps without using them.
 	maxIdle = 1000
 )
 
-// KeepFor lets the session keep the lock for up to d after Unlock, at most 1 min, while no other claim waits for it. The next
-// Lock of the session with KeepFor and the same mode, lock delay and labels is then granted by the client, in microseconds, with
-// a larger token. When another claim waits, the session gives the lock back at once, or at the end of the present tenure.
+// KeepFor caches the lock in the client. After Unlock, the session keeps the lock for up to d (at most 1 min) as
+// long as no other request waits for it. The next Lock call of the session then succeeds locally, in microseconds
+// and with a higher token, if it uses KeepFor and the same mode, lock delay and labels. When another request waits,
+// the session returns an idle lock immediately, and a lock in use at the next Unlock.
 //
-// The cell lets a session keep a lock only if that session has also released it last. The goroutines of a session have one place
-// in the cell's line, and take turns in the client. Readers ([Shared]) hold one grant together.
+// Caching starts only if this session was also the last to release the lock. The session's goroutines share one
+// place in the cluster's queue, and take turns inside the client. [Shared] holders of a session share one grant
+// from the cluster.
 //
-// The price: another client gets an idle lock one commit later, and after the session's TTL if this client dies. Tokens rise with
-// the tenures of each lock, but not from one lock to another, nor among readers of different sessions. It does not go with [And],
-// [Or], [Permits], [AtLeast] and [AtMost]. A d of 0, and a cell with nodes of an older version, keep nothing.
+// Caching has these costs:
+//
+//   - Another client waits one more commit for an idle lock, or the session's TTL if this client dies. Its TryLock
+//     waits for up to 2 s for this client to respond.
+//   - Tokens increase for each lock, but not across locks, and not among shared holders in different sessions.
+//   - Until the client learns that an operator has broken the lock or ended the session, it can start new tenures
+//     with tokens lower than the next holder's. The resource must check fencing tokens.
+//
+// KeepFor cannot be combined with [And], [Or], [Permits], [AtLeast] or [AtMost]. It has no effect if d is 0, or
+// until all nodes are upgraded to support it.
 func KeepFor(d time.Duration) LockOption { return lockOption(func(o *lockOptions) { o.keepFor = d }) }
 
 // keeps are the locks that a session uses with KeepFor.
@@ -189,7 +198,7 @@ func (t *turns) await(ctx context.Context, u *turn) error {
 	select {
 	case <-u.decided:
 	case <-ctx.Done():
-		err = &waitError{op: u.op, name: t.name, ctx: causeOf(ctx), note: "it waited behind other calls of its session"}
+		err = &waitError{op: u.op, name: t.name, ctx: causeOf(ctx), note: "still waiting behind other calls of the same session"}
 	case <-timeout:
 		err = &Error{Op: u.op, Name: t.name, Code: CodeWaitTimedOut, Definite: true}
 	case <-s.done:

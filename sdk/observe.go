@@ -9,39 +9,37 @@ import (
 	"time"
 )
 
-// Change is the kind of a change that an observer gets.
+// Change is the kind of a LeaderChange.
 type Change string
 
-// The changes.
+// The kinds of change.
 const (
-	// Elected: there is a new leader; or, first of all, the present one.
+	// Elected reports a new leader, or the current leader when the observer starts.
 	Elected Change = "elected"
-	// Proclaimed: the leader is the same and proclaims another value.
+	// Proclaimed reports that the same leader has set a new value.
 	Proclaimed Change = "proclaimed"
-	// Vacant: there is no leader.
+	// Vacant reports that there is no leader.
 	Vacant Change = "vacant"
 )
 
-// LeaderChange is one change of the leader of an election, or of its value.
+// LeaderChange is a change of an election's leader, or of the leader's value.
 type LeaderChange struct {
 	Election string `json:"election"`
 	Change   Change `json:"change"`
-	Revision uint64 `json:"revision"` // in which it happened
-	// Time is when it happened, on the clock of the cell's leader; the zero
-	// time for what had happened before the observer began.
+	Revision uint64 `json:"revision"` // the revision of the change
+	// Time is the time of the change on the Raft leader's clock. It is zero for the initial state.
 	Time time.Time `json:"time,omitzero"`
-	// Term is the number of leaders that the election has had, Token that of the
-	// newest; both 0: no leader is known.
+	// Term is the number of leaders that the election has had, and Token is the latest leader's fencing token. Both
+	// are 0 if no leader is known.
 	Term  uint64 `json:"term"`
 	Token Token  `json:"token"`
-	// Leader is nil while there is none.
+	// Leader is nil if the election has no leader.
 	Leader *Leader `json:"leader"`
-	// Last is the tenure that ended last: the predecessor of the leader, or how
-	// the last leader ended when there is none; nil: none is known.
+	// Last describes the most recent leader that has ended, or is nil if none is known.
 	Last *Predecessor `json:"last"`
 }
 
-// ObserveOption changes the changes that an observer gets.
+// ObserveOption configures an observer.
 type ObserveOption interface{ observe(*observeOptions) }
 
 type observeOptions struct {
@@ -49,17 +47,14 @@ type observeOptions struct {
 	onConnection func(error)
 }
 
-// Observe yields every leader of an election in order, and the values it proclaims:
-// first the present state (the leader, or that there is none), then each change;
-// with [FromRevision] every change from that revision on. It continues across
-// reconnects and changes of the cell's leader, without a gap and without a
-// repeat, until the context ends or the consumer stops. It checks that itself by the
-// numbers of the terms.
+// Observe yields every leader of an election and its values, in order. It yields the current state first, and then
+// each change. With [FromRevision], it yields every change starting at that revision. It continues across
+// reconnects and Raft leader failovers until ctx is done or the loop exits. There are no gaps or duplicates, which
+// Observe verifies with the term numbers.
 //
-// Unless the consumer stopped, the last element has an error: that of the context,
-// ErrCompacted when the history to continue from is gone, also because the cell was
-// replaced (ErrCellReplaced), or another refusal. A slow consumer misses no change while
-// the history is kept.
+// Unless the loop exits, the last element is an error: the context's error, ErrCompacted if the required history is
+// gone, or another error from the cluster. If the cluster was recreated or restored, the error also matches
+// ErrCellReplaced. A slow consumer misses nothing as long as the history is retained.
 func (c *Client) Observe(ctx context.Context, name string, opts ...ObserveOption) iter.Seq2[LeaderChange, error] {
 	if err := checkElection("observe", name); err != nil {
 		return func(yield func(LeaderChange, error) bool) { yield(LeaderChange{}, err) }
@@ -67,9 +62,9 @@ func (c *Client) Observe(ctx context.Context, name string, opts ...ObserveOption
 	return c.observe(ctx, One(name), opts)
 }
 
-// ObservePrefix is Observe for all elections whose names begin with prefix, in
-// the order of their changes; one stream serves them all. First it yields those
-// of which a leader, or the last leader, is known, in the order of their names.
+// ObservePrefix is like Observe for all elections whose names start with prefix, over one stream. It first yields
+// the elections with a known current or previous leader, in name order. It then yields the changes in the order in
+// which they happen.
 func (c *Client) ObservePrefix(ctx context.Context, prefix string, opts ...ObserveOption) iter.Seq2[LeaderChange, error] {
 	if prefix != "" {
 		if err := checkElection("observe", prefix); err != nil {
@@ -271,7 +266,7 @@ func (o *observer) take(kv KeyValue, at time.Time) (LeaderChange, error) {
 	now := standing{create: kv.CreateRevision, term: info.Term, revision: kv.ModRevision, token: info.Token, led: info.Leader != nil}
 	why := now.after(before, known, o.from)
 	if why == "" && !known && now.revision < o.forgotten {
-		why = "it is a repeat" // of what is forgotten: revisions come in order
+		why = "it is a duplicate" // of what is forgotten: revisions come in order
 	}
 	if why != "" {
 		return LeaderChange{}, &Error{Op: "observe", Name: shorten(kv.Key), Code: CodeInternal, Revision: kv.ModRevision,
@@ -297,11 +292,11 @@ func (s standing) after(before standing, known bool, from uint64) string {
 	begins := !known || s.create != before.create
 	switch {
 	case known && s.revision <= before.revision:
-		return "it is a repeat"
+		return "it is a duplicate"
 	case begins && s.create >= from && (s.term != 1 || s.revision != s.create):
-		return "its beginning is missing"
+		return "the start of the term is missing"
 	case begins && known && s.create <= before.revision:
-		return "it was forgotten and created before it was seen last"
+		return "the election was recreated before its last observed revision"
 	case begins:
 	case s.term == before.term+1 && s.led, s.term == before.term && !s.led && before.led:
 	case s.term == before.term && s.led && before.led && s.token == before.token:

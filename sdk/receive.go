@@ -9,7 +9,7 @@ import (
 )
 
 // errUnacknowledged is why a client leaves a node that it is connected to.
-var errUnacknowledged = errors.New("keep-alives were not acknowledged there")
+var errUnacknowledged = errors.New("the node did not acknowledge keep-alives")
 
 // Receive hands a message of the server to the calls, watches and sessions that it
 // is for. Locks mu.
@@ -140,14 +140,14 @@ func (l *conn) listen(now time.Duration) time.Duration {
 	if now-l.searchedAt >= look && l.inFlight > 0 {
 		l.searchedAt = now
 		if ca := l.conns.calls.overdue(l, now); ca != nil {
-			l.Fail(fmt.Errorf("no answer to %s %q for %v", ca.op, ca.name, now-ca.sentAt))
+			l.Fail(fmt.Errorf("no response to %s %q for %v", ca.op, ca.name, now-ca.sentAt))
 			return never
 		}
 	}
 	if l.refusedSince != 0 && l.conns.dialer.hasOthers(l.Endpoint) {
 		deadline := l.refusedSince + l.cfg.SilenceTimeout
 		if now >= deadline {
-			l.Fail(fmt.Errorf("it has refused everything for %v: %w", now-l.refusedSince, l.refusal))
+			l.Fail(fmt.Errorf("the node has rejected all requests for %v: %w", now-l.refusedSince, l.refusal))
 			return never
 		}
 		return min(next, deadline, l.probe(now))
@@ -162,7 +162,7 @@ func (l *conn) probe(now time.Duration) time.Duration {
 		if l.heardAt >= l.pingedAt {
 			l.pingedAt = 0
 		} else if deadline := l.pingedAt + silence*2/3; now >= deadline {
-			l.Fail(fmt.Errorf("no message from it for %v", (now - l.heardAt).Round(time.Millisecond)))
+			l.Fail(fmt.Errorf("no message from the node for %v", (now - l.heardAt).Round(time.Millisecond)))
 			return never
 		} else {
 			return deadline

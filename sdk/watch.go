@@ -18,7 +18,7 @@ const watchBytes = 16 << 20
 // revisionBytes bounds one revision that comes in several responses.
 const revisionBytes = 256 << 20
 
-// WatchOption changes the batches that a watch delivers.
+// WatchOption configures a watch.
 type WatchOption interface{ watch(*watchOptions) }
 
 // watchOption is one of watches alone.
@@ -26,7 +26,7 @@ type watchOption func(*watchOptions)
 
 func (f watchOption) watch(o *watchOptions) { f(o) }
 
-// StartOption is one of watches and of observers.
+// StartOption is an option for both watches and observers.
 type StartOption interface {
 	WatchOption
 	ObserveOption
@@ -50,58 +50,57 @@ type watchOptions struct {
 	onConnection func(error) // nil: the connection state is not reported
 }
 
-// WatchSpace watches another space than Keys.
+// WatchSpace watches the given space instead of Keys.
 func WatchSpace(s Space) WatchOption { return watchOption(func(o *watchOptions) { o.space = s }) }
 
-// FromRevision delivers every change from that revision on; without it, or
-// with 0, a watch delivers those after it was put in place, and an observer the
-// present leader first.
+// FromRevision delivers every change starting at rev. Without it, or if rev is 0, a watch delivers the changes
+// after its creation, and an observer starts with the current leader.
 func FromRevision(rev uint64) StartOption { return startOption(rev) }
 
-// WithPrev has every event carry the version that it replaced.
+// WithPrev includes the previous version of the key in each event.
 func WithPrev() WatchOption { return watchOption(func(o *watchOptions) { o.prev = true }) }
 
-// NoPuts leaves out puts.
+// NoPuts filters out put events.
 func NoPuts() WatchOption { return watchOption(func(o *watchOptions) { o.noPut = true }) }
 
-// NoDeletes leaves out deletes.
+// NoDeletes filters out delete events.
 func NoDeletes() WatchOption { return watchOption(func(o *watchOptions) { o.noDelete = true }) }
 
-// WithProgress also delivers batches without events: one when the watch is in
-// place, and one now and then while nothing changes.
+// WithProgress enables progress notifications, which are batches without events. One is delivered when the watch is
+// created, and more periodically while nothing changes.
 func WithProgress() WatchOption { return watchOption(func(o *watchOptions) { o.progress = true }) }
 
 // whenInPlace also delivers a batch without events when the watch is in place.
 func whenInPlace() WatchOption { return watchOption(func(o *watchOptions) { o.inPlace = true }) }
 
-// Batch is the changes of one or several whole revisions, in order.
+// Batch holds the events of one or more complete revisions, in order.
 type Batch struct {
 	Events   []Event
-	Revision uint64 // everything up to here has been delivered
+	Revision uint64 // all events up to this revision have been delivered
 }
 
 // Event is one change of one key.
 type Event struct {
 	Deleted bool
 	KV      KeyValue
-	Prev    *KeyValue // with WithPrev; nil: there was none
-	Time    time.Time // on the clock of the cell's leader
+	Prev    *KeyValue // set with WithPrev; nil if the key did not exist
+	Time    time.Time // on the Raft leader's clock
 }
 
-// Watch delivers every change of a range in order, whole revisions at a time,
-// without a gap and without a repeat, across reconnects, until the context
-// ends or the consumer stops. Unless the consumer stopped, the last element has an
-// error: that of the context, ErrCompacted when the revision to continue from is
-// gone, ErrFutureRevision when it is beyond the next one, or another refusal. If the
-// cell was begun anew or restored meanwhile, errors.Is also finds ErrCellReplaced.
+// Watch yields every change in a range, in order and in complete revisions. It continues across reconnects without
+// gaps or duplicates, until ctx is done or the loop exits.
 //
-// While no node has a quorum, the watch retries. [OnConnectionChange] reports that.
+// Unless the loop exits, the last element is an error: the context's error, ErrCompacted if the revision to resume
+// from has been compacted, ErrFutureRevision if it is beyond the next revision, or another error from the cluster.
+// If the cluster was recreated or restored meanwhile, the error also matches ErrCellReplaced.
 //
-// One error is not the last: ErrLagging. All watches share one connection with the
-// locks, so a slow consumer must not hold it up: each watch keeps at most
-// Config.WatchBuffer batches. When they are full, the client cancels the watch, and
-// the consumer gets these batches and then ErrLagging, with the revision to continue
-// from in [Error.Revision]. If the loop continues, the client watches again from that
+// A watch leaves a node that has lost contact with the quorum, and resumes on another node. While no node has a
+// quorum, the watch retries. [OnConnectionChange] reports that.
+//
+// ErrLagging is the only error that does not end the iteration. Watches share the client's connection with locks,
+// so a slow consumer must not block it. Each watch therefore buffers at most Config.WatchBuffer batches. When the
+// buffer is full, the client cancels the watch. The consumer receives the buffered batches and then ErrLagging,
+// with the revision to resume from in [Error.Revision]. If the loop continues, the watch resumes from that
 // revision, and no change is lost unless it has been compacted.
 func (c *Client) Watch(ctx context.Context, keys KeyRange, opts ...WatchOption) iter.Seq2[Batch, error] {
 	var o watchOptions
@@ -243,7 +242,7 @@ func (c *watches) place(w *watch) {
 	if life := c.conns.current.Life; life != 0 {
 		if w.next != 0 && w.life != 0 && w.life != life {
 			w.err = &Error{Op: "watch", Name: w.keys.name(), Code: CodeCompacted, Definite: true, Revision: 1, cause: ErrCellReplaced,
-				Message: fmt.Sprintf("%v: revision %d was one of before", ErrCellReplaced, w.next)}
+				Message: fmt.Sprintf("%v: revision %d is from before that", ErrCellReplaced, w.next)}
 			w.notify()
 			return
 		}
@@ -326,7 +325,7 @@ func (w *watch) receive(r *api.Response, now time.Duration) {
 	if w.partialBytes > revisionBytes {
 		w.displace()
 		w.err = &Error{Op: "watch", Name: w.keys.name(), Code: CodeLimitReached, Definite: true, Revision: w.next,
-			Message: fmt.Sprintf("the changes of revision %d have more than %d bytes: watch a smaller range, or without the previous versions", w.next, revisionBytes)}
+			Message: fmt.Sprintf("the changes of revision %d exceed %d bytes: watch a smaller range, or omit the previous versions", w.next, revisionBytes)}
 		w.notify()
 	}
 }

@@ -125,7 +125,7 @@ func (c client) lookInPages(ctx context.Context, wants *tree.Wants, ranges []*ap
 		err := c.pages(ctx, q, func(page *api.RangeResponse) error {
 			all.Kvs, all.Count = append(all.Kvs, page.GetKvs()...), page.GetCount()
 			if size += page.SizeVT(); size > maxLook {
-				return refusal{&api.Error{Code: api.Code_LIMIT_REACHED, Message: "a request looks at more than 64 MiB: ask for fewer nodes at once, or spread the children over several parents"}}
+				return refusal{&api.Error{Code: api.Code_LIMIT_REACHED, Message: "the request scans more than 64 MiB: request fewer znodes at once, or spread the children over several parents"}}
 			}
 			return nil
 		})

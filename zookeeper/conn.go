@@ -47,16 +47,16 @@ func (d *door) serve(ctx context.Context, wire *clientport.Conn) {
 	context.AfterFunc(ctx, func() { _ = wire.Close() }) // ends a read or write that waits
 	defer func() {
 		if p := recover(); p != nil {
-			d.local.Log().Error().Interface("panic", p).Bytes("stack", debug.Stack()).Msg("serving a client of ZooKeeper panicked")
+			d.local.Log().Error().Interface("panic", p).Bytes("stack", debug.Stack()).Msg("panic while serving a ZooKeeper client")
 		}
 	}()
 	c := &conn{ctx: ctx, end: end, wire: wire}
 	c.client = client{door: d, who: c.caller(d, ""), waiting: c.keepWaiting}
 	err := c.run(&intake{wire: wire, in: bufio.NewReaderSize(wire, readAhead)})
 	if errors.As(err, &tooLarge{}) {
-		c.warn(err, "a client of ZooKeeper is cut off")
+		c.warn(err, "disconnected a ZooKeeper client")
 	} else if err != nil && !errors.Is(err, io.EOF) {
-		d.local.Log().Debug().Err(err).Stringer("client", wire.RemoteAddr()).Msg("a connection of a ZooKeeper client ends")
+		d.local.Log().Debug().Err(err).Stringer("client", wire.RemoteAddr()).Msg("ZooKeeper client connection closed")
 	}
 }
 
@@ -183,7 +183,7 @@ func (c *conn) serveNext(list []*request) (n int, err error) {
 	}
 	switch {
 	case q.err != nil:
-		c.warn(q.err, "a request of a ZooKeeper client cannot be read")
+		c.warn(q.err, "cannot parse a ZooKeeper request")
 		if err = tree.MarshallingError; errors.Is(q.err, errMulti) {
 			err = tree.BadArguments
 		}
@@ -242,10 +242,10 @@ func (c *conn) serveOne(q *request) error {
 	case opSetWatches, opSetWatches2:
 		return c.watches.setWatches(q)
 	case opReconfig:
-		c.warn(errors.New("members are changed with conch members"), "reconfig of a ZooKeeper client is refused")
+		c.warn(errors.New("use conch members to change the membership"), "rejected a ZooKeeper reconfig request")
 		return tree.Unimplemented
 	case opSASL:
-		c.warn(errors.New("clients show a certificate, or a password with the scheme digest"), "SASL of a ZooKeeper client is refused")
+		c.warn(errors.New("authenticate with a client certificate, or with a password and the digest scheme"), "rejected a ZooKeeper SASL request")
 		return tree.Unimplemented
 	default:
 		return tree.Unimplemented
@@ -264,7 +264,7 @@ func (c *conn) fail(q *request, err error) error {
 	case !answerable:
 		return err
 	case e != nil && code != tree.NoAuth: // the node logs what rights refuse
-		c.warn(err, "a request of a ZooKeeper client is refused")
+		c.warn(err, "rejected a ZooKeeper request")
 	}
 	c.answer(q.xid, code, nil)
 	return nil

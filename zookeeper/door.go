@@ -62,7 +62,7 @@ func Front(cell string) func(*coordinator.Local) coordinator.Front {
 			conns: map[*conn]struct{}{}, bySession: map[uint64]*conn{},
 		}
 		d.traffic.register(local, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "conch_zookeeper_connections", Help: "Connections of ZooKeeper's clients.",
+			Name: "conch_zookeeper_connections", Help: "Open ZooKeeper client connections.",
 		}, func() float64 { return float64(len(d.connections())) }))
 		ctx, stop := context.WithCancel(context.Background())
 		var beside sync.WaitGroup
@@ -74,7 +74,7 @@ func Front(cell string) func(*coordinator.Local) coordinator.Front {
 			ServeConn: d.serve,
 			Stop: func(context.Context) {
 				stop()
-				d.close(errors.New("this node is stopping"))
+				d.close(errors.New("this node is shutting down"))
 				beside.Wait()
 			},
 		}

@@ -101,7 +101,7 @@ func (fs *feeds) receive(r *api.Response) error {
 		fs.complete = max(fs.complete, w.GetRevision())
 	}
 	if len(fs.changes) > maxChanges {
-		return fmt.Errorf("more than %d changes wait for the client", maxChanges)
+		return fmt.Errorf("more than %d changes are queued for the client", maxChanges)
 	}
 	return nil
 }

@@ -38,7 +38,7 @@ type piece struct {
 type tooLarge struct{ size, most int }
 
 func (e tooLarge) Error() string {
-	return fmt.Sprintf("a message of %d bytes: at most %d are allowed", e.size, e.most)
+	return fmt.Sprintf("the message is too large: %d bytes (limit %d)", e.size, e.most)
 }
 
 // message reads the next message. Its memory grows with what arrives, and not with what its length announces.

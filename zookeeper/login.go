@@ -24,16 +24,16 @@ func (c *conn) authenticate(q *request) error {
 	switch digest := znode.DigestOf(q.secret); {
 	case q.scheme == "ip", slices.Contains(c.digests, digest): // ZooKeeper accepts the first, and ignores what it shows
 	case q.scheme != znode.Digest:
-		err = fmt.Errorf("%w: the scheme %.32q is not served: digest is", errAuth, q.scheme)
+		err = fmt.Errorf("%w: the scheme %.32q is not supported: use digest", errAuth, q.scheme)
 	case len(c.digests) >= maxDigests || len(digest) > znode.MaxID:
-		err = fmt.Errorf("%w: at most %d names of %d bytes with their hash are allowed", errAuth, maxDigests, znode.MaxID)
+		err = fmt.Errorf("%w: the limit is %d names, of %d bytes each including the hash", errAuth, maxDigests, znode.MaxID)
 	default:
 		if err = c.login(q.secret); err == nil {
 			c.digests = append(c.digests, digest)
 		}
 	}
 	if errors.Is(err, errAuth) {
-		c.warn(err, "addauth of a ZooKeeper client is refused")
+		c.warn(err, "rejected a ZooKeeper addauth request")
 		c.answerAuth(q, tree.AuthFailed)
 	} else if err == nil {
 		c.answerAuth(q, tree.OK)

@@ -63,7 +63,7 @@ const (
 // maxMulti is the most operations of a multi. Their compares and writes fit into a large transaction.
 const maxMulti = 2000
 
-var errMulti = fmt.Errorf("a multi has more than %d operations: send it in parts", maxMulti)
+var errMulti = fmt.Errorf("a multi has more than %d operations: split it", maxMulti)
 
 // request is a message of a client after the first one.
 type request struct {
@@ -142,7 +142,7 @@ func (q *request) parseMulti(r *jute.Reader) {
 	}
 }
 
-var errOperation = errors.New("an operation cannot be in this kind of multi")
+var errOperation = errors.New("an operation is not valid in this kind of multi")
 
 func parseWrite(r *jute.Reader, op opcode) write {
 	w := write{op, tree.Op{Path: r.Text(), TTL: tree.NoTTL}}

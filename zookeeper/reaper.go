@@ -43,7 +43,7 @@ func (d *door) reap(ctx context.Context) {
 			err = r.sweep(ctx)
 		}
 		if _, lasting := codeOf(err); lasting {
-			d.log.Warn().Err(err).Msg("deleting containers and nodes with a TTL failed")
+			d.log.Warn().Err(err).Msg("cannot delete container and TTL znodes")
 		}
 		rest = min(max(restFactor*time.Since(began), leastRest), mostRest)
 	}

@@ -23,7 +23,7 @@ const (
 	sequenceBits = 18
 )
 
-var errExpired = refusal{&api.Error{Code: api.Code_SESSION_NOT_FOUND, Message: "the session has ended, or is not this client's"}}
+var errExpired = refusal{&api.Error{Code: api.Code_SESSION_NOT_FOUND, Message: "the session has ended, or belongs to another client"}}
 
 // session is that of a connection.
 type session struct {
@@ -57,7 +57,7 @@ func (c *conn) greet(h hello) error {
 		return errors.Join(err, c.flush())
 	}
 	if _, answerable := codeOf(err); answerable {
-		c.warn(err, "a client of ZooKeeper gets no session")
+		c.warn(err, "cannot open a session for a ZooKeeper client")
 	}
 	if err != nil {
 		return err

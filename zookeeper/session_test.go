@@ -103,7 +103,7 @@ func TestWords(t *testing.T) {
 	connect(t, n).must(create("/a", 0))
 	for word, want := range map[string]string{
 		"ruok": "imok", "isro": "rw", "envi": "zookeeper.version=3.9", "srvr": "Zxid: 0x2\nMode: standalone\n", "stat": "Clients:\n /127.0.0.1:",
-		"mntr\n": "zk_num_alive_connections\t1\n", "conf": "maxSessionTimeout=60000", "wchs": "wchs is not served: see conch status", "a\x1b[m": `a\x1b[m is not`,
+		"mntr\n": "zk_num_alive_connections\t1\n", "conf": "maxSessionTimeout=60000", "wchs": "wchs is not supported: see conch status", "a\x1b[m": `a\x1b[m is not`,
 	} {
 		if got := say(t, n, word); !strings.Contains(got, want) {
 			t.Errorf("%q: %q lacks %q", word, got, want)

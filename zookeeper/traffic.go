@@ -21,7 +21,7 @@ type traffic struct {
 
 func (t *traffic) register(local *coordinator.Local, connections prometheus.Collector) {
 	all := prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "conch_zookeeper_requests_total", Help: "Requests of ZooKeeper's clients, by operation.",
+		Name: "conch_zookeeper_requests_total", Help: "ZooKeeper requests, by operation.",
 	}, []string{"op"})
 	t.requests, t.other = map[opcode]prometheus.Counter{}, all.WithLabelValues("other")
 	for op, name := range opNames {

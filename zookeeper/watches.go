@@ -220,7 +220,7 @@ func (ws *watches) connectOrFire(list []setting) error {
 	failed, err := ws.connect(list)
 	for _, f := range failed {
 		if f.why.GetCode() != api.Code_COMPACTED {
-			ws.c.warn(refusal{f.why}, "a watch of a ZooKeeper client is lost")
+			ws.c.warn(refusal{f.why}, "lost a watch of a ZooKeeper client")
 		}
 		ws.fireBlindly(f.setting)
 		err = errors.Join(err, ws.remove(f.path, f.mode))

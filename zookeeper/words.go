@@ -30,7 +30,7 @@ func (c client) word(ctx context.Context, word string, local net.Addr) string {
 		return "Environment:\nzookeeper.version=" + version + "\n"
 	case "isro", "srvr", "stat", "mntr", "conf":
 	default:
-		return strings.Trim(fmt.Sprintf("%+q", word), `"`) + " is not served: see conch status\n"
+		return strings.Trim(fmt.Sprintf("%+q", word), `"`) + " is not supported: see conch status\n"
 	}
 	switch serving := c.local.Place().Leader != 0; {
 	case word == "isro" && serving:

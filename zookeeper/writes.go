@@ -187,7 +187,7 @@ func (c *conn) explainACL(acl znode.ACL) {
 	if slices.ContainsFunc(acl, func(e znode.Entry) bool {
 		return e.Scheme != znode.World && e.Scheme != znode.Digest && e.Scheme != znode.Auth
 	}) {
-		c.warn(errors.New("the schemes world, auth and digest are served; Conch has rights of its own: see conch auth"), "an ACL of a ZooKeeper client is refused")
+		c.warn(errors.New("only the schemes world, auth and digest are supported; for Conch's own access control, see conch auth"), "rejected a ZooKeeper ACL")
 	}
 }
 

@@ -47,18 +47,18 @@ func (p *Page) stream(w http.ResponseWriter, r *http.Request) {
 	}
 	q.part = p.cfg.Part(r)
 	if q.part != nil && (q.View == "lock" && !q.part.Locks.Has(q.Name) || q.View == "election" && !q.part.Elections.Has(q.Name)) {
-		http.Error(w, "your rights do not cover this "+q.View, http.StatusForbidden)
+		http.Error(w, "you do not have permission to view this "+q.View, http.StatusForbidden)
 		return
 	}
 	defer p.tabs.Add(-1)
 	if p.tabs.Add(1) > maxTabs {
-		http.Error(w, fmt.Sprintf("%d tabs show the page of this node, which is the limit: close some, or open it at another node", maxTabs),
+		http.Error(w, fmt.Sprintf("too many web UI tabs on this node (limit %d): close some, or use another node", maxTabs),
 			http.StatusServiceUnavailable)
 		return
 	}
 	out := http.NewResponseController(w)
 	if err := out.SetReadDeadline(time.Time{}); err != nil { // the server's is for requests
-		http.Error(w, "this connection cannot carry a stream: "+err.Error(), http.StatusInternalServerError)
+		http.Error(w, "cannot stream on this connection: "+err.Error(), http.StatusInternalServerError)
 		return
 	}
 	ctx, cancel := context.WithCancel(r.Context())
@@ -89,7 +89,7 @@ func (p *Page) stream(w http.ResponseWriter, r *http.Request) {
 		t.uses = slices.DeleteFunc(t.uses, func(u use) bool { return u.kind == ofKeyLocks })
 	}
 	if !p.cfg.Do(ctx, func() { p.enter(t) }) {
-		http.Error(w, "this node is stopping: open the page at another node", http.StatusServiceUnavailable)
+		http.Error(w, "this node is shutting down: open the web UI on another node", http.StatusServiceUnavailable)
 		return
 	}
 	defer p.cfg.Do(p.cfg.Context, func() { p.leave(t) })

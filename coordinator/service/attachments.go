@@ -38,10 +38,10 @@ func (a *attachments) attach(st *Stream, id sessions.ID) *api.Error {
 		return nil
 	}
 	if old != nil && old.Number > st.Number {
-		return refusal.Invalid("session %d: it is attached to a stream of this node that was opened after this one", id)
+		return refusal.Invalid("session %d: already attached to a newer stream on this node", id)
 	}
 	if st.closed || len(st.attached) >= maxAttached {
-		return refusal.New(api.Code_LIMIT_REACHED, "session %d: %d sessions are attached to this stream, which is the limit", id, maxAttached)
+		return refusal.New(api.Code_LIMIT_REACHED, "session %d: too many sessions are attached to this stream (limit %d)", id, maxAttached)
 	}
 	if old != nil {
 		delete(old.attached, id)
@@ -79,7 +79,7 @@ func (a *attachments) attachSession(c *Call, q *api.AttachSessionRequest) {
 	id, nonce := sessions.ID(q.GetSession()), q.GetNonce()
 	e := checkSession(q.GetSession())
 	if n := len(nonce); e == nil && n != 0 && n != len(sessions.Nonce{}) {
-		e = refusal.Invalid("nonce: it has %d bytes: the %d of the session's opening are wanted, or none", n, len(sessions.Nonce{}))
+		e = refusal.Invalid("nonce: got %d bytes: must be empty, or the %d bytes that opened the session", n, len(sessions.Nonce{}))
 	}
 	if e != nil {
 		a.refuse(c, e)
@@ -121,12 +121,12 @@ func (a *attachments) attachSession(c *Call, q *api.AttachSessionRequest) {
 func (a *attachments) keepAlive(c *Call, q *api.KeepAliveRequest) {
 	list := q.GetSessions()
 	if n := len(list); n < 1 || n > MaxKeepAlives {
-		a.refuse(c, refusal.Invalid("sessions: %d of them: 1 to %d are allowed", n, MaxKeepAlives))
+		a.refuse(c, refusal.Invalid("sessions: got %d: must be between 1 and %d", n, MaxKeepAlives))
 		return
 	}
 	for i, k := range list {
 		if k.GetSession() == 0 || k.GetNumber() == 0 {
-			a.refuse(c, refusal.Invalid("sessions[%d]: session %d, number %d: neither may be 0", i, k.GetSession(), k.GetNumber()))
+			a.refuse(c, refusal.Invalid("sessions[%d]: session %d, number %d: both must be non-zero", i, k.GetSession(), k.GetNumber()))
 			return
 		}
 	}
@@ -246,7 +246,7 @@ func endedText(e *machine.Event) string {
 	case locks.NotEnded:
 		return fmt.Sprintf("session %d: %v", e.Session, sessions.ErrNotFound)
 	case locks.Expired:
-		return fmt.Sprintf("session %d: the cell got no keep-alive within its TTL", e.Session)
+		return fmt.Sprintf("session %d: the cluster received no keep-alive within the TTL", e.Session)
 	case locks.Ended:
 		return fmt.Sprintf("session %d was ended by an operator%s", e.Session, byOperator(e.By, e.Reason))
 	default:

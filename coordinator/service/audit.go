@@ -35,9 +35,9 @@ func (a *audit) read(c *Call, q *api.AuditRequest) {
 	switch n := len(q.GetAfter()); {
 	case e != nil:
 	case n != 0 && n != len(machine.AuditKey(0)):
-		e = refusal.Invalid("after: it has %d bytes: that of a page before, or nothing, is needed", n)
+		e = refusal.Invalid("after: got %d bytes: must be empty, or the value of next from the previous page", n)
 	case time.Duration(q.GetWaitMs())*time.Millisecond > maxAuditWait:
-		e = refusal.Invalid("wait_ms: %d: at most %d are allowed", q.GetWaitMs(), maxAuditWait.Milliseconds())
+		e = refusal.Invalid("wait_ms: got %d: must be at most %d", q.GetWaitMs(), maxAuditWait.Milliseconds())
 	}
 	if e != nil {
 		a.refuse(c, e)
@@ -73,7 +73,7 @@ func (a *audit) step(w *auditWait) {
 			Events: w.list, Next: []byte(w.next), More: w.more, Revision: m.Store().Revision(),
 		}}})
 	case a.waiting.like(w.call) >= maxAuditWaits:
-		a.refuse(w.call, refusal.Overloaded("%d requests wait for events of the audit on this node, which is the limit", maxAuditWaits))
+		a.refuse(w.call, refusal.Overloaded("too many requests are waiting for audit events on this node (limit %d)", maxAuditWaits))
 	default:
 		a.await(w)
 	}

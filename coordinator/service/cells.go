@@ -23,7 +23,7 @@ type Cells interface {
 const maxSurveys = 4 * maxErrands
 
 func tooManySurveys() *api.Error {
-	return refusal.Overloaded("%d such requests about cells are under way, which is the limit", maxSurveys)
+	return refusal.Overloaded("too many cell requests are in progress (limit %d)", maxSurveys)
 }
 
 // endPatience is how long the answer to a deletion waits until the name can be used again.
@@ -48,7 +48,7 @@ func (l *loop) onlyDefault(what string) *api.Error {
 	if l.cfg.CellName == machine.DefaultCell {
 		return nil
 	}
-	return refusal.Invalid("cell: %s belong to the cell %s, and this is %s", what, machine.DefaultCell, l.cfg.CellName)
+	return refusal.Invalid("cell: %s are managed in the cell %s, but this request is for %s", what, machine.DefaultCell, l.cfg.CellName)
 }
 
 // survey calls then with the list of cells.
@@ -57,7 +57,7 @@ func (cs cells) survey(c *Call, then func(*api.Response)) {
 	switch {
 	case e != nil:
 	case cs.cfg.Cells == nil:
-		e = refusal.Unavailable("this node runs no other cells")
+		e = refusal.Unavailable("this node hosts no other cells")
 	case cs.waiting.like(c) >= maxSurveys:
 		e = tooManySurveys()
 	}

@@ -90,7 +90,7 @@ func WithoutCluster(all *api.StatusResponse) *api.StatusResponse {
 
 func (cl *cluster) transferLeader(c *Call, q *api.TransferLeaderRequest) {
 	if cl.waiting.like(c) >= maxErrands {
-		cl.refuse(c, refusal.Overloaded("%d hand-overs are under way, which is the limit", maxErrands))
+		cl.refuse(c, refusal.Overloaded("too many leadership transfers are in progress (limit %d)", maxErrands))
 		return
 	}
 	errand, e := cl.cfg.Peers.Transfer(q.GetNode())
@@ -105,7 +105,7 @@ func (cl *cluster) transferLeader(c *Call, q *api.TransferLeaderRequest) {
 func (cl *cluster) changeMember(c *Call, q *api.ChangeMemberRequest) {
 	e := cmp.Or(cl.onlyDefault("the members of the cluster"), cl.cfg.Peers.CheckChange(q))
 	if e == nil && cl.waiting.like(c) >= maxErrands {
-		e = refusal.Overloaded("%d changes of members are under way, which is the limit", maxErrands)
+		e = refusal.Overloaded("too many membership changes are in progress (limit %d)", maxErrands)
 	}
 	if e != nil {
 		cl.refuse(c, e)
@@ -146,7 +146,7 @@ func decodeHash(*api.HashRequest) (*machine.Hash, *api.Error) { return &machine.
 
 func encodeHash(s *Service, c *Call, _ *machine.Reply) *api.Response {
 	if s.waiting.like(c) >= maxErrands {
-		return &api.Response{Error: refusal.Overloaded("%d hashes are being gathered, which is the limit", maxErrands)}
+		return &api.Response{Error: refusal.Overloaded("too many hash checks are in progress (limit %d)", maxErrands)}
 	}
 	s.cluster.await(c, s.cfg.Peers.Gather(), func(r *api.Response) { s.reply(c, r) })
 	return nil

@@ -176,5 +176,5 @@ func (in *inspection) listElections(c *Call, q *api.ListElectionsRequest) {
 }
 
 func (in *inspection) unreadable(rec store.Record) {
-	in.cfg.Log.Error("encoding the record of an election failed", "election", rec.Key, "revision", rec.Mod)
+	in.cfg.Log.Error("cannot encode an election record", "election", rec.Key, "revision", rec.Mod)
 }

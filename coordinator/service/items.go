@@ -77,7 +77,7 @@ func amountsOf(x rights.Amounts) *api.RightsAmounts {
 
 func decodeChangeRights(q *api.ChangeRightsRequest) (*machine.ChangeRights, *api.Error) {
 	if n := len(q.GetChanges()); n < 1 || n > rights.MaxChanges {
-		return nil, refusal.Invalid("changes: %d of them: 1 to %d are allowed", n, rights.MaxChanges)
+		return nil, refusal.Invalid("changes: got %d: must be between 1 and %d", n, rights.MaxChanges)
 	}
 	op := &machine.ChangeRights{}
 	for i, x := range q.GetChanges() {
@@ -86,7 +86,8 @@ func decodeChangeRights(q *api.ChangeRightsRequest) (*machine.ChangeRights, *api
 			return nil, refusal.Invalid("changes[%d]: %v", i, err)
 		}
 		if it == nil {
-			return nil, refusal.Invalid("changes[%d]: it has no item: mode, role, grant, identity, credential, quota, password, issuer, revocation and role_rule are allowed", i)
+			return nil, refusal.Invalid("changes[%d]: the item is missing: set one of mode, role, grant, identity, credential, quota, password, issuer,"+
+				" revocation or role_rule", i)
 		}
 		op.Changes = append(op.Changes, rights.Change{Item: it, Remove: x.GetRemove()})
 	}
@@ -98,7 +99,7 @@ func recordOf(x *api.RightsItem) (rights.Item, error) {
 	switch x := x.GetItem().(type) {
 	case *api.RightsItem_Mode:
 		if _, known := api.RightsMode_name[int32(x.Mode)]; !known {
-			return nil, fmt.Errorf("mode %d: 0 (off), 1 (trial) and 2 (on) are allowed", x.Mode)
+			return nil, fmt.Errorf("invalid mode %d: must be 0 (off), 1 (trial) or 2 (on)", x.Mode)
 		}
 		return &rights.Settings{Mode: rights.Mode(x.Mode)}, nil
 	case *api.RightsItem_Role:
@@ -140,7 +141,7 @@ func recordOf(x *api.RightsItem) (rights.Item, error) {
 		l := x.Quota.GetLimits()
 		each := x.Quota.GetEach()
 		if each.GetRequestsPerSecond()|each.GetKeys()|each.GetKeyBytes() != 0 {
-			return nil, errors.New("each: only sessions, locks and waiting can be limited for each identity")
+			return nil, errors.New("each: only sessions, locks and waiting can be limited per identity")
 		}
 		return &rights.Quota{Of: x.Quota.GetIdentity(), Limits: rights.Amounts{
 			rights.OpenSessions: l.GetSessions(), rights.HeldLocks: l.GetLocks(), rights.WaitingClaims: l.GetWaiting(), rights.RequestRate: l.GetRequestsPerSecond(),
@@ -153,7 +154,7 @@ func recordOf(x *api.RightsItem) (rights.Item, error) {
 func credentialOf(x *api.RightsCredential) (rights.Item, error) {
 	c := &rights.Credential{ID: x.GetId(), Identity: x.GetIdentity()}
 	if n := len(x.GetHash()); n != 0 && n != len(c.Hash) {
-		return nil, fmt.Errorf("hash: it has %d bytes: the %d of a SHA-256 are needed", n, len(c.Hash))
+		return nil, fmt.Errorf("hash: got %d bytes: must be the %d bytes of a SHA-256 hash", n, len(c.Hash))
 	}
 	copy(c.Hash[:], x.GetHash())
 	var err error
@@ -165,7 +166,7 @@ func credentialOf(x *api.RightsCredential) (rights.Item, error) {
 func lifetimeOf(ms uint64) (int64, error) {
 	const most = 100 * 365 * 24 * 3600 * 1000
 	if ms > most {
-		return 0, fmt.Errorf("expires_in_ms: %d: at most %d are allowed", ms, uint64(most))
+		return 0, fmt.Errorf("expires_in_ms: got %d: must be at most %d", ms, uint64(most))
 	}
 	return int64(ms) * 1000, nil
 }
@@ -177,7 +178,7 @@ func passwordOf(x *api.RightsPassword) (rights.Item, error) {
 		return p, nil
 	}
 	if len(x.GetHash()) != len(p.Hash) || len(x.GetSalt()) != len(p.Salt) {
-		return nil, fmt.Errorf("a hash of %d bytes and a salt of %d: %d and %d are needed", len(x.GetHash()), len(x.GetSalt()), len(p.Hash), len(p.Salt))
+		return nil, fmt.Errorf("got a hash of %d bytes and a salt of %d: must be %d and %d bytes", len(x.GetHash()), len(x.GetSalt()), len(p.Hash), len(p.Salt))
 	}
 	copy(p.Hash[:], x.GetHash())
 	copy(p.Salt[:], x.GetSalt())

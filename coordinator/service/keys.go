@@ -45,7 +45,7 @@ func queryOf(q *api.RangeRequest) (store.Query, *api.Error) {
 		return store.Query{}, e
 	}
 	if o := q.GetOrder(); o < api.Order_ORDER_KEY || o > api.Order_ORDER_VALUE {
-		return store.Query{}, refusal.Invalid("order: %d is not known: 0 (key) to 4 (value) are", o)
+		return store.Query{}, refusal.Invalid("order: got %d: must be between 0 (key) and 4 (value)", o)
 	}
 	return store.Query{
 		Space: store.Space(q.GetSpace()), Key: string(q.GetKey()), End: string(q.GetRangeEnd()),
@@ -229,16 +229,16 @@ type txnOps struct{ n, most int }
 
 func storeTxn(q *api.TxnRequest, depth int, ops *txnOps) (t store.Txn, e *api.Error) {
 	if depth > store.MaxDepth {
-		return t, refusal.Because(api.Cause_TOO_MANY_OPERATIONS, "transactions nested more than %d deep, which is the limit", store.MaxDepth)
+		return t, refusal.Because(api.Cause_TOO_MANY_OPERATIONS, "transactions are nested too deeply (limit %d)", store.MaxDepth)
 	}
 	ops.n += len(q.GetCompares()) + len(q.GetSuccess()) + len(q.GetFailure())
 	if ops.n > ops.most {
-		return t, refusal.Because(api.Cause_TOO_MANY_OPERATIONS, "a transaction with %d compares and operations or more: at most %d are allowed", ops.n, ops.most)
+		return t, refusal.Because(api.Cause_TOO_MANY_OPERATIONS, "too many comparisons and operations in one transaction: %d or more (limit %d)", ops.n, ops.most)
 	}
 	for i, x := range q.GetCompares() {
 		if x.GetTarget() < api.Compare_VALUE || x.GetTarget() > api.Compare_HELD_LOCK ||
 			x.GetResult() < api.Compare_EQUAL || x.GetResult() > api.Compare_NOT_EQUAL {
-			return t, refusal.Invalid("compares[%d]: target %d, result %d: targets are 0 to 5 and results 0 to 3", i, x.GetTarget(), x.GetResult())
+			return t, refusal.Invalid("compares[%d]: got target %d and result %d: the target must be 0 to 5, and the result 0 to 3", i, x.GetTarget(), x.GetResult())
 		}
 		t.Compares = append(t.Compares, store.Compare{
 			Target: store.Target(x.GetTarget()), Relation: store.Relation(x.GetResult()),
@@ -280,7 +280,7 @@ func storeOps(list []*api.Op, depth int, ops *txnOps) ([]store.Op, *api.Error) {
 			}
 			op.Txn = &nested
 		default:
-			return nil, refusal.Invalid("operation %d: it is empty or unknown: range, put, delete and txn are allowed", i)
+			return nil, refusal.Invalid("operation %d is empty or unknown: must be range, put, delete or txn", i)
 		}
 		out = append(out, op)
 	}

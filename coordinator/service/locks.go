@@ -28,7 +28,7 @@ func decodeAcquire(q *api.AcquireRequest) (*machine.Acquire, *api.Error) {
 		op.Primary = uint8(slices.IndexFunc(items, func(it locks.Item) bool { return it.Name == first }))
 	}
 	if n := len(q.GetUnder()); n > locks.MaxUnder {
-		return nil, refusal.Invalid("under: %d tokens: at most %d are allowed", n, locks.MaxUnder)
+		return nil, refusal.Invalid("under: got %d tokens: must be at most %d", n, locks.MaxUnder)
 	}
 	for _, t := range q.GetUnder() {
 		op.Under = append(op.Under, locks.Token(t))
@@ -39,12 +39,12 @@ func decodeAcquire(q *api.AcquireRequest) (*machine.Acquire, *api.Error) {
 // itemsOf sorts and checks the locks of a claim.
 func itemsOf(list []*api.ClaimItem) ([]locks.Item, *api.Error) {
 	if len(list) < 1 || len(list) > locks.MaxItems {
-		return nil, refusal.Invalid("items: %d locks: 1 to %d are allowed", len(list), locks.MaxItems)
+		return nil, refusal.Invalid("items: got %d locks: must be between 1 and %d", len(list), locks.MaxItems)
 	}
 	items := make([]locks.Item, len(list))
 	for i, it := range list {
 		if mode := it.GetMode(); mode < api.Mode_EXCLUSIVE || mode > api.Mode_PERMITS {
-			return nil, refusal.Invalid("items[%d].mode: %d is not known: 0 (exclusive), 1 (shared) and 2 (permits) are", i, mode)
+			return nil, refusal.Invalid("items[%d].mode: got %d: must be 0 (exclusive), 1 (shared) or 2 (permits)", i, mode)
 		}
 		items[i] = locks.Item{
 			Name: locks.Name(it.GetName()), Mode: locks.Mode(it.GetMode()),
@@ -57,7 +57,7 @@ func itemsOf(list []*api.ClaimItem) ([]locks.Item, *api.Error) {
 	slices.SortFunc(items, func(a, b locks.Item) int { return strings.Compare(string(a.Name), string(b.Name)) })
 	for i := 1; i < len(items); i++ {
 		if items[i-1].Name == items[i].Name {
-			return nil, refusal.Invalid("items: lock %q is listed twice: list each lock of a claim once", string(items[i].Name))
+			return nil, refusal.Invalid("items: lock %q is listed twice: list each lock only once", string(items[i].Name))
 		}
 	}
 	return items, nil
@@ -246,7 +246,7 @@ func (in *inspection) lockValue(rec store.Record, see viewer) []byte {
 			return b
 		}
 	}
-	in.cfg.Log.Error("encoding the record of a lock failed", "error", err, "lock", rec.Key)
+	in.cfg.Log.Error("cannot encode a lock record", "error", err, "lock", rec.Key)
 	return nil
 }
 
@@ -255,7 +255,7 @@ func (in *inspection) lockValue(rec store.Record, see viewer) []byte {
 func (in *inspection) checkToken(c *Call, q *api.CheckTokenRequest) {
 	e := checkName("name", q.GetName())
 	if q.GetToken() == 0 {
-		e = refusal.Invalid("token: it is missing: 0 is no token")
+		e = refusal.Invalid("token: must be set and non-zero")
 	}
 	if e != nil {
 		in.refuse(c, e)

@@ -50,7 +50,7 @@ func newLogins(l *loop) *logins {
 
 func (ls *logins) login(c *Call, q *api.LoginRequest) {
 	if n := len(q.GetPassword()); n > password.MaxSize || len(q.GetIdentity()) > rights.MaxIdentity {
-		ls.refuse(c, refusal.Invalid("an identity of %d bytes and a password of %d: at most %d and %d are allowed",
+		ls.refuse(c, refusal.Invalid("got an identity of %d bytes and a password of %d: must be at most %d and %d bytes",
 			len(q.GetIdentity()), n, rights.MaxIdentity, password.MaxSize))
 		return
 	}

@@ -93,7 +93,8 @@ func (a *permissions) listRights(c *Call, q *api.ListRightsRequest) {
 	limit, e := pageOf(q.GetLimit())
 	prefix, known := itemKeys[q.GetItems()]
 	if !known {
-		e = refusal.Invalid("items: %d is not known: 0 (roles), 1 (grants), 2 (identities), 3 (credentials), 4 (quotas), 5 (passwords), 6 (issuers) and 7 (revocations) are", q.GetItems())
+		e = refusal.Invalid("items: got %d: must be 0 (roles), 1 (grants), 2 (identities), 3 (credentials), 4 (quotas), 5 (passwords), 6 "+
+			"(issuers) or 7 (revocations)", q.GetItems())
 	}
 	if e != nil {
 		a.refuse(c, e)

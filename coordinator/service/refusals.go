@@ -21,7 +21,7 @@ const (
 
 func checkSession(id uint64) *api.Error {
 	if id == 0 {
-		return refusal.Invalid("session: it is 0, which is no session")
+		return refusal.Invalid("session: must be set and non-zero")
 	}
 	return nil
 }
@@ -44,7 +44,7 @@ func checkPrefix(field, s string) *api.Error {
 // labelsOf sorts and checks labels.
 func labelsOf(m map[string]string) (sessions.Labels, *api.Error) {
 	if len(m) > sessions.MaxLabels { // before anything is sorted
-		return nil, refusal.Invalid("labels: %d of them: at most %d are allowed", len(m), sessions.MaxLabels)
+		return nil, refusal.Invalid("labels: got %d: must be at most %d", len(m), sessions.MaxLabels)
 	}
 	l := sessions.LabelsOf(m)
 	if err := l.Check(); err != nil {
@@ -59,14 +59,14 @@ func pageOf(limit uint32) (int, *api.Error) {
 		return DefaultPage, nil
 	}
 	if limit > MaxPage {
-		return 0, refusal.Invalid("limit: %d: at most %d are allowed, 0 means %d", limit, MaxPage, DefaultPage)
+		return 0, refusal.Invalid("limit: got %d: must be at most %d, or 0 for the default of %d", limit, MaxPage, DefaultPage)
 	}
 	return int(limit), nil
 }
 
 func checkSpace(s api.Space) *api.Error {
 	if s < api.Space_KEYS || s > api.Space_ELECTIONS {
-		return refusal.Invalid("space: %d is not known: 0 (keys), 1 (locks) and 2 (elections) are", s)
+		return refusal.Invalid("space: got %d: must be 0 (keys), 1 (locks) or 2 (elections)", s)
 	}
 	return nil
 }
@@ -74,10 +74,10 @@ func checkSpace(s api.Space) *api.Error {
 // checkSpan checks a key and the end of its range.
 func checkSpan(key, end []byte) *api.Error {
 	if len(key) < 1 || len(key) > store.MaxKey {
-		return refusal.Because(api.Cause_OUT_OF_BOUNDS, "key: it has %d bytes: 1 to %d are allowed", len(key), store.MaxKey)
+		return refusal.Because(api.Cause_OUT_OF_BOUNDS, "key: got %d bytes: must be between 1 and %d", len(key), store.MaxKey)
 	}
 	if len(end) > store.MaxKey {
-		return refusal.Because(api.Cause_OUT_OF_BOUNDS, "range_end: it has %d bytes: at most %d are allowed", len(end), store.MaxKey)
+		return refusal.Because(api.Cause_OUT_OF_BOUNDS, "range_end: got %d bytes: must be at most %d", len(end), store.MaxKey)
 	}
 	return nil
 }
@@ -140,32 +140,32 @@ func sentence(p *machine.Reply) string {
 		case p.Position > 1:
 			return fmt.Sprintf("free, but %d others are waiting", p.Position-1)
 		}
-		return "closed for a while after its last holder, which may still be working or asked for that"
+		return "unavailable until the previous holder's lock delay or minimum hold time ends"
 	case machine.CapacityMismatch:
 		return fmt.Sprintf("in use with a capacity of %d, not %d", p.Number, p.Limit)
 	case machine.AgingMismatch:
 		return fmt.Sprintf("in use with an aging interval of %d ms, not %d", p.Number, p.Limit)
 	case machine.LimitReached:
 		if p.Resource != 0 {
-			return fmt.Sprintf("the quota of %s has no room: %d of %d %v are in use. Give some back, or ask for more (conch auth quota set)", p.Key, p.Number, p.Limit, p.Resource)
+			return fmt.Sprintf("the quota of %s is exhausted: %d of %d %v are in use. Release some, or raise the quota (conch auth quota set)", p.Key, p.Number, p.Limit, p.Resource)
 		}
 		what := "claims"
 		switch p.Limit {
 		case store.MaxVisited:
-			what = "records or more to look at"
+			what = "or more records to scan"
 		case store.MaxReturned:
-			what = "bytes or more to return"
+			what = "or more bytes to return"
 		case store.MaxDeleted:
-			what = "records or more to delete"
+			what = "or more records to delete"
 		}
-		return fmt.Sprintf("%d %s: at most %d are allowed", p.Number, what, p.Limit)
+		return fmt.Sprintf("limit exceeded: %d %s (limit %d)", p.Number, what, p.Limit)
 	case machine.SequenceTooOld:
-		return fmt.Sprintf("the request took effect, but its reply was too large to keep: the limit is %d bytes", p.Limit)
+		return fmt.Sprintf("the request took effect, but its response was too large to store (limit %d bytes)", p.Limit)
 	case machine.NotHolder:
 		if p.Key != "" {
-			return fmt.Sprintf("lock %q is not held exclusively, so it can have no value", p.Key)
+			return fmt.Sprintf("lock %q is not held exclusively, so it cannot have a value", p.Key)
 		}
-		return "the token is not that of a current grant of this session"
+		return "this session does not hold it with that token"
 	case machine.TokenMismatch:
 		return "the token is not the current one"
 	case machine.NotFound:
@@ -174,29 +174,29 @@ func sentence(p *machine.Reply) string {
 		}
 		return "the session has no waiting candidate"
 	case machine.SessionNotFound:
-		return fmt.Sprintf("session %d, for key %q, does not exist: it ended or never was", p.Number, p.Key)
+		return fmt.Sprintf("session %d, for key %q, has ended or never existed", p.Number, p.Key)
 	case machine.Compacted:
 		return fmt.Sprintf("revision %d was compacted: the oldest available is %d", p.Number, p.Limit)
 	case machine.FutureRevision:
-		return fmt.Sprintf("revision %d has not happened yet: the newest is %d", p.Number, p.Limit)
+		return fmt.Sprintf("revision %d does not exist yet: the current revision is %d", p.Number, p.Limit)
 	case machine.WaitTimedOut:
-		return "not granted before the wait ended"
+		return "not granted before the wait timed out"
 	case machine.ClaimCancelled:
 		if p.Operator != nil {
-			return "given back in its holder's name" + byOperator(p.Operator.By, p.Operator.Reason)
+			return "released on behalf of its holder" + byOperator(p.Operator.By, p.Operator.Reason)
 		}
-		return "released or cancelled already"
+		return "already released or cancelled"
 	case machine.PermissionDenied:
-		return "the identity of its session may not acquire it any more"
+		return "the session's identity no longer has permission to acquire it"
 	case machine.ClaimBroken:
 		return "broken by an operator" + byOperator(p.Operator.By, p.Operator.Reason)
 	case machine.ClaimExpired:
-		return "it was held for as long as it may be"
+		return "the maximum hold time has passed"
 	case machine.ClaimTransferred:
 		if p.Operator != nil {
 			return "handed over by an operator" + byOperator(p.Operator.By, p.Operator.Reason)
 		}
-		return "pre-empted by a candidate of higher priority"
+		return "preempted by a candidate with a higher priority"
 	}
 	return "refused"
 }
@@ -215,9 +215,9 @@ func byOperator(by, reason string) (s string) {
 // noSpace words the refusal of a cell that has reached its quota.
 func noSpace(m *machine.Machine, used, quota uint64) string {
 	x := m.Shares()
-	return fmt.Sprintf("the state has %s and its quota is %s: what makes it grow is refused until it is below %s. "+
-		"Keys take %s, history %s, locks %s, elections %s, sessions and waiting claims %s. "+
-		"Delete keys, end sessions or run conch kv compact, or raise the quota with conch settings",
+	return fmt.Sprintf("the storage quota is exhausted: the data uses %s of %s, and writes that add data are rejected until it is "+
+		"below %s. Keys take %s, history %s, locks %s, elections %s, sessions and waiters %s. Delete keys, end sessions"+
+		" or run conch kv compact, or raise the quota with conch settings",
 		mebibytes(int64(used)), mebibytes(int64(quota)), mebibytes(m.Store().Room()),
 		mebibytes(x.Keys), mebibytes(x.History), mebibytes(x.Locks), mebibytes(x.Elections), mebibytes(x.Sessions))
 }
@@ -226,6 +226,6 @@ func mebibytes(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<2
 
 // shortOfMemory words the refusal of a cell that must not grow.
 func shortOfMemory(node string) string {
-	return fmt.Sprintf("node %s comes near its memory limit: what makes the state grow is refused until it has room. "+
-		"Give the nodes more memory, or delete keys, end sessions or run conch kv compact", node)
+	return fmt.Sprintf("node %s is close to its memory limit: writes that add data are rejected until memory is available. Give the "+
+		"nodes more memory, or delete keys, end sessions or run conch kv compact", node)
 }

@@ -137,7 +137,7 @@ func (g *gate) reconsider(c *Call) *denial {
 		}
 	}
 	if c.judged == nil {
-		return &denial{reason: refusal.Unavailable("rights were switched on meanwhile, and nothing happened: connect again")}
+		return &denial{reason: refusal.Unavailable("authentication was just enabled, and the request had no effect: reconnect")}
 	}
 	d := g.judge(c, t, int64(g.machine().Now()))
 	if d == nil {
@@ -156,7 +156,7 @@ func (g *gate) judge(c *Call, t *rights.Table, now int64) *denial {
 	case missing != nil:
 		return s.lacks(*missing)
 	case !allowed:
-		return &denial{identity: s.Identity, reason: refusal.New(api.Code_PERMISSION_DENIED, "%s may acquire or write nothing, and so gets no session: %s", s.Identity, rights.Remedy(s.Identity))}
+		return &denial{identity: s.Identity, reason: refusal.New(api.Code_PERMISSION_DENIED, "%s cannot open a session, because it has no acquire or write permission: %s", s.Identity, rights.Remedy(s.Identity))}
 	}
 	return nil
 }
@@ -222,7 +222,7 @@ func (g *gate) checkSessions(c *Call) (unknown bool, d *denial) {
 		case verdict == machine.Foreign:
 			e = sessionNotFound(n.ID)
 		case verdict == machine.Unowned && t.Mode() == rights.On:
-			e = refusal.New(api.Code_PERMISSION_DENIED, "session %d was opened while rights were off, and takes nothing new: open another one", n.ID)
+			e = refusal.New(api.Code_PERMISSION_DENIED, "session %d was opened while authentication was disabled, and cannot acquire anything new: open a new session", n.ID)
 		}
 		if e != nil {
 			return s == nil, &denial{identity: who.Identity, reason: e}
@@ -318,8 +318,8 @@ func (g *gate) first(c *Call, o *machine.ChangeRights) *api.Error {
 	if o.Near = err == nil; o.Near {
 		return nil
 	}
-	return refusal.New(api.Code_PERMISSION_DENIED, "the cell has no administrator yet, and this request may not make one: %v. "+
-		"Run conch auth enable on the machine of a node, without --endpoints, as root or as the node's user (sudo)", err)
+	return refusal.New(api.Code_PERMISSION_DENIED, "the cluster has no administrator yet, and this request may not create one: %v. Run conch auth enable on a "+
+		"node's machine, without --endpoints, as root or as the node's user (sudo)", err)
 }
 
 // command is what a call has the state machine do, with all that it must know of its sender.

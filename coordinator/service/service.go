@@ -136,7 +136,7 @@ func (s *Service) Output(out machine.Output) {
 // connect and attach their sessions again.
 func (s *Service) Restored() {
 	s.guard(s.streams.follow)
-	s.EndStreams(refusal.Unavailable("the node took over the state of another one: connect again"))
+	s.EndStreams(refusal.Unavailable("the node has loaded a snapshot from another node: reconnect"))
 	s.attachments.waits.lose()
 }
 

@@ -13,10 +13,10 @@ import (
 func decodeOpenSession(q *api.OpenSessionRequest) (*machine.OpenSession, *api.Error) {
 	op := &machine.OpenSession{TTL: q.GetTtlMs(), Lease: q.GetLease(), Wanted: sessions.ID(q.GetId())}
 	if op.Wanted != 0 && !op.Lease {
-		return nil, refusal.Invalid("id: %d: only a lease may choose it", op.Wanted)
+		return nil, refusal.Invalid("id: got %d: only a lease may choose its ID", op.Wanted)
 	}
 	if len(q.GetNonce()) != len(op.Nonce) {
-		return nil, refusal.Invalid("nonce: it has %d bytes: %d random ones are wanted", len(q.GetNonce()), len(op.Nonce))
+		return nil, refusal.Invalid("nonce: got %d bytes: must be %d random bytes", len(q.GetNonce()), len(op.Nonce))
 	}
 	copy(op.Nonce[:], q.GetNonce())
 	var e *api.Error

@@ -94,7 +94,7 @@ func authenticating() handler {
 		needs:   func(any) machine.Access { return machine.Access{} },
 		prepare: func(s *Service, c *Call, q any) (func(), *api.Error) {
 			if c.Stream == nil {
-				return nil, refusal.Invalid("authenticate: it is for a stream")
+				return nil, refusal.Invalid("authenticate: only valid on a stream")
 			}
 			next := s.cfg.Secrets.Showing(c.Caller, q.(*api.AuthenticateRequest).GetCredential())
 			return func() { s.streams.authenticate(c, next) }, nil
@@ -114,7 +114,7 @@ func (ss *streams) authenticate(c *Call, next Caller) {
 			ss.refuse(c, is.Refusal)
 			return
 		case was.Identity != is.Identity:
-			ss.refuse(c, refusal.New(api.Code_PERMISSION_DENIED, "the credential is that of %s, and this stream belongs to %s: connect again", is.Identity, was.Identity))
+			ss.refuse(c, refusal.New(api.Code_PERMISSION_DENIED, "the credential belongs to %s, but this stream belongs to %s: reconnect", is.Identity, was.Identity))
 			return
 		}
 		c.Caller.Become(next)
@@ -167,7 +167,7 @@ func (ss *streams) follow() {
 func (ss *streams) reconnect() {
 	ss.each(func(st *Stream) {
 		if st.Number <= ss.unjudged && (!st.Local || ss.standing(st.Caller).Identity == rights.Anonymous) {
-			st.Out.End(refusal.Unavailable("rights were switched on: connect again"))
+			st.Out.End(refusal.Unavailable("authentication was enabled: reconnect"))
 		}
 	})
 }
@@ -208,7 +208,7 @@ func newHub(in *inspection) *watch.Hub {
 		Identified: func(space store.Space, rec store.Record) *api.KeyValue { return in.keyValueFor(seesAll, space, rec) },
 		Later:      func(step func()) { in.cfg.Node.Submit(Item{Run: step}) },
 		Failed: func(revision uint64, err error) {
-			in.cfg.Log.Error("reading the history failed", "error", err, "revision", revision)
+			in.cfg.Log.Error("cannot read the history", "error", err, "revision", revision)
 		},
 		Now: in.cfg.Now, Stall: in.cfg.WatchStall, Delivered: in.cfg.Delivered, Lagging: in.cfg.Lagging,
 	})

@@ -105,7 +105,7 @@ func (ts transactions) reply(c *Call, made *store.TxnResult) {
 	r.refusal = func(err error) *api.Error {
 		e := readError(ts.machine().Store(), err)
 		e.Definite = false
-		e.Message = "the transaction took effect, but what it has read is lost: " + e.Message
+		e.Message = "the transaction took effect, but its read results are lost: " + e.Message
 		return e
 	}
 	r.then = func(read *store.TxnReading) { ts.answer(c, op, read.Result()) }
@@ -125,9 +125,9 @@ func explainCounter(e *api.Error, p *machine.Reply) {
 	switch n := len(p.Key); {
 	case n >= 10 && strings.Trim(p.Key[n-10:], "0123456789") == "":
 		e.Cause = api.Cause_DUPLICATE_KEY
-		e.Message = fmt.Sprintf("numbered key %q: it exists already: delete it, or put a higher number into the counter", p.Key)
+		e.Message = fmt.Sprintf("numbered key %q already exists: delete it, or set the counter to a higher number", p.Key)
 	case n > 0 && p.Message == "":
-		e.Message = fmt.Sprintf("counter %q: its value is no decimal number that can rise", p.Key)
+		e.Message = fmt.Sprintf("counter %q: its value must be a decimal number that can be incremented", p.Key)
 	}
 }
 

@@ -181,7 +181,7 @@ func (w *waits) sweep(now time.Duration) {
 		kept := list[:0]
 		for _, b := range list {
 			if now >= b.deadline {
-				b.call.Refuse(refusal.New(api.Code_NO_LEADER, "no leader acknowledged the keep-alive of session %d in time: repeat it", slices.Sorted(maps.Keys(b.missing))[0]))
+				b.call.Refuse(refusal.New(api.Code_NO_LEADER, "no leader acknowledged the keep-alive of session %d in time: retry", slices.Sorted(maps.Keys(b.missing))[0]))
 			}
 			if !b.call.Over() {
 				kept = append(kept, b)
@@ -193,7 +193,7 @@ func (w *waits) sweep(now time.Duration) {
 
 func stillWaits(id locks.ClaimID) *api.Error {
 	e := refusal.Of(cell.ErrUnknown)
-	e.Message = "the claim still waits: repeat the request with the same session and sequence, or cancel it"
+	e.Message = "the claim is still waiting: retry with the same session and sequence, or cancel it"
 	return e
 }
 
@@ -202,7 +202,7 @@ func (w *waits) lose() {
 	w.eachClaim(func(id locks.ClaimID, list []*claimWait) {
 		for _, x := range list {
 			e := stillWaits(id)
-			e.Message = "the node may have missed the decision: repeat the request with the same session and sequence"
+			e.Message = "the node may have missed the outcome: retry with the same session and sequence"
 			x.call.Refuse(e)
 		}
 	})

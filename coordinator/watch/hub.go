@@ -191,17 +191,17 @@ func (st *Set) Start(id uint64, q *api.WatchRequest) (*api.WatchResponse, *api.E
 	case st.watches[id] != nil:
 		return nil, refuse(api.Code_INVALID_ARGUMENT, 0, "id: %d is already used by a watch of this stream", id)
 	case len(st.watches) >= MaxWatches:
-		return nil, refuse(api.Code_LIMIT_REACHED, 0, "%d watches of this stream, which is the limit", MaxWatches)
+		return nil, refuse(api.Code_LIMIT_REACHED, 0, "too many watches on this stream (limit %d)", MaxWatches)
 	case st.bytes+w.size() > maxWatchKeys:
-		return nil, refuse(api.Code_LIMIT_REACHED, 0, "the keys of the watches of this stream have %d bytes: at most %d are allowed", st.bytes+w.size(), maxWatchKeys)
+		return nil, refuse(api.Code_LIMIT_REACHED, 0, "the watched keys of this stream total %d bytes (limit %d)", st.bytes+w.size(), maxWatchKeys)
 	case h.bytes+w.size() > maxAllWatchKeys:
-		return nil, refuse(api.Code_LIMIT_REACHED, 0, "the keys of all watches of this node have %d bytes: at most %d are allowed", h.bytes+w.size(), maxAllWatchKeys)
+		return nil, refuse(api.Code_LIMIT_REACHED, 0, "the watched keys on this node total %d bytes (limit %d)", h.bytes+w.size(), maxAllWatchKeys)
 	case w.end != "" && h.spans >= maxAllRanges:
-		return nil, refuse(api.Code_LIMIT_REACHED, 0, "%d watches of ranges on this node, which is the limit", maxAllRanges)
+		return nil, refuse(api.Code_LIMIT_REACHED, 0, "too many range watches on this node (limit %d)", maxAllRanges)
 	case w.next < s.WatchableFrom():
 		return nil, h.gone(w)
 	case w.next > s.Revision()+1 && !q.GetToCome():
-		return nil, refuse(api.Code_FUTURE_REVISION, s.Revision(), "watch from revision %d: it has not happened yet, the newest is %d: at most %d is allowed", w.next, s.Revision(), s.Revision()+1)
+		return nil, refuse(api.Code_FUTURE_REVISION, s.Revision(), "watch from revision %d: it does not exist yet; the current revision is %d, so the start must be at most %d", w.next, s.Revision(), s.Revision()+1)
 	}
 	w.complete = w.next - 1
 	st.watches[id] = w
@@ -549,7 +549,7 @@ func (h *Hub) lagging(w *watch) {
 		h.end(w, h.gone(w))
 		return
 	}
-	h.end(w, refuse(api.Code_LAGGING, w.next, "the watch fell behind because its client reads too slowly: continue from revision %d", w.next))
+	h.end(w, refuse(api.Code_LAGGING, w.next, "the watch fell behind because its client reads too slowly: resume from revision %d", w.next))
 }
 
 // sendProgress confirms that a watch has everything up to a revision, if the client requested

@@ -17,9 +17,9 @@ import (
 
 var (
 	// ErrCompacted: changes were missed, because the history was compacted.
-	ErrCompacted = errors.New("the etcd has compacted changes that were not read yet: begin again")
+	ErrCompacted = errors.New("etcd has compacted changes that were not read yet: restart the import")
 	// ErrOlder: the etcd was restored, or another one has taken its place.
-	ErrOlder = errors.New("the etcd has an older revision than before, as after a restore: begin again")
+	ErrOlder = errors.New("etcd's revision has decreased, as after a restore: restart the import")
 )
 
 // Follow says which changes are read.
@@ -110,7 +110,7 @@ func (c *changes) overdue() bool {
 }
 
 // errRefused: the etcd has ended the watch.
-var errRefused = errors.New("the etcd ended the watch")
+var errRefused = errors.New("etcd ended the watch")
 
 const (
 	// askEvery is how often the etcd is asked whether it has told everything.

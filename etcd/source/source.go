@@ -126,7 +126,7 @@ func (e *Etcd) read(ctx context.Context, q *pb.RangeRequest) (*pb.RangeResponse,
 }
 
 // ErrAway: the etcd does not answer.
-var ErrAway = errors.New("the etcd does not answer")
+var ErrAway = errors.New("etcd does not respond")
 
 // errSilent: the connection is open, and nothing comes.
 var errSilent = status.Error(codes.Unavailable, "the connection is silent")
@@ -162,7 +162,7 @@ func Prefix(prefix string) Range {
 }
 
 // ErrNoUser: the etcd has rights switched on, and answers no stranger.
-var ErrNoUser = errors.New("the etcd asks for a user")
+var ErrNoUser = errors.New("etcd requires a user name and password")
 
 // Keys calls each with all keys of a range, in their order and in pages, as they were at the revision that it
 // returns.

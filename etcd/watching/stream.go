@@ -32,7 +32,7 @@ const (
 )
 
 var longRevision = fmt.Sprintf(
-	"conch: a revision has more than %d MiB of events, which is the limit for a watch without fragments: ask for fragments, or watch fewer keys", maxRevision>>20)
+	"conch: a revision's events exceed the limit of %d MiB for an unfragmented watch: enable fragments, or watch fewer keys", maxRevision>>20)
 
 // Stream is the watches of one client.
 type Stream struct {

@@ -8,7 +8,7 @@ import (
 )
 
 // ErrShort means that a message ends within a field, or that a length is more than the message has.
-var ErrShort = errors.New("the message ends within a field")
+var ErrShort = errors.New("the message is truncated")
 
 // Reader reads the fields of one message. After the first failure it returns zeros.
 type Reader struct {

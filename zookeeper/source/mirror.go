@@ -72,7 +72,7 @@ func (m *Mirror) Copy(ctx context.Context, follow bool) error {
 		return err
 	}
 	if first && !m.Has(m.top) {
-		return fmt.Errorf("it has no node %q, or an ephemeral one", m.top)
+		return fmt.Errorf("znode %q does not exist, or is ephemeral", m.top)
 	}
 	return nil
 }

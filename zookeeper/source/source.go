@@ -27,7 +27,7 @@ const (
 )
 
 // ErrNoUser means that an ACL keeps the reader from a node, or from the hashes in that ACL.
-var ErrNoUser = errors.New("its ACL does not let this client read it whole")
+var ErrNoUser = errors.New("its ACL does not allow this client to read all of it")
 
 // Config says how a ZooKeeper is reached.
 type Config struct {
@@ -147,7 +147,7 @@ func (z *ZooKeeper) takeFired() map[string]bool {
 // insist makes a request, and again while the ZooKeeper is away. The client's calls know no context, so one that is
 // given up ends with the connection.
 func (z *ZooKeeper) insist(ctx context.Context, request func() error) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, z.cfg.Patience, fmt.Errorf("no answer within %v", z.cfg.Patience))
+	ctx, cancel := context.WithTimeoutCause(ctx, z.cfg.Patience, fmt.Errorf("no response within %v", z.cfg.Patience))
 	defer cancel()
 	for {
 		done := make(chan error, 1)

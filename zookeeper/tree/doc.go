@@ -34,4 +34,4 @@ const (
 )
 
 // Error lets a code be returned as an error.
-func (c Code) Error() string { return "ZooKeeper's error " + strconv.Itoa(int(c)) }
+func (c Code) Error() string { return "ZooKeeper error " + strconv.Itoa(int(c)) }

@@ -301,7 +301,7 @@ func TestImportEnds(t *testing.T) {
 		i := startImport(t, address, "--prefix", "away/", "--follow", "--timeout", "1s")
 		i.says(t, "following changes")
 		stop()
-		i.says(t, "the etcd does not answer")
+		i.says(t, "etcd does not respond")
 		stop = runEtcd(t, cfg)
 		to, _ := client(t)
 		put(t, dial(t, address), "away/", 1, 10)

@@ -69,7 +69,7 @@ func TestUsageErrors(t *testing.T) {
 		{[]string{"once", "x", "--every", "1h", "df", "-h"}, "put -- before the command: conch once x --every 1h -- df -h"},
 		{[]string{"once", "x", "--", "true"}, "--every is required"},
 		{[]string{"once", "x", "--every", "0.5s", "--", "true"}, "--every: invalid period 500ms: must be between 1s and 366d"},
-		{[]string{"once", "x", "--every", "1.0005s", "--", "true"}, "whole milliseconds"},
+		{[]string{"once", "x", "--every", "1.0005s", "--", "true"}, "whole number of milliseconds"},
 		{[]string{"once", "x", "--every", "1d", "--at", "25:00", "--", "true"}, `--at must be a time of day such as 02:30, got "25:00"`},
 		{[]string{"once", "x", "--every", "1d", "-E", "-1", "--", "true"}, "-E must be between 0 and 255, got -1"},
 		{[]string{"once", "a\tb", "--every", "1d", "--", "true"}, `NAME "a\tb"`},
