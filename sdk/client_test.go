@@ -121,8 +121,8 @@ func TestDialTellsWhyEachEndpointFailed(t *testing.T) {
 func TestDialRefusesBadConfigs(t *testing.T) {
 	for name, cfg := range map[string]Config{
 		"0 endpoints":         {},
-		`must be host:port`:      {Endpoints: []string{"nowhere"}},
-		"listed twice":         {Endpoints: []string{"a:1", "a:1"}},
+		`must be host:port`:   {Endpoints: []string{"nowhere"}},
+		"listed twice":        {Endpoints: []string{"a:1", "a:1"}},
 		"session ttl 1ms":     {Endpoints: []string{"a:1"}, SessionTTL: time.Millisecond},
 		"silence timeout 1ns": {Endpoints: []string{"a:1"}, SilenceTimeout: 1},
 		"max pending -1":      {Endpoints: []string{"a:1"}, MaxPending: -1},

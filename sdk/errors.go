@@ -86,7 +86,7 @@ var (
 	// callers ([Error.Circle]). The request had no effect. Release the held lock first, or pass [Reentrant].
 	ErrDeadlock = errors.New("deadlock: the request would wait for its own caller")
 	// ErrWaitTimedOut means that the [WithWait] timeout expired.
-	ErrWaitTimedOut = errors.New("timed out waiting for the lock")
+	ErrWaitTimedOut = errors.New("the wait timed out")
 	// ErrReleased means that the lock was released with [Lock.Unlock].
 	ErrReleased = errors.New("the lock was released")
 	// ErrBroken means that an operator broke the lock or ended the leadership.

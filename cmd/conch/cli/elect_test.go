@@ -114,7 +114,7 @@ func TestElectExitStatus(t *testing.T) {
 		{"led", nil, "x --try -- true", 75, "conch: x is led by session $S (host=a) since 12:00:00, token $T"},
 		{"led, as success", nil, "x --try -E 0 -- true", 0, "is led by"},
 		{"wait ran out", nil, "x --wait 1s -- true", 75, "x: timed out waiting for the leadership: led by session $S"},
-		{"wait ran out, without a leader", refusing(api.Code_WAIT_TIMED_OUT, ""), "y --wait 1s -- true", 75, "ran out"},
+		{"wait ran out, without a leader", refusing(api.Code_WAIT_TIMED_OUT, ""), "y --wait 1s -- true", 75, "timed out"},
 		{"another interval", func(c *memcell.Node) { c.Campaign(&api.CampaignRequest{Name: "y", AgingMs: 60_000}) }, "y --aging 2m -- true", 1, "aging"},
 		{"unknown command", nil, "x -- no-such-command-of-conch", 127, "no-such-command-of-conch"},
 		{"unreachable", func(c *memcell.Node) { c.Down(true) }, "x -- true", 69, "set --endpoints or CONCH_ENDPOINTS"},

@@ -367,7 +367,7 @@ func TestErrorsOfTheCell(t *testing.T) {
 			`{"code":"UNKNOWN_OUTCOME","message":"break lock \"x\": the connection broke","definite":false}`},
 		{&api.Error{Code: api.Code_TOKEN_MISMATCH, Message: "token 5 is not current", Definite: true, Holder: 17, Token: 91}, nil, 1,
 			`{"code":"TOKEN_MISMATCH","message":"x: token 5 is not current: held by session 17, token 91","definite":true,"holder":17,"token":91}`},
-		{nil, fmt.Errorf("x: %w", sdk.ErrNoLeader), 69, `{"code":"NO_LEADER","message":"x: the cell has no leader","definite":false}`},
+		{nil, fmt.Errorf("x: %w", sdk.ErrNoLeader), 69, `{"code":"NO_LEADER","message":"x: the cluster has no leader","definite":false}`},
 		{nil, errors.New("odd"), 1, `{"code":"FAILED","message":"odd","definite":false}`},
 	} {
 		var c *memcell.Node

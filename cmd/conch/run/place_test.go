@@ -88,7 +88,7 @@ func TestWaitThroughAnOutage(t *testing.T) {
 	if w.err != nil || w.took != 11*time.Minute || back < from+length || back > from+length+5*time.Second || len(w.lines) != 3 {
 		t.Fatalf("without --wait, back after %v: %v", back, w)
 	}
-	if lost := w.lines[1]; !strings.HasPrefix(lost, "1m9s conch: lock x: lost the queue position: ") || !strings.Contains(lost, "it expired") || !strings.HasSuffix(lost, "; rejoining the queue") {
+	if lost := w.lines[1]; !strings.HasPrefix(lost, "1m9s conch: lock x: lost the queue position: ") || !strings.Contains(lost, "no response from the cluster") || !strings.HasSuffix(lost, "; rejoining the queue") {
 		t.Errorf("it said %q", lost)
 	}
 	if want := fmt.Sprintf("%v conch: waiting, 2nd in line: x is held %s", (back + 5*time.Second).Round(time.Second), by(holder)); w.lines[2] != want {
