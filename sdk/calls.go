@@ -69,8 +69,10 @@ type call struct {
 	// A command of a session has these; see sequences.
 	build    requestBuilder
 	seq      uint64        // 0: it has no number yet
+	acked    uint64        // that its request carries
 	heldBack *list.Element // its place among the commands that wait for a number
 	cleanup  bool          // see Session.newCleanup
+	paced    bool          // it is a withdrawal by Close, of which thousands must not delay releases and the end of the session
 
 	// finish takes the answer, once, with mu held: it must not block.
 	finish func(*api.Response, error)
@@ -230,7 +232,7 @@ func (c *calls) send(ca *call) {
 // take effect in another session of the same id. The session is closed when it is no longer busy.
 func (ca *call) allowed(l *conn) bool {
 	s := ca.session
-	return s == nil || s.on == l && ca.heldBack == nil && (ca != s.closing || !s.busy()) || ca.req.GetAttachSession() != nil
+	return s == nil || s.on == l && !s.sequences.holds(ca) && (ca != s.closing || !s.busy()) || ca.req.GetAttachSession() != nil
 }
 
 // complete ends a call with its answer.
@@ -289,7 +291,7 @@ func (c *calls) refused(l *conn, ca *call, e *api.Error) {
 		l.inTrouble(err)
 	case CodeOverloaded, CodeUnknownOutcome:
 	case CodeLimitReached:
-		if !ca.renumber(err) {
+		if !ca.retryWithRoom(err) {
 			c.complete(ca, nil, err)
 		}
 		return

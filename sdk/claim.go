@@ -245,8 +245,7 @@ func (cl *claim) cancel(err error) {
 // withdraw cancels the claim in the cell, in the background. A copy of the claim that arrives later takes no effect.
 func (cl *claim) withdraw() {
 	s, c := cl.s, cl.s.all
-	defer s.resolve(cl.seq) // or the cancellation could wait for ever for a number
-	s.enqueue("cancel claim", cl.name(), func(seq, acked uint64) *api.Request {
+	ca := s.newCleanup("cancel claim", cl.name(), func(seq, acked uint64) *api.Request {
 		return &api.Request{Op: &api.Request_CancelClaim{CancelClaim: &api.CancelClaimRequest{
 			Cell: c.cfg.Cell, Session: uint64(s.id), Sequence: seq, Acked: acked, ClaimSequence: cl.seq,
 		}}}
@@ -258,6 +257,9 @@ func (cl *claim) withdraw() {
 			cl.refuse(cl.unkept)
 		}
 	})
+	ca.paced = cl.err == ErrSessionClosed
+	s.resolve(cl.seq)
+	c.calls.enqueue(ca)
 }
 
 // sessionOver ends the claim, and its grant, with its session.

@@ -37,21 +37,23 @@ func (c *Client) Close() error {
 	for _, s := range c.sessions.inOrder() {
 		s.shut()
 	}
-	var closed []<-chan struct{}
+	var closing []*Session
 	for _, ca := range c.calls.open {
 		if ca.req.GetCloseSession() != nil && c.conns.current != nil {
-			closed = append(closed, ca.session.closed)
+			closing = append(closing, ca.session)
 		}
 	}
 	c.mu.Unlock()
 
-	grace, cancel := context.WithTimeout(context.Background(), closeGrace)
-	defer cancel()
-	for _, done := range closed {
-		select {
-		case <-done:
-		case <-grace.Done():
+	if !awaitClosed(closing, closeGrace/2) {
+		// On a slow connection, waiting for the responses to the cleanups would leave no time to close the sessions.
+		c.mu.Lock()
+		for _, s := range closing {
+			s.urgent = true
+			s.continueClose()
 		}
+		c.mu.Unlock()
+		awaitClosed(closing, closeGrace/2)
 	}
 
 	c.mu.Lock()
@@ -106,6 +108,19 @@ func (s *Session) Close(ctx context.Context) error {
 	}
 }
 
+// awaitClosed reports whether the cell acknowledges the end of all the sessions within the timeout. Not with mu held.
+func awaitClosed(sessions []*Session, timeout time.Duration) bool {
+	over := time.After(timeout)
+	for _, s := range sessions {
+		select {
+		case <-s.closed:
+		case <-over:
+			return false
+		}
+	}
+	return true
+}
+
 // shut begins an orderly close.
 func (s *Session) shut() {
 	if s.err != nil {
@@ -148,7 +163,7 @@ func (s *Session) closeInCell() {
 
 // busy reports whether the end of the session in the cell has to wait: it would hand over the lock of a function that still
 // runs, or end a lock as lost whose release is under way.
-func (s *Session) busy() bool { return s.functions > 0 || s.cleanups > 0 }
+func (s *Session) busy() bool { return s.functions > 0 || s.cleanups > 0 && !s.urgent }
 
 // continueClose sends the request that closes the session, if it was waiting and need not any longer.
 func (s *Session) continueClose() {
@@ -157,11 +172,14 @@ func (s *Session) continueClose() {
 	}
 }
 
-// beginFunction notes a call of Do or Lead that may run a function under a lock of the session. Locks mu.
-func (s *Session) beginFunction() {
+// beginFunction notes a call of Do or Lead that may run a function under a lock of the session. entered is the lock that
+// the call has entered with Reentrant, or nil. Locks mu.
+func (s *Session) beginFunction(entered *Lock) {
 	s.all.mu.Lock()
 	defer s.all.mu.Unlock()
-	s.functions++
+	if s.functions++; entered != nil {
+		entered.root().innerFunctions++
+	}
 }
 
 // endFunction notes the end of that call. Locks mu.
@@ -179,12 +197,19 @@ func (s *Session) runsFunctions() bool {
 	return s.functions > 0
 }
 
-// releaseIfClosed releases the grant of a function that has returned, if an orderly close ended the grant. Locks mu.
-func (g *grant) releaseIfClosed() {
+// functionReturned notes that the function of a grant has returned. If an orderly close has ended the grant of a function, it
+// is released when the functions that have entered it have returned, too. Locks mu.
+func (g *grant) functionReturned() {
 	s := g.session
 	s.all.mu.Lock()
 	defer s.all.mu.Unlock()
-	if g.err != ErrSessionClosed || g.outer != nil || s.closing == nil || s.closing.over {
+	if g.outer == nil {
+		g.returned = true
+	} else {
+		g = g.root()
+		g.innerFunctions--
+	}
+	if g.err != ErrSessionClosed || !g.returned || g.innerFunctions > 0 || s.closing == nil || s.closing.over {
 		return
 	}
 	var ca *call

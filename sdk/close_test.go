@@ -106,3 +106,53 @@ func TestCloseFollowsARelease(t *testing.T) {
 		want(t, "try", err, nil)
 	})
 }
+
+// Responses that take longer than Close waits do not leave the locks to the TTL, however many waiters it withdraws.
+func TestCloseOnASlowConnection(t *testing.T) {
+	lateWorld(t, func(t *testing.T, f *fakeCell, c *Client) {
+		next, closeNext := anotherSession(t, f)
+		defer closeNext()
+		go c.Do(t.Context(), "a", func(ctx context.Context, _ Token) error {
+			<-ctx.Done()
+			return nil
+		}, WithLockDelay(time.Hour))
+		time.Sleep(time.Second)
+		for range crowd {
+			go c.Do(t.Context(), "a", doNothing)
+		}
+		time.Sleep(time.Second)
+		f.with(func() { f.nodes["n1:1"].slow = closeGrace * 6 / 5 })
+		want(t, "Close", c.Close(), nil)
+		if _, waiters := f.queue("a"); waiters != 0 {
+			t.Errorf("%d waiters stay behind", waiters)
+		}
+		time.Sleep(2 * closeGrace)
+		f.with(func() { f.nodes["n1:1"].slow = 0 })
+		_, err := next.TryLock(t.Context(), "a")
+		want(t, "try", err, nil)
+	})
+}
+
+// A lock is released when the functions that have entered it have returned, too.
+func TestCloseWaitsForAnInnerFunction(t *testing.T) {
+	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		go c.Do(t.Context(), "a", func(ctx context.Context, _ Token) error {
+			go c.Do(ctx, "a", func(ctx context.Context, _ Token) error {
+				<-ctx.Done()
+				time.Sleep(closeGrace / 4)
+				if holders, _ := f.queue("a"); holders != 1 {
+					t.Error("the lock was released under the inner function")
+				}
+				return nil
+			}, Reentrant())
+			<-ctx.Done()
+			return nil
+		}, WithLockDelay(time.Hour))
+		synctest.Wait()
+		want(t, "Close", c.Close(), nil)
+		next, closeNext := anotherSession(t, f)
+		defer closeNext()
+		_, err := next.TryLock(t.Context(), "a")
+		want(t, "try", err, nil)
+	})
+}

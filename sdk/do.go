@@ -47,7 +47,7 @@ func (c *Client) Do(ctx context.Context, name string, fn func(ctx context.Contex
 	} else if s, err = c.shared.get(ctx); err != nil {
 		return err
 	}
-	s.beginFunction()
+	s.beginFunction(lock)
 	defer s.endFunction()
 	if lock == nil {
 		if lock, err = s.claimLock(ctx, op, req, &o); err != nil {
@@ -85,7 +85,7 @@ func while(ctx context.Context, g *grant, fn func(context.Context, Token) error)
 // giveUp unlocks or resigns by back, also after the end of ctx. If the grant was lost meanwhile, it ends
 // the delay.
 func (g *grant) giveUp(ctx context.Context, back, endDelay func(context.Context) error) {
-	defer g.releaseIfClosed()
+	defer g.functionReturned()
 	if g.Err() != nil {
 		back = endDelay
 	}
@@ -189,7 +189,7 @@ func (sh *sharedSession) leadOnce(ctx context.Context, name string, fn func(cont
 	if err != nil {
 		return 0, ctx.Err() == nil && pointless(err), err
 	}
-	s.beginFunction()
+	s.beginFunction(nil)
 	defer s.endFunction()
 	o := campaignOptions{}
 	for _, opt := range opts {

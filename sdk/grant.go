@@ -25,18 +25,21 @@ type grant struct {
 	ctx         context.Context
 	cancel      context.CancelCauseFunc
 	outer       *grant // that it was entered under, and ends with; nil: it is no Reentrant one
+	turnOf      *grant // whose turnstile it has passed; nil: none
 	within      *block // of which it is a tenure; nil: it is the cell's own grant
 	tokens      int    // of the block that the cell has granted; 0: only token
 	background  bool   // its user does not wait for its release
 
 	// Guarded by core.mu.
-	err     error         // why it has ended; nil while it stands
-	release *release      // begun by its user
-	queue   *queue        // of those that wait for it; nil: its user has not asked
-	block   *block        // that gives its tokens to tenures
-	until   time.Duration // on the client's clock, when AtMost ends it; never: it has no end. Unused if it has an outer grant
-	turn    *turnstile    // for its inner locks; nil: none was entered
-	leaving int           // hand-overs by its user that are under way
+	err            error         // why it has ended; nil while it stands
+	release        *release      // begun by its user
+	queue          *queue        // of those that wait for it; nil: its user has not asked
+	block          *block        // that gives its tokens to tenures
+	until          time.Duration // on the client's clock, when AtMost ends it; never: it has no end. Unused if it has an outer grant
+	turn           *turnstile    // for its inner locks; nil: none was entered
+	returned       bool          // the function of Do or Lead for which it was claimed has returned
+	innerFunctions int           // functions of Do that have entered it with Reentrant and still run
+	leaving        int           // hand-overs by its user that are under way
 }
 
 // Predecessor describes how the previous holder of a lock, or the previous leader of an election, ended. Its
@@ -169,15 +172,14 @@ func (g *grant) end(err error) {
 		return
 	}
 	g.err = err
-	if g.outer != nil {
-		g.outer.turn.leave(g)
-	} else if g.block == nil {
+	if g.outer == nil && g.block == nil {
 		g.session.claims.held--
 	}
 	delete(g.session.claims.limited, g)
 	delete(g.session.claims.bySequence, g.seq) // only grants of the cell have one
 	close(g.done)
 	g.cancel(err)
+	g.passTurn()
 	if g.block != nil {
 		g.block.over(err)
 	}

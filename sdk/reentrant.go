@@ -36,55 +36,67 @@ func (g *grant) root() *grant {
 	return g
 }
 
-// enter makes an inner lock for a caller that holds h. Locks mu.
+// enter makes an inner lock for a caller that holds h. The lock ends with the innermost one of the context. Locks mu.
 func (h *holding) enter(ctx context.Context, op string, req *api.AcquireRequest) (*Lock, error) {
-	outer, goroutine := h.grant, ""
-	var turn *turnstile
-	if h.item.GetMode() != api.Mode_SHARED {
-		goroutine = currentGoroutine()
-		outer, turn = h.innermost(ctx, goroutine)
-		if err := outer.awaitTurn(ctx, turn, op, req); err != nil {
-			return nil, err
-		}
+	outer, ok := ctx.Value(innermostKey{h.grant}).(*grant)
+	if !ok || h.item.GetMode() == api.Mode_SHARED {
+		outer = h.grant
 	}
 	in := &grant{
 		session: outer.session, op: op, names: outer.names, token: outer.token, revision: outer.revision, since: outer.since,
 		predecessor: outer.predecessor, done: make(chan struct{}), outer: outer,
 	}
 	in.ctx, in.cancel = context.WithCancelCause(outer.ctx)
-	c := outer.session.all
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if turn != nil {
-		turn.inner, turn.goroutine = in, goroutine
-	}
-	if err := in.check(); err != nil {
-		return nil, err
+	if h.item.GetMode() != api.Mode_SHARED {
+		if err := in.takeTurn(ctx, req); err != nil {
+			in.cancel(err)
+			return nil, err
+		}
 	}
 	context.AfterFunc(in.ctx, func() { _ = in.Err() }) // closes Done with the outer grant
+	if err := in.Err(); err != nil {
+		return nil, err
+	}
 	return &Lock{in, h.item}, nil
 }
 
-// innermost returns the grant under which a caller enters, and its turnstile. The goroutine counts as well as the context: a
-// function that takes a lock and passes its own context on would otherwise wait for itself. Locks mu.
-func (h *holding) innermost(ctx context.Context, goroutine string) (*grant, *turnstile) {
-	g, ok := ctx.Value(innermostKey{h.grant}).(*grant)
-	if !ok {
-		g = h.grant
+// takeTurn waits until the inner lock g has passed a turnstile. That is the one of its outer lock, unless this goroutine is
+// inside there already: a function that takes a lock and passes its own context on would otherwise wait for itself. Locks mu.
+func (g *grant) takeTurn(ctx context.Context, req *api.AcquireRequest) error {
+	var timeout <-chan time.Time
+	if wait := millis(req.GetWaitMs()); wait > 0 {
+		timeout = time.After(wait)
 	}
-	g.session.all.mu.Lock()
-	defer g.session.all.mu.Unlock()
-	for g.turn != nil && g.turn.inner != nil && g.turn.goroutine == goroutine {
-		g = g.turn.inner
+	c, goroutine := g.session.all, currentGoroutine()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for {
+		if err := g.outer.check(); err != nil {
+			return err
+		}
+		of := g.outer
+		for of.turn != nil && of.turn.inner != nil && of.turn.goroutine == goroutine {
+			of = of.turn.inner
+		}
+		if of.turn == nil {
+			of.turn = &turnstile{taken: make(chan struct{}, 1)}
+		}
+		c.mu.Unlock()
+		err := g.awaitTurn(ctx, of.turn, req, timeout)
+		c.mu.Lock()
+		if err != nil {
+			return err
+		}
+		if of.turnOf == nil || of.turnOf.turn.inner == of {
+			g.turnOf, of.turn.inner, of.turn.goroutine = of, g, goroutine
+			return nil
+		}
+		<-of.turn.taken // of has ended meanwhile, and passed its own turn on
 	}
-	if g.turn == nil {
-		g.turn = &turnstile{taken: make(chan struct{}, 1)}
-	}
-	return g, g.turn
 }
 
-// awaitTurn waits until no other inner lock of the grant is held. Locks mu.
-func (g *grant) awaitTurn(ctx context.Context, turn *turnstile, op string, req *api.AcquireRequest) error {
+// awaitTurn waits until a turnstile is free, and takes it. Locks mu.
+func (g *grant) awaitTurn(ctx context.Context, turn *turnstile, req *api.AcquireRequest, timeout <-chan time.Time) error {
 	select {
 	case turn.taken <- struct{}{}:
 		return nil
@@ -92,31 +104,33 @@ func (g *grant) awaitTurn(ctx context.Context, turn *turnstile, op string, req *
 	}
 	name := req.GetItems()[0].GetName()
 	if req.GetTry() {
-		return &Error{Op: op, Name: name, Code: CodeHeld, Definite: true, Holder: g.session.id, Token: g.token, Since: g.since}
-	}
-	var timeout <-chan time.Time
-	if wait := millis(req.GetWaitMs()); wait > 0 {
-		timeout = time.After(wait)
+		return &Error{Op: g.op, Name: name, Code: CodeHeld, Definite: true, Holder: g.session.id, Token: g.token, Since: g.since}
 	}
 	select {
 	case turn.taken <- struct{}{}:
 		return nil
 	case <-timeout:
-		return &Error{Op: op, Name: name, Code: CodeWaitTimedOut, Definite: true}
-	case <-g.done:
+		return &Error{Op: g.op, Name: name, Code: CodeWaitTimedOut, Definite: true}
+	case <-g.outer.done:
 	case <-ctx.Done():
 	}
-	if err := g.Err(); err != nil {
+	if err := g.outer.Err(); err != nil {
 		return err
 	}
-	return &waitError{op: op, name: name, ctx: causeOf(ctx), note: "another goroutine has entered the lock under the same holder"}
+	return &waitError{op: g.op, name: name, ctx: causeOf(ctx), note: "another goroutine has entered the lock under the same holder"}
 }
 
-// leave lets the next caller enter, if g has the turn.
-func (t *turnstile) leave(g *grant) {
-	if t != nil && t.inner == g {
-		t.inner = nil
-		<-t.taken
+// passTurn lets the next caller enter once the grant has ended, and so have the locks that were entered in its turn.
+func (g *grant) passTurn() {
+	if g.turn != nil && g.turn.inner != nil {
+		_ = g.turn.inner.check() // if it ends with g, that calls passTurn again
+		return
+	}
+	if of := g.turnOf; of != nil && of.turn.inner == g {
+		of.turn.inner = nil
+		if <-of.turn.taken; of.err != nil {
+			of.passTurn()
+		}
 	}
 }
 

@@ -62,3 +62,27 @@ func TestReentrantReadersEnterTogether(t *testing.T) {
 		}
 	})
 }
+
+// Inner locks of one goroutine can be released in any order. Siblings wait for the last of them.
+func TestReentrantReleasesOutOfOrder(t *testing.T) {
+	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		s := open(t, c)
+		ctx := take(t, s, "a").Context()
+		var inner []*Lock
+		for range 3 {
+			l, err := s.Lock(ctx, "a", Reentrant())
+			if err != nil {
+				t.Fatal(err)
+			}
+			inner = append(inner, l)
+		}
+		sibling := waiting(ctx, s, "a", Reentrant())
+		for _, i := range []int{0, 2, 1} {
+			if synctest.Wait(); len(sibling) > 0 {
+				t.Fatalf("a sibling has entered beside lock %d", i)
+			}
+			want(t, "unlock", inner[i].Unlock(ctx), nil)
+		}
+		want(t, "sibling", <-sibling, nil)
+	})
+}

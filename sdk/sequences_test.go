@@ -103,38 +103,62 @@ func TestBurstOfCancellations(t *testing.T) {
 			time.Sleep(time.Second)
 			synctest.Wait()
 			q := &c.shared.session.sequences
-			if _, waiters := f.queue("busy"); waiters != 0 || q.acked != q.last || q.others.Len()+q.cleanups.Len() != 0 {
+			if _, waiters := f.queue("busy"); waiters != 0 || q.acked != q.last || q.backlog.Len() != 0 {
 				t.Errorf("%d waiters; %d of %d commands are acknowledged", waiters, q.acked, q.last)
 			}
 		})
 	}
 }
 
-// One command that the cell delays does not make later ones fail.
-func TestBurstBehindADelayedCommand(t *testing.T) {
+// Commands that the cell delays, as under a request quota, neither fail nor hold up releases.
+func TestBurstUnderAQuota(t *testing.T) {
 	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		f.hook("n1:1", nth(1, fault{refuse: &api.Error{Code: api.Code_OVERLOADED, Definite: true, RetryAfterMs: 1000}}, isAcquire))
-		inGoroutines(t, crowd, func(i int) error { return c.Do(t.Context(), fmt.Sprint(i), doNothing) })
+		s, start, admitted := open(t, c), time.Now(), 0
+		f.hook("n1:1", func(r *api.Request) fault {
+			if !isAcquire(r) {
+				return fault{}
+			}
+			if r.GetAcquire().GetSequence() == 1 && time.Since(start) < 10*time.Second || admitted > 500*int(1+time.Since(start).Seconds()) {
+				return fault{refuse: &api.Error{Code: api.Code_OVERLOADED, Definite: true, RetryAfterMs: 1000}}
+			}
+			admitted++
+			return fault{}
+		})
+		inGoroutines(t, crowd, func(i int) error {
+			l, err := s.Lock(t.Context(), fmt.Sprint(i))
+			if err != nil {
+				return err
+			}
+			return l.Unlock(within(t, time.Millisecond))
+		})
 	})
 }
 
-// Large responses fill the room of a session long before their number does. Each transaction still takes effect once.
+// Large responses fill the room of a session long before their number does. Each transaction still takes effect once, also
+// if the connection breaks while they are under way.
 func TestBurstOfLargeResponses(t *testing.T) {
 	const n = 50
-	lateWorld(t, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
-		f.with(func() { f.put(strings.Repeat("x", 200<<10), "large") })
-		inGoroutines(t, n, func(i int) error {
-			if _, err := s.Txn(t.Context(), Txn{Then: []Op{RangeOp(One("large")), PutOp("counter", nil)}}); err != nil {
-				return err
+	for _, reconnect := range []bool{false, true} {
+		lateWorld(t, func(t *testing.T, f *fakeCell, c *Client) {
+			s := open(t, c)
+			f.with(func() { f.put(strings.Repeat("x", 200<<10), "large") })
+			if reconnect {
+				time.AfterFunc(5*time.Millisecond, func() { f.cut("n1:1") })
 			}
-			_, err := s.Lock(t.Context(), fmt.Sprint(i))
-			return err
+			inGoroutines(t, 2*n, func(i int) (err error) {
+				if i < n {
+					_, err = s.Txn(t.Context(), Txn{Then: []Op{RangeOp(One("large")), PutOp("counter", nil)}})
+				} else {
+					time.Sleep(time.Millisecond)
+					_, err = s.Lock(t.Context(), fmt.Sprint(i))
+				}
+				return err
+			})
+			if got, err := c.Range(t.Context(), One("counter")); err != nil || got.KVs[0].Version != n || !reconnect && f.count("txn") == n {
+				t.Errorf("%d transactions were sent, and the counter is %+v, %v", f.count("txn"), got.KVs, err)
+			}
 		})
-		if got, err := c.Range(t.Context(), One("counter")); err != nil || got.KVs[0].Version != n || f.count("txn") <= n {
-			t.Errorf("%d transactions were sent, and the counter is %+v, %v", f.count("txn"), got.KVs, err)
-		}
-	})
+	}
 }
 
 // The cell remembers why only the last few claims of a session ended. The callers of the others get the right error, too.

@@ -91,6 +91,7 @@ type Session struct {
 	closeErr   error
 	closing    *call // that closes it in the cell; nil: none yet
 	cleanups   int   // releases and withdrawals that the cell has not acknowledged
+	urgent     bool  // the session is closed in the cell without waiting for those
 	functions  int   // calls of Do and Lead that may be running a function under its locks
 }
 
