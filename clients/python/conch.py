@@ -921,6 +921,13 @@ def _caller() -> object:
         return threading.current_thread()
 
 
+def _has_ended(caller: object) -> bool:
+    """Report whether a thread or task has ended. None stands for one that was garbage collected."""
+    if isinstance(caller, threading.Thread):
+        return not caller.is_alive()
+    return not isinstance(caller, asyncio.Task) or caller.done()
+
+
 _enclosing: ContextVar[Tuple[_Hold, ...]] = ContextVar("conch", default=())  # the holds of with statements, outermost first
 
 
@@ -1000,8 +1007,10 @@ class _Claim:
         if hold.owner() is caller or caller not in self._used:
             return True
         last = self._used[caller]
-        if not last or hold.scoped:
+        if hold.scoped:
             return False
+        if not last or last.scoped:  # this is the caller's first release(), and nobody else is left to make it
+            return _has_ended(hold.owner())
         # The caller only releases for others, or it and the owner release for each other.
         return last.owner() is not caller or last.releaser == hold.owner
 

@@ -123,6 +123,19 @@ raises("NOT_HOLDER", lambda: on(a, lock.check))
 raises("NOT_HOLDER", lambda: on(a, lock.put, "threads", "by a former holder"))
 on(b, lock.release)
 
+# After a with statement or a failed attempt, a thread can release for a thread that has ended.
+def acquire_in_a_thread():
+    with ThreadPoolExecutor(1) as thread:
+        on(thread, lock.acquire)
+with lock:
+    pass
+acquire_in_a_thread()
+lock.release()
+acquire_in_a_thread()
+assert not on(c, lock.acquire, False)
+on(c, lock.release)
+assert free("threads")
+
 # One thread releases for another, again and again, and two threads do it for each other.
 lock = conch.lock("threads")
 for taker, giver in (a, c), (b, c), (a, c), (a, c):
