@@ -201,7 +201,7 @@ func (st *Set) Start(id uint64, q *api.WatchRequest) (*api.WatchResponse, *api.E
 	case w.next < s.WatchableFrom():
 		return nil, h.gone(w)
 	case w.next > s.Revision()+1 && !q.GetToCome():
-		return nil, refuse(api.Code_FUTURE_REVISION, s.Revision(), "watch from revision %d: it does not exist yet; the current revision is %d, so the start must be at most %d", w.next, s.Revision(), s.Revision()+1)
+		return nil, refuse(api.Code_FUTURE_REVISION, s.Revision(), "watch from revision %d: it has not happened yet; the current revision is %d, so the start must be at most %d", w.next, s.Revision(), s.Revision()+1)
 	}
 	w.complete = w.next - 1
 	st.watches[id] = w

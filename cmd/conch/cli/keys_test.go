@@ -46,7 +46,7 @@ func keysOfAUser(t *testing.T, c *cluster) {
 		{"elections", "observe", "e", "--from-revision", future}, {"kv", "get", "quiet", "--revision", future},
 		{"kv", "compact", future},
 	} {
-		if got := c.does(args...); got.code != 1 || !strings.Contains(got.err, "does not exist yet") || !strings.Contains(got.err, future) {
+		if got := c.does(args...); got.code != 1 || !strings.Contains(got.err, "not happened yet") || !strings.Contains(got.err, future) {
 			t.Errorf("%v: exit status %d: %s", args, got.code, got.err)
 		}
 	}
