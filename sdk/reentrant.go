@@ -16,7 +16,9 @@ import (
 // Goroutines that enter under the same holder take turns, unless that holder has a shared lock. TryLock and [WithWait] limit
 // the wait for a turn; the other options have no effect. A nested call enters at once: one with the context of an inner lock,
 // or on the goroutine that entered it. The holder of a shared lock cannot enter it exclusively.
-// A turn covers all locks of a request with [And].
+//
+// A turn covers all the holder's locks ([And]) and permits. Deadlock detection does not see the wait for a turn, so enter
+// before taking other locks.
 func Reentrant() LockOption { return lockOption(func(o *lockOptions) { o.reentrant = true }) }
 
 // turnstile admits one inner lock of a grant at a time. Guarded by core.mu.

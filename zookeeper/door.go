@@ -81,7 +81,7 @@ func Front(cell string) func(*coordinator.Local) coordinator.Front {
 	}
 }
 
-// watchLeader closes the door while the node has no leader or is stale, until ctx ends.
+// watchLeader rejects clients while the node has no leader or is stale, until ctx ends.
 func (d *door) watchLeader(ctx context.Context) {
 	for led := time.Now(); pause(ctx, lookEvery) == nil; {
 		if at := d.local.Place(); at.Leader != 0 && !at.Stale {
