@@ -55,7 +55,7 @@ func nextBoot(filesystem disk.FS, dir string) (uint32, error) {
 		err = writeBoot(filesystem, dir, boot)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("update the boot counter in %s: %w", path.Join(dir, bootFile), err)
+		return 0, fmt.Errorf("cannot update the boot counter in %s: %w", path.Join(dir, bootFile), err)
 	}
 	return boot, nil
 }

@@ -217,7 +217,7 @@ func (k *keeper) start(x raftnode.Stay, origin *machine.CellRow) error {
 	if origin != nil {
 		m, err := k.firstState(origin)
 		if err != nil {
-			return fmt.Errorf("create the initial state: %w", err)
+			return fmt.Errorf("cannot create the initial state: %w", err)
 		}
 		defer m.Close()
 		state := m.Snapshot()

@@ -43,11 +43,11 @@ func readReset(filesystem disk.FS, dir string) (*rights.Credential, error) {
 	if err == nil {
 		var n int
 		if n, err = hex.Decode(c.Hash[:], []byte(text[:min(len(text), 2*len(c.Hash))])); err == nil && n != len(c.Hash) {
-			err = errors.New("the hash is incomplete")
+			err = errors.New("the access token's hash is incomplete")
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", path.Join(dir, resetFile), err)
+		return nil, fmt.Errorf("cannot read %s: %w", path.Join(dir, resetFile), err)
 	}
 	return c, nil
 }

@@ -95,10 +95,10 @@ func (b *Backup) read(r *snapshot.Reader) error {
 		return err
 	}
 	if m.Store().Revision() != b.Revision || uint64(m.Token()) != b.Token {
-		return fmt.Errorf("its metadata has revision %d and token %d, but its state has %d and %d", b.Revision, b.Token, m.Store().Revision(), m.Token())
+		return fmt.Errorf("the file's metadata has revision %d and fencing token %d, but the data in the file has %d and %d", b.Revision, b.Token, m.Store().Revision(), m.Token())
 	}
 	if err := m.Check(); err != nil {
-		return fmt.Errorf("its state is inconsistent: %w", err)
+		return fmt.Errorf("the data in the file is inconsistent: %w", err)
 	}
 	b.count()
 	return nil
@@ -227,7 +227,7 @@ func (b *Backup) Restore(cfg RestoreConfig) (Restored, error) {
 func (b *Backup) renew(cfg RestoreConfig, inPlace bool) error {
 	var life [8]byte
 	if _, err := crand.Read(life[:]); err != nil {
-		return fmt.Errorf("generate a random id for the restored cluster: %w", err)
+		return fmt.Errorf("cannot generate a random id for the restored cluster: %w", err)
 	}
 	renewal := machine.Renewal{Life: binary.LittleEndian.Uint64(life[:]) | 1, Millis: time.Now().UnixMilli(), Above: cfg.Above, Blocked: cfg.Blocked, InPlace: inPlace}
 	if t := cfg.Administrator; t != nil {

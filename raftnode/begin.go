@@ -155,7 +155,7 @@ func (h *Host) Asked(group GroupID, from NodeID, directory uint64, b []byte) ([]
 	}
 	b, err := json.Marshal(a)
 	if err != nil {
-		return nil, fmt.Errorf("raftnode: respond to node %v: %w", from, err)
+		return nil, fmt.Errorf("raftnode: cannot respond to node %v: %w", from, err)
 	}
 	return b, nil
 }

@@ -146,7 +146,7 @@ func (d *dataDir) differs() error {
 func (d *dataDir) create() error {
 	_, err := d.fs.List(path.Join(d.path, cellsDir))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("raftnode: list %s: %w", d.path, err)
+		return fmt.Errorf("raftnode: cannot list %s: %w", d.path, err)
 	}
 	if err == nil {
 		return fmt.Errorf("raftnode: %s contains data, but the node's identity file %q is missing; nothing was changed: restore the file, or use another directory",
@@ -165,7 +165,7 @@ func (d *dataDir) create() error {
 func (d *dataDir) draw() error {
 	var b [8]byte
 	if _, err := crand.Read(b[:]); err != nil {
-		return fmt.Errorf("raftnode: generate a random id for the data directory: %w", err)
+		return fmt.Errorf("raftnode: cannot generate a random id for the data directory: %w", err)
 	}
 	d.self.Directory = binary.LittleEndian.Uint64(b[:]) | 1
 	d.stored = storedIdentity{
@@ -247,7 +247,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 func readChecked(filesystem disk.FS, name string, max int64, v any) error {
 	f, err := filesystem.Open(name)
 	if err != nil {
-		return fmt.Errorf("raftnode: read %s: %w", name, err)
+		return fmt.Errorf("raftnode: cannot read %s: %w", name, err)
 	}
 	defer f.Close()
 	size, err := f.Size()
@@ -259,7 +259,7 @@ func readChecked(filesystem disk.FS, name string, max int64, v any) error {
 		_, err = f.ReadAt(b, 0)
 	}
 	if err != nil {
-		return fmt.Errorf("raftnode: read %s: %w", name, err)
+		return fmt.Errorf("raftnode: cannot read %s: %w", name, err)
 	}
 	line, sum, _ := strings.Cut(string(b), "\n")
 	if want := checksum(line); strings.TrimSpace(sum) != want {
@@ -276,13 +276,13 @@ func readChecked(filesystem disk.FS, name string, max int64, v any) error {
 func writeChecked(filesystem disk.FS, dir, file string, v any) error {
 	line, err := json.Marshal(v)
 	if err != nil {
-		return fmt.Errorf("raftnode: write %s: %w", file, err)
+		return fmt.Errorf("raftnode: cannot write %s: %w", file, err)
 	}
 	name := path.Join(dir, file)
 	temporary := name + ".new"
 	f, err := filesystem.Create(temporary)
 	if err != nil {
-		return fmt.Errorf("raftnode: write %s: %w", name, err)
+		return fmt.Errorf("raftnode: cannot write %s: %w", name, err)
 	}
 	_, err = f.WriteAt([]byte(string(line)+"\n"+checksum(string(line))+"\n"), 0)
 	if err == nil {
@@ -296,7 +296,7 @@ func writeChecked(filesystem disk.FS, dir, file string, v any) error {
 		err = filesystem.SyncDir(dir)
 	}
 	if err != nil {
-		return fmt.Errorf("raftnode: write %s: %w", name, err)
+		return fmt.Errorf("raftnode: cannot write %s: %w", name, err)
 	}
 	return nil
 }

@@ -368,7 +368,7 @@ func readFounders(filesystem disk.FS, dir string) ([]Member, error) {
 // writeFounders stores the agreement durably. Only then may other nodes learn of it.
 func writeFounders(filesystem disk.FS, dir string, list []Member) error {
 	if err := filesystem.MkdirAll(dir); err != nil {
-		return fmt.Errorf("raftnode: create %s: %w", dir, err)
+		return fmt.Errorf("raftnode: cannot create %s: %w", dir, err)
 	}
 	s := storedFounders{Version: 1, Founders: storedMembers(list)}
 	for i := range list {

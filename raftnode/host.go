@@ -72,7 +72,7 @@ func NewHost(cfg HostConfig) (*Host, error) {
 	if seed == 0 {
 		var b [8]byte
 		if _, err := crand.Read(b[:]); err != nil {
-			return nil, fmt.Errorf("raftnode: get a random seed: %w", err)
+			return nil, fmt.Errorf("raftnode: cannot get a random seed: %w", err)
 		}
 		seed = binary.LittleEndian.Uint64(b[:])
 	}
@@ -83,7 +83,7 @@ func NewHost(cfg HostConfig) (*Host, error) {
 	var err error
 	if h.transport, err = cfg.Transport(h.cfg.Identity, h); err != nil {
 		_ = h.lock.Close()
-		return nil, fmt.Errorf("raftnode: start the transport: %w", err)
+		return nil, fmt.Errorf("raftnode: cannot start the transport: %w", err)
 	}
 	if err := h.checkSingle(context.Background()); err != nil {
 		return nil, errors.Join(err, h.Close())
@@ -95,7 +95,7 @@ func NewHost(cfg HostConfig) (*Host, error) {
 // claim locks the data directory and checks that it belongs to this node.
 func (h *Host) claim() error {
 	if err := h.cfg.FS.MkdirAll(h.cfg.Dir); err != nil {
-		return fmt.Errorf("raftnode: create data directory %s: %w", h.cfg.Dir, err)
+		return fmt.Errorf("raftnode: cannot create data directory %s: %w", h.cfg.Dir, err)
 	}
 	lock, err := h.cfg.FS.Lock(path.Join(h.cfg.Dir, lockFile))
 	if err != nil {

@@ -99,7 +99,7 @@ func (a *applied) apply(entries []*raftpb.Entry) (size int64, err error) {
 		size += int64(len(e.GetData())) + entryOverhead
 	}
 	if err := a.machine.Apply(a.batch); err != nil {
-		return 0, fmt.Errorf("apply: %w", err)
+		return 0, fmt.Errorf("cannot apply committed log entries: %w", err)
 	}
 	clear(a.batch)
 	last := entries[len(entries)-1]

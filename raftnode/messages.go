@@ -123,7 +123,7 @@ type messageCheck struct {
 // check returns an error that wraps ErrBadMessage and says what is wrong with m, or nil.
 func (c messageCheck) check(from NodeID, m *raftpb.Message) error {
 	if m == nil {
-		return fmt.Errorf("%w: empty", ErrBadMessage)
+		return fmt.Errorf("%w: empty message", ErrBadMessage)
 	}
 	if err := c.checkEnvelope(from, m); err != nil {
 		return fmt.Errorf("%w: %v from %v to %v, term %d: %w", ErrBadMessage, m.GetType(), from, NodeID(m.GetTo()), m.GetTerm(), err)

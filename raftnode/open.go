@@ -38,14 +38,14 @@ func openLog(cfg ReplicaConfig) (openedLog, error) {
 	dir := path.Join(cfg.Dir, logName)
 	for _, dir := range []string{dir, snapshotDir(cfg.Dir)} {
 		if err := cfg.FS.MkdirAll(dir); err != nil {
-			return openedLog{}, fmt.Errorf("raftnode: create the directories of group %v: %w", cfg.Group, err)
+			return openedLog{}, fmt.Errorf("raftnode: cannot create the directories of group %v: %w", cfg.Group, err)
 		}
 	}
 	log, found, err := wal.Open(cfg.FS, dir, wal.Options{
 		SegmentBytes: cfg.Tuning.SegmentBytes, Identity: logIdentity(cfg.Cluster, cfg.Group), Background: cfg.Background,
 	})
 	if err != nil {
-		return openedLog{}, fmt.Errorf("raftnode: open the log of group %v: %w", cfg.Group, err)
+		return openedLog{}, fmt.Errorf("raftnode: cannot open the log of group %v: %w", cfg.Group, err)
 	}
 	return openedLog{log, found}, nil
 }
@@ -61,7 +61,7 @@ func (r *Replica) open() (err error) {
 	r.log.disk.wal, r.log.disk.writer = opened.log, r.cfg.Writer
 	found := opened.found
 	if err := snapshot.Clean(r.cfg.FS, r.snapshots.dir()); err != nil {
-		return fmt.Errorf("raftnode: clean %s: %w", r.snapshots.dir(), err)
+		return fmt.Errorf("raftnode: cannot clean up %s: %w", r.snapshots.dir(), err)
 	}
 	if found.Torn > 0 {
 		r.cfg.Logger.Info().Int64("bytes", found.Torn).Msg("truncated an incomplete write at the end of the log")
@@ -117,25 +117,25 @@ func (r *Replica) begin(found wal.Contents) error {
 	}
 	w, err := snapshot.Create(r.cfg.FS, r.snapshots.dir(), r.snapshots.meta(index, term, members))
 	if err != nil {
-		return fmt.Errorf("raftnode: bootstrap group %v: %w", r.cfg.Group, err)
+		return fmt.Errorf("raftnode: cannot bootstrap group %v: %w", r.cfg.Group, err)
 	}
 	if first := r.cfg.First; first != nil {
 		if err := copyState(w, first.State); err != nil {
 			w.Abort()
-			return fmt.Errorf("raftnode: bootstrap group %v: %w", r.cfg.Group, err)
+			return fmt.Errorf("raftnode: cannot bootstrap group %v: %w", r.cfg.Group, err)
 		}
 	}
 	file, err := w.Commit()
 	if err != nil {
-		return fmt.Errorf("raftnode: bootstrap group %v: %w", r.cfg.Group, err)
+		return fmt.Errorf("raftnode: cannot bootstrap group %v: %w", r.cfg.Group, err)
 	}
 	r.log.hard = newHardState(term, 0, index)
 	err = r.log.disk.wal.Append(wal.Batch{State: appendHardState(nil, r.log.hard), Mark: wal.Mark{Index: index, Term: term}, Sync: true})
 	if err != nil {
-		return fmt.Errorf("raftnode: bootstrap group %v: %w", r.cfg.Group, err)
+		return fmt.Errorf("raftnode: cannot bootstrap group %v: %w", r.cfg.Group, err)
 	}
 	if err := r.snapshots.load(file, index, term); err != nil {
-		return fmt.Errorf("raftnode: bootstrap group %v: %w", r.cfg.Group, err)
+		return fmt.Errorf("raftnode: cannot bootstrap group %v: %w", r.cfg.Group, err)
 	}
 	r.snapshots.files, r.founded = []snapshotFile{{index, term, file}}, true
 	r.log.install(raftSnapshot(index, term, r.applied.members))

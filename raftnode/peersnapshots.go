@@ -104,7 +104,7 @@ func (s *snapshotSends) heldFrom(limit uint64) uint64 {
 func openStream(fs disk.FS, path string, meta snapshot.Meta) (io.ReadCloser, error) {
 	f, err := snapshot.Open(fs, path)
 	if err != nil {
-		return nil, fmt.Errorf("raftnode: open a snapshot to send: %w", err)
+		return nil, fmt.Errorf("raftnode: cannot open a snapshot to send: %w", err)
 	}
 	return &stream{file: f, hash: streamHash(meta)}, nil
 }
@@ -169,14 +169,14 @@ func Spool(fs disk.FS, dir string, cluster uint64, group GroupID, m *raftpb.Mess
 	meta := metaOf(cluster, group, s)
 	w, err := snapshot.Receive(fs, snapshotDir(dir), meta)
 	if err != nil {
-		return "", fmt.Errorf("raftnode: receive a snapshot: %w", err)
+		return "", fmt.Errorf("raftnode: cannot receive a snapshot: %w", err)
 	}
 	if err := copyChecked(w, r, streamHash(meta)); err != nil {
 		w.Abort()
 		return "", err
 	}
 	if path, err = w.Commit(); err != nil {
-		return "", fmt.Errorf("raftnode: receive a snapshot: %w", err)
+		return "", fmt.Errorf("raftnode: cannot receive a snapshot: %w", err)
 	}
 	return path, nil
 }
@@ -191,7 +191,7 @@ func copyChecked(w io.Writer, r io.Reader, h hash.Hash) error {
 		if content := held - sha256.Size; content > 0 {
 			h.Write(buf[:content])
 			if _, err := w.Write(buf[:content]); err != nil {
-				return fmt.Errorf("raftnode: receive a snapshot: %w", err)
+				return fmt.Errorf("raftnode: cannot receive a snapshot: %w", err)
 			}
 			held = copy(buf, buf[content:held])
 		}
@@ -264,7 +264,7 @@ func (r *Replica) adopt(s *raftpb.Snapshot) error {
 	}
 	file, err := snapshot.Adopt(r.cfg.FS, r.incoming.Path)
 	if err != nil {
-		return fmt.Errorf("install a received snapshot: %w", err)
+		return fmt.Errorf("cannot install a received snapshot: %w", err)
 	}
 	r.incoming.Path = file
 	return nil

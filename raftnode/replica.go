@@ -165,7 +165,7 @@ func NewReplica(cfg ReplicaConfig) (*Replica, error) {
 	node, err := newRaft(cfg, &r.log, r.applied.index)
 	if err != nil {
 		_ = r.log.disk.Close()
-		return nil, fmt.Errorf("raftnode: start raft: %w", err)
+		return nil, fmt.Errorf("raftnode: cannot start Raft: %w", err)
 	}
 	r.node = node
 	r.sends = snapshotSends{cfg: &r.cfg, node: node, applied: &r.applied, holds: map[NodeID]hold{}}

@@ -46,7 +46,7 @@ func Restore(cfg RestoreConfig) error {
 		return err
 	}
 	if err := cfg.FS.MkdirAll(cfg.Dir); err != nil {
-		return fmt.Errorf("raftnode: create data directory %s: %w", cfg.Dir, err)
+		return fmt.Errorf("raftnode: cannot create data directory %s: %w", cfg.Dir, err)
 	}
 	lock, err := cfg.FS.Lock(path.Join(cfg.Dir, lockFile))
 	if err != nil {
@@ -106,7 +106,7 @@ func Reform(cfg RestoreConfig, members []Member) error {
 func checkEmpty(filesystem disk.FS, dir string) error {
 	names, err := filesystem.List(dir)
 	if err != nil {
-		return fmt.Errorf("raftnode: list %s: %w", dir, err)
+		return fmt.Errorf("raftnode: cannot list %s: %w", dir, err)
 	}
 	names = slices.DeleteFunc(names, func(name string) bool { return name == lockFile })
 	if len(names) > 0 {
@@ -116,7 +116,7 @@ func checkEmpty(filesystem disk.FS, dir string) error {
 	case err == nil:
 		return fmt.Errorf("%w: %s contains the directory %q; nothing was changed", ErrNotEmpty, dir, cellsDir)
 	case !errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("raftnode: list %s: %w", dir, err)
+		return fmt.Errorf("raftnode: cannot list %s: %w", dir, err)
 	}
 	return nil
 }

@@ -123,7 +123,7 @@ func (s *snapshots) afterSync(now time.Duration, w *snapshotWriter) error {
 		}
 		switch {
 		case end.err != nil:
-			return s.putOff(now, fmt.Errorf("write a snapshot: %w", end.err))
+			return s.putOff(now, fmt.Errorf("cannot write a snapshot: %w", end.err))
 		case w.source == nil:
 			return s.finish(w, end.path)
 		}
@@ -185,7 +185,7 @@ func (s *snapshots) begin(now time.Duration) error {
 	meta := s.meta(s.applied.index, s.applied.term, s.applied.members)
 	file, err := snapshot.Create(s.cfg.FS, s.dir(), meta)
 	if err != nil {
-		return fmt.Errorf("start a snapshot: %w", err)
+		return fmt.Errorf("cannot start a snapshot: %w", err)
 	}
 	s.writer = &snapshotWriter{
 		source: s.cfg.Machine.Snapshot(), file: file,
@@ -204,7 +204,7 @@ func (s *snapshots) write(now time.Duration, w *snapshotWriter) error {
 	for range s.cfg.Tuning.SnapshotSlices {
 		piece, done := w.source.Next(s.piece)
 		if _, err := w.file.Write(piece); err != nil {
-			return fmt.Errorf("write a snapshot: %w", err)
+			return fmt.Errorf("cannot write a snapshot: %w", err)
 		}
 		w.written += int64(len(piece))
 		if done {
@@ -260,7 +260,7 @@ func (s *snapshots) add(f snapshotFile) error {
 func (s *snapshots) remove(files []snapshotFile) error {
 	for _, f := range files {
 		if err := s.cfg.FS.Remove(f.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("remove an old snapshot: %w", err)
+			return fmt.Errorf("cannot remove an old snapshot: %w", err)
 		}
 	}
 	return nil
@@ -291,13 +291,13 @@ func snapshotDir(dir string) string { return path.Join(dir, "snapshots") }
 func (s *snapshots) find(base uint64) error {
 	list, err := snapshot.List(s.cfg.FS, s.dir())
 	if err != nil {
-		return fmt.Errorf("raftnode: list the snapshots of group %v: %w", s.cfg.Group, err)
+		return fmt.Errorf("raftnode: cannot list the snapshots of group %v: %w", s.cfg.Group, err)
 	}
 	for _, info := range list {
 		file := path.Join(s.dir(), info.Name)
 		if info.Index > base {
 			if err := s.cfg.FS.Remove(file); err != nil {
-				return fmt.Errorf("raftnode: remove a snapshot that the log does not record: %w", err)
+				return fmt.Errorf("raftnode: cannot remove a snapshot that the log does not record: %w", err)
 			}
 			continue
 		}
@@ -337,7 +337,7 @@ func (s *snapshots) loadNewest(entries []wal.Entry, base uint64) (snapshotFile, 
 func (s *snapshots) load(path string, index, term uint64) error {
 	f, err := snapshot.Open(s.cfg.FS, path)
 	if err != nil {
-		return fmt.Errorf("open a snapshot: %w", err)
+		return fmt.Errorf("cannot open a snapshot: %w", err)
 	}
 	defer f.Close()
 	m := f.Meta()
@@ -350,11 +350,11 @@ func (s *snapshots) load(path string, index, term uint64) error {
 		return fmt.Errorf("snapshot %s: %w", path, err)
 	}
 	if err := s.cfg.Machine.Restore(f, index, term); err != nil {
-		return fmt.Errorf("restore the state from %s: %w", path, err)
+		return fmt.Errorf("cannot restore the state from %s: %w", path, err)
 	}
 	// The hash of the whole file is only verified at its end.
 	if _, err := io.Copy(io.Discard, f); err != nil {
-		return fmt.Errorf("restore the state from %s: %w", path, err)
+		return fmt.Errorf("cannot restore the state from %s: %w", path, err)
 	}
 	if i, t := s.cfg.Machine.Applied(); i != index || t != term {
 		return fmt.Errorf("the state restored from %s is at index %d, term %d; expected %d, %d", path, i, t, index, term)

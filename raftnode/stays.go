@@ -93,7 +93,7 @@ func (s Stays) Remove(group GroupID) error {
 	dir := s.Dir(x.Cell)
 	for _, dir := range []string{path.Join(dir, logName), snapshotDir(dir), dir} {
 		if err := removeDir(s.dir.fs, dir); err != nil {
-			return fmt.Errorf("raftnode: remove the files of cell %q: %w", x.Cell, err)
+			return fmt.Errorf("raftnode: cannot remove the files of cell %q: %w", x.Cell, err)
 		}
 	}
 	return s.change(func(d *storedIdentity) error {

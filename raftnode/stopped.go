@@ -49,7 +49,7 @@ func ReadStopped(dir string, group GroupID, cell string, machine Machine) (id Id
 			_, err = r.applied.apply(entries)
 		}
 		if err != nil {
-			return id, nil, fmt.Errorf("raftnode: read the log in %s: %w", dir, err)
+			return id, nil, fmt.Errorf("raftnode: cannot read the log in %s: %w", dir, err)
 		}
 	}
 	return id, r.applied.members.members(), r.log.disk.Close()

@@ -201,7 +201,7 @@ func (d *diskLog) kept(send func(*raftpb.Message)) error {
 		return nil
 	}
 	if d.err != nil {
-		return fmt.Errorf("write to the log: %w", d.err)
+		return fmt.Errorf("cannot write to the log: %w", d.err)
 	}
 	for _, m := range d.promises[:d.covered] {
 		send(m)
@@ -253,7 +253,7 @@ func (d *diskLog) tend(now time.Duration) error {
 		d.start(now)
 	}
 	if err != nil {
-		return fmt.Errorf("write to the log: %w", err)
+		return fmt.Errorf("cannot write to the log: %w", err)
 	}
 	return nil
 }

@@ -20,29 +20,29 @@ const maxCredential = 16 << 10
 func readCredential(path string) (string, error) {
 	f, err := os.Open(path)
 	if err != nil && isCredential(path) {
-		return "", errors.New("read the credential: expected a file name, but got the credential itself: write it to a file that only you can read")
+		return "", errors.New("cannot read the credential: expected a file name, but got the credential itself: write it to a file that only you can read")
 	}
 	if err != nil {
-		return "", fmt.Errorf("read the credential: %w", err)
+		return "", fmt.Errorf("cannot read the credential: %w", err)
 	}
 	defer f.Close()
 	info, err := f.Stat()
 	if err != nil {
-		return "", fmt.Errorf("read the credential: %w", err)
+		return "", fmt.Errorf("cannot read the credential: %w", err)
 	}
 	if open := info.Mode().Perm() & 0o007; runtime.GOOS != "windows" && info.Mode().IsRegular() && open != 0 && (open != 0o004 || !isHandedOut(path, f)) {
-		return "", fmt.Errorf("read the credential: %s is readable or writable by all users: run chmod 600 %[1]s", path)
+		return "", fmt.Errorf("cannot read the credential: %s is readable or writable by all users: run chmod 600 %[1]s", path)
 	}
 	b, err := io.ReadAll(io.LimitReader(f, maxCredential+1))
 	if err != nil {
-		return "", fmt.Errorf("read the credential: %w", err)
+		return "", fmt.Errorf("cannot read the credential: %w", err)
 	}
 	if bytes.HasPrefix(b, []byte("\xff\xfe")) || bytes.HasPrefix(b, []byte("\xfe\xff")) {
-		return "", fmt.Errorf("read the credential: %s is UTF-16 text, as PowerShell writes it: save it as UTF-8", path)
+		return "", fmt.Errorf("cannot read the credential: %s is UTF-16 text, as PowerShell writes it: save it as UTF-8", path)
 	}
 	text := strings.TrimSpace(strings.TrimPrefix(string(b), "\ufeff")) // some editors begin a file with this mark
 	if text == "" || len(b) > maxCredential {
-		return "", fmt.Errorf("read the credential: %s has %d bytes: it must contain one credential of at most %d bytes", path, len(b), maxCredential)
+		return "", fmt.Errorf("cannot read the credential: %s has %d bytes: it must contain one credential of at most %d bytes", path, len(b), maxCredential)
 	}
 	return text, nil
 }

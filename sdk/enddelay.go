@@ -65,7 +65,7 @@ func (g *grant) endDelay(ctx context.Context, build requestBuilder) error {
 	}
 	_, err := s.command(ctx, "end delay", g.Name(), func() error {
 		if g.check() == nil {
-			return invalid("end delay", g.Name(), "it is still held")
+			return invalid("end delay", g.Name(), "the lock or leadership is still held")
 		}
 		return s.check()
 	}, build, nil)

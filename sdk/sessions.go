@@ -104,7 +104,7 @@ func (c *sessions) openNew(ctx context.Context, opts []SessionOption) (*Session,
 func (c *sessions) request(ctx context.Context, o sessionOptions) (*newSession, error) {
 	nonce := make([]byte, 16)
 	if _, err := rand.Read(nonce); err != nil {
-		return nil, fmt.Errorf("open session: choose a nonce: %w", err)
+		return nil, fmt.Errorf("open session: cannot generate a random nonce: %w", err)
 	}
 	op := &newSession{all: c, ttl: o.ttl, answers: make(chan opened, 1)}
 	op.ca = &call{op: "open session", kind: repeatable, req: &api.Request{Op: &api.Request_OpenSession{OpenSession: &api.OpenSessionRequest{

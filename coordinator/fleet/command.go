@@ -88,7 +88,7 @@ func (k Cluster) create(op *machine.ChangeCell, q *api.ChangeCellRequest) *api.E
 	case onlyAbove && k.Level < 5:
 		return refusal.New(api.Code_NOT_ENABLED, "--above without --from requires feature level 5, but the cluster is at level %d: finish the upgrade first", k.Level)
 	case b != nil && !onlyAbove && (op.Backup == 0 || op.Holder == "" || len(op.Holder) > 64):
-		return refusal.Invalid("backup must be a response to PUT /snapshot, or have only the field above")
+		return refusal.Invalid("backup must be a response to PUT /snapshot, or set only its field `above`")
 	case k.Level < 5: // the directory does not know the watermark yet
 		op.Above = max(op.Above, min(machine.Watermark(k.Millis), machine.MaxAbove))
 	}

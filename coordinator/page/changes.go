@@ -64,7 +64,7 @@ func (s *sent) changes(p *picture) (e event, changed bool, err error) {
 	for name, fact := range p.facts {
 		text, err := json.Marshal(fact)
 		if err != nil {
-			return e, false, fmt.Errorf("encode %s: %w", name, err)
+			return e, false, fmt.Errorf("cannot encode %s: %w", name, err)
 		}
 		if s.facts[name] != string(text) {
 			s.facts[name], e.Facts[name] = string(text), text
@@ -74,7 +74,7 @@ func (s *sent) changes(p *picture) (e event, changed bool, err error) {
 		had := s.tables[name]
 		next, changes, err := had.changes(t)
 		if err != nil {
-			return e, false, fmt.Errorf("encode %s: %w", name, err)
+			return e, false, fmt.Errorf("cannot encode %s: %w", name, err)
 		}
 		if s.tables[name] = next; changes != nil {
 			e.Tables[name] = changes

@@ -141,7 +141,7 @@ func recordOf(x *api.RightsItem) (rights.Item, error) {
 		l := x.Quota.GetLimits()
 		each := x.Quota.GetEach()
 		if each.GetRequestsPerSecond()|each.GetKeys()|each.GetKeyBytes() != 0 {
-			return nil, errors.New("each: only sessions, locks and waiting can be limited per identity")
+			return nil, errors.New("each: only sessions, locks and waiting requests can be limited per identity")
 		}
 		return &rights.Quota{Of: x.Quota.GetIdentity(), Limits: rights.Amounts{
 			rights.OpenSessions: l.GetSessions(), rights.HeldLocks: l.GetLocks(), rights.WaitingClaims: l.GetWaiting(), rights.RequestRate: l.GetRequestsPerSecond(),

@@ -80,7 +80,7 @@ func encodeAcquire(s *Service, c *Call, p *machine.Reply) *api.Response {
 func (s *Service) accepted(c *Call, p *machine.Reply) *api.Response {
 	if p.Claim == nil {
 		// Only refusals of claims are remembered without the claim.
-		return &api.Response{Error: refusal.Internal("the reply to a claim has no claim")}
+		return &api.Response{Error: refusal.Internal("the reply to a lock or election request lacks the state of that request")}
 	}
 	if c.Stream == nil && !p.Claim.Granted {
 		s.attachments.waits.claim(s.now(), c, p.Claim)

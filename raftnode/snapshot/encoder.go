@@ -86,7 +86,7 @@ func NewBackupWriter(out io.Writer, m Meta) (*BackupWriter, error) {
 	}
 	w := &BackupWriter{newEncoder(func(p []byte) error {
 		if _, err := out.Write(p); err != nil {
-			return fmt.Errorf("snapshot: write a backup: %w", err)
+			return fmt.Errorf("snapshot: cannot write a backup: %w", err)
 		}
 		return nil
 	})}

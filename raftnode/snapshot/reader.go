@@ -41,7 +41,7 @@ func Open(fs disk.FS, path string) (*Reader, error) {
 	size, err := file.Size()
 	if err != nil {
 		file.Close()
-		return nil, fmt.Errorf("snapshot: size of %s: %w", path, err)
+		return nil, fmt.Errorf("snapshot: cannot get the size of %s: %w", path, err)
 	}
 	r, err := read(&snapshotForm, path, io.NewSectionReader(file, 0, size))
 	if err != nil {
@@ -178,7 +178,7 @@ func (r *Reader) readTrailer(at int64) error {
 	case nil:
 		return r.corrupt(end, "unexpected data after the end")
 	default:
-		return fmt.Errorf("snapshot: read %s at byte %d: %w", r.name, end, err)
+		return fmt.Errorf("snapshot: cannot read %s at byte %d: %w", r.name, end, err)
 	}
 }
 
@@ -192,7 +192,7 @@ func (r *Reader) read(p []byte) error {
 	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF):
 		return r.corrupt(r.pos, "the file is truncated")
 	}
-	return fmt.Errorf("snapshot: read %s at byte %d: %w", r.name, r.pos, err)
+	return fmt.Errorf("snapshot: cannot read %s at byte %d: %w", r.name, r.pos, err)
 }
 
 func (r *Reader) corrupt(at int64, reason string) error {

@@ -49,7 +49,7 @@ func Adopt(fs disk.FS, path string) (string, error) {
 		err = fs.SyncDir(filepath.Dir(path))
 	}
 	if err != nil {
-		return "", fmt.Errorf("snapshot: adopt %s: %w", path, err)
+		return "", fmt.Errorf("snapshot: cannot put the received snapshot %s into place: %w", path, err)
 	}
 	return base + suffix, nil
 }
@@ -76,7 +76,7 @@ func create(fs disk.FS, dir string, m Meta, temp, final string) (*Writer, error)
 // write writes p at the end of the file.
 func (w *Writer) write(p []byte) error {
 	if _, err := w.file.WriteAt(p, w.pos); err != nil {
-		return fmt.Errorf("snapshot: write %s: %w", w.temp, err)
+		return fmt.Errorf("snapshot: cannot write %s: %w", w.temp, err)
 	}
 	w.pos += int64(len(p))
 	return nil
@@ -125,7 +125,7 @@ func (w *Writer) Commit() (path string, err error) {
 		err = w.fs.SyncDir(w.dir)
 	}
 	if err != nil {
-		return "", fmt.Errorf("snapshot: commit %s: %w", w.final, err)
+		return "", fmt.Errorf("snapshot: cannot finish writing %s: %w", w.final, err)
 	}
 	return w.final, nil
 }

@@ -18,7 +18,7 @@ var (
 	errClosedHere = errors.New("connection closed by this node")
 	errReplaced   = errors.New("replaced by a newer connection from the same node")
 	errCrowdedOut = errors.New("evicted by newer connections: the handshake took too long")
-	errBudget     = errors.New("too many bytes before the handshake was complete")
+	errBudget     = errors.New("the peer sent too many bytes before the handshake was complete")
 )
 
 // handshakeBytes is the most that a connection may send before the handshake is complete.

@@ -146,14 +146,14 @@ func (p *peer) dial(ctx context.Context, address, rpc string) (_ *link, err erro
 		}
 	}()
 	if err := tune(raw, t.cfg.SilenceTimeout); err != nil {
-		return nil, fmt.Errorf("transport: set up connection to node %v: %w", p.id, err)
+		return nil, fmt.Errorf("transport: cannot set up the connection to node %v: %w", p.id, err)
 	}
 	if err := c.SetDeadline(time.Now().Add(t.cfg.HandshakeTimeout)); err != nil {
 		return nil, err
 	}
 	if state != nil {
 		if err := state.HandshakeContext(ctx); err != nil {
-			return nil, fmt.Errorf("transport: TLS handshake with node %v: %w", p.id, err)
+			return nil, fmt.Errorf("transport: TLS handshake with node %v failed: %w", p.id, err)
 		}
 		if t.cfg.VerifyPeer != nil && p.id != 0 { // a question to 0 is for the node at that address, as TLS has verified it
 			if err := t.cfg.VerifyPeer(p.id, address, state.ConnectionState()); err != nil {
@@ -185,7 +185,7 @@ type incoming struct {
 // the other side is able to read why.
 func (t *Transport) shake(c *conn) (*incoming, error) {
 	if err := tune(c.raw, t.cfg.SilenceTimeout); err != nil {
-		return nil, fmt.Errorf("transport: set up connection: %w", err)
+		return nil, fmt.Errorf("transport: cannot set up the connection: %w", err)
 	}
 	if err := c.SetDeadline(time.Now().Add(t.cfg.HandshakeTimeout)); err != nil {
 		return nil, err
@@ -193,7 +193,7 @@ func (t *Transport) shake(c *conn) (*incoming, error) {
 	secured, _ := c.Conn.(*tls.Conn)
 	if secured != nil {
 		if err := secured.HandshakeContext(t.ctx); err != nil {
-			return nil, fmt.Errorf("transport: TLS handshake: %w", err)
+			return nil, fmt.Errorf("transport: TLS handshake failed: %w", err)
 		}
 	}
 	in := &incoming{link: newLink(c, t.codec)}
@@ -202,7 +202,7 @@ func (t *Transport) shake(c *conn) (*incoming, error) {
 		if cause := c.why(); cause != nil && cause != errClosedHere {
 			err = cause
 		}
-		return nil, fmt.Errorf("transport: no hello received: %w", err)
+		return nil, fmt.Errorf("transport: the peer sent no handshake message: %w", err)
 	}
 	in.rpc = call.Method
 	in.out.Begin(call.Number)

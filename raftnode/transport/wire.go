@@ -85,7 +85,7 @@ func (c *codec) encode(buf []byte, f *frame) ([]byte, error) {
 		buf = binary.AppendUvarint(buf, uint64(f.group))
 		var err error
 		if buf, err = (proto.MarshalOptions{}).MarshalAppend(buf, f.msg); err != nil {
-			return nil, fmt.Errorf("transport: marshal raft message: %w", err)
+			return nil, fmt.Errorf("transport: cannot encode a Raft message: %w", err)
 		}
 	case kindApp, kindQuestion, kindAnswer:
 		buf = binary.AppendUvarint(buf, uint64(f.group))
@@ -125,7 +125,7 @@ func (c *codec) decode(buf []byte, f *frame) error {
 		}
 		f.msg = new(raftpb.Message)
 		if err := proto.Unmarshal(buf, f.msg); err != nil {
-			return fmt.Errorf("transport: unmarshal raft message: %w", err)
+			return fmt.Errorf("transport: cannot decode a Raft message: %w", err)
 		}
 		return nil
 	case kindHello, kindWelcome, kindPing, kindPong, kindChunk, kindEnd, kindResult:
@@ -154,11 +154,11 @@ func measure(b []byte) error {
 	for len(b) > 0 {
 		number, kind, n := protowire.ConsumeTag(b)
 		if n < 0 {
-			return fmt.Errorf("transport: unmarshal raft message: %w", protowire.ParseError(n))
+			return fmt.Errorf("transport: cannot decode a Raft message: %w", protowire.ParseError(n))
 		}
 		b = b[n:]
 		if n = protowire.ConsumeFieldValue(number, kind, b); n < 0 {
-			return fmt.Errorf("transport: unmarshal raft message: %w", protowire.ParseError(n))
+			return fmt.Errorf("transport: cannot decode a Raft message: %w", protowire.ParseError(n))
 		}
 		b = b[n:]
 		switch {

@@ -119,7 +119,7 @@ func (l *Log) write(frames []byte, sync bool) error {
 		return l.synced(disk.WriteSync(l.file, frames, from))
 	}
 	if _, err := l.file.WriteAt(frames, from); err != nil {
-		return fmt.Errorf("wal: append: %w", err)
+		return fmt.Errorf("wal: cannot append to the log: %w", err)
 	}
 	if sync {
 		return l.sync()
@@ -171,10 +171,10 @@ func (l *Log) release(index uint64) error {
 		// One after the other, oldest first, so that a crash leaves no gap.
 		path := filepath.Join(l.dir, segmentName(l.segments[0].number))
 		if err := l.fs.Remove(path); err != nil {
-			return fmt.Errorf("wal: release: %w", err)
+			return fmt.Errorf("wal: cannot remove an old segment: %w", err)
 		}
 		if err := l.fs.SyncDir(l.dir); err != nil {
-			return fmt.Errorf("wal: release %s: %w", path, err)
+			return fmt.Errorf("wal: cannot sync the directory after removing %s: %w", path, err)
 		}
 		if held := l.segments[0].max; held > 0 {
 			l.span.release(held + 1)

@@ -161,7 +161,7 @@ func (l *Log) begin(size int64) (*step, error) {
 	if l.next.file == nil {
 		file, err := l.fs.Create(l.preparedPath())
 		if err != nil {
-			return nil, fmt.Errorf("wal: prepare a segment: %w", err)
+			return nil, fmt.Errorf("wal: cannot prepare a segment: %w", err)
 		}
 		l.next = prepared{file: file}
 	}
@@ -206,7 +206,7 @@ func (l *Log) ended(s *step, r stepped) error {
 		l.next.size = s.size
 		return nil
 	}
-	err := fmt.Errorf("wal: prepare a segment: %w", r.err)
+	err := fmt.Errorf("wal: cannot prepare a segment: %w", r.err)
 	if !r.unknown || !isNoSpace(err) {
 		return err
 	}

@@ -69,7 +69,7 @@ func (r *recovery) readHead(number uint64) (opened, error) {
 	defer file.Close()
 	size, err := file.Size()
 	if err != nil {
-		return o, fmt.Errorf("wal: size of %s: %w", o.path, err)
+		return o, fmt.Errorf("wal: cannot get the size of %s: %w", o.path, err)
 	}
 	p := make([]byte, min(size, (maxHead+frameAlign-1)/frameAlign*frameAlign))
 	if err := readFull(file, p, o.path); err != nil {
@@ -221,7 +221,7 @@ func (r *recovery) replay(payload []byte) error {
 	}
 	if m := b.Mark; m != (Mark{}) {
 		if m.Index < r.base.Index || (!reset && m.Index > r.last) {
-			return fmt.Errorf("the snapshot mark is at %d, but the log has entries %d to %d", m.Index, r.base.Index, r.last)
+			return fmt.Errorf("the snapshot mark is at entry %d, but the log has entries %d to %d", m.Index, r.base.Index, r.last)
 		}
 	}
 	if reset {
@@ -273,12 +273,12 @@ func (r *recovery) repairTail(o opened, data []byte, bad *damage) error {
 	// failed sync in an earlier process. So they are written again and then synced.
 	if rewrite := data[r.durable : r.pos+int64(len(rest))]; len(rewrite) > 0 {
 		if _, err := r.file.WriteAt(rewrite, r.durable); err != nil {
-			return fmt.Errorf("wal: repair the end of %s: %w", o.path, err)
+			return fmt.Errorf("wal: cannot repair the end of %s: %w", o.path, err)
 		}
 	}
 	r.stats.Syncs++
 	if err := r.file.Sync(); err != nil {
-		return fmt.Errorf("wal: repair the end of %s: %w", o.path, err)
+		return fmt.Errorf("wal: cannot repair the end of %s: %w", o.path, err)
 	}
 	r.durable = r.pos
 	return nil
@@ -328,5 +328,5 @@ func readFull(file disk.File, p []byte, path string) error {
 	if err == nil || err == io.EOF {
 		err = io.ErrUnexpectedEOF
 	}
-	return fmt.Errorf("wal: read %s: %d of %d bytes: %w", path, n, len(p), err)
+	return fmt.Errorf("wal: cannot read %s: got %d of %d bytes: %w", path, n, len(p), err)
 }

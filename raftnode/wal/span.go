@@ -28,7 +28,7 @@ func (s *span) check(b *Batch) (reset bool, err error) {
 	base, last := s.base, s.last
 	if m := b.Mark; m != (Mark{}) {
 		if m.Index < base.Index || m.Index == 0 || (m.Index == base.Index && m.Term != base.Term) {
-			return false, fmt.Errorf("%w: mark %d of term %d, but the log is already marked at %d of term %d; nothing was written",
+			return false, fmt.Errorf("%w: cannot record a snapshot at entry %d of term %d: the log already records one at entry %d of term %d; nothing was written",
 				ErrInvalid, m.Index, m.Term, base.Index, base.Term)
 		}
 		if m.Index > base.Index {

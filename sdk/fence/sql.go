@@ -36,7 +36,7 @@ type Execer interface {
 // Create creates the table if it does not exist.
 func (SQL) Create(ctx context.Context, db Execer) error {
 	if _, err := db.ExecContext(ctx, createTable); err != nil {
-		return fmt.Errorf("fence: create the table conch_fence: %w", err)
+		return fmt.Errorf("fence: cannot create the table conch_fence: %w", err)
 	}
 	return nil
 }
@@ -54,18 +54,18 @@ func (SQL) Check(ctx context.Context, tx *sql.Tx, resource string, token sdk.Tok
 	}
 	res, err := tx.ExecContext(ctx, noteToken, resource, int64(token))
 	if err != nil {
-		return fmt.Errorf("fence: %q: record token %d: %w", resource, token, err)
+		return fmt.Errorf("fence: %q: cannot record token %d: %w", resource, token, err)
 	}
 	n, err := res.RowsAffected()
 	if err != nil {
-		return fmt.Errorf("fence: %q: record token %d: %w", resource, token, err)
+		return fmt.Errorf("fence: %q: cannot record token %d: %w", resource, token, err)
 	}
 	if n == 1 {
 		return nil
 	}
 	var seen int64
 	if err := tx.QueryRowContext(ctx, seenToken, resource).Scan(&seen); err != nil && !errors.Is(err, sql.ErrNoRows) {
-		return fmt.Errorf("fence: %q: read the token: %w", resource, err)
+		return fmt.Errorf("fence: %q: cannot read the token: %w", resource, err)
 	}
 	return &StaleError{Resource: resource, Token: token, Seen: sdk.Token(seen)}
 }

@@ -150,7 +150,7 @@ func (e *Elector) Lead(ctx context.Context) (*sdk.Leadership, error) {
 			defer e.mu.Unlock()
 			return nil, e.err
 		case <-ctx.Done():
-			return nil, fmt.Errorf("conchcron: wait to lead %q: %w", e.cfg.Election, context.Cause(ctx))
+			return nil, fmt.Errorf("conchcron: stopped waiting to become leader of %q: %w", e.cfg.Election, context.Cause(ctx))
 		}
 	}
 }
@@ -200,7 +200,7 @@ func (e *Elector) Close(ctx context.Context) error {
 				return nil
 			}
 		case <-ctx.Done():
-			return fmt.Errorf("conchcron: close: %w", context.Cause(ctx))
+			return fmt.Errorf("conchcron: Close stopped waiting for the elector to shut down: %w", context.Cause(ctx))
 		}
 	}
 }

@@ -40,7 +40,7 @@ func (k *session) get(ctx context.Context) (*sdk.Session, error) {
 	case <-k.turn:
 		defer func() { k.turn <- struct{}{} }()
 	case <-ctx.Done():
-		return nil, fmt.Errorf("conchcron: open a session: %w", context.Cause(ctx))
+		return nil, fmt.Errorf("conchcron: cannot open a session: %w", context.Cause(ctx))
 	}
 	if k.closed {
 		return nil, ErrClosed

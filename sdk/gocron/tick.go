@@ -96,7 +96,7 @@ func (t ticks) take(ctx context.Context, client *sdk.Client, h holder, job strin
 		return nil, fmt.Errorf("conchcron: %w", err)
 	}
 	if !res.Succeeded {
-		return nil, fmt.Errorf("%w: token %d of %q is not the current one", ErrLost, h.Token(), h.Name())
+		return nil, fmt.Errorf("%w: fencing token %d of %q is not the current one", ErrLost, h.Token(), h.Name())
 	}
 	return b, nil
 }

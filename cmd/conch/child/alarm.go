@@ -16,7 +16,7 @@ import (
 func boottime() (int64, error) {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
-		return 0, fmt.Errorf("read CLOCK_BOOTTIME: %w", err)
+		return 0, fmt.Errorf("cannot read CLOCK_BOOTTIME: %w", err)
 	}
 	return ts.Nano(), nil
 }
@@ -50,7 +50,7 @@ type alarm struct {
 func newAlarm() (*alarm, error) {
 	fd, err := unix.TimerfdCreate(unix.CLOCK_BOOTTIME, unix.TFD_CLOEXEC|unix.TFD_NONBLOCK)
 	if err != nil {
-		return nil, fmt.Errorf("create a timer: %w", err)
+		return nil, fmt.Errorf("cannot create a timer: %w", err)
 	}
 	c := make(chan struct{}, 1)
 	a := &alarm{C: c, fd: fd, file: os.NewFile(uintptr(fd), "timer")}

@@ -100,7 +100,7 @@ func (s *session) login(token *oauth2.Token, nonce string) (*Login, error) {
 		return nil, fmt.Errorf("invalid ID token from %s: %w", s.URL, err)
 	}
 	if nonce != "" && id.Nonce != nonce {
-		return nil, errors.New("the ID token belongs to another login: log in again")
+		return nil, errors.New("the ID token belongs to another login attempt: log in again")
 	}
 	return &Login{Provider: s.Provider, Token: text, Issued: time.Now(), Expires: id.Expiry, Refresh: token.RefreshToken}, nil
 }

@@ -75,7 +75,7 @@ func Greet(ctx context.Context, raw net.Conn, endpoint string, set Settings) (*L
 	l, err := greet(ctx, raw, endpoint, set)
 	if !stop() && err == nil {
 		_ = l.stream.close()
-		err = errors.New("given up")
+		err = errors.New("the handshake was canceled or timed out")
 	}
 	if err == nil {
 		return l, nil
@@ -91,11 +91,11 @@ func strange(err error) error {
 	const crowded = "perhaps it is no Conch client port, has too many connections, or TLS is on at one side alone"
 	switch {
 	case err == errHungUp:
-		return fmt.Errorf("%w during the greeting: %s", err, crowded)
+		return fmt.Errorf("%w during the handshake: %s", err, crowded)
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
 		return fmt.Errorf("%w: %s", err, crowded)
 	case drpc.ProtocolError.Has(err):
-		return errors.New("the other side does not speak the protocol of Conch: " + perhaps)
+		return errors.New("the other side does not speak the Conch protocol: " + perhaps)
 	case errors.As(err, new(tls.RecordHeaderError)):
 		return fmt.Errorf("%w: %s", err, perhaps)
 	}
@@ -111,7 +111,7 @@ func greet(ctx context.Context, raw net.Conn, endpoint string, set Settings) (*L
 		}
 		tc := tls.Client(raw, conf)
 		if err := tc.HandshakeContext(ctx); err != nil {
-			return nil, fmt.Errorf("TLS handshake: %w", err)
+			return nil, fmt.Errorf("TLS handshake failed: %w", err)
 		}
 		raw = tc
 	}
@@ -146,7 +146,7 @@ func (l *Link) hello(set Settings) error {
 		}
 	}
 	if frames.GetResponses() == nil || frames.GetResponses()[0].GetHello() == nil {
-		return errors.New("the first answer is not a hello")
+		return errors.New("the server's first response is not a Conch handshake (hello)")
 	}
 	return nil
 }
@@ -182,7 +182,7 @@ func (l *Link) Read(f Frames) {
 	for {
 		frames, err := l.stream.receive()
 		if err != nil {
-			l.fail(fmt.Errorf("read: %w", streamError(err, l.refusal)))
+			l.fail(fmt.Errorf("cannot read from the connection: %w", streamError(err, l.refusal)))
 			return
 		}
 		f.Receive(frames)
@@ -199,7 +199,7 @@ func (l *Link) Write(f Frames, wake <-chan struct{}) {
 		}
 	}
 	if err := l.stream.Run(l.ctx, wake, gather, func() (bool, error) { return l.writeNext(f) }); err != nil {
-		l.fail(fmt.Errorf("write: %w", err))
+		l.fail(fmt.Errorf("cannot write to the connection: %w", err))
 	}
 }
 
