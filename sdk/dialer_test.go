@@ -82,7 +82,7 @@ func TestRealSockets(t *testing.T) {
 		{name: "plain"},
 		{name: "tls", server: server, client: &tls.Config{RootCAs: pool}},
 		{name: "unknown authority", server: server, client: &tls.Config{RootCAs: x509.NewCertPool()}, want: "unknown authority"},
-		{name: "tls to a plain port", client: &tls.Config{RootCAs: pool}, want: "TLS is on at one side alone"},
+		{name: "tls to a plain port", client: &tls.Config{RootCAs: pool}, want: "TLS is enabled on both sides or on neither"},
 		{name: "plain to a tls port", server: server, want: "greeting"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -114,7 +114,7 @@ func TestDialOfAWebServer(t *testing.T) {
 	web := httptest.NewServer(http.NotFoundHandler())
 	defer web.Close()
 	_, err := Dial(t.Context(), Config{Endpoints: []string{web.Listener.Addr().String()}, DialTimeout: 500 * time.Millisecond})
-	if err == nil || !strings.Contains(err.Error(), "perhaps it is no Conch client port") {
+	if err == nil || !strings.Contains(err.Error(), "check that this is a Conch client port") {
 		t.Errorf("Dial = %v", err)
 	}
 }

@@ -106,7 +106,7 @@ var (
 	// never held, or that its history has been dropped.
 	ErrLockNotFound = errors.New("no such lock")
 	// ErrCapacityMismatch means that the semaphore is in use with a different capacity.
-	ErrCapacityMismatch = errors.New("the lock is in use with another capacity")
+	ErrCapacityMismatch = errors.New("the semaphore is in use with a different capacity")
 	// ErrAgingMismatch means that the election is in use with a different aging interval.
 	ErrAgingMismatch = errors.New("the election is in use with another aging interval")
 	// ErrLimitReached means that a server table or queue is full, or that a transaction is too large.

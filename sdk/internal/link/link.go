@@ -87,8 +87,8 @@ func Greet(ctx context.Context, raw net.Conn, endpoint string, set Settings) (*L
 // strange adds a likely cause to the error of a greeting if the other side does not seem
 // to be a node.
 func strange(err error) error {
-	const perhaps = "perhaps it is no Conch client port, or TLS is on at one side alone"
-	const crowded = "perhaps it is no Conch client port, has too many connections, or TLS is on at one side alone"
+	const perhaps = "check that this is a Conch client port, and that TLS is enabled on both sides or on neither"
+	const crowded = "check that this is a Conch client port with free connections, and that TLS is enabled on both sides or on neither"
 	switch {
 	case err == errHungUp:
 		return fmt.Errorf("%w during the handshake: %s", err, crowded)
