@@ -300,6 +300,7 @@ func (s *cellServer) tick() {
 	s.service.Tick()
 	s.guard(s.peers.Tick)
 	s.guard(s.gate.uses.sweep)
+	s.guard(s.refillProbes)
 	s.guard(s.backups.sweep)
 }
 

@@ -2,6 +2,8 @@ package coordinator
 
 import (
 	"math"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -16,6 +18,8 @@ import (
 // crowded node is divided. The state machine judges all else. Any goroutine may use them.
 type quotas struct {
 	current atomic.Pointer[budgets] // nil: the cell has no quotas
+
+	refilled time.Time // when the probe allowances were last refilled; owned by the loop
 }
 
 // budgets are those of one table of rights. They never change.
@@ -30,6 +34,59 @@ type budget struct {
 	rate    atomic.Pointer[rate.Limiter] // nil: no limit
 	calls   atomic.Int64                 // under way
 	streams atomic.Int64
+	probes  probeAllowance
+}
+
+// probePeriod is how often a probe allowance is refilled. Clients probe every 3 s.
+const probePeriod = time.Second
+
+// probeAllowance exempts the reads by which holders check their locks from the request quota. In each period, it
+// admits one probe per open session. No session is shown twice, because a session with many locks is costly to show.
+type probeAllowance struct {
+	mu    sync.Mutex
+	left  uint64
+	shown map[uint64]bool // sessions shown in this period; at most one entry per admitted probe
+}
+
+func (a *probeAllowance) refill(sessions uint64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.left, a.shown = sessions, nil
+}
+
+// take reports whether a probe is free. session is 0 for a probe that shows no session.
+func (a *probeAllowance) take(session uint64) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.left == 0 || a.shown[session] {
+		return false
+	}
+	a.left--
+	if session != 0 {
+		if a.shown == nil {
+			a.shown = map[uint64]bool{}
+		}
+		a.shown[session] = true
+	}
+	return true
+}
+
+// refillProbes begins a new period of all probe allowances if one is due. It runs on the loop.
+func (s *cellServer) refillProbes() {
+	q := &s.gate.quotas
+	current := q.current.Load()
+	if current == nil || time.Since(q.refilled) < probePeriod {
+		return
+	}
+	q.refilled = time.Now()
+	for of, b := range current.of {
+		b.probes.refill(s.Machine().Used(of)[rights.OpenSessions])
+	}
+}
+
+// takeProbe reports whether the allowance of the caller's narrowest quota covers a probe.
+func (s *spender) takeProbe(session uint64) bool {
+	return len(s.budgets) > 0 && s.budgets[0].probes.take(session)
 }
 
 // spender is whose quotas a caller uses, by one table.
@@ -152,8 +209,12 @@ func (s *cellServer) pay(c *call, q any) *api.Error {
 		if c.stream != nil { // clients send it every few seconds to check that their node has a quorum
 			return nil
 		}
+	case *api.ShowSessionRequest:
+		if c.spender.takeProbe(q.GetSession()) {
+			return nil
+		}
 	case *api.TxnRequest:
-		if onlyDeletes(q) {
+		if onlyDeletes(q) || onlyChecksTokens(q) && c.spender.takeProbe(0) {
 			return nil
 		}
 	case *api.ChangeRightsRequest:
@@ -188,6 +249,12 @@ func onlyDeletes(q *api.TxnRequest) bool {
 		}
 	}
 	return len(q.GetSuccess())+len(q.GetFailure()) > 0
+}
+
+// onlyChecksTokens reports whether a transaction is a read that does nothing but check fencing tokens.
+func onlyChecksTokens(q *api.TxnRequest) bool {
+	return len(q.GetSuccess())+len(q.GetFailure()) == 0 && q.GetSession() == 0 && !q.GetLarge() &&
+		!slices.ContainsFunc(q.GetCompares(), func(c *api.Compare) bool { return c.GetTarget() != api.Compare_HELD_LOCK })
 }
 
 // tenant is whose share of a crowded node a call uses; nil: that of its stream.

@@ -103,6 +103,53 @@ func TestGreedyTenant(t *testing.T) {
 	})
 }
 
+// TestProbeAllowance checks that a tenant gets one free probe per open session and period, and no other free read.
+func TestProbeAllowance(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		b := withRights(t, rights.On, "client")
+		b.limit("me", rights.Amounts{rights.RequestRate: 1})
+		b.open("other")
+		var mine []uint64
+		for i := range byte(3) {
+			mine = append(mine, uint64(b.mustDo(&machine.OpenSession{Nonce: sessions.Nonce{i + 1}, TTL: 60_000, Opener: "me"}).Session))
+		}
+		show := func(session uint64) *api.Request {
+			return &api.Request{Op: &api.Request_ShowSession{ShowSession: &api.ShowSessionRequest{Session: session}}}
+		}
+		compare := func(target api.Compare_Target, ops ...*api.Op) *api.Request {
+			return &api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{
+				Compares: []*api.Compare{{Target: target, Key: []byte("x"), Number: 1}}, Success: ops,
+			}}}
+		}
+		st, id := b.login("me"), uint64(1)
+		for range 2 {
+			b.server.tick()
+			for _, step := range []struct {
+				what   string
+				q      *api.Request
+				served bool
+			}{
+				{"a probe", show(mine[0]), true},
+				{"the one request of the quota", showing(0), true},
+				{"a second probe of the same session", show(mine[0]), false},
+				{"a comparison of a key", compare(api.Compare_VERSION), false},
+				{"a token check with an operation", compare(api.Compare_HELD_LOCK, &api.Op{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte("k")}}}), false},
+				{"a token check", compare(api.Compare_HELD_LOCK), true},
+				{"a probe while the quota is used up", show(mine[1]), true},
+				{"a fourth probe for three sessions", show(mine[2]), false},
+			} {
+				id++
+				step.q.Id = id
+				if r := b.ask(st, step.q); (r.GetError().GetCode() != api.Code_OVERLOADED) != step.served {
+					t.Errorf("%s: got %v, want served = %t", step.what, r, step.served)
+				}
+			}
+			time.Sleep(probePeriod)
+		}
+		b.end(st)
+	})
+}
+
 // All quotas that apply must have room, and one that has none takes nothing from the others.
 func TestNestedRates(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
