@@ -183,14 +183,14 @@ function onAbort(signal, callback) {
   };
 }
 
-/** Admits perKey callers for each key, and more while fewer than total are inside. The others wait in order. */
+/** Admits perKey callers for each key, and more while fewer than total are inside. The others wait in order, urgent ones first. */
 class Gate {
   /** How many callers wait. */
   waiting = 0;
   #perKey;
   #total;
   #inside = 0;
-  /** @type {Map<string, { inside: number, queue: Set<() => void> }>} */
+  /** @type {Map<string, { inside: number, urgent: Set<() => void>, queue: Set<() => void> }>} */
   #keys = new Map();
 
   /** @param {number} perKey @param {number} [total] */
@@ -199,10 +199,16 @@ class Gate {
     this.#total = total;
   }
 
+  /** Reports whether a caller would have to wait. */
+  full(key = "") {
+    const state = this.#keys.get(key);
+    return !!state && (state.urgent.size + state.queue.size > 0 || (state.inside >= this.#perKey && this.#inside >= this.#total));
+  }
+
   /** Admits the caller if it need not wait. A caller that was admitted must call leave. */
   tryEnter(key = "") {
-    const state = this.#keys.get(key) ?? { inside: 0, queue: new Set() };
-    if (state.queue.size || (state.inside >= this.#perKey && this.#inside >= this.#total)) return false;
+    if (this.full(key)) return false;
+    const state = this.#keys.get(key) ?? { inside: 0, urgent: new Set(), queue: new Set() };
     this.#keys.set(key, state);
     state.inside++;
     this.#inside++;
@@ -211,12 +217,12 @@ class Gate {
 
   /**
    * Reports whether the caller was admitted before the timeout.
-   * @param {string} key @param {AbortSignal} [signal] @param {number} [timeoutMs]
+   * @param {string} key @param {AbortSignal} [signal] @param {number} [timeoutMs] @param {boolean} [urgent]
    * @returns {Promise<boolean>}
    */
-  async enter(key, signal, timeoutMs = Infinity) {
+  async enter(key, signal, timeoutMs = Infinity, urgent = false) {
     signal?.throwIfAborted();
-    const queue = this.tryEnter(key) ? undefined : this.#keys.get(key)?.queue;
+    const queue = this.tryEnter(key) ? undefined : this.#keys.get(key)?.[urgent ? "urgent" : "queue"];
     if (!queue) return true;
     return new Promise((resolve, reject) => {
       const end = (/** @type {() => void} */ settle) => {
@@ -237,7 +243,7 @@ class Gate {
   leave(key = "") {
     const state = this.#keys.get(key);
     if (!state) return;
-    const [admit] = state.queue;
+    const [admit] = state.urgent.size ? state.urgent : state.queue;
     if (admit) return admit();
     this.#inside--;
     if (!--state.inside) this.#keys.delete(key);
@@ -325,11 +331,11 @@ class Sessions {
    * @param {Set<Claim>} group
    */
   async #probe(group) {
-    for (let dueMs = probeMs, tries = 0; ; ) {
+    for (let dueMs = probeMs, tries = 0, first = 0; ; ) {
       await pause(dueMs, undefined, true);
       if (!group.size) break;
       const began = now(), timeoutMs = Math.min(this.#client.timeoutMs(tries), probeTimeoutMs);
-      const all = [...group], held = all.filter((c) => c.token);
+      const all = [...group], held = [...all.slice(first), ...all.slice(0, first)].filter((c) => c.token);
       try {
         await (held[0] ?? all[0]).verify(timeoutMs);
         for (const c of group) c.follow();
@@ -338,6 +344,10 @@ class Sessions {
         dueMs = Math.max(0, began + probeMs - now());
         tries = 0;
       } catch (e) {
+        if (overloaded(e)) { // begin the next round elsewhere, so that every holder gets its turn
+          [dueMs, tries, first] = [probeMs, 0, Math.floor(Math.random() * all.length)];
+          continue;
+        }
         this.#batches &&= mayRepeat(e, renewable); // a batch needs permission to observe both locks and elections
         dueMs = pauseMs * Math.min(++tries, 5);
       }
@@ -355,7 +365,7 @@ class Sessions {
       for (const c of held) await c.verify(timeoutMs);
       return;
     }
-    const { succeeded } = await this.#client.once("Txn", { compares: held.map(heldCompare) }, timeoutMs, undefined, true);
+    const { succeeded } = await this.#client.probe("Txn", { compares: held.map(heldCompare) }, timeoutMs);
     if (succeeded) return;
     await this.#verify(held.slice(0, held.length >> 1), timeoutMs);
     await this.#verify(held.slice(held.length >> 1), timeoutMs);
@@ -568,18 +578,28 @@ export class Client {
    * @internal
    * @param {string} method @param {object | undefined} body @param {number} timeoutMs @param {AbortSignal} [signal]
    * @param {boolean} [background] It does not keep the process alive.
+   * @param {(e: unknown) => boolean} [harmless] Reports whether an error that permits a retry is no failure of the node.
    */
-  async once(method, body, timeoutMs, signal, background) {
+  async once(method, body, timeoutMs, signal, background, harmless) {
     const endpoint = this.#best(), sent = now();
     try {
       const answer = await this.#ask(endpoint, method, body, timeoutMs, new Exchange(signal, background));
       this.#recordResponse(sent);
       return answer;
     } catch (e) {
-      if (mayRepeat(e)) avoid(endpoint);
-      else if (!signal?.aborted) this.#recordResponse(sent);
+      if (mayRepeat(e) && !harmless?.(e)) avoid(endpoint);
+      if (!mayRepeat(e) && !signal?.aborted) this.#recordResponse(sent);
       throw e;
     }
+  }
+
+  /**
+   * Calls the best node in the background. A node that rejects a probe with OVERLOADED has not failed.
+   * @internal
+   * @param {string} method @param {object | undefined} body @param {number} timeoutMs @param {AbortSignal} [signal]
+   */
+  probe(method, body, timeoutMs, signal) {
+    return this.once(method, body, timeoutMs, signal, true, overloaded);
   }
 
   /**
@@ -761,6 +781,9 @@ function textOf(name, found) {
 /** @param {unknown} e @param {string[]} [codes] */
 const mayRepeat = (e, codes = repeatable) => e instanceof ConchError && codes.includes(e.code);
 
+/** @param {unknown} e */
+const overloaded = (e) => mayRepeat(e, ["OVERLOADED"]);
+
 /** @param {any} e */
 const reason = (e) => e.message || e.code || String(e);
 
@@ -798,9 +821,9 @@ export class Claim {
   /** @type {Promise<void> | undefined} */
   #closed; // once it was released
   #method;
-  /** @type {object | undefined} */
+  /** @type {Record<string, any> | undefined} */
   #request; // that claimed it, and also tells what became of it; undefined: unsent or refused
-  #sequence = 1; // of the last request that changed something
+  #sequence = 0; // of the last request that changed something
   #writing = Promise.resolve(); // the last put: they go one by one
 
   /** @internal @param {Client} client @param {"locks" | "elections"} kind @param {string} name @param {number} ttlMs */
@@ -920,18 +943,13 @@ export class Claim {
    * @param {object} what @param {string} queue Is equal for claims that are granted in order. @param {number} [waitMs]
    */
   async #acquire(what, queue, waitMs) {
-    const { signal } = this.#closing, { admission, requests, waiters } = this.#client.gates;
+    const { signal } = this.#closing, { admission } = this.#client.gates;
     const until = now() + (waitMs ?? 0);
     const admitted = waitMs !== 0 && (await admission.enter(queue, signal, waitMs)); // after a timeout, the cell has the last word
     let granted;
     try {
       await this.#open(Math.min(openingMs, Math.max(leastMs, waitMs ?? openingMs)));
-      while (!granted) {
-        granted = await (waitMs === 0 ? requests : waiters).run(() => {
-          const wait = waitMs ? { waitMs: Math.min(Math.max(1, Math.ceil(until - now())), yearMs) } : { try: waitMs === 0 };
-          return this.#send((this.#request ??= { ...what, ...wait, session: this.#session, sequence: 1, labels: labels() }));
-        }, signal);
-      }
+      granted = await this.#claim(what, until, waitMs);
     } finally {
       if (admitted) admission.leave(queue);
     }
@@ -957,6 +975,31 @@ export class Claim {
     }
     this.check();
     this.#client.sessions.add(this);
+  }
+
+  /**
+   * Sends the claim until it is decided, and returns the grant.
+   * @param {object} what @param {number} until When a limited wait ends. @param {number} [waitMs]
+   * @returns {Promise<any>}
+   */
+  async #claim(what, until, waitMs) {
+    const { signal } = this.#closing, { requests, waiters } = this.#client.gates;
+    const send = () => {
+      const wait = waitMs ? { waitMs: Math.min(Math.max(1, Math.ceil(until - now())), yearMs) } : { try: waitMs === 0 };
+      return this.#send((this.#request ??= { ...what, ...wait, session: this.#session, sequence: ++this.#sequence, labels: labels() }));
+    };
+    let granted;
+    if (waitMs !== 0 && waiters.full()) { // a free lock needs no long poll
+      granted = await this.#claim(what, until, 0).catch((e) => {
+        if (!(e instanceof NotGranted)) throw e;
+      });
+    }
+    while (!granted) {
+      const leftMs = waitMs === 0 ? 0 : waitMs ? until - now() : Infinity;
+      if (leftMs <= 0) granted = await requests.run(send, signal); // the node answers at once
+      else if (await waiters.enter("", signal, leftMs, !this.#request)) granted = await send().finally(() => waiters.leave());
+    }
+    return granted;
   }
 
   /** Sends the claim once. undefined: it is not decided, and keeps its place. @param {{ try?: boolean }} request */
@@ -1035,14 +1078,17 @@ export class Claim {
     const { token } = this;
     let held;
     try {
-      const { session } = await this.#client.once("ShowSession", { session: this.#session }, timeoutMs, undefined, true); // needs no permission
+      const { session } = await this.#client.probe("ShowSession", { session: this.#session }, timeoutMs); // needs no permission
       held = (session[this.#kind] ?? []).includes(this.name);
     } catch (e) {
       if (mayRepeat(e, renewable)) throw e;
     }
     if (!token || held) return;
-    await this.#askForEnd(timeoutMs);
-    if (held === false) this.#end("NOT_HOLDER", "another may hold it");
+    try {
+      await this.#askForEnd(timeoutMs);
+    } finally {
+      if (held === false) this.#end("NOT_HOLDER", "another may hold it"); // also if the request for the reason was rejected
+    }
   }
 
   /** Hears from the cell that the claim has ended, when it does. */
@@ -1066,7 +1112,7 @@ export class Claim {
   /** Repeats the claim, whose answer says how it has ended. It throws if no node with a quorum answers. @param {number} timeoutMs */
   async #askForEnd(timeoutMs) {
     try {
-      await this.#client.once(this.#method, this.#request, timeoutMs, this.#closing.signal, true);
+      await this.#client.probe(this.#method, this.#request, timeoutMs, this.#closing.signal);
     } catch (/** @type {any} */ e) {
       if (this.signal.aborted) return;
       if (e.code?.startsWith?.("CLAIM_")) this.#end(e.code, e.details.message);
@@ -1092,7 +1138,8 @@ export class Claim {
     const close = async () => {
       const until = Math.min(Math.max(this.#deadline, withdraw ? now() + firstMs : 0), Math.max(began, client.served) + leastMs);
       // Errors do not matter: the session is over, or will be.
-      if (withdraw && this.#request) await client.call("CancelClaim", { session, sequence: 2, claimSequence: 1 }, until).catch(() => {});
+      const claimSequence = withdraw && this.#request?.sequence;
+      if (claimSequence) await client.call("CancelClaim", { session, sequence: claimSequence + 1, claimSequence }, until).catch(() => {});
       await client.call("CloseSession", { session }, until).catch(() => {});
     };
     this.#closed ??= session ? client.gates.releases.run(close) : Promise.resolve(); // close runs after the listeners of the signal

@@ -29,6 +29,7 @@ import itertools
 import json
 import math
 import os
+import random
 import re
 import socket
 import ssl
@@ -226,16 +227,19 @@ class Client:
         """Return the seconds to wait for a response after so many failed attempts. They double once all nodes were tried."""
         return min(max(_FIRST, 2 * self._latency), _LEAST / 2) * 2.0 ** min(tries // len(self._endpoints), 6)
 
-    def _once(self, method: str, body: Optional[Mapping[str, Any]], timeout: float) -> Dict[str, Any]:
-        """Call the best node, or read a path of it (no body). If it fails, the next request goes to another one."""
+    def _once(self, method: str, body: Optional[Mapping[str, Any]], timeout: float, probe: bool = False) -> Dict[str, Any]:
+        """Call the best node, or read a path of it (no body). If it fails, the next request goes to another one.
+
+        A node that rejects a probe with OVERLOADED has not failed.
+        """
         endpoint, sent = self._best(), _now()
         try:
             answer = self._ask(endpoint, method, body, timeout)
         except ConchError as e:
-            if e.code in _REPEAT:
-                self._avoid(endpoint)
-            else:
+            if e.code not in _REPEAT:
                 self._record_response(sent)
+            elif not (probe and e.code == "OVERLOADED"):
+                self._avoid(endpoint)
             raise
         self._record_response(sent)
         return answer
@@ -486,8 +490,12 @@ class _Pool:
     def __init__(self, size: int, name: str) -> None:
         self._name = name
         self._lock = threading.RLock()
-        self._free = size  # above 0 only while the queue is empty
-        self.queue: deque[Tuple[Future[Any], Callable[[], Any]]] = deque()  # one job for each caller that waits
+        self.free = size  # above 0 only while the queues are empty
+        self._queue: deque[Tuple[Future[Any], Callable[[], Any]]] = deque()  # one job for each caller that waits
+        self._urgent: deque[Tuple[Future[Any], Callable[[], Any]]] = deque()  # jobs that run before those of _queue
+
+    def queued(self) -> int:
+        return len(self._urgent) + len(self._queue)
 
     async def run(self, work: Callable[[], _T], blocking: bool) -> _T:
         """Return the result of work. If the caller is cancelled first, work that has not begun is dropped."""
@@ -498,24 +506,36 @@ class _Pool:
             future.cancel()
         return future.result()
 
-    def submit(self, work: Callable[[], _T], inline: bool = False, queue: bool = True) -> Future[_T]:
+    async def run_within(self, work: Callable[[], _T], timeout: Optional[float], urgent: bool, blocking: bool) -> Optional[_T]:
+        """Like run, but drop work and return None if it has not begun within the timeout."""
+        future = self.submit(work, inline=blocking, urgent=urgent)
+        try:
+            await _wait_for(future, timeout, blocking)
+        finally:
+            dropped = future.cancel()
+        if dropped:
+            return None
+        await _wait_for(future, None, blocking)
+        return future.result()
+
+    def submit(self, work: Callable[[], _T], inline: bool = False, queue: bool = True, urgent: bool = False) -> Future[_T]:
         """Start work, with inline in the calling thread. A full pool queues it, or without queue returns a cancelled future."""
         future: Future[_T] = Future()
         with self._lock:
-            if not self._free:
+            if not self.free:
                 if queue:
-                    self.queue.append((future, work))
+                    (self._urgent if urgent else self._queue).append((future, work))
                 else:
                     future.cancel()
                 return future
-            self._free -= 1
+            self.free -= 1
         job = self._execute(future, work) if inline else (future, work)
         if job:
             try:
                 threading.Thread(target=self._drain, args=job, name=self._name, daemon=True).start()
             except RuntimeError as e:  # the process may start no more threads
                 with self._lock:
-                    self._free += 1
+                    self.free += 1
                 if job[0].set_running_or_notify_cancel():
                     job[0].set_exception(e)
         return future
@@ -532,9 +552,9 @@ class _Pool:
             except BaseException as e:
                 future.set_exception(e)
         with self._lock:
-            if self.queue:
-                return self.queue.popleft()
-            self._free += 1
+            if self.queued():
+                return (self._urgent or self._queue).popleft()
+            self.free += 1
             return None
 
 
@@ -661,14 +681,14 @@ class _Runtime:
 
     def _probe(self, client: Client) -> None:
         """Check with linearizable reads that the node has a quorum and that the locks are held, whatever long polls deliver."""
-        due, tries, batches = _now() + _PROBE, 0, True
+        due, tries, batches, first = _now() + _PROBE, 0, True, 0
         while holds := self._members(None):
             began = _now()
             if began < due:
                 time.sleep(min(due - began, 1.0))
                 continue
             timeout = min(client._timeout(tries), _PROBE_TIMEOUT)
-            held = [h for h in holds if h.token]
+            held = [h for h in holds[first:] + holds[:first] if h.token]
             try:
                 (held or holds)[0].verify(timeout)
                 for hold in holds:
@@ -677,6 +697,9 @@ class _Runtime:
                     self._verify(client, held[i : i + _MAX_COMPARES], timeout, batches and len(held) > _MAX_SINGLE_PROBES)
                 due, tries = began + _PROBE, 0
             except ConchError as e:
+                if e.code == "OVERLOADED":  # begin the next round elsewhere, so that every holder gets its turn
+                    due, tries, first = _now() + _PROBE, 0, random.SystemRandom().randrange(len(holds))
+                    continue
                 batches = batches and e.code in _RENEWED  # a batch needs permission to observe both locks and elections
                 tries += 1
                 due = _now() + _PAUSE * min(tries, 5)
@@ -687,7 +710,7 @@ class _Runtime:
         if len(holds) <= 4 or not batches:
             for hold in holds:
                 hold.verify(timeout)
-        elif not client._once("Txn", {"compares": [h.compare() for h in holds]}, timeout).get("succeeded"):
+        elif not client._once("Txn", {"compares": [h.compare() for h in holds]}, timeout, probe=True).get("succeeded"):
             for half in holds[: len(holds) // 2], holds[len(holds) // 2 :]:
                 self._verify(client, half, timeout, batches)
 
@@ -1246,9 +1269,17 @@ class _Hold:
 
     async def _claim(self, fields: Mapping[str, Any], began: float, wait: Optional[float], blocking: bool) -> Dict[str, Any]:
         """Send the claim until it is decided, and return the grant."""
-        pool = self._runtime.requests if wait == 0 else self._runtime.waiters
+        requests, waiters = self._runtime.requests, self._runtime.waiters
+        if wait != 0 and not waiters.free:  # a free lock needs no long poll
+            with contextlib.suppress(NotGranted):
+                return await self._claim(fields, began, 0, blocking)
+        send = functools.partial(self._send, fields, began, wait)
         while True:
-            granted = await pool.run(lambda: self._send(fields, began, wait), blocking)
+            left = None if wait is None else began + wait - _now()
+            if left is not None and left <= 0:  # the node answers at once
+                granted = await requests.run(send, blocking)
+            else:
+                granted = await waiters.run_within(send, left, not self._request, blocking)
             if granted:
                 return granted
 
@@ -1266,7 +1297,7 @@ class _Hold:
             if wait == 0:
                 return self.client._call(self._method, request, self.deadline, self._closed)
             # The connection may be dead, so ask again now and then, and sooner if other waiters need a connection.
-            timeout = min(_PROBE_TIMEOUT, self.ttl / 2) * _MAX_POLLS / (_MAX_POLLS + len(self._runtime.waiters.queue))
+            timeout = min(_PROBE_TIMEOUT, self.ttl / 2) * _MAX_POLLS / (_MAX_POLLS + self._runtime.waiters.queued())
             return self.client._poll(self._method, request, max(timeout, 0.25 + 2 * self.client._latency), self._ear)
         except ConchError as e:
             if e.code in _REPEAT:
@@ -1340,15 +1371,17 @@ class _Hold:
         """Read whether the claim is still held, and end it if not. It raises ConchError if no node with a quorum answers."""
         token, held = self.token, None
         try:
-            session = self.client._once("ShowSession", {"session": self.session}, timeout)["session"]  # needs no permission
+            session = self.client._once("ShowSession", {"session": self.session}, timeout, probe=True)["session"]  # needs no permission
             held = self.name in session.get(self.kind, [])
         except ConchError as e:
             if e.code in _RENEWED:
                 raise
         if token and not held:
-            self._ask_for_end(timeout)
-            if held is False:
-                self.end("NOT_HOLDER", "another may hold it")
+            try:
+                self._ask_for_end(timeout)
+            finally:
+                if held is False:  # also if the request for the reason was rejected
+                    self.end("NOT_HOLDER", "another may hold it")
 
     def _listen(self) -> None:
         """Hear from the cell that the claim has ended, when it does. After an error, follow starts this again."""
@@ -1376,7 +1409,7 @@ class _Hold:
         if self._closed.is_set():
             return
         try:
-            self.client._once(self._method, self._request, timeout)
+            self.client._once(self._method, self._request, timeout, probe=True)
         except ConchError as e:
             if e.code.startswith("CLAIM_"):
                 self.end(e.code, e.message)

@@ -91,6 +91,10 @@ func TestCallersInOneProcess(t *testing.T) {
 	t.Run("python tasks", func(t *testing.T) { runPython(t, c, pythonTasks) })
 	t.Run("python nested", func(t *testing.T) { runPython(t, c, pythonNested) })
 	t.Run("node", func(t *testing.T) { runNode(t, c, nodeCallers) })
+	t.Run("python crowded", func(t *testing.T) { runPython(t, c, pythonCrowded) })
+	t.Run("node crowded", func(t *testing.T) { runNode(t, c, nodeCrowded) })
+	t.Run("python rejected probe", func(t *testing.T) { runPython(t, c, pythonRejectedProbe) })
+	t.Run("node rejected probe", func(t *testing.T) { runNode(t, c, nodeRejectedProbe) })
 	for name, play := range map[string]func(*testing.T){
 		"python": func(t *testing.T) { runPython(t, c, pythonCancelledAtGrant) },
 		"node":   func(t *testing.T) { runNode(t, c, nodeCancelledAtGrant) },
@@ -247,6 +251,83 @@ async def main():
     await task
 
 asyncio.run(main())
+`
+
+const pythonCrowded = `
+async def main():
+    client = conch.AsyncClient()
+    polls, held = client._client._runtime.waiters, client.lock("crowded/python")
+
+    # While all long polls are taken, a free lock is granted and a limited wait ends.
+    polls.free = 0
+    assert await held.acquire()
+    assert not await client.lock(held.name).acquire(timeout=0.05)
+    assert not await asyncio.get_running_loop().run_in_executor(None, client._client.lock(held.name).acquire, True, 0.05)
+
+    # A new waiter gets the next long poll, ahead of a job that would never end.
+    polls.submit(threading.Event().wait)
+    queued = polls.queued()
+    waiter = asyncio.create_task(client.lock(held.name).acquire())
+    await until(lambda: polls.queued() > queued)
+    polls.free = 1
+    polls.submit(lambda: None)
+    await until(lambda: shown(held.name).get("waiterCount"))
+    await held.release()
+    assert await waiter
+
+asyncio.run(main())
+`
+
+const nodeCrowded = `
+// The steps are those of the Python script.
+const client = new conch.Client(), polls = client.gates.waiters;
+while (polls.tryEnter());
+const held = await client.lock("crowded/node");
+await assert.rejects(client.lock(held.name, { waitMs: 50 }), { code: "WAIT_TIMED_OUT" });
+
+polls.enter("");
+const waiter = client.lock(held.name, (lock) => lock.put(held.name, "written"));
+await until(() => polls.waiting === 2);
+polls.leave();
+await until(async () => (await shown(held.name)).waiterCount);
+await held.release();
+await waiter;
+`
+
+// pythonRejectedProbe rejects all probes, as a node does beyond the allowance for probes.
+const pythonRejectedProbe = `
+conch._PROBE = 0.6  # longer than any pause after a failure
+client, probes = conch.Client(), []
+ask = client._ask
+
+def reject(endpoint, method, *rest):
+    if method != "ShowSession":
+        return ask(endpoint, method, *rest)
+    probes.append((endpoint, conch._now()))
+    raise conch.ConchError("OVERLOADED", "rate limit")
+
+client._ask = reject
+with client.lock("probe/python", ttl=60):
+    asyncio.run(until(lambda: len(probes) >= 2))
+(first, earlier), (second, later) = probes[:2]
+assert first == second and later - earlier >= conch._PROBE, probes
+`
+
+// nodeRejectedProbe has two mock nodes that grant a lock and reject all probes.
+const nodeRejectedProbe = `
+const { createServer } = await import("node:http"), probes = [];
+const endpoints = await times(2, (node) => new Promise((resolve) => {
+  const server = createServer((request, response) => {
+    if (request.method === "GET") return;
+    if (!request.url.endsWith("ShowSession")) return response.end('{"session": "1", "token": "1", "revision": "1"}');
+    probes.push({ node, at: performance.now() });
+    response.writeHead(429).end('{"code": "OVERLOADED", "message": "rate limit"}');
+  }).listen(0, "127.0.0.1", () => resolve("127.0.0.1:" + server.address().port));
+}));
+await new conch.Client(endpoints.join()).lock("probe/node", { ttlMs: 600_000 });
+await until(() => probes.length >= 2);
+assert(probes[0].node === probes[1].node && probes[1].at - probes[0].at > 2_000, JSON.stringify(probes));
+process.exit();
 `
 
 const pythonCancelledAtGrant = `
