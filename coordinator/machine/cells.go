@@ -77,8 +77,8 @@ func (o *ChangeCell) code(c record.Codec) record.Codec {
 }
 
 func (o *ChangeCell) check() error {
-	if err := bounds.CheckCell(o.Name); err != nil {
-		return err
+	if bounds.CheckCell(o.Name) != nil { // every release must compute the same text
+		return fmt.Errorf("%.80q cannot be the name of a cell: 1 to %d lower-case letters, digits and hyphens are allowed, and no hyphen at the beginning", o.Name, bounds.Cell)
 	}
 	switch {
 	case o.Name == DefaultCell || o.Name == NoCell:
