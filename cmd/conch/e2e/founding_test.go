@@ -137,9 +137,9 @@ func TestBootstrapWithLastRelease(t *testing.T) {
 	c := prepare(t)
 	c.Nodes()[2].Binary = old
 	startAll(t, c)
-	levelIs(t, c, r.Level, "n3 runs an older")
+	levelIs(t, c, r.Level, "n3 runs an older version")
 	mustRun(t, binary, c.Nodes()[0], "cells create billing")
-	awaitCellLevel(t, c.Nodes()[0], "billing", r.Level, "n3 runs an older")
+	awaitCellLevel(t, c.Nodes()[0], "billing", r.Level, "n3 runs an older version")
 	sameState(t, c, dial(t, c))
 	sameState(t, c, dialCell(t, c, "billing"))
 }

@@ -48,7 +48,7 @@ func (u *upgradeCells) checkMixed() {
 	mustRun(t, binary, n2, "cells create "+restoredCell+" --from", backup)
 	mustRun(t, binary, n2, "cells create "+mixedCell)
 	mustRun(t, binary, n2, "--cell "+mixedCell+" kv put origin release")
-	u.checkAll(u.release.Level, "n3 runs an older")
+	u.checkAll(u.release.Level, "n3 runs an older version")
 }
 
 // checkAll waits until every cell is at a level, and checks that its replicas agree and have their data.
