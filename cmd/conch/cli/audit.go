@@ -17,12 +17,13 @@ func auditCommand() *cobra.Command {
 	var since string
 	c := &cobra.Command{
 		Use: "audit", Short: "Show the audit log",
-		Long: `The audit log records administrative actions: broken locks and leaderships, sessions ended by an
-operator, deleted key ranges, backups, restores, and changes to members, settings and permissions.
+		Long: `The audit log records administrative actions: locks, leaderships and sessions that an operator ended
+by force, deleted key ranges, backups, restores, and changes to members, settings and permissions.
 Each line shows the time, the identity, its address and the reason.
 
-The cluster keeps up to 100,000 events or 32 MiB. At that limit it drops the oldest events of the
-team that has the most. To keep events longer, write them to a file with --follow, and resume with
+The cluster keeps up to 100,000 events or 32 MiB. When the log is full, old events of the team with
+the most events are dropped. A team is the first segment of an identity, such as team-a in
+team-a/cron. To keep events longer, write them to a file with --follow, and resume with
 --from-revision. --follow neither skips nor repeats events, even after a reconnect.`,
 		Example: "  conch audit\n  conch audit --name db/primary --since 24h\n  conch audit --identity team-a/\n  conch audit --follow -o json >> audit.jsonl",
 		Args:    exactly(),

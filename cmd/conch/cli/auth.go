@@ -58,15 +58,15 @@ func authEnableCommand() *cobra.Command {
 	dir, token := "", newToken{identity: rights.Administrator}
 	c := &cobra.Command{
 		Use: "enable", Short: "Enable authentication and access control",
-		Long: `Enables authentication and role-based access control (RBAC). From then on, clients without
-credentials are rejected. Their existing sessions keep their locks until the sessions expire.
+		Long: `Enables authentication and role-based access control (RBAC). Once authentication is enabled, clients
+without credentials are rejected. Existing sessions keep their locks until the sessions expire.
 
 The first run creates the identity admin and prints its access token, which is shown only once.
-Run it on a node's machine, as root or as the node's user: creating the first administrator
-requires read access to the node's data directory. The directory is taken from --data-dir,
+Creating the first administrator requires read access to a node's data directory, so run the command
+on that node's machine, as root or as the node's user. The data directory is taken from --data-dir,
 CONCH_DATA_DIR, or the configuration file (CONCH_CONFIG or /etc/conch.toml).
 
---trial is a dry run: denials are recorded but not enforced. List them with conch auth report.`,
+--trial is a dry run: denials are recorded but not enforced. List the denials with conch auth report.`,
 		Example: `  conch auth enable --out admin.token
   conch --credential-file admin.token auth whoami
   conch auth enable --data-dir ./data`,
@@ -96,7 +96,7 @@ CONCH_DATA_DIR, or the configuration file (CONCH_CONFIG or /etc/conch.toml).
 		}),
 	}
 	c.Flags().BoolVar(&trial, "trial", false, "dry run: record denials without enforcing them")
-	c.Flags().BoolVar(&now, "now", false, "skip the safety check, even if clients may lose access")
+	c.Flags().BoolVar(&now, "now", false, "enable even if sessions are open or --trial has not run for 24h without a denial")
 	c.Flags().StringVar(&dir, config.KeyDataDir, "", "connect to the local node that uses this data `DIRECTORY`")
 	token.outFlag(c)
 	return c
@@ -287,15 +287,16 @@ func authResetCommand() *cobra.Command {
 	dir, token := "", newToken{identity: rights.Administrator}
 	c := &cobra.Command{
 		Use: "reset", Short: "Recover admin access by creating a new access token offline",
-		Long: `Use this when no administrator can log in. Stop a node, run this command on its data directory, and
-start the node again. The cluster then accepts the new access token for the identity admin, with
-full permissions, and rejects all earlier tokens of admin. The reset is applied only once.
+		Long: `Use this command when no administrator can log in. Stop a node, run this command on its data
+directory, and start the node again. After the node starts, the new access token has full permissions
+as the identity "admin", and all earlier tokens of "admin" are revoked. Later restarts do not repeat
+the reset.
 
 The data directory is taken from --data-dir, CONCH_DATA_DIR, or the configuration file
 (CONCH_CONFIG or /etc/conch.toml).
 
-The command also lists the other administrators, as of the time the node stopped. For the current
-state, run conch auth grant ls and conch auth credential ls.`,
+The command also lists who else was an administrator when the node stopped. To see the current
+administrators, run conch auth grant ls and conch auth credential ls.`,
 		Example: "  conch auth reset --data-dir /var/lib/conch --out admin.token",
 		Args:    exactly(),
 		RunE: action(func(_ context.Context, a *App, _ []string) error {

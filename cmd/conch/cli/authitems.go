@@ -28,7 +28,7 @@ func roleCommand() *cobra.Command {
 "under team-a" matches all names that start with team-a/, but not team-a itself.
 
   KIND               VERBS
-  locks, elections   observe, acquire, break (acquire and break include observe)
+  locks, elections   observe, acquire, break (each includes observe; break does not include acquire)
   keys               read, write (write does not include read)
   sessions           observe, break (the name is the identity that owns the session)
   identities         observe, admin (admin includes observe)
@@ -56,10 +56,11 @@ func grantCommand() *cobra.Command {
 	var lifetime time.Duration
 	add := &cobra.Command{
 		Use: "add ROLE IDENTITY", Short: "Grant a role to an identity",
-		Long: `An IDENTITY with a trailing slash matches all current and future identities with that prefix.
---under and --exactly restrict every rule of the role to those names.
+		Long: `An IDENTITY with a trailing slash matches all current and future identities with that prefix. --under
+and --exactly limit the role to certain names of locks, keys and other resources.
 
-With --lifetime the grant expires automatically. The identity keeps the locks that it already holds.
+With --lifetime, the role is revoked automatically. Revoking a role does not release locks that the
+identity already holds.
 
 The roles reader, client, operator and admin are built in. List their rules with conch auth role ls.`,
 		Example: `  conch auth grant add client team-a/cron --under team-a
@@ -84,7 +85,7 @@ The roles reader, client, operator and admin are built in. List their rules with
 	}
 	rm := &cobra.Command{
 		Use: "rm ROLE IDENTITY", Short: "Revoke a role from an identity",
-		Long:    "Pass the same arguments and flags that created the grant. The identity keeps the locks that it\nalready holds.",
+		Long:    "Pass the same arguments and flags that created the grant. Revoking a role does not release locks that\nthe identity already holds.",
 		Example: "  conch auth grant rm client team-a/cron --under team-a",
 		Args:    exactly("ROLE", "IDENTITY"),
 		RunE: edits(func(e *rightsEditor, args []string) error {
@@ -194,7 +195,7 @@ func identityCommand() *cobra.Command {
 		itemsCommand("List identities that were blocked or unblocked", "conch auth identity ls", (*sdk.Client).Identities, (*report.Printer).Identities),
 		one("block", "Block an identity, regardless of its credentials", "blocked", blocked(true)),
 		one("unblock", "Unblock an identity", "accepted again", blocked(false)),
-		one("rm", "Remove an identity with its grants and credentials; a block remains in effect", "removed", sdk.RemoveIdentity))
+		one("rm", "Remove an identity with its roles and credentials; a blocked identity stays blocked", "removed", sdk.RemoveIdentity))
 }
 
 // defaultLifetime is for how long a new access token is valid.
@@ -231,12 +232,12 @@ identity, so that one job cannot use another job's session.`,
 	endSessions := false
 	revoke := &cobra.Command{
 		Use: "revoke ID", Short: "Revoke an access token",
-		Long: `Clients that use the token lose access immediately. Their sessions expire after their TTL, so each
-lock holder stops before the next one starts.
+		Long: `Clients that use the token lose access immediately. The sessions of those clients expire after their
+TTL, so each lock holder stops before the next holder starts.
 
-Use --end-sessions if the token was stolen: it ends all sessions of the identity immediately. The
-next holder may then start while the previous one is still working, so only resources that check the
-fencing token are protected.`,
+Use --end-sessions if the token was stolen: it ends all sessions of the identity immediately. With
+--end-sessions, a lock's next holder may start while the previous holder is still working. Only
+resources that check the fencing token are protected from this overlap.`,
 		Example: "  conch auth credential revoke k5vx7qjc3dzzq2pa",
 		Args:    exactly("ID"),
 		RunE:    edits(func(e *rightsEditor, args []string) error { return e.revoke(args[0], endSessions) }),

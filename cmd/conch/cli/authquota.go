@@ -17,15 +17,15 @@ func quotaCommand() *cobra.Command {
 	set := &cobra.Command{
 		Use: "set IDENTITY [flags]", Short: "Set the resource limits of an identity",
 		Long: `Replaces all limits of IDENTITY. An IDENTITY with a trailing slash sets one shared quota for all
-identities with that prefix, and / sets one for all clients. A request must fit every quota that
-applies to it.
+identities with that prefix, and / sets one for all clients. A request is rejected if it would exceed
+any quota that applies to it.
 
-With --each, the limits apply separately to each identity with the prefix, unless the identity has
-its own quota. The shared quota of the prefix is not changed.
+With --each, the limits apply separately to each identity with the prefix, unless the identity has its
+own quota. --each does not change the quota that these identities share.
 
 Lowering a limit does not remove existing sessions, locks or keys. Keep-alives and requests that free
 resources are never rejected. Clients without credentials count as the identity anonymous. While
-authentication is disabled, all clients do.`,
+authentication is disabled, all clients count as anonymous.`,
 		Example: `  conch auth quota set team-a/ --sessions 100 --locks 1000 --requests 500
   conch auth quota set team-a/ --keys 10000 --key-bytes 64MiB
   conch auth quota set team-a/ --each --locks 100
@@ -59,8 +59,8 @@ func limitFlags(x *sdk.Amounts) []limitFlag {
 		{"sessions", "allow at most `N` sessions", &x.Sessions},
 		{"locks", "allow at most `N` held locks and leaderships", &x.Locks},
 		{"waiting", "allow at most `N` queued lock requests and candidates", &x.Waiting},
-		{"keys", "allow at most `N` keys with the prefix, whichever client writes them", &x.Keys},
-		{"key-bytes", "maximum total `SIZE` of keys and values with the prefix, such as 64MiB", &x.KeyBytes},
+		{"keys", "allow at most `N` keys under the prefix IDENTITY, regardless of who writes them", &x.Keys},
+		{"key-bytes", "maximum total `SIZE` of the keys and values under the prefix IDENTITY, such as 64MiB", &x.KeyBytes},
 		{"requests", "allow at most `N` requests per second on each node", &x.RequestsPerSecond},
 	}
 }

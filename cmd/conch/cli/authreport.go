@@ -16,9 +16,9 @@ import (
 func authReportCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "report", Short: "Show denied requests, and the commands that would allow them",
-		Long: `Lists the requests that the nodes denied, or would have denied in dry-run mode (--trial). Each node
-reports denials since authentication was enabled or since its last restart. For each identity, the
-report shows the command that grants the missing permissions.`,
+		Long: `Lists the requests that the nodes denied, or would have denied in dry-run mode (--trial). The report
+covers the time since authentication was enabled, but a node forgets its denials when it restarts. For
+each identity, the report shows the command that grants the missing permissions.`,
 		Example: "  conch auth enable --trial\n  conch auth report",
 		Args:    exactly(),
 		RunE: edits(func(e *rightsEditor, _ []string) error {

@@ -13,12 +13,13 @@ func revocationCommand() *cobra.Command {
 	before := time.Time{}
 	add := &cobra.Command{
 		Use: "add IDENTITY", Short: "Revoke all tokens issued to an identity so far",
-		Long: `Revokes all tokens of IDENTITY that were issued before now, or before --before: access tokens, logins
-and JWTs from trusted issuers. Tokens issued later are accepted. An IDENTITY with a trailing slash
-matches a prefix: k8s/ matches all identities of the issuer k8s.
+		Long: `Revokes all tokens of IDENTITY that were issued before the --before time (default: now): access
+tokens, logins and JWTs from trusted issuers. Tokens issued later are accepted. An IDENTITY with a
+trailing slash matches a prefix: k8s/ matches all identities of the issuer k8s.
 
-Clients with a revoked token lose access immediately. Their sessions expire after their TTL.
-Passwords and certificates remain valid: change the password, or block the identity.`,
+Clients with a revoked token lose access immediately. The sessions of those clients expire after their
+TTL. Passwords and certificates remain valid; to stop their use, change the password or block the
+identity.`,
 		Example: `  conch auth revocation add k8s/team-a/cron
   conch auth revocation add k8s/ --before "2025-05-01 10:30:00"`,
 		Args: exactly("IDENTITY"),

@@ -54,19 +54,19 @@ func cellsLsCommand() *cobra.Command {
 	}
 }
 
-const forceMemoryUsage = "proceed even if the quotas of a node's cells exceed its memory limit"
+const forceMemoryUsage = "proceed even if the storage quotas of a node's cells add up to more than its memory limit"
 
 func cellsCreateCommand() *cobra.Command {
 	cfg, out, from, above := sdk.CellConfig{}, "", "", uint64(0)
 	c := &cobra.Command{
 		Use: "create NAME", Short: "Create a cell with its own locks, keys, quota and access control",
-		Long: `Create adds a cell (an independent Raft group), and waits until it is ready. Select the cell in
-other commands with --cell NAME or CONCH_CELL.
+		Long: `Creates a cell (an independent Raft group), and waits until it is ready. Select the cell in other
+commands with --cell NAME or CONCH_CELL.
 
-The quota is 256 MiB by default, and the history retention is copied from the default cell. The cell
-runs on the voters of the default cell, and follows when they change. If the cluster has learners,
-it runs on the three nodes with the fewest cells instead. If authentication is enabled, it is also
-enabled in the new cell, and --out is required.
+The storage quota is 256 MiB by default, and the history retention is copied from the default cell.
+Without --on, the new cell runs on the cluster's voting members, even after membership changes. If the
+cluster has learners (non-voting members), the cell is placed on the three nodes with the fewest
+cells. If authentication is enabled, it is also enabled in the new cell, and --out is required.
 
 --from restores the keys and permissions of a backup, as conch snapshot restore does.`,
 		Example: `  conch cells create billing --quota 64MiB
@@ -79,7 +79,7 @@ enabled in the new cell, and --out is required.
 	settingsFlags(f, &cfg.Settings, "")
 	f.StringSliceVar(&cfg.On, "on", nil, "comma-separated `NODES` that host the cell")
 	f.StringVar(&out, "out", "", "write the access token of the cell's first administrator to the new `FILE`")
-	f.StringVar(&from, "from", "", "restore the backup in `FILE`, or on standard input for -")
+	f.StringVar(&from, "from", "", "restore the backup in `FILE`; a FILE of - reads standard input")
 	f.Uint64Var(&above, "above", 0, aboveUsage)
 	f.BoolVar(&cfg.Force, "force", false, forceMemoryUsage)
 	c.RunE = action(func(ctx context.Context, a *App, args []string) error {
@@ -148,10 +148,11 @@ func cellsDeleteCommand() *cobra.Command {
 	force := false
 	c := &cobra.Command{
 		Use: "delete NAME", Short: "Delete a cell and all its data",
-		Long: `Delete permanently removes a cell and its files. It is rejected while the cell has sessions or no
-leader. With --force, lock holders may keep working until their TTL expires.
+		Long: `Permanently removes a cell and its files. The command fails if the cell has sessions or has no leader.
+With --force, lock holders may keep working until their TTL expires.
 
-The name can be reused. The new cell's fencing tokens are larger than all earlier ones.`,
+You can create a new cell with the same name. If the clocks are correct, the new cell's fencing tokens
+are higher than the deleted cell's.`,
 		Example: "  conch cells delete billing",
 		Args:    cellArgument(exactly("NAME")),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
@@ -169,18 +170,18 @@ func cellsMoveCommand() *cobra.Command {
 	to, follow := sdk.CellMove{}, false
 	c := &cobra.Command{
 		Use: "move NAME [FROM [TO]]", Short: "Move a cell to other nodes without downtime",
-		Long: `Move replaces the cell's replica on node FROM with a replica on node TO. TO defaults to the node with
-the fewest cells. If TO equals FROM, the replica is rebuilt, which repairs corrupt data.
+		Long: `Replaces the cell's replica on node FROM with a replica on node TO. TO defaults to the node with the
+fewest cells. If TO equals FROM, the replica is rebuilt, which repairs corrupt data.
 
-The command waits until the move is complete. If it is interrupted, the move continues.`,
+The command waits until the move is complete. Interrupting the command does not cancel the move.`,
 		Example: `  conch cells move orders n4 n1
   conch cells move orders n4 n4
   conch cells move orders --on n1,n2,n3,n4,n5`,
 		Args: cellArgument(between(1, "NAME", "FROM", "TO")),
 	}
 	f := c.Flags()
-	f.StringSliceVar(&to.On, "on", nil, "all `NODES` that should host the cell, instead of FROM and TO")
-	f.BoolVar(&follow, "follow", false, "keep the cell on the voters of the default cell, instead of FROM and TO")
+	f.StringSliceVar(&to.On, "on", nil, "complete list of `NODES` that should host the cell; omit FROM and TO")
+	f.BoolVar(&follow, "follow", false, "run the cell on the cluster's voting members, even after membership changes; omit FROM and TO")
 	f.BoolVar(&to.Force, "force", false, forceMemoryUsage)
 	c.RunE = action(func(ctx context.Context, a *App, args []string) error {
 		ways := slices.DeleteFunc([]bool{len(args) > 1, len(to.On) > 0, follow}, func(used bool) bool { return !used })
@@ -214,9 +215,9 @@ func cellsAdminCommand() *cobra.Command {
 	out := ""
 	c := &cobra.Command{
 		Use: "admin NAME --out FILE", Short: "Create a new access token for a cell's administrator",
-		Long: `Admin grants all permissions in a cell to its identity admin, issues a new access token for it, and
-revokes its old tokens. Run it as the administrator of the default cell, who otherwise has no
-permissions in other cells.`,
+		Long: `Issues a new access token for the identity "admin" of the cell NAME, and revokes the old tokens of
+"admin". The new token has all permissions in that cell. Only an administrator of the default cell can
+run this command. Administering the default cell gives no permissions in other cells.`,
 		Example: "  conch cells admin billing --out billing.token",
 		Args:    cellArgument(exactly("NAME")),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
@@ -240,8 +241,9 @@ func membersDrainCommand() *cobra.Command {
 	force := false
 	c := &cobra.Command{
 		Use: "drain NAME", Short: "Move all cells off a node",
-		Long: `Drain moves the cells of node NAME, one at a time, each to the node with the fewest cells. The node
-may be down. Cells that follow the voters of the default cell stay until conch members remove.`,
+		Long: `Moves each cell on node NAME to the node with the fewest cells, one cell at a time. Draining works
+even if node NAME is down. Cells that always run on the cluster's voting members stay on the node
+until you run conch members remove.`,
 		Example: "  conch members drain n4\n  conch members remove n4",
 		Args:    exactly("NAME"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {

@@ -25,11 +25,11 @@ func certsRenewCommand() *cobra.Command {
 	dir, lifetime := "", time.Duration(0)
 	cmd := &cobra.Command{
 		Use: "renew --dir DIR", Short: "Renew the certificates in a directory",
-		Long: `Renews the certificates that conch certs create wrote to DIR. Run it on the machine that has the CA
-keys. Do not run it on a node, because the CA keys should never be stored there.
+		Long: `Renews the certificates that conch certs create wrote to DIR. Run this command on the machine that has
+the CA keys. Never store the CA keys on a node.
 
 Each certificate keeps its names and its private key, so copy only the .pem files to the nodes and
-clients. They load the new files within seconds, without a restart.`,
+clients. Nodes and clients load the new files within seconds, without a restart.`,
 		Example: "  conch certs renew --dir certs",
 		Args:    exactly(),
 		RunE: action(func(_ context.Context, a *App, _ []string) error {

@@ -41,11 +41,11 @@ func devCommand() *cobra.Command {
 		Long: `Runs a complete cluster in one process until SIGINT or SIGTERM. Prints "ready ENDPOINTS" on standard
 output when the cluster accepts lock requests.
 
-Client ports count up from --listen, and peer ports start 100 higher. With port 0 the operating
-system chooses the ports.
+The nodes use consecutive client ports, starting at --listen. Each peer port is the client port plus
+100. If the port in --listen is 0, the operating system chooses the ports.
 
-By default the data is stored in a temporary directory that is removed on exit. Use --data-dir to
-keep it across restarts.
+By default the data is stored in a temporary directory that is removed on exit. Use --data-dir to keep
+the data across restarts.
 
 The cluster keeps running when its terminal is closed. Stop it with SIGTERM.`,
 		Example: `  conch dev

@@ -22,12 +22,13 @@ func electCommand() *cobra.Command {
 		Short: "Run a command while being the leader of an election",
 		Long: `Campaigns in the election NAME, and runs CMD while this process is the leader. If the leadership is
 lost, conch stops CMD, campaigns again, and restarts CMD when it is re-elected. With --once, or after
-a SIGTERM, a lost leadership ends conch with exit code 70 instead.
+a SIGTERM, conch does not campaign again: it exits with code 70 if the leadership is lost.
 
 When CMD exits, conch resigns and returns the exit code of CMD (128+n if signal n killed it).
 
-Signals, the lock delay and waiting through an outage work as in conch lock. A transfer or a
-preemption stops CMD like any other loss. CMD gets these environment variables:
+Signals, the lock delay and waiting through an outage work as in conch lock. CMD is also stopped if
+the leadership is transferred, or taken by a candidate with --preempt. CMD gets these environment
+variables:
 
   CONCH_ELECTION            the election's name
   CONCH_TOKEN               the fencing token; resources should reject writes with a lower token
@@ -37,17 +38,18 @@ preemption stops CMD like any other loss. CMD gets these environment variables:
                             broken or transferred; unset if there was no previous leader
   CONCH_PREDECESSOR_TOKEN   the previous leader's fencing token
   CONCH_PREDECESSOR_REASON  the reason, if an operator ended the previous leadership
-  CONCH_PREDECESSOR_BY      that operator's name, as reported by the operator's client
+  CONCH_PREDECESSOR_BY      the name of the operator who ended it, as reported by their client
   CONCH_PREDECESSOR_VALUE   the previous leader's last value; unset if empty or if it has a NUL byte
 
-Inside CMD, conch elections proclaim, resign and transfer affect only this leadership.
+If CMD runs conch elections proclaim, resign or transfer, the call affects only CMD's own term as
+leader, never a later leader.
 
-Candidates are elected in arrival order. Each --priority point counts as one extra minute in the
-queue; --aging changes that interval.
+Candidates are elected in arrival order. Each --priority point moves a candidate ahead as if it had
+waited one minute longer (see --aging).
 
---at-least delays the next leader until that long after this one was elected, even if CMD exits
-sooner. This keeps a short job from running again on a machine whose clock is behind. --at-most ends
-the leadership after that time, and stops CMD.
+--at-least sets a minimum time between this leader's election and the next, even if CMD exits sooner.
+Use --at-least to keep a short job from running again on a machine whose clock is behind. --at-most
+sets a maximum time as leader, after which CMD is stopped.
 
 Without CMD, conch prints a line for each state change, until it is interrupted or its parent process
 exits:
@@ -79,11 +81,11 @@ exits:
 	f.BoolVar(&r.Try, "try", false, "give up if not elected immediately")
 	f.IntVar(&r.Priority, "priority", 0, "candidates with a higher priority win (-1000 to 1000)")
 	f.BoolVar(&r.Preempt, "preempt", false, "replace a current leader that has a lower priority")
-	f.DurationVar(&r.Tenure, "tenure", 0, "protect this leader from preemption for this long after its election (at most 720h)")
-	f.DurationVar(&r.Aging, "aging", 0, "waiting time that equals one priority point (default: the election's current setting, or 1m)")
+	f.DurationVar(&r.Tenure, "tenure", 0, "time after its election during which this leader cannot be replaced by --preempt (at most 720h)")
+	f.DurationVar(&r.Aging, "aging", 0, "time in the queue that counts as much as one --priority point (default: the election's current setting, or 1m)")
 	f.DurationVar(&r.AtLeast, "at-least", 0, atLeastUsage)
 	r.flags(c, "leadership")
-	f.IntVarP(&r.Conflict, "conflict-exit-code", "E", exitNotAcquired, "exit code `N` if this candidate was not elected")
+	f.IntVarP(&r.Conflict, "conflict-exit-code", "E", exitNotAcquired, "exit with code `N` if this candidate was not elected")
 	setEnv(f, "value", "CONCH_ELECT_VALUE")
 	return c
 }

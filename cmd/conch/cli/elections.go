@@ -30,10 +30,11 @@ func electionsObserve() *cobra.Command {
 		Use: "observe NAME", Short: "Watch an election, and print each leader change",
 		Long: `Prints the current leader, and then one line per change: the revision, the fencing token, the leader
 and its value. No change is skipped or repeated, even after a reconnect. When a leader sets a new
-value, a line with the same token follows. A "no leader" line shows how the last term ended.
+value, conch prints another line with the same token. A "no leader" line shows how the last term
+ended.
 
 If the election does not exist yet, conch reports that on standard error and waits for the first
-leader. With --must-exist it fails instead.`,
+leader. With --must-exist, a missing election is an error.`,
 		Example: "  conch elections observe primary\n  conch elections observe db/ --prefix --from-revision 1 -o json",
 		Args:    exactly("NAME"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
@@ -75,9 +76,9 @@ leader. With --must-exist it fails instead.`,
 }
 
 // actsFor is the text of --token.
-const actsFor = `The command applies to the leader with the fencing token --token. Inside a command that runs under
-conch elect NAME, the default is CONCH_TOKEN. Elsewhere it is the current leader's token. If that
-leader has been replaced, the command fails, so it never affects the next leader by mistake.`
+const actsFor = `--token identifies the leader by its fencing token. --token defaults to CONCH_TOKEN under conch elect
+NAME, and to the current leader's token otherwise. The command fails if the token is stale, so it
+never affects a later leader by mistake.`
 
 // forLeader is a command that acts for the leader of an election.
 type forLeader struct {
@@ -184,12 +185,12 @@ func electionsResign() *cobra.Command {
 	f := forLeader{op: "resign", did: "resigned"}
 	c := &cobra.Command{
 		Use: "resign NAME", Short: "End the current term, so that the next candidate is elected",
-		Long: `The leader is notified. If it ignores the notification, only the fencing token stops it. The history
-records the term as released if a command under conch elect resigns its own leadership, and as broken
-otherwise.
+		Long: `The leader is notified. If the leader keeps working, only resources that check the fencing token are
+protected. The history shows "released" if the leader's own command resigned, and "broken" if anyone
+else ended the term.
 
-If the last leader has ended but its --at-least still blocks the election, pass its token with --token
-to end that time.
+If a former leader's --at-least time still delays the next election, cancel the delay by passing that
+leader's token as --token.
 
 ` + actsFor,
 		Example: `  conch elections resign primary --reason "maintenance of host a"`,
@@ -225,11 +226,11 @@ func electionsTransfer() *cobra.Command {
 	c := &cobra.Command{
 		Use: "transfer NAME --to CANDIDATE", Short: "Transfer the leadership to a waiting candidate",
 		Long: `Makes CANDIDATE the leader, regardless of its queue position. The transfer is atomic, so observers see
-one change. CANDIDATE is the session ID of a waiting candidate, or a value that exactly one candidate
-has. If no candidate matches, nothing changes.
+one change. CANDIDATE is the session ID of a waiting candidate, or its --value if that value is
+unique. If no candidate matches, nothing changes.
 
-If the current leader has a lock delay, the election has no leader until the delay ends. CANDIDATE is
-then elected if it is still waiting.
+If the current leader has a lock delay, the election has no leader until the delay ends. After the
+delay, CANDIDATE is elected if it is still waiting.
 
 ` + actsFor,
 		Example: `  conch elections show primary       # list the candidates

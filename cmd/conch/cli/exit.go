@@ -29,7 +29,7 @@ var exitCodes = []struct{ code, meaning string }{
 	{fmt.Sprint(exitNoCluster), "the cluster is unreachable or has no leader (quorum is lost)"},
 	{fmt.Sprint(run.ExitLost), "the lock or leadership was lost while the command ran"},
 	{fmt.Sprint(exitNotAcquired), "not acquired: lock held by another client, --wait timed out, or deadlock (-E sets another code)"},
-	{fmt.Sprint(exitMustNotRun), "conch serve must not restart: the node was removed, or its version is too old"},
+	{fmt.Sprint(exitMustNotRun), "do not restart conch serve: node removed, binary too old, or data diverged or from another cluster"},
 	{"126", "the command is not executable"},
 	{"127", "the command was not found"},
 	{"128+n", "signal n killed the command, or interrupted the wait"},

@@ -42,7 +42,7 @@ func (g *globals) add(flags *pflag.FlagSet) {
 	flags.StringVar(&g.cert, "cert", "", "TLS certificate `FILE`; requires --key")
 	flags.StringVar(&g.key, "key", "", "private key `FILE` for --cert")
 	flags.StringVar(&g.credential, "credential-file", "", "`FILE` that contains the access token")
-	flags.BoolVar(&g.insecure, "insecure", false, "allow a node to serve other machines without authentication, and a client to send its access token without TLS")
+	flags.BoolVar(&g.insecure, "insecure", false, "clients: allow sending the access token without TLS; nodes: hide the warning that authentication is disabled")
 	flags.StringVar(&g.cell, "cell", defaultCell, "`NAME` of the cell, an independent Raft group in the cluster")
 }
 

@@ -36,15 +36,15 @@ func importEtcd() *cobra.Command {
 		Long: `Copies all keys from an etcd cluster, without modifying that cluster. Keys with a lease are skipped,
 because their owners recreate them. Revision numbers are not preserved.
 
-Running the import again copies the keys again, and deletes the keys that were deleted in etcd since.
-It does not delete keys that etcd never had, or whose value was changed in Conch.
+A repeated import copies all keys again, and deletes the keys that etcd's history shows as deleted.
+Keys that were created or changed in Conch are deleted only with --delete.
 
 With --follow, the import keeps copying changes. To migrate:
 
   1. Start the import with --follow.
   2. Stop the applications that write to etcd.
   3. Interrupt the import. It copies the remaining changes and confirms that it is complete.
-     It fails if etcd is unreachable at that point.
+     etcd must still be reachable for this step.
   4. Start the applications with the address of Conch.
 
 --dry-run writes nothing, and reports keys that exceed Conch's size limits.`,

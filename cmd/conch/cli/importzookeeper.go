@@ -41,7 +41,7 @@ With --follow, the import keeps copying changes. To migrate:
   1. Start the import with --follow.
   2. Stop the applications that write to ZooKeeper.
   3. Interrupt the import. It copies the remaining changes and confirms that it is complete.
-     It fails if ZooKeeper is unreachable.
+     ZooKeeper must still be reachable for this step.
   4. Start the applications with the address of Conch.
 
 --dry-run writes nothing, and reports znodes that exceed Conch's size limits.`,

@@ -198,7 +198,7 @@ func kvDel() *cobra.Command {
 func kvCompact() *cobra.Command {
 	return &cobra.Command{
 		Use: "compact [REVISION]", Short: "Discard history up to a revision (default: the current revision)",
-		Long:    "Discards the history of keys, locks and elections up to REVISION. Their current state is kept.",
+		Long:    "Discards the history of keys, locks and elections up to REVISION. Current data is not affected.",
 		Example: "  conch kv compact 1000",
 		Args:    between(0, "REVISION"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {

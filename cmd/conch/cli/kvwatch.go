@@ -23,14 +23,14 @@ func kvWatch() *cobra.Command {
 With CMD, conch instead runs CMD once per change, one at a time, with these environment variables:
 
   CONCH_EVENT       put or delete
-  CONCH_KEY         the key; unset if it has a NUL byte
+  CONCH_KEY         the changed key; unset if it has a NUL byte (--key is passed as CONCH_TLS_KEY)
   CONCH_VALUE       the new value of a put; unset if it has a NUL byte or exceeds 64 KiB
   CONCH_PREV_VALUE  with --prev, the previous value, if there was one; same limits as CONCH_VALUE
   CONCH_REVISION    the revision of the change
   CONCH_ENDPOINTS   the cluster's addresses, for conch commands that CMD runs
 
-If CMD fails, the watch ends with the exit code of CMD, and prints the revision of that change. Resume
-with --from-revision. Signals are forwarded to CMD while it runs.`,
+If CMD fails, conch prints the revision that CMD was handling, and exits with the exit code of CMD. To
+resume the watch, pass that revision as --from-revision. Signals are forwarded to CMD while it runs.`,
 		Example: `  conch kv watch config/ --prefix
   conch kv watch config/limit -- sh -c 'echo "limit is now $CONCH_VALUE"'
   conch kv watch jobs/ --prefix --no-delete --from-revision 4711 -- ./handle.sh`,

@@ -26,11 +26,11 @@ func lockCommand() *cobra.Command {
 		Use:   "lock NAME [flags] [-- CMD ARG…]",
 		Short: "Run a command while holding a lock",
 		Long: `Waits for the lock NAME, runs CMD, and releases the lock when CMD exits. During a long wait, conch
-reports the holder and the queue position. It keeps waiting through a cluster outage, and rejoins the
-queue if its session expires. Only the first connection must succeed within --timeout.
+reports the holder and the queue position. Conch keeps waiting through a cluster outage, and rejoins
+the queue if its session expires. --timeout applies only to the first connection to the cluster.
 
-The exit code is that of CMD (128+n if signal n killed it), 75 if the lock was not acquired, and 70
-if the lock was lost.
+Conch returns the exit code of CMD, or 128+n if signal n killed CMD. The exit code is 75 if the lock
+was not acquired, and 70 if the lock was lost.
 
 CMD gets these environment variables:
 
@@ -38,15 +38,20 @@ CMD gets these environment variables:
   CONCH_TOKEN               the fencing token
   CONCH_SESSION             the holder's session ID
   CONCH_ENDPOINTS           the cluster's addresses, for conch commands that CMD runs
-  CONCH_PREDECESSOR_ENDED   how the previous holder lost or released the lock: released, expired,
-                            closed, ended or broken; unset if there was no previous holder
+  CONCH_PREDECESSOR_ENDED   why the previous holder's lock ended: released, expired (session TTL),
+                            closed (session, by its client), ended (session, by an operator) or
+                            broken (by an operator); unset if there was no previous holder
   CONCH_PREDECESSOR_TOKEN   the previous holder's fencing token
   CONCH_PREDECESSOR_REASON  the reason, if an operator took the lock from the previous holder
-  CONCH_PREDECESSOR_BY      that operator's name
+  CONCH_PREDECESSOR_BY      the name of the operator who took the lock
   CONCH_PREDECESSOR_VALUE   the value that the previous holder left, if any
 
+Connection settings are also passed on: CONCH_CELL, CONCH_CACERT, CONCH_CERT, CONCH_TLS_KEY (for
+--key) and CONCH_CREDENTIAL_FILE.
+
 Send CONCH_TOKEN with each write to the protected resource. The resource should reject a token that is
-lower than the highest token it has seen. This stops a holder that was paused and resumes too late.
+lower than the highest token it has seen. The token check stops a paused holder from writing after it
+has lost the lock.
 
 With --or, conch acquires whichever lock is free first, and CONCH_LOCK names that lock. A nested
 conch lock that would deadlock fails with exit code 75, and lists the locks in the cycle.
@@ -54,16 +59,15 @@ conch lock that would deadlock fails with exit code 75, and lists the locks in t
 ` + endOfCommand + `
 
 Without CMD, conch prints NAME and TOKEN, and holds the lock until it is interrupted or its parent
-process exits. The parent's exit is ignored if SIGHUP is ignored (as under nohup) or the parent is
-PID 1.
+process exits. Under nohup (SIGHUP ignored), or if the parent is PID 1, conch keeps the lock after the
+parent exits.
 
---at-least delays the next holder until that long after this one acquired the lock, even if CMD exits
-sooner. This keeps a short job from running again on a machine whose clock is behind. --at-most
-revokes the lock after that time, and stops CMD.
+--at-least sets a minimum hold time, which applies even if CMD exits sooner. Use --at-least to keep a
+short job from running again on a machine whose clock is behind. --at-most sets a maximum hold time,
+after which the lock is revoked and CMD is stopped.
 
-In a crontab, use --try -E 0 --quiet. A lock that is held elsewhere then causes no mail and exit
-code 0. A non-zero exit code means that CMD failed, the lock was lost (70), or the cluster was
-unreachable (69).`,
+To run a cron job once per period across machines, use conch once. To skip a run only while the lock
+is held, use --try -E 0 --quiet: a skipped run prints nothing and exits with code 0.`,
 		Example: `  conch lock backup -- ./backup.sh /srv
   conch lock backup --try --at-least 1m -E 0 --quiet -- ./backup.sh || echo "backup: exit code $?"   # in a crontab
   conch lock report --wait 30s --ttl 5s -- make report
@@ -90,10 +94,10 @@ unreachable (69).`,
 	f.IntVar(&r.Permits, "permits", 0, "acquire `N` permits of a semaphore; requires --capacity")
 	f.IntVar(&r.Capacity, "capacity", 0, "total permits of the semaphore")
 	f.StringArrayVar(&r.and, "and", nil, "also acquire the lock `NAME`, atomically with the others (repeatable)")
-	f.StringArrayVar(&r.or, "or", nil, "acquire the lock `NAME` instead if it is free first (repeatable)")
+	f.StringArrayVar(&r.or, "or", nil, "alternative lock `NAME`; conch acquires whichever lock is free first (repeatable)")
 	f.DurationVar(&r.AtLeast, "at-least", 0, atLeastUsage)
 	r.flags(c, "lock")
-	f.IntVarP(&r.Conflict, "conflict-exit-code", "E", exitNotAcquired, "exit code `N` if the lock was not acquired")
+	f.IntVarP(&r.Conflict, "conflict-exit-code", "E", exitNotAcquired, "exit with code `N` if the lock was not acquired")
 	f.SetInterspersed(true)
 	return c
 }

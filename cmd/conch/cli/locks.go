@@ -46,11 +46,12 @@ func locksBreak() *cobra.Command {
 		Use: "break NAME --token T --reason TEXT", Short: "Release a lock by force", SuggestFor: []string{"unlock", "release"},
 		Long: `Takes the lock NAME from the holder with the fencing token T, and grants it to the next waiter. The
 command fails if T is not a current token, so it never breaks a later holder's lock by mistake. The
-holder is notified. If it ignores the notification, only the fencing token stops it.
+holder is notified. If the holder keeps working, only resources that check the fencing token are
+protected.
 
-If the last holder is gone but its --at-least still blocks the lock, breaking that holder's token ends
-the wait. conch locks show NAME prints it as the newest token. A break never shortens a lock delay,
-because the holder may still be running.`,
+To cancel the remaining minimum hold time (--at-least) of a released lock, break the lock with its
+last holder's token. conch locks show NAME prints the last holder's token as the newest token.
+Breaking a lock never shortens its lock delay, because the holder may still be running.`,
 		Example: `  conch locks break backup --token 91 --reason "host a is gone"`,
 		Args:    nameAnd(),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {

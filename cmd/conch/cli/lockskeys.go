@@ -24,8 +24,8 @@ NAME/SESSION, and the client with the oldest key is the holder or leader.
 Also lists the locks that ZooKeeper recipes build from ephemeral sequential znodes. The ZooKeeper lock
 /a/b appears as zk/a/b/.
 
-Both kinds are independent of the native locks in conch locks ls, even if the names are equal. To
-force a release, end the holder's session with conch sessions end ID.`,
+Holding an etcd or ZooKeeper lock does not block the native Conch lock of the same name. To force a
+release, end the holder's session with conch sessions end ID.`,
 		Example: "  conch locks keys\n  conch locks keys jobs/ -o json",
 		Args:    between(0, "PREFIX"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {

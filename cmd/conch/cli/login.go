@@ -29,8 +29,8 @@ Later commands with the same --endpoints and --cell use that token, unless --cre
 The login expires after one hour without use, or with conch logout.
 
 --sso logs in through an OpenID Connect provider, in a browser on this machine. Add --code to log in
-from another device. If the cluster has several providers, choose one: conch login --sso NAME. The
-login lasts as long as the provider renews it.`,
+from another device. If the cluster has several providers, choose one: conch login --sso NAME. A
+single sign-on login lasts as long as the provider keeps renewing its token.`,
 		Example: "  conch login ann\n  conch login --sso\n  conch auth whoami",
 		Args: func(c *cobra.Command, args []string) error {
 			if other && len(args) == 0 {

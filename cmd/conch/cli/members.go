@@ -25,9 +25,9 @@ func membersLsCommand() *cobra.Command {
 }
 
 const growHelp = `
-The new node must already be running with an empty data directory. It joins as a learner (a non-voting
-member), receives the data while the cluster keeps serving, and becomes a voter once it catches up.
-The command waits for that. Interrupting the command does not cancel the change.`
+The new node must already be running with an empty data directory. The node joins as a learner (a
+non-voting member), and becomes a voter once it has received the data. The command waits until the
+node is a voter. Interrupting the command does not cancel the change.`
 
 func membersAddCommand() *cobra.Command {
 	var learner bool
@@ -48,7 +48,7 @@ func membersAddCommand() *cobra.Command {
 			}}.make(ctx, a)
 		}),
 	}
-	c.Flags().BoolVar(&learner, "learner", false, "keep the node a learner until conch members promote; it replicates the default cell, and can host other cells")
+	c.Flags().BoolVar(&learner, "learner", false, "keep the node non-voting in the default cell until conch members promote; it can still host other cells")
 	return c
 }
 
@@ -81,8 +81,8 @@ func membersRemoveCommand() *cobra.Command {
 		Long: `The removed node stops with exit code 78, and its data directory cannot be used again. To bring the
 node back, start it with an empty data directory and run conch members add.
 
-The removal is rejected if the remaining reachable nodes would not form a quorum. It is also rejected
-if the node hosts other cells: run conch members drain first.`,
+The removal is rejected if the remaining reachable nodes would not form a quorum. If the node hosts
+cells besides the default cell, run conch members drain first.`,
 		Example: "  conch members remove n4",
 		Args:    exactly("NAME"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
@@ -91,7 +91,7 @@ if the node hosts other cells: run conch members drain first.`,
 			}}.make(ctx, a)
 		}),
 	}
-	c.Flags().BoolVar(&force, "force", false, "remove the node even if one more failure would then lose quorum")
+	c.Flags().BoolVar(&force, "force", false, "remove the node even if the remaining cluster could not survive another node failure")
 	return c
 }
 

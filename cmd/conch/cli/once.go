@@ -35,25 +35,26 @@ func onceCommand() *cobra.Command {
   30 2 * * *   conch once backup --every 24h --at 02:30 --quiet -- ./backup.sh
 
 In each period, exactly one call for NAME runs CMD, even if the machines' clocks differ by a minute.
-The other calls exit immediately with code 0 (see -E). If the previous period's command is still
-running, calls wait for it, for at most one period.
+All other calls in the period exit immediately with code 0 (see -E). If the previous period's command
+is still running, a new call waits for it for up to one period.
 
 Use the same --every and --at on all machines. Periods of up to one hour are aligned to --at in UTC:
 with --every 1h --at 00:15, each period starts at a quarter past the hour. Longer periods use the
 caller's local time: days start at --at, and weeks start on Monday at --at. Daylight saving time
-neither skips nor repeats a day. Machines in different time zones still start at most one run per
-period length; set TZ (such as TZ=Europe/Rome) to give them the same day boundaries.
+neither skips nor repeats a day. Set the same TZ (such as TZ=Europe/Rome) on all machines. Different
+time zones can cause one extra run of a daily job per week.
 
-A run counts as soon as it starts, so by default a failed or crashed run is not repeated. With
---retry, CMD is restarted on any calling machine until it exits with code 0 or the period ends. The
-other calls then wait instead of exiting, and the backoff between attempts grows to 5 minutes. A
-successful run may be repeated if its machine was disconnected from the cluster when it finished.
+By default, a run that fails or crashes is not repeated in the same period. With --retry, CMD is
+restarted on any calling machine until it exits with code 0 or the period ends. Calls with --retry
+wait while another machine runs CMD, so that they can take over if it fails. The delay between retries
+grows to at most 5 minutes. --retry may repeat a successful run if the machine loses its connection
+before it records the success.
 
 CMD runs under the lock NAME, with the same signal handling and environment variables as in
 conch lock. CONCH_PERIOD contains the start time of the period.
 
-The key once/NAME stores a job's history. To remove a job, delete its crontab line and that key.
-With --every, the word after once is always a job name, even if it is ls, run or status.`,
+The key once/NAME stores a job's history. To remove a job, delete its crontab line and its history
+key. A job may be named ls, run or status: with --every, these words are not read as subcommands.`,
 		Example: `  conch once backup --every 24h --at 02:30 --quiet -- ./backup.sh || echo "backup: exit code $?"
   conch once report --every 1h --retry -- ./report.sh   # retry until it succeeds
   conch once ls`,
@@ -62,10 +63,10 @@ With --every, the word after once is always a job name, even if it is ls, run or
 	}
 	f := c.Flags()
 	f.DurationVar(&r.Schedule.Every, "every", 0, "length of the period, from 1s to 366d")
-	f.StringVar(&r.at, "at", "00:00", "time of day `HH:MM` at which each period starts; shorter periods are aligned to it")
+	f.StringVar(&r.at, "at", "00:00", "time of day `HH:MM` at which a period starts; periods shorter than a day are aligned to this time")
 	f.BoolVar(&r.Retry, "retry", false, "rerun CMD until it succeeds or the period ends")
 	r.lockFlags(c)
-	f.IntVarP(&r.Skipped, "conflict-exit-code", "E", exitDone, "exit code `N` if the job already ran in this period")
+	f.IntVarP(&r.Skipped, "conflict-exit-code", "E", exitDone, "exit with code `N` if the job already ran in this period")
 	c.AddCommand(onceStatus(), onceLs(), onceRun())
 	return c
 }
@@ -92,9 +93,9 @@ func onceRun() *cobra.Command {
 	r := &onceRequest{Job: run.Job{Extra: true}, at: "00:00"}
 	c := &cobra.Command{
 		Use: "run NAME [flags] -- CMD ARG…", Short: "Run a job now, even if it already ran in this period",
-		Long: `Use this to repeat a failed run or make up for a missed one. If the job has not run in this period
-yet, this counts as the period's run. The next period is not affected. If the job is currently
-running, the command waits for that run to finish.`,
+		Long: `Use this command to repeat a failed run or make up for a missed run. If the job has not run in this
+period yet, the manual run replaces the scheduled run. The next period is not affected. If the job is
+currently running, the command waits for that run to finish.`,
 		Example: "  conch once run backup -- ./backup.sh",
 		Args:    nameAndCommand,
 		RunE:    action(r.run),
@@ -204,8 +205,8 @@ func onceStatus() *cobra.Command {
 func onceLs() *cobra.Command {
 	return &cobra.Command{
 		Use: "ls [PREFIX]", Short: "List jobs with their last run, next period, failures and missed periods",
-		Long: `Lists the jobs of conch once and sdk/gocron. FAILED counts runs that failed or lost their lock, and
-MISSED counts periods without a run. Both cover the last 50 periods.`,
+		Long: `Lists the jobs run by conch once or by the Go package sdk/gocron. FAILED counts runs that failed or
+lost their lock, and MISSED counts periods without a run. Both columns cover the last 50 periods.`,
 		Example: "  conch once ls\n  conch once ls -o json | jq -r '.jobs[] | select(.missed > 0).name'",
 		Args:    between(0, "PREFIX"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {

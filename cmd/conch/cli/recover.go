@@ -20,21 +20,21 @@ func membersRecoverCommand() *cobra.Command {
 	cfg, look := coordinator.RestoreConfig{}, false
 	c := &cobra.Command{
 		Use: "recover", Short: "Recover the cluster from one node after permanent quorum loss",
-		Long: `Recover turns a stopped node into a single-node cluster with that node's data. Use it only when a
+		Long: `Turns a stopped node into a single-node cluster with that node's data. Use this command only when a
 majority of the nodes have permanently lost their data. While the cluster has a quorum, use conch
-members replace, which loses nothing. The data directory is found as for conch serve: in
-CONCH_DATA_DIR, or in the configuration file (CONCH_CONFIG or /etc/conch.toml).
+members replace, which loses nothing. The data directory is taken from --data-dir, CONCH_DATA_DIR, or
+the configuration file (CONCH_CONFIG or /etc/conch.toml).
 
-Writes that the lost nodes acknowledged but this node had not received are lost. If several nodes
-survive, choose the node with the highest term, then the highest index; --dry-run shows both. Its
-data is newer than any backup.
+Writes that had not reached this node are lost, even if they were acknowledged. If several nodes
+survive, choose the node with the highest Raft term, or on a tie the highest index (see --dry-run).
 
-As after conch snapshot restore, all sessions end, and a lock that was held cannot be acquired for
-its holder's TTL plus its lock delay. New fencing tokens are larger than all earlier ones. The old
-data is kept in the subdirectory before-recovery.
+Recovery ends all sessions. A lock that was held stays unavailable for its holder's TTL plus the lock
+delay. If the clocks are correct, new fencing tokens are higher than all earlier tokens. The old data
+is kept in the subdirectory before-recovery.
 
-In a cluster with several cells, only the default cell is recovered, and the node may be a learner.
-Its other cells are unchanged. The other nodes keep their data and remain members, as learners.`,
+In a cluster with several cells, only the default cell is recovered; the other cells are unchanged.
+You can recover from a learner (a non-voting member). All other nodes keep their data and become
+learners.`,
 		Example: `  conch members recover --data-dir /var/lib/conch --dry-run
   conch members recover --data-dir /var/lib/conch`,
 		Args: exactly(),

@@ -11,7 +11,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-const atLeastUsage = "minimum time until the next holder or leader, even if CMD exits sooner (at most 1h)"
+const atLeastUsage = "block other clients for at least this long after acquiring, even if CMD exits sooner (at most 1h)"
 
 const defaultStale = 5 * time.Minute
 
@@ -20,22 +20,21 @@ const endOfCommand = `Signals are forwarded to CMD's process group. In a termina
 Ctrl-C, prompts and pagers work as usual. If the lock is lost, CMD and all its child processes get
 SIGTERM immediately, and SIGKILL after --kill-after.
 
-After a lost lock, the cluster waits for the lock delay before it grants the lock again, so that CMD
-has time to stop. The default --lock-delay is --kill-after plus 0.5s. A crashed holder is therefore
-replaced after --ttl plus the lock delay. With a shorter --lock-delay, SIGKILL is sent 0.5s before the
-delay ends. With --lock-delay 0, failover is fastest, but CMD has no time to clean up. It may then
-briefly overlap with the next command after an operator breaks the lock or after a preemption.
+When a holder loses the lock, the cluster waits for the lock delay (--lock-delay) before granting the
+lock again, so that CMD has time to stop. A crashed holder is replaced after --ttl plus the lock
+delay. If --lock-delay is shorter than its default, CMD gets SIGKILL earlier: 0.5s before the delay
+ends. With --lock-delay 0, failover is fastest, but CMD has no time to clean up. Without a delay, CMD
+may briefly overlap with the next holder's command if an operator breaks the lock.
 
-Two commands can still overlap in these cases, which only the fencing token protects against:
+In the following cases two holders can run at once, and only the fencing token protects the resource:
 
   - The holder's machine was paused.
-  - Both conch and its supervising (guard) process were suspended.
+  - Both conch and the helper process that it starts to watch CMD were suspended.
   - The holder was disconnected when its lock was broken or its session was ended.
 
-Conch cannot stop processes that it has no permission to signal (such as those started by sudo), or
-work that a daemon runs (such as docker run or systemd-run). After a lost lock, conch reports these
-processes until they exit. It recognizes a daemon's processes by their CONCH_ environment variables,
-so pass all of those variables on.
+Conch cannot stop processes that run as another user (sudo) or under a daemon (docker run,
+systemd-run). If the lock is lost, conch reports the surviving processes until they exit. Pass all
+CONCH_ environment variables to processes under a daemon, so that conch can find them.
 
 Background processes that CMD leaves behind are stopped one second after CMD exits (see --leftovers).`
 
@@ -56,11 +55,11 @@ type request struct {
 func (r *request) flags(c *cobra.Command, held string) {
 	f := c.Flags()
 	f.DurationVar(&r.AtMost, "at-most", 0, "give up the "+held+" and stop CMD after this time, at most 8760h (default: no limit)")
-	f.StringArrayVar(&r.labels, "label", nil, "add the label `KEY=VALUE`, which other clients can see; host, pid, user and cmd are set automatically (repeatable)")
+	f.StringArrayVar(&r.labels, "label", nil, "add a `KEY=VALUE` label that other clients can see (repeatable); host, pid, user and cmd are set automatically")
 	f.BoolVar(&r.showArgs, "show-args", false, "include the arguments of CMD in the cmd label")
 	f.Bool("quiet", false, "suppress conch's own messages on standard error; check the exit code instead")
 	f.DurationVar(&r.KillAfter, "kill-after", 5*time.Second, "time between SIGTERM and SIGKILL when the "+held+" is lost")
-	f.StringVar(&r.leftovers, "leftovers", "end", "`end|wait|leave` for processes that CMD leaves behind: stop them after 1s, keep the "+held+" until they exit, or leave them running")
+	f.StringVar(&r.leftovers, "leftovers", "end", "`ACTION` for processes that outlive CMD: end (stop them after 1s), wait (keep the "+held+" until they exit) or leave")
 	f.Var(&r.Contention, "on-contention", "send this `SIGNAL` (such as USR1 or TERM) to CMD when another client waits for the "+held)
 	f.StringVar(&r.WatchFile, "watch-file", "", "treat CMD as hung, and stop it, if `FILE` is not modified within --stale")
 	f.DurationVar(&r.Stale, "stale", defaultStale, "maximum time between modifications of --watch-file")

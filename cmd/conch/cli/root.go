@@ -27,14 +27,16 @@ func (a *App) root() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "conch",
 		Short: "A distributed lock and leader-election service",
-		Long: `Locks are granted in request order. Each grant has a higher fencing token than the previous one, so
-the protected resource can reject writes from a stale holder.
+		Long: `Locks are granted in request order. Each new holder gets a higher fencing token than the previous
+holder, so the protected resource can reject writes from a stale holder.
 
 Results go to standard output, and messages to standard error. Every flag has an environment variable,
-such as CONCH_ENDPOINTS for --endpoints. The help of a flag shows the variable if its name differs.
+such as CONCH_ENDPOINTS for --endpoints. If a variable does not follow this pattern, the flag's help
+names it.
 
-Write durations as 500ms, 30s, 1h30m or 2d, and separate list items with commas. Put an argument that
-starts with - after --, unless it is a number. Every ls command also accepts the name list.` + exitCodesHelp(),
+Write durations as 500ms, 30s, 1h30m or 2d, and separate list items with commas. To pass an argument
+that starts with a dash, put "--" before it; negative numbers do not need this. "list" is an alias for
+"ls".` + exitCodesHelp(),
 		Example: `  conch dev
   conch lock backup -- ./backup.sh
   conch elect primary -- ./serve

@@ -21,26 +21,26 @@ func serveCommand() *cobra.Command {
 	cluster, file := "", ""
 	c := &cobra.Command{
 		Use: "serve", Short: "Run one node of a cluster",
-		Long: `Runs one node until SIGINT or SIGTERM. On shutdown, the node first transfers the Raft leadership. It
-prints "ready CLIENT-ADDRESS" on standard output when it is serving, and logs to standard error. It
-keeps running when its terminal or output is closed, even without nohup.
+		Long: `Runs one node until SIGINT or SIGTERM. A Raft leader transfers its leadership before shutdown. The
+node prints "ready CLIENT-ADDRESS" on standard output when it is serving, and logs to standard error.
+The node keeps running when its terminal or output is closed, even without nohup.
 
 A single node needs only --data-dir. In a larger cluster, each node needs a unique --name and the same
 --initial-cluster.
 
-The cluster bootstraps once all nodes in --initial-cluster are running with the same list. Until then,
-a node is not ready, and both its log and GET /readyz show what it is waiting for. After bootstrap,
-the node ignores the list and uses the membership stored in its data directory.
+The cluster bootstraps once all nodes in --initial-cluster are running with the same list. Before
+bootstrap, a node's log and GET /readyz show what the node is waiting for. After bootstrap, the
+membership is stored in the data directory, and --initial-cluster is used only to look up addresses.
 
 --cert, --key and --cacert enable TLS on the client and peer ports. Nodes authenticate each other with
-mTLS. Client certificates are optional, and identify the client. Use --peer-cert, --peer-key and
---peer-cacert for separate certificates on the peer port.
+mTLS. Clients may also authenticate with a certificate. Use --peer-cert, --peer-key and --peer-cacert
+for separate certificates on the peer port.
 
-Certificates are reloaded when their files change. SIGHUP reloads them immediately, and also reloads
-log-level from the configuration file.
+Certificates are reloaded when their files change. SIGHUP immediately reloads the certificates, and
+the log-level setting in the configuration file.
 
-Flags override environment variables, which override the TOML file given by --config. The keys in that
-file are the flag names.`,
+Flags override environment variables, which override the TOML file given by --config. The TOML keys
+are the flag names.`,
 		Example: `  conch serve --data-dir /var/lib/conch
   conch serve --name n1 --data-dir /var/lib/conch \
     --listen-client 10.0.0.1:7654 --listen-peer 10.0.0.1:7754 \
@@ -65,7 +65,7 @@ file are the flag names.`,
 	f.StringSliceVar(&s.FoundWithout, config.KeyBootstrapWithout, nil, "bootstrap without waiting for the node `NAME` of --initial-cluster; use only if that node is permanently lost")
 	foundWithout := f.StringSlice(config.KeyFoundWithout, nil, "")
 	hideAlias(f, config.KeyFoundWithout, config.KeyBootstrapWithout)
-	f.BoolVar(&s.Join, config.KeyJoin, false, "join an existing cluster instead of bootstrapping; wait for conch members add")
+	f.BoolVar(&s.Join, config.KeyJoin, false, "join an existing cluster instead of bootstrapping; the node waits until you run conch members add")
 	f.BoolVar(&s.Rejoin, config.KeyRejoin, false, "if the data directory is empty, automatically join the cluster in --initial-cluster, as a new or replacement member")
 	f.IntVar(&s.MaxLevel, config.KeyMaxLevel, 0, "during an upgrade, stay at feature level `N` so that a rollback remains possible (default: advance once all nodes are upgraded)")
 	settingsFlags(f, &s.Settings, " (bootstrap only; change it later with conch settings)")
@@ -116,7 +116,7 @@ func doorFlags(f *pflag.FlagSet, d *config.Doors) {
 
 const allowOriginUsage = "allow cross-origin (CORS) requests from this `ORIGIN`, such as https://app.example; * allows all"
 
-const allowHostUsage = "additional host `NAME` under which browsers may reach this server; other clients may use any name"
+const allowHostUsage = "also accept this host `NAME` in HTTP requests; without TLS, browsers and unauthenticated GET requests need it"
 
 // serve runs one node until a signal stops it.
 func (a *App) serve(ctx context.Context, s config.Serve, settings *settingsFile) error {

@@ -21,7 +21,7 @@ func sessionsCommand() *cobra.Command {
 			return list(ctx, a, "sessions", ask, entries, a.results().JSON, a.results().Sessions)
 		}),
 	}
-	ls.Flags().StringVar(&owner, "owner", "", "list only the sessions of this `IDENTITY`; listing your own requires no permission")
+	ls.Flags().StringVar(&owner, "owner", "", "list only the sessions of this `IDENTITY`; you need no permission to list your own sessions")
 	show := &cobra.Command{
 		Use: "show ID", Short: "Show a session with its locks, elections and keys", Example: "  conch sessions show 17",
 		Args: exactly("ID"),

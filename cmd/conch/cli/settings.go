@@ -15,8 +15,8 @@ func settingsCommand() *cobra.Command {
 	var to sdk.Settings
 	c := &cobra.Command{
 		Use: "settings", Short: "Show or change the storage quota and history retention",
-		Long: `Without flags, shows the current settings. With flags, changes them on all nodes immediately, without
-a restart.
+		Long: `Without flags, shows the current settings. With flags, changes the settings on all nodes immediately,
+without a restart.
 
 When the data reaches the quota, the cluster rejects requests that would add data. History is
 compacted when it exceeds --history-age, --history-revisions or a quarter of the quota.`,

@@ -44,22 +44,22 @@ func snapshotSaveCommand() *cobra.Command {
 	s := snapshotSave{}
 	c := &cobra.Command{
 		Use: "save FILE|DIR|-", Short: "Save a backup of a running cluster",
-		Long: `Save writes a backup of one cell to FILE, or to standard output for -. Any node can serve the
+		Long: `Writes a backup of one cell to FILE, or to standard output if FILE is "-". Any node can serve the
 request. The backup contains every write acknowledged before it started. FILE is replaced only by a
-complete, verified backup, and only its owner can read it.
+complete, verified backup, and is readable only by its owner.
 
-With a directory DIR, each backup is named by its time in UTC, and only the newest --keep backups of
-the cluster are kept. Other files are never removed. With --every, the command runs until it is
-stopped. It reports and retries failures, and warns when a backup is overdue. After a restart it
-continues the schedule.
+With a directory DIR, each backup is named by its time in UTC. --keep limits the number of this
+cluster's backups in DIR; other files are never removed. With --every, the command runs until it is
+stopped. The command reports and retries failed backups, and warns when a backup is overdue. A restart
+of the command does not reset the schedule.
 
 For object storage, use s3://BUCKET/NAME as a file, or s3://BUCKET/PREFIX/ as a directory. Set the
-credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and for S3-compatible storage the URL in
-AWS_ENDPOINT_URL. conch snapshot verify and restore also accept these names.
+credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For S3-compatible storage, also set
+AWS_ENDPOINT_URL. conch snapshot verify and restore also accept s3:// URLs.
 
 If the cluster cannot start, --data-dir reads the data directory of a stopped node without changing
-it. Among several nodes, the latest state has the highest term, then the highest index; conch
-snapshot verify shows both.`,
+it. Among backups from several nodes, the newest has the highest Raft term, or on a tie the highest
+index (see conch snapshot verify).`,
 		Example: `  conch snapshot save /backup/conch.snapshot
   conch snapshot save /backup --every 1h --keep 48
   conch snapshot save s3://backups/conch/ --every 1h --keep 48
@@ -68,7 +68,7 @@ snapshot verify shows both.`,
 		Args: exactly("FILE"),
 	}
 	f := c.Flags()
-	f.BoolVar(&s.stale, "stale", false, "allow a backup without a leader; it may lack the latest writes")
+	f.BoolVar(&s.stale, "stale", false, "save a backup even if the cluster has no leader; the latest writes may be missing")
 	f.DurationVar(&s.every, "every", 0, "keep running, and save a backup at this interval")
 	f.IntVar(&s.keep, "keep", 48, "number of this cluster's backups to keep in DIR")
 	f.StringVar(&s.dataDir, "data-dir", "", "read from the data directory `DIR` of a stopped node")
@@ -215,8 +215,8 @@ func (s snapshotSave) series(ctx context.Context, a *App, series *backup.Series,
 func snapshotVerifyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "verify FILE|-", Short: "Verify a backup and show its contents",
-		Long: `Verify loads a backup as a restore does, and checks its checksums and the consistency of its data. It
-needs no cluster, but as much memory as a node. It reads standard input for -.`,
+		Long: `Loads a backup, and checks its checksums and the consistency of its data. The command runs offline,
+and needs as much memory as a node. If FILE is "-", the backup is read from standard input.`,
 		Example: "  conch snapshot verify /backup/conch.snapshot",
 		Args:    exactly("FILE"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {
@@ -299,7 +299,7 @@ func (a *App) openBackup(ctx context.Context, name string) (in io.ReadCloser, ca
 	return in, name, err
 }
 
-const aboveUsage = "issue fencing tokens larger than `TOKEN`, the highest that any resource has seen"
+const aboveUsage = "start new fencing tokens above `TOKEN`; pass the highest token that your resources have seen"
 
 // checkAbove validates the value of --above.
 func checkAbove(above uint64) error {
@@ -313,22 +313,22 @@ func snapshotRestoreCommand() *cobra.Command {
 	cfg, administrator := coordinator.RestoreConfig{}, ""
 	c := &cobra.Command{
 		Use: "restore FILE|-", Short: "Restore a backup as a new cluster",
-		Long: `Restore creates the data directory for the first node of a new cluster, from a backup in FILE, or on
-standard input for -. It needs no running node. Start that node, then add the other nodes with empty
-data directories: conch members add.
+		Long: `Restores the backup in FILE into the data directory of a new cluster's first node. If FILE is "-", the
+backup is read from standard input. No node needs to be running. After the restore, start the first
+node. Start the other nodes with empty data directories, and add each with conch members add.
 
-Stop all nodes of the old cluster first. They cannot join the new cluster with their old data.
+Stop all nodes of the old cluster first. Old nodes cannot join the new cluster with their old data.
 
   - Keys have the values that they had in the backup. Keys attached to a session are deleted.
   - All sessions end, and all locks are released. A lock that was held in the backup cannot be
     acquired for its holder's TTL plus its lock delay, because the holder may still be running.
-  - If the clocks are correct, new fencing tokens, revisions and session ids are larger than those
-    of the old cluster and of every earlier restore. If a resource has seen a higher token, because
-    a clock was wrong or an earlier restore used --above, pass --above.
+  - If the clocks are correct, new fencing tokens, revisions and session IDs are higher than those
+    of the old cluster and of every earlier restore. If a clock was wrong or an earlier restore used
+    --above, pass the highest token that your resources have seen as --above.
   - Access tokens and passwords revoked after the backup are valid again. --revoke-credentials
-    revokes all of them, and all JWTs issued so far.
-  - Identities blocked after the backup, such as those of client certificates, are accepted again.
-    Block them with --block.`,
+    revokes every access token, password and JWT issued so far.
+  - An identity that was blocked after the backup is no longer blocked. Use --block to block the
+    identity again.`,
 		Example: `  conch snapshot restore /backup/conch.snapshot --data-dir /var/lib/conch --name n1 --peer 10.0.0.1:7754
   ssh backup 'cat conch.snapshot' | conch snapshot restore - --data-dir /var/lib/conch --name n1 --peer 10.0.0.1:7754`,
 		Args: exactly("FILE"),

@@ -11,12 +11,12 @@ import (
 func tokenCommand() *cobra.Command {
 	check := &cobra.Command{
 		Use: "check NAME TOKEN", Short: "Check that a fencing token is current (exit code 0) or stale (exit code 1)",
-		Long: `Checks whether TOKEN belongs to a current holder of the lock NAME. Use it in a script immediately
-before writing to a resource that cannot check fencing tokens itself.
+		Long: `Checks whether TOKEN belongs to a current holder of the lock NAME. Run the check in a script
+immediately before writing to a resource that cannot check fencing tokens itself.
 
-The check reduces the risk but does not remove it: the lock can be lost between the check and the
-write. For full protection, the resource must remember the highest token it has seen, and reject
-lower tokens.`,
+The check cannot prevent every stale write, because the lock can be lost between the check and the
+write. For full protection, the resource must remember the highest token it has seen, and reject lower
+tokens.`,
 		Example: `  conch token check backup "$CONCH_TOKEN" && mv out.tmp out`,
 		Args:    nameAnd("TOKEN"),
 		RunE: action(func(ctx context.Context, a *App, args []string) error {

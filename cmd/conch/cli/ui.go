@@ -18,7 +18,7 @@ func uiCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "ui", Short: "Open the web UI",
 		Long: `Opens the web UI of the first reachable node in --endpoints, and prints its URL. If no browser is
-available, such as over SSH, it only prints the URL. The web UI shows locks with their holders and
+available, such as over SSH, conch only prints the URL. The web UI shows locks with their holders and
 waiters, elections, sessions, nodes and warnings.`,
 		Example: "  conch ui\n  conch ui --endpoints 10.0.0.1:7654 --print",
 		Args:    exactly(),
