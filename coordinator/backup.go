@@ -256,7 +256,7 @@ func (bs *backups) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // that of requests; without it a long response ends
 	ctx, cancel := context.WithTimeoutCause(r.Context(), maxBackupTime,
-		fmt.Errorf("backup timed out after %v: read it faster", maxBackupTime))
+		fmt.Errorf("backup timed out after %v: read it faster, for example over a faster network or to a faster disk", maxBackupTime))
 	defer cancel()
 	reader, _ := CallerOf(ctx)
 	reader.login = bs.senderOf(r)

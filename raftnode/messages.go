@@ -204,7 +204,7 @@ func (c messageCheck) checkMember(from NodeID) error {
 func (c messageCheck) checkAppend(m *raftpb.Message) error {
 	index, term := m.GetIndex(), m.GetLogTerm()
 	if term > m.GetTerm() {
-		return fmt.Errorf("the previous entry has the future term %d", term)
+		return fmt.Errorf("the previous entry has the future term %d, which is later than the message's term", term)
 	}
 	if index > 1<<62 {
 		return fmt.Errorf("the previous index %d is out of range", index)

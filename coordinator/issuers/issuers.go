@@ -78,7 +78,7 @@ func (t *Token) Revoked(before int64) error {
 	case t.Issued.IsZero():
 		return errors.New("the token has no iat claim (issue time), which is required because older tokens are revoked")
 	case t.Issued.Sub(t.verified) > Leeway:
-		return fmt.Errorf("the token's issue time %s is in the future, and older tokens are revoked: correct the issuer's clock", stamp(t.Issued))
+		return fmt.Errorf("cannot check whether the token was revoked: the token's issue time %s is in the future, and older tokens are revoked: correct the issuer's clock", stamp(t.Issued))
 	case issued.UnixMilli() >= before:
 		return nil
 	}

@@ -47,7 +47,7 @@ func (n *contention) watch(c *Call, q *api.WatchContentionRequest) {
 		n.reply(c, (&contended{}).tell(id, waiters, first))
 		return
 	case n.grants[id] == nil && len(n.grants) >= maxContended:
-		n.refuse(c, refusal.New(api.Code_LIMIT_REACHED, "too many holders are watching their queues on this node (limit %d)", len(n.grants)))
+		n.refuse(c, refusal.New(api.Code_LIMIT_REACHED, "cannot notify this holder of waiters: too many holders are watching their queues on this node (limit %d)", len(n.grants)))
 		return
 	}
 	g := &contended{stream: c.Stream}

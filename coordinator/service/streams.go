@@ -94,7 +94,7 @@ func authenticating() handler {
 		needs:   func(any) machine.Access { return machine.Access{} },
 		prepare: func(s *Service, c *Call, q any) (func(), *api.Error) {
 			if c.Stream == nil {
-				return nil, refusal.Invalid("authenticate: only valid on a stream")
+				return nil, refusal.Invalid("authenticate: only valid on a stream, not as a single HTTP request")
 			}
 			next := s.cfg.Secrets.Showing(c.Caller, q.(*api.AuthenticateRequest).GetCredential())
 			return func() { s.streams.authenticate(c, next) }, nil

@@ -55,7 +55,7 @@ func (w *timedWriter) Write(p []byte) (n int, err error) {
 		select {
 		case w.stuck = <-written:
 		case <-time.After(w.patience):
-			w.stuck = fmt.Errorf("the output was not read for %v", w.patience)
+			w.stuck = fmt.Errorf("the process that receives the backup has stalled: the output was not read for %v", w.patience)
 		}
 		if w.stuck == nil {
 			n += len(piece)

@@ -59,7 +59,7 @@ type runner struct {
 // and nothing was started.
 func Run(s Spec) (Result, error) {
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
-		return Result{}, fmt.Errorf("cannot become a child subreaper: %w", err)
+		return Result{}, fmt.Errorf("cannot track the command's child processes: cannot become a child subreaper: %w", err)
 	}
 	r := &runner{spec: s, tty: hasTerminal()}
 	socket, err := r.startGuard()
