@@ -122,7 +122,7 @@ func TestRenewNumbers(t *testing.T) {
 // applied applies commands as one entry of the newest level, and returns the reply to the last one.
 func applied(t *testing.T, m *Machine, millis int64, ops ...Op) Reply {
 	t.Helper()
-	b := (&Header{Level: Newest, Millis: millis}).Append(nil)
+	b := (&Header{Level: Newest, LockRules: true, Millis: millis}).Append(nil)
 	for _, op := range ops {
 		b = Command{Origin: 1, Request: 1, Judged: 1 << 40, Op: op}.Append(b)
 	}
