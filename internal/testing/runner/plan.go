@@ -23,7 +23,7 @@ var withoutRace = append([]string{
 }, slowWithRace...)
 
 // slowWithRace lists the packages that take so long to compile or run with the race detector that only the full tier does it.
-var slowWithRace = []string{"cmd/conch/backup", "cmd/conch/cli", "raftnode", "sdk/fence/internal/sqltest"}
+var slowWithRace = []string{"cmd/conch/backup", "cmd/conch/cli", "raftnode", "sdk", "sdk/fence/internal/sqltest"}
 
 // plan returns the steps of a tier in the order in which they start. Long steps come first, so that
 // the CPUs are busy until the end.
@@ -57,6 +57,7 @@ func ciSteps() []step {
 		// One step runs both linters, because they compile the same test packages. The exceptions have large dependencies.
 		{name: "lint-go", command: makeTargets("vet", "staticcheck", "NO_VET=packaging", "NO_STATICCHECK=examples")},
 		{name: "demo", command: makeTargets("demo", "demo-cut")},
+		goTest("race-sdk", "", []string{"sdk"}, "-race", "-skip=TestOptionPairs|TestBurst"),
 		goTest("race-raftnode", "", []string{"raftnode"}, "-race", "-short", "-skip=TestFailStopAtEveryOperation"),
 		goTest("gocron", "sdk/gocron", []string{"./..."}),
 		goTest("race-wal", "", []string{"raftnode/wal"}, "-race", "-short", "-run=TestPrepared|TestLocked"),
