@@ -83,7 +83,7 @@ func TestRealSockets(t *testing.T) {
 		{name: "tls", server: server, client: &tls.Config{RootCAs: pool}},
 		{name: "unknown authority", server: server, client: &tls.Config{RootCAs: x509.NewCertPool()}, want: "unknown authority"},
 		{name: "tls to a plain port", client: &tls.Config{RootCAs: pool}, want: "TLS is enabled on both sides or on neither"},
-		{name: "plain to a tls port", server: server, want: "greeting"},
+		{name: "plain to a tls port", server: server, want: "handshake"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel() // a refused client tries until the time is up, which is long enough for a slow machine
