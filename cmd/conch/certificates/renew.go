@@ -26,7 +26,7 @@ type Renewed struct {
 }
 
 // ErrNothing is returned by [Renew] for a folder without certificates of its authorities.
-var ErrNothing = errors.New("the directory has no certificate together with its CA key")
+var ErrNothing = errors.New("nothing to renew: the directory must contain a certificate and the key of the CA that signed it")
 
 // Renew makes each certificate in a folder anew that an authority there has signed. It keeps its names and its key, so that
 // only the certificate has to be brought to its node or client, and no secret. lifetime is how long it is valid; 0: as long
