@@ -147,6 +147,8 @@ func (s *Service) Tick() {
 	s.guard(s.contention.sweep)
 	s.guard(func() { s.streams.sweep(now) })
 	s.reads.allowQuestion()
+	index, _ := s.cell.Machine().Applied()
+	s.staleness.noteApplied(now, index)
 	if s.staleness.tick(now, s.cell.Leader() != 0) {
 		s.reads.add(s.staleness.probeDone)
 	}

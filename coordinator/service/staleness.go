@@ -26,6 +26,22 @@ type staleness struct {
 	waitingSince time.Duration // when that probe became due
 	probing      bool          // a probe is in flight
 	stale        bool
+
+	applied   uint64        // index of the last applied entry
+	appliedAt time.Duration // when the node was first seen to have applied it
+}
+
+// noteApplied records the progress of the state machine.
+func (s *staleness) noteApplied(now time.Duration, index uint64) {
+	if index != s.applied {
+		s.applied, s.appliedAt = index, now
+	}
+}
+
+// deadline returns when the node becomes stale unless a read succeeds. A node that still applies entries is overloaded rather
+// than cut off, and evicting its clients would add to the load, so it gets up to twice as long.
+func (s *staleness) deadline() time.Duration {
+	return min(max(s.waitingSince, s.appliedAt), s.waitingSince+StaleAfter) + StaleAfter
 }
 
 // tick marks the node as stale if no probe has succeeded for too long. It reports whether the caller must start a probe,
@@ -37,7 +53,7 @@ func (s *staleness) tick(now time.Duration, hasLeader bool) (probe bool) {
 		}
 		s.waiting, s.waitingSince = true, now
 	}
-	if !s.stale && now-s.waitingSince >= StaleAfter {
+	if !s.stale && now >= s.deadline() {
 		if s.confirmedAt != 0 { // a node that is still starting has no clients to lose
 			s.log.Warn("node is stale: disconnecting watchers and waiters", "unconfirmed_ms", (now - s.waitingSince).Milliseconds())
 		}

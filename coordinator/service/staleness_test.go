@@ -120,3 +120,22 @@ func TestStaleNodeEvictsClients(t *testing.T) {
 		t.Errorf("watch after the recovery: %v", resumed.answer)
 	}
 }
+
+// A node whose reads are slow, but which still applies entries, keeps its clients for twice as long.
+func TestOverloadedNodeBecomesStaleLater(t *testing.T) {
+	for _, c := range []struct{ appliesFor, want time.Duration }{
+		{0, StaleAfter}, {time.Second, time.Second + StaleAfter}, {time.Minute, 2 * StaleAfter},
+	} {
+		var s staleness
+		var now time.Duration
+		for ; ; now += 100 * time.Millisecond {
+			s.noteApplied(now, uint64(min(now, c.appliesFor)))
+			if s.tick(now, false); s.stale {
+				break
+			}
+		}
+		if now != c.want {
+			t.Errorf("a node that applies entries for %v is stale after %v, want %v", c.appliesFor, now, c.want)
+		}
+	}
+}
