@@ -3,8 +3,6 @@ package sdk
 import (
 	"context"
 	"time"
-
-	"github.com/conch-lock/conch/api"
 )
 
 // clockPollInterval is how often the clock is read while there are sessions. Go timers stop while the machine is suspended, but
@@ -29,7 +27,7 @@ func newClient(cfg Config) *Client {
 	calls := &callTable{core: co, conns: conns, admission: newSemaphore(cfg.MaxPending, maxPendingBytes), pending: make(map[uint64]*call)}
 	sessions := &sessionTable{core: co, conns: conns, calls: calls, labels: processLabels(cfg.Name), byID: make(map[SessionID]*Session), startedAt: cfg.Now()}
 	watches := &watchTable{core: co, conns: conns, calls: calls, all: make(map[*watch]struct{}), byRequestID: make(map[uint64]*watch)}
-	conns.dialer = &dialer{core: co, shapes: api.NewShapes(), sessions: sessions, failures: make(map[string]error)}
+	conns.dialer = &dialer{core: co, sessions: sessions, failures: make(map[string]error)}
 	conns.calls, conns.sessions, conns.watches = calls, sessions, watches
 	return &Client{core: co, calls: calls, sessions: sessions, watches: watches, conns: conns, shared: sharedSession{table: sessions}}
 }

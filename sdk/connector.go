@@ -20,6 +20,8 @@ const (
 	leaderMoveDelay    = 500 * time.Millisecond
 	minMoveInterval    = 5 * time.Second
 	failedMoveCooldown = 30 * time.Second
+	// All clients of a cell learn of a new leader at the same time, so they spread their switches over leaderMoveSpread.
+	leaderMoveSpread = 5 * time.Second
 	// credentialRetryTimeout is how long the client keeps reconnecting while the cell rejects its credential, because the
 	// credential may be in the middle of a rotation. After that, the client's watches fail.
 	credentialRetryTimeout = 30 * time.Second
@@ -44,6 +46,7 @@ type connector struct {
 
 	// Only the goroutine of run uses these fields.
 	cooldownUntil   map[string]time.Duration // by endpoint: the client does not switch to that leader before this time
+	startedAt       time.Duration            // when Dial succeeded
 	movedAt         time.Duration            // when the client last switched to the leader
 	failoverTriedAt time.Duration            // when the last unsuccessful attempt to leave the current node ended
 
@@ -61,6 +64,7 @@ func (c *connector) newConn(l *link.Link) *conn {
 // run keeps the client connected until the client is closed. first is the connection that Dial has opened.
 func (c *connector) run(first *link.Link) {
 	defer c.wg.Done()
+	c.startedAt, c.dialer.reconnecting = c.cfg.Now(), true
 	l := c.newConn(first)
 	l.quorum.confirmedAt = c.cfg.Now() // a short-lived client needs no probe; later connections are probed at once
 	var old *conn                      // the connection that the client has just left
@@ -150,10 +154,14 @@ func (c *connector) monitorConn(l *conn, pause *backoff.ExponentialBackOff) *con
 	}
 }
 
-// nextMoveDelay returns how long to wait before switching to the leader. Jitter keeps the clients of a cell from reaching a new
-// leader all at once.
+// nextMoveDelay returns how long to wait before switching to the leader. A client that has just started switches soon, because
+// it does not react to an event that all clients see.
 func (c *connector) nextMoveDelay() time.Duration {
-	d := leaderMoveDelay + rand.N(leaderMoveDelay)
+	spread := leaderMoveSpread
+	if c.cfg.Now()-c.startedAt < leaderMoveDelay {
+		spread = leaderMoveDelay
+	}
+	d := leaderMoveDelay + rand.N(spread)
 	if c.movedAt != 0 {
 		d = max(d, c.movedAt+minMoveInterval-c.cfg.Now())
 	}

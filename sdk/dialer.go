@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -13,20 +14,26 @@ import (
 )
 
 const (
-	// If a connection attempt takes longer than maxDialStagger, the next endpoint is tried in parallel. The delay is at most the
-	// shortest session TTL divided by dialStaggerTTLDivisor.
-	maxDialStagger        = 250 * time.Millisecond
-	dialStaggerTTLDivisor = 8
+	// If a connection attempt takes longer than the stagger delay, the next endpoint is tried in parallel. Dial waits for
+	// dialStagger. A reconnecting client waits for up to reconnectStagger, but never for more than its shortest session TTL
+	// divided by staggerTTLDivisor.
+	dialStagger       = 250 * time.Millisecond
+	reconnectStagger  = DefaultTTL / staggerTTLDivisor
+	staggerTTLDivisor = 8
 )
+
+// messageShapes describes the protocol's messages. It is immutable, so all clients of a process share it.
+var messageShapes = sync.OnceValue(api.NewShapes)
 
 // dialer connects to the nodes of the cell, and remembers why endpoints were unreachable. Its methods lock mu themselves, unless
 // their comment says "Needs mu".
 type dialer struct {
 	*core
-	shapes   *api.Shapes
 	sessions *sessionTable
 
-	lastFailed string // the endpoint whose connection broke last; only the connecting goroutine uses it
+	// Only the connecting goroutine uses these fields.
+	reconnecting bool   // Dial has succeeded
+	lastFailed   string // the endpoint whose connection broke last
 
 	// Guarded by core.mu.
 	leader     string           // the leader's most recently reported endpoint
@@ -46,7 +53,7 @@ func (d *dialer) open(ctx context.Context, endpoint string) (*link.Link, error) 
 		return nil, &credentialError{err}
 	}
 	l, err := link.Handshake(ctx, raw, endpoint, link.HandshakeConfig{
-		TLS: d.cfg.GetTLS(), Cell: d.cfg.Cell, Client: d.cfg.Name, Credential: credential, Shapes: d.shapes,
+		TLS: d.cfg.GetTLS(), Cell: d.cfg.Cell, Client: d.cfg.Name, Credential: credential, Shapes: messageShapes(),
 		ConvertError: func(op string, e *api.Error) error { return errorFromWire(op, "", e) },
 	})
 	if err != nil && ctx.Err() != nil {
@@ -125,7 +132,7 @@ func (d *dialer) dialFirst(parent context.Context, endpoints []string, open func
 		case <-quit:
 		}
 	}
-	stagger := d.staggerDelay()
+	stagger := d.staggerDelay(len(endpoints))
 	next, running := 0, 0
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -179,11 +186,21 @@ func (d *dialer) authErrorLocked() error {
 	return nil
 }
 
-// staggerDelay returns how long to wait for an endpoint before the next endpoint is tried in parallel.
-func (d *dialer) staggerDelay() time.Duration {
+// staggerDelay returns how long to wait for an endpoint before the next one is tried in parallel. An endpoint that refuses the
+// connection causes no wait.
+//
+// When a node dies, all its clients reconnect at once, and the other nodes respond slowly. Early second attempts would add to
+// that load, so a reconnecting client waits longer than Dial does, and for a random time.
+func (d *dialer) staggerDelay(endpoints int) time.Duration {
+	delay := dialStagger
+	if d.reconnecting {
+		// Every endpoint must get its attempt before the timeout.
+		longest := min(reconnectStagger, d.cfg.DialTimeout/time.Duration(endpoints+1))
+		delay = max(delay, longest-rand.N(longest/4+1))
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return min(maxDialStagger, d.sessions.shortestTTL()/dialStaggerTTLDivisor)
+	return min(delay, d.sessions.shortestTTL()/staggerTTLDivisor)
 }
 
 // orderedEndpoints returns the endpoints in the order in which to try them: the leader, the endpoints from a redirect, and the

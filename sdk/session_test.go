@@ -339,7 +339,7 @@ func TestMoveLosesNoSession(t *testing.T) {
 					st.send(&api.Response{Result: &api.Response_Leader{Leader: hint}})
 				}
 			})
-			time.Sleep(5 * time.Second)
+			time.Sleep(leaderMoveSpread + 5*time.Second)
 			if err := s.Err(); err != nil {
 				t.Error(err)
 			}

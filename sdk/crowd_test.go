@@ -1,0 +1,168 @@
+package sdk
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/conch-lock/conch/api"
+)
+
+// dialLog records when clients connect to each endpoint of a fakeCell.
+type dialLog struct {
+	cell  *fakeCell
+	since time.Time
+	times map[string][]time.Duration // guarded by cell.mu
+}
+
+func (l *dialLog) dial(ctx context.Context, endpoint string) (net.Conn, error) {
+	l.cell.with(func() { l.times[endpoint] = append(l.times[endpoint], time.Since(l.since)) })
+	return l.cell.dial(ctx, endpoint)
+}
+
+func (l *dialLog) reset() {
+	l.cell.with(func() { l.since, l.times = time.Now(), map[string][]time.Duration{} })
+}
+
+// of returns the times of the connections to an endpoint since the last reset, in order.
+func (l *dialLog) of(endpoint string) (times []time.Duration) {
+	l.cell.with(func() { times = slices.Clone(l.times[endpoint]) })
+	return times
+}
+
+// withCrowd runs a test in virtual time with n clients. Each has a session and has been connected to n1 for a while.
+func withCrowd(t *testing.T, n int, change func(*Config), test func(f *fakeCell, dials *dialLog, sessions []*Session)) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeCell(t, "n1:1", "n2:1", "n3:1")
+		defer f.wg.Wait()
+		dials := &dialLog{cell: f}
+		dials.reset()
+		cfg := f.config()
+		cfg.Dial = dials.dial
+		if change != nil {
+			change(&cfg)
+		}
+		var sessions []*Session
+		for range n {
+			c, err := Dial(t.Context(), cfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			sessions = append(sessions, open(t, c))
+		}
+		time.Sleep(2 * minStableConnTime)
+		dials.reset()
+		test(f, dials, sessions)
+	})
+}
+
+// kill stops a node: its connections break, and it refuses new ones.
+func (f *fakeCell) kill(endpoint string) {
+	f.with(func() { f.nodes[endpoint].down = true })
+	f.cut(endpoint)
+}
+
+func wantHealthy(t *testing.T, sessions []*Session) {
+	t.Helper()
+	for _, s := range sessions {
+		if s.State() != Healthy {
+			t.Errorf("session %v is %v: %v", s.ID(), s.State(), s.Err())
+		}
+	}
+}
+
+// A node that responds slowly because of the crowd gets one connection from each client, and no other node gets a second one.
+func TestCrowdConnectsOnceToABusyNode(t *testing.T) {
+	withCrowd(t, 50, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
+		f.with(func() { f.nodes["n2:1"].slow = 800 * time.Millisecond })
+		f.kill("n1:1")
+		time.Sleep(DefaultTTL)
+		if busy, other := len(dials.of("n2:1")), len(dials.of("n3:1")); busy != len(sessions) || other != 0 {
+			t.Errorf("%d clients made %d connections to the busy node and %d to the other", len(sessions), busy, other)
+		}
+		wantHealthy(t, sessions)
+	})
+}
+
+func TestSecondAttemptsAreSpreadOut(t *testing.T) {
+	for _, tc := range []struct{ timeout, earliest, latest time.Duration }{
+		{timeout: defaultDialTimeout, earliest: 900 * time.Millisecond, latest: 1250 * time.Millisecond},
+		{timeout: 2 * time.Second, earliest: 375 * time.Millisecond, latest: 500 * time.Millisecond},
+	} {
+		t.Run(fmt.Sprint("dial timeout ", tc.timeout), func(t *testing.T) {
+			withCrowd(t, 50, func(c *Config) { c.DialTimeout = tc.timeout }, func(f *fakeCell, dials *dialLog, sessions []*Session) {
+				f.with(func() { f.nodes["n2:1"].mute = true })
+				f.kill("n1:1")
+				time.Sleep(DefaultTTL)
+				times := dials.of("n3:1")
+				if len(times) != len(sessions) {
+					t.Fatalf("%d of %d clients reached the node that responds", len(times), len(sessions))
+				}
+				if first, last := times[0], times[len(times)-1]; first < tc.earliest || last > tc.latest || last-first < (tc.latest-tc.earliest)/3 {
+					t.Errorf("second attempts from %v to %v, want them spread from %v to %v", first, last, tc.earliest, tc.latest)
+				}
+				wantHealthy(t, sessions)
+			})
+		})
+	}
+}
+
+// Killed nodes refuse connections, so a client loses no time on them.
+func TestFailoverFromKilledNodesIsImmediate(t *testing.T) {
+	withCrowd(t, 1, nil, func(f *fakeCell, dials *dialLog, _ []*Session) {
+		f.kill("n2:1")
+		f.kill("n1:1")
+		synctest.Wait()
+		if times := dials.of("n3:1"); !slices.Equal(times, []time.Duration{0}) {
+			t.Errorf("connections to the last node after %v, want one at once", times)
+		}
+	})
+}
+
+func TestCrowdSpreadsItsMovesToANewLeader(t *testing.T) {
+	withCrowd(t, 100, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
+		f.with(func() { f.nodes["n2:1"].hint = &api.LeaderHint{Node: "n3:1", Endpoint: "n3:1"} })
+		f.kill("n1:1")
+		time.Sleep(DefaultTTL)
+		times := dials.of("n3:1")
+		if len(times) != len(sessions) {
+			t.Fatalf("%d of %d clients moved to the leader", len(times), len(sessions))
+		}
+		for i, third := 0, len(times)/3; i+third < len(times); i++ {
+			if span := times[i+third] - times[i]; span < 500*time.Millisecond {
+				t.Fatalf("a third of the clients moved within %v", span)
+			}
+		}
+		wantHealthy(t, sessions)
+	})
+}
+
+// A new client tries the second endpoint after 250 ms, and is on the leader one second later.
+func TestNewClientDoesNotWaitForTheCrowd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeCell(t, "n1:1", "n2:1", "n3:1")
+		defer f.wg.Wait()
+		f.nodes["n1:1"].mute, f.nodes["n2:1"].hint = true, &api.LeaderHint{Node: "n3:1", Endpoint: "n3:1"}
+		began := time.Now()
+		c, err := Dial(t.Context(), f.config())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if took := time.Since(began); took != 250*time.Millisecond {
+			t.Errorf("Dial took %v", took)
+		}
+		time.Sleep(time.Second)
+		synctest.Wait()
+		f.with(func() {
+			if n := len(f.nodes["n3:1"].streams); n != 1 {
+				t.Errorf("%d connections to the leader", n)
+			}
+		})
+	})
+}
