@@ -31,10 +31,19 @@ type column struct {
 // work is a workload for clients.
 type work func(ctx context.Context, clients []system.Client) ([]table.Sample, error)
 
+// dial connects clients of the recipe, with the leader as their first endpoint.
+func (k column) dial(ctx context.Context, clients int, ttl time.Duration) (*system.Fleet, error) {
+	endpoints, err := system.LeaderFirst(ctx, k.cluster)
+	if err != nil {
+		return nil, err
+	}
+	return k.sys.Dial(ctx, endpoints, k.recipe, clients, ttl)
+}
+
 // with runs a workload with clients of the recipe.
 func (k column) with(ctx context.Context, kind string, clients int, do work) {
 	k.c.workload(ctx, kind, k.sys.Recipes()[k.recipe].Name, func(ctx context.Context) ([]table.Sample, error) {
-		fleet, err := k.sys.Dial(ctx, k.cluster.Endpoints(), k.recipe, clients, 0)
+		fleet, err := k.dial(ctx, clients, 0)
 		if err != nil {
 			return nil, err
 		}
@@ -148,7 +157,7 @@ func (k column) measureAPI(ctx context.Context) {
 func (k column) scale(ctx context.Context) {
 	c, r := k.c, k.sys.Recipes()[k.recipe]
 	c.workload(ctx, "scale", r.Name, func(ctx context.Context) ([]table.Sample, error) {
-		fleet, err := k.sys.Dial(ctx, k.cluster.Endpoints(), k.recipe, c.holders, scaleTTL)
+		fleet, err := k.dial(ctx, c.holders, scaleTTL)
 		if err != nil {
 			return nil, err
 		}
@@ -163,7 +172,7 @@ func (k column) crowd(ctx context.Context) {
 	apart := slices.IndexFunc(k.sys.Recipes(), func(r system.Recipe) bool { return !r.Many })
 	dial := func(recipe int) func(context.Context, int) (*system.Fleet, error) {
 		return func(ctx context.Context, clients int) (*system.Fleet, error) {
-			return k.sys.Dial(ctx, k.cluster.Endpoints(), recipe, clients, scaleTTL)
+			return column{c, k.sys, k.cluster, recipe}.dial(ctx, clients, scaleTTL)
 		}
 	}
 	c.workload(ctx, "crowd", k.sys.Recipes()[k.recipe].Name, func(ctx context.Context) ([]table.Sample, error) {
@@ -174,6 +183,19 @@ func (k column) crowd(ctx context.Context) {
 		defer stop()
 		x := load.Crowd{Cluster: k.cluster, Locks: c.held, Rest: crowdRest, Dial: dial(k.recipe), DialEach: dial(apart), Waits: waits}
 		return x.Run(ctx, c.timing)
+	})
+}
+
+// reconnect kills the leader of a fresh cluster under many separate clients.
+func (k column) reconnect(ctx context.Context) {
+	c := k.c
+	c.workload(ctx, "reconnect", k.sys.Recipes()[k.recipe].Name, func(ctx context.Context) ([]table.Sample, error) {
+		fleet, err := k.dial(ctx, c.reconnectClients, c.sessionTTL)
+		if err != nil {
+			return nil, err
+		}
+		defer fleet.Close()
+		return load.Reconnect(ctx, k.cluster, fleet, c.sessionTTL)
 	})
 }
 

@@ -147,7 +147,7 @@ func (c *comparison) prepare(ctx context.Context) ([]system.System, error) {
 // system runs every workload at one system.
 func (c *comparison) system(ctx context.Context, sys system.System) {
 	if others := slices.DeleteFunc(slices.Clone(c.work), func(k string) bool {
-		return slices.Contains([]string{"idle", "scale", "crowd", "floor", "api", "watches", "leases"}, k)
+		return slices.Contains([]string{"idle", "scale", "crowd", "floor", "api", "watches", "leases", "reconnect"}, k)
 	}); len(others) > 0 {
 		c.at(ctx, sys, func(cluster system.Cluster) {
 			for i := range sys.Recipes() {
@@ -167,6 +167,9 @@ func (c *comparison) system(ctx context.Context, sys system.System) {
 		}
 		if r.Many && c.does("crowd") {
 			c.at(ctx, sys, func(cluster system.Cluster) { column{c, sys, cluster, i}.crowd(ctx) })
+		}
+		if r.Reconnects && c.does("reconnect") {
+			c.at(ctx, sys, func(cluster system.Cluster) { column{c, sys, cluster, i}.reconnect(ctx) })
 		}
 	}
 	if !c.does("idle") {

@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 func small(t *testing.T, args ...string) options {
 	t.Helper()
 	o, err := parseOptions(append([]string{
-		"-quick", "-time", "100ms", "-sessions", "20", "-data", t.TempDir(), "-cache", t.TempDir(), "-out", t.TempDir(),
+		"-quick", "-time", "100ms", "-sessions", "20", "-reconnect-clients", "20", "-data", t.TempDir(), "-cache", t.TempDir(), "-out", t.TempDir(),
 	}, args...))
 	if err != nil {
 		t.Fatal(err)
@@ -209,11 +209,11 @@ func TestLimitEndsTheRun(t *testing.T) {
 }
 
 func TestWholeRunOfConch(t *testing.T) {
-	tier.Require(t, tier.Full, "runs six workloads against real servers")
+	tier.Require(t, tier.Full, "runs seven workloads against real servers")
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
-	text := page(ctx, t, small(t, "-systems", "conch", "-work", "cycles,handover,kv,idle,failover,crash", "-time", "300ms"))
-	for _, want := range []string{"own lock, 4 clients", "one lock, 2 waiters", "keys, 4 clients", "20 sessions idle", "SIGKILL of the leader", "SIGKILL of a holder"} {
+	text := page(ctx, t, small(t, "-systems", "conch", "-work", "cycles,handover,kv,idle,failover,reconnect,crash", "-time", "300ms"))
+	for _, want := range []string{"own lock, 4 clients", "one lock, 2 waiters", "keys, 4 clients", "20 sessions idle", "SIGKILL of the leader", "20 separate clients", "SIGKILL of a holder"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q is not in the page", want)
 		}

@@ -16,7 +16,7 @@ import (
 )
 
 // kinds are the workloads, in the order of the table.
-var kinds = []string{"floor", "cycles", "background", "handover", "contention", "affinity", "observers", "kv", "api", "watches", "leases", "idle", "scale", "crowd", "failover", "crash"}
+var kinds = []string{"floor", "cycles", "background", "handover", "contention", "affinity", "observers", "kv", "api", "watches", "leases", "idle", "scale", "crowd", "failover", "reconnect", "crash"}
 
 // options say what to run.
 type options struct {
@@ -41,6 +41,8 @@ type options struct {
 	holders      int // sessions that hold locks, in scale
 	held         int // locks that they hold, and the most that there are in crowd
 
+	reconnectClients int
+
 	data, cache, out string
 }
 
@@ -58,7 +60,7 @@ func parseOptions(args []string) (options, error) {
 	systems := f.String("systems", strings.Join(systemNames(""), ","), "systems, `NAMES` with commas between; the first is what others are compared with")
 	other := f.String("other", "", "another `PROGRAM` of conch, such as the last release: it is the system other, and -systems conch,other compares the two builds in turn")
 	work := f.String("work", strings.Join(kinds, ","), "workloads, `NAMES` with commas between")
-	nodes := f.Int("nodes", system.DefaultNodes, "nodes per cluster, 1 or 3; with 1, failover, scale and crowd are skipped")
+	nodes := f.Int("nodes", system.DefaultNodes, "nodes per cluster, 1 or 3; with 1, failover, reconnect, scale and crowd are skipped")
 	quick := f.Bool("quick", false, "one round of 1s each with a tenth of the sessions, where no other flag says otherwise")
 	f.IntVar(&o.rounds, "rounds", 0, "how many rounds; a cell is their median (default 3)")
 	f.IntVar(&o.longRounds, "long-rounds", 0, "with two builds: how many rounds at most of the workloads that do not go to them in turn, such as idle (default -rounds)")
@@ -66,6 +68,7 @@ func parseOptions(args []string) (options, error) {
 	f.DurationVar(&o.timing.Length, "time", 0, "how long each workload is measured (default 5s)")
 	f.DurationVar(&o.timing.Warmup, "warmup", 0, "how long it runs before that (default a fifth of -time)")
 	f.IntVar(&o.sessions, "sessions", 0, "how many idle sessions, watches and leases (default 10000)")
+	f.IntVar(&o.reconnectClients, "reconnect-clients", 0, "number of separate clients in reconnect (default 5000)")
 	f.IntVar(&o.held, "held", 0, "how many locks are held in scale, by a tenth as many sessions, and in crowd (default 1000000)")
 	f.DurationVar(&o.limit, "limit", 2*time.Hour, "the whole run ends after that")
 	f.StringVar(&o.data, "data", "", "`FOLDER` on a real disk for the data of the servers (default the system's temporary folder, or the cache if that is in memory)")
@@ -77,10 +80,10 @@ func parseOptions(args []string) (options, error) {
 	if f.NArg() > 0 {
 		return o, fmt.Errorf("unexpected argument %q: there are only flags, see -help", f.Arg(0))
 	}
-	rounds, length, sessions, held := 3, 5*time.Second, 10000, 1_000_000
+	rounds, length, sessions, held, reconnecting := 3, 5*time.Second, 10000, 1_000_000, 5000
 	o.trials = 3
 	if *quick {
-		rounds, length, sessions, held = 1, time.Second, 1000, 50_000
+		rounds, length, sessions, held, reconnecting = 1, time.Second, 1000, 50_000, 500
 		o.trials, o.runInWindow = 1, time.Second
 	}
 	o.rounds = or(o.rounds, rounds)
@@ -88,14 +91,10 @@ func parseOptions(args []string) (options, error) {
 	o.timing.Warmup = or(o.timing.Warmup, o.timing.Length/5)
 	o.sessions = or(o.sessions, sessions)
 	o.held = or(o.held, held)
+	o.reconnectClients = or(o.reconnectClients, reconnecting)
 	o.holders = max(1, o.held/10)
-	if o.rounds < 1 || o.longRounds < 0 || o.timing.Length <= 0 || o.timing.Warmup < 0 || o.sessions < 1 || o.held < 1 || o.limit <= 0 {
-		return o, fmt.Errorf("-rounds, -long-rounds, -time, -sessions, -held and -limit must be more than 0, and -warmup not less")
-	}
-	if most, err := openFiles(); err != nil {
-		return o, err
-	} else if most < o.sessions+spareFiles {
-		return o, fmt.Errorf("-sessions %d: each may be a connection, and %d files may be open here: raise that with ulimit -n, or open at most %d", o.sessions, most, most-spareFiles)
+	if o.rounds < 1 || o.longRounds < 0 || o.timing.Length <= 0 || o.timing.Warmup < 0 || o.sessions < 1 || o.held < 1 || o.reconnectClients < 1 || o.limit <= 0 {
+		return o, fmt.Errorf("-rounds, -long-rounds, -time, -sessions, -reconnect-clients, -held and -limit must be more than 0, and -warmup not less")
 	}
 	if *other != "" {
 		if _, err := os.Stat(*other); err != nil {
@@ -113,14 +112,36 @@ func parseOptions(args []string) (options, error) {
 	switch *nodes {
 	case system.DefaultNodes:
 	case 1: // these workloads need followers
-		o.work = slices.DeleteFunc(o.work, func(kind string) bool { return kind == "failover" || kind == "scale" || kind == "crowd" })
+		o.work = slices.DeleteFunc(o.work, func(kind string) bool {
+			return kind == "failover" || kind == "reconnect" || kind == "scale" || kind == "crowd"
+		})
 		if len(o.work) == 0 {
 			return o, fmt.Errorf("-work %s needs -nodes %d", *work, system.DefaultNodes)
 		}
 	default:
 		return o, fmt.Errorf("-nodes must be 1 or %d, got %d", system.DefaultNodes, *nodes)
 	}
+	if err := o.checkOpenFiles(); err != nil {
+		return o, err
+	}
 	return o, o.folders()
+}
+
+// checkOpenFiles returns an error if the workloads need more connections than this process may open.
+func (o *options) checkOpenFiles() error {
+	limit, err := openFiles()
+	if err != nil {
+		return err
+	}
+	available := limit - spareFiles
+	if slices.Contains(o.work, "idle") && o.sessions > available {
+		return fmt.Errorf("-sessions %d exceeds the limit of %d open files: raise ulimit -n, or use at most %d", o.sessions, limit, available)
+	}
+	// A client that moves to the new leader has two connections.
+	if slices.Contains(o.work, "reconnect") && o.reconnectClients > available/2 {
+		return fmt.Errorf("-reconnect-clients %d exceeds the limit of %d open files: raise ulimit -n, or use at most %d", o.reconnectClients, limit, available/2)
+	}
+	return nil
 }
 
 // maxClients bounds -clients: each may have a connection.

@@ -3,7 +3,9 @@ package conch
 import (
 	"context"
 	"errors"
+	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/conch-lock/conch/bench/system"
@@ -18,6 +20,17 @@ const atOnce = 64
 type holding struct {
 	connections []*sdk.Client
 	sessions    []*sdk.Session
+	dialed      atomic.Int64 // TCP connections made so far
+}
+
+// dial is the client's default dialer, but counts the connections.
+func (h *holding) dial(ctx context.Context, endpoint string) (net.Conn, error) {
+	d := net.Dialer{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3}}
+	conn, err := d.DialContext(ctx, "tcp", endpoint)
+	if err == nil {
+		h.dialed.Add(1)
+	}
+	return conn, err
 }
 
 func open(ctx context.Context, endpoints []string, recipe, count int, ttl time.Duration) (*holding, error) {
@@ -30,7 +43,7 @@ func open(ctx context.Context, endpoints []string, recipe, count int, ttl time.D
 		opts = append(opts, sdk.WithTTL(ttl))
 	}
 	err := system.Parallel(ctx, len(h.connections), atOnce, func(ctx context.Context, i int) (err error) {
-		h.connections[i], err = sdk.Dial(ctx, sdk.Config{Endpoints: endpoints, Name: "bench"})
+		h.connections[i], err = sdk.Dial(ctx, sdk.Config{Endpoints: endpoints, Name: "bench", Dial: h.dial})
 		return err
 	})
 	if err == nil && recipe == connectionEach {
@@ -81,6 +94,8 @@ type client struct {
 	connection *sdk.Client
 	session    *sdk.Session
 }
+
+func (c *client) SessionLost() bool { return c.session.Err() != nil }
 
 func (c *client) Lock(ctx context.Context, name string) (func(context.Context) error, error) {
 	return c.lock(ctx, name)

@@ -78,12 +78,12 @@ func (s *System) Recipes() []system.Recipe {
 	if s.Program != "" {
 		return []system.Recipe{
 			oneConnection:  {Name: "other build", How: "the same clients against the program of -other", Queue: true, Many: true},
-			connectionEach: {Name: "other build, a connection each", How: "the same with a connection for each client", Queue: true, Like: system.ConnectionEach},
+			connectionEach: {Name: "other build, a connection each", How: "the same with a connection for each client", Queue: true, Reconnects: true, Like: system.ConnectionEach},
 		}
 	}
 	return []system.Recipe{
 		oneConnection:  {Name: "Conch", How: "a session for each client, all over one connection; Session.Lock, Lock.Unlock", Queue: true, Many: true},
-		connectionEach: {Name: system.ConnectionEach, How: "the same with a connection for each client", Queue: true},
+		connectionEach: {Name: system.ConnectionEach, How: "the same with a connection for each client", Queue: true, Reconnects: true},
 	}
 }
 
@@ -133,7 +133,7 @@ func (s *System) Dial(ctx context.Context, endpoints []string, recipe, clients i
 	if err != nil {
 		return nil, err
 	}
-	f := &system.Fleet{Close: h.Close}
+	f := &system.Fleet{Close: h.Close, Connections: func() int { return int(h.dialed.Load()) }}
 	for i, session := range h.sessions {
 		f.Clients = append(f.Clients, &client{h.connections[i%len(h.connections)], session})
 	}

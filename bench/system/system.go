@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/conch-lock/conch/bench/process"
@@ -74,6 +75,8 @@ type Recipe struct {
 	Many bool
 	// API is true if the clients implement [APIClient], and perhaps [Watcher] and [Leaser].
 	API bool
+	// Reconnects is true if every client has its own connection, implements [SessionOwner], and is counted by Fleet.Connections.
+	Reconnects bool
 }
 
 // Cluster is servers that run.
@@ -87,6 +90,20 @@ type Cluster interface {
 	Restart(ctx context.Context, server int) error
 	// Close kills the servers. The data stays.
 	Close()
+}
+
+// LeaderFirst returns the cluster's endpoints, rotated so that the leader comes first. A client that tries its endpoints in order
+// then starts where a long-running client would be, and does not move during a measurement.
+func LeaderFirst(ctx context.Context, cluster Cluster) ([]string, error) {
+	endpoints := cluster.Endpoints()
+	if len(endpoints) == 1 {
+		return endpoints, nil
+	}
+	leader, err := cluster.Leader(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return slices.Concat(endpoints[leader:], endpoints[:leader]), nil
 }
 
 // Snapshotter is a cluster that can tell of a server whether it is writing a
@@ -115,6 +132,8 @@ type Operated interface {
 type Fleet struct {
 	Clients []Client
 	Close   func() // ends sessions and connections, once
+	// Connections returns how many TCP connections the clients have made so far. It is nil if the system does not count them.
+	Connections func() int
 }
 
 // Client is one user of a system. It does one thing at a time.
@@ -122,6 +141,12 @@ type Client interface {
 	// Lock takes a lock and returns how to release it. It waits, or answers
 	// ErrHeld when the recipe has no queue.
 	Lock(ctx context.Context, name string) (unlock func(context.Context) error, err error)
+}
+
+// SessionOwner is a client that knows the state of its session.
+type SessionOwner interface {
+	// SessionLost reports whether the session has ended.
+	SessionLost() bool
 }
 
 // Sharer is a client that can hold a lock together with others.

@@ -55,6 +55,7 @@ func (s *Set) Markdown(h Header) []byte {
 		}
 	}
 	s.table(&b)
+	list("\nEach round:", s.eachRound())
 	list("\nNotes:", s.notes)
 	return b.Bytes()
 }
@@ -65,20 +66,50 @@ func (s *Set) table(b *bytes.Buffer) {
 	line(slices.Repeat([]string{"---"}, len(s.columns)+2))
 	last := ""
 	for _, r := range s.Rows() {
-		work, measure := r.Work, r.Measure
+		work := r.Work
 		if work == last {
 			work = ""
 		}
 		last = r.Work
-		if r.Unit != "" {
-			measure += ", " + r.Unit
-		}
-		cells := []string{work, measure}
+		cells := []string{work, r.heading()}
 		for _, c := range s.columns {
 			cells = append(cells, s.text(r, c))
 		}
 		line(cells)
 	}
+}
+
+// eachRound returns one line for each cell of the rows that report every round.
+func (s *Set) eachRound() []string {
+	var lines []string
+	for _, r := range s.Rows() {
+		for _, column := range s.columns {
+			var values []string
+			for _, v := range s.Rounds(r, column) {
+				values = append(values, r.format(v))
+			}
+			if r.EachRound && len(values) > 0 {
+				lines = append(lines, fmt.Sprintf("%s: %s: %s: %s", column, r.Work, r.heading(), strings.Join(values, " / ")))
+			}
+		}
+	}
+	return lines
+}
+
+// heading returns the measure with its unit.
+func (r Row) heading() string {
+	if r.Unit == "" {
+		return r.Measure
+	}
+	return r.Measure + ", " + r.Unit
+}
+
+// format writes a count exactly, and any other value with three significant digits.
+func (r Row) format(v float64) string {
+	if r.Unit == "" && v == math.Trunc(v) {
+		return Whole(int(v))
+	}
+	return Number(v)
 }
 
 // text is a cell.
@@ -87,7 +118,7 @@ func (s *Set) text(r Row, column string) string {
 	if !ok {
 		return "–"
 	}
-	out := Number(v)
+	out := r.format(v)
 	if ratio, ok := s.Ratio(r, column); ok {
 		out += " (" + Number(ratio) + "×"
 		if like, ok := s.LikeRatio(r, column); ok {

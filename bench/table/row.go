@@ -16,6 +16,8 @@ type Row struct {
 	Measure string `json:"measure"` // what of it was measured, such as "acquire, median"
 	Unit    string `json:"unit"`    // of the values; empty: a number
 	Better  Better `json:"better"`
+	// EachRound lists the value of every round below the Markdown table, because the worst round matters.
+	EachRound bool `json:"-"`
 }
 
 // Sample is one value of one round.

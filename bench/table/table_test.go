@@ -102,6 +102,18 @@ func TestMarkdown(t *testing.T) {
 	}
 }
 
+func TestEachRoundIsListed(t *testing.T) {
+	lost := table.Row{Kind: "a", Work: "work", Measure: "lost", Better: table.Less, EachRound: true}
+	s := filled()
+	for round, v := range []float64{0, 1234, 0} {
+		s.Round(round)
+		s.Add("Us", []table.Sample{{Row: lost, Value: v}})
+	}
+	if page, want := string(s.Markdown(table.Header{})), "Each round:\n\n- Us: work: lost: 0 / 1,234 / 0\n\n"; !strings.Contains(page, want) {
+		t.Errorf("the page lacks %q:\n%s", want, page)
+	}
+}
+
 func TestJSON(t *testing.T) {
 	b, err := filled().JSON(table.Header{})
 	if err != nil {

@@ -1,0 +1,71 @@
+package load_test
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/bench/load"
+	"github.com/conch-lock/conch/bench/system"
+)
+
+// reconnectingClient makes one connection for each lock, and then returns err.
+type reconnectingClient struct {
+	slow
+	connections *atomic.Int64
+	lost        bool
+	err         error
+}
+
+func (c reconnectingClient) Lock(ctx context.Context, name string) (func(context.Context) error, error) {
+	c.connections.Add(1)
+	unlock, _ := c.slow.Lock(ctx, name)
+	return unlock, c.err
+}
+
+func (c reconnectingClient) SessionLost() bool { return c.lost }
+
+func reconnectingFleet(clients ...reconnectingClient) *system.Fleet {
+	var connections atomic.Int64
+	connections.Store(int64(len(clients)))
+	fleet := &system.Fleet{Connections: func() int { return int(connections.Load()) }}
+	for _, c := range clients {
+		c.connections = &connections
+		fleet.Clients = append(fleet.Clients, c)
+	}
+	return fleet
+}
+
+func TestReconnect(t *testing.T) {
+	ctx, _, cluster, _ := start(t, 0, 1)
+	fleet := reconnectingFleet(
+		reconnectingClient{slow: slow{20 * time.Millisecond}},
+		reconnectingClient{lost: true, err: errBroken},
+		reconnectingClient{lost: true}, // lost after it has its lock
+	)
+	samples, err := load.Reconnect(ctx, cluster, fleet, time.Millisecond)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if cluster.Servers()[0].Running() {
+		t.Error("the leader still runs")
+	}
+	if v := value(t, samples, "until the last client has its lock"); v < 20 || v > mostMillis {
+		t.Errorf("the last client took %v ms, want at least 20", v)
+	}
+	for measure, want := range map[string]float64{"sessions lost": 2, "connections made until the last lock": 3} {
+		if got := value(t, samples, measure); got != want {
+			t.Errorf("%s: got %v, want %v", measure, got, want)
+		}
+	}
+}
+
+func TestReconnectFailsOnErrorOfLiveSession(t *testing.T) {
+	ctx, _, cluster, _ := start(t, 0, 1)
+	_, err := load.Reconnect(ctx, cluster, reconnectingFleet(reconnectingClient{err: errBroken}), time.Millisecond)
+	if !errors.Is(err, errBroken) {
+		t.Errorf("got %v, want %v", err, errBroken)
+	}
+}
