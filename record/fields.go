@@ -64,6 +64,7 @@ const (
 
 	ResizedCapacity Field = 120 // in the record of a held semaphore: the capacity that an operator has set
 	TxnJobAudit     Field = 125 // in a transaction: the audit event for a change to a job's record
+	Detached        Field = 126 // in a session, and in the renewal of a handle: the session belongs to a lock handle
 
 	RecordOperators  Field = 130 // in an entry header: the history records the identity of an operator who ends a tenure
 	OperatorIdentity Field = 131 // in a tenure: the authenticated identity of the operator who ended the tenure
@@ -115,6 +116,7 @@ var fieldLevels = [...]uint8{
 
 	ResizedCapacity: 5,
 	TxnJobAudit:     5,
+	Detached:        5,
 
 	RecordOperators:  5,
 	OperatorIdentity: 5,

@@ -53,7 +53,7 @@ import (
 //	   any new cell can start its counters above a given number ([ChangeCell]);
 //	   the history records the identity of an operator who ends a tenure ([locks.Note]);
 //	   a summary of the history that was compacted automatically ([store.Store.MayHaveChanged]);
-//	   resized semaphores ([Resize]); grants that are renewed and released through a [Handle]
+//	   resized semaphores ([Resize]); grants that are renewed and released through a [Handle], and their sessions ([sessions.Table.Detach])
 //
 // The effect of an entry at a given level never changes once a binary with that level is in use. Each addition comes with a
 // recorded log and the hash of the resulting state, which tests check.
