@@ -4510,8 +4510,7 @@ type Predecessor struct {
 	Reason    string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`                         // the reason, if an operator ended the tenure
 	By        string                 `protobuf:"bytes,6,opt,name=by,proto3" json:"by,omitempty"`                                 // that operator's name, as reported by the client
 	LastToken uint64                 `protobuf:"varint,7,opt,name=last_token,json=lastToken,proto3" json:"last_token,omitempty"` // for a cached lock: the last token used, or the end of its block; otherwise 0
-	// The authenticated identity of the operator who ended the tenure. It is empty if authentication was disabled, or if the caller
-	// may neither acquire the lock nor observe the operator's sessions.
+	// The authenticated identity of the operator who ended the tenure. It is empty if authentication was disabled.
 	ByIdentity    string `protobuf:"bytes,75,opt,name=by_identity,json=byIdentity,proto3" json:"by_identity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -56,7 +56,7 @@ type Predecessor struct {
 	Reason string `json:"reason,omitempty"`
 	By     string `json:"by,omitempty"`
 	// ByIdentity is the operator's authenticated identity, whereas By is whatever name the operator's client gave. It is empty if
-	// authentication was disabled, or if this client may neither acquire the lock nor observe the operator's sessions.
+	// authentication was disabled.
 	ByIdentity string `json:"by_identity,omitempty"`
 }
 
