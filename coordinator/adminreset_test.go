@@ -6,6 +6,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/internal/datadir"
+	"github.com/conch-lock/conch/raftnode/disk"
 )
 
 // TestReset: somebody with the disk of a stopped node gets in again, once, and the lost access token
@@ -37,13 +38,12 @@ func TestReset(t *testing.T) {
 
 // TestDamagedReset is refused by name.
 func TestDamagedReset(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	s := c.nodes[0]
+	fs, dir := disk.OS{}, t.TempDir()
 	for _, text := range []string{"", "id", "id zz\n", "id 00ff\n"} {
-		if err := datadir.ReplaceFile(s.cfg.FS, s.cfg.DataDir+"/"+datadir.ResetFile, []byte(text)); err != nil {
+		if err := datadir.ReplaceFile(fs, dir+"/"+datadir.ResetFile, []byte(text)); err != nil {
 			t.Fatal(err)
 		}
-		if x, err := datadir.ReadReset(s.cfg.FS, s.cfg.DataDir, DefaultCell); x != nil || err == nil || !strings.Contains(err.Error(), datadir.ResetFile) {
+		if x, err := datadir.ReadReset(fs, dir, DefaultCell); x != nil || err == nil || !strings.Contains(err.Error(), datadir.ResetFile) {
 			t.Errorf("%q: %v, %v", text, x, err)
 		}
 	}

@@ -23,9 +23,9 @@ import (
 )
 
 // readBackup reads a backup of a node, and the reason if it was given up.
-func readBackup(t *testing.T, address, query string) (status int, body []byte, givenUp string) {
+func readBackup(t *testing.T, client *http.Client, address, query string) (status int, body []byte, givenUp string) {
 	t.Helper()
-	resp, err := http.Post("http://"+address+"/snapshot"+query, "", nil)
+	resp, err := client.Post("http://"+address+"/snapshot"+query, "", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +48,7 @@ func read(t *testing.T, file []byte) *Backup {
 }
 
 // TestBackup: a backup of a follower has what was acknowledged before, and becomes a new cell, to
-// which the old client, its lock and its token are strangers.
+// which the old client, its lock and its token are unknown. All nodes record the time of the backup.
 func TestBackup(t *testing.T) {
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 	c := newCluster(t, 3, nil)
@@ -56,12 +56,29 @@ func TestBackup(t *testing.T) {
 	for i := range 300 {
 		old.put(fmt.Sprintf("key%d", i), strings.Repeat("x", 3000))
 	}
+	atNewestLevel(t, c.nodes[0])
+	age := func(s *Server) time.Time {
+		last := make(chan int64, 1)
+		if err := s.defaultCell.loop.Group.Do(func() { last <- s.defaultCell.cell.Machine().LastBackup() }); err != nil {
+			t.Fatal(err)
+		}
+		return time.UnixMilli(<-last)
+	}
+	for _, s := range c.nodes {
+		if at := age(s); at.Unix() != 0 {
+			t.Errorf("%s knows of a backup at %v", s.Name(), at)
+		}
+	}
 	session := old.open(5 * time.Second) // nothing keeps it alive
 	held := old.granted(session, 1, "held")
 	last := old.put("last", "value")
-	status, file, givenUp := readBackup(t, c.address(c.follower()), "")
+	begun := time.Now()
+	status, file, givenUp := readBackup(t, http.DefaultClient, c.address(c.follower()), "")
 	if status != 200 || givenUp != "" {
 		t.Fatalf("status %d, %s, %.500s", status, givenUp, file)
+	}
+	for _, s := range c.nodes {
+		eventually(t, s.Name()+" knows of the backup", func() bool { return age(s).After(begun.Add(-time.Minute)) })
 	}
 	b := read(t, file)
 	if b.Revision < last || b.Keys != 301 || b.Locks != 1 || b.Sessions != 1 || b.Token != held.Token || b.LongestHold != 5*time.Second || b.Stale {
@@ -105,16 +122,15 @@ func TestBackup(t *testing.T) {
 // TestBackupSlowReader: a client that does not read cannot make the node keep any amount of former
 // rows. It is told why its backup ends.
 func TestBackupSlowReader(t *testing.T) {
-	t.Cleanup(http.DefaultClient.CloseIdleConnections)
-	c := newCluster(t, 1, func(cfg *Config) { cfg.maxBackupMemory, cfg.WriteTimeout = 1<<20, time.Minute })
-	client := connect(t, c.address(0))
+	node := newMemNode(t, func(cfg *Config) { cfg.maxBackupMemory, cfg.WriteTimeout = 1<<20, time.Minute })
+	client := node.connect()
 	write := func(keys int) {
 		for i := range keys {
 			client.put(fmt.Sprintf("key%03d", i), strings.Repeat("x", 900_000))
 		}
 	}
 	write(30) // more than a connection buffers
-	resp, err := http.Post("http://"+c.address(0)+"/snapshot", "", nil)
+	resp, err := node.httpClient.Post("http://"+memNodeAddress+"/snapshot", "", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -185,11 +201,10 @@ func contents(t *testing.T, dir string) map[string][32]byte {
 // TestBackupRefusals: damaged and cut files are refused by name, and the reason for an end is
 // told.
 func TestBackupRefusals(t *testing.T) {
-	t.Cleanup(http.DefaultClient.CloseIdleConnections)
-	c := newCluster(t, 1, nil)
-	client := connect(t, c.address(0))
+	node := newMemNode(t, nil)
+	client := node.connect()
 	client.put("key", "value")
-	status, file, _ := readBackup(t, c.address(0), "?stale")
+	status, file, _ := readBackup(t, node.httpClient, memNodeAddress, "?stale")
 	if status != 200 || !read(t, file).Stale {
 		t.Fatalf("status %d", status)
 	}
@@ -205,13 +220,13 @@ func TestBackupRefusals(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	if status, body, _ := readBackup(t, c.address(0), "?cell=other"); status != 404 || !strings.Contains(string(body), "CELL_NOT_FOUND") {
+	if status, body, _ := readBackup(t, node.httpClient, memNodeAddress, "?cell=other"); status != 404 || !strings.Contains(string(body), "CELL_NOT_FOUND") {
 		t.Errorf("another cell: %d %s", status, body)
 	}
 	for range maxConcurrentBackups {
-		c.nodes[0].defaultCell.backups.slots <- struct{}{}
+		node.defaultCell.backups.slots <- struct{}{}
 	}
-	if status, body, _ := readBackup(t, c.address(0), ""); status != 429 || !strings.Contains(string(body), "OVERLOADED") {
+	if status, body, _ := readBackup(t, node.httpClient, memNodeAddress, ""); status != 429 || !strings.Contains(string(body), "OVERLOADED") {
 		t.Errorf("too many: %d %s", status, body)
 	}
 	dir := t.TempDir()
@@ -229,7 +244,7 @@ func TestRestoredAccessTokens(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	atNewestLevel(t, c.nodes[0])
 	changeOver(t, connect(t, c.address(0)), credentialChange("cron"))
-	_, file, _ := readBackup(t, c.address(0), "")
+	_, file, _ := readBackup(t, http.DefaultClient, c.address(0), "")
 	token := tokenOf("new")
 	for _, x := range []struct {
 		administrator *accesstoken.Token

@@ -10,7 +10,7 @@ import (
 
 // A node that is low on memory stops the cell that filled it, and no other.
 func TestLowMemoryStopsOneCell(t *testing.T) {
-	s := newCluster(t, 1, nil).nodes[0]
+	s := newMemNode(t, nil).Server
 	createCells(t, s, "big", "small")
 	for _, name := range []string{"big", "small"} {
 		eventually(t, "the cell to serve", func() bool { return putInCell(t, s, name) == nil })

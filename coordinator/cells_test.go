@@ -88,7 +88,7 @@ func TestFailedSyncOfACell(t *testing.T) {
 		}
 		return nil
 	})
-	s := newCluster(t, 1, func(cfg *Config) { cfg.FS = memory }).nodes[0]
+	s := newMemNode(t, func(cfg *Config) { cfg.FS = memory }).Server
 	createCells(t, s, "billing")
 	eventually(t, "the cell to serve", func() bool { return putInCell(t, s, "billing") == nil })
 	billing := s.cells.lookup("billing")
@@ -134,7 +134,7 @@ func TestQuotaWithinMemory(t *testing.T) {
 
 // A stream that opens while its cell stops is ended, and does not wait for events for ever.
 func TestStreamOfAStoppingCell(t *testing.T) {
-	s := newCluster(t, 1, nil).nodes[0]
+	s := newMemNode(t, nil).Server
 	createCells(t, s, "billing")
 	eventually(t, "the cell to serve", func() bool { return putInCell(t, s, "billing") == nil })
 	s.cells.lookup("billing").loop.Close()

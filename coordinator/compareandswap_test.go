@@ -10,8 +10,8 @@ import (
 
 // TestCompareAndSwap holds the one-call forms of a transaction against a cell.
 func TestCompareAndSwap(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	client := dialSDK(t, []string{c.address(0)})
+	node := newMemNode(t, nil)
+	client := node.dialSDK()
 	s, err := client.NewSession(t.Context())
 	if err != nil {
 		t.Fatal(err)

@@ -16,68 +16,70 @@ func watchContention(session, sequence uint64) *api.Request {
 // TestContention: a holder that asks is told of its queue and of every change; others get no
 // message, however busy their queues are.
 func TestContention(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	holder, quiet, other := connect(t, c.address(0)), connect(t, c.address(0)), connect(t, c.address(0))
-	mine, theirs := holder.open(time.Minute), other.open(time.Minute)
-	holder.granted(mine, 1, "asked")
-	quiet.granted(quiet.open(time.Minute), 1, "quiet")
-	if r := holder.must(watchContention(mine, 1)).GetContention(); r.GetWaiters() != 0 || r.GetSequence() != 1 {
-		t.Fatalf("without others: %v", r)
-	}
-	wait := func(sequence uint64, name string) {
-		q := acquire(theirs, sequence, name)
-		q.Labels = map[string]string{"host": "b"}
-		if r := other.acquire(q).GetAcquire(); r.GetState() != api.ClaimState_CLAIM_QUEUED {
-			t.Fatalf("acquire %s: %v", name, r)
+	inVirtualTime(t, func(t *testing.T) {
+		node := newMemNode(t, nil)
+		holder, quiet, other := node.connect(), node.connect(), node.connect()
+		mine, theirs := holder.open(time.Minute), other.open(time.Minute)
+		holder.granted(mine, 1, "asked")
+		quiet.granted(quiet.open(time.Minute), 1, "quiet")
+		if r := holder.must(watchContention(mine, 1)).GetContention(); r.GetWaiters() != 0 || r.GetSequence() != 1 {
+			t.Fatalf("without others: %v", r)
 		}
-	}
-	cancel := func(sequence, claim uint64) {
-		other.must(&api.Request{Op: &api.Request_CancelClaim{CancelClaim: &api.CancelClaimRequest{Session: theirs, Sequence: sequence, ClaimSequence: claim}}})
-	}
-	told := func(waiters uint32) *api.Contention {
-		t.Helper()
-		return holder.event("the contention", func(r *api.Response) bool {
-			return r.GetId() == 0 && r.GetContention().GetSequence() == 1 && r.GetContention().GetWaiters() == waiters
-		}).GetContention()
-	}
-	for i := range uint64(50) {
-		wait(1+2*i, "quiet")
-		cancel(2+2*i, 1+2*i)
-	}
-	wait(1001, "asked")
-	if r := told(1); r.GetFirstLabels()["host"] != "b" {
-		t.Errorf("the first one has labels %v", r.GetFirstLabels())
-	}
-	wait(1002, "asked")
-	told(2)
-	cancel(1003, 1001)
-	cancel(1004, 1002)
-	told(0)
-	quiet.must(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}) // comes after whatever was pushed before
-	quiet.mu.Lock()
-	for _, r := range quiet.pushed {
-		if r.GetLeader() == nil {
-			t.Errorf("a holder that did not ask was told %v", r)
+		wait := func(sequence uint64, name string) {
+			q := acquire(theirs, sequence, name)
+			q.Labels = map[string]string{"host": "b"}
+			if r := other.acquire(q).GetAcquire(); r.GetState() != api.ClaimState_CLAIM_QUEUED {
+				t.Fatalf("acquire %s: %v", name, r)
+			}
 		}
-	}
-	quiet.mu.Unlock()
+		cancel := func(sequence, claim uint64) {
+			other.must(&api.Request{Op: &api.Request_CancelClaim{CancelClaim: &api.CancelClaimRequest{Session: theirs, Sequence: sequence, ClaimSequence: claim}}})
+		}
+		told := func(waiters uint32) *api.Contention {
+			t.Helper()
+			return holder.event("the contention", func(r *api.Response) bool {
+				return r.GetId() == 0 && r.GetContention().GetSequence() == 1 && r.GetContention().GetWaiters() == waiters
+			}).GetContention()
+		}
+		for i := range uint64(50) {
+			wait(1+2*i, "quiet")
+			cancel(2+2*i, 1+2*i)
+		}
+		wait(1001, "asked")
+		if r := told(1); r.GetFirstLabels()["host"] != "b" {
+			t.Errorf("the first one has labels %v", r.GetFirstLabels())
+		}
+		wait(1002, "asked")
+		told(2)
+		cancel(1003, 1001)
+		cancel(1004, 1002)
+		told(0)
+		quiet.must(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}) // comes after whatever was pushed before
+		quiet.mu.Lock()
+		for _, r := range quiet.pushed {
+			if r.GetLeader() == nil {
+				t.Errorf("a holder that did not ask was told %v", r)
+			}
+		}
+		quiet.mu.Unlock()
 
-	for what, x := range map[string]struct {
-		by   *client
-		q    *api.Request
-		want api.Code
-	}{
-		"a claim that is unknown":        {holder, watchContention(mine, 9), api.Code_NOT_HOLDER},
-		"the session of somebody else":   {other, watchContention(mine, 1), api.Code_INVALID_ARGUMENT},
-		"a session that is not attached": {other, watchContention(mine+1000, 1), api.Code_INVALID_ARGUMENT},
-	} {
-		if e := x.by.call(x.q).GetError(); e.GetCode() != x.want {
-			t.Errorf("%s: %v", what, e)
+		for what, x := range map[string]struct {
+			by   *client
+			q    *api.Request
+			want api.Code
+		}{
+			"a claim that is unknown":        {holder, watchContention(mine, 9), api.Code_NOT_HOLDER},
+			"the session of somebody else":   {other, watchContention(mine, 1), api.Code_INVALID_ARGUMENT},
+			"a session that is not attached": {other, watchContention(mine+1000, 1), api.Code_INVALID_ARGUMENT},
+		} {
+			if e := x.by.call(x.q).GetError(); e.GetCode() != x.want {
+				t.Errorf("%s: %v", what, e)
+			}
 		}
-	}
+	})
 }
 
-// TestContended: the client's view of it, for locks and elections, also after a change of the node.
+// TestContended checks that the SDK reports contention for locks and elections to a holder at a follower.
 func TestContended(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	first := dialSDK(t, []string{c.address(c.follower()), c.address(c.leader())})
@@ -122,34 +124,5 @@ func TestContended(t *testing.T) {
 	}
 	if _, err := l.Contention(); !errors.Is(err, sdk.ErrReleased) {
 		t.Errorf("after the release: %v", err)
-	}
-}
-
-// TestContendedAfterAFailover: the next node tells of the queue, too.
-func TestContendedAfterAFailover(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	all := []string{c.address(0), c.address(1), c.address(2)}
-	s, err := dialSDK(t, all).NewSession(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	l, err := s.Lock(t.Context(), "job")
-	if err != nil {
-		t.Fatal(err)
-	}
-	contended := l.Contended()
-	c.kill(c.leader()) // which the client is connected to
-	other, err := dialSDK(t, all).NewSession(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	done := make(chan error, 1)
-	go func() {
-		_, err := other.Lock(t.Context(), "job")
-		done <- err
-	}()
-	<-contended
-	if err := errors.Join(l.Unlock(t.Context()), <-done); err != nil {
-		t.Error(err)
 	}
 }

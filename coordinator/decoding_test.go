@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"net"
-	"net/http"
 	"runtime"
 	"slices"
 	"strings"
@@ -109,13 +108,8 @@ func TestMeasure(t *testing.T) {
 }
 
 // sendRaw opens a stream and sends one message of it.
-func sendRaw(t *testing.T, address string, message []byte) net.Conn {
+func sendRaw(t *testing.T, raw net.Conn, message []byte) net.Conn {
 	t.Helper()
-	raw, err := net.Dial("tcp", address)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = raw.Close() })
 	b := []byte(drpcmigrate.DRPCHeader)
 	for i, data := range [][]byte{[]byte(streamMethod), message} {
 		kind := drpcwire.KindMessage
@@ -132,12 +126,12 @@ func sendRaw(t *testing.T, address string, message []byte) net.Conn {
 // TestMeasuredFrames: a server to which such frames are sent ends their streams
 // and takes little for it.
 func TestMeasuredFrames(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	good := connect(t, c.address(0))
+	node := newMemNode(t, nil)
+	good := node.connect()
 	for name, b := range map[string][]byte{"deep": deepTxn(4 << 20), "flat": flat(4 << 20)} {
 		_, before := taken(func() {})
 		for range 4 {
-			raw := sendRaw(t, c.address(0), b)
+			raw := sendRaw(t, node.dial(), b)
 			_ = raw.SetReadDeadline(time.Now().Add(patience))
 			r := drpcwire.NewReader(raw)
 			last := ""
@@ -159,13 +153,12 @@ func TestMeasuredFrames(t *testing.T) {
 		}
 	}
 	// The same as JSON, and as a protocol that is not served.
-	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 	for name, body := range map[string]string{
 		"deep": `{"success":[` + strings.Repeat(`{"txn":{"success":[`, 200_000),
 		"flat": `{"success":[` + strings.Repeat(`{},`, 1_000_000),
 	} {
 		heap, _ := taken(func() {
-			if code, r := post(t, c, "Txn", body); code != 400 || !strings.Contains(r["message"].(string), "which is the limit") {
+			if code, r := node.post("Txn", body); code != 400 || !strings.Contains(r["message"].(string), "which is the limit") {
 				t.Errorf("%s as JSON: %d %v", name, code, r)
 			}
 		})
@@ -173,7 +166,7 @@ func TestMeasuredFrames(t *testing.T) {
 			t.Errorf("%s as JSON took %d bytes", name, heap)
 		}
 	}
-	resp, err := http.Post("http://"+c.address(0)+"/conch.v1.Conch/Txn", "application/protobuf", strings.NewReader("\x22\x00"))
+	resp, err := node.httpClient.Post("http://"+memNodeAddress+"/conch.v1.Conch/Txn", "application/protobuf", strings.NewReader("\x22\x00"))
 	if err != nil {
 		t.Fatal(err)
 	}

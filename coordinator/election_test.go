@@ -2,16 +2,14 @@ package coordinator
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
-	"storj.io/drpc/drpcerr"
-
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/sdk"
 )
 
 func campaign(session, sequence uint64, name, value string) *api.CampaignRequest {
@@ -89,115 +87,11 @@ func infoOf(t *testing.T, kv *api.KeyValue) *api.ElectionInfo {
 	return info
 }
 
-func TestElection(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	a, b := connect(t, c.address(0)), connect(t, c.address(0))
-	first, second := a.open(time.Minute), b.open(time.Minute)
-	watched := b.watch(watchElections("e", "f", 0))
-	// 1. One leads, one waits.
-	one := a.leads(first, 1, "e", "one")
-	if one.GetToken() == 0 || one.GetTerm() != 1 || one.GetSinceUnixMs() == 0 || one.GetName() != "e" || one.GetPredecessor() != nil {
-		t.Errorf("first leader: %v", one)
-	}
-	if q := b.stands(second, 1, "e", "two"); q.GetPosition() != 1 {
-		t.Errorf("candidate: %v", q)
-	}
-	try := campaign(second, 2, "e", "")
-	try.Try = true
-	if e := b.campaign(try).GetError(); e.GetCode() != api.Code_HELD || e.GetHolder() != first || e.GetToken() != one.GetToken() || !e.GetDefinite() {
-		t.Errorf("try: %v", e)
-	}
-	// 2. It proclaims, once however often it is asked to.
-	for range 2 {
-		a.must(proclaim(first, 2, "e", one.GetToken(), "one again"))
-	}
-	// 3. Inspecting.
-	info := a.election("e")
-	if l := info.GetLeader(); l.GetSession() != first || string(l.GetValue()) != "one again" || l.GetSinceRevision() != one.GetRevision() ||
-		info.GetTerm() != 1 || info.GetCandidateCount() != 1 || info.GetAgingMs() != 60_000 || info.GetPreemptMs() != 0 {
-		t.Errorf("election: %v", info)
-	}
-	if l := info.GetCandidates(); len(l) != 1 || l[0].GetSession() != second || string(l[0].GetValue()) != "two" || l[0].GetPosition() != 1 {
-		t.Errorf("candidates: %v", l)
-	}
-	session := a.must(&api.Request{Op: &api.Request_ShowSession{ShowSession: &api.ShowSessionRequest{Session: first}}}).GetShowSession().GetSession()
-	if l := session.GetElections(); len(l) != 1 || l[0] != "e" || len(session.GetLocks()) != 0 {
-		t.Errorf("session of the leader: %v", session)
-	}
-	check := func(token uint64) *api.CheckTokenResponse {
-		return a.must(&api.Request{Op: &api.Request_CheckToken{CheckToken: &api.CheckTokenRequest{Name: "e", Token: token}}}).GetCheckToken()
-	}
-	if r := check(one.GetToken()); !r.GetCurrent() || r.GetCurrentToken() != one.GetToken() {
-		t.Errorf("check of the leader's token: %v", r)
-	}
-	// 4. After a reconnect a session knows what it has.
-	d := connect(t, c.address(0))
-	attach := func(id uint64) *api.AttachSessionResponse {
-		return d.must(&api.Request{Op: &api.Request_AttachSession{AttachSession: &api.AttachSessionRequest{Session: id}}}).GetAttachSession()
-	}
-	if l := attach(first).GetCandidacies(); len(l) != 1 || l[0].GetState() != api.ClaimState_CLAIM_GRANTED || l[0].GetToken() != one.GetToken() || l[0].GetTerm() != 1 {
-		t.Errorf("leader attached: %v", l)
-	}
-	if l := attach(second).GetCandidacies(); len(l) != 1 || l[0].GetState() != api.ClaimState_CLAIM_QUEUED || l[0].GetPosition() != 1 {
-		t.Errorf("candidate attached: %v", l)
-	}
-	// 5. It hands over: one revision, and the heir is told of its predecessor.
-	handed := a.must(transferTo(first, 3, "e", one.GetToken(), second)).GetTransfer()
-	two := d.claimEvent(second, 1).GetLeads()
-	if p := two.GetPredecessor(); two.GetToken() != handed.GetToken() || two.GetRevision() != handed.GetRevision() || two.GetTerm() != 2 ||
-		p.GetEnded() != api.EndReason_END_TRANSFERRED || string(p.GetValue()) != "one again" || p.GetToken() != one.GetToken() || p.GetSession() != first {
-		t.Errorf("heir: %v, handed over: %v", two, handed)
-	}
-	if r := check(one.GetToken()); r.GetCurrent() || r.GetCurrentToken() != two.GetToken() {
-		t.Errorf("check of the old token: %v", r)
-	}
-	// 6. It resigns, and nobody leads.
-	d.must(resign(second, 3, "e", two.GetToken()))
-	if info := a.election("e"); info.GetLeader() != nil || info.GetTerm() != 2 || info.GetLast().GetEnded() != api.EndReason_END_RELEASED {
-		t.Errorf("vacant: %v", info)
-	}
-	list := a.must(&api.Request{Op: &api.Request_ListElections{ListElections: &api.ListElectionsRequest{Prefix: "e"}}}).GetListElections()
-	if len(list.GetElections()) != 1 || list.GetElections()[0].GetTerm() != 2 || list.GetMore() {
-		t.Errorf("list: %v", list)
-	}
-	// 7. A watcher was told the same.
-	var told []string
-	for _, e := range b.events(watched, 4) {
-		info := infoOf(t, e.GetKv())
-		told = append(told, fmt.Sprintf("%d %s %v", info.GetTerm(), info.GetLeader().GetValue(), len(info.GetEnded()) > 0))
-		if info.GetRevision() != e.GetKv().GetModRevision() || info.GetCreateRevision() != one.GetRevision() {
-			t.Errorf("event: %v of %v", info, e)
-		}
-	}
-	if got := strings.Join(told, ", "); got != "1 one false, 1 one again false, 2 two true, 2  true" {
-		t.Errorf("told: %s", got)
-	}
-	// 8. So does the history, and a range.
-	l := a.must(electionHistory("e")).GetElectionHistory().GetTenures()
-	if len(l) != 2 || l[0].GetSession() != first || l[0].GetToRevision() != two.GetRevision() || l[0].GetEnded() != api.EndReason_END_TRANSFERRED ||
-		string(l[0].GetValue()) != "one again" || l[1].GetTerm() != 2 || l[1].GetEnded() != api.EndReason_END_RELEASED || l[1].GetToUnixMs() == 0 {
-		t.Errorf("history: %v", l)
-	}
-	at := func(revision uint64) *api.ElectionInfo {
-		return infoOf(t, a.must(&api.Request{Op: &api.Request_Range{Range: &api.RangeRequest{
-			Space: api.Space_ELECTIONS, Key: []byte("e"), Revision: revision,
-		}}}).GetRange().GetKvs()[0])
-	}
-	if info := at(one.GetRevision()); string(info.GetLeader().GetValue()) != "one" {
-		t.Errorf("at the first revision: %v", info)
-	}
-	// 9. The next one is told of who led last, though nobody did in between.
-	three := a.leads(first, 4, "e", "three")
-	if p := three.GetPredecessor(); three.GetTerm() != 3 || p.GetToken() != two.GetToken() || string(p.GetValue()) != "two" {
-		t.Errorf("third leader: %v", three)
-	}
-}
-
 // TestElectionRefusals: what cannot be is refused for certain, with what it is
 // about, and nothing happens. The level is held: the sentences differ between levels.
 func TestElectionRefusals(t *testing.T) {
-	c := newCluster(t, 1, func(cfg *Config) { cfg.MaxLevel = int(machine.Released) })
-	a := connect(t, c.address(0))
+	node := newMemNode(t, func(cfg *Config) { cfg.MaxLevel = int(machine.Released) })
+	a := node.connect()
 	leader, waiter, other := a.open(time.Minute), a.open(time.Minute), a.open(time.Minute)
 	leads := a.leads(leader, 1, "e", "v")
 	a.stands(waiter, 1, "e", "w")
@@ -250,8 +144,8 @@ func TestElectionRefusals(t *testing.T) {
 }
 
 func TestElectionBounds(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	a := connect(t, c.address(0))
+	node := newMemNode(t, nil)
+	a := node.connect()
 	s := a.open(time.Minute)
 	stand := func(change func(*api.CampaignRequest)) *api.Request {
 		q := campaign(s, 1, "e", "v")
@@ -299,178 +193,88 @@ func TestElectionBounds(t *testing.T) {
 	}
 }
 
-// TestElectionOperators: an operator acts for whoever leads, and whoever led is
-// told; a candidate of higher priority ends a tenure, too.
-func TestElectionOperators(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	a := connect(t, c.address(0))
-	var s [4]uint64
+func delayed(session, sequence uint64, name string, delay time.Duration) *api.CampaignRequest {
+	q := campaign(session, sequence, name, "")
+	q.LockDelayMs = uint64(delay.Milliseconds())
+	return q
+}
+
+// TestElectionDelayBelowItsLevel: a cell that does not know of lock delays refuses
+// one, and the client stands without.
+func TestElectionDelayBelowItsLevel(t *testing.T) {
+	for _, x := range []struct {
+		level machine.Level
+		want  time.Duration
+	}{{machine.Released, 0}, {machine.Newest, 2 * time.Second}} {
+		node := newMemNode(t, func(cfg *Config) { cfg.MaxLevel = int(x.level) })
+		a := node.connect()
+		if x.level != machine.Newest {
+			if e := a.campaign(delayed(a.open(time.Minute), 1, "e", time.Second)).GetError(); e.GetCode() != api.Code_NOT_ENABLED || !e.GetDefinite() {
+				t.Errorf("level %d: a campaign with a delay: %v", x.level, e)
+			}
+		}
+		s, err := node.dialSDK().NewSession(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		l, err := s.Campaign(t.Context(), "e", nil, sdk.WithElectionDelay(2*time.Second))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if l.Delay() != x.want {
+			t.Errorf("level %d: the leadership has a delay of %v, want %v", x.level, l.Delay(), x.want)
+		}
+	}
+}
+
+// TestElectionPages: large values do not make an answer too large.
+func TestElectionPages(t *testing.T) {
+	node := newMemNode(t, nil)
+	a := node.connect()
+	const n = 60 // times 64 KiB is more than an answer may have
+	large := strings.Repeat("v", 64<<10)
+	var s [n]uint64
 	for i := range s {
 		s[i] = a.open(time.Minute)
 	}
-	one := a.leads(s[0], 1, "e", "one")
-	a.stands(s[1], 1, "e", "two")
-	a.stands(s[2], 1, "e", "three")
-	a.must(proclaim(0, 0, "e", one.GetToken(), "by hand"))
-	if info := a.election("e"); string(info.GetLeader().GetValue()) != "by hand" || info.GetToken() != one.GetToken() {
-		t.Errorf("proclaimed by an operator: %v", info)
+	for i := range s {
+		a.leads(s[i], 1, fmt.Sprintf("e%02d", i), large)
 	}
-	// To the last in the queue.
-	handed := a.must(transferTo(0, 0, "e", one.GetToken(), s[2])).GetTransfer()
-	if e := a.claimEvent(s[0], 1).GetError(); e.GetCode() != api.Code_CLAIM_TRANSFERRED || !strings.Contains(e.GetMessage(), "test") {
-		t.Errorf("the one that led is told %v", e)
-	}
-	three := a.claimEvent(s[2], 1).GetLeads()
-	if three.GetToken() != handed.GetToken() {
-		t.Errorf("heir %v of %v", three, handed)
-	}
-	a.must(resign(0, 0, "e", three.GetToken()))
-	if e := a.claimEvent(s[2], 1).GetError(); e.GetCode() != api.Code_CLAIM_BROKEN || !strings.Contains(e.GetMessage(), "test") {
-		t.Errorf("the one that was ended is told %v", e)
-	}
-	two := a.claimEvent(s[1], 1).GetLeads()
-	if two.GetTerm() != 3 || two.GetPredecessor().GetEnded() != api.EndReason_END_BROKEN {
-		t.Errorf("next: %v", two)
-	}
-	q := campaign(s[3], 1, "e", "four")
-	q.Priority, q.Preempt = 1, true
-	four := a.campaign(q).GetCampaign()
-	if four.GetTerm() != 4 || four.GetPredecessor().GetToken() != two.GetToken() {
-		t.Errorf("pre-empting: %v", four)
-	}
-	if e := a.claimEvent(s[1], 1).GetError(); e.GetCode() != api.Code_CLAIM_TRANSFERRED {
-		t.Errorf("the pre-empted one is told %v", e)
-	}
-}
-
-// What acts for a leader resigns in its name, over a connection of its own: it
-// is released, and the leader is told where it is.
-func TestElectionResignedForItsLeader(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	a, b := connect(t, c.address(0)), connect(t, c.address(0))
-	s, other := a.open(time.Minute), a.open(time.Minute)
-	one := a.leads(s, 1, "e", "one")
-	if e := b.call(resign(other, 0, "e", one.GetToken())).GetError(); e.GetCode() != api.Code_NOT_HOLDER {
-		t.Errorf("for a session that does not lead: %v", e)
-	}
-	if e := b.call(resign(s, 0, "e", one.GetToken()+1)).GetError(); e.GetCode() != api.Code_NOT_HOLDER {
-		t.Errorf("with another token: %v", e)
-	}
-	if info := a.election("e"); info.GetToken() != one.GetToken() || info.GetLeader() == nil {
-		t.Errorf("after refusals: %v", info)
-	}
-	b.must(resign(s, 0, "e", one.GetToken()))
-	if e := a.claimEvent(s, 1).GetError(); e.GetCode() != api.Code_CLAIM_CANCELLED || !strings.Contains(e.GetMessage(), "test") {
-		t.Errorf("the leader is told %v", e)
-	}
-	if info := a.election("e"); info.GetLeader() != nil || info.GetLast().GetEnded() != api.EndReason_END_RELEASED {
-		t.Errorf("afterwards: %v", info)
-	}
-}
-
-// A session that was not connected when its lead, its lock and its candidacy
-// ended is told how, whichever node it comes back to.
-func TestEndedWhileAway(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	a, operator := connect(t, c.address(0)), connect(t, c.address(1))
-	away, heir := a.open(time.Minute), operator.open(time.Minute)
-	one := a.leads(away, 1, "e", "one")
-	lock := a.granted(away, 2, "l")
-	if r := a.campaign(&api.CampaignRequest{Session: heir, Sequence: 1, Name: "e"}); r.GetCampaign().GetState() != api.ClaimState_CLAIM_QUEUED {
-		t.Fatalf("heir: %v", r)
-	}
-	a.must(&api.Request{Op: &api.Request_Acquire{Acquire: &api.AcquireRequest{Session: heir, Sequence: 2, Items: []*api.ClaimItem{{Name: "other"}}}}})
-	q := campaign(away, 3, "e", "again")
-	q.WaitMs = 1
-	a.campaign(q)
-	_ = a.conn.Close()
-	operator.must(transferTo(0, 0, "e", one.GetToken(), heir))
-	operator.must(&api.Request{Op: &api.Request_BreakLock{BreakLock: &api.BreakLockRequest{Name: "l", Token: lock.GetToken(), Reason: "it hung"}}})
-	b := connect(t, c.address(2))
-	want := map[uint64]api.Code{1: api.Code_CLAIM_TRANSFERRED, 2: api.Code_CLAIM_BROKEN, 3: api.Code_WAIT_TIMED_OUT}
-	eventually(t, "the three ends", func() bool {
-		r := b.must(&api.Request{Op: &api.Request_AttachSession{AttachSession: &api.AttachSessionRequest{Session: away}}}).GetAttachSession()
-		for _, e := range r.GetEnded() {
-			if want[e.GetSequence()] != e.GetError().GetCode() || e.GetRevision() == 0 || e.GetSession() != away {
-				t.Fatalf("told %v", e)
+	seen, after, pages := 0, "", 0
+	for {
+		pages++
+		r := a.must(&api.Request{Op: &api.Request_ListElections{ListElections: &api.ListElectionsRequest{Prefix: "e", After: after}}}).GetListElections()
+		for _, x := range r.GetElections() {
+			if x.GetName() <= after || len(x.GetLeader().GetValue()) != len(large) {
+				t.Fatalf("election %q after %q", x.GetName(), after)
 			}
+			after = x.GetName()
+			seen++
 		}
-		return len(r.GetEnded()) == 3 && len(r.GetClaims())+len(r.GetCandidacies()) == 0
-	})
-}
-
-// TestElectionUnary: the unary methods, of which Campaign waits.
-func TestElectionUnary(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	a := connect(t, c.address(0))
-	leader, waiter := a.open(time.Minute), a.open(time.Minute)
-	rpc := api.NewDRPCConchClient(dialDRPC(t, c.address(0)))
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	leads, err := rpc.Campaign(ctx, campaign(leader, 1, "e", "one"))
-	if err != nil || leads.GetTerm() != 1 {
-		t.Fatalf("campaign: %v, %v", leads, err)
+		if !r.GetMore() {
+			break
+		}
 	}
-	type outcome struct {
-		r   *api.CampaignResponse
-		err error
+	if seen != n || pages < 2 {
+		t.Errorf("%d elections on %d pages, want %d on some", seen, pages, n)
 	}
-	waited := make(chan outcome, 1)
-	waiting := api.NewDRPCConchClient(dialDRPC(t, c.address(0)))
-	go func() {
-		r, err := waiting.Campaign(ctx, campaign(waiter, 1, "e", "two"))
-		waited <- outcome{r, err}
-	}()
-	eventually(t, "the candidate", func() bool { return a.election("e").GetCandidateCount() == 1 })
-	if _, err := rpc.Proclaim(ctx, proclaim(leader, 2, "e", leads.GetToken(), "still one").GetProclaim()); err != nil {
-		t.Error(err)
+	// Candidates: as many as fit, the first ones.
+	leads := a.leads(s[0], 2, "x", large)
+	for i := 1; i < n; i++ {
+		a.stands(s[i], 2, "x", large)
 	}
-	if r, err := rpc.ShowElection(ctx, &api.ShowElectionRequest{Name: "e"}); err != nil || string(r.GetElection().GetLeader().GetValue()) != "still one" {
-		t.Errorf("show: %v, %v", r, err)
+	info := a.election("x")
+	if l := info.GetCandidates(); info.GetCandidateCount() != n-1 || len(l) == 0 || len(l) >= n-1 || l[0].GetSession() != s[1] {
+		t.Errorf("%d candidates shown of %d counted", len(l), info.GetCandidateCount())
 	}
-	if _, err := rpc.Resign(ctx, resign(leader, 3, "e", leads.GetToken()).GetResign()); err != nil {
-		t.Error(err)
+	// The history: the newest tenures that fit.
+	token := leads.GetToken()
+	for i := range n - 1 {
+		a.must(resign(s[i], 3, "x", token))
+		token = a.claimEvent(s[i+1], 2).GetLeads().GetToken()
 	}
-	got := <-waited
-	if got.err != nil || got.r.GetTerm() != 2 || string(got.r.GetPredecessor().GetValue()) != "still one" {
-		t.Fatalf("the one that waited: %v, %v", got.r, got.err)
-	}
-	if r, err := rpc.ListElections(ctx, &api.ListElectionsRequest{}); err != nil || len(r.GetElections()) != 1 {
-		t.Errorf("list: %v, %v", r, err)
-	}
-	if r, err := rpc.ElectionHistory(ctx, &api.ElectionHistoryRequest{Name: "e"}); err != nil || len(r.GetTenures()) != 2 {
-		t.Errorf("history: %v, %v", r, err)
-	}
-	short := campaign(leader, 4, "e", "")
-	short.WaitMs = 20
-	if r, err := rpc.Campaign(ctx, short); err == nil || drpcerr.Code(err) != uint64(api.Code_WAIT_TIMED_OUT) {
-		t.Errorf("a short wait: %v, %v", r, err)
-	}
-	a.stands(leader, 5, "e", "heir")
-	if r, err := rpc.Transfer(ctx, transferTo(waiter, 2, "e", got.r.GetToken(), leader).GetTransfer()); err != nil || r.GetToken() <= got.r.GetToken() {
-		t.Errorf("transfer: %v, %v", r, err)
-	}
-}
-
-// TestElectionOverLeaderKill: a candidate at a follower is told that it leads,
-// though the cell's leader is killed.
-func TestElectionOverLeaderKill(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	leader, follower := c.leader(), c.follower()
-	a := connect(t, c.address(follower))
-	first, second := a.open(30*time.Second), a.open(30*time.Second)
-	watched := a.watch(watchElections("e", "", 0))
-	one := a.leads(first, 1, "e", "one")
-	a.stands(second, 1, "e", "two")
-	c.kill(leader)
-	if e := a.call(resign(first, 2, "e", one.GetToken())).GetError(); e != nil {
-		t.Fatalf("resign over a change of the leader: %v", e)
-	}
-	if two := a.claimEvent(second, 1).GetLeads(); two.GetTerm() != 2 {
-		t.Errorf("next: %v", two)
-	}
-	list := a.events(watched, 2)
-	if one, two := infoOf(t, list[0].GetKv()), infoOf(t, list[1].GetKv()); one.GetTerm() != 1 || two.GetTerm() != 2 || len(two.GetEnded()) != 1 {
-		t.Errorf("watched: %v, %v", one, two)
+	l := a.must(electionHistory("x")).GetElectionHistory().GetTenures()
+	if len(l) == 0 || len(l) >= n || l[len(l)-1].GetTerm() != n || l[0].GetTerm() != uint64(n-len(l)+1) {
+		t.Errorf("%d tenures of %d, from term %d to %d", len(l), n, l[0].GetTerm(), l[len(l)-1].GetTerm())
 	}
 }

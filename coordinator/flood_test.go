@@ -20,10 +20,10 @@ import (
 // until each is refused takes what is allowed and no more, and another one is
 // served all the while.
 func TestFloods(t *testing.T) {
-	c := newCluster(t, 1, func(cfg *Config) {
+	node := newMemNode(t, func(cfg *Config) {
 		cfg.Limits.Sessions, cfg.Limits.Waiters, cfg.Limits.ClaimsOfSession = 500, 300, 1000
 	})
-	good := connect(t, c.address(0))
+	good := node.connect()
 	session := good.open(time.Minute)
 	sequence := uint64(0)
 	served := func() {
@@ -34,7 +34,7 @@ func TestFloods(t *testing.T) {
 			t.Fatalf("release: %v", r)
 		}
 	}
-	bad := connect(t, c.address(0))
+	bad := node.connect()
 	// send sends requests until one is refused, at most most of them.
 	flood := func(what string, most int, want api.Code, request func(i int) *api.Request) {
 		t.Helper()
@@ -87,8 +87,8 @@ func TestFloods(t *testing.T) {
 // way as are allowed, keep-alives, releases, cancellations, resigning and ends of
 // sessions are carried out.
 func TestReliefIsNeverRefused(t *testing.T) {
-	c := newCluster(t, 1, func(cfg *Config) { cfg.Limits.Store.QuotaBytes, cfg.MaxInFlight = 4<<20, 4 })
-	a, b := connect(t, c.address(0)), connect(t, c.address(0))
+	node := newMemNode(t, func(cfg *Config) { cfg.Limits.Store.QuotaBytes, cfg.MaxInFlight = 4<<20, 4 })
+	a, b := node.connect(), node.connect()
 	session, other := a.open(time.Minute), b.open(time.Minute)
 	held := a.granted(session, 1, "held")
 	if r := a.call(&api.Request{Op: &api.Request_Campaign{Campaign: &api.CampaignRequest{Session: session, Sequence: 2, Name: "e"}}}); r.GetError() != nil {
@@ -113,7 +113,7 @@ func TestReliefIsNeverRefused(t *testing.T) {
 	}
 	// 2. Requests under way: reads that wait for an answer as long as the loop stands.
 	gate := make(chan struct{})
-	if err := c.nodes[0].defaultCell.loop.Group.Do(func() { <-gate }); err != nil {
+	if err := node.defaultCell.loop.Group.Do(func() { <-gate }); err != nil {
 		t.Fatal(err)
 	}
 	var refused *api.Error
@@ -145,6 +145,34 @@ func TestReliefIsNeverRefused(t *testing.T) {
 	})
 	if r := a.call(&api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: session}}}); r.GetError() != nil {
 		t.Errorf("close: %v", r)
+	}
+}
+
+func TestOverload(t *testing.T) {
+	c := newCluster(t, 3, func(cfg *Config) { cfg.MaxInFlight, cfg.Patience = 4, time.Second }) // requests time out before the node is stale
+	follower := c.follower()
+	a := connect(t, c.address(follower))
+	session := a.open(time.Minute)
+	grant := a.granted(session, 1, "held")
+	for i := range c.nodes {
+		if i != follower {
+			c.kill(i)
+		}
+	}
+	eventually(t, "the loss of the leader", func() bool { return c.nodes[follower].Leader() == "" })
+	// Nothing is answered now, so requests pile up.
+	var ids []uint64
+	for i := range 5 {
+		ids = append(ids, a.send(&api.Request{Op: &api.Request_Acquire{Acquire: acquire(session, uint64(2+i), "x")}}))
+	}
+	e := a.answer(ids[4]).GetError()
+	if e.GetCode() != api.Code_OVERLOADED || e.GetRetryAfterMs() == 0 || !e.GetDefinite() {
+		t.Errorf("the fifth of four: %v", e)
+	}
+	// A release is not refused for it.
+	r := a.release(session, 20, "held", grant.GetToken())
+	if r.GetError().GetCode() != api.Code_NO_LEADER && r.GetError().GetCode() != api.Code_UNKNOWN_OUTCOME {
+		t.Errorf("release: %v", r)
 	}
 }
 

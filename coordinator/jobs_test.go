@@ -7,14 +7,14 @@ import (
 
 // TestJobMetrics: the record of a job is in the metrics. What conch did not write is left out, and breaks nothing.
 func TestJobMetrics(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	a := connect(t, c.address(0))
+	node := newMemNode(t, nil)
+	a := node.connect()
 	a.put("once/nightly/backup", `{"every_ms":86400000,"at_ms":0,"runs":[`+
 		`{"begin":"2026-03-10T00:00:00Z","end":"2026-03-11T00:00:00Z","missed":0,"started":"2026-03-10T00:00:01Z","ended":null,"exit":null},`+
 		`{"begin":"2026-03-13T00:00:00Z","end":"2026-03-14T00:00:00Z","missed":2,"started":"2026-03-13T00:00:01.5Z","ended":"2026-03-13T00:05:00Z","exit":3}]}`)
 	a.put("once/other", "no record")
 	a.put("once/\xff", `{"every_ms":1000,"runs":[{"end":"2026-03-14T00:00:00Z"}]}`)
-	_, body := get(t, "http://"+c.address(0)+"/metrics")
+	_, body := node.get("/metrics")
 	for _, line := range []string{
 		`conch_job_period_seconds{name="nightly/backup"} 86400`,
 		`conch_job_next_period_timestamp_seconds{name="nightly/backup"} 1.7734464e+09`,
@@ -31,12 +31,12 @@ func TestJobMetrics(t *testing.T) {
 		t.Errorf("%d jobs have metrics, want 1", n)
 	}
 	a.put("once/nightly/backup", `{"every_ms":86400000,"runs":[{"end":"2026-03-15T00:00:00Z","started":"2026-03-14T00:00:00Z","exit":0}]}`)
-	if _, body := get(t, "http://"+c.address(0)+"/metrics"); !strings.Contains(body, `conch_job_last_run_failed{name="nightly/backup"} 0`) {
+	if _, body := node.get("/metrics"); !strings.Contains(body, `conch_job_last_run_failed{name="nightly/backup"} 0`) {
 		t.Error("the metrics do not follow the record")
 	}
 	// The machine of a run has died: the run has no end, and its token is over.
 	a.put("once/nightly/backup", `{"every_ms":86400000,"runs":[{"end":"2026-03-16T00:00:00Z","started":"2026-03-15T00:00:00Z","token":7}]}`)
-	_, body = get(t, "http://"+c.address(0)+"/metrics")
+	_, body = node.get("/metrics")
 	if !strings.Contains(body, `conch_job_last_run_failed{name="nightly/backup"} 1`) || !strings.Contains(body, `conch_job_failed_runs{name="nightly/backup"} 1`) {
 		t.Error("a lost run does not count as failed")
 	}

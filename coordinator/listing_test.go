@@ -87,3 +87,50 @@ func TestLongAnswers(t *testing.T) {
 	}
 	b.end()
 }
+
+// TestPages lists more locks than a page and than one step have room for, with
+// what is left of free ones between them.
+func TestPages(t *testing.T) {
+	node := newMemNode(t, nil)
+	a := node.connect()
+	session := a.open(time.Minute)
+	const n = 300
+	var ids []uint64
+	for i := range n {
+		ids = append(ids, a.send(&api.Request{Op: &api.Request_Acquire{Acquire: acquire(session, uint64(i+1), fmt.Sprintf("l%03d", i))}}))
+	}
+	tokens := make([]uint64, n)
+	for i, id := range ids {
+		tokens[i] = a.answer(id).GetAcquire().GetToken()
+	}
+	for i := 0; i < n; i += 3 {
+		if e := a.release(session, uint64(n+i+1), fmt.Sprintf("l%03d", i), tokens[i]).GetError(); e != nil {
+			t.Fatal(e)
+		}
+	}
+	seen, after := 0, ""
+	for {
+		r := a.must(&api.Request{Op: &api.Request_ListLocks{ListLocks: &api.ListLocksRequest{Prefix: "l", After: after, Limit: 7}}}).GetListLocks()
+		for _, x := range r.GetLocks() {
+			if x.GetName() <= after || len(x.GetHolders()) != 1 {
+				t.Fatalf("lock %v after %q", x, after)
+			}
+			after = x.GetName()
+			seen++
+		}
+		if !r.GetMore() {
+			break
+		}
+	}
+	if seen != n-n/3 {
+		t.Errorf("%d locks listed, %d are held", seen, n-n/3)
+	}
+	one := a.must(&api.Request{Op: &api.Request_ListLocks{ListLocks: &api.ListLocksRequest{Prefix: "l001"}}}).GetListLocks()
+	if len(one.GetLocks()) != 1 || one.GetMore() {
+		t.Errorf("one lock: %v", one)
+	}
+	info := a.must(&api.Request{Op: &api.Request_ShowSession{ShowSession: &api.ShowSessionRequest{Session: session}}}).GetShowSession().GetSession()
+	if int(info.GetLockCount()) != n-n/3 || info.GetTtlMs() != 60_000 || info.GetLabels()["who"] != "test" {
+		t.Errorf("session: %d locks, %v", info.GetLockCount(), info)
+	}
+}

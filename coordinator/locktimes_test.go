@@ -10,7 +10,10 @@ import (
 // TestLockTimesOfACell: of three nodes the leader counts alone.
 func TestLockTimesOfACell(t *testing.T) {
 	c := newCluster(t, 3, nil)
-	s := session(t, c)
+	s, err := dialSDK(t, []string{c.address(0)}).NewSession(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
 	l, err := s.Lock(t.Context(), "batch/import")
 	if err != nil {
 		t.Fatal(err)

@@ -20,7 +20,7 @@ func stateOf(t *testing.T, a *client, name string) *api.NodeStatus {
 	return nil
 }
 
-// TestStatesOfNodes: what each node does is known to itself and to the others.
+// TestStatesOfNodes: every node knows the state and the free disk space of all nodes.
 func TestStatesOfNodes(t *testing.T) {
 	c := newCluster(t, 3, func(cfg *Config) { cfg.Limits.Store.QuotaBytes = 1 << 20 })
 	stays, stops := 0, []int{1, 2}
@@ -37,6 +37,12 @@ func TestStatesOfNodes(t *testing.T) {
 		})
 	}
 	all(peers.Serving, true)
+	for _, m := range c.members {
+		eventually(t, "the disk of "+m.Name, func() bool {
+			n := stateOf(t, a, m.Name)
+			return n.GetDiskBytes() > 0 && n.GetDiskFreeBytes() <= n.GetDiskBytes()
+		})
+	}
 	if _, body := get(t, "http://"+c.address(stays)+"/metrics"); !strings.Contains(body, `conch_node_state{state="serving"} 1`) {
 		t.Error("the metric of the state is missing")
 	}

@@ -28,9 +28,10 @@ import (
 // answers, events, notices, refusals and ends. Each file of testdata/streams is a node of its own, in virtual time. It is the
 // first of three members, and whatever is proposed is applied at once.
 //
-//	begin [rights=off|trial|on] [queue=BYTES]
+//	begin [rights=off|trial|on] [queue=BYTES] [decode=locks|elections]
 //	                            the node begins, and lets so much wait for a client. The identities root, me and other have
-//	                            the roles admin, client and client
+//	                            the roles admin, client and client. With decode, the values that reads and watches return
+//	                            are shown as decoded records of locks or elections
 //	hello A [as=IDENTITY]       a client opens the stream A
 //	A                           the client A sends the requests of the input in one frame; they are numbered from 2 on
 //	call A [as=IDENTITY]        a client makes a call without a stream
@@ -52,6 +53,7 @@ func TestStreams(t *testing.T) {
 					d.MaybeScanArgs(t, "rights", &mode)
 					d.MaybeScanArgs(t, "queue", &queue)
 					s = newScript(t, map[string]rights.Mode{"off": rights.Off, "trial": rights.Trial, "on": rights.On}[mode], queue)
+					d.MaybeScanArgs(t, "decode", &s.decode)
 				} else {
 					s.step(t, d)
 				}
@@ -68,6 +70,7 @@ type script struct {
 	*bench
 	leader  raftnode.NodeID
 	clients []*scripted
+	decode  string // "locks" or "elections": the kind of the records that show decodes
 	sent    []byte // the last hash that went to another node
 
 	mu    sync.Mutex
@@ -333,6 +336,38 @@ func (s *script) read(c *scripted) {
 
 // show notes a line for a client.
 func (s *script) show(c *scripted, what string, m proto.Message) {
+	if r, ok := m.(*api.Response); ok && s.decode != "" {
+		r = proto.CloneOf(r)
+		records := s.takeRecords(r)
+		s.print(c, what, r)
+		for _, record := range records {
+			s.print(c, " record", record)
+		}
+		return
+	}
+	s.print(c, what, m)
+}
+
+// takeRecords removes the values from a response, and returns them decoded.
+func (s *script) takeRecords(r *api.Response) (records []proto.Message) {
+	kvs := slices.Clone(r.GetRange().GetKvs())
+	for _, e := range r.GetWatch().GetEvents() {
+		kvs = append(kvs, e.GetKv())
+	}
+	for _, result := range r.GetTxn().GetResults() {
+		kvs = append(kvs, result.GetRange().GetKvs()...)
+	}
+	for _, kv := range kvs {
+		info := map[string]proto.Message{"locks": &api.LockInfo{}, "elections": &api.ElectionInfo{}}[s.decode]
+		if err := proto.Unmarshal(kv.GetValue(), info); err != nil {
+			s.tb.Errorf("the value of %q: %v", kv.GetKey(), err)
+		}
+		kv.Value, records = nil, append(records, info)
+	}
+	return records
+}
+
+func (s *script) print(c *scripted, what string, m proto.Message) {
 	var b bytes.Buffer
 	if err := WithText.Write(&b, m); err != nil {
 		s.tb.Error(err)

@@ -58,10 +58,10 @@ func TestSettingsAreTheCells(t *testing.T) {
 
 // A cell below level 3 has the defaults, and says which node keeps it from having others.
 func TestSettingsNeedLevel(t *testing.T) {
-	c := newCluster(t, 1, func(cfg *Config) { cfg.MaxLevel, cfg.Settings.QuotaBytes = 2, 4<<20 })
-	a := connect(t, c.address(0))
+	node := newMemNode(t, func(cfg *Config) { cfg.MaxLevel, cfg.Settings.QuotaBytes = 2, 4<<20 })
+	a := node.connect()
 	e := a.call(&api.Request{Op: &api.Request_Configure{Configure: &api.ConfigureRequest{QuotaBytes: 8 << 20}}}).GetError()
-	if e.GetCode() != api.Code_NOT_ENABLED || !e.GetDefinite() || !strings.Contains(e.GetMessage(), "--max-level 2 on "+c.members[0].Name) {
+	if e.GetCode() != api.Code_NOT_ENABLED || !e.GetDefinite() || !strings.Contains(e.GetMessage(), "--max-level 2 on n1") {
 		t.Errorf("a change: %v", e)
 	}
 	if s := a.must(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus(); s.GetQuotaBytes() != datadir.DefaultQuota {
@@ -72,17 +72,13 @@ func TestSettingsNeedLevel(t *testing.T) {
 // A full cell says what takes the space and how much must go, and takes writes again when
 // the quota is raised.
 func TestFullState(t *testing.T) {
-	c := newCluster(t, 1, func(cfg *Config) { cfg.Settings.QuotaBytes = 4 << 20 })
-	a := connect(t, c.address(0))
+	node := newMemNode(t, func(cfg *Config) { cfg.Settings.QuotaBytes = 4 << 20 })
+	a := node.connect()
 	put := func(i int) *api.Error {
 		return a.call(&api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{
 			{Op: &api.Op_Put{Put: &api.PutOp{Key: fmt.Appendf(nil, "k%d", i), Value: make([]byte, 100<<10)}}},
 		}}}}).GetError()
 	}
-	eventually(t, "settings", func() (ok bool) {
-		c.nodes[0].defaultCell.loop.Do(t.Context(), func() { ok = c.nodes[0].defaultCell.cell.Machine().Configured() })
-		return ok
-	})
 	var e *api.Error
 	for i := 0; e == nil && i < 100; i++ {
 		e = put(i)

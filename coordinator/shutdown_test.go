@@ -2,26 +2,13 @@ package coordinator
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
-	"io"
-	"math/big"
 	"net"
-	"net/http"
-	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"storj.io/drpc/drpcconn"
-	"storj.io/drpc/drpcmigrate"
-
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/service"
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
@@ -65,17 +52,17 @@ func TestFailedSync(t *testing.T) {
 	boom := errors.New("boom")
 	var broken brokenSync
 	broken.err = boom
-	c := newCluster(t, 1, func(cfg *Config) { cfg.FS = &broken })
-	a := connect(t, c.address(0))
+	node := newMemNode(t, func(cfg *Config) { cfg.FS, cfg.DataDir = &broken, t.TempDir() })
+	a := node.connect()
 	session := a.open(time.Minute)
 	broken.arm()
 	id := a.send(&api.Request{Op: &api.Request_Acquire{Acquire: acquire(session, 1, "x")}})
 	select {
-	case <-c.nodes[0].Done():
+	case <-node.Done():
 	case <-time.After(patience):
 		t.Fatal("the node goes on without a log")
 	}
-	if err := c.nodes[0].Err(); !errors.Is(err, boom) {
+	if err := node.Err(); !errors.Is(err, boom) {
 		t.Errorf("it ended with %v, want %v", err, boom)
 	}
 	a.over()
@@ -86,7 +73,6 @@ func TestFailedSync(t *testing.T) {
 		}
 	}
 	a.mu.Unlock()
-	c.nodes[0] = nil
 }
 
 // brokenSync is a file system whose syncs fail once it is armed.
@@ -126,65 +112,6 @@ func (f brokenFile) Sync() error {
 		return f.fs.err
 	}
 	return f.File.Sync()
-}
-
-// TestPanic: a defect in serving one request is that request's end alone.
-func TestPanic(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	a := connect(t, c.address(0))
-	l := c.nodes[0].defaultCell
-	answered := make(chan *api.Response, 1)
-	broken := l.admittedCall(t, func(r *api.Response) { answered <- r })
-	l.loop.Submit(service.Item{Call: &broken.Call, Run: func() { panic("a test") }})
-	if e := (<-answered).GetError(); e.GetCode() != api.Code_INTERNAL || e.GetDefinite() || !strings.Contains(e.GetMessage(), "a test") {
-		t.Errorf("answer: %v", e)
-	}
-	a.put("k", "v")
-}
-
-func TestTLS(t *testing.T) {
-	cert, pool := certificate(t)
-	c := newCluster(t, 1, func(cfg *Config) { cfg.ClientTLS = always(&tls.Config{Certificates: []tls.Certificate{cert}}) })
-	raw, err := tls.Dial("tcp", c.address(0), &tls.Config{RootCAs: pool})
-	if err != nil {
-		t.Fatal(err)
-	}
-	conn := drpcconn.New(drpcmigrate.NewHeaderConn(raw, drpcmigrate.DRPCHeader))
-	t.Cleanup(func() { _ = conn.Close() })
-	greet(t, conn).put("k", "v")
-	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool}, ForceAttemptHTTP2: true}
-	defer transport.CloseIdleConnections()
-	resp, err := (&http.Client{Transport: transport}).Get("https://" + c.address(0) + "/readyz")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	if b, _ := io.ReadAll(resp.Body); resp.StatusCode != 200 || string(b) != "ok\n" {
-		t.Errorf("readyz over TLS: %d %q", resp.StatusCode, b)
-	}
-}
-
-func certificate(t *testing.T) (tls.Certificate, *x509.CertPool) {
-	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true, BasicConstraintsValid: true,
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	parsed, err := x509.ParseCertificate(der)
-	if err != nil {
-		t.Fatal(err)
-	}
-	pool := x509.NewCertPool()
-	pool.AddCert(parsed)
-	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, pool
 }
 
 type writerFunc func(p []byte) (int, error)

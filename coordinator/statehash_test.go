@@ -58,16 +58,15 @@ func TestDifferingNodeEnds(t *testing.T) {
 
 // While a state is hashed, the node goes on with its other work.
 func TestHashingBesideTheTurns(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	s := c.nodes[0]
-	s.defaultCell.loop.Do(t.Context(), func() {
-		tx := s.defaultCell.cell.Machine().Store().Begin()
+	node := newMemNode(t, nil)
+	node.do(func() {
+		tx := node.defaultCell.cell.Machine().Store().Begin()
 		for i := range 400 {
 			tx.Set('x', []byte{byte(i >> 8), byte(i)}, make([]byte, 64<<10))
 		}
 		tx.Commit()
 	})
-	a, b := connect(t, s.ClientAddress()), connect(t, s.ClientAddress())
+	a, b := node.connect(), node.connect()
 	hashed := make(chan *api.Response, 1)
 	go func() { hashed <- a.call(&api.Request{Op: &api.Request_Hash{Hash: &api.HashRequest{}}}) }()
 	meanwhile := 0

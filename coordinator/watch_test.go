@@ -1,13 +1,10 @@
 package coordinator
 
 import (
-	"bytes"
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
 func watchKeys(key, end string, from uint64) *api.WatchRequest {
@@ -46,8 +43,8 @@ func checkValues(t *testing.T, list []*api.WatchEvent, first int) {
 }
 
 func TestWatch(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	a := connect(t, c.address(0))
+	node := newMemNode(t, nil)
+	a := node.connect()
 	first := a.put("k", "0")
 	for i := 1; i < 10; i++ {
 		a.put("k", fmt.Sprint(i))
@@ -90,37 +87,9 @@ func TestWatch(t *testing.T) {
 	}
 }
 
-func TestWatchLocks(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	a := connect(t, c.address(0))
-	w := a.watch(&api.WatchRequest{Space: api.Space_LOCKS, Key: []byte("x")})
-	session := a.open(time.Minute)
-	grant := a.granted(session, 1, "x")
-	a.release(session, 2, "x", grant.GetToken())
-	list := a.events(w, 2)
-	var held, free api.LockInfo
-	if err := held.UnmarshalVT(list[0].GetKv().GetValue()); err != nil {
-		t.Fatal(err)
-	}
-	if err := free.UnmarshalVT(list[1].GetKv().GetValue()); err != nil {
-		t.Fatal(err)
-	}
-	if held.GetName() != "x" || len(held.GetHolders()) != 1 || held.GetHolders()[0].GetSession() != session {
-		t.Errorf("held: %v", &held)
-	}
-	if len(free.GetHolders()) != 0 || len(free.GetEnded()) != 1 || free.GetEnded()[0].GetEnded() != api.EndReason_END_RELEASED {
-		t.Errorf("free: %v", &free)
-	}
-	// The same as a key of the space, read.
-	kvs := a.must(&api.Request{Op: &api.Request_Range{Range: &api.RangeRequest{Space: api.Space_LOCKS, Key: []byte("x")}}}).GetRange().GetKvs()
-	if len(kvs) != 1 || !bytes.Equal(kvs[0].GetValue(), list[1].GetKv().GetValue()) {
-		t.Errorf("range: %v", kvs)
-	}
-}
-
 func TestManyWatches(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	a := connect(t, c.address(0))
+	node := newMemNode(t, nil)
+	a := node.connect()
 	const n = 2000
 	first := a.put("k0", "0")
 	var ids []uint64
@@ -155,33 +124,6 @@ func TestManyWatches(t *testing.T) {
 	checkValues(t, a.events(ids[0], 1), 1)
 }
 
-// TestWatchOverLeaderChange watches at a follower while the leader is killed:
-// nothing is missing and nothing comes twice.
-func TestWatchOverLeaderChange(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	leader, follower := c.leader(), c.follower()
-	a := connect(t, c.address(follower))
-	w := a.watch(watchKeys("k", "", 1))
-	const n = 60
-	for i := range n {
-		if i == n/2 {
-			c.kill(leader)
-		}
-		for {
-			r := a.call(putRequest("k", fmt.Sprint(i)))
-			if r.GetError() == nil {
-				break
-			}
-			// It may have happened: the same value once more would be seen twice.
-			got := a.must(&api.Request{Op: &api.Request_Range{Range: &api.RangeRequest{Key: []byte("k")}}}).GetRange().GetKvs()
-			if len(got) == 1 && string(got[0].GetValue()) == fmt.Sprint(i) {
-				break
-			}
-		}
-	}
-	checkValues(t, a.events(w, n), 0)
-}
-
 func TestWatchFromTheFuture(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	a := connect(t, c.address(0))
@@ -194,44 +136,4 @@ func TestWatchFromTheFuture(t *testing.T) {
 			t.Errorf("node %d, a watch from revision %d of %d: %v", i, newest+2, newest, r)
 		}
 	}
-}
-
-// A watch that has gone through the history says so at once, also when it wanted
-// nothing of it: whoever reads the history of a key waits for that.
-func TestWatchTellsTheEndOfTheHistory(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	a := connect(t, c.address(0))
-	first := a.put("k", "0")
-	newest := a.put("other", "1")
-	watch := testenv.StartStopwatch(t)
-	for range 4 { // four in less than the interval of progress: none of them waited for it
-		id := a.watch(&api.WatchRequest{Key: []byte("nobody"), FromRevision: first, Progress: true})
-		if r := a.answer(id); r.GetWatch().GetRevision() != newest {
-			t.Fatalf("after the history: %v, want revision %d", r, newest)
-		}
-	}
-	watch.AtMost(t, 5*time.Second, "four watches at the end of their history")
-}
-
-// A quiet watch is told how far it is before the history from where it was is
-// gone: its client has missed nothing, and can go on on another connection.
-func TestWatchGoesOnAfterACompaction(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	a := connect(t, c.address(0))
-	watch := testenv.StartStopwatch(t)
-	for try := range 4 { // four in less than the interval of progress: none of them waited for it
-		id := a.watch(&api.WatchRequest{Space: api.Space_ELECTIONS, Key: []byte("quiet"), Progress: true})
-		newest := uint64(0)
-		for i := range 10 {
-			newest = a.put("other", fmt.Sprint(try, i))
-		}
-		a.must(&api.Request{Op: &api.Request_Compact{Compact: &api.CompactRequest{Revision: newest}}})
-		r := a.answer(id)
-		if r.GetWatch().GetRevision() != newest {
-			t.Fatalf("after the compaction: %v, want revision %d", r, newest)
-		}
-		b := connect(t, c.address(0))
-		b.watch(&api.WatchRequest{Space: api.Space_ELECTIONS, Key: []byte("quiet"), FromRevision: r.GetWatch().GetRevision() + 1})
-	}
-	watch.AtMost(t, 5*time.Second, "telling four watches")
 }

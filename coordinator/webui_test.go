@@ -61,15 +61,3 @@ func TestPage(t *testing.T) {
 	for range lines { // until the stream has ended
 	}
 }
-
-// TestRoomOfDisk: every node knows how much room the disk of each has.
-func TestRoomOfDisk(t *testing.T) {
-	c := newCluster(t, 2, nil)
-	a := connect(t, c.address(0))
-	for _, m := range c.members {
-		eventually(t, "the disk of "+m.Name, func() bool {
-			n := stateOf(t, a, m.Name)
-			return n.GetDiskBytes() > 0 && n.GetDiskFreeBytes() <= n.GetDiskBytes()
-		})
-	}
-}

@@ -2,8 +2,8 @@ package coordinator
 
 import (
 	"context"
-	"net"
-	"strings"
+	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -58,6 +58,7 @@ func TestForwardingAndReattaching(t *testing.T) {
 	}
 }
 
+// TestLeaderKilled checks that a waiter and a candidate at a follower get their grants although the Raft leader is killed.
 func TestLeaderKilled(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	leader, follower := c.leader(), c.follower()
@@ -66,13 +67,27 @@ func TestLeaderKilled(t *testing.T) {
 	grant := a.granted(session, 1, "x")
 	waiter := a.open(30 * time.Second)
 	a.acquire(acquire(waiter, 1, "x"))
+	watched := a.watch(watchElections("e", "", 0))
+	elected := a.leads(session, 2, "e", "one")
+	a.stands(waiter, 2, "e", "two")
 	c.kill(leader)
 	// What is asked while there is no leader is answered by the next one.
-	if e := a.release(session, 2, "x", grant.GetToken()).GetError(); e != nil {
+	resigned := a.send(resign(session, 3, "e", elected.GetToken()))
+	if e := a.release(session, 4, "x", grant.GetToken()).GetError(); e != nil {
 		t.Fatalf("release over a change of the leader: %v", e)
 	}
 	if e := a.claimEvent(waiter, 1); e.GetGranted().GetToken() <= grant.GetToken() {
 		t.Errorf("event: %v", e)
+	}
+	if e := a.answer(resigned).GetError(); e != nil {
+		t.Fatalf("resign over a change of the leader: %v", e)
+	}
+	if two := a.claimEvent(waiter, 2).GetLeads(); two.GetTerm() != 2 {
+		t.Errorf("next: %v", two)
+	}
+	list := a.events(watched, 2)
+	if one, two := infoOf(t, list[0].GetKv()), infoOf(t, list[1].GetKv()); one.GetTerm() != 1 || two.GetTerm() != 2 || len(two.GetEnded()) != 1 {
+		t.Errorf("watched: %v, %v", one, two)
 	}
 	next := c.leader()
 	hint := a.event("the new leader", func(r *api.Response) bool {
@@ -135,7 +150,7 @@ func TestStatusHashAndTransfer(t *testing.T) {
 }
 
 // A node that is gone is not healthy as soon as its connections break, and it is said how
-// long ago it was heard.
+// long ago it was heard. A comparison of the state hashes names the missing node.
 func TestStatusOfADeadNode(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	gone := c.follower()
@@ -153,46 +168,10 @@ func TestStatusOfADeadNode(t *testing.T) {
 		}
 		return false
 	})
-}
-
-// A node without data that waits for others has no members to show: its status says
-// what it waits for.
-func TestStatusBeforeTheCellBegins(t *testing.T) {
-	checkGoroutines(t)
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = free.Close() }) // the port of n2 is taken, and no node answers there
-	peer, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s, err := Start(Config{
-		Name: "n1", DataDir: t.TempDir(), ListenClient: "127.0.0.1:0", ListenPeer: peer.Addr().String(), PeerListener: peer,
-		InitialCluster: []Member{{"n1", peer.Addr().String()}, {"n2", free.Addr().String()}}, Log: testLog{t},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = s.Close() })
-	a := connect(t, s.ClientAddress())
-	eventually(t, "the status names the node that is missing", func() bool {
-		waits := a.must(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetLevelWaits()
-		return strings.HasPrefix(waits, "the cluster is not formed yet on n1: waiting for n2 at "+free.Addr().String())
-	})
-}
-
-func TestHashSaysWhoIsMissing(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	leader, follower := c.leader(), c.follower()
-	a := connect(t, c.address(leader))
-	gone := c.nodes[follower].Name()
-	c.kill(follower)
 	h := a.must(&api.Request{Op: &api.Request_Hash{Hash: &api.HashRequest{}}}).GetHash()
 	for _, n := range h.GetNodes() {
-		if (n.GetError() != "") != (n.GetName() == gone) {
-			t.Errorf("node %v, %s is gone", n, gone)
+		if (n.GetError() != "") != (n.GetName() == name) {
+			t.Errorf("node %v, %s is gone", n, name)
 		}
 	}
 	if h.GetEqual() {
@@ -257,4 +236,91 @@ func TestStopHandsOver(t *testing.T) {
 		t.Errorf("term %d after the hand-over, want %d", now, term+1)
 	}
 	b.granted(session, 2, "y")
+}
+
+// A session that was not connected when its lead, its lock and its candidacy
+// ended is told how, whichever node it comes back to.
+func TestEndedWhileAway(t *testing.T) {
+	c := newCluster(t, 3, nil)
+	a, operator := connect(t, c.address(0)), connect(t, c.address(1))
+	away, heir := a.open(time.Minute), operator.open(time.Minute)
+	one := a.leads(away, 1, "e", "one")
+	lock := a.granted(away, 2, "l")
+	if r := a.campaign(&api.CampaignRequest{Session: heir, Sequence: 1, Name: "e"}); r.GetCampaign().GetState() != api.ClaimState_CLAIM_QUEUED {
+		t.Fatalf("heir: %v", r)
+	}
+	a.must(&api.Request{Op: &api.Request_Acquire{Acquire: &api.AcquireRequest{Session: heir, Sequence: 2, Items: []*api.ClaimItem{{Name: "other"}}}}})
+	q := campaign(away, 3, "e", "again")
+	q.WaitMs = 1
+	a.campaign(q)
+	_ = a.conn.Close()
+	operator.must(transferTo(0, 0, "e", one.GetToken(), heir))
+	operator.must(&api.Request{Op: &api.Request_BreakLock{BreakLock: &api.BreakLockRequest{Name: "l", Token: lock.GetToken(), Reason: "it hung"}}})
+	b := connect(t, c.address(2))
+	want := map[uint64]api.Code{1: api.Code_CLAIM_TRANSFERRED, 2: api.Code_CLAIM_BROKEN, 3: api.Code_WAIT_TIMED_OUT}
+	eventually(t, "the three ends", func() bool {
+		r := b.must(&api.Request{Op: &api.Request_AttachSession{AttachSession: &api.AttachSessionRequest{Session: away}}}).GetAttachSession()
+		for _, e := range r.GetEnded() {
+			if want[e.GetSequence()] != e.GetError().GetCode() || e.GetRevision() == 0 || e.GetSession() != away {
+				t.Fatalf("told %v", e)
+			}
+		}
+		return len(r.GetEnded()) == 3 && len(r.GetClaims())+len(r.GetCandidacies()) == 0
+	})
+}
+
+// TestWatchOverLeaderChange watches at a follower while the leader is killed:
+// nothing is missing and nothing comes twice.
+func TestWatchOverLeaderChange(t *testing.T) {
+	c := newCluster(t, 3, nil)
+	leader, follower := c.leader(), c.follower()
+	a := connect(t, c.address(follower))
+	w := a.watch(watchKeys("k", "", 1))
+	const n = 60
+	for i := range n {
+		if i == n/2 {
+			c.kill(leader)
+		}
+		for {
+			r := a.call(putRequest("k", fmt.Sprint(i)))
+			if r.GetError() == nil {
+				break
+			}
+			// It may have happened: the same value once more would be seen twice.
+			got := a.must(&api.Request{Op: &api.Request_Range{Range: &api.RangeRequest{Key: []byte("k")}}}).GetRange().GetKvs()
+			if len(got) == 1 && string(got[0].GetValue()) == fmt.Sprint(i) {
+				break
+			}
+		}
+	}
+	checkValues(t, a.events(w, n), 0)
+}
+
+// TestContendedAfterAFailover: the next node tells of the queue, too.
+func TestContendedAfterAFailover(t *testing.T) {
+	c := newCluster(t, 3, nil)
+	all := []string{c.address(0), c.address(1), c.address(2)}
+	s, err := dialSDK(t, all).NewSession(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	l, err := s.Lock(t.Context(), "job")
+	if err != nil {
+		t.Fatal(err)
+	}
+	contended := l.Contended()
+	c.kill(c.leader()) // which the client is connected to
+	other, err := dialSDK(t, all).NewSession(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	done := make(chan error, 1)
+	go func() {
+		_, err := other.Lock(t.Context(), "job")
+		done <- err
+	}()
+	<-contended
+	if err := errors.Join(l.Unlock(t.Context()), <-done); err != nil {
+		t.Error(err)
+	}
 }

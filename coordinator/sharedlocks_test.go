@@ -11,9 +11,8 @@ import (
 // TestSharedHoldersAreListed: whoever reads a lock gets all of its holders, live or from the history, although each of them has
 // a record of its own.
 func TestSharedHoldersAreListed(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	a := connect(t, c.address(0))
-	a.atNewest()
+	node := newMemNode(t, nil)
+	a := node.connect()
 	whole := func(from uint64, prev bool) *api.WatchRequest {
 		return &api.WatchRequest{Space: api.Space_LOCKS, Key: []byte("a"), RangeEnd: []byte("z"), FromRevision: from, Prev: prev}
 	}

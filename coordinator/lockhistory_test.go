@@ -13,9 +13,8 @@ import (
 // TestTenuresAfterCompaction: the last tenures of a lock are shown, and how long it is usually held, when its history was
 // compacted.
 func TestTenuresAfterCompaction(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	a := connect(t, c.address(0))
-	a.atNewest()
+	node := newMemNode(t, nil)
+	a := node.connect()
 	session := a.open(time.Minute)
 	history := func() *api.LockHistoryResponse {
 		return a.must(&api.Request{Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{Name: "x"}}}).GetLockHistory()
@@ -67,19 +66,20 @@ func TestTenuresAfterCompaction(t *testing.T) {
 // TestHistoryThatHasAged: when all history was dropped for its age, a lock still says who holds it, and a watch from a
 // revision that is gone is refused.
 func TestHistoryThatHasAged(t *testing.T) {
-	c := newCluster(t, 1, func(cfg *Config) { cfg.Settings = store.Settings{KeepMillis: 1000} })
-	a := connect(t, c.address(0))
-	a.atNewest()
-	token := a.granted(a.open(time.Minute), 1, "x").GetToken()
-	last := a.put("k", strings.Repeat("v", 20<<10)) // which closes a part of the history
-	eventually(t, "the end of the history", func() bool {
-		return a.must(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetCompactedRevision() == last
+	inVirtualTime(t, func(t *testing.T) {
+		node := newMemNode(t, func(cfg *Config) { cfg.Settings = store.Settings{KeepMillis: 1000} })
+		a := node.connect()
+		token := a.granted(a.open(time.Minute), 1, "x").GetToken()
+		last := a.put("k", strings.Repeat("v", 20<<10)) // which closes a part of the history
+		eventually(t, "the end of the history", func() bool {
+			return a.must(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetCompactedRevision() == last
+		})
+		h := a.must(&api.Request{Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{Name: "x"}}}).GetLockHistory()
+		if l := h.GetTenures(); len(l) != 1 || l[0].GetToken() != token {
+			t.Errorf("tenures: %v, want that of token %d", l, token)
+		}
+		if e := a.call(&api.Request{Op: &api.Request_Watch{Watch: watchKeys("k", "", last)}}).GetError(); e.GetCode() != api.Code_COMPACTED {
+			t.Errorf("watch from revision %d: %v", last, e)
+		}
 	})
-	h := a.must(&api.Request{Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{Name: "x"}}}).GetLockHistory()
-	if l := h.GetTenures(); len(l) != 1 || l[0].GetToken() != token {
-		t.Errorf("tenures: %v, want that of token %d", l, token)
-	}
-	if e := a.call(&api.Request{Op: &api.Request_Watch{Watch: watchKeys("k", "", last)}}).GetError(); e.GetCode() != api.Code_COMPACTED {
-		t.Errorf("watch from revision %d: %v", last, e)
-	}
 }

@@ -1,0 +1,123 @@
+package coordinator
+
+import (
+	"bytes"
+	"errors"
+	"math/rand/v2"
+	"net"
+	"testing"
+	"time"
+
+	"storj.io/drpc/drpcmigrate"
+	"storj.io/drpc/drpcwire"
+
+	"github.com/conch-lock/conch/api"
+)
+
+// TestRandomBytes throws bytes at the client port in all the ways there are.
+func TestRandomBytes(t *testing.T) {
+	c := newCluster(t, 1, func(cfg *Config) { cfg.idleTimeout = 500 * time.Millisecond })
+	good := connect(t, c.address(0))
+	rng := rand.New(rand.NewPCG(1, 2))
+	junk := func(n int) []byte {
+		b := make([]byte, n)
+		for i := range b {
+			b[i] = byte(rng.Uint32())
+		}
+		return b
+	}
+	hello, _ := (&api.ClientFrames{Requests: []*api.Request{{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{}}}}}).MarshalVT()
+	for i := range 200 {
+		raw, err := net.Dial("tcp", c.address(0))
+		if err != nil {
+			t.Fatal(err)
+		}
+		var b bytes.Buffer
+		switch i % 4 {
+		case 0: // neither protocol
+			b.Write(junk(1 + rng.IntN(300)))
+		case 1: // DRPC, and then no frame
+			b.WriteString(drpcmigrate.DRPCHeader)
+			b.Write(junk(1 + rng.IntN(300)))
+		case 2: // a message of the stream that is none
+			b.WriteString(drpcmigrate.DRPCHeader)
+			frame := func(message uint64, kind drpcwire.Kind, data []byte) {
+				b.Write(drpcwire.AppendFrame(nil, drpcwire.Frame{ID: drpcwire.ID{Stream: 1, Message: message}, Kind: kind, Data: data, Done: true}))
+			}
+			frame(1, drpcwire.KindInvoke, []byte("/conch.v1.Conch/Stream"))
+			if rng.IntN(2) == 0 {
+				frame(2, drpcwire.KindMessage, hello)
+			}
+			frame(3, drpcwire.KindMessage, junk(1+rng.IntN(300)))
+		case 3: // half a header
+			b.WriteString(drpcmigrate.DRPCHeader[:1+rng.IntN(7)])
+		}
+		_, _ = raw.Write(b.Bytes()) // it may be closed already
+		_ = raw.Close()
+	}
+	good.put("k", "v")
+	eventually(t, "the connections to be closed", func() bool { return c.nodes[0].listener.Stats().Connections == 1 })
+}
+
+// TestAcceptSurvives: a port whose Accept fails for a while works again.
+func TestAcceptSurvives(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		node := newMemNode(t, func(cfg *Config) { cfg.ClientListener = &failingListener{Listener: cfg.ClientListener, failures: 5} })
+		node.connect().put("k", "v")
+		if n := node.listener.Stats().Failures; n != 5 {
+			t.Errorf("%d failures, want 5", n)
+		}
+	})
+}
+
+type failingListener struct {
+	net.Listener
+	failures int
+}
+
+func (l *failingListener) Accept() (net.Conn, error) {
+	if l.failures > 0 {
+		l.failures--
+		return nil, errors.New("too many open files")
+	}
+	return l.Listener.Accept()
+}
+
+func TestConnectionCap(t *testing.T) {
+	node := newMemNode(t, func(cfg *Config) { cfg.MaxConnections = 2 })
+	a := node.connect()
+	b := node.connect()
+	raw := node.dial()
+	_ = raw.SetReadDeadline(time.Now().Add(patience))
+	if n, err := raw.Read(make([]byte, 1)); err == nil || n != 0 || errors.Is(err, net.ErrClosed) {
+		t.Errorf("the third connection of two: %d bytes, %v", n, err)
+	} else if ne := net.Error(nil); errors.As(err, &ne) && ne.Timeout() {
+		t.Error("the third connection of two was not closed")
+	}
+	_ = b.conn.Close()
+	eventually(t, "evicted for another", func() bool { return node.listener.Stats().Connections == 1 })
+	node.connect().put("k", "v")
+	a.put("k", "w")
+}
+
+// TestStrangersMakeRoom: connections that ask for nothing do not keep clients out.
+func TestStrangersMakeRoom(t *testing.T) {
+	c := newCluster(t, 1, func(cfg *Config) { cfg.MaxConnections, cfg.idleTimeout = 4, time.Hour })
+	good := connect(t, c.address(0))
+	for i := range 12 {
+		raw, err := net.Dial("tcp", c.address(0))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer raw.Close()
+		if i%3 > 0 { // some say what they talk, and no more
+			_, _ = raw.Write([]byte(drpcmigrate.DRPCHeader[:i%3*4]))
+		}
+	}
+	another := connect(t, c.address(0))
+	another.put("k", "v")
+	good.put("k", "w")
+	if n := c.nodes[0].listener.Stats().Limited; n < 9 {
+		t.Errorf("%d strangers were closed, want at least 9", n)
+	}
+}

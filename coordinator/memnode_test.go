@@ -1,0 +1,170 @@
+package coordinator
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"net/http"
+	"sync"
+	"testing"
+
+	"storj.io/drpc/drpcconn"
+	"storj.io/drpc/drpcmigrate"
+
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
+	"github.com/conch-lock/conch/sdk"
+)
+
+// memNodeAddress is the address that a memNode advertises. Nothing resolves it: clients connect through [memNode.dial].
+const memNodeAddress = "n1.test:7753"
+
+// memNode is a single node whose disk and connections are in memory, so that it also runs in virtual time.
+//
+// Use it for what a script in testdata/streams cannot express: generated or large requests, the SDK, HTTP, or a configuration.
+type memNode struct {
+	*Server
+	t          *testing.T
+	pipes      *pipeListener // the client port
+	httpClient *http.Client
+}
+
+// newMemNode returns a node that has reached its highest feature level. change, if not nil, adjusts the configuration.
+func newMemNode(t *testing.T, change func(*Config)) *memNode {
+	t.Helper()
+	checkGoroutines(t)
+	n := &memNode{t: t, pipes: newPipeListener(memNodeAddress)}
+	peers := newPipeListener("n1.test:7754")
+	cfg := Config{
+		Name: "n1", InitialCluster: []Member{{Name: "n1", Peer: peers.address}}, DataDir: "/data", FS: memdisk.New(),
+		AdvertiseClient: memNodeAddress, ClientListener: n.pipes, PeerListener: peers, Version: "test", Log: testLog{t},
+	}
+	cfg.Tuning.SegmentBytes = 1 << 20
+	if change != nil {
+		change(&cfg)
+	}
+	var err error
+	if n.Server, err = Start(cfg); err != nil {
+		t.Fatal(err)
+	}
+	n.httpClient = &http.Client{Transport: &http.Transport{
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return n.pipes.dial(ctx) },
+	}}
+	t.Cleanup(func() {
+		n.httpClient.CloseIdleConnections()
+		_ = n.Close()
+	})
+	waitReady(t, n.Server)
+
+	// From level 3 on, the leader also writes the settings to the log.
+	level := cmp.Or(machine.Level(cfg.MaxLevel), machine.Newest)
+	eventually(t, "the feature level", func() (reached bool) {
+		n.do(func() {
+			n.defaultCell.tick() // raises the level without waiting for the ticker
+			m := n.defaultCell.cell.Machine()
+			reached = m.Level() >= level && (level < 3 || m.Configured())
+		})
+		return reached
+	})
+	return n
+}
+
+// do runs f on the event loop, and waits for it.
+func (n *memNode) do(f func()) {
+	n.t.Helper()
+	if !n.defaultCell.loop.Do(n.t.Context(), f) {
+		n.t.Fatal("the event loop has ended")
+	}
+}
+
+// dial opens a connection that is closed when the test ends.
+func (n *memNode) dial() net.Conn {
+	n.t.Helper()
+	conn, err := n.pipes.dial(n.t.Context())
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	n.t.Cleanup(func() { _ = conn.Close() })
+	return conn
+}
+
+func (n *memNode) dialDRPC() *drpcconn.Conn {
+	n.t.Helper()
+	conn := drpcconn.New(drpcmigrate.NewHeaderConn(n.dial(), drpcmigrate.DRPCHeader))
+	n.t.Cleanup(func() { _ = conn.Close() })
+	return conn
+}
+
+// connect opens a stream and sends the hello.
+func (n *memNode) connect() *client {
+	n.t.Helper()
+	return greet(n.t, n.dialDRPC())
+}
+
+func (n *memNode) dialSDK() *sdk.Client {
+	n.t.Helper()
+	c, err := sdk.Dial(n.t.Context(), sdk.Config{
+		Endpoints: []string{memNodeAddress}, Dial: func(ctx context.Context, _ string) (net.Conn, error) { return n.pipes.dial(ctx) },
+	})
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	n.t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+// newSession opens a session with a new SDK client.
+func (n *memNode) newSession() *sdk.Session {
+	n.t.Helper()
+	s, err := n.dialSDK().NewSession(n.t.Context())
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	return s
+}
+
+// get returns the status and the body of a GET request.
+func (n *memNode) get(path string) (int, string) {
+	n.t.Helper()
+	return getWith(n.t, n.httpClient, "http://"+memNodeAddress+path)
+}
+
+// pipeListener is a listener whose connections are unbuffered in-memory pipes.
+type pipeListener struct {
+	address string
+	conns   chan net.Conn
+	closed  chan struct{}
+	once    sync.Once
+}
+
+func newPipeListener(address string) *pipeListener {
+	return &pipeListener{address: address, conns: make(chan net.Conn), closed: make(chan struct{})}
+}
+
+func (l *pipeListener) dial(ctx context.Context) (net.Conn, error) {
+	client, server := net.Pipe()
+	select {
+	case l.conns <- server:
+		return client, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+func (l *pipeListener) Accept() (net.Conn, error) {
+	select {
+	case conn := <-l.conns:
+		return conn, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (l *pipeListener) Close() error {
+	l.once.Do(func() { close(l.closed) })
+	return nil
+}
+
+func (l *pipeListener) Addr() net.Addr { return &net.UnixAddr{Net: "pipe", Name: l.address} }

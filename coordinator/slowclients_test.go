@@ -1,0 +1,186 @@
+package coordinator
+
+import (
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"storj.io/drpc/drpcconn"
+	"storj.io/drpc/drpcmanager"
+	"storj.io/drpc/drpcmigrate"
+	"storj.io/drpc/drpcwire"
+
+	"github.com/conch-lock/conch/api"
+)
+
+// TestSlowReader: a client that asks for much and reads nothing is cut off, and
+// another one does not notice.
+func TestSlowReader(t *testing.T) {
+	t.Run("too much waits", func(t *testing.T) {
+		slowReader(t, 64, func(cfg *Config) {
+			cfg.MaxQueueBytes = 8 << 20
+			cfg.WriteTimeout = 30 * time.Second // it is the queue that has to be full
+		})
+	})
+	t.Run("it waits too long", func(t *testing.T) {
+		slowReader(t, 16, func(cfg *Config) {
+			cfg.MaxQueueBytes = 256 << 20
+			cfg.WriteTimeout = 300 * time.Millisecond
+		})
+	})
+}
+
+func slowReader(t *testing.T, ranges uint64, configure func(*Config)) {
+	c := newCluster(t, 1, configure)
+	good := connect(t, c.address(0))
+	big := strings.Repeat("v", 1<<20)
+	for i := range 3 {
+		good.put(fmt.Sprintf("big%d", i), big)
+	}
+	raw, err := net.Dial("tcp", c.address(0))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer raw.Close()
+	_ = raw.(*net.TCPConn).SetReadBuffer(4096) // smaller buffers only make it quicker
+	w := drpcwire.NewWriter(drpcmigrate.NewHeaderConn(raw, drpcmigrate.DRPCHeader), 0)
+	send := func(message uint64, kind drpcwire.Kind, data []byte) error {
+		err := w.WriteFrame(drpcwire.Frame{ID: drpcwire.ID{Stream: 1, Message: message}, Kind: kind, Data: data, Done: true})
+		if err == nil {
+			err = w.Flush()
+		}
+		return err
+	}
+	if err := send(1, drpcwire.KindInvoke, []byte("/conch.v1.Conch/Stream")); err != nil {
+		t.Fatal(err)
+	}
+	hello, _ := (&api.ClientFrames{Requests: []*api.Request{{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{}}}}}).MarshalVT()
+	if err := send(2, drpcwire.KindMessage, hello); err != nil {
+		t.Fatal(err)
+	}
+	for i := range ranges {
+		b, _ := (&api.ClientFrames{Requests: []*api.Request{{Id: 2 + i, Op: &api.Request_Range{Range: &api.RangeRequest{
+			Key: []byte("big0"), RangeEnd: []byte("big9"),
+		}}}}}).MarshalVT()
+		if send(3+i, drpcwire.KindMessage, b) != nil {
+			break // cut off already
+		}
+	}
+	eventually(t, "the slow client to be cut off", func() bool {
+		_, body := get(t, "http://"+c.address(0)+"/metrics")
+		return strings.Contains(body, "conch_streams_cut_off_total 1") && strings.Contains(body, "conch_streams 1")
+	})
+	good.put("k", "v")
+}
+
+// TestSlowWatcher: a watcher that does not read is told LAGGING and where to go
+// on, once it reads again; its other requests go on.
+func TestSlowWatcher(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		node := newMemNode(t, func(cfg *Config) {
+			cfg.MaxQueueBytes = 8 << 20
+			cfg.WatchStall = 300 * time.Millisecond
+			cfg.WriteTimeout = 30 * time.Second
+		})
+		good := node.connect()
+		gate := &gatedConn{open: make(chan struct{})}
+		slow := connectThrough(t, node.dial(), gate)
+		w := slow.watch(watchKeys("k", "", 0))
+		gate.shut.Store(true)
+		value := strings.Repeat("v", 512<<10)
+		first := good.put("k", value)
+		last := first
+		for range 40 {
+			last = good.put("k", value)
+		}
+		lagging := func() bool {
+			_, body := node.get("/metrics")
+			return strings.Contains(body, "conch_watches_lagging_total 1")
+		}
+		eventually(t, "the watch to be ended", lagging)
+		gate.shut.Store(false)
+		close(gate.open)
+		next := untilLagging(slow, w, first)
+		if next > last {
+			t.Fatal("the watch missed nothing: it was not slow")
+		}
+		// It goes on where it was told to, more than once where the machine is slow.
+		for again := slow.watch(watchKeys("k", "", next)); next <= last; {
+			r := slow.answer(again)
+			if e := r.GetError(); e.GetCode() == api.Code_LAGGING && e.GetRevision() == next {
+				again = slow.watch(watchKeys("k", "", next))
+				continue
+			}
+			for _, e := range r.GetWatch().GetEvents() {
+				if e.GetKv().GetModRevision() != next {
+					t.Fatalf("resumed: event of revision %d, want %d", e.GetKv().GetModRevision(), next)
+				}
+				next++
+			}
+			if r.GetError() != nil {
+				t.Fatalf("resumed: %v", r.GetError())
+			}
+		}
+	})
+}
+
+// untilLagging reads a watch: what was delivered comes first, from revision next
+// on and without a gap, then the word LAGGING with the revision that follows.
+func untilLagging(c *client, watch, next uint64) uint64 {
+	c.t.Helper()
+	for {
+		r := c.answer(watch)
+		if e := r.GetError(); e != nil {
+			if e.GetCode() != api.Code_LAGGING || e.GetRevision() != next {
+				c.t.Fatalf("ended with %v, want LAGGING at revision %d", e, next)
+			}
+			return next
+		}
+		for _, e := range r.GetWatch().GetEvents() {
+			if e.GetKv().GetModRevision() != next {
+				c.t.Fatalf("event of revision %d, want %d", e.GetKv().GetModRevision(), next)
+			}
+			next++
+		}
+	}
+}
+
+// TestWatcherBehindCompaction: a watcher that reads too late for the history is
+// told so, and is not led on past what is gone.
+func TestWatcherBehindCompaction(t *testing.T) {
+	node := newMemNode(t, func(cfg *Config) {
+		cfg.MaxQueueBytes = 8 << 20
+		cfg.WatchStall = time.Minute
+		cfg.WriteTimeout = 30 * time.Second
+	})
+	good := node.connect()
+	gate := &gatedConn{open: make(chan struct{})}
+	slow := connectThrough(t, node.dial(), gate)
+	w := slow.watch(watchKeys("k", "", 0))
+	gate.shut.Store(true)
+	value := strings.Repeat("v", 512<<10)
+	first := good.put("k", value)
+	last := first
+	for range 40 {
+		last = good.put("k", value)
+	}
+	good.must(&api.Request{Op: &api.Request_Compact{Compact: &api.CompactRequest{Revision: last}}})
+	gate.shut.Store(false)
+	close(gate.open)
+	if next := untilLagging(slow, w, first); next >= last {
+		t.Fatal("the watch missed nothing: it was not slow")
+	}
+}
+
+// connectThrough is connect over a connection that the test holds.
+func connectThrough(t *testing.T, raw net.Conn, gate *gatedConn) *client {
+	t.Helper()
+	gate.Conn = raw
+	conn := drpcconn.NewWithOptions(drpcmigrate.NewHeaderConn(gate, drpcmigrate.DRPCHeader), drpcconn.Options{
+		Manager: drpcmanager.Options{Reader: drpcwire.ReaderOptions{MaximumBufferSize: 8 << 20}},
+	})
+	t.Cleanup(func() { _ = conn.Close() })
+	return greet(t, conn)
+}

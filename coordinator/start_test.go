@@ -1,0 +1,123 @@
+package coordinator
+
+import (
+	"net"
+	"strings"
+	"testing"
+
+	"github.com/conch-lock/conch/api"
+)
+
+// TestJoinRequestWhileStarting checks that a node ignores a join request that arrives before its cell has a Raft group.
+func TestJoinRequestWhileStarting(t *testing.T) {
+	s := &Server{groupAttached: make(chan struct{})}
+	s.handleJoinRequest("n2", "127.0.0.1:7754") // would panic if it reached the missing cell
+}
+
+func TestConfig(t *testing.T) {
+	good := func() Config {
+		return Config{
+			Name: "n1", DataDir: t.TempDir(), ListenClient: "127.0.0.1:0", ListenPeer: "127.0.0.1:0",
+			InitialCluster: []Member{{"n1", "127.0.0.1:7001"}, {"n2", "127.0.0.1:7002"}},
+		}
+	}
+	for _, x := range []struct {
+		name   string
+		change func(*Config)
+		want   string
+	}{
+		{"no name", func(c *Config) { c.Name = "" }, `Name: invalid name ""`},
+		{"stranger", func(c *Config) { c.Name = "n3" }, `this node ("n3") is not listed`},
+		{"two of one name", func(c *Config) { c.InitialCluster[1].Name = "n1" }, `duplicate node name "n1"`},
+		{"two of one address", func(c *Config) { c.InitialCluster[1].Peer = "127.0.0.1:7001" }, `nodes "n1" and "n2" have the same address 127.0.0.1:7001`},
+		{"no cluster", func(c *Config) { c.InitialCluster = nil }, "0 nodes are listed: the list must have 1 to 15"},
+		{"no folder", func(c *Config) { c.DataDir = "" }, "DataDir is required"},
+		{"bad address", func(c *Config) { c.ListenClient = "localhost" }, `ListenClient: invalid address "localhost": it must be host:port`},
+		{"bad port", func(c *Config) { c.ListenPeer = "localhost:99999" }, `port "99999" must be a number up to 65535`},
+		{"peer at port 0", func(c *Config) { c.InitialCluster[1].Peer = "h:0" }, "the port must be between 1 and 65535"},
+		{"everywhere", func(c *Config) { c.ListenClient = "0.0.0.0:0" }, "AdvertiseClient is required"},
+		{"rejoin alone", func(c *Config) { c.InitialCluster, c.Rejoin = c.InitialCluster[:1], true }, "list the existing members too"},
+		{"founded without a stranger", func(c *Config) { c.FoundWithout = []string{"n3"} }, `cannot bootstrap without "n3" (FoundWithout): it must be another node`},
+		{"founded without a majority", func(c *Config) { c.FoundWithout = []string{"n2"} }, "cannot bootstrap without 1 of 2 nodes"},
+		{"small queue", func(c *Config) { c.MaxQueueBytes = 1 }, "MaxQueueBytes is 1: it must be at least 8388608"},
+		{"small quota", func(c *Config) { c.Settings.QuotaBytes = 5 }, "Settings: a quota of 5 bytes: 1048576 to"},
+		{"negative time", func(c *Config) { c.Patience = -1 }, "Patience is -1ns: it must be at least 1ms"},
+	} {
+		cfg := good()
+		x.change(&cfg)
+		s, err := Start(cfg)
+		if err == nil {
+			_ = s.Close()
+		}
+		if err == nil || !strings.Contains(err.Error(), x.want) {
+			t.Errorf("%s: %v, want %q", x.name, err, x.want)
+		}
+	}
+}
+
+// TestStartedNode checks that a started node advertises its address, handles join requests, and keeps its port and its data
+// directory from other nodes.
+func TestStartedNode(t *testing.T) {
+	c := newCluster(t, 1, nil)
+	if h := connect(t, c.address(0)).hello; h.GetNode() != "n1" || h.GetCell() != "default" || h.GetVersion() != "test" || h.GetLeader().GetEndpoint() != c.address(0) {
+		t.Errorf("hello: %v", h)
+	}
+	started := c.nodes[0]
+	started.handleJoinRequest("n1", started.PeerAddress()) // which is one already
+	select {
+	case <-started.groupAttached:
+	default:
+		t.Error("a started node has no cell")
+	}
+	_, err := Start(Config{
+		Name: "n9", DataDir: t.TempDir(), ListenClient: c.address(0), ListenPeer: "127.0.0.1:0",
+		InitialCluster: []Member{{"n9", "127.0.0.1:7009"}},
+	})
+	if err == nil || !strings.Contains(err.Error(), "cannot open the client port on "+c.address(0)) {
+		t.Errorf("a port in use: %v", err)
+	}
+	_, err = Start(Config{
+		Name: "n1", DataDir: c.nodes[0].cfg.DataDir, ListenClient: "127.0.0.1:0", ListenPeer: "127.0.0.1:0", InitialCluster: c.members,
+	})
+	if err == nil || !strings.Contains(err.Error(), "cannot use data directory") {
+		t.Errorf("a data directory in use: %v", err)
+	}
+}
+
+// TestFilesAreSpared: clients cannot take the files that the log needs.
+func TestFilesAreSpared(t *testing.T) {
+	for limit, want := range map[uint64]int{0: 10_256, 256: 64, 400: 100, 1024: 640, 4096: 3712, 1 << 20: 10_256, 1 << 63: 10_256} {
+		s := &Server{cfg: Config{}.withDefaults()}
+		if s.fitConnectionsToFileLimit(limit); s.cfg.MaxConnections != want {
+			t.Errorf("with %d files: %d connections, want %d", limit, s.cfg.MaxConnections, want)
+		}
+	}
+}
+
+// A node without data that waits for others has no members to show: its status says
+// what it waits for.
+func TestStatusBeforeTheCellBegins(t *testing.T) {
+	checkGoroutines(t)
+	free, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = free.Close() }) // the port of n2 is taken, and no node answers there
+	peer, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, err := Start(Config{
+		Name: "n1", DataDir: t.TempDir(), ListenClient: "127.0.0.1:0", ListenPeer: peer.Addr().String(), PeerListener: peer,
+		InitialCluster: []Member{{"n1", peer.Addr().String()}, {"n2", free.Addr().String()}}, Log: testLog{t},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.Close() })
+	a := connect(t, s.ClientAddress())
+	eventually(t, "the status names the node that is missing", func() bool {
+		waits := a.must(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetLevelWaits()
+		return strings.HasPrefix(waits, "the cluster is not formed yet on n1: waiting for n2 at "+free.Addr().String())
+	})
+}

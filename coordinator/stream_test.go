@@ -1,0 +1,81 @@
+package coordinator
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/service"
+)
+
+func TestFirstRequestIsHello(t *testing.T) {
+	node := newMemNode(t, nil)
+	conn := node.dialDRPC()
+	stream, err := api.NewDRPCConchClient(conn).Stream(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := stream.Send(&api.ClientFrames{Requests: []*api.Request{{Id: 1, Op: &api.Request_Status{Status: &api.StatusRequest{}}}}}); err != nil {
+		t.Fatal(err)
+	}
+	frames, err := stream.Recv()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if e := frames.GetResponses()[0].GetError(); e.GetCode() != api.Code_INVALID_ARGUMENT || !strings.Contains(e.GetMessage(), "hello") {
+		t.Errorf("answer: %v", frames)
+	}
+}
+
+func TestOversizedFrame(t *testing.T) {
+	node := newMemNode(t, nil)
+	good, bad := node.connect(), node.connect()
+	err := bad.stream.Send(&api.ClientFrames{Requests: []*api.Request{putRequest("k", strings.Repeat("v", 5<<20))}})
+	if err == nil {
+		err = bad.over()
+	}
+	if err == nil {
+		t.Error("a frame of 5 MiB was taken")
+	}
+	// Within the frame's bound and over the value's: refused, and the stream lives.
+	r := good.call(putRequest("k", strings.Repeat("v", 2<<20)))
+	if r.GetError().GetCode() != api.Code_INVALID_ARGUMENT {
+		t.Errorf("a value of 2 MiB: %v", r)
+	}
+	// Too many requests at once: the stream is told, and ends.
+	many := node.connect()
+	frame := &api.ClientFrames{}
+	for range maxRequestsPerFrame + 1 {
+		frame.Requests = append(frame.Requests, &api.Request{Id: 9, Op: &api.Request_Status{Status: &api.StatusRequest{}}})
+	}
+	if err := many.stream.Send(frame); err != nil {
+		t.Fatal(err)
+	}
+	many.over()
+	many.event("the reason", func(r *api.Response) bool { return r.GetError().GetCode() == api.Code_INVALID_ARGUMENT })
+	good.put("k", "v")
+}
+
+// TestRestored: when the state was replaced, clients have to ask again.
+func TestRestored(t *testing.T) {
+	node := newMemNode(t, nil)
+	a := node.connect()
+	node.do(node.defaultCell.onSnapshotRestored)
+	a.over()
+	a.event("the reason", func(r *api.Response) bool { return r.GetError().GetCode() == api.Code_UNAVAILABLE })
+	node.connect().put("k", "v")
+}
+
+// TestPanic: a defect in serving one request is that request's end alone.
+func TestPanic(t *testing.T) {
+	node := newMemNode(t, nil)
+	a := node.connect()
+	l := node.defaultCell
+	answered := make(chan *api.Response, 1)
+	broken := l.admittedCall(t, func(r *api.Response) { answered <- r })
+	l.loop.Submit(service.Item{Call: &broken.Call, Run: func() { panic("a test") }})
+	if e := (<-answered).GetError(); e.GetCode() != api.Code_INTERNAL || e.GetDefinite() || !strings.Contains(e.GetMessage(), "a test") {
+		t.Errorf("answer: %v", e)
+	}
+	a.put("k", "v")
+}

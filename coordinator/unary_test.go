@@ -1,0 +1,150 @@
+package coordinator
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"storj.io/drpc/drpcerr"
+
+	"github.com/conch-lock/conch/api"
+)
+
+func TestUnary(t *testing.T) {
+	node := newMemNode(t, nil)
+	a := node.connect()
+	unary := api.NewDRPCConchClient(node.dialDRPC())
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	opened, err := unary.OpenSession(ctx, &api.OpenSessionRequest{Nonce: newNonce(), TtlMs: 60_000})
+	if err != nil {
+		t.Fatal(err)
+	}
+	holder := a.open(time.Minute)
+	grant := a.granted(holder, 1, "x")
+	// It waits for the decision.
+	decided := make(chan *api.AcquireResponse, 1)
+	go func() {
+		r, err := unary.Acquire(ctx, acquire(opened.GetSession(), 1, "x"))
+		if err != nil {
+			t.Error(err)
+		}
+		decided <- r
+	}()
+	eventually(t, "a waiter", func() bool {
+		return a.must(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetWaiters() == 1
+	})
+	a.release(holder, 2, "x", grant.GetToken())
+	if r := <-decided; r.GetState() != api.ClaimState_CLAIM_GRANTED {
+		t.Errorf("acquire: %v", r)
+	}
+	// Every other method once.
+	check := func(what string, err error) {
+		t.Helper()
+		if err != nil {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+	s := opened.GetSession()
+	_, err = unary.CheckToken(ctx, &api.CheckTokenRequest{Name: "x", Token: grant.GetToken() + 1})
+	check("check token", err)
+	_, err = unary.CancelClaim(ctx, &api.CancelClaimRequest{Session: s, Sequence: 2, ClaimSequence: 1})
+	check("cancel", err)
+	got, err := unary.Acquire(ctx, acquire(s, 3, "y"))
+	check("acquire", err)
+	_, err = unary.Release(ctx, &api.ReleaseRequest{Session: s, Sequence: 4, Name: "y", Token: got.GetToken()})
+	check("release", err)
+	got, err = unary.Acquire(ctx, acquire(s, 5, "z"))
+	check("acquire", err)
+	_, err = unary.BreakLock(ctx, &api.BreakLockRequest{Name: "z", Token: got.GetToken(), Reason: "test"})
+	check("break", err)
+	_, err = unary.Txn(ctx, putRequest("k", "v").GetTxn())
+	check("txn", err)
+	kvs, err := unary.Range(ctx, &api.RangeRequest{Key: []byte("k")})
+	check("range", err)
+	if len(kvs.GetKvs()) != 1 {
+		t.Errorf("range: %v", kvs)
+	}
+	_, err = unary.Compact(ctx, &api.CompactRequest{Revision: kvs.GetRevision()})
+	check("compact", err)
+	list, err := unary.ListSessions(ctx, &api.ListSessionsRequest{Limit: 1})
+	check("list sessions", err)
+	if len(list.GetSessions()) != 1 || !list.GetMore() {
+		t.Errorf("sessions: %v", list)
+	}
+	_, err = unary.ShowSession(ctx, &api.ShowSessionRequest{Session: s})
+	check("show session", err)
+	_, err = unary.ListLocks(ctx, &api.ListLocksRequest{})
+	check("list locks", err)
+	_, err = unary.LockHistory(ctx, &api.LockHistoryRequest{Name: "z"})
+	check("history", err)
+	_, err = unary.Hash(ctx, &api.HashRequest{})
+	check("hash", err)
+	_, err = unary.EndSession(ctx, &api.EndSessionRequest{Session: holder, Reason: "test"})
+	check("end session", err)
+	ended := a.event("the end", func(r *api.Response) bool { return r.GetSessionEnded() != nil }).GetSessionEnded()
+	if ended.GetReason() != api.EndReason_END_ENDED || !strings.Contains(ended.GetMessage(), "test") {
+		t.Errorf("ended: %v", ended)
+	}
+	_, err = unary.CloseSession(ctx, &api.CloseSessionRequest{Session: s})
+	check("close session", err)
+	if _, err := unary.CloseSession(ctx, &api.CloseSessionRequest{Session: s}); err == nil {
+		t.Error("a session was closed twice")
+	}
+}
+
+// TestElectionUnary: the unary methods, of which Campaign waits.
+func TestElectionUnary(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		node := newMemNode(t, nil)
+		a := node.connect()
+		leader, waiter := a.open(time.Minute), a.open(time.Minute)
+		rpc := api.NewDRPCConchClient(node.dialDRPC())
+		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		defer cancel()
+		leads, err := rpc.Campaign(ctx, campaign(leader, 1, "e", "one"))
+		if err != nil || leads.GetTerm() != 1 {
+			t.Fatalf("campaign: %v, %v", leads, err)
+		}
+		type outcome struct {
+			r   *api.CampaignResponse
+			err error
+		}
+		waited := make(chan outcome, 1)
+		waiting := api.NewDRPCConchClient(node.dialDRPC())
+		go func() {
+			r, err := waiting.Campaign(ctx, campaign(waiter, 1, "e", "two"))
+			waited <- outcome{r, err}
+		}()
+		eventually(t, "the candidate", func() bool { return a.election("e").GetCandidateCount() == 1 })
+		if _, err := rpc.Proclaim(ctx, proclaim(leader, 2, "e", leads.GetToken(), "still one").GetProclaim()); err != nil {
+			t.Error(err)
+		}
+		if r, err := rpc.ShowElection(ctx, &api.ShowElectionRequest{Name: "e"}); err != nil || string(r.GetElection().GetLeader().GetValue()) != "still one" {
+			t.Errorf("show: %v, %v", r, err)
+		}
+		if _, err := rpc.Resign(ctx, resign(leader, 3, "e", leads.GetToken()).GetResign()); err != nil {
+			t.Error(err)
+		}
+		got := <-waited
+		if got.err != nil || got.r.GetTerm() != 2 || string(got.r.GetPredecessor().GetValue()) != "still one" {
+			t.Fatalf("the one that waited: %v, %v", got.r, got.err)
+		}
+		if r, err := rpc.ListElections(ctx, &api.ListElectionsRequest{}); err != nil || len(r.GetElections()) != 1 {
+			t.Errorf("list: %v, %v", r, err)
+		}
+		if r, err := rpc.ElectionHistory(ctx, &api.ElectionHistoryRequest{Name: "e"}); err != nil || len(r.GetTenures()) != 2 {
+			t.Errorf("history: %v, %v", r, err)
+		}
+		short := campaign(leader, 4, "e", "")
+		short.WaitMs = 20
+		if r, err := rpc.Campaign(ctx, short); err == nil || drpcerr.Code(err) != uint64(api.Code_WAIT_TIMED_OUT) {
+			t.Errorf("a short wait: %v, %v", r, err)
+		}
+		a.stands(leader, 5, "e", "heir")
+		if r, err := rpc.Transfer(ctx, transferTo(waiter, 2, "e", got.r.GetToken(), leader).GetTransfer()); err != nil || r.GetToken() <= got.r.GetToken() {
+			t.Errorf("transfer: %v, %v", r, err)
+		}
+	})
+}
