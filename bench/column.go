@@ -17,7 +17,6 @@ const (
 	failOverClients = 3  // for each server
 	bulkClients     = 16 // the connections that share the watches or the leases
 	scaleTTL        = time.Minute
-	crowdRest       = 2 * time.Second
 )
 
 // column is a recipe of a system that runs.
@@ -55,6 +54,9 @@ func (k column) with(ctx context.Context, kind string, clients int, do work) {
 // runIn takes and releases locks until the servers get no faster by it, which
 // does not count: some compile their code as it runs.
 func (k column) runIn(ctx context.Context, most time.Duration) {
+	if !k.sys.Recipes()[k.recipe].Runs(runIn) {
+		return
+	}
 	k.with(ctx, runIn, runInClients, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
 		took, err := load.RunIn(ctx, min(k.c.runInWindow, most), most, k.cluster, clients)
 		if err == nil {
@@ -181,7 +183,7 @@ func (k column) crowd(ctx context.Context) {
 			return nil, err
 		}
 		defer stop()
-		x := load.Crowd{Cluster: k.cluster, Locks: c.held, Rest: crowdRest, Dial: dial(k.recipe), DialEach: dial(apart), Waits: waits}
+		x := load.Crowd{Cluster: k.cluster, Locks: c.held, Rest: c.crowdRest, Dial: dial(k.recipe), DialEach: dial(apart), Waits: waits}
 		return x.Run(ctx, c.timing)
 	})
 }

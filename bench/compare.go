@@ -11,18 +11,22 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/bench/load"
+	"github.com/conch-lock/conch/bench/relay"
 	"github.com/conch-lock/conch/bench/system"
 	"github.com/conch-lock/conch/bench/table"
 )
 
+// workloadTimeout is how long a workload may take in addition to its windows.
+const workloadTimeout = 5 * time.Minute
+
 // comparison is one run.
 type comparison struct {
-	options
-	self   string // this program
-	dir    string // for data, removed at the end
-	set    *table.Set
-	header table.Header
-	round  int
+	options        // of the current stage
+	self    string // this program
+	dir     string // for data, removed at the end
+	set     *table.Set
+	header  table.Header
+	round   int
 
 	failures int // workloads, and starts of servers, that failed
 	stop     context.CancelCauseFunc
@@ -30,7 +34,9 @@ type comparison struct {
 
 // compare runs everything and writes the table, also when it was cut short or
 // something failed; that it is then an error says so to who reads no table.
-func compare(ctx context.Context, o options) (err error) {
+// The stages run one after the other, and share the table and the directories.
+func compare(ctx context.Context, stages ...options) (err error) {
+	o := stages[0]
 	if err := os.MkdirAll(o.out, 0o755); err != nil {
 		return err
 	}
@@ -51,16 +57,40 @@ func compare(ctx context.Context, o options) (err error) {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	c := &comparison{options: o, self: self, dir: dir, stop: stop}
-	systems, err := c.prepare(ctx)
+	systems, err := c.prepare(ctx, stages)
 	if err != nil {
 		return err
 	}
+	for _, c.options = range stages {
+		c.runStage(ctx, systems)
+	}
+	if ctx.Err() != nil {
+		c.set.Note("the run was cut short: %v", context.Cause(ctx))
+	}
+	err = errors.Join(c.write(), context.Cause(ctx))
+	if c.failures > 0 {
+		err = errors.Join(err, fmt.Errorf("%d failed: the notes below the table say what", c.failures))
+	}
+	return err
+}
+
+// runStage runs all rounds of the current stage, on those prepared systems that the stage names.
+func (c *comparison) runStage(ctx context.Context, prepared map[string]system.System) {
+	var systems []system.System
+	for _, name := range c.systems {
+		if sys, ok := prepared[name]; ok {
+			systems = append(systems, sys)
+		}
+	}
+	began, line := time.Now(), len(c.header.Options)
+	c.header.Options = append(c.header.Options, fmt.Sprintf("-work %s -systems %s -rounds %d -windows %d -time %v -warmup %v",
+		strings.Join(c.work, ","), strings.Join(c.systems, ","), c.rounds, c.windows, c.timing.Length, c.timing.Warmup))
 	if c.comparesBuilds() {
 		c.inTurn(ctx, systems)
 	}
 	for c.round = 1; c.round <= c.rounds && len(c.work) > 0 && ctx.Err() == nil; c.round++ {
 		c.begin()
-		// There and back again: who comes early in one round comes late in the next.
+		// Even rounds reverse the order, so that no system is always first.
 		parts := []func(){func() { c.floor(ctx) }}
 		for _, sys := range systems {
 			parts = append(parts, func() { c.system(ctx, sys) })
@@ -72,14 +102,7 @@ func compare(ctx context.Context, o options) (err error) {
 			part()
 		}
 	}
-	if ctx.Err() != nil {
-		c.set.Note("the run was cut short: %v", context.Cause(ctx))
-	}
-	err = errors.Join(c.write(), context.Cause(ctx))
-	if c.failures > 0 {
-		err = errors.Join(err, fmt.Errorf("%d failed: the notes below the table say what", c.failures))
-	}
-	return err
+	c.header.Options[line] += fmt.Sprintf("; took %v", time.Since(began).Round(time.Second))
 }
 
 // side says what runs beside what.
@@ -96,20 +119,25 @@ func (c *comparison) begin() {
 	c.set.Round(c.round)
 }
 
-// prepare builds or finds the systems, and heads the table.
-func (c *comparison) prepare(ctx context.Context) ([]system.System, error) {
+// prepare builds or finds the systems of all stages, and heads the table. It returns the installed systems by name.
+func (c *comparison) prepare(ctx context.Context, stages []options) (map[string]system.System, error) {
 	c.header = table.Header{
 		Machine: machine(c.data),
-		Options: []string{
-			fmt.Sprintf("%s, %d rounds, each workload %v after a warm-up of %v", time.Now().UTC().Format("2006-01-02"), c.rounds, c.timing.Length, c.timing.Warmup),
-			c.side(),
-		},
+		Options: []string{time.Now().UTC().Format("2006-01-02"), c.side()},
 		Recipes: make(map[string]string),
 	}
-	var found []system.System
+	var names []string
+	for _, stage := range stages {
+		for _, name := range stage.systems {
+			if !slices.Contains(names, name) {
+				names = append(names, name)
+			}
+		}
+	}
+	found := make(map[string]system.System)
 	var columns, notes []string
 	like := make(map[string]string)
-	for _, name := range c.systems {
+	for _, name := range names {
 		sys := c.find(name)
 		c.say("prepare %s", name)
 		var missing *system.MissingError
@@ -120,7 +148,7 @@ func (c *comparison) prepare(ctx context.Context) ([]system.System, error) {
 		} else if err != nil {
 			return nil, err
 		}
-		found = append(found, sys)
+		found[name] = sys
 		c.header.Settings = append(c.header.Settings, table.SettingsOf{System: name, Lines: sys.Settings()})
 		for _, r := range sys.Recipes() {
 			columns = append(columns, r.Name)
@@ -146,8 +174,11 @@ func (c *comparison) prepare(ctx context.Context) ([]system.System, error) {
 
 // system runs every workload at one system.
 func (c *comparison) system(ctx context.Context, sys system.System) {
+	if networked, ok := sys.(system.Networked); ok && c.does("network") {
+		c.network(ctx, networked)
+	}
 	if others := slices.DeleteFunc(slices.Clone(c.work), func(k string) bool {
-		return slices.Contains([]string{"idle", "scale", "crowd", "floor", "api", "watches", "leases", "reconnect"}, k)
+		return slices.Contains([]string{"network", "idle", "scale", "crowd", "floor", "api", "watches", "leases", "reconnect"}, k)
 	}); len(others) > 0 {
 		c.at(ctx, sys, func(cluster system.Cluster) {
 			for i := range sys.Recipes() {
@@ -176,12 +207,27 @@ func (c *comparison) system(ctx context.Context, sys system.System) {
 		return
 	}
 	for i, r := range sys.Recipes() {
+		if !r.Runs("idle") {
+			continue
+		}
 		c.at(ctx, sys, func(cluster system.Cluster) {
 			c.workload(ctx, "idle", r.Name, func(ctx context.Context) ([]table.Sample, error) {
 				return load.Idle(ctx, c.timing.Length, cluster, sys, i, c.sessions, c.sessionTTL)
 			})
 		})
 	}
+}
+
+// network measures a fresh cluster whose links are delayed.
+func (c *comparison) network(ctx context.Context, sys system.Networked) {
+	links := relay.New()
+	defer links.Close()
+	start := func(ctx context.Context, dir string) (system.Cluster, error) { return sys.StartOn(ctx, dir, links) }
+	c.started(ctx, sys.Name(), start, func(cluster system.Cluster) {
+		column{c, sys, cluster, 0}.runIn(ctx, c.runInMost)
+		network := load.Network{System: sys, Cluster: cluster, SetDelays: links.SetDelays, Runs: c.trials}
+		c.workload(ctx, "network", sys.Recipes()[0].Name, network.Run)
+	})
 }
 
 // at starts a system in a folder of its own and stops it afterwards.
@@ -216,7 +262,7 @@ func (c *comparison) workload(ctx context.Context, kind, column string, do func(
 	if kind != runIn && !c.does(kind) || ctx.Err() != nil {
 		return
 	}
-	most := 5 * time.Minute
+	most := workloadTimeout
 	if kind == "crowd" {
 		most *= 3 // it is many workloads in one
 	}
@@ -231,7 +277,7 @@ func (c *comparison) workload(ctx context.Context, kind, column string, do func(
 	}
 	c.set.Add(column, samples)
 	for _, s := range samples {
-		c.say("%s: %s: %s: %s %s", column, s.Row.Work, s.Row.Measure, table.Number(s.Value), s.Row.Unit)
+		c.say("%s: %s: %s: %s %s", column, s.Row.Work, s.Row.Measure, or(s.Text, table.Number(s.Value)), s.Row.Unit)
 	}
 }
 

@@ -44,13 +44,14 @@ func run(ctx context.Context, args []string) error {
 	case roleOnlooker:
 		return onlooker(ctx, args[1:])
 	}
-	o, err := parseOptions(args)
+	stages, err := parseStages(args)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, o.limit, fmt.Errorf("-limit %v has passed", o.limit))
+	limit := stages[0].limit
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("-limit %v has passed", limit))
 	defer cancel()
-	return compare(ctx, o)
+	return compare(ctx, stages...)
 }
 
 // floorNode runs one process of the bare quorum commit, or without a file the bare echo.

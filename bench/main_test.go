@@ -46,9 +46,10 @@ func small(t *testing.T, args ...string) options {
 }
 
 // page runs a comparison and returns its page; data must be gone afterwards.
-func page(ctx context.Context, t *testing.T, o options) string {
+func page(ctx context.Context, t *testing.T, stages ...options) string {
 	t.Helper()
-	if err := compare(ctx, o); err != nil {
+	o := stages[0]
+	if err := compare(ctx, stages...); err != nil {
 		t.Fatal(err)
 	}
 	left, err := os.ReadDir(o.data)
@@ -209,11 +210,14 @@ func TestLimitEndsTheRun(t *testing.T) {
 }
 
 func TestWholeRunOfConch(t *testing.T) {
-	tier.Require(t, tier.Full, "runs seven workloads against real servers")
+	tier.Require(t, tier.Full, "runs eight workloads against real servers")
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
-	text := page(ctx, t, small(t, "-systems", "conch", "-work", "cycles,handover,kv,idle,failover,reconnect,crash", "-time", "300ms"))
-	for _, want := range []string{"own lock, 4 clients", "one lock, 2 waiters", "keys, 4 clients", "20 sessions idle", "SIGKILL of the leader", "20 separate clients", "SIGKILL of a holder"} {
+	text := page(ctx, t, small(t, "-systems", "conch", "-work", "network,cycles,handover,kv,idle,failover,reconnect,crash", "-time", "300ms"))
+	for _, want := range []string{
+		"until the exit", "CPU of the busiest server", "CPU of the leader",
+		"own lock, 4 clients", "one lock, 2 waiters", "keys, 4 clients", "20 sessions idle", "SIGKILL of the leader", "20 separate clients", "SIGKILL of a holder",
+	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q is not in the page", want)
 		}
@@ -277,6 +281,59 @@ func TestBuildsTakeTurns(t *testing.T) {
 	}
 }
 
+// windowBuild is a build that logs which build each run of Lock calls goes to.
+type windowBuild struct {
+	build
+}
+
+func (b *windowBuild) Dial(context.Context, []string, int, int, time.Duration) (*system.Fleet, error) {
+	return &system.Fleet{Clients: []system.Client{b}, Close: func() {}}, nil
+}
+
+func (b *windowBuild) Lock(context.Context, string) (func(context.Context) error, error) {
+	*b.used = slices.Compact(append(*b.used, b.name))
+	return func(context.Context) error { return nil }, nil
+}
+
+func TestWindowsAlternateBetweenBuilds(t *testing.T) {
+	o := small(t, "-work", "cycles", "-windows", "10", "-time", "1ms")
+	var used []string
+	o.cycleClients, o.systems = []int{1}, builds
+	o.find = func(name string) system.System { return &windowBuild{build{name: name, used: &used}} }
+	text := page(t.Context(), t, o)
+	// After the warm-up, the windows run in the order AB BA AB BA, so there is one switch per window.
+	if want := "start" + strings.Repeat(" conch other", 6) + " conch"; strings.Join(used, " ") != want {
+		t.Errorf("used %v, want %v", used, want)
+	}
+	if !strings.Contains(text, "× ±") {
+		t.Errorf("the results lack a margin:\n%s", text)
+	}
+}
+
+func TestStagesShareOneTable(t *testing.T) {
+	first := small(t, "-work", "kv")
+	first.systems, first.find = []string{"memory"}, func(string) system.System { return &memory.System{} }
+	second := first
+	second.work = []string{"cycles"}
+	if text := page(t.Context(), t, first, second); !strings.Contains(text, "keys, 4 clients") || !strings.Contains(text, "own lock, 4 clients") {
+		t.Errorf("the results lack a stage:\n%s", text)
+	}
+}
+
+func TestReportStages(t *testing.T) {
+	args := []string{"-report", "-cache", t.TempDir(), "-sessions", "20", "-reconnect-clients", "20"}
+	stages, err := parseStages(append(args, "-held", "1000"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if last := stages[len(stages)-1]; !slices.Equal(stages[0].work, []string{"network"}) || last.held != 1000 {
+		t.Errorf("the first stage runs %v, and the last stage holds %d locks; want network and 1000", stages[0].work, last.held)
+	}
+	if _, err := parseStages(append(args, "-work", "cycles")); err == nil {
+		t.Error("-report accepted -work")
+	}
+}
+
 func TestPeersFollowTheBuildsInEachRound(t *testing.T) {
 	o := small(t, "-work", "cycles", "-rounds", "2", "-time", "10ms")
 	var used []string
@@ -291,7 +348,7 @@ func TestPeersFollowTheBuildsInEachRound(t *testing.T) {
 
 func TestBadOptions(t *testing.T) {
 	for _, args := range [][]string{
-		{"-systems", "consul"}, {"-work", "everything"}, {"-rounds", "-1"}, {"-time", "-1s"}, {"-limit", "0s"}, {"-clients", "1,0"}, {"-long-rounds", "-1"}, {"-nodes", "2"}, {"-nodes", "1", "-work", "failover"}, {"extra"}, {"-data", "/no/such/folder"},
+		{"-systems", "consul"}, {"-work", "everything"}, {"-rounds", "-1"}, {"-time", "-1s"}, {"-limit", "0s"}, {"-clients", "1,0"}, {"-long-rounds", "-1"}, {"-windows", "-1"}, {"-reconnect-clients", "-1"}, {"-nodes", "2"}, {"-nodes", "1", "-work", "failover"}, {"extra"}, {"-data", "/no/such/folder"},
 	} {
 		if _, err := parseOptions(append([]string{"-cache", t.TempDir()}, args...)); err == nil {
 			t.Errorf("%q was taken", args)

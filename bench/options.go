@@ -16,21 +16,24 @@ import (
 )
 
 // kinds are the workloads, in the order of the table.
-var kinds = []string{"floor", "cycles", "background", "handover", "contention", "affinity", "observers", "kv", "api", "watches", "leases", "idle", "scale", "crowd", "failover", "reconnect", "crash"}
+var kinds = []string{"network", "floor", "cycles", "background", "handover", "contention", "affinity", "observers", "kv", "api", "watches", "leases", "idle", "scale", "crowd", "failover", "reconnect", "crash"}
 
 // options say what to run.
 type options struct {
 	systems []string
 	find    func(name string) system.System // nil: there is none of that name
 	work    []string
+	report  bool // run the stages of reportStages
 	rounds  int
-	// longRounds limits the rounds of what two builds do not do in turn; 0: no limit.
+	windows int // of each steady-load workload, in each round
+	// longRounds limits the rounds of what two builds do not do in turn.
 	longRounds int
 	trials     int // of what gives a single value a time, in each round
 	timing     load.Timing
 	limit      time.Duration
 
 	runInWindow, runInMost time.Duration // see load.RunIn
+	crowdRest              time.Duration // see load.Crowd
 
 	cycleClients []int
 	waiters      []int
@@ -49,7 +52,7 @@ type options struct {
 func parseOptions(args []string) (options, error) {
 	o := options{
 		cycleClients: []int{1, 64, 256}, waiters: []int{16, 64, 256},
-		runInWindow: 2 * time.Second, runInMost: 40 * time.Second,
+		runInWindow: 2 * time.Second, crowdRest: 2 * time.Second,
 		observers: 100, kvClients: []int{64}, sessionTTL: 10 * time.Second,
 	}
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
@@ -62,10 +65,13 @@ func parseOptions(args []string) (options, error) {
 	work := f.String("work", strings.Join(kinds, ","), "workloads, `NAMES` with commas between")
 	nodes := f.Int("nodes", system.DefaultNodes, "nodes per cluster, 1 or 3; with 1, failover, reconnect, scale and crowd are skipped")
 	quick := f.Bool("quick", false, "one round of 1s each with a tenth of the sessions, where no other flag says otherwise")
-	f.IntVar(&o.rounds, "rounds", 0, "how many rounds; a cell is their median (default 3)")
-	f.IntVar(&o.longRounds, "long-rounds", 0, "with two builds: how many rounds at most of the workloads that do not go to them in turn, such as idle (default -rounds)")
+	f.BoolVar(&o.report, "report", false, "measure every figure of docs/performance.md, in about 10 minutes")
+	f.IntVar(&o.rounds, "rounds", 0, "number of rounds, each with fresh servers (default 3, or 10 with two builds)")
+	f.IntVar(&o.windows, "windows", 0, "number of windows of each steady-load workload in each round (default 1, or 6 with two builds)")
+	f.DurationVar(&o.runInMost, "run-in", 40*time.Second, "maximum warm-up time of fresh servers")
+	f.IntVar(&o.longRounds, "long-rounds", 0, "with two builds: how many rounds at most of the workloads that do not go to them in turn, such as idle (default 3)")
 	f.Func("clients", "`NUMBERS` of clients for cycles, background, contention, kv and api, and of waiters for handover, with commas between", o.setClients)
-	f.DurationVar(&o.timing.Length, "time", 0, "how long each workload is measured (default 5s)")
+	f.DurationVar(&o.timing.Length, "time", 0, "length of a window (default 5s, or 160ms with two builds)")
 	f.DurationVar(&o.timing.Warmup, "warmup", 0, "how long it runs before that (default a fifth of -time)")
 	f.IntVar(&o.sessions, "sessions", 0, "how many idle sessions, watches and leases (default 10000)")
 	f.IntVar(&o.reconnectClients, "reconnect-clients", 0, "number of separate clients in reconnect (default 5000)")
@@ -82,19 +88,25 @@ func parseOptions(args []string) (options, error) {
 	}
 	rounds, length, sessions, held, reconnecting := 3, 5*time.Second, 10000, 1_000_000, 5000
 	o.trials = 3
+	windows := 1
+	if o.systems = strings.Split(*systems, ","); o.comparesBuilds() {
+		rounds, windows, length = 10, 6, 160*time.Millisecond
+	}
 	if *quick {
-		rounds, length, sessions, held, reconnecting = 1, time.Second, 1000, 50_000, 500
-		o.trials, o.runInWindow = 1, time.Second
+		rounds, length, sessions, held, reconnecting = 1, min(length, time.Second), 1000, 50_000, 500
+		o.trials, o.runInWindow, o.crowdRest = 1, time.Second, time.Second
 	}
 	o.rounds = or(o.rounds, rounds)
+	o.longRounds = or(o.longRounds, 3)
+	o.windows = or(o.windows, windows)
 	o.timing.Length = or(o.timing.Length, length)
 	o.timing.Warmup = or(o.timing.Warmup, o.timing.Length/5)
 	o.sessions = or(o.sessions, sessions)
 	o.held = or(o.held, held)
 	o.reconnectClients = or(o.reconnectClients, reconnecting)
 	o.holders = max(1, o.held/10)
-	if o.rounds < 1 || o.longRounds < 0 || o.timing.Length <= 0 || o.timing.Warmup < 0 || o.sessions < 1 || o.held < 1 || o.reconnectClients < 1 || o.limit <= 0 {
-		return o, fmt.Errorf("-rounds, -long-rounds, -time, -sessions, -reconnect-clients, -held and -limit must be more than 0, and -warmup not less")
+	if o.rounds < 1 || o.windows < 1 || o.runInMost <= 0 || o.longRounds < 0 || o.timing.Length <= 0 || o.timing.Warmup < 0 || o.sessions < 1 || o.held < 1 || o.reconnectClients < 1 || o.limit <= 0 {
+		return o, fmt.Errorf("-rounds, -windows, -run-in, -long-rounds, -time, -sessions, -reconnect-clients, -held and -limit must be more than 0, and -warmup not less")
 	}
 	if *other != "" {
 		if _, err := os.Stat(*other); err != nil {

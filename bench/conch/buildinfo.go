@@ -11,7 +11,7 @@ import (
 
 // builtFrom says of which commit a program is, how it was built when that is not
 // as usual. named: it was given and not built from this source.
-func builtFrom(ctx context.Context, path string, named bool) string {
+func builtFrom(ctx context.Context, path, source string, named bool) string {
 	commit, how := "", ""
 	if info, err := buildinfo.ReadFile(path); err == nil {
 		for _, s := range info.Settings {
@@ -25,8 +25,8 @@ func builtFrom(ctx context.Context, path string, named bool) string {
 			}
 		}
 	}
-	if commit == "" && !named { // the build was told to leave it out
-		commit = sourceCommit(ctx)
+	if commit == "" && !named && source != "" { // the build was told to leave it out
+		commit = sourceCommit(ctx, source)
 	}
 	if commit == "" {
 		commit = "unknown"
@@ -38,15 +38,20 @@ func builtFrom(ctx context.Context, path string, named bool) string {
 	return text
 }
 
-// sourceCommit is that of the source, as git knows it; empty: it does not.
-func sourceCommit(ctx context.Context) string {
+// sourceDir returns the root of Conch's source, or "" outside the benchmark's module.
+func sourceDir(ctx context.Context) string {
 	testcache.Disable()
 	dir, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/conch-lock/conch").Output()
 	if err != nil {
 		return ""
 	}
+	return strings.TrimSpace(string(dir))
+}
+
+// sourceCommit returns the commit of the source in dir, or "" if git does not know it.
+func sourceCommit(ctx context.Context, dir string) string {
 	git := func(args ...string) (string, error) {
-		out, err := exec.CommandContext(ctx, "git", append([]string{"-C", strings.TrimSpace(string(dir))}, args...)...).Output()
+		out, err := exec.CommandContext(ctx, "git", append([]string{"-C", dir}, args...)...).Output()
 		return strings.TrimSpace(string(out)), err
 	}
 	commit, err := git("rev-parse", "HEAD")

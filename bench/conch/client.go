@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -35,7 +36,7 @@ func (h *holding) dial(ctx context.Context, endpoint string) (net.Conn, error) {
 
 func open(ctx context.Context, endpoints []string, recipe, count int, ttl time.Duration) (*holding, error) {
 	h := &holding{connections: make([]*sdk.Client, 1)}
-	if recipe == connectionEach {
+	if recipe != oneConnection {
 		h.connections, h.sessions = make([]*sdk.Client, count), make([]*sdk.Session, count)
 	}
 	var opts []sdk.SessionOption
@@ -43,10 +44,15 @@ func open(ctx context.Context, endpoints []string, recipe, count int, ttl time.D
 		opts = append(opts, sdk.WithTTL(ttl))
 	}
 	err := system.Parallel(ctx, len(h.connections), atOnce, func(ctx context.Context, i int) (err error) {
-		h.connections[i], err = sdk.Dial(ctx, sdk.Config{Endpoints: endpoints, Name: "bench", Dial: h.dial})
+		cfg := sdk.Config{Endpoints: endpoints, Name: "bench", Dial: h.dial}
+		if recipe == ignoreLeader {
+			first := i % len(endpoints)
+			cfg.Endpoints, cfg.IgnoreLeader = slices.Concat(endpoints[first:], endpoints[:first]), true
+		}
+		h.connections[i], err = sdk.Dial(ctx, cfg)
 		return err
 	})
-	if err == nil && recipe == connectionEach {
+	if err == nil && recipe != oneConnection {
 		err = system.Parallel(ctx, count, atOnce, func(ctx context.Context, i int) (err error) {
 			h.sessions[i], err = h.connections[i].NewSession(ctx, opts...)
 			return err

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/bench/process"
+	"github.com/conch-lock/conch/bench/relay"
 	"github.com/conch-lock/conch/bench/system"
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/sdk"
@@ -21,6 +22,7 @@ import (
 const (
 	oneConnection = iota
 	connectionEach
+	ignoreLeader
 )
 
 // Other is the name of the system that runs another program of Conch.
@@ -36,6 +38,7 @@ type System struct {
 
 	binary  string
 	version string
+	source  string // the root of Conch's source, or empty if it was not found
 }
 
 // Name is conch, or other where another program is named.
@@ -59,7 +62,8 @@ func (s *System) Prepare(ctx context.Context, cache string) error {
 	if err != nil {
 		return fmt.Errorf("%s version: %w", path, err)
 	}
-	s.binary, s.version = path, strings.TrimSpace(string(out))+", "+builtFrom(ctx, path, s.Program != "" || os.Getenv(cluster.BinaryVariable) != "")
+	s.source = sourceDir(ctx)
+	s.binary, s.version = path, strings.TrimSpace(string(out))+", "+builtFrom(ctx, path, s.source, s.Program != "" || os.Getenv(cluster.BinaryVariable) != "")
 	return nil
 }
 
@@ -72,8 +76,8 @@ func (s *System) Settings() []string {
 	}
 }
 
-// Recipes are two: the client library is made for many sessions over one
-// connection, but clients on machines of their own have one each.
+// Recipes returns the ways to connect. The client library is made for many sessions over one connection, but clients on separate
+// machines have one each. Another build is not measured with IgnoreLeader.
 func (s *System) Recipes() []system.Recipe {
 	if s.Program != "" {
 		return []system.Recipe{
@@ -84,6 +88,8 @@ func (s *System) Recipes() []system.Recipe {
 	return []system.Recipe{
 		oneConnection:  {Name: "Conch", How: "a session for each client, all over one connection; Session.Lock, Lock.Unlock", Queue: true, Many: true},
 		connectionEach: {Name: system.ConnectionEach, How: "the same with a connection for each client", Queue: true, Reconnects: true},
+		ignoreLeader: {Name: "Conch, IgnoreLeader", How: "a connection for each client, spread evenly over the nodes with Config.IgnoreLeader",
+			Queue: true, Like: system.ConnectionEach, Workloads: []string{"cycles"}},
 	}
 }
 
@@ -94,16 +100,25 @@ func (s *System) nodes() int { return cmp.Or(s.Nodes, system.DefaultNodes) }
 
 // Start starts the nodes of a cluster.
 func (s *System) Start(ctx context.Context, dir string) (system.Cluster, error) {
+	return s.StartOn(ctx, dir, nil)
+}
+
+// StartOn implements [system.Networked].
+func (s *System) StartOn(ctx context.Context, dir string, network *relay.Network) (system.Cluster, error) {
 	nodes := s.nodes()
 	addresses, err := process.Addresses(2 * nodes)
 	if err != nil {
 		return nil, err
 	}
+	endpoints, peers, err := network.Advertise(addresses[:nodes], addresses[nodes:2*nodes])
+	if err != nil {
+		return nil, err
+	}
 	var members []string
 	for i := range nodes {
-		members = append(members, fmt.Sprintf("n%d=%s", i+1, addresses[nodes+i]))
+		members = append(members, fmt.Sprintf("n%d=%s", i+1, peers[i]))
 	}
-	c := &servers{binary: s.binary, endpoints: addresses[:nodes]}
+	c := &servers{binary: s.binary, endpoints: endpoints}
 	for i := range nodes {
 		name := fmt.Sprintf("n%d", i+1)
 		c.dirs = append(c.dirs, filepath.Join(dir, name))
@@ -111,7 +126,8 @@ func (s *System) Start(ctx context.Context, dir string) (system.Cluster, error) 
 			Name: "conch " + name, Path: s.binary, Log: filepath.Join(dir, name+".log"),
 			Args: append([]string{
 				"serve", "--name", name, "--data-dir", c.dirs[i], "--log-level", "warn",
-				"--listen-client", addresses[i], "--listen-peer", addresses[nodes+i], "--initial-cluster", strings.Join(members, ","),
+				"--listen-client", addresses[i], "--advertise-client", endpoints[i],
+				"--listen-peer", addresses[nodes+i], "--initial-cluster", strings.Join(members, ","),
 			}, s.Flags...),
 		})
 		if err != nil {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/bench/process"
+	"github.com/conch-lock/conch/bench/relay"
 	"github.com/conch-lock/conch/bench/system"
 	"github.com/conch-lock/conch/internal/testing/testcache"
 )
@@ -27,6 +28,9 @@ type System struct {
 
 	binary  string
 	version string
+
+	etcdctl        string // empty if etcdctl is not installed
+	etcdctlVersion string
 }
 
 // Name is etcd.
@@ -54,6 +58,11 @@ func (s *System) Prepare(ctx context.Context, cache string) error {
 	}
 	s.binary = path
 	s.version, _, _ = strings.Cut(string(out), "\n")
+	s.etcdctlVersion = "etcdctl is not installed, so its figures are missing"
+	if out, err := exec.CommandContext(ctx, "etcdctl", "version").Output(); err == nil {
+		s.etcdctl = "etcdctl"
+		s.etcdctlVersion, _, _ = strings.Cut(string(out), "\n")
+	}
 	return nil
 }
 
@@ -61,6 +70,7 @@ func (s *System) Prepare(ctx context.Context, cache string) error {
 func (s *System) Settings() []string {
 	return []string{
 		s.version + ", built from go.etcd.io/etcd/server/v3",
+		s.etcdctlVersion,
 		fmt.Sprintf("%d-node cluster, defaults; only names, addresses and folders are given, and --log-level warn", s.nodes()),
 		"a client each: it is given one endpoint, in turn, as that of the nearest server, and has one connection; given all it would have one to each and take turns",
 		"one client for all: it is given all endpoints, has a connection to each and takes turns, as is the default",
@@ -84,24 +94,33 @@ func (s *System) nodes() int { return cmp.Or(s.Nodes, system.DefaultNodes) }
 
 // Start starts the nodes of a cluster.
 func (s *System) Start(ctx context.Context, dir string) (system.Cluster, error) {
+	return s.StartOn(ctx, dir, nil)
+}
+
+// StartOn implements [system.Networked].
+func (s *System) StartOn(ctx context.Context, dir string, network *relay.Network) (system.Cluster, error) {
 	nodes := s.nodes()
 	addresses, err := process.Addresses(2 * nodes)
 	if err != nil {
 		return nil, err
 	}
+	endpoints, peers, err := network.Advertise(addresses[:nodes], addresses[nodes:2*nodes])
+	if err != nil {
+		return nil, err
+	}
 	var members []string
 	for i := range nodes {
-		members = append(members, fmt.Sprintf("n%d=http://%s", i+1, addresses[nodes+i]))
+		members = append(members, fmt.Sprintf("n%d=http://%s", i+1, peers[i]))
 	}
-	c := &servers{endpoints: addresses[:nodes]}
+	c := &servers{endpoints: endpoints}
 	for i := range nodes {
-		name, client, peer := fmt.Sprintf("n%d", i+1), "http://"+addresses[i], "http://"+addresses[nodes+i]
+		name := fmt.Sprintf("n%d", i+1)
 		p, err := process.Start(process.Spec{
 			Name: "etcd " + name, Path: s.binary, Log: filepath.Join(dir, name+".log"),
 			Args: []string{
 				"--name", name, "--data-dir", filepath.Join(dir, name), "--log-level", "warn",
-				"--listen-client-urls", client, "--advertise-client-urls", client,
-				"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
+				"--listen-client-urls", "http://" + addresses[i], "--advertise-client-urls", "http://" + endpoints[i],
+				"--listen-peer-urls", "http://" + addresses[nodes+i], "--initial-advertise-peer-urls", "http://" + peers[i],
 				"--initial-cluster", strings.Join(members, ","), "--initial-cluster-state", "new",
 			},
 		})

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/conch-lock/conch/bench/process"
 	"github.com/conch-lock/conch/bench/system"
 	"github.com/conch-lock/conch/bench/table"
 )
@@ -137,7 +138,7 @@ type phase struct {
 func runPhases(ctx context.Context, cluster system.Cluster, clients int, kind, work string, phases []phase) ([]table.Sample, error) {
 	var samples []table.Sample
 	for _, p := range phases {
-		before, _, err := usage(cluster)
+		before, err := readUsage(cluster)
 		if err != nil {
 			return samples, err
 		}
@@ -146,10 +147,11 @@ func runPhases(ctx context.Context, cluster system.Cluster, clients int, kind, w
 			return samples, fmt.Errorf("%s: %w", p.name, err)
 		}
 		w := window{length: time.Since(start), done: p.operations}
-		if w.servers, _, err = usage(cluster); err != nil {
+		after, err := readUsage(cluster)
+		if err != nil {
 			return samples, err
 		}
-		w.servers.CPU -= before.CPU
+		w.servers = process.Sum(after.since(before).servers)
 		samples = append(samples, w.throughput(kind, work, p.name)...)
 	}
 	return samples, nil

@@ -32,6 +32,7 @@ func Cycles(ctx context.Context, t Timing, cluster system.Cluster, clients []sys
 		{Row: CycleRow(len(clients), "acquire, median", "ms", table.Less), Value: w.quantile(0.5)},
 		{Row: CycleRow(len(clients), "acquire, 99 %", "ms", table.Less), Value: w.quantile(0.99)},
 		{Row: CycleRow(len(clients), "CPU of all servers for 1,000 cycles", "s", table.Less), Value: w.perThousand(w.servers)},
+		{Row: CycleRow(len(clients), "CPU of the busiest server for 1,000 cycles", "s", table.Less), Value: w.perThousand(w.busiest)},
 		{Row: CycleRow(len(clients), "CPU of all clients for 1,000 cycles", "s", table.Less), Value: w.perThousand(w.clients)},
 		{Row: CycleRow(len(clients), "memory of all servers then", "MB", table.Less), Value: megabytes(w.servers.Memory)},
 	}, nil

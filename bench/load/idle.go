@@ -3,8 +3,10 @@ package load
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/conch-lock/conch/bench/process"
 	"github.com/conch-lock/conch/bench/system"
 	"github.com/conch-lock/conch/bench/table"
 )
@@ -14,12 +16,17 @@ import (
 // costs the servers, for another one at least: clients renew sessions together
 // now and then, and a shorter time has more or fewer of these moments in it.
 func Idle(ctx context.Context, length time.Duration, cluster system.Cluster, sys system.System, recipe, sessions int, ttl time.Duration) ([]table.Sample, error) {
-	before, _, err := usage(cluster)
+	endpoints, err := system.LeaderFirst(ctx, cluster)
+	if err != nil {
+		return nil, err
+	}
+	leader := slices.Index(cluster.Endpoints(), endpoints[0])
+	before, err := readUsage(cluster)
 	if err != nil {
 		return nil, err
 	}
 	opening := time.Now()
-	open, err := sys.Idle(ctx, cluster.Endpoints(), recipe, sessions, ttl)
+	open, err := sys.Idle(ctx, endpoints, recipe, sessions, ttl)
 	if err != nil {
 		return nil, err
 	}
@@ -28,7 +35,7 @@ func Idle(ctx context.Context, length time.Duration, cluster system.Cluster, sys
 	if err := pass(ctx, ttl, nil); err != nil { // the load of opening is over, and every session has had to be renewed
 		return nil, err
 	}
-	begin, clientsBegin, err := usage(cluster)
+	begin, err := readUsage(cluster)
 	if err != nil {
 		return nil, err
 	}
@@ -36,7 +43,7 @@ func Idle(ctx context.Context, length time.Duration, cluster system.Cluster, sys
 	if err := pass(ctx, max(length, ttl), nil); err != nil {
 		return nil, err
 	}
-	end, clientsEnd, err := usage(cluster)
+	end, err := readUsage(cluster)
 	if err != nil {
 		return nil, err
 	}
@@ -48,12 +55,16 @@ func Idle(ctx context.Context, length time.Duration, cluster system.Cluster, sys
 	row := func(measure, unit string, better table.Better) table.Row {
 		return table.Row{Kind: "idle", Work: fmt.Sprintf("%s idle, TTL %v", count(sessions, "session"), ttl), Measure: measure, Unit: unit, Better: better}
 	}
-	grown := float64(end.Memory - before.Memory)
+	used := end.since(begin)
+	percent := func(u process.Usage) float64 { return 100 * u.CPU.Seconds() / took.Seconds() }
+	perSession := func(bytes int64) float64 { return float64(bytes) / 1000 / float64(sessions) }
 	return []table.Sample{
-		{Row: row("CPU of all servers", "% of a core", table.Less), Value: 100 * (end.CPU - begin.CPU).Seconds() / took.Seconds()},
-		{Row: row("CPU of all clients", "% of a core", table.Less), Value: 100 * (clientsEnd.CPU - clientsBegin.CPU).Seconds() / took.Seconds()},
-		{Row: row("memory of all servers", "MB", table.Less), Value: megabytes(end.Memory)},
-		{Row: row("growth of that for a session and server", "KB", table.Less), Value: grown / 1000 / float64(sessions) / float64(len(cluster.Servers()))},
+		{Row: row("CPU of the leader", "% of a core", table.Less), Value: percent(used.servers[leader])},
+		{Row: row("CPU of all servers", "% of a core", table.Less), Value: percent(process.Sum(used.servers))},
+		{Row: row("CPU of all clients", "% of a core", table.Less), Value: percent(used.clients)},
+		{Row: row("memory per session on the leader", "KB", table.Less), Value: perSession(end.servers[leader].Memory - before.servers[leader].Memory)},
+		{Row: row("memory per session on all servers together", "KB", table.Less), Value: perSession(end.serverMemory() - before.serverMemory())},
+		{Row: row("memory of all servers", "MB", table.Less), Value: megabytes(end.serverMemory())},
 		{Row: row("opened", "1/s", table.More), Value: float64(sessions) / opened.Seconds()},
 		{Row: row("lost", "", table.Less), Value: float64(lost)},
 	}, nil

@@ -23,7 +23,7 @@ func Scale(ctx context.Context, t Timing, cluster system.Cluster, clients []syst
 	if err != nil {
 		return nil, err
 	}
-	before, _, err := usage(cluster)
+	before, err := readUsage(cluster)
 	if err != nil {
 		return nil, err
 	}
@@ -32,7 +32,7 @@ func Scale(ctx context.Context, t Timing, cluster system.Cluster, clients []syst
 		return nil, err
 	}
 	took := time.Since(began)
-	after, _, err := usage(cluster)
+	after, err := readUsage(cluster)
 	if err != nil {
 		return nil, err
 	}
@@ -53,8 +53,8 @@ func Scale(ctx context.Context, t Timing, cluster system.Cluster, clients []syst
 	}
 	samples := []table.Sample{
 		{Row: row("taken", "1/s", table.More), Value: float64(locks) / took.Seconds()},
-		{Row: row("memory for a lock and server", "KB", table.Less), Value: float64(after.Memory-before.Memory) / 1000 / float64(locks) / float64(len(cluster.Servers()))},
-		{Row: row("memory of all servers", "MB", table.Less), Value: megabytes(after.Memory)},
+		{Row: row("memory for a lock and server", "KB", table.Less), Value: float64(after.serverMemory()-before.serverMemory()) / 1000 / float64(locks) / float64(len(cluster.Servers()))},
+		{Row: row("memory of all servers", "MB", table.Less), Value: megabytes(after.serverMemory())},
 		{Row: row("acquire of another, median, before", "ms", table.Less), Value: valueOf(empty, "acquire, median")},
 		{Row: row("acquire of another, median, then", "ms", table.Less), Value: valueOf(full, "acquire, median")},
 	}

@@ -1,11 +1,13 @@
 package load
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -35,10 +37,11 @@ var errEnded = errors.New("the clients ended early")
 
 // tally is what one client did while it was measured.
 type tally struct {
-	phase  *atomic.Int32
-	done   int
-	times  []time.Duration
-	others []time.Duration // of a second kind of operation
+	phase    *atomic.Int32
+	progress func() // reports that the window has an operation
+	done     int
+	times    []time.Duration
+	others   []time.Duration // of a second kind of operation
 }
 
 // took counts a latency.
@@ -59,6 +62,7 @@ func (t *tally) tookOther(d time.Duration) {
 func (t *tally) finished() {
 	if t.phase.Load() == measuring {
 		t.done++
+		t.progress()
 	}
 }
 
@@ -69,6 +73,7 @@ type window struct {
 	times   []time.Duration // sorted
 	others  []time.Duration // the same
 	servers process.Usage   // CPU within the window, memory at its end
+	busiest process.Usage   // the same, of the server that used the most CPU
 	clients process.Usage
 }
 
@@ -77,11 +82,13 @@ func steady(ctx context.Context, t Timing, cluster system.Cluster, n int, work f
 	ctx, cancel := context.WithTimeout(ctx, t.Warmup+t.Length+drain)
 	defer cancel()
 	var phase atomic.Int32
+	progressed := make(chan struct{})
+	progress := sync.OnceFunc(func() { close(progressed) })
 	tallies := make([]tally, n)
 	failed, ended := make(chan struct{}), make(chan error, 1)
 	go func() { // waited for below
 		err := system.Parallel(ctx, n, n, func(ctx context.Context, i int) error {
-			tallies[i].phase = &phase
+			tallies[i].phase, tallies[i].progress = &phase, progress
 			for phase.Load() != over {
 				if err := work(ctx, i, &tallies[i]); err != nil {
 					return fmt.Errorf("client %d: %w", i, err)
@@ -92,7 +99,7 @@ func steady(ctx context.Context, t Timing, cluster system.Cluster, n int, work f
 		close(failed) // or done, when the phase is over
 		ended <- err
 	}()
-	w, err := measure(ctx, t, cluster, &phase, failed)
+	w, err := measure(ctx, t, cluster, &phase, progressed, failed)
 	phase.Store(over)
 	if err != nil {
 		cancel()
@@ -111,18 +118,16 @@ func steady(ctx context.Context, t Timing, cluster system.Cluster, n int, work f
 	}
 	slices.Sort(w.times)
 	slices.Sort(w.others)
-	if w.done == 0 {
-		return window{}, fmt.Errorf("nothing was done in %v", w.length)
-	}
 	return w, nil
 }
 
-// measure moves the phases on and reads what it costs.
-func measure(ctx context.Context, t Timing, cluster system.Cluster, phase *atomic.Int32, failed <-chan struct{}) (window, error) {
+// measure advances the phases, and reads the usage of the window. A window in which the machine stalls is extended until progressed
+// reports its first operation.
+func measure(ctx context.Context, t Timing, cluster system.Cluster, phase *atomic.Int32, progressed, failed <-chan struct{}) (window, error) {
 	if err := pass(ctx, t.Warmup, failed); err != nil {
 		return window{}, err
 	}
-	servers, clients, err := usage(cluster)
+	before, err := readUsage(cluster)
 	if err != nil {
 		return window{}, err
 	}
@@ -131,24 +136,53 @@ func measure(ctx context.Context, t Timing, cluster system.Cluster, phase *atomi
 	if err := pass(ctx, t.Length, failed); err != nil {
 		return window{}, err
 	}
+	select {
+	case <-progressed:
+	case <-failed:
+		return window{}, errEnded
+	case <-ctx.Done():
+		return window{}, fmt.Errorf("no operation finished in %v: %w", time.Since(begin).Round(time.Second), ctx.Err())
+	}
 	phase.Store(over)
-	w := window{length: time.Since(begin)}
-	if w.servers, w.clients, err = usage(cluster); err != nil {
+	length := time.Since(begin)
+	after, err := readUsage(cluster)
+	if err != nil {
 		return window{}, err
 	}
-	w.servers.CPU -= servers.CPU
-	w.clients.CPU -= clients.CPU
+	used := after.since(before)
+	w := window{length: length, servers: process.Sum(used.servers), clients: used.clients}
+	if len(used.servers) > 0 {
+		w.busiest = slices.MaxFunc(used.servers, func(a, b process.Usage) int { return cmp.Compare(a.CPU, b.CPU) })
+	}
 	return w, nil
 }
 
-// usage reads what the servers and this process have cost so far.
-func usage(cluster system.Cluster) (servers, clients process.Usage, err error) {
-	if servers, err = process.Sum(cluster.Servers()); err != nil {
-		return servers, clients, err
-	}
-	clients, err = process.Of(os.Getpid())
-	return servers, clients, err
+// usage is what each server, and this process with its clients, has cost so far.
+type usage struct {
+	servers []process.Usage
+	clients process.Usage
 }
+
+func readUsage(cluster system.Cluster) (u usage, err error) {
+	if u.servers, err = process.Each(cluster.Servers()); err != nil {
+		return u, err
+	}
+	u.clients, err = process.Of(os.Getpid())
+	return u, err
+}
+
+// since returns u with only the CPU time that was used after the earlier reading.
+func (u usage) since(earlier usage) usage {
+	u.servers = slices.Clone(u.servers)
+	for i := range u.servers {
+		u.servers[i].CPU -= earlier.servers[i].CPU
+	}
+	u.clients.CPU -= earlier.clients.CPU
+	return u
+}
+
+// serverMemory returns the resident bytes of all servers.
+func (u usage) serverMemory() int64 { return process.Sum(u.servers).Memory }
 
 // pass waits.
 func pass(ctx context.Context, d time.Duration, failed <-chan struct{}) error {

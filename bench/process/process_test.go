@@ -29,7 +29,7 @@ func TestLife(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	if err := system.Until(ctx, func(context.Context) error {
-		u, err := process.Sum([]*process.Process{p})
+		u, err := process.Of(p.PID())
 		if err == nil && u.Memory <= 0 {
 			err = fmt.Errorf("usage %+v", u)
 		}
@@ -44,7 +44,7 @@ func TestLife(t *testing.T) {
 	if err := syscall.Kill(p.PID(), 0); err == nil {
 		t.Error("its id is still taken")
 	}
-	if _, err := process.Sum([]*process.Process{p}); err == nil {
+	if _, err := process.Each([]*process.Process{p}); err == nil {
 		t.Error("the usage of a process that has ended is not missed")
 	}
 	again, err := p.Again()

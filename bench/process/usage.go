@@ -1,68 +1,58 @@
 package process
 
 import (
-	"bytes"
 	"fmt"
 	"os"
-	"strconv"
 	"time"
-)
 
-// tick is the unit of times in /proc/PID/stat: USER_HZ is 100 on every machine
-// that Go and Linux run on.
-const tick = time.Second / 100
+	"golang.org/x/sys/unix"
+)
 
 // Usage is what processes have cost so far.
 type Usage struct {
-	CPU    time.Duration // user and system, in steps of 10 ms
+	CPU    time.Duration // user and system time of all threads
 	Memory int64         // resident bytes
 }
 
 // Of reads the usage of one process.
 func Of(pid int) (Usage, error) {
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	// The process's CPU clock resolves short windows, unlike /proc/PID/stat with its steps of 10 ms. The clock's ID is built as
+	// in clock_getcpuclockid(3).
+	const schedulerClock = 2
+	var cpu unix.Timespec
+	if err := unix.ClockGettime(int32(^pid<<3|schedulerClock), &cpu); err != nil {
+		return Usage{}, fmt.Errorf("read the CPU time of process %d: %w", pid, err)
+	}
+	statm, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid))
 	if err != nil {
 		return Usage{}, err
 	}
-	return parse(stat)
+	var totalPages, residentPages int64
+	if _, err := fmt.Sscan(string(statm), &totalPages, &residentPages); err != nil {
+		return Usage{}, fmt.Errorf("parse /proc/%d/statm %q: %w", pid, statm, err)
+	}
+	return Usage{CPU: time.Duration(cpu.Nano()), Memory: residentPages * int64(os.Getpagesize())}, nil
 }
 
-// parse reads /proc/PID/stat. The name, in brackets, may have blanks and
-// brackets in it: fields are counted from the last bracket.
-func parse(stat []byte) (Usage, error) {
-	const utime, stime, rss = 11, 12, 21 // counted from the state, which comes after the name
-	var fields [][]byte
-	if end := bytes.LastIndexByte(stat, ')'); end >= 0 {
-		fields = bytes.Fields(stat[end+1:])
-	}
-	if len(fields) <= rss {
-		return Usage{}, fmt.Errorf("/proc/PID/stat is not as expected: %q", stat)
-	}
-	var numbers [3]int64
-	for i, at := range []int{utime, stime, rss} {
-		n, err := strconv.ParseInt(string(fields[at]), 10, 64)
-		if err != nil {
-			return Usage{}, fmt.Errorf("/proc/PID/stat is not as expected: field %d: %w", at+3, err)
-		}
-		numbers[i] = n
-	}
-	return Usage{
-		CPU:    time.Duration(numbers[0]+numbers[1]) * tick,
-		Memory: numbers[2] * int64(os.Getpagesize()),
-	}, nil
-}
-
-// Sum is the usage of processes together. One that has ended is an error: its
-// part would be missing.
-func Sum(all []*Process) (Usage, error) {
-	var sum Usage
+// Each reads the usage of each process. A process that has ended is an error.
+func Each(all []*Process) ([]Usage, error) {
+	var each []Usage
 	for _, p := range all {
 		u, err := Of(p.PID())
 		if err != nil || !p.Running() {
-			return Usage{}, p.Complaint("its usage cannot be read")
+			return nil, p.Complaint("its usage cannot be read")
 		}
+		each = append(each, u)
+	}
+	return each, nil
+}
+
+// Sum adds up usages.
+func Sum(each []Usage) Usage {
+	var sum Usage
+	for _, u := range each {
 		sum.CPU += u.CPU
 		sum.Memory += u.Memory
 	}
-	return sum, nil
+	return sum
 }

@@ -8,10 +8,13 @@ type jsonRow struct {
 }
 
 type jsonCell struct {
-	Median float64   `json:"median"`
-	Ratio  *float64  `json:"ratio,omitempty"` // how many times better the first column is
-	Like   *float64  `json:"like,omitempty"`  // how many times better the column is that does it in the same way
-	Rounds []float64 `json:"rounds"`
+	Median      float64   `json:"median"`
+	Texts       []string  `json:"texts,omitempty"`
+	Ratio       float64   `json:"ratio,omitempty"` // how many times better the first column is
+	RatioMargin float64   `json:"ratio_margin,omitempty"`
+	Like        float64   `json:"like,omitempty"` // how many times better the column with the same connections is
+	LikeMargin  float64   `json:"like_margin,omitempty"`
+	Rounds      []float64 `json:"rounds"` // one value for each window of each round
 }
 
 // JSON writes the run with the values of every round.
@@ -29,14 +32,12 @@ func (s *Set) JSON(h Header) ([]byte, error) {
 			if !ok {
 				continue
 			}
-			v := jsonCell{Median: m, Rounds: s.Rounds(r, c)}
-			if ratio, ok := s.Ratio(r, c); ok {
-				v.Ratio = &ratio
+			ratio, _ := s.Ratio(r, c) // A missing ratio is zero, and is omitted.
+			like, _ := s.LikeRatio(r, c)
+			row.Values[c] = jsonCell{
+				Median: m, Texts: s.texts(r, c), Rounds: s.Rounds(r, c),
+				Ratio: ratio.Mean, RatioMargin: ratio.Margin, Like: like.Mean, LikeMargin: like.Margin,
 			}
-			if like, ok := s.LikeRatio(r, c); ok {
-				v.Like = &like
-			}
-			row.Values[c] = v
 		}
 		out.Rows = append(out.Rows, row)
 	}

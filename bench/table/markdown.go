@@ -48,7 +48,8 @@ func (s *Set) Markdown(h Header) []byte {
 		}
 	}
 	list("Columns:", columns)
-	fmt.Fprintf(&b, "Medians of the rounds; in brackets how many times better %s is (below 1: worse), the median of what it was in each round.\n\n", s.columns[0])
+	fmt.Fprintf(&b, "Each figure is a median. The ratio in brackets says how many times better %s is (below 1: worse). It is a trimmed mean over "+
+		"all windows, and ± is two standard errors.\n\n", s.columns[0])
 	for _, c := range s.columns {
 		if with := s.like[c]; slices.Contains(s.columns, with) {
 			fmt.Fprintf(&b, "Of %s, after \"like\", how many times better %s is, which has as many connections.\n\n", c, with)
@@ -62,8 +63,11 @@ func (s *Set) Markdown(h Header) []byte {
 
 func (s *Set) table(b *bytes.Buffer) {
 	line := func(cells []string) { fmt.Fprintf(b, "| %s |\n", strings.Join(cells, " | ")) }
-	line(append([]string{"work", "measure"}, s.columns...))
-	line(slices.Repeat([]string{"---"}, len(s.columns)+2))
+	columns := slices.DeleteFunc(slices.Clone(s.columns), func(column string) bool { // Empty columns are left out.
+		return !slices.ContainsFunc(s.rows, func(r Row) bool { return len(s.values[cell{r, column}]) > 0 })
+	})
+	line(append([]string{"work", "measure"}, columns...))
+	line(slices.Repeat([]string{"---"}, len(columns)+2))
 	last := ""
 	for _, r := range s.Rows() {
 		work := r.Work
@@ -72,7 +76,7 @@ func (s *Set) table(b *bytes.Buffer) {
 		}
 		last = r.Work
 		cells := []string{work, r.heading()}
-		for _, c := range s.columns {
+		for _, c := range columns {
 			cells = append(cells, s.text(r, c))
 		}
 		line(cells)
@@ -118,17 +122,28 @@ func (s *Set) text(r Row, column string) string {
 	if !ok {
 		return "–"
 	}
-	out := r.format(v)
-	if ratio, ok := s.Ratio(r, column); ok {
-		out += " (" + Number(ratio) + "×"
-		if like, ok := s.LikeRatio(r, column); ok {
-			out += "; like " + Number(like) + "×"
-		}
-		out += ")"
-	} else if like, ok := s.LikeRatio(r, column); ok {
-		out += " (like " + Number(like) + "×)"
+	if texts := s.texts(r, column); len(texts) > 0 {
+		return strings.Join(texts, " / ")
 	}
-	return out
+	var ratios []string
+	if ratio, ok := s.Ratio(r, column); ok {
+		ratios = append(ratios, ratio.String())
+	}
+	if like, ok := s.LikeRatio(r, column); ok {
+		ratios = append(ratios, "like "+like.String())
+	}
+	if len(ratios) == 0 {
+		return r.format(v)
+	}
+	return r.format(v) + " (" + strings.Join(ratios, "; ") + ")"
+}
+
+// String writes the ratio with its margin, as in "1.04× ±0.05".
+func (r Ratio) String() string {
+	if r.Margin == 0 {
+		return Number(r.Mean) + "×"
+	}
+	return fmt.Sprintf("%s× ±%.2f", Number(r.Mean), r.Margin)
 }
 
 // Number writes a value with three digits that count.

@@ -24,4 +24,5 @@ type Row struct {
 type Sample struct {
 	Row   Row
 	Value float64
+	Text  string // if set, the table shows Text, such as "2+1", instead of Value and its ratio
 }

@@ -12,6 +12,7 @@ type Set struct {
 	rows    []Row
 	values  map[cell][]value
 	round   int
+	window  int
 	notes   []string
 	like    map[string]string // by column: one that it is compared with, too
 }
@@ -21,10 +22,11 @@ type cell struct {
 	column string
 }
 
-// value is what one round measured.
+// value is what one window of one round measured.
 type value struct {
-	round int
-	value float64
+	round, window int
+	value         float64
+	text          string
 }
 
 // New makes an empty set. Rows come in the order of their kinds, then in that in
@@ -40,6 +42,9 @@ func (s *Set) Like(column, with string) { s.like[column] = with }
 // Round says which round the samples are of that are added from now on.
 func (s *Set) Round(n int) { s.round = n }
 
+// Window sets the window, within the round, of the samples that are added from now on. It is 0 for a workload with one window.
+func (s *Set) Window(n int) { s.window = n }
+
 // Add adds the samples of one column in this round.
 func (s *Set) Add(column string, samples []Sample) {
 	if !slices.Contains(s.columns, column) {
@@ -50,7 +55,7 @@ func (s *Set) Add(column string, samples []Sample) {
 			s.rows = append(s.rows, m.Row)
 		}
 		at := cell{m.Row, column}
-		s.values[at] = append(s.values[at], value{s.round, m.Value})
+		s.values[at] = append(s.values[at], value{s.round, s.window, m.Value, m.Text})
 	}
 }
 
@@ -70,13 +75,24 @@ func (s *Set) Rows() []Row {
 	return rows
 }
 
-// Rounds are the values of a cell, one for each round in which it was measured.
+// Rounds are the values of a cell, one for each window of each round.
 func (s *Set) Rounds(r Row, column string) []float64 {
 	var l []float64
 	for _, v := range s.values[cell{r, column}] {
 		l = append(l, v.value)
 	}
 	return l
+}
+
+// texts returns the distinct texts of a cell's samples.
+func (s *Set) texts(r Row, column string) []string {
+	var texts []string
+	for _, v := range s.values[cell{r, column}] {
+		if v.text != "" && !slices.Contains(texts, v.text) {
+			texts = append(texts, v.text)
+		}
+	}
+	return texts
 }
 
 // Median is the value of a cell; false: it was not measured.
@@ -91,36 +107,4 @@ func median(values []float64) (float64, bool) {
 		return 0, false
 	}
 	return (values[(n-1)/2] + values[n/2]) / 2, true
-}
-
-// Ratio says how many times better the first column is than another: the median
-// of what it was in each round, since a machine may be faster in one round than
-// in the next one. False: there is no round that measured both, or one is zero.
-func (s *Set) Ratio(r Row, column string) (float64, bool) { return s.ratio(r, s.columns[0], column) }
-
-// LikeRatio says how many times better the column that is like another is, as
-// Ratio does; false: there is none, or nothing to compare.
-func (s *Set) LikeRatio(r Row, column string) (float64, bool) {
-	return s.ratio(r, s.like[column], column)
-}
-
-func (s *Set) ratio(r Row, to, column string) (float64, bool) {
-	if column == to {
-		return 0, false
-	}
-	var ratios []float64
-	for _, first := range s.values[cell{r, to}] {
-		for _, other := range s.values[cell{r, column}] {
-			switch {
-			case first.round != other.round:
-			case first.value == 0 || other.value == 0:
-				return 0, false
-			case r.Better == Less:
-				ratios = append(ratios, other.value/first.value)
-			default:
-				ratios = append(ratios, first.value/other.value)
-			}
-		}
-	}
-	return median(ratios)
 }

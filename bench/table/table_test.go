@@ -32,10 +32,10 @@ func TestMedianAndRatio(t *testing.T) {
 	if v, ok := s.Median(rate, "Us"); !ok || v != 200 {
 		t.Errorf("median %v, %v", v, ok)
 	}
-	if v, ok := s.Ratio(rate, "Them"); !ok || v != 4 {
+	if v, ok := s.Ratio(rate, "Them"); !ok || !near(v.Mean, 4) {
 		t.Errorf("four times the rate is %v, %v", v, ok)
 	}
-	if v, ok := s.Ratio(latency, "Them"); !ok || v != 0.5 {
+	if v, ok := s.Ratio(latency, "Them"); !ok || !near(v.Mean, 0.5) {
 		t.Errorf("twice the latency is %v, %v", v, ok)
 	}
 	if _, ok := s.Ratio(early, "Ground"); ok {
@@ -54,7 +54,7 @@ func TestRoundsAreCompared(t *testing.T) {
 			s.Add("Them", []table.Sample{{Row: latency, Value: 3 * slow}})
 		}
 	}
-	if v, ok := s.Ratio(latency, "Them"); !ok || v != 3 {
+	if v, ok := s.Ratio(latency, "Them"); !ok || !near(v.Mean, 3) {
 		t.Errorf("three times in each round is %v, %v", v, ok)
 	}
 	if v, _ := s.Median(latency, "Them"); v != 27 {
@@ -69,10 +69,10 @@ func TestLikeForLike(t *testing.T) {
 		t.Error("a ratio to what was not measured")
 	}
 	s.Add("Us, as they do it", []table.Sample{{Row: rate, Value: 100}})
-	if v, ok := s.LikeRatio(rate, "Them"); !ok || v != 2 {
+	if v, ok := s.LikeRatio(rate, "Them"); !ok || !near(v.Mean, 2) {
 		t.Errorf("twice the rate is %v, %v", v, ok)
 	}
-	if v, ok := s.Ratio(rate, "Them"); !ok || v != 4 {
+	if v, ok := s.Ratio(rate, "Them"); !ok || !near(v.Mean, 4) {
 		t.Errorf("four times the rate of the first column is %v, %v", v, ok)
 	}
 	page := string(s.Markdown(table.Header{}))
@@ -139,7 +139,7 @@ func TestJSON(t *testing.T) {
 	if us := out.Rows[1].Values["Us"]; us.Median != 200 || us.Ratio != nil || len(us.Rounds) != 3 {
 		t.Errorf("%+v", us)
 	}
-	if them := out.Rows[1].Values["Them"]; them.Ratio == nil || *them.Ratio != 4 {
+	if them := out.Rows[1].Values["Them"]; them.Ratio == nil || !near(*them.Ratio, 4) {
 		t.Errorf("%+v", them)
 	}
 }

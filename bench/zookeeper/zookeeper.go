@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/bench/process"
+	"github.com/conch-lock/conch/bench/relay"
 	"github.com/conch-lock/conch/bench/system"
 )
 
@@ -82,18 +83,31 @@ func (s *System) nodes() int { return cmp.Or(s.Nodes, system.DefaultNodes) }
 
 // Start starts the nodes of a cluster.
 func (s *System) Start(ctx context.Context, dir string) (system.Cluster, error) {
+	return s.StartOn(ctx, dir, nil)
+}
+
+// StartOn implements [system.Networked].
+func (s *System) StartOn(ctx context.Context, dir string, network *relay.Network) (system.Cluster, error) {
 	nodes := s.nodes()
 	addresses, err := process.Addresses(3 * nodes)
 	if err != nil {
 		return nil, err
 	}
-	var members strings.Builder
-	for i := range nodes {
-		_, election, _ := strings.Cut(addresses[2*nodes+i], ":")
-		fmt.Fprintf(&members, "server.%d=%s:%s\n", i+1, addresses[nodes+i], election)
+	endpoints, peers, err := network.Advertise(addresses[:nodes], addresses[nodes:2*nodes])
+	if err != nil {
+		return nil, err
 	}
-	c := &servers{endpoints: addresses[:nodes]}
+	c := &servers{endpoints: endpoints}
 	for i := range nodes {
+		// A server listens on its own address in the list, and reaches the other servers through the network. Elections are not delayed.
+		var members strings.Builder
+		for j, peer := range peers {
+			if j == i {
+				peer = addresses[nodes+i]
+			}
+			_, election, _ := strings.Cut(addresses[2*nodes+j], ":")
+			fmt.Fprintf(&members, "server.%d=%s:%s\n", j+1, peer, election)
+		}
 		p, err := s.node(dir, i+1, addresses[i], members.String())
 		if err != nil {
 			c.Close()

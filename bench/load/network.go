@@ -1,0 +1,202 @@
+package load
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/conch-lock/conch/bench/relay"
+	"github.com/conch-lock/conch/bench/system"
+	"github.com/conch-lock/conch/bench/table"
+)
+
+const (
+	// linkDelay is the one-way latency of every link.
+	linkDelay = 10 * time.Millisecond
+	// extraDelay is added to one kind of link at a time, to count the round trips on that kind.
+	extraDelay = 20 * time.Millisecond
+	// enqueueRoundTrips is more than any system needs to join a lock's queue and to watch its predecessor.
+	enqueueRoundTrips = 4
+)
+
+// The settings of the delays.
+var (
+	evenDelays  = relay.Delays{Client: linkDelay, Peer: linkDelay}
+	slowClients = relay.Delays{Client: linkDelay + extraDelay, Peer: linkDelay}
+	slowPeers   = relay.Delays{Client: linkDelay, Peer: linkDelay + extraDelay}
+)
+
+// Network measures single operations on a network with latency.
+type Network struct {
+	System  system.Networked
+	Cluster system.Cluster
+	// SetDelays changes the latency of the cluster's links.
+	SetDelays func(relay.Delays)
+	// Runs is how often each operation is timed with each setting of the delays.
+	Runs int
+
+	delays relay.Delays // the current setting
+}
+
+// Run times every operation at the Raft leader, and counts its round trips. Operations that open a connection are also timed at
+// a follower. Run returns the samples that were measured before an error.
+func (n *Network) Run(ctx context.Context) ([]table.Sample, error) {
+	endpoints, err := system.LeaderFirst(ctx, n.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	fleet, err := n.System.Dial(ctx, endpoints[:1], 0, 2, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer fleet.Close()
+	defer n.setDelays(relay.Delays{})
+	connecting := append([]system.Program{n.firstLock()}, n.System.Programs()...)
+	var samples []table.Sample
+	for _, p := range slices.Insert(slices.Clone(connecting), 1, n.connected(fleet.Clients[0], fleet.Clients[1])) {
+		measured, err := n.atLeader(ctx, p, endpoints[0])
+		if err != nil {
+			return samples, err
+		}
+		samples = append(samples, measured...)
+	}
+	if len(endpoints) > 1 {
+		for _, p := range connecting {
+			times, err := n.measure(ctx, p, endpoints[1], evenDelays)
+			if err != nil {
+				return samples, err
+			}
+			for i, step := range p.Steps {
+				samples = append(samples, table.Sample{Row: networkRow(p.Name+" at a follower", step, "ms"), Value: table.Quantile(times[evenDelays][i], 0.5)})
+			}
+		}
+	}
+	if now, err := system.LeaderFirst(ctx, n.Cluster); err != nil || now[0] != endpoints[0] {
+		return nil, errors.Join(errors.New("the Raft leader changed during the measurement"), err)
+	}
+	return samples, nil
+}
+
+// atLeader returns the median time and the round trips of each step of a program. Each round trip on a kind of link makes a step
+// slower by twice the extra delay. The counts compare the fastest runs, because noise only adds time.
+func (n *Network) atLeader(ctx context.Context, p system.Program, endpoint string) ([]table.Sample, error) {
+	n.setDelays(relay.Delays{})
+	if _, err := p.Run(ctx, endpoint, "network"); err != nil { // The warm-up also creates the lock's parent node in ZooKeeper.
+		return nil, fmt.Errorf("%s: %w", p.Name, err)
+	}
+	times, err := n.measure(ctx, p, endpoint, evenDelays, slowClients, slowPeers)
+	if err != nil {
+		return nil, err
+	}
+	var samples []table.Sample
+	for i, step := range p.Steps {
+		base := times[evenDelays][i]
+		client := float64(times[slowClients][i][0]-base[0]) / float64(2*extraDelay)
+		peer := float64(times[slowPeers][i][0]-base[0]) / float64(2*extraDelay)
+		samples = append(samples,
+			table.Sample{Row: networkRow(p.Name, step, "ms"), Value: table.Quantile(base, 0.5)},
+			table.Sample{Row: networkRow(p.Name, step, "round trips (client+peer)"), Value: client + peer, Text: formatRoundTrips(client) + "+" + formatRoundTrips(peer)})
+	}
+	return samples, nil
+}
+
+// measure runs a program repeatedly, and returns the sorted times of each step for each setting of the delays. The settings take
+// turns, so that a change in the machine's speed affects all of them.
+func (n *Network) measure(ctx context.Context, p system.Program, endpoint string, settings ...relay.Delays) (map[relay.Delays][][]time.Duration, error) {
+	times := make(map[relay.Delays][][]time.Duration)
+	for _, delays := range settings {
+		times[delays] = make([][]time.Duration, len(p.Steps))
+	}
+	for _, delays := range slices.Repeat(settings, n.Runs) {
+		if err := n.waitRoundTrips(ctx, 1); err != nil { // The background requests of the previous run finish.
+			return nil, err
+		}
+		n.setDelays(delays)
+		steps, err := p.Run(ctx, endpoint, "network")
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", p.Name, err)
+		}
+		for i, took := range steps {
+			times[delays][i] = append(times[delays][i], took)
+			slices.Sort(times[delays][i])
+		}
+	}
+	return times, nil
+}
+
+func (n *Network) setDelays(d relay.Delays) {
+	n.delays = d
+	n.SetDelays(d)
+}
+
+// waitRoundTrips waits as long as the given number of commits take on the network.
+func (n *Network) waitRoundTrips(ctx context.Context, count int) error {
+	return pass(ctx, time.Duration(count)*2*(n.delays.Client+n.delays.Peer), nil)
+}
+
+// firstLock times a new Go client until it has its first lock.
+func (n *Network) firstLock() system.Program {
+	run := func(ctx context.Context, endpoint, lock string) ([]time.Duration, error) {
+		begin := time.Now()
+		disconnect, err := n.System.ConnectAndLock(ctx, endpoint, lock)
+		if err != nil {
+			return nil, err
+		}
+		defer disconnect()
+		return []time.Duration{time.Since(begin)}, nil
+	}
+	return system.Program{Name: "Go client", Steps: []string{"connect and first lock"}, Run: run}
+}
+
+// connected times two Go clients that have sessions: holder acquires a lock and hands it over to waiter, which releases it.
+func (n *Network) connected(holder, waiter system.Client) system.Program {
+	run := func(ctx context.Context, _, lock string) ([]time.Duration, error) {
+		begin := time.Now()
+		unlock, err := holder.Lock(ctx, lock)
+		if err != nil {
+			return nil, err
+		}
+		acquire := time.Since(begin)
+		var released, granted time.Time
+		var unlockWaiter func(context.Context) error
+		err = system.Parallel(ctx, 2, 2, func(ctx context.Context, i int) (err error) {
+			if i == 0 {
+				unlockWaiter, err = waiter.Lock(ctx, lock)
+				granted = time.Now()
+				return err
+			}
+			if err := n.waitRoundTrips(ctx, enqueueRoundTrips); err != nil {
+				return err
+			}
+			released = time.Now()
+			return unlock(ctx)
+		})
+		if err != nil {
+			return nil, err
+		}
+		if granted.Before(released) {
+			return nil, ErrHolders
+		}
+		begin = time.Now()
+		err = unlockWaiter(ctx)
+		return []time.Duration{acquire, time.Since(begin), granted.Sub(released)}, err
+	}
+	return system.Program{Name: "Go client", Steps: []string{"acquire", "release", "handover"}, Run: run}
+}
+
+func networkRow(client, step, unit string) table.Row {
+	return table.Row{Kind: "network", Work: fmt.Sprintf("%v on every link, %s", linkDelay, client), Measure: step, Unit: unit, Better: table.Less}
+}
+
+// formatRoundTrips writes a measured count as a whole number. A count that is not close to a whole number keeps one decimal, so
+// that a noisy measurement is visible.
+func formatRoundTrips(count float64) string {
+	if whole := math.Round(count); math.Abs(count-whole) <= 0.25 {
+		return strconv.Itoa(int(whole))
+	}
+	return strconv.FormatFloat(count, 'f', 1, 64)
+}

@@ -1,0 +1,78 @@
+package load_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/conch-lock/conch/bench/load"
+	"github.com/conch-lock/conch/bench/relay"
+	"github.com/conch-lock/conch/bench/system"
+)
+
+// distantSystem has one lock. Its operations take a known number of round trips, plus one millisecond.
+type distantSystem struct {
+	system.Networked
+	system.Cluster
+	delays relay.Delays
+	held   chan struct{}
+}
+
+func (s *distantSystem) roundTrips(client, peer time.Duration) {
+	time.Sleep(2*(client*s.delays.Client+peer*s.delays.Peer) + time.Millisecond)
+}
+
+func (s *distantSystem) Endpoints() []string                 { return []string{"follower", "leader"} }
+func (s *distantSystem) Leader(context.Context) (int, error) { return 1, nil }
+func (s *distantSystem) Programs() []system.Program          { return nil }
+
+func (s *distantSystem) Dial(context.Context, []string, int, int, time.Duration) (*system.Fleet, error) {
+	return &system.Fleet{Clients: []system.Client{s, s}, Close: func() {}}, nil
+}
+
+func (s *distantSystem) ConnectAndLock(_ context.Context, endpoint, _ string) (func(), error) {
+	s.roundTrips(4, 2)
+	if endpoint == "follower" {
+		s.roundTrips(0, 2)
+	}
+	return func() { s.roundTrips(1, 1) }, nil
+}
+
+func (s *distantSystem) Lock(context.Context, string) (func(context.Context) error, error) {
+	s.roundTrips(2, 1)
+	s.held <- struct{}{}
+	return func(context.Context) error {
+		s.roundTrips(1, 1)
+		<-s.held
+		s.roundTrips(1, 0)
+		return nil
+	}, nil
+}
+
+func TestNetworkCountsRoundTrips(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &distantSystem{held: make(chan struct{}, 1)}
+		network := load.Network{System: s, Cluster: s, SetDelays: func(d relay.Delays) { s.delays = d }, Runs: 2}
+		samples, err := network.Run(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		want := []struct {
+			step       string
+			millis     float64
+			roundTrips string
+		}{{"connect and first lock", 121, "4+2"}, {"acquire", 61, "2+1"}, {"release", 62, "2+1"}, {"handover", 41, "1+1"}}
+		if len(samples) != 2*len(want)+1 {
+			t.Fatalf("got the samples %+v", samples)
+		}
+		for i, w := range want {
+			if took, count := samples[2*i], samples[2*i+1]; took.Row.Measure != w.step || took.Value != w.millis || count.Text != w.roundTrips {
+				t.Errorf("%s: got %v ms and %s, want %+v", took.Row.Measure, took.Value, count.Text, w)
+			}
+		}
+		if follower := samples[len(samples)-1]; follower.Value != 162 {
+			t.Errorf("at a follower: got %+v, want 162 ms", follower)
+		}
+	})
+}

@@ -1,0 +1,40 @@
+package main
+
+import (
+	"errors"
+	"slices"
+	"strings"
+)
+
+// reportStages are the flags of the stages of -report. Together, the stages produce every figure of docs/performance.md.
+var reportStages = []string{
+	"-systems conch,etcd,zookeeper -work network -rounds 1 -run-in 2s",
+	"-systems conch,etcd,redis -work floor,cycles,background,handover,affinity,observers,kv -clients 1,64,256 -rounds 3 -time 400ms -run-in 500ms",
+	"-systems zookeeper -work cycles -clients 64,256 -rounds 1 -time 1s -run-in 8s",
+	"-systems conch,etcd -work failover,crash -quick -run-in 500ms",
+	"-systems conch -work reconnect -rounds 3",
+	"-systems conch -work idle -rounds 1",
+	"-systems conch -work scale -rounds 1 -time 1s",
+	"-systems conch -work crowd -quick -held 250000",
+}
+
+// parseStages returns the stages of a run: those of -report, or otherwise a single stage. The flags in args override the flags of
+// each stage.
+func parseStages(args []string) ([]options, error) {
+	o, err := parseOptions(args)
+	if err != nil || !o.report {
+		return []options{o}, err
+	}
+	var stages []options
+	for _, flags := range reportStages {
+		stage, err := parseOptions(slices.Concat(strings.Fields(flags), args))
+		if err != nil {
+			return nil, err
+		}
+		if !strings.HasPrefix(flags, "-systems "+strings.Join(stage.systems, ",")+" -work "+strings.Join(stage.work, ",")+" ") {
+			return nil, errors.New("-report chooses its systems and workloads: remove -systems, -work and -nodes")
+		}
+		stages = append(stages, stage)
+	}
+	return stages, nil
+}
