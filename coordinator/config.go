@@ -310,7 +310,7 @@ func (c Config) checkInitialCluster() error {
 		return fmt.Errorf("cannot bootstrap without %d of %d nodes (FoundWithout): a quorum (more than half) must remain", gone, len(c.InitialCluster))
 	}
 	if c.Rejoin && len(c.InitialCluster) == 1 {
-		return fmt.Errorf("only this node is listed, but it is set to join a cluster: list the existing members too")
+		return fmt.Errorf("the list of initial members has only this node, but the node is set to join a cluster: list the existing members too")
 	}
 	return nil
 }

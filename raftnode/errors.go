@@ -42,7 +42,7 @@ var (
 	ErrOldProgram = errors.New("raftnode: this version is too old for the data directory")
 	// ErrOtherDirectory is returned for a node that came back with a different data directory, and so has lost its earlier votes
 	// and acknowledgements.
-	ErrOtherDirectory = errors.New("raftnode: the node's data directory has changed")
+	ErrOtherDirectory = errors.New("raftnode: the node started with a different data directory than before")
 	// ErrRemoved stops a node that was removed from its group. It does not wrap ErrOtherDirectory.
 	ErrRemoved = errors.New("raftnode: the node was removed from the cluster")
 	// ErrStateDiverged stops a node whose state has diverged from the majority's. The node's data directory cannot be opened again.

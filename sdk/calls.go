@@ -472,4 +472,4 @@ func sessionLostError(s *Session, code Code) error {
 }
 
 // errAbandoned is the error of a background call that has reached its deadline.
-var errAbandoned = errors.New("the client stopped waiting for the response, because the request is no longer needed")
+var errAbandoned = errors.New("the client canceled a request that it no longer needs")

@@ -76,7 +76,7 @@ var (
 	ErrCellNotFound = errors.New("no such cell")
 	// ErrCellElsewhere means that other nodes host the cell. The client follows this redirect unless
 	// [Config.IgnoreLeader] is set.
-	ErrCellElsewhere = errors.New("the cell is on other nodes")
+	ErrCellElsewhere = errors.New("this node does not host the cell")
 	// ErrCellRefused means that a cell cannot be created, moved or deleted as requested.
 	ErrCellRefused = errors.New("the cell change was rejected")
 
@@ -108,7 +108,7 @@ var (
 	// ErrCapacityMismatch means that the semaphore is in use with a different capacity.
 	ErrCapacityMismatch = errors.New("the semaphore is in use with a different capacity")
 	// ErrAgingMismatch means that the election is in use with a different aging interval.
-	ErrAgingMismatch = errors.New("the election's candidates must all use the same aging interval (the wait that counts as one priority point)")
+	ErrAgingMismatch = errors.New("all candidates of an election must use the same aging interval (the time in the queue that adds one priority point)")
 	// ErrLimitReached means that a server table or queue is full, or that a transaction is too large.
 	ErrLimitReached = errors.New("a server limit was reached")
 	// ErrNoSpace means that the cluster has reached its storage quota, or that a node is close to its memory limit.

@@ -14,7 +14,7 @@ import (
 )
 
 // ErrDetached is the reason why a session and its lock have ended in this client after [Lock.Detach].
-var ErrDetached = errors.New("the lock was detached, and now belongs to its handle")
+var ErrDetached = errors.New("the lock was detached from this client: renew or release it with the handle that Detach returned")
 
 // Handle identifies a lock that stays held without a running client; see [Lock.Detach]. Whoever has the handle and
 // the permission to acquire the lock can renew and release the lock. A handle never affects a later holder.

@@ -69,7 +69,7 @@ func (cs cellsHandler) fetchCellList(c *Call, then func(*api.Response)) {
 	switch {
 	case e != nil:
 	case cs.cfg.Cells == nil:
-		e = refusal.Unavailable("this node hosts no other cells")
+		e = refusal.Unavailable("this node does not support more than one cell")
 	case cs.polled.countSameKind(c) >= maxCellQueries:
 		e = tooManyCellQueries()
 	}

@@ -47,7 +47,7 @@ func (n *contentionNotifier) watchContention(c *Call, q *api.WatchContentionRequ
 		n.reply(c, (&contentionWatch{}).newNotification(id, waiters, first))
 		return
 	case n.grants[id] == nil && len(n.grants) >= maxWatchedGrants:
-		n.reject(c, refusal.New(api.Code_LIMIT_REACHED, "cannot tell this lock holder when other clients start waiting: too many holders on this node have asked for that (limit %d)", len(n.grants)))
+		n.reject(c, refusal.New(api.Code_LIMIT_REACHED, "cannot notify this lock holder of waiters: too many holders on this node watch for waiters (limit %d)", len(n.grants)))
 		return
 	}
 	g := &contentionWatch{stream: c.Stream}

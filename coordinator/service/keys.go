@@ -241,7 +241,7 @@ func decodeStoreTxn(q *api.TxnRequest, depth int, ops *txnOpCounter) (t store.Tx
 		return t, refusal.Because(api.Cause_TOO_MANY_OPERATIONS, "transactions are nested too deeply (limit %d)", store.MaxDepth)
 	}
 	if depth > 1 && len(q.GetUnlocks()) > 0 {
-		return t, refusal.Invalid("unlocks: only the outermost transaction may have them")
+		return t, refusal.Invalid("unlocks: a nested transaction cannot release locks: set this field in the outermost transaction")
 	}
 	if depth > 1 && q.GetJobAudit() != nil {
 		return t, refusal.Invalid("job_audit: must be set only in the outermost transaction")

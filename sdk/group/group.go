@@ -18,7 +18,7 @@ var (
 	// ErrTaken means that the group already has a member with that name.
 	ErrTaken = errors.New("the group already has a member with that name")
 	// ErrForeign means that the Member was not returned by Join.
-	ErrForeign = errors.New("this Member value cannot act for the member: use the one that Join returned")
+	ErrForeign = errors.New("only the Member that Join returned can update or remove the member")
 )
 
 // Group is a set of sessions, each with its own member name.

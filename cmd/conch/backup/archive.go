@@ -250,7 +250,7 @@ func (r *Reader) corruptError(reason string) error {
 }
 
 // errAborted is returned by a cellReader if the writer abandoned that cell's backup.
-var errAborted = errors.New("the backup of the cell was aborted")
+var errAborted = errors.New("the backup of one cell was aborted before it was complete")
 
 // cellReader reads the backup of one cell from the data frames of a cluster backup.
 type cellReader struct {

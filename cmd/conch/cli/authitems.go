@@ -108,7 +108,7 @@ func addGrantScopeFlags(c *cobra.Command, g *sdk.RoleGrant) {
 	narrow := func(word string) func(string) error {
 		return func(name string) error {
 			if g.Names != "" {
-				return usageErrorf("only one --under or --exactly may be given")
+				return usageErrorf("give either --under or --exactly, and only once")
 			}
 			g.Names = word + " " + name
 			return nil

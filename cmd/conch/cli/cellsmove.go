@@ -23,8 +23,8 @@ func cellsMoveCommand() *cobra.Command {
 		Long: `Replaces the cell's replica on node FROM with a replica on node TO. TO defaults to the node with the
 fewest cells. If TO equals FROM, the replica is rebuilt, which repairs corrupt data.
 
-The move is rejected if the cell's data does not fit on a new node's disk. Naming a drained node makes
-that node available for all cells again.
+The move is rejected if the cell's data does not fit on a new node's disk. Moving a cell to a drained
+node ends the drain, so the node can receive other cells again.
 
 The command waits until the move is complete. Interrupting the command does not cancel the move.`,
 		Example: `  conch cells move orders n4 n1
@@ -60,8 +60,8 @@ func membersDrainCommand() *cobra.Command {
 even if node NAME is down. Cells that always run on the cluster's voting members stay on the node
 until you run conch members remove.
 
-The drained node gets no other cell until you name it again: in conch cells create --on, conch cells
-move, conch members promote or conch members replace.`,
+A drained node receives no new cells. To end the drain, pass the node to conch cells create --on,
+conch cells move, conch members promote or conch members replace.`,
 		Example: "  conch members drain n4\n  conch members remove n4",
 		Args:    exactArgs("NAME"),
 		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {

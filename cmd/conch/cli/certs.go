@@ -29,8 +29,8 @@ func certsRenewCommand() *cobra.Command {
 		Long: `Renews the certificates that conch certs create wrote to DIR. Run this command on the machine that has
 the CA keys. Never store the CA keys on a node.
 
-Each certificate keeps its names and its private key, so copy only the .pem files to the nodes and
-clients. Nodes and clients load the new files within seconds, without a restart.`,
+The host names and private keys do not change, so copy only the .pem files to the nodes and clients.
+Nodes and clients load the new files within seconds, without a restart.`,
 		Example: "  conch certs renew --dir certs",
 		Args:    exactArgs(),
 		RunE: runWithApp(func(_ context.Context, a *App, _ []string) error {

@@ -47,8 +47,8 @@ variables:
                             that operator's authenticated identity
   CONCH_PREDECESSOR_VALUE   the previous leader's last value; unset if empty or if it has a NUL byte
 
-If CMD runs conch elections proclaim, resign or transfer, the call affects only CMD's own term as
-leader, never a later leader.
+CMD can run conch elections proclaim, resign or transfer. These commands fail once CMD has lost the
+leadership, so they never affect a later leader.
 
 Candidates are elected in arrival order. Each --priority point moves a candidate ahead as if it had
 waited one minute longer (see --aging).
@@ -58,12 +58,13 @@ Use --at-least to keep a short job from running again on a machine whose clock i
 sets a maximum time as leader, after which CMD is stopped.
 
 --health-cmd is a shell command that must exit with 0 for this process to campaign. A leader stops CMD
-and resigns after --health-failures consecutive failures. The check also runs before CMD is started.
-The check gets CONCH_ELECTION, and gets CONCH_TOKEN only while this process leads.
+and resigns after --health-failures consecutive failures. The health check also runs before CMD is
+started. The health check's environment has CONCH_ELECTION, and CONCH_TOKEN while this process is the
+leader.
 
 --listen-health serves /leader for a load balancer: 200 while this process leads, and 503 otherwise.
-The lock delay then also follows a resignation or the exit of CMD, so that the load balancer has time
-to notice. Set --lock-delay above the load balancer's detection time.
+With --listen-health, the next leader waits for the lock delay even after an orderly resignation, so
+that the load balancer has time to notice. Set --lock-delay above the load balancer's detection time.
 
 Without CMD, conch prints a line for each state change, until it is interrupted or its parent process
 exits:

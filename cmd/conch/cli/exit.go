@@ -28,7 +28,7 @@ var exitCodes = []struct{ code, meaning string }{
 	{fmt.Sprint(exitUsage), "invalid usage: an unknown command, or an invalid flag, argument or setting"},
 	{fmt.Sprint(exitNoCluster), "the cluster is unreachable or has no leader (quorum is lost)"},
 	{fmt.Sprint(run.ExitLost), "the lock or leadership was lost while the command ran"},
-	{fmt.Sprint(run.ExitClockSkew), "conch once: clock skew moved the call into another period"},
+	{fmt.Sprint(run.ExitClockSkew), "conch once: this machine's clock is wrong, so the call counted for a different period"},
 	{fmt.Sprint(exitNotAcquired), "not acquired: lock held by another client, --wait timed out, or deadlock (-E sets another code)"},
 	{fmt.Sprint(exitMustNotRun), "do not restart conch serve: node removed, binary too old, or data diverged or from another cluster"},
 	{"126", "the command is not executable"},

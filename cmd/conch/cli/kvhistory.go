@@ -13,8 +13,9 @@ import (
 func kvHistory() *cobra.Command {
 	return &cobra.Command{
 		Use: "history KEY", Short: "Print the recorded versions of a key, oldest first",
-		Long: `Prints the time, revision and value of each put and delete of KEY. Compaction keeps only the newest of
-the compacted versions, and drops its timestamp. The exit code is 1 if no version is recorded.`,
+		Long: `Prints the time, revision and value of each put and delete of KEY. Of the versions before the last
+compaction, only the newest is shown, without its time. The exit code is 1 if no version is
+recorded.`,
 		Example: "  conch kv history config/limit",
 		Args:    exactArgs("KEY"),
 		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {

@@ -50,7 +50,7 @@ holder is notified. If the holder keeps working, only resources that check the f
 protected.
 
 To cancel the remaining minimum hold time (--at-least) of a released lock, break the lock with its
-last holder's token. conch locks show NAME prints the last holder's token as the newest token.
+last holder's token. conch locks show NAME prints that token.
 Breaking a lock never shortens its lock delay, because the holder may still be running.`,
 		Example: `  conch locks break backup --token 91 --reason "host a is gone"`,
 		Args:    nameAndArgs(),

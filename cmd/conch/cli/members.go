@@ -83,8 +83,8 @@ func membersRemoveCommand() *cobra.Command {
 node back, start it with an empty data directory and run conch members add.
 
 The removal is rejected if the remaining reachable nodes would not form a quorum. If the node hosts
-cells besides the default cell, run conch members drain first. The command waits until the cells that
-run on all voting members have removed their replica.`,
+cells besides the default cell, run conch members drain first. The command waits until the node's
+replica has also been removed from each cell that runs on all voting members.`,
 		Example: "  conch members remove n4",
 		Args:    exactArgs("NAME"),
 		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {

@@ -41,8 +41,8 @@ is still running, a new call waits for it for up to one period.
 Use the same --every and --at on all machines. Periods of up to one hour are aligned to --at in UTC:
 with --every 1h --at 00:15, each period starts at a quarter past the hour. Longer periods use the
 caller's local time: days start at --at, and weeks start on Monday at --at. Daylight saving time
-neither skips nor repeats a day. Set the same TZ (such as TZ=Europe/Rome) on all machines. Different
-time zones can cause one extra run of a daily job per week.
+neither skips nor repeats a day. Set the same TZ (such as TZ=Europe/Rome) on all machines. If the
+machines have different time zones, a daily job can run once too often per week.
 
 By default, a run that fails or crashes is not repeated in the same period. With --retry, CMD is
 restarted on any calling machine until it exits with code 0 or the period ends. Calls with --retry
@@ -56,8 +56,8 @@ conch lock. CONCH_PERIOD contains the start time of the period.
 If this machine's clock differs from the cluster's by more than 2 minutes, and the call therefore
 counts for another period, conch reports the skew and exits with code 71 instead of 0.
 
-The key once/NAME stores a job's history. A job may have the name of a subcommand, such as pause:
-with --every, that word is not read as a subcommand.`,
+The key once/NAME stores a job's history. A job may have the same name as a subcommand: conch once
+pause --every 1h -- CMD runs the job named pause.`,
 		Example: `  conch once backup --every 24h --at 02:30 --quiet -- ./backup.sh || echo "backup: exit code $?"
   conch once report --every 1h --retry -- ./report.sh   # retry until it succeeds
   conch once ls`,
@@ -218,9 +218,9 @@ func onceLs() *cobra.Command {
 		Long: `Lists the jobs run by conch once or by the Go package sdk/gocron. FAILED counts runs that failed or
 lost their lock, and MISSED counts periods without a run. Both columns cover the last 50 periods.
 
---check is for monitoring. It names each job whose last run failed or lost its lock, or that has
-missed a period since its last run. Earlier failures and paused periods do not count, and a job that
-is paused is named only for a failure.`,
+--check is for monitoring. The check lists each job whose last run failed or lost its lock, or that
+has missed a period since its last run. Earlier failures do not count. A paused job is listed only if
+its last run failed.`,
 		Example: "  conch once ls\n  conch once ls --check >/dev/null || echo \"a job needs attention\"\n  conch once ls -o json | jq -r '.jobs[] | select(.missed > 0).name'",
 		Args:    rangeArgs(0, "PREFIX"),
 		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {
@@ -243,7 +243,7 @@ is paused is named only for a failure.`,
 			return exitWith(exitFailed, nil)
 		}),
 	}
-	c.Flags().BoolVar(&check, "check", false, "exit with code 1 if a job's last run failed, or a job has missed a period since")
+	c.Flags().BoolVar(&check, "check", false, "exit with code 1 if a job's last run failed, or a job has missed a period since its last run")
 	return c
 }
 

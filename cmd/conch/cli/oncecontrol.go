@@ -24,7 +24,7 @@ const (
 )
 
 var (
-	errOldRun    = errors.New("the job is running with an older version of conch, which would undo the change: retry after the run")
+	errOldRun    = errors.New("the job is running under an older version of conch, which would overwrite this change when the run ends: retry after the run")
 	errNotPaused = errors.New("the job is not paused")
 )
 
@@ -44,7 +44,7 @@ func oncePause() *cobra.Command {
 		Use: "pause NAME [--for DURATION]", Short: "Pause a job on all machines",
 		Long: `While a job is paused, its scheduled calls exit with code 0 without running CMD. A period that
 overlaps the pause does not count as missed. A run that is in progress continues, and conch once run
-still works. Pausing a paused job sets a new end.`,
+still works. Pausing a job again replaces the end time of its pause.`,
 		Example: "  conch once pause backup --for 2h --reason \"database migration\"\n  conch once pause backup   # until conch once resume",
 	})
 	c.Flags().DurationVar(&j.pauseFor, "for", 0, "resume the job automatically after this time, from 1s to 366d (default: never)")
@@ -120,7 +120,7 @@ func (j *jobControl) read(ctx context.Context, a *App, c *sdk.Client) (report.Jo
 // overwrites the record with its own copy, which would undo the change.
 func (j *jobControl) awaitOldRun(ctx context.Context, a *App, c *sdk.Client, running *once.Run) (release func(), err error) {
 	if running.Under != "" { // The run belongs to a leader, which keeps its election after the run.
-		return nil, fmt.Errorf("%s is running on %s with an older version of Conch, which would undo the change: retry after the run", report.Escape(j.name), report.Escape(running.Host))
+		return nil, fmt.Errorf("%s is running on %s under an older version of conch, which would overwrite this change when the run ends: retry after the run", report.Escape(j.name), report.Escape(running.Host))
 	}
 	a.notify("%s is running on %s with an older version of conch, which would undo the change: waiting for the run to end", report.Escape(j.name), report.Escape(running.Host))
 	labels := processLabels(nil, false)

@@ -36,7 +36,8 @@ is kept in the subdirectory before-recovery.
 In a cluster with several cells, only the selected cell (--cell) is recovered; the other cells are
 unchanged. Run the command once for each cell that has lost its quorum. The default cell can be
 recovered from a learner (a non-voting member), and its former voters regain their votes once they
-have caught up. In another cell, all other replicas are deleted and rebuilt from this node's replica.`,
+have caught up. When you recover a cell other than the default cell, its other replicas are deleted
+and rebuilt from this node's replica.`,
 		Example: `  conch members recover --data-dir /var/lib/conch --dry-run
   conch members recover --data-dir /var/lib/conch
   conch members recover --data-dir /var/lib/conch --cell billing`,

@@ -83,9 +83,10 @@ func snapshotRestoreCommand() *cobra.Command {
 backup is read from standard input. No node needs to be running. After the restore, start the first
 node. Start the other nodes with empty data directories, and add each with conch members add.
 
-A backup that was saved with --all-cells restores every cell onto the first node. Each cell returns to
-its nodes as you add them under their old names. For a directory DIR, the command restores the newest
-such backup. --quota and the history flags change only the default cell.
+A backup that was saved with --all-cells restores every cell onto the first node. When you add the
+other nodes under their old names, each cell moves back to the nodes that hosted it. For a directory
+DIR, the command restores the newest backup that was saved with --all-cells. --quota and the history
+flags change only the default cell.
 
 Stop all nodes of the old cluster first. Old nodes cannot join the new cluster with their old data.
 

@@ -22,9 +22,10 @@ SIGTERM immediately, and SIGKILL after --kill-after.
 
 When a holder loses the lock, the cluster waits for the lock delay (--lock-delay) before granting the
 lock again, so that CMD has time to stop. A crashed holder is replaced after --ttl plus the lock
-delay. If --lock-delay is shorter than its default, CMD gets SIGKILL earlier: 0.5s before the delay
-ends. With --lock-delay 0, failover is fastest, but CMD has no time to clean up. Without a delay, CMD
-may briefly overlap with the next holder's command if an operator breaks the lock.
+delay. If you shorten --lock-delay, SIGKILL is sent before --kill-after has passed, so that CMD is
+gone 0.5s before the delay ends. With --lock-delay 0, failover is fastest, but CMD has no time to
+clean up. Without a delay, CMD may briefly overlap with the next holder's command if an operator
+breaks the lock.
 
 In the following cases two holders can run at once, and only the fencing token protects the resource:
 
@@ -33,8 +34,9 @@ In the following cases two holders can run at once, and only the fencing token p
   - The holder was disconnected when its lock was broken or its session was ended.
 
 Conch cannot stop processes that run as another user (sudo) or under a daemon (docker run,
-systemd-run). If the lock is lost, conch reports the surviving processes until they exit. Pass all
-CONCH_ environment variables to processes under a daemon, so that conch can find them.
+systemd-run). If the lock is lost, conch reports the surviving processes until they exit. If CMD
+starts a process through such a daemon, pass it all CONCH_ environment variables: conch recognizes the
+process by them.
 
 On macOS and the BSDs, CMD always has its own process group, and conch stops only that group.
 
@@ -59,7 +61,7 @@ func (r *runOptions) addFlags(c *cobra.Command, held string) {
 	f.DurationVar(&r.AtMost, "at-most", 0, "give up the "+held+" and stop CMD after this time, at most 8760h (default: no limit)")
 	f.StringArrayVar(&r.labels, "label", nil, "add a `KEY=VALUE` label that other clients can see (repeatable); host, pid, user and cmd are set automatically")
 	f.BoolVar(&r.showArgs, "show-args", false, "include the arguments of CMD in the cmd label")
-	f.Bool("quiet", false, "print no progress, and nothing about a held or revoked lock or a skipped run; other errors are printed")
+	f.Bool("quiet", false, "print only unexpected errors: no progress, and no message if the lock is held or revoked, or the run is skipped")
 	f.DurationVar(&r.KillAfter, "kill-after", 5*time.Second, "time between SIGTERM and SIGKILL when the "+held+" is lost")
 	f.StringVar(&r.leftovers, "leftovers", "end", "`ACTION` for processes that outlive CMD: end (stop them after 1s), wait (keep the "+held+" until they exit) or leave")
 	f.Var(&r.Contention, "on-contention", "send this `SIGNAL` (such as USR1 or TERM) to CMD when another client waits for the "+held)

@@ -118,7 +118,7 @@ func addFrontendFlags(f *pflag.FlagSet, d *config.Frontends) {
 
 const allowOriginUsage = "allow cross-origin (CORS) requests from this `ORIGIN`, such as https://app.example; * allows all"
 
-const allowHostUsage = "also accept this host `NAME` in HTTP requests; without TLS, browsers and unauthenticated GET requests need it"
+const allowHostUsage = "also accept this DNS `NAME` in the Host header; without TLS, a node rejects browsers and unauthenticated GET requests that use an unknown name"
 
 // serve runs one node until a signal stops it.
 func (a *App) serve(ctx context.Context, s config.Serve, settings *configFile) error {

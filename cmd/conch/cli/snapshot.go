@@ -47,7 +47,8 @@ verified backup, and is readable only by its owner.
 
 With --all-cells, the backup contains every cell, with its settings and placement. Without the flag,
 it contains only the cell that --cell selects. If a cell has no quorum, --all-cells saves a surviving
-replica, or leaves the cell out if there is none. The command then names the cell and exits with 1.
+replica, or leaves the cell out if there is none. In both cases, the command reports the cell and
+exits with code 1.
 
 With a directory DIR, each backup is named by its time in UTC and its cell. --keep limits the number
 of backups of the same cluster and cell in DIR; other files are never removed. With --every, the

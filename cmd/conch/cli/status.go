@@ -19,8 +19,8 @@ func statusCommand() *cobra.Command {
 cover the whole cluster: cells that lack a leader or a replica, nodes that should vote and do not,
 and compatible APIs whose cell differs between nodes or does not exist.
 
-The warnings also name conch once jobs that failed or missed a period. These do not affect --check,
-which is about the cluster: use conch once ls --check for jobs.`,
+The warnings also name conch once jobs that failed or missed a period. Job warnings do not affect
+--check. To check jobs, use conch once ls --check.`,
 		Example: "  conch status\n  conch status -o json | jq -r .leader\n  conch status --check >/dev/null || echo \"conch is unhealthy\"",
 		Args:    exactArgs(),
 		RunE: runWithApp(func(ctx context.Context, a *App, _ []string) error {
@@ -45,7 +45,7 @@ which is about the cluster: use conch once ls --check for jobs.`,
 			})
 		}),
 	}
-	c.Flags().BoolVar(&check, "check", false, "exit with code 1 if there are warnings other than about jobs, and 69 if the cluster has no leader or is unreachable")
+	c.Flags().BoolVar(&check, "check", false, "exit with code 1 if there are cluster warnings, and 69 if the cluster has no leader or is unreachable")
 	return c
 }
 

@@ -125,7 +125,7 @@ func TestFoundingWithReleasedNodes(t *testing.T) {
 	if code, err := n3.Ended(within(t, time.Minute)); code != 1 || err != nil {
 		t.Errorf("%s without its data: exit status %d, %v", n3.Name, code, err)
 	}
-	said(t, n3, "data directory has changed", "Restore the original directory")
+	said(t, n3, "different data directory than before", "Restore the original directory")
 }
 
 // TestBootstrapWithLastRelease checks that a new cluster with a node of the last release stays at that release's level,

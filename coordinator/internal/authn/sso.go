@@ -100,7 +100,7 @@ func (p *SSOProxy) forward(ctx context.Context, q *ssoRequest, origin string) (a
 		return nil, refusal.Invalid("single sign-on is not configured for provider %.100q: an administrator can add it with conch auth issuer add --client-id", q.Provider)
 	}
 	if q.Code != "" && origin == "" {
-		return nil, refusal.Invalid("a login with an authorization code must come from the web UI and have an Origin header: use conch login --sso")
+		return nil, refusal.Invalid("only the web UI may send an OIDC authorization code to a node, and this request has no Origin header: use conch login --sso")
 	}
 	var from netip.Prefix
 	if conn := ConnFrom(ctx); conn != nil {

@@ -17,7 +17,7 @@ const bootFile = "boot"
 func NextBoot(filesystem disk.FS, dir string) (uint32, error) {
 	boot, err := readBoot(filesystem, dir)
 	if err == nil && boot == 1<<32-1 {
-		err = errors.New("the node's boot counter has reached its maximum, 4294967295")
+		err = errors.New("the counter of this node's starts has reached its maximum, 4294967295")
 	}
 	if err == nil {
 		boot++
