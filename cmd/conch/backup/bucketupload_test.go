@@ -133,7 +133,7 @@ func TestFailedAbortIsReported(t *testing.T) {
 func TestPruneReportsDenials(t *testing.T) {
 	for want, deny := range map[string]func(*http.Request) bool{
 		"":                   func(*http.Request) bool { return false },
-		"must read a backup": func(r *http.Request) bool { return r.Method == http.MethodGet && r.URL.RawQuery == "" },
+		"cannot read an old backup": func(r *http.Request) bool { return r.Method == http.MethodGet && r.URL.RawQuery == "" },
 		"list s3://backups/": func(r *http.Request) bool { return r.URL.Query().Has("list-type") },
 		"delete s3://":       func(r *http.Request) bool { return r.Method == http.MethodDelete },
 	} {
