@@ -3128,8 +3128,17 @@ type OpenSessionRequest struct {
 	// Opens an etcd-style lease: a session without labels, with a ttl_ms of 1,000 to
 	// 9,000,000,000,000. It gets the requested id if that is non-zero and was never used. Unavailable
 	// until all nodes are upgraded.
-	Lease         bool   `protobuf:"varint,5,opt,name=lease,proto3" json:"lease,omitempty"`
-	Id            uint64 `protobuf:"varint,6,opt,name=id,proto3" json:"id,omitempty"`
+	Lease bool   `protobuf:"varint,5,opt,name=lease,proto3" json:"lease,omitempty"`
+	Id    uint64 `protobuf:"varint,6,opt,name=id,proto3" json:"id,omitempty"`
+	// The client's time when it chose the nonce, unchanged in retries. If it is set, the request never
+	// opens a second session, even after the first one has ended. Instead it fails with
+	// SESSION_NOT_FOUND, as it does if this time is more than 10 s from the cell's time. Ignored until
+	// all nodes are upgraded.
+	CreatedUnixMs int64 `protobuf:"varint,96,opt,name=created_unix_ms,json=createdUnixMs,proto3" json:"created_unix_ms,omitempty"`
+	// The session's first claim, which saves a round trip. Set at most one of the two, together with
+	// created_unix_ms. The claim has sequence 1; its cell, session, sequence and acked are ignored.
+	Acquire       *AcquireRequest  `protobuf:"bytes,97,opt,name=acquire,proto3" json:"acquire,omitempty"`
+	Campaign      *CampaignRequest `protobuf:"bytes,98,opt,name=campaign,proto3" json:"campaign,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3206,11 +3215,37 @@ func (x *OpenSessionRequest) GetId() uint64 {
 	return 0
 }
 
+func (x *OpenSessionRequest) GetCreatedUnixMs() int64 {
+	if x != nil {
+		return x.CreatedUnixMs
+	}
+	return 0
+}
+
+func (x *OpenSessionRequest) GetAcquire() *AcquireRequest {
+	if x != nil {
+		return x.Acquire
+	}
+	return nil
+}
+
+func (x *OpenSessionRequest) GetCampaign() *CampaignRequest {
+	if x != nil {
+		return x.Campaign
+	}
+	return nil
+}
+
 type OpenSessionResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
-	TtlMs         uint64                 `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
-	Revision      uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Session  uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	TtlMs    uint64                 `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	Revision uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The result of the first claim: granted, queued (also in a unary call) or rejected. If none of
+	// these fields is set, the server has skipped the claim: send it separately, with sequence 1.
+	Acquire       *AcquireResponse  `protobuf:"bytes,96,opt,name=acquire,proto3" json:"acquire,omitempty"`
+	Campaign      *CampaignResponse `protobuf:"bytes,97,opt,name=campaign,proto3" json:"campaign,omitempty"`
+	ClaimError    *Error            `protobuf:"bytes,98,opt,name=claim_error,json=claimError,proto3" json:"claim_error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3264,6 +3299,27 @@ func (x *OpenSessionResponse) GetRevision() uint64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *OpenSessionResponse) GetAcquire() *AcquireResponse {
+	if x != nil {
+		return x.Acquire
+	}
+	return nil
+}
+
+func (x *OpenSessionResponse) GetCampaign() *CampaignResponse {
+	if x != nil {
+		return x.Campaign
+	}
+	return nil
+}
+
+func (x *OpenSessionResponse) GetClaimError() *Error {
+	if x != nil {
+		return x.ClaimError
+	}
+	return nil
 }
 
 // KeepAlive renews one or more sessions. Once the renewal is committed, a stream receives Alive or
@@ -14657,21 +14713,28 @@ const file_conch_proto_rawDesc = "" +
 	"\n" +
 	"LeaderHint\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
-	"\bendpoint\x18\x02 \x01(\tR\bendpoint\"\xf8\x01\n" +
+	"\bendpoint\x18\x02 \x01(\tR\bendpoint\"\x8b\x03\n" +
 	"\x12OpenSessionRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\fR\x05nonce\x12\x15\n" +
 	"\x06ttl_ms\x18\x03 \x01(\x04R\x05ttlMs\x12@\n" +
 	"\x06labels\x18\x04 \x03(\v2(.conch.v1.OpenSessionRequest.LabelsEntryR\x06labels\x12\x14\n" +
 	"\x05lease\x18\x05 \x01(\bR\x05lease\x12\x0e\n" +
-	"\x02id\x18\x06 \x01(\x04R\x02id\x1a9\n" +
+	"\x02id\x18\x06 \x01(\x04R\x02id\x12&\n" +
+	"\x0fcreated_unix_ms\x18` \x01(\x03R\rcreatedUnixMs\x122\n" +
+	"\aacquire\x18a \x01(\v2\x18.conch.v1.AcquireRequestR\aacquire\x125\n" +
+	"\bcampaign\x18b \x01(\v2\x19.conch.v1.CampaignRequestR\bcampaign\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"b\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x81\x02\n" +
 	"\x13OpenSessionResponse\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\x12\x1a\n" +
-	"\brevision\x18\x03 \x01(\x04R\brevision\"W\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\x123\n" +
+	"\aacquire\x18` \x01(\v2\x19.conch.v1.AcquireResponseR\aacquire\x126\n" +
+	"\bcampaign\x18a \x01(\v2\x1a.conch.v1.CampaignResponseR\bcampaign\x120\n" +
+	"\vclaim_error\x18b \x01(\v2\x0f.conch.v1.ErrorR\n" +
+	"claimError\"W\n" +
 	"\x10KeepAliveRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12/\n" +
 	"\bsessions\x18\x02 \x03(\v2\x13.conch.v1.KeepAliveR\bsessions\"T\n" +
@@ -16148,207 +16211,212 @@ var file_conch_proto_depIdxs = []int32{
 	74,  // 101: conch.v1.Response.release_handle:type_name -> conch.v1.ReleaseHandleResponse
 	23,  // 102: conch.v1.HelloResponse.leader:type_name -> conch.v1.LeaderHint
 	164, // 103: conch.v1.OpenSessionRequest.labels:type_name -> conch.v1.OpenSessionRequest.LabelsEntry
-	27,  // 104: conch.v1.KeepAliveRequest.sessions:type_name -> conch.v1.KeepAlive
-	27,  // 105: conch.v1.KeepAliveResponse.alive:type_name -> conch.v1.KeepAlive
-	27,  // 106: conch.v1.Alive.sessions:type_name -> conch.v1.KeepAlive
-	45,  // 107: conch.v1.AttachSessionResponse.claims:type_name -> conch.v1.AcquireResponse
-	76,  // 108: conch.v1.AttachSessionResponse.candidacies:type_name -> conch.v1.CampaignResponse
-	46,  // 109: conch.v1.AttachSessionResponse.ended:type_name -> conch.v1.ClaimEvent
-	2,   // 110: conch.v1.SessionEnded.reason:type_name -> conch.v1.EndReason
-	165, // 111: conch.v1.SessionInfo.labels:type_name -> conch.v1.SessionInfo.LabelsEntry
-	37,  // 112: conch.v1.ListSessionsResponse.sessions:type_name -> conch.v1.SessionInfo
-	37,  // 113: conch.v1.ShowSessionResponse.session:type_name -> conch.v1.SessionInfo
-	3,   // 114: conch.v1.ClaimItem.mode:type_name -> conch.v1.Mode
-	42,  // 115: conch.v1.AcquireRequest.items:type_name -> conch.v1.ClaimItem
-	166, // 116: conch.v1.AcquireRequest.labels:type_name -> conch.v1.AcquireRequest.LabelsEntry
-	2,   // 117: conch.v1.Predecessor.ended:type_name -> conch.v1.EndReason
-	4,   // 118: conch.v1.AcquireResponse.state:type_name -> conch.v1.ClaimState
-	44,  // 119: conch.v1.AcquireResponse.predecessor:type_name -> conch.v1.Predecessor
-	45,  // 120: conch.v1.ClaimEvent.granted:type_name -> conch.v1.AcquireResponse
-	13,  // 121: conch.v1.ClaimEvent.error:type_name -> conch.v1.Error
-	76,  // 122: conch.v1.ClaimEvent.leads:type_name -> conch.v1.CampaignResponse
-	167, // 123: conch.v1.Contention.first_labels:type_name -> conch.v1.Contention.FirstLabelsEntry
-	168, // 124: conch.v1.LockHolder.labels:type_name -> conch.v1.LockHolder.LabelsEntry
-	54,  // 125: conch.v1.LockHolder.waits:type_name -> conch.v1.HolderWait
-	169, // 126: conch.v1.LockWaiter.labels:type_name -> conch.v1.LockWaiter.LabelsEntry
-	3,   // 127: conch.v1.LockWaiter.mode:type_name -> conch.v1.Mode
-	3,   // 128: conch.v1.LockInfo.mode:type_name -> conch.v1.Mode
-	53,  // 129: conch.v1.LockInfo.holders:type_name -> conch.v1.LockHolder
-	55,  // 130: conch.v1.LockInfo.waiters:type_name -> conch.v1.LockWaiter
-	44,  // 131: conch.v1.LockInfo.last:type_name -> conch.v1.Predecessor
-	44,  // 132: conch.v1.LockInfo.ended:type_name -> conch.v1.Predecessor
-	56,  // 133: conch.v1.ListLocksResponse.locks:type_name -> conch.v1.LockInfo
-	56,  // 134: conch.v1.ShowLockResponse.lock:type_name -> conch.v1.LockInfo
-	170, // 135: conch.v1.LockTenure.labels:type_name -> conch.v1.LockTenure.LabelsEntry
-	2,   // 136: conch.v1.LockTenure.ended:type_name -> conch.v1.EndReason
-	62,  // 137: conch.v1.LockHistoryResponse.tenures:type_name -> conch.v1.LockTenure
-	70,  // 138: conch.v1.RenewHandleRequest.handle:type_name -> conch.v1.LockHandle
-	70,  // 139: conch.v1.ReleaseHandleRequest.handle:type_name -> conch.v1.LockHandle
-	171, // 140: conch.v1.CampaignRequest.labels:type_name -> conch.v1.CampaignRequest.LabelsEntry
-	4,   // 141: conch.v1.CampaignResponse.state:type_name -> conch.v1.ClaimState
-	44,  // 142: conch.v1.CampaignResponse.predecessor:type_name -> conch.v1.Predecessor
-	172, // 143: conch.v1.Candidate.labels:type_name -> conch.v1.Candidate.LabelsEntry
-	173, // 144: conch.v1.Leader.labels:type_name -> conch.v1.Leader.LabelsEntry
-	84,  // 145: conch.v1.ElectionInfo.leader:type_name -> conch.v1.Leader
-	83,  // 146: conch.v1.ElectionInfo.candidates:type_name -> conch.v1.Candidate
-	44,  // 147: conch.v1.ElectionInfo.last:type_name -> conch.v1.Predecessor
-	44,  // 148: conch.v1.ElectionInfo.ended:type_name -> conch.v1.Predecessor
-	85,  // 149: conch.v1.ListElectionsResponse.elections:type_name -> conch.v1.ElectionInfo
-	85,  // 150: conch.v1.ShowElectionResponse.election:type_name -> conch.v1.ElectionInfo
-	174, // 151: conch.v1.LeaderTenure.labels:type_name -> conch.v1.LeaderTenure.LabelsEntry
-	2,   // 152: conch.v1.LeaderTenure.ended:type_name -> conch.v1.EndReason
-	91,  // 153: conch.v1.ElectionHistoryResponse.tenures:type_name -> conch.v1.LeaderTenure
-	5,   // 154: conch.v1.RangeRequest.space:type_name -> conch.v1.Space
-	6,   // 155: conch.v1.RangeRequest.order:type_name -> conch.v1.Order
-	93,  // 156: conch.v1.RangeResponse.kvs:type_name -> conch.v1.KeyValue
-	96,  // 157: conch.v1.RangeResponse.clock:type_name -> conch.v1.CellClock
-	11,  // 158: conch.v1.Compare.target:type_name -> conch.v1.Compare.Target
-	12,  // 159: conch.v1.Compare.result:type_name -> conch.v1.Compare.Result
-	94,  // 160: conch.v1.Op.range:type_name -> conch.v1.RangeRequest
-	97,  // 161: conch.v1.Op.put:type_name -> conch.v1.PutOp
-	98,  // 162: conch.v1.Op.delete:type_name -> conch.v1.DeleteOp
-	101, // 163: conch.v1.Op.txn:type_name -> conch.v1.TxnRequest
-	99,  // 164: conch.v1.TxnRequest.compares:type_name -> conch.v1.Compare
-	100, // 165: conch.v1.TxnRequest.success:type_name -> conch.v1.Op
-	100, // 166: conch.v1.TxnRequest.failure:type_name -> conch.v1.Op
-	104, // 167: conch.v1.TxnRequest.unlocks:type_name -> conch.v1.TxnUnlock
-	103, // 168: conch.v1.TxnRequest.renewals:type_name -> conch.v1.SessionRenewal
-	102, // 169: conch.v1.TxnRequest.job_audit:type_name -> conch.v1.JobAudit
-	175, // 170: conch.v1.SessionRenewal.labels:type_name -> conch.v1.SessionRenewal.LabelsEntry
-	93,  // 171: conch.v1.PutResult.prev:type_name -> conch.v1.KeyValue
-	93,  // 172: conch.v1.DeleteResult.prevs:type_name -> conch.v1.KeyValue
-	95,  // 173: conch.v1.OpResult.range:type_name -> conch.v1.RangeResponse
-	105, // 174: conch.v1.OpResult.put:type_name -> conch.v1.PutResult
-	106, // 175: conch.v1.OpResult.delete:type_name -> conch.v1.DeleteResult
-	108, // 176: conch.v1.OpResult.txn:type_name -> conch.v1.TxnResponse
-	107, // 177: conch.v1.TxnResponse.results:type_name -> conch.v1.OpResult
-	5,   // 178: conch.v1.WatchRequest.space:type_name -> conch.v1.Space
-	93,  // 179: conch.v1.WatchEvent.kv:type_name -> conch.v1.KeyValue
-	93,  // 180: conch.v1.WatchEvent.prev:type_name -> conch.v1.KeyValue
-	113, // 181: conch.v1.WatchResponse.events:type_name -> conch.v1.WatchEvent
-	117, // 182: conch.v1.StatusResponse.nodes:type_name -> conch.v1.NodeStatus
-	9,   // 183: conch.v1.StatusResponse.rights:type_name -> conch.v1.RightsMode
-	147, // 184: conch.v1.StatusResponse.quotas:type_name -> conch.v1.RightsQuota
-	141, // 185: conch.v1.StatusResponse.expiring:type_name -> conch.v1.RightsCredential
-	116, // 186: conch.v1.StatusResponse.looks:type_name -> conch.v1.Look
-	116, // 187: conch.v1.StatusResponse.job_warnings:type_name -> conch.v1.Look
-	122, // 188: conch.v1.HashResponse.nodes:type_name -> conch.v1.NodeHash
-	7,   // 189: conch.v1.ChangeMemberRequest.change:type_name -> conch.v1.MemberChange
-	130, // 190: conch.v1.ListCellsResponse.cells:type_name -> conch.v1.CellInfo
-	9,   // 191: conch.v1.CellInfo.rights:type_name -> conch.v1.RightsMode
-	131, // 192: conch.v1.CellInfo.replicas:type_name -> conch.v1.CellReplica
-	9,   // 193: conch.v1.CellReplica.rights:type_name -> conch.v1.RightsMode
-	8,   // 194: conch.v1.ChangeCellRequest.change:type_name -> conch.v1.CellChange
-	141, // 195: conch.v1.ChangeCellRequest.administrator:type_name -> conch.v1.RightsCredential
-	133, // 196: conch.v1.ChangeCellRequest.backup:type_name -> conch.v1.CellBackup
-	9,   // 197: conch.v1.WhoAmIResponse.mode:type_name -> conch.v1.RightsMode
-	137, // 198: conch.v1.WhoAmIResponse.providers:type_name -> conch.v1.LoginProvider
-	146, // 199: conch.v1.RightsQuota.limits:type_name -> conch.v1.RightsAmounts
-	146, // 200: conch.v1.RightsQuota.used:type_name -> conch.v1.RightsAmounts
-	146, // 201: conch.v1.RightsQuota.each:type_name -> conch.v1.RightsAmounts
-	9,   // 202: conch.v1.RightsItem.mode:type_name -> conch.v1.RightsMode
-	138, // 203: conch.v1.RightsItem.role:type_name -> conch.v1.RightsRole
-	139, // 204: conch.v1.RightsItem.grant:type_name -> conch.v1.RightsGrant
-	140, // 205: conch.v1.RightsItem.identity:type_name -> conch.v1.RightsIdentity
-	141, // 206: conch.v1.RightsItem.credential:type_name -> conch.v1.RightsCredential
-	147, // 207: conch.v1.RightsItem.quota:type_name -> conch.v1.RightsQuota
-	142, // 208: conch.v1.RightsItem.password:type_name -> conch.v1.RightsPassword
-	145, // 209: conch.v1.RightsItem.role_rule:type_name -> conch.v1.RightsRoleRule
-	143, // 210: conch.v1.RightsItem.issuer:type_name -> conch.v1.RightsIssuer
-	144, // 211: conch.v1.RightsItem.revocation:type_name -> conch.v1.RightsRevocation
-	10,  // 212: conch.v1.ListRightsRequest.items:type_name -> conch.v1.RightsItems
-	148, // 213: conch.v1.ListRightsResponse.items:type_name -> conch.v1.RightsItem
-	148, // 214: conch.v1.RightsChange.item:type_name -> conch.v1.RightsItem
-	151, // 215: conch.v1.ChangeRightsRequest.changes:type_name -> conch.v1.RightsChange
-	157, // 216: conch.v1.ReportRefusalsResponse.refusals:type_name -> conch.v1.Refusals
-	160, // 217: conch.v1.AuditResponse.events:type_name -> conch.v1.AuditEvent
-	15,  // 218: conch.v1.Conch.Stream:input_type -> conch.v1.ClientFrames
-	24,  // 219: conch.v1.Conch.OpenSession:input_type -> conch.v1.OpenSessionRequest
-	26,  // 220: conch.v1.Conch.KeepAlive:input_type -> conch.v1.KeepAliveRequest
-	30,  // 221: conch.v1.Conch.CloseSession:input_type -> conch.v1.CloseSessionRequest
-	32,  // 222: conch.v1.Conch.EndSession:input_type -> conch.v1.EndSessionRequest
-	38,  // 223: conch.v1.Conch.ListSessions:input_type -> conch.v1.ListSessionsRequest
-	40,  // 224: conch.v1.Conch.ShowSession:input_type -> conch.v1.ShowSessionRequest
-	43,  // 225: conch.v1.Conch.Acquire:input_type -> conch.v1.AcquireRequest
-	49,  // 226: conch.v1.Conch.Release:input_type -> conch.v1.ReleaseRequest
-	51,  // 227: conch.v1.Conch.CancelClaim:input_type -> conch.v1.CancelClaimRequest
-	57,  // 228: conch.v1.Conch.ListLocks:input_type -> conch.v1.ListLocksRequest
-	59,  // 229: conch.v1.Conch.ShowLock:input_type -> conch.v1.ShowLockRequest
-	61,  // 230: conch.v1.Conch.LockHistory:input_type -> conch.v1.LockHistoryRequest
-	64,  // 231: conch.v1.Conch.BreakLock:input_type -> conch.v1.BreakLockRequest
-	66,  // 232: conch.v1.Conch.CheckToken:input_type -> conch.v1.CheckTokenRequest
-	75,  // 233: conch.v1.Conch.Campaign:input_type -> conch.v1.CampaignRequest
-	77,  // 234: conch.v1.Conch.Proclaim:input_type -> conch.v1.ProclaimRequest
-	79,  // 235: conch.v1.Conch.Resign:input_type -> conch.v1.ResignRequest
-	81,  // 236: conch.v1.Conch.Transfer:input_type -> conch.v1.TransferRequest
-	86,  // 237: conch.v1.Conch.ListElections:input_type -> conch.v1.ListElectionsRequest
-	88,  // 238: conch.v1.Conch.ShowElection:input_type -> conch.v1.ShowElectionRequest
-	90,  // 239: conch.v1.Conch.ElectionHistory:input_type -> conch.v1.ElectionHistoryRequest
-	94,  // 240: conch.v1.Conch.Range:input_type -> conch.v1.RangeRequest
-	101, // 241: conch.v1.Conch.Txn:input_type -> conch.v1.TxnRequest
-	109, // 242: conch.v1.Conch.Compact:input_type -> conch.v1.CompactRequest
-	115, // 243: conch.v1.Conch.Status:input_type -> conch.v1.StatusRequest
-	121, // 244: conch.v1.Conch.Hash:input_type -> conch.v1.HashRequest
-	124, // 245: conch.v1.Conch.TransferLeader:input_type -> conch.v1.TransferLeaderRequest
-	119, // 246: conch.v1.Conch.Configure:input_type -> conch.v1.ConfigureRequest
-	126, // 247: conch.v1.Conch.ChangeMember:input_type -> conch.v1.ChangeMemberRequest
-	128, // 248: conch.v1.Conch.ListCells:input_type -> conch.v1.ListCellsRequest
-	132, // 249: conch.v1.Conch.ChangeCell:input_type -> conch.v1.ChangeCellRequest
-	135, // 250: conch.v1.Conch.WhoAmI:input_type -> conch.v1.WhoAmIRequest
-	149, // 251: conch.v1.Conch.ListRights:input_type -> conch.v1.ListRightsRequest
-	152, // 252: conch.v1.Conch.ChangeRights:input_type -> conch.v1.ChangeRightsRequest
-	156, // 253: conch.v1.Conch.ReportRefusals:input_type -> conch.v1.ReportRefusalsRequest
-	154, // 254: conch.v1.Conch.Login:input_type -> conch.v1.LoginRequest
-	159, // 255: conch.v1.Conch.Audit:input_type -> conch.v1.AuditRequest
-	68,  // 256: conch.v1.Locks.ResizeSemaphore:input_type -> conch.v1.ResizeSemaphoreRequest
-	71,  // 257: conch.v1.Locks.RenewHandle:input_type -> conch.v1.RenewHandleRequest
-	73,  // 258: conch.v1.Locks.ReleaseHandle:input_type -> conch.v1.ReleaseHandleRequest
-	16,  // 259: conch.v1.Conch.Stream:output_type -> conch.v1.ServerFrames
-	25,  // 260: conch.v1.Conch.OpenSession:output_type -> conch.v1.OpenSessionResponse
-	28,  // 261: conch.v1.Conch.KeepAlive:output_type -> conch.v1.KeepAliveResponse
-	31,  // 262: conch.v1.Conch.CloseSession:output_type -> conch.v1.CloseSessionResponse
-	33,  // 263: conch.v1.Conch.EndSession:output_type -> conch.v1.EndSessionResponse
-	39,  // 264: conch.v1.Conch.ListSessions:output_type -> conch.v1.ListSessionsResponse
-	41,  // 265: conch.v1.Conch.ShowSession:output_type -> conch.v1.ShowSessionResponse
-	45,  // 266: conch.v1.Conch.Acquire:output_type -> conch.v1.AcquireResponse
-	50,  // 267: conch.v1.Conch.Release:output_type -> conch.v1.ReleaseResponse
-	52,  // 268: conch.v1.Conch.CancelClaim:output_type -> conch.v1.CancelClaimResponse
-	58,  // 269: conch.v1.Conch.ListLocks:output_type -> conch.v1.ListLocksResponse
-	60,  // 270: conch.v1.Conch.ShowLock:output_type -> conch.v1.ShowLockResponse
-	63,  // 271: conch.v1.Conch.LockHistory:output_type -> conch.v1.LockHistoryResponse
-	65,  // 272: conch.v1.Conch.BreakLock:output_type -> conch.v1.BreakLockResponse
-	67,  // 273: conch.v1.Conch.CheckToken:output_type -> conch.v1.CheckTokenResponse
-	76,  // 274: conch.v1.Conch.Campaign:output_type -> conch.v1.CampaignResponse
-	78,  // 275: conch.v1.Conch.Proclaim:output_type -> conch.v1.ProclaimResponse
-	80,  // 276: conch.v1.Conch.Resign:output_type -> conch.v1.ResignResponse
-	82,  // 277: conch.v1.Conch.Transfer:output_type -> conch.v1.TransferResponse
-	87,  // 278: conch.v1.Conch.ListElections:output_type -> conch.v1.ListElectionsResponse
-	89,  // 279: conch.v1.Conch.ShowElection:output_type -> conch.v1.ShowElectionResponse
-	92,  // 280: conch.v1.Conch.ElectionHistory:output_type -> conch.v1.ElectionHistoryResponse
-	95,  // 281: conch.v1.Conch.Range:output_type -> conch.v1.RangeResponse
-	108, // 282: conch.v1.Conch.Txn:output_type -> conch.v1.TxnResponse
-	110, // 283: conch.v1.Conch.Compact:output_type -> conch.v1.CompactResponse
-	118, // 284: conch.v1.Conch.Status:output_type -> conch.v1.StatusResponse
-	123, // 285: conch.v1.Conch.Hash:output_type -> conch.v1.HashResponse
-	125, // 286: conch.v1.Conch.TransferLeader:output_type -> conch.v1.TransferLeaderResponse
-	120, // 287: conch.v1.Conch.Configure:output_type -> conch.v1.ConfigureResponse
-	127, // 288: conch.v1.Conch.ChangeMember:output_type -> conch.v1.ChangeMemberResponse
-	129, // 289: conch.v1.Conch.ListCells:output_type -> conch.v1.ListCellsResponse
-	134, // 290: conch.v1.Conch.ChangeCell:output_type -> conch.v1.ChangeCellResponse
-	136, // 291: conch.v1.Conch.WhoAmI:output_type -> conch.v1.WhoAmIResponse
-	150, // 292: conch.v1.Conch.ListRights:output_type -> conch.v1.ListRightsResponse
-	153, // 293: conch.v1.Conch.ChangeRights:output_type -> conch.v1.ChangeRightsResponse
-	158, // 294: conch.v1.Conch.ReportRefusals:output_type -> conch.v1.ReportRefusalsResponse
-	155, // 295: conch.v1.Conch.Login:output_type -> conch.v1.LoginResponse
-	161, // 296: conch.v1.Conch.Audit:output_type -> conch.v1.AuditResponse
-	69,  // 297: conch.v1.Locks.ResizeSemaphore:output_type -> conch.v1.ResizeSemaphoreResponse
-	72,  // 298: conch.v1.Locks.RenewHandle:output_type -> conch.v1.RenewHandleResponse
-	74,  // 299: conch.v1.Locks.ReleaseHandle:output_type -> conch.v1.ReleaseHandleResponse
-	259, // [259:300] is the sub-list for method output_type
-	218, // [218:259] is the sub-list for method input_type
-	218, // [218:218] is the sub-list for extension type_name
-	218, // [218:218] is the sub-list for extension extendee
-	0,   // [0:218] is the sub-list for field type_name
+	43,  // 104: conch.v1.OpenSessionRequest.acquire:type_name -> conch.v1.AcquireRequest
+	75,  // 105: conch.v1.OpenSessionRequest.campaign:type_name -> conch.v1.CampaignRequest
+	45,  // 106: conch.v1.OpenSessionResponse.acquire:type_name -> conch.v1.AcquireResponse
+	76,  // 107: conch.v1.OpenSessionResponse.campaign:type_name -> conch.v1.CampaignResponse
+	13,  // 108: conch.v1.OpenSessionResponse.claim_error:type_name -> conch.v1.Error
+	27,  // 109: conch.v1.KeepAliveRequest.sessions:type_name -> conch.v1.KeepAlive
+	27,  // 110: conch.v1.KeepAliveResponse.alive:type_name -> conch.v1.KeepAlive
+	27,  // 111: conch.v1.Alive.sessions:type_name -> conch.v1.KeepAlive
+	45,  // 112: conch.v1.AttachSessionResponse.claims:type_name -> conch.v1.AcquireResponse
+	76,  // 113: conch.v1.AttachSessionResponse.candidacies:type_name -> conch.v1.CampaignResponse
+	46,  // 114: conch.v1.AttachSessionResponse.ended:type_name -> conch.v1.ClaimEvent
+	2,   // 115: conch.v1.SessionEnded.reason:type_name -> conch.v1.EndReason
+	165, // 116: conch.v1.SessionInfo.labels:type_name -> conch.v1.SessionInfo.LabelsEntry
+	37,  // 117: conch.v1.ListSessionsResponse.sessions:type_name -> conch.v1.SessionInfo
+	37,  // 118: conch.v1.ShowSessionResponse.session:type_name -> conch.v1.SessionInfo
+	3,   // 119: conch.v1.ClaimItem.mode:type_name -> conch.v1.Mode
+	42,  // 120: conch.v1.AcquireRequest.items:type_name -> conch.v1.ClaimItem
+	166, // 121: conch.v1.AcquireRequest.labels:type_name -> conch.v1.AcquireRequest.LabelsEntry
+	2,   // 122: conch.v1.Predecessor.ended:type_name -> conch.v1.EndReason
+	4,   // 123: conch.v1.AcquireResponse.state:type_name -> conch.v1.ClaimState
+	44,  // 124: conch.v1.AcquireResponse.predecessor:type_name -> conch.v1.Predecessor
+	45,  // 125: conch.v1.ClaimEvent.granted:type_name -> conch.v1.AcquireResponse
+	13,  // 126: conch.v1.ClaimEvent.error:type_name -> conch.v1.Error
+	76,  // 127: conch.v1.ClaimEvent.leads:type_name -> conch.v1.CampaignResponse
+	167, // 128: conch.v1.Contention.first_labels:type_name -> conch.v1.Contention.FirstLabelsEntry
+	168, // 129: conch.v1.LockHolder.labels:type_name -> conch.v1.LockHolder.LabelsEntry
+	54,  // 130: conch.v1.LockHolder.waits:type_name -> conch.v1.HolderWait
+	169, // 131: conch.v1.LockWaiter.labels:type_name -> conch.v1.LockWaiter.LabelsEntry
+	3,   // 132: conch.v1.LockWaiter.mode:type_name -> conch.v1.Mode
+	3,   // 133: conch.v1.LockInfo.mode:type_name -> conch.v1.Mode
+	53,  // 134: conch.v1.LockInfo.holders:type_name -> conch.v1.LockHolder
+	55,  // 135: conch.v1.LockInfo.waiters:type_name -> conch.v1.LockWaiter
+	44,  // 136: conch.v1.LockInfo.last:type_name -> conch.v1.Predecessor
+	44,  // 137: conch.v1.LockInfo.ended:type_name -> conch.v1.Predecessor
+	56,  // 138: conch.v1.ListLocksResponse.locks:type_name -> conch.v1.LockInfo
+	56,  // 139: conch.v1.ShowLockResponse.lock:type_name -> conch.v1.LockInfo
+	170, // 140: conch.v1.LockTenure.labels:type_name -> conch.v1.LockTenure.LabelsEntry
+	2,   // 141: conch.v1.LockTenure.ended:type_name -> conch.v1.EndReason
+	62,  // 142: conch.v1.LockHistoryResponse.tenures:type_name -> conch.v1.LockTenure
+	70,  // 143: conch.v1.RenewHandleRequest.handle:type_name -> conch.v1.LockHandle
+	70,  // 144: conch.v1.ReleaseHandleRequest.handle:type_name -> conch.v1.LockHandle
+	171, // 145: conch.v1.CampaignRequest.labels:type_name -> conch.v1.CampaignRequest.LabelsEntry
+	4,   // 146: conch.v1.CampaignResponse.state:type_name -> conch.v1.ClaimState
+	44,  // 147: conch.v1.CampaignResponse.predecessor:type_name -> conch.v1.Predecessor
+	172, // 148: conch.v1.Candidate.labels:type_name -> conch.v1.Candidate.LabelsEntry
+	173, // 149: conch.v1.Leader.labels:type_name -> conch.v1.Leader.LabelsEntry
+	84,  // 150: conch.v1.ElectionInfo.leader:type_name -> conch.v1.Leader
+	83,  // 151: conch.v1.ElectionInfo.candidates:type_name -> conch.v1.Candidate
+	44,  // 152: conch.v1.ElectionInfo.last:type_name -> conch.v1.Predecessor
+	44,  // 153: conch.v1.ElectionInfo.ended:type_name -> conch.v1.Predecessor
+	85,  // 154: conch.v1.ListElectionsResponse.elections:type_name -> conch.v1.ElectionInfo
+	85,  // 155: conch.v1.ShowElectionResponse.election:type_name -> conch.v1.ElectionInfo
+	174, // 156: conch.v1.LeaderTenure.labels:type_name -> conch.v1.LeaderTenure.LabelsEntry
+	2,   // 157: conch.v1.LeaderTenure.ended:type_name -> conch.v1.EndReason
+	91,  // 158: conch.v1.ElectionHistoryResponse.tenures:type_name -> conch.v1.LeaderTenure
+	5,   // 159: conch.v1.RangeRequest.space:type_name -> conch.v1.Space
+	6,   // 160: conch.v1.RangeRequest.order:type_name -> conch.v1.Order
+	93,  // 161: conch.v1.RangeResponse.kvs:type_name -> conch.v1.KeyValue
+	96,  // 162: conch.v1.RangeResponse.clock:type_name -> conch.v1.CellClock
+	11,  // 163: conch.v1.Compare.target:type_name -> conch.v1.Compare.Target
+	12,  // 164: conch.v1.Compare.result:type_name -> conch.v1.Compare.Result
+	94,  // 165: conch.v1.Op.range:type_name -> conch.v1.RangeRequest
+	97,  // 166: conch.v1.Op.put:type_name -> conch.v1.PutOp
+	98,  // 167: conch.v1.Op.delete:type_name -> conch.v1.DeleteOp
+	101, // 168: conch.v1.Op.txn:type_name -> conch.v1.TxnRequest
+	99,  // 169: conch.v1.TxnRequest.compares:type_name -> conch.v1.Compare
+	100, // 170: conch.v1.TxnRequest.success:type_name -> conch.v1.Op
+	100, // 171: conch.v1.TxnRequest.failure:type_name -> conch.v1.Op
+	104, // 172: conch.v1.TxnRequest.unlocks:type_name -> conch.v1.TxnUnlock
+	103, // 173: conch.v1.TxnRequest.renewals:type_name -> conch.v1.SessionRenewal
+	102, // 174: conch.v1.TxnRequest.job_audit:type_name -> conch.v1.JobAudit
+	175, // 175: conch.v1.SessionRenewal.labels:type_name -> conch.v1.SessionRenewal.LabelsEntry
+	93,  // 176: conch.v1.PutResult.prev:type_name -> conch.v1.KeyValue
+	93,  // 177: conch.v1.DeleteResult.prevs:type_name -> conch.v1.KeyValue
+	95,  // 178: conch.v1.OpResult.range:type_name -> conch.v1.RangeResponse
+	105, // 179: conch.v1.OpResult.put:type_name -> conch.v1.PutResult
+	106, // 180: conch.v1.OpResult.delete:type_name -> conch.v1.DeleteResult
+	108, // 181: conch.v1.OpResult.txn:type_name -> conch.v1.TxnResponse
+	107, // 182: conch.v1.TxnResponse.results:type_name -> conch.v1.OpResult
+	5,   // 183: conch.v1.WatchRequest.space:type_name -> conch.v1.Space
+	93,  // 184: conch.v1.WatchEvent.kv:type_name -> conch.v1.KeyValue
+	93,  // 185: conch.v1.WatchEvent.prev:type_name -> conch.v1.KeyValue
+	113, // 186: conch.v1.WatchResponse.events:type_name -> conch.v1.WatchEvent
+	117, // 187: conch.v1.StatusResponse.nodes:type_name -> conch.v1.NodeStatus
+	9,   // 188: conch.v1.StatusResponse.rights:type_name -> conch.v1.RightsMode
+	147, // 189: conch.v1.StatusResponse.quotas:type_name -> conch.v1.RightsQuota
+	141, // 190: conch.v1.StatusResponse.expiring:type_name -> conch.v1.RightsCredential
+	116, // 191: conch.v1.StatusResponse.looks:type_name -> conch.v1.Look
+	116, // 192: conch.v1.StatusResponse.job_warnings:type_name -> conch.v1.Look
+	122, // 193: conch.v1.HashResponse.nodes:type_name -> conch.v1.NodeHash
+	7,   // 194: conch.v1.ChangeMemberRequest.change:type_name -> conch.v1.MemberChange
+	130, // 195: conch.v1.ListCellsResponse.cells:type_name -> conch.v1.CellInfo
+	9,   // 196: conch.v1.CellInfo.rights:type_name -> conch.v1.RightsMode
+	131, // 197: conch.v1.CellInfo.replicas:type_name -> conch.v1.CellReplica
+	9,   // 198: conch.v1.CellReplica.rights:type_name -> conch.v1.RightsMode
+	8,   // 199: conch.v1.ChangeCellRequest.change:type_name -> conch.v1.CellChange
+	141, // 200: conch.v1.ChangeCellRequest.administrator:type_name -> conch.v1.RightsCredential
+	133, // 201: conch.v1.ChangeCellRequest.backup:type_name -> conch.v1.CellBackup
+	9,   // 202: conch.v1.WhoAmIResponse.mode:type_name -> conch.v1.RightsMode
+	137, // 203: conch.v1.WhoAmIResponse.providers:type_name -> conch.v1.LoginProvider
+	146, // 204: conch.v1.RightsQuota.limits:type_name -> conch.v1.RightsAmounts
+	146, // 205: conch.v1.RightsQuota.used:type_name -> conch.v1.RightsAmounts
+	146, // 206: conch.v1.RightsQuota.each:type_name -> conch.v1.RightsAmounts
+	9,   // 207: conch.v1.RightsItem.mode:type_name -> conch.v1.RightsMode
+	138, // 208: conch.v1.RightsItem.role:type_name -> conch.v1.RightsRole
+	139, // 209: conch.v1.RightsItem.grant:type_name -> conch.v1.RightsGrant
+	140, // 210: conch.v1.RightsItem.identity:type_name -> conch.v1.RightsIdentity
+	141, // 211: conch.v1.RightsItem.credential:type_name -> conch.v1.RightsCredential
+	147, // 212: conch.v1.RightsItem.quota:type_name -> conch.v1.RightsQuota
+	142, // 213: conch.v1.RightsItem.password:type_name -> conch.v1.RightsPassword
+	145, // 214: conch.v1.RightsItem.role_rule:type_name -> conch.v1.RightsRoleRule
+	143, // 215: conch.v1.RightsItem.issuer:type_name -> conch.v1.RightsIssuer
+	144, // 216: conch.v1.RightsItem.revocation:type_name -> conch.v1.RightsRevocation
+	10,  // 217: conch.v1.ListRightsRequest.items:type_name -> conch.v1.RightsItems
+	148, // 218: conch.v1.ListRightsResponse.items:type_name -> conch.v1.RightsItem
+	148, // 219: conch.v1.RightsChange.item:type_name -> conch.v1.RightsItem
+	151, // 220: conch.v1.ChangeRightsRequest.changes:type_name -> conch.v1.RightsChange
+	157, // 221: conch.v1.ReportRefusalsResponse.refusals:type_name -> conch.v1.Refusals
+	160, // 222: conch.v1.AuditResponse.events:type_name -> conch.v1.AuditEvent
+	15,  // 223: conch.v1.Conch.Stream:input_type -> conch.v1.ClientFrames
+	24,  // 224: conch.v1.Conch.OpenSession:input_type -> conch.v1.OpenSessionRequest
+	26,  // 225: conch.v1.Conch.KeepAlive:input_type -> conch.v1.KeepAliveRequest
+	30,  // 226: conch.v1.Conch.CloseSession:input_type -> conch.v1.CloseSessionRequest
+	32,  // 227: conch.v1.Conch.EndSession:input_type -> conch.v1.EndSessionRequest
+	38,  // 228: conch.v1.Conch.ListSessions:input_type -> conch.v1.ListSessionsRequest
+	40,  // 229: conch.v1.Conch.ShowSession:input_type -> conch.v1.ShowSessionRequest
+	43,  // 230: conch.v1.Conch.Acquire:input_type -> conch.v1.AcquireRequest
+	49,  // 231: conch.v1.Conch.Release:input_type -> conch.v1.ReleaseRequest
+	51,  // 232: conch.v1.Conch.CancelClaim:input_type -> conch.v1.CancelClaimRequest
+	57,  // 233: conch.v1.Conch.ListLocks:input_type -> conch.v1.ListLocksRequest
+	59,  // 234: conch.v1.Conch.ShowLock:input_type -> conch.v1.ShowLockRequest
+	61,  // 235: conch.v1.Conch.LockHistory:input_type -> conch.v1.LockHistoryRequest
+	64,  // 236: conch.v1.Conch.BreakLock:input_type -> conch.v1.BreakLockRequest
+	66,  // 237: conch.v1.Conch.CheckToken:input_type -> conch.v1.CheckTokenRequest
+	75,  // 238: conch.v1.Conch.Campaign:input_type -> conch.v1.CampaignRequest
+	77,  // 239: conch.v1.Conch.Proclaim:input_type -> conch.v1.ProclaimRequest
+	79,  // 240: conch.v1.Conch.Resign:input_type -> conch.v1.ResignRequest
+	81,  // 241: conch.v1.Conch.Transfer:input_type -> conch.v1.TransferRequest
+	86,  // 242: conch.v1.Conch.ListElections:input_type -> conch.v1.ListElectionsRequest
+	88,  // 243: conch.v1.Conch.ShowElection:input_type -> conch.v1.ShowElectionRequest
+	90,  // 244: conch.v1.Conch.ElectionHistory:input_type -> conch.v1.ElectionHistoryRequest
+	94,  // 245: conch.v1.Conch.Range:input_type -> conch.v1.RangeRequest
+	101, // 246: conch.v1.Conch.Txn:input_type -> conch.v1.TxnRequest
+	109, // 247: conch.v1.Conch.Compact:input_type -> conch.v1.CompactRequest
+	115, // 248: conch.v1.Conch.Status:input_type -> conch.v1.StatusRequest
+	121, // 249: conch.v1.Conch.Hash:input_type -> conch.v1.HashRequest
+	124, // 250: conch.v1.Conch.TransferLeader:input_type -> conch.v1.TransferLeaderRequest
+	119, // 251: conch.v1.Conch.Configure:input_type -> conch.v1.ConfigureRequest
+	126, // 252: conch.v1.Conch.ChangeMember:input_type -> conch.v1.ChangeMemberRequest
+	128, // 253: conch.v1.Conch.ListCells:input_type -> conch.v1.ListCellsRequest
+	132, // 254: conch.v1.Conch.ChangeCell:input_type -> conch.v1.ChangeCellRequest
+	135, // 255: conch.v1.Conch.WhoAmI:input_type -> conch.v1.WhoAmIRequest
+	149, // 256: conch.v1.Conch.ListRights:input_type -> conch.v1.ListRightsRequest
+	152, // 257: conch.v1.Conch.ChangeRights:input_type -> conch.v1.ChangeRightsRequest
+	156, // 258: conch.v1.Conch.ReportRefusals:input_type -> conch.v1.ReportRefusalsRequest
+	154, // 259: conch.v1.Conch.Login:input_type -> conch.v1.LoginRequest
+	159, // 260: conch.v1.Conch.Audit:input_type -> conch.v1.AuditRequest
+	68,  // 261: conch.v1.Locks.ResizeSemaphore:input_type -> conch.v1.ResizeSemaphoreRequest
+	71,  // 262: conch.v1.Locks.RenewHandle:input_type -> conch.v1.RenewHandleRequest
+	73,  // 263: conch.v1.Locks.ReleaseHandle:input_type -> conch.v1.ReleaseHandleRequest
+	16,  // 264: conch.v1.Conch.Stream:output_type -> conch.v1.ServerFrames
+	25,  // 265: conch.v1.Conch.OpenSession:output_type -> conch.v1.OpenSessionResponse
+	28,  // 266: conch.v1.Conch.KeepAlive:output_type -> conch.v1.KeepAliveResponse
+	31,  // 267: conch.v1.Conch.CloseSession:output_type -> conch.v1.CloseSessionResponse
+	33,  // 268: conch.v1.Conch.EndSession:output_type -> conch.v1.EndSessionResponse
+	39,  // 269: conch.v1.Conch.ListSessions:output_type -> conch.v1.ListSessionsResponse
+	41,  // 270: conch.v1.Conch.ShowSession:output_type -> conch.v1.ShowSessionResponse
+	45,  // 271: conch.v1.Conch.Acquire:output_type -> conch.v1.AcquireResponse
+	50,  // 272: conch.v1.Conch.Release:output_type -> conch.v1.ReleaseResponse
+	52,  // 273: conch.v1.Conch.CancelClaim:output_type -> conch.v1.CancelClaimResponse
+	58,  // 274: conch.v1.Conch.ListLocks:output_type -> conch.v1.ListLocksResponse
+	60,  // 275: conch.v1.Conch.ShowLock:output_type -> conch.v1.ShowLockResponse
+	63,  // 276: conch.v1.Conch.LockHistory:output_type -> conch.v1.LockHistoryResponse
+	65,  // 277: conch.v1.Conch.BreakLock:output_type -> conch.v1.BreakLockResponse
+	67,  // 278: conch.v1.Conch.CheckToken:output_type -> conch.v1.CheckTokenResponse
+	76,  // 279: conch.v1.Conch.Campaign:output_type -> conch.v1.CampaignResponse
+	78,  // 280: conch.v1.Conch.Proclaim:output_type -> conch.v1.ProclaimResponse
+	80,  // 281: conch.v1.Conch.Resign:output_type -> conch.v1.ResignResponse
+	82,  // 282: conch.v1.Conch.Transfer:output_type -> conch.v1.TransferResponse
+	87,  // 283: conch.v1.Conch.ListElections:output_type -> conch.v1.ListElectionsResponse
+	89,  // 284: conch.v1.Conch.ShowElection:output_type -> conch.v1.ShowElectionResponse
+	92,  // 285: conch.v1.Conch.ElectionHistory:output_type -> conch.v1.ElectionHistoryResponse
+	95,  // 286: conch.v1.Conch.Range:output_type -> conch.v1.RangeResponse
+	108, // 287: conch.v1.Conch.Txn:output_type -> conch.v1.TxnResponse
+	110, // 288: conch.v1.Conch.Compact:output_type -> conch.v1.CompactResponse
+	118, // 289: conch.v1.Conch.Status:output_type -> conch.v1.StatusResponse
+	123, // 290: conch.v1.Conch.Hash:output_type -> conch.v1.HashResponse
+	125, // 291: conch.v1.Conch.TransferLeader:output_type -> conch.v1.TransferLeaderResponse
+	120, // 292: conch.v1.Conch.Configure:output_type -> conch.v1.ConfigureResponse
+	127, // 293: conch.v1.Conch.ChangeMember:output_type -> conch.v1.ChangeMemberResponse
+	129, // 294: conch.v1.Conch.ListCells:output_type -> conch.v1.ListCellsResponse
+	134, // 295: conch.v1.Conch.ChangeCell:output_type -> conch.v1.ChangeCellResponse
+	136, // 296: conch.v1.Conch.WhoAmI:output_type -> conch.v1.WhoAmIResponse
+	150, // 297: conch.v1.Conch.ListRights:output_type -> conch.v1.ListRightsResponse
+	153, // 298: conch.v1.Conch.ChangeRights:output_type -> conch.v1.ChangeRightsResponse
+	158, // 299: conch.v1.Conch.ReportRefusals:output_type -> conch.v1.ReportRefusalsResponse
+	155, // 300: conch.v1.Conch.Login:output_type -> conch.v1.LoginResponse
+	161, // 301: conch.v1.Conch.Audit:output_type -> conch.v1.AuditResponse
+	69,  // 302: conch.v1.Locks.ResizeSemaphore:output_type -> conch.v1.ResizeSemaphoreResponse
+	72,  // 303: conch.v1.Locks.RenewHandle:output_type -> conch.v1.RenewHandleResponse
+	74,  // 304: conch.v1.Locks.ReleaseHandle:output_type -> conch.v1.ReleaseHandleResponse
+	264, // [264:305] is the sub-list for method output_type
+	223, // [223:264] is the sub-list for method input_type
+	223, // [223:223] is the sub-list for extension type_name
+	223, // [223:223] is the sub-list for extension extendee
+	0,   // [0:223] is the sub-list for field type_name
 }
 
 func init() { file_conch_proto_init() }

@@ -121,13 +121,19 @@ func (st *stream) submitFrame(ctx context.Context, b []byte, items *[]service.It
 	}
 	began := time.Now()
 	st.conn.Asked(began)
-	list := (*items)[:0]
+	list, withHello := (*items)[:0], !st.helloDone
+	if withHello && len(frame.Requests) > 1 {
+		st.conn.AwaitBacklog()
+	}
 	for _, req := range frame.Requests {
 		var it service.Item
 		if it, err = st.admitRequest(ctx, req, began); err != nil {
 			break
 		}
 		if it.Call != nil {
+			if withHello { // The client has not seen a response yet, and may have timed out while this process was paused.
+				it.Call.WithHello, it.Call.Sender = true, st.conn
+			}
 			list = append(list, it)
 		}
 	}

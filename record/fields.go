@@ -68,6 +68,8 @@ const (
 
 	RecordOperators  Field = 130 // in an entry header: the history records the identity of an operator who ends a tenure
 	OperatorIdentity Field = 131 // in a tenure: the authenticated identity of the operator who ended the tenure
+	NonceCreated     Field = 133 // in the command that opens a session: when the client chose the nonce
+	FirstClaim       Field = 134 // in the command that opens a session: the session's first claim
 )
 
 // fieldLevels maps each field to the feature level that introduced it. A duplicate field number fails to compile.
@@ -120,6 +122,8 @@ var fieldLevels = [...]uint8{
 
 	RecordOperators:  5,
 	OperatorIdentity: 5,
+	NonceCreated:     5,
+	FirstClaim:       5,
 }
 
 // Level returns the feature level that introduced the field, or 0 if this binary does not know the field.

@@ -18,7 +18,7 @@ import (
 )
 
 // serverSetFields are not parameters of routes whose session lives as long as the connection, because the node sets them.
-var serverSetFields = []protoreflect.Name{"session", "sequence", "acked", "nonce", "lease", "id"}
+var serverSetFields = []protoreflect.Name{"session", "sequence", "acked", "nonce", "lease", "id", "created_unix_ms"}
 
 // prefixParameter is the query parameter that selects the keys to list by prefix.
 const prefixParameter = "prefix"

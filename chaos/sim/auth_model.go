@@ -66,6 +66,9 @@ func (b *rulebook) permits(who string, op machine.Op) error {
 	if _, opens := op.(*machine.OpenSession); opens && b.on && !b.takes(who) {
 		return fmt.Errorf("%s may acquire and write nothing, and needs no session", who)
 	}
+	if o, opens := op.(*machine.OpenSession); opens && o.FirstClaim != nil {
+		op = o.FirstClaimOf(1) // any session needs the same permissions
+	}
 	needs, _ := wants(op)
 	for _, n := range needs {
 		if err := b.forbids(who, n); err != nil {

@@ -26,6 +26,8 @@ type client struct {
 
 	life     int // counts sessions
 	nonce    sessions.Nonce
+	opening  *machine.OpenSession // the request that opens the session
+	first    *asked               // the claim that the session opens with; nil: none
 	session  sessions.ID
 	ttl      time.Duration
 	deadline time.Duration   // by its own clock
@@ -78,6 +80,9 @@ func (c *client) begin() {
 	c.ttl = c.w.set.ttls()[c.rng.IntN(4)]
 	c.deadline = c.local() + safely(c.ttl)
 	c.w.witness.byNonce[c.nonce] = &opening{client: c, safe: c.deadline}
+	c.repeatOpeningLate()
+	c.opening = &machine.OpenSession{Nonce: c.nonce, TTL: uint64(c.ttl / time.Millisecond)}
+	c.drawFirstClaim()
 	c.openSession()
 }
 
@@ -90,8 +95,12 @@ func (c *client) openSession() {
 		return
 	}
 	life := c.life
-	c.submit(&machine.OpenSession{Nonce: c.nonce, TTL: uint64(c.ttl / time.Millisecond)}, func(p machine.Reply, err error) {
-		if c.life != life || c.session != 0 || err != nil || p.Code != machine.OK {
+	c.submit(c.opening, func(p machine.Reply, err error) {
+		if c.life != life || c.session != 0 || err != nil {
+			return
+		}
+		if p.Code != machine.OK { // the next attempt has no claim
+			c.opening = &machine.OpenSession{Nonce: c.nonce, TTL: c.opening.TTL}
 			return
 		}
 		c.session = p.Session
@@ -102,6 +111,7 @@ func (c *client) openSession() {
 			c.crowd()
 			return
 		}
+		c.continueFirstClaim(p.FirstClaim)
 		c.act()
 		c.useKeys()
 	})

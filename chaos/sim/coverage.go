@@ -72,6 +72,8 @@ var (
 	retried                  = situation("request repeated")
 	retriedElsewhere         = situation("repetition answered from memory through another node")
 	misused                  = situation("sequence of another request refused")
+	openedWithClaim          = situation("session opened with its first claim")
+	reopeningRejected        = situation("late copy of an opening rejected after its session had ended")
 	sessionExpired           = situation("session expired")
 	sessionClosed            = situation("session closed by its client")
 	expiredWaiting           = situation("session expired while it waited")

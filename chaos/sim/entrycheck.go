@@ -36,6 +36,11 @@ func (x *witness) judge(out machine.Output) {
 		results = results[1:]
 		x.checked++
 		x.answered(c, p, out)
+		if o, ok := c.op.(*machine.OpenSession); ok && p.FirstClaim != nil { // judged like a command that follows the opening
+			c.op, p = o.FirstClaimOf(p.Session), *p.FirstClaim
+			x.w.sometimes(openedWithClaim)
+			x.answered(c, p, out)
+		}
 		if p.Claim != nil && p.Claim.Granted {
 			grants = append(grants, p.Claim)
 		}
@@ -148,6 +153,7 @@ func (x *witness) answered(c command, p machine.Reply, out machine.Output) {
 	claim, wait := false, uint64(0)
 	switch o := c.op.(type) {
 	case *machine.OpenSession:
+		x.checkOpenedOnce(o, p)
 		if p.Code == machine.OK {
 			x.opened(o, p.Session)
 			x.owned(p.Session, o.Opener)

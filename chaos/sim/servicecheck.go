@@ -61,6 +61,9 @@ func (c *call) judgeAnswer(r *api.Response) {
 		}
 		s.judgeRefused(c.of, need, func(b *rulebook) error { return b.forbids(c.of.identity(), need) })
 	case api.Code_SESSION_NOT_FOUND:
+		if _, opens := c.op.(*machine.OpenSession); opens {
+			return // the request came late, and names no session
+		}
 		id := sessions.ID(c.request.(interface{ GetSession() uint64 }).GetSession())
 		if s.n.cell.Machine().Sessions().Get(id) != nil {
 			w.fail(Withheld, "node %v does not let client %d use its session %d", s.n.id, c.of.id, id)

@@ -67,7 +67,7 @@ func newSetting(rng *rand.Rand, cfg Config) setting {
 		ChangeTimeout:   4 * time.Second,
 	}
 	s.limits = machine.Limits{
-		Sessions: 1000, Claims: 1000, Waiters: 100,
+		Sessions: 1000, Claims: 1000, Waiters: 100, Nonces: 4,
 		Store: store.Options{KeepRevisions: uint64(pick(30, 100, 1000))},
 	}
 	if s.work&Crowd != 0 {

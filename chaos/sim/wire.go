@@ -20,7 +20,13 @@ func requestOf(op machine.Op) (kind string, request any) {
 	session, sequence, acked := uint64(n.Session), uint64(n.Sequence), uint64(n.Acked)
 	switch o := op.(type) {
 	case *machine.OpenSession:
-		return "open_session", &api.OpenSessionRequest{Nonce: o.Nonce[:], TtlMs: o.TTL}
+		q := &api.OpenSessionRequest{Nonce: o.Nonce[:], TtlMs: o.TTL, CreatedUnixMs: int64(o.CreatedMillis)}
+		if o.FirstClaim != nil {
+			_, claim := requestOf(o.FirstClaim)
+			q.Acquire, _ = claim.(*api.AcquireRequest)
+			q.Campaign, _ = claim.(*api.CampaignRequest)
+		}
+		return "open_session", q
 	case *machine.EndSession:
 		return "close_session", &api.CloseSessionRequest{Session: uint64(o.Session)}
 	case *machine.Acquire:
@@ -97,7 +103,7 @@ func replyOf(c *call) (p machine.Reply, err error) {
 	var result interface{ GetRevision() uint64 }
 	switch x := c.answer.Result.(type) {
 	case *api.Response_OpenSession:
-		result, p.Session = x.OpenSession, sessions.ID(x.OpenSession.Session)
+		result, p.Session, p.FirstClaim = x.OpenSession, sessions.ID(x.OpenSession.Session), firstClaimReply(x.OpenSession, c.revision)
 	case *api.Response_Acquire:
 		result, p.Claim = x.Acquire, claimOf(x.Acquire)
 	case *api.Response_Campaign:
@@ -123,6 +129,20 @@ func replyOf(c *call) (p machine.Reply, err error) {
 	}
 	p.Revision = result.GetRevision()
 	return p, nil
+}
+
+// firstClaimReply reads the result of a session's first claim, and returns nil if the node has skipped the claim. A rejection gets
+// the given revision.
+func firstClaimReply(r *api.OpenSessionResponse, revision uint64) *machine.Reply {
+	switch {
+	case r.Acquire != nil:
+		return &machine.Reply{Claim: claimOf(r.Acquire), Revision: r.Acquire.Revision}
+	case r.Campaign != nil:
+		return &machine.Reply{Claim: candidacyOf(r.Campaign), Revision: r.Campaign.Revision}
+	case r.ClaimError != nil:
+		return &machine.Reply{Code: machine.Code(r.ClaimError.Code), Message: r.ClaimError.Message, Revision: revision}
+	}
+	return nil
 }
 
 func claimID(session, sequence uint64) locks.ClaimID {

@@ -59,6 +59,8 @@ type witness struct {
 type opening struct {
 	client *client
 	safe   time.Duration // by its clock
+	// dated is the session that a request with a creation time has opened, or 0.
+	dated sessions.ID
 }
 
 // command is a command of an entry, with what is needed to judge the answer.

@@ -53,7 +53,8 @@ import (
 //	   any new cell can start its counters above a given number ([ChangeCell]);
 //	   the history records the identity of an operator who ends a tenure ([locks.Note]);
 //	   a summary of the history that was compacted automatically ([store.Store.MayHaveChanged]);
-//	   resized semaphores ([Resize]); grants that are renewed and released through a [Handle], and their sessions ([sessions.Table.Detach])
+//	   resized semaphores ([Resize]); grants that are renewed and released through a [Handle], and their sessions ([sessions.Table.Detach]);
+//	   sessions that open together with their first claim, and never open again ([OpenSession])
 //
 // The effect of an entry at a given level never changes once a binary with that level is in use. Each addition comes with a
 // recorded log and the hash of the resulting state, which tests check.
@@ -117,13 +118,15 @@ func level3If(uses bool) Level {
 }
 
 // DowngradeToLevel reports whether a cell at level l can apply op. If necessary, it first clears the optional fields of op that the level
-// lacks: the Ended flag, lock caching, the enclosing grants and the primary lock of a claim, the operator's name, and the flag
-// that distinguishes issuers with the same URL.
+// lacks: the Ended flag, lock caching, the enclosing grants and the primary lock of a claim, the operator's name, the flag
+// that distinguishes issuers with the same URL, and the first claim and creation time of a session.
 func DowngradeToLevel(op Op, l Level) bool {
 	if MinLevel(op) <= l {
 		return true
 	}
 	switch o := op.(type) {
+	case *OpenSession:
+		o.CreatedMillis, o.FirstClaim = 0, nil
 	case *Acquire:
 		if o.Primary = 0; l < 4 {
 			o.Under, o.Keep = nil, false

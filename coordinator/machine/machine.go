@@ -21,6 +21,7 @@ type Limits struct {
 	Tenures         int // archived tenures of all locks: 100,000
 	Audit           int // events in the audit log: 100,000
 	Counted         int // keys counted per entry for a new quota: 10,000, which takes about a millisecond
+	Nonces          int // remembered nonces of recently opened sessions: 10,000
 	Store           store.Options
 }
 
@@ -38,6 +39,7 @@ func (l Limits) withDefaults() Limits {
 		{&l.Tenures, 100_000},
 		{&l.Audit, 100_000},
 		{&l.Counted, 10_000},
+		{&l.Nonces, 10_000},
 	} {
 		if *x.v == 0 {
 			*x.v = x.d
@@ -59,6 +61,7 @@ type Machine struct {
 	*auditLog
 	*directoryState // the other cells of the cluster
 
+	usedNonces       *usedNonces
 	decoder          commandDecoder
 	header           Header
 	watcher          Watcher
@@ -85,6 +88,7 @@ func assembleMachine(s *sharedState, rows *store.Store) *Machine {
 	s.attachStore(rows)
 	m := &Machine{sharedState: s, grantTables: newGrantTables(s), authState: &authState{sharedState: s}, endingSessions: &endingSessions{sharedState: s}, auditLog: &auditLog{sharedState: s, shares: &auditShare{}}}
 	m.directoryState = &directoryState{sharedState: s, cells: &Directory{}}
+	m.usedNonces = &usedNonces{sharedState: s}
 	m.keyQuotaCounter = &keyQuotaCounter{sharedState: s, authority: m.authState}
 	m.quotaUsage = newQuotaUsage(m.grantTables, m.authState)
 	m.locks.Count = m.quotaUsage.adjustClaims
@@ -255,6 +259,7 @@ func (m *Machine) rebuild() error {
 	for _, part := range []func() error{
 		func() error { return m.grantTables.rebuild(newest) },
 		m.authState.rebuild, m.keyQuotaCounter.rebuild, m.endingSessions.rebuild, m.tenureArchive.rebuild, m.auditLog.rebuild, m.directoryState.rebuild,
+		m.usedNonces.rebuild,
 	} {
 		if err := part(); err != nil {
 			return err

@@ -177,6 +177,9 @@ func TestExactlyOnce(t *testing.T) {
 				maps.DeleteFunc(taken, func(id locks.ClaimID, _ use) bool { return id.Session == wanted })
 			}
 			taken.note(rt, op, out.Results[0].Reply, w.level)
+			if p := out.Results[0].Reply; p.FirstClaim != nil {
+				taken.note(rt, op.(*OpenSession).FirstClaimOf(p.Session), *p.FirstClaim, w.level)
+			}
 			if rapid.IntRange(0, 5).Draw(rt, "restart") == 0 {
 				r.restart(rt)
 			}

@@ -85,6 +85,8 @@ type Reply struct {
 
 	Session sessions.ID // the opened session; in a rejection, the holder's session
 	TTL     uint64      // TTL of the opened session, in milliseconds
+	// FirstClaim is the reply to the first claim of the opened session, or nil if the command had none.
+	FirstClaim *Reply
 
 	Claim      *ClaimState // set for an accepted Acquire or Campaign
 	WasGranted bool        // the cancelled claim had already been granted

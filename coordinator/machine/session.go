@@ -21,10 +21,23 @@ type OpenSession struct {
 	// Lease makes the session an etcd lease, which has no labels. If Wanted is not 0, the lease gets that ID.
 	Lease  bool
 	Wanted sessions.ID
+
+	// CreatedMillis is the client's Unix time when it chose the nonce, or 0; new in level 5. If it is set, a copy of the command
+	// that arrives after the session has ended opens no session: see [usedNonces].
+	CreatedMillis uint64
+	// FirstClaim is an Acquire or Campaign that the session makes as soon as it is open, or nil; new in level 5. It requires
+	// CreatedMillis. Its Request is ignored: see [OpenSession.FirstClaimOf].
+	FirstClaim Op
 }
 
 // Access implements [Op].
-func (*OpenSession) Access() Access { return Access{Takes: true} }
+func (o *OpenSession) Access() Access {
+	n := Access{Takes: true}
+	if o.FirstClaim != nil {
+		n.Rights = o.FirstClaimOf(placeholderSession).Access().Rights
+	}
+	return n
+}
 
 func (*OpenSession) kind() byte        { return kindOpenSession }
 func (o *OpenSession) minLevel() Level { return level3If(o.Lease || o.Opener != "") }
@@ -45,9 +58,24 @@ func (o *OpenSession) code(c record.Codec) record.Codec {
 	return c
 }
 
+func (o *OpenSession) fields(c record.Codec) record.Codec {
+	if c.Field(record.NonceCreated, o.CreatedMillis != 0) {
+		if record.Uint(&c, &o.CreatedMillis); o.CreatedMillis == 0 {
+			c.Fail("a creation time of 0 must be omitted")
+		}
+	}
+	if c.Field(record.FirstClaim, o.FirstClaim != nil) {
+		c.Pair(o.appendFirstClaim, o.readFirstClaim)
+	}
+	return c
+}
+
 func (o *OpenSession) check() error {
 	if o.Nonce == (sessions.Nonce{}) {
 		return fmt.Errorf("the nonce is empty: %d random bytes are wanted", len(o.Nonce))
+	}
+	if err := o.CheckFirstClaim(); err != nil {
+		return err
 	}
 	if o.Lease {
 		if len(o.Labels) > 0 {
@@ -71,7 +99,15 @@ func (o *OpenSession) apply(m *Machine) Reply {
 	if known != nil && o.Opener != "" && known.Owner() != "" && known.Owner() != o.Opener {
 		return errorReply(SessionNotFound, fmt.Errorf("session %d: %w", known.ID, sessions.ErrNotFound))
 	}
+	var stale error
+	if o.CreatedMillis != 0 {
+		m.usedNonces.dropExpired()
+		stale = m.usedNonces.checkUnused(o.Nonce, o.CreatedMillis)
+	}
 	if known == nil {
+		if stale != nil {
+			return errorReply(SessionNotFound, stale)
+		}
 		if p, full := m.rejectIfFull(); full {
 			return p
 		}
@@ -100,7 +136,10 @@ func (o *OpenSession) apply(m *Machine) Reply {
 		m.sessions.Own(s.ID, o.Opener)
 	}
 	m.quotaUsage.addSession(s)
-	return Reply{Session: s.ID, TTL: uint64(s.TTL / sessions.Millisecond), Revision: s.Created}
+	if o.CreatedMillis != 0 && stale == nil {
+		m.usedNonces.add(o.Nonce, o.CreatedMillis)
+	}
+	return Reply{Session: s.ID, TTL: uint64(s.TTL / sessions.Millisecond), Revision: s.Created, FirstClaim: o.applyFirstClaim(m, s.ID)}
 }
 
 // EndSession ends a session. Why is Closed if the owner closes it, and Ended if an operator ends it.

@@ -22,6 +22,7 @@ const (
 	tableResize     store.Table = 'z'
 
 	tableEndingSession  store.Table = 'e' // endingSessions
+	tableUsedNonce      store.Table = 'n' // usedNonces
 	tableTenure         store.Table = 't' // tenureArchive
 	tableTenureByAge    store.Table = 'o'
 	tableAudit          store.Table = 'u' // auditLog

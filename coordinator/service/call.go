@@ -18,6 +18,8 @@ type Call struct {
 	Address fmt.Stringer // the client's network address, or nil if unknown
 	Stream  *Stream      // the stream that carried the request, or nil for a unary call
 	ID      uint64       // the request's ID on its stream
+	// WithHello is set if the request arrived in the same message as its stream's hello.
+	WithHello bool
 
 	// Heard holds the result of a unary keep-alive, because api.Response has no field for that result.
 	Heard *api.KeepAliveResponse
@@ -103,6 +105,7 @@ type Stream struct {
 	Out    Outlet
 
 	attached    map[sessions.ID]struct{}
+	provisional sessions.ID      // a session in attached that any other stream may take over, or 0: see attachProvisionally
 	pendingAcks []*api.KeepAlive // keep-alive acknowledgements to send in one response
 	watches     *watch.Set
 	dirty       bool // responses were queued since the last write

@@ -1,6 +1,8 @@
 package service
 
 import (
+	"cmp"
+
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/refusal"
@@ -23,7 +25,7 @@ func (s *Service) submitCommand(c *Call, op machine.Op, encode replyEncoder) {
 		s.reject(c, staleError(api.Code_NO_LEADER))
 		return
 	}
-	if a, ok := op.(*machine.Acquire); ok && c.Stream == nil {
+	if a, ok := cmp.Or(firstClaimOf(op), op).(*machine.Acquire); ok && c.Stream == nil {
 		a.Keep = false // a unary client could not be told to return a cached lock
 	}
 	if t, ok := op.(*machine.Txn); ok {
@@ -50,6 +52,10 @@ func (s *Service) propose(c *Call, op machine.Op, work int, encode replyEncoder)
 	if c.Sender != nil {
 		abandoned = c.Sender.Abandoned
 	}
+	if c.Stream != nil && firstClaimOf(op) != nil {
+		// A client that does not know its session cannot cancel the claim, whose lock would stay held for a whole TTL.
+		abandoned = func() bool { return c.Stream.closed || c.Sender != nil && c.Sender.Abandoned() }
+	}
 	s.cell.SubmitUnless(s.now(), command, work, abandoned, func(p machine.Reply, err error) {
 		s.cfg.Node.Show() // publish the revision before a response reveals it
 		delete(s.sessionStreams.waits.proposed, c)
@@ -73,13 +79,7 @@ func (s *Service) propose(c *Call, op machine.Op, work int, encode replyEncoder)
 			if e.Code == api.Code_SESSION_NOT_FOUND && c.Stream != nil && s.machine().Sessions().Get(id) == nil {
 				s.sessionStreams.detach(c.Stream, id)
 			}
-			if p.Code == machine.Deadlock {
-				describeDeadlock(e, &p, s.authorizer.visibleLockFilter(c))
-			}
-			if p.Resource != 0 {
-				s.cfg.Beyond(p.Key, p.Resource)
-			}
-			s.reject(c, e)
+			s.reject(c, s.finishRejection(c, &p, e))
 			return
 		}
 		s.logAudit(asker, p.Audit)
@@ -90,6 +90,17 @@ func (s *Service) propose(c *Call, op machine.Op, work int, encode replyEncoder)
 	if c.Stream != nil && id != 0 && !c.Over() {
 		s.sessionStreams.attach(c.Stream, id)
 	}
+}
+
+// finishRejection completes the error e for the state machine's rejection p, and counts the rejection if a quota caused it.
+func (s *Service) finishRejection(c *Call, p *machine.Reply, e *api.Error) *api.Error {
+	if p.Code == machine.Deadlock {
+		describeDeadlock(e, p, s.authorizer.visibleLockFilter(c))
+	}
+	if p.Resource != 0 {
+		s.cfg.Beyond(p.Key, p.Resource)
+	}
+	return e
 }
 
 // isUnaryClaim reports whether a call is an acquire or a campaign without a stream. Such a call is a long poll.

@@ -13,7 +13,7 @@ import (
 // metrics and logs, its unary method and its HTTP route are derived from conch.proto.
 var requestTable = []requestSpec{
 	{requestHandler: localHandler(streamRegistryOf, (*streamRegistry).hello, needsNoPermission), opensStream: true},
-	{requestHandler: commandHandler(decodeOpenSession, encodeOpenSession), countAllocs: allocCounter(func(q *api.OpenSessionRequest) int { return len(q.GetLabels()) })},
+	{requestHandler: commandHandler(decodeOpenSession, encodeOpenSession), countAllocs: allocCounter(countOpenSessionParts)},
 	{requestHandler: localHandler(sessionRouterOf, (*sessionRouter).keepAlive, needsNoPermission), freesResources: true, idOptional: true, countAllocs: allocCounter(func(q *api.KeepAliveRequest) int { return len(q.GetSessions()) })},
 	{requestHandler: commandHandler(decodeCloseSession, encodeCloseSession)},
 	{requestHandler: commandHandler(decodeEndSession, encodeEndSession)},
@@ -120,6 +120,7 @@ func (s *Service) Prepare(c *Call, q any, t *rights.Table, now int64) (Item, *ap
 	if e != nil {
 		return Item{}, e
 	}
+	skipForbiddenFirstClaim(c, t, now)
 	return Item{Call: c, Run: s.authorizer.preauthorize(c, t, now, run)}, nil
 }
 

@@ -32,6 +32,10 @@ type sessionRouter struct {
 // receive grants that the client never reads.
 func (a *sessionRouter) attach(st *Stream, id sessions.ID) *api.Error {
 	old := a.streams[id]
+	if old != nil && old.provisional == id && !st.closed {
+		a.detach(old, id)
+		old.provisional, old = 0, nil
+	}
 	if old == st {
 		return nil
 	}
@@ -51,6 +55,15 @@ func (a *sessionRouter) attach(st *Stream, id sessions.ID) *api.Error {
 	st.attached[id] = struct{}{}
 	st.Out.Holds(true)
 	return nil
+}
+
+// attachProvisionally is like attach, for a session that was opened together with the stream's hello. A client that races
+// several connections may have chosen another one since, even an older one. So the stream never takes the session from another
+// stream, and gives it up to any other stream until the client uses the session here.
+func (a *sessionRouter) attachProvisionally(st *Stream, id sessions.ID) {
+	if a.streams[id] == nil && a.attach(st, id) == nil {
+		st.provisional = id
+	}
 }
 
 // detach undoes attach, unless another stream has taken the session over.

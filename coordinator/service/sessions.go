@@ -20,17 +20,24 @@ func decodeOpenSession(q *api.OpenSessionRequest) (*machine.OpenSession, *api.Er
 	}
 	copy(op.Nonce[:], q.GetNonce())
 	var e *api.Error
-	op.Labels, e = decodeLabels(q.GetLabels())
-	return op, e
+	if op.Labels, e = decodeLabels(q.GetLabels()); e != nil {
+		return nil, e
+	}
+	return op, decodeFirstClaim(op, q)
 }
 
 func encodeOpenSession(s *Service, c *Call, p *machine.Reply) *api.Response {
-	if c.Stream != nil {
+	switch {
+	case c.WithHello:
+		s.sessionStreams.attachProvisionally(c.Stream, p.Session)
+	case c.Stream != nil:
 		s.sessionStreams.attach(c.Stream, p.Session)
 	}
-	return &api.Response{Result: &api.Response_OpenSession{OpenSession: &api.OpenSessionResponse{
-		Session: uint64(p.Session), TtlMs: p.TTL, Revision: p.Revision,
-	}}}
+	r := &api.OpenSessionResponse{Session: uint64(p.Session), TtlMs: p.TTL, Revision: p.Revision}
+	if p.FirstClaim != nil {
+		s.encodeFirstClaim(c, p.FirstClaim, r)
+	}
+	return &api.Response{Result: &api.Response_OpenSession{OpenSession: r}}
 }
 
 func decodeCloseSession(q *api.CloseSessionRequest) (*machine.EndSession, *api.Error) {

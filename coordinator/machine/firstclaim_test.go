@@ -1,0 +1,156 @@
+package machine
+
+import (
+	"testing"
+
+	"github.com/conch-lock/conch/locks"
+	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/sessions"
+)
+
+// addFirstClaim gives a random OpenSession command a creation time, which may be too far off, and usually a claim.
+func (w *writer) addFirstClaim(o *OpenSession) {
+	o.CreatedMillis = uint64(max(1, w.now+[]int64{0, 0, -40, 9000, 11_000, -11_000}[w.draw(6, "skew")]))
+	name, try := names[w.draw(len(names), "first")], w.draw(3, "try") == 0
+	switch w.draw(4, "claim") {
+	case 0:
+	case 1:
+		o.FirstClaim = &Campaign{Name: name, Value: []byte("first"), Try: try}
+	default:
+		o.FirstClaim = &Acquire{Items: []locks.Item{w.item(name)}, Try: try}
+	}
+}
+
+const openingMillis = 1_000_000
+
+// openWithLock opens the nth session of a test with a claim for the lock "x".
+func openWithLock(n byte, createdMillis uint64) *OpenSession {
+	o := open(n, "")
+	o.CreatedMillis, o.FirstClaim = createdMillis, &Acquire{Items: []locks.Item{{Name: "x"}}}
+	return o
+}
+
+// setWallTime applies an entry that sets the cell's wall time.
+func setWallTime(t *testing.T, m *Machine, millis int64) {
+	t.Helper()
+	index, term := m.Applied()
+	m.Begin()
+	defer m.Commit()
+	if err := m.Apply(index+1, max(term, 1), (&Header{Level: Newest, Millis: millis, Corrects: true}).Append(nil)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func newOpeningReplica(t *testing.T, maxNonces int) *replica {
+	r := &replica{limit: Limits{Nonces: maxNonces}}
+	r.m = New(r.limit)
+	t.Cleanup(func() { r.m.Close() })
+	setWallTime(t, r.m, openingMillis)
+	return r
+}
+
+func TestFirstClaimExecutesOnce(t *testing.T) {
+	r := newOpeningReplica(t, 0)
+	holder, waiter := openWithLock(1, openingMillis), openWithLock(2, openingMillis)
+	first := give(t, r.m, holder, waiter)
+	token := first[0].FirstClaim.Claim.Token
+	if token == 0 || first[1].FirstClaim.Claim.Position != 1 {
+		t.Fatalf("got %+v and %+v, want a grant and a waiter", first[0].FirstClaim, first[1].FirstClaim)
+	}
+	r.restart(t)
+	again := give(t, r.m, holder, holder.FirstClaimOf(first[0].Session))
+	if again[0].Session != first[0].Session || again[0].FirstClaim.Claim.Token != token || again[1].Claim.Token != token {
+		t.Errorf("the retries got %+v and %+v, want token %d", again[0].FirstClaim, again[1], token)
+	}
+	release := &Release{Request: Request{Session: first[0].Session, Sequence: 2, Acked: 1}, Name: "x", Token: token}
+	again = give(t, r.m, release, holder, waiter)
+	if again[1].FirstClaim.Claim != nil || !again[2].FirstClaim.Claim.Granted || r.m.Locks().Waiting() != 0 {
+		t.Errorf("after the release, the retries got %+v and %+v", again[1].FirstClaim, again[2].FirstClaim)
+	}
+	give(t, r.m, &EndSession{Session: first[0].Session, Why: locks.Closed})
+	r.restart(t)
+	if p := give(t, r.m, holder)[0]; p.Code != SessionNotFound || r.m.Sessions().Len() != 1 {
+		t.Errorf("after the session's end, a copy got %+v, and %d sessions are open", p, r.m.Sessions().Len())
+	}
+}
+
+func TestForgottenNoncesOpenNoSession(t *testing.T) {
+	r := newOpeningReplica(t, 3)
+	var ended []Op
+	openAndClose := func(createdMillis uint64) {
+		t.Helper()
+		o := openWithLock(byte(len(ended)+1), createdMillis)
+		p := give(t, r.m, o)[0]
+		if p.Code != OK {
+			t.Fatal(p.Message)
+		}
+		give(t, r.m, &EndSession{Session: p.Session, Why: locks.Closed})
+		ended = append(ended, o)
+	}
+	wantRejected := func(when string, nonces int) {
+		t.Helper()
+		r.restart(t)
+		if give(t, r.m, ended...); r.m.Sessions().Len() != 0 || r.m.usedNonces.count != nonces {
+			t.Errorf("%s: %d sessions and %d nonces, want 0 and %d", when, r.m.Sessions().Len(), r.m.usedNonces.count, nonces)
+		}
+	}
+	for i := range uint64(6) {
+		openAndClose(openingMillis + i)
+	}
+	wantRejected("with a full table", 3)
+	setWallTime(t, r.m, 2*openingMillis)
+	openAndClose(2 * openingMillis)
+	wantRejected("after the nonces have expired", 1)
+	setWallTime(t, r.m, openingMillis)
+	wantRejected("after the clock was set back", 1)
+}
+
+func TestOpeningNeedsARecentNonce(t *testing.T) {
+	r := newOpeningReplica(t, 0)
+	for i, c := range []struct {
+		createdMillis uint64
+		want          Code
+	}{
+		{openingMillis - maxNonceSkewMillis, OK},
+		{openingMillis + maxNonceSkewMillis, OK},
+		{openingMillis - maxNonceSkewMillis - 1, SessionNotFound},
+		{openingMillis + maxNonceSkewMillis + 1, SessionNotFound},
+		{1<<64 - 1, SessionNotFound},
+		{0, InvalidArgument},
+	} {
+		if p := give(t, r.m, openWithLock(byte(i+1), c.createdMillis))[0]; p.Code != c.want {
+			t.Errorf("created at %d: got code %d, want %d", c.createdMillis, p.Code, c.want)
+		}
+	}
+}
+
+func TestFirstClaimHasTheOwnerAndLabelsOfItsSession(t *testing.T) {
+	r := limited(t, &rights.Quota{Of: "ann", Limits: rights.Amounts{rights.OpenSessions: 2, rights.HeldLocks: 1}})
+	setWallTime(t, r.m, openingMillis)
+	var ops []Op
+	for i, name := range names[:3] {
+		o := openWithLock(byte(i+1), openingMillis)
+		o.Opener, o.Labels, o.FirstClaim = "ann", sessions.Labels{{Key: "host", Value: "h"}}, &Acquire{Items: []locks.Item{{Name: name}}}
+		ops = append(ops, o)
+	}
+	p := give(t, r.m, ops...)
+	if s := r.m.Sessions().Get(p[0].Session); s.Owner() != "ann" || s.Labels.Map()["host"] != "h" || !p[0].FirstClaim.Claim.Granted {
+		t.Errorf("got session %+v with claim %+v", s, p[0].FirstClaim)
+	}
+	if p[1].Code != OK || p[1].FirstClaim.Resource != rights.HeldLocks || p[2].Resource != rights.OpenSessions || p[2].FirstClaim != nil {
+		t.Errorf("beyond the quotas, got %+v and %+v", p[1].FirstClaim, p[2])
+	}
+	if needs := ops[0].Access(); !needs.Takes || len(needs.Rights) != 1 || len(needs.Sessions) != 0 {
+		t.Errorf("the command needs %+v, want the permission for its lock", needs)
+	}
+}
+
+func TestFirstClaimNeedsLevel5(t *testing.T) {
+	o := openWithLock(1, openingMillis)
+	if got := MinLevel(o); got != 5 {
+		t.Errorf("got level %d, want 5", got)
+	}
+	if !DowngradeToLevel(o, 4) || string(Command{Op: o}.Append(nil)) != string(Command{Op: open(1, "")}.Append(nil)) {
+		t.Errorf("at level 4 the command is %+v, want an ordinary one", o)
+	}
+}
