@@ -165,6 +165,7 @@ type Session struct {
 	heapIndex         int32       // index in the table's heap
 	dirty             bool        // the session's row must be written by the next Flush
 	deadlineUnflushed bool        // a keep-alive has extended the deadline since the row was last written
+	detached          bool        // see Table.Detach
 }
 
 // ensureReplyCache returns the session's reply cache, allocating it on first use.
@@ -189,17 +190,23 @@ func (s *Session) Owner() string {
 	return *s.owner
 }
 
+// Detached reports whether the session belongs to a lock handle: see [Table.Detach].
+func (s *Session) Detached() bool { return s.detached }
+
 // Append encodes the session's row without its ID, which is the key. The length does not
 // depend on the deadline, so that a keep-alive need not write the row.
 func (s *Session) Append(b []byte) []byte {
 	b = s.appendBaseFields(b)
-	if s.owner != nil {
-		b = record.AppendString(b, *s.owner)
+	if s.owner != nil || s.detached {
+		b = record.AppendString(b, s.Owner())
+	}
+	if s.detached {
+		b = record.AppendBlock(b, record.AppendField(nil, record.Detached, ""))
 	}
 	return b
 }
 
-// appendBaseFields encodes the session fields that exist since the first release, which is all but the owner.
+// appendBaseFields encodes the session fields that exist since the first release, which end before the owner.
 func (s *Session) appendBaseFields(b []byte) []byte {
 	b = append(b, rowVersion)
 	b = record.AppendInt(b, s.TTL)
@@ -228,8 +235,15 @@ func readSession(id ID, row []byte) (*Session, error) {
 	}
 	s.replies = readReplyCache(r)
 	if r.Len() > 0 {
-		owner := r.String()
-		s.owner = &owner
+		if owner := r.String(); owner != "" {
+			s.owner = &owner
+		}
+	}
+	if r.Len() > 0 {
+		r.Block(func(f record.Field, _ *record.Reader) bool {
+			s.detached = f == record.Detached
+			return s.detached
+		})
 	}
 	if err := r.Done(); err != nil {
 		return nil, fmt.Errorf("session %d: %w", id, err)

@@ -89,6 +89,15 @@ func (t *Table) Own(id ID, owner string) {
 	}
 }
 
+// Detach marks a session as belonging to a lock handle. Such a session has no client that sends keep-alives, so a long time without
+// a renewal is normal. The mark does not affect the session's expiry, and requires level 5.
+func (t *Table) Detach(id ID) {
+	if s := t.byID[id]; s != nil && !s.detached {
+		t.prepareUpdate(s)
+		s.detached = true
+	}
+}
+
 func (t *Table) add(s *Session) {
 	t.byID[s.ID] = s
 	t.byNonce[s.Nonce] = s

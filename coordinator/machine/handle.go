@@ -60,13 +60,22 @@ type RenewHandle struct {
 	idempotentOp
 	Handle
 	TTLMillis uint64 // 0 keeps the TTL
+	Detach    bool   // also mark the session: see [sessions.Table.Detach]
 }
+
+// Relieves implements [Op]. A renewal takes the place of a keep-alive, which is never rejected for load.
+func (*RenewHandle) Relieves() bool { return true }
 
 func (*RenewHandle) kind() byte { return kindRenewHandle }
 
 func (o *RenewHandle) code(c record.Codec) record.Codec {
 	c = o.Handle.code(c)
 	record.Uint(&c, &o.TTLMillis)
+	return c
+}
+
+func (o *RenewHandle) fields(c record.Codec) record.Codec {
+	record.Flag(&c, record.Detached, &o.Detach)
 	return c
 }
 
@@ -83,6 +92,9 @@ func (o *RenewHandle) apply(m *Machine) Reply {
 		return errorReply(NotHolder, errors.New("the handle no longer holds the lock: the lock has expired, or was released or broken"))
 	}
 	m.sessions.Renew(s.ID, max(s.TTL, sessions.Duration(o.TTLMillis)*sessions.Millisecond), s.Labels, m.now)
+	if o.Detach {
+		m.sessions.Detach(s.ID)
+	}
 	return Reply{Session: s.ID, TTL: uint64(s.TTL / sessions.Millisecond)}
 }
 

@@ -234,7 +234,7 @@ func (w *writer) handleOp() Op {
 	if w.draw(3, "release") == 2 {
 		return &ReleaseHandle{Handle: h}
 	}
-	return &RenewHandle{Handle: h, TTLMillis: uint64(w.draw(4, "ttl") * 700)}
+	return &RenewHandle{Handle: h, TTLMillis: uint64(w.draw(4, "ttl") * 700), Detach: w.draw(4, "detach") > 0}
 }
 
 // vary makes a claim one for any of its locks, one under a grant, or one to keep the lock that was released last.

@@ -235,9 +235,9 @@ func (c *catalog) readSession(name string) (e Entry, text func() string, ok bool
 }
 
 // expiryIfSilent returns a session's deadline in Unix milliseconds if no keep-alive has arrived for more than half its TTL, and
-// 0 otherwise. Healthy clients send three keep-alives per TTL.
+// 0 otherwise. Healthy clients send three keep-alives per TTL, but the session of a lock handle has no client.
 func (c *catalog) expiryIfSilent(s *sessions.Session) int64 {
-	if s == nil || s.Remaining(c.m.Now()) > s.TTL/2 {
+	if s == nil || s.Detached() || s.Remaining(c.m.Now()) > s.TTL/2 {
 		return 0
 	}
 	return c.wallMillis(s.Deadline)

@@ -21,7 +21,7 @@ func decodeHandle(q *api.LockHandle) (machine.Handle, *api.Error) {
 
 func decodeRenewHandle(q *api.RenewHandleRequest) (*machine.RenewHandle, *api.Error) {
 	h, e := decodeHandle(q.GetHandle())
-	return &machine.RenewHandle{Handle: h, TTLMillis: q.GetTtlMs()}, e
+	return &machine.RenewHandle{Handle: h, TTLMillis: q.GetTtlMs(), Detach: true}, e
 }
 
 func encodeRenewHandle(_ *Service, _ *Call, p *machine.Reply) *api.Response {

@@ -1,0 +1,29 @@
+package page
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/sessions"
+)
+
+// TestHandleIsNoSilentHolder checks that a long step of a pipeline causes no warning, which would fail conch status --check.
+func TestHandleIsNoSilentHolder(t *testing.T) {
+	s := newState(t)
+	s.do(&machine.OpenSession{Nonce: sessions.Nonce{3}, TTL: 500}, &machine.OpenSession{Nonce: sessions.Nonce{4}, TTL: 500})
+	s.do(claim(3, 1, "deploy"), claim(4, 1, "backup"),
+		&machine.RenewHandle{Handle: machine.Handle{Name: "deploy", Token: 1, Session: 3, Nonce: sessions.Nonce{3}}, Detach: true})
+	for range 300 {
+		s.do() // Each entry advances the cluster time by a millisecond.
+	}
+	var expiring []string
+	for _, w := range s.Look(t.Context(), nil) {
+		if w.GetWhat() == "expiring" {
+			expiring = append(expiring, w.GetName())
+		}
+	}
+	if !slices.Equal(expiring, []string{"backup"}) {
+		t.Errorf("the warnings name %q, want only the lock whose client is silent", expiring)
+	}
+}
