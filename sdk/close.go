@@ -219,6 +219,8 @@ func (g *grant) functionReturned() {
 	}
 	var ca *call
 	switch b := g.sourceBlock; {
+	case g.drains: // A resignation would skip the lock delay, which the cell applies when the session is closed.
+		return
 	case b == nil:
 		ca = s.newCleanup("release", g.Name(), g.releaseRequest, nil)
 	case b.markTenureStopped(g, false):

@@ -28,6 +28,7 @@ type grant struct {
 	sourceBlock       *tokenBlock // the cached lock that granted this tenure locally; nil if the cell granted it
 	tokenCount        int         // number of tokens that the cell granted for caching; 0 if the lock is not cached
 	backgroundRelease bool        // Unlock and Resign do not wait for the acknowledgement
+	drains            bool        // a load balancer needs the whole lock delay to notice the end; see WithLeaderHandler
 
 	// Guarded by core.mu.
 	err              error            // why the grant has ended; nil while it is held

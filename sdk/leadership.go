@@ -17,7 +17,6 @@ import (
 // resource must reject its writes by checking the fencing token.
 type Leadership struct {
 	*grant
-	drains      bool                // a load balancer needs the whole lock delay to notice the end; see WithLeaderHandler
 	resignation *pendingResignation // set by stepDown; guarded by core.mu
 }
 
@@ -59,8 +58,8 @@ func (s *Session) campaign(ctx context.Context, name string, o *campaignOptions)
 	if err != nil {
 		return nil, err
 	}
-	g.backgroundRelease = o.background
-	l := &Leadership{grant: g, drains: o.handler != nil && g.lockDelay > 0}
+	g.backgroundRelease, g.drains = o.background, o.handler != nil && g.lockDelay > 0
+	l := &Leadership{grant: g}
 	if o.handler != nil {
 		o.handler.latest.Store(l)
 	}
