@@ -147,6 +147,17 @@ func (r *Record) Next(s Schedule, t time.Time, retry bool) (run Run, ok bool) {
 	return Run{}, false
 }
 
+// LastTickKey returns the key in which package sdk/gocron also stores the time of a job's last tick, rounded to a multiple of Every.
+// Processes of the first release read only this key, and may share the schedule.
+func LastTickKey(job string) string { return job + "/last" }
+
+// IsLastTick reports whether package sdk/gocron has written the value of the job's [LastTickKey]. For other jobs, a key of that name
+// belongs to the user.
+func IsLastTick(r *Record, value []byte) bool {
+	tick, err := time.Parse(time.RFC3339Nano, string(value))
+	return err == nil && r.AtMillis == nil && r.EveryMillis > 0 && string(value) == tick.UTC().Round(r.every()).Format(time.RFC3339Nano)
+}
+
 // LastSchedule reconstructs the schedule of the latest run.
 func LastSchedule(r *Record, zone *time.Location) Schedule {
 	s := Schedule{Every: r.every(), Zone: zone, Floating: r.AtMillis == nil}

@@ -70,16 +70,12 @@ type activeRun struct {
 type history struct {
 	record once.Record
 	clock  once.Clock
-	// The mod revisions of the record's key and of legacyLastRunKey.
+	// The mod revisions of the record's key and of jobrecord.LastTickKey.
 	modRevision, legacyModRevision uint64
 }
 
 // maxWriteAttempts limits how often a run reads and writes the record while operators keep changing it.
 const maxWriteAttempts = 10
-
-// legacyLastRunKey returns the key that holds the time of a job's last tick, rounded to a multiple of Every. Processes of the
-// first release read only this key, and may share the schedule.
-func legacyLastRunKey(job string) string { return job + "/last" }
 
 // beginRun records that the job's current tick runs now under h. It returns ErrRan if the tick has already run, and ErrPaused if
 // the job is paused.
@@ -115,7 +111,7 @@ func (t tickRecorder) tryBeginRun(ctx context.Context, client *sdk.Client, h hol
 	}
 	b := &activeRun{Run: Run{Token: h.Token(), Due: t.dueTime(now)}, ticks: t, client: client, holder: h, job: job, run: run, began: time.Now()}
 	read.record.Put(t.schedule(), run)
-	if err := b.writeRecord(ctx, read, sdk.PutOp(legacyLastRunKey(job), []byte(now.Round(t.every).Format(time.RFC3339Nano)))); err != nil {
+	if err := b.writeRecord(ctx, read, sdk.PutOp(jobrecord.LastTickKey(job), []byte(now.Round(t.every).Format(time.RFC3339Nano)))); err != nil {
 		return nil, err
 	}
 	return b, nil
@@ -131,7 +127,7 @@ func (b *activeRun) writeRecord(ctx context.Context, h history, ops ...sdk.Op) e
 		return fmt.Errorf("conchcron: %w", err)
 	}
 	ifUnchanged := sdk.Txn{
-		If:   []sdk.Compare{sdk.ModRevisionIs(once.Key(b.job), sdk.Equal, h.modRevision), sdk.ModRevisionIs(legacyLastRunKey(b.job), sdk.Equal, h.legacyModRevision)},
+		If:   []sdk.Compare{sdk.ModRevisionIs(once.Key(b.job), sdk.Equal, h.modRevision), sdk.ModRevisionIs(jobrecord.LastTickKey(b.job), sdk.Equal, h.legacyModRevision)},
 		Then: append(ops, sdk.PutOp(once.Key(b.job), value)),
 	}
 	res, err := b.holder.Session().Txn(ctx, sdk.Txn{If: []sdk.Compare{sdk.LockHeld(b.holder.Name(), b.holder.Token())}, Then: []sdk.Op{sdk.TxnOp(ifUnchanged)}})
@@ -148,7 +144,7 @@ func (b *activeRun) writeRecord(ctx context.Context, h history, ops ...sdk.Op) e
 
 // readHistory reads the job's record. The record includes the last tick even if a process of the first release ran it.
 func (t tickRecorder) readHistory(ctx context.Context, client *sdk.Client, job string) (history, error) {
-	legacy, _, err := t.readKey(ctx, client, legacyLastRunKey(job))
+	legacy, _, err := t.readKey(ctx, client, jobrecord.LastTickKey(job))
 	if err != nil {
 		return history{}, err
 	}

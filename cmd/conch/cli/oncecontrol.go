@@ -35,7 +35,8 @@ type jobControl struct {
 	reason   string
 	pauseFor time.Duration // 0 pauses until conch once resume
 
-	holdsLock bool // this command holds the job's lock, so no run can write the record
+	holdsLock bool        // this command holds the job's lock, so no run can write the record
+	previous  once.Record // the record on which the latest change was based
 }
 
 func oncePause() *cobra.Command {
@@ -95,6 +96,9 @@ func (j *jobControl) run(ctx context.Context, a *App, args []string) error {
 			defer release()
 			j.holdsLock = true
 			job, err = j.apply(ctx, a, c)
+		}
+		if err == nil && j.action == sdk.RemoveJob {
+			j.removeLastTick(ctx, a, c)
 		}
 		switch {
 		case errors.Is(err, errNotPaused):
@@ -167,7 +171,7 @@ func (j *jobControl) apply(ctx context.Context, a *App, c *sdk.Client) (report.J
 			jobrecord.EndPause(&job.Record, job.Now)
 		}
 		if !applied {
-			change.ModRevision = kv.ModRevision
+			change.ModRevision, j.previous = kv.ModRevision, job.Record
 			if change.Record, err = job.Encode(); err != nil {
 				return job, err
 			}
@@ -178,6 +182,24 @@ func (j *jobControl) apply(ctx context.Context, a *App, c *sdk.Client) (report.J
 		if applied && (j.action != sdk.PauseJob || j.holdsLock || !j.isOverwritten(ctx, a, c)) {
 			return job, nil
 		}
+	}
+}
+
+// removeLastTick deletes the second key of a removed gocron job, from which the job's next call would restore the last run. A
+// failure is only reported, because the job itself has been removed.
+func (j *jobControl) removeLastTick(ctx context.Context, a *App, c *sdk.Client) {
+	ctx, cancel := context.WithTimeout(ctx, a.global.timeout)
+	defer cancel()
+	key := jobrecord.LastTickKey(j.name)
+	found, err := c.Range(ctx, sdk.One(key))
+	if err == nil && len(found.KVs) > 0 && jobrecord.IsLastTick(&j.previous, found.KVs[0].Value) {
+		_, err = c.Txn(ctx, sdk.Txn{
+			If:   []sdk.Compare{sdk.ModRevisionIs(key, sdk.Equal, found.KVs[0].ModRevision), sdk.ModRevisionIs(once.Key(j.name), sdk.Equal, 0)},
+			Then: []sdk.Op{sdk.DeleteOp(sdk.One(key), false)},
+		})
+	}
+	if err != nil && j.previous.AtMillis == nil {
+		a.notify("if %s is a gocron job, also delete its key %s: %s", report.Escape(j.name), quote(key), report.SingleLine(err.Error()))
 	}
 }
 

@@ -74,6 +74,30 @@ func TestOnceRmRemovesAnEmptyRecord(t *testing.T) {
 	}
 }
 
+// TestOnceRmRemovesTheLastTick checks that rm deletes the key NAME/last if sdk/gocron has written it, and never a user's key.
+func TestOnceRmRemovesTheLastTick(t *testing.T) {
+	for name, tt := range map[string]struct {
+		at      *int64
+		value   string
+		removed bool
+	}{
+		"gocron":            {nil, "2026-01-02T00:00:00Z", true},
+		"another time":      {nil, "2026-01-02T00:05:00Z", false},
+		"another value":     {nil, "done", false},
+		"job of conch once": {new(int64), "2026-01-02T00:00:00Z", false},
+	} {
+		c := newCell(t)
+		c.Set(&api.StatusResponse{Level: 5})
+		record, _ := json.Marshal(once.Record{EveryMillis: 24 * 3600 * 1000, AtMillis: tt.at, Runs: []once.Run{nightly(1, 0)}})
+		c.Put(once.Key("backup"), string(record), 0)
+		c.Put("backup/last", tt.value, 0)
+		got := execute(c, "once", "rm", "backup")
+		if removed := execute(c, "kv", "get", "backup/last").code != 0; got.code != 0 || got.err != "" || removed != tt.removed {
+			t.Errorf("%s: %+v; the key was removed: %t", name, got, removed)
+		}
+	}
+}
+
 // TestPauseSurvivesTheStartOfAnOldRun pauses a job after a caller of version 1.0 has acquired the lock and read the record. That
 // caller then writes its own copy of the record twice: at the start of its run, and at the end.
 func TestPauseSurvivesTheStartOfAnOldRun(t *testing.T) {
