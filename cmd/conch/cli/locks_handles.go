@@ -41,6 +41,7 @@ leaves the queue within 10s.`,
 			if r.Labels["cmd"] == "" {
 				r.Labels["cmd"] = a.cmd.CommandPath()
 			}
+			ignoreSIGPIPE() // If the handle cannot be printed, conch must live to release the lock.
 			return run.Acquire(ctx, a.program(), r.Request, r.Claim)
 		}),
 	}
@@ -64,7 +65,7 @@ func locksRenew() *cobra.Command {
 released or broken. In that case another client may hold the lock, so stop the protected work.`,
 		Example: `  conch locks renew "$HANDLE"
   conch locks renew "$HANDLE" --ttl 2h`,
-		Args: exactArgs("HANDLE"),
+		Args: handleArgs,
 		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {
 			if err := checkTTL(ttl); err != nil && ttl != 0 {
 				return err
@@ -93,7 +94,7 @@ func locksRelease() *cobra.Command {
 released or broken. It never affects a later holder. To release a lock without its handle, use
 conch locks break.`,
 		Example: `  conch locks release "$HANDLE"`,
-		Args:    exactArgs("HANDLE"),
+		Args:    handleArgs,
 		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {
 			return a.withHandle(ctx, args[0], func(ctx context.Context, c *sdk.Client, h sdk.Handle) error {
 				wasHeld, err := c.ReleaseHandle(ctx, h)
@@ -108,6 +109,16 @@ conch locks break.`,
 			})
 		}),
 	}
+}
+
+// handleArgs accepts a handle. The handle's token may follow, because a shell splits the unquoted output of conch locks acquire.
+func handleArgs(cmd *cobra.Command, args []string) error {
+	if len(args) == 2 {
+		if h, err := sdk.ParseHandle(args[0]); err == nil && args[1] == h.Token().String() {
+			return nil
+		}
+	}
+	return exactArgs("HANDLE")(cmd, args)
 }
 
 // withHandle parses a handle, and calls f with a client of the handle's cell. The text may also be the whole output line of

@@ -26,6 +26,8 @@ func TestHandleCommands(t *testing.T) {
 		{"acquire deploy --try", 75, "is held"},
 		{"acquire deploy --ttl 25h", 64, "--ttl must be between"},
 		{"renew HANDLE", 0, "renewed lock deploy, token TOKEN, for 30m"},
+		{"renew HANDLE TOKEN", 0, "renewed lock deploy"},
+		{"release HANDLE HANDLE", 64, "unexpected argument"},
 		{"renew HANDLE --ttl 2h", 0, "for 2h"},
 		{"renew HANDLE --ttl 1m", 0, "for 2h"},
 		{"release CUT", 64, "must be a complete handle"},
@@ -37,6 +39,7 @@ func TestHandleCommands(t *testing.T) {
 		{"renew HANDLE", 70, "no longer holds the lock"},
 		{"acquire deploy --permits 1 --capacity 1 --try", 75, "is held"},
 
+		{"acquire deploy --permits 1 --capacity 2", 1, "to change the capacity, use conch locks resize"},
 		{"resize deploy 2 --reason more", 0, "resized semaphore deploy from 1 to 2"},
 		{"resize deploy 2", 0, "already has a capacity of 2"},
 		{"acquire deploy --permits 1 --capacity 1 --try", 0, "lock1_"},

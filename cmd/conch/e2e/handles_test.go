@@ -106,6 +106,23 @@ func TestHandlesAcrossFailover(t *testing.T) {
 	r.run(0, "renew "+firstWord(output.String()))
 }
 
+// TestAcquireIntoClosedPipe checks that a lock does not stay held if the reader of its handle has exited, as a missing jq does.
+func TestAcquireIntoClosedPipe(t *testing.T) {
+	tier.Require(t, tier.Full, "starts a cluster for one command")
+	t.Parallel()
+	r := newLocksRunner(t)
+	reader, writer, err := os.Pipe()
+	must(t, err)
+	defer writer.Close()
+	must(t, reader.Close())
+	p := exec.CommandContext(within(t, testenv.Timeout), binary, "locks", "acquire", "deploy", endpoints(r.cluster))
+	p.Stdout, p.Stderr = writer, writer
+	if err := p.Run(); p.ProcessState.ExitCode() != 1 {
+		t.Errorf("conch locks acquire ended with %v, want exit code 1", err)
+	}
+	r.run(0, "acquire deploy --try")
+}
+
 // TestResizeAcrossFailover grows and shrinks a semaphore, each time just after the Raft leader was killed.
 func TestResizeAcrossFailover(t *testing.T) {
 	tier.Require(t, tier.Full, "kills the leader twice")

@@ -69,6 +69,9 @@ func (p *Printer) DescribeError(err error) string {
 		if campaign {
 			return text + ": led by " + holder
 		}
+		if errors.Is(e, sdk.ErrCapacityMismatch) {
+			holder += "; to change the capacity, use conch locks resize"
+		}
 		return text + ": held by " + holder
 	}
 	if e.Position > 0 {
