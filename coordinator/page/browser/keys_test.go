@@ -125,13 +125,14 @@ func TestKeysAndAudit(t *testing.T) {
 	}
 	w.must(
 		asAdmin("locks", "break", "db/primary", "--token", fmt.Sprint(lock.Token()), "--reason", markup),
+		asAdmin("locks", "resize", "render", "3"), asAdmin("locks", "resize", "render", "--forget"),
 		asAdmin("auth", "credential", "create", "team-a/ann", "--out", tenant), asAdmin("auth", "grant", "add", "client", "team-a/", "--under", "team-a"),
 		asAdmin("once", "team-a/nightly", "--every", "24h", "--", "true"),
 		asAdmin("auth", "role", "set", "config", "read keys exactly shared", "read keys under many"),
 		asAdmin("auth", "credential", "create", "app", "--out", keysOnly), asAdmin("auth", "grant", "add", "config", "app"),
 	)
 	w.must( // the audit log and its filters
-		visit(tab, "#/audit"), logIn(tab, admin), lists(tab, "set identities,.*,break locks,.*"),
+		visit(tab, "#/audit"), logIn(tab, admin), lists(tab, "set identities,.*,break locks,.*"), sees(tab, "capacity 3"), sees(tab, "forgotten"),
 		press(tab, "/"), typeLine(tab, "db/"), lists(tab, "break locks"), sees(tab, markup),
 		press(tab, "Tab"), typeLine(tab, "team-a/"), sees(tab, "No events match"),
 		visit(tab, "#/audit?identity=admin&name=db/primary&since=1h"), lists(tab, "break locks"),

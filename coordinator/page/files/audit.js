@@ -42,11 +42,17 @@ function resource({ kind, name }) {
   return kind === 'locks' ? lockLink(name) : kind === 'elections' ? electionLink(name) : html`<span class="code">${name}</span>`;
 }
 
+/** Describes an event's count, which is the new capacity for a resize, and otherwise a number of keys. @param {AuditEvent} e */
+function describeCount(e) {
+  if (e.action === 'resize') return e.count ? `capacity ${count(Number(e.count))}` : 'forgotten';
+  return e.count && `${count(Number(e.count))} ${e.count === '1' ? 'key' : 'keys'}`;
+}
+
 /** @param {AuditEvent} e */
 function details(e) {
   const facts = [
     e.owner && `owner ${e.owner}`, e.kind !== 'sessions' && e.session && `session ${e.session}`, e.token && `token ${e.token}`,
-    e.count && `${count(Number(e.count))} ${e.count === '1' ? 'key' : 'keys'}`,
+    describeCount(e),
   ].filter(Boolean).join(', ');
   return (e.reason || facts) && html`<bdi>${e.reason}</bdi> <bdi class="quiet">${e.reason && facts ? `(${facts})` : facts}</bdi>`;
 }
