@@ -297,9 +297,11 @@ func (e *Error) Is(target error) bool {
 // Unwrap returns the cause of the error, or nil if it is unknown.
 func (e *Error) Unwrap() error { return e.cause }
 
-// legacyUnknownRequestSuffix is the end of the error message with which a server of the first release rejects an unknown request
-// type.
-const legacyUnknownRequestSuffix = "asks for nothing that is known"
+// isUnknownRequest reports whether an INVALID_ARGUMENT message comes from a node that is older than the request. The first release
+// uses another wording than later releases.
+func isUnknownRequest(message string) bool {
+	return strings.HasSuffix(message, "asks for nothing that is known") || strings.HasSuffix(message, "is empty or of an unknown kind")
+}
 
 // errorFromWire converts the cell's error response to an Error.
 func errorFromWire(op, name string, e *api.Error) *Error {
@@ -316,7 +318,7 @@ func errorFromWire(op, name string, e *api.Error) *Error {
 		Revision:     e.GetRevision(),
 		Endpoints:    e.GetEndpoints(),
 	}
-	if out.Code == CodeInvalidArgument && strings.HasSuffix(out.Message, legacyUnknownRequestSuffix) {
+	if out.Code == CodeInvalidArgument && isUnknownRequest(out.Message) {
 		out.Code, out.Message = CodeNotEnabled, "this node's version does not support the request: upgrade the node, or use another one"
 	}
 	for _, x := range e.GetCircle() {

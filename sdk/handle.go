@@ -124,7 +124,7 @@ func (h Handle) renew(ctx context.Context, calls *callTable, op string, ttl time
 	if err != nil {
 		return 0, err
 	}
-	resp, err := calls.do(ctx, op, h.name, &api.Request{Op: &api.Request_RenewHandle{RenewHandle: &api.RenewHandleRequest{
+	resp, err := calls.doAtNewestLevel(ctx, op, h.name, &api.Request{Op: &api.Request_RenewHandle{RenewHandle: &api.RenewHandleRequest{
 		Cell: calls.cfg.Cell, Handle: message, TtlMs: uint64(ttl / time.Millisecond),
 	}}}, idempotent)
 	return durationFromMillis(resp.GetRenewHandle().GetTtlMs()), err

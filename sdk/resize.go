@@ -50,6 +50,6 @@ func (c *Client) sendResize(ctx context.Context, op string, q *api.ResizeSemapho
 		return nil, err
 	}
 	q.Cell, q.By = c.cfg.Cell, c.cfg.Operator
-	resp, err := c.calls.do(ctx, op, q.Name, &api.Request{Op: &api.Request_ResizeSemaphore{ResizeSemaphore: q}}, nonIdempotent)
+	resp, err := c.calls.doAtNewestLevel(ctx, op, q.Name, &api.Request{Op: &api.Request_ResizeSemaphore{ResizeSemaphore: q}}, nonIdempotent)
 	return resp.GetResizeSemaphore(), err
 }
