@@ -6,7 +6,6 @@ import (
 	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -113,7 +112,7 @@ func (in *queryHandler) electionInfo(v *machine.ElectionView, see identityFilter
 	r := &v.Record
 	info := &api.ElectionInfo{
 		Name: string(v.Name), Term: r.Term, Token: uint64(r.Token), Revision: v.Mod, CreateRevision: v.Create,
-		CandidateCount: uint32(v.Waiting), Last: see.predecessor(r.Last, rights.Elections, v.Name), DelayedMs: millis(r.Delayed - in.machine().Now()),
+		CandidateCount: uint32(v.Waiting), Last: encodePredecessor(r.Last), DelayedMs: millis(r.Delayed - in.machine().Now()),
 	}
 	if r.Ended {
 		info.Ended = []*api.Predecessor{info.Last}
@@ -123,7 +122,7 @@ func (in *queryHandler) electionInfo(v *machine.ElectionView, see identityFilter
 			Session: uint64(x.Claim.Session), Sequence: uint64(x.Claim.Sequence), Token: uint64(r.Token), Value: []byte(x.Value),
 			SinceUnixMs: x.Since, SinceRevision: x.Revision, Labels: x.Labels.Map(),
 			Priority: int32(x.Priority), TenureMs: millis(x.Tenure), AtMostMs: in.holdRemainingMillis(x.Hold),
-			Identity: see.holder(in.sessionOwner(x.Identity, x.Claim)),
+			Identity: see(in.sessionOwner(x.Identity, x.Claim)),
 		}
 		info.AgingMs = millis(x.Aging)
 	}
@@ -137,7 +136,7 @@ func (in *queryHandler) encodeCandidate(s machine.WaitingCandidate, see identity
 	a := &api.Candidate{
 		Session: uint64(s.ID.Session), Sequence: uint64(s.ID.Sequence), Value: []byte(s.Value), Position: uint32(s.Position),
 		Priority: int32(s.Priority), Effective: int32(s.Effective), Preempt: s.Preempt, SinceUnixMs: s.Queued, Labels: s.Labels.Map(),
-		Identity: see.holder(in.sessionOwner("", s.ID)),
+		Identity: see(in.sessionOwner("", s.ID)),
 	}
 	if s.Deadline != 0 {
 		a.DeadlineMs = in.millisUntil(s.Deadline)

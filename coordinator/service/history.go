@@ -9,7 +9,6 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/elections"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 )
 
 // Limits on how much of the store's history is read in one step.
@@ -200,8 +199,7 @@ func (h *lockTenures) buildResponse(compacted, revision uint64, see identityFilt
 	slices.SortFunc(list, func(a, b *api.LockTenure) int { return cmp.Compare(a.Token, b.Token) })
 	list = list[max(0, len(list)-h.limit):]
 	for i, size := len(list)-1, 0; i >= 0; i-- {
-		list[i].Identity = see.holder(list[i].Identity)
-		list[i].ByIdentity = see.operator(list[i].ByIdentity, rights.Locks, h.name)
+		list[i].Identity = see(list[i].Identity)
 		if size += list[i].SizeVT() + 8; size > maxPageBytes {
 			list = list[i+1:]
 			break
@@ -260,8 +258,7 @@ func (h *leaderTenures) buildResponse(compacted, revision uint64, see identityFi
 		list[i] = &api.LeaderTenure{
 			Name: string(h.name), Term: t.Term, Token: uint64(t.Token), Session: uint64(t.Session), Value: t.Value, Labels: t.Labels.Map(),
 			FromRevision: t.From, FromUnixMs: t.Since, ToRevision: t.To, ToUnixMs: t.Until, Ended: api.EndReason(t.Ended), Reason: note.Reason, By: note.By,
-			ByIdentity: see.operator(note.Identity, rights.Elections, string(h.name)),
-			Identity:   see.holder(h.sessionOwner(t.Identity, locks.ClaimID{Session: t.Session})),
+			ByIdentity: note.Identity, Identity: see(h.sessionOwner(t.Identity, locks.ClaimID{Session: t.Session})),
 		}
 	}
 	size := 0

@@ -184,7 +184,7 @@ func (r *rangeReader) encodeRecords(in *queryHandler) (done bool) {
 // encodeRecord encodes a store record without the identities of holders. The value of a lock is an encoded LockInfo, and the
 // value of an election is an encoded ElectionInfo.
 func (in *queryHandler) encodeRecord(space store.Space, rec store.Record) *api.KeyValue {
-	return in.encodeRecordFor(identityFilter{}, space, rec)
+	return in.encodeRecordFor(hideAllIdentities, space, rec)
 }
 
 // encodeRecordFor is like encodeRecord, but includes the holder identities that pass the filter.

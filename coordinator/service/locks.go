@@ -11,7 +11,6 @@ import (
 	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -226,7 +225,7 @@ func (in *queryHandler) encodeWaiter(w *locks.Claim, it locks.Item, position int
 	a := &api.LockWaiter{
 		Session: uint64(w.ID.Session), Sequence: uint64(w.ID.Sequence), Position: uint32(position),
 		SinceUnixMs: w.Queued, Labels: w.Labels.Map(), Mode: api.Mode(it.Mode), Permits: it.Permits,
-		Identity: see.holder(in.sessionOwner("", w.ID)),
+		Identity: see(in.sessionOwner("", w.ID)),
 	}
 	if w.Deadline != 0 {
 		a.DeadlineMs = in.millisUntil(w.Deadline)
@@ -237,7 +236,7 @@ func (in *queryHandler) encodeWaiter(w *locks.Claim, it locks.Item, position int
 // lockInfo encodes the record of a lock.
 func (in *queryHandler) lockInfo(n locks.Name, r locks.Record, mod uint64, see identityFilter) *api.LockInfo {
 	info := &api.LockInfo{
-		Name: string(n), Token: uint64(r.Token), Revision: mod, Last: see.predecessor(r.Last, rights.Locks, n),
+		Name: string(n), Token: uint64(r.Token), Revision: mod, Last: encodePredecessor(r.Last),
 		DelayedMs: millis(r.Delayed - in.machine().Now()),
 	}
 	for _, h := range r.Holders {
@@ -245,11 +244,11 @@ func (in *queryHandler) lockInfo(n locks.Name, r locks.Record, mod uint64, see i
 		info.Holders = append(info.Holders, &api.LockHolder{
 			Session: uint64(h.Claim.Session), Sequence: uint64(h.Claim.Sequence), Token: uint64(h.Token),
 			SinceUnixMs: h.Since, SinceRevision: h.Revision, Labels: h.Labels.Map(), Permits: h.Permits,
-			AtMostMs: in.holdRemainingMillis(h.Hold), Identity: see.holder(in.sessionOwner(h.Identity, h.Claim)), Kept: h.Kept, Value: []byte(h.Value),
+			AtMostMs: in.holdRemainingMillis(h.Hold), Identity: see(in.sessionOwner(h.Identity, h.Claim)), Kept: h.Kept, Value: []byte(h.Value),
 		})
 	}
 	for _, t := range r.Ended {
-		info.Ended = append(info.Ended, see.predecessor(t, rights.Locks, n))
+		info.Ended = append(info.Ended, encodePredecessor(t))
 	}
 	return info
 }

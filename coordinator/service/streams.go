@@ -208,7 +208,7 @@ func newWatchHub(in *queryHandler) *watch.Hub {
 		Store:    func() *store.Store { return in.machine().Store() },
 		KeyValue: in.encodeRecord,
 		Identified: func(space store.Space, rec store.Record) *api.KeyValue {
-			return in.encodeRecordFor(identityFilter{showAll: true}, space, rec)
+			return in.encodeRecordFor(showAllIdentities, space, rec)
 		},
 		Later: func(step func()) { in.cfg.Node.Submit(Item{Run: step}) },
 		Failed: func(revision uint64, err error) {

@@ -10,49 +10,27 @@ import (
 
 // This file decides what a response may reveal about other identities and their locks.
 
-// identityFilter removes the identities that a caller may not see from a response. The zero value removes all identities.
-type identityFilter struct {
-	showAll bool
-	viewer  *Standing // the caller; nil if the response is encoded for many callers
-}
+// identityFilter returns the identity of a holder or waiter if the caller may see it, and "" otherwise. The identity of an operator
+// who ended a tenure is not filtered, because the history would then show only the name that the operator's client chose.
+type identityFilter func(identity string) string
 
-// holder returns the identity of a holder or waiter if the caller may see it, and "" otherwise. A caller sees its own identity,
-// and every identity whose sessions it may list.
-func (f identityFilter) holder(identity string) string {
-	if f.showAll || f.viewer != nil && (identity == f.viewer.Identity || f.viewerMay(rights.Sessions, rights.Observe, identity)) {
-		return identity
-	}
-	return ""
-}
+func showAllIdentities(identity string) string { return identity }
 
-// operator is like holder, for the identity of an operator who ended a tenure of the named lock or election. A caller that may
-// acquire the lock or election also sees that identity, as it would in the predecessor of its grant.
-func (f identityFilter) operator(identity string, kind rights.Kind, name string) string {
-	if identity == "" || f.viewer != nil && f.viewerMay(kind, rights.Acquire, name) {
-		return identity
-	}
-	return f.holder(identity)
-}
+func hideAllIdentities(string) string { return "" }
 
-func (f identityFilter) viewerMay(kind rights.Kind, verb rights.Verbs, name string) bool {
-	return f.viewer.Held.May(rights.Need{Kind: kind, Verb: verb, Names: rights.Exactly(name)})
-}
-
-// predecessor encodes an ended tenure of the named lock or election like encodePredecessor, and filters the operator's identity.
-func (f identityFilter) predecessor(t locks.Tenure, kind rights.Kind, name locks.Name) *api.Predecessor {
-	p := encodePredecessor(t)
-	if p != nil {
-		p.ByIdentity = f.operator(p.ByIdentity, kind, string(name))
-	}
-	return p
-}
-
-// identityFilterFor returns the filter for the sender of a call.
+// identityFilterFor returns the filter for the sender of a call. A caller sees its own identity, and every identity whose
+// sessions it may list.
 func (g *authorizer) identityFilterFor(c *Call) identityFilter {
-	if !g.machine().Rights().Mode().Enforced() {
-		return identityFilter{showAll: true}
+	who := g.principalOf(c.Caller)
+	if !who.Mode.Enforced() {
+		return showAllIdentities
 	}
-	return identityFilter{viewer: g.principalOf(c.Caller).Standing}
+	return func(identity string) string {
+		if identity == who.Identity || who.May(rights.Need{Kind: rights.Sessions, Verb: rights.Observe, Names: rights.Exactly(identity)}) {
+			return identity
+		}
+		return ""
+	}
 }
 
 // maySeeHolders reports whether a caller's watch events include the identities of lock holders. Events are encoded once for many
