@@ -140,7 +140,7 @@ func (a *App) ssoTokenSource(path string) func() (string, error) {
 	}
 	if a.renewers.byFile[file] == nil {
 		renewer := &sso.Renewer{File: file}
-		if a.cmd != nil && a.cmd.ArgsLenAtDash() < 0 { // a command that runs a child process handles signals itself
+		if a.cmd != nil && !(takesCommand(a.cmd) && a.cmd.ArgsLenAtDash() >= 0) { // a command that runs a child process handles signals itself
 			renewer.DelayExit = delayFatalSignals
 		}
 		a.renewers.byFile[file] = renewer

@@ -204,16 +204,18 @@ func TestRealProvider(t *testing.T) {
 	requireSharedRenewal()
 	requireSharedRenewal()
 
-	t.Log("a command is terminated after it has sent the refresh token")
-	ageLogin(true)
-	rotated, respond := make(chan struct{}), make(chan struct{})
-	p.beforeTokens.Store(new(func() { close(rotated); <-respond }))
-	terminated, _ := background("locks", "ls")
-	<-rotated
-	must(t, terminated.Process.Signal(syscall.SIGTERM))
-	close(respond)
-	_ = terminated.Wait() // the command may finish before the signal is raised again
-	requireSharedRenewal()
+	for _, args := range [][]string{{"locks", "ls"}, {"kv", "put", "offset", "-1"}, {"lock", "job", "--", "true"}} {
+		t.Logf("%q is terminated after it has sent the refresh token", args)
+		ageLogin(true)
+		rotated, respond := make(chan struct{}), make(chan struct{})
+		p.beforeTokens.Store(new(func() { close(rotated); <-respond }))
+		terminated, _ := background(args...)
+		<-rotated
+		must(t, terminated.Process.Signal(syscall.SIGTERM))
+		close(respond)
+		_ = terminated.Wait() // the command may finish before the signal is raised again
+		requireSharedRenewal()
+	}
 
 	t.Log("a lock survives the loss of the leader while the provider is silent")
 	ageLogin(false)
