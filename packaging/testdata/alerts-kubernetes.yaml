@@ -24,6 +24,21 @@ tests:
           - exp_labels: {severity: critical, job: machines, conch_cluster: west}
             exp_annotations: {summary: "Cluster machines has no leader. No locks are granted, and holders stop within their TTL."}
 
+  - name: the targets have a cluster label of their own, so Prometheus renames the label of the nodes
+    interval: 1m
+    input_series:
+      - {series: 'conch_raft_has_leader{job="pods", cluster="k8s-1", instance="a"}', values: 1x10}
+      - {series: 'conch_node_info{job="pods", cluster="k8s-1", instance="a", exported_cluster="east"}', values: 1x10}
+      - {series: 'conch_raft_has_leader{job="pods", cluster="k8s-1", instance="b"}', values: 0x10}
+      - {series: 'conch_node_info{job="pods", cluster="k8s-1", instance="b", exported_cluster="west"}', values: 1x10}
+      - {series: 'conch_node_info{job="pods", cluster="k8s-2", instance="c", exported_cluster="east"}', values: 1x2 stale}
+    promql_expr_test:
+      - expr: count by (alertname, cluster, conch_cluster) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="ConchNoLeader", cluster="k8s-1", conch_cluster="west"}', value: 1}
+          - {labels: '{alertname="ConchClusterDown", cluster="k8s-2", conch_cluster="east"}', value: 1}
+
   - name: a healthy cluster hides no other fault of a cluster in another namespace
     interval: 1m
     input_series:

@@ -8,11 +8,13 @@ groups:
   - name: conch
     rules:
       # Alerts carry the cluster's name as conch_cluster, because the label cluster often names the Kubernetes cluster.
+      # If the target has that label, Prometheus renames the node's label to exported_cluster.
       # topk leaves one series for each node, which the joins below require.
       - record: instance:conch_node:info
         expr: |
-          topk by (job, namespace, instance) (1, group by (job, namespace, kubernetes_namespace, app, instance, conch_cluster) (
-            label_replace(conch_node_info, "conch_cluster", "$1", "cluster", "(.+)")
+          topk by (job, namespace, instance) (1, group by (job, cluster, namespace, kubernetes_namespace, app, instance, conch_cluster) (
+            label_replace(conch_node_info{exported_cluster!=""}, "conch_cluster", "$1", "exported_cluster", "(.+)")
+            or label_replace(label_replace(conch_node_info{exported_cluster=""}, "conch_cluster", "$1", "cluster", "(.+)"), "cluster", "", "cluster", ".*")
           ))
       - record: cell:conch_raft_has_leader:max
         expr: |
@@ -43,8 +45,8 @@ groups:
           summary: Cluster {{ or $labels.app $labels.job }} has no leader{{ with $labels.cell }} in cell {{ . }}{{ end }}. No locks are granted, and holders stop within their TTL.
       - alert: ConchClusterDown # The last line excludes nodes that respond without their name, as for a rejected scrape.
         expr: |
-          group by (job, namespace, kubernetes_namespace, app, conch_cluster) (last_over_time(instance:conch_node:info[1d]))
-          unless on (job, namespace, kubernetes_namespace, app, conch_cluster) instance:conch_node:info
+          group by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster) (last_over_time(instance:conch_node:info[1d]))
+          unless on (job, cluster, namespace, kubernetes_namespace, app, conch_cluster) instance:conch_node:info
           unless on (job, namespace, kubernetes_namespace, app) ({__name__=~"conch_.+"} unless on (job, namespace, instance) conch_node_info)
         for: 2m
         labels: {severity: critical}
