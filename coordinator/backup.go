@@ -32,6 +32,10 @@ const BackupError = "Conch-Error"
 // all cells of the cluster at the time of the backup, separated by commas.
 const BackupCells = "Conch-Cells"
 
+// BackupAwaitsConfirmation is the header of an HTTP response with a backup, if the request has the parameter `confirm`. The backup
+// then counts as done only once the client has repeated the request with the parameter `stored`.
+const BackupAwaitsConfirmation = "Conch-Awaits-Confirmation"
+
 // backupHandler serves a cell's backups over HTTP, and records them in the audit log.
 type backupHandler struct {
 	server *cellServer
@@ -138,11 +142,17 @@ func (h *backupHandler) cellAuthorizedClient(login *authn.Caller, address net.Ad
 	}
 }
 
-// serve sends a backup to a client that has been authorized, and reports how far the backup got.
+// serve sends a backup to a client that has been authorized, and reports how far the backup got. If the request confirms that an
+// earlier backup is stored, no backup begins.
 func (h *backupHandler) serve(w http.ResponseWriter, r *http.Request, client backupClient) (begun, complete bool) {
 	query := r.URL.Query()
 	if e := client.authorizedBy.admitHTTP(r, clientport.LongLived); e != nil {
 		apierror.WriteHTTP(w, e)
+		return false, false
+	}
+	if query.Has("stored") {
+		h.auditDone(client)
+		w.WriteHeader(http.StatusNoContent)
 		return false, false
 	}
 	select {
@@ -167,6 +177,9 @@ func (h *backupHandler) serve(w http.ResponseWriter, r *http.Request, client bac
 	if query.Has("cells") && h.server.name == DefaultCell {
 		w.Header().Set(BackupCells, strings.Join(append([]string{DefaultCell}, b.OtherCells...), ","))
 	}
+	if query.Has("confirm") {
+		w.Header().Set(BackupAwaitsConfirmation, "true")
+	}
 	size, err := b.WriteTo(w)
 	if err != nil {
 		w.Header().Set(BackupError, err.Error())
@@ -175,9 +188,16 @@ func (h *backupHandler) serve(w http.ResponseWriter, r *http.Request, client bac
 	}
 	h.server.log.Info().Str("client", r.RemoteAddr).Uint64("revision", b.Info.Revision).Int64("bytes", size).
 		Dur("took", time.Since(began)).Msg("backup completed")
-	h.server.loop.Post(func() { // the audit entry tells every node of the cell the time of the last backup
+	if !query.Has("confirm") {
+		h.auditDone(client)
+	}
+	return true, true
+}
+
+// auditDone records the end of a backup in the audit log, which tells every node of the cell the time of the last backup.
+func (h *backupHandler) auditDone(client backupClient) {
+	h.server.loop.Post(func() {
 		o := &machine.RecordAudit{Action: machine.ActionRead, Kind: rights.Snapshots, Reason: client.reason, Outcome: machine.Done}
 		h.server.service.RecordAuditEvent(client.caller, client.address, 0, o, func(bool, *api.Error) {})
 	})
-	return true, true
 }

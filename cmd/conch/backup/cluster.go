@@ -72,7 +72,7 @@ func AllCells(ctx context.Context, get CellGetter, stale bool) Getter {
 		if err := s.archive.finish(s.cells); err != nil {
 			return Backup{}, &writeError{err: err}
 		}
-		return Backup{BackupInfo: first.BackupInfo, Bytes: s.archive.bytes, AllCells: true, Cells: s.cells}, nil
+		return Backup{BackupInfo: first.BackupInfo, Bytes: s.archive.bytes, AllCells: true, Cells: s.cells, confirmations: s.confirmations}, nil
 	}
 }
 
@@ -83,6 +83,8 @@ type clusterSave struct {
 	stale   bool
 	archive *archiveWriter
 	cells   []Cell
+
+	confirmations []func(context.Context) error // of the saved cells
 }
 
 // isFatal reports whether an error aborts the whole cluster backup.
@@ -100,6 +102,7 @@ func (s *clusterSave) saveCell(name string) (Backup, error) {
 		switch {
 		case err == nil:
 			s.cells = append(s.cells, Cell{Name: name, Revision: b.Revision, Bytes: b.Bytes, Stale: b.Stale, Problem: describeProblem(problem)})
+			s.confirmations = append(s.confirmations, b.confirmations...)
 			return b, nil
 		case s.isFatal(err) || isPermanentRejection(err) || interrupted && name == coordinator.DefaultCell: // the first backup in an archive must not be aborted
 			return Backup{}, err

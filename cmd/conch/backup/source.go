@@ -55,6 +55,8 @@ type Backup struct {
 	OmittedCells []string `json:"omitted_cells,omitempty"`
 
 	listErr error // the error from listing the cells, if OmittedCells is unknown
+	// confirmations tell the nodes that sent the cells that the backup is stored: see [Backup.ConfirmStored].
+	confirmations []func(context.Context) error
 }
 
 // Copy downloads a backup to out from the first endpoint that provides one. After an error, out may contain an unusable partial
@@ -69,7 +71,8 @@ func (s *Source) Copy(ctx context.Context, out io.Writer) (Backup, error) {
 	if s.TLS != nil {
 		transport.TLSClientConfig = s.TLS()
 	}
-	resp, endpoint, err := s.requestFromAnyEndpoint(ctx, &http.Client{Transport: transport})
+	client := &http.Client{Transport: transport}
+	resp, endpoint, err := s.requestFromAnyEndpoint(ctx, client)
 	if err != nil {
 		return Backup{}, err
 	}
@@ -88,6 +91,9 @@ func (s *Source) Copy(ctx context.Context, out io.Writer) (Backup, error) {
 	case err == nil:
 		body.timer.Stop()
 		b.OmittedCells, b.listErr = s.otherCells(ctx, b, resp.Header.Get(coordinator.BackupCells))
+		if resp.Header.Get(coordinator.BackupAwaitsConfirmation) != "" {
+			b.confirmations = append(b.confirmations, s.newConfirmation(client, *resp.Request.URL))
+		}
 		return b, nil
 	case errors.As(err, &unwritten):
 		return Backup{}, unwritten
@@ -204,7 +210,7 @@ var errNoLeaderInTime = errors.New("timed out; if the cluster has no leader, use
 
 // requestBackup requests a backup from one endpoint. On success, the response body streams the backup.
 func (s *Source) requestBackup(ctx context.Context, client *http.Client, endpoint string, deadline time.Time) (*http.Response, error) {
-	scheme, query := "http", url.Values{"cell": {s.Cell}, "cells": {"true"}}
+	scheme, query := "http", url.Values{"cell": {s.Cell}, "cells": {"true"}, "confirm": {"true"}}
 	if s.TLS != nil && endpoint != socketEndpoint {
 		scheme = "https"
 	}

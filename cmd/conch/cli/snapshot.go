@@ -140,8 +140,14 @@ index (see conch snapshot verify).`,
 	return c
 }
 
-// reportSaved prints a backup that was saved, and names the cells that it lacks. It fails if a cluster backup is degraded.
+// reportSaved tells the cluster that a backup was saved, prints the backup, and names the cells that it lacks. It fails if a
+// cluster backup is degraded.
 func (a *App) reportSaved(p *report.Printer, b backup.Backup) error {
+	ctx, cancel := context.WithTimeout(context.Background(), a.backupStallTimeout()) // a signal must not skip the confirmation
+	defer cancel()
+	if err := b.ConfirmStored(ctx); err != nil {
+		a.notify("the backup is saved, but the cluster could not be told, so its metrics show an older backup: %s", a.describeError(err))
+	}
 	err := p.BackupSaved(b)
 	if len(b.OmittedCells) > 0 {
 		a.notify("this backup contains only cell %s, and leaves out %s: use --all-cells to back up the whole cluster", b.Cell, strings.Join(b.OmittedCells, ", "))

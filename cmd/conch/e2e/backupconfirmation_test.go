@@ -1,0 +1,49 @@
+package e2e
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+// TestOnlyStoredBackupsCount checks that a backup whose upload fails after the download is not recorded as done. The record is the
+// source of conch_backup_timestamp_seconds, so it would silence the backup alerts.
+func TestOnlyStoredBackupsCount(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a cluster of real processes")
+	t.Parallel()
+	storage := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }))
+	defer storage.Close()
+	c, dir, ctx := start(t), t.TempDir(), within(t, 3*time.Minute)
+	env := []string{"CONCH_TIMEOUT=30s", "AWS_ENDPOINT_URL=" + storage.URL, "AWS_ACCESS_KEY_ID=id", "AWS_SECRET_ACCESS_KEY=secret"}
+	run := func(args ...string) outcome { return conch(ctx, dir, env, append([]string{endpoints(c)}, args...)...) }
+	waitFor(t, "the cell to be created", func() bool { return run("cells", "create", "billing").code == 0 })
+
+	if o := run("snapshot", "save", "--all-cells", "s3://backups/conch.snapshot"); o.code != 1 {
+		t.Fatalf("the storage rejects uploads: %+v", o)
+	}
+	must(t, run("snapshot", "save", "--all-cells", "conch.snapshot").err())
+	for _, cell := range []string{"default", "billing"} {
+		var begun, done int
+		waitFor(t, "the stored backup in the audit log of "+cell, func() bool {
+			begun, done = 0, 0
+			lastIsDone := false
+			for line := range strings.Lines(run("audit", "--cell", cell).out) {
+				if strings.Contains(line, "read snapshots") {
+					if lastIsDone = !strings.Contains(line, "begun"); lastIsDone {
+						done++
+					} else {
+						begun++
+					}
+				}
+			}
+			return lastIsDone
+		})
+		if done != 1 {
+			t.Errorf("cell %s has recorded %d of %d backups as done, want 1", cell, done, begun)
+		}
+	}
+}
