@@ -45,7 +45,7 @@ var closedKinds = [closedLevel + 1][]Op{
 const closedTables = "acdelmoqstuw"
 
 // openTables lists the row tables that are new in the open level.
-const openTables = "bz"
+const openTables = "bnz"
 
 // TestClosedFields checks that the closed levels have exactly their released fields.
 func TestClosedFields(t *testing.T) {
