@@ -10,12 +10,12 @@ import (
 var reportStages = []string{
 	"-systems conch,etcd,zookeeper -work network -rounds 1 -run-in 2s",
 	"-systems conch,etcd,redis -work floor,cycles,background,handover,affinity,observers,kv -clients 1,64,256 -rounds 3 -time 400ms -run-in 500ms",
-	"-systems zookeeper -work cycles -clients 64,256 -rounds 1 -time 1s -run-in 8s",
+	"-systems zookeeper -work cycles -clients 64 -rounds 1 -time 1s -warmup 1s -run-in 8s",
 	"-systems conch,etcd -work failover,crash -quick -run-in 500ms",
 	"-systems conch -work reconnect -rounds 3",
 	"-systems conch -work idle -rounds 1",
 	"-systems conch -work scale -rounds 1 -time 1s",
-	"-systems conch -work crowd -quick -held 250000",
+	"-systems conch -work crowd -quick -held 200000",
 }
 
 // parseStages returns the stages of a run: those of -report, or otherwise a single stage. The flags in args override the flags of

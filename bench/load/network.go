@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/conch-lock/conch/bench/relay"
@@ -81,8 +80,7 @@ func (n *Network) Run(ctx context.Context) ([]table.Sample, error) {
 	return samples, nil
 }
 
-// atLeader returns the median time and the round trips of each step of a program. Each round trip on a kind of link makes a step
-// slower by twice the extra delay. The counts compare the fastest runs, because noise only adds time.
+// atLeader returns the median time and the round trips of each step of a program.
 func (n *Network) atLeader(ctx context.Context, p system.Program, endpoint string) ([]table.Sample, error) {
 	n.setDelays(relay.Delays{})
 	if _, err := p.Run(ctx, endpoint, "network"); err != nil { // The warm-up also creates the lock's parent node in ZooKeeper.
@@ -95,11 +93,10 @@ func (n *Network) atLeader(ctx context.Context, p system.Program, endpoint strin
 	var samples []table.Sample
 	for i, step := range p.Steps {
 		base := times[evenDelays][i]
-		client := float64(times[slowClients][i][0]-base[0]) / float64(2*extraDelay)
-		peer := float64(times[slowPeers][i][0]-base[0]) / float64(2*extraDelay)
+		count, text := countRoundTrips(base, times[slowClients][i], times[slowPeers][i])
 		samples = append(samples,
 			table.Sample{Row: networkRow(p.Name, step, "ms"), Value: table.Quantile(base, 0.5)},
-			table.Sample{Row: networkRow(p.Name, step, "round trips (client+peer)"), Value: client + peer, Text: formatRoundTrips(client) + "+" + formatRoundTrips(peer)})
+			table.Sample{Row: networkRow(p.Name, step, "round trips (client+peer)"), Value: count, Text: text})
 	}
 	return samples, nil
 }
@@ -192,11 +189,21 @@ func networkRow(client, step, unit string) table.Row {
 	return table.Row{Kind: "network", Work: fmt.Sprintf("%v on every link, %s", linkDelay, client), Measure: step, Unit: unit, Better: table.Less}
 }
 
-// formatRoundTrips writes a measured count as a whole number. A count that is not close to a whole number keeps one decimal, so
-// that a noisy measurement is visible.
-func formatRoundTrips(count float64) string {
-	if whole := math.Round(count); math.Abs(count-whole) <= 0.25 {
-		return strconv.Itoa(int(whole))
+// countRoundTrips takes a step's sorted times with each setting of the delays. It returns the total round trips, and their text as
+// "client+peer". Each round trip on a slower link adds twice the extra delay. The fastest runs are compared, because noise only adds
+// time. A count is marked with "?" if it is not close to a whole number, or if no second run confirms a fastest run.
+func countRoundTrips(base, withSlowClients, withSlowPeers []time.Duration) (total float64, text string) {
+	const tolerance = 0.25 // in round trips
+	between := func(faster, slower time.Duration) float64 { return float64(slower-faster) / float64(2*extraDelay) }
+	client, peer := between(base[0], withSlowClients[0]), between(base[0], withSlowPeers[0])
+	noise := max(math.Abs(client-math.Round(client)), math.Abs(peer-math.Round(peer)))
+	for _, times := range [][]time.Duration{base, withSlowClients, withSlowPeers} {
+		if len(times) > 1 {
+			noise = max(noise, between(times[0], times[1]))
+		}
 	}
-	return strconv.FormatFloat(count, 'f', 1, 64)
+	if noise > tolerance {
+		return client + peer, fmt.Sprintf("%.1f+%.1f?", client, peer)
+	}
+	return client + peer, fmt.Sprintf("%d+%d", int(math.Round(client)), int(math.Round(peer)))
 }

@@ -17,6 +17,7 @@ type distantSystem struct {
 	system.Cluster
 	delays relay.Delays
 	held   chan struct{}
+	stall  time.Duration // added to the next ConnectAndLock on slow peer links
 }
 
 func (s *distantSystem) roundTrips(client, peer time.Duration) {
@@ -33,6 +34,10 @@ func (s *distantSystem) Dial(context.Context, []string, int, int, time.Duration)
 
 func (s *distantSystem) ConnectAndLock(_ context.Context, endpoint, _ string) (func(), error) {
 	s.roundTrips(4, 2)
+	if s.delays.Peer > s.delays.Client {
+		time.Sleep(s.stall)
+		s.stall = 0
+	}
 	if endpoint == "follower" {
 		s.roundTrips(0, 2)
 	}
@@ -48,6 +53,16 @@ func (s *distantSystem) Lock(context.Context, string) (func(context.Context) err
 		s.roundTrips(1, 0)
 		return nil
 	}, nil
+}
+
+func TestNetworkMarksUnconfirmedCount(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &distantSystem{held: make(chan struct{}, 1), stall: time.Second}
+		network := load.Network{System: s, Cluster: s, SetDelays: func(d relay.Delays) { s.delays = d }, Runs: 2}
+		if samples, err := network.Run(t.Context()); err != nil || samples[1].Text != "4.0+2.0?" {
+			t.Errorf("got %+v, %v; want 4.0+2.0? for the first lock", samples, err)
+		}
+	})
 }
 
 func TestNetworkCountsRoundTrips(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	snapshotsSeen = 3                    // until then it is measured
+	snapshotsSeen = 2                    // until then it is measured
 	snapshotsMost = 3 * time.Minute      // and no longer
 	bulk          = 16 << 10             // bytes of a value that makes the log longer
 	bulkEvery     = 4 * time.Millisecond // 4 MB a second, so that there is time between two snapshots
