@@ -161,11 +161,13 @@ export type JobResult<T> = {
     paused: false;
     value: T;
     run: JobRun;
+    recordError?: ConchError;
 } | {
     ran: false;
     paused: boolean;
     value?: undefined;
     run?: JobRun;
+    recordError?: undefined;
 };
 export type WatchOptions = {
     /**
@@ -265,9 +267,11 @@ export type ClientOptions = {
  */
 /**
  * The result of a call of once. value is what the job returned. run is this call's run, or the run because of which the call
- * was skipped. paused is true if the call was skipped because of conch once pause.
+ * was skipped. paused is true if the call was skipped because of conch once pause. recordError is why the run's result could
+ * not be recorded; the run then counts as lost.
  * @template T
- * @typedef {{ ran: true, paused: false, value: T, run: JobRun } | { ran: false, paused: boolean, value?: undefined, run?: JobRun }} JobResult
+ * @typedef {{ ran: true, paused: false, value: T, run: JobRun, recordError?: ConchError }
+ *   | { ran: false, paused: boolean, value?: undefined, run?: JobRun, recordError?: undefined }} JobResult
  */
 /**
  * @typedef {object} WatchOptions
@@ -316,7 +320,8 @@ export declare class Client {
     /**
      * Calls job under the lock name, unless the job already ran in this period on any machine. The job shares its lock and history
      * with conch once. An error from the job is recorded as a failure, and thrown. If this machine's clock is so wrong that the
-     * call counts for another period, it ends with the code CLOCK_SKEW.
+     * call counts for another period, it ends with the code CLOCK_SKEW. A process warning of the type ConchWarning reports a result
+     * that could not be recorded, and the clock skew of a job that failed.
      * @template T
      * @param {string} name @param {OnceOptions} options @param {(lock: Claim, run: JobRun) => T} job
      * @returns {Promise<JobResult<Awaited<T>>>}

@@ -29,6 +29,7 @@ import { hostname, uptime, userInfo } from "node:os";
 import { basename } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { createSecureContext } from "node:tls";
+import { types } from "node:util";
 
 const safe = 0.9; // of the TTL: the part in which the holder may rely on its session
 const pauseMs = 100; // between attempts
@@ -125,9 +126,11 @@ const renewable = [...repeatable, "UNAUTHENTICATED"]; // of a session: it outliv
  */
 /**
  * The result of a call of once. value is what the job returned. run is this call's run, or the run because of which the call
- * was skipped. paused is true if the call was skipped because of conch once pause.
+ * was skipped. paused is true if the call was skipped because of conch once pause. recordError is why the run's result could
+ * not be recorded; the run then counts as lost.
  * @template T
- * @typedef {{ ran: true, paused: false, value: T, run: JobRun } | { ran: false, paused: boolean, value?: undefined, run?: JobRun }} JobResult
+ * @typedef {{ ran: true, paused: false, value: T, run: JobRun, recordError?: ConchError }
+ *   | { ran: false, paused: boolean, value?: undefined, run?: JobRun, recordError?: undefined }} JobResult
  */
 /**
  * @typedef {object} WatchOptions
@@ -476,14 +479,16 @@ export class Client {
   /**
    * Calls job under the lock name, unless the job already ran in this period on any machine. The job shares its lock and history
    * with conch once. An error from the job is recorded as a failure, and thrown. If this machine's clock is so wrong that the
-   * call counts for another period, it ends with the code CLOCK_SKEW.
+   * call counts for another period, it ends with the code CLOCK_SKEW. A process warning of the type ConchWarning reports a result
+   * that could not be recorded, and the clock skew of a job that failed.
    * @template T
    * @param {string} name @param {OnceOptions} options @param {(lock: Claim, run: JobRun) => T} job
    * @returns {Promise<JobResult<Awaited<T>>>}
    */
   async once(name, options, job) {
     if (typeof job !== "function") throw new TypeError(`${name}: the job is ${typeof job}, not a function`);
-    return new JobCall(this, name, options).call(job);
+    if (types.isGeneratorFunction(job)) throw new TypeError(`${name}: the job is a generator function, so calling it runs nothing: pass an ordinary or async function`);
+    return new JobCall(this, name, options ?? {}).call(job);
   }
 
   /**
@@ -893,15 +898,25 @@ function labels() {
   return Object.fromEntries(Object.entries(all).filter(([, v]) => v).map(([k, v]) => [k, Buffer.from(v).subarray(0, 200).toString()]));
 }
 
-/** Adds the labels of the process to those that the user has given, as far as the cluster's limits allow. @param {Record<string, string>} [given] */
-function withDefaultLabels(given = {}) {
-  for (const [key, value] of Object.entries(labels())) {
+/**
+ * Adds default labels to those that the user has given, as far as the cluster's limits allow.
+ * @param {Record<string, string>} given @param {Record<string, string>} defaults
+ */
+function withDefaults(given, defaults) {
+  for (const [key, value] of Object.entries(defaults)) {
     /** @type {Record<string, string>} */
     const merged = { [key]: value, ...given };
     const entries = Object.entries(merged);
     if (entries.length <= maxLabels && Buffer.byteLength(entries.flat().join("")) <= maxLabelBytes) given = merged;
   }
   return given;
+}
+
+/** Rejects labels that JSON would drop or change, such as a Map. @param {string} name @param {Record<string, string>} labels */
+function checkLabels(name, labels) {
+  if (!labels || typeof labels !== "object" || Symbol.iterator in labels || Object.values(labels).some((v) => typeof v !== "string")) {
+    throw new TypeError(`${name}: labels must be a plain object whose values are strings`);
+  }
 }
 
 /** @param {string} name @param {string} problem */
@@ -924,7 +939,10 @@ function claimFields(kind, name, options) {
     if (!Array.isArray(names) || names.some((n) => typeof n !== "string")) throw new TypeError(`${name}: ${option} is not a list of names`);
   }
   if (!Array.isArray(under) || under.some((c) => !(c instanceof Claim))) throw new TypeError(`${name}: under is not a list of claims`);
-  if (typeof labels !== "object" || Object.values(labels).some((v) => typeof v !== "string")) throw new TypeError(`${name}: labels must map names to strings`);
+  checkLabels(name, labels);
+  for (const [option, count = 0] of Object.entries({ permits, capacity, priority })) {
+    if (!Number.isInteger(count)) throw invalid(name, `${option} must be a whole number, got ${typeof count === "number" ? count : JSON.stringify(count)}`);
+  }
   const names = [name, ...or, ...and];
   for (const n of names) pathOf(kind, n); // which checks it
 
@@ -1249,7 +1267,7 @@ export class Claim {
     const { signal } = this.#closing, { requests, waiters } = this.#client.gates;
     const send = () => {
       const wait = waitMs ? { waitMs: Math.min(Math.max(1, Math.ceil(until - now())), yearMs) } : { try: waitMs === 0 };
-      return this.#send((this.#request ??= { ...what, ...wait, session: this.#session, sequence: ++this.#sequence, labels: withDefaultLabels(what.labels) }));
+      return this.#send((this.#request ??= { ...what, ...wait, session: this.#session, sequence: ++this.#sequence, labels: withDefaults(what.labels, labels()) }));
     };
     let granted;
     if (waitMs !== 0 && waiters.full()) { // a free lock needs no long poll
@@ -1692,6 +1710,9 @@ const jobRun = ({ begin, end, attempt, missed, host = "", started, exit }) => (
   { begin: new Date(begin), end: new Date(end), attempt, missed, host, started: new Date(started), exit: exit ?? undefined }
 );
 
+/** Reports a problem that the caller's result or error does not show. @param {string} code @param {string} message */
+const warn = (code, message) => process.emitWarning(message, { type: "ConchWarning", code });
+
 /** A job's record and both clocks, as one read has found them. */
 class JobState {
   /**
@@ -1732,8 +1753,9 @@ class JobCall {
     this.#key = `once/${name}`;
     this.#schedule = Schedule.of(name, { everyMs, at, timeZone });
     this.#retry = retry;
+    checkLabels(name, labels);
     // By the label once, conch once tells other calls of a job from ordinary waiters.
-    const labelled = Object.keys(labels).length < maxLabels ? { once: `${everyMs / 1000}s`, ...labels } : labels;
+    const labelled = withDefaults(labels, { once: `${everyMs / 1000}s` });
     this.#lockOptions = { ttlMs, signal, labels: labelled, lockDelayMs, atMostMs };
   }
 
@@ -1787,11 +1809,15 @@ class JobCall {
     if (!run) return this.#skipped(state);
     const began = performance.now(), [outcome] = await Promise.allSettled([(async () => job(lock, jobRun(run)))()]);
     const held = lock.remainingMs() > 0, exit = outcome.status === "fulfilled" ? 0 : 1;
-    if (held) await this.#recordEnd(lock, state, Math.floor(performance.now() - began), exit).catch(() => {}); // without its result, the run counts as lost
-    if (outcome.status === "rejected") return this.#fail(outcome.reason, run.attempt);
-    if (!held) return this.#fail(lock.signal.reason, run.attempt);
-    this.#checkClock(state, true);
-    return { ran: true, paused: false, value: outcome.value, run: jobRun({ ...run, exit }) };
+    const recordError = held && (await this.#recordEnd(lock, state, Math.floor(performance.now() - began), exit).catch((e) => e));
+    if (recordError) warn(recordError.code, `job ${JSON.stringify(this.#name)} finished, but its result could not be recorded, so the run counts as lost: ${recordError.message}`);
+    const skew = this.#skewError(state, true);
+    if (outcome.status === "rejected" || !held) {
+      if (skew) warn(skew.code, skew.message); // the caller gets the job's own error
+      return this.#fail(outcome.status === "rejected" ? outcome.reason : lock.signal.reason, run.attempt);
+    }
+    if (skew) throw skew;
+    return { ran: true, paused: false, value: outcome.value, run: jobRun({ ...run, exit }), ...(recordError && { recordError }) };
   }
 
   /**
@@ -1800,7 +1826,7 @@ class JobCall {
    * @returns {Promise<[JobState, Record<string, any> | undefined]>}
    */
   async #recordStart(lock) {
-    const { host = "", user = "" } = withDefaultLabels(this.#lockOptions.labels);
+    const { host = "", user = "" } = { ...labels(), ...this.#lockOptions.labels };
     for (let i = 0; i < maxWriteAttempts; i++) {
       const state = await this.#read(lock, this.#lockOptions.signal), { record } = state;
       const run = state.paused ? undefined : record.nextRun(this.#schedule, state.callTime, this.#retry);
@@ -1813,7 +1839,7 @@ class JobCall {
       record.put(this.#schedule, run);
       if (await this.#write(lock, state)) return [state, run];
     }
-    throw new ConchError("UNAVAILABLE", `key ${this.#key} changed during each of ${maxWriteAttempts} attempts to record the run: stop what writes it`);
+    throw this.#conflictError();
   }
 
   /** @param {Claim} lock @param {JobState} state @param {number} elapsedMs @param {number} exit */
@@ -1825,6 +1851,11 @@ class JobCall {
       if (await this.#write(lock, state)) return;
       state = await this.#read(lock);
     }
+    throw this.#conflictError();
+  }
+
+  #conflictError() {
+    return new ConchError("UNAVAILABLE", `key ${this.#key} changed during each of ${maxWriteAttempts} attempts to record the run: stop what writes it`);
   }
 
   /**
@@ -1839,17 +1870,18 @@ class JobCall {
   /** @param {JobState} state @returns {JobResult<never>} */
   #skipped(state) {
     if (state.paused) return { ran: false, paused: true };
-    this.#checkClock(state, false);
+    const skew = this.#skewError(state, false);
+    if (skew) throw skew;
     return { ran: false, paused: false, run: jobRun(state.record.runs[state.record.runs.length - 1]) };
   }
 
-  /** Throws CLOCK_SKEW if the call has counted for another period than its caller meant. @param {JobState} state @param {boolean} ran */
-  #checkClock({ called, time, callTime }, ran) {
+  /** Returns the error CLOCK_SKEW if the call has counted for another period than its caller meant. @param {JobState} state @param {boolean} ran */
+  #skewError({ called, time, callTime }, ran) {
     const skewMs = Math.abs(called - time);
-    if (skewMs <= maxSkewMs || this.#schedule.period(called).begin === this.#schedule.period(callTime).begin) return;
+    if (skewMs <= maxSkewMs || this.#schedule.period(called).begin === this.#schedule.period(callTime).begin) return undefined;
     const problem = `this machine's clock is ${Math.floor(skewMs / 1000)} s ${called > time ? "ahead of" : "behind"} the cluster's clock`;
     const effect = `the call counted for another period; the job ${ran ? "ran" : "was skipped"}`;
-    throw new ConchError("CLOCK_SKEW", `${this.#name}: ${problem}, so ${effect}: correct the clock that is wrong`, { ran });
+    return new ConchError("CLOCK_SKEW", `${this.#name}: ${problem}, so ${effect}: correct the clock that is wrong`, { ran });
   }
 
   /** Throws an error, unless the job is to be retried. @param {unknown} error @param {number} attempt @returns {undefined} */

@@ -27,6 +27,7 @@ import inspect
 import ipaddress
 import itertools
 import json
+import logging
 import math
 import os
 import random
@@ -79,6 +80,8 @@ _MAX_LABELS, _MAX_LABEL_BYTES = 16, 1024  # in one request, as the cluster allow
 _UPGRADE_TIMEOUT = 1.0  # seconds that a new cluster may take to enable its newest features
 _MAX_MISSED = 1000  # values that a watch reads from the history at a time
 _SLOW_CALLER = 1.0  # seconds; a caller that takes longer for the values of a key is given the newest one next
+
+_log = logging.getLogger("conch")
 
 
 class ConchError(Exception):
@@ -162,6 +165,7 @@ class JobResult(Generic[_T]):
     value: Optional[_T]  # what the job returned
     run: Optional[JobRun]  # this call's run, or the run because of which the call was skipped
     paused: bool = False  # the call was skipped because of conch once pause
+    record_error: Optional[ConchError] = None  # why the run's result could not be recorded; the run then counts as lost
 
     def __bool__(self) -> bool:
         return self.ran
@@ -294,6 +298,7 @@ class Client(_ClaimFactory["Claim"]):
 
         The job shares its lock and history with conch once. An exception from the job is recorded as a failure, and raised.
         If this machine's clock is so wrong that the call counts for another period, it ends with the code CLOCK_SKEW.
+        The logger conch reports a result that could not be recorded, and the clock skew of a job that failed.
 
         every: the length of a period in seconds, from 1 s to 366 days.
         at:    the time of day at which a period starts, as HH:MM.
@@ -1156,10 +1161,10 @@ def _labels() -> Dict[str, str]:
     return {k: v.encode("utf-8", "replace")[:200].decode("utf-8", "ignore") for k, v in labels.items() if v}
 
 
-def _with_default_labels(given: Mapping[str, str]) -> Dict[str, str]:
-    """Add the labels of the process to those that the user has given, as far as the cluster's limits allow."""
+def _with_defaults(given: Mapping[str, str], defaults: Mapping[str, str]) -> Dict[str, str]:
+    """Add default labels to those that the user has given, as far as the cluster's limits allow."""
     labels = dict(given)
-    for key, value in _labels().items():
+    for key, value in defaults.items():
         merged = {key: value, **labels}
         if len(merged) <= _MAX_LABELS and sum(len(_utf8(k + v)) for k, v in merged.items()) <= _MAX_LABEL_BYTES:
             labels = merged
@@ -1650,7 +1655,7 @@ class _Hold:
         with self._writing:
             self._check()
             if not self._request:
-                self._request = {**fields, "session": self.session, "sequence": next(self._sequences), "labels": _with_default_labels(fields.get("labels", {}))}
+                self._request = {**fields, "session": self.session, "sequence": next(self._sequences), "labels": _with_defaults(fields.get("labels", {}), _labels())}
                 if wait is not None:
                     self._request.update({"waitMs": max(1, math.ceil((began + wait - _now()) * 1000))} if wait else {"try": True})
             request, self._sent_at = self._request, _now()
@@ -1904,7 +1909,7 @@ class _Schedule:
 
     def labelled(self, labels: Optional[Mapping[str, str]]) -> Mapping[str, str]:
         """Add the label by which conch once tells other calls of a job from ordinary waiters."""
-        return labels if labels and len(labels) >= _MAX_LABELS else {"once": f"{self.every / 1000:.12g}s", **(labels or {})}
+        return _with_defaults(labels or {}, {"once": f"{self.every / 1000:.12g}s"})
 
     @property
     def max_skew(self) -> int:
@@ -2097,6 +2102,22 @@ def _exit_code(error: Optional[BaseException]) -> int:
     return 0 if error is None else 1 if isinstance(error, (Exception, SystemExit)) else 130
 
 
+def _check_job(name: str, job: Callable[..., Any]) -> None:
+    """Reject a job whose body a call would not run. The call would still use up the period's run."""
+    if not callable(job):
+        raise TypeError(f"{name}: the job is {type(job).__name__}, not a function")
+    if inspect.isgeneratorfunction(job) or inspect.isasyncgenfunction(job):
+        raise TypeError(f"{name}: the job is a generator function, so calling it runs nothing: pass a function without yield")
+    try:
+        signature = inspect.signature(job, follow_wrapped=False)  # a decorator may supply further arguments
+    except (TypeError, ValueError):  # some built-in functions have no signature
+        return
+    try:
+        signature.bind(None, None)
+    except TypeError as e:
+        raise TypeError(f"{name}: the job must accept the two arguments lock and run: {e}") from None
+
+
 @dataclass
 class _JobState:
     """A job's record and both clocks, as one read has found them."""
@@ -2118,8 +2139,7 @@ class _JobCall:
         self._attempt = 0  # the number of that attempt in its period
 
     async def call(self, job: Callable[[Any, JobRun], Any]) -> JobResult[Any]:
-        if not callable(job):
-            raise TypeError(f"{self._claim.name}: the job is {type(job).__name__}, not a function")
+        _check_job(self._claim.name, job)
         result = await self._lock_or_skip()
         while result is None:
             try:
@@ -2174,15 +2194,23 @@ class _JobCall:
             error = e
         lost, elapsed = self._hold.over(), int((_now() - began) * 1000)
         run.update(ended=run["started"] + elapsed, exit=_exit_code(error))
+        record_error = None
         if not lost and not isinstance(error, GeneratorExit):
-            with contextlib.suppress(ConchError):  # without its result, the run counts as lost
+            try:
                 await self._record_end(state, elapsed, run["exit"])
+            except ConchError as e:
+                record_error = e
+                _log.warning("job %r finished, but its result could not be recorded, so the run counts as lost: %s", self._claim.name, e)
         failure = error if error is not None else lost
-        return self._result(state, run, ran=True, value=value) if failure is None else self._fail(failure)
+        if failure is None:
+            return self._result(state, run, ran=True, value=value, record_error=record_error)
+        if skew := self._skew_error(state, ran=True):  # the caller gets the job's own exception
+            _log.warning("%s", skew)
+        return self._fail(failure)
 
     async def _record_start(self) -> Tuple[_JobState, Optional[_Run]]:
         """Record and return the run that is due, if any. It raises the last failure if that cannot be retried any more."""
-        labels = _with_default_labels(self._claim._fields["labels"])
+        labels = {**_labels(), **self._claim._fields["labels"]}
         for _ in range(_MAX_WRITE_ATTEMPTS):
             state = await self._read()
             paused = state.record.is_paused(state.now)
@@ -2197,7 +2225,7 @@ class _JobCall:
             state.record.put(self._schedule, run)
             if await self._write(state):
                 return state, run
-        raise ConchError("UNAVAILABLE", f"key {self._key} changed during each of {_MAX_WRITE_ATTEMPTS} attempts to record the run: stop what writes it")
+        raise self._conflict_error()
 
     async def _record_end(self, state: _JobState, elapsed: int, exit_code: int) -> None:
         for _ in range(_MAX_WRITE_ATTEMPTS):
@@ -2208,6 +2236,10 @@ class _JobCall:
             if await self._write(state):
                 return
             state = await self._read()
+        raise self._conflict_error()
+
+    def _conflict_error(self) -> ConchError:
+        return ConchError("UNAVAILABLE", f"key {self._key} changed during each of {_MAX_WRITE_ATTEMPTS} attempts to record the run: stop what writes it")
 
     async def _invoke(self, job: Callable[[Any, JobRun], Any], run: JobRun) -> Any:
         value = job(self._claim, run)
@@ -2224,14 +2256,20 @@ class _JobCall:
         self._failure = failure
         return None
 
-    def _result(self, state: _JobState, run: _Run, ran: bool, value: Any = None) -> JobResult[Any]:
-        """Return the result of the call, or raise CLOCK_SKEW if the call has counted for another period than its caller meant."""
+    def _result(self, state: _JobState, run: _Run, ran: bool, value: Any = None, record_error: Optional[ConchError] = None) -> JobResult[Any]:
+        """Return the result of the call, or raise CLOCK_SKEW."""
+        if skew := self._skew_error(state, ran):
+            raise skew
+        return JobResult(ran, value, _job_run(run), record_error=record_error)
+
+    def _skew_error(self, state: _JobState, ran: bool) -> Optional[ConchError]:
+        """Return the error CLOCK_SKEW if the call has counted for another period than its caller meant."""
         schedule, skew = self._schedule, state.called - state.now
-        if abs(skew) > _MAX_SKEW and schedule.period(state.called) != schedule.period(schedule.call_time(state.called, state.now)):
-            problem = f"this machine's clock is {abs(skew) // 1000} s {'ahead of' if skew > 0 else 'behind'} the cluster's clock"
-            effect = f"the call counted for another period; the job {'ran' if ran else 'was skipped'}"
-            raise ConchError("CLOCK_SKEW", f"{self._claim.name}: {problem}, so {effect}: correct the clock that is wrong", {"ran": ran})
-        return JobResult(ran, value, _job_run(run))
+        if abs(skew) <= _MAX_SKEW or schedule.period(state.called) == schedule.period(schedule.call_time(state.called, state.now)):
+            return None
+        problem = f"this machine's clock is {abs(skew) // 1000} s {'ahead of' if skew > 0 else 'behind'} the cluster's clock"
+        effect = f"the call counted for another period; the job {'ran' if ran else 'was skipped'}"
+        return ConchError("CLOCK_SKEW", f"{self._claim.name}: {problem}, so {effect}: correct the clock that is wrong", {"ran": ran})
 
     async def _read(self) -> _JobState:
         client, began = self._claim._client, _now()

@@ -28,7 +28,7 @@ type jobCall struct {
 }
 
 // jobOutcome is the result of a jobCall: ran, skipped, paused, failed or the code of an error, and the record afterwards.
-// If clock skew has moved the call into another period, ran and skipped have the prefix "moved and".
+// If clock skew has moved the call into another period, ran, skipped and failed have the prefix "moved and".
 type jobOutcome struct{ Result, Record string }
 
 // jobCell is the cluster and the lock of a jobCall for the Go package.
@@ -81,6 +81,8 @@ func callJobInGo(t *testing.T, call jobCall) jobOutcome {
 		result = "moved and skipped"
 	case moved != nil && moved.Err == nil:
 		result = "moved and ran"
+	case moved != nil:
+		result = "moved and failed"
 	case errors.As(err, &skipped) && skipped.Pause != nil:
 		result = "paused"
 	case skipped != nil:
@@ -200,8 +202,8 @@ func TestClientJobRules(t *testing.T) {
 		wants[i] = callJobInGo(t, call)
 		counts[wants[i].Result]++
 	}
-	if len(counts) != 7 {
-		t.Errorf("the calls must have each of the 7 results, got %v", counts)
+	if len(counts) != 8 {
+		t.Errorf("the calls must have each of the 8 results, got %v", counts)
 	}
 	input, err := json.Marshal(calls)
 	must(t, err)
@@ -231,7 +233,7 @@ func TestClientJobRules(t *testing.T) {
 
 // pythonJobCalls replaces the calls in the file CALLS with their outcomes. It answers the client's requests itself.
 const pythonJobCalls = `
-import conch, json, os, sys, time
+import conch, json, logging, os, sys, time
 
 def respond(endpoint, method, body, timeout, ear=None):
     if body is None:
@@ -251,7 +253,8 @@ def job(lock, run):
     if call["Fail"]:
         raise ChildProcessError
 
-client, outcomes = conch.Client(), []
+client, outcomes, logged = conch.Client(), [], []
+logging.getLogger("conch").addFilter(lambda entry: logged.append(entry.getMessage()))
 client._ask, conch._wall_clock = respond, lambda: call["Called"]
 for i, call in enumerate(json.load(open(os.environ["CALLS"]))):
     zone = __import__("zoneinfo").ZoneInfo(call["Zone"]) if i % 2 and sys.version_info >= (3, 9) else None
@@ -262,7 +265,7 @@ for i, call in enumerate(json.load(open(os.environ["CALLS"]))):
         outcome = client.once("job", job, **options)
         result = "ran" if outcome else "paused" if outcome.paused else "skipped"
     except ChildProcessError:
-        result = "failed"
+        result = "moved and failed" if logged and "CLOCK_SKEW" in logged.pop() else "failed"
     except conch.ConchError as e:
         result = "moved and " + ("ran" if e.details["ran"] else "skipped") if e.code == "CLOCK_SKEW" else e.code
     outcomes.append({"Result": result, "Record": call["Record"]})
@@ -275,8 +278,9 @@ const nodeJobCalls = `
 import { readFileSync, writeFileSync } from "node:fs";
 import * as conch from "./conch.mjs";
 
-const client = new conch.Client(), outcomes = [];
+const client = new conch.Client(), outcomes = [], warned = [];
 let call;
+process.emitWarning = (_, { code }) => warned.push(code);
 client.poll = () => new Promise(() => {});
 client.attempt = async (method, body) => {
   if (method === "Range") return { kvs: call.Record ? [{ value: call.Record, modRevision: "1" }] : [], clock: { unixMs: String(call.Now), movedMs: String(call.Moved) } };
@@ -292,7 +296,7 @@ for (call of JSON.parse(readFileSync(process.env.CALLS))) {
   const options = { everyMs: call.Every, at: call.At, timeZone, retry: call.Retry, ttlMs: 600_000, labels: { host: "host", user: "user" } };
   const result = await client.once("job", options, () => call.Fail && Promise.reject({ code: "failed" })).then(
     ({ ran, paused }) => (ran ? "ran" : paused ? "paused" : "skipped"),
-    (e) => (e.code === "CLOCK_SKEW" ? "moved and " + (e.details.ran ? "ran" : "skipped") : e.code ?? e.stack));
+    (e) => (e.code === "CLOCK_SKEW" ? "moved and " + (e.details.ran ? "ran" : "skipped") : (warned.pop() === "CLOCK_SKEW" ? "moved and " : "") + (e.code ?? e.stack)));
   outcomes.push({ Result: result, Record: call.Record });
 }
 writeFileSync(process.env.CALLS, JSON.stringify(outcomes));

@@ -114,6 +114,8 @@ const nodeOptions = `
 for (const options of [{ permits: 1 }, { capacity: 0 }, { capacity: 2, shared: true }, { atMostMs: -1 }, { lockDelayMs: NaN }, { and: ["node"] }, { priority: 1 }]) {
   await assert.rejects(conch.lock("node", options), { code: "INVALID_ARGUMENT" });
 }
+await assert.rejects(conch.elect("node", { priority: NaN }), { code: "INVALID_ARGUMENT" });
+await assert.rejects(conch.lock("node", { labels: new Map([["job", "import"]]) }), TypeError);
 
 const labels = Object.fromEntries(Array.from({ length: 15 }, (_, i) => ["label" + i, "x"]));
 await conch.lock("node", { labels }, async (lock) => {
@@ -216,6 +218,27 @@ async def main():
 asyncio.run(main())
 for options in {"every": 0.5}, {"every": 60, "at": "24:00"}:
     raises("INVALID_ARGUMENT", lambda: conch.once("python/invalid", print, **options))
+
+# A job whose body would not run does not use up its period.
+for job in lambda: None, lambda lock, run: (yield):
+    try:
+        conch.once("python/invalid", job, every=year)
+    except TypeError:
+        assert conch.get("once/python/invalid") is None
+    else:
+        raise AssertionError("no TypeError")
+
+# The record names the host, also if the user's labels leave no space for the default labels.
+for i, labels in enumerate([{f"k{i}": "v" for i in range(16)}, {f"k{i}": "v" * 254 for i in range(4)}]):
+    assert conch.once(f"python/labelled{i}", lambda *_: None, every=year, labels=labels).run.host == os.uname().nodename
+
+# A result that cannot be recorded is reported, and the caller still gets the job's value.
+import logging
+logged = []
+logging.getLogger("conch").addFilter(lambda entry: logged.append(entry.getMessage()))
+result = conch.once("python/overwritten", lambda lock, run: cli("kv", "put", "once/" + lock.name, "text") and "value", every=year)
+assert (result.value, result.record_error.code) == ("value", "INVALID_ARGUMENT"), result
+assert len(logged) == 1 and "could not be recorded" in logged[0], logged
 `
 
 const nodeJobs = `
@@ -260,4 +283,18 @@ assert.equal((await record("node/aborted")).runs[0].exit, 1);
 for (const options of [{ everyMs: 500 }, { everyMs, at: "24:00" }, { everyMs, timeZone: "Mars" }, { everyMs, shared: true }]) {
   await assert.rejects(conch.once("node/invalid", options, () => {}), { code: "INVALID_ARGUMENT" });
 }
+
+await assert.rejects(conch.once("node/invalid", { everyMs }, async function* () {}), TypeError);
+await assert.rejects(conch.once("node/invalid", { everyMs, labels: new Map() }, () => {}), TypeError);
+
+for (const [count, size] of [[16, 1], [4, 254]]) {
+  const labels = Object.fromEntries(Array.from({ length: count }, (_, i) => ["k" + i, "v".repeat(size)]));
+  assert.equal((await conch.once("node/labelled" + count, { everyMs, labels }, () => {})).run.host, (await import("node:os")).hostname());
+}
+
+const warned = [];
+process.emitWarning = (message) => warned.push(message);
+const overwritten = await conch.once("node/overwritten", { everyMs }, (lock) => cli("kv", "put", "once/" + lock.name, "text") && "value");
+assert.deepEqual([overwritten.value, overwritten.recordError.code], ["value", "INVALID_ARGUMENT"]);
+assert(warned.length === 1 && warned[0].includes("could not be recorded"), warned.join());
 `
