@@ -32,7 +32,10 @@ import { createSecureContext } from "node:tls";
 import { types } from "node:util";
 
 const safe = 0.9; // of the TTL: the part in which the holder may rely on its session
-const pauseMs = 100; // between attempts
+const pauseMs = 100; // between attempts at most, at the start of an outage
+const maxPauseMs = 500; // the same, in a long outage
+const maxRetryAfterMs = 1_000; // by which an overloaded node can extend a pause
+const relistenMs = 1_000; // over which holders spread their new long polls after a node has failed
 const openingMs = 30_000; // for a cluster without a leader, unless the caller waits for less
 const leastMs = 5_000; // the same, however short the caller waits, and for finding a node that answers
 const firstMs = 1_000; // for the first answer of a node; a node that hangs costs no more
@@ -42,7 +45,7 @@ const probeMs = 3_000; // between the linearizable reads by which holders, waite
 const probeTimeoutMs = 4_000; // for such a read at most, so that two nodes that hang delay a change by less than 10 s
 
 // Each request in progress takes a connection. Requests beyond these limits of a client wait in a queue.
-const maxRequests = 32; // that a node answers at once; also the limit for releases, and for idle connections
+const maxRequests = 32; // that a node answers at once; also the limit for releases, background closes and idle connections
 const maxPolls = 256; // long polls of waiters; also the limit for those of holders and watches, of which the rest only probe
 const maxWaiters = (maxPolls * 3) / 4; // in the cluster's queues; further waiters queue in the client ...
 const minWaiters = 4; // ... if this many of the client's waiters for the same lock are ahead of them
@@ -52,6 +55,7 @@ const maxKeepAlives = 1024; // sessions in one request, as the cluster allows
 const maxCompares = 128; // in one transaction, as the cluster allows
 const maxLabels = 16, maxLabelBytes = 1024; // in one request, as the cluster allows
 const upgradeTimeoutMs = 1_000; // that a new cluster may take to enable its newest features
+const separateClaimsMs = 60_000; // for which sessions open without their claims, after a node has rejected the combination
 const clockStepMs = 10; // the resolution of now()
 const maxMissed = 1000; // values that a watch reads from the history at a time
 const slowCallerMs = 1_000; // a caller that takes longer for the values of a key is given the newest one next
@@ -178,6 +182,8 @@ const mostNodes = 128; // that a client knows of
 const failed = new Map(); // when the last request to an endpoint failed
 /** @type {Map<string, import("node:dns").LookupAddress[]>} */
 const addresses = new Map(); // of hosts, so that a name server that is away harms nothing
+/** @type {Set<Promise<unknown>>} */
+const closingSessions = new Set(); // requests that close empty sessions in the background
 const pooling = { keepAlive: true, maxFreeSockets: maxRequests };
 const agents = { http: new http.Agent(pooling), https: new https.Agent(pooling) };
 // Long polls for changes have connections of their own. A poll usually ends by closing its connection, so taking one from
@@ -360,7 +366,7 @@ class Sessions {
       return true;
     } catch (e) {
       if (!mayRepeat(e, renewable)) for (const c of claims) c.expire(e);
-      await pause(Math.min(1000, ttlMs / 20), undefined, background);
+      await pause(jitter(Math.min(1000, ttlMs / 20)), undefined, background);
       return false;
     }
   }
@@ -410,7 +416,7 @@ class Sessions {
           continue;
         }
         this.#batches &&= mayRepeat(e, renewable); // a batch needs permission to observe both locks and elections
-        dueMs = pauseMs * Math.min(++tries, 5);
+        dueMs = jitter(Math.min(pauseMs * ++tries, maxPauseMs));
       }
     }
     this.#groups.delete(0);
@@ -443,6 +449,9 @@ export class Client {
   #cell;
   #heard = -Infinity; // when a node last responded
   #gaveUp = -Infinity; // when a request last failed because no node decided it in time
+  #failingSince = Infinity; // when the first request failed after the last decided one
+  /** Until when sessions open without their claims. @internal */
+  separateUntil = -Infinity;
   /** When a node last decided a request. @internal */
   served = -Infinity;
   /** How long recent responses took, with more weight on slow ones. @internal */
@@ -578,7 +587,7 @@ export class Client {
         if (answer) return await accept(answer, slow, this.timeoutMs());
       } catch (e) {
         if (!mayRepeat(e, renewable)) throw e;
-        await pause(pauseMs, signal);
+        await pause(this.backoffMs(e), signal);
       } finally {
         listeners.leave();
       }
@@ -596,7 +605,7 @@ export class Client {
           return values;
         }
         if (connected && now() - began >= probeMs) onConnection?.((connected = false));
-        await pause(pauseMs * Math.min(++tries, 5), signal);
+        await pause(jitter(Math.min(pauseMs * ++tries, maxPauseMs)), signal);
       }
     };
     for (;;) {
@@ -610,32 +619,32 @@ export class Client {
    * Calls without knowing whether any node answers: the next one is asked soon, and silence is an error after 5 s.
    * The time that the request waits in the client counts only if the requests ahead of it failed.
    * @internal
-   * @param {string} method @param {object | undefined} body @param {number} patienceMs @param {AbortSignal} [signal]
-   * @param {() => void} [onStart] Is called before the first attempt.
+   * @param {string} method @param {object | (() => object) | undefined} body A function is called for each attempt.
+   * @param {number} patienceMs @param {AbortSignal} [signal]
    */
-  find(method, body, patienceMs, signal, onStart) {
+  find(method, body, patienceMs, signal) {
     const began = now();
     return this.gates.requests.run(async () => {
       let start = this.#gaveUp > Math.max(began, this.served) ? began : now();
       const silentUntil = () => Math.max(start, this.#heard) + leastMs;
       /** @type {Map<string, string>} */
       const silent = new Map(); // why, by node
-      onStart?.();
       for (let tries = 0; ; tries++) {
         const sent = now(), timeoutMs = Math.max(50, Math.min(patienceMs / 3, this.timeoutMs(tries), silentUntil() - sent));
         try {
-          return await this.attempt(method, body, timeoutMs, signal);
+          return await this.attempt(method, typeof body === "function" ? body() : body, timeoutMs, signal);
         } catch (e) {
           if (!mayRepeat(e)) throw e;
           if (e instanceof ConchError && e.cause) silent.set(e.message.split(" ")[0], e.message.replace(/ \(\w+\)$/, ""));
           else silent.clear(); // a node has answered
           start += Math.max(0, now() - sent - timeoutMs); // time in which the event loop was blocked is no silence of the nodes
-          if (now() + pauseMs >= Math.min(start + patienceMs, silentUntil())) {
+          const leftMs = Math.min(start + patienceMs, silentUntil()) - pauseMs - now();
+          if (leftMs <= 0) {
             this.#gaveUp = now();
             throw silent.size ? new ConchError("UNAVAILABLE", `${[...silent.values()].join("; ")}; the nodes are named in CONCH_ENDPOINTS`) : e;
           }
+          await pause(Math.min(this.backoffMs(e), leftMs), signal);
         }
-        await pause(pauseMs, signal);
       }
     }, signal);
   }
@@ -650,10 +659,22 @@ export class Client {
       try {
         return await this.attempt(method, body, Math.max(50, Math.min(this.timeoutMs(tries), until - now())), signal);
       } catch (e) {
-        if (!mayRepeat(e) || now() + pauseMs >= until) throw e;
+        const leftMs = until - pauseMs - now();
+        if (!mayRepeat(e) || leftMs <= 0) throw e;
+        await pause(Math.min(this.backoffMs(e), leftMs), signal);
       }
-      await pause(pauseMs, signal);
     }
+  }
+
+  /**
+   * Returns how long to pause after a failed attempt. Clients that fail at the same moment retry at different ones.
+   * The limit grows to a quarter of the outage so far. A killed node is left quickly, and slow nodes get fewer attempts.
+   * @internal @param {any} error
+   */
+  backoffMs(error) {
+    const limitMs = Math.min(Math.max(pauseMs, (now() - this.#failingSince) / 4), maxPauseMs);
+    const requestedMs = overloaded(error) ? (error.details.retry_after_ms ?? 0) : 0;
+    return Math.min(requestedMs, maxRetryAfterMs) + Math.random() * limitMs;
   }
 
   /** Returns how long to wait for a response after so many failed attempts. That doubles once all nodes were tried. @internal */
@@ -675,7 +696,7 @@ export class Client {
       this.#recordResponse(sent);
       return answer;
     } catch (e) {
-      if (mayRepeat(e) && !harmless?.(e)) avoid(endpoint);
+      if (mayRepeat(e) && !harmless?.(e)) this.#recordFailure(endpoint);
       if (!mayRepeat(e) && !signal?.aborted) this.#recordResponse(sent);
       throw e;
     }
@@ -702,7 +723,7 @@ export class Client {
       return await this.#ask(endpoint, method, body, timeoutMs, exchange);
     } catch (e) {
       if (e instanceof ConchError && e.cause instanceof Abandoned) return undefined;
-      if (mayRepeat(e)) avoid(endpoint);
+      if (mayRepeat(e)) this.#recordFailure(endpoint);
       throw e;
     }
   }
@@ -712,8 +733,15 @@ export class Client {
     if (exchange.endpoint !== this.#best().text) exchange.abandon?.();
   }
 
+  /** @param {{ text: string, host: string, port: string }} endpoint */
+  #recordFailure(endpoint) {
+    this.#failingSince = Math.min(this.#failingSince, now());
+    avoid(endpoint);
+  }
+
   /** @param {number} sent */
   #recordResponse(sent) {
+    this.#failingSince = Infinity;
     this.served = now();
     this.latencyMs = Math.max(this.served - sent, this.latencyMs / 2);
   }
@@ -873,14 +901,20 @@ function textOf(name, found) {
   return found && (found.value ?? "");
 }
 
+/** @param {unknown} e @param {string[]} codes */
+const hasCode = (e, codes) => e instanceof ConchError && codes.includes(e.code);
+
 /** @param {unknown} e @param {string[]} [codes] */
-const mayRepeat = (e, codes = repeatable) => e instanceof ConchError && codes.includes(e.code);
+const mayRepeat = (e, codes = repeatable) => hasCode(e, codes);
 
 /** @param {unknown} e */
-const overloaded = (e) => mayRepeat(e, ["OVERLOADED"]);
+const overloaded = (e) => hasCode(e, ["OVERLOADED"]);
 
 /** @param {any} e */
 const reason = (e) => e.message || e.code || String(e);
+
+/** Returns a random pause between half of the given time and all of it. @param {number} ms */
+const jitter = (ms) => (ms * (1 + Math.random())) / 2;
 
 /** @param {number} ms @param {AbortSignal} [signal] @param {boolean} [background] */
 async function pause(ms, signal, background) {
@@ -967,6 +1001,23 @@ function claimFields(kind, name, options) {
   return { ...fields, items: names.map((n) => ({ name: n, ...mode })), ...(or.length && { any: true }), ...(tokens.length && { under: tokens }) };
 }
 
+/**
+ * Returns a claim without its session, and with the part of the wait that is left.
+ * @param {Record<string, any>} what @param {number} until When a limited wait ends. @param {number} [waitMs]
+ */
+function claimRequest(what, until, waitMs) {
+  const wait = waitMs ? { waitMs: Math.min(Math.max(1, Math.ceil(until - now())), yearMs) } : { try: waitMs === 0 };
+  return { ...what, ...wait, labels: withDefaults(what.labels, labels()) };
+}
+
+/** Converts the error HELD from its form within a response to the form of an HTTP error. @param {Record<string, any>} error */
+function httpError(error) {
+  const { code, message, definite, sinceUnixMs, holderLabels } = error;
+  const numbers = ["holder", "token", "position", "revision"].filter((field) => field in error).map((field) => [field, Number(error[field])]);
+  const since = sinceUnixMs && { since: new Date(Number(sinceUnixMs)).toISOString() };
+  return { code, message, definite, ...Object.fromEntries(numbers), ...since, ...(holderLabels && { holder_labels: holderLabels }) };
+}
+
 /** A lock or a leadership. It has a session of its own. Once it is lost or released, it stays so. */
 export class Claim {
   /** Larger than those of all earlier holders. */
@@ -993,6 +1044,9 @@ export class Claim {
   #method;
   /** @type {Record<string, any> | undefined} */
   #request; // that claimed it, and also tells what became of it; undefined: unsent or refused
+  /** @type {object | undefined} */
+  #opening; // finds the session while an OpenSession with the claim has no response
+  #hasTemporaryKeys = false;
   #sequence = 0; // of the last request that changed something
   /** @type {Promise<unknown>} */
   #writing = Promise.resolve(); // the last write: they go one by one
@@ -1081,6 +1135,7 @@ export class Claim {
    */
   async put(key, value, { temporary = false } = {}) {
     if (typeof value !== "string") throw new TypeError(`${key}: the value is ${value === null ? value : typeof value}, not a string`);
+    this.#hasTemporaryKeys ||= temporary;
     await this.#writeKey(key, { put: { key, value, session: temporary ? this.#session : "0" } });
   }
 
@@ -1196,8 +1251,8 @@ export class Claim {
     const admitted = waitMs !== 0 && (await admission.enter(queue, signal, waitMs)); // after a timeout, the cell has the last word
     let granted;
     try {
-      await this.#open(Math.min(openingMs, Math.max(leastMs, waitMs ?? openingMs)));
-      granted = await this.#claim(what, until, waitMs);
+      granted = await this.#open(() => claimRequest(what, until, waitMs), Math.min(openingMs, Math.max(leastMs, waitMs ?? openingMs)));
+      granted ??= await this.#claim(what, until, waitMs);
     } finally {
       if (admitted) admission.leave(queue);
     }
@@ -1241,14 +1296,18 @@ export class Claim {
     if (delayMs < 2 ** 31) this.#maxHoldTimer = setTimeout(() => this.#over(this.#maxHoldDeadline), Math.max(0, delayMs)).unref();
   }
 
-  /** @param {number} patienceMs */
-  async #open(patienceMs) {
-    let began = 0;
-    const nonceBase64 = randomBytes(16).toString("base64"); // with it a repeated request opens one session
-    const body = { nonceBase64, ttlMs: Math.round(this.#ttlMs), labels: labels() };
-    this.#session = (await this.#client.find("OpenSession", body, patienceMs, this.#closing.signal, () => (began = now()))).session;
-    this.#deadline = began + this.#ttlMs * safe; // an earlier attempt may have opened it
-    if (now() - began > this.#ttlMs / 3) {
+  /**
+   * Opens the session, and sends the claim along. Returns the grant, or undefined if the claim is queued or has not been made.
+   * @param {() => object} request Returns the claim. @param {number} timeoutMs
+   */
+  async #open(request, timeoutMs) {
+    const response = await this.#openWithClaim(request, timeoutMs), claim = response[this.#method.toLowerCase()];
+    this.#session = response.session;
+    if (claim) this.#request = { ...request(), session: this.#session, sequence: ++this.#sequence };
+    else if (response.claimError?.code === "HELD") throw this.#notGranted(httpError(response.claimError));
+    // Otherwise the claim is sent by itself with the same sequence number, and gets its result or its cached error.
+    this.#deadline = this.#sentAt + this.#ttlMs * safe; // an earlier attempt may have opened it
+    if (now() - this.#sentAt > this.#ttlMs / 3) {
       const unconfirmed = (this.#deadline = now() + this.#ttlMs); // until a keep-alive tells
       while (this.#deadline === unconfirmed && !this.#over()) {
         await this.#client.gates.requests.run(() => this.#client.sessions.renew([this], false), this.#closing.signal);
@@ -1256,6 +1315,49 @@ export class Claim {
     }
     this.check();
     this.#client.sessions.add(this);
+    return claim?.token ? claim : undefined;
+  }
+
+  /**
+   * Returns the response to OpenSession. Old nodes reject a claim in that request, and so do all nodes if the clocks differ.
+   * @param {() => object} request Returns the claim. @param {number} timeoutMs
+   */
+  async #openWithClaim(request, timeoutMs) {
+    const nonceBase64 = randomBytes(16).toString("base64"); // with it a repeated request opens one session
+    const body = { nonceBase64, ttlMs: Math.round(this.#ttlMs), labels: labels() };
+    if (now() < this.#client.separateUntil) return this.#sendOpen(() => body, timeoutMs);
+    try {
+      return await this.#sendOpen(() => ({ ...(this.#opening ??= { ...body, createdUnixMs: Date.now() }), [this.#method.toLowerCase()]: request() }), timeoutMs);
+    } catch (e) {
+      this.#closing.signal.throwIfAborted();
+      this.#opening = undefined;
+      if (!hasCode(e, ["NOT_ENABLED", "INVALID_ARGUMENT", "SESSION_NOT_FOUND"])) throw e;
+    }
+    const response = await this.#sendOpen(() => body, timeoutMs);
+    this.#client.separateUntil = now() + separateClaimsMs;
+    return response;
+  }
+
+  /** @param {() => object} body @param {number} timeoutMs */
+  async #sendOpen(body, timeoutMs) {
+    const timedBody = () => {
+      this.#sentAt ||= now();
+      return body();
+    };
+    const send = () => this.#client.find("OpenSession", timedBody, timeoutMs, this.#closing.signal), closing = [...closingSessions];
+    try {
+      return await send();
+    } catch (e) {
+      if (!hasCode(e, ["LIMIT_REACHED"]) || !closing.length) throw e;
+    }
+    await Promise.all(closing); // their sessions may be what fills the quota
+    return send();
+  }
+
+  /** @param {Record<string, any>} details */
+  #notGranted(details) {
+    const labels = Object.entries(details.holder_labels ?? {}).map(([k, v]) => `${k}=${v}`);
+    return new NotGranted(details.code, [`${this.name}: ${details.message}`, ...(labels.length ? [labels.join(" ")] : [])].join(", "), details);
   }
 
   /**
@@ -1265,20 +1367,17 @@ export class Claim {
    */
   async #claim(what, until, waitMs) {
     const { signal } = this.#closing, { requests, waiters } = this.#client.gates;
-    const send = () => {
-      const wait = waitMs ? { waitMs: Math.min(Math.max(1, Math.ceil(until - now())), yearMs) } : { try: waitMs === 0 };
-      return this.#send((this.#request ??= { ...what, ...wait, session: this.#session, sequence: ++this.#sequence, labels: withDefaults(what.labels, labels()) }));
-    };
+    const send = () => this.#send((this.#request ??= { ...claimRequest(what, until, waitMs), session: this.#session, sequence: ++this.#sequence }));
     let granted;
-    if (waitMs !== 0 && waiters.full()) { // a free lock needs no long poll
+    if (waitMs !== 0 && waiters.full() && !this.#request) { // a free lock needs no long poll
       granted = await this.#claim(what, until, 0).catch((e) => {
         if (!(e instanceof NotGranted)) throw e;
       });
     }
-    while (!granted) {
+    for (let first = true; !granted; first = false) {
       const leftMs = waitMs === 0 ? 0 : waitMs ? until - now() : Infinity;
       if (leftMs <= 0) granted = await requests.run(send, signal); // the node answers at once
-      else if (await waiters.enter("", signal, leftMs, !this.#request)) granted = await send().finally(() => waiters.leave());
+      else if (await waiters.enter("", signal, leftMs, first)) granted = await send().finally(() => waiters.leave());
     }
     return granted;
   }
@@ -1295,11 +1394,9 @@ export class Claim {
       return await client.poll(this.#method, request, Math.max(timeoutMs, 250 + 2 * client.latencyMs), this.#ear);
     } catch (/** @type {any} */ e) {
       const upgrading = e.details?.code === "NOT_ENABLED" && now() < (this.#upgradeDeadline ||= now() + upgradeTimeoutMs);
-      if (mayRepeat(e) || upgrading) return pause(pauseMs, signal);
+      if (mayRepeat(e) || upgrading) return pause(client.backoffMs(e), signal);
       if (["HELD", "WAIT_TIMED_OUT", "DEADLOCK"].includes(e.code)) this.#request = undefined;
-      if (!["HELD", "WAIT_TIMED_OUT"].includes(e.code)) throw e;
-      const labels = Object.entries(e.details.holder_labels ?? {}).map(([k, v]) => `${k}=${v}`);
-      throw new NotGranted(e.code, [`${this.name}: ${e.details.message}`, ...(labels.length ? [labels.join(" ")] : [])].join(", "), e.details);
+      throw ["HELD", "WAIT_TIMED_OUT"].includes(e.code) ? this.#notGranted(e.details) : e;
     }
   }
 
@@ -1388,7 +1485,7 @@ export class Claim {
     const path = `${pathOf(this.#kind, this.name)}?after=`;
     for (;;) {
       const shown = await this.#client.poll(path + this.#revision, undefined, listenMs, this.#ear).catch((e) => {
-        if (mayRepeat(e)) return pause(5 * pauseMs, signal, true);
+        if (mayRepeat(e)) return pause(Math.random() * relistenMs, signal, true);
         if (!["LOCK_NOT_FOUND", "NOT_FOUND"].includes(e.code)) throw e;
         return { lock: {} };
       });
@@ -1421,7 +1518,7 @@ export class Claim {
   }
 
   /**
-   * Releases the claim. If it was lost, this reports that the holder's work has stopped, which ends the lock delay.
+   * Releases the claim, and reports whether that succeeded. If it was lost, this says that the holder's work has stopped, which ends the lock delay.
    * @param {boolean} lost @param {number} until
    */
   async #sendRelease(lost, until) {
@@ -1430,8 +1527,9 @@ export class Claim {
       return this.#client.call(this.#kind === "locks" ? "Release" : "Resign", body, until);
     };
     // After other errors, the end of the session ends the claim, and the lock delay runs its full length.
-    lost ||= await send(this.name).then(() => false, (e) => e.code === "NOT_HOLDER");
-    for (const name of lost ? this.names : []) await send(name, { ended: true }).catch(() => {});
+    const code = lost ? "NOT_HOLDER" : await send(this.name).then(() => "", (e) => e.code);
+    for (const name of code === "NOT_HOLDER" ? this.names : []) await send(name, { ended: true }).catch(() => {});
+    return code === "";
   }
 
   /**
@@ -1439,16 +1537,24 @@ export class Claim {
    * @param {boolean} [withdraw] The caller never held the lock. If it was granted meanwhile, the next holder gets its predecessor's value.
    */
   #close(withdraw) {
-    const client = this.#client, session = this.#session, began = now(), lost = this.signal.aborted;
+    const client = this.#client, began = now(), lost = this.signal.aborted;
+    let session = this.#session, claimSequence = this.#request?.sequence;
     const close = async () => {
+      if (!session && this.#opening) { // the aborted request may have acquired the lock, as sequence number 1
+        ({ session } = await client.call("OpenSession", this.#opening, now() + client.timeoutMs()).catch(() => ({})));
+        claimSequence = 1;
+      }
+      if (!session) return;
       const until = Math.min(Math.max(this.#deadline, withdraw ? now() + firstMs : 0), Math.max(began, client.served) + leastMs);
       // Errors do not matter: the session is over, or will be.
-      const claimSequence = withdraw && this.#request?.sequence;
-      if (claimSequence) await client.call("CancelClaim", { session, sequence: claimSequence + 1, claimSequence }, until).catch(() => {});
-      else if (this.needsRelease) await this.#sendRelease(lost, until);
-      await client.call("CloseSession", { session }, until).catch(() => {});
+      let empty = this.#transferring || !claimSequence;
+      if (withdraw && claimSequence) await client.call("CancelClaim", { session, sequence: claimSequence + 1, claimSequence }, until).catch(() => {});
+      else if (this.needsRelease) empty = await this.#sendRelease(lost, until);
+      const closed = client.call("CloseSession", { session }, until).catch(() => {}).finally(() => closingSessions.delete(closed));
+      if (empty && !this.#hasTemporaryKeys && closingSessions.size < maxRequests) closingSessions.add(closed);
+      else await closed;
     };
-    this.#closed ??= session ? client.gates.releases.run(close) : Promise.resolve(); // close runs after the listeners of the signal
+    this.#closed ??= session || this.#opening ? client.gates.releases.run(close) : Promise.resolve(); // close runs after the listeners of the signal
     this.#end("NOT_HOLDER", "it was released");
     return this.#closed;
   }

@@ -45,7 +45,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone, tzinfo
 from types import FrameType, TracebackType
-from typing import Any, AsyncIterator, Awaitable, Callable, Coroutine, Dict, Generic, Hashable, Iterable, Iterator, List, Mapping, Optional, Tuple, Type, TypeVar, Union
+from typing import Any, AsyncIterator, Awaitable, Callable, Coroutine, Dict, Generic, Hashable, Iterable, Iterator, List, Mapping, Optional, Set, Tuple, Type, TypeVar, Union
 from urllib.parse import quote
 
 __all__ = [
@@ -54,7 +54,10 @@ __all__ = [
 ]
 
 _SAFE = 0.9  # of the TTL: the part in which the holder may rely on its session
-_PAUSE = 0.1  # seconds between attempts
+_PAUSE = 0.1  # seconds between attempts at most, at the start of an outage
+_MAX_PAUSE = 0.5  # the same, in a long outage
+_MAX_RETRY_AFTER = 1.0  # seconds by which an overloaded node can extend a pause
+_RELISTEN = 1.0  # seconds over which holders spread their new long polls after a node has failed
 _REPEAT = {"UNKNOWN_OUTCOME", "NO_LEADER", "OVERLOADED", "UNAVAILABLE"}
 _RENEWED = {*_REPEAT, "UNAUTHENTICATED"}  # of a session: it outlives an access token that is renewed
 _OPENING = 30.0  # seconds for a cluster without a leader, unless the caller waits for less
@@ -67,7 +70,7 @@ _PROBE = 3.0  # seconds between the linearizable reads by which holders, waiters
 _PROBE_TIMEOUT = 4.0  # seconds for such a read at most, so that two nodes that hang delay a change by less than 10 s
 
 # Each request in progress takes a connection and a thread. Requests beyond these limits of a client wait in a queue.
-_MAX_REQUESTS = 32  # that a node answers at once; also the limit for releases, and for idle connections
+_MAX_REQUESTS = 32  # that a node answers at once; also the limit for releases, background closes and idle connections
 _MAX_POLLS = 256  # long polls of waiters; also the limit for those of holders and watches, of which the rest only probe
 _MAX_WAITERS = _MAX_POLLS * 3 // 4  # in the cluster's queues; further waiters queue in the client ...
 _MIN_WAITERS = 4  # ... if this many of the client's waiters for the same lock are ahead of them
@@ -78,10 +81,12 @@ _MAX_COMPARES = 128  # in one transaction, as the cluster allows
 _MAX_UNDER = 64  # tokens in one request, as the cluster allows
 _MAX_LABELS, _MAX_LABEL_BYTES = 16, 1024  # in one request, as the cluster allows
 _UPGRADE_TIMEOUT = 1.0  # seconds that a new cluster may take to enable its newest features
+_SEPARATE_CLAIMS = 60.0  # seconds for which sessions open without their claims, after a node has rejected the combination
 _MAX_MISSED = 1000  # values that a watch reads from the history at a time
 _SLOW_CALLER = 1.0  # seconds; a caller that takes longer for the values of a key is given the newest one next
 
 _log = logging.getLogger("conch")
+_random = random.SystemRandom()  # forked or seeded programs must not draw the same pauses
 
 
 class ConchError(Exception):
@@ -142,6 +147,7 @@ def _in_cell(path: str, cell: str) -> str:
 _T = TypeVar("_T")
 _C = TypeVar("_C", bound="_Claim")
 _OnConnection = Optional[Callable[[bool], object]]
+_Body = Union[Mapping[str, Any], Callable[[], Mapping[str, Any]], None]  # a function is called for each attempt
 
 
 @dataclass(frozen=True)
@@ -271,6 +277,8 @@ class Client(_ClaimFactory["Claim"]):
         self._latency = 0.0  # seconds that recent responses took, with more weight on slow ones
         self._heard = self._served = -math.inf  # when a node last responded, and when one last decided a request
         self._gave_up = -math.inf  # when a request last failed because no node decided it in time
+        self._failing_since = math.inf  # when the first request failed after the last decided one
+        self._separate_until = -math.inf  # until when sessions open without their claims
         self._token, self._tls = token, tls  # None: as the environment says
         self._insecure = insecure or os.environ.get("CONCH_INSECURE", "").strip().lower() in ("true", "t", "yes", "y", "on", "1")
         if not self._secured() and "https://" in text.lower():
@@ -354,7 +362,7 @@ class Client(_ClaimFactory["Claim"]):
         await self._runtime.requests.run(lambda: self._find("ResizeSemaphore", body, began, _OPENING), blocking)
 
     def _find(
-        self, method: str, body: Optional[Mapping[str, Any]], began: float, patience: float, stop: Optional[threading.Event] = None
+        self, method: str, body: _Body, began: float, patience: float, stop: Optional[threading.Event] = None
     ) -> Dict[str, Any]:
         """Call without knowing whether any node answers: the next one is asked soon, and silence is an error after 5 s.
 
@@ -366,7 +374,7 @@ class Client(_ClaimFactory["Claim"]):
             sent = _now()
             timeout = max(0.05, min(patience / 3, self._timeout(tries), max(start, self._heard) + _LEAST - sent))
             try:
-                return self._once(method, body, timeout)
+                return self._once(method, body() if callable(body) else body, timeout)
             except ConchError as e:
                 if e.code not in _REPEAT or stop and stop.is_set():
                     raise
@@ -375,13 +383,14 @@ class Client(_ClaimFactory["Claim"]):
                 else:
                     silent[e.message.split(" ")[0]] = e.message
                 start += max(0.0, _now() - sent - timeout)  # time in which the process was stalled is no silence of the nodes
-                if _now() + _PAUSE >= min(start + patience, max(start, self._heard) + _LEAST):
+                left = min(start + patience, max(start, self._heard) + _LEAST) - _PAUSE - _now()
+                if left <= 0:
                     self._gave_up = _now()
                     if silent:
                         raise ConchError("UNAVAILABLE", f"{'; '.join(silent.values())}; the nodes are named in CONCH_ENDPOINTS") from e
                     raise
+                time.sleep(min(self._backoff(e), left))
             tries += 1
-            time.sleep(_PAUSE)
 
     def _call(self, method: str, body: Mapping[str, Any], until: float, stop: Optional[threading.Event] = None) -> Dict[str, Any]:
         """Repeat a request unchanged until a node has decided it, the time is over, or stop is set."""
@@ -390,10 +399,20 @@ class Client(_ClaimFactory["Claim"]):
             try:
                 return self._once(method, body, max(0.05, min(self._timeout(tries), until - _now())))
             except ConchError as e:
-                if e.code not in _REPEAT or _now() + _PAUSE >= until or stop and stop.is_set():
+                left = until - _PAUSE - _now()
+                if e.code not in _REPEAT or left <= 0 or stop and stop.is_set():
                     raise
+                time.sleep(min(self._backoff(e), left))
             tries += 1
-            time.sleep(_PAUSE)
+
+    def _backoff(self, error: ConchError) -> float:
+        """Return the seconds to pause after a failed attempt. Clients that fail at the same moment retry at different ones.
+
+        The limit grows to a quarter of the outage so far. A killed node is left quickly, and slow nodes get fewer attempts.
+        """
+        limit = min(max(_PAUSE, (_now() - self._failing_since) / 4), _MAX_PAUSE)
+        requested = int(error.details.get("retry_after_ms", 0)) / 1000 if error.code == "OVERLOADED" else 0
+        return min(requested, _MAX_RETRY_AFTER) + _random.uniform(0, limit)
 
     def _timeout(self, tries: int = 0) -> float:
         """Return the seconds to wait for a response after so many failed attempts. They double once all nodes were tried."""
@@ -429,12 +448,13 @@ class Client(_ClaimFactory["Claim"]):
             raise
 
     def _record_response(self, sent: float) -> None:
-        self._served = _now()
+        self._served, self._failing_since = _now(), math.inf
         self._latency = max(self._served - sent, self._latency / 2)
 
     def _avoid(self, endpoint: str) -> None:
         """Send the next requests to another node. Idle connections may be as dead as the one that failed, so close them."""
         _failed[endpoint] = _now()
+        self._failing_since = min(self._failing_since, _now())
         _close_all(self._idle, self._idle_polls)
 
     def _best(self) -> str:
@@ -536,6 +556,25 @@ _failed: Dict[str, float] = {}  # when the last request failed
 _addresses: Dict[str, List[Any]] = {}  # where the node is, so that a name server that is away harms nothing
 _lookups: Dict[str, threading.Thread] = {}  # a thread each, since nothing else ends one that gets no answer
 
+_closing: Set[threading.Thread] = set()  # threads that close empty sessions
+
+
+def _close_in_background(close: Callable[[], None]) -> None:
+    """Close an empty session in a thread that the interpreter waits for at its exit. Without such a thread, the caller waits."""
+    _closing.difference_update([thread for thread in list(_closing) if not thread.is_alive()])
+    if len(_closing) < _MAX_REQUESTS:
+        thread = threading.Thread(target=close, name="conch closes a session", daemon=False)
+        with contextlib.suppress(RuntimeError):  # the process may start no more threads
+            thread.start()
+            _closing.add(thread)
+            return
+    close()
+
+
+def _jitter(seconds: float) -> float:
+    """Return a random pause between half of the given time and all of it."""
+    return _random.uniform(seconds / 2, seconds)
+
 
 def _close_all(*pools: List[Tuple[str, http.client.HTTPConnection]]) -> None:
     for idle in pools:
@@ -610,6 +649,17 @@ def _claim_fields(name: str, labels: Optional[Mapping[str, str]], lock_delay: fl
 def _lossy_value(message: Mapping[str, Any]) -> str:
     """Return the value of a holder or candidate, with invalid UTF-8 replaced."""
     return message.get("value") or base64.b64decode(message.get("valueBase64", "")).decode(errors="replace")
+
+
+def _http_error(error: Mapping[str, Any]) -> Dict[str, Any]:
+    """Convert the error HELD from its form within a response to the form of an HTTP error."""
+    details = {field: error[field] for field in ("code", "message", "definite") if field in error}
+    details.update({field: int(error[field]) for field in ("holder", "token", "position", "revision") if field in error})
+    if "sinceUnixMs" in error:
+        details["since"] = _format_time(int(error["sinceUnixMs"]))
+    if "holderLabels" in error:
+        details["holder_labels"] = error["holderLabels"]
+    return details
 
 
 def _path(kind: str, name: str) -> str:
@@ -864,7 +914,7 @@ class _Runtime:
             if e.code not in _RENEWED:
                 for hold in holds:
                     hold.end(e.code, e.message)
-            time.sleep(min(1.0, ttl / 20))
+            time.sleep(_jitter(min(1.0, ttl / 20)))
             return False
         alive = {a["session"] for a in answer.get("alive", [])}
         for hold in holds:
@@ -921,11 +971,11 @@ class _Runtime:
                 due, tries = began + _PROBE, 0
             except ConchError as e:
                 if e.code == "OVERLOADED":  # begin the next round elsewhere, so that every holder gets its turn
-                    due, tries, first = _now() + _PROBE, 0, random.SystemRandom().randrange(len(holds))
+                    due, tries, first = _now() + _PROBE, 0, _random.randrange(len(holds))
                     continue
                 batches = batches and e.code in _RENEWED  # a batch needs permission to observe both locks and elections
                 tries += 1
-                due = _now() + _PAUSE * min(tries, 5)
+                due = _now() + _jitter(min(_PAUSE * tries, _MAX_PAUSE))
 
     def _verify(self, client: Client, holds: List[_Hold], timeout: float, batches: bool) -> None:
         """End the holds that the cluster has ended. One transaction checks many, and bisection finds the lost ones."""
@@ -991,7 +1041,7 @@ class _Watch:
         except ConchError as e:
             if e.code not in _RENEWED:
                 raise
-            self._ear.closed.wait(_PAUSE)
+            self._ear.closed.wait(self._client._backoff(e))
             return False
 
     async def _reconnect(self, blocking: bool) -> None:
@@ -1008,7 +1058,7 @@ class _Watch:
             if connected and self._on_connection and _now() - began >= _PROBE:
                 connected = False
                 self._on_connection(False)
-            await _wait_for(Future(), _PAUSE * min(tries + 1, 5), blocking)
+            await _wait_for(Future(), _jitter(min(_PAUSE * (tries + 1), _MAX_PAUSE)), blocking)
         if not connected and self._on_connection:
             self._on_connection(True)
 
@@ -1548,6 +1598,8 @@ class _Hold:
         self._revision = ""  # up to which the claim is known to be held
         self._method = "Acquire" if kind == "locks" else "Campaign"
         self._request: Optional[Dict[str, Any]] = None  # also tells what became of the claim; None: unsent or refused
+        self._opening: Optional[Dict[str, Any]] = None  # finds the session while an OpenSession with the claim has no response
+        self._has_temporary_keys = False
         self._writing = threading.Lock()  # held while the session is opened or writes
         self._sequences = itertools.count(1)  # of the requests that change something
         self._sent_at = 0.0  # when the claim was last sent
@@ -1572,9 +1624,10 @@ class _Hold:
         queue = (self.kind, repr(fields.get("items", self.name)), rank, *under, *enclosing, blocking)  # its waiters are granted in order
         admitted = wait != 0 and await runtime.admission.enter(queue, wait, blocking)  # after a timeout, the cell has the last word
         try:
-            await runtime.requests.run(functools.partial(self._open, _now(), wait), blocking)
+            nested = {**fields, "under": under + enclosing} if under or enclosing else fields
+            granted = await runtime.requests.run(functools.partial(self._open, nested, began, wait, _now()), blocking)
             try:
-                granted = await self._claim({**fields, "under": under + enclosing} if under or enclosing else fields, began, wait, blocking)
+                granted = granted or await self._claim(nested, began, wait, blocking)
             except ConchError as e:
                 # A caller with a timeout expects that instead of DEADLOCK, and an old node does not know under.
                 if not enclosing or not (e.code == "DEADLOCK" and wait is not None or e.code == "NOT_ENABLED" and not self._request):
@@ -1617,47 +1670,96 @@ class _Hold:
             deadline = max(deadline, sent + int(response.get("atMostMs", 0)) / 1000)
         self.max_hold_deadline = deadline
 
-    def _open(self, queued: float, wait: Optional[float]) -> None:
+    def _open(self, fields: Mapping[str, Any], began: float, wait: Optional[float], queued: float) -> Optional[Dict[str, Any]]:
+        """Open the session, and send the claim along. Return the grant, or None if the claim is queued or has not been made."""
         with self._writing:
             self._check()
-            began = _now()
-            nonce = base64.b64encode(os.urandom(16)).decode()  # with it a repeated request opens one session
-            body = {"nonceBase64": nonce, "ttlMs": round(self.ttl * 1000), "labels": _labels()}
-            patience = _OPENING if wait is None else min(_OPENING, max(_LEAST, wait))
-            self.session = self.client._find("OpenSession", body, queued, patience, self._closed)["session"]
-        if _now() - began <= self.ttl / 3:
-            self.deadline = began + self.ttl * _SAFE  # an earlier attempt may have opened it
+            sent = self._sent_at = _now()
+            timeout = _OPENING if wait is None else min(_OPENING, max(_LEAST, wait))
+            response = self._open_with_claim(lambda: self._claim_request(fields, began, wait), functools.partial(self._send_open, queued, timeout))
+            self.session = response["session"]
+            claim: Dict[str, Any] = response.get(self._method.lower(), {})
+            rejection = response.get("claimError", {})
+            if claim:
+                self._request = {**self._claim_request(fields, began, wait), "session": self.session, "sequence": next(self._sequences)}
+            elif rejection.get("code") == "HELD":
+                raise self._not_granted(_http_error(rejection))
+            # Otherwise the claim is sent by itself with the same sequence number, and gets its result or its cached error.
+        if _now() - sent <= self.ttl / 3:
+            self.deadline = sent + self.ttl * _SAFE  # an earlier attempt may have opened it
         else:
             self.deadline = unconfirmed = _now() + self.ttl  # until a keep-alive tells
             while self.deadline == unconfirmed:
                 self._check()
                 self._runtime.renew(self.client, [self])
         self._runtime.add(self)
+        return claim if "token" in claim else None
+
+    def _open_with_claim(self, claim: Callable[[], Mapping[str, Any]], send: Callable[[_Body], Dict[str, Any]]) -> Dict[str, Any]:
+        """Return the response to OpenSession. Old nodes reject a claim in that request, and so do all nodes if the clocks differ."""
+        nonce = base64.b64encode(os.urandom(16)).decode()  # with it a repeated request opens one session
+        body = {"nonceBase64": nonce, "ttlMs": round(self.ttl * 1000), "labels": _labels()}
+        if _now() < self.client._separate_until:
+            return send(body)
+        dated = self._opening = {**body, "createdUnixMs": _wall_clock()}
+        try:
+            return send(lambda: {**dated, self._method.lower(): claim()})
+        except ConchError as e:
+            if not self._closed.is_set():
+                self._opening = None
+            if self._opening or e.code not in ("NOT_ENABLED", "INVALID_ARGUMENT", "SESSION_NOT_FOUND"):
+                raise
+        response = send(body)
+        self.client._separate_until = _now() + _SEPARATE_CLAIMS
+        return response
+
+    def _send_open(self, queued: float, timeout: float, body: _Body) -> Dict[str, Any]:
+        closing = [thread for thread in list(_closing) if thread.is_alive()]
+        try:
+            return self.client._find("OpenSession", body, queued, timeout, self._closed)
+        except ConchError as e:
+            if e.code != "LIMIT_REACHED" or not closing:
+                raise
+        for thread in closing:  # their sessions may be what fills the quota
+            thread.join()
+        return self.client._find("OpenSession", body, _now(), timeout, self._closed)
+
+    @staticmethod
+    def _claim_request(fields: Mapping[str, Any], began: float, wait: Optional[float]) -> Dict[str, Any]:
+        """Return the claim without its session, and with the part of the wait that is left."""
+        request = {**fields, "labels": _with_defaults(fields.get("labels", {}), _labels())}
+        if wait is not None:
+            request.update({"waitMs": max(1, math.ceil((began + wait - _now()) * 1000))} if wait else {"try": True})
+        return request
+
+    def _not_granted(self, details: Mapping[str, Any]) -> NotGranted:
+        labels = " ".join(f"{k}={v}" for k, v in sorted(details.get("holder_labels", {}).items()))
+        return NotGranted(details["code"], f"{self.name}: {details['message']}" + (labels and f", {labels}"), details)
 
     async def _claim(self, fields: Mapping[str, Any], began: float, wait: Optional[float], blocking: bool) -> Dict[str, Any]:
         """Send the claim until it is decided, and return the grant."""
         requests, waiters = self._runtime.requests, self._runtime.waiters
-        if wait != 0 and not waiters.free:  # a free lock needs no long poll
+        if wait != 0 and not waiters.free and not self._request:  # a free lock needs no long poll
             with contextlib.suppress(NotGranted):
                 return await self._claim(fields, began, 0, blocking)
         send = functools.partial(self._send, fields, began, wait)
+        first = True
         while True:
             left = None if wait is None else began + wait - _now()
             if left is not None and left <= 0:  # the node answers at once
                 granted = await requests.run(send, blocking)
             else:
-                granted = await waiters.run_within(send, left, not self._request, blocking)
+                granted = await waiters.run_within(send, left, first, blocking)
             if granted:
                 return granted
+            first = False
 
     def _send(self, fields: Mapping[str, Any], began: float, wait: Optional[float]) -> Optional[Dict[str, Any]]:
         """Send the claim once. None: it is not decided, and keeps its place."""
         with self._writing:
             self._check()
             if not self._request:
-                self._request = {**fields, "session": self.session, "sequence": next(self._sequences), "labels": _with_defaults(fields.get("labels", {}), _labels())}
-                if wait is not None:
-                    self._request.update({"waitMs": max(1, math.ceil((began + wait - _now()) * 1000))} if wait else {"try": True})
+                self._request = {**self._claim_request(fields, began, wait), "session": self.session, "sequence": next(self._sequences)}
             request, self._sent_at = self._request, _now()
         try:
             if wait == 0:
@@ -1669,13 +1771,12 @@ class _Hold:
             if e.details.get("code") == "NOT_ENABLED":  # the node knows the feature, so the cluster may be about to enable it
                 self._upgrade_deadline = self._upgrade_deadline or _now() + _UPGRADE_TIMEOUT
             if e.code in _REPEAT or e.code == "NOT_ENABLED" and _now() < self._upgrade_deadline:
-                self._closed.wait(_PAUSE)
+                self._closed.wait(self.client._backoff(e))
                 return None
             if e.code in ("HELD", "WAIT_TIMED_OUT", "DEADLOCK") or e.code == "NOT_ENABLED" and not self._upgrade_deadline:
                 self._request = None
             if e.code in ("HELD", "WAIT_TIMED_OUT"):
-                labels = " ".join(f"{k}={v}" for k, v in sorted(e.details.get("holder_labels", {}).items()))
-                raise NotGranted(e.code, f"{self.name}: {e.message}" + (labels and f", {labels}"), e.details) from None
+                raise self._not_granted(e.details) from None
             raise
 
     def compare(self) -> Dict[str, Any]:
@@ -1683,6 +1784,7 @@ class _Hold:
         return {"target": "HELD_LOCK", "key": self.name, "number": self.token}
 
     def put(self, key: str, value: str, temporary: bool) -> None:
+        self._has_temporary_keys = self._has_temporary_keys or temporary
         self._write_key(key, {"put": {"key": key, "value": value, "session": self.session if temporary else 0}})
 
     def put_if_unchanged(self, key: str, value: str, revision: int) -> int:
@@ -1729,21 +1831,23 @@ class _Hold:
                 self._check()
                 raise
 
-    def _release(self, lost: bool, until: float) -> None:
-        """Release the claim. If it was lost, report that the holder's work has stopped, which ends the lock delay."""
+    def _release(self, lost: bool, until: float) -> bool:
+        """Report whether the claim was released. If it was lost, say that the holder's work has stopped, which ends the lock delay."""
         def send(name: str, **fields: bool) -> None:
             body = {"session": self.session, "sequence": next(self._sequences), "name": name, "token": self.token, **fields}
             self.client._call("Release" if self.kind == "locks" else "Resign", body, until)
 
         if not lost:
             try:
-                return send(self.name)
+                send(self.name)
+                return True
             except ConchError as e:
                 if e.code != "NOT_HOLDER":
-                    return  # the end of the session ends the claim, too
+                    return False  # the end of the session ends the claim, too
         for name in self.names:
             with contextlib.suppress(ConchError):  # the lock delay then runs its full length
                 send(name, ended=True)
+        return False
 
     def close(self, began: float, withdraw: bool, lost: bool) -> None:
         """End the session, and the claim with it. If no node answers, its TTL ends it.
@@ -1751,17 +1855,28 @@ class _Hold:
         withdraw: the caller never held the lock. If it was granted meanwhile, the next holder gets its predecessor's value.
         """
         with self._writing if withdraw else contextlib.nullcontext():
-            session, request = self.session, self._request
+            session, claim = self.session, self._request["sequence"] if self._request else 0
+        if not session and self._opening:  # the interrupted request may have acquired the lock, as sequence number 1
+            with contextlib.suppress(ConchError):
+                session, claim = self.client._call("OpenSession", self._opening, _now() + self.client._timeout())["session"], next(self._sequences)
         if not session:
             return
         until = min(max(self.deadline, _now() + _FIRST) if withdraw else self.deadline, max(began, self.client._served) + _LEAST)
-        if withdraw and request:
+        empty = self._transferring or not claim
+        if withdraw and claim:
             with contextlib.suppress(ConchError):  # the end of the session ends the claim, too
-                self.client._call("CancelClaim", {"session": session, "sequence": next(self._sequences), "claimSequence": request["sequence"]}, until)
+                self.client._call("CancelClaim", {"session": session, "sequence": next(self._sequences), "claimSequence": claim}, until)
         elif self.needs_release:
-            self._release(lost, until)
-        with contextlib.suppress(ConchError):  # it is over, or will be
-            self.client._call("CloseSession", {"session": session}, until)
+            empty = self._release(lost, until)
+
+        def close() -> None:
+            with contextlib.suppress(ConchError):  # it is over, or will be
+                self.client._call("CloseSession", {"session": session}, until)
+
+        if empty and not self._has_temporary_keys:
+            _close_in_background(close)
+        else:
+            close()
 
     def _check(self) -> None:
         over = self.over()
@@ -1814,7 +1929,7 @@ class _Hold:
                 shown = self.client._poll(path + self._revision, None, _LISTEN, self._ear)
             except ConchError as e:
                 if e.code in _REPEAT:
-                    self._closed.wait(_PAUSE * 5)
+                    self._closed.wait(_random.uniform(0, _RELISTEN))
                     continue
                 if e.code not in ("LOCK_NOT_FOUND", "NOT_FOUND"):
                     return

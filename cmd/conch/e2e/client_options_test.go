@@ -40,6 +40,8 @@ with conch.lock("python/outer", and_=["python/other"], lock_delay=600, at_most=6
     raises("NOT_ENABLED", lambda: outer.set_value("value"))
     raises("NOT_ENABLED", lambda: conch.resize("python/inner", 3))
 assert free("python/outer")
+with conch.elect("python/primary", "value", lock_delay=600) as leader:
+    assert leader.term == 1
 raises("NOT_ENABLED", conch.lock("python/outer", or_=["python/other"]).acquire)
 assert [conch.once("python/job", lambda *_: None, every=366 * 86400).ran for _ in range(2)] == [True, False]
 `
@@ -50,6 +52,7 @@ await conch.lock("node/outer", { and: ["node/other"], lockDelayMs: 600_000, atMo
   await assert.rejects(conch.resize("node/inner", 3), { code: "NOT_ENABLED" });
 });
 await conch.lock("node/outer", { waitMs: 0 }, () => {});
+assert.equal(await conch.elect("node/primary", { value: "value", lockDelayMs: 600_000 }, (leader) => leader.term), 1);
 await assert.rejects(conch.lock("node/outer", { or: ["node/other"] }), { code: "NOT_ENABLED" });
 for (const ran of [true, false]) assert.equal((await conch.once("node/job", { everyMs: 366 * 86_400_000 }, () => {})).ran, ran);
 `
@@ -70,7 +73,8 @@ with conch.lock("python", labels=labels) as lock:
 # A node that ignores a hold limit grants no lock.
 client = conch.Client()
 ask = client._ask
-client._ask = lambda endpoint, method, body, *rest: ask(endpoint, method, body and {k: v for k, v in body.items() if k != "atMostMs"}, *rest)
+without_limit = lambda body: {k: without_limit(v) if k == "acquire" else v for k, v in body.items() if k != "atMostMs"}
+client._ask = lambda endpoint, method, body, *rest: ask(endpoint, method, body and without_limit(body), *rest)
 raises("NOT_ENABLED", client.lock("python", at_most=60).acquire)
 assert free("python")
 
@@ -124,8 +128,11 @@ await conch.lock("node", { labels }, async (lock) => {
   await assert.rejects(lock.transfer("1"), { code: "INVALID_ARGUMENT" });
 });
 
-const client = new conch.Client(), poll = client.poll.bind(client);
-client.poll = (method, { atMostMs, ...body }, ...rest) => poll(method, body, ...rest);
+const client = new conch.Client(), withoutLimit = ({ atMostMs, acquire, ...body }) => ({ ...body, acquire: acquire && withoutLimit(acquire) });
+for (const name of ["attempt", "poll"]) {
+  const send = client[name].bind(client);
+  client[name] = (method, body, ...rest) => send(method, body && withoutLimit(body), ...rest);
+}
 await assert.rejects(client.lock("node", { atMostMs: 60_000 }), { code: "NOT_ENABLED" });
 await conch.lock("node", { waitMs: 0 }, () => {});
 

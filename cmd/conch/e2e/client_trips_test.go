@@ -1,0 +1,331 @@
+//go:build unix
+
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"path"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// requestLog is an HTTP proxy in front of a node. It records the RPCs of a client, and injects faults.
+//
+// A script calls GET /step/FAULT to select the fault for its next step. The response lists the RPCs of the previous step, with
+// the word "connect" before each RPC of the first step that needed a new connection.
+type requestLog struct {
+	node http.Handler
+
+	mu          sync.Mutex
+	fault       string
+	stepEnded   chan struct{}
+	entries     []string
+	connections map[string]bool // by remote address
+	probed      bool            // a periodic check may have occupied the idle connection, so further connections do not count
+}
+
+var createdField = regexp.MustCompile(`"createdUnixMs": ?\d+`)
+
+func (l *requestLog) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if fault, ok := strings.CutPrefix(r.URL.Path, "/step/"); ok {
+		_, _ = io.WriteString(w, l.startStep(fault)) // The script fails if it gets no response.
+		return
+	}
+	if r.Method == http.MethodGet {
+		l.node.ServeHTTP(w, r)
+		return
+	}
+	body, _ := io.ReadAll(r.Body) // The node rejects an incomplete body.
+	method := path.Base(r.URL.Path)
+	fault, stepEnded := l.record(method, r.RemoteAddr)
+	if fault == "wrong-clock" {
+		body = createdField.ReplaceAll(body, []byte(`"createdUnixMs":1`))
+	}
+	r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+	switch {
+	case fault == "old-node" && createdField.Match(body):
+		http.Error(w, `{"code":"INVALID_ARGUMENT","message":"the body of the request: unknown field \"createdUnixMs\""}`, http.StatusBadRequest)
+	case fault == "slow-close" && method == "CloseSession":
+		<-stepEnded
+		l.node.ServeHTTP(w, r.WithContext(context.WithoutCancel(r.Context())))
+	case fault == "lost-response" && method == "OpenSession":
+		l.node.ServeHTTP(httptest.NewRecorder(), r)
+		http.Error(w, "the node is gone", http.StatusBadGateway)
+	case fault == "no-response" && method == "OpenSession":
+		l.node.ServeHTTP(httptest.NewRecorder(), r)
+		<-r.Context().Done()
+	default:
+		l.node.ServeHTTP(w, r)
+	}
+}
+
+// startStep ends the current step, and returns its RPCs.
+func (l *requestLog) startStep(fault string) string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	entries := strings.Join(l.entries, " ")
+	close(l.stepEnded)
+	l.fault, l.stepEnded, l.entries = fault, make(chan struct{}), nil
+	return entries
+}
+
+// record adds an RPC to the current step, and returns the fault for the RPC.
+func (l *requestLog) record(method, remote string) (fault string, stepEnded <-chan struct{}) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if method == "KeepAlive" || method == "ShowSession" {
+		l.probed = true
+		return "", nil
+	}
+	if !l.connections[remote] && !l.probed && l.fault == "connections" {
+		l.entries = append(l.entries, "connect")
+	}
+	l.connections[remote] = true
+	if fault = l.fault; fault == "lost-response" {
+		l.fault = ""
+	}
+	if fault != "slow-close" || method != "CloseSession" { // A background request would arrive in any step.
+		l.entries = append(l.entries, method)
+	}
+	return fault, l.stepEnded
+}
+
+// TestClientRoundTrips counts the requests and connections that the callers of the Python and Node clients wait for.
+func TestClientRoundTrips(t *testing.T) {
+	t.Parallel()
+	c := start(t)
+	operator := dial(t, c)
+	waitFor(t, "the newest feature level", func() bool {
+		status, err := operator.Status(t.Context())
+		return err == nil && status.Level >= 5
+	})
+	leader, err := c.Leader(t.Context())
+	must(t, err)
+	for client, command := range map[string][]string{
+		"python": {"python3", "-B", "-c", pythonPrelude + pythonRoundTrips},
+		"node":   {"node", "--input-type=module", "-e", nodePrelude + nodeRoundTrips},
+	} {
+		t.Run(client, func(t *testing.T) {
+			node := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: leader.Endpoint})
+			node.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
+			log := &requestLog{node: node, fault: "connections", stepEnded: make(chan struct{}), connections: map[string]bool{}}
+			proxy := httptest.NewServer(log)
+			defer proxy.Close()
+			defer log.startStep("")
+			run(t, filepath.Join(repository, "clients", client), append(scriptEnv(c), "PROXY="+proxy.Listener.Addr().String()), command...)
+		})
+	}
+}
+
+const pythonRoundTrips = `
+import http.client, signal
+
+def new_client():
+    client = conch.Client(os.environ["PROXY"])
+    client._timeout = lambda tries=0: 60  # a busy machine must not cause a second attempt
+    return client
+
+def step(want, fault=""):
+    proxy = http.client.HTTPConnection(os.environ["PROXY"])
+    proxy.request("GET", "/step/" + fault)
+    got = proxy.getresponse().read().decode()
+    assert want is None or got == want, got
+
+def session_count():
+    return len([s for s in conch.Client()._once("ListSessions", {}, 60).get("sessions", []) if s["labels"].get("pid") == str(os.getpid())])
+
+# A lock or an election takes one request, and so does its release. All use one connection.
+conch._PROBE, conch._LEAST, client = 600, 600, new_client()
+for claim in client.lock("python", ttl=600), client.lock("python", and_=["python/b"], at_most=600, ttl=600), client.elect("python", "value", ttl=600):
+    with claim:
+        pass
+step("connect" + " OpenSession CloseSession" * 3, "slow-close")
+
+# After a Release or a rejection, the caller does not wait for the end of the empty session.
+with client.lock("python", lock_delay=600, labels={"job": "import"}, ttl=600) as lock:
+    try:
+        with client.lock("python", wait=0, ttl=600):
+            raise AssertionError("granted twice")
+    except conch.NotGranted as e:
+        rejected = e
+    separate = conch.Client()
+    separate._separate_until = float("inf")
+    try:
+        with separate.lock("python", wait=0):
+            raise AssertionError("granted twice")
+    except conch.NotGranted as e:
+        assert (e.message, {**e.details, "since": 0, "revision": 0}) == (rejected.message, {**rejected.details, "since": 0, "revision": 0}), (e.details, rejected.details)
+        assert conch._parse_time(e.details["since"]) == conch._parse_time(rejected.details["since"])
+with client.elect("python", ttl=600) as leader:
+    leader.set_value("value")
+step("OpenSession OpenSession Release OpenSession Proclaim Resign")
+asyncio.run(until(lambda: not session_count()))
+
+# A release does wait until temporary keys are deleted.
+with client.lock("python", lock_delay=600, ttl=600) as lock:
+    lock.put("python", "temporary", temporary=True)
+    closing = set(conch._closing)
+assert conch._closing <= closing and conch.get("python") is None
+
+# A lost response causes no second claim.
+step(None, "lost-response")
+with client.lock("python", wait=0, ttl=600):
+    pass
+step("OpenSession OpenSession CloseSession")
+
+# If a node rejects the combined request, the client stops sending it.
+for fault in "old-node", "wrong-clock":
+    client = new_client()
+    step(None, fault)
+    for _ in range(2):
+        with client.lock("python", ttl=600):
+            pass
+    step("OpenSession" + " OpenSession Acquire CloseSession" * 2)
+
+# Ctrl-C before the response leaves no lock and no lock delay behind.
+def interrupt():
+    asyncio.run(until(lambda: shown("python").get("holders")))
+    step("OpenSession")
+    signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+
+signal.signal(signal.SIGINT, signal.default_int_handler)
+step(None, "no-response")
+threading.Thread(target=interrupt).start()
+try:
+    new_client().lock("python", lock_delay=600, ttl=600).acquire()
+except KeyboardInterrupt:
+    step("OpenSession CancelClaim CloseSession")
+assert free("python")
+
+# Pauses are random, start short, grow with the outage, and follow the request of an overloaded node.
+def pauses(code):
+    return [client._backoff(conch.ConchError(code, "", {"retry_after_ms": 700})) for _ in range(100)]
+
+conch._now = lambda: 100.0
+client._avoid("127.0.0.1:1")
+assert 0 <= min(pauses("NO_LEADER")) < 0.03 and 0.07 < max(pauses("NO_LEADER")) <= 0.1 and min(pauses("OVERLOADED")) >= 0.7
+conch._now = lambda: 160.0
+assert 0.3 < max(pauses("NO_LEADER")) <= 0.5
+client._record_response(160.0)
+assert max(pauses("NO_LEADER")) <= 0.1
+`
+
+const nodeRoundTrips = `
+// The steps are those of the Python script.
+const newClient = () => Object.assign(new conch.Client(process.env.PROXY), { timeoutMs: () => 60_000 });
+const ttlMs = 600_000, lockDelayMs = 600_000, nothing = () => {}, direct = new conch.Client();
+const { get } = await import("node:http"), { text } = await import("node:stream/consumers");
+async function step(want, fault = "") {
+  const got = await text(await new Promise((resolve) => get("http://" + process.env.PROXY + "/step/" + fault, { agent: false }, resolve)));
+  if (want !== undefined) assert.equal(got, want);
+}
+const sessionCount = async () => ((await direct.attempt("ListSessions", {}, 60_000)).sessions ?? []).filter((s) => s.labels.pid === String(process.pid)).length;
+
+let client = newClient();
+await client.lock("node", { ttlMs }, nothing);
+await client.lock("node", { and: ["node/b"], atMostMs: 600_000, ttlMs }, nothing);
+await client.elect("node", { value: "value", ttlMs }, nothing);
+await step("connect" + " OpenSession CloseSession".repeat(3), "slow-close");
+
+await client.lock("node", { lockDelayMs, labels: { job: "import" }, ttlMs }, async () => {
+  const describe = (e) => [e.name, e.message, { ...e.details, since: Date.parse(e.details.since), revision: 0 }];
+  const separate = Object.assign(new conch.Client(), { separateUntil: Infinity });
+  assert.deepStrictEqual(await client.lock("node", { waitMs: 0, ttlMs }).catch(describe), await separate.lock("node", { waitMs: 0 }).catch(describe));
+});
+await client.elect("node", { ttlMs }, (leader) => leader.setValue("value"));
+await step("OpenSession OpenSession Release OpenSession Proclaim Resign");
+await until(async () => !(await sessionCount()));
+
+const call = client.call.bind(client), finished = [];
+client.call = (method, ...rest) => call(method, ...rest).finally(() => finished.push(method));
+await client.lock("node", { lockDelayMs, ttlMs }, (lock) => lock.put("node", "temporary", { temporary: true }));
+assert.deepEqual([finished.at(-1), await conch.get("node")], ["CloseSession", undefined]);
+
+await step(undefined, "lost-response");
+await client.lock("node", { waitMs: 0, ttlMs }, nothing);
+await step("OpenSession OpenSession CloseSession");
+
+for (const fault of ["old-node", "wrong-clock"]) {
+  client = newClient();
+  await step(undefined, fault);
+  for (let i = 0; i < 2; i++) await client.lock("node", { ttlMs }, nothing);
+  await step("OpenSession" + " OpenSession Acquire CloseSession".repeat(2));
+}
+
+const stop = new AbortController();
+await step(undefined, "no-response");
+const aborted = assert.rejects(newClient().lock("node", { lockDelayMs, ttlMs, signal: stop.signal }), { name: "AbortError" });
+await until(async () => (await shown("node").catch(nothing))?.holders);
+await step("OpenSession");
+stop.abort();
+await aborted;
+await conch.lock("node", nothing);
+
+const pauses = (code) => Array.from({ length: 100 }, () => client.backoffMs(new conch.ConchError(code, "", { retry_after_ms: 700 })));
+client = newClient();
+assert(Math.min(...pauses("NO_LEADER")) < 30 && Math.min(...pauses("OVERLOADED")) >= 700);
+await step(undefined, "lost-response");
+await assert.rejects(client.attempt("OpenSession", {}, 60_000), { code: "UNKNOWN_OUTCOME" });
+await until(() => Math.max(...pauses("NO_LEADER")) > 110);
+await client.get("node");
+assert(Math.max(...pauses("NO_LEADER")) <= 100);
+`
+
+// TestClientsAtSessionQuota checks that a session that is being closed in the background does not block the next lock.
+func TestClientsAtSessionQuota(t *testing.T) {
+	t.Parallel()
+	t.Run("python", func(t *testing.T) {
+		run(t, filepath.Join(repository, "clients", "python"), nil, "python3", "-B", "-c", pythonPrelude+pythonSessionQuota)
+	})
+	t.Run("node", func(t *testing.T) {
+		run(t, filepath.Join(repository, "clients", "node"), nil, "node", "--input-type=module", "-e", nodePrelude+nodeSessionQuota)
+	})
+}
+
+// pythonSessionQuota has a mock node that allows one session, and closes it only after it has rejected the next one.
+const pythonSessionQuota = `
+sessions, rejected = [], threading.Event()
+
+def respond(endpoint, method, body, timeout, ear=None):
+    if body is None:
+        return ear.closed.wait() and None
+    if method == "CloseSession":
+        rejected.wait(), sessions.pop()
+    if method == "OpenSession" and sessions:
+        rejected.set()
+        raise conch.ConchError("LIMIT_REACHED", "1 of 1 sessions are in use")
+    if method == "OpenSession":
+        sessions.append("1")
+    return {"session": "1", "acquire": {"token": "1", "revision": "1"}}
+
+conch._PROBE, client = 600, conch.Client()
+client._ask = respond
+with client.lock("quota", lock_delay=600, ttl=600):
+    pass
+with client.lock("quota", ttl=600):
+    raises("LIMIT_REACHED", client.lock("quota").acquire)
+`
+
+// nodeSessionQuota is pythonSessionQuota for Node.
+const nodeSessionQuota = `
+const client = new conch.Client();
+let sessions = 0, rejections = 0;
+client.poll = () => new Promise(() => {});
+client.attempt = async (method) => {
+  if (method === "CloseSession") await until(() => rejections).then(() => sessions--);
+  if (method === "OpenSession" && sessions && ++rejections) throw new conch.ConchError("LIMIT_REACHED", "1 of 1 sessions are in use");
+  if (method === "OpenSession") sessions++;
+  return { session: { locks: ["quota"] }, acquire: { token: "1", revision: "1" } };
+};
+await client.lock("quota", { lockDelayMs: 600_000, ttlMs: 600_000 }, () => {});
+await client.lock("quota", { ttlMs: 600_000 }, () => assert.rejects(client.lock("quota"), { code: "LIMIT_REACHED" }));
+`
