@@ -25,7 +25,7 @@ func newClient(cfg Config) *Client {
 	co := newCore(cfg)
 	conns := &connector{core: co, leaderChanged: make(chan struct{}, 1), cooldownUntil: make(map[string]time.Duration)}
 	calls := &callTable{core: co, conns: conns, admission: newSemaphore(cfg.MaxPending, maxPendingBytes), pending: make(map[uint64]*call)}
-	sessions := &sessionTable{core: co, conns: conns, calls: calls, labels: processLabels(cfg.Name), byID: make(map[SessionID]*Session), startedAt: cfg.Now()}
+	sessions := &sessionTable{core: co, conns: conns, calls: calls, labels: processLabels(cfg.Name), byID: make(map[SessionID]*Session), startedAt: cfg.Now(), startedWall: time.Now()}
 	watches := &watchTable{core: co, conns: conns, calls: calls, all: make(map[*watch]struct{}), byRequestID: make(map[uint64]*watch)}
 	conns.dialer = &dialer{core: co, sessions: sessions, failures: make(map[string]error)}
 	conns.calls, conns.sessions, conns.watches = calls, sessions, watches

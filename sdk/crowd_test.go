@@ -166,3 +166,39 @@ func TestNewClientDoesNotWaitForTheCrowd(t *testing.T) {
 		})
 	})
 }
+
+// Clients that start at unrelated times send their keep-alives at common times, and still once per interval.
+func TestKeepAlivesShareAGrid(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeCell(t, "n1:1", "n2:1", "n3:1")
+		defer f.wg.Wait()
+		const clients, interval = 100, DefaultTTL / keepAlivesPerTTL
+		for range clients {
+			time.Sleep(interval / 97)
+			c, err := Dial(t.Context(), f.config())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			open(t, c)
+		}
+		time.Sleep(interval)
+		keepAlives, bursts, last := 0, 0, time.Time{}
+		f.hook("n1:1", func(r *api.Request) fault {
+			if r.GetKeepAlive() != nil {
+				keepAlives++
+				if time.Since(last) > 2*time.Millisecond {
+					bursts++
+				}
+				last = time.Now()
+			}
+			return fault{}
+		})
+		time.Sleep(interval)
+		f.with(func() {
+			if keepAlives != clients || bursts != keepAliveGridSteps {
+				t.Errorf("%d keep-alives in %d bursts, want %d in %d", keepAlives, bursts, clients, keepAliveGridSteps)
+			}
+		})
+	})
+}

@@ -52,7 +52,8 @@ func (b *keepAliveState) nextSendTime(sent time.Duration) time.Duration {
 	for slots < maxKeepAliveSlots && 2*slots*minSessionsPerSlot <= uint64(len(all.byID)) {
 		slots *= 2 // Doubling lets half of the sessions keep their slots.
 	}
-	phase := all.startedAt + interval/time.Duration(slots)*time.Duration(b.sessionIndex%slots)
+	origin := all.startedAt - time.Duration(all.startedWall.UnixNano())%(interval/keepAliveGridSteps)
+	phase := origin + interval/time.Duration(slots)*time.Duration(b.sessionIndex%slots)
 	return (sent + interval - phase).Truncate(interval) + phase
 }
 

@@ -50,6 +50,9 @@ const (
 	// sessions. Sessions are assigned to the slots round-robin.
 	maxKeepAliveSlots  = 1024
 	minSessionsPerSlot = 512
+	// A client's first slot starts at one of keepAliveGridSteps times per interval, which the wall clock makes common to all
+	// clients. A node then wakes up once for the keep-alives of many clients.
+	keepAliveGridSteps = 32
 	// maxUnackedKeepAlives limits how many unacknowledged keep-alives a session remembers. The oldest is dropped first, because
 	// its acknowledgement would extend the deadline least.
 	maxUnackedKeepAlives = 32

@@ -71,6 +71,7 @@ type sessionTable struct {
 	blocks      map[string][]*tokenBlock // cached locks of all sessions by lock name, until the cell has ended them
 	openedCount uint64                   // number of sessions opened so far
 	startedAt   time.Duration            // when the client was created; the origin of the keep-alive time slots
+	startedWall time.Time                // the same moment on the wall clock
 }
 
 // pendingSession is a session that is being opened.
