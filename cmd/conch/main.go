@@ -5,18 +5,12 @@ import (
 	"os"
 	_ "time/tzdata" // embed the time zone database, so that conch once works in containers without one
 
-	"github.com/conch-lock/conch/cmd/conch/child"
 	"github.com/conch-lock/conch/cmd/conch/cli"
 )
 
 func main() {
-	if len(os.Args) > 1 {
-		switch os.Args[1] {
-		case child.GuardArg:
-			os.Exit(child.Guard(os.Args[2:]))
-		case "serve", "dev":
-			raiseTimerSlack()
-		}
+	if len(os.Args) > 1 && (os.Args[1] == "serve" || os.Args[1] == "dev") {
+		raiseTimerSlack()
 	}
 	os.Exit(cli.New().Run(os.Args[1:]))
 }

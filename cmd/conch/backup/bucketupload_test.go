@@ -132,10 +132,10 @@ func TestFailedAbortIsReported(t *testing.T) {
 // TestPruneReportsDenials checks that Prune either leaves the number of backups to keep, or says why it cannot.
 func TestPruneReportsDenials(t *testing.T) {
 	for want, deny := range map[string]func(*http.Request) bool{
-		"":                   func(*http.Request) bool { return false },
+		"":                          func(*http.Request) bool { return false },
 		"cannot read an old backup": func(r *http.Request) bool { return r.Method == http.MethodGet && r.URL.RawQuery == "" },
-		"list s3://backups/": func(r *http.Request) bool { return r.URL.Query().Has("list-type") },
-		"delete s3://":       func(r *http.Request) bool { return r.Method == http.MethodDelete },
+		"list s3://backups/":        func(r *http.Request) bool { return r.URL.Query().Has("list-type") },
+		"delete s3://":              func(r *http.Request) bool { return r.Method == http.MethodDelete },
 	} {
 		s := &fakeS3{deny: deny}
 		series := s.open(t.Context(), t, "s3://backups/").OpenSeries(2)

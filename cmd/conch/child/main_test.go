@@ -26,9 +26,6 @@ const patience = testenv.Timeout
 // The test binary also plays conch: as the guard, and as a process that calls
 // Run and prints the result.
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && os.Args[1] == GuardArg {
-		os.Exit(Guard(os.Args[2:]))
-	}
 	if os.Getenv("CHILD_RUN") != "" {
 		os.Exit(playConch(os.Args[1:]))
 	}

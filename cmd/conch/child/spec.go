@@ -8,10 +8,6 @@ import (
 	"time"
 )
 
-// GuardArg is the first argument with which conch starts itself as the guard. main must check for it, and call Guard, before
-// doing anything else.
-const GuardArg = "__guard"
-
 // LeftoverGrace is how long the processes that CMD left behind may take to exit by themselves before they are stopped.
 const LeftoverGrace = time.Second
 

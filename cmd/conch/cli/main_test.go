@@ -18,7 +18,6 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/cmd/conch/child"
 	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/sdk"
@@ -26,9 +25,6 @@ import (
 
 // The test binary is also conch, and the guard of the commands that it runs.
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && os.Args[1] == child.GuardArg {
-		os.Exit(child.Guard(os.Args[2:]))
-	}
 	if os.Getenv("PLAY_CONCH") != "" {
 		os.Exit(New().Run(os.Args[1:]))
 	}

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/cmd/conch/child"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/internal/testing/testenv"
@@ -19,9 +18,6 @@ import (
 
 // The test binary is also the guard of the commands that it runs.
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && os.Args[1] == child.GuardArg {
-		os.Exit(child.Guard(os.Args[2:]))
-	}
 	testenv.Reset()
 	// The first use of package signal starts a goroutine, which must not belong to a test in virtual time.
 	first := make(chan os.Signal, 1)
