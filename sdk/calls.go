@@ -63,6 +63,8 @@ type call struct {
 	// that nothing happened.
 	maybeApplied bool
 	finished     bool
+	// finishOnWrite completes the call without a response as soon as its request is written; see Session.CloseNoWait.
+	finishOnWrite bool
 
 	// The following fields are set only for commands that carry a session's sequence number; see sequenceTracker.
 	build          requestBuilder
@@ -96,6 +98,9 @@ type callTable struct {
 
 // do sends one request, and waits until the response arrives or ctx is done. Locks mu.
 func (c *callTable) do(ctx context.Context, op, name string, req *api.Request, k retryPolicy) (*api.Response, error) {
+	if err := c.conns.ensureStarted(ctx); err != nil {
+		return nil, err
+	}
 	results := make(chan callResult, 1)
 	ca := &call{op: op, name: truncateName(name), req: req, policy: k}
 	ca.onFinish = func(resp *api.Response, err error) { results <- callResult{resp, err} }

@@ -38,26 +38,40 @@ func (cl *claim) name() string { return cl.names[0] }
 // Locks mu.
 func (cl *claim) await(ctx context.Context, setSequence func(seq, acked uint64)) (*grant, error) {
 	s, c := cl.session, cl.session.table
-	ca := &call{op: cl.op, name: cl.name(), policy: idempotent, session: s, req: cl.req}
+	if first := s.takeFirstClaim(cl); first != nil {
+		return first.awaitGrant(ctx)
+	}
+	ca := cl.newCall(setSequence)
 	if err := c.calls.admit(ctx, ca); err != nil {
 		return nil, err
 	}
-	cl.call, cl.done = ca, make(chan struct{})
 	c.mu.Lock()
 	if err := s.check(); err != nil {
 		c.calls.releaseAdmission(ca)
 		c.mu.Unlock()
 		return nil, err
 	}
+	c.calls.sendAndUnlock(ca)
+	return cl.awaitGrant(ctx)
+}
+
+// newCall returns the call that sends the claim for the first time.
+func (cl *claim) newCall(setSequence func(seq, acked uint64)) *call {
+	s := cl.session
+	ca := &call{op: cl.op, name: cl.name(), policy: idempotent, session: s, req: cl.req, onFinish: cl.handleResponse}
 	ca.build = func(seq, acked uint64) *api.Request {
 		delete(s.claims.bySequence, cl.seq)
 		cl.seq, s.claims.bySequence[seq] = seq, cl
 		setSequence(seq, acked)
 		return cl.req
 	}
-	ca.onFinish = cl.handleResponse
-	c.calls.sendAndUnlock(ca)
+	cl.call, cl.done = ca, make(chan struct{})
+	return ca
+}
 
+// awaitGrant waits until a claim that was sent is granted or fails. Locks mu.
+func (cl *claim) awaitGrant(ctx context.Context) (*grant, error) {
+	c := cl.session.table
 	select {
 	case <-cl.done:
 	case <-ctx.Done():

@@ -3,6 +3,8 @@ package sdk
 import (
 	"context"
 	"time"
+
+	"github.com/conch-lock/conch/sdk/internal/link"
 )
 
 // clockPollInterval is how often the clock is read while there are sessions. Go timers stop while the machine is suspended, but
@@ -24,45 +26,39 @@ type Client struct {
 func newClient(cfg Config) *Client {
 	co := newCore(cfg)
 	conns := &connector{core: co, leaderChanged: make(chan struct{}, 1), cooldownUntil: make(map[string]time.Duration)}
-	calls := &callTable{core: co, conns: conns, admission: newSemaphore(cfg.MaxPending, maxPendingBytes), pending: make(map[uint64]*call)}
+	calls := &callTable{core: co, conns: conns, lastID: link.HelloID, admission: newSemaphore(cfg.MaxPending, maxPendingBytes), pending: make(map[uint64]*call)}
 	sessions := &sessionTable{core: co, conns: conns, calls: calls, labels: processLabels(cfg.Name), byID: make(map[SessionID]*Session), startedAt: cfg.Now(), startedWall: time.Now()}
 	watches := &watchTable{core: co, conns: conns, calls: calls, all: make(map[*watch]struct{}), byRequestID: make(map[uint64]*watch)}
 	conns.dialer = &dialer{core: co, sessions: sessions, failures: make(map[string]error)}
+	conns.lazy.pending = cfg.ConnectOnFirstUse
 	conns.calls, conns.sessions, conns.watches = calls, sessions, watches
 	return &Client{core: co, calls: calls, sessions: sessions, watches: watches, conns: conns, shared: sharedSession{table: sessions}}
 }
 
 // Dial connects to the cluster, and returns as soon as one endpoint responds. It tries all endpoints until ctx is
 // done or Config.DialTimeout expires. The error then wraps an [UnreachableError], which says why each endpoint
-// failed.
+// failed. See also Config.ConnectOnFirstUse.
 func Dial(ctx context.Context, cfg Config) (*Client, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, err
 	}
 	c := newClient(cfg)
-	dialCtx, cancel := context.WithTimeout(ctx, cfg.DialTimeout)
-	defer cancel()
-	l := c.conns.dialer.connect(dialCtx, 0)
-	if l == nil {
-		c.cancel()
-		c.wg.Wait()
-		if err := c.conns.dialer.authError(); err != nil {
+	if !cfg.ConnectOnFirstUse {
+		l, err := c.conns.dialer.dialOnce(ctx)
+		if err != nil {
+			c.cancel()
+			c.wg.Wait()
 			return nil, err
 		}
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		return nil, c.conns.dialer.unreachableError(causeOf(dialCtx))
+		c.wg.Go(func() { c.conns.run(l) })
 	}
-	c.wg.Add(2)
-	go c.conns.run(l)
-	go c.runTimers()
+	c.wg.Go(c.runTimers)
 	return c, nil
 }
 
 // runTimers is the timer goroutine. It drives keep-alives, session deadlines, retries and the detection of silent connections.
 func (c *Client) runTimers() {
-	defer c.wg.Done()
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {

@@ -80,6 +80,10 @@ type Config struct {
 	// IgnoreLeader makes the client connect only to Endpoints. It then follows no redirect to the leader or to the
 	// nodes that host its cell. Set it behind a proxy.
 	IgnoreLeader bool
+	// ConnectOnFirstUse makes [Dial] return without connecting. The first call connects instead, and fails with the error that
+	// Dial would have returned; the next call then tries again. If the call opens a session, its request travels with the
+	// handshake, which saves a round trip.
+	ConnectOnFirstUse bool
 
 	// Dial replaces the TCP dialer, for tunnels and tests. TLS, if enabled, runs over the returned connection.
 	Dial func(ctx context.Context, endpoint string) (net.Conn, error)

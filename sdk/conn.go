@@ -29,6 +29,7 @@ type conn struct {
 	leader                *api.LeaderHint
 	queue                 []queuedRequest
 	frame                 api.ClientFrames // the message that Next returned last, reused to avoid allocations
+	writing               []*call          // the calls in frame that finish once it is written
 	compactAt             int              // queue length above which compactQueue runs next
 	keepAliveQueue        []*Session       // sessions whose keep-alives go into the next message
 	inFlight              int              // number of calls that are waiting for a response
@@ -133,6 +134,10 @@ func (l *conn) Next() *api.ClientFrames {
 	if l.conns.current != l {
 		return nil
 	}
+	for _, ca := range l.writing { // The previous message has been written.
+		l.conns.calls.complete(ca, nil, nil)
+	}
+	l.writing = nil
 	now := l.cfg.Now()
 	frame := &l.frame
 	clear(frame.Requests)
@@ -177,6 +182,9 @@ func (l *conn) Next() *api.ClientFrames {
 		frame.Requests = append(frame.Requests, o.req)
 		if o.call != nil {
 			o.call.markSent(l, now)
+			if o.call.finishOnWrite {
+				l.writing = append(l.writing, o.call)
+			}
 		}
 	}
 	clear(l.queue[:taken])

@@ -51,7 +51,8 @@ type connector struct {
 	failoverTriedAt time.Duration            // when the last unsuccessful attempt to leave the current node ended
 
 	// Guarded by core.mu.
-	current          *conn         // nil while the client is disconnected
+	current          *conn // nil while the client is disconnected
+	lazy             lazyStart
 	unconfirmedSince time.Duration // when the client began to wait for any node to confirm a quorum; 0 if it is not waiting
 
 	expiryWarned atomic.Bool // the application was warned that the credential expires soon
@@ -63,7 +64,6 @@ func (c *connector) newConn(l *link.Link) *conn {
 
 // run keeps the client connected until the client is closed. first is the connection that Dial has opened.
 func (c *connector) run(first *link.Link) {
-	defer c.wg.Done()
 	c.startedAt, c.dialer.reconnecting = c.cfg.Now(), true
 	l := c.newConn(first)
 	l.quorum.confirmedAt = c.cfg.Now() // a short-lived client needs no probe; later connections are probed at once
@@ -333,7 +333,8 @@ func (c *connector) adopt(l *conn) {
 
 	// 1. Attach the sessions in ID order. A session's other requests follow once the cell has confirmed the session.
 	c.sessions.attachAll(l, now)
-	// 2. Resend all other pending requests.
+	// 2. Resend all other pending requests, except one that was sent with the hello.
+	c.calls.adoptFirstCall(l)
 	c.calls.resend(l, now)
 	// 3. Resume the watches.
 	c.watches.startAll()

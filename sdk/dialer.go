@@ -39,6 +39,7 @@ type dialer struct {
 	leader     string           // the leader's most recently reported endpoint
 	discovered []string         // endpoints that host the cell, from the last redirect
 	failures   map[string]error // latest failure of each endpoint
+	firstCall  *call            // the call to send with the next hello, or nil; see takeFirstCall
 }
 
 // open connects to an endpoint and performs the handshake.
@@ -52,10 +53,20 @@ func (d *dialer) open(ctx context.Context, endpoint string) (*link.Link, error) 
 		_ = raw.Close()
 		return nil, &credentialError{err}
 	}
+	var first *call
 	l, err := link.Handshake(ctx, raw, endpoint, link.HandshakeConfig{
 		TLS: d.cfg.GetTLS(), Cell: d.cfg.Cell, Client: d.cfg.Name, Credential: credential, Shapes: messageShapes(),
 		ConvertError: func(op string, e *api.Error) error { return errorFromWire(op, "", e) },
+		FirstRequest: func() *api.Request {
+			if first = d.takeFirstCall(); first != nil {
+				return first.req
+			}
+			return nil
+		},
 	})
+	if first != nil && codeOf(err) == CodeCellElsewhere {
+		d.returnFirstCall(first)
+	}
 	if err != nil && ctx.Err() != nil {
 		return nil, fmt.Errorf("no response to the handshake: %w", causeOf(ctx))
 	}
@@ -72,6 +83,21 @@ func (d *dialer) openWithQuorum(ctx context.Context, endpoint string) (*link.Lin
 		return nil, err
 	}
 	return l, nil
+}
+
+// dialOnce opens the client's first connection within Config.DialTimeout, or returns why that failed.
+func (d *dialer) dialOnce(ctx context.Context) (*link.Link, error) {
+	ctx, cancel := context.WithTimeout(ctx, d.cfg.DialTimeout)
+	defer cancel()
+	if l := d.connect(ctx, 0); l != nil {
+		return l, nil
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err := d.authErrorLocked(); err != nil {
+		return nil, err
+	}
+	return nil, d.unreachableError(causeOf(ctx))
 }
 
 // connect tries all endpoints repeatedly until one responds. It returns nil if ctx is done, or if the client's credential is

@@ -43,7 +43,7 @@ func (c *Client) Do(ctx context.Context, name string, fn func(ctx context.Contex
 	var s *Session
 	if lock != nil {
 		s = lock.session
-	} else if s, err = c.shared.get(ctx); err != nil {
+	} else if s, err = c.shared.get(ctx, withFirstLock(op, name, opts)); err != nil {
 		return err
 	}
 	s.beginFunction(lock)
@@ -95,8 +95,9 @@ func (g *grant) releaseAfterFunction(ctx context.Context, release, endDelay func
 	}
 }
 
-// get returns the session, and opens it when there is none. Locks mu.
-func (sh *sharedSession) get(ctx context.Context) (*Session, error) {
+// get returns the session, and opens it when there is none. first is the option with the claim that the caller makes next.
+// Locks mu.
+func (sh *sharedSession) get(ctx context.Context, first SessionOption) (*Session, error) {
 	c := sh.table
 	for {
 		c.mu.Lock()
@@ -109,7 +110,7 @@ func (sh *sharedSession) get(ctx context.Context) (*Session, error) {
 			o = &openAttempt{done: make(chan struct{})}
 			sh.session, sh.opening = nil, o
 			c.mu.Unlock()
-			s, err := c.open(ctx, []SessionOption{WithTTL(c.cfg.SessionTTL)})
+			s, err := c.open(ctx, []SessionOption{WithTTL(c.cfg.SessionTTL), first})
 			c.mu.Lock()
 			sh.session, sh.opening = s, nil
 			c.mu.Unlock()
@@ -184,16 +185,16 @@ func (c *Client) Lead(ctx context.Context, name string, fn func(ctx context.Cont
 // leadOnce campaigns once, runs fn as the leader, and returns how long the leadership lasted. If done is true, Lead must return
 // err. Otherwise err is the reason to campaign again.
 func (sh *sharedSession) leadOnce(ctx context.Context, name string, fn func(context.Context, Token) error, opts []CampaignOption) (tenure time.Duration, done bool, err error) {
-	s, err := sh.get(ctx)
+	o := campaignOptions{}
+	for _, opt := range opts {
+		opt.campaign(&o)
+	}
+	s, err := sh.get(ctx, WithFirstCampaign(name, o.value, opts...))
 	if err != nil {
 		return 0, ctx.Err() == nil && isPermanentCampaignError(err), err
 	}
 	s.beginFunction(nil)
 	defer s.endFunction()
-	o := campaignOptions{}
-	for _, opt := range opts {
-		opt.campaign(&o)
-	}
 	l, err := s.Campaign(ctx, name, o.value, opts...)
 	if err != nil {
 		return 0, ctx.Err() == nil && isPermanentCampaignError(err), err

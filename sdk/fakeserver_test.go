@@ -273,6 +273,9 @@ func (n *fakeNode) note(r *api.Request) bool {
 	switch q := m.Get(op).Message().Interface().(type) {
 	case *api.OpenSessionRequest:
 		f.nonces[string(q.GetNonce())] = true
+		if q.GetAcquire() != nil {
+			f.applied["first_lock"]++
+		}
 	case *api.RangeRequest:
 		f.ranges = append(f.ranges, q)
 	case *api.KeepAliveRequest:

@@ -163,8 +163,8 @@ func TestReentrant(t *testing.T) {
 		want(t, "outer", err, nil)
 		<-deepest.Done()
 		want(t, "what was not released", deepest.Err(), ErrReleased)
-		if holders, _ := f.queue("a"); holders != 0 || f.count("acquire") != 1 {
-			t.Errorf("%d hold it after %d claims", holders, f.count("acquire"))
+		if holders, _ := f.queue("a"); holders != 0 || f.count("first_lock") != 1 || f.count("acquire") != 0 {
+			t.Errorf("%d hold it after %d further claims", holders, f.count("acquire"))
 		}
 	})
 }

@@ -45,10 +45,15 @@ func processLabels(name string) map[string]string {
 // claimLabels merges the labels of a claim with the session's labels. It returns nil if the claim has no labels of its own,
 // because from feature level 4 the cell then applies the session's labels itself.
 func (s *Session) claimLabels(given map[string]string) map[string]string {
+	return mergeClaimLabels(given, s.labels)
+}
+
+// mergeClaimLabels implements claimLabels for a session with the given labels.
+func mergeClaimLabels(given, session map[string]string) map[string]string {
 	if len(given) == 0 {
 		return nil
 	}
-	return mergeLabels(given, s.labels)
+	return mergeLabels(given, session)
 }
 
 // mergeLabels adds the labels in more to the given labels, as far as the size limits allow. Given labels take precedence.

@@ -78,7 +78,7 @@ func TestBurstStaysWithinTheRememberedResponses(t *testing.T) {
 					}
 					return c.Do(t.Context(), fmt.Sprint("second/", i), doNothing, opts...)
 				})
-				if sent := f.count("acquire"); sent != 2*n {
+				if sent := f.count("first_lock") + f.count("acquire"); sent != 2*n {
 					t.Errorf("%d claims were sent for %d calls", sent, 2*n)
 				}
 			})

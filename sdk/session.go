@@ -6,6 +6,7 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/conch-lock/conch/api"
@@ -72,6 +73,8 @@ type Session struct {
 	// same ID in another cell at the same address, or in a restored backup.
 	nonce  []byte
 	labels map[string]string
+	// firstClaim is the claim that was made when the session opened, until a call takes it over; see WithFirstLock.
+	firstClaim atomic.Pointer[prefetchedClaim]
 
 	// Guarded by core.mu. Times are on the client's clock.
 	err              error // why the session has ended; nil while it is valid

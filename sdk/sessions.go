@@ -19,6 +19,7 @@ type sessionOptions struct {
 	ttl          time.Duration
 	labels       map[string]string
 	stallTimeout time.Duration
+	firstClaim   *firstClaim // nil if the session opens without a claim
 }
 
 // WithTTL sets the session's time to live, from 500 ms to 24 h in whole milliseconds. The cluster ends the session
@@ -65,22 +66,27 @@ type sessionTable struct {
 	conns *connector
 	calls *callTable
 
-	labels      map[string]string // automatic labels of every session, which its claims inherit
-	byID        map[SessionID]*Session
-	timers      sessionTimerHeap         // the same sessions, ordered by their next timer
-	blocks      map[string][]*tokenBlock // cached locks of all sessions by lock name, until the cell has ended them
-	openedCount uint64                   // number of sessions opened so far
-	startedAt   time.Duration            // when the client was created; the origin of the keep-alive time slots
-	startedWall time.Time                // the same moment on the wall clock
+	labels        map[string]string // automatic labels of every session, which its claims inherit
+	byID          map[SessionID]*Session
+	timers        sessionTimerHeap             // the same sessions, ordered by their next timer
+	blocks        map[string][]*tokenBlock     // cached locks of all sessions by lock name, until the cell has ended them
+	claimingOpens map[*pendingSession]struct{} // the pending sessions that have a first claim
+	openedCount   uint64                       // number of sessions opened so far
+	startedAt     time.Duration                // when the client was created; the origin of the keep-alive time slots
+	startedWall   time.Time                    // the same moment on the wall clock
 }
 
 // pendingSession is a session that is being opened.
 type pendingSession struct {
-	table     *sessionTable
+	table      *sessionTable
+	options    sessionOptions
+	result     chan openResult // has capacity 1
+	finished   chan struct{}   // closed when result has been sent; nil without a first claim
+	firstClaim *firstClaim     // with the session's labels; nil if there is none
+
+	// Guarded by core.mu.
 	call      *call
-	ttl       time.Duration
-	result    chan openResult // has capacity 1
-	abandoned bool            // guarded by core.mu
+	abandoned bool
 }
 
 type openResult struct {
@@ -107,26 +113,79 @@ func (c *sessionTable) beginOpen(ctx context.Context, o sessionOptions) (*pendin
 	if _, err := rand.Read(nonce); err != nil {
 		return nil, fmt.Errorf("open session: cannot generate a random nonce: %w", err)
 	}
-	op := &pendingSession{table: c, ttl: o.ttl, result: make(chan openResult, 1)}
-	op.call = &call{op: "open session", policy: idempotent, req: &api.Request{Op: &api.Request_OpenSession{OpenSession: &api.OpenSessionRequest{
-		Cell: c.cfg.Cell, Nonce: nonce, TtlMs: uint64(o.ttl / time.Millisecond), Labels: mergeLabels(o.labels, c.labels),
-	}}}}
-	op.call.onFinish = func(resp *api.Response, err error) {
-		if err == nil {
-			err = c.checkOpened(resp.GetOpenSession())
-		}
-		if err != nil {
-			op.result <- openResult{nil, err}
-			return
-		}
-		s := c.add(op.call, resp.GetOpenSession())
-		s.stallTimeout = o.stallTimeout
-		if op.abandoned {
-			s.beginClose()
-		}
-		op.result <- openResult{s, nil}
+	req := &api.OpenSessionRequest{Cell: c.cfg.Cell, Nonce: nonce, TtlMs: uint64(o.ttl / time.Millisecond), Labels: mergeLabels(o.labels, c.labels)}
+	op := &pendingSession{table: c, options: o, result: make(chan openResult, 1)}
+	op.addFirstClaim(ctx, req)
+	ca := op.newCall(req)
+	if err := c.calls.submit(ctx, ca); err != nil {
+		return nil, err
 	}
-	return op, c.calls.submit(ctx, op.call)
+	if op.firstClaim == nil && !c.cfg.ConnectOnFirstUse {
+		return op, nil
+	}
+	c.mu.Lock()
+	op.track()
+	c.conns.offerFirstCall(ca)
+	c.mu.Unlock()
+	if err := c.conns.ensureStarted(ctx); err != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		op.abandon()
+		return nil, err
+	}
+	return op, nil
+}
+
+// newCall makes req the request that opens the session, and returns its call.
+func (op *pendingSession) newCall(req *api.OpenSessionRequest) *call {
+	op.call = &call{op: "open session", policy: idempotent, req: &api.Request{Op: &api.Request_OpenSession{OpenSession: req}}, onFinish: op.handleResponse}
+	return op.call
+}
+
+// handleResponse handles the response to the OpenSession request.
+func (op *pendingSession) handleResponse(resp *api.Response, err error) {
+	c, opened := op.table, resp.GetOpenSession()
+	if op.retryWithoutFirstClaim(err) {
+		return
+	}
+	defer op.untrack()
+	if err == nil {
+		err = c.checkOpened(opened)
+	}
+	if err != nil {
+		op.result <- openResult{nil, err}
+		return
+	}
+	s := c.add(op.call, opened)
+	s.stallTimeout = op.options.stallTimeout
+	if op.firstClaim != nil {
+		s.startFirstClaim(op.firstClaim, op.call, opened)
+	}
+	if op.abandoned {
+		s.beginClose()
+	}
+	op.result <- openResult{s, nil}
+}
+
+// abandon records that the caller no longer waits. If the request was sent, the cell may have opened the session. The client
+// then closes the session when the response arrives, or stops waiting once the session would have expired.
+func (op *pendingSession) abandon() {
+	c := op.table
+	select {
+	case a := <-op.result: // The result has just arrived.
+		if a.session != nil {
+			a.session.beginClose()
+		}
+		return
+	default:
+	}
+	op.abandoned = true
+	if op.call.sent {
+		c.calls.setDeadline(op.call, c.cfg.Now()+op.options.ttl)
+		return
+	}
+	c.calls.remove(op.call)
+	op.untrack()
 }
 
 // wait returns the session once it is open. If ctx is done first, the session is closed. Locks mu.
@@ -143,21 +202,7 @@ func (op *pendingSession) wait(ctx context.Context) (*Session, error) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		err := c.calls.waitError(ctx, op.call)
-		select {
-		case a := <-op.result: // The result arrived just as ctx ended.
-			if a.session != nil {
-				a.session.beginClose()
-			}
-		default:
-			// If the request was sent, the cell may have opened the session. Close it when the response arrives, or stop waiting
-			// once it would have expired.
-			op.abandoned = true
-			if !op.call.sent {
-				c.calls.remove(op.call)
-				break
-			}
-			c.calls.setDeadline(op.call, c.cfg.Now()+op.ttl)
-		}
+		op.abandon()
 		return nil, err
 	}
 	select {

@@ -110,6 +110,10 @@ func (c *Client) Watch(ctx context.Context, keys KeyRange, opts ...WatchOption) 
 		opt.watch(&o)
 	}
 	return func(yield func(Batch, error) bool) {
+		if err := c.conns.ensureStarted(ctx); err != nil {
+			yield(Batch{}, err)
+			return
+		}
 		w := &watch{table: c.watches, keys: keys, opts: o, nextRevision: o.from, signal: make(chan struct{}, 1)}
 		c.mu.Lock()
 		if c.closing {

@@ -25,6 +25,8 @@ const clientVersion = "conch-go/1"
 // errPeerClosed replaces the errors that DRPC returns when the other side has closed the connection.
 var errPeerClosed = errors.New("the other side closed the connection")
 
+var errNoHello = errors.New("the server's first response is not a Conch handshake (hello)")
+
 // HandshakeConfig configures the handshake on a new connection.
 type HandshakeConfig struct {
 	TLS    *tls.Config // nil for plain TCP
@@ -35,7 +37,13 @@ type HandshakeConfig struct {
 	Shapes     *api.Shapes
 	// ConvertError converts the server's error response to a Go error.
 	ConvertError func(op string, e *api.Error) error
+	// FirstRequest is called just before the hello is sent, and returns a request to send in the same message, or nil. The
+	// request's ID must not be [HelloID]. [Link.Read] delivers the response. FirstRequest may be nil.
+	FirstRequest func() *api.Request
 }
+
+// HelloID is the request ID of the hello.
+const HelloID = 1
 
 // FrameHandler supplies the messages that a link writes, and handles the messages that it reads. The link calls these methods
 // concurrently. The writer holds a lock during its calls, so the handler's own locks come after that lock in the lock order.
@@ -57,7 +65,9 @@ type Link struct {
 	Leader                *api.LeaderHint // the leader at the time of the handshake; nil if unknown
 	CredentialTTL         time.Duration   // how long the credential stays valid after the handshake; 0 means forever
 	CredentialExpiresSoon bool            // the credential should be replaced soon
+	FirstRequestID        uint64          // ID of the request that was sent with the hello; 0 if there was none
 
+	unread       []*api.Response // responses and events that arrived during the handshake, for Read
 	cell         string
 	stream       *stream
 	convertError func(op string, e *api.Error) error
@@ -122,30 +132,50 @@ func (l *Link) exchangeHello(cfg HandshakeConfig) error {
 	if cfg.Client != "" {
 		name += " " + cfg.Client
 	}
-	hello := &api.Request{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{Cell: cfg.Cell, Client: name, Credential: cfg.Credential}}}
-	if err := l.stream.send(&api.ClientFrames{Requests: []*api.Request{hello}}); err != nil {
-		return err
-	}
-	frames, err := l.stream.receive()
-	if err != nil {
-		return streamError(err, cfg.ConvertError)
-	}
-	for _, r := range frames.GetResponses() {
-		switch {
-		case r.GetError() != nil:
-			return cfg.ConvertError("hello", r.GetError())
-		case r.GetHello() != nil:
-			l.Node, l.CellIncarnation, l.Leader = r.GetHello().GetNode(), r.GetHello().GetLife(), r.GetHello().GetLeader()
-			l.CredentialTTL = time.Duration(min(r.GetHello().GetCredentialExpiresInMs(), 1<<40)) * time.Millisecond
-			l.CredentialExpiresSoon = r.GetHello().GetCredentialExpiresSoon()
-		case r.GetLeader() != nil:
-			l.Leader = r.GetLeader()
+	requests := []*api.Request{{Id: HelloID, Op: &api.Request_Hello{Hello: &api.Hello{Cell: cfg.Cell, Client: name, Credential: cfg.Credential}}}}
+	if cfg.FirstRequest != nil {
+		if first := cfg.FirstRequest(); first != nil {
+			requests, l.FirstRequestID = append(requests, first), first.GetId()
 		}
 	}
-	if frames.GetResponses() == nil || frames.GetResponses()[0].GetHello() == nil {
-		return errors.New("the server's first response is not a Conch handshake (hello)")
+	if err := l.stream.send(&api.ClientFrames{Requests: requests}); err != nil {
+		return err
 	}
-	return nil
+	greeted, err := l.receiveHello()
+	if err == nil && !greeted && len(l.unread) == 1 { // A node can reject the first request before it responds to the hello.
+		greeted, err = l.receiveHello()
+	}
+	if err == nil && !greeted {
+		return errNoHello
+	}
+	return err
+}
+
+// receiveHello handles one message of the handshake, and reports whether the message has the response to the hello.
+func (l *Link) receiveHello() (greeted bool, err error) {
+	frames, err := l.stream.receive()
+	if err != nil {
+		return false, streamError(err, l.convertError)
+	}
+	for _, r := range frames.GetResponses() {
+		switch hello := r.GetHello(); {
+		case l.FirstRequestID != 0 && r.GetId() == l.FirstRequestID:
+			l.unread = append(l.unread, r)
+		case r.GetError() != nil:
+			return false, l.convertError("hello", r.GetError())
+		case hello != nil:
+			greeted, l.Node, l.CellIncarnation, l.Leader = true, hello.GetNode(), hello.GetLife(), hello.GetLeader()
+			l.CredentialTTL = time.Duration(min(hello.GetCredentialExpiresInMs(), 1<<40)) * time.Millisecond
+			l.CredentialExpiresSoon = hello.GetCredentialExpiresSoon()
+		case !greeted:
+			return false, errNoHello
+		case r.GetLeader() != nil:
+			l.Leader = r.GetLeader()
+		case l.FirstRequestID != 0:
+			l.unread = append(l.unread, r)
+		}
+	}
+	return greeted, nil
 }
 
 // streamError converts the error that ended a stream. If the server sent an error code, the result comes from convertError.
@@ -175,6 +205,10 @@ func (l *Link) Close(why error) {
 
 // Read passes every message from the server to f until the link fails.
 func (l *Link) Read(f FrameHandler) {
+	if unread := l.unread; unread != nil {
+		l.unread = nil
+		f.Receive(&api.ServerFrames{Responses: unread})
+	}
 	for {
 		frames, err := l.stream.receive()
 		if err != nil {

@@ -1,0 +1,195 @@
+package sdk
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/conch-lock/conch/api"
+)
+
+// WithFirstLock requests a lock in the same round trip that opens the session. The session must then call [Session.Lock] with
+// the same name and options, which returns the result without a request of its own. For [Session.TryLock], add WithWait(0)
+// here. [Client.Do] does all this automatically.
+//
+// Until that call, the lock may already be held. Closing the session, or a call for the same name with other options, cancels the
+// request. The option saves no time with [KeepFor], until all nodes are upgraded, or if the client's clock is more than 10 s
+// from the cluster's.
+func WithFirstLock(name string, opts ...LockOption) SessionOption {
+	return withFirstLock("", name, opts)
+}
+
+// withFirstLock implements WithFirstLock. op names the operation in errors; if it is empty, the options decide.
+func withFirstLock(op, name string, opts []LockOption) SessionOption {
+	return func(session *sessionOptions) {
+		var o lockOptions
+		for _, opt := range opts {
+			opt.lock(&o)
+		}
+		req, err := o.request(op, name)
+		if session.firstClaim = nil; err != nil || o.keepFor > 0 { // The later call reports invalid options.
+			return
+		}
+		req.Under = (*heldLockChain)(nil).underTokens(nil, o.under)
+		first := &firstClaim{op: op, names: o.allNames(name), req: &api.Request{Op: &api.Request_Acquire{Acquire: req}}}
+		switch {
+		case op != "":
+		case req.Try:
+			first.op = "try lock"
+		default:
+			first.op = "lock"
+		}
+		session.firstClaim = first
+	}
+}
+
+// WithFirstCampaign is like [WithFirstLock], for [Session.Campaign] and [Client.Lead]. It saves no time with [WithHealthCheck].
+func WithFirstCampaign(name string, value []byte, opts ...CampaignOption) SessionOption {
+	return func(session *sessionOptions) {
+		o := campaignOptions{value: value}
+		for _, opt := range opts {
+			opt.campaign(&o)
+		}
+		req, err := o.request(name)
+		if session.firstClaim = nil; err == nil && o.health == nil {
+			session.firstClaim = &firstClaim{op: "campaign", names: []string{name}, req: &api.Request{Op: &api.Request_Campaign{Campaign: req}}}
+		}
+	}
+}
+
+// firstClaim describes the claim with which a session opens. It is immutable.
+type firstClaim struct {
+	op    string
+	names []string
+	req   *api.Request // without a session and sequence numbers
+}
+
+// prefetchedClaim is a session's first claim, while no call is waiting for it.
+type prefetchedClaim struct {
+	*claim
+	requested *api.Request // firstClaim.req
+}
+
+// addFirstClaim adds the claim from the session's options to the request that opens the session. A caller that holds locks gets
+// no first claim, because its real request will name those locks.
+func (op *pendingSession) addFirstClaim(ctx context.Context, req *api.OpenSessionRequest) {
+	if op.options.firstClaim == nil || heldLocksFrom(ctx) != nil {
+		return
+	}
+	first := *op.options.firstClaim
+	first.req = proto.CloneOf(first.req)
+	req.CreatedUnixMs, req.Acquire, req.Campaign = max(1, time.Now().UnixMilli()), first.req.GetAcquire(), first.req.GetCampaign()
+	if req.Acquire != nil {
+		req.Acquire.Labels = mergeClaimLabels(req.Acquire.Labels, req.Labels)
+	} else {
+		req.Campaign.Labels = mergeClaimLabels(req.Campaign.Labels, req.Labels)
+	}
+	op.firstClaim, op.finished = &first, make(chan struct{})
+}
+
+// retryWithoutFirstClaim opens the session by itself if the cell has rejected the creation time of the nonce, and reports whether
+// it does. The nonce stays the same, so that a delayed copy of the first request finds the session.
+func (op *pendingSession) retryWithoutFirstClaim(err error) bool {
+	rejected := op.call
+	req := rejected.req.GetOpenSession()
+	if req.GetCreatedUnixMs() == 0 || op.abandoned || !errors.Is(err, ErrSessionNotFound) {
+		return false
+	}
+	ca := op.newCall(&api.OpenSessionRequest{Cell: req.Cell, Nonce: req.Nonce, TtlMs: req.TtlMs, Labels: req.Labels})
+	if rejected.maybeApplied {
+		ca.sent, ca.maybeApplied, ca.firstSentAt = true, true, rejected.firstSentAt
+	}
+	op.table.calls.enqueue(ca)
+	return true
+}
+
+// startFirstClaim makes the first claim request 1 of a session that the call open has just opened. If the response r lacks the
+// claim's result, the node has skipped the claim, and the session sends the claim by itself.
+func (s *Session) startFirstClaim(first *firstClaim, open *call, r *api.OpenSessionResponse) {
+	calls := s.table.calls
+	cl := &claim{session: s, op: first.op, names: first.names, req: proto.CloneOf(first.req)}
+	ca := cl.newCall(func(seq, acked uint64) {
+		if q := cl.req.GetAcquire(); q != nil {
+			q.Cell, q.Session, q.Sequence, q.Acked = s.table.cfg.Cell, uint64(s.id), seq, acked
+		} else if q := cl.req.GetCampaign(); q != nil {
+			q.Cell, q.Session, q.Sequence, q.Acked = s.table.cfg.Cell, uint64(s.id), seq, acked
+		}
+	})
+	ca.sent, ca.maybeApplied, ca.firstSentAt, ca.sentAt = true, open.maybeApplied, open.firstSentAt, open.sentAt
+	calls.register(ca)
+	s.firstClaim.Store(&prefetchedClaim{cl, first.req})
+	switch {
+	case r.GetClaimError() != nil:
+		calls.handleRejection(s.attachedConn, ca, r.GetClaimError())
+	case r.GetAcquire() != nil && cl.req.GetAcquire() != nil:
+		calls.complete(ca, &api.Response{Result: &api.Response_Acquire{Acquire: r.GetAcquire()}}, nil)
+	case r.GetCampaign() != nil && cl.req.GetCampaign() != nil:
+		calls.complete(ca, &api.Response{Result: &api.Response_Campaign{Campaign: r.GetCampaign()}}, nil)
+	default:
+		calls.send(ca)
+	}
+}
+
+// errFirstClaimReplaced ends a first claim that no call will wait for.
+var errFirstClaimReplaced = errors.New("a request with other options has replaced the session's first request")
+
+// takeFirstClaim returns the session's first claim if that is the same request as cl, and otherwise nil. It cancels a different
+// first claim for one of the same names, which cl would wait for. Locks mu.
+func (s *Session) takeFirstClaim(cl *claim) *claim {
+	first := s.firstClaim.Load()
+	if first == nil {
+		return nil
+	}
+	overlaps := slices.ContainsFunc(cl.names, func(name string) bool { return slices.Contains(first.names, name) })
+	if !overlaps || !s.firstClaim.CompareAndSwap(first, nil) {
+		return nil
+	}
+	if proto.Equal(first.requested, cl.req) {
+		return first.claim
+	}
+	s.table.mu.Lock()
+	defer s.table.mu.Unlock()
+	first.cancel(errFirstClaimReplaced)
+	return nil
+}
+
+// track lists a pending session with a first claim in claimingOpens, unless its request has finished.
+func (op *pendingSession) track() {
+	if c := op.table; op.firstClaim != nil && !op.call.finished {
+		if c.claimingOpens == nil {
+			c.claimingOpens = map[*pendingSession]struct{}{}
+		}
+		c.claimingOpens[op] = struct{}{}
+	}
+}
+
+// untrack records that the request of a pending session has finished.
+func (op *pendingSession) untrack() {
+	if op.firstClaim != nil {
+		delete(op.table.claimingOpens, op)
+		close(op.finished)
+	}
+}
+
+// awaitFirstClaims waits for at most timeout until no request that opens a session with a claim is in flight. Only the response
+// lets a closing client cancel such a claim, whose lock would otherwise stay held for a whole TTL. Locks mu.
+func (c *sessionTable) awaitFirstClaims(timeout time.Duration) {
+	c.mu.Lock()
+	inFlight := slices.DeleteFunc(slices.Collect(maps.Keys(c.claimingOpens)), func(op *pendingSession) bool { return !op.call.sent })
+	if c.conns.lazy.pending && c.conns.lazy.attempt == nil { // No response can arrive.
+		inFlight = nil
+	}
+	c.mu.Unlock()
+	expired := time.After(timeout)
+	for _, op := range inFlight {
+		select {
+		case <-op.finished:
+		case <-expired:
+			return
+		}
+	}
+}

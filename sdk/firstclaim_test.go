@@ -1,0 +1,231 @@
+package sdk
+
+import (
+	"context"
+	"errors"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/conch-lock/conch/api"
+)
+
+// roundTrip is the virtual time that the TCP handshake and each response take in these tests.
+const roundTrip = 20 * time.Millisecond
+
+// withDistantCell runs a test in virtual time with a client that has not connected yet. trips returns the number of round trips
+// since the start.
+func withDistantCell(t *testing.T, change func(*fakeCell, *Config), test func(t *testing.T, f *fakeCell, c *Client, trips func() int)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeCell(t, "n1:1", "n2:1", "n3:1")
+		defer f.wg.Wait()
+		for _, n := range f.nodes {
+			n.slow = roundTrip
+		}
+		cfg, began := f.config(), time.Now()
+		cfg.ConnectOnFirstUse = true
+		cfg.Dial = func(ctx context.Context, endpoint string) (net.Conn, error) {
+			time.Sleep(roundTrip)
+			return f.dial(ctx, endpoint)
+		}
+		if change != nil {
+			change(f, &cfg)
+		}
+		c, err := Dial(t.Context(), cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		test(t, f, c, func() int { return int(time.Since(began) / roundTrip) })
+	})
+}
+
+// changeOpenings makes the first node change each OpenSession request before the cell sees it.
+func changeOpenings(f *fakeCell, change func(*api.OpenSessionRequest)) {
+	f.nodes["n1:1"].hook = func(r *api.Request) fault {
+		if q := r.GetOpenSession(); q != nil {
+			change(q)
+		}
+		return fault{}
+	}
+}
+
+// wantState checks the number of sessions in the cell, and of the holders and waiters of the lock "x".
+func wantState(t *testing.T, f *fakeCell, sessions, holders, waiters int) {
+	t.Helper()
+	synctest.Wait()
+	var open int
+	f.with(func() { open = f.sessions() })
+	if h, w := f.queue("x"); open != sessions || h != holders || w != waiters {
+		t.Errorf("got %d sessions, %d holders and %d waiters, want %d, %d and %d", open, h, w, sessions, holders, waiters)
+	}
+}
+
+func TestRoundTripsOfTheFirstLock(t *testing.T) {
+	for _, tc := range []struct {
+		name           string
+		change         func(*fakeCell, *Config)
+		trips, commits int
+	}{
+		{"connect on first use", nil, 2, 1},
+		{"after Dial", func(_ *fakeCell, c *Config) { c.ConnectOnFirstUse = false }, 3, 1},
+		{"first endpoint down", func(f *fakeCell, _ *Config) { f.nodes["n1:1"].down = true }, 3, 1},
+		{"server ignores the claim", func(f *fakeCell, _ *Config) {
+			changeOpenings(f, func(q *api.OpenSessionRequest) { q.CreatedUnixMs, q.Acquire = 0, nil })
+		}, 3, 2},
+		{"wrong clock", func(f *fakeCell, _ *Config) {
+			changeOpenings(f, func(q *api.OpenSessionRequest) { q.CreatedUnixMs /= 2 })
+		}, 4, 3},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			withDistantCell(t, tc.change, func(t *testing.T, f *fakeCell, c *Client, trips func() int) {
+				err := c.Do(t.Context(), "x", func(context.Context, Token) error {
+					if commits := f.count("open_session") + f.count("acquire"); trips() != tc.trips || commits != tc.commits {
+						t.Errorf("got %d round trips and %d commits, want %d and %d", trips(), commits, tc.trips, tc.commits)
+					}
+					wantState(t, f, 1, 1, 0)
+					return nil
+				}, WithLockDelay(time.Second), AtMost(time.Hour), WithLockLabels(map[string]string{"job": "a"}))
+				if err != nil || trips() != tc.trips+1 {
+					t.Errorf("the release: %v after %d round trips", err, trips())
+				}
+			})
+		})
+	}
+}
+
+func TestRoundTripsOfTheFirstCampaign(t *testing.T) {
+	withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, trips func() int) {
+		err := c.Lead(t.Context(), "e", func(context.Context, Token) error {
+			if trips() != 2 || f.count("campaign") != 0 {
+				t.Errorf("got %d round trips and %d separate campaigns", trips(), f.count("campaign"))
+			}
+			return nil
+		}, WithValue([]byte("me")), WithElectionDelay(time.Second))
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestCloseNoWait(t *testing.T) {
+	for _, release := range []bool{true, false} {
+		withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, trips func() int) {
+			s := open(t, c, WithFirstLock("x"))
+			if l := take(t, s, "x"); release {
+				want(t, "unlock", l.Unlock(t.Context()), nil)
+			}
+			want(t, "close", errors.Join(s.CloseNoWait(t.Context()), c.Close()), nil)
+			if trips() != 3 { // Without the release, the close is what frees the lock, and needs its response.
+				t.Errorf("release %v: got %d round trips, want 3", release, trips())
+			}
+			wantState(t, f, 0, 0, 0)
+		})
+	}
+}
+
+func TestFirstLockThatIsHeld(t *testing.T) {
+	withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, trips func() int) {
+		held := take(t, open(t, c, WithFirstLock("x")), "x")
+		_, err := open(t, c, WithFirstLock("x", WithWait(0))).TryLock(t.Context(), "x")
+		if e := (*Error)(nil); !errors.As(err, &e) || e.Code != CodeHeld || e.Op != "try lock" || e.Token != held.Token() {
+			t.Errorf("try-lock: got %v", err)
+		}
+		waiter := open(t, c, WithFirstLock("x"))
+		wantState(t, f, 3, 1, 1)
+		want(t, "unlock", held.Unlock(t.Context()), nil)
+		if take(t, waiter, "x"); trips() != 5 || f.count("acquire") != 0 {
+			t.Errorf("got %d round trips and %d separate lock requests", trips(), f.count("acquire"))
+		}
+	})
+}
+
+func TestOtherOptionsReplaceTheFirstLock(t *testing.T) {
+	withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, _ func() int) {
+		s := open(t, c, WithFirstLock("x"))
+		take(t, s, "y")
+		take(t, s, "x", Shared())
+		take(t, s, "x", Shared())
+		wantState(t, f, 1, 2, 0)
+	})
+}
+
+func TestFirstLockExecutesOnce(t *testing.T) {
+	for name, change := range map[string]func(*fakeNode){
+		"another endpoint wins the race": func(n *fakeNode) { n.slow = time.Second },
+		"the connection breaks":          func(n *fakeNode) { n.hook = nth(1, fault{loseReply: true, kill: true}, isOpen) },
+		"rejected before the hello": func(n *fakeNode) {
+			n.hook = nth(1, fault{refuse: &api.Error{Code: api.Code_OVERLOADED, Definite: true}}, isOpen)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withDistantCell(t, func(f *fakeCell, _ *Config) { change(f.nodes["n1:1"]) }, func(t *testing.T, f *fakeCell, c *Client, _ func() int) {
+				if l := take(t, open(t, c, WithFirstLock("x")), "x"); l.Token() != 1 {
+					t.Errorf("got token %v, want the first", l.Token())
+				}
+				wantState(t, f, 1, 1, 0)
+				time.Sleep(time.Second) // the slow node's responses
+			})
+		})
+	}
+}
+
+// A caller gives up while its request is in flight, and exits. The lock must not stay held until the session expires.
+func TestCloseCancelsAFirstLockInFlight(t *testing.T) {
+	withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, _ func() int) {
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(roundTrip*3/2, cancel)
+		_, err := c.NewSession(ctx, WithFirstLock("x", WithLockDelay(time.Hour)))
+		want(t, "open", err, context.Canceled)
+		wantState(t, f, 1, 1, 0)
+		want(t, "close", c.Close(), nil)
+		wantState(t, f, 0, 0, 0)
+	})
+}
+
+func TestFirstUseFailsLikeDial(t *testing.T) {
+	for name, change := range map[string]func(*fakeCell, *Config){
+		"unreachable":      func(_ *fakeCell, c *Config) { c.Endpoints = []string{"n4:1"} },
+		"silent":           func(f *fakeCell, c *Config) { f.nodes["n1:1"].mute, c.Endpoints = true, c.Endpoints[:1] },
+		"wrong credential": func(f *fakeCell, _ *Config) { f.credential = "secret" },
+		"unknown cell":     func(_ *fakeCell, c *Config) { c.Cell = "other" },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withDistantCell(t, change, func(t *testing.T, _ *fakeCell, c *Client, _ func() int) {
+				cfg := c.cfg
+				cfg.ConnectOnFirstUse = false
+				_, dialErr := Dial(within(t, time.Second), cfg)
+				_, openErr := c.NewSession(within(t, time.Second), WithFirstLock("x"))
+				_, readErr := c.ShowLock(within(t, time.Second), "x")
+				errs := []error{openErr, readErr}
+				for _, err := range c.Watch(within(t, time.Second), One("k")) {
+					errs = append(errs, err)
+				}
+				for _, err := range errs {
+					if dialErr == nil || err == nil || err.Error() != dialErr.Error() {
+						t.Errorf("got %v, want %v", err, dialErr)
+					}
+				}
+				time.Sleep(time.Second) // responses on closed connections
+			})
+		})
+	}
+}
+
+func TestNextCallConnectsAfterAFailure(t *testing.T) {
+	withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, _ func() int) {
+		f.unplug()
+		impatient := make(chan error)
+		go func() {
+			_, err := c.NewSession(within(t, time.Second), WithFirstLock("x"))
+			impatient <- err
+		}()
+		synctest.Wait()
+		time.AfterFunc(2*time.Second, f.plug)
+		open(t, c)
+		want(t, "the first call", <-impatient, ErrUnreachable)
+		wantState(t, f, 1, 0, 0)
+	})
+}
