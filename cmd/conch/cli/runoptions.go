@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"time"
 
@@ -138,11 +139,21 @@ func checkNameAndCommand(cmd *cobra.Command, args []string) error {
 // program returns the connection settings and output functions that package run needs.
 func (a *App) program() *run.Program {
 	return &run.Program{
-		Connect: a.connect,
+		Connect: a.connectOnFirstUse,
 		Timeout: a.global.timeout, Cell: a.global.cell, Endpoints: a.endpointsVariable(),
 		Results: a.stdoutPrinter(), Messages: a.printer(a.Err), PrintAlways: a.notifyAlways, PrintHeld: a.explainIdleHold, Quiet: a.quiet, Terminal: a.ErrTerminal,
 		Getenv: a.Getenv, Environment: a.childEnvironment,
 	}
+}
+
+// connectOnFirstUse returns a client that connects with its first request, within --timeout.
+func (a *App) connectOnFirstUse(ctx context.Context) (*sdk.Client, error) {
+	cfg, err := a.clientConfig()
+	if err != nil {
+		return nil, err
+	}
+	cfg.ConnectOnFirstUse = true
+	return a.dial(ctx, cfg)
 }
 
 // explainIdleHold tells a terminal user that a lock or candidacy without a command lasts until Ctrl-C, so that conch does not

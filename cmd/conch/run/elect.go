@@ -98,6 +98,7 @@ func shouldCampaignAgain(err error, hadSession bool) bool {
 // campaignAndLead waits to be elected, and then leads until the command ends or the leadership is lost.
 func (c *electRun) campaignAndLead(ctx context.Context) error {
 	r := c.election
+	c.firstClaim = sdk.WithFirstCampaign(r.Name, []byte(r.Value), c.options(c.request.Wait)...)
 	l, err := waitFor(ctx, c.waiter,
 		func(ctx context.Context, s *sdk.Session, wait time.Duration) (*sdk.Leadership, error) {
 			if r.Health.Cmd != "" {

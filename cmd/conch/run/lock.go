@@ -54,6 +54,11 @@ func (l *lockRun) run(ctx context.Context) error {
 // acquire waits for the lock, or for a signal that ends the wait.
 func (l *lockRun) acquire(ctx context.Context) (*sdk.Lock, error) {
 	name := l.lock.Names[0]
+	first := sdk.LockOption(sdk.WithWait(0))
+	if !l.request.Try {
+		first = sdk.Under(l.program.outerTokens()...)
+	}
+	l.firstClaim = sdk.WithFirstLock(name, append(l.options(l.request.Wait), first)...)
 	h, err := waitFor(ctx, l.waiter,
 		func(ctx context.Context, s *sdk.Session, wait time.Duration) (*sdk.Lock, error) {
 			if l.request.Try {

@@ -28,6 +28,8 @@ type waiter struct {
 	program *Program
 	request *Request
 	signals <-chan os.Signal
+	// firstClaim makes the first session open together with the request that follows, which saves a round trip. It may be nil.
+	firstClaim sdk.SessionOption
 
 	statusTimer         *time.Timer // fires when the next message about the wait is due
 	interruptedBySignal atomic.Bool // a signal asked conch to exit, so the cleanup uses a short timeout
@@ -114,17 +116,22 @@ func (p *waiter) connect(ctx context.Context) error {
 	p.mu.Lock()
 	p.client = c
 	p.mu.Unlock()
-	_, err = p.ensureSession(ctx)
+	var opts []sdk.SessionOption
+	if p.firstClaim != nil {
+		opts = append(opts, p.firstClaim)
+	}
+	_, err = p.ensureSession(ctx, opts...)
 	return err
 }
 
 // ensureSession returns the current session, or opens a new session if it has ended. It blocks while the cluster is unreachable.
-func (p *waiter) ensureSession(ctx context.Context) (*sdk.Session, error) {
+func (p *waiter) ensureSession(ctx context.Context, opts ...sdk.SessionOption) (*sdk.Session, error) {
 	c, s := p.clientAndSession()
 	if s != nil && s.Err() == nil {
 		return s, nil
 	}
-	s, err := c.NewSession(ctx, append(p.request.sessionOptions(), sdk.WithTTL(p.request.TTL), sdk.WithLabels(p.request.Labels))...)
+	opts = append(opts, p.request.sessionOptions()...)
+	s, err := c.NewSession(ctx, append(opts, sdk.WithTTL(p.request.TTL), sdk.WithLabels(p.request.Labels))...)
 	if err != nil {
 		return nil, err
 	}
@@ -260,12 +267,12 @@ func (p *waiter) release(h Tenure, end func(context.Context) error) {
 	p.program.printf("%s: the cluster did not confirm the release, which now happens when the session expires (TTL %v): %s", p.request.Description, p.request.TTL, why)
 }
 
-// close closes the session and the client.
+// close closes the session and the client. It does not wait for the cluster to confirm the end of a session that holds nothing.
 func (p *waiter) close() {
 	c, s := p.clientAndSession()
 	if s != nil && s.Err() == nil {
 		ctx, done := p.cleanupContext(min(p.program.Timeout, closeTimeout))
-		_ = s.Close(ctx) // If the request is lost, the session expires.
+		_ = s.CloseNoWait(ctx) // If the request is lost, the session expires.
 		done()
 	}
 	if c != nil {

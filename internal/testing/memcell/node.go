@@ -161,6 +161,9 @@ func (f *front) Take(requests []*api.Request) {
 		r = proto.CloneOf(r) // it outlives its frame
 		kind, q := opOf(r)
 		f.n.mu.Lock()
+		if open := r.GetOpenSession(); open != nil {
+			f.n.skipHookedClaim(open)
+		}
 		f.n.asked = append(f.n.asked, proto.Clone(q))
 		hook := f.n.hooks[kind]
 		if hook == nil && r.GetHello() == nil {
@@ -176,6 +179,17 @@ func (f *front) Take(requests []*api.Request) {
 		} else {
 			f.pass(r, fault)
 		}
+	}
+}
+
+// skipHookedClaim removes a session's first claim if requests of its kind have a hook. The client then sends the claim by itself,
+// and the hook sees it. It needs mu.
+func (n *Node) skipHookedClaim(q *api.OpenSessionRequest) {
+	if n.hooks["acquire"] != nil {
+		q.Acquire = nil
+	}
+	if n.hooks["campaign"] != nil {
+		q.Campaign = nil
 	}
 }
 
