@@ -151,6 +151,9 @@ func (w *writer) fresh() Op {
 			o.Lease, o.Labels, o.TTL = true, nil, o.TTL+500
 			o.Wanted = sessions.ID(w.draw(2, "wants") * w.draw(2*w.opened+1, "wanted"))
 		}
+		if w.level >= 5 && w.draw(2, "dated") == 0 {
+			w.addFirstClaim(o)
+		}
 		return o
 	case k < 3:
 		return &EndSession{Session: w.session(), Why: []locks.EndReason{locks.Closed, locks.Ended}[w.draw(2, "why")], Reason: "x", By: w.by()}
@@ -377,9 +380,12 @@ func kept(out Output) []string {
 }
 
 func spelt(p Reply) string {
-	c, t := p.Claim, p.Txn
-	p.Claim, p.Txn = nil, nil
+	c, t, first := p.Claim, p.Txn, p.FirstClaim
+	p.Claim, p.Txn, p.FirstClaim = nil, nil, nil
 	s := fmt.Sprintf("%+v", p)
+	if first != nil {
+		s += " first claim " + spelt(*first)
+	}
 	if c != nil {
 		s += fmt.Sprintf(" claim %+v", *c)
 	}
