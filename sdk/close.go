@@ -28,7 +28,11 @@ const closeGrace = time.Second
 // Close cancels the contexts of running [Client.Do] and [Client.Lead] functions. If such a function returns within
 // that second, its lock or leadership is released. Otherwise its lock stays held until Config.SessionTTL expires.
 // Close may be called from inside such a function.
+//
+// If a session is just being opened with a lock request ([WithFirstLock]), Close first waits up to half a second more for the
+// response, so that it can cancel the request.
 func (c *Client) Close() error {
+	c.sessions.awaitFirstClaims(closeGrace / 2)
 	c.mu.Lock()
 	if c.closing {
 		c.mu.Unlock()
