@@ -1,0 +1,41 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/memcell"
+)
+
+// After connecting, a command waits for one round trip to get its lock, and for one to release it. Each takes a second of
+// virtual time here.
+func TestRoundTripsOfACommand(t *testing.T) {
+	for _, args := range []string{
+		"lock x",
+		"lock x --try",
+		"lock x --wait 1m --and y --lock-delay 1m --at-most 1h --label a=b",
+		"lock x --permits 1 --capacity 2",
+		"elect x",
+		"elect x --try --priority 3",
+	} {
+		t.Run(args, func(t *testing.T) {
+			atNoon(t, func(t *testing.T, c *memcell.Node) {
+				memcell.Fail[*api.Hello](c, memcell.Fault{Delay: time.Second - 1})
+				c.FailAll(memcell.Fault{Delay: time.Second})
+				began := time.Now()
+				got := execute(c, strings.Fields(args+" --ttl 1h -- true")...)
+				if trips := time.Since(began).Round(time.Second) / time.Second; got.code != 0 || trips != 2 {
+					t.Errorf("got exit code %d after %d round trips, want 0 after 2: %s", got.code, trips, got.err)
+				}
+				synctest.Wait()
+				if n := len(memcell.Asked[*api.CloseSessionRequest](c)); n != 1 {
+					t.Errorf("got %d requests to close the session, want 1", n)
+				}
+				time.Sleep(time.Second) // the delayed close
+			})
+		})
+	}
+}
