@@ -311,7 +311,8 @@ func TestWindowsAlternateBetweenBuilds(t *testing.T) {
 }
 
 func TestStagesShareOneTable(t *testing.T) {
-	first := small(t, "-work", "kv")
+	first := small(t, "-work", "kv", "-time", "1ms")
+	first.runInMost = time.Millisecond
 	first.systems, first.find = []string{"memory"}, func(string) system.System { return &memory.System{} }
 	second := first
 	second.work = []string{"cycles"}
