@@ -15,12 +15,12 @@ import (
 
 // ConnectAndLock implements [system.Networked].
 func (s *System) ConnectAndLock(ctx context.Context, endpoint, lock string) (func(), error) {
-	client, err := sdk.Dial(ctx, sdk.Config{Endpoints: []string{endpoint}, Name: "bench"})
+	client, err := sdk.Dial(ctx, sdk.Config{Endpoints: []string{endpoint}, Name: "bench", ConnectOnFirstUse: true})
 	if err != nil {
 		return nil, err
 	}
 	disconnect := func() { _ = client.Close() } // The session expires if Close fails.
-	session, err := client.NewSession(ctx)
+	session, err := client.NewSession(ctx, sdk.WithFirstLock(lock))
 	if err == nil {
 		_, err = session.Lock(ctx, lock)
 	}
