@@ -156,7 +156,7 @@ func (c *httpCall) readEntries(ctx context.Context, keys []string, revision uint
 		return nil, 0, e
 	}
 	for pair := range slices.Chunk(r.GetResults(), 2) {
-		list = append(list, newKVEntry(incarnation, frontend.First(pair[0].GetRange()), frontend.First(pair[1].GetRange())))
+		list = append(list, newKVEntry(incarnation, frontend.FirstRecord(pair[0].GetRange()), frontend.FirstRecord(pair[1].GetRange())))
 	}
 	return list, cmp.Or(revision, r.GetRevision()), nil
 }

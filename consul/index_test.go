@@ -103,7 +103,7 @@ func TestIndexOfLostKeyIsStable(t *testing.T) {
 	lost, list := c.index("k"), c.expect("GET kv/?recurse", "", "200 ")
 	c.expect("GET kv/k?index="+before, "", `null,"CreateIndex"`) // does not wait
 	lock := func() *api.KeyValue {
-		return frontend.First(frontendtest.Ask[*api.RangeResponse](n, &api.RangeRequest{Space: api.Space_LOCKS, Key: []byte("consul/k")}))
+		return frontend.FirstRecord(frontendtest.Ask[*api.RangeResponse](n, &api.RangeRequest{Space: api.Space_LOCKS, Key: []byte("consul/k")}))
 	}
 	if again := c.expect("GET kv/?recurse&wait=500ms&index="+list, "", "200 "); again != list {
 		t.Errorf("the end of the lock delay has woken a watch: index %s, was %s", again, list)

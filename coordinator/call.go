@@ -17,20 +17,20 @@ import (
 // [admission.Checks].
 type call struct {
 	service.Call
-	server *cellServer
-	ticket admission.Ticket
-	began  time.Time
+	server    *cellServer
+	ticket    admission.Ticket
+	startedAt time.Time
 
 	stream *stream // the stream on which the request arrived; nil for a unary call
 
 	// Only for a unary call.
-	respond func(*api.Response) // called at most once; does not block
-	reading *Reading            // counts the response until the client has read it; may be nil
+	respond        func(*api.Response) // called at most once; does not block
+	responseBudget *Reading            // counts the response until the client has read it; may be nil
 }
 
 // newCall returns a call that has not been admitted yet.
 func (s *cellServer) newCall(k *service.Kind, who Caller, from *authn.Caller, began time.Time) *call {
-	c := &call{server: s, began: began}
+	c := &call{server: s, startedAt: began}
 	c.Call = service.Call{Client: c, Kind: k, Caller: from, Address: who.Address}
 	return c
 }
@@ -113,7 +113,7 @@ func (c *call) Finish(code api.Code) bool {
 	if !c.ticket.Release() {
 		return false
 	}
-	c.server.cfg.counters.ObserveResponse(c.Kind, code, c.began)
+	c.server.cfg.counters.ObserveResponse(c.Kind, code, c.startedAt)
 	return true
 }
 
@@ -128,7 +128,7 @@ func (c *call) Tenant() string { return c.server.admission.TenantName(c.Caller, 
 
 // Room implements [service.Client].
 func (c *call) Room(bytes int, then func()) bool {
-	if bytes <= admission.SmallResponse || c.reading != nil && c.reading.reservation.Covers(bytes) {
+	if bytes <= admission.SmallResponse || c.responseBudget != nil && c.responseBudget.reservation.Covers(bytes) {
 		return true
 	}
 	return c.ticket.ReserveResponse(c.Tenant(), bytes, func(e *api.Error) {

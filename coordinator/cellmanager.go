@@ -325,10 +325,10 @@ func (mgr *cellManager) stopReplica(r *replica, why *api.Error) {
 	}
 	s := r.server
 	mgr.host.Release(r.group)
-	s.loop.Guard(s.onGroupStopped) // the replica may have failed with a panic, which can leave its state inconsistent
-	s.loop.Guard(func() { s.service.EndStreams(why) })
+	s.loop.RunRecovering(s.onGroupStopped) // the replica may have failed with a panic, which can leave its state inconsistent
+	s.loop.RunRecovering(func() { s.service.EndStreams(why) })
 	r.tasks.Stop()
-	s.loop.Guard(s.cell.Machine().Close)
+	s.loop.RunRecovering(s.cell.Machine().Close)
 }
 
 // replicaHost adapts the node's [raftnode.Host] for a cell other than the default cell. The member IDs of such a cell are

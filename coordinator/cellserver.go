@@ -186,7 +186,7 @@ func (m raftMachine) Receive(from raftnode.NodeID, payload []byte) {
 	s := m.server
 	defer s.service.Flush()
 	if peers.IsPeerMessage(payload) {
-		s.loop.Guard(func() { s.peers.Receive(from, payload) })
+		s.loop.RunRecovering(func() { s.peers.Receive(from, payload) })
 	} else {
 		m.Cell.Receive(from, payload)
 	}
@@ -230,15 +230,15 @@ func (s *cellServer) onApplied(out machine.Output) {
 		s.log.Warn().Str("by", (time.Duration(by) * time.Millisecond).String()).Msg("cluster wall clock corrected")
 	}
 	s.service.Output(out)
-	s.loop.Guard(func() { s.peers.HashSnapshots(out.Hashes) })
+	s.loop.RunRecovering(func() { s.peers.HashSnapshots(out.Hashes) })
 	if s.page != nil {
-		s.loop.Guard(func() { s.page.Changed(out.Changes) })
+		s.loop.RunRecovering(func() { s.page.Changed(out.Changes) })
 	}
 }
 
 func (s *cellServer) onLeaderChange(raftnode.NodeID) {
 	defer s.service.Flush()
-	s.loop.Guard(s.peers.LeaderChanged)
+	s.loop.RunRecovering(s.peers.LeaderChanged)
 }
 
 // onSnapshotRestored notifies all components that a snapshot has replaced the state.
@@ -283,18 +283,18 @@ func (s *cellServer) persistFeatureLevel(level machine.Level) {
 // tick handles the timeouts of all components.
 func (s *cellServer) tick() {
 	defer s.service.Flush()
-	s.loop.Guard(func() { s.cell.Tick(s.loop.Now()) })
+	s.loop.RunRecovering(func() { s.cell.Tick(s.loop.Now()) })
 	s.service.Tick()
-	s.loop.Guard(s.peers.Tick)
-	s.loop.Guard(s.auth.RecordTokenUse)
-	s.loop.Guard(s.auth.PrefetchIssuerKeys)
-	s.loop.Guard(func() { s.admission.RefillProbes(s.cell.Machine()) })
-	s.loop.Guard(func() { s.backups.source.Sweep(s.cfg.maxBackupMemory) })
+	s.loop.RunRecovering(s.peers.Tick)
+	s.loop.RunRecovering(s.auth.RecordTokenUse)
+	s.loop.RunRecovering(s.auth.PrefetchIssuerKeys)
+	s.loop.RunRecovering(func() { s.admission.RefillProbes(s.cell.Machine()) })
+	s.loop.RunRecovering(func() { s.backups.source.Sweep(s.cfg.maxBackupMemory) })
 }
 
 // endCalls ends all waiting calls. The cell accepts no commands afterwards.
 func (s *cellServer) endCalls() {
-	s.loop.Guard(s.cell.Stop)
+	s.loop.RunRecovering(s.cell.Stop)
 	s.service.Stop()
 	s.backups.source.AbortAll(backup.ErrStopping)
 }

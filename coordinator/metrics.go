@@ -37,7 +37,7 @@ func (s *Server) metricsSource() metrics.Node {
 			if !s.cells.isDefaultCellVoter() { // learners skip the survey, so that its messages grow linearly with the number of nodes
 				return nil
 			}
-			return s.health.Fresh(context.Background())
+			return s.health.CheckNow(context.Background())
 		},
 	}
 }

@@ -39,7 +39,7 @@ func (s *Server) awaitReplicas(ctx context.Context) {
 		return
 	}
 	for progressed := time.Now(); ; {
-		if report := s.health.Fresh(ctx); report != nil {
+		if report := s.health.CheckNow(ctx); report != nil {
 			r := report.Replication(s.cfg.Name)
 			if len(r.Pending) > 0 {
 				progressed = time.Now()

@@ -11,7 +11,7 @@ import (
 // memory.
 type Reading struct {
 	server      *cellServer
-	who         Caller
+	caller      Caller
 	reservation admission.Reservation
 }
 
@@ -20,7 +20,7 @@ type readingKey struct{}
 
 // withReading returns a context whose requests are counted in a new Reading.
 func (s *cellServer) withReading(ctx context.Context, who Caller) (context.Context, *Reading) {
-	r := &Reading{server: s, who: who, reservation: admission.Reservation{Budget: &s.cfg.load.Responses}}
+	r := &Reading{server: s, caller: who, reservation: admission.Reservation{Budget: &s.cfg.load.Responses}}
 	return context.WithValue(ctx, readingKey{}, r), r
 }
 
@@ -31,7 +31,7 @@ func readingOf(ctx context.Context) *Reading {
 }
 
 func (r *Reading) tenant(ctx context.Context) string {
-	return r.server.admission.TenantName(r.server.callerFor(ctx, r.who), r.who.Address)
+	return r.server.admission.TenantName(r.server.callerFor(ctx, r.caller), r.caller.Address)
 }
 
 // Reserve waits for memory for the responses to several requests, which have this total size. The requests then do not wait one by one.

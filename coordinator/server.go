@@ -256,8 +256,8 @@ func (s *Server) awaitReady(ctx context.Context) {
 			}
 			c := s.defaultCell
 			_ = c.loop.Group.Do(func() { // the next tick would do the same, but later
-				c.peers.Ready()                                    // so that conch status reports a ready node as healthy
-				c.loop.Guard(func() { c.cell.Tick(c.loop.Now()) }) // so that a new cell gets its feature level
+				c.peers.Ready()                                            // so that conch status reports a ready node as healthy
+				c.loop.RunRecovering(func() { c.cell.Tick(c.loop.Now()) }) // so that a new cell gets its feature level
 				c.service.Flush()
 			})
 			close(s.ready)

@@ -55,7 +55,7 @@ func (s *cellServer) serveUnary(ctx context.Context, who Caller, q any) (result 
 	}()
 	responses := make(chan *api.Response, 1)
 	c := s.newCall(k, who, s.callerFor(ctx, who), time.Now())
-	c.reading, c.respond = readingOf(ctx), func(r *api.Response) { responses <- r }
+	c.responseBudget, c.respond = readingOf(ctx), func(r *api.Response) { responses <- r }
 	it, _, e := c.admit(ctx, who.Conn, q, q.(interface{ SizeVT() int }).SizeVT())
 	if e != nil {
 		c.Finish(e.GetCode())
@@ -63,13 +63,13 @@ func (s *cellServer) serveUnary(ctx context.Context, who Caller, q any) (result 
 	}
 	conn, _ := who.Conn.(*clientport.Conn)
 	if conn != nil {
-		conn.Asked(c.began)
+		conn.Asked(c.startedAt)
 		defer conn.BeginUse(&clientport.Use{End: func(why error) { c.Reject(evictedCallError(why)) }})()
-		defer conn.NoteWait(c.began)
+		defer conn.NoteWait(c.startedAt)
 		if !who.Detached {
 			conn.AwaitBacklog()
 			c.Sender = abandonedFunc(func() bool {
-				conn.NoteWait(c.began)
+				conn.NoteWait(c.startedAt)
 				return conn.Abandoned() || ctx.Err() != nil && conn.Stalled()
 			})
 		}
@@ -85,8 +85,8 @@ func (s *cellServer) serveUnary(ctx context.Context, who Caller, q any) (result 
 		if size > admission.MaxResponse {
 			return nil, admission.TooLarge(r, size).GetError()
 		}
-		if c.reading != nil {
-			c.reading.Add(ctx, size)
+		if c.responseBudget != nil {
+			c.responseBudget.Add(ctx, size)
 		}
 		if c.Heard != nil {
 			protectConnForSessions(conn, c.Heard.GetAlive()...)

@@ -20,7 +20,7 @@ import (
 func newWebUI(ctx context.Context, c *cellServer) *page.Page {
 	return page.New(page.Config{
 		Cluster: c.cfg.Cluster, Jobs: c.jobs,
-		Do:      func(ctx context.Context, f func()) bool { return c.loop.Do(ctx, func() { c.loop.Guard(f) }) },
+		Do:      func(ctx context.Context, f func()) bool { return c.loop.Do(ctx, func() { c.loop.RunRecovering(f) }) },
 		Machine: func() *machine.Machine { return c.cell.Machine() },
 		Status: func(part bool) *api.StatusResponse {
 			s := c.peers.Overview()

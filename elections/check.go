@@ -81,13 +81,13 @@ func (t *Table) checkElection(n locks.Name, e *Election, now sessions.Time) (cou
 	if err != nil {
 		return count, err
 	}
-	if err := e.challengers.Check(); err != nil {
+	if err := e.preemptingCandidates.Check(); err != nil {
 		return count, err
 	}
 	wanted := l != nil && best.canPreempt(l)
 	switch {
-	case challengers != e.challengers.Len() || best != e.topChallenger():
-		return count, fmt.Errorf("%d challengers of %d counted", challengers, e.challengers.Len())
+	case challengers != e.preemptingCandidates.Len() || best != e.topChallenger():
+		return count, fmt.Errorf("%d challengers of %d counted", challengers, e.preemptingCandidates.Len())
 	case wanted != (e.heapIndex >= 0) || wanted && e.preemptAt != l.Began+l.Tenure:
 		return count, fmt.Errorf("pre-emption wanted %v, to come at %d (%v)", wanted, e.preemptAt, e.heapIndex >= 0)
 	}

@@ -17,16 +17,16 @@ type Election struct {
 	agingInterval sessions.Duration // shared by the leader and all waiting candidates; 0 if there are none
 	unusedTenure  locks.Tenure      // the newest tenure whose caller never acted as leader; zero if there is none
 
-	// challengers holds the waiting candidates that asked for pre-emption, best first.
-	challengers *sessions.Deadlines[*Candidate, *Candidate]
+	// preemptingCandidates holds the waiting candidates that asked for pre-emption, best first.
+	preemptingCandidates *sessions.Deadlines[*Candidate, *Candidate]
 
-	preemptAt sessions.Time // when the leader will be pre-empted
-	heapIndex int32         // index in the table's heap of pre-emptions; -1 if none is scheduled
-	touched   bool          // the election is in Table.touched for the current step
+	preemptAt     sessions.Time // when the leader will be pre-empted
+	heapIndex     int32         // index in the table's heap of pre-emptions; -1 if none is scheduled
+	changedInStep bool          // the election is in Table.touched for the current step
 }
 
 func newElection(n locks.Name) *Election {
-	return &Election{Name: n, heapIndex: -1, challengers: sessions.NewDeadlines(
+	return &Election{Name: n, heapIndex: -1, preemptingCandidates: sessions.NewDeadlines(
 		func(c *Candidate) *Candidate { return c },
 		func(a, b *Candidate) bool { return a.outranks(b) },
 		func(c *Candidate) *int32 { return &c.challengerIndex })}
@@ -50,7 +50,7 @@ func (e *Election) Preemption() (at sessions.Time, ok bool) { return e.preemptAt
 
 // topChallenger returns the best waiting candidate that asked for pre-emption, or nil.
 func (e *Election) topChallenger() *Candidate {
-	c, _ := e.challengers.First()
+	c, _ := e.preemptingCandidates.First()
 	return c
 }
 

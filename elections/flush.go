@@ -20,18 +20,18 @@ type Sink interface {
 // Flush passes the changes of the current step to the sink, and removes elections with neither a leader nor a delay from the
 // table.
 func (t *Table) Flush(to Sink) {
-	if len(t.touched) == 0 {
+	if len(t.changedInStep) == 0 {
 		return
 	}
 	t.queues.Flush(sinkAdapter{t, to})
-	for _, e := range t.touched {
-		e.touched = false
+	for _, e := range t.changedInStep {
+		e.changedInStep = false
 		if e.leader == nil && e.lock.Delayed() == 0 {
 			delete(t.byName, e.Name)
 		}
 	}
-	clear(t.touched)
-	t.touched, t.queuedCandidate = t.touched[:0], nil
+	clear(t.changedInStep)
+	t.changedInStep, t.queuedCandidate = t.changedInStep[:0], nil
 }
 
 // sinkAdapter is a [locks.Sink] that translates changes of the underlying locks into changes of elections.

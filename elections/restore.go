@@ -100,7 +100,7 @@ func (r *Restorer) Finish(order uint64) error {
 	}
 	for _, c := range r.waiting {
 		if c.Preempt {
-			t.byName[c.Election].challengers.Push(c)
+			t.byName[c.Election].preemptingCandidates.Push(c)
 		}
 	}
 	for _, e := range r.elections {

@@ -28,7 +28,7 @@ type Table struct {
 
 	preemptions *sessions.Deadlines[preemptionKey, *Election]
 
-	touched         []*Election // the elections that the current step changed
+	changedInStep   []*Election // the elections that the current step changed
 	queuedCandidate *Candidate  // the candidate that the current step queued, if any
 	row             []byte      // reused for every row that is encoded
 }
@@ -136,7 +136,7 @@ func (t *Table) Campaign(at locks.Step, q Request) (c, preempted *Candidate, err
 	if !c.Granted() {
 		t.queuedCandidate = c
 		if c.Preempt {
-			e.challengers.Push(c)
+			e.preemptingCandidates.Push(c)
 		}
 	}
 	t.syncLeader(at, e)
@@ -201,9 +201,9 @@ func rewordRejection(err error) error {
 
 // syncLeader updates an election after its lock has changed. It starts the term of a new leader, and reschedules pre-emption.
 func (t *Table) syncLeader(at locks.Step, e *Election) {
-	if !e.touched {
-		e.touched = true
-		t.touched = append(t.touched, e)
+	if !e.changedInStep {
+		e.changedInStep = true
+		t.changedInStep = append(t.changedInStep, e)
 	}
 	switch holder := e.lock.Holder(); {
 	case holder == nil:
@@ -239,7 +239,7 @@ func (t *Table) schedulePreemption(e *Election) {
 // removeChallenger removes a candidate from the heap of challengers, if it is in the heap.
 func (e *Election) removeChallenger(c *Candidate) {
 	if c.challengerIndex >= 0 {
-		e.challengers.Remove(c)
+		e.preemptingCandidates.Remove(c)
 	}
 }
 

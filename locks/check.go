@@ -66,12 +66,12 @@ func (t *Table) Check(now sessions.Time, open func(sessions.ID) bool) error {
 	if callers != len(t.enclosingGrants) {
 		return fmt.Errorf("locks: %d claims wait under grants, %d are known", callers, len(t.enclosingGrants))
 	}
-	for c := range t.graces {
+	for c := range t.gracePeriods {
 		if !waiting[c] || c.Deadline == 0 {
 			return fmt.Errorf("claim %v has a grace period, and does not wait for a limited time", c.ID)
 		}
 	}
-	for token, list := range t.surpluses {
+	for token, list := range t.minHoldDelays {
 		if len(list) == 0 || slices.ContainsFunc(list, func(l *Lock) bool { return l.minHoldSurplus == 0 || l.lastTenure.Token != token }) {
 			return fmt.Errorf("token %d is listed with a surplus that its locks do not have", token)
 		}
@@ -128,7 +128,7 @@ func (t *Table) checkLock(l *Lock, now sessions.Time, waiting map[*Claim]bool) e
 		if p.claim.isMultiLock() {
 			joint++
 		}
-		if t.graces[p.claim].pendingParts&p.graceBit() != 0 {
+		if t.gracePeriods[p.claim].pendingParts&p.graceBit() != 0 {
 			pending++
 		}
 		waiting[p.claim] = true
@@ -153,7 +153,7 @@ func (t *Table) checkLock(l *Lock, now sessions.Time, waiting map[*Claim]bool) e
 	if joint != l.multiLockWaiters || pending != l.graceWaiters {
 		return fmt.Errorf("%d waiters for several locks, %d counted; %d in a grace period, %d counted", joint, l.multiLockWaiters, pending, l.graceWaiters)
 	}
-	if l.minHoldSurplus > 0 && (l.delayedUntil == 0 || len(l.holders) > 0 || !slices.Contains(t.surpluses[l.lastTenure.Token], l)) {
+	if l.minHoldSurplus > 0 && (l.delayedUntil == 0 || len(l.holders) > 0 || !slices.Contains(t.minHoldDelays[l.lastTenure.Token], l)) {
 		return fmt.Errorf("a surplus of %d µs with %d holders and a delay until %d", l.minHoldSurplus, len(l.holders), l.delayedUntil)
 	}
 	if err := l.checkPositionIndex(); err != nil {

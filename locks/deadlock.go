@@ -133,8 +133,8 @@ type cycleSearch struct {
 	budget       int // the unspent part of maxSearchCost
 	// holdersOnly makes the search ignore the waiters ahead of a claim.
 	holdersOnly bool
-	// reached is the search queue, which starts with the new claim. next is the index of the node being expanded.
-	reached []searchNode
+	// queue is the search queue, which starts with the new claim. next is the index of the node being expanded.
+	queue   []searchNode
 	next    int
 	visited map[*Claim]bool
 }
@@ -151,7 +151,7 @@ func (t *Table) findCycle(at Step, q *Request) []Link {
 	if len(q.Under) == 0 || q.Any || q.Try || t.Free(q) {
 		return nil
 	}
-	s := &cycleSearch{t: t, callerGrants: q.Under, budget: maxSearchCost, holdersOnly: at.Level5, reached: make([]searchNode, 1, 8), visited: map[*Claim]bool{}}
+	s := &cycleSearch{t: t, callerGrants: q.Under, budget: maxSearchCost, holdersOnly: at.Level5, queue: make([]searchNode, 1, 8), visited: map[*Claim]bool{}}
 	for _, it := range q.Items {
 		if l := t.byName[it.Name]; l != nil {
 			if own := s.visitBlockers(l, it, l.tail); own != nil {
@@ -159,9 +159,9 @@ func (t *Table) findCycle(at Step, q *Request) []Link {
 			}
 		}
 	}
-	for s.next = 1; s.next < len(s.reached) && s.budget > 0; s.next++ {
+	for s.next = 1; s.next < len(s.queue) && s.budget > 0; s.next++ {
 		s.budget -= edgeCost
-		c := s.reached[s.next].claim
+		c := s.queue[s.next].claim
 		for i := range c.parts {
 			p := &c.parts[i]
 			if own := s.visitBlockers(p.lock, p.item, p.prev); own != nil {
@@ -213,15 +213,15 @@ func (s *cycleSearch) visitBlockers(l *Lock, it Item, ahead *claimPart) (own *Li
 func (s *cycleSearch) enqueue(c *Claim, by Link) {
 	if !s.visited[c] {
 		s.visited[c] = true
-		s.reached = append(s.reached, searchNode{c, s.next, by})
+		s.queue = append(s.queue, searchNode{c, s.next, by})
 	}
 }
 
 // buildCycle returns the path from the new claim to the node being expanded, followed by the link last.
 func (s *cycleSearch) buildCycle(last Link) []Link {
 	way := []Link{last}
-	for i := s.next; i > 0; i = s.reached[i].parent {
-		way = append(way, s.reached[i].via)
+	for i := s.next; i > 0; i = s.queue[i].parent {
+		way = append(way, s.queue[i].via)
 	}
 	slices.Reverse(way)
 	return way

@@ -39,10 +39,10 @@ func (t *Table) clearDelay(l *Lock) {
 func (t *Table) setSurplus(l *Lock, surplus sessions.Duration) {
 	switch token := l.lastTenure.Token; {
 	case l.minHoldSurplus == 0 && surplus > 0:
-		t.surpluses[token] = append(t.surpluses[token], l)
+		t.minHoldDelays[token] = append(t.minHoldDelays[token], l)
 	case l.minHoldSurplus > 0 && surplus == 0:
-		if t.surpluses[token] = slices.DeleteFunc(t.surpluses[token], func(o *Lock) bool { return o == l }); len(t.surpluses[token]) == 0 {
-			delete(t.surpluses, token)
+		if t.minHoldDelays[token] = slices.DeleteFunc(t.minHoldDelays[token], func(o *Lock) bool { return o == l }); len(t.minHoldDelays[token]) == 0 {
+			delete(t.minHoldDelays, token)
 		}
 	}
 	l.minHoldSurplus = uint32(surplus)
@@ -56,7 +56,7 @@ func (t *Table) EndSurplus(at Step, n Name, token Token) (last Tenure, ok bool) 
 		return Tenure{}, false
 	}
 	last = l.lastTenure
-	for _, l := range slices.Clone(t.surpluses[token]) {
+	for _, l := range slices.Clone(t.minHoldDelays[token]) {
 		until := l.delayedUntil - sessions.Duration(l.minHoldSurplus)
 		if until <= at.Now {
 			t.clearDelay(l)

@@ -64,7 +64,7 @@ func (t *Table) Flush(to Sink) {
 
 // writeRow encodes the row of a waiting claim and passes it to the sink.
 func (t *Table) writeRow(to Sink, c *Claim) {
-	t.row = c.append(t.row[:0], waiterState{t.enclosingGrants[c], t.graces[c]})
+	t.row = c.append(t.row[:0], waiterState{t.enclosingGrants[c], t.gracePeriods[c]})
 	to.Queue(c.Order, t.row)
 }
 

@@ -30,7 +30,7 @@ func (t *Table) gracePeriodFor(at Step, q *Request) gracePeriod {
 	for i, it := range q.Items {
 		switch l := t.byName[it.Name]; {
 		case t.available(q, it):
-		case l.isCached() && (l.tail == nil || t.graces[l.tail.claim].pendingParts&l.tail.graceBit() != 0):
+		case l.isCached() && (l.tail == nil || t.gracePeriods[l.tail.claim].pendingParts&l.tail.graceBit() != 0):
 			g.pendingParts |= 1 << i
 		case !q.Any:
 			return gracePeriod{}
@@ -55,11 +55,11 @@ func (t *Table) setGrace(c *Claim, g gracePeriod) {
 			c.parts[bits.TrailingZeros64(parts)].lock.graceWaiters += by
 		}
 	}
-	count(t.graces[c].pendingParts, -1)
+	count(t.gracePeriods[c].pendingParts, -1)
 	if count(g.pendingParts, 1); g.pendingParts == 0 {
-		delete(t.graces, c)
+		delete(t.gracePeriods, c)
 	} else {
-		t.graces[c] = g
+		t.gracePeriods[c] = g
 	}
 }
 
@@ -77,7 +77,7 @@ func (t *Table) InUse(at Step, c *Claim) {
 // period for its other locks.
 func (t *Table) endGrace(at Step, l *Lock) {
 	for p := l.head; l.graceWaiters > 0; p = p.next {
-		c, g := p.claim, t.graces[p.claim]
+		c, g := p.claim, t.gracePeriods[p.claim]
 		if g.pendingParts&p.graceBit() == 0 {
 			continue
 		}

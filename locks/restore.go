@@ -13,14 +13,14 @@ type Restorer struct {
 	waiters []*Claim
 	rec     Record // decoding buffer, reused for every record
 
-	graces        map[*Claim]gracePeriod // the grace periods of the restored waiters
+	gracePeriods  map[*Claim]gracePeriod // the grace periods of the restored waiters
 	locksWithRows []*Lock                // locks whose holders are stored in separate rows
 }
 
 // NewRestorer returns a Restorer that fills the empty table t. locks is the expected number of locks, as a capacity hint.
 func NewRestorer(t *Table, locks int) *Restorer {
 	t.byName, t.byID = make(map[Name]*Lock, locks), make(map[ClaimID]*Claim, locks)
-	return &Restorer{t: t, held: make([]*Claim, 0, locks), graces: map[*Claim]gracePeriod{}}
+	return &Restorer{t: t, held: make([]*Claim, 0, locks), gracePeriods: map[*Claim]gracePeriod{}}
 }
 
 // Lock restores a lock from its newest record. Call it in order of lock names.
@@ -96,7 +96,7 @@ func (r *Restorer) Ranked(order uint64, row []byte, rank int64) (*Claim, error) 
 		return nil, err
 	}
 	if w.grace.pendingParts != 0 {
-		r.graces[c] = w.grace
+		r.gracePeriods[c] = w.grace
 	}
 	r.t.addNested(c, w.enclosingGrants)
 	c.Rank = rank
@@ -149,7 +149,7 @@ func (r *Restorer) Finish(order uint64) error {
 	slices.SortStableFunc(r.waiters, func(a, b *Claim) int { return cmp.Compare(a.Rank, b.Rank) })
 	for _, c := range r.waiters {
 		t.enqueue(c)
-		t.setGrace(c, r.graces[c])
+		t.setGrace(c, r.gracePeriods[c])
 		c.markStale()
 		if c.Deadline != 0 {
 			t.deadlines.Push(c)

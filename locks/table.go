@@ -52,9 +52,9 @@ type Table struct {
 	waitingCount int
 	lockedCount  int // locks with holders
 
-	graces    map[*Claim]gracePeriod // the waiting claims that are in a grace period
-	surpluses map[Token][]*Lock      // the locks whose delay includes a minimum hold time, by the token of their last tenure, sorted by name
-	resizes   map[Name]Resize        // the semaphores that an operator has resized, whether in use or not
+	gracePeriods  map[*Claim]gracePeriod // the waiting claims that are in a grace period
+	minHoldDelays map[Token][]*Lock      // the locks whose delay includes a minimum hold time, by the token of their last tenure, sorted by name
+	resizes       map[Name]Resize        // the semaphores that an operator has resized, whether in use or not
 
 	// These lists collect the changes of the current step, in order. Flush consumes them.
 	changed      []*Lock
@@ -64,9 +64,9 @@ type Table struct {
 	rowsToDelete []uint64 // Claim.Order of each waiter whose row must be deleted
 	maybeIdle    []*Lock  // locks that may have become idle without a change to their record
 
-	rewritten  []*Claim // waiting claims whose rows have changed
-	offered    int      // how many locks of recheckQueue have been offered to their first waiters
-	searchCost int      // how much of maxStepSearchCost grantEligible has spent
+	rewritten      []*Claim // waiting claims whose rows have changed
+	recheckedCount int      // how many locks of recheckQueue have been offered to their first waiters
+	searchCost     int      // how much of maxStepSearchCost grantEligible has spent
 
 	row []byte // reused for every row that is encoded
 }
@@ -87,7 +87,7 @@ type (
 func NewTable(limits Limits, token *Token) *Table {
 	return &Table{
 		limits: limits, tokenCounter: token,
-		claimIndex: newClaimIndex(), byName: map[Name]*Lock{}, graces: map[*Claim]gracePeriod{}, surpluses: map[Token][]*Lock{},
+		claimIndex: newClaimIndex(), byName: map[Name]*Lock{}, gracePeriods: map[*Claim]gracePeriod{}, minHoldDelays: map[Token][]*Lock{},
 		resizes: map[Name]Resize{},
 		deadlines: sessions.NewDeadlines(
 			func(c *Claim) claimDeadlineKey { return claimDeadlineKey{c.Deadline, c.Order} },
@@ -333,7 +333,7 @@ func (t *Table) endGrantWithUsedTokens(at Step, c *Claim, why EndReason, used in
 // grantEligible grants every claim that this step has made grantable. Only the waiters of the locks in recheckQueue can be
 // affected.
 func (t *Table) grantEligible(at Step) {
-	t.offered, t.searchCost = 0, 0
+	t.recheckedCount, t.searchCost = 0, 0
 	t.grantQueueHeads(at)
 	for i := 0; at.Level5 && i < len(t.recheckQueue); i++ {
 		l := t.recheckQueue[i]
@@ -358,8 +358,8 @@ func (t *Table) grantEligible(at Step) {
 // If the first waiter cannot be granted yet, because it is exclusive or waits for another lock, all claims behind it wait too,
 // so that it cannot starve. A claim for any of several locks gets the lock that the step freed first.
 func (t *Table) grantQueueHeads(at Step) {
-	for ; t.offered < len(t.recheckQueue); t.offered++ {
-		l := t.recheckQueue[t.offered]
+	for ; t.recheckedCount < len(t.recheckQueue); t.recheckedCount++ {
+		l := t.recheckQueue[t.recheckedCount]
 		l.needsRecheck = false
 		for l.head != nil {
 			c := t.nextWaiter(l)

@@ -128,8 +128,8 @@ type bootstrapState struct {
 	self NodeID
 	// configured is the list of initial members from the configuration, including this node.
 	configured []Member
-	// agreed is the list of initial members to which this data directory has agreed, or nil.
-	agreed []Member
+	// agreedMembers is the list of initial members to which this data directory has agreed, or nil.
+	agreedMembers []Member
 	// skipped lists the lost nodes whose responses bootstrap does not wait for.
 	skipped []NodeID
 	// requestsJoin is set if this node requests to be added to an existing group.
@@ -140,8 +140,8 @@ type bootstrapState struct {
 
 // initialMembers returns the agreed list of initial members, or the configured list if there is no agreement yet.
 func (q bootstrapState) initialMembers() []Member {
-	if q.agreed != nil {
-		return q.agreed
+	if q.agreedMembers != nil {
+		return q.agreedMembers
 	}
 	return q.configured
 }
@@ -193,7 +193,7 @@ func (q bootstrapState) decide() (bootstrapStep, string) {
 		}
 	}
 	switch {
-	case q.agreed == nil && (someAgreed || len(missing) == 0):
+	case q.agreedMembers == nil && (someAgreed || len(missing) == 0):
 		// An agreement binds only this node. So this node may agree as soon as one other node has agreed, even if that node
 		// skipped a lost node.
 		return stepAgree, ""
@@ -226,14 +226,14 @@ func (q bootstrapState) checkExistingCluster() (next bootstrapStep, why string, 
 	switch {
 	case own != nil:
 		a := q.responses[own.ID]
-		if q.agreed == nil || len(a.InitialMembers) == 0 {
+		if q.agreedMembers == nil || len(a.InitialMembers) == 0 {
 			return stepJoin, "", true
 		}
-		if sameNodes(decodeMembers(a.InitialMembers), q.agreed) {
+		if sameNodes(decodeMembers(a.InitialMembers), q.agreedMembers) {
 			return stepBootstrap, "", true
 		}
 		return stepWait, fmt.Sprintf("%s bootstrapped with %s, but this data directory agreed to bootstrap with %s: start this node with an empty directory",
-			own.Name, namesOf(decodeMembers(a.InitialMembers)), namesOf(q.agreed)), true
+			own.Name, namesOf(decodeMembers(a.InitialMembers)), namesOf(q.agreedMembers)), true
 	case foreign != nil:
 		return stepWait, q.joinWaitReason(fmt.Sprintf("%s already belongs to a cluster with the members %s, and this node is not a member",
 			foreign.Name, strings.Join(q.responses[foreign.ID].Members, ", ")),
@@ -295,11 +295,11 @@ func (q bootstrapState) listMismatchReason(m Member, a probeResponse) string {
 
 // agreedListHint explains that the agreed list overrides the configured list. It returns "" if the lists do not differ.
 func (q bootstrapState) agreedListHint() string {
-	if q.agreed == nil || sameNodes(q.agreed, q.configured) {
+	if q.agreedMembers == nil || sameNodes(q.agreedMembers, q.configured) {
 		return ""
 	}
 	return fmt.Sprintf(". This data directory already agreed to bootstrap with %s, which overrides --initial-cluster (%s): to use another list, empty the data directories of all these nodes",
-		namesOf(q.agreed), namesOf(q.configured))
+		namesOf(q.agreedMembers), namesOf(q.configured))
 }
 
 // sameNodes reports whether two lists have the same nodes. Addresses may differ, because a node can have several.

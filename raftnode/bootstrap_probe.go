@@ -76,7 +76,7 @@ func newBootstrapper(g *Group, agreed []Member) *bootstrapper {
 		spawn: g.workers.Go, done: make(chan struct{}),
 		changed: make(chan struct{}, 1), probes: map[NodeID]*peerProbe{},
 		state: bootstrapState{
-			self: h.cfg.Identity.Node, configured: g.cfg.Initial, agreed: agreed, skipped: g.cfg.FoundWithout, requestsJoin: h.cfg.Joins,
+			self: h.cfg.Identity.Node, configured: g.cfg.Initial, agreedMembers: agreed, skipped: g.cfg.FoundWithout, requestsJoin: h.cfg.Joins,
 			responses: map[NodeID]probeResponse{},
 		},
 	}
@@ -109,7 +109,7 @@ func (f *bootstrapper) run(ctx context.Context) (initialMembers []Member, direct
 			}
 			continue
 		case stepBootstrap:
-			return f.state.agreed, directories, nil
+			return f.state.agreedMembers, directories, nil
 		case stepJoin:
 			if complete || firstAnswersDue == nil {
 				return nil, nil, nil
@@ -165,7 +165,7 @@ func (f *bootstrapper) commitToMemberList() error {
 		return err
 	}
 	f.mu.Lock()
-	f.state.agreed = f.state.configured
+	f.state.agreedMembers = f.state.configured
 	f.mu.Unlock()
 	for _, other := range f.probes {
 		notify(other.probeNow)
@@ -261,7 +261,7 @@ func (f *bootstrapper) localResponse() probeResponse {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	a := probeResponse{Stage: stageEmpty, Name: f.state.localMember().Name, Directory: strconv.FormatUint(f.directoryID, 16), InitialMembers: encodeMembers(f.state.initialMembers())}
-	if f.state.agreed != nil {
+	if f.state.agreedMembers != nil {
 		a.Stage = stageAgreed
 	}
 	return a

@@ -84,7 +84,7 @@ func TestDecide(t *testing.T) {
 			why: "This data directory already agreed to bootstrap with n1, n2, n4, which overrides --initial-cluster (n1, n2, n3)"},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			q := bootstrapState{self: 1, configured: three, agreed: x.agreed, skipped: x.without, responses: map[NodeID]probeResponse{}}
+			q := bootstrapState{self: 1, configured: three, agreedMembers: x.agreed, skipped: x.without, responses: map[NodeID]probeResponse{}}
 			for i, a := range x.answers {
 				q.responses[NodeID(i+2)] = a
 			}
@@ -124,7 +124,7 @@ func TestFoundingIsUnique(t *testing.T) {
 					list = listOf(1, 2, 3)
 				}
 			}
-			n.bootstrapState = bootstrapState{self: id, configured: list, agreed: n.agreed, responses: map[NodeID]probeResponse{}}
+			n.bootstrapState = bootstrapState{self: id, configured: list, agreedMembers: n.agreed, responses: map[NodeID]probeResponse{}}
 			if n.begun == nil && n.agreed == nil && len(list) == 1 {
 				n.begun = list // it need not ask
 			}
@@ -161,7 +161,7 @@ func TestFoundingIsUnique(t *testing.T) {
 			}
 			switch next, _ := n.decide(); next {
 			case stepAgree:
-				n.agreed, n.bootstrapState.agreed = n.configured, n.configured
+				n.agreed, n.bootstrapState.agreedMembers = n.configured, n.configured
 			case stepBootstrap:
 				n.begun = n.agreed
 			case stepJoin:

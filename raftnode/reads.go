@@ -20,7 +20,7 @@ type readQueue struct {
 	limit                  int
 	nonce                  uint64 // random, so that responses to requests from before a restart are ignored
 
-	rounds         uint64 // the number of ReadIndex requests started so far
+	readIndexCount uint64 // the number of ReadIndex requests started so far
 	context        []byte // identifies the ReadIndex request in flight, or is nil
 	roundStartedAt time.Duration
 	waiting        []waitingRead    // reads that arrived after the current ReadIndex request was sent
@@ -66,10 +66,10 @@ func (r *readQueue) startRound(now time.Duration) []byte {
 	if r.context != nil || len(r.waiting) == 0 {
 		return nil
 	}
-	r.rounds++
+	r.readIndexCount++
 	r.roundStartedAt = now
 	r.context = binary.LittleEndian.AppendUint64(make([]byte, 0, readContextBytes), r.nonce)
-	r.context = binary.LittleEndian.AppendUint64(r.context, r.rounds)
+	r.context = binary.LittleEndian.AppendUint64(r.context, r.readIndexCount)
 	r.inFlight, r.waiting = r.waiting, r.inFlight[:0]
 	return r.context
 }

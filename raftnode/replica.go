@@ -123,8 +123,8 @@ const (
 	// largeBatchBytes is the size at which a proposal batch makes later proposals wait for its commit. A smaller batch has few
 	// requests, so waiting would gain nothing.
 	largeBatchBytes = 512
-	// maxUncommittedEntries limits the entries that are proposed but not committed. An overloaded leader leaves further
-	// proposals in the state machine, which can still reject requests.
+	// maxUncommittedEntries limits the entries that are proposed but not committed. At the limit, further commands stay in the
+	// cell's queue, where they can still be rejected.
 	maxUncommittedEntries = 64
 	// maxDeferredReads limits the peers' ReadIndex requests that a new leader holds back.
 	maxDeferredReads = 1024

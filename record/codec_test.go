@@ -27,11 +27,11 @@ type sample struct {
 }
 
 type coded interface {
-	code(c Codec) Codec
+	serialize(c Codec) Codec
 	fields(c Codec) Codec
 }
 
-func (s *sample) code(c Codec) Codec {
+func (s *sample) serialize(c Codec) Codec {
 	Uint(&c, &s.N)
 	Int(&c, &s.I)
 	Byte(&c, &s.Kind)
@@ -94,7 +94,7 @@ func TestCodec(t *testing.T) {
 		s.Comment = strings.Repeat(s.Comment, rapid.IntRange(0, 200).Draw(rt, "times")) // also lengths of two bytes
 		s.On = s.Next != nil
 		b, block := s.appended()
-		if got := s.code(Encoder([]byte("x"))).Encoded(); string(got) != "x"+string(b) {
+		if got := s.serialize(Encoder([]byte("x"))).Encoded(); string(got) != "x"+string(b) {
 			rt.Fatalf("%x: want 78%x", got, b)
 		}
 		if got := s.fields(Encoder([]byte("x"))).Encoded(); string(got) != "x"+string(block) {
@@ -102,7 +102,7 @@ func TestCodec(t *testing.T) {
 		}
 		var got sample
 		r := NewReader(b)
-		got.code(Decoder(r))
+		got.serialize(Decoder(r))
 		err := r.Done()
 		if err == nil && len(block) > 0 {
 			err = ReadFields(block, FieldReader(got.fields))
@@ -123,8 +123,8 @@ func TestDecoderRefuses(t *testing.T) {
 		{sample{Names: []string{"a", "b", "c"}}, 3, "3 names: at most 2 are allowed"},
 		{sample{By: "ann"}, 2, "4 bytes too many"},
 	} {
-		r := NewReader(c.sample.code(Encoder(nil)).Encoded())
-		new(sample).code(DecoderAt(r, c.level))
+		r := NewReader(c.sample.serialize(Encoder(nil)).Encoded())
+		new(sample).serialize(DecoderAt(r, c.level))
 		if err := r.Done(); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%+v at level %d: %v: want %q", c.sample, c.level, err, c.want)
 		}
@@ -144,7 +144,7 @@ func TestEncoderAllocatesNothing(t *testing.T) {
 	var got []byte
 	allocs := testing.AllocsPerRun(10, func() {
 		for _, x := range all {
-			got = x.fields(x.code(Encoder(memory))).Encoded()
+			got = x.fields(x.serialize(Encoder(memory))).Encoded()
 		}
 	})
 	if b, block := s.appended(); allocs != 0 || !bytes.Equal(got, append(b, block...)) {

@@ -8,14 +8,14 @@
 // Most records list their fields once, in a function that takes a [Codec]. With an [Encoder] the function appends the fields,
 // and with a [Decoder] it fills them:
 //
-//	func (g *Grant) code(c record.Codec) record.Codec {
+//	func (g *Grant) serialize(c record.Codec) record.Codec {
 //		record.String(&c, &g.To, &g.Role)
-//		g.Within.code(&c)
+//		g.Within.serialize(&c)
 //		return c
 //	}
 //
-//	b = g.code(record.Encoder(b)).Encoded()
-//	g.code(record.Decoder(r))
+//	b = g.serialize(record.Encoder(b)).Encoded()
+//	g.serialize(record.Decoder(r))
 //
 // A second function of the same form lists the optional, numbered fields, using [Codec.Field] and [Flag]. To decode them,
 // [FieldReader] runs that function once for each field of a block.

@@ -172,9 +172,9 @@ func (c *connection) readKeys(ctx context.Context, keys []string) (snapshot, *ap
 	}
 	s.nowMillis = first.GetClock().GetUnixMs()
 	for i, key := range keys {
-		kv := frontend.First(first)
+		kv := frontend.FirstRecord(first)
 		if results != nil {
-			kv = frontend.First(results[i].GetRange())
+			kv = frontend.FirstRecord(results[i].GetRange())
 		}
 		s.keys[key] = storedKey{value: string(kv.GetValue()), revision: kv.GetModRevision(), session: kv.GetSession()}
 	}

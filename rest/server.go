@@ -58,7 +58,7 @@ func (f *server) handler(r route) http.Handler {
 			f.runStream(w, q, func(ctx context.Context) { f.holdSession(ctx, w, who, r.newHoldSpec(request)) })
 			return
 		}
-		g := &cellRequest{who: who, request: request[0]}
+		g := &cellRequest{caller: who, request: request[0]}
 		if r.watchSpace != nil && (acceptsEventStream(q) || q.URL.Query().Has(afterParameter)) {
 			g.space = *r.watchSpace
 			f.runStream(w, q, func(ctx context.Context) { f.serveWatch(ctx, w, q, g) })
@@ -97,7 +97,7 @@ func (f *server) runStream(w http.ResponseWriter, q *http.Request, stream func(c
 // respond executes a request and writes the response. The response counts against the node's response memory budget until it is
 // written.
 func (f *server) respond(ctx context.Context, w http.ResponseWriter, g *cellRequest) {
-	ctx, reading := f.local.Reading(ctx, g.who)
+	ctx, reading := f.local.Reading(ctx, g.caller)
 	defer reading.End()
 	if resp, e := f.execute(ctx, g); e != nil {
 		coordinator.WriteHTTPError(w, e)

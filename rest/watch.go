@@ -22,7 +22,7 @@ const longPollTimeout = 5 * time.Minute // after this time, a long poll responds
 
 // cellRequest is a request to the cell together with its caller. space and stream are set only for a GET that waits for changes.
 type cellRequest struct {
-	who     coordinator.Caller
+	caller  coordinator.Caller
 	space   api.Space
 	request proto.Message
 	stream  *coordinator.LocalStream
@@ -31,7 +31,7 @@ type cellRequest struct {
 // startWatch opens g.stream and watches for changes after a revision, where 0 means from now on. The caller must close the
 // stream.
 func (f *server) startWatch(ctx context.Context, g *cellRequest, after uint64) *api.Error {
-	g.stream = f.local.Stream(g.who)
+	g.stream = f.local.Stream(g.caller)
 	if err := g.stream.Send(ctx, g.watchRequest(after)); err != nil {
 		return unavailableError(err.Error())
 	}
@@ -100,7 +100,7 @@ func (f *server) streamChanges(ctx context.Context, out *eventStream, g *cellReq
 		if errors.Is(context.Cause(ctx), frontend.ErrStopping) {
 			e = unavailableError(frontend.ErrStopping.Error())
 		}
-		if ctx.Err() != nil || !isTemporary(e) || f.local.In(g.who.Cell).NodeStatus().Stale {
+		if ctx.Err() != nil || !isTemporary(e) || f.local.In(g.caller.Cell).NodeStatus().Stale {
 			out.endStream(e)
 			return
 		}
@@ -132,7 +132,7 @@ func (f *server) sendStateOrHeartbeat(ctx context.Context, out *eventStream, g *
 	if !changed {
 		return out.sendComment("alive")
 	}
-	ctx, reading := f.local.Reading(ctx, g.who)
+	ctx, reading := f.local.Reading(ctx, g.caller)
 	defer reading.End()
 	resp, e := f.execute(ctx, g)
 	switch {
@@ -196,8 +196,8 @@ func (g *cellRequest) waitForChange(ctx context.Context, timeout time.Duration) 
 // execute sends the request to the cell. A "not found" error includes the revision of the read, so that the client can wait for
 // a change after it.
 func (f *server) execute(ctx context.Context, g *cellRequest) (proto.Message, *api.Error) {
-	revision := f.local.In(g.who.Cell).NodeStatus().Revision
-	resp, e := frontend.DoWith[proto.Message](ctx, frontend.Client{Local: f.local, Who: g.who}, g.request, awaitLeaderPolicy)
+	revision := f.local.In(g.caller.Cell).NodeStatus().Revision
+	resp, e := frontend.DoWith[proto.Message](ctx, frontend.Client{Local: f.local, Who: g.caller}, g.request, awaitLeaderPolicy)
 	if r, ok := resp.(*api.RangeResponse); ok && len(r.GetKvs()) == 0 && len(g.request.(*api.RangeRequest).GetRangeEnd()) == 0 {
 		return nil, &api.Error{Code: api.Code_NOT_FOUND, Message: "there is no such key", Definite: true, Revision: r.GetRevision()}
 	}

@@ -378,7 +378,7 @@ func AppendChanges(b []byte, changes []Change) []byte {
 	for _, c := range changes {
 		b = record.AppendBool(b, c.Remove)
 		b = append(b, c.Item.Key()[0])
-		b = c.Item.code(record.Encoder(b)).Encoded()
+		b = c.Item.serialize(record.Encoder(b)).Encoded()
 	}
 	return b
 }
@@ -397,7 +397,7 @@ func ReadChanges(r *record.Reader) []Change {
 			r.Fail("a record of an unknown kind")
 			return nil
 		}
-		c.Item.code(record.Decoder(r))
+		c.Item.serialize(record.Decoder(r))
 		changes = append(changes, c)
 	}
 	return changes

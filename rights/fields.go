@@ -10,7 +10,7 @@ type optionalFieldsItem interface {
 
 // encodeRow encodes a record as a stored row, including its optional fields.
 func encodeRow(x Item) []byte {
-	row := x.code(record.Encoder(nil)).Encoded()
+	row := x.serialize(record.Encoder(nil)).Encoded()
 	if x, ok := x.(optionalFieldsItem); ok {
 		row = record.AppendBlock(row, x.fields(record.Encoder(nil)).Encoded())
 	}

@@ -37,7 +37,7 @@ type Issuer struct {
 // Key implements [Item].
 func (i *Issuer) Key() string { return KeyIssuer + i.Name }
 
-func (i *Issuer) code(c record.Codec) record.Codec {
+func (i *Issuer) serialize(c record.Codec) record.Codec {
 	record.String(&c, &i.Name, &i.URL, &i.Audience, &i.Claim, &i.Keys, &i.KeysURL, &i.Authorities)
 	return c
 }

@@ -14,7 +14,7 @@ import (
 type Item interface {
 	// Key returns the record's key in the table. Its first byte identifies the kind of record.
 	Key() string
-	code(c record.Codec) record.Codec
+	serialize(c record.Codec) record.Codec
 	check() error
 	describe() string // a human-readable description without secrets
 	subject() string  // the identity or path that the record concerns; see [Of]
@@ -109,7 +109,7 @@ type Settings struct {
 // Key implements [Item].
 func (*Settings) Key() string { return KeySettings }
 
-func (s *Settings) code(c record.Codec) record.Codec {
+func (s *Settings) serialize(c record.Codec) record.Codec {
 	record.Byte(&c, &s.Mode)
 	record.Uint(&c, &s.Restriction)
 	record.Bool(&c, &s.Used)
@@ -133,10 +133,10 @@ type Role struct {
 // Key implements [Item].
 func (o *Role) Key() string { return KeyRole + o.Name }
 
-func (o *Role) code(c record.Codec) record.Codec {
+func (o *Role) serialize(c record.Codec) record.Codec {
 	record.String(&c, &o.Name)
 	for i := range record.ListUpTo(&c, &o.Rules, MaxRules, "a role with %d rules") {
-		o.Rules[i].code(&c)
+		o.Rules[i].serialize(&c)
 	}
 	return c
 }
@@ -148,7 +148,7 @@ func (o *Role) check() error {
 	return o.checkRules()
 }
 
-func (r *Range) code(c *record.Codec) { record.String(c, &r.From, &r.To) }
+func (r *Range) serialize(c *record.Codec) { record.String(c, &r.From, &r.To) }
 
 // Grant gives a role to an identity.
 type Grant struct {
@@ -169,9 +169,9 @@ func (g *Grant) Key() string {
 	return string(record.AppendString(record.AppendString(b, g.Within.From), g.Within.To))
 }
 
-func (g *Grant) code(c record.Codec) record.Codec {
+func (g *Grant) serialize(c record.Codec) record.Codec {
 	record.String(&c, &g.To, &g.Role)
-	g.Within.code(&c)
+	g.Within.serialize(&c)
 	return c
 }
 
@@ -222,7 +222,7 @@ type Identity struct {
 // Key implements [Item].
 func (i *Identity) Key() string { return KeyIdentity + i.Name }
 
-func (i *Identity) code(c record.Codec) record.Codec {
+func (i *Identity) serialize(c record.Codec) record.Codec {
 	record.String(&c, &i.Name)
 	record.Bool(&c, &i.Blocked, &i.ByCertificate)
 	return c
@@ -245,7 +245,7 @@ type Credential struct {
 // Key implements [Item].
 func (c *Credential) Key() string { return KeyCredential + c.ID }
 
-func (c *Credential) code(codec record.Codec) record.Codec {
+func (c *Credential) serialize(codec record.Codec) record.Codec {
 	record.String(&codec, &c.ID, &c.Identity)
 	record.Array(&codec, c.Hash[:])
 	record.Int(&codec, &c.Created, &c.Expires)

@@ -19,7 +19,7 @@ type Password struct {
 // Key implements [Item].
 func (p *Password) Key() string { return KeyPassword + p.Identity }
 
-func (p *Password) code(c record.Codec) record.Codec {
+func (p *Password) serialize(c record.Codec) record.Codec {
 	record.String(&c, &p.Identity)
 	kib, passes := uint64(p.KiB), uint64(p.Passes)
 	if record.Uint(&c, &kib, &passes); c.Decoding() {

@@ -99,7 +99,7 @@ func Wider(of string) string {
 // Key implements [Item].
 func (q *Quota) Key() string { return KeyQuota + q.Of }
 
-func (q *Quota) code(c record.Codec) record.Codec {
+func (q *Quota) serialize(c record.Codec) record.Codec {
 	record.String(&c, &q.Of)
 	n := c.Count(int(numResources - 1))
 	if n >= int(numResources) {

@@ -25,7 +25,7 @@ type Revocation struct {
 // Key implements [Item].
 func (x *Revocation) Key() string { return KeyRevocation + x.Of }
 
-func (x *Revocation) code(c record.Codec) record.Codec {
+func (x *Revocation) serialize(c record.Codec) record.Codec {
 	record.String(&c, &x.Of)
 	record.Int(&c, &x.Before)
 	return c

@@ -17,9 +17,9 @@ type RoleRule struct {
 // Key implements [Item].
 func (x *RoleRule) Key() string { return keyRoleRule + x.Role }
 
-func (x *RoleRule) code(c record.Codec) record.Codec {
+func (x *RoleRule) serialize(c record.Codec) record.Codec {
 	record.String(&c, &x.Role)
-	x.Rule.code(&c)
+	x.Rule.serialize(&c)
 	return c
 }
 
@@ -27,10 +27,10 @@ func (x *RoleRule) check() error {
 	return (&Role{x.Role, []Rule{x.Rule}}).check()
 }
 
-func (r *Rule) code(c *record.Codec) {
+func (r *Rule) serialize(c *record.Codec) {
 	record.Byte(c, &r.Kind)
 	record.Byte(c, &r.Verbs)
-	r.Names.code(c)
+	r.Names.serialize(c)
 }
 
 // applyRoleRule adds, replaces or removes one rule of a role.

@@ -211,7 +211,7 @@ func readItem(key, row string) (Item, error) {
 		return nil, fmt.Errorf("rights: a record with the key %q is not known", key)
 	}
 	r := record.NewReader([]byte(row))
-	x.code(record.Decoder(r))
+	x.serialize(record.Decoder(r))
 	if more, ok := x.(optionalFieldsItem); ok && r.Len() > 0 {
 		r.Block(record.FieldReader(more.fields))
 	}

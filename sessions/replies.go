@@ -36,8 +36,8 @@ func (p *replyCache) watermark() Sequence {
 	return p.acked
 }
 
-// full reports whether the cache has reached MaxReplies or MaxReplyBytes.
-func (p *replyCache) full() bool {
+// atCapacity reports whether the cache has reached MaxReplies or MaxReplyBytes.
+func (p *replyCache) atCapacity() bool {
 	return p != nil && (len(p.unacked) >= MaxReplies || p.bytes >= MaxReplyBytes)
 }
 

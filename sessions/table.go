@@ -171,7 +171,7 @@ func (t *Table) Begin(id ID, q, acked Sequence, releases bool) (reply []byte, er
 	if q <= s.replies.watermark() {
 		return nil, fmt.Errorf("session %d, sequence %d: %w", id, q, ErrTooOld)
 	}
-	if !releases && s.replies.full() {
+	if !releases && s.replies.atCapacity() {
 		return nil, fmt.Errorf("%w unacknowledged replies in session %d: %d of at most %d, %d bytes of at most %d",
 			ErrTooMany, id, len(s.replies.unacked), MaxReplies, s.replies.bytes, MaxReplyBytes)
 	}

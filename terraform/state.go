@@ -56,7 +56,7 @@ func (c *stateRequest) chunkKey(m manifest, i int) string {
 // readStateKey returns the state's key, or nil if it does not exist, and the revision of the read.
 func (c *stateRequest) readStateKey(ctx context.Context) (*api.KeyValue, uint64, *api.Error) {
 	r, e := frontend.DoIdempotent[*api.RangeResponse](ctx, c.Client, &api.RangeRequest{Key: []byte(c.key)})
-	return frontend.First(r), r.GetRevision(), e
+	return frontend.FirstRecord(r), r.GetRevision(), e
 }
 
 // readState returns a reader for the state and the state's size, or nil if there is no state. Chunks are fetched on demand, and
@@ -88,7 +88,7 @@ func (c *stateRequest) readState(ctx context.Context, reading *coordinator.Readi
 func (c *stateRequest) readChunk(ctx context.Context, key string, revision uint64) ([]byte, *api.Error) {
 	for _, at := range []uint64{0, revision} {
 		r, e := frontend.DoIdempotent[*api.RangeResponse](ctx, c.Client, &api.RangeRequest{Key: []byte(key), Revision: at})
-		if kv := frontend.First(r); kv != nil || e != nil {
+		if kv := frontend.FirstRecord(r); kv != nil || e != nil {
 			return kv.GetValue(), e
 		}
 	}

@@ -20,7 +20,7 @@ const maxReadBytes = 64 << 20
 // cellClient sends requests to the cell on behalf of one caller.
 type cellClient struct {
 	*server
-	who         coordinator.Caller
+	caller      coordinator.Caller
 	onRetryWait func() // called before each wait for a retry; may be nil
 }
 
@@ -60,7 +60,7 @@ func toZooKeeperCode(err error) (code tree.Code, ok bool) {
 // callCell sends a request to the cell. It retries for as long as the cell is overloaded, because the ZooKeeper protocol has no
 // error for that. Other transient errors close the connection, so that the client tries another node.
 func callCell[A any](ctx context.Context, c cellClient, request proto.Message) (A, error) {
-	resp, e := frontend.DoWith[A](ctx, frontend.Client{Local: c.local, Who: c.who}, request, frontend.RetryPolicy{
+	resp, e := frontend.DoWith[A](ctx, frontend.Client{Local: c.local, Who: c.caller}, request, frontend.RetryPolicy{
 		Retry: func(e *api.Error, elapsed time.Duration) bool {
 			return e.GetCode() == api.Code_OVERLOADED || e.GetCode() == api.Code_NOT_ENABLED && elapsed < frontend.RetryTimeout
 		},
@@ -75,7 +75,7 @@ func callCell[A any](ctx context.Context, c cellClient, request proto.Message) (
 // runWatch starts a watch in the cell on a new stream, and passes every response to each. It returns nil when each returns true,
 // and otherwise the error that ended the watch.
 func (c cellClient) runWatch(ctx context.Context, q *api.WatchRequest, each func(*coordinator.LocalStream, *api.Response) (done bool)) error {
-	stream := c.local.Stream(c.who)
+	stream := c.local.Stream(c.caller)
 	defer stream.Close()
 	q.Cell = c.cell
 	if err := stream.Send(ctx, &api.Request{Id: 1, Op: &api.Request_Watch{Watch: q}}); err != nil {

@@ -56,7 +56,7 @@ func (d *server) serveConn(wire *clientport.Conn) {
 		}
 	}()
 	c := &conn{ctx: ctx, cancel: end, netConn: wire}
-	c.cellClient = cellClient{server: d, who: c.identifyCaller(d, ""), onRetryWait: c.touchSession}
+	c.cellClient = cellClient{server: d, caller: c.identifyCaller(d, ""), onRetryWait: c.touchSession}
 	err := c.run(&requestReader{netConn: wire, stopping: d.lifecycle.Stopping(), buffered: bufio.NewReaderSize(wire, readBufferBytes)})
 	if errors.As(err, &messageTooLargeError{}) || errors.As(err, new(limitError)) {
 		c.warn(err, "disconnected a ZooKeeper client")
@@ -102,7 +102,7 @@ func (c *conn) run(t *requestReader) error {
 	defer context.AfterFunc(c.leaderWatcher.Lost(), func() { c.cancel(errNoLeader) })()
 	c.addConn(c)
 	defer c.removeConn(c)
-	c.stream, c.watches = c.local.Stream(c.who), newWatches(c)
+	c.stream, c.watches = c.local.Stream(c.caller), newWatches(c)
 	defer func() { c.stream.Close() }()
 	defer c.watches.close()
 	defer c.pendingReleases.Wait()
@@ -274,7 +274,7 @@ func (c *conn) respondWithError(q *request, err error) error {
 	code, hasCode := toZooKeeperCode(err)
 	switch e := asCellError(err); {
 	case e.GetCode() == api.Code_SESSION_NOT_FOUND:
-		c.session.bound = false
+		c.session.attached = false
 		c.respond(q.xid, tree.SessionExpired, nil)
 		return err
 	case !hasCode:

@@ -69,7 +69,7 @@ func (c cellClient) collectStatus(ctx context.Context) serverStatus {
 	} else if at.Leader == at.Node {
 		s.mode = "leader"
 	}
-	if s.cellStatus, _ = c.local.Overview(ctx, c.who); s.cellStatus != nil {
+	if s.cellStatus, _ = c.local.Overview(ctx, c.caller); s.cellStatus != nil {
 		r, _ := callCell[*api.RangeResponse](ctx, c, &api.RangeRequest{
 			Cell: c.cell, Key: []byte(znode.Keys), RangeEnd: []byte(znode.End(znode.Keys)), CountOnly: true, Serializable: true,
 		})
@@ -141,7 +141,7 @@ func voters(cell *api.StatusResponse) []*api.NodeStatus {
 
 // readMembership returns the data of znode.Config.
 func (c cellClient) readMembership(ctx context.Context) (string, error) {
-	cell, e := c.local.Overview(ctx, c.who)
+	cell, e := c.local.Overview(ctx, c.caller)
 	if e != nil {
 		return "", cellError{e}
 	}

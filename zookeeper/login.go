@@ -56,16 +56,16 @@ func (c *conn) respondToAuth(q *request, code tree.Code) {
 // is ignored. If the session has no owner yet, it is bound to the new identity.
 func (c *conn) login(authData string) error {
 	name, secret, _ := strings.Cut(authData, ":")
-	credential, e := frontend.Client{Local: c.local, Cell: c.cell, Who: c.who}.Login(c.ctx, name, secret)
+	credential, e := frontend.Client{Local: c.local, Cell: c.cell, Who: c.caller}.Login(c.ctx, name, secret)
 	switch code := e.GetCode(); {
 	case code == api.Code_UNAUTHENTICATED, code == api.Code_INVALID_ARGUMENT:
 		return fmt.Errorf("%w: %s", errAuthFailed, e.GetMessage())
 	case e != nil:
 		return cellError{e}
-	case credential == "", c.session.bound:
+	case credential == "", c.session.attached:
 		return nil
 	}
-	before := c.who
+	before := c.caller
 	c.switchCaller(c.identifyCaller(c.server, credential))
 	switch err := c.bindSession(); asCellError(err).GetCode() {
 	case api.Code_SESSION_NOT_FOUND: // the session may belong to a credential that the client adds later, or to none
@@ -81,7 +81,7 @@ func (c *conn) login(authData string) error {
 // switchCaller changes the identity of the connection, and opens a new stream for that identity.
 func (c *conn) switchCaller(who coordinator.Caller) {
 	c.stream.Close()
-	c.who, c.stream = who, c.local.Stream(who)
+	c.caller, c.stream = who, c.local.Stream(who)
 	c.watches.identityChanges++
 }
 

@@ -166,7 +166,7 @@ func (c *conn) serveSync(q *request) error {
 // serveGetEphemerals responds with the session's ephemeral znodes whose paths have the requested prefix.
 func (c *conn) serveGetEphemerals(q *request) error {
 	var paths []string
-	for after := []byte(nil); c.session.bound; {
+	for after := []byte(nil); c.session.attached; {
 		r, err := callCell[*api.ShowSessionResponse](c.ctx, c.cellClient, &api.ShowSessionRequest{Cell: c.cell, Session: c.session.id, KeysAfter: after})
 		if err != nil {
 			return err

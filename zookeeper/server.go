@@ -146,7 +146,7 @@ func (d *server) clientAddresses() (list []string) {
 }
 
 // systemClient returns the client for the frontend's background work, which may read and write all znodes.
-func (d *server) systemClient() cellClient { return cellClient{server: d, who: d.systemCaller} }
+func (d *server) systemClient() cellClient { return cellClient{server: d, caller: d.systemCaller} }
 
 // cellTimeMillis returns the cell's time in Unix milliseconds.
 func (d *server) cellTimeMillis(ctx context.Context) (int64, error) {

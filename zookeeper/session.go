@@ -34,7 +34,7 @@ type session struct {
 	password []byte // also the nonce of the session in the cell
 	timeout  time.Duration
 	resumed  bool // the session was created on an earlier connection
-	bound    bool // the session exists in the cell, and this connection has opened or attached it
+	attached bool // the session exists in the cell, and this connection has opened or attached it
 
 	sequence       uint64        // the last sequence number given to a write or a keep-alive
 	attachResponse *api.Response // the response to the request with attachRequestID
@@ -101,7 +101,7 @@ func (c *conn) startSession() (err error) {
 // bindSession opens or resumes the session in the cell under the current identity, unless the session is already bound.
 func (c *conn) bindSession() error {
 	s := &c.session
-	if s.bound {
+	if s.attached {
 		return nil
 	}
 	if !s.resumed {
@@ -113,7 +113,7 @@ func (c *conn) bindSession() error {
 	} else if err := c.fenceOldConnections(); err != nil {
 		return err
 	}
-	s.bound = true
+	s.attached = true
 	c.takeOverSession(c)
 	c.sendKeepAlive() // this also subscribes the stream to the session's end
 	return nil
@@ -125,7 +125,7 @@ func (c *conn) openSession() error {
 	s, sent := &c.session, time.Now()
 	q := &api.OpenSessionRequest{Cell: c.cell, Nonce: s.password, TtlMs: uint64((s.timeout + expiryMargin).Milliseconds()), Id: s.id, Lease: s.id != 0}
 	if !q.Lease {
-		q.Labels = frontend.Client{Who: c.who}.Labels("zookeeper")
+		q.Labels = frontend.Client{Who: c.caller}.Labels("zookeeper")
 	}
 	opened, err := callCell[*api.OpenSessionResponse](c.ctx, c.cellClient, q)
 	if err == nil {
@@ -211,14 +211,14 @@ func (c *conn) sendKeepAlive() {
 // touchSession makes the session last for at least its timeout from now. It is called before each request is served,
 // and while a request waits for the cell, because the client's pings queue behind that request.
 func (c *conn) touchSession() {
-	if s := &c.session; s.bound && time.Since(s.keepAliveSentAt) >= min(expiryMargin/2, s.timeout/6) {
+	if s := &c.session; s.attached && time.Since(s.keepAliveSentAt) >= min(expiryMargin/2, s.timeout/6) {
 		c.sendKeepAlive()
 	}
 }
 
 // resendKeepAlive replaces a keep-alive that the cell has not acknowledged, as after a leader change.
 func (c *conn) resendKeepAlive() {
-	if s := &c.session; s.bound && s.lastAckedSentAt.Before(s.keepAliveSentAt) && time.Since(s.keepAliveSentAt) >= expiryMargin {
+	if s := &c.session; s.attached && s.lastAckedSentAt.Before(s.keepAliveSentAt) && time.Since(s.keepAliveSentAt) >= expiryMargin {
 		c.sendKeepAlive()
 	}
 }
@@ -235,7 +235,7 @@ func (s *session) recordKeepAliveAck(a *api.Alive) {
 // ensureSessionFresh blocks until the session is certain to outlive the time for which the client trusts a response, which is
 // two thirds of the timeout.
 func (c *conn) ensureSessionFresh() error {
-	for s := &c.session; s.bound && time.Since(s.lastAckedSentAt) >= s.timeout/3; {
+	for s := &c.session; s.attached && time.Since(s.lastAckedSentAt) >= s.timeout/3; {
 		if err := c.awaitRenewal(time.Now()); err != nil {
 			return err
 		}
@@ -247,7 +247,7 @@ func (c *conn) ensureSessionFresh() error {
 // the connection.
 func (c *conn) awaitRenewal(since time.Time) error {
 	s := &c.session
-	if !s.bound || !s.lastAckedSentAt.Before(since) {
+	if !s.attached || !s.lastAckedSentAt.Before(since) {
 		return nil
 	}
 	q := c.nextKeepAlive()
@@ -265,7 +265,7 @@ func (c *conn) awaitRenewal(since time.Time) error {
 
 // closeSession closes the session, which deletes its ephemeral znodes, and then closes the connection.
 func (c *conn) closeSession(q *request) error {
-	if s := &c.session; s.bound {
+	if s := &c.session; s.attached {
 		if err := c.flush(); err != nil {
 			return err
 		}
@@ -273,7 +273,7 @@ func (c *conn) closeSession(q *request) error {
 		if err != nil {
 			return err
 		}
-		s.bound, c.zxid = false, max(c.zxid, r.GetRevision())
+		s.attached, c.zxid = false, max(c.zxid, r.GetRevision())
 	}
 	c.respond(q.xid, tree.OK, nil)
 	return errSessionClosed

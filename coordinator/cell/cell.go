@@ -161,14 +161,14 @@ func (c *Cell) RecordKeepAlive(id sessions.ID, n uint64) {
 }
 
 // ExpediteKeepAlives asks the leader to acknowledge the recorded keep-alives soon, because clients are waiting for the acknowledgement.
-func (c *Cell) ExpediteKeepAlives() { c.timer.urgent = true }
+func (c *Cell) ExpediteKeepAlives() { c.timer.keepAlivesWaiting = true }
 
 // Flush sends the buffered commands and keep-alives to the leader, and the buffered rejections to their nodes.
 func (c *Cell) Flush() {
 	c.flushOutbox()
-	if t, to := &c.timer, c.remoteLeader(); to != 0 && len(t.keepAlives) > 0 && c.cfg.Send(to, encodeKeepAlives(t.keepAlives, t.urgent)) {
+	if t, to := &c.timer, c.remoteLeader(); to != 0 && len(t.keepAlives) > 0 && c.cfg.Send(to, encodeKeepAlives(t.keepAlives, t.keepAlivesWaiting)) {
 		clear(t.keepAlives)
-		t.urgent = false
+		t.keepAlivesWaiting = false
 	}
 	if len(c.rejectionsToSend) == 0 {
 		return
@@ -188,7 +188,7 @@ func (c *Cell) Tick(now time.Duration) {
 	}
 	retry := c.cfg.Patience / 4
 	for r := c.pending.oldest; r != nil && c.now >= r.deadline-c.cfg.Patience+retry; r = r.newer {
-		if r.dispatched && c.remoteLeader() != 0 && c.now >= r.dispatchedAt+retry+c.maxThrottleWait(r.work) && r.command.Op.Repeatable() {
+		if r.dispatched && c.remoteLeader() != 0 && c.now >= r.dispatchedAt+retry+c.maxThrottleWait(r.estimatedCost) && r.command.Op.Repeatable() {
 			r.mayBeInLog = true
 			c.holdForLeader(r)
 		}

@@ -39,15 +39,15 @@ const (
 // entryTimer measures elapsed time on the leader, and collects keep-alives. The leader puts them into its next entry, and a
 // follower forwards them to the leader. It is not replicated, so a new leader counts from 0.
 type entryTimer struct {
-	running        bool
-	lastTurnAt     time.Duration
-	elapsed        time.Duration // time counted since the last proposed entry
-	lastProposedAt time.Duration
-	keepAlives     map[sessions.ID]uint64 // the newest keep-alive number of each session, for at most machine.MaxKeepAlives sessions
-	urgent         bool                   // clients are waiting for the acknowledgement of keepAlives
-	inFlight       []inFlightEntry        // entries proposed and not yet applied
-	sessionIDBuf   []sessions.ID
-	recentPauses   []time.Duration // end times of the latest long gaps, at most maxIgnoredPauses
+	running           bool
+	lastTurnAt        time.Duration
+	elapsed           time.Duration // time counted since the last proposed entry
+	lastProposedAt    time.Duration
+	keepAlives        map[sessions.ID]uint64 // the newest keep-alive number of each session, for at most machine.MaxKeepAlives sessions
+	keepAlivesWaiting bool                   // clients are waiting for the acknowledgement of keepAlives
+	inFlight          []inFlightEntry        // entries proposed and not yet applied
+	sessionIDBuf      []sessions.ID
+	recentPauses      []time.Duration // end times of the latest long gaps, at most maxIgnoredPauses
 }
 
 type inFlightEntry struct {
@@ -56,7 +56,9 @@ type inFlightEntry struct {
 }
 
 // reset restarts the time count from 0, but keeps the collected keep-alives.
-func (t *entryTimer) reset() { *t = entryTimer{keepAlives: t.keepAlives, urgent: t.urgent} }
+func (t *entryTimer) reset() {
+	*t = entryTimer{keepAlives: t.keepAlives, keepAlivesWaiting: t.keepAlivesWaiting}
+}
 
 // recordKeepAlive records keep-alive number n of a session.
 func (t *entryTimer) recordKeepAlive(id sessions.ID, n uint64) {
@@ -130,7 +132,7 @@ func (t *entryTimer) entryDue(now time.Duration, m *machine.Machine) bool {
 			(grants || m.Store().Aging()) && now-t.lastProposedAt >= idleEntryInterval
 	}
 	interval := min(max(time.Duration(m.Sessions().ShortestTTL())*time.Microsecond/10, minEntryInterval), maxEntryInterval)
-	if t.urgent {
+	if t.keepAlivesWaiting {
 		interval = minEntryInterval
 		if len(t.keepAlives) >= urgentKeepAliveBatch {
 			interval = 0
@@ -161,7 +163,7 @@ func (t *entryTimer) nextHeader(now time.Duration) machine.Header {
 		h.Heard = append(h.Heard, machine.KeepAlive{Session: id, Number: t.keepAlives[id]})
 		delete(t.keepAlives, id)
 	}
-	t.urgent = t.urgent && len(t.keepAlives) > 0
+	t.keepAlivesWaiting = t.keepAlivesWaiting && len(t.keepAlives) > 0
 	t.inFlight = append(t.inFlight, inFlightEntry{now, t.elapsed})
 	t.elapsed, t.lastProposedAt = 0, now
 	return h

@@ -12,13 +12,13 @@ import (
 
 // pendingRequest is a request that was submitted on this node and awaits its reply.
 type pendingRequest struct {
-	number       uint64
-	command      machine.Command
-	done         func(machine.Reply, error)
-	sizeBytes    int           // size of the encoded command
-	work         int           // estimated cost of an expensive transaction: see SubmitLong
-	deadline     time.Duration // when the request times out
-	dispatchedAt time.Duration // when the request was last dispatched
+	number        uint64
+	command       machine.Command
+	done          func(machine.Reply, error)
+	sizeBytes     int           // size of the encoded command
+	estimatedCost int           // estimated cost of an expensive transaction: see SubmitLong
+	deadline      time.Duration // when the request times out
+	dispatchedAt  time.Duration // when the request was last dispatched
 
 	abandoned func() bool // see SubmitUnless; may be nil
 
@@ -130,7 +130,7 @@ func (c *Cell) SubmitUnless(now time.Duration, command machine.Command, work int
 		return
 	}
 	c.lastRequestNumber++
-	r := &pendingRequest{number: c.lastRequestNumber, command: command, done: done, sizeBytes: len(c.scratch), work: work, deadline: c.now + c.cfg.Patience, abandoned: abandoned}
+	r := &pendingRequest{number: c.lastRequestNumber, command: command, done: done, sizeBytes: len(c.scratch), estimatedCost: work, deadline: c.now + c.cfg.Patience, abandoned: abandoned}
 	c.pending.add(r)
 	c.dispatch(r, c.scratch)
 }
@@ -159,13 +159,13 @@ func (c *Cell) dispatch(r *pendingRequest, command []byte) {
 		c.giveUp(r, ErrAbandoned)
 	case c.leading:
 		r.dispatched = true
-		if !c.enqueue(command, r.work) {
+		if !c.enqueue(command, r.estimatedCost) {
 			c.handleThrottleFull(r)
 		}
 	case c.remoteLeader() != 0:
 		r.dispatched = true
-		if r.work > maxUnthrottledWork {
-			c.outbox = appendWorkHint(c.outbox, r.work)
+		if r.estimatedCost > maxUnthrottledWork {
+			c.outbox = appendWorkHint(c.outbox, r.estimatedCost)
 		}
 		c.outbox = append(c.outbox, command...)
 		c.outboxRequests = append(c.outboxRequests, r)

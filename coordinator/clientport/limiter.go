@@ -51,7 +51,7 @@ const (
 type connLimiter struct {
 	maxConns, reservedSlots int
 	conns                   map[*Conn]struct{}
-	unadmitted              map[netip.Prefix]*list.List   // the connections without a slot, by source address, oldest first
+	withoutSlot             map[netip.Prefix]*list.List   // the connections without a slot, by source address, oldest first
 	admittedByClient        map[string]map[*Conn]struct{} // the connections with a slot, by client name
 	regularSlotsUsed        int                           // assigned slots, not counting reserved slots
 	reservedSlotsUsed       int                           // reserved slots that are assigned to administrators
@@ -60,7 +60,7 @@ type connLimiter struct {
 func newConnLimiter(maxConns int) connLimiter {
 	return connLimiter{
 		maxConns: maxConns, reservedSlots: min((maxConns+reservedSlotsDivisor/2)/reservedSlotsDivisor, maxReservedSlots),
-		conns: map[*Conn]struct{}{}, unadmitted: map[netip.Prefix]*list.List{}, admittedByClient: map[string]map[*Conn]struct{}{},
+		conns: map[*Conn]struct{}{}, withoutSlot: map[netip.Prefix]*list.List{}, admittedByClient: map[string]map[*Conn]struct{}{},
 	}
 }
 
@@ -78,7 +78,7 @@ type slotState struct {
 func (p *connLimiter) add(c *Conn) (victim *Conn, ok bool) {
 	if len(p.conns) >= p.maxConns {
 		var longest *list.List
-		for _, l := range p.unadmitted {
+		for _, l := range p.withoutSlot {
 			if longest == nil || l.Len() > longest.Len() {
 				longest = l
 			}
@@ -97,10 +97,10 @@ func (p *connLimiter) add(c *Conn) (victim *Conn, ok bool) {
 
 // unadmittedFromSameSource returns the list of unadmitted connections from c's source address, creating the list if necessary.
 func (p *connLimiter) unadmittedFromSameSource(c *Conn) *list.List {
-	l := p.unadmitted[c.slot.source]
+	l := p.withoutSlot[c.slot.source]
 	if l == nil {
 		l = list.New()
-		p.unadmitted[c.slot.source] = l
+		p.withoutSlot[c.slot.source] = l
 	}
 	return l
 }
@@ -112,7 +112,7 @@ func (p *connLimiter) removeFromUnadmitted(c *Conn) {
 	}
 	l := p.unadmittedFromSameSource(c)
 	if l.Remove(c.slot.unadmittedEntry); l.Len() == 0 {
-		delete(p.unadmitted, c.slot.source)
+		delete(p.withoutSlot, c.slot.source)
 	}
 	c.slot.unadmittedEntry = nil
 }

@@ -132,7 +132,7 @@ func TestPlaces(t *testing.T) {
 			for _, c := range all {
 				h.remove(c)
 			}
-			if h.regularSlotsUsed != 0 || h.reservedSlotsUsed != 0 || len(h.admittedByClient) != 0 || len(h.unadmitted) != 0 {
+			if h.regularSlotsUsed != 0 || h.reservedSlotsUsed != 0 || len(h.admittedByClient) != 0 || len(h.withoutSlot) != 0 {
 				t.Errorf("afterwards: %+v", h.connLimiter)
 			}
 		})

@@ -21,9 +21,9 @@ const maxPromoteLag = 1000
 
 // memberDiff compares a cell's actual Raft members with the members that the directory wants.
 type memberDiff struct {
-	status           raftnode.Status
-	wanted           []raftnode.Member
-	voters, unwanted []raftnode.Member // unwanted is the voters to remove, with unreachable or lagging voters first and the leader last
+	status                 raftnode.Status
+	desired                []raftnode.Member
+	voters, votersToRemove []raftnode.Member // unwanted is the voters to remove, with unreachable or lagging voters first and the leader last
 }
 
 // ReconcileMembers returns the next step with which a cell's leader reconciles the Raft membership with the directory row c. It adds before
@@ -48,7 +48,7 @@ func ReconcileMembers(c *machine.CellRow, s raftnode.Status, removed []raftnode.
 	// 2. Remove unwanted learners. A leaving replica that was never added is added first, so that it can be removed for good;
 	//     otherwise a leader with an older row could add it later.
 	for _, m := range s.Members {
-		if m.Learner && !containsMember(ms.wanted, m.ID) {
+		if m.Learner && !containsMember(ms.desired, m.ID) {
 			return removeMember(m), true
 		}
 	}
@@ -58,13 +58,13 @@ func ReconcileMembers(c *machine.CellRow, s raftnode.Status, removed []raftnode.
 		}
 	}
 	// 3. Add the wanted replicas as learners, and promote them once they have caught up.
-	for _, m := range ms.wanted {
+	for _, m := range ms.desired {
 		if !containsMember(s.Members, m.ID) {
 			return forcedChange(raftnode.AddLearner, m, 0), true
 		}
 	}
 	complete := true
-	for _, m := range ms.wanted {
+	for _, m := range ms.desired {
 		if !containsMember(ms.voters, m.ID) {
 			if complete = false; ms.caughtUp(m.ID) {
 				return ms.promote(m), true
@@ -72,10 +72,10 @@ func ReconcileMembers(c *machine.CellRow, s raftnode.Status, removed []raftnode.
 		}
 	}
 	// 4. Remove an unwanted voter once all wanted members are voters, or if a new replica is wanted on the same node.
-	for _, m := range ms.unwanted {
-		inTheWay := slices.ContainsFunc(ms.wanted, func(w raftnode.Member) bool { return raftnode.SameNode(w.ID, m.ID) })
+	for _, m := range ms.votersToRemove {
+		inTheWay := slices.ContainsFunc(ms.desired, func(w raftnode.Member) bool { return raftnode.SameNode(w.ID, m.ID) })
 		switch {
-		case !complete && (!inTheWay || len(ms.voters) < max(2, len(ms.wanted))):
+		case !complete && (!inTheWay || len(ms.voters) < max(2, len(ms.desired))):
 		case m.ID == s.Node:
 			return Change{HandOver: true, To: ms.nextLeader()}, true
 		default:
@@ -88,14 +88,14 @@ func ReconcileMembers(c *machine.CellRow, s raftnode.Status, removed []raftnode.
 func diffMembers(c *machine.CellRow, s raftnode.Status) *memberDiff {
 	ms := &memberDiff{status: s}
 	for _, seat := range c.Wanted {
-		ms.wanted = append(ms.wanted, memberOf(seat))
+		ms.desired = append(ms.desired, memberOf(seat))
 	}
 	for _, m := range s.Members {
 		if m.Learner {
 			continue
 		}
-		if ms.voters = append(ms.voters, m); !containsMember(ms.wanted, m.ID) {
-			ms.unwanted = append(ms.unwanted, m)
+		if ms.voters = append(ms.voters, m); !containsMember(ms.desired, m.ID) {
+			ms.votersToRemove = append(ms.votersToRemove, m)
 		}
 	}
 	rank := func(m raftnode.Member) int {
@@ -107,7 +107,7 @@ func diffMembers(c *machine.CellRow, s raftnode.Status) *memberDiff {
 		}
 		return 0
 	}
-	slices.SortStableFunc(ms.unwanted, func(a, b raftnode.Member) int { return rank(a) - rank(b) })
+	slices.SortStableFunc(ms.votersToRemove, func(a, b raftnode.Member) int { return rank(a) - rank(b) })
 	return ms
 }
 
@@ -120,7 +120,7 @@ func (ms *memberDiff) caughtUp(id raftnode.NodeID) bool {
 
 // nextLeader returns a wanted voter that has caught up and so can take over leadership, or 0.
 func (ms *memberDiff) nextLeader() raftnode.NodeID {
-	for _, m := range ms.wanted {
+	for _, m := range ms.desired {
 		if containsMember(ms.voters, m.ID) && ms.caughtUp(m.ID) {
 			return m.ID
 		}
@@ -132,9 +132,9 @@ func (ms *memberDiff) nextLeader() raftnode.NodeID {
 // that voter is the leader, leadership is transferred first.
 func (ms *memberDiff) promote(m raftnode.Member) Change {
 	switch {
-	case len(ms.unwanted) == 0 || len(ms.voters) < len(ms.wanted):
-	case ms.unwanted[0].ID != ms.status.Node:
-		return forcedChange(raftnode.Promote, m, ms.unwanted[0].ID)
+	case len(ms.votersToRemove) == 0 || len(ms.voters) < len(ms.desired):
+	case ms.votersToRemove[0].ID != ms.status.Node:
+		return forcedChange(raftnode.Promote, m, ms.votersToRemove[0].ID)
 	case ms.nextLeader() != 0:
 		return Change{HandOver: true, To: ms.nextLeader()}
 	}

@@ -16,9 +16,9 @@ import (
 // auditLog records operator interventions and configuration changes. Each event is written to its own row, atomically with the
 // action. When the log is full, events are evicted: see [auditShare]. Compaction does not affect the audit log.
 type auditLog struct {
-	*sharedState
+	*commandState
 	totals           auditTotals
-	shares           *auditShare  // the same events, grouped by sender
+	eventsBySender   *auditShare  // the same events, grouped by sender
 	sender           *Asker       // sender of the command that is being applied
 	commandEvents    []AuditEvent // events that the current command has added
 	lastBackupMillis int64        // Unix time of the newest completed backup in the log, or 0
@@ -86,10 +86,10 @@ type AuditEvent struct {
 	Outcome Outcome
 }
 
-// code encodes or decodes the row of the event. Revision and Number form the row's key instead.
-func (e *AuditEvent) code(c record.Codec) record.Codec {
+// serialize encodes or decodes the row of the event. Revision and Number form the row's key instead.
+func (e *AuditEvent) serialize(c record.Codec) record.Codec {
 	record.Int(&c, &e.Millis)
-	c = e.Asker.code(c)
+	c = e.Asker.serialize(c)
 	record.String(&c, &e.By)
 	record.String(&c, &e.Action)
 	record.Byte(&c, &e.Kind)
@@ -108,7 +108,7 @@ func readAuditEvent(key, row string) (e AuditEvent, err error) {
 	}
 	r := record.NewReader([]byte(row))
 	e.Revision, e.Number = binary.BigEndian.Uint64([]byte(key)), binary.BigEndian.Uint64([]byte(key[8:]))
-	e.code(record.Decoder(r))
+	e.serialize(record.Decoder(r))
 	return e, r.Done()
 }
 
@@ -149,10 +149,10 @@ func (a *auditLog) add(e AuditEvent) {
 	if a.level >= 3 {
 		a.totals.lastNumber++
 		e.Number = a.totals.lastNumber
-		a.rowBuf = e.code(record.Encoder(a.rowBuf[:0])).Encoded()
+		a.rowBuf = e.serialize(record.Encoder(a.rowBuf[:0])).Encoded()
 		a.tx.Set(tableAudit, auditKey(e.Revision, e.Number), a.rowBuf)
 		a.totals.adjust(len(a.rowBuf), 1)
-		a.shares.add(&e, auditRowBytes(len(a.rowBuf)))
+		a.eventsBySender.add(&e, auditRowBytes(len(a.rowBuf)))
 		a.updateLastBackup(&e)
 		a.evictEvents()
 	}
@@ -230,7 +230,7 @@ func (a *auditLog) evictEvents() {
 		row, _ := a.store.Row(tableAudit, []byte(key))
 		e := mustAuditEvent(key, row)
 		a.totals.adjust(len(row), -1)
-		a.shares.drop(&e, auditRowBytes(len(row)))
+		a.eventsBySender.drop(&e, auditRowBytes(len(row)))
 		a.tx.Unset(tableAudit, []byte(key))
 	}
 }
@@ -238,7 +238,7 @@ func (a *auditLog) evictEvents() {
 // nextEvictionKey returns the key of the next event to evict. Below level 4 that is the oldest event.
 func (a *auditLog) nextEvictionKey() (key string) {
 	if a.level >= 4 {
-		if first := a.shares.evictionCandidate(); first.number != a.totals.lastNumber {
+		if first := a.eventsBySender.evictionCandidate(); first.number != a.totals.lastNumber {
 			return string(auditKey(first.revision, first.number))
 		}
 	}
@@ -293,9 +293,9 @@ func (a *auditLog) recountEvents(f func(e *AuditEvent, row int)) (k auditTotals,
 }
 
 func (a *auditLog) rebuild() (err error) {
-	a.shares, a.lastBackupMillis = &auditShare{}, 0
+	a.eventsBySender, a.lastBackupMillis = &auditShare{}, 0
 	a.totals, err = a.recountEvents(func(e *AuditEvent, row int) {
-		a.shares.add(e, auditRowBytes(row))
+		a.eventsBySender.add(e, auditRowBytes(row))
 		a.updateLastBackup(e)
 	})
 	return err
@@ -314,7 +314,7 @@ func (a *auditLog) LastBackup() int64 { return a.lastBackupMillis }
 func (a *auditLog) check() error {
 	seen, wrong := map[*auditShare]int{}, uint64(0)
 	k, err := a.recountEvents(func(e *AuditEvent, _ int) {
-		share := a.shares.find(e)
+		share := a.eventsBySender.find(e)
 		if i := seen[share]; share == nil || i >= len(share.events) || share.events[i].number != e.Number {
 			wrong = e.Number
 		}
@@ -323,8 +323,8 @@ func (a *auditLog) check() error {
 	switch {
 	case err != nil:
 		return err
-	case k != a.totals || k.bytes != a.shares.bytes:
-		return fmt.Errorf("%+v events in the audit, %+v counted, shares of %d bytes", k, a.totals, a.shares.bytes)
+	case k != a.totals || k.bytes != a.eventsBySender.bytes:
+		return fmt.Errorf("%+v events in the audit, %+v counted, shares of %d bytes", k, a.totals, a.eventsBySender.bytes)
 	case wrong != 0:
 		return fmt.Errorf("event %d is not in the share of its sender", wrong)
 	}
@@ -348,7 +348,7 @@ func (*RecordAudit) kind() byte      { return kindAttest }
 func (*RecordAudit) minLevel() Level { return 3 }
 func (*RecordAudit) audited() bool   { return true }
 
-func (o *RecordAudit) code(c record.Codec) record.Codec {
+func (o *RecordAudit) serialize(c record.Codec) record.Codec {
 	record.String(&c, &o.Action)
 	record.Byte(&c, &o.Kind)
 	record.String(&c, &o.Name, &o.Reason)

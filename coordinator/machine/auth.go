@@ -15,7 +15,7 @@ import (
 // authState holds the cell's permission table, and detects commands whose authorization is no longer valid. It owns the access
 // control rows, and the rows with the last use of each access token.
 type authState struct {
-	*sharedState
+	*commandState
 	rights *rights.Table // immutable; replaced on every change
 }
 
@@ -62,7 +62,7 @@ func (a *authState) isAuthorizationOutdated(c *Command) bool {
 	case *Configure:
 		return !o.Initial
 	case *RecordAudit:
-		return o.Outcome == Begun // a completed action must be recorded regardless
+		return o.Outcome == Begun // a completed action is recorded even if its sender has lost the permission
 	}
 	return true
 }
@@ -180,7 +180,7 @@ func (*ChangeRights) kind() byte      { return kindChangeRights }
 func (*ChangeRights) minLevel() Level { return 3 }
 func (*ChangeRights) audited() bool   { return true }
 
-func (o *ChangeRights) code(c record.Codec) record.Codec {
+func (o *ChangeRights) serialize(c record.Codec) record.Codec {
 	record.String(&c, &o.By)
 	record.Bool(&c, &o.Near)
 	c.Pair(func(b []byte) []byte { return rights.AppendChanges(b, o.Changes) },
@@ -261,7 +261,7 @@ func (*ResetRights) kind() byte      { return kindResetRights }
 func (*ResetRights) minLevel() Level { return 3 }
 func (*ResetRights) audited() bool   { return true }
 
-func (o *ResetRights) code(c record.Codec) record.Codec {
+func (o *ResetRights) serialize(c record.Codec) record.Codec {
 	record.String(&c, &o.ID)
 	record.Array(&c, o.Hash[:])
 	return c

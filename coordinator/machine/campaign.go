@@ -35,8 +35,8 @@ func (*Campaign) kind() byte        { return kindCampaign }
 func (o *Campaign) minLevel() Level { return level3If(o.Delay != 0 || !o.Hold.isZero()) }
 func (*Campaign) audited() bool     { return false }
 
-func (o *Campaign) code(c record.Codec) record.Codec {
-	o.Request.code(&c)
+func (o *Campaign) serialize(c record.Codec) record.Codec {
+	o.Request.serialize(&c)
 	record.String(&c, &o.Name)
 	record.Bytes(&c, &o.Value)
 	record.Int(&c, &o.Priority)
@@ -47,7 +47,7 @@ func (o *Campaign) code(c record.Codec) record.Codec {
 	codeLabels(&c, &o.Labels)
 	if c.Tail(3, o.Delay != 0 || !o.Hold.isZero()) {
 		record.Uint(&c, &o.Delay)
-		if o.Hold.code(&c); o.Delay == 0 && o.Hold.isZero() {
+		if o.Hold.serialize(&c); o.Delay == 0 && o.Hold.isZero() {
 			c.Fail("a lock delay of 0: it is left out")
 		}
 	}
@@ -155,8 +155,8 @@ type Leadership struct {
 	Token locks.Token
 }
 
-func (o *Leadership) code(c *record.Codec) {
-	o.Request.code(c)
+func (o *Leadership) serialize(c *record.Codec) {
+	o.Request.serialize(c)
 	record.String(c, &o.Name)
 	record.Uint(c, &o.Token)
 }
@@ -213,8 +213,8 @@ func (*Proclaim) kind() byte      { return kindProclaim }
 func (*Proclaim) minLevel() Level { return Released }
 func (*Proclaim) audited() bool   { return false }
 
-func (o *Proclaim) code(c record.Codec) record.Codec {
-	o.Leadership.code(&c)
+func (o *Proclaim) serialize(c record.Codec) record.Codec {
+	o.Leadership.serialize(&c)
 	record.Bytes(&c, &o.Value)
 	return c
 }
@@ -269,8 +269,8 @@ func (*Resign) kind() byte        { return kindResign }
 func (o *Resign) minLevel() Level { return level3If(o.By != "") }
 func (o *Resign) audited() bool   { return o.Session == 0 }
 
-func (o *Resign) code(c record.Codec) record.Codec {
-	o.Leadership.code(&c)
+func (o *Resign) serialize(c record.Codec) record.Codec {
+	o.Leadership.serialize(&c)
 	record.String(&c, &o.Reason)
 	codeOperatorName(&c, &o.By)
 	return c
@@ -345,8 +345,8 @@ func (*Transfer) kind() byte        { return kindTransfer }
 func (o *Transfer) minLevel() Level { return level3If(o.By != "") }
 func (o *Transfer) audited() bool   { return o.Session == 0 }
 
-func (o *Transfer) code(c record.Codec) record.Codec {
-	o.Leadership.code(&c)
+func (o *Transfer) serialize(c record.Codec) record.Codec {
+	o.Leadership.serialize(&c)
 	record.Uint(&c, &o.To)
 	record.String(&c, &o.Reason)
 	codeOperatorName(&c, &o.By)

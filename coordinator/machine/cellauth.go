@@ -21,7 +21,7 @@ func (*NoteAuthMode) kind() byte      { return kindNoteAuthMode }
 func (*NoteAuthMode) minLevel() Level { return 5 }
 func (*NoteAuthMode) audited() bool   { return false }
 
-func (o *NoteAuthMode) code(c record.Codec) record.Codec {
+func (o *NoteAuthMode) serialize(c record.Codec) record.Codec {
 	record.Uint(&c, &o.Number)
 	record.Byte(&c, &o.Mode)
 	return c

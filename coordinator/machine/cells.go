@@ -69,7 +69,7 @@ func (*ChangeCell) kind() byte      { return kindChangeCell }
 func (*ChangeCell) minLevel() Level { return 4 }
 func (*ChangeCell) audited() bool   { return true }
 
-func (o *ChangeCell) code(c record.Codec) record.Codec {
+func (o *ChangeCell) serialize(c record.Codec) record.Codec {
 	record.Byte(&c, &o.Change)
 	record.String(&c, &o.Name)
 	record.Uint(&c, &o.Number, &o.At)
@@ -77,7 +77,7 @@ func (o *ChangeCell) code(c record.Codec) record.Codec {
 	record.Uint(&c, &o.QuotaBytes, &o.KeepRevisions, &o.KeepMillis, &o.Nonce, &o.Backup, &o.Above)
 	codeNodes(&c, &o.Nodes)
 	codeNames(&c, &o.On)
-	o.Administrator.code(&c)
+	o.Administrator.serialize(&c)
 	record.String(&c, &o.Holder)
 	return c
 }
@@ -332,7 +332,7 @@ func (*NoteSeat) minLevel() Level { return 4 }
 func (*NoteSeat) audited() bool   { return false }
 func (*NoteSeat) check() error    { return nil }
 
-func (o *NoteSeat) code(c record.Codec) record.Codec {
+func (o *NoteSeat) serialize(c record.Codec) record.Codec {
 	record.Uint(&c, &o.Number)
 	codeIncarnation(&c, &o.Stay)
 	record.Bool(&c, &o.Gone)
@@ -387,7 +387,7 @@ func (*NoteNodes) minLevel() Level { return 4 }
 func (*NoteNodes) audited() bool   { return false }
 func (o *NoteNodes) check() error  { return checkNodes(o.Nodes) }
 
-func (o *NoteNodes) code(c record.Codec) record.Codec {
+func (o *NoteNodes) serialize(c record.Codec) record.Codec {
 	record.Uint(&c, &o.At)
 	codeNodes(&c, &o.Nodes)
 	return c

@@ -19,7 +19,7 @@ type Request struct {
 	Acked    sessions.Sequence // cached replies up to this sequence number may be dropped
 }
 
-func (q *Request) code(c *record.Codec) { c.Pair(q.append, q.read) }
+func (q *Request) serialize(c *record.Codec) { c.Pair(q.append, q.read) }
 
 func (q *Request) append(b []byte) []byte {
 	b = record.AppendUint(b, q.Session)
@@ -103,10 +103,10 @@ func (*Acquire) kind() byte        { return kindAcquire }
 func (o *Acquire) minLevel() Level { return level3If(!o.Hold.isZero()) }
 func (*Acquire) audited() bool     { return false }
 
-// code uses separate encode and decode functions for speed, because Acquire and [Release] run for every lock.
-func (o *Acquire) code(c record.Codec) record.Codec {
+// serialize uses separate encode and decode functions for speed, because Acquire and [Release] run for every lock.
+func (o *Acquire) serialize(c record.Codec) record.Codec {
 	c.Pair(o.append, o.read)
-	o.Hold.code(&c)
+	o.Hold.serialize(&c)
 	return c
 }
 
@@ -276,7 +276,7 @@ func (*Release) kind() byte      { return kindRelease }
 func (*Release) minLevel() Level { return Released }
 func (*Release) audited() bool   { return false }
 
-func (o *Release) code(c record.Codec) record.Codec {
+func (o *Release) serialize(c record.Codec) record.Codec {
 	c.Pair(o.append, o.read)
 	return c
 }
@@ -341,8 +341,8 @@ func (*Cancel) kind() byte      { return kindCancel }
 func (*Cancel) minLevel() Level { return Released }
 func (*Cancel) audited() bool   { return false }
 
-func (o *Cancel) code(c record.Codec) record.Codec {
-	o.Request.code(&c)
+func (o *Cancel) serialize(c record.Codec) record.Codec {
+	o.Request.serialize(&c)
 	record.Uint(&c, &o.Claim)
 	return c
 }
@@ -409,7 +409,7 @@ func (*Break) kind() byte        { return kindBreak }
 func (o *Break) minLevel() Level { return level3If(o.By != "") }
 func (*Break) audited() bool     { return true }
 
-func (o *Break) code(c record.Codec) record.Codec {
+func (o *Break) serialize(c record.Codec) record.Codec {
 	record.String(&c, &o.Name)
 	record.Uint(&c, &o.Token)
 	record.String(&c, &o.Reason)

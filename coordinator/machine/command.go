@@ -182,8 +182,8 @@ type Command struct {
 // operation define all of its properties.
 type Op interface {
 	kind() byte
-	// code encodes or decodes the fixed fields. For the numbered fields, see [opWithFields].
-	code(c record.Codec) record.Codec
+	// serialize encodes or decodes the fixed fields. For the numbered fields, see [opWithFields].
+	serialize(c record.Codec) record.Codec
 	check() error           // validates the fields, without the state; there is no other validation
 	apply(m *Machine) Reply // executes the operation when its entry is applied
 
@@ -345,13 +345,13 @@ func (c Command) Append(b []byte) []byte {
 	}
 	if c.Asker != nil {
 		b[start+4] |= flagSender
-		b = c.Asker.code(record.Encoder(b)).Encoded()
+		b = c.Asker.serialize(record.Encoder(b)).Encoded()
 	}
 	if block := encodeFieldBlock(c.Op); len(block) > 0 {
 		b[start+4] |= flagFieldBlock
 		b = record.AppendBlock(b, block)
 	}
-	b = c.Op.code(record.Encoder(b)).Encoded()
+	b = c.Op.serialize(record.Encoder(b)).Encoded()
 	n := len(b) - start - 4
 	b[start], b[start+1], b[start+2], b[start+3] = byte(n>>24), byte(n>>16), byte(n>>8), byte(n)
 	return b
@@ -414,7 +414,7 @@ func decodeCommand(r *record.Reader, newOp func(kind byte) Op, l Level) (Command
 	if kind&flagSender != 0 && l >= 3 {
 		kind &^= flagSender
 		c.Asker = new(Asker)
-		c.Asker.code(record.Decoder(r))
+		c.Asker.serialize(record.Decoder(r))
 	}
 	var block []byte
 	if kind&flagFieldBlock != 0 && l >= 4 {
@@ -427,7 +427,7 @@ func decodeCommand(r *record.Reader, newOp func(kind byte) Op, l Level) (Command
 	if c.Op == nil || kindLevel(kind) > l {
 		return c, fmt.Errorf("command kind %d is not known", kind)
 	}
-	c.Op.code(record.DecoderAt(r, uint8(l)))
+	c.Op.serialize(record.DecoderAt(r, uint8(l)))
 	if err := r.Done(); err != nil {
 		return c, err
 	}

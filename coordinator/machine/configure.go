@@ -42,7 +42,7 @@ func (*Configure) kind() byte      { return kindConfigure }
 func (*Configure) minLevel() Level { return 3 }
 func (o *Configure) audited() bool { return !o.Initial }
 
-func (o *Configure) code(c record.Codec) record.Codec {
+func (o *Configure) serialize(c record.Codec) record.Codec {
 	record.Uint(&c, &o.QuotaBytes, &o.KeepRevisions, &o.KeepMillis)
 	record.Bool(&c, &o.Initial)
 	return c
@@ -127,7 +127,7 @@ func (*StopGrowth) kind() byte      { return kindStopGrowth }
 func (*StopGrowth) minLevel() Level { return 3 }
 func (*StopGrowth) audited() bool   { return false }
 
-func (o *StopGrowth) code(c record.Codec) record.Codec {
+func (o *StopGrowth) serialize(c record.Codec) record.Codec {
 	record.String(&c, &o.Node)
 	return c
 }
@@ -157,7 +157,7 @@ func (*Compact) kind() byte      { return kindCompact }
 func (*Compact) minLevel() Level { return Released }
 func (*Compact) audited() bool   { return false }
 
-func (o *Compact) code(c record.Codec) record.Codec {
+func (o *Compact) serialize(c record.Codec) record.Codec {
 	record.Uint(&c, &o.Revision)
 	return c
 }
@@ -190,7 +190,7 @@ func (*Hash) kind() byte      { return kindHash }
 func (*Hash) minLevel() Level { return Released }
 func (*Hash) audited() bool   { return false }
 
-func (*Hash) code(c record.Codec) record.Codec { return c }
+func (*Hash) serialize(c record.Codec) record.Codec { return c }
 
 func (*Hash) check() error { return nil }
 

@@ -56,7 +56,7 @@ func (m *Machine) matchesDigest(op sequencedOp, digest uint32) bool {
 }
 
 // claimDigest returns the digest of an Acquire or Campaign for the given items. It also works for a claim that has ended.
-func (s *sharedState) claimDigest(kind byte, items []locks.Item) uint32 {
+func (s *commandState) claimDigest(kind byte, items []locks.Item) uint32 {
 	if !s.useDigests {
 		return 0
 	}
@@ -83,7 +83,7 @@ func (m *Machine) sequenceNamesClaim(op sequencedOp) bool {
 func appendWithoutRequestID(b []byte, op sequencedOp) []byte {
 	var memory [3 * binary.MaxVarintLen64]byte
 	start, n := len(b)+1, len(op.requestID().append(memory[:0]))
-	b = op.code(record.Encoder(append(b, op.kind()))).Encoded()
+	b = op.serialize(record.Encoder(append(b, op.kind()))).Encoded()
 	more := encodeFieldBlock(op)
 	return append(slices.Replace(b, start, start+n, 0, 0, 0), more...)
 }

@@ -274,7 +274,7 @@ func (c *CellRow) markDeleted() {
 
 // directoryState owns the rows of the Directory. Each cell has a row under its number, and row 0 holds everything else.
 type directoryState struct {
-	*sharedState
+	*commandState
 	cells *Directory // immutable; replaced on every change
 }
 
@@ -306,7 +306,7 @@ func (d *directoryState) edit(f func(next *Directory)) {
 	if next.lastCellNumber != 0 {
 		next.Version = d.index
 	}
-	d.tx.Set(tableCell, d.rowKey(0), record.AppendBlock(next.code(record.Encoder(nil)).Encoded(), next.fields(record.Encoder(nil)).Encoded()))
+	d.tx.Set(tableCell, d.rowKey(0), record.AppendBlock(next.serialize(record.Encoder(nil)).Encoded(), next.fields(record.Encoder(nil)).Encoded()))
 	d.cells = &next
 }
 
@@ -417,11 +417,11 @@ func (d *directoryState) rebuild() error {
 		r := record.NewReader(row)
 		readField := func(record.Field, *record.Reader) bool { return false }
 		if number == 0 {
-			next.code(record.Decoder(r))
+			next.serialize(record.Decoder(r))
 			readField = record.FieldReader(next.fields)
 		} else {
 			c := &CellRow{Number: number}
-			c.code(record.Decoder(r))
+			c.serialize(record.Decoder(r))
 			next.Cells = append(next.Cells, c)
 		}
 		if r.Len() > 0 {

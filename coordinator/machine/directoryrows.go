@@ -8,8 +8,8 @@ import (
 
 // This file encodes the cell directory, and the directory's types that occur in commands.
 
-// code encodes or decodes row 0, which holds everything except the cells.
-func (d *Directory) code(c record.Codec) record.Codec {
+// serialize encodes or decodes row 0, which holds everything except the cells.
+func (d *Directory) serialize(c record.Codec) record.Codec {
 	record.Uint(&c, &d.Version, &d.lastCellNumber, &d.maxDroppedLead, &d.lastAdoption, &d.NodesAt)
 	codeNodes(&c, &d.Nodes)
 	return c
@@ -29,14 +29,14 @@ func (d *Directory) fields(c record.Codec) record.Codec {
 	return c
 }
 
-// code encodes or decodes the row of a cell. Number is the row's key instead.
-func (c *CellRow) code(codec record.Codec) record.Codec {
+// serialize encodes or decodes the row of a cell. Number is the row's key instead.
+func (c *CellRow) serialize(codec record.Codec) record.Codec {
 	record.String(&codec, &c.Name)
 	record.Bool(&codec, &c.Ended)
 	record.Uint(&codec, &c.Changed)
 	codeIncarnation(&codec, &c.Stays)
 	record.Uint(&codec, &c.Quorum, &c.Adoptions)
-	c.Administrator.code(&codec)
+	c.Administrator.serialize(&codec)
 	codeNames(&codec, &c.On)
 	for _, seats := range [...]*[]Seat{&c.Wanted, &c.Leaving, &c.Left, &c.First} {
 		codeSeats(&codec, seats)
@@ -49,12 +49,12 @@ func (c *CellRow) code(codec record.Codec) record.Codec {
 	record.Uint(&codec, &c.Settings.KeepRevisions)
 	record.Uint(&codec, &c.Settings.KeepMillis)
 	record.Uint(&codec, &c.Above, &c.Lead, &c.Backup, &c.Nonce)
-	c.Admin.code(&codec)
+	c.Admin.serialize(&codec)
 	c.codeBlock(&codec)
 	return codec
 }
 
-func (c *CellRow) encoded() []byte { return c.code(record.Encoder(nil)).Encoded() }
+func (c *CellRow) encoded() []byte { return c.serialize(record.Encoder(nil)).Encoded() }
 
 func codeNodes(c *record.Codec, nodes *[]Node) {
 	for i := range record.List(c, nodes) {
@@ -90,7 +90,7 @@ func codeIncarnation(c *record.Codec, stay *uint16) {
 	}
 }
 
-func (k *Key) code(c *record.Codec) {
+func (k *Key) serialize(c *record.Codec) {
 	if record.String(c, &k.ID); k.ID != "" {
 		record.Array(c, k.Hash[:])
 	}

@@ -15,15 +15,15 @@ import (
 // grantTables holds the locks and elections of the cell, with their holders and waiters. It owns both in-memory tables, the
 // records of locks and elections, and the rows of waiting claims and candidates. Its election methods are in election.go.
 type grantTables struct {
-	*sharedState
+	*commandState
 	locks         *locks.Table
 	elections     *elections.Table
 	lockRecordBuf locks.Record // reused by loadFreeLock
 }
 
-func newGrantTables(s *sharedState) *grantTables {
+func newGrantTables(s *commandState) *grantTables {
 	l := locks.Limits{Claims: s.limits.Claims, ClaimsOfSession: s.limits.ClaimsOfSession, Waiters: s.limits.Waiters}
-	g := &grantTables{sharedState: s, locks: locks.NewTable(l, &s.lastToken), elections: elections.NewTable(l, &s.lastToken)}
+	g := &grantTables{commandState: s, locks: locks.NewTable(l, &s.lastToken), elections: elections.NewTable(l, &s.lastToken)}
 	g.locks.Recall, g.elections.Recall = g.loadFreeLock, g.loadElectionRecord
 	return g
 }

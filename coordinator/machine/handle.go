@@ -27,7 +27,7 @@ func (h *Handle) Access() Access {
 func (*Handle) minLevel() Level { return 5 }
 func (*Handle) audited() bool   { return false }
 
-func (h *Handle) code(c record.Codec) record.Codec {
+func (h *Handle) serialize(c record.Codec) record.Codec {
 	record.String(&c, &h.Name)
 	record.Uint(&c, &h.Token)
 	record.Uint(&c, &h.Session)
@@ -68,8 +68,8 @@ func (*RenewHandle) Relieves() bool { return true }
 
 func (*RenewHandle) kind() byte { return kindRenewHandle }
 
-func (o *RenewHandle) code(c record.Codec) record.Codec {
-	c = o.Handle.code(c)
+func (o *RenewHandle) serialize(c record.Codec) record.Codec {
+	c = o.Handle.serialize(c)
 	record.Uint(&c, &o.TTLMillis)
 	return c
 }

@@ -13,8 +13,8 @@ type Hold struct {
 
 func (h Hold) isZero() bool { return h == Hold{} }
 
-// code encodes or decodes the hold times at the end of a command. They are omitted if both are zero.
-func (h *Hold) code(c *record.Codec) {
+// serialize encodes or decodes the hold times at the end of a command. They are omitted if both are zero.
+func (h *Hold) serialize(c *record.Codec) {
 	if c.Tail(3, !h.isZero()) {
 		if record.Uint(c, &h.Least, &h.Most); h.isZero() {
 			c.Fail("a hold without bounds: it is left out")

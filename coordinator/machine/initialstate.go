@@ -108,9 +108,9 @@ func (*Adopt) minLevel() Level { return 4 }
 func (*Adopt) audited() bool   { return true }
 func (*Adopt) check() error    { return nil }
 
-func (o *Adopt) code(c record.Codec) record.Codec {
+func (o *Adopt) serialize(c record.Codec) record.Codec {
 	record.Uint(&c, &o.Number)
-	o.Administrator.code(&c)
+	o.Administrator.serialize(&c)
 	return c
 }
 

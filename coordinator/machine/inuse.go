@@ -20,7 +20,7 @@ func (*InUse) kind() byte      { return kindInUse }
 func (*InUse) minLevel() Level { return 5 }
 func (*InUse) audited() bool   { return false }
 
-func (o *InUse) code(c record.Codec) record.Codec {
+func (o *InUse) serialize(c record.Codec) record.Codec {
 	record.Uint(&c, &o.Claim.Session)
 	record.Uint(&c, &o.Claim.Sequence)
 	return c

@@ -17,7 +17,7 @@ type JobAudit struct {
 	By     string // the operator's name, as claimed by the client
 }
 
-func (j *JobAudit) code(c *record.Codec) {
+func (j *JobAudit) serialize(c *record.Codec) {
 	record.String(c, &j.Action)
 	record.String(c, &j.Reason, &j.By)
 }

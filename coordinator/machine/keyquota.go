@@ -12,7 +12,7 @@ import (
 // take too long, so each entry counts a batch, and the quota applies to the keys counted so far. A row stores the key at which
 // counting continues.
 type keyQuotaCounter struct {
-	*sharedState
+	*commandState
 	authority    *authState
 	pendingPaths []string // sorted paths that are still being counted; each has a row
 }

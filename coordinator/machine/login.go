@@ -19,7 +19,7 @@ func (*Login) kind() byte      { return kindLogin }
 func (*Login) minLevel() Level { return 3 }
 func (o *Login) audited() bool { return o.Identity != "" }
 
-func (o *Login) code(c record.Codec) record.Codec {
+func (o *Login) serialize(c record.Codec) record.Codec {
 	record.String(&c, &o.ID, &o.Identity)
 	record.Array(&c, o.Hash[:])
 	record.Array(&c, o.Salt[:])

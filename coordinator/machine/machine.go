@@ -51,7 +51,7 @@ func (l Limits) withDefaults() Limits {
 // Machine is the replicated state of one cell. It applies log entries by delegating to its embedded components. Each component
 // owns its tables of rows in the store and its in-memory view of them, and no other component modifies them.
 type Machine struct {
-	*sharedState     // time, level, sessions, store
+	*commandState    // time, level, sessions, store
 	*grantTables     // locks and elections
 	*authState       // access control
 	*quotaUsage      // resource usage per identity
@@ -74,7 +74,7 @@ func New(l Limits) *Machine { return newEmptyMachine(l.withDefaults(), 0, 0) }
 
 // newEmptyMachine returns the state of a new cell that has applied the log up to the given index and term.
 func newEmptyMachine(l Limits, index, term uint64) *Machine {
-	s := newSharedState(l)
+	s := newCommandState(l)
 	m := assembleMachine(s, store.New(s.limits.Store))
 	m.index, m.term = index, term
 	m.Begin()
@@ -84,16 +84,16 @@ func newEmptyMachine(l Limits, index, term uint64) *Machine {
 }
 
 // assembleMachine creates and wires the components of a Machine on top of a store.
-func assembleMachine(s *sharedState, rows *store.Store) *Machine {
+func assembleMachine(s *commandState, rows *store.Store) *Machine {
 	s.attachStore(rows)
-	m := &Machine{sharedState: s, grantTables: newGrantTables(s), authState: &authState{sharedState: s}, endingSessions: &endingSessions{sharedState: s}, auditLog: &auditLog{sharedState: s, shares: &auditShare{}}}
-	m.directoryState = &directoryState{sharedState: s, cells: &Directory{}}
-	m.usedNonces = &usedNonces{sharedState: s}
-	m.keyQuotaCounter = &keyQuotaCounter{sharedState: s, authority: m.authState}
+	m := &Machine{commandState: s, grantTables: newGrantTables(s), authState: &authState{commandState: s}, endingSessions: &endingSessions{commandState: s}, auditLog: &auditLog{commandState: s, eventsBySender: &auditShare{}}}
+	m.directoryState = &directoryState{commandState: s, cells: &Directory{}}
+	m.usedNonces = &usedNonces{commandState: s}
+	m.keyQuotaCounter = &keyQuotaCounter{commandState: s, authority: m.authState}
 	m.quotaUsage = newQuotaUsage(m.grantTables, m.authState)
 	m.locks.Count = m.quotaUsage.adjustClaims
 	m.elections.Count(m.quotaUsage.adjustClaims)
-	m.tenureArchive = &tenureArchive{sharedState: s, lockTable: m.locks}
+	m.tenureArchive = &tenureArchive{commandState: s, lockTable: m.locks}
 	m.store.Dropped = m.tenureArchive.onHistoryDropped
 	return m
 }
@@ -205,7 +205,7 @@ func (m *Machine) Restore(r io.Reader, index, term uint64) error {
 	if _, err := in.Peek(1); err == io.EOF {
 		fresh = newEmptyMachine(m.limits, index, term)
 	} else {
-		s := newSharedState(m.limits)
+		s := newCommandState(m.limits)
 		rows, err := store.Restore(s.limits.Store, in)
 		if err != nil {
 			return fmt.Errorf("machine: %w", err)

@@ -29,7 +29,7 @@ func (*Resize) kind() byte      { return kindResize }
 func (*Resize) minLevel() Level { return 5 }
 func (*Resize) audited() bool   { return true }
 
-func (o *Resize) code(c record.Codec) record.Codec {
+func (o *Resize) serialize(c record.Codec) record.Codec {
 	record.String(&c, &o.Name)
 	c.Pair(func(b []byte) []byte { return record.AppendUint(b, o.Capacity) }, func(r *record.Reader) { o.Capacity = r.Uint32() })
 	record.Bool(&c, &o.Forget)

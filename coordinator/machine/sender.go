@@ -22,7 +22,7 @@ type Asker struct {
 // MaxAddress is the maximum length of Asker.Address, in bytes. Callers must truncate longer addresses.
 const MaxAddress = 64
 
-func (a *Asker) code(c record.Codec) record.Codec {
+func (a *Asker) serialize(c record.Codec) record.Codec {
 	record.String(&c, &a.Identity, &a.Credential, &a.Address, &a.Node)
 	if len(a.Identity) > rights.MaxIdentity || len(a.Credential) > rights.MaxCredential || len(a.Address) > MaxAddress || len(a.Node) > 255 {
 		c.Fail("a name of the asker is too long")

@@ -43,7 +43,7 @@ func (*OpenSession) kind() byte        { return kindOpenSession }
 func (o *OpenSession) minLevel() Level { return level3If(o.Lease || o.Opener != "") }
 func (*OpenSession) audited() bool     { return false }
 
-func (o *OpenSession) code(c record.Codec) record.Codec {
+func (o *OpenSession) serialize(c record.Codec) record.Codec {
 	record.Array(&c, o.Nonce[:])
 	record.Uint(&c, &o.TTL)
 	codeLabels(&c, &o.Labels)
@@ -163,7 +163,7 @@ func (*EndSession) kind() byte        { return kindEndSession }
 func (o *EndSession) minLevel() Level { return level3If(o.By != "") }
 func (o *EndSession) audited() bool   { return o.Why == locks.Ended }
 
-func (o *EndSession) code(c record.Codec) record.Codec {
+func (o *EndSession) serialize(c record.Codec) record.Codec {
 	record.Uint(&c, &o.Session)
 	record.Byte(&c, &o.Why)
 	record.String(&c, &o.Reason)

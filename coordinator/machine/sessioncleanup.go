@@ -75,7 +75,7 @@ func (m *Machine) continueSessionCleanup(budget int) {
 
 // endingSessions tracks the sessions that have ended but still have records. Each has a row that stores why it ended.
 type endingSessions struct {
-	*sharedState
+	*commandState
 	count int // number of such sessions, which equals the number of rows
 }
 

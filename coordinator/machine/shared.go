@@ -32,9 +32,9 @@ const (
 	tableCell           store.Table = 'd' // directoryState
 )
 
-// sharedState is the state that all components of a Machine use: the time and feature level, the sessions, the store, and the
+// commandState is the state that all components of a Machine use: the time and feature level, the sessions, the store, and the
 // transaction and output of the current batch of entries.
-type sharedState struct {
+type commandState struct {
 	limits Limits
 	cellMeta
 	store                 *store.Store
@@ -50,15 +50,15 @@ type sharedState struct {
 	keyBuf                [8]byte // reused to encode every row key
 }
 
-// newSharedState returns an empty state without a store. The store must be created with the options in the result's limits.
-func newSharedState(l Limits) *sharedState {
-	s := &sharedState{limits: l, cellMeta: cellMeta{level: Released}, sessions: sessions.NewTable(l.Sessions)}
+// newCommandState returns an empty state without a store. The store must be created with the options in the result's limits.
+func newCommandState(l Limits) *commandState {
+	s := &commandState{limits: l, cellMeta: cellMeta{level: Released}, sessions: sessions.NewTable(l.Sessions)}
 	s.limits.Store.Disposable, s.limits.Store.Moved = s.isDisposable, s.correctionSince
 	return s
 }
 
 // attachStore sets the store that holds the rows of the state.
-func (s *sharedState) attachStore(rows *store.Store) {
+func (s *commandState) attachStore(rows *store.Store) {
 	s.store = rows
 	// Keep-alives update only the in-memory session table, so snapshots must take session rows from that table.
 	var row []byte
@@ -83,7 +83,7 @@ func (s *sharedState) attachStore(rows *store.Store) {
 
 // isDisposable reports whether compaction may delete the record of a lock or election together with its history. That is the
 // case if the lock is free, or if the last leader resigned.
-func (s *sharedState) isDisposable(space store.Space, rec store.Record) bool {
+func (s *commandState) isDisposable(space store.Space, rec store.Record) bool {
 	switch space {
 	case store.Locks:
 		r, err := locks.ReadRecord([]byte(rec.Value))
@@ -96,13 +96,13 @@ func (s *sharedState) isDisposable(space store.Space, rec store.Record) bool {
 }
 
 // rowKey encodes a numeric row key in a buffer that the next call overwrites.
-func (s *sharedState) rowKey(n uint64) []byte {
+func (s *commandState) rowKey(n uint64) []byte {
 	binary.BigEndian.PutUint64(s.keyBuf[:], n)
 	return s.keyBuf[:]
 }
 
 // eachRow calls f for each row of a table with numeric keys, until f returns an error. row is valid only during the call.
-func (s *sharedState) eachRow(table store.Table, f func(id uint64, row []byte) error) (err error) {
+func (s *commandState) eachRow(table store.Table, f func(id uint64, row []byte) error) (err error) {
 	s.store.Rows(table, nil, func(key, row string) bool {
 		if len(key) != 8 {
 			err = fmt.Errorf("a row of table %q has a key of %d bytes", table, len(key))
@@ -116,7 +116,7 @@ func (s *sharedState) eachRow(table store.Table, f func(id uint64, row []byte) e
 }
 
 // rejectIfFull returns a NoSpace reply and true if the state must not grow.
-func (s *sharedState) rejectIfFull() (Reply, bool) {
+func (s *commandState) rejectIfFull() (Reply, bool) {
 	if !s.Full() {
 		return Reply{}, false
 	}
@@ -134,19 +134,19 @@ func (s *sharedState) rejectIfFull() (Reply, bool) {
 
 // Full reports whether the state must not grow: it has reached its quota, or a node is short
 // of memory.
-func (s *sharedState) Full() bool { return s.store.Full() || s.lowMemoryNode != "" }
+func (s *commandState) Full() bool { return s.store.Full() || s.lowMemoryNode != "" }
 
 // Store returns the revisioned store. The caller must not modify it.
-func (s *sharedState) Store() *store.Store { return s.store }
+func (s *commandState) Store() *store.Store { return s.store }
 
 // Compacting reports whether the next entry will compact history. Each entry compacts only a small amount.
-func (s *sharedState) Compacting() bool { return s.store.Compacting(s.wallMillis) }
+func (s *commandState) Compacting() bool { return s.store.Compacting(s.wallMillis) }
 
 // Sessions returns the session table. The caller must not modify it.
-func (s *sharedState) Sessions() *sessions.Table { return s.sessions }
+func (s *commandState) Sessions() *sessions.Table { return s.sessions }
 
 // SessionsAfter returns up to limit sessions with IDs above id, in ID order. It does not scan the earlier sessions.
-func (s *sharedState) SessionsAfter(id sessions.ID, limit int) []*sessions.Session {
+func (s *commandState) SessionsAfter(id sessions.ID, limit int) []*sessions.Session {
 	if limit <= 0 || id == math.MaxUint64 {
 		return nil
 	}

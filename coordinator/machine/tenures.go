@@ -16,7 +16,7 @@ import (
 // to rows, unless the lock has had enough newer tenures. Tenures therefore cost nothing at first, and never cost anything for a
 // lock that changes hands often.
 type tenureArchive struct {
-	*sharedState
+	*commandState
 	lockTable *locks.Table
 	totals    tenureTotals
 	scanner   tenureScanner // extracts tenures from the history that is being dropped

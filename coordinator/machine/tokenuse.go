@@ -36,7 +36,7 @@ func (*Used) kind() byte      { return kindUsed }
 func (*Used) minLevel() Level { return 3 }
 func (*Used) audited() bool   { return false }
 
-func (o *Used) code(c record.Codec) record.Codec {
+func (o *Used) serialize(c record.Codec) record.Codec {
 	for i := range record.ListUpTo(&c, &o.Tokens, MaxUsed, "%d access tokens") {
 		record.String(&c, &o.Tokens[i].ID, &o.Tokens[i].Address)
 	}
@@ -62,7 +62,7 @@ func (o *Used) apply(m *Machine) Reply {
 		if m.rights.Credential(x.ID) == nil || m.LastUse(x.ID).Millis == now { // the token was revoked, or another node has reported this hour
 			continue
 		}
-		m.rowBuf = (&Use{now, x.Address}).code(record.Encoder(m.rowBuf[:0])).Encoded()
+		m.rowBuf = (&Use{now, x.Address}).serialize(record.Encoder(m.rowBuf[:0])).Encoded()
 		m.tx.Set(tableTokenUse, []byte(x.ID), m.rowBuf)
 	}
 	return Reply{}
@@ -81,7 +81,7 @@ func (a *authState) LastUse(id string) Use {
 	return u
 }
 
-func (u *Use) code(c record.Codec) record.Codec {
+func (u *Use) serialize(c record.Codec) record.Codec {
 	record.Int(&c, &u.Millis)
 	record.String(&c, &u.Address)
 	return c
@@ -89,7 +89,7 @@ func (u *Use) code(c record.Codec) record.Codec {
 
 func readUse(row string) (u Use, err error) {
 	r := record.NewReader([]byte(row))
-	u.code(record.Decoder(r))
+	u.serialize(record.Decoder(r))
 	return u, r.Done()
 }
 

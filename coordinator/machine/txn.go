@@ -73,7 +73,7 @@ func (o *Txn) fields(c record.Codec) record.Codec {
 		codeUnlocks(&c, &o.Unlocks)
 	}
 	if c.Field(record.TxnJobAudit, o.JobAudit.isRequested()) {
-		o.JobAudit.code(&c)
+		o.JobAudit.serialize(&c)
 	}
 	return c
 }
@@ -98,15 +98,15 @@ func (o *Txn) audited() bool {
 	return len(o.Unlocks) > 0 || o.JobAudit.isRequested() || containsRangeDelete(o.Txn.Success, o.Txn.Failure)
 }
 
-// code applies the limits of a large transaction, because the Large flag is decoded later. check then enforces the normal limits
+// serialize applies the limits of a large transaction, because the Large flag is decoded later. check then enforces the normal limits
 // on other transactions.
-func (o *Txn) code(c record.Codec) record.Codec {
+func (o *Txn) serialize(c record.Codec) record.Codec {
 	within := txnCodec{Bounds: store.CurrentLimits().Of(&store.Txn{Large: true})}
 	if c.Below(3) {
 		within.Bounds = store.FirstReleaseLimits()
 	}
-	o.Request.code(&c)
-	within.code(&c, &o.Txn, 1)
+	o.Request.serialize(&c)
+	within.serialize(&c, &o.Txn, 1)
 	return c
 }
 
@@ -256,7 +256,7 @@ func (b *txnCodec) codeCount(c *record.Codec, n int) int {
 	return n
 }
 
-func (b *txnCodec) code(c *record.Codec, t *store.Txn, depth int) {
+func (b *txnCodec) serialize(c *record.Codec, t *store.Txn, depth int) {
 	if c.Decoding() && depth > b.Depth {
 		c.Fail("transactions nested more than %d deep", b.Depth)
 		return
@@ -298,7 +298,7 @@ func (b *txnCodec) codeOp(c *record.Codec, op *store.Op, depth int) {
 		record.String(c, &d.Key, &d.End)
 		record.Bool(c, &d.Prev)
 	case opTxn:
-		b.code(c, record.Pointer(c, &op.Txn), depth+1)
+		b.serialize(c, record.Pointer(c, &op.Txn), depth+1)
 	default:
 		c.Fail("operation kind %d is not known", kind)
 	}

@@ -68,8 +68,8 @@ func (n *Access) addUnlocks(list []Unlock) {
 
 // selectedGrant is a grant that ends with a transaction.
 type selectedGrant struct {
-	claim   *locks.Claim
-	foreign bool // the grant belongs to an identity other than the sender
+	claim           *locks.Claim
+	ofOtherIdentity bool // the grant belongs to an identity other than the sender
 }
 
 // selectGrants returns the distinct grants that the unlocks select, without changing anything. The Code of the reply is OK
@@ -140,7 +140,7 @@ func (m *Machine) runWithUnlocks(t store.Txn, selected []selectedGrant) (result 
 			selected = nil
 		}
 		for _, g := range selected { // neither call can fail: each grant is current, and ends once
-			if c := g.claim; g.foreign {
+			if c := g.claim; g.ofOtherIdentity {
 				at.Note = note
 				_, _ = m.locks.Break(at, c.First(), c.Token)
 			} else {
@@ -151,7 +151,7 @@ func (m *Machine) runWithUnlocks(t store.Txn, selected []selectedGrant) (result 
 	})
 	for _, g := range selected {
 		c := g.claim
-		if !g.foreign {
+		if !g.ofOtherIdentity {
 			m.preventReplay(kindAcquire, c, "was released")
 			continue
 		}

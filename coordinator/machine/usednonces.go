@@ -24,7 +24,7 @@ const (
 // first, and the cell rejects every nonce that is not newer than the last dropped one. The guarantee therefore depends on no
 // clock: a wrong clock only causes rejections. One more row stores that lower limit, under the key of creation time 0.
 type usedNonces struct {
-	*sharedState
+	*commandState
 	count         int    // number of remembered nonces
 	droppedMillis uint64 // creation time of the last dropped nonce, or 0
 }
@@ -103,7 +103,7 @@ func (u *usedNonces) rebuild() (err error) {
 
 // check verifies that the fields match the rows.
 func (u *usedNonces) check() error {
-	stored := usedNonces{sharedState: u.sharedState}
+	stored := usedNonces{commandState: u.commandState}
 	if err := stored.rebuild(); err != nil || stored == *u {
 		return err
 	}

@@ -100,7 +100,7 @@ func (l *collection) refresh(name string, changed bool) {
 	case changed:
 		l.Set(e, text)
 	default:
-		l.Offer(e, text)
+		l.UpdateSortKey(e, text)
 	}
 }
 

@@ -39,7 +39,7 @@ func (p *Page) addLock(f *frame, t *tab) {
 	row.Name = string(name)
 	may := t.mayPerform(BreakLock, string(name))
 	f.objects["lock"] = lockDetails{row, found, may}
-	holders, queue := &table{total: row.Holders}, &table{total: row.Waiting, first: q.First}
+	holders, queue := &table{total: row.Holders}, &table{total: row.Waiting, firstRow: q.First}
 	f.tables["holders"], f.tables["queue"] = holders, queue
 	if !found {
 		return
@@ -51,12 +51,12 @@ func (p *Page) addLock(f *frame, t *tab) {
 		holders.add(strconv.FormatUint(uint64(h.Token), 10), r)
 		return len(holders.keys) < q.Rows
 	})
-	if queue.first >= queue.total {
-		queue.first = max(0, queue.total-1) / q.Rows * q.Rows
+	if queue.firstRow >= queue.total {
+		queue.firstRow = max(0, queue.total-1) / q.Rows * q.Rows
 	}
 	place := 0
 	l.Waiters(func(w *locks.Claim, _ locks.Item) bool {
-		if place++; place > queue.first {
+		if place++; place > queue.firstRow {
 			r := c.waiterRow(w)
 			r.Identity = c.sessionOwner(t, w)
 			queue.add(claimKey(w), r)

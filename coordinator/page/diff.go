@@ -16,10 +16,10 @@ type frame struct {
 
 // table is the visible range of rows of a list.
 type table struct {
-	total int // number of rows in the whole list
-	first int // index of the first visible row
-	keys  []string
-	rows  []any
+	total    int // number of rows in the whole list
+	firstRow int // index of the first visible row
+	keys     []string
+	rows     []any
 }
 
 func (t *table) add(key string, row any) {
@@ -89,8 +89,8 @@ func (s *sentTable) diff(t *table) (*sentTable, *tableEvent, error) {
 	if !known {
 		s = &sentTable{}
 	}
-	e := &tableEvent{Total: t.total, First: t.first, Rows: map[string]json.RawMessage{}}
-	next := &sentTable{total: t.total, first: t.first, keys: t.keys, rows: make(map[string]string, len(t.keys))}
+	e := &tableEvent{Total: t.total, First: t.firstRow, Rows: map[string]json.RawMessage{}}
+	next := &sentTable{total: t.total, first: t.firstRow, keys: t.keys, rows: make(map[string]string, len(t.keys))}
 	for i, key := range t.keys {
 		text, err := json.Marshal(t.rows[i])
 		if err != nil {
@@ -104,7 +104,7 @@ func (s *sentTable) diff(t *table) (*sentTable, *tableEvent, error) {
 	if !same {
 		e.Keys = append([]string{}, t.keys...)
 	}
-	if same && len(e.Rows) == 0 && s.total == t.total && s.first == t.first {
+	if same && len(e.Rows) == 0 && s.total == t.total && s.first == t.firstRow {
 		return next, nil, nil
 	}
 	return next, e, nil

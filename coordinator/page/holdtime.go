@@ -60,7 +60,7 @@ func (c *catalog) recentlyHeldLocks(t *tab, limit int) *table {
 	found, seen, s := &table{}, map[string]bool{}, c.m.Store()
 	for rev := s.Revision(); rev > s.Compacted() && s.Revision()-rev < recentRevisions && len(seen) < limit; rev-- {
 		for _, e := range s.ChangesAt(rev) {
-			name, part := e.Record.Key, t.request.part
+			name, part := e.Record.Key, t.request.visiblePart
 			if e.Space != store.Locks || seen[name] || len(seen) == limit || c.m.Locks().Get(locks.Name(name)) != nil || part != nil && !part.Locks.Has(name) {
 				continue
 			}

@@ -126,7 +126,7 @@ func newEntryTree(less func(a, b *Entry) bool) entryTree {
 	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 
-// List returns the list for a key, and sets made if it had to create the list. The caller must then pass every object to Offer,
+// List returns the list for a key, and sets made if it had to create the list. The caller must then pass every object to UpdateSortKey,
 // and call Complete.
 func (r *sortedIndex) List(k Key) (l *List, made bool) {
 	if l = r.lists[k]; l != nil {
@@ -151,8 +151,8 @@ func (r *sortedIndex) Drop(k Key) { delete(r.lists, k) }
 // search.
 func (r *sortedIndex) Set(e Entry, text func() string) { r.put(e, text, true) }
 
-// Offer is Set for an object whose searchable text has not changed. It skips complete lists unless the sort keys have changed.
-func (r *sortedIndex) Offer(e Entry, text func() string) { r.put(e, text, false) }
+// UpdateSortKey is Set for an object whose searchable text has not changed. It skips complete lists unless the sort keys have changed.
+func (r *sortedIndex) UpdateSortKey(e Entry, text func() string) { r.put(e, text, false) }
 
 func (r *sortedIndex) put(e Entry, text func() string, changed bool) {
 	old := r.entries[e.Name]

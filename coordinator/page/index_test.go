@@ -82,7 +82,7 @@ func TestAnyChanges(t *testing.T) {
 					t.Fatal("a list was there after it was dropped")
 				}
 				for name := range things {
-					r.Offer(things[name], text(texts[name]))
+					r.UpdateSortKey(things[name], text(texts[name]))
 				}
 				r.Complete()
 			default:

@@ -43,8 +43,8 @@ type keySummary struct {
 // keyHistory collects one page of a key's versions. The store has no index by key, so keyHistory scans the retained history once,
 // and then only reads new events. The JSON API cannot do this: it has no watch, and a range read finds neither deletes nor times.
 type keyHistory struct {
-	key    string
-	before uint64 // only versions below this revision are on the page; 0 means the newest versions
+	key            string
+	beforeRevision uint64 // only versions below this revision are on the page; 0 means the newest versions
 
 	next  uint64       // the first revision that has not been scanned
 	rows  []versionRow // at most versionRows, oldest first
@@ -55,7 +55,7 @@ type keyHistory struct {
 // scanStep reads the next events of the store's history, and reports whether it has reached the current revision.
 func (h *keyHistory) scanStep(s *store.Store) (complete bool) {
 	if first := max(s.Compacted()+1, s.WatchableFrom()); h.next < first { // first step, or compaction has overtaken the scan
-		*h = keyHistory{key: h.key, before: h.before, next: first}
+		*h = keyHistory{key: h.key, beforeRevision: h.beforeRevision, next: first}
 	}
 	events, next, err := s.Since(h.next, maxEventsPerStep, maxEventBytesPerStep)
 	if err != nil {
@@ -95,7 +95,7 @@ func (h *keyHistory) addCompactedVersion(r store.Record) {
 }
 
 func (h *keyHistory) add(row versionRow) {
-	if h.before != 0 && uint64(row.Revision) >= h.before {
+	if h.beforeRevision != 0 && uint64(row.Revision) >= h.beforeRevision {
 		h.newer++
 		return
 	}
@@ -110,7 +110,7 @@ func (h *keyHistory) add(row versionRow) {
 func (h *keyHistory) addTo(f *frame, s *store.Store) {
 	current, _ := s.Get(store.Keys, h.key)
 	f.objects["key"] = keySummary{ModRevision: jsonID(current.Mod), CompactedRevision: jsonID(s.Compacted())}
-	versions := &table{total: h.older + len(h.rows) + h.newer, first: h.newer}
+	versions := &table{total: h.older + len(h.rows) + h.newer, firstRow: h.newer}
 	for _, row := range slices.Backward(h.rows) {
 		versions.add(strconv.FormatUint(uint64(row.Revision), 10), row)
 	}

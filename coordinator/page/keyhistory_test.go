@@ -76,9 +76,9 @@ func TestKeyHistoryPages(t *testing.T) {
 	}
 	before := uint64(0)
 	for seen := 0; seen < versions; {
-		page, steps := scanVersions(s, &keyHistory{key: "k", before: before})
-		if page.total != versions || page.first != seen || len(page.rows) != min(versionRows, versions-seen) || steps < 2 {
-			t.Fatalf("after %d versions: %d rows from %d of %d, in %d steps", seen, len(page.rows), page.first, page.total, steps)
+		page, steps := scanVersions(s, &keyHistory{key: "k", beforeRevision: before})
+		if page.total != versions || page.firstRow != seen || len(page.rows) != min(versionRows, versions-seen) || steps < 2 {
+			t.Fatalf("after %d versions: %d rows from %d of %d, in %d steps", seen, len(page.rows), page.firstRow, page.total, steps)
 		}
 		for _, row := range page.rows {
 			row := row.(versionRow)
@@ -96,7 +96,7 @@ func TestKeyRequest(t *testing.T) {
 		return readRequest(strings.NewReader(fmt.Sprintf(`{"view":"key","key":%q,"before":"7"}`, encoded)))
 	}
 	longest := strings.Repeat("\xff", store.MaxKey)
-	if q, err := read(base64.StdEncoding.EncodeToString([]byte(longest))); err != nil || q.authorizedView() != KeyViewPrefix+longest || q.history.before != 7 {
+	if q, err := read(base64.StdEncoding.EncodeToString([]byte(longest))); err != nil || q.authorizedView() != KeyViewPrefix+longest || q.history.beforeRevision != 7 {
 		t.Errorf("the longest key: %v", err)
 	}
 	for _, encoded := range []string{"", "not base64", base64.StdEncoding.EncodeToString([]byte(longest + "x"))} {

@@ -115,7 +115,7 @@ func (s *state) show(q Request) *frame {
 	if q.Rows == 0 {
 		q.Rows = 100
 	}
-	q.part = s.part
+	q.visiblePart = s.part
 	t := &tab{
 		request: q, lists: q.neededLists(), mayPerform: func(a Action, name string) bool { return s.cfg.May(nil, a, name) },
 		maySeeSession: func(id sessions.ID) bool { return id == 1 },
@@ -251,8 +251,8 @@ func TestLockPage(t *testing.T) {
 	}
 	p := s.show(Request{View: "lock", Name: "deploy", First: 100, Rows: 20})
 	l, holders, queue := p.objects["lock"].(lockDetails), p.tables["holders"], p.tables["queue"]
-	if !l.Found || !l.MayBreak || l.Waiting != 150 || l.NextHost != "host-2" || len(holders.rows) != 1 || queue.total != 150 || queue.first != 100 || len(queue.rows) != 20 {
-		t.Errorf("%+v, %d holders, %d of %d waiters from %d on", l, len(holders.rows), len(queue.rows), queue.total, queue.first)
+	if !l.Found || !l.MayBreak || l.Waiting != 150 || l.NextHost != "host-2" || len(holders.rows) != 1 || queue.total != 150 || queue.firstRow != 100 || len(queue.rows) != 20 {
+		t.Errorf("%+v, %d holders, %d of %d waiters from %d on", l, len(holders.rows), len(queue.rows), queue.total, queue.firstRow)
 	}
 	if h := holders.rows[0].(holderRow); !slices.Equal(h.OtherLocks, []string{"stage"}) || h.Token != 1 || h.Delay != 5500 || h.Identity != "team-a/ci" {
 		t.Errorf("the holder: %+v", h)

@@ -24,7 +24,7 @@ func (p *Part) nameFilter(kind int) *Among {
 
 // list returns a reference to a list, restricted to the objects that the viewer may see.
 func (q *Request) list(kind int, k Key) listRef {
-	k.Among = q.part.nameFilter(kind)
+	k.Among = q.visiblePart.nameFilter(kind)
 	return listRef{kind, k}
 }
 

@@ -24,8 +24,8 @@ type Request struct {
 	KeyBase64 string `json:"key"`           // the key that the key view shows
 	Before    uint64 `json:"before,string"` // the key view lists the versions below this revision; 0 means the newest versions
 
-	part    *Part       // nil if the viewer may see everything
-	history *keyHistory // nil except in the key view; its scan runs on the event loop
+	visiblePart *Part       // nil if the viewer may see everything
+	history     *keyHistory // nil except in the key view; its scan runs on the event loop
 }
 
 // Views whose permissions differ from the permissions for locks, as [Config.See] and [Config.Shows] receive them.
@@ -85,7 +85,7 @@ func readRequest(r io.Reader) (q Request, err error) {
 		if err != nil || len(key) == 0 || len(key) > store.MaxKey {
 			return q, fmt.Errorf("invalid key: must be 1 to %d bytes, encoded in base64", store.MaxKey)
 		}
-		q.history = &keyHistory{key: string(key), before: q.Before}
+		q.history = &keyHistory{key: string(key), beforeRevision: q.Before}
 	case q.View == "lock" || q.View == "election":
 		if err := locks.Name(q.Name).Check(); err != nil {
 			return q, fmt.Errorf("name: %w", err)

@@ -141,7 +141,7 @@ func (c *catalog) holderWaits(t *tab, holder *locks.Claim) (rows []waitRow) {
 	for _, w := range c.m.Locks().Awaited(holder, maxListedClaims) {
 		r := waitRow{Any: w.Any(), Since: w.Queued, Nested: w.Under}
 		for _, n := range w.Names(nil) {
-			if part := t.request.part; part != nil && !part.Locks.Has(string(n)) {
+			if part := t.request.visiblePart; part != nil && !part.Locks.Has(string(n)) {
 				n = ""
 			}
 			r.Names = append(r.Names, string(n))

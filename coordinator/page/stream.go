@@ -22,7 +22,7 @@ const (
 // viewPermissions records what a viewer may see.
 type viewPermissions struct {
 	view, sessions, keyLocks bool
-	part                     uint64 // the version of the viewer's Part; 0 if the viewer may see everything
+	visiblePartVersion       uint64 // the version of the viewer's Part; 0 if the viewer may see everything
 }
 
 // Challenge is the WWW-Authenticate header of responses with status 401.
@@ -44,8 +44,8 @@ func (p *Page) serveStream(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, e.GetMessage(), status)
 		return
 	}
-	q.part = p.cfg.Part(r)
-	if q.part != nil && (q.View == "lock" && !q.part.Locks.Has(q.Name) || q.View == "election" && !q.part.Elections.Has(q.Name)) {
+	q.visiblePart = p.cfg.Part(r)
+	if q.visiblePart != nil && (q.View == "lock" && !q.visiblePart.Locks.Has(q.Name) || q.View == "election" && !q.visiblePart.Elections.Has(q.Name)) {
 		http.Error(w, "you do not have permission to view this "+q.View, http.StatusForbidden)
 		return
 	}
@@ -68,7 +68,7 @@ func (p *Page) serveStream(w http.ResponseWriter, r *http.Request) {
 		may := func(view string) bool { return p.cfg.Shows(r, view) }
 		s := viewPermissions{view: may(q.authorizedView()), sessions: may("sessions"), keyLocks: may(KeyLocks)}
 		if part := p.cfg.Part(r); part != nil {
-			s.part = part.Version
+			s.visiblePartVersion = part.Version
 		}
 		return s
 	}
@@ -77,9 +77,9 @@ func (p *Page) serveStream(w http.ResponseWriter, r *http.Request) {
 		request: q, identity: p.cfg.Who(r), lists: q.neededLists(),
 		mayPerform: func(a Action, name string) bool { return p.cfg.May(r, a, name) },
 		maySeeSession: func(id sessions.ID) bool {
-			return q.part == nil && first.sessions || q.part != nil && q.part.Sessions.Has(SessionName(id))
+			return q.visiblePart == nil && first.sessions || q.visiblePart != nil && q.visiblePart.Sessions.Has(SessionName(id))
 		},
-		permissionsUnchanged: func() bool { return sees() == first }, sessionsHidden: !first.sessions && q.part == nil,
+		permissionsUnchanged: func() bool { return sees() == first }, sessionsHidden: !first.sessions && q.visiblePart == nil,
 	}
 	if t.sessionsHidden {
 		t.lists = slices.DeleteFunc(t.lists, func(u listRef) bool { return u.kind == kindSessions && u.key.hasFilter() })

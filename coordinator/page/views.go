@@ -81,11 +81,11 @@ func (q *Request) neededLists() (list []listRef) {
 	if own >= 0 {
 		list = append(list, q.list(own, q.key()))
 	}
-	if own == kindLocks && q.part == nil {
+	if own == kindLocks && q.visiblePart == nil {
 		list = append(list, q.keyLockList())
 	}
 	for kind := range numCountedKinds {
-		if kind != own && (q.search() != "" || q.part != nil) {
+		if kind != own && (q.search() != "" || q.visiblePart != nil) {
 			list = append(list, q.list(kind, Key{Search: q.search()}))
 		}
 	}
@@ -104,7 +104,7 @@ func (p *Page) renderFrame(t *tab, acceptPartial bool) (f *frame, complete bool)
 	if !complete && !acceptPartial {
 		return nil, false
 	}
-	status, now := p.cfg.Status(t.request.part != nil), time.Now().UnixMilli()
+	status, now := p.cfg.Status(t.request.visiblePart != nil), time.Now().UnixMilli()
 	f = &frame{now: now, revision: status.GetRevision(), objects: map[string]any{}, tables: map[string]*table{}}
 	cell := summarizeCell(c, status, t, lists)
 	cell.Cluster, cell.Loading = p.cfg.Cluster, !complete
@@ -157,7 +157,7 @@ func (p *Page) updateLists(t *tab) (lists map[listRef]*List, complete bool) {
 func summarizeCell(c *catalog, s *api.StatusResponse, t *tab, lists map[listRef]*List) cellSummary {
 	const tenth = 1 << 20 / 10
 	f := cellSummary{
-		Cell: s.GetCell(), Identity: t.identity, Restricted: t.request.part != nil, Node: s.GetNode(), Leader: s.GetLeader(), Since: s.GetLeaderSinceUnixMs(),
+		Cell: s.GetCell(), Identity: t.identity, Restricted: t.request.visiblePart != nil, Node: s.GetNode(), Leader: s.GetLeader(), Since: s.GetLeaderSinceUnixMs(),
 		Locks: c.m.Locks().Len(), Elections: int(c.m.Store().Len(store.Elections)), Sessions: c.m.Sessions().Len(),
 		Bytes: (s.GetStateBytes() + tenth - 1) / tenth * tenth, Quota: s.GetQuotaBytes(),
 		AuthMode: strings.ToLower(strings.TrimPrefix(s.GetRights().String(), "RIGHTS_")), ExposedAddress: s.GetExposed(), SessionsHidden: t.sessionsHidden,
@@ -204,7 +204,7 @@ func (p *Page) visibleRows(t *tab, u listRef, first, rows int, reverse bool) *ta
 	if first >= list.Len() {
 		first = max(0, list.Len()-1) / rows * rows
 	}
-	w := &table{first: first}
+	w := &table{firstRow: first}
 	for _, name := range list.Names(first, rows, reverse) {
 		row, ok := any(nil), false
 		key := name

@@ -21,7 +21,7 @@ const (
 // Look returns the overview's warnings, the most important first. A part that is not nil restricts them to the viewer's names.
 // Look omits [Config.Problems], whose result may be several seconds old.
 func (p *Page) Look(ctx context.Context, part *Part) []*api.Look {
-	t := &tab{request: Request{View: "overview", part: part}}
+	t := &tab{request: Request{View: "overview", visiblePart: part}}
 	t.lists = t.request.neededLists()
 	jobs := p.jobWarnings(ctx, part, 0)
 	defer p.tabs.Add(-1)
@@ -61,13 +61,13 @@ func (p *Page) jobWarnings(ctx context.Context, part *Part, maxAge time.Duration
 // updateJobWarnings keeps the job warnings of a tab that shows the overview up to date.
 func (p *Page) updateJobWarnings(ctx context.Context, t *tab) {
 	if t.request.View == "overview" && time.Since(t.jobWarningsUpdated) >= warningInterval {
-		t.jobWarnings, t.jobWarningsUpdated = p.jobWarnings(ctx, t.request.part, warningInterval), time.Now()
+		t.jobWarnings, t.jobWarningsUpdated = p.jobWarnings(ctx, t.request.visiblePart, warningInterval), time.Now()
 	}
 }
 
 // warningTable returns the overview's table of warnings. Tabs without restricted permissions share one cached table.
 func (p *Page) warningTable(t *tab, s *api.StatusResponse, now int64) *table {
-	restricted := t.request.part != nil
+	restricted := t.request.visiblePart != nil
 	cached, updated := &p.cachedWarnings, &p.warningsUpdated
 	if restricted {
 		cached, updated = &t.cachedWarnings, &t.warningsUpdated

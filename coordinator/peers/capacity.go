@@ -80,15 +80,15 @@ type memoryMonitor struct {
 	lastGCAt       time.Duration // when the monitor last forced a garbage collection
 	proposedAt     time.Duration // when this node, as the leader, last proposed to stop or resume growth
 	lastLoggedNode string        // the low-memory node named in the last log message, or ""
-	low            bool          // this node is near its memory limit, whichever cell caused that
+	lowOnMemory    bool          // this node is near its memory limit, whichever cell caused that
 	shares         memoryShares
 }
 
 // memoryUse is a node's memory use in bytes, as sent in its status reports.
 type memoryUse struct {
-	needed     uint64
-	limit      uint64 // 0 if there is no limit
-	stopGrowth bool   // the node is near its limit, and this cell must stop growing
+	neededBytes uint64
+	limit       uint64 // 0 if there is no limit
+	stopGrowth  bool   // the node is near its limit, and this cell must stop growing
 }
 
 const (
@@ -104,7 +104,7 @@ const (
 )
 
 func (m *memoryMonitor) tick(now time.Duration) {
-	if m.measuredAt == 0 || now-m.measuredAt >= memoryCheckInterval || m.low && now-m.measuredAt >= reportInterval {
+	if m.measuredAt == 0 || now-m.measuredAt >= memoryCheckInterval || m.lowOnMemory && now-m.measuredAt >= reportInterval {
 		m.measuredAt = now
 		m.measure(now, false)
 	}
@@ -120,14 +120,14 @@ func (m *memoryMonitor) tick(now time.Duration) {
 // measure determines whether this node is low on memory. Responses that clients have not read are excluded: they have their own
 // limit, and must not block other clients' writes.
 func (m *memoryMonitor) measure(now time.Duration, collected bool) {
-	u, wasLow := &m.localMemory, m.low
+	u, wasLow := &m.localMemory, m.lowOnMemory
 	var unread uint64
-	u.needed, unread, u.limit = m.cfg.Node.Memory()
+	u.neededBytes, unread, u.limit = m.cfg.Node.Memory()
 	thresholdPercent := uint64(memoryHighPercent)
 	if wasLow {
 		thresholdPercent = memoryRecoveredPercent
 	}
-	needed := u.needed - min(u.needed, unread)
+	needed := u.neededBytes - min(u.neededBytes, unread)
 	short := u.limit != 0 && needed >= u.limit/100*thresholdPercent
 	if short && !collected && (!wasLow || now-m.lastGCAt >= forcedGCInterval) {
 		m.lastGCAt = now
@@ -136,7 +136,7 @@ func (m *memoryMonitor) measure(now time.Duration, collected bool) {
 	if short && !wasLow && !collected {
 		return // wait for the forced collection, because the figure dates from the last collection and may include responses that are gone
 	}
-	if m.low = short; !short {
+	if m.lowOnMemory = short; !short {
 		m.shares.endShortage()
 	}
 	if needed < u.limit/100*memoryRecoveredPercent {
@@ -144,7 +144,7 @@ func (m *memoryMonitor) measure(now time.Duration, collected bool) {
 	}
 	u.stopGrowth = short && m.shares.mustStop(m.cfg.CellName, m.cellSizes(), needed, u.limit)
 	if short && !wasLow {
-		m.log.Warn("this node is low on memory", "needed_bytes", u.needed, "limit_bytes", u.limit)
+		m.log.Warn("this node is low on memory", "needed_bytes", u.neededBytes, "limit_bytes", u.limit)
 	}
 }
 
@@ -184,4 +184,6 @@ func (m *memoryMonitor) logChange() {
 }
 
 // Memory returns this node's last measured memory use in bytes, and its limit, or 0 if there is no limit.
-func (p *Peers) Memory() (needed, limit uint64) { return p.localMemory.needed, p.localMemory.limit }
+func (p *Peers) Memory() (needed, limit uint64) {
+	return p.localMemory.neededBytes, p.localMemory.limit
+}

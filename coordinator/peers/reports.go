@@ -76,7 +76,7 @@ func (n *statusReport) appendEncoded(b []byte) []byte {
 	b = record.AppendBool(b, n.healthy)
 	b = record.AppendString(b, n.state)
 	b = record.AppendUint(b, n.wallMillis)
-	b = record.AppendUint(b, n.memory.needed)
+	b = record.AppendUint(b, n.memory.neededBytes)
 	b = record.AppendUint(b, n.memory.limit)
 	b = record.AppendBool(b, n.memory.stopGrowth)
 	b = record.AppendUint(b, n.diskBytes)
@@ -117,7 +117,7 @@ func readReport(r *record.Reader) (n statusReport, ok bool) {
 		n.healthy, n.state, n.wallMillis = r.Bool(), r.String(), r.Uint()
 	}
 	if r.Len() > 0 {
-		n.memory = memoryUse{needed: r.Uint(), limit: r.Uint(), stopGrowth: r.Bool()}
+		n.memory = memoryUse{neededBytes: r.Uint(), limit: r.Uint(), stopGrowth: r.Bool()}
 	}
 	if r.Len() > 0 {
 		n.diskBytes, n.diskFreeBytes, n.leaderSinceMillis = r.Uint(), r.Uint(), int64(r.Uint())

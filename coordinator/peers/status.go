@@ -61,7 +61,7 @@ func (ns *clusterView) nodeStatus(m raftnode.Member) *api.NodeStatus {
 	}
 	r.Endpoint, r.Version, r.Term, r.Applied = n.endpoint, n.version, n.term, n.applied
 	r.Level, r.CertificateExpiresUnixMs = ns.supportedLevel(m.ID), n.certExpiryMillis
-	r.MemoryBytes, r.MemoryLimitBytes = n.memory.needed, n.memory.limit
+	r.MemoryBytes, r.MemoryLimitBytes = n.memory.neededBytes, n.memory.limit
 	r.DiskBytes, r.DiskFreeBytes, r.Doors = n.diskBytes, n.diskFreeBytes, n.frontends
 	age := ns.now() - n.receivedAt
 	r.HeardMs = uint64(age.Milliseconds())

@@ -70,7 +70,7 @@ func (a *auditHandler) continueRead(w *auditQuery) {
 		a.scheduleNextStep(w.call, func() { a.continueRead(w) })
 	case len(w.list) > 0 || a.now() >= w.deadline:
 		a.reply(w.call, &api.Response{Result: &api.Response_Audit{Audit: &api.AuditResponse{
-			Events: w.list, Next: []byte(w.afterKey), More: w.more, Revision: m.Store().Revision(),
+			Events: w.list, Next: []byte(w.afterKey), More: w.hasMore, Revision: m.Store().Revision(),
 		}}})
 	case a.polled.countSameKind(w.call) >= maxAuditWaits:
 		a.reject(w.call, refusal.Overloaded("too many requests are waiting for audit events on this node (limit %d)", maxAuditWaits))

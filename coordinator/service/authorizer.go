@@ -42,8 +42,8 @@ const Others = "others"
 
 // authorization records what a call requires, and which permission table allowed it.
 type authorization struct {
-	allowedBy *rights.Table // nil if the call was denied, or has not been authorized yet
-	needs     machine.Access
+	allowedBy      *rights.Table // nil if the call was denied, or has not been authorized yet
+	requiredAccess machine.Access
 }
 
 // denial describes why a request is denied.
@@ -78,14 +78,14 @@ func (g *authorizer) preauthorize(c *Call, t *rights.Table, now int64, run func(
 	if !t.Mode().Enabled() {
 		return run
 	}
-	c.authz = &authorization{allowedBy: t, needs: c.Needs()}
+	c.authz = &authorization{allowedBy: t, requiredAccess: c.Needs()}
 	switch decide(t, g.authorize(c, t, now)) {
 	case Deny:
 		c.authz.allowedBy = nil // authorizeOrDefer checks the call again
 	case CountOnly:
 		run = g.withTrialDenial(c, run)
 	}
-	if len(c.authz.needs.Sessions) == 0 {
+	if len(c.authz.requiredAccess.Sessions) == 0 {
 		return run
 	}
 	return func() { g.runIfSessionsAllowed(c, run) }
@@ -133,7 +133,7 @@ func (g *authorizer) reauthorizeIfOutdated(c *Call) *denial {
 	}
 	if c.authz == nil && c.Stream == nil { // enabling authentication ends all streams anyway
 		if n := c.Needs(); len(n.Sessions) == 0 {
-			c.authz = &authorization{needs: n}
+			c.authz = &authorization{requiredAccess: n}
 		}
 	}
 	if c.authz == nil {
@@ -152,7 +152,7 @@ func (g *authorizer) authorize(c *Call, t *rights.Table, now int64) *denial {
 	if s.Refusal != nil {
 		return s.checkPermissions()
 	}
-	switch missing, allowed := c.authz.needs.Authorize(s.Held); {
+	switch missing, allowed := c.authz.requiredAccess.Authorize(s.Held); {
 	case missing != nil:
 		return s.checkPermissions(*missing)
 	case !allowed:
@@ -213,7 +213,7 @@ func (g *authorizer) runIfSessionsAllowed(c *Call, run func()) {
 // not found. unknown is set if this node does not have the session.
 func (g *authorizer) checkSessions(c *Call) (unknown bool, d *denial) {
 	who := g.principalOf(c.Caller)
-	for _, n := range c.authz.needs.Sessions {
+	for _, n := range c.authz.requiredAccess.Sessions {
 		if n.ID == 0 {
 			continue // validation rejects session ID 0
 		}

@@ -24,8 +24,8 @@ type fairQueue struct {
 
 // tenantQueue holds the queued work of one tenant.
 type tenantQueue struct {
-	tenant      string
-	short, long []Item
+	tenant                           string
+	cheapRequests, expensiveRequests []Item
 }
 
 func (n *fairQueue) empty() bool { return len(n.priority)+len(n.roundRobin) == 0 }
@@ -45,11 +45,11 @@ func (n *fairQueue) add(it Item) {
 	}
 	switch {
 	case it.Long && it.Call == n.activeLongCall:
-		q.long = slices.Insert(q.long, 0, it)
+		q.expensiveRequests = slices.Insert(q.expensiveRequests, 0, it)
 	case it.Long:
-		q.long = append(q.long, it)
+		q.expensiveRequests = append(q.expensiveRequests, it)
 	default:
-		q.short = append(q.short, it)
+		q.cheapRequests = append(q.cheapRequests, it)
 	}
 }
 
@@ -69,7 +69,7 @@ func (n *fairQueue) runTimeSlice() {
 		q := n.roundRobin[0]
 		n.roundRobin = n.roundRobin[1:]
 		n.serveTenant(q)
-		if len(q.short)+len(q.long) == 0 {
+		if len(q.cheapRequests)+len(q.expensiveRequests) == 0 {
 			delete(n.byTenant, q.tenant)
 		} else {
 			n.roundRobin = append(n.roundRobin, q)
@@ -83,16 +83,16 @@ func (n *fairQueue) runTimeSlice() {
 // serveTenant runs a tenant's short items for up to tenantTimeSlice, and then one step of a large response.
 func (n *fairQueue) serveTenant(q *tenantQueue) {
 	began := n.now()
-	for i := 0; len(q.short) > 0 && (i%16 != 15 || n.now()-began < tenantTimeSlice); i++ {
-		it := q.short[0]
-		q.short[0] = Item{}
-		q.short = q.short[1:]
+	for i := 0; len(q.cheapRequests) > 0 && (i%16 != 15 || n.now()-began < tenantTimeSlice); i++ {
+		it := q.cheapRequests[0]
+		q.cheapRequests[0] = Item{}
+		q.cheapRequests = q.cheapRequests[1:]
 		n.runItem(&it)
 	}
-	if len(q.long) > 0 {
-		it := q.long[0]
-		q.long[0] = Item{}
-		q.long = q.long[1:]
+	if len(q.expensiveRequests) > 0 {
+		it := q.expensiveRequests[0]
+		q.expensiveRequests[0] = Item{}
+		q.expensiveRequests = q.expensiveRequests[1:]
 		n.activeLongCall = it.Call
 		n.runItem(&it)
 		n.activeLongCall = nil
@@ -102,8 +102,8 @@ func (n *fairQueue) serveTenant(q *tenantQueue) {
 // rejectAll rejects all queued client requests with e, and empties the queue.
 func (n *fairQueue) rejectAll(e *api.Error) {
 	for _, q := range n.roundRobin {
-		RejectItems(q.short, e)
-		RejectItems(q.long, e)
+		RejectItems(q.cheapRequests, e)
+		RejectItems(q.expensiveRequests, e)
 	}
 	n.priority, n.roundRobin, n.byTenant = nil, nil, map[string]*tenantQueue{}
 }

@@ -31,8 +31,8 @@ type historyReader struct {
 type tenureCollector interface {
 	// setInitialRecord receives the record as it was before the first retained change.
 	setInitialRecord(rec store.Record)
-	// addEndingHolder receives the record of a lock holder whose tenure ends with the next event.
-	addEndingHolder(rec store.Record)
+	// addTenureEnd receives the record of a lock holder whose tenure ends with the next event.
+	addTenureEnd(rec store.Record)
 	addEvent(e *store.Event)
 	buildResponse(compacted, revision uint64, see identityFilter) *api.Response
 }
@@ -75,7 +75,7 @@ func (in *queryHandler) continueHistory(h *historyReader) {
 	for i := range events {
 		e := &events[i]
 		if e.Space == store.Holders && e.Deleted && h.space == store.Locks && store.HeldLock(e.Prev) == h.name {
-			h.tenures.addEndingHolder(e.Prev)
+			h.tenures.addTenureEnd(e.Prev)
 		}
 		if e.Space != h.space || e.Record.Key != h.name {
 			continue
@@ -116,7 +116,7 @@ func newLockTenures(name string, limit int, l *eventLoop) *lockTenures {
 	return &lockTenures{eventLoop: l, name: name, limit: limit, active: map[locks.Token]*api.LockTenure{}}
 }
 
-func (h *lockTenures) addEndingHolder(rec store.Record) {
+func (h *lockTenures) addTenureEnd(rec store.Record) {
 	if x, err := locks.ReadHolder([]byte(rec.Value)); err == nil {
 		h.beginTenures([]locks.Holder{x})
 	}
@@ -231,7 +231,7 @@ func (h *leaderTenures) setInitialRecord(rec store.Record) {
 	}
 }
 
-func (h *leaderTenures) addEndingHolder(store.Record) {} // elections have no holder records
+func (h *leaderTenures) addTenureEnd(store.Record) {} // elections have no holder records
 
 func (h *leaderTenures) addEvent(e *store.Event) {
 	r, err := elections.ReadRecord([]byte(e.Record.Value))

@@ -65,7 +65,7 @@ type rangeReader struct {
 	query store.Query
 
 	store         *store.Store           // the store that reading was started on
-	reading       *store.IncrementalRead // nil if the scan has to start or restart
+	scan          *store.IncrementalRead // nil if the scan has to start or restart
 	found         *store.RangeResult
 	responseBytes int
 	response      api.RangeResponse
@@ -83,7 +83,7 @@ func (r *rangeReader) begin(in *queryHandler) {
 	case r.query.CountOnly:
 		in.scheduleNextStep(r.call, func() { r.continueRead(in) })
 	default:
-		r.reading = nil
+		r.scan = nil
 		in.withResponseMemory(r.call, maxRangeBytes, func() { in.scheduleNextStep(r.call, func() { r.continueRead(in) }) })
 	}
 }
@@ -136,7 +136,7 @@ func (r *rangeReader) readRecords(s *store.Store, maxRecords int) error {
 		r.setResult(found)
 		return err
 	}
-	if r.reading == nil || r.store != s { // first step, or a snapshot has replaced the store
+	if r.scan == nil || r.store != s { // first step, or a snapshot has replaced the store
 		q := r.query
 		if q.Limit == 0 || q.Limit > maxRangeRecords {
 			q.Limit = maxRangeRecords
@@ -145,16 +145,16 @@ func (r *rangeReader) readRecords(s *store.Store, maxRecords int) error {
 		if err != nil {
 			return err
 		}
-		r.store, r.reading = s, reading
+		r.store, r.scan = s, reading
 	}
-	done, err := r.reading.Step(maxRecords)
+	done, err := r.scan.Step(maxRecords)
 	switch {
 	case errors.Is(err, store.ErrCompacted) && r.query.Revision == 0:
-		r.reading = nil // restart at the current revision
+		r.scan = nil // restart at the current revision
 		return nil
 	case done:
-		r.call.chargeWork(r.reading.Work())
-		r.setResult(r.reading.Result())
+		r.call.chargeWork(r.scan.Work())
+		r.setResult(r.scan.Result())
 	}
 	return err
 }

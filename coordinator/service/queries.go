@@ -54,7 +54,7 @@ type listPage[T interface{ SizeVT() int }] struct {
 	limit     int
 	list      []T
 	sizeBytes int
-	more      bool // more entries follow this page
+	hasMore   bool // more entries follow this page
 
 	stepVisited, stepEncodedBytes int // reset by beginStep
 }
@@ -76,7 +76,7 @@ func (p *listPage[T]) countVisited(records int) bool {
 func (p *listPage[T]) add(info T) bool {
 	n := info.SizeVT() + 8
 	if len(p.list) >= p.limit || p.sizeBytes+n > maxPageBytes && len(p.list) > 0 {
-		p.more = true
+		p.hasMore = true
 		return false
 	}
 	p.list = append(p.list, info)
@@ -138,5 +138,5 @@ func (w *spaceListing[T]) continueListing(in *queryHandler) {
 		in.scheduleNextStep(w.call, func() { w.continueListing(in) })
 		return
 	}
-	in.reply(w.call, w.buildResponse(w.list, w.more, s.Revision()))
+	in.reply(w.call, w.buildResponse(w.list, w.hasMore, s.Revision()))
 }

@@ -147,7 +147,7 @@ func (a *rbacHandler) continueListing(w *rightsListing) {
 			}
 		}
 	}
-	if w.more {
+	if w.hasMore {
 		r.Next = []byte(w.lastListedKey)
 	}
 	r.Items = append(r.Items, w.list...)

@@ -148,7 +148,7 @@ func (in *queryHandler) continueSessionListing(c *Call, p *listPage[*api.Session
 		after = s.ID
 	}
 	in.reply(c, &api.Response{Result: &api.Response_ListSessions{ListSessions: &api.ListSessionsResponse{
-		Sessions: p.list, More: p.more, Revision: m.Store().Revision(),
+		Sessions: p.list, More: p.hasMore, Revision: m.Store().Revision(),
 	}}})
 }
 

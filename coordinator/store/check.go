@@ -108,7 +108,7 @@ func (c *checker) checkChunks() {
 	s, h := c.s, &c.s.history
 	marks := make([]uint64, 0, len(h.closedChunks))
 	for _, m := range h.closedChunks {
-		marks = append(marks, m.first)
+		marks = append(marks, m.firstRevision)
 	}
 	if !slices.Equal(marks, c.chunkStarts) {
 		c.fail("chunks of history %d, known are %d", c.chunkStarts, marks)

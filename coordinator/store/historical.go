@@ -178,7 +178,7 @@ func (s *Store) newReading(q Query, old, holders *historicalRange) *IncrementalR
 func (r *IncrementalRead) Work() int {
 	work := r.visited + r.changes
 	if r.collector.sorter != nil {
-		work += r.collector.sorter.work
+		work += r.collector.sorter.workUnits
 	}
 	return work
 }

@@ -34,9 +34,9 @@ type history struct {
 
 // chunkInfo is the in-memory metadata of a closed history chunk.
 type chunkInfo struct {
-	first  uint64 // first revision in the chunk
-	millis int64  // wall-clock time of the chunk's last revision
-	bytes  int64
+	firstRevision uint64 // first revision in the chunk
+	millis        int64  // wall-clock time of the chunk's last revision
+	bytes         int64
 }
 
 // Revision returns the revision of the newest change, or 1 if the store has never changed.
@@ -103,7 +103,7 @@ func (h *history) closeChunk() {
 // closedChunkKey returns the row key of the i-th closed chunk, which contains its first revision. If that revision is truncated,
 // the key also contains the revision's wall-clock time, which is otherwise stored in its first event.
 func (h *history) closedChunkKey(i int) string {
-	key := chunkKey(h.closedChunks[i].first)
+	key := chunkKey(h.closedChunks[i].firstRevision)
 	if i == 0 && h.truncatedMillis != nil {
 		key = string(binary.BigEndian.AppendUint64([]byte(key), uint64(*h.truncatedMillis)))
 	}
@@ -117,7 +117,7 @@ func (h *history) replay(from uint64, fn func(e *Event) bool) {
 		return
 	}
 	// Find the last chunk whose first revision is <= from, or else the oldest chunk.
-	i := sort.Search(len(h.closedChunks), func(i int) bool { return h.closedChunks[i].first > from }) - 1
+	i := sort.Search(len(h.closedChunks), func(i int) bool { return h.closedChunks[i].firstRevision > from }) - 1
 	if from >= h.openFirstRevision {
 		i = len(h.closedChunks)
 	}
@@ -142,9 +142,9 @@ func (h *history) chunkReader(i int) eventReader {
 	}
 	text := h.rows.chunkText(h.closedChunkKey(i))
 	if i == 0 && h.truncatedMillis != nil {
-		return readTruncatedChunk(h.closedChunks[i].first, *h.truncatedMillis, text)
+		return readTruncatedChunk(h.closedChunks[i].firstRevision, *h.truncatedMillis, text)
 	}
-	return readChunk(h.closedChunks[i].first, text)
+	return readChunk(h.closedChunks[i].firstRevision, text)
 }
 
 // Since returns the events starting at revision from, in whole revisions, and the revision to continue from. It returns at least
@@ -305,7 +305,7 @@ func (h *history) Aging() bool {
 // revisionAfterChunk returns the first revision after the i-th closed chunk.
 func (h *history) revisionAfterChunk(i int) uint64 {
 	if i+1 < len(h.closedChunks) {
-		return h.closedChunks[i+1].first
+		return h.closedChunks[i+1].firstRevision
 	}
 	return h.openFirstRevision
 }
@@ -316,9 +316,9 @@ func (h *history) oldestCompleteRevision() uint64 {
 	case len(h.closedChunks) == 0:
 		return h.openFirstRevision
 	case h.truncatedMillis != nil:
-		return h.closedChunks[0].first + 1
+		return h.closedChunks[0].firstRevision + 1
 	}
-	return h.closedChunks[0].first
+	return h.closedChunks[0].firstRevision
 }
 
 // dropChunksBelow drops a limited number of chunks that lie entirely below revision upTo. Of a very long chunk it drops only the
@@ -346,10 +346,10 @@ func (t *Tx) dropChunksBelow(upTo uint64) {
 // truncateOldestChunk updates the metadata of the oldest chunk to cover only the events that r has not read.
 func (h *history) truncateOldestChunk(r *eventReader) {
 	m := &h.closedChunks[0]
-	m.first, m.bytes = r.revision, int64(len(r.d.rest))
+	m.firstRevision, m.bytes = r.revision, int64(len(r.d.rest))
 	h.closedBytes += m.bytes
 	if r.d.rest[0]&eventFirst != 0 {
-		m.first++
+		m.firstRevision++
 	} else {
 		h.truncatedMillis = new(r.millis)
 	}

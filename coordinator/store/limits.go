@@ -30,7 +30,7 @@ type txnBudget struct {
 }
 
 // keyRange is the half-open range of keys [first, last).
-type keyRange struct{ first, last string }
+type keyRange struct{ start, end string }
 
 // maxReturnedRecords is a record count that exceeds MaxReturned even if all records are empty.
 const maxReturnedRecords = MaxReturned/recordOverhead + 1
@@ -170,11 +170,11 @@ func (b *txnBudget) chargeDeleteOp(op *DeleteOp) {
 	s := keyRange{op.Key, op.End}
 	switch op.End {
 	case "":
-		s.last = op.Key + "\x00"
+		s.end = op.Key + "\x00"
 	case Everything:
-		s.last = strings.Repeat("\xff", MaxKey+1)
+		s.end = strings.Repeat("\xff", MaxKey+1)
 	}
-	i, _ := slices.BinarySearchFunc(b.deletedRanges, s.first, func(x keyRange, first string) int { return strings.Compare(x.first, first) })
+	i, _ := slices.BinarySearchFunc(b.deletedRanges, s.start, func(x keyRange, first string) int { return strings.Compare(x.start, first) })
 	b.deletedRanges = slices.Insert(b.deletedRanges, i, s)
 }
 
@@ -196,8 +196,8 @@ func (b *txnBudget) visit(q Query, fn func(Record) bool) {
 	}
 	b.t.s.Visit(q, func(r Record) bool {
 		upTo(r.Key, false)
-		for len(gone) > 0 && gone[0].first <= r.Key {
-			deleted, gone = max(deleted, gone[0].last), gone[1:]
+		for len(gone) > 0 && gone[0].start <= r.Key {
+			deleted, gone = max(deleted, gone[0].end), gone[1:]
 		}
 		if !going || !b.chargeVisit() {
 			going = false

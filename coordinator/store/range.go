@@ -68,7 +68,7 @@ type rangeCollector struct {
 	q       Query
 	records []Record      // the result so far, if the query uses ascending key order
 	sorter  *recordSorter // holds the result instead of records if the query needs sorting
-	more    bool
+	hasMore bool
 	count   uint64 // number of records seen, before filters and limit
 }
 
@@ -86,7 +86,7 @@ func (p *rangeCollector) collect(r Record) bool {
 	if !p.q.CountOnly {
 		p.addIfMatching(r)
 	}
-	return !p.q.NoCount || !p.more
+	return !p.q.NoCount || !p.hasMore
 }
 
 func (p *rangeCollector) addIfMatching(r Record) {
@@ -96,7 +96,7 @@ func (p *rangeCollector) addIfMatching(r Record) {
 		return
 	}
 	if p.sorter == nil && q.Limit > 0 && uint64(len(p.records)) >= q.Limit {
-		p.more = true
+		p.hasMore = true
 		return
 	}
 	if q.KeysOnly && q.Order != ByValue {
@@ -120,7 +120,7 @@ func (p *rangeCollector) needsSortStep() bool { return p.sorter != nil && p.sort
 
 // result returns the query's result, without its Revision.
 func (p *rangeCollector) result() (r RangeResult) {
-	r.Records, r.More = p.records, p.more
+	r.Records, r.More = p.records, p.hasMore
 	if p.sorter != nil {
 		r.Records, r.More = p.sorter.sorted(), p.sorter.truncated
 	}

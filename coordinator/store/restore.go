@@ -32,16 +32,16 @@ func Restore(o Options, r io.Reader) (*Store, error) {
 
 // loader reads a snapshot into an empty store.
 type loader struct {
-	s         *Store
-	r         *bufio.Reader
-	offset    int64 // bytes read
-	lastKey   string
-	rows      uint64
-	openChunk string
-	next      uint64 // the revision at which the next chunk must begin; 0 if not known yet
-	millis    int64  // wall-clock time of the last event read
-	full      bool
-	scratch   []byte
+	s            *Store
+	r            *bufio.Reader
+	offset       int64 // bytes read
+	lastKey      string
+	rows         uint64
+	openChunk    string
+	next         uint64 // the revision at which the next chunk must begin; 0 if not known yet
+	millis       int64  // wall-clock time of the last event read
+	quotaReached bool
+	scratch      []byte
 }
 
 func corruptError(format string, a ...any) error {
@@ -95,7 +95,7 @@ func (l *loader) readHeader() error {
 		s.history.openFirstRevision < 2 || s.history.openFirstRevision > s.revision+1 || s.revision+1 == 0 {
 		return corruptError("revision %d, compacted %d, marks %d, open chunk from %d", numbers[0], numbers[1], numbers[2], numbers[3])
 	}
-	l.full, s.compactedInclusive = numbers[2]&flagFull != 0, numbers[2]&flagCompactedInclusive != 0
+	l.quotaReached, s.compactedInclusive = numbers[2]&flagFull != 0, numbers[2]&flagCompactedInclusive != 0
 	l.openChunk, err = l.readString(numbers[4], chunkBytes)
 	return err
 }
@@ -222,7 +222,7 @@ func (l *loader) finish() error {
 		return corruptError("open chunk with %d events and %d bytes", n, len(l.openChunk))
 	}
 	s.resize(len(h.openChunk))
-	s.full = l.full
+	s.quotaReached = l.quotaReached
 	return s.loadSummary()
 }
 

@@ -28,7 +28,7 @@ type rows struct {
 	recordsByKey [numSpaces]map[string]*row // the rows of the records, by space and key
 	machineRows  map[string]*row            // the state machine's rows, by full row key
 	bytes        int64                      // see Bytes
-	full         bool                       // see Full
+	quotaReached bool                       // see Full
 	records      [numSpaces]uint64          // how many records each space has
 	spaceBytes   [numSpaces]int64           // each space's share of bytes
 	snapshots    []*Snapshot                // the open snapshots
@@ -113,7 +113,7 @@ func (r *rows) Bytes() int64 { return r.bytes }
 
 // Full reports whether the state has reached its quota. The store does not enforce the quota; the caller should reject changes
 // that enlarge the state. To avoid flapping, Full stays true until Bytes falls below Room.
-func (r *rows) Full() bool { return r.full }
+func (r *rows) Full() bool { return r.quotaReached }
 
 // Room returns the size below which a full store stops being full: 95% of the quota.
 func (r *rows) Room() int64 { return r.options.QuotaBytes - r.options.QuotaBytes/20 }
@@ -126,9 +126,9 @@ func (r *rows) resize(by int) {
 	switch {
 	case quota <= 0:
 	case r.bytes >= quota:
-		r.full = true
+		r.quotaReached = true
 	case r.bytes < r.Room():
-		r.full = false
+		r.quotaReached = false
 	}
 }
 

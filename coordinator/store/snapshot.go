@@ -54,7 +54,7 @@ func (s *Store) Snapshot() *Snapshot {
 	}
 	w := &Snapshot{s: s, preimages: ordered.NewMap[string, preimage]()}
 	flags := uint64(0)
-	if s.full {
+	if s.quotaReached {
 		flags |= flagFull
 	}
 	if s.compactedInclusive {

@@ -19,7 +19,7 @@ type recordSorter struct {
 	runs          [][]Record // sorted runs; the last two are being merged if merged is not nil
 	merged        []Record
 	truncated     bool // records beyond the limit were discarded
-	work          int  // work units spent on comparisons; see bytesPerWorkUnit
+	workUnits     int  // work units spent on comparisons; see bytesPerWorkUnit
 }
 
 const (
@@ -30,7 +30,7 @@ const (
 // compare returns a negative number if a comes before b. No two records are equal.
 func (o *recordSorter) compare(a, b *Record) int {
 	var c int
-	o.work++
+	o.workUnits++
 	switch o.by {
 	case ByVersion:
 		c = cmp.Compare(a.Version, b.Version)
@@ -39,7 +39,7 @@ func (o *recordSorter) compare(a, b *Record) int {
 	case ByMod:
 		c = cmp.Compare(a.Mod, b.Mod)
 	case ByValue:
-		c = compareWithCost(a.Value, b.Value, &o.work)
+		c = compareWithCost(a.Value, b.Value, &o.workUnits)
 	}
 	if o.descending && o.by != ByKey {
 		c = -c
@@ -116,14 +116,14 @@ func (o *recordSorter) mergeRuns(last bool, maxWork int) (done bool) {
 	if last {
 		o.sortIntoRun()
 	}
-	for upTo := o.work + maxWork; o.needsMerge(last); {
+	for upTo := o.workUnits + maxWork; o.needsMerge(last); {
 		n := len(o.runs)
 		a, b := o.runs[n-2], o.runs[n-1]
 		if o.merged == nil {
 			o.merged = make([]Record, 0, min(len(a)+len(b), o.effectiveLimit()))
 		}
 		going := func() bool { return len(a) > 0 && len(b) > 0 && (o.limit == 0 || len(o.merged) < o.limit) }
-		for going() && o.work < upTo {
+		for going() && o.workUnits < upTo {
 			from := &a
 			if o.compare(&b[0], &a[0]) < 0 {
 				from = &b

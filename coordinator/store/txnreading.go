@@ -20,7 +20,7 @@ type TxnReading struct {
 	localOnly     bool // the reads are not repeated when a log entry is applied, so Work need not predict that cost
 
 	budget        txnBudget
-	work          int // work units spent, excluding activeRange
+	workUnits     int // work units spent, excluding activeRange
 	applyWork     int // the share of work that remains if the range reads are removed
 	stack         []*txnFrame
 	activeCompare *compareProgress
@@ -101,9 +101,9 @@ func (s *Store) CompleteTxn(txn *Txn, made *TxnResult) (*TxnReading, error) {
 // Work returns the work units spent so far; see MaxWork.
 func (r *TxnReading) Work() int {
 	if r.activeRange != nil {
-		return r.work + r.activeRange.Work()
+		return r.workUnits + r.activeRange.Work()
 	}
-	return r.work
+	return r.workUnits
 }
 
 // Kept returns the part of Work that applying the transaction would take even without its range reads.
@@ -156,10 +156,10 @@ func (r *TxnReading) view(space Space) *historicalRange {
 
 // spendWork charges one work unit, or returns false if the step's work has reached upTo.
 func (r *TxnReading) spendWork(upTo int) bool {
-	if r.work >= upTo {
+	if r.workUnits >= upTo {
 		return false
 	}
-	r.work++
+	r.workUnits++
 	return true
 }
 
@@ -167,9 +167,9 @@ func (r *TxnReading) spendWork(upTo int) bool {
 func (r *TxnReading) stepCompare(b *txnFrame, c *Compare, upTo int) error {
 	holds := r.heldLocks[c] == (c.Relation == Equal)
 	if c.Target != TargetHeldLock {
-		before := r.work
+		before := r.workUnits
 		done, all := r.compareKeys(c, upTo)
-		r.applyWork += r.work - before
+		r.applyWork += r.workUnits - before
 		if err := r.budget.check(); err != nil {
 			return fmt.Errorf("compare %d: %w", b.next, err)
 		}
@@ -194,11 +194,11 @@ func (r *TxnReading) compareKeys(c *Compare, upTo int) (done, holds bool) {
 	}
 	x := r.activeCompare
 	ended := keys.resumeVisit(r.s, &x.q, func() bool { return r.spendWork(upTo) && r.budget.chargeVisit() }, func(rec Record) bool {
-		x.found, x.all = true, c.matches(rec, &r.work)
+		x.found, x.all = true, c.matches(rec, &r.workUnits)
 		return x.all
 	})
 	if ended && !x.found {
-		return true, c.Target != TargetValue && c.matches(Record{}, &r.work)
+		return true, c.Target != TargetValue && c.matches(Record{}, &r.workUnits)
 	}
 	return ended || !x.all, x.all
 }
@@ -249,7 +249,7 @@ func (r *TxnReading) stepOp(b *txnFrame, op *Op, upTo int) error {
 		}
 		gone := r.activeRange.Result()
 		r.finishRange()
-		r.work += int(gone.Count) * workPerDelete
+		r.workUnits += int(gone.Count) * workPerDelete
 		r.applyWork += int(gone.Count) * workPerDelete
 		if err := r.chargeReturned(gone.Records); err != nil {
 			return err
@@ -295,7 +295,7 @@ func (r *TxnReading) stepRange(q Query, upTo int) (done bool, err error) {
 
 // finishRange adds the cost of the completed range read to the transaction's totals.
 func (r *TxnReading) finishRange() {
-	r.work += r.activeRange.Work()
+	r.workUnits += r.activeRange.Work()
 	r.budget.visited += r.activeRange.visited
 	r.activeRange = nil
 }

@@ -75,8 +75,8 @@ func (l *holderCursor) attachHolders(events []store.Event, needs []holderNeed) [
 func (h *Hub) attachCatchUpHolders(s *store.Store, m *eventMatcher, from, next uint64) (_ []store.Event, upTo uint64, ready bool) {
 	events := m.events
 	needs, some := make([]holderNeed, len(events)), false
-	for _, st := range ordered.All(h.behind) {
-		for _, w := range st.behind {
+	for _, st := range ordered.All(h.setsCatchingUp) {
+		for _, w := range st.catchingUp {
 			if w.space != store.Locks {
 				continue
 			}

@@ -54,8 +54,8 @@ type watch struct {
 // size returns the bytes that the watch counts toward the memory limits.
 func (w *watch) size() int { return len(w.key) + len(w.end) + 128 }
 
-// wants reports whether an event matches the watch's range and filters, and has not been delivered yet.
-func (w *watch) wants(e *store.Event) bool {
+// matchesEvent reports whether an event matches the watch's range and filters, and has not been delivered yet.
+func (w *watch) matchesEvent(e *store.Event) bool {
 	if e.Space != w.space || e.Revision() < w.nextRevision || e.Deleted && w.noDelete || !e.Deleted && w.noPut {
 		return false
 	}
@@ -104,7 +104,7 @@ type Hub struct {
 	index
 	lastSetID        uint64
 	sets             ordered.Map[uint64, *Set] // all sets, by ID
-	behind           ordered.Map[uint64, *Set] // the sets that have watches behind and can accept events now
+	setsCatchingUp   ordered.Map[uint64, *Set] // the sets that have watches behind and can accept events now
 	catchUpScheduled bool                      // a catch-up step is already scheduled
 	holderCursor     holderCursor              // the lock holders at the current catch-up position
 
@@ -114,7 +114,7 @@ type Hub struct {
 
 // NewHub returns a hub without watches.
 func NewHub(cfg Config) *Hub {
-	return &Hub{cfg: cfg, index: newIndex(), sets: ordered.NewMap[uint64, *Set](), behind: ordered.NewMap[uint64, *Set]()}
+	return &Hub{cfg: cfg, index: newIndex(), sets: ordered.NewMap[uint64, *Set](), setsCatchingUp: ordered.NewMap[uint64, *Set]()}
 }
 
 // Count returns the number of watches.
@@ -136,7 +136,7 @@ type Set struct {
 	sink           Sink
 	watches        map[uint64]*watch
 	bytes          int
-	behind         []*watch // the watches that have not caught up
+	catchingUp     []*watch // the watches that have not caught up
 	partialWatch   *watch   // in a Steady set, the watch that has received part of a revision; the other watches wait until it has the rest
 	stalledSince   time.Duration
 	closed         bool
@@ -153,7 +153,7 @@ func (h *Hub) NewSet(sink Sink) *Set {
 }
 
 // Behind returns the number of watches that have not caught up.
-func (st *Set) Behind() int { return len(st.behind) }
+func (st *Set) Behind() int { return len(st.catchingUp) }
 
 // Any reports whether the set has any watches.
 func (st *Set) Any() bool { return len(st.watches) > 0 }
@@ -164,8 +164,8 @@ func (st *Set) Close() {
 		st.hub.remove(w)
 	}
 	clear(st.watches)
-	st.behind, st.closed = nil, true
-	st.hub.behind.Delete(st.id)
+	st.catchingUp, st.closed = nil, true
+	st.hub.setsCatchingUp.Delete(st.id)
 	st.hub.sets.Delete(st.id)
 }
 
@@ -229,7 +229,7 @@ func (st *Set) Confirm() {
 }
 
 func (st *Set) confirmIfSynced() {
-	if !st.confirmPending || st.closed || len(st.behind) > 0 {
+	if !st.confirmPending || st.closed || len(st.catchingUp) > 0 {
 		return
 	}
 	revision := st.hub.cfg.Store().Revision()
@@ -261,8 +261,8 @@ func (h *Hub) endWatch(w *watch, e *api.Error) {
 	if st.partialWatch == w {
 		st.partialWatch = nil
 	}
-	if i := slices.Index(st.behind, w); i >= 0 {
-		st.behind = slices.Delete(st.behind, i, i+1)
+	if i := slices.Index(st.catchingUp, w); i >= 0 {
+		st.catchingUp = slices.Delete(st.catchingUp, i, i+1)
 	}
 	if e != nil {
 		st.sink.End(w.id, e)
@@ -281,7 +281,7 @@ func (h *Hub) Changes(events []store.Event) {
 	var needs []holderNeed
 	for i := range events {
 		h.forEachCandidate(&events[i], func(w *watch) {
-			if w.wants(&events[i]) {
+			if w.matchesEvent(&events[i]) {
 				if wanted[w] == nil {
 					order = append(order, w)
 				} else if large {
@@ -402,16 +402,16 @@ func (h *Hub) encodeEvent(e *store.Event, f eventFormat) *api.WatchEvent {
 // fallBehind switches a watch from live delivery to replaying the history from its next revision.
 func (h *Hub) fallBehind(w *watch) {
 	h.unmarkLive(w)
-	w.set.behind = append(w.set.behind, w)
+	w.set.catchingUp = append(w.set.catchingUp, w)
 	w.set.CatchUp()
 }
 
 // CatchUp resumes the watches that are behind. Call it when the sink can accept events again.
 func (st *Set) CatchUp() {
-	if st.closed || len(st.behind) == 0 {
+	if st.closed || len(st.catchingUp) == 0 {
 		return
 	}
-	st.hub.behind.Set(st.id, st)
+	st.hub.setsCatchingUp.Set(st.id, st)
 	st.hub.continueCatchUp()
 }
 
@@ -420,17 +420,17 @@ func (h *Hub) catchUpStep() {
 	h.catchUpScheduled = false
 	// 1. Start at the watch that is furthest behind. Other watches within the same batch share the step.
 	s, from := h.cfg.Store(), uint64(0)
-	for _, st := range h.behind.Values() {
+	for _, st := range h.setsCatchingUp.Values() {
 		if !st.sink.Room(maxCatchUpBytes) {
 			if st.stalledSince == 0 {
 				st.stalledSince = h.cfg.Now()
 			}
-			h.behind.Delete(st.id) // until its sink calls CatchUp
+			h.setsCatchingUp.Delete(st.id) // until its sink calls CatchUp
 			continue
 		}
 		st.stalledSince = 0
 		var compacted []*watch // watches whose history has been compacted
-		for _, w := range st.behind {
+		for _, w := range st.catchingUp {
 			if !w.skipCompacted(s) {
 				compacted = append(compacted, w)
 			}
@@ -438,10 +438,10 @@ func (h *Hub) catchUpStep() {
 		for _, w := range compacted {
 			h.endLaggingWatch(w)
 		}
-		if len(st.behind) == 0 {
-			h.behind.Delete(st.id)
+		if len(st.catchingUp) == 0 {
+			h.setsCatchingUp.Delete(st.id)
 		}
-		for _, w := range st.behind {
+		for _, w := range st.catchingUp {
 			if !w.blockedByPartialRevision() && (from == 0 || w.nextRevision < from) {
 				from = w.nextRevision
 			}
@@ -466,13 +466,13 @@ func (h *Hub) catchUpStep() {
 	// 2. Send each watch its events of this step. If there are too many watches, the rest get theirs in the next step.
 	var encoded encodedEventCache
 	work := 0
-	for _, st := range h.behind.Values() {
-		kept := st.behind[:0]
+	for _, st := range h.setsCatchingUp.Values() {
+		kept := st.catchingUp[:0]
 		var unproven []*watch
-		for n, w := range st.behind {
+		for n, w := range st.catchingUp {
 			if w.nextRevision < next && w.nextRevision >= from && !w.blockedByPartialRevision() {
 				if work >= maxCatchUpWork || !st.sink.Room(0) {
-					kept = append(kept, st.behind[n:]...)
+					kept = append(kept, st.catchingUp[n:]...)
 					break
 				}
 				if !w.verifyStep(s, m, next) {
@@ -488,13 +488,13 @@ func (h *Hub) catchUpStep() {
 			}
 			kept = append(kept, w)
 		}
-		clear(st.behind[len(kept):])
-		st.behind = kept
+		clear(st.catchingUp[len(kept):])
+		st.catchingUp = kept
 		for _, w := range unproven {
 			h.endWatch(w, h.compactedError(w))
 		}
 		if len(kept) == 0 {
-			h.behind.Delete(st.id)
+			h.setsCatchingUp.Delete(st.id)
 			st.confirmIfSynced()
 		}
 	}
@@ -502,10 +502,10 @@ func (h *Hub) catchUpStep() {
 }
 
 func (h *Hub) continueCatchUp() {
-	if h.behind.Len() == 0 {
+	if h.setsCatchingUp.Len() == 0 {
 		h.holderCursor = holderCursor{}
 	}
-	if h.behind.Len() > 0 && !h.catchUpScheduled {
+	if h.setsCatchingUp.Len() > 0 && !h.catchUpScheduled {
 		h.catchUpScheduled = true
 		h.cfg.Later(h.catchUpStep)
 	}
@@ -580,12 +580,12 @@ func (h *Hub) sendProgress(w *watch, revision uint64) {
 func (h *Hub) Sweep(now time.Duration) {
 	for _, st := range ordered.All(h.sets) {
 		st.confirmIfSynced() // the store may have reached a future start revision
-		if len(st.behind) > 0 && !st.Steady && st.stalledSince != 0 && now-st.stalledSince >= h.cfg.Stall {
-			for _, w := range slices.Clone(st.behind) {
+		if len(st.catchingUp) > 0 && !st.Steady && st.stalledSince != 0 && now-st.stalledSince >= h.cfg.Stall {
+			for _, w := range slices.Clone(st.catchingUp) {
 				h.endLaggingWatch(w)
 			}
 			st.stalledSince = 0
-			h.behind.Delete(st.id)
+			h.setsCatchingUp.Delete(st.id)
 		}
 	}
 	if now-h.lastProgressTime >= progressInterval {

@@ -38,7 +38,7 @@ func TestWatchesOf(t *testing.T) {
 			ws.forEachCandidate(e, func(w *watch) { looked[w]++ })
 			for _, w := range live {
 				n, other := looked[w], w.end != "" && !w.isPrefix
-				if n > 1 || n == 0 && w.wants(e) || n == 1 && !w.wants(e) && !other {
+				if n > 1 || n == 0 && w.matchesEvent(e) || n == 1 && !w.matchesEvent(e) && !other {
 					t.Fatalf("%+v and a change of %q: looked at %d times", w, e.Record.Key, n)
 				}
 				delete(looked, w)

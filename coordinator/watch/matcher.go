@@ -38,7 +38,7 @@ func (m *eventMatcher) eventsFor(w *watch) (which []int) {
 		if e := &m.all[i]; e.Space != w.space || !w.covers(e.Record.Key) {
 			break
 		}
-		if i < len(m.events) && w.wants(&m.events[i]) {
+		if i < len(m.events) && w.matchesEvent(&m.events[i]) {
 			which = append(which, i)
 		}
 	}

@@ -28,7 +28,7 @@ func TestMatches(t *testing.T) {
 			}
 			var want []int
 			for i := range events {
-				if w.wants(&events[i]) {
+				if w.matchesEvent(&events[i]) {
 					want = append(want, i)
 				}
 			}

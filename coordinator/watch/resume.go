@@ -26,7 +26,7 @@ func (w *watch) skipCompacted(s *store.Store) bool {
 		w.unverifiedRevision = cmp.Or(w.unverifiedRevision, w.nextRevision)
 	}
 	w.nextRevision = s.WatchableFrom()
-	return w.nextRevision <= s.Revision() || w.verifyCurrent(s)
+	return w.nextRevision <= s.Revision() || w.verifyCaughtUp(s)
 }
 
 // verify reports whether a watch has missed nothing in the history that it skipped. before is the record of the watched key
@@ -46,11 +46,11 @@ func (w *watch) verifyStep(s *store.Store, m *eventMatcher, next uint64) bool {
 	if which := m.eventsFor(w); len(which) > 0 {
 		return w.verify(m.events[which[0]].Prev)
 	}
-	return next <= s.Revision() || w.verifyCurrent(s)
+	return next <= s.Revision() || w.verifyCaughtUp(s)
 }
 
-// verifyCurrent is verify for a watch that has found no event in the kept history.
-func (w *watch) verifyCurrent(s *store.Store) bool {
+// verifyCaughtUp is verify for a watch that has found no event in the kept history.
+func (w *watch) verifyCaughtUp(s *store.Store) bool {
 	if w.unverifiedRevision == 0 {
 		return true
 	}

@@ -112,7 +112,7 @@ func (w *resumeWorld) resume(q *api.WatchRequest, meanwhile func()) bool {
 	model := watch{key: string(q.GetKey()), end: string(q.GetRangeEnd()), nextRevision: q.GetFromRevision(), noPut: q.GetNoPut()}
 	var want []uint64
 	for i := range w.log {
-		if model.wants(&w.log[i]) {
+		if model.matchesEvent(&w.log[i]) {
 			want = append(want, w.log[i].Revision())
 		}
 	}

@@ -34,8 +34,8 @@ func Holds(lock string, token uint64) *api.Compare {
 	return &api.Compare{Target: api.Compare_HELD_LOCK, Key: []byte(lock), Number: token}
 }
 
-// First returns the first record of a range, or nil if the range is empty.
-func First(r *api.RangeResponse) *api.KeyValue {
+// FirstRecord returns the first record of a range, or nil if the range is empty.
+func FirstRecord(r *api.RangeResponse) *api.KeyValue {
 	if len(r.GetKvs()) == 0 {
 		return nil
 	}

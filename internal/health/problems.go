@@ -63,7 +63,7 @@ func (r *Report) describe(c *Cell) string {
 	for _, node := range missing {
 		reasons = append(reasons, r.describeReplica(c, node))
 	}
-	for _, node := range c.unjoined {
+	for _, node := range c.nonMemberNodes {
 		reasons = append(reasons, fmt.Sprintf("%s is not a member (run conch members add %[1]s HOST:PORT, with --learner if it was a learner)", node))
 	}
 	why := strings.Join(reasons, ", ")
@@ -72,12 +72,12 @@ func (r *Report) describe(c *Cell) string {
 		return fmt.Sprintf("cell %s has lost quorum, with %d of %d voters running: %s", c.Name, len(c.running), c.voters, why)
 	case c.Leader == "":
 		return strings.TrimSuffix(fmt.Sprintf("cell %s has no leader: %s", c.Name, why), ": ")
-	case len(c.unjoined) > 0: // the cell may run on a node that its placement does not name, so a count would mislead
+	case len(c.nonMemberNodes) > 0: // the cell may run on a node that its placement does not name, so a count would mislead
 		return fmt.Sprintf("cell %s is not on all its nodes: %s", c.Name, why)
 	case why == "":
-		return fmt.Sprintf("cell %s is changing its voters to %s", c.Name, strings.Join(c.assigned, ", "))
+		return fmt.Sprintf("cell %s is changing its voters to %s", c.Name, strings.Join(c.assignedNodes, ", "))
 	}
-	return fmt.Sprintf("cell %s has %d of %d replicas: %s", c.Name, len(c.assigned)-len(missing), len(c.assigned), why)
+	return fmt.Sprintf("cell %s has %d of %d replicas: %s", c.Name, len(c.assignedNodes)-len(missing), len(c.assignedNodes), why)
 }
 
 // describeReplica says why a node lacks a voter of the cell that has caught up.
@@ -99,7 +99,7 @@ func (r *Report) describeReplica(c *Cell, node string) string {
 		return "the disk of " + node + " is full"
 	case c.Leader == "":
 		return node + " has a replica without a vote"
-	case votes(replica) && slices.Contains(c.leaving, node):
+	case votes(replica) && slices.Contains(c.leavingNodes, node):
 		return "the replica on " + node + " is being replaced"
 	default:
 		newest := c.replicaOn(c.Leader).GetApplied()

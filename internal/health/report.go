@@ -28,11 +28,11 @@ type Cell struct {
 	Name   string
 	Leader string // empty if there is none
 
-	assigned []string // should have a voter
-	leaving  []string // have a replica that the cell is about to remove
-	unjoined []string // are named in the cell's placement, but are not members of the cluster
-	running  []string // have a voter that runs, or is loading its data
-	caughtUp []string // have a voter that follows the leader and has caught up
+	assignedNodes  []string // should have a voter
+	leavingNodes   []string // have a replica that the cell is about to remove
+	nonMemberNodes []string // are named in the cell's placement, but are not members of the cluster
+	running        []string // have a voter that runs, or is loading its data
+	caughtUp       []string // have a voter that follows the leader and has caught up
 	// voters is the size of the Raft configuration, or len(assigned) if no leader reports one.
 	voters int
 	// joint is set while the leader does not know the final set of voters.
@@ -57,8 +57,8 @@ func Evaluate(status *api.StatusResponse, list *api.ListCellsResponse) *Report {
 		c := evaluateCell(info)
 		c.outdated = info.GetFollows() && !slices.Equal(info.GetNodes(), cells[0].GetNodes())
 		if c.outdated {
-			c.assigned = cells[0].GetNodes()
-			c.leaving = slices.Concat(c.leaving, without(info.GetNodes(), c.assigned...))
+			c.assignedNodes = cells[0].GetNodes()
+			c.leavingNodes = slices.Concat(c.leavingNodes, without(info.GetNodes(), c.assignedNodes...))
 		}
 		r.Cells = append(r.Cells, c)
 	}
@@ -94,16 +94,16 @@ func evaluateCell(info *api.CellInfo) *Cell {
 		}
 	}
 	c := &Cell{
-		Name: info.GetName(), Leader: leader.GetNode(), assigned: info.GetNodes(), leaving: info.GetLeaving(), unjoined: info.GetUnjoined(),
+		Name: info.GetName(), Leader: leader.GetNode(), assignedNodes: info.GetNodes(), leavingNodes: info.GetLeaving(), nonMemberNodes: info.GetUnjoined(),
 		voters: len(leader.GetVoters()), replicas: info.GetReplicas(),
 	}
 	known := c.voters > 0
 	if !known {
-		c.voters, c.joint = len(c.assigned), leader != nil
+		c.voters, c.joint = len(c.assignedNodes), leader != nil
 	}
 	for _, replica := range c.replicas {
 		node := replica.GetNode()
-		member := slices.Contains(c.assigned, node) || slices.Contains(c.leaving, node)
+		member := slices.Contains(c.assignedNodes, node) || slices.Contains(c.leavingNodes, node)
 		if known && c.Name != DefaultCell { // the replicas of the default cell are not numbered
 			member = slices.Contains(leader.GetVoters(), replica.GetStay())
 		}
@@ -141,7 +141,7 @@ func (r *Report) Responded(node string) bool { return r.responded[node] }
 
 // Healthy reports whether the cell has a leader, and its voters are exactly the assigned nodes and have all caught up.
 func (c *Cell) Healthy() bool {
-	return c.Leader != "" && len(c.missing())+len(c.unjoined) == 0 && !c.changing()
+	return c.Leader != "" && len(c.missing())+len(c.nonMemberNodes) == 0 && !c.changing()
 }
 
 // HasQuorum reports whether the cell has a leader, or enough running voters to elect one.
@@ -153,20 +153,20 @@ func (c *Cell) FailureTolerance() int { return max(-1, len(c.caughtUp)-c.voters/
 // missing lists the assigned nodes that lack a voter that has caught up.
 func (c *Cell) missing() []string {
 	if c.Leader == "" {
-		return without(c.assigned, c.running...)
+		return without(c.assignedNodes, c.running...)
 	}
-	return without(c.assigned, c.stable()...)
+	return without(c.assignedNodes, c.stableVoters()...)
 }
 
-// stable lists the voters that have caught up, except for those that the cell removes to make room for a new replica on the same node.
-func (c *Cell) stable() []string {
+// stableVoters lists the voters that have caught up, except for those that the cell removes to make room for a new replica on the same node.
+func (c *Cell) stableVoters() []string {
 	return slices.DeleteFunc(slices.Clone(c.caughtUp), func(node string) bool {
-		return slices.Contains(c.assigned, node) && slices.Contains(c.leaving, node)
+		return slices.Contains(c.assignedNodes, node) && slices.Contains(c.leavingNodes, node)
 	})
 }
 
 // changing reports whether the cell has yet to change its voters.
-func (c *Cell) changing() bool { return c.joint || c.outdated || c.voters != len(c.assigned) }
+func (c *Cell) changing() bool { return c.joint || c.outdated || c.voters != len(c.assignedNodes) }
 
 // replicaOn returns the cell's replica on a node, or nil if the node reported none.
 func (c *Cell) replicaOn(node string) *api.CellReplica {

@@ -143,7 +143,7 @@ func TestEvaluate(t *testing.T) {
 func TestStopNamesSmallCellsAndLostQuorums(t *testing.T) {
 	c := newCluster()
 	c.others = []*api.CellInfo{cellOn("solo", 1), {Name: "lost", Nodes: []string{"n3", "n4", "n5"}}}
-	if s := c.evaluate().Stop("n1"); len(s.Blocking) > 0 || fmt.Sprint(s.Small, s.NoQuorum) != "[solo] [lost]" {
+	if s := c.evaluate().Stop("n1"); len(s.Blocking) > 0 || fmt.Sprint(s.SmallCells, s.NoQuorum) != "[solo] [lost]" {
 		t.Errorf("%+v", s)
 	}
 }

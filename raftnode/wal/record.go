@@ -17,10 +17,11 @@ const (
 const (
 	formatVersion = 1
 
-	segmentHeaderBytes = 72 // fields: kind, version, has state, 0; state length; number; size; identity; previous end; previous CRC, 0; base index; base term; last index
-	batchHeaderBytes   = 40 // fields: kind, flags, 0, 0; entry count; state length; 0; marker index; marker term; first index
-	entryHeaderBytes   = 16 // fields: term; data length; type, 0, 0, 0
-	segmentEndBytes    = 16 // fields: kind and zeros; number of the next segment
+	// The sizes of the fixed parts of records. The encode functions show the offset of each field.
+	segmentHeaderBytes = 72
+	batchHeaderBytes   = 40
+	entryHeaderBytes   = 16
+	segmentEndBytes    = 16
 
 	// endFrameBytes is the space that each segment reserves for its end frame.
 	endFrameBytes = headerBytes + segmentEndBytes

@@ -10,7 +10,7 @@ import (
 
 // This file reimplements the global Lua functions in which gopher-lua differs from Redis.
 
-// returnArguments implements guardValue.
+// returnArguments is the Lua function guardValue, which returns its arguments unchanged.
 func returnArguments(l *lua.LState) int { return l.GetTop() }
 
 // pcall runs its function on a new stack. gopher-lua closes all upvalues of the stack on which an error is raised, which

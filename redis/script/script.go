@@ -84,7 +84,7 @@ type execution struct {
 	pcallDepth int         // calls of pcall in progress
 	call       Call
 
-	began        time.Time
+	startedAt    time.Time
 	instructions int
 	chargedBytes int
 	abortErr     error // why the script must stop; nil while it may continue
@@ -100,7 +100,7 @@ var closedChan = func() chan struct{} {
 // Done implements [context.Context]. The interpreter calls it before each instruction, and it checks the time limit.
 func (r *execution) Done() <-chan struct{} {
 	if r.instructions++; r.instructions%16 == 0 && r.abortErr == nil {
-		if took := time.Since(r.began); took > shortScriptTimeout || took > MaxTime && r.instructions > shortScriptInstructions {
+		if took := time.Since(r.startedAt); took > shortScriptTimeout || took > MaxTime && r.instructions > shortScriptInstructions {
 			r.abortErr = fmt.Errorf("the script timed out after %v", MaxTime)
 		}
 	}
@@ -144,7 +144,7 @@ func (s *Script) Run(keys, args []string, call Call) (resp.Reply, error) {
 	defer l.Close()
 	r := &execution{Context: context.Background(), lua: l, call: call}
 	r.installGlobals(keys, args)
-	r.began = time.Now()
+	r.startedAt = time.Now()
 	l.SetContext(r)
 	l.Push(l.NewFunctionFromProto(s.proto))
 	err := l.PCall(0, 1, nil)

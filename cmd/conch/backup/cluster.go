@@ -36,8 +36,8 @@ func (c Cell) qualityRank() int {
 	return 2
 }
 
-// Degraded returns the cells of a cluster backup that have a Problem.
-func (b Backup) Degraded() []Cell {
+// CellsWithProblems returns the cells of a cluster backup that have a Problem.
+func (b Backup) CellsWithProblems() []Cell {
 	return slices.DeleteFunc(slices.Clone(b.Cells), func(c Cell) bool { return c.Problem == "" })
 }
 
@@ -49,7 +49,7 @@ type CellGetter func(cell string, stale bool, out io.Writer) (Backup, error)
 
 // AllCells returns a Getter of cluster backups. It saves `default`, and then each cell that this backup of `default` lists. Unless
 // stale is requested, it tries for a current copy of each cell first, and falls back to a stale one. A cell that cannot be saved
-// does not fail the backup, unless it is `default`: see [Backup.Degraded].
+// does not fail the backup, unless it is `default`: see [Backup.CellsWithProblems].
 func AllCells(ctx context.Context, get CellGetter, stale bool) Getter {
 	return func(out io.Writer) (Backup, error) {
 		s := &clusterSave{ctx: ctx, get: get, stale: stale, archive: newArchiveWriter(out)}

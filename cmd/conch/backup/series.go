@@ -60,7 +60,7 @@ func (s *Series) Prune(b Backup) error {
 	if len(older)+len(unreadable) < s.keep {
 		return nil
 	}
-	lacking := b.Degraded()
+	lacking := b.CellsWithProblems()
 	for _, name := range slices.Backward(older[:max(0, len(older)+1-s.keep)]) {
 		needed, err := s.mergeBetterCopies(lacking, name)
 		if !needed && err == nil {

@@ -128,12 +128,12 @@ func (g *guard) run(orders <-chan order) {
 	pid, err := startCommand(first.Start, g.args)
 	if err != nil {
 		errno, _ := err.(syscall.Errno)
-		g.notify(notice{Failed: int(errno)})
+		g.notify(guardMessage{Failed: int(errno)})
 		return
 	}
 	g.cmdPID, g.running, g.startedAt = pid, true, time.Now()
 	g.tree = newProcessTree(pid)
-	g.notify(notice{Started: pid})
+	g.notify(guardMessage{Started: pid})
 	if first.Deadline != 0 {
 		g.handleOrder(order{Deadline: first.Deadline})
 	}
@@ -162,7 +162,7 @@ func (g *guard) run(orders <-chan order) {
 			g.terminateAll(math.MaxInt64)
 		}
 	}
-	g.notify(notice{Finished: &g.result})
+	g.notify(guardMessage{Finished: &g.result})
 }
 
 // handleAlarm sends SIGTERM if the lock's deadline has passed, and SIGKILL if that is due. It reports whether the guard's work
@@ -170,7 +170,7 @@ func (g *guard) run(orders <-chan order) {
 func (g *guard) handleAlarm() (finished bool) {
 	now := boottimeOrMax()
 	if g.deadline != 0 && now >= g.deadline {
-		g.notify(notice{Expired: true})
+		g.notify(guardMessage{Expired: true})
 		g.handleLockLost(addSaturating(g.deadline, g.config.Overrun))
 	}
 	if g.killAt != 0 && now >= g.killAt {
@@ -278,7 +278,7 @@ func (g *guard) reap() (finished bool) {
 			return !g.running && g.killAt == 0 && g.handleLeftovers()
 		case status.Stopped():
 			if pid == g.cmdPID {
-				g.notify(notice{Stopped: int(status.StopSignal())})
+				g.notify(guardMessage{Stopped: int(status.StopSignal())})
 			}
 		default:
 			g.recordExit(pid, status)
@@ -294,7 +294,7 @@ func (g *guard) handleLeftovers() bool {
 	}
 	if !g.exitReported {
 		g.exitReported = true
-		g.notify(notice{Ended: &g.result})
+		g.notify(guardMessage{Ended: &g.result})
 		if g.config.Leftovers == EndLeftovers {
 			g.leftoverTimer = time.After(LeftoverGrace)
 		}
@@ -310,7 +310,7 @@ func (g *guard) recordExit(pid int, status unix.WaitStatus) {
 }
 
 // notify sends a notice to conch. It ignores errors, because run detects conch's death when the orders end.
-func (g *guard) notify(n notice) { _ = g.replies.Encode(n) }
+func (g *guard) notify(n guardMessage) { _ = g.replies.Encode(n) }
 
 // decodeMessages delivers the JSON messages from the other process. It closes the channel when the socket is closed.
 func decodeMessages[T any](socket *os.File) <-chan T {

@@ -76,7 +76,7 @@ func playConch(args []string) int {
 	}
 	spec.Leftovers = map[string]Leftovers{"wait": AwaitLeftovers, "leave": LeaveLeftovers}[os.Getenv("CHILD_LEFTOVERS")]
 	if mark := os.Getenv("CHILD_MARK"); mark != "" {
-		spec.Marks = []string{"CHILD_MARK=" + mark}
+		spec.MarkerVariables = []string{"CHILD_MARK=" + mark}
 	}
 	spec.Unstoppable = func(ps []Process, lost bool) {
 		for _, p := range ps {
@@ -122,7 +122,7 @@ func playConch(args []string) int {
 		var r Result
 		if r, err = Run(spec); err == nil {
 			fmt.Fprintf(os.Stderr, "result: code=%d lost=%t killed=%t guard-died=%t left=%d\n",
-				r.Code, r.Lost, r.Killed, r.GuardDied, len(r.Left))
+				r.Code, r.Lost, r.Killed, r.GuardDied, len(r.Leftovers))
 			if r.Signal != 0 {
 				Die(r.Signal)
 			}

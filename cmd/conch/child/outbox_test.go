@@ -172,7 +172,7 @@ func TestWhatDidNotFitIsToldLater(t *testing.T) {
 	r := &runner{spec: Spec{KillAfter: patience}, orders: outbox{socket: ours}}
 	fill(t, &r.orders)
 	r.handleLockLost()
-	notices, ended := make(chan notice), make(chan error)
+	notices, ended := make(chan guardMessage), make(chan error)
 	go func() { ended <- r.loop(notices) }()
 	orders := decodeMessages[order](theirs)
 	end := time.After(patience)
@@ -184,7 +184,7 @@ func TestWhatDidNotFitIsToldLater(t *testing.T) {
 			t.Fatal("the order to stop was never heard")
 		}
 	}
-	notices <- notice{Finished: &exitReport{}}
+	notices <- guardMessage{Finished: &exitReport{}}
 	if err := <-ended; err != nil || !r.result.Lost {
 		t.Errorf("ended with %v, %+v", err, r.result)
 	}

@@ -33,8 +33,8 @@ type startConfig struct {
 	SharedGroup bool // the guard and CMD stay in conch's process group
 }
 
-// notice is a message from the guard to conch. Exactly one field is set.
-type notice struct {
+// guardMessage is a message from the guard to conch. Exactly one field is set.
+type guardMessage struct {
 	Started  int         `json:",omitempty"` // CMD's process ID
 	Failed   int         `json:",omitempty"` // errno if CMD could not be started; no notice follows
 	Stopped  int         `json:",omitempty"` // CMD was stopped by this signal

@@ -76,7 +76,7 @@ func Run(s Spec) (Result, error) {
 		},
 		Deadline: r.deadline(),
 	})
-	notices := decodeMessages[notice](socket)
+	notices := decodeMessages[guardMessage](socket)
 	err = r.loop(notices)
 	socket.Close()
 	for range notices { // Drain the channel, so that its goroutine can exit.
@@ -142,7 +142,7 @@ func newSocketPair() (pair [2]int, err error) {
 }
 
 // loop handles signals, deadlines and the guard's notices until the guard has finished or died.
-func (r *runner) loop(notices <-chan notice) error {
+func (r *runner) loop(notices <-chan guardMessage) error {
 	lost := r.spec.Lost
 	var deadlineTick <-chan time.Time
 	if r.spec.Deadline != nil && r.spec.DeadlineEvery > 0 {
@@ -181,7 +181,7 @@ func (r *runner) loop(notices <-chan notice) error {
 			case n.Expired:
 				r.handleLockLost()
 			case n.Finished != nil:
-				r.result.Code, r.result.Killed, r.result.Left = n.Finished.Code, n.Finished.Killed, n.Finished.Left
+				r.result.Code, r.result.Killed, r.result.Leftovers = n.Finished.Code, n.Finished.Killed, n.Finished.Left
 				r.hasSurvivors, r.cmdSignaled = n.Finished.Survivors, n.Finished.Signaled
 				return nil
 			}
@@ -358,7 +358,7 @@ func (r *runner) findUnstoppable(afterKill bool) []Process {
 // that daemons run for CMD. more is false if there are no such processes.
 func (r *runner) warnUnstoppable(ps []Process) (more bool) {
 	if r.result.Lost {
-		ps = append(ps, daemonStartedProcesses(r.spec.Marks)...)
+		ps = append(ps, daemonStartedProcesses(r.spec.MarkerVariables)...)
 	}
 	if r.warnings.shouldWarn(ps) && r.spec.Unstoppable != nil {
 		r.spec.Unstoppable(ps, r.result.Lost)

@@ -31,9 +31,9 @@ type Spec struct {
 	// Unstoppable is called with the processes that conch cannot stop, immediately and then periodically until they have exited.
 	// It may be nil.
 	Unstoppable func(ps []Process, lost bool)
-	// Marks are the entries of Env that are unique to this tenure. After the lock is lost, a process that has all of them in its
+	// MarkerVariables are the entries of Env that are unique to this tenure. After the lock is lost, a process that has all of them in its
 	// environment counts as part of the command's work, even if a daemon started it.
-	Marks []string
+	MarkerVariables []string
 
 	// Signals delivers the signals that conch receives; see Listen.
 	Signals <-chan os.Signal
@@ -104,8 +104,8 @@ type Result struct {
 	Interrupted bool
 	// GuardDied is true if the guard was killed, which also killed CMD.
 	GuardDied bool
-	// Left lists the processes that CMD left behind and that had to be stopped.
-	Left []Process
+	// Leftovers lists the processes that CMD left behind and that had to be stopped.
+	Leftovers []Process
 	// Unstoppable lists the processes that conch could not stop. They have exited by themselves, unless GaveUp is true.
 	Unstoppable []Process
 	// GaveUp is true if a signal told conch to exit while an unstoppable process was still running.

@@ -22,15 +22,15 @@ func hideAlias(flags *pflag.FlagSet, former, current string) {
 func effectiveFlag(cmd *cobra.Command, name string) *pflag.Flag {
 	effective := cmd.Flags().Lookup(name)
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if slices.Contains(f.Annotations[aliasAnnotation], name) && precedence(cmd, f) > precedence(cmd, effective) {
+		if slices.Contains(f.Annotations[aliasAnnotation], name) && flagSourceRank(cmd, f) > flagSourceRank(cmd, effective) {
 			effective = f
 		}
 	})
 	return effective
 }
 
-// precedence ranks where a flag got its value: the command line, the environment, the configuration file, or its default.
-func precedence(cmd *cobra.Command, f *pflag.Flag) int {
+// flagSourceRank ranks where a flag got its value: the command line, the environment, the configuration file, or its default.
+func flagSourceRank(cmd *cobra.Command, f *pflag.Flag) int {
 	switch {
 	case isOnCommandLine(cmd, f.Name):
 		return 3

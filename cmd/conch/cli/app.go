@@ -135,7 +135,7 @@ func (a *App) printError(err error, path string) {
 			f.Code = "USAGE"
 		}
 		f.Definite = f.Definite || isUsage || errors.As(err, new(*child.StartError)) // the command had no effect
-		_ = p.Object(f)
+		_ = p.WriteJSON(f)
 		return
 	}
 	a.notifyAlways("%s%s", p.DescribeError(err), note)

@@ -211,7 +211,7 @@ func (t tokenRequest) issue(a *App, fields map[string]any, create func(accesstok
 	fields["identity"], fields["id"] = t.identity, id
 	switch p := a.stdoutPrinter(); {
 	case p.JSON:
-		return p.Object(fields)
+		return p.WriteJSON(fields)
 	case t.outFile != "":
 		return p.Line("the access token of %s is in %s", report.Escape(t.identity), report.Escape(t.outFile))
 	default:

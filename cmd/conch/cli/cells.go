@@ -130,7 +130,7 @@ func (a *App) printCell(x sdk.Cell, done string) error {
 	a.warnOfMemory(x.MemoryWarning)
 	p := a.stdoutPrinter()
 	if p.JSON {
-		return p.Object(x)
+		return p.WriteJSON(x)
 	}
 	return p.Done(fmt.Sprintf("cell %s is %s, on %s", x.Name, done, strings.Join(x.Nodes, ", ")), nil)
 }

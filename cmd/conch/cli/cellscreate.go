@@ -43,7 +43,7 @@ unless you pass --revoke-credentials.`,
 	f := c.Flags()
 	x.options.addFlags(f)
 	f.StringSliceVar(&x.cfg.On, "on", nil, "comma-separated `NODES` that host the cell")
-	f.StringVar(&x.out, "out", "", "write the access token of the cell's first administrator to the new `FILE`")
+	f.StringVar(&x.tokenFile, "out", "", "write the access token of the cell's first administrator to the new `FILE`")
 	f.StringVar(&x.from, "from", "", "restore the backup in `FILE`; a FILE of - reads standard input")
 	f.StringVar(&x.fromCell, "from-cell", "", "the `CELL` to restore from a backup of all cells (default: NAME)")
 	f.BoolVar(&x.cfg.Force, "force", false, forceMemoryUsage)
@@ -61,8 +61,8 @@ unless you pass --revoke-credentials.`,
 			})
 		}
 		var err error
-		if isFlagSet(c, "out") && (x.out == "" || x.out != x.options.tokenFile || !isFlagSet(c, "from")) {
-			err = withNewAdminToken(x.out, create)
+		if isFlagSet(c, "out") && (x.tokenFile == "" || x.tokenFile != x.options.tokenFile || !isFlagSet(c, "from")) {
+			err = withNewAdminToken(x.tokenFile, create)
 		} else {
 			err = create("")
 		}
@@ -79,7 +79,7 @@ type cellCreation struct {
 	name           string
 	cfg            sdk.CellConfig
 	options        restoreOptions
-	out            string
+	tokenFile      string
 	from, fromCell string
 }
 
@@ -98,7 +98,7 @@ func (x *cellCreation) check(cmd *cobra.Command) error {
 // create sends the request that creates the cell. secret is the access token of the cell's administrator, or empty.
 func (x *cellCreation) create(ctx context.Context, a *App, secret string) error {
 	x.cfg.Administrator = secret
-	if above := x.options.above; above > x.cfg.Backup.GetAbove() {
+	if above := x.options.tokensAbove; above > x.cfg.Backup.GetAbove() {
 		x.cfg.Backup = cmp.Or(x.cfg.Backup, &api.CellBackup{})
 		x.cfg.Backup.Above = above
 	}

@@ -61,7 +61,7 @@ Nodes and clients load the new files within seconds, without a restart.`,
 
 func printRenewedCerts(p *report.Printer, list []certificates.Renewed) error {
 	if p.JSON {
-		return p.Object(map[string]any{"certificates": list})
+		return p.WriteJSON(map[string]any{"certificates": list})
 	}
 	var rows [][]string
 	for _, c := range list {

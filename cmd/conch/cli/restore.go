@@ -31,15 +31,15 @@ func checkAbove(above uint64) error {
 
 // restoreOptions are the flags that conch snapshot restore and conch cells create --from share.
 type restoreOptions struct {
-	settings  sdk.Settings
-	above     uint64
-	tokenFile string // the value of --revoke-credentials
-	blocked   []string
+	settings    sdk.Settings
+	tokensAbove uint64
+	tokenFile   string // the value of --revoke-credentials
+	blocked     []string
 }
 
 func (o *restoreOptions) addFlags(f *pflag.FlagSet) {
 	addSettingsFlags(f, &o.settings, "")
-	f.Uint64Var(&o.above, "above", 0, aboveUsage)
+	f.Uint64Var(&o.tokensAbove, "above", 0, aboveUsage)
 	f.StringVar(&o.tokenFile, "revoke-credentials", "", "revoke all access tokens and passwords, and write a new admin token to the new `FILE`")
 	f.StringSliceVar(&o.blocked, "block", nil, "block an `IDENTITY` that was blocked after the backup (repeatable)")
 }
@@ -56,13 +56,13 @@ func (o *restoreOptions) check(cmd *cobra.Command) error {
 			return usageErrorf("%v", err)
 		}
 	}
-	return checkAbove(o.above)
+	return checkAbove(o.tokensAbove)
 }
 
 // apply adds the options to cfg, and calls restore. With --revoke-credentials, it first writes the administrator's access token to
 // the file, and removes the file if restore fails. That token is secret, or a new one if secret is empty.
 func (o *restoreOptions) apply(cfg coordinator.RestoreConfig, secret string, restore func(cfg coordinator.RestoreConfig, secret string) error) error {
-	cfg.Above, cfg.Blocked = o.above, o.blocked
+	cfg.Above, cfg.Blocked = o.tokensAbove, o.blocked
 	cfg.Settings = store.Settings{QuotaBytes: int64(o.settings.QuotaBytes), KeepRevisions: o.settings.HistoryRevisions, KeepMillis: o.settings.HistoryAge.Milliseconds()}
 	if o.tokenFile == "" {
 		return restore(cfg, secret)

@@ -152,7 +152,7 @@ func (a *App) reportSaved(p *report.Printer, b backup.Backup) error {
 	if len(b.OmittedCells) > 0 {
 		a.notify("this backup contains only cell %s, and leaves out %s: use --all-cells to back up the whole cluster", b.Cell, strings.Join(b.OmittedCells, ", "))
 	}
-	return errors.Join(err, degradedError(b.Degraded()))
+	return errors.Join(err, degradedError(b.CellsWithProblems()))
 }
 
 // degradedError names the cells that a cluster backup lacks or has only a stale copy of; nil if there are none.
@@ -277,7 +277,7 @@ func (s snapshotSave) saveSeries(ctx context.Context, a *App, series *backup.Ser
 	schedule := backup.Schedule{
 		Series: series, Get: get, Scope: backup.ScopeOf(a.global.cell, s.allCells), Every: s.every,
 		Saved: func(b backup.Backup) {
-			if err := a.reportSaved(a.stdoutPrinter(), b); err != nil && len(b.Degraded()) > 0 { // ignore errors from a closed output
+			if err := a.reportSaved(a.stdoutPrinter(), b); err != nil && len(b.CellsWithProblems()) > 0 { // ignore errors from a closed output
 				a.notify("%s", a.describeError(err))
 			}
 			if err := series.Prune(b); err != nil {

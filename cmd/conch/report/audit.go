@@ -11,7 +11,7 @@ import (
 func (p *Printer) AuditEvent(e sdk.AuditEvent) error {
 	if p.JSON {
 		e.Time = e.Time.UTC()
-		return p.Object(e)
+		return p.WriteJSON(e)
 	}
 	what := e.Action + " " + e.Kind
 	if e.Name != "" {

@@ -15,7 +15,7 @@ func (p *Printer) AuthStatus(mode sdk.RightsMode, roles, grants, credentials int
 		if len(expiring) > 0 {
 			fields["expiring"] = expiring
 		}
-		return p.Object(fields)
+		return p.WriteJSON(fields)
 	}
 	t := p.newTextReport()
 	t.addLine("authentication: %s, %s, %s, %s", mode, Count(roles, "role"), Count(grants, "grant"), Count(credentials, "access token"))
@@ -48,7 +48,7 @@ func (p *Printer) describeTokenExpiry(c sdk.Credential) string {
 // Identity prints a client's identity and permissions.
 func (p *Printer) Identity(i sdk.Identity) error {
 	if p.JSON {
-		return p.Object(i)
+		return p.WriteJSON(i)
 	}
 	text := Escape(i.Name)
 	if i.Credential != "" {
@@ -215,7 +215,7 @@ func (p *Printer) Revocations(list []sdk.Revocation) error {
 // rules.
 func (p *Printer) Denials(r sdk.RefusalReport, allowing func(identity string, rules []string) string) error {
 	if p.JSON {
-		return p.Object(r)
+		return p.WriteJSON(r)
 	}
 	if r.Since.IsZero() {
 		return p.Line("authentication is disabled; to record denials without enforcing them, run conch auth enable --trial")

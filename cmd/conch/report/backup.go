@@ -13,7 +13,7 @@ import (
 // BackupSaved prints the confirmation of a saved backup.
 func (p *Printer) BackupSaved(b backup.Backup) error {
 	if p.JSON {
-		return p.Object(b)
+		return p.WriteJSON(b)
 	}
 	name := b.File
 	if name == "" {
@@ -34,7 +34,7 @@ func (p *Printer) BackupSaved(b backup.Backup) error {
 // Backup prints a summary of the backup of one cell. omitted lists the cluster's other cells.
 func (p *Printer) Backup(b *coordinator.Backup, omitted []string) error {
 	if p.JSON {
-		return p.Object(struct {
+		return p.WriteJSON(struct {
 			*coordinator.Backup
 			OmittedCells []string `json:"omitted_cells,omitempty"`
 		}{b, omitted})
@@ -101,7 +101,7 @@ func (p *Printer) ClusterBackup(loaded []*coordinator.Backup, manifest []backup.
 	}
 	first := loaded[0]
 	if p.JSON {
-		return p.Object(struct {
+		return p.WriteJSON(struct {
 			*coordinator.Backup
 			AllCells bool   `json:"all_cells"`
 			Cells    []cell `json:"cells"`

@@ -28,7 +28,7 @@ func (p *Printer) Bench(b Bench) error {
 		for _, q := range points {
 			latency[q.name] = float64(percentile(b.Latencies, q.at).Microseconds()) / 1000
 		}
-		return p.Object(struct {
+		return p.WriteJSON(struct {
 			Load      string             `json:"load"`
 			Clients   int                `json:"clients"`
 			ElapsedMS int64              `json:"elapsed_ms"`

@@ -11,7 +11,7 @@ import (
 func (p *Printer) Cells(list []sdk.Cell) error {
 	if p.JSON {
 		for _, c := range list {
-			if err := p.Object(c); err != nil {
+			if err := p.WriteJSON(c); err != nil {
 				return err
 			}
 		}

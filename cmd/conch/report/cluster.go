@@ -25,7 +25,7 @@ func (p *Printer) Sessions(pages iter.Seq2[[]sdk.SessionInfo, error]) error {
 // Session prints one session with its locks, elections and keys.
 func (p *Printer) Session(s sdk.SessionInfo) error {
 	if p.JSON {
-		return p.Object(s)
+		return p.WriteJSON(s)
 	}
 	rows := [][]string{
 		{"ttl", formatMillis(s.TTLMillis)},
@@ -76,7 +76,7 @@ func (p *Printer) Status(s sdk.Status) error {
 		if s.Nodes == nil {
 			s.Nodes = []sdk.NodeStatus{}
 		}
-		return p.Object(s)
+		return p.WriteJSON(s)
 	}
 	healthy := 0
 	var rows [][]string
@@ -146,7 +146,7 @@ func (p *Printer) Settings(s sdk.SettingsResult) error {
 		fields["max_cell_quota_bytes"], rows = s.MaxCellQuotaBytes, append(rows, []string{"max-cell-quota", Bytes(s.MaxCellQuotaBytes)})
 	}
 	if p.JSON {
-		return p.Object(fields)
+		return p.WriteJSON(fields)
 	}
 	return p.Table("", []string{"SETTING", "VALUE"}, rows)
 }
@@ -166,7 +166,7 @@ func (p *Printer) Members(s sdk.Status) error {
 	nodes := slices.SortedFunc(slices.Values(s.Nodes), func(a, b sdk.NodeStatus) int { return cmp.Compare(a.Name, b.Name) })
 	if p.JSON {
 		for _, n := range nodes {
-			if err := p.Object(n); err != nil {
+			if err := p.WriteJSON(n); err != nil {
 				return err
 			}
 		}
@@ -246,7 +246,7 @@ func (p *Printer) Hashes(h sdk.Hashes) error {
 		if h.Nodes == nil {
 			h.Nodes = []sdk.NodeHash{}
 		}
-		return p.Object(h)
+		return p.WriteJSON(h)
 	}
 	var rows [][]string
 	hashes, silent := map[string]bool{}, 0

@@ -31,7 +31,7 @@ func (p *Printer) electionRow(e sdk.ElectionInfo) []string {
 // Election shows one election with its leader and its queue.
 func (p *Printer) Election(e sdk.ElectionInfo) error {
 	if p.JSON {
-		return p.Object(utcElection(e))
+		return p.WriteJSON(utcElection(e))
 	}
 	state := "no leader"
 	switch {
@@ -111,7 +111,7 @@ func (p *Printer) LeaderHistory(name string, h sdk.LeaderHistory) error {
 			t.FromTime, t.ToTime = utc(t.FromTime), utc(t.ToTime)
 			out.Tenures = append(out.Tenures, t)
 		}
-		return p.Object(out)
+		return p.WriteJSON(out)
 	}
 	out := p.newTextReport()
 	if h.CompactedRevision > 0 {
@@ -155,7 +155,7 @@ func (p *Printer) LeaderChange(c sdk.LeaderChange, named bool) error {
 			c.Time = c.Time.UTC()
 		}
 		c.Leader = utcLeader(c.Leader)
-		return p.Object(c)
+		return p.WriteJSON(c)
 	}
 	name := ""
 	if named {
@@ -178,21 +178,21 @@ func (p *Printer) LeaderChange(c sdk.LeaderChange, named bool) error {
 
 // CandidacyStatus is the state of this process's candidacy in an election.
 type CandidacyStatus struct {
-	Name     string        `json:"name"`
-	Standing string        `json:"standing"` // "candidate", "leader", "lost" or "resigned"
-	Session  sdk.SessionID `json:"session"`
-	Value    sdk.Value     `json:"value"`
-	Token    sdk.Token     `json:"token,omitempty"`  // zero until the candidate is elected
-	Term     uint64        `json:"term,omitempty"`   // zero until the candidate is elected
-	Reason   string        `json:"reason,omitempty"` // why the leadership was lost
+	Name    string        `json:"name"`
+	State   string        `json:"standing"` // "candidate", "leader", "lost" or "resigned"
+	Session sdk.SessionID `json:"session"`
+	Value   sdk.Value     `json:"value"`
+	Token   sdk.Token     `json:"token,omitempty"`  // zero until the candidate is elected
+	Term    uint64        `json:"term,omitempty"`   // zero until the candidate is elected
+	Reason  string        `json:"reason,omitempty"` // why the leadership was lost
 }
 
 // CandidacyStatus prints one line with the state of this process's candidacy.
 func (p *Printer) CandidacyStatus(s CandidacyStatus) error {
 	if p.JSON {
-		return p.Object(s)
+		return p.WriteJSON(s)
 	}
-	out := Escape(s.Name) + " " + s.Standing
+	out := Escape(s.Name) + " " + s.State
 	if s.Token != 0 {
 		out += " " + s.Token.String()
 	}

@@ -9,7 +9,7 @@ import (
 // Acquired prints the handle and the fencing token of a detached lock. names lists all locks that the handle holds.
 func (p *Printer) Acquired(h sdk.Handle, names []string, ttl time.Duration) error {
 	if p.JSON {
-		return p.Object(struct {
+		return p.WriteJSON(struct {
 			Handle    string    `json:"handle"`
 			Token     sdk.Token `json:"token"`
 			Name      string    `json:"name"`

@@ -10,7 +10,7 @@ import (
 func (p *Printer) StopCheck(node string, s sdk.StopCheck) error {
 	if p.JSON {
 		list := func(names []string) []string { return append([]string{}, names...) }
-		return p.Object(map[string]any{
+		return p.WriteJSON(map[string]any{
 			"name": node, "ok": len(s.Blocking) == 0, "blocking": list(s.Blocking), "reasons": list(s.Reasons), "small": list(s.Small), "no_quorum": list(s.NoQuorum),
 		})
 	}

@@ -15,7 +15,7 @@ type Import struct {
 // Imported prints the result of an import from etcd. It returns an error if keys were skipped because of their size.
 func (p *Printer) Imported(i Import) error {
 	if p.JSON {
-		if err := p.Object(i); err != nil {
+		if err := p.WriteJSON(i); err != nil {
 			return err
 		}
 	} else {
@@ -50,7 +50,7 @@ type NodeImport struct {
 // NodesImported prints the result of an import from ZooKeeper. It returns an error if znodes were skipped because of their size.
 func (p *Printer) NodesImported(i NodeImport) (err error) {
 	if p.JSON {
-		err = p.Object(i)
+		err = p.WriteJSON(i)
 	} else {
 		text := fmt.Sprintf("%d nodes of %s", i.Nodes, Bytes(i.Bytes))
 		if i.Deleted > 0 {

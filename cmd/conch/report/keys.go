@@ -50,7 +50,7 @@ func optionalKeyJSON(kv *sdk.KeyValue) *keyJSON {
 // Value prints the value of one key. Text output is the raw bytes, with a newline added if the value lacks one.
 func (p *Printer) Value(kv sdk.KeyValue) error {
 	if p.JSON {
-		return p.Object(newKeyJSON(kv))
+		return p.WriteJSON(newKeyJSON(kv))
 	}
 	out := kv.Value
 	if len(out) == 0 || out[len(out)-1] != '\n' {
@@ -128,7 +128,7 @@ func OnePage[P any](page P) iter.Seq2[P, error] {
 // KeyCount prints the number of keys in a range.
 func (p *Printer) KeyCount(r sdk.RangeResult) error {
 	if p.JSON {
-		return p.Object(struct {
+		return p.WriteJSON(struct {
 			Count    uint64 `json:"count"`
 			Revision uint64 `json:"revision"`
 		}{r.Count, r.Revision})
@@ -152,7 +152,7 @@ func (p *Printer) KeyEvent(e KeyEvent) error {
 		event = "delete"
 	}
 	if p.JSON {
-		return p.Object(struct {
+		return p.WriteJSON(struct {
 			Event    string    `json:"event"`
 			Revision uint64    `json:"revision"`
 			Time     time.Time `json:"time,omitzero"`
@@ -197,7 +197,7 @@ func (p *Printer) Txn(r sdk.TxnResult) error {
 		results = append(results, out)
 	}
 	if p.JSON {
-		return p.Object(struct {
+		return p.WriteJSON(struct {
 			Succeeded bool     `json:"succeeded"`
 			Results   []result `json:"results"`
 			Revision  uint64   `json:"revision"`

@@ -61,7 +61,7 @@ func formatMode(l sdk.LockInfo) string {
 // Lock shows one lock with its holders and its queue.
 func (p *Printer) Lock(l sdk.LockInfo) error {
 	if p.JSON {
-		return p.Object(utcLock(l))
+		return p.WriteJSON(utcLock(l))
 	}
 	state := "free"
 	switch {
@@ -138,7 +138,7 @@ func (p *Printer) History(name string, h sdk.History) error {
 			t.FromTime, t.ToTime = t.FromTime.UTC(), utc(t.ToTime)
 			out.Tenures = append(out.Tenures, t)
 		}
-		return p.Object(out)
+		return p.WriteJSON(out)
 	}
 	out := p.newTextReport()
 	if h.CompactedRevision > 0 {
@@ -173,7 +173,7 @@ func (p *Printer) History(name string, h sdk.History) error {
 // Token prints whether a fencing token belongs to a current holder of the lock.
 func (p *Printer) Token(name string, token sdk.Token, c sdk.TokenCheck) error {
 	if p.JSON {
-		return p.Object(struct {
+		return p.WriteJSON(struct {
 			Name  string    `json:"name"`
 			Token sdk.Token `json:"token"`
 			sdk.TokenCheck
@@ -192,7 +192,7 @@ func (p *Printer) Token(name string, token sdk.Token, c sdk.TokenCheck) error {
 // LockAcquired prints the names and fencing token of the locks that this process has acquired.
 func (p *Printer) LockAcquired(names []string, token sdk.Token, session sdk.SessionID) error {
 	if p.JSON {
-		return p.Object(struct {
+		return p.WriteJSON(struct {
 			Name    string        `json:"name"`
 			Names   []string      `json:"names,omitempty"`
 			Token   sdk.Token     `json:"token"`
@@ -220,7 +220,7 @@ type LockEvent struct {
 func (p *Printer) LockEvent(e LockEvent) error {
 	if p.JSON {
 		e.Time = e.Time.UTC()
-		return p.Object(e)
+		return p.WriteJSON(e)
 	}
 	if e.Event == "granted" {
 		return p.Line("%s  %s  granted %s to %s, token %d", p.FormatTime(e.Time), Escape(e.Name), e.Mode, describeSession(e.Identity, e.Session, e.Labels), e.Token)
@@ -293,7 +293,7 @@ type TopLocks struct {
 // TopLocks prints the longest-held and the most contended locks.
 func (p *Printer) TopLocks(t TopLocks) error {
 	if p.JSON {
-		return p.Object(TopLocks{utcLocks(t.Longest), utcLocks(t.Contended)})
+		return p.WriteJSON(TopLocks{utcLocks(t.Longest), utcLocks(t.Contended)})
 	}
 	if len(t.Longest)+len(t.Contended) == 0 {
 		return p.Line("no locks")

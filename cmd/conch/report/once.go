@@ -144,7 +144,7 @@ func (p *Printer) Job(j Job) error {
 		missedBeforePause = r.Pause.Missed
 	}
 	if p.JSON {
-		return p.Object(struct {
+		return p.WriteJSON(struct {
 			Name        string       `json:"name"`
 			EveryMillis int64        `json:"every_ms"`
 			Runs        []jobRunJSON `json:"runs"`

@@ -21,8 +21,8 @@ func New(out io.Writer, asJSON bool) *Printer {
 	return &Printer{Out: out, JSON: asJSON, Now: time.Now, Zone: time.Local}
 }
 
-// Object writes v as one line of JSON.
-func (p *Printer) Object(v any) error {
+// WriteJSON writes v as one line of JSON.
+func (p *Printer) WriteJSON(v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return fmt.Errorf("write as JSON: %w", err)
@@ -47,7 +47,7 @@ func (p *Printer) Table(indent string, headings []string, rows [][]string) error
 // Done confirms a completed action. It prints text in text mode, and fields in JSON mode.
 func (p *Printer) Done(text string, fields map[string]any) error {
 	if p.JSON {
-		return p.Object(fields)
+		return p.WriteJSON(fields)
 	}
 	return p.Line("%s", Escape(text))
 }
@@ -55,7 +55,7 @@ func (p *Printer) Done(text string, fields map[string]any) error {
 // Ready announces the client addresses of a server.
 func (p *Printer) Ready(endpoints []string) error {
 	if p.JSON {
-		return p.Object(struct {
+		return p.WriteJSON(struct {
 			Ready     bool     `json:"ready"`
 			Endpoints []string `json:"endpoints"`
 		}{true, endpoints})

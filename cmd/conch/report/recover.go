@@ -12,7 +12,7 @@ import (
 // SurvivorState prints the Raft position and key count of a node that survived a loss of quorum.
 func (p *Printer) SurvivorState(s *coordinator.Survivor) error {
 	if p.JSON {
-		return p.Object(s)
+		return p.WriteJSON(s)
 	}
 	in := ""
 	if s.Cell != coordinator.DefaultCell {
@@ -44,7 +44,7 @@ func (p *Printer) Recovered(r coordinator.Restored, b *coordinator.Backup, membe
 }
 
 func (p *Printer) recoveredJSON(r coordinator.Restored, b *coordinator.Backup, hosted []coordinator.HostedCell, dir string) error {
-	return p.Object(struct {
+	return p.WriteJSON(struct {
 		coordinator.Restored
 		Cell              string                   `json:"cell"`
 		Term              uint64                   `json:"term"`

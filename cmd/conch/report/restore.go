@@ -20,7 +20,7 @@ func (p *Printer) Restored(r coordinator.Restored, b *coordinator.Backup, cfg co
 		longestHold = max(longestHold, c.LongestHold)
 	}
 	if p.JSON {
-		return p.Object(struct {
+		return p.WriteJSON(struct {
 			coordinator.Restored
 			DataDir           string    `json:"data_dir"`
 			Peer              string    `json:"peer"`

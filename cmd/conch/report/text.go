@@ -28,7 +28,7 @@ const (
 const (
 	zeroWidthNonJoiner, zeroWidthJoiner = 0x200c, 0x200d
 	textPresentation, emojiPresentation = 0xfe0e, 0xfe0f // the variation selectors for emoji
-	keycap                              = 0x20e3
+	emojiKeycap                         = 0x20e3
 )
 
 type runeRanges [][2]rune
@@ -78,7 +78,7 @@ func (s *characterClasses) needsEscape(before, c, next rune) bool {
 		return !s.joining.contains(before) || !s.joining.contains(next)
 	case c == textPresentation || c == emojiPresentation:
 		digit := before == '#' || before == '*' || before >= '0' && before <= '9'
-		return !s.emoji.contains(before) && !(digit && next == keycap)
+		return !s.emoji.contains(before) && !(digit && next == emojiKeycap)
 	}
 	return true
 }

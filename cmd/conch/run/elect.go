@@ -103,7 +103,7 @@ func (c *electRun) campaignAndLead(ctx context.Context) error {
 		func(ctx context.Context, s *sdk.Session, wait time.Duration) (*sdk.Leadership, error) {
 			if r.Health.Cmd != "" {
 				c.health.beginCampaign(s.ID()) // The first check prints the state.
-			} else if err := c.printState(report.CandidacyStatus{Standing: "candidate", Session: s.ID()}); err != nil {
+			} else if err := c.printState(report.CandidacyStatus{State: "candidate", Session: s.ID()}); err != nil {
 				return nil, err
 			}
 			return s.Campaign(ctx, r.Name, []byte(r.Value), c.options(wait)...)
@@ -121,7 +121,7 @@ func (c *electRun) campaignAndLead(ctx context.Context) error {
 		return h.run("CONCH_ELECTION=" + r.Name)
 	}
 	_, s := c.clientAndSession()
-	state := report.CandidacyStatus{Standing: "leader", Session: s.ID(), Token: l.Token(), Term: l.Term()}
+	state := report.CandidacyStatus{State: "leader", Session: s.ID(), Token: l.Token(), Term: l.Term()}
 	if err := c.printState(state); err != nil {
 		return err
 	}
@@ -129,11 +129,11 @@ func (c *electRun) campaignAndLead(ctx context.Context) error {
 		if l.Delay() == 0 {
 			h.endLockDelay(child.Result{Lost: true}) // An unhealthy leader without a command has no work to wait for.
 		}
-		state.Standing, state.Reason = "lost", c.program.Messages.DescribeError(l.Err())
+		state.State, state.Reason = "lost", c.program.Messages.DescribeError(l.Err())
 		return errors.Join(c.printState(state), err)
 	}
 	c.resign(l)
-	state.Standing = "resigned"
+	state.State = "resigned"
 	if err := c.printState(state); err != nil {
 		return err
 	}

@@ -138,12 +138,12 @@ func (h *healthCommand) reportResult(err error) {
 	}
 	h.failing = err != nil
 
-	status := report.CandidacyStatus{Standing: "candidate", Session: h.session}
+	status := report.CandidacyStatus{State: "candidate", Session: h.session}
 	if err != nil {
-		status.Standing, status.Reason = "unhealthy", err.Error()
+		status.State, status.Reason = "unhealthy", err.Error()
 	}
-	if h.leader == nil && status.Standing != h.state {
-		h.state = status.Standing
+	if h.leader == nil && status.State != h.state {
+		h.state = status.State
 		_ = c.printState(status) // A closed output also fails the next state, which ends the run.
 	}
 }

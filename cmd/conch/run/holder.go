@@ -44,14 +44,14 @@ func (s *holder) run(extraEnv ...string) error {
 		KillAfter: t.KillAfter, Overrun: t.gracePeriod(s.lockDelay), Until: func() time.Time { return t.killDeadline(s.tenure.Deadline(), s.tenure.Err(), s.lockDelay) },
 		Leftovers: t.Leftovers, Signals: s.signals, Hints: hints, Lost: s.tenure.Done(),
 		Deadline: s.tenure.Deadline, DeadlineEvery: min(max(t.TTL/20, 10*time.Millisecond), time.Second),
-		Marks: append(extraEnv, a.Endpoints), Unstoppable: s.warnUnstoppable,
+		MarkerVariables: append(extraEnv, a.Endpoints), Unstoppable: s.warnUnstoppable,
 	})
 	if err != nil {
 		return WithStartExitCode(err)
 	}
-	if len(result.Left) > 0 {
+	if len(result.Leftovers) > 0 {
 		var left []string
-		for _, p := range result.Left {
+		for _, p := range result.Leftovers {
 			left = append(left, p.String())
 		}
 		a.printf("stopped the processes that %s left behind: %s", report.Escape(t.Cmd[0]), report.Escape(strings.Join(left, ", ")))

@@ -74,8 +74,8 @@ func (l *Load) add(t *Ticket, releases bool) *api.Error {
 	return nil
 }
 
-// share returns how many requests a tenant, or a stream without a tenant, may have in flight on an overloaded node.
-func (l *Load) share() int {
+// fairShare returns how many requests a tenant, or a stream without a tenant, may have in flight on an overloaded node.
+func (l *Load) fairShare() int {
 	parties := l.streams.Load() - l.tenantStreams.Load() + l.tenants.Load()
 	return max(l.maxInFlight/int(max(1, parties)), min(minShare, l.maxInFlight))
 }
@@ -83,7 +83,7 @@ func (l *Load) share() int {
 // checkShare rejects a request on an overloaded node if its sender exceeds its share. The node is divided among tenants first,
 // and each tenant's share among that tenant's streams.
 func (l *Load) checkShare(ticket *Ticket, streamRequests int) *api.Error {
-	share, t := l.share(), ticket.tenant
+	share, t := l.fairShare(), ticket.tenant
 	switch {
 	case t == nil && streamRequests > share:
 		return refusal.Overloaded("too many concurrent requests: %d on this node, and a stream is limited to %d", l.requests.Load(), share)

@@ -53,7 +53,7 @@ func TestShareOfTenant(t *testing.T) {
 		}
 	}
 	calm := []*Stream{l.OpenStream(), l.OpenStream(), l.OpenStream()}
-	if got := l.share(); got != 250 {
+	if got := l.fairShare(); got != 250 {
 		t.Fatalf("a share of %d: there are one tenant and three streams", got)
 	}
 	refused := 0

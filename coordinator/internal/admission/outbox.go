@@ -29,16 +29,16 @@ type Outbox struct {
 	tenantOf func() string // names the stream's current tenant in budget
 	wake     chan struct{} // has an element when there is something to write
 
-	mu            sync.Mutex
-	tenant        string // the tenant to which counted is charged
-	counted       int    // bytes that are counted in budget
-	queue         []*api.Response
-	sizes         []int      // encoded size of each response in queue
-	bytes         int        // total size of the responses that are queued or being written
-	taken         int        // the part of bytes that is being written
-	ended         *api.Error // why the stream ends; nil while responses can be added
-	overflowed    bool       // the stream ended because the client did not read
-	watchesPaused bool       // HasSpace has returned false, and Written has not reported free space since
+	mu                sync.Mutex
+	tenant            string // the tenant to which counted is charged
+	budgetedBytes     int    // bytes that are counted in budget
+	queue             []*api.Response
+	sizes             []int      // encoded size of each response in queue
+	bytes             int        // total size of the responses that are queued or being written
+	bytesBeingWritten int        // the part of bytes that is being written
+	ended             *api.Error // why the stream ends; nil while responses can be added
+	overflowed        bool       // the stream ended because the client did not read
+	watchesPaused     bool       // HasSpace has returned false, and Written has not reported free space since
 }
 
 // NewOutbox returns an outbox for up to limit bytes, which it charges to the tenant that tenantOf names.
@@ -49,14 +49,14 @@ func NewOutbox(limit int, budget *ResponseBudget, tenantOf func() string) *Outbo
 // updateBudgetLocked reports the unwritten bytes to the budget, rounded down to a multiple of SmallResponse.
 func (o *Outbox) updateBudgetLocked() {
 	now := o.bytes / SmallResponse * SmallResponse
-	if now == o.counted {
+	if now == o.budgetedBytes {
 		return
 	}
-	if o.counted == 0 {
+	if o.budgetedBytes == 0 {
 		o.tenant = o.tenantOf()
 	}
-	o.budget.add(o.tenant, int64(now-o.counted))
-	o.counted = now
+	o.budget.add(o.tenant, int64(now-o.budgetedBytes))
+	o.budgetedBytes = now
 }
 
 // Add queues a response without waking the writer. It reports whether the response made the outbox overflow, which ends the
@@ -79,7 +79,7 @@ func (o *Outbox) Add(r *api.Response) (overflowed bool) {
 		}
 		o.overflowed = true
 		o.queue, o.sizes = nil, nil
-		o.bytes = o.taken
+		o.bytes = o.bytesBeingWritten
 		o.updateBudgetLocked()
 		return true
 	}
@@ -124,7 +124,7 @@ func (o *Outbox) Close() {
 	if o.ended == nil {
 		o.ended = refusal.Unavailable("the stream is closed")
 	}
-	o.queue, o.sizes, o.bytes, o.taken = nil, nil, 0, 0
+	o.queue, o.sizes, o.bytes, o.bytesBeingWritten = nil, nil, 0, 0
 	o.updateBudgetLocked()
 }
 
@@ -148,7 +148,7 @@ func (o *Outbox) Take(into []*api.Response) (list []*api.Response, ended *api.Er
 	} else {
 		o.queue, o.sizes = o.queue[n:], o.sizes[n:]
 	}
-	o.taken = size
+	o.bytesBeingWritten = size
 	if n == 0 {
 		return list, o.ended
 	}
@@ -159,8 +159,8 @@ func (o *Outbox) Take(into []*api.Response) (list []*api.Response, ended *api.Er
 func (o *Outbox) Written() (resumeWatches bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.bytes -= o.taken
-	o.taken = 0
+	o.bytes -= o.bytesBeingWritten
+	o.bytesBeingWritten = 0
 	o.updateBudgetLocked()
 	if o.watchesPaused && o.bytes < o.limit/4 {
 		o.watchesPaused = false

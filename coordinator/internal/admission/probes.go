@@ -50,6 +50,6 @@ func (c *Controller) RefillProbes(m *machine.Machine) {
 	}
 	c.probesRefilled = time.Now()
 	for name, chain := range *chains {
-		chain.narrowest().probes.refill(m.Used(name)[rights.OpenSessions])
+		chain.mostSpecific().probes.refill(m.Used(name)[rights.OpenSessions])
 	}
 }

@@ -28,7 +28,7 @@ type quotaChain struct {
 	tenant *tenant  // of the widest quota that is not for everybody; nil if there is no such quota
 }
 
-func (c *quotaChain) narrowest() *quota { return c.quotas[0] }
+func (c *quotaChain) mostSpecific() *quota { return c.quotas[0] }
 
 // SetTable adopts the quotas of a new permission table. It runs on the loop.
 func (c *Controller) SetTable(t *rights.Table) {
@@ -41,7 +41,7 @@ func (c *Controller) SetTable(t *rights.Table) {
 		config := item.(*rights.Quota)
 		q := &quota{tenant: tenant{name: config.Of}}
 		if old != nil && (*old)[config.Of] != nil {
-			q = (*old)[config.Of].narrowest()
+			q = (*old)[config.Of].mostSpecific()
 		}
 		q.setRate(config.Limits[rights.RequestRate])
 		quotas[config.Of] = q
@@ -85,7 +85,7 @@ func (c *Controller) isRateExempt(quotas *quotaChain, r Request) bool {
 	if r.Call.Kind.Frees || r.Call.Kind.Greets {
 		return true
 	}
-	probes := &quotas.narrowest().probes
+	probes := &quotas.mostSpecific().probes
 	switch q := r.Message.(type) {
 	case *api.LoginRequest: // the client is still anonymous, and logins have their own limit
 		return true

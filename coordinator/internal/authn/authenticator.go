@@ -98,7 +98,7 @@ func (a *Authenticator) Authenticate(ctx context.Context, c *Caller) *api.Error 
 		p = a.Principal(c)
 	}
 	if c.current().tokenID != "" { // also while authentication is disabled, to show which clients are ready for it
-		a.usage.note(c, a.Resolve(c))
+		a.usage.recordUse(c, a.Resolve(c))
 	}
 	if p.Authorize() == service.Deny {
 		return p.Refusal

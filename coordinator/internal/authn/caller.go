@@ -24,7 +24,7 @@ type Caller struct {
 	local         *localAdminCheck           // nil for an internal caller
 	authenticator *Authenticator             // the authenticator that parsed the credential; nil if the caller is valid in all cells
 
-	cached atomic.Pointer[resolution] // the last result of Under
+	cached atomic.Pointer[resolvedIdentity] // the last result of Under
 }
 
 // credential is a parsed, immutable credential. It takes precedence over a client certificate.
@@ -40,8 +40,8 @@ type credential struct {
 // noCredential is the credential of clients that have presented none.
 var noCredential = &credential{}
 
-// resolution is an immutable result of [Caller.Under], with the inputs on which the result depends.
-type resolution struct {
+// resolvedIdentity is an immutable result of [Caller.Under], with the inputs on which the result depends.
+type resolvedIdentity struct {
 	service.Standing
 	table      *rights.Table
 	credential *credential
@@ -103,7 +103,7 @@ func (c *Caller) Under(t *rights.Table, now int64) *service.Standing {
 	if s := c.cached.Load(); s != nil && s.table == t && s.credential == cred && now < s.validUntil && !c.conn.certExpired() && !cred.jwt.Expired() {
 		return &s.Standing
 	}
-	s := &resolution{table: t, credential: cred, validUntil: math.MaxInt64}
+	s := &resolvedIdentity{table: t, credential: cred, validUntil: math.MaxInt64}
 	s.Identity, s.Credential, s.Refusal = c.identify(cred, t, now)
 	if s.Held = cred.internalPermissions; s.Held == nil {
 		s.Held = t.EffectivePermissions(s.Identity)

@@ -15,17 +15,17 @@ const UsageFlushInterval = time.Second
 // usageRecorder records in the replicated state in which hour each access token was last used, and from which address. Each
 // token costs one write an hour, and all tokens together cost at most one command a second.
 type usageRecorder struct {
-	loop      *eventloop.Loop
-	hour      int64 // the last hour in which the tokens of the open streams were noted
-	lastFlush time.Duration
-	writing   bool // a command is in flight
+	loop             *eventloop.Loop
+	lastRecordedHour int64 // the last hour in which the tokens of the open streams were noted
+	lastFlush        time.Duration
+	writing          bool // a command is in flight
 
 	mu      sync.Mutex
 	pending map[string]string // client address by token ID, for uses that may not be recorded yet
 }
 
-// note remembers that a caller has used its access token, if it has one. Any goroutine may call it.
-func (u *usageRecorder) note(c service.Caller, s *service.Standing) {
+// recordUse remembers that a caller has used its access token, if it has one. Any goroutine may call it.
+func (u *usageRecorder) recordUse(c service.Caller, s *service.Standing) {
 	if s.Credential == "" {
 		return
 	}
@@ -47,9 +47,9 @@ func (u *usageRecorder) flush() {
 	}
 	u.lastFlush = u.loop.Now()
 	m := u.loop.Cell.Machine()
-	if hour := machine.HourOf(u.loop.Cell.WallMillis()); hour != u.hour {
-		u.hour = hour
-		u.loop.Service.Callers(func(c service.Caller) { u.note(c, c.Under(m.Rights(), int64(m.Now()))) })
+	if hour := machine.HourOf(u.loop.Cell.WallMillis()); hour != u.lastRecordedHour {
+		u.lastRecordedHour = hour
+		u.loop.Service.Callers(func(c service.Caller) { u.recordUse(c, c.Under(m.Rights(), int64(m.Now()))) })
 	}
 	if u.writing {
 		return
@@ -61,7 +61,7 @@ func (u *usageRecorder) flush() {
 			break
 		}
 		delete(u.pending, id)
-		if m.LastUse(id).Millis != u.hour {
+		if m.LastUse(id).Millis != u.lastRecordedHour {
 			op.Tokens = append(op.Tokens, machine.UsedToken{ID: id, Address: address})
 		}
 	}

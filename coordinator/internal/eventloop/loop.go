@@ -48,9 +48,9 @@ type Loop struct {
 	// Go runs f on a goroutine that the end of the replica waits for.
 	Go func(f func(ctx context.Context))
 
-	inbox    inbox
-	spare    []service.Item // the previous batch, whose memory the inbox reuses
-	nextTurn turnWaiter
+	inbox      inbox
+	spareBatch []service.Item // the previous batch, whose memory the inbox reuses
+	nextTurn   turnWaiter
 }
 
 // inbox is the queue of items for the next turn.
@@ -137,12 +137,12 @@ func (l *Loop) drain() {
 	defer l.Service.Flush()
 	l.inbox.mu.Lock()
 	items := l.inbox.items
-	l.inbox.items = l.spare[:0]
+	l.inbox.items = l.spareBatch[:0]
 	l.inbox.mu.Unlock()
 
 	more := l.Service.Turn(items)
 	clear(items)
-	l.spare = items
+	l.spareBatch = items
 
 	l.inbox.mu.Lock()
 	more = more || len(l.inbox.items) > 0
@@ -164,8 +164,8 @@ func (l *Loop) LogPanic(p any, c *service.Call) {
 	e.Msg("panic while serving a request")
 }
 
-// Guard runs f, and recovers and logs a panic in f.
-func (l *Loop) Guard(f func()) {
+// RunRecovering runs f, and recovers and logs a panic in f.
+func (l *Loop) RunRecovering(f func()) {
 	defer func() {
 		if p := recover(); p != nil {
 			l.LogPanic(p, nil)

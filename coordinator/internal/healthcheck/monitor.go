@@ -38,7 +38,7 @@ type Monitor struct {
 	background func(func(context.Context))
 
 	running    chan struct{} // holds an element during a check
-	last       atomic.Pointer[checkResult]
+	lastResult atomic.Pointer[checkResult]
 	refreshing atomic.Bool
 }
 
@@ -53,8 +53,8 @@ func NewMonitor(check func(context.Context) *health.Report, background func(func
 	return &Monitor{check: check, background: background, running: make(chan struct{}, 1)}
 }
 
-// Fresh returns the result of a check that started after this call, or nil if the check timed out or ctx ended.
-func (m *Monitor) Fresh(ctx context.Context) *health.Report {
+// CheckNow returns the result of a check that started after this call, or nil if the check timed out or ctx ended.
+func (m *Monitor) CheckNow(ctx context.Context) *health.Report {
 	called := time.Now()
 	select {
 	case m.running <- struct{}{}:
@@ -62,13 +62,13 @@ func (m *Monitor) Fresh(ctx context.Context) *health.Report {
 	case <-ctx.Done():
 		return nil
 	}
-	if last := m.last.Load(); last != nil && last.started.After(called) {
+	if last := m.lastResult.Load(); last != nil && last.started.After(called) {
 		return last.report
 	}
 	started := time.Now()
 	report := m.check(ctx)
 	if ctx.Err() == nil {
-		m.last.Store(&checkResult{report, started})
+		m.lastResult.Store(&checkResult{report, started})
 	}
 	return report
 }
@@ -76,11 +76,11 @@ func (m *Monitor) Fresh(ctx context.Context) *health.Report {
 // Recent returns the last result without waiting, and starts the next check if one is due. It returns nil if there is no recent
 // result.
 func (m *Monitor) Recent() *health.Report {
-	last := m.last.Load()
+	last := m.lastResult.Load()
 	if (last == nil || time.Since(last.started) >= refreshInterval) && m.refreshing.CompareAndSwap(false, true) {
 		m.background(func(ctx context.Context) {
 			defer m.refreshing.Store(false)
-			m.Fresh(ctx)
+			m.CheckNow(ctx)
 		})
 	}
 	if last == nil || time.Since(last.started) > maxResultAge {
@@ -92,7 +92,7 @@ func (m *Monitor) Recent() *health.Report {
 // Warnings checks the cluster's health, and returns its problems in front of a cell's other warnings. See
 // [health.Report.Warnings].
 func (m *Monitor) Warnings(ctx context.Context, cell string, details bool, others []*api.Look) []*api.Look {
-	report := m.Fresh(ctx)
+	report := m.CheckNow(ctx)
 	if report == nil {
 		return append(others, &api.Look{What: health.KindCell, Text: "the health check of the cells timed out on this node: retry, or connect to another node"})
 	}

@@ -20,11 +20,11 @@ func TestHealthChecksAreFreshAndShared(t *testing.T) {
 			return checks[len(checks)-1]
 		}, nil)
 		var wg sync.WaitGroup
-		wg.Go(func() { m.Fresh(t.Context()) })
+		wg.Go(func() { m.CheckNow(t.Context()) })
 		time.Sleep(time.Millisecond)
 		for range 10 {
 			wg.Go(func() {
-				if report := m.Fresh(t.Context()); report == checks[0] {
+				if report := m.CheckNow(t.Context()); report == checks[0] {
 					t.Error("a caller got the result of an earlier check")
 				}
 			})

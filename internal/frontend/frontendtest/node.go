@@ -62,7 +62,7 @@ func (n *Node) Keys(prefix string) []*api.KeyValue {
 // Value returns the value of a key.
 func (n *Node) Value(key string) string {
 	n.t.Helper()
-	return string(frontend.First(Ask[*api.RangeResponse](n, &api.RangeRequest{Key: []byte(key)})).GetValue())
+	return string(frontend.FirstRecord(Ask[*api.RangeResponse](n, &api.RangeRequest{Key: []byte(key)})).GetValue())
 }
 
 // Sessions returns the cell's sessions.
