@@ -100,8 +100,8 @@ func TestLosingConnectionGetsNoEvents(t *testing.T) {
 }
 
 func TestFirstClaimOverHTTP(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	stream := connect(t, c.address(0))
+	node := newMemNode(t, nil)
+	stream := node.connect()
 	eventually(t, "the newest level", func() bool {
 		return stream.must(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetLevel() == uint32(machine.Newest)
 	})
@@ -114,22 +114,22 @@ func TestFirstClaimOverHTTP(t *testing.T) {
 		return inner[name]
 	}
 	first := request(`,"keep":true`)
-	_, held := post(t, c, "OpenSession", first)
+	_, held := node.post("OpenSession", first)
 	if field(held, "acquire", "state") != "CLAIM_GRANTED" || field(held, "acquire", "tokens") != nil {
 		t.Fatalf("a free lock: got %v, want a grant that is not cached", held)
 	}
-	if _, r := post(t, c, "OpenSession", request(`,"try":true`)); r["session"] == nil || field(r, "claimError", "holder") != held["session"] {
+	if _, r := node.post("OpenSession", request(`,"try":true`)); r["session"] == nil || field(r, "claimError", "holder") != held["session"] {
 		t.Errorf("a try-lock: got %v, want a session and the holder", r)
 	}
-	_, queued := post(t, c, "OpenSession", request(""))
+	_, queued := node.post("OpenSession", request(""))
 	if field(queued, "acquire", "state") != "CLAIM_QUEUED" {
 		t.Fatalf("a held lock: got %v", queued)
 	}
-	post(t, c, "CloseSession", fmt.Sprintf(`{"session":%q}`, held["session"]))
-	if _, r := post(t, c, "Acquire", fmt.Sprintf(`{"session":%q,"sequence":1,"items":[{"name":"x"}]}`, queued["session"])); r["state"] != "CLAIM_GRANTED" {
+	node.post("CloseSession", fmt.Sprintf(`{"session":%q}`, held["session"]))
+	if _, r := node.post("Acquire", fmt.Sprintf(`{"session":%q,"sequence":1,"items":[{"name":"x"}]}`, queued["session"])); r["state"] != "CLAIM_GRANTED" {
 		t.Errorf("the queued claim: got %v", r)
 	}
-	if _, r := post(t, c, "OpenSession", first); r["code"] != "SESSION_NOT_FOUND" {
+	if _, r := node.post("OpenSession", first); r["code"] != "SESSION_NOT_FOUND" {
 		t.Errorf("a copy after the session's end: got %v", r)
 	}
 }

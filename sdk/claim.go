@@ -340,9 +340,9 @@ type claimTable struct {
 	resignations map[string]*pendingResignation // by election; at most one for each leadership that the cell still counts
 
 	// The following fields hold the cell's list of claims from the last time that the session was attached to a connection.
-	listedRevision uint64                // revision of the list; 0 if there is no list
-	listed         map[uint64]bool       // sequence numbers of the listed claims
-	endReasons     map[uint64]*api.Error // why the most recent unlisted claims ended, by sequence number
+	listedRevision  uint64                // revision of the list; 0 if there is no list
+	listedSequences map[uint64]bool       // sequence numbers of the listed claims
+	endReasons      map[uint64]*api.Error // why the most recent unlisted claims ended, by sequence number
 }
 
 // sorted returns the claims in the order of their sequence numbers.
@@ -390,9 +390,9 @@ func (cs *claimTable) reconcile(r *api.AttachSessionResponse) {
 	for _, candidacy := range r.GetCandidacies() {
 		listed = append(listed, candidacy)
 	}
-	cs.listed = make(map[uint64]bool, len(listed))
+	cs.listedSequences = make(map[uint64]bool, len(listed))
 	for _, claimed := range listed {
-		cs.listed[claimed.GetSequence()] = true
+		cs.listedSequences[claimed.GetSequence()] = true
 	}
 	cs.endReasons = make(map[uint64]*api.Error, len(r.GetEnded()))
 	for _, e := range r.GetEnded() {
@@ -412,7 +412,7 @@ func (cs *claimTable) reconcile(r *api.AttachSessionResponse) {
 
 // endIfUnlisted ends a grant that is missing from the cell's last list of claims, unless the grant is newer than the list.
 func (cs *claimTable) endIfUnlisted(cl *claim) {
-	if cs.listedRevision != 0 && cl.grant.revision <= cs.listedRevision && !cs.listed[cl.seq] {
+	if cs.listedRevision != 0 && cl.grant.revision <= cs.listedRevision && !cs.listedSequences[cl.seq] {
 		cl.grant.endAfterReconnect(cl.op, cs.endReasons[cl.seq])
 	}
 }

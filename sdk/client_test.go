@@ -226,8 +226,8 @@ func TestCancelledLockLeavesNoWaiter(t *testing.T) {
 				}
 				c.mu.Lock()
 				defer c.mu.Unlock()
-				if len(s.claims.bySequence) != 0 || len(c.calls.pending) != 0 || s.sequences.acked != s.sequences.last {
-					t.Errorf("%d claims, %d calls, acknowledged %d of %d: something stays behind", len(s.claims.bySequence), len(c.calls.pending), s.sequences.acked, s.sequences.last)
+				if len(s.claims.bySequence) != 0 || len(c.calls.pending) != 0 || s.sequences.acked != s.sequences.lastAssigned {
+					t.Errorf("%d claims, %d calls, acknowledged %d of %d: something stays behind", len(s.claims.bySequence), len(c.calls.pending), s.sequences.acked, s.sequences.lastAssigned)
 				}
 			})
 		})

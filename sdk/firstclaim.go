@@ -34,7 +34,7 @@ func withFirstLock(op, name string, opts []LockOption) SessionOption {
 		if session.firstClaim = nil; err != nil || o.keepFor > 0 { // The later call reports invalid options.
 			return
 		}
-		req.Under = (*heldLockChain)(nil).underTokens(nil, o.under)
+		req.Under = (*heldLockChain)(nil).underTokens(nil, o.heldTokens)
 		first := &firstClaim{op: op, names: o.allNames(name), req: &api.Request{Op: &api.Request_Acquire{Acquire: req}}}
 		switch {
 		case op != "":

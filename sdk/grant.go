@@ -36,7 +36,7 @@ type grant struct {
 	contention       *contentionState // nil until the holder calls Contended
 	ownBlock         *tokenBlock      // hands out this grant's tokens if the lock is cached; otherwise nil
 	expiresAt        time.Duration    // end of AtMost on the client's clock, or never; unused if outer is set
-	turnstile        *turnstile       // serializes the callers that re-enter this grant; nil until the first one does
+	reentryGate      *reentryGate     // serializes the callers that re-enter this grant; nil until the first one does
 	functionDone     bool             // the Do or Lead function that ran under this grant has returned
 	innerFunctions   int              // number of running Do functions that have re-entered this grant
 	pendingTransfers int              // number of Transfer calls in flight

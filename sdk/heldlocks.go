@@ -110,7 +110,7 @@ const maxUnderTokens = 64
 // The tokens must come from the same cell, and from locks without [KeepFor]. Tokens of locks that are no longer
 // held are ignored. Only the last 64 tokens are used.
 func Under(tokens ...Token) LockOption {
-	return lockOption(func(o *lockOptions) { o.under = append(o.under, tokens...) })
+	return lockOption(func(o *lockOptions) { o.heldTokens = append(o.heldTokens, tokens...) })
 }
 
 // underTokens returns the tokens that identify the caller's held locks to the cell. The locks of client c come first, innermost

@@ -63,7 +63,7 @@ func (c *sessionTable) prepareAcquire(ctx context.Context, op, name string, o *l
 // claimLock gets a lock from the cell, or from the session's cache. Locks mu.
 func (s *Session) claimLock(ctx context.Context, op string, req *api.AcquireRequest, o *lockOptions) (_ *Lock, err error) {
 	outer := heldLocksFrom(ctx)
-	req.Labels, req.Under = s.claimLabels(req.Labels), outer.underTokens(s.table, o.under)
+	req.Labels, req.Under = s.claimLabels(req.Labels), outer.underTokens(s.table, o.heldTokens)
 	var g *grant
 	if o.keepFor > 0 {
 		g, err = s.acquireCached(ctx, &cacheRequest{op: op, req: req, keepFor: o.keepFor}, outer)
@@ -164,7 +164,7 @@ type lockOptions struct {
 	delay      time.Duration
 	labels     map[string]string
 	reentrant  bool
-	under      []Token
+	heldTokens []Token
 	keepFor    time.Duration
 	background bool
 }

@@ -46,11 +46,11 @@ type lockCache struct {
 
 // cacheEntry is the local state of one cached lock. It decides which of the session's callers gets the lock next.
 type cacheEntry struct {
-	cache    *lockCache
-	name     string
-	block    *tokenBlock // the block that can grant further tenures, or nil
-	claiming bool        // one caller is requesting the lock from the cell
-	waiters  list.List   // of *cacheRequest, in arrival order
+	cache     *lockCache
+	name      string
+	block     *tokenBlock // the block that can grant further tenures, or nil
+	acquiring bool        // one caller is requesting the lock from the cell
+	waiters   list.List   // of *cacheRequest, in arrival order
 }
 
 // cacheRequest is one call of Lock or TryLock with KeepFor.
@@ -90,7 +90,7 @@ func (s *Session) acquireCached(ctx context.Context, u *cacheRequest, outer *hel
 	}
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
-	t.claiming = false
+	t.acquiring = false
 	defer t.serveWaiters()
 	switch {
 	case err != nil:
@@ -139,7 +139,7 @@ func (k *lockCache) serveOrEnqueue(name string, u *cacheRequest) (*cacheEntry, e
 // tryServe grants a call a local tenure, or lets the call request the lock from the cell. It returns false if the call has to
 // wait. The session's state must be up to date.
 func (t *cacheEntry) tryServe(u *cacheRequest) bool {
-	if t.claiming {
+	if t.acquiring {
 		return false
 	}
 	if b := t.block; b != nil {
@@ -153,7 +153,7 @@ func (t *cacheEntry) tryServe(u *cacheRequest) bool {
 			return true
 		}
 	}
-	t.claiming, u.claimsForCache = true, true
+	t.acquiring, u.claimsForCache = true, true
 	return true
 }
 
@@ -162,7 +162,7 @@ func (t *cacheEntry) serveWaiters() {
 	for t.waiters.Len() > 0 && t.cache.session.check() == nil && t.tryServe(t.firstWaiter()) {
 		t.wakeFirstWaiter()
 	}
-	if t.block == nil && !t.claiming && t.waiters.Len() == 0 && t.cache.byName[t.name] == t {
+	if t.block == nil && !t.acquiring && t.waiters.Len() == 0 && t.cache.byName[t.name] == t {
 		delete(t.cache.byName, t.name)
 	}
 }

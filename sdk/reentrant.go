@@ -21,9 +21,9 @@ import (
 // before taking other locks.
 func Reentrant() LockOption { return lockOption(func(o *lockOptions) { o.reentrant = true }) }
 
-// turnstile is a mutex for the callers that re-enter one grant with Reentrant. The caller that holds it "has the turn". Guarded
+// reentryGate is a mutex for the callers that re-enter one grant with Reentrant. The caller that holds it "has the turn". Guarded
 // by core.mu.
-type turnstile struct {
+type reentryGate struct {
 	taken     chan struct{} // holds one element while a caller has the turn
 	inner     *grant        // the re-entered grant of that caller; nil if there is none yet
 	goroutine string        // ID of the goroutine that created inner
@@ -81,28 +81,28 @@ func (g *grant) takeTurn(ctx context.Context, req *api.AcquireRequest) error {
 			return err
 		}
 		owner := g.outer
-		for owner.turnstile != nil && owner.turnstile.inner != nil && owner.turnstile.goroutine == goroutine {
-			owner = owner.turnstile.inner
+		for owner.reentryGate != nil && owner.reentryGate.inner != nil && owner.reentryGate.goroutine == goroutine {
+			owner = owner.reentryGate.inner
 		}
-		if owner.turnstile == nil {
-			owner.turnstile = &turnstile{taken: make(chan struct{}, 1)}
+		if owner.reentryGate == nil {
+			owner.reentryGate = &reentryGate{taken: make(chan struct{}, 1)}
 		}
 		c.mu.Unlock()
-		err := g.awaitTurn(ctx, owner.turnstile, req, timeout)
+		err := g.awaitTurn(ctx, owner.reentryGate, req, timeout)
 		c.mu.Lock()
 		if err != nil {
 			return err
 		}
-		if owner.turnOwner == nil || owner.turnOwner.turnstile.inner == owner {
-			g.turnOwner, owner.turnstile.inner, owner.turnstile.goroutine = owner, g, goroutine
+		if owner.turnOwner == nil || owner.turnOwner.reentryGate.inner == owner {
+			g.turnOwner, owner.reentryGate.inner, owner.reentryGate.goroutine = owner, g, goroutine
 			return nil
 		}
-		<-owner.turnstile.taken // The owner has ended meanwhile and given up its own turn, so start over.
+		<-owner.reentryGate.taken // The owner has ended meanwhile and given up its own turn, so start over.
 	}
 }
 
 // awaitTurn waits until a turnstile is free, and takes it. Locks mu.
-func (g *grant) awaitTurn(ctx context.Context, turn *turnstile, req *api.AcquireRequest, timeout <-chan time.Time) error {
+func (g *grant) awaitTurn(ctx context.Context, turn *reentryGate, req *api.AcquireRequest, timeout <-chan time.Time) error {
 	select {
 	case turn.taken <- struct{}{}:
 		return nil
@@ -129,13 +129,13 @@ func (g *grant) awaitTurn(ctx context.Context, turn *turnstile, req *api.Acquire
 // passTurn frees the turnstile that an ended grant holds, so that the next caller can enter. It does so only once all grants
 // nested in g have ended too.
 func (g *grant) passTurn() {
-	if g.turnstile != nil && g.turnstile.inner != nil {
-		_ = g.turnstile.inner.check() // If the inner grant ends with g, its end calls passTurn again.
+	if g.reentryGate != nil && g.reentryGate.inner != nil {
+		_ = g.reentryGate.inner.check() // If the inner grant ends with g, its end calls passTurn again.
 		return
 	}
-	if owner := g.turnOwner; owner != nil && owner.turnstile.inner == g {
-		owner.turnstile.inner = nil
-		if <-owner.turnstile.taken; owner.err != nil {
+	if owner := g.turnOwner; owner != nil && owner.reentryGate.inner == g {
+		owner.reentryGate.inner = nil
+		if <-owner.reentryGate.taken; owner.err != nil {
 			owner.passTurn()
 		}
 	}

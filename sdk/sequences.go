@@ -13,9 +13,9 @@ import (
 // command waits for its number while that many numbers are unacknowledged. Cleanups do not wait, because other clients depend on
 // them and the cell always accepts them. Guarded by core.mu.
 type sequenceTracker struct {
-	last     uint64
-	acked    uint64 // all sequence numbers up to this one are resolved
-	resolved []bool // one flag for each sequence number from acked+1 to last
+	lastAssigned uint64
+	acked        uint64 // all sequence numbers up to this one are resolved
+	resolved     []bool // one flag for each sequence number from acked+1 to last
 
 	backlog list.List        // of *call: the commands that wait for a number, oldest first
 	stalled map[uint64]*call // by sequence number: commands that wait until all earlier ones are resolved; see retryIfResponseCacheFull
@@ -23,14 +23,14 @@ type sequenceTracker struct {
 
 // next allocates a new, unresolved sequence number.
 func (q *sequenceTracker) next() uint64 {
-	q.last++
+	q.lastAssigned++
 	q.resolved = append(q.resolved, false)
-	return q.last
+	return q.lastAssigned
 }
 
 // resolve records that the client no longer needs the cell to cache the response for seq.
 func (q *sequenceTracker) resolve(seq uint64) {
-	if seq <= q.acked || seq > q.last {
+	if seq <= q.acked || seq > q.lastAssigned {
 		return
 	}
 	q.resolved[seq-q.acked-1] = true
@@ -42,13 +42,13 @@ func (q *sequenceTracker) resolve(seq uint64) {
 	q.resolved = q.resolved[n:]
 }
 
-// full reports whether a further command has to wait for its number.
-func (q *sequenceTracker) full() bool { return q.last-q.acked >= bounds.Replies }
+// windowFull reports whether a further command has to wait for its number.
+func (q *sequenceTracker) windowFull() bool { return q.lastAssigned-q.acked >= bounds.Replies }
 
 // assignOrBacklog gives a new command its sequence number and builds its request. If too many numbers are unacknowledged, it
 // adds the command to the backlog with an empty request instead.
 func (q *sequenceTracker) assignOrBacklog(ca *call) {
-	if ca.isCleanup && !ca.throttled || !q.full() {
+	if ca.isCleanup && !ca.throttled || !q.windowFull() {
 		ca.seq = q.next()
 		ca.req, ca.acked = ca.build(ca.seq, q.acked), q.acked
 		return
@@ -78,7 +78,7 @@ func (s *Session) resolveSequence(seq uint64) {
 	if ca := q.stalled[q.acked+1]; ca != nil {
 		s.sendWithSequence(ca, ca.seq)
 	}
-	for !q.full() && q.backlog.Len() > 0 {
+	for !q.windowFull() && q.backlog.Len() > 0 {
 		s.sendWithSequence(q.backlog.Front().Value.(*call), q.next())
 	}
 }

@@ -103,8 +103,8 @@ func TestBurstOfCancellations(t *testing.T) {
 			time.Sleep(time.Second)
 			synctest.Wait()
 			q := &c.shared.session.sequences
-			if _, waiters := f.queue("busy"); waiters != 0 || q.acked != q.last || q.backlog.Len() != 0 {
-				t.Errorf("%d waiters; %d of %d commands are acknowledged", waiters, q.acked, q.last)
+			if _, waiters := f.queue("busy"); waiters != 0 || q.acked != q.lastAssigned || q.backlog.Len() != 0 {
+				t.Errorf("%d waiters; %d of %d commands are acknowledged", waiters, q.acked, q.lastAssigned)
 			}
 		})
 	}

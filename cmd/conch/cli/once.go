@@ -93,7 +93,7 @@ func (r *onceOptions) run(ctx context.Context, a *App, args []string) error {
 }
 
 func onceRun() *cobra.Command {
-	r := &onceOptions{Job: run.Job{Extra: true}, periodStart: "00:00"}
+	r := &onceOptions{Job: run.Job{Manual: true}, periodStart: "00:00"}
 	c := &cobra.Command{
 		Use: "run NAME [flags] -- CMD ARG…", Short: "Run a job now, even if it already ran in this period",
 		Long: `Use this command to repeat a failed run or make up for a missed run. If the job has not run in this
@@ -140,11 +140,11 @@ func resolveOnceJobName(root *cobra.Command, args []string) (*cobra.Command, err
 // check validates the arguments and flags without contacting the cluster.
 func (r *onceOptions) check() error {
 	switch {
-	case len(r.Cmd) == 0 && r.Extra:
+	case len(r.Cmd) == 0 && r.Manual:
 		return usageErrorf("missing command: put it after --, as in conch once run NAME -- CMD")
 	case len(r.Cmd) == 0:
 		return usageErrorf("missing command: put it after --, as in conch once NAME --every 24h -- CMD")
-	case r.Extra:
+	case r.Manual:
 		r.Schedule.Every = once.MaxEvery // a placeholder until the job's record provides the period
 	case r.Schedule.Every == 0:
 		return usageErrorf("--every is required: the length of the period, such as 24h for a nightly job")

@@ -18,7 +18,7 @@ type Job struct {
 	Name            string // also the name of the job's lock
 	Schedule        once.Schedule
 	Retry           bool // retry until the command succeeds or the period ends
-	Extra           bool // run now, even if the job already ran in this period
+	Manual          bool // run now, even if the job already ran in this period
 	SkippedExitCode int  // exit code if the job already ran in this period, or is paused
 }
 
@@ -46,7 +46,7 @@ type onceRun struct {
 // run runs the command if it is due in the current period.
 func (j *onceRun) run() error {
 	caller := once.Caller{
-		Cell: j, Schedule: j.job.Schedule, Retry: j.job.Retry, Extra: j.job.Extra, Host: j.request.Labels["host"], User: j.request.Labels["user"], Now: j.program.Results.Now,
+		Cell: j, Schedule: j.job.Schedule, Retry: j.job.Retry, Extra: j.job.Manual, Host: j.request.Labels["host"], User: j.request.Labels["user"], Now: j.program.Results.Now,
 	}
 	err := caller.Call()
 	var skew *once.ClockSkewError
@@ -84,7 +84,7 @@ func (j *onceRun) TryLock() (once.Lock, uint64, error) {
 // Lock implements once.Cell. It waits for at most one period, because the next period's call then joins the queue. An extra run
 // waits without a timeout.
 func (j *onceRun) Lock() (once.Lock, error) {
-	j.request.Try, j.request.HasWait, j.request.Wait = false, !j.job.Extra, j.job.Schedule.Every
+	j.request.Try, j.request.HasWait, j.request.Wait = false, !j.job.Manual, j.job.Schedule.Every
 	return j.acquireJob()
 }
 

@@ -51,19 +51,19 @@ const lockDelayMargin = 500 * time.Millisecond
 // LockDelayFlag is the value of the --lock-delay flag. The zero value selects the default delay.
 type LockDelayFlag struct {
 	time.Duration
-	Chosen bool
+	Explicit bool
 }
 
 // Set parses the flag's value.
 func (d *LockDelayFlag) Set(text string) (err error) {
 	d.Duration, err = time.ParseDuration(text)
-	d.Chosen = err == nil
+	d.Explicit = err == nil
 	return err
 }
 
 // String returns the flag's value, or "" if the flag was not given.
 func (d *LockDelayFlag) String() string {
-	if !d.Chosen {
+	if !d.Explicit {
 		return ""
 	}
 	return d.Duration.String()
@@ -76,7 +76,7 @@ func (d *LockDelayFlag) Type() string { return "duration" }
 // --kill-after to exit.
 func (t *Request) effectiveLockDelay() time.Duration {
 	switch {
-	case t.LockDelay.Chosen:
+	case t.LockDelay.Explicit:
 		return t.LockDelay.Duration
 	case len(t.Cmd) == 0:
 		return 0

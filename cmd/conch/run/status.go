@@ -125,12 +125,12 @@ func reasonOfLoss(why error) string {
 
 // interruptedError means that a signal ended the wait for a lock or leadership.
 type interruptedError struct {
-	sig  syscall.Signal
-	what string
+	sig      syscall.Signal
+	activity string
 }
 
 func (e *interruptedError) Error() string {
-	return fmt.Sprintf("%s: stopped waiting: %v", e.what, e.sig)
+	return fmt.Sprintf("%s: stopped waiting: %v", e.activity, e.sig)
 }
 
 // isInterrupt reports whether err means that a signal ended the wait.

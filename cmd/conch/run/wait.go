@@ -99,15 +99,15 @@ const (
 )
 
 // retryBackoff computes exponential delays between attempts. The zero value is ready to use.
-type retryBackoff struct{ last time.Duration }
+type retryBackoff struct{ lastDelay time.Duration }
 
 // next returns the delay before the next attempt, given how long the previous attempt lasted.
 func (p *retryBackoff) next(lasted time.Duration) time.Duration {
-	p.last = min(2*p.last, maxRetryBackoff)
-	if p.last == 0 || lasted > backoffResetAfter {
-		p.last = minRetryBackoff
+	p.lastDelay = min(2*p.lastDelay, maxRetryBackoff)
+	if p.lastDelay == 0 || lasted > backoffResetAfter {
+		p.lastDelay = minRetryBackoff
 	}
-	return p.last
+	return p.lastDelay
 }
 
 // blocker describes what a queued request is waiting for.
