@@ -21,13 +21,13 @@ type StopCheck struct {
 	// Blocking lists the cells of three or more voters that would lose quorum. Reasons has a sentence for each. The node
 	// can be stopped if Blocking is empty.
 	Blocking, Reasons []string
-	// Small lists the node's cells that have fewer than three voters. They are unavailable while the node is down.
-	Small []string
+	// SmallCells lists the node's cells that have fewer than three voters. They are unavailable while the node is down.
+	SmallCells []string
 	// NoQuorum lists the cells that have already lost quorum.
 	NoQuorum []string
-	// Unsettled is true if a blocking cell is electing a leader or changing its voters, so that the result may differ in
+	// InTransition is true if a blocking cell is electing a leader or changing its voters, so that the result may differ in
 	// a moment.
-	Unsettled bool
+	InTransition bool
 	// Reachable is true if the responding node could reach the node.
 	Reachable bool
 }

@@ -66,7 +66,7 @@ func (a *App) checkStop(ctx context.Context, node string) (check sdk.StopCheck, 
 		}
 		endpoint = s.Nodes[i].Endpoint
 		check, err = c.CheckStop(ctx, node)
-		for err == nil && check.Unsettled && time.Since(began) < electionSettleTimeout && sleepContext(ctx, statusPollInterval) {
+		for err == nil && check.InTransition && time.Since(began) < electionSettleTimeout && sleepContext(ctx, statusPollInterval) {
 			if next, err := c.CheckStop(ctx, node); err == nil {
 				check = next
 			}

@@ -11,7 +11,7 @@ func (p *Printer) StopCheck(node string, s sdk.StopCheck) error {
 	if p.JSON {
 		list := func(names []string) []string { return append([]string{}, names...) }
 		return p.WriteJSON(map[string]any{
-			"name": node, "ok": len(s.Blocking) == 0, "blocking": list(s.Blocking), "reasons": list(s.Reasons), "small": list(s.Small), "no_quorum": list(s.NoQuorum),
+			"name": node, "ok": len(s.Blocking) == 0, "blocking": list(s.Blocking), "reasons": list(s.Reasons), "small": list(s.SmallCells), "no_quorum": list(s.NoQuorum),
 		})
 	}
 	t := p.newTextReport()
@@ -24,8 +24,8 @@ func (p *Printer) StopCheck(node string, s sdk.StopCheck) error {
 	for _, reason := range s.Reasons {
 		t.addLine("  %s", SingleLine(reason))
 	}
-	if len(s.Small) > 0 {
-		t.addLine("cells with fewer than three voters, which are unavailable while %s is down: %s", Escape(node), Escape(strings.Join(s.Small, ", ")))
+	if len(s.SmallCells) > 0 {
+		t.addLine("cells with fewer than three voters, which are unavailable while %s is down: %s", Escape(node), Escape(strings.Join(s.SmallCells, ", ")))
 	}
 	if len(s.NoQuorum) > 0 {
 		t.addLine("cells that have already lost quorum: %s", Escape(strings.Join(s.NoQuorum, ", ")))
