@@ -45,7 +45,7 @@ func (w *writer) spoil(x any) {
 // leaves lists all that can be set in a value.
 func leaves(v reflect.Value, l []reflect.Value) []reflect.Value {
 	switch v.Kind() {
-	case reflect.Func:
+	case reflect.Func, reflect.Invalid: // Invalid is the content of a nil interface
 		return l
 	case reflect.Struct:
 		for i := range v.NumField() {
