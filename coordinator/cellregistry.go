@@ -122,7 +122,7 @@ func (cs *cellRegistry) find(ctx context.Context, name string) (*cellServer, *ap
 		case confirmed:
 			return nil, fleet.NotFound(name)
 		case cs.defaultCell.loop.CatchUp(waitCtx) != nil: // the cell may have been created a moment ago
-			return nil, refusal.Unavailable("cell %q is unknown to this node, and %s has no leader to confirm that it does not exist: try another node", name, DefaultCell)
+			return nil, refusal.Unavailable("cell %q is unknown to this node, and the cluster's list of cells cannot be checked because cell %s has no leader: try another node", name, DefaultCell)
 		default:
 			confirmed = true
 		}

@@ -63,7 +63,7 @@ func (s *Server) awaitReplicas(ctx context.Context) {
 func (s *Server) logFrontendProblems(report *health.Report) {
 	for _, frontend := range health.FrontendNames() {
 		if cell := health.FrontendCell(s.cfg.Doors, frontend); cell != "" && report.Cell(cell) == nil {
-			s.log.Warn().Str("frontend", frontend).Str("cell", cell).Msg("the cell of a compatible API does not exist; its clients fail until the cell is created")
+			s.log.Warn().Str("frontend", frontend).Str("cell", cell).Msg("a compatible API is configured for a cell that does not exist; clients of the API fail until the cell is created")
 		}
 	}
 }

@@ -51,9 +51,9 @@ func (a responseTimes) checkQuorumAfterChange(before, after []NodeID, self NodeI
 	switch {
 	case len(after) == 0: // checkConfChange rejects a change that leaves no voter
 	case is.failureTolerance() < 0:
-		return fmt.Errorf("%w (after the change, %v; now %v)", ErrQuorum, is, was)
+		return fmt.Errorf("%w (after the change, %v; before the change, %v)", ErrQuorum, is, was)
 	case is.failureTolerance() == 0 && was.failureTolerance() > 0 && !force:
-		return fmt.Errorf("%w (after the change, %v; now %v)", ErrNoFailureTolerance, is, was)
+		return fmt.Errorf("%w (after the change, %v; before the change, %v)", ErrNoFailureTolerance, is, was)
 	}
 	return nil
 }

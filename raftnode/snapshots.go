@@ -312,7 +312,7 @@ func (s *snapshotStore) scanFiles(base uint64) error {
 
 // loadNewest restores the newest intact snapshot from which the log continues.
 func (s *snapshotStore) loadNewest(entries []wal.Entry, base uint64) (snapshotFile, error) {
-	failures := []error{errors.New("no snapshot covers the entries that were truncated from the log")}
+	failures := []error{errors.New("the oldest Raft log entries were compacted, and no usable snapshot contains them")}
 	for i, f := range s.files {
 		if f.index < base && (len(entries) == 0 || entries[0].Index > f.index+1) {
 			break // entries are missing between this snapshot and the log

@@ -60,7 +60,7 @@ var (
 	ErrInvalid = errors.New("invalid argument")
 	// ErrUnknownOutcome means that the request may or may not have taken effect. The client did not retry it, because
 	// it could have taken effect twice.
-	ErrUnknownOutcome = errors.New("outcome unknown: it may or may not have happened")
+	ErrUnknownOutcome = errors.New("outcome unknown: the request may or may not have taken effect")
 	// ErrNoLeader means that the cluster had no Raft leader for as long as the call waited.
 	ErrNoLeader = errors.New("the cluster has no leader")
 	// ErrOverloaded means that the cluster was too busy for as long as the call waited.
@@ -84,7 +84,7 @@ var (
 	ErrHeld = errors.New("the lock is held")
 	// ErrDeadlock means that the request would wait for a lock that its own caller holds, directly or through other
 	// callers ([Error.Circle]). The request had no effect. Release the held lock first, or pass [Reentrant].
-	ErrDeadlock = errors.New("deadlock: the request would wait for its own caller")
+	ErrDeadlock = errors.New("deadlock: the request would wait, directly or through other clients, for a lock that the caller holds")
 	// ErrWaitTimedOut means that the [WithWait] timeout expired.
 	ErrWaitTimedOut = errors.New("the wait timed out")
 	// ErrReleased means that the lock was released with [Lock.Unlock].
@@ -139,7 +139,7 @@ var (
 	// ErrLagging means that the consumer of a watch fell behind; see [Client.Watch].
 	ErrLagging = errors.New("the watch fell behind")
 	// ErrNotEnabled means that the request is unavailable until all nodes are upgraded. The request had no effect.
-	ErrNotEnabled = errors.New("not enabled until all nodes run a newer version")
+	ErrNotEnabled = errors.New("the feature is not enabled until all nodes run a newer version")
 	// ErrUnauthenticated means that the credential is wrong, expired or revoked.
 	ErrUnauthenticated = errors.New("the credential is not valid")
 	// ErrPermissionDenied means that the client's identity lacks a permission. The request had no effect.

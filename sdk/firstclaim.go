@@ -135,7 +135,7 @@ func (s *Session) startFirstClaim(first *firstClaim, open *call, r *api.OpenSess
 }
 
 // errFirstClaimReplaced ends a first claim that no call will wait for.
-var errFirstClaimReplaced = errors.New("a request with other options has replaced the session's first request")
+var errFirstClaimReplaced = errors.New("the request that was sent when the session opened was replaced by a request with other options")
 
 // takeFirstClaim returns the session's first claim if that is the same request as cl, and otherwise nil. It cancels a different
 // first claim for one of the same names, which cl would wait for. Locks mu.

@@ -10,7 +10,7 @@ import (
 // maxUncountedBytes is the size of the largest message that does not count against the memory limit for incomplete messages.
 const maxUncountedBytes = 64 << 10
 
-var errInboundMemory = errors.New("connection closed: incomplete messages use too much memory")
+var errInboundMemory = errors.New("connection closed: partly received client messages use too much of this node's memory")
 
 // inboundBudget limits the memory used by messages that clients are still sending. A connection keeps buffers of up to about
 // four times its largest message, so the connection is charged for that message until the buffers are released.

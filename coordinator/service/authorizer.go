@@ -137,7 +137,7 @@ func (g *authorizer) reauthorizeIfOutdated(c *Call) *denial {
 		}
 	}
 	if c.authz == nil {
-		return &denial{reason: refusal.Unavailable("authentication was just enabled, and the request had no effect: reconnect")}
+		return &denial{reason: refusal.Unavailable("the request was not applied, because authentication was just enabled: reconnect")}
 	}
 	d := g.authorize(c, t, int64(g.machine().Now()))
 	if d == nil {
@@ -226,7 +226,7 @@ func (g *authorizer) checkSessions(c *Call) (unknown bool, d *denial) {
 		case verdict == machine.Foreign:
 			e = sessionNotFound(n.ID)
 		case verdict == machine.Unowned && who.Mode.Enforced():
-			e = refusal.New(api.Code_PERMISSION_DENIED, "session %d was opened while authentication was disabled, and cannot acquire anything new: open a new session", n.ID)
+			e = refusal.New(api.Code_PERMISSION_DENIED, "session %d was opened while authentication was disabled, and cannot acquire new locks or other resources: open a new session", n.ID)
 		}
 		if e != nil {
 			return s == nil, &denial{identity: who.Identity, reason: e}

@@ -37,7 +37,7 @@ func (n *contentionNotifier) watchContention(c *Call, q *api.WatchContentionRequ
 	waiters, first, held := n.queueBehind(id)
 	switch {
 	case n.sessionStreams.streams[id.Session] != c.Stream:
-		n.reject(c, refusal.Invalid("session %d is not attached to this connection: attach it first", id.Session))
+		n.reject(c, refusal.Invalid("session %d is not attached to this connection: send AttachSession first", id.Session))
 		return
 	case !held:
 		n.reject(c, refusal.New(api.Code_NOT_HOLDER, "request %d of session %d does not currently hold a lock or lead an election", id.Sequence, id.Session))

@@ -141,7 +141,7 @@ func (s *Service) Output(out machine.Output) {
 // must reconnect and reattach their sessions.
 func (s *Service) Restored() {
 	s.runRecovering(s.streams.syncRights)
-	s.EndStreams(refusal.Unavailable("the node has loaded a snapshot from another node: reconnect"))
+	s.EndStreams(refusal.Unavailable("the node has replaced its state with a Raft snapshot from another node: reconnect"))
 	s.sessionStreams.waits.rejectAfterSnapshot()
 }
 

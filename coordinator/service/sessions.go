@@ -13,7 +13,7 @@ import (
 func decodeOpenSession(q *api.OpenSessionRequest) (*machine.OpenSession, *api.Error) {
 	op := &machine.OpenSession{TTL: q.GetTtlMs(), Lease: q.GetLease(), Wanted: sessions.ID(q.GetId())}
 	if op.Wanted != 0 && !op.Lease {
-		return nil, refusal.Invalid("id: got %d: a client may choose the ID only of an etcd lease; leave it 0 for a session", op.Wanted)
+		return nil, refusal.Invalid("id: got %d: must be 0 for a session; only an etcd lease can have an ID chosen by the client", op.Wanted)
 	}
 	if len(q.GetNonce()) != len(op.Nonce) {
 		return nil, refusal.Invalid("nonce: got %d bytes: must be %d random bytes", len(q.GetNonce()), len(op.Nonce))

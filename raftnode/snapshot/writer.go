@@ -42,7 +42,7 @@ func Receive(fs disk.FS, dir string, m Meta) (*Writer, error) {
 func Adopt(fs disk.FS, path string) (string, error) {
 	base, ok := strings.CutSuffix(path, receivedSuffix)
 	if !ok {
-		return "", fmt.Errorf("snapshot: %s is not a received snapshot; nothing was changed", path)
+		return "", fmt.Errorf("snapshot: %s is not named like a snapshot received from a peer; nothing was changed", path)
 	}
 	err := fs.Rename(path, base+snapshotSuffix)
 	if err == nil {

@@ -105,7 +105,7 @@ func (c *Caller) runUntilDone() error {
 }
 
 // errNoRetry means that a failed run cannot be retried, because its period has ended, or the job was paused or removed.
-var errNoRetry = errors.New("the job's failed run cannot be retried")
+var errNoRetry = errors.New("the job's failed run cannot be retried: its period has ended, or the job was paused or removed")
 
 // runAndUnlock runs the command once if it is due, and releases the lock. If isRetry is set, it runs the command only for the
 // period of the failed run.

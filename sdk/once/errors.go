@@ -11,7 +11,7 @@ var ErrLost = errors.New("the lock was lost")
 
 // ErrChanged means that the record was not written, because an operator has paused, resumed or removed the job since the record
 // was read.
-var ErrChanged = errors.New("the job's record was changed concurrently")
+var ErrChanged = errors.New("the job's record was changed concurrently: an operator paused, resumed or removed the job")
 
 // ErrNone means that an extra run was requested for a job that has never run, so its periods are unknown.
 var ErrNone = errors.New("the job has not run yet")

@@ -152,7 +152,7 @@ func RequireAllCells(get Getter, name string) Getter {
 			}
 		}
 		if err == nil && len(problems) > 0 {
-			return Backup{}, fmt.Errorf("%s was not replaced, because the new backup lacks %s: save to a new file or a directory to keep the other cells", name, strings.Join(problems, ", "))
+			return Backup{}, fmt.Errorf("%s was not replaced, because the new backup lacks %s: to back up the remaining cells, save to a new file or a directory", name, strings.Join(problems, ", "))
 		}
 		return b, err
 	}

@@ -71,7 +71,7 @@ func (s *Series) Prune(b Backup) error {
 		}
 	}
 	if len(unreadable) > 0 {
-		err = fmt.Errorf("--keep cannot read an old backup to check which cluster it belongs to: %w", summarizeErrors(unreadable))
+		err = fmt.Errorf("--keep cannot read an old backup, and keeps it because it may belong to another cluster: %w", summarizeErrors(unreadable))
 	}
 	return errors.Join(err, summarizeErrors(unremovable))
 }

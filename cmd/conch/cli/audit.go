@@ -21,9 +21,9 @@ func auditCommand() *cobra.Command {
 by force, deleted key ranges, backups, restores, and changes to members, settings and permissions.
 Each line shows the time, the identity, its address and the reason.
 
-The cluster keeps up to 100,000 events or 32 MiB. When the log is full, old events of the team with
-the most events are dropped. A team is the first segment of an identity, such as team-a in
-team-a/cron. To keep events longer, write them to a file with --follow, and resume with
+The cluster keeps up to 100,000 events or 32 MiB. When the audit log is full, the cluster groups the
+events by the first segment of their identity (team-a in team-a/cron), and drops old events from the
+largest group. To keep events longer, write them to a file with --follow, and resume with
 --from-revision. --follow neither skips nor repeats events, even after a reconnect.`,
 		Example: "  conch audit\n  conch audit --name db/primary --since 24h\n  conch audit --identity team-a/\n  conch audit --follow -o json >> audit.jsonl",
 		Args:    exactArgs(),

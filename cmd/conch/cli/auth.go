@@ -292,8 +292,8 @@ func authResetCommand() *cobra.Command {
 		Use: "reset", Short: "Recover admin access by creating a new access token offline",
 		Long: `Use this command when no administrator can log in. Stop a node, run this command on its data
 directory, and start the node again. After the node starts, the new access token has full permissions
-as the identity "admin", and all earlier tokens of "admin" are revoked. Later restarts do not repeat
-the reset.
+as the identity "admin", and all earlier tokens of "admin" are revoked. The reset is applied only
+once, not at every later start of the node.
 
 Only the selected cell (--cell) is reset, and the node must host that cell. An administrator of the
 default cell can instead run conch cells admin, which needs no restart.

@@ -232,12 +232,12 @@ identity, so that one job cannot use another job's session.`,
 	endSessions := false
 	revoke := &cobra.Command{
 		Use: "revoke ID", Short: "Revoke an access token",
-		Long: `Clients that use the token lose access immediately. The sessions of those clients expire after their
-TTL, so each lock holder stops before the next holder starts.
+		Long: `Clients that use the token lose access immediately. Sessions that use the revoked token expire only
+after their TTL, so each lock holder stops before the next holder starts.
 
 Use --end-sessions if the token was stolen: it ends all sessions of the identity immediately. With
---end-sessions, a lock's next holder may start while the previous holder is still working. Only
-resources that check the fencing token are protected from this overlap.`,
+--end-sessions, a lock's next holder may start while the previous holder is still working, and only
+resources that check the fencing token are protected.`,
 		Example: "  conch auth credential revoke k5vx7qjc3dzzq2pa",
 		Args:    exactArgs("ID"),
 		RunE:    runWithAuthEditor(func(e *authEditor, args []string) error { return e.revokeToken(args[0], endSessions) }),

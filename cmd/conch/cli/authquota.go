@@ -21,7 +21,7 @@ identities with that prefix, and / sets one for all clients. A request is reject
 any quota that applies to it.
 
 With --each, the limits apply separately to each identity with the prefix, unless the identity has its
-own quota. A shared quota for the same prefix still applies as well.
+own quota. If a prefix has both a shared quota and an --each quota, both apply.
 
 Lowering a limit does not remove existing sessions, locks or keys. Keep-alives and requests that free
 resources are never rejected. Clients without credentials count as the identity anonymous. While

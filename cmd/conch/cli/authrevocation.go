@@ -17,9 +17,8 @@ func revocationCommand() *cobra.Command {
 tokens, logins and JWTs from trusted issuers. Tokens issued later are accepted. An IDENTITY with a
 trailing slash matches a prefix: k8s/ matches all identities of the issuer k8s.
 
-Clients with a revoked token lose access immediately. The sessions of those clients expire after their
-TTL. Passwords and certificates remain valid; to stop their use, change the password or block the
-identity.`,
+Clients with a revoked token lose access immediately, and their sessions expire after the session TTL.
+Passwords and certificates remain valid; to stop their use, change the password or block the identity.`,
 		Example: `  conch auth revocation add k8s/team-a/cron
   conch auth revocation add k8s/ --before "2025-05-01 10:30:00"`,
 		Args: exactArgs("IDENTITY"),

@@ -57,11 +57,11 @@ func membersDrainCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "drain NAME", Short: "Move all cells off a node",
 		Long: `Moves each cell on node NAME to the node with the fewest cells, one cell at a time. Draining works
-even if node NAME is down. Cells that always run on the cluster's voting members stay on the node
-until you run conch members remove.
+even if node NAME is down. Draining does not move cells that follow the cluster's voting members (see
+conch cells move --follow): those cells stay on the node until you run conch members remove.
 
-A drained node receives no new cells. To end the drain, pass the node to conch cells create --on,
-conch cells move, conch members promote or conch members replace.`,
+A drained node receives no new cells. A drained node can receive cells again once you name it in
+conch cells create --on, conch cells move, conch members promote or conch members replace.`,
 		Example: "  conch members drain n4\n  conch members remove n4",
 		Args:    exactArgs("NAME"),
 		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {

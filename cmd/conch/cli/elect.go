@@ -47,15 +47,15 @@ variables:
                             that operator's authenticated identity
   CONCH_PREDECESSOR_VALUE   the previous leader's last value; unset if empty or if it has a NUL byte
 
-CMD can run conch elections proclaim, resign or transfer. These commands fail once CMD has lost the
+CMD can run conch elections proclaim, resign or transfer; these commands fail once CMD has lost the
 leadership, so they never affect a later leader.
 
 Candidates are elected in arrival order. Each --priority point moves a candidate ahead as if it had
 waited one minute longer (see --aging).
 
 --at-least sets a minimum time between this leader's election and the next, even if CMD exits sooner.
-Use --at-least to keep a short job from running again on a machine whose clock is behind. --at-most
-sets a maximum time as leader, after which CMD is stopped.
+Use --at-least so that a short job does not run a second time when a machine with a slow clock starts
+it late. --at-most sets a maximum time as leader, after which CMD is stopped.
 
 --health-cmd is a shell command that must exit with 0 for this process to campaign. A leader stops CMD
 and resigns after --health-failures consecutive failures. The health check also runs before CMD is
@@ -64,7 +64,8 @@ leader.
 
 --listen-health serves /leader for a load balancer: 200 while this process leads, and 503 otherwise.
 With --listen-health, the next leader waits for the lock delay even after an orderly resignation, so
-that the load balancer has time to notice. Set --lock-delay above the load balancer's detection time.
+that the load balancer can first stop routing to the old leader. Set --lock-delay above the time that
+the load balancer needs to mark a backend as down.
 
 Without CMD, conch prints a line for each state change, until it is interrupted or its parent process
 exits:

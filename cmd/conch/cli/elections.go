@@ -189,8 +189,8 @@ func electionsResign() *cobra.Command {
 protected. The history shows "released" if the leader's own command resigned, and "broken" if anyone
 else ended the term.
 
-If a former leader's --at-least time still delays the next election, cancel the delay by passing that
-leader's token as --token.
+If no new leader is elected because a former leader's minimum term (--at-least) has not passed, run
+this command with that leader's fencing token as --token to cancel the rest of the minimum term.
 
 ` + leaderTokenHelp,
 		Example: `  conch elections resign primary --reason "maintenance of host a"`,

@@ -41,8 +41,8 @@ With --follow, the import keeps copying changes. To migrate:
 
   1. Start the import with --follow.
   2. Stop the applications that write to ZooKeeper.
-  3. Interrupt the import. It copies the remaining changes and confirms that it is complete.
-     ZooKeeper must still be reachable for this step.
+  3. Interrupt the import while ZooKeeper is still reachable. Before it exits, the import copies
+     the remaining changes and confirms that the copy is complete.
   4. Start the applications with the address of Conch.
 
 --dry-run writes nothing, and reports znodes that exceed Conch's size limits.`,

@@ -13,9 +13,9 @@ import (
 func kvHistory() *cobra.Command {
 	return &cobra.Command{
 		Use: "history KEY", Short: "Print the recorded versions of a key, oldest first",
-		Long: `Prints the time, revision and value of each put and delete of KEY. Of the versions before the last
-compaction, only the newest is shown, without its time. The exit code is 1 if no version is
-recorded.`,
+		Long: `Prints the time, revision and value of each put and delete of KEY. Compaction discards old versions:
+only the last version written before the compaction is still shown, without a timestamp. The exit code
+is 1 if no version is recorded.`,
 		Example: "  conch kv history config/limit",
 		Args:    exactArgs("KEY"),
 		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {

@@ -30,7 +30,8 @@ With CMD, conch instead runs CMD once per change, one at a time, with these envi
   CONCH_ENDPOINTS   the cluster's addresses, for conch commands that CMD runs
 
 If CMD fails, conch prints the revision that CMD was handling, and exits with the exit code of CMD. To
-resume the watch, pass that revision as --from-revision. Signals are forwarded to CMD while it runs.`,
+resume the watch after a failure of CMD, pass the printed revision as --from-revision. Signals are
+forwarded to CMD while it runs.`,
 		Example: `  conch kv watch config/ --prefix
   conch kv watch config/limit -- sh -c 'echo "limit is now $CONCH_VALUE"'
   conch kv watch jobs/ --prefix --no-delete --from-revision 4711 -- ./handle.sh`,

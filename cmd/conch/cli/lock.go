@@ -27,7 +27,8 @@ func lockCommand() *cobra.Command {
 		Short: "Run a command while holding a lock",
 		Long: `Waits for the lock NAME, runs CMD, and releases the lock when CMD exits. During a long wait, conch
 reports the holder and the queue position. Conch keeps waiting through a cluster outage, and rejoins
-the queue if its session expires. --timeout applies only to the first connection to the cluster.
+the queue if its session expires. --timeout limits only the first connection to the cluster; use
+--wait to limit the wait for the lock.
 
 Conch returns the exit code of CMD, or 128+n if signal n killed CMD. The exit code is 75 if the lock
 was not acquired, and 70 if the lock was lost.
@@ -64,9 +65,9 @@ Without CMD, conch prints NAME and TOKEN, and holds the lock until it is interru
 process exits. Under nohup (SIGHUP ignored), or if the parent is PID 1, conch keeps the lock after the
 parent exits.
 
---at-least sets a minimum hold time, which applies even if CMD exits sooner. Use --at-least to keep a
-short job from running again on a machine whose clock is behind. --at-most sets a maximum hold time,
-after which the lock is revoked and CMD is stopped.
+--at-least sets a minimum hold time, which applies even if CMD exits sooner. Use --at-least so that a
+short job does not run a second time when a machine with a slow clock starts it late. --at-most sets a
+maximum hold time, after which the lock is revoked and CMD is stopped.
 
 To hold a lock across several commands or machines, use conch locks acquire.
 

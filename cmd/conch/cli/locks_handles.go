@@ -23,10 +23,11 @@ func locksAcquire() *cobra.Command {
 		Use: "acquire NAME [flags]", Short: "Acquire a lock for several steps, and print its handle",
 		Long: `Waits for the lock NAME like conch lock, prints a handle and the fencing token, and exits. The lock
 stays held without a process until conch locks release HANDLE, or until --ttl passes without
-conch locks renew HANDLE. Both commands work from any machine.
+conch locks renew HANDLE. You can renew or release the lock from any machine.
 
-Nothing stops your steps if the lock expires or is broken. Choose a --ttl above the longest time
-between two renewals, and pass the fencing token to the protected resource.
+If the lock expires or is broken, conch does not stop the commands that you run under it. Choose a
+--ttl above the longest time between two renewals, and pass the fencing token to the protected
+resource.
 
 The exit code is 75 if the lock was not acquired. If conch is killed while it waits, its request
 leaves the queue within 10s.`,
@@ -62,7 +63,8 @@ func locksRenew() *cobra.Command {
 	c := &cobra.Command{
 		Use: "renew HANDLE", Short: "Restart the TTL of a lock from conch locks acquire",
 		Long: `Restarts the TTL of the lock that HANDLE holds. The exit code is 70 if the lock has expired, or was
-released or broken. In that case another client may hold the lock, so stop the protected work.`,
+released or broken. After exit code 70, stop the protected work, because another client may hold the
+lock.`,
 		Example: `  conch locks renew "$HANDLE"
   conch locks renew "$HANDLE" --ttl 2h`,
 		Args: handleArgs,
@@ -91,8 +93,8 @@ func locksRelease() *cobra.Command {
 	return &cobra.Command{
 		Use: "release HANDLE", Short: "Release a lock from conch locks acquire",
 		Long: `Releases the lock that HANDLE holds. The command also succeeds if the lock has expired, or was already
-released or broken. It never affects a later holder. To release a lock without its handle, use
-conch locks break.`,
+released or broken. An old HANDLE never releases a later holder's lock. To release a lock without its
+handle, use conch locks break.`,
 		Example: `  conch locks release "$HANDLE"`,
 		Args:    handleArgs,
 		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {

@@ -19,8 +19,9 @@ func locksResize() *cobra.Command {
 		Long: `Sets the capacity of the semaphore NAME, even while it is in use. Growing admits waiters at once.
 Shrinking takes no permits from holders, and rejects the waiters that need more than CAPACITY.
 
-Jobs that still pass an earlier --capacity keep working, and get the new capacity. So resize first,
-and then update the jobs. The resize lasts until --forget, even while the semaphore is idle.`,
+Resize the semaphore before you update --capacity in your jobs: jobs that still pass an earlier
+--capacity keep working, and get the new capacity. The new capacity stays in force, even while the
+semaphore is idle, until you run this command with --forget.`,
 		Example: `  conch locks resize render 8
   conch locks resize render 2 --reason "two GPUs have failed"
   conch locks resize render --forget`,

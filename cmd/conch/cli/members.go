@@ -83,8 +83,8 @@ func membersRemoveCommand() *cobra.Command {
 node back, start it with an empty data directory and run conch members add.
 
 The removal is rejected if the remaining reachable nodes would not form a quorum. If the node hosts
-cells besides the default cell, run conch members drain first. The command waits until the node's
-replica has also been removed from each cell that runs on all voting members.`,
+cells besides the default cell, run conch members drain first. Some cells have a replica on every
+voting member; the command waits until the node has left those cells too.`,
 		Example: "  conch members remove n4",
 		Args:    exactArgs("NAME"),
 		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {

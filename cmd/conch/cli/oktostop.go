@@ -21,12 +21,12 @@ const (
 func membersOKToStopCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "ok-to-stop NODE", Short: "Check that all cells keep their quorum if a node stops",
-		Long: `Exits with code 0, unless stopping NODE would cost a cell of three or more voters its quorum. In that
-case, the exit code is 1. Cells with fewer voters, and cells that have already lost quorum, are
-listed but do not change the exit code.
+		Long: `Exits with code 1 if a cell with three or more voters would lose its quorum when NODE stops, and with
+code 0 otherwise. Cells with fewer voters, and cells that have already lost quorum, are listed but do
+not change the exit code.
 
-The command reserves nothing, so stop one node at a time. Before you erase a node's data, also run
-conch status --check.`,
+Check and stop one node at a time: two nodes can each pass the check although stopping both would lose
+quorum. Before you erase a node's data, also run conch status --check.`,
 		Example: "  conch members ok-to-stop n2\n  until conch members ok-to-stop n2; do sleep 1; done",
 		Args:    exactArgs("NODE"),
 		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {

@@ -42,7 +42,7 @@ Use the same --every and --at on all machines. Periods of up to one hour are ali
 with --every 1h --at 00:15, each period starts at a quarter past the hour. Longer periods use the
 caller's local time: days start at --at, and weeks start on Monday at --at. Daylight saving time
 neither skips nor repeats a day. Set the same TZ (such as TZ=Europe/Rome) on all machines. If the
-machines have different time zones, a daily job can run once too often per week.
+machines have different time zones, a daily job can have one extra run per week.
 
 By default, a run that fails or crashes is not repeated in the same period. With --retry, CMD is
 restarted on any calling machine until it exits with code 0 or the period ends. Calls with --retry
@@ -53,8 +53,9 @@ before it records the success.
 CMD runs under the lock NAME, with the same signal handling and environment variables as in
 conch lock. CONCH_PERIOD contains the start time of the period.
 
-If this machine's clock differs from the cluster's by more than 2 minutes, and the call therefore
-counts for another period, conch reports the skew and exits with code 71 instead of 0.
+If this machine's clock differs from the cluster's by more than 2 minutes, and the two clocks
+therefore disagree about the current period, conch reports the clock skew and exits with code 71
+instead of 0.
 
 The key once/NAME stores a job's history. A job may have the same name as a subcommand: conch once
 pause --every 1h -- CMD runs the job named pause.`,
@@ -216,11 +217,11 @@ func onceLs() *cobra.Command {
 	c := &cobra.Command{
 		Use: "ls [PREFIX]", Short: "List jobs with their last run, next period, failures and missed periods",
 		Long: `Lists the jobs run by conch once or by the Go package sdk/gocron. FAILED counts runs that failed or
-lost their lock, and MISSED counts periods without a run. Both columns cover the last 50 periods.
+lost their lock, and MISSED counts periods without a run. FAILED and MISSED cover the last 50 periods.
 
 --check is for monitoring. The check lists each job whose last run failed or lost its lock, or that
-has missed a period since its last run. Earlier failures do not count. A paused job is listed only if
-its last run failed.`,
+has missed a period since its last run. Earlier failures do not count. --check lists a paused job only
+if its last run failed.`,
 		Example: "  conch once ls\n  conch once ls --check >/dev/null || echo \"a job needs attention\"\n  conch once ls -o json | jq -r '.jobs[] | select(.missed > 0).name'",
 		Args:    rangeArgs(0, "PREFIX"),
 		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {

@@ -80,13 +80,14 @@ func snapshotRestoreCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "restore FILE|DIR|-", Short: "Restore a backup as a new cluster",
 		Long: `Restores the backup in FILE into the data directory of a new cluster's first node. If FILE is "-", the
-backup is read from standard input. No node needs to be running. After the restore, start the first
-node. Start the other nodes with empty data directories, and add each with conch members add.
+backup is read from standard input. The restore runs offline, without a running node. After the
+restore, start the first node. Start the other nodes with empty data directories, and add each with
+conch members add.
 
 A backup that was saved with --all-cells restores every cell onto the first node. When you add the
 other nodes under their old names, each cell moves back to the nodes that hosted it. For a directory
-DIR, the command restores the newest backup that was saved with --all-cells. --quota and the history
-flags change only the default cell.
+DIR, the command restores the newest backup that was saved with --all-cells. --quota, --history-age
+and --history-revisions change only the default cell.
 
 Stop all nodes of the old cluster first. Old nodes cannot join the new cluster with their old data.
 

@@ -31,8 +31,8 @@ func (a *App) newRootCommand() *cobra.Command {
 holder, so the protected resource can reject writes from a stale holder.
 
 Results go to standard output, and messages to standard error. Every flag has an environment variable,
-such as CONCH_ENDPOINTS for --endpoints. If a variable does not follow this pattern, the flag's help
-names it.
+such as CONCH_ENDPOINTS for --endpoints. If a flag's variable is not CONCH_ plus the flag's name, the
+flag's help names the variable.
 
 Write durations as 500ms, 30s, 1h30m or 2d, and separate list items with commas. To pass an argument
 that starts with a dash, put "--" before it; negative numbers do not need this. "list" is an alias for

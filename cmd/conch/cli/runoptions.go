@@ -23,10 +23,10 @@ SIGTERM immediately, and SIGKILL after --kill-after.
 
 When a holder loses the lock, the cluster waits for the lock delay (--lock-delay) before granting the
 lock again, so that CMD has time to stop. A crashed holder is replaced after --ttl plus the lock
-delay. If you shorten --lock-delay, SIGKILL is sent before --kill-after has passed, so that CMD is
-gone 0.5s before the delay ends. With --lock-delay 0, failover is fastest, but CMD has no time to
-clean up. Without a delay, CMD may briefly overlap with the next holder's command if an operator
-breaks the lock.
+delay. If --lock-delay is shorter than --kill-after plus 0.5s, conch sends SIGKILL early, so that CMD
+is gone 0.5s before the lock delay ends. With --lock-delay 0, failover is fastest, but CMD has no time
+to clean up. Without a lock delay, CMD may briefly overlap with the next holder's command if an
+operator breaks the lock.
 
 In the following cases two holders can run at once, and only the fencing token protects the resource:
 
@@ -35,9 +35,9 @@ In the following cases two holders can run at once, and only the fencing token p
   - The holder was disconnected when its lock was broken or its session was ended.
 
 Conch cannot stop processes that run as another user (sudo) or under a daemon (docker run,
-systemd-run). If the lock is lost, conch reports the surviving processes until they exit. If CMD
-starts a process through such a daemon, pass it all CONCH_ environment variables: conch recognizes the
-process by them.
+systemd-run). If the lock is lost, conch reports the processes that it could not stop, until they
+exit. If CMD starts a process through a daemon such as Docker, pass all CONCH_ environment variables
+to that process, so that conch can find and report it.
 
 On macOS and the BSDs, CMD always has its own process group, and conch stops only that group.
 

@@ -25,12 +25,14 @@ without a restart.
 When the data reaches the quota, the cluster rejects requests that would add data. History is
 compacted when it exceeds --history-age, --history-revisions or a quarter of the quota.
 
---max-cell-quota is set in the default cell, and limits --quota in all other cells. --max-cell-quota
-does not change existing quotas, and does not apply to conch cells create.
+Set --max-cell-quota in the default cell to limit the --quota that all other cells may set for
+themselves. --max-cell-quota does not change existing quotas, and does not limit conch cells create
+--quota.
 
---zookeeper-addresses is off in a new cluster, and on after an upgrade from version 1.0. While the
-setting is on, Apache Curator clients replace their connection string with the nodes' addresses, and
-can lose their chroot path.`,
+--zookeeper-addresses lists the nodes' client addresses in the znode /zookeeper/config; it is off in a
+new cluster, and on after an upgrade from version 1.0. While --zookeeper-addresses is on, Apache
+Curator clients replace their connection string with the nodes' addresses, and can lose their chroot
+path.`,
 		Example: "  conch settings\n  conch settings --quota 4GiB --history-age 2h\n  conch settings --max-cell-quota 1GiB",
 		Args:    exactArgs(),
 		RunE: runWithApp(func(ctx context.Context, a *App, _ []string) error {

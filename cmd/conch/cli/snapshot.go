@@ -41,19 +41,19 @@ func snapshotSaveCommand() *cobra.Command {
 	s := snapshotSave{}
 	c := &cobra.Command{
 		Use: "save FILE|DIR|-", Short: "Save a backup of a running cluster",
-		Long: `Writes a backup to FILE, or to standard output if FILE is "-". Any node can serve the request. The
-backup contains every write acknowledged before it started. FILE is replaced only by a complete,
+		Long: `Writes a backup to FILE, or to standard output if FILE is "-". The backup can be taken from any node.
+The backup contains every write acknowledged before it started. FILE is replaced only by a complete,
 verified backup, and is readable only by its owner.
 
-With --all-cells, the backup contains every cell, with its settings and placement. Without the flag,
-it contains only the cell that --cell selects. If a cell has no quorum, --all-cells saves a surviving
-replica, or leaves the cell out if there is none. In both cases, the command reports the cell and
-exits with code 1.
+With --all-cells, the backup contains every cell, with its settings and placement. Without
+--all-cells, the backup contains only the cell that --cell selects. If a cell has no quorum,
+--all-cells saves a surviving replica, or leaves the cell out if there is none. The command names each
+cell without a quorum, and exits with code 1.
 
 With a directory DIR, each backup is named by its time in UTC and its cell. --keep limits the number
 of backups of the same cluster and cell in DIR; other files are never removed. With --every, the
 command runs until it is stopped. The command reports and retries failed backups, and warns when a
-backup is overdue. A restart of the command does not reset the schedule.
+backup is overdue. Restarting the command does not reset the --every schedule.
 
 For object storage, use s3://BUCKET/NAME as a file, or s3://BUCKET/PREFIX/ as a directory. Set the
 credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For S3-compatible storage, also set

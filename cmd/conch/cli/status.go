@@ -16,8 +16,9 @@ func statusCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "status", Short: "Show cluster health: nodes, leader, data size and warnings",
 		Long: `Shows the nodes and the data of the selected cell, and its warnings. In the default cell, the warnings
-cover the whole cluster: cells that lack a leader or a replica, nodes that should vote and do not,
-and compatible APIs whose cell differs between nodes or does not exist.
+cover the whole cluster: cells that lack a leader or a replica, nodes that should be voters but are
+not, and compatible APIs (such as etcd's) that are configured for a missing cell, or for different
+cells on different nodes.
 
 The warnings also name conch once jobs that failed or missed a period. Job warnings do not affect
 --check. To check jobs, use conch once ls --check.`,
@@ -64,8 +65,8 @@ func hashCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "hash", Short: "Check that all nodes have the same data",
 		Long: `Each node hashes its data at the same Raft log index, while it keeps serving. The exit code is 1 if
-the hashes differ or a node does not respond. A node whose data differs from the majority shuts down.
-Replace that node with conch members replace.`,
+the hashes differ or a node does not respond. A node whose data differs from the majority shuts down;
+replace it with conch members replace.`,
 		Example: "  conch hash",
 		Args:    exactArgs(),
 		RunE: runWithApp(func(ctx context.Context, a *App, _ []string) error {

@@ -108,7 +108,7 @@ func (u *Uploads) awaitLevel(backup machine.Level) *api.Error {
 // Receive stores a backup durably and verifies it.
 func (u *Uploads) Receive(body io.Reader) (*api.CellBackup, *api.Error) {
 	if !u.evictUnused() {
-		return nil, refusal.New(api.Code_LIMIT_REACHED, "too many uploaded backups are waiting for their cells on this node (limit %d): use another node, or check conch cells ls", maxUploads)
+		return nil, refusal.New(api.Code_LIMIT_REACHED, "too many uploaded backups on this node are waiting to be restored into new cells (limit %d): use another node, or check conch cells ls", maxUploads)
 	}
 	id := newUploadID()
 	var b *Backup
