@@ -57,11 +57,9 @@ func (d *dialer) open(ctx context.Context, endpoint string) (*link.Link, error) 
 	l, err := link.Handshake(ctx, raw, endpoint, link.HandshakeConfig{
 		TLS: d.cfg.GetTLS(), Cell: d.cfg.Cell, Client: d.cfg.Name, Credential: credential, Shapes: messageShapes(),
 		ConvertError: func(op string, e *api.Error) error { return errorFromWire(op, "", e) },
-		FirstRequest: func() *api.Request {
-			if first = d.takeFirstCall(); first != nil {
-				return first.req
-			}
-			return nil
+		FirstRequest: func() (req *api.Request) {
+			first, req = d.takeFirstCall()
+			return req
 		},
 	})
 	if first != nil && codeOf(err) == CodeCellElsewhere {

@@ -185,6 +185,26 @@ func TestCloseCancelsAFirstLockInFlight(t *testing.T) {
 	})
 }
 
+// A caller gives up during an outage. The client still looks for the session afterwards, but must not request the lock again.
+func TestAbandonedFirstLockIsNotResent(t *testing.T) {
+	withDistantCell(t, func(_ *fakeCell, c *Config) { c.Endpoints = c.Endpoints[:1] }, func(t *testing.T, f *fakeCell, c *Client, _ func() int) {
+		recovery := time.Now().Add(2 * time.Second)
+		f.nodes["n1:1"].hook = func(r *api.Request) fault {
+			if isOpen(r) && time.Now().Before(recovery) {
+				return fault{refuse: &api.Error{Code: api.Code_OVERLOADED, Definite: true}}
+			}
+			return fault{}
+		}
+		_, err := c.NewSession(within(t, time.Second), WithFirstLock("x"))
+		want(t, "open", err, context.DeadlineExceeded)
+		time.Sleep(4 * time.Second)
+		wantState(t, f, 0, 0, 0)
+		if l := take(t, open(t, c), "x"); l.Token() != 1 {
+			t.Errorf("got token %v, want the first", l.Token())
+		}
+	})
+}
+
 func TestFirstUseFailsLikeDial(t *testing.T) {
 	for name, change := range map[string]func(*fakeCell, *Config){
 		"unreachable":      func(_ *fakeCell, c *Config) { c.Endpoints = []string{"n4:1"} },

@@ -3,6 +3,8 @@ package sdk
 import (
 	"context"
 	"errors"
+
+	"github.com/conch-lock/conch/api"
 )
 
 // This file implements Config.ConnectOnFirstUse.
@@ -81,18 +83,18 @@ func (c *connector) offerFirstCall(ca *call) {
 	}
 }
 
-// takeFirstCall returns the call to send with a hello, or nil. Only one of several racing connections gets the call. If another
-// connection wins, the call is resent there like any call whose response was lost.
-func (d *dialer) takeFirstCall() *call {
+// takeFirstCall returns the call to send with a hello and its request, or nil. Only one of several racing connections gets the
+// call. If another connection wins, the call is resent there like any call whose response was lost.
+func (d *dialer) takeFirstCall() (*call, *api.Request) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	ca := d.firstCall
 	if d.firstCall = nil; ca == nil || ca.finished || ca.sent {
-		return nil
+		return nil, nil
 	}
 	now := d.cfg.Now()
 	ca.sent, ca.maybeApplied, ca.firstSentAt, ca.sentAt = true, true, now, now
-	return ca
+	return ca, ca.req
 }
 
 // returnFirstCall undoes takeFirstCall after a node has redirected the client without reading the call.

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/conch-lock/conch/api"
 )
 
@@ -168,7 +170,8 @@ func (op *pendingSession) handleResponse(resp *api.Response, err error) {
 }
 
 // abandon records that the caller no longer waits. If the request was sent, the cell may have opened the session. The client
-// then closes the session when the response arrives, or stops waiting once the session would have expired.
+// then closes the session when the response arrives, or stops waiting once the session would have expired. Retries omit
+// the first claim, which could otherwise take the lock from a later request.
 func (op *pendingSession) abandon() {
 	c := op.table
 	select {
@@ -181,11 +184,20 @@ func (op *pendingSession) abandon() {
 	}
 	op.abandoned = true
 	if op.call.sent {
+		op.call.req = withoutFirstClaim(op.call.req)
 		c.calls.setDeadline(op.call, c.cfg.Now()+op.options.ttl)
 		return
 	}
 	c.calls.remove(op.call)
 	op.untrack()
+}
+
+// withoutFirstClaim returns a copy of an OpenSession request that finds the same session, but requests no lock or leadership.
+func withoutFirstClaim(req *api.Request) *api.Request {
+	req = proto.CloneOf(req) // The writer may be encoding the original.
+	q := req.GetOpenSession()
+	q.Acquire, q.Campaign = nil, nil
+	return req
 }
 
 // wait returns the session once it is open. If ctx is done first, the session is closed. Locks mu.
