@@ -36,7 +36,7 @@ func (c *client) drawFirstClaim() {
 // claim, and the client sends the claim by itself.
 func (c *client) continueFirstClaim(p *machine.Reply) {
 	a := c.first
-	if a == nil {
+	if a == nil || c.session == 0 { // the client may have given up the session at once, because the response came late
 		return
 	}
 	c.sequence, c.open[1] = 1, a
