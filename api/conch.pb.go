@@ -5129,10 +5129,12 @@ func (x *ReleaseRequest) GetEnded() bool {
 }
 
 type ReleaseResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Revision uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	// Only on a stream: the session owns keys, which remain until the session ends.
+	SessionHasKeys bool `protobuf:"varint,136,opt,name=session_has_keys,json=sessionHasKeys,proto3" json:"session_has_keys,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ReleaseResponse) Reset() {
@@ -5170,6 +5172,13 @@ func (x *ReleaseResponse) GetRevision() uint64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *ReleaseResponse) GetSessionHasKeys() bool {
+	if x != nil {
+		return x.SessionHasKeys
+	}
+	return false
 }
 
 // CancelClaim ends a claim in any state: it withdraws a waiting claim, and releases a granted one.
@@ -7519,10 +7528,11 @@ func (x *ResignRequest) GetEnded() bool {
 }
 
 type ResignResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Revision       uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	SessionHasKeys bool                   `protobuf:"varint,136,opt,name=session_has_keys,json=sessionHasKeys,proto3" json:"session_has_keys,omitempty"` // as in ReleaseResponse
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ResignResponse) Reset() {
@@ -7560,6 +7570,13 @@ func (x *ResignResponse) GetRevision() uint64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *ResignResponse) GetSessionHasKeys() bool {
+	if x != nil {
+		return x.SessionHasKeys
+	}
+	return false
 }
 
 type TransferRequest struct {
@@ -14891,9 +14908,10 @@ const file_conch_proto_rawDesc = "" +
 	"\x05acked\x18\x04 \x01(\x04R\x05acked\x12\x12\n" +
 	"\x04name\x18\x05 \x01(\tR\x04name\x12\x14\n" +
 	"\x05token\x18\x06 \x01(\x04R\x05token\x12\x14\n" +
-	"\x05ended\x18\a \x01(\bR\x05ended\"-\n" +
+	"\x05ended\x18\a \x01(\bR\x05ended\"X\n" +
 	"\x0fReleaseResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"\x9b\x01\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12)\n" +
+	"\x10session_has_keys\x18\x88\x01 \x01(\bR\x0esessionHasKeys\"\x9b\x01\n" +
 	"\x12CancelClaimRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12\x1a\n" +
@@ -15113,9 +15131,10 @@ const file_conch_proto_rawDesc = "" +
 	"\x05token\x18\x06 \x01(\x04R\x05token\x12\x16\n" +
 	"\x06reason\x18\a \x01(\tR\x06reason\x12\x0e\n" +
 	"\x02by\x18\b \x01(\tR\x02by\x12\x14\n" +
-	"\x05ended\x18\t \x01(\bR\x05ended\",\n" +
+	"\x05ended\x18\t \x01(\bR\x05ended\"W\n" +
 	"\x0eResignResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"\xd3\x01\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12)\n" +
+	"\x10session_has_keys\x18\x88\x01 \x01(\bR\x0esessionHasKeys\"\xd3\x01\n" +
 	"\x0fTransferRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12\x1a\n" +

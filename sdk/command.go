@@ -23,6 +23,7 @@ func (s *Session) newCleanup(op, name string, build requestBuilder, finish func(
 	s.pendingCleanups++
 	ca.onFinish = func(resp *api.Response, err error) {
 		s.resolveSequence(ca.seq)
+		s.hasKeys = s.hasKeys || resp.GetRelease().GetSessionHasKeys() || resp.GetResign().GetSessionHasKeys()
 		if finish != nil {
 			finish(resp, err)
 		}

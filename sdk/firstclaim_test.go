@@ -126,6 +126,29 @@ func TestCloseNoWait(t *testing.T) {
 	}
 }
 
+// A command under conch lock or conch elect can attach keys to the session. They must be gone when conch exits.
+func TestCloseNoWaitWaitsForTheKeysOfASession(t *testing.T) {
+	for _, campaign := range []bool{false, true} {
+		withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, trips func() int) {
+			s := open(t, c)
+			_, err := c.Put(t.Context(), "k", nil, OwnedBy(s.ID()))
+			want(t, "put", err, nil)
+			if campaign {
+				l, err := s.Campaign(t.Context(), "e", nil)
+				want(t, "campaign", err, nil)
+				want(t, "resign", l.Resign(t.Context()), nil)
+			} else {
+				want(t, "unlock", take(t, s, "x").Unlock(t.Context()), nil)
+			}
+			before := trips()
+			want(t, "close", s.CloseNoWait(t.Context()), nil)
+			if n := trips() - before; n != 1 {
+				t.Errorf("campaign %v: the close took %d round trips, want 1", campaign, n)
+			}
+		})
+	}
+}
+
 func TestFirstLockThatIsHeld(t *testing.T) {
 	withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, trips func() int) {
 		held := take(t, open(t, c, WithFirstLock("x")), "x")

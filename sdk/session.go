@@ -95,6 +95,7 @@ type Session struct {
 	closeCall        *call // the CloseSession request; nil until the close begins
 	pendingCleanups  int   // releases and withdrawals that the cell has not acknowledged
 	skipCleanupWait  bool  // CloseSession no longer waits for pendingCleanups
+	hasKeys          bool  // a release or resignation has reported that the session owns keys
 	runningFunctions int   // calls of Do and Lead that may be running a function under the session's locks
 }
 

@@ -62,8 +62,8 @@ func decodeResign(q *api.ResignRequest) (*machine.Resign, *api.Error) {
 	return &machine.Resign{Leadership: decodeLeadership(q), Reason: q.GetReason(), By: q.GetBy(), Ended: machine.Ended(q.GetEnded())}, nil
 }
 
-func encodeResign(_ *Service, _ *Call, p *machine.Reply) *api.Response {
-	return &api.Response{Result: &api.Response_Resign{Resign: &api.ResignResponse{Revision: p.Revision}}}
+func encodeResign(s *Service, c *Call, p *machine.Reply) *api.Response {
+	return &api.Response{Result: &api.Response_Resign{Resign: &api.ResignResponse{Revision: p.Revision, SessionHasKeys: s.sessionHasKeys(c)}}}
 }
 
 func decodeTransfer(q *api.TransferRequest) (*machine.Transfer, *api.Error) {

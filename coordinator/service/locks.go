@@ -151,8 +151,15 @@ func decodeRelease(q *api.ReleaseRequest) (*machine.Release, *api.Error) {
 	return &machine.Release{Request: decodeRequestID(q), Name: locks.Name(q.GetName()), Token: locks.Token(q.GetToken()), Ended: machine.Ended(q.GetEnded())}, nil
 }
 
-func encodeRelease(_ *Service, _ *Call, p *machine.Reply) *api.Response {
-	return &api.Response{Result: &api.Response_Release{Release: &api.ReleaseResponse{Revision: p.Revision}}}
+func encodeRelease(s *Service, c *Call, p *machine.Reply) *api.Response {
+	return &api.Response{Result: &api.Response_Release{Release: &api.ReleaseResponse{Revision: p.Revision, SessionHasKeys: s.sessionHasKeys(c)}}}
+}
+
+// sessionHasKeys reports whether the session of a stream's command owns keys. A client that is about to exit then waits for the
+// end of its session.
+func (s *Service) sessionHasKeys(c *Call) bool {
+	id := c.request.(machine.Op).Owner()
+	return c.Stream != nil && id != 0 && s.machine().Store().OwnedKeys(uint64(id)) > 0
 }
 
 func decodeCancelClaim(q *api.CancelClaimRequest) (*machine.Cancel, *api.Error) {
