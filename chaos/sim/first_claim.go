@@ -8,12 +8,12 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-// drawFirstClaim makes half of the sessions open together with a claim, in runs with an even seed. The other runs have only
+// drawFirstClaim makes half of the sessions open together with a claim, in runs with an odd seed. The other runs have only
 // clients that do not use first claims.
 func (c *client) drawFirstClaim() {
 	c.first = nil
 	work := c.w.set.work
-	if c.w.cfg.Seed%2 != 0 || c.idle || work&Ailing != 0 || work&(Exclusive|Campaigns) == 0 || c.chance(0.5) {
+	if c.w.cfg.Seed%2 == 0 || c.idle || work&Ailing != 0 || work&(Exclusive|Campaigns) == 0 || c.chance(0.5) {
 		return
 	}
 	c.first = &asked{invoked: c.w.now, floor: c.w.witness.floor.newest}

@@ -34,5 +34,6 @@ func Graveyard() []Grave {
 		{"1798298048145 clients=1 length=51.865s programs=today faults=0,2,3,6,7,9,15,16,17,40,41", "a node that knew a right clock and one that was behind told the time of an entry that it had applied late, and a period had no run"},
 		{"1798298048642 length=55.594s faults=4,7,10,22,24,26,30,31,32,34,38,39,41,43", "a leader took its pause for a clock that was set, forgot the clocks of the others, and proposed its own wrong one"},
 		{"1798308048193 nodes=1 clients=1 length=53.542785645s work=rights,staying programs=today faults=21", "a clock that was set to before 1970 made every credential count as revoked"},
+		{"11", "a node that had been cut off reported the time of an entry that it had applied late, before it knew the other clocks, and a period had no run"},
 	}
 }

@@ -2,6 +2,7 @@ package service
 
 import (
 	"errors"
+	"time"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
@@ -31,9 +32,35 @@ func (in *queryHandler) rangeKeys(c *Call, q *api.RangeRequest) {
 		in.reject(c, e)
 	case q.GetSerializable():
 		begin()
+	case q.GetClock():
+		in.reads.runAfterCatchUp(c, func() { in.runWithClocks(c, begin) })
 	default:
 		in.reads.runAfterCatchUp(c, begin)
 	}
+}
+
+// maxClockWait is how long a read of the cell's time waits for the clocks of the other nodes.
+const maxClockWait = 500 * time.Millisecond
+
+// runWithClocks runs f, which responds to the call, once the node knows the clocks of a majority, or after maxClockWait. A node
+// that was cut off can serve reads again before it has those clocks, and would report a past time.
+func (in *queryHandler) runWithClocks(c *Call, f func()) {
+	if !in.cell.AwaitsClocks() {
+		f()
+		return
+	}
+	deadline := in.now() + maxClockWait
+	in.polled.add(c, func(last bool) bool {
+		switch {
+		case last:
+			c.Reject(refusal.Stopping())
+		case in.cell.AwaitsClocks() && in.now() < deadline:
+			return false
+		case in.authorizer.authorizeOrReject(c):
+			f()
+		}
+		return true
+	})
 }
 
 // decodeQuery validates and decodes a range request.

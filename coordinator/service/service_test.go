@@ -33,13 +33,18 @@ type node struct {
 	asked   int           // questions to the leader
 }
 
-func newNode(tb testing.TB, questions int) *node {
+func newNode(tb testing.TB, questions int) *node { return newNodeWith(tb, questions, func(*cell.Config) {}) }
+
+// newNodeWith is like newNode, and lets change edit the configuration of the cell.
+func newNodeWith(tb testing.TB, questions int, change func(*cell.Config)) *node {
 	n := &node{tb: tb}
 	wall := func() int64 { return 1_800_000_000_000 + n.now.Milliseconds() }
-	n.cell = cell.New(cell.Config{
+	cfg := cell.Config{
 		Self: 1, Boot: 1, Wall: wall, Send: func(raftnode.NodeID, []byte) bool { return true },
 		Output: func(out machine.Output) { n.service.Output(out) }, Leadership: func(raftnode.NodeID) {}, Restored: func() {},
-	})
+	}
+	change(&cfg)
+	n.cell = cell.New(cfg)
 	tb.Cleanup(n.cell.Machine().Close)
 	n.service = New(Config{
 		Cell: n.cell, CellName: "default", NodeName: "n1", Now: func() time.Duration { return n.now }, Wall: wall,

@@ -1,0 +1,39 @@
+package service
+
+import (
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/cell"
+	"github.com/conch-lock/conch/raftnode"
+	"github.com/conch-lock/conch/rights"
+)
+
+// TestClockReadWaitsForOtherClocks checks that a node that knows only its own clock delays a read of the time, but no other read,
+// until it has a majority or the wait has expired.
+func TestClockReadWaitsForOtherClocks(t *testing.T) {
+	for name, endWait := range map[string]func(*node, *[]raftnode.NodeID){
+		"timeout":  func(n *node, _ *[]raftnode.NodeID) { n.now += time.Millisecond },
+		"majority": func(n *node, members *[]raftnode.NodeID) { *members = (*members)[:1]; n.cell.Tick(n.now) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			members := []raftnode.NodeID{1, 2, 3}
+			n := newNodeWith(t, 1, func(cfg *cell.Config) {
+				cfg.Members = func() ([]raftnode.NodeID, bool) { return members, false }
+			})
+			n.cell.Tick(n.now)
+			plain := n.ask(rights.Anonymous, nil, "range", &api.RangeRequest{Key: []byte("k")})
+			timed := n.ask(rights.Anonymous, nil, "range", &api.RangeRequest{Key: []byte("k"), Clock: true})
+			n.run()
+			n.now += maxClockWait - time.Millisecond
+			if n.run(); plain.answer.GetRange() == nil || timed.answer != nil {
+				t.Fatalf("the plain read got %v, and the read of the time got %v; want a response to the first only", plain.answer, timed.answer)
+			}
+			endWait(n, &members)
+			if n.run(); timed.answer.GetRange().GetClock() == nil {
+				t.Errorf("the read of the time got %v", timed.answer)
+			}
+		})
+	}
+}
