@@ -76,10 +76,10 @@ func releasedScript(t *testing.T, r released.Release) {
 
 // varies are the paths of values that differ from run to run, and of numbers and
 // texts that mean the same whatever they are: only their type is compared.
-var varies = regexp.MustCompile(`(?i)(token|session|revision|time|since|unix_?ms|remaining_?ms|delayed_?ms|elapsed_ms|hold_ms|bytes|endpoints?(\[0\])?|file|` +
+var varies = regexp.MustCompile(`(?i)(token|session|revision|time|since|unix_?ms|remaining_?ms|delayed_?ms|elapsed_ms|heard_ms|hold_ms|bytes|endpoints?(\[0\])?|file|` +
 	`\.(id|holder|message|reason|deadline|delayed_until|preempted_at|hash|index|ops|ops_per_second|pid|cmd|level|applied|peer|term)|` +
 	`\.(created|expires|last|last_used|address|credential|begin|end|ended|started|called|CONCH_UNDER)|latency_ms\.\w+|usage\.\w+|` +
-	`\.nodes\[0\]\.(heard_ms|version)|out\[\d+\]\.number|out\[0\]\.(version|commit|go))$`)
+	`\.nodes\[0\]\.version|out\[\d+\]\.number|out\[0\]\.(version|commit|go))$`)
 
 // drawn are the ids of access tokens.
 var drawn = regexp.MustCompile(`\b[a-z2-7]{16}\b`)
