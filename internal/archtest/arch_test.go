@@ -122,8 +122,8 @@ var mapRanges = map[string]string{
 	"elections: *Table.Check: t.byName":                                "a check that only fails: which of several defects it names first does not matter",
 	"locks: *Table.Check: t.byName":                                    "a check that only fails: which of several defects it names first does not matter",
 	"locks: *Table.Check: t.bySession":                                 "a check that only fails: which of several defects it names first does not matter",
-	"locks: *Table.Check: t.graces":                                    "a check that only fails: which of several defects it names first does not matter",
-	"locks: *Table.Check: t.surpluses":                                 "a check that only fails: which of several defects it names first does not matter",
+	"locks: *Table.Check: t.gracePeriods":                              "a check that only fails: which of several defects it names first does not matter",
+	"locks: *Table.Check: t.minHoldDelays":                             "a check that only fails: which of several defects it names first does not matter",
 	"locks: *Table.Names: t.byName":                                    "collects, then sorts",
 	"sessions: LabelsOf: m":                                            "collects, then sorts",
 
