@@ -3492,10 +3492,13 @@ func (x *KeepAliveResponse) GetEnded() []uint64 {
 // Alive acknowledges keep-alive `number` of each session. The session's TTL restarts no earlier
 // than when that keep-alive was sent.
 type Alive struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Sessions      []*KeepAlive           `protobuf:"bytes,1,rep,name=sessions,proto3" json:"sessions,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Sessions []*KeepAlive           `protobuf:"bytes,1,rep,name=sessions,proto3" json:"sessions,omitempty"`
+	// If this connection breaks, wait for a random time of up to this long before reconnecting, unless
+	// a session would expire. It is 0 unless the node has many clients.
+	ReconnectSpreadMs uint32 `protobuf:"varint,96,opt,name=reconnect_spread_ms,json=reconnectSpreadMs,proto3" json:"reconnect_spread_ms,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Alive) Reset() {
@@ -3533,6 +3536,13 @@ func (x *Alive) GetSessions() []*KeepAlive {
 		return x.Sessions
 	}
 	return nil
+}
+
+func (x *Alive) GetReconnectSpreadMs() uint32 {
+	if x != nil {
+		return x.ReconnectSpreadMs
+	}
+	return 0
 }
 
 type CloseSessionRequest struct {
@@ -14761,9 +14771,10 @@ const file_conch_proto_rawDesc = "" +
 	"\x06ttl_ms\x18\x03 \x01(\x04R\x05ttlMs\"T\n" +
 	"\x11KeepAliveResponse\x12)\n" +
 	"\x05alive\x18\x01 \x03(\v2\x13.conch.v1.KeepAliveR\x05alive\x12\x14\n" +
-	"\x05ended\x18\x02 \x03(\x04R\x05ended\"8\n" +
+	"\x05ended\x18\x02 \x03(\x04R\x05ended\"h\n" +
 	"\x05Alive\x12/\n" +
-	"\bsessions\x18\x01 \x03(\v2\x13.conch.v1.KeepAliveR\bsessions\"C\n" +
+	"\bsessions\x18\x01 \x03(\v2\x13.conch.v1.KeepAliveR\bsessions\x12.\n" +
+	"\x13reconnect_spread_ms\x18` \x01(\rR\x11reconnectSpreadMs\"C\n" +
 	"\x13CloseSessionRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\"2\n" +

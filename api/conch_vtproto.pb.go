@@ -3034,6 +3034,13 @@ func (m *Alive) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.ReconnectSpreadMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ReconnectSpreadMs))
+		i--
+		dAtA[i] = 0x6
+		i--
+		dAtA[i] = 0x80
+	}
 	if len(m.Sessions) > 0 {
 		for iNdEx := len(m.Sessions) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.Sessions[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -14445,6 +14452,9 @@ func (m *Alive) SizeVT() (n int) {
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
 	}
+	if m.ReconnectSpreadMs != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.ReconnectSpreadMs))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -25341,6 +25351,25 @@ func (m *Alive) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 96:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ReconnectSpreadMs", wireType)
+			}
+			m.ReconnectSpreadMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.ReconnectSpreadMs |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

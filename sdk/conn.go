@@ -40,6 +40,8 @@ type conn struct {
 	suspectSince          time.Duration    // when the client began to look for another node; 0 if it is not looking
 	ackedAt               time.Duration    // when a keep-alive was last acknowledged
 	adoptedAt             time.Duration    // when this became the client's current connection
+	busyUntil             time.Duration    // until when the node may be slow because other clients are reconnecting too; 0 for a planned connection
+	reconnectSpread       time.Duration    // over how long the node's clients should spread their reconnects if the node dies
 	lastReceivedAt        time.Duration    // when the last message arrived
 	waitingSince          time.Duration    // when inFlight last rose from 0
 	pingedAt              time.Duration    // when the unanswered ping was sent; 0 if there is none

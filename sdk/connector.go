@@ -22,6 +22,12 @@ const (
 	failedMoveCooldown = 30 * time.Second
 	// All clients of a cell learn of a new leader at the same time, so they spread their switches over leaderMoveSpread.
 	leaderMoveSpread = 5 * time.Second
+	// When a node dies, all its clients reconnect at once, and the other nodes respond slowly. Reconnecting again would prolong
+	// that. So for busySilenceFactor times Config.SilenceTimeout, a connection that replaces a failed one is neither dropped for
+	// silence nor left for the leader. The keep-alive and quorum checks still apply.
+	busySilenceFactor = 4
+	// maxReconnectSpread limits the delay that a node can ask for, so that holders and watches still learn of a change within 10 s.
+	maxReconnectSpread = 2500 * time.Millisecond
 	// credentialRetryTimeout is how long the client keeps reconnecting while the cell rejects its credential, because the
 	// credential may be in the middle of a rotation. After that, the client's watches fail.
 	credentialRetryTimeout = 30 * time.Second
@@ -80,6 +86,7 @@ func (c *connector) run(first *link.Link) {
 				continue
 			}
 			l = c.newConn(next)
+			l.busyUntil = c.cfg.Now() + busySilenceFactor*c.cfg.SilenceTimeout
 		}
 		c.adopt(l)
 		if old != nil {
@@ -94,6 +101,7 @@ func (c *connector) run(first *link.Link) {
 			l.closeAndWait()
 			if c.cfg.Now()-l.adoptedAt >= minStableConnTime {
 				pause.Reset()
+				sleepContext(c.ctx, c.reconnectDelay(l))
 			} else {
 				sleepContext(c.ctx, pause.NextBackOff())
 			}
@@ -102,6 +110,21 @@ func (c *connector) run(first *link.Link) {
 			return
 		}
 	}
+}
+
+// reconnectDelay returns how long to wait before replacing the failed connection l. The delay is 0 unless the node had many
+// clients. It leaves every session at least half of the time until its deadline.
+func (c *connector) reconnectDelay(l *conn) time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	spread, now := min(l.reconnectSpread, maxReconnectSpread), c.cfg.Now()
+	for _, s := range c.sessions.byID {
+		spread = min(spread, (s.keepAlives.leaseStart+s.safeTTL-now)/2)
+	}
+	if spread <= 0 {
+		return 0
+	}
+	return rand.N(spread)
 }
 
 // closeAfterHandover closes the old connection once the next connection has acknowledged a keep-alive, or after drainTimeout.
@@ -125,7 +148,7 @@ func (c *connector) closeAfterHandover(old, next *conn) {
 // pause is the backoff between short-lived connections.
 func (c *connector) monitorConn(l *conn, pause *backoff.ExponentialBackOff) *conn {
 	c.failoverTriedAt = 0
-	timer := time.NewTimer(c.nextMoveDelay())
+	timer := time.NewTimer(c.nextMoveDelay(l))
 	defer timer.Stop()
 	for {
 		select {
@@ -134,7 +157,7 @@ func (c *connector) monitorConn(l *conn, pause *backoff.ExponentialBackOff) *con
 		case <-l.Context().Done():
 			return nil
 		case <-c.leaderChanged:
-			timer.Reset(c.nextMoveDelay())
+			timer.Reset(c.nextMoveDelay(l))
 			continue
 		case <-l.suspected:
 			if next := c.tryFailover(l, pause); next != nil {
@@ -156,12 +179,12 @@ func (c *connector) monitorConn(l *conn, pause *backoff.ExponentialBackOff) *con
 
 // nextMoveDelay returns how long to wait before switching to the leader. A client that has just started switches soon, because
 // it does not react to an event that all clients see.
-func (c *connector) nextMoveDelay() time.Duration {
+func (c *connector) nextMoveDelay(l *conn) time.Duration {
 	spread := leaderMoveSpread
 	if c.cfg.Now()-c.startedAt < leaderMoveDelay {
 		spread = leaderMoveDelay
 	}
-	d := leaderMoveDelay + rand.N(spread)
+	d := max(leaderMoveDelay, l.busyUntil-c.cfg.Now()) + rand.N(spread)
 	if c.movedAt != 0 {
 		d = max(d, c.movedAt+minMoveInterval-c.cfg.Now())
 	}

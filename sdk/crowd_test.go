@@ -89,6 +89,57 @@ func TestCrowdConnectsOnceToABusyNode(t *testing.T) {
 	})
 }
 
+// Responses that take longer than the silence timeout make no client of the crowd reconnect again.
+func TestCrowdStaysWithASlowNode(t *testing.T) {
+	withCrowd(t, 20, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
+		f.hook("n2:1", func(r *api.Request) fault {
+			if r.GetHello() != nil {
+				return fault{}
+			}
+			return fault{delay: defaultSilenceTimeout + 200*time.Millisecond}
+		})
+		f.kill("n1:1")
+		time.Sleep(2200 * time.Millisecond)
+		f.hook("n2:1", nil)
+		time.Sleep(DefaultTTL)
+		if n := len(dials.of("n2:1")) + len(dials.of("n3:1")); n != len(sessions) {
+			t.Errorf("%d clients made %d connections", len(sessions), n)
+		}
+		wantHealthy(t, sessions)
+	})
+}
+
+// The clients of a node with many connections return at 2,000 a second.
+func TestLargeCrowdSpreadsItsReconnects(t *testing.T) {
+	withCrowd(t, 300, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
+		time.Sleep(DefaultTTL / keepAlivesPerTTL)
+		dials.reset()
+		f.kill("n1:1")
+		time.Sleep(time.Second)
+		times := dials.of("n2:1")
+		if len(times) != len(sessions) {
+			t.Fatalf("%d of %d clients have reconnected", len(times), len(sessions))
+		}
+		if median, last := times[len(times)/2], times[len(times)-1]; median < 40*time.Millisecond || median > 110*time.Millisecond || last > 150*time.Millisecond {
+			t.Errorf("half of the clients reconnected within %v and all within %v, want them spread over 150ms", median, last)
+		}
+		wantHealthy(t, sessions)
+	})
+}
+
+func TestReconnectDelayIsLimited(t *testing.T) {
+	for ttl, limit := range map[time.Duration]time.Duration{time.Second: 450 * time.Millisecond, time.Hour: maxReconnectSpread} {
+		world(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
+			open(t, c, WithTTL(ttl))
+			for range 100 {
+				if d := c.conns.reconnectDelay(&conn{reconnectSpread: time.Hour}); d > limit {
+					t.Fatalf("with a TTL of %v the client waits for %v, want at most %v", ttl, d, limit)
+				}
+			}
+		})
+	}
+}
+
 func TestSecondAttemptsAreSpreadOut(t *testing.T) {
 	for _, tc := range []struct{ timeout, earliest, latest time.Duration }{
 		{timeout: defaultDialTimeout, earliest: 900 * time.Millisecond, latest: 1250 * time.Millisecond},
@@ -128,7 +179,7 @@ func TestCrowdSpreadsItsMovesToANewLeader(t *testing.T) {
 	withCrowd(t, 100, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
 		f.with(func() { f.nodes["n2:1"].hint = &api.LeaderHint{Node: "n3:1", Endpoint: "n3:1"} })
 		f.kill("n1:1")
-		time.Sleep(DefaultTTL)
+		time.Sleep(2 * DefaultTTL)
 		times := dials.of("n3:1")
 		if len(times) != len(sessions) {
 			t.Fatalf("%d of %d clients moved to the leader", len(times), len(sessions))

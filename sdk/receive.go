@@ -58,6 +58,7 @@ func (l *conn) handleEvent(r *api.Response, now time.Duration) {
 	switch {
 	case r.GetAlive() != nil:
 		l.rejectingSince = 0
+		l.reconnectSpread = time.Duration(r.GetAlive().GetReconnectSpreadMs()) * time.Millisecond
 		l.handleKeepAliveAcks(r.GetAlive(), now)
 	case r.GetClaim() != nil:
 		// Ignore the event until the session is attached, because the AttachSession response has the same information.
@@ -162,7 +163,7 @@ func (l *conn) pingIfSilent(now time.Duration) time.Duration {
 	if l.pingedAt != 0 {
 		if l.lastReceivedAt >= l.pingedAt {
 			l.pingedAt = 0
-		} else if deadline := l.pingedAt + silence*2/3; now >= deadline {
+		} else if deadline := max(l.pingedAt+silence*2/3, l.busyUntil); now >= deadline {
 			l.Fail(fmt.Errorf("no message from the node for %v", (now - l.lastReceivedAt).Round(time.Millisecond)))
 			return never
 		} else {

@@ -94,6 +94,7 @@ func New(cfg Config) *Service {
 		sessionStreams: &sessionRouter{eventLoop: l, waits: newUnaryWaits(), streams: map[sessions.ID]*Stream{}},
 	}
 	s.streams = newStreamRegistry(l, newWatchHub(s.queries), s.sessionStreams.waits)
+	s.sessionStreams.countStreams = s.streams.open.Len
 	s.contention = &contentionNotifier{eventLoop: l, sessionStreams: s.sessionStreams, grants: map[locks.ClaimID]*contentionWatch{}}
 	return s
 }

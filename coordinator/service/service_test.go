@@ -33,7 +33,9 @@ type node struct {
 	asked   int           // questions to the leader
 }
 
-func newNode(tb testing.TB, questions int) *node { return newNodeWith(tb, questions, func(*cell.Config) {}) }
+func newNode(tb testing.TB, questions int) *node {
+	return newNodeWith(tb, questions, func(*cell.Config) {})
+}
 
 // newNodeWith is like newNode, and lets change edit the configuration of the cell.
 func newNodeWith(tb testing.TB, questions int, change func(*cell.Config)) *node {

@@ -20,9 +20,10 @@ const maxAcksPerMessage = 32_768
 // sessionRouter maps each session to the stream that receives its events.
 type sessionRouter struct {
 	*eventLoop
-	waits      *unaryWaits
-	streams    map[sessions.ID]*Stream
-	eventsSent uint64 // total number of events sent to sessions
+	waits        *unaryWaits
+	streams      map[sessions.ID]*Stream
+	eventsSent   uint64     // total number of events sent to sessions
+	countStreams func() int // returns the number of open streams, with or without sessions
 }
 
 // attach routes the events of a session to the stream st.
@@ -219,13 +220,29 @@ func (a *sessionRouter) deliverEvents(list []machine.Event) {
 			a.detach(st, e.Session)
 		}
 	}
+	spread := reconnectSpreadMillis(a.countStreams())
 	for _, st := range alive {
 		for part := range slices.Chunk(st.pendingAcks, maxAcksPerMessage) {
 			a.eventsSent++
-			a.pushToStream(st, &api.Response{Result: &api.Response_Alive{Alive: &api.Alive{Sessions: part}}})
+			a.pushToStream(st, &api.Response{Result: &api.Response_Alive{Alive: &api.Alive{Sessions: part, ReconnectSpreadMs: spread}}})
 		}
 		st.pendingAcks = nil
 	}
+}
+
+// If a node with at least minStreamsForSpread streams dies, its clients reconnect at reconnectsPerMillisecond. All at once,
+// they would delay each other's keep-alives until sessions expire.
+const (
+	minStreamsForSpread      = 256
+	reconnectsPerMillisecond = 2
+)
+
+// reconnectSpreadMillis returns the time over which the clients of so many streams should spread their reconnects.
+func reconnectSpreadMillis(streams int) uint32 {
+	if streams < minStreamsForSpread {
+		return 0
+	}
+	return uint32(streams / reconnectsPerMillisecond)
 }
 
 // encodeEvent encodes a claim event or the end of a session for the client.
