@@ -113,13 +113,13 @@ func (c *connector) run(first *link.Link) {
 }
 
 // reconnectDelay returns how long to wait before replacing the failed connection l. The delay is 0 unless the node had many
-// clients. It leaves every session at least half of the time until its deadline.
+// clients. It leaves every session at least half of its TTL, so the sessions that would expire first return first.
 func (c *connector) reconnectDelay(l *conn) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	spread, now := min(l.reconnectSpread, maxReconnectSpread), c.cfg.Now()
 	for _, s := range c.sessions.byID {
-		spread = min(spread, (s.keepAlives.leaseStart+s.safeTTL-now)/2)
+		spread = min(spread, s.keepAlives.leaseStart+s.safeTTL-s.ttl/2-now)
 	}
 	if spread <= 0 {
 		return 0

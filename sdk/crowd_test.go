@@ -128,7 +128,7 @@ func TestLargeCrowdSpreadsItsReconnects(t *testing.T) {
 }
 
 func TestReconnectDelayIsLimited(t *testing.T) {
-	for ttl, limit := range map[time.Duration]time.Duration{time.Second: 450 * time.Millisecond, time.Hour: maxReconnectSpread} {
+	for ttl, limit := range map[time.Duration]time.Duration{time.Second: 400 * time.Millisecond, time.Hour: maxReconnectSpread} {
 		world(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
 			open(t, c, WithTTL(ttl))
 			for range 100 {
