@@ -68,7 +68,8 @@ type Config struct {
 	// DialTimeout is the timeout of Dial and of each later connection attempt. The default is 5 s.
 	DialTimeout time.Duration
 	// SilenceTimeout is how long the client waits on a silent connection for an expected response before it tries
-	// another endpoint. The default is 1.5 s, and the minimum is 100 ms.
+	// another endpoint. The default is 1.5 s, and the minimum is 100 ms. Just after a connection has failed, the client
+	// waits up to four times as long, because the next node may be busy with other reconnecting clients.
 	SilenceTimeout time.Duration
 	// SessionTTL is the TTL of the session that Do and Lead share. The default is 10 s.
 	SessionTTL time.Duration
@@ -82,7 +83,8 @@ type Config struct {
 	IgnoreLeader bool
 	// ConnectOnFirstUse makes [Dial] return without connecting. The first call connects instead, and fails with the error that
 	// Dial would have returned; the next call then tries again. If the call opens a session, its request travels with the
-	// handshake, which saves a round trip.
+	// handshake, which saves a round trip. All endpoints must belong to one cluster: a slow node of another cluster could
+	// grant the lock too, and keep it until the session expires.
 	ConnectOnFirstUse bool
 
 	// Dial replaces the TCP dialer, for tunnels and tests. TLS, if enabled, runs over the returned connection.

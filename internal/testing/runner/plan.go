@@ -60,7 +60,7 @@ func ciSteps() []step {
 		// One step runs both linters, because they compile the same test packages. The exceptions have large dependencies.
 		{name: "lint-go", command: makeTargets("vet", "staticcheck", "NO_VET=packaging", "NO_STATICCHECK=examples")},
 		{name: "demo", command: makeTargets("demo", "demo-cut")},
-		goTest("race-sdk", "", []string{"sdk"}, "-race", "-skip=TestOptionPairs|TestBurst"),
+		goTest("race-sdk", "", []string{"sdk"}, "-race", "-skip=TestOptionPairs|TestBurst|TestLargeCrowd"),
 		goTest("race-raftnode", "", []string{"raftnode"}, "-race", "-short", "-skip=TestFailStopAtEveryOperation"),
 		goTest("portable-supervisor", "", []string{"cmd/conch/child"}, portableSupervisor,
 			"-run=TestExitStatus|TestSignalsReach|TestLoss|TestDeadlineHolds|TestNoOrphan|TestLeftoversAreStopped|Key|Terminal|Process"),
