@@ -48,6 +48,9 @@ const (
 	RepliesIgnored
 	SessionIDsAgain
 	OpenedTwice
+	NonceNotRemembered
+	DroppedNonceAccepted
+	HandleNonceIgnored
 	SessionLeavesClaim
 	SessionLeavesLock
 	SessionLeavesKeys
@@ -100,6 +103,7 @@ const (
 	ForwardedTwice
 	RepeatedUnnumbered
 	LeaderDatesAlone
+	ClocksNotAwaited
 
 	// The level of a cell.
 
@@ -148,6 +152,8 @@ const (
 	AtMostFromArrival
 	CloseUnderFunction
 	NoBackpressure
+	ReconnectsNotSpread
+	BusyNodeAbandoned
 
 	FilesWithoutRow
 	StayIgnored
@@ -188,18 +194,21 @@ var bugs = [...]struct{ name, breaks string }{
 	SlowLeaderStays:    {"slow-leader-stays", "a leader whose disk is slow does not hand over"},
 	FormerLifeBelieved: {"former-life-believed", "who hears from a leader believes in it, though it asks to be elected meanwhile"},
 
-	ExpiresEarly:       {"expires-early", "a keep-alive gives three quarters of the TTL"},
-	ExpiresLate:        {"expires-late", "a keep-alive gives three times the TTL"},
-	ExpiresByWallClock: {"expires-by-wall-clock", "cluster time follows the wall clock"},
-	RepliesNotSaved:    {"replies-not-saved", "the replies for exactly-once are not in the snapshot"},
-	DeadlinesStale:     {"deadlines-stale", "a snapshot has sessions without the keep-alives since their rows were written"},
-	DeadlinesTorn:      {"deadlines-torn", "a snapshot has keep-alives that came while it was walked"},
-	RepliesIgnored:     {"replies-ignored", "a repeated request is done again"},
-	SessionIDsAgain:    {"session-ids-again", "after a restore session IDs are drawn again from the first"},
-	OpenedTwice:        {"opened-twice", "a repeated opening makes a second session"},
-	SessionLeavesClaim: {"session-leaves-claim", "the end of a session leaves what it waits for in the queue"},
-	SessionLeavesLock:  {"session-leaves-lock", "the end of a session leaves its locks held"},
-	SessionLeavesKeys:  {"session-leaves-keys", "the end of a session leaves its keys"},
+	ExpiresEarly:         {"expires-early", "a keep-alive gives three quarters of the TTL"},
+	ExpiresLate:          {"expires-late", "a keep-alive gives three times the TTL"},
+	ExpiresByWallClock:   {"expires-by-wall-clock", "cluster time follows the wall clock"},
+	RepliesNotSaved:      {"replies-not-saved", "the replies for exactly-once are not in the snapshot"},
+	DeadlinesStale:       {"deadlines-stale", "a snapshot has sessions without the keep-alives since their rows were written"},
+	DeadlinesTorn:        {"deadlines-torn", "a snapshot has keep-alives that came while it was walked"},
+	RepliesIgnored:       {"replies-ignored", "a repeated request is done again"},
+	SessionIDsAgain:      {"session-ids-again", "after a restore session IDs are drawn again from the first"},
+	OpenedTwice:          {"opened-twice", "a repeated opening makes a second session"},
+	NonceNotRemembered:   {"nonce-not-remembered", "a late copy of a request opens its session again, with its first claim, after the session has ended"},
+	DroppedNonceAccepted: {"dropped-nonce-accepted", "a nonce opens a session again once the full table of used nonces has dropped it"},
+	HandleNonceIgnored:   {"handle-nonce-ignored", "a handle is accepted with the wrong nonce"},
+	SessionLeavesClaim:   {"session-leaves-claim", "the end of a session leaves what it waits for in the queue"},
+	SessionLeavesLock:    {"session-leaves-lock", "the end of a session leaves its locks held"},
+	SessionLeavesKeys:    {"session-leaves-keys", "the end of a session leaves its keys"},
 
 	GrantedDuringDelay:    {"granted-during-delay", "a lock is granted before its delay is over"},
 	BrokenWithoutDelay:    {"broken-without-delay", "the delay of a lock does not begin when an operator breaks it"},
@@ -241,6 +250,7 @@ var bugs = [...]struct{ name, breaks string }{
 	ForwardedTwice:       {"forwarded-twice", "a message with forwarded commands that arrives twice is taken twice"},
 	RepeatedUnnumbered:   {"repeated-unnumbered", "a transaction without a sequence is repeated when its outcome is unknown"},
 	LeaderDatesAlone:     {"leader-dates-alone", "the clock of the leader alone decides the wall time"},
+	ClocksNotAwaited:     {"clocks-not-awaited", "a node reports the cell's time before it knows the clocks of a majority"},
 
 	LearnersIgnored:     {"learners-ignored", "the level rises without a look at the learners"},
 	SilentMemberIgnored: {"silent-member-ignored", "the level rises without a member that is not heard of"},
@@ -267,19 +277,21 @@ var bugs = [...]struct{ name, breaks string }{
 	OldStreamAttached:     {"old-stream-attached", "what is read late from a stream that was given up takes the session back to it"},
 	StaleNodeTrustsLeader: {"stale-node-trusts-leader", "a node that knows a leader keeps its watchers, although no read succeeds"},
 
-	BelievesTooLong:    {"believes-too-long", "a client believes in its session for two times the TTL"},
-	CountsFromReceipt:  {"counts-from-receipt", "a client counts its deadline from the answer to a keep-alive, not from its sending"},
-	UnlockedOnce:       {"unlocked-once", "an unlock whose answer is lost is not repeated"},
-	LateGrantTaken:     {"late-grant-taken", "a grant is handed out after the session's own deadline"},
-	OldNewsBelieved:    {"old-news-believed", "a client believes in a grant that it was told had ended before"},
-	ClaimNotResent:     {"claim-not-resent", "a client does not ask what became of queued claims when it connects anew"},
-	GrantsAfterNotice:  {"grants-after-notice", "a client goes on granting a kept lock for which another claim waits"},
-	GrantsInJeopardy:   {"grants-in-jeopardy", "a client grants a kept lock while no notice can reach it"},
-	WaitHidesCircle:    {"wait-hides-circle", "a caller that holds a lock waits for a kept one in its client, where the cell sees no deadlock"},
-	FenceOpen:          {"fence-open", "a fence lets a smaller token pass"},
-	AtMostFromArrival:  {"at-most-from-arrival", "a client counts AtMost from when the grant arrives"},
-	CloseUnderFunction: {"close-under-function", "a client closes its session in the cell while a function of Do or Lead still runs"},
-	NoBackpressure:     {"no-backpressure", "a client sends more commands than the cell remembers responses for"},
+	BelievesTooLong:     {"believes-too-long", "a client believes in its session for two times the TTL"},
+	CountsFromReceipt:   {"counts-from-receipt", "a client counts its deadline from the answer to a keep-alive, not from its sending"},
+	UnlockedOnce:        {"unlocked-once", "an unlock whose answer is lost is not repeated"},
+	LateGrantTaken:      {"late-grant-taken", "a grant is handed out after the session's own deadline"},
+	OldNewsBelieved:     {"old-news-believed", "a client believes in a grant that it was told had ended before"},
+	ClaimNotResent:      {"claim-not-resent", "a client does not ask what became of queued claims when it connects anew"},
+	GrantsAfterNotice:   {"grants-after-notice", "a client goes on granting a kept lock for which another claim waits"},
+	GrantsInJeopardy:    {"grants-in-jeopardy", "a client grants a kept lock while no notice can reach it"},
+	WaitHidesCircle:     {"wait-hides-circle", "a caller that holds a lock waits for a kept one in its client, where the cell sees no deadlock"},
+	FenceOpen:           {"fence-open", "a fence lets a smaller token pass"},
+	AtMostFromArrival:   {"at-most-from-arrival", "a client counts AtMost from when the grant arrives"},
+	CloseUnderFunction:  {"close-under-function", "a client closes its session in the cell while a function of Do or Lead still runs"},
+	NoBackpressure:      {"no-backpressure", "a client sends more commands than the cell remembers responses for"},
+	ReconnectsNotSpread: {"reconnects-not-spread", "all clients of a dead node reconnect at the same moment"},
+	BusyNodeAbandoned:   {"busy-node-abandoned", "a client leaves a node that is only slow because other clients are reconnecting"},
 
 	FilesWithoutRow:  {"files-without-row", "the files of a cell are removed because the directory has no row of it"},
 	StayIgnored:      {"stay-ignored", "a replica is taken for an earlier one of its cell on the same node"},
