@@ -5,7 +5,6 @@
 package relay
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -13,12 +12,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-)
 
-const (
-	maxChunkBytes = 32 << 10
-	// maxChunks limits the reads in flight in one direction of a connection. At the limit, the sender is slowed down.
-	maxChunks = 256
+	"github.com/conch-lock/conch/internal/testing/latency"
 )
 
 // Delays are the one-way latencies of the two kinds of link.
@@ -125,26 +120,8 @@ func link(caller, node halfCloser, opened time.Time, delay func() time.Duration)
 // forward delivers the data of one direction, and then its end, each one delay after it was sent. Nothing counts as sent before
 // the time established.
 func forward(from io.Reader, to halfCloser, established time.Time, delay func() time.Duration) {
-	type chunk struct {
-		data []byte
-		due  time.Time
-	}
-	chunks := make(chan chunk, maxChunks)
-	go func() { // The loop below waits for this goroutine to close chunks.
-		defer close(chunks)
-		for buffer := make([]byte, maxChunkBytes); ; {
-			n, err := from.Read(buffer)
-			chunks <- chunk{bytes.Clone(buffer[:n]), time.Now().Add(max(0, time.Until(established)) + delay())}
-			if err != nil {
-				return
-			}
-		}
-	}()
-	for c := range chunks {
-		time.Sleep(time.Until(c.due))
-		if len(c.data) > 0 {
-			_, _ = to.Write(c.data) // If the receiver is gone, the other direction tells the sender.
-		}
-	}
+	latency.Forward(from, func() time.Duration { return max(0, time.Until(established)) + delay() }, func(data []byte) {
+		_, _ = to.Write(data) // If the receiver is gone, the other direction tells the sender.
+	})
 	_ = to.CloseWrite()
 }

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/latency"
 )
 
 // relay forwards TCP connections to one port of a node, and injects network faults.
@@ -51,28 +53,12 @@ func startRelay(t *testing.T, target string) *relay {
 
 // forward copies one direction of a connection, and closes the destination afterwards.
 func (r *relay) forward(t *testing.T, from, to net.Conn, number int64, delay *atomic.Int64) {
-	type chunk struct {
-		data []byte
-		due  time.Time
-	}
-	chunks := make(chan chunk, 1024)
-	go func() {
-		defer close(chunks)
-		for buffer := make([]byte, 32<<10); ; {
-			n, err := from.Read(buffer)
-			if err != nil {
-				return
-			}
-			chunks <- chunk{append([]byte(nil), buffer[:n]...), time.Now().Add(time.Duration(delay.Load()))}
-		}
-	}()
 	defer context.AfterFunc(t.Context(), func() { from.Close() })()
-	for c := range chunks {
-		time.Sleep(time.Until(c.due))
+	latency.Forward(from, func() time.Duration { return time.Duration(delay.Load()) }, func(data []byte) {
 		if number > r.stalled.Load() {
-			_, _ = to.Write(c.data) // The other direction notices a closed connection.
+			_, _ = to.Write(data) // The other direction notices a closed connection.
 		}
-	}
+	})
 	if number <= r.stalled.Load() {
 		<-t.Context().Done() // A stalled connection does not carry its end either.
 	}
