@@ -64,9 +64,9 @@ type Table struct {
 	rowsToDelete []uint64 // Claim.Order of each waiter whose row must be deleted
 	maybeIdle    []*Lock  // locks that may have become idle without a change to their record
 
-	rewritten      []*Claim // waiting claims whose rows have changed
-	recheckedCount int      // how many locks of recheckQueue have been offered to their first waiters
-	searchCost     int      // how much of maxStepSearchCost grantEligible has spent
+	rewritten        []*Claim // waiting claims whose rows have changed
+	nextRecheckIndex int      // index of the first lock in recheckQueue that has not been offered to its first waiter
+	searchCost       int      // how much of maxStepSearchCost grantEligible has spent
 
 	row []byte // reused for every row that is encoded
 }
@@ -333,7 +333,7 @@ func (t *Table) endGrantWithUsedTokens(at Step, c *Claim, why EndReason, used in
 // grantEligible grants every claim that this step has made grantable. Only the waiters of the locks in recheckQueue can be
 // affected.
 func (t *Table) grantEligible(at Step) {
-	t.recheckedCount, t.searchCost = 0, 0
+	t.nextRecheckIndex, t.searchCost = 0, 0
 	t.grantQueueHeads(at)
 	for i := 0; at.Level5 && i < len(t.recheckQueue); i++ {
 		l := t.recheckQueue[i]
@@ -358,8 +358,8 @@ func (t *Table) grantEligible(at Step) {
 // If the first waiter cannot be granted yet, because it is exclusive or waits for another lock, all claims behind it wait too,
 // so that it cannot starve. A claim for any of several locks gets the lock that the step freed first.
 func (t *Table) grantQueueHeads(at Step) {
-	for ; t.recheckedCount < len(t.recheckQueue); t.recheckedCount++ {
-		l := t.recheckQueue[t.recheckedCount]
+	for ; t.nextRecheckIndex < len(t.recheckQueue); t.nextRecheckIndex++ {
+		l := t.recheckQueue[t.nextRecheckIndex]
 		l.needsRecheck = false
 		for l.head != nil {
 			c := t.nextWaiter(l)

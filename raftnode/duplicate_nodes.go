@@ -112,8 +112,8 @@ func (s *processTracker) findDuplicate(id NodeID, p processInfo, now time.Durati
 }
 
 // duplicateOf returns another process that runs as the sender of a probe, or nil.
-func (h *Host) duplicateOf(from NodeID, directory uint64, p processInfo) *duplicateNode {
-	if known, met := h.registry.directoryIDOf(from); met && known != directory {
+func (h *Host) duplicateOf(from NodeID, directoryID uint64, p processInfo) *duplicateNode {
+	if known, met := h.registry.directoryIDOf(from); met && known != directoryID {
 		return nil // a different directory is not a copy
 	}
 	t := h.processes.findDuplicate(from, p, h.now())

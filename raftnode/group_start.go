@@ -134,7 +134,7 @@ func (g *Group) openReplica(cfg ReplicaConfig, directories map[NodeID]uint64) (e
 }
 
 // Asked implements Receiver.
-func (h *Host) Asked(group GroupID, from NodeID, directory uint64, b []byte) ([]byte, error) {
+func (h *Host) Asked(group GroupID, from NodeID, directoryID uint64, b []byte) ([]byte, error) {
 	var q probeRequest
 	if err := json.Unmarshal(b, &q); err != nil {
 		return nil, fmt.Errorf("raftnode: cannot decode a peer's request: %w", err)
@@ -142,12 +142,12 @@ func (h *Host) Asked(group GroupID, from NodeID, directory uint64, b []byte) ([]
 	a := probeResponse{Stage: stageStarting, Name: h.cfg.Identity.Name}
 	switch g := h.Group(group); {
 	case q.Process != nil:
-		a.Duplicate = h.duplicateOf(from, directory, *q.Process)
+		a.Duplicate = h.duplicateOf(from, directoryID, *q.Process)
 	case g == nil || g.cfg.Stay != 0:
 	case q.Invite != nil:
 		a = h.handleInvite(g, q.Invite)
 	case g.replicaOpen.Load():
-		a = g.membershipResponse(from, directory, q.Name)
+		a = g.membershipResponse(from, directoryID, q.Name)
 		if q.Join && a.Stage == stageMember && a.SenderStatus != senderIsMember && h.cfg.AsksToJoin != nil {
 			h.cfg.AsksToJoin(group, q.Name, q.Address)
 		}
@@ -163,7 +163,7 @@ func (h *Host) Asked(group GroupID, from NodeID, directory uint64, b []byte) ([]
 
 // membershipResponse returns the probe response of a node whose replica is running. The response says whether the sender is a
 // member of the group.
-func (g *Group) membershipResponse(from NodeID, directory uint64, name string) probeResponse {
+func (g *Group) membershipResponse(from NodeID, directoryID uint64, name string) probeResponse {
 	members := g.Status().Members
 	if len(members) == 0 {
 		return probeResponse{Stage: stageJoining, Name: g.host.cfg.Identity.Name}
@@ -176,7 +176,7 @@ func (g *Group) membershipResponse(from NodeID, directory uint64, name string) p
 		a.Members = append(a.Members, m.Name)
 		known, met := g.host.registry.directoryIDOf(from)
 		switch {
-		case m.ID == from && (!met || known == directory):
+		case m.ID == from && (!met || known == directoryID):
 			a.SenderStatus = senderIsMember
 		case m.ID == from || m.Name == name && a.SenderStatus != senderIsMember:
 			a.SenderStatus = senderHasOtherDirectory

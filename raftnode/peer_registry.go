@@ -83,22 +83,22 @@ func openPeerRegistry(filesystem disk.FS, dir string) (*peerRegistry, error) {
 
 // admit durably stores the directory ID of a new node, and returns ErrOtherDirectory if a known node's directory ID has changed.
 // Any other error is a disk error.
-func (a *peerRegistry) admit(node NodeID, directory uint64) error {
+func (a *peerRegistry) admit(node NodeID, directoryID uint64) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.provisional {
-		a.directoryIDs[node] = directory
+		a.directoryIDs[node] = directoryID
 		return nil
 	}
 	known, ok := a.directoryIDs[node]
-	if ok && known == directory {
+	if ok && known == directoryID {
 		return nil
 	}
 	if ok {
 		return ErrOtherDirectory
 	}
 	next := maps.Clone(a.directoryIDs)
-	next[node] = directory
+	next[node] = directoryID
 	return a.write(next)
 }
 
@@ -178,8 +178,8 @@ func (a *peerRegistry) directoryIDOf(node NodeID) (number uint64, known bool) {
 }
 
 // Admit implements Receiver.
-func (h *Host) Admit(from NodeID, directory uint64) error {
-	err := h.registry.admit(from, directory)
+func (h *Host) Admit(from NodeID, directoryID uint64) error {
+	err := h.registry.admit(from, directoryID)
 	if err != nil && !errors.Is(err, ErrOtherDirectory) {
 		h.fail(err)
 	}

@@ -85,7 +85,7 @@ type Receiver interface {
 	// Admit accepts or rejects a connection from a node with the given directory ID. It is the last step of the handshake,
 	// before any message, and may wait for the disk. The transport sends an error back to the node, which stops if the error
 	// wraps ErrOtherDirectory; see Expelled.
-	Admit(from NodeID, directory uint64) error
+	Admit(from NodeID, directoryID uint64) error
 
 	// Removed reports whether a node was removed from a group. It is called before an unknown node is rejected.
 	Removed(node NodeID) bool
@@ -96,7 +96,7 @@ type Receiver interface {
 
 	// Asked responds to a Transport.Ask request from a node with the given directory ID. The sender need not be a peer. The
 	// response has at most 64 KiB.
-	Asked(group GroupID, from NodeID, directory uint64, question []byte) (answer []byte, err error)
+	Asked(group GroupID, from NodeID, directoryID uint64, question []byte) (answer []byte, err error)
 }
 
 // NewTransport starts the transport of a host. It may call r before it returns.

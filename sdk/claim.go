@@ -18,17 +18,17 @@ type claim struct {
 	req     *api.Request
 	seq     uint64 // sequence number in the session; 0 until one is assigned
 
-	unsupportedErr    error         // set while the claim is being withdrawn because the node ignores AtLeast, AtMost or Or
-	notEnabledSince   time.Duration // when the cell first rejected the claim with ErrNotEnabled; 0 if it has not
-	call              *call         // the request in flight; nil once the cell has queued or decided the claim
-	sentAt            time.Duration // when the request was first sent; valid once the response has arrived
-	grantEventPending bool          // a grant event arrived while call was in flight; see handleGrantEvent
-	decided           bool
-	delivered         bool          // the caller has received the grant
-	recalled          bool          // the lock must not be cached once it is granted
-	done              chan struct{} // closed when the claim is granted or fails
-	grant             *grant        // set if the claim was granted
-	err               error         // set if the claim failed
+	unsupportedErr       error         // set while the claim is being withdrawn because the node ignores AtLeast, AtMost or Or
+	firstErrNotEnabledAt time.Duration // when the cell first rejected the claim with ErrNotEnabled; 0 if it has not
+	call                 *call         // the request in flight; nil once the cell has queued or decided the claim
+	sentAt               time.Duration // when the request was first sent; valid once the response has arrived
+	grantEventPending    bool          // a grant event arrived while call was in flight; see handleGrantEvent
+	decided              bool
+	delivered            bool          // the caller has received the grant
+	recalled             bool          // the lock must not be cached once it is granted
+	done                 chan struct{} // closed when the claim is granted or fails
+	grant                *grant        // set if the claim was granted
+	err                  error         // set if the claim failed
 }
 
 // name returns the name of the election or lock. For several locks, it returns the first name.

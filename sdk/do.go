@@ -81,8 +81,8 @@ func runWhileHeld(ctx context.Context, g *grant, fn func(context.Context, Token)
 	return fn(ctx, g.token)
 }
 
-// releaseAfterFunction calls release once the function of Do or Lead has returned, even if ctx is done. If the grant was lost
-// meanwhile, it calls endDelay instead.
+// releaseAfterFunction releases the grant after the user's function, passed to Do or Lead, has returned, even if ctx is done. If
+// the grant was lost while that function ran, it ends the lock delay instead, so that the next holder need not wait.
 func (g *grant) releaseAfterFunction(ctx context.Context, release, endDelay func(context.Context) error) {
 	defer g.functionReturned()
 	if g.Err() != nil {

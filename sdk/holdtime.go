@@ -79,10 +79,10 @@ func (cl *claim) retryIfCellIsNew(err error) bool {
 	if requested := cl.requestedHoldTime(); cl.decided || requested.GetAtLeastMs()+requested.GetAtMostMs() == 0 && !cl.req.GetAcquire().GetAny() || !errors.As(err, &rejection) || rejection.Code != CodeNotEnabled {
 		return false
 	}
-	if cl.notEnabledSince == 0 {
-		cl.notEnabledSince = now
+	if cl.firstErrNotEnabledAt == 0 {
+		cl.firstErrNotEnabledAt = now
 	}
-	if now-cl.notEnabledSince >= newCellLevelTimeout {
+	if now-cl.firstErrNotEnabledAt >= newCellLevelTimeout {
 		return false
 	}
 	cl.resendAfterBackoff(rejection)

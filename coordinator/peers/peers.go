@@ -109,7 +109,7 @@ type Peers struct {
 	hashes    consistencyChecker
 	transfers leaderTransfers
 	changes   memberChanger
-	surveys   replicaSurveyor
+	surveys   replicaStatusCollector
 }
 
 // New returns the Peers of a node whose Raft group has not started yet; see [Peers.Join].
@@ -121,7 +121,7 @@ func New(cfg Config) *Peers {
 		transfers: leaderTransfers{clusterView: ns},
 		changes:   memberChanger{clusterView: ns, pending: map[uint64]*pendingChange{}, running: map[changeRequestID]bool{}},
 	}
-	p.surveys = replicaSurveyor{clusterView: ns, lastNumber: uint64(cfg.Self.Start) << 32, responses: map[uint64]map[raftnode.NodeID][]*api.CellReplica{}}
+	p.surveys = replicaStatusCollector{clusterView: ns, lastNumber: uint64(cfg.Self.Start) << 32, responses: map[uint64]map[raftnode.NodeID][]*api.CellReplica{}}
 	p.disks = diskMonitor{clusterView: ns, transfers: &p.transfers}
 	return p
 }

@@ -21,9 +21,9 @@ const (
 // maxSurveys limits the open surveys, so that surveys that their callers abandoned do not accumulate.
 const maxSurveys = 1024
 
-// replicaSurveyor queries the members of the default cell for the status of their replicas of all cells. Nodes send that status
-// only on request.
-type replicaSurveyor struct {
+// replicaStatusCollector queries the members of the default cell for the status of their replicas of all cells. Nodes send
+// that status only on request.
+type replicaStatusCollector struct {
 	*clusterView
 	lastNumber uint64
 	responses  map[uint64]map[raftnode.NodeID][]*api.CellReplica // the responses to each open survey, by survey number and node
@@ -66,7 +66,7 @@ func (p *Peers) Survey() func(last bool) (replicas []*api.CellReplica, done bool
 }
 
 // handleRequest responds to another node's survey with the status of the local replicas.
-func (ss *replicaSurveyor) handleRequest(from raftnode.NodeID, r *record.Reader) {
+func (ss *replicaStatusCollector) handleRequest(from raftnode.NodeID, r *record.Reader) {
 	number := r.Uint()
 	if r.Err() != nil || ss.cfg.Replicas == nil {
 		return
@@ -77,7 +77,7 @@ func (ss *replicaSurveyor) handleRequest(from raftnode.NodeID, r *record.Reader)
 }
 
 // handleResponse stores another node's response to an open survey.
-func (ss *replicaSurveyor) handleResponse(from raftnode.NodeID, r *record.Reader) {
+func (ss *replicaStatusCollector) handleResponse(from raftnode.NodeID, r *record.Reader) {
 	responses, b, list := ss.responses[r.Uint()], r.Bytes(), &api.CellInfo{}
 	if r.Err() == nil && responses != nil && list.UnmarshalVT(b) == nil {
 		responses[from] = list.GetReplicas()

@@ -21,8 +21,8 @@ const (
 
 // Wants is a set of znodes to read. The zero value is empty.
 type Wants struct {
-	paths  []string
-	byPath map[string]Want
+	pathsInOrder []string
+	byPath       map[string]Want
 }
 
 // Add adds a znode to the set. It ignores invalid paths and system znodes, which have no key.
@@ -34,14 +34,14 @@ func (w *Wants) Add(path string, want Want) {
 		w.byPath = map[string]Want{}
 	}
 	if w.byPath[path] == 0 {
-		w.paths = append(w.paths, path)
+		w.pathsInOrder = append(w.pathsInOrder, path)
 	}
 	w.byPath[path] = max(w.byPath[path], want)
 }
 
 // Ranges returns the ranges that must be read at one revision.
 func (w *Wants) Ranges() (list []*api.RangeRequest) {
-	for _, path := range w.paths {
+	for _, path := range w.pathsInOrder {
 		list = append(list, &api.RangeRequest{Key: []byte(znode.Key(path))})
 		if want := w.byPath[path]; want >= WantCounter {
 			children := znode.Children(path)
@@ -81,12 +81,12 @@ func RecordOf(kv *api.KeyValue) znode.Record {
 
 // View builds a view from the responses to the requests that Ranges returned.
 func (w *Wants) View(revision uint64, responses []*api.RangeResponse) *View {
-	v := &View{Revision: revision, entries: make(map[string]*Entry, len(w.paths))}
+	v := &View{Revision: revision, entries: make(map[string]*Entry, len(w.pathsInOrder))}
 	next := func() (r *api.RangeResponse) {
 		r, responses = responses[0], responses[1:]
 		return r
 	}
-	for _, path := range w.paths {
+	for _, path := range w.pathsInOrder {
 		e := &Entry{}
 		if kvs := next().GetKvs(); len(kvs) > 0 {
 			e.record = RecordOf(kvs[0])
@@ -161,7 +161,8 @@ type Stat struct {
 	Length, Children            int32
 }
 
-// Stat returns the znode's metadata. The znode must exist, and must have been read with at least WantCount.
+// Stat returns the znode's metadata. The znode must exist, and the view must have read its number of children ([WantCount] or
+// [WantNames]).
 func (e *Entry) Stat() Stat {
 	n := e.Node
 	return Stat{

@@ -30,10 +30,10 @@ var (
 
 // jobControl is one invocation of conch once pause, resume or rm.
 type jobControl struct {
-	action   sdk.JobAction
-	name     string
-	reason   string
-	pauseFor time.Duration // 0 pauses until conch once resume
+	action     sdk.JobAction
+	name       string
+	reasonFlag string
+	pauseFor   time.Duration // 0 pauses until conch once resume
 
 	holdsLock bool        // this command holds the job's lock, so no run can write the record
 	previous  once.Record // the record on which the latest change was based
@@ -72,7 +72,7 @@ job already ran in this period. A run that is in progress continues, but is not 
 // command adds the arguments, flags and behaviour that the three commands share.
 func (j *jobControl) command(c *cobra.Command) *cobra.Command {
 	c.Args, c.RunE = nameAndArgs(), runWithApp(j.run)
-	c.Flags().StringVar(&j.reason, "reason", "", "reason `TEXT` for the audit log (at most 256 bytes)")
+	c.Flags().StringVar(&j.reasonFlag, "reason", "", "reason `TEXT` for the audit log (at most 256 bytes)")
 	return c
 }
 
@@ -81,8 +81,8 @@ func (j *jobControl) run(ctx context.Context, a *App, args []string) error {
 	if j.action == sdk.PauseJob && isFlagSet(a.cmd, "for") && (j.pauseFor < once.MinEvery || j.pauseFor > once.MaxEvery) {
 		return usageErrorf("--for must be between 1s and 366d, got %s", report.ExactDuration(j.pauseFor))
 	}
-	if j.reason != "" {
-		if err := checkReason(j.reason); err != nil {
+	if j.reasonFlag != "" {
+		if err := checkReason(j.reasonFlag); err != nil {
 			return err
 		}
 	}
@@ -166,7 +166,7 @@ func (j *jobControl) apply(ctx context.Context, a *App, c *sdk.Client) (report.J
 		case job.Running && jobrecord.IsFromOldCaller(&job.Record):
 			return job, errOldRun
 		case j.action == sdk.PauseJob:
-			jobrecord.StartPause(&job.Record, job.Now, j.pauseFor, operatorName(), j.reason)
+			jobrecord.StartPause(&job.Record, job.Now, j.pauseFor, operatorName(), j.reasonFlag)
 		case j.action == sdk.ResumeJob:
 			jobrecord.EndPause(&job.Record, job.Now)
 		}
@@ -206,16 +206,16 @@ func (j *jobControl) removeLastTick(ctx context.Context, a *App, c *sdk.Client) 
 // auditReason returns --reason and the duration of a pause. It omits the duration if both do not fit into an audit event.
 func (j *jobControl) auditReason() string {
 	if j.pauseFor == 0 {
-		return j.reason
+		return j.reasonFlag
 	}
 	duration := "for " + report.ExactDuration(j.pauseFor)
-	if j.reason == "" {
+	if j.reasonFlag == "" {
 		return duration
 	}
-	if both := j.reason + " (" + duration + ")"; len(both) <= bounds.Reason {
+	if both := j.reasonFlag + " (" + duration + ")"; len(both) <= bounds.Reason {
 		return both
 	}
-	return j.reason
+	return j.reasonFlag
 }
 
 // isOverwritten reports whether a caller of version 1.0 has overwritten the pause that was just written. Only a caller that already

@@ -36,7 +36,7 @@ type CellStats struct {
 	Proposals                 uint64
 }
 
-// Replica is a cell other than the default cell on this node.
+// Replica is the source of the metrics for this node's replica of a named cell. The default cell is reported separately.
 type Replica struct {
 	Failed bool
 	Cell   *Cell // nil if the replica is not running
