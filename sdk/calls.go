@@ -211,6 +211,9 @@ func (c *callTable) register(ca *call) {
 	if ca.deadline != 0 {
 		c.setDeadline(ca, ca.deadline)
 	}
+	if c.conns.current == nil && releasesSomething(ca.req) {
+		signal(c.conns.releaseQueued)
+	}
 }
 
 // setDeadline sets the time at which a background call is abandoned.

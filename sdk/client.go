@@ -25,7 +25,7 @@ type Client struct {
 // newClient wires up the components of a client, without connecting.
 func newClient(cfg Config) *Client {
 	co := newCore(cfg)
-	conns := &connector{core: co, leaderChanged: make(chan struct{}, 1), cooldownUntil: make(map[string]time.Duration)}
+	conns := &connector{core: co, leaderChanged: make(chan struct{}, 1), releaseQueued: make(chan struct{}, 1), cooldownUntil: make(map[string]time.Duration)}
 	calls := &callTable{core: co, conns: conns, lastID: link.HelloID, admission: newSemaphore(cfg.MaxPending, maxPendingBytes), pending: make(map[uint64]*call)}
 	sessions := &sessionTable{core: co, conns: conns, calls: calls, labels: processLabels(cfg.Name), byID: make(map[SessionID]*Session), startedAt: cfg.Now(), startedWall: time.Now()}
 	watches := &watchTable{core: co, conns: conns, calls: calls, all: make(map[*watch]struct{}), byRequestID: make(map[uint64]*watch)}

@@ -26,8 +26,6 @@ const (
 	// that. So for busySilenceFactor times Config.SilenceTimeout, a connection that replaces a failed one is neither dropped for
 	// silence nor left for the leader. The keep-alive and quorum checks still apply.
 	busySilenceFactor = 4
-	// maxReconnectSpread limits the delay that a node can ask for, so that holders and watches still learn of a change within 10 s.
-	maxReconnectSpread = 2500 * time.Millisecond
 	// credentialRetryTimeout is how long the client keeps reconnecting while the cell rejects its credential, because the
 	// credential may be in the middle of a rotation. After that, the client's watches fail.
 	credentialRetryTimeout = 30 * time.Second
@@ -49,6 +47,7 @@ type connector struct {
 	sessions      *sessionTable
 	watches       *watchTable
 	leaderChanged chan struct{} // signaled when the leader may have changed
+	releaseQueued chan struct{} // signaled when the application releases something while the client is disconnected
 
 	// Only the goroutine of run uses these fields.
 	cooldownUntil   map[string]time.Duration // by endpoint: the client does not switch to that leader before this time
@@ -60,6 +59,7 @@ type connector struct {
 	current          *conn // nil while the client is disconnected
 	lazy             lazyStart
 	unconfirmedSince time.Duration // when the client began to wait for any node to confirm a quorum; 0 if it is not waiting
+	reconnectAt      time.Duration // when the latest delay of waitToReconnect ends
 
 	expiryWarned atomic.Bool // the application was warned that the credential expires soon
 }
@@ -101,7 +101,7 @@ func (c *connector) run(first *link.Link) {
 			l.closeAndWait()
 			if c.cfg.Now()-l.adoptedAt >= minStableConnTime {
 				pause.Reset()
-				sleepContext(c.ctx, c.reconnectDelay(l))
+				c.waitToReconnect(l)
 			} else {
 				sleepContext(c.ctx, pause.NextBackOff())
 			}
@@ -110,21 +110,6 @@ func (c *connector) run(first *link.Link) {
 			return
 		}
 	}
-}
-
-// reconnectDelay returns how long to wait before replacing the failed connection l. The delay is 0 unless the node had many
-// clients. It leaves every session at least half of its TTL, so the sessions that would expire first return first.
-func (c *connector) reconnectDelay(l *conn) time.Duration {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	spread, now := min(l.reconnectSpread, maxReconnectSpread), c.cfg.Now()
-	for _, s := range c.sessions.byID {
-		spread = min(spread, s.keepAlives.leaseStart+s.safeTTL-s.ttl/2-now)
-	}
-	if spread <= 0 {
-		return 0
-	}
-	return rand.N(spread)
 }
 
 // closeAfterHandover closes the old connection once the next connection has acknowledged a keep-alive, or after drainTimeout.

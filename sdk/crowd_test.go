@@ -127,19 +127,6 @@ func TestLargeCrowdSpreadsItsReconnects(t *testing.T) {
 	})
 }
 
-func TestReconnectDelayIsLimited(t *testing.T) {
-	for ttl, limit := range map[time.Duration]time.Duration{time.Second: 400 * time.Millisecond, time.Hour: maxReconnectSpread} {
-		world(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
-			open(t, c, WithTTL(ttl))
-			for range 100 {
-				if d := c.conns.reconnectDelay(&conn{reconnectSpread: time.Hour}); d > limit {
-					t.Fatalf("with a TTL of %v the client waits for %v, want at most %v", ttl, d, limit)
-				}
-			}
-		})
-	}
-}
-
 func TestSecondAttemptsAreSpreadOut(t *testing.T) {
 	for _, tc := range []struct{ timeout, earliest, latest time.Duration }{
 		{timeout: defaultDialTimeout, earliest: 900 * time.Millisecond, latest: 1250 * time.Millisecond},

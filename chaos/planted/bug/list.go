@@ -153,6 +153,7 @@ const (
 	CloseUnderFunction
 	NoBackpressure
 	ReconnectsNotSpread
+	ReleaseDelayed
 	BusyNodeAbandoned
 
 	FilesWithoutRow
@@ -291,6 +292,7 @@ var bugs = [...]struct{ name, breaks string }{
 	CloseUnderFunction:  {"close-under-function", "a client closes its session in the cell while a function of Do or Lead still runs"},
 	NoBackpressure:      {"no-backpressure", "a client sends more commands than the cell remembers responses for"},
 	ReconnectsNotSpread: {"reconnects-not-spread", "all clients of a dead node reconnect at the same moment"},
+	ReleaseDelayed:      {"release-delayed", "a release waits until the client's delay of its reconnect is over"},
 	BusyNodeAbandoned:   {"busy-node-abandoned", "a client leaves a node that is only slow because other clients are reconnecting"},
 
 	FilesWithoutRow:  {"files-without-row", "the files of a cell are removed because the directory has no row of it"},

@@ -1,0 +1,115 @@
+package sdk
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// askForLongestSpread makes the client of a session believe that its node has very many clients.
+func askForLongestSpread(s *Session) {
+	s.table.mu.Lock()
+	defer s.table.mu.Unlock()
+	s.table.conns.current.reconnectSpread = time.Hour
+}
+
+func TestReconnectDelayIsLimited(t *testing.T) {
+	for _, tc := range []struct {
+		name                string
+		ttl, silence, limit time.Duration // a TTL of 0 opens no session
+	}{
+		{name: "short TTL", ttl: time.Second, limit: 400 * time.Millisecond},
+		{name: "long TTL", ttl: time.Hour, limit: maxReconnectSpread},
+		{name: "silent node", ttl: time.Hour, silence: 5500 * time.Millisecond, limit: time.Second},
+		{name: "no session"},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			world(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
+				if tc.ttl != 0 {
+					open(t, c, WithTTL(tc.ttl))
+				}
+				c.mu.Lock()
+				defer c.mu.Unlock()
+				failed := &conn{reconnectSpread: time.Hour, quorum: quorumCheck{confirmedAt: c.cfg.Now() - tc.silence}}
+				var longest time.Duration
+				for range 100 {
+					longest = max(longest, c.conns.reconnectDelay(failed))
+				}
+				if longest > tc.limit || longest < tc.limit/2 {
+					t.Errorf("the client waits for up to %v, want up to %v", longest, tc.limit)
+				}
+			})
+		})
+	}
+}
+
+func TestReleaseEndsReconnectDelay(t *testing.T) {
+	for name, release := range map[string]func(context.Context, *Client, *Session, *Lock) error{
+		"Unlock":        func(ctx context.Context, _ *Client, _ *Session, l *Lock) error { return l.Unlock(ctx) },
+		"Session.Close": func(ctx context.Context, _ *Client, s *Session, _ *Lock) error { return s.Close(ctx) },
+		"Client.Close":  func(_ context.Context, c *Client, _ *Session, _ *Lock) error { return c.Close() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			for range 10 { // The delay is random.
+				world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+					s := open(t, c)
+					lock, err := s.Lock(t.Context(), "x")
+					if err != nil {
+						t.Fatal(err)
+					}
+					time.Sleep(minStableConnTime)
+					askForLongestSpread(s)
+					f.kill("n1:1")
+					synctest.Wait()
+
+					began := time.Now()
+					err = release(t.Context(), c, s, lock)
+					if holders, _ := f.queue("x"); err != nil || holders != 0 || time.Since(began) != 0 {
+						t.Errorf("after %v the lock has %d holders, and the error is %v", time.Since(began), holders, err)
+					}
+				})
+			}
+		})
+	}
+}
+
+func TestReleaseInFlightSkipsReconnectDelay(t *testing.T) {
+	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		s := open(t, c)
+		lock, err := s.Lock(t.Context(), "x")
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(minStableConnTime)
+		askForLongestSpread(s)
+		f.with(func() { f.nodes["n1:1"].mute = true })
+		unlocked := make(chan error)
+		go func() { unlocked <- lock.Unlock(t.Context()) }()
+		synctest.Wait()
+
+		began := time.Now()
+		f.kill("n1:1")
+		if err := <-unlocked; err != nil || time.Since(began) != 0 {
+			t.Errorf("Unlock returned %v after %v", err, time.Since(began))
+		}
+	})
+}
+
+func TestReconnectDelayIsNotReportedAsOutage(t *testing.T) {
+	for range 20 { // The delay is random.
+		world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+			s := open(t, c)
+			watch := logWatch(t, c)
+			time.Sleep(minStableConnTime)
+			askForLongestSpread(s)
+			f.kill("n1:1")
+			watch.expect(t, maxStaleness)
+
+			askForLongestSpread(s)
+			f.kill("n3:1")
+			f.kill("n2:1")
+			watch.expect(t, maxReconnectSpread+disconnectDelay, "disconnected")
+		})
+	}
+}
