@@ -113,8 +113,8 @@ func newCellServer(cfg cellConfig) *cellServer {
 		Cell: s.cell, CellName: cfg.cellName, NodeName: cfg.Name, Version: cfg.Version,
 		Now: l.Now, Wall: wall, WatchStall: cfg.WatchStall, CrowdedStay: cfg.timeSlice, Questions: cfg.maxRecheckBurst,
 		Node: serviceAdapter{s}, Secrets: s.passwords, Peers: s.peers, Cells: others, Platform: cfg.platform, Denials: s.auth.Denials(), Log: logAdapter{&s.log},
-		StaleChanged: s.stale.Store,
-		Delivered:    func(events int) { counters.WatchEvents.Add(float64(events)) }, Lagging: counters.LaggingWatches.Inc, Beyond: counters.CountQuotaExceeded,
+		StaleChanged: s.stale.Store, CountClients: func() int { return int(cfg.load.RemoteStreams.Load()) },
+		Delivered: func(events int) { counters.WatchEvents.Add(float64(events)) }, Lagging: counters.LaggingWatches.Inc, Beyond: counters.CountQuotaExceeded,
 	})
 	l.Cell, l.Service = s.cell, s.service
 	s.cell.Machine().ObserveLocks(func(at locks.Step, c *locks.Claim, why locks.EndReason) {

@@ -184,6 +184,8 @@ func (r *rpcConn) serveStream(ctx context.Context, s *cellServer) {
 	st := s.newStream(r.caller())
 	st.conn, st.packets, st.cellErr = r.conn, r.out, r.cellErr
 	s.openStreams.Add(1)
+	s.cfg.load.RemoteStreams.Add(1)
+	defer s.cfg.load.RemoteStreams.Add(-1)
 	defer st.markConnInUse(r.conn)()
 	ctx, stop := context.WithCancel(ctx)
 	written := make(chan struct{})

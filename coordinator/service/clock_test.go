@@ -37,3 +37,37 @@ func TestClockReadWaitsForOtherClocks(t *testing.T) {
 		})
 	}
 }
+
+// Stopped learners leave a node without a majority of clocks for a long time, although it serves reads.
+func TestClockReadWaitsOncePerOutage(t *testing.T) {
+	all := []raftnode.NodeID{1, 2, 3}
+	members := all
+	n := newNodeWith(t, 1, func(cfg *cell.Config) {
+		cfg.Members = func() ([]raftnode.NodeID, bool) { return members, false }
+	})
+	readWaits := func() bool {
+		n.cell.Tick(n.now)
+		n.service.Tick()
+		read := n.ask(rights.Anonymous, nil, "range", &api.RangeRequest{Key: []byte("k"), Clock: true})
+		n.run()
+		waits := read.answer == nil
+		n.now += maxClockWait
+		if n.run(); read.answer.GetRange().GetClock() == nil {
+			t.Fatalf("the read of the time got %v", read.answer)
+		}
+		return waits
+	}
+	if first, second := readWaits(), readWaits(); !first || second {
+		t.Errorf("the first read waits: %v, the second: %v; want only the first to wait", first, second)
+	}
+	if members = all[:1]; readWaits() {
+		t.Error("a read waits although the clocks of a majority are known")
+	}
+	if members = all; !readWaits() {
+		t.Error("the first read of the next outage does not wait")
+	}
+	n.service.staleness.setStale(true)
+	if !readWaits() {
+		t.Error("the first read after the node was stale does not wait")
+	}
+}

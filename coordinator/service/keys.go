@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
@@ -39,7 +40,9 @@ func (in *queryHandler) rangeKeys(c *Call, q *api.RangeRequest) {
 	}
 }
 
-// maxClockWait is how long a read of the cell's time waits for the clocks of the other nodes.
+// maxClockWait is how long reads of the cell's time wait for the clocks of the other nodes. It applies once per outage, because a
+// node can serve reads without those clocks indefinitely: learners count towards the majority of clocks, but not towards the
+// Raft quorum.
 const maxClockWait = 500 * time.Millisecond
 
 // runWithClocks runs f, which responds to the call, once the node knows the clocks of a majority, or after maxClockWait. A node
@@ -49,17 +52,24 @@ func (in *queryHandler) runWithClocks(c *Call, f func()) {
 		f()
 		return
 	}
-	deadline := in.now() + maxClockWait
-	in.polled.add(c, func(last bool) bool {
-		switch {
-		case last:
-			c.Reject(refusal.Stopping())
-		case in.cell.AwaitsClocks() && in.now() < deadline:
+	in.clockWaitEnd = cmp.Or(in.clockWaitEnd, in.now()+maxClockWait)
+	deadline := in.clockWaitEnd
+	if in.now() >= deadline {
+		f()
+		return
+	}
+	in.polled.add(c, func(last bool) (done bool) {
+		if !last && in.cell.AwaitsClocks() && in.now() < deadline {
 			return false
-		case in.authorizer.authorizeOrReject(c):
+		}
+		done = true // also after a panic
+		defer in.recoverPanic(c)
+		if last {
+			c.Reject(refusal.Stopping())
+		} else if in.authorizer.authorizeOrReject(c) {
 			f()
 		}
-		return true
+		return done
 	})
 }
 

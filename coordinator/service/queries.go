@@ -5,6 +5,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
+	"time"
 )
 
 // MaxShown limits the entries that are listed for one session, lock or election. maxPageBytes limits the size of one page of a
@@ -15,7 +16,10 @@ const (
 )
 
 // queryHandler serves read-only requests, and encodes records for clients.
-type queryHandler struct{ *eventLoop }
+type queryHandler struct {
+	*eventLoop
+	clockWaitEnd time.Duration // until when reads wait for the missing clocks; 0 if none has waited since the clocks went missing
+}
 
 // millisUntil returns the milliseconds until a deadline, and at least 1.
 func (in *queryHandler) millisUntil(t sessions.Time) uint64 {

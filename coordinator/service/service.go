@@ -38,6 +38,9 @@ type Config struct {
 	Log      Log
 	// StaleChanged is called when the node becomes stale, and when it is up to date again. See [StaleAfter].
 	StaleChanged func(stale bool)
+	// CountClients returns how many clients, of all cells, would reconnect if the node died. If it is nil, the service counts its
+	// own streams.
+	CountClients func() int
 
 	// The remaining callbacks update metrics.
 	Delivered func(events int)                       // counts events sent to watches
@@ -90,11 +93,13 @@ type Service struct {
 func New(cfg Config) *Service {
 	l := newEventLoop(cfg)
 	s := &Service{
-		eventLoop: l, queries: &queryHandler{l}, rbac: &rbacHandler{l}, audit: &auditHandler{l}, cluster: &clusterHandler{l}, logins: newLoginHandler(l),
+		eventLoop: l, queries: &queryHandler{eventLoop: l}, rbac: &rbacHandler{l}, audit: &auditHandler{l}, cluster: &clusterHandler{l}, logins: newLoginHandler(l),
 		sessionStreams: &sessionRouter{eventLoop: l, waits: newUnaryWaits(), streams: map[sessions.ID]*Stream{}},
 	}
 	s.streams = newStreamRegistry(l, newWatchHub(s.queries), s.sessionStreams.waits)
-	s.sessionStreams.countStreams = s.streams.open.Len
+	if cfg.CountClients == nil {
+		l.cfg.CountClients = s.streams.open.Len
+	}
 	s.contention = &contentionNotifier{eventLoop: l, sessionStreams: s.sessionStreams, grants: map[locks.ClaimID]*contentionWatch{}}
 	return s
 }
@@ -158,6 +163,9 @@ func (s *Service) Tick() {
 	s.staleness.noteApplied(now, index)
 	if s.staleness.tick(now, s.cell.Leader() != 0) {
 		s.reads.add(s.staleness.probeDone)
+	}
+	if s.staleness.stale || !s.cell.AwaitsClocks() {
+		s.queries.clockWaitEnd = 0
 	}
 	if s.staleness.stale {
 		s.runRecovering(s.streams.evictOnStaleNode)

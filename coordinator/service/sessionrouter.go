@@ -20,10 +20,9 @@ const maxAcksPerMessage = 32_768
 // sessionRouter maps each session to the stream that receives its events.
 type sessionRouter struct {
 	*eventLoop
-	waits        *unaryWaits
-	streams      map[sessions.ID]*Stream
-	eventsSent   uint64     // total number of events sent to sessions
-	countStreams func() int // returns the number of open streams, with or without sessions
+	waits      *unaryWaits
+	streams    map[sessions.ID]*Stream
+	eventsSent uint64 // total number of events sent to sessions
 }
 
 // attach routes the events of a session to the stream st.
@@ -220,7 +219,7 @@ func (a *sessionRouter) deliverEvents(list []machine.Event) {
 			a.detach(st, e.Session)
 		}
 	}
-	spread := reconnectSpreadMillis(a.countStreams())
+	spread := reconnectSpreadMillis(a.cfg.CountClients())
 	for _, st := range alive {
 		for part := range slices.Chunk(st.pendingAcks, maxAcksPerMessage) {
 			a.eventsSent++
@@ -230,19 +229,19 @@ func (a *sessionRouter) deliverEvents(list []machine.Event) {
 	}
 }
 
-// If a node with at least minStreamsForSpread streams dies, its clients reconnect at reconnectsPerMillisecond. All at once,
-// they would delay each other's keep-alives until sessions expire.
+// If a node with at least minClientsForSpread clients dies, they reconnect at reconnectsPerMillisecond. All at once, they would
+// delay each other's keep-alives until sessions expire.
 const (
-	minStreamsForSpread      = 256
+	minClientsForSpread      = 256
 	reconnectsPerMillisecond = 2
 )
 
-// reconnectSpreadMillis returns the time over which the clients of so many streams should spread their reconnects.
-func reconnectSpreadMillis(streams int) uint32 {
-	if streams < minStreamsForSpread {
+// reconnectSpreadMillis returns the time over which so many clients should spread their reconnects.
+func reconnectSpreadMillis(clients int) uint32 {
+	if clients < minClientsForSpread {
 		return 0
 	}
-	return uint32(streams / reconnectsPerMillisecond)
+	return uint32(clients / reconnectsPerMillisecond)
 }
 
 // encodeEvent encodes a claim event or the end of a session for the client.

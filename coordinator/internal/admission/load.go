@@ -19,6 +19,8 @@ const (
 type Load struct {
 	// Responses limits the memory of unread responses.
 	Responses ResponseBudget
+	// RemoteStreams counts the streams that have their own connection, which excludes the in-process streams of frontends.
+	RemoteStreams atomic.Int64
 
 	maxInFlight int // above this number of requests, each tenant and stream is limited to its share
 
