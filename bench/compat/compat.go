@@ -24,7 +24,7 @@ func Etcd(servers conch.System) *System {
 
 // ZooKeeper returns the system in which the Go client for ZooKeeper uses the given Conch servers.
 func ZooKeeper(servers conch.System) *System {
-	servers.Flags = []string{"--zookeeper-cell", "default"}
+	servers.Flags = "--zookeeper-cell default"
 	return &System{servers: servers, clients: &zookeeper.System{}}
 }
 

@@ -33,8 +33,8 @@ type System struct {
 	// Program is another build of conch, to be compared with this source's; the
 	// clients are the same. Empty: it is built.
 	Program string
-	Nodes   int      // the cluster size; 0 means system.DefaultNodes
-	Flags   []string // additional flags for conch serve
+	Nodes   int    // the cluster size; 0 means system.DefaultNodes
+	Flags   string // additional flags for conch serve, separated by spaces
 
 	binary  string
 	version string
@@ -69,7 +69,7 @@ func (s *System) Prepare(ctx context.Context, cache string) error {
 
 // Settings are the version and what differs from the defaults.
 func (s *System) Settings() []string {
-	flags := strings.Join(append([]string{"--log-level", "warn"}, s.Flags...), " ")
+	flags := strings.TrimSpace("--log-level warn " + s.Flags)
 	return []string{
 		s.version,
 		fmt.Sprintf("%d-node cluster, defaults; only names, addresses and folders are given, and %s", s.nodes(), flags),
@@ -89,7 +89,7 @@ func (s *System) Recipes() []system.Recipe {
 		oneConnection:  {Name: "Conch", How: "a session for each client, all over one connection; Session.Lock, Lock.Unlock", Queue: true, Many: true},
 		connectionEach: {Name: system.ConnectionEach, How: "the same with a connection for each client", Queue: true, Reconnects: true},
 		ignoreLeader: {Name: "Conch, IgnoreLeader", How: "a connection for each client, spread evenly over the nodes with Config.IgnoreLeader",
-			Queue: true, Like: system.ConnectionEach, Workloads: []string{"cycles"}},
+			Queue: true, Like: system.ConnectionEach, OnlyWorkload: "cycles"},
 	}
 }
 
@@ -128,7 +128,7 @@ func (s *System) StartOn(ctx context.Context, dir string, network *relay.Network
 				"serve", "--name", name, "--data-dir", c.dirs[i], "--log-level", "warn",
 				"--listen-client", addresses[i], "--advertise-client", endpoints[i],
 				"--listen-peer", addresses[nodes+i], "--initial-cluster", strings.Join(members, ","),
-			}, s.Flags...),
+			}, strings.Fields(s.Flags)...),
 		})
 		if err != nil {
 			c.Close()

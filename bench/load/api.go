@@ -151,7 +151,7 @@ func runPhases(ctx context.Context, cluster system.Cluster, clients int, kind, w
 		if err != nil {
 			return samples, err
 		}
-		w.servers = process.Sum(after.since(before).servers)
+		w.servers = process.Total(after.since(before).servers)
 		samples = append(samples, w.throughput(kind, work, p.name)...)
 	}
 	return samples, nil

@@ -60,7 +60,7 @@ func Idle(ctx context.Context, length time.Duration, cluster system.Cluster, sys
 	perSession := func(bytes int64) float64 { return float64(bytes) / 1000 / float64(sessions) }
 	return []table.Sample{
 		{Row: row("CPU of the leader", "% of a core", table.Less), Value: percent(used.servers[leader])},
-		{Row: row("CPU of all servers", "% of a core", table.Less), Value: percent(process.Sum(used.servers))},
+		{Row: row("CPU of all servers", "% of a core", table.Less), Value: percent(process.Total(used.servers))},
 		{Row: row("CPU of all clients", "% of a core", table.Less), Value: percent(used.clients)},
 		{Row: row("memory per session on the leader", "KB", table.Less), Value: perSession(end.servers[leader].Memory - before.servers[leader].Memory)},
 		{Row: row("memory per session on all servers together", "KB", table.Less), Value: perSession(end.serverMemory() - before.serverMemory())},

@@ -150,7 +150,7 @@ func measure(ctx context.Context, t Timing, cluster system.Cluster, phase *atomi
 		return window{}, err
 	}
 	used := after.since(before)
-	w := window{length: length, servers: process.Sum(used.servers), clients: used.clients}
+	w := window{length: length, servers: process.Total(used.servers), clients: used.clients}
 	if len(used.servers) > 0 {
 		w.busiest = slices.MaxFunc(used.servers, func(a, b process.Usage) int { return cmp.Compare(a.CPU, b.CPU) })
 	}
@@ -182,7 +182,7 @@ func (u usage) since(earlier usage) usage {
 }
 
 // serverMemory returns the resident bytes of all servers.
-func (u usage) serverMemory() int64 { return process.Sum(u.servers).Memory }
+func (u usage) serverMemory() int64 { return process.Total(u.servers).Memory }
 
 // pass waits.
 func pass(ctx context.Context, d time.Duration, failed <-chan struct{}) error {

@@ -47,8 +47,8 @@ func Each(all []*Process) ([]Usage, error) {
 	return each, nil
 }
 
-// Sum adds up usages.
-func Sum(each []Usage) Usage {
+// Total adds up usages.
+func Total(each []Usage) Usage {
 	var sum Usage
 	for _, u := range each {
 		sum.CPU += u.CPU

@@ -77,13 +77,13 @@ type Recipe struct {
 	API bool
 	// Reconnects is true if every client has its own connection, implements [SessionOwner], and is counted by Fleet.Connections.
 	Reconnects bool
-	// Workloads limits the recipe to the named workloads. If it is nil, the recipe runs all workloads.
-	Workloads []string
+	// OnlyWorkload limits the recipe to the named workload. If it is empty, the recipe runs all workloads.
+	OnlyWorkload string
 }
 
 // Runs reports whether the recipe takes part in a workload.
 func (r Recipe) Runs(workload string) bool {
-	return r.Workloads == nil || slices.Contains(r.Workloads, workload)
+	return r.OnlyWorkload == "" || r.OnlyWorkload == workload
 }
 
 // Cluster is servers that run.

@@ -126,10 +126,10 @@ func (s *Set) text(r Row, column string) string {
 		return strings.Join(texts, " / ")
 	}
 	var ratios []string
-	if ratio, ok := s.Ratio(r, column); ok {
+	if ratio, ok := s.Compare(r, column); ok {
 		ratios = append(ratios, ratio.String())
 	}
-	if like, ok := s.LikeRatio(r, column); ok {
+	if like, ok := s.CompareLike(r, column); ok {
 		ratios = append(ratios, "like "+like.String())
 	}
 	if len(ratios) == 0 {

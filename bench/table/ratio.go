@@ -20,12 +20,12 @@ type Ratio struct {
 	Margin float64
 }
 
-// Ratio compares the first column with another column, window by window, because the speed of a shared machine drifts. It returns
-// false if no window measured both columns, or if a value is not positive.
-func (s *Set) Ratio(r Row, column string) (Ratio, bool) { return s.ratio(r, s.columns[0], column) }
+// Compare compares the first column with another column, window by window, because the speed of a shared machine drifts. It
+// returns false if no window measured both columns, or if a value is not positive.
+func (s *Set) Compare(r Row, column string) (Ratio, bool) { return s.ratio(r, s.columns[0], column) }
 
-// LikeRatio is like Ratio, but starts from the column that was given to [Set.Like].
-func (s *Set) LikeRatio(r Row, column string) (Ratio, bool) {
+// CompareLike is like Compare, but starts from the column that was given to [Set.Like].
+func (s *Set) CompareLike(r Row, column string) (Ratio, bool) {
 	return s.ratio(r, s.like[column], column)
 }
 

@@ -26,7 +26,7 @@ func windowed(ratio func(round, window int) float64) *table.Set {
 }
 
 func TestRatioIgnoresStalledWindows(t *testing.T) {
-	r, ok := windowed(func(_, window int) float64 { return []float64{0.01, 1.1, 1.1, 1.1, 1.1, 1.1}[window] }).Ratio(rate, "Them")
+	r, ok := windowed(func(_, window int) float64 { return []float64{0.01, 1.1, 1.1, 1.1, 1.1, 1.1}[window] }).Compare(rate, "Them")
 	if !ok || !near(r.Mean, 1.1) || !near(r.Margin, 0) {
 		t.Errorf("got %+v, %v; want 1.1 without a margin", r, ok)
 	}
@@ -39,7 +39,7 @@ func TestMarginGrowsWhenRoundsDiffer(t *testing.T) {
 	// n independent values of ±x have the standard error x/√(n-1), and 60% of the values are kept.
 	for independent, s := range map[float64]*table.Set{60: byWindow, 10: byRound} {
 		want := 2 * math.Log(1.1) / math.Sqrt(independent-1) / 0.6
-		if r, _ := s.Ratio(rate, "Them"); !near(r.Mean, 1) || !near(r.Margin, want) {
+		if r, _ := s.Compare(rate, "Them"); !near(r.Mean, 1) || !near(r.Margin, want) {
 			t.Errorf("%v independent values: got %+v, want 1 ± %v", independent, r, want)
 		}
 	}

@@ -32,13 +32,13 @@ func TestMedianAndRatio(t *testing.T) {
 	if v, ok := s.Median(rate, "Us"); !ok || v != 200 {
 		t.Errorf("median %v, %v", v, ok)
 	}
-	if v, ok := s.Ratio(rate, "Them"); !ok || !near(v.Mean, 4) {
+	if v, ok := s.Compare(rate, "Them"); !ok || !near(v.Mean, 4) {
 		t.Errorf("four times the rate is %v, %v", v, ok)
 	}
-	if v, ok := s.Ratio(latency, "Them"); !ok || !near(v.Mean, 0.5) {
+	if v, ok := s.Compare(latency, "Them"); !ok || !near(v.Mean, 0.5) {
 		t.Errorf("twice the latency is %v, %v", v, ok)
 	}
-	if _, ok := s.Ratio(early, "Ground"); ok {
+	if _, ok := s.Compare(early, "Ground"); ok {
 		t.Error("a ratio to what was not measured")
 	}
 }
@@ -54,7 +54,7 @@ func TestRoundsAreCompared(t *testing.T) {
 			s.Add("Them", []table.Sample{{Row: latency, Value: 3 * slow}})
 		}
 	}
-	if v, ok := s.Ratio(latency, "Them"); !ok || !near(v.Mean, 3) {
+	if v, ok := s.Compare(latency, "Them"); !ok || !near(v.Mean, 3) {
 		t.Errorf("three times in each round is %v, %v", v, ok)
 	}
 	if v, _ := s.Median(latency, "Them"); v != 27 {
@@ -65,14 +65,14 @@ func TestRoundsAreCompared(t *testing.T) {
 func TestLikeForLike(t *testing.T) {
 	s := filled()
 	s.Like("Them", "Us, as they do it")
-	if _, ok := s.LikeRatio(rate, "Them"); ok {
+	if _, ok := s.CompareLike(rate, "Them"); ok {
 		t.Error("a ratio to what was not measured")
 	}
 	s.Add("Us, as they do it", []table.Sample{{Row: rate, Value: 100}})
-	if v, ok := s.LikeRatio(rate, "Them"); !ok || !near(v.Mean, 2) {
+	if v, ok := s.CompareLike(rate, "Them"); !ok || !near(v.Mean, 2) {
 		t.Errorf("twice the rate is %v, %v", v, ok)
 	}
-	if v, ok := s.Ratio(rate, "Them"); !ok || !near(v.Mean, 4) {
+	if v, ok := s.Compare(rate, "Them"); !ok || !near(v.Mean, 4) {
 		t.Errorf("four times the rate of the first column is %v, %v", v, ok)
 	}
 	page := string(s.Markdown(table.Header{}))

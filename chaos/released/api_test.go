@@ -27,7 +27,7 @@ var allowedChanges = []string{
 }
 
 // ciModules are the modules whose API is compared in CI. The others need large downloads, and belong to the full tier.
-var ciModules = []string{".", "sdk/gocron"}
+var ciModules = []string{".", "bench", "sdk/gocron"}
 
 // guarantees reports whether a release promises the API of the importable package in a directory. Before version 1.0.0
 // only the packages for clients had that promise.
