@@ -17,6 +17,8 @@ type jobs struct {
 	w     *world
 	right time.Duration // since when a majority of the nodes has had right clocks, and the cell at least level 4
 	ran   []once.Run
+	// decidedAt is when a caller built each job record. A write whose outcome is unknown can commit much later, after a quorum loss.
+	decidedAt map[string]time.Duration
 }
 
 const (
@@ -41,7 +43,7 @@ func newJobs(w *world) {
 	if w.set.work&(Rights|Ailing|Damaged) != 0 || w.set.weights[faultClockJump] > 0 {
 		return
 	}
-	j := &jobs{w: w}
+	j := &jobs{w: w, decidedAt: map[string]time.Duration{}}
 	w.jobs = j
 	for i := range jobCallers {
 		c := &jobCaller{jobs: j, client: client{process: newProcess(w, 1<<21+i, w.stream(streamJobs, uint64(i)))}}
@@ -132,6 +134,7 @@ func (c *jobCaller) judged(rec store.Record, clock once.Clock) {
 	r.Put(jobSchedule, run)
 	value, err := r.Encode()
 	c.w.check(Harness, err)
+	c.decidedAt[string(value)] = c.w.now
 	of := c.called
 	c.unary(c.w.node(c.node), c.command(&machine.Txn{Txn: store.Txn{
 		Compares: []store.Compare{{Target: store.TargetMod, Relation: store.Equal, Key: jobKey, Number: rec.Mod}},
@@ -167,14 +170,16 @@ func (j *jobs) recorded(value string) {
 	if l := j.w.leader(); l != nil && l.wall != 0 {
 		j.w.sometimes(jobMisled)
 	}
-	if j.known(j.w.now - jobPatience) {
-		now := j.trueTime(j.w.now)
-		if slices.ContainsFunc(j.ran, func(r once.Run) bool { return r.Begin.Equal(run.Begin) }) {
-			j.w.fail(Periods, "the period from %v has a second run: %+v", run.Begin, run)
-		}
-		if run.Begin.After(now.Add(2*time.Second)) || run.End.Before(now.Add(-jobPatience-2*time.Second)) {
-			j.w.fail(Periods, "a run for the period from %v is written down at %v", run.Begin, now)
-		}
+	if j.known(j.w.now-jobPatience) && slices.ContainsFunc(j.ran, func(r once.Run) bool { return r.Begin.Equal(run.Begin) }) {
+		j.w.fail(Periods, "the period from %v has a second run: %+v", run.Begin, run)
+	}
+	decidedAt, ok := j.decidedAt[value]
+	if !ok {
+		j.w.fail(Periods, "no caller wrote the job record %s", value)
+	}
+	now := j.trueTime(decidedAt)
+	if j.known(decidedAt-jobPatience) && (run.Begin.After(now.Add(2*time.Second)) || run.End.Before(now.Add(-jobPatience-2*time.Second))) {
+		j.w.fail(Periods, "at %v, a caller started a run for the period from %v", now, run.Begin)
 	}
 	j.ran = append(j.ran, run)
 }
