@@ -112,9 +112,9 @@ func TestOverloadIsOver(t *testing.T) {
 	relieve()
 	over := time.Now()
 	w.gate.Lock()
-	var after, afterThere float64
-	recovered := func() bool { return after*beforeThere >= 0.9*before*afterThere }
-	for after == 0 || time.Since(over) < 10*time.Second && !recovered() {
+	after, afterThere := both()
+	recovered := func() bool { return after > 0 && after*beforeThere >= 0.9*before*afterThere }
+	for time.Since(over) < 10*time.Second && !recovered() {
 		after, afterThere = both()
 	}
 	took := time.Since(over)
@@ -135,6 +135,36 @@ func TestOverloadIsOver(t *testing.T) {
 // seconds is for how many TestOverloadIsOver measures before the overload.
 const seconds = 5
 
+// returningClient reconnects when its node sends it away for being stale, which an overloaded follower must do once it is seconds
+// behind the leader. The client returns to the same node, so that the rates before and after the overload are comparable.
+type returningClient struct {
+	*client
+	address string
+}
+
+// call repeats the request on a new connection until it gets a response. Any other end of the stream fails the test.
+func (c *returningClient) call(req *api.Request) (r *api.Response) {
+	for {
+		c.id++
+		req.Id = c.id
+		_ = c.stream.Send(&api.ClientFrames{Requests: []*api.Request{req}}) // The reader gets the reason for a failure.
+		c.await("a response", func() bool {
+			if responses := c.answers[req.Id]; len(responses) > 0 {
+				r = responses[0]
+				delete(c.answers, req.Id)
+			}
+			return r != nil || c.err != nil && strings.Contains(c.err.Error(), "out of sync with a leader")
+		})
+		if r != nil {
+			return r
+		}
+		c.t.Logf("reconnecting to the stale node %s", c.address)
+		_ = c.conn.Close()
+		time.Sleep(250 * time.Millisecond)
+		c.client = connect(c.t, c.address)
+	}
+}
+
 // cyclers are 16 clients that take a lock each and give it back, over and over, as
 // long as they are let.
 type cyclers struct {
@@ -150,7 +180,7 @@ func newCyclers(t *testing.T, c *cluster) *cyclers {
 	w := &cyclers{t: t, c: c, stop: make(chan struct{})}
 	w.gate.Lock()
 	for i := range 16 {
-		a := connect(t, c.address(i%3))
+		a := &returningClient{connect(t, c.address(i%3)), c.address(i % 3)}
 		session := a.open(10 * time.Minute)
 		w.all.Go(func() {
 			for n := uint64(1); w.cycle(a, session, n, fmt.Sprint("lock", i)); n += 2 {
@@ -163,21 +193,23 @@ func newCyclers(t *testing.T, c *cluster) *cyclers {
 
 // cycle is one of them, with two numbers of the session. False is returned when
 // there shall be no other.
-func (w *cyclers) cycle(a *client, session, n uint64, name string) bool {
+func (w *cyclers) cycle(a *returningClient, session, n uint64, name string) bool {
 	w.gate.RLock()
 	defer w.gate.RUnlock()
 	q := acquire(session, n, name)
 	q.Acked = n - 1
-	r := w.until(func() *api.Response { return a.acquire(q) })
+	r := w.until(func() *api.Response { return a.call(&api.Request{Op: &api.Request_Acquire{Acquire: q}}) })
 	token := r.GetAcquire().GetToken()
 	if token == 0 {
 		return false
 	}
-	if n%64 == 1 {
-		a.beat(session, n)
+	if n%64 == 1 { // If the stream has ended, the release finds out why.
+		_ = a.stream.Send(&api.ClientFrames{Requests: []*api.Request{{Op: &api.Request_KeepAlive{KeepAlive: &api.KeepAliveRequest{
+			Sessions: []*api.KeepAlive{{Session: session, Number: n}},
+		}}}}})
 	}
 	return w.until(func() *api.Response {
-		r := a.release(session, n+1, name, token)
+		r := a.call(&api.Request{Op: &api.Request_Release{Release: &api.ReleaseRequest{Session: session, Sequence: n + 1, Name: name, Token: token}}})
 		if code := r.GetError().GetCode(); code == api.Code_OVERLOADED || code == api.Code_NO_SPACE {
 			w.t.Errorf("a release was refused for load: %v", r)
 		}
