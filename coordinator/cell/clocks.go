@@ -88,6 +88,7 @@ func (l *clockSync) receive(from raftnode.NodeID, r *record.Reader) {
 	}
 	l.readLocalClock()
 	if r.Len() == 0 {
+		l.discardIfJumped(from, asked)
 		l.cfg.Send(from, record.AppendUint(record.AppendUint([]byte{messageClock}, uint64(asked)), uint64(l.localMillis)))
 		return
 	}
@@ -100,6 +101,21 @@ func (l *clockSync) receive(from raftnode.NodeID, r *record.Reader) {
 		l.peers[i] = c
 	} else if len(l.peers) < maxPeerClocks {
 		l.peers = append(l.peers, c)
+	}
+}
+
+// discardIfJumped discards the stored reading of a node's clock if a request that the node sent at sentMillis contradicts it.
+// Otherwise a clock that was corrected would still count as wrong, and could form a majority with the next wrong clock. A node
+// polls as soon as its clock has jumped. The request may have been under way ever since the reading, for example during a pause.
+func (l *clockSync) discardIfJumped(node raftnode.NodeID, sentMillis int64) {
+	i := slices.IndexFunc(l.peers, func(c peerClock) bool { return c.node == node })
+	if i < 0 {
+		return
+	}
+	ahead, age := sentMillis-l.localMillis-l.peers[i].offsetMillis, (l.now - l.peers[i].receivedAt).Milliseconds()
+	if ahead >= minCorrectionMillis || ahead <= -age-minCorrectionMillis {
+		l.peers = slices.Delete(l.peers, i, i+1)
+		l.noQuorumSince = l.now
 	}
 }
 

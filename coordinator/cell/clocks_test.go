@@ -193,3 +193,20 @@ func TestClockOfEachNode(t *testing.T) {
 		}
 	})
 }
+
+// A node's clock is corrected, the node stops responding, and another clock goes wrong. The two clocks were never wrong together.
+func TestCorrectedClockFormsNoMajority(t *testing.T) {
+	for _, off := range []time.Duration{time.Hour, -time.Hour} {
+		c := newClocked(t, 3)
+		c.off[3] = off
+		c.pass(clockPollInterval)
+		delete(c.off, 3)
+		c.pass(300 * time.Millisecond)
+		c.cells[3].deaf, c.off[2] = true, off
+		for range 2 * clockPollInterval / time.Second {
+			if c.pass(time.Second); c.wrong().Abs() > time.Second {
+				t.Fatalf("with clocks that are wrong by %v in turn, the cell's time is wrong by %v", off, c.wrong())
+			}
+		}
+	}
+}

@@ -103,6 +103,7 @@ const (
 	ForwardedTwice
 	RepeatedUnnumbered
 	LeaderDatesAlone
+	CorrectedClockCounts
 	ClocksNotAwaited
 
 	// The level of a cell.
@@ -251,6 +252,7 @@ var bugs = [...]struct{ name, breaks string }{
 	ForwardedTwice:       {"forwarded-twice", "a message with forwarded commands that arrives twice is taken twice"},
 	RepeatedUnnumbered:   {"repeated-unnumbered", "a transaction without a sequence is repeated when its outcome is unknown"},
 	LeaderDatesAlone:     {"leader-dates-alone", "the clock of the leader alone decides the wall time"},
+	CorrectedClockCounts: {"corrected-clock-counts", "the old reading of a corrected clock forms a majority with another wrong clock"},
 	ClocksNotAwaited:     {"clocks-not-awaited", "a node reports the cell's time before it knows the clocks of a majority"},
 
 	LearnersIgnored:     {"learners-ignored", "the level rises without a look at the learners"},
