@@ -50,6 +50,7 @@ type cellConfig struct {
 	bootCount uint32
 	log       zerolog.Logger
 	host      cellHost
+	hostNow   func() time.Duration // the clock of the host's Raft groups
 	load      *admission.Load
 	counters  *metrics.Requests
 	// background runs f on a goroutine that is cancelled and awaited when the replica stops.

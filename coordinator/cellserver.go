@@ -62,8 +62,9 @@ type cellServer struct {
 	openStreams   sync.WaitGroup // counts the streams that are being served, even before their hello
 	streamsOpened atomic.Uint64  // total number of streams so far
 
-	proposedEntries       uint64 // total number of Raft entries that this node has proposed
-	loggedClockCorrection int64  // sum of the corrections of the cluster's wall clock that have been logged, in milliseconds
+	startedAt             time.Duration // the host's time at the zero point of the loop's clock
+	proposedEntries       uint64        // total number of Raft entries that this node has proposed
+	loggedClockCorrection int64         // sum of the corrections of the cluster's wall clock that have been logged, in milliseconds
 
 	// The loop publishes the following fields for other goroutines.
 	revision, compacted atomic.Uint64
@@ -82,6 +83,7 @@ func newCellServer(cfg cellConfig) *cellServer {
 	}
 	s := &cellServer{cfg: cfg, name: cfg.cellName, self: cfg.self, log: cfg.log, decoder: cfg.shared.decoder}
 	l := &eventloop.Loop{Log: &s.log, Started: time.Now(), CatchUpTimeout: cfg.Patience, Go: cfg.background}
+	s.startedAt = cfg.hostNow()
 	s.loop, s.auth = l, authn.New(l, cfg.AdminBySocket)
 	s.passwords = authn.NewPasswords(s.auth, cfg.shared.hashSlots)
 	s.admission = admission.NewController(cfg.cellName, cfg.load, s.auth.Principal, cfg.counters.CountQuotaExceeded)
@@ -192,9 +194,13 @@ func (m raftMachine) Receive(from raftnode.NodeID, payload []byte) {
 	}
 }
 
-// Propose implements [raftnode.Machine].
+// Propose implements [raftnode.Machine]. Raft's times count from the start of the node, and the cell's times from the start of
+// this replica, which can be much later.
 func (m raftMachine) Propose(now time.Duration, maxBytes int) (payloads [][]byte, again time.Duration) {
-	payloads, again = m.Cell.Propose(now, maxBytes)
+	payloads, again = m.Cell.Propose(now-m.server.startedAt, maxBytes)
+	if again != 0 {
+		again += m.server.startedAt
+	}
 	m.server.proposedEntries += uint64(len(payloads))
 	return payloads, again
 }

@@ -139,6 +139,8 @@ type Config struct {
 	// HandOver is how long Stop waits for another node to take over the leadership. The default is 3 s.
 	HandOver time.Duration
 
+	// initialUptime is the time at which the Raft host's clock starts. Tests set it to imitate a node that has run for long.
+	initialUptime time.Duration
 	// idleTimeout is how long a DRPC connection may stay open without a call. The timeout also closes connections that send
 	// messages outside any call, for which DRPC would wait forever.
 	idleTimeout time.Duration

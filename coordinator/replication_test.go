@@ -324,3 +324,19 @@ func TestContendedAfterAFailover(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// A replica that starts on a node with a long uptime must keep its timers running after it has been the leader.
+func TestFormerLeaderTimesOutRequestsAfterLongUptime(t *testing.T) {
+	c := newCluster(t, 3, func(cfg *Config) { cfg.initialUptime, cfg.Patience = time.Hour, 3*time.Second })
+	leader := c.leader()
+	a := connect(t, c.address(leader))
+	a.put("k", "v")
+	c.kill((leader + 1) % 3)
+	c.kill((leader + 2) % 3)
+	if r := a.call(putRequest("k", "w")); r.GetError() == nil {
+		t.Errorf("without a quorum, a write got %v", r)
+	}
+	if code := a.call(putRequest("k", "x")).GetError().GetCode(); code != api.Code_NO_LEADER && code != api.Code_UNKNOWN_OUTCOME {
+		t.Errorf("on the former leader, a write got %v", code)
+	}
+}

@@ -37,6 +37,7 @@ type Server struct {
 	logLevel     logging.Level
 	metrics      *metrics.Registry
 	host         *raftnode.Host
+	hostStarted  time.Time // the zero point of hostNow
 	transport    *transport.Transport
 	defaultCell  *cellServer
 	cells        cellRegistry
@@ -127,6 +128,9 @@ func (s *Server) start() error {
 	return nil
 }
 
+// hostNow is the monotonic clock of the node's Raft groups.
+func (s *Server) hostNow() time.Duration { return time.Since(s.hostStarted) }
+
 func (s *Server) startHost() error {
 	self := raftnode.Identity{Cluster: datadir.ClusterID(s.cfg.Cluster), Node: datadir.NodeID(s.cfg.Cluster, s.cfg.Name), Name: s.cfg.Name}
 	var contacts []raftnode.Member
@@ -137,7 +141,9 @@ func (s *Server) startHost() error {
 	}
 	s.cfg.FS = disk.Timed{FS: s.cfg.FS, Synced: func(_ string, took time.Duration) { s.metrics.Fsync.Observe(took.Seconds()) }}
 	var err error
+	s.hostStarted = time.Now().Add(-s.cfg.initialUptime)
 	s.host, err = raftnode.NewHost(raftnode.HostConfig{
+		Now:      s.hostNow,
 		Identity: self, Dir: s.cfg.DataDir, FS: s.cfg.FS, Contacts: contacts, Logger: s.log, Level: int(machine.Newest),
 		Joins:      s.cfg.Rejoin,
 		AsksToJoin: func(_ raftnode.GroupID, name, address string) { s.handleJoinRequest(name, address) },
@@ -178,7 +184,7 @@ func (s *Server) startDefaultCell() error {
 	})
 	manager.defaultConfig = cellConfig{
 		cellSettings: s.cfg.cellSettings(), cellName: DefaultCell, counters: s.metrics.Requests,
-		self: s.host.Self().Node, bootCount: boot, log: s.log, load: s.load, host: s.host,
+		self: s.host.Self().Node, bootCount: boot, log: s.log, load: s.load, host: s.host, hostNow: s.hostNow,
 		background: s.tasks.Go, certExpiry: s.certificates.Earliest, connectionLosses: s.transport.Losses, disk: &s.disk, measureMemory: sysinfo.ProcessMemory,
 		shared: newSharedResources(), platform: &s.cells, onDirectoryChange: manager.wake, replicaReports: s.cells.replicaReports, health: s.health,
 	}

@@ -144,6 +144,7 @@ func (n *node) start() {
 	}
 	n.cell = cell.New(config)
 	n.server = newServer(n)
+	n.cell.Tick(n.clock.local(n.w.now)) // A real cell knows the time before it restores a snapshot, because its clock starts at 0.
 	var initial []raftnode.Member
 	if n.founder {
 		for _, founder := range n.w.nodes[:n.w.cfg.Nodes] {

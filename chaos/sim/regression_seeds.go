@@ -37,5 +37,6 @@ func Graveyard() []Grave {
 		{"11", "a node that had been cut off reported the time of an entry that it had applied late, before it knew the other clocks, and a period had no run"},
 		{"1798366768725 length=49.467s faults=6,7,8,9,11,28,29,31,36,38,39,41,49,53,61,70,87,92", "the simulation's own: it compared a job's period with the time of the commit, which a quorum loss had delayed"},
 		{"1798376768420", "the old reading of a clock that had been corrected formed a majority with another wrong clock, and a job ran for a future period"},
+		{"1798400000320 work=shared", "the simulation's own: a cell restored its snapshot before it knew the time, and reported the node's uptime as a clock correction"},
 	}
 }
