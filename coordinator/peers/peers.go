@@ -27,7 +27,7 @@ type Config struct {
 	// CellSizes returns the data size of each cell on this node, in bytes. If CellSizes is nil, this cell is the only cell.
 	CellSizes func() map[string]uint64
 
-	Now  func() time.Duration // returns the time since the node started
+	Now  func() time.Duration // returns the time since this replica started
 	Wall func() int64         // returns the node's wall clock, in Unix milliseconds
 
 	Node   Node

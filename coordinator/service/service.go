@@ -19,7 +19,7 @@ type Config struct {
 	NodeName string
 	Version  string // version of the server binary
 
-	Now  func() time.Duration // monotonic time since the node started
+	Now  func() time.Duration // monotonic time since this replica started
 	Wall func() int64         // the node's own clock, in Unix milliseconds
 	// WatchStall is how long a client may leave the events of its watches unread.
 	WatchStall time.Duration
