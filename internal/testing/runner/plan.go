@@ -26,7 +26,7 @@ var withoutRace = append([]string{
 }, slowWithRace...)
 
 // slowWithRace lists the packages that take so long to compile or run with the race detector that only the full tier does it.
-var slowWithRace = []string{"cmd/conch/backup", "cmd/conch/cli", "raftnode", "sdk", "sdk/fence/internal/sqltest"}
+var slowWithRace = []string{"cmd/conch/backup", "cmd/conch/cli", "raftnode", "sdk"}
 
 // plan returns the steps of a tier in the order in which they start. Long steps come first, so that
 // the CPUs are busy until the end.

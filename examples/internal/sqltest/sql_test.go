@@ -1,5 +1,4 @@
-// Package sqltest tests fence.SQL against SQLite. It is separate from the other tests of package fence so
-// that CI need not compile SQLite with the race detector.
+// Package sqltest tests fence.SQL against SQLite. It is in this module so that Conch's own module does not depend on SQLite.
 package sqltest
 
 import (
