@@ -14,7 +14,7 @@ type index struct {
 	rangeWatchCount int // number of range watches, whether live or behind
 }
 
-type watchSet map[*watch]struct{}
+type watchSet = map[*watch]struct{}
 
 func newIndex() index {
 	return index{
