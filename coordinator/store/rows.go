@@ -31,7 +31,7 @@ type rows struct {
 	quotaReached bool                       // see Full
 	records      [numSpaces]uint64          // how many records each space has
 	spaceBytes   [numSpaces]int64           // each space's share of bytes
-	snapshots    []*Snapshot                // the open snapshots
+	snapshots    []*snapshotProgress        // the open snapshots
 	prefixCounts prefixCountCache           // cached key counts of prefixes
 	closed       bool                       // see Close
 }

@@ -24,11 +24,16 @@ const snapshotPieceBytes = 64 << 10
 // started. Several snapshots may be open at once. Each keeps the old values of the rows that change ahead of its cursor, so
 // finish or close it promptly.
 type Snapshot struct {
-	s             *Store
-	header        []byte                        // the encoded header, until Next has returned it
-	valueRest     string                        // the part of the last row's value that Next has not returned yet
+	s         *Store
+	header    []byte // the encoded header, until Next has returned it
+	valueRest string // the part of the last row's value that Next has not returned yet
+	rows      uint64 // number of rows written
+	snapshotProgress
+}
+
+// snapshotProgress is the part of a snapshot that writes to the store must consult and update.
+type snapshotProgress struct {
 	cursor        string                        // key of the last row written; "" before the first row
-	rows          uint64                        // number of rows written
 	ended         bool                          // all rows and the end marker have been written
 	preimages     ordered.Map[string, preimage] // old values of the rows that changed ahead of the cursor, by key
 	preimageBytes int64                         // estimated memory of preimages
@@ -52,7 +57,7 @@ func (s *Store) Snapshot() *Snapshot {
 	if s.inBatch {
 		panic("store: snapshot within a batch")
 	}
-	w := &Snapshot{s: s, preimages: ordered.NewMap[string, preimage]()}
+	w := &Snapshot{s: s, snapshotProgress: snapshotProgress{preimages: ordered.NewMap[string, preimage]()}}
 	flags := uint64(0)
 	if s.quotaReached {
 		flags |= flagFull
@@ -67,7 +72,7 @@ func (s *Store) Snapshot() *Snapshot {
 	b = binary.AppendUvarint(b, s.history.openFirstRevision)
 	b = binary.AppendUvarint(b, uint64(len(s.history.openChunk)))
 	w.header = append(b, s.history.openChunk...)
-	s.snapshots = append(s.snapshots, w)
+	s.snapshots = append(s.snapshots, &w.snapshotProgress)
 	return w
 }
 
@@ -76,7 +81,7 @@ func (w *Snapshot) Close() {
 	if w.s == nil {
 		return
 	}
-	w.s.snapshots = slices.DeleteFunc(w.s.snapshots, func(o *Snapshot) bool { return o == w })
+	w.s.snapshots = slices.DeleteFunc(w.s.snapshots, func(o *snapshotProgress) bool { return o == &w.snapshotProgress })
 	w.s.closeEngineIfUnused()
 	w.s, w.preimages, w.ended, w.header, w.valueRest = nil, nil, true, nil, ""
 }
@@ -174,7 +179,7 @@ func (r *rows) savePreimage(key, was string, had bool) {
 }
 
 // needsPreimage reports whether the snapshot has neither written the row nor saved its old value.
-func (w *Snapshot) needsPreimage(key string) bool {
+func (w *snapshotProgress) needsPreimage(key string) bool {
 	if w.ended || key <= w.cursor {
 		return false
 	}

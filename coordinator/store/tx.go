@@ -199,7 +199,7 @@ func (t *Tx) SavePreimage(table Table, key []byte, encode func() []byte) {
 		return
 	}
 	k := rowKey(table, key)
-	if !slices.ContainsFunc(s.snapshots, func(w *Snapshot) bool { return w.needsPreimage(k) }) {
+	if !slices.ContainsFunc(s.snapshots, func(w *snapshotProgress) bool { return w.needsPreimage(k) }) {
 		return
 	}
 	if s.machineRows[k] != nil {
