@@ -119,4 +119,4 @@ func (p *Page) addHost(f *frame, t *tab) {
 }
 
 // hostList returns the list of one kind for the detail view of a host.
-func (q *Request) hostList(kind int) listRef { return q.list(kind, Key{Host: q.Name}) }
+func (q *Request) hostList(kind int) listRef { return q.visiblePart.list(kind, Key{Host: q.Name}) }

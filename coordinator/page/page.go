@@ -67,10 +67,11 @@ const (
 type Page struct {
 	cfg      Config
 	tabs     atomic.Int64
+	lookups  atomic.Int64  // calls of Look in progress
 	loopSlot chan struct{} // has an element while a tab has work on the event loop
 
 	// The cell's event loop owns the following fields.
-	catalog         *catalog // nil if no tab has been open for a while
+	catalog         *catalog // nil if it has had no users for idleCatalogTTL
 	listRefs        map[listRef]int
 	cachedWarnings  *table
 	warningsUpdated time.Time
@@ -118,15 +119,15 @@ type tab struct {
 	recentLocksUpdated time.Time
 }
 
-// retainLists increments the reference counts of a tab's lists. releaseLists decrements them, and drops unused search results.
-func (p *Page) retainLists(t *tab) {
-	for _, u := range t.lists {
+// retainLists increments the reference counts of lists. releaseLists decrements them, and drops unused search results.
+func (p *Page) retainLists(lists []listRef) {
+	for _, u := range lists {
 		p.listRefs[u]++
 	}
 }
 
-func (p *Page) releaseLists(t *tab) {
-	for _, u := range t.lists {
+func (p *Page) releaseLists(lists []listRef) {
+	for _, u := range lists {
 		if p.listRefs[u]--; p.listRefs[u] > 0 {
 			continue
 		}
@@ -135,14 +136,17 @@ func (p *Page) releaseLists(t *tab) {
 			p.catalog.collectionOf(u.kind).Drop(u.key)
 		}
 	}
-	if p.tabs.Load() <= 1 {
+	if p.catalogUsers() <= 1 {
 		time.AfterFunc(idleCatalogTTL, func() { p.cfg.Do(p.cfg.Context, p.closeIdleCatalog) })
 	}
 }
 
-// closeIdleCatalog frees the catalog if no tab is open.
+// catalogUsers returns the number of open tabs and running calls of [Page.Look].
+func (p *Page) catalogUsers() int64 { return p.tabs.Load() + p.lookups.Load() }
+
+// closeIdleCatalog frees the catalog if it has no users.
 func (p *Page) closeIdleCatalog() {
-	if p.tabs.Load() == 0 && p.catalog != nil {
+	if p.catalogUsers() == 0 && p.catalog != nil {
 		p.catalog.close()
 		p.catalog, p.cachedWarnings = nil, nil
 	}

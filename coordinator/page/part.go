@@ -23,8 +23,8 @@ func (p *Part) nameFilter(kind int) *Among {
 }
 
 // list returns a reference to a list, restricted to the objects that the viewer may see.
-func (q *Request) list(kind int, k Key) listRef {
-	k.Among = q.visiblePart.nameFilter(kind)
+func (p *Part) list(kind int, k Key) listRef {
+	k.Among = p.nameFilter(kind)
 	return listRef{kind, k}
 }
 

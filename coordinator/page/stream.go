@@ -87,11 +87,11 @@ func (p *Page) serveStream(w http.ResponseWriter, r *http.Request) {
 	if !first.keyLocks {
 		t.lists = slices.DeleteFunc(t.lists, func(u listRef) bool { return u.kind == kindKeyLocks })
 	}
-	if !p.cfg.Do(ctx, func() { p.retainLists(t) }) {
+	if !p.cfg.Do(ctx, func() { p.retainLists(t.lists) }) {
 		http.Error(w, "this node is shutting down: open the web UI on another node", http.StatusServiceUnavailable)
 		return
 	}
-	defer p.cfg.Do(p.cfg.Context, func() { p.releaseLists(t) })
+	defer p.cfg.Do(p.cfg.Context, func() { p.releaseLists(t.lists) })
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Accel-Buffering", "no") // disable buffering in proxies

@@ -66,9 +66,7 @@ func (q *Request) neededLists() (list []listRef) {
 	own := -1
 	switch q.View {
 	case "overview":
-		list = append(list, q.list(kindLocks, Key{Order: ByWaiting}), q.list(kindLocks, Key{Order: BySince}),
-			q.list(kindElections, Key{Order: ByName}), q.list(kindElections, Key{Order: ByUrgent}),
-			q.list(kindSessions, Key{Order: ByUrgent}))
+		list = append(warningLists(q.visiblePart), q.visiblePart.list(kindElections, Key{Order: ByName}))
 	case "locks":
 		own = kindLocks
 	case "elections":
@@ -79,14 +77,14 @@ func (q *Request) neededLists() (list []listRef) {
 		list = append(list, q.hostList(kindLocks), q.hostList(kindElections), q.hostList(kindSessions))
 	}
 	if own >= 0 {
-		list = append(list, q.list(own, q.key()))
+		list = append(list, q.visiblePart.list(own, q.key()))
 	}
 	if own == kindLocks && q.visiblePart == nil {
 		list = append(list, q.keyLockList())
 	}
 	for kind := range numCountedKinds {
 		if kind != own && (q.search() != "" || q.visiblePart != nil) {
-			list = append(list, q.list(kind, Key{Search: q.search()}))
+			list = append(list, q.visiblePart.list(kind, Key{Search: q.search()}))
 		}
 	}
 	return list
@@ -96,7 +94,7 @@ func (q *Request) neededLists() (list []listRef) {
 // then nil, unless acceptPartial is true.
 func (p *Page) renderFrame(t *tab, acceptPartial bool) (f *frame, complete bool) {
 	c := p.ensureCatalog()
-	lists, complete := p.updateLists(t)
+	lists, complete := p.updateLists(t.lists)
 	q := &t.request
 	if q.history != nil {
 		complete = q.history.scanStep(c.m.Store()) && complete
@@ -111,8 +109,8 @@ func (p *Page) renderFrame(t *tab, acceptPartial bool) (f *frame, complete bool)
 	f.objects["cell"] = cell
 	switch q.View {
 	case "overview":
-		f.tables["locks"] = p.visibleRows(t, q.list(kindLocks, Key{Order: ByWaiting}), 0, overviewLockRows, false)
-		f.tables["elections"] = p.visibleRows(t, q.list(kindElections, Key{Order: ByName}), 0, overviewElectionRows, false)
+		f.tables["locks"] = p.visibleRows(t, q.visiblePart.list(kindLocks, Key{Order: ByWaiting}), 0, overviewLockRows, false)
+		f.tables["elections"] = p.visibleRows(t, q.visiblePart.list(kindElections, Key{Order: ByName}), 0, overviewElectionRows, false)
 		f.tables["look"] = p.warningTable(t, status, now)
 		f.tables["nodes"] = nodeTable(status, now)
 		f.tables["recent"] = c.recentlyHeldLocks(t, overviewLockRows-f.tables["locks"].total)
@@ -141,10 +139,10 @@ func (p *Page) renderFrame(t *tab, acceptPartial bool) (f *frame, complete bool)
 }
 
 // updateLists runs one refresh step, and returns the tab's lists and whether they are complete.
-func (p *Page) updateLists(t *tab) (lists map[listRef]*List, complete bool) {
+func (p *Page) updateLists(refs []listRef) (lists map[listRef]*List, complete bool) {
 	c := p.ensureCatalog()
 	lists, complete = map[listRef]*List{}, true
-	for _, u := range t.lists {
+	for _, u := range refs {
 		lists[u] = c.collectionOf(u.kind).list(u.key)
 	}
 	c.refreshStep()

@@ -21,31 +21,39 @@ const (
 // Look returns the overview's warnings, the most important first. A part that is not nil restricts them to the viewer's names.
 // Look omits [Config.Problems], whose result may be several seconds old.
 func (p *Page) Look(ctx context.Context, part *Part) []*api.Look {
-	t := &tab{request: Request{View: "overview", visiblePart: part}}
-	t.lists = t.request.neededLists()
 	jobs := p.jobWarnings(ctx, part, 0)
-	defer p.tabs.Add(-1)
-	p.tabs.Add(1)
-	if !p.cfg.Do(ctx, func() { p.retainLists(t) }) {
+	lists := warningLists(part)
+	p.lookups.Add(1)
+	defer p.lookups.Add(-1)
+	if !p.cfg.Do(ctx, func() { p.retainLists(lists) }) {
 		return nil
 	}
-	defer p.cfg.Do(p.cfg.Context, func() { p.releaseLists(t) })
-	for start := time.Now(); ; {
-		var found []warnings.Warning
-		incomplete := false
+	defer p.cfg.Do(p.cfg.Context, func() { p.releaseLists(lists) })
+	start := time.Now()
+	var found []warnings.Warning
+	for indexing := true; indexing; {
 		ran := p.cfg.Do(ctx, func() {
-			if _, complete := p.updateLists(t); !complete && time.Since(start) < warningTimeout {
-				incomplete = true
+			indexing = false // a panic, which the node logs, must end the loop
+			if _, complete := p.updateLists(lists); !complete && time.Since(start) < warningTimeout {
+				indexing = true
 				return
 			}
-			found = warnings.Find(p.catalog.warningState(&t.request, p.cfg.Status(part != nil), time.Now().UnixMilli()))
+			found = warnings.Find(p.catalog.warningState(part, p.cfg.Status(part != nil), time.Now().UnixMilli()))
 		})
 		if !ran {
 			return nil
 		}
-		if !incomplete {
-			return warnings.Messages(append(found, jobs...))
-		}
+	}
+	return warnings.Messages(append(found, jobs...))
+}
+
+// warningLists returns the lists that warningState reads.
+func warningLists(part *Part) []listRef {
+	return []listRef{
+		part.list(kindLocks, Key{Order: ByWaiting}),
+		part.list(kindLocks, Key{Order: BySince}),
+		part.list(kindElections, Key{Order: ByUrgent}),
+		part.list(kindSessions, Key{Order: ByUrgent}),
 	}
 }
 
@@ -75,7 +83,7 @@ func (p *Page) warningTable(t *tab, s *api.StatusResponse, now int64) *table {
 	if *cached != nil && time.Since(*updated) < warningInterval {
 		return *cached
 	}
-	state := p.catalog.warningState(&t.request, s, now)
+	state := p.catalog.warningState(t.request.visiblePart, s, now)
 	state.Jobs = t.jobWarnings
 	if p.cfg.Problems != nil {
 		state.Problems = p.cfg.Problems(restricted, warnings.Messages(warnings.ForNodes(s, now)))
@@ -90,9 +98,9 @@ func (p *Page) warningTable(t *tab, s *api.StatusResponse, now int64) *table {
 }
 
 // warningState reads the locks, sessions and elections that may need a warning from the top of the sorted lists.
-func (c *catalog) warningState(q *Request, status *api.StatusResponse, now int64) warnings.State {
+func (c *catalog) warningState(part *Part, status *api.StatusResponse, now int64) warnings.State {
 	top := func(kind int, order Order, n int) []string {
-		return c.collectionOf(kind).list(q.list(kind, Key{Order: order}).key).Names(0, n, false)
+		return c.collectionOf(kind).list(part.list(kind, Key{Order: order}).key).Names(0, n, false)
 	}
 	s := warnings.State{Status: status, NowMillis: now}
 	for _, name := range append(top(kindLocks, ByWaiting, maxOverdueCandidates), top(kindLocks, BySince, maxOverdueCandidates)...) {
