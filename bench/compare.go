@@ -168,7 +168,6 @@ func (c *comparison) prepare(ctx context.Context, stages []options) (map[string]
 	for _, n := range notes {
 		c.set.Note("%s", n)
 	}
-	c.set.Note("Consul is left out: Debian has no package of it, and there is no recipe for it here.")
 	return found, nil
 }
 
