@@ -11,16 +11,10 @@ import (
 // them all.
 const maxCycleTypes = 4
 
-// serverPackages are the packages to which maxCycleTypes applies.
-var serverPackages = []string{"coordinator", "coordinator/service", "coordinator/peers", "coordinator/cell", "raftnode"}
-
-// TestNoLargeCircle holds that rule for the server.
-func TestNoLargeCircle(t *testing.T) {
+// TestNoLargeTypeCycle enforces maxCycleTypes in the importable packages of the server.
+func TestNoLargeTypeCycle(t *testing.T) {
 	exports, found := exportData(t), 0
-	for _, p := range packages(t) {
-		if !slices.Contains(serverPackages, p.path()) {
-			continue
-		}
+	for _, p := range serverPackages(t) {
 		c := newChecker(p.path(), exports)
 		for _, name := range p.GoFiles {
 			if err := c.parse(filepath.Join(p.Dir, name)); err != nil {

@@ -34,6 +34,12 @@ func (p pkg) path() string {
 	return strings.TrimPrefix(strings.TrimPrefix(p.ImportPath, module), "/")
 }
 
+// isImportableServer reports whether the package is part of the server, and other modules can import it.
+func (p pkg) isImportableServer() bool {
+	elements := strings.Split(p.path(), "/")
+	return !slices.Contains(elements, "internal") && !slices.Contains([]string{"", "chaos", "cmd", "conchtest", "sdk"}, elements[0])
+}
+
 // goList runs go list in the root of the repository.
 func goList(args ...string) ([]pkg, error) {
 	testcache.Disable()
@@ -64,8 +70,14 @@ var listModule = sync.OnceValues(func() ([]pkg, error) {
 var listExports = sync.OnceValues(func() ([]pkg, error) {
 	args := []string{"-export", "-deps", "-json=ImportPath,Export"}
 	args = append(args, "context", "math/rand/v2", "net", "os", "sync", "text/template") // imported by testdata/impure.go
-	for _, path := range slices.Concat(pure, serverPackages) {
-		args = append(args, "./"+path)
+	all, err := listModule()
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range all {
+		if p.isImportableServer() || slices.Contains(pure, p.path()) {
+			args = append(args, p.ImportPath)
+		}
 	}
 	return goList(args...)
 })
@@ -81,6 +93,12 @@ func packages(t *testing.T) []pkg {
 		t.Fatalf("go list found only %d packages in this module", len(all))
 	}
 	return all
+}
+
+// serverPackages returns the importable packages of the server.
+func serverPackages(t *testing.T) []pkg {
+	t.Helper()
+	return slices.DeleteFunc(slices.Clone(packages(t)), func(p pkg) bool { return !p.isImportableServer() })
 }
 
 // exportData maps import paths to the files with their compiled type information.
