@@ -57,6 +57,8 @@ func ciSteps() []step {
 		goTest("end-to-end", "", []string{endToEnd}),
 		goTest("unit", "", withoutRace),
 		goTest("compat", "chaos/compat", []string{"./..."}),
+		goTest("web-ui", "coordinator/page/browser", []string{"./..."}),
+		goTest("examples", "examples", []string{"./..."}),
 		// One step runs both linters, because they compile the same test packages. The exceptions have large dependencies.
 		{name: "lint-go", command: makeTargets("vet", "staticcheck", "NO_VET=packaging", "NO_STATICCHECK=examples")},
 		{name: "demo", command: makeTargets("demo", "demo-cut")},
@@ -76,8 +78,6 @@ func fullSteps() []step {
 	for _, s := range append(ciSteps(),
 		goTest("race-slow", "", slowWithRace, "-race"),
 		goTest("portable-all", "", []string{"cmd/conch/child", "cmd/conch/run", "cmd/conch/cli"}, portableSupervisor),
-		goTest("web-ui", "coordinator/page/browser", []string{"./..."}),
-		goTest("examples", "examples", []string{"./..."}),
 		goTest("packaging", "packaging", []string{"./..."}),
 		goTest("bench", "bench", []string{"./..."}),
 		step{name: "lint-go-all", command: makeTargets("vet", "staticcheck")},

@@ -64,8 +64,12 @@ func TestEveryPackageBelongsToATier(t *testing.T) {
 	}
 	for _, p := range packages {
 		first := tier.Quick
-		if p.module != "." { // The other modules have large dependencies, and begin in a longer tier.
+		switch p.module {
+		case ".":
+		case "bench", "packaging": // These modules have the largest dependencies.
 			first = tier.Full
+		default:
+			first = tier.CI
 		}
 		for in := first; in <= tier.Full; in++ {
 			if !runsWhole(in, p) {
