@@ -32,6 +32,7 @@ var kazooLeftOut = map[string]string{
 }
 
 // TestKazooSuite runs the tests of kazoo as Debian has them, against three nodes that they may stop and start.
+// Many of them wait for fractions of a second, so the suite needs an idle machine. A failed test is not retried.
 func TestKazooSuite(t *testing.T) {
 	const kazoo = "/usr/lib/python3/dist-packages/kazoo/tests"
 	needs(t, python, kazoo, "/usr/lib/python3/dist-packages/pytest", "/usr/lib/python3/dist-packages/objgraph.py")
@@ -80,12 +81,7 @@ func TestKazooSuite(t *testing.T) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(outcomes)) {
 		t.Run(name, func(t *testing.T) {
-			outcome := outcomes[name]
-			if outcome != "PASSED" && outcome != "SKIPPED" { // many wait for fractions of a second
-				t.Log("it gets a second chance")
-				outcome = pytest(name)[name]
-			}
-			if outcome == "SKIPPED" {
+			if outcome := outcomes[name]; outcome == "SKIPPED" {
 				t.Skip("kazoo skips it")
 			} else if outcome != "PASSED" {
 				t.Error(outcome)

@@ -8,7 +8,7 @@
 //
 // The other tests are compiled unmodified from etcd's module, and start the standin binary in place of etcd. Suites prints one
 // line per test, and exits with code 1 if a test fails. Some tests have timeouts of 100 ms, which even etcd misses on a busy
-// machine, so a failed test is reported and retried once.
+// machine, so run the suites on an idle machine. A failed test is not retried.
 package main
 
 import (
@@ -92,10 +92,6 @@ func run(ctx context.Context, quick bool, only string) error {
 			}
 			began := time.Now()
 			said, err := test(ctx, binary, folder, dir, name)
-			if err != nil && ctx.Err() == nil {
-				fmt.Printf("again %s %s: %v\n%s\n", s.name, name, err, tail(said))
-				said, err = test(ctx, binary, folder, dir, name)
-			}
 			took := time.Since(began).Round(100 * time.Millisecond)
 			if err == nil {
 				passed++
