@@ -45,6 +45,9 @@ type peerClock struct {
 const (
 	clockPollInterval = 5 * time.Second
 	maxClockSampleAge = 3*clockPollInterval + time.Second
+	// minClockPollInterval applies while the clocks of a quorum are missing. Without it, nodes that call Tick after every
+	// message would trigger each other's polls without end.
+	minClockPollInterval = 20 * time.Millisecond
 	// clockPollTimeout limits how long the leader waits for clock readings, and how long a round trip may take. The nodes that
 	// commit the leader's entries respond much sooner.
 	clockPollTimeout = time.Second
@@ -59,7 +62,7 @@ func newClockSync(c *sharedState) clockSync {
 	return clockSync{sharedState: c, memberCount: 1, lastPollAt: -clockPollInterval}
 }
 
-// pollPeers requests the clocks of the other nodes periodically, or on every call while too few are known.
+// pollPeers requests the clocks of the other nodes periodically, and more often while too few are known.
 func (l *clockSync) pollPeers() {
 	l.readLocalClock()
 	if l.cfg.Members == nil {
@@ -70,7 +73,11 @@ func (l *clockSync) pollPeers() {
 	l.peers = slices.DeleteFunc(l.peers, func(c peerClock) bool {
 		return l.now-c.receivedAt >= maxClockSampleAge || !slices.Contains(members, c.node)
 	})
-	if !l.hasQuorum() || l.now-l.lastPollAt >= clockPollInterval {
+	interval := clockPollInterval
+	if !l.hasQuorum() {
+		interval = minClockPollInterval
+	}
+	if l.now-l.lastPollAt >= interval {
 		l.lastPollAt = l.now
 		for _, id := range members {
 			if id != l.cfg.Self {

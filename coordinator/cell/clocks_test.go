@@ -210,3 +210,20 @@ func TestCorrectedClockFormsNoMajority(t *testing.T) {
 		}
 	}
 }
+
+// TestPollsWithoutQuorumAreLimited checks that a node without clock readings polls again soon, but not on every Tick.
+func TestPollsWithoutQuorumAreLimited(t *testing.T) {
+	polls := 0
+	c := newClocked(t, 3).cells[1]
+	clocks := newClockSync(&sharedState{cfg: c.cfg, machine: c.Machine()})
+	clocks.cfg.Send = func(raftnode.NodeID, []byte) bool {
+		polls++
+		return true
+	}
+	for ; clocks.now < 5*minClockPollInterval; clocks.now += time.Millisecond {
+		clocks.pollPeers()
+	}
+	if polls != 5*2 {
+		t.Errorf("sent %d polls in five intervals, want five to each of the two peers", polls)
+	}
+}
