@@ -3,6 +3,7 @@ package sim
 import (
 	"flag"
 	"os"
+	"runtime/debug"
 	"testing"
 )
 
@@ -11,6 +12,12 @@ var (
 	from  = flag.Uint64("from", 1, "the first seed")
 	logs  = flag.Bool("logs", false, "print what happens")
 )
+
+// TestMain collects garbage less often, because a run allocates much and retains little.
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(800)
+	os.Exit(m.Run())
+}
 
 // TestSeeds runs some seeds, and logs which situations they did not meet. A run of the nightly size has to meet all.
 func TestSeeds(t *testing.T) {

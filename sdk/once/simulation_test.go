@@ -9,11 +9,12 @@ import (
 	"testing/synctest"
 	"time"
 	_ "time/tzdata"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 const (
 	callers = 200
-	periods = 1000
 	ttl     = 10 * time.Second
 	answer  = 2 * time.Millisecond // of the cell
 	moved   = -time.Hour           // by which the cell's clock was corrected before
@@ -222,7 +223,7 @@ func (w *world) ended() {
 }
 
 // Two hundred machines, whose clocks and the cell's differ by up to a minute, call at the
-// begin of each of a thousand days by their own clocks, some again later, and a third of them
+// begin of each of many days by their own clocks, some again later, and a third of them
 // dies on the way. Half of the calls do not know the cell's clock. Each day is started once, and with Retry until it has succeeded.
 func TestSimulation(t *testing.T) {
 	for _, retry := range []bool{false, true} {
@@ -250,6 +251,10 @@ func simulate(t *testing.T, retry bool) {
 		skews[i] = minute()
 	}
 	day := s.Period(time.Now())
+	periods := 310 // from January 1, this includes the start and the end of daylight saving time
+	if tier.Includes(tier.CI) {
+		periods = 1000
+	}
 	for range periods {
 		day = s.Period(day.End)
 		time.Sleep(time.Until(day.Begin.Add(-time.Minute)))
