@@ -108,6 +108,14 @@ func TestKeysAndAudit(t *testing.T) {
 		visit(tab, "#/keys?prefix=odd/"), follow(tab, markup), sees(tab, markup+` \u202eend`), press(tab, "Escape"),
 		follow(tab, `\xff\x00`), sees(tab, "00 01 62 69 6e 61 72 79"),
 	)
+	// A redraw right after going back must not take the focus from a link that the user has already chosen.
+	const chooseAndRedraw = `addEventListener('hashchange', () => {
+		window.chosen = document.querySelector('main a');
+		window.chosen.focus();
+		dispatchEvent(new Event('redraw'));
+		window.keptFocus = document.activeElement === window.chosen;
+	}, { once: true })`
+	w.must(func() error { return tab.eval(chooseAndRedraw) }, press(tab, "Escape"), until(tab, "window.keptFocus"))
 	w.must( // history
 		visit(tab, "#/key/"+url.PathEscape("team-a/limit")), sees(tab, "deleted"), until(tab, "document.querySelector('.value')?.innerText.trim() === 'third'"),
 		press(tab, "j", "j", "Enter"), sees(tab, "Showing the key as of revision"), until(tab, "document.querySelector('.value')?.innerText.trim() === 'second'"),

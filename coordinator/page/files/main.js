@@ -123,10 +123,11 @@ function draw() {
 
 /** Puts the focus on the row that somebody has come back from, once it is there, unless the focus has moved on. */
 function back() {
+  if (!document.activeElement?.matches('body, main')) left = '';
   if (!left) return;
   const links = /** @type {HTMLAnchorElement[]} */ ([...document.querySelectorAll('main td:first-child a, .look a')]), row = links.find((a) => a.href === left);
   row?.focus();
-  if (row || !document.activeElement?.matches('body, main')) left = '';
+  if (row) left = '';
 }
 
 /** Shows what the address says. @param {HashChangeEvent} e */
@@ -146,6 +147,7 @@ function go(e) {
   if (document.activeElement?.id === 'search') return;
   document.querySelector('main')?.focus();
   left = current.name ? '' : e.oldURL;
+  back();
 }
 
 document.body.replaceChildren();
