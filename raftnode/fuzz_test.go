@@ -178,6 +178,9 @@ func FuzzSpool(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
+	if _, err := Spool(newSpoolDisk(f), spoolDir, 7, 1, m, bytes.NewReader(content)); err != nil {
+		f.Fatalf("the valid seed: %v", err)
+	}
 	f.Add(message, content)
 	f.Add(message, content[:len(content)/2])
 	f.Add([]byte{}, []byte{})
@@ -186,18 +189,21 @@ func FuzzSpool(f *testing.F) {
 		if proto.Unmarshal(message, m) != nil {
 			return
 		}
-		fs := memdisk.New()
+		fs := newSpoolDisk(t)
 		var path string
 		var err error
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		path, err = Spool(fs, "/g", 7, 1, m, strings.NewReader(string(content)))
+		path, err = Spool(fs, spoolDir, 7, 1, m, strings.NewReader(string(content)))
 		runtime.ReadMemStats(&after)
 		if used := after.TotalAlloc - before.TotalAlloc; used > uint64(128*(len(message)+len(content))+4<<20) {
 			t.Fatalf("%d bytes took %d", len(message)+len(content), used)
 		}
-		names, _ := fs.List("/g/snapshots")
+		names, _ := fs.List(snapshotDir(spoolDir))
 		if err != nil {
+			if !errors.Is(err, ErrBadMessage) && !errors.Is(err, errIncompleteSnapshot) {
+				t.Fatalf("got %v, want a bad message or an incomplete snapshot", err)
+			}
 			if len(names) > 0 {
 				t.Fatalf("%v, and it left %v", err, names)
 			}

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -8,6 +9,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode/snapshot"
@@ -71,16 +75,44 @@ func TestDamagedStreamIsRefused(t *testing.T) {
 	n.propose(numbered("value", 40)...)
 	c.until("a snapshot", 5*time.Second, func() bool { return n.replica.Status().Snapshot > 20 })
 	m, content := n.stream(t)
+	spool := func(m *raftpb.Message, content []byte) error {
+		fs := newSpoolDisk(t)
+		_, err := Spool(fs, spoolDir, 7, 1, m, bytes.NewReader(content))
+		if left, _ := fs.List(snapshotDir(spoolDir)); err != nil && len(left) > 0 {
+			t.Errorf("the rejected snapshot left the files %v", left)
+		}
+		return err
+	}
+	if err := spool(m, content); err != nil {
+		t.Fatalf("the intact stream: %v", err)
+	}
 	for i := range content {
 		bad := slices.Clone(content)
 		bad[i] ^= 4
-		if _, err := Spool(memdisk.New(), "/", 7, 1, m, strings.NewReader(string(bad))); err == nil {
-			t.Errorf("byte %d of %d changed: not noticed", i, len(content))
+		if err := spool(m, bad); !errors.Is(err, errIncompleteSnapshot) {
+			t.Fatalf("byte %d of %d changed: got %v, want %v", i, len(content), err, errIncompleteSnapshot)
 		}
-		if _, err := Spool(memdisk.New(), "/", 7, 1, m, strings.NewReader(string(content[:i]))); !errors.Is(err, errIncompleteSnapshot) && err == nil {
-			t.Errorf("cut after %d of %d bytes: %v", i, len(content), err)
+		if err := spool(m, content[:i]); !errors.Is(err, errIncompleteSnapshot) {
+			t.Fatalf("cut after %d of %d bytes: got %v, want %v", i, len(content), err, errIncompleteSnapshot)
 		}
 	}
+	other := proto.CloneOf(m)
+	*other.Snapshot.Metadata.Index++
+	if err := spool(other, content); !errors.Is(err, errIncompleteSnapshot) {
+		t.Errorf("the content of another snapshot: got %v, want %v", err, errIncompleteSnapshot)
+	}
+}
+
+const spoolDir = "/g"
+
+// newSpoolDisk returns a disk on which Spool can receive a snapshot for the replica in spoolDir.
+func newSpoolDisk(t testing.TB) *memdisk.Disk {
+	t.Helper()
+	fs := memdisk.New()
+	if err := fs.MkdirAll(snapshotDir(spoolDir)); err != nil {
+		t.Fatal(err)
+	}
+	return fs
 }
 
 // A snapshot may come from the leader while the node writes one of the same entry:
