@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"reflect"
 	"slices"
 	"strings"
@@ -606,38 +607,60 @@ func (m *machine) check(t *rapid.T) {
 	}
 }
 
-func TestStoreAgainstModel(t *testing.T) {
-	refused, done, readings, txnReadings := 0, 0, 0, 0
-	rapid.Check(t, func(t *rapid.T) {
-		m := &machine{t: t, each: New(testOptions), grouped: New(testOptions), model: newModel(), rows: map[string]string{}, dropped: map[droppedRecord]bool{}}
-		m.grouped.Gradual = rapid.Bool().Draw(t, "gradual")
-		m.each.Gradual = m.grouped.Gradual
-		defer func() {
-			refused, done, readings, txnReadings = refused+m.refused, done+m.done, readings+m.readings, txnReadings+m.txnReadings
-			m.grouped.Close()
-			m.each.Close()
-		}()
-		t.Repeat(map[string]func(*rapid.T){
-			"revisions":   m.revisions,
-			"txn":         m.txn,
-			"txn2":        m.txn,
-			"query":       m.query,
-			"query2":      m.query,
-			"read":        m.read,
-			"read2":       m.read,
-			"readTxn":     m.readTxn,
-			"readTxn2":    m.readTxn,
-			"since":       m.since,
-			"compact":     m.compact,
-			"autoCompact": m.autoCompact,
-			"row":         m.row,
-			"snapshot":    m.snapshot,
-			"restart":     m.restart,
-			"commit":      m.commit,
-			"":            m.check,
-		})
+// runModel applies random operations to two stores and the model, and returns the machine with its counts.
+func runModel(t *rapid.T) *machine {
+	m := &machine{t: t, each: New(testOptions), grouped: New(testOptions), model: newModel()}
+	m.rows, m.dropped = map[string]string{}, map[droppedRecord]bool{}
+	m.grouped.Gradual = rapid.Bool().Draw(t, "gradual")
+	m.each.Gradual = m.grouped.Gradual
+	defer func() {
+		m.grouped.Close()
+		m.each.Close()
+	}()
+	t.Repeat(map[string]func(*rapid.T){
+		"revisions":   m.revisions,
+		"txn":         m.txn,
+		"txn2":        m.txn,
+		"query":       m.query,
+		"query2":      m.query,
+		"read":        m.read,
+		"read2":       m.read,
+		"readTxn":     m.readTxn,
+		"readTxn2":    m.readTxn,
+		"since":       m.since,
+		"compact":     m.compact,
+		"autoCompact": m.autoCompact,
+		"row":         m.row,
+		"snapshot":    m.snapshot,
+		"restart":     m.restart,
+		"commit":      m.commit,
+		"":            m.check,
 	})
-	if !t.Failed() && (done < 20 || refused < 5 || readings < 20 || txnReadings < 20) {
-		t.Errorf("%d transactions done, %d refused, %d answers and %d transactions in steps: the test has lost its point", done, refused, readings, txnReadings)
+	return m
+}
+
+func TestStoreAgainstModel(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) { runModel(t) })
+}
+
+// TestModelCoverage checks that the generators of runModel reach the rare cases. Its inputs are fixed, because a small random
+// sample can miss a case by chance.
+func TestModelCoverage(t *testing.T) {
+	refused, done, readings, txnReadings := 0, 0, 0, 0
+	run := rapid.MakeFuzz(func(t *rapid.T) {
+		m := runModel(t)
+		refused += m.refused
+		done += m.done
+		readings += m.readings
+		txnReadings += m.txnReadings
+	})
+	random, input := rand.NewChaCha8([32]byte{1}), make([]byte, 1<<20)
+	for range 50 {
+		_, _ = random.Read(input)
+		t.Run("input", func(t *testing.T) { run(t, input) })
+	}
+	if done < 20 || refused < 5 || readings < 20 || txnReadings < 20 {
+		t.Errorf("%d transactions applied and %d rejected, %d reads and %d transactions in steps; want at least 20, 5, 20 and 20",
+			done, refused, readings, txnReadings)
 	}
 }
