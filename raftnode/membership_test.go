@@ -1,9 +1,11 @@
 package raftnode
 
 import (
+	"fmt"
 	"maps"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 
 	"go.etcd.io/raft/v3/confchange"
@@ -27,21 +29,33 @@ func TestMembershipEncoding(t *testing.T) {
 		t.Errorf("%+v came back as %+v", m, back)
 	}
 	for i := range b {
-		if _, err := decodeMembership(b[:i]); err == nil {
-			t.Errorf("the first %d of %d bytes were taken for a membership", i, len(b))
+		want := "is corrupt"
+		if i == 0 {
+			want = "has an unknown version"
 		}
+		_, err := decodeMembership(b[:i])
+		wantError(t, fmt.Sprintf("the first %d of %d bytes", i, len(b)), err, want)
 	}
-	for _, bad := range [][]Member{
-		{{ID: 1}, {ID: 1}}, {{ID: 0}}, {{ID: maxNodeID}}, {{ID: 1, Learner: true}}, {},
+	name, address := strings.Repeat("n", maxNameBytes), strings.Repeat("a", maxAddressBytes)
+	for want, members := range map[string][]Member{
+		"":                        {{ID: 1}, {ID: maxNodeID - 1, Name: name, Address: address}},
+		"duplicate member id":     {{ID: 1}, {ID: 1}},
+		"has id 0: it must be":    {{ID: 0}},
+		"has id 8000000000000000": {{ID: maxNodeID}},
+		"the name of member":      {{ID: 1, Name: name + "n"}},
+		"the address of member":   {{ID: 1, Address: address + "a"}},
+		"is a learner":            {{ID: 1, Learner: true}},
+		"has no voters":           {},
 	} {
-		if _, err := newMembership(bad); err == nil {
-			t.Errorf("%+v were taken for initial members", bad)
-		}
+		_, err := newMembership(members)
+		wantError(t, fmt.Sprintf("%+v", members), err, want)
 	}
 }
 
 func FuzzDecodeMembership(f *testing.F) {
 	m, _ := newMembership([]Member{{ID: 3, Name: "c"}, {ID: 1}})
+	_, err := decodeMembership(m.encode())
+	wantError(f, "the valid seed", err, "")
 	f.Add(m.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if m, err := decodeMembership(b); err == nil {

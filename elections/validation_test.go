@@ -1,0 +1,58 @@
+package elections
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/conch-lock/conch/locks"
+	"github.com/conch-lock/conch/sessions"
+)
+
+func TestTermsLimits(t *testing.T) {
+	for want, list := range map[string][]Terms{
+		"":               {{}, {Priority: MinPriority, Aging: MinAging}, {Priority: MaxPriority, Tenure: MaxTenure, Aging: MaxAging}},
+		"priority":       {{Priority: MinPriority - 1}, {Priority: MaxPriority + 1}},
+		"minimum tenure": {{Tenure: -1}, {Tenure: MaxTenure + 1}},
+		"aging interval": {{Aging: MinAging - 1}, {Aging: MaxAging + 1}},
+	} {
+		for _, terms := range list {
+			err := terms.Check()
+			if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
+				t.Errorf("%+v: got %v, want %q", terms, err, want)
+			}
+		}
+	}
+}
+
+// storedElection returns the record of election "a", which has a leader, and the row of its only waiting candidate.
+func storedElection(t testing.TB, aging sessions.Duration) (record, row []byte) {
+	t.Helper()
+	c := newCell(scriptLimits)
+	for session := range sessions.ID(2) {
+		c.step(func(at locks.Step) {
+			q := Request{ID: locks.ClaimID{Session: session + 1, Sequence: 1}, Name: "a", Terms: Terms{Aging: aging}}
+			if _, _, err := c.table.Campaign(at, q); err != nil {
+				t.Fatal(err)
+			}
+		})
+	}
+	return c.store.records["a"], slices.Collect(maps.Values(c.store.rows))[0]
+}
+
+func TestRestoreNeedsOneAgingInterval(t *testing.T) {
+	record, _ := storedElection(t, MinAging)
+	for aging, want := range map[sessions.Duration]string{MinAging: "", DefaultAging: "candidate 2 has an aging interval"} {
+		_, row := storedElection(t, aging)
+		r := NewRestorer(NewTable(scriptLimits, new(locks.Token(1))), 0, 0)
+		if err := r.Election("a", record); err != nil {
+			t.Fatal(err)
+		}
+		err := r.Candidate(2, row)
+		if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("an interval of %d: got %v, want %q", aging, err, want)
+		}
+	}
+}

@@ -1,0 +1,25 @@
+package locks
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/conch-lock/conch/sessions"
+)
+
+func TestHoldLimits(t *testing.T) {
+	for _, tt := range []struct {
+		minHold, maxHold sessions.Duration
+		want             string
+	}{
+		{0, 0, ""}, {MaxDelay, MaxHold, ""},
+		{-1, 0, "held for at least"}, {MaxDelay + 1, 0, "held for at least"},
+		{0, -1, "held for at most"}, {0, MaxHold + 1, "held for at most"},
+	} {
+		err := CheckHold(tt.minHold, tt.maxHold)
+		if (err == nil) != (tt.want == "") || !strings.Contains(fmt.Sprint(err), tt.want) {
+			t.Errorf("%+v: got %v", tt, err)
+		}
+	}
+}

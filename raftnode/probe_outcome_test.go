@@ -1,0 +1,83 @@
+package raftnode
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/conch-lock/conch/internal/testing/memdisk"
+)
+
+// scriptedPeer is a transport on which every probe gets the same response.
+type scriptedPeer struct {
+	Transport
+	response probeResponse
+}
+
+func (p scriptedPeer) Ask(context.Context, GroupID, Member, []byte) ([]byte, error) {
+	return json.Marshal(p.response)
+}
+
+// TestProbeStopsNode checks which responses of a peer stop a node that has data.
+func TestProbeStopsNode(t *testing.T) {
+	self, peer := Member{ID: 1, Name: "n1", Address: "n1"}, Member{ID: 2, Name: "n2", Address: "n2"}
+	duplicate := func(uptimeMillis int64) probeResponse {
+		return probeResponse{SenderStatus: senderIsMember, Duplicate: &duplicateNode{ProcessID: 9, UptimeMillis: uptimeMillis}}
+	}
+	for name, tt := range map[string]struct {
+		leaderless bool
+		response   probeResponse
+		want       error
+	}{
+		"sole member, known to the peer":      {false, probeResponse{SenderStatus: senderIsMember}, nil},
+		"sole member, the peer has a cluster": {false, probeResponse{}, ErrOtherGroup},
+		"no leader, known to the peer":        {true, probeResponse{SenderStatus: senderIsMember}, nil},
+		"no leader, removed":                  {true, probeResponse{SenderRemoved: true}, ErrRemoved},
+		"a copy started later":                {false, duplicate(1), nil},
+		"a copy started earlier":              {false, duplicate(1 << 30), ErrDuplicateNode},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				tt.response.Stage, tt.response.Name = stageMember, peer.Name
+				h, err := NewHost(HostConfig{
+					Identity: Identity{Cluster: 7, Node: self.ID, Name: self.Name}, Dir: "/data", FS: memdisk.New(), Logger: zerolog.Nop(),
+					Contacts: []Member{peer},
+					Transport: func(id Identity, r Receiver) (Transport, error) {
+						port, err := newNetwork().connect(id, r)
+						return scriptedPeer{port, tt.response}, err
+					},
+				})
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer h.Close()
+				cfg := GroupConfig{ID: 1, Cell: "default", Initial: []Member{self}, Machine: &tally{}, Tuning: smallTuning()}
+				if !tt.leaderless {
+					cfg.Listed = []Member{self, peer}
+				}
+				g, err := h.StartGroup(cfg)
+				if err != nil {
+					t.Fatal(err)
+				}
+				if tt.leaderless {
+					g.diagnoseNoLeader(g.Status())
+				}
+				h.lostConns.Add(suspiciousConnLosses)
+				var got error
+				select {
+				case <-g.Done():
+					got = g.Err()
+				case <-time.After(10 * monitorInterval):
+				}
+				if !errors.Is(got, tt.want) {
+					t.Errorf("the group ended with %v, want %v", got, tt.want)
+				}
+			})
+		})
+	}
+}

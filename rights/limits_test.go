@@ -1,0 +1,63 @@
+package rights
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// wantError reports a failure unless err contains text. An empty text means that err must be nil.
+func wantError(t *testing.T, what string, err error, text string) {
+	t.Helper()
+	if (err == nil) != (text == "") || !strings.Contains(fmt.Sprint(err), text) {
+		t.Errorf("%s: got the error %v, want %q", what, err, text)
+	}
+}
+
+func TestRecordCountLimits(t *testing.T) {
+	for name, tt := range map[string]struct {
+		limit int
+		item  func(i int) Item
+	}{
+		"roles":       {MaxRoles, func(i int) Item { return &Role{Name: fmt.Sprint("r", i), Rules: []Rule{{Keys, Read, Everything}}} }},
+		"quotas":      {MaxQuotas, func(i int) Item { return quota(fmt.Sprint("q", i), HeldLocks, 1) }},
+		"revocations": {MaxRevocations, func(i int) Item { return &Revocation{Of: fmt.Sprint("i", i), Before: 1} }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := enabled(t)
+			for i := range tt.limit {
+				b.must("admin", set(tt.item(i)))
+			}
+			b.refused(ErrLimit, "admin", set(tt.item(tt.limit)))
+			b.must("admin", set(tt.item(0))) // A replacement adds no record.
+			b.must("admin", remove(tt.item(0)))
+			b.must("admin", set(tt.item(tt.limit)))
+		})
+	}
+}
+
+func TestCheckChanges(t *testing.T) {
+	valid := set(&Settings{Mode: On})
+	wantError(t, "a known mode", CheckChanges([]Change{valid}), "")
+	wantError(t, "an unknown mode", CheckChanges([]Change{valid, set(&Settings{Mode: On + 1})}), "is not known")
+}
+
+func TestLoginLimits(t *testing.T) {
+	id, identity := strings.Repeat("a", 64), strings.Repeat("b", MaxIdentity)
+	wantError(t, "the longest names", (&Login{ID: id, Identity: identity}).Check(), "")
+	wantError(t, "no ID", (&Login{Identity: "ann"}).Check(), "an id of 0 bytes")
+	wantError(t, "a long ID", (&Login{ID: id + "a"}).Check(), "an id of 65 bytes")
+	wantError(t, "a long identity", (&Login{ID: "a", Identity: identity + "b"}).Check(), "an identity of 257")
+}
+
+// Whoever sets a password can act as that identity, so the password must not give the caller more permissions.
+func TestPasswordDoesNotEscalate(t *testing.T) {
+	b := enabled(t)
+	b.must("admin",
+		set(&Grant{To: "team/lead", Role: "admin", Within: Under("team")}),
+		set(&Grant{To: "team/worker", Role: "client", Within: Under("team")}),
+		set(&Grant{To: "team/root", Role: "admin"}))
+	b.must("team/lead", set(passwordOf("team/worker", 1)))
+	b.refused(ErrDenied, "team/lead", set(passwordOf("team/root", 1)))
+	b.must("admin", set(passwordOf("team/root", 1)))
+}
