@@ -86,7 +86,10 @@ func (c *sessionTable) reenterOrDetectDeadlock(ctx context.Context, op string, r
 			if h.item.GetMode() == api.Mode_PERMITS {
 				permits += h.item.GetPermits()
 			}
-			if why := h.conflictReason(it, permits); why != "" && !req.GetTry() {
+			if req.GetTry() {
+				continue
+			}
+			if why := h.conflictReason(ctx, it, permits); why != "" {
 				deadlock = &Error{Op: op, Name: it.GetName(), Code: CodeDeadlock, Definite: true, Holder: h.session.id, Token: h.token, Message: why}
 				excluded++
 				break
@@ -142,11 +145,11 @@ func (h *heldLockChain) addNestedWaits(delta int) {
 	}
 }
 
-// covers reports whether the held lock includes all names, modes and permits that items request.
+// covers reports whether the held lock includes all names, modes and permits that items request. It ignores
+// capacities, which may differ after a resize.
 func (h *heldLockChain) covers(items []*api.ClaimItem) bool {
 	for _, it := range items {
-		enough := h.item.GetMode() == api.Mode_EXCLUSIVE || h.item.GetMode() == it.GetMode() &&
-			h.item.GetCapacity() == it.GetCapacity() && h.item.GetPermits() >= it.GetPermits()
+		enough := h.item.GetMode() == api.Mode_EXCLUSIVE || (h.item.GetMode() == it.GetMode() && h.item.GetPermits() >= it.GetPermits())
 		if !enough || !slices.Contains(h.names, it.GetName()) {
 			return false
 		}
@@ -155,18 +158,25 @@ func (h *heldLockChain) covers(items []*api.ClaimItem) bool {
 }
 
 // conflictReason explains why the requested item cannot be granted while the caller holds this lock, and what to do. It returns
-// "" if there is no conflict. permits is the number of permits that the caller holds.
-func (h *heldLockChain) conflictReason(it *api.ClaimItem, permits uint32) string {
+// "" if there is no conflict. permits is the number of permits that the caller holds. Locks mu.
+func (h *heldLockChain) conflictReason(ctx context.Context, it *api.ClaimItem, permits uint32) string {
 	held, wanted := h.item.GetMode(), it.GetMode()
 	switch {
 	case held == api.Mode_SHARED && wanted == api.Mode_SHARED:
 		return ""
 	case held == api.Mode_PERMITS && wanted == api.Mode_PERMITS:
-		if h.item.GetCapacity() != it.GetCapacity() || permits <= it.GetCapacity() && it.GetPermits() <= it.GetCapacity()-permits {
-			return "" // The request fits, or has a different capacity, which only the cell can check.
+		needed := uint64(permits) + uint64(it.GetPermits())
+		if needed <= uint64(it.GetCapacity()) {
+			return ""
+		}
+		// An operator may have resized the semaphore. The cell's own check is no substitute for this one, because it does not add
+		// up the permits of several grants.
+		capacity := h.session.table.currentCapacity(ctx, it.GetName())
+		if capacity == 0 || needed <= uint64(capacity) || it.GetPermits() > capacity {
+			return ""
 		}
 		return fmt.Sprintf("the caller already holds %d of the %d permits, so %d more can never become free: request all permits at once",
-			permits, it.GetCapacity(), it.GetPermits())
+			permits, capacity, it.GetPermits())
 	case held == api.Mode_SHARED && wanted == api.Mode_EXCLUSIVE:
 		return fmt.Sprintf("the caller already holds it as a shared lock, with token %d: release it, acquire it exclusively, and read again", h.token)
 	case held != api.Mode_EXCLUSIVE:
@@ -175,4 +185,12 @@ func (h *heldLockChain) conflictReason(it *api.ClaimItem, permits uint32) string
 		return fmt.Sprintf("the caller already holds it together with other locks, with token %d; pass Reentrant to enter it again", h.token)
 	}
 	return fmt.Sprintf("the caller already holds it, with token %d; pass Reentrant to enter it again", h.token)
+}
+
+// currentCapacity asks the cell for the capacity of a held semaphore. It returns 0 if the cell does not tell, for example because
+// the client may not observe the semaphore. Locks mu.
+func (c *sessionTable) currentCapacity(ctx context.Context, name string) uint32 {
+	req := &api.Request{Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Cell: c.cfg.Cell, Name: name}}}
+	resp, _ := c.calls.do(ctx, "show lock", name, req, idempotent)
+	return resp.GetShowLock().GetLock().GetCapacity()
 }

@@ -1,0 +1,39 @@
+package sdk
+
+import (
+	"context"
+	"testing"
+)
+
+// Nested requests for one permit each pass the capacity 2. The cell's capacity decides how many of them fit.
+func TestNestedPermitsFollowAResize(t *testing.T) {
+	for _, capacity := range []int{2, 3, 8} {
+		world(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
+			_, err := c.ResizeSemaphore(t.Context(), "x", capacity, "")
+			want(t, "resize", err, nil)
+			depth := 0
+			var nest func(ctx context.Context, _ Token) error
+			nest = func(ctx context.Context, _ Token) error {
+				depth++
+				return c.Do(ctx, "x", nest, Permits(1, 2))
+			}
+			want(t, "the request beyond the capacity", c.Do(t.Context(), "x", nest, Permits(1, 2)), ErrDeadlock)
+			if depth != capacity {
+				t.Errorf("got %d permits of %d", depth, capacity)
+			}
+		})
+	}
+}
+
+func TestReentrantPermitsWithTheNewCapacity(t *testing.T) {
+	world(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
+		s := open(t, c)
+		outer := take(t, s, "x", Permits(2, 2))
+		_, err := c.ResizeSemaphore(t.Context(), "x", 3, "")
+		want(t, "resize", err, nil)
+		inner, err := s.Lock(outer.Context(), "x", Permits(2, 3), Reentrant())
+		if err != nil || inner.Token() != outer.Token() {
+			t.Errorf("the lock was not re-entered: %v", err)
+		}
+	})
+}
