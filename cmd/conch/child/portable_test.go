@@ -3,6 +3,9 @@
 package child
 
 import (
+	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -45,4 +48,27 @@ func FuzzParseProcesses(f *testing.F) {
 			}
 		}
 	})
+}
+
+// An upgrade can replace the binary while conch waits for its lock. The guard must then start from the original path.
+func TestGuardPathSurvivesAnUpgrade(t *testing.T) {
+	const pathVariable = "TEST_UPGRADED_BINARY"
+	if path := os.Getenv(pathVariable); path != "" {
+		if err := os.Rename(path, path+".old"); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := guardExecutable(); got != path || err != nil {
+			t.Fatalf("got %q, %v, want %q", got, err, path)
+		}
+		return
+	}
+	path := filepath.Join(t.TempDir(), "conch")
+	if out, err := exec.Command("cp", executablePath, path).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	cmd := exec.Command(path, "-test.run=^"+t.Name()+"$")
+	cmd.Env = append(os.Environ(), pathVariable+"="+path)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Errorf("%v: %s", err, out)
+	}
 }

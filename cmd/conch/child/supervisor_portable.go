@@ -118,8 +118,12 @@ func (t *processTree) kill(onExit func(pid int, status unix.WaitStatus)) (killed
 // adoptOrphans does nothing, because there is no portable way to become the parent of orphans.
 func adoptOrphans() error { return nil }
 
-// guardExecutable returns the path of the running binary.
-func guardExecutable() (string, error) { return os.Executable() }
+// executablePath and errExecutablePath are the result of os.Executable when the process started. FreeBSD no longer reports the
+// path after an upgrade has replaced the file, which can happen while conch waits for a lock.
+var executablePath, errExecutablePath = os.Executable()
+
+// guardExecutable returns the path from which the running binary was started.
+func guardExecutable() (string, error) { return executablePath, errExecutablePath }
 
 // commandAttributes returns CMD's process attributes. CMD always gets its own process group.
 func commandAttributes(bool) *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
