@@ -18,6 +18,8 @@ type claim struct {
 	req     *api.Request
 	seq     uint64 // sequence number in the session; 0 until one is assigned
 
+	withdrawal *pendingRelease // the cancellation of the claim in the cell; nil unless the claim was withdrawn
+
 	unsupportedErr       error         // set while the claim is being withdrawn because the node ignores AtLeast, AtMost or Or
 	firstErrNotEnabledAt time.Duration // when the cell first rejected the claim with ErrNotEnabled; 0 if it has not
 	call                 *call         // the request in flight; nil once the cell has queued or decided the claim
@@ -33,6 +35,14 @@ type claim struct {
 
 // name returns the name of the election or lock. For several locks, it returns the first name.
 func (cl *claim) name() string { return cl.names[0] }
+
+// heldNames returns the names that the claim holds, or may get.
+func (cl *claim) heldNames() []string {
+	if cl.grant != nil {
+		return cl.grant.names
+	}
+	return cl.names
+}
 
 // await sends the claim, and waits until it is granted or fails. setSequence must write the sequence numbers into the request.
 // Locks mu.
@@ -79,17 +89,17 @@ func (cl *claim) awaitGrant(ctx context.Context) (*grant, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if cl.err != nil {
-		return nil, cl.err
+		return nil, cl.annotateIfUnconfirmed(cl.err)
 	}
 	if ctx.Err() != nil { // Cancel even a claim that was granted just now, because its caller would release the lock unused.
 		err := cl.waitError(ctx)
 		cl.cancel(err)
-		return nil, err
+		return nil, cl.annotateIfUnconfirmed(err)
 	}
 	// The response may have been delayed. The grant is valid only if the session's deadline has not passed, and nothing else has
 	// ended the grant.
 	if err := cl.grant.check(); err != nil {
-		return nil, err
+		return nil, cl.annotateIfUnconfirmed(err)
 	}
 	cl.delivered = true
 	return cl.grant, nil
@@ -167,14 +177,7 @@ func endsClaim(code Code) bool {
 // inferEndReason returns the error for a queued claim that ended while the client was disconnected. The cell remembers the
 // reason only for the last few claims of a session, so the client infers the reason from the request.
 func (cl *claim) inferEndReason() error {
-	var requested interface {
-		holdTimeFields
-		GetTry() bool
-		GetWaitMs() uint64
-	} = cl.req.GetAcquire()
-	if c := cl.req.GetCampaign(); c != nil {
-		requested = c
-	}
+	requested := claimRequestOf(cl.req)
 	err := &Error{Op: cl.op, Name: cl.name(), Definite: true}
 	switch wait := durationFromMillis(requested.GetWaitMs()); {
 	case requested.GetTry():
@@ -257,11 +260,11 @@ func (cl *claim) cancel(err error) {
 // withdraw cancels the claim in the cell, in the background. A copy of the claim that arrives later takes no effect.
 func (cl *claim) withdraw() {
 	s, c := cl.session, cl.session.table
-	ca := s.newCleanup("cancel claim", cl.name(), func(seq, acked uint64) *api.Request {
-		return &api.Request{Op: &api.Request_CancelClaim{CancelClaim: &api.CancelClaimRequest{
-			Cell: c.cfg.Cell, Session: uint64(s.id), Sequence: seq, Acked: acked, ClaimSequence: cl.seq,
-		}}}
-	}, func(_ *api.Response, err error) {
+	withdrawal := newPendingRelease()
+	cl.withdrawal = withdrawal
+	s.longestMinHold = max(s.longestMinHold, durationFromMillis(claimRequestOf(cl.req).GetAtLeastMs()))
+	ca := s.newCleanup("cancel claim", cl, cl.cancelRequest, func(_ *api.Response, err error) {
+		withdrawal.finish(err)
 		if err != nil && s.err == nil {
 			c.log.Warn("cannot cancel lock request", "session", uint64(s.id), "name", cl.name(), "error", err)
 		}
@@ -272,6 +275,14 @@ func (cl *claim) withdraw() {
 	ca.throttled = cl.err == ErrSessionClosed
 	s.resolveSequence(cl.seq)
 	c.calls.enqueue(ca)
+}
+
+// cancelRequest builds the request that cancels the claim.
+func (cl *claim) cancelRequest(seq, acked uint64) *api.Request {
+	s := cl.session
+	return &api.Request{Op: &api.Request_CancelClaim{CancelClaim: &api.CancelClaimRequest{
+		Cell: s.table.cfg.Cell, Session: uint64(s.id), Sequence: seq, Acked: acked, ClaimSequence: cl.seq,
+	}}}
 }
 
 // handleSessionEnded ends the claim and its grant with the session's error.
@@ -325,7 +336,7 @@ func (cl *claim) handleGrantCheck(err error) {
 		// An unconfirmed grant is unsafe to use. The cell may still have the grant, so release it to avoid blocking other
 		// clients.
 		g.end(err)
-		cl.session.enqueueCleanup("release", g.Name(), g.releaseRequest, nil)
+		cl.session.enqueueCleanup("release", cl, g.releaseRequest, nil)
 	}
 }
 

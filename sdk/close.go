@@ -69,6 +69,9 @@ func (c *Client) Close() error {
 		s.markLost(ErrSessionClosed)
 	}
 	for _, ca := range c.calls.sorted() {
+		if ca.isCleanup && !ca.finished {
+			c.log.Warn("release not acknowledged", "name", ca.name, "session", uint64(ca.session.id))
+		}
 		code := CodeUnavailable
 		if ca.policy == nonIdempotent && ca.conn != nil {
 			code = CodeUnknownOutcome
@@ -87,7 +90,7 @@ func (c *Client) Close() error {
 // Close ends the session and releases its locks. The caller must treat the session as ended immediately. Close
 // returns when the cluster acknowledges the request. If ctx is done first, the request continues in the background
 // until the session would have expired, and calling Close again resumes the wait. Closing a session that has
-// already ended is not an error.
+// already ended is not an error. If locks may stay held, the error is an [UnconfirmedError].
 //
 // While [Client.Do] or [Client.Lead] functions run under the session's locks, the cluster keeps the session until
 // they return or its TTL expires. Close waits for them for at most a second.
@@ -95,23 +98,27 @@ func (s *Session) Close(ctx context.Context) error {
 	c := s.table
 	c.mu.Lock()
 	s.beginClose()
-	lost, closed := s.err != ErrSessionClosed, s.closed
+	lost, closed := s.err != ErrSessionClosed, s.closeResult
 	c.mu.Unlock()
-	if lost {
+	if lost || closed == nil {
 		return nil
 	}
 	grace := time.NewTimer(closeGrace)
 	defer grace.Stop()
 	for {
 		select {
-		case <-closed:
-			return s.closeErr
+		case <-closed.done:
+			if closed.err == nil {
+				return nil
+			}
+			return s.annotateIfUnreleased(closed.err)
 		case <-grace.C:
 			if s.runsFunctions() {
 				return nil
 			}
 		case <-ctx.Done():
-			return &waitError{op: "close session", name: s.id.String(), contextErr: causeOf(ctx), reason: c.conns.disconnectReason(), note: "the request continues in the background"}
+			return s.annotateIfUnreleased(&waitError{op: "close session", name: s.id.String(), contextErr: causeOf(ctx),
+				reason: c.conns.disconnectReason(), note: "the request continues in the background"})
 		}
 	}
 }
@@ -122,7 +129,7 @@ func awaitClosed(sessions []*Session, timeout time.Duration) bool {
 	expired := time.After(timeout)
 	for _, s := range sessions {
 		select {
-		case <-s.closed:
+		case <-s.closeResult.done:
 		case <-expired:
 			return false
 		}
@@ -144,27 +151,36 @@ func (s *Session) beginClose() {
 	}
 	s.cache.recallAll()
 	if s.err == nil { // The session may have expired during the steps above.
+		s.heldAtClose = s.claims.sorted()
+		for _, r := range s.claims.resignations {
+			s.heldAtClose = append(s.heldAtClose, r.claim)
+		}
 		s.markLost(ErrSessionClosed)
 		s.closeInCell()
 	}
 }
 
-// closeInCell sends CloseSession in the background, and retries until the session would have expired anyway. The request is held
-// back while mustDelayClose is true.
+// closeDeadline returns until when the client repeats the last requests of a session that ends now. By then the session and the
+// minimum hold times of its withdrawn claims would have expired anyway.
+func (s *Session) closeDeadline() time.Duration {
+	return s.table.cfg.Now() + 2*s.longestTTL() + s.longestMinHold
+}
+
+// closeInCell sends CloseSession in the background, and retries until closeDeadline. The request is held back while
+// mustDelayClose is true.
 func (s *Session) closeInCell() {
-	s.closed = make(chan struct{})
+	s.closeResult = newPendingRelease()
 	if l := s.table.conns.current; l != nil && s.attachedConn != l {
 		s.attach(l)
 	}
 	s.closeCall = &call{
-		op: "close session", name: s.id.String(), policy: idempotent, session: s, deadline: s.table.cfg.Now() + 2*s.ttl,
+		op: "close session", name: s.id.String(), policy: idempotent, session: s, deadline: s.closeDeadline(),
 		req: &api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Cell: s.table.cfg.Cell, Session: uint64(s.id)}}},
 		onFinish: func(_ *api.Response, err error) {
 			if e, ok := err.(*Error); ok && e.Code == CodeSessionNotFound {
 				err = nil // An earlier attempt has closed the session, or the session has expired.
 			}
-			s.closeErr = err
-			close(s.closed)
+			s.closeResult.finish(err)
 		},
 	}
 	s.table.calls.enqueue(s.closeCall)
@@ -173,7 +189,7 @@ func (s *Session) closeInCell() {
 // mustDelayClose reports whether CloseSession has to wait. Sending it now would hand over the lock of a running function, or
 // make the cell treat a lock as lost although its release is in flight.
 func (s *Session) mustDelayClose() bool {
-	return s.runningFunctions > 0 || s.pendingCleanups > 0 && !s.skipCleanupWait
+	return s.runningFunctions > 0 || (len(s.pendingCleanups) > 0 && !s.skipCleanupWait)
 }
 
 // continueClose sends a CloseSession request that was held back, unless it still has to wait.
@@ -228,7 +244,7 @@ func (g *grant) functionReturned() {
 	case g.drains: // A resignation would skip the lock delay, which the cell applies when the session is closed.
 		return
 	case b == nil:
-		ca = s.newCleanup("release", g.Name(), g.releaseRequest, nil)
+		ca = s.newCleanup("release", g.claim, g.releaseRequest, nil)
 	case b.markTenureStopped(g, false):
 		ca = b.release(nil)
 	default: // other readers still use the cached lock

@@ -11,23 +11,30 @@ import (
 type requestBuilder func(seq, acked uint64) *api.Request
 
 // enqueueCleanup sends a release or a similar cleanup command in the background; see newCleanup.
-func (s *Session) enqueueCleanup(op, name string, build requestBuilder, finish func(*api.Response, error)) {
-	s.table.calls.enqueue(s.newCleanup(op, name, build, finish))
+func (s *Session) enqueueCleanup(op string, cl *claim, build requestBuilder, finish func(*api.Response, error)) {
+	s.table.calls.enqueue(s.newCleanup(op, cl, build, finish))
 }
 
-// newCleanup returns a call that frees something in the cell, such as a lock release. The caller must send the call. A cleanup
+// newCleanup returns a call that ends the claim cl or its lock delay in the cell. The caller must send the call. A cleanup
 // bypasses the limit on pending requests, and CloseSession waits for its response. If finish is not nil, it handles the response
 // with mu held.
-func (s *Session) newCleanup(op, name string, build requestBuilder, finish func(*api.Response, error)) *call {
-	ca := &call{op: op, name: truncateName(name), policy: idempotent, session: s, build: build, isCleanup: true}
-	s.pendingCleanups++
+func (s *Session) newCleanup(op string, cl *claim, build requestBuilder, finish func(*api.Response, error)) *call {
+	ca := &call{op: op, name: truncateName(cl.heldNames()[0]), policy: idempotent, session: s, build: build, isCleanup: true}
+	if s.pendingCleanups == nil {
+		s.pendingCleanups = map[*call]*claim{}
+	}
+	s.pendingCleanups[ca] = cl
 	ca.onFinish = func(resp *api.Response, err error) {
 		s.resolveSequence(ca.seq)
 		s.hasKeys = s.hasKeys || resp.GetRelease().GetSessionHasKeys() || resp.GetResign().GetSessionHasKeys()
 		if finish != nil {
 			finish(resp, err)
 		}
-		s.pendingCleanups--
+		delete(s.pendingCleanups, ca)
+		if s.cleanupsDone != nil && len(s.pendingCleanups) == 0 {
+			close(s.cleanupsDone)
+			s.cleanupsDone = nil
+		}
 		s.continueClose()
 	}
 	return ca

@@ -234,9 +234,9 @@ func isPermanentCampaignError(err error) bool {
 	return false
 }
 
-// ignoreContextError returns nil if err wraps the error of ctx, and err otherwise.
+// ignoreContextError returns nil if err only repeats the error of ctx, and err otherwise.
 func ignoreContextError(ctx context.Context, err error) error {
-	if errors.Is(err, ctx.Err()) {
+	if errors.Is(err, ctx.Err()) && !errors.As(err, new(*UnconfirmedError)) {
 		return nil
 	}
 	return err

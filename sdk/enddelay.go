@@ -83,5 +83,5 @@ func (cs *claimTable) endOwnElectionDelay(cl *claim) {
 		return
 	}
 	cs.lostLeadership = nil
-	cs.session.enqueueCleanup("end delay", l.Name(), l.endDelayRequest, nil)
+	cs.session.enqueueCleanup("end delay", l.claim, l.endDelayRequest, nil)
 }

@@ -17,8 +17,9 @@ import (
 // here. [Client.Do] does all this automatically.
 //
 // Until that call, the lock may already be held. Closing the session, or a call for the same name with other options, cancels the
-// request. The option saves no time with [KeepFor], until all nodes are upgraded, or if the client's clock is more than 10 s
-// from the cluster's.
+// request. A client cannot cancel the request before it knows its session, so the option has no effect with a TTL above
+// [DefaultTTL] or with [AtLeast]. It also saves no time with [KeepFor], until all nodes are upgraded, or if the client's clock is
+// more than 10 s from the cluster's.
 func WithFirstLock(name string, opts ...LockOption) SessionOption {
 	return withFirstLock("", name, opts)
 }
@@ -47,7 +48,8 @@ func withFirstLock(op, name string, opts []LockOption) SessionOption {
 	}
 }
 
-// WithFirstCampaign is like [WithFirstLock], for [Session.Campaign] and [Client.Lead]. It saves no time with [WithHealthCheck].
+// WithFirstCampaign is like [WithFirstLock], for [Session.Campaign] and [Client.Lead]. It has no effect with [WithHealthCheck] or
+// [WithPreemption].
 func WithFirstCampaign(name string, value []byte, opts ...CampaignOption) SessionOption {
 	return func(session *sessionOptions) {
 		o := campaignOptions{value: value}
@@ -75,9 +77,10 @@ type prefetchedClaim struct {
 }
 
 // addFirstClaim adds the claim from the session's options to the request that opens the session. A caller that holds locks gets
-// no first claim, because its real request will name those locks.
+// no first claim, because its real request will name those locks. A caller that gives up before the response cannot cancel the
+// claim, so the claim must be safe to abandon.
 func (op *pendingSession) addFirstClaim(ctx context.Context, req *api.OpenSessionRequest) {
-	if op.options.firstClaim == nil || heldLocksFrom(ctx) != nil {
+	if op.options.firstClaim == nil || heldLocksFrom(ctx) != nil || !isSafeToAbandon(op.options.firstClaim.req, op.options.ttl) {
 		return
 	}
 	first := *op.options.firstClaim

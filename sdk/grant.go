@@ -11,6 +11,7 @@ import (
 // grant is a granted claim: one or more locks, or the leadership of an election. [Lock] and [Leadership] embed it.
 type grant struct {
 	session           *Session
+	claim             *claim // nil for a re-entered lock, and for a local tenure of a cached lock
 	op                string // name of the operation that made the claim, for errors
 	seq               uint64
 	names             []string
@@ -74,7 +75,7 @@ type claimResponse interface {
 
 func newGrant(cl *claim, r claimResponse) *grant {
 	g := &grant{
-		session: cl.session, op: cl.op, seq: cl.seq, names: cl.names, token: Token(r.GetToken()), revision: r.GetRevision(),
+		session: cl.session, claim: cl, op: cl.op, seq: cl.seq, names: cl.names, token: Token(r.GetToken()), revision: r.GetRevision(),
 		since: time.UnixMilli(r.GetSinceUnixMs()), done: make(chan struct{}), predecessor: predecessorOf(r.GetPredecessor()), expiresAt: never,
 	}
 	if l, ok := r.(*api.CampaignResponse); ok {

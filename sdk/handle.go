@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"hash/crc32"
 	"strings"
 	"time"
@@ -72,13 +73,22 @@ func ParseHandle(text string) (Handle, error) {
 // session goes with the handle: in this client, the session and the Lock end with ErrDetached. Use a session with a
 // short TTL, so that a process that dies while waiting soon leaves the queue.
 //
+// Detach first waits until the cluster has acknowledged the session's earlier releases, resignations and cancellations,
+// which the handle would otherwise keep held.
+//
 // After an error, the client still owns the session, whose TTL may have been raised: close the session. Detach
 // returns ErrNotEnabled until all nodes are upgraded.
 func (l *Lock) Detach(ctx context.Context, ttl time.Duration) (Handle, error) {
 	const op = "detach lock"
 	s, c := l.session, l.session.table
+	if err := checkHandleTTL(op, l.Name(), ttl); err != nil {
+		return Handle{}, err
+	}
 	c.mu.Lock()
-	err := l.checkDetachable(op)
+	err := l.awaitDetachable(ctx, op)
+	if err == nil {
+		s.detachTTL = max(s.detachTTL, ttl)
+	}
 	c.mu.Unlock()
 	if err != nil {
 		return Handle{}, err
@@ -86,15 +96,58 @@ func (l *Lock) Detach(ctx context.Context, ttl time.Duration) (Handle, error) {
 	h := Handle{cell: cellOrDefault(c.cfg.Cell), name: l.Name(), session: s.id, token: l.token}
 	copy(h.nonce[:], s.nonce)
 	if _, err := h.renew(ctx, c.calls, op, ttl); err != nil {
-		return Handle{}, err
+		if e, ok := err.(*Error); ok && e.Definite {
+			return Handle{}, err
+		}
+		return Handle{}, fmt.Errorf("%w; the lock may stay held for up to %v unless it is released", err, max(ttl, s.ttl)+l.lockDelay)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := l.checkDetachable(op); err != nil {
+	if err := l.awaitDetachable(ctx, op); err != nil { // Another goroutine may have used the session meanwhile.
 		return Handle{}, err
 	}
 	s.markLost(ErrDetached)
 	return h, nil
+}
+
+// awaitDetachable waits until the lock is all that the cell keeps for its session. It needs mu, and unlocks mu while it waits.
+func (l *Lock) awaitDetachable(ctx context.Context, op string) error {
+	s, c := l.session, l.session.table
+	for {
+		if err := l.checkDetachable(op); err != nil {
+			return err
+		}
+		name, done := s.nextUnacknowledged()
+		if done == nil {
+			return nil
+		}
+		if ctx.Err() != nil {
+			return &waitError{op: op, name: l.Name(), contextErr: causeOf(ctx),
+				note: fmt.Sprintf("the cluster has not acknowledged the session's release of %q yet", name)}
+		}
+		c.mu.Unlock()
+		select {
+		case <-done:
+		case <-l.done:
+		case <-ctx.Done():
+		}
+		c.mu.Lock()
+	}
+}
+
+// nextUnacknowledged returns the name of any lock or election that the session has given up, but that the cell may still count
+// as held. done is closed when it is worth asking again, and is nil if there is no such name.
+func (s *Session) nextUnacknowledged() (name string, done <-chan struct{}) {
+	for name, r := range s.claims.resignations {
+		return name, r.done
+	}
+	for ca := range s.pendingCleanups {
+		if s.cleanupsDone == nil {
+			s.cleanupsDone = make(chan struct{})
+		}
+		return ca.name, s.cleanupsDone
+	}
+	return "", nil
 }
 
 // checkDetachable returns an error unless the lock is held, and nothing else in the client depends on its session.
@@ -116,9 +169,16 @@ func (c *Client) RenewHandle(ctx context.Context, h Handle, ttl time.Duration) (
 	return h.renew(ctx, c.calls, "renew lock", ttl)
 }
 
-func (h Handle) renew(ctx context.Context, calls *callTable, op string, ttl time.Duration) (time.Duration, error) {
+func checkHandleTTL(op, name string, ttl time.Duration) error {
 	if ttl < 0 || ttl > MaxTTL || ttl%time.Millisecond != 0 {
-		return 0, invalidArgument(op, h.name, "invalid TTL %v: must be a whole number of milliseconds, and at most %v", ttl, MaxTTL)
+		return invalidArgument(op, name, "invalid TTL %v: must be a whole number of milliseconds, and at most %v", ttl, MaxTTL)
+	}
+	return nil
+}
+
+func (h Handle) renew(ctx context.Context, calls *callTable, op string, ttl time.Duration) (time.Duration, error) {
+	if err := checkHandleTTL(op, h.name, ttl); err != nil {
+		return 0, err
 	}
 	message, err := h.message(op, calls.cfg.Cell)
 	if err != nil {

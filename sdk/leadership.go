@@ -22,7 +22,7 @@ type Leadership struct {
 
 // Campaign enters an election with a value of at most 64 KiB, and blocks until the caller is elected. If the error
 // is nil, the caller is the leader. If ctx is done first, the client withdraws the candidate in the background, and
-// retries until the cluster acknowledges the withdrawal.
+// retries until the cluster acknowledges the withdrawal; see [UnconfirmedError].
 //
 // Candidates are elected in the order in which they campaigned, unless they use [WithPriority]. [WithWait] sets a
 // timeout. With a timeout of 0, Campaign returns ErrHeld if there is a leader, in an [*Error] that names the
@@ -105,7 +105,7 @@ func (l *Leadership) Resign(ctx context.Context) error {
 		}
 		return err
 	}
-	return l.releaseAndWait(ctx, "resign", ErrResigned)
+	return l.releaseAndWait(ctx, "resign", ErrResigned, l.releaseRequest)
 }
 
 // Transfer passes the leadership to the waiting candidate of session to, regardless of its place in the queue.

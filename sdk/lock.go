@@ -16,7 +16,8 @@ type Lock struct {
 }
 
 // Lock blocks until it has acquired the named lock. If the error is nil, the lock is held. If ctx is done first,
-// the client cancels the request in the background, and retries until the cluster acknowledges the cancellation.
+// the client cancels the request in the background, and retries until the cluster acknowledges the cancellation; see
+// [UnconfirmedError].
 //
 // Requests are granted in order, with one exception: a request passes the waiters that are blocked by a lock that
 // its own caller holds. A request keeps its place in the queue during a Raft leader failover. It loses its place
@@ -109,7 +110,7 @@ func (l *Lock) Names() []string { return slices.Clone(l.names) }
 //
 // Unlock returns immediately with [BackgroundRelease], or if the session caches the lock ([KeepFor]).
 func (l *Lock) Unlock(ctx context.Context) error {
-	return l.releaseAndWait(ctx, "unlock", ErrReleased)
+	return l.releaseAndWait(ctx, "unlock", ErrReleased, l.releaseRequest)
 }
 
 // releaseBuilder returns a builder for the request that releases a lock. If endDelay is set and the lock was lost, the request

@@ -20,20 +20,33 @@ type backgroundOption struct{}
 func (backgroundOption) lock(o *lockOptions)         { o.background = true }
 func (backgroundOption) campaign(o *campaignOptions) { o.background = true }
 
-// pendingRelease tracks the release of a grant until the cell has acknowledged it.
+// pendingRelease tracks a release, a cancellation or the close of a session until the cell has acknowledged it.
 type pendingRelease struct {
 	done chan struct{}
 	err  error // valid once done is closed
 }
+
+func newPendingRelease() *pendingRelease { return &pendingRelease{done: make(chan struct{})} }
 
 func (r *pendingRelease) finish(err error) {
 	r.err = err
 	close(r.done)
 }
 
+// Discard is like Unlock or Resign, for a caller that has not used the lock or leadership. The minimum hold time ([AtLeast])
+// then has no effect, and the next holder gets this holder's [Predecessor]. Discard is an ordinary release if the holder has set
+// a value, or until all nodes are upgraded.
+func (g *grant) Discard(ctx context.Context) error {
+	reason := ErrReleased
+	if g.term != 0 {
+		reason = ErrResigned
+	}
+	return g.releaseAndWait(ctx, "discard", reason, g.claim.cancelRequest)
+}
+
 // releaseAndWait implements Unlock and Resign. It ends the grant in the client immediately, and waits until the cell
-// acknowledges the release or ctx is done. Locks mu.
-func (g *grant) releaseAndWait(ctx context.Context, op string, reason error) error {
+// acknowledges the request from build, or ctx is done. Locks mu.
+func (g *grant) releaseAndWait(ctx context.Context, op string, reason error, build requestBuilder) error {
 	s, c := g.session, g.session.table
 	c.mu.Lock()
 	_ = g.check()
@@ -45,7 +58,7 @@ func (g *grant) releaseAndWait(ctx context.Context, op string, reason error) err
 		defer c.mu.Unlock()
 		return g.err
 	default:
-		r = &pendingRelease{done: make(chan struct{})}
+		r = newPendingRelease()
 		g.release = r
 		g.end(reason)
 		var ca *call
@@ -55,7 +68,7 @@ func (g *grant) releaseAndWait(ctx context.Context, op string, reason error) err
 				g.sourceBlock.entry.serveWaiters()
 			}
 		case g.outer == nil:
-			ca = s.newCleanup(op, g.Name(), g.releaseRequest, func(_ *api.Response, err error) { r.finish(err) })
+			ca = s.newCleanup(op, g.claim, build, func(_ *api.Response, err error) { r.finish(err) })
 		}
 		switch {
 		case ca == nil:

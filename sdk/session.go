@@ -77,26 +77,30 @@ type Session struct {
 	firstClaim atomic.Pointer[prefetchedClaim]
 
 	// Guarded by core.mu. Times are on the client's clock.
-	err              error // why the session has ended; nil while it is valid
-	attachedConn     *conn // the connection on which the cell last confirmed the session
-	state            State
-	stateChanged     chan struct{} // closed and replaced when state changes
-	keepAlives       keepAliveState
-	claims           claimTable
-	cache            lockCache
-	sequences        sequenceTracker
-	calls            map[uint64]*call // pending calls by request ID
-	stallTimeout     time.Duration    // set by WithStall; 0 disables the watchdog
-	lastProgressAt   time.Duration    // when the watchdog was last reset
-	nextTimerAt      time.Duration    // when the timer goroutine handles the session next
-	heapIndex        int              // index in sessionTable.timers
-	closed           chan struct{}    // closed when CloseSession has completed; nil until the close begins
-	closeErr         error
-	closeCall        *call // the CloseSession request; nil until the close begins
-	pendingCleanups  int   // releases and withdrawals that the cell has not acknowledged
-	skipCleanupWait  bool  // CloseSession no longer waits for pendingCleanups
-	hasKeys          bool  // a release or resignation has reported that the session owns keys
-	runningFunctions int   // calls of Do and Lead that may be running a function under the session's locks
+	err            error // why the session has ended; nil while it is valid
+	attachedConn   *conn // the connection on which the cell last confirmed the session
+	state          State
+	stateChanged   chan struct{} // closed and replaced when state changes
+	keepAlives     keepAliveState
+	claims         claimTable
+	cache          lockCache
+	sequences      sequenceTracker
+	calls          map[uint64]*call // pending calls by request ID
+	stallTimeout   time.Duration    // set by WithStall; 0 disables the watchdog
+	lastProgressAt time.Duration    // when the watchdog was last reset
+	nextTimerAt    time.Duration    // when the timer goroutine handles the session next
+	heapIndex      int              // index in sessionTable.timers
+	detachTTL      time.Duration    // the longest TTL that Detach has requested
+	longestMinHold time.Duration    // the longest AtLeast of the claims that were withdrawn
+
+	closeResult      *pendingRelease  // the result of CloseSession; nil until the close begins
+	heldAtClose      []*claim         // the claims that only CloseSession ends
+	cleanupsDone     chan struct{}    // closed when pendingCleanups becomes empty; nil unless Detach waits for that
+	closeCall        *call            // the CloseSession request; nil until the close begins
+	pendingCleanups  map[*call]*claim // releases and withdrawals that the cell has not acknowledged
+	skipCleanupWait  bool             // CloseSession no longer waits for pendingCleanups
+	hasKeys          bool             // a release or resignation has reported that the session owns keys
+	runningFunctions int              // calls of Do and Lead that may be running a function under the session's locks
 }
 
 // ID returns the session's ID.
@@ -168,20 +172,34 @@ func (s *Session) markLost(err error) {
 	if err != ErrSessionClosed && err != ErrDetached {
 		s.table.log.Warn("session lost", "session", uint64(s.id), "error", err)
 	}
+	if isClientTimeout(err) {
+		// The cell may still grant a waiting claim, and the end of the session would not waive its minimum hold time.
+		for _, cl := range slices.Backward(s.claims.sorted()) {
+			if !cl.delivered && !isSafeToAbandon(cl.req, s.ttl) {
+				cl.cancel(err)
+			}
+		}
+	}
 	for _, cl := range s.claims.sorted() {
 		cl.handleSessionEnded(err)
 	}
 	s.failCalls(err)
 }
 
+// isClientTimeout reports whether the client has ended a session by its own clock, so that the cell may still have the session.
+func isClientTimeout(err error) bool {
+	e, ok := err.(*Error)
+	return ok && e.Code == CodeSessionOver && !e.Definite
+}
+
 // failCalls fails all pending calls of the session with err. During an orderly close, cleanups continue for as long as the
-// CloseSession request does.
+// CloseSession request does. After a timeout in the client, only cancellations continue.
 func (s *Session) failCalls(err error) {
 	for _, id := range slices.Sorted(maps.Keys(s.calls)) {
 		switch ca := s.calls[id]; {
 		case ca == nil: // Failing an earlier call has already ended this call.
-		case ca.isCleanup && err == ErrSessionClosed:
-			s.table.calls.setDeadline(ca, s.table.cfg.Now()+2*s.ttl)
+		case ca.isCleanup && err == ErrSessionClosed, ca.req.GetCancelClaim() != nil && isClientTimeout(err):
+			s.table.calls.setDeadline(ca, s.closeDeadline())
 		default:
 			s.table.calls.complete(ca, nil, err)
 		}

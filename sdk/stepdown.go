@@ -16,6 +16,7 @@ const defaultStopTimeout = 5 * time.Second
 // resignation skips the lock delay, so the client holds it back until the work has stopped and the load balancer has noticed.
 // If the session ends meanwhile, the cell applies the lock delay itself.
 type pendingResignation struct {
+	claim         *claim
 	reportStopped func()        // reports that the leader's work has stopped; may be called repeatedly
 	done          chan struct{} // closed when the cell has responded to the resignation, or the session has ended
 }
@@ -30,7 +31,7 @@ func (l *Leadership) stepDown(reason error) {
 		return
 	}
 	stopped := make(chan struct{})
-	r := &pendingResignation{reportStopped: sync.OnceFunc(func() { close(stopped) }), done: make(chan struct{})}
+	r := &pendingResignation{claim: l.claim, reportStopped: sync.OnceFunc(func() { close(stopped) }), done: make(chan struct{})}
 	if s.claims.resignations == nil {
 		s.claims.resignations = map[string]*pendingResignation{}
 	}
@@ -63,7 +64,7 @@ func (l *Leadership) resignAfter(r *pendingResignation, stopped <-chan struct{})
 		finish(nil, nil)
 		return
 	}
-	s.enqueueCleanup("resign", l.Name(), l.releaseRequest, finish)
+	s.enqueueCleanup("resign", l.claim, l.releaseRequest, finish)
 }
 
 // finishStepDown records that the work of a leader that has stepped down has stopped, and waits for the resignation unless the

@@ -150,7 +150,7 @@ func (b *tokenBlock) reportInUse() {
 func (b *tokenBlock) release(r *pendingRelease) *call {
 	s := b.grant.session
 	b.grant.end(ErrReleased)
-	return s.newCleanup("unlock", b.entry.name, s.releaseBuilder(b.entry.name, b.lastToken(), b.grant.lockDelay > 0), func(_ *api.Response, err error) {
+	return s.newCleanup("unlock", b.grant.claim, s.releaseBuilder(b.entry.name, b.lastToken(), b.grant.lockDelay > 0), func(_ *api.Response, err error) {
 		b.unregister()
 		if r != nil {
 			r.finish(err)
@@ -177,7 +177,7 @@ func (b *tokenBlock) handleGrantEnded(err error) {
 func (b *tokenBlock) markTenureStopped(g *grant, endDelay bool) (allStopped bool) {
 	b.tenures = slices.DeleteFunc(b.tenures, func(o *grant) bool { return o == g })
 	if s := b.grant.session; endDelay && len(b.tenures) == 0 && b.grant.lockDelay > 0 && s.err == nil {
-		s.enqueueCleanup("end delay", b.entry.name, s.releaseBuilder(b.entry.name, b.lastToken(), true), nil)
+		s.enqueueCleanup("end delay", b.grant.claim, s.releaseBuilder(b.entry.name, b.lastToken(), true), nil)
 	}
 	return len(b.tenures) == 0
 }

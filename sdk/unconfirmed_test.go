@@ -1,0 +1,238 @@
+package sdk
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/api"
+)
+
+// loseUntil makes every node lose the matching requests and break the connection, until the given time has passed.
+func loseUntil(f *fakeCell, d time.Duration, match func(*api.Request) bool) {
+	end := time.Now().Add(d)
+	everywhere(f, func(r *api.Request) fault {
+		lost := match(r) && time.Now().Before(end)
+		return fault{lose: lost, kill: lost}
+	})
+}
+
+// wantUnconfirmed checks that err says for how long "x" may stay held.
+func wantUnconfirmed(t *testing.T, err error, heldFor time.Duration) *UnconfirmedError {
+	t.Helper()
+	var u *UnconfirmedError
+	if !errors.As(err, &u) || !strings.Contains(err.Error(), `"x" may stay held for up to `+heldFor.String()) {
+		t.Fatalf("got %v, want that x may stay held for %v", err, heldFor)
+	}
+	return u
+}
+
+// A caller that gives up before its session has opened cannot cancel a claim, so only a harmless claim travels with the session.
+func TestOnlyAHarmlessClaimOpensASession(t *testing.T) {
+	for name, tt := range map[string]struct {
+		opts []SessionOption
+		sent bool
+	}{
+		"default lock":        {[]SessionOption{WithFirstLock("x", WithLockDelay(time.Minute))}, true},
+		"default campaign":    {[]SessionOption{WithFirstCampaign("x", nil)}, true},
+		"short TTL":           {[]SessionOption{WithFirstLock("x"), WithTTL(time.Second)}, true},
+		"long TTL":            {[]SessionOption{WithFirstLock("x"), WithTTL(DefaultTTL + time.Millisecond)}, false},
+		"campaign, long TTL":  {[]SessionOption{WithTTL(time.Hour), WithFirstCampaign("x", nil)}, false},
+		"minimum hold time":   {[]SessionOption{WithFirstLock("x", AtLeast(time.Second))}, false},
+		"campaign, hold time": {[]SessionOption{WithFirstCampaign("x", nil, AtLeast(time.Second))}, false},
+		"preemption":          {[]SessionOption{WithFirstCampaign("x", nil, WithPreemption())}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+				everywhere(f, func(r *api.Request) fault { return fault{loseReply: isOpen(r)} })
+				_, err := c.NewSession(within(t, 100*time.Millisecond), tt.opts...)
+				want(t, "open", err, context.DeadlineExceeded)
+				var granted bool
+				f.with(func() { granted = f.token() > 0 })
+				if granted != tt.sent {
+					t.Errorf("the claim was granted: %t, want %t", granted, tt.sent)
+				}
+			})
+		})
+	}
+}
+
+// The cell grants a claim, but its client hears nothing more. The call's error must say what may stay held, and the claim must
+// end without its minimum hold time once the cell can be reached again.
+func TestFailedClaimIsCancelled(t *testing.T) {
+	for name, tt := range map[string]struct {
+		ttl, atLeast, timeout time.Duration
+		err                   error
+		heldFor               time.Duration
+	}{
+		"long TTL":          {time.Hour, 0, time.Second, context.DeadlineExceeded, time.Hour},
+		"minimum hold time": {DefaultTTL, time.Hour, time.Second, context.DeadlineExceeded, time.Hour},
+		"session expires":   {DefaultTTL, time.Hour, time.Minute, ErrSessionExpired, time.Hour},
+	} {
+		for _, kind := range []string{"lock", "campaign"} {
+			t.Run(name+"/"+kind, func(t *testing.T) {
+				// The client stays on one node, whose cell keeps hearing the keep-alives.
+				oneNode := func(c *Config) { c.Endpoints, c.SilenceTimeout = c.Endpoints[:1], time.Hour }
+				world(t, oneNode, func(t *testing.T, f *fakeCell, c *Client) {
+					claim := func(ctx context.Context, s *Session, opt ClaimOption) (err error) {
+						if kind == "lock" {
+							_, err = s.Lock(ctx, "x", opt)
+						} else {
+							_, err = s.Campaign(ctx, "x", nil, opt)
+						}
+						return err
+					}
+					s, recovery := open(t, c, WithTTL(tt.ttl)), time.Now().Add(11*time.Second)
+					everywhere(f, func(r *api.Request) fault {
+						switch {
+						case time.Now().After(recovery):
+							return fault{}
+						case r.GetAcquire() != nil, r.GetCampaign() != nil, r.GetKeepAlive() != nil:
+							return fault{loseReply: true}
+						}
+						return fault{refuse: &api.Error{Code: api.Code_OVERLOADED, Definite: true}}
+					})
+					err := claim(within(t, tt.timeout), s, AtLeast(tt.atLeast))
+					want(t, kind, err, tt.err)
+					u := wantUnconfirmed(t, err, tt.heldFor)
+					if u.Wait(within(t, time.Second)) || !u.Wait(within(t, time.Minute)) {
+						t.Error("the cancellation must be confirmed after the outage, and not before")
+					}
+					want(t, "the next claim", claim(t.Context(), open(t, c), WithWait(0)), nil)
+				})
+			})
+		}
+	}
+}
+
+// The end of a session does not waive the minimum hold time of a grant that its caller never received.
+func TestExpiryDoesNotConfirmACancellation(t *testing.T) {
+	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		s := open(t, c)
+		everywhere(f, func(r *api.Request) fault {
+			return fault{loseReply: r.GetAcquire() != nil, lose: r.GetCancelClaim() != nil}
+		})
+		_, err := s.Lock(within(t, time.Second), "x", AtLeast(time.Hour))
+		f.with(func() { f.end(s.ID()) })
+		if wantUnconfirmed(t, err, time.Hour).Wait(t.Context()) {
+			t.Error("the cancellation counts as confirmed")
+		}
+	})
+}
+
+func TestFailedClaimWithDefaultOptionsKeepsItsError(t *testing.T) {
+	world(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
+		take(t, open(t, c), "x")
+		_, err := open(t, c).Lock(within(t, time.Second), "x")
+		if want(t, "lock", err, context.DeadlineExceeded); errors.As(err, new(*UnconfirmedError)) {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
+func TestLeadReportsAnUnconfirmedWithdrawal(t *testing.T) {
+	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		everywhere(f, func(r *api.Request) fault { return fault{loseReply: r.GetCampaign() != nil} })
+		err := c.Lead(within(t, time.Second), "x", func(context.Context, Token) error { return nil }, AtLeast(time.Hour))
+		wantUnconfirmed(t, err, time.Hour)
+	})
+}
+
+// givingUp lists the ways in which a session gives up "x" without waiting for the cell.
+var givingUp = map[string]func(t *testing.T, s *Session){
+	"background release": func(t *testing.T, s *Session) {
+		want(t, "unlock", take(t, s, "x", BackgroundRelease()).Unlock(t.Context()), nil)
+	},
+	"release that timed out": func(t *testing.T, s *Session) {
+		want(t, "unlock", take(t, s, "x").Unlock(within(t, time.Millisecond)), context.DeadlineExceeded)
+	},
+	"resignation behind a load balancer": func(t *testing.T, s *Session) {
+		l, err := s.Campaign(t.Context(), "x", nil, WithLeaderHandler(&LeaderHandler{}), WithElectionDelay(time.Second))
+		want(t, "campaign", err, nil)
+		want(t, "resign", l.Resign(t.Context()), nil)
+	},
+}
+
+func givesUp(r *api.Request) bool {
+	return r.GetRelease() != nil || r.GetResign() != nil || r.GetCloseSession() != nil
+}
+
+func TestDetachWaitsForEarlierReleases(t *testing.T) {
+	for name, giveUp := range givingUp {
+		t.Run(name, func(t *testing.T) {
+			world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+				s := open(t, c, WithTTL(time.Minute))
+				l := take(t, s, "y")
+				loseUntil(f, 3*time.Second, givesUp)
+				giveUp(t, s)
+				_, err := l.Detach(within(t, 500*time.Millisecond), time.Hour)
+				if want(t, "early Detach", err, context.DeadlineExceeded); err == nil || !strings.Contains(err.Error(), `"x"`) {
+					t.Fatalf("got %v", err)
+				}
+				_, err = l.Detach(t.Context(), time.Hour)
+				want(t, "Detach", err, nil)
+				info, err := c.ShowSession(t.Context(), s.ID())
+				if err != nil || len(info.Locks) != 1 || len(info.Elections) != 0 {
+					t.Errorf("the detached session is %+v, %v", info, err)
+				}
+			})
+		})
+	}
+}
+
+func TestCloseNoWaitWaitsForEarlierReleases(t *testing.T) {
+	for name, giveUp := range givingUp {
+		t.Run(name, func(t *testing.T) {
+			world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+				s := open(t, c, WithTTL(time.Minute))
+				loseUntil(f, 3*time.Second, givesUp)
+				giveUp(t, s)
+				heldFor := time.Minute
+				if strings.HasPrefix(name, "resignation") {
+					heldFor += time.Second
+				}
+				if u := wantUnconfirmed(t, s.CloseNoWait(within(t, 500*time.Millisecond)), heldFor); !u.Wait(t.Context()) {
+					t.Error("the close was never confirmed")
+				}
+				wantState(t, f, 0, 0, 0)
+			})
+		})
+	}
+}
+
+func TestFailedDetachNamesTheRaisedTTL(t *testing.T) {
+	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		s := open(t, c)
+		l := take(t, s, "x")
+		everywhere(f, func(r *api.Request) fault { return fault{loseReply: r.GetRenewHandle() != nil, lose: givesUp(r)} })
+		if _, err := l.Detach(within(t, time.Second), time.Hour); err == nil || !strings.Contains(err.Error(), "held for up to 1h") {
+			t.Errorf("got %v", err)
+		}
+		wantUnconfirmed(t, s.Close(within(t, time.Second)), time.Hour)
+	})
+}
+
+func TestDiscardWaivesTheMinimumHoldTime(t *testing.T) {
+	world(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
+		ctx, s := t.Context(), open(t, c)
+		l := take(t, s, "x", AtLeast(time.Hour))
+		want(t, "discard", l.Discard(ctx), nil)
+		want(t, "after discard", l.Err(), ErrReleased)
+		l, err := s.TryLock(ctx, "x", AtLeast(time.Hour))
+		want(t, "try after discard", err, nil)
+		want(t, "unlock", l.Unlock(ctx), nil)
+		_, err = s.TryLock(ctx, "x")
+		want(t, "try after unlock", err, ErrHeld)
+
+		for range 2 {
+			leader, err := s.Campaign(ctx, "x", nil, AtLeast(time.Hour), WithWait(0))
+			want(t, "campaign", err, nil)
+			want(t, "discard", leader.Discard(ctx), nil)
+			want(t, "resign after discard", leader.Resign(ctx), nil)
+			cached := take(t, s, "y", KeepFor(time.Minute))
+			want(t, "discard a cached lock", cached.Discard(ctx), nil)
+		}
+	})
+}
