@@ -162,7 +162,7 @@ func (a *App) notifyAlways(format string, args ...any) {
 // or revoked lock, a skipped job, and the command's own failure. For any other error, cron's mail must give the reason.
 func ignoresQuiet(err error) bool {
 	var s *run.Status
-	if !errors.As(err, &s) || s.Code == exitNoCluster || run.IsContactLost(err) {
+	if !errors.As(err, &s) || s.Code == exitNoCluster || run.IsContactLost(err) || errors.As(err, new(*sdk.UnconfirmedError)) {
 		return true
 	}
 	var wrong *usageError

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // The command is stopped when the check fails, and started again when the check succeeds.
@@ -71,6 +73,17 @@ func TestElectHealthErrors(t *testing.T) {
 		got := execute(newCell(t), strings.Fields("elect x "+tt.args+" -- true")...)
 		if got.code != tt.code || !strings.Contains(got.err, tt.says) {
 			t.Errorf("%s: exit code %d, want %d and %q: %s", tt.args, got.code, tt.code, tt.says, got.err)
+		}
+	}
+}
+
+// --timeout is for reaching the cluster, so a check that hangs must run until --health-timeout.
+func TestTimeoutDoesNotCutTheHealthCheck(t *testing.T) {
+	tier.Require(t, tier.CI, "waits for two health checks to time out")
+	for _, flag := range []string{"--try", "--wait=0s"} {
+		got := execute(newCell(t), "elect", "x", flag, "--timeout", "1s", "--health-cmd", "sleep 1000", "--health-timeout", "1500ms", "--", "true")
+		if got.code != exitNotAcquired || !strings.Contains(got.err, "the health check failed: timed out after 1.5s") {
+			t.Errorf("%s: %+v", flag, got)
 		}
 	}
 }

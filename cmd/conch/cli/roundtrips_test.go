@@ -11,24 +11,27 @@ import (
 )
 
 // After connecting, a command waits for one round trip to get its lock, and for one to release it. Each takes a second of
-// virtual time here.
+// virtual time here. A request that is not safe to abandon waits for its session first.
 func TestRoundTripsOfACommand(t *testing.T) {
-	for _, args := range []string{
-		"lock x",
-		"lock x --try",
-		"lock x --wait 1m --and y --lock-delay 1m --at-most 1h --label a=b",
-		"lock x --permits 1 --capacity 2",
-		"elect x",
-		"elect x --try --priority 3",
+	for args, want := range map[string]time.Duration{
+		"lock x":       2,
+		"lock x --try": 2,
+		"lock x --wait 1m --and y --lock-delay 1m --at-most 1h --label a=b": 2,
+		"lock x --permits 1 --capacity 2":                                   2,
+		"elect x":                                                           2,
+		"elect x --try --priority 3":                                        2,
+		"lock x --ttl 1h":                                                   3,
+		"lock x --at-least 1m":                                              3,
+		"elect x --priority 3 --preempt":                                    3,
 	} {
 		t.Run(args, func(t *testing.T) {
 			atNoon(t, func(t *testing.T, c *memcell.Node) {
 				memcell.Fail[*api.Hello](c, memcell.Fault{Delay: time.Second - 1})
 				c.FailAll(memcell.Fault{Delay: time.Second})
 				began := time.Now()
-				got := execute(c, strings.Fields(args+" --ttl 1h -- true")...)
-				if trips := time.Since(began).Round(time.Second) / time.Second; got.code != 0 || trips != 2 {
-					t.Errorf("got exit code %d after %d round trips, want 0 after 2: %s", got.code, trips, got.err)
+				got := execute(c, strings.Fields(args+" -- true")...)
+				if trips := time.Since(began).Round(time.Second) / time.Second; got.code != 0 || trips != want {
+					t.Errorf("got exit code %d after %d round trips, want 0 after %d: %s", got.code, trips, want, got.err)
 				}
 				synctest.Wait()
 				if n := len(memcell.Asked[*api.CloseSessionRequest](c)); n != 1 {

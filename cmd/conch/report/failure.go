@@ -38,6 +38,7 @@ func (p *Printer) FailureOf(err error) Failure {
 	case errors.Is(err, sdk.ErrUnreachable):
 		f.Code, f.Definite = "UNREACHABLE", true // nothing was sent
 	}
+	f.Definite = f.Definite && !errors.As(err, new(*sdk.UnconfirmedError))
 	return f
 }
 
@@ -45,7 +46,7 @@ func (p *Printer) FailureOf(err error) Failure {
 // and the caller's queue position.
 func (p *Printer) DescribeError(err error) string {
 	var e *sdk.Error
-	if !errors.As(err, &e) || e.Holder == 0 {
+	if !errors.As(err, &e) || e.Holder == 0 || errors.As(err, new(*sdk.UnconfirmedError)) {
 		return SingleLine(err.Error())
 	}
 	name := Escape(e.Name)

@@ -26,12 +26,16 @@ func (l *lockRun) acquireHandle(ctx context.Context, ttl time.Duration) error {
 	if err != nil {
 		return err
 	}
+	if err := l.pendingInterrupt(); err != nil {
+		l.discard(lock)
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, l.program.Timeout)
 	defer cancel()
 	h, err := lock.Detach(ctx, ttl)
 	if err != nil {
-		l.unlock(lock)
-		return l.explainDetachError(err, ttl)
+		released := lock.Err() == nil && l.tryRelease(lock, lock.Discard) == nil
+		return l.explainDetachError(err, lock, ttl, released)
 	}
 	if err = l.pendingInterrupt(); err == nil {
 		err = l.program.Results.Acquired(h, lock.Names(), ttl)
@@ -42,15 +46,21 @@ func (l *lockRun) acquireHandle(ctx context.Context, ttl time.Duration) error {
 	return err
 }
 
-// explainDetachError attaches the exit code and the consequences to an error of [sdk.Lock.Detach].
-func (l *lockRun) explainDetachError(err error, ttl time.Duration) error {
+// explainDetachError attaches the exit code and the consequences to an error of [sdk.Lock.Detach]. released says whether the
+// cluster has confirmed the release of the lock since.
+func (l *lockRun) explainDetachError(err error, lock *sdk.Lock, ttl time.Duration, released bool) error {
 	switch {
 	case errors.Is(err, sdk.ErrNotHolder), errors.Is(err, sdk.ErrBroken), errors.Is(err, sdk.ErrHoldExpired), errors.Is(err, sdk.ErrSessionEnded):
 		return exitWith(ExitLost, l.request.newLossError(err, " before it had a handle: %s"))
-	case errors.Is(err, sdk.ErrSessionExpired), errors.Is(err, context.DeadlineExceeded):
-		return exitWith(ExitNoCluster, fmt.Errorf("%s: lost contact with the cluster, and the lock may stay held for %v (see conch locks break): %w", l.request.Description, ttl, err))
+	case !errors.Is(err, sdk.ErrSessionExpired) && !errors.Is(err, context.DeadlineExceeded):
+		return err
+	case released:
+		return exitWith(ExitNoCluster, fmt.Errorf("%s: the cluster did not create the handle in time, so the lock was released again",
+			l.request.Description))
 	}
-	return err
+	l.reportedSession = lock.Session()
+	return exitWith(ExitNoCluster, fmt.Errorf("%s: lost contact with the cluster, and the lock may stay held for %v (see conch locks break): %s",
+		l.request.Description, max(ttl+l.request.effectiveLockDelay(), l.request.AtLeast), describeTimeout(err)))
 }
 
 // pendingInterrupt returns an error if a terminating signal has arrived since the wait ended.
@@ -65,6 +75,10 @@ func (p *waiter) pendingInterrupt() error {
 
 // releaseHandle releases a detached lock whose handle did not reach the caller.
 func (l *lockRun) releaseHandle(h sdk.Handle) {
+	if l.request.AtLeast > 0 {
+		l.program.PrintAlways("%s may stay blocked for up to %v because of --at-least: to end that, run conch locks break with --token %d",
+			l.request.Description, l.request.AtLeast, h.Token())
+	}
 	ctx, done := l.cleanupContext(l.program.Timeout)
 	defer done()
 	c, _ := l.clientAndSession()

@@ -37,6 +37,9 @@ func Elect(ctx context.Context, a *Program, r Request, c Candidacy) error {
 	}
 	return r.withWaiter(a, func(p *waiter) error {
 		e.waiter = p
+		if c.Health.Cmd != "" {
+			p.healthTimeout = c.Health.Timeout
+		}
 		return e.run(ctx)
 	})
 }
@@ -107,7 +110,7 @@ func (c *electRun) campaignAndLead(ctx context.Context) error {
 				return nil, err
 			}
 			return s.Campaign(ctx, r.Name, []byte(r.Value), c.options(wait)...)
-		}, c.findBlocker, c.resign)
+		}, c.findBlocker, func(l *sdk.Leadership) { c.discard(l) })
 	if errors.Is(err, sdk.ErrUnhealthy) {
 		return exitWith(c.request.ConflictExitCode, err)
 	}

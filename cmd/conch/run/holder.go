@@ -2,6 +2,7 @@ package run
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -47,6 +48,9 @@ func (s *holder) run(extraEnv ...string) error {
 		MarkerVariables: append(extraEnv, a.Endpoints), Unstoppable: s.warnUnstoppable,
 	})
 	if err != nil {
+		if errors.As(err, new(*child.StartError)) && s.request.AtLeast > 0 {
+			s.discard(s.tenure)
+		}
 		return WithStartExitCode(err)
 	}
 	if len(result.Leftovers) > 0 {

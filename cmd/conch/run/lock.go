@@ -45,6 +45,7 @@ func (l *lockRun) run(ctx context.Context) error {
 	}
 	_, s := l.clientAndSession()
 	if err := l.program.Results.LockAcquired(l.lock.Names, h.Token(), s.ID()); err != nil {
+		l.discard(h)
 		return err
 	}
 	l.program.PrintHeld(l.request.Description+" is held", l.lock.Names[0])
@@ -65,7 +66,7 @@ func (l *lockRun) acquire(ctx context.Context) (*sdk.Lock, error) {
 				return s.TryLock(ctx, name, l.options(wait)...)
 			}
 			return l.lockWithDeadlockCheck(ctx, s, wait)
-		}, l.findBlocker, l.unlock)
+		}, l.findBlocker, func(h *sdk.Lock) { l.discard(h) })
 	if err != nil {
 		return nil, l.explainRejection(ctx, err, l.addHolderToError)
 	}

@@ -66,7 +66,7 @@ func arrived(t *testing.T, r *Request, said func(string)) (*memcell.Node, *waite
 		cfg.DialTimeout = testenv.Timeout
 		return sdk.Dial(ctx, cfg)
 	}
-	t.Cleanup(p.close)
+	t.Cleanup(func() { p.close() })
 	if err := p.connect(t.Context()); err != nil {
 		t.Fatal(err)
 	}

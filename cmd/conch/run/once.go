@@ -155,6 +155,8 @@ func (l *jobLock) Write(record []byte) error {
 		Then: []sdk.Op{sdk.PutOp(once.Key(name), record)},
 	}
 	res, err := s.Txn(ctx, sdk.Txn{If: []sdk.Compare{sdk.LockHeld(name, l.held.Token())}, Then: []sdk.Op{sdk.TxnOp(ifUnchanged)}})
+	var rejection *sdk.Error
+	mayBeWritten := res.Succeeded || (err != nil && !(errors.As(err, &rejection) && rejection.Definite))
 	if err == nil && res.Succeeded && !res.Results[0].Txn.Succeeded {
 		return once.ErrChanged
 	}
@@ -168,6 +170,10 @@ func (l *jobLock) Write(record []byte) error {
 	}
 	if err != nil && l.ran { // The exit code is the command's, and does not show that the run now counts as lost.
 		l.program.PrintAlways("%s finished, but its result could not be recorded: %s", l.request.Cmd[0], l.program.Messages.DescribeError(err))
+	}
+	if err != nil && !l.ran && mayBeWritten {
+		l.program.PrintAlways("%s was not started, but the cluster may count this period's run of %s as started: "+
+			"check conch once status, and repeat the run with conch once run", l.request.Cmd[0], report.Escape(name))
 	}
 	return err
 }

@@ -47,5 +47,6 @@ type Tenure interface {
 	Session() *sdk.Session
 	Contended() <-chan struct{}
 	Contention() (sdk.Contention, error)
+	Discard(ctx context.Context) error
 	EndDelay(ctx context.Context) error // call it after a loss, once the command has ended
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/signal"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -30,9 +29,14 @@ type waiter struct {
 	signals <-chan os.Signal
 	// firstClaim makes the first session open together with the request that follows, which saves a round trip. It may be nil.
 	firstClaim sdk.SessionOption
+	// healthTimeout is how long the health check that precedes a request may take, in addition to --timeout. It is 0 without one.
+	healthTimeout time.Duration
 
 	statusTimer         *time.Timer // fires when the next message about the wait is due
 	interruptedBySignal atomic.Bool // a signal asked conch to exit, so the cleanup uses a short timeout
+
+	unconfirmed     *sdk.UnconfirmedError // the latest cancellation that was still pending when its request failed; may be nil
+	reportedSession *sdk.Session          // the user has been told that this session may still hold its lock; may be nil
 
 	mu      sync.Mutex
 	client  *sdk.Client  // nil until connected
@@ -47,7 +51,7 @@ func (r *Request) withWaiter(a *Program, f func(p *waiter) error) (err error) {
 	signals, stop := r.listenForSignals()
 	defer stop(&err)
 	p := &waiter{program: a, request: r, signals: signals}
-	defer p.close()
+	defer func() { err = p.closeAndReport(err) }()
 	return f(p)
 }
 
@@ -66,6 +70,9 @@ func acquireWithRetry[T any](ctx context.Context, p *waiter, claim func(ctx cont
 		if r.HasWait {
 			timeout = r.Wait + waitTimeoutSlack
 		}
+		if !r.HasWait || r.Wait == 0 { // A request that does not wait still waits for its first health check.
+			timeout += p.healthTimeout
+		}
 		var done context.CancelFunc
 		ctx, done = context.WithTimeout(ctx, timeout)
 		defer done()
@@ -82,8 +89,10 @@ func acquireWithRetry[T any](ctx context.Context, p *waiter, claim func(ctx cont
 			}
 			var result T
 			if result, err = claim(ctx, s, wait); err == nil {
+				p.unconfirmed = nil // The grant shows that no earlier request blocks the lock.
 				return result, nil
 			}
+			err = p.deferUnconfirmed(err)
 		}
 		switch {
 		case r.HasWait && ctx.Err() == context.DeadlineExceeded:
@@ -211,71 +220,5 @@ func (t *Request) listenForSignals() (signals <-chan os.Signal, stop func(err *e
 				return
 			}
 		}
-	}
-}
-
-const (
-	// closeTimeout limits how long conch waits for the cluster to acknowledge the end of the session before it exits.
-	closeTimeout = 2 * time.Second
-	// interruptedCloseTimeout limits the cleanup after a signal. It is long enough for a leader failover.
-	interruptedCloseTimeout = time.Second
-)
-
-// cleanupContext returns the context for the last requests to the cluster. It expires after timeout, or shortly after a signal,
-// because the command has ended and the user does not want to wait for an unresponsive cluster.
-func (p *waiter) cleanupContext(timeout time.Duration) (ctx context.Context, done func()) {
-	if p.interruptedBySignal.Load() {
-		timeout = min(timeout, interruptedCloseTimeout)
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	signals := make(chan os.Signal, 1) // The channel from child.Listen receives these signals too.
-	for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT} {
-		if !signal.Ignored(s) {
-			signal.Notify(signals, s)
-		}
-	}
-	go func() { // This goroutine ends with ctx.
-		select {
-		case <-signals:
-			p.interruptedBySignal.Store(true)
-			time.AfterFunc(interruptedCloseTimeout, cancel)
-		case <-ctx.Done():
-		}
-	}()
-	return ctx, func() {
-		signal.Stop(signals)
-		cancel()
-	}
-}
-
-// release gives up a lock or leadership by calling end. If the cell does not confirm the release, it happens when the session
-// expires.
-func (p *waiter) release(h Tenure, end func(context.Context) error) {
-	if h.Err() != nil {
-		return
-	}
-	ctx, done := p.cleanupContext(p.program.Timeout)
-	defer done()
-	err := end(ctx)
-	if err == nil {
-		return
-	}
-	why := p.program.Messages.DescribeError(err)
-	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-		why = describeTimeout(err)
-	}
-	p.program.printf("%s: the cluster did not confirm the release, which now happens when the session expires (TTL %v): %s", p.request.Description, p.request.TTL, why)
-}
-
-// close closes the session and the client. It does not wait for the cluster to confirm the end of a session that holds nothing.
-func (p *waiter) close() {
-	c, s := p.clientAndSession()
-	if s != nil && s.Err() == nil {
-		ctx, done := p.cleanupContext(min(p.program.Timeout, closeTimeout))
-		_ = s.CloseNoWait(ctx) // If the request is lost, the session expires.
-		done()
-	}
-	if c != nil {
-		_ = c.Close()
 	}
 }

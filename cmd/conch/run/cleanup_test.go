@@ -1,0 +1,146 @@
+package run
+
+import (
+	"errors"
+	"io"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/testing/memcell"
+	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/sdk/once"
+)
+
+// rejectFor makes the node reject requests of the type Q for the given time, as if it had no leader.
+func rejectFor[Q interface {
+	*api.CancelClaimRequest | *api.ReleaseRequest | *api.CloseSessionRequest
+	proto.Message
+}](c *memcell.Node, d time.Duration) {
+	end := time.Now().Add(d)
+	memcell.On(c, func(Q) memcell.Fault {
+		if time.Now().Before(end) {
+			return memcell.Refuse(api.Code_NO_LEADER, "no leader")
+		}
+		return memcell.Fault{}
+	})
+}
+
+// A request gets no response within --timeout. conch waits for its cancellation, and names the lock if that is not confirmed.
+func TestExitWaitsForTheCancellation(t *testing.T) {
+	const warning = `"x" may stay held for up to 1h0m0s`
+	for name, run := range map[string]func(*testing.T, *Program, Request) error{
+		"lock": func(t *testing.T, a *Program, r Request) error {
+			return Lock(t.Context(), a, r, Claim{Names: []string{"x"}})
+		},
+		"acquire": func(t *testing.T, a *Program, r Request) error {
+			return Acquire(t.Context(), a, r, Claim{Names: []string{"x"}})
+		},
+		"elect": func(t *testing.T, a *Program, r Request) error {
+			return Elect(t.Context(), a, r, Candidacy{Name: "x", Once: true})
+		},
+		"once": func(t *testing.T, a *Program, r Request) error { return Once(t.Context(), a, r, Job{Name: "x"}) },
+	} {
+		for outage, confirmed := range map[time.Duration]bool{8 * time.Second: true, time.Hour: false} {
+			t.Run(name+"/"+outage.String(), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					c := memcell.NewNode(t, time.Now())
+					memcell.Fail[*api.AcquireRequest](c, memcell.Fault{Lose: true})
+					memcell.Fail[*api.CampaignRequest](c, memcell.Fault{Lose: true})
+					rejectFor[*api.CancelClaimRequest](c, outage)
+					rejectFor[*api.CloseSessionRequest](c, outage)
+					a := program(c, func(string) {})
+					a.PrintHeld = func(string, string) {}
+					err := run(t, a, Request{Description: "lock x", Try: true, TTL: time.Minute, AtLeast: time.Hour})
+					if err == nil || strings.Count(err.Error(), warning) > 1 || strings.Contains(err.Error(), warning) == confirmed {
+						t.Errorf("got %v", err)
+					}
+					if confirmed && len(c.Sessions()) > 0 {
+						t.Error("the session is still open")
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestUnconfirmedReleaseIsReportedOnceDespiteQuiet(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var lines []string
+		c, p := arrived(t, &Request{Description: "lock x"}, func(line string) { lines = append(lines, line) })
+		p.program.Quiet, p.program.Timeout = true, time.Second
+		rejectFor[*api.ReleaseRequest](c, time.Hour)
+		l := &lockRun{p, &Claim{Names: []string{"x"}}}
+		h, err := l.acquire(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		l.unlock(h)
+		if err := p.closeAndReport(nil); err != nil || len(lines) != 1 || !strings.Contains(lines[0], "did not confirm the release") {
+			t.Errorf("got %v and %q", err, lines)
+		}
+	})
+}
+
+// A leader behind a load balancer leaves its resignation to the end of its session, which conch must not take for granted.
+func TestExitReportsAnUnconfirmedResignation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var lines []string
+		c, p := arrived(t, &Request{Description: "election x"}, func(line string) { lines = append(lines, line) })
+		p.program.Timeout = time.Second
+		memcell.Fail[*api.CloseSessionRequest](c, memcell.Fault{Lose: true})
+		l, err := p.session.Campaign(t.Context(), "x", nil, sdk.WithLeaderHandler(&sdk.LeaderHandler{}), sdk.WithElectionDelay(time.Minute))
+		if err != nil {
+			t.Fatal(err)
+		}
+		p.release(l, l.Resign)
+		if err := p.closeAndReport(nil); err != nil || len(lines) != 1 || !strings.Contains(lines[0], `"x" may stay held for up to`) {
+			t.Errorf("got %v and %q", err, lines)
+		}
+	})
+}
+
+func TestFailedDetachReleasesTheLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := memcell.NewNode(t, time.Now())
+		memcell.Fail[*api.RenewHandleRequest](c, memcell.Fault{Lose: true})
+		r := Request{Description: "lock x", TTL: time.Hour, AtLeast: time.Hour}
+		err := Acquire(t.Context(), program(c, func(string) {}), r, Claim{Names: []string{"x"}})
+		if exitCodeOf(err) != ExitNoCluster || !strings.Contains(err.Error(), "released again") || c.Claim("x").Token == 0 {
+			t.Errorf("got %v, and the lock %v", err, c.Lock("x"))
+		}
+	})
+}
+
+func TestLockThatCannotBePrintedIsNotBlocked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := memcell.NewNode(t, time.Now())
+		a := program(c, func(string) {})
+		reader, writer := io.Pipe()
+		reader.Close()
+		a.Results = report.New(writer, false)
+		err := Lock(t.Context(), a, Request{TTL: time.Minute, AtLeast: time.Hour}, Claim{Names: []string{"x"}})
+		if !errors.Is(err, io.ErrClosedPipe) || c.Claim("x").Token == 0 {
+			t.Errorf("got %v, and the lock %v", err, c.Lock("x"))
+		}
+	})
+}
+
+func TestOnceWarnsOfAStartThatMayBeRecorded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var said string
+		c := memcell.NewNode(t, time.Now())
+		memcell.Fail[*api.TxnRequest](c, memcell.Fault{Lose: true})
+		a := program(c, func(line string) { said += line })
+		r := Request{Cmd: []string{"true"}, TTL: 10 * time.Second}
+		err := Once(t.Context(), a, r, Job{Name: "x", Schedule: once.Schedule{Every: time.Hour, Zone: time.UTC}})
+		if err == nil || !strings.Contains(said, "true was not started, but the cluster may count this period's run of x as started") {
+			t.Errorf("got %v and %q", err, said)
+		}
+	})
+}
