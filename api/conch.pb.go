@@ -848,24 +848,25 @@ func (Compare_Result) EnumDescriptor() ([]byte, []int) {
 
 // Error describes a rejected or failed request.
 type Error struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Code           Code                   `protobuf:"varint,1,opt,name=code,proto3,enum=conch.v1.Code" json:"code,omitempty"`
-	Message        string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	Definite       bool                   `protobuf:"varint,3,opt,name=definite,proto3" json:"definite,omitempty"`                            // true if the request had no effect
-	Holder         uint64                 `protobuf:"varint,4,opt,name=holder,proto3" json:"holder,omitempty"`                                // session that holds the lock
-	Token          uint64                 `protobuf:"varint,5,opt,name=token,proto3" json:"token,omitempty"`                                  // the holder's token
-	SinceUnixMs    int64                  `protobuf:"varint,6,opt,name=since_unix_ms,json=sinceUnixMs,proto3" json:"since_unix_ms,omitempty"` // when the holder acquired the lock
-	Position       uint32                 `protobuf:"varint,7,opt,name=position,proto3" json:"position,omitempty"`                            // place in the queue; 1 is next
-	HolderLabels   map[string]string      `protobuf:"bytes,8,rep,name=holder_labels,json=holderLabels,proto3" json:"holder_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	RetryAfterMs   uint64                 `protobuf:"varint,9,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"`
-	Revision       uint64                 `protobuf:"varint,10,opt,name=revision,proto3" json:"revision,omitempty"`                                  // for COMPACTED, FUTURE_REVISION, LAGGING
-	LeaderEndpoint string                 `protobuf:"bytes,11,opt,name=leader_endpoint,json=leaderEndpoint,proto3" json:"leader_endpoint,omitempty"` // client address of the Raft leader, if known
-	Cause          Cause                  `protobuf:"varint,12,opt,name=cause,proto3,enum=conch.v1.Cause" json:"cause,omitempty"`
-	Circle         []*CircleStep          `protobuf:"bytes,13,rep,name=circle,proto3" json:"circle,omitempty"`                                  // for DEADLOCK: the cycle, from a requested lock to one that the caller holds; at most the first 7 steps and the last
-	CircleLength   uint32                 `protobuf:"varint,14,opt,name=circle_length,json=circleLength,proto3" json:"circle_length,omitempty"` // total number of steps in the cycle
-	Endpoints      []string               `protobuf:"bytes,15,rep,name=endpoints,proto3" json:"endpoints,omitempty"`                            // for CELL_ELSEWHERE: client addresses of the nodes that host the cell
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Code            Code                   `protobuf:"varint,1,opt,name=code,proto3,enum=conch.v1.Code" json:"code,omitempty"`
+	Message         string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	Definite        bool                   `protobuf:"varint,3,opt,name=definite,proto3" json:"definite,omitempty"`                            // true if the request had no effect
+	Holder          uint64                 `protobuf:"varint,4,opt,name=holder,proto3" json:"holder,omitempty"`                                // session that holds the lock
+	Token           uint64                 `protobuf:"varint,5,opt,name=token,proto3" json:"token,omitempty"`                                  // the holder's token
+	SinceUnixMs     int64                  `protobuf:"varint,6,opt,name=since_unix_ms,json=sinceUnixMs,proto3" json:"since_unix_ms,omitempty"` // when the holder acquired the lock
+	Position        uint32                 `protobuf:"varint,7,opt,name=position,proto3" json:"position,omitempty"`                            // place in the queue; 1 is next
+	HolderLabels    map[string]string      `protobuf:"bytes,8,rep,name=holder_labels,json=holderLabels,proto3" json:"holder_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	RetryAfterMs    uint64                 `protobuf:"varint,9,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"`
+	Revision        uint64                 `protobuf:"varint,10,opt,name=revision,proto3" json:"revision,omitempty"`                                  // for COMPACTED, FUTURE_REVISION, LAGGING
+	LeaderEndpoint  string                 `protobuf:"bytes,11,opt,name=leader_endpoint,json=leaderEndpoint,proto3" json:"leader_endpoint,omitempty"` // client address of the Raft leader, if known
+	Cause           Cause                  `protobuf:"varint,12,opt,name=cause,proto3,enum=conch.v1.Cause" json:"cause,omitempty"`
+	Circle          []*CircleStep          `protobuf:"bytes,13,rep,name=circle,proto3" json:"circle,omitempty"`                                             // for DEADLOCK: the cycle, from a requested lock to one that the caller holds; at most the first 7 steps and the last
+	CircleLength    uint32                 `protobuf:"varint,14,opt,name=circle_length,json=circleLength,proto3" json:"circle_length,omitempty"`            // total number of steps in the cycle
+	Endpoints       []string               `protobuf:"bytes,15,rep,name=endpoints,proto3" json:"endpoints,omitempty"`                                       // for CELL_ELSEWHERE: client addresses of the nodes that host the cell
+	HolderExpiresMs uint64                 `protobuf:"varint,16,opt,name=holder_expires_ms,json=holderExpiresMs,proto3" json:"holder_expires_ms,omitempty"` // if the holder is a lock handle: time until its lock expires without a renewal
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Error) Reset() {
@@ -1001,6 +1002,13 @@ func (x *Error) GetEndpoints() []string {
 		return x.Endpoints
 	}
 	return nil
+}
+
+func (x *Error) GetHolderExpiresMs() uint64 {
+	if x != nil {
+		return x.HolderExpiresMs
+	}
+	return 0
 }
 
 // CircleStep is one lock in a deadlock cycle, with the session that blocks it. It is empty if the
@@ -5332,11 +5340,12 @@ type LockHolder struct {
 	Permits       uint32                 `protobuf:"varint,5,opt,name=permits,proto3" json:"permits,omitempty"`
 	SinceRevision uint64                 `protobuf:"varint,6,opt,name=since_revision,json=sinceRevision,proto3" json:"since_revision,omitempty"`
 	Sequence      uint64                 `protobuf:"varint,7,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	AtMostMs      uint64                 `protobuf:"varint,8,opt,name=at_most_ms,json=atMostMs,proto3" json:"at_most_ms,omitempty"` // remaining maximum hold time; 0 means unlimited
-	Identity      string                 `protobuf:"bytes,9,opt,name=identity,proto3" json:"identity,omitempty"`                    // identity that opened the session; empty if authentication was disabled, or the caller may not see the session
-	Kept          bool                   `protobuf:"varint,10,opt,name=kept,proto3" json:"kept,omitempty"`                          // the client may be caching the lock without using it
-	Value         []byte                 `protobuf:"bytes,11,opt,name=value,proto3" json:"value,omitempty"`                         // the last value that the holder set
-	Waits         []*HolderWait          `protobuf:"bytes,12,rep,name=waits,proto3" json:"waits,omitempty"`                         // only in ShowLock: up to 3 waiting claims, for up to 16 holders
+	AtMostMs      uint64                 `protobuf:"varint,8,opt,name=at_most_ms,json=atMostMs,proto3" json:"at_most_ms,omitempty"`   // remaining maximum hold time; 0 means unlimited
+	Identity      string                 `protobuf:"bytes,9,opt,name=identity,proto3" json:"identity,omitempty"`                      // identity that opened the session; empty if authentication was disabled, or the caller may not see the session
+	Kept          bool                   `protobuf:"varint,10,opt,name=kept,proto3" json:"kept,omitempty"`                            // the client may be caching the lock without using it
+	Value         []byte                 `protobuf:"bytes,11,opt,name=value,proto3" json:"value,omitempty"`                           // the last value that the holder set
+	Waits         []*HolderWait          `protobuf:"bytes,12,rep,name=waits,proto3" json:"waits,omitempty"`                           // only in ShowLock: up to 3 waiting claims, for up to 16 holders
+	ExpiresMs     uint64                 `protobuf:"varint,13,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"` // only in ShowLock and ListLocks, if the holder is a lock handle: time until the lock expires without a renewal
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5453,6 +5462,13 @@ func (x *LockHolder) GetWaits() []*HolderWait {
 		return x.Waits
 	}
 	return nil
+}
+
+func (x *LockHolder) GetExpiresMs() uint64 {
+	if x != nil {
+		return x.ExpiresMs
+	}
+	return 0
 }
 
 // HolderWait is a waiting claim of a lock's holder.
@@ -6675,7 +6691,8 @@ func (x *ResizeSemaphoreResponse) GetRejectedWaiters() uint32 {
 }
 
 // LockHandle identifies a grant, and proves that the sender may act for its holder. A request with
-// a handle needs the acquire permission for the lock, but may come from any identity. It is safe to
+// a handle may come from any identity with the acquire permission for every lock of the handle's
+// session. The session's owner needs no permission to release the handle. A request is safe to
 // retry, and fails with NOT_ENABLED until all nodes are upgraded.
 type LockHandle struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -6810,7 +6827,8 @@ func (x *RenewHandleRequest) GetTtlMs() uint64 {
 type RenewHandleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	TtlMs         uint64                 `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	TtlMs         uint64                 `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`                   // the session's TTL
+	RemainingMs   uint64                 `protobuf:"varint,3,opt,name=remaining_ms,json=remainingMs,proto3" json:"remaining_ms,omitempty"` // time until the lock expires: the TTL, or the rest of at_most_ms if that is less; 0 from older nodes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6855,6 +6873,13 @@ func (x *RenewHandleResponse) GetRevision() uint64 {
 func (x *RenewHandleResponse) GetTtlMs() uint64 {
 	if x != nil {
 		return x.TtlMs
+	}
+	return 0
+}
+
+func (x *RenewHandleResponse) GetRemainingMs() uint64 {
+	if x != nil {
+		return x.RemainingMs
 	}
 	return 0
 }
@@ -14560,7 +14585,7 @@ var File_conch_proto protoreflect.FileDescriptor
 
 const file_conch_proto_rawDesc = "" +
 	"\n" +
-	"\vconch.proto\x12\bconch.v1\"\xdb\x04\n" +
+	"\vconch.proto\x12\bconch.v1\"\x87\x05\n" +
 	"\x05Error\x12\"\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x0e.conch.v1.CodeR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x1a\n" +
@@ -14577,7 +14602,8 @@ const file_conch_proto_rawDesc = "" +
 	"\x05cause\x18\f \x01(\x0e2\x0f.conch.v1.CauseR\x05cause\x12,\n" +
 	"\x06circle\x18\r \x03(\v2\x14.conch.v1.CircleStepR\x06circle\x12#\n" +
 	"\rcircle_length\x18\x0e \x01(\rR\fcircleLength\x12\x1c\n" +
-	"\tendpoints\x18\x0f \x03(\tR\tendpoints\x1a?\n" +
+	"\tendpoints\x18\x0f \x03(\tR\tendpoints\x12*\n" +
+	"\x11holder_expires_ms\x18\x10 \x01(\x04R\x0fholderExpiresMs\x1a?\n" +
 	"\x11HolderLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd9\x01\n" +
@@ -14932,7 +14958,7 @@ const file_conch_proto_rawDesc = "" +
 	"\x13CancelClaimResponse\x12\x1f\n" +
 	"\vwas_granted\x18\x01 \x01(\bR\n" +
 	"wasGranted\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"\xc2\x03\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\xe1\x03\n" +
 	"\n" +
 	"LockHolder\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
@@ -14948,7 +14974,9 @@ const file_conch_proto_rawDesc = "" +
 	"\x04kept\x18\n" +
 	" \x01(\bR\x04kept\x12\x14\n" +
 	"\x05value\x18\v \x01(\fR\x05value\x12*\n" +
-	"\x05waits\x18\f \x03(\v2\x14.conch.v1.HolderWaitR\x05waits\x1a9\n" +
+	"\x05waits\x18\f \x03(\v2\x14.conch.v1.HolderWaitR\x05waits\x12\x1d\n" +
+	"\n" +
+	"expires_ms\x18\r \x01(\x04R\texpiresMs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x88\x01\n" +
@@ -15074,10 +15102,11 @@ const file_conch_proto_rawDesc = "" +
 	"\x12RenewHandleRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12,\n" +
 	"\x06handle\x18\x02 \x01(\v2\x14.conch.v1.LockHandleR\x06handle\x12\x15\n" +
-	"\x06ttl_ms\x18\x03 \x01(\x04R\x05ttlMs\"H\n" +
+	"\x06ttl_ms\x18\x03 \x01(\x04R\x05ttlMs\"k\n" +
 	"\x13RenewHandleResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x15\n" +
-	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\"X\n" +
+	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\x12!\n" +
+	"\fremaining_ms\x18\x03 \x01(\x04R\vremainingMs\"X\n" +
 	"\x14ReleaseHandleRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12,\n" +
 	"\x06handle\x18\x02 \x01(\v2\x14.conch.v1.LockHandleR\x06handle\"N\n" +

@@ -200,6 +200,8 @@ type Error struct {
 	Token        Token             `json:"token,omitempty"`
 	Since        time.Time         `json:"since,omitzero"`
 	HolderLabels map[string]string `json:"-"`
+	// HolderExpiresIn is how long the holder keeps a detached lock ([Lock.Detach]) without a renewal. It is 0 for any other holder.
+	HolderExpiresIn time.Duration `json:"-"`
 	// Position is the place in the queue; 1 is next.
 	Position int `json:"position,omitempty"`
 	// RetryAfter is the minimum delay before retrying.
@@ -318,6 +320,7 @@ func errorFromWire(op, name string, e *api.Error) *Error {
 		Revision:     e.GetRevision(),
 		Endpoints:    e.GetEndpoints(),
 	}
+	out.HolderExpiresIn = durationFromMillis(e.GetHolderExpiresMs())
 	if out.Code == CodeInvalidArgument && isUnknownRequest(out.Message) {
 		out.Code, out.Message = CodeNotEnabled, "this node's version does not support the request: upgrade the node, or use another one"
 	}

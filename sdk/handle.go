@@ -18,7 +18,8 @@ import (
 var ErrDetached = errors.New("the lock was detached from this client: renew or release it with the handle that Detach returned")
 
 // Handle identifies a lock that stays held without a running client; see [Lock.Detach]. Whoever has the handle and
-// the permission to acquire the lock can renew and release the lock. A handle never affects a later holder.
+// the permission to acquire all its locks can renew and release the lock. The identity that acquired the lock can always
+// release it. A handle never affects a later holder.
 type Handle struct {
 	cell, name string
 	session    SessionID
@@ -163,9 +164,26 @@ func (l *Lock) checkDetachable(op string) error {
 	return nil
 }
 
+// HandleRenewal is the result of [Client.RenewHandleWithResult].
+type HandleRenewal struct {
+	// TTL is the time that each renewal grants.
+	TTL time.Duration
+	// Remaining is how long the lock stays held without another renewal. It is less than TTL if [AtMost] ends the lock sooner, and
+	// 0 if the node is too old to tell.
+	Remaining time.Duration
+}
+
 // RenewHandle restarts the TTL of a detached lock, and returns that TTL. A longer ttl raises the TTL, and a shorter
 // one or 0 keeps it. RenewHandle returns ErrNotHolder if the lock has expired, or was released or broken.
+//
+// [AtMost] can end the lock before the TTL does. [Client.RenewHandleWithResult] also returns the time that is really left.
 func (c *Client) RenewHandle(ctx context.Context, h Handle, ttl time.Duration) (time.Duration, error) {
+	r, err := c.RenewHandleWithResult(ctx, h, ttl)
+	return r.TTL, err
+}
+
+// RenewHandleWithResult is like [Client.RenewHandle], and also returns how long the lock stays held.
+func (c *Client) RenewHandleWithResult(ctx context.Context, h Handle, ttl time.Duration) (HandleRenewal, error) {
 	return h.renew(ctx, c.calls, "renew lock", ttl)
 }
 
@@ -176,18 +194,19 @@ func checkHandleTTL(op, name string, ttl time.Duration) error {
 	return nil
 }
 
-func (h Handle) renew(ctx context.Context, calls *callTable, op string, ttl time.Duration) (time.Duration, error) {
+func (h Handle) renew(ctx context.Context, calls *callTable, op string, ttl time.Duration) (HandleRenewal, error) {
 	if err := checkHandleTTL(op, h.name, ttl); err != nil {
-		return 0, err
+		return HandleRenewal{}, err
 	}
 	message, err := h.message(op, calls.cfg.Cell)
 	if err != nil {
-		return 0, err
+		return HandleRenewal{}, err
 	}
 	resp, err := calls.doAtNewestLevel(ctx, op, h.name, &api.Request{Op: &api.Request_RenewHandle{RenewHandle: &api.RenewHandleRequest{
 		Cell: calls.cfg.Cell, Handle: message, TtlMs: uint64(ttl / time.Millisecond),
 	}}}, idempotent)
-	return durationFromMillis(resp.GetRenewHandle().GetTtlMs()), err
+	r := resp.GetRenewHandle()
+	return HandleRenewal{TTL: durationFromMillis(r.GetTtlMs()), Remaining: durationFromMillis(r.GetRemainingMs())}, err
 }
 
 // ReleaseHandle releases a detached lock. It also succeeds if the lock has expired, or was already released or

@@ -69,6 +69,8 @@ type Holder struct {
 	Permits       int               `json:"permits"`
 	// Until is when the lock expires because of [AtMost], or nil.
 	Until *time.Time `json:"until,omitempty"`
+	// Expires is when a detached lock ([Lock.Detach]) expires unless its handle is renewed. It is nil for any other holder.
+	Expires *time.Time `json:"expires,omitempty"`
 	// Identity is the authenticated identity that opened the session. Unlike labels, the client cannot choose it. It
 	// is empty if authentication was disabled at the time, or if you may not see that identity's sessions.
 	Identity string `json:"identity,omitempty"`
@@ -373,6 +375,7 @@ func lockInfoOf(l *api.LockInfo, now time.Time) LockInfo {
 			Session: SessionID(h.GetSession()), Token: Token(h.GetToken()), Since: time.UnixMilli(h.GetSinceUnixMs()),
 			SinceRevision: h.GetSinceRevision(), Labels: nonNilLabels(h.GetLabels()), Permits: int(h.GetPermits()),
 			Until: optionalDeadline(now, h.GetAtMostMs()), Identity: h.GetIdentity(), Kept: h.GetKept(), Value: h.GetValue(), Waits: waitsOf(h),
+			Expires: optionalDeadline(now, h.GetExpiresMs()),
 		})
 	}
 	for _, w := range l.GetWaiters() {

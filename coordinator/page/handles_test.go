@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -25,5 +26,20 @@ func TestHandleIsNoSilentHolder(t *testing.T) {
 	}
 	if !slices.Equal(expiring, []string{"backup"}) {
 		t.Errorf("the warnings name %q, want only the lock whose client is silent", expiring)
+	}
+}
+
+func TestRowsShowWhenAHandleExpires(t *testing.T) {
+	s := newState(t)
+	s.do(&machine.OpenSession{Nonce: sessions.Nonce{3}, TTL: 500}, &machine.OpenSession{Nonce: sessions.Nonce{4}, TTL: 500})
+	s.do(claim(3, 1, "deploy"), claim(4, 1, "backup"),
+		&machine.RenewHandle{Handle: machine.Handle{Name: "deploy", Token: 1, Session: 3, Nonce: sessions.Nonce{3}}, TTLMillis: 60_000, Detach: true})
+	c := s.ensureCatalog()
+	for name, want := range map[locks.Name]int64{"deploy": c.wallMillis(c.m.Now()) + 60_000, "backup": 0} {
+		row, _ := c.lockRow(string(name))
+		holder := c.holderRow(name, c.m.Locks().Get(name).Holder(), locks.Item{})
+		if row.HandleExpiry != want || holder.HandleExpiry != want {
+			t.Errorf("%s expires at %d in the list and at %d in its view, want %d", name, row.HandleExpiry, holder.HandleExpiry, want)
+		}
 	}
 }

@@ -71,11 +71,12 @@ type lockRow struct {
 	SessionExpiry int64       `json:"ends,omitempty"`    // set only if the holder has missed keep-alives
 	DelayedUntil  int64       `json:"delayed,omitempty"` // end of the lock delay
 	Waiting       int         `json:"waiting,omitempty"`
-	FirstQueuedAt int64       `json:"first,omitempty"` // when the first waiter joined the queue
-	NextHost      string      `json:"next,omitempty"`  // the first waiter's host
-	TypicalHold   int64       `json:"usual,omitempty"` // median hold time in milliseconds
-	OverdueAt     int64       `json:"long,omitempty"`  // when the current hold becomes unusually long
-	Cached        bool        `json:"kept,omitempty"`  // the first holder may cache the lock between uses
+	FirstQueuedAt int64       `json:"first,omitempty"`   // when the first waiter joined the queue
+	NextHost      string      `json:"next,omitempty"`    // the first waiter's host
+	TypicalHold   int64       `json:"usual,omitempty"`   // median hold time in milliseconds
+	OverdueAt     int64       `json:"long,omitempty"`    // when the current hold becomes unusually long
+	HandleExpiry  int64       `json:"expires,omitempty"` // set only if the first holder is a lock handle
+	Cached        bool        `json:"kept,omitempty"`    // the first holder may cache the lock between uses
 }
 
 func (c *catalog) lockRow(name string) (r lockRow, ok bool) {
@@ -89,6 +90,7 @@ func (c *catalog) lockRow(name string) (r lockRow, ok bool) {
 			r.Mode, r.Capacity = item.Mode.String(), l.Effective(item).Capacity
 			r.Session, r.Token, r.Since, r.Labels = jsonID(h.ID.Session), jsonID(h.Token), h.Since, briefLabels(c.labelsOf(h))
 			r.SessionExpiry, r.Cached = c.expiryIfSilent(c.m.Sessions().Get(h.ID.Session)), h.IsCached()
+			r.HandleExpiry = c.handleExpiry(h)
 		}
 		r.UsedPermits += item.Permits
 		return true
@@ -117,11 +119,12 @@ type holderRow struct {
 	Labels        allLabels `json:"labels"`
 	Permits       uint32    `json:"permits,omitempty"`
 	SessionExpiry int64     `json:"ends,omitempty"`
-	MaxHoldUntil  int64     `json:"until,omitempty"` // end of the maximum hold time
-	Delay         int64     `json:"delay,omitempty"` // lock delay in milliseconds
-	OtherLocks    []string  `json:"with,omitempty"`  // the claim's other locks, which are released together with this lock
-	MayBreak      bool      `json:"may"`             // the viewer may break the lock
-	Cached        bool      `json:"kept,omitempty"`  // the holder may cache the lock between uses
+	HandleExpiry  int64     `json:"expires,omitempty"` // set only if the holder is a lock handle
+	MaxHoldUntil  int64     `json:"until,omitempty"`   // end of the maximum hold time
+	Delay         int64     `json:"delay,omitempty"`   // lock delay in milliseconds
+	OtherLocks    []string  `json:"with,omitempty"`    // the claim's other locks, which are released together with this lock
+	MayBreak      bool      `json:"may"`               // the viewer may break the lock
+	Cached        bool      `json:"kept,omitempty"`    // the holder may cache the lock between uses
 	Value         string    `json:"value,omitempty"`
 	Waits         []waitRow `json:"waits,omitempty"`
 
@@ -174,6 +177,7 @@ func (c *catalog) holderRow(name locks.Name, h *locks.Claim, item locks.Item) ho
 		Session: jsonID(h.ID.Session), Token: jsonID(h.Token), Since: h.Since, Queued: h.Queued, Labels: allLabels(c.labelsOf(h)), Permits: item.Permits,
 		SessionExpiry: c.expiryIfSilent(c.m.Sessions().Get(h.ID.Session)), Delay: int64(h.Delay / sessions.Millisecond), Cached: h.IsCached(), Value: valueText(h.Value),
 	}
+	r.HandleExpiry = c.handleExpiry(h)
 	if h.Deadline != 0 {
 		r.MaxHoldUntil = c.wallMillis(h.Deadline)
 	}
@@ -183,6 +187,15 @@ func (c *catalog) holderRow(name locks.Name, h *locks.Claim, item locks.Item) ho
 		}
 	}
 	return r
+}
+
+// handleExpiry returns when a detached lock expires without a renewal, in Unix milliseconds, and 0 for any other grant.
+func (c *catalog) handleExpiry(h *locks.Claim) int64 {
+	s := c.m.Sessions().Get(h.ID.Session)
+	if s == nil || !s.Detached() {
+		return 0
+	}
+	return c.wallMillis(h.Expiry(s.Deadline))
 }
 
 func (c *catalog) waiterRow(w *locks.Claim) waiterRow {

@@ -17,7 +17,8 @@ import (
 //  2. authorizeOrDefer checks it again in its turn if it was denied, or if permissions were reduced in the meantime. A denial
 //     is final only when the node is up to date: see [linearizableReads.recheckAfterCatchUp].
 //  3. authorizeOrReject repeats the check when a call continues after a wait.
-//  4. runIfSessionsAllowed checks that the sender may use the sessions that the request names.
+//  4. runIfSessionsAllowed checks that the sender may use the sessions that the request names, and runIfHandleAllowed that
+//     it may use all locks of a handle.
 //  5. A command carries the auth revision under which it was authorized. If permissions were reduced before the command is
 //     applied, the command has no effect and is authorized again.
 //  6. Long-running requests, such as watches, end when their permission is revoked: see [streamRegistry.syncRights].
@@ -79,10 +80,14 @@ func (g *authorizer) preauthorize(c *Call, t *rights.Table, now int64, run func(
 		return run
 	}
 	c.authz = &authorization{allowedBy: t, requiredAccess: c.Needs()}
-	switch decide(t, g.authorize(c, t, now)) {
-	case Deny:
+	decision := decide(t, g.authorize(c, t, now))
+	if decision == Deny {
 		c.authz.allowedBy = nil // authorizeOrDefer checks the call again
-	case CountOnly:
+	}
+	if handleOf(c.request) != nil {
+		return func() { g.runIfHandleAllowed(c, run) }
+	}
+	if decision == CountOnly {
 		run = g.withTrialDenial(c, run)
 	}
 	if len(c.authz.requiredAccess.Sessions) == 0 {
@@ -139,6 +144,7 @@ func (g *authorizer) reauthorizeIfOutdated(c *Call) *denial {
 	if c.authz == nil {
 		return &denial{reason: refusal.Unavailable("the request was not applied, because authentication was just enabled: reconnect")}
 	}
+	g.resolveHandleAccess(c)
 	d := g.authorize(c, t, int64(g.machine().Now()))
 	if d == nil {
 		c.authz.allowedBy = t

@@ -108,6 +108,8 @@ func replyError(m *machine.Machine, p *machine.Reply) *api.Error {
 		Position: uint32(p.Position), HolderLabels: p.Labels.Map(), Cause: api.Cause(p.Cause),
 	}
 	switch p.Code {
+	case machine.Held, machine.WaitTimedOut:
+		e.HolderExpiresMs = handleExpiryMillis(m, p.Session, p.Token)
 	case machine.NoSpace:
 		switch {
 		case p.Key != "":

@@ -5,6 +5,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/locks"
+	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -24,8 +25,12 @@ func decodeRenewHandle(q *api.RenewHandleRequest) (*machine.RenewHandle, *api.Er
 	return &machine.RenewHandle{Handle: h, TTLMillis: q.GetTtlMs(), Detach: true}, e
 }
 
-func encodeRenewHandle(_ *Service, _ *Call, p *machine.Reply) *api.Response {
-	return &api.Response{Result: &api.Response_RenewHandle{RenewHandle: &api.RenewHandleResponse{Revision: p.Revision, TtlMs: p.TTL}}}
+func encodeRenewHandle(s *Service, c *Call, p *machine.Reply) *api.Response {
+	h := handleOf(c.request)
+	remaining := max(1, handleExpiryMillis(s.machine(), h.Session, h.Token)) // a later command may have ended the grant
+	return &api.Response{Result: &api.Response_RenewHandle{RenewHandle: &api.RenewHandleResponse{
+		Revision: p.Revision, TtlMs: p.TTL, RemainingMs: remaining,
+	}}}
 }
 
 func decodeReleaseHandle(q *api.ReleaseHandleRequest) (*machine.ReleaseHandle, *api.Error) {
@@ -35,4 +40,81 @@ func decodeReleaseHandle(q *api.ReleaseHandleRequest) (*machine.ReleaseHandle, *
 
 func encodeReleaseHandle(_ *Service, _ *Call, p *machine.Reply) *api.Response {
 	return &api.Response{Result: &api.Response_ReleaseHandle{ReleaseHandle: &api.ReleaseHandleResponse{Revision: p.Revision, WasHeld: p.WasGranted}}}
+}
+
+// handleOf returns the handle of a decoded request, or nil if the request has none.
+func handleOf(request any) *machine.Handle {
+	switch o := request.(type) {
+	case *machine.RenewHandle:
+		return &o.Handle
+	case *machine.ReleaseHandle:
+		return &o.Handle
+	}
+	return nil
+}
+
+// handleExpiryMillis returns the time until a session's grant expires unless its handle is renewed. It returns 0 if the grant has
+// ended or has no handle.
+func handleExpiryMillis(m *machine.Machine, id sessions.ID, token locks.Token) (left uint64) {
+	s := m.Sessions().Get(id)
+	if s == nil || !s.Detached() {
+		return 0
+	}
+	m.Locks().Claims(id, func(c *locks.Claim) {
+		if c.Granted() && c.Token == token {
+			left = max(1, millis(c.Expiry(s.Deadline)-m.Now()))
+		}
+	})
+	return left
+}
+
+// addHandleExpiries tells for each holder that is a handle when its lock expires.
+func addHandleExpiries(info *api.LockInfo, m *machine.Machine) {
+	for _, h := range info.Holders {
+		h.ExpiresMs = handleExpiryMillis(m, sessions.ID(h.Session), locks.Token(h.Token))
+	}
+}
+
+// resolveHandleAccess sets the permissions that a call with a handle requires, which depend on the state: the request names one
+// lock, but affects all locks of the handle's session. It reports whether this node has the handle's grant. For any other call, it
+// does nothing.
+func (g *authorizer) resolveHandleAccess(c *Call) (held bool) {
+	h := handleOf(c.request)
+	if h == nil {
+		return false
+	}
+	m := g.machine()
+	s := m.Sessions().Get(h.Session)
+	if s == nil || s.Nonce != h.Nonce {
+		return false // The permissions that are already required stay, because the command changes nothing.
+	}
+	access := h.Access()
+	m.Locks().Claims(s.ID, func(claim *locks.Claim) {
+		for _, name := range claim.Names(nil) {
+			access.Rights = append(access.Rights, rights.Need{Kind: rights.Locks, Verb: rights.Acquire, Names: rights.Exactly(string(name))})
+		}
+	})
+	if _, releases := c.request.(*machine.ReleaseHandle); releases && s.Owner() != "" && s.Owner() == g.principalOf(c.Caller).Identity {
+		access = machine.Access{}
+	}
+	c.authz.requiredAccess = access
+	return m.Locks().Held(h.Name, h.Token) != nil
+}
+
+// runIfHandleAllowed calls run if the sender may use the call's handle. Before it rejects the call, or lets it pass without
+// knowing the handle's locks, it makes sure that this node has not merely fallen behind.
+func (g *authorizer) runIfHandleAllowed(c *Call, run func()) {
+	check := func() *denial { return g.authorize(c, g.machine().Rights(), int64(g.machine().Now())) }
+	if g.resolveHandleAccess(c) && check() == nil {
+		run()
+		return
+	}
+	g.reads.runAfterCatchUp(c, func() {
+		g.resolveHandleAccess(c)
+		if e := g.recordDenial(g.machine().Rights(), c.Caller, check()); e != nil {
+			g.reject(c, e)
+			return
+		}
+		run()
+	})
 }

@@ -206,6 +206,7 @@ func (in *queryHandler) showLock(c *Call, q *api.ShowLockRequest) {
 		see := in.authorizer.identityFilterFor(c)
 		info := in.lockInfo(n, lock.Record(), rec.Mod, see)
 		info.WaiterCount = uint32(lock.Waiting())
+		addHandleExpiries(info, m)
 		addHolderWaits(info, m.Locks(), in.authorizer.visibleLockFilter(c))
 		lock.Waiters(func(w *locks.Claim, it locks.Item) bool {
 			info.Waiters = append(info.Waiters, in.encodeWaiter(w, it, len(info.Waiters)+1, see))
@@ -324,5 +325,6 @@ func (in *queryHandler) encodeListedLock(rec store.Record, see identityFilter) (
 	}
 	info := in.lockInfo(locks.Name(rec.Key), lock.Record(), rec.Mod, see)
 	info.WaiterCount = uint32(lock.Waiting())
+	addHandleExpiries(info, in.machine())
 	return info, true
 }

@@ -120,7 +120,7 @@ func (a *sessionRouter) attachSession(c *Call, q *api.AttachSessionRequest) {
 			r.Candidacies = append(r.Candidacies, encodeCandidacy(d, r.Revision))
 		}
 		for _, e := range m.Ended(id) {
-			r.Ended = append(r.Ended, encodeEvent(&e).GetClaim())
+			r.Ended = append(r.Ended, encodeEvent(a.machine(), &e).GetClaim())
 		}
 		a.reply(c, &api.Response{Result: &api.Response_AttachSession{AttachSession: r}})
 	})
@@ -186,7 +186,7 @@ func (a *sessionRouter) forwardKeepAlive(c *Call, k *api.KeepAlive) {
 func (a *sessionRouter) rejectForeignKeepAlive(c *Call, k *api.KeepAlive) {
 	e := machine.Event{Kind: machine.SessionOver, Session: sessions.ID(k.GetSession()), Revision: a.machine().Store().Revision()}
 	if c.Stream != nil {
-		a.pushToStream(c.Stream, encodeEvent(&e))
+		a.pushToStream(c.Stream, encodeEvent(a.machine(), &e))
 		return
 	}
 	a.waits.reportSessionEnded(c, e.Session)
@@ -208,7 +208,7 @@ func (a *sessionRouter) deliverEvents(list []machine.Event) {
 			}
 			continue
 		}
-		r := encodeEvent(e)
+		r := encodeEvent(a.machine(), e)
 		a.waits.handleEvent(e, r)
 		if st == nil {
 			continue
@@ -245,7 +245,7 @@ func reconnectSpreadMillis(clients int) uint32 {
 }
 
 // encodeEvent encodes a claim event or the end of a session for the client.
-func encodeEvent(e *machine.Event) *api.Response {
+func encodeEvent(m *machine.Machine, e *machine.Event) *api.Response {
 	switch e.Kind {
 	case machine.ClaimGranted:
 		r := &api.ClaimEvent{Session: uint64(e.Session), Sequence: uint64(e.Sequence), Revision: e.Revision}
@@ -258,7 +258,7 @@ func encodeEvent(e *machine.Event) *api.Response {
 	case machine.ClaimOver:
 		return &api.Response{Result: &api.Response_Claim{Claim: &api.ClaimEvent{
 			Session: uint64(e.Session), Sequence: uint64(e.Sequence), Revision: e.Revision,
-			Error: replyError(nil, e.Reply),
+			Error: replyError(m, e.Reply),
 		}}}
 	default:
 		return &api.Response{Result: &api.Response_SessionEnded{SessionEnded: &api.SessionEnded{

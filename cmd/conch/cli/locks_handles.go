@@ -9,7 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/cmd/conch/run"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -62,9 +61,11 @@ func locksRenew() *cobra.Command {
 	var ttl time.Duration
 	c := &cobra.Command{
 		Use: "renew HANDLE", Short: "Restart the TTL of a lock from conch locks acquire",
-		Long: `Restarts the TTL of the lock that HANDLE holds. The exit code is 70 if the lock has expired, or was
-released or broken. After exit code 70, stop the protected work, because another client may hold the
-lock.`,
+		Long: `Restarts the TTL of the lock that HANDLE holds, and prints how long the lock now stays held. That is
+less than the TTL if --at-most ends the lock sooner.
+
+The exit code is 70 if the lock has expired, or was released or broken. After exit code 70, stop the
+protected work, because another client may hold the lock.`,
 		Example: `  conch locks renew "$HANDLE"
   conch locks renew "$HANDLE" --ttl 2h`,
 		Args: handleArgs,
@@ -73,15 +74,14 @@ lock.`,
 				return err
 			}
 			return a.withHandle(ctx, args[0], func(ctx context.Context, c *sdk.Client, h sdk.Handle) error {
-				granted, err := c.RenewHandle(ctx, h, ttl)
+				renewal, err := c.RenewHandleWithResult(ctx, h, ttl)
 				if errors.Is(err, sdk.ErrNotHolder) {
 					return exitWith(run.ExitLost, err)
 				}
 				if err != nil {
 					return err
 				}
-				return a.stdoutPrinter().Done(fmt.Sprintf("renewed lock %s, token %d, for %s", h.Name(), h.Token(), report.ExactDuration(granted)),
-					map[string]any{"name": h.Name(), "token": h.Token(), "ttl_ms": granted.Milliseconds()})
+				return a.stdoutPrinter().Renewed(h, renewal)
 			})
 		}),
 	}
@@ -106,6 +106,8 @@ handle, use conch locks break.`,
 				text := fmt.Sprintf("released lock %s, token %d", h.Name(), h.Token())
 				if !wasHeld {
 					text = fmt.Sprintf("lock %s is no longer held with token %d", h.Name(), h.Token())
+					a.notify("the cell %s at %s holds no lock for this handle: if the lock was acquired in another cluster, check --endpoints",
+						quote(h.Cell()), strings.Join(a.global.endpoints, ","))
 				}
 				return a.stdoutPrinter().Done(text, map[string]any{"name": h.Name(), "token": h.Token(), "was_held": wasHeld})
 			})

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
 func TestHandleCommands(t *testing.T) {
@@ -56,5 +58,40 @@ func TestHandleCommands(t *testing.T) {
 		if got.code != step.code || !strings.Contains(got.out+got.err, strings.ReplaceAll(step.prints, "TOKEN", fmt.Sprint(held.Token))) {
 			t.Errorf("conch locks %s: %+v, want exit code %d and %q", step.command, got, step.code, step.prints)
 		}
+	}
+}
+
+// Every report about a detached lock shows the earlier of its TTL and its maximum hold time.
+func TestHandleExpiryIsShown(t *testing.T) {
+	for _, tt := range []struct {
+		atMost, renewed, left string
+		remainingMillis       int
+	}{
+		{"2h", "for 30m\n", "30m", 1_800_000},
+		{"10m", "for 10m00s: its maximum hold time (--at-most) ends then\n", "10m", 600_000},
+	} {
+		atNoon(t, func(t *testing.T, c *memcell.Node) {
+			handle, _, _ := strings.Cut(execute(c, "locks", "acquire", "deploy", "--ttl", "30m", "--at-most", tt.atMost).out, " ")
+			for _, step := range []struct{ command, prints string }{
+				{"locks renew " + handle, tt.renewed},
+				{"locks renew -o json " + handle, fmt.Sprintf(`"remaining_ms":%d,"token":1,"ttl_ms":1800000`, tt.remainingMillis)},
+				{"locks show deploy", "through a handle, which expires in " + tt.left},
+				{"locks ls -o json", `"expires":`},
+				{"lock deploy --try -- true", "through a handle that expires in " + tt.left},
+				{"lock deploy --wait 1s -- true", "through a handle that expires in "},
+				{"lock deploy --wait 6s -- true", "through a handle that expires in "},
+				{"locks release " + handle, "released lock deploy"},
+				{"locks release --endpoints n9:1 " + handle, `conch: the cell "default" at n9:1 holds no lock for this handle`},
+			} {
+				got := execute(c, strings.Fields(step.command)...)
+				text := got.out + got.err
+				if strings.Contains(step.command, "json") {
+					text = strings.Join(strings.Fields(text), "")
+				}
+				if want := 1 + strings.Count(step.command, "6s"); strings.Count(text, step.prints) != want {
+					t.Errorf("conch %s: %+v, want %q %d times", step.command, got, step.prints, want)
+				}
+			}
+		})
 	}
 }

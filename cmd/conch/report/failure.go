@@ -51,6 +51,9 @@ func (p *Printer) DescribeError(err error) string {
 	}
 	name := Escape(e.Name)
 	holder := p.describeHolder("", e.Holder, e.HolderLabels, e.Since, e.Token)
+	if e.HolderExpiresIn > 0 {
+		holder += describeExpiry(e.HolderExpiresIn)
+	}
 	campaign, place := e.Op == "campaign", "you would be"
 	var text string
 	switch {
@@ -95,7 +98,11 @@ func (p *Printer) describeHolder(identity string, session sdk.SessionID, labels 
 
 // HeldBy returns a sentence that names a lock and one of its holders.
 func (p *Printer) HeldBy(name string, h sdk.Holder) string {
-	return fmt.Sprintf("%s is held by %s", Escape(name), p.describeHolder(h.Identity, h.Session, h.Labels, h.Since, h.Token))
+	text := fmt.Sprintf("%s is held by %s", Escape(name), p.describeHolder(h.Identity, h.Session, h.Labels, h.Since, h.Token))
+	if h.Expires != nil {
+		text += describeExpiry(h.Expires.Sub(p.Now()))
+	}
+	return text
 }
 
 // LedBy returns a sentence that names an election and its leader.

@@ -80,6 +80,9 @@ func (p *Printer) Lock(l sdk.LockInfo) error {
 		if h.Kept {
 			t.addLine("session %d has cached the lock, and releases it when another client requests it", h.Session)
 		}
+		if h.Expires != nil {
+			t.addLine("session %d holds the lock through a handle, which expires %s", h.Session, p.Until(h.Expires))
+		}
 		for _, w := range h.Waits {
 			t.addLine("%s", p.describeHolderWait(w))
 		}
@@ -244,7 +247,7 @@ func utcLock(l sdk.LockInfo) sdk.LockInfo {
 	l.DelayedUntil = utc(l.DelayedUntil)
 	holders := make([]sdk.Holder, 0, len(l.Holders))
 	for _, h := range l.Holders {
-		h.Since, h.Until = h.Since.UTC(), utc(h.Until)
+		h.Since, h.Until, h.Expires = h.Since.UTC(), utc(h.Until), utc(h.Expires)
 		h.Waits = slices.Clone(h.Waits)
 		for i := range h.Waits {
 			h.Waits[i].Since = h.Waits[i].Since.UTC()

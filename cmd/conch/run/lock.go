@@ -105,6 +105,9 @@ func (l *lockRun) addHolderToError(ctx context.Context, c *sdk.Client, rejection
 		for _, h := range info.Holders {
 			if rejection.Holder == 0 || rejection.Holder == h.Session {
 				rejection.Name, rejection.Holder, rejection.Token, rejection.Since, rejection.HolderLabels = name, h.Session, h.Token, h.Since, h.Labels
+				if h.Expires != nil {
+					rejection.HolderExpiresIn = time.Until(*h.Expires)
+				}
 				return &rejection
 			}
 		}

@@ -23,7 +23,10 @@ export function holders(v, l) {
 /** @param {View} v @returns {Record<string, Column<Lock>>} */
 const ofLock = (v) => ({
   name: { head: 'Lock', order: 'name', class: 'wrap', show: (l) => lockLink(l.name) },
-  host: { head: 'Holder', order: 'host', class: 'sub wrap', show: (l) => html`${holders(v, l)}${l.kept ? ', cached' : ''}` },
+  host: {
+    head: 'Holder', order: 'host', class: 'sub wrap',
+    show: (l) => html`${holders(v, l)}${l.kept ? ', cached' : ''}${l.expires && l.holders === 1 ? `, expires in ${lasting(l.expires - v.now)}` : ''}`,
+  },
   command: { head: 'Command', optional: true, class: 'rest spare cut', show: (l) => command(l.labels) },
   team: { head: 'Team', optional: true, class: 'rest wrap', show: (l) => l.labels?.team },
   mode: { head: 'Mode', optional: true, class: 'rest spare', show: (l) => (l.mode === 'exclusive' ? '' : mode(l)) },

@@ -59,6 +59,12 @@ function labelList(h) {
   return labels.length ? labels.map(([key, value]) => html`<code><bdi>${key}</bdi>=<bdi>${value}</bdi></code> `) : nothing;
 }
 
+/** Whether a holder is alive, or when it loses the lock. @param {View} v @param {Holder} h */
+function liveness(v, h) {
+  if (h.expires) return `handle, expires in ${lasting(h.expires - v.now)}`;
+  return h.ends ? `keep-alive overdue, expires in ${lasting(h.ends - v.now)}` : 'active';
+}
+
 /** @param {View} v @param {LockFact} l */
 function held(v, l) {
   /** @type {Column<Holder>[]} */
@@ -66,7 +72,7 @@ function held(v, l) {
     ...person(v).filter((c) => !c.optional || c === identity), // the other optional columns are labels
     {
       head: 'State', class: 'sub wrap', mark: (h) => (h.ends ? 'amber' : ''),
-      show: (h) => html`${h.ends ? `keep-alive overdue, expires in ${lasting(h.ends - v.now)}` : 'active'}${h.until ? `, hold limit in ${lasting(h.until - v.now)}` : ''}${h.with?.length ? html`, acquired together with ${h.with.map((n, i) => html`${i ? ', ' : ''}${lockLink(n)}`)}` : nothing}${h.kept ? ', cached' : ''}${h.value ? `, value ${h.value}` : ''}${h.waits?.map((w) => awaits(v, w))}`,
+      show: (h) => html`${liveness(v, h)}${h.until ? `, hold limit in ${lasting(h.until - v.now)}` : ''}${h.with?.length ? html`, acquired together with ${h.with.map((n, i) => html`${i ? ', ' : ''}${lockLink(n)}`)}` : nothing}${h.kept ? ', cached' : ''}${h.value ? `, value ${h.value}` : ''}${h.waits?.map((w) => awaits(v, w))}`,
     },
     { head: 'Held for', class: 'right top', show: (h) => lasting(v.now - h.since) },
     { head: 'Token', class: 'code rest', show: (h) => h.token },

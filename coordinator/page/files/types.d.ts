@@ -13,10 +13,11 @@ export interface Cell {
 export interface Lock {
   name: string; mode: string; capacity?: number; used?: number; holders?: number; session?: string; labels?: Labels; token?: string;
   since?: Time; ends?: Time; delayed?: Time; waiting?: number; first?: Time; next?: string; usual?: number; long?: Time; kept?: boolean;
+  expires?: Time;
 }
 export interface KeyLock { name: string; session?: string; value?: string; waiting?: number }
 export interface LockFact extends Lock { found: boolean; may: boolean }
-export interface Holder { session: string; token: string; since: Time; queued: Time; labels: Labels | null; permits?: number; ends?: Time; until?: Time; delay?: number; with?: string[]; may: boolean; identity?: string; kept?: boolean; value?: string; waits?: Wait[] }
+export interface Holder { session: string; token: string; since: Time; queued: Time; labels: Labels | null; permits?: number; ends?: Time; expires?: Time; until?: Time; delay?: number; with?: string[]; may: boolean; identity?: string; kept?: boolean; value?: string; waits?: Wait[] }
 /** A claim that a holder waits for. An empty name is a lock that the reader may not see. */
 export interface Wait { names: string[]; any?: boolean; since: Time; under?: boolean }
 export interface Waiter { session: string; sequence: string; since: Time; labels: Labels | null; deadline?: Time; identity?: string }

@@ -1,0 +1,53 @@
+package coordinator
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/locks"
+	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/sessions"
+)
+
+// A handle holds a/x and b/x. The identity "me" may acquire only locks under a/, and "other" may acquire all locks.
+func TestHandleNeedsThePermissionForEveryLock(t *testing.T) {
+	for name, tt := range map[string]struct {
+		mode                 rights.Mode
+		owner, sender, named string
+		mayRenew, mayRelease bool
+	}{
+		"all permissions":             {rights.On, "root", "other", "a/x", true, true},
+		"only the named lock":         {rights.On, "root", "me", "a/x", false, false},
+		"only the other lock":         {rights.On, "root", "me", "b/x", false, false},
+		"owner, only the named lock":  {rights.On, "me", "me", "a/x", false, true},
+		"owner, only the other lock":  {rights.On, "me", "me", "b/x", false, true},
+		"no owner and no credential":  {rights.On, "", "", "a/x", false, false},
+		"dry run, only the named one": {rights.Trial, "root", "me", "a/x", true, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := withRights(t, tt.mode, "")
+			onlyA := &rights.Grant{To: "me", Role: "client", Within: rights.Beginning("a/")}
+			b.mustDo(&machine.ChangeRights{By: "root", Changes: []rights.Change{{Item: onlyA}}})
+			nonce := sessions.Nonce{7}
+			id := b.mustDo(&machine.OpenSession{Nonce: nonce, TTL: 60_000, Opener: tt.owner}).Session
+			token := b.mustDo(&machine.Acquire{
+				Request: machine.Request{Session: id, Sequence: 1}, Items: []locks.Item{{Name: "a/x"}, {Name: "b/x"}},
+			}).Claim.Token
+			h, st := &api.LockHandle{Name: tt.named, Token: uint64(token), Session: uint64(id), Nonce: nonce[:]}, b.login(tt.sender)
+
+			renewed := b.ask(st, &api.Request{Id: 2, Op: &api.Request_RenewHandle{RenewHandle: &api.RenewHandleRequest{Handle: h}}})
+			if (renewed.GetRenewHandle() != nil) != tt.mayRenew || (refusedFor(renewed) == "") != tt.mayRenew {
+				t.Errorf("the renewal: %v", renewed)
+			}
+			released := b.ask(st, &api.Request{Id: 3, Op: &api.Request_ReleaseHandle{ReleaseHandle: &api.ReleaseHandleRequest{Handle: h}}})
+			if released.GetReleaseHandle().GetWasHeld() != tt.mayRelease || (refusedFor(released) == "") != tt.mayRelease {
+				t.Errorf("the release: %v", released)
+			}
+			if why := refusedFor(renewed); tt.sender == "me" && !tt.mayRenew && !strings.Contains(why, "b/x") {
+				t.Errorf("the denial does not name the lock: %s", why)
+			}
+		})
+	}
+}
