@@ -120,12 +120,3 @@ func CheckHold(minHold, maxHold sessions.Duration) error {
 	}
 	return nil
 }
-
-// Expiry returns when a grant ends if its session expires at the given time: at that time, or at the end of the maximum hold time
-// if that comes first.
-func (c *Claim) Expiry(sessionDeadline sessions.Time) sessions.Time {
-	if c.Deadline != 0 {
-		return min(c.Deadline, sessionDeadline)
-	}
-	return sessionDeadline
-}

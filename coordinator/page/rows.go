@@ -195,7 +195,7 @@ func (c *catalog) handleExpiry(h *locks.Claim) int64 {
 	if s == nil || !s.Detached() {
 		return 0
 	}
-	return c.wallMillis(h.Expiry(s.Deadline))
+	return c.wallMillis(min(s.Deadline, cmp.Or(h.Deadline, s.Deadline)))
 }
 
 func (c *catalog) waiterRow(w *locks.Claim) waiterRow {

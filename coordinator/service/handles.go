@@ -1,6 +1,8 @@
 package service
 
 import (
+	"cmp"
+
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/refusal"
@@ -62,7 +64,7 @@ func handleExpiryMillis(m *machine.Machine, id sessions.ID, token locks.Token) (
 	}
 	m.Locks().Claims(id, func(c *locks.Claim) {
 		if c.Granted() && c.Token == token {
-			left = max(1, millis(c.Expiry(s.Deadline)-m.Now()))
+			left = max(1, millis(min(s.Deadline, cmp.Or(c.Deadline, s.Deadline))-m.Now()))
 		}
 	})
 	return left
