@@ -12,13 +12,11 @@ type Field uint64
 // The field numbers. A number is never reused, even if nothing writes it any more. A field may be written only once the cell has
 // reached the field's feature level.
 //
-// Level 4 is closed, and owns the numbers below 90. Level 5 assigns numbers by area:
+// Levels 4 and 5 are closed, and own the numbers below 140. Level 6 assigns numbers by area:
 //
-//	90-99    holders and observers
-//	100-109  cluster operations
-//	110-119  compatible APIs
-//	120-129  locks, jobs and elections
-//	130-139  authentication and performance
+//	140-149  requests and lock handles
+//	150-159  cluster operations
+//	160-169  jobs and elections
 const (
 	RightsFields Field = 10 // in an access control command: the optional fields of its records
 	GrantUntil   Field = 11 // in a role grant: the cluster time at which the grant expires
@@ -70,6 +68,8 @@ const (
 	OperatorIdentity Field = 131 // in a tenure: the authenticated identity of the operator who ended the tenure
 	NonceCreated     Field = 133 // in the command that opens a session: when the client chose the nonce
 	FirstClaim       Field = 134 // in the command that opens a session: the session's first claim
+
+	RulesNumber Field = 149 // in an entry header: the number of the rules with which the entry is applied
 )
 
 // fieldLevels maps each field to the feature level that introduced it. A duplicate field number fails to compile.
@@ -124,6 +124,8 @@ var fieldLevels = [...]uint8{
 	OperatorIdentity: 5,
 	NonceCreated:     5,
 	FirstClaim:       5,
+
+	RulesNumber: 6,
 }
 
 // Level returns the feature level that introduced the field, or 0 if this binary does not know the field.

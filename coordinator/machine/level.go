@@ -39,8 +39,7 @@ import (
 //	   claims for any of several locks, nested claims, and cached locks ([Acquire]); lock values ([Proclaim]);
 //	   the other cells of the cluster ([Directory]), and their initial states ([InitialState]);
 //	   closed by version 1.0.0
-//	5  open until version 1.1.0 is released:
-//	   claims overtake the waiters that their caller's grants block, and wait longer for cached locks ([locks.Step], [InUse]);
+//	5  claims overtake the waiters that their caller's grants block, and wait longer for cached locks ([locks.Step], [InUse]);
 //	   the primary lock of a claim ([Acquire]); cancelled grants pass their predecessor on ([Cancel]);
 //	   a break ends the rest of a minimum hold time ([Break], [Resign]);
 //	   transactions that end grants ([Unlock]);
@@ -54,7 +53,10 @@ import (
 //	   the history records the identity of an operator who ends a tenure ([locks.Note]);
 //	   a summary of the history that was compacted automatically ([store.Store.MayHaveChanged]);
 //	   resized semaphores ([Resize]); grants that are renewed and released through a [Handle], and their sessions ([sessions.Table.Detach]);
-//	   sessions that open together with their first claim, and never open again ([OpenSession])
+//	   sessions that open together with their first claim, and never open again ([OpenSession]);
+//	   closed by version 1.1.0
+//	6  open until version 1.2.0 is released:
+//	   one rules number in the header instead of a flag for each rule ([Header]); command kinds above 30
 //
 // The effect of an entry at a given level never changes once a binary with that level is in use. Each addition comes with a
 // recorded log and the hash of the resulting state, which tests check.
@@ -63,7 +65,7 @@ type Level uint8
 // The oldest and the newest feature level that this binary supports.
 const (
 	Released Level = 2
-	Newest   Level = 5
+	Newest   Level = 6
 )
 
 // minRenewedLevel is the lowest level of a state after [Machine.Renew], which writes rows of that level.

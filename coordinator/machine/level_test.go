@@ -21,15 +21,25 @@ import (
 
 // closedLevel is the highest level that a release has. The lists below describe the closed levels, and change only
 // when a release closes another level.
-const closedLevel Level = 4
+const closedLevel Level = 5
 
 // firstOpenField is the lowest number that a field of an open level may have.
-const firstOpenField record.Field = 90
+const firstOpenField record.Field = 140
 
-var closedFields = map[string]record.Field{
-	"RightsFields": 10, "GrantUntil": 11, "Identity": 12, "IssuerApart": 13, "IssuerLogin": 14, "QuotaEach": 15, "TxnMost": 16,
-	"Digests": 20, "Digest": 21, "ClaimLabels": 22, "WallCorrects": 30, "WallSteps": 31, "Losses": 35, "Sole": 36, "Ended": 37,
-	"AnyLock": 70, "UnderGrants": 71, "KeepLock": 72, "BriefWait": 73, "OfLock": 74, "TokenBlock": 75, "TxnCounters": 80, "TxnLarge": 81,
+// closedFields lists the fields of each closed level.
+var closedFields = [closedLevel + 1]map[string]record.Field{
+	4: {
+		"RightsFields": 10, "GrantUntil": 11, "Identity": 12, "IssuerApart": 13, "IssuerLogin": 14, "QuotaEach": 15, "TxnMost": 16,
+		"Digests": 20, "Digest": 21, "ClaimLabels": 22, "WallCorrects": 30, "WallSteps": 31, "Losses": 35, "Sole": 36, "Ended": 37,
+		"AnyLock": 70, "UnderGrants": 71, "KeepLock": 72, "BriefWait": 73, "OfLock": 74, "TokenBlock": 75, "TxnCounters": 80, "TxnLarge": 81,
+	},
+	5: {
+		"LockRules": 95, "PrimaryLock": 96, "GracePeriod": 97, "DelaySurplus": 98, "PassedOn": 99,
+		"DrainedNodes": 103, "FormerVoters": 104, "SoleVoter": 105, "MaxCellQuota": 106, "CellAuthMode": 107,
+		"TxnRenewals": 110, "ZooKeeperAddresses": 114, "TxnUnlocks": 116, "Summarize": 118,
+		"ResizedCapacity": 120, "TxnJobAudit": 125, "Detached": 126,
+		"RecordOperators": 130, "OperatorIdentity": 131, "NonceCreated": 133, "FirstClaim": 134,
+	},
 }
 
 // closedKinds lists the commands of each closed level, in the order of their kinds.
@@ -40,25 +50,27 @@ var closedKinds = [closedLevel + 1][]Op{
 	},
 	3: {&Configure{}, &StopGrowth{}, &ChangeRights{}, &ResetRights{}, &Login{}, &RecordAudit{}, &Used{}},
 	4: {&ChangeCell{}, &NoteSeat{}, &NoteNodes{}, &Adopt{}},
+	5: {&InUse{}, &NoteAuthMode{}, &Resize{}, &RenewHandle{}, &ReleaseHandle{}},
 }
 
-const closedTables = "acdelmoqstuw"
+const closedTables = "abcdelmnoqstuwz"
 
 // openTables lists the row tables that are new in the open level.
-const openTables = "bnz"
+const openTables = ""
 
 // TestClosedFields checks that the closed levels have exactly their released fields.
 func TestClosedFields(t *testing.T) {
 	declared := declaredConstants(t, "../../record", "Field")
-	for name, number := range closedFields {
-		if got := declared[name]; got != strconv.Itoa(int(number)) || Level(number.Level()) != closedLevel {
-			t.Errorf("field %s has number %q and level %d; it was released with number %d and level %d", name, got, number.Level(), number, closedLevel)
+	for level, fields := range closedFields {
+		for name, number := range fields {
+			if got := declared[name]; got != strconv.Itoa(int(number)) || int(number.Level()) != level {
+				t.Errorf("field %s has number %q and level %d; it was released with number %d and level %d",
+					name, got, number.Level(), number, level)
+			}
+			delete(declared, name)
 		}
 	}
 	for name, literal := range declared {
-		if _, closed := closedFields[name]; closed {
-			continue
-		}
 		number, err := strconv.ParseUint(literal, 10, 64)
 		if f := record.Field(number); err != nil || f < firstOpenField || Level(f.Level()) != Newest {
 			t.Errorf("new field %s = %s has level %d: it must have level %d and a literal number of at least %d", name, literal, f.Level(), Newest, firstOpenField)
@@ -77,7 +89,7 @@ func TestClosedKinds(t *testing.T) {
 			kind++
 		}
 	}
-	for ; kind < flagFieldBlock; kind++ {
+	for ; kind < math.MaxUint8; kind++ {
 		if kindLevel(kind) <= closedLevel {
 			t.Errorf("kind %d is decoded at the closed level %d", kind, kindLevel(kind))
 		}

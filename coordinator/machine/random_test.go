@@ -48,7 +48,7 @@ func (w *writer) draw(n int, what string) int { return rapid.IntRange(0, n-1).Dr
 func (w *writer) header() Header {
 	w.now += int64(w.draw(3, "millis")) * 40
 	if w.draw(40, "rise") == 0 {
-		w.level = max(w.level, []Level{w.maxLevel, closedLevel}[w.draw(2, "level")])
+		w.level = max(w.level, []Level{w.maxLevel, 4, closedLevel}[w.draw(3, "level")])
 	}
 	h := Header{Level: w.level, Digests: w.level >= 4, Losses: w.level >= 4, LockRules: w.level >= 5, Summarize: w.level >= 5, RecordOperators: w.level >= 5}
 	if h.Corrects = w.level >= 4 && w.draw(25, "corrects") == 0; h.Corrects {

@@ -160,10 +160,13 @@ func additions(entry []byte) map[uint64][]string {
 	all := map[uint64][]string{}
 	h, _, _ := ReadHeader(entry)
 	eachCommand(entry, func(c Command) {
-		for f, has := range map[record.Field]bool{record.Digests: h.Digests, record.Losses: h.Losses, record.WallCorrects: h.Corrects, record.LockRules: h.LockRules, record.Summarize: h.Summarize, record.RecordOperators: h.RecordOperators} {
-			if has {
-				all[c.Request] = append(all[c.Request], fmt.Sprintf("field %d", f))
+		for _, flag := range h.flags() {
+			if *flag.value {
+				all[c.Request] = append(all[c.Request], fmt.Sprintf("field %d", flag.field))
 			}
+		}
+		if h.rules != 0 {
+			all[c.Request] = append(all[c.Request], fmt.Sprintf("rules %d", h.rules))
 		}
 		if c.Op.kind() > kindUsed {
 			all[c.Request] = append(all[c.Request], fmt.Sprintf("commands of kind %d", c.Op.kind()))

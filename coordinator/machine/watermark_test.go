@@ -140,7 +140,7 @@ func (h *restoreHistory) restore() (string, *Machine) {
 func TestCountersRiseOverAnyRestores(t *testing.T) {
 	for seed := range uint64(40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			h := &restoreHistory{lister: newLister(t), rng: rand.New(rand.NewPCG(seed, 1)), level: closedLevel}
+			h := &restoreHistory{lister: newLister(t), rng: rand.New(rand.NewPCG(seed, 1)), level: 4}
 			h.do(&NoteNodes{Nodes: someNodes})
 			for range h.rng.IntN(2) * h.rng.IntN(16) {
 				h.work()

@@ -1,0 +1,45 @@
+package machine
+
+import (
+	"bytes"
+	"errors"
+	"reflect"
+	"testing"
+
+	"github.com/conch-lock/conch/record"
+)
+
+func TestRulesNumberReplacesFlags(t *testing.T) {
+	want := Header{
+		Level: 6, Corrects: true, rules: newestRules,
+		Digests: true, ClaimLabels: true, Losses: true, LockRules: true, Summarize: true, RecordOperators: true,
+	}
+	encoded := (&Header{Level: 6, Corrects: true}).Append(nil)
+	got, _, err := ReadHeader(encoded)
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v: %v", got, want, err)
+	}
+	if withFlags := want.Append(nil); !bytes.Equal(withFlags, encoded) {
+		t.Errorf("the implied flags are written: %x, want %x", withFlags, encoded)
+	}
+}
+
+func TestUnknownRulesStopTheNode(t *testing.T) {
+	apply := func(level Level, rules rulesNumber) error {
+		entry := (&Header{Level: 6, rules: rules}).Append(nil)
+		entry[0] = byte(level)
+		m := New(Limits{})
+		defer m.Close()
+		m.Begin()
+		defer m.Commit()
+		return m.Apply(1, 1, entry)
+	}
+	if err := apply(6, newestRules); err != nil {
+		t.Fatal(err)
+	}
+	for name, err := range map[string]error{"newer rules": apply(6, newestRules+1), "rules at level 5": apply(5, firstRules)} {
+		if !errors.Is(err, ErrLevel) || !errors.Is(err, record.ErrField) {
+			t.Errorf("%s: got %v, want ErrLevel for an unknown field", name, err)
+		}
+	}
+}

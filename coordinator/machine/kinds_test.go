@@ -1,0 +1,45 @@
+package machine
+
+import (
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/conch-lock/conch/record"
+)
+
+// renumberedOp is a command with fixed and numbered fields under any kind.
+type renumberedOp struct {
+	Release
+	number byte
+}
+
+func (o *renumberedOp) kind() byte { return o.number }
+
+func TestKindsBeyondTheKindByte(t *testing.T) {
+	newRenumbered := func(kind byte) Op { return &renumberedOp{number: kind} }
+	for kind := int(kindReleaseHandle) + 1; kind <= 255; kind++ {
+		op := &renumberedOp{Release{Request: Request{Session: 1, Sequence: 2}, Name: "a", Token: 3, Ended: true}, byte(kind)}
+		want := Command{Origin: 4, Request: 5, Judged: 6, Op: op}
+		encoded := want.Append(nil)[4:]
+		got, err := decodeCommand(record.NewReader(encoded), newRenumbered, 6)
+		if err != nil || !reflect.DeepEqual(got, want) {
+			t.Fatalf("kind %d was decoded as %+v: %v", kind, got, err)
+		}
+		// A closed level rejects the command, and can still respond to its sender.
+		got, err = decodeCommand(record.NewReader(encoded), newRenumbered, 5)
+		if err == nil || !strings.Contains(err.Error(), "is not known") || got.Origin != 4 || got.Request != 5 {
+			t.Fatalf("at level 5, kind %d was decoded as %+v: %v", kind, got, err)
+		}
+	}
+}
+
+func TestShortKindAfterEscapeIsRejected(t *testing.T) {
+	if _, err := Decode([]byte{kindHash, 1, 1}); err != nil {
+		t.Fatal(err)
+	}
+	_, err := Decode([]byte{kindEscape, 1, 1, kindHash})
+	if err == nil || !strings.Contains(err.Error(), "follows an escape") {
+		t.Errorf("got %v, want a rejection of the escape", err)
+	}
+}
