@@ -151,7 +151,7 @@ func (s *Session) beginClose() {
 	}
 	s.cache.recallAll()
 	if s.err == nil { // The session may have expired during the steps above.
-		s.heldAtClose = s.claims.sorted()
+		s.heldAtClose = append(s.claims.sorted(), s.rejectedCleanups...)
 		for _, r := range s.claims.resignations {
 			s.heldAtClose = append(s.heldAtClose, r.claim)
 		}

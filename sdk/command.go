@@ -31,6 +31,7 @@ func (s *Session) newCleanup(op string, cl *claim, build requestBuilder, finish 
 			finish(resp, err)
 		}
 		delete(s.pendingCleanups, ca)
+		s.noteRejectedCleanup(cl, err)
 		if s.cleanupsDone != nil && len(s.pendingCleanups) == 0 {
 			close(s.cleanupsDone)
 			s.cleanupsDone = nil

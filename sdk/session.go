@@ -98,6 +98,7 @@ type Session struct {
 	cleanupsDone     chan struct{}    // closed when pendingCleanups becomes empty; nil unless Detach waits for that
 	closeCall        *call            // the CloseSession request; nil until the close begins
 	pendingCleanups  map[*call]*claim // releases and withdrawals that the cell has not acknowledged
+	rejectedCleanups []*claim         // claims that stay held because the cell rejected their cleanup; at most maxRejectedCleanups
 	skipCleanupWait  bool             // CloseSession no longer waits for pendingCleanups
 	hasKeys          bool             // a release or resignation has reported that the session owns keys
 	runningFunctions int              // calls of Do and Lead that may be running a function under the session's locks

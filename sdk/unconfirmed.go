@@ -107,6 +107,19 @@ func (cl *claim) longestBlock() time.Duration {
 // longestTTL returns the longest TTL that the session may have in the cell.
 func (s *Session) longestTTL() time.Duration { return max(s.ttl, s.detachTTL) }
 
+// maxRejectedCleanups limits how many claims a session remembers for the errors of Close and Detach.
+const maxRejectedCleanups = 64
+
+// noteRejectedCleanup remembers a claim if the cell has rejected its release or cancellation without ending it. Only the end of
+// the session frees such a claim.
+func (s *Session) noteRejectedCleanup(cl *claim, err error) {
+	e, ok := err.(*Error)
+	staysHeld := ok && (e.Code == CodeInternal || e.Code == CodePermissionDenied || e.Code == CodeUnauthenticated)
+	if staysHeld && len(s.rejectedCleanups) < maxRejectedCleanups {
+		s.rejectedCleanups = append(s.rejectedCleanups, cl)
+	}
+}
+
 // annotateIfUnconfirmed wraps the error of a failed claim in an UnconfirmedError if the claim's cancellation is still pending.
 func (cl *claim) annotateIfUnconfirmed(err error) error {
 	if cl.withdrawal == nil || isSafeToAbandon(cl.req, cl.session.ttl) {

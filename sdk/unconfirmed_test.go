@@ -236,3 +236,25 @@ func TestDiscardWaivesTheMinimumHoldTime(t *testing.T) {
 		}
 	})
 }
+
+// A release that the cell rejects leaves the lock to the end of the session, which must then be neither skipped nor put off.
+func TestRejectedReleaseIsNotForgotten(t *testing.T) {
+	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		s := open(t, c, WithTTL(time.Hour))
+		x, y := take(t, s, "x"), take(t, s, "y")
+		everywhere(f, func(r *api.Request) fault {
+			if r.GetRelease() != nil {
+				return fault{refuse: &api.Error{Code: api.Code_INTERNAL, Definite: true}}
+			}
+			return fault{lose: r.GetCloseSession() != nil}
+		})
+		if e := new(Error); !errors.As(x.Unlock(t.Context()), &e) || e.Code != CodeInternal {
+			t.Fatalf("unlock: %v", e)
+		}
+		if _, err := y.Detach(t.Context(), time.Hour); err == nil || !strings.Contains(err.Error(), `may still hold "x"`) {
+			t.Errorf("detach: %v", err)
+		}
+		want(t, "discard", y.Discard(t.Context()), nil)
+		wantUnconfirmed(t, s.CloseNoWait(within(t, time.Second)), time.Hour)
+	})
+}

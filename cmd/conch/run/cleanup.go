@@ -58,7 +58,8 @@ func (p *waiter) tryRelease(h Tenure, end func(context.Context) error) error {
 	return end(ctx)
 }
 
-// release is like tryRelease, and reports a failure. It prints even with --quiet, because the exit code is the command's.
+// release is like tryRelease, and reports a failure. With --quiet the report is left to close, because the end of the session may
+// still free the lock.
 func (p *waiter) release(h Tenure, end func(context.Context) error) {
 	err := p.tryRelease(h, end)
 	if err == nil {
@@ -69,8 +70,13 @@ func (p *waiter) release(h Tenure, end func(context.Context) error) {
 		why = describeTimeout(err)
 	}
 	p.reportedSession = h.Session()
-	p.program.PrintAlways("%s: the cluster did not confirm the release, which now happens when the session expires (TTL %v): %s",
-		p.request.Description, p.request.TTL, why)
+	warning := fmt.Sprintf("%s: the cluster did not confirm the release, so it may stay held for up to %v: %s", p.request.Description,
+		max(p.request.TTL+p.request.effectiveLockDelay(), p.request.AtLeast), why)
+	if p.program.Quiet && p.request.AtLeast == 0 {
+		p.deferredWarning = warning
+		return
+	}
+	p.program.PrintAlways("%s", warning)
 }
 
 // discard gives up a lock or leadership under which nothing has run, so that --at-least does not block others.
@@ -99,7 +105,14 @@ func (p *waiter) close() *sdk.UnconfirmedError {
 	if s != nil && s.Err() == nil {
 		closeCtx, cancel := context.WithTimeout(ctx, closeTimeout)
 		defer cancel()
-		errors.As(s.CloseNoWait(closeCtx), &unreleased) // After any other error, an empty session expires.
+		err := s.CloseNoWait(closeCtx)
+		errors.As(err, &unreleased) // After any other error, an empty session expires.
+		if err == nil && s == p.reportedSession {
+			p.deferredWarning = ""
+		}
+	}
+	if p.deferredWarning != "" {
+		p.program.PrintAlways("%s", p.deferredWarning) // The exit code is the command's, and does not show the failure.
 	}
 	switch {
 	case p.unconfirmed != nil && !p.unconfirmed.Wait(ctx):

@@ -36,7 +36,8 @@ type waiter struct {
 	interruptedBySignal atomic.Bool // a signal asked conch to exit, so the cleanup uses a short timeout
 
 	unconfirmed     *sdk.UnconfirmedError // the latest cancellation that was still pending when its request failed; may be nil
-	reportedSession *sdk.Session          // the user has been told that this session may still hold its lock; may be nil
+	reportedSession *sdk.Session          // the session whose failed release has its own message; may be nil
+	deferredWarning string                // with --quiet: the message about reportedSession, which close prints; may be empty
 
 	mu      sync.Mutex
 	client  *sdk.Client  // nil until connected
