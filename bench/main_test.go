@@ -108,8 +108,8 @@ func TestMissingSystemIsANote(t *testing.T) {
 		t.Error(text)
 	}
 	o.systems = []string{"missing"}
-	if err := compare(t.Context(), o); err == nil {
-		t.Error("a comparison of nothing")
+	if err := compare(t.Context(), o); !strings.Contains(fmt.Sprint(err), "no system is here") {
+		t.Errorf("a comparison of nothing: got the error %v", err)
 	}
 }
 
@@ -330,8 +330,8 @@ func TestReportStages(t *testing.T) {
 	if last := stages[len(stages)-1]; !slices.Equal(stages[0].work, []string{"network"}) || last.held != 1000 {
 		t.Errorf("the first stage runs %v, and the last stage holds %d locks; want network and 1000", stages[0].work, last.held)
 	}
-	if _, err := parseStages(append(args, "-work", "cycles")); err == nil {
-		t.Error("-report accepted -work")
+	if _, err := parseStages(append(args, "-work", "cycles")); !strings.Contains(fmt.Sprint(err), "-work") {
+		t.Errorf("-report with -work: got the error %v", err)
 	}
 }
 
@@ -348,11 +348,23 @@ func TestPeersFollowTheBuildsInEachRound(t *testing.T) {
 }
 
 func TestBadOptions(t *testing.T) {
-	for _, args := range [][]string{
-		{"-systems", "consul"}, {"-work", "everything"}, {"-rounds", "-1"}, {"-time", "-1s"}, {"-limit", "0s"}, {"-clients", "1,0"}, {"-long-rounds", "-1"}, {"-windows", "-1"}, {"-reconnect-clients", "-1"}, {"-nodes", "2"}, {"-nodes", "1", "-work", "failover"}, {"extra"}, {"-data", "/no/such/folder"},
+	common := []string{"-cache", t.TempDir(), "-sessions", "20", "-reconnect-clients", "20"}
+	if _, err := parseOptions(common); err != nil {
+		t.Fatalf("valid options: %v", err)
+	}
+	for want, lines := range map[string][]string{
+		"is none of":          {"-systems consul", "-work everything"},
+		"must be more than 0": {"-rounds -1", "-time -1s", "-limit 0s", "-long-rounds -1", "-windows -1", "-reconnect-clients -1"},
+		"is not a number":     {"-clients 1,0"},
+		"-nodes must be":      {"-nodes 2"},
+		"needs -nodes":        {"-nodes 1 -work failover"},
+		"unexpected argument": {"extra"},
+		"-data: ":             {"-data /no/such/folder"},
 	} {
-		if _, err := parseOptions(append([]string{"-cache", t.TempDir()}, args...)); err == nil {
-			t.Errorf("%q was taken", args)
+		for _, line := range lines {
+			if _, err := parseOptions(slices.Concat(common, strings.Fields(line))); !strings.Contains(fmt.Sprint(err), want) {
+				t.Errorf("%s: got %v, want %q", line, err, want)
+			}
 		}
 	}
 }
@@ -362,7 +374,7 @@ func TestDataInMemoryIsRefused(t *testing.T) {
 	if inMemory, err := onMemory(shm); err != nil || !inMemory {
 		t.Skipf("%s is not in memory here: %v", shm, err)
 	}
-	if _, err := parseOptions([]string{"-cache", t.TempDir(), "-data", shm}); err == nil {
-		t.Error("it was taken")
+	if _, err := parseOptions([]string{"-cache", t.TempDir(), "-data", shm}); !strings.Contains(fmt.Sprint(err), "is in memory") {
+		t.Errorf("data in memory: got the error %v", err)
 	}
 }

@@ -127,6 +127,11 @@ func TestTxnUnderContention(t *testing.T) {
 func FuzzTxn(f *testing.F) {
 	f.Add(`[{"KV":{"Verb":"delete-tree","Key":"a"}},{"KV":{"Verb":"set","Key":"ab","Value":"eA=="}},{"KV":{"Verb":"unlock","Key":"k","Session":"s"}}]`)
 	f.Add(`[{"KV":{"Verb":"delete","Key":"a"}},{"KV":{"Verb":"get-tree"}},{}]`)
+	const valid = `[{"KV":{"Verb":"delete","Key":"a"}},{"KV":{"Verb":"set","Key":"a","Value":"eA=="}}]`
+	f.Add(valid)
+	if ops, _, e := parseTxn([]byte(valid)); e != nil || len(ops) != 2 {
+		f.Fatalf("the valid seed: %+v, %v", ops, e)
+	}
 	f.Fuzz(func(t *testing.T, body string) {
 		ops, _, _ := parseTxn([]byte(body))
 		snap := &snapshot{entries: map[string]*kvEntry{}}

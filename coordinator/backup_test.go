@@ -136,8 +136,8 @@ func TestBackupSlowReader(t *testing.T) {
 	}
 	defer resp.Body.Close()
 	write(10)
-	if _, err := ReadBackup("slow", resp.Body); err == nil {
-		t.Error("a backup that was given up is accepted")
+	if _, err := ReadBackup("slow", resp.Body); !strings.Contains(fmt.Sprint(err), "the file is truncated") {
+		t.Errorf("an abandoned backup: got the error %v", err)
 	}
 	if _, err := io.Copy(io.Discard, resp.Body); err != nil {
 		t.Error(err)

@@ -308,6 +308,13 @@ func FuzzStream(f *testing.F) {
 	}
 	f.Add(b)
 	f.Add(deepTxn(2000))
+	s := newBench(f)
+	st := s.newStream()
+	_ = st.readLoop(f.Context(), &frames{b}) // It ends with the frames.
+	if !slices.ContainsFunc(responsesOf(st), func(r *api.Response) bool { return r.GetAcquire().GetToken() != 0 }) {
+		f.Fatalf("the valid seed was granted no lock: %v", responsesOf(st))
+	}
+	s.end(st)
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if len(data) > 1<<16 {
 			return
@@ -392,6 +399,10 @@ func FuzzJSON(f *testing.F) {
 		if err != nil {
 			f.Fatal(err)
 		}
+		msg := q.ProtoReflect().NewField(fd).Message().Interface()
+		if err := decodeJSON(admission.NewDecoder(), bytes.NewReader(text), false, msg); err != nil {
+			f.Fatalf("the valid seed %s: %v", text, err)
+		}
 		f.Add(byte(fd.Index()), string(text))
 	}
 	for i := range ops.Len() {
@@ -459,6 +470,13 @@ func FuzzPeerPayload(f *testing.F) {
 	f.Add(byte(2), command.Append([]byte{1}))
 	f.Add(byte(2), []byte{2, 2, 1, 9, 2, 9})
 	f.Add(byte(2), []byte{3, 1, 9})
+	s := newBench(f)
+	s.later(time.Hour)
+	_ = s.Do(func() { s.server.raftMachine().Receive(2, reportFrom("n2", "serving")) })
+	if heard, other := s.server.peers.TimeSinceReport(2), s.server.peers.TimeSinceReport(3); heard > time.Minute || other < time.Minute {
+		f.Fatalf("after the valid seed, its sender has been silent for %v, and another node for %v", heard, other)
+	}
+	s.end()
 	f.Fuzz(func(t *testing.T, from byte, payload []byte) {
 		if len(payload) > 1<<16 {
 			return

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -207,8 +208,8 @@ func TestNoLeader(t *testing.T) {
 	a.must(&api.Request{Op: &api.Request_Range{Range: &api.RangeRequest{Key: []byte("k"), Serializable: true}}})
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 	defer cancel()
-	if c.nodes[follower].CheckReady(ctx) == nil {
-		t.Error("ready without a leader")
+	if err := c.nodes[follower].CheckReady(ctx); !strings.Contains(fmt.Sprint(err), "leaderless") {
+		t.Errorf("readiness without a leader: got the error %v", err)
 	}
 }
 
@@ -223,8 +224,8 @@ func TestStopHandsOver(t *testing.T) {
 	term := c.nodes[follower].defaultCell.loop.Group.Status().Term
 	stop(t, c.nodes[leader])
 	c.nodes[leader] = nil
-	if err := a.over(); err == nil {
-		t.Error("the stream ended without a word")
+	if err := a.over(); !strings.Contains(fmt.Sprint(err), "the node is stopping") {
+		t.Errorf("the end of the stream: got the error %v", err)
 	}
 	last := a.event("the reason", func(r *api.Response) bool { return r.GetError() != nil }).GetError()
 	if last.GetCode() != api.Code_UNAVAILABLE {

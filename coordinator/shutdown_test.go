@@ -3,8 +3,11 @@ package coordinator
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
+	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -29,14 +32,14 @@ func TestStopEndsWhatIsUnderWay(t *testing.T) {
 		return a.must(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetWaiters() == 1
 	})
 	stop(t, c.nodes[0])
-	if err := <-ended; err == nil {
-		t.Error("a call was answered without a decision")
+	if err := <-ended; !strings.Contains(fmt.Sprint(err), "the claim is still waiting") {
+		t.Errorf("a waiting call: got the error %v", err)
 	}
 	if err := c.nodes[0].Err(); err != nil {
 		t.Errorf("after a stop: %v", err)
 	}
-	if _, err := net.Dial("tcp", c.address(0)); err == nil {
-		t.Error("the port still takes connections")
+	if _, err := net.Dial("tcp", c.address(0)); !errors.Is(err, syscall.ECONNREFUSED) {
+		t.Errorf("a connection after the stop: got the error %v", err)
 	}
 	s := c.start(0, nil)
 	waitReady(t, s)

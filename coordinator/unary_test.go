@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -89,8 +90,8 @@ func TestUnary(t *testing.T) {
 	}
 	_, err = unary.CloseSession(ctx, &api.CloseSessionRequest{Session: s})
 	check("close session", err)
-	if _, err := unary.CloseSession(ctx, &api.CloseSessionRequest{Session: s}); err == nil {
-		t.Error("a session was closed twice")
+	if _, err := unary.CloseSession(ctx, &api.CloseSessionRequest{Session: s}); !strings.Contains(fmt.Sprint(err), "no such session") {
+		t.Errorf("closing a session twice: got the error %v", err)
 	}
 }
 

@@ -43,6 +43,9 @@ func seedsOf(delay, most sessions.Duration) (records, rows [][]byte) {
 func FuzzReadRecord(f *testing.F) {
 	records, _ := seeds()
 	for _, r := range records {
+		if _, err := ReadRecord(r); err != nil {
+			f.Fatalf("the valid seed: %v", err)
+		}
 		f.Add(r)
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -69,15 +72,29 @@ func FuzzRestore(f *testing.F) {
 			f.Add(r, q, uint64(2))
 		}
 	}
-	f.Fuzz(func(t *testing.T, data, row []byte, order uint64) {
-		const now = maxTime
-		token := locks.Token(1 << 40)
-		table := NewTable(scriptLimits, &token)
+	const now = maxTime
+	restore := func(data, row []byte, order uint64) (*Table, error) {
+		table := NewTable(scriptLimits, new(locks.Token(1<<40)))
 		r := NewRestorer(table, now, 0)
-		if r.Election("a", data) != nil || r.Candidate(order, row) != nil || r.Finish(1<<40) != nil {
-			return
+		if err := r.Election("a", data); err != nil {
+			return nil, err
 		}
-		if table.Check(now, func(sessions.ID) bool { return true }) != nil {
+		if err := r.Candidate(order, row); err != nil {
+			return nil, err
+		}
+		if err := r.Finish(1 << 40); err != nil {
+			return nil, err
+		}
+		return table, table.Check(now, func(sessions.ID) bool { return true })
+	}
+	record, row := storedElection(f, DefaultAging)
+	f.Add(record, row, uint64(2))
+	if _, err := restore(record, row, 2); err != nil {
+		f.Fatalf("the valid seed: %v", err)
+	}
+	f.Fuzz(func(t *testing.T, data, row []byte, order uint64) {
+		table, err := restore(data, row, order)
+		if err != nil {
 			return
 		}
 		at := locks.Step{Now: now, Revision: 1 << 40}

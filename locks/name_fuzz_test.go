@@ -1,6 +1,7 @@
 package locks
 
 import (
+	"errors"
 	"testing"
 	"unicode"
 	"unicode/utf8"
@@ -13,6 +14,11 @@ import (
 func FuzzName(f *testing.F) {
 	for _, s := range []string{"", "a", "a/b c", "ä€", "\x00", "a\nb", "\xff", "\u0085"} {
 		f.Add(s, s)
+	}
+	f.Add("a", "bb")
+	item := Item{Name: "a", Mode: Permits, Permits: 1, Capacity: 2}
+	if err := errors.Join(item.Check(), sessions.LabelsOf(map[string]string{"a": "bb", "other": "a"}).Check()); err != nil {
+		f.Fatalf("the valid seed: %v", err)
 	}
 	f.Fuzz(func(t *testing.T, name, value string) {
 		if err := Name(name).Check(); err == nil {

@@ -291,15 +291,17 @@ func TestCrashOfTheWholeDirectory(t *testing.T) {
 // TestCrashTraceFindsLosses: the enumeration finds what it is for. Each change
 // claims that a bit more was acknowledged than is on disk.
 func TestCrashTraceFindsLosses(t *testing.T) {
-	for name, wrong := range map[string]func(*acknowledged){
-		"a value":            func(a *acknowledged) { a.applied = append(slices.Clone(a.applied), "lost") },
-		"a peer":             func(a *acknowledged) { a.peers = map[NodeID]uint64{99: 1} },
-		"the directory":      func(a *acknowledged) { a.directory |= 1 << 40; a.directory ^= 2 },
-		"that it has begun":  func(a *acknowledged) { a.begun = true },
-		"a term that it had": func(a *acknowledged) { a.term += 1 << 20 },
+	if _, err := crashTrace(t, 3, 250, func(*acknowledged) {}); err != nil {
+		t.Fatalf("without a loss: %v", err)
+	}
+	for want, wrong := range map[string]func(*acknowledged){
+		"acknowledged were":            func(a *acknowledged) { a.applied = append(slices.Clone(a.applied), "lost") },
+		"it was admitted with":         func(a *acknowledged) { a.peers = map[NodeID]uint64{99: 1} },
+		"the directory has the number": func(a *acknowledged) { a.directory |= 1 << 40; a.directory ^= 2 },
+		"not known to have begun":      func(a *acknowledged) { a.begun = true },
+		"it was 1048576":               func(a *acknowledged) { a.term += 1 << 20 },
 	} {
-		if _, err := crashTrace(t, 3, 120, wrong); err == nil {
-			t.Errorf("a loss of %s was not found", name)
-		}
+		_, err := crashTrace(t, 3, 120, wrong)
+		wantError(t, "a loss", err, want)
 	}
 }

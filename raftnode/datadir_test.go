@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -47,8 +48,9 @@ func TestDataDirectoryIsOneNodes(t *testing.T) {
 		t.Fatalf("with everything as it was: %v", err)
 	}
 	for _, cell := range []string{"", "Default", "a/b", "..", strings.Repeat("x", 64)} {
-		if _, err := h.StartGroup(GroupConfig{ID: 1, Cell: cell, Machine: &tally{}}); err == nil {
-			t.Errorf("cell name %q was accepted", cell)
+		_, err := h.StartGroup(GroupConfig{ID: 1, Cell: cell, Machine: &tally{}})
+		if !strings.Contains(fmt.Sprint(err), "invalid cell name") {
+			t.Errorf("cell name %q: got the error %v", cell, err)
 		}
 	}
 	if err := h.Close(); err != nil {

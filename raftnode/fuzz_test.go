@@ -112,7 +112,26 @@ func cmpOr(p *uint64) *uint64 {
 // lies: nodes are trusted not to tell any.
 func FuzzStep(f *testing.F) {
 	f.Add([]byte{0})
+	c := newCluster(f, 77, 3, snapshotTuning())
+	l := c.leader()
+	l.propose("a", "b", "c")
+	c.everywhere("c")
+	// fromLeader returns the input for one message to a follower, which continues the follower's log with one entry.
+	fromLeader := func(kind raftpb.MessageType) []byte {
+		return []byte{1, 0, byte(l.id - 1), byte(kind), 0, 0, 0, 0, 0, 1, 0, 'x', 3, 1}
+	}
+	follower := c.node(l.id%3 + 1)
+	last := follower.replica.log.lastIndex()
+	valid := (&forger{b: fromLeader(raftpb.MsgApp)[2:], n: follower}).message()
+	follower.in.Messages = append(follower.in.Messages, valid)
+	follower.turn()
+	if !follower.up() || follower.replica.log.lastIndex() != last+1 {
+		f.Fatalf("the entry of the valid seed was not appended: %v, %v", valid.Message, follower.err)
+	}
 	for kind := range byte(25) {
+		whole := fromLeader(raftpb.MessageType(kind))
+		f.Add(whole)
+		f.Add(whole[:9]) // without the entry
 		for _, flags := range []byte{0, 1, 2, 4, 8, 16} {
 			f.Add([]byte{1, kind, 0, 0, 0, 0, flags, 1, 0, 'x', 3, 2, kind, 1, 0, 0, 0, flags, 2, 0, 'y', 2, 0, 1, 4})
 		}
@@ -235,6 +254,9 @@ func FuzzDataDir(f *testing.F) {
 	}
 	identity, _ := fs.ReadFile("/d/identity")
 	peers, _ := fs.ReadFile("/d/peers")
+	_, dirErr := openDataDir(fs, "/d", self, 0)
+	_, peersErr := openPeerRegistry(fs, "/d")
+	wantError(f, "the valid seed", errors.Join(dirErr, peersErr), "")
 	f.Add(identity, peers, false)
 	f.Add([]byte(`{"version":1,"cluster":"7","node":"1","name":"n1","directory":"zz"}`), []byte(`{"version":1,"directories":{"2":"x"}}`), true)
 	f.Add([]byte("null"), []byte("[]"), true)

@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -162,8 +163,8 @@ func TestFailureToTakeNoteOfANodeIsFinal(t *testing.T) {
 		f := newFleet(t, 1)
 		f.leader()
 		f.fs[0].Inject(memdisk.Fault{Kind: memdisk.OpSync, Name: "peers"})
-		if err := f.host[0].Admit(2, 22); err == nil {
-			t.Error("admitted without being on disk")
+		if err := f.host[0].Admit(2, 22); !strings.Contains(fmt.Sprint(err), "cannot write /data/peers") {
+			t.Errorf("a failed sync: got the error %v", err)
 		}
 		<-f.grp[0].Done()
 		if err := f.grp[0].Err(); errors.Is(err, ErrStopped) {

@@ -3,6 +3,7 @@ package record
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"reflect"
 	"strings"
 	"testing"
@@ -132,8 +133,12 @@ func TestDecoderRefuses(t *testing.T) {
 	if err := ReadFields(AppendField(nil, OfLock, ""), FieldReader(new(sample).fields)); !errors.Is(err, ErrField) {
 		t.Errorf("a field of another record: %v", err)
 	}
-	if err := ReadFields(AppendField(nil, Ended, "x"), FieldReader(new(sample).fields)); err == nil {
-		t.Error("a flag with a value is accepted")
+	if err := ReadFields(AppendField(nil, Ended, ""), FieldReader(new(sample).fields)); err != nil {
+		t.Fatalf("a flag: %v", err)
+	}
+	err := ReadFields(AppendField(nil, Ended, "x"), FieldReader(new(sample).fields))
+	if !strings.Contains(fmt.Sprint(err), "1 bytes too many") {
+		t.Errorf("a flag with a value: got the error %v", err)
 	}
 }
 

@@ -76,7 +76,16 @@ func TestBlockLevel(t *testing.T) {
 }
 
 func FuzzBlock(f *testing.F) {
-	f.Add(AppendField(AppendField(nil, RightsFields, "abc"), GrantUntil, "\x02"))
+	valid, fields := AppendField(AppendField(nil, RightsFields, "abc"), GrantUntil, "\x02"), 0
+	err := ReadFields(valid, func(_ Field, v *Reader) bool {
+		fields++
+		v.Rest()
+		return true
+	})
+	if err != nil || fields != 2 {
+		f.Fatalf("the valid seed: %d fields, %v", fields, err)
+	}
+	f.Add(valid)
 	f.Fuzz(func(t *testing.T, block []byte) {
 		last := Field(0)
 		_ = ReadFields(block, func(f Field, v *Reader) bool {

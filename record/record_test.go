@@ -2,6 +2,8 @@ package record
 
 import (
 	"bytes"
+	"fmt"
+	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -22,8 +24,8 @@ func TestRoundTrip(t *testing.T) {
 			r.Int()
 			_ = r.String()
 			r.Bool()
-			if r.Done() == nil {
-				rt.Fatalf("%d of %d bytes are enough", cut, len(b))
+			if err := r.Done(); !strings.Contains(fmt.Sprint(err), "record: byte") {
+				rt.Fatalf("%d of %d bytes: got the error %v", cut, len(b), err)
 			}
 		}
 	})
@@ -56,6 +58,12 @@ func TestErrors(t *testing.T) {
 
 func FuzzReader(f *testing.F) {
 	f.Add([]byte{1, 2, 3}, []byte{0, 1, 2, 3, 4, 5, 6})
+	valid := []byte{1, 2, 3, 1, 1, 'x', 0, 7}
+	f.Add(valid, []byte{0, 1, 2, 3, 4, 5, 6})
+	r := NewReader(valid)
+	if r.Uint() != 1 || r.Int() != 1 || r.Byte() != 3 || !r.Bool() || string(r.Bytes()) != "x" || r.Count() != 0 || r.Uint32() != 7 {
+		f.Fatalf("the valid seed: %v", r.Err())
+	}
 	f.Fuzz(func(t *testing.T, b, how []byte) {
 		r := NewReader(b)
 		for _, h := range how {

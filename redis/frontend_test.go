@@ -227,12 +227,17 @@ func FuzzCommands(f *testing.F) {
 	for _, seed := range []string{"SET k v NX PX 1;GETRANGE k -9 9;INCR k", "ZADD k CH 1 a;ZREVRANGE k 0 -1 WITHSCORES;EXPIREAT k 5 LT"} {
 		f.Add(seed, sortedSetMarker+"1 a\n")
 	}
+	const valid = "SET k v PX 1"
+	f.Add(valid, "")
 	commands := newCommandTable()
 	f.Fuzz(func(t *testing.T, text, value string) {
 		v := &view{readSet: &readSet{}, snapshot: snapshot{nowMillis: 1, keys: map[string]storedKey{"redis/k": {value: value, revision: 1, session: 1, remainingMillis: 9}}}}
 		for line := range strings.SplitSeq(text, ";") {
 			reply, _ := commands.runScriptCommand(v, strings.Split(line, " "))
 			resp.Append(nil, reply, 3)
+		}
+		if text == valid && len(v.changes()) != 1 {
+			t.Fatalf("the valid seed made the changes %+v", v.changes())
 		}
 		for _, e := range v.changes() {
 			if !strings.HasPrefix(e.key, keyPrefix) || e.ttlMillis < keepTTL || e.ttlMillis == keepTTL && e.stored.session == 0 {

@@ -259,6 +259,12 @@ func FuzzRows(f *testing.F) {
 		&Password{Identity: "x", KiB: 1, Passes: 1, Threads: 1, Salt: [16]byte{1}}, &RoleRule{"r", Rule{Keys, Read, Everything}},
 		quota("a/", KeyBytes, 300),
 	} {
+		r := record.NewReader(AppendChanges(nil, []Change{set(x)}))
+		wantError(f, "the change of "+x.Key(), errors.Join(CheckChanges(ReadChanges(r)), r.Done()), "")
+		if _, onlyChange := x.(*RoleRule); !onlyChange {
+			_, err := readItem(x.Key(), string(encodeRow(x)))
+			wantError(f, "the row of "+x.Key(), err, "")
+		}
 		f.Add(x.Key(), string(encodeRow(x)))
 		f.Add("", string(AppendChanges(nil, []Change{set(x)})))
 	}

@@ -1,7 +1,9 @@
 package rights
 
 import (
+	"fmt"
 	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/conch-lock/conch/record"
@@ -30,10 +32,17 @@ func TestFields(t *testing.T) {
 			t.Errorf("%+v became %+v, %v", c.Item, x, err)
 		}
 	}
-	for _, bad := range [][]byte{append(more, more...), {0, 3, 11, 1, 2}, {2, 3, 11, 1, 2}, {99, 3, 11, 1, 2}, {1, 0}, {1, 3, 13, 1, 2}, more[:len(more)-1]} {
-		if _, err := read(bad); err == nil {
-			t.Errorf("%x is accepted", bad)
-		}
+	for want, bad := range map[string][]byte{
+		"fields of change 1 of 7, behind": append(more, more...),
+		"fields of a *rights.Role":        {0, 3, 11, 1, 2},
+		"fields of a *rights.Grant":       {2, 3, 11, 1, 2},
+		"fields of change 99 of 7":        {99, 3, 11, 1, 2},
+		"an empty block of fields":        {1, 0},
+		"field 13 is not known":           {1, 3, 13, 1, 2},
+		"5 bytes wanted, 4 left":          more[:len(more)-1],
+	} {
+		_, err := read(bad)
+		wantError(t, fmt.Sprintf("%x", bad), err, want)
 	}
 }
 
@@ -55,9 +64,10 @@ func TestQuotaOfEach(t *testing.T) {
 	if q := b.table.Quota("a/"); q.Limits[HeldLocks] != 7 || q.Each[OpenSessions] != 6 || b.table.Quotas() != 4 {
 		t.Errorf("%+v", q)
 	}
+	wantError(t, "a valid quota", each("a/", 6).check(), "")
 	for _, q := range []*Quota{{Of: "a", Each: Amounts{OpenSessions: 1}}, {Of: "a/", Each: Amounts{RequestRate: 1}}, {Of: "a/", Each: Amounts{KeyBytes: 1}}} {
-		if err := set(q).check(); err == nil {
-			t.Errorf("%+v is accepted", q)
+		if err := set(q).check(); !strings.Contains(fmt.Sprint(err), "can be limited for each identity under a path") {
+			t.Errorf("%+v: got the error %v", q, err)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // wantError reports a failure unless err contains text. An empty text means that err must be nil.
-func wantError(t *testing.T, what string, err error, text string) {
+func wantError(t testing.TB, what string, err error, text string) {
 	t.Helper()
 	if (err == nil) != (text == "") || !strings.Contains(fmt.Sprint(err), text) {
 		t.Errorf("%s: got the error %v, want %q", what, err, text)

@@ -59,10 +59,14 @@ func longName(n int) string { return strings.Repeat("x", n) }
 func FuzzParseRule(f *testing.F) {
 	for _, seed := range []string{
 		"acquire,observe locks under team-a", `read keys from "a" to "b"`, "admin cluster", `break sessions exactly " x"`,
-		"observe identities everything", `write keys under "a/"`,
+		"observe identities everything", `write keys under "a"`,
 	} {
+		if _, err := ParseRule(seed); err != nil {
+			f.Fatalf("the valid seed %s: %v", seed, err)
+		}
 		f.Add(seed)
 	}
+	f.Add(`write keys under "a/"`)
 	f.Fuzz(func(t *testing.T, text string) {
 		r, err := ParseRule(text)
 		if err != nil {

@@ -1,6 +1,10 @@
 package sdk
 
 import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -39,8 +43,8 @@ func TestManySessions(t *testing.T) {
 				t.Errorf("%d sessions were opened, and %d are left", len(known), f.sessions())
 			}
 		})
-		if _, err := c.NewSessions(t.Context(), -1); err == nil {
-			t.Error("-1 sessions")
+		if _, err := c.NewSessions(t.Context(), -1); !strings.Contains(fmt.Sprint(err), "must not be negative") {
+			t.Errorf("-1 sessions: got the error %v", err)
 		}
 	})
 }
@@ -53,8 +57,8 @@ func TestAllSessionsOrNone(t *testing.T) {
 		_, err := c.NewSessions(t.Context(), 50)
 		want(t, "a refusal", err, ErrLimitReached)
 		f.hook("n1:1", nth(30, fault{delay: 5 * time.Second}, isOpen))
-		if _, err = c.NewSessions(within(t, time.Second), 50); err == nil {
-			t.Error("all were opened in time")
+		if _, err = c.NewSessions(within(t, time.Second), 50); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("a late response: got the error %v", err)
 		}
 		time.Sleep(10 * time.Second)
 		f.with(func() {

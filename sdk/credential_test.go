@@ -3,6 +3,7 @@ package sdk
 import (
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -60,8 +61,8 @@ func TestCredentialFile(t *testing.T) {
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.Credential(nil); err == nil {
-		t.Error("a missing file is no error")
+	if _, err := c.Credential(nil); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("a missing file: got the error %v", err)
 	}
 	for _, secret := range []string{"conch_" + strings.Repeat("a", 77), "eyJ" + strings.Repeat("a", 77)} {
 		c := Config{CredentialFile: secret}
@@ -93,7 +94,8 @@ func TestMountedCredential(t *testing.T) {
 		}
 		for _, path := range []string{"token", file, "../" + filepath.Base(dir) + "/token"} {
 			c := Config{CredentialFile: path}
-			if _, err := c.Credential(nil); (err == nil) != x.ok {
+			_, err := c.Credential(nil)
+			if (err == nil) != x.ok || (err != nil && !strings.Contains(fmt.Sprint(err), "readable or writable by all users")) {
 				t.Errorf("%s in %s, mode %o: %v", path, x.folder, x.mode, err)
 			}
 		}
@@ -113,7 +115,8 @@ func TestCredentialInPlainText(t *testing.T) {
 		{"no TLS at this time", Config{GetCredential: get, GetTLS: func() *tls.Config { return nil }}, false},
 		{"allowed", Config{GetCredential: get, PlainCredential: true}, true},
 	} {
-		if text, err := x.config.Credential(far{}); (err == nil) != x.sent || (text != "") != x.sent {
+		text, err := x.config.Credential(far{})
+		if (err == nil) != x.sent || (text != "") != x.sent || (err != nil && !strings.Contains(err.Error(), "in plain text")) {
 			t.Errorf("%s: %q, %v", x.what, text, err)
 		}
 	}

@@ -54,17 +54,21 @@ var messageEnd = []byte("\xff\xffmessage\xff\xff")
 // everything of it once it is closed: the bubble would notice what hangs.
 func FuzzServer(f *testing.F) {
 	var every [][]byte
+	shapes := api.NewShapes()
 	for _, r := range seedAnswers() {
 		b, err := (&api.ServerFrames{Responses: []*api.Response{r}}).MarshalVT()
 		if err != nil {
 			f.Fatal(err)
+		}
+		frames := new(api.ServerFrames)
+		if err := errors.Join(shapes.Measure(frames, b, api.MaxServerParts), frames.UnmarshalVT(b)); err != nil {
+			f.Fatalf("the valid seed: %v", err)
 		}
 		f.Add(byte(0), b)
 		f.Add(byte(len(every)), b)
 		every = append(every, b)
 	}
 	f.Add(byte(3), bytes.Join(every, messageEnd))
-	shapes := api.NewShapes()
 	f.Fuzz(func(t *testing.T, shift byte, data []byte) {
 		if len(data) > 1<<14 {
 			return

@@ -106,7 +106,11 @@ func TestDetachIsRejected(t *testing.T) {
 
 // FuzzParseHandle checks that a text is either rejected or the exact encoding of a handle, and that no truncation is accepted.
 func FuzzParseHandle(f *testing.F) {
-	f.Add(Handle{cell: "default", name: "deploy", session: 1 << 40, token: 7}.String())
+	valid := Handle{cell: "default", name: "deploy", session: 1 << 40, token: 7}.String()
+	if _, err := ParseHandle(valid); err != nil {
+		f.Fatalf("the valid seed: %v", err)
+	}
+	f.Add(valid)
 	f.Add(handlePrefix + "________________________________________________")
 	f.Fuzz(func(t *testing.T, text string) {
 		h, err := ParseHandle(text)
@@ -115,7 +119,7 @@ func FuzzParseHandle(f *testing.F) {
 			return
 		}
 		for i := range text {
-			if _, err := ParseHandle(text[:i]); err == nil || h.String() != text {
+			if _, err := ParseHandle(text[:i]); !errors.Is(err, ErrInvalid) || h.String() != text {
 				t.Fatalf("%q is parsed as %v, and its first %d bytes with the error %v", text, h, i, err)
 			}
 		}

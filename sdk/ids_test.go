@@ -2,6 +2,8 @@ package sdk
 
 import (
 	"encoding/json"
+	"fmt"
+	"strings"
 	"testing"
 )
 
@@ -18,7 +20,7 @@ func TestSessionInJSON(t *testing.T) {
 		}
 	}
 	var id SessionID
-	if json.Unmarshal([]byte(`"x"`), &id) == nil {
-		t.Error("a word is read as an id")
+	if err := json.Unmarshal([]byte(`"x"`), &id); !strings.Contains(fmt.Sprint(err), `session "x"`) {
+		t.Errorf("a word as an ID: got the error %v", err)
 	}
 }

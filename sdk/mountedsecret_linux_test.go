@@ -1,6 +1,7 @@
 package sdk
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"strings"
@@ -13,7 +14,7 @@ func TestCredentialInReadOnlyMemory(t *testing.T) {
 	if dir := os.Getenv(mounted); dir != "" {
 		for file, ok := range map[string]bool{"/fixed/token": true, "/changing/token": false} {
 			c := Config{CredentialFile: dir + file}
-			if _, err := c.Credential(nil); (err == nil) != ok {
+			if _, err := c.Credential(nil); (err == nil) != ok || (err != nil && !strings.Contains(fmt.Sprint(err), "by all users")) {
 				t.Errorf("%s: %v", file, err)
 			}
 		}

@@ -281,8 +281,8 @@ func TestObserverForgets(t *testing.T) {
 			t.Fatal(err)
 		}
 		o.handleDelete(KeyValue{Key: name, ModRevision: at + 1})
-		if err := take(name, at); err == nil {
-			t.Fatal("the beginning of what is forgotten is taken for another one")
+		if err := take(name, at); !strings.Contains(fmt.Sprint(err), "it is a duplicate") {
+			t.Fatalf("a repeated record of a deleted election: got the error %v", err)
 		}
 	}
 	if len(o.elections) != 0 {

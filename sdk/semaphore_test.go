@@ -2,6 +2,7 @@ package sdk
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,8 +18,8 @@ func TestGateIsBoundedAndFair(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := g.acquire(ctx, 10); err == nil {
-			t.Fatal("a third got in")
+		if err := g.acquire(ctx, 10); !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("a third caller: got the error %v", err)
 		}
 		order := make(chan int, 2)
 		for i := range 2 {
@@ -33,8 +34,8 @@ func TestGateIsBoundedAndFair(t *testing.T) {
 		g.release(10) // room for a small one, which does not pass the large ones
 		ctx, cancel = context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := g.acquire(ctx, 10); err == nil {
-			t.Fatal("a small one passed the line")
+		if err := g.acquire(ctx, 10); !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("a small request behind large requests: got the error %v", err)
 		}
 		g.release(10)
 		if i := <-order; i != 0 {

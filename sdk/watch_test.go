@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -203,8 +204,8 @@ func TestLockOf(t *testing.T) {
 	if info, err := LockOf(KeyValue{Key: "job", Value: value}); err != nil || info.Name != "job" || info.Token != 7 {
 		t.Errorf("LockOf = %+v, %v", info, err)
 	}
-	if _, err := LockOf(KeyValue{Key: "job", Value: []byte("x")}); err == nil {
-		t.Error("nonsense is a lock")
+	if _, err := LockOf(KeyValue{Key: "job", Value: []byte("x")}); !strings.Contains(fmt.Sprint(err), "is not a lock record") {
+		t.Errorf("an invalid record: got the error %v", err)
 	}
 }
 

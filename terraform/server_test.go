@@ -2,6 +2,7 @@ package terraform
 
 import (
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -205,8 +206,8 @@ func TestLargeStates(t *testing.T) {
 	value := []byte(n.Value(last))
 	value[len(value)-5]++ // in the checksum
 	frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{Success: []*api.Op{frontend.Put(last, value, 0)}})
-	if _, _, err := c.send("GET", ""); err == nil {
-		t.Error("a damaged state is sent")
+	if _, _, err := c.send("GET", ""); !errors.Is(err, io.ErrUnexpectedEOF) {
+		t.Errorf("a damaged state: got the error %v", err)
 	}
 	c.expect("DELETE", "", 200, "")
 	if left := n.Keys(keyPrefix); len(left) > 0 {

@@ -19,6 +19,9 @@ func FuzzWire(f *testing.F) {
 	} {
 		f.Add(message(1, q)[4:])
 	}
+	if q := parseRequest(message(1, create("/a", 0))[4:]); q.parseErr != nil || len(q.writes) != 1 {
+		f.Fatalf("the valid seed: %+v", q)
+	}
 	n := start(f)
 	f.Fuzz(func(t *testing.T, body []byte) {
 		_, _ = parseConnectRequest(body)

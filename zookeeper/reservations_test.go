@@ -100,6 +100,9 @@ func FuzzReservations(f *testing.F) {
 		kept := rs.byRevision[1]
 		kept.expires = time.Now().Add(time.Hour)
 		rs.apply(2, value)
+		if value == "release 1" && rs.byRevision[1] != nil {
+			t.Error("the valid seed released nothing")
+		}
 		if rs.byRevision[1] != kept && !slices.Contains([]byte(value), '1') {
 			t.Errorf("%q has ended reservation 1", value)
 		}

@@ -146,7 +146,7 @@ func TestWatchUsage(t *testing.T) {
 			t.Errorf("%s: the last watch within the limit: %v", name, err)
 		}
 		err := ws.add(watchKey{"/a", childWatch}, 2, nil)
-		if _, answerable := toZooKeeperCode(err); err == nil || answerable {
+		if _, answerable := toZooKeeperCode(err); !strings.Contains(fmt.Sprint(err), "too many watches") || answerable {
 			t.Errorf("%s: the watch past the limit returns %v, want an error that ends the connection", name, err)
 		}
 	}

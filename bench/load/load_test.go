@@ -3,6 +3,7 @@ package load_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"strings"
 	"sync/atomic"
@@ -325,8 +326,9 @@ func TestCrash(t *testing.T) {
 	}
 	// One who does not hold anything is found out.
 	none := func(context.Context, string, time.Duration) (func(), error) { return func() {}, nil }
-	if _, err := load.Crash(ctx, none, clients[1], "crash", ttl); err == nil {
-		t.Error("nobody held the lock, and it was not noticed")
+	_, err = load.Crash(ctx, none, clients[1], "crash", ttl)
+	if !strings.Contains(fmt.Sprint(err), "granted while another process held it") {
+		t.Errorf("nobody held the lock: got the error %v", err)
 	}
 }
 

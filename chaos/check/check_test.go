@@ -2,6 +2,8 @@ package check
 
 import (
 	"bytes"
+	"errors"
+	"io"
 	"os"
 	"reflect"
 	"slices"
@@ -458,7 +460,7 @@ func TestWriteRead(t *testing.T) {
 	if !reflect.DeepEqual(h, back) {
 		t.Error("what was read is not what was written")
 	}
-	if _, err := Read(strings.NewReader("{")); err == nil {
-		t.Error("half a history was read")
+	if _, err := Read(strings.NewReader("{")); !errors.Is(err, io.ErrUnexpectedEOF) {
+		t.Errorf("half a history: got the error %v", err)
 	}
 }

@@ -113,8 +113,8 @@ func TestNoFolder(t *testing.T) {
 	t.Setenv("TMPDIR", dir)
 	t.Setenv("PATH", "") // root may mount a disk, and has nothing to make one with
 	cfg := config{nodes: 3, seed: 1, out: io.Discard, loopback: true, power: true, binary: filepath.Join(dir, "conch")}
-	if _, err := run(context.Background(), cfg); err == nil {
-		t.Fatal("it ran")
+	if _, err := run(context.Background(), cfg); !strings.Contains(fmt.Sprint(err), "mkfs.ext4") {
+		t.Fatalf("without mkfs: got the error %v", err)
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 		t.Errorf("it left %v (%v)", left, err)

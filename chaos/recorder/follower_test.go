@@ -1,6 +1,8 @@
 package recorder
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/conch-lock/conch/sdk"
@@ -31,7 +33,8 @@ func TestSameState(t *testing.T) {
 		"one is missing":                  {hashes("a", "a"), false},
 		"the cell says that they are not": {unequal, false},
 	} {
-		if err := SameState(c.got, 3); (err == nil) != c.sound {
+		err := SameState(c.got, 3)
+		if (err == nil) != c.sound || (err != nil && !strings.Contains(fmt.Sprint(err), "have not reported one hash")) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -1,9 +1,11 @@
 package runs_test
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"testing"
 
 	"github.com/conch-lock/conch/chaos/runs"
@@ -35,8 +37,8 @@ func TestTally(t *testing.T) {
 	if never := sum.Never(); !slices.Equal(never, []string{"split"}) || !slices.Equal(sum.Unjudged(), []string{"beliefs"}) || sum.Kinds() != 2 {
 		t.Errorf("never: %q; faults of %d kinds", never, sum.Kinds())
 	}
-	if _, err := runs.Read(filepath.Join(dir, "none")); err == nil {
-		t.Error("a file that is not there was read")
+	if _, err := runs.Read(filepath.Join(dir, "none")); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("a missing file: got the error %v", err)
 	}
 }
 
@@ -44,9 +46,9 @@ func TestTally(t *testing.T) {
 // leaves nothing behind and takes nothing away.
 func TestWritable(t *testing.T) {
 	dir := t.TempDir()
-	for what, file := range map[string]string{"a folder": dir, "no folder for it": filepath.Join(dir, "none", "x")} {
-		if err := runs.Writable(file); err == nil {
-			t.Errorf("%s is writable", what)
+	for file, want := range map[string]error{dir: syscall.EISDIR, filepath.Join(dir, "none", "x"): os.ErrNotExist} {
+		if err := runs.Writable(file); !errors.Is(err, want) {
+			t.Errorf("%s: got %v, want %v", file, err, want)
 		}
 	}
 	there := filepath.Join(dir, "there")

@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 )
@@ -24,7 +26,7 @@ func TestLagCheck(t *testing.T) {
 			applied, newest := history.entries(second)
 			err = check.observe(applied, newest, time.Second)
 		}
-		if (err != nil) != history.rejected {
+		if (err != nil) != history.rejected || (err != nil && !strings.Contains(fmt.Sprint(err), "has lacked entry")) {
 			t.Errorf("%s: got %v, want a rejection: %t", history.name, err, history.rejected)
 		}
 	}

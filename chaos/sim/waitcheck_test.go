@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/conch-lock/conch/coordinator/machine"
@@ -119,7 +121,8 @@ func TestElectionDelayCheck(t *testing.T) {
 		x.last.Token = 5
 		wantSound(t, "its end", c.election("e", elections.Record{Token: 5, Ended: true, Last: x.last}))
 		c.begin(sessions.Time(sessions.Second+x.pause*sessions.Millisecond), sessions.Time(sessions.Second+x.pause*sessions.Millisecond))
-		if err := c.election("e", leads(6)); (err == nil) != x.sound {
+		err := c.election("e", leads(6))
+		if (err == nil) != x.sound || (err != nil && !strings.Contains(fmt.Sprint(err), "a delay was to last")) {
 			t.Errorf("%s, and the next after %d ms: %v", x.what, x.pause, err)
 		}
 	}

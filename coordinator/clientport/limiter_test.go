@@ -162,7 +162,8 @@ func TestModestClientsKeepTheirs(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, victim, err := h.requestSlot(LongLived, Client{Name: "ann"}, Holds); err == nil || victim != nil {
+	_, victim, err := h.requestSlot(LongLived, Client{Name: "ann"}, Holds)
+	if !strings.Contains(fmt.Sprint(err), "too many connections") || victim != nil {
 		t.Errorf("%v made room, %v", victim, err)
 	}
 }

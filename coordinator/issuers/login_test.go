@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -57,8 +58,8 @@ func TestSharedRenewal(t *testing.T) {
 	if err := renewals.Revoke(t.Context(), issuer, first.Refresh); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := renewals.Renew(t.Context(), issuer, "first"); err == nil {
-		t.Error("an old refresh token works after the logout")
+	if _, err := renewals.Renew(t.Context(), issuer, "first"); !strings.Contains(fmt.Sprint(err), "invalid_grant") {
+		t.Errorf("an old refresh token after the logout: got the error %v", err)
 	}
 }
 

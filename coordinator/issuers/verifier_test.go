@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"encoding/pem"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -167,11 +168,16 @@ func TestTokens(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if token.CheckStillValid(trusted) != nil || token.CheckStillValid([]*rights.Issuer{&byClaim}) == nil || token.CheckStillValid(nil) == nil {
-		t.Error("a token does not end with the trust in its issuer")
+	if err := token.CheckStillValid(trusted); err != nil {
+		t.Fatalf("with its issuer: %v", err)
 	}
-	if _, err := v.Verify(t.Context(), nil, good); err == nil {
-		t.Error("a token that was verified is accepted without an issuer")
+	for _, others := range [][]*rights.Issuer{{&byClaim}, nil} {
+		if err := token.CheckStillValid(others); !strings.Contains(fmt.Sprint(err), "issuer is not trusted") {
+			t.Errorf("with %d other issuers: got the error %v", len(others), err)
+		}
+	}
+	if _, err := v.Verify(t.Context(), nil, good); !strings.Contains(fmt.Sprint(err), "issuer is not trusted") {
+		t.Errorf("a verified token without its issuer: got the error %v", err)
 	}
 }
 

@@ -45,6 +45,15 @@ func FuzzApply(f *testing.F) {
 		f.Add(bytes.Join(entries[i:min(i+4, len(entries))], separator))
 	}
 	f.Add([]byte{2, 0, 0})
+	m := New(testLimits(20_000))
+	defer m.Close()
+	valid := Command{Origin: 1, Request: 1, Op: &OpenSession{Nonce: sessions.Nonce{3}, TTL: 1000}}.Append((&Header{}).Append(nil))
+	f.Add(valid)
+	m.Begin()
+	err := m.Apply(1, 1, valid)
+	if out := m.Commit(); err != nil || len(out.Results) != 1 || out.Results[0].Reply.Session == 0 {
+		f.Fatalf("the valid seed opened no session: %+v, %v", out, err)
+	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if len(data) > 1<<16 {
 			return
@@ -96,6 +105,12 @@ func FuzzDecode(f *testing.F) {
 	for _, c := range commands {
 		f.Add(c)
 	}
+	if !slices.ContainsFunc(commands, func(c []byte) bool {
+		_, err := Decode(c)
+		return err == nil
+	}) {
+		f.Fatal("no seed is a valid command")
+	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		checkMemory(t, len(data), func() {
 			c, err := Decode(data)
@@ -113,6 +128,29 @@ func FuzzDecode(f *testing.F) {
 			}
 		})
 	})
+}
+
+// waitingClaimRow returns the stored row of a claim that waits for a lock. Short random logs rarely leave a claim waiting.
+func waitingClaimRow(tb testing.TB) (row []byte) {
+	m := New(testLimits(0))
+	defer m.Close()
+	apply := func(op Op) Reply {
+		index, _ := m.Applied()
+		m.Begin()
+		if err := m.Apply(index+1, 1, Command{Origin: 1, Request: 1, Op: op}.Append((&Header{}).Append(nil))); err != nil {
+			tb.Fatal(err)
+		}
+		return m.Commit().Results[0].Reply
+	}
+	for nonce := range byte(2) {
+		session := apply(&OpenSession{Nonce: sessions.Nonce{nonce + 1}, TTL: 1000}).Session
+		apply(&Acquire{Request: Request{Session: session, Sequence: 1}, Items: []locks.Item{{Name: "a"}}})
+	}
+	m.Store().Rows(tableClaim, nil, func(_, value string) bool {
+		row = []byte(value)
+		return false
+	})
+	return row
 }
 
 // FuzzRecords: no row or record of the store causes a panic when it is read.
@@ -141,12 +179,30 @@ func FuzzRecords(f *testing.F) {
 		}
 		return l
 	}).Example(1)
+	w = append(w, waitingClaimRow(f))
 	for _, b := range w {
 		f.Add(b)
 	}
 	p := Reply{Code: Held, Message: "m", Labels: sessions.Labels{{Key: "a", Value: "b"}}, Txn: &store.TxnResult{Results: []store.OpResult{{Put: &store.PutResult{}}}}}
 	for l := Released; l <= Newest; l++ {
 		f.Add(p.append(nil, l))
+	}
+	for name, read := range map[string]func([]byte) error{
+		"lock": func(b []byte) error {
+			_, err := locks.ReadRecord(b)
+			return err
+		},
+		"session": func(b []byte) error { return sessions.NewTable(10).Restore(1, b) },
+		"claim": func(b []byte) error {
+			return locks.NewRestorer(locks.NewTable(locks.Limits{}, new(locks.Token)), 0).Claim(1, b)
+		},
+	} {
+		if !slices.ContainsFunc(w, func(b []byte) bool { return read(b) == nil }) {
+			f.Fatalf("no seed is a valid %s", name)
+		}
+	}
+	if _, _, err := readReply(p.append(nil, Newest)); err != nil {
+		f.Fatalf("the valid seed: %v", err)
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		checkMemory(t, len(data), func() {

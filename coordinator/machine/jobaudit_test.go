@@ -1,6 +1,8 @@
 package machine
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/conch-lock/conch/coordinator/store"
@@ -24,7 +26,7 @@ func TestJobAuditMatchesTheChange(t *testing.T) {
 		"a range":           {ActionRemove, []store.Op{{Delete: &store.DeleteOp{Key: "once/a", End: "z"}}}, false},
 	} {
 		op := &Txn{Txn: store.Txn{Success: tt.ops}, JobAudit: JobAudit{Action: tt.action}}
-		if err := op.check(); (err == nil) != tt.valid {
+		if err := op.check(); (err == nil) != tt.valid || (err != nil && !strings.Contains(fmt.Sprint(err), "job_audit:")) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if level := Needs(op.WithoutRanges().Within(1)); level != 5 {

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"bytes"
+	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -189,7 +190,7 @@ func TestBecomeLevel(t *testing.T) {
 		}
 		m.Commit()
 		err := m.InitFromBackup(&CellRow{Name: "c", Origin: Origin{Level: test.row, Life: 1, Began: year2027}})
-		if (err != nil) != test.rejected {
+		if (err != nil) != test.rejected || (err != nil && !strings.Contains(fmt.Sprint(err), `but cell "c" was created at level`)) {
 			t.Errorf("%+v: error %v", test, err)
 		}
 		if err == nil {

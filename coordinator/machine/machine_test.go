@@ -3,6 +3,7 @@ package machine
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"math"
 	"strings"
 	"testing"
@@ -113,8 +114,8 @@ func TestNewState(t *testing.T) {
 		if a.Store().Hash() != b.Store().Hash() {
 			t.Fatal("two states")
 		}
-		if err := b.Restore(bytes.NewReader(everything(a)), at+1, at); err == nil {
-			t.Fatal("the state of another entry was taken")
+		if err := b.Restore(bytes.NewReader(everything(a)), at+1, at); !strings.Contains(fmt.Sprint(err), "the state is that of entry") {
+			t.Fatalf("the state of another entry: got the error %v", err)
 		}
 	}
 }

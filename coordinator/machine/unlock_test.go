@@ -1,6 +1,8 @@
 package machine
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/conch-lock/conch/coordinator/store"
@@ -59,8 +61,8 @@ func TestUnlocks(t *testing.T) {
 
 func TestUnlocksNeedPermissionsAndLevel(t *testing.T) {
 	op := &Txn{Unlocks: []Unlock{{Name: "a", Client: "consul", Break: true}}}
-	if op.check() == nil {
-		t.Error("a read-only transaction, which bypasses the log, may have unlocks")
+	if err := op.check(); !strings.Contains(fmt.Sprint(err), "with unlocks must put or delete a key") {
+		t.Errorf("unlocks in a read-only transaction, which bypasses the log: got the error %v", err)
 	}
 	if n := op.Access().Rights; len(n) != 2 || n[0].Verb != rights.Observe || n[1].Verb != rights.Break {
 		t.Errorf("permissions: %+v", n)

@@ -100,8 +100,8 @@ func TestKeyRequest(t *testing.T) {
 		t.Errorf("the longest key: %v", err)
 	}
 	for _, encoded := range []string{"", "not base64", base64.StdEncoding.EncodeToString([]byte(longest + "x"))} {
-		if _, err := read(encoded); err == nil {
-			t.Errorf("the key %.20q is accepted", encoded)
+		if _, err := read(encoded); !strings.Contains(fmt.Sprint(err), "invalid key") {
+			t.Errorf("the key %.20q: got the error %v", encoded, err)
 		}
 	}
 }

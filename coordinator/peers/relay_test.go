@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"bytes"
 	"slices"
 	"testing"
 	"time"
@@ -92,10 +93,14 @@ func TestRelayIsOlder(t *testing.T) {
 
 // FuzzRelayed: no message makes a node panic, or keep a report that is not of the past.
 func FuzzRelayed(f *testing.F) {
-	f.Add(record.AppendString([]byte{1, 5, 100}, (&statusReport{endpoint: "h:1", wallMillis: 1}).appendEncoded(nil)))
+	valid := record.AppendString([]byte{1, 5, 100}, (&statusReport{endpoint: "h:1", wallMillis: 1}).appendEncoded(nil))
+	f.Add(valid)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		c := newTrio(t)
 		c.nodes[1].Receive(1, append([]byte{messageRelay}, b...))
+		if bytes.Equal(b, valid) && c.nodes[1].reports[5].endpoint != "h:1" {
+			t.Fatal("the report in the valid seed was not stored")
+		}
 		for id, n := range c.nodes[1].reports {
 			if n.receivedAt <= 0 || n.receivedAt > c.now {
 				t.Errorf("the report of %v is of %v, at %v", id, n.receivedAt, c.now)

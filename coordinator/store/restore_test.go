@@ -115,6 +115,9 @@ func FuzzRestore(f *testing.F) {
 	f.Add(everything(empty))
 	empty.Close()
 	f.Add([]byte(snapshotMagic + "\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x00\x00\x02\xff\xff\xff\xff\x7f"))
+	if !survives(f, everything(small(f))) {
+		f.Fatal("the valid seed was rejected")
+	}
 	f.Fuzz(func(t *testing.T, b []byte) { survives(t, b) })
 }
 

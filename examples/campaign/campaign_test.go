@@ -100,8 +100,8 @@ func TestCampaign(t *testing.T) {
 		// ones after it get others.
 		gaveUp, cancel := context.WithCancel(ctx)
 		cancel()
-		if n, err := old.next(gaveUp); err == nil {
-			t.Errorf("got %d without asking", n)
+		if n, err := old.next(gaveUp); !errors.Is(err, context.Canceled) {
+			t.Errorf("a cancelled request returned %d: got the error %v", n, err)
 		}
 		if n, err := old.next(ctx); err != nil || n != 4 {
 			t.Errorf("got %d, %v, want 4", n, err)

@@ -34,7 +34,10 @@ func TestParse(t *testing.T) {
 
 // FuzzParse: any client can write the key of a job. No value makes a call or a listing panic or hang.
 func FuzzParse(f *testing.F) {
-	for value := range parsed {
+	for value, problem := range parsed {
+		if _, err := Parse([]byte(value)); problem == "" && err != nil {
+			f.Fatalf("the valid seed %s: %v", value, err)
+		}
 		f.Add([]byte(value))
 	}
 	now := time.Date(2026, 3, 14, 1, 0, 0, 0, time.UTC)

@@ -1,7 +1,9 @@
 package jobrecord
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 	_ "time/tzdata"
@@ -327,7 +329,7 @@ func TestRecordIsBounded(t *testing.T) {
 	if again, err := Parse(value); err != nil || len(again.Runs) != MaxRuns || !again.Last().Begin.Equal(r.Last().Begin) {
 		t.Errorf("read again: %d runs, %v", len(again.Runs), err)
 	}
-	if _, err := Parse([]byte("x")); err == nil {
-		t.Error("nonsense was read as a record")
+	if _, err := Parse([]byte("x")); !strings.Contains(fmt.Sprint(err), "not a job record") {
+		t.Errorf("invalid JSON: got the error %v", err)
 	}
 }

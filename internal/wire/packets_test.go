@@ -90,14 +90,22 @@ func (s *sizes) Write(p []byte) (int, error) {
 // FuzzReader: whatever the other side sends, it is read to its end or refused, in bounded
 // memory, and in the order of calls.
 func FuzzReader(f *testing.F) {
-	f.Add(written(func(w *Writer) {
+	valid := written(func(w *Writer) {
 		w.OpenFirstCall("m")
 		w.Add(drpcwire.KindInvokeMetadata, []byte("meta"))
 		w.Add(drpcwire.KindMessage, []byte("message"))
 		w.Add(drpcwire.KindCancel, nil)
 		w.SetCall(2)
 		w.Add(drpcwire.KindInvoke, []byte("n"))
-	}))
+	})
+	r := NewReader(bytes.NewReader(valid), 1<<10)
+	if _, err := r.NextCall(); err != nil {
+		f.Fatalf("the valid seed: %v", err)
+	}
+	if m, err := r.NextMessage(); err != nil || string(m) != "message" {
+		f.Fatalf("the valid seed: %q, %v", m, err)
+	}
+	f.Add(valid)
 	f.Add([]byte(drpcmigrate.DRPCHeader))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		const most = 1 << 10

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"os"
 	"sync"
 	"testing"
 	"time"
@@ -155,14 +156,14 @@ func TestLostRest(t *testing.T) {
 	if err := near.SetWriteDeadline(time.Now()); err != nil {
 		t.Fatal(err)
 	}
-	if err := w.Run(t.Context(), q.wake, nil, q.next); err == nil {
-		t.Fatal("the rest was written to a connection that accepts nothing")
+	if err := w.Run(t.Context(), q.wake, nil, q.next); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Fatalf("a connection that accepts nothing: got the error %v", err)
 	}
 	if err := near.SetWriteDeadline(time.Time{}); err != nil {
 		t.Fatal(err)
 	}
-	if n, err := w.Write([]byte("the end")); err == nil {
-		t.Errorf("%d bytes were written after lost ones", n)
+	if n, err := w.Write([]byte("the end")); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Errorf("%d bytes were written after lost ones: got the error %v", n, err)
 	}
 }
 

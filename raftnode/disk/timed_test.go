@@ -1,6 +1,8 @@
 package disk_test
 
 import (
+	"errors"
+	"os"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -38,8 +40,8 @@ func TestTimed(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if _, err := fs.Open("b"); err == nil {
-			t.Error("a file that is not there was opened")
+		if _, err := fs.Open("b"); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("a missing file: got the error %v", err)
 		}
 		if want := []string{"a 1s", "a 1s"}; !slices.Equal(told, want) {
 			t.Errorf("%q: want %q", told, want)

@@ -91,8 +91,11 @@ func TestRoundTrip(t *testing.T) {
 				t.Fatalf("meta %+v, want %+v", g, m)
 			}
 			must(t, r.Close())
-			if _, err := r.Read(make([]byte, 1)); err == nil {
-				t.Fatal("read after close")
+			r, err = Open(fs, path) // The first reader is at its end, and fails even when open.
+			must(t, err)
+			must(t, r.Close())
+			if _, err := r.Read(make([]byte, 1)); !errors.Is(err, ErrFinished) {
+				t.Fatalf("a read after Close: got the error %v", err)
 			}
 		}
 	}
@@ -169,7 +172,7 @@ func TestSwappedBlocks(t *testing.T) {
 	must(t, m.WriteFile(path, p))
 	r, err := Open(m, path)
 	must(t, err)
-	if n, err := r.Read(make([]byte, 100)); n != 0 || err == nil {
+	if n, err := r.Read(make([]byte, 100)); n != 0 || !strings.Contains(fmt.Sprint(err), "checksum mismatch in block 0") {
 		t.Fatalf("handed out %d bytes of a block that does not check: %v", n, err)
 	}
 }
@@ -256,8 +259,12 @@ func TestFailuresLeaveNothing(t *testing.T) {
 	if names, _ := m.List(testDir); len(names) > 0 {
 		t.Fatalf("abort left %v", names)
 	}
-	if _, err := Create(m, testDir, Meta{Conf: make([]byte, MaxConfBytes+1)}); err == nil {
-		t.Fatal("a conf without bound")
+	w, err = Create(m, testDir, Meta{Conf: make([]byte, MaxConfBytes)})
+	must(t, err)
+	w.Abort()
+	_, err = Create(m, testDir, Meta{Conf: make([]byte, MaxConfBytes+1)})
+	if !strings.Contains(fmt.Sprint(err), "membership record too large") {
+		t.Fatalf("one byte more: got the error %v", err)
 	}
 }
 
@@ -285,7 +292,9 @@ func TestListAndClean(t *testing.T) {
 func FuzzOpen(f *testing.F) {
 	m := newDir(f)
 	for _, n := range []int{0, 10, BlockBytes + 3} {
-		p, err := m.ReadFile(commit(f, m, testDir, testMeta, content(n), 1<<20))
+		path := commit(f, m, testDir, testMeta, content(n), 1<<20)
+		must(f, verify(m, path))
+		p, err := m.ReadFile(path)
 		must(f, err)
 		f.Add(p)
 		f.Add(p[:len(p)/2])

@@ -2,7 +2,9 @@ package transport
 
 import (
 	"context"
+	"fmt"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -32,8 +34,8 @@ func TestSilentNameServer(t *testing.T) {
 	_, port, _ := net.SplitHostPort(l.Addr().String())
 	name := net.JoinHostPort("n2.conch.invalid.", port)
 	watch := testenv.StartStopwatch(t)
-	if _, err := d.dial(t.Context(), name); err == nil {
-		t.Fatal("a name was found without a name server")
+	if _, err := d.dial(t.Context(), name); !strings.Contains(fmt.Sprint(err), "lookup n2.conch.invalid") {
+		t.Fatalf("without a name server: got the error %v", err)
 	}
 	watch.AtMost(t, 20*timeout, "a name without a name server")
 	d.lastResolved[name] = l.Addr().String()

@@ -49,6 +49,9 @@ func seedFrames(tb testing.TB) [][]byte {
 // was understood, or an error; reading them takes memory in proportion.
 func FuzzFrame(f *testing.F) {
 	for _, b := range seedFrames(f) {
+		if err := (&codec{maxMessageBytes: maxMessageBytes}).decode(b, new(frame)); err != nil {
+			f.Fatalf("the valid seed: %v", err)
+		}
 		f.Add(b)
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {

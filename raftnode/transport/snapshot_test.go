@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"hash"
 	"io"
 	"math/rand/v2"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -215,7 +217,7 @@ func TestSnapshotThatCannotBeSent(t *testing.T) {
 	}
 	c := newContent(1, nil)
 	a.SendSnapshot(8, snapshotOf(1, 2, 1), c.open)
-	if end := receive(t, a.ended, "the end"); end.err == nil {
+	if end := receive(t, a.ended, "the end"); !errors.Is(end.err, syscall.ECONNREFUSED) {
 		t.Errorf("nobody there: %+v", end)
 	}
 	receive(t, c.closed, "the source to be closed")
@@ -236,7 +238,8 @@ func TestReceiverMayStopAtTheEnd(t *testing.T) {
 				return err
 			})
 			a.SendSnapshot(8, snapshotOf(1, 2, 42), newContent(300_000, nil).open)
-			if end := receive(t, a.ended, "the end"); (end.err == nil) != c.ok {
+			end := receive(t, a.ended, "the end")
+			if (end.err == nil) != c.ok || (end.err != nil && !strings.Contains(fmt.Sprint(end.err), "the receiver accepted a snapshot")) {
 				t.Errorf("ended %+v", end)
 			}
 		})

@@ -181,9 +181,12 @@ func TestEveryTruncation(t *testing.T) {
 	for _, segment := range []int64{64 << 10, MinSegment} {
 		d := newDamageLog(t, segment, 58<<10, segment == MinSegment)
 		for path, data := range d.files {
+			if _, err := d.outcome(t, path, data); err != nil {
+				t.Fatalf("the intact log: %v", err)
+			}
 			for size := 0; size < len(data); size += sample(13) {
-				if _, err := d.outcome(t, path, data[:size]); err == nil {
-					t.Fatalf("%s cut to %d bytes was opened: segments have their full size from the start", path, size)
+				if _, err := d.outcome(t, path, data[:size]); !errors.As(err, new(*CorruptError)) {
+					t.Fatalf("%s cut to %d bytes: got %v, want corruption: segments are preallocated", path, size, err)
 				}
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -215,6 +216,7 @@ func TestUnreadable(t *testing.T) {
 // only segment. Nothing panics; what opens can be appended to and reads back
 // the same.
 func FuzzOpen(f *testing.F) {
+	var valid [][]byte
 	for _, n := range []uint64{0, 1, 30} {
 		m := memdisk.New()
 		l, _ := open(f, m, small)
@@ -227,9 +229,11 @@ func FuzzOpen(f *testing.F) {
 		must(f, l.Close())
 		p, err := m.ReadFile(filepath.Join(testDir, segmentName(1)))
 		must(f, err)
-		f.Add(bytes.TrimRight(p, "\x00"))
+		valid = append(valid, bytes.TrimRight(p, "\x00"))
+		f.Add(valid[len(valid)-1])
 	}
 	f.Fuzz(func(t *testing.T, p []byte) {
+		isValid := slices.ContainsFunc(valid, func(seed []byte) bool { return bytes.Equal(seed, p) })
 		if short := MinSegment - len(p); short > 0 {
 			p = append(bytes.Clone(p), make([]byte, short)...)
 		}
@@ -237,6 +241,9 @@ func FuzzOpen(f *testing.F) {
 		must(t, m.MkdirAll(testDir))
 		must(t, m.WriteFile(filepath.Join(testDir, segmentName(1)), p))
 		l, c, err := Open(m, testDir, small)
+		if isValid && err != nil {
+			t.Fatalf("the valid seed: %v", err)
+		}
 		if err != nil {
 			return
 		}
@@ -247,7 +254,8 @@ func FuzzOpen(f *testing.F) {
 // FuzzFrames puts arbitrary payloads, in frames that check, into a segment: what
 // a bug in a writer could leave.
 func FuzzFrames(f *testing.F) {
-	for _, b := range []Batch{{}, {State: []byte("s")}, {Entries: ents(1, 3, 1)}, {Mark: Mark{9, 9}, Entries: ents(10, 11, 9)}} {
+	valid := Batch{Entries: ents(1, 3, 1)}
+	for _, b := range []Batch{{}, {State: []byte("s")}, valid, {Mark: Mark{9, 9}, Entries: ents(10, 11, 9)}} {
 		f.Add(b.encode(nil, b.Mark != Mark{}))
 	}
 	f.Add([]byte{kindSegmentEnd, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0})
@@ -263,6 +271,9 @@ func FuzzFrames(f *testing.F) {
 		must(t, l.write(frame, false))
 		must(t, l.Close())
 		l, c, err := Open(m, testDir, small)
+		if bytes.Equal(payload, valid.encode(nil, false)) && (err != nil || !same(c.Entries, valid.Entries)) {
+			t.Fatalf("the valid seed: %v, %v", c.Entries, err)
+		}
 		if err != nil {
 			var corrupt *CorruptError
 			if !errors.As(err, &corrupt) {

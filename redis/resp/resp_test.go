@@ -66,6 +66,10 @@ func FuzzBuffered(f *testing.F) {
 			f.Add(whole[:n])
 		}
 	}
+	valid := bufio.NewReader(bytes.NewReader(command("SET", "k", "a\r\nb")))
+	if _, err := valid.Peek(1); err != nil || !Buffered(valid) {
+		f.Fatalf("the valid seed is not buffered: %v", err)
+	}
 	f.Fuzz(func(t *testing.T, input string) {
 		errWaited := errors.New("waited for more input")
 		r := bufio.NewReader(io.MultiReader(strings.NewReader(input), iotest.ErrReader(errWaited)))
@@ -117,6 +121,9 @@ func TestAppend(t *testing.T) {
 func FuzzRead(f *testing.F) {
 	f.Add(command("SET", "k", "", "NX"))
 	f.Add([]byte("*0\r\n\n*1\n$4\nPING\r\n*2\r\n$3\r\nGET\r\n$300000\r\n"))
+	if words, err := Read(bufio.NewReader(bytes.NewReader(command("SET", "k", "", "NX")))); err != nil || len(words) != 4 {
+		f.Fatalf("the valid seed: %q, %v", words, err)
+	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		whole, cut := bufio.NewReader(bytes.NewReader(data)), bufio.NewReader(iotest.OneByteReader(bytes.NewReader(data)))
 		for {

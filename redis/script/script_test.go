@@ -147,6 +147,11 @@ func TestMemoryIsBounded(t *testing.T) {
 
 // FuzzScript: no script makes the interpreter panic, or goes on for ever.
 func FuzzScript(f *testing.F) {
+	const valid = `if redis.call("get", KEYS[1]) ~= ARGV[1] then return {string.format("%d", #ARGV) .. "x"} end`
+	if got := outcome(valid); got != "*1 $2 2x" {
+		f.Fatalf("the valid seed: %s", got)
+	}
+	f.Add(valid)
 	f.Add(`if redis.call("get", KEYS[1]) == ARGV[1] then return {string.format("%d", #ARGV) .. "x"} end`)
 	f.Add(`local t = {f = function(...) return ... end} for k, v in pairs(t) do t[k] = v(1) end repeat until t`)
 	f.Fuzz(func(t *testing.T, source string) {
@@ -160,6 +165,9 @@ func FuzzScript(f *testing.F) {
 func FuzzParseNumber(f *testing.F) {
 	for _, seed := range []string{"010", " -0x.8p1 ", "-nan", "1e999", "+", "0x"} {
 		f.Add(seed)
+	}
+	if n, ok := parseNumber(" -0x.8p1 "); !ok || n != -1 {
+		f.Fatalf("the valid seed: %v, %v", n, ok)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		parseUnsigned(text, 16)

@@ -33,6 +33,9 @@ func TestTokenIsReadAgain(t *testing.T) {
 
 func TestDamagedTokenIsRefused(t *testing.T) {
 	text := example(1).Reveal()
+	if _, err := Parse(text); err != nil {
+		t.Fatalf("the intact token: %v", err)
+	}
 	damaged := []string{"", "conch_", "conch___", text + "a", text[:len(text)-1], strings.ToUpper(text), " " + text, text + "\n", text + "_"}
 	for i := range text {
 		other := byte('a')
@@ -42,8 +45,9 @@ func TestDamagedTokenIsRefused(t *testing.T) {
 		damaged = append(damaged, text[:i]+string(other)+text[i+1:])
 	}
 	for _, d := range damaged {
-		if _, err := Parse(d); err == nil {
-			t.Errorf("%q was read", d)
+		_, err := Parse(d)
+		if !strings.Contains(fmt.Sprint(err), "must be an access token") && !strings.Contains(fmt.Sprint(err), "checksum does not match") {
+			t.Errorf("%q: got the error %v", d, err)
 		} else if len(d) > 8 && strings.Contains(err.Error(), d[7:]) {
 			t.Errorf("the error repeats the token: %v", err)
 		}
@@ -54,6 +58,9 @@ func TestDamagedTokenIsRefused(t *testing.T) {
 func FuzzParse(f *testing.F) {
 	f.Add(example(1).Reveal())
 	f.Add("conch_a_b_c")
+	if _, err := Parse(example(1).Reveal()); err != nil {
+		f.Fatalf("the valid seed: %v", err)
+	}
 	f.Fuzz(func(t *testing.T, text string) {
 		if token, err := Parse(text); err == nil && token.Reveal() != text {
 			t.Errorf("%q became %q", text, token.Reveal())

@@ -13,6 +13,9 @@ import (
 func FuzzGuard(f *testing.F) {
 	f.Add("r", "s", []byte{0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0, 2})
 	f.Add("", "\xff", []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff})
+	if err := NewGuard(1).Do("r", 1, func() error { return nil }); err != nil {
+		f.Fatalf("the valid seed: %v", err)
+	}
 	f.Fuzz(func(t *testing.T, one, other string, tokens []byte) {
 		g := NewGuard(1)
 		last := map[string]sdk.Token{}

@@ -3,6 +3,8 @@ package conchcron
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -186,11 +188,11 @@ func TestSchedulersWithElectors(t *testing.T) {
 
 func TestBadConfig(t *testing.T) {
 	c := dial(t)
-	if _, err := NewElector(c, ElectorConfig{Election: "x"}); err == nil {
-		t.Error("an elector without Every")
+	if _, err := NewElector(c, ElectorConfig{Election: "x"}); !strings.Contains(fmt.Sprint(err), "Every") {
+		t.Errorf("an elector without Every: got the error %v", err)
 	}
-	if _, err := NewElector(c, ElectorConfig{Every: time.Second}); err == nil {
-		t.Error("an elector without an election")
+	if _, err := NewElector(c, ElectorConfig{Every: time.Second}); !strings.Contains(fmt.Sprint(err), "Election is required") {
+		t.Errorf("an elector without an election: got the error %v", err)
 	}
 	for _, cfg := range []LockerConfig{{}, {Every: time.Millisecond}, {Every: time.Second, TTL: time.Millisecond}, {Every: time.Second, TTL: 25 * time.Hour}} {
 		if _, err := NewLocker(c, cfg); err == nil {

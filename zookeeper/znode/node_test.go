@@ -42,6 +42,10 @@ func FuzzKeysAndValues(f *testing.F) {
 	for _, s := range []string{"/", "/a", "/a/b/c", "/a/", "zk//a", "zk/a//", "zk///a", "zk/a//b//c", "node created=1 acl=1:%;changed=\n"} {
 		f.Add(s)
 	}
+	f.Add(Key("/a/b/c"))
+	if path, ok := PathOf(Key("/a/b/c")); !ok || !Valid(path) {
+		f.Fatalf("the valid seed: %q, %v", path, ok)
+	}
 	f.Fuzz(func(t *testing.T, s string) {
 		if path, ok := PathOf(s); ok && Key(path) != s {
 			t.Errorf("the key %q is the node %q, whose key is %q", s, path, Key(path))

@@ -100,8 +100,8 @@ func TestElection(t *testing.T) {
 	c, _ := client(t)
 	service := v3electionpb.NewElectionClient(c.ActiveConnection())
 	name := []byte("election")
-	if _, err := service.Leader(within(t), &v3electionpb.LeaderRequest{Name: name}); err == nil {
-		t.Error("there is a leader before the first campaign")
+	if _, err := service.Leader(within(t), &v3electionpb.LeaderRequest{Name: name}); !strings.Contains(fmt.Sprint(err), "no leader") {
+		t.Errorf("before the first campaign: got the error %v", err)
 	}
 	observed := must[v3electionpb.Election_ObserveClient](t)(service.Observe(within(t), &v3electionpb.LeaderRequest{Name: name}))
 	led := must[*v3electionpb.CampaignResponse](t)(service.Campaign(within(t), &v3electionpb.CampaignRequest{
@@ -125,8 +125,9 @@ func TestElection(t *testing.T) {
 		t.Fatal(err)
 	}
 	sees("second")
-	if _, err := service.Proclaim(within(t), &v3electionpb.ProclaimRequest{Leader: led.Leader, Value: []byte("late")}); err == nil {
-		t.Error("a leader that resigned proclaims")
+	_, err := service.Proclaim(within(t), &v3electionpb.ProclaimRequest{Leader: led.Leader, Value: []byte("late")})
+	if !strings.Contains(fmt.Sprint(err), "not leader") {
+		t.Errorf("a proclamation after resigning: got the error %v", err)
 	}
 }
 

@@ -197,7 +197,7 @@ func TestBucketVariables(t *testing.T) {
 	}))
 	defer s.Close()
 	b := open(t, map[string]string{"AWS_ACCESS_KEY_ID": "conch\r", "AWS_SECRET_ACCESS_KEY": "secret\n", "AWS_REGION": "eu-west-1\r", "AWS_ENDPOINT_URL": s.URL + "\r"}, "s3://backups/one")
-	if _, err := b.Open(); err == nil || len(shown) == 0 {
+	if _, err := b.Open(); !strings.Contains(fmt.Sprint(err), "key does not exist") || len(shown) == 0 {
 		t.Fatalf("%v, after %d requests", err, len(shown))
 	}
 	if got := <-shown; !strings.Contains(got, "Credential=conch/") || !strings.Contains(got, "/eu-west-1/") {

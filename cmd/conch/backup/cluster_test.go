@@ -5,9 +5,11 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -125,25 +127,32 @@ func sampleArchive(t testing.TB) []byte {
 
 func TestDamagedArchive(t *testing.T) {
 	file := sampleArchive(t)
+	if _, err := readAll(file); err != nil {
+		t.Fatalf("the intact file: %v", err)
+	}
+	damage := regexp.MustCompile("corrupt|was aborted|of format version")
 	for i := range file {
-		if _, err := readAll(file[:i]); err == nil {
-			t.Fatalf("accepted the first %d of %d bytes", i, len(file))
+		if _, err := readAll(file[:i]); !strings.Contains(fmt.Sprint(err), "the file is truncated") {
+			t.Fatalf("the first %d of %d bytes: got the error %v", i, len(file), err)
 		}
 		for _, flip := range []byte{1, frameEnd ^ frameAbort} {
 			damaged := bytes.Clone(file)
 			damaged[i] ^= flip
-			if _, err := readAll(damaged); err == nil {
-				t.Fatalf("accepted a change of byte %d", i)
+			if _, err := readAll(damaged); !damage.MatchString(fmt.Sprint(err)) {
+				t.Fatalf("a change of byte %d: got the error %v", i, err)
 			}
 		}
 	}
-	if _, err := readAll(append(file, 0)); err == nil {
-		t.Error("accepted a byte after the end")
+	if _, err := readAll(append(file, 0)); !strings.Contains(fmt.Sprint(err), "unexpected data after the end") {
+		t.Errorf("a byte after the end: got the error %v", err)
 	}
 }
 
 func FuzzReader(f *testing.F) {
 	f.Add(sampleArchive(f))
+	if cells, err := readAll(sampleArchive(f)); err != nil || len(cells) != 3 {
+		f.Fatalf("the valid seed: %+v, %v", cells, err)
+	}
 	f.Fuzz(func(t *testing.T, file []byte) {
 		if cells, err := readAll(file); err == nil && bytes.HasPrefix(file, []byte(archiveMagic)) && len(cells) == 0 {
 			t.Error("accepted a cluster backup without cells")
@@ -193,8 +202,8 @@ func TestSharedDirectory(t *testing.T) {
 		t.Errorf("the newest cluster backup is %s, %v", newest, err)
 	}
 	add(other.all())
-	if newest, err := s.NewestClusterBackup(); err == nil {
-		t.Errorf("chose %s among the backups of two clusters", newest)
+	if newest, err := s.NewestClusterBackup(); !strings.Contains(fmt.Sprint(err), `belongs to cluster "other"`) {
+		t.Errorf("chose %s among the backups of two clusters: got the error %v", newest, err)
 	}
 }
 

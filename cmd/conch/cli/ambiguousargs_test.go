@@ -104,6 +104,14 @@ func FuzzWords(f *testing.F) {
 	for i := range vocabulary {
 		f.Add([]byte{0, byte(i), 4, byte(i), 12, byte(i)})
 	}
+	a, _, _ := runner(nil, nil, nil)
+	lock, _, err := a.newRootCommand().Find([]string{"lock"})
+	if err != nil {
+		f.Fatal(err)
+	}
+	if err := lock.ParseFlags([]string{"x", "--try", "df", "--try", "7", "--try"}); err != nil {
+		f.Fatalf("the valid seed: %v", err)
+	}
 	f.Fuzz(func(t *testing.T, picks []byte) {
 		var args []string
 		for _, p := range picks {

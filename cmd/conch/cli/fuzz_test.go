@@ -20,6 +20,11 @@ func FuzzTxn(f *testing.F) {
 	f.Add("\xff\xfep\x00u\x00t\x00 \x00a\x00 \x00b\x00")
 	f.Add("if version k = 99999999999999999999")
 	f.Add("put \"")
+	const valid = "if lock backup = 7\nput k v\nelse\nget k\n"
+	f.Add(valid)
+	if txn, err := parseTxn(strings.NewReader(valid)); err != nil || len(txn.Else) != 1 {
+		f.Fatalf("the valid seed: %+v, %v", txn, err)
+	}
 	f.Fuzz(func(t *testing.T, text string) {
 		txn, err := parseTxn(strings.NewReader(text))
 		if err != nil {
@@ -66,6 +71,10 @@ func FuzzArguments(f *testing.F) {
 	f.Add("a", "k=v", "7", "2s")
 	f.Add("", "=", "0", "")
 	f.Add("\x00", strings.Repeat("k", 65)+"=v", "18446744073709551615", "1ns")
+	_, err := parseNumber("N", "7")
+	if err := errors.Join(err, checkName("NAME", "a"), parseLabels(map[string]string{}, []string{"k=v", "k=v"})); err != nil {
+		f.Fatalf("the valid seed: %v", err)
+	}
 	f.Fuzz(func(t *testing.T, name, label, number, command string) {
 		if checkName("NAME", name) == nil && (name == "" || !bounds.Text(name, bounds.Name)) {
 			t.Fatalf("the name %q passed", name)

@@ -2,6 +2,7 @@ package config
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -28,8 +29,9 @@ func TestListed(t *testing.T) {
 	if again := listed.WithSelfListed(); len(again.InitialCluster) != 4 {
 		t.Errorf("listed twice: %v", again.InitialCluster)
 	}
-	if s.Rejoin = false; s.WithSelfListed().Check() == nil {
-		t.Error("a node that does not ask has to be listed")
+	s.Rejoin = false
+	if err := s.WithSelfListed().Check(); !strings.Contains(fmt.Sprint(err), "must be one of the nodes in initial-cluster") {
+		t.Errorf("an unlisted node that does not ask to join: got the error %v", err)
 	}
 }
 

@@ -12,11 +12,15 @@ var knownKeys = []string{
 
 // FuzzFile: any text is settings of known names, or refused.
 func FuzzFile(f *testing.F) {
-	f.Add("name = \"n1\"\njoin = true\ninitial-cluster = [\"n1=h:1\", \"n2=h:2\"]\n")
+	const valid = "name = \"n1\"\njoin = true\ninitial-cluster = [\"n1=h:1\", \"n2=h:2\"]\n"
+	f.Add(valid)
 	f.Add("[initial-cluster]\nn1 = \"h:1\"\n")
 	f.Add("name = 7\n")
 	f.Add("nane = \"\"\"\nx\"\"\"")
 	f.Add("a = " + strings.Repeat("[", 60))
+	if settings, err := parse("conch.toml", valid, knownKeys); err != nil || len(settings) != 3 {
+		f.Fatalf("the valid seed: %v, %v", settings, err)
+	}
 	f.Fuzz(func(t *testing.T, text string) {
 		settings, err := parse("conch.toml", text, knownKeys)
 		if err != nil {
@@ -48,16 +52,24 @@ func TestDeepFile(t *testing.T) {
 func FuzzServe(f *testing.F) {
 	f.Add("n1", "n1=127.0.0.1:7754,n2=h:2", "127.0.0.1:7654", "[::1]:7754", "", "/var/lib/conch")
 	f.Add("", ",", ":", "::1", "h:0", "/..")
-	f.Fuzz(func(t *testing.T, name, cluster, client, peer, advertise, dir string) {
+	configure := func(name, cluster, client, peer, advertise, dir string) (Serve, error) {
 		nodes, err := ParseCluster(cluster)
 		if err != nil {
-			return
+			return Serve{}, err
 		}
 		s := good()
 		s.Name, s.InitialCluster, s.ListenClient, s.ListenPeer, s.AdvertiseClient, s.DataDir = name, nodes, client, peer, advertise, dir
-		if s.Check() != nil {
+		return s, s.Check()
+	}
+	if _, err := configure("n1", "n1=127.0.0.1:7754,n2=h:2", "127.0.0.1:7654", "[::1]:7754", "", "/var/lib/conch"); err != nil {
+		f.Fatalf("the valid seed: %v", err)
+	}
+	f.Fuzz(func(t *testing.T, name, cluster, client, peer, advertise, dir string) {
+		s, err := configure(name, cluster, client, peer, advertise, dir)
+		if err != nil {
 			return
 		}
+		nodes := s.InitialCluster
 		if !slices.ContainsFunc(nodes, func(n Node) bool { return n.Name == name }) || len(nodes) > maxNodes || len(name) > maxNodeName {
 			t.Fatalf("%+v passed", s)
 		}

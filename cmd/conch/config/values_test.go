@@ -1,6 +1,7 @@
 package config
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -82,8 +83,8 @@ func TestWords(t *testing.T) {
 			t.Errorf("Bool(%q) = %v, %v", text, got, err)
 		}
 	}
-	if _, err := ParseBool("perhaps"); err == nil {
-		t.Error("Bool(perhaps) passed")
+	if _, err := ParseBool("perhaps"); !strings.Contains(fmt.Sprint(err), "must be true or false") {
+		t.Errorf("ParseBool(perhaps): got the error %v", err)
 	}
 }
 
@@ -131,6 +132,9 @@ func TestText(t *testing.T) {
 func FuzzValues(f *testing.F) {
 	for _, seed := range []string{"1h30m", "1 min", "2d 3h", "-5M", "n1 = http://a:1, n2=b:2,", "a:1;b:2 ", "\"x\"", "10s\r\n", "9999999w", "=,=", "http://"} {
 		f.Add(seed)
+	}
+	if list, err := ParseAddresses("a:1;b:2 "); err != nil || len(list) != 2 {
+		f.Fatalf("the valid seed: %q, %v", list, err)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		d, err := ParseDuration(text)

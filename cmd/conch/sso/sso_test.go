@@ -46,9 +46,13 @@ func TestPollForTokens(t *testing.T) {
 }
 
 func FuzzParseTokenResponse(f *testing.F) {
-	f.Add(200, []byte(`{"id_token": "a", "refresh_token": "b"}`))
+	const valid = `{"id_token": "a", "refresh_token": "b"}`
+	f.Add(200, []byte(valid))
 	f.Add(200, []byte(`{"error": "slow_down"}`))
 	f.Add(502, []byte(`<html>`))
+	if _, err := parseTokenResponse(200, []byte(valid)); err != nil {
+		f.Fatalf("the valid seed: %v", err)
+	}
 	f.Fuzz(func(t *testing.T, status int, body []byte) {
 		tokens, err := parseTokenResponse(status, body)
 		if (tokens == nil) != errors.As(err, new(*providerError)) || tokens != nil && status/100 != 2 {

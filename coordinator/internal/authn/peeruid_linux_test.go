@@ -1,9 +1,11 @@
 package authn
 
 import (
+	"fmt"
 	"net"
 	"net/netip"
 	"os"
+	"strings"
 	"testing"
 )
 
@@ -40,8 +42,8 @@ func TestOwnerOfFarEnd(t *testing.T) {
 		if err := client.CloseWrite(); err != nil {
 			t.Fatal(err)
 		}
-		if uid, err := peerUID(local, remote); err == nil {
-			t.Errorf("%s, closed: %d", address, uid)
+		if uid, err := peerUID(local, remote); !strings.Contains(fmt.Sprint(err), "the client closed the connection") {
+			t.Errorf("%s, closed: %d: got the error %v", address, uid, err)
 		}
 		if _, err := peerUID(local, netip.MustParseAddrPort("203.0.113.9:40000")); err != errRemoteClient {
 			t.Errorf("%s, another machine: %v", address, err)

@@ -118,6 +118,14 @@ func FuzzBackup(f *testing.F) {
 	m := smallCell(f)
 	info := Describe(m, "conch", machine.DefaultCell, "n1")
 	f.Add(false, rowsOf(m))
+	valid, err := ReadBackup("seed", bytes.NewReader(backupFile(f, rowsOf(m), info)))
+	if err != nil {
+		f.Fatalf("the valid seed: %v", err)
+	}
+	defer valid.machine.Close()
+	if err := valid.machine.Renew(machine.Renewal{Life: 1, Millis: 1 << 41}); err != nil {
+		f.Fatalf("the valid seed: %v", err)
+	}
 	f.Fuzz(func(t *testing.T, asFile bool, data []byte) {
 		if !asFile {
 			data = backupFile(t, data, info)

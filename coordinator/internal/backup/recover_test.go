@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -49,8 +50,10 @@ func TestFinishRecovery(t *testing.T) {
 			break
 		}
 		if crash > 0 {
-			if _, err := raftnode.NewHost(raftnode.HostConfig{Identity: raftnode.Identity{Cluster: 1, Node: 1, Name: "n1"}, Dir: dir, FS: disk.OS{}}); err == nil {
-				t.Errorf("a node starts after %d renames", crash)
+			self := raftnode.Identity{Cluster: 1, Node: 1, Name: "n1"}
+			_, err := raftnode.NewHost(raftnode.HostConfig{Identity: self, Dir: dir, FS: disk.OS{}})
+			if !strings.Contains(fmt.Sprint(err), `"identity" is missing`) && !strings.Contains(fmt.Sprint(err), "was interrupted") {
+				t.Errorf("a start after %d renames: got the error %v", crash, err)
 			}
 		}
 		must(finishRecovery(dir))

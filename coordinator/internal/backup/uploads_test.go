@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -41,7 +42,7 @@ func TestUploadsMakeRoom(t *testing.T) {
 		if err == nil {
 			b.machine.Close()
 		}
-		if gone := i == 1 || i == 2; gone != (err != nil) {
+		if gone := i == 1 || i == 2; gone != (err != nil) || (err != nil && !strings.Contains(fmt.Sprint(err), "is no longer on")) {
 			t.Errorf("backup %d: %v; want it gone: %v", i, err, gone)
 		}
 	}

@@ -40,7 +40,7 @@ func TestSnapshotDoesNotFillTheDisk(t *testing.T) {
 			}
 		}
 		time.Sleep(spaceRetryInterval)
-		if err := receive(10 * mib); err == nil || aborts != 2 {
+		if err := receive(10 * mib); !errors.Is(err, syscall.ENOSPC) || aborts != 2 {
 			t.Errorf("after the retry interval, there were %d transfers: %v", aborts, err)
 		}
 		if err := receive(20 * mib); err != nil {

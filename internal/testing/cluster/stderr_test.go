@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -86,7 +87,7 @@ func TestMute(t *testing.T) {
 			t.Fatalf("line %d is %q", i, l)
 		}
 	}
-	if err := (&Node{}).Mute(); err == nil {
-		t.Error("a node without a pipe was muted")
+	if err := (&Node{}).Mute(); !strings.Contains(fmt.Sprint(err), "does not write to a pipe") {
+		t.Errorf("muting a node without a pipe: got the error %v", err)
 	}
 }

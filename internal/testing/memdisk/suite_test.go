@@ -57,8 +57,8 @@ func testFS(t *testing.T, fsys disk.FS, root string) {
 		t.Fatalf("read past the end: %d, %v", n, err)
 	}
 	must(t, f.Close())
-	if err := f.Close(); err == nil {
-		t.Fatal("closed twice")
+	if err := f.Close(); !errors.Is(err, fs.ErrClosed) {
+		t.Fatalf("a second close: got the error %v", err)
 	}
 	if _, err := f.WriteAt([]byte("x"), 0); !errors.Is(err, fs.ErrClosed) {
 		t.Fatalf("write after close: %v", err)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"strings"
@@ -148,9 +149,16 @@ func TestHostileFrames(t *testing.T) {
 		t.Fatal(err)
 	}
 	shapes := api.NewShapes()
-	for name, b := range map[string][]byte{"flat": bytes.Repeat([]byte{0x0a, 0}, 2<<20-1), "deep": deep, "none": bytes.Repeat([]byte{0xff}, 1000)} {
-		if err := decode(shapes, b, new(api.ServerFrames)); err == nil {
-			t.Errorf("%s: not refused", name)
+	if err := decode(shapes, []byte{0x0a, 0}, new(api.ServerFrames)); err != nil {
+		t.Fatalf("one response: %v", err)
+	}
+	for want, b := range map[string][]byte{
+		"parts, which is the limit": bytes.Repeat([]byte{0x0a, 0}, 2<<20-1),
+		"deep, which is the limit":  deep,
+		"cannot be read":            bytes.Repeat([]byte{0xff}, 1000),
+	} {
+		if err := decode(shapes, b, new(api.ServerFrames)); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want %q", err, want)
 		}
 	}
 }
