@@ -2,6 +2,7 @@ package released
 
 import (
 	"errors"
+	"fmt"
 	"go/build"
 	"io/fs"
 	"maps"
@@ -21,9 +22,11 @@ import (
 
 // allowedChanges lists the only incompatible changes that the comparison accepts: constants whose purpose is to change.
 // Each entry is the beginning of a reported line, and must occur.
-var allowedChanges = []string{
-	// Newest is the highest feature level that a binary supports, so each version that opens a level raises it.
-	module + "/coordinator/machine: Newest: value changed from 4 to ",
+func (r Release) allowedChanges() []string {
+	return []string{
+		// Newest is the highest feature level that a binary supports, so each version that opens a level raises it.
+		fmt.Sprintf("%s/coordinator/machine: Newest: value changed from %d to ", module, r.Level),
+	}
 }
 
 // ciModules are the modules whose API is compared in CI. The others need large downloads, and belong to the full tier.
@@ -43,6 +46,7 @@ func TestAPI(t *testing.T) {
 	root := repositoryRoot(t)
 	for _, r := range All {
 		t.Run(r.Commit, func(t *testing.T) {
+			r.RequireTier(t)
 			source := r.NeedSource(t)
 			modules := importablePackages(t, source, r.guarantees)
 			if !slices.Contains(modules["."], "sdk") || r.Level >= 4 && len(modules["."]) < 40 {
@@ -54,8 +58,8 @@ func TestAPI(t *testing.T) {
 						tier.Require(t, tier.Full, "it downloads the dependencies of the module")
 					}
 					changes := incompatibleChanges(t, tool, source, root, dir, modules[dir])
-					if r == Newest() && dir == "." {
-						changes = withoutAllowed(t, changes)
+					if r.Level >= 4 && dir == "." {
+						changes = withoutAllowed(t, changes, r.allowedChanges())
 					}
 					for _, change := range changes {
 						t.Error(change)
@@ -66,7 +70,7 @@ func TestAPI(t *testing.T) {
 	}
 }
 
-func withoutAllowed(t *testing.T, changes []string) []string {
+func withoutAllowed(t *testing.T, changes, allowedChanges []string) []string {
 	for _, allowed := range allowedChanges {
 		i := slices.IndexFunc(changes, func(change string) bool { return strings.HasPrefix(change, allowed) })
 		if i < 0 {

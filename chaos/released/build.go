@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/conch-lock/conch/chaos/overlay"
@@ -30,7 +31,7 @@ import (
 
 func init() {
 	if os.Getenv("` + listCommandsVariable + `") != "" {
-		fmt.Println(strings.Join(commandlist.Lines(New().root()), "\n"))
+		fmt.Println(strings.Join(commandlist.Lines(New().Commands()), "\n"))
 		os.Exit(0)
 	}
 }
@@ -58,8 +59,12 @@ func (r Release) Program(ctx context.Context) (path string, err error) {
 	if err != nil {
 		return "", err
 	}
+	hook := listCommandsHook
+	if r.Level < 4 { // These releases do not export their commands.
+		hook = strings.Replace(hook, "New().Commands()", "New().root()", 1)
+	}
 	change := overlay.Source{
-		Added: map[string]string{"cmd/conch/cli/listcommands.go": listCommandsHook, "cmd/conch/cli/commandlist/list.go": string(commandList)},
+		Added: map[string]string{"cmd/conch/cli/listcommands.go": hook, "cmd/conch/cli/commandlist/list.go": string(commandList)},
 		Flags: buildFlags(module + "/..."),
 	}
 	key, err := json.Marshal(change)

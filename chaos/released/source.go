@@ -25,10 +25,19 @@ var All = []Release{
 	{Commit: "690a838", Level: 2},
 	{Commit: "c2e00c8", Level: 3},
 	{Commit: "84e56e2", Level: 4}, // version 1.0.0
+	{Commit: "752f373", Level: 5}, // version 1.1.0
 }
 
 // Newest is the latest release.
 func Newest() Release { return All[len(All)-1] }
+
+// RequireTier leaves a slow comparison to the full tier, unless r is the first or the latest release.
+func (r Release) RequireTier(t testing.TB) {
+	t.Helper()
+	if r != All[0] && r != Newest() {
+		tier.Require(t, tier.Full, "CI compares with the first and the latest release")
+	}
+}
 
 // String is the release's commit.
 func (r Release) String() string { return r.Commit }

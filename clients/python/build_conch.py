@@ -8,7 +8,7 @@ import tarfile
 import zipfile
 from typing import Any
 
-NAME, VERSION = "conch_client", "1.1.0"
+NAME, VERSION = "conch_client", "1.2.0"
 METADATA = f"""Metadata-Version: 2.1
 Name: conch-client
 Version: {VERSION}

@@ -49,7 +49,9 @@ func leaves(v reflect.Value, l []reflect.Value) []reflect.Value {
 		return l
 	case reflect.Struct:
 		for i := range v.NumField() {
-			l = leaves(v.Field(i), l)
+			if f := v.Type().Field(i); f.IsExported() || f.Anonymous {
+				l = leaves(v.Field(i), l)
+			}
 		}
 		return l
 	case reflect.Pointer:

@@ -18,6 +18,7 @@ func (s situations) note(ops []machine.Op, last uint64, out machine.Output) {
 		if i := r.Request - first; i < uint64(len(ops)) { // otherwise it was damaged
 			s[fmt.Sprintf("%T %v", ops[i], r.Reply.Code == machine.OK)]++
 			s.noteLevel4(ops[i], r.Reply)
+			s.noteLevel5(ops[i], r.Reply)
 		}
 		s[fmt.Sprint("code ", r.Reply.Code)]++
 	}

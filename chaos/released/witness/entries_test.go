@@ -113,6 +113,9 @@ func (w *writer) header() machine.Header {
 	if w.level >= 4 {
 		w.extendHeader(&h)
 	}
+	if w.level >= 5 {
+		w.enableLevel5Rules(&h)
+	}
 	if w.one(3) {
 		h.Elapsed = sessions.Duration(w.IntN(600)) * sessions.Millisecond
 	}
@@ -130,9 +133,12 @@ func (w *writer) op() machine.Op {
 		return w.sent[max(0, len(w.sent)-1-w.IntN(40))]
 	}
 	var op machine.Op
-	if w.level >= 4 && w.one(2) || w.one(100) {
+	switch {
+	case (w.level >= 5 && w.one(4)) || (w.target >= 5 && w.one(100)):
+		op = w.level5Op()
+	case (w.level >= 4 && w.one(2)) || w.one(100):
 		op = w.level4Op()
-	} else {
+	default:
 		op = w.sensible()
 	}
 	if w.one(8) && !w.lasting {

@@ -39,6 +39,9 @@ func TestSameAsReleased(t *testing.T) {
 			if r.Level >= 4 {
 				met.checkLevel4(t)
 			}
+			if r.Level >= 5 {
+				met.checkLevel5(t)
+			}
 		})
 	}
 }
@@ -54,6 +57,8 @@ func TestSeesDifference(t *testing.T) {
 		{"c2e00c8", "rights/login.go", "LoginLasts int64 = 3600", "LoginLasts int64 = 3601"},
 		{"84e56e2", "coordinator/machine/wall.go", "maxWallSteps = 8", "maxWallSteps = 7"},
 		{"84e56e2", "coordinator/machine/first.go", "m.tx.Jump(c.Above)", "m.tx.Jump(c.Above + 1)"},
+		{"752f373", "coordinator/machine/usednonces.go", "maxNonceSkewMillis = 10_000", "maxNonceSkewMillis = 9_000"},
+		{"752f373", "coordinator/machine/handle.go", "case held+waiting == 0:", "case held == 0 && waiting < 0:"},
 	} {
 		source := released.NeedMachines(t)
 		file := "chaos/released/code/" + x.release + "/" + x.file

@@ -9,7 +9,7 @@ import (
 )
 
 // Release is the version of this program. `make release` sets another one with -ldflags -X.
-var Release = "1.1.0"
+var Release = "1.2.0"
 
 func version() string { return Release }
 

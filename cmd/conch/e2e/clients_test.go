@@ -56,6 +56,7 @@ func TestReleasedClients(t *testing.T) {
 	t.Parallel()
 	for _, r := range released.All[1:] { // the first one has only the client for Go
 		t.Run(r.Commit, func(t *testing.T) {
+			r.RequireTier(t)
 			t.Parallel()
 			playAll(t, filepath.Join(r.NeedSource(t), "clients"), binary)
 		})

@@ -63,6 +63,7 @@ func TestReleasedDocumentation(t *testing.T) {
 	}
 	for _, r := range released.All[1:] { // the pages of the first one do not say which examples can run
 		t.Run(r.Commit, func(t *testing.T) {
+			r.RequireTier(t)
 			t.Parallel()
 			source := r.NeedSource(t)
 			pages := markdownPages(t, source)

@@ -34,7 +34,10 @@ func TestReleasedFrontendData(t *testing.T) {
 	t.Parallel()
 	for _, r := range released.All {
 		if r.Level >= 4 { // earlier releases have neither cells nor most of the frontends
-			t.Run(r.Commit, func(t *testing.T) { releasedFrontendData(t, r) })
+			t.Run(r.Commit, func(t *testing.T) {
+				r.RequireTier(t)
+				releasedFrontendData(t, r)
+			})
 		}
 	}
 }
@@ -82,12 +85,12 @@ func releasedFrontendData(t *testing.T, r released.Release) {
 			f.compare(leased, f.readLeased())
 			f.continueWork()
 
-			// An upgraded cell lists client addresses until an operator turns that off. The note does not fail the check.
+			// A cell from before level 5 lists client addresses until an operator turns that off. The note does not fail the check.
 			hasNote := func() bool {
 				return strings.Contains(mustRun(t, binary, n, "--cell "+frontendCell+" status --check"), "--zookeeper-addresses off")
 			}
-			if !hasNote() {
-				t.Error("the status of an upgraded cell has no note about /zookeeper/config")
+			if got, want := hasNote(), r.Level < 5; got != want {
+				t.Errorf("the status has a note about /zookeeper/config: %v, want %v", got, want)
 			}
 			if mustRun(t, binary, n, "--cell "+frontendCell+" settings --zookeeper-addresses off"); hasNote() {
 				t.Error("the note about /zookeeper/config stays after the setting is turned off")

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"path/filepath"
 	"syscall"
 	"time"
@@ -113,7 +114,10 @@ func (u *user) cells() {
 	u.does("cells admin billing --out", filepath.Join(dir, "token"))
 	backup := filepath.Join(dir, "backup")
 	u.does("--cell billing snapshot save", backup)
+	program := u.program
+	u.program = cmp.Or(u.backupReader, program)
 	u.does("cells create copy --quota 64MiB --from", backup)
+	u.program = program
 	u.does("--cell copy kv get rate")
 	listed()
 	u.does("cells delete copy")

@@ -34,6 +34,9 @@ func script(t *testing.T, r released.Release, client, server string, level int) 
 	closing(t, c)
 	n := c.Nodes()[0]
 	u := &user{t: t, program: client, endpoint: n.Endpoint}
+	if r.Level >= 5 && level > r.Level { // Since 1.1.0, conch decodes the backup itself, and rejects a level that it does not know.
+		u.backupReader = server
+	}
 	u.servers(n)
 	if level == 0 {
 		startAll(t, c)
@@ -64,6 +67,9 @@ func script(t *testing.T, r released.Release, client, server string, level int) 
 	}
 	if r.Level >= 4 {
 		u.since4()
+	}
+	if r.Level >= 5 {
+		u.since5()
 	}
 	u.does("hash")
 	u.does("leader transfer n1")
@@ -260,6 +266,9 @@ func (u *user) gets(path string) {
 
 // user runs one conch program and writes down what a script sees of it.
 type user struct {
+	// backupReader, if set, is the program that creates a cell from a backup.
+	backupReader string
+
 	t        *testing.T
 	program  string
 	endpoint string

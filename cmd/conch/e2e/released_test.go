@@ -78,7 +78,7 @@ func releasedScript(t *testing.T, r released.Release) {
 // texts that mean the same whatever they are: only their type is compared.
 var varies = regexp.MustCompile(`(?i)(token|session|revision|time|since|unix_?ms|remaining_?ms|delayed_?ms|elapsed_ms|heard_ms|hold_ms|bytes|endpoints?(\[0\])?|file|` +
 	`\.(id|holder|message|reason|deadline|delayed_until|preempted_at|hash|index|ops|ops_per_second|pid|cmd|level|applied|peer|term)|` +
-	`\.(created|expires|last|last_used|address|credential|begin|end|ended|started|called|CONCH_UNDER)|latency_ms\.\w+|usage\.\w+|` +
+	`\.(created|expires|last|last_used|address|credential|begin|end|ended|started|called|CONCH_UNDER|handle|until)|latency_ms\.\w+|usage\.\w+|` +
 	`\.nodes\[0\]\.version|out\[\d+\]\.number|out\[0\]\.(version|commit|go))$`)
 
 // drawn are the ids of access tokens.
@@ -146,6 +146,13 @@ var unseen = map[released.Release][]string{
 		"differs_index", "doors", "ends", "ephemeral", "error", "expired", "expiring", "exposed", "foreign_acl", "kept", "last_token",
 		"leased", "leaving", "level_waits", "longest_hold_ms", "looks", "memory_limit_bytes", "moved", "other_administrators",
 		"own", "providers", "short_of_memory", "spare", "too_large", "unfit", "until", "usual_ms", "what",
+	},
+	released.All[3]: {
+		"admin_pending", "anonymous_sessions", "awaits", "backup_time", "by_identity", "certificate_expires", "certificates", "circle",
+		"client", "data_dir", "differs_index", "doors", "drained", "ends", "ephemeral", "error", "expired", "expiring", "exposed",
+		"foreign_acl", "hosted", "kept", "last_token", "leased", "leaving", "level_waits", "longest_hold_ms", "looks",
+		"memory_limit_bytes", "memory_warning", "moved", "omitted_cells", "other_administrators", "own", "providers",
+		"short_of_memory", "spare", "too_large", "unfit", "usual_ms",
 	},
 }
 

@@ -29,6 +29,7 @@ func TestUpgrade(t *testing.T) {
 	t.Parallel()
 	for _, r := range released.All {
 		t.Run(r.Commit, func(t *testing.T) {
+			r.RequireTier(t)
 			t.Parallel()
 			upgrade(t, r)
 		})
@@ -161,8 +162,11 @@ func awaitCellLevel(t *testing.T, n *cluster.Node, cell string, level int, waits
 func refused(t *testing.T, n *cluster.Node, r released.Release, then string) {
 	t.Helper()
 	status, why := 78, "this program is too old for the data directory"
-	if r == released.All[0] {
+	switch {
+	case r == released.All[0]:
 		status, why = 1, "identity is of version 2, this program knows version 1"
+	case r.Level >= 5:
+		why = "this version is too old for the data directory"
 	}
 	now := n.Binary
 	if err := n.Signal(syscall.SIGTERM); err != nil {

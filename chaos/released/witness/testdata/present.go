@@ -4,6 +4,7 @@ package witness
 
 import (
 	first "github.com/conch-lock/conch/chaos/released/code/690a838/coordinator/machine"
+	fourth "github.com/conch-lock/conch/chaos/released/code/752f373/coordinator/machine"
 	third "github.com/conch-lock/conch/chaos/released/code/84e56e2/coordinator/machine"
 	second "github.com/conch-lock/conch/chaos/released/code/c2e00c8/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/machine"
@@ -20,6 +21,18 @@ var machines = map[string]func(machine.Limits) state{
 		m := third.New(limits)
 		return stateWithCells{beside(m), func(number uint64) ([32]byte, error) {
 			cell, err := third.First(limits, m.Directory().Find(number))
+			if err != nil {
+				return [32]byte{}, err
+			}
+			defer cell.Close()
+			return cell.Store().Hash(), nil
+		}}
+	},
+	"752f373": func(l machine.Limits) state {
+		limits := like[fourth.Limits](l)
+		m := fourth.New(limits)
+		return stateWithCells{beside(m), func(number uint64) ([32]byte, error) {
+			cell, err := fourth.InitialState(limits, m.Directory().Find(number))
 			if err != nil {
 				return [32]byte{}, err
 			}

@@ -1,0 +1,91 @@
+package e2e
+
+import (
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/chaos/released"
+	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/internal/testing/cluster"
+)
+
+// TestReleasedHandlesResizesAndPauses has a release store a lock handle, a resized semaphore and a paused job in two cells.
+// They must keep their effect with today's binary, whether it starts from the data directory or from a backup of all cells.
+func TestReleasedHandlesResizesAndPauses(t *testing.T) {
+	t.Parallel()
+	for _, r := range released.All {
+		if r.Level >= 5 {
+			t.Run(r.Commit, func(t *testing.T) {
+				r.RequireTier(t)
+				releasedHandlesResizesAndPauses(t, r)
+			})
+		}
+	}
+}
+
+func releasedHandlesResizesAndPauses(t *testing.T, r released.Release) {
+	old := r.NeedProgram(t)
+	c, err := cluster.New(cluster.Config{Binary: old, Dir: t.TempDir(), Nodes: 1})
+	must(t, err)
+	closing(t, c)
+	startAll(t, c)
+	levelIs(t, c, r.Level, "")
+	n := c.Nodes()[0]
+	u := &user{t: t, program: old, endpoint: n.Endpoint}
+	expect := func(code int, words string, more ...string) {
+		t.Helper()
+		u.does(words, more...)
+		if got := u.saw[len(u.saw)-1]; got.code != code {
+			t.Fatalf("%s: exit code %d, want %d: %v", words, got.code, code, got.said)
+		}
+	}
+	cells := []string{"default", "billing"}
+	expect(0, "cells create billing")
+	awaitCellLevel(t, n, "billing", r.Level, "")
+	handles := map[string]string{}
+	for _, cell := range cells {
+		in := "--cell " + cell + " "
+		handles[cell] = u.acquires("deploy --ttl 30m " + in)
+		expect(0, in+"locks resize render 1")
+		expect(0, in+"once job --every 1s -- true")
+		expect(0, in+"once pause job")
+	}
+	backup := filepath.Join(t.TempDir(), "backup")
+	expect(0, "snapshot save --all-cells", backup)
+	must(t, n.Signal(syscall.SIGKILL))
+	_, err = n.Ended(within(t, time.Minute))
+	must(t, err)
+
+	_, newest := coordinator.Levels()
+	checkSettings := func() {
+		t.Helper()
+		for _, cell := range cells {
+			in := "--cell " + cell + " "
+			awaitCellLevel(t, n, cell, newest, "")
+			expect(0, in+"once job --every 1s -- false") // a paused job does not run
+			expect(1, in+"locks show render")
+			if said := string(spelt(u.saw[len(u.saw)-1].said)); !strings.Contains(said, "resized to a capacity of 1") {
+				t.Errorf("cell %s has lost the resize: %s", cell, said)
+			}
+		}
+	}
+	n.Binary, u.program = binary, binary
+	startAll(t, c)
+	checkSettings()
+	for _, cell := range cells {
+		in := "--cell " + cell + " "
+		expect(75, in+"lock deploy --try -- true")
+		expect(0, in+"locks renew", handles[cell])
+		expect(0, in+"locks release", handles[cell])
+		expect(0, in+"lock deploy --try -- true")
+	}
+
+	must(t, n.Kill())
+	n.Data = filepath.Join(t.TempDir(), "restored")
+	mustRun(t, binary, n, "snapshot restore --name n1 --peer "+n.Peer+" --data-dir", n.Data, backup)
+	startAll(t, c)
+	checkSettings()
+}
