@@ -19,8 +19,8 @@ import (
 type retryPolicy int
 
 const (
-	// An idempotent request is resent unchanged. This covers reads, and commands that the cell deduplicates by sequence number
-	// or nonce.
+	// An idempotent request is resent unchanged. This covers reads, and commands whose late copy cannot undo a later request,
+	// because the cell recognizes the copy by a sequence number, nonce, token or revision.
 	idempotent retryPolicy = iota
 	// A nonIdempotent request is not resent. A lost response is reported as ErrUnknownOutcome.
 	nonIdempotent

@@ -47,6 +47,10 @@ func (c *Client) ChangeJob(ctx context.Context, change JobChange) (applied bool,
 	}
 	req := Txn{If: []Compare{ModRevisionIs(change.Key, Equal, change.ModRevision)}, Then: []Op{write}}.request()
 	req.Cell, req.JobAudit = c.cfg.Cell, &api.JobAudit{Action: op, Reason: change.Reason, By: c.cfg.Operator}
-	resp, err := c.calls.do(ctx, op, change.Key, &api.Request{Op: &api.Request_Txn{Txn: req}}, idempotent)
+	policy := idempotent
+	if change.ModRevision == 0 { // A late copy would create the record again after a removal.
+		policy = nonIdempotent
+	}
+	resp, err := c.calls.do(ctx, op, change.Key, &api.Request{Op: &api.Request_Txn{Txn: req}}, policy)
 	return resp.GetTxn().GetSucceeded(), err
 }

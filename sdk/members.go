@@ -3,6 +3,8 @@ package sdk
 import (
 	"context"
 	"errors"
+	"slices"
+	"time"
 
 	"github.com/conch-lock/conch/api"
 )
@@ -26,7 +28,7 @@ func ByForce() MemberOption { return func(q *api.ChangeMemberRequest) { q.Force 
 
 // AddMember adds the node at the given peer address, which must be running with an empty data directory. The node
 // receives the data, and is promoted to a voter once it has caught up; [Client.Status] shows the progress. All
-// membership changes are safe to retry after an unknown outcome.
+// membership changes return ErrUnknownOutcome if the connection breaks. Check Status before you repeat the change.
 func (c *Client) AddMember(ctx context.Context, name, peer string, opts ...MemberOption) (Member, error) {
 	return c.changeMember(ctx, "add member", api.MemberChange_ADD_MEMBER, name, peer, opts)
 }
@@ -53,31 +55,40 @@ func (c *Client) changeMember(ctx context.Context, op string, change api.MemberC
 	for _, o := range opts {
 		o(q)
 	}
-	send := func(k retryPolicy) (*api.Response, error) {
-		return c.calls.do(ctx, op, name, &api.Request{Op: &api.Request_ChangeMember{ChangeMember: q}}, k)
+	// The request is never resent, because a late copy could undo a later change of the same member.
+	resp, err := c.calls.do(ctx, op, name, &api.Request{Op: &api.Request_ChangeMember{ChangeMember: q}}, nonIdempotent)
+	switch {
+	case err == nil:
+		return memberFromResponse(name, resp), nil
+	case change == api.MemberChange_REMOVE_MEMBER && errors.Is(err, ErrUnknownOutcome) && c.awaitRemoval(ctx, name):
+		return Member{Name: name}, nil
 	}
-	if change == api.MemberChange_REMOVE_MEMBER {
-		return c.removeMember(ctx, name, send)
-	}
-	resp, err := send(idempotent)
-	if err != nil {
-		return Member{}, err
-	}
-	return memberFromResponse(name, resp), nil
+	return Member{}, err
 }
 
-// removeMember retries if the response is lost, as happens when the connected node is the one being removed. If the retry finds
-// no such member, the first attempt has succeeded.
-func (c *Client) removeMember(ctx context.Context, name string, send func(retryPolicy) (*api.Response, error)) (Member, error) {
-	for first := true; ; first = false {
-		resp, err := send(nonIdempotent)
-		switch {
-		case err == nil:
-			return memberFromResponse(name, resp), nil
-		case !first && errors.Is(err, ErrNotFound):
-			return Member{Name: name}, nil
-		case !errors.Is(err, ErrUnknownOutcome) || ctx.Err() != nil:
-			return Member{}, err
+// A removal whose response was lost is looked for at this interval, for at most removalTimeout.
+const (
+	removalPollInterval = 100 * time.Millisecond
+	removalTimeout      = 10 * time.Second
+)
+
+// awaitRemoval reports whether a node has left the cluster. The response to a removal is often lost, because the connected node
+// may be the one that is removed.
+func (c *Client) awaitRemoval(ctx context.Context, name string) bool {
+	ctx, cancel := context.WithTimeout(ctx, removalTimeout)
+	defer cancel()
+	for {
+		status, err := c.Status(ctx)
+		if err != nil {
+			return false
+		}
+		if !slices.ContainsFunc(status.Nodes, func(n NodeStatus) bool { return n.Name == name }) {
+			return true
+		}
+		select {
+		case <-time.After(removalPollInterval):
+		case <-ctx.Done():
+			return false
 		}
 	}
 }

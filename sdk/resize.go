@@ -24,7 +24,7 @@ type ResizeResult struct {
 // until [Client.ForgetResize], even while the semaphore is idle. The reason is for the audit log, and may be empty.
 //
 // ResizeSemaphore requires the break permission. It returns ErrNotEnabled until all nodes are upgraded. After
-// ErrUnknownOutcome (the connection broke), it is safe to call it again.
+// ErrUnknownOutcome (the connection broke), the resize may still take effect later: check the capacity with ShowLock.
 func (c *Client) ResizeSemaphore(ctx context.Context, name string, capacity int, reason string) (ResizeResult, error) {
 	const op = "resize semaphore"
 	if capacity < 1 || capacity > math.MaxInt32 {

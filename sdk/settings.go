@@ -31,16 +31,20 @@ type SettingsResult struct {
 }
 
 // ChangeSettings is like [Client.Configure], but can also set the maximum quota of cells, and reports memory warnings. It returns
-// ErrCellRefused for a quota above the maximum.
+// ErrCellRefused for a quota above the maximum, and ErrUnknownOutcome if the connection broke during a change.
 func (c *Client) ChangeSettings(ctx context.Context, s SettingsChange) (SettingsResult, error) {
 	const op = "configure"
 	if s.HistoryAge < 0 || s.HistoryAge%time.Millisecond != 0 {
 		return SettingsResult{}, invalidArgument(op, "", "invalid history age %v: must be a whole, non-negative number of milliseconds", s.HistoryAge)
 	}
+	policy := nonIdempotent // A late copy would undo a later change.
+	if s == (SettingsChange{}) {
+		policy = idempotent
+	}
 	resp, err := c.calls.do(ctx, op, "", &api.Request{Op: &api.Request_Configure{Configure: &api.ConfigureRequest{
 		Cell: c.cfg.Cell, QuotaBytes: s.QuotaBytes, HistoryAgeMs: uint64(s.HistoryAge.Milliseconds()), HistoryRevisions: s.HistoryRevisions,
 		MaxCellQuotaBytes: s.MaxCellQuotaBytes, RemoveMaxCellQuota: s.RemoveMaxCellQuota, ZookeeperAddresses: s.ZooKeeperAddresses,
-	}}}, idempotent)
+	}}}, policy)
 	if err != nil {
 		return SettingsResult{}, err
 	}

@@ -13,7 +13,7 @@ import (
 
 // Configure changes the settings of the cell. Zero fields leave their settings unchanged.
 type Configure struct {
-	idempotentOp
+	opDefaults
 	QuotaBytes    uint64
 	KeepRevisions uint64
 	KeepMillis    uint64
@@ -37,6 +37,9 @@ const (
 
 // Access implements [Op].
 func (*Configure) Access() Access { return clusterAdminAccess() }
+
+// Repeatable implements [Op]. A late copy of an operator's change would undo a later change.
+func (o *Configure) Repeatable() bool { return o.Initial || *o == Configure{} }
 
 func (*Configure) kind() byte      { return kindConfigure }
 func (*Configure) minLevel() Level { return 3 }

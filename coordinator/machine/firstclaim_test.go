@@ -154,3 +154,31 @@ func TestFirstClaimNeedsLevel5(t *testing.T) {
 		t.Errorf("at level 4 the command is %+v, want an ordinary one", o)
 	}
 }
+
+// TestEarlyNonceStaysRejected checks that a request from a clock that is ahead opens no session when its time has come.
+func TestEarlyNonceStaysRejected(t *testing.T) {
+	m := New(Limits{Nonces: 4})
+	defer m.Close()
+	const early = openingMillis + 15_000
+	for n := range byte(4) { // more than the table takes
+		for range 2 {
+			if p := applied(t, m, openingMillis, openWithLock(1+n, early)); p.Code != SessionNotFound {
+				t.Fatalf("early nonce %d: got %v, want SessionNotFound", n, p.Code)
+			}
+		}
+	}
+	for n := range byte(8) {
+		if p := applied(t, m, openingMillis+int64(n), openWithLock(10+n, openingMillis+uint64(n))); p.Code != OK {
+			t.Fatalf("early nonces have displaced the nonce of a correct clock: %v", p.Message)
+		}
+	}
+	if p := applied(t, m, early, openWithLock(1, early)); p.Code != SessionNotFound {
+		t.Errorf("the late copy got %v, want SessionNotFound", p.Code)
+	}
+	if p := applied(t, m, early, openWithLock(9, early)); p.Code != OK {
+		t.Errorf("another nonce of the same time was rejected: %v", p.Message)
+	}
+	if err := m.Check(); err != nil {
+		t.Error(err)
+	}
+}

@@ -51,7 +51,8 @@ type rulesNumber uint8
 
 // The rules numbers. This list is append-only.
 const (
-	firstRules rulesNumber = iota + 1 // all rules of level 5
+	firstRules      rulesNumber = iota + 1 // all rules of level 5
+	earlyNonceRules                        // a nonce from a clock that is ahead is remembered: see [usedNonces.rememberEarly]
 
 	newestRules rulesNumber = iota // what this binary writes
 )

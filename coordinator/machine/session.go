@@ -103,6 +103,9 @@ func (o *OpenSession) apply(m *Machine) Reply {
 	if o.CreatedMillis != 0 {
 		m.usedNonces.dropExpired()
 		stale = m.usedNonces.checkUnused(o.Nonce, o.CreatedMillis)
+		if m.header.rules >= earlyNonceRules {
+			m.usedNonces.rememberEarly(o.Nonce, o.CreatedMillis)
+		}
 	}
 	if known == nil {
 		if stale != nil {

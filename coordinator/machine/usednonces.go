@@ -11,6 +11,9 @@ import (
 const (
 	// maxNonceSkewMillis is how far the creation time of a nonce may be from the cell's wall time when its session opens.
 	maxNonceSkewMillis = 10_000
+	// maxEarlyNonceMillis is how far ahead of the cell's wall time a rejected nonce is still remembered. Beyond that, a copy would
+	// have to arrive more than a day late to be accepted.
+	maxEarlyNonceMillis = 24 * 3600 * 1000
 	// maxNoncesDroppedAtOnce limits how many expired nonces one command removes.
 	maxNoncesDroppedAtOnce = 16
 
@@ -49,11 +52,27 @@ func (u *usedNonces) isExpired(createdMillis uint64) bool {
 	return u.wallMillis > maxNonceSkewMillis && createdMillis < uint64(u.wallMillis-maxNonceSkewMillis)
 }
 
-// add remembers a nonce that checkUnused has accepted.
+// add remembers a nonce that has no row yet.
 func (u *usedNonces) add(nonce sessions.Nonce, createdMillis uint64) {
 	u.tx.Set(tableUsedNonce, nonceKey(nonce, createdMillis), nil)
 	if u.count++; u.count > u.limits.Nonces {
 		u.drop(u.oldest())
+	}
+}
+
+// rememberEarly remembers a nonce that checkUnused rejects because its creation time lies in the future. The client then opens its
+// session without a creation time, and a late copy must stay rejected when that time has come.
+//
+// Early nonces are added only to a table that is less than half full. They are therefore never dropped ahead of time, which would
+// make the cell reject the nonces of all correct clocks.
+func (u *usedNonces) rememberEarly(nonce sessions.Nonce, createdMillis uint64) {
+	now := uint64(u.wallMillis)
+	isEarly := createdMillis > max(now+maxNonceSkewMillis, u.droppedMillis) && createdMillis <= now+maxEarlyNonceMillis
+	if !isEarly || u.count >= u.limits.Nonces/2 {
+		return
+	}
+	if _, known := u.store.Row(tableUsedNonce, nonceKey(nonce, createdMillis)); !known {
+		u.add(nonce, createdMillis)
 	}
 }
 

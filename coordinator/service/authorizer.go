@@ -355,7 +355,8 @@ func (g *authorizer) auditActor(c Caller, from fmt.Stringer) *machine.Asker {
 // adoptSession makes the caller the owner of a session that was opened while authentication was disabled, and then calls f. The
 // caller must have presented the session's nonce. adoptSession returns false, without calling f, if no adoption is needed.
 func (g *authorizer) adoptSession(c *Call, s *sessions.Session, f func()) bool {
-	op := &machine.OpenSession{Nonce: s.Nonce, TTL: uint64(s.TTL / sessions.Millisecond), Labels: s.Labels}
+	// With a creation time in the distant past, the command finds the session while it lives, but cannot open a new one.
+	op := &machine.OpenSession{Nonce: s.Nonce, TTL: uint64(s.TTL / sessions.Millisecond), Labels: s.Labels, CreatedMillis: 1}
 	if e := g.stampIdentity(c, op); e != nil || op.Opener == "" || s.Owner() != "" {
 		return false
 	}

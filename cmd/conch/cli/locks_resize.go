@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math"
 
@@ -55,11 +54,7 @@ semaphore is idle, until you run this command with --forget.`,
 
 func (a *App) resize(ctx context.Context, name string, capacity int, reason string) error {
 	return a.withClient(ctx, func(ctx context.Context, c *sdk.Client) error {
-		var r sdk.ResizeResult
-		err := repeatWhileUnknown(ctx, func() (err error) {
-			r, err = c.ResizeSemaphore(ctx, name, capacity, reason)
-			return err
-		})
+		r, err := c.ResizeSemaphore(ctx, name, capacity, reason)
 		if err != nil {
 			return err
 		}
@@ -80,18 +75,9 @@ func (a *App) resize(ctx context.Context, name string, capacity int, reason stri
 
 func (a *App) forgetResize(ctx context.Context, name, reason string) error {
 	return a.withClient(ctx, func(ctx context.Context, c *sdk.Client) error {
-		if err := repeatWhileUnknown(ctx, func() error { return c.ForgetResize(ctx, name, reason) }); err != nil {
+		if err := c.ForgetResize(ctx, name, reason); err != nil {
 			return err
 		}
 		return a.stdoutPrinter().Done("semaphore "+name+" now takes its capacity from its requests", map[string]any{"name": name})
 	})
-}
-
-// repeatWhileUnknown repeats a request whose response was lost, for example in a leader failover, until ctx is done.
-func repeatWhileUnknown(ctx context.Context, request func() error) error {
-	for {
-		if err := request(); !errors.Is(err, sdk.ErrUnknownOutcome) || ctx.Err() != nil {
-			return err
-		}
-	}
 }

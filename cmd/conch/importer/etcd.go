@@ -15,7 +15,7 @@ import (
 // EtcdCopier writes the keys of an etcd cluster to a cell, batched into transactions.
 type EtcdCopier struct {
 	report.Import
-	client        *sdk.Client
+	client        destination
 	dryRun        bool
 	pendingOps    []sdk.Op
 	pendingBytes  int
@@ -25,7 +25,7 @@ type EtcdCopier struct {
 
 // NewEtcdCopier returns an EtcdCopier that writes through client. With dryRun, keys are counted but not written.
 func NewEtcdCopier(client *sdk.Client, dryRun bool) *EtcdCopier {
-	return &EtcdCopier{client: client, dryRun: dryRun, oversizedKeys: map[string]bool{}}
+	return &EtcdCopier{client: destination{Client: client}, dryRun: dryRun, oversizedKeys: map[string]bool{}}
 }
 
 // Result returns the totals of the import so far.
@@ -87,6 +87,6 @@ func (c *EtcdCopier) Flush(ctx context.Context) error {
 	if c.dryRun {
 		return nil
 	}
-	_, err := doIdempotentTxn(ctx, c.client, sdk.Txn{Then: ops})
+	_, err := c.client.write(ctx, sdk.Txn{Then: ops})
 	return err
 }

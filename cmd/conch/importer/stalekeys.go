@@ -17,7 +17,7 @@ import (
 // an earlier import copied it and etcd has since deleted it. Keys owned by a session are ignored, because an import never writes
 // them.
 type StaleKeys struct {
-	client      *sdk.Client
+	client      destination
 	dryRun      bool
 	uncompared  sdk.KeyRange // the key range that has not been compared with etcd yet
 	allCompared bool         // the whole prefix has been compared
@@ -35,7 +35,7 @@ type deletionCandidate struct {
 
 // NewStaleKeys returns an empty StaleKeys for the keys under prefix. With dryRun, deletions are counted but not applied.
 func NewStaleKeys(client *sdk.Client, prefix string, dryRun bool) *StaleKeys {
-	return &StaleKeys{client: client, dryRun: dryRun, uncompared: sdk.Prefix(prefix), keys: map[string]bool{}}
+	return &StaleKeys{client: destination{Client: client}, dryRun: dryRun, uncompared: sdk.Prefix(prefix), keys: map[string]bool{}}
 }
 
 // ComparePage compares the cell's keys with the next page of etcd's keys. An empty page marks the end. etcd keys with a lease
@@ -120,7 +120,11 @@ func (s *StaleKeys) Flush(ctx context.Context) error {
 		}
 		t.Then = append(t.Then, sdk.TxnOp(one))
 	}
-	done, err := doIdempotentTxn(ctx, s.client, t)
+	run := s.client.write
+	if s.dryRun {
+		run = s.client.read
+	}
+	done, err := run(ctx, t)
 	if err != nil {
 		return err
 	}
@@ -144,7 +148,7 @@ func (s *StaleKeys) DeleteAll(ctx context.Context) error {
 			}))
 		}
 		if !s.dryRun {
-			if _, err := doIdempotentTxn(ctx, s.client, t); err != nil {
+			if _, err := s.client.write(ctx, t); err != nil {
 				return err
 			}
 		}

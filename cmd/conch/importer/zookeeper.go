@@ -19,7 +19,7 @@ const maxZnodeDataBytes = 1 << 20
 // ZnodeCopier writes the znodes of a ZooKeeper ensemble to a cell as keys. It implements [source.Target].
 type ZnodeCopier struct {
 	report.NodeImport
-	client   *sdk.Client
+	client   destination
 	rootPath string // the imported subtree; its ancestors are written only if they are missing
 	dryRun   bool
 	// OnCopied is called with the number of znodes after each call of Put.
@@ -29,7 +29,7 @@ type ZnodeCopier struct {
 
 // NewZnodeCopier returns a ZnodeCopier for the subtree at rootPath. With dryRun, znodes are counted but not written.
 func NewZnodeCopier(client *sdk.Client, rootPath string, dryRun bool, onCopied func(nodes int)) *ZnodeCopier {
-	return &ZnodeCopier{client: client, rootPath: rootPath, dryRun: dryRun, OnCopied: onCopied, reportedPaths: map[string]bool{}}
+	return &ZnodeCopier{client: destination{Client: client}, rootPath: rootPath, dryRun: dryRun, OnCopied: onCopied, reportedPaths: map[string]bool{}}
 }
 
 // Put writes znodes, batched into transactions.
@@ -84,7 +84,7 @@ func (c *ZnodeCopier) writeBatch(ctx context.Context, list []*source.Node) error
 		look.Then = append(look.Then, sdk.RangeOp(sdk.One(znode.Key(n.Path)), sdk.KeysOnly()), sdk.RangeOp(sdk.One(znode.Children(n.Path))))
 	}
 	for {
-		found, err := doIdempotentTxn(ctx, c.client, look)
+		found, err := c.client.read(ctx, look)
 		if err != nil {
 			return err
 		}
@@ -92,7 +92,7 @@ func (c *ZnodeCopier) writeBatch(ctx context.Context, list []*source.Node) error
 		for i, n := range list {
 			c.appendWrites(&t, n, firstKeyValue(found.Results[2*i]), firstKeyValue(found.Results[2*i+1]))
 		}
-		if r, err := doIdempotentTxn(ctx, c.client, t); err != nil || r.Succeeded {
+		if r, err := c.client.write(ctx, t); err != nil || r.Succeeded {
 			return err
 		}
 	}
@@ -177,7 +177,7 @@ func (c *ZnodeCopier) deleteKeys(ctx context.Context, keys []string) (err error)
 		t.Then = append(t.Then, sdk.DeleteOp(sdk.One(key), false))
 	}
 	if len(keys) > 0 && !c.dryRun {
-		_, err = doIdempotentTxn(ctx, c.client, t)
+		_, err = c.client.write(ctx, t)
 	}
 	return err
 }

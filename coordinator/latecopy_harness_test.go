@@ -1,0 +1,146 @@
+package coordinator
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"storj.io/drpc/drpcwire"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/sdk"
+)
+
+// delayingNetwork holds back the next request of one kind, and breaks the connection on which the client has sent it.
+type delayingNetwork struct {
+	mu     sync.Mutex
+	kind   string        // the field name in api.Request; empty until the test sets it
+	held   proto.Message // the first request of that kind
+	copies int           // how many requests of that kind the client has sent
+}
+
+func (n *delayingNetwork) holdNext(kind string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.kind = kind
+}
+
+func (n *delayingNetwork) observed() (held proto.Message, copies int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.held, n.copies
+}
+
+func (n *delayingNetwork) dial(ctx context.Context, endpoint string) (net.Conn, error) {
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", endpoint)
+	if err != nil {
+		return nil, err
+	}
+	return &delayingConn{Conn: conn, network: n}, nil
+}
+
+// intercept reports whether a write contains the request to hold back.
+func (n *delayingNetwork) intercept(data []byte) (hold bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for {
+		rest, frame, ok, err := drpcwire.ParseFrame(data)
+		if !ok || err != nil {
+			return hold
+		}
+		data = rest
+		var batch api.ClientFrames
+		if frame.Kind != drpcwire.KindMessage || proto.Unmarshal(frame.Data, &batch) != nil {
+			continue
+		}
+		for _, request := range batch.GetRequests() {
+			message := request.ProtoReflect()
+			field := message.WhichOneof(message.Descriptor().Oneofs().ByName("op"))
+			if field == nil || string(field.Name()) != n.kind {
+				continue
+			}
+			n.copies++
+			if n.held == nil {
+				n.held, hold = message.Get(field).Message().Interface(), true
+			}
+		}
+	}
+}
+
+type delayingConn struct {
+	net.Conn
+	network *delayingNetwork
+}
+
+func (c *delayingConn) Write(data []byte) (int, error) {
+	if c.network.intercept(data) {
+		return len(data), c.Close()
+	}
+	return c.Conn.Write(data)
+}
+
+// deliver sends a request to a node as a unary call, and returns when the node has handled it.
+func deliver(t *testing.T, address string, request proto.Message) {
+	t.Helper()
+	method := protoreflect.Name(strings.TrimSuffix(string(request.ProtoReflect().Descriptor().Name()), "Request"))
+	services := api.File_conch_proto.Services()
+	var service protoreflect.FullName
+	for i := range services.Len() {
+		if services.Get(i).Methods().ByName(method) != nil {
+			service = services.Get(i).FullName()
+		}
+	}
+	body := bytes.NewReader(need(protojson.Marshal(request)))
+	response, err := http.Post(fmt.Sprintf("http://%s/%s/%s", address, service, method), "application/json", body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	understood := response.StatusCode == http.StatusOK || bytes.Contains(text, []byte("SESSION_NOT_FOUND")) ||
+		bytes.Contains(text, []byte("SEQUENCE_TOO_OLD")) || bytes.Contains(text, []byte("NOT_HOLDER")) || bytes.Contains(text, []byte("CELL_"))
+	if err != nil || !understood {
+		t.Fatalf("the node did not understand the copy: status %d, %q, error %v", response.StatusCode, text, err)
+	}
+}
+
+// visibleState describes everything that a late copy must not change.
+func visibleState(t *testing.T, c *sdk.Client) string {
+	t.Helper()
+	ctx := t.Context()
+	var b bytes.Buffer
+	for _, l := range need(c.Locks(ctx, "")) {
+		fmt.Fprintln(&b, "lock", l.Name, l.Capacity, len(l.Holders), l.WaiterCount)
+	}
+	for _, e := range need(c.Elections(ctx, "")) {
+		if e.Leader != nil {
+			fmt.Fprintln(&b, "leader", e.Name, e.Leader.Token, string(e.Leader.Value))
+		}
+	}
+	for _, s := range need(c.Sessions(ctx)) {
+		fmt.Fprintln(&b, "session", s.ID)
+	}
+	for _, cell := range need(c.Cells(ctx)) {
+		fmt.Fprintln(&b, "cell", cell.Name)
+	}
+	fmt.Fprintln(&b, "settings", need(c.Configure(ctx, sdk.Settings{})))
+	fmt.Fprintln(&b, "revision", need(c.Range(ctx, sdk.Prefix(""))).Revision)
+	return b.String()
+}
+
+// need returns a value, and panics with an error. It keeps the steps that prepare a late copy short.
+func need[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
