@@ -226,7 +226,7 @@ func TestNotes(t *testing.T) {
 		must(t, os.WriteFile(filepath.Join(source, "CHANGELOG.md"), []byte(changelog), 0o600))
 		err := notes(r, source)
 		got, _ := os.ReadFile(filepath.Join(r.out, "conch-1.2.3-changes.md"))
-		if string(got) != want || (err == nil) != (want != "") {
+		if string(got) != want || (err == nil) != (want != "") || (err != nil && !strings.Contains(err.Error(), "has no section")) {
 			t.Errorf("%q: %q, %v", changelog, got, err)
 		}
 	}
@@ -235,7 +235,8 @@ func TestNotes(t *testing.T) {
 func TestReleasedAs(t *testing.T) {
 	for wanted, want := range map[string]string{"0.9.0": "0.9.0", "v1.0.0-rc.1": "1.0.0-rc.1", "1.0": "", "latest": "", "1.0.0; rm": "",
 		"0.09.0": "", "1.0.0-nightly": "", "2.0.0": ""} {
-		if got, err := releasedAs(wanted); got != want || (err == nil) != (want != "") {
+		got, err := releasedAs(wanted)
+		if got != want || (err == nil) != (want != "") || (err != nil && !strings.Contains(err.Error(), "is below 2.0.0 and like")) {
 			t.Errorf("%q: %q, %v", wanted, got, err)
 		}
 	}

@@ -2,6 +2,9 @@ package sim
 
 import (
 	"errors"
+	"fmt"
+	"strconv"
+	"strings"
 	"testing"
 	"time"
 )
@@ -21,8 +24,12 @@ func TestParse(t *testing.T) {
 		"", "x", "-1", "42 nodes=0", "42 nodes=10", "42 nodes=-1", "42 nodes=", "42 clients=0", "42 clients=1001", "42 pace=0", "42 pace=101",
 		"42 length=0s", "42 length=-1s", "42 length=6", "42 work=", "42 work=none", "42 programs=", "42 programs=new", "42 faults=x", "42 faults=-1", "42 faults=1,x", "42 speed=3",
 	} {
-		if c, err := Parse(s); err == nil {
-			t.Errorf("%q is taken for %v", s, c)
+		want := "a seed is missing"
+		if fields := strings.Fields(s); len(fields) > 0 {
+			want = strconv.Quote(fields[len(fields)-1])
+		}
+		if _, err := Parse(s); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%q: got %v, want an error with %s", s, err, want)
 		}
 	}
 }

@@ -194,9 +194,14 @@ func TestBadConfig(t *testing.T) {
 	if _, err := NewElector(c, ElectorConfig{Every: time.Second}); !strings.Contains(fmt.Sprint(err), "Election is required") {
 		t.Errorf("an elector without an election: got the error %v", err)
 	}
-	for _, cfg := range []LockerConfig{{}, {Every: time.Millisecond}, {Every: time.Second, TTL: time.Millisecond}, {Every: time.Second, TTL: 25 * time.Hour}} {
-		if _, err := NewLocker(c, cfg); err == nil {
-			t.Errorf("a locker of %+v", cfg)
+	for want, configs := range map[string][]LockerConfig{
+		"invalid Every": {{}, {Every: time.Millisecond}},
+		"invalid TTL":   {{Every: time.Second, TTL: time.Millisecond}, {Every: time.Second, TTL: 25 * time.Hour}},
+	} {
+		for _, cfg := range configs {
+			if _, err := NewLocker(c, cfg); !strings.Contains(fmt.Sprint(err), want) {
+				t.Errorf("a locker of %+v: got %v, want %q", cfg, err, want)
+			}
 		}
 	}
 	e, err := NewElector(c, ElectorConfig{Election: "a\nb", Every: time.Second})

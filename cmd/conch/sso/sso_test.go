@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,13 +19,13 @@ func TestPollForTokens(t *testing.T) {
 		interval  int64
 		responses []error // followed by a success
 		pauses    string
-		succeeds  bool
+		failure   string // a part of the error; empty for success
 	}{
-		{0, []error{pending}, "[5s 5s]", true},
-		{1, []error{pending, slowDown, pending}, "[1s 1s 6s 6s]", true},
-		{1, []error{errors.New("timeout"), &providerError{status: 502}}, "[1s 2s 4s]", true},
-		{1, []error{&providerError{status: 400, Code: "access_denied"}}, "[1s]", false},
-		{40, []error{pending}, "[40s]", false}, // the code expires
+		{0, []error{pending}, "[5s 5s]", ""},
+		{1, []error{pending, slowDown, pending}, "[1s 1s 6s 6s]", ""},
+		{1, []error{errors.New("timeout"), &providerError{status: 502}}, "[1s 2s 4s]", ""},
+		{1, []error{&providerError{status: 400, Code: "access_denied"}}, "[1s]", "access_denied"},
+		{40, []error{pending}, "[40s]", "not confirmed in time"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var pauses []time.Duration
@@ -38,7 +39,7 @@ func TestPollForTokens(t *testing.T) {
 				}
 				return &tokenResponse{}, nil
 			})
-			if fmt.Sprint(pauses) != x.pauses || (err == nil) != x.succeeds {
+			if fmt.Sprint(pauses) != x.pauses || (err == nil) != (x.failure == "") || !strings.Contains(fmt.Sprint(err), x.failure) {
 				t.Errorf("%v: pauses %v, want %s; error %v", x.responses, pauses, x.pauses, err)
 			}
 		})

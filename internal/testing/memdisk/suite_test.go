@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/conch-lock/conch/raftnode/disk"
@@ -103,8 +104,8 @@ func testFS(t *testing.T, fsys disk.FS, root string) {
 	if names, _ = fsys.List(dir); !slices.Equal(names, []string{"LOCK"}) {
 		t.Fatalf("list after remove: %q", names)
 	}
-	if err := fsys.MkdirAll(filepath.Join(dir, "LOCK")); err == nil {
-		t.Fatal("made a directory over a file")
+	if err := fsys.MkdirAll(filepath.Join(dir, "LOCK")); err == nil || !strings.Contains(err.Error(), "is not a directory") {
+		t.Fatalf("a directory over a file: got the error %v", err)
 	}
 }
 
