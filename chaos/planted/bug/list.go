@@ -21,6 +21,7 @@ const (
 	SnapshotNotSynced
 	SnapshotNameNotSynced
 	SnapshotBlockUnchecked
+	SnapshotHashUnchecked
 	SnapshotNotMarked
 	SnapshotFailureUnreported
 
@@ -156,6 +157,7 @@ const (
 	ReconnectsNotSpread
 	ReleaseDelayed
 	BusyNodeAbandoned
+	SettingsRepeated
 
 	FilesWithoutRow
 	StayIgnored
@@ -182,6 +184,7 @@ var bugs = [...]struct{ name, breaks string }{
 	SnapshotNotSynced:         {"snapshot-not-synced", "a snapshot gets its name before its content is synced"},
 	SnapshotNameNotSynced:     {"snapshot-name-not-synced", "the directory is not synced after a snapshot got its name"},
 	SnapshotBlockUnchecked:    {"snapshot-block-unchecked", "the checksum of a block of a snapshot is not looked at"},
+	SnapshotHashUnchecked:     {"snapshot-hash-unchecked", "a follower accepts a received snapshot without comparing its hash"},
 	SnapshotNotMarked:         {"snapshot-not-marked", "a snapshot is not marked in the log, which is dropped all the same"},
 	SnapshotFailureUnreported: {"snapshot-failure-unreported", "raft is not told that a snapshot did not arrive"},
 
@@ -296,6 +299,7 @@ var bugs = [...]struct{ name, breaks string }{
 	ReconnectsNotSpread: {"reconnects-not-spread", "all clients of a dead node reconnect at the same moment"},
 	ReleaseDelayed:      {"release-delayed", "a release waits until the client's delay of its reconnect is over"},
 	BusyNodeAbandoned:   {"busy-node-abandoned", "a client leaves a node that is only slow because other clients are reconnecting"},
+	SettingsRepeated:    {"settings-repeated", "a client repeats a change of the settings, whose late copy undoes a later change"},
 
 	FilesWithoutRow:  {"files-without-row", "the files of a cell are removed because the directory has no row of it"},
 	StayIgnored:      {"stay-ignored", "a replica is taken for an earlier one of its cell on the same node"},
