@@ -6298,14 +6298,18 @@ func (x *LockHistoryResponse) GetRevision() uint64 {
 
 // BreakLock forcibly ends the grant with the given token. Once all nodes are upgraded, it also
 // accepts the token of the last ended grant, and ends that grant's remaining at_least_ms. It never
-// shortens a lock delay.
+// shortens a lock delay, except for the wait after a restore with force_token.
 type BreakLockRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Cell          string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Token         uint64                 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
-	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
-	By            string                 `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"` // the operator's name, as reported by the client; at most 128 bytes
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Cell   string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
+	Name   string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Token  uint64                 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
+	Reason string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	By     string                 `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"` // the operator's name, as reported by the client; at most 128 bytes
+	// Set instead of token for a forced break, which also ends the wait after a restore on all locks
+	// that the token held. It fails with NOT_ENABLED until all nodes are upgraded. A node that does not
+	// know the field rejects the request for its missing token.
+	ForceToken    uint64 `protobuf:"varint,6,opt,name=force_token,json=forceToken,proto3" json:"force_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6373,6 +6377,13 @@ func (x *BreakLockRequest) GetBy() string {
 		return x.By
 	}
 	return ""
+}
+
+func (x *BreakLockRequest) GetForceToken() uint64 {
+	if x != nil {
+		return x.ForceToken
+	}
+	return 0
 }
 
 type BreakLockResponse struct {
@@ -15065,13 +15076,15 @@ const file_conch_proto_rawDesc = "" +
 	"\x13LockHistoryResponse\x12.\n" +
 	"\atenures\x18\x01 \x03(\v2\x14.conch.v1.LockTenureR\atenures\x12-\n" +
 	"\x12compacted_revision\x18\x02 \x01(\x04R\x11compactedRevision\x12\x1a\n" +
-	"\brevision\x18\x03 \x01(\x04R\brevision\"x\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\"\x99\x01\n" +
 	"\x10BreakLockRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
 	"\x05token\x18\x03 \x01(\x04R\x05token\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x0e\n" +
-	"\x02by\x18\x05 \x01(\tR\x02by\"/\n" +
+	"\x02by\x18\x05 \x01(\tR\x02by\x12\x1f\n" +
+	"\vforce_token\x18\x06 \x01(\x04R\n" +
+	"forceToken\"/\n" +
 	"\x11BreakLockResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\"Q\n" +
 	"\x11CheckTokenRequest\x12\x12\n" +

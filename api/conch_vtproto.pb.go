@@ -5525,6 +5525,11 @@ func (m *BreakLockRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.ForceToken != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ForceToken))
+		i--
+		dAtA[i] = 0x30
+	}
 	if len(m.By) > 0 {
 		i -= len(m.By)
 		copy(dAtA[i:], m.By)
@@ -15526,6 +15531,9 @@ func (m *BreakLockRequest) SizeVT() (n int) {
 	l = len(m.By)
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.ForceToken != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.ForceToken))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -32447,6 +32455,25 @@ func (m *BreakLockRequest) UnmarshalVT(dAtA []byte) error {
 			}
 			m.By = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
+		case 6:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ForceToken", wireType)
+			}
+			m.ForceToken = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.ForceToken |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -69,6 +69,8 @@ const (
 	NonceCreated     Field = 133 // in the command that opens a session: when the client chose the nonce
 	FirstClaim       Field = 134 // in the command that opens a session: the session's first claim
 
+	ForceBreak  Field = 140 // in a break: it also ends the wait after a restore
+	PinCapacity Field = 141 // in a resize: it is stored even if the semaphore is in use with that capacity
 	RulesNumber Field = 149 // in an entry header: the number of the rules with which the entry is applied
 )
 
@@ -125,6 +127,8 @@ var fieldLevels = [...]uint8{
 	NonceCreated:     5,
 	FirstClaim:       5,
 
+	ForceBreak:  6,
+	PinCapacity: 6,
 	RulesNumber: 6,
 }
 

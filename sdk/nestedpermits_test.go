@@ -37,3 +37,18 @@ func TestReentrantPermitsWithTheNewCapacity(t *testing.T) {
 		}
 	})
 }
+
+// A resize to the capacity in use changes nothing at first, but must outlast the holders like any other resize.
+func TestResizeToTheCapacityInUseStaysInForce(t *testing.T) {
+	world(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
+		ctx, s := t.Context(), open(t, c)
+		l := take(t, s, "x", Permits(1, 1))
+		_, err := c.ResizeSemaphore(ctx, "x", 1, "")
+		want(t, "resize", err, nil)
+		want(t, "unlock", l.Unlock(ctx), nil)
+		_, err = s.TryLock(ctx, "x", Permits(4, 4))
+		want(t, "a larger capacity", err, ErrCapacityMismatch)
+		want(t, "forget", c.ForgetResize(ctx, "x", ""), nil)
+		take(t, s, "x", Permits(4, 4))
+	})
+}

@@ -55,6 +55,8 @@ const (
 	ActionPause     Action = "pause" // a job
 	ActionResume    Action = "resume"
 	ActionResize    Action = "resize" // a semaphore
+
+	actionForceBreak Action = "force-break" // a lock that waits after a restore
 )
 
 // Outcome is the result of an audited action. A long-running action also has an event when it begins.

@@ -56,7 +56,8 @@ import (
 //	   sessions that open together with their first claim, and never open again ([OpenSession]);
 //	   closed by version 1.1.0
 //	6  open until version 1.2.0 is released:
-//	   one rules number in the header instead of a flag for each rule ([Header]); command kinds above 30
+//	   one rules number in the header instead of a flag for each rule ([Header]); command kinds above 30;
+//	   a forced [Break] ends the wait after a restore; a [Resize] to the capacity in use is stored
 //
 // The effect of an entry at a given level never changes once a binary with that level is in use. Each addition comes with a
 // recorded log and the hash of the resulting state, which tests check.
@@ -121,7 +122,7 @@ func level3If(uses bool) Level {
 
 // DowngradeToLevel reports whether a cell at level l can apply op. If necessary, it first clears the optional fields of op that the level
 // lacks: the Ended flag, lock caching, the enclosing grants and the primary lock of a claim, the operator's name, the flag
-// that distinguishes issuers with the same URL, and the first claim and creation time of a session.
+// that distinguishes issuers with the same URL, the first claim and creation time of a session, and the Pin flag of a resize.
 func DowngradeToLevel(op Op, l Level) bool {
 	if MinLevel(op) <= l {
 		return true
@@ -139,6 +140,8 @@ func DowngradeToLevel(op Op, l Level) bool {
 		if o.Ended = false; l < 3 {
 			o.By = ""
 		}
+	case *Resize:
+		o.Pin = false
 	case opWithOperator:
 		*o.operatorName() = ""
 	case *ChangeRights:

@@ -129,7 +129,14 @@ func (w *writer) fresh() Op {
 	}
 	if w.level >= 5 && w.draw(12, "resize") == 0 {
 		capacity := uint32(w.draw(6, "capacity"))
-		return &Resize{Name: names[w.draw(len(names), "semaphore")], Capacity: capacity, Forget: capacity == 0, By: w.by()}
+		return &Resize{Name: names[w.draw(len(names), "semaphore")], Capacity: capacity, Forget: capacity == 0, By: w.by(), Pin: w.level >= 6}
+	}
+	if n := len(w.granted); w.level >= 6 && n > 0 && w.draw(10, "restore wait") == 0 {
+		g := w.granted[n-1-w.draw(min(n, 2), "grant")]
+		if w.draw(2, "force") == 0 {
+			return &Break{Name: g.name, Token: g.token, Reason: "gone", Force: true}
+		}
+		return &EndSession{Session: g.session, Why: locks.Ended, Reason: restoreReason}
 	}
 	if w.level >= 5 && len(w.granted) > 0 && w.draw(12, "handle") == 0 {
 		return w.handleOp()

@@ -18,6 +18,8 @@ type Resize struct {
 	Forget   bool   // remove the resize instead: see [locks.Table.ForgetResize]
 	Reason   string
 	By       string // the operator's name, as claimed by the client
+	// Pin stores the resize even if the semaphore is already in use with that capacity; new in level 6.
+	Pin bool
 }
 
 // Access implements [Op].
@@ -37,6 +39,11 @@ func (o *Resize) serialize(c record.Codec) record.Codec {
 	return c
 }
 
+func (o *Resize) fields(c record.Codec) record.Codec {
+	record.Flag(&c, record.PinCapacity, &o.Pin)
+	return c
+}
+
 func (o *Resize) check() error {
 	switch {
 	case o.Forget && o.Capacity != 0:
@@ -53,7 +60,7 @@ func (o *Resize) check() error {
 func (o *Resize) apply(m *Machine) Reply {
 	previous := m.locks.Capacity(o.Name)
 	_, resized := m.locks.Resized(o.Name)
-	if o.Forget && !resized || !o.Forget && o.Capacity == previous {
+	if (o.Forget && !resized) || (!o.Forget && o.Capacity == previous && (resized || !o.Pin)) {
 		return Reply{Number: uint64(previous)}
 	}
 	// A semaphore that is in use can be resized even in a full cell, where an operator may need to shed load.

@@ -162,11 +162,11 @@ func (m *Machine) endAllSessions() {
 	everything := func(*sessions.Session, rights.Kind, ...locks.Name) bool { return true }
 	claims, candidates := m.waitingClaims(all, everything)
 	m.inRevision(func(at locks.Step) {
-		at.Note = m.operatorNote("restored from a backup", "")
+		at.Note = m.operatorNote(restoreReason, "")
 		m.cancelWaiting(at, claims, candidates)
 		for _, s := range all {
 			extraDelay := s.TTL
-			if extraDelay > sessions.MaxTTL { // such a long lease says nothing about how long its holder runs, and operators cannot end a delay
+			if extraDelay > sessions.MaxTTL { // such a long lease says nothing about how long its holder runs
 				extraDelay = locks.MaxDelay
 			}
 			extendDelay := func(c *locks.Claim) { c.Delay += extraDelay }

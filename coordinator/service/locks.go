@@ -171,7 +171,13 @@ func encodeCancelClaim(_ *Service, _ *Call, p *machine.Reply) *api.Response {
 }
 
 func decodeBreakLock(q *api.BreakLockRequest) (*machine.Break, *api.Error) {
-	return &machine.Break{Name: locks.Name(q.GetName()), Token: locks.Token(q.GetToken()), Reason: q.GetReason(), By: q.GetBy()}, nil
+	if q.GetToken() != 0 && q.GetForceToken() != 0 {
+		return nil, refusal.Invalid("token and force_token are both set: set only one of them")
+	}
+	return &machine.Break{
+		Name: locks.Name(q.GetName()), Token: locks.Token(cmp.Or(q.GetToken(), q.GetForceToken())), Force: q.GetForceToken() != 0,
+		Reason: q.GetReason(), By: q.GetBy(),
+	}, nil
 }
 
 func encodeBreakLock(_ *Service, _ *Call, p *machine.Reply) *api.Response {
@@ -179,7 +185,9 @@ func encodeBreakLock(_ *Service, _ *Call, p *machine.Reply) *api.Response {
 }
 
 func decodeResizeSemaphore(q *api.ResizeSemaphoreRequest) (*machine.Resize, *api.Error) {
-	return &machine.Resize{Name: locks.Name(q.GetName()), Capacity: q.GetCapacity(), Forget: q.GetForget(), Reason: q.GetReason(), By: q.GetBy()}, nil
+	return &machine.Resize{
+		Name: locks.Name(q.GetName()), Capacity: q.GetCapacity(), Forget: q.GetForget(), Reason: q.GetReason(), By: q.GetBy(), Pin: true,
+	}, nil
 }
 
 func encodeResizeSemaphore(_ *Service, _ *Call, p *machine.Reply) *api.Response {

@@ -41,7 +41,7 @@ func locksLs() *cobra.Command {
 }
 
 func locksBreak() *cobra.Command {
-	token, reason := "", ""
+	token, reason, force := "", "", false
 	c := &cobra.Command{
 		Use: "break NAME --token T --reason TEXT", Short: "Release a lock by force", SuggestFor: []string{"unlock"},
 		Long: `Takes the lock NAME from the holder with the fencing token T, and grants it to the next waiter. The
@@ -51,7 +51,10 @@ protected.
 
 To cancel the remaining minimum hold time (--at-least) of a released lock, break the lock with its
 last holder's token. conch locks show NAME prints that token.
-Breaking a lock never shortens its lock delay, because the holder may still be running.`,
+Breaking a lock never shortens its lock delay, because the holder may still be running.
+
+After a restore or recovery, a lock that was held stays unavailable for its holder's TTL. --force
+ends that wait on all locks that T held. Use it only if all their former holders have stopped.`,
 		Example: `  conch locks break backup --token 91 --reason "host a is gone"`,
 		Args:    nameAndArgs(),
 		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {
@@ -66,7 +69,11 @@ Breaking a lock never shortens its lock delay, because the holder may still be r
 				return err
 			}
 			return a.withClient(ctx, func(ctx context.Context, c *sdk.Client) error {
-				if err := c.BreakLock(ctx, args[0], sdk.Token(t), reason); err != nil {
+				breakLock := c.BreakLock
+				if force {
+					breakLock = c.ForceBreakLock
+				}
+				if err := breakLock(ctx, args[0], sdk.Token(t), reason); err != nil {
 					return err
 				}
 				return a.stdoutPrinter().Done("broke lock "+args[0]+", token "+token, map[string]any{"name": args[0], "token": t})
@@ -75,7 +82,9 @@ Breaking a lock never shortens its lock delay, because the holder may still be r
 	}
 	c.Flags().StringVar(&token, "token", "", "the holder's fencing token `T`")
 	c.Flags().StringVar(&reason, "reason", "", "reason `TEXT` for the holder and the audit log (at most 256 bytes)")
+	c.Flags().BoolVar(&force, "force", false, "also end the wait that follows a restore or recovery")
 	setEnvVarName(c.Flags(), "token", "CONCH_BREAK_TOKEN")
+	setEnvVarName(c.Flags(), "force", "CONCH_BREAK_FORCE")
 	return c
 }
 

@@ -1,0 +1,74 @@
+package machine
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/conch-lock/conch/locks"
+	"github.com/conch-lock/conch/sessions"
+)
+
+// holdFor opens a session with a TTL of a day, and gives it the items.
+func holdFor(t *testing.T, m *Machine, nonce byte, delayMillis uint64, items ...locks.Item) locks.Token {
+	t.Helper()
+	id := applied(t, m, year2027, &OpenSession{Nonce: sessions.Nonce{nonce}, TTL: 24 * 3_600_000}).Session
+	p := applied(t, m, year2027, &Acquire{Request: Request{Session: id, Sequence: 1}, Items: items, Delay: delayMillis, Try: true})
+	if p.Code != OK {
+		t.Fatalf("acquiring %v: %+v", items, p)
+	}
+	return p.Claim.Token
+}
+
+func TestForcedBreakEndsTheWaitAfterARestore(t *testing.T) {
+	m := newMachine(t)
+	permit := locks.Item{Name: "pool", Mode: locks.Permits, Permits: 1, Capacity: 2}
+	both := holdFor(t, m, 1, 0, locks.Item{Name: "a"}, locks.Item{Name: "b"})
+	firstPermit := holdFor(t, m, 2, 0, permit)
+	holdFor(t, m, 3, 0, permit)
+	holdFor(t, m, 4, 0, locks.Item{Name: "other"})
+	if err := m.Renew(Renewal{Life: 7, Millis: year2027}); err != nil {
+		t.Fatal(err)
+	}
+	for _, step := range []struct {
+		op      Break
+		code    Code
+		says    string
+		waiting string // the locks that are unavailable afterwards
+	}{
+		{Break{Name: "a", Token: both}, TokenMismatch, "--force", "a b other pool"},
+		{Break{Name: "pool", Token: firstPermit}, TokenMismatch, "--force", "a b other pool"},
+		{Break{Name: "a", Token: firstPermit, Force: true}, TokenMismatch, "", "a b other pool"},
+		{Break{Name: "b", Token: both, Force: true}, OK, "", "other pool"},
+		{Break{Name: "pool", Token: firstPermit, Force: true}, OK, "", "other"},
+	} {
+		p := applied(t, m, year2027, &step.op)
+		var waiting []string
+		for _, n := range []locks.Name{"a", "b", "other", "pool"} {
+			if l := m.Locks().Get(n); l != nil && l.Delayed() != 0 {
+				waiting = append(waiting, string(n))
+			}
+		}
+		if p.Code != step.code || !strings.Contains(p.Message, step.says) || strings.Join(waiting, " ") != step.waiting {
+			t.Errorf("%+v: code %d, %q; unavailable: %q", step.op, p.Code, p.Message, waiting)
+		}
+		if p.Code == OK && (len(p.Audit) == 0 || p.Audit[0].Action != actionForceBreak || p.Audit[0].Token != step.op.Token) {
+			t.Errorf("%+v is audited as %+v", step.op, p.Audit)
+		}
+	}
+	if err := m.Check(); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestForcedBreakKeepsAnOrdinaryLockDelay(t *testing.T) {
+	m := newMachine(t)
+	force := &Break{Name: "a", Token: holdFor(t, m, 1, 60_000, locks.Item{Name: "a"}), Force: true}
+	for _, want := range []Code{OK, TokenMismatch} {
+		if p := applied(t, m, year2027, force); p.Code != want || m.Locks().Get("a").Delayed() == 0 {
+			t.Errorf("got code %d, want %d and a lock delay", p.Code, want)
+		}
+	}
+	if DowngradeToLevel(force, 5) {
+		t.Error("a cell of level 5 would apply the forced break as a plain one")
+	}
+}
