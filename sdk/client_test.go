@@ -447,8 +447,8 @@ func TestLeavesASilentConnection(t *testing.T) {
 		f.with(func() { f.nodes["n1:1"].mute = true })
 		start := time.Now()
 		take(t, s, "job")
-		if took := time.Since(start); took != 1500*time.Millisecond {
-			t.Errorf("a lock took %v with a silent node, want the silence timeout", took)
+		if took := time.Since(start); took != stallDelay+stallTimeout+recoveryGrace {
+			t.Errorf("a lock took %v with a silent node, want the time of a failed quorum check", took)
 		}
 	})
 }

@@ -34,7 +34,8 @@ const (
 // Config configures a Client. Only Endpoints is required.
 type Config struct {
 	// Endpoints lists 1 to 64 client addresses (host:port) of nodes, which are tried in order. One reachable node is
-	// enough: the client discovers the leader and connects to it.
+	// enough: the client discovers the leader and connects to it. Each address of a name counts as a node, and the name is
+	// resolved again for each new connection.
 	Endpoints []string
 	// Cell selects a cell, one of the cluster's independent Raft groups. The default is "default".
 	Cell string
@@ -87,11 +88,14 @@ type Config struct {
 	// grant the lock too, and keep it until the session expires.
 	ConnectOnFirstUse bool
 
-	// Dial replaces the TCP dialer, for tunnels and tests. TLS, if enabled, runs over the returned connection.
+	// Dial replaces the TCP dialer, for tunnels and tests. It gets endpoints whose names are not resolved. TLS, if enabled, runs
+	// over the returned connection.
 	Dial func(ctx context.Context, endpoint string) (net.Conn, error)
 	// Now replaces the client's clock, for tests. The clock must be monotonic and keep counting while the machine is
 	// suspended; its origin does not matter. The default on Linux is CLOCK_BOOTTIME.
 	Now func() time.Duration
+
+	lookupHost func(ctx context.Context, host string) ([]string, error) // nil if Dial resolves names
 }
 
 // withDefaults returns the configuration with defaults filled in, or an error that names the invalid field and its allowed
@@ -158,6 +162,7 @@ func (c Config) withDefaults() (Config, error) {
 		c.GetTLS = func() *tls.Config { return fixed }
 	}
 	if c.Dial == nil {
+		c.lookupHost = net.DefaultResolver.LookupHost
 		d := &net.Dialer{KeepAliveConfig: net.KeepAliveConfig{
 			Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3,
 		}}

@@ -43,6 +43,7 @@ type conn struct {
 	busyUntil             time.Duration    // until when the node may be slow because other clients are reconnecting too; 0 for a planned connection
 	reconnectSpread       time.Duration    // over how long the node's clients should spread their reconnects if the node dies
 	lastReceivedAt        time.Duration    // when the last message arrived
+	servedAt              time.Duration    // when a request other than a ping last succeeded
 	waitingSince          time.Duration    // when inFlight last rose from 0
 	pingedAt              time.Duration    // when the unanswered ping was sent; 0 if there is none
 	overdueCheckedAt      time.Duration    // when the client last scanned for overdue requests
@@ -210,7 +211,7 @@ func (l *conn) Next() *api.ClientFrames {
 func (l *conn) addInFlight(k retryPolicy, now time.Duration) {
 	if l.inFlight++; l.inFlight == 1 {
 		l.waitingSince = now
-		l.wakeBy(now + l.cfg.SilenceTimeout/3)
+		l.wakeBy(now + min(l.cfg.SilenceTimeout/3, stallDelay))
 	}
 	if k == nonIdempotent {
 		l.nonIdempotentInFlight++

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/failover"
 	"github.com/conch-lock/conch/sdk/internal/link"
 )
 
@@ -137,7 +138,7 @@ func bare(t *testing.T, hook func(*api.Request) fault) (*Client, *conn) {
 		t.Fatal(err)
 	}
 	c := newClient(cfg)
-	greeted, err := c.conns.dialer.open(t.Context(), cfg.Endpoints[0])
+	greeted, err := c.conns.dialer.open(t.Context(), failover.Target{Endpoint: cfg.Endpoints[0], Address: cfg.Endpoints[0]})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"math/rand/v2"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -31,6 +30,9 @@ const (
 	credentialRetryTimeout = 30 * time.Second
 	// drainTimeout is how long a switch to the leader waits for the non-idempotent requests on the old connection to complete.
 	drainTimeout = time.Second
+	// recoveryGrace is how long the client still waits for its node after another node has confirmed a quorum. After an election
+	// both nodes respond, and leaving would make the outcome of a held write unknown.
+	recoveryGrace = 250 * time.Millisecond
 	// If a connection lasts for less than minStableConnTime, the client backs off before it reconnects. The backoff grows with
 	// each such connection.
 	minStableConnTime   = time.Second
@@ -199,7 +201,7 @@ func (c *connector) moveToLeader(l *conn, target string) *conn {
 	defer context.AfterFunc(l.Context(), cancel)()
 	c.setCancelMove(l, cancel)
 	defer c.setCancelMove(l, nil)
-	next := c.openLeader(ctx, target)
+	next := c.dialer.dialFirst(ctx, []string{target}, c.dialer.open)
 	if next == nil {
 		if ctx.Err() == nil {
 			c.cooldownUntil[target] = c.cfg.Now() + failedMoveCooldown
@@ -220,18 +222,6 @@ func (c *connector) setCancelMove(l *conn, end context.CancelFunc) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	l.cancelMove = end
-}
-
-// openLeader connects to the leader, and returns nil on failure.
-func (c *connector) openLeader(ctx context.Context, target string) *link.Link {
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.DialTimeout)
-	defer cancel()
-	next, err := c.dialer.open(ctx, target)
-	if err != nil {
-		c.log.Debug("cannot connect to the leader", "endpoint", target, "error", err)
-		return nil
-	}
-	return next
 }
 
 // drain holds back non-idempotent requests, and waits until none is in flight. On a timeout, or if ctx is done, it resumes
@@ -288,15 +278,20 @@ func (c *connector) tryFailover(l *conn, pause *backoff.ExponentialBackOff) *con
 // dialOther connects to a node other than l's, and returns nil on failure. After a failed quorum check it accepts only a node
 // that has a quorum, so that the client stays where it is if no node has a quorum.
 func (c *connector) dialOther(ctx context.Context, l *conn) *link.Link {
-	others := slices.DeleteFunc(c.dialer.orderedEndpoints(), func(e string) bool { return e == l.Endpoint })
 	c.mu.Lock()
 	failed := l.quorum.failed
+	c.dialer.avoid(l)
 	c.mu.Unlock()
+	// The same endpoint comes last: a name or a load balancer can lead to another node.
+	endpoints := c.dialer.orderedEndpoints()
 	if !failed {
-		return c.dialer.dialFirst(ctx, others, c.dialer.open)
+		return c.dialer.dialFirst(ctx, endpoints[:len(endpoints)-1], c.dialer.open)
 	}
-	// The same endpoint comes last: behind a load balancer it can lead to another node.
-	return c.dialer.dialFirst(ctx, append(others, l.Endpoint), c.dialer.openWithQuorum)
+	next := c.dialer.dialFirst(ctx, endpoints, c.dialer.openWithQuorum)
+	if next != nil && !c.recovered(l) {
+		sleepContext(ctx, recoveryGrace)
+	}
+	return next
 }
 
 // recovered reports whether a suspect node has acknowledged a keep-alive or answered a probe since it became suspect. It is not
@@ -358,7 +353,8 @@ func (c *connector) dropFailedConn(l *conn) {
 	defer c.mu.Unlock()
 	err := context.Cause(l.Context())
 	c.detach(l, err)
-	c.dialer.recordLostConn(l.Endpoint, err)
+	c.dialer.recordFailure(l.Endpoint, err)
+	c.dialer.avoid(l)
 	if c.ctx.Err() == nil {
 		c.log.Debug("connection lost", "endpoint", l.Endpoint, "error", err)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/failover"
 	"github.com/conch-lock/conch/sdk/internal/link"
 )
 
@@ -32,8 +33,8 @@ type dialer struct {
 	sessions *sessionTable
 
 	// Only the connecting goroutine uses these fields.
-	reconnecting bool   // Dial has succeeded
-	lastFailed   string // the endpoint whose connection broke last
+	reconnecting bool            // Dial has succeeded
+	lastFailed   failover.Target // where a connection broke last
 
 	// Guarded by core.mu.
 	leader     string           // the leader's most recently reported endpoint
@@ -42,9 +43,9 @@ type dialer struct {
 	firstCall  *call            // the call to send with the next hello, or nil; see takeFirstCall
 }
 
-// open connects to an endpoint and performs the handshake.
-func (d *dialer) open(ctx context.Context, endpoint string) (*link.Link, error) {
-	raw, err := d.cfg.Dial(ctx, endpoint)
+// open connects to a node and performs the handshake.
+func (d *dialer) open(ctx context.Context, target failover.Target) (*link.Link, error) {
+	raw, err := d.cfg.Dial(ctx, target.Address)
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +55,7 @@ func (d *dialer) open(ctx context.Context, endpoint string) (*link.Link, error) 
 		return nil, &credentialError{err}
 	}
 	var first *call
-	l, err := link.Handshake(ctx, raw, endpoint, link.HandshakeConfig{
+	l, err := link.Handshake(ctx, raw, target.Endpoint, link.HandshakeConfig{
 		TLS: d.cfg.GetTLS(), Cell: d.cfg.Cell, Client: d.cfg.Name, Credential: credential, Shapes: messageShapes(),
 		ConvertError: func(op string, e *api.Error) error { return errorFromWire(op, "", e) },
 		FirstRequest: func() (req *api.Request) {
@@ -68,12 +69,16 @@ func (d *dialer) open(ctx context.Context, endpoint string) (*link.Link, error) 
 	if err != nil && ctx.Err() != nil {
 		return nil, fmt.Errorf("no response to the handshake: %w", causeOf(ctx))
 	}
-	return l, err
+	if err != nil {
+		return nil, err
+	}
+	l.Address = target.Address
+	return l, nil
 }
 
 // openWithQuorum is like open, but also waits until the node has confirmed that it has a quorum.
-func (d *dialer) openWithQuorum(ctx context.Context, endpoint string) (*link.Link, error) {
-	l, err := d.open(ctx, endpoint)
+func (d *dialer) openWithQuorum(ctx context.Context, target failover.Target) (*link.Link, error) {
+	l, err := d.open(ctx, target)
 	if err != nil {
 		return nil, err
 	}
@@ -121,76 +126,24 @@ func (d *dialer) connect(ctx context.Context, authTimeout time.Duration) *link.L
 	}
 }
 
-// dialFirst tries each endpoint once, with staggered starts, and returns the first connection that succeeds. It returns nil if
-// all attempts fail.
-func (d *dialer) dialFirst(parent context.Context, endpoints []string, open func(context.Context, string) (*link.Link, error)) *link.Link {
+// openFunc is open or openWithQuorum.
+type openFunc func(context.Context, failover.Target) (*link.Link, error)
+
+// dialFirst races the endpoints, and returns the first connection that succeeds. It returns nil if all attempts fail. The client's
+// first connection goes to a node without a leader only if no other node has one.
+func (d *dialer) dialFirst(parent context.Context, endpoints []string, open openFunc) *link.Link {
 	ctx, cancel := context.WithTimeout(parent, d.cfg.DialTimeout)
 	defer cancel()
-	var (
-		mu     sync.Mutex
-		winner *link.Link
-	)
-	results := make(chan bool)
-	quit := make(chan struct{})
-	defer close(quit)
-	try := func(endpoint string) {
-		defer d.wg.Done()
-		l, err := open(ctx, endpoint)
-		if err != nil {
-			d.handleDialError(ctx, endpoint, err)
-		}
-		if l != nil {
-			mu.Lock()
-			won := winner == nil
-			if won {
-				winner = l
-			}
-			mu.Unlock()
-			if !won {
-				l.Close(ErrClosed)
-				l = nil
-			}
-		}
-		select {
-		case results <- l != nil:
-		case <-quit:
-		}
+	race := failover.Race[*link.Link]{
+		Endpoints: endpoints, LookupHost: d.cfg.lookupHost, Avoid: d.lastFailed.Address, Stagger: d.staggerDelay(len(endpoints)), Try: open,
+		Discard: func(l *link.Link) { l.Close(ErrClosed) },
+		Failed:  func(endpoint string, err error) { d.handleDialError(ctx, endpoint, err) },
 	}
-	stagger := d.staggerDelay(len(endpoints))
-	next, running := 0, 0
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for next < len(endpoints) || running > 0 {
-		select {
-		case ok := <-results:
-			running--
-			if ok {
-				mu.Lock()
-				defer mu.Unlock()
-				return winner
-			}
-			timer.Reset(0)
-		case <-timer.C:
-			if next < len(endpoints) && ctx.Err() == nil {
-				d.wg.Add(1)
-				go try(endpoints[next])
-				next++
-				running++
-				timer.Reset(stagger)
-			}
-		case <-ctx.Done():
-			// ctx also cancels the running attempts. Wait for them, so that each one records its error.
-			next = len(endpoints)
-			for ; running > 0; running-- {
-				if <-results {
-					mu.Lock()
-					defer mu.Unlock()
-					return winner
-				}
-			}
-		}
+	if !d.reconnecting { // After a failover all clients reconnect, and must not each connect to all nodes.
+		race.Degraded = func(l *link.Link) bool { return l.Leader != nil && l.Leader.GetNode() == "" }
 	}
-	return nil
+	l, _ := race.Run(ctx)
+	return l
 }
 
 // authError returns the error of an endpoint that rejected the client's credential, or nil.
@@ -232,7 +185,7 @@ func (d *dialer) staggerDelay(endpoints int) time.Duration {
 func (d *dialer) orderedEndpoints() []string {
 	var out []string
 	add := func(e string) {
-		if e != "" && e != d.lastFailed && !slices.Contains(out, e) {
+		if e != "" && e != d.lastFailed.Endpoint && !slices.Contains(out, e) {
 			out = append(out, e)
 		}
 	}
@@ -245,12 +198,12 @@ func (d *dialer) orderedEndpoints() []string {
 	for _, e := range learned {
 		add(e)
 	}
-	start := slices.Index(d.cfg.Endpoints, d.lastFailed) + 1
+	start := slices.Index(d.cfg.Endpoints, d.lastFailed.Endpoint) + 1
 	for i := range d.cfg.Endpoints {
 		add(d.cfg.Endpoints[(start+i)%len(d.cfg.Endpoints)])
 	}
-	if d.lastFailed != "" {
-		out = append(out, d.lastFailed)
+	if d.lastFailed.Endpoint != "" {
+		out = append(out, d.lastFailed.Endpoint)
 	}
 	return out
 }
@@ -273,7 +226,7 @@ const maxDiscoveredEndpoints = 32
 // handleDialError records why a connection attempt failed, and the endpoints to which the node redirected the client.
 func (d *dialer) handleDialError(ctx context.Context, endpoint string, err error) {
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
-		return // Another endpoint responded first, or the client was closed.
+		return // The client was closed, or no longer needs another node.
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -295,10 +248,13 @@ func (d *dialer) handleDialError(ctx context.Context, endpoint string, err error
 // recordFailure stores the latest error of an endpoint. Needs mu.
 func (d *dialer) recordFailure(endpoint string, err error) { d.failures[endpoint] = err }
 
-// recordLostConn stores why a connection broke, and moves its endpoint to the end of the dial order. Needs mu.
-func (d *dialer) recordLostConn(endpoint string, err error) {
-	d.recordFailure(endpoint, err)
-	d.lastFailed = endpoint
+// avoid moves the node of a connection to the end of the dial order, also if the node is known as the leader under another
+// address. Needs mu.
+func (d *dialer) avoid(l *conn) {
+	d.lastFailed = failover.Target{Endpoint: l.Endpoint, Address: l.Address}
+	if l.Node != "" && l.leader.GetNode() == l.Node && l.leader.GetEndpoint() != l.Endpoint {
+		d.leader = ""
+	}
 }
 
 // recordLeader stores the leader's endpoint, which is tried first. Needs mu.

@@ -16,6 +16,10 @@ const (
 	quorumInterval = 4 * time.Second
 	// quorumTimeout is how long a probe may take before other nodes are tried. A leader election takes less time.
 	quorumTimeout = 3 * time.Second
+	// If the node serves none of the requests in flight for stallDelay, it is probed, and the probe has stallTimeout. A caller
+	// with a timeout of 5 s then still has time for another node.
+	stallDelay   = 500 * time.Millisecond
+	stallTimeout = 500 * time.Millisecond
 	// quorumRetryDelay is the pause before a rejected probe is repeated.
 	quorumRetryDelay = 250 * time.Millisecond
 )
@@ -28,22 +32,31 @@ var errNoQuorum = errors.New("the node is not in sync with a leader: it may be c
 type quorumCheck struct {
 	confirmedAt  time.Duration // when the node was last known to be in sync; 0: never
 	waitingSince time.Duration // when the pending check began; 0: none is pending
+	expeditedAt  time.Duration // when a request stalled or was rejected for lack of a leader; 0: not since the last check
 	probeID      uint64        // request ID of the probe in flight; 0: none is
 	retryAt      time.Duration // when to repeat a rejected probe
 	failed       bool          // the pending check has timed out
 }
 
-// checkQuorum probes the node while the client waits for events, and has other nodes tried when the check times out. It
-// returns when to call it again.
+// checkQuorum probes the node while the client waits for events or a request stalls, and has other nodes tried when the check
+// times out. It returns when to call it again.
 func (l *conn) checkQuorum(now time.Duration) time.Duration {
 	q := &l.quorum
-	if len(l.conns.sessions.byID) == 0 && len(l.conns.watches.all) == 0 {
+	stallsAt := l.stallTime()
+	if now >= stallsAt {
+		l.expediteQuorumCheck(now)
+	}
+	if q.expeditedAt != 0 {
+		stallsAt = never
+	}
+	awaitsEvents := len(l.conns.sessions.byID) > 0 || len(l.conns.watches.all) > 0
+	if !awaitsEvents && (q.expeditedAt == 0 || len(l.conns.calls.pending) == 0) {
 		l.endQuorumCheck()
-		return never
+		return stallsAt
 	}
 	if q.waitingSince == 0 {
-		if due := q.confirmedAt + quorumInterval; q.confirmedAt != 0 && now < due {
-			return due
+		if due := q.confirmedAt + quorumInterval; q.confirmedAt != 0 && now < due && q.expeditedAt == 0 {
+			return min(due, stallsAt)
 		}
 		q.waitingSince = now
 		if l.conns.unconfirmedSince == 0 {
@@ -52,6 +65,9 @@ func (l *conn) checkQuorum(now time.Duration) time.Duration {
 		}
 	}
 	next := q.waitingSince + quorumTimeout
+	if q.expeditedAt != 0 {
+		next = min(next, q.expeditedAt+stallTimeout)
+	}
 	if now >= next {
 		q.failed, next = true, now+clockPollInterval
 		l.markSuspect()
@@ -65,7 +81,30 @@ func (l *conn) checkQuorum(now time.Duration) time.Duration {
 		l.enqueueAndWake(queuedRequest{req: l.QuorumProbe(q.probeID)})
 		l.addInFlight(connScoped, now)
 	}
-	return next
+	return min(next, stallsAt)
+}
+
+// stallTime returns when the requests in flight count as stalled. A node that is busy with reconnecting clients gets more time.
+func (l *conn) stallTime() time.Duration {
+	requests := l.inFlight
+	if l.quorum.probeID != 0 {
+		requests--
+	}
+	if l.pingedAt > l.lastReceivedAt {
+		requests--
+	}
+	if requests <= 0 {
+		return never
+	}
+	return max(max(l.waitingSince, l.servedAt, l.ackedAt, l.quorum.confirmedAt)+stallDelay, l.busyUntil)
+}
+
+// expediteQuorumCheck starts a check with a short timeout, or shortens the timeout of the pending check.
+func (l *conn) expediteQuorumCheck(now time.Duration) {
+	if l.quorum.expeditedAt == 0 {
+		l.quorum.expeditedAt = now
+		l.wakeBy(now)
+	}
 }
 
 // receiveProbe handles the response to the probe in flight.
@@ -92,7 +131,7 @@ func (l *conn) confirmQuorum(at time.Duration) {
 // endQuorumCheck ends the pending check. A late response to its probe is ignored.
 func (l *conn) endQuorumCheck() {
 	l.forgetProbe()
-	l.quorum.waitingSince, l.quorum.failed, l.conns.unconfirmedSince = 0, false, 0
+	l.quorum.waitingSince, l.quorum.expeditedAt, l.quorum.failed, l.conns.unconfirmedSince = 0, 0, false, 0
 }
 
 func (l *conn) forgetProbe() {

@@ -42,11 +42,14 @@ func (l *conn) Receive(frames *api.ServerFrames) {
 		}
 		if r.GetError() != nil {
 			l.hintFromError(r.GetError())
+			if r.GetError().GetCode() == api.Code_NO_LEADER {
+				l.expediteQuorumCheck(now)
+			}
 			l.conns.calls.handleRejection(l, ca, r.GetError())
 			continue
 		}
 		if ca.policy != connScoped {
-			l.rejectingSince = 0
+			l.rejectingSince, l.servedAt = 0, now
 		}
 		l.conns.calls.complete(ca, r, nil)
 	}

@@ -60,6 +60,7 @@ type FrameHandler interface {
 // and ends both with [Link.Close].
 type Link struct {
 	Endpoint              string
+	Address               string          // the address of Endpoint that was dialed; set by the caller of Handshake
 	Node                  string          // name of the connected node
 	CellIncarnation       uint64          // distinguishes the cell from an earlier cell with the same name; 0 if unknown
 	Leader                *api.LeaderHint // the leader at the time of the handshake; nil if unknown

@@ -1,0 +1,234 @@
+// Package failover finds a working node behind a list of endpoints, of which any one may be down, hung or without a leader. Each
+// address of a name counts as a node, and an endpoint may be a load balancer that leads to another node with each connection.
+//
+// A [Race] works as follows:
+//
+//  1. It starts one attempt after the other: when the previous attempt has failed, or has taken longer than the stagger delay.
+//  2. It resolves a name when the name's turn comes, and tries all its addresses before the next endpoint.
+//  3. While an attempt hangs, it goes through the endpoints again every second.
+//  4. The first success wins. A degraded success wins only if no better one follows soon.
+package failover
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+)
+
+const (
+	// repeatDelay is the least time between the last attempt of one pass through the endpoints and the next pass.
+	repeatDelay = time.Second
+	// maxAttemptsPerTarget limits the concurrent attempts for one endpoint or address.
+	maxAttemptsPerTarget = 3
+	// maxAddresses limits how many addresses of a name are tried.
+	maxAddresses = 64
+)
+
+// Target is one way to reach a node.
+type Target struct {
+	Endpoint string // host:port as configured; TLS verifies its host
+	Address  string // host:port to connect to
+}
+
+// Race makes staggered attempts to get a result from any node. Stagger, Try, Discard and Failed are required.
+type Race[T any] struct {
+	Endpoints []string
+	// LookupHost returns the IP addresses of a name. If it is nil, each endpoint is its own address.
+	LookupHost func(ctx context.Context, host string) ([]string, error)
+	// Avoid is the address that failed last. The addresses of its name are tried beginning with the next one.
+	Avoid   string
+	Stagger time.Duration
+	// Try makes one attempt, and returns soon after ctx is done. The race cancels ctx when it ends.
+	Try func(ctx context.Context, target Target) (T, error)
+	// Degraded reports whether a result is only a last resort. It may be nil.
+	Degraded func(T) bool
+	// Discard frees a result that has not won.
+	Discard func(T)
+	// Failed reports an attempt that failed before the race was decided.
+	Failed func(endpoint string, err error)
+}
+
+// event is the end of an attempt, or else the further addresses of a name.
+type event[T any] struct {
+	further []Target
+
+	target Target // as it was queued
+	result T
+	err    error
+}
+
+// run is the state of one race. Only the goroutine of [Race.Run] uses it.
+type run[T any] struct {
+	*Race[T]
+	events   chan event[T]
+	queue    []Target       // the rest of this pass; Address is empty until the endpoint is resolved
+	running  map[Target]int // has no zero values
+	started  int
+	reached  map[string]bool // endpoints with an error that says more than a refused connection
+	fallback *T              // the first degraded result
+}
+
+// Run returns the winning result, or false if all attempts have failed or ctx is done. All attempts have ended by then.
+func (r *Race[T]) Run(ctx context.Context) (result T, ok bool) {
+	s := &run[T]{Race: r, events: make(chan event[T]), running: map[Target]int{}, reached: map[string]bool{}}
+	attempts, cancel := context.WithCancel(ctx)
+	winner := s.awaitWinner(attempts)
+	cancel()
+	for len(s.running) > 0 {
+		e := <-s.events
+		switch {
+		case !s.record(e):
+		case e.err != nil && winner == nil && s.fallback == nil:
+			s.reportFailure(e)
+		case e.err == nil && winner == nil && s.fallback == nil:
+			winner = &e.result
+		case e.err == nil:
+			r.Discard(e.result)
+		}
+	}
+	switch {
+	case winner == nil && s.fallback == nil:
+		return result, false
+	case winner == nil:
+		return *s.fallback, true
+	case s.fallback != nil:
+		r.Discard(*s.fallback)
+	}
+	return *winner, true
+}
+
+// awaitWinner starts attempts until one has a result that is not degraded. It returns nil if there is no more to wait for.
+func (s *run[T]) awaitWinner(ctx context.Context) *T {
+	s.beginPass()
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for ctx.Err() == nil && (len(s.queue) > 0 || len(s.running) > 0) {
+		select {
+		case <-ctx.Done():
+		case <-timer.C:
+			if len(s.queue) == 0 && s.fallback != nil {
+				return nil
+			}
+			if len(s.queue) == 0 {
+				s.beginPass()
+			}
+			s.startNext(ctx)
+			timer.Reset(s.nextDelay())
+		case e := <-s.events:
+			if !s.record(e) {
+				timer.Reset(s.nextDelay())
+				continue
+			}
+			switch {
+			case e.err != nil:
+				s.reportFailure(e)
+			case s.Degraded == nil || !s.Degraded(e.result):
+				return &e.result
+			default:
+				s.keepFallback(e.result)
+			}
+			if len(s.queue) > 0 {
+				timer.Reset(0)
+			} else if s.fallback != nil {
+				timer.Reset(s.Stagger)
+			}
+		}
+	}
+	return nil
+}
+
+func (s *run[T]) beginPass() {
+	for _, endpoint := range s.Endpoints {
+		s.queue = append(s.queue, Target{Endpoint: endpoint})
+	}
+}
+
+func (s *run[T]) nextDelay() time.Duration {
+	if len(s.queue) == 0 && s.fallback == nil {
+		return max(s.Stagger, repeatDelay)
+	}
+	return s.Stagger
+}
+
+// record updates the queue and the running attempts, and reports whether the event is the end of an attempt.
+func (s *run[T]) record(e event[T]) bool {
+	if e.further != nil {
+		s.queue = slices.Concat(e.further, s.queue)
+		return false
+	}
+	s.running[e.target]--
+	if s.running[e.target] == 0 {
+		delete(s.running, e.target)
+	}
+	return true
+}
+
+// keepFallback stores the first degraded result. The only endpoint gets a second attempt, because it may be a load balancer.
+func (s *run[T]) keepFallback(result T) {
+	if s.fallback != nil {
+		s.Discard(result)
+		return
+	}
+	s.fallback = &result
+	if s.started == 1 && len(s.queue) == 0 {
+		s.beginPass()
+	}
+}
+
+// reportFailure calls Failed. An address that accepts no connection does not hide the error from another address of its name.
+func (s *run[T]) reportFailure(e event[T]) {
+	var netErr *net.OpError
+	reached := !errors.As(e.err, &netErr) || netErr.Op != "dial"
+	if reached || !s.reached[e.target.Endpoint] {
+		s.reached[e.target.Endpoint] = reached
+		s.Failed(e.target.Endpoint, e.err)
+	}
+}
+
+func (s *run[T]) startNext(ctx context.Context) {
+	queued := s.queue[0]
+	s.queue = s.queue[1:]
+	if s.running[queued] == maxAttemptsPerTarget {
+		return
+	}
+	s.running[queued]++
+	s.started++
+	go func() {
+		e := event[T]{target: queued}
+		targets := []Target{queued}
+		if queued.Address == "" {
+			targets, e.err = s.resolve(ctx, queued.Endpoint)
+		}
+		if len(targets) > 1 {
+			s.events <- event[T]{further: targets[1:]}
+		}
+		if e.err == nil {
+			e.result, e.err = s.Try(ctx, targets[0])
+		}
+		s.events <- e
+	}()
+}
+
+// resolve returns at least one target, or an error.
+func (r *Race[T]) resolve(ctx context.Context, endpoint string) ([]Target, error) {
+	host, port, err := net.SplitHostPort(endpoint)
+	if _, notIP := netip.ParseAddr(host); err != nil || notIP == nil || host == "" || r.LookupHost == nil {
+		return []Target{{endpoint, endpoint}}, nil
+	}
+	hosts, err := r.LookupHost(ctx, host)
+	if err != nil {
+		return nil, err
+	}
+	if len(hosts) == 0 {
+		return nil, &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
+	}
+	var targets []Target
+	for _, ip := range hosts[:min(len(hosts), maxAddresses)] {
+		targets = append(targets, Target{endpoint, net.JoinHostPort(ip, port)})
+	}
+	next := slices.Index(targets, Target{endpoint, r.Avoid}) + 1
+	return slices.Concat(targets[next:], targets[:next]), nil
+}

@@ -1,0 +1,85 @@
+package sdk
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/conch-lock/conch/api"
+)
+
+// dialName connects a client whose only endpoint is a name with the given addresses.
+func dialName(t *testing.T, f *fakeCell, addresses func() []string) *Client {
+	cfg := f.config()
+	cfg.Endpoints, cfg.IgnoreLeader = []string{"conch.test:1"}, true
+	cfg.lookupHost = func(context.Context, string) ([]string, error) { return addresses(), nil }
+	c, err := Dial(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+func TestHolderMovesToAnotherAddressOfItsName(t *testing.T) {
+	for name, later := range map[string][]string{"same addresses": {"n1", "n2"}, "new address": {"n3"}} {
+		t.Run(name, func(t *testing.T) {
+			world(t, nil, func(t *testing.T, f *fakeCell, _ *Client) {
+				var addresses atomic.Value
+				addresses.Store([]string{"n1", "n2"})
+				c := dialName(t, f, func() []string { return addresses.Load().([]string) })
+				defer c.Close()
+				l := take(t, open(t, c), "job")
+				addresses.Store(later)
+				f.with(func() { f.nodes["n1:1"].mute = true })
+				time.Sleep(3 * DefaultTTL)
+				synctest.Wait()
+				if err := l.Err(); err != nil {
+					t.Errorf("the lock was lost: %v", err)
+				}
+			})
+		})
+	}
+}
+
+// A node that is cut off still answers pings, and holds all other requests.
+func TestRequestLeavesNodeThatOnlyAnswersPings(t *testing.T) {
+	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		f.hook("n1:1", func(r *api.Request) fault {
+			if r.GetCancelWatch() != nil || r.GetHello() != nil {
+				return fault{}
+			}
+			return fault{lose: true}
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		if _, err := c.NewSession(ctx); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestTLSVerifiesTheNameAndNotItsAddress(t *testing.T) {
+	cert, pool := certificate(t) // for 127.0.0.1
+	address := listen(t, &tls.Config{Certificates: []tls.Certificate{cert}})
+	host, port, _ := net.SplitHostPort(address)
+	cfg, err := Config{Endpoints: []string{address}, TLS: &tls.Config{RootCAs: pool}}.withDefaults()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg.lookupHost = func(context.Context, string) ([]string, error) { return []string{host}, nil }
+	d := newClient(cfg).conns.dialer
+	l := d.dialFirst(t.Context(), []string{address}, d.open)
+	if l == nil {
+		t.Fatal(d.unreachableError(nil))
+	}
+	l.Close(ErrClosed)
+	name := "conch.test:" + port
+	if l := d.dialFirst(t.Context(), []string{name}, d.open); l != nil || !errors.As(d.failures[name], new(*tls.CertificateVerificationError)) {
+		t.Errorf("got the error %v, want a certificate that is not valid for the name", d.failures[name])
+	}
+}
