@@ -58,6 +58,9 @@ type backupClient struct {
 // openSnapshot returns a stream of the cell's current state. Unless stale is set, it first has the leader confirm that this node
 // is up to date.
 func (h *backupHandler) openSnapshot(ctx context.Context, client backupClient, stale bool) (*backup.Stream, error) {
+	if !stale && h.server.stale.Load() {
+		return nil, apierror.Wrap(unconfirmedBackupError())
+	}
 	pinned := make(chan error, 1)
 	var b *backup.Stream
 	pin := func(e *api.Error) {
@@ -97,10 +100,15 @@ func (h *backupHandler) openSnapshot(ctx context.Context, client backupClient, s
 	case <-h.server.loop.Group.Done():
 		return nil, apierror.Wrap(refusal.Stopping())
 	case <-timeout.C:
-		return nil, apierror.Wrap(refusal.New(api.Code_NO_LEADER, "no leader confirmed in time that this node is up to date: retry, or request a stale backup (--stale), which may lack the latest writes"))
+		return nil, apierror.Wrap(unconfirmedBackupError())
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
+}
+
+func unconfirmedBackupError() *api.Error {
+	return refusal.New(api.Code_NO_LEADER,
+		"no leader confirmed in time that this node is up to date: retry, or request a stale backup (--stale), which may lack the latest writes")
 }
 
 // auditStart records the start of a backup in the audit log, and then calls f. A stale backup does not wait for the audit entry,

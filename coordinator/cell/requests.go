@@ -243,6 +243,15 @@ func (c *Cell) dispatchHeld() {
 	}
 }
 
+// RejectHeld ends the requests that wait for a leader, except those that release something.
+func (c *Cell) RejectHeld() {
+	for _, r := range slices.Clone(c.awaitingLeader) {
+		if c.pending.has(r) && !r.dispatched && !r.command.Op.Relieves() {
+			c.giveUp(r, ErrNoLeader)
+		}
+	}
+}
+
 // retryInFlight handles the dispatched requests that may have been lost with their leader. Repeatable requests are held for
 // resending, and the others end with an unknown outcome.
 func (c *Cell) retryInFlight() {

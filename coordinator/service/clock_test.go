@@ -67,6 +67,8 @@ func TestClockReadWaitsOncePerOutage(t *testing.T) {
 		t.Error("the first read of the next outage does not wait")
 	}
 	n.service.staleness.setStale(true)
+	n.service.Tick()
+	n.service.staleness.confirm(n.now)
 	if !readWaits() {
 		t.Error("the first read after the node was stale does not wait")
 	}

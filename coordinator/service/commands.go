@@ -21,8 +21,8 @@ func (s *Service) submitCommand(c *Call, op machine.Op, encode replyEncoder) {
 		s.reject(c, e)
 		return
 	}
-	if s.staleness.stale && isUnaryClaim(c, op) {
-		s.reject(c, staleError(api.Code_NO_LEADER))
+	if e := s.outOfSyncError(); e != nil && !c.Kind.Frees { // A release is held, because its sender may not wait to retry.
+		s.reject(c, e)
 		return
 	}
 	if a, ok := cmp.Or(firstClaimOf(op), op).(*machine.Acquire); ok && c.Stream == nil {

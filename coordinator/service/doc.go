@@ -13,8 +13,8 @@
 //  5. [Service.Flush] ends each unit of work: it polls the waiting calls (polledcalls.go), sends one ReadIndex request for
 //     all new reads, and writes each stream that has new responses once.
 //
-// [Service.Tick] also checks that the node is up to date (staleness.go). A stale node ends and rejects watches and waiting
-// requests, so that clients move to another node.
+// [Service.Tick] also checks that the node is up to date (staleness.go). A stale node ends watches and waiting requests,
+// and rejects writes and linearizable reads at once, so that clients move to another node.
 //
 // sessions.go, locks.go, elections.go and keys.go each hold the decoding, encoding and listing of one kind of object.
 //

@@ -2,6 +2,7 @@ package service
 
 import (
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/cell"
 	"github.com/conch-lock/conch/raftnode"
 )
 
@@ -48,11 +49,19 @@ func (rs *linearizableReads) add(f func(error)) { rs.pending = append(rs.pending
 
 // runAfterCatchUp runs f, which responds to the call, once a read of the state is linearizable.
 func (rs *linearizableReads) runAfterCatchUp(c *Call, f func()) {
+	if e := rs.outOfSyncError(); e != nil {
+		rs.reject(c, e)
+		return
+	}
 	rs.pending = append(rs.pending, pendingRead{c, rs.callbackFor(c, f)})
 }
 
 // recheckAfterCatchUp is like add, but rate-limited, for rechecking a denied request.
 func (rs *linearizableReads) recheckAfterCatchUp(f func(error)) {
+	if rs.outOfSyncError() != nil {
+		f(cell.ErrNoLeader)
+		return
+	}
 	if len(rs.rechecks) >= maxPendingRechecks {
 		f(nil)
 		return

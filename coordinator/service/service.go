@@ -168,6 +168,7 @@ func (s *Service) Tick() {
 		s.queries.clockWaitEnd = 0
 	}
 	if s.staleness.stale {
+		s.runRecovering(s.cell.RejectHeld)
 		s.runRecovering(s.streams.evictOnStaleNode)
 		s.runRecovering(s.sessionStreams.waits.rejectOnStaleNode)
 	}

@@ -80,6 +80,20 @@ func (s *stalenessDetector) setStale(stale bool) {
 	}
 }
 
+// outOfSyncError returns the error with which a node that is stale or is no member rejects requests at once, and otherwise nil.
+// During an ordinary failover the node is not stale yet, and holds requests.
+func (l *eventLoop) outOfSyncError() *api.Error {
+	switch index, _ := l.cell.Applied(); {
+	case index == 0 && l.cell.Leader() == 0:
+		e := refusal.New(api.Code_NO_LEADER, "this node has no leader, because it has not joined a cluster yet: retry on another node")
+		e.RetryAfterMs = refusal.RetryElection
+		return e
+	case l.staleness.stale:
+		return staleError(api.Code_NO_LEADER)
+	}
+	return nil
+}
+
 // staleError returns the error with which a stale node rejects a request or ends a stream. Clients retry all of the codes
 // NO_LEADER, UNAVAILABLE and UNKNOWN_OUTCOME. The error names no leader, because the node's knowledge is out of date.
 func staleError(code api.Code) *api.Error {

@@ -83,6 +83,9 @@ func (ss *streamRegistry) hello(c *Call, _ *api.Hello) {
 	if !ss.authorizer.hidesNodeAddresses(c.Caller) {
 		r.Leader = ss.cfg.Peers.Hint()
 	}
+	if ss.staleness.stale { // The client then prefers another node.
+		r.Leader = &api.LeaderHint{}
+	}
 	r.CredentialExpiresInMs, r.CredentialExpiresSoon = ss.credentialTTLMillis(c.Caller), ss.credentialExpiresSoon(c.Caller)
 	ss.reply(c, &api.Response{Result: &api.Response_Hello{Hello: r}})
 }
@@ -244,8 +247,8 @@ func (ss *streamRegistry) startWatch(c *Call, q *api.WatchRequest) {
 	if e == nil {
 		e = checkKeyRange(q.GetKey(), q.GetRangeEnd())
 	}
-	if e == nil && ss.staleness.stale {
-		e = staleError(api.Code_NO_LEADER)
+	if e == nil {
+		e = ss.outOfSyncError()
 	}
 	if e != nil {
 		ss.reject(c, e)
