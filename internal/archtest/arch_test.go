@@ -81,7 +81,7 @@ var direction = []struct {
 	{"redis/...", frontendImports("redis/..."), "it translates, and the node decides"},
 	{"consul/...", frontendImports("consul/..."), "it translates, and the node decides"},
 	{"terraform", frontendImports(), "it translates, and the node decides"},
-	{"cmd/...", []string{"cmd/...", "api", "sdk/...", "coordinator/...", "etcd/...", "rest", "zookeeper/...", "redis/...", "consul/...", "terraform", "internal/frontend/disabled", "raftnode/...", "locks", "sessions", "record", "rights/...", "internal/health", "internal/jobrecord", "internal/testing/cluster/..."},
+	{"cmd/...", []string{"cmd/...", "api", "sdk/...", "coordinator/...", "etcd/...", "rest", "zookeeper/...", "redis/...", "consul/...", "terraform", "internal/frontend/disabled", "raftnode/...", "locks", "sessions", "record", "rights/...", "internal/failover", "internal/health", "internal/jobrecord", "internal/testing/cluster/..."},
 		"the command is the top of the tree, and tools for breaking things stay out of it"},
 	{"examples/...", []string{"examples/...", "sdk/...", "internal/testing/cluster/...", "internal/testing/testenv", "internal/testing/testcache", "internal/testing/tier"}, "an example shows what a user can do, and users have the client"},
 	{"chaos/check", nil, "a defect of Conch must not be a defect of its judge"},

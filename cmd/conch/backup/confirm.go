@@ -2,8 +2,9 @@ package backup
 
 import (
 	"context"
-	"net/http"
 	"net/url"
+
+	"github.com/conch-lock/conch/internal/failover"
 )
 
 // ConfirmStored tells the cluster that the backup is stored. Until then, the cluster's metrics and audit log do not count the
@@ -18,20 +19,15 @@ func (b Backup) ConfirmStored(ctx context.Context) error {
 	return summarizeErrors(failures)
 }
 
-// newConfirmation returns a function that confirms the backup that was downloaded from target.
-func (s *Source) newConfirmation(client *http.Client, target url.URL) func(context.Context) error {
+// newConfirmation returns a function that confirms the backup that was downloaded from target. It uses the connection of the
+// download, so that a load balancer does not choose a bad node.
+func (s *Source) newConfirmation(node *failover.Node, target url.URL) func(context.Context) error {
 	query := target.Query()
 	query.Set("stored", "true")
 	target.RawQuery = query.Encode()
 	return func(ctx context.Context) error {
-		req, err := http.NewRequestWithContext(ctx, http.MethodPost, target.String(), nil)
-		if err != nil {
-			return err
-		}
-		if err := s.authorize(req); err != nil {
-			return err
-		}
-		resp, err := client.Do(req)
+		defer node.Close()
+		resp, err := s.post(ctx, node, target.String())
 		if err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/internal/failover"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -64,18 +66,11 @@ type Backup struct {
 func (s *Source) Copy(ctx context.Context, out io.Writer) (Backup, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	transport := &http.Transport{
-		DisableCompression: true, DisableKeepAlives: true,
-		DialContext: s.dial,
-	}
-	if s.TLS != nil {
-		transport.TLSClientConfig = s.TLS()
-	}
-	client := &http.Client{Transport: transport}
-	resp, endpoint, err := s.requestFromAnyEndpoint(ctx, client)
+	resp, node, err := s.requestFromAnyEndpoint(ctx)
 	if err != nil {
 		return Backup{}, err
 	}
+	endpoint := node.Endpoint
 	defer resp.Body.Close()
 	if endpoint == socketEndpoint {
 		endpoint = "the node on this machine"
@@ -92,7 +87,7 @@ func (s *Source) Copy(ctx context.Context, out io.Writer) (Backup, error) {
 		body.timer.Stop()
 		b.OmittedCells, b.listErr = s.otherCells(ctx, b, resp.Header.Get(coordinator.BackupCells))
 		if resp.Header.Get(coordinator.BackupAwaitsConfirmation) != "" {
-			b.confirmations = append(b.confirmations, s.newConfirmation(client, *resp.Request.URL))
+			b.confirmations = append(b.confirmations, s.newConfirmation(node, *resp.Request.URL))
 		}
 		return b, nil
 	case errors.As(err, &unwritten):
@@ -120,15 +115,24 @@ func (s *Source) otherCells(ctx context.Context, b Backup, listed string) (names
 }
 
 // socketEndpoint stands for Source.Socket among the endpoints. No node has the port 0.
-const socketEndpoint = "localhost:0"
+const socketEndpoint = "127.0.0.1:0"
 
-// dial connects to an endpoint, if the credential may be sent there.
-func (s *Source) dial(ctx context.Context, network, address string) (net.Conn, error) {
+// httpConfig says how to reach the nodes. The local socket needs no TLS.
+func (s *Source) httpConfig(endpoint string) failover.HTTPConfig {
+	cfg := failover.HTTPConfig{Endpoints: s.Endpoints, Dial: s.dial}
+	if s.TLS != nil && endpoint != socketEndpoint {
+		cfg.TLS = s.TLS()
+	}
+	return cfg
+}
+
+// dial connects to an address, if the credential may be sent there.
+func (s *Source) dial(ctx context.Context, address string) (net.Conn, error) {
 	dial := (&net.Dialer{Timeout: s.Timeout}).DialContext
 	if s.Socket != nil && address == socketEndpoint {
 		dial = func(ctx context.Context, _, _ string) (net.Conn, error) { return s.Socket(ctx) }
 	}
-	conn, err := dial(ctx, network, address)
+	conn, err := dial(ctx, "tcp", address)
 	if err == nil && s.Credential != nil {
 		if _, err = s.Credential(conn); err != nil {
 			_ = conn.Close()
@@ -141,52 +145,81 @@ func (s *Source) dial(ctx context.Context, network, address string) (net.Conn, e
 // maxDiscoveredEndpoints limits how many additional endpoints are taken from the nodes' redirects.
 const maxDiscoveredEndpoints = 32
 
-// requestFromAnyEndpoint tries the endpoints in turn until one starts sending a backup or Timeout expires.
-func (s *Source) requestFromAnyEndpoint(ctx context.Context, client *http.Client) (*http.Response, string, error) {
+const (
+	// backupStagger is how long a node may take to start a backup before the next node is asked in parallel.
+	backupStagger = time.Second
+	// retryPause is the pause after all nodes have failed.
+	retryPause = 100 * time.Millisecond
+)
+
+// response is a node's final answer to the request for a backup: the backup, or a rejection that every node would repeat.
+type response struct {
+	node      *failover.Node
+	backup    *http.Response
+	rejection *sdk.Error
+}
+
+func (r response) close() {
+	if r.backup != nil {
+		r.backup.Body.Close()
+	}
+	r.node.Close()
+}
+
+// requestFromAnyEndpoint races the nodes until one starts sending a backup or Timeout expires.
+func (s *Source) requestFromAnyEndpoint(ctx context.Context) (*http.Response, *failover.Node, error) {
+	search, cancel := context.WithTimeout(ctx, s.Timeout)
+	defer cancel()
 	failures := map[string]error{}
 	var rejection *sdk.Error
-	deadline := time.Now().Add(s.Timeout)
 	endpoints := slices.Clone(s.Endpoints)
 	if s.Socket != nil {
 		endpoints = slices.Insert(endpoints, 0, socketEndpoint)
 	}
-	for {
-		for i := 0; i < len(endpoints); i++ { // endpoints that are discovered in this loop are tried in the same round
-			endpoint := endpoints[i]
-			resp, err := s.requestBackup(ctx, client, endpoint, deadline)
-			if err == nil {
-				return resp, endpoint, nil
-			}
-			if ctx.Err() != nil {
-				return nil, "", context.Cause(ctx)
-			}
-			if errors.As(err, &rejection) && !isRetryable(rejection) {
-				return nil, "", rejection
-			}
-			if rejection != nil { // the rejection may list the nodes that host the cell
+	race := failover.Race[response]{
+		LookupHost: net.DefaultResolver.LookupHost, Stagger: min(backupStagger, s.Timeout/time.Duration(len(endpoints)+1)),
+		Try: func(attempt context.Context, to failover.Target) (response, error) {
+			return s.requestBackup(ctx, attempt, to)
+		},
+		Discard: response.close,
+		Failed: func(endpoint string, err error) {
+			if errors.As(err, &rejection) { // the rejection may list the nodes that host the cell
 				for _, e := range rejection.Endpoints {
 					if !slices.Contains(endpoints, e) && len(endpoints) < len(s.Endpoints)+maxDiscoveredEndpoints {
 						endpoints = append(endpoints, e)
 					}
 				}
 			}
-			if time.Now().Before(deadline) || failures[endpoint] == nil {
+			if search.Err() == nil || failures[endpoint] == nil {
 				failures[endpoint] = err
 			}
-		}
-		if pause := 100 * time.Millisecond; time.Until(deadline) > pause {
-			time.Sleep(pause)
-			continue
-		}
-		if rejection != nil {
-			return nil, "", rejection
-		}
-		e := &sdk.UnreachableError{}
-		for _, endpoint := range s.Endpoints {
-			e.Attempts = append(e.Attempts, sdk.Attempt{Endpoint: endpoint, Err: failures[endpoint]})
-		}
-		return nil, "", e
+		},
 	}
+	for search.Err() == nil {
+		race.Endpoints = endpoints
+		r, ok := race.Run(search)
+		if ok && r.rejection != nil {
+			return nil, nil, r.rejection
+		}
+		if ok {
+			return r.backup, r.node, nil
+		}
+		select {
+		case <-search.Done():
+		case <-time.After(retryPause):
+		}
+	}
+	if ctx.Err() != nil {
+		return nil, nil, context.Cause(ctx)
+	}
+	if rejection != nil {
+		return nil, nil, rejection
+	}
+	e := &sdk.UnreachableError{}
+	for _, endpoint := range s.Endpoints {
+		e.Attempts = append(e.Attempts, sdk.Attempt{Endpoint: endpoint, Err: cmp.Or(failures[endpoint], s.timeoutError())})
+	}
+	return nil, nil, e
 }
 
 // isRetryable reports whether a rejected request may succeed on another node, or later on the same node.
@@ -208,51 +241,48 @@ func (s *Source) timeoutError() error {
 
 var errNoLeaderInTime = errors.New("timed out; if the cluster has no leader, use --stale to back up a node's local data")
 
-// requestBackup requests a backup from one endpoint. On success, the response body streams the backup.
-func (s *Source) requestBackup(ctx context.Context, client *http.Client, endpoint string, deadline time.Time) (*http.Response, error) {
-	scheme, query := "http", url.Values{"cell": {s.Cell}, "cells": {"true"}, "confirm": {"true"}}
-	if s.TLS != nil && endpoint != socketEndpoint {
-		scheme = "https"
-	}
+// requestBackup requests a backup from one node. attempt limits the wait for the response header, and ctx the download.
+func (s *Source) requestBackup(ctx, attempt context.Context, target failover.Target) (response, error) {
+	query := url.Values{"cell": {s.Cell}, "cells": {"true"}, "confirm": {"true"}}
 	if s.Stale {
 		query.Set("stale", "true")
 	}
 	if s.UseDefaultCellCredential {
 		query.Set("platform", "true")
 	}
+	node := s.httpConfig(target.Endpoint).NewNode(target)
 	ctx, cancel := context.WithCancel(ctx)
-	late := time.AfterFunc(max(time.Until(deadline), time.Second/2), cancel) // this timer limits only the wait for the response header
-	target := url.URL{Scheme: scheme, Host: endpoint, Path: "/snapshot", RawQuery: query.Encode()}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, target.String(), nil)
-	if err == nil {
-		err = s.authorize(req)
+	stop := context.AfterFunc(attempt, cancel)
+	resp, err := s.post(ctx, node, node.URL.String()+"/snapshot?"+query.Encode())
+	if err == nil && resp.StatusCode != http.StatusOK {
+		err = parseErrorResponse(resp)
 	}
-	if err != nil {
-		cancel()
-		return nil, err
-	}
-	resp, err := client.Do(req)
-	if !late.Stop() && err == nil {
-		resp.Body.Close()
+	if !stop() {
 		err = s.timeoutError()
 	}
+	if err == nil {
+		resp.Body = &cancelOnCloseBody{resp.Body, cancel}
+		return response{node: node, backup: resp}, nil
+	}
+	cancel()
+	response{node: node, backup: resp}.close()
+	var rejection *sdk.Error
+	if errors.As(err, &rejection) && !isRetryable(rejection) {
+		return response{node: node, rejection: rejection}, nil
+	}
+	return response{}, err
+}
+
+// post sends an authorized request without a body.
+func (s *Source) post(ctx context.Context, node *failover.Node, target string) (*http.Response, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, target, nil)
 	if err != nil {
-		cancel()
-		var wrapped *url.Error
-		if errors.As(err, &wrapped) { // a url.Error would repeat the address in the message
-			err = wrapped.Err
-		}
-		if errors.Is(err, context.Canceled) {
-			err = s.timeoutError()
-		}
 		return nil, err
 	}
-	resp.Body = &cancelOnCloseBody{resp.Body, cancel}
-	if resp.StatusCode == http.StatusOK {
-		return resp, nil
+	if err := s.authorize(req); err != nil {
+		return nil, err
 	}
-	defer resp.Body.Close()
-	return nil, parseErrorResponse(resp)
+	return node.RoundTrip(req)
 }
 
 // authorize adds the access token to a request.
@@ -276,6 +306,9 @@ func parseErrorResponse(resp *http.Response) error {
 	}
 	if json.Unmarshal(text, e) == nil && e.Code != "" {
 		return e
+	}
+	if resp.StatusCode >= http.StatusBadGateway {
+		return fmt.Errorf("a proxy responded with %s", resp.Status)
 	}
 	e.Code, e.Definite = sdk.CodeNotEnabled, true
 	e.Message = fmt.Sprintf("unexpected HTTP status %s: the node may be too old to support backups", resp.Status)

@@ -5,13 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
-	"net/url"
 
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/failover"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -25,7 +24,7 @@ func (s *Source) UploadFrom(ctx context.Context, write func(io.Writer) error) (*
 		_ = w.CloseWithError(err) // CloseWithError never fails
 		written <- err
 	}()
-	kept, err := s.uploadToFirst(ctx, r)
+	kept, err := s.uploadToReadyNode(ctx, r)
 	_ = r.Close() // closing a pipe never fails
 	if failed := <-written; failed != nil && !errors.Is(failed, io.ErrClosedPipe) {
 		return nil, failed
@@ -33,36 +32,37 @@ func (s *Source) UploadFrom(ctx context.Context, write func(io.Writer) error) (*
 	return kept, err
 }
 
-// uploadToFirst uploads to the first node that accepts a connection.
-func (s *Source) uploadToFirst(ctx context.Context, backup io.Reader) (*api.CellBackup, error) {
+// uploadToReadyNode chooses the node first, because the backup can be read only once.
+func (s *Source) uploadToReadyNode(ctx context.Context, backup io.Reader) (*api.CellBackup, error) {
+	search, cancel := context.WithTimeout(ctx, s.Timeout)
+	defer cancel()
+	failures := map[string]error{}
+	cfg := s.httpConfig("")
+	cfg.Failed = func(endpoint string, err error) { failures[endpoint] = err }
+	if node := cfg.FindReady(search); node != nil {
+		defer node.Close()
+		return s.upload(ctx, node, backup)
+	}
 	unreachable := &sdk.UnreachableError{}
 	for _, endpoint := range s.Endpoints {
-		conn, err := s.dial(ctx, "tcp", endpoint)
-		if err == nil {
-			return s.upload(ctx, conn, endpoint, backup)
+		if err := failures[endpoint]; err != nil {
+			unreachable.Attempts = append(unreachable.Attempts, sdk.Attempt{Endpoint: endpoint, Err: err})
 		}
-		unreachable.Attempts = append(unreachable.Attempts, sdk.Attempt{Endpoint: endpoint, Err: err})
 	}
 	return nil, unreachable
 }
 
-func (s *Source) upload(ctx context.Context, conn net.Conn, endpoint string, backup io.Reader) (*api.CellBackup, error) {
-	defer conn.Close()
-	target := url.URL{Scheme: "http", Host: endpoint, Path: "/snapshot"}
-	transport := &http.Transport{DisableKeepAlives: true, DialContext: func(context.Context, string, string) (net.Conn, error) { return conn, nil }}
-	if s.TLS != nil {
-		target.Scheme, transport.TLSClientConfig = "https", s.TLS()
-	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPut, target.String(), io.NopCloser(backup))
+func (s *Source) upload(ctx context.Context, node *failover.Node, backup io.Reader) (*api.CellBackup, error) {
+	endpoint := node.Endpoint
+	req, err := http.NewRequestWithContext(ctx, http.MethodPut, node.URL.String()+"/snapshot", io.NopCloser(backup))
 	if err == nil {
 		err = s.authorize(req)
 	}
 	if err != nil {
 		return nil, err
 	}
-	transport.ExpectContinueTimeout = s.Timeout // let the node reject the request before the backup is sent
-	req.Header.Set("Expect", "100-continue")
-	resp, err := transport.RoundTrip(req)
+	req.Header.Set("Expect", "100-continue") // let the node reject the request before the backup is sent
+	resp, err := node.RoundTrip(req)
 	if err != nil {
 		return nil, fmt.Errorf("cannot upload the backup to %s: %w", endpoint, err)
 	}

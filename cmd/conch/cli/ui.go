@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,8 +10,11 @@ import (
 	"net/url"
 	"os/exec"
 	"runtime"
+	"slices"
 
 	"github.com/spf13/cobra"
+
+	"github.com/conch-lock/conch/internal/failover"
 )
 
 func uiCommand() *cobra.Command {
@@ -45,43 +49,54 @@ waiters, elections, sessions, nodes and warnings.`,
 
 var errWebUIUnreachable = errors.New("cannot reach the web UI on any node")
 
-// webUIAddress returns the URL of the web UI on the first endpoint that serves it.
+// webUIAddress returns the URL of the web UI on the first endpoint that serves it. It prefers a node that is ready.
 func (a *App) webUIAddress(ctx context.Context) (string, error) {
 	secure, err := a.clientTLS()
 	if err != nil {
 		return "", err
 	}
-	transport, scheme := &http.Transport{DisableKeepAlives: true}, "http"
+	failures := map[string]error{}
+	cfg := failover.HTTPConfig{Endpoints: a.global.endpoints, Failed: func(endpoint string, err error) { failures[endpoint] = err }}
 	if secure != nil {
-		transport.TLSClientConfig, scheme = secure(), "https"
+		cfg.TLS = secure()
 	}
-	var failures []error
+	if a.global.cell != defaultCell {
+		cfg.CellPath = "/cells/" + url.PathEscape(a.global.cell)
+	}
+	for len(cfg.Endpoints) > 0 {
+		node := cfg.FindReady(ctx)
+		if node == nil {
+			break
+		}
+		address := node.URL.String() + cfg.CellPath + "/"
+		err := probeWebUI(ctx, node, address)
+		node.Close()
+		if err == nil {
+			return address, nil
+		}
+		failures[node.Endpoint] = err
+		cfg.Endpoints = slices.DeleteFunc(slices.Clone(cfg.Endpoints), func(e string) bool { return e == node.Endpoint })
+	}
+	var reasons []error
 	for _, endpoint := range a.global.endpoints {
-		address := scheme + "://" + endpoint + "/"
-		if a.global.cell != defaultCell {
-			address += "cells/" + url.PathEscape(a.global.cell) + "/"
-		}
-		if err := probeWebUI(ctx, &http.Client{Transport: transport, Timeout: a.global.timeout}, address); err != nil {
-			failures = append(failures, fmt.Errorf("%s: %w", endpoint, err))
-			continue
-		}
-		return address, nil
+		reasons = append(reasons, fmt.Errorf("%s: %w", endpoint, cmp.Or(failures[endpoint], ctx.Err())))
 	}
-	return "", exitWith(exitNoCluster, fmt.Errorf("%w: %w", errWebUIUnreachable, errors.Join(failures...)))
+	return "", exitWith(exitNoCluster, fmt.Errorf("%w: %w", errWebUIUnreachable, errors.Join(reasons...)))
 }
 
-func probeWebUI(ctx context.Context, client *http.Client, address string) error {
+// probeWebUI checks that a node serves the web UI, or redirects to a node that hosts the cell.
+func probeWebUI(ctx context.Context, node *failover.Node, address string) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
 		return err
 	}
-	resp, err := client.Do(req)
+	resp, err := node.RoundTrip(req)
 	if err != nil {
-		return errors.Unwrap(err) // the wrapping error only repeats the URL
+		return err
 	}
 	defer resp.Body.Close()
 	_, _ = io.Copy(io.Discard, resp.Body) // only the HTTP status matters
-	if resp.StatusCode != http.StatusOK {
+	if resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusTemporaryRedirect {
 		return fmt.Errorf("unexpected HTTP status %s: check that this is a Conch node of the same version", resp.Status)
 	}
 	return nil
