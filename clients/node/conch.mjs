@@ -39,6 +39,7 @@ const relistenMs = 1_000; // over which holders spread their new long polls afte
 const openingMs = 30_000; // for a cluster without a leader, unless the caller waits for less
 const leastMs = 5_000; // the same, however short the caller waits, and for finding a node that answers
 const firstMs = 1_000; // for the first answer of a node; a node that hangs costs no more
+const defaultTtlMs = 10_000; // a claim with a longer TTL does not travel with OpenSession
 const yearMs = 31_536_000_000; // the cell counts no longer wait
 const listenMs = 30_000; // in which a connection that waits for news may be silent
 const probeMs = 3_000; // between the linearizable reads by which holders, waiters and watches check their node
@@ -180,6 +181,8 @@ const mostNodes = 128; // that a client knows of
 // What all clients of the process know of the nodes.
 /** @type {Map<string, number>} */
 const failed = new Map(); // when the last request to an endpoint failed
+/** @type {Map<string, number>} */
+const failedAddresses = new Map(); // the same by IP address and port, since each address of a name is a node
 /** @type {Map<string, import("node:dns").LookupAddress[]>} */
 const addresses = new Map(); // of hosts, so that a name server that is away harms nothing
 /** @type {Set<Promise<unknown>>} */
@@ -198,9 +201,16 @@ function lookUp(host, done) {
   });
 }
 
-/** Finds a host as the module dns does. @param {string} host @param {any} options @param {(...answer: any[]) => void} done */
-function find(host, options, done) {
-  const tell = (/** @type {Error | null} */ error, /** @type {any[]} */ found = []) => {
+/** Returns addresses with those first that never failed, or longest ago. @param {import("node:dns").LookupAddress[]} found @param {string} port */
+function byLastFailure(found, port) {
+  const failedAt = (/** @type {{ address: string }} */ { address }) => failedAddresses.get(`${address} ${port}`) ?? -1;
+  return [...found].sort((a, b) => failedAt(a) - failedAt(b));
+}
+
+/** Finds a host as the module dns does. @param {string} port @param {string} host @param {any} options @param {(...answer: any[]) => void} done */
+function find(port, host, options, done) {
+  const tell = (/** @type {Error | null} */ error, /** @type {any[]} */ all = []) => {
+    const found = byLastFailure(all, port);
     const [first] = found.filter((a) => !options.family || a.family === options.family).concat(found);
     if (error || options.all) done(error, found);
     else done(null, first.address, first.family);
@@ -679,7 +689,8 @@ export class Client {
 
   /** Returns how long to wait for a response after so many failed attempts. That doubles once all nodes were tried. @internal */
   timeoutMs(tries = 0) {
-    return Math.min(Math.max(firstMs, 2 * this.latencyMs), leastMs / 2) * 2 ** Math.min(Math.floor(tries / this.#endpoints.length), 6);
+    const nodes = this.#endpoints.reduce((sum, { host }) => sum + (addresses.get(host)?.length || 1), 0);
+    return Math.min(Math.max(firstMs, 2 * this.latencyMs), leastMs / 2) * 2 ** Math.min(Math.floor(tries / nodes), 6);
   }
 
   /**
@@ -690,13 +701,13 @@ export class Client {
    * @param {(e: unknown) => boolean} [harmless] Reports whether an error that permits a retry is no failure of the node.
    */
   async attempt(method, body, timeoutMs, signal, background, harmless) {
-    const endpoint = this.#best(), sent = now();
+    const endpoint = this.#best(), sent = now(), exchange = new Exchange(signal, background);
     try {
-      const answer = await this.#ask(endpoint, method, body, timeoutMs, new Exchange(signal, background));
+      const answer = await this.#ask(endpoint, method, body, timeoutMs, exchange);
       this.#recordResponse(sent);
       return answer;
     } catch (e) {
-      if (mayRepeat(e) && !harmless?.(e)) this.#recordFailure(endpoint);
+      if (mayRepeat(e) && !harmless?.(e)) this.#recordFailure(endpoint, exchange);
       if (!mayRepeat(e) && !signal?.aborted) this.#recordResponse(sent);
       throw e;
     }
@@ -719,22 +730,26 @@ export class Client {
   async poll(method, body, timeoutMs, exchange) {
     const endpoint = this.#best();
     exchange.endpoint = endpoint.text;
+    exchange.sent = now();
     try {
       return await this.#ask(endpoint, method, body, timeoutMs, exchange);
     } catch (e) {
       if (e instanceof ConchError && e.cause instanceof Abandoned) return undefined;
-      if (mayRepeat(e)) this.#recordFailure(endpoint);
+      if (mayRepeat(e)) this.#recordFailure(endpoint, exchange);
       throw e;
     }
   }
 
   /** Ends a long poll unless it is at the node that the next request would go to. @internal @param {Exchange} exchange */
   follow(exchange) {
-    if (exchange.endpoint !== this.#best().text) exchange.abandon?.();
+    const failedSince = (failed.get(exchange.endpoint) ?? -1) > exchange.sent; // a name or a load balancer now leads to another node
+    if (exchange.endpoint !== this.#best().text || failedSince) exchange.abandon?.();
   }
 
-  /** @param {{ text: string, host: string, port: string }} endpoint */
-  #recordFailure(endpoint) {
+  /** @param {{ text: string, host: string, port: string }} endpoint @param {Exchange} exchange */
+  #recordFailure(endpoint, exchange) {
+    const address = exchange.address ?? byLastFailure(addresses.get(endpoint.host) ?? [], endpoint.port)[0]?.address;
+    if (address) failedAddresses.set(`${address} ${endpoint.port}`, now());
     this.#failingSince = Math.min(this.#failingSince, now());
     avoid(endpoint);
   }
@@ -800,11 +815,17 @@ export class Client {
       const unsubscribe = onAbort(signal, abandon);
       exchange.abandon = abandon;
       try {
-        const options = { ...tls, host, port, method: body ? "POST" : "GET", path, headers, lookup: find };
+        const options = { ...tls, host, port, method: body ? "POST" : "GET", path, headers, lookup: find.bind(null, port) };
         const pool = !body && exchange.endpoint ? pollAgents : agents;
         const sent = (request = tls ? https.request({ ...options, agent: pool.https }) : http.request({ ...options, agent: pool.http }));
         // After a blocked event loop, timers run before sockets are read: let an answer that has arrived come first.
         timer = setTimeout(() => setImmediate(() => exchange.abandon === abandon && abandon(`no answer within ${Math.round(timeoutMs)} ms`)), timeoutMs);
+        exchange.address = byLastFailure(addresses.get(host) ?? [], port)[0]?.address;
+        sent.on("socket", (socket) => {
+          const note = () => (exchange.address = socket.remoteAddress ?? exchange.address);
+          if (socket.connecting) socket.once("connect", note);
+          else note();
+        });
         if (background) {
           timer.unref();
           sent.on("socket", (socket) => socket.unref());
@@ -835,8 +856,10 @@ export class Client {
     let answer;
     try {
       answer = JSON.parse(text);
-    } catch {
-      const code = [502, 503, 504].includes(status) ? "UNKNOWN_OUTCOME" : "INTERNAL"; // a proxy may have answered
+    } catch {} // reported below
+    const gateway = [502, 503, 504].includes(status); // a proxy may have answered, also with JSON
+    if (!answer || typeof answer !== "object" || (gateway && !("definite" in answer))) {
+      const code = gateway ? "UNKNOWN_OUTCOME" : "INTERNAL";
       throw new ConchError(code, `${endpoint} answered ${status} ${JSON.stringify(text.slice(0, 200))}, which is not of Conch`);
     }
     this.#heard = now();
@@ -855,6 +878,9 @@ export class Client {
 /** How a request is sent, and what it offers while it is in progress. */
 class Exchange {
   endpoint = ""; // the node of a long poll
+  sent = 0; // when the long poll was sent
+  /** @type {string | undefined} */
+  address; // the IP address that the request went to
   /** @type {(() => void) | undefined} */
   abandon; // ends the request
 
@@ -1060,6 +1086,9 @@ export class Claim {
   /** When the claim was granted, in Unix milliseconds on the cluster's clock. @internal */
   since = 0;
   #transferring = false; // a transfer is in flight, or has succeeded
+  /** @type {Record<string, any>} */
+  #fields = {}; // of the claim
+  #leftBehind = ""; // says what may stay held, if the cancellation of the claim was not confirmed
 
   /** @internal @param {Client} client @param {"locks" | "elections"} kind @param {string} name @param {number} ttlMs */
   constructor(client, kind, name, ttlMs) {
@@ -1073,7 +1102,7 @@ export class Claim {
   /** @internal @param {Client} client @param {"locks" | "elections"} kind @param {string} name @param {any[]} rest */
   static async take(client, kind, name, rest) {
     const work = typeof rest.at(-1) === "function" ? rest.pop() : undefined;
-    const { waitMs, ttlMs = 10_000, signal, ...options } = rest[0] ?? {};
+    const { waitMs, ttlMs = defaultTtlMs, signal, ...options } = rest[0] ?? {};
     if (!((waitMs ?? 0) >= 0 && ttlMs > 0)) throw new ConchError("INVALID_ARGUMENT", `${name}: waitMs ${waitMs}, ttlMs ${ttlMs}: want milliseconds`);
     if (!name) throw new ConchError("INVALID_ARGUMENT", "name: it is empty: 1 to 512 bytes are allowed");
     if (typeof name !== "string") throw new TypeError(`the name is ${typeof name}, not a string`);
@@ -1085,8 +1114,10 @@ export class Claim {
       claim.check(); // the signal may have aborted at the moment of the grant
     } catch (e) {
       const closed = claim.#close(true);
+      if (signal?.aborted) closed.then(() => claim.#leftBehind && process.emitWarning(claim.#leftBehind, "ConchWarning"));
       signal?.throwIfAborted();
       await closed;
+      if (claim.#leftBehind && e instanceof ConchError) e.message = e.message.replace(/(?= \(\w+\)$)/, () => `; ${claim.#leftBehind}`);
       throw e;
     } finally {
       unsubscribe();
@@ -1248,6 +1279,7 @@ export class Claim {
   async #acquire(what, queue, waitMs) {
     const { signal } = this.#closing, { admission } = this.#client.gates;
     const until = now() + (waitMs ?? 0);
+    this.#fields = what;
     const admitted = waitMs !== 0 && (await admission.enter(queue, signal, waitMs)); // after a timeout, the cell has the last word
     let granted;
     try {
@@ -1325,7 +1357,9 @@ export class Claim {
   async #openWithClaim(request, timeoutMs) {
     const nonceBase64 = randomBytes(16).toString("base64"); // with it a repeated request opens one session
     const body = { nonceBase64, ttlMs: Math.round(this.#ttlMs), labels: labels() };
-    if (now() < this.#client.separateUntil) return this.#sendOpen(() => body, timeoutMs);
+    // Without a response, a claim in this request cannot be cancelled. So it must not block others for long, or depose a leader.
+    const lasting = this.#ttlMs > defaultTtlMs || this.#fields.atLeastMs || this.#fields.preempt;
+    if (lasting || now() < this.#client.separateUntil) return this.#sendOpen(() => body, timeoutMs);
     try {
       return await this.#sendOpen(() => ({ ...(this.#opening ??= { ...body, createdUnixMs: Date.now() }), [this.#method.toLowerCase()]: request() }), timeoutMs);
     } catch (e) {
@@ -1532,6 +1566,14 @@ export class Claim {
     return code === "";
   }
 
+  /** Notes what may stay held. The end of the session ends the claim too, but not its minimum hold time. @param {any} e */
+  #cancellationFailed(e) {
+    const { items = [this.#fields], atLeastMs = 0, lockDelayMs = 0 } = this.#fields;
+    if (!mayRepeat(e, renewable) && !(atLeastMs && e.code?.startsWith?.("SESSION_"))) return;
+    const names = items.map((/** @type {any} */ item) => item.name).join(", ");
+    this.#leftBehind = `the cluster did not confirm the cancellation, so ${names} may stay held for up to ${(this.#ttlMs + atLeastMs + lockDelayMs) / 1000} s`;
+  }
+
   /**
    * Ends the session, and the claim with it. If no node answers, its TTL ends it.
    * @param {boolean} [withdraw] The caller never held the lock. If it was granted meanwhile, the next holder gets its predecessor's value.
@@ -1548,7 +1590,7 @@ export class Claim {
       const until = Math.min(Math.max(this.#deadline, withdraw ? now() + firstMs : 0), Math.max(began, client.served) + leastMs);
       // Errors do not matter: the session is over, or will be.
       let empty = this.#transferring || !claimSequence;
-      if (withdraw && claimSequence) await client.call("CancelClaim", { session, sequence: claimSequence + 1, claimSequence }, until).catch(() => {});
+      if (withdraw && claimSequence) await client.call("CancelClaim", { session, sequence: claimSequence + 1, claimSequence }, until).catch((e) => this.#cancellationFailed(e));
       else if (this.needsRelease) empty = await this.#sendRelease(lost, until);
       const closed = client.call("CloseSession", { session }, until).catch(() => {}).finally(() => closingSessions.delete(closed));
       if (empty && !this.#hasTemporaryKeys && closingSessions.size < maxRequests) closingSessions.add(closed);

@@ -63,6 +63,7 @@ _RENEWED = {*_REPEAT, "UNAUTHENTICATED"}  # of a session: it outlives an access 
 _OPENING = 30.0  # seconds for a cluster without a leader, unless the caller waits for less
 _LEAST = 5.0  # the same, however short the caller waits, and for finding a node that answers
 _FIRST = 1.0  # seconds for the first answer of a node; a node that hangs costs no more
+_DEFAULT_TTL = 10.0  # seconds; a claim with a longer TTL does not travel with OpenSession
 _YEAR = 31536000.0  # seconds; the cell counts no longer wait
 _MOST_NODES = 128  # that a client knows of
 _LISTEN = 30.0  # seconds in which a connection that waits for news may be silent
@@ -378,7 +379,7 @@ class Client(_ClaimFactory["Claim"]):
             except ConchError as e:
                 if e.code not in _REPEAT or stop and stop.is_set():
                     raise
-                if e.code != "UNKNOWN_OUTCOME" or not e.__cause__:  # a node has answered
+                if e.code != "UNKNOWN_OUTCOME" or e.details:  # a node has answered
                     silent.clear()
                 else:
                     silent[e.message.split(" ")[0]] = e.message
@@ -416,7 +417,8 @@ class Client(_ClaimFactory["Claim"]):
 
     def _timeout(self, tries: int = 0) -> float:
         """Return the seconds to wait for a response after so many failed attempts. They double once all nodes were tried."""
-        return min(max(_FIRST, 2 * self._latency), _LEAST / 2) * 2.0 ** min(tries // len(self._endpoints), 6)
+        nodes = sum(len(_addresses.get(e) or [e]) for e in self._endpoints)
+        return min(max(_FIRST, 2 * self._latency), _LEAST / 2) * 2.0 ** min(tries // nodes, 6)
 
     def _once(self, method: str, body: Optional[Mapping[str, Any]], timeout: float, probe: bool = False) -> Dict[str, Any]:
         """Call the best node, or read a path of it (no body). If it fails, the next request goes to another one.
@@ -438,6 +440,7 @@ class Client(_ClaimFactory["Claim"]):
     def _poll(self, method: str, body: Optional[Mapping[str, Any]], timeout: float, ear: _Ear) -> Optional[Dict[str, Any]]:
         """Send a request that a node answers only after a change. None: it timed out or was interrupted, which is no failure."""
         endpoint = ear.endpoint = self._best()
+        ear.sent = _now()
         try:
             return self._ask(endpoint, method, body, timeout, ear)
         except ConchError as e:
@@ -456,6 +459,9 @@ class Client(_ClaimFactory["Claim"]):
         _failed[endpoint] = _now()
         self._failing_since = min(self._failing_since, _now())
         _close_all(self._idle, self._idle_polls)
+        if any(a[4][0] != endpoint.rpartition(":")[0].strip("[]") for a in _addresses.get(endpoint, [])):  # the name may have moved
+            with contextlib.suppress(RuntimeError):  # the process may start no more threads
+                _look_up(endpoint, 0)
 
     def _best(self) -> str:
         """Return the node that never failed, or whose last failure is the oldest."""
@@ -494,12 +500,13 @@ class Client(_ClaimFactory["Claim"]):
             tls = None if kept else self._secure()
         except (OSError, ValueError) as e:  # they are being renewed
             raise ConchError("UNAVAILABLE", f"the access token or the certificate cannot be read: {e}") from e
-        connection = kept
+        connection, address = kept, ""
         try:
             connection = connection or _connect(endpoint, timeout, tls)
             connection.sock.settimeout(timeout)
+            address = _address_of(connection.sock)
             if verb == "GET" and not token and not self._secured():
-                headers["Host"] = _address_of(connection.sock)  # nodes do not know all names that lead to them
+                headers["Host"] = address  # nodes do not know all names that lead to them
             with ear.attached(connection) if ear else contextlib.nullcontext():
                 connection.request(verb, _in_cell(path, self._cell), data, headers)
                 response = connection.getresponse()
@@ -511,6 +518,8 @@ class Client(_ClaimFactory["Claim"]):
                 raise
             if kept and not isinstance(e, (socket.timeout, InterruptedError)):  # the node has closed it since the last request
                 return self._ask(endpoint, method, body, timeout, ear)
+            if not (ear and isinstance(e, (socket.timeout, InterruptedError))):  # a long poll may end so
+                _failed_addresses[address] = _now()
             raise ConchError("UNKNOWN_OUTCOME", f"{endpoint} does not answer: {str(e) or repr(e)}") from e
         if connection.sock and len(idle) < _MAX_REQUESTS:
             idle.append((endpoint, connection))
@@ -518,11 +527,12 @@ class Client(_ClaimFactory["Claim"]):
             connection.close()
         if method == "ResizeSemaphore" and response.status == 404 and not text.startswith(b"{"):  # the node lacks the service Locks
             raise ConchError("NOT_ENABLED", f"{endpoint} runs a version that does not support {method!r} in requests: upgrade all nodes")
-        try:
-            answer: Dict[str, Any] = json.loads(text)
-        except ValueError as e:
+        answer = _parse_answer(response.status, text)
+        if answer is None or answer.get("code") in ("NO_LEADER", "UNAVAILABLE", "UNKNOWN_OUTCOME", "CELL_ELSEWHERE"):
+            _failed_addresses[address] = _now()
+        if answer is None:
             code = "UNKNOWN_OUTCOME" if response.status in (502, 503, 504) else "INTERNAL"  # a proxy may have answered
-            raise ConchError(code, f"{endpoint} answered {response.status} {text[:200]!r}, which is not of Conch") from e
+            raise ConchError(code, f"{endpoint} answered {response.status} {text[:200]!r}, which is not of Conch")
         self._heard = _now()
         if answer.get("code") == "CELL_ELSEWHERE":  # the nodes that have it come first from now on
             named = _read_endpoints(",".join(answer["endpoints"]))
@@ -553,10 +563,20 @@ class Client(_ClaimFactory["Claim"]):
 
 # What all clients of the process know of the nodes, by endpoint.
 _failed: Dict[str, float] = {}  # when the last request failed
+_failed_addresses: Dict[str, float] = {}  # the same by IP address and port, since each address of a name is a node
 _addresses: Dict[str, List[Any]] = {}  # where the node is, so that a name server that is away harms nothing
 _lookups: Dict[str, threading.Thread] = {}  # a thread each, since nothing else ends one that gets no answer
 
 _closing: Set[threading.Thread] = set()  # threads that close empty sessions
+
+
+def _parse_answer(status: int, text: bytes) -> Optional[Dict[str, Any]]:
+    """Return the JSON of a node's response. None: it is not of Conch. A proxy's own errors may be JSON too."""
+    try:
+        answer = json.loads(text)
+    except ValueError:
+        return None
+    return answer if isinstance(answer, dict) and (status not in (502, 503, 504) or "definite" in answer) else None
 
 
 def _close_in_background(close: Callable[[], None]) -> None:
@@ -688,6 +708,7 @@ class _Ear:
     def __init__(self) -> None:
         self.closed = threading.Event()
         self.endpoint = ""  # of the last request
+        self.sent = 0.0  # when that was sent
         self._lock = threading.RLock()
         self._connection: Optional[http.client.HTTPConnection] = None
 
@@ -1142,7 +1163,8 @@ def _connect(endpoint: str, timeout: float, tls: Optional[ssl.SSLContext]) -> ht
     if endpoint not in _addresses:
         _look_up(endpoint, timeout)
     error: Exception = OSError("its name is not known")
-    for family, kind, protocol, _, address in _addresses.get(endpoint, []):
+    known = sorted(_addresses.get(endpoint, []), key=lambda a: _failed_addresses.get(_format_address(a[4]), -math.inf))
+    for family, kind, protocol, _, address in known:
         connection = http.client.HTTPConnection(endpoint, timeout=timeout)
         connection.sock = socket.socket(family, kind, protocol)
         try:
@@ -1154,13 +1176,20 @@ def _connect(endpoint: str, timeout: float, tls: Optional[ssl.SSLContext]) -> ht
             return connection
         except (OSError, ValueError) as e:
             connection.close()
+            _failed_addresses[_format_address(address)] = _now()
             error = e
+            if isinstance(e, socket.timeout):  # the next attempt begins with the next address
+                break
     _look_up(endpoint, 0)  # it may have moved
     raise error
 
 
 def _address_of(sock: socket.socket) -> str:
-    host, port = sock.getpeername()[:2]
+    return _format_address(sock.getpeername())
+
+
+def _format_address(address: Tuple[Any, ...]) -> str:
+    host, port = address[:2]
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
@@ -1439,8 +1468,15 @@ class _Claim:
             await hold.acquire(self._fields, under, self._enclosing_tokens(under), began, wait, blocking)
         except BaseException as e:  # also Ctrl-C and cancellation: nobody waits for the claim any more
             withdrawn = self._close(hold, withdraw=True, inline=blocking)
-            if withdrawn and not isinstance(e, GeneratorExit):
-                await _wait_for(withdrawn, _FIRST, blocking)  # after that it goes on in the background
+            if withdrawn and isinstance(e, ConchError) and hold.has_claim():
+                await _wait_for(withdrawn, None, blocking)
+                if hold.left_behind:
+                    e.message += f"; {hold.left_behind}"
+                    e.args = (f"{e.message} ({e.code})",)
+            elif withdrawn:
+                withdrawn.add_done_callback(lambda _: hold.warn_if_left_behind())
+                if not isinstance(e, GeneratorExit):
+                    await _wait_for(withdrawn, _FIRST, blocking)  # after that it goes on in the background
             raise
         self.name, self._used[caller] = hold.name, hold
         return hold
@@ -1606,6 +1642,8 @@ class _Hold:
         self._upgrade_deadline = 0.0  # until when a claim that failed with NOT_ENABLED is retried
         self.needs_release = False  # closing the session is not enough, because it would not count as a release
         self._transferring = False  # a transfer is in flight, or has succeeded
+        self._fields: Mapping[str, Any] = {}  # of the claim
+        self.left_behind = ""  # says what may stay held, if the cancellation of the claim was not confirmed
 
     def over(self) -> Optional[Lost]:
         """Return why the claim is over; None: it is not."""
@@ -1619,7 +1657,7 @@ class _Hold:
 
     async def acquire(self, fields: Mapping[str, Any], under: List[int], enclosing: List[int], began: float, wait: Optional[float], blocking: bool) -> None:
         """Open the session and wait for the grant. enclosing are the tokens that the caller holds without having named them."""
-        runtime = self._runtime
+        runtime, self._fields = self._runtime, fields
         rank = fields.get("any"), fields.get("priority"), fields.get("preempt")
         queue = (self.kind, repr(fields.get("items", self.name)), rank, *under, *enclosing, blocking)  # its waiters are granted in order
         admitted = wait != 0 and await runtime.admission.enter(queue, wait, blocking)  # after a timeout, the cell has the last word
@@ -1699,7 +1737,9 @@ class _Hold:
         """Return the response to OpenSession. Old nodes reject a claim in that request, and so do all nodes if the clocks differ."""
         nonce = base64.b64encode(os.urandom(16)).decode()  # with it a repeated request opens one session
         body = {"nonceBase64": nonce, "ttlMs": round(self.ttl * 1000), "labels": _labels()}
-        if _now() < self.client._separate_until:
+        # Without a response, a claim in this request cannot be cancelled. So it must not block others for long, or depose a leader.
+        lasting = self.ttl > _DEFAULT_TTL or self._fields.get("atLeastMs") or self._fields.get("preempt")
+        if lasting or _now() < self.client._separate_until:
             return send(body)
         dated = self._opening = {**body, "createdUnixMs": _wall_clock()}
         try:
@@ -1864,8 +1904,11 @@ class _Hold:
         until = min(max(self.deadline, _now() + _FIRST) if withdraw else self.deadline, max(began, self.client._served) + _LEAST)
         empty = self._transferring or not claim
         if withdraw and claim:
-            with contextlib.suppress(ConchError):  # the end of the session ends the claim, too
+            try:
                 self.client._call("CancelClaim", {"session": session, "sequence": next(self._sequences), "claimSequence": claim}, until)
+            except ConchError as e:  # the end of the session ends the claim too, but not its minimum hold time
+                if e.code in _RENEWED or e.code.startswith("SESSION_") and self._fields.get("atLeastMs"):
+                    self.left_behind = self._describe_left_behind()
         elif self.needs_release:
             empty = self._release(lost, until)
 
@@ -1877,6 +1920,19 @@ class _Hold:
             _close_in_background(close)
         else:
             close()
+
+    def has_claim(self) -> bool:
+        """Report whether the claim was sent in a session, and was not refused."""
+        return self._request is not None
+
+    def _describe_left_behind(self) -> str:
+        names = ", ".join(item["name"] for item in self._fields.get("items", [self._fields]))
+        seconds = self.ttl + (self._fields.get("atLeastMs", 0) + self._fields.get("lockDelayMs", 0)) / 1000
+        return f"the cluster did not confirm the cancellation, so {names} may stay held for up to {seconds:.10g} s"
+
+    def warn_if_left_behind(self) -> None:
+        if self.left_behind:
+            _log.warning("%s", self.left_behind)
 
     def _check(self) -> None:
         over = self.over()
@@ -1900,7 +1956,8 @@ class _Hold:
 
     def follow(self) -> None:
         """Move the long poll to the node that the client's other requests go to. A holder that has none starts one."""
-        if self._ear.endpoint != self.client._best():
+        endpoint = self._ear.endpoint  # after a failure, a name or a load balancer leads to another node
+        if endpoint != self.client._best() or _failed.get(endpoint, -math.inf) > self._ear.sent:
             self._ear.interrupt()
         if self.token and not self._over and (not self._listener or self._listener.done()):
             self._listener = self._runtime.listeners.submit(self._listen, queue=False)

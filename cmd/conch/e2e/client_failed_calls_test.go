@@ -1,0 +1,121 @@
+//go:build unix
+
+package e2e
+
+import (
+	"bytes"
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+// TestPythonAndNodeFailedCalls loses the responses to claims, which the cluster grants. Only a claim with default options may
+// travel with OpenSession. Any other claim is cancelled, or the error says how long its lock may stay held.
+func TestPythonAndNodeFailedCalls(t *testing.T) {
+	tier.Require(t, tier.CI, "waits for calls to time out")
+	t.Parallel()
+	c := start(t)
+	operator := dial(t, c)
+	programs := map[string][]string{
+		"python": {"python3", "-c", `import conch, json, sys
+names = {"ttlMs": "ttl", "atLeastMs": "at_least"}
+options = {names.get(k, k): v / 1000 if k in names else v for k, v in json.loads(sys.argv[3]).items()}
+try: getattr(conch, sys.argv[1])(sys.argv[2], **options).acquire()
+except conch.ConchError as e: print(e)`},
+		"node": {"node", "--input-type=module", "-e", `import * as conch from "./node/conch.mjs";
+await conch[process.argv[1]](process.argv[2], JSON.parse(process.argv[3])).catch((e) => console.log(e.message));`},
+	}
+	var running sync.WaitGroup
+	defer running.Wait()
+	for client, program := range programs {
+		for _, row := range []struct {
+			name, call, options    string
+			withOpen, cancelIsLost bool
+		}{
+			{"default", "lock", `{}`, true, false},
+			{"ttl", "lock", `{"ttlMs":10001}`, false, false},
+			{"at-least", "lock", `{"atLeastMs":3600000}`, false, false},
+			{"preempt", "elect", `{"preempt":true}`, false, false},
+			{"unconfirmed", "lock", `{"atLeastMs":3600000}`, false, true},
+		} {
+			name := client + "/" + row.name
+			running.Go(func() {
+				t.Run(name, func(t *testing.T) {
+					requirePrograms(t, program[0])
+					proxy := &claimLosingProxy{node: c.Endpoints()[0], losesCancel: row.cancelIsLost}
+					server := httptest.NewServer(proxy)
+					defer server.Close()
+					out := runClientProgram(t, server.Listener.Addr().String(), append(program[:len(program):len(program)], row.call, name, row.options))
+					server.Close()
+					if proxy.claimWithOpen != row.withOpen || !strings.Contains(out, "the response was lost") {
+						t.Fatalf("the claim came with OpenSession: %v, want %v; output: %s", proxy.claimWithOpen, row.withOpen, out)
+					}
+					if strings.Contains(out, name+" may stay held for up to 3610 s") != row.cancelIsLost {
+						t.Errorf("the cancellation was lost: %v; the error is: %s", row.cancelIsLost, out)
+					}
+					if row.call != "lock" || row.withOpen {
+						return
+					}
+					session, err := operator.NewSession(t.Context())
+					must(t, err)
+					if _, err := session.TryLock(t.Context(), name); (err != nil) != row.cancelIsLost {
+						t.Errorf("the cancellation was lost: %v; the next caller got: %v", row.cancelIsLost, err)
+					}
+				})
+			})
+		}
+	}
+}
+
+func runClientProgram(t *testing.T, endpoint string, command []string) string {
+	cmd := exec.CommandContext(within(t, time.Minute), command[0], command[1:]...)
+	cmd.Dir = filepath.Join(repository, "clients")
+	cmd.Env = append(cmd.Environ(), "CONCH_ENDPOINTS="+endpoint, "PYTHONPATH=python", "PYTHONDONTWRITEBYTECODE=1")
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	return string(out)
+}
+
+// claimLosingProxy forwards requests to a node, but replaces the response to a claim with an error.
+type claimLosingProxy struct {
+	node        string
+	losesCancel bool // CancelClaim does not reach the node
+
+	mu            sync.Mutex
+	claimWithOpen bool
+}
+
+func (p *claimLosingProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	body, _ := io.ReadAll(r.Body)
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	var open struct{ Acquire, Campaign any }
+	_ = json.Unmarshal(body, &open) // A GET request has no body.
+	withOpen, method := open.Acquire != nil || open.Campaign != nil, path.Base(r.URL.Path)
+	p.mu.Lock()
+	p.claimWithOpen = p.claimWithOpen || withOpen
+	p.mu.Unlock()
+	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: p.node})
+	switch {
+	case withOpen || method == "Acquire" || method == "Campaign":
+		forward.ServeHTTP(httptest.NewRecorder(), r)
+		http.Error(w, `{"code":"INTERNAL","message":"the response was lost","definite":false}`, http.StatusInternalServerError)
+	case method == "CancelClaim" && p.losesCancel:
+		w.WriteHeader(http.StatusBadGateway)
+	default:
+		forward.ServeHTTP(w, r)
+	}
+}
