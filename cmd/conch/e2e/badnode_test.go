@@ -1,0 +1,223 @@
+//go:build linux
+
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/sdk"
+)
+
+// TestOneBadNode checks that no call with default settings fails, and no holder loses its lock, because one node of three is
+// bad. It combines every fault, as leader and as follower, with every form of endpoints and every caller. The callers of one
+// fault share a cluster. A client that is added to drivers is tested here too.
+func TestOneBadNode(t *testing.T) {
+	t.Parallel()
+	for _, fault := range nodeFaults {
+		for _, role := range []string{"leader", "follower"} {
+			name := fault.name + " " + role
+			t.Run(name, func(t *testing.T) {
+				if from, early := earlyBadNodeRows[name]; early {
+					tier.Require(t, from, "starts a cluster and some 50 processes")
+				} else {
+					tier.Require(t, tier.Full, "starts a cluster and some 100 processes")
+				}
+				runBadNodeRow(t, startFaultyCluster(t, fault, role == "leader"))
+			})
+		}
+	}
+}
+
+// earlyBadNodeRows are the rows that run before the full tier.
+var earlyBadNodeRows = map[string]tier.Tier{"emptied follower": tier.Quick, "hung leader": tier.CI, "cut-off leader": tier.CI}
+
+// runBadNodeRow calls once just after the fault, while the bad node may still believe in its leader. Beyond the quick tier it
+// also has holders, and calls again after their TTL, when the node knows that it is stale.
+func runBadNodeRow(t *testing.T, c *faultyCluster) {
+	var holders []func()
+	if tier.Includes(tier.CI) {
+		for _, form := range endpointForms {
+			for _, start := range holderKinds() {
+				t.Run("start holder/"+form.name+"/"+start.name, func(starting *testing.T) {
+					check := start.hold(t, form.route(starting, t, c), "held/"+form.name+"/"+start.name)
+					holders = append(holders, func() { t.Run("holder/"+form.name+"/"+start.name, check) })
+				})
+			}
+		}
+	}
+	c.fault.inject(t, c)
+	c.faultyAt = time.Now()
+	runNewCallers(t, c, "early")
+	if len(holders) == 0 {
+		return
+	}
+	<-time.After(time.Until(c.faultyAt.Add(sdk.DefaultTTL))) // A holder that has not renewed its session has lost it by now.
+	for _, check := range holders {
+		check()
+	}
+	runNewCallers(t, c, "late")
+}
+
+// maxConcurrentCallers keeps the start of the callers from using up their timeouts.
+const maxConcurrentCallers = 12
+
+func runNewCallers(t *testing.T, c *faultyCluster, wave string) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	slots := make(chan struct{}, maxConcurrentCallers)
+	for _, caller := range newCallers() {
+		for _, form := range endpointForms {
+			name := wave + "/" + form.name + "/" + caller.name
+			slots <- struct{}{}
+			running.Go(func() {
+				defer func() { <-slots }()
+				t.Run(name, func(t *testing.T) { caller.call(t, form.route(t, t, c), strings.ReplaceAll(name, " ", "-")) })
+			})
+		}
+	}
+}
+
+// newCaller is a new process with default settings that makes one call. name is unique in the cluster.
+type newCaller struct {
+	name string
+	call func(t *testing.T, r route, name string)
+}
+
+func newCallers() []newCaller {
+	command := func(want string, args ...string) func(*testing.T, route, string) {
+		return func(t *testing.T, r route, name string) {
+			replacer, line := strings.NewReplacer("NAME", name, "DIR", t.TempDir()), []string{binary}
+			for _, arg := range args {
+				line = append(line, replacer.Replace(arg))
+			}
+			out, err := r.run(within(t, time.Minute), line)
+			if err != nil && args[1] == "put" && strings.HasPrefix(name, "early/") && strings.Contains(out, "UNKNOWN_OUTCOME") {
+				return // The write is unsafe to repeat, and may have reached the node before the node knew of its fault.
+			}
+			if err != nil || !strings.Contains(out, want) {
+				t.Errorf("conch %v: %v: got %q, want %q", args, err, out, want)
+			}
+		}
+	}
+	callers := []newCaller{
+		{"conch lock", command("ran", "lock", "NAME", "--", "echo", "ran")},
+		{"conch kv put", command("revision", "kv", "put", "NAME", "v", "-o", "json")},
+		{"conch snapshot save", command("revision", "snapshot", "save", "DIR/backup", "-o", "json")},
+		{"conch kv get", command(storedValue, "kv", "get", storedKey)},
+		{"conch once", command("ran", "once", "NAME", "--every", "1d", "--", "echo", "ran")},
+		{"conch elect", command("ran", "elect", "NAME", "--", "echo", "ran")},
+		{"conch locks ls", command(storedKey, "locks", "ls")},
+		{"conch ui", command("http://", "ui", "--print")},
+		{"conch lock in a cell", command("ran", "lock", "NAME", "--cell", otherCell, "--", "echo", "ran")},
+	}
+	for i, d := range drivers {
+		callers = append(callers, newCaller{d.client + " lock", func(t *testing.T, r route, name string) {
+			requirePrograms(t, d.command[0])
+			p := r.startDriver(t, i)
+			expectAnswer(t, p, map[string]any{"do": "lock", "name": name}, "granted")
+			expectAnswer(t, p, map[string]any{"do": "release"}, "released")
+		}})
+		if tier.Includes(tier.CI) {
+			callers = append(callers, newCaller{d.client + " get", func(t *testing.T, r route, _ string) {
+				requirePrograms(t, d.command[0])
+				expectAnswer(t, r.startDriver(t, i), map[string]any{"do": "get", "key": storedKey}, storedValue)
+			}})
+		}
+	}
+	return callers
+}
+
+// holderKind is a process that takes a lock before the fault. hold returns the check that it has kept the lock and can release it.
+type holderKind struct {
+	name string
+	hold func(t *testing.T, r route, lock string) (check func(*testing.T))
+}
+
+func holderKinds() []holderKind {
+	kinds := []holderKind{{"conch lock", func(t *testing.T, r route, lock string) func(*testing.T) {
+		script := `echo "call granted $CONCH_TOKEN"; read line`
+		p := r.start(t, "conch", []string{"sh", "-c", `"$0" lock "$1" -- sh -c "$2"; echo "call exit $?"`, binary, lock, script}, "")
+		answer, err := p.answer("call")
+		if answer != "granted" {
+			t.Fatalf("conch lock: got %q, %v", answer, err)
+		}
+		return func(t *testing.T) { expectAnswer(t, p, map[string]any{"do": "release"}, "exit 0") }
+	}}}
+	for i, d := range drivers {
+		if _, err := exec.LookPath(d.command[0]); err != nil {
+			continue // The client's new callers report the skip.
+		}
+		kinds = append(kinds, holderKind{d.client, func(t *testing.T, r route, lock string) func(*testing.T) {
+			p := r.startDriver(t, i)
+			expectAnswer(t, p, map[string]any{"do": "lock", "name": lock}, "granted")
+			return func(t *testing.T) {
+				expectAnswer(t, p, map[string]any{"do": "put", "key": lock, "value": "v"}, "done") // The cluster checks the token.
+				expectAnswer(t, p, map[string]any{"do": "release"}, "released")
+			}
+		}})
+	}
+	return kinds
+}
+
+// expectAnswer sends a request to a driver. The limit is the timeout of conch: the libraries leave timeouts to their callers.
+func expectAnswer(t *testing.T, p *player, q map[string]any, want string) {
+	t.Helper()
+	const limit = 5 * time.Second
+	watch := testenv.StartStopwatch(t)
+	must(t, p.ask("call", q))
+	if got, err := p.answer("call"); got != want {
+		t.Fatalf("%s: got %q, %v; want %q", q["do"], got, err, want)
+	}
+	watch.AtMost(t, limit, fmt.Sprint(q["do"]))
+}
+
+// route is how one caller reaches the cluster.
+type route struct {
+	endpoints []string
+	wrapper   []string // the command that runs the caller; may be empty
+}
+
+func (r route) run(ctx context.Context, command []string) (string, error) {
+	command = slices.Concat(r.wrapper, command)
+	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
+	cmd.Env = append(cmd.Environ(), "CONCH_ENDPOINTS="+strings.Join(r.endpoints, ","))
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+func (r route) start(t *testing.T, name string, command []string, env string) *player {
+	return play(t, r.endpoints, filepath.Join(repository, "clients"), name, slices.Concat(r.wrapper, command), env)
+}
+
+func (r route) startDriver(t *testing.T, i int) *player {
+	return r.start(t, drivers[i].client, drivers[i].command, drivers[i].env)
+}
+
+// endpointForms make the bad node a caller's first choice. route skips the test t if the form is unavailable. The route lasts as
+// long as the test owner.
+var endpointForms = []struct {
+	name  string
+	route func(t, owner *testing.T, c *faultyCluster) route
+}{
+	{"list", func(_, _ *testing.T, c *faultyCluster) route { return route{endpoints: c.addresses} }},
+	{"name", func(t, _ *testing.T, c *faultyCluster) route {
+		wrapper := []string{"unshare", "-rm", "sh", "-c", `mount --bind "$0" /etc/hosts && RESOLV_MULTI=on exec "$@"`, c.hostsFile}
+		if err := c.probeHostsFile(wrapper); err != nil {
+			t.Skipf("a private /etc/hosts needs unshare and user namespaces: %v", err)
+		}
+		return route{endpoints: []string{clusterName + ":" + c.port}, wrapper: wrapper}
+	}},
+	{"balancer", func(_, owner *testing.T, c *faultyCluster) route {
+		return route{endpoints: []string{startFaultProxy(owner, "127.0.0.1:0", c.addresses...).address}}
+	}},
+}
