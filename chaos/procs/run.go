@@ -73,17 +73,18 @@ func (r *runner) reachedMinimum(report *report) bool {
 // runner is one run.
 type runner struct {
 	*nodes
-	cfg       config
-	ctx       context.Context
-	began     instant
-	admin     *sdk.Client
-	alarm     chan struct{} // closed at the first violation
-	outages   *outages
-	workers   []*worker
-	processes []*process
-	followers *recorder.Followers
-	watching  []*sdk.Client // of the followers
-	started   bool          // nodes were, or one was tried
+	cfg            config
+	ctx            context.Context
+	began          instant
+	admin          *sdk.Client
+	alarm          chan struct{} // closed at the first violation
+	outages        *outages
+	workers        []*worker
+	processes      []*process
+	followers      *recorder.Followers
+	watching       []*sdk.Client   // of the followers
+	failedCommands []failedCommand // valid once the clients are dismissed
+	started        bool            // nodes were, or one was tried
 
 	mu sync.Mutex // of cfg.out
 }
@@ -300,6 +301,7 @@ func (r *runner) torment(ctx context.Context, report *report) error {
 	}
 	wg.Go(func() { r.guard(work) })
 	wg.Go(func() { r.compact(work) })
+	wg.Go(func() { r.failedCommands = r.runCommands(work) })
 	wg.Go(func() {
 		by := &recorder.Operator{SDK: r.admin, Journal: r.history, Now: now, Rand: rand.New(rand.NewPCG(r.cfg.seed, 2)), Silence: r.silence}
 		by.Operate(work)

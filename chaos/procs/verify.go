@@ -187,6 +187,7 @@ func (r *runner) check(ctx context.Context, report *report) {
 	report.losses = len(losses)
 	bad, excused := checkLosses(losses, outages, r.cfg.nodes)
 	add(bad...)
+	add(checkCommands(r.failedCommands, outages, r.cfg.nodes)...)
 	report.excused, report.held = excused, stalled(outages, r.began, now())
 	for _, d := range r.disks {
 		report.power += d.cuts.Load()

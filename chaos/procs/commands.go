@@ -1,0 +1,91 @@
+//go:build linux
+
+package procs
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conch-lock/conch/chaos/recorder"
+)
+
+const (
+	// commandTimeout is the default of conch --timeout.
+	commandTimeout = 5 * time.Second
+	// commandPause is the time between two commands.
+	commandPause = 300 * time.Millisecond
+	// maxCommandTime ends a command that hangs, which then counts as failed.
+	maxCommandTime = time.Minute
+	// commandStallLimit is how long the machine may hold a command up. A failover and the move to another node take the rest.
+	commandStallLimit = commandTimeout - takeover - 1500*time.Millisecond
+)
+
+// failedCommand is a call of conch that did not run its job, or did not exit with 0.
+type failedCommand struct {
+	line     string
+	from, to instant
+	outcome  string
+}
+
+// runCommands starts conch lock and conch once as cron does: each in a new process, with default flags. Every call has a name of
+// its own and the nodes in a new order. It returns the failed calls when ctx ends.
+func (r *runner) runCommands(ctx context.Context) (failed []failedCommand) {
+	rng := rand.New(rand.NewPCG(r.cfg.seed, 3))
+	for i := 0; ctx.Err() == nil; i++ {
+		args := []string{"lock", fmt.Sprint("cron/", i)}
+		if i%2 == 1 {
+			args = []string{"once", fmt.Sprint("cron/", i), "--every", "1d"}
+		}
+		endpoints := r.cluster.Endpoints()
+		rng.Shuffle(len(endpoints), func(i, j int) { endpoints[i], endpoints[j] = endpoints[j], endpoints[i] })
+		args = append(args, "--endpoints", strings.Join(endpoints, ","), "--", "echo", "job done")
+
+		call, cancel := context.WithTimeout(r.ctx, maxCommandTime)
+		cmd := exec.CommandContext(call, r.cluster.Nodes()[0].Binary, args...)
+		cmd.Env, cmd.WaitDelay = []string{"PATH=" + os.Getenv("PATH")}, time.Second
+		from := now()
+		out, err := cmd.CombinedOutput()
+		cancel()
+		if err == nil && strings.Contains(string(out), "job done") {
+			r.history.Count("conch " + args[0])
+		} else if r.ctx.Err() == nil {
+			r.history.Count("conch " + args[0] + " that failed")
+			failed = append(failed, failedCommand{strings.Join(args, " "), from, now(), fmt.Sprintf("%v: %s", err, out)})
+		}
+		recorder.Rest(ctx, commandPause)
+	}
+	return failed
+}
+
+// checkCommands finds the commands that failed although one quorum was healthy for all their time.
+func checkCommands(failed []failedCommand, outages []outage, nodes int) (violations []string) {
+	for _, c := range failed {
+		if quorumHealthy(outages, nodes, c.from, c.to) && stalled(outages, c.from, c.to) <= commandStallLimit {
+			violations = append(violations, fmt.Sprintf("conch %s failed at %v after %v, although a quorum was healthy: %s",
+				c.line, c.to, (c.to-c.from).Round(time.Millisecond), c.outcome))
+		}
+	}
+	return violations
+}
+
+// quorumHealthy reports whether a majority of the nodes had no fault during a time, and had recovered from earlier faults.
+func quorumHealthy(outages []outage, nodes int, from, to instant) bool {
+	var impaired []string
+	for _, o := range outages {
+		if !o.during(from-settling, to) {
+			continue
+		}
+		if o.cell {
+			return false
+		}
+		impaired = append(impaired, o.nodes...)
+	}
+	slices.Sort(impaired)
+	return nodes-len(slices.Compact(impaired)) > nodes/2
+}

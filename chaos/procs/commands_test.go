@@ -1,0 +1,36 @@
+//go:build linux
+
+package procs
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestCheckCommands(t *testing.T) {
+	const s = time.Second
+	failed := []failedCommand{{line: "lock job", from: 100 * s, to: 105 * s, outcome: "exit status 69"}}
+	node := func(name string, from, to instant) outage { return outage{nodes: []string{name}, from: from, to: to} }
+	for name, c := range map[string]struct {
+		outages  []outage
+		rejected bool
+	}{
+		"no fault":                 {nil, true},
+		"one node":                 {[]outage{node("n1", 90*s, 0)}, true},
+		"one node twice":           {[]outage{node("n1", 90*s, 101*s), node("n1", 102*s, 0)}, true},
+		"a second node long ago":   {[]outage{node("n1", 90*s, 0), node("n2", 80*s, 90*s)}, true},
+		"a second node afterwards": {[]outage{node("n1", 90*s, 0), node("n2", 106*s, 0)}, true},
+		"another client":           {[]outage{{client: "c", from: 90 * s}}, true},
+		"a short stall":            {[]outage{{stall: true, from: 101 * s, to: 102 * s}}, true},
+		"a second node":            {[]outage{node("n1", 90*s, 0), node("n2", 104*s, 0)}, false},
+		"a second node recovers":   {[]outage{node("n1", 90*s, 0), node("n2", 90*s, 99*s)}, false},
+		"packet loss":              {[]outage{{cell: true, from: 90 * s}}, false},
+		"a long stall":             {[]outage{{stall: true, from: 101 * s, to: 104 * s}}, false},
+	} {
+		got := strings.Join(checkCommands(failed, c.outages, 3), "\n")
+		if strings.Contains(got, "although a quorum was healthy: exit status 69") != c.rejected {
+			t.Errorf("%s: got %q, want a violation: %v", name, got, c.rejected)
+		}
+	}
+}
