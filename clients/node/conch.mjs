@@ -35,6 +35,7 @@ const safe = 0.9; // of the TTL: the part in which the holder may rely on its se
 const pauseMs = 100; // between attempts at most, at the start of an outage
 const maxPauseMs = 500; // the same, in a long outage
 const maxRetryAfterMs = 1_000; // by which an overloaded node can extend a pause
+const unrepeatable = ["ResizeSemaphore"]; // writes that neither a sequence number nor a nonce protects
 const relistenMs = 1_000; // over which holders spread their new long polls after a node has failed
 const openingMs = 30_000; // for a cluster without a leader, unless the caller waits for less
 const leastMs = 5_000; // the same, however short the caller waits, and for finding a node that answers
@@ -513,13 +514,30 @@ export class Client {
   /**
    * Changes the capacity of a semaphore, even while it is in use. Growing admits waiters immediately. Shrinking takes nothing
    * from holders, and rejects waiters that need more than the new capacity. Callers that still pass the old capacity keep working.
+   * If the response is lost, the code is UNKNOWN_OUTCOME, and the resize may still take effect.
    * @param {string} name @param {number} capacity
    * @param {{ reason?: string }} [options] The reason goes to the audit log.
    * @returns {Promise<void>}
    */
   async resize(name, capacity, { reason = "" } = {}) {
     const { user, host } = labels(), by = [user, host].filter(Boolean).join("@").replace(/[^ -~]/g, "?").slice(0, 128);
-    await this.find("ResizeSemaphore", { name, capacity, reason, by }, openingMs);
+    await this.#writeAtMostOnce("ResizeSemaphore", { name, capacity, reason, by });
+  }
+
+  /**
+   * Sends a write whose late copy would undo a later write. It is sent again only after a definite rejection.
+   * @param {string} method @param {object} body
+   */
+  async #writeAtMostOnce(method, body) {
+    for (const until = now() + openingMs; ; ) {
+      await this.find("WhoAmI", {}, openingMs); // finds a node with a quorum, and leaves a connection to it
+      try {
+        return await this.gates.requests.run(() => this.attempt(method, body, leastMs));
+      } catch (/** @type {any} */ e) {
+        if (!mayRepeat(e) || !e.details.definite || now() > until) throw e;
+        await pause(this.backoffMs(e));
+      }
+    }
   }
 
   /**
@@ -841,7 +859,8 @@ export class Client {
         break;
       } catch (/** @type {any} */ e) {
         signal?.throwIfAborted();
-        if (!abandoned && request?.reusedSocket && e.code === "ECONNRESET" && !text) continue; // the node has closed it since the last request
+        const closed = !abandoned && request?.reusedSocket && e.code === "ECONNRESET" && !text; // by the node, probably since the last request
+        if (closed && !unrepeatable.includes(method)) continue;
         const cause = abandoned ?? e;
         throw Object.assign(new ConchError("UNKNOWN_OUTCOME", `${endpoint} does not answer: ${reason(cause)}`), { cause });
       } finally {

@@ -60,6 +60,7 @@ _MAX_RETRY_AFTER = 1.0  # seconds by which an overloaded node can extend a pause
 _RELISTEN = 1.0  # seconds over which holders spread their new long polls after a node has failed
 _REPEAT = {"UNKNOWN_OUTCOME", "NO_LEADER", "OVERLOADED", "UNAVAILABLE"}
 _RENEWED = {*_REPEAT, "UNAUTHENTICATED"}  # of a session: it outlives an access token that is renewed
+_UNREPEATABLE = {"ResizeSemaphore"}  # writes that neither a sequence number nor a nonce protects
 _OPENING = 30.0  # seconds for a cluster without a leader, unless the caller waits for less
 _LEAST = 5.0  # the same, however short the caller waits, and for finding a node that answers
 _FIRST = 1.0  # seconds for the first answer of a node; a node that hangs costs no more
@@ -331,6 +332,7 @@ class Client(_ClaimFactory["Claim"]):
 
         Growing admits waiters immediately. Shrinking takes nothing from holders, and rejects waiters that need more than the
         new capacity. Callers that still pass the old capacity keep working. reason goes to the audit log.
+        If the response is lost, the code is UNKNOWN_OUTCOME, and the resize may still take effect.
         """
         _complete(self._resize(name, capacity, reason, blocking=True))
 
@@ -360,7 +362,19 @@ class Client(_ClaimFactory["Claim"]):
         labels, began = _labels(), _now()
         by = _utf8("@".join(labels[k] for k in ("user", "host") if k in labels))[:128].decode(errors="ignore")
         body = {"name": name, "capacity": capacity, "reason": reason, "by": by}
-        await self._runtime.requests.run(lambda: self._find("ResizeSemaphore", body, began, _OPENING), blocking)
+        await self._runtime.requests.run(lambda: self._write_at_most_once("ResizeSemaphore", body, began), blocking)
+
+    def _write_at_most_once(self, method: str, body: Mapping[str, Any], began: float) -> None:
+        """Send a write whose late copy would undo a later write. It is sent again only after a definite rejection."""
+        while True:
+            self._find("WhoAmI", {}, began, _OPENING)  # finds a node with a quorum, and leaves a connection to it
+            try:
+                self._once(method, body, _LEAST)
+                return
+            except ConchError as e:
+                if e.code not in _REPEAT or not e.details.get("definite") or _now() > began + _OPENING:
+                    raise
+                time.sleep(self._backoff(e))
 
     def _find(
         self, method: str, body: _Body, began: float, patience: float, stop: Optional[threading.Event] = None
@@ -482,7 +496,7 @@ class Client(_ClaimFactory["Claim"]):
         return self._tls or _tls_of_environment()
 
     def _ask(self, endpoint: str, method: str, body: Optional[Mapping[str, Any]], timeout: float, ear: Optional[_Ear] = None) -> Dict[str, Any]:
-        """Send a request that may be repeated, and return the answer. ear gets the connection, and may end it."""
+        """Send a request, and return the answer. ear gets the connection, and may end it."""
         verb, path, data = "GET", method, None
         if body is not None:
             service = "Locks" if method == "ResizeSemaphore" else "Conch"
@@ -516,7 +530,8 @@ class Client(_ClaimFactory["Claim"]):
                 connection.close()
             if not isinstance(e, (OSError, ValueError, http.client.HTTPException)):
                 raise
-            if kept and not isinstance(e, (socket.timeout, InterruptedError)):  # the node has closed it since the last request
+            closed = kept and not isinstance(e, (socket.timeout, InterruptedError))  # by the node, probably since the last request
+            if closed and method not in _UNREPEATABLE:
                 return self._ask(endpoint, method, body, timeout, ear)
             if not (ear and isinstance(e, (socket.timeout, InterruptedError))):  # a long poll may end so
                 _failed_addresses[address] = _now()

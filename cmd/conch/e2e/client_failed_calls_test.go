@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -74,6 +75,56 @@ await conch[process.argv[1]](process.argv[2], JSON.parse(process.argv[3])).catch
 						t.Errorf("the cancellation was lost: %v; the next caller got: %v", row.cancelIsLost, err)
 					}
 				})
+			})
+		}
+	}
+}
+
+// TestPythonAndNodeResizeAtMostOnce fails the first resize request. A client repeats it only after a definite rejection, because a
+// late copy could undo a later resize.
+func TestPythonAndNodeResizeAtMostOnce(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a cluster")
+	t.Parallel()
+	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: start(t).Endpoints()[0]})
+	programs := map[string][]string{
+		"python": {"python3", "-c", `import conch
+try: print(conch.resize("python", 4) or "done")
+except conch.ConchError as e: print(e.code)`},
+		"node": {"node", "--input-type=module", "-e", `import * as conch from "./node/conch.mjs";
+console.log(await conch.resize("node", 4).then(() => "done", (e) => e.code));`},
+	}
+	respond := func(body string) func(http.ResponseWriter) {
+		return func(w http.ResponseWriter) { http.Error(w, body, http.StatusServiceUnavailable) }
+	}
+	for client, program := range programs {
+		for _, row := range []struct {
+			name     string
+			fail     func(http.ResponseWriter)
+			want     string
+			requests int32
+		}{
+			{"rejected", respond(`{"code":"NO_LEADER","message":"no leader","definite":true}`), "done", 2},
+			{"unknown", respond(`{"code":"UNKNOWN_OUTCOME","message":"lost","definite":false}`), "UNKNOWN_OUTCOME", 1},
+			{"proxy", respond("Service Unavailable"), "UNKNOWN_OUTCOME", 1},
+			{"closed", func(http.ResponseWriter) { panic(http.ErrAbortHandler) }, "UNKNOWN_OUTCOME", 1},
+		} {
+			t.Run(client+"/"+row.name, func(t *testing.T) {
+				requirePrograms(t, program[0])
+				var requests atomic.Int32
+				server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					if path.Base(r.URL.Path) != "ResizeSemaphore" {
+						forward.ServeHTTP(w, r)
+					} else if n := requests.Add(1); n == 1 {
+						row.fail(w)
+					} else {
+						forward.ServeHTTP(w, r)
+					}
+				}))
+				defer server.Close()
+				got := strings.TrimSpace(runClientProgram(t, server.Listener.Addr().String(), program))
+				if got != row.want || requests.Load() != row.requests {
+					t.Errorf("got %s after %d requests, want %s after %d", got, requests.Load(), row.want, row.requests)
+				}
 			})
 		}
 	}
