@@ -159,8 +159,8 @@ func (l *Lock) checkDetachable(op string) error {
 	case l.outer != nil || l.sourceBlock != nil || l.ownBlock != nil:
 		return invalidArgument(op, l.Name(), "a cached or re-entered lock cannot be detached: remove KeepFor or Reentrant")
 	case len(l.session.rejectedCleanups) > 0:
-		return invalidArgument(op, l.Name(), fmt.Sprintf("its session may still hold %q, whose release the cluster has rejected: "+
-			"acquire the lock on a new session", l.session.rejectedCleanups[0].heldNames()[0]))
+		return invalidArgument(op, l.Name(), "its session may still hold %q, whose release the cluster has rejected: "+
+			"acquire the lock on a new session", l.session.rejectedCleanups[0].heldNames()[0])
 	case len(l.session.claims.bySequence) > 1 || l.session.runningFunctions > 0:
 		return invalidArgument(op, l.Name(), "its session is also used for other locks, or by Do or Lead: acquire the lock with Session.Lock on a new session")
 	}
