@@ -99,6 +99,7 @@ example-cronleader: examples ## three cron workers, one schedule, the worker tha
 
 example-fencedwriter: examples ## a paused writer wakes up late: with the fence, and without
 	$(BIN)/fencedwriter race --conch $(BIN)/conch
+	$(BIN)/fencedwriter race --conch $(BIN)/conch --fence writes
 	$(BIN)/fencedwriter race --conch $(BIN)/conch --fence off
 
 example-postgres: examples ## the paused writer with a PostgreSQL server of its own

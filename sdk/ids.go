@@ -38,8 +38,8 @@ func (id *SessionID) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// Token is a fencing token. It is higher than every token that the cluster granted before. Pass it to the protected
-// resource with every write.
+// Token is a fencing token. It is higher than every token that the cluster granted before. Send it to the protected
+// resource before the first read, and with every write. See package sdk/fence.
 type Token uint64
 
 // String returns the token in decimal.

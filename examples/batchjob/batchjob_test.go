@@ -149,6 +149,34 @@ func TestLedgerRefusesAnOlderToken(t *testing.T) {
 	}
 }
 
+// A stale runner resumes after its successor has read the ledger, and before the successor has written.
+func TestStaleWriteAfterTheSuccessorsReadIsRejected(t *testing.T) {
+	s := filled(t, 2)
+	stale, err := s.advance(5)
+	if err != nil {
+		t.Fatal(err)
+	}
+	orders, err := readOrders(s.inbox("orders-0002.csv"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	stale.book("orders-0002.csv", 5, orders)
+
+	// With a cancelled context, the successor stops after its reads.
+	stopped, cancel := context.WithCancel(t.Context())
+	cancel()
+	successor := runner{store: s, name: "successor", out: io.Discard}
+	if _, err := successor.next(stopped, 6); !errors.Is(err, context.Canceled) {
+		t.Fatalf("the successor: %v, want it stopped before its write", err)
+	}
+	if err := s.write(stale, 5); !errors.Is(err, fence.ErrStale) {
+		t.Errorf("token 5 after token 6 has read: %v, want ErrStale", err)
+	}
+	if _, err := s.advance(5); !errors.Is(err, fence.ErrStale) {
+		t.Errorf("advance to token 5 after 6: %v, want ErrStale", err)
+	}
+}
+
 // A runner that died between the ledger and the move leaves a file that must
 // not be booked twice.
 func TestBookedFileIsOnlyMoved(t *testing.T) {
@@ -200,7 +228,7 @@ func TestBookUnderConchLock(t *testing.T) {
 	}
 }
 
-func TestLostLockWritesNothing(t *testing.T) {
+func TestLostLockBooksNothing(t *testing.T) {
 	s := filled(t, 1)
 	ctx, lose := context.WithCancelCause(t.Context())
 	lose(sdk.ErrSessionExpired)
@@ -208,8 +236,9 @@ func TestLostLockWritesNothing(t *testing.T) {
 	if _, err := r.next(ctx, 3); !errors.Is(err, sdk.ErrSessionExpired) {
 		t.Errorf("got %v, want the reason for which the lock was lost", err)
 	}
-	if _, err := os.Stat(s.ledger()); err == nil {
-		t.Error("a ledger was written")
+	l, err := s.readLedger()
+	if err != nil || len(l.files) > 0 || len(l.totals) > 0 {
+		t.Errorf("the ledger is %+v (%v), want nothing booked", l, err)
 	}
 }
 

@@ -11,11 +11,12 @@
 // Each runner repeats these steps until the inbox is empty:
 //
 //  1. It acquires the lock, and receives a fencing token.
-//  2. It reads the ledger and the first file in the inbox, and computes the new totals.
-//  3. It writes the new ledger, including its token, with one atomic rename.
+//  2. It advances the fence: it stores its token in the ledger, so that earlier holders can no longer write.
+//  3. It reads the ledger and the first file in the inbox, and computes the new totals.
+//  4. It writes the new ledger, including its token, with one atomic rename.
 //     The write is rejected if the ledger already has a higher token.
-//  4. It moves the file to done/ and releases the lock.
+//  5. It moves the file to done/ and releases the lock.
 //
-// If a runner dies after step 3, a booked file stays in the inbox. The next runner finds that file in the ledger, and only moves
-// it. A runner that loses the lock during a long pause either notices and writes nothing, or is rejected in step 3.
+// If a runner dies after step 4, a booked file stays in the inbox. The next runner finds that file in the ledger, and only moves
+// it. A runner that loses the lock during a long pause either notices and writes nothing, or is rejected in step 2 or 4.
 package main

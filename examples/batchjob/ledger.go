@@ -18,7 +18,7 @@ import (
 
 // ledger is the content of ledger.csv.
 type ledger struct {
-	token  sdk.Token // the fencing token of the last writer; 0 if the ledger is new
+	token  sdk.Token // the fencing token of the newest holder; 0 if the ledger is new
 	files  []booking // in the order in which they were booked
 	totals map[account]total
 }
@@ -108,13 +108,35 @@ func (l *ledger) lines() [][]string {
 	return out
 }
 
+// advance records a new holder's fencing token in the stored ledger, and returns that ledger. From then on, no earlier holder can
+// change the ledger. If the ledger has a higher token, advance returns an error that wraps fence.ErrStale.
+func (s store) advance(token sdk.Token) (current *ledger, err error) {
+	err = s.fenced(token, func(stored *ledger) error {
+		current = stored
+		if stored.token == token {
+			return nil
+		}
+		stored.token = token
+		return replace(s.ledger(), stored.lines())
+	})
+	return current, err
+}
+
 // write replaces the stored ledger. If the stored ledger has a higher fencing token, write changes nothing and returns an error
 // that wraps fence.ErrStale.
+func (s store) write(l *ledger, token sdk.Token) error {
+	return s.fenced(token, func(*ledger) error {
+		l.token = token
+		return replace(s.ledger(), l.lines())
+	})
+}
+
+// fenced calls change with the stored ledger, unless that ledger has a higher fencing token.
 //
 // This is the resource's half of fencing. No other runner may write between the token check and the rename, so both happen under
 // a short file lock. The file lock cannot replace Conch's lock, which covers the whole job, works across machines, and is
 // released when its holder's machine fails.
-func (s store) write(l *ledger, token sdk.Token) error {
+func (s store) fenced(token sdk.Token, change func(stored *ledger) error) error {
 	gate, err := os.OpenFile(s.ledger()+".gate", os.O_CREATE|os.O_RDWR, 0o644)
 	if err != nil {
 		return err
@@ -123,18 +145,12 @@ func (s store) write(l *ledger, token sdk.Token) error {
 	if err := syscall.Flock(int(gate.Fd()), syscall.LOCK_EX); err != nil {
 		return fmt.Errorf("%s: %w", gate.Name(), err)
 	}
-	old, err := s.readLedger()
+	stored, err := s.readLedger()
 	if err != nil {
 		return err
 	}
-	var guard fence.Guard
-	if old.token != 0 {
-		if err := guard.Check(s.ledger(), old.token); err != nil {
-			return err
-		}
+	if token < stored.token {
+		return &fence.StaleError{Resource: s.ledger(), Token: token, Seen: stored.token}
 	}
-	return guard.Do(s.ledger(), token, func() error {
-		l.token = token
-		return replace(s.ledger(), l.lines())
-	})
+	return change(stored)
 }

@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"math/rand/v2"
 	"time"
 
@@ -69,6 +71,10 @@ func (r *runner) run(ctx context.Context) error {
 
 // next books the first file in the inbox, or reports that the inbox is empty. ctx is canceled if the lock is lost.
 func (r *runner) next(ctx context.Context, token sdk.Token) (empty bool, err error) {
+	book, err := r.store.advance(token)
+	if err != nil {
+		return false, err
+	}
 	names, err := r.store.waiting()
 	if err != nil || len(names) == 0 {
 		return err == nil, err
@@ -77,16 +83,16 @@ func (r *runner) next(ctx context.Context, token sdk.Token) (empty bool, err err
 	if r.unlocked { // without a lock, the runners do not agree on the next file
 		name = names[rand.IntN(len(names))]
 	}
-	book, err := r.store.readLedger()
-	if err != nil {
-		return false, err
-	}
 	if book.booked(name) { // a runner booked the file, and died before moving it
 		r.found++
 		r.say("token %d  %s is in the ledger already", token, name)
 		return false, r.store.finish(name)
 	}
 	orders, err := readOrders(r.store.inbox(name))
+	if errors.Is(err, fs.ErrNotExist) { // this runner was paused, and a newer holder has moved the file
+		_, staleErr := r.store.advance(token)
+		return false, cmp.Or(staleErr, err)
+	}
 	if err != nil {
 		return false, err
 	}

@@ -2,10 +2,10 @@
 //
 // Two writers pay into one account. Each writer acquires the account's lock, reads the balance, adds its amount and writes the
 // sum back. The race command pauses the first writer with SIGSTOP at the worst moment: after the writer has confirmed that it
-// holds the lock, and before it writes. The first writer's session expires, and the second writer acquires the lock and
-// completes its payment. The first writer then resumes, unaware of the pause, and writes.
+// holds the lock, and before it writes. The first writer's session expires, and the second writer acquires the lock. The first
+// writer then resumes, unaware of the pause, and writes: once after the second writer's write, and once between its read and write.
 //
-// No lock service can prevent that write, but the database can reject it. The writer's transaction first checks the lock's
-// fencing token (package sdk/fence), and fails if the database has seen a higher token. With --fence=off, the token is not
-// checked, and the second payment is lost.
+// No lock service can prevent the stale write, but the database can reject it (package sdk/fence). Each writer advances the fence
+// to its token before it reads, and checks the token in the transaction that writes. With --fence=writes, the writers do not
+// advance the fence, and the second interleaving loses a payment. With --fence=off, both interleavings lose a payment.
 package main

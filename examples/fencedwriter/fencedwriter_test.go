@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/examples/internal/postgres"
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/sdk"
@@ -28,28 +29,10 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// postgres returns the DSN of a server for one test. Without PostgreSQL the test is skipped, unless REQUIRE_POSTGRES is set.
-func postgres(t *testing.T) string {
-	t.Helper()
-	dsn, stop, err := startPostgres()
-	if errors.Is(err, errNoPostgres) && os.Getenv("REQUIRE_POSTGRES") == "" {
-		t.Skip(err)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := stop(); err != nil {
-			t.Error(err)
-		}
-	})
-	return dsn
-}
-
 // databases runs a test with each kind of database.
 func databases(t *testing.T, test func(t *testing.T, dsn string)) {
 	t.Run("sqlite", func(t *testing.T) { test(t, filepath.Join(t.TempDir(), "accounts.db")) })
-	t.Run("postgres", func(t *testing.T) { test(t, postgres(t)) })
+	t.Run("postgres", func(t *testing.T) { test(t, postgres.StartForTest(t).DSN("conch", "postgres")) })
 }
 
 // The whole demonstration, with real processes, on a real cluster, for both
@@ -65,40 +48,56 @@ func TestRace(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer c.Close()
+	t.Cleanup(func() { c.Close() })
 	databases(t, func(t *testing.T, dsn string) {
-		for _, fenced := range []bool{true, false} {
-			var said strings.Builder
-			kind := filepath.Base(t.Name())
-			s := settings{dsn: dsn, endpoints: c.Endpoints(), account: kind, ttl: 2 * time.Second, fence: fenced}
+		t.Parallel()
+		for mode, wantRejected := range map[string]int{fenceOn: 2, fenceWrites: 1, fenceOff: 0} {
+			var said syncBuffer
+			s := settings{dsn: dsn, endpoints: c.Endpoints(), account: filepath.Base(t.Name()), ttl: 2 * time.Second, fence: mode}
 			err := race(t.Context(), s, "", &said)
-			t.Log(said.String())
+			t.Log(said.text.String())
 			if err != nil {
-				t.Errorf("fence %t: %v", fenced, err)
+				t.Errorf("--fence %s: %v", mode, err)
 			}
-			if refused := strings.Contains(said.String(), "is stale"); refused != fenced {
-				t.Errorf("fence %t: the late write was refused: %t", fenced, refused)
+			if rejected := strings.Count(said.text.String(), "is stale"); rejected != wantRejected {
+				t.Errorf("--fence %s: %d writes were rejected, want %d", mode, rejected, wantRejected)
 			}
 		}
 	})
+}
+
+// syncBuffer collects the output of concurrent writers.
+type syncBuffer struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (b *syncBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.Write(p)
 }
 
 // The judge of the race must be able to say no.
 func TestJudge(t *testing.T) {
 	dsn := filepath.Join(t.TempDir(), "accounts.db")
 	for _, c := range []struct {
-		cents int64
-		fence bool
-		right bool
+		fence string
+		order interleaving
+		want  int64
 	}{
-		{115_00, true, true}, {105_00, true, false}, {110_00, true, false}, {105_00, false, true}, {115_00, false, false},
+		{fenceOn, afterWrite, 115_00}, {fenceOn, afterRead, 115_00},
+		{fenceWrites, afterWrite, 115_00}, {fenceWrites, afterRead, 110_00},
+		{fenceOff, afterWrite, 105_00}, {fenceOff, afterRead, 110_00},
 	} {
-		s := settings{dsn: dsn, account: "a", fence: c.fence}
-		if err := prepare(t.Context(), s, c.cents); err != nil {
-			t.Fatal(err)
-		}
-		if err := judge(t.Context(), s, func(string, ...any) {}); (err == nil) != c.right {
-			t.Errorf("%s with fence %t: %v", money(c.cents), c.fence, err)
+		for _, cents := range []int64{105_00, 110_00, 115_00} {
+			s := settings{dsn: dsn, account: "a", fence: c.fence}
+			if err := prepare(t.Context(), s, cents); err != nil {
+				t.Fatal(err)
+			}
+			if err := judge(t.Context(), s, c.order, func(string, ...any) {}); (err == nil) != (cents == c.want) {
+				t.Errorf("%s with --fence %s, resuming %s: %v", money(cents), c.fence, c.order, err)
+			}
 		}
 	}
 }

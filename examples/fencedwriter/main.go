@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/conch-lock/conch/examples/internal/postgres"
 )
 
 const usage = `Fencedwriter pays into an account in an SQL database under a lock of Conch.
@@ -45,22 +47,29 @@ type settings struct {
 	endpoints []string
 	account   string
 	ttl       time.Duration
-	fence     bool
+	fence     string // fenceOn, fenceWrites or fenceOff
 }
+
+// The values of --fence.
+const (
+	fenceOn     = "on"     // advance the fence before reading, and check every write
+	fenceWrites = "writes" // only check every write, which is not enough
+	fenceOff    = "off"
+)
 
 // command runs the subcommand that args names.
 func command(ctx context.Context, args []string, in io.Reader, out io.Writer) error {
 	if len(args) == 0 {
 		return fmt.Errorf("%w: name a command", errUsage)
 	}
-	var s settings
+	s := settings{fence: fenceOn}
 	flags := flag.NewFlagSet("fencedwriter "+args[0], flag.ContinueOnError)
 	flags.StringVar(&s.dsn, "dsn", "", "`database`: the name of an SQLite file, or postgres://… (race: default a temporary SQLite file)")
 	flags.StringVar(&s.account, "account", "savings", "`name` of the account; its lock is account/NAME")
-	endpoints, fenced := "", "on"
+	endpoints := ""
 	if args[0] != "prepare" {
 		flags.StringVar(&endpoints, "endpoints", os.Getenv("CONCH_ENDPOINTS"), "nodes of the cluster, with commas between (race: default a cluster of its own)")
-		flags.StringVar(&fenced, "fence", fenced, "on: the database checks the token; off: it does not")
+		flags.StringVar(&s.fence, "fence", s.fence, "on: advance the fence and check every write; writes: only check every write; off: neither")
 		flags.DurationVar(&s.ttl, "ttl", 2*time.Second, "how long the cell keeps the lock for a writer that it does not hear of")
 	}
 	var do func() error
@@ -84,12 +93,12 @@ func command(ctx context.Context, args []string, in io.Reader, out io.Writer) er
 			if s.dsn != "" {
 				return fmt.Errorf("%w: --postgres starts a database and --dsn names one: give one of them", errUsage)
 			}
-			dsn, stop, err := startPostgres()
+			server, err := postgres.Start()
 			if err != nil {
 				return err
 			}
-			s.dsn = dsn
-			return errors.Join(race(ctx, s, *binary, out), stop())
+			s.dsn = server.DSN("conch", "postgres")
+			return errors.Join(race(ctx, s, *binary, out), server.Stop())
 		}
 	default:
 		return fmt.Errorf("%w: there is no command %q", errUsage, args[0])
@@ -102,8 +111,8 @@ func command(ctx context.Context, args []string, in io.Reader, out io.Writer) er
 	switch {
 	case flags.NArg() > 0:
 		return fmt.Errorf("%w: arguments %q: none are wanted", errUsage, flags.Args())
-	case fenced != "on" && fenced != "off":
-		return fmt.Errorf("%w: --fence %q: on and off are allowed", errUsage, fenced)
+	case s.fence != fenceOn && s.fence != fenceWrites && s.fence != fenceOff:
+		return fmt.Errorf("%w: --fence %q: must be on, writes or off", errUsage, s.fence)
 	case s.account == "":
 		return fmt.Errorf("%w: --account is empty: name one", errUsage)
 	case s.dsn == "" && args[0] != "race":
@@ -111,7 +120,6 @@ func command(ctx context.Context, args []string, in io.Reader, out io.Writer) er
 	case endpoints == "" && args[0] == "write":
 		endpoints = "127.0.0.1:7654"
 	}
-	s.fence = fenced == "on"
 	if endpoints != "" {
 		s.endpoints = strings.Split(endpoints, ",")
 	}

@@ -3,11 +3,13 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -23,8 +25,7 @@ const (
 	lateCents    = 10_00 // paid by the writer that acquires the lock during the pause
 )
 
-// race pauses one writer between its last check of the lock and its write, and lets a second writer acquire the lock. It then
-// checks that the outcome is the expected one, with or without fencing.
+// race runs both interleavings of a paused writer and its successor, and checks that each has the expected outcome.
 func race(ctx context.Context, s settings, binary string, out io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
@@ -35,7 +36,6 @@ func race(ctx context.Context, s settings, binary string, out io.Writer) error {
 	defer os.RemoveAll(dir)
 	say := func(format string, args ...any) { fmt.Fprintf(out, "-- "+format+"\n", args...) }
 
-	// 1. Start a cluster and create the database.
 	if len(s.endpoints) == 0 {
 		c, err := startCluster(ctx, binary, dir)
 		if err != nil {
@@ -48,13 +48,35 @@ func race(ctx context.Context, s settings, binary string, out io.Writer) error {
 	if s.dsn == "" {
 		s.dsn = filepath.Join(dir, "accounts.db")
 	}
+	for _, order := range []interleaving{afterWrite, afterRead} {
+		say("early will resume %s", order)
+		if err := interleave(ctx, s, order, out); err != nil {
+			return err
+		}
+		if err := judge(ctx, s, order, say); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// interleaving says when the paused writer resumes.
+type interleaving string
+
+const (
+	afterWrite interleaving = "after late has written"
+	afterRead  interleaving = "after late has read, and before late writes"
+)
+
+// interleave pauses one writer between its last check of the lock and its write, and lets a second writer acquire the lock.
+func interleave(ctx context.Context, s settings, order interleaving, out io.Writer) error {
 	if err := prepare(ctx, s, firstBalance); err != nil {
 		return err
 	}
-	say("the account %q has %s", s.account, money(firstBalance))
+	fmt.Fprintf(out, "-- the account %q has %s\n", s.account, money(firstBalance))
 
-	// 2. The early writer holds the lock, has read the balance, and is about to write.
-	early, err := start(ctx, s, "early", earlyCents, out, "--hold")
+	// 1. The early writer holds the lock, has read the balance, and is about to write.
+	early, err := start(ctx, s, "early", earlyCents, out)
 	if err != nil {
 		return err
 	}
@@ -63,38 +85,45 @@ func race(ctx context.Context, s settings, binary string, out io.Writer) error {
 		return err
 	}
 
-	// 3. The early writer is paused for longer than its session's TTL.
+	// 2. The early writer is paused for longer than its session's TTL.
 	if err := early.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 		return fmt.Errorf("stop early: %w", err)
 	}
-	say("early is stopped with SIGSTOP; the cell will not hear of it for longer than %v", s.ttl)
+	fmt.Fprintf(out, "-- early is stopped with SIGSTOP for longer than its TTL of %v\n", s.ttl)
 
-	// 4. The late writer waits, acquires the lock when that session expires, and writes.
+	// 3. The late writer acquires the lock when that session expires, and reads.
 	late, err := start(ctx, s, "late", lateCents, out)
 	if err != nil {
 		return err
 	}
 	defer late.kill()
-	if err := late.wait(); err != nil {
+	if err := late.until(atTheGate); err != nil {
 		return err
 	}
 
-	// 5. The early writer resumes.
-	say("early wakes up with SIGCONT")
-	if _, err := io.WriteString(early.in, "\n"); err != nil {
-		return err
+	// 4. Both writers write, in the given order.
+	if order == afterWrite {
+		if err := late.write(); err != nil {
+			return err
+		}
 	}
+	fmt.Fprintln(out, "-- early wakes up with SIGCONT")
 	if err := early.cmd.Process.Signal(syscall.SIGCONT); err != nil {
 		return fmt.Errorf("wake early: %w", err)
 	}
-	if err := early.wait(); err != nil {
+	if err := early.write(); err != nil {
 		return err
 	}
-	return judge(ctx, s, say)
+	if order == afterRead {
+		if err := late.write(); err != nil {
+			return err
+		}
+	}
+	return errors.Join(late.wait(), early.wait())
 }
 
 // judge compares the balance with the expected balance.
-func judge(ctx context.Context, s settings, say func(string, ...any)) error {
+func judge(ctx context.Context, s settings, order interleaving, say func(string, ...any)) error {
 	db, err := open(ctx, s.dsn)
 	if err != nil {
 		return err
@@ -104,18 +133,21 @@ func judge(ctx context.Context, s settings, say func(string, ...any)) error {
 	if err != nil {
 		return err
 	}
-	all, lost := int64(firstBalance+earlyCents+lateCents), int64(firstBalance+earlyCents)
+	const all = firstBalance + earlyCents + lateCents
+	var lost int64
 	switch {
-	case s.fence && got == all:
-		say("the account has %s: both payments are there, the late write was refused", money(got))
-	case !s.fence && got == lost:
-		say("the account has %s instead of %s: without a fence the payment of %s is LOST, as was to be shown", money(got), money(all), money(lateCents))
+	case order == afterWrite && s.fence == fenceOff:
+		lost = lateCents
+	case order == afterRead && s.fence != fenceOn:
+		lost = earlyCents
+	}
+	switch {
+	case got != all-lost:
+		return fmt.Errorf("the account has %s, and with --fence %s it should have %s", money(got), s.fence, money(all-lost))
+	case lost == 0:
+		say("the account has %s: both payments are there, the stale write was rejected", money(got))
 	default:
-		want := all
-		if !s.fence {
-			want = lost
-		}
-		return fmt.Errorf("the account has %s, and with --fence=%t it should have %s", money(got), s.fence, money(want))
+		say("the account has %s instead of %s: with --fence %s, the payment of %s is LOST", money(got), money(all), s.fence, money(lost))
 	}
 	return nil
 }
@@ -148,20 +180,16 @@ type process struct {
 	err   error         // the process's result; valid once done is closed
 }
 
-// start runs this program as a writer in a new process.
-func start(ctx context.Context, s settings, name string, cents int64, out io.Writer, more ...string) (*process, error) {
+// start runs this program as a writer in a new process. The writer waits before its first write.
+func start(ctx context.Context, s settings, name string, cents int64, out io.Writer) (*process, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
-	fenced := "off"
-	if s.fence {
-		fenced = "on"
-	}
-	args := append([]string{
+	args := []string{
 		"write", "--name", name, "--cents", strconv.FormatInt(cents, 10), "--dsn", s.dsn, "--account", s.account,
-		"--endpoints", strings.Join(s.endpoints, ","), "--ttl", s.ttl.String(), "--fence", fenced,
-	}, more...)
+		"--endpoints", strings.Join(s.endpoints, ","), "--ttl", s.ttl.String(), "--fence", s.fence, "--hold",
+	}
 	p := &process{name: name, cmd: exec.CommandContext(ctx, self, args...), lines: make(chan string, 100), done: make(chan struct{})}
 	p.cmd.Stderr = os.Stderr
 	if p.in, err = p.cmd.StdinPipe(); err != nil {
@@ -190,15 +218,23 @@ func start(ctx context.Context, s settings, name string, cents int64, out io.Wri
 	return p, nil
 }
 
-// until waits for an output line that ends with the given words.
-func (p *process) until(words string) error {
+// until waits for an output line that contains one of the given phrases.
+func (p *process) until(phrases ...string) error {
 	for line := range p.lines {
-		if strings.HasSuffix(line, words) {
+		if slices.ContainsFunc(phrases, func(phrase string) bool { return strings.Contains(line, phrase) }) {
 			return nil
 		}
 	}
 	<-p.done
-	return fmt.Errorf("%s ended before it said %q: %v", p.name, words, p.err)
+	return fmt.Errorf("%s ended before it said %q: %v", p.name, phrases, p.err)
+}
+
+// write lets a waiting writer continue, and returns when the database has accepted or rejected its write.
+func (p *process) write() error {
+	if _, err := io.WriteString(p.in, "\n"); err != nil {
+		return fmt.Errorf("%s: %w", p.name, err)
+	}
+	return p.until(" under token ", " was refused: ")
 }
 
 func (p *process) wait() error {

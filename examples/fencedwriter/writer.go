@@ -52,7 +52,7 @@ func (w *writer) run(ctx context.Context) error {
 	}
 }
 
-// once acquires the lock, reads the balance, and writes the new balance with the lock's fencing token.
+// once acquires the lock, advances the fence, reads the balance, and writes the new balance with the lock's fencing token.
 func (w *writer) once(ctx context.Context, db *sql.DB, client *sdk.Client) error {
 	session, err := client.NewSession(ctx, sdk.WithTTL(w.ttl))
 	if err != nil {
@@ -62,6 +62,11 @@ func (w *writer) once(ctx context.Context, db *sql.DB, client *sdk.Client) error
 	lock, err := session.Lock(ctx, lockOf(w.account))
 	if err != nil {
 		return err
+	}
+	if w.fence == fenceOn {
+		if err := (fence.SQL{}).Advance(ctx, db, lockOf(w.account), lock.Token()); err != nil {
+			return err
+		}
 	}
 	cents, err := balance(ctx, db, w.account)
 	if err != nil {
@@ -79,7 +84,7 @@ func (w *writer) once(ctx context.Context, db *sql.DB, client *sdk.Client) error
 			return fmt.Errorf("wait for a line: %w", err)
 		}
 	}
-	if err := write(ctx, db, w.account, cents+w.cents, lock.Token(), w.fence); err != nil {
+	if err := write(ctx, db, w.account, cents+w.cents, lock.Token(), w.fence != fenceOff); err != nil {
 		return err
 	}
 	w.say("wrote %s + %s = %s under token %d", money(cents), money(w.cents), money(cents+w.cents), lock.Token())

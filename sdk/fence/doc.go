@@ -5,6 +5,7 @@
 //	write := func(token sdk.Token, text string) error {
 //		return guard.Do("report", token, func() error { fmt.Println(text); return nil })
 //	}
+//	fmt.Println(guard.Check("report", 42)) // a new holder advances the fence before it reads
 //	fmt.Println(write(42, "by the holder"))
 //	fmt.Println(write(41, "by the one before, which was paused")) // is not written
 //
@@ -13,8 +14,14 @@
 // A lock service cannot stop a paused client from writing late. The client may pause between checking its lock and
 // writing, and another client may acquire the lock meanwhile. Only the resource can reject that write.
 //
-// The check must be atomic with the write. Run it under the mutex that guards the data ([Guard.Do]), or in the
-// transaction that changes the data ([SQL.Check]). A separate check before the write only narrows the race.
+// # The rule
+//
+//  1. After acquiring the lock, advance the fence to your token: [SQL.Advance], [MySQL.Advance] or [Guard.Check].
+//  2. Read.
+//  3. Check the token atomically with every write: in the transaction that changes the data ([SQL.Check], [MySQL.Check]), or
+//     under the mutex that guards the data ([Guard.Do]). A separate check before the write only narrows the race.
+//
+// Without step 1, a stale holder can write between your read and your write, and your write then overwrites its update.
 //
 // # How tokens are checked
 //
@@ -23,6 +30,6 @@
 // writing again. All tokens for one resource must come from one lock or election. Tokens from different clusters or
 // cells are not comparable.
 //
-// [Guard] keeps the tokens in memory, so it suits resources that do not outlive the process. [SQL] keeps them in a
-// table next to the data.
+// [Guard] keeps the tokens in memory, so it suits resources that do not outlive the process. [SQL] and [MySQL] keep
+// them in a table next to the data.
 package fence

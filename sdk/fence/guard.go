@@ -23,8 +23,8 @@ type Guard struct {
 // new resources with ErrFull. It never evicts a resource, because a stale token would then be accepted.
 func NewGuard(max int) *Guard { return &Guard{maxResources: max} }
 
-// Check records a token for a resource. It returns ErrStale if a higher token was recorded before. A higher token
-// can still arrive between Check and your write, so use Do, or hold your own mutex around both.
+// Check records a token for a resource. It returns ErrStale if a higher token was recorded before. A new holder calls Check
+// before it reads, so that earlier holders can no longer write. For writes use Do, because a higher token can arrive after Check.
 func (g *Guard) Check(resource string, token sdk.Token) error {
 	return g.Do(resource, token, func() error { return nil })
 }

@@ -1,0 +1,146 @@
+// Package postgres starts temporary PostgreSQL servers for the examples and their tests.
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"syscall"
+	"testing"
+	"time"
+)
+
+var errNotInstalled = errors.New("initdb and pg_ctl were not found: install PostgreSQL (on Debian, apt-get install postgresql)")
+
+// Server is a PostgreSQL server with the superuser conch. It trusts all users, and listens only on a Unix socket in its own
+// directory, so it cannot conflict with another server.
+type Server struct {
+	// Dir holds the socket and the data.
+	Dir string
+	// Bin holds the server's binaries, and psql.
+	Bin string
+	// User runs the server; nil means the current user.
+	User *syscall.Credential
+}
+
+// Start starts a server with the empty database postgres.
+func Start() (*Server, error) {
+	s := &Server{Bin: postgresBin()}
+	if s.Bin == "" {
+		return nil, errNotInstalled
+	}
+	var err error
+	s.User, err = serverUser()
+	if err != nil {
+		return nil, err
+	}
+	// Use /tmp, because a socket's path must be short, and the server's user needs access to it.
+	s.Dir, err = os.MkdirTemp("/tmp", "conch-pg-")
+	if err != nil {
+		return nil, err
+	}
+	if s.User != nil {
+		err = os.Chown(s.Dir, int(s.User.Uid), int(s.User.Gid))
+	}
+	if err == nil {
+		err = s.run("initdb", "--username", "conch", "--auth", "trust", "--encoding", "UTF8", "--no-sync")
+	}
+	if err == nil {
+		options := fmt.Sprintf("-c listen_addresses='' -c unix_socket_directories='%s' -c fsync=off", s.Dir)
+		err = s.run("pg_ctl", "--log", s.logFile(), "--options", options, "--wait", "start")
+	}
+	if err != nil {
+		return nil, errors.Join(err, os.RemoveAll(s.Dir))
+	}
+	return s, nil
+}
+
+// StartForTest starts a server that stops with the test. Without PostgreSQL the test is skipped, unless REQUIRE_POSTGRES is set.
+func StartForTest(t testing.TB) *Server {
+	t.Helper()
+	s, err := Start()
+	if errors.Is(err, errNotInstalled) && os.Getenv("REQUIRE_POSTGRES") == "" {
+		t.Skip(err)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := s.Stop(); err != nil {
+			t.Error(err)
+		}
+	})
+	return s
+}
+
+// DSN returns the connection string of a database.
+func (s *Server) DSN(role, database string) string {
+	return "postgres://" + role + "@/" + database + "?host=" + url.QueryEscape(s.Dir)
+}
+
+// Stop stops the server, and removes its data.
+func (s *Server) Stop() error {
+	return errors.Join(s.run("pg_ctl", "--mode", "immediate", "--wait", "stop"), os.RemoveAll(s.Dir))
+}
+
+func (s *Server) logFile() string { return filepath.Join(s.Dir, "server.log") }
+
+// run runs one of the server's binaries on its data directory.
+func (s *Server) run(program string, args ...string) error {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, filepath.Join(s.Bin, program), append([]string{"--pgdata", filepath.Join(s.Dir, "data")}, args...)...)
+	cmd.Dir = s.Dir
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: s.User}
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "LC_ALL=C"}
+	// Send the output to a file. The server keeps its output open, so waiting for a pipe would block.
+	out, err := os.CreateTemp(s.Dir, program)
+	if err != nil {
+		return err
+	}
+	defer out.Close()
+	cmd.Stdout, cmd.Stderr = out, out
+	if err := cmd.Run(); err != nil {
+		output, _ := os.ReadFile(out.Name())
+		logged, _ := os.ReadFile(s.logFile())
+		return fmt.Errorf("%s: %w\n%s%s", program, err, output, logged)
+	}
+	return nil
+}
+
+// postgresBin returns the directory of the PostgreSQL server binaries, or "" if they are not installed.
+func postgresBin() string {
+	if path, err := exec.LookPath("initdb"); err == nil {
+		if path, err = filepath.EvalSymlinks(path); err == nil {
+			return filepath.Dir(path)
+		}
+	}
+	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb") // Debian's location
+	if len(found) == 0 {
+		return ""
+	}
+	return filepath.Dir(slices.Max(found))
+}
+
+// serverUser returns the user to run PostgreSQL as, because PostgreSQL does not run as root. It returns nil for the current
+// user.
+func serverUser() (*syscall.Credential, error) {
+	if os.Geteuid() != 0 {
+		return nil, nil
+	}
+	for _, name := range []string{"postgres", "nobody"} {
+		if u, err := user.Lookup(name); err == nil {
+			uid, _ := strconv.ParseUint(u.Uid, 10, 32)
+			gid, _ := strconv.ParseUint(u.Gid, 10, 32)
+			return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, nil
+		}
+	}
+	return nil, errors.New("PostgreSQL does not run as root, and there is no user postgres or nobody")
+}
