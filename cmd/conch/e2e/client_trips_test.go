@@ -145,15 +145,15 @@ def session_count():
 
 # A lock or an election takes one request, and so does its release. All use one connection.
 conch._PROBE, conch._LEAST, client = 600, 600, new_client()
-for claim in client.lock("python", ttl=600), client.lock("python", and_=["python/b"], at_most=600, ttl=600), client.elect("python", "value", ttl=600):
+for claim in client.lock("python"), client.lock("python", and_=["python/b"], at_most=600), client.elect("python", "value"):
     with claim:
         pass
 step("connect" + " OpenSession CloseSession" * 3, "slow-close")
 
 # After a Release or a rejection, the caller does not wait for the end of the empty session.
-with client.lock("python", lock_delay=600, labels={"job": "import"}, ttl=600) as lock:
+with client.lock("python", lock_delay=600, labels={"job": "import"}) as lock:
     try:
-        with client.lock("python", wait=0, ttl=600):
+        with client.lock("python", wait=0):
             raise AssertionError("granted twice")
     except conch.NotGranted as e:
         rejected = e
@@ -165,20 +165,20 @@ with client.lock("python", lock_delay=600, labels={"job": "import"}, ttl=600) as
     except conch.NotGranted as e:
         assert (e.message, {**e.details, "since": 0, "revision": 0}) == (rejected.message, {**rejected.details, "since": 0, "revision": 0}), (e.details, rejected.details)
         assert conch._parse_time(e.details["since"]) == conch._parse_time(rejected.details["since"])
-with client.elect("python", ttl=600) as leader:
+with client.elect("python") as leader:
     leader.set_value("value")
 step("OpenSession OpenSession Release OpenSession Proclaim Resign")
 asyncio.run(until(lambda: not session_count()))
 
 # A release does wait until temporary keys are deleted.
-with client.lock("python", lock_delay=600, ttl=600) as lock:
+with client.lock("python", lock_delay=600) as lock:
     lock.put("python", "temporary", temporary=True)
     closing = set(conch._closing)
 assert conch._closing <= closing and conch.get("python") is None
 
 # A lost response causes no second claim.
 step(None, "lost-response")
-with client.lock("python", wait=0, ttl=600):
+with client.lock("python", wait=0):
     pass
 step("OpenSession OpenSession CloseSession")
 
@@ -187,7 +187,7 @@ for fault in "old-node", "wrong-clock":
     client = new_client()
     step(None, fault)
     for _ in range(2):
-        with client.lock("python", ttl=600):
+        with client.lock("python"):
             pass
     step("OpenSession" + " OpenSession Acquire CloseSession" * 2)
 
@@ -201,7 +201,7 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 step(None, "no-response")
 threading.Thread(target=interrupt).start()
 try:
-    new_client().lock("python", lock_delay=600, ttl=600).acquire()
+    new_client().lock("python", lock_delay=600).acquire()
 except KeyboardInterrupt:
     step("OpenSession CancelClaim CloseSession")
 assert free("python")
@@ -222,7 +222,7 @@ assert max(pauses("NO_LEADER")) <= 0.1
 const nodeRoundTrips = `
 // The steps are those of the Python script.
 const newClient = () => Object.assign(new conch.Client(process.env.PROXY), { timeoutMs: () => 60_000 });
-const ttlMs = 600_000, lockDelayMs = 600_000, nothing = () => {}, direct = new conch.Client();
+const lockDelayMs = 600_000, nothing = () => {}, direct = new conch.Client();
 const { get } = await import("node:http"), { text } = await import("node:stream/consumers");
 async function step(want, fault = "") {
   const got = await text(await new Promise((resolve) => get("http://" + process.env.PROXY + "/step/" + fault, { agent: false }, resolve)));
@@ -231,39 +231,39 @@ async function step(want, fault = "") {
 const sessionCount = async () => ((await direct.attempt("ListSessions", {}, 60_000)).sessions ?? []).filter((s) => s.labels.pid === String(process.pid)).length;
 
 let client = newClient();
-await client.lock("node", { ttlMs }, nothing);
-await client.lock("node", { and: ["node/b"], atMostMs: 600_000, ttlMs }, nothing);
-await client.elect("node", { value: "value", ttlMs }, nothing);
+await client.lock("node", {}, nothing);
+await client.lock("node", { and: ["node/b"], atMostMs: 600_000 }, nothing);
+await client.elect("node", { value: "value" }, nothing);
 await step("connect" + " OpenSession CloseSession".repeat(3), "slow-close");
 
-await client.lock("node", { lockDelayMs, labels: { job: "import" }, ttlMs }, async () => {
+await client.lock("node", { lockDelayMs, labels: { job: "import" } }, async () => {
   const describe = (e) => [e.name, e.message, { ...e.details, since: Date.parse(e.details.since), revision: 0 }];
   const separate = Object.assign(new conch.Client(), { separateUntil: Infinity });
-  assert.deepStrictEqual(await client.lock("node", { waitMs: 0, ttlMs }).catch(describe), await separate.lock("node", { waitMs: 0 }).catch(describe));
+  assert.deepStrictEqual(await client.lock("node", { waitMs: 0 }).catch(describe), await separate.lock("node", { waitMs: 0 }).catch(describe));
 });
-await client.elect("node", { ttlMs }, (leader) => leader.setValue("value"));
+await client.elect("node", {}, (leader) => leader.setValue("value"));
 await step("OpenSession OpenSession Release OpenSession Proclaim Resign");
 await until(async () => !(await sessionCount()));
 
 const call = client.call.bind(client), finished = [];
 client.call = (method, ...rest) => call(method, ...rest).finally(() => finished.push(method));
-await client.lock("node", { lockDelayMs, ttlMs }, (lock) => lock.put("node", "temporary", { temporary: true }));
+await client.lock("node", { lockDelayMs }, (lock) => lock.put("node", "temporary", { temporary: true }));
 assert.deepEqual([finished.at(-1), await conch.get("node")], ["CloseSession", undefined]);
 
 await step(undefined, "lost-response");
-await client.lock("node", { waitMs: 0, ttlMs }, nothing);
+await client.lock("node", { waitMs: 0 }, nothing);
 await step("OpenSession OpenSession CloseSession");
 
 for (const fault of ["old-node", "wrong-clock"]) {
   client = newClient();
   await step(undefined, fault);
-  for (let i = 0; i < 2; i++) await client.lock("node", { ttlMs }, nothing);
+  for (let i = 0; i < 2; i++) await client.lock("node", {}, nothing);
   await step("OpenSession" + " OpenSession Acquire CloseSession".repeat(2));
 }
 
 const stop = new AbortController();
 await step(undefined, "no-response");
-const aborted = assert.rejects(newClient().lock("node", { lockDelayMs, ttlMs, signal: stop.signal }), { name: "AbortError" });
+const aborted = assert.rejects(newClient().lock("node", { lockDelayMs, signal: stop.signal }), { name: "AbortError" });
 await until(async () => (await shown("node").catch(nothing))?.holders);
 await step("OpenSession");
 stop.abort();
