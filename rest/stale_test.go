@@ -3,6 +3,7 @@ package rest
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"sync"
 	"testing"
 
@@ -14,21 +15,27 @@ func TestStaleNodeEndsLongPolls(t *testing.T) {
 	nodes := inproc.Cluster(t, clusterConfigs(t, 2))
 	node := "http://" + nodes[0].ClientAddress()
 	revision := follow(t, "POST", node+"/locks/a?ttlMs=3600000").expect("granted")["revision"]
+	follow(t, "POST", node+"/locks/b?ttlMs=3600000").expect("granted")
 	session := follow(t, "POST", node+"/sessions?ttlMs=3600000").expect("opened")["session"]
 	events := follow(t, "GET", node+"/locks/a")
 	events.expect("changed")
-	poll, acquire := fmt.Sprintf("%s/locks/a?after=%v", node, revision), fmt.Sprintf("%s/locks/a?session=%v&sequence=1", node, session)
+	poll, acquire := fmt.Sprintf("%s/locks/a?after=%v", node, revision), fmt.Sprintf("%s/locks/b?session=%v&sequence=1", node, session)
 
-	_ = nodes[1].Close()
 	var wg sync.WaitGroup
-	wg.Go(func() {
-		if _, e := call(t, "GET", poll, ""); e["code"] != "NO_LEADER" {
-			t.Errorf("open long poll: %v", e)
-		}
-	})
 	wg.Go(func() {
 		if _, e := call(t, "PUT", acquire, ""); e["code"] != "UNKNOWN_OUTCOME" {
 			t.Errorf("waiting acquire: %v", e)
+		}
+	})
+	for queued := false; !queued; {
+		_, shown := call(t, "POST", node+"/conch.v1.Conch/ShowLock", `{"name":"b"}`)
+		queued = strings.Contains(fmt.Sprint(shown), "waiters:[map")
+	}
+
+	_ = nodes[1].Close()
+	wg.Go(func() {
+		if _, e := call(t, "GET", poll, ""); e["code"] != "NO_LEADER" {
+			t.Errorf("open long poll: %v", e)
 		}
 	})
 	if e := events.expect("over"); e["code"] != "NO_LEADER" {

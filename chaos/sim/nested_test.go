@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/conch-lock/conch/coordinator/machine"
@@ -89,15 +90,18 @@ func TestGraceCheck(t *testing.T) {
 // TestNesting checks that runs with claims for several locks exercise passing and passing on.
 func TestNesting(t *testing.T) {
 	var all Tally
-	for s := *from; s < *from+max(4, uint64(*seeds)/8); s++ {
+	wanted := []Situation{passedAtOnce, passedLater, passedOn}
+	isMissing := func(s Situation) bool { return all.Situations[s] == 0 }
+	const maxSeeds = 32 // The situations are rare, so the test goes on until each has occurred.
+	for s := *from; s < *from+max(4, uint64(*seeds)/8) || (s < *from+maxSeeds && slices.ContainsFunc(wanted, isMissing)); s++ {
 		r, err := Run(Config{Seed: s, Work: Many | Exclusive | Shared, Programs: Today, Pace: 1})
 		if err != nil {
 			t.Fatal(err)
 		}
 		all.Add(&r.Tally)
 	}
-	for _, s := range []Situation{passedAtOnce, passedLater, passedOn} {
-		if all.Situations[s] == 0 {
+	for _, s := range wanted {
+		if isMissing(s) {
 			t.Errorf("it never happened: %v", s)
 		}
 	}
