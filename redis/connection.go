@@ -19,7 +19,7 @@ import (
 const (
 	commandTimeout      = 10 * time.Second // time limit for executing a command
 	commandReadTimeout  = 30 * time.Second // time limit from the first to the last byte of a command
-	maxReplyBufferBytes = 16 << 10         // a larger reply buffer is flushed and then freed
+	maxReplyBufferBytes = 16 << 10         // a larger reply buffer is flushed
 	// pipelineBufferBytes is the size of the read buffer once a client has filled the default buffer with pipelined commands.
 	pipelineBufferBytes = 32 << 10
 )
@@ -35,7 +35,9 @@ type connection struct {
 	readBufferFull  bool               // the last read from the socket filled the read buffer
 	pipeline        []pipelinedCommand // commands that were read and have no reply yet; at most maxPipeline
 	replyBuffer     []byte
+	replies         *replyQueue
 	closing         bool           // the connection closes after the current reply
+	overflowed      bool           // the connection closes because the client does not read its replies
 	closingSessions sync.WaitGroup // background goroutines that close unused sessions
 	// unusableSession is the last session that was rejected as the source of a transaction's sequence number.
 	unusableSession uint64
@@ -65,17 +67,40 @@ func (c *connection) Read(p []byte) (int, error) {
 	}
 	n, err := c.conn.Read(p)
 	c.readBufferFull = n == len(p)
+	if n > 0 && !c.replies.isEmpty() && c.server.lifecycle.Stopping().Err() == nil {
+		// The client is still writing its pipeline, so a blocked write must not time out. If this call fails, so does that write.
+		_ = c.conn.SetWriteDeadline(time.Now().Add(commandTimeout))
+	}
 	return n, err
 }
 
-func (c *connection) flush() (err error) {
-	if len(c.replyBuffer) > 0 {
-		_, err = c.conn.Write(c.replyBuffer)
+// flush passes the buffered replies to the reply queue.
+func (c *connection) flush() error {
+	replies := c.replyBuffer
+	c.replyBuffer = nil
+	return c.replies.add(replies)
+}
+
+// awaitReplyRoom reports whether the next command may run. If the client does not read its replies, that command gets an error and
+// the connection closes.
+func (c *connection) awaitReplyRoom() bool {
+	if c.replies.awaitRoom() {
+		return true
 	}
-	if c.replyBuffer = c.replyBuffer[:0]; cap(c.replyBuffer) > maxReplyBufferBytes {
-		c.replyBuffer = nil
+	c.sendReply(resp.Errorf("too many unread replies, so this command and all later ones were not executed: use shorter pipelines"))
+	c.closing, c.overflowed = true, true
+	return false
+}
+
+// discardInput lets a client finish writing its pipeline, so that it begins to read. It returns when the connection closes.
+func (c *connection) discardInput() {
+	buffer := make([]byte, maxReplyBufferBytes)
+	for {
+		if _, err := c.conn.Read(buffer); err != nil {
+			return
+		}
+		c.conn.MessageDone()
 	}
-	return err
 }
 
 // serve reads all commands that have arrived, runs them, and repeats that until the connection ends.
@@ -86,6 +111,10 @@ func (c *connection) serve() {
 			c.sendReply(resp.Errorf("internal server error, see the node's log"))
 		}
 		_ = c.flush() // an error means that the client has disconnected
+		if c.overflowed {
+			go c.discardInput()
+		}
+		c.replies.wait()
 	}()
 	c.reader = bufio.NewReader(c)
 	for !c.closing {
@@ -179,7 +208,8 @@ func (c *connection) dispatch(words []string) {
 	case spec.onConnection == nil:
 		s.run = c.bindCommand(spec, words[1:])
 	default:
-		if c.runPipeline(); !c.closing {
+		c.runPipeline()
+		if !c.closing && c.awaitReplyRoom() {
 			c.runOnConnection(spec, words[1:])
 		}
 		return

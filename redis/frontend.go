@@ -21,6 +21,7 @@ type server struct {
 	lifecycle         *frontend.Lifecycle
 	sessionCloseSlots chan struct{} // semaphore with one element for each session that is being closed
 	lastConnID        atomic.Int64
+	unreadBytes       atomic.Int64 // replies that wait for their clients
 }
 
 // Front returns the frontend for [coordinator.Config.Fronts]. Its clients see the named cell.
@@ -48,7 +49,8 @@ func (f *server) registration() coordinator.Frontend {
 func (f *server) serveConn(conn *clientport.Conn) {
 	c := &connection{
 		server: f, conn: conn, id: f.lastConnID.Add(1), clientState: clientState{protocol: 2},
-		client: frontend.Client{Local: f.local, Cell: f.cell, Who: coordinator.Caller{Address: conn.RemoteAddr(), Conn: conn}},
+		replies: newReplyQueue(conn, &f.unreadBytes),
+		client:  frontend.Client{Local: f.local, Cell: f.cell, Who: coordinator.Caller{Address: conn.RemoteAddr(), Conn: conn}},
 	}
 	c.setCredential(f.lifecycle.Stopping(), "")
 	defer c.closingSessions.Wait()

@@ -40,6 +40,9 @@ func TestParseProcesses(t *testing.T) {
 
 // A process ID below 1 would address a whole group of processes.
 func FuzzParseProcesses(f *testing.F) {
+	if got := parseProcesses(psOutput); len(got) != 3 {
+		f.Fatalf("the valid seed has %d processes, want 3", len(got))
+	}
 	f.Add(psOutput + "-1 0 0 S x\n0 0 0 DLs kernel\n")
 	f.Fuzz(func(t *testing.T, text string) {
 		for _, p := range parseProcesses(text) {

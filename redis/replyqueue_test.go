@@ -1,0 +1,98 @@
+package redis
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+const echoBytes = 32 << 10
+
+// writeEchoes writes a pipeline of ECHO commands with replies of about total bytes, and returns the number of commands.
+func writeEchoes(t *testing.T, conn net.Conn, total int) (commands int) {
+	if err := conn.SetDeadline(time.Now().Add(testenv.Timeout)); err != nil {
+		t.Error(err)
+	}
+	command := fmt.Appendf(nil, "*2\r\n$4\r\nECHO\r\n$%d\r\n%s\r\n", echoBytes, bytes.Repeat([]byte("x"), echoBytes))
+	for ; commands < total/echoBytes; commands++ {
+		if _, err := conn.Write(command); err != nil {
+			t.Errorf("command %d: %v", commands, err)
+			break
+		}
+	}
+	return commands
+}
+
+// readEchoes reads up to n replies to ECHO. It returns how many it has read, and the other reply at which it has stopped.
+func readEchoes(t *testing.T, in *bufio.Reader, n int) (echoes int, other string) {
+	for ; echoes < n; echoes++ {
+		line, err := in.ReadString('\n')
+		if err != nil {
+			t.Fatalf("reply %d: %v", echoes, err)
+		}
+		if line != fmt.Sprintf("$%d\r\n", echoBytes) {
+			return echoes, line
+		}
+		if _, err := in.Discard(echoBytes + 2); err != nil {
+			t.Fatalf("reply %d: %v", echoes, err)
+		}
+	}
+	return echoes, ""
+}
+
+func TestPipelineThatIsWrittenBeforeAnyRead(t *testing.T) {
+	conn := dial(t, start(t)).Conn
+	sent := writeEchoes(t, conn, maxUnreadBytes/2)
+	if got, other := readEchoes(t, bufio.NewReader(conn), sent); got != sent {
+		t.Errorf("got %d of %d replies, and then %q", got, sent, other)
+	}
+}
+
+func TestPipelineBeyondTheLimitGetsAnError(t *testing.T) {
+	tier.Require(t, tier.CI, "it waits for a client that does not read")
+	conn := dial(t, start(t)).Conn
+	sent := writeEchoes(t, conn, 2*maxUnreadBytes)
+	in := bufio.NewReader(conn)
+	got, other := readEchoes(t, in, sent)
+	if got*echoBytes < maxUnreadBytes-echoBytes || !strings.HasPrefix(other, "-ERR too many unread replies") {
+		t.Errorf("got %d of %d replies, and then %q", got, sent, other)
+	}
+	if _, err := in.ReadByte(); err != io.EOF {
+		t.Errorf("after the error: got %v, want the end of the connection", err)
+	}
+}
+
+func TestPipelineOfAReadingClientHasNoLimit(t *testing.T) {
+	tier.Require(t, tier.CI, "it sends more than the limit")
+	conn := dial(t, start(t)).Conn
+	const total = 2 * maxUnreadBytes
+	written := make(chan int)
+	go func() { written <- writeEchoes(t, conn, total) }()
+	got, other := readEchoes(t, bufio.NewReader(conn), total/echoBytes)
+	if sent := <-written; got != sent {
+		t.Errorf("got %d of %d replies, and then %q", got, sent, other)
+	}
+}
+
+func TestSlowPipelineOutlastsTheWriteTimeout(t *testing.T) {
+	tier.Require(t, tier.Full, "it writes for longer than the write timeout")
+	conn := dial(t, start(t)).Conn
+	sent := writeEchoes(t, conn, maxUnreadBytes/2)
+	pace := time.NewTicker(time.Second)
+	defer pace.Stop()
+	for range 13 {
+		<-pace.C
+		sent += writeEchoes(t, conn, echoBytes)
+	}
+	if got, other := readEchoes(t, bufio.NewReader(conn), sent); got != sent {
+		t.Errorf("got %d of %d replies, and then %q", got, sent, other)
+	}
+}
