@@ -63,6 +63,7 @@ started. The health check's environment has CONCH_ELECTION, and CONCH_TOKEN whil
 leader.
 
 --listen-health serves /leader for a load balancer: 200 while this process leads, and 503 otherwise.
+It also serves /healthz, which is 200 on every candidate.
 With --listen-health, the next leader waits for the lock delay even after an orderly resignation, so
 that the load balancer can first stop routing to the old leader. Set --lock-delay above the time that
 the load balancer needs to mark a backend as down.

@@ -28,11 +28,9 @@ is gone 0.5s before the lock delay ends. With --lock-delay 0, failover is fastes
 to clean up. Without a lock delay, CMD may briefly overlap with the next holder's command if an
 operator breaks the lock.
 
-In the following cases two holders can run at once, and only the fencing token protects the resource:
-
-  - The holder's machine was paused.
-  - Both conch and the helper process that it starts to watch CMD were suspended.
-  - The holder was disconnected when its lock was broken or its session was ended.
+Two holders can also run at once in other cases, for example if the holder's machine was paused. Only
+the fencing token then protects the resource. For the list, see "When two holders can overlap" in
+docs/semantics.md.
 
 Conch cannot stop processes that run as another user (sudo) or under a daemon (docker run,
 systemd-run). If the lock is lost, conch reports the processes that it could not stop, until they

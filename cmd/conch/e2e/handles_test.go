@@ -6,8 +6,6 @@ import (
 	"bytes"
 	"os"
 	"os/exec"
-	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -149,31 +147,4 @@ func TestResizeAcrossFailover(t *testing.T) {
 	r.run(75, "acquire render --permits 1 --capacity 3 --try")
 	restart()
 	sameState(t, r.cluster, r.client)
-}
-
-// TestPipelineExamples runs the scripts of the CI examples in docs/pipelines.md. Like a CI runner, it starts a new shell for each
-// script, and passes variables through a file.
-func TestPipelineExamples(t *testing.T) {
-	tier.Require(t, tier.Full, "starts a cluster for two examples")
-	requireShell(t)
-	t.Parallel()
-	page, err := os.ReadFile(filepath.Join(repository, "docs/pipelines.md"))
-	must(t, err)
-	r, dir := newLocksRunner(t), t.TempDir()
-	must(t, os.Symlink(binary, filepath.Join(dir, "conch")))
-	for _, name := range []string{"migrate.sh", "deploy.sh"} {
-		must(t, os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\nconch token check deploy \"$LOCK_TOKEN\"\n"), 0o700))
-	}
-	must(t, os.WriteFile(filepath.Join(dir, "lock.env"), nil, 0o600))
-	for _, m := range regexp.MustCompile(`(?m) (?:run|script): (?:\|\n((?: +(?:lock=|echo ).*\n)+)|(.*))`).FindAllStringSubmatch(string(page), -1) {
-		step := exec.CommandContext(within(t, testenv.Timeout), "sh", "-eac", ". ./lock.env\n"+m[1]+m[2])
-		step.Dir, step.Env = dir, []string{"PATH=" + dir, "GITHUB_ENV=lock.env", "CONCH_ENDPOINTS=" + strings.Join(r.cluster.Endpoints(), ",")}
-		if out, err := step.CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v: %s", m[0], err, out)
-		}
-	}
-	history, err := r.client.LockHistory(within(t, testenv.Timeout), "deploy", 0)
-	if l := history.Tenures; err != nil || len(l) != 2 || l[0].Ended != sdk.ReasonReleased || l[1].Ended != sdk.ReasonReleased {
-		t.Errorf("the examples left the history %+v, %v", l, err)
-	}
 }

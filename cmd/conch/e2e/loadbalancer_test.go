@@ -84,10 +84,10 @@ func (s *balancedService) campaign(t *testing.T, c *cluster.Cluster, in *service
 func startHAProxy(t *testing.T, instances ...*serviceInstance) string {
 	page, err := os.ReadFile("../../../docs/elections.md")
 	must(t, err)
-	backend := regexp.MustCompile(`backend web\n.*\n.*\n`).Find(page)
+	backend := regexp.MustCompile(`(?s)backend web\n.*?default-server.*?\n`).Find(page)
 	ports, err := cluster.FreePorts(1)
 	must(t, err)
-	config := fmt.Sprintf("defaults\n  mode http\n  timeout connect 5s\n  timeout client 30s\n  timeout server 30s\n"+
+	config := fmt.Sprintf("defaults\n  mode http\n  timeout connect 5s\n  timeout client 30s\n  timeout server 30s\n  timeout check 10s\n"+
 		"frontend front\n  bind 127.0.0.1:%d\n  default_backend web\n%s", ports[0], backend)
 	for _, in := range instances {
 		config += fmt.Sprintf("  server %s %s port %s\n", in.name, in.address, strings.TrimPrefix(in.healthAddress, "127.0.0.1:"))
@@ -137,6 +137,7 @@ func TestHAProxyFollowsTheLeader(t *testing.T) {
 	s.campaign(t, c, leader)
 	waitFor(t, "the first leader", func() bool { return bodyOrEmpty(t.Context(), "http://"+leader.healthAddress+"/leader") == "leader\n" })
 	s.campaign(t, c, standby)
+	waitFor(t, "the standby's probe", func() bool { return bodyOrEmpty(t.Context(), "http://"+standby.healthAddress+"/healthz") == "ok\n" })
 	url := startHAProxy(t, leader, standby)
 	var load sync.WaitGroup
 	t.Cleanup(load.Wait)
@@ -193,5 +194,18 @@ func TestHAProxyFollowsTheLeader(t *testing.T) {
 		if node.Running() && !strings.Contains(bodyOrEmpty(t.Context(), "http://"+node.Endpoint+"/metrics"), `conch_election_has_leader{name="web"} 1`) {
 			t.Errorf("the metrics of %s do not show the election's leader", node.Name)
 		}
+	}
+}
+
+func TestSidecarSaysWhyItLeaves(t *testing.T) {
+	requireShell(t)
+	t.Parallel()
+	c := start(t)
+	script := `"$0" elect web "$1" >state & until grep -qs leader state; do sleep 0.05; done`
+	starter := exec.CommandContext(within(t, time.Minute), "sh", "-c", script, binary, endpoints(c))
+	starter.Dir = t.TempDir()
+	said, err := starter.CombinedOutput() // This also waits for conch, which has the same standard error.
+	if err != nil || !strings.Contains(string(said), "the process that started conch has exited") {
+		t.Errorf("got %q, %v", said, err)
 	}
 }

@@ -3,6 +3,8 @@ package run
 import (
 	"context"
 	"errors"
+	"os"
+	"os/signal"
 	"slices"
 	"syscall"
 	"time"
@@ -52,10 +54,18 @@ type electRun struct {
 	handler  *sdk.LeaderHandler // nil without --listen-health
 }
 
+// explainExitOfStarter says why a candidate without a command has left the election, if the process starter has exited.
+func (c *electRun) explainExitOfStarter(starter int) {
+	if os.Getppid() != starter && !signal.Ignored(syscall.SIGHUP) {
+		c.program.printf("left the election %s, because the process that started conch has exited; to stay, use exec or nohup", c.election.Name)
+	}
+}
+
 // run campaigns and leads repeatedly, until the command finishes or a permanent error occurs.
 func (c *electRun) run(ctx context.Context) error {
 	if c.request.path == "" {
 		c.program.PrintHeld("this process is a candidate in "+c.election.Name, c.election.Name)
+		defer c.explainExitOfStarter(os.Getppid())
 	}
 	for pause := (retryBackoff{}); ; {
 		began := time.Now()

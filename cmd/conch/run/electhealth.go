@@ -34,7 +34,7 @@ const (
 	healthKillTimeout = time.Second
 )
 
-// serveLeader serves h under /leader at addr, until stop is called.
+// serveLeader serves h under /leader at addr, and /healthz for the probes of a standby, until stop is called.
 func serveLeader(addr string, h *sdk.LeaderHandler) (stop func(), err error) {
 	listener, err := net.Listen("tcp", addr)
 	if err != nil {
@@ -42,6 +42,9 @@ func serveLeader(addr string, h *sdk.LeaderHandler) (stop func(), err error) {
 	}
 	mux := http.NewServeMux()
 	mux.Handle("/leader", h)
+	mux.HandleFunc("/healthz", func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, "ok\n") // An error means that the client has disconnected.
+	})
 	server := &http.Server{
 		Handler: mux, ReadTimeout: healthRequestTimeout, WriteTimeout: healthRequestTimeout, MaxHeaderBytes: maxHealthHeaderBytes,
 		ErrorLog: log.New(io.Discard, "", 0),
