@@ -147,6 +147,7 @@ const (
 	LateGrantTaken
 	OldNewsBelieved
 	ClaimNotResent
+	UnsafeFirstClaim
 	GrantsAfterNotice
 	GrantsInJeopardy
 	WaitHidesCircle
@@ -157,6 +158,7 @@ const (
 	ReconnectsNotSpread
 	ReleaseDelayed
 	BusyNodeAbandoned
+	StaysOnBadNode
 	SettingsRepeated
 
 	FilesWithoutRow
@@ -289,6 +291,7 @@ var bugs = [...]struct{ name, breaks string }{
 	LateGrantTaken:      {"late-grant-taken", "a grant is handed out after the session's own deadline"},
 	OldNewsBelieved:     {"old-news-believed", "a client believes in a grant that it was told had ended before"},
 	ClaimNotResent:      {"claim-not-resent", "a client does not ask what became of queued claims when it connects anew"},
+	UnsafeFirstClaim:    {"unsafe-first-claim", "a claim with a long TTL or a minimum hold time opens its session, so a failed call keeps the lock"},
 	GrantsAfterNotice:   {"grants-after-notice", "a client goes on granting a kept lock for which another claim waits"},
 	GrantsInJeopardy:    {"grants-in-jeopardy", "a client grants a kept lock while no notice can reach it"},
 	WaitHidesCircle:     {"wait-hides-circle", "a caller that holds a lock waits for a kept one in its client, where the cell sees no deadlock"},
@@ -299,6 +302,7 @@ var bugs = [...]struct{ name, breaks string }{
 	ReconnectsNotSpread: {"reconnects-not-spread", "all clients of a dead node reconnect at the same moment"},
 	ReleaseDelayed:      {"release-delayed", "a release waits until the client's delay of its reconnect is over"},
 	BusyNodeAbandoned:   {"busy-node-abandoned", "a client leaves a node that is only slow because other clients are reconnecting"},
+	StaysOnBadNode:      {"stays-on-bad-node", "a new client stays on a node without a leader until its call times out"},
 	SettingsRepeated:    {"settings-repeated", "a client repeats a change of the settings, whose late copy undoes a later change"},
 
 	FilesWithoutRow:  {"files-without-row", "the files of a cell are removed because the directory has no row of it"},
