@@ -16,6 +16,8 @@ import (
 )
 
 const (
+	// commandCell keeps the commands out of the default cell, where a recorded request must explain every change.
+	commandCell = "cron"
 	// commandTimeout is the default of conch --timeout.
 	commandTimeout = 5 * time.Second
 	// commandPause is the time between two commands.
@@ -33,6 +35,33 @@ type failedCommand struct {
 	outcome  string
 }
 
+// createCommandCell creates the cell of the commands on all nodes.
+func (r *runner) createCommandCell(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, maxCommandTime)
+	defer cancel()
+	endpoints := strings.Join(r.cluster.Endpoints(), ",")
+	for {
+		out, err := r.conch(ctx, "cells", "create", commandCell, "--endpoints", endpoints)
+		if err == nil {
+			return nil
+		}
+		if _, err := r.conch(ctx, "locks", "ls", "--cell", commandCell, "--endpoints", endpoints); err == nil {
+			return nil // An earlier attempt has created the cell.
+		}
+		if ctx.Err() != nil {
+			return fmt.Errorf("cannot create the cell %s: %w: %s", commandCell, err, out)
+		}
+		recorder.Rest(ctx, commandPause)
+	}
+}
+
+// conch runs a command without the settings of this process's environment, and returns its output.
+func (r *runner) conch(ctx context.Context, args ...string) ([]byte, error) {
+	cmd := exec.CommandContext(ctx, r.cluster.Nodes()[0].Binary, args...)
+	cmd.Env, cmd.WaitDelay = []string{"PATH=" + os.Getenv("PATH")}, time.Second
+	return cmd.CombinedOutput()
+}
+
 // runCommands starts conch lock and conch once as cron does: each in a new process, with default flags. Every call has a name of
 // its own and the nodes in a new order. It returns the failed calls when ctx ends.
 func (r *runner) runCommands(ctx context.Context) (failed []failedCommand) {
@@ -44,13 +73,11 @@ func (r *runner) runCommands(ctx context.Context) (failed []failedCommand) {
 		}
 		endpoints := r.cluster.Endpoints()
 		rng.Shuffle(len(endpoints), func(i, j int) { endpoints[i], endpoints[j] = endpoints[j], endpoints[i] })
-		args = append(args, "--endpoints", strings.Join(endpoints, ","), "--", "echo", "job done")
+		args = append(args, "--cell", commandCell, "--endpoints", strings.Join(endpoints, ","), "--", "echo", "job done")
 
 		call, cancel := context.WithTimeout(r.ctx, maxCommandTime)
-		cmd := exec.CommandContext(call, r.cluster.Nodes()[0].Binary, args...)
-		cmd.Env, cmd.WaitDelay = []string{"PATH=" + os.Getenv("PATH")}, time.Second
 		from := now()
-		out, err := cmd.CombinedOutput()
+		out, err := r.conch(call, args...)
 		cancel()
 		if err == nil && strings.Contains(string(out), "job done") {
 			r.history.Count("conch " + args[0])

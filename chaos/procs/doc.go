@@ -16,7 +16,8 @@
 //     follow the leader, and some are separate processes, including the Python and Node clients. An operator
 //     breaks locks, removes election leaders, transfers leadership and ends sessions. Watchers and observers
 //     follow all changes while the history is compacted. Everything is recorded. Short-lived conch lock and
-//     conch once calls with default flags must succeed whenever a quorum is healthy for their whole timeout.
+//     conch once calls with default flags, in a second cell, must succeed
+//     whenever a quorum is healthy for their whole timeout.
 //  2. Up to four faults are active at a time: one or all processes are killed, terminated, paused or restarted;
 //     links are cut in one or both directions, flap or drop packets; client and peer connections break; Raft
 //     leadership moves; power fails; an fsync fails; log output is not read; clients are paused or killed.

@@ -288,6 +288,9 @@ func (r *runner) employ() error {
 
 // torment has the clients work and brings faults, with moments of calm.
 func (r *runner) torment(ctx context.Context, report *report) error {
+	if err := r.createCommandCell(ctx); err != nil {
+		return err
+	}
 	work, stop := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer r.dismiss(stop, &wg)
