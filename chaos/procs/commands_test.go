@@ -8,6 +8,15 @@ import (
 	"time"
 )
 
+func TestOnlyTheCancellationWarningIsExpected(t *testing.T) {
+	const warning = "the cluster did not confirm the cancellation, so boss may stay held for up to 2.5 s\n"
+	const hint = "(Use `node --trace-warnings ...` to show where the warning was created)\n"
+	const failure = "(node:7) Warning: something else\n"
+	if got := cancellationWarning.ReplaceAllString(warning+"(node:7) ConchWarning: "+warning+hint+failure, ""); got != failure {
+		t.Errorf("got %q, want %q", got, failure)
+	}
+}
+
 func TestCheckCommands(t *testing.T) {
 	const s = time.Second
 	failed := []failedCommand{{line: "lock job", from: 100 * s, to: 105 * s, outcome: "exit status 69"}}

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"runtime/debug"
 	"runtime/pprof"
 	"slices"
@@ -171,6 +172,10 @@ func (r *runner) cutPowerOften(ctx context.Context, fs *faults, report *report) 
 	return ctx.Err()
 }
 
+// cancellationWarning matches what the Python and Node clients must print if an outage hides the result of a cancellation.
+var cancellationWarning = regexp.MustCompile(`(?m)^(\(node:\d+\) ConchWarning: )?` +
+	`the cluster did not confirm the cancellation, so .* may stay held for up to [\d.]+ s\n(\(Use .node --trace-warnings .*\n)?`)
+
 // longRun is the length from which on every kind of fault must have taken effect and every checker must have judged
 // something, unless there are only power cuts.
 const longRun = 5 * time.Minute
@@ -297,7 +302,9 @@ func (r *runner) close(report *report) error {
 	}
 	r.crashes()
 	for _, p := range r.processes {
-		if text, _ := os.ReadFile(p.complaints); len(text) > 0 { // there is none of Go clients
+		text, _ := os.ReadFile(p.complaints) // Go clients have no such file.
+		text = cancellationWarning.ReplaceAll(text, nil)
+		if len(text) > 0 {
 			r.history.Violation("client %s has failed, see %s:\n%s", p.worker.Name, p.complaints, text[:min(len(text), 2000)])
 		}
 	}
