@@ -108,7 +108,7 @@ func (h *backupHandler) openSnapshot(ctx context.Context, client backupClient, s
 
 func unconfirmedBackupError() *api.Error {
 	return refusal.New(api.Code_NO_LEADER,
-		"no leader confirmed in time that this node is up to date: retry, or request a stale backup (--stale), which may lack the latest writes")
+		"no leader confirmed in time that this node is up to date: retry, or use --stale for a backup that may lack the latest writes")
 }
 
 // auditStart records the start of a backup in the audit log, and then calls f. A stale backup does not wait for the audit entry,
