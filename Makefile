@@ -22,7 +22,7 @@ package release: GOFLAGS := $(USER_GOFLAGS)
 
 .PHONY: help build examples test full vet staticcheck check-tidy lint-other page-types npm-tools compat-clients \
 	demo-binaries demo demo-cut example-batchjob example-campaign example-cronleader example-fencedwriter \
-	example-backup example-shards example-terraform example-postgres \
+	example-backup example-shards example-terraform example-postgres example-fencedjob \
 	full-chaos chaos bench microbench pictures package release generate clean
 
 help: ## list the targets
@@ -68,7 +68,7 @@ page-types: npm-tools ## check the types of the web UI and the Node client
 
 npm-tools: tools/page/node_modules
 
-compat-clients: chaos/compat/frontends/clients/node_modules
+compat-clients: chaos/compat/frontends/clients/node_modules examples/internal/sqltest/node_modules
 
 %/node_modules: %/package-lock.json
 	@command -v npm >/dev/null || { echo "npm is missing: install Node.js"; exit 1; }
@@ -104,6 +104,9 @@ example-fencedwriter: examples ## a paused writer wakes up late: with the fence,
 
 example-postgres: examples ## the paused writer with a PostgreSQL server of its own
 	$(BIN)/fencedwriter race --conch $(BIN)/conch --postgres
+
+example-fencedjob: build ## PostgreSQL rejects the stale write of a program that knows nothing about Conch
+	examples/fencedjob/run $(BIN)
 
 example-backup: examples ## a nightly backup that one of three machines makes
 	examples/backup/run $(BIN)

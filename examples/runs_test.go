@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/examples/internal/postgres"
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/testcache"
 	"github.com/conch-lock/conch/internal/testing/testenv"
@@ -38,10 +39,14 @@ func TestRuns(t *testing.T) {
 	}
 	for name, says := range map[string]string{
 		"backup": "one backup was made", "shards": "all 20 jobs are booked once", "batchjob": "orders-0012.csv", "terraform": "both see release 2",
+		"fencedjob": "both deposits are there",
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name == "terraform" && exec.Command("sh", "-c", "command -v tofu || command -v terraform").Run() != nil {
 				t.Skip("this needs OpenTofu or Terraform on PATH")
+			}
+			if name == "fencedjob" {
+				postgres.Require(t)
 			}
 			t.Parallel()
 			ctx, cancel := context.WithTimeout(t.Context(), 3*testenv.Timeout)

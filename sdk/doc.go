@@ -44,8 +44,8 @@
 // cached lock ([KeepFor]) can even start new tenures, with tokens lower than the next holder's.
 //
 // Fencing tokens make both cases safe. Each holder gets a higher token than all earlier holders, and the protected
-// resource must reject a token that is lower than the highest it has seen. Package sdk/fence implements this check
-// for Go code and SQL databases.
+// resource must reject a token that is lower than the highest it has seen. A new holder sends its token before it
+// reads, and with every write. Package sdk/fence implements this rule for Go code and SQL databases.
 //
 // # Acquiring locks
 //

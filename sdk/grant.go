@@ -111,8 +111,8 @@ func predecessorOf(p *api.Predecessor) Predecessor {
 // granted.
 func (g *grant) Name() string { return g.names[0] }
 
-// Token returns the fencing token. Pass it to the protected resource with every write. The resource must reject a
-// token that is lower than the highest it has seen.
+// Token returns the fencing token. Send it to the protected resource before the first read, and with every write.
+// The resource must reject a token that is lower than the highest it has seen. See package sdk/fence.
 func (g *grant) Token() Token { return g.token }
 
 // Session returns the session that holds the lock or leadership.

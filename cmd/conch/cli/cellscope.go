@@ -31,6 +31,7 @@ var scopes = map[string]cellScope{
 	"certs":              scopeNone,
 	"completion":         scopeNone,
 	"dev":                scopeServer,
+	"fence":              scopeNone,
 	"help":               scopeNone,
 	"members":            scopeCluster,
 	"members ls":         scopeListing,

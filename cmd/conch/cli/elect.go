@@ -35,7 +35,7 @@ the leadership is transferred, or taken by a candidate with --preempt. CMD gets 
 variables:
 
   CONCH_ELECTION            the election's name
-  CONCH_TOKEN               the fencing token; resources should reject writes with a lower token
+  CONCH_TOKEN               the fencing token; send it before the first read, and with every write
   CONCH_SESSION             the leader's session ID
   CONCH_ENDPOINTS           the cluster's addresses, for conch commands that CMD runs
   CONCH_PREDECESSOR_ENDED   how the previous leadership ended: released, expired, closed, ended,

@@ -52,9 +52,9 @@ CMD gets these environment variables:
 Connection settings are also passed on: CONCH_CELL, CONCH_CACERT, CONCH_CERT, CONCH_TLS_KEY (for
 --key) and CONCH_CREDENTIAL_FILE.
 
-Send CONCH_TOKEN with each write to the protected resource. The resource should reject a token that is
-lower than the highest token it has seen. The token check stops a paused holder from writing after it
-has lost the lock.
+A paused holder can write after it has lost the lock. To prevent that, CMD first advances the protected
+resource's fence to CONCH_TOKEN, then reads, and sends the token with every write. The resource rejects
+a token that is lower than the highest it has seen. For PostgreSQL, see conch fence sql --help.
 
 With --or, conch acquires whichever lock is free first, and CONCH_LOCK names that lock. A nested
 conch lock that would deadlock fails with exit code 75, and lists the locks in the cycle.

@@ -15,8 +15,8 @@ func tokenCommand() *cobra.Command {
 immediately before writing to a resource that cannot check fencing tokens itself.
 
 The check cannot prevent every stale write, because the lock can be lost between the check and the
-write. For full protection, the resource must remember the highest token it has seen, and reject lower
-tokens.`,
+write. For full protection, a new holder stores its token in the resource before it reads, and the
+resource rejects writes with lower tokens.`,
 		Example: `  conch token check backup "$CONCH_TOKEN" && mv out.tmp out`,
 		Args:    nameAndArgs("TOKEN"),
 		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {

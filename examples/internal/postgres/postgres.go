@@ -62,13 +62,19 @@ func Start() (*Server, error) {
 	return s, nil
 }
 
-// StartForTest starts a server that stops with the test. Without PostgreSQL the test is skipped, unless REQUIRE_POSTGRES is set.
+// Require skips a test if PostgreSQL is not installed, unless REQUIRE_POSTGRES is set.
+func Require(t testing.TB) {
+	t.Helper()
+	if postgresBin() == "" && os.Getenv("REQUIRE_POSTGRES") == "" {
+		t.Skip(errNotInstalled)
+	}
+}
+
+// StartForTest calls Require, and starts a server that stops with the test.
 func StartForTest(t testing.TB) *Server {
 	t.Helper()
+	Require(t)
 	s, err := Start()
-	if errors.Is(err, errNotInstalled) && os.Getenv("REQUIRE_POSTGRES") == "" {
-		t.Skip(err)
-	}
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,5 @@
-// Package sqltest tests fence.SQL against SQLite. It is in this module so that Conch's own module does not depend on SQLite.
+// Package sqltest tests sdk/fence, conch fence sql and the recipes of docs/fencing.md against real databases. It is in this module
+// so that Conch's own module does not depend on their drivers.
 package sqltest
 
 import (
@@ -6,8 +7,10 @@ import (
 	"database/sql"
 	"errors"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	_ "modernc.org/sqlite"
 
@@ -127,4 +130,21 @@ func TestSQLWritersInAnyOrder(t *testing.T) {
 			t.Errorf("the largest token written is %d (%v), want 30", last, err)
 		}
 	})
+}
+
+// wantBlocked checks that an advance runs out of time, and names the cause. On a busy machine, a short timeout can end before the
+// advance reaches the other transaction.
+func wantBlocked(t *testing.T, advance func(context.Context) error) {
+	t.Helper()
+	for timeout := 1500 * time.Millisecond; ; timeout *= 2 {
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
+		err := advance(ctx)
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) || timeout > time.Minute {
+			t.Fatalf("got %v, want a timeout that names the other transaction", err)
+		}
+		if strings.Contains(err.Error(), "another transaction has locked the fence") {
+			return
+		}
+	}
 }
