@@ -330,6 +330,7 @@ export declare class Client {
     /**
      * Changes the capacity of a semaphore, even while it is in use. Growing admits waiters immediately. Shrinking takes nothing
      * from holders, and rejects waiters that need more than the new capacity. Callers that still pass the old capacity keep working.
+     * If the response is lost, the code is UNKNOWN_OUTCOME, and the resize may still take effect.
      * @param {string} name @param {number} capacity
      * @param {{ reason?: string }} [options] The reason goes to the audit log.
      * @returns {Promise<void>}
