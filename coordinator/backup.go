@@ -71,6 +71,10 @@ func (h *backupHandler) openSnapshot(ctx context.Context, client backupClient, s
 		if ctx.Err() != nil {
 			return
 		}
+		if index, _ := h.server.cell.Applied(); index == 0 {
+			pinned <- apierror.Wrap(refusal.New(api.Code_NO_LEADER, "this node has no data, because it has not joined a cluster yet: retry on another node"))
+			return
+		}
 		m := h.server.cell.Machine()
 		info := backup.Describe(m, h.server.cfg.Cluster, h.server.name, h.server.cfg.Name)
 		info.Stale, info.Time = stale, time.UnixMilli(h.server.cell.WallMillis()).UTC()

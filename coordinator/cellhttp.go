@@ -24,7 +24,7 @@ func newCellServerWithHTTP(ctx context.Context, cfg cellConfig) *cellServer {
 // requirePermission passes a request to h only if the sender has the permission v on all resources of kind k.
 func (s *cellServer) requirePermission(k rights.Kind, v rights.Verbs, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if e := s.auth.Check(r.Context(), s.senderOf(r), rights.ToAll(k, v)); e != nil {
+		if e := s.checkBackupPermission(r, s.senderOf(r), rights.ToAll(k, v)); e != nil {
 			apierror.WriteHTTP(w, e)
 			return
 		}
@@ -33,6 +33,15 @@ func (s *cellServer) requirePermission(k rights.Kind, v rights.Verbs, h http.Han
 		}
 		h.ServeHTTP(w, r)
 	})
+}
+
+// checkBackupPermission authorizes the download or upload of a backup. Only a stale backup, which must work without a leader, can be
+// denied by a table that may be outdated.
+func (s *cellServer) checkBackupPermission(r *http.Request, sender *authn.Caller, need rights.Need) *api.Error {
+	if r.URL.Query().Has("stale") {
+		return s.auth.Check(r.Context(), sender, need)
+	}
+	return s.auth.CheckConfirmed(r.Context(), sender, need)
 }
 
 // admitHTTP gives the connection of an authorized HTTP request a slot.

@@ -34,7 +34,7 @@ func (cs *cellRegistry) serveBackup(w http.ResponseWriter, r *http.Request) {
 		cell.http.ServeHTTP(w, r) // the cell's own permissions suffice
 		return
 	}
-	if e = platform.auth.Check(r.Context(), sender, need); e == nil {
+	if e = platform.checkBackupPermission(r, sender, need); e == nil {
 		e = cs.authorizePlatform(sender, who.Cell, need)
 	}
 	if e != nil {

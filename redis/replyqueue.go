@@ -22,7 +22,7 @@ const (
 // replyQueue writes a connection's replies in the background. Many clients write a whole pipeline before they read the first reply,
 // so the connection must go on reading while a write is blocked.
 type replyQueue struct {
-	out       io.Writer
+	out       io.WriteCloser
 	nodeBytes *atomic.Int64 // the unread replies of all connections
 	progress  chan struct{} // has capacity 1; signaled after each write
 	writer    sync.WaitGroup
@@ -33,7 +33,7 @@ type replyQueue struct {
 	err    error // of the first failed write, after which replies are dropped
 }
 
-func newReplyQueue(out io.Writer, nodeBytes *atomic.Int64) *replyQueue {
+func newReplyQueue(out io.WriteCloser, nodeBytes *atomic.Int64) *replyQueue {
 	return &replyQueue{out: out, nodeBytes: nodeBytes, progress: make(chan struct{}, 1)}
 }
 
@@ -58,6 +58,9 @@ func (q *replyQueue) writeAll() {
 	for more := true; more; {
 		chunk := q.next()
 		_, err := q.out.Write(chunk)
+		if err != nil {
+			_ = q.out.Close() // This ends a read that waits for the next command, and tells the client.
+		}
 		more = q.finishWrite(len(chunk), err)
 		select {
 		case q.progress <- struct{}{}:

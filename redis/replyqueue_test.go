@@ -3,10 +3,12 @@ package redis
 import (
 	"bufio"
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -94,5 +96,22 @@ func TestSlowPipelineOutlastsTheWriteTimeout(t *testing.T) {
 	}
 	if got, other := readEchoes(t, bufio.NewReader(conn), sent); got != sent {
 		t.Errorf("got %d of %d replies, and then %q", got, sent, other)
+	}
+}
+
+func TestFailedWriteClosesTheConnection(t *testing.T) {
+	node, client := net.Pipe()
+	defer client.Close()
+	if err := errors.Join(node.SetWriteDeadline(time.Now()), client.SetReadDeadline(time.Now().Add(testenv.Timeout))); err != nil {
+		t.Fatal(err)
+	}
+	var unread atomic.Int64
+	q := newReplyQueue(node, &unread)
+	if err := q.add([]byte("+OK\r\n")); err != nil {
+		t.Fatal(err)
+	}
+	q.wait()
+	if _, err := client.Read(make([]byte, 1)); err != io.EOF || unread.Load() != 0 {
+		t.Errorf("the client got %v, and %d bytes are counted as unread; want the end of the connection, and none", err, unread.Load())
 	}
 }

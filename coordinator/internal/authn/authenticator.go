@@ -115,6 +115,17 @@ func (a *Authenticator) Check(ctx context.Context, c *Caller, needs ...rights.Ne
 	return a.loop.Service.Check(c, a.Table(), a.Now(), needs...)
 }
 
+// CheckConfirmed is like Check, but returns a retryable error instead of a denial that no leader has confirmed. The caller's
+// credential or grant may be newer than this node's table.
+func (a *Authenticator) CheckConfirmed(ctx context.Context, c *Caller, needs ...rights.Need) *api.Error {
+	if !a.Allows(c, needs...) {
+		if e := a.loop.CatchUp(ctx); e != nil {
+			return e
+		}
+	}
+	return a.loop.Service.Check(c, a.Table(), a.Now(), needs...)
+}
+
 // CheckLocal is like Check, but neither waits for the leader nor counts a denial.
 func (a *Authenticator) CheckLocal(c *Caller, needs ...rights.Need) *api.Error {
 	return a.loop.Service.Forbids(c, a.Table(), a.Now(), needs...)

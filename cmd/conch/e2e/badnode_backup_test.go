@@ -1,0 +1,54 @@
+//go:build linux
+
+package e2e
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+func TestStaleBackupSkipsAnEmptiedNode(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a cluster")
+	t.Parallel()
+	emptied := nodeFaults[slices.IndexFunc(nodeFaults, func(f nodeFault) bool { return f.name == "emptied" })]
+	c := startFaultyCluster(t, emptied, false)
+	emptied.inject(t, c)
+	stored, err := c.operator.Get(within(t, time.Minute), storedKey)
+	must(t, err)
+	o := conch(within(t, time.Minute), "", nil, "snapshot", "save", "--stale", filepath.Join(t.TempDir(), "backup"),
+		"-o", "json", "--timeout", "30s", "--endpoints", strings.Join(c.addresses, ","))
+	must(t, o.err())
+	var saved struct{ Revision uint64 }
+	must(t, json.Unmarshal([]byte(o.out), &saved))
+	if saved.Revision < stored.ModRevision {
+		t.Errorf("the backup has revision %d, but a key was written at revision %d", saved.Revision, stored.ModRevision)
+	}
+}
+
+func TestBackupWithACredentialThatACutOffNodeLacks(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a cluster")
+	t.Parallel()
+	c := startFaultyCluster(t, nodeFault{}, false)
+	dir := t.TempDir()
+	admin, newer := filepath.Join(dir, "admin"), filepath.Join(dir, "newer")
+	run := func(addresses []string, credential string, args ...string) outcome {
+		args = append(args, "--timeout", "30s", "--endpoints", strings.Join(addresses, ","))
+		return conch(within(t, time.Minute), "", []string{"CONCH_CREDENTIAL_FILE=" + credential}, args...)
+	}
+	must(t, run(c.addresses[:1], "", "auth", "enable", "--now", "--data-dir", c.bad.Data, "--out", admin).err())
+	c.peerProxy.setMode(proxyDrops)
+	must(t, run(c.addresses[1:], admin, "auth", "credential", "create", "admin", "--out", newer).err())
+	waitFor(t, "the node is stale", func() bool {
+		log, err := os.ReadFile(c.bad.LogFile)
+		return err == nil && strings.Contains(string(log), "node is stale")
+	})
+	must(t, run(c.addresses, newer, "snapshot", "save", filepath.Join(dir, "one")).err())
+	must(t, run(c.addresses, newer, "snapshot", "save", "--all-cells", filepath.Join(dir, "all")).err())
+}
