@@ -48,8 +48,8 @@ func TestComposeConfig(t *testing.T) {
 		published := s.Ports[0].HostIP + ":" + s.Ports[0].Published
 		ports[published] = true
 		if s.Image != "conch:"+cli.Release || s.Environment["CONCH_NAME"] != name || s.Volumes[0].Source != name ||
-			s.Ports[0].HostIP != "127.0.0.1" || s.Environment["CONCH_ADVERTISE_CLIENT"] != published {
-			t.Errorf("%s needs the current image, its own name and volume, and must advertise its loopback port: %+v", name, s)
+			s.Ports[0].HostIP != "127.0.0.1" || s.Environment["CONCH_ADVERTISE_CLIENT"] != name+":7654" {
+			t.Errorf("%s needs the current image, its own name and volume, a loopback port, and must advertise its name: %+v", name, s)
 		}
 	}
 	if len(services) != 3 || len(ports) != 3 {

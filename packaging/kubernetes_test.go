@@ -54,7 +54,7 @@ func newPods(t *testing.T) *pods {
 	}
 	names := ""
 	for i := range 5 {
-		names += fmt.Sprintf("%s conch-%d.conch-nodes\n", address4(i), i)
+		names += fmt.Sprintf("%s conch-%d.conch-nodes conch-%[2]d.conch-nodes.default.svc\n", address4(i), i)
 	}
 	must(t, os.WriteFile(filepath.Join(p.root, "etc/hosts"), []byte(names), 0o644))
 	copyTo(t, filepath.Join(unpacked(t), "conch"), filepath.Join(p.root, "usr/bin/conch"))

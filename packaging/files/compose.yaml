@@ -28,7 +28,7 @@ services:
     environment:
       <<: *environment
       CONCH_NAME: n1
-      CONCH_ADVERTISE_CLIENT: 127.0.0.1:7654
+      CONCH_ADVERTISE_CLIENT: n1:7654
     ports: ["127.0.0.1:7654:7654"]
     volumes: ["n1:/data"]
   n2:
@@ -36,7 +36,7 @@ services:
     environment:
       <<: *environment
       CONCH_NAME: n2
-      CONCH_ADVERTISE_CLIENT: 127.0.0.1:7655
+      CONCH_ADVERTISE_CLIENT: n2:7654
     ports: ["127.0.0.1:7655:7654"]
     volumes: ["n2:/data"]
   n3:
@@ -44,7 +44,7 @@ services:
     environment:
       <<: *environment
       CONCH_NAME: n3
-      CONCH_ADVERTISE_CLIENT: 127.0.0.1:7656
+      CONCH_ADVERTISE_CLIENT: n3:7654
     ports: ["127.0.0.1:7656:7654"]
     volumes: ["n3:/data"]
 

@@ -103,7 +103,7 @@ spec:
             - {name: CONCH_LISTEN_CLIENT, value: "0.0.0.0:7654"}
             - {name: CONCH_LISTEN_PEER, value: "0.0.0.0:7754"}
             - {name: CONCH_LISTEN_METRICS, value: "0.0.0.0:7854"} # needs no credential
-            - {name: CONCH_ADVERTISE_CLIENT, value: "$(CONCH_NAME).conch-nodes:7654"}
+            - {name: CONCH_ADVERTISE_CLIENT, value: "$(CONCH_NAME).conch-nodes.$(NAMESPACE).svc:7654"}
             # The names of the Service conch, for GET and for the page in a browser.
             - {name: CONCH_ALLOW_HOST, value: "conch,conch.$(NAMESPACE),conch.*.svc,conch.*.svc.cluster.local"}
             - {name: CONCH_ADVERTISE_PEER, value: "$(CONCH_NAME).conch-nodes:7754"}

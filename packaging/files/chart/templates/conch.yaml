@@ -106,7 +106,7 @@ spec:
             - {name: CONCH_LISTEN_CLIENT, value: "0.0.0.0:7654"}
             - {name: CONCH_LISTEN_PEER, value: "0.0.0.0:7754"}
             - {name: CONCH_LISTEN_METRICS, value: "0.0.0.0:7854"} # needs no credential
-            - {name: CONCH_ADVERTISE_CLIENT, value: "$(CONCH_NAME).{{ .Release.Name }}-nodes:7654"}
+            - {name: CONCH_ADVERTISE_CLIENT, value: "$(CONCH_NAME).{{ .Release.Name }}-nodes.$(NAMESPACE).svc:7654"}
             # The names of the Service {{ .Release.Name }}, for GET and for the page in a browser.
             - {name: CONCH_ALLOW_HOST, value: "{{ .Release.Name }},{{ .Release.Name }}.$(NAMESPACE),{{ .Release.Name }}.*.svc,{{ .Release.Name }}.*.svc.cluster.local"}
             - {name: CONCH_ADVERTISE_PEER, value: "$(CONCH_NAME).{{ .Release.Name }}-nodes:7754"}
