@@ -52,8 +52,8 @@
 //  1. [Dial] a [Client] with the endpoints of any nodes. It uses one connection for all sessions, locks and
 //     watches, and any number of goroutines can share it.
 //  2. Open a session with [Client.NewSession]. The client keeps it alive until it is closed or lost.
-//  3. Acquire a lock with [Session.Lock] or [Session.TryLock], and pass [Lock.Token] to the resource. Stop working
-//     if [Lock.Done] is closed. Release the lock with [Lock.Unlock].
+//  3. Acquire a lock with [Session.Lock] or [Session.TryLock], and send [Lock.Token] to the resource before the first
+//     read, and with every write. Stop working if [Lock.Done] is closed. Release the lock with [Lock.Unlock].
 //
 // [Client.Do] performs steps 2 and 3 around a function. [Or] acquires the first free lock of several, [KeepFor]
 // caches a lock in the client, and [Lock.Proclaim] leaves a value for the next holder.

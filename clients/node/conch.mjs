@@ -4,7 +4,7 @@
  *     import * as conch from "./conch.mjs";
  *
  *     await conch.lock("backup", async (lock) => {
- *       await upload(lock.token, lock.signal);  // what the lock protects should refuse smaller tokens
+ *       await upload(lock.token, lock.signal);  // the resource gets the token before any read, and with every write
  *       lock.check();                           // throws Lost once the lock may be another's
  *       await lock.put("backup/last", "done");  // sets a key, but only while the lock is held
  *     });

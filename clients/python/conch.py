@@ -3,7 +3,7 @@
     import conch
 
     with conch.lock("backup") as lock:
-        upload(token=lock.token)         # what the lock protects should refuse smaller tokens
+        upload(token=lock.token)         # the resource gets the token before any read, and with every write
         lock.check()                     # raises Lost once the lock may be another's
         lock.put("backup/last", "done")  # sets a key, but only while the lock is held
 

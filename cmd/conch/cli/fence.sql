@@ -103,18 +103,23 @@ END $$;
 
 -- Internal: the trigger of protected tables. Its argument is the resource name.
 CREATE OR REPLACE FUNCTION conch_fence_trigger() RETURNS trigger
-LANGUAGE plpgsql SET search_path FROM CURRENT AS $$
+LANGUAGE plpgsql AS $$
 DECLARE
   setting text := coalesce(current_setting('conch.token', true), '');
 BEGIN
   IF setting = '' THEN
     RAISE 'fence: "%": a write to % needs the setting conch.token', TG_ARGV[0], TG_TABLE_NAME
       USING ERRCODE = 'ZC003', HINT = 'Acquire the lock, call conch_fence_advance, and set conch.token to the fencing token.';
-  ELSIF setting !~ '^[0-9]{1,19}$' THEN
+  ELSIF setting !~ '^[0-9]{1,19}$' OR lpad(setting, 19, '0') > '9223372036854775807' COLLATE "C" THEN
     RAISE 'fence: "%": conch.token is "%": must be a fencing token', TG_ARGV[0], setting USING ERRCODE = 'ZC004';
   END IF;
   PERFORM conch_fence_check(TG_ARGV[0], setting::bigint);
   RETURN NULL;
+END $$;
+
+-- The trigger finds the same table conch_fence for every writer, whatever its role and search_path.
+DO $$ BEGIN
+  EXECUTE format('ALTER FUNCTION conch_fence_trigger() SET search_path = %I, pg_temp', current_schema());
 END $$;
 
 -- Makes a table and its existing partitions reject writes unless conch.token is the newest token of the resource.

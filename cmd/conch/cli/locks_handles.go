@@ -25,8 +25,8 @@ stays held without a process until conch locks release HANDLE, or until --ttl pa
 conch locks renew HANDLE. You can renew or release the lock from any machine.
 
 If the lock expires or is broken, conch does not stop the commands that you run under it. Choose a
---ttl above the longest time between two renewals, and pass the fencing token to the protected
-resource.
+--ttl above the longest time between two renewals, and send the fencing token to the protected
+resource before the first read, and with every write.
 
 The exit code is 75 if the lock was not acquired. If conch is killed while it waits, its request
 leaves the queue within 10s.`,

@@ -32,7 +32,12 @@ var postgresTraps = map[string]string{
 		b: SET conch.token = 'six'; INSERT INTO orders VALUES (1) => ZC004
 		b: SET conch.token = 6; SET search_path = ''; INSERT INTO public.orders VALUES (1)
 		b: DROP TABLE public.orders`,
+	"a role's own schema does not replace the fence": `
+		a: DO $$ BEGIN EXECUTE format('CREATE SCHEMA %I', current_user); END $$
+		a: CREATE TABLE conch_fence AS SELECT 'r' AS resource, 4 AS token
+		a: SET conch.token = 4; INSERT INTO orders VALUES (1) => ZC001`,
 	"invalid calls": `
+		a: SET conch.token = 9999999999999999999; INSERT INTO orders VALUES (1) => ZC004
 		a: CALL conch_fence_advance('', 6) => ZC004
 		a: CALL conch_fence_advance('r', NULL) => ZC004
 		a: SELECT conch_fence_check('unknown', 5) => ZC002
