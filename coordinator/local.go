@@ -182,6 +182,9 @@ func (l *Local) NodeStatus() NodeStatus {
 	}
 }
 
+// ClientAddress returns the address that the node advertises to clients.
+func (l *Local) ClientAddress() string { return l.server.ClientAddress() }
+
 // CheckReady returns nil if the node has a leader and has caught up with it.
 func (l *Local) CheckReady(ctx context.Context) error {
 	s, e := l.findCell(ctx, Caller{}, nil)

@@ -133,8 +133,8 @@ func imageOf(p *program) (v1.Image, error) {
 		OS: p.os, Architecture: p.arch, Created: v1.Time{Time: p.when}, RootFS: v1.RootFS{Type: "layers"},
 		Config: v1.Config{
 			Entrypoint: []string{"/usr/bin/conch"},
-			// Clients on the machine reach the node with `docker run -p 7654:7654`.
-			Cmd:          []string{"serve", "--data-dir", "/data", "--listen-client", "0.0.0.0:7654", "--advertise-client", "127.0.0.1:7654"},
+			// The node advertises the container's host name, which other containers of its network can resolve.
+			Cmd:          []string{"serve", "--data-dir", "/data", "--listen-client", "0.0.0.0:7654", "--advertise-client", ":7654"},
 			User:         fmt.Sprintf("%d:%[1]d", nobody),
 			Volumes:      map[string]struct{}{"/data": {}},
 			ExposedPorts: map[string]struct{}{"7654/tcp": {}, "7754/tcp": {}},

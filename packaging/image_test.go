@@ -80,7 +80,9 @@ func TestImage(t *testing.T) {
 	must(t, cmd.Start())
 	line, _ := bufio.NewReader(out).ReadString('\n')
 	_ = cmd.Process.Signal(syscall.SIGTERM) // it has ended if it was not ready
-	if err := cmd.Wait(); err != nil || line != "ready 127.0.0.1:7654\n" {
+	host, err := os.Hostname()
+	must(t, err)
+	if err := cmd.Wait(); err != nil || line != "ready "+host+":7654\n" {
 		t.Errorf("the container says %q and ends: %v\n%s", line, err, log.String())
 	}
 }

@@ -75,9 +75,9 @@ func (c *connection) cmdSentinel(ctx context.Context, args []string) (resp.Reply
 	if c.client.Local.CheckReady(ctx) != nil {
 		return nil, frontend.Errorf(api.Code_NO_LEADER, "this node has no leader, or has not caught up with the leader: try another node")
 	}
-	host, port, err := net.SplitHostPort(c.conn.LocalAddr().String())
+	host, port, err := net.SplitHostPort(c.client.Local.ClientAddress())
 	if err != nil {
-		return resp.Errorf("this connection has no network address to report: connect over TCP"), nil
+		return resp.Errorf("this node advertises no network address: set --advertise-client"), nil
 	}
 	var master resp.Map
 	for _, field := range []string{"name", name, "ip", host, "port", port, "flags", "master", "num-slaves", "0", "num-other-sentinels", "0"} {

@@ -84,7 +84,7 @@ func (c *conn) run(t *requestReader) error {
 		return err
 	}
 	if first[0] != 0 {
-		_, err = io.WriteString(c.netConn, c.runFourLetterCommand(c.ctx, string(first), c.netConn.LocalAddr()))
+		_, err = io.WriteString(c.netConn, c.runFourLetterCommand(c.ctx, string(first)))
 		return err
 	}
 	message, err := t.readMessage(maxConnectBytes)

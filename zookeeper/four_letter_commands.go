@@ -22,9 +22,8 @@ const (
 	notServingMessage = "This ZooKeeper instance is not currently serving requests\n"
 )
 
-// runFourLetterCommand returns the output of a four-letter command such as "ruok". local is the address to which the client
-// connected.
-func (c cellClient) runFourLetterCommand(ctx context.Context, word string, local net.Addr) string {
+// runFourLetterCommand returns the output of a four-letter command such as "ruok".
+func (c cellClient) runFourLetterCommand(ctx context.Context, word string) string {
 	switch word {
 	case "ruok":
 		return "imok"
@@ -47,7 +46,7 @@ func (c cellClient) runFourLetterCommand(ctx context.Context, word string, local
 	case "mntr":
 		return c.formatMntr(s)
 	case "conf":
-		return s.formatConf(local, c.minTimeout)
+		return s.formatConf(c.local.ClientAddress(), c.minTimeout)
 	}
 	return c.formatSrvr(s, word == "stat")
 }
@@ -122,8 +121,8 @@ func (c cellClient) formatMntr(s serverStatus) string {
 	return b.String()
 }
 
-func (s serverStatus) formatConf(local net.Addr, minTimeout time.Duration) string {
-	_, port, _ := net.SplitHostPort(local.String())
+func (s serverStatus) formatConf(address string, minTimeout time.Duration) string {
+	_, port, _ := net.SplitHostPort(address)
 	id := slices.IndexFunc(voters(s.cellStatus), func(n *api.NodeStatus) bool { return n.GetName() == s.cellStatus.GetNode() }) + 1
 	text := fmt.Sprintf("clientPort=%s\nminSessionTimeout=%d\nmaxSessionTimeout=%d\nserverId=%d\n", port, minTimeout.Milliseconds(), MaxSessionTimeout.Milliseconds(), id)
 	if members := formatMembership(s.cellStatus); members != "" {

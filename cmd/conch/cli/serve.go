@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
 	"strconv"
 
 	"github.com/rs/zerolog"
@@ -55,7 +56,7 @@ are the flag names.`,
 	f.StringVar(&s.ListenClient, config.KeyListenClient, defaultEndpoint, "`HOST:PORT` to listen on for clients")
 	f.StringVar(&s.ListenPeer, config.KeyListenPeer, "127.0.0.1:7754", "`HOST:PORT` to listen on for peer nodes")
 	f.StringVar(&s.ListenMetrics, config.KeyListenMetrics, "", "additional `HOST:PORT` that serves only /metrics, /healthz and /readyz, without TLS or authentication")
-	f.StringVar(&s.AdvertiseClient, config.KeyAdvertiseClient, "", "`HOST:PORT` at which clients reach this node (default: --listen-client)")
+	f.StringVar(&s.AdvertiseClient, config.KeyAdvertiseClient, "", "`HOST:PORT` at which clients reach this node; :PORT uses the host name (default: --listen-client)")
 	f.StringVar(&s.AdvertisePeer, config.KeyAdvertisePeer, "", "`HOST:PORT` at which peers reach this node (default: its address in --initial-cluster)")
 	f.StringSliceVar(&s.AllowHosts, config.KeyAllowHost, nil, allowHostUsage)
 	f.StringSliceVar(&s.AllowOrigins, config.KeyAllowOrigin, nil, allowOriginUsage)
@@ -88,6 +89,9 @@ are the flag names.`,
 			s = s.WithSelfListed()
 		case s.Name != "" || !isFlagSet(c, config.KeyName):
 			s, err = s.AsSingleNode()
+		}
+		if err == nil {
+			s, err = s.WithHostName(os.Hostname)
 		}
 		if err == nil {
 			err = s.Check()

@@ -1,0 +1,21 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestWithHostName(t *testing.T) {
+	for advertised, want := range map[string]string{":7654": "box:7654", "": "", "n1:7654": "n1:7654", "[::]:7654": "[::]:7654", "::1": "::1"} {
+		s, err := Serve{AdvertiseClient: advertised}.WithHostName(func() (string, error) { return "box", nil })
+		if err != nil || s.AdvertiseClient != want {
+			t.Errorf("%q: got %q, %v; want %q", advertised, s.AdvertiseClient, err, want)
+		}
+	}
+	_, err := Serve{AdvertiseClient: ":7654"}.WithHostName(func() (string, error) { return "", errors.New("no name") })
+	if !strings.Contains(fmt.Sprint(err), "host name is unknown: no name") {
+		t.Errorf("without a host name: got the error %v", err)
+	}
+}
