@@ -104,9 +104,10 @@ func TestKeysAndAudit(t *testing.T) {
 		follow(tab, "Previous"), lists(tab, "100,.*,199"), press(tab, "Escape"), lists(tab, "many/,.*"),
 		press(tab, "/"), typeLine(tab, "many/20"), lists(tab, "200,.*,204"), press(tab, "Escape"), lists(tab, "200,.*|000,.*"),
 	)
-	w.must( // markup and binary data
-		visit(tab, "#/keys?prefix=odd/"), follow(tab, markup), sees(tab, markup+` \u202eend`), press(tab, "Escape"),
-		follow(tab, `\xff\x00`), sees(tab, "00 01 62 69 6e 61 72 79"),
+	onKeyPage := sees(tab, "Version 1,") // The list shows the values too, and Escape on the list would leave the folder.
+	w.must(                              // markup and binary data
+		visit(tab, "#/keys?prefix=odd/"), follow(tab, markup), onKeyPage, sees(tab, markup+` \u202eend`), press(tab, "Escape"),
+		follow(tab, `\xff\x00`), onKeyPage, sees(tab, "00 01 62 69 6e 61 72 79"),
 	)
 	// A redraw right after going back must not take the focus from a link that the user has already chosen.
 	const chooseAndRedraw = `addEventListener('hashchange', () => {
