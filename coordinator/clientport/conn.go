@@ -48,6 +48,7 @@ type Conn struct {
 	usesMu sync.Mutex
 	uses   map[*Use]struct{}
 
+	closed    atomic.Bool
 	closeOnce sync.Once
 }
 
@@ -130,6 +131,7 @@ func (c *Conn) ShortenDeadline() {
 // Close closes the connection and releases its slot and memory. It may be called more than once.
 func (c *Conn) Close() error {
 	err := c.raw.Close()
+	c.closed.Store(true)
 	c.closeOnce.Do(func() {
 		c.inbound.release(c)
 		c.listener.removeConn(c)

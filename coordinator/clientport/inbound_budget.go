@@ -47,6 +47,10 @@ func (in *inboundBudget) grow(c *Conn, need int64) int64 {
 	}
 	now := time.Now()
 	in.mu.Lock()
+	if c.closed.Load() { // A read can return after Close has released the reservation, and nothing would release a new one.
+		in.mu.Unlock()
+		return 0
+	}
 	reservation := in.reservations[c]
 	if reservation == nil {
 		reservation = &inboundReservation{}
