@@ -154,7 +154,10 @@ func TestStopKey(t *testing.T) {
 		t.Skip("no bash here")
 	}
 	s := startScreen(t, bash, "--norc", "--noprofile", "-i")
-	s.typed(`"$CONCH" sh -c 'echo rea""dy; read x; echo "got <$x>"'` + "\n")
+	// The first read lets the command get the terminal. The SIGCONT of that handover would discard an earlier Ctrl-Z.
+	s.typed(`"$CONCH" sh -c 'echo sta""rted; read x; echo rea""dy; read x; echo "got <$x>"'` + "\n")
+	s.await("started")
+	s.typed("first\n")
 	s.await("ready")
 	s.typed("\x1a")
 	s.await("Stopped")
