@@ -1,0 +1,14 @@
+package health
+
+// The kinds of damage that a node finds in its own files, as in [api.NodeDamage].
+const (
+	DamageDataDirectory  = "data-directory"  // a file that the node needs for its next start was deleted or replaced
+	DamageDiskHung       = "disk-hung"       // an operation on the disk does not return
+	DamageDiskUnwritable = "disk-unwritable" // the disk rejects writes although it has space, as after a read-only remount
+	DamageCertificates   = "certificates"    // the node has rejected its certificate files, and uses the previous certificates
+)
+
+// DamageKinds returns all kinds of damage that this version can report.
+func DamageKinds() []string {
+	return []string{DamageDataDirectory, DamageDiskHung, DamageDiskUnwritable, DamageCertificates}
+}
