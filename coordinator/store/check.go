@@ -52,6 +52,9 @@ func (c *checker) fail(format string, a ...any) {
 func (c *checker) checkRows() {
 	s := c.s
 	s.ascend("", func(key, value string) bool {
+		if key[0] == tableHistory {
+			value = s.compressor.text(value)
+		}
 		c.bytes += int64(len(key) + len(value) + rowOverhead)
 		switch key[0] {
 		case tableHistory:
@@ -128,7 +131,7 @@ func (c *checker) checkChunks() {
 		}
 		if i < len(h.closedChunks) {
 			bytes += h.closedChunks[i].bytes
-			if text, _ := s.engine.get(h.closedChunkKey(i)); int64(len(text)) != h.closedChunks[i].bytes {
+			if text := s.chunkText(h.closedChunkKey(i)); int64(len(text)) != h.closedChunks[i].bytes {
 				c.fail("chunk %d has %d bytes, known are %d", i, len(text), h.closedChunks[i].bytes)
 			}
 		}

@@ -37,7 +37,8 @@
 //     with every event; snapshots, hashes and readers treat it like a row.
 //  3. At the end of a revision, an open chunk with 64 events or 16 KiB is closed:
 //     it becomes a history row, keyed by its first revision. A revision never
-//     spans two chunks.
+//     spans two chunks. buntdb holds the chunk compressed; snapshots, hashes and
+//     quotas see its plain bytes.
 //  4. Closing a chunk, AutoCompact and Compact advance the compacted revision.
 //     Chunks below that revision are dropped a few at a time, and a chunk with a
 //     large revision is dropped in parts.

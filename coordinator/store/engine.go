@@ -24,7 +24,7 @@ type engine struct {
 	page  []dbItem  // reusable buffer for ordered reads; nil while a read is using it
 }
 
-// dbItem is a key-value pair in buntdb. The value is the contents of a history chunk or, for any other row, the row's slot
+// dbItem is a key-value pair in buntdb. The value is the stored form of a history chunk or, for any other row, the row's slot
 // number in the slab.
 type dbItem struct{ key, value string }
 

@@ -35,7 +35,7 @@ func (p *historicalRange) loadChanges(s *Store, spend func() bool) bool {
 		}
 		if e.Space == p.q.Space && inKeyRange(e.Record.Key, p.q.Key, p.q.End) {
 			if _, ok := p.oldRecords.Get(e.Record.Key); !ok {
-				p.oldRecords.Set(e.Record.Key, e.Prev)
+				p.oldRecords.Set(detach(e.Record.Key, e.Prev))
 			}
 		}
 		p.nextRevision, p.seenEvents = revision, n

@@ -168,6 +168,9 @@ func (h *history) Since(from uint64, maxEvents, maxBytes int) (events []Event, n
 			next = events[finished-1].Revision() + 1
 			return false
 		}
+		if events == nil {
+			events = make([]Event, 0, min(h.revision-e.Revision()+1, chunkEvents))
+		}
 		events = append(events, *e)
 		return true
 	})

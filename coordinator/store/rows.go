@@ -25,6 +25,7 @@ type rows struct {
 	options      Options
 	engine       engine                     // orders the keys of all rows, and stores the history rows
 	slab         rowSlab                    // stores all rows other than history
+	compressor   chunkCompressor            // compresses the history rows
 	recordsByKey [numSpaces]map[string]*row // the rows of the records, by space and key
 	machineRows  map[string]*row            // the state machine's rows, by full row key
 	bytes        int64                      // see Bytes
@@ -97,7 +98,8 @@ func (r *rows) Rows(table Table, from []byte, fn func(key, value string) bool) {
 	})
 }
 
-// ascend calls fn with all rows from a key on, in order, until it returns false. fn must not write.
+// ascend calls fn with all rows from a key on, in order, until it returns false. History rows are in their stored form, which may
+// be compressed. fn must not write.
 func (r *rows) ascend(from string, fn func(key, value string) bool) {
 	r.engine.ascend(from, "", func(x dbItem) bool {
 		if x.key[0] != tableHistory {
@@ -195,11 +197,11 @@ func (r *rows) indexRow(x *row) {
 
 // load adds a row during a restore. The row cannot be read or written until buildIndexes has run.
 func (r *rows) load(key, value string) {
-	x := dbItem{key, value}
-	if key[0] != tableHistory {
-		x = r.slab.alloc(key, value).item()
+	if key[0] == tableHistory {
+		r.engine.put(dbItem{key, r.compressor.compress(value)})
+	} else {
+		r.engine.put(r.slab.alloc(key, value).item())
 	}
-	r.engine.put(x)
 	r.account(key, 1, len(key)+len(value)+rowOverhead)
 }
 
@@ -224,7 +226,7 @@ func (r *rows) buildIndexes() {
 
 // putChunk stores a closed history chunk as a row.
 func (r *rows) putChunk(key, text string) {
-	r.engine.put(dbItem{key, text})
+	r.engine.put(dbItem{key, r.compressor.compress(text)})
 	r.engine.flush()
 	r.resize(len(key) + len(text) + rowOverhead)
 	r.savePreimage(key, "", false)
@@ -252,11 +254,11 @@ func (r *rows) replaceChunk(from, to, text string) {
 
 // chunkText returns the encoded events of a closed history chunk.
 func (r *rows) chunkText(key string) string {
-	text, ok := r.engine.get(key)
+	stored, ok := r.engine.get(key)
 	if !ok {
 		panic("store: a chunk of the history is missing")
 	}
-	return text
+	return r.compressor.text(stored)
 }
 
 func rowKey(table Table, key []byte) string {

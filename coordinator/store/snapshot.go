@@ -25,7 +25,7 @@ const snapshotPieceBytes = 64 << 10
 // finish or close it promptly.
 type Snapshot struct {
 	s         *Store
-	header    []byte // the encoded header, until Next has returned it
+	pending   []byte // starts the next piece: the encoded header, or the rest of a decompressed chunk
 	valueRest string // the part of the last row's value that Next has not returned yet
 	rows      uint64 // number of rows written
 	snapshotProgress
@@ -71,7 +71,7 @@ func (s *Store) Snapshot() *Snapshot {
 	b = binary.AppendUvarint(b, flags)
 	b = binary.AppendUvarint(b, s.history.openFirstRevision)
 	b = binary.AppendUvarint(b, uint64(len(s.history.openChunk)))
-	w.header = append(b, s.history.openChunk...)
+	w.pending = append(b, s.history.openChunk...)
 	s.snapshots = append(s.snapshots, &w.snapshotProgress)
 	return w
 }
@@ -83,7 +83,7 @@ func (w *Snapshot) Close() {
 	}
 	w.s.snapshots = slices.DeleteFunc(w.s.snapshots, func(o *snapshotProgress) bool { return o == &w.snapshotProgress })
 	w.s.closeEngineIfUnused()
-	w.s, w.preimages, w.ended, w.header, w.valueRest = nil, nil, true, nil, ""
+	w.s, w.preimages, w.ended, w.pending, w.valueRest = nil, nil, true, nil, ""
 }
 
 // Held returns the estimated memory of the old rows that the snapshot has saved. It grows with each change ahead of the cursor,
@@ -93,8 +93,8 @@ func (w *Snapshot) Held() int64 { return w.preimageBytes }
 // Next returns the next piece of the snapshot, and whether it is the last piece. It uses buf if its capacity suffices (a little
 // over 64 KiB).
 func (w *Snapshot) Next(buf []byte) (piece []byte, done bool) {
-	b := append(buf[:0], w.header...)
-	w.header = nil
+	b := append(buf[:0], w.pending...)
+	w.pending = w.pending[:0]
 	for {
 		n := min(len(w.valueRest), max(0, snapshotPieceBytes-len(b)))
 		b, w.valueRest = append(b, w.valueRest[:n]...), w.valueRest[n:]
@@ -111,14 +111,8 @@ func (w *Snapshot) Next(buf []byte) (piece []byte, done bool) {
 // appendRows appends rows to b until the piece is full or no row is left.
 func (w *Snapshot) appendRows(b []byte) []byte {
 	emit := func(key, value string) bool {
-		b = binary.AppendUvarint(b, uint64(len(key)))
-		b = binary.AppendUvarint(b, uint64(len(value)))
-		b = append(b, key...)
-		w.cursor = key
-		w.rows++
-		n := min(len(value), max(0, snapshotPieceBytes-len(b)))
-		b, w.valueRest = append(b, value[:n]...), value[n:]
-		return len(w.valueRest) == 0 && len(b) < snapshotPieceBytes
+		b = w.appendRow(b, key, value)
+		return len(b) < snapshotPieceBytes
 	}
 	from := w.cursor
 	if from != "" {
@@ -158,6 +152,26 @@ func (w *Snapshot) appendRows(b []byte) []byte {
 		w.ended = true
 	}
 	return b
+}
+
+// appendRow appends a row to b, and keeps the part of its value that exceeds the piece for the next piece.
+func (w *Snapshot) appendRow(b []byte, key, value string) []byte {
+	var chunk []byte
+	if key[0] == tableHistory && isCompressed(value) {
+		chunk, value = w.s.compressor.decompress(value), ""
+	}
+	b = binary.AppendUvarint(b, uint64(len(key)))
+	b = binary.AppendUvarint(b, uint64(len(value)+len(chunk)))
+	b = append(b, key...)
+	w.cursor = key
+	w.rows++
+	n := min(len(value)+len(chunk), max(0, snapshotPieceBytes-len(b)))
+	if chunk != nil {
+		w.pending = append(w.pending, chunk[n:]...)
+		return append(b, chunk[:n]...)
+	}
+	w.valueRest = value[n:]
+	return append(b, value[:n]...)
 }
 
 // currentValue returns the up-to-date value of a row, applying the Newest hook to state machine rows.

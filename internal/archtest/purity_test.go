@@ -21,6 +21,7 @@ var harmless = []string{
 	"bufio", "bytes", "cmp", "container/heap", "crypto/hmac", "crypto/sha256", "crypto/subtle", "encoding", "encoding/base32", "encoding/binary", "encoding/hex",
 	"errors", "fmt", "hash", "hash/crc32", "hash/crc64", "io", "iter", "maps", "math", "math/bits", "slices",
 	"sort", "strconv", "strings", "time", "unicode", "unicode/utf8",
+	"github.com/klauspost/compress/s2",                                     // compresses history in memory; the compressed bytes reach no output
 	"github.com/tidwall/btree",                                             // an ordered tree in memory
 	"github.com/tidwall/buntdb",                                            // in memory, an ordered store; coordinator/store has the rules for its locks
 	"go.etcd.io/etcd/api/v3/etcdserverpb", "go.etcd.io/etcd/api/v3/mvccpb", // messages

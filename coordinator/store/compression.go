@@ -1,0 +1,71 @@
+package store
+
+import "github.com/klauspost/compress/s2"
+
+const (
+	// compressedMark is the first byte of a compressed chunk. A plain chunk starts with the flags of an event, which are smaller.
+	compressedMark = 0xff
+	// maxCompressedChunkBytes limits the plain size of a compressed chunk. Reading one event decompresses its whole chunk.
+	maxCompressedChunkBytes = 2 * chunkBytes
+)
+
+// chunkCompressor converts closed history chunks to and from the form in which buntdb holds them. That form is private to a
+// node: snapshots, hashes and quotas see the plain bytes.
+type chunkCompressor struct {
+	compressed, plain []byte // reusable buffers
+
+	// The last argument and result of text. Consecutive reads mostly need the same chunk.
+	lastStored, lastText string
+}
+
+// isCompressed reports whether the stored form of a chunk is compressed.
+func isCompressed(stored string) bool { return stored[0] == compressedMark }
+
+// compress returns the stored form of a chunk. A chunk stays plain unless compression saves a quarter of its size.
+func (c *chunkCompressor) compress(text string) (stored string) {
+	if len(text) > maxCompressedChunkBytes {
+		return text
+	}
+	c.plain = append(c.plain[:0], text...)
+	c.compressed = growSlice(c.compressed[:0], 1+s2.MaxEncodedLen(len(text)))
+	c.compressed = append(c.compressed, compressedMark)
+	size := 1 + len(s2.Encode(c.compressed[1:cap(c.compressed)], c.plain))
+	if size > len(text)-len(text)/4 {
+		return text
+	}
+	return string(c.compressed[:size])
+}
+
+// decompress returns the plain bytes of a compressed chunk. They are valid until the next call of any method.
+func (c *chunkCompressor) decompress(stored string) []byte {
+	var err error
+	c.compressed = append(c.compressed[:0], stored[1:]...)
+	c.plain, err = s2.Decode(c.plain, c.compressed)
+	must(err)
+	return c.plain
+}
+
+// text is the inverse of compress.
+func (c *chunkCompressor) text(stored string) string {
+	if !isCompressed(stored) {
+		return stored
+	}
+	if stored != c.lastStored {
+		c.lastStored, c.lastText = stored, string(c.decompress(stored))
+	}
+	return c.lastText
+}
+
+// detach returns an event's key and record in a form that is cheap to keep.
+// A small record is copied, because its strings may be part of a decompressed chunk, all of which they would keep in memory.
+func detach(key string, r Record) (string, Record) {
+	if len(key)+len(r.Value) > maxCompressedChunkBytes {
+		return key, r
+	}
+	both := string(append(append(make([]byte, 0, 256), key...), r.Value...))
+	key = both[:len(key)]
+	if r.Exists() {
+		r.Key, r.Value = key, both[len(key):]
+	}
+	return key, r
+}
