@@ -149,8 +149,14 @@ func (s *cellServer) start(g *raftnode.Group) error {
 	}
 }
 
-// runTicker calls tick on the loop every tickInterval, until ctx or the Raft group ends.
+// runTicker calls tick on the loop every tickInterval, until ctx or the Raft group ends. The ticks fall on multiples of
+// tickInterval, like those of the Raft groups, so that all cells of a node share their wake-ups.
 func (s *cellServer) runTicker(ctx context.Context) {
+	select {
+	case <-time.After(tickInterval - s.cfg.hostNow()%tickInterval):
+	case <-ctx.Done():
+		return
+	}
 	ticker := time.NewTicker(tickInterval)
 	defer ticker.Stop()
 	tickDone := make(chan struct{}, 1)

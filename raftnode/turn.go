@@ -141,7 +141,9 @@ func (r *Replica) turn(now time.Duration, in Inputs) (Outputs, error) {
 // campaign soon, because they have no leader to wait for.
 func (r *Replica) start(now time.Duration) {
 	r.started = true
-	r.lastTick, r.nextTurn, r.log.disk.writeStartedAt = now, now, now
+	// Ticks fall on multiples of Tuning.Tick, so that all groups of a host share their wake-ups.
+	r.lastTick = now.Truncate(r.cfg.Tuning.Tick)
+	r.nextTurn, r.log.disk.writeStartedAt = now, now
 	if v := r.applied.members.conf.GetVoters(); len(v) == 1 && v[0] == uint64(r.cfg.Node) && !r.applied.members.isJoint() {
 		_ = r.node.Campaign() // fails only where an election is impossible anyway
 	} else if r.justBootstrapped {
