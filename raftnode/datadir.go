@@ -23,6 +23,13 @@ const identityFile = "identity"
 // RecoveredDir is the subdirectory of a data directory that holds the recovered data until the recovery is complete.
 const RecoveredDir = "recovered"
 
+// RestoringFile marks a data directory whose restore is unfinished. A restore creates this file before any other, and renames it to
+// identityFile as its last step.
+const RestoringFile = "restoring"
+
+// uploadsDir is the subdirectory of a data directory in which a restore stores the backups of other cells.
+const uploadsDir = "uploads"
+
 const maxIdentityBytes = 256 << 10
 
 // storedIdentity is the content of identityFile. Ids are hexadecimal strings, because they do not fit into a JSON number.
@@ -154,6 +161,10 @@ func (d *dataDir) divergedError() error {
 
 // create writes the identity file of a new data directory, with a random directory ID.
 func (d *dataDir) create() error {
+	if d.hasUnfinishedRestore() {
+		return fmt.Errorf("raftnode: a restore into %s is unfinished; nothing was changed: run conch snapshot restore again, or empty the directory",
+			d.path)
+	}
 	_, err := d.fs.List(path.Join(d.path, cellsDir))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("raftnode: cannot list %s: %w", d.path, err)
@@ -169,6 +180,18 @@ func (d *dataDir) create() error {
 		return err
 	}
 	return d.writeIdentity()
+}
+
+// hasUnfinishedRestore reports whether a directory without an identity file has the files of a restore. Versions up to 1.1.0 write no
+// RestoringFile, and write uploadsDir before cellsDir.
+func (d *dataDir) hasUnfinishedRestore() bool {
+	names, _ := d.fs.List(d.path) // writing the identity file reports an unusable directory
+	if slices.Contains(names, RestoringFile) {
+		return true
+	}
+	_, uploadsErr := d.fs.List(path.Join(d.path, uploadsDir))
+	_, cellsErr := d.fs.List(path.Join(d.path, cellsDir))
+	return uploadsErr == nil && cellsErr != nil
 }
 
 // generateIdentity initializes the identity of a new directory in memory, with a random directory ID.

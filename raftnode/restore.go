@@ -73,16 +73,31 @@ func RestoreWith(cfg RestoreConfig, prepare func(NodeID) (state SnapshotSource, 
 	}
 	d.stored.Node, d.stored.Joined, d.stored.InitializedCells = id.encoded(), true, []string{cfg.Cell}
 	d.stored.Version = 2
-	if cfg.State, d.stored.MinLevel, err = prepare(id); err == nil {
+	err = writeChecksummedJSON(cfg.FS, cfg.Dir, RestoringFile, d.stored)
+	if err == nil {
+		cfg.State, d.stored.MinLevel, err = prepare(id)
+	}
+	if err == nil {
 		err = cfg.write(members)
 	}
-	if err == nil { // write the identity last, because no node starts in a directory that has data but no identity
-		err = d.writeIdentity()
+	if err == nil {
+		err = d.commitRestore()
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrUnfinished, err)
 	}
 	return nil
+}
+
+// commitRestore replaces RestoringFile with the identity file in one step.
+func (d *dataDir) commitRestore() error {
+	if err := writeChecksummedJSON(d.fs, d.path, RestoringFile, d.stored); err != nil {
+		return err
+	}
+	if err := d.fs.Rename(path.Join(d.path, RestoringFile), path.Join(d.path, identityFile)); err != nil {
+		return err
+	}
+	return d.fs.SyncDir(d.path)
 }
 
 // ForceSingleVoter replaces the state of a group in the directory of a stopped node, and makes that node the only voter. The other members
@@ -111,13 +126,13 @@ func ForceSingleVoter(cfg RestoreConfig, members []Member) error {
 	return cfg.write(next)
 }
 
-// checkEmpty returns an error if the directory contains cells, or any file other than the lock file.
+// checkEmpty returns an error if the directory contains cells, or any file other than the lock file and RestoringFile.
 func checkEmpty(filesystem disk.FS, dir string) error {
 	names, err := filesystem.List(dir)
 	if err != nil {
 		return fmt.Errorf("raftnode: cannot list %s: %w", dir, err)
 	}
-	names = slices.DeleteFunc(names, func(name string) bool { return name == lockFile })
+	names = slices.DeleteFunc(names, func(name string) bool { return name == lockFile || name == RestoringFile })
 	if len(names) > 0 {
 		return fmt.Errorf("%w: %s contains the file %q; nothing was changed", ErrNotEmpty, dir, names[0])
 	}

@@ -167,15 +167,26 @@ func (b *Bucket) put(get Getter, named func(context.Context, Backup) string) (sa
 // sourceError marks an error that came from producing the backup, not from uploading it.
 type sourceError struct{ error }
 
-// names implements [store]. It sorts the objects by the upload times that the storage reports.
+// names implements [store].
 func (b *Bucket) names() (names []string, err error) {
+	files, err := b.files()
+	for _, f := range files {
+		if _, ok := parseName(strings.TrimPrefix(f.name, b.urlOf(b.key))); ok {
+			names = append(names, f.name)
+		}
+	}
+	return names, err
+}
+
+// files implements [store]. It sorts the objects by the upload times that the storage reports.
+func (b *Bucket) files() (files []storedFile, err error) {
 	var list []minio.ObjectInfo
 	err = b.withStallTimeout(func(ctx context.Context) error {
 		for o := range b.core.Client.ListObjectsIter(ctx, b.bucket, minio.ListObjectsOptions{Prefix: b.key}) {
 			if o.Err != nil {
 				return o.Err
 			}
-			if _, ok := parseName(strings.TrimPrefix(o.Key, b.key)); ok {
+			if !strings.HasSuffix(o.Key, "/") {
 				list = append(list, o)
 			}
 		}
@@ -185,12 +196,12 @@ func (b *Bucket) names() (names []string, err error) {
 		return cmp.Or(x.LastModified.Compare(y.LastModified), strings.Compare(x.Key, y.Key))
 	})
 	for _, o := range list {
-		names = append(names, b.urlOf(o.Key))
+		files = append(files, storedFile{name: b.urlOf(o.Key), bytes: o.Size})
 	}
 	if err != nil {
 		err = fmt.Errorf("list %s: %w", b.urlOf(b.key), err)
 	}
-	return names, err
+	return files, err
 }
 
 func (b *Bucket) remove(name string) error {
@@ -203,9 +214,15 @@ func (b *Bucket) remove(name string) error {
 	return nil
 }
 
-func (b *Bucket) open(name string) (io.ReadCloser, error) {
+func (b *Bucket) open(name string) (io.ReadCloser, error) { return b.openAt(name, 0) }
+
+func (b *Bucket) openAt(name string, offset int64) (io.ReadCloser, error) {
+	var options minio.GetObjectOptions
+	if offset > 0 {
+		_ = options.SetRange(offset, 0) // an open-ended range is always valid
+	}
 	ctx, end := b.beginOperation()
-	body, _, _, err := b.core.GetObject(ctx, b.bucket, b.keyOf(name), minio.GetObjectOptions{})
+	body, _, _, err := b.core.GetObject(ctx, b.bucket, b.keyOf(name), options)
 	if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
 		err = missingObjectError{err}
 	}

@@ -234,4 +234,5 @@ func TestClusterBackupsInBucket(t *testing.T) {
 	if !open(t, env, newest).Exists() || open(t, env, "s3://backups/none").Exists() {
 		t.Error("Exists is wrong")
 	}
+	testLoss(t, open(t, env, "s3://backups/lost/").OpenSeries(2))
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/internal/lineage"
 	"github.com/conch-lock/conch/raftnode/snapshot"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -26,6 +27,9 @@ var noon = time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
 type fakeCluster struct {
 	name string
 	at   time.Time
+	// lineage and revision are the same for all cells.
+	lineage  lineage.Lineage
+	revision uint64
 	// faults has the failures of each cell's next attempts. errCut comes after half of the backup.
 	faults map[string][]error
 }
@@ -33,8 +37,11 @@ type fakeCluster struct {
 var errCut = errors.New("lost the connection")
 
 func (c *fakeCluster) get(cell string, stale bool, out io.Writer) (Backup, error) {
-	info := coordinator.BackupInfo{Cluster: c.name, Cell: cell, Time: c.at, Stale: stale}
-	about, _ := json.Marshal(info)
+	info := coordinator.BackupInfo{Cluster: c.name, Cell: cell, Time: c.at, Stale: stale, Revision: c.revision}
+	about, _ := json.Marshal(struct {
+		coordinator.BackupInfo
+		lineage.Lineage
+	}{info, c.lineage})
 	var file bytes.Buffer
 	w, _ := snapshot.NewBackupWriter(&file, snapshot.Meta{Index: 3, Term: 1, Conf: about})
 	_, _ = w.Write([]byte("state"))

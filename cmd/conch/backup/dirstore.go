@@ -50,10 +50,8 @@ func OpenSeries(dir string, keep int) (*Series, error) {
 	return &Series{store: f, keep: keep}, nil
 }
 
-// NewestClusterBackupIn returns the name of the newest cluster backup in a directory, without locking it: see [Series.NewestClusterBackup].
-func NewestClusterBackupIn(dir string) (string, error) {
-	return (&Series{store: &dirStore{dir: dir}}).NewestClusterBackup()
-}
+// ReadSeries returns the backups in a directory without locking it. Do not call Add, Prune or Close on the result.
+func ReadSeries(dir string) *Series { return &Series{store: &dirStore{dir: dir}} }
 
 // Close releases the lock on the directory.
 func (f *dirStore) Close() error { return f.lock.Close() }
@@ -68,6 +66,29 @@ func (f *dirStore) add(get Getter) (Backup, error) {
 }
 
 func (f *dirStore) open(name string) (io.ReadCloser, error) { return os.Open(name) }
+
+func (f *dirStore) openAt(name string, offset int64) (io.ReadCloser, error) {
+	file, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := file.Seek(offset, io.SeekStart); err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return file, nil
+}
+
+// files implements [store]. It leaves out hidden files, which include backups that are being written.
+func (f *dirStore) files() (list []storedFile, err error) {
+	entries, err := os.ReadDir(f.dir)
+	for _, e := range entries {
+		name := filepath.Join(f.dir, e.Name())
+		if info, err := os.Stat(name); err == nil && info.Mode().IsRegular() && !strings.HasPrefix(e.Name(), ".") {
+			list = append(list, storedFile{name: name, bytes: info.Size()})
+		}
+	}
+	return list, err
+}
 
 func (f *dirStore) remove(name string) error { return os.Remove(name) }
 

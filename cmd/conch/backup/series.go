@@ -8,12 +8,18 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/conch-lock/conch/internal/lineage"
 )
 
 // Series keeps the newest backups of each cell, and of the whole cluster, in a directory or in object storage.
 type Series struct {
 	store
 	keep int
+	// OnLoss, if not nil, is called by Prune with the backups that it keeps because their cluster or cell was lost, oldest first.
+	OnLoss func(names []string)
+
+	scanned map[scanKey]lineage.Lineage // see [Series.readPosition]
 }
 
 // store is the directory or bucket that holds a Series. A backup's name is its full path or URL.
@@ -25,7 +31,11 @@ type store interface {
 	// names lists the files that are named like backups, in the order in which they were written. The times in the names are not
 	// used for ordering, because a clock can be wrong.
 	names() ([]string, error)
+	// files lists all files with their sizes, whatever their names.
+	files() ([]storedFile, error)
 	open(name string) (io.ReadCloser, error)
+	// openAt is like open, but starts at an offset within the file.
+	openAt(name string, offset int64) (io.ReadCloser, error)
 	remove(name string) error
 	io.Closer
 }
@@ -33,8 +43,9 @@ type store interface {
 // Add writes a new backup. Call Prune afterwards to remove old backups.
 func (s *Series) Add(get Getter) (Backup, error) { return s.add(get) }
 
-// Prune removes the oldest backups beyond the number to keep. It considers only the cluster and scope of b, the newest backup.
-// If b lacks a cell or has only a stale copy, the newest expired backup with a better copy of that cell stays.
+// Prune removes the oldest backups beyond the number to keep. It considers only the cluster and scope of b, the newest backup, and
+// never removes a backup from before that cluster was recreated empty. If b lacks a cell or has only a stale copy, the newest
+// expired backup with a better copy of that cell stays.
 //
 // Prune keeps a file that it cannot read, because the file may belong to another cluster, and reports it in the error.
 func (s *Series) Prune(b Backup) error {
@@ -42,24 +53,17 @@ func (s *Series) Prune(b Backup) error {
 		return err
 	}
 	names, err := s.names()
-	if err != nil || len(names) <= s.keep {
+	if err != nil {
 		return err
 	}
-	var older []string
-	var unreadable, unremovable []error
-	for _, name := range names {
-		if name == b.File {
-			continue
-		}
-		if same, err := s.isSameSeries(name, b); err != nil {
-			unreadable = append(unreadable, err)
-		} else if same {
-			older = append(older, name)
-		}
+	older, lost, unreadable := s.classifyOlder(names, b)
+	if len(lost) > 0 && s.OnLoss != nil {
+		s.OnLoss(lost)
 	}
 	if len(older)+len(unreadable) < s.keep {
 		return nil
 	}
+	var unremovable []error
 	lacking := b.CellsWithProblems()
 	for _, name := range slices.Backward(older[:max(0, len(older)+1-s.keep)]) {
 		needed, err := s.mergeBetterCopies(lacking, name)
@@ -114,50 +118,35 @@ func (s *Series) mergeBetterCopies(best []Cell, name string) (improved bool, err
 	return improved, nil
 }
 
-// isSameSeries reports whether the named file is a backup of the same cluster and scope as like, and was named by a Series.
-// It fails only if the file exists and cannot be read.
-func (s *Series) isSameSeries(name string, like Backup) (bool, error) {
-	n, _ := parseName(filepath.Base(name))
-	if n.scope != like.scope() && (n.scope != "" || like.AllCells) { // earlier versions put no cell into the name
-		return false, nil
+// classifyOlder sorts the other backups of b's cluster and scope into those that b continues, and those from before a loss.
+func (s *Series) classifyOlder(names []string, b Backup) (continued, lost []string, unreadable []error) {
+	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		n, _ := parseName(filepath.Base(name))
+		return name == b.File || (n.scope != b.scope() && (n.scope != "" || b.AllCells)) // earlier versions put no cell into the name
+	})
+	if len(names) == 0 {
+		return nil, nil, nil
 	}
-	f, err := s.open(name)
-	if errors.Is(err, fs.ErrNotExist) { // another machine has pruned it
-		return false, nil
-	}
+	newest, err := s.readPosition(b.File)
 	if err != nil {
-		return false, err
+		return nil, nil, slices.Repeat([]error{err}, len(names))
 	}
-	defer f.Close()
-	in := &errorRecordingReader{Reader: f}
-	b, err := readBackupHeader(name, in)
-	if err != nil && in.err != nil {
-		return false, fmt.Errorf("%s: %w", name, in.err)
+	for _, name := range names {
+		n, _ := parseName(filepath.Base(name))
+		old, err := s.readPosition(name)
+		switch {
+		case errors.Is(err, fs.ErrNotExist): // another machine has pruned it
+		case errors.As(err, new(*headerError)): // not a file that a Series wrote
+		case err != nil:
+			unreadable = append(unreadable, err)
+		case old.Cluster != b.Cluster || old.scope() != b.scope() || !old.Time.Truncate(time.Second).Equal(n.time):
+		case newest.position.Continues(old.position):
+			continued = append(continued, name)
+		default:
+			lost = append(lost, name)
+		}
 	}
-	return err == nil && b.Cluster == like.Cluster && b.scope() == like.scope() && b.Time.Truncate(time.Second).Equal(n.time), nil
-}
-
-// errorRecordingReader records a read error, so that an unreadable file can be told from a file that is not a backup.
-type errorRecordingReader struct {
-	io.Reader
-	err error
-}
-
-func (r *errorRecordingReader) Read(p []byte) (int, error) {
-	n, err := r.Reader.Read(p)
-	if err != nil && err != io.EOF {
-		r.err = err
-	}
-	return n, err
-}
-
-func (s *Series) readHeader(name string) (Backup, error) {
-	f, err := s.open(name)
-	if err != nil {
-		return Backup{}, err
-	}
-	defer f.Close()
-	return readBackupHeader(name, f)
+	return continued, lost, unreadable
 }
 
 // namesInScope lists the backups whose names have the given scope, oldest first.
@@ -179,22 +168,51 @@ func (s *Series) Newest(scope string) (time.Time, error) {
 	return n.time, nil
 }
 
+// LossError says that the newest backup does not continue an older backup, so the newest backup may be of an empty cluster.
+type LossError struct {
+	Newest, Older string
+}
+
+func (e *LossError) Error() string {
+	return fmt.Sprintf("the cluster was lost and recreated between %s and the newest backup, %s, which may therefore lack the data", e.Older, e.Newest)
+}
+
 // NewestClusterBackup returns the name of the cluster backup that was written last; empty if there is none. It fails if the
-// cluster backups belong to several clusters.
+// cluster backups belong to several clusters, and with a [LossError] if the cluster was recreated empty after another backup.
 func (s *Series) NewestClusterBackup() (string, error) {
 	names, err := s.namesInScope(allCellsScope)
 	if err != nil || len(names) == 0 {
 		return "", err
 	}
-	newest := names[len(names)-1]
-	last, err := s.readHeader(newest)
+	newest, err := s.readPosition(names[len(names)-1])
 	if err != nil {
 		return "", err
 	}
-	for _, name := range names[:len(names)-1] {
-		if b, err := s.readHeader(name); err == nil && b.Cluster != last.Cluster {
-			return "", fmt.Errorf("%s belongs to cluster %q, but %s to cluster %q: give the name of one backup", newest, last.Cluster, name, b.Cluster)
+	if names, err = s.names(); err != nil {
+		return "", err
+	}
+	var loss error
+	for _, name := range names[:max(0, slices.Index(names, newest.File))] {
+		n, _ := parseName(filepath.Base(name))
+		if n.scope != allCellsScope && n.scope != "" {
+			continue
+		}
+		switch old, err := s.readPosition(name); {
+		case errors.Is(err, fs.ErrNotExist): // another machine has pruned it
+		case err != nil:
+			if n.scope == allCellsScope && !newest.position.ExistedAt(n.time.Add(time.Second)) { // a name has whole seconds
+				loss = fmt.Errorf("%w (judged by its name: %v)", &LossError{Newest: newest.File, Older: name}, err)
+			}
+		case old.Cluster != newest.Cluster && old.AllCells:
+			return "", fmt.Errorf("%s belongs to cluster %q, but %s to cluster %q: give the name of one backup", newest.File, newest.Cluster, name, old.Cluster)
+		case old.Cluster == newest.Cluster && old.Cell == newest.Cell && !newest.position.Continues(old.position):
+			if loss == nil || old.AllCells {
+				loss = &LossError{Newest: newest.File, Older: name}
+			}
 		}
 	}
-	return newest, nil
+	if loss != nil {
+		return "", loss
+	}
+	return newest.File, nil
 }

@@ -69,7 +69,7 @@ func TestMistypedCommand(t *testing.T) {
 		"lokc x -- df -h":          `unknown command "lokc": did you mean conch lock?`,
 		"electon":                  `unknown command "electon": did you mean conch elect or conch elections?`,
 		"comp":                     `unknown command "comp": did you mean conch completion?`,
-		"ls":                       `unknown command "ls": did you mean conch cells ls, conch elections ls, conch locks ls, conch members ls, conch once ls or conch sessions ls?`,
+		"ls":                       `unknown command "ls": did you mean conch cells ls, conch elections ls, conch locks ls, conch members ls, conch once ls, conch sessions ls or conch snapshot ls?`,
 		"put k v":                  `unknown command "put": did you mean conch kv put?`,
 		"nonsense":                 `unknown command "nonsense"`,
 		"locks shwo x":             `unknown command "shwo": did you mean conch locks show?`,

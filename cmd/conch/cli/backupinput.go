@@ -3,6 +3,7 @@ package cli
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -53,6 +54,12 @@ func anyCell(string) bool { return true }
 // compressorsByMagic maps the magic bytes of compressed files to the program that decompresses them.
 var compressorsByMagic = map[string]string{"\x1f\x8b": "gzip", "\x28\xb5\x2f\xfd": "zstd", "\xfd7zX": "xz", "BZh": "bzip2"}
 
+// A file that age has encrypted starts with one of these.
+const (
+	ageMagic      = "age-encr"
+	ageArmorMagic = "-----BEGIN AGE"
+)
+
 // openBackup opens a backup in a file, in object storage, or on standard input if name is "-". For a directory, it opens the
 // newest cluster backup there.
 func (a *App) openBackup(ctx context.Context, name string) (*backupInput, error) {
@@ -69,7 +76,7 @@ func (a *App) openBackup(ctx context.Context, name string) (*backupInput, error)
 		in.closers = append(in.closers, file)
 	}
 	content := bufio.NewReader(file)
-	if err = a.checkUncompressed(name, content); err == nil {
+	if err = a.checkPlain(name, content); err == nil {
 		in.Reader, err = backup.NewReader(name, content)
 	}
 	if err != nil {
@@ -79,15 +86,18 @@ func (a *App) openBackup(ctx context.Context, name string) (*backupInput, error)
 	return in, nil
 }
 
-// checkUncompressed rejects a compressed file. The error shows the command that decompresses it.
-func (a *App) checkUncompressed(name string, content *bufio.Reader) error {
-	head, err := content.Peek(4)
+// checkPlain rejects a compressed or encrypted file. The error shows the command that decodes it.
+func (a *App) checkPlain(name string, content *bufio.Reader) error {
+	head, err := content.Peek(len(ageArmorMagic))
 	if err != nil && err != io.EOF {
 		return fmt.Errorf("cannot read %s: %w", name, err)
 	}
 	command := a.cmd.CommandPath()
 	if a.cmd.Flags().Lookup("from") != nil {
 		command += " NAME --from"
+	}
+	if strings.HasPrefix(string(head), ageMagic) || string(head) == ageArmorMagic {
+		return fmt.Errorf("%s is encrypted: run age -d -i KEY FILE | %s -", name, command)
 	}
 	for mark, program := range compressorsByMagic {
 		if strings.HasPrefix(string(head), mark) {
@@ -99,6 +109,9 @@ func (a *App) checkUncompressed(name string, content *bufio.Reader) error {
 
 func (a *App) openBackupFile(ctx context.Context, name string) (in io.ReadCloser, called string, err error) {
 	openNewest := func(newest string, err error) (io.ReadCloser, string, error) {
+		if errors.As(err, new(*backup.LossError)) {
+			return nil, "", fmt.Errorf("%w; give the name of one backup: see conch snapshot ls %s", err, name)
+		}
 		if err != nil {
 			return nil, "", err
 		}
@@ -126,7 +139,7 @@ func (a *App) openBackupFile(ctx context.Context, name string) (in io.ReadCloser
 		return io.NopCloser(a.In), "standard input", nil
 	}
 	if info, err := os.Stat(name); err == nil && info.IsDir() {
-		return openNewest(backup.NewestClusterBackupIn(name))
+		return openNewest(backup.ReadSeries(name).NewestClusterBackup())
 	}
 	in, err = os.Open(name)
 	return in, name, err

@@ -39,6 +39,7 @@ var scopes = map[string]cellScope{
 	"members recover":    scopeCell,
 	"members replace":    scopeAllCells,
 	"serve":              scopeServer,
+	"snapshot ls":        scopeNone,
 	"snapshot restore":   scopeCluster,
 	"snapshot verify":    scopeNone,
 	"version":            scopeNone,

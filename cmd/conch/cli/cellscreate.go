@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -140,7 +141,7 @@ func (x *cellCreation) restore(ctx context.Context, a *App, cfg coordinator.Rest
 	return nil
 }
 
-// load reads the cell's backup, and verifies the whole file. The caller closes the backup.
+// load reads the cell's backup, and verifies the whole file. Damage to other cells is only reported. The caller closes the backup.
 func (x *cellCreation) load(ctx context.Context, a *App) (*coordinator.Backup, error) {
 	in, err := a.openBackup(ctx, x.from)
 	if err != nil {
@@ -158,7 +159,10 @@ func (x *cellCreation) load(ctx context.Context, a *App) (*coordinator.Backup, e
 	if err != nil {
 		return nil, err
 	}
-	if err := in.Finish(); err != nil {
+	switch err := in.Finish(); {
+	case errors.As(err, new(*backup.DamageError)):
+		a.notify("cell %s is intact, but other parts of the backup are not: %v", b.Cell, err)
+	case err != nil:
 		b.Close()
 		return nil, err
 	}

@@ -1,14 +1,18 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"io"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/conch-lock/conch/cmd/conch/backup"
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/coordinator"
@@ -76,7 +80,7 @@ func (o *restoreOptions) apply(cfg coordinator.RestoreConfig, secret string, res
 }
 
 func snapshotRestoreCommand() *cobra.Command {
-	cfg, options, skipped := coordinator.RestoreConfig{}, restoreOptions{}, []string(nil)
+	cfg, options, skip := coordinator.RestoreConfig{}, restoreOptions{}, skippedCells{}
 	c := &cobra.Command{
 		Use: "restore FILE|DIR|-", Short: "Restore a backup as a new cluster",
 		Long: `Restores the backup in FILE into the data directory of a new cluster's first node. If FILE is "-", the
@@ -86,8 +90,9 @@ conch members add.
 
 A backup that was saved with --all-cells restores every cell onto the first node. When you add the
 other nodes under their old names, each cell moves back to the nodes that hosted it. For a directory
-DIR, the command restores the newest backup that was saved with --all-cells. --quota, --history-age
-and --history-revisions change only the default cell.
+DIR, the command restores the newest backup that was saved with --all-cells, but fails if the cluster
+was recreated empty after an older one. --quota, --history-age and --history-revisions change only
+the default cell.
 
 Stop all nodes of the old cluster first. Old nodes cannot join the new cluster with their old data.
 
@@ -110,7 +115,8 @@ Stop all nodes of the old cluster first. Old nodes cannot join the new cluster w
 	f.StringVar(&cfg.Name, "name", "n1", "`NAME` of the new node")
 	f.StringVar(&cfg.Peer, "peer", "127.0.0.1:7754", "peer address `HOST:PORT` of the new node")
 	f.StringVar(&cfg.Cluster, "cluster", "", "`NAME` of the new cluster (default: as in the backup)")
-	f.StringSliceVar(&skipped, "skip-cells", nil, "comma-separated `CELLS` of the backup that are not restored")
+	f.StringSliceVar(&skip.names, "skip-cells", nil, "comma-separated `CELLS` of the backup that are not restored")
+	f.BoolVar(&skip.damaged, "skip-damaged", false, "restore the intact cells of a damaged backup")
 	options.addFlags(f)
 	for _, key := range []string{config.KeyQuota, config.KeyHistoryAge, config.KeyHistoryRevs} { // use other variable names, because the variables of conch serve may be set
 		setEnvVarName(f, key, "CONCH_RESTORE_"+strings.ToUpper(strings.ReplaceAll(key, "-", "_")))
@@ -125,12 +131,14 @@ Stop all nodes of the old cluster first. Old nodes cannot join the new cluster w
 		if err := cfg.Check(); err != nil {
 			return usageErrorf("%v", err)
 		}
-		in, err := a.openBackup(ctx, args[0])
-		if err != nil {
-			return err
-		}
-		defer in.Close()
-		err = options.apply(cfg, "", func(cfg coordinator.RestoreConfig, _ string) error { return a.restoreCluster(in, cfg, skipped) })
+		err := cfg.Reserve(func() error {
+			in, err := a.openBackup(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			defer in.Close()
+			return options.apply(cfg, "", func(cfg coordinator.RestoreConfig, _ string) error { return a.restoreCluster(in, cfg, skip) })
+		})
 		if errors.Is(err, machine.ErrClock) {
 			return usageErrorf("%v; new fencing tokens are derived from the clock: correct the clock, or pass --above with the highest token that any resource has seen", err)
 		}
@@ -139,26 +147,59 @@ Stop all nodes of the old cluster first. Old nodes cannot join the new cluster w
 	return c
 }
 
+// skippedCells selects the cells that a restore leaves out.
+type skippedCells struct {
+	names   []string
+	damaged bool
+}
+
+// allow returns an error unless the restore may go on without the damaged parts of a backup. cells are the other cells that the backup
+// of the default cell lists, and manifest is nil if it is damaged.
+func (s skippedCells) allow(damage *backup.DamageError, cells []string, manifest []backup.Cell) error {
+	if manifest != nil {
+		cells = damage.Damaged
+	}
+	lacksCell := slices.ContainsFunc(cells, func(name string) bool {
+		return !slices.Contains(damage.Intact, name) && !slices.Contains(s.names, name)
+	})
+	if s.damaged || (len(s.names) > 0 && !lacksCell) {
+		return nil
+	}
+	return fmt.Errorf("%w; nothing was restored: to restore only the intact cells, pass --skip-damaged", damage)
+}
+
 // restoreCluster restores all cells of a backup that are not skipped into a data directory, and prints the next steps.
-func (a *App) restoreCluster(in *backupInput, cfg coordinator.RestoreConfig, skipped []string) error {
-	b, err := in.next(anyCell)
+func (a *App) restoreCluster(in *backupInput, cfg coordinator.RestoreConfig, skip skippedCells) error {
+	b, err := in.next(func(cell string) bool { return cell == defaultCell || !in.AllCells })
+	if damage := (*backup.DamageError)(nil); errors.As(err, &damage) && len(damage.Intact) > 0 {
+		return fmt.Errorf("%w; a cluster needs its default cell, but conch cells create NAME --from FILE restores an intact cell", err)
+	}
 	if err != nil {
 		return err
 	}
 	defer b.Close()
-	for _, name := range skipped {
+	for _, name := range skip.names {
 		if !slices.Contains(b.OtherCells(), name) {
 			return usageErrorf("--skip-cells must name cells of the backup other than %s, got %s: see conch snapshot verify", b.Cell, quote(name))
 		}
 	}
+	listed := b.OtherCells()
+	var damage *backup.DamageError
 	r, err := b.RestoreCluster(cfg, func() (*coordinator.Backup, error) {
-		return in.next(func(cell string) bool { return !slices.Contains(skipped, cell) })
+		next, err := in.next(func(cell string) bool { return !slices.Contains(skip.names, cell) })
+		if errors.As(err, &damage) {
+			err = cmp.Or(skip.allow(damage, listed, in.Cells), io.EOF)
+		}
+		return next, err
 	})
 	if err != nil {
 		return err
 	}
+	if damage != nil {
+		a.notify("skipped the damaged parts: %v", damage)
+	}
 	for _, c := range in.Cells {
-		if c.Problem != "" && !slices.Contains(skipped, c.Name) {
+		if c.Problem != "" && !slices.Contains(skip.names, c.Name) {
 			a.notify("%s", report.CellProblem(c))
 		}
 	}

@@ -24,7 +24,7 @@ import (
 func snapshotCommand() *cobra.Command {
 	return commandGroup("snapshot", "Back up and restore the cluster",
 		"  conch snapshot save --all-cells /backup/conch.snapshot\n  conch snapshot verify /backup/conch.snapshot",
-		snapshotSaveCommand(), snapshotVerifyCommand(), snapshotRestoreCommand())
+		snapshotSaveCommand(), snapshotListCommand(), snapshotVerifyCommand(), snapshotRestoreCommand())
 }
 
 // snapshotSave holds the flags of conch snapshot save.
@@ -51,13 +51,13 @@ With --all-cells, the backup contains every cell, with its settings and placemen
 cell without a quorum, and exits with code 1.
 
 With a directory DIR, each backup is named by its time in UTC and its cell. --keep limits the number
-of backups of the same cluster and cell in DIR; other files are never removed. With --every, the
-command runs until it is stopped. The command reports and retries failed backups, and warns when a
-backup is overdue. Restarting the command does not reset the --every schedule.
+of backups of the same cluster and cell in DIR. Other files are never removed, and neither are backups
+from before the cluster was recreated empty. With --every, the command runs until it is stopped,
+retries failed backups, and warns when one is overdue. A restart does not reset the schedule.
 
 For object storage, use s3://BUCKET/NAME as a file, or s3://BUCKET/PREFIX/ as a directory. Set the
 credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For S3-compatible storage, also set
-AWS_ENDPOINT_URL. conch snapshot verify and restore also accept s3:// URLs.
+AWS_ENDPOINT_URL. conch snapshot ls, verify and restore also accept s3:// URLs.
 
 If the cluster cannot start, --data-dir reads the data directory of a stopped node without changing
 it. Among backups from several nodes, the newest has the highest Raft term, or on a tie the highest
@@ -260,6 +260,10 @@ func (s snapshotSave) saveToBucket(ctx context.Context, a *App, name string, get
 // saveSeries adds one backup to a series. With --every, it keeps adding backups until the command is stopped.
 func (s snapshotSave) saveSeries(ctx context.Context, a *App, series *backup.Series, get backup.Getter) error {
 	defer series.Close()
+	series.OnLoss = func(names []string) {
+		a.notify("the data was lost and recreated after %s: --keep leaves %s from before the loss, to restore or delete by hand",
+			names[len(names)-1], report.Count(len(names), "backup"))
+	}
 	if s.every == 0 {
 		b, err := series.Add(get)
 		if err != nil {
@@ -295,6 +299,40 @@ func (s snapshotSave) saveSeries(ctx context.Context, a *App, series *backup.Ser
 	return nil
 }
 
+func snapshotListCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "ls DIR|URL", Short: "List the backups in a directory or bucket",
+		Long: `Lists each backup in DIR, or under s3://BUCKET/PREFIX/, with its time, cluster, cells and size. A backup
+from before its cluster was recreated empty is marked. The command does not verify the backups.`,
+		Example: "  conch snapshot ls /backup\n  conch snapshot ls s3://backups/conch/ -o json",
+		Args:    exactArgs("DIR"),
+		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {
+			location := args[0]
+			if err := checkBackupLocation(location); err != nil {
+				return err
+			}
+			series := backup.ReadSeries(location)
+			if backup.IsS3URL(location) {
+				b, err := backup.OpenBucket(ctx, strings.TrimSuffix(location, "/")+"/", a.Getenv, a.backupStallTimeout())
+				if err != nil {
+					return usageErrorf("%v", err)
+				}
+				series = b.OpenSeries(0)
+			} else if info, err := os.Stat(location); location == "-" || (err == nil && !info.IsDir()) {
+				return usageErrorf("%s is not a directory: to inspect one backup, use conch snapshot verify", quote(location))
+			}
+			list, err := series.List()
+			if err != nil {
+				return err
+			}
+			if len(list) == 0 {
+				a.notify("no backups in %s", location)
+			}
+			return a.stdoutPrinter().Backups(list)
+		}),
+	}
+}
+
 func snapshotVerifyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "verify FILE|DIR|-", Short: "Verify a backup and show its contents",
@@ -302,11 +340,15 @@ func snapshotVerifyCommand() *cobra.Command {
 and needs as much memory as a node. If FILE is "-", the backup is read from standard input. For a
 directory DIR, the command verifies the newest backup that was saved with --all-cells.
 
-The command fails if a cell is missing from a backup that was saved with --all-cells.`,
+The command fails if a cell of a backup that was saved with --all-cells is missing or damaged.`,
 		Example: "  conch snapshot verify /backup/conch.snapshot",
 		Args:    exactArgs("FILE"),
 		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {
 			in, err := a.openBackup(ctx, args[0])
+			if loss := (*backup.LossError)(nil); errors.As(err, &loss) { // verifying the wrong backup does no harm
+				a.notify("%v", loss)
+				in, err = a.openBackup(ctx, loss.Newest)
+			}
 			if err != nil {
 				return err
 			}

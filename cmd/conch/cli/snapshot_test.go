@@ -24,6 +24,7 @@ func TestBackupThatCannotBeRead(t *testing.T) {
 			says string
 		}{
 			{"-", bytes.NewReader(packed.Bytes()), exitFailed, "standard input is compressed: run gzip -dc FILE | conch snapshot "},
+			{"-", strings.NewReader("age-encryption.org/v1\n"), exitFailed, "standard input is encrypted: run age -d -i KEY FILE | conch snapshot "},
 			{"-", strings.NewReader(""), exitFailed, "standard input is corrupt at byte 0"},
 			{"- --timeout 10ms", silent, exitFailed, "cannot read standard input: received no data for 10ms"},
 			{"gs://backups/one", nil, exitUsage, "must be a file, s3://BUCKET/NAME or -"},

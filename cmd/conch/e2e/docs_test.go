@@ -143,7 +143,7 @@ func documented(t *testing.T, root string, pages []docexamples.Page) {
 			for _, s := range steps[i] {
 				all += s.commands
 			}
-			for program, call := range map[string]string{"curl": "curl", "jq": "jq", "openssl": "openssl", "python3": "python3", "node": "node " + dir} {
+			for program, call := range map[string]string{"age": "age-keygen", "curl": "curl", "jq": "jq", "openssl": "openssl", "python3": "python3", "node": "node " + dir} {
 				if strings.Contains(all, call) {
 					requirePrograms(t, program)
 				}

@@ -31,6 +31,46 @@ func (p *Printer) BackupSaved(b backup.Backup) error {
 	return p.Line("saved %s: revision %d, %s", Escape(name), b.Revision, Bytes(uint64(b.Bytes)))
 }
 
+// Backups prints a table of backups, followed by their problems.
+func (p *Printer) Backups(list []backup.Entry) error {
+	if p.JSON {
+		for _, b := range list {
+			if err := p.WriteJSON(b); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	var rows [][]string
+	for _, b := range list {
+		var notes []string
+		if b.BeforeLoss {
+			notes = append(notes, "before a loss")
+		}
+		if len(b.MissingCells) > 0 {
+			notes = append(notes, "lacks "+strings.Join(b.MissingCells, ","))
+		}
+		if b.Problem != "" {
+			notes = append(notes, "unreadable")
+		}
+		saved := ""
+		if !b.Time.IsZero() {
+			saved = b.Time.In(p.Zone).Format(time.RFC3339)
+		}
+		rows = append(rows, []string{
+			saved, Escape(b.Cluster), Escape(strings.Join(b.Cells, ",")), Bytes(uint64(b.Bytes)), Escape(b.File), Escape(strings.Join(notes, "; ")),
+		})
+	}
+	t := p.newTextReport()
+	t.addTable("", []string{"TIME", "CLUSTER", "CELLS", "SIZE", "FILE", "NOTE"}, rows)
+	for _, b := range list {
+		if b.Problem != "" {
+			t.addLine("%s", SingleLine(b.Problem))
+		}
+	}
+	return t.write()
+}
+
 // Backup prints a summary of the backup of one cell. omitted lists the cluster's other cells.
 func (p *Printer) Backup(b *coordinator.Backup, omitted []string) error {
 	if p.JSON {

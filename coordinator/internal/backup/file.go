@@ -11,6 +11,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/elections"
+	"github.com/conch-lock/conch/internal/lineage"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/raftnode/snapshot"
 	"github.com/conch-lock/conch/sessions"
@@ -45,8 +46,11 @@ func Describe(m *machine.Machine, cluster, cell, node string) BackupInfo {
 }
 
 // newBackupWriter writes the header of a backup file, and returns the writer for the state.
-func newBackupWriter(out io.Writer, info BackupInfo) (*snapshot.BackupWriter, error) {
-	about, err := json.Marshal(info)
+func newBackupWriter(out io.Writer, info BackupInfo, l lineage.Lineage) (*snapshot.BackupWriter, error) {
+	about, err := json.Marshal(struct {
+		BackupInfo
+		lineage.Lineage
+	}{info, l})
 	if err != nil {
 		return nil, err
 	}

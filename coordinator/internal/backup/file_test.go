@@ -9,6 +9,7 @@ import (
 
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/internal/lineage"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
 )
@@ -51,7 +52,7 @@ func rowsOf(m *machine.Machine) []byte {
 func backupFile(t testing.TB, state []byte, info BackupInfo) []byte {
 	t.Helper()
 	var out bytes.Buffer
-	w, err := newBackupWriter(&out, info)
+	w, err := newBackupWriter(&out, info, lineage.Lineage{})
 	if err == nil {
 		_, err = w.Write(state)
 	}

@@ -183,7 +183,7 @@ func finishRecovery(dir string) error {
 	if _, err := folder.Lstat(KeptDir); err != nil {
 		return nil // the replacement has not started
 	}
-	lock, err := disk.OS{}.Lock(filepath.Join(dir, "lock"))
+	lock, err := disk.OS{}.Lock(filepath.Join(dir, lockFile))
 	if err != nil {
 		return fmt.Errorf("cannot recover data directory %s while a node is using it: %w", dir, err)
 	}
@@ -219,7 +219,7 @@ func moveEntries(folder *os.Root, from, to, first, last string) error {
 	}
 	slices.SortStableFunc(entries, func(a, b fs.DirEntry) int { return cmp.Compare(rank(a), rank(b)) })
 	for _, e := range entries {
-		if slices.Contains([]string{"lock", lostAndFound, localsocket.DirName, raftnode.RecoveredDir, KeptDir}, e.Name()) {
+		if slices.Contains([]string{lockFile, lostAndFound, localsocket.DirName, raftnode.RecoveredDir, KeptDir}, e.Name()) {
 			continue
 		}
 		if err := folder.Rename(filepath.Join(from, e.Name()), filepath.Join(to, e.Name())); err != nil {

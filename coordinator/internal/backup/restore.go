@@ -4,11 +4,8 @@ import (
 	"cmp"
 	crand "crypto/rand"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/internal/datadir"
@@ -24,7 +21,7 @@ import (
 
 // RestoreConfig describes the node that a backup is restored to.
 type RestoreConfig struct {
-	// DataDir is the node's data directory, which must be empty or missing.
+	// DataDir is the node's data directory, which must be empty or missing, or hold an unfinished restore.
 	DataDir string
 	// Name, Cluster and Peer are the node's name, the cluster name and the node's peer address. Cluster defaults to the backup's
 	// cluster.
@@ -124,9 +121,16 @@ func (b *Backup) RestoreCluster(cfg RestoreConfig, next func() (*Backup, error))
 	if err := cfg.Check(); err != nil {
 		return Restored{}, err
 	}
-	if err := checkEmptyDir(cfg.DataDir); err != nil {
-		return Restored{}, err
-	}
+	var r Restored
+	err := cfg.Reserve(func() (err error) {
+		r, err = b.writeDataDir(cfg, next)
+		return err
+	})
+	return r, err
+}
+
+// writeDataDir is [Backup.RestoreCluster] for a reserved data directory.
+func (b *Backup) writeDataDir(cfg RestoreConfig, next func() (*Backup, error)) (Restored, error) {
 	m := b.machine
 	cells := &cellRestore{cfg: cfg, oldDirectory: m.Directory()}
 	if err := b.resetForNewCell(cfg, false); err != nil {
@@ -146,9 +150,6 @@ func (b *Backup) RestoreCluster(cfg RestoreConfig, next func() (*Backup, error))
 	})
 	if state != nil {
 		state.Close()
-	}
-	if errors.Is(err, raftnode.ErrUnfinished) {
-		err = errors.Join(err, removePartialRestore(cfg.DataDir))
 	}
 	if err != nil {
 		return Restored{}, err
@@ -177,35 +178,4 @@ func describeRestored(m *machine.Machine, cfg RestoreConfig) Restored {
 		Cluster: cfg.Cluster, Name: cfg.Name, Revision: m.Store().Revision(), Token: uint64(m.Token()), Keys: int(m.Store().Len(store.Keys)),
 		AccessTokens: validAccessTokens(m), Judges: m.Rights().Mode().Enabled(),
 	}
-}
-
-// lostAndFound exists in a newly created file system, so it does not count as content of a data directory.
-const lostAndFound = "lost+found"
-
-// checkEmptyDir returns an error unless a directory is missing or empty.
-func checkEmptyDir(dir string) error {
-	entries, err := os.ReadDir(dir)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	for _, e := range entries {
-		if e.Name() != lostAndFound {
-			return fmt.Errorf("%w: %s contains %q; nothing was changed: use a new directory", raftnode.ErrNotEmpty, dir, e.Name())
-		}
-	}
-	return nil
-}
-
-// removePartialRestore empties a directory again after a failed restore.
-func removePartialRestore(dir string) error {
-	entries, err := os.ReadDir(dir)
-	for _, e := range entries {
-		if e.Name() != lostAndFound {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
-		}
-	}
-	return err
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/internal/lineage"
 	"github.com/conch-lock/conch/raftnode"
 )
 
@@ -44,6 +45,7 @@ type Stream struct {
 	OtherCells []string
 
 	ctx       context.Context
+	lineage   lineage.Lineage
 	source    *Source
 	loop      EventLoop
 	authorize func() *api.Error
@@ -54,7 +56,10 @@ type Stream struct {
 
 // Open pins the current state of m. The stream calls authorize before each read, and is aborted by an error; authorize must not block.
 func (s *Source) Open(ctx context.Context, loop EventLoop, m *machine.Machine, info BackupInfo, authorize func() *api.Error) *Stream {
-	b := &Stream{Info: info, OtherCells: cellNames(m.Directory()), ctx: ctx, source: s, loop: loop, authorize: authorize, snapshot: m.Snapshot()}
+	b := &Stream{
+		Info: info, OtherCells: cellNames(m.Directory()), lineage: lineage.Of(m),
+		ctx: ctx, source: s, loop: loop, authorize: authorize, snapshot: m.Snapshot(),
+	}
 	if s.open == nil {
 		s.open = map[*Stream]struct{}{}
 	}
@@ -91,7 +96,7 @@ func (b *Stream) abort(reason error) {
 // WriteTo writes the backup file, and returns the size of the state. It pauses between reads to leave the event loop most of its
 // time, and must not be called on that loop.
 func (b *Stream) WriteTo(w io.Writer) (size int64, err error) {
-	out, err := newBackupWriter(w, b.Info)
+	out, err := newBackupWriter(w, b.Info, b.lineage)
 	if err != nil {
 		return 0, err
 	}

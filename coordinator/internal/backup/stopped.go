@@ -7,6 +7,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/cell"
 	"github.com/conch-lock/conch/coordinator/internal/datadir"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/internal/lineage"
 	"github.com/conch-lock/conch/raftnode"
 )
 
@@ -68,7 +69,7 @@ func BackupStoppedAndList(dir, cluster, name string, out io.Writer) (others []st
 
 // writeBackup writes a backup file from a state machine that no other goroutine uses.
 func writeBackup(m *machine.Machine, info BackupInfo, out io.Writer) error {
-	w, err := newBackupWriter(out, info)
+	w, err := newBackupWriter(out, info, lineage.Of(m))
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,184 @@
+//go:build linux
+
+package e2e
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/chaos/released"
+	"github.com/conch-lock/conch/cmd/conch/backup"
+	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/raftnode"
+)
+
+// newSingleNodeFleet starts one node of the given binary.
+func newSingleNodeFleet(t *testing.T, program string) (*fleet, *cluster.Node) {
+	c, err := cluster.New(cluster.Config{Nodes: 1, Binary: program, Dir: t.TempDir()})
+	must(t, err)
+	closing(t, c)
+	n := c.Nodes()[0]
+	f := &fleet{Cluster: c, t: t, dir: t.TempDir(), env: []string{"CONCH_ENDPOINTS=" + n.Endpoint, "CONCH_TIMEOUT=2m"}}
+	f.start(n)
+	return f, n
+}
+
+func (f *fleet) wipe(n *cluster.Node) {
+	must(f.t, n.Kill())
+	must(f.t, os.RemoveAll(n.Data))
+}
+
+func (f *fleet) listBackups() (list []backup.Entry) {
+	for line := range strings.Lines(f.do("snapshot ls backups -o json")) {
+		var e backup.Entry
+		must(f.t, json.Unmarshal([]byte(line), &e))
+		list = append(list, e)
+	}
+	return list
+}
+
+// TestBackupsSurviveLoss recreates a cluster empty while its backups go on, and then restores it.
+func TestBackupsSurviveLoss(t *testing.T) {
+	t.Parallel()
+	testBackupsSurviveLoss(t, binary, "--all-cells")
+}
+
+func TestReleasedBackupsSurviveLoss(t *testing.T) {
+	tier.Require(t, tier.CI, "needs the released binaries")
+	t.Parallel()
+	for _, r := range released.All {
+		if r.Level < 4 { // no backups
+			continue
+		}
+		t.Run(r.Commit, func(t *testing.T) {
+			r.RequireTier(t)
+			t.Parallel()
+			scope := "--all-cells"
+			if r.Level == 4 {
+				scope = "--cell=default"
+			}
+			testBackupsSurviveLoss(t, r.NeedProgram(t), scope)
+		})
+	}
+}
+
+// testBackupsSurviveLoss has the lost cluster, and the command that saved its backups, run the given binary.
+func testBackupsSurviveLoss(t *testing.T, program, scope string) {
+	f, n := newSingleNodeFleet(t, program)
+	must(t, os.Mkdir(filepath.Join(f.dir, "backups"), 0o700))
+	f.soon("cells create team --quota 16MiB")
+	f.do("kv put rate 19")
+	save := "snapshot save backups --keep 2 " + scope
+	waitFor(t, "two backups", func() bool { // version 1.0.0 replaces a backup of the same second
+		cmd := exec.CommandContext(within(t, time.Minute), program, strings.Fields(save)...)
+		cmd.Dir, cmd.Env = f.dir, append(os.Environ(), f.env...)
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		return len(f.listBackups()) == 2
+	})
+
+	// 1. The empty cluster's backups are counted separately.
+	f.wipe(n)
+	n.Binary = binary
+	f.start(n)
+	for range 3 {
+		f.says(0, save, "--keep leaves 2 backups from before the loss")
+	}
+	f.do("snapshot save backups --keep 2 --all-cells")
+	list := f.listBackups()
+	if len(list) < 4 || !list[0].BeforeLoss || !list[1].BeforeLoss || list[2].BeforeLoss {
+		t.Fatalf("the backups are %+v", list)
+	}
+	good, empty := list[1].File, list[len(list)-1].File
+	f.says(0, "snapshot ls backups", "before a loss", good, "default")
+
+	// 2. A restore needs the name of a backup.
+	f.wipe(n)
+	restore := fmt.Sprintf("snapshot restore --data-dir %s --peer %s ", n.Data, n.Peer)
+	f.says(1, restore+"backups", good, empty)
+	f.says(0, "snapshot verify backups", good, empty, "complete and valid")
+	f.do("%s", restore+good)
+	f.start(n)
+	f.says(0, "kv get rate", "19")
+
+	// 3. The restored cluster continues the series.
+	for range 2 {
+		f.do("%s", save)
+		f.do("snapshot save backups --keep 2 --all-cells")
+	}
+	for _, e := range f.listBackups() {
+		if e.BeforeLoss || !e.Time.After(list[1].Time) {
+			t.Errorf("after the restore: %+v", e)
+		}
+	}
+	f.says(0, "snapshot restore backups --data-dir again", "with 1 key")
+}
+
+// TestRestoreFromBadBackup restores from a backup with a damaged cell, and after a restore was killed.
+func TestRestoreFromBadBackup(t *testing.T) {
+	t.Parallel()
+	f, n := newSingleNodeFleet(t, binary)
+	f.soon("cells create big --quota 16MiB")
+	f.soon("cells create small --quota 16MiB")
+	for _, cell := range []string{"default", "big", "small"} {
+		f.do("--cell %s kv put k value-of-%[1]s", cell)
+	}
+	f.do("snapshot save --all-cells intact")
+	intact, err := os.ReadFile(filepath.Join(f.dir, "intact"))
+	must(t, err)
+	for _, cell := range []string{"default", "big"} {
+		damaged := bytes.ReplaceAll(intact, []byte("value-of-"+cell), []byte("VALUE-of-"+cell))
+		must(t, os.WriteFile(filepath.Join(f.dir, "bad-"+cell), damaged, 0o600))
+	}
+	must(t, os.WriteFile(filepath.Join(f.dir, "truncated"), intact[:bytes.Index(intact, []byte("value-of-small"))], 0o600))
+
+	// 1. Damage spoils only its own cell, and is never skipped unless requested.
+	f.says(1, "snapshot verify bad-big", "damaged cells: big; intact cells: default, small")
+	f.says(1, "snapshot restore bad-big --data-dir d", "nothing was restored", "--skip-damaged")
+	f.says(1, "snapshot restore bad-big --data-dir d --skip-cells small", "nothing was restored")
+	f.says(0, "snapshot restore bad-big --data-dir d --skip-cells big", "restored cell small", "not restored: big")
+	f.says(1, "snapshot restore truncated --data-dir e --skip-cells big", "the file is truncated")
+	f.says(0, "snapshot restore truncated --data-dir e --skip-damaged", "restored cell big", "not restored: small")
+	f.says(1, "snapshot restore bad-default --data-dir f --skip-damaged", "a cluster needs its default cell")
+	f.says(1, "cells create copy --from bad-big --from-cell big", "damaged cells: big")
+	f.says(0, "cells create copy --from bad-default --from-cell small", "cell small is intact")
+	f.says(0, "--cell copy kv get k", "value-of-small")
+
+	// 2. A restore is killed while it waits for the first byte, and for the last cell.
+	restore := fmt.Sprintf("snapshot restore --data-dir %s --peer %s ", n.Data, n.Peer)
+	f.wipe(n)
+	for _, step := range []struct {
+		input   []byte
+		written string
+	}{{nil, raftnode.RestoringFile}, {intact[:bytes.Index(intact, []byte("value-of-small"))], "uploads"}} {
+		cmd := exec.CommandContext(within(t, time.Minute), binary, strings.Fields(restore+"-")...)
+		stdin, err := cmd.StdinPipe()
+		must(t, err)
+		must(t, cmd.Start())
+		_, err = stdin.Write(step.input)
+		must(t, err)
+		waitFor(t, step.written, func() bool {
+			_, err := os.Stat(filepath.Join(n.Data, step.written))
+			return err == nil
+		})
+		must(t, cmd.Process.Kill())
+		_ = cmd.Wait() // the error is the signal
+		must(t, n.Start())
+		code, err := n.Ended(within(t, time.Minute))
+		if said, _ := n.LastWords(); err != nil || code == 0 || !strings.Contains(said, "is unfinished") {
+			t.Fatalf("the node ended with %d, %v: %s", code, err, said)
+		}
+	}
+	f.do("%s", restore+"intact")
+	f.start(n)
+	f.says(0, "--cell small kv get k", "value-of-small")
+}
