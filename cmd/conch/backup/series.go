@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -191,7 +192,7 @@ func (s *Series) NewestClusterBackup() (string, error) {
 	if names, err = s.names(); err != nil {
 		return "", err
 	}
-	var loss error
+	var loss, lossOfDefault error // about the last cluster backup, and the last backup of the default cell alone
 	for _, name := range names[:max(0, slices.Index(names, newest.File))] {
 		n, _ := parseName(filepath.Base(name))
 		if n.scope != allCellsScope && n.scope != "" {
@@ -205,14 +206,15 @@ func (s *Series) NewestClusterBackup() (string, error) {
 			}
 		case old.Cluster != newest.Cluster && old.AllCells:
 			return "", fmt.Errorf("%s belongs to cluster %q, but %s to cluster %q: give the name of one backup", newest.File, newest.Cluster, name, old.Cluster)
-		case old.Cluster == newest.Cluster && old.Cell == newest.Cell && !newest.position.Continues(old.position):
-			if loss == nil || old.AllCells {
-				loss = &LossError{Newest: newest.File, Older: name}
-			}
+		case old.Cluster != newest.Cluster || old.Cell != newest.Cell || newest.position.Continues(old.position):
+		case old.AllCells:
+			loss = &LossError{Newest: newest.File, Older: name}
+		default:
+			lossOfDefault = &LossError{Newest: newest.File, Older: name}
 		}
 	}
-	if loss != nil {
-		return "", loss
+	if err := cmp.Or(loss, lossOfDefault); err != nil {
+		return "", err
 	}
 	return newest.File, nil
 }
