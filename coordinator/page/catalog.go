@@ -2,6 +2,7 @@ package page
 
 import (
 	"encoding/binary"
+	"math"
 	"strings"
 	"time"
 
@@ -187,7 +188,7 @@ func (c *catalog) readElection(name string) (e Entry, text func() string, ok boo
 	if l := v.Record.Leader; l != nil {
 		e.Host, e.Since = labelValue(l.Labels, "host"), l.Since
 	} else if !v.Record.Disposable(c.m.Now()) {
-		e.Urgent = int64(v.Mod)
+		e.Urgent = math.MaxInt64 - int64(v.Mod) // the newest loss first
 	}
 	return e, func() string {
 		t := searchText{}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/internal/warnings"
+	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -16,6 +17,9 @@ const (
 	warningTimeout = time.Second
 	// maxOverdueCandidates is how many of the most contended locks, and of the longest held locks, are checked for being overdue.
 	maxOverdueCandidates = 50
+	// maxLeaderlessWarningAge ends the warning about an abandoned election, which never gets another leader. The warning ends
+	// earlier if the loss of the leader leaves the history.
+	maxLeaderlessWarningAge = 24 * time.Hour
 )
 
 // Look returns the overview's warnings, the most important first. A part that is not nil restricts them to the viewer's names.
@@ -115,8 +119,11 @@ func (c *catalog) warningState(part *Part, status *api.StatusResponse, now int64
 		}
 	}
 	for _, name := range top(kindElections, ByUrgent, warnings.MaxPerKind) {
-		if r, ok := c.electionRow(name); ok && r.LeaderLost {
-			s.Elections = append(s.Elections, warnings.LeaderlessElection{Name: name, Term: uint64(r.Term), Since: c.electionChangeMillis(name), Waiting: r.Waiting})
+		record, _ := c.m.Store().Get(store.Elections, name)
+		since := c.electionChangeMillis(name)
+		recent := record.Mod > c.m.Store().Compacted() && now-since < maxLeaderlessWarningAge.Milliseconds()
+		if r, ok := c.electionRow(name); ok && r.LeaderLost && recent {
+			s.Elections = append(s.Elections, warnings.LeaderlessElection{Name: name, Term: uint64(r.Term), Since: since, Waiting: r.Waiting})
 		}
 	}
 	return s

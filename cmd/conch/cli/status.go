@@ -20,7 +20,7 @@ cover the whole cluster: cells that lack a leader or a replica, nodes that shoul
 not, and compatible APIs (such as etcd's) that are configured for a missing cell, or for different
 cells on different nodes.
 
-The warnings also name conch once jobs that failed or missed a period. Job warnings do not affect
+Warnings about long holds, expiring sessions, elections without a leader and failed jobs do not affect
 --check. To check jobs, use conch once ls --check.`,
 		Example: "  conch status\n  conch status -o json | jq -r .leader\n  conch status --check >/dev/null || echo \"conch is unhealthy\"",
 		Args:    exactArgs(),
@@ -39,7 +39,7 @@ The warnings also name conch once jobs that failed or missed a period. Job warni
 				switch {
 				case s.Leader == "":
 					return exitWith(exitNoCluster, errors.New("the cluster has no leader"))
-				case len(a.stdoutPrinter().Warnings(s)) > 0:
+				case a.stdoutPrinter().HasClusterWarnings(s):
 					return exitWith(exitFailed, nil)
 				}
 				return nil

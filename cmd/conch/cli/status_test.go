@@ -18,8 +18,12 @@ func TestStatusCheck(t *testing.T) {
 		plain  int
 		says   string
 	}{
-		"well":             {&api.StatusResponse{Leader: "n1", Nodes: []*api.NodeStatus{{Name: "n1", Healthy: true}}}, 0, 0, ""},
-		"something to see": {&api.StatusResponse{Leader: "n1", Looks: []*api.Look{{What: "lost", Name: "primary"}}}, 1, 0, ""},
+		"well": {&api.StatusResponse{Leader: "n1", Nodes: []*api.NodeStatus{{Name: "n1", Healthy: true}}}, 0, 0, ""},
+		"only the clients have warnings": {&api.StatusResponse{
+			Leader: "n1", Looks: []*api.Look{{What: "held"}, {What: "expiring"}, {What: "lost"}}, JobWarnings: []*api.Look{{What: "job"}},
+		}, 0, 0, ""},
+		"a node has a warning too": {&api.StatusResponse{Leader: "n1", Looks: []*api.Look{{What: "lost"}, {What: "certificate"}}}, 1, 0, ""},
+		"an unknown kind":          {&api.StatusResponse{Leader: "n1", Looks: []*api.Look{{What: "later"}}}, 1, 0, ""},
 		"a quota is used up": {&api.StatusResponse{Leader: "n1", Quotas: []*api.RightsQuota{
 			{Identity: "a", Limits: &api.RightsAmounts{Locks: 1}, Used: &api.RightsAmounts{Locks: 1}},
 		}}, 1, 0, ""},
@@ -41,31 +45,41 @@ func TestStatusCheck(t *testing.T) {
 	}
 }
 
-// The node finds out what needs a look.
+// An abandoned election is shown without failing the check, until it is cleared or its loss leaves the history.
 func TestStatusOfACluster(t *testing.T) {
 	c := startCluster(t, "--nodes", "1")
 	if got := c.does("status", "--check"); got.code != 0 {
 		t.Errorf("a cluster that has just begun: %d %s", got.code, got.out)
 	}
-	leader := c.command("elect", "primary", "--ttl", "1s")
-	out, err := leader.StdoutPipe()
-	if err == nil {
-		err = leader.Start()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	for lines := bufio.NewScanner(out); lines.Scan() && !strings.Contains(lines.Text(), " leader "); {
-	}
-	_ = leader.Process.Kill()
-	_ = leader.Wait() // it was killed
-	var got outcome
-	for end := time.Now().Add(20 * time.Second); !strings.Contains(got.out, "election primary has had no leader"); {
-		if got = c.does("status", "--check"); time.Now().After(end) {
-			t.Fatalf("the status does not show an election without a leader: %d %s", got.code, got.out)
+	const warning = "election primary has had no leader"
+	for _, remedy := range [][]string{{"elect", "primary", "--", "true"}, {"kv", "compact"}} {
+		leader := c.command("elect", "primary", "--ttl", "1s")
+		out, err := leader.StdoutPipe()
+		if err == nil {
+			err = leader.Start()
 		}
-	}
-	if got.code != 1 {
-		t.Errorf("exit status %d", got.code)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for lines := bufio.NewScanner(out); lines.Scan() && !strings.Contains(lines.Text(), " leader "); {
+		}
+		_ = leader.Process.Kill()
+		_ = leader.Wait() // it was killed
+		awaitWarning := func(want bool) {
+			for end := time.Now().Add(time.Minute); ; {
+				got := c.does("status", "--check")
+				if got.code == 0 && strings.Contains(got.out, warning) == want {
+					return
+				}
+				if time.Now().After(end) {
+					t.Fatalf("with the remedy %v: want exit code 0 and a warning: %v; got %d %s", remedy, want, got.code, got.out)
+				}
+			}
+		}
+		awaitWarning(true)
+		if got := c.does(remedy...); got.code != 0 {
+			t.Fatalf("conch %v: %s", remedy, got.err)
+		}
+		awaitWarning(false)
 	}
 }

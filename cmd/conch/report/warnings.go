@@ -13,11 +13,21 @@ import (
 // instead.
 const renewCertsCommand = "conch certs renew --dir DIR"
 
-// Warnings returns one sentence for each problem in a status. The list is empty for a healthy cluster, so it omits failed jobs.
+// HasClusterWarnings reports whether a status has a warning about the cluster itself. Warnings about holds, sessions, elections and
+// jobs concern the cluster's clients.
+func (p *Printer) HasClusterWarnings(s sdk.Status) bool {
+	s.Looks = slices.DeleteFunc(slices.Clone(s.Looks), func(l sdk.Look) bool {
+		return l.What == "held" || l.What == "expiring" || l.What == "lost"
+	})
+	return len(p.Warnings(s)) > 0
+}
+
+// Warnings returns one sentence for each problem in a status, except for failed jobs.
 func (p *Printer) Warnings(s sdk.Status) (list []string) {
 	add := func(format string, args ...any) { list = append(list, fmt.Sprintf(format, args...)) }
 	if away := votersBlockingQuorum(s); len(away) > 0 {
-		add("quorum lost, no leader: start %s; if their data is permanently lost, see conch members recover --help --long", Escape(strings.Join(away, ", ")))
+		add("quorum lost, no leader: start %s; the responding node may only be cut off, so check that no other node has a leader; "+
+			"if none has, and their data is permanently lost, see conch members recover --help --long", Escape(strings.Join(away, ", ")))
 	}
 	for _, l := range s.Looks {
 		add("%s", p.describeWarning(s, l))
@@ -107,7 +117,7 @@ func (p *Printer) describeWarning(s sdk.Status, l sdk.Look) string {
 		if l.Since != nil {
 			text = "election " + name + " has had no leader for " + p.formatElapsed(l.Since)
 		}
-		return text + ", and has no candidates"
+		return text + ", and has no candidates; to clear this warning, run conch elect " + name + " -- true"
 	}
 	return strings.TrimSpace(Escape(l.What) + " " + name)
 }

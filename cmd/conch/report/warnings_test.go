@@ -69,7 +69,7 @@ func TestMajorityAway(t *testing.T) {
 		{"n1", []sdk.NodeStatus{up, away, away}, ""},
 		{"", []sdk.NodeStatus{up, up, away}, ""},
 		{"", []sdk.NodeStatus{up, up, away, {Name: "copy", Role: "unknown", Learner: true}}, ""},
-		{"", []sdk.NodeStatus{up, {Name: "n3", Role: "unknown"}, away}, "start n2, n3; if their data is permanently lost"},
+		{"", []sdk.NodeStatus{up, {Name: "n3", Role: "unknown"}, away}, "start n2, n3; the responding node may only be cut off, so check that no other node has a leader; if none has, and their data is permanently lost"},
 	} {
 		list := New(&strings.Builder{}, false).Warnings(sdk.Status{Leader: x.leader, Nodes: x.nodes})
 		if got := strings.Join(list, "\n"); !strings.Contains(got, x.want) || x.want == "" && got != "" {
