@@ -163,7 +163,7 @@ func (f *noLeaderDiagnosis) reason() string {
 		if len(f.votersWithoutData) > 0 {
 			text += "; " + emptied
 		}
-		return text + "; if their data is permanently lost, " + recover
+		return text + "; this node may only be cut off, so check that no other node has a leader; if none has, and their data is permanently lost, " + recover
 	}
 	return ""
 }

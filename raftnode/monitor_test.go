@@ -62,7 +62,7 @@ func TestTrouble(t *testing.T) {
 	}{
 		"an election goes on":  {[]probeResponse{from("n2", knows), from("n3", knows)}, ""},
 		"one is away":          {[]probeResponse{from("n2", knows)}, ""},
-		"two are away":         {nil, "quorum lost: start n2, n3; if their data is permanently lost, stop n1 and run on its machine: conch members recover --data-dir /data"},
+		"two are away":         {nil, "quorum lost: start n2, n3; this node may only be cut off, so check that no other node has a leader; if none has, and their data is permanently lost, stop n1 and run on its machine: conch members recover --data-dir /data"},
 		"one lost its disk":    {[]probeResponse{from("n2", knows), from("n3", empty)}, ""},
 		"one lost, one away":   {[]probeResponse{from("n3", empty)}, "start n2; n3 has lost its data"},
 		"two lost their disks": {[]probeResponse{from("n2", empty), from("n3", probeResponse{Stage: stageJoining})}, "quorum lost: n2, n3 have lost their data"},

@@ -91,7 +91,8 @@ func describeCell(c *machine.CellRow, replicas []*api.CellReplica, responded fun
 		info.Settled = info.Settled && (c.Number == defaultCellNumber || slices.Contains(leader.GetVoters(), uint32(s.Stay)))
 	}
 	if established := newest.GetTerm() > 1; leader == nil && established && c.Number != defaultCellNumber && 2*len(info.Endpoints) <= len(c.Wanted) {
-		problems = append(problems, fmt.Sprintf("if most replicas are permanently lost, stop %s and run on its machine: conch --cell %s members recover", newest.GetNode(), c.Name))
+		problems = append(problems, fmt.Sprintf("the responding node may only be cut off, so check that no other node has a leader; "+
+			"if none has, and most replicas are permanently lost, stop %s and run on its machine: conch --cell %s members recover", newest.GetNode(), c.Name))
 	}
 	info.Problem = strings.Join(problems, "; ")
 	return info

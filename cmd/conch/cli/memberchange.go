@@ -162,7 +162,8 @@ func (w *leaderWatch) stop() {
 func (w *leaderWatch) timeoutError(done string) error {
 	if w.lastLeader == "" {
 		return exitWith(exitNoCluster, fmt.Errorf("the node was not %s: the cluster has no leader, and may have lost quorum. "+
-			"Start the nodes that conch status shows as unreachable; if their data is permanently lost, use conch members recover", done))
+			"Start the nodes that conch status shows as unreachable. The responding node may only be cut off, so check that no other node "+
+			"has a leader; if none has, and their data is permanently lost, use conch members recover", done))
 	}
 	return exitWith(exitFailed, fmt.Errorf("timed out before the node was %s; the change may still complete: check conch members ls, or repeat the command", done))
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -18,13 +17,16 @@ import (
 )
 
 func membersRecoverCommand() *cobra.Command {
-	cfg, look := coordinator.RestoreConfig{}, false
+	cfg, look, force := coordinator.RestoreConfig{}, false, false
 	c := &cobra.Command{
 		Use: "recover", Short: "Recover the cluster or a cell from one node after permanent quorum loss",
 		Long: `Turns a stopped node into a single-node cluster with that node's data. Use this command only when a
-majority of the nodes have permanently lost their data. While the cluster has a quorum, use conch
-members replace, which loses nothing. The data directory is taken from --data-dir, CONCH_DATA_DIR, or
-the configuration file (CONCH_CONFIG or /etc/conch.toml).
+majority of the nodes have permanently lost their data. The data directory is taken from --data-dir,
+CONCH_DATA_DIR, or the configuration file (CONCH_CONFIG or /etc/conch.toml).
+
+The command fails if a member or a node at --endpoints has a leader, or is running but cannot be asked.
+With TLS, pass --cacert. A node that this machine cannot reach counts as down, so rule out a network
+partition yourself.
 
 Writes that had not reached this node are lost, even if they were acknowledged. If several nodes
 survive, choose the node with the highest Raft term, or on a tie the highest index (see --dry-run).
@@ -49,6 +51,8 @@ deleted and rebuilt from this node's replica.`,
 	f.StringVar(&cfg.Peer, "peer", "", "peer address `HOST:PORT` of the node (default: unchanged)")
 	f.Uint64Var(&cfg.Above, "above", 0, aboveUsage)
 	f.BoolVar(&look, "dry-run", false, "show the node's state without changing it")
+	f.BoolVar(&force, "force", false, "recover even if another node has a leader or cannot be asked")
+	setEnvVarName(f, "force", "CONCH_RECOVER_FORCE")
 	c.RunE = runWithApp(func(ctx context.Context, a *App, _ []string) error {
 		a.fillFromNodeConfig(a.cmd, &cfg)
 		if cfg.DataDir == "" {
@@ -67,8 +71,10 @@ deleted and rebuilt from this node's replica.`,
 		if look {
 			return a.stdoutPrinter().SurvivorState(s)
 		}
-		if err := a.checkLeaderless(ctx, s); err != nil {
-			return err
+		if !force {
+			if err := a.checkLeaderless(ctx, s); err != nil {
+				return err
+			}
 		}
 		kept := *s.Backup // copy the summary, because Recover modifies it
 		r, err := s.Recover()
@@ -84,33 +90,6 @@ deleted and rebuilt from this node's replica.`,
 		return a.stdoutPrinter().Recovered(r, &kept, s.Members, cfg.DataDir)
 	})
 	return c
-}
-
-// leaderCheckTimeout limits the check for a leader, because no node may be running during a recovery.
-const leaderCheckTimeout = 2 * time.Second
-
-// checkLeaderless rejects the recovery of a cell that has a leader according to the nodes at --endpoints. The recovery would
-// delete that cell's working replicas.
-func (a *App) checkLeaderless(ctx context.Context, s *coordinator.Survivor) error {
-	cfg, err := a.clientConfig()
-	if err != nil || s.Cell == defaultCell || !isFlagSet(a.cmd, "endpoints") {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, leaderCheckTimeout)
-	defer cancel()
-	cfg.Cell = defaultCell
-	c, err := a.dial(ctx, cfg)
-	if err != nil {
-		return nil
-	}
-	defer c.Close()
-	list, _ := c.Cells(ctx) // if the cluster does not respond, the recovery proceeds
-	for _, x := range list {
-		if x.Name == s.Cell && x.Leader != "" && x.Leader != s.Node {
-			return fmt.Errorf("cell %s still has a quorum, with the leader %s; nothing was changed: use conch members replace or conch cells move, which lose no data", x.Name, x.Leader)
-		}
-	}
-	return nil
 }
 
 // fillFromNodeConfig takes the data directory and cluster name from the local node's settings, unless flags set them. The

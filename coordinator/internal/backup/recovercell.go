@@ -33,7 +33,7 @@ func ReadCellSurvivor(cfg RestoreConfig, cell string) (*Survivor, error) {
 	}
 	info := Describe(c.Machine(), first.cfg.Cluster, cell, first.id.Name)
 	s := &Survivor{Backup: &Backup{BackupInfo: info, machine: c.Machine()}, cfg: first.cfg, id: first.id, replica: replica}
-	s.Stale = true
+	s.Stale, s.members = true, first.members
 	s.computeStats()
 	s.setMembers(replica.Members())
 	if row != nil {
