@@ -59,7 +59,7 @@ func (mgr *cellManager) wake() {
 	}
 }
 
-// start starts the manager's goroutine. From now on, requests for the cells in the data directory wait for those cells to start.
+// start starts the manager's goroutines. From now on, requests for the cells in the data directory wait for those cells to start.
 func (mgr *cellManager) start() {
 	incarnations, _ := mgr.host.Incarnations().List()
 	for _, inc := range incarnations {
@@ -70,6 +70,7 @@ func (mgr *cellManager) start() {
 	mgr.started, mgr.retryAt = map[raftnode.GroupID]bool{}, map[stepKey]time.Time{}
 	mgr.snapshotGuards = map[raftnode.GroupID]*capacity.SnapshotGuard{}
 	mgr.tasks.Go(mgr.reconcileReplicas)
+	mgr.tasks.Go(mgr.cells.recordMemberAddresses)
 }
 
 // Limits of the wait for a current directory when the node starts.

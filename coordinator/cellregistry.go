@@ -11,6 +11,7 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/coordinator/fleet"
+	"github.com/conch-lock/conch/coordinator/internal/datadir"
 	"github.com/conch-lock/conch/coordinator/internal/sysinfo"
 	"github.com/conch-lock/conch/coordinator/internal/taskgroup"
 	"github.com/conch-lock/conch/coordinator/machine"
@@ -27,6 +28,8 @@ const findCellTimeout = 2 * time.Second
 type cellRegistry struct {
 	defaultCell *cellServer
 	others      atomic.Pointer[map[string]*replica] // all other cells by name; the map is copied on write
+
+	memberAddresses atomic.Pointer[[]datadir.MemberAddresses] // see recordMemberAddresses
 }
 
 // replica is an immutable record of this node's replica of a cell other than the default cell.

@@ -25,6 +25,8 @@ const (
 	recoveryDialTimeout = 2 * time.Second
 	// recoveryElectionWait is how long a running node is asked for a leader. Stopping the surviving node may have started an election.
 	recoveryElectionWait = 3 * time.Second
+	// recoveryStatusTimeout limits the optional requests, which a node without a leader may keep waiting.
+	recoveryStatusTimeout = 3 * time.Second
 	// minRecoveryResponseTimeout leaves time for a node without a leader, whose /readyz takes 2 s.
 	minRecoveryResponseTimeout = 4 * time.Second
 )
@@ -203,7 +205,7 @@ func (c *leaderCheck) hasLeader(ctx context.Context, node *failover.Node) (bool,
 // askAboutOthers asks a node without a leader for its name, the members, and the cell's leader on other nodes, as far as the caller may
 // see them.
 func (c *leaderCheck) askAboutOthers(ctx context.Context, target failover.Target) {
-	request, cancel := context.WithTimeout(ctx, c.app.global.timeout)
+	request, cancel := context.WithTimeout(ctx, recoveryStatusTimeout)
 	defer cancel()
 	cfg := c.config
 	cfg.Endpoints, cfg.Cell, cfg.IgnoreLeader = []string{target.Endpoint}, defaultCell, true

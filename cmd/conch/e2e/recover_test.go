@@ -48,6 +48,7 @@ func TestLostMajority(t *testing.T) {
 	must(t, n3.Ready(within(t, time.Minute)))
 
 	// 2. A majority loses its disks.
+	awaitStoredAddresses(t, n1, n2, n3)
 	for _, n := range []*cluster.Node{n2, n3} {
 		must(t, n.Kill())
 		must(t, os.RemoveAll(n.Data))
@@ -67,5 +68,16 @@ func TestLostMajority(t *testing.T) {
 	votes(t, client, 3)
 	if got, err := client.Get(within(t, 10*time.Second), "key"); err != nil || string(got.Value) != "value" {
 		t.Errorf("the key: %+v, %v", got, err)
+	}
+}
+
+// awaitStoredAddresses waits until a node has the client addresses of other nodes in its data directory.
+func awaitStoredAddresses(t *testing.T, n *cluster.Node, others ...*cluster.Node) {
+	t.Helper()
+	for _, other := range others {
+		waitFor(t, n.Name+" to store the address of "+other.Name, func() bool {
+			stored, _ := os.ReadFile(filepath.Join(n.Data, "members"))
+			return strings.Contains(string(stored), other.Endpoint)
+		})
 	}
 }
