@@ -33,6 +33,8 @@ tests:
       - {series: 'conch_fsync_seconds_bucket{job="conch", instance="n1", le="0.3"}', values: 0+100x20}
       - {series: 'conch_fsync_seconds_bucket{job="conch", instance="n1", le="+Inf"}', values: 0+100x20}
       - {series: 'conch_certificate_expiry_timestamp_seconds{job="conch", instance="n1", port="client"}', values: 1296000x20}
+      - {series: 'conch_certificate_expiry_timestamp_seconds{job="conch", instance="n1", port="peer"}', values: 604800x20}
+      - {series: 'conch_certificate_renewal_timestamp_seconds{job="conch", instance="n1", port="peer"}', values: 403200x20}
       - {series: 'conch_credentials_expiring{job="conch", instance="n1"}', values: 0x20}
       - {series: 'conch_backup_timestamp_seconds{job="conch", instance="n1"}', values: -80000x20}
       - {series: 'conch_backup_timestamp_seconds{job="conch", instance="n2"}', values: -900000x20}

@@ -3,6 +3,7 @@
 package certs
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -14,8 +15,8 @@ import (
 )
 
 const (
-	// expiryWarningPeriod is how long before a certificate expires the warnings begin.
-	expiryWarningPeriod = 14 * 24 * time.Hour
+	// maxWarningPeriod is how long before a certificate expires the warnings begin, unless a third of its lifetime is less.
+	maxWarningPeriod    = 14 * 24 * time.Hour
 	expiryCheckInterval = 10 * time.Second
 	renewalHint         = "run conch certs renew --dir DIR on the machine that has the CA keys"
 )
@@ -25,7 +26,25 @@ type ExpiryMonitor struct {
 	ports    map[string]func() *tls.Config // the ports that use TLS, by name
 	peerDial func() *tls.Config            // has the peers' CAs; nil without TLS between nodes
 	log      zerolog.Logger
-	earliest atomic.Int64 // the first expiry in Unix milliseconds; 0 without certificates
+	// The first expiry and the first renewal time, in Unix milliseconds; 0 without certificates.
+	earliest, earliestRenewal atomic.Int64
+}
+
+// Validity says how long a certificate and its issuers can be used.
+type Validity struct {
+	Renewal time.Time // when the warnings begin
+	Expiry  time.Time
+}
+
+// and returns the validity of two parts of a chain that are both needed.
+func (v Validity) and(other Validity) Validity {
+	if other.Renewal.Before(v.Renewal) {
+		v.Renewal = other.Renewal
+	}
+	if other.Expiry.Before(v.Expiry) {
+		v.Expiry = other.Expiry
+	}
+	return v
 }
 
 // NewExpiryMonitor returns a monitor for a node's TLS configurations, each of which may be nil.
@@ -39,18 +58,18 @@ func NewExpiryMonitor(client, peerServer, peerDial func() *tls.Config, log zerol
 	return c
 }
 
-// Expiries returns, by port name, when the port's certificate or one of its issuers expires.
-func (c *ExpiryMonitor) Expiries() map[string]time.Time {
-	ends := map[string]time.Time{}
+// Expiries returns the validity of each port's certificate, by port name.
+func (c *ExpiryMonitor) Expiries() map[string]Validity {
+	ends := map[string]Validity{}
 	for name, port := range c.ports {
-		if end := c.portExpiry(port()); !end.IsZero() {
+		if end := c.portExpiry(port()); !end.Expiry.IsZero() {
 			ends[name] = end
 		}
 	}
 	return ends
 }
 
-func (c *ExpiryMonitor) portExpiry(port *tls.Config) time.Time {
+func (c *ExpiryMonitor) portExpiry(port *tls.Config) Validity {
 	var chain []*x509.Certificate
 	for _, der := range port.Certificates[0].Certificate {
 		if cert, err := x509.ParseCertificate(der); err == nil {
@@ -58,7 +77,7 @@ func (c *ExpiryMonitor) portExpiry(port *tls.Config) time.Time {
 		}
 	}
 	if len(chain) == 0 {
-		return time.Time{}
+		return Validity{}
 	}
 	until := chainExpiry(chain)
 	if c.peerDial == nil {
@@ -73,26 +92,28 @@ func (c *ExpiryMonitor) portExpiry(port *tls.Config) time.Time {
 	}
 	// If several chains verify, the longest-lived chain counts. If none does, the certificate is from another CA than the peers'.
 	chains, _ := chain[0].Verify(check)
-	var longest time.Time
+	var longest Validity
 	for _, with := range chains {
-		if end := chainExpiry(with); end.After(longest) {
+		if end := chainExpiry(with); end.Expiry.After(longest.Expiry) {
 			longest = end
 		}
 	}
-	if !longest.IsZero() && longest.Before(until) {
-		return longest
+	if longest.Expiry.IsZero() {
+		return until
 	}
-	return until
+	return until.and(longest)
 }
 
-func chainExpiry(chain []*x509.Certificate) time.Time {
-	end := chain[0].NotAfter
-	for _, c := range chain {
-		if c.NotAfter.Before(end) {
-			end = c.NotAfter
-		}
+func chainExpiry(chain []*x509.Certificate) Validity {
+	v := validityOf(chain[0])
+	for _, c := range chain[1:] {
+		v = v.and(validityOf(c))
 	}
-	return end
+	return v
+}
+
+func validityOf(c *x509.Certificate) Validity {
+	return Validity{Renewal: c.NotAfter.Add(-min(maxWarningPeriod, c.NotAfter.Sub(c.NotBefore)/3)), Expiry: c.NotAfter}
 }
 
 // Run logs a daily warning for each certificate that expires soon or has expired, until ctx ends.
@@ -101,14 +122,15 @@ func (c *ExpiryMonitor) Run(ctx context.Context) {
 	ticker := time.NewTicker(expiryCheckInterval)
 	defer ticker.Stop()
 	for {
-		var first int64
-		for port, end := range c.Expiries() {
-			c.warnIfExpiring(port, end, warnedDays)
-			if at := end.UnixMilli(); first == 0 || at < first {
-				first = at
-			}
+		var first Validity
+		for port, v := range c.Expiries() {
+			c.warnIfExpiring(port, v, warnedDays)
+			first = cmp.Or(first, v).and(v)
 		}
-		c.earliest.Store(first)
+		if !first.Expiry.IsZero() {
+			c.earliestRenewal.Store(first.Renewal.UnixMilli())
+			c.earliest.Store(first.Expiry.UnixMilli())
+		}
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
@@ -117,9 +139,9 @@ func (c *ExpiryMonitor) Run(ctx context.Context) {
 	}
 }
 
-func (c *ExpiryMonitor) warnIfExpiring(port string, end time.Time, warnedDays map[string]int) {
-	left := time.Until(end)
-	if left > expiryWarningPeriod {
+func (c *ExpiryMonitor) warnIfExpiring(port string, v Validity, warnedDays map[string]int) {
+	end, left := v.Expiry, time.Until(v.Expiry)
+	if time.Now().Before(v.Renewal) {
 		delete(warnedDays, port)
 		return
 	}
@@ -139,3 +161,6 @@ func (c *ExpiryMonitor) warnIfExpiring(port string, end time.Time, warnedDays ma
 
 // Earliest returns when the first certificate expires, in Unix milliseconds, or 0 if the node has no certificates.
 func (c *ExpiryMonitor) Earliest() int64 { return c.earliest.Load() }
+
+// EarliestRenewal returns when the warnings about the first certificate begin, in Unix milliseconds, or 0 if the node has no certificates.
+func (c *ExpiryMonitor) EarliestRenewal() int64 { return c.earliestRenewal.Load() }

@@ -60,6 +60,7 @@ var descriptions = []struct {
 	{"conch_credentials_expiring", "Access tokens in use that expire soon and must be rotated.", nil},
 	{"conch_backup_timestamp_seconds", "Unix time of the last complete backup, from any node; 0 if unknown.", nil},
 	{"conch_certificate_expiry_timestamp_seconds", "Unix time at which the port's TLS certificate expires.", []string{"port"}},
+	{"conch_certificate_renewal_timestamp_seconds", "Unix time from which the port's TLS certificate counts as expiring.", []string{"port"}},
 	{"conch_job_period_seconds", "Period of a conch once job, in seconds.", []string{"name"}},
 	{"conch_job_next_period_timestamp_seconds", "Unix time at which the first period after the job's last run and any pause starts.", []string{"name"}},
 	{"conch_job_paused", "1 while the job is paused.", []string{"name"}},

@@ -2,11 +2,11 @@ package metrics
 
 import (
 	"strings"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/conch-lock/conch/coordinator/clientport"
+	"github.com/conch-lock/conch/coordinator/internal/certs"
 	"github.com/conch-lock/conch/coordinator/peers"
 	"github.com/conch-lock/conch/internal/health"
 	"github.com/conch-lock/conch/raftnode"
@@ -32,7 +32,7 @@ type NodeStats struct {
 	ClientPort                      clientport.Stats
 	Peers                           []transport.PeerStats
 	DroppedLogLines                 uint64
-	CertificateExpiry               map[string]time.Time // by port
+	CertificateExpiry               map[string]certs.Validity // by port
 }
 
 // putFunc exports one sample of a metric in descriptions.
@@ -77,8 +77,9 @@ func (c *nodeCollector) Collect(ch chan<- prometheus.Metric) {
 	put("conch_client_received_bytes_total", float64(s.ClientPort.Received))
 	put("conch_client_sent_bytes_total", float64(s.ClientPort.Sent))
 	put("conch_log_lines_dropped_total", float64(s.DroppedLogLines))
-	for port, expiry := range s.CertificateExpiry {
-		put("conch_certificate_expiry_timestamp_seconds", float64(expiry.Unix()), port)
+	for port, validity := range s.CertificateExpiry {
+		put("conch_certificate_expiry_timestamp_seconds", float64(validity.Expiry.Unix()), port)
+		put("conch_certificate_renewal_timestamp_seconds", float64(validity.Renewal.Unix()), port)
 	}
 	put("conch_node_info", 1, n.Cluster, n.Name, peers.IDText(n.ID), n.Version)
 	for _, p := range s.Peers {

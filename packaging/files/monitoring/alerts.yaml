@@ -167,7 +167,9 @@ groups:
         annotations:
           summary: An fsync on {{ $labels.instance }} takes {{ $value | humanizeDuration }}, which slows down writes.
       - alert: ConchCertificateExpires
-        expr: conch_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        expr: |
+          conch_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+          unless conch_certificate_renewal_timestamp_seconds > time()
         labels: {severity: warning}
         annotations:
           summary: The {{ $labels.port }} port certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
