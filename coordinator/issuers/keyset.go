@@ -26,6 +26,8 @@ const (
 type keySet struct {
 	issuer            *rights.Issuer
 	onFetchError      func(issuer string, err error)
+	store             KeyStore                          // nil if keys are not saved
+	saved             func() savedKeys                  // reads the store once
 	keys              atomic.Pointer[[]jose.JSONWebKey] // nil until keys have been loaded
 	maxClockSkewNanos atomic.Int64                      // the most by which the issuer's clock has been seen ahead of this node's clock
 
@@ -36,8 +38,9 @@ type keySet struct {
 	prefetched  bool          // no token asked for the last fetch, so it does not count against minRefetchInterval
 }
 
-func newKeySet(issuer *rights.Issuer, onFetchError func(issuer string, err error)) *keySet {
-	k := &keySet{issuer: issuer, onFetchError: onFetchError}
+func newKeySet(issuer *rights.Issuer, onFetchError func(issuer string, err error), store KeyStore) *keySet {
+	k := &keySet{issuer: issuer, onFetchError: onFetchError, store: store}
+	k.saved = sync.OnceValue(func() savedKeys { return loadSavedKeys(store, issuer) })
 	if issuer.Keys != "" {
 		var keys []jose.JSONWebKey
 		if keys, k.lastErr = parseKeySet([]byte(issuer.Keys)); k.lastErr == nil {
@@ -87,7 +90,7 @@ func (k *keySet) verifySignature(ctx context.Context, signed *jose.JSONWebSignat
 func (k *keySet) verifyWithCachedKeys(signed *jose.JSONWebSignature) (payload []byte, known bool) {
 	keys := k.keys.Load()
 	if keys == nil {
-		return nil, false
+		keys = new(k.saved().unexpired())
 	}
 	id := signed.Signatures[0].Header.KeyID
 	for _, key := range *keys {
@@ -133,10 +136,18 @@ func (k *keySet) prefetch(ctx context.Context) {
 func (k *keySet) refresh(ctx context.Context) {
 	fetchCtx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
-	keys, err := fetchKeys(fetchCtx, k.issuer)
+	var keys []jose.JSONWebKey
+	text, err := fetchKeySet(fetchCtx, k.issuer)
 	if err == nil {
+		keys, err = parseKeySet(text)
+	}
+	switch {
+	case err == nil:
 		k.keys.Store(&keys)
-	} else if ctx.Err() == nil {
+		if k.store != nil {
+			k.store.Save(k.issuer, text)
+		}
+	case ctx.Err() == nil:
 		k.onFetchError(k.issuer.Name, err)
 	}
 	k.mu.Lock()
@@ -146,7 +157,7 @@ func (k *keySet) refresh(ctx context.Context) {
 	k.fetching = nil
 }
 
-func fetchKeys(ctx context.Context, issuer *rights.Issuer) ([]jose.JSONWebKey, error) {
+func fetchKeySet(ctx context.Context, issuer *rights.Issuer) ([]byte, error) {
 	issuerClient, err := newClient(issuer)
 	if err != nil {
 		return nil, err
@@ -161,9 +172,5 @@ func fetchKeys(ctx context.Context, issuer *rights.Issuer) ([]jose.JSONWebKey, e
 			return nil, errors.New("the discovery document has no jwks_uri: set the URL of the keys with --keys")
 		}
 	}
-	text, err := issuerClient.get(ctx, keysURL)
-	if err != nil {
-		return nil, err
-	}
-	return parseKeySet(text)
+	return issuerClient.get(ctx, keysURL)
 }

@@ -3,7 +3,7 @@
 //
 // A cell stores the list of issuers that it trusts. An issuer's public keys are either stored with the issuer or fetched from
 // it. Fetched keys are refreshed every ten minutes while they are in use, and at most every 30 seconds when a token has an
-// unknown key ID. If the issuer is unreachable, the old keys stay in use.
+// unknown key ID. If the issuer is unreachable, the old keys stay in use. A [KeyStore] keeps them across restarts.
 package issuers
 
 import (
@@ -97,6 +97,7 @@ func (t *Token) Expired() bool { return t != nil && time.Since(t.Expires) > Leew
 // Verifier verifies JWTs, and caches verified tokens and the issuers' keys. It is safe for concurrent use.
 type Verifier struct {
 	onFetchError func(issuer string, err error)
+	store        KeyStore // nil if keys are not saved
 
 	mu      sync.Mutex
 	cache   map[[sha256.Size]byte]*Token
@@ -249,7 +250,7 @@ func (v *Verifier) keySetsForURL(trusted []*rights.Issuer, url string) (sets []*
 			continue
 		}
 		if v.keySets[*issuer] == nil {
-			v.keySets[*issuer] = newKeySet(issuer, v.onFetchError)
+			v.keySets[*issuer] = newKeySet(issuer, v.onFetchError, v.store)
 		}
 		sets = append(sets, v.keySets[*issuer])
 	}

@@ -23,9 +23,10 @@ type Authenticator struct {
 	table atomic.Pointer[rights.Table]
 	now   atomic.Int64 // cluster time, in microseconds
 
-	verifier *issuers.Verifier
-	denials  *denialCounter
-	usage    usageRecorder
+	verifier  *issuers.Verifier
+	savedKeys *savedKeys // nil if the issuers' keys are not saved
+	denials   *denialCounter
+	usage     usageRecorder
 
 	nextPrefetch time.Time // when PrefetchIssuerKeys next checks the keys; only for use on the loop
 }
@@ -44,7 +45,11 @@ func New(loop *eventloop.Loop, adminBySocket bool) *Authenticator {
 
 // SetTable publishes a new permission table. It runs on the loop.
 func (a *Authenticator) SetTable(t *rights.Table) {
-	if old := a.table.Swap(t); t.Mode() != old.Mode() {
+	old := a.table.Swap(t)
+	if a.savedKeys != nil {
+		a.savedKeys.forgetRemoved(old, t)
+	}
+	if t.Mode() != old.Mode() {
 		a.denials.reset(t.Mode().Enabled())
 		a.loop.Log.Info().Stringer("mode", t.Mode()).Msg("authentication mode changed")
 	}

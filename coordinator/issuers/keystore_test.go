@@ -1,0 +1,61 @@
+package issuers
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/rights"
+)
+
+// memoryStore is a KeyStore for one issuer.
+type memoryStore struct {
+	mu      sync.Mutex
+	keySet  []byte
+	fetched time.Time
+}
+
+func (s *memoryStore) Save(_ *rights.Issuer, keySet []byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.keySet, s.fetched = keySet, time.Now()
+}
+
+func (s *memoryStore) Load(*rights.Issuer) ([]byte, time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.keySet, s.fetched
+}
+
+func TestSavedKeys(t *testing.T) {
+	m, store := newMockIssuer(t), &memoryStore{}
+	trusted, token := []*rights.Issuer{m.recordWithoutKeys()}, m.token(nil)
+	trusted[0].Login = true
+	restartAndVerify := func() error {
+		v := New(func(string, error) {})
+		v.UseKeyStore(store)
+		v.Prefetch(t.Context(), trusted)
+		_, err := v.Verify(t.Context(), trusted, token)
+		return err
+	}
+	if err := restartAndVerify(); err != nil {
+		t.Fatal(err)
+	}
+
+	m.down = true
+	for age, accepted := range map[time.Duration]bool{0: true, 23 * time.Hour: true, 25 * time.Hour: false, -time.Hour: false} {
+		store.fetched = time.Now().Add(-age)
+		if err := restartAndVerify(); (err == nil) != accepted || (!accepted && !strings.Contains(fmt.Sprint(err), "failed to fetch")) {
+			t.Errorf("keys that were fetched %v ago: got the error %v", age, err)
+		}
+	}
+
+	m.down, store.fetched = false, time.Now()
+	m.rotate("second")
+	if err := restartAndVerify(); !errors.Is(err, errSignature) {
+		t.Errorf("a key that the issuer has withdrawn: got the error %v", err)
+	}
+}
