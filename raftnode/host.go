@@ -290,8 +290,10 @@ func (h *Host) setPeers() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	addresses := map[NodeID][]string{}
-	for _, c := range h.cfg.Contacts {
-		addresses[c.ID] = h.candidateAddresses(c)
+	if !h.knowsMembers() { // after a restore or a replacement, the IDs of the contacts belong to no node
+		for _, c := range h.cfg.Contacts {
+			addresses[c.ID] = h.candidateAddresses(c)
+		}
 	}
 	for _, id := range h.registry.nodesWithAddress() {
 		addresses[id] = h.candidateAddresses(Member{ID: id})
@@ -315,6 +317,16 @@ func (h *Host) setPeers() {
 	delete(addresses, h.cfg.Identity.Node)
 	h.indexNodeIDs(addresses)
 	h.transport.SetPeers(addresses)
+}
+
+// knowsMembers reports whether a group has reported its members. The caller must hold mu.
+func (h *Host) knowsMembers() bool {
+	for _, members := range h.members {
+		if len(members) > 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // wasRemoved reports whether a node was removed from a group and belongs to no other group. The caller must hold mu.

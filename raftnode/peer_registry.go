@@ -224,12 +224,7 @@ func (h *Host) awaitsInvitation() bool {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, members := range h.members {
-		if len(members) > 0 {
-			return false
-		}
-	}
-	return h.startedEmpty
+	return h.startedEmpty && !h.knowsMembers()
 }
 
 // fail stops all groups and prevents new groups from starting, after an error that affects the whole node.

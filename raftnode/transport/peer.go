@@ -129,6 +129,7 @@ func (p *peer) run() {
 		backoff.WithMultiplier(2),
 		backoff.WithMaxElapsedTime(0))
 	var unexplained bool // the last connection was lost without a close; ECONNREFUSED now shows that the peer's process has exited
+	var current outage
 	for p.ctx.Err() == nil {
 		address := p.address()
 		if address == "" {
@@ -142,10 +143,11 @@ func (p *peer) run() {
 		case p.ctx.Err() != nil:
 		case ready:
 			pause.Reset()
+			current = outage{}
 			unexplained = p.handleConnLost(err)
 		default:
 			p.dialFailures.Add(1)
-			p.logDialFailure(err)
+			p.logDialFailure(err, &current)
 			p.advanceAddress(address)
 			p.reportIfExpelled(err)
 			if unexplained && errors.Is(err, syscall.ECONNREFUSED) {
@@ -181,7 +183,7 @@ func (p *peer) handleConnLost(err error) (silent bool) {
 	if closedByPeer(err) {
 		p.closedByPeerCount.Add(1)
 		p.reportLost()
-		p.log.Warn().Err(err).Msg("connection to peer lost")
+		p.log.Info().Err(err).Msg("connection to peer lost") // the peer may be restarting; otherwise logDialFailure warns
 		p.setError(err)
 		return false
 	}
@@ -195,11 +197,29 @@ func (p *peer) handleConnLost(err error) (silent bool) {
 	return asRejection(p.id, err) == nil
 }
 
-// logDialFailure logs a failed connection attempt, unless the previous attempt failed with the same error.
-func (p *peer) logDialFailure(err error) {
-	if p.setError(err) {
-		p.log.Warn().Err(err).Str("address", p.address()).Msg("cannot connect to peer")
+// outageWarningDelay is how long a peer may be unreachable, as in a restart or while it joins, before that is logged as a warning.
+const outageWarningDelay = 10 * time.Second
+
+// outage is a series of failed connection attempts.
+type outage struct {
+	began time.Time     // when the first attempt failed
+	level zerolog.Level // the level of the previous failure
+}
+
+// logDialFailure logs a failed connection attempt, unless the previous attempt failed with the same error and log level.
+func (p *peer) logDialFailure(err error, o *outage) {
+	if o.began.IsZero() {
+		o.began, o.level = time.Now(), zerolog.InfoLevel
 	}
+	level := zerolog.InfoLevel
+	if time.Since(o.began) >= outageWarningDelay {
+		level = zerolog.WarnLevel
+	}
+	changed := p.setError(err)
+	if changed || level != o.level {
+		p.log.WithLevel(level).Err(err).Str("address", p.address()).Msg("cannot connect to peer")
+	}
+	o.level = level
 }
 
 // reportIfExpelled tells the Receiver if err means that the peer has permanently rejected this node.

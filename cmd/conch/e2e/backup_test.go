@@ -6,9 +6,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -143,6 +145,9 @@ func TestRestore(t *testing.T) {
 	must(t, n3.Start())
 	must(t, n3.Ready(within(t, time.Minute)))
 	votes(t, others, 3)
+	for _, n := range c.Nodes() {
+		waitFor(t, n.Name+" to dial only its two current peers", func() bool { return slices.Equal(peerStates(t, n), []string{"1", "1"}) })
+	}
 
 	// 4. Nobody of the old cluster gets in the way of the new one.
 	watch := testenv.StartStopwatch(t)
@@ -170,6 +175,21 @@ func TestRestore(t *testing.T) {
 		t.Errorf("key %d: %+v, %v", least, found, err)
 	}
 	sameState(t, c, others)
+}
+
+// peerStates returns the values of a node's metric conch_peer_connected.
+func peerStates(t *testing.T, n *cluster.Node) (values []string) {
+	request, err := http.NewRequestWithContext(within(t, time.Minute), http.MethodGet, "http://"+n.Endpoint+"/metrics", nil)
+	must(t, err)
+	response, err := http.DefaultClient.Do(request)
+	must(t, err)
+	defer response.Body.Close()
+	for lines := bufio.NewScanner(response.Body); lines.Scan(); {
+		if fields := strings.Fields(lines.Text()); strings.HasPrefix(lines.Text(), "conch_peer_connected") {
+			values = append(values, fields[len(fields)-1])
+		}
+	}
+	return values
 }
 
 // TestScheduledBackups: conch snapshot save --every runs beside a node and outlives it. It says

@@ -1,0 +1,31 @@
+package transport
+
+import (
+	"bytes"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rs/zerolog"
+)
+
+// TestOutageWarning checks that a restarting peer causes no warning, and a peer that stays away causes one.
+func TestOutageWarning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log bytes.Buffer
+		p, current := &peer{log: zerolog.New(&log)}, &outage{}
+		failFor := func(d time.Duration) (infos, warnings int) {
+			for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(time.Second) {
+				p.logDialFailure(errors.New("connection refused"), current)
+			}
+			return bytes.Count(log.Bytes(), []byte(`"info"`)), bytes.Count(log.Bytes(), []byte(`"warn"`))
+		}
+		if infos, warnings := failFor(outageWarningDelay); infos != 1 || warnings != 0 {
+			t.Errorf("during a restart:\n%s", &log)
+		}
+		if infos, warnings := failFor(time.Minute); infos != 1 || warnings != 1 {
+			t.Errorf("during a long outage:\n%s", &log)
+		}
+	})
+}
