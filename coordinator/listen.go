@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 
 	"github.com/conch-lock/conch/coordinator/clientport"
 	"github.com/conch-lock/conch/coordinator/internal/hostport"
@@ -46,6 +47,7 @@ func (c *Config) openListeners() error {
 			return fmt.Errorf("configuration: AdvertiseClient is required when the client port listens on all interfaces (%s): set it to the address that clients connect to",
 				c.AdvertiseClient)
 		}
+		c.AdvertiseClient = withHostName(c.AdvertiseClient, c.ListenClient)
 	}
 	if c.AdvertisePeer == "" {
 		for _, m := range c.InitialCluster {
@@ -55,6 +57,17 @@ func (c *Config) openListeners() error {
 		}
 	}
 	return nil
+}
+
+// withHostName replaces the IP address of a listener with the host name in its configured address, if that has one. Certificates are
+// issued for the name, and the name's IP address can change.
+func withHostName(listening, configured string) string {
+	name, _, _ := net.SplitHostPort(configured)
+	_, port, err := net.SplitHostPort(listening)
+	if _, notAnIP := netip.ParseAddr(name); err != nil || name == "" || notAnIP == nil {
+		return listening
+	}
+	return net.JoinHostPort(name, port)
 }
 
 // reservedFiles is how many file descriptors are reserved for the node's peer connections, Raft log and snapshots. The node

@@ -26,8 +26,7 @@ func (s *Server) serveMetricsPort(cfg clientport.Config) {
 	l := clientport.Listen(s.cfg.MetricsListener, cfg)
 	s.ports = append(s.ports, l)
 	mux := http.NewServeMux()
-	mux.Handle("GET /healthz", s.probeHandler(s.CheckAlive))
-	mux.HandleFunc("GET /readyz", s.serveReadiness)
+	s.registerProbes(mux)
 	mux.Handle("GET /metrics", s.metrics.Handler())
 	server := &http.Server{
 		Handler: mux, ReadTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
@@ -37,6 +36,15 @@ func (s *Server) serveMetricsPort(cfg clientport.Config) {
 		_ = server.Serve(l) // ends with the listener
 		_ = server.Close()
 	})
+}
+
+// registerProbes adds the routes of the health checks. HAProxy checks with OPTIONS by default.
+func (s *Server) registerProbes(mux *http.ServeMux) {
+	for _, method := range []string{http.MethodGet, http.MethodOptions} {
+		mux.Handle(method+" /healthz", s.probeHandler(s.CheckAlive)) // checks that the default cell's event loop makes progress
+		mux.HandleFunc(method+" /readyz", s.serveReadiness)
+		mux.HandleFunc(method+" /cells/{cell}/readyz", s.serveReadiness)
+	}
 }
 
 // clientPortMetricsHandler serves metrics on the client port to clients that may observe the cluster. Prometheus would report a

@@ -177,7 +177,7 @@ func (r devOptions) listenForNodes() ([]host.Spec, error) {
 		s.AllowHosts, s.AllowOrigins = append([]string{hostname}, r.allowHosts...), r.origins
 		var err error
 		if s.Client, err = listen(i); err == nil {
-			s.ListenClient = s.Client.Addr().String()
+			s.ListenClient = net.JoinHostPort(hostname, strconv.Itoa(s.Client.Addr().(*net.TCPAddr).Port))
 			s.Peer, err = listen(peerPortOffset + i)
 		}
 		out = append(out, s)

@@ -114,7 +114,7 @@ func (g *Guard) RequireKnownHost(h http.Handler) http.Handler {
 func (g *Guard) Protect(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		allowed := g.allowOrigin(w, r)
-		if allowed && r.Method == http.MethodOptions { // a CORS preflight request
+		if allowed && r.Method == http.MethodOptions && !isHealthCheck(r) { // a CORS preflight request
 			return
 		}
 		if err := g.check(r); err != nil && !allowed {
@@ -123,6 +123,12 @@ func (g *Guard) Protect(h http.Handler) http.Handler {
 		}
 		h.ServeHTTP(w, r)
 	})
+}
+
+// isHealthCheck reports whether an OPTIONS request is a load balancer's health check, which must not succeed as a CORS preflight.
+func isHealthCheck(r *http.Request) bool {
+	name := path.Base(r.URL.Path)
+	return (name == "readyz" || name == "healthz") && r.Header.Get("Access-Control-Request-Method") == ""
 }
 
 // hostName returns the host of "host" or "host:port" in lower case and without a trailing dot.
