@@ -58,7 +58,8 @@ func NewReader(name string, in io.Reader) (*Reader, error) {
 		return r, nil
 	}
 	if version := head[len(archiveMagic)]; version != archiveVersion {
-		return nil, fmt.Errorf("%s is a cluster backup of format version %d, but this binary reads version %d: use the binary that wrote it, or a newer one", name, version, archiveVersion)
+		return nil, fmt.Errorf("%s is a cluster backup of format version %d, but this binary reads version %d: use the binary that wrote it, or a newer one",
+			name, version, archiveVersion)
 	}
 	r.frames.offset = int64(len(head))
 	_, err = r.frames.in.Discard(len(head))
@@ -207,7 +208,8 @@ func (r *Reader) readManifest() error {
 }
 
 func (r *Reader) damageError() *DamageError {
-	e := &DamageError{first: r.damage, Damaged: slices.DeleteFunc(slices.Clone(r.skipped), r.isIntact)} // an aborted attempt precedes its retry
+	// A damaged attempt that the writer aborted can precede an intact retry.
+	e := &DamageError{first: r.damage, Damaged: slices.DeleteFunc(slices.Clone(r.skipped), r.isIntact)}
 	for _, info := range r.intact {
 		e.Intact = append(e.Intact, info.Cell)
 	}

@@ -175,7 +175,8 @@ type LossError struct {
 }
 
 func (e *LossError) Error() string {
-	return fmt.Sprintf("the cluster was lost and recreated between %s and the newest backup, %s, which may therefore lack the data", e.Older, e.Newest)
+	return fmt.Sprintf("the cluster was lost and recreated between %s and the newest backup, %s, which may therefore lack the data",
+		e.Older, e.Newest)
 }
 
 // NewestClusterBackup returns the name of the cluster backup that was written last; empty if there is none. It fails if the
@@ -205,7 +206,8 @@ func (s *Series) NewestClusterBackup() (string, error) {
 				loss = fmt.Errorf("%w (judged by its name: %v)", &LossError{Newest: newest.File, Older: name}, err)
 			}
 		case old.Cluster != newest.Cluster && old.AllCells:
-			return "", fmt.Errorf("%s belongs to cluster %q, but %s to cluster %q: give the name of one backup", newest.File, newest.Cluster, name, old.Cluster)
+			return "", fmt.Errorf("%s belongs to cluster %q, but %s to cluster %q: give the name of one backup",
+				newest.File, newest.Cluster, name, old.Cluster)
 		case old.Cluster != newest.Cluster || old.Cell != newest.Cell || newest.position.Continues(old.position):
 		case old.AllCells:
 			loss = &LossError{Newest: newest.File, Older: name}
