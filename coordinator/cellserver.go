@@ -95,7 +95,7 @@ func newCellServer(cfg cellConfig) *cellServer {
 	s.cell = cell.New(cell.Config{
 		Self: s.self, Boot: cfg.bootCount, Limits: cfg.Limits, Patience: cfg.Patience,
 		Members: s.groupMembers, Floor: machine.Level(cfg.host.Floor()), RaiseFloor: s.persistFeatureLevel, MaxLevel: machine.Level(cfg.MaxLevel),
-		ClusterLevel: cfg.clusterLevel, Wall: wall,
+		ClusterLevel: cfg.clusterLevel, Wall: wall, Refuses: s.refuseIfDisksFull,
 		Send:   func(to raftnode.NodeID, payload []byte) bool { return l.Group != nil && l.Group.Send(to, payload) },
 		Output: s.onApplied, Leadership: s.onLeaderChange, Restored: s.onSnapshotRestored,
 	})
@@ -125,6 +125,20 @@ func newCellServer(cfg cellConfig) *cellServer {
 		}
 	})
 	return s
+}
+
+// diskFullError carries the response for a request that waited in the cell when the disks became full.
+type diskFullError struct{ response *api.Error }
+
+func (e diskFullError) Error() string        { return e.response.GetMessage() }
+func (e diskFullError) APIError() *api.Error { return e.response }
+
+// refuseIfDisksFull returns an error if op must be rejected because too many disks are full.
+func (s *cellServer) refuseIfDisksFull(op machine.Op) error {
+	if e := s.peers.Refuses(op); e != nil {
+		return diskFullError{e}
+	}
+	return nil
 }
 
 // attachGroup connects the server to its Raft group. It runs on the loop.

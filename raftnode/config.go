@@ -89,7 +89,7 @@ type Tuning struct {
 	// MaxProposal is the maximum size of a payload in bytes. Default 1 MiB, at most 4 MiB.
 	MaxProposal int
 	// MaxUncommitted limits the total bytes of a leader's uncommitted proposals. Further proposals are dropped, and the state
-	// machine proposes them again. Without this limit, a leader that cannot commit would run out of memory. Default 64 MiB.
+	// machine proposes them again. Default 64 MiB. A leader also stops asking for proposals while 2 MiB are uncommitted.
 	MaxUncommitted int64
 
 	// SnapshotBytes is how many bytes of entries are applied between two snapshots, and so may be replayed after a restart.
@@ -112,7 +112,7 @@ type Tuning struct {
 	// SnapshotHold is how long the leader delays log compaction after sending a snapshot, while the follower restores the
 	// snapshot. Default 60 s.
 	SnapshotHold time.Duration
-	// SegmentBytes is the maximum size of a write-ahead log segment. The first segment has at most 1 MiB, and each further
+	// SegmentBytes is the maximum size of a write-ahead log segment. The first segment has at most 8 MiB, and each further
 	// segment doubles in size. Default 64 MiB.
 	SegmentBytes int64
 

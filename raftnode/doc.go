@@ -34,6 +34,7 @@
 //	memberChanges  member_changes.go     membership changes
 //	snapshotStore  snapshots.go          snapshot files, and the snapshot being written
 //	snapshotSends  snapshot_transfer.go  outgoing snapshots; the file also receives and installs snapshots
+//	reserveGuard   reserve.go            what a leader may propose while disks are full
 //	readQueue      reads.go              linearizable reads
 //
 // # A turn

@@ -93,6 +93,12 @@ func (l *raftLog) Snapshot() (*raftpb.Snapshot, error) {
 	return l.snapshot, nil
 }
 
+// withinWindow reports whether the entries after index leave space in the proposal window.
+func (l *raftLog) withinWindow(index uint64) bool {
+	return index >= l.baseIndex && l.lastIndex() < index+maxUncommittedEntries &&
+		entryBytes(l.entries[min(index, l.lastIndex())-l.baseIndex:]) < maxUncommittedBytes
+}
+
 // hasConfChangeAfter reports whether any entry after index is a membership change.
 func (l *raftLog) hasConfChangeAfter(index uint64) bool {
 	return slices.ContainsFunc(l.entries[max(index, l.baseIndex)-l.baseIndex:], func(e *raftpb.Entry) bool { return e.GetType() != raftpb.EntryNormal })

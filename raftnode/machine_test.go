@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 )
 
@@ -24,6 +25,8 @@ type tally struct {
 	again       time.Duration // when it wants to be asked for proposals again
 	onApply     func(Entry)
 	trouble     []string
+	paced       bool // it proposes one payload at a time, and no large payload while disksFull is set
+	disksFull   bool
 }
 
 func (m *tally) Apply(entries []Entry) error {
@@ -71,11 +74,21 @@ func (m *tally) Propose(now time.Duration, maxBytes int) ([][]byte, time.Duratio
 	}
 	q := m.queue
 	m.queue = nil
+	if m.paced {
+		i := slices.IndexFunc(q, func(p []byte) bool { return !m.disksFull || len(p) < 100 })
+		if i < 0 {
+			m.queue = q
+			return nil, m.again
+		}
+		q, m.queue = q[i:i+1], slices.Delete(slices.Clone(q), i, i+1)
+	}
 	for _, p := range q {
 		m.proposed = append(m.proposed, string(p))
 	}
 	return q, m.again
 }
+
+func (m *tally) SetDisksFull(full bool) { m.disksFull = full }
 
 func (m *tally) Eager(node NodeID) bool { return node != m.patient }
 

@@ -44,6 +44,7 @@ func (r *Replica) step(now time.Duration, messages []PeerMessage) {
 		}
 		if r.leadership.role == Leader {
 			r.changes.lastResponses.recordResponse(now, p.From, m.GetType())
+			r.reserve.recordResponse(p.From, m)
 		}
 		if r.leadership.leaderSteppedDown(p.From, m) {
 			r.leadership.startFastElection(now, p.From)

@@ -111,6 +111,7 @@ func (r *Replica) updateState(rd raft.Ready) (voted bool) {
 	if l.role != Leader {
 		clear(r.snapshotSends.holds)
 		r.delayedCommits.clear()
+		clear(r.reserve.fullFollowers)
 	}
 	if l.role != Leader || lostLead {
 		r.cfg.Machine.Unlead(l.leader)
@@ -126,6 +127,8 @@ func (r *Replica) send(m *raftpb.Message) {
 		return
 	case raftpb.MsgApp:
 		r.delayedCommits.drop(m.GetTo()) // this message reports the commit too
+	case raftpb.MsgAppResp:
+		m = r.reserve.markIfFull(m)
 	case raftpb.MsgHeartbeat:
 		r.lastHeartbeat = max(r.lastHeartbeat, decodeHeartbeatContext(m.GetContext()))
 	case raftpb.MsgReadIndex:

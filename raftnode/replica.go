@@ -84,6 +84,7 @@ type Replica struct {
 	snapshotSends    snapshotSends
 	incomingSnapshot *ReceivedSnapshot // the received snapshot that is being passed to Raft
 	reads            readQueue
+	reserve          reserveGuard
 
 	// Messages.
 	lastHeartbeat   uint64            // the highest heartbeat sequence number sent in this term
@@ -123,9 +124,11 @@ const (
 	// largeBatchBytes is the size at which a proposal batch makes later proposals wait for its commit. A smaller batch has few
 	// requests, so waiting would gain nothing.
 	largeBatchBytes = 512
-	// maxUncommittedEntries limits the entries that are proposed but not committed. At the limit, further commands stay in the
-	// cell's queue, where they can still be rejected.
+	// maxUncommittedEntries and maxUncommittedBytes are the proposal window: they limit what is proposed but not committed. At a
+	// limit, further commands stay in the cell's queue, where they can still be rejected. The window and one more batch must fit
+	// well into the reserve of a log; see reserve.go.
 	maxUncommittedEntries = 64
+	maxUncommittedBytes   = 2 << 20
 	// maxDeferredReads limits the peers' ReadIndex requests that a new leader holds back.
 	maxDeferredReads = 1024
 )
@@ -171,6 +174,7 @@ func NewReplica(cfg ReplicaConfig) (*Replica, error) {
 	r.snapshotSends = snapshotSends{cfg: &r.cfg, node: node, applied: &r.applied, holds: map[NodeID]compactionHold{}}
 	r.leadership = leadership{cfg: &r.cfg, node: node, log: &r.log, applied: &r.applied, disk: slowDiskDetector{ackedAt: map[NodeID]time.Duration{}}}
 	r.changes = memberChanges{cfg: &r.cfg, node: node, log: &r.log, applied: &r.applied, leadership: &r.leadership, lastResponses: responseTimes{}}
+	r.reserve = reserveGuard{self: cfg.Node, node: node, log: &r.log, applied: &r.applied, fullFollowers: map[NodeID]struct{}{}}
 	r.leadership.role = r.leadership.passiveRole()
 	if cfg.MembersChanged != nil {
 		cfg.MembersChanged(r.applied.members.members(), r.applied.members.removed)

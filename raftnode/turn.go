@@ -202,7 +202,11 @@ type proposalBatch struct {
 // propose pulls the waiting payloads from the machine and proposes them together.
 func (r *Replica) propose(now time.Duration) {
 	r.nextProposeAt = 0
-	if !r.leadership.leading || r.leadership.transferInProgress() || r.shouldDelayProposals(now) {
+	if !r.leadership.leading || r.leadership.transferInProgress() {
+		return
+	}
+	r.reserve.update()
+	if r.shouldDelayProposals(now) {
 		return
 	}
 	limit := r.cfg.Tuning.MaxProposal
@@ -247,13 +251,13 @@ func (r *Replica) propose(now time.Duration) {
 	flush()
 }
 
-// diskFullBatchInterval is the time between two proposal batches while the leader's disk is full. The slower rate makes the
-// remaining log space last until the nodes reject requests that need space, so that lock releases still fit.
+// diskFullBatchInterval is the time between two proposal batches while the group writes into its reserve. Fewer batches make
+// the reserve last longer.
 const diskFullBatchInterval = 100 * time.Millisecond
 
 // maxBatchDelay returns how long new proposals may wait for the previous batch.
 func (r *Replica) maxBatchDelay() time.Duration {
-	if r.log.disk.Full() {
+	if r.reserve.inUse {
 		return diskFullBatchInterval
 	}
 	return r.cfg.Tuning.GatherTime
@@ -264,12 +268,16 @@ func (r *Replica) maxBatchDelay() time.Duration {
 // leader makes many small batches that each cost as much as a large batch. Tuning.GatherTime limits the delay, because batches
 // have to overlap on a slow network. Proposals also wait for the log write in progress, which they could not join anyway.
 func (r *Replica) shouldDelayProposals(now time.Duration) bool {
-	if r.log.disk.running || r.log.lastIndex() >= r.log.hardState.GetCommit()+maxUncommittedEntries {
+	if r.log.disk.running {
+		return true
+	}
+	// The hard state lacks the commits of this turn, but is cheaper to read.
+	if !r.log.withinWindow(r.log.hardState.GetCommit()) && !r.log.withinWindow(r.node.BasicStatus().GetCommit()) {
 		return true
 	}
 	if now-r.lastBatch.proposedAt >= r.maxBatchDelay() {
 		return false
 	}
-	return r.log.disk.Full() || r.lastBatch.bytes >= largeBatchBytes &&
+	return r.reserve.inUse || r.lastBatch.bytes >= largeBatchBytes &&
 		r.log.hardState.GetCommit() < r.lastBatch.lastIndex && r.node.BasicStatus().GetCommit() < r.lastBatch.lastIndex
 }

@@ -54,10 +54,7 @@ func (w *logWrite) run(log *wal.Log) error {
 		b.State = w.state
 	}
 	for rest := w.entries; !b.Sync; {
-		n := 0
-		for size := 0; n < len(rest) && size <= maxFrameBytes; n++ {
-			size += len(rest[n].Data) + entryOverhead
-		}
+		n := entriesForFrame(rest, log.FreeBytes()-writeOverhead)
 		b.Entries, b.Sync, rest = rest[:n], n == len(rest), rest[n:]
 		if err := log.Append(b); err != nil {
 			return err
@@ -68,6 +65,20 @@ func (w *logWrite) run(log *wal.Log) error {
 		return log.Seal()
 	}
 	return nil
+}
+
+// entriesForFrame returns how many of the entries go into the next frame. The frame ends before the first entry that exceeds the
+// free bytes of the active segment, because the log leaves the rest of a segment unused if a frame does not fit.
+func entriesForFrame(entries []wal.Entry, free int) int {
+	size := 0
+	for n, e := range entries {
+		grown := size + len(e.Data) + entryOverhead
+		if size > maxFrameBytes || (n > 0 && size <= free && grown > free) {
+			return n
+		}
+		size = grown
+	}
+	return len(entries)
 }
 
 // diskLog is the log on disk, with at most one write in progress. Data that Raft adds meanwhile is batched for the next write,
@@ -87,7 +98,7 @@ type diskLog struct {
 	ended          atomic.Bool
 	writeStartedAt time.Duration
 	stats          wal.Stats // the log's counters before the current write
-	freeBytes      int       // the space left for entries in the active segment after the current write
+	freeBytes      int       // the space left for entries after the current write, without the log's reserve
 
 	next       logWrite
 	syncNeeded bool // the next write has more than a commit index, which alone is not worth a sync
@@ -149,7 +160,7 @@ func (d *diskLog) start(now time.Duration) {
 	d.current, d.next = d.next, logWrite{state: d.current.state[:0], entries: d.current.entries[:0]}
 	d.running, d.syncNeeded, d.coveredAcks = true, false, len(d.pendingAcks)
 	d.writeStartedAt, d.unsealed = now, !d.current.seal
-	d.stats, d.freeBytes = d.wal.Stats(), d.wal.FreeBytes()-d.current.bytes-writeOverhead
+	d.stats, d.freeBytes = d.wal.Stats(), d.wal.SpareBytes()-d.current.bytes-writeOverhead
 	d.ended.Store(false)
 	d.writer.Start(func() {
 		d.err = d.current.run(d.wal)

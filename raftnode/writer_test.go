@@ -189,19 +189,19 @@ func TestLogIsSealed(t *testing.T) {
 	}
 }
 
-// TestVotesFitIntoAFullFirstSegment: the disk fills while the log has its first, small segment.
+// TestVotesFitIntoAFullFirstSegment: the disk fills while the log has its first segment.
 func TestVotesFitIntoAFullFirstSegment(t *testing.T) {
 	c := newCluster(t, 64, 3, Tuning{})
 	l := c.leader()
 	f, third := c.node(l.id%3+1), c.node((l.id+1)%3+1)
 	f.fs.SetRoom(0)
-	for size := 64 << 10; size >= 16; size /= 4 { // until not even a small entry fits
+	for size := 512 << 10; size >= 16; size /= 4 { // until not even a small entry fits
 		for range 20 {
 			l.propose(strings.Repeat("x", size))
 			c.run(5 * time.Millisecond)
 		}
 	}
-	if s := f.replica.Status(); !s.Log.NoSpace || s.Log.Active != 1<<20 || s.Last >= l.replica.Status().Last {
+	if s := f.replica.Status(); !s.Log.NoSpace || s.Log.Active > 8<<20 || s.Last >= l.replica.Status().Last {
 		t.Fatalf("the follower's log is not full: %+v", s)
 	}
 	before := f.replica.Status().Term

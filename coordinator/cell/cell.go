@@ -46,6 +46,9 @@ type Config struct {
 	// Restored is called after a snapshot has replaced the state. The events of the skipped entries are never delivered.
 	Restored func()
 
+	// Refuses, if not nil, is asked before a request is dispatched again. An error ends the request.
+	Refuses func(machine.Op) error
+
 	// Members returns the current members of the Raft group, including learners and this node, and whether a membership change
 	// is in progress. If Members is nil, the feature level never rises.
 	Members func() (members []raftnode.NodeID, changing bool)
@@ -93,6 +96,7 @@ type Cell struct {
 	stopped           bool
 
 	proposalQueue    []byte                            // encoded commands to propose; used only while leading
+	disksFull        bool                              // see SetDisksFull
 	throttle         txnThrottle                       // expensive transactions to propose
 	outbox           []byte                            // encoded commands to forward to the leader at the next Flush
 	outboxRequests   []*pendingRequest                 // the requests whose commands are in outbox
@@ -266,23 +270,28 @@ func (c *Cell) Propose(now time.Duration, maxBytes int) (entries [][]byte, again
 	c.now = max(c.now, now)
 	c.timer.countElapsed(now)
 	c.levelUpgrader.startUpgrade()
+	// Returned commands still cause an entry, whose acknowledgements tell the replica if the disks have space again.
+	returned := c.disksFull && c.returnAllButReleases()
 	due := c.throttle.ready(now, &c.timer)
-	if len(c.proposalQueue) == 0 && !due && !c.timer.entryDue(now, c.machine) && !c.levelUpgrader.needsUpgradeEntry() {
+	if len(c.proposalQueue) == 0 && !due && !returned && !c.timer.entryDue(now, c.machine) && !c.levelUpgrader.needsUpgradeEntry() {
 		return nil, c.nextProposeTime(now)
 	}
 	mayCorrect := c.levelUpgrader.Level() >= 4
 	if until := c.clocks.waitUntil(); mayCorrect && until > 0 {
 		return nil, until
 	}
+	budget := maxProposalBytes
 	if due {
-		for long := c.throttle.pop(now); len(long) > 0; {
+		long := c.throttle.pop(now)
+		budget -= len(long)
+		for len(long) > 0 {
 			var b []byte
 			b, long = c.buildEntry(now, long, maxBytes, mayCorrect)
 			entries = append(entries, b)
 		}
 	}
 	rest := c.proposalQueue
-	for first := !due; first || len(c.proposalQueue)-len(rest) < maxProposalBytes && len(rest) > 0 || len(c.timer.keepAlives) > 0; first = false {
+	for first := !due; first || (len(c.proposalQueue)-len(rest) < budget && len(rest) > 0) || len(c.timer.keepAlives) > 0; first = false {
 		var b []byte
 		b, rest = c.buildEntry(now, rest, maxBytes, mayCorrect)
 		entries = append(entries, b)

@@ -237,9 +237,14 @@ func (c *Cell) dispatchHeld() {
 	held := c.awaitingLeader
 	c.awaitingLeader = nil
 	for _, r := range held {
-		if c.pending.has(r) {
-			c.redispatch(r)
+		if !c.pending.has(r) {
+			continue
 		}
+		if err := c.refusal(r.command.Op); err != nil {
+			c.giveUp(r, err)
+			continue
+		}
+		c.redispatch(r)
 	}
 }
 

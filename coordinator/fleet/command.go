@@ -22,6 +22,9 @@ const (
 // DiskReserve is how many bytes a new replica leaves free on its node's disk, for the logs of all cells.
 const DiskReserve = 8 << 20
 
+// newLogBytes is the disk space that the log of a new replica takes.
+const newLogBytes = 8 << 20
+
 // Cluster is the view of the cluster from which a node decides on a request to change a cell.
 type Cluster struct {
 	Directory *machine.Directory
@@ -186,7 +189,7 @@ func (k Cluster) checkTargets(on []string, c *machine.CellRow, force bool) *api.
 
 // checkDisk rejects a new replica on a node that has reported too little free disk space.
 func (k Cluster) checkDisk(node string, c *machine.CellRow) *api.Error {
-	needed := findCellInfo(k.Cells, c.Number).GetStateBytes() + DiskReserve
+	needed := findCellInfo(k.Cells, c.Number).GetStateBytes() + newLogBytes + DiskReserve
 	for _, n := range k.Nodes {
 		if n.GetName() == node && n.GetHealthy() && n.GetDiskBytes() != 0 && n.GetDiskFreeBytes() < needed {
 			return rejectf("cell %s needs %d MiB of disk space, but %s has %d MiB free: free disk space there, choose another node, or use --force",

@@ -30,7 +30,7 @@ func TestPlacement(t *testing.T) {
 		{q: &api.ChangeCellRequest{Change: api.CellChange_DRAIN_NODE, From: "n4"}, want: "[] [n4]"},
 		{q: &api.ChangeCellRequest{Change: api.CellChange_DRAIN_NODE}, want: "no node"},
 		{small: "n5", q: &api.ChangeCellRequest{Change: move, From: "n4"}, want: "[n1 n2 n3]"},
-		{small: "n3 n5", q: &api.ChangeCellRequest{Change: move, From: "n4"}, want: "needs 108 MiB of disk space, but n5 has 101 MiB free"},
+		{small: "n3 n5", q: &api.ChangeCellRequest{Change: move, From: "n4"}, want: "needs 116 MiB of disk space, but n5 has 101 MiB free"},
 		{small: "n3", q: &api.ChangeCellRequest{Change: move}, want: "but n3 has"},
 		{small: "n5", q: &api.ChangeCellRequest{Change: move, From: "n4", To: "n5", Force: true}, want: "[n1 n2 n5]"},
 		{small: "n1", q: &api.ChangeCellRequest{Change: move, From: "n4", To: "n5"}, want: "[n1 n2 n5]"},

@@ -64,6 +64,10 @@ func Internal(what any) *api.Error {
 
 // FromError converts an error from package cell or raftnode into an API error for the client.
 func FromError(err error) *api.Error {
+	var prepared interface{ APIError() *api.Error }
+	if errors.As(err, &prepared) {
+		return prepared.APIError()
+	}
 	e := &api.Error{Message: err.Error(), Definite: true}
 	switch {
 	case errors.Is(err, cell.ErrUnknown):

@@ -19,10 +19,11 @@
 // # Files
 //
 // A directory holds segments 0000000000000001.wal, 0000000000000002.wal and so on, a file next.tmp that becomes the next
-// segment, and LOCK. The first segment has 1 MiB, and each further segment doubles in size, up to [Options.SegmentBytes]. A
-// segment is preallocated to its full size before it gets its name: while the active segment fills, zeros are written to
-// next.tmp in steps, in the background ([Options.Background]). So a full disk is noticed a ninth of a segment ahead
-// ([Stats.NoSpace]), appending changes no file metadata, and a segment shorter than its recorded size is corrupt.
+// segment, and LOCK. The first segment has 8 MiB, and each further segment doubles in size, up to [Options.SegmentBytes]. A
+// segment is preallocated before it gets its name: while the active segment fills, zeros are written to next.tmp in steps, in
+// the background ([Options.Background]). So appending changes no file metadata, and a segment shorter than its recorded size is
+// corrupt. A full disk is noticed while the two files still have 8 MiB of space ([Stats.NoSpace], [Log.Reserve]). The part of
+// next.tmp that exists by then becomes a shorter segment.
 //
 // A segment is a sequence of frames. Each frame starts at a multiple of 8 bytes, and is padded with zeros:
 //

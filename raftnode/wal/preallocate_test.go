@@ -128,15 +128,15 @@ func TestPreparedByAnother(t *testing.T) {
 
 // TestSegmentsGrow: each is twice as large as the one before, and ready while that still has a ninth of its room.
 func TestSegmentsGrow(t *testing.T) {
-	l, _ := open(t, memdisk.New(), Options{SegmentBytes: 3 << 20})
+	l, _ := open(t, memdisk.New(), Options{SegmentBytes: 20 << 20})
 	data := make([]byte, 16<<10)
-	for i := uint64(1); len(l.segments) < 4; i++ {
+	for i := uint64(1); len(l.segments) < 3; i++ {
 		must(t, l.Append(Batch{Entries: []Entry{{Index: i, Term: 1, Data: data}}}))
 		if active := l.Stats().Active; int64(l.FreeBytes()) < active/9 && l.next.size < l.nextSegmentSize() {
 			t.Fatalf("%d of %d bytes are left, and %d of the next %d are prepared", l.FreeBytes(), active, l.next.size, l.nextSegmentSize())
 		}
 	}
-	for i, want := range []int64{1 << 20, 2 << 20, 3 << 20, 3 << 20} {
+	for i, want := range []int64{8 << 20, 16 << 20, 20 << 20} {
 		if got := l.segments[i].size; got != want {
 			t.Errorf("segment %d has %d bytes, want %d", i+1, got, want)
 		}

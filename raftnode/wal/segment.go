@@ -43,7 +43,30 @@ func (l *Log) nextSegmentSize() int64 {
 
 // segmentSizeFor returns the size that the next segment must have to hold need bytes after its header.
 func (l *Log) segmentSizeFor(need int) int64 {
-	return max(l.nextSegmentSize(), int64(maxSegmentHeaderFrameBytes+need+endFrameBytes+frameAlign-1)/frameAlign*frameAlign)
+	return max(l.nextSegmentSize(), minSegmentSizeFor(need))
+}
+
+// minSegmentSizeFor returns the size of the smallest segment that holds need bytes after its header.
+func minSegmentSizeFor(need int) int64 {
+	return max(MinSegment, int64(maxSegmentHeaderFrameBytes+need+endFrameBytes+frameAlign-1)/frameAlign*frameAlign)
+}
+
+// completeNextSegment extends the next segment to its full size. On a full disk, a shorter segment is accepted if it holds need
+// bytes.
+func (l *Log) completeNextSegment(need int) error {
+	if l.preallocPaused && l.next.size >= minSegmentSizeFor(need) {
+		return nil
+	}
+	size := l.segmentSizeFor(need)
+	err := l.preallocateNow(size)
+	if !isNoSpace(err) {
+		return err
+	}
+	l.noSpace, l.preallocPaused = true, true
+	if l.next.size >= minSegmentSizeFor(need) {
+		return nil
+	}
+	return fmt.Errorf("%w of %d bytes; the batch was not written: free disk space and restart the node: %w", ErrNoSpace, size, err)
 }
 
 // rotate makes the preallocated segment active, with space for a frame of need bytes. The order of the steps ensures that a
@@ -55,15 +78,10 @@ func (l *Log) rotate(need int) error {
 	}
 
 	// 2. Extend the new segment to its full size.
-	size := l.segmentSizeFor(need)
-	if err := l.preallocateNow(size); err != nil {
-		if isNoSpace(err) {
-			l.noSpace, l.preallocPaused = true, true
-			err = fmt.Errorf("%w of %d bytes; the batch was not written: free disk space and restart the node: %w", ErrNoSpace, size, err)
-		}
+	if err := l.completeNextSegment(need); err != nil {
 		return err
 	}
-	size = l.next.size
+	size := l.next.size
 
 	// 3. Write the new segment's header, and make the file durable under its final name.
 	h := segmentHeader{

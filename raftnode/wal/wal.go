@@ -11,8 +11,12 @@ const (
 // DefaultSegmentBytes is the default size to which segment files grow.
 const DefaultSegmentBytes = 64 << 20
 
-// firstSegmentBytes is the size of the first segment, which is small so that a short log takes little disk space.
-const firstSegmentBytes = 1 << 20
+// reserveBytes is how much can at least be appended after a full disk is noticed, unless segments are smaller than twice this
+// size. The reserve consists of the free part of the active segment and the preallocated part of the next segment.
+const reserveBytes = 8 << 20
+
+// firstSegmentBytes is the size of the first segment, which holds the reserve of a new log.
+const firstSegmentBytes = reserveBytes
 
 // Entry is an entry of the Raft log.
 type Entry struct {
@@ -48,8 +52,8 @@ type Batch struct {
 // Options configure a log. The zero value is good for production.
 type Options struct {
 	// SegmentBytes is the maximum size of a segment file, between MinSegment and MaxSegment; 0 selects DefaultSegmentBytes. The
-	// first segment has at most 1 MiB, and each further segment doubles in size. A segment is larger if a single batch requires
-	// it. The value may change between two calls of Open.
+	// first segment has at most 8 MiB, and each further segment doubles in size. A segment is larger if a single batch requires
+	// it, and smaller if the disk is full. The value may change between two calls of Open.
 	SegmentBytes int64
 
 	// Identity identifies the Raft group. It is stored in every segment, and Open rejects a log with a different identity
@@ -80,7 +84,7 @@ type Stats struct {
 	Written  uint64 // bytes of frames written since Open
 	Syncs    uint64 // file syncs since Open
 
-	// NoSpace is set if the last preallocation step failed because the disk is full. Appends work until the active segment is
-	// full, and then fail. Retry resumes preallocation.
+	// NoSpace is set if the last preallocation step failed because the disk is full. Appends work until the preallocated space
+	// is used up, and then fail. Retry resumes preallocation.
 	NoSpace bool
 }

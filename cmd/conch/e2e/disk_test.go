@@ -42,9 +42,7 @@ func TestDiskFull(t *testing.T) {
 		leader, err = c.Leader(within(t, 30*time.Second))
 		must(t, err)
 	}
-	// These writes exceed the space that the log of the full node has preallocated. They also grow the log segments
-	// to their full size. A node notices a full disk a ninth of a segment ahead, so with a smaller segment one large
-	// write can use up the space that the keep-alives need below, and the lock is lost.
+	// These writes exceed the space that the log of the full node has preallocated.
 	for range 100 {
 		w.goesOn(t)
 	}

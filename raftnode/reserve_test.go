@@ -1,0 +1,65 @@
+package raftnode
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/internal/testing/memdisk"
+)
+
+// TestReserveSurvivesLargeWrites fills disks at several ages of the log, and then proposes far more than the reserve. Small
+// entries must still commit, and the large entries must follow once there is space.
+func TestReserveSurvivesLargeWrites(t *testing.T) {
+	const writes = 12
+	large := func() []byte { return make([]byte, 1500<<10) }
+	for _, x := range []struct {
+		age  int // large entries before the disks are filled
+		full string
+	}{{0, "followers"}, {0, "all"}, {3, "one follower, the other is down"}, {5, "followers"}} {
+		t.Run(fmt.Sprint(x.age, " ", x.full), func(t *testing.T) {
+			c := newCluster(t, 62, 3, Tuning{MaxProposal: 2 << 20})
+			l := c.leader()
+			l.machine.paced = true
+			f, third := c.node(l.id%3+1), c.node((l.id+1)%3+1)
+			for _, n := range c.nodes {
+				n.machine.onApply = nil         // comparing large entries takes long
+				n.replica.snapshots.files = nil // so do snapshots, none of which is due without a previous one
+			}
+			proposeLarge := func(n int) {
+				for range n {
+					l.machine.queue = append(l.machine.queue, large())
+				}
+				c.run(2 * time.Second)
+			}
+			proposeLarge(x.age)
+			f.fs.SetRoom(0)
+			third.fs.SetRoom(0)
+			switch x.full {
+			case "all":
+				l.fs.SetRoom(0)
+			case "one follower, the other is down":
+				third.crash(memdisk.DropUnsynced(), true)
+			}
+			proposeLarge(writes)
+			if !f.replica.Status().Log.NoSpace || len(l.machine.queue) == 0 {
+				t.Errorf("full disk reported: %v; %d large entries wait", f.replica.Status().Log.NoSpace, len(l.machine.queue))
+			}
+			commit := func(v string) {
+				l.propose(v)
+				c.until("the commit of "+v, time.Second, func() bool { return slices.Contains(l.machine.values, v) })
+			}
+			for _, v := range numbered("keep-alive ", 100) {
+				commit(v)
+			}
+			for _, n := range c.nodes {
+				n.fs.SetRoom(-1)
+			}
+			l.machine.queue = l.machine.queue[:1]
+			c.run(3 * diskFullCheckInterval)
+			commit("last keep-alive")
+			c.until("the large entry", 5*time.Second, func() bool { return len(l.machine.queue)+len(l.machine.proposed) == 0 })
+		})
+	}
+}
