@@ -63,6 +63,7 @@ type cellServer struct {
 	streamsOpened atomic.Uint64  // total number of streams so far
 
 	startedAt             time.Duration // the host's time at the zero point of the loop's clock
+	appliedRequests       uint64        // commands applied in this process; a command with several changes counts once for each
 	proposedEntries       uint64        // total number of Raft entries that this node has proposed
 	loggedClockCorrection int64         // sum of the corrections of the cluster's wall clock that have been logged, in milliseconds
 
@@ -225,6 +226,9 @@ func (m raftMachine) Propose(now time.Duration, maxBytes int) (payloads [][]byte
 	return payloads, again
 }
 
+// AppliedRequests lets the Raft group limit how many requests a restart has to replay.
+func (m raftMachine) AppliedRequests() uint64 { return m.server.appliedRequests }
+
 // publishRevisions makes the current and the compacted revision visible to other goroutines.
 func (s *cellServer) publishRevisions() {
 	st := s.cell.Machine().Store()
@@ -255,6 +259,7 @@ func (s *cellServer) onApplied(out machine.Output) {
 		s.loggedClockCorrection += by
 		s.log.Warn().Str("by", (time.Duration(by) * time.Millisecond).String()).Msg("cluster wall clock corrected")
 	}
+	s.appliedRequests += uint64(max(len(out.Results), len(out.Changes)))
 	s.service.Output(out)
 	s.loop.RunRecovering(func() { s.peers.HashSnapshots(out.Hashes) })
 	if s.page != nil {

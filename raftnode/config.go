@@ -92,8 +92,8 @@ type Tuning struct {
 	// machine proposes them again. Default 64 MiB. A leader also stops asking for proposals while 2 MiB are uncommitted.
 	MaxUncommitted int64
 
-	// SnapshotBytes is how many bytes of entries are applied between two snapshots, and so may be replayed after a restart.
-	// Default 16 MiB, which is at most about 400,000 requests.
+	// SnapshotBytes is the maximum size of the entries applied between two snapshots. Snapshots of a small state are taken
+	// sooner; see log_budget.go. Default 48 MiB, with which the log stays within 256 MiB on disk.
 	SnapshotBytes int64
 	// SnapshotEntries is the maximum number of entries applied between two snapshots. Default 1,000,000.
 	SnapshotEntries uint64
@@ -106,7 +106,7 @@ type Tuning struct {
 	// SnapshotSync is how many bytes of a snapshot are written between two syncs. One large sync at the end would delay
 	// the log on the same disk. Default 1 MiB.
 	SnapshotSync int64
-	// TrailingEntries is how many entries before the newest snapshot stay in memory, for followers that lag a little.
+	// TrailingEntries is how many entries before the newest snapshot stay in memory at most, for followers that lag a little.
 	// Default 10,000.
 	TrailingEntries uint64
 	// SnapshotHold is how long the leader delays log compaction after sending a snapshot, while the follower restores the
@@ -139,7 +139,7 @@ func (t Tuning) withDefaults() Tuning {
 	defaultTo(&t.CommitDelay, time.Millisecond)
 	defaultTo(&t.MaxProposal, 1<<20)
 	defaultTo(&t.MaxUncommitted, 64<<20)
-	defaultTo(&t.SnapshotBytes, 16<<20)
+	defaultTo(&t.SnapshotBytes, 48<<20)
 	defaultTo(&t.SnapshotEntries, 1_000_000)
 	defaultTo(&t.SnapshotSlices, 1)
 	defaultTo(&t.SnapshotPause, 5*time.Millisecond)

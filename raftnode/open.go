@@ -152,6 +152,7 @@ func (r *Replica) resume(found wal.Contents) error {
 		return err
 	}
 	r.log.load(found.Entries, used, raftSnapshot(used.index, used.term, r.applied.members))
+	r.snapshots.compactLog(used.index)
 	// The commit index on disk may be stale. A snapshot contains only committed entries, so the commit index is at least the
 	// snapshot's index.
 	commit := min(max(r.log.hardState.GetCommit(), r.applied.index), r.log.lastIndex())

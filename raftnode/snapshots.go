@@ -45,6 +45,9 @@ type snapshotStore struct {
 
 	files              []snapshotFile  // the snapshots recorded in the log, newest first, at most maxRetainedSnapshots
 	bytesSinceSnapshot int64           // bytes applied since the newest snapshot was started
+	requestsAtSnapshot uint64          // the result of appliedRequests when the newest snapshot was started
+	newestBytes        int64           // the size of the newest snapshot
+	trimIndex          uint64          // the entries up to this index exceed the log's memory budget
 	writer             *snapshotWriter // writes the snapshot in progress, or is nil
 	diskFull           bool            // the last snapshot attempt failed because the disk was full
 	diskFullAt         time.Duration
@@ -59,6 +62,7 @@ type snapshotWriter struct {
 	term          uint64
 	members       membership
 	nextChunkAt   time.Duration
+	bytes         int64
 	unsyncedBytes int64
 	syncing       *backgroundSync // the sync in progress, or nil
 }
@@ -141,10 +145,10 @@ func (s *snapshotStore) nextChunkDue() (time.Duration, bool) {
 	return s.writer.nextChunkAt, true
 }
 
-// chunkDelay returns the delay before the next snapshot chunk. The delay shrinks once more than half of SnapshotBytes has been
-// applied since the snapshot began: the longer a snapshot takes, the more entries a restart has to replay.
+// chunkDelay returns the delay before the next snapshot chunk. The delay shrinks once more than half of a threshold has been
+// applied since the snapshot began: the longer a snapshot takes, the more entries stay in memory and a restart has to replay.
 func (s *snapshotStore) chunkDelay() time.Duration {
-	threshold := s.cfg.Tuning.SnapshotBytes
+	threshold := min(s.extraLogBytes(), s.logBudget())
 	left := min(1, 2*float64(max(0, threshold-s.bytesSinceSnapshot))/float64(threshold))
 	return time.Duration(float64(s.cfg.Tuning.SnapshotPause) * left)
 }
@@ -176,7 +180,7 @@ func (s *snapshotStore) snapshotDue(now time.Duration) bool {
 		return false
 	}
 	// A follower may need a new snapshot, for example because the newest snapshot does not list that follower as a member.
-	due := s.log.snapshotWanted || s.bytesSinceSnapshot >= s.cfg.Tuning.SnapshotBytes || s.applied.index-s.files[0].index >= s.cfg.Tuning.SnapshotEntries
+	due := s.log.snapshotWanted || s.logLimitReached()
 	// If the newest snapshot was lost, the log's snapshot marker is ahead of the applied index. The marker cannot move back, so
 	// wait until that index is applied.
 	return due && s.applied.index >= s.log.disk.Stats().Base
@@ -196,7 +200,7 @@ func (s *snapshotStore) begin(now time.Duration) error {
 	if s.chunkBuf == nil {
 		s.chunkBuf = make([]byte, snapshotChunkBytes)
 	}
-	s.bytesSinceSnapshot = 0
+	s.bytesSinceSnapshot, s.requestsAtSnapshot = 0, s.appliedRequests()
 	return nil
 }
 
@@ -209,6 +213,7 @@ func (s *snapshotStore) write(now time.Duration, w *snapshotWriter) error {
 		if _, err := w.file.Write(chunk); err != nil {
 			return fmt.Errorf("cannot write a snapshot: %w", err)
 		}
+		w.bytes += int64(len(chunk))
 		w.unsyncedBytes += int64(len(chunk))
 		if done {
 			w.source.Close()
@@ -236,7 +241,8 @@ func (s *snapshotStore) finish(w *snapshotWriter, file string) error {
 		return fmt.Errorf("cannot record a new snapshot in the write-ahead log: %w", err)
 	}
 	s.log.setSnapshot(raftSnapshot(w.index, w.term, w.members), s.applied.members)
-	s.log.compact(s.snapshotSends.compactionLimit(s.log.compactionIndex(w.index, s.cfg.Tuning.TrailingEntries, s.cfg.Tuning.SnapshotBytes)))
+	s.newestBytes = w.bytes
+	s.compactLog(w.index)
 	s.diskFull = false
 	s.cfg.Logger.Info().Uint64("index", w.index).Msg("snapshot taken")
 	return s.add(f)
@@ -364,6 +370,7 @@ func (s *snapshotStore) load(path string, index, term uint64) error {
 		return fmt.Errorf("the state restored from %s is at index %d, term %d; expected %d, %d", path, i, t, index, term)
 	}
 	s.applied.members, s.applied.index, s.applied.term, s.bytesSinceSnapshot = members, index, term, 0
+	s.newestBytes, s.requestsAtSnapshot = f.Size(), s.appliedRequests()
 	return nil
 }
 

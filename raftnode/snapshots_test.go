@@ -100,7 +100,7 @@ func TestPiecesAreApart(t *testing.T) {
 			t.Fatalf("%d bytes were written in one pause, the first time %d", k.snapshots.writer.unsyncedBytes, one)
 		}
 	}
-	k.snapshots.bytesSinceSnapshot = k.cfg.Tuning.SnapshotBytes * 3 / 4
+	k.snapshots.bytesSinceSnapshot = k.snapshots.logBudget() * 3 / 4
 	out = k.turn(t, pause)
 	if k.snapshots.writer.unsyncedBytes <= one {
 		t.Fatal("nothing was written after the pause")

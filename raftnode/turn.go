@@ -99,10 +99,11 @@ func (r *Replica) turn(now time.Duration, in Inputs) (Outputs, error) {
 	r.reads.release(r.applied.index)
 	r.leadership.checkTransfer(now)
 	r.changes.checkPending(now)
-	// 9. Write the next snapshot chunk, if one is due.
+	// 9. Write the next snapshot chunk, if one is due, and drop old entries from memory.
 	if err := r.snapshots.advance(now); err != nil {
 		return out, err
 	}
+	r.trimLog(now)
 	// 10. Preallocate the next log segment and, if the log is idle, record that its last frame is durable.
 	if err := r.log.disk.maintain(now); err != nil {
 		return out, err

@@ -1,0 +1,91 @@
+package raftnode
+
+import (
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/tracker"
+)
+
+// A snapshot is due when the log after the previous snapshot reaches one of three limits:
+//
+//   - Memory: half the size of that snapshot, but at least minLogBudget. A snapshot thus costs two bytes for each byte of log.
+//   - Disk space: Tuning.SnapshotBytes. The disk holds two such intervals.
+//   - Replay time: maxReplayRequests, and Tuning.SnapshotEntries.
+//
+// The trailing entries before the snapshot share the memory budget with the entries after it.
+const (
+	// minLogBudget is how much memory the log may use, however small the state is.
+	minLogBudget = 1 << 20
+	// entryMemoryBytes is the memory of an entry beyond its data and entryOverhead.
+	entryMemoryBytes = 160
+	// maxReplayRequests limits the requests between two snapshots. A restart takes about 15 µs for each.
+	maxReplayRequests = 400_000
+	// maxExtraLogBytes limits the trailing entries, and the entries that arrive before a snapshot is written at full speed.
+	maxExtraLogBytes = 16 << 20
+)
+
+// requestCounter is a [Machine] whose entries hold many requests.
+type requestCounter interface {
+	// AppliedRequests returns how many requests the machine has applied in this process.
+	AppliedRequests() uint64
+}
+
+// appliedRequests returns the machine's count of requests, or 0 if the machine does not count them.
+func (s *snapshotStore) appliedRequests() uint64 {
+	if m, ok := s.cfg.Machine.(requestCounter); ok {
+		return m.AppliedRequests()
+	}
+	return 0
+}
+
+// logBudget returns how many bytes of memory the log may use.
+func (s *snapshotStore) logBudget() int64 { return max(minLogBudget, s.newestBytes/2) }
+
+// extraLogBytes returns maxExtraLogBytes, or less if snapshots are more frequent than that.
+func (s *snapshotStore) extraLogBytes() int64 {
+	return min(maxExtraLogBytes, s.cfg.Tuning.SnapshotBytes)
+}
+
+// memorySinceSnapshot estimates the memory of the applied entries after the newest snapshot, which must exist.
+func (s *snapshotStore) memorySinceSnapshot() int64 {
+	return s.bytesSinceSnapshot + int64(s.applied.index-s.files[0].index)*entryMemoryBytes
+}
+
+// logLimitReached reports whether the log after the newest snapshot has reached one of its limits.
+func (s *snapshotStore) logLimitReached() bool {
+	return s.memorySinceSnapshot() >= s.logBudget() ||
+		s.bytesSinceSnapshot >= s.cfg.Tuning.SnapshotBytes ||
+		s.applied.index-s.files[0].index >= s.cfg.Tuning.SnapshotEntries ||
+		s.appliedRequests()-s.requestsAtSnapshot >= maxReplayRequests
+}
+
+// compactLog drops the entries before a new snapshot that exceed the fixed limits on trailing entries. It leaves those that only
+// exceed half the budget to trimLog.
+func (s *snapshotStore) compactLog(index uint64) {
+	count, half := s.cfg.Tuning.TrailingEntries, s.logBudget()/2
+	s.log.compact(s.snapshotSends.compactionLimit(s.log.compactionIndex(index, count, s.extraLogBytes())))
+	s.trimIndex = s.log.compactionIndex(index, uint64(half/2/entryMemoryBytes), half/2)
+}
+
+// trimLog drops the trailing entries that exceed the budget, as soon as no responsive follower needs them.
+func (r *Replica) trimLog(now time.Duration) {
+	s := &r.snapshots
+	if len(s.files) > 0 && s.memorySinceSnapshot() >= s.logBudget()/2 {
+		s.trimIndex = s.files[0].index
+	}
+	if s.trimIndex <= r.log.baseIndex || r.snapshotSends.compactionLimit(s.trimIndex) < s.trimIndex {
+		return
+	}
+	needed := false
+	if r.leadership.role == Leader {
+		r.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+			at, heard := r.changes.lastResponses[NodeID(id)]
+			responsive := heard && now-at <= livenessWindow
+			needed = needed || (responsive && p.Match >= r.log.baseIndex && p.Match < s.trimIndex)
+		})
+	}
+	if !needed {
+		r.log.compact(s.trimIndex)
+	}
+}

@@ -1,0 +1,72 @@
+package raftnode
+
+import (
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/internal/testing/memdisk"
+)
+
+// fixedState is a machine whose snapshots have a given size, and whose entries each hold a given number of requests.
+type fixedState struct {
+	*tally
+	bytes    int
+	requests uint64
+}
+
+func (m fixedState) Snapshot() SnapshotSource { return &zeroSource{m.bytes} }
+func (m fixedState) AppliedRequests() uint64  { return uint64(len(m.values)) * m.requests }
+
+// zeroSource is a snapshot of zeros.
+type zeroSource struct{ left int }
+
+func (s *zeroSource) Close() {}
+
+func (s *zeroSource) Next(buf []byte) ([]byte, bool) {
+	n := min(s.left, len(buf))
+	s.left -= n
+	return buf[:n], s.left == 0
+}
+
+// TestLogFollowsState writes 12 MiB of entries, and checks the log in memory and the number of snapshots.
+func TestLogFollowsState(t *testing.T) {
+	const entry, entries = 64 << 10, 192
+	for _, x := range []struct {
+		name                 string
+		state                fixedState
+		maxMemory, snapshots int
+	}{
+		{"small state", fixedState{bytes: 1000}, 1 << 20, 12},
+		{"large state", fixedState{bytes: 8 << 20}, 4 << 20, 3},
+		{"many requests", fixedState{bytes: 8 << 20, requests: maxReplayRequests / 32}, 4 << 20, 6},
+	} {
+		t.Run(x.name, func(t *testing.T) {
+			c := newCluster(t, 65, 1, Tuning{SnapshotPause: -1})
+			n := c.leader()
+			n.machine.onApply, x.state.tally = nil, n.machine
+			n.replica.cfg.Machine = x.state
+			seen := map[uint64]bool{}
+			for i := range entries {
+				n.propose(string(make([]byte, entry)))
+				c.run(10 * time.Millisecond)
+				seen[n.replica.Status().Snapshot] = true
+				// The margin is for the entries that arrive while a snapshot is written.
+				if size := entryBytes(n.replica.log.entries); size > x.maxMemory+x.maxMemory/4 {
+					t.Fatalf("after %d entries, the log has %d bytes in memory", i+1, size)
+				}
+			}
+			if got := len(seen) - 1; got != x.snapshots {
+				t.Errorf("%d snapshots, want %d", got, x.snapshots)
+			}
+			if x.state.bytes > minLogBudget {
+				return
+			}
+			n.crash(memdisk.DropUnsynced(), false)
+			n.start()
+			c.leader()
+			if size := entryBytes(n.replica.log.entries); size > x.maxMemory {
+				t.Errorf("after a restart, the log has %d bytes in memory", size)
+			}
+		})
+	}
+}
