@@ -177,7 +177,7 @@ func (c *comparison) system(ctx context.Context, sys system.System) {
 		c.network(ctx, networked)
 	}
 	if others := slices.DeleteFunc(slices.Clone(c.work), func(k string) bool {
-		return slices.Contains([]string{"network", "idle", "scale", "crowd", "floor", "api", "watches", "leases", "reconnect"}, k)
+		return slices.Contains([]string{"network", "idle", "memory", "scale", "crowd", "floor", "api", "watches", "leases", "reconnect"}, k)
 	}); len(others) > 0 {
 		c.at(ctx, sys, func(cluster system.Cluster) {
 			for i := range sys.Recipes() {
@@ -191,6 +191,9 @@ func (c *comparison) system(ctx context.Context, sys system.System) {
 	for i, r := range sys.Recipes() {
 		if r.API && (c.does("api") || c.does("watches") || c.does("leases")) {
 			c.at(ctx, sys, func(cluster system.Cluster) { column{c, sys, cluster, i}.measureAPI(ctx) })
+		}
+		if r.Runs("memory") && c.does("memory") {
+			c.memory(ctx, sys, i)
 		}
 		if r.Many && c.does("scale") {
 			c.at(ctx, sys, func(cluster system.Cluster) { column{c, sys, cluster, i}.scale(ctx) })
@@ -215,6 +218,25 @@ func (c *comparison) system(ctx context.Context, sys system.System) {
 			})
 		})
 	}
+}
+
+// memory measures the items that a recipe suits, each on a fresh cluster. The numbers of items follow -held.
+func (c *comparison) memory(ctx context.Context, sys system.System, recipe int) {
+	r := sys.Recipes()[recipe]
+	measure := func(item load.MemoryItem, n int) {
+		c.at(ctx, sys, func(cluster system.Cluster) {
+			c.workload(ctx, "memory", r.Name, func(ctx context.Context) ([]table.Sample, error) {
+				return load.Memory(ctx, cluster, sys, recipe, item, max(2, n))
+			})
+		})
+	}
+	if r.Name == system.ConnectionEach || r.Like == system.ConnectionEach {
+		measure(load.Client, c.held/200)
+		return
+	}
+	measure(load.HeldLock, c.held/5)
+	measure(load.Key, c.held/5)
+	measure(load.Session, c.held/50)
 }
 
 // network measures a fresh cluster whose links are delayed.

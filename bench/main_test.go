@@ -210,13 +210,14 @@ func TestLimitEndsTheRun(t *testing.T) {
 }
 
 func TestWholeRunOfConch(t *testing.T) {
-	tier.Require(t, tier.Full, "runs eight workloads against real servers")
+	tier.Require(t, tier.Full, "runs nine workloads against real servers")
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
-	text := page(ctx, t, small(t, "-systems", "conch", "-work", "network,cycles,handover,kv,idle,failover,reconnect,crash", "-time", "300ms"))
+	text := page(ctx, t, small(t, "-systems", "conch", "-work", "network,cycles,handover,kv,idle,memory,failover,reconnect,crash", "-time", "300ms"))
 	for _, want := range []string{
 		"until the exit", "CPU of the busiest server", "CPU of the leader",
-		"own lock, 4 clients", "one lock, 2 waiters", "keys, 4 clients", "20 sessions idle", "SIGKILL of the leader", "20 separate clients", "SIGKILL of a holder",
+		"own lock, 4 clients", "one lock, 2 waiters", "keys, 4 clients", "20 sessions idle", "held lock", "SIGKILL of the leader",
+		"20 separate clients", "SIGKILL of a holder",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q is not in the page", want)

@@ -16,7 +16,7 @@ import (
 )
 
 // kinds are the workloads, in the order of the table.
-var kinds = []string{"network", "floor", "cycles", "background", "handover", "contention", "affinity", "observers", "kv", "api", "watches", "leases", "idle", "scale", "crowd", "failover", "reconnect", "crash"}
+var kinds = []string{"network", "floor", "cycles", "background", "handover", "contention", "affinity", "observers", "kv", "api", "watches", "leases", "idle", "memory", "scale", "crowd", "failover", "reconnect", "crash"}
 
 // options say what to run.
 type options struct {
@@ -75,7 +75,7 @@ func parseOptions(args []string) (options, error) {
 	f.DurationVar(&o.timing.Warmup, "warmup", 0, "how long it runs before that (default a fifth of -time)")
 	f.IntVar(&o.sessions, "sessions", 0, "how many idle sessions, watches and leases (default 10000)")
 	f.IntVar(&o.reconnectClients, "reconnect-clients", 0, "number of separate clients in reconnect (default 5000)")
-	f.IntVar(&o.held, "held", 0, "how many locks are held in scale, by a tenth as many sessions, and in crowd (default 1000000)")
+	f.IntVar(&o.held, "held", 0, "how many locks are held in scale, by a tenth as many sessions, and in crowd; memory uses a fifth as many (default 1000000)")
 	f.DurationVar(&o.limit, "limit", 2*time.Hour, "the whole run ends after that")
 	f.StringVar(&o.data, "data", "", "`FOLDER` on a real disk for the data of the servers (default the system's temporary folder, or the cache if that is in memory)")
 	f.StringVar(&o.cache, "cache", "", "`FOLDER` for the programs that are built (default conch-bench in the user's cache)")

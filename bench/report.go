@@ -14,6 +14,7 @@ var reportStages = []string{
 	"-systems conch,etcd -work failover,crash -quick -run-in 500ms",
 	"-systems conch -work reconnect -rounds 3",
 	"-systems conch -work idle -rounds 1",
+	"-systems conch,etcd -work memory -nodes 1 -rounds 1",
 	"-systems conch -work scale -rounds 1 -time 1s",
 	"-systems conch -work crowd -quick -held 200000",
 }
