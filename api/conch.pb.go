@@ -10660,6 +10660,7 @@ type NodeStatus struct {
 	// What the node has found wrong with its own files, at most one item of each kind. Empty if the
 	// node is unreachable, or its version does not check.
 	Damage        []*NodeDamage `protobuf:"bytes,156,rep,name=damage,proto3" json:"damage,omitempty"`
+	PlainText     *PlainText    `protobuf:"bytes,159,opt,name=plain_text,json=plainText,proto3" json:"plain_text,omitempty"` // set while the node has certificates and still allows plain connections
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10855,6 +10856,101 @@ func (x *NodeStatus) GetDamage() []*NodeDamage {
 	return nil
 }
 
+func (x *NodeStatus) GetPlainText() *PlainText {
+	if x != nil {
+		return x.PlainText
+	}
+	return nil
+}
+
+// PlainText describes the connections without TLS that a node allows while TLS is being enabled on
+// a running cluster.
+type PlainText struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	AcceptsClients    bool                   `protobuf:"varint,1,opt,name=accepts_clients,json=acceptsClients,proto3" json:"accepts_clients,omitempty"`
+	AcceptsPeers      bool                   `protobuf:"varint,2,opt,name=accepts_peers,json=acceptsPeers,proto3" json:"accepts_peers,omitempty"`
+	DialsPeers        bool                   `protobuf:"varint,3,opt,name=dials_peers,json=dialsPeers,proto3" json:"dials_peers,omitempty"`
+	ClientConnections uint64                 `protobuf:"varint,4,opt,name=client_connections,json=clientConnections,proto3" json:"client_connections,omitempty"` // plain client connections that are open now
+	// The address of the plain client that most recently connected or disconnected, and when. Empty
+	// and 0 if the node has had none since it started.
+	LastClient       string `protobuf:"bytes,5,opt,name=last_client,json=lastClient,proto3" json:"last_client,omitempty"`
+	LastClientUnixMs int64  `protobuf:"varint,6,opt,name=last_client_unix_ms,json=lastClientUnixMs,proto3" json:"last_client_unix_ms,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *PlainText) Reset() {
+	*x = PlainText{}
+	mi := &file_conch_proto_msgTypes[105]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlainText) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlainText) ProtoMessage() {}
+
+func (x *PlainText) ProtoReflect() protoreflect.Message {
+	mi := &file_conch_proto_msgTypes[105]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlainText.ProtoReflect.Descriptor instead.
+func (*PlainText) Descriptor() ([]byte, []int) {
+	return file_conch_proto_rawDescGZIP(), []int{105}
+}
+
+func (x *PlainText) GetAcceptsClients() bool {
+	if x != nil {
+		return x.AcceptsClients
+	}
+	return false
+}
+
+func (x *PlainText) GetAcceptsPeers() bool {
+	if x != nil {
+		return x.AcceptsPeers
+	}
+	return false
+}
+
+func (x *PlainText) GetDialsPeers() bool {
+	if x != nil {
+		return x.DialsPeers
+	}
+	return false
+}
+
+func (x *PlainText) GetClientConnections() uint64 {
+	if x != nil {
+		return x.ClientConnections
+	}
+	return 0
+}
+
+func (x *PlainText) GetLastClient() string {
+	if x != nil {
+		return x.LastClient
+	}
+	return ""
+}
+
+func (x *PlainText) GetLastClientUnixMs() int64 {
+	if x != nil {
+		return x.LastClientUnixMs
+	}
+	return 0
+}
+
 // NodeDamage is a fault that a running node has found in its own files. The node may be unable to
 // start again.
 type NodeDamage struct {
@@ -10867,7 +10963,7 @@ type NodeDamage struct {
 
 func (x *NodeDamage) Reset() {
 	*x = NodeDamage{}
-	mi := &file_conch_proto_msgTypes[105]
+	mi := &file_conch_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10879,7 +10975,7 @@ func (x *NodeDamage) String() string {
 func (*NodeDamage) ProtoMessage() {}
 
 func (x *NodeDamage) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[105]
+	mi := &file_conch_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10892,7 +10988,7 @@ func (x *NodeDamage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeDamage.ProtoReflect.Descriptor instead.
 func (*NodeDamage) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{105}
+	return file_conch_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *NodeDamage) GetKind() string {
@@ -10971,7 +11067,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_conch_proto_msgTypes[106]
+	mi := &file_conch_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10983,7 +11079,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[106]
+	mi := &file_conch_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10996,7 +11092,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{106}
+	return file_conch_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *StatusResponse) GetCell() string {
@@ -11270,7 +11366,7 @@ type ConfigureRequest struct {
 
 func (x *ConfigureRequest) Reset() {
 	*x = ConfigureRequest{}
-	mi := &file_conch_proto_msgTypes[107]
+	mi := &file_conch_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11282,7 +11378,7 @@ func (x *ConfigureRequest) String() string {
 func (*ConfigureRequest) ProtoMessage() {}
 
 func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[107]
+	mi := &file_conch_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11295,7 +11391,7 @@ func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{107}
+	return file_conch_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ConfigureRequest) GetCell() string {
@@ -11362,7 +11458,7 @@ type ConfigureResponse struct {
 
 func (x *ConfigureResponse) Reset() {
 	*x = ConfigureResponse{}
-	mi := &file_conch_proto_msgTypes[108]
+	mi := &file_conch_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11374,7 +11470,7 @@ func (x *ConfigureResponse) String() string {
 func (*ConfigureResponse) ProtoMessage() {}
 
 func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[108]
+	mi := &file_conch_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11387,7 +11483,7 @@ func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{108}
+	return file_conch_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ConfigureResponse) GetQuotaBytes() uint64 {
@@ -11441,7 +11537,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_conch_proto_msgTypes[109]
+	mi := &file_conch_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11453,7 +11549,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[109]
+	mi := &file_conch_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11466,7 +11562,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{109}
+	return file_conch_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *HashRequest) GetCell() string {
@@ -11490,7 +11586,7 @@ type NodeHash struct {
 
 func (x *NodeHash) Reset() {
 	*x = NodeHash{}
-	mi := &file_conch_proto_msgTypes[110]
+	mi := &file_conch_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11502,7 +11598,7 @@ func (x *NodeHash) String() string {
 func (*NodeHash) ProtoMessage() {}
 
 func (x *NodeHash) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[110]
+	mi := &file_conch_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11515,7 +11611,7 @@ func (x *NodeHash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHash.ProtoReflect.Descriptor instead.
 func (*NodeHash) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{110}
+	return file_conch_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *NodeHash) GetName() string {
@@ -11570,7 +11666,7 @@ type HashResponse struct {
 
 func (x *HashResponse) Reset() {
 	*x = HashResponse{}
-	mi := &file_conch_proto_msgTypes[111]
+	mi := &file_conch_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11582,7 +11678,7 @@ func (x *HashResponse) String() string {
 func (*HashResponse) ProtoMessage() {}
 
 func (x *HashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[111]
+	mi := &file_conch_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11595,7 +11691,7 @@ func (x *HashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashResponse.ProtoReflect.Descriptor instead.
 func (*HashResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{111}
+	return file_conch_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *HashResponse) GetNodes() []*NodeHash {
@@ -11622,7 +11718,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_conch_proto_msgTypes[112]
+	mi := &file_conch_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11634,7 +11730,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[112]
+	mi := &file_conch_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11647,7 +11743,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{112}
+	return file_conch_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *TransferLeaderRequest) GetCell() string {
@@ -11673,7 +11769,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_conch_proto_msgTypes[113]
+	mi := &file_conch_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11685,7 +11781,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[113]
+	mi := &file_conch_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11698,7 +11794,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{113}
+	return file_conch_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *TransferLeaderResponse) GetLeader() string {
@@ -11722,7 +11818,7 @@ type ChangeMemberRequest struct {
 
 func (x *ChangeMemberRequest) Reset() {
 	*x = ChangeMemberRequest{}
-	mi := &file_conch_proto_msgTypes[114]
+	mi := &file_conch_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11734,7 +11830,7 @@ func (x *ChangeMemberRequest) String() string {
 func (*ChangeMemberRequest) ProtoMessage() {}
 
 func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[114]
+	mi := &file_conch_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11747,7 +11843,7 @@ func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMemberRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{114}
+	return file_conch_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ChangeMemberRequest) GetCell() string {
@@ -11802,7 +11898,7 @@ type ChangeMemberResponse struct {
 
 func (x *ChangeMemberResponse) Reset() {
 	*x = ChangeMemberResponse{}
-	mi := &file_conch_proto_msgTypes[115]
+	mi := &file_conch_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11814,7 +11910,7 @@ func (x *ChangeMemberResponse) String() string {
 func (*ChangeMemberResponse) ProtoMessage() {}
 
 func (x *ChangeMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[115]
+	mi := &file_conch_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11827,7 +11923,7 @@ func (x *ChangeMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMemberResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{115}
+	return file_conch_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ChangeMemberResponse) GetId() string {
@@ -11853,7 +11949,7 @@ type ListCellsRequest struct {
 
 func (x *ListCellsRequest) Reset() {
 	*x = ListCellsRequest{}
-	mi := &file_conch_proto_msgTypes[116]
+	mi := &file_conch_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11865,7 +11961,7 @@ func (x *ListCellsRequest) String() string {
 func (*ListCellsRequest) ProtoMessage() {}
 
 func (x *ListCellsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[116]
+	mi := &file_conch_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11878,7 +11974,7 @@ func (x *ListCellsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCellsRequest.ProtoReflect.Descriptor instead.
 func (*ListCellsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{116}
+	return file_conch_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ListCellsRequest) GetCell() string {
@@ -11897,7 +11993,7 @@ type ListCellsResponse struct {
 
 func (x *ListCellsResponse) Reset() {
 	*x = ListCellsResponse{}
-	mi := &file_conch_proto_msgTypes[117]
+	mi := &file_conch_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11909,7 +12005,7 @@ func (x *ListCellsResponse) String() string {
 func (*ListCellsResponse) ProtoMessage() {}
 
 func (x *ListCellsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[117]
+	mi := &file_conch_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11922,7 +12018,7 @@ func (x *ListCellsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCellsResponse.ProtoReflect.Descriptor instead.
 func (*ListCellsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{117}
+	return file_conch_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ListCellsResponse) GetCells() []*CellInfo {
@@ -11960,7 +12056,7 @@ type CellInfo struct {
 
 func (x *CellInfo) Reset() {
 	*x = CellInfo{}
-	mi := &file_conch_proto_msgTypes[118]
+	mi := &file_conch_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11972,7 +12068,7 @@ func (x *CellInfo) String() string {
 func (*CellInfo) ProtoMessage() {}
 
 func (x *CellInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[118]
+	mi := &file_conch_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11985,7 +12081,7 @@ func (x *CellInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CellInfo.ProtoReflect.Descriptor instead.
 func (*CellInfo) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{118}
+	return file_conch_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *CellInfo) GetName() string {
@@ -12146,7 +12242,7 @@ type CellReplica struct {
 
 func (x *CellReplica) Reset() {
 	*x = CellReplica{}
-	mi := &file_conch_proto_msgTypes[119]
+	mi := &file_conch_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12158,7 +12254,7 @@ func (x *CellReplica) String() string {
 func (*CellReplica) ProtoMessage() {}
 
 func (x *CellReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[119]
+	mi := &file_conch_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12171,7 +12267,7 @@ func (x *CellReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CellReplica.ProtoReflect.Descriptor instead.
 func (*CellReplica) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{119}
+	return file_conch_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *CellReplica) GetNode() string {
@@ -12310,7 +12406,7 @@ type ChangeCellRequest struct {
 
 func (x *ChangeCellRequest) Reset() {
 	*x = ChangeCellRequest{}
-	mi := &file_conch_proto_msgTypes[120]
+	mi := &file_conch_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12322,7 +12418,7 @@ func (x *ChangeCellRequest) String() string {
 func (*ChangeCellRequest) ProtoMessage() {}
 
 func (x *ChangeCellRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[120]
+	mi := &file_conch_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12335,7 +12431,7 @@ func (x *ChangeCellRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeCellRequest.ProtoReflect.Descriptor instead.
 func (*ChangeCellRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{120}
+	return file_conch_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ChangeCellRequest) GetCell() string {
@@ -12443,7 +12539,7 @@ type CellBackup struct {
 
 func (x *CellBackup) Reset() {
 	*x = CellBackup{}
-	mi := &file_conch_proto_msgTypes[121]
+	mi := &file_conch_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12455,7 +12551,7 @@ func (x *CellBackup) String() string {
 func (*CellBackup) ProtoMessage() {}
 
 func (x *CellBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[121]
+	mi := &file_conch_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12468,7 +12564,7 @@ func (x *CellBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CellBackup.ProtoReflect.Descriptor instead.
 func (*CellBackup) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{121}
+	return file_conch_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *CellBackup) GetNode() string {
@@ -12509,7 +12605,7 @@ type ChangeCellResponse struct {
 
 func (x *ChangeCellResponse) Reset() {
 	*x = ChangeCellResponse{}
-	mi := &file_conch_proto_msgTypes[122]
+	mi := &file_conch_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12521,7 +12617,7 @@ func (x *ChangeCellResponse) String() string {
 func (*ChangeCellResponse) ProtoMessage() {}
 
 func (x *ChangeCellResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[122]
+	mi := &file_conch_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12534,7 +12630,7 @@ func (x *ChangeCellResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeCellResponse.ProtoReflect.Descriptor instead.
 func (*ChangeCellResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{122}
+	return file_conch_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ChangeCellResponse) GetNumber() uint64 {
@@ -12560,7 +12656,7 @@ type WhoAmIRequest struct {
 
 func (x *WhoAmIRequest) Reset() {
 	*x = WhoAmIRequest{}
-	mi := &file_conch_proto_msgTypes[123]
+	mi := &file_conch_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12572,7 +12668,7 @@ func (x *WhoAmIRequest) String() string {
 func (*WhoAmIRequest) ProtoMessage() {}
 
 func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[123]
+	mi := &file_conch_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12585,7 +12681,7 @@ func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIRequest.ProtoReflect.Descriptor instead.
 func (*WhoAmIRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{123}
+	return file_conch_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *WhoAmIRequest) GetCell() string {
@@ -12610,7 +12706,7 @@ type WhoAmIResponse struct {
 
 func (x *WhoAmIResponse) Reset() {
 	*x = WhoAmIResponse{}
-	mi := &file_conch_proto_msgTypes[124]
+	mi := &file_conch_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12622,7 +12718,7 @@ func (x *WhoAmIResponse) String() string {
 func (*WhoAmIResponse) ProtoMessage() {}
 
 func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[124]
+	mi := &file_conch_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12635,7 +12731,7 @@ func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIResponse.ProtoReflect.Descriptor instead.
 func (*WhoAmIResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{124}
+	return file_conch_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *WhoAmIResponse) GetIdentity() string {
@@ -12694,7 +12790,7 @@ type LoginProvider struct {
 
 func (x *LoginProvider) Reset() {
 	*x = LoginProvider{}
-	mi := &file_conch_proto_msgTypes[125]
+	mi := &file_conch_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12706,7 +12802,7 @@ func (x *LoginProvider) String() string {
 func (*LoginProvider) ProtoMessage() {}
 
 func (x *LoginProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[125]
+	mi := &file_conch_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12719,7 +12815,7 @@ func (x *LoginProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginProvider.ProtoReflect.Descriptor instead.
 func (*LoginProvider) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{125}
+	return file_conch_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *LoginProvider) GetName() string {
@@ -12764,7 +12860,7 @@ type RightsRole struct {
 
 func (x *RightsRole) Reset() {
 	*x = RightsRole{}
-	mi := &file_conch_proto_msgTypes[126]
+	mi := &file_conch_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12776,7 +12872,7 @@ func (x *RightsRole) String() string {
 func (*RightsRole) ProtoMessage() {}
 
 func (x *RightsRole) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[126]
+	mi := &file_conch_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12789,7 +12885,7 @@ func (x *RightsRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsRole.ProtoReflect.Descriptor instead.
 func (*RightsRole) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{126}
+	return file_conch_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *RightsRole) GetName() string {
@@ -12827,7 +12923,7 @@ type RightsGrant struct {
 
 func (x *RightsGrant) Reset() {
 	*x = RightsGrant{}
-	mi := &file_conch_proto_msgTypes[127]
+	mi := &file_conch_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12839,7 +12935,7 @@ func (x *RightsGrant) String() string {
 func (*RightsGrant) ProtoMessage() {}
 
 func (x *RightsGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[127]
+	mi := &file_conch_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12852,7 +12948,7 @@ func (x *RightsGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsGrant.ProtoReflect.Descriptor instead.
 func (*RightsGrant) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{127}
+	return file_conch_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *RightsGrant) GetIdentity() string {
@@ -12894,7 +12990,7 @@ type RightsIdentity struct {
 
 func (x *RightsIdentity) Reset() {
 	*x = RightsIdentity{}
-	mi := &file_conch_proto_msgTypes[128]
+	mi := &file_conch_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12906,7 +13002,7 @@ func (x *RightsIdentity) String() string {
 func (*RightsIdentity) ProtoMessage() {}
 
 func (x *RightsIdentity) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[128]
+	mi := &file_conch_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12919,7 +13015,7 @@ func (x *RightsIdentity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsIdentity.ProtoReflect.Descriptor instead.
 func (*RightsIdentity) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{128}
+	return file_conch_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *RightsIdentity) GetName() string {
@@ -12964,7 +13060,7 @@ type RightsCredential struct {
 
 func (x *RightsCredential) Reset() {
 	*x = RightsCredential{}
-	mi := &file_conch_proto_msgTypes[129]
+	mi := &file_conch_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12976,7 +13072,7 @@ func (x *RightsCredential) String() string {
 func (*RightsCredential) ProtoMessage() {}
 
 func (x *RightsCredential) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[129]
+	mi := &file_conch_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12989,7 +13085,7 @@ func (x *RightsCredential) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsCredential.ProtoReflect.Descriptor instead.
 func (*RightsCredential) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{129}
+	return file_conch_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *RightsCredential) GetId() string {
@@ -13071,7 +13167,7 @@ type RightsPassword struct {
 
 func (x *RightsPassword) Reset() {
 	*x = RightsPassword{}
-	mi := &file_conch_proto_msgTypes[130]
+	mi := &file_conch_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13083,7 +13179,7 @@ func (x *RightsPassword) String() string {
 func (*RightsPassword) ProtoMessage() {}
 
 func (x *RightsPassword) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[130]
+	mi := &file_conch_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13096,7 +13192,7 @@ func (x *RightsPassword) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsPassword.ProtoReflect.Descriptor instead.
 func (*RightsPassword) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{130}
+	return file_conch_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *RightsPassword) GetIdentity() string {
@@ -13158,7 +13254,7 @@ type RightsIssuer struct {
 
 func (x *RightsIssuer) Reset() {
 	*x = RightsIssuer{}
-	mi := &file_conch_proto_msgTypes[131]
+	mi := &file_conch_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13170,7 +13266,7 @@ func (x *RightsIssuer) String() string {
 func (*RightsIssuer) ProtoMessage() {}
 
 func (x *RightsIssuer) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[131]
+	mi := &file_conch_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13183,7 +13279,7 @@ func (x *RightsIssuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsIssuer.ProtoReflect.Descriptor instead.
 func (*RightsIssuer) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{131}
+	return file_conch_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *RightsIssuer) GetName() string {
@@ -13255,7 +13351,7 @@ type RightsRevocation struct {
 
 func (x *RightsRevocation) Reset() {
 	*x = RightsRevocation{}
-	mi := &file_conch_proto_msgTypes[132]
+	mi := &file_conch_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13267,7 +13363,7 @@ func (x *RightsRevocation) String() string {
 func (*RightsRevocation) ProtoMessage() {}
 
 func (x *RightsRevocation) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[132]
+	mi := &file_conch_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13280,7 +13376,7 @@ func (x *RightsRevocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsRevocation.ProtoReflect.Descriptor instead.
 func (*RightsRevocation) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{132}
+	return file_conch_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *RightsRevocation) GetIdentity() string {
@@ -13309,7 +13405,7 @@ type RightsRoleRule struct {
 
 func (x *RightsRoleRule) Reset() {
 	*x = RightsRoleRule{}
-	mi := &file_conch_proto_msgTypes[133]
+	mi := &file_conch_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13321,7 +13417,7 @@ func (x *RightsRoleRule) String() string {
 func (*RightsRoleRule) ProtoMessage() {}
 
 func (x *RightsRoleRule) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[133]
+	mi := &file_conch_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13334,7 +13430,7 @@ func (x *RightsRoleRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsRoleRule.ProtoReflect.Descriptor instead.
 func (*RightsRoleRule) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{133}
+	return file_conch_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *RightsRoleRule) GetRole() string {
@@ -13366,7 +13462,7 @@ type RightsAmounts struct {
 
 func (x *RightsAmounts) Reset() {
 	*x = RightsAmounts{}
-	mi := &file_conch_proto_msgTypes[134]
+	mi := &file_conch_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13378,7 +13474,7 @@ func (x *RightsAmounts) String() string {
 func (*RightsAmounts) ProtoMessage() {}
 
 func (x *RightsAmounts) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[134]
+	mi := &file_conch_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13391,7 +13487,7 @@ func (x *RightsAmounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsAmounts.ProtoReflect.Descriptor instead.
 func (*RightsAmounts) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{134}
+	return file_conch_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *RightsAmounts) GetSessions() uint64 {
@@ -13452,7 +13548,7 @@ type RightsQuota struct {
 
 func (x *RightsQuota) Reset() {
 	*x = RightsQuota{}
-	mi := &file_conch_proto_msgTypes[135]
+	mi := &file_conch_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13464,7 +13560,7 @@ func (x *RightsQuota) String() string {
 func (*RightsQuota) ProtoMessage() {}
 
 func (x *RightsQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[135]
+	mi := &file_conch_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13477,7 +13573,7 @@ func (x *RightsQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsQuota.ProtoReflect.Descriptor instead.
 func (*RightsQuota) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{135}
+	return file_conch_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *RightsQuota) GetIdentity() string {
@@ -13529,7 +13625,7 @@ type RightsItem struct {
 
 func (x *RightsItem) Reset() {
 	*x = RightsItem{}
-	mi := &file_conch_proto_msgTypes[136]
+	mi := &file_conch_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13541,7 +13637,7 @@ func (x *RightsItem) String() string {
 func (*RightsItem) ProtoMessage() {}
 
 func (x *RightsItem) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[136]
+	mi := &file_conch_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13554,7 +13650,7 @@ func (x *RightsItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsItem.ProtoReflect.Descriptor instead.
 func (*RightsItem) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{136}
+	return file_conch_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *RightsItem) GetItem() isRightsItem_Item {
@@ -13732,7 +13828,7 @@ type ListRightsRequest struct {
 
 func (x *ListRightsRequest) Reset() {
 	*x = ListRightsRequest{}
-	mi := &file_conch_proto_msgTypes[137]
+	mi := &file_conch_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13744,7 +13840,7 @@ func (x *ListRightsRequest) String() string {
 func (*ListRightsRequest) ProtoMessage() {}
 
 func (x *ListRightsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[137]
+	mi := &file_conch_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13757,7 +13853,7 @@ func (x *ListRightsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRightsRequest.ProtoReflect.Descriptor instead.
 func (*ListRightsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{137}
+	return file_conch_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *ListRightsRequest) GetCell() string {
@@ -13806,7 +13902,7 @@ type ListRightsResponse struct {
 
 func (x *ListRightsResponse) Reset() {
 	*x = ListRightsResponse{}
-	mi := &file_conch_proto_msgTypes[138]
+	mi := &file_conch_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13818,7 +13914,7 @@ func (x *ListRightsResponse) String() string {
 func (*ListRightsResponse) ProtoMessage() {}
 
 func (x *ListRightsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[138]
+	mi := &file_conch_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13831,7 +13927,7 @@ func (x *ListRightsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRightsResponse.ProtoReflect.Descriptor instead.
 func (*ListRightsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{138}
+	return file_conch_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *ListRightsResponse) GetItems() []*RightsItem {
@@ -13867,7 +13963,7 @@ type RightsChange struct {
 
 func (x *RightsChange) Reset() {
 	*x = RightsChange{}
-	mi := &file_conch_proto_msgTypes[139]
+	mi := &file_conch_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13879,7 +13975,7 @@ func (x *RightsChange) String() string {
 func (*RightsChange) ProtoMessage() {}
 
 func (x *RightsChange) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[139]
+	mi := &file_conch_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13892,7 +13988,7 @@ func (x *RightsChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsChange.ProtoReflect.Descriptor instead.
 func (*RightsChange) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{139}
+	return file_conch_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *RightsChange) GetItem() *RightsItem {
@@ -13919,7 +14015,7 @@ type ChangeRightsRequest struct {
 
 func (x *ChangeRightsRequest) Reset() {
 	*x = ChangeRightsRequest{}
-	mi := &file_conch_proto_msgTypes[140]
+	mi := &file_conch_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13931,7 +14027,7 @@ func (x *ChangeRightsRequest) String() string {
 func (*ChangeRightsRequest) ProtoMessage() {}
 
 func (x *ChangeRightsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[140]
+	mi := &file_conch_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13944,7 +14040,7 @@ func (x *ChangeRightsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRightsRequest.ProtoReflect.Descriptor instead.
 func (*ChangeRightsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{140}
+	return file_conch_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *ChangeRightsRequest) GetCell() string {
@@ -13970,7 +14066,7 @@ type ChangeRightsResponse struct {
 
 func (x *ChangeRightsResponse) Reset() {
 	*x = ChangeRightsResponse{}
-	mi := &file_conch_proto_msgTypes[141]
+	mi := &file_conch_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13982,7 +14078,7 @@ func (x *ChangeRightsResponse) String() string {
 func (*ChangeRightsResponse) ProtoMessage() {}
 
 func (x *ChangeRightsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[141]
+	mi := &file_conch_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13995,7 +14091,7 @@ func (x *ChangeRightsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRightsResponse.ProtoReflect.Descriptor instead.
 func (*ChangeRightsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{141}
+	return file_conch_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *ChangeRightsResponse) GetRevision() uint64 {
@@ -14018,7 +14114,7 @@ type LoginRequest struct {
 
 func (x *LoginRequest) Reset() {
 	*x = LoginRequest{}
-	mi := &file_conch_proto_msgTypes[142]
+	mi := &file_conch_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14030,7 +14126,7 @@ func (x *LoginRequest) String() string {
 func (*LoginRequest) ProtoMessage() {}
 
 func (x *LoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[142]
+	mi := &file_conch_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14043,7 +14139,7 @@ func (x *LoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginRequest.ProtoReflect.Descriptor instead.
 func (*LoginRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{142}
+	return file_conch_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *LoginRequest) GetCell() string {
@@ -14078,7 +14174,7 @@ type LoginResponse struct {
 
 func (x *LoginResponse) Reset() {
 	*x = LoginResponse{}
-	mi := &file_conch_proto_msgTypes[143]
+	mi := &file_conch_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14090,7 +14186,7 @@ func (x *LoginResponse) String() string {
 func (*LoginResponse) ProtoMessage() {}
 
 func (x *LoginResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[143]
+	mi := &file_conch_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14103,7 +14199,7 @@ func (x *LoginResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginResponse.ProtoReflect.Descriptor instead.
 func (*LoginResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{143}
+	return file_conch_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *LoginResponse) GetToken() string {
@@ -14129,7 +14225,7 @@ type ReportRefusalsRequest struct {
 
 func (x *ReportRefusalsRequest) Reset() {
 	*x = ReportRefusalsRequest{}
-	mi := &file_conch_proto_msgTypes[144]
+	mi := &file_conch_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14141,7 +14237,7 @@ func (x *ReportRefusalsRequest) String() string {
 func (*ReportRefusalsRequest) ProtoMessage() {}
 
 func (x *ReportRefusalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[144]
+	mi := &file_conch_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14154,7 +14250,7 @@ func (x *ReportRefusalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRefusalsRequest.ProtoReflect.Descriptor instead.
 func (*ReportRefusalsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{144}
+	return file_conch_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *ReportRefusalsRequest) GetCell() string {
@@ -14179,7 +14275,7 @@ type Refusals struct {
 
 func (x *Refusals) Reset() {
 	*x = Refusals{}
-	mi := &file_conch_proto_msgTypes[145]
+	mi := &file_conch_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14191,7 +14287,7 @@ func (x *Refusals) String() string {
 func (*Refusals) ProtoMessage() {}
 
 func (x *Refusals) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[145]
+	mi := &file_conch_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14204,7 +14300,7 @@ func (x *Refusals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusals.ProtoReflect.Descriptor instead.
 func (*Refusals) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{145}
+	return file_conch_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *Refusals) GetIdentity() string {
@@ -14260,7 +14356,7 @@ type ReportRefusalsResponse struct {
 
 func (x *ReportRefusalsResponse) Reset() {
 	*x = ReportRefusalsResponse{}
-	mi := &file_conch_proto_msgTypes[146]
+	mi := &file_conch_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14272,7 +14368,7 @@ func (x *ReportRefusalsResponse) String() string {
 func (*ReportRefusalsResponse) ProtoMessage() {}
 
 func (x *ReportRefusalsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[146]
+	mi := &file_conch_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14285,7 +14381,7 @@ func (x *ReportRefusalsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRefusalsResponse.ProtoReflect.Descriptor instead.
 func (*ReportRefusalsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{146}
+	return file_conch_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *ReportRefusalsResponse) GetNode() string {
@@ -14331,7 +14427,7 @@ type AuditRequest struct {
 
 func (x *AuditRequest) Reset() {
 	*x = AuditRequest{}
-	mi := &file_conch_proto_msgTypes[147]
+	mi := &file_conch_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14343,7 +14439,7 @@ func (x *AuditRequest) String() string {
 func (*AuditRequest) ProtoMessage() {}
 
 func (x *AuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[147]
+	mi := &file_conch_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14356,7 +14452,7 @@ func (x *AuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRequest.ProtoReflect.Descriptor instead.
 func (*AuditRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{147}
+	return file_conch_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *AuditRequest) GetCell() string {
@@ -14441,7 +14537,7 @@ type AuditEvent struct {
 
 func (x *AuditEvent) Reset() {
 	*x = AuditEvent{}
-	mi := &file_conch_proto_msgTypes[148]
+	mi := &file_conch_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14453,7 +14549,7 @@ func (x *AuditEvent) String() string {
 func (*AuditEvent) ProtoMessage() {}
 
 func (x *AuditEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[148]
+	mi := &file_conch_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14466,7 +14562,7 @@ func (x *AuditEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditEvent.ProtoReflect.Descriptor instead.
 func (*AuditEvent) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{148}
+	return file_conch_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *AuditEvent) GetNumber() uint64 {
@@ -14600,7 +14696,7 @@ type AuditResponse struct {
 
 func (x *AuditResponse) Reset() {
 	*x = AuditResponse{}
-	mi := &file_conch_proto_msgTypes[149]
+	mi := &file_conch_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14612,7 +14708,7 @@ func (x *AuditResponse) String() string {
 func (*AuditResponse) ProtoMessage() {}
 
 func (x *AuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[149]
+	mi := &file_conch_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14625,7 +14721,7 @@ func (x *AuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditResponse.ProtoReflect.Descriptor instead.
 func (*AuditResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{149}
+	return file_conch_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *AuditResponse) GetEvents() []*AuditEvent {
@@ -15534,7 +15630,7 @@ const file_conch_proto_rawDesc = "" +
 	"\x04next\x18\b \x01(\tR\x04next\x12\x14\n" +
 	"\x05spare\x18\t \x01(\x04R\x05spare\x12\x12\n" +
 	"\x04text\x18( \x01(\tR\x04text\x12\x12\n" +
-	"\x04cell\x18) \x01(\tR\x04cell\"\xb3\x05\n" +
+	"\x04cell\x18) \x01(\tR\x04cell\"\xe8\x05\n" +
 	"\n" +
 	"NodeStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
@@ -15562,7 +15658,18 @@ const file_conch_proto_rawDesc = "" +
 	"\x0fdisk_free_bytes\x18\x14 \x01(\x04R\rdiskFreeBytes\x12\x18\n" +
 	"\adrained\x18< \x01(\bR\adrained\x12\x14\n" +
 	"\x05doors\x18\x15 \x01(\tR\x05doors\x12-\n" +
-	"\x06damage\x18\x9c\x01 \x03(\v2\x14.conch.v1.NodeDamageR\x06damage\"4\n" +
+	"\x06damage\x18\x9c\x01 \x03(\v2\x14.conch.v1.NodeDamageR\x06damage\x123\n" +
+	"\n" +
+	"plain_text\x18\x9f\x01 \x01(\v2\x13.conch.v1.PlainTextR\tplainText\"\xf9\x01\n" +
+	"\tPlainText\x12'\n" +
+	"\x0faccepts_clients\x18\x01 \x01(\bR\x0eacceptsClients\x12#\n" +
+	"\raccepts_peers\x18\x02 \x01(\bR\facceptsPeers\x12\x1f\n" +
+	"\vdials_peers\x18\x03 \x01(\bR\n" +
+	"dialsPeers\x12-\n" +
+	"\x12client_connections\x18\x04 \x01(\x04R\x11clientConnections\x12\x1f\n" +
+	"\vlast_client\x18\x05 \x01(\tR\n" +
+	"lastClient\x12-\n" +
+	"\x13last_client_unix_ms\x18\x06 \x01(\x03R\x10lastClientUnixMs\"4\n" +
 	"\n" +
 	"NodeDamage\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
@@ -16068,7 +16175,7 @@ func file_conch_proto_rawDescGZIP() []byte {
 }
 
 var file_conch_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
-var file_conch_proto_msgTypes = make([]protoimpl.MessageInfo, 164)
+var file_conch_proto_msgTypes = make([]protoimpl.MessageInfo, 165)
 var file_conch_proto_goTypes = []any{
 	(Code)(0),                       // 0: conch.v1.Code
 	(Cause)(0),                      // 1: conch.v1.Cause
@@ -16188,72 +16295,73 @@ var file_conch_proto_goTypes = []any{
 	(*StatusRequest)(nil),           // 115: conch.v1.StatusRequest
 	(*Look)(nil),                    // 116: conch.v1.Look
 	(*NodeStatus)(nil),              // 117: conch.v1.NodeStatus
-	(*NodeDamage)(nil),              // 118: conch.v1.NodeDamage
-	(*StatusResponse)(nil),          // 119: conch.v1.StatusResponse
-	(*ConfigureRequest)(nil),        // 120: conch.v1.ConfigureRequest
-	(*ConfigureResponse)(nil),       // 121: conch.v1.ConfigureResponse
-	(*HashRequest)(nil),             // 122: conch.v1.HashRequest
-	(*NodeHash)(nil),                // 123: conch.v1.NodeHash
-	(*HashResponse)(nil),            // 124: conch.v1.HashResponse
-	(*TransferLeaderRequest)(nil),   // 125: conch.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),  // 126: conch.v1.TransferLeaderResponse
-	(*ChangeMemberRequest)(nil),     // 127: conch.v1.ChangeMemberRequest
-	(*ChangeMemberResponse)(nil),    // 128: conch.v1.ChangeMemberResponse
-	(*ListCellsRequest)(nil),        // 129: conch.v1.ListCellsRequest
-	(*ListCellsResponse)(nil),       // 130: conch.v1.ListCellsResponse
-	(*CellInfo)(nil),                // 131: conch.v1.CellInfo
-	(*CellReplica)(nil),             // 132: conch.v1.CellReplica
-	(*ChangeCellRequest)(nil),       // 133: conch.v1.ChangeCellRequest
-	(*CellBackup)(nil),              // 134: conch.v1.CellBackup
-	(*ChangeCellResponse)(nil),      // 135: conch.v1.ChangeCellResponse
-	(*WhoAmIRequest)(nil),           // 136: conch.v1.WhoAmIRequest
-	(*WhoAmIResponse)(nil),          // 137: conch.v1.WhoAmIResponse
-	(*LoginProvider)(nil),           // 138: conch.v1.LoginProvider
-	(*RightsRole)(nil),              // 139: conch.v1.RightsRole
-	(*RightsGrant)(nil),             // 140: conch.v1.RightsGrant
-	(*RightsIdentity)(nil),          // 141: conch.v1.RightsIdentity
-	(*RightsCredential)(nil),        // 142: conch.v1.RightsCredential
-	(*RightsPassword)(nil),          // 143: conch.v1.RightsPassword
-	(*RightsIssuer)(nil),            // 144: conch.v1.RightsIssuer
-	(*RightsRevocation)(nil),        // 145: conch.v1.RightsRevocation
-	(*RightsRoleRule)(nil),          // 146: conch.v1.RightsRoleRule
-	(*RightsAmounts)(nil),           // 147: conch.v1.RightsAmounts
-	(*RightsQuota)(nil),             // 148: conch.v1.RightsQuota
-	(*RightsItem)(nil),              // 149: conch.v1.RightsItem
-	(*ListRightsRequest)(nil),       // 150: conch.v1.ListRightsRequest
-	(*ListRightsResponse)(nil),      // 151: conch.v1.ListRightsResponse
-	(*RightsChange)(nil),            // 152: conch.v1.RightsChange
-	(*ChangeRightsRequest)(nil),     // 153: conch.v1.ChangeRightsRequest
-	(*ChangeRightsResponse)(nil),    // 154: conch.v1.ChangeRightsResponse
-	(*LoginRequest)(nil),            // 155: conch.v1.LoginRequest
-	(*LoginResponse)(nil),           // 156: conch.v1.LoginResponse
-	(*ReportRefusalsRequest)(nil),   // 157: conch.v1.ReportRefusalsRequest
-	(*Refusals)(nil),                // 158: conch.v1.Refusals
-	(*ReportRefusalsResponse)(nil),  // 159: conch.v1.ReportRefusalsResponse
-	(*AuditRequest)(nil),            // 160: conch.v1.AuditRequest
-	(*AuditEvent)(nil),              // 161: conch.v1.AuditEvent
-	(*AuditResponse)(nil),           // 162: conch.v1.AuditResponse
-	nil,                             // 163: conch.v1.Error.HolderLabelsEntry
-	nil,                             // 164: conch.v1.CircleStep.LabelsEntry
-	nil,                             // 165: conch.v1.OpenSessionRequest.LabelsEntry
-	nil,                             // 166: conch.v1.SessionInfo.LabelsEntry
-	nil,                             // 167: conch.v1.AcquireRequest.LabelsEntry
-	nil,                             // 168: conch.v1.Contention.FirstLabelsEntry
-	nil,                             // 169: conch.v1.LockHolder.LabelsEntry
-	nil,                             // 170: conch.v1.LockWaiter.LabelsEntry
-	nil,                             // 171: conch.v1.LockTenure.LabelsEntry
-	nil,                             // 172: conch.v1.CampaignRequest.LabelsEntry
-	nil,                             // 173: conch.v1.Candidate.LabelsEntry
-	nil,                             // 174: conch.v1.Leader.LabelsEntry
-	nil,                             // 175: conch.v1.LeaderTenure.LabelsEntry
-	nil,                             // 176: conch.v1.SessionRenewal.LabelsEntry
+	(*PlainText)(nil),               // 118: conch.v1.PlainText
+	(*NodeDamage)(nil),              // 119: conch.v1.NodeDamage
+	(*StatusResponse)(nil),          // 120: conch.v1.StatusResponse
+	(*ConfigureRequest)(nil),        // 121: conch.v1.ConfigureRequest
+	(*ConfigureResponse)(nil),       // 122: conch.v1.ConfigureResponse
+	(*HashRequest)(nil),             // 123: conch.v1.HashRequest
+	(*NodeHash)(nil),                // 124: conch.v1.NodeHash
+	(*HashResponse)(nil),            // 125: conch.v1.HashResponse
+	(*TransferLeaderRequest)(nil),   // 126: conch.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),  // 127: conch.v1.TransferLeaderResponse
+	(*ChangeMemberRequest)(nil),     // 128: conch.v1.ChangeMemberRequest
+	(*ChangeMemberResponse)(nil),    // 129: conch.v1.ChangeMemberResponse
+	(*ListCellsRequest)(nil),        // 130: conch.v1.ListCellsRequest
+	(*ListCellsResponse)(nil),       // 131: conch.v1.ListCellsResponse
+	(*CellInfo)(nil),                // 132: conch.v1.CellInfo
+	(*CellReplica)(nil),             // 133: conch.v1.CellReplica
+	(*ChangeCellRequest)(nil),       // 134: conch.v1.ChangeCellRequest
+	(*CellBackup)(nil),              // 135: conch.v1.CellBackup
+	(*ChangeCellResponse)(nil),      // 136: conch.v1.ChangeCellResponse
+	(*WhoAmIRequest)(nil),           // 137: conch.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),          // 138: conch.v1.WhoAmIResponse
+	(*LoginProvider)(nil),           // 139: conch.v1.LoginProvider
+	(*RightsRole)(nil),              // 140: conch.v1.RightsRole
+	(*RightsGrant)(nil),             // 141: conch.v1.RightsGrant
+	(*RightsIdentity)(nil),          // 142: conch.v1.RightsIdentity
+	(*RightsCredential)(nil),        // 143: conch.v1.RightsCredential
+	(*RightsPassword)(nil),          // 144: conch.v1.RightsPassword
+	(*RightsIssuer)(nil),            // 145: conch.v1.RightsIssuer
+	(*RightsRevocation)(nil),        // 146: conch.v1.RightsRevocation
+	(*RightsRoleRule)(nil),          // 147: conch.v1.RightsRoleRule
+	(*RightsAmounts)(nil),           // 148: conch.v1.RightsAmounts
+	(*RightsQuota)(nil),             // 149: conch.v1.RightsQuota
+	(*RightsItem)(nil),              // 150: conch.v1.RightsItem
+	(*ListRightsRequest)(nil),       // 151: conch.v1.ListRightsRequest
+	(*ListRightsResponse)(nil),      // 152: conch.v1.ListRightsResponse
+	(*RightsChange)(nil),            // 153: conch.v1.RightsChange
+	(*ChangeRightsRequest)(nil),     // 154: conch.v1.ChangeRightsRequest
+	(*ChangeRightsResponse)(nil),    // 155: conch.v1.ChangeRightsResponse
+	(*LoginRequest)(nil),            // 156: conch.v1.LoginRequest
+	(*LoginResponse)(nil),           // 157: conch.v1.LoginResponse
+	(*ReportRefusalsRequest)(nil),   // 158: conch.v1.ReportRefusalsRequest
+	(*Refusals)(nil),                // 159: conch.v1.Refusals
+	(*ReportRefusalsResponse)(nil),  // 160: conch.v1.ReportRefusalsResponse
+	(*AuditRequest)(nil),            // 161: conch.v1.AuditRequest
+	(*AuditEvent)(nil),              // 162: conch.v1.AuditEvent
+	(*AuditResponse)(nil),           // 163: conch.v1.AuditResponse
+	nil,                             // 164: conch.v1.Error.HolderLabelsEntry
+	nil,                             // 165: conch.v1.CircleStep.LabelsEntry
+	nil,                             // 166: conch.v1.OpenSessionRequest.LabelsEntry
+	nil,                             // 167: conch.v1.SessionInfo.LabelsEntry
+	nil,                             // 168: conch.v1.AcquireRequest.LabelsEntry
+	nil,                             // 169: conch.v1.Contention.FirstLabelsEntry
+	nil,                             // 170: conch.v1.LockHolder.LabelsEntry
+	nil,                             // 171: conch.v1.LockWaiter.LabelsEntry
+	nil,                             // 172: conch.v1.LockTenure.LabelsEntry
+	nil,                             // 173: conch.v1.CampaignRequest.LabelsEntry
+	nil,                             // 174: conch.v1.Candidate.LabelsEntry
+	nil,                             // 175: conch.v1.Leader.LabelsEntry
+	nil,                             // 176: conch.v1.LeaderTenure.LabelsEntry
+	nil,                             // 177: conch.v1.SessionRenewal.LabelsEntry
 }
 var file_conch_proto_depIdxs = []int32{
 	0,   // 0: conch.v1.Error.code:type_name -> conch.v1.Code
-	163, // 1: conch.v1.Error.holder_labels:type_name -> conch.v1.Error.HolderLabelsEntry
+	164, // 1: conch.v1.Error.holder_labels:type_name -> conch.v1.Error.HolderLabelsEntry
 	1,   // 2: conch.v1.Error.cause:type_name -> conch.v1.Cause
 	14,  // 3: conch.v1.Error.circle:type_name -> conch.v1.CircleStep
-	164, // 4: conch.v1.CircleStep.labels:type_name -> conch.v1.CircleStep.LabelsEntry
+	165, // 4: conch.v1.CircleStep.labels:type_name -> conch.v1.CircleStep.LabelsEntry
 	17,  // 5: conch.v1.ClientFrames.requests:type_name -> conch.v1.Request
 	18,  // 6: conch.v1.ServerFrames.responses:type_name -> conch.v1.Response
 	19,  // 7: conch.v1.Request.hello:type_name -> conch.v1.Hello
@@ -16278,8 +16386,8 @@ var file_conch_proto_depIdxs = []int32{
 	111, // 26: conch.v1.Request.watch:type_name -> conch.v1.WatchRequest
 	112, // 27: conch.v1.Request.cancel_watch:type_name -> conch.v1.CancelWatchRequest
 	115, // 28: conch.v1.Request.status:type_name -> conch.v1.StatusRequest
-	122, // 29: conch.v1.Request.hash:type_name -> conch.v1.HashRequest
-	125, // 30: conch.v1.Request.transfer_leader:type_name -> conch.v1.TransferLeaderRequest
+	123, // 29: conch.v1.Request.hash:type_name -> conch.v1.HashRequest
+	126, // 30: conch.v1.Request.transfer_leader:type_name -> conch.v1.TransferLeaderRequest
 	75,  // 31: conch.v1.Request.campaign:type_name -> conch.v1.CampaignRequest
 	77,  // 32: conch.v1.Request.proclaim:type_name -> conch.v1.ProclaimRequest
 	79,  // 33: conch.v1.Request.resign:type_name -> conch.v1.ResignRequest
@@ -16287,18 +16395,18 @@ var file_conch_proto_depIdxs = []int32{
 	86,  // 35: conch.v1.Request.list_elections:type_name -> conch.v1.ListElectionsRequest
 	88,  // 36: conch.v1.Request.show_election:type_name -> conch.v1.ShowElectionRequest
 	90,  // 37: conch.v1.Request.election_history:type_name -> conch.v1.ElectionHistoryRequest
-	127, // 38: conch.v1.Request.change_member:type_name -> conch.v1.ChangeMemberRequest
-	120, // 39: conch.v1.Request.configure:type_name -> conch.v1.ConfigureRequest
+	128, // 38: conch.v1.Request.change_member:type_name -> conch.v1.ChangeMemberRequest
+	121, // 39: conch.v1.Request.configure:type_name -> conch.v1.ConfigureRequest
 	47,  // 40: conch.v1.Request.watch_contention:type_name -> conch.v1.WatchContentionRequest
-	136, // 41: conch.v1.Request.who_am_i:type_name -> conch.v1.WhoAmIRequest
-	150, // 42: conch.v1.Request.list_rights:type_name -> conch.v1.ListRightsRequest
-	153, // 43: conch.v1.Request.change_rights:type_name -> conch.v1.ChangeRightsRequest
-	157, // 44: conch.v1.Request.report_refusals:type_name -> conch.v1.ReportRefusalsRequest
-	155, // 45: conch.v1.Request.login:type_name -> conch.v1.LoginRequest
-	160, // 46: conch.v1.Request.audit:type_name -> conch.v1.AuditRequest
+	137, // 41: conch.v1.Request.who_am_i:type_name -> conch.v1.WhoAmIRequest
+	151, // 42: conch.v1.Request.list_rights:type_name -> conch.v1.ListRightsRequest
+	154, // 43: conch.v1.Request.change_rights:type_name -> conch.v1.ChangeRightsRequest
+	158, // 44: conch.v1.Request.report_refusals:type_name -> conch.v1.ReportRefusalsRequest
+	156, // 45: conch.v1.Request.login:type_name -> conch.v1.LoginRequest
+	161, // 46: conch.v1.Request.audit:type_name -> conch.v1.AuditRequest
 	21,  // 47: conch.v1.Request.authenticate:type_name -> conch.v1.AuthenticateRequest
-	129, // 48: conch.v1.Request.list_cells:type_name -> conch.v1.ListCellsRequest
-	133, // 49: conch.v1.Request.change_cell:type_name -> conch.v1.ChangeCellRequest
+	130, // 48: conch.v1.Request.list_cells:type_name -> conch.v1.ListCellsRequest
+	134, // 49: conch.v1.Request.change_cell:type_name -> conch.v1.ChangeCellRequest
 	68,  // 50: conch.v1.Request.resize_semaphore:type_name -> conch.v1.ResizeSemaphoreRequest
 	71,  // 51: conch.v1.Request.renew_handle:type_name -> conch.v1.RenewHandleRequest
 	73,  // 52: conch.v1.Request.release_handle:type_name -> conch.v1.ReleaseHandleRequest
@@ -16323,9 +16431,9 @@ var file_conch_proto_depIdxs = []int32{
 	108, // 71: conch.v1.Response.txn:type_name -> conch.v1.TxnResponse
 	110, // 72: conch.v1.Response.compact:type_name -> conch.v1.CompactResponse
 	114, // 73: conch.v1.Response.watch:type_name -> conch.v1.WatchResponse
-	119, // 74: conch.v1.Response.status:type_name -> conch.v1.StatusResponse
-	124, // 75: conch.v1.Response.hash:type_name -> conch.v1.HashResponse
-	126, // 76: conch.v1.Response.transfer_leader:type_name -> conch.v1.TransferLeaderResponse
+	120, // 74: conch.v1.Response.status:type_name -> conch.v1.StatusResponse
+	125, // 75: conch.v1.Response.hash:type_name -> conch.v1.HashResponse
+	127, // 76: conch.v1.Response.transfer_leader:type_name -> conch.v1.TransferLeaderResponse
 	46,  // 77: conch.v1.Response.claim:type_name -> conch.v1.ClaimEvent
 	36,  // 78: conch.v1.Response.session_ended:type_name -> conch.v1.SessionEnded
 	23,  // 79: conch.v1.Response.leader:type_name -> conch.v1.LeaderHint
@@ -16336,23 +16444,23 @@ var file_conch_proto_depIdxs = []int32{
 	87,  // 84: conch.v1.Response.list_elections:type_name -> conch.v1.ListElectionsResponse
 	89,  // 85: conch.v1.Response.show_election:type_name -> conch.v1.ShowElectionResponse
 	92,  // 86: conch.v1.Response.election_history:type_name -> conch.v1.ElectionHistoryResponse
-	128, // 87: conch.v1.Response.change_member:type_name -> conch.v1.ChangeMemberResponse
-	121, // 88: conch.v1.Response.configure:type_name -> conch.v1.ConfigureResponse
+	129, // 87: conch.v1.Response.change_member:type_name -> conch.v1.ChangeMemberResponse
+	122, // 88: conch.v1.Response.configure:type_name -> conch.v1.ConfigureResponse
 	48,  // 89: conch.v1.Response.contention:type_name -> conch.v1.Contention
-	137, // 90: conch.v1.Response.who_am_i:type_name -> conch.v1.WhoAmIResponse
-	151, // 91: conch.v1.Response.list_rights:type_name -> conch.v1.ListRightsResponse
-	154, // 92: conch.v1.Response.change_rights:type_name -> conch.v1.ChangeRightsResponse
-	159, // 93: conch.v1.Response.report_refusals:type_name -> conch.v1.ReportRefusalsResponse
-	156, // 94: conch.v1.Response.login:type_name -> conch.v1.LoginResponse
-	162, // 95: conch.v1.Response.audit:type_name -> conch.v1.AuditResponse
+	138, // 90: conch.v1.Response.who_am_i:type_name -> conch.v1.WhoAmIResponse
+	152, // 91: conch.v1.Response.list_rights:type_name -> conch.v1.ListRightsResponse
+	155, // 92: conch.v1.Response.change_rights:type_name -> conch.v1.ChangeRightsResponse
+	160, // 93: conch.v1.Response.report_refusals:type_name -> conch.v1.ReportRefusalsResponse
+	157, // 94: conch.v1.Response.login:type_name -> conch.v1.LoginResponse
+	163, // 95: conch.v1.Response.audit:type_name -> conch.v1.AuditResponse
 	22,  // 96: conch.v1.Response.authenticate:type_name -> conch.v1.AuthenticateResponse
-	130, // 97: conch.v1.Response.list_cells:type_name -> conch.v1.ListCellsResponse
-	135, // 98: conch.v1.Response.change_cell:type_name -> conch.v1.ChangeCellResponse
+	131, // 97: conch.v1.Response.list_cells:type_name -> conch.v1.ListCellsResponse
+	136, // 98: conch.v1.Response.change_cell:type_name -> conch.v1.ChangeCellResponse
 	69,  // 99: conch.v1.Response.resize_semaphore:type_name -> conch.v1.ResizeSemaphoreResponse
 	72,  // 100: conch.v1.Response.renew_handle:type_name -> conch.v1.RenewHandleResponse
 	74,  // 101: conch.v1.Response.release_handle:type_name -> conch.v1.ReleaseHandleResponse
 	23,  // 102: conch.v1.HelloResponse.leader:type_name -> conch.v1.LeaderHint
-	165, // 103: conch.v1.OpenSessionRequest.labels:type_name -> conch.v1.OpenSessionRequest.LabelsEntry
+	166, // 103: conch.v1.OpenSessionRequest.labels:type_name -> conch.v1.OpenSessionRequest.LabelsEntry
 	43,  // 104: conch.v1.OpenSessionRequest.acquire:type_name -> conch.v1.AcquireRequest
 	75,  // 105: conch.v1.OpenSessionRequest.campaign:type_name -> conch.v1.CampaignRequest
 	45,  // 106: conch.v1.OpenSessionResponse.acquire:type_name -> conch.v1.AcquireResponse
@@ -16365,22 +16473,22 @@ var file_conch_proto_depIdxs = []int32{
 	76,  // 113: conch.v1.AttachSessionResponse.candidacies:type_name -> conch.v1.CampaignResponse
 	46,  // 114: conch.v1.AttachSessionResponse.ended:type_name -> conch.v1.ClaimEvent
 	2,   // 115: conch.v1.SessionEnded.reason:type_name -> conch.v1.EndReason
-	166, // 116: conch.v1.SessionInfo.labels:type_name -> conch.v1.SessionInfo.LabelsEntry
+	167, // 116: conch.v1.SessionInfo.labels:type_name -> conch.v1.SessionInfo.LabelsEntry
 	37,  // 117: conch.v1.ListSessionsResponse.sessions:type_name -> conch.v1.SessionInfo
 	37,  // 118: conch.v1.ShowSessionResponse.session:type_name -> conch.v1.SessionInfo
 	3,   // 119: conch.v1.ClaimItem.mode:type_name -> conch.v1.Mode
 	42,  // 120: conch.v1.AcquireRequest.items:type_name -> conch.v1.ClaimItem
-	167, // 121: conch.v1.AcquireRequest.labels:type_name -> conch.v1.AcquireRequest.LabelsEntry
+	168, // 121: conch.v1.AcquireRequest.labels:type_name -> conch.v1.AcquireRequest.LabelsEntry
 	2,   // 122: conch.v1.Predecessor.ended:type_name -> conch.v1.EndReason
 	4,   // 123: conch.v1.AcquireResponse.state:type_name -> conch.v1.ClaimState
 	44,  // 124: conch.v1.AcquireResponse.predecessor:type_name -> conch.v1.Predecessor
 	45,  // 125: conch.v1.ClaimEvent.granted:type_name -> conch.v1.AcquireResponse
 	13,  // 126: conch.v1.ClaimEvent.error:type_name -> conch.v1.Error
 	76,  // 127: conch.v1.ClaimEvent.leads:type_name -> conch.v1.CampaignResponse
-	168, // 128: conch.v1.Contention.first_labels:type_name -> conch.v1.Contention.FirstLabelsEntry
-	169, // 129: conch.v1.LockHolder.labels:type_name -> conch.v1.LockHolder.LabelsEntry
+	169, // 128: conch.v1.Contention.first_labels:type_name -> conch.v1.Contention.FirstLabelsEntry
+	170, // 129: conch.v1.LockHolder.labels:type_name -> conch.v1.LockHolder.LabelsEntry
 	54,  // 130: conch.v1.LockHolder.waits:type_name -> conch.v1.HolderWait
-	170, // 131: conch.v1.LockWaiter.labels:type_name -> conch.v1.LockWaiter.LabelsEntry
+	171, // 131: conch.v1.LockWaiter.labels:type_name -> conch.v1.LockWaiter.LabelsEntry
 	3,   // 132: conch.v1.LockWaiter.mode:type_name -> conch.v1.Mode
 	3,   // 133: conch.v1.LockInfo.mode:type_name -> conch.v1.Mode
 	53,  // 134: conch.v1.LockInfo.holders:type_name -> conch.v1.LockHolder
@@ -16389,23 +16497,23 @@ var file_conch_proto_depIdxs = []int32{
 	44,  // 137: conch.v1.LockInfo.ended:type_name -> conch.v1.Predecessor
 	56,  // 138: conch.v1.ListLocksResponse.locks:type_name -> conch.v1.LockInfo
 	56,  // 139: conch.v1.ShowLockResponse.lock:type_name -> conch.v1.LockInfo
-	171, // 140: conch.v1.LockTenure.labels:type_name -> conch.v1.LockTenure.LabelsEntry
+	172, // 140: conch.v1.LockTenure.labels:type_name -> conch.v1.LockTenure.LabelsEntry
 	2,   // 141: conch.v1.LockTenure.ended:type_name -> conch.v1.EndReason
 	62,  // 142: conch.v1.LockHistoryResponse.tenures:type_name -> conch.v1.LockTenure
 	70,  // 143: conch.v1.RenewHandleRequest.handle:type_name -> conch.v1.LockHandle
 	70,  // 144: conch.v1.ReleaseHandleRequest.handle:type_name -> conch.v1.LockHandle
-	172, // 145: conch.v1.CampaignRequest.labels:type_name -> conch.v1.CampaignRequest.LabelsEntry
+	173, // 145: conch.v1.CampaignRequest.labels:type_name -> conch.v1.CampaignRequest.LabelsEntry
 	4,   // 146: conch.v1.CampaignResponse.state:type_name -> conch.v1.ClaimState
 	44,  // 147: conch.v1.CampaignResponse.predecessor:type_name -> conch.v1.Predecessor
-	173, // 148: conch.v1.Candidate.labels:type_name -> conch.v1.Candidate.LabelsEntry
-	174, // 149: conch.v1.Leader.labels:type_name -> conch.v1.Leader.LabelsEntry
+	174, // 148: conch.v1.Candidate.labels:type_name -> conch.v1.Candidate.LabelsEntry
+	175, // 149: conch.v1.Leader.labels:type_name -> conch.v1.Leader.LabelsEntry
 	84,  // 150: conch.v1.ElectionInfo.leader:type_name -> conch.v1.Leader
 	83,  // 151: conch.v1.ElectionInfo.candidates:type_name -> conch.v1.Candidate
 	44,  // 152: conch.v1.ElectionInfo.last:type_name -> conch.v1.Predecessor
 	44,  // 153: conch.v1.ElectionInfo.ended:type_name -> conch.v1.Predecessor
 	85,  // 154: conch.v1.ListElectionsResponse.elections:type_name -> conch.v1.ElectionInfo
 	85,  // 155: conch.v1.ShowElectionResponse.election:type_name -> conch.v1.ElectionInfo
-	175, // 156: conch.v1.LeaderTenure.labels:type_name -> conch.v1.LeaderTenure.LabelsEntry
+	176, // 156: conch.v1.LeaderTenure.labels:type_name -> conch.v1.LeaderTenure.LabelsEntry
 	2,   // 157: conch.v1.LeaderTenure.ended:type_name -> conch.v1.EndReason
 	91,  // 158: conch.v1.ElectionHistoryResponse.tenures:type_name -> conch.v1.LeaderTenure
 	5,   // 159: conch.v1.RangeRequest.space:type_name -> conch.v1.Space
@@ -16424,7 +16532,7 @@ var file_conch_proto_depIdxs = []int32{
 	104, // 172: conch.v1.TxnRequest.unlocks:type_name -> conch.v1.TxnUnlock
 	103, // 173: conch.v1.TxnRequest.renewals:type_name -> conch.v1.SessionRenewal
 	102, // 174: conch.v1.TxnRequest.job_audit:type_name -> conch.v1.JobAudit
-	176, // 175: conch.v1.SessionRenewal.labels:type_name -> conch.v1.SessionRenewal.LabelsEntry
+	177, // 175: conch.v1.SessionRenewal.labels:type_name -> conch.v1.SessionRenewal.LabelsEntry
 	93,  // 176: conch.v1.PutResult.prev:type_name -> conch.v1.KeyValue
 	93,  // 177: conch.v1.DeleteResult.prevs:type_name -> conch.v1.KeyValue
 	95,  // 178: conch.v1.OpResult.range:type_name -> conch.v1.RangeResponse
@@ -16436,130 +16544,131 @@ var file_conch_proto_depIdxs = []int32{
 	93,  // 184: conch.v1.WatchEvent.kv:type_name -> conch.v1.KeyValue
 	93,  // 185: conch.v1.WatchEvent.prev:type_name -> conch.v1.KeyValue
 	113, // 186: conch.v1.WatchResponse.events:type_name -> conch.v1.WatchEvent
-	118, // 187: conch.v1.NodeStatus.damage:type_name -> conch.v1.NodeDamage
-	117, // 188: conch.v1.StatusResponse.nodes:type_name -> conch.v1.NodeStatus
-	9,   // 189: conch.v1.StatusResponse.rights:type_name -> conch.v1.RightsMode
-	148, // 190: conch.v1.StatusResponse.quotas:type_name -> conch.v1.RightsQuota
-	142, // 191: conch.v1.StatusResponse.expiring:type_name -> conch.v1.RightsCredential
-	116, // 192: conch.v1.StatusResponse.looks:type_name -> conch.v1.Look
-	116, // 193: conch.v1.StatusResponse.job_warnings:type_name -> conch.v1.Look
-	123, // 194: conch.v1.HashResponse.nodes:type_name -> conch.v1.NodeHash
-	7,   // 195: conch.v1.ChangeMemberRequest.change:type_name -> conch.v1.MemberChange
-	131, // 196: conch.v1.ListCellsResponse.cells:type_name -> conch.v1.CellInfo
-	9,   // 197: conch.v1.CellInfo.rights:type_name -> conch.v1.RightsMode
-	132, // 198: conch.v1.CellInfo.replicas:type_name -> conch.v1.CellReplica
-	9,   // 199: conch.v1.CellReplica.rights:type_name -> conch.v1.RightsMode
-	8,   // 200: conch.v1.ChangeCellRequest.change:type_name -> conch.v1.CellChange
-	142, // 201: conch.v1.ChangeCellRequest.administrator:type_name -> conch.v1.RightsCredential
-	134, // 202: conch.v1.ChangeCellRequest.backup:type_name -> conch.v1.CellBackup
-	9,   // 203: conch.v1.WhoAmIResponse.mode:type_name -> conch.v1.RightsMode
-	138, // 204: conch.v1.WhoAmIResponse.providers:type_name -> conch.v1.LoginProvider
-	147, // 205: conch.v1.RightsQuota.limits:type_name -> conch.v1.RightsAmounts
-	147, // 206: conch.v1.RightsQuota.used:type_name -> conch.v1.RightsAmounts
-	147, // 207: conch.v1.RightsQuota.each:type_name -> conch.v1.RightsAmounts
-	9,   // 208: conch.v1.RightsItem.mode:type_name -> conch.v1.RightsMode
-	139, // 209: conch.v1.RightsItem.role:type_name -> conch.v1.RightsRole
-	140, // 210: conch.v1.RightsItem.grant:type_name -> conch.v1.RightsGrant
-	141, // 211: conch.v1.RightsItem.identity:type_name -> conch.v1.RightsIdentity
-	142, // 212: conch.v1.RightsItem.credential:type_name -> conch.v1.RightsCredential
-	148, // 213: conch.v1.RightsItem.quota:type_name -> conch.v1.RightsQuota
-	143, // 214: conch.v1.RightsItem.password:type_name -> conch.v1.RightsPassword
-	146, // 215: conch.v1.RightsItem.role_rule:type_name -> conch.v1.RightsRoleRule
-	144, // 216: conch.v1.RightsItem.issuer:type_name -> conch.v1.RightsIssuer
-	145, // 217: conch.v1.RightsItem.revocation:type_name -> conch.v1.RightsRevocation
-	10,  // 218: conch.v1.ListRightsRequest.items:type_name -> conch.v1.RightsItems
-	149, // 219: conch.v1.ListRightsResponse.items:type_name -> conch.v1.RightsItem
-	149, // 220: conch.v1.RightsChange.item:type_name -> conch.v1.RightsItem
-	152, // 221: conch.v1.ChangeRightsRequest.changes:type_name -> conch.v1.RightsChange
-	158, // 222: conch.v1.ReportRefusalsResponse.refusals:type_name -> conch.v1.Refusals
-	161, // 223: conch.v1.AuditResponse.events:type_name -> conch.v1.AuditEvent
-	15,  // 224: conch.v1.Conch.Stream:input_type -> conch.v1.ClientFrames
-	24,  // 225: conch.v1.Conch.OpenSession:input_type -> conch.v1.OpenSessionRequest
-	26,  // 226: conch.v1.Conch.KeepAlive:input_type -> conch.v1.KeepAliveRequest
-	30,  // 227: conch.v1.Conch.CloseSession:input_type -> conch.v1.CloseSessionRequest
-	32,  // 228: conch.v1.Conch.EndSession:input_type -> conch.v1.EndSessionRequest
-	38,  // 229: conch.v1.Conch.ListSessions:input_type -> conch.v1.ListSessionsRequest
-	40,  // 230: conch.v1.Conch.ShowSession:input_type -> conch.v1.ShowSessionRequest
-	43,  // 231: conch.v1.Conch.Acquire:input_type -> conch.v1.AcquireRequest
-	49,  // 232: conch.v1.Conch.Release:input_type -> conch.v1.ReleaseRequest
-	51,  // 233: conch.v1.Conch.CancelClaim:input_type -> conch.v1.CancelClaimRequest
-	57,  // 234: conch.v1.Conch.ListLocks:input_type -> conch.v1.ListLocksRequest
-	59,  // 235: conch.v1.Conch.ShowLock:input_type -> conch.v1.ShowLockRequest
-	61,  // 236: conch.v1.Conch.LockHistory:input_type -> conch.v1.LockHistoryRequest
-	64,  // 237: conch.v1.Conch.BreakLock:input_type -> conch.v1.BreakLockRequest
-	66,  // 238: conch.v1.Conch.CheckToken:input_type -> conch.v1.CheckTokenRequest
-	75,  // 239: conch.v1.Conch.Campaign:input_type -> conch.v1.CampaignRequest
-	77,  // 240: conch.v1.Conch.Proclaim:input_type -> conch.v1.ProclaimRequest
-	79,  // 241: conch.v1.Conch.Resign:input_type -> conch.v1.ResignRequest
-	81,  // 242: conch.v1.Conch.Transfer:input_type -> conch.v1.TransferRequest
-	86,  // 243: conch.v1.Conch.ListElections:input_type -> conch.v1.ListElectionsRequest
-	88,  // 244: conch.v1.Conch.ShowElection:input_type -> conch.v1.ShowElectionRequest
-	90,  // 245: conch.v1.Conch.ElectionHistory:input_type -> conch.v1.ElectionHistoryRequest
-	94,  // 246: conch.v1.Conch.Range:input_type -> conch.v1.RangeRequest
-	101, // 247: conch.v1.Conch.Txn:input_type -> conch.v1.TxnRequest
-	109, // 248: conch.v1.Conch.Compact:input_type -> conch.v1.CompactRequest
-	115, // 249: conch.v1.Conch.Status:input_type -> conch.v1.StatusRequest
-	122, // 250: conch.v1.Conch.Hash:input_type -> conch.v1.HashRequest
-	125, // 251: conch.v1.Conch.TransferLeader:input_type -> conch.v1.TransferLeaderRequest
-	120, // 252: conch.v1.Conch.Configure:input_type -> conch.v1.ConfigureRequest
-	127, // 253: conch.v1.Conch.ChangeMember:input_type -> conch.v1.ChangeMemberRequest
-	129, // 254: conch.v1.Conch.ListCells:input_type -> conch.v1.ListCellsRequest
-	133, // 255: conch.v1.Conch.ChangeCell:input_type -> conch.v1.ChangeCellRequest
-	136, // 256: conch.v1.Conch.WhoAmI:input_type -> conch.v1.WhoAmIRequest
-	150, // 257: conch.v1.Conch.ListRights:input_type -> conch.v1.ListRightsRequest
-	153, // 258: conch.v1.Conch.ChangeRights:input_type -> conch.v1.ChangeRightsRequest
-	157, // 259: conch.v1.Conch.ReportRefusals:input_type -> conch.v1.ReportRefusalsRequest
-	155, // 260: conch.v1.Conch.Login:input_type -> conch.v1.LoginRequest
-	160, // 261: conch.v1.Conch.Audit:input_type -> conch.v1.AuditRequest
-	68,  // 262: conch.v1.Locks.ResizeSemaphore:input_type -> conch.v1.ResizeSemaphoreRequest
-	71,  // 263: conch.v1.Locks.RenewHandle:input_type -> conch.v1.RenewHandleRequest
-	73,  // 264: conch.v1.Locks.ReleaseHandle:input_type -> conch.v1.ReleaseHandleRequest
-	16,  // 265: conch.v1.Conch.Stream:output_type -> conch.v1.ServerFrames
-	25,  // 266: conch.v1.Conch.OpenSession:output_type -> conch.v1.OpenSessionResponse
-	28,  // 267: conch.v1.Conch.KeepAlive:output_type -> conch.v1.KeepAliveResponse
-	31,  // 268: conch.v1.Conch.CloseSession:output_type -> conch.v1.CloseSessionResponse
-	33,  // 269: conch.v1.Conch.EndSession:output_type -> conch.v1.EndSessionResponse
-	39,  // 270: conch.v1.Conch.ListSessions:output_type -> conch.v1.ListSessionsResponse
-	41,  // 271: conch.v1.Conch.ShowSession:output_type -> conch.v1.ShowSessionResponse
-	45,  // 272: conch.v1.Conch.Acquire:output_type -> conch.v1.AcquireResponse
-	50,  // 273: conch.v1.Conch.Release:output_type -> conch.v1.ReleaseResponse
-	52,  // 274: conch.v1.Conch.CancelClaim:output_type -> conch.v1.CancelClaimResponse
-	58,  // 275: conch.v1.Conch.ListLocks:output_type -> conch.v1.ListLocksResponse
-	60,  // 276: conch.v1.Conch.ShowLock:output_type -> conch.v1.ShowLockResponse
-	63,  // 277: conch.v1.Conch.LockHistory:output_type -> conch.v1.LockHistoryResponse
-	65,  // 278: conch.v1.Conch.BreakLock:output_type -> conch.v1.BreakLockResponse
-	67,  // 279: conch.v1.Conch.CheckToken:output_type -> conch.v1.CheckTokenResponse
-	76,  // 280: conch.v1.Conch.Campaign:output_type -> conch.v1.CampaignResponse
-	78,  // 281: conch.v1.Conch.Proclaim:output_type -> conch.v1.ProclaimResponse
-	80,  // 282: conch.v1.Conch.Resign:output_type -> conch.v1.ResignResponse
-	82,  // 283: conch.v1.Conch.Transfer:output_type -> conch.v1.TransferResponse
-	87,  // 284: conch.v1.Conch.ListElections:output_type -> conch.v1.ListElectionsResponse
-	89,  // 285: conch.v1.Conch.ShowElection:output_type -> conch.v1.ShowElectionResponse
-	92,  // 286: conch.v1.Conch.ElectionHistory:output_type -> conch.v1.ElectionHistoryResponse
-	95,  // 287: conch.v1.Conch.Range:output_type -> conch.v1.RangeResponse
-	108, // 288: conch.v1.Conch.Txn:output_type -> conch.v1.TxnResponse
-	110, // 289: conch.v1.Conch.Compact:output_type -> conch.v1.CompactResponse
-	119, // 290: conch.v1.Conch.Status:output_type -> conch.v1.StatusResponse
-	124, // 291: conch.v1.Conch.Hash:output_type -> conch.v1.HashResponse
-	126, // 292: conch.v1.Conch.TransferLeader:output_type -> conch.v1.TransferLeaderResponse
-	121, // 293: conch.v1.Conch.Configure:output_type -> conch.v1.ConfigureResponse
-	128, // 294: conch.v1.Conch.ChangeMember:output_type -> conch.v1.ChangeMemberResponse
-	130, // 295: conch.v1.Conch.ListCells:output_type -> conch.v1.ListCellsResponse
-	135, // 296: conch.v1.Conch.ChangeCell:output_type -> conch.v1.ChangeCellResponse
-	137, // 297: conch.v1.Conch.WhoAmI:output_type -> conch.v1.WhoAmIResponse
-	151, // 298: conch.v1.Conch.ListRights:output_type -> conch.v1.ListRightsResponse
-	154, // 299: conch.v1.Conch.ChangeRights:output_type -> conch.v1.ChangeRightsResponse
-	159, // 300: conch.v1.Conch.ReportRefusals:output_type -> conch.v1.ReportRefusalsResponse
-	156, // 301: conch.v1.Conch.Login:output_type -> conch.v1.LoginResponse
-	162, // 302: conch.v1.Conch.Audit:output_type -> conch.v1.AuditResponse
-	69,  // 303: conch.v1.Locks.ResizeSemaphore:output_type -> conch.v1.ResizeSemaphoreResponse
-	72,  // 304: conch.v1.Locks.RenewHandle:output_type -> conch.v1.RenewHandleResponse
-	74,  // 305: conch.v1.Locks.ReleaseHandle:output_type -> conch.v1.ReleaseHandleResponse
-	265, // [265:306] is the sub-list for method output_type
-	224, // [224:265] is the sub-list for method input_type
-	224, // [224:224] is the sub-list for extension type_name
-	224, // [224:224] is the sub-list for extension extendee
-	0,   // [0:224] is the sub-list for field type_name
+	119, // 187: conch.v1.NodeStatus.damage:type_name -> conch.v1.NodeDamage
+	118, // 188: conch.v1.NodeStatus.plain_text:type_name -> conch.v1.PlainText
+	117, // 189: conch.v1.StatusResponse.nodes:type_name -> conch.v1.NodeStatus
+	9,   // 190: conch.v1.StatusResponse.rights:type_name -> conch.v1.RightsMode
+	149, // 191: conch.v1.StatusResponse.quotas:type_name -> conch.v1.RightsQuota
+	143, // 192: conch.v1.StatusResponse.expiring:type_name -> conch.v1.RightsCredential
+	116, // 193: conch.v1.StatusResponse.looks:type_name -> conch.v1.Look
+	116, // 194: conch.v1.StatusResponse.job_warnings:type_name -> conch.v1.Look
+	124, // 195: conch.v1.HashResponse.nodes:type_name -> conch.v1.NodeHash
+	7,   // 196: conch.v1.ChangeMemberRequest.change:type_name -> conch.v1.MemberChange
+	132, // 197: conch.v1.ListCellsResponse.cells:type_name -> conch.v1.CellInfo
+	9,   // 198: conch.v1.CellInfo.rights:type_name -> conch.v1.RightsMode
+	133, // 199: conch.v1.CellInfo.replicas:type_name -> conch.v1.CellReplica
+	9,   // 200: conch.v1.CellReplica.rights:type_name -> conch.v1.RightsMode
+	8,   // 201: conch.v1.ChangeCellRequest.change:type_name -> conch.v1.CellChange
+	143, // 202: conch.v1.ChangeCellRequest.administrator:type_name -> conch.v1.RightsCredential
+	135, // 203: conch.v1.ChangeCellRequest.backup:type_name -> conch.v1.CellBackup
+	9,   // 204: conch.v1.WhoAmIResponse.mode:type_name -> conch.v1.RightsMode
+	139, // 205: conch.v1.WhoAmIResponse.providers:type_name -> conch.v1.LoginProvider
+	148, // 206: conch.v1.RightsQuota.limits:type_name -> conch.v1.RightsAmounts
+	148, // 207: conch.v1.RightsQuota.used:type_name -> conch.v1.RightsAmounts
+	148, // 208: conch.v1.RightsQuota.each:type_name -> conch.v1.RightsAmounts
+	9,   // 209: conch.v1.RightsItem.mode:type_name -> conch.v1.RightsMode
+	140, // 210: conch.v1.RightsItem.role:type_name -> conch.v1.RightsRole
+	141, // 211: conch.v1.RightsItem.grant:type_name -> conch.v1.RightsGrant
+	142, // 212: conch.v1.RightsItem.identity:type_name -> conch.v1.RightsIdentity
+	143, // 213: conch.v1.RightsItem.credential:type_name -> conch.v1.RightsCredential
+	149, // 214: conch.v1.RightsItem.quota:type_name -> conch.v1.RightsQuota
+	144, // 215: conch.v1.RightsItem.password:type_name -> conch.v1.RightsPassword
+	147, // 216: conch.v1.RightsItem.role_rule:type_name -> conch.v1.RightsRoleRule
+	145, // 217: conch.v1.RightsItem.issuer:type_name -> conch.v1.RightsIssuer
+	146, // 218: conch.v1.RightsItem.revocation:type_name -> conch.v1.RightsRevocation
+	10,  // 219: conch.v1.ListRightsRequest.items:type_name -> conch.v1.RightsItems
+	150, // 220: conch.v1.ListRightsResponse.items:type_name -> conch.v1.RightsItem
+	150, // 221: conch.v1.RightsChange.item:type_name -> conch.v1.RightsItem
+	153, // 222: conch.v1.ChangeRightsRequest.changes:type_name -> conch.v1.RightsChange
+	159, // 223: conch.v1.ReportRefusalsResponse.refusals:type_name -> conch.v1.Refusals
+	162, // 224: conch.v1.AuditResponse.events:type_name -> conch.v1.AuditEvent
+	15,  // 225: conch.v1.Conch.Stream:input_type -> conch.v1.ClientFrames
+	24,  // 226: conch.v1.Conch.OpenSession:input_type -> conch.v1.OpenSessionRequest
+	26,  // 227: conch.v1.Conch.KeepAlive:input_type -> conch.v1.KeepAliveRequest
+	30,  // 228: conch.v1.Conch.CloseSession:input_type -> conch.v1.CloseSessionRequest
+	32,  // 229: conch.v1.Conch.EndSession:input_type -> conch.v1.EndSessionRequest
+	38,  // 230: conch.v1.Conch.ListSessions:input_type -> conch.v1.ListSessionsRequest
+	40,  // 231: conch.v1.Conch.ShowSession:input_type -> conch.v1.ShowSessionRequest
+	43,  // 232: conch.v1.Conch.Acquire:input_type -> conch.v1.AcquireRequest
+	49,  // 233: conch.v1.Conch.Release:input_type -> conch.v1.ReleaseRequest
+	51,  // 234: conch.v1.Conch.CancelClaim:input_type -> conch.v1.CancelClaimRequest
+	57,  // 235: conch.v1.Conch.ListLocks:input_type -> conch.v1.ListLocksRequest
+	59,  // 236: conch.v1.Conch.ShowLock:input_type -> conch.v1.ShowLockRequest
+	61,  // 237: conch.v1.Conch.LockHistory:input_type -> conch.v1.LockHistoryRequest
+	64,  // 238: conch.v1.Conch.BreakLock:input_type -> conch.v1.BreakLockRequest
+	66,  // 239: conch.v1.Conch.CheckToken:input_type -> conch.v1.CheckTokenRequest
+	75,  // 240: conch.v1.Conch.Campaign:input_type -> conch.v1.CampaignRequest
+	77,  // 241: conch.v1.Conch.Proclaim:input_type -> conch.v1.ProclaimRequest
+	79,  // 242: conch.v1.Conch.Resign:input_type -> conch.v1.ResignRequest
+	81,  // 243: conch.v1.Conch.Transfer:input_type -> conch.v1.TransferRequest
+	86,  // 244: conch.v1.Conch.ListElections:input_type -> conch.v1.ListElectionsRequest
+	88,  // 245: conch.v1.Conch.ShowElection:input_type -> conch.v1.ShowElectionRequest
+	90,  // 246: conch.v1.Conch.ElectionHistory:input_type -> conch.v1.ElectionHistoryRequest
+	94,  // 247: conch.v1.Conch.Range:input_type -> conch.v1.RangeRequest
+	101, // 248: conch.v1.Conch.Txn:input_type -> conch.v1.TxnRequest
+	109, // 249: conch.v1.Conch.Compact:input_type -> conch.v1.CompactRequest
+	115, // 250: conch.v1.Conch.Status:input_type -> conch.v1.StatusRequest
+	123, // 251: conch.v1.Conch.Hash:input_type -> conch.v1.HashRequest
+	126, // 252: conch.v1.Conch.TransferLeader:input_type -> conch.v1.TransferLeaderRequest
+	121, // 253: conch.v1.Conch.Configure:input_type -> conch.v1.ConfigureRequest
+	128, // 254: conch.v1.Conch.ChangeMember:input_type -> conch.v1.ChangeMemberRequest
+	130, // 255: conch.v1.Conch.ListCells:input_type -> conch.v1.ListCellsRequest
+	134, // 256: conch.v1.Conch.ChangeCell:input_type -> conch.v1.ChangeCellRequest
+	137, // 257: conch.v1.Conch.WhoAmI:input_type -> conch.v1.WhoAmIRequest
+	151, // 258: conch.v1.Conch.ListRights:input_type -> conch.v1.ListRightsRequest
+	154, // 259: conch.v1.Conch.ChangeRights:input_type -> conch.v1.ChangeRightsRequest
+	158, // 260: conch.v1.Conch.ReportRefusals:input_type -> conch.v1.ReportRefusalsRequest
+	156, // 261: conch.v1.Conch.Login:input_type -> conch.v1.LoginRequest
+	161, // 262: conch.v1.Conch.Audit:input_type -> conch.v1.AuditRequest
+	68,  // 263: conch.v1.Locks.ResizeSemaphore:input_type -> conch.v1.ResizeSemaphoreRequest
+	71,  // 264: conch.v1.Locks.RenewHandle:input_type -> conch.v1.RenewHandleRequest
+	73,  // 265: conch.v1.Locks.ReleaseHandle:input_type -> conch.v1.ReleaseHandleRequest
+	16,  // 266: conch.v1.Conch.Stream:output_type -> conch.v1.ServerFrames
+	25,  // 267: conch.v1.Conch.OpenSession:output_type -> conch.v1.OpenSessionResponse
+	28,  // 268: conch.v1.Conch.KeepAlive:output_type -> conch.v1.KeepAliveResponse
+	31,  // 269: conch.v1.Conch.CloseSession:output_type -> conch.v1.CloseSessionResponse
+	33,  // 270: conch.v1.Conch.EndSession:output_type -> conch.v1.EndSessionResponse
+	39,  // 271: conch.v1.Conch.ListSessions:output_type -> conch.v1.ListSessionsResponse
+	41,  // 272: conch.v1.Conch.ShowSession:output_type -> conch.v1.ShowSessionResponse
+	45,  // 273: conch.v1.Conch.Acquire:output_type -> conch.v1.AcquireResponse
+	50,  // 274: conch.v1.Conch.Release:output_type -> conch.v1.ReleaseResponse
+	52,  // 275: conch.v1.Conch.CancelClaim:output_type -> conch.v1.CancelClaimResponse
+	58,  // 276: conch.v1.Conch.ListLocks:output_type -> conch.v1.ListLocksResponse
+	60,  // 277: conch.v1.Conch.ShowLock:output_type -> conch.v1.ShowLockResponse
+	63,  // 278: conch.v1.Conch.LockHistory:output_type -> conch.v1.LockHistoryResponse
+	65,  // 279: conch.v1.Conch.BreakLock:output_type -> conch.v1.BreakLockResponse
+	67,  // 280: conch.v1.Conch.CheckToken:output_type -> conch.v1.CheckTokenResponse
+	76,  // 281: conch.v1.Conch.Campaign:output_type -> conch.v1.CampaignResponse
+	78,  // 282: conch.v1.Conch.Proclaim:output_type -> conch.v1.ProclaimResponse
+	80,  // 283: conch.v1.Conch.Resign:output_type -> conch.v1.ResignResponse
+	82,  // 284: conch.v1.Conch.Transfer:output_type -> conch.v1.TransferResponse
+	87,  // 285: conch.v1.Conch.ListElections:output_type -> conch.v1.ListElectionsResponse
+	89,  // 286: conch.v1.Conch.ShowElection:output_type -> conch.v1.ShowElectionResponse
+	92,  // 287: conch.v1.Conch.ElectionHistory:output_type -> conch.v1.ElectionHistoryResponse
+	95,  // 288: conch.v1.Conch.Range:output_type -> conch.v1.RangeResponse
+	108, // 289: conch.v1.Conch.Txn:output_type -> conch.v1.TxnResponse
+	110, // 290: conch.v1.Conch.Compact:output_type -> conch.v1.CompactResponse
+	120, // 291: conch.v1.Conch.Status:output_type -> conch.v1.StatusResponse
+	125, // 292: conch.v1.Conch.Hash:output_type -> conch.v1.HashResponse
+	127, // 293: conch.v1.Conch.TransferLeader:output_type -> conch.v1.TransferLeaderResponse
+	122, // 294: conch.v1.Conch.Configure:output_type -> conch.v1.ConfigureResponse
+	129, // 295: conch.v1.Conch.ChangeMember:output_type -> conch.v1.ChangeMemberResponse
+	131, // 296: conch.v1.Conch.ListCells:output_type -> conch.v1.ListCellsResponse
+	136, // 297: conch.v1.Conch.ChangeCell:output_type -> conch.v1.ChangeCellResponse
+	138, // 298: conch.v1.Conch.WhoAmI:output_type -> conch.v1.WhoAmIResponse
+	152, // 299: conch.v1.Conch.ListRights:output_type -> conch.v1.ListRightsResponse
+	155, // 300: conch.v1.Conch.ChangeRights:output_type -> conch.v1.ChangeRightsResponse
+	160, // 301: conch.v1.Conch.ReportRefusals:output_type -> conch.v1.ReportRefusalsResponse
+	157, // 302: conch.v1.Conch.Login:output_type -> conch.v1.LoginResponse
+	163, // 303: conch.v1.Conch.Audit:output_type -> conch.v1.AuditResponse
+	69,  // 304: conch.v1.Locks.ResizeSemaphore:output_type -> conch.v1.ResizeSemaphoreResponse
+	72,  // 305: conch.v1.Locks.RenewHandle:output_type -> conch.v1.RenewHandleResponse
+	74,  // 306: conch.v1.Locks.ReleaseHandle:output_type -> conch.v1.ReleaseHandleResponse
+	266, // [266:307] is the sub-list for method output_type
+	225, // [225:266] is the sub-list for method input_type
+	225, // [225:225] is the sub-list for extension type_name
+	225, // [225:225] is the sub-list for extension extendee
+	0,   // [0:225] is the sub-list for field type_name
 }
 
 func init() { file_conch_proto_init() }
@@ -16677,7 +16786,7 @@ func file_conch_proto_init() {
 		(*OpResult_Delete)(nil),
 		(*OpResult_Txn)(nil),
 	}
-	file_conch_proto_msgTypes[136].OneofWrappers = []any{
+	file_conch_proto_msgTypes[137].OneofWrappers = []any{
 		(*RightsItem_Mode)(nil),
 		(*RightsItem_Role)(nil),
 		(*RightsItem_Grant)(nil),
@@ -16695,7 +16804,7 @@ func file_conch_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conch_proto_rawDesc), len(file_conch_proto_rawDesc)),
 			NumEnums:      13,
-			NumMessages:   164,
+			NumMessages:   165,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

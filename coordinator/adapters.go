@@ -72,7 +72,10 @@ type peersAdapter struct{ s *cellServer }
 func (n peersAdapter) Facts() peers.Facts {
 	c := &n.s.cfg
 	total, free := c.disk.Space()
-	return peers.Facts{Others: c.host.Whereabouts(), AwaitsVote: c.host.AwaitsVote(), Expires: c.certExpiry(), Disk: total, Free: free}
+	return peers.Facts{
+		Others: c.host.Whereabouts(), AwaitsVote: c.host.AwaitsVote(), Expires: c.certExpiry(), Disk: total, Free: free,
+		PlainText: c.plainText(),
+	}
 }
 
 // Memory implements [peers.Node]. It also resizes the budget for unread responses to the current memory limit.

@@ -57,6 +57,8 @@ type cellConfig struct {
 	background func(f func(ctx context.Context))
 	// certExpiry returns when the node's first certificate expires, in Unix milliseconds.
 	certExpiry func() int64
+	// plainText describes the plain connections that the node allows beside TLS, or returns nil.
+	plainText func() *api.PlainText
 	// connectionLosses returns how often the connection to another node was lost.
 	connectionLosses func(raftnode.NodeID) uint64
 	disk             *sysinfo.DiskMonitor

@@ -97,6 +97,9 @@ type Config struct {
 	// tls.RequireAndVerifyClientCert, each peer must present its own certificate: either a certificate that PeerClientTLS
 	// accepts for the peer's address, or a certificate with the URI conch://CLUSTER/node/NAME.
 	PeerServerTLS, PeerClientTLS func() *tls.Config
+	// AcceptPlainClients and AcceptPlainPeers make a port with TLS also accept plain connections, and DialPlainPeers makes the
+	// node dial its peers without TLS. They allow enabling TLS on a running cluster, one node at a time.
+	AcceptPlainClients, AcceptPlainPeers, DialPlainPeers bool
 
 	// Version is the version of the binary, which the node reports to operators.
 	Version string

@@ -75,6 +75,7 @@ func newBenchWith(tb testing.TB, quota int64, cfg Config) *bench {
 		cellSettings: cfg.cellSettings(), counters: benchMetrics, cellName: DefaultCell, self: 1, bootCount: 1, log: zerolog.New(complaint{tb}),
 		load: admission.NewLoad(cfg.MaxInFlight), host: loneHost{}, hostNow: func() time.Duration { return 0 }, background: b.background, certExpiry: func() int64 { return 0 },
 		connectionLosses: func(raftnode.NodeID) uint64 { return 0 }, disk: &sysinfo.DiskMonitor{}, measureMemory: func() (needed, limit uint64) { return 1 << 20, 0 },
+		plainText: func() *api.PlainText { return nil },
 	})
 	b.server.loop.Group = b
 	b.server.peers.Join(b)

@@ -24,7 +24,7 @@ import (
 func (s *Server) newHTTPServer() *http.Server {
 	mux := http.NewServeMux()
 	hosts := append([]string{s.cfg.ListenClient, s.cfg.AdvertiseClient}, s.cfg.AllowHosts...)
-	guard := origins.NewGuard(hosts, s.cfg.AllowOrigins, s.cfg.ClientTLS != nil)
+	guard := origins.NewGuard(hosts, s.cfg.AllowOrigins, s.cfg.requiresClientTLS())
 	mux.Handle("GET /healthz", s.probeHandler(s.CheckAlive)) // checks that the default cell's event loop makes progress
 	mux.HandleFunc("GET /readyz", s.serveReadiness)
 	mux.HandleFunc("GET /cells/{cell}/readyz", s.serveReadiness)

@@ -54,6 +54,7 @@ type Server struct {
 
 	tasks         *taskgroup.Group // the server's own goroutines, and those of the default cell outside its event loop
 	groupAttached chan struct{}    // closed once the default cell has its Raft group
+	listening     chan struct{}    // closed once listener is set
 	ready         chan struct{}
 	done          chan struct{}
 	stopping      atomic.Bool // shutdown has begun
@@ -67,7 +68,10 @@ type Server struct {
 // listeners in cfg are closed.
 func Start(cfg Config) (*Server, error) {
 	cfg = cfg.withDefaults()
-	s := &Server{cfg: cfg, tasks: taskgroup.New(), groupAttached: make(chan struct{}), ready: make(chan struct{}), done: make(chan struct{})}
+	s := &Server{
+		cfg: cfg, tasks: taskgroup.New(),
+		groupAttached: make(chan struct{}), listening: make(chan struct{}), ready: make(chan struct{}), done: make(chan struct{}),
+	}
 	s.health, s.startup.done = healthcheck.NewMonitor(s.cells.checkHealth, s.tasks.Go), make(chan struct{})
 	if err := s.start(); err != nil {
 		s.cleanUpFailedStart()
@@ -105,10 +109,12 @@ func (s *Server) start() error {
 	}
 	s.fitConnectionsToFileLimit(clientport.OpenFiles())
 	port := clientport.Config{
-		TLS: s.cfg.ClientTLS, MaxConnections: s.cfg.MaxConnections, WriteTimeout: s.cfg.WriteTimeout, IntakeBytes: s.cfg.maxInboundBytes, IntakeRest: s.cfg.inboundGracePeriod,
+		TLS: s.cfg.ClientTLS, AcceptPlain: s.cfg.AcceptPlainClients,
+		MaxConnections: s.cfg.MaxConnections, WriteTimeout: s.cfg.WriteTimeout, IntakeBytes: s.cfg.maxInboundBytes, IntakeRest: s.cfg.inboundGracePeriod,
 		Log: s.log, Serve: s.cells.serveRPC, HTTP2: s.frontends.http2Server() != nil, Other: s.frontends.handlerForFirstByte, Words: s.frontends.handlersByFirstWord(),
 	}
 	s.listener = clientport.Listen(s.cfg.ClientListener, port)
+	close(s.listening)
 	s.metrics.RegisterNode(s.metricsSource())
 	s.http = s.newHTTPServer()
 	s.cellManager.start()
@@ -150,6 +156,7 @@ func (s *Server) startHost() error {
 		Transport: func(self raftnode.Identity, r raftnode.Receiver) (raftnode.Transport, error) {
 			cfg := transport.Config{
 				Listener: s.cfg.PeerListener, ServerTLS: s.cfg.PeerServerTLS, ClientTLS: s.cfg.PeerClientTLS, Dial: s.cfg.DialPeer,
+				AcceptPlain: s.cfg.AcceptPlainPeers, DialPlain: s.cfg.DialPlainPeers,
 				Logger: s.log, Name: func(id raftnode.NodeID) string { return r.(*raftnode.Host).Known(id).Name },
 			}
 			if cfg.ServerTLS != nil && cfg.ServerTLS().ClientAuth == tls.RequireAndVerifyClientCert {
@@ -186,7 +193,8 @@ func (s *Server) startDefaultCell() error {
 		cellSettings: s.cfg.cellSettings(), cellName: DefaultCell, counters: s.metrics.Requests,
 		self: s.host.Self().Node, bootCount: boot, log: s.log, load: s.load, host: s.host, hostNow: s.hostNow,
 		background: s.tasks.Go, certExpiry: s.certificates.Earliest, connectionLosses: s.transport.Losses, disk: &s.disk, measureMemory: sysinfo.ProcessMemory,
-		shared: newSharedResources(), platform: &s.cells, onDirectoryChange: manager.wake, replicaReports: s.cells.replicaReports, health: s.health,
+		plainText: s.plainTextStatus,
+		shared:    newSharedResources(), platform: &s.cells, onDirectoryChange: manager.wake, replicaReports: s.cells.replicaReports, health: s.health,
 	}
 	s.cellManager, s.defaultCell = manager, newCellServerWithHTTP(s.tasks.Context(), manager.defaultConfig)
 	s.cells.defaultCell = s.defaultCell

@@ -16,7 +16,7 @@ func (s *Server) warnIfExposed() {
 	if address == "" || s.defaultCell.auth.Table().Mode().Enabled() {
 		return
 	}
-	s.log.Warn().Str("client", address).Bool("plain_text", s.cfg.ClientTLS == nil).
+	s.log.Warn().Str("client", address).Bool("plain_text", !s.cfg.requiresClientTLS()).
 		Msg("AUTHENTICATION IS DISABLED: any client that reaches this port can acquire and break any lock; run conch auth enable, or silence this warning with --insecure")
 }
 

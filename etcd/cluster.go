@@ -47,7 +47,7 @@ func (c *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest)
 		return nil, err
 	}
 	resp := &pb.MemberListResponse{Header: c.header(st.GetRevision())}
-	client, peer := c.local.Secure()
+	client, peer := c.local.SecureFor(callerOf(ctx))
 	for _, n := range st.GetNodes() {
 		resp.Members = append(resp.Members, &pb.Member{
 			ID: memberID(n), Name: n.GetName(), IsLearner: n.GetLearner(),

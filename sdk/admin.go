@@ -160,7 +160,7 @@ func (c *Client) status(ctx context.Context, withWarnings bool) (Status, error) 
 			Learner: n.GetLearner(), AwaitsVote: n.GetAwaitsVote(), DiffersIndex: n.GetDiffersIndex(), State: n.GetState(),
 			MemoryBytes: n.GetMemoryBytes(), MemoryLimitBytes: n.GetMemoryLimitBytes(),
 			DiskBytes: n.GetDiskBytes(), DiskFreeBytes: n.GetDiskFreeBytes(), Doors: n.GetDoors(), Drained: n.GetDrained(),
-			CertificateExpires: optionalTime(int64(n.GetCertificateExpiresUnixMs())),
+			CertificateExpires: optionalTime(int64(n.GetCertificateExpiresUnixMs())), PlainText: plainTextOf(n.GetPlainText()),
 		})
 		if withWarnings && !s.GetLooked() && !n.GetHealthy() {
 			out.Looks = append(out.Looks, Look{What: "node", Name: n.GetName()})

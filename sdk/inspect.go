@@ -289,6 +289,8 @@ type NodeStatus struct {
 	AwaitsVote bool `json:"awaits_vote"`
 	// CertificateExpires is the earliest expiry of the node's certificates, or nil without TLS.
 	CertificateExpires *time.Time `json:"certificate_expires,omitempty"`
+	// PlainText is set while the node has certificates and still allows plain connections.
+	PlainText *PlainText `json:"plain_text,omitempty"`
 	// DiffersIndex is the log index at which the node's state diverged from the majority's, or 0. A diverged node
 	// stops and must be replaced.
 	DiffersIndex uint64 `json:"differs_index,omitempty"`

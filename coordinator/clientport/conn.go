@@ -1,8 +1,6 @@
 package clientport
 
 import (
-	"crypto/tls"
-	"crypto/x509"
 	"io"
 	"iter"
 	"net"
@@ -37,6 +35,7 @@ type Conn struct {
 
 	listener      *Listener // nil in tests
 	slot          slotState // guarded by listener.mu
+	plain         bool      // the connection counts as a plain client; guarded by listener.mu
 	admitted      atomic.Bool
 	lastRequestAt atomic.Int64 // when the client sent its last request, in Unix nanoseconds
 	neededUntil   atomic.Int64 // until when the client needs the connection for keep-alives, in Unix nanoseconds
@@ -201,22 +200,6 @@ func (c *Conn) firstWord(words iter.Seq[string]) (string, error) {
 		c.recordRead(1)
 		c.replay = append(c.replay, next[0])
 	}
-}
-
-// handshake runs the server side of the TLS handshake. All later reads and writes use TLS.
-func (c *Conn) handshake(cfg *tls.Config) error {
-	secured := tls.Server(c.raw, cfg)
-	c.Conn = secured
-	c.initSender()
-	return secured.Handshake()
-}
-
-// Certificates returns the client's TLS certificate chain, leaf first. The chain has not been verified.
-func (c *Conn) Certificates() []*x509.Certificate {
-	if secured, ok := c.Conn.(*tls.Conn); ok {
-		return secured.ConnectionState().PeerCertificates
-	}
-	return nil
 }
 
 // tcpKeepAlive detects an unreachable client machine after about 15 seconds without traffic.

@@ -20,6 +20,7 @@ const detectTimeout = 10 * time.Second
 // Config configures a [Listener].
 type Config struct {
 	TLS            func() *tls.Config // called for each connection; nil disables TLS
+	AcceptPlain    bool               // with TLS, also serve clients that start no TLS handshake
 	MaxConnections int
 	WriteTimeout   time.Duration // the timeout of a single write
 	IntakeBytes    int64         // the memory limit for all messages that clients are still sending
@@ -61,6 +62,7 @@ type Listener struct {
 	mu      sync.Mutex
 	closed  bool
 	limiter connLimiter
+	plain   PlainClients
 }
 
 // Listen starts accepting client connections from base.
@@ -137,6 +139,9 @@ func (l *Listener) removeConn(c *Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.limiter.remove(c)
+	if c.plain {
+		l.plain.record(c, -1)
+	}
 }
 
 // route runs the TLS handshake, detects the connection's protocol, and passes the connection to the server for that protocol.
@@ -150,7 +155,8 @@ func (l *Listener) route(c *Conn) {
 	setTCPOptions(c.raw)
 	_ = c.raw.SetDeadline(time.Now().Add(detectTimeout)) // a dead connection fails at the next step
 	if l.cfg.TLS != nil {
-		if err := c.handshake(l.cfg.TLS()); err != nil {
+		err := l.secure(c)
+		if err != nil {
 			l.cfg.Log.Debug().Err(err).Stringer("client", c.RemoteAddr()).Msg("TLS handshake failed")
 			_ = c.Close()
 			return

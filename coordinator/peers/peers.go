@@ -70,6 +70,8 @@ type Facts struct {
 	AwaitsVote bool   // the node is a learner that is promoted once it has caught up
 	Expires    int64  // the earliest expiry of the node's certificates, in Unix milliseconds; 0 without TLS
 	Disk, Free uint64 // the total and free bytes of the file system that holds the data directory
+	// PlainText describes the plain connections that the node allows beside TLS; nil if it allows none.
+	PlainText *api.PlainText
 }
 
 // Background runs blocking work in the background. Its methods return immediately, and their callbacks run later on the goroutine of

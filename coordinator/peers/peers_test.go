@@ -169,7 +169,8 @@ func TestWrongClock(t *testing.T) {
 func TestReportsOfOtherVersions(t *testing.T) {
 	c := newTrio(t)
 	here, later := c.nodes[0], c.nodes[1].localReport()
-	later.healthy, later.state, later.frontends = false, "a-later-word", "doors" // its additions follow all of today's fields
+	later.healthy, later.state, later.frontends = false, "a-later-word", "doors"
+	later.plainText = &api.PlainText{AcceptsClients: true} // its additions follow all of today's fields
 	here.Receive(2, append(later.appendEncoded([]byte{messageReport}), "and more"...))
 	if got := here.Overview().GetNodes()[1]; got.GetHealthy() || got.GetState() != later.state || got.GetRole() == "unknown" {
 		t.Errorf("a node of a later version: %v", got)

@@ -62,6 +62,7 @@ type statusReport struct {
 	diskBytes, diskFreeBytes uint64 // the size and free space of the file system that holds the sender's data
 	leaderSinceMillis        int64  // when the sender became leader, in Unix milliseconds; 0 if it is not the leader
 	frontends                string
+	plainText                *api.PlainText // nil unless the sender allows plain connections beside TLS
 }
 
 func (n *statusReport) appendEncoded(b []byte) []byte {
@@ -81,8 +82,17 @@ func (n *statusReport) appendEncoded(b []byte) []byte {
 	b = record.AppendBool(b, n.memory.stopGrowth)
 	b = record.AppendUint(b, n.diskBytes)
 	b = record.AppendUint(b, n.diskFreeBytes)
-	if b = record.AppendUint(b, uint64(n.leaderSinceMillis)); n.frontends != "" {
+	b = record.AppendUint(b, uint64(n.leaderSinceMillis))
+	if n.frontends != "" || n.plainText != nil {
 		b = record.AppendString(b, n.frontends)
+	}
+	if n.plainText != nil {
+		b = record.AppendBool(b, n.plainText.AcceptsClients)
+		b = record.AppendBool(b, n.plainText.AcceptsPeers)
+		b = record.AppendBool(b, n.plainText.DialsPeers)
+		b = record.AppendUint(b, n.plainText.ClientConnections)
+		b = record.AppendString(b, n.plainText.LastClient)
+		b = record.AppendUint(b, uint64(n.plainText.LastClientUnixMs))
 	}
 	return b
 }
@@ -125,7 +135,15 @@ func readReport(r *record.Reader) (n statusReport, ok bool) {
 	if r.Len() > 0 {
 		n.frontends = r.String()
 	}
-	return n, r.Err() == nil && len(n.frontends) <= 1024 && len(n.endpoint) <= 255 && len(n.version) <= 255 && len(n.state) <= 32 && n.role <= raftnode.Learner
+	if r.Len() > 0 {
+		n.plainText = &api.PlainText{
+			AcceptsClients: r.Bool(), AcceptsPeers: r.Bool(), DialsPeers: r.Bool(),
+			ClientConnections: r.Uint(), LastClient: r.String(), LastClientUnixMs: int64(r.Uint()),
+		}
+	}
+	withinLimits := len(n.frontends) <= 1024 && len(n.endpoint) <= 255 && len(n.version) <= 255 && len(n.state) <= 32 &&
+		len(n.plainText.GetLastClient()) <= 255
+	return n, r.Err() == nil && withinLimits && n.role <= raftnode.Learner
 }
 
 // handleReport decodes and stores a status report from another node.
@@ -167,6 +185,7 @@ func (ns *clusterView) localReport() statusReport {
 		endpoint: ns.cfg.Endpoint, version: ns.cfg.Version, role: s.Role, term: s.Term, applied: applied, receivedAt: ns.now(),
 		awaitsVote: f.AwaitsVote, addresses: encodeAddresses(append(f.Others, ns.cfg.Self)), certExpiryMillis: uint64(f.Expires),
 		healthy: ns.state.Healthy(), state: string(ns.state), wallMillis: uint64(ns.cfg.Wall()), memory: ns.localMemory, diskBytes: f.Disk, diskFreeBytes: f.Free, frontends: ns.cfg.Doors,
+		plainText: f.PlainText,
 	}
 	if ns.cell.Leading() {
 		n.role = raftnode.Leader

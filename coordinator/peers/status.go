@@ -63,6 +63,7 @@ func (ns *clusterView) nodeStatus(m raftnode.Member) *api.NodeStatus {
 	r.Level, r.CertificateExpiresUnixMs = ns.supportedLevel(m.ID), n.certExpiryMillis
 	r.MemoryBytes, r.MemoryLimitBytes = n.memory.neededBytes, n.memory.limit
 	r.DiskBytes, r.DiskFreeBytes, r.Doors = n.diskBytes, n.diskFreeBytes, n.frontends
+	r.PlainText = n.plainText
 	age := ns.now() - n.receivedAt
 	r.HeardMs = uint64(age.Milliseconds())
 	if ns.reportIsFresh(m.ID, n) {

@@ -22,6 +22,10 @@ type Config struct {
 	// tls.RequireAndVerifyClientCert. If the client configuration has no ServerName, the host of the peer's address is used.
 	ServerTLS, ClientTLS func() *tls.Config
 
+	// AcceptPlain also accepts connections without TLS, and DialPlain dials without TLS. They allow enabling TLS one node at a
+	// time. VerifyPeer is not called for a plain connection, and a failed TLS connection is never repeated as a plain one.
+	AcceptPlain, DialPlain bool
+
 	// Dial replaces the default TCP dialer, for tunnels and simulated networks. TLS is layered on top of the returned
 	// connection.
 	Dial func(ctx context.Context, address string) (net.Conn, error)

@@ -45,13 +45,19 @@ type conn struct {
 }
 
 func newConn(c, raw net.Conn, writeTimeout time.Duration, in, out *atomic.Uint64) *conn {
-	wrapped := &conn{Conn: c, raw: raw}
+	wrapped := &conn{raw: raw}
 	wrapped.ctx, wrapped.fail = context.WithCancelCause(context.Background())
 	wrapped.setWriteTimeout(writeTimeout)
 	wrapped.setByteCounters(in, out)
 	wrapped.readLimit.Store(-1)
-	wrapped.Sender = wire.NewSender(c, deadlineWriter{wrapped}, wrapped.countWritten)
+	wrapped.setTopLayer(c)
 	return wrapped
+}
+
+// setTopLayer makes all reads and writes use top, which is raw or wraps it. It must be called before the first of them.
+func (c *conn) setTopLayer(top net.Conn) {
+	c.Conn = top
+	c.Sender = wire.NewSender(top, deadlineWriter{c}, c.countWritten)
 }
 
 // setByteCounters sets the counters to which the bytes read and written are added from now on.

@@ -9,6 +9,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/conch-lock/conch/internal/wire"
 	"github.com/conch-lock/conch/raftnode"
 )
 
@@ -128,7 +129,7 @@ func (p *peer) dial(ctx context.Context, address, rpc string) (_ *frameStream, e
 	}
 	secured := raw
 	var state *tls.Conn
-	if t.cfg.ClientTLS != nil {
+	if t.cfg.ClientTLS != nil && !t.cfg.DialPlain {
 		cfg := t.cfg.ClientTLS()
 		if cfg.ServerName == "" {
 			cfg = cfg.Clone()
@@ -180,6 +181,26 @@ type inboundStream struct {
 	rpc  string
 }
 
+// acceptTLS performs the accepting side of the TLS handshake. It returns nil for a plain connection that the node allows.
+func (t *Transport) acceptTLS(c *conn) (*tls.Conn, error) {
+	if t.cfg.ServerTLS == nil {
+		return nil, nil
+	}
+	if t.cfg.AcceptPlain {
+		replaying, isTLS, err := wire.DetectTLS(c.raw)
+		if err != nil {
+			return nil, err
+		}
+		c.setTopLayer(replaying)
+		if !isTLS {
+			return nil, nil
+		}
+	}
+	secured := tls.Server(c.Conn, t.cfg.ServerTLS())
+	c.setTopLayer(secured)
+	return secured, secured.HandshakeContext(t.ctx)
+}
+
 // acceptHandshake performs the accepting side of the handshake. With an error, the returned stream is non-nil if the error can
 // still be sent to the peer.
 func (t *Transport) acceptHandshake(c *conn) (*inboundStream, error) {
@@ -189,11 +210,9 @@ func (t *Transport) acceptHandshake(c *conn) (*inboundStream, error) {
 	if err := c.SetDeadline(time.Now().Add(t.cfg.HandshakeTimeout)); err != nil {
 		return nil, err
 	}
-	secured, _ := c.Conn.(*tls.Conn)
-	if secured != nil {
-		if err := secured.HandshakeContext(t.ctx); err != nil {
-			return nil, fmt.Errorf("transport: TLS handshake failed: %w", err)
-		}
+	secured, err := t.acceptTLS(c)
+	if err != nil {
+		return nil, fmt.Errorf("transport: TLS handshake failed: %w", err)
 	}
 	in := &inboundStream{frameStream: newFrameStream(c, t.codec)}
 	call, err := in.in.NextCall()
@@ -225,7 +244,7 @@ func (t *Transport) acceptHandshake(c *conn) (*inboundStream, error) {
 	if err == nil {
 		in.peer, err = t.admit(h.from)
 	}
-	if err == nil && t.cfg.VerifyPeer != nil {
+	if err == nil && secured != nil && t.cfg.VerifyPeer != nil {
 		if err = t.cfg.VerifyPeer(h.from, in.peer.address(), secured.ConnectionState()); err != nil {
 			err = rejectionf(RefusedCertificate, "the certificate does not belong to node %v: %v", h.from, err)
 		}

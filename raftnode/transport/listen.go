@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"crypto/tls"
 	"net"
 	"time"
 
@@ -38,11 +37,7 @@ func (t *Transport) acceptLoop() {
 
 // startConn serves an accepted connection on a new goroutine, if the connection limits allow it.
 func (t *Transport) startConn(raw net.Conn) {
-	secured := raw
-	if t.cfg.ServerTLS != nil {
-		secured = tls.Server(raw, t.cfg.ServerTLS())
-	}
-	c := newConn(secured, raw, t.cfg.WriteTimeout, &t.handshakeBytesTotal, &t.handshakeBytesTotal)
+	c := newConn(raw, raw, t.cfg.WriteTimeout, &t.handshakeBytesTotal, &t.handshakeBytesTotal)
 	c.readLimit.Store(maxHandshakeBytes)
 
 	t.mu.Lock()

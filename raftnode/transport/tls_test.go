@@ -126,6 +126,41 @@ func TestCertificatesAreChecked(t *testing.T) {
 	}
 }
 
+// TestTLSMigration connects a node at each stage of enabling TLS to a node at each stage.
+func TestTLSMigration(t *testing.T) {
+	ca, other := newAuthority(t), newAuthority(t)
+	stage := func(issuer *authority, id raftnode.NodeID, acceptPlain, dialPlain bool) func(*Config) {
+		return func(c *Config) {
+			issuer.configure(t, ca, id)(c)
+			c.AcceptPlain, c.DialPlain = acceptPlain, dialPlain
+		}
+	}
+	for name, c := range map[string]struct {
+		dialer, acceptor func(*Config)
+		connects         bool
+	}{
+		"plain to accepting":          {nil, stage(ca, 2, true, true), true},
+		"accepting to plain":          {stage(ca, 1, true, true), nil, true},
+		"dialing TLS to accepting":    {stage(ca, 1, true, false), stage(ca, 2, true, true), true},
+		"dialing TLS to strict":       {stage(ca, 1, true, false), stage(ca, 2, false, false), true},
+		"dialing plain to strict":     {stage(ca, 1, true, true), stage(ca, 2, false, false), false},
+		"no fallback to a plain node": {stage(ca, 1, true, false), nil, false},
+		"no fallback from a wrong CA": {stage(other, 1, true, false), stage(ca, 2, true, true), false},
+		"another node's certificate":  {stage(ca, 5, true, false), stage(ca, 2, true, true), false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a, b := start(t, 1, c.dialer), start(t, 2, c.acceptor)
+			b.SetPeers(map[raftnode.NodeID][]string{1: {a.addr}})
+			a.SetPeers(map[raftnode.NodeID][]string{2: {b.addr}})
+			a.waitFor(t, 2, "connected or rejected three times", func(s PeerStats) bool { return s.Connects > 0 || s.DialFailures >= 3 })
+			s, _ := a.statsOf(2)
+			if connected := s.Connects > 0; connected != c.connects {
+				t.Errorf("connected: %v, want %v: %+v", connected, c.connects, s)
+			}
+		})
+	}
+}
+
 // While a node was told of no peers, it takes every node of its cluster, but
 // nobody whose certificate it cannot compare with anything.
 func TestUnidentifiedCannotProveThemselves(t *testing.T) {

@@ -74,6 +74,9 @@ are the flag names.`,
 	f.StringVar(&s.PeerKey, config.KeyPeerKey, "", "private key `FILE` for --peer-cert")
 	f.StringVar(&s.PeerCacert, config.KeyPeerCacert, "", "CA certificate `FILE` for verifying peers (default: --cacert)")
 	f.StringVar(&s.ClientCacert, config.KeyClientCacert, "", "CA certificate `FILE` for verifying mTLS client certificates (default: --cacert)")
+	f.BoolVar(&s.AcceptPlainClients, config.KeyAcceptPlainClients, false, "while enabling TLS on a running cluster, also accept clients without TLS")
+	f.BoolVar(&s.AcceptPlainPeers, config.KeyAcceptPlainPeers, false, "while enabling TLS on a running cluster, also accept peers without TLS")
+	f.BoolVar(&s.DialPlainPeers, config.KeyDialPlainPeers, false, "while enabling TLS on a running cluster, connect to peers without TLS")
 	f.StringVar(&s.LogLevel, config.KeyLogLevel, "info", "log `LEVEL`: debug, info, warn or error")
 	f.StringVar(&s.LogFormat, config.KeyLogFormat, "json", "log `FORMAT`: json or text")
 	f.StringVar(&file, "config", "", "TOML configuration `FILE`; its keys are the flag names")
@@ -130,6 +133,9 @@ func (a *App) serve(ctx context.Context, s config.Serve, settings *configFile) e
 	defer h.Close()
 	ignoreSIGPIPE()
 	secure, err := a.global.serverTLS(s, len(s.InitialCluster) > 1 || s.Join)
+	if err == nil {
+		err = checkPlainFlags(s, secure)
+	}
 	if err != nil {
 		return err
 	}

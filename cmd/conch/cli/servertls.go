@@ -63,6 +63,20 @@ func (g *globalFlags) serverTLS(node config.Serve, several bool) (s host.TLS, er
 	return s, err
 }
 
+// checkPlainFlags rejects a flag that allows plain connections beside TLS if its port has no TLS, or if no peer could connect.
+func checkPlainFlags(node config.Serve, secure host.TLS) error {
+	const needsTLS = "--%s requires TLS on the %s port: set --cert, --key and --cacert, or remove the flag"
+	switch {
+	case node.AcceptPlainClients && secure.Client == nil:
+		return usageErrorf(needsTLS, config.KeyAcceptPlainClients, "client")
+	case node.AcceptPlainPeers && secure.Peer == nil:
+		return usageErrorf(needsTLS, config.KeyAcceptPlainPeers, "peer")
+	case node.DialPlainPeers && !node.AcceptPlainPeers:
+		return usageErrorf("--%s requires --%s: remove --%[1]s from all nodes first", config.KeyDialPlainPeers, config.KeyAcceptPlainPeers)
+	}
+	return nil
+}
+
 // nodeCertificateCheck returns a function that verifies that a certificate belongs to this node. It returns nil if the node's
 // peer host is unknown.
 func nodeCertificateCheck(node config.Serve) func(*x509.Certificate) error {

@@ -47,6 +47,9 @@ const (
 	KeyPeerKey             = "peer-key"
 	KeyPeerCacert          = "peer-cacert"
 	KeyClientCacert        = "client-cacert"
+	KeyAcceptPlainClients  = "accept-plain-clients"
+	KeyAcceptPlainPeers    = "accept-plain-peers"
+	KeyDialPlainPeers      = "dial-plain-peers"
 	KeyLogLevel            = "log-level"
 	KeyLogFormat           = "log-format"
 )
@@ -104,6 +107,8 @@ type Serve struct {
 	PeerCert, PeerKey, PeerCacert string
 	// ClientCacert is the CA file that verifies client certificates. It defaults to --cacert.
 	ClientCacert string
+	// AcceptPlainClients, AcceptPlainPeers and DialPlainPeers allow connections without TLS while TLS is being enabled.
+	AcceptPlainClients, AcceptPlainPeers, DialPlainPeers bool
 	// LogLevel is debug, info, warn or error; LogFormat json or text.
 	LogLevel  string
 	LogFormat string

@@ -87,7 +87,8 @@ func Start(s Spec) (Node, error) {
 			QuotaBytes: int64(s.Settings.QuotaBytes), KeepMillis: s.Settings.HistoryAge.Milliseconds(), KeepRevisions: s.Settings.HistoryRevisions,
 		},
 		Fronts: frontendConstructors(s.Frontends), Doors: s.Frontends.String(),
-		Insecure: s.Insecure,
+		Insecure:           s.Insecure,
+		AcceptPlainClients: s.AcceptPlainClients, AcceptPlainPeers: s.AcceptPlainPeers, DialPlainPeers: s.DialPlainPeers,
 		MaxLevel: s.MaxLevel, Version: s.Version, Log: s.Log, LogLevel: level,
 	}
 	if s.TLS.Client != nil {

@@ -117,6 +117,7 @@ func (p *Printer) Status(s sdk.Status) error {
 	if len(rows) > 0 { // the cell has bootstrapped
 		t.addTable("  ", headings, rows)
 	}
+	t.addPlainText(s)
 	return t.write()
 }
 

@@ -1,0 +1,35 @@
+package report
+
+import (
+	"github.com/conch-lock/conch/sdk"
+)
+
+// addPlainText adds a table of the nodes that have certificates and still allow plain connections.
+func (t *textReport) addPlainText(s sdk.Status) {
+	var rows [][]string
+	for _, n := range s.Nodes {
+		if n.PlainText != nil {
+			rows = append(rows, t.plainTextRow(n.Name, n.PlainText))
+		}
+	}
+	if len(rows) > 0 {
+		t.addLine("TLS is not required yet:")
+		t.addTable("  ", []string{"NODE", "PLAIN PEERS", "PLAIN CLIENTS", "LAST PLAIN CLIENT"}, rows)
+	}
+}
+
+func (t *textReport) plainTextRow(node string, plain *sdk.PlainText) []string {
+	peers, clients, last := "rejected", "rejected", "none since the start"
+	if plain.DialsPeers {
+		peers = "accepted, dialed"
+	} else if plain.AcceptsPeers {
+		peers = "accepted"
+	}
+	if plain.AcceptsClients {
+		clients = Count(plain.ClientConnections, "connection")
+	}
+	if plain.LastClientAt != nil {
+		last = plain.LastClient + " at " + t.p.FormatTime(*plain.LastClientAt)
+	}
+	return []string{node, peers, clients, last}
+}
