@@ -10640,12 +10640,13 @@ type NodeStatus struct {
 	Term                     uint64                 `protobuf:"varint,6,opt,name=term,proto3" json:"term,omitempty"`
 	Applied                  uint64                 `protobuf:"varint,7,opt,name=applied,proto3" json:"applied,omitempty"`
 	Version                  string                 `protobuf:"bytes,8,opt,name=version,proto3" json:"version,omitempty"`
-	Healthy                  bool                   `protobuf:"varint,9,opt,name=healthy,proto3" json:"healthy,omitempty"`                                                                        // the node reported within about a second that it has a leader and has caught up
-	HeardMs                  uint64                 `protobuf:"varint,10,opt,name=heard_ms,json=heardMs,proto3" json:"heard_ms,omitempty"`                                                        // age of its last report; 0 for the responding node, and for a node that has never reported
-	Level                    uint32                 `protobuf:"varint,11,opt,name=level,proto3" json:"level,omitempty"`                                                                           // the highest feature level that the node supports; 0 if unknown
-	Learner                  bool                   `protobuf:"varint,12,opt,name=learner,proto3" json:"learner,omitempty"`                                                                       // a non-voting node
-	AwaitsVote               bool                   `protobuf:"varint,13,opt,name=awaits_vote,json=awaitsVote,proto3" json:"awaits_vote,omitempty"`                                               // a learner that will be promoted once it has caught up
-	CertificateExpiresUnixMs uint64                 `protobuf:"varint,14,opt,name=certificate_expires_unix_ms,json=certificateExpiresUnixMs,proto3" json:"certificate_expires_unix_ms,omitempty"` // earliest expiry of its certificates; 0 without TLS, or if unknown
+	Healthy                  bool                   `protobuf:"varint,9,opt,name=healthy,proto3" json:"healthy,omitempty"`                                                                         // the node reported within about a second that it has a leader and has caught up
+	HeardMs                  uint64                 `protobuf:"varint,10,opt,name=heard_ms,json=heardMs,proto3" json:"heard_ms,omitempty"`                                                         // age of its last report; 0 for the responding node, and for a node that has never reported
+	Level                    uint32                 `protobuf:"varint,11,opt,name=level,proto3" json:"level,omitempty"`                                                                            // the highest feature level that the node supports; 0 if unknown
+	Learner                  bool                   `protobuf:"varint,12,opt,name=learner,proto3" json:"learner,omitempty"`                                                                        // a non-voting node
+	AwaitsVote               bool                   `protobuf:"varint,13,opt,name=awaits_vote,json=awaitsVote,proto3" json:"awaits_vote,omitempty"`                                                // a learner that will be promoted once it has caught up
+	CertificateExpiresUnixMs uint64                 `protobuf:"varint,14,opt,name=certificate_expires_unix_ms,json=certificateExpiresUnixMs,proto3" json:"certificate_expires_unix_ms,omitempty"`  // earliest expiry of its certificates; 0 without TLS, or if unknown
+	CertificateRenewalUnixMs uint64                 `protobuf:"varint,150,opt,name=certificate_renewal_unix_ms,json=certificateRenewalUnixMs,proto3" json:"certificate_renewal_unix_ms,omitempty"` // from when its certificates cause a warning; 0 without TLS, or if unknown
 	// One of starting, leaderless, catching-up, serving, read-only, wrong-clock, disk-full or
 	// stopping. More states may be added. Empty if the node has not reported recently, or its version
 	// sends no reports; such a version counts as healthy if it sends any messages.
@@ -10789,6 +10790,13 @@ func (x *NodeStatus) GetAwaitsVote() bool {
 func (x *NodeStatus) GetCertificateExpiresUnixMs() uint64 {
 	if x != nil {
 		return x.CertificateExpiresUnixMs
+	}
+	return 0
+}
+
+func (x *NodeStatus) GetCertificateRenewalUnixMs() uint64 {
+	if x != nil {
+		return x.CertificateRenewalUnixMs
 	}
 	return 0
 }
@@ -11941,8 +11949,11 @@ func (x *ChangeMemberResponse) GetPeer() string {
 }
 
 type ListCellsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Cell          string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Cell  string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
+	// Makes every replica write a log entry and report a `proof`. The results arrive in the responses to
+	// later requests with this field.
+	Prove         bool `protobuf:"varint,150,opt,name=prove,proto3" json:"prove,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11984,9 +11995,17 @@ func (x *ListCellsRequest) GetCell() string {
 	return ""
 }
 
+func (x *ListCellsRequest) GetProve() bool {
+	if x != nil {
+		return x.Prove
+	}
+	return false
+}
+
 type ListCellsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Cells         []*CellInfo            `protobuf:"bytes,1,rep,name=cells,proto3" json:"cells,omitempty"` // `default`, then the others by name
+	Cells         []*CellInfo            `protobuf:"bytes,1,rep,name=cells,proto3" json:"cells,omitempty"`     // `default`, then the others by name
+	Status        *StatusResponse        `protobuf:"bytes,150,opt,name=status,proto3" json:"status,omitempty"` // for `prove`: the responding node's status at the same moment; older nodes omit it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12024,6 +12043,13 @@ func (*ListCellsResponse) Descriptor() ([]byte, []int) {
 func (x *ListCellsResponse) GetCells() []*CellInfo {
 	if x != nil {
 		return x.Cells
+	}
+	return nil
+}
+
+func (x *ListCellsResponse) GetStatus() *StatusResponse {
+	if x != nil {
+		return x.Status
 	}
 	return nil
 }
@@ -12236,6 +12262,7 @@ type CellReplica struct {
 	Voters             []uint32               `protobuf:"varint,14,rep,packed,name=voters,proto3" json:"voters,omitempty"`                                              // on a leader with no membership change in progress: the `stay` of each voter
 	AdminResets        uint64                 `protobuf:"varint,15,opt,name=admin_resets,json=adminResets,proto3" json:"admin_resets,omitempty"`                        // number of ADMINISTER_CELL changes that the replica has applied
 	MachineMemoryBytes uint64                 `protobuf:"varint,70,opt,name=machine_memory_bytes,json=machineMemoryBytes,proto3" json:"machine_memory_bytes,omitempty"` // for `default`: the physical memory of the node's machine; 0 if unknown
+	Proof              *WriteProof            `protobuf:"bytes,150,opt,name=proof,proto3" json:"proof,omitempty"`                                                       // for `prove`; older nodes omit it
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -12382,6 +12409,142 @@ func (x *CellReplica) GetMachineMemoryBytes() uint64 {
 	return 0
 }
 
+func (x *CellReplica) GetProof() *WriteProof {
+	if x != nil {
+		return x.Proof
+	}
+	return nil
+}
+
+// WriteProof says when a replica last showed that it can be part of a quorum. An age of 0 means never.
+type WriteProof struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	SyncedAgeMs     uint64                 `protobuf:"varint,1,opt,name=synced_age_ms,json=syncedAgeMs,proto3" json:"synced_age_ms,omitempty"`          // the replica has received, synced and applied an entry that is at most this old
+	Contacts        []*PeerContact         `protobuf:"bytes,2,rep,name=contacts,proto3" json:"contacts,omitempty"`                                      // the other voters from which the replica has received a message
+	CheckedAgeMs    uint64                 `protobuf:"varint,3,opt,name=checked_age_ms,json=checkedAgeMs,proto3" json:"checked_age_ms,omitempty"`       // age of the node's last check of its own files, which has found the following
+	Damage          string                 `protobuf:"bytes,4,opt,name=damage,proto3" json:"damage,omitempty"`                                          // why the replica's writes would not survive a restart; otherwise empty
+	RestartProblems []string               `protobuf:"bytes,5,rep,name=restart_problems,json=restartProblems,proto3" json:"restart_problems,omitempty"` // for `default`: why the node could not start again
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *WriteProof) Reset() {
+	*x = WriteProof{}
+	mi := &file_conch_proto_msgTypes[121]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WriteProof) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WriteProof) ProtoMessage() {}
+
+func (x *WriteProof) ProtoReflect() protoreflect.Message {
+	mi := &file_conch_proto_msgTypes[121]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WriteProof.ProtoReflect.Descriptor instead.
+func (*WriteProof) Descriptor() ([]byte, []int) {
+	return file_conch_proto_rawDescGZIP(), []int{121}
+}
+
+func (x *WriteProof) GetSyncedAgeMs() uint64 {
+	if x != nil {
+		return x.SyncedAgeMs
+	}
+	return 0
+}
+
+func (x *WriteProof) GetContacts() []*PeerContact {
+	if x != nil {
+		return x.Contacts
+	}
+	return nil
+}
+
+func (x *WriteProof) GetCheckedAgeMs() uint64 {
+	if x != nil {
+		return x.CheckedAgeMs
+	}
+	return 0
+}
+
+func (x *WriteProof) GetDamage() string {
+	if x != nil {
+		return x.Damage
+	}
+	return ""
+}
+
+func (x *WriteProof) GetRestartProblems() []string {
+	if x != nil {
+		return x.RestartProblems
+	}
+	return nil
+}
+
+type PeerContact struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	AgeMs         uint64                 `protobuf:"varint,2,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"` // age of the last message
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PeerContact) Reset() {
+	*x = PeerContact{}
+	mi := &file_conch_proto_msgTypes[122]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PeerContact) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PeerContact) ProtoMessage() {}
+
+func (x *PeerContact) ProtoReflect() protoreflect.Message {
+	mi := &file_conch_proto_msgTypes[122]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PeerContact.ProtoReflect.Descriptor instead.
+func (*PeerContact) Descriptor() ([]byte, []int) {
+	return file_conch_proto_rawDescGZIP(), []int{122}
+}
+
+func (x *PeerContact) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *PeerContact) GetAgeMs() uint64 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
+}
+
 type ChangeCellRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Cell   string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
@@ -12406,7 +12569,7 @@ type ChangeCellRequest struct {
 
 func (x *ChangeCellRequest) Reset() {
 	*x = ChangeCellRequest{}
-	mi := &file_conch_proto_msgTypes[121]
+	mi := &file_conch_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12418,7 +12581,7 @@ func (x *ChangeCellRequest) String() string {
 func (*ChangeCellRequest) ProtoMessage() {}
 
 func (x *ChangeCellRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[121]
+	mi := &file_conch_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12431,7 +12594,7 @@ func (x *ChangeCellRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeCellRequest.ProtoReflect.Descriptor instead.
 func (*ChangeCellRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{121}
+	return file_conch_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ChangeCellRequest) GetCell() string {
@@ -12539,7 +12702,7 @@ type CellBackup struct {
 
 func (x *CellBackup) Reset() {
 	*x = CellBackup{}
-	mi := &file_conch_proto_msgTypes[122]
+	mi := &file_conch_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12551,7 +12714,7 @@ func (x *CellBackup) String() string {
 func (*CellBackup) ProtoMessage() {}
 
 func (x *CellBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[122]
+	mi := &file_conch_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12564,7 +12727,7 @@ func (x *CellBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CellBackup.ProtoReflect.Descriptor instead.
 func (*CellBackup) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{122}
+	return file_conch_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *CellBackup) GetNode() string {
@@ -12605,7 +12768,7 @@ type ChangeCellResponse struct {
 
 func (x *ChangeCellResponse) Reset() {
 	*x = ChangeCellResponse{}
-	mi := &file_conch_proto_msgTypes[123]
+	mi := &file_conch_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12617,7 +12780,7 @@ func (x *ChangeCellResponse) String() string {
 func (*ChangeCellResponse) ProtoMessage() {}
 
 func (x *ChangeCellResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[123]
+	mi := &file_conch_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12630,7 +12793,7 @@ func (x *ChangeCellResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeCellResponse.ProtoReflect.Descriptor instead.
 func (*ChangeCellResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{123}
+	return file_conch_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ChangeCellResponse) GetNumber() uint64 {
@@ -12656,7 +12819,7 @@ type WhoAmIRequest struct {
 
 func (x *WhoAmIRequest) Reset() {
 	*x = WhoAmIRequest{}
-	mi := &file_conch_proto_msgTypes[124]
+	mi := &file_conch_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12668,7 +12831,7 @@ func (x *WhoAmIRequest) String() string {
 func (*WhoAmIRequest) ProtoMessage() {}
 
 func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[124]
+	mi := &file_conch_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12681,7 +12844,7 @@ func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIRequest.ProtoReflect.Descriptor instead.
 func (*WhoAmIRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{124}
+	return file_conch_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *WhoAmIRequest) GetCell() string {
@@ -12706,7 +12869,7 @@ type WhoAmIResponse struct {
 
 func (x *WhoAmIResponse) Reset() {
 	*x = WhoAmIResponse{}
-	mi := &file_conch_proto_msgTypes[125]
+	mi := &file_conch_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12718,7 +12881,7 @@ func (x *WhoAmIResponse) String() string {
 func (*WhoAmIResponse) ProtoMessage() {}
 
 func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[125]
+	mi := &file_conch_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12731,7 +12894,7 @@ func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIResponse.ProtoReflect.Descriptor instead.
 func (*WhoAmIResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{125}
+	return file_conch_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *WhoAmIResponse) GetIdentity() string {
@@ -12790,7 +12953,7 @@ type LoginProvider struct {
 
 func (x *LoginProvider) Reset() {
 	*x = LoginProvider{}
-	mi := &file_conch_proto_msgTypes[126]
+	mi := &file_conch_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12802,7 +12965,7 @@ func (x *LoginProvider) String() string {
 func (*LoginProvider) ProtoMessage() {}
 
 func (x *LoginProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[126]
+	mi := &file_conch_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12815,7 +12978,7 @@ func (x *LoginProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginProvider.ProtoReflect.Descriptor instead.
 func (*LoginProvider) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{126}
+	return file_conch_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *LoginProvider) GetName() string {
@@ -12860,7 +13023,7 @@ type RightsRole struct {
 
 func (x *RightsRole) Reset() {
 	*x = RightsRole{}
-	mi := &file_conch_proto_msgTypes[127]
+	mi := &file_conch_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12872,7 +13035,7 @@ func (x *RightsRole) String() string {
 func (*RightsRole) ProtoMessage() {}
 
 func (x *RightsRole) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[127]
+	mi := &file_conch_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12885,7 +13048,7 @@ func (x *RightsRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsRole.ProtoReflect.Descriptor instead.
 func (*RightsRole) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{127}
+	return file_conch_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *RightsRole) GetName() string {
@@ -12923,7 +13086,7 @@ type RightsGrant struct {
 
 func (x *RightsGrant) Reset() {
 	*x = RightsGrant{}
-	mi := &file_conch_proto_msgTypes[128]
+	mi := &file_conch_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12935,7 +13098,7 @@ func (x *RightsGrant) String() string {
 func (*RightsGrant) ProtoMessage() {}
 
 func (x *RightsGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[128]
+	mi := &file_conch_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12948,7 +13111,7 @@ func (x *RightsGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsGrant.ProtoReflect.Descriptor instead.
 func (*RightsGrant) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{128}
+	return file_conch_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *RightsGrant) GetIdentity() string {
@@ -12990,7 +13153,7 @@ type RightsIdentity struct {
 
 func (x *RightsIdentity) Reset() {
 	*x = RightsIdentity{}
-	mi := &file_conch_proto_msgTypes[129]
+	mi := &file_conch_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13002,7 +13165,7 @@ func (x *RightsIdentity) String() string {
 func (*RightsIdentity) ProtoMessage() {}
 
 func (x *RightsIdentity) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[129]
+	mi := &file_conch_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13015,7 +13178,7 @@ func (x *RightsIdentity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsIdentity.ProtoReflect.Descriptor instead.
 func (*RightsIdentity) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{129}
+	return file_conch_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *RightsIdentity) GetName() string {
@@ -13060,7 +13223,7 @@ type RightsCredential struct {
 
 func (x *RightsCredential) Reset() {
 	*x = RightsCredential{}
-	mi := &file_conch_proto_msgTypes[130]
+	mi := &file_conch_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13072,7 +13235,7 @@ func (x *RightsCredential) String() string {
 func (*RightsCredential) ProtoMessage() {}
 
 func (x *RightsCredential) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[130]
+	mi := &file_conch_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13085,7 +13248,7 @@ func (x *RightsCredential) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsCredential.ProtoReflect.Descriptor instead.
 func (*RightsCredential) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{130}
+	return file_conch_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *RightsCredential) GetId() string {
@@ -13167,7 +13330,7 @@ type RightsPassword struct {
 
 func (x *RightsPassword) Reset() {
 	*x = RightsPassword{}
-	mi := &file_conch_proto_msgTypes[131]
+	mi := &file_conch_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13179,7 +13342,7 @@ func (x *RightsPassword) String() string {
 func (*RightsPassword) ProtoMessage() {}
 
 func (x *RightsPassword) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[131]
+	mi := &file_conch_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13192,7 +13355,7 @@ func (x *RightsPassword) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsPassword.ProtoReflect.Descriptor instead.
 func (*RightsPassword) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{131}
+	return file_conch_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *RightsPassword) GetIdentity() string {
@@ -13254,7 +13417,7 @@ type RightsIssuer struct {
 
 func (x *RightsIssuer) Reset() {
 	*x = RightsIssuer{}
-	mi := &file_conch_proto_msgTypes[132]
+	mi := &file_conch_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13266,7 +13429,7 @@ func (x *RightsIssuer) String() string {
 func (*RightsIssuer) ProtoMessage() {}
 
 func (x *RightsIssuer) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[132]
+	mi := &file_conch_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13279,7 +13442,7 @@ func (x *RightsIssuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsIssuer.ProtoReflect.Descriptor instead.
 func (*RightsIssuer) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{132}
+	return file_conch_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *RightsIssuer) GetName() string {
@@ -13351,7 +13514,7 @@ type RightsRevocation struct {
 
 func (x *RightsRevocation) Reset() {
 	*x = RightsRevocation{}
-	mi := &file_conch_proto_msgTypes[133]
+	mi := &file_conch_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13363,7 +13526,7 @@ func (x *RightsRevocation) String() string {
 func (*RightsRevocation) ProtoMessage() {}
 
 func (x *RightsRevocation) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[133]
+	mi := &file_conch_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13376,7 +13539,7 @@ func (x *RightsRevocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsRevocation.ProtoReflect.Descriptor instead.
 func (*RightsRevocation) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{133}
+	return file_conch_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *RightsRevocation) GetIdentity() string {
@@ -13405,7 +13568,7 @@ type RightsRoleRule struct {
 
 func (x *RightsRoleRule) Reset() {
 	*x = RightsRoleRule{}
-	mi := &file_conch_proto_msgTypes[134]
+	mi := &file_conch_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13417,7 +13580,7 @@ func (x *RightsRoleRule) String() string {
 func (*RightsRoleRule) ProtoMessage() {}
 
 func (x *RightsRoleRule) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[134]
+	mi := &file_conch_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13430,7 +13593,7 @@ func (x *RightsRoleRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsRoleRule.ProtoReflect.Descriptor instead.
 func (*RightsRoleRule) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{134}
+	return file_conch_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *RightsRoleRule) GetRole() string {
@@ -13462,7 +13625,7 @@ type RightsAmounts struct {
 
 func (x *RightsAmounts) Reset() {
 	*x = RightsAmounts{}
-	mi := &file_conch_proto_msgTypes[135]
+	mi := &file_conch_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13474,7 +13637,7 @@ func (x *RightsAmounts) String() string {
 func (*RightsAmounts) ProtoMessage() {}
 
 func (x *RightsAmounts) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[135]
+	mi := &file_conch_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13487,7 +13650,7 @@ func (x *RightsAmounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsAmounts.ProtoReflect.Descriptor instead.
 func (*RightsAmounts) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{135}
+	return file_conch_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *RightsAmounts) GetSessions() uint64 {
@@ -13548,7 +13711,7 @@ type RightsQuota struct {
 
 func (x *RightsQuota) Reset() {
 	*x = RightsQuota{}
-	mi := &file_conch_proto_msgTypes[136]
+	mi := &file_conch_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13560,7 +13723,7 @@ func (x *RightsQuota) String() string {
 func (*RightsQuota) ProtoMessage() {}
 
 func (x *RightsQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[136]
+	mi := &file_conch_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13573,7 +13736,7 @@ func (x *RightsQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsQuota.ProtoReflect.Descriptor instead.
 func (*RightsQuota) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{136}
+	return file_conch_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *RightsQuota) GetIdentity() string {
@@ -13625,7 +13788,7 @@ type RightsItem struct {
 
 func (x *RightsItem) Reset() {
 	*x = RightsItem{}
-	mi := &file_conch_proto_msgTypes[137]
+	mi := &file_conch_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13637,7 +13800,7 @@ func (x *RightsItem) String() string {
 func (*RightsItem) ProtoMessage() {}
 
 func (x *RightsItem) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[137]
+	mi := &file_conch_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13650,7 +13813,7 @@ func (x *RightsItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsItem.ProtoReflect.Descriptor instead.
 func (*RightsItem) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{137}
+	return file_conch_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *RightsItem) GetItem() isRightsItem_Item {
@@ -13828,7 +13991,7 @@ type ListRightsRequest struct {
 
 func (x *ListRightsRequest) Reset() {
 	*x = ListRightsRequest{}
-	mi := &file_conch_proto_msgTypes[138]
+	mi := &file_conch_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13840,7 +14003,7 @@ func (x *ListRightsRequest) String() string {
 func (*ListRightsRequest) ProtoMessage() {}
 
 func (x *ListRightsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[138]
+	mi := &file_conch_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13853,7 +14016,7 @@ func (x *ListRightsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRightsRequest.ProtoReflect.Descriptor instead.
 func (*ListRightsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{138}
+	return file_conch_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *ListRightsRequest) GetCell() string {
@@ -13902,7 +14065,7 @@ type ListRightsResponse struct {
 
 func (x *ListRightsResponse) Reset() {
 	*x = ListRightsResponse{}
-	mi := &file_conch_proto_msgTypes[139]
+	mi := &file_conch_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13914,7 +14077,7 @@ func (x *ListRightsResponse) String() string {
 func (*ListRightsResponse) ProtoMessage() {}
 
 func (x *ListRightsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[139]
+	mi := &file_conch_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13927,7 +14090,7 @@ func (x *ListRightsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRightsResponse.ProtoReflect.Descriptor instead.
 func (*ListRightsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{139}
+	return file_conch_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *ListRightsResponse) GetItems() []*RightsItem {
@@ -13963,7 +14126,7 @@ type RightsChange struct {
 
 func (x *RightsChange) Reset() {
 	*x = RightsChange{}
-	mi := &file_conch_proto_msgTypes[140]
+	mi := &file_conch_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13975,7 +14138,7 @@ func (x *RightsChange) String() string {
 func (*RightsChange) ProtoMessage() {}
 
 func (x *RightsChange) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[140]
+	mi := &file_conch_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13988,7 +14151,7 @@ func (x *RightsChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsChange.ProtoReflect.Descriptor instead.
 func (*RightsChange) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{140}
+	return file_conch_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *RightsChange) GetItem() *RightsItem {
@@ -14015,7 +14178,7 @@ type ChangeRightsRequest struct {
 
 func (x *ChangeRightsRequest) Reset() {
 	*x = ChangeRightsRequest{}
-	mi := &file_conch_proto_msgTypes[141]
+	mi := &file_conch_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14027,7 +14190,7 @@ func (x *ChangeRightsRequest) String() string {
 func (*ChangeRightsRequest) ProtoMessage() {}
 
 func (x *ChangeRightsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[141]
+	mi := &file_conch_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14040,7 +14203,7 @@ func (x *ChangeRightsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRightsRequest.ProtoReflect.Descriptor instead.
 func (*ChangeRightsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{141}
+	return file_conch_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *ChangeRightsRequest) GetCell() string {
@@ -14066,7 +14229,7 @@ type ChangeRightsResponse struct {
 
 func (x *ChangeRightsResponse) Reset() {
 	*x = ChangeRightsResponse{}
-	mi := &file_conch_proto_msgTypes[142]
+	mi := &file_conch_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14078,7 +14241,7 @@ func (x *ChangeRightsResponse) String() string {
 func (*ChangeRightsResponse) ProtoMessage() {}
 
 func (x *ChangeRightsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[142]
+	mi := &file_conch_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14091,7 +14254,7 @@ func (x *ChangeRightsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRightsResponse.ProtoReflect.Descriptor instead.
 func (*ChangeRightsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{142}
+	return file_conch_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *ChangeRightsResponse) GetRevision() uint64 {
@@ -14114,7 +14277,7 @@ type LoginRequest struct {
 
 func (x *LoginRequest) Reset() {
 	*x = LoginRequest{}
-	mi := &file_conch_proto_msgTypes[143]
+	mi := &file_conch_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14126,7 +14289,7 @@ func (x *LoginRequest) String() string {
 func (*LoginRequest) ProtoMessage() {}
 
 func (x *LoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[143]
+	mi := &file_conch_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14139,7 +14302,7 @@ func (x *LoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginRequest.ProtoReflect.Descriptor instead.
 func (*LoginRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{143}
+	return file_conch_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *LoginRequest) GetCell() string {
@@ -14174,7 +14337,7 @@ type LoginResponse struct {
 
 func (x *LoginResponse) Reset() {
 	*x = LoginResponse{}
-	mi := &file_conch_proto_msgTypes[144]
+	mi := &file_conch_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14186,7 +14349,7 @@ func (x *LoginResponse) String() string {
 func (*LoginResponse) ProtoMessage() {}
 
 func (x *LoginResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[144]
+	mi := &file_conch_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14199,7 +14362,7 @@ func (x *LoginResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginResponse.ProtoReflect.Descriptor instead.
 func (*LoginResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{144}
+	return file_conch_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *LoginResponse) GetToken() string {
@@ -14225,7 +14388,7 @@ type ReportRefusalsRequest struct {
 
 func (x *ReportRefusalsRequest) Reset() {
 	*x = ReportRefusalsRequest{}
-	mi := &file_conch_proto_msgTypes[145]
+	mi := &file_conch_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14237,7 +14400,7 @@ func (x *ReportRefusalsRequest) String() string {
 func (*ReportRefusalsRequest) ProtoMessage() {}
 
 func (x *ReportRefusalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[145]
+	mi := &file_conch_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14250,7 +14413,7 @@ func (x *ReportRefusalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRefusalsRequest.ProtoReflect.Descriptor instead.
 func (*ReportRefusalsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{145}
+	return file_conch_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *ReportRefusalsRequest) GetCell() string {
@@ -14275,7 +14438,7 @@ type Refusals struct {
 
 func (x *Refusals) Reset() {
 	*x = Refusals{}
-	mi := &file_conch_proto_msgTypes[146]
+	mi := &file_conch_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14287,7 +14450,7 @@ func (x *Refusals) String() string {
 func (*Refusals) ProtoMessage() {}
 
 func (x *Refusals) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[146]
+	mi := &file_conch_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14300,7 +14463,7 @@ func (x *Refusals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusals.ProtoReflect.Descriptor instead.
 func (*Refusals) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{146}
+	return file_conch_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *Refusals) GetIdentity() string {
@@ -14356,7 +14519,7 @@ type ReportRefusalsResponse struct {
 
 func (x *ReportRefusalsResponse) Reset() {
 	*x = ReportRefusalsResponse{}
-	mi := &file_conch_proto_msgTypes[147]
+	mi := &file_conch_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14368,7 +14531,7 @@ func (x *ReportRefusalsResponse) String() string {
 func (*ReportRefusalsResponse) ProtoMessage() {}
 
 func (x *ReportRefusalsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[147]
+	mi := &file_conch_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14381,7 +14544,7 @@ func (x *ReportRefusalsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRefusalsResponse.ProtoReflect.Descriptor instead.
 func (*ReportRefusalsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{147}
+	return file_conch_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *ReportRefusalsResponse) GetNode() string {
@@ -14427,7 +14590,7 @@ type AuditRequest struct {
 
 func (x *AuditRequest) Reset() {
 	*x = AuditRequest{}
-	mi := &file_conch_proto_msgTypes[148]
+	mi := &file_conch_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14439,7 +14602,7 @@ func (x *AuditRequest) String() string {
 func (*AuditRequest) ProtoMessage() {}
 
 func (x *AuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[148]
+	mi := &file_conch_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14452,7 +14615,7 @@ func (x *AuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRequest.ProtoReflect.Descriptor instead.
 func (*AuditRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{148}
+	return file_conch_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *AuditRequest) GetCell() string {
@@ -14537,7 +14700,7 @@ type AuditEvent struct {
 
 func (x *AuditEvent) Reset() {
 	*x = AuditEvent{}
-	mi := &file_conch_proto_msgTypes[149]
+	mi := &file_conch_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14549,7 +14712,7 @@ func (x *AuditEvent) String() string {
 func (*AuditEvent) ProtoMessage() {}
 
 func (x *AuditEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[149]
+	mi := &file_conch_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14562,7 +14725,7 @@ func (x *AuditEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditEvent.ProtoReflect.Descriptor instead.
 func (*AuditEvent) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{149}
+	return file_conch_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *AuditEvent) GetNumber() uint64 {
@@ -14696,7 +14859,7 @@ type AuditResponse struct {
 
 func (x *AuditResponse) Reset() {
 	*x = AuditResponse{}
-	mi := &file_conch_proto_msgTypes[150]
+	mi := &file_conch_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14708,7 +14871,7 @@ func (x *AuditResponse) String() string {
 func (*AuditResponse) ProtoMessage() {}
 
 func (x *AuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[150]
+	mi := &file_conch_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14721,7 +14884,7 @@ func (x *AuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditResponse.ProtoReflect.Descriptor instead.
 func (*AuditResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{150}
+	return file_conch_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *AuditResponse) GetEvents() []*AuditEvent {
@@ -15630,7 +15793,7 @@ const file_conch_proto_rawDesc = "" +
 	"\x04next\x18\b \x01(\tR\x04next\x12\x14\n" +
 	"\x05spare\x18\t \x01(\x04R\x05spare\x12\x12\n" +
 	"\x04text\x18( \x01(\tR\x04text\x12\x12\n" +
-	"\x04cell\x18) \x01(\tR\x04cell\"\xe8\x05\n" +
+	"\x04cell\x18) \x01(\tR\x04cell\"\xa8\x06\n" +
 	"\n" +
 	"NodeStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
@@ -15648,7 +15811,8 @@ const file_conch_proto_rawDesc = "" +
 	"\alearner\x18\f \x01(\bR\alearner\x12\x1f\n" +
 	"\vawaits_vote\x18\r \x01(\bR\n" +
 	"awaitsVote\x12=\n" +
-	"\x1bcertificate_expires_unix_ms\x18\x0e \x01(\x04R\x18certificateExpiresUnixMs\x12\x14\n" +
+	"\x1bcertificate_expires_unix_ms\x18\x0e \x01(\x04R\x18certificateExpiresUnixMs\x12>\n" +
+	"\x1bcertificate_renewal_unix_ms\x18\x96\x01 \x01(\x04R\x18certificateRenewalUnixMs\x12\x14\n" +
 	"\x05state\x18\x0f \x01(\tR\x05state\x12#\n" +
 	"\rdiffers_index\x18\x10 \x01(\x04R\fdiffersIndex\x12!\n" +
 	"\fmemory_bytes\x18\x11 \x01(\x04R\vmemoryBytes\x12,\n" +
@@ -15763,11 +15927,13 @@ const file_conch_proto_rawDesc = "" +
 	"\x05force\x18\x06 \x01(\bR\x05force\":\n" +
 	"\x14ChangeMemberResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
-	"\x04peer\x18\x02 \x01(\tR\x04peer\"&\n" +
+	"\x04peer\x18\x02 \x01(\tR\x04peer\"=\n" +
 	"\x10ListCellsRequest\x12\x12\n" +
-	"\x04cell\x18\x01 \x01(\tR\x04cell\"=\n" +
+	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x15\n" +
+	"\x05prove\x18\x96\x01 \x01(\bR\x05prove\"p\n" +
 	"\x11ListCellsResponse\x12(\n" +
-	"\x05cells\x18\x01 \x03(\v2\x12.conch.v1.CellInfoR\x05cells\"\xcf\x04\n" +
+	"\x05cells\x18\x01 \x03(\v2\x12.conch.v1.CellInfoR\x05cells\x121\n" +
+	"\x06status\x18\x96\x01 \x01(\v2\x18.conch.v1.StatusResponseR\x06status\"\xcf\x04\n" +
 	"\bCellInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x16\n" +
@@ -15790,7 +15956,7 @@ const file_conch_proto_rawDesc = "" +
 	"\radmin_pending\x18\x10 \x01(\bR\fadminPending\x121\n" +
 	"\breplicas\x18\x11 \x03(\v2\x15.conch.v1.CellReplicaR\breplicas\x12\x1a\n" +
 	"\bunjoined\x18( \x03(\tR\bunjoined\x12%\n" +
-	"\x0ememory_warning\x18F \x01(\tR\rmemoryWarning\"\xce\x03\n" +
+	"\x0ememory_warning\x18F \x01(\tR\rmemoryWarning\"\xfb\x03\n" +
 	"\vCellReplica\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x12\n" +
@@ -15810,7 +15976,18 @@ const file_conch_proto_rawDesc = "" +
 	"\aproblem\x18\r \x01(\tR\aproblem\x12\x16\n" +
 	"\x06voters\x18\x0e \x03(\rR\x06voters\x12!\n" +
 	"\fadmin_resets\x18\x0f \x01(\x04R\vadminResets\x120\n" +
-	"\x14machine_memory_bytes\x18F \x01(\x04R\x12machineMemoryBytes\"\xad\x03\n" +
+	"\x14machine_memory_bytes\x18F \x01(\x04R\x12machineMemoryBytes\x12+\n" +
+	"\x05proof\x18\x96\x01 \x01(\v2\x14.conch.v1.WriteProofR\x05proof\"\xcc\x01\n" +
+	"\n" +
+	"WriteProof\x12\"\n" +
+	"\rsynced_age_ms\x18\x01 \x01(\x04R\vsyncedAgeMs\x121\n" +
+	"\bcontacts\x18\x02 \x03(\v2\x15.conch.v1.PeerContactR\bcontacts\x12$\n" +
+	"\x0echecked_age_ms\x18\x03 \x01(\x04R\fcheckedAgeMs\x12\x16\n" +
+	"\x06damage\x18\x04 \x01(\tR\x06damage\x12)\n" +
+	"\x10restart_problems\x18\x05 \x03(\tR\x0frestartProblems\"8\n" +
+	"\vPeerContact\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x15\n" +
+	"\x06age_ms\x18\x02 \x01(\x04R\x05ageMs\"\xad\x03\n" +
 	"\x11ChangeCellRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12,\n" +
 	"\x06change\x18\x02 \x01(\x0e2\x14.conch.v1.CellChangeR\x06change\x12\x12\n" +
@@ -16175,7 +16352,7 @@ func file_conch_proto_rawDescGZIP() []byte {
 }
 
 var file_conch_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
-var file_conch_proto_msgTypes = make([]protoimpl.MessageInfo, 165)
+var file_conch_proto_msgTypes = make([]protoimpl.MessageInfo, 167)
 var file_conch_proto_goTypes = []any{
 	(Code)(0),                       // 0: conch.v1.Code
 	(Cause)(0),                      // 1: conch.v1.Cause
@@ -16311,57 +16488,59 @@ var file_conch_proto_goTypes = []any{
 	(*ListCellsResponse)(nil),       // 131: conch.v1.ListCellsResponse
 	(*CellInfo)(nil),                // 132: conch.v1.CellInfo
 	(*CellReplica)(nil),             // 133: conch.v1.CellReplica
-	(*ChangeCellRequest)(nil),       // 134: conch.v1.ChangeCellRequest
-	(*CellBackup)(nil),              // 135: conch.v1.CellBackup
-	(*ChangeCellResponse)(nil),      // 136: conch.v1.ChangeCellResponse
-	(*WhoAmIRequest)(nil),           // 137: conch.v1.WhoAmIRequest
-	(*WhoAmIResponse)(nil),          // 138: conch.v1.WhoAmIResponse
-	(*LoginProvider)(nil),           // 139: conch.v1.LoginProvider
-	(*RightsRole)(nil),              // 140: conch.v1.RightsRole
-	(*RightsGrant)(nil),             // 141: conch.v1.RightsGrant
-	(*RightsIdentity)(nil),          // 142: conch.v1.RightsIdentity
-	(*RightsCredential)(nil),        // 143: conch.v1.RightsCredential
-	(*RightsPassword)(nil),          // 144: conch.v1.RightsPassword
-	(*RightsIssuer)(nil),            // 145: conch.v1.RightsIssuer
-	(*RightsRevocation)(nil),        // 146: conch.v1.RightsRevocation
-	(*RightsRoleRule)(nil),          // 147: conch.v1.RightsRoleRule
-	(*RightsAmounts)(nil),           // 148: conch.v1.RightsAmounts
-	(*RightsQuota)(nil),             // 149: conch.v1.RightsQuota
-	(*RightsItem)(nil),              // 150: conch.v1.RightsItem
-	(*ListRightsRequest)(nil),       // 151: conch.v1.ListRightsRequest
-	(*ListRightsResponse)(nil),      // 152: conch.v1.ListRightsResponse
-	(*RightsChange)(nil),            // 153: conch.v1.RightsChange
-	(*ChangeRightsRequest)(nil),     // 154: conch.v1.ChangeRightsRequest
-	(*ChangeRightsResponse)(nil),    // 155: conch.v1.ChangeRightsResponse
-	(*LoginRequest)(nil),            // 156: conch.v1.LoginRequest
-	(*LoginResponse)(nil),           // 157: conch.v1.LoginResponse
-	(*ReportRefusalsRequest)(nil),   // 158: conch.v1.ReportRefusalsRequest
-	(*Refusals)(nil),                // 159: conch.v1.Refusals
-	(*ReportRefusalsResponse)(nil),  // 160: conch.v1.ReportRefusalsResponse
-	(*AuditRequest)(nil),            // 161: conch.v1.AuditRequest
-	(*AuditEvent)(nil),              // 162: conch.v1.AuditEvent
-	(*AuditResponse)(nil),           // 163: conch.v1.AuditResponse
-	nil,                             // 164: conch.v1.Error.HolderLabelsEntry
-	nil,                             // 165: conch.v1.CircleStep.LabelsEntry
-	nil,                             // 166: conch.v1.OpenSessionRequest.LabelsEntry
-	nil,                             // 167: conch.v1.SessionInfo.LabelsEntry
-	nil,                             // 168: conch.v1.AcquireRequest.LabelsEntry
-	nil,                             // 169: conch.v1.Contention.FirstLabelsEntry
-	nil,                             // 170: conch.v1.LockHolder.LabelsEntry
-	nil,                             // 171: conch.v1.LockWaiter.LabelsEntry
-	nil,                             // 172: conch.v1.LockTenure.LabelsEntry
-	nil,                             // 173: conch.v1.CampaignRequest.LabelsEntry
-	nil,                             // 174: conch.v1.Candidate.LabelsEntry
-	nil,                             // 175: conch.v1.Leader.LabelsEntry
-	nil,                             // 176: conch.v1.LeaderTenure.LabelsEntry
-	nil,                             // 177: conch.v1.SessionRenewal.LabelsEntry
+	(*WriteProof)(nil),              // 134: conch.v1.WriteProof
+	(*PeerContact)(nil),             // 135: conch.v1.PeerContact
+	(*ChangeCellRequest)(nil),       // 136: conch.v1.ChangeCellRequest
+	(*CellBackup)(nil),              // 137: conch.v1.CellBackup
+	(*ChangeCellResponse)(nil),      // 138: conch.v1.ChangeCellResponse
+	(*WhoAmIRequest)(nil),           // 139: conch.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),          // 140: conch.v1.WhoAmIResponse
+	(*LoginProvider)(nil),           // 141: conch.v1.LoginProvider
+	(*RightsRole)(nil),              // 142: conch.v1.RightsRole
+	(*RightsGrant)(nil),             // 143: conch.v1.RightsGrant
+	(*RightsIdentity)(nil),          // 144: conch.v1.RightsIdentity
+	(*RightsCredential)(nil),        // 145: conch.v1.RightsCredential
+	(*RightsPassword)(nil),          // 146: conch.v1.RightsPassword
+	(*RightsIssuer)(nil),            // 147: conch.v1.RightsIssuer
+	(*RightsRevocation)(nil),        // 148: conch.v1.RightsRevocation
+	(*RightsRoleRule)(nil),          // 149: conch.v1.RightsRoleRule
+	(*RightsAmounts)(nil),           // 150: conch.v1.RightsAmounts
+	(*RightsQuota)(nil),             // 151: conch.v1.RightsQuota
+	(*RightsItem)(nil),              // 152: conch.v1.RightsItem
+	(*ListRightsRequest)(nil),       // 153: conch.v1.ListRightsRequest
+	(*ListRightsResponse)(nil),      // 154: conch.v1.ListRightsResponse
+	(*RightsChange)(nil),            // 155: conch.v1.RightsChange
+	(*ChangeRightsRequest)(nil),     // 156: conch.v1.ChangeRightsRequest
+	(*ChangeRightsResponse)(nil),    // 157: conch.v1.ChangeRightsResponse
+	(*LoginRequest)(nil),            // 158: conch.v1.LoginRequest
+	(*LoginResponse)(nil),           // 159: conch.v1.LoginResponse
+	(*ReportRefusalsRequest)(nil),   // 160: conch.v1.ReportRefusalsRequest
+	(*Refusals)(nil),                // 161: conch.v1.Refusals
+	(*ReportRefusalsResponse)(nil),  // 162: conch.v1.ReportRefusalsResponse
+	(*AuditRequest)(nil),            // 163: conch.v1.AuditRequest
+	(*AuditEvent)(nil),              // 164: conch.v1.AuditEvent
+	(*AuditResponse)(nil),           // 165: conch.v1.AuditResponse
+	nil,                             // 166: conch.v1.Error.HolderLabelsEntry
+	nil,                             // 167: conch.v1.CircleStep.LabelsEntry
+	nil,                             // 168: conch.v1.OpenSessionRequest.LabelsEntry
+	nil,                             // 169: conch.v1.SessionInfo.LabelsEntry
+	nil,                             // 170: conch.v1.AcquireRequest.LabelsEntry
+	nil,                             // 171: conch.v1.Contention.FirstLabelsEntry
+	nil,                             // 172: conch.v1.LockHolder.LabelsEntry
+	nil,                             // 173: conch.v1.LockWaiter.LabelsEntry
+	nil,                             // 174: conch.v1.LockTenure.LabelsEntry
+	nil,                             // 175: conch.v1.CampaignRequest.LabelsEntry
+	nil,                             // 176: conch.v1.Candidate.LabelsEntry
+	nil,                             // 177: conch.v1.Leader.LabelsEntry
+	nil,                             // 178: conch.v1.LeaderTenure.LabelsEntry
+	nil,                             // 179: conch.v1.SessionRenewal.LabelsEntry
 }
 var file_conch_proto_depIdxs = []int32{
 	0,   // 0: conch.v1.Error.code:type_name -> conch.v1.Code
-	164, // 1: conch.v1.Error.holder_labels:type_name -> conch.v1.Error.HolderLabelsEntry
+	166, // 1: conch.v1.Error.holder_labels:type_name -> conch.v1.Error.HolderLabelsEntry
 	1,   // 2: conch.v1.Error.cause:type_name -> conch.v1.Cause
 	14,  // 3: conch.v1.Error.circle:type_name -> conch.v1.CircleStep
-	165, // 4: conch.v1.CircleStep.labels:type_name -> conch.v1.CircleStep.LabelsEntry
+	167, // 4: conch.v1.CircleStep.labels:type_name -> conch.v1.CircleStep.LabelsEntry
 	17,  // 5: conch.v1.ClientFrames.requests:type_name -> conch.v1.Request
 	18,  // 6: conch.v1.ServerFrames.responses:type_name -> conch.v1.Response
 	19,  // 7: conch.v1.Request.hello:type_name -> conch.v1.Hello
@@ -16398,15 +16577,15 @@ var file_conch_proto_depIdxs = []int32{
 	128, // 38: conch.v1.Request.change_member:type_name -> conch.v1.ChangeMemberRequest
 	121, // 39: conch.v1.Request.configure:type_name -> conch.v1.ConfigureRequest
 	47,  // 40: conch.v1.Request.watch_contention:type_name -> conch.v1.WatchContentionRequest
-	137, // 41: conch.v1.Request.who_am_i:type_name -> conch.v1.WhoAmIRequest
-	151, // 42: conch.v1.Request.list_rights:type_name -> conch.v1.ListRightsRequest
-	154, // 43: conch.v1.Request.change_rights:type_name -> conch.v1.ChangeRightsRequest
-	158, // 44: conch.v1.Request.report_refusals:type_name -> conch.v1.ReportRefusalsRequest
-	156, // 45: conch.v1.Request.login:type_name -> conch.v1.LoginRequest
-	161, // 46: conch.v1.Request.audit:type_name -> conch.v1.AuditRequest
+	139, // 41: conch.v1.Request.who_am_i:type_name -> conch.v1.WhoAmIRequest
+	153, // 42: conch.v1.Request.list_rights:type_name -> conch.v1.ListRightsRequest
+	156, // 43: conch.v1.Request.change_rights:type_name -> conch.v1.ChangeRightsRequest
+	160, // 44: conch.v1.Request.report_refusals:type_name -> conch.v1.ReportRefusalsRequest
+	158, // 45: conch.v1.Request.login:type_name -> conch.v1.LoginRequest
+	163, // 46: conch.v1.Request.audit:type_name -> conch.v1.AuditRequest
 	21,  // 47: conch.v1.Request.authenticate:type_name -> conch.v1.AuthenticateRequest
 	130, // 48: conch.v1.Request.list_cells:type_name -> conch.v1.ListCellsRequest
-	134, // 49: conch.v1.Request.change_cell:type_name -> conch.v1.ChangeCellRequest
+	136, // 49: conch.v1.Request.change_cell:type_name -> conch.v1.ChangeCellRequest
 	68,  // 50: conch.v1.Request.resize_semaphore:type_name -> conch.v1.ResizeSemaphoreRequest
 	71,  // 51: conch.v1.Request.renew_handle:type_name -> conch.v1.RenewHandleRequest
 	73,  // 52: conch.v1.Request.release_handle:type_name -> conch.v1.ReleaseHandleRequest
@@ -16447,20 +16626,20 @@ var file_conch_proto_depIdxs = []int32{
 	129, // 87: conch.v1.Response.change_member:type_name -> conch.v1.ChangeMemberResponse
 	122, // 88: conch.v1.Response.configure:type_name -> conch.v1.ConfigureResponse
 	48,  // 89: conch.v1.Response.contention:type_name -> conch.v1.Contention
-	138, // 90: conch.v1.Response.who_am_i:type_name -> conch.v1.WhoAmIResponse
-	152, // 91: conch.v1.Response.list_rights:type_name -> conch.v1.ListRightsResponse
-	155, // 92: conch.v1.Response.change_rights:type_name -> conch.v1.ChangeRightsResponse
-	160, // 93: conch.v1.Response.report_refusals:type_name -> conch.v1.ReportRefusalsResponse
-	157, // 94: conch.v1.Response.login:type_name -> conch.v1.LoginResponse
-	163, // 95: conch.v1.Response.audit:type_name -> conch.v1.AuditResponse
+	140, // 90: conch.v1.Response.who_am_i:type_name -> conch.v1.WhoAmIResponse
+	154, // 91: conch.v1.Response.list_rights:type_name -> conch.v1.ListRightsResponse
+	157, // 92: conch.v1.Response.change_rights:type_name -> conch.v1.ChangeRightsResponse
+	162, // 93: conch.v1.Response.report_refusals:type_name -> conch.v1.ReportRefusalsResponse
+	159, // 94: conch.v1.Response.login:type_name -> conch.v1.LoginResponse
+	165, // 95: conch.v1.Response.audit:type_name -> conch.v1.AuditResponse
 	22,  // 96: conch.v1.Response.authenticate:type_name -> conch.v1.AuthenticateResponse
 	131, // 97: conch.v1.Response.list_cells:type_name -> conch.v1.ListCellsResponse
-	136, // 98: conch.v1.Response.change_cell:type_name -> conch.v1.ChangeCellResponse
+	138, // 98: conch.v1.Response.change_cell:type_name -> conch.v1.ChangeCellResponse
 	69,  // 99: conch.v1.Response.resize_semaphore:type_name -> conch.v1.ResizeSemaphoreResponse
 	72,  // 100: conch.v1.Response.renew_handle:type_name -> conch.v1.RenewHandleResponse
 	74,  // 101: conch.v1.Response.release_handle:type_name -> conch.v1.ReleaseHandleResponse
 	23,  // 102: conch.v1.HelloResponse.leader:type_name -> conch.v1.LeaderHint
-	166, // 103: conch.v1.OpenSessionRequest.labels:type_name -> conch.v1.OpenSessionRequest.LabelsEntry
+	168, // 103: conch.v1.OpenSessionRequest.labels:type_name -> conch.v1.OpenSessionRequest.LabelsEntry
 	43,  // 104: conch.v1.OpenSessionRequest.acquire:type_name -> conch.v1.AcquireRequest
 	75,  // 105: conch.v1.OpenSessionRequest.campaign:type_name -> conch.v1.CampaignRequest
 	45,  // 106: conch.v1.OpenSessionResponse.acquire:type_name -> conch.v1.AcquireResponse
@@ -16473,22 +16652,22 @@ var file_conch_proto_depIdxs = []int32{
 	76,  // 113: conch.v1.AttachSessionResponse.candidacies:type_name -> conch.v1.CampaignResponse
 	46,  // 114: conch.v1.AttachSessionResponse.ended:type_name -> conch.v1.ClaimEvent
 	2,   // 115: conch.v1.SessionEnded.reason:type_name -> conch.v1.EndReason
-	167, // 116: conch.v1.SessionInfo.labels:type_name -> conch.v1.SessionInfo.LabelsEntry
+	169, // 116: conch.v1.SessionInfo.labels:type_name -> conch.v1.SessionInfo.LabelsEntry
 	37,  // 117: conch.v1.ListSessionsResponse.sessions:type_name -> conch.v1.SessionInfo
 	37,  // 118: conch.v1.ShowSessionResponse.session:type_name -> conch.v1.SessionInfo
 	3,   // 119: conch.v1.ClaimItem.mode:type_name -> conch.v1.Mode
 	42,  // 120: conch.v1.AcquireRequest.items:type_name -> conch.v1.ClaimItem
-	168, // 121: conch.v1.AcquireRequest.labels:type_name -> conch.v1.AcquireRequest.LabelsEntry
+	170, // 121: conch.v1.AcquireRequest.labels:type_name -> conch.v1.AcquireRequest.LabelsEntry
 	2,   // 122: conch.v1.Predecessor.ended:type_name -> conch.v1.EndReason
 	4,   // 123: conch.v1.AcquireResponse.state:type_name -> conch.v1.ClaimState
 	44,  // 124: conch.v1.AcquireResponse.predecessor:type_name -> conch.v1.Predecessor
 	45,  // 125: conch.v1.ClaimEvent.granted:type_name -> conch.v1.AcquireResponse
 	13,  // 126: conch.v1.ClaimEvent.error:type_name -> conch.v1.Error
 	76,  // 127: conch.v1.ClaimEvent.leads:type_name -> conch.v1.CampaignResponse
-	169, // 128: conch.v1.Contention.first_labels:type_name -> conch.v1.Contention.FirstLabelsEntry
-	170, // 129: conch.v1.LockHolder.labels:type_name -> conch.v1.LockHolder.LabelsEntry
+	171, // 128: conch.v1.Contention.first_labels:type_name -> conch.v1.Contention.FirstLabelsEntry
+	172, // 129: conch.v1.LockHolder.labels:type_name -> conch.v1.LockHolder.LabelsEntry
 	54,  // 130: conch.v1.LockHolder.waits:type_name -> conch.v1.HolderWait
-	171, // 131: conch.v1.LockWaiter.labels:type_name -> conch.v1.LockWaiter.LabelsEntry
+	173, // 131: conch.v1.LockWaiter.labels:type_name -> conch.v1.LockWaiter.LabelsEntry
 	3,   // 132: conch.v1.LockWaiter.mode:type_name -> conch.v1.Mode
 	3,   // 133: conch.v1.LockInfo.mode:type_name -> conch.v1.Mode
 	53,  // 134: conch.v1.LockInfo.holders:type_name -> conch.v1.LockHolder
@@ -16497,23 +16676,23 @@ var file_conch_proto_depIdxs = []int32{
 	44,  // 137: conch.v1.LockInfo.ended:type_name -> conch.v1.Predecessor
 	56,  // 138: conch.v1.ListLocksResponse.locks:type_name -> conch.v1.LockInfo
 	56,  // 139: conch.v1.ShowLockResponse.lock:type_name -> conch.v1.LockInfo
-	172, // 140: conch.v1.LockTenure.labels:type_name -> conch.v1.LockTenure.LabelsEntry
+	174, // 140: conch.v1.LockTenure.labels:type_name -> conch.v1.LockTenure.LabelsEntry
 	2,   // 141: conch.v1.LockTenure.ended:type_name -> conch.v1.EndReason
 	62,  // 142: conch.v1.LockHistoryResponse.tenures:type_name -> conch.v1.LockTenure
 	70,  // 143: conch.v1.RenewHandleRequest.handle:type_name -> conch.v1.LockHandle
 	70,  // 144: conch.v1.ReleaseHandleRequest.handle:type_name -> conch.v1.LockHandle
-	173, // 145: conch.v1.CampaignRequest.labels:type_name -> conch.v1.CampaignRequest.LabelsEntry
+	175, // 145: conch.v1.CampaignRequest.labels:type_name -> conch.v1.CampaignRequest.LabelsEntry
 	4,   // 146: conch.v1.CampaignResponse.state:type_name -> conch.v1.ClaimState
 	44,  // 147: conch.v1.CampaignResponse.predecessor:type_name -> conch.v1.Predecessor
-	174, // 148: conch.v1.Candidate.labels:type_name -> conch.v1.Candidate.LabelsEntry
-	175, // 149: conch.v1.Leader.labels:type_name -> conch.v1.Leader.LabelsEntry
+	176, // 148: conch.v1.Candidate.labels:type_name -> conch.v1.Candidate.LabelsEntry
+	177, // 149: conch.v1.Leader.labels:type_name -> conch.v1.Leader.LabelsEntry
 	84,  // 150: conch.v1.ElectionInfo.leader:type_name -> conch.v1.Leader
 	83,  // 151: conch.v1.ElectionInfo.candidates:type_name -> conch.v1.Candidate
 	44,  // 152: conch.v1.ElectionInfo.last:type_name -> conch.v1.Predecessor
 	44,  // 153: conch.v1.ElectionInfo.ended:type_name -> conch.v1.Predecessor
 	85,  // 154: conch.v1.ListElectionsResponse.elections:type_name -> conch.v1.ElectionInfo
 	85,  // 155: conch.v1.ShowElectionResponse.election:type_name -> conch.v1.ElectionInfo
-	176, // 156: conch.v1.LeaderTenure.labels:type_name -> conch.v1.LeaderTenure.LabelsEntry
+	178, // 156: conch.v1.LeaderTenure.labels:type_name -> conch.v1.LeaderTenure.LabelsEntry
 	2,   // 157: conch.v1.LeaderTenure.ended:type_name -> conch.v1.EndReason
 	91,  // 158: conch.v1.ElectionHistoryResponse.tenures:type_name -> conch.v1.LeaderTenure
 	5,   // 159: conch.v1.RangeRequest.space:type_name -> conch.v1.Space
@@ -16532,7 +16711,7 @@ var file_conch_proto_depIdxs = []int32{
 	104, // 172: conch.v1.TxnRequest.unlocks:type_name -> conch.v1.TxnUnlock
 	103, // 173: conch.v1.TxnRequest.renewals:type_name -> conch.v1.SessionRenewal
 	102, // 174: conch.v1.TxnRequest.job_audit:type_name -> conch.v1.JobAudit
-	177, // 175: conch.v1.SessionRenewal.labels:type_name -> conch.v1.SessionRenewal.LabelsEntry
+	179, // 175: conch.v1.SessionRenewal.labels:type_name -> conch.v1.SessionRenewal.LabelsEntry
 	93,  // 176: conch.v1.PutResult.prev:type_name -> conch.v1.KeyValue
 	93,  // 177: conch.v1.DeleteResult.prevs:type_name -> conch.v1.KeyValue
 	95,  // 178: conch.v1.OpResult.range:type_name -> conch.v1.RangeResponse
@@ -16548,127 +16727,130 @@ var file_conch_proto_depIdxs = []int32{
 	118, // 188: conch.v1.NodeStatus.plain_text:type_name -> conch.v1.PlainText
 	117, // 189: conch.v1.StatusResponse.nodes:type_name -> conch.v1.NodeStatus
 	9,   // 190: conch.v1.StatusResponse.rights:type_name -> conch.v1.RightsMode
-	149, // 191: conch.v1.StatusResponse.quotas:type_name -> conch.v1.RightsQuota
-	143, // 192: conch.v1.StatusResponse.expiring:type_name -> conch.v1.RightsCredential
+	151, // 191: conch.v1.StatusResponse.quotas:type_name -> conch.v1.RightsQuota
+	145, // 192: conch.v1.StatusResponse.expiring:type_name -> conch.v1.RightsCredential
 	116, // 193: conch.v1.StatusResponse.looks:type_name -> conch.v1.Look
 	116, // 194: conch.v1.StatusResponse.job_warnings:type_name -> conch.v1.Look
 	124, // 195: conch.v1.HashResponse.nodes:type_name -> conch.v1.NodeHash
 	7,   // 196: conch.v1.ChangeMemberRequest.change:type_name -> conch.v1.MemberChange
 	132, // 197: conch.v1.ListCellsResponse.cells:type_name -> conch.v1.CellInfo
-	9,   // 198: conch.v1.CellInfo.rights:type_name -> conch.v1.RightsMode
-	133, // 199: conch.v1.CellInfo.replicas:type_name -> conch.v1.CellReplica
-	9,   // 200: conch.v1.CellReplica.rights:type_name -> conch.v1.RightsMode
-	8,   // 201: conch.v1.ChangeCellRequest.change:type_name -> conch.v1.CellChange
-	143, // 202: conch.v1.ChangeCellRequest.administrator:type_name -> conch.v1.RightsCredential
-	135, // 203: conch.v1.ChangeCellRequest.backup:type_name -> conch.v1.CellBackup
-	9,   // 204: conch.v1.WhoAmIResponse.mode:type_name -> conch.v1.RightsMode
-	139, // 205: conch.v1.WhoAmIResponse.providers:type_name -> conch.v1.LoginProvider
-	148, // 206: conch.v1.RightsQuota.limits:type_name -> conch.v1.RightsAmounts
-	148, // 207: conch.v1.RightsQuota.used:type_name -> conch.v1.RightsAmounts
-	148, // 208: conch.v1.RightsQuota.each:type_name -> conch.v1.RightsAmounts
-	9,   // 209: conch.v1.RightsItem.mode:type_name -> conch.v1.RightsMode
-	140, // 210: conch.v1.RightsItem.role:type_name -> conch.v1.RightsRole
-	141, // 211: conch.v1.RightsItem.grant:type_name -> conch.v1.RightsGrant
-	142, // 212: conch.v1.RightsItem.identity:type_name -> conch.v1.RightsIdentity
-	143, // 213: conch.v1.RightsItem.credential:type_name -> conch.v1.RightsCredential
-	149, // 214: conch.v1.RightsItem.quota:type_name -> conch.v1.RightsQuota
-	144, // 215: conch.v1.RightsItem.password:type_name -> conch.v1.RightsPassword
-	147, // 216: conch.v1.RightsItem.role_rule:type_name -> conch.v1.RightsRoleRule
-	145, // 217: conch.v1.RightsItem.issuer:type_name -> conch.v1.RightsIssuer
-	146, // 218: conch.v1.RightsItem.revocation:type_name -> conch.v1.RightsRevocation
-	10,  // 219: conch.v1.ListRightsRequest.items:type_name -> conch.v1.RightsItems
-	150, // 220: conch.v1.ListRightsResponse.items:type_name -> conch.v1.RightsItem
-	150, // 221: conch.v1.RightsChange.item:type_name -> conch.v1.RightsItem
-	153, // 222: conch.v1.ChangeRightsRequest.changes:type_name -> conch.v1.RightsChange
-	159, // 223: conch.v1.ReportRefusalsResponse.refusals:type_name -> conch.v1.Refusals
-	162, // 224: conch.v1.AuditResponse.events:type_name -> conch.v1.AuditEvent
-	15,  // 225: conch.v1.Conch.Stream:input_type -> conch.v1.ClientFrames
-	24,  // 226: conch.v1.Conch.OpenSession:input_type -> conch.v1.OpenSessionRequest
-	26,  // 227: conch.v1.Conch.KeepAlive:input_type -> conch.v1.KeepAliveRequest
-	30,  // 228: conch.v1.Conch.CloseSession:input_type -> conch.v1.CloseSessionRequest
-	32,  // 229: conch.v1.Conch.EndSession:input_type -> conch.v1.EndSessionRequest
-	38,  // 230: conch.v1.Conch.ListSessions:input_type -> conch.v1.ListSessionsRequest
-	40,  // 231: conch.v1.Conch.ShowSession:input_type -> conch.v1.ShowSessionRequest
-	43,  // 232: conch.v1.Conch.Acquire:input_type -> conch.v1.AcquireRequest
-	49,  // 233: conch.v1.Conch.Release:input_type -> conch.v1.ReleaseRequest
-	51,  // 234: conch.v1.Conch.CancelClaim:input_type -> conch.v1.CancelClaimRequest
-	57,  // 235: conch.v1.Conch.ListLocks:input_type -> conch.v1.ListLocksRequest
-	59,  // 236: conch.v1.Conch.ShowLock:input_type -> conch.v1.ShowLockRequest
-	61,  // 237: conch.v1.Conch.LockHistory:input_type -> conch.v1.LockHistoryRequest
-	64,  // 238: conch.v1.Conch.BreakLock:input_type -> conch.v1.BreakLockRequest
-	66,  // 239: conch.v1.Conch.CheckToken:input_type -> conch.v1.CheckTokenRequest
-	75,  // 240: conch.v1.Conch.Campaign:input_type -> conch.v1.CampaignRequest
-	77,  // 241: conch.v1.Conch.Proclaim:input_type -> conch.v1.ProclaimRequest
-	79,  // 242: conch.v1.Conch.Resign:input_type -> conch.v1.ResignRequest
-	81,  // 243: conch.v1.Conch.Transfer:input_type -> conch.v1.TransferRequest
-	86,  // 244: conch.v1.Conch.ListElections:input_type -> conch.v1.ListElectionsRequest
-	88,  // 245: conch.v1.Conch.ShowElection:input_type -> conch.v1.ShowElectionRequest
-	90,  // 246: conch.v1.Conch.ElectionHistory:input_type -> conch.v1.ElectionHistoryRequest
-	94,  // 247: conch.v1.Conch.Range:input_type -> conch.v1.RangeRequest
-	101, // 248: conch.v1.Conch.Txn:input_type -> conch.v1.TxnRequest
-	109, // 249: conch.v1.Conch.Compact:input_type -> conch.v1.CompactRequest
-	115, // 250: conch.v1.Conch.Status:input_type -> conch.v1.StatusRequest
-	123, // 251: conch.v1.Conch.Hash:input_type -> conch.v1.HashRequest
-	126, // 252: conch.v1.Conch.TransferLeader:input_type -> conch.v1.TransferLeaderRequest
-	121, // 253: conch.v1.Conch.Configure:input_type -> conch.v1.ConfigureRequest
-	128, // 254: conch.v1.Conch.ChangeMember:input_type -> conch.v1.ChangeMemberRequest
-	130, // 255: conch.v1.Conch.ListCells:input_type -> conch.v1.ListCellsRequest
-	134, // 256: conch.v1.Conch.ChangeCell:input_type -> conch.v1.ChangeCellRequest
-	137, // 257: conch.v1.Conch.WhoAmI:input_type -> conch.v1.WhoAmIRequest
-	151, // 258: conch.v1.Conch.ListRights:input_type -> conch.v1.ListRightsRequest
-	154, // 259: conch.v1.Conch.ChangeRights:input_type -> conch.v1.ChangeRightsRequest
-	158, // 260: conch.v1.Conch.ReportRefusals:input_type -> conch.v1.ReportRefusalsRequest
-	156, // 261: conch.v1.Conch.Login:input_type -> conch.v1.LoginRequest
-	161, // 262: conch.v1.Conch.Audit:input_type -> conch.v1.AuditRequest
-	68,  // 263: conch.v1.Locks.ResizeSemaphore:input_type -> conch.v1.ResizeSemaphoreRequest
-	71,  // 264: conch.v1.Locks.RenewHandle:input_type -> conch.v1.RenewHandleRequest
-	73,  // 265: conch.v1.Locks.ReleaseHandle:input_type -> conch.v1.ReleaseHandleRequest
-	16,  // 266: conch.v1.Conch.Stream:output_type -> conch.v1.ServerFrames
-	25,  // 267: conch.v1.Conch.OpenSession:output_type -> conch.v1.OpenSessionResponse
-	28,  // 268: conch.v1.Conch.KeepAlive:output_type -> conch.v1.KeepAliveResponse
-	31,  // 269: conch.v1.Conch.CloseSession:output_type -> conch.v1.CloseSessionResponse
-	33,  // 270: conch.v1.Conch.EndSession:output_type -> conch.v1.EndSessionResponse
-	39,  // 271: conch.v1.Conch.ListSessions:output_type -> conch.v1.ListSessionsResponse
-	41,  // 272: conch.v1.Conch.ShowSession:output_type -> conch.v1.ShowSessionResponse
-	45,  // 273: conch.v1.Conch.Acquire:output_type -> conch.v1.AcquireResponse
-	50,  // 274: conch.v1.Conch.Release:output_type -> conch.v1.ReleaseResponse
-	52,  // 275: conch.v1.Conch.CancelClaim:output_type -> conch.v1.CancelClaimResponse
-	58,  // 276: conch.v1.Conch.ListLocks:output_type -> conch.v1.ListLocksResponse
-	60,  // 277: conch.v1.Conch.ShowLock:output_type -> conch.v1.ShowLockResponse
-	63,  // 278: conch.v1.Conch.LockHistory:output_type -> conch.v1.LockHistoryResponse
-	65,  // 279: conch.v1.Conch.BreakLock:output_type -> conch.v1.BreakLockResponse
-	67,  // 280: conch.v1.Conch.CheckToken:output_type -> conch.v1.CheckTokenResponse
-	76,  // 281: conch.v1.Conch.Campaign:output_type -> conch.v1.CampaignResponse
-	78,  // 282: conch.v1.Conch.Proclaim:output_type -> conch.v1.ProclaimResponse
-	80,  // 283: conch.v1.Conch.Resign:output_type -> conch.v1.ResignResponse
-	82,  // 284: conch.v1.Conch.Transfer:output_type -> conch.v1.TransferResponse
-	87,  // 285: conch.v1.Conch.ListElections:output_type -> conch.v1.ListElectionsResponse
-	89,  // 286: conch.v1.Conch.ShowElection:output_type -> conch.v1.ShowElectionResponse
-	92,  // 287: conch.v1.Conch.ElectionHistory:output_type -> conch.v1.ElectionHistoryResponse
-	95,  // 288: conch.v1.Conch.Range:output_type -> conch.v1.RangeResponse
-	108, // 289: conch.v1.Conch.Txn:output_type -> conch.v1.TxnResponse
-	110, // 290: conch.v1.Conch.Compact:output_type -> conch.v1.CompactResponse
-	120, // 291: conch.v1.Conch.Status:output_type -> conch.v1.StatusResponse
-	125, // 292: conch.v1.Conch.Hash:output_type -> conch.v1.HashResponse
-	127, // 293: conch.v1.Conch.TransferLeader:output_type -> conch.v1.TransferLeaderResponse
-	122, // 294: conch.v1.Conch.Configure:output_type -> conch.v1.ConfigureResponse
-	129, // 295: conch.v1.Conch.ChangeMember:output_type -> conch.v1.ChangeMemberResponse
-	131, // 296: conch.v1.Conch.ListCells:output_type -> conch.v1.ListCellsResponse
-	136, // 297: conch.v1.Conch.ChangeCell:output_type -> conch.v1.ChangeCellResponse
-	138, // 298: conch.v1.Conch.WhoAmI:output_type -> conch.v1.WhoAmIResponse
-	152, // 299: conch.v1.Conch.ListRights:output_type -> conch.v1.ListRightsResponse
-	155, // 300: conch.v1.Conch.ChangeRights:output_type -> conch.v1.ChangeRightsResponse
-	160, // 301: conch.v1.Conch.ReportRefusals:output_type -> conch.v1.ReportRefusalsResponse
-	157, // 302: conch.v1.Conch.Login:output_type -> conch.v1.LoginResponse
-	163, // 303: conch.v1.Conch.Audit:output_type -> conch.v1.AuditResponse
-	69,  // 304: conch.v1.Locks.ResizeSemaphore:output_type -> conch.v1.ResizeSemaphoreResponse
-	72,  // 305: conch.v1.Locks.RenewHandle:output_type -> conch.v1.RenewHandleResponse
-	74,  // 306: conch.v1.Locks.ReleaseHandle:output_type -> conch.v1.ReleaseHandleResponse
-	266, // [266:307] is the sub-list for method output_type
-	225, // [225:266] is the sub-list for method input_type
-	225, // [225:225] is the sub-list for extension type_name
-	225, // [225:225] is the sub-list for extension extendee
-	0,   // [0:225] is the sub-list for field type_name
+	120, // 198: conch.v1.ListCellsResponse.status:type_name -> conch.v1.StatusResponse
+	9,   // 199: conch.v1.CellInfo.rights:type_name -> conch.v1.RightsMode
+	133, // 200: conch.v1.CellInfo.replicas:type_name -> conch.v1.CellReplica
+	9,   // 201: conch.v1.CellReplica.rights:type_name -> conch.v1.RightsMode
+	134, // 202: conch.v1.CellReplica.proof:type_name -> conch.v1.WriteProof
+	135, // 203: conch.v1.WriteProof.contacts:type_name -> conch.v1.PeerContact
+	8,   // 204: conch.v1.ChangeCellRequest.change:type_name -> conch.v1.CellChange
+	145, // 205: conch.v1.ChangeCellRequest.administrator:type_name -> conch.v1.RightsCredential
+	137, // 206: conch.v1.ChangeCellRequest.backup:type_name -> conch.v1.CellBackup
+	9,   // 207: conch.v1.WhoAmIResponse.mode:type_name -> conch.v1.RightsMode
+	141, // 208: conch.v1.WhoAmIResponse.providers:type_name -> conch.v1.LoginProvider
+	150, // 209: conch.v1.RightsQuota.limits:type_name -> conch.v1.RightsAmounts
+	150, // 210: conch.v1.RightsQuota.used:type_name -> conch.v1.RightsAmounts
+	150, // 211: conch.v1.RightsQuota.each:type_name -> conch.v1.RightsAmounts
+	9,   // 212: conch.v1.RightsItem.mode:type_name -> conch.v1.RightsMode
+	142, // 213: conch.v1.RightsItem.role:type_name -> conch.v1.RightsRole
+	143, // 214: conch.v1.RightsItem.grant:type_name -> conch.v1.RightsGrant
+	144, // 215: conch.v1.RightsItem.identity:type_name -> conch.v1.RightsIdentity
+	145, // 216: conch.v1.RightsItem.credential:type_name -> conch.v1.RightsCredential
+	151, // 217: conch.v1.RightsItem.quota:type_name -> conch.v1.RightsQuota
+	146, // 218: conch.v1.RightsItem.password:type_name -> conch.v1.RightsPassword
+	149, // 219: conch.v1.RightsItem.role_rule:type_name -> conch.v1.RightsRoleRule
+	147, // 220: conch.v1.RightsItem.issuer:type_name -> conch.v1.RightsIssuer
+	148, // 221: conch.v1.RightsItem.revocation:type_name -> conch.v1.RightsRevocation
+	10,  // 222: conch.v1.ListRightsRequest.items:type_name -> conch.v1.RightsItems
+	152, // 223: conch.v1.ListRightsResponse.items:type_name -> conch.v1.RightsItem
+	152, // 224: conch.v1.RightsChange.item:type_name -> conch.v1.RightsItem
+	155, // 225: conch.v1.ChangeRightsRequest.changes:type_name -> conch.v1.RightsChange
+	161, // 226: conch.v1.ReportRefusalsResponse.refusals:type_name -> conch.v1.Refusals
+	164, // 227: conch.v1.AuditResponse.events:type_name -> conch.v1.AuditEvent
+	15,  // 228: conch.v1.Conch.Stream:input_type -> conch.v1.ClientFrames
+	24,  // 229: conch.v1.Conch.OpenSession:input_type -> conch.v1.OpenSessionRequest
+	26,  // 230: conch.v1.Conch.KeepAlive:input_type -> conch.v1.KeepAliveRequest
+	30,  // 231: conch.v1.Conch.CloseSession:input_type -> conch.v1.CloseSessionRequest
+	32,  // 232: conch.v1.Conch.EndSession:input_type -> conch.v1.EndSessionRequest
+	38,  // 233: conch.v1.Conch.ListSessions:input_type -> conch.v1.ListSessionsRequest
+	40,  // 234: conch.v1.Conch.ShowSession:input_type -> conch.v1.ShowSessionRequest
+	43,  // 235: conch.v1.Conch.Acquire:input_type -> conch.v1.AcquireRequest
+	49,  // 236: conch.v1.Conch.Release:input_type -> conch.v1.ReleaseRequest
+	51,  // 237: conch.v1.Conch.CancelClaim:input_type -> conch.v1.CancelClaimRequest
+	57,  // 238: conch.v1.Conch.ListLocks:input_type -> conch.v1.ListLocksRequest
+	59,  // 239: conch.v1.Conch.ShowLock:input_type -> conch.v1.ShowLockRequest
+	61,  // 240: conch.v1.Conch.LockHistory:input_type -> conch.v1.LockHistoryRequest
+	64,  // 241: conch.v1.Conch.BreakLock:input_type -> conch.v1.BreakLockRequest
+	66,  // 242: conch.v1.Conch.CheckToken:input_type -> conch.v1.CheckTokenRequest
+	75,  // 243: conch.v1.Conch.Campaign:input_type -> conch.v1.CampaignRequest
+	77,  // 244: conch.v1.Conch.Proclaim:input_type -> conch.v1.ProclaimRequest
+	79,  // 245: conch.v1.Conch.Resign:input_type -> conch.v1.ResignRequest
+	81,  // 246: conch.v1.Conch.Transfer:input_type -> conch.v1.TransferRequest
+	86,  // 247: conch.v1.Conch.ListElections:input_type -> conch.v1.ListElectionsRequest
+	88,  // 248: conch.v1.Conch.ShowElection:input_type -> conch.v1.ShowElectionRequest
+	90,  // 249: conch.v1.Conch.ElectionHistory:input_type -> conch.v1.ElectionHistoryRequest
+	94,  // 250: conch.v1.Conch.Range:input_type -> conch.v1.RangeRequest
+	101, // 251: conch.v1.Conch.Txn:input_type -> conch.v1.TxnRequest
+	109, // 252: conch.v1.Conch.Compact:input_type -> conch.v1.CompactRequest
+	115, // 253: conch.v1.Conch.Status:input_type -> conch.v1.StatusRequest
+	123, // 254: conch.v1.Conch.Hash:input_type -> conch.v1.HashRequest
+	126, // 255: conch.v1.Conch.TransferLeader:input_type -> conch.v1.TransferLeaderRequest
+	121, // 256: conch.v1.Conch.Configure:input_type -> conch.v1.ConfigureRequest
+	128, // 257: conch.v1.Conch.ChangeMember:input_type -> conch.v1.ChangeMemberRequest
+	130, // 258: conch.v1.Conch.ListCells:input_type -> conch.v1.ListCellsRequest
+	136, // 259: conch.v1.Conch.ChangeCell:input_type -> conch.v1.ChangeCellRequest
+	139, // 260: conch.v1.Conch.WhoAmI:input_type -> conch.v1.WhoAmIRequest
+	153, // 261: conch.v1.Conch.ListRights:input_type -> conch.v1.ListRightsRequest
+	156, // 262: conch.v1.Conch.ChangeRights:input_type -> conch.v1.ChangeRightsRequest
+	160, // 263: conch.v1.Conch.ReportRefusals:input_type -> conch.v1.ReportRefusalsRequest
+	158, // 264: conch.v1.Conch.Login:input_type -> conch.v1.LoginRequest
+	163, // 265: conch.v1.Conch.Audit:input_type -> conch.v1.AuditRequest
+	68,  // 266: conch.v1.Locks.ResizeSemaphore:input_type -> conch.v1.ResizeSemaphoreRequest
+	71,  // 267: conch.v1.Locks.RenewHandle:input_type -> conch.v1.RenewHandleRequest
+	73,  // 268: conch.v1.Locks.ReleaseHandle:input_type -> conch.v1.ReleaseHandleRequest
+	16,  // 269: conch.v1.Conch.Stream:output_type -> conch.v1.ServerFrames
+	25,  // 270: conch.v1.Conch.OpenSession:output_type -> conch.v1.OpenSessionResponse
+	28,  // 271: conch.v1.Conch.KeepAlive:output_type -> conch.v1.KeepAliveResponse
+	31,  // 272: conch.v1.Conch.CloseSession:output_type -> conch.v1.CloseSessionResponse
+	33,  // 273: conch.v1.Conch.EndSession:output_type -> conch.v1.EndSessionResponse
+	39,  // 274: conch.v1.Conch.ListSessions:output_type -> conch.v1.ListSessionsResponse
+	41,  // 275: conch.v1.Conch.ShowSession:output_type -> conch.v1.ShowSessionResponse
+	45,  // 276: conch.v1.Conch.Acquire:output_type -> conch.v1.AcquireResponse
+	50,  // 277: conch.v1.Conch.Release:output_type -> conch.v1.ReleaseResponse
+	52,  // 278: conch.v1.Conch.CancelClaim:output_type -> conch.v1.CancelClaimResponse
+	58,  // 279: conch.v1.Conch.ListLocks:output_type -> conch.v1.ListLocksResponse
+	60,  // 280: conch.v1.Conch.ShowLock:output_type -> conch.v1.ShowLockResponse
+	63,  // 281: conch.v1.Conch.LockHistory:output_type -> conch.v1.LockHistoryResponse
+	65,  // 282: conch.v1.Conch.BreakLock:output_type -> conch.v1.BreakLockResponse
+	67,  // 283: conch.v1.Conch.CheckToken:output_type -> conch.v1.CheckTokenResponse
+	76,  // 284: conch.v1.Conch.Campaign:output_type -> conch.v1.CampaignResponse
+	78,  // 285: conch.v1.Conch.Proclaim:output_type -> conch.v1.ProclaimResponse
+	80,  // 286: conch.v1.Conch.Resign:output_type -> conch.v1.ResignResponse
+	82,  // 287: conch.v1.Conch.Transfer:output_type -> conch.v1.TransferResponse
+	87,  // 288: conch.v1.Conch.ListElections:output_type -> conch.v1.ListElectionsResponse
+	89,  // 289: conch.v1.Conch.ShowElection:output_type -> conch.v1.ShowElectionResponse
+	92,  // 290: conch.v1.Conch.ElectionHistory:output_type -> conch.v1.ElectionHistoryResponse
+	95,  // 291: conch.v1.Conch.Range:output_type -> conch.v1.RangeResponse
+	108, // 292: conch.v1.Conch.Txn:output_type -> conch.v1.TxnResponse
+	110, // 293: conch.v1.Conch.Compact:output_type -> conch.v1.CompactResponse
+	120, // 294: conch.v1.Conch.Status:output_type -> conch.v1.StatusResponse
+	125, // 295: conch.v1.Conch.Hash:output_type -> conch.v1.HashResponse
+	127, // 296: conch.v1.Conch.TransferLeader:output_type -> conch.v1.TransferLeaderResponse
+	122, // 297: conch.v1.Conch.Configure:output_type -> conch.v1.ConfigureResponse
+	129, // 298: conch.v1.Conch.ChangeMember:output_type -> conch.v1.ChangeMemberResponse
+	131, // 299: conch.v1.Conch.ListCells:output_type -> conch.v1.ListCellsResponse
+	138, // 300: conch.v1.Conch.ChangeCell:output_type -> conch.v1.ChangeCellResponse
+	140, // 301: conch.v1.Conch.WhoAmI:output_type -> conch.v1.WhoAmIResponse
+	154, // 302: conch.v1.Conch.ListRights:output_type -> conch.v1.ListRightsResponse
+	157, // 303: conch.v1.Conch.ChangeRights:output_type -> conch.v1.ChangeRightsResponse
+	162, // 304: conch.v1.Conch.ReportRefusals:output_type -> conch.v1.ReportRefusalsResponse
+	159, // 305: conch.v1.Conch.Login:output_type -> conch.v1.LoginResponse
+	165, // 306: conch.v1.Conch.Audit:output_type -> conch.v1.AuditResponse
+	69,  // 307: conch.v1.Locks.ResizeSemaphore:output_type -> conch.v1.ResizeSemaphoreResponse
+	72,  // 308: conch.v1.Locks.RenewHandle:output_type -> conch.v1.RenewHandleResponse
+	74,  // 309: conch.v1.Locks.ReleaseHandle:output_type -> conch.v1.ReleaseHandleResponse
+	269, // [269:310] is the sub-list for method output_type
+	228, // [228:269] is the sub-list for method input_type
+	228, // [228:228] is the sub-list for extension type_name
+	228, // [228:228] is the sub-list for extension extendee
+	0,   // [0:228] is the sub-list for field type_name
 }
 
 func init() { file_conch_proto_init() }
@@ -16786,7 +16968,7 @@ func file_conch_proto_init() {
 		(*OpResult_Delete)(nil),
 		(*OpResult_Txn)(nil),
 	}
-	file_conch_proto_msgTypes[137].OneofWrappers = []any{
+	file_conch_proto_msgTypes[139].OneofWrappers = []any{
 		(*RightsItem_Mode)(nil),
 		(*RightsItem_Role)(nil),
 		(*RightsItem_Grant)(nil),
@@ -16804,7 +16986,7 @@ func file_conch_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conch_proto_rawDesc), len(file_conch_proto_rawDesc)),
 			NumEnums:      13,
-			NumMessages:   165,
+			NumMessages:   167,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

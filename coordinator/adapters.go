@@ -73,8 +73,8 @@ func (n peersAdapter) Facts() peers.Facts {
 	c := &n.s.cfg
 	total, free := c.disk.Space()
 	return peers.Facts{
-		Others: c.host.Whereabouts(), AwaitsVote: c.host.AwaitsVote(), Expires: c.certExpiry(), Disk: total, Free: free,
-		PlainText: c.plainText(),
+		Others: c.host.Whereabouts(), AwaitsVote: c.host.AwaitsVote(), Expires: c.certExpiry(), Renewal: c.certRenewal(),
+		Disk: total, Free: free, PlainText: c.plainText(),
 	}
 }
 

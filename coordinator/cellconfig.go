@@ -59,6 +59,8 @@ type cellConfig struct {
 	certExpiry func() int64
 	// plainText describes the plain connections that the node allows beside TLS, or returns nil.
 	plainText func() *api.PlainText
+	// certRenewal returns from when the certificates cause a warning, in Unix milliseconds.
+	certRenewal func() int64
 	// connectionLosses returns how often the connection to another node was lost.
 	connectionLosses func(raftnode.NodeID) uint64
 	disk             *sysinfo.DiskMonitor
@@ -108,4 +110,6 @@ type nodeCells interface {
 	service.Platform
 	checkQuota(ctx context.Context, cell string, quota uint64, raises bool) *api.Response
 	dataSizes() map[string]uint64
+	provenReplicaReports() []*api.CellReplica
+	overviewWithAddresses() *api.StatusResponse
 }

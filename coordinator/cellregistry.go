@@ -30,6 +30,7 @@ type cellRegistry struct {
 	others      atomic.Pointer[map[string]*replica] // all other cells by name; the map is copied on write
 
 	memberAddresses atomic.Pointer[[]datadir.MemberAddresses] // see recordMemberAddresses
+	selfCheck       selfChecker
 }
 
 // replica is an immutable record of this node's replica of a cell other than the default cell.

@@ -18,8 +18,21 @@ import (
 type cellsAdapter struct{ s *cellServer }
 
 // List implements [service.Cells].
-func (n cellsAdapter) List() service.Errand {
-	survey := n.s.peers.Survey()
+func (n cellsAdapter) List() service.Errand { return n.listFrom(n.s.peers.Survey()) }
+
+// ListWithProofs is like List, for [api.ListCellsRequest.Prove].
+func (n cellsAdapter) ListWithProofs() service.Errand {
+	list := n.listFrom(n.s.peers.SurveyProofs())
+	return func(last bool) *api.Response {
+		r := list(last)
+		if cells := r.GetListCells(); cells != nil {
+			cells.Status = n.s.cfg.platform.overviewWithAddresses()
+		}
+		return r
+	}
+}
+
+func (n cellsAdapter) listFrom(survey func(last bool) ([]*api.CellReplica, bool)) service.Errand {
 	return func(last bool) *api.Response {
 		switch replicas, done := survey(last); {
 		case last:

@@ -72,6 +72,7 @@ type cellServer struct {
 	state               atomic.Value // holds a peers.State
 	stale               atomic.Bool  // see [service.StaleAfter]
 	stats               cellStats
+	prover              writeProver
 }
 
 // tickInterval is how often the server of a cell handles timeouts.
@@ -105,10 +106,14 @@ func newCellServer(cfg cellConfig) *cellServer {
 	if cfg.platform != nil {
 		others, sizes = cellsAdapter{s}, cfg.platform.dataSizes
 	}
+	var provenReplicas func() []*api.CellReplica
+	if cfg.platform != nil && cfg.replicaReports != nil {
+		provenReplicas = cfg.platform.provenReplicaReports
+	}
 	s.peers = peers.New(peers.Config{
 		Cell: s.cell, CellName: cfg.cellName, Self: raftnode.AdvertisedAddress{Node: s.self, Name: cfg.Name, Address: cfg.AdvertisePeer, Start: cfg.bootCount},
 		Endpoint: cfg.AdvertiseClient, Exposed: cfg.exposedAddress, Version: cfg.Version, Settings: cfg.Settings, Doors: cfg.Doors, Replicas: cfg.replicaReports,
-		Now: l.Now, Wall: wall, CellSizes: sizes, Node: peersAdapter{s}, Beside: peersAdapter{s}, Log: logAdapter{&s.log},
+		Now: l.Now, Wall: wall, CellSizes: sizes, ProvenReplicas: provenReplicas, Node: peersAdapter{s}, Beside: peersAdapter{s}, Log: logAdapter{&s.log},
 	})
 	s.members = membership.New(l, s.self, cfg.host, s.peers.TimeSinceReport, cellsAdapter{s}.checkMemberRemoval)
 	counters := cfg.counters
@@ -317,6 +322,7 @@ func (s *cellServer) tick() {
 	s.loop.RunRecovering(func() { s.cell.Tick(s.loop.Now()) })
 	s.service.Tick()
 	s.loop.RunRecovering(s.peers.Tick)
+	s.loop.RunRecovering(s.advanceWriteProof)
 	s.loop.RunRecovering(s.auth.RecordTokenUse)
 	s.loop.RunRecovering(s.auth.PrefetchIssuerKeys)
 	s.loop.RunRecovering(func() { s.admission.RefillProbes(s.cell.Machine()) })

@@ -73,7 +73,7 @@ func newBenchWith(tb testing.TB, quota int64, cfg Config) *bench {
 	cfg.Name, cfg.Version = "n1", "test"
 	b.server = newCellServer(cellConfig{
 		cellSettings: cfg.cellSettings(), counters: benchMetrics, cellName: DefaultCell, self: 1, bootCount: 1, log: zerolog.New(complaint{tb}),
-		load: admission.NewLoad(cfg.MaxInFlight), host: loneHost{}, hostNow: func() time.Duration { return 0 }, background: b.background, certExpiry: func() int64 { return 0 },
+		load: admission.NewLoad(cfg.MaxInFlight), host: loneHost{}, hostNow: func() time.Duration { return 0 }, background: b.background, certExpiry: func() int64 { return 0 }, certRenewal: func() int64 { return 0 },
 		connectionLosses: func(raftnode.NodeID) uint64 { return 0 }, disk: &sysinfo.DiskMonitor{}, measureMemory: func() (needed, limit uint64) { return 1 << 20, 0 },
 		plainText: func() *api.PlainText { return nil },
 	})

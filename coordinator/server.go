@@ -192,9 +192,9 @@ func (s *Server) startDefaultCell() error {
 	manager.defaultConfig = cellConfig{
 		cellSettings: s.cfg.cellSettings(), cellName: DefaultCell, counters: s.metrics.Requests,
 		self: s.host.Self().Node, bootCount: boot, log: s.log, load: s.load, host: s.host, hostNow: s.hostNow,
-		background: s.tasks.Go, certExpiry: s.certificates.Earliest, connectionLosses: s.transport.Losses, disk: &s.disk, measureMemory: sysinfo.ProcessMemory,
-		plainText: s.plainTextStatus,
-		shared:    newSharedResources(), platform: &s.cells, onDirectoryChange: manager.wake, replicaReports: s.cells.replicaReports, health: s.health,
+		background: s.tasks.Go, certExpiry: s.certificates.Earliest, certRenewal: s.certificates.EarliestRenewal,
+		plainText: s.plainTextStatus, connectionLosses: s.transport.Losses, disk: &s.disk, measureMemory: sysinfo.ProcessMemory,
+		shared: newSharedResources(), platform: &s.cells, onDirectoryChange: manager.wake, replicaReports: s.cells.replicaReports, health: s.health,
 	}
 	s.cellManager, s.defaultCell = manager, newCellServerWithHTTP(s.tasks.Context(), manager.defaultConfig)
 	s.cells.defaultCell = s.defaultCell

@@ -16,22 +16,6 @@ const (
 	firstSurveyTimeout = 2500 * time.Millisecond
 )
 
-// StopCheck is the effect of stopping a node. The lists contain cell names, except for Reasons.
-type StopCheck struct {
-	// Blocking lists the cells of three or more voters that would lose quorum. Reasons has a sentence for each. The node
-	// can be stopped if Blocking is empty.
-	Blocking, Reasons []string
-	// SmallCells lists the node's cells that have fewer than three voters. They are unavailable while the node is down.
-	SmallCells []string
-	// NoQuorum lists the cells that have already lost quorum.
-	NoQuorum []string
-	// InTransition is true if a blocking cell is electing a leader or changing its voters, so that the result may differ in
-	// a moment.
-	InTransition bool
-	// Reachable is true if the responding node could reach the node.
-	Reachable bool
-}
-
 // Replication says which cells have yet to add or remove their replica on a node. The lists contain cell names, except
 // for Progress.
 type Replication struct {
@@ -47,16 +31,6 @@ type Replication struct {
 	Reachable bool
 }
 
-// CheckStop asks all nodes about their replicas, and returns the effect of stopping one node now. It also works while the
-// cell "default" has no quorum. The client must be connected to that cell. A name that no member has affects no cell.
-func (c *Client) CheckStop(ctx context.Context, node string) (StopCheck, error) {
-	report, err := c.checkHealth(ctx, "check stop")
-	if err != nil {
-		return StopCheck{}, err
-	}
-	return StopCheck(report.Stop(node)), nil
-}
-
 // Replication returns the state of a node's replicas in all cells. After a membership change, the cluster is as safe as
 // before once Pending and Electing are empty. The client must be connected to the cell "default".
 func (c *Client) Replication(ctx context.Context, node string) (Replication, error) {
@@ -69,31 +43,44 @@ func (c *Client) Replication(ctx context.Context, node string) (Replication, err
 
 // checkHealth evaluates the health in the client, so that it works with nodes of all versions.
 func (c *Client) checkHealth(ctx context.Context, op string) (*health.Report, error) {
-	if c.cfg.Cell != "" && c.cfg.Cell != health.DefaultCell {
-		return nil, invalidArgument(op, "", "the client must be connected to the cell %s, not %s", health.DefaultCell, c.cfg.Cell)
+	if err := c.requireDefaultCell(op); err != nil {
+		return nil, err
 	}
+	return retrySurvey(ctx, func(ctx context.Context) (*health.Report, error) { return c.fetchHealthReport(ctx, op) })
+}
+
+func (c *Client) requireDefaultCell(op string) error {
+	if c.cfg.Cell != "" && c.cfg.Cell != health.DefaultCell {
+		return invalidArgument(op, "", "the client must be connected to the cell %s, not %s", health.DefaultCell, c.cfg.Cell)
+	}
+	return nil
+}
+
+// retrySurvey calls fetch, and calls it again if the first call takes longer than firstSurveyTimeout.
+func retrySurvey(ctx context.Context, fetch func(context.Context) (*health.Report, error)) (*health.Report, error) {
 	first, cancel := context.WithTimeout(ctx, firstSurveyTimeout)
 	defer cancel()
-	report, err := c.fetchHealthReport(first, op)
+	report, err := fetch(first)
 	if err != nil && first.Err() != nil && ctx.Err() == nil {
-		return c.fetchHealthReport(ctx, op)
+		return fetch(ctx)
 	}
 	return report, err
 }
 
+func (c *Client) fetchStatus(ctx context.Context, op string) (*api.StatusResponse, error) {
+	resp, err := c.calls.do(ctx, op, "", &api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{Cell: c.cfg.Cell}}}, idempotent)
+	return resp.GetStatus(), err
+}
+
 // fetchHealthReport requests the status and the list of cells, and evaluates them.
 func (c *Client) fetchHealthReport(ctx context.Context, op string) (*health.Report, error) {
-	status := func() (*api.StatusResponse, error) {
-		resp, err := c.calls.do(ctx, op, "", &api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{Cell: c.cfg.Cell}}}, idempotent)
-		return resp.GetStatus(), err
-	}
-	s, err := status()
+	s, err := c.fetchStatus(ctx, op)
 	if err == nil && s.GetLevel() < health.SurveyLevel {
 		select { // This cluster cannot query its nodes on demand, so wait until their reports from before this call have expired.
 		case <-time.After(nodeReportLifetime):
 		case <-ctx.Done():
 		}
-		s, err = status()
+		s, err = c.fetchStatus(ctx, op)
 	}
 	if err != nil {
 		return nil, err

@@ -11,7 +11,7 @@ import (
 	"github.com/conch-lock/conch/record"
 )
 
-// Config configures Peers. All fields are required, except Exposed, Settings, Doors, Replicas and CellSizes.
+// Config configures Peers. All fields are required, except Exposed, Settings, Doors, Replicas, ProvenReplicas and CellSizes.
 type Config struct {
 	Cell     *cell.Cell
 	CellName string
@@ -24,6 +24,8 @@ type Config struct {
 	Doors    string                     // the enabled frontends; see [api.NodeStatus]
 	// Replicas describes this node's replicas of all cells, for [Peers.Survey]. It is set only for the default cell.
 	Replicas func() []*api.CellReplica
+	// ProvenReplicas is like Replicas, for [Peers.SurveyProofs]. It adds each replica's last write proof, and starts the next.
+	ProvenReplicas func() []*api.CellReplica
 	// CellSizes returns the data size of each cell on this node, in bytes. If CellSizes is nil, this cell is the only cell.
 	CellSizes func() map[string]uint64
 
@@ -69,6 +71,7 @@ type Facts struct {
 	Others     []raftnode.AdvertisedAddress
 	AwaitsVote bool   // the node is a learner that is promoted once it has caught up
 	Expires    int64  // the earliest expiry of the node's certificates, in Unix milliseconds; 0 without TLS
+	Renewal    int64  // from when the certificates cause a warning, in Unix milliseconds; 0 without TLS
 	Disk, Free uint64 // the total and free bytes of the file system that holds the data directory
 	// PlainText describes the plain connections that the node allows beside TLS; nil if it allows none.
 	PlainText *api.PlainText

@@ -63,6 +63,7 @@ type statusReport struct {
 	leaderSinceMillis        int64  // when the sender became leader, in Unix milliseconds; 0 if it is not the leader
 	frontends                string
 	plainText                *api.PlainText // nil unless the sender allows plain connections beside TLS
+	certRenewalMillis        uint64         // see Facts.Renewal
 }
 
 func (n *statusReport) appendEncoded(b []byte) []byte {
@@ -83,8 +84,9 @@ func (n *statusReport) appendEncoded(b []byte) []byte {
 	b = record.AppendUint(b, n.diskBytes)
 	b = record.AppendUint(b, n.diskFreeBytes)
 	b = record.AppendUint(b, uint64(n.leaderSinceMillis))
-	if n.frontends != "" || n.plainText != nil {
+	if n.frontends != "" || n.certRenewalMillis != 0 || n.plainText != nil {
 		b = record.AppendString(b, n.frontends)
+		b = record.AppendUint(b, n.certRenewalMillis)
 	}
 	if n.plainText != nil {
 		b = record.AppendBool(b, n.plainText.AcceptsClients)
@@ -136,6 +138,9 @@ func readReport(r *record.Reader) (n statusReport, ok bool) {
 		n.frontends = r.String()
 	}
 	if r.Len() > 0 {
+		n.certRenewalMillis = r.Uint()
+	}
+	if r.Len() > 0 {
 		n.plainText = &api.PlainText{
 			AcceptsClients: r.Bool(), AcceptsPeers: r.Bool(), DialsPeers: r.Bool(),
 			ClientConnections: r.Uint(), LastClient: r.String(), LastClientUnixMs: int64(r.Uint()),
@@ -185,7 +190,7 @@ func (ns *clusterView) localReport() statusReport {
 		endpoint: ns.cfg.Endpoint, version: ns.cfg.Version, role: s.Role, term: s.Term, applied: applied, receivedAt: ns.now(),
 		awaitsVote: f.AwaitsVote, addresses: encodeAddresses(append(f.Others, ns.cfg.Self)), certExpiryMillis: uint64(f.Expires),
 		healthy: ns.state.Healthy(), state: string(ns.state), wallMillis: uint64(ns.cfg.Wall()), memory: ns.localMemory, diskBytes: f.Disk, diskFreeBytes: f.Free, frontends: ns.cfg.Doors,
-		plainText: f.PlainText,
+		plainText: f.PlainText, certRenewalMillis: uint64(f.Renewal),
 	}
 	if ns.cell.Leading() {
 		n.role = raftnode.Leader

@@ -61,6 +61,7 @@ func (ns *clusterView) nodeStatus(m raftnode.Member) *api.NodeStatus {
 	}
 	r.Endpoint, r.Version, r.Term, r.Applied = n.endpoint, n.version, n.term, n.applied
 	r.Level, r.CertificateExpiresUnixMs = ns.supportedLevel(m.ID), n.certExpiryMillis
+	r.CertificateRenewalUnixMs = ns.certificateRenewal(n)
 	r.MemoryBytes, r.MemoryLimitBytes = n.memory.neededBytes, n.memory.limit
 	r.DiskBytes, r.DiskFreeBytes, r.Doors = n.diskBytes, n.diskFreeBytes, n.frontends
 	r.PlainText = n.plainText
@@ -73,6 +74,19 @@ func (ns *clusterView) nodeStatus(m raftnode.Member) *api.NodeStatus {
 		r.Healthy, r.State, r.Role = n.healthy, n.state, n.role.String()
 	}
 	return r
+}
+
+// certificateRenewal returns from when a node's certificates cause a warning. An older node reports only their expiry. Its certificates
+// are taken to be like this node's, so that short-lived certificates do not hold up an upgrade.
+func (ns *clusterView) certificateRenewal(n statusReport) uint64 {
+	if n.certRenewalMillis != 0 || n.certExpiryMillis == 0 {
+		return n.certRenewalMillis
+	}
+	own := ns.cfg.Node.Facts()
+	if own.Renewal == 0 {
+		return 0
+	}
+	return n.certExpiryMillis - min(n.certExpiryMillis, uint64(own.Expires-own.Renewal))
 }
 
 // supportedLevel returns the highest feature level that a node's binary supports. Nodes of the first release do not report their

@@ -32,10 +32,25 @@ type replicaStatusCollector struct {
 // Survey returns a poll function that collects the replica status from all nodes that respond. Called with last set, the
 // function returns the responses received so far.
 func (p *Peers) Survey() func(last bool) (replicas []*api.CellReplica, done bool) {
-	ss := &p.surveys
+	return p.surveys.start(false)
+}
+
+// SurveyProofs is like [Peers.Survey], but uses [Config.ProvenReplicas] on each node. Older nodes respond without proofs.
+func (p *Peers) SurveyProofs() func(last bool) (replicas []*api.CellReplica, done bool) {
+	return p.surveys.start(true)
+}
+
+func (ss *replicaStatusCollector) localReplicas(prove bool) []*api.CellReplica {
+	if prove && ss.cfg.ProvenReplicas != nil {
+		return ss.cfg.ProvenReplicas()
+	}
+	return ss.cfg.Replicas()
+}
+
+func (ss *replicaStatusCollector) start(prove bool) func(last bool) (replicas []*api.CellReplica, done bool) {
 	ss.lastNumber++
 	number, began, sentAt, members := ss.lastNumber, ss.now(), -surveyRetryInterval, ss.group.Status().Members
-	responses := map[raftnode.NodeID][]*api.CellReplica{ss.self: ss.cfg.Replicas()}
+	responses := map[raftnode.NodeID][]*api.CellReplica{ss.self: ss.localReplicas(prove)}
 	ss.responses[number] = responses
 	delete(ss.responses, number-maxSurveys)
 	return func(last bool) (replicas []*api.CellReplica, done bool) {
@@ -51,7 +66,7 @@ func (p *Peers) Survey() func(last bool) (replicas []*api.CellReplica, done bool
 			waiting = waiting || !reported && (ss.reportIsFresh(m.ID, ss.reports[m.ID]) || now < MaxReportAge || now-began < surveyRetryInterval)
 			if repeat {
 				sentAt = now
-				ss.group.Send(m.ID, record.AppendUint([]byte{messageSurveyRequest}, number))
+				ss.group.Send(m.ID, record.AppendBool(record.AppendUint([]byte{messageSurveyRequest}, number), prove))
 			}
 		}
 		if waiting && !last && now-began < surveyTimeout {
@@ -68,10 +83,11 @@ func (p *Peers) Survey() func(last bool) (replicas []*api.CellReplica, done bool
 // handleRequest responds to another node's survey with the status of the local replicas.
 func (ss *replicaStatusCollector) handleRequest(from raftnode.NodeID, r *record.Reader) {
 	number := r.Uint()
+	prove := r.Len() > 0 && r.Bool()
 	if r.Err() != nil || ss.cfg.Replicas == nil {
 		return
 	}
-	if b, err := (&api.CellInfo{Replicas: ss.cfg.Replicas()}).MarshalVT(); err == nil {
+	if b, err := (&api.CellInfo{Replicas: ss.localReplicas(prove)}).MarshalVT(); err == nil {
 		ss.group.Send(from, record.AppendString(record.AppendUint([]byte{messageSurveyResponse}, number), b))
 	}
 }

@@ -21,6 +21,9 @@ type Cells interface {
 	Raise(quota uint64) Errand
 }
 
+// provingCells is a [Cells] that supports [api.ListCellsRequest.Prove].
+type provingCells interface{ ListWithProofs() Errand }
+
 // Platform exposes the policies that the cell `default` sets for the other cells, as far as this node has applied them.
 type Platform interface {
 	// AuthorizeCell rejects a caller of `default` that may not take over or delete a cell, even if `default` enforces no permissions.
@@ -64,7 +67,7 @@ func (l *eventLoop) requireDefaultCell(what string) *api.Error {
 }
 
 // fetchCellList collects the status of all cells from the nodes, and passes the list to then.
-func (cs cellsHandler) fetchCellList(c *Call, then func(*api.Response)) {
+func (cs cellsHandler) fetchCellList(c *Call, prove bool, then func(*api.Response)) {
 	e := cs.requireDefaultCell("the cells of the cluster")
 	switch {
 	case e != nil:
@@ -77,13 +80,17 @@ func (cs cellsHandler) fetchCellList(c *Call, then func(*api.Response)) {
 		cs.reject(c, e)
 		return
 	}
-	cs.cluster.awaitResponse(c, cs.cfg.Cells.List(), then)
+	list := cs.cfg.Cells.List
+	if cells, ok := cs.cfg.Cells.(provingCells); ok && prove {
+		list = cells.ListWithProofs
+	}
+	cs.cluster.awaitResponse(c, list(), then)
 }
 
 // listCells responds with a list that reflects all completed changes. It also responds if `default` has no leader, since the
 // other cells may still be available.
-func (cs cellsHandler) listCells(c *Call, _ *api.ListCellsRequest) {
-	answer := func() { cs.fetchCellList(c, func(r *api.Response) { cs.reply(c, r) }) }
+func (cs cellsHandler) listCells(c *Call, q *api.ListCellsRequest) {
+	answer := func() { cs.fetchCellList(c, q.GetProve(), func(r *api.Response) { cs.reply(c, r) }) }
 	if cs.cell.Leader() == 0 {
 		answer()
 		return
@@ -97,7 +104,7 @@ func (cs cellsHandler) changeCell(c *Call, q *api.ChangeCellRequest) {
 		return
 	}
 	cs.reads.runAfterCatchUp(c, func() {
-		cs.fetchCellList(c, func(r *api.Response) {
+		cs.fetchCellList(c, false, func(r *api.Response) {
 			op, e := cs.cfg.Cells.Command(q, r.GetListCells())
 			if e = cmp.Or(cs.authorizeCellChange(c, q, r.GetListCells()), e); e != nil {
 				cs.reject(c, e)

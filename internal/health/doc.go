@@ -13,6 +13,6 @@
 // A replica counts only if its node described it in the survey behind the list of cells. That survey starts after the request, so a
 // report from before a node stopped or lost its disk never counts. The result says nothing about failures after the survey.
 //
-// [Evaluate] builds a [Report]. [Report.Problems] lists the violations, and [Report.Stop] and [Report.Replication] answer questions about
-// one node.
+// [Evaluate] builds a [Report]. [Report.Problems] lists the violations, and [Report.Replication] describes the replicas of one node.
+// [Evidence.Stop] decides from the reports of several nodes whether a node can be stopped.
 package health

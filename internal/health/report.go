@@ -2,6 +2,7 @@ package health
 
 import (
 	"slices"
+	"time"
 
 	"github.com/conch-lock/conch/api"
 )
@@ -21,6 +22,9 @@ type Report struct {
 
 	status    *api.StatusResponse
 	responded map[string]bool // by node name
+	// proving is set if the survey asked for write proofs. A proof counts if it is at most maxProofAge old.
+	proving     bool
+	maxProofAge time.Duration
 }
 
 // Cell is the health of one cell. All lists contain node names.

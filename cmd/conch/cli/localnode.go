@@ -107,14 +107,24 @@ func (a *App) connectViaDataDir(ctx context.Context, dir string) (*sdk.Client, e
 // connectPreferringSocket connects to the cell. Without --endpoints, it first tries the Unix socket in the local node's data
 // directory, which works regardless of the node's addresses and certificates.
 func (a *App) connectPreferringSocket(ctx context.Context) (*sdk.Client, error) {
-	if !isFlagSet(a.cmd, "endpoints") && a.global.cert == "" && a.global.cell == defaultCell { // the socket cannot present a client certificate, and another cell may be on other nodes
-		if node := a.localNode(a.cmd); node.DataDir != "" {
-			if c, err := a.dialSocket(ctx, node.DataDir); err == nil {
-				return c, nil
-			}
-		}
+	if c := a.connectToLocalSocket(ctx); c != nil {
+		return c, nil
 	}
 	return a.connect(ctx)
+}
+
+// connectToLocalSocket returns a client on the local node's Unix socket, or nil if the command cannot use the socket.
+func (a *App) connectToLocalSocket(ctx context.Context) *sdk.Client {
+	// The socket cannot present a client certificate, and another cell may be on other nodes.
+	if isFlagSet(a.cmd, "endpoints") || a.global.cert != "" || a.global.cell != defaultCell {
+		return nil
+	}
+	dir := a.localNode(a.cmd).DataDir
+	if dir == "" {
+		return nil
+	}
+	c, _ := a.dialSocket(ctx, dir) // the caller falls back to the endpoints
+	return c
 }
 
 // dialSocket connects through the Unix socket in the data directory of a node or of conch dev.

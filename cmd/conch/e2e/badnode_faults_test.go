@@ -54,18 +54,21 @@ var nodeFaults = []nodeFault{
 			w.goesOn(t)
 		}
 	}},
-	{name: "hung-disk", needsDisk: true, inject: func(t *testing.T, c *faultyCluster) {
-		const freeze, thaw = 0xc0045877, 0xc0045878 // FIFREEZE and FITHAW
-		dir, err := os.Open(c.disk.mount)
-		must(t, err)
-		t.Cleanup(func() {
-			_ = unix.IoctlSetInt(int(dir.Fd()), thaw, 0)
-			dir.Close()
-		})
-		must(t, unix.IoctlSetInt(int(dir.Fd()), freeze, 0))
-	}},
+	{name: "hung-disk", needsDisk: true, inject: func(t *testing.T, c *faultyCluster) { freezeDisk(t, c.disk) }},
 	{name: "closing-proxy", needsProxy: true, inject: func(_ *testing.T, c *faultyCluster) { c.clientProxy.setMode(proxyCloses) }},
 	{name: "502-proxy", needsProxy: true, inject: func(_ *testing.T, c *faultyCluster) { c.clientProxy.setMode(proxyAnswers502) }},
+}
+
+// freezeDisk makes all writes to a disk hang until the test ends.
+func freezeDisk(t *testing.T, d *disk) {
+	const freeze, thaw = 0xc0045877, 0xc0045878 // FIFREEZE and FITHAW
+	dir, err := os.Open(d.mount)
+	must(t, err)
+	t.Cleanup(func() {
+		_ = unix.IoctlSetInt(int(dir.Fd()), thaw, 0)
+		dir.Close()
+	})
+	must(t, unix.IoctlSetInt(int(dir.Fd()), freeze, 0))
 }
 
 const (

@@ -121,7 +121,7 @@ func TestRenewedCertificates(t *testing.T) {
 	}
 	waitForSuccess(t, "three healthy nodes", func() error {
 		got := conch(within(t, 30*time.Second), "", nil, "status", endpoints(c), "--cacert", ca.file("ca.crt"))
-		if got.code != 0 || !strings.Contains(got.out, "3 of 3 nodes healthy") || !strings.Contains(got.out, "expires soon") {
+		if got.code != 0 || !strings.Contains(got.out, "3 of 3 nodes healthy") || !strings.Contains(got.out, "certificates are valid until") {
 			return fmt.Errorf("conch status: %+v", got)
 		}
 		return nil

@@ -5,6 +5,7 @@ package e2e
 import (
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
@@ -25,7 +26,10 @@ func TestMaintenanceWithSeveralCells(t *testing.T) {
 			t.Fatalf("conch %s: exit code %d, want %d and %q:\n%s%s", command, o.code, code, text, o.out, o.errors)
 		}
 	}
-	expect("members ok-to-stop n3", 0, "while n3 is down: solo")
+	f.soon("members ok-to-stop n3")
+	if o := f.run("members ok-to-stop n3"); !strings.Contains(o.out, "while n3 is down: solo") {
+		t.Fatalf("the small cell is not named: %+v", o)
+	}
 	expect("members ok-to-stop n9", 1, "no node")
 
 	n3 := f.node("n3")
@@ -43,4 +47,43 @@ func TestMaintenanceWithSeveralCells(t *testing.T) {
 		return strings.Contains(f.run("members ok-to-stop n1").out, "already lost quorum: default, solo, team")
 	})
 	expect("members ok-to-stop n1", 0, "n1 can be stopped")
+}
+
+// One endpoint and the role reader are enough, also if that endpoint is cut off and has just been restarted.
+func TestOKToStopAsksAllMembers(t *testing.T) {
+	tier.Require(t, tier.CI, "restarts and stops nodes")
+	t.Parallel()
+	f := newFleet(t, cluster.Config{})
+	n1, n2, n3 := f.node("n1"), f.node("n2"), f.node("n3")
+	f.soon("auth enable --out admin.token")
+	f.do("auth grant add reader viewer --credential-file admin.token")
+	f.do("auth credential create viewer --out reader.token --credential-file admin.token")
+	expect := func(node string, code int, text string) {
+		t.Helper()
+		f.until(text, func() bool {
+			o := f.run("members ok-to-stop %s --endpoints %s --credential-file reader.token", node, n1.Endpoint)
+			if o.code == 0 && code != 0 {
+				t.Fatalf("%s must not stop: %+v", node, o)
+			}
+			return o.code == code && strings.Contains(o.out, text)
+		})
+	}
+	expect("n2", 0, "n2 can be stopped")
+
+	awaitStoredAddresses(t, n1, n2, n3)
+	must(t, n1.Kill())
+	ca := newAuthority(t) // the other nodes use no TLS
+	ca.signNode("n1")
+	n1.Env = []string{"CONCH_PEER_CERT=" + ca.file("n1.crt"), "CONCH_PEER_KEY=" + ca.file("n1.key"), "CONCH_PEER_CACERT=" + ca.file("ca.crt")}
+	must(t, n1.Start())
+	expect("n1", 0, "n1 can be stopped")
+	expect("n2", 1, "do not stop n2")
+
+	must(t, n2.Signal(syscall.SIGSTOP))
+	must(t, n3.Signal(syscall.SIGSTOP))
+	expect("n2", 1, "may have a quorum on n2, n3")
+
+	must(t, n2.Kill())
+	must(t, n3.Kill())
+	expect("n1", 0, "already lost quorum: default")
 }

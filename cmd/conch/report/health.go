@@ -12,13 +12,17 @@ func (p *Printer) StopCheck(node string, s sdk.StopCheck) error {
 		list := func(names []string) []string { return append([]string{}, names...) }
 		return p.WriteJSON(map[string]any{
 			"name": node, "ok": len(s.Blocking) == 0, "blocking": list(s.Blocking), "reasons": list(s.Reasons), "small": list(s.SmallCells), "no_quorum": list(s.NoQuorum),
+			"unproven": list(s.Unproven), "restart_problems": list(s.RestartProblems),
 		})
 	}
 	t := p.newTextReport()
 	t.maxWidth = statusWidth
-	if len(s.Blocking) == 0 {
+	switch {
+	case len(s.Blocking) == 0:
 		t.addLine("%s can be stopped", Escape(node))
-	} else {
+	case s.InTransition:
+		t.addLine("do not stop %s: %s could lose quorum", Escape(node), Count(len(s.Blocking), "cell"))
+	default:
 		t.addLine("do not stop %s: %s would lose quorum", Escape(node), Count(len(s.Blocking), "cell"))
 	}
 	for _, reason := range s.Reasons {
@@ -29,6 +33,12 @@ func (p *Printer) StopCheck(node string, s sdk.StopCheck) error {
 	}
 	if len(s.NoQuorum) > 0 {
 		t.addLine("cells that have already lost quorum: %s", Escape(strings.Join(s.NoQuorum, ", ")))
+	}
+	if len(s.Unproven) > 0 {
+		t.addLine("note: older versions cannot prove that they can write, so %s counted without a proof", Escape(strings.Join(s.Unproven, ", ")))
+	}
+	for _, problem := range s.RestartProblems {
+		t.addLine("warning: %s could not start again: %s", Escape(node), SingleLine(problem))
 	}
 	return t.write()
 }

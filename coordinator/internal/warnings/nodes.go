@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// certificateNotice is how long before its expiry a certificate causes a warning, as in the node's log.
+	// certificateNotice is how long before its expiry a certificate causes a warning, if its lifetime is unknown.
 	certificateNotice = 14 * 24 * time.Hour
 	// fullPercent is the usage of a disk or of the storage quota that causes a warning.
 	fullPercent = 90
@@ -82,8 +82,11 @@ func LowOnDisk(n *api.NodeStatus) bool {
 	return n.GetDiskBytes() != 0 && FreeDiskBytes(n) < min(n.GetDiskBytes()/100*(100-fullPercent), ampleDiskBytes)
 }
 
-// CertificateExpiresSoon reports whether one of a node's certificates expires within 14 days.
+// CertificateExpiresSoon reports whether one of a node's certificates is due for renewal.
 func CertificateExpiresSoon(n *api.NodeStatus, nowMillis int64) bool {
+	if renewal := int64(n.GetCertificateRenewalUnixMs()); renewal != 0 {
+		return nowMillis >= renewal
+	}
 	expiry := int64(n.GetCertificateExpiresUnixMs())
 	return expiry != 0 && expiry-nowMillis < certificateNotice.Milliseconds()
 }
