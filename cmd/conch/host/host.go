@@ -54,9 +54,10 @@ func (h *Host) Close() { h.stopSignals() }
 
 // Serve runs one node until the node fails or a signal stops it. After a signal, the node first transfers its leadership.
 func (h *Host) Serve(s Spec) error {
-	limitMemory(os.DirFS("/"))
+	memory := newMemoryLimiter(os.DirFS("/"))
+	memory.apply()
 	for {
-		err := h.serveOnce(s)
+		err := h.serveOnce(s, memory)
 		if left, failed := wipeIfLeft(s, err); left || failed != nil {
 			if failed != nil || h.ctx.Err() != nil {
 				return failed
@@ -69,7 +70,7 @@ func (h *Host) Serve(s Spec) error {
 	}
 }
 
-func (h *Host) serveOnce(s Spec) error {
+func (h *Host) serveOnce(s Spec, memory memoryLimiter) error {
 	restoreGC := DeferGC()
 	var n Node
 	var err error
@@ -80,6 +81,7 @@ func (h *Host) serveOnce(s Spec) error {
 	background, end := context.WithCancel(h.ctx)
 	defer end()
 	go h.runReloader(background, s.TLS, []Node{n})
+	go memory.run(background, n.Log())
 	go h.manager.sendHeartbeats(background, n)
 	go h.manager.reportStatus(background, n)
 	select {

@@ -1,48 +1,144 @@
 package host
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"io/fs"
 	"path"
 	"runtime/debug"
+	"slices"
 	"strconv"
 	"strings"
+	"time"
+
+	"github.com/rs/zerolog"
 )
 
-// limitMemory sets the Go runtime's memory limit to 90% of the cgroup's limit. The runtime then collects garbage more often, and
+const (
+	// memoryPollInterval is how often a node reads its cgroup's memory limit, which may change while the node runs.
+	memoryPollInterval = 2 * time.Second
+	// unlimitedBytes is the value from which a limit means none. Version 1 of cgroups shows no limit as a number near 2^63.
+	unlimitedBytes = 1 << 62
+)
+
+// memoryLimiter keeps the Go runtime's memory limit at 90% of the cgroup's limit. The runtime then collects garbage more often, and
 // a node notices a memory shortage in time. The other 10% is for memory that the runtime does not count, such as kernel buffers.
 // A lower GOMEMLIMIT is kept.
-func limitMemory(root fs.FS) {
-	if limit := cgroupMemoryLimit(root); limit > 0 && limit <= debug.SetMemoryLimit(-1) {
-		debug.SetMemoryLimit(limit - limit/10)
+type memoryLimiter struct {
+	root       fs.FS
+	configured int64 // the runtime's limit at the start, from GOMEMLIMIT
+}
+
+func newMemoryLimiter(root fs.FS) memoryLimiter {
+	return memoryLimiter{root: root, configured: debug.SetMemoryLimit(-1)}
+}
+
+// apply sets the runtime's limit, and reports whether it has changed. If the cgroup cannot be read, the previous limit stays.
+func (m memoryLimiter) apply() (budget int64, changed bool) {
+	limit, err := cgroupMemoryLimit(m.root)
+	if err != nil {
+		return 0, false
+	}
+	budget = m.configured
+	if limit > 0 && limit <= m.configured {
+		budget = limit - limit/10
+	}
+	return budget, debug.SetMemoryLimit(budget) != budget
+}
+
+// run applies changes of the cgroup's limit until ctx ends.
+func (m memoryLimiter) run(ctx context.Context, log *zerolog.Logger) {
+	ticker := time.NewTicker(memoryPollInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return
+		}
+		switch budget, changed := m.apply(); {
+		case changed && budget >= unlimitedBytes:
+			log.Info().Msg("memory limit removed")
+		case changed:
+			log.Info().Int64("limit_bytes", budget).Msg("memory limit changed")
+		}
 	}
 }
 
-// cgroupMemoryLimit returns the lowest memory limit of this process's cgroup (version 2) and its ancestors, in bytes. It returns
-// 0 if there is no limit.
-func cgroupMemoryLimit(root fs.FS) (limit int64) {
-	groups, err := fs.ReadFile(root, "proc/self/cgroup")
+// cgroupMemoryLimit returns the lowest memory limit of this process's cgroup and its ancestors, in bytes. It returns 0 if there is
+// no limit.
+func cgroupMemoryLimit(root fs.FS) (limit int64, err error) {
+	groups, err := readIfVisible(root, "proc/self/cgroup")
 	if err != nil {
-		return 0
+		return 0, err
 	}
-	for line := range strings.Lines(string(groups)) {
-		group, ok := strings.CutPrefix(strings.TrimSpace(line), "0::") // cgroup version 1 uses other hierarchy IDs than 0
-		if !ok {
+	for _, name := range memoryLimitFiles(groups) {
+		n, err := readMemoryLimit(root, name)
+		if err != nil {
+			return 0, err
+		}
+		if n > 0 && (limit == 0 || n < limit) {
+			limit = n
+		}
+	}
+	return limit, nil
+}
+
+// memoryLimitFiles lists the files that may limit a process, given its /proc/self/cgroup. A container may see its own cgroup at the
+// top of the hierarchy, which the list therefore always includes.
+func memoryLimitFiles(groups string) (files []string) {
+	for line := range strings.Lines(groups) {
+		fields := strings.SplitN(strings.TrimSpace(line), ":", 3) // the hierarchy's ID, its controllers, and the group
+		if len(fields) < 3 {
 			continue
 		}
-		for ; ; group = path.Dir(group) {
-			// Above memory.high the kernel slows the process down, above memory.max it kills.
-			for _, name := range []string{"memory.max", "memory.high"} {
-				text, _ := fs.ReadFile(root, path.Join("sys/fs/cgroup", group, name))
-				if n, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64); err == nil && (limit == 0 || n < limit) {
-					limit = n
-				}
+		var names []string
+		switch {
+		case fields[0] == "0": // version 2: above memory.high the kernel slows the process down, above memory.max it kills
+			names = []string{"memory.max", "memory.high"}
+		case slices.Contains(strings.Split(fields[1], ","), "memory"): // version 1
+			names = []string{"memory.limit_in_bytes", "memory.stat"}
+		}
+		for group := fields[2]; ; group = path.Dir(group) {
+			for _, name := range names {
+				files = append(files, path.Join("sys/fs/cgroup", fields[1], group, name))
 			}
 			if group == "/" || group == "." {
 				break
 			}
 		}
 	}
-	return limit
+	return files
+}
+
+// readMemoryLimit returns the limit in one file of a cgroup, or 0 if the file sets none.
+func readMemoryLimit(root fs.FS, name string) (int64, error) {
+	text, err := readIfVisible(root, name)
+	if path.Base(name) == "memory.stat" { // has the limit of ancestors that a container cannot see
+		_, text, _ = strings.Cut(text, "hierarchical_memory_limit ")
+	}
+	text, _, _ = strings.Cut(text, "\n")
+	if err != nil || text == "" || text == "max" {
+		return 0, err
+	}
+	limit, err := strconv.ParseUint(strings.TrimSpace(text), 10, 64)
+	if err != nil {
+		return 0, fmt.Errorf("%s: %w", name, err)
+	}
+	if limit >= unlimitedBytes {
+		return 0, nil
+	}
+	return int64(limit), nil
+}
+
+// readIfVisible returns the content of a file, or "" if the file does not exist or is hidden from this process.
+func readIfVisible(root fs.FS, name string) (string, error) {
+	content, err := fs.ReadFile(root, name)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
+		return "", nil
+	}
+	return string(content), err
 }
 
 // DeferGC reduces garbage collection until the returned function is called. While a state is restored, nearly all allocations

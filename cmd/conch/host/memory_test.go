@@ -1,10 +1,15 @@
 package host
 
 import (
+	"context"
 	"math"
 	"runtime/debug"
 	"testing"
 	"testing/fstest"
+	"testing/synctest"
+	"time"
+
+	"github.com/rs/zerolog"
 )
 
 func TestMemoryOfCgroup(t *testing.T) {
@@ -22,27 +27,47 @@ func TestMemoryOfCgroup(t *testing.T) {
 		want  int64
 	}{
 		{"no cgroups", files(), 0},
-		{"version 1", files(own, "4:memory:/a\n0::/\n", mount+"memory/a/memory.limit_in_bytes", "7\n"), 0},
+		{"version 1", files(own, "4:memory:/a\n0::/\n", mount+"memory/a/memory.limit_in_bytes", "7\n"), 7},
+		{"version 1 without a limit", files(own, "4:memory:/a\n", mount+"memory/a/memory.limit_in_bytes", "9223372036854771712\n"), 0},
+		{"version 1 in a container", files(own, "5:cpu,cpuacct:/x\n4:memory:/docker/a\n", mount+"memory/memory.limit_in_bytes", "4096\n"), 4096},
+		{"version 1 with joint controllers", files(own, "4:cpu,memory:/a/b\n", mount+"cpu,memory/a/memory.limit_in_bytes", "4096\n"), 4096},
+		{"version 1 below a hidden group", files(own, "4:memory:/pod/a\n", mount+"memory/memory.limit_in_bytes", "9223372036854771712\n",
+			mount+"memory/memory.stat", "cache 1\nhierarchical_memory_limit 8192\nhierarchical_memsw_limit 2\n"), 8192},
 		{"a container", files(own, "0::/\n", mount+"memory.max", "536870912\n", mount+"memory.high", "max\n"), 512 << 20},
 		{"a unit of systemd", files(own, "0::/system.slice/conch.service\n",
 			mount+"system.slice/conch.service/memory.max", "max\n", mount+"system.slice/conch.service/memory.high", "3000000\n", mount+"system.slice/memory.max", "4000000\n"), 3000000},
 		{"a group above", files(own, "0::/a/b\n", mount+"a/b/memory.max", "5000000\n", mount+"a/memory.max", "4000000\n"), 4000000},
 		{"a group out of sight", files(own, "0::/../b\n"), 0},
 	} {
-		if got := cgroupMemoryLimit(x.files); got != x.want {
-			t.Errorf("%s: %d bytes, want %d", x.name, got, x.want)
+		if got, err := cgroupMemoryLimit(x.files); got != x.want || err != nil {
+			t.Errorf("%s: %d bytes (%v), want %d", x.name, got, err, x.want)
 		}
 	}
+}
 
-	before := debug.SetMemoryLimit(math.MaxInt64)
-	defer debug.SetMemoryLimit(before)
-	gibibytes := files(own, "0::/\n", mount+"memory.max", "10737418240")
-	limitMemory(gibibytes)
-	if got := debug.SetMemoryLimit(8 << 30); got != 9<<30 {
-		t.Errorf("the limit is %d, want 9 GiB", got)
+func TestMemoryLimitFollowsCgroup(t *testing.T) {
+	type step struct {
+		cgroup string
+		want   int64
 	}
-	limitMemory(gibibytes)
-	if got := debug.SetMemoryLimit(-1); got != 8<<30 {
-		t.Errorf("a lower GOMEMLIMIT became %d", got)
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
+	for configured, steps := range map[int64][]step{
+		math.MaxInt64: {{"10737418240", 9 << 30}, {"21474836480", 18 << 30}, {"unreadable", 18 << 30}, {"10737418240", 9 << 30}, {"max", math.MaxInt64}},
+		12 << 30:      {{"21474836480", 12 << 30}, {"10737418240", 9 << 30}, {"max", 12 << 30}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			debug.SetMemoryLimit(configured)
+			limit := &fstest.MapFile{}
+			limiter := newMemoryLimiter(fstest.MapFS{"proc/self/cgroup": {Data: []byte("0::/\n")}, "sys/fs/cgroup/memory.max": limit})
+			for _, s := range steps {
+				limit.Data = []byte(s.cgroup + "\n")
+				ctx, cancel := context.WithTimeout(t.Context(), memoryPollInterval+time.Second)
+				limiter.run(ctx, new(zerolog.Nop()))
+				cancel()
+				if got := debug.SetMemoryLimit(-1); got != s.want {
+					t.Errorf("with GOMEMLIMIT %d and a cgroup limit of %s, the budget is %d, want %d", configured, s.cgroup, got, s.want)
+				}
+			}
+		})
 	}
 }
