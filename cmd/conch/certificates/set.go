@@ -38,7 +38,11 @@ type Set struct {
 	files   Files
 	current atomic.Pointer[loadedFiles]
 
-	reloadMu sync.Mutex
+	problem atomic.Pointer[error] // see Problem
+
+	reloadMu   sync.Mutex
+	wasUsable  bool // some version of the files has passed checkUsable
+	lastFailed bool // the previous reload has found a problem
 }
 
 // loadedFiles holds one version of a Set's files, and the TLS configurations built from that version.
@@ -55,6 +59,7 @@ func Open(files Files) (*Set, error) {
 		return nil, err
 	}
 	s.current.Store(c)
+	s.wasUsable = s.checkUsable(c) == nil
 	return s, nil
 }
 
@@ -62,6 +67,32 @@ func Open(files Files) (*Set, error) {
 func (s *Set) Reload() (changed bool, err error) {
 	s.reloadMu.Lock()
 	defer s.reloadMu.Unlock()
+	changed, err = s.reload()
+	problem := err
+	if problem == nil { // unusable files are loaded if the previous certificate has become unusable too
+		unusable := s.checkUsable(s.current.Load())
+		s.wasUsable = s.wasUsable || unusable == nil
+		if s.wasUsable {
+			problem = unusable
+		}
+	}
+	if problem == nil || s.lastFailed {
+		s.problem.Store(&problem)
+	}
+	s.lastFailed = problem != nil
+	return changed, err
+}
+
+// Problem returns why a node could not work with the files that are on disk now, or nil. A problem counts once two reloads in a row
+// have failed, because a tool may replace the files one at a time.
+func (s *Set) Problem() error {
+	if problem := s.problem.Load(); problem != nil {
+		return *problem
+	}
+	return nil
+}
+
+func (s *Set) reload() (changed bool, err error) {
 	c, err := s.read()
 	if err != nil {
 		return false, err

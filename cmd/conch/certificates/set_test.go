@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -151,8 +152,40 @@ func TestRenew(t *testing.T) {
 			if x.refused != "" && (changed || err == nil || !strings.Contains(err.Error(), x.refused) || s.ServerConfig() != before) {
 				t.Errorf("changed %v, %v; want %q", changed, err, x.refused)
 			}
+			if err := s.Problem(); err != nil {
+				t.Errorf("after one reload, the problem is already %v", err)
+			}
+			_, _ = s.Reload()
+			if err := s.Problem(); (err == nil) != (x.refused == "") || (err != nil && !strings.Contains(err.Error(), x.refused)) {
+				t.Errorf("after two reloads, the problem is %v, want %q", err, x.refused)
+			}
+			f.write(cert, key, ca.pem)
+			if _, err := s.Reload(); err != nil || s.Problem() != nil {
+				t.Errorf("after the repair: %v, and the problem is %v", err, s.Problem())
+			}
 		})
 	}
+}
+
+// A node whose certificate has expired loads any replacement, but still reports one that its peers would reject.
+func TestBadRenewalOfExpiredCertificate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ca, f := newAuthority(t), folder{t, t.TempDir()}
+		cert, key := ca.pair(t, time.Minute)
+		f.write(cert, key, ca.pem)
+		s := f.open()
+		time.Sleep(2 * time.Minute)
+		cert, key = newAuthority(t).pair(t, time.Hour)
+		f.write(cert, key, nil)
+		for range 2 {
+			if _, err := s.Reload(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := s.Problem(); err == nil || !strings.Contains(err.Error(), "peers would reject the certificate") {
+			t.Errorf("the problem is %v", err)
+		}
+	})
 }
 
 // Kubernetes has the files behind a symbolic link to a folder, and replaces the link.
