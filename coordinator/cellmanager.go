@@ -31,6 +31,7 @@ type cellManager struct {
 	host          *raftnode.Host
 	uploads       *backup.Uploads
 	defaultConfig cellConfig // the default cell's configuration, from which the other cells' configurations are derived
+	files         *fileBudget
 	// stopNode begins to stop the node, and does not wait for the stop.
 	stopNode func(error)
 
@@ -169,6 +170,9 @@ func (mgr *cellManager) executeStep(step fleet.Step) error {
 	inc, incarnations := step.Stay, mgr.host.Incarnations()
 	switch step.Action {
 	case fleet.Add:
+		if err := mgr.files.resize(countIncarnations(mgr.host) + 1); err != nil {
+			return err
+		}
 		return incarnations.Add(inc.Cell, inc.Group, inc.Number)
 	case fleet.Start:
 		return mgr.startReplica(inc, step.Origin)
@@ -181,13 +185,24 @@ func (mgr *cellManager) executeStep(step fleet.Step) error {
 		return incarnations.MarkForRemoval(inc.Group, step.Version)
 	case fleet.Remove:
 		mgr.defaultConfig.log.Info().Str("cell", inc.Cell).Msg("removing the files of a moved or deleted cell")
-		return incarnations.Remove(inc.Group)
+		if err := incarnations.Remove(inc.Group); err != nil {
+			return err
+		}
+		mgr.defaultConfig.damage.own.ForgetCell(inc.Cell)
+		_ = mgr.files.resize(countIncarnations(mgr.host)) // the previous limit stays if the other cells still do not fit
+		return nil
 	case fleet.RecordVersion:
 		return incarnations.RecordVersion(step.Version)
 	default:
 		mgr.cells.defaultCell.loop.ProposeAsync(&machine.NoteSeat{Number: uint64(inc.Group), Stay: inc.Number, Gone: true})
 		return nil
 	}
+}
+
+// countIncarnations returns how many cells other than the default cell have a place in the node's data directory.
+func countIncarnations(host *raftnode.Host) int {
+	incarnations, _ := host.Incarnations().List()
+	return len(incarnations)
 }
 
 // handleStepFailure logs and records the failure of a step. A step that ran out of disk space or file descriptors is retried.

@@ -113,7 +113,8 @@ func newCellServer(cfg cellConfig) *cellServer {
 	s.peers = peers.New(peers.Config{
 		Cell: s.cell, CellName: cfg.cellName, Self: raftnode.AdvertisedAddress{Node: s.self, Name: cfg.Name, Address: cfg.AdvertisePeer, Start: cfg.bootCount},
 		Endpoint: cfg.AdvertiseClient, Exposed: cfg.exposedAddress, Version: cfg.Version, Settings: cfg.Settings, Doors: cfg.Doors, Replicas: cfg.replicaReports,
-		Now: l.Now, Wall: wall, CellSizes: sizes, ProvenReplicas: provenReplicas, Node: peersAdapter{s}, Beside: peersAdapter{s}, Log: logAdapter{&s.log},
+		Now: l.Now, Wall: wall, CellSizes: sizes, ProvenReplicas: provenReplicas, Damage: s.damageOf,
+		Node: peersAdapter{s}, Beside: peersAdapter{s}, Log: logAdapter{&s.log},
 	})
 	s.members = membership.New(l, s.self, cfg.host, s.peers.TimeSinceReport, cellsAdapter{s}.checkMemberRemoval)
 	counters := cfg.counters
@@ -212,6 +213,9 @@ func (s *cellServer) raftMachine() raftnode.Machine { return raftMachine{s.cell,
 // Receive implements [raftnode.Machine].
 func (m raftMachine) Receive(from raftnode.NodeID, payload []byte) {
 	s := m.server
+	if s.receiveDamage(from, payload) {
+		return
+	}
 	defer s.service.Flush()
 	if peers.IsPeerMessage(payload) {
 		s.loop.RunRecovering(func() { s.peers.Receive(from, payload) })

@@ -101,6 +101,10 @@ type Config struct {
 	// node dial its peers without TLS. They allow enabling TLS on a running cluster, one node at a time.
 	AcceptPlainClients, AcceptPlainPeers, DialPlainPeers bool
 
+	// CertificateError returns why the certificate files on disk cannot be used, or nil. The node reports the error as damage. The
+	// function is optional, and must not block.
+	CertificateError func() error
+
 	// Version is the version of the binary, which the node reports to operators.
 	Version string
 	// Log receives the node's log as one JSON object per line; a [zerolog.ConsoleWriter] converts that to text. The writer may

@@ -10,7 +10,6 @@ import (
 	"github.com/conch-lock/conch/coordinator/clientport"
 	"github.com/conch-lock/conch/coordinator/internal/hostport"
 	"github.com/conch-lock/conch/coordinator/internal/localsocket"
-	"github.com/conch-lock/conch/raftnode/disk"
 )
 
 // openListeners opens the ports that have no listener yet, and fills in the default advertised addresses.
@@ -70,21 +69,6 @@ func withHostName(listening, configured string) string {
 	return net.JoinHostPort(name, port)
 }
 
-// reservedFiles is how many file descriptors are reserved for the node's peer connections, Raft log and snapshots. The node
-// stops if the Raft log cannot open its next file.
-const reservedFiles = 384
-
-// fitConnectionsToFileLimit lowers MaxConnections to fit the process's limit of open files.
-func (s *Server) fitConnectionsToFileLimit(limit uint64) {
-	maxConnections := int64(max(limit/4, limit-min(limit, reservedFiles)))
-	if limit == 0 || limit > 1<<40 || int64(s.cfg.MaxConnections) <= maxConnections {
-		return
-	}
-	s.log.Warn().Uint64("files_allowed", limit).Int("wanted", s.cfg.MaxConnections).Int64("connections_allowed", maxConnections).
-		Msg("connection limit lowered because the open file limit is too low (ulimit -n)")
-	s.cfg.MaxConnections = int(maxConnections)
-}
-
 // serveClientPort serves HTTP/1.1 and HTTP/2 on a listener until the listener is closed.
 func (s *Server) serveClientPort(l *clientport.Listener) {
 	s.ports = append(s.ports, l)
@@ -106,7 +90,7 @@ func DialSocket(ctx context.Context, dir string) (c net.Conn, err error) {
 // serveLocalSocket serves the Unix socket in the data directory like the client port, but without TLS. If the file system does
 // not support sockets, the node still runs, because a local administrator can also connect over TCP.
 func (s *Server) serveLocalSocket(cfg clientport.Config) {
-	if timed, ok := s.cfg.FS.(disk.Timed); !ok || timed.FS != disk.FS(disk.OS{}) {
+	if !s.onOSFileSystem {
 		return // the data directory is not on the real file system
 	}
 	base, err := localsocket.Listen(s.cfg.DataDir)

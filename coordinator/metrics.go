@@ -17,7 +17,7 @@ func (s *Server) metricsSource() metrics.Node {
 		Stats: func() metrics.NodeStats {
 			requests, bytes := s.load.InFlight()
 			return metrics.NodeStats{
-				RequestsInFlight: requests, BytesInFlight: bytes,
+				RequestsInFlight: requests, BytesInFlight: bytes, Damage: s.damage.own.Findings(),
 				ClientPort: s.listener.Stats(), Peers: s.transport.Stats().Peers,
 				DroppedLogLines: s.logWriter.Dropped(), CertificateExpiry: s.certificates.Expiries(),
 			}

@@ -113,5 +113,9 @@ func (s *Server) serveReadiness(w http.ResponseWriter, r *http.Request) {
 	if cell != "" {
 		check = func(ctx context.Context) error { return s.checkCellReady(ctx, cell) }
 	}
+	if len(s.damage.own.Findings()) > 0 {
+		s.serveDamagedReadiness(w, r, cmp.Or(cell, DefaultCell), check)
+		return
+	}
 	s.probeHandler(check).ServeHTTP(w, r)
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/internal/damage"
 	"github.com/conch-lock/conch/coordinator/internal/sysinfo"
 	"github.com/conch-lock/conch/coordinator/peers"
 	"github.com/conch-lock/conch/internal/health"
@@ -25,6 +26,7 @@ type selfChecker struct {
 type selfCheck struct {
 	startedAt       time.Time
 	restartProblems []string
+	damage          []damage.Finding
 }
 
 // requestSelfCheck returns the last finished check or nil, and starts the next check. It must be called on the loop of the default cell.
@@ -42,6 +44,12 @@ func (cs *cellRegistry) requestSelfCheck() *selfCheck {
 // checkSelf blocks while the disk hangs.
 func (cs *cellRegistry) checkSelf() *selfCheck {
 	s, result := cs.defaultCell, &selfCheck{startedAt: time.Now()}
+	if s.cfg.damage != nil {
+		result.damage = s.cfg.damage.own.CheckNow()
+	}
+	for _, f := range result.damage {
+		result.restartProblems = append(result.restartProblems, f.Text)
+	}
 	total, free := sysinfo.DiskSpace(s.cfg.DataDir)
 	if (total != 0 && free < minFreeBytesToStart) || s.nodeState() == peers.DiskFull {
 		result.restartProblems = append(result.restartProblems, health.DiskIsFull)
@@ -58,6 +66,12 @@ func (c *selfCheck) addTo(proof *api.WriteProof, cell string) {
 		return
 	}
 	proof.CheckedAgeMs = proofAgeMillis(time.Since(c.startedAt))
+	for _, f := range c.damage {
+		if f.Affects(cell) {
+			proof.Damage = f.Text
+			break
+		}
+	}
 	if cell == DefaultCell {
 		proof.RestartProblems = c.restartProblems
 	}

@@ -51,6 +51,10 @@ type Server struct {
 	http         *http.Server
 	certificates *certs.ExpiryMonitor
 	disk         sysinfo.DiskMonitor
+	damage       nodeDamage
+	files        fileBudget
+	// onOSFileSystem is false if Config.FS has replaced the file system of the operating system.
+	onOSFileSystem bool
 
 	tasks         *taskgroup.Group // the server's own goroutines, and those of the default cell outside its event loop
 	groupAttached chan struct{}    // closed once the default cell has its Raft group
@@ -96,6 +100,7 @@ func (s *Server) start() error {
 	s.certificates = certs.NewExpiryMonitor(s.cfg.ClientTLS, s.cfg.PeerServerTLS, s.cfg.PeerClientTLS, s.log)
 	s.load = admission.NewLoad(s.cfg.MaxInFlight)
 	// 2. Open the data directory, and connect to the other nodes.
+	s.trackFiles()
 	if err := s.startHost(); err != nil {
 		return err
 	}
@@ -107,7 +112,8 @@ func (s *Server) start() error {
 	if err := s.frontends.open(s.cfg.Fronts, &Local{server: s}); err != nil {
 		return err
 	}
-	s.fitConnectionsToFileLimit(clientport.OpenFiles())
+	s.files = fileBudget{fileLimit: clientport.OpenFiles, wanted: s.cfg.MaxConnections, log: s.log}
+	s.cfg.MaxConnections = s.files.start(countIncarnations(s.host))
 	port := clientport.Config{
 		TLS: s.cfg.ClientTLS, AcceptPlain: s.cfg.AcceptPlainClients,
 		MaxConnections: s.cfg.MaxConnections, WriteTimeout: s.cfg.WriteTimeout, IntakeBytes: s.cfg.maxInboundBytes, IntakeRest: s.cfg.inboundGracePeriod,
@@ -115,6 +121,7 @@ func (s *Server) start() error {
 	}
 	s.listener = clientport.Listen(s.cfg.ClientListener, port)
 	close(s.listening)
+	s.files.setConnections = s.listener.SetMaxConnections
 	s.metrics.RegisterNode(s.metricsSource())
 	s.http = s.newHTTPServer()
 	s.cellManager.start()
@@ -125,6 +132,7 @@ func (s *Server) start() error {
 	s.tasks.Go(s.awaitReady)
 	s.tasks.Go(s.awaitReplicas)
 	s.tasks.Go(s.certificates.Run)
+	s.tasks.Go(s.monitorDamage)
 	s.tasks.Go(s.warnLoopbackPeer)
 	s.tasks.Go(s.defaultCell.resetAdministrator)
 	s.tasks.Go(func(ctx context.Context) { s.disk.Run(ctx, s.cfg.DataDir) })
@@ -179,7 +187,7 @@ func (s *Server) startDefaultCell() error {
 		return err
 	}
 	manager := &cellManager{
-		cells: &s.cells, host: s.host, wakeup: make(chan struct{}, 1), tasks: taskgroup.New(),
+		cells: &s.cells, host: s.host, files: &s.files, wakeup: make(chan struct{}, 1), tasks: taskgroup.New(),
 		stopNode: func(err error) { go s.shutdown(context.Background(), false, err) }, // on a new goroutine, because shutdown waits for the cell manager
 	}
 	manager.uploads = backup.NewUploads(backup.UploadsConfig{
@@ -192,7 +200,7 @@ func (s *Server) startDefaultCell() error {
 	manager.defaultConfig = cellConfig{
 		cellSettings: s.cfg.cellSettings(), cellName: DefaultCell, counters: s.metrics.Requests,
 		self: s.host.Self().Node, bootCount: boot, log: s.log, load: s.load, host: s.host, hostNow: s.hostNow,
-		background: s.tasks.Go, certExpiry: s.certificates.Earliest, certRenewal: s.certificates.EarliestRenewal,
+		background: s.tasks.Go, damage: &s.damage, certExpiry: s.certificates.Earliest, certRenewal: s.certificates.EarliestRenewal,
 		plainText: s.plainTextStatus, connectionLosses: s.transport.Losses, disk: &s.disk, measureMemory: sysinfo.ProcessMemory,
 		shared: newSharedResources(), platform: &s.cells, onDirectoryChange: manager.wake, replicaReports: s.cells.replicaReports, health: s.health,
 	}

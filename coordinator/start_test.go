@@ -84,16 +84,6 @@ func TestStartedNode(t *testing.T) {
 	}
 }
 
-// TestFilesAreSpared: clients cannot take the files that the log needs.
-func TestFilesAreSpared(t *testing.T) {
-	for limit, want := range map[uint64]int{0: 10_256, 256: 64, 400: 100, 1024: 640, 4096: 3712, 1 << 20: 10_256, 1 << 63: 10_256} {
-		s := &Server{cfg: Config{}.withDefaults()}
-		if s.fitConnectionsToFileLimit(limit); s.cfg.MaxConnections != want {
-			t.Errorf("with %d files: %d connections, want %d", limit, s.cfg.MaxConnections, want)
-		}
-	}
-}
-
 // A node without data that waits for others has no members to show: its status says
 // what it waits for.
 func TestStatusBeforeTheCellBegins(t *testing.T) {

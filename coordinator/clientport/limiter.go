@@ -59,9 +59,13 @@ type connLimiter struct {
 
 func newConnLimiter(maxConns int) connLimiter {
 	return connLimiter{
-		maxConns: maxConns, reservedSlots: min((maxConns+reservedSlotsDivisor/2)/reservedSlotsDivisor, maxReservedSlots),
+		maxConns: maxConns, reservedSlots: reservedSlotsOf(maxConns),
 		conns: map[*Conn]struct{}{}, withoutSlot: map[netip.Prefix]*list.List{}, admittedByClient: map[string]map[*Conn]struct{}{},
 	}
+}
+
+func reservedSlotsOf(maxConns int) int {
+	return min((maxConns+reservedSlotsDivisor/2)/reservedSlotsDivisor, maxReservedSlots)
 }
 
 // slotState is the [connLimiter]'s state for one connection.

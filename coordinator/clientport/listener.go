@@ -130,7 +130,7 @@ func (l *Listener) startConn(raw net.Conn) {
 // recordOverLimit counts a connection that was rejected or evicted at the connection limit, and logs one in 1024.
 func (l *Listener) recordOverLimit(victim *Conn) {
 	if l.overLimit.Add(1)%1024 == 1 {
-		l.cfg.Log.Warn().Stringer("client", victim.RemoteAddr()).Int("allowed", l.cfg.MaxConnections).Msg("connection closed: too many clients")
+		l.cfg.Log.Warn().Stringer("client", victim.RemoteAddr()).Int("allowed", l.maxConnections()).Msg("connection closed: too many clients")
 	}
 }
 

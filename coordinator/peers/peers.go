@@ -28,6 +28,8 @@ type Config struct {
 	ProvenReplicas func() []*api.CellReplica
 	// CellSizes returns the data size of each cell on this node, in bytes. If CellSizes is nil, this cell is the only cell.
 	CellSizes func() map[string]uint64
+	// Damage returns what the node of a member has found wrong with its own files. It is optional.
+	Damage func(raftnode.NodeID) []*api.NodeDamage
 
 	Now  func() time.Duration // returns the time since this replica started
 	Wall func() int64         // returns the node's wall clock, in Unix milliseconds
@@ -134,7 +136,7 @@ func New(cfg Config) *Peers {
 // Join attaches the running Raft group. Until then, the node only applies its own log, and ignores messages from peers.
 func (p *Peers) Join(g Group) { p.group = g }
 
-// The kinds of messages between nodes. The kind is a message's first byte.
+// The kinds of messages between nodes. The kind is a message's first byte. Package damage uses 0xc0.
 const (
 	messageReport         byte = iota + 0x80 // the sender's status report
 	messageHash                              // a state hash that the sender computed

@@ -56,6 +56,9 @@ func (ns *clusterView) nodeStatus(m raftnode.Member) *api.NodeStatus {
 	if m.ID == ns.self {
 		r.Peer = ns.cfg.Self.Address
 	}
+	if ns.cfg.Damage != nil {
+		r.Damage = ns.cfg.Damage(m.ID)
+	}
 	if !known {
 		return r
 	}

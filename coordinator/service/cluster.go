@@ -92,7 +92,11 @@ func RedactStatus(all *api.StatusResponse) *api.StatusResponse {
 		QuotaBytes: all.QuotaBytes, HistoryAgeMs: all.HistoryAgeMs, HistoryRevisions: all.HistoryRevisions, ZookeeperAddresses: all.ZookeeperAddresses,
 	}
 	for _, n := range all.Nodes {
-		r.Nodes = append(r.Nodes, &api.NodeStatus{Name: n.Name, Role: n.Role, Learner: n.Learner, Healthy: n.Healthy, State: n.State, Endpoint: n.Endpoint, HeardMs: n.HeardMs})
+		node := &api.NodeStatus{Name: n.Name, Role: n.Role, Learner: n.Learner, Healthy: n.Healthy, State: n.State, Endpoint: n.Endpoint, HeardMs: n.HeardMs}
+		for _, d := range n.Damage {
+			node.Damage = append(node.Damage, &api.NodeDamage{Kind: d.Kind})
+		}
+		r.Nodes = append(r.Nodes, node)
 	}
 	return r
 }

@@ -1,5 +1,8 @@
 package health
 
+// KindDamage is the kind of the warning about a damaged node, as in [api.Look].
+const KindDamage = "damage"
+
 // The kinds of damage that a node finds in its own files, as in [api.NodeDamage].
 const (
 	DamageDataDirectory  = "data-directory"  // a file that the node needs for its next start was deleted or replaced

@@ -72,6 +72,16 @@ func (t TLS) byPort() map[string]*certificates.Set {
 	return sets
 }
 
+// problem returns why a port's certificate files cannot be used, or nil.
+func (t TLS) problem() error {
+	for _, set := range []*certificates.Set{t.Peer, t.Client} {
+		if set != nil && set.Problem() != nil {
+			return set.Problem()
+		}
+	}
+	return nil
+}
+
 // Start starts a node. After an error, no part of the node is running.
 func Start(s Spec) (Node, error) {
 	level, err := zerolog.ParseLevel(s.LogLevel)
@@ -87,7 +97,7 @@ func Start(s Spec) (Node, error) {
 			QuotaBytes: int64(s.Settings.QuotaBytes), KeepMillis: s.Settings.HistoryAge.Milliseconds(), KeepRevisions: s.Settings.HistoryRevisions,
 		},
 		Fronts: frontendConstructors(s.Frontends), Doors: s.Frontends.String(),
-		Insecure:           s.Insecure,
+		Insecure: s.Insecure, CertificateError: s.TLS.problem,
 		AcceptPlainClients: s.AcceptPlainClients, AcceptPlainPeers: s.AcceptPlainPeers, DialPlainPeers: s.DialPlainPeers,
 		MaxLevel: s.MaxLevel, Version: s.Version, Log: s.Log, LogLevel: level,
 	}

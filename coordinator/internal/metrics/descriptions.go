@@ -6,6 +6,7 @@ var descriptions = []struct {
 	labels     []string
 }{
 	{"conch_node_state", "1 for the current state of the node, as shown by conch status.", []string{"state"}},
+	{"conch_node_damaged", "1 while the node has found this kind of damage in its own files, otherwise 0.", []string{"kind"}},
 	{"conch_raft_role", "1 for the node's current Raft role.", []string{"role"}},
 	{"conch_raft_term", "Current Raft term.", nil},
 	{"conch_raft_commit_index", "Index of the last Raft entry known to be committed.", nil},

@@ -1,12 +1,14 @@
 package metrics
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/conch-lock/conch/coordinator/clientport"
 	"github.com/conch-lock/conch/coordinator/internal/certs"
+	"github.com/conch-lock/conch/coordinator/internal/damage"
 	"github.com/conch-lock/conch/coordinator/peers"
 	"github.com/conch-lock/conch/internal/health"
 	"github.com/conch-lock/conch/raftnode"
@@ -31,6 +33,7 @@ type NodeStats struct {
 	RequestsInFlight, BytesInFlight int64
 	ClientPort                      clientport.Stats
 	Peers                           []transport.PeerStats
+	Damage                          []damage.Finding
 	DroppedLogLines                 uint64
 	CertificateExpiry               map[string]certs.Validity // by port
 }
@@ -80,6 +83,9 @@ func (c *nodeCollector) Collect(ch chan<- prometheus.Metric) {
 	for port, validity := range s.CertificateExpiry {
 		put("conch_certificate_expiry_timestamp_seconds", float64(validity.Expiry.Unix()), port)
 		put("conch_certificate_renewal_timestamp_seconds", float64(validity.Renewal.Unix()), port)
+	}
+	for _, kind := range health.DamageKinds() {
+		put("conch_node_damaged", oneIf(slices.ContainsFunc(s.Damage, func(f damage.Finding) bool { return f.Kind == kind })), kind)
 	}
 	put("conch_node_info", 1, n.Cluster, n.Name, peers.IDText(n.ID), n.Version)
 	for _, p := range s.Peers {

@@ -21,6 +21,7 @@ const (
 
 // ForNodes returns the warnings about the members of a cell, their disks and memory, and the storage quota.
 func ForNodes(s *api.StatusResponse, nowMillis int64) (list []Warning) {
+	list = forDamage(s)
 	voters, healthy := 0, 0
 	for _, n := range s.GetNodes() {
 		if !n.GetLearner() {
