@@ -32,6 +32,8 @@ type snapshotSends struct {
 	node    *raft.RawNode
 	applied *appliedState // read only
 	holds   map[NodeID]compactionHold
+
+	failures readFailures
 }
 
 // send starts to send the snapshot that m describes. The transfer fails if that snapshot is not among files.
@@ -50,7 +52,7 @@ func (s *snapshotSends) send(m *raftpb.Message, files []snapshotFile) {
 		if path == "" {
 			return nil, fmt.Errorf("raftnode: the snapshot at index %d no longer exists", index)
 		}
-		return openStream(fs, path, meta)
+		return s.failures.watch(index, func() (io.ReadCloser, error) { return openStream(fs, path, meta) })
 	})
 }
 
@@ -107,6 +109,9 @@ func openStream(fs disk.FS, path string, meta snapshot.Meta) (io.ReadCloser, err
 	f, err := snapshot.Open(fs, path)
 	if err != nil {
 		return nil, fmt.Errorf("raftnode: cannot open a snapshot to send: %w", err)
+	}
+	if m := f.Meta(); m.Index != meta.Index || m.Term != meta.Term || m.Cluster != meta.Cluster || m.Group != meta.Group {
+		return nil, errors.Join(fmt.Errorf("raftnode: cannot send %s: %w", path, errWrongSnapshot), f.Close())
 	}
 	return &snapshotStream{file: f, hash: streamHash(meta)}, nil
 }

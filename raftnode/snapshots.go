@@ -103,6 +103,7 @@ func (w *snapshotWriter) sync(background func(func()), do func() (string, error)
 
 // advance starts a snapshot if one is due, or writes the next chunks of the snapshot in progress once their delay has passed.
 func (s *snapshotStore) advance(now time.Duration) error {
+	s.withdrawUnreadable()
 	w := s.writer
 	switch {
 	case w == nil && s.snapshotDue(now):
@@ -176,7 +177,7 @@ func (s *snapshotStore) retryAfter() time.Duration {
 
 // snapshotDue reports whether a new snapshot is worth its cost, or needed by a member.
 func (s *snapshotStore) snapshotDue(now time.Duration) bool {
-	if len(s.files) == 0 || s.applied.index <= s.files[0].index || s.diskFull && now < s.diskFullAt+s.retryAfter() {
+	if len(s.files) == 0 || !s.supersedes(s.applied.index) || s.diskFull && now < s.diskFullAt+s.retryAfter() {
 		return false
 	}
 	// A follower may need a new snapshot, for example because the newest snapshot does not list that follower as a member.
@@ -234,11 +235,14 @@ func (s *snapshotStore) write(now time.Duration, w *snapshotWriter) error {
 // removes old snapshots.
 func (s *snapshotStore) finish(w *snapshotWriter, file string) error {
 	f := snapshotFile{w.index, w.term, file}
-	if w.index <= s.files[0].index {
+	if !s.supersedes(w.index) {
 		return s.remove([]snapshotFile{f}) // a newer snapshot has arrived from the leader
 	}
 	if err := s.log.disk.Mark(w.index, w.term); err != nil {
 		return fmt.Errorf("cannot record a new snapshot in the write-ahead log: %w", err)
+	}
+	if err := s.removeWithdrawn(f); err != nil {
+		return err
 	}
 	s.log.setSnapshot(raftSnapshot(w.index, w.term, w.members), s.applied.members)
 	s.newestBytes = w.bytes
