@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"path"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/internal/admission"
 	"github.com/conch-lock/conch/coordinator/internal/authn"
 	"github.com/conch-lock/conch/coordinator/internal/backup"
+	"github.com/conch-lock/conch/coordinator/internal/datadir"
 	"github.com/conch-lock/conch/coordinator/internal/eventloop"
 	"github.com/conch-lock/conch/coordinator/internal/jobindex"
 	"github.com/conch-lock/conch/coordinator/internal/membership"
@@ -87,6 +89,7 @@ func newCellServer(cfg cellConfig) *cellServer {
 	l := &eventloop.Loop{Log: &s.log, Started: time.Now(), CatchUpTimeout: cfg.Patience, Go: cfg.background}
 	s.startedAt = cfg.hostNow()
 	s.loop, s.auth = l, authn.New(l, cfg.AdminBySocket)
+	s.auth.SaveIssuerKeysIn(cfg.FS, path.Join(cfg.DataDir, datadir.CellsDir, cfg.cellName))
 	s.passwords = authn.NewPasswords(s.auth, cfg.shared.hashSlots)
 	s.admission = admission.NewController(cfg.cellName, cfg.load, s.auth.Principal, cfg.counters.CountQuotaExceeded)
 	s.backups = &backupHandler{server: s, slots: cfg.shared.backupSlots}
@@ -266,7 +269,11 @@ func (s *cellServer) onApplied(out machine.Output) {
 	s.auth.SetNow(int64(s.cell.Machine().Now()))
 	if by := s.cell.Machine().Moved() - s.loggedClockCorrection; by != 0 {
 		s.loggedClockCorrection += by
-		s.log.Warn().Str("by", (time.Duration(by) * time.Millisecond).String()).Msg("cluster wall clock corrected")
+		level := zerolog.InfoLevel // the clock moves forward after every outage, and a starting replica replays old corrections
+		if by < 0 && s.nodeState() == peers.Serving {
+			level = zerolog.WarnLevel
+		}
+		s.log.WithLevel(level).Str("by", (time.Duration(by) * time.Millisecond).String()).Msg("cluster wall clock corrected")
 	}
 	s.appliedRequests += uint64(max(len(out.Results), len(out.Changes)))
 	s.service.Output(out)

@@ -25,9 +25,7 @@ func (s *Server) newHTTPServer() *http.Server {
 	mux := http.NewServeMux()
 	hosts := append([]string{s.cfg.ListenClient, s.cfg.AdvertiseClient}, s.cfg.AllowHosts...)
 	guard := origins.NewGuard(hosts, s.cfg.AllowOrigins, s.cfg.requiresClientTLS())
-	mux.Handle("GET /healthz", s.probeHandler(s.CheckAlive)) // checks that the default cell's event loop makes progress
-	mux.HandleFunc("GET /readyz", s.serveReadiness)
-	mux.HandleFunc("GET /cells/{cell}/readyz", s.serveReadiness)
+	s.registerProbes(mux)
 	mux.Handle("GET /metrics", s.clientPortMetricsHandler())
 	mux.Handle("PUT /snapshot", s.defaultCell.requirePermission(rights.Cluster, rights.Admin, &uploadHandler{uploads: s.cellManager.uploads, onStored: s.cellManager.wake}))
 	mux.HandleFunc("POST /snapshot", s.cells.serveBackup)

@@ -271,7 +271,7 @@ func (s *Server) awaitReady(ctx context.Context) {
 		cancel()
 		if err == nil {
 			s.log.Info().Msg("the node is ready")
-			s.warnIfMembersDiffer()
+			s.logIfMembersDiffer()
 			s.warnIfExposed()
 			if floor := s.host.Floor(); s.cfg.MaxLevel != 0 && s.cfg.MaxLevel < floor {
 				s.log.Warn().Int("max_level", s.cfg.MaxLevel).Int("level", floor).Msg("--max-level has no effect: the feature level is already higher")

@@ -20,9 +20,9 @@ func (s *Server) warnIfExposed() {
 		Msg("AUTHENTICATION IS DISABLED: any client that reaches this port can acquire and break any lock; run conch auth enable, or silence this warning with --insecure")
 }
 
-// warnIfMembersDiffer logs a warning if InitialCluster differs from the current members, because editing that list has no effect
-// after the first start.
-func (s *Server) warnIfMembersDiffer() {
+// logIfMembersDiffer notes that InitialCluster differs from the current members, because editing that list has no effect after the
+// first start. The difference is normal after a restore or a membership change.
+func (s *Server) logIfMembersDiffer() {
 	names := func(list []string) string {
 		slices.Sort(list)
 		return strings.Join(slices.Compact(list), ", ") // a node and its replacement have the same name
@@ -35,7 +35,7 @@ func (s *Server) warnIfMembersDiffer() {
 		members = append(members, m.Name)
 	}
 	if names(listed) != names(members) && !s.cfg.Join {
-		s.log.Warn().Str("initial_cluster", names(listed)).Str("members", names(members)).
+		s.log.Info().Str("initial_cluster", names(listed)).Str("members", names(members)).
 			Msg("--initial-cluster differs from the current members; it only matters at bootstrap")
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/raftnode"
+	"github.com/rs/zerolog"
 	"go.etcd.io/raft/v3/raftpb"
 )
 
@@ -116,7 +117,7 @@ func (t *Transport) serve(c *conn) {
 	t.mu.Unlock()
 	if err != nil {
 		if allowed, n := t.logLimit.allow(); allowed && t.ctx.Err() == nil {
-			t.log.Warn().Err(err).Stringer("remote", c.RemoteAddr()).Int("suppressed", n).Msg("peer connection rejected")
+			t.log.WithLevel(rejectionLevel(err)).Err(err).Stringer("remote", c.RemoteAddr()).Int("suppressed", n).Msg("peer connection rejected")
 		}
 		return
 	}
@@ -129,6 +130,15 @@ func (t *Transport) serve(c *conn) {
 	} else {
 		in.peer.receive(in)
 	}
+}
+
+// rejectionLevel returns the log level for a rejected connection. While a node joins, its peers briefly disagree about its ID and
+// membership. If that lasts, the dialing node logs a warning.
+func rejectionLevel(err error) zerolog.Level {
+	if r := asRejection(0, err); r != nil && (r.Refusal == RefusedNode || r.Refusal == RefusedUnknown) {
+		return zerolog.InfoLevel
+	}
+	return zerolog.WarnLevel
 }
 
 // register tracks a connection from the peer, so that remove can close it. It returns false if the peer has already been

@@ -166,6 +166,8 @@ const (
 	OldDirectoryUsed
 	BeginsWithWanted
 	EndedRowUnread
+	LossNotNoticed
+	DamageSpoilsRest
 	NameUsedTooSoon
 	MissingReplicaIgnored
 )
@@ -304,6 +306,9 @@ var bugs = [...]struct{ name, breaks string }{
 	BusyNodeAbandoned:   {"busy-node-abandoned", "a client leaves a node that is only slow because other clients are reconnecting"},
 	StaysOnBadNode:      {"stays-on-bad-node", "a new client stays on a node without a leader until its call times out"},
 	SettingsRepeated:    {"settings-repeated", "a client repeats a change of the settings, whose late copy undoes a later change"},
+
+	LossNotNoticed:   {"loss-not-noticed", "the backups of a cluster that was recreated empty replace those of the lost cluster"},
+	DamageSpoilsRest: {"damage-spoils-rest", "a damaged frame in a cluster backup makes all later cells unreadable"},
 
 	FilesWithoutRow:  {"files-without-row", "the files of a cell are removed because the directory has no row of it"},
 	StayIgnored:      {"stay-ignored", "a replica is taken for an earlier one of its cell on the same node"},

@@ -1,0 +1,82 @@
+//go:build linux
+
+package e2e
+
+import (
+	"crypto/ed25519"
+	"encoding/json"
+	"encoding/pem"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+// TestRestartWhileIssuerIsDown checks in two cells that a killed node accepts tokens with its saved keys, until the issuer is removed.
+func TestRestartWhileIssuerIsDown(t *testing.T) {
+	tier.Require(t, tier.CI, "restarts a node several times")
+	t.Parallel()
+	public, private, err := ed25519.GenerateKey(nil)
+	must(t, err)
+	var down atomic.Bool
+	issuer := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if down.Load() {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
+		_ = json.NewEncoder(w).Encode(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: public}}})
+	}))
+	defer issuer.Close()
+	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.EdDSA, Key: private}, nil)
+	must(t, err)
+	signed, err := signer.Sign(fmt.Appendf(nil, `{"iss":%q,"aud":"conch","sub":"ann","exp":%d}`, issuer.URL, time.Now().Add(time.Hour).Unix()))
+	must(t, err)
+	token, err := signed.CompactSerialize()
+	must(t, err)
+
+	f, n := newSingleNodeFleet(t, binary)
+	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: issuer.Certificate().Raw})
+	must(t, os.WriteFile(filepath.Join(f.dir, "ca"), ca, 0o600))
+	must(t, os.WriteFile(filepath.Join(f.dir, "ann"), []byte(token), 0o600))
+	f.soon("auth enable --data-dir %s --out default", n.Data)
+	f.soon("--credential-file default cells create team --quota 16MiB --out team")
+	add := "--cell %[1]s --credential-file %[1]s auth issuer add ci --audience conch --claim sub --keys-cacert ca --url %[2]s --keys %[2]s/keys"
+	const remove, whoami = "--cell %[1]s --credential-file %[1]s auth issuer rm ci", "--cell %s --credential-file ann auth whoami"
+	cells := []string{"default", "team"}
+	for _, cell := range cells {
+		f.do(add, cell, issuer.URL)
+		f.do(remove, cell) // replaying this removal must not delete the keys that are fetched later
+		f.do(add, cell, issuer.URL)
+		f.says(0, fmt.Sprintf(whoami, cell), "ci/ann")
+	}
+	restart := func() {
+		must(t, n.Kill())
+		f.start(n)
+	}
+
+	down.Store(true)
+	for range 2 {
+		restart()
+		for _, cell := range cells {
+			f.says(0, fmt.Sprintf(whoami, cell), "ci/ann")
+		}
+	}
+
+	f.do(remove, "team")
+	waitFor(t, "the keys to be deleted", func() bool {
+		files, err := filepath.Glob(filepath.Join(n.Data, "cells", "team", "issuer-*"))
+		return err == nil && len(files) == 0
+	})
+	f.do(add, "team", issuer.URL)
+	restart()
+	f.refused("failed to fetch the issuer's signing keys", whoami+" --timeout 2s", "team")
+	f.says(0, fmt.Sprintf(whoami, "default"), "ci/ann")
+}
