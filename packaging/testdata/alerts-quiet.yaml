@@ -17,6 +17,7 @@ tests:
       - {series: 'conch_node_state{job="conch", instance="n1", state="read-only"}', values: 0x18 1 0}
       - {series: 'conch_node_state{job="conch", instance="n2", state="serving"}', values: 1x18 0 1}
       - {series: 'conch_node_state{job="conch", instance="n2", state="wrong-clock"}', values: 0x18 1 0}
+      - {series: 'conch_node_damaged{job="conch", instance="n1", kind="certificates"}', values: 0x18 1 0}
       - {series: 'conch_cell_failed{job="conch", instance="n1", cell="orders"}', values: 0x20}
       - {series: 'conch_cell_healthy{job="conch", instance="n1", cell="orders"}', values: 1x15 0x4}
       - {series: 'conch_cell_failure_tolerance{job="conch", instance="n1", cell="orders"}', values: 0x20}
@@ -60,6 +61,7 @@ tests:
       - {alertname: ConchCellDown, eval_time: 19m30s, exp_alerts: []}
       - {alertname: ConchVoterMissing, eval_time: 19m30s, exp_alerts: []}
       - {alertname: ConchFrontendMisconfigured, eval_time: 19m30s, exp_alerts: []}
+      - {alertname: ConchNodeDamaged, eval_time: 19m30s, exp_alerts: []}
       - {alertname: ConchWrongClock, eval_time: 19m30s, exp_alerts: []}
       - {alertname: ConchReadOnly, eval_time: 19m30s, exp_alerts: []}
       - {alertname: ConchStateAlmostFull, eval_time: 19m30s, exp_alerts: []}

@@ -12,6 +12,7 @@ tests:
       - {series: 'conch_node_state{job="conch", instance="sick", state="serving"}', values: 0x120}
       - {series: 'conch_node_state{job="conch", instance="sick", state="read-only"}', values: 0x60 1x60}
       - {series: 'conch_node_state{job="conch", instance="sick", state="wrong-clock"}', values: 0x60 1x60}
+      - {series: 'conch_node_damaged{job="conch", instance="sick", kind="disk-hung"}', values: 1x120}
       - {series: 'conch_job_last_run_failed{job="conch", instance="sick", name="backup"}', values: 1x120}
       - {series: 'conch_job_period_seconds{job="conch", instance="sick", name="backup"}', values: 86400x120}
       - {series: 'conch_job_next_period_timestamp_seconds{job="conch", instance="sick", name="backup"}', values: -100000x120}
@@ -44,6 +45,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, instance: sick}
             exp_annotations: {summary: "Node sick is not healthy: see conch status."}
+      - alertname: ConchNodeDamaged
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: conch, instance: sick, kind: disk-hung}
+            exp_annotations: {summary: "Node sick is damaged (disk-hung), and may be unable to start again: see conch status."}
       - alertname: ConchWrongClock
         eval_time: 19m
         exp_alerts:

@@ -36,6 +36,7 @@ func TestEnableTLS(t *testing.T) {
 	t.Parallel()
 	restarts := documentedTLSRestarts(t)
 	d := &tlsDrill{t: t, cluster: start(t), certs: t.TempDir()}
+	d.cluster.Disconnect()
 	d.run("certs", "create", "--dir", d.certs, "--node", "n1=127.0.0.1", "--node", "n2=127.0.0.1", "--node", "n3=127.0.0.1")
 	d.run("cells", "create", "second", endpoints(d.cluster))
 	counter := counterFolder(t)
@@ -156,6 +157,9 @@ func (d *tlsDrill) startLoad(dir string) (stop func() int) {
 		wg.Go(func() {
 			for !stopped.Load() {
 				got := conch(within(d.t, time.Minute), dir, d.clientEnv(), "lock", "counter", endpoints(d.cluster), "--", "sh", "-c", increment)
+				if d.t.Context().Err() != nil {
+					return // the test has already failed
+				}
 				if got.code != 0 {
 					d.t.Errorf("conch lock exited with code %d: %s", got.code, got.errors)
 					return

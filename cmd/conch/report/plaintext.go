@@ -1,6 +1,8 @@
 package report
 
 import (
+	"slices"
+
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -12,6 +14,7 @@ func (t *textReport) addPlainText(s sdk.Status) {
 			rows = append(rows, t.plainTextRow(n.Name, n.PlainText))
 		}
 	}
+	slices.SortFunc(rows, slices.Compare)
 	if len(rows) > 0 {
 		t.addLine("TLS is not required yet:")
 		t.addTable("  ", []string{"NODE", "PLAIN PEERS", "PLAIN CLIENTS", "LAST PLAIN CLIENT"}, rows)

@@ -203,11 +203,22 @@ func (c *Cluster) KillAll() error {
 	return errors.Join(errs...)
 }
 
+// Disconnect closes the cluster's own client connection. A later request opens a new one.
+func (c *Cluster) Disconnect() {
+	c.mu.Lock()
+	client := c.client
+	c.client = nil
+	c.mu.Unlock()
+	if client != nil {
+		_ = client.Close()
+	}
+}
+
 // Close kills what runs. The data stays.
 func (c *Cluster) Close() {
 	c.mu.Lock()
-	client, ports := c.client, c.ports
-	c.client, c.ports = nil, nil
+	ports := c.ports
+	c.ports = nil
 	c.mu.Unlock()
 	for _, n := range c.nodes {
 		if n.Running() {
@@ -218,7 +229,5 @@ func (c *Cluster) Close() {
 		n.wait()
 	}
 	release(ports)
-	if client != nil {
-		_ = client.Close()
-	}
+	c.Disconnect()
 }

@@ -90,6 +90,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Node {{ $labels.instance }} is not healthy: see conch status."
+      - alert: ConchNodeDamaged
+        expr: conch_node_damaged == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.instance }} is damaged ({{ $labels.kind }}), and may be unable to start again: see conch status."
       - alert: ConchCellFailed
         expr: conch_cell_failed == 1
         for: 1m

@@ -1,0 +1,58 @@
+package e2e
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+// TestDamageIsReported moves the data directory of a running node away and back, and looks wherever an operator would.
+func TestDamageIsReported(t *testing.T) {
+	tier.Require(t, tier.CI, "waits for the node's periodic check")
+	t.Parallel()
+	c := start(t)
+	bad, other := c.Nodes()[2], c.Nodes()[0]
+	awaitPage := func(path string, status int, text string) {
+		t.Helper()
+		waitForSuccess(t, path+" to contain "+text, func() error {
+			response, err := http.Get("http://" + bad.Endpoint + path)
+			if err != nil {
+				return err
+			}
+			defer response.Body.Close()
+			body, err := io.ReadAll(response.Body)
+			if err != nil || response.StatusCode != status || !strings.Contains(string(body), text) {
+				return fmt.Errorf("status %d, error %v: %.300s", response.StatusCode, err, body)
+			}
+			return nil
+		})
+	}
+	awaitCheck := func(code int, text string) {
+		t.Helper()
+		waitForSuccess(t, "the check of another node to say "+text, func() error {
+			got := conch(within(t, time.Minute), "", nil, "status", "--check", "--endpoints="+other.Endpoint)
+			if got.code != code || !strings.Contains(got.out+got.errors, text) {
+				return fmt.Errorf("%+v", got)
+			}
+			return nil
+		})
+	}
+	awaitCheck(0, "")
+	awaitPage("/metrics", http.StatusOK, `conch_node_damaged{kind="data-directory"} 0`)
+
+	must(t, os.Rename(bad.Data, bad.Data+".moved"))
+	awaitPage("/readyz", http.StatusServiceUnavailable, "damaged: data-directory: "+bad.Data+" was deleted")
+	awaitPage("/metrics", http.StatusOK, `conch_node_damaged{kind="data-directory"} 1`)
+	awaitCheck(1, "the data directory of "+bad.Name+" is DAMAGED")
+	said(t, bad, "this node is damaged, and may be unable to start again")
+
+	must(t, os.Rename(bad.Data+".moved", bad.Data))
+	awaitPage("/readyz", http.StatusOK, "ok")
+	awaitCheck(0, "")
+}

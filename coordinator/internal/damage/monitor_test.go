@@ -1,0 +1,184 @@
+package damage
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/internal/health"
+	"github.com/conch-lock/conch/raftnode/disk"
+)
+
+// longAgo is a modification time that differs from that of any file which a test has written.
+var longAgo = time.Unix(1e9, 0)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// testNode is a data directory with a closed file of the node, and an open log of the cell "orders".
+type testNode struct {
+	*Monitor
+	root, identity, logPath string
+	log                     disk.File
+}
+
+func newTestNode(t *testing.T) *testNode {
+	root := filepath.Join(t.TempDir(), "data")
+	n := &testNode{
+		Monitor: NewMonitor(Config{FS: disk.OS{}, DataDir: root}),
+		root:    root, identity: filepath.Join(root, "identity"), logPath: filepath.Join(root, "cells", "orders", "wal", "1.wal"),
+	}
+	must(t, n.FS().MkdirAll(filepath.Dir(n.logPath)))
+	lock, err := n.FS().Lock(filepath.Join(root, lockFile))
+	must(t, err)
+	t.Cleanup(func() { lock.Close() })
+	must(t, n.create(t, n.identity+".tmp", "node n1").Close())
+	must(t, n.FS().Rename(n.identity+".tmp", n.identity))
+	n.log = n.create(t, n.logPath, "first entry")
+	t.Cleanup(func() { n.log.Close() })
+	return n
+}
+
+func (n *testNode) create(t *testing.T, path, content string) disk.File {
+	file, err := n.FS().Create(path)
+	must(t, err)
+	_, err = file.WriteAt([]byte(content), 0)
+	must(t, err)
+	return file
+}
+
+func TestDamageToDataDirectory(t *testing.T) {
+	for name, c := range map[string]struct {
+		damage    func(n *testNode) error
+		want      string
+		wholeNode bool
+	}{
+		"deleted directory": {func(n *testNode) error { return os.RemoveAll(n.root) }, "data was deleted", true},
+		"deleted identity":  {func(n *testNode) error { return os.Remove(n.identity) }, "identity was deleted", true},
+		"deleted cell":      {func(n *testNode) error { return os.RemoveAll(filepath.Dir(n.logPath)) }, "wal was deleted", false},
+		"truncated log":     {func(n *testNode) error { return os.Truncate(n.logPath, 3) }, "1.wal was truncated", false},
+		"copy of the open log": {func(n *testNode) error {
+			return errors.Join(os.WriteFile(n.logPath+".copy", []byte("first entry"), 0o600), os.Rename(n.logPath+".copy", n.logPath))
+		}, "1.wal was replaced", false},
+		"identity of another node": {func(n *testNode) error {
+			return errors.Join(os.WriteFile(n.identity, []byte("node n2"), 0o600), os.Chtimes(n.identity, longAgo, longAgo))
+		}, "identity was overwritten", true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newTestNode(t)
+			if found := n.CheckNow(); len(found) != 0 {
+				t.Fatalf("an intact directory has the damage %+v", found)
+			}
+			must(t, c.damage(n))
+			found := n.CheckNow()
+			if len(found) != 1 || found[0].Kind != health.DamageDataDirectory || !strings.HasSuffix(found[0].Text, c.want) {
+				t.Fatalf("found %+v, want %q", found, c.want)
+			}
+			if !found[0].Affects("orders") || found[0].Affects("default") != c.wholeNode {
+				t.Errorf("the damage affects the cells %q; want the whole node: %v", found[0].cells, c.wholeNode)
+			}
+		})
+	}
+}
+
+func TestOwnChangesAreNoDamage(t *testing.T) {
+	n := newTestNode(t)
+	next := filepath.Join(filepath.Dir(n.logPath), "2.wal")
+	for step, change := range []func() error{
+		func() error { return disk.WriteSync(n.log, []byte("second entry"), 11) },
+		func() error { return disk.WriteSync(n.log, []byte("another entry"), 5) },
+		func() error { return n.create(t, next, "third entry").Close() },
+		func() error { return n.FS().Remove(n.logPath) },
+		func() error { return n.create(t, n.identity+".tmp", "n1").Close() },
+		func() error { return n.FS().Rename(n.identity+".tmp", n.identity) },
+		n.rewriteLockFile,
+		func() error {
+			n.ForgetCell("orders")
+			return os.RemoveAll(filepath.Join(n.root, "cells", "orders"))
+		},
+	} {
+		must(t, change())
+		if found := n.CheckNow(); len(found) != 0 {
+			t.Fatalf("step %d causes the damage %+v", step, found)
+		}
+	}
+}
+
+func TestRepairEndsTheReport(t *testing.T) {
+	n := newTestNode(t)
+	must(t, os.Rename(n.root, n.root+".moved"))
+	n.checkDirectory()
+	if _, now := n.update(false); len(now) != 1 {
+		t.Fatalf("a moved directory has the damage %+v, want one finding", now)
+	}
+	must(t, os.Rename(n.root+".moved", n.root))
+	n.checkDirectory()
+	if _, now := n.update(false); len(now) != 0 {
+		t.Errorf("the directory is back, and has the damage %+v", now)
+	}
+}
+
+// failingFS fails to open any file.
+type failingFS struct {
+	disk.FS
+	err error
+}
+
+func (f failingFS) Open(string) (disk.File, error) { return nil, f.err }
+
+func TestUnwritableDisk(t *testing.T) {
+	for err, want := range map[syscall.Errno]bool{syscall.EROFS: true, syscall.EIO: true, syscall.ENOSPC: false, syscall.EMFILE: false} {
+		m := NewMonitor(Config{FS: failingFS{err: err}, DataDir: "data"})
+		m.checkWritable()
+		_, now := m.update(false)
+		if got := len(now) == 1 && now[0].Kind == health.DamageDiskUnwritable; got != want {
+			t.Errorf("%v causes the damage %+v; want an unwritable disk: %v", err, now, want)
+		}
+	}
+}
+
+func TestRejectedCertificatesAffectNoCell(t *testing.T) {
+	m := NewMonitor(Config{FS: disk.OS{}, CertificateError: func() error { return errors.New(strings.Repeat("ü", maxTextBytes)) }})
+	_, now := m.update(false)
+	if len(now) != 1 || now[0].Kind != health.DamageCertificates || now[0].Affects("default") || len(now[0].Text) != maxTextBytes {
+		t.Errorf("the damage is %+v", now)
+	}
+}
+
+func TestStallDetector(t *testing.T) {
+	for name, c := range map[string]struct {
+		checking, steps, syncs bool // what goes on in every tick
+		want                   time.Duration
+	}{
+		"no check in progress":  {want: 0},
+		"slow check":            {checking: true, steps: true, want: 0},
+		"hung disk":             {checking: true, want: hungAfter},
+		"syncs on another disk": {checking: true, syncs: true, want: hungDespiteSyncsAfter},
+	} {
+		var d stallDetector
+		var steps, syncs uint64
+		var got time.Duration
+		for now := tickInterval; now < 2*hungDespiteSyncsAfter && got == 0; now += tickInterval {
+			if c.steps {
+				steps++
+			}
+			if c.syncs {
+				syncs++
+			}
+			if d.tick(c.checking, steps, syncs) {
+				got = now
+			}
+		}
+		if got != c.want {
+			t.Errorf("%s: the disk counts as hung after %v, want %v", name, got, c.want)
+		}
+	}
+}
