@@ -34,6 +34,7 @@ type jobControl struct {
 	name       string
 	reasonFlag string
 	pauseFor   time.Duration // 0 pauses until conch once resume
+	isPrefix   bool          // --prefix: the argument selects all jobs whose names start with it
 
 	holdsLock bool        // this command holds the job's lock, so no run can write the record
 	previous  once.Record // the record on which the latest change was based
@@ -45,19 +46,25 @@ func oncePause() *cobra.Command {
 		Use: "pause NAME [--for DURATION]", Short: "Pause a job on all machines",
 		Long: `While a job is paused, its scheduled calls exit with code 0 without running CMD. A period that
 overlaps the pause does not count as missed. A run that is in progress continues, and conch once run
-still works. Pausing a job again replaces the end time of its pause.`,
-		Example: "  conch once pause backup --for 2h --reason \"database migration\"\n  conch once pause backup   # until conch once resume",
+still works. Pausing a job again replaces the end time of its pause, but --prefix never shortens a
+pause. Only a job that has run before can be paused.`,
+		Example: `  conch once pause backup --for 2h --reason "database migration"
+  conch once pause --prefix db/   # until conch once resume --prefix db/`,
 	})
 	c.Flags().DurationVar(&j.pauseFor, "for", 0, "resume the job automatically after this time, from 1s to 366d (default: never)")
+	c.Flags().BoolVar(&j.isPrefix, "prefix", false, "pause all jobs whose names start with NAME")
 	return c
 }
 
 func onceResume() *cobra.Command {
-	return (&jobControl{action: sdk.ResumeJob}).command(&cobra.Command{
+	j := &jobControl{action: sdk.ResumeJob}
+	c := j.command(&cobra.Command{
 		Use: "resume NAME", Short: "Resume a paused job",
 		Long:    `The next call runs the job, unless the job already ran in this period.`,
 		Example: "  conch once resume backup",
 	})
+	c.Flags().BoolVar(&j.isPrefix, "prefix", false, "resume all jobs whose names start with NAME")
+	return c
 }
 
 func onceRm() *cobra.Command {
@@ -71,13 +78,16 @@ job already ran in this period. A run that is in progress continues, but is not 
 
 // command adds the arguments, flags and behaviour that the three commands share.
 func (j *jobControl) command(c *cobra.Command) *cobra.Command {
-	c.Args, c.RunE = nameAndArgs(), runWithApp(j.run)
+	c.Args, c.RunE = exactArgs("NAME"), runWithApp(j.run)
 	c.Flags().StringVar(&j.reasonFlag, "reason", "", "reason `TEXT` for the audit log (at most 256 bytes)")
 	return c
 }
 
 func (j *jobControl) run(ctx context.Context, a *App, args []string) error {
 	j.name = args[0]
+	if err := checkName("NAME", j.name); err != nil && (j.name != "" || !j.isPrefix) {
+		return err
+	}
 	if j.action == sdk.PauseJob && isFlagSet(a.cmd, "for") && (j.pauseFor < once.MinEvery || j.pauseFor > once.MaxEvery) {
 		return usageErrorf("--for must be between 1s and 366d, got %s", report.ExactDuration(j.pauseFor))
 	}
@@ -87,27 +97,39 @@ func (j *jobControl) run(ctx context.Context, a *App, args []string) error {
 		}
 	}
 	return a.withClient(ctx, func(_ context.Context, c *sdk.Client) error {
-		job, err := j.apply(ctx, a, c)
-		if errors.Is(err, errOldRun) {
-			var release func()
-			if release, err = j.awaitOldRun(ctx, a, c, job.Last()); err != nil {
-				return err
-			}
-			defer release()
-			j.holdsLock = true
-			job, err = j.apply(ctx, a, c)
+		if j.isPrefix {
+			return j.changeAll(ctx, a, c)
 		}
-		if err == nil && j.action == sdk.RemoveJob {
-			j.removeLastTick(ctx, a, c)
-		}
-		switch {
-		case errors.Is(err, errNotPaused):
-			return a.stdoutPrinter().Done(report.Escape(j.name)+" is not paused", map[string]any{"name": j.name, "paused": false})
-		case err != nil:
+		text, fields, err := j.change(ctx, a, c)
+		if err != nil {
 			return err
 		}
-		return j.printResult(a, job)
+		return a.stdoutPrinter().Done(text, fields)
 	})
+}
+
+// change pauses, resumes or removes one job, and returns the confirmation as text and as JSON fields.
+func (j *jobControl) change(ctx context.Context, a *App, c *sdk.Client) (text string, fields map[string]any, err error) {
+	job, err := j.apply(ctx, a, c)
+	if errors.Is(err, errOldRun) {
+		var release func()
+		if release, err = j.awaitOldRun(ctx, a, c, job.Last()); err != nil {
+			return "", nil, err
+		}
+		defer release()
+		j.holdsLock = true
+		job, err = j.apply(ctx, a, c)
+	}
+	switch {
+	case errors.Is(err, errNotPaused):
+		return report.Escape(j.name) + " is not paused", map[string]any{"name": j.name, "paused": false}, nil
+	case err != nil:
+		return "", nil, err
+	case j.action == sdk.RemoveJob:
+		j.removeLastTick(ctx, a, c)
+	}
+	text, fields = j.describeResult(a.stdoutPrinter(), job)
+	return text, fields, nil
 }
 
 // read returns the job and its key, which are empty if the job does not exist.
@@ -163,6 +185,8 @@ func (j *jobControl) apply(ctx context.Context, a *App, c *sdk.Client) (report.J
 			return job, fmt.Errorf("job %s not found: list the jobs with conch once ls", quote(j.name))
 		case j.action == sdk.ResumeJob && !job.Paused(job.Now):
 			return job, errNotPaused
+		case j.isPrefix && j.wouldShortenPause(job):
+			return job, nil
 		case job.Running && jobrecord.IsFromOldCaller(&job.Record):
 			return job, errOldRun
 		case j.action == sdk.PauseJob:
@@ -236,18 +260,18 @@ func (j *jobControl) isOverwritten(ctx context.Context, a *App, c *sdk.Client) b
 	}
 }
 
-// printResult confirms the change. job is the state after the change.
-func (j *jobControl) printResult(a *App, job report.Job) error {
-	p, name := a.stdoutPrinter(), report.Escape(j.name)
+// describeResult returns the confirmation of a change. job is the state after the change.
+func (j *jobControl) describeResult(p *report.Printer, job report.Job) (text string, fields map[string]any) {
+	name := report.Escape(j.name)
 	switch j.action {
 	case sdk.RemoveJob:
-		return p.Done("removed "+name, map[string]any{"name": j.name, "removed": true})
+		return "removed " + name, map[string]any{"name": j.name, "removed": true}
 	case sdk.ResumeJob:
-		return p.Done("resumed "+name, map[string]any{"name": j.name, "paused": false})
+		return "resumed " + name, map[string]any{"name": j.name, "paused": false}
 	}
-	text := "paused " + name + " " + p.PauseEnd(job.Pause)
+	text = "paused " + name + " " + p.PauseEnd(job.Pause)
 	if job.Running {
 		text += "; the current run on " + report.Escape(job.Last().Host) + " continues"
 	}
-	return p.Done(text, map[string]any{"name": j.name, "paused": true, "until": report.PauseUntil(job.Pause)})
+	return text, map[string]any{"name": j.name, "paused": true, "until": report.PauseUntil(job.Pause)}
 }

@@ -1,0 +1,74 @@
+package cli
+
+import (
+	"encoding/json"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/memcell"
+	"github.com/conch-lock/conch/sdk/once"
+)
+
+// withJobs returns a cell in which the named jobs ran yesterday.
+func withJobs(t *testing.T, names ...string) *memcell.Node {
+	c := newCell(t)
+	c.Set(&api.StatusResponse{Level: 5})
+	record, _ := json.Marshal(once.Record{EveryMillis: 24 * 3600 * 1000, Runs: []once.Run{nightly(1, 0)}})
+	for _, name := range names {
+		c.Put(once.Key(name), string(record), 0)
+	}
+	return c
+}
+
+func TestPauseByPrefix(t *testing.T) {
+	c := withJobs(t, "db/dump", "db/old", "db/vacuum", "mail")
+	c.Put(once.Key("db/foreign"), "not a job", 0)
+	for _, step := range []struct {
+		line   string
+		code   int
+		output string
+	}{
+		{"once pause db/old --reason retired", 0, "paused db/old"},
+		{"once pause --prefix db/ --for 2h --reason window", 0,
+			"paused db/dump until 14:00:00\npaused db/old until it is resumed\npaused db/vacuum until 14:00:00\n"},
+		{"once db/vacuum --every 24h -- false", 0, "until 14:00:00: window"},
+		{"once db/old --every 24h -- false", 0, "until it is resumed: retired"},
+		{"once mail --every 24h -- false", 1, ""},
+		{"audit", 0, "pause keys once/db/vacuum: window (for 2h)"},
+		{"once pause --prefix db/d --for 3h", 0, "paused db/dump until 15:00:00"},
+		{"once resume --prefix db/v -o json", 0, `{"jobs":[{"name":"db/vacuum","paused":false}]}`},
+		{"once resume --prefix db/", 0, "resumed db/dump\nresumed db/old\ndb/vacuum is not paused\n"},
+		{"once db/dump --every 24h -- false", 1, ""},
+		{"once pause --prefix web/", exitFailed, `no job's name starts with "web/"`},
+		{"once pause --prefix", exitUsage, "NAME is missing"},
+		{"once rm --prefix db/", exitUsage, "unknown flag: --prefix"},
+	} {
+		if got := execute(c, strings.Fields(step.line)...); got.code != step.code || !strings.Contains(got.out+got.err, step.output) {
+			t.Errorf("conch %s: exit code %d, %s%s; want %d, %s", step.line, got.code, got.out, got.err, step.code, step.output)
+		}
+	}
+	if got := execute(c, "once", "pause", "--prefix", ""); got.code != 0 || strings.Count(got.out, "paused") != 4 {
+		t.Errorf("the empty prefix must select all jobs: %+v", got)
+	}
+	if got := execute(c, "once", "pause", ""); got.code != exitUsage || !strings.Contains(got.err, "invalid NAME") {
+		t.Errorf("an empty name without --prefix: %+v", got)
+	}
+}
+
+func TestPauseByPrefixContinuesAfterARejection(t *testing.T) {
+	c := withJobs(t, "a", "b", "c")
+	var writes atomic.Int32
+	memcell.On(c, func(*api.TxnRequest) memcell.Fault {
+		if writes.Add(1) == 2 {
+			return memcell.Refuse(api.Code_PERMISSION_DENIED, "no permission")
+		}
+		return memcell.Fault{}
+	})
+	got := execute(c, "once", "pause", "--prefix", "")
+	if got.code != exitFailed || got.out != "paused a until it is resumed\npaused c until it is resumed\n" ||
+		!strings.Contains(got.err, "cannot pause 1 of 3 jobs") || !strings.Contains(got.err, `job "b"`) {
+		t.Errorf("%+v", got)
+	}
+}
