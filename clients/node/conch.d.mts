@@ -47,14 +47,34 @@ export type Options = {
      */
     atMostMs?: number;
 };
-export type LockOptions = Options & {
+export type ModeOptions = {
+    /**
+     * Other callers that pass shared hold the lock at the same time.
+     */
     shared?: boolean;
+    /**
+     * Acquires the first free lock of the name and these names. The claim's name says which.
+     */
     or?: string[];
-    under?: Claim[];
+    /**
+     * Acquires these locks too, atomically and with one token.
+     */
     and?: string[];
-    permits?: number;
+    /**
+     * The locks that the caller keeps while it waits. A wait that could never end because of them throws a
+     * ConchError with the code DEADLOCK, and the request passes the waiters that they block.
+     */
+    under?: Claim[];
+    /**
+     * Makes the lock a semaphore with this many permits in total.
+     */
     capacity?: number;
+    /**
+     * How many of the semaphore's permits to acquire; 1 by default.
+     */
+    permits?: number;
 };
+export type LockOptions = Options & ModeOptions;
 export type CandidateOptions = {
     /**
      * All clients can read the value of a leader.
@@ -200,115 +220,82 @@ export type ClientOptions = {
      */
     cell?: string;
 };
-/**
- * @typedef {object} Options
- * @property {number} [waitMs] For how long to wait; 0: not at all. Without it: for ever.
- * @property {number} [ttlMs] For how long the cluster keeps the claim of a silent process; 10,000 without it.
- * @property {AbortSignal} [signal] Ends the waiting. What is held stays held.
- * @property {Record<string, string>} [labels] Shown to operators and waiters, in addition to host, pid, user and cmd.
- * @property {number} [lockDelayMs] How long the lock stays unavailable if it is lost instead of released.
- * @property {number} [atLeastMs] Minimum hold time. Nobody else gets the lock for this long, even after an earlier release.
- * @property {number} [atMostMs] Maximum hold time. The lock is then lost with the code CLAIM_EXPIRED.
- */
-/**
- * With shared, others that do the same hold it, too. With or, the first free one of the name and these is taken; the claim's
- * name says which. under are claims that the caller keeps while it waits: a wait that could never end because of them throws
- * a ConchError with the code DEADLOCK, and the claim passes the waiters that they block.
- * With and, these locks are acquired too, atomically and with one token. With capacity, the lock is a semaphore with that many
- * permits in total, of which the caller acquires permits, or else 1.
- * @typedef {Options & { shared?: boolean, or?: string[], under?: Claim[], and?: string[], permits?: number, capacity?: number }} LockOptions
- */
-/**
- * @typedef {object} CandidateOptions
- * @property {string} [value] All clients can read the value of a leader.
- * @property {number} [priority] From -1000 to 1000. Candidates with a higher priority are elected first.
- * @property {boolean} [preempt] Replaces a leader that has a lower priority.
- * @property {number} [tenureMs] For how long this leader cannot be preempted.
- * @property {number} [agingMs] How much waiting counts as one priority point; 60,000 by default, and the same for all candidates.
- */
-/** @typedef {Options & CandidateOptions} ElectOptions */
-/**
- * @typedef {object} Predecessor Describes how the previous holder of a lock, or the previous leader of an election, ended.
- * @property {number} token
- * @property {string} session
- * @property {string} ended One of released, transferred, closed, expired, ended and broken.
- * @property {string} value The last value that the holder set, with invalid UTF-8 replaced.
- * @property {string} reason The operator's reason, if an operator ended the hold.
- * @property {string} by That operator's name, as reported by the operator's client.
- * @property {string} byIdentity That operator's authenticated identity, if it is known.
- */
-/** @typedef {{ session: string, value: string, priority: number, labels: Record<string, string> }} Candidate */
-/**
- * Waits for a claim. It is held while work runs, whose result is returned; without work, until its release.
- * @template {Options} O
- * @typedef {{
- *   (name: string, options?: O): Promise<Claim>;
- *   <T>(name: string, work: (claim: Claim) => T): Promise<Awaited<T>>;
- *   <T>(name: string, options: O, work: (claim: Claim) => T): Promise<Awaited<T>>;
- * }} Take
- */
-/**
- * @typedef {object} ScheduleOptions
- * @property {number} everyMs The length of a period, from 1 s to 366 days.
- * @property {string} [at] The time of day at which a period starts, as HH:MM; 00:00 by default.
- * @property {string} [timeZone] The time zone of at, such as Europe/Rome, for periods over one hour; by default that of this machine.
- * @property {boolean} [retry] Reruns a failed job, here or on another machine, until it succeeds or the period ends.
- */
-/** @typedef {ScheduleOptions & Pick<Options, "ttlMs" | "signal" | "labels" | "lockDelayMs" | "atMostMs">} OnceOptions */
-/**
- * @typedef {object} JobRun A run of a once-per-period job.
- * @property {Date} begin The start of the period.
- * @property {Date} end The start of the next period.
- * @property {number} attempt Numbers the runs within the period, starting at 1.
- * @property {number} missed How many periods had no run between the previous run and this one.
- * @property {string} host
- * @property {Date} started
- * @property {number} [exit] The exit code; undefined while the job runs, or if its machine or lock was lost.
- */
-/**
- * The result of a call of once. value is what the job returned. run is this call's run, or the run because of which the call
- * was skipped. paused is true if the call was skipped because of conch once pause. recordError is why the run's result could
- * not be recorded; the run then counts as lost.
- * @template T
- * @typedef {{ ran: true, paused: false, value: T, run: JobRun, recordError?: ConchError }
- *   | { ran: false, paused: boolean, value?: undefined, run?: JobRun, recordError?: undefined }} JobResult
- */
-/**
- * @typedef {object} WatchOptions
- * @property {AbortSignal} [signal] Ends the watch.
- * @property {(connected: boolean) => void} [onConnection] Is called with false when no node with a quorum has answered for 3 s,
- *   so that the last value may be stale, and with true when the watch has resumed. Both happen while the next value is awaited.
- */
-/** @typedef {{ ca?: string | Buffer, cert?: string | Buffer, key?: string | Buffer }} TLS Texts in PEM. */
-/**
- * @typedef {object} ClientOptions
- * @property {string} [token] The access token.
- * @property {TLS} [tls]
- * @property {boolean} [insecure] Lets the access token go to other machines without TLS.
- * @property {string} [cell] The cell; without it that of CONCH_CELL, or else default.
- */
-/** A refusal of the cluster, or that no node answers. */
-export declare class ConchError extends Error {
+/** The cluster has rejected a request, or no node responds. */
+declare class ConchError extends Error {
     code: string;
     details: Record<string, any>;
     /**
-     * @param {string} code That of the contract.
+     * @param {string} code The error code of the API, such as HELD.
      * @param {string} message
      * @param {Record<string, any>} [details] Such as holder, since and holder_labels.
      */
     constructor(code: string, message: string, details?: Record<string, any>);
 }
-/** The lock is held by another, and the time for waiting is over. */
-export declare class NotGranted extends ConchError {
+/** Another client holds the lock, and the time for waiting is over. */
+declare class NotGranted extends ConchError {
 }
-/** The lock may be another's: stop what it protects. */
-export declare class Lost extends ConchError {
+/** Another client may hold the lock now: stop the work that it protects. */
+declare class Lost extends ConchError {
 }
-/** Sends requests to any node that answers. */
-export declare class Client {
+/** One acquisition of a lock or a leadership. It has a session of its own. Once it is lost or released, it stays so. */
+declare class Claim {
+    #private;
+    name: string;
+    /** The fencing token. It is larger than the tokens of all earlier holders. */
+    token: number;
+    /** The names of all locks that were acquired together. */
+    names: string[];
+    /** The number of leaders that the election has had, including this one; 0 for a lock. */
+    term: number;
+    /** How the previous holder or leader ended; undefined if none is known. */
+    predecessor: Predecessor | undefined;
+    /** The session that holds the lock, under which operators see this process. */
+    get session(): string;
+    /**
+     * Aborts once another client may hold the lock. The reason is the error Lost.
+     * @returns {AbortSignal}
+     */
+    get signal(): AbortSignal;
+    /** Returns for how long the lock is safe without another keep-alive; 0 if it is lost. */
+    remainingMs(): number;
+    /** Throws Lost if another client may hold the lock. */
+    check(): void;
+    /**
+     * Sets a key. The cluster does it only while the lock is held; otherwise this throws Lost.
+     * @param {string} key @param {string} value
+     * @param {{ temporary?: boolean }} [options] A temporary key is deleted when the lock is released or lost.
+     * @returns {Promise<void>}
+     */
+    put(key: string, value: string, { temporary }?: {
+        temporary?: boolean;
+    }): Promise<void>;
+    /**
+     * Sets the value of a leader or of an exclusive lock. The next holder finds the last value in its predecessor.
+     * @param {string} value
+     * @returns {Promise<void>}
+     */
+    setValue(value: string): Promise<void>;
+    /**
+     * Returns the waiting candidates of the election, next first.
+     * @returns {Promise<Candidate[]>}
+     */
+    candidates(): Promise<Candidate[]>;
+    /**
+     * Passes the leadership to a waiting candidate, or its session. Stop the leader's work first. If that candidate is not
+     * waiting, this throws a ConchError with the code NOT_FOUND, and the caller remains the leader.
+     * @param {Candidate | string} to
+     * @returns {Promise<void>}
+     */
+    transfer(to: Candidate | string): Promise<void>;
+    /** Releases the lock. It throws Lost if the lock was lost and no call has thrown that yet. A second call does nothing. */
+    release: () => Promise<void>;
+    [Symbol.asyncDispose](): Promise<void>;
+}
+/** A client of one cluster. Any number of tasks can share it. */
+declare class Client {
     #private;
     /**
-     * What is not given is as the environment says.
+     * The environment provides the settings that are not given.
      * @param {string} [endpoints] host:port, with commas between them.
      * @param {ClientOptions} [options]
      */
@@ -339,106 +326,53 @@ export declare class Client {
         reason?: string;
     }): Promise<void>;
     /**
-     * Returns the text of a key; undefined: there is no such key.
+     * Returns the text of a key, or undefined if there is no such key.
      * @param {string} key
      * @returns {Promise<string | undefined>}
      */
     get(key: string): Promise<string | undefined>;
     /**
-     * Yields the text of a key, and again whenever it has changed; undefined: there is no such key.
+     * Yields the text of a key, and again whenever it has changed; undefined if there is no such key.
      * @param {string} key
      * @param {WatchOptions} [options]
      * @returns {AsyncGenerator<string | undefined, void, void>}
      */
     watch(key: string, options?: WatchOptions): AsyncGenerator<string | undefined, void, void>;
     /**
-     * Yields the value of an election's leader, and again whenever it has changed; undefined: nobody leads.
+     * Yields the value of an election's leader, and again whenever it has changed; undefined if nobody leads.
      * @param {string} name
      * @param {WatchOptions} [options]
      * @returns {AsyncGenerator<string | undefined, void, void>}
      */
     watchLeader(name: string, options?: WatchOptions): AsyncGenerator<string | undefined, void, void>;
 }
-/** A lock or a leadership. It has a session of its own. Once it is lost or released, it stays so. */
-export declare class Claim {
-    #private;
-    name: string;
-    /** Larger than those of all earlier holders. */
-    token: number;
-    /** The names of all locks that were acquired together. @type {string[]} */
-    names: string[];
-    /** The number of leaders that the election has had, including this one; 0 for a lock. */
-    term: number;
-    /** How the previous holder or leader ended; undefined if none is known. @type {Predecessor | undefined} */
-    predecessor: Predecessor | undefined;
-    /** The session that holds it, under which operators see this process. */
-    get session(): string;
-    /**
-     * Aborts once the lock may be another's. The reason is the error Lost.
-     * @returns {AbortSignal}
-     */
-    get signal(): AbortSignal;
-    /** Returns for how long the lock is safe if nothing more is heard; 0: it is lost. */
-    remainingMs(): number;
-    /** Throws Lost if the lock may be another's. */
-    check(): void;
-    /**
-     * Sets a key. The cell does it only while the lock is held; else this throws Lost.
-     * @param {string} key @param {string} value
-     * @param {{ temporary?: boolean }} [options] A temporary key is deleted when the lock is released or lost.
-     * @returns {Promise<void>}
-     */
-    put(key: string, value: string, { temporary }?: {
-        temporary?: boolean;
-    }): Promise<void>;
-    /**
-     * Sets the value of a leader or of an exclusive lock. The next holder finds the last value in its predecessor.
-     * @param {string} value
-     * @returns {Promise<void>}
-     */
-    setValue(value: string): Promise<void>;
-    /**
-     * Returns the waiting candidates of the election, next first.
-     * @returns {Promise<Candidate[]>}
-     */
-    candidates(): Promise<Candidate[]>;
-    /**
-     * Passes the leadership to a waiting candidate, or its session. Stop the leader's work first. If that candidate is not
-     * waiting, this throws a ConchError with the code NOT_FOUND, and the caller remains the leader.
-     * @param {Candidate | string} to
-     * @returns {Promise<void>}
-     */
-    transfer(to: Candidate | string): Promise<void>;
-    /** Gives the lock back. It throws Lost if the lock was lost and nothing has said so yet. A second time does nothing. */
-    release: () => Promise<void>;
-    [Symbol.asyncDispose](): Promise<void>;
-}
 /**
  * Client.lock, for the cluster of the environment.
  * @type {Take<LockOptions>}
  */
-export declare const lock: Take<LockOptions>;
+declare const lock: Take<LockOptions>;
 /**
  * Client.elect, for the cluster of the environment.
  * @type {Take<ElectOptions>}
  */
-export declare const elect: Take<ElectOptions>;
+declare const elect: Take<ElectOptions>;
 /**
  * Client.once, for the cluster of the environment.
  * @template T
  * @param {string} name @param {OnceOptions} options @param {(lock: Claim, run: JobRun) => T} job
  * @returns {Promise<JobResult<Awaited<T>>>}
  */
-export declare function once<T>(name: string, options: OnceOptions, job: (lock: Claim, run: JobRun) => T): Promise<JobResult<Awaited<T>>>;
+declare function once<T>(name: string, options: OnceOptions, job: (lock: Claim, run: JobRun) => T): Promise<JobResult<Awaited<T>>>;
 /**
  * Client.resize, for the cluster of the environment.
  * @param {string} name @param {number} capacity @param {{ reason?: string }} [options]
  */
-export declare function resize(name: string, capacity: number, options?: {
+declare function resize(name: string, capacity: number, options?: {
     reason?: string;
 }): Promise<void>;
 /**
  * Client.get, for the cluster of the environment.
  * @param {string} key
  */
-export declare function get(key: string): Promise<string | undefined>;
+declare function get(key: string): Promise<string | undefined>;
+export { Claim, Client, ConchError, Lost, NotGranted, elect, get, lock, once, resize };

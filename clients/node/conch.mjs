@@ -18,52 +18,9 @@
  * ends its session: the time counts from when the last keep-alive that was heard was sent.
  */
 
-import { randomBytes } from "node:crypto";
-import { lookup } from "node:dns";
-import { once as nextEvent } from "node:events";
-import { readFileSync } from "node:fs";
-import http from "node:http";
-import https from "node:https";
-import { isIPv4 } from "node:net";
-import { hostname, uptime, userInfo } from "node:os";
-import { basename } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
-import { createSecureContext } from "node:tls";
-import { types } from "node:util";
+// Generated from the modules in src by make node-client. Do not edit.
 
-const safe = 0.9; // of the TTL: the part in which the holder may rely on its session
-const pauseMs = 100; // between attempts at most, at the start of an outage
-const maxPauseMs = 500; // the same, in a long outage
-const maxRetryAfterMs = 1_000; // by which an overloaded node can extend a pause
-const unrepeatable = ["ResizeSemaphore"]; // writes that neither a sequence number nor a nonce protects
-const relistenMs = 1_000; // over which holders spread their new long polls after a node has failed
-const openingMs = 30_000; // for a cluster without a leader, unless the caller waits for less
-const leastMs = 5_000; // the same, however short the caller waits, and for finding a node that answers
-const firstMs = 1_000; // for the first answer of a node; a node that hangs costs no more
-const defaultTtlMs = 10_000; // a claim with a longer TTL does not travel with OpenSession
-const yearMs = 31_536_000_000; // the cell counts no longer wait
-const listenMs = 30_000; // in which a connection that waits for news may be silent
-const probeMs = 3_000; // between the linearizable reads by which holders, waiters and watches check their node
-const probeTimeoutMs = 4_000; // for such a read at most, so that two nodes that hang delay a change by less than 10 s
-
-// Each request in progress takes a connection. Requests beyond these limits of a client wait in a queue.
-const maxRequests = 32; // that a node answers at once; also the limit for releases, background closes and idle connections
-const maxPolls = 256; // long polls of waiters; also the limit for those of holders and watches, of which the rest only probe
-const maxWaiters = (maxPolls * 3) / 4; // in the cluster's queues; further waiters queue in the client ...
-const minWaiters = 4; // ... if this many of the client's waiters for the same lock are ahead of them
-const maxSingleProbes = 32; // holders that are checked one by one; more are checked in batches, if the client is permitted to
-
-const maxKeepAlives = 1024; // sessions in one request, as the cluster allows
-const maxCompares = 128; // in one transaction, as the cluster allows
-const maxLabels = 16, maxLabelBytes = 1024; // in one request, as the cluster allows
-const upgradeTimeoutMs = 1_000; // that a new cluster may take to enable its newest features
-const separateClaimsMs = 60_000; // for which sessions open without their claims, after a node has rejected the combination
-const clockStepMs = 10; // the resolution of now()
-const maxMissed = 1000; // values that a watch reads from the history at a time
-const slowCallerMs = 1_000; // a caller that takes longer for the values of a key is given the newest one next
-
-const repeatable = ["UNKNOWN_OUTCOME", "NO_LEADER", "OVERLOADED", "UNAVAILABLE"];
-const renewable = [...repeatable, "UNAUTHENTICATED"]; // of a session: it outlives an access token that is renewed
+// The types of the public API.
 
 /**
  * @typedef {object} Options
@@ -76,13 +33,16 @@ const renewable = [...repeatable, "UNAUTHENTICATED"]; // of a session: it outliv
  * @property {number} [atMostMs] Maximum hold time. The lock is then lost with the code CLAIM_EXPIRED.
  */
 /**
- * With shared, others that do the same hold it, too. With or, the first free one of the name and these is taken; the claim's
- * name says which. under are claims that the caller keeps while it waits: a wait that could never end because of them throws
- * a ConchError with the code DEADLOCK, and the claim passes the waiters that they block.
- * With and, these locks are acquired too, atomically and with one token. With capacity, the lock is a semaphore with that many
- * permits in total, of which the caller acquires permits, or else 1.
- * @typedef {Options & { shared?: boolean, or?: string[], under?: Claim[], and?: string[], permits?: number, capacity?: number }} LockOptions
+ * @typedef {object} ModeOptions
+ * @property {boolean} [shared] Other callers that pass shared hold the lock at the same time.
+ * @property {string[]} [or] Acquires the first free lock of the name and these names. The claim's name says which.
+ * @property {string[]} [and] Acquires these locks too, atomically and with one token.
+ * @property {Claim[]} [under] The locks that the caller keeps while it waits. A wait that could never end because of them throws a
+ *   ConchError with the code DEADLOCK, and the request passes the waiters that they block.
+ * @property {number} [capacity] Makes the lock a semaphore with this many permits in total.
+ * @property {number} [permits] How many of the semaphore's permits to acquire; 1 by default.
  */
+/** @typedef {Options & ModeOptions} LockOptions */
 /**
  * @typedef {object} CandidateOptions
  * @property {string} [value] All clients can read the value of a leader.
@@ -153,10 +113,24 @@ const renewable = [...repeatable, "UNAUTHENTICATED"]; // of a session: it outliv
  * @property {string} [cell] The cell; without it that of CONCH_CELL, or else default.
  */
 
-/** A refusal of the cluster, or that no node answers. */
-export class ConchError extends Error {
+import { types } from 'node:util';
+import { readFileSync } from 'node:fs';
+import { isIPv4 } from 'node:net';
+import { createSecureContext } from 'node:tls';
+import { uptime, hostname, userInfo } from 'node:os';
+import { setTimeout as setTimeout$1 } from 'node:timers/promises';
+import { lookup } from 'node:dns';
+import http from 'node:http';
+import https from 'node:https';
+import { basename } from 'node:path';
+import { randomBytes } from 'node:crypto';
+
+// The errors of the client, and which of them permit a retry.
+
+/** The cluster has rejected a request, or no node responds. */
+class ConchError extends Error {
   /**
-   * @param {string} code That of the contract.
+   * @param {string} code The error code of the API, such as HELD.
    * @param {string} message
    * @param {Record<string, any>} [details] Such as holder, since and holder_labels.
    */
@@ -168,74 +142,138 @@ export class ConchError extends Error {
   }
 }
 
-/** The lock is held by another, and the time for waiting is over. */
-export class NotGranted extends ConchError {}
+/** Another client holds the lock, and the time for waiting is over. */
+class NotGranted extends ConchError {}
 
-/** The lock may be another's: stop what it protects. */
-export class Lost extends ConchError {}
+/** Another client may hold the lock now: stop the work that it protects. */
+class Lost extends ConchError {}
+
+/** @param {unknown} error @param {...string} codes */
+const hasCode = (error, ...codes) => error instanceof ConchError && codes.includes(error.code);
+
+/** @param {unknown} error @param {string} prefix */
+const hasCodePrefix = (error, prefix) => error instanceof ConchError && error.code.startsWith(prefix);
+
+/** Reports whether the same request may succeed later, or at another node. @param {unknown} error */
+const isRetryable = (error) => hasCode(error, "UNKNOWN_OUTCOME", "NO_LEADER", "OVERLOADED", "UNAVAILABLE");
+
+/** Is isRetryable for sessions and watches, which outlive the renewal of an access token. @param {unknown} error */
+const isTransient = (error) => isRetryable(error) || hasCode(error, "UNAUTHENTICATED");
+
+/** @param {unknown} error */
+const isOverloaded = (error) => hasCode(error, "OVERLOADED");
+
+/** @param {any} error @returns {string} */
+const messageOf = (error) => error?.message || error?.code || String(error);
+
+/** @param {string} name @param {string} problem */
+const invalid = (name, problem) => new ConchError("INVALID_ARGUMENT", `${name}: ${problem}`);
+
+/** Reports a problem that the caller's result or error does not show. @param {string} message @param {string} [code] */
+const warn = (message, code) => process.emitWarning(message, { type: "ConchWarning", code });
+
+// The settings of a client, from its arguments and the environment.
+
+
+/** The address of a node. */
+class Endpoint {
+  /** @param {string} given host:port, or the URL of a node. */
+  constructor(given) {
+    this.text = given.replace(/^https?:\/\/(.*?)\/?$/i, "$1");
+    const [, ipv6, name, port] = /^(?:\[([^\]]+)\]|([^:/\s]+)):(\d{1,5})$/.exec(this.text) ?? [];
+    if (!(Number(port) > 0 && Number(port) < 65536)) {
+      throw new ConchError("INVALID_ARGUMENT", `endpoint ${JSON.stringify(given)}: want host:port`);
+    }
+    this.host = ipv6 ?? name;
+    this.port = port;
+  }
+
+  get isLoopback() {
+    return this.host === "localhost" || this.host === "::1" || (isIPv4(this.host) && this.host.startsWith("127."));
+  }
+}
+
+/** Parses a list of host:port in all forms that the conch command accepts. @param {string} text */
+function parseEndpoints(text) {
+  const unquote = (/** @type {string} */ part) =>
+    part
+      .trim()
+      .replace(/^(["'])(.*)\1$/, "$2")
+      .trim();
+  const parts = unquote(text).split(/[,;]/).map(unquote);
+  if (parts.length > 1 && !parts.at(-1)) parts.pop();
+  return parts.flatMap((part) => part.split(/\s+/)).map((part) => new Endpoint(unquote(part)));
+}
+
+/** @param {string | undefined} file */
+const readText = (file) => (file ? readFileSync(file, "utf8").replace(/^\uFEFF/, "") : undefined);
+
+/** Returns the TLS settings that the environment names, if any. */
+function readTLSFiles() {
+  const { CONCH_CACERT, CONCH_CERT } = process.env;
+  if (!CONCH_CACERT && !CONCH_CERT) return undefined;
+  // conch passes the key to its commands as CONCH_TLS_KEY, because CONCH_KEY may be the key of an event.
+  const keyFile = CONCH_CERT && (process.env.CONCH_TLS_KEY || process.env.CONCH_KEY);
+  return { ca: readText(CONCH_CACERT), cert: readText(CONCH_CERT), key: readText(keyFile) };
+}
+
+/** Where a client connects, and how it authenticates. */
+class Config {
+  #options;
+
+  /** @param {string | undefined} endpoints @param {ClientOptions} options */
+  constructor(endpoints, options) {
+    const text = endpoints || process.env.CONCH_ENDPOINTS || "127.0.0.1:7654";
+    this.#options = options;
+    this.endpoints = parseEndpoints(text);
+    this.cell = options.cell || process.env.CONCH_CELL?.trim();
+    const { tls } = this.#readCredentials(); // a file that is missing now is an error of the caller
+    if (tls) createSecureContext(tls); // so is a file without a certificate
+    if (!tls && /https:\/\//i.test(text)) {
+      throw new ConchError("INVALID_ARGUMENT", "https:// asks for TLS: name the file with the authorities of the nodes in CONCH_CACERT");
+    }
+  }
+
+  /** Returns the current TLS settings and access token for a request. @param {Endpoint} endpoint */
+  credentialsFor(endpoint) {
+    let credentials;
+    try {
+      credentials = this.#readCredentials();
+    } catch (error) {
+      // The files are probably being renewed, so the request is retried.
+      throw new ConchError("UNAVAILABLE", `the access token or the certificate cannot be read: ${messageOf(error)}`);
+    }
+    if (credentials.token && !credentials.tls && !endpoint.isLoopback && !this.#insecure) {
+      throw new ConchError("INVALID_ARGUMENT", `the access token does not go to ${endpoint.text} without TLS`);
+    }
+    return credentials;
+  }
+
+  get #insecure() {
+    return this.#options.insecure ?? /^\s*(true|t|yes|y|on|1)\s*$/i.test(process.env.CONCH_INSECURE ?? "");
+  }
+
+  #readCredentials() {
+    const tls = this.#options.tls ?? readTLSFiles();
+    const token = this.#options.token ?? readText(process.env.CONCH_CREDENTIAL_FILE)?.trim();
+    if (token && !/^[!-~]+$/.test(token)) {
+      throw new ConchError("INVALID_ARGUMENT", "the access token has characters that no token has: its file must be text in UTF-8");
+    }
+    return { tls, token };
+  }
+}
+
+// The clock, pauses, and cancellation.
+
+
+const clockStepMs = 10; // the resolution of now()
+const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
 
 /** Returns milliseconds on a clock that goes on while the machine is suspended. */
 const now = () => (process.platform === "linux" ? uptime() * 1000 : performance.now());
 
-const mostNodes = 128; // that a client knows of
-
-// What all clients of the process know of the nodes.
-/** @type {Map<string, number>} */
-const failed = new Map(); // when the last request to an endpoint failed
-/** @type {Map<string, number>} */
-const failedAddresses = new Map(); // the same by IP address and port, since each address of a name is a node
-/** @type {Map<string, import("node:dns").LookupAddress[]>} */
-const addresses = new Map(); // of hosts, so that a name server that is away harms nothing
-/** @type {Set<Promise<unknown>>} */
-const closingSessions = new Set(); // requests that close empty sessions in the background
-const pooling = { keepAlive: true, maxFreeSockets: maxRequests };
-const agents = { http: new http.Agent(pooling), https: new https.Agent(pooling) };
-// Long polls for changes have connections of their own. A poll usually ends by closing its connection, so taking one from
-// agents would make the next request, such as the release, connect again.
-const pollAgents = { http: new http.Agent(pooling), https: new https.Agent(pooling) };
-
-/** @param {string} host @param {(error: Error | null, found?: import("node:dns").LookupAddress[]) => void} [done] */
-function lookUp(host, done) {
-  lookup(host, { all: true }, (error, found) => {
-    if (!error) addresses.set(host, found);
-    done?.(error, found);
-  });
-}
-
-/** Returns addresses with those first that never failed, or longest ago. @param {import("node:dns").LookupAddress[]} found @param {string} port */
-function byLastFailure(found, port) {
-  const failedAt = (/** @type {{ address: string }} */ { address }) => failedAddresses.get(`${address} ${port}`) ?? -1;
-  return [...found].sort((a, b) => failedAt(a) - failedAt(b));
-}
-
-/** Finds a host as the module dns does. @param {string} port @param {string} host @param {any} options @param {(...answer: any[]) => void} done */
-function find(port, host, options, done) {
-  const tell = (/** @type {Error | null} */ error, /** @type {any[]} */ all = []) => {
-    const found = byLastFailure(all, port);
-    const [first] = found.filter((a) => !options.family || a.family === options.family).concat(found);
-    if (error || options.all) done(error, found);
-    else done(null, first.address, first.family);
-  };
-  const known = addresses.get(host);
-  if (known) process.nextTick(tell, null, known);
-  else lookUp(host, tell);
-}
-
-/**
- * Reads a list of host:port in all forms that the conch command accepts.
- * @param {string} text
- */
-function readEndpoints(text) {
-  const bare = (/** @type {string} */ part) => part.trim().replace(/^(["'])(.*)\1$/, "$2").trim();
-  const parts = bare(text).split(/[,;]/).map(bare);
-  if (parts.length > 1 && !parts.at(-1)) parts.pop();
-  return parts.flatMap((part) => part.split(/\s+/)).map(bare).map((one) => {
-    const endpoint = one.replace(/^https?:\/\/(.*?)\/?$/i, "$1");
-    const [, v6, name, port] = /^(?:\[([^\]]+)\]|([^:/\s]+)):(\d{1,5})$/.exec(endpoint) ?? [];
-    if (!(Number(port) > 0 && Number(port) < 65536)) throw new ConchError("INVALID_ARGUMENT", `endpoint ${JSON.stringify(one)}: want host:port`);
-    return { text: endpoint, host: v6 ?? name, port };
-  });
-}
+/** Returns a random time between half of the given time and all of it. @param {number} ms */
+const jitter = (ms) => (ms * (1 + Math.random())) / 2;
 
 /** @type {WeakMap<AbortSignal, { callbacks: Set<() => void>, listener: () => void }>} */
 const subscriptions = new WeakMap();
@@ -254,9 +292,140 @@ function onAbort(signal, callback) {
   if (!callbacks.size) signal.addEventListener("abort", listener);
   callbacks.add(callback);
   return () => {
-    if (callbacks.delete(callback) && !callbacks.size) signal.removeEventListener("abort", listener);
+    callbacks.delete(callback);
+    if (!callbacks.size) signal.removeEventListener("abort", listener);
   };
 }
+
+/**
+ * Waits for a time, or throws the reason of the signal.
+ * @param {number} ms @param {AbortSignal} [signal]
+ * @param {boolean} [background] The pause does not keep the process alive.
+ */
+async function pause(ms, signal, background) {
+  if (!signal) return setTimeout$1(ms, undefined, { ref: !background });
+  const stop = new AbortController();
+  const unsubscribe = onAbort(signal, () => stop.abort());
+  try {
+    await setTimeout$1(ms, undefined, { signal: stop.signal, ref: !background });
+  } catch {
+    signal.throwIfAborted();
+  } finally {
+    unsubscribe();
+  }
+}
+
+/**
+ * Keeps the process alive until a promise settles. Background requests do not, so Node would otherwise exit while work only
+ * waits for the loss of its lock.
+ * @template T @param {T} promise
+ */
+async function keepingProcessAlive(promise) {
+  const timer = setInterval(() => {}, maxTimerMs);
+  try {
+    return await promise;
+  } finally {
+    clearInterval(timer);
+  }
+}
+
+// The renewal of sessions.
+
+
+const safeFraction = 0.9; // the part of the TTL in which the holder may rely on its session
+const maxKeepAlives = 1024; // sessions in one request, as the cluster allows
+
+/** Keeps the sessions of a client alive, with few requests however many sessions there are. */
+class KeepAlives {
+  #transport;
+  #monitor;
+  #number = 0; // of the last keep-alive
+  /** @type {Map<number, Set<Hold>>} */
+  #groups = new Map(); // by TTL, with a loop each
+
+  /** @param {Transport} transport @param {Monitor} monitor */
+  constructor(transport, monitor) {
+    this.#transport = transport;
+    this.#monitor = monitor;
+  }
+
+  /** @param {Hold} hold */
+  add(hold) {
+    const running = this.#groups.get(hold.ttlMs);
+    const group = (running ?? new Set()).add(hold);
+    this.#groups.set(hold.ttlMs, group);
+    if (!running) this.#run(hold.ttlMs, group);
+  }
+
+  /** @param {Hold} hold */
+  remove(hold) {
+    this.#groups.get(hold.ttlMs)?.delete(hold);
+  }
+
+  /**
+   * Sends one keep-alive for sessions of the same TTL. false: it failed, and the pause before the next one is over.
+   * @param {Hold[]} holds @param {boolean} background
+   */
+  async renew(holds, background) {
+    const [{ ttlMs }] = holds;
+    const sent = now();
+    const number = ++this.#number;
+    const body = { sessions: holds.map(({ session }) => ({ session, number })) };
+    const timeoutMs = Math.min(ttlMs / 3, Math.max(ttlMs / 6, 2 * this.#transport.latencyMs));
+    try {
+      const { alive = [] } = await this.#transport.attempt("KeepAlive", body, timeoutMs, { background });
+      const renewed = new Set(alive.map((/** @type {any} */ entry) => entry.session));
+      for (const hold of holds) {
+        if (renewed.has(hold.session)) this.#extend(hold, sent);
+        else this.#expire(hold);
+      }
+      return true;
+    } catch (/** @type {any} */ error) {
+      if (!isTransient(error)) for (const hold of holds) hold.end(error.code, error.details?.message ?? error.message);
+      await pause(jitter(Math.min(1000, ttlMs / 20)), undefined, background);
+      return false;
+    }
+  }
+
+  /** @param {Hold} hold @param {number} sent When the keep-alive was sent that the cluster has acknowledged. */
+  #extend(hold, sent) {
+    if (hold.isOver()) return; // a response after the deadline does not bring the lock back
+    hold.deadline = sent + hold.ttlMs * safeFraction;
+    this.#monitor.refreshPoll(hold);
+  }
+
+  /** @param {Hold} hold */
+  #expire(hold) {
+    this.remove(hold);
+    this.#monitor.reportSessionEnd(hold);
+  }
+
+  /** @param {number} ttlMs @param {Set<Hold>} group */
+  async #run(ttlMs, group) {
+    const tickMs = Math.min(1000, ttlMs / 20); // a longer timer would stand still while the machine is suspended
+    const deadlines = setInterval(() => {
+      const time = now();
+      for (const hold of group) hold.isOver(time); // which ends a hold after its deadline
+    }, tickMs).unref();
+    while (group.size) {
+      const holds = [...group].sort((a, b) => a.deadline - b.deadline);
+      const dueMs = holds[0].deadline - ttlMs * (safeFraction - 1 / 3) - now(); // a third of the TTL after the last one was sent
+      if (dueMs > 0) {
+        await pause(Math.min(dueMs, 2 * tickMs), undefined, true);
+        continue;
+      }
+      for (let i = 0; i < holds.length; i += maxKeepAlives) {
+        const renewed = await this.renew(holds.slice(i, i + maxKeepAlives), true);
+        if (!renewed) break;
+      }
+    }
+    clearInterval(deadlines);
+    this.#groups.delete(ttlMs);
+  }
+}
+
+// Limits on how many callers do something at the same time.
+
 
 /** Admits perKey callers for each key, and more while fewer than total are inside. The others wait in order, urgent ones first. */
 class Gate {
@@ -308,7 +477,7 @@ class Gate {
         settle();
       };
       const admit = () => end(() => resolve(true));
-      const timer = timeoutMs < 2 ** 31 ? setTimeout(end, timeoutMs, () => resolve(false)) : undefined;
+      const timer = timeoutMs <= maxTimerMs ? setTimeout(end, timeoutMs, () => resolve(false)) : undefined;
       const unsubscribe = onAbort(signal, () => end(() => reject(signal?.reason)));
       queue.add(admit);
       this.waiting++;
@@ -321,10 +490,14 @@ class Gate {
     const [admit] = state.urgent.size ? state.urgent : state.queue;
     if (admit) return admit();
     this.#inside--;
-    if (!--state.inside) this.#keys.delete(key);
+    state.inside--;
+    if (!state.inside) this.#keys.delete(key);
   }
 
-  /** Returns the result of work, which runs once it is admitted. @template T @param {() => Promise<T>} work @param {AbortSignal} [signal] */
+  /**
+   * Returns the result of work, which runs once it is admitted.
+   * @template T @param {() => Promise<T>} work @param {AbortSignal} [signal]
+   */
   async run(work, signal) {
     await this.enter("", signal);
     try {
@@ -335,660 +508,747 @@ class Gate {
   }
 }
 
-/** Keeps the sessions of a client alive and probes its node, with few requests however many claims there are. */
-class Sessions {
-  #client;
-  #number = 0; // of the last keep-alive
-  #batches = true; // the client may check many tokens in one transaction
-  /** @type {Map<number, Set<Claim>>} */
-  #groups = new Map(); // a loop each: by TTL for keep-alives, and 0 for probes
+// How many connections a client uses. Each request in progress takes one, and requests beyond these limits wait in the client.
 
-  /** @param {Client} client */
-  constructor(client) {
-    this.#client = client;
-  }
 
-  /** @param {Claim} claim */
-  add(claim) {
-    for (const key of [claim.ttlMs, 0]) {
-      const running = this.#groups.get(key), group = running ?? new Set();
-      this.#groups.set(key, group.add(claim));
-      if (!running) key ? this.#keepAlive(key, group) : this.#probe(group);
-    }
-  }
+const maxRequests = 32; // that a node answers at once; also the limit for releases, background closes and idle connections
+const maxPolls = 256; // long polls of waiters; also the limit for the long polls of holders and watches
+const maxWaiters = (maxPolls * 3) / 4; // in the cluster's queues; further waiters queue in the client ...
+const minWaiters = 4; // ... if this many of the client's waiters for the same lock are ahead of them
 
-  /** @param {Claim} claim */
-  remove(claim) {
-    for (const key of [claim.ttlMs, 0]) this.#groups.get(key)?.delete(claim);
-  }
-
-  /**
-   * Sends one keep-alive for sessions of the same TTL. false: it failed, and the pause before the next one is over.
-   * @param {Claim[]} claims @param {boolean} background
-   */
-  async renew(claims, background) {
-    const [{ ttlMs }] = claims, sent = now(), number = ++this.#number;
-    const body = { sessions: claims.map((c) => ({ session: c.session, number })) };
-    try {
-      const timeoutMs = Math.min(ttlMs / 3, Math.max(ttlMs / 6, 2 * this.#client.latencyMs));
-      const { alive = [] } = await this.#client.attempt("KeepAlive", body, timeoutMs, undefined, background);
-      const heard = new Set(alive.map((/** @type {any} */ a) => a.session));
-      for (const c of claims) heard.has(c.session) ? c.extend(sent) : c.expire();
-      return true;
-    } catch (e) {
-      if (!mayRepeat(e, renewable)) for (const c of claims) c.expire(e);
-      await pause(jitter(Math.min(1000, ttlMs / 20)), undefined, background);
-      return false;
-    }
-  }
-
-  /** @param {number} ttlMs @param {Set<Claim>} group */
-  async #keepAlive(ttlMs, group) {
-    const tickMs = Math.min(1000, ttlMs / 20); // a longer timer would stand still while the machine is suspended
-    const deadlines = setInterval(() => {
-      const time = now();
-      for (const c of group) if (time >= c.expiresAt) c.remainingMs(); // which ends the claim
-    }, tickMs).unref();
-    while (group.size) {
-      const claims = [...group].sort((a, b) => a.deadline - b.deadline);
-      const dueMs = claims[0].deadline - ttlMs * (safe - 1 / 3) - now(); // a third of the TTL after the last one was sent
-      if (dueMs > 0) {
-        await pause(Math.min(dueMs, 2 * tickMs), undefined, true);
-        continue;
-      }
-      for (let i = 0; i < claims.length; i += maxKeepAlives) {
-        if (!(await this.renew(claims.slice(i, i + maxKeepAlives), true))) break;
-      }
-    }
-    clearInterval(deadlines);
-    this.#groups.delete(ttlMs);
-  }
-
-  /**
-   * Checks with linearizable reads that the node has a quorum and that the locks are held, whatever long polls deliver.
-   * @param {Set<Claim>} group
-   */
-  async #probe(group) {
-    for (let dueMs = probeMs, tries = 0, first = 0; ; ) {
-      await pause(dueMs, undefined, true);
-      if (!group.size) break;
-      const began = now(), timeoutMs = Math.min(this.#client.timeoutMs(tries), probeTimeoutMs);
-      const all = [...group], held = [...all.slice(first), ...all.slice(0, first)].filter((c) => c.token);
-      try {
-        await (held[0] ?? all[0]).verify(timeoutMs);
-        for (const c of group) c.follow();
-        const size = this.#batches && held.length > maxSingleProbes ? maxCompares : 1;
-        for (let i = 1; i < held.length; i += size) await this.#verify(held.slice(i, i + size), timeoutMs);
-        dueMs = Math.max(0, began + probeMs - now());
-        tries = 0;
-      } catch (e) {
-        if (overloaded(e)) { // begin the next round elsewhere, so that every holder gets its turn
-          [dueMs, tries, first] = [probeMs, 0, Math.floor(Math.random() * all.length)];
-          continue;
-        }
-        this.#batches &&= mayRepeat(e, renewable); // a batch needs permission to observe both locks and elections
-        dueMs = jitter(Math.min(pauseMs * ++tries, maxPauseMs));
-      }
-    }
-    this.#groups.delete(0);
-  }
-
-  /**
-   * Ends the claims that the cluster has ended. One transaction checks many, and bisection finds the lost ones.
-   * @param {Claim[]} claims @param {number} timeoutMs
-   */
-  async #verify(claims, timeoutMs) {
-    const held = claims.filter((c) => !c.signal.aborted);
-    if (held.length <= 4) {
-      for (const c of held) await c.verify(timeoutMs);
-      return;
-    }
-    const { succeeded } = await this.#client.probe("Txn", { compares: held.map(heldCompare) }, timeoutMs);
-    if (succeeded) return;
-    await this.#verify(held.slice(0, held.length >> 1), timeoutMs);
-    await this.#verify(held.slice(held.length >> 1), timeoutMs);
-  }
+/** The limits of one client. */
+class Limits {
+  requests = new Gate(maxRequests);
+  /** Releases have a limit of their own, so that none waits behind new requests. */
+  releases = new Gate(maxRequests);
+  /** Long polls of waiters. */
+  waiters = new Gate(maxPolls);
+  /** Long polls of holders and watches. The others rely on their periodic checks. */
+  listeners = new Gate(maxPolls);
+  /** Places in the cluster's queues, by lock. */
+  admission = new Gate(minWaiters, maxWaiters);
 }
 
-/** Returns the condition of a transaction that a claim is held. @param {Claim} claim */
-const heldCompare = (claim) => ({ target: "HELD_LOCK", key: claim.name, number: claim.token });
+// What all clients of the process know about the nodes: their IP addresses, and when they last failed.
+// Each address of a name counts as a node.
 
-/** Sends requests to any node that answers. */
-export class Client {
-  #endpoints;
-  #options;
-  #cell;
-  #heard = -Infinity; // when a node last responded
-  #gaveUp = -Infinity; // when a request last failed because no node decided it in time
-  #failingSince = Infinity; // when the first request failed after the last decided one
-  /** Until when sessions open without their claims. @internal */
-  separateUntil = -Infinity;
-  /** When a node last decided a request. @internal */
-  served = -Infinity;
-  /** How long recent responses took, with more weight on slow ones. @internal */
-  latencyMs = 0;
-  /** Releases have a limit of their own, so that none waits behind new requests. @internal */
-  gates = {
-    requests: new Gate(maxRequests), releases: new Gate(maxRequests), waiters: new Gate(maxPolls), listeners: new Gate(maxPolls),
-    admission: new Gate(minWaiters, maxWaiters),
+
+/** @type {Map<string, number>} */
+const endpointFailures = new Map(); // when the last request to an endpoint failed
+/** @type {Map<string, number>} */
+const addressFailures = new Map(); // the same by IP address and port
+/** @type {Map<string, import("node:dns").LookupAddress[]>} */
+const hostAddresses = new Map(); // cached, so that an outage of the name server harms nothing
+
+/** @param {string} host @param {(error: Error | null) => void} [done] */
+function refreshAddresses(host, done) {
+  lookup(host, { all: true }, (error, found) => {
+    if (!error) hostAddresses.set(host, found);
+    done?.(error);
+  });
+}
+
+/** Returns the known addresses of an endpoint, ordered by their last failure, oldest first. @param {Endpoint} endpoint */
+function addressesOf({ host, port }) {
+  const failedAt = (/** @type {{ address: string }} */ { address }) => addressFailures.get(`${address} ${port}`) ?? -1;
+  return [...(hostAddresses.get(host) ?? [])].sort((a, b) => failedAt(a) - failedAt(b));
+}
+
+/** Returns a replacement for dns.lookup that prefers the addresses that have not failed. @param {Endpoint} endpoint */
+function lookupFor(endpoint) {
+  return (/** @type {string} */ host, /** @type {any} */ options, /** @type {(...result: any[]) => void} */ done) => {
+    const report = (/** @type {Error | null} */ error) => {
+      const found = addressesOf(endpoint);
+      if (error || options.all) return done(error, found);
+      const first = found.find(({ family }) => family === options.family) ?? found[0];
+      done(null, first.address, first.family);
+    };
+    if (hostAddresses.has(host)) process.nextTick(report, null);
+    else refreshAddresses(host, report);
   };
-  /** @internal */
-  sessions = new Sessions(this);
+}
 
-  /**
-   * What is not given is as the environment says.
-   * @param {string} [endpoints] host:port, with commas between them.
-   * @param {ClientOptions} [options]
-   */
-  constructor(endpoints, options = {}) {
-    this.#options = options;
-    const text = endpoints || process.env.CONCH_ENDPOINTS || "127.0.0.1:7654";
-    this.#endpoints = readEndpoints(text);
-    this.#cell = options.cell || process.env.CONCH_CELL?.trim();
-    const { tls } = this.#credentials(); // a file that is missing is an error of the caller
-    if (tls) createSecureContext(tls); // so is one without a certificate
-    else if (/https:\/\//i.test(text)) throw new ConchError("INVALID_ARGUMENT", "https:// asks for TLS: name the file with the authorities of the nodes in CONCH_CACERT");
-  }
+/** Returns when a request to an endpoint last failed, or -1. @param {Endpoint} endpoint */
+const lastFailure = (endpoint) => endpointFailures.get(endpoint.text) ?? -1;
 
-  /** @type {Take<LockOptions>} */
-  lock = (/** @type {string} */ name, /** @type {any[]} */ ...rest) => Claim.take(this, "locks", name, rest);
+/** Sends the next requests to another node. @param {Endpoint} endpoint @param {string} [address] The address that failed, if known. */
+function markFailed(endpoint, address = addressesOf(endpoint)[0]?.address) {
+  if (address) addressFailures.set(`${address} ${endpoint.port}`, now());
+  endpointFailures.set(endpoint.text, now());
+  if (hostAddresses.has(endpoint.host)) refreshAddresses(endpoint.host); // the name may have moved
+}
 
-  /** @type {Take<ElectOptions>} */
-  elect = (/** @type {string} */ name, /** @type {any[]} */ ...rest) => Claim.take(this, "elections", name, rest);
+// One HTTP request and its response, on the connection pools that all clients of the process share.
 
-  /**
-   * Calls job under the lock name, unless the job already ran in this period on any machine. The job shares its lock and history
-   * with conch once. An error from the job is recorded as a failure, and thrown. If this machine's clock is so wrong that the
-   * call counts for another period, it ends with the code CLOCK_SKEW. A process warning of the type ConchWarning reports a result
-   * that could not be recorded, and the clock skew of a job that failed.
-   * @template T
-   * @param {string} name @param {OnceOptions} options @param {(lock: Claim, run: JobRun) => T} job
-   * @returns {Promise<JobResult<Awaited<T>>>}
-   */
-  async once(name, options, job) {
-    if (typeof job !== "function") throw new TypeError(`${name}: the job is ${typeof job}, not a function`);
-    if (types.isGeneratorFunction(job)) throw new TypeError(`${name}: the job is a generator function, so calling it runs nothing: pass an ordinary or async function`);
-    return new JobCall(this, name, options ?? {}).call(job);
-  }
 
-  /**
-   * Changes the capacity of a semaphore, even while it is in use. Growing admits waiters immediately. Shrinking takes nothing
-   * from holders, and rejects waiters that need more than the new capacity. Callers that still pass the old capacity keep working.
-   * If the response is lost, the code is UNKNOWN_OUTCOME, and the resize may still take effect.
-   * @param {string} name @param {number} capacity
-   * @param {{ reason?: string }} [options] The reason goes to the audit log.
-   * @returns {Promise<void>}
-   */
-  async resize(name, capacity, { reason = "" } = {}) {
-    const { user, host } = labels(), by = [user, host].filter(Boolean).join("@").replace(/[^ -~]/g, "?").slice(0, 128);
-    await this.#writeAtMostOnce("ResizeSemaphore", { name, capacity, reason, by });
-  }
+function newPool() {
+  const options = { keepAlive: true, maxFreeSockets: maxRequests };
+  return { http: new http.Agent(options), https: new https.Agent(options) };
+}
 
-  /**
-   * Sends a write whose late copy would undo a later write. It is sent again only after a definite rejection.
-   * @param {string} method @param {object} body
-   */
-  async #writeAtMostOnce(method, body) {
-    for (const until = now() + openingMs; ; ) {
-      await this.find("WhoAmI", {}, openingMs); // finds a node with a quorum, and leaves a connection to it
-      try {
-        return await this.gates.requests.run(() => this.attempt(method, body, leastMs));
-      } catch (/** @type {any} */ e) {
-        if (!mayRepeat(e) || !e.details.definite || now() > until) throw e;
-        await pause(this.backoffMs(e));
-      }
+const requestPool = newPool();
+// Long polls for changes have connections of their own. A poll often ends by closing its connection, so taking one from
+// requestPool would make the next request, such as the release, connect again.
+const pollPool = newPool();
+
+/** @param {Endpoint} endpoint */
+function closeIdleConnections({ host, port }) {
+  for (const agent of [requestPool.http, requestPool.https, pollPool.http, pollPool.https]) {
+    for (const [name, sockets = []] of Object.entries(agent.freeSockets)) {
+      if (name.startsWith(`${host}:${port}:`)) for (const socket of sockets) socket.destroy();
     }
-  }
-
-  /**
-   * Returns the text of a key; undefined: there is no such key.
-   * @param {string} key
-   * @returns {Promise<string | undefined>}
-   */
-  async get(key) {
-    return textOf(key, (await this.find("Range", { key }, openingMs)).kvs?.[0]);
-  }
-
-  /**
-   * Yields the text of a key, and again whenever it has changed; undefined: there is no such key.
-   * @param {string} key
-   * @param {WatchOptions} [options]
-   * @returns {AsyncGenerator<string | undefined, void, void>}
-   */
-  watch(key, options = {}) {
-    const read = (/** @type {any} */ answer) => textOf(key, answer.kvs?.[0]);
-    return this.#watch(pathOf("keys", key), read, options, async (seen, answer, slow, request, values) => {
-      if (slow) return; // a caller that is slower than the writers gets the newest value
-      while (values.length <= maxMissed && answer.kvs?.[0]?.modRevision - 1 > Number(seen.revision)) {
-        answer = await request("Range", { key, revision: answer.kvs[0].modRevision - 1 });
-        values.push(read(answer));
-      }
-    });
-  }
-
-  /**
-   * Yields the value of an election's leader, and again whenever it has changed; undefined: nobody leads.
-   * @param {string} name
-   * @param {WatchOptions} [options]
-   * @returns {AsyncGenerator<string | undefined, void, void>}
-   */
-  watchLeader(name, options = {}) {
-    const read = (/** @type {any} */ answer) => textOf(name, answer.election?.leader);
-    return this.#watch(pathOf("elections", name), read, options, async (seen, { election = {} }, _, request, values) => {
-      const first = seen.election?.createRevision === election.createRevision ? Number(seen.election?.term ?? 0) + 1 : 1;
-      const last = Number(election.term ?? 0) - (election.leader ? 1 : 0);
-      if (first > last) return;
-      const limit = Math.min(last - first + 17, maxMissed); // further leaders may have followed
-      const { tenures = [] } = await request("ElectionHistory", { name, limit });
-      for (const t of tenures.reverse()) {
-        if (t.term >= first && t.term <= last && t.fromRevision > Number(seen.revision)) values.push(textOf(name, t));
-      }
-    });
-  }
-
-  /**
-   * Follows a path. A long poll reports a change at once; after 3 s of silence a linearizable read checks the node.
-   * @param {string} path @param {(answer: any) => string | undefined} read @param {WatchOptions} options
-   * @param {(seen: any, answer: any, slow: boolean, request: (method: string, body: object) => Promise<any>, values: (string | undefined)[]) => Promise<void>} addMissed
-   *   Appends the values between two answers, newest first. slow: the caller has fallen behind.
-   */
-  async *#watch(path, read, { signal, onConnection }, addMissed) {
-    const { requests, listeners } = this.gates;
-    let seen = await this.find(path, undefined, openingMs, signal).catch(absent), seenAt = now(), last = read(seen);
-    yield last;
-
-    /** Returns the values up to an answer, oldest first. @param {any} answer @param {boolean} slow @param {number} timeoutMs */
-    const accept = async (answer, slow, timeoutMs) => {
-      const values = [read(answer)];
-      await addMissed(seen, answer, slow, (method, body) => this.attempt(method, body, timeoutMs, signal), values).catch((e) => {
-        if (!(e instanceof ConchError) || mayRepeat(e, renewable)) throw e; // after other errors, such as COMPACTED, the history is not to be had
-      });
-      seen = answer;
-      seenAt = now();
-      return values.reverse();
-    };
-    const poll = async () => {
-      if (!listeners.tryEnter()) return pause(probeMs, signal);
-      const slow = now() - seenAt > slowCallerMs;
-      try {
-        const answer = await this.poll(`${path}?after=${seen.revision}`, undefined, probeMs, new Exchange(signal)).catch(absent);
-        if (answer) return await accept(answer, slow, this.timeoutMs());
-      } catch (e) {
-        if (!mayRepeat(e, renewable)) throw e;
-        await pause(this.backoffMs(e), signal);
-      } finally {
-        listeners.leave();
-      }
-    };
-    // Reads the present state, from one node after the other, until a node with a quorum answers.
-    const reconnect = async () => {
-      for (let began = now(), connected = true, tries = 0; ; ) {
-        const timeoutMs = Math.min(this.timeoutMs(tries), probeTimeoutMs);
-        const attempt = async () => accept(await this.attempt(path, undefined, timeoutMs, signal).catch(absent), false, timeoutMs);
-        const values = await requests.run(attempt, signal).catch((e) => {
-          if (!mayRepeat(e, renewable)) throw e;
-        });
-        if (values) {
-          if (!connected) onConnection?.(true);
-          return values;
-        }
-        if (connected && now() - began >= probeMs) onConnection?.((connected = false));
-        await pause(jitter(Math.min(pauseMs * ++tries, maxPauseMs)), signal);
-      }
-    };
-    for (;;) {
-      for (const value of (await poll()) || (await reconnect())) {
-        if (value !== last) yield (last = value);
-      }
-    }
-  }
-
-  /**
-   * Calls without knowing whether any node answers: the next one is asked soon, and silence is an error after 5 s.
-   * The time that the request waits in the client counts only if the requests ahead of it failed.
-   * @internal
-   * @param {string} method @param {object | (() => object) | undefined} body A function is called for each attempt.
-   * @param {number} patienceMs @param {AbortSignal} [signal]
-   */
-  find(method, body, patienceMs, signal) {
-    const began = now();
-    return this.gates.requests.run(async () => {
-      let start = this.#gaveUp > Math.max(began, this.served) ? began : now();
-      const silentUntil = () => Math.max(start, this.#heard) + leastMs;
-      /** @type {Map<string, string>} */
-      const silent = new Map(); // why, by node
-      for (let tries = 0; ; tries++) {
-        const sent = now(), timeoutMs = Math.max(50, Math.min(patienceMs / 3, this.timeoutMs(tries), silentUntil() - sent));
-        try {
-          return await this.attempt(method, typeof body === "function" ? body() : body, timeoutMs, signal);
-        } catch (e) {
-          if (!mayRepeat(e)) throw e;
-          if (e instanceof ConchError && e.cause) silent.set(e.message.split(" ")[0], e.message.replace(/ \(\w+\)$/, ""));
-          else silent.clear(); // a node has answered
-          start += Math.max(0, now() - sent - timeoutMs); // time in which the event loop was blocked is no silence of the nodes
-          const leftMs = Math.min(start + patienceMs, silentUntil()) - pauseMs - now();
-          if (leftMs <= 0) {
-            this.#gaveUp = now();
-            throw silent.size ? new ConchError("UNAVAILABLE", `${[...silent.values()].join("; ")}; the nodes are named in CONCH_ENDPOINTS`) : e;
-          }
-          await pause(Math.min(this.backoffMs(e), leftMs), signal);
-        }
-      }
-    }, signal);
-  }
-
-  /**
-   * Repeats a request unchanged until a node has decided it, or the time is over.
-   * @internal
-   * @param {string} method @param {object} body @param {number} until @param {AbortSignal} [signal]
-   */
-  async call(method, body, until, signal) {
-    for (let tries = 0; ; tries++) {
-      try {
-        return await this.attempt(method, body, Math.max(50, Math.min(this.timeoutMs(tries), until - now())), signal);
-      } catch (e) {
-        const leftMs = until - pauseMs - now();
-        if (!mayRepeat(e) || leftMs <= 0) throw e;
-        await pause(Math.min(this.backoffMs(e), leftMs), signal);
-      }
-    }
-  }
-
-  /**
-   * Returns how long to pause after a failed attempt. Clients that fail at the same moment retry at different ones.
-   * The limit grows to a quarter of the outage so far. A killed node is left quickly, and slow nodes get fewer attempts.
-   * @internal @param {any} error
-   */
-  backoffMs(error) {
-    const limitMs = Math.min(Math.max(pauseMs, (now() - this.#failingSince) / 4), maxPauseMs);
-    const requestedMs = overloaded(error) ? (error.details.retry_after_ms ?? 0) : 0;
-    return Math.min(requestedMs, maxRetryAfterMs) + Math.random() * limitMs;
-  }
-
-  /** Returns how long to wait for a response after so many failed attempts. That doubles once all nodes were tried. @internal */
-  timeoutMs(tries = 0) {
-    const nodes = this.#endpoints.reduce((sum, { host }) => sum + (addresses.get(host)?.length || 1), 0);
-    return Math.min(Math.max(firstMs, 2 * this.latencyMs), leastMs / 2) * 2 ** Math.min(Math.floor(tries / nodes), 6);
-  }
-
-  /**
-   * Calls the best node, or reads a path of it (no body). If it fails, the next request goes to another one.
-   * @internal
-   * @param {string} method @param {object | undefined} body @param {number} timeoutMs @param {AbortSignal} [signal]
-   * @param {boolean} [background] It does not keep the process alive.
-   * @param {(e: unknown) => boolean} [harmless] Reports whether an error that permits a retry is no failure of the node.
-   */
-  async attempt(method, body, timeoutMs, signal, background, harmless) {
-    const endpoint = this.#best(), sent = now(), exchange = new Exchange(signal, background);
-    try {
-      const answer = await this.#ask(endpoint, method, body, timeoutMs, exchange);
-      this.#recordResponse(sent);
-      return answer;
-    } catch (e) {
-      if (mayRepeat(e) && !harmless?.(e)) this.#recordFailure(endpoint, exchange);
-      if (!mayRepeat(e) && !signal?.aborted) this.#recordResponse(sent);
-      throw e;
-    }
-  }
-
-  /**
-   * Calls the best node in the background. A node that rejects a probe with OVERLOADED has not failed.
-   * @internal
-   * @param {string} method @param {object | undefined} body @param {number} timeoutMs @param {AbortSignal} [signal]
-   */
-  probe(method, body, timeoutMs, signal) {
-    return this.attempt(method, body, timeoutMs, signal, true, overloaded);
-  }
-
-  /**
-   * Sends a request that a node answers only after a change. undefined: it timed out or was moved, which is no failure.
-   * @internal
-   * @param {string} method @param {object | undefined} body @param {number} timeoutMs @param {Exchange} exchange
-   */
-  async poll(method, body, timeoutMs, exchange) {
-    const endpoint = this.#best();
-    exchange.endpoint = endpoint.text;
-    exchange.sent = now();
-    try {
-      return await this.#ask(endpoint, method, body, timeoutMs, exchange);
-    } catch (e) {
-      if (e instanceof ConchError && e.cause instanceof Abandoned) return undefined;
-      if (mayRepeat(e)) this.#recordFailure(endpoint, exchange);
-      throw e;
-    }
-  }
-
-  /** Ends a long poll unless it is at the node that the next request would go to. @internal @param {Exchange} exchange */
-  follow(exchange) {
-    const failedSince = (failed.get(exchange.endpoint) ?? -1) > exchange.sent; // a name or a load balancer now leads to another node
-    if (exchange.endpoint !== this.#best().text || failedSince) exchange.abandon?.();
-  }
-
-  /** @param {{ text: string, host: string, port: string }} endpoint @param {Exchange} exchange */
-  #recordFailure(endpoint, exchange) {
-    const address = exchange.address ?? byLastFailure(addresses.get(endpoint.host) ?? [], endpoint.port)[0]?.address;
-    if (address) failedAddresses.set(`${address} ${endpoint.port}`, now());
-    this.#failingSince = Math.min(this.#failingSince, now());
-    avoid(endpoint);
-  }
-
-  /** @param {number} sent */
-  #recordResponse(sent) {
-    this.#failingSince = Infinity;
-    this.served = now();
-    this.latencyMs = Math.max(this.served - sent, this.latencyMs / 2);
-  }
-
-  /** Returns the node that never failed, or whose last failure is the oldest. */
-  #best() {
-    return this.#endpoints.reduce((a, b) => ((failed.get(b.text) ?? -1) < (failed.get(a.text) ?? -1) ? b : a));
-  }
-
-  /** Returns TLS and the access token. Files are read each time, since they are renewed. */
-  #credentials() {
-    const { CONCH_CACERT, CONCH_CERT, CONCH_KEY, CONCH_TLS_KEY, CONCH_CREDENTIAL_FILE } = process.env;
-    const read = (/** @type {string | undefined} */ file) => (file ? readFileSync(file, "utf8").replace(/^\uFEFF/, "") : undefined);
-    // conch hands the key to its commands as CONCH_TLS_KEY, since CONCH_KEY may be the key of an event.
-    const files = () => ({ ca: read(CONCH_CACERT), cert: read(CONCH_CERT), key: CONCH_CERT && read(CONCH_TLS_KEY || CONCH_KEY) });
-    const tls = this.#options.tls ?? (CONCH_CACERT || CONCH_CERT ? files() : undefined);
-    const token = this.#options.token ?? read(CONCH_CREDENTIAL_FILE)?.trim();
-    if (token && !/^[!-~]+$/.test(token)) throw new ConchError("INVALID_ARGUMENT", "the access token has characters that no token has: its file must be text in UTF-8");
-    return { tls, token };
-  }
-
-  /**
-   * @param {{ text: string, host: string, port: string }} endpoint
-   * @param {string} method @param {object | undefined} message @param {number} timeoutMs @param {Exchange} exchange
-   * @returns {Promise<any>}
-   */
-  async #ask({ text: endpoint, host, port }, method, message, timeoutMs, exchange) {
-    const { signal, background } = exchange, body = message && JSON.stringify(message);
-    const service = method === "ResizeSemaphore" ? "Locks" : "Conch";
-    let path = body ? `/text/conch.v1.${service}/${method}` : method, credentials;
-    signal?.throwIfAborted();
-    try {
-      credentials = this.#credentials();
-    } catch (e) { // they are being renewed
-      throw new ConchError("UNAVAILABLE", `the access token or the certificate cannot be read: ${reason(e)}`);
-    }
-    const { tls, token } = credentials;
-    const here = host === "localhost" || host === "::1" || (isIPv4(host) && host.startsWith("127."));
-    if (token && !tls && !here && !(this.#options.insecure ?? /^\s*(true|t|yes|y|on|1)\s*$/i.test(process.env.CONCH_INSECURE ?? ""))) {
-      throw new ConchError("INVALID_ARGUMENT", `the access token does not go to ${endpoint} without TLS`);
-    }
-    /** @type {Record<string, string>} */
-    const headers = { "Content-Type": "application/json", ...(token && { Authorization: `Bearer ${token}` }) };
-    const address = addresses.get(host)?.[0];
-    if (!body && !token && !tls && address) { // nodes do not know all names that lead to them
-      headers.Host = address.family === 6 ? `[${address.address}]:${port}` : `${address.address}:${port}`;
-    }
-    if (this.#cell) path += `${path.includes("?") ? "&" : "?"}cell=${encodeURIComponent(this.#cell)}`;
-    let status, text = "", timer;
-    for (;;) {
-      /** @type {http.ClientRequest | undefined} */
-      let request;
-      /** @type {Abandoned | undefined} */
-      let abandoned;
-      const abandon = (why = "it was given up") => request?.destroy((abandoned ??= new Abandoned(why)));
-      const unsubscribe = onAbort(signal, abandon);
-      exchange.abandon = abandon;
-      try {
-        const options = { ...tls, host, port, method: body ? "POST" : "GET", path, headers, lookup: find.bind(null, port) };
-        const pool = !body && exchange.endpoint ? pollAgents : agents;
-        const sent = (request = tls ? https.request({ ...options, agent: pool.https }) : http.request({ ...options, agent: pool.http }));
-        // After a blocked event loop, timers run before sockets are read: let an answer that has arrived come first.
-        timer = setTimeout(() => setImmediate(() => exchange.abandon === abandon && abandon(`no answer within ${Math.round(timeoutMs)} ms`)), timeoutMs);
-        exchange.address = byLastFailure(addresses.get(host) ?? [], port)[0]?.address;
-        sent.on("socket", (socket) => {
-          const note = () => (exchange.address = socket.remoteAddress ?? exchange.address);
-          if (socket.connecting) socket.once("connect", note);
-          else note();
-        });
-        if (background) {
-          timer.unref();
-          sent.on("socket", (socket) => socket.unref());
-        }
-        sent.on("error", () => {}); // also one that comes after the answer has begun
-        sent.end(body);
-        const [response] = await nextEvent(sent, "response");
-        status = response.statusCode;
-        for await (const part of response.setEncoding("utf8")) {
-          text += part;
-          timer.refresh(); // a space says that the answer is still to come
-        }
-        break;
-      } catch (/** @type {any} */ e) {
-        signal?.throwIfAborted();
-        const closed = !abandoned && request?.reusedSocket && e.code === "ECONNRESET" && !text; // by the node, probably since the last request
-        if (closed && !unrepeatable.includes(method)) continue;
-        const cause = abandoned ?? e;
-        throw Object.assign(new ConchError("UNKNOWN_OUTCOME", `${endpoint} does not answer: ${reason(cause)}`), { cause });
-      } finally {
-        clearTimeout(timer);
-        unsubscribe();
-        exchange.abandon = undefined;
-      }
-    }
-    if (service === "Locks" && status === 404 && !text.startsWith("{")) { // the node lacks that service
-      throw new ConchError("NOT_ENABLED", `${endpoint} runs a version that does not support "${method}" in requests: upgrade all nodes`);
-    }
-    let answer;
-    try {
-      answer = JSON.parse(text);
-    } catch {} // reported below
-    const gateway = [502, 503, 504].includes(status); // a proxy may have answered, also with JSON
-    if (!answer || typeof answer !== "object" || (gateway && !("definite" in answer))) {
-      const code = gateway ? "UNKNOWN_OUTCOME" : "INTERNAL";
-      throw new ConchError(code, `${endpoint} answered ${status} ${JSON.stringify(text.slice(0, 200))}, which is not of Conch`);
-    }
-    this.#heard = now();
-    if (status === 200 && !("definite" in answer)) return answer; // one that took long has begun with 200
-    if (answer.code === "CELL_ELSEWHERE") { // the nodes that have it come first from now on
-      const others = this.#endpoints.filter((e) => !answer.endpoints.includes(e.text));
-      this.#endpoints = [...readEndpoints(answer.endpoints.join(",")), ...others].slice(0, mostNodes);
-      throw new ConchError("UNAVAILABLE", answer.message, answer);
-    }
-    const [, unknown] = /^(?:unknown rpc:|the body of .* unknown field) "(?:.*\/)?([^"]*)"/.exec(answer.message) ?? [];
-    if (unknown) throw new ConchError("NOT_ENABLED", `${endpoint} runs a version that does not support "${unknown}" in requests: upgrade all nodes`, answer);
-    throw new ConchError(answer.code ?? "INTERNAL", answer.message ?? text, answer);
   }
 }
 
-/** How a request is sent, and what it offers while it is in progress. */
+/** The client has ended a request without a response. */
+class Abandoned extends Error {}
+
+/** Sends requests, one at a time, and lets others see and end the request in progress. */
 class Exchange {
-  endpoint = ""; // the node of a long poll
-  sent = 0; // when the long poll was sent
-  /** @type {string | undefined} */
-  address; // the IP address that the request went to
-  /** @type {(() => void) | undefined} */
-  abandon; // ends the request
+  /** The node of a long poll. @type {Endpoint | undefined} */
+  polled;
+  /** When the long poll was sent. */
+  polledAt = 0;
+  /** The IP address that the request went to. @type {string | undefined} */
+  address;
+  /** @type {http.ClientRequest | undefined} */
+  #request;
+  /** @type {Abandoned | undefined} */
+  #abandoned;
+  #text = ""; // of the response so far
 
   /** @param {AbortSignal} [signal] @param {boolean} [background] The request does not keep the process alive. */
   constructor(signal, background) {
     this.signal = signal;
     this.background = background;
   }
-}
 
-/** The client has ended a request without an answer. */
-class Abandoned extends Error {}
+  /** Ends the request in progress, if any. */
+  abandon(why = "it was given up") {
+    if (!this.#request) return;
+    this.#abandoned ??= new Abandoned(why);
+    this.#request.destroy(this.#abandoned);
+  }
 
-/**
- * Sends the next requests to another node. Idle connections may be as dead as the one that failed, so it closes them.
- * @param {{ text: string, host: string, port: string }} endpoint
- */
-function avoid({ text, host, port }) {
-  failed.set(text, now());
-  if (addresses.has(host)) lookUp(host); // it may have moved
-  for (const [name, sockets = []] of [agents, pollAgents].flatMap(Object.values).flatMap((agent) => Object.entries(agent.freeSockets))) {
-    if (name.startsWith(`${host}:${port}:`)) for (const socket of sockets) socket.destroy();
+  /**
+   * Returns the response. Without a response, it throws UNKNOWN_OUTCOME with the network error as its cause.
+   * @param {Endpoint} endpoint
+   * @param {{ path: string, body?: string, token?: string, tls?: object, repeatable: boolean }} message Without a body, it is a GET.
+   * @param {number} timeoutMs For how long the node may be silent.
+   */
+  async send(endpoint, message, timeoutMs) {
+    for (;;) {
+      const unsubscribe = onAbort(this.signal, () => this.abandon());
+      try {
+        return await this.#roundTrip(endpoint, message, timeoutMs);
+      } catch (/** @type {any} */ error) {
+        this.signal?.throwIfAborted();
+        const closedWhileIdle = !this.#abandoned && this.#request?.reusedSocket && error.code === "ECONNRESET" && !this.#text;
+        if (closedWhileIdle && message.repeatable) continue;
+        const cause = this.#abandoned ?? error;
+        throw Object.assign(new ConchError("UNKNOWN_OUTCOME", `${endpoint.text} does not answer: ${messageOf(cause)}`), { cause });
+      } finally {
+        unsubscribe();
+        this.#request = undefined;
+        this.#abandoned = undefined;
+        this.#text = "";
+      }
+    }
+  }
+
+  /**
+   * @param {Endpoint} endpoint @param {{ path: string, body?: string, token?: string, tls?: object }} message @param {number} timeoutMs
+   * @returns {Promise<{ status: number, text: string }>}
+   */
+  #roundTrip(endpoint, message, timeoutMs) {
+    const request = this.#open(endpoint, message);
+    this.#request = request;
+    // After a blocked event loop, timers run before sockets are read. setImmediate lets a response that has arrived come first.
+    const timeOut = () => this.#request === request && this.abandon(`no answer within ${Math.round(timeoutMs)} ms`);
+    const timer = setTimeout(() => setImmediate(timeOut), timeoutMs);
+    if (this.background) timer.unref();
+    request.on("socket", (socket) => {
+      const noteAddress = () => {
+        this.address = socket.remoteAddress ?? this.address;
+      };
+      if (socket.connecting) socket.once("connect", noteAddress);
+      else noteAddress();
+      if (this.background) socket.unref();
+    });
+    return new Promise((resolve, reject) => {
+      request.on("error", reject);
+      request.on("response", (response) => {
+        response.setEncoding("utf8");
+        response.on("data", (part) => {
+          if (this.#request !== request) return;
+          this.#text += part;
+          timer.refresh(); // a space says that the response is still to come
+        });
+        response.on("error", reject);
+        response.on("end", () => resolve({ status: response.statusCode ?? 0, text: this.#text }));
+      });
+      request.end(message.body);
+    }).finally(() => clearTimeout(timer));
+  }
+
+  /** @param {Endpoint} endpoint @param {{ path: string, body?: string, token?: string, tls?: object }} message */
+  #open(endpoint, { path, body, token, tls }) {
+    const { host, port } = endpoint;
+    const [first] = addressesOf(endpoint);
+    this.address = first?.address;
+    /** @type {Record<string, string>} */
+    const headers = { "Content-Type": "application/json" };
+    if (token) headers.Authorization = `Bearer ${token}`;
+    // A node checks the Host of an anonymous GET, and does not know all names that lead to it.
+    if (!body && !token && !tls && first) headers.Host = first.family === 6 ? `[${first.address}]:${port}` : `${first.address}:${port}`;
+    const pool = !body && this.polled ? pollPool : requestPool;
+    const options = { host, port, method: body ? "POST" : "GET", path, headers, lookup: lookupFor(endpoint) };
+    return tls ? https.request({ ...tls, ...options, agent: pool.https }) : http.request({ ...options, agent: pool.http });
   }
 }
 
-/** Returns the answer to a read of a key or election that does not exist, which has only the revision. @param {any} e */
-function absent(e) {
-  if (e?.code !== "NOT_FOUND") throw e;
-  return e.details;
-}
+// The JSON form of the wire protocol: paths, responses and values.
 
-/** @param {string} kind @param {string} name */
+
+/** Returns the path that shows a key, a lock or an election. @param {string} kind @param {string} name */
 function pathOf(kind, name) {
   try {
     return `/${kind}/${encodeURIComponent(name).replaceAll(".", "%2E")}`;
-  } catch { // half of a character
-    throw new ConchError("INVALID_ARGUMENT", `${JSON.stringify(name)} is not text in UTF-8`);
+  } catch {
+    throw new ConchError("INVALID_ARGUMENT", `${JSON.stringify(name)} is not text in UTF-8`); // it has half of a surrogate pair
   }
 }
 
-/** @param {string} name @param {{ value?: string, valueBase64?: string } | undefined} found */
-function textOf(name, found) {
-  if (found?.valueBase64) throw new ConchError("INVALID_ARGUMENT", `${name}: its value is not text`);
-  return found && (found.value ?? "");
-}
+/** @param {string} method */
+const serviceOf = (method) => (method === "ResizeSemaphore" ? "Locks" : "Conch");
 
-/** @param {unknown} e @param {string[]} codes */
-const hasCode = (e, codes) => e instanceof ConchError && codes.includes(e.code);
+/** @param {string} method */
+const rpcPath = (method) => `/text/conch.v1.${serviceOf(method)}/${method}`;
 
-/** @param {unknown} e @param {string[]} [codes] */
-const mayRepeat = (e, codes = repeatable) => hasCode(e, codes);
+/** Reports whether a second copy of a request is harmless. Other writes have a sequence number or a nonce. @param {string} method */
+const isRepeatable = (method) => method !== "ResizeSemaphore";
 
-/** @param {unknown} e */
-const overloaded = (e) => hasCode(e, ["OVERLOADED"]);
-
-/** @param {any} e */
-const reason = (e) => e.message || e.code || String(e);
-
-/** Returns a random pause between half of the given time and all of it. @param {number} ms */
-const jitter = (ms) => (ms * (1 + Math.random())) / 2;
-
-/** @param {number} ms @param {AbortSignal} [signal] @param {boolean} [background] */
-async function pause(ms, signal, background) {
-  if (!signal) return sleep(ms, undefined, { ref: !background });
-  const stop = new AbortController(), unsubscribe = onAbort(signal, () => stop.abort());
-  await sleep(ms, undefined, { signal: stop.signal, ref: !background }).catch(() => signal.throwIfAborted()).finally(unsubscribe);
-}
-
-/** Returns what tells operators who holds a lock, as the conch command does. */
-function labels() {
-  const all = { host: hostname(), pid: String(process.pid), cmd: basename(process.argv[1] ?? ""), user: "" };
-  try {
-    all.user = userInfo().username;
-  } catch {} // a container may have users without names
-  return Object.fromEntries(Object.entries(all).filter(([, v]) => v).map(([k, v]) => [k, Buffer.from(v).subarray(0, 200).toString()]));
+/** @param {Endpoint} endpoint @param {string} feature @param {Record<string, any>} [details] */
+function unsupported(endpoint, feature, details) {
+  const problem = `${endpoint.text} runs a version that does not support "${feature}" in requests`;
+  return new ConchError("NOT_ENABLED", `${problem}: upgrade all nodes`, details);
 }
 
 /**
- * Adds default labels to those that the user has given, as far as the cluster's limits allow.
+ * Returns the message of a node, which may be an error message. It throws if the response has none.
+ * @param {Endpoint} endpoint @param {string} method @param {{ status: number, text: string }} response
+ * @returns {Record<string, any>}
+ */
+function parseResponse(endpoint, method, { status, text }) {
+  if (serviceOf(method) !== "Conch" && status === 404 && !text.startsWith("{")) throw unsupported(endpoint, method);
+  let message;
+  try {
+    message = JSON.parse(text);
+  } catch {
+    // Reported below.
+  }
+  const fromGateway = [502, 503, 504].includes(status); // a proxy may have answered, also with JSON
+  if (!message || typeof message !== "object" || (fromGateway && !("definite" in message))) {
+    const code = fromGateway ? "UNKNOWN_OUTCOME" : "INTERNAL";
+    throw new ConchError(code, `${endpoint.text} answered ${status} ${JSON.stringify(text.slice(0, 200))}, which is not of Conch`);
+  }
+  return message;
+}
+
+/** Converts the error message of a node. @param {Endpoint} endpoint @param {Record<string, any>} message @param {string} text */
+function responseError(endpoint, message, text) {
+  const [, unknown] = /^(?:unknown rpc:|the body of .* unknown field) "(?:.*\/)?([^"]*)"/.exec(message.message) ?? [];
+  if (unknown) return unsupported(endpoint, unknown, message);
+  return new ConchError(String(message.code ?? "INTERNAL"), message.message ?? text, message);
+}
+
+/** Converts the error HELD from its form within a response to the form of an HTTP error. @param {Record<string, any>} error */
+function heldDetails(error) {
+  const { code, message, definite, sinceUnixMs, holderLabels } = error;
+  /** @type {Record<string, any>} */
+  const details = { code, message, definite };
+  for (const field of ["holder", "token", "position", "revision"]) {
+    if (field in error) details[field] = Number(error[field]);
+  }
+  if (sinceUnixMs) details.since = new Date(Number(sinceUnixMs)).toISOString();
+  if (holderLabels) details.holder_labels = holderLabels;
+  return details;
+}
+
+/** Turns NOT_FOUND into the response for a missing key or election, which has only the revision. @param {any} error */
+function allowNotFound(error) {
+  if (!hasCode(error, "NOT_FOUND")) throw error;
+  return error.details;
+}
+
+/** Returns the value of a key or a leader. @param {string} name @param {{ value?: string, valueBase64?: string } | undefined} found */
+function textOf(name, found) {
+  if (found?.valueBase64) throw invalid(name, "its value is not text");
+  return found && (found.value ?? "");
+}
+
+/** Returns the value of a holder or candidate, with invalid UTF-8 replaced. @param {{ value?: string, valueBase64?: string }} message */
+const lossyValue = ({ value, valueBase64 = "" }) => value ?? Buffer.from(valueBase64, "base64").toString();
+
+/** Returns the condition of a transaction that a lock is held. @param {{ name: string, token: number }} hold */
+const heldCompare = ({ name, token }) => ({ target: "HELD_LOCK", key: name, number: token });
+
+// Requests to the cluster: the choice of a node, timeouts and retries.
+
+
+const leaderlessTimeoutMs = 30_000; // for a cluster without a leader, unless the caller waits for less
+const silenceTimeoutMs = 5_000; // for finding a node that responds, however short the caller waits
+const firstTimeoutMs = 1_000; // for the first response of a node; a node that hangs costs no more
+const probeIntervalMs = 3_000; // between the linearizable reads by which holders, waiters and watches check their node
+const maxProbeTimeoutMs = 4_000; // so that two nodes that hang delay a change by less than 10 s
+const pollSilenceMs = 30_000; // for which the connection of a long poll may be silent
+
+const minBackoffMs = 100; // the longest pause between attempts at the start of an outage
+const maxBackoffMs = 500; // the same in a long outage
+const maxRetryAfterMs = 1_000; // by which an overloaded node can extend a pause
+const maxEndpoints = 128;
+
+/** Returns the pause of a background task after a number of failures in a row. @param {number} failures */
+const retryPauseMs = (failures) => jitter(Math.min(minBackoffMs * failures, maxBackoffMs));
+
+/** Sends requests to any node that responds. A method without a body is a path to read. */
+class Transport {
+  /** When a node last decided a request. */
+  decidedAt = -Infinity;
+  /** How long recent responses took, with more weight on slow ones. */
+  latencyMs = 0;
+  #config;
+  #limits;
+  #endpoints;
+  #respondedAt = -Infinity; // when a node last responded
+  #gaveUpAt = -Infinity; // when a request last failed because no node decided it in time
+  #failingSince = Infinity; // when the first request failed after the last decided one
+
+  /** @param {Config} config @param {Limits} limits */
+  constructor(config, limits) {
+    this.#config = config;
+    this.#limits = limits;
+    this.#endpoints = config.endpoints;
+  }
+
+  /**
+   * Sends a request without knowing whether any node responds: the next node is tried soon, and silence is an error after 5 s.
+   * The time that the request waits in the client counts only if the requests ahead of it failed.
+   * @param {string} method @param {object | (() => object) | undefined} body A function is called for each attempt.
+   * @param {{ timeoutMs?: number, signal?: AbortSignal }} [options]
+   */
+  request(method, body, { timeoutMs = leaderlessTimeoutMs, signal } = {}) {
+    const queuedAt = now();
+    return this.#limits.requests.run(async () => {
+      let start = this.#gaveUpAt > Math.max(queuedAt, this.decidedAt) ? queuedAt : now();
+      const silentUntil = () => Math.max(start, this.#respondedAt) + silenceTimeoutMs;
+      /** @type {Map<string, string>} */
+      const silentNodes = new Map(); // with the reasons
+      for (let failures = 0; ; failures++) {
+        const sent = now();
+        const attemptMs = Math.max(50, Math.min(timeoutMs / 3, this.timeoutMs(failures), silentUntil() - sent));
+        try {
+          return await this.attempt(method, typeof body === "function" ? body() : body, attemptMs, { signal });
+        } catch (/** @type {any} */ error) {
+          if (!isRetryable(error)) throw error;
+          if (error.cause) silentNodes.set(error.message.split(" ")[0], error.message.replace(/ \(\w+\)$/, ""));
+          else silentNodes.clear(); // a node has responded
+          start += Math.max(0, now() - sent - attemptMs); // time in which the event loop was blocked is no silence of the nodes
+          const leftMs = Math.min(start + timeoutMs, silentUntil()) - minBackoffMs - now();
+          if (leftMs <= 0) {
+            this.#gaveUpAt = now();
+            if (!silentNodes.size) throw error;
+            throw new ConchError("UNAVAILABLE", `${[...silentNodes.values()].join("; ")}; the nodes are named in CONCH_ENDPOINTS`);
+          }
+          await pause(Math.min(this.backoffMs(error), leftMs), signal);
+        }
+      }
+    }, signal);
+  }
+
+  /**
+   * Repeats a request unchanged until a node has decided it, or until a deadline.
+   * @param {string} method @param {object} body @param {number} deadline @param {AbortSignal} [signal]
+   */
+  async retryUntil(method, body, deadline, signal) {
+    for (let failures = 0; ; failures++) {
+      try {
+        return await this.attempt(method, body, Math.max(50, Math.min(this.timeoutMs(failures), deadline - now())), { signal });
+      } catch (error) {
+        const leftMs = deadline - minBackoffMs - now();
+        if (!isRetryable(error) || leftMs <= 0) throw error;
+        await pause(Math.min(this.backoffMs(error), leftMs), signal);
+      }
+    }
+  }
+
+  /**
+   * Sends a write whose late copy would undo a later write. It is sent again only after a definite rejection.
+   * @param {string} method @param {object} body
+   */
+  async writeAtMostOnce(method, body) {
+    const deadline = now() + leaderlessTimeoutMs;
+    for (;;) {
+      await this.request("WhoAmI", {}); // finds a node with a quorum, and leaves a connection to it
+      try {
+        return await this.#limits.requests.run(() => this.attempt(method, body, silenceTimeoutMs));
+      } catch (/** @type {any} */ error) {
+        if (!isRetryable(error) || !error.details.definite || now() > deadline) throw error;
+        await pause(this.backoffMs(error));
+      }
+    }
+  }
+
+  /**
+   * Sends a request once, to the best node. If that node fails, the next request goes to another node.
+   * @param {string} method @param {object | undefined} body @param {number} timeoutMs
+   * @param {object} [options]
+   * @param {AbortSignal} [options.signal]
+   * @param {boolean} [options.background] The request does not keep the process alive.
+   * @param {(error: unknown) => boolean} [options.harmless] Reports whether a retryable error is no failure of the node.
+   */
+  async attempt(method, body, timeoutMs, { signal, background, harmless } = {}) {
+    const endpoint = this.#bestEndpoint();
+    const exchange = new Exchange(signal, background);
+    const sent = now();
+    try {
+      const response = await this.#send(endpoint, method, body, timeoutMs, exchange);
+      this.#recordDecision(sent);
+      return response;
+    } catch (error) {
+      if (isRetryable(error) && !harmless?.(error)) this.#recordFailure(endpoint, exchange);
+      if (!isRetryable(error) && !signal?.aborted) this.#recordDecision(sent);
+      throw error;
+    }
+  }
+
+  /**
+   * Sends a check in the background. A node that rejects it with OVERLOADED has not failed.
+   * @param {string} method @param {object | undefined} body @param {number} timeoutMs @param {AbortSignal} [signal]
+   */
+  probe(method, body, timeoutMs, signal) {
+    return this.attempt(method, body, timeoutMs, { signal, background: true, harmless: isOverloaded });
+  }
+
+  /**
+   * Sends a request that a node answers only after a change. undefined: it timed out or was moved, which is no failure.
+   * @param {string} method @param {object | undefined} body @param {number} timeoutMs @param {Exchange} exchange
+   */
+  async poll(method, body, timeoutMs, exchange) {
+    const endpoint = this.#bestEndpoint();
+    exchange.polled = endpoint;
+    exchange.polledAt = now();
+    try {
+      return await this.#send(endpoint, method, body, timeoutMs, exchange);
+    } catch (error) {
+      if (error instanceof ConchError && error.cause instanceof Abandoned) return undefined;
+      if (isRetryable(error)) this.#recordFailure(endpoint, exchange);
+      throw error;
+    }
+  }
+
+  /** Ends a long poll unless it is at the node that the next request would go to. @param {Exchange} exchange */
+  movePoll(exchange) {
+    if (!exchange.polled) return;
+    const failedSince = lastFailure(exchange.polled) > exchange.polledAt; // a name or a load balancer now leads to another node
+    if (failedSince || exchange.polled.text !== this.#bestEndpoint().text) exchange.abandon();
+  }
+
+  /**
+   * Returns how long to pause after a failed attempt. Clients that fail at the same moment retry at different moments.
+   * The limit grows to a quarter of the outage so far, so a killed node is left quickly, and slow nodes get fewer attempts.
+   * @param {any} error
+   */
+  backoffMs(error) {
+    const limitMs = Math.min(Math.max(minBackoffMs, (now() - this.#failingSince) / 4), maxBackoffMs);
+    const requestedMs = isOverloaded(error) ? (error.details.retry_after_ms ?? 0) : 0;
+    return Math.min(requestedMs, maxRetryAfterMs) + Math.random() * limitMs;
+  }
+
+  /** Returns how long to wait for a response after a number of failed attempts. The time doubles once all nodes were tried. */
+  timeoutMs(failures = 0) {
+    const baseMs = Math.min(Math.max(firstTimeoutMs, 2 * this.latencyMs), silenceTimeoutMs / 2);
+    if (!failures) return baseMs;
+    const nodes = this.#endpoints.reduce((sum, endpoint) => sum + (addressesOf(endpoint).length || 1), 0);
+    return baseMs * 2 ** Math.min(Math.floor(failures / nodes), 6);
+  }
+
+  /** Returns the node that never failed, or whose last failure is the oldest. */
+  #bestEndpoint() {
+    return this.#endpoints.reduce((best, other) => (lastFailure(other) < lastFailure(best) ? other : best));
+  }
+
+  /** @param {Endpoint} endpoint @param {Exchange} exchange */
+  #recordFailure(endpoint, exchange) {
+    this.#failingSince = Math.min(this.#failingSince, now());
+    markFailed(endpoint, exchange.address);
+    closeIdleConnections(endpoint); // they may be as dead as the connection that failed
+  }
+
+  /** @param {number} sent */
+  #recordDecision(sent) {
+    this.#failingSince = Infinity;
+    this.decidedAt = now();
+    this.latencyMs = Math.max(this.decidedAt - sent, this.latencyMs / 2);
+  }
+
+  /**
+   * @param {Endpoint} endpoint @param {string} method @param {object | undefined} body @param {number} timeoutMs
+   * @param {Exchange} exchange
+   * @returns {Promise<any>}
+   */
+  async #send(endpoint, method, body, timeoutMs, exchange) {
+    exchange.signal?.throwIfAborted();
+    const { cell } = this.#config;
+    const { tls, token } = this.#config.credentialsFor(endpoint);
+    let path = body ? rpcPath(method) : method;
+    if (cell) path += `${path.includes("?") ? "&" : "?"}cell=${encodeURIComponent(cell)}`;
+    const request = { path, body: body && JSON.stringify(body), token, tls, repeatable: isRepeatable(method) };
+    const response = await exchange.send(endpoint, request, timeoutMs);
+    const message = parseResponse(endpoint, method, response);
+    this.#respondedAt = now();
+    if (response.status === 200 && !("definite" in message)) return message; // an error after a long wait has the status 200, too
+    if (message.code !== "CELL_ELSEWHERE") throw responseError(endpoint, message, response.text);
+    // The nodes that have the cell come first from now on.
+    const others = this.#endpoints.filter(({ text }) => !message.endpoints.includes(text));
+    this.#endpoints = [...parseEndpoints(message.endpoints.join(",")), ...others].slice(0, maxEndpoints);
+    throw new ConchError("UNAVAILABLE", message.message, message);
+  }
+}
+
+// How a holder learns that the cluster has ended its lock.
+
+
+const maxSingleProbes = 32; // holders that are checked one by one; more are checked in batches, if the client is permitted to
+const maxCompares = 128; // in one transaction, as the cluster allows
+const repollSpreadMs = 1_000; // over which holders spread their new long polls after a node has failed
+const sessionEnded = "the cluster has ended the session";
+
+/**
+ * Watches the locks of a client. A long poll reports a loss at once. Periodic linearizable reads check that the node has a
+ * quorum and that the locks are held, whatever the long polls deliver.
+ */
+class Monitor {
+  #transport;
+  #limits;
+  /** @type {Set<Hold>} */
+  #holds = new Set(); // with the waiters
+  /** @type {Set<Hold>} */
+  #polling = new Set(); // the holders that have a long poll
+  #running = false;
+  #mayBatch = true; // the client may check many tokens in one transaction
+
+  /** @param {Transport} transport @param {Limits} limits */
+  constructor(transport, limits) {
+    this.#transport = transport;
+    this.#limits = limits;
+  }
+
+  /** @param {Hold} hold */
+  add(hold) {
+    this.#holds.add(hold);
+    if (!this.#running) this.#run();
+  }
+
+  /** @param {Hold} hold */
+  remove(hold) {
+    this.#holds.delete(hold);
+  }
+
+  /** Moves a long poll to the node that the client's other requests go to. A holder that has none starts one. @param {Hold} hold */
+  async refreshPoll(hold) {
+    this.#transport.movePoll(hold.exchange);
+    if (!hold.token || hold.signal.aborted || this.#polling.has(hold)) return;
+    const admitted = this.#limits.listeners.tryEnter();
+    if (!admitted) return;
+    this.#polling.add(hold);
+    await this.#poll(hold).catch(() => {}); // after an error, the next probe or keep-alive starts it again
+    this.#polling.delete(hold);
+    this.#limits.listeners.leave();
+  }
+
+  /**
+   * Reads whether a lock is still held, and ends the hold if not. It throws if no node with a quorum responds.
+   * @param {Hold} hold @param {number} timeoutMs
+   */
+  async verify(hold, timeoutMs) {
+    const { token } = hold;
+    let held;
+    try {
+      const { session } = await this.#transport.probe("ShowSession", { session: hold.session }, timeoutMs); // needs no permission
+      held = (session[hold.kind] ?? []).includes(hold.name);
+    } catch (error) {
+      if (isTransient(error)) throw error;
+    }
+    if (!token || held) return;
+    try {
+      await this.#endWithReason(hold, timeoutMs);
+    } finally {
+      if (held === false) hold.end("NOT_HOLDER", "another may hold it"); // also if the request for the reason was rejected
+    }
+  }
+
+  /** Ends a hold whose session the cluster no longer knows. @param {Hold} hold */
+  async reportSessionEnd(hold) {
+    const { releases } = this.#limits;
+    this.remove(hold);
+    const mayAsk = hold.token && !hold.isOver() && releases.tryEnter();
+    if (!mayAsk) return hold.end("SESSION_OVER", sessionEnded);
+    hold.end("SESSION_OVER", await this.#readSessionEndReason(hold));
+    releases.leave();
+  }
+
+  async #run() {
+    this.#running = true;
+    let dueMs = probeIntervalMs;
+    let failures = 0;
+    let first = 0; // the index of the hold that a round begins with
+    for (;;) {
+      await pause(dueMs, undefined, true);
+      if (!this.#holds.size) break;
+      const began = now();
+      try {
+        await this.#probeAll(first, Math.min(this.#transport.timeoutMs(failures), maxProbeTimeoutMs));
+        dueMs = Math.max(0, began + probeIntervalMs - now());
+        failures = 0;
+      } catch (error) {
+        this.#mayBatch &&= isTransient(error); // a batch needs permission to observe both locks and elections
+        failures = isOverloaded(error) ? 0 : failures + 1;
+        dueMs = isOverloaded(error) ? probeIntervalMs : retryPauseMs(failures);
+        if (isOverloaded(error)) first = Math.floor(Math.random() * this.#holds.size); // so that every holder gets its turn
+      }
+    }
+    this.#running = false;
+  }
+
+  /** @param {number} first @param {number} timeoutMs */
+  async #probeAll(first, timeoutMs) {
+    const all = [...this.#holds];
+    const held = [...all.slice(first), ...all.slice(0, first)].filter((hold) => hold.token);
+    await this.verify(held[0] ?? all[0], timeoutMs);
+    for (const hold of this.#holds) this.refreshPoll(hold);
+    const size = this.#mayBatch && held.length > maxSingleProbes ? maxCompares : 1;
+    for (let i = 1; i < held.length; i += size) await this.#verifyBatch(held.slice(i, i + size), timeoutMs);
+  }
+
+  /**
+   * Ends the holds that the cluster has ended. One transaction checks many, and bisection finds the lost ones.
+   * @param {Hold[]} holds @param {number} timeoutMs
+   */
+  async #verifyBatch(holds, timeoutMs) {
+    const held = holds.filter((hold) => !hold.signal.aborted);
+    if (held.length <= 4) {
+      for (const hold of held) await this.verify(hold, timeoutMs);
+      return;
+    }
+    const { succeeded } = await this.#transport.probe("Txn", { compares: held.map(heldCompare) }, timeoutMs);
+    if (succeeded) return;
+    const half = held.length >> 1;
+    await this.#verifyBatch(held.slice(0, half), timeoutMs);
+    await this.#verifyBatch(held.slice(half), timeoutMs);
+  }
+
+  /** Follows a lock with long polls until the holder is no longer among its holders. @param {Hold} hold */
+  async #poll(hold) {
+    const { signal } = hold;
+    hold.exchange.background = true;
+    for (;;) {
+      const path = `${pathOf(hold.kind, hold.name)}?after=${hold.revision}`;
+      const shown = await this.#transport.poll(path, undefined, pollSilenceMs, hold.exchange).catch((error) => {
+        if (isRetryable(error)) return pause(Math.random() * repollSpreadMs, signal, true);
+        if (!hasCode(error, "LOCK_NOT_FOUND", "NOT_FOUND")) throw error;
+        return { lock: {} };
+      });
+      if (!shown) continue;
+      /** @type {{ token?: string }[]} */
+      const holders = shown.lock ? (shown.lock.holders ?? []) : [shown.election.leader ?? {}];
+      if (!holders.some(({ token }) => token === String(hold.token))) return this.#endWithReason(hold, this.#transport.timeoutMs());
+      hold.revision = shown.revision;
+      await pause(5 * holders.length, signal, true); // many may hold it, and come and go
+    }
+  }
+
+  /**
+   * Repeats the claim, whose response says how it has ended. It throws if no node with a quorum responds.
+   * @param {Hold} hold @param {number} timeoutMs
+   */
+  async #endWithReason(hold, timeoutMs) {
+    try {
+      await this.#transport.probe(hold.method, hold.request, timeoutMs, hold.signal);
+    } catch (/** @type {any} */ error) {
+      if (hold.signal.aborted) return;
+      if (hasCodePrefix(error, "CLAIM_")) hold.end(error.code, error.details.message);
+      else if (hasCodePrefix(error, "SESSION_")) hold.end("SESSION_OVER", await this.#readSessionEndReason(hold));
+      else if (isTransient(error)) throw error;
+    }
+  }
+
+  /** Returns why the cluster has ended a session, with the reason that an operator gave. @param {Hold} hold */
+  async #readSessionEndReason(hold) {
+    const method = hold.kind === "locks" ? "LockHistory" : "ElectionHistory";
+    const timeoutMs = Math.min(hold.ttlMs / 6, this.#transport.timeoutMs());
+    const history = this.#transport.attempt(method, { name: hold.name, limit: 100 }, timeoutMs, { background: true });
+    const { tenures = [] } = await history.catch(() => ({}));
+    const ended = tenures.find((/** @type {any} */ tenure) => tenure.token === String(hold.token) && tenure.reason);
+    return ended ? `its session was ended by an operator (${ended.by ?? ""}): ${ended.reason}` : sessionEnded;
+  }
+}
+
+// The parts that the locks, jobs and watches of one client share.
+
+
+/** The private state of a Client. */
+class Core {
+  /** Until when sessions open without their claims, because a node has rejected the combination. */
+  separateClaimsUntil = -Infinity;
+
+  /** @param {string} [endpoints] @param {ClientOptions} [options] */
+  constructor(endpoints, options = {}) {
+    this.limits = new Limits();
+    this.transport = new Transport(new Config(endpoints, options), this.limits);
+    this.monitor = new Monitor(this.transport, this.limits);
+    this.keepAlives = new KeepAlives(this.transport, this.monitor);
+  }
+}
+
+// The labels that tell operators who holds a lock.
+
+
+// The cluster's limits for one request.
+const maxLabels = 16;
+const maxLabelBytes = 1024;
+
+function userName() {
+  try {
+    return userInfo().username;
+  } catch {
+    return ""; // a container may have users without names
+  }
+}
+
+/** Returns the labels of this process, which are those of the conch command. */
+function processLabels() {
+  const all = { host: hostname(), pid: String(process.pid), cmd: basename(process.argv[1] ?? ""), user: userName() };
+  const known = Object.entries(all).filter(([, value]) => value);
+  return Object.fromEntries(known.map(([key, value]) => [key, Buffer.from(value).subarray(0, 200).toString()]));
+}
+
+/**
+ * Adds default labels to the labels that the user has given, as far as the cluster's limits allow.
  * @param {Record<string, string>} given @param {Record<string, string>} defaults
  */
-function withDefaults(given, defaults) {
+function withDefaultLabels(given, defaults) {
+  const labels = { ...given };
+  let count = Object.keys(labels).length;
+  let bytes = Buffer.byteLength(Object.entries(labels).flat().join(""));
   for (const [key, value] of Object.entries(defaults)) {
-    /** @type {Record<string, string>} */
-    const merged = { [key]: value, ...given };
-    const entries = Object.entries(merged);
-    if (entries.length <= maxLabels && Buffer.byteLength(entries.flat().join("")) <= maxLabelBytes) given = merged;
+    const size = Buffer.byteLength(key + value);
+    if (key in labels || count >= maxLabels || bytes + size > maxLabelBytes) continue;
+    labels[key] = value;
+    count++;
+    bytes += size;
   }
-  return given;
+  return labels;
 }
 
 /** Rejects labels that JSON would drop or change, such as a Map. @param {string} name @param {Record<string, string>} labels */
@@ -998,14 +1258,411 @@ function checkLabels(name, labels) {
   }
 }
 
-/** @param {string} name @param {string} problem */
-const invalid = (name, problem) => new ConchError("INVALID_ARGUMENT", `${name}: ${problem}`);
+// The state of one acquisition, from its request to its release.
 
-/** Returns the value of a holder or candidate, with invalid UTF-8 replaced. @param {{ value?: string, valueBase64?: string }} message */
-const lossyValue = ({ value, valueBase64 = "" }) => value ?? Buffer.from(valueBase64, "base64").toString();
+
+/** The requests of all clients that close empty sessions in the background. @type {Set<Promise<unknown>>} */
+const closingSessions = new Set();
+
+/** One request for a lock or a leadership, with a session of its own. Once it has ended, it stays so. */
+class Hold {
+  session = "";
+  /** Until when the session is safe without another keep-alive. */
+  deadline = Infinity;
+  /**
+   * The claim as it was sent; undefined if it is unsent or rejected. Repeating the request tells what became of the claim.
+   * @type {Record<string, any> | undefined}
+   */
+  request;
+  /** Finds the session while an OpenSession with the claim has no response. @type {object | undefined} */
+  openRequest;
+
+  // The grant. The token is 0 until then.
+  token = 0;
+  /** @type {string[]} */
+  names = [];
+  term = 0;
+  /** @type {Predecessor | undefined} */
+  predecessor;
+  /** When the lock was granted, in Unix milliseconds on the cluster's clock. */
+  since = 0;
+  /** The revision up to which the lock is known to be held. */
+  revision = "";
+
+  /** Closing the session is not enough, because it would not count as a release. */
+  needsRelease = false;
+  hasTemporaryKeys = false;
+  /** A transfer is in flight, or has succeeded. */
+  transferring = false;
+  /** Says what may stay held, if the cluster did not confirm the withdrawal. */
+  leftBehind = "";
+
+  #ended = new AbortController();
+  #sequence = 0; // of the last request that changed something
+  /** @type {Promise<unknown>} */
+  #lastWrite = Promise.resolve(); // writes go one by one
+  #maxHoldDeadline = Infinity; // when atMostMs ends the hold
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #maxHoldTimer;
+  /** @type {Promise<void> | undefined} */
+  #closed;
+
+  /** @param {Core} core @param {ClaimOptions} options */
+  constructor(core, { kind, name, ttlMs, fields }) {
+    this.core = core;
+    this.kind = kind;
+    this.name = name;
+    this.ttlMs = ttlMs;
+    this.fields = fields;
+    this.method = kind === "locks" ? "Acquire" : "Campaign";
+    /** Aborts when the hold ends. The reason is the error Lost. */
+    this.signal = this.#ended.signal;
+    /** The long poll that reports the grant, and then the end of the hold. */
+    this.exchange = new Exchange(this.signal);
+  }
+
+  /** Whether the holder has given the lock up. */
+  get released() {
+    return this.#closed !== undefined;
+  }
+
+  /** Returns the next sequence number. With it, a repeated request takes effect once. */
+  nextSequence() {
+    return ++this.#sequence;
+  }
+
+  /** Reports whether another client may hold the lock. It ends a hold whose time is over. */
+  isOver(time = now()) {
+    if (time >= this.deadline) this.end("SESSION_OVER", "the cluster was not reached in time");
+    if (time >= this.#maxHoldDeadline) this.end("CLAIM_EXPIRED", "its maximum hold time (atMostMs) is over");
+    return this.signal.aborted;
+  }
+
+  remainingMs() {
+    return this.isOver() ? 0 : Math.max(1, Math.min(this.deadline, this.#maxHoldDeadline) - now());
+  }
+
+  /** Throws Lost if another client may hold the lock. */
+  check() {
+    if (this.isOver()) throw this.signal.reason;
+  }
+
+  /** Sets when the maximum hold time ends. @param {number} deadline */
+  endAt(deadline) {
+    this.#maxHoldDeadline = deadline;
+    const delayMs = deadline - now(); // beyond the range of timers, the periodic check of KeepAlives ends the hold
+    if (delayMs <= maxTimerMs) this.#maxHoldTimer = setTimeout(() => this.isOver(deadline), Math.max(0, delayMs)).unref();
+  }
+
+  /** Ends the hold for its user, with the first reason. Its keep-alives stop. @param {string} code @param {string} why */
+  end(code, why) {
+    if (this.signal.aborted) return;
+    const transferred = this.transferring && ["CLAIM_CANCELLED", "NOT_HOLDER"].includes(code);
+    const lost = transferred
+      ? new Lost("CLAIM_TRANSFERRED", `${this.name}: the leadership was transferred`)
+      : new Lost(code, `${this.name}: ${why}`);
+    clearTimeout(this.#maxHoldTimer);
+    this.core.keepAlives.remove(this);
+    this.core.monitor.remove(this);
+    this.#ended.abort(lost);
+  }
+
+  /**
+   * Sends a request of the holder exactly once, after the earlier ones. It throws Lost if the hold is over.
+   * @param {string} method @param {Record<string, unknown>} fields
+   */
+  write(method, fields) {
+    const { limits, monitor, transport } = this.core;
+    const written = this.#lastWrite.then(async () => {
+      this.check();
+      const sequence = this.nextSequence();
+      const body = { ...fields, session: this.session, sequence, acked: sequence - 1 };
+      try {
+        return await limits.requests.run(() => transport.retryUntil(method, body, this.deadline));
+      } catch (error) {
+        if (!hasCode(error, "NOT_HOLDER", "SESSION_NOT_FOUND")) throw error;
+        await keepingProcessAlive(monitor.verify(this, transport.timeoutMs())).catch(() => {}); // finds the reason
+        this.check();
+        throw error;
+      }
+    });
+    this.#lastWrite = written.catch(() => {});
+    return written;
+  }
+
+  /** Runs an operation on a key if the lock is held, and throws Lost otherwise. @param {string} key @param {object} operation */
+  async writeKey(key, operation) {
+    const response = await this.write("Txn", { compares: [heldCompare(this)], success: [operation] });
+    if (response.succeeded) return response;
+    this.end("NOT_HOLDER", `another may hold it, and ${key} was not written`);
+    throw this.signal.reason;
+  }
+
+  /** Releases the lock, and ends its session. If no node responds, the TTL ends them. It never throws. */
+  close() {
+    const lost = this.signal.aborted;
+    const began = now();
+    return this.#closeWith(async () => {
+      const deadline = this.#closeDeadline(began, 0);
+      const empty = this.needsRelease ? await this.#sendRelease(lost, deadline) : this.transferring;
+      await this.#closeSession(empty, deadline);
+    });
+  }
+
+  /** Is close for a caller that never held the lock. If it was granted meanwhile, the next holder gets its predecessor's value. */
+  withdraw() {
+    const began = now();
+    return this.#closeWith(() => this.#sendWithdrawal(began));
+  }
+
+  /** @param {() => Promise<void>} send Runs after the listeners of the signal. */
+  #closeWith(send) {
+    this.#closed ??= this.session || this.openRequest ? this.core.limits.releases.run(send) : Promise.resolve();
+    this.end("NOT_HOLDER", "it was released");
+    return this.#closed;
+  }
+
+  /** Returns until when to retry: while the session lives, and while any node responds. @param {number} began @param {number} minMs */
+  #closeDeadline(began, minMs) {
+    const sessionEnd = Math.max(this.deadline, minMs && now() + minMs);
+    return Math.min(sessionEnd, Math.max(began, this.core.transport.decidedAt) + silenceTimeoutMs);
+  }
+
+  /**
+   * Releases the lock, and reports whether that succeeded. For a lost lock, the request says that the holder's work has
+   * stopped, which ends the lock delay.
+   * @param {boolean} lost @param {number} deadline
+   */
+  async #sendRelease(lost, deadline) {
+    const send = (/** @type {string} */ name, fields = {}) => {
+      const body = { session: this.session, sequence: this.nextSequence(), name, token: this.token, ...fields };
+      return this.core.transport.retryUntil(this.kind === "locks" ? "Release" : "Resign", body, deadline);
+    };
+    if (!lost) {
+      try {
+        await send(this.name);
+        return true;
+      } catch (error) {
+        if (!hasCode(error, "NOT_HOLDER")) return false; // the end of the session frees the lock, after the full lock delay
+      }
+    }
+    for (const name of this.names) await send(name, { ended: true }).catch(() => {});
+    return false;
+  }
+
+  /** @param {number} began */
+  async #sendWithdrawal(began) {
+    const { transport } = this.core;
+    if (!this.session && this.openRequest) {
+      const opened = await transport.retryUntil("OpenSession", this.openRequest, now() + transport.timeoutMs()).catch(() => {});
+      if (!opened) return;
+      this.session = opened.session;
+      this.request = { sequence: 1 }; // the aborted request may have acquired the lock
+    }
+    const deadline = this.#closeDeadline(began, firstTimeoutMs);
+    const claimSequence = this.request?.sequence;
+    if (claimSequence) {
+      const body = { session: this.session, sequence: claimSequence + 1, claimSequence };
+      await transport.retryUntil("CancelClaim", body, deadline).catch((error) => this.#noteLeftBehind(error));
+    }
+    await this.#closeSession(!claimSequence, deadline);
+  }
+
+  /** The end of the session ends the claim too, but not its minimum hold time. @param {unknown} error Of the cancellation. */
+  #noteLeftBehind(error) {
+    const { items = [this.fields], atLeastMs = 0, lockDelayMs = 0 } = this.fields;
+    if (!isTransient(error) && !(atLeastMs && hasCodePrefix(error, "SESSION_"))) return;
+    const names = items.map((/** @type {any} */ item) => item.name).join(", ");
+    const seconds = (this.ttlMs + atLeastMs + lockDelayMs) / 1000;
+    this.leftBehind = `the cluster did not confirm the cancellation, so ${names} may stay held for up to ${seconds} s`;
+  }
+
+  /** @param {boolean} empty The session has no claim, so the caller need not wait. @param {number} deadline */
+  async #closeSession(empty, deadline) {
+    const closed = this.core.transport
+      .retryUntil("CloseSession", { session: this.session }, deadline)
+      .catch(() => {}) // the session is over, or will be
+      .finally(() => closingSessions.delete(closed));
+    if (empty && !this.hasTemporaryKeys && closingSessions.size < maxRequests) closingSessions.add(closed);
+    else await closed;
+  }
+}
+
+// The handle that a caller gets for a lock or a leadership.
+
+
+/** @param {string} name @param {unknown} value */
+function checkValue(name, value) {
+  if (typeof value !== "string") throw new TypeError(`${name}: the value is ${value === null ? value : typeof value}, not a string`);
+}
+
+/** One acquisition of a lock or a leadership. It has a session of its own. Once it is lost or released, it stays so. */
+class Claim {
+  #hold;
+  #lossReported = false; // the caller has got the error Lost
+
+  /** @internal @param {Hold} hold */
+  constructor(hold) {
+    this.#hold = hold;
+    this.name = hold.name;
+    /** The fencing token. It is larger than the tokens of all earlier holders. */
+    this.token = hold.token;
+    /** The names of all locks that were acquired together. */
+    this.names = [...hold.names];
+    /** The number of leaders that the election has had, including this one; 0 for a lock. */
+    this.term = hold.term;
+    /** How the previous holder or leader ended; undefined if none is known. */
+    this.predecessor = hold.predecessor;
+  }
+
+  /** The session that holds the lock, under which operators see this process. */
+  get session() {
+    return this.#hold.session;
+  }
+
+  /**
+   * Aborts once another client may hold the lock. The reason is the error Lost.
+   * @returns {AbortSignal}
+   */
+  get signal() {
+    return this.#hold.signal;
+  }
+
+  /** Returns for how long the lock is safe without another keep-alive; 0 if it is lost. */
+  remainingMs() {
+    return this.#hold.remainingMs();
+  }
+
+  /** Throws Lost if another client may hold the lock. */
+  check() {
+    this.#lossReported = this.#hold.isOver();
+    this.signal.throwIfAborted();
+  }
+
+  /**
+   * Sets a key. The cluster does it only while the lock is held; otherwise this throws Lost.
+   * @param {string} key @param {string} value
+   * @param {{ temporary?: boolean }} [options] A temporary key is deleted when the lock is released or lost.
+   * @returns {Promise<void>}
+   */
+  async put(key, value, { temporary = false } = {}) {
+    checkValue(key, value);
+    this.#hold.hasTemporaryKeys ||= temporary;
+    await this.#notingLoss(this.#hold.writeKey(key, { put: { key, value, session: temporary ? this.session : "0" } }));
+  }
+
+  /**
+   * Sets the value of a leader or of an exclusive lock. The next holder finds the last value in its predecessor.
+   * @param {string} value
+   * @returns {Promise<void>}
+   */
+  async setValue(value) {
+    const hold = this.#hold;
+    const isLock = hold.kind === "locks";
+    checkValue(hold.name, value);
+    if (isLock && hold.fields.items[0].mode !== "EXCLUSIVE") throw invalid(hold.name, "only an exclusive lock can have a value");
+    hold.needsRelease = true; // so that the next holder can tell a finished predecessor from a failed one
+    await this.#notingLoss(hold.write("Proclaim", { name: hold.name, token: hold.token, value, ...(isLock && { lock: true }) }));
+  }
+
+  /**
+   * Returns the waiting candidates of the election, next first.
+   * @returns {Promise<Candidate[]>}
+   */
+  async candidates() {
+    const { core, kind, name } = this.#hold;
+    if (kind !== "elections") throw invalid(name, "candidates() requires an election, but this is a lock");
+    const { election } = await core.transport.request("ShowElection", { name }).catch(allowNotFound);
+    return (election?.candidates ?? []).map((/** @type {any} */ candidate) => {
+      const { session, priority = 0, labels = {} } = candidate;
+      return { session, value: lossyValue(candidate), priority, labels };
+    });
+  }
+
+  /**
+   * Passes the leadership to a waiting candidate, or its session. Stop the leader's work first. If that candidate is not
+   * waiting, this throws a ConchError with the code NOT_FOUND, and the caller remains the leader.
+   * @param {Candidate | string} to
+   * @returns {Promise<void>}
+   */
+  async transfer(to) {
+    const hold = this.#hold;
+    if (hold.kind !== "elections") throw invalid(hold.name, "transfer() requires an election, but this is a lock");
+    const session = typeof to === "string" ? to : to?.session;
+    if (!session) throw invalid(hold.name, "the candidate is missing: pass an element of candidates(), or its session");
+    hold.transferring = true;
+    try {
+      await this.#notingLoss(hold.write("Transfer", { name: hold.name, token: hold.token, to: session }));
+    } catch (error) {
+      hold.transferring = false;
+      if (isRetryable(error)) hold.end("NOT_HOLDER", "the outcome of the transfer is unknown, so another candidate may lead");
+      throw error;
+    }
+    hold.needsRelease = false;
+    await hold.close();
+  }
+
+  /** Releases the lock. It throws Lost if the lock was lost and no call has thrown that yet. A second call does nothing. */
+  release = async () => {
+    try {
+      if (!this.#hold.released && !this.#lossReported) this.check();
+    } finally {
+      await this.#hold.close();
+    }
+  };
+
+  [Symbol.asyncDispose]() {
+    return this.release();
+  }
+
+  /** @param {Promise<unknown>} write */
+  async #notingLoss(write) {
+    try {
+      await write;
+    } catch (error) {
+      this.#lossReported ||= error === this.signal.reason;
+      throw error;
+    }
+  }
+}
 
 /**
- * Checks the options that describe a claim, and returns its request without the session and the timeout.
+ * Runs work under a granted hold, and releases the hold. It throws Lost if the work was not protected until its end.
+ * @template T @param {Hold} hold @param {(claim: Claim) => T} work
+ */
+async function runWhileHeld(hold, work) {
+  try {
+    const result = await keepingProcessAlive(work(new Claim(hold)));
+    if (!hold.released) hold.check();
+    return result;
+  } finally {
+    await hold.close();
+  }
+}
+
+// The options of locks and elections.
+
+
+const defaultTtlMs = 10_000;
+
+/** The checked options of one call of lock or elect. */
+class ClaimOptions {
+  /** @param {"locks" | "elections"} kind @param {string} name @param {LockOptions & ElectOptions} options */
+  constructor(kind, name, { waitMs, ttlMs = defaultTtlMs, signal, ...others }) {
+    if (!((waitMs ?? 0) >= 0 && ttlMs > 0)) throw invalid(name, `waitMs ${waitMs}, ttlMs ${ttlMs}: want milliseconds`);
+    if (!name) throw new ConchError("INVALID_ARGUMENT", "name: it is empty: 1 to 512 bytes are allowed");
+    if (typeof name !== "string") throw new TypeError(`the name is ${typeof name}, not a string`);
+    this.kind = kind;
+    this.name = name;
+    this.waitMs = waitMs;
+    this.ttlMs = ttlMs;
+    this.signal = signal;
+    /** The request without its session and its timeout. */
+    this.fields = claimFields(kind, name, others);
+  }
+}
+
+/**
  * @param {"locks" | "elections"} kind @param {string} name @param {LockOptions & ElectOptions} options
  * @returns {Record<string, any>}
  */
@@ -1019,618 +1676,315 @@ function claimFields(kind, name, options) {
   }
   if (!Array.isArray(under) || under.some((c) => !(c instanceof Claim))) throw new TypeError(`${name}: under is not a list of claims`);
   checkLabels(name, labels);
-  for (const [option, count = 0] of Object.entries({ permits, capacity, priority })) {
-    if (!Number.isInteger(count)) throw invalid(name, `${option} must be a whole number, got ${typeof count === "number" ? count : JSON.stringify(count)}`);
-  }
+  checkWholeNumbers(name, { permits, capacity, priority });
   const names = [name, ...or, ...and];
-  for (const n of names) pathOf(kind, n); // which checks it
+  for (const each of names) pathOf(kind, each); // which checks the name
+  const common = { labels: { ...labels }, ...durationFields(name, { lockDelayMs, atLeastMs, atMostMs, tenureMs, agingMs }) };
 
-  /** @type {Record<string, any>} */
-  const fields = { labels: { ...labels } };
-  for (const [option, ms = 0] of Object.entries({ lockDelayMs, atLeastMs, atMostMs, tenureMs, agingMs })) {
-    if (!Number.isFinite(ms) || ms < 0) throw invalid(name, `${option} must be a non-negative number of milliseconds, got ${ms}`);
-    if (ms) fields[option] = Math.ceil(ms);
-  }
   if (kind === "elections") {
-    if (names.length > 1 || under.length || (permits ?? capacity) !== undefined) throw invalid(name, "and, or, under, permits and capacity are options of locks");
-    return { ...fields, name, value, priority, preempt };
+    if (names.length > 1 || under.length || (permits ?? capacity) !== undefined) {
+      throw invalid(name, "and, or, under, permits and capacity are options of locks");
+    }
+    return { ...common, name, value, priority, preempt };
   }
   if (priority || preempt || tenureMs || agingMs) throw invalid(name, "priority, preempt, tenureMs and agingMs are options of elections");
   if (or.length && and.length) throw invalid(name, "and cannot be combined with or: request all of the locks, or one of them");
-  if (capacity === undefined && permits !== undefined) throw invalid(name, "permits requires capacity, the semaphore's total number of permits");
-  if (capacity !== undefined && shared) throw invalid(name, "shared and capacity cannot be combined: request a shared lock, or permits of a semaphore");
+  const mode = modeFields(name, { shared, permits, capacity });
+  const items = names.map((each) => ({ name: each, ...mode }));
+  const tokens = under.filter((claim) => claim.remainingMs() > 0).map((claim) => claim.token);
+  return { ...common, items, ...(or.length && { any: true }), ...(tokens.length && { under: tokens }) };
+}
+
+/** @param {string} name @param {Record<string, number | undefined>} numbers By option. */
+function checkWholeNumbers(name, numbers) {
+  for (const [option, count = 0] of Object.entries(numbers)) {
+    if (Number.isInteger(count)) continue;
+    throw invalid(name, `${option} must be a whole number, got ${typeof count === "number" ? count : JSON.stringify(count)}`);
+  }
+}
+
+/** Returns the durations that are set, in whole milliseconds. @param {string} name @param {Record<string, number | undefined>} durations */
+function durationFields(name, durations) {
+  /** @type {Record<string, number>} */
+  const fields = {};
+  for (const [option, ms = 0] of Object.entries(durations)) {
+    if (!Number.isFinite(ms) || ms < 0) throw invalid(name, `${option} must be a non-negative number of milliseconds, got ${ms}`);
+    if (ms) fields[option] = Math.ceil(ms);
+  }
+  return fields;
+}
+
+/** @param {string} name @param {LockOptions} options */
+function modeFields(name, { shared, permits, capacity }) {
+  if (capacity === undefined) {
+    if (permits !== undefined) throw invalid(name, "permits requires capacity, the semaphore's total number of permits");
+    return { mode: shared ? "SHARED" : "EXCLUSIVE" };
+  }
+  if (shared) throw invalid(name, "shared and capacity cannot be combined: request a shared lock, or permits of a semaphore");
   const count = permits ?? 1;
-  if (capacity !== undefined && !(count >= 1 && count <= capacity)) throw invalid(name, `cannot request ${count} of ${capacity} permits: must be between 1 and the capacity`);
-  const mode = capacity === undefined ? { mode: shared ? "SHARED" : "EXCLUSIVE" } : { mode: "PERMITS", permits: count, capacity };
-  const tokens = under.filter((c) => c.remainingMs() > 0).map((c) => c.token);
-  return { ...fields, items: names.map((n) => ({ name: n, ...mode })), ...(or.length && { any: true }), ...(tokens.length && { under: tokens }) };
+  if (count < 1 || count > capacity) {
+    throw invalid(name, `cannot request ${count} of ${capacity} permits: must be between 1 and the capacity`);
+  }
+  return { mode: "PERMITS", permits: count, capacity };
 }
 
-/**
- * Returns a claim without its session, and with the part of the wait that is left.
- * @param {Record<string, any>} what @param {number} until When a limited wait ends. @param {number} [waitMs]
- */
-function claimRequest(what, until, waitMs) {
-  const wait = waitMs ? { waitMs: Math.min(Math.max(1, Math.ceil(until - now())), yearMs) } : { try: waitMs === 0 };
-  return { ...what, ...wait, labels: withDefaults(what.labels, labels()) };
+// Acquiring a lock or a leadership: opening the session, and waiting for the grant.
+
+
+const maxWaitMs = 31_536_000_000; // a year, which is the cluster's limit
+const upgradeTimeoutMs = 1_000; // that a new cluster may take to enable its newest features
+const separateClaimsMs = 60_000; // for which sessions open without their claims, after a node has rejected the combination
+
+/** Returns a granted hold. After an error, the request is withdrawn. @param {Core} core @param {ClaimOptions} options */
+async function acquire(core, options) {
+  const { signal } = options;
+  const hold = new Hold(core, options);
+  const unsubscribe = onAbort(signal, () => hold.end("NOT_HOLDER", "the wait was aborted"));
+  try {
+    await new Acquisition(hold, options.waitMs).run();
+    hold.check(); // the signal may have aborted at the moment of the grant
+    return hold;
+  } catch (error) {
+    const withdrawn = hold.withdraw();
+    if (signal?.aborted) {
+      withdrawn.then(() => hold.leftBehind && warn(hold.leftBehind));
+      throw signal.reason;
+    }
+    await withdrawn;
+    if (hold.leftBehind && error instanceof ConchError) {
+      error.message = error.message.replace(/(?= \(\w+\)$)/, () => `; ${hold.leftBehind}`);
+    }
+    throw error;
+  } finally {
+    unsubscribe();
+  }
 }
 
-/** Converts the error HELD from its form within a response to the form of an HTTP error. @param {Record<string, any>} error */
-function httpError(error) {
-  const { code, message, definite, sinceUnixMs, holderLabels } = error;
-  const numbers = ["holder", "token", "position", "revision"].filter((field) => field in error).map((field) => [field, Number(error[field])]);
-  const since = sinceUnixMs && { since: new Date(Number(sinceUnixMs)).toISOString() };
-  return { code, message, definite, ...Object.fromEntries(numbers), ...since, ...(holderLabels && { holder_labels: holderLabels }) };
+/** @param {Record<string, any> | undefined} message @returns {Predecessor | undefined} */
+function parsePredecessor(message) {
+  if (!message?.ended) return undefined;
+  const { token = 0, session = "", reason = "", by = "", byIdentity = "" } = message;
+  const ended = String(message.ended).replace("END_", "").toLowerCase();
+  return { token: Number(token), session, ended, value: lossyValue(message), reason, by, byIdentity };
 }
 
-/** A lock or a leadership. It has a session of its own. Once it is lost or released, it stays so. */
-export class Claim {
-  /** Larger than those of all earlier holders. */
-  token = 0;
-  /** The names of all locks that were acquired together. @type {string[]} */
-  names = [];
-  /** The number of leaders that the election has had, including this one; 0 for a lock. */
-  term = 0;
-  /** How the previous holder or leader ended; undefined if none is known. @type {Predecessor | undefined} */
-  predecessor;
-  #client;
-  #kind;
-  #ttlMs;
-  #session = "";
-  #deadline = Infinity; // until there is a session
-  #lost = new AbortController();
-  #told = false; // the caller has got the error that says it is lost
-  #closing = new AbortController(); // ends the waiting, and what runs in the background
-  #ear = new Exchange(this.#closing.signal); // the long poll that hears of the grant, and then of the end of the claim
-  #listening = false;
-  #revision = ""; // up to which the claim is known to be held
-  /** @type {Promise<void> | undefined} */
-  #closed; // once it was released
-  #method;
-  /** @type {Record<string, any> | undefined} */
-  #request; // that claimed it, and also tells what became of it; undefined: unsent or refused
-  /** @type {object | undefined} */
-  #opening; // finds the session while an OpenSession with the claim has no response
-  #hasTemporaryKeys = false;
-  #sequence = 0; // of the last request that changed something
-  /** @type {Promise<unknown>} */
-  #writing = Promise.resolve(); // the last write: they go one by one
+/** The steps from the request of a hold to its grant. */
+class Acquisition {
+  #hold;
+  #core;
+  #waitMs;
+  #waitDeadline;
   #sentAt = 0; // when the claim was last sent
   #upgradeDeadline = 0; // until when a claim that failed with NOT_ENABLED is retried
-  #maxHoldDeadline = Infinity; // when atMostMs ends the claim
-  /** @type {ReturnType<typeof setTimeout> | undefined} */
-  #maxHoldTimer;
-  /** Closing the session is not enough, because it would not count as a release. @internal */
-  needsRelease = false;
-  /** When the claim was granted, in Unix milliseconds on the cluster's clock. @internal */
-  since = 0;
-  #transferring = false; // a transfer is in flight, or has succeeded
-  /** @type {Record<string, any>} */
-  #fields = {}; // of the claim
-  #leftBehind = ""; // says what may stay held, if the cancellation of the claim was not confirmed
 
-  /** @internal @param {Client} client @param {"locks" | "elections"} kind @param {string} name @param {number} ttlMs */
-  constructor(client, kind, name, ttlMs) {
-    this.name = name;
-    this.#client = client;
-    this.#kind = kind;
-    this.#ttlMs = ttlMs;
-    this.#method = kind === "locks" ? "Acquire" : "Campaign";
+  /** @param {Hold} hold @param {number} [waitMs] */
+  constructor(hold, waitMs) {
+    this.#hold = hold;
+    this.#core = hold.core;
+    this.#waitMs = waitMs;
+    this.#waitDeadline = now() + (waitMs ?? Infinity);
   }
 
-  /** @internal @param {Client} client @param {"locks" | "elections"} kind @param {string} name @param {any[]} rest */
-  static async take(client, kind, name, rest) {
-    const work = typeof rest.at(-1) === "function" ? rest.pop() : undefined;
-    const { waitMs, ttlMs = defaultTtlMs, signal, ...options } = rest[0] ?? {};
-    if (!((waitMs ?? 0) >= 0 && ttlMs > 0)) throw new ConchError("INVALID_ARGUMENT", `${name}: waitMs ${waitMs}, ttlMs ${ttlMs}: want milliseconds`);
-    if (!name) throw new ConchError("INVALID_ARGUMENT", "name: it is empty: 1 to 512 bytes are allowed");
-    if (typeof name !== "string") throw new TypeError(`the name is ${typeof name}, not a string`);
-    const what = claimFields(kind, name, options);
-    const claim = new Claim(client, kind, name, ttlMs);
-    const unsubscribe = onAbort(signal, () => claim.#end("NOT_HOLDER", "the wait was aborted"));
+  async run() {
+    const hold = this.#hold;
+    const { fields } = hold;
+    const { admission } = this.#core.limits;
+    // Claims with the same key are granted in order.
+    const queue = JSON.stringify([hold.kind, fields.items ?? hold.name, fields.any, fields.under, fields.priority, fields.preempt]);
+    // After a timeout in the client's queue, the cluster still has the last word.
+    const admitted = this.#waitMs !== 0 && (await admission.enter(queue, hold.signal, this.#waitMs ?? Infinity));
+    let grant;
     try {
-      await claim.#acquire(what, JSON.stringify([kind, what.items ?? name, what.any, what.under, what.priority, what.preempt]), waitMs);
-      claim.check(); // the signal may have aborted at the moment of the grant
-    } catch (e) {
-      const closed = claim.#close(true);
-      if (signal?.aborted) closed.then(() => claim.#leftBehind && process.emitWarning(claim.#leftBehind, "ConchWarning"));
-      signal?.throwIfAborted();
-      await closed;
-      if (claim.#leftBehind && e instanceof ConchError) e.message = e.message.replace(/(?= \(\w+\)$)/, () => `; ${claim.#leftBehind}`);
-      throw e;
-    } finally {
-      unsubscribe();
-    }
-    if (!work) return claim;
-    const alive = setInterval(() => {}, 2 ** 30); // nothing else keeps the process alive while work waits for the lock to end
-    try {
-      const result = await work(claim);
-      if (!claim.#closed) claim.check(); // the work was not protected until its end
-      return result;
-    } finally {
-      clearInterval(alive);
-      await claim.#close();
-    }
-  }
-
-  /** The session that holds it, under which operators see this process. */
-  get session() {
-    return this.#session;
-  }
-
-  /**
-   * Aborts once the lock may be another's. The reason is the error Lost.
-   * @returns {AbortSignal}
-   */
-  get signal() {
-    return this.#lost.signal;
-  }
-
-  /** Returns for how long the lock is safe if nothing more is heard; 0: it is lost. */
-  remainingMs() {
-    return this.#over() ? 0 : Math.max(1, this.expiresAt - now());
-  }
-
-  /** Throws Lost if the lock may be another's. */
-  check() {
-    this.#told = this.#over();
-    this.signal.throwIfAborted();
-  }
-
-  /**
-   * Sets a key. The cell does it only while the lock is held; else this throws Lost.
-   * @param {string} key @param {string} value
-   * @param {{ temporary?: boolean }} [options] A temporary key is deleted when the lock is released or lost.
-   * @returns {Promise<void>}
-   */
-  async put(key, value, { temporary = false } = {}) {
-    if (typeof value !== "string") throw new TypeError(`${key}: the value is ${value === null ? value : typeof value}, not a string`);
-    this.#hasTemporaryKeys ||= temporary;
-    await this.#writeKey(key, { put: { key, value, session: temporary ? this.#session : "0" } });
-  }
-
-  /**
-   * Sets a key if it was last changed at a revision, or is missing for revision 0. Returns the new revision, or undefined if not.
-   * @internal
-   * @param {string} key @param {string} value @param {string} revision
-   */
-  async putIfUnchanged(key, value, revision) {
-    const txn = { compares: [{ target: "MOD", key, number: revision }], success: [{ put: { key, value } }] };
-    const done = await this.#writeKey(key, { txn });
-    return done.results[0].txn.succeeded ? done.revision : undefined;
-  }
-
-  /**
-   * Sets the value of a leader or of an exclusive lock. The next holder finds the last value in its predecessor.
-   * @param {string} value
-   * @returns {Promise<void>}
-   */
-  async setValue(value) {
-    if (typeof value !== "string") throw new TypeError(`${this.name}: the value is ${value === null ? value : typeof value}, not a string`);
-    const lock = this.#kind === "locks";
-    if (lock && this.#request?.items[0].mode !== "EXCLUSIVE") throw invalid(this.name, "only an exclusive lock can have a value");
-    this.needsRelease = true; // so that the next holder can tell a finished predecessor from a failed one
-    await this.#write("Proclaim", { name: this.name, token: this.token, value, ...(lock && { lock }) });
-  }
-
-  /**
-   * Returns the waiting candidates of the election, next first.
-   * @returns {Promise<Candidate[]>}
-   */
-  async candidates() {
-    if (this.#kind !== "elections") throw invalid(this.name, "candidates() requires an election, but this is a lock");
-    const { election } = await this.#client.find("ShowElection", { name: this.name }, openingMs).catch(absent);
-    return (election?.candidates ?? []).map((/** @type {any} */ c) => ({ session: c.session, value: lossyValue(c), priority: c.priority ?? 0, labels: c.labels ?? {} }));
-  }
-
-  /**
-   * Passes the leadership to a waiting candidate, or its session. Stop the leader's work first. If that candidate is not
-   * waiting, this throws a ConchError with the code NOT_FOUND, and the caller remains the leader.
-   * @param {Candidate | string} to
-   * @returns {Promise<void>}
-   */
-  async transfer(to) {
-    if (this.#kind !== "elections") throw invalid(this.name, "transfer() requires an election, but this is a lock");
-    const session = typeof to === "string" ? to : to?.session;
-    if (!session) throw invalid(this.name, "the candidate is missing: pass an element of candidates(), or its session");
-    this.#transferring = true;
-    try {
-      await this.#write("Transfer", { name: this.name, token: this.token, to: session });
-    } catch (e) {
-      this.#transferring = false;
-      if (mayRepeat(e)) this.#end("NOT_HOLDER", "the outcome of the transfer is unknown, so another candidate may lead");
-      throw e;
-    }
-    this.needsRelease = false;
-    await this.#close();
-  }
-
-  /** Gives the lock back. It throws Lost if the lock was lost and nothing has said so yet. A second time does nothing. */
-  release = async () => {
-    if (this.#closed) return this.#closed;
-    try {
-      if (!this.#told) this.check();
-    } finally {
-      await this.#close();
-    }
-  };
-
-  [Symbol.asyncDispose]() {
-    return this.release();
-  }
-
-  /** @param {string} key @param {object} operation */
-  async #writeKey(key, operation) {
-    const done = await this.#write("Txn", { compares: [heldCompare(this)], success: [operation] });
-    if (done.succeeded) return done;
-    this.#end("NOT_HOLDER", `another may hold it, and ${key} was not written`);
-    this.check();
-  }
-
-  /**
-   * Sends a request of the holder exactly once, after the earlier ones. It throws Lost if the claim is over.
-   * @param {string} method @param {Record<string, unknown>} fields
-   */
-  #write(method, fields) {
-    const done = this.#writing.then(async () => {
-      this.check();
-      const sequence = ++this.#sequence; // with it a repeated request takes effect once
-      const body = { ...fields, session: this.#session, sequence, acked: sequence - 1 };
-      try {
-        return await this.#client.gates.requests.run(() => this.#client.call(method, body, this.#deadline));
-      } catch (/** @type {any} */ e) {
-        if (!["NOT_HOLDER", "SESSION_NOT_FOUND"].includes(e.code)) throw e;
-        const alive = setInterval(() => {}, 2 ** 30); // the requests of verify do not keep the process alive
-        await this.verify(this.#client.timeoutMs()).catch(() => {}); // finds the reason
-        clearInterval(alive);
-        this.check();
-        throw e;
-      }
-    });
-    this.#writing = done.catch(() => {});
-    return done;
-  }
-
-  /**
-   * Opens the session and waits for the grant.
-   * @param {Record<string, any>} what @param {string} queue Is equal for claims that are granted in order. @param {number} [waitMs]
-   */
-  async #acquire(what, queue, waitMs) {
-    const { signal } = this.#closing, { admission } = this.#client.gates;
-    const until = now() + (waitMs ?? 0);
-    this.#fields = what;
-    const admitted = waitMs !== 0 && (await admission.enter(queue, signal, waitMs)); // after a timeout, the cell has the last word
-    let granted;
-    try {
-      granted = await this.#open(() => claimRequest(what, until, waitMs), Math.min(openingMs, Math.max(leastMs, waitMs ?? openingMs)));
-      granted ??= await this.#claim(what, until, waitMs);
+      grant = (await this.#open()) ?? (await this.#waitForGrant(this.#waitMs === 0));
     } finally {
       if (admitted) admission.leave(queue);
     }
-    this.#checkSupported(what, granted);
-    if (what.atMostMs) await this.#startMaxHold(Number(granted.atMostMs));
-    this.names = what.any ? granted.names : (what.items ?? [what]).map((/** @type {any} */ item) => item.name);
-    this.name = this.names[0];
-    this.term = Number(granted.term ?? 0);
-    this.since = Number(granted.sinceUnixMs ?? 0);
-    const { token = 0, session = "", ended, reason = "", by = "", byIdentity = "" } = granted.predecessor ?? {};
-    if (ended) {
-      this.predecessor = { token: Number(token), session, ended: String(ended).replace("END_", "").toLowerCase(), value: lossyValue(granted.predecessor), reason, by, byIdentity };
-    }
-    this.needsRelease = Boolean(what.lockDelayMs || what.atLeastMs);
-    this.#revision = granted.revision;
-    this.token = Number(granted.token);
-    this.follow();
+    this.#checkSupported(grant);
+    if (fields.atMostMs) await this.#startMaxHold(Number(grant.atMostMs));
+    hold.names = fields.any ? grant.names : (fields.items ?? [fields]).map((/** @type {any} */ item) => item.name);
+    hold.name = hold.names[0];
+    hold.term = Number(grant.term ?? 0);
+    hold.since = Number(grant.sinceUnixMs ?? 0);
+    hold.predecessor = parsePredecessor(grant.predecessor);
+    hold.needsRelease = Boolean(fields.lockDelayMs || fields.atLeastMs);
+    hold.revision = grant.revision;
+    hold.token = Number(grant.token);
+    this.#core.monitor.refreshPoll(hold);
   }
 
-  /** Throws NOT_ENABLED if the grant shows that the node has ignored an option. @param {Record<string, any>} what @param {Record<string, any>} granted */
-  #checkSupported(what, granted) {
-    if (what.any && granted.names.length !== 1) throw new ConchError("NOT_ENABLED", `${this.name}: the node runs a version that cannot grant one of several locks`);
-    const echoed = ["atLeastMs", "atMostMs", ...(this.#kind === "elections" ? ["lockDelayMs"] : [])];
-    const ignored = echoed.find((option) => what[option] && !granted[option]);
-    if (ignored) throw new ConchError("NOT_ENABLED", `${this.name}: the cluster does not support ${ignored} yet: upgrade all nodes`);
+  /** Returns the claim without its session, and with the part of the wait that is left. */
+  #claimRequest(tryOnly = this.#waitMs === 0) {
+    const { fields } = this.#hold;
+    const limited = this.#waitMs && !tryOnly;
+    const wait = limited ? { waitMs: Math.min(Math.max(1, Math.ceil(this.#waitDeadline - now())), maxWaitMs) } : { try: tryOnly };
+    return { ...fields, ...wait, labels: withDefaultLabels(fields.labels, processLabels()) };
   }
 
-  /** Sets when atMostMs ends the claim. The time left counts from sending the request, so the holder stops first. @param {number} leftMs */
-  async #startMaxHold(leftMs) {
-    const client = this.#client, { signal } = this.#closing;
-    let deadline = this.#sentAt + leftMs;
-    if (now() - this.#sentAt > leftMs / 20) { // the request has waited in the queue, so get a fresh figure
-      const sent = now();
-      const { atMostMs = 0 } = await client.gates.requests.run(() => client.call(this.#method, this.#request ?? {}, this.#deadline, signal), signal).catch((e) => {
-        throw e.code?.startsWith?.("CLAIM_") ? new Lost(e.code, `${this.name}: ${e.details.message}`, e.details) : e;
-      });
-      deadline = Math.max(deadline, sent + Number(atMostMs));
-    }
-    this.#maxHoldDeadline = deadline - clockStepMs;
-    const delayMs = this.#maxHoldDeadline - now(); // beyond the range of timers, the periodic check of Sessions ends the claim
-    if (delayMs < 2 ** 31) this.#maxHoldTimer = setTimeout(() => this.#over(this.#maxHoldDeadline), Math.max(0, delayMs)).unref();
+  /** Returns the claim as the next request of its session. @param {boolean} [tryOnly] */
+  #numberedClaim(tryOnly) {
+    return { ...this.#claimRequest(tryOnly), session: this.#hold.session, sequence: this.#hold.nextSequence() };
   }
 
-  /**
-   * Opens the session, and sends the claim along. Returns the grant, or undefined if the claim is queued or has not been made.
-   * @param {() => object} request Returns the claim. @param {number} timeoutMs
-   */
-  async #open(request, timeoutMs) {
-    const response = await this.#openWithClaim(request, timeoutMs), claim = response[this.#method.toLowerCase()];
-    this.#session = response.session;
-    if (claim) this.#request = { ...request(), session: this.#session, sequence: ++this.#sequence };
-    else if (response.claimError?.code === "HELD") throw this.#notGranted(httpError(response.claimError));
+  /** Opens the session, and sends the claim along. Returns the grant, or undefined if the claim is queued or has not been made. */
+  async #open() {
+    const hold = this.#hold;
+    const { keepAlives, limits, monitor } = this.#core;
+    const response = await this.#openWithClaim();
+    const claim = response[hold.method.toLowerCase()];
+    hold.session = response.session;
+    if (claim) hold.request = this.#numberedClaim();
+    else if (response.claimError?.code === "HELD") throw this.#notGranted(heldDetails(response.claimError));
     // Otherwise the claim is sent by itself with the same sequence number, and gets its result or its cached error.
-    this.#deadline = this.#sentAt + this.#ttlMs * safe; // an earlier attempt may have opened it
-    if (now() - this.#sentAt > this.#ttlMs / 3) {
-      const unconfirmed = (this.#deadline = now() + this.#ttlMs); // until a keep-alive tells
-      while (this.#deadline === unconfirmed && !this.#over()) {
-        await this.#client.gates.requests.run(() => this.#client.sessions.renew([this], false), this.#closing.signal);
-      }
+    hold.deadline = this.#sentAt + hold.ttlMs * safeFraction; // an earlier attempt may have opened the session
+    if (now() - this.#sentAt > hold.ttlMs / 3) {
+      const unconfirmed = now() + hold.ttlMs;
+      hold.deadline = unconfirmed; // until a keep-alive tells
+      while (hold.deadline === unconfirmed && !hold.isOver()) await limits.requests.run(() => keepAlives.renew([hold], false), hold.signal);
     }
-    this.check();
-    this.#client.sessions.add(this);
+    hold.check();
+    keepAlives.add(hold);
+    monitor.add(hold);
     return claim?.token ? claim : undefined;
   }
 
-  /**
-   * Returns the response to OpenSession. Old nodes reject a claim in that request, and so do all nodes if the clocks differ.
-   * @param {() => object} request Returns the claim. @param {number} timeoutMs
-   */
-  async #openWithClaim(request, timeoutMs) {
-    const nonceBase64 = randomBytes(16).toString("base64"); // with it a repeated request opens one session
-    const body = { nonceBase64, ttlMs: Math.round(this.#ttlMs), labels: labels() };
+  /** Returns the response to OpenSession. Old nodes reject a claim in that request, and so do all nodes if the clocks differ. */
+  async #openWithClaim() {
+    const hold = this.#hold;
+    const nonceBase64 = randomBytes(16).toString("base64"); // with it, a repeated request opens one session
+    const body = { nonceBase64, ttlMs: Math.round(hold.ttlMs), labels: processLabels() };
     // Without a response, a claim in this request cannot be cancelled. So it must not block others for long, or depose a leader.
-    const lasting = this.#ttlMs > defaultTtlMs || this.#fields.atLeastMs || this.#fields.preempt;
-    if (lasting || now() < this.#client.separateUntil) return this.#sendOpen(() => body, timeoutMs);
+    const lasting = hold.ttlMs > defaultTtlMs || hold.fields.atLeastMs || hold.fields.preempt;
+    if (lasting || now() < this.#core.separateClaimsUntil) return this.#sendOpen(() => body);
     try {
-      return await this.#sendOpen(() => ({ ...(this.#opening ??= { ...body, createdUnixMs: Date.now() }), [this.#method.toLowerCase()]: request() }), timeoutMs);
-    } catch (e) {
-      this.#closing.signal.throwIfAborted();
-      this.#opening = undefined;
-      if (!hasCode(e, ["NOT_ENABLED", "INVALID_ARGUMENT", "SESSION_NOT_FOUND"])) throw e;
+      return await this.#sendOpen(() => {
+        hold.openRequest ??= { ...body, createdUnixMs: Date.now() };
+        return { ...hold.openRequest, [hold.method.toLowerCase()]: this.#claimRequest() };
+      });
+    } catch (error) {
+      hold.signal.throwIfAborted();
+      hold.openRequest = undefined;
+      if (!hasCode(error, "NOT_ENABLED", "INVALID_ARGUMENT", "SESSION_NOT_FOUND")) throw error;
     }
-    const response = await this.#sendOpen(() => body, timeoutMs);
-    this.#client.separateUntil = now() + separateClaimsMs;
+    const response = await this.#sendOpen(() => body);
+    this.#core.separateClaimsUntil = now() + separateClaimsMs;
     return response;
   }
 
-  /** @param {() => object} body @param {number} timeoutMs */
-  async #sendOpen(body, timeoutMs) {
+  /** @param {() => object} body */
+  async #sendOpen(body) {
     const timedBody = () => {
       this.#sentAt ||= now();
       return body();
     };
-    const send = () => this.#client.find("OpenSession", timedBody, timeoutMs, this.#closing.signal), closing = [...closingSessions];
+    const timeoutMs = Math.min(leaderlessTimeoutMs, Math.max(silenceTimeoutMs, this.#waitMs ?? Infinity));
+    const send = () => this.#core.transport.request("OpenSession", timedBody, { timeoutMs, signal: this.#hold.signal });
+    const closing = [...closingSessions];
     try {
       return await send();
-    } catch (e) {
-      if (!hasCode(e, ["LIMIT_REACHED"]) || !closing.length) throw e;
+    } catch (error) {
+      if (!hasCode(error, "LIMIT_REACHED") || !closing.length) throw error;
     }
     await Promise.all(closing); // their sessions may be what fills the quota
     return send();
   }
 
-  /** @param {Record<string, any>} details */
-  #notGranted(details) {
-    const labels = Object.entries(details.holder_labels ?? {}).map(([k, v]) => `${k}=${v}`);
-    return new NotGranted(details.code, [`${this.name}: ${details.message}`, ...(labels.length ? [labels.join(" ")] : [])].join(", "), details);
-  }
-
-  /**
-   * Sends the claim until it is decided, and returns the grant.
-   * @param {Record<string, any>} what @param {number} until When a limited wait ends. @param {number} [waitMs]
-   * @returns {Promise<any>}
-   */
-  async #claim(what, until, waitMs) {
-    const { signal } = this.#closing, { requests, waiters } = this.#client.gates;
-    const send = () => this.#send((this.#request ??= { ...claimRequest(what, until, waitMs), session: this.#session, sequence: ++this.#sequence }));
-    let granted;
-    if (waitMs !== 0 && waiters.full() && !this.#request) { // a free lock needs no long poll
-      granted = await this.#claim(what, until, 0).catch((e) => {
-        if (!(e instanceof NotGranted)) throw e;
+  /** Sends the claim until it is decided, and returns the grant. @param {boolean} tryOnly @returns {Promise<any>} */
+  async #waitForGrant(tryOnly) {
+    const hold = this.#hold;
+    const { requests, waiters } = this.#core.limits;
+    const send = () => {
+      hold.request ??= this.#numberedClaim(tryOnly);
+      return this.#sendClaim(hold.request);
+    };
+    let grant;
+    // A free lock needs no long poll.
+    if (!tryOnly && waiters.full() && !hold.request) {
+      grant = await this.#waitForGrant(true).catch((error) => {
+        if (!(error instanceof NotGranted)) throw error;
       });
     }
-    for (let first = true; !granted; first = false) {
-      const leftMs = waitMs === 0 ? 0 : waitMs ? until - now() : Infinity;
-      if (leftMs <= 0) granted = await requests.run(send, signal); // the node answers at once
-      else if (await waiters.enter("", signal, leftMs, first)) granted = await send().finally(() => waiters.leave());
+    for (let first = true; !grant; first = false) {
+      const leftMs = tryOnly ? 0 : this.#waitDeadline - now();
+      if (leftMs <= 0) {
+        grant = await requests.run(send, hold.signal); // the node responds at once
+        continue;
+      }
+      const admitted = await waiters.enter("", hold.signal, leftMs, first);
+      if (admitted) grant = await send().finally(() => waiters.leave());
     }
-    return granted;
+    return grant;
   }
 
   /** Sends the claim once. undefined: it is not decided, and keeps its place. @param {{ try?: boolean }} request */
-  async #send(request) {
-    const client = this.#client, { signal } = this.#closing;
-    this.check();
+  async #sendClaim(request) {
+    const hold = this.#hold;
+    const { limits, transport } = this.#core;
+    hold.check();
     this.#sentAt = now();
     try {
-      if (request.try) return await client.call(this.#method, request, this.#deadline, signal);
+      if (request.try) return await transport.retryUntil(hold.method, request, hold.deadline, hold.signal);
       // The connection may be dead, so ask again now and then, and sooner if other waiters need a connection.
-      const timeoutMs = (Math.min(probeTimeoutMs, this.#ttlMs / 2) * maxPolls) / (maxPolls + client.gates.waiters.waiting);
-      return await client.poll(this.#method, request, Math.max(timeoutMs, 250 + 2 * client.latencyMs), this.#ear);
-    } catch (/** @type {any} */ e) {
-      const upgrading = e.details?.code === "NOT_ENABLED" && now() < (this.#upgradeDeadline ||= now() + upgradeTimeoutMs);
-      if (mayRepeat(e) || upgrading) return pause(client.backoffMs(e), signal);
-      if (["HELD", "WAIT_TIMED_OUT", "DEADLOCK"].includes(e.code)) this.#request = undefined;
-      throw ["HELD", "WAIT_TIMED_OUT"].includes(e.code) ? this.#notGranted(e.details) : e;
+      const timeoutMs = (Math.min(maxProbeTimeoutMs, hold.ttlMs / 2) * maxPolls) / (maxPolls + limits.waiters.waiting);
+      return await transport.poll(hold.method, request, Math.max(timeoutMs, 250 + 2 * transport.latencyMs), hold.exchange);
+    } catch (/** @type {any} */ error) {
+      if (isRetryable(error) || this.#mayBeUpgrading(error)) return pause(transport.backoffMs(error), hold.signal);
+      if (hasCode(error, "HELD", "WAIT_TIMED_OUT", "DEADLOCK")) hold.request = undefined;
+      throw hasCode(error, "HELD", "WAIT_TIMED_OUT") ? this.#notGranted(error.details) : error;
     }
   }
 
-  /** Ends the claim for its user, with the first reason. Its keep-alives stop. @param {string} code @param {string} why */
-  #end(code, why) {
-    if (this.signal.aborted) return;
-    if (this.#transferring && ["CLAIM_CANCELLED", "NOT_HOLDER"].includes(code)) [code, why] = ["CLAIM_TRANSFERRED", "the leadership was transferred"];
-    clearTimeout(this.#maxHoldTimer);
-    this.#client.sessions.remove(this);
-    this.#lost.abort(new Lost(code, `${this.name}: ${why}`));
-    this.#closing.abort(this.signal.reason);
+  /** @param {any} error */
+  #mayBeUpgrading(error) {
+    if (error.details?.code !== "NOT_ENABLED") return false;
+    this.#upgradeDeadline ||= now() + upgradeTimeoutMs;
+    return now() < this.#upgradeDeadline;
   }
 
-  /** Reports whether the lock may be another's. */
-  #over(time = now()) {
-    if (time >= this.#deadline) this.#end("SESSION_OVER", "the cluster was not reached in time");
-    if (time >= this.#maxHoldDeadline) this.#end("CLAIM_EXPIRED", "its maximum hold time (atMostMs) is over");
-    return this.signal.aborted;
+  /** @param {Record<string, any>} details */
+  #notGranted(details) {
+    const labels = Object.entries(details.holder_labels ?? {}).map(([key, value]) => `${key}=${value}`);
+    const holder = labels.length ? `, ${labels.join(" ")}` : "";
+    return new NotGranted(details.code, `${this.#hold.name}: ${details.message}${holder}`, details);
   }
 
-  /** @internal */
-  get ttlMs() {
-    return this.#ttlMs;
-  }
-
-  /** @internal */
-  get deadline() {
-    return this.#deadline;
-  }
-
-  /** When the claim ends unless a keep-alive is acknowledged. @internal */
-  get expiresAt() {
-    return Math.min(this.#deadline, this.#maxHoldDeadline);
-  }
-
-  /** Notes that the cluster has heard a keep-alive that was sent at a time. @internal @param {number} sent */
-  extend(sent) {
-    if (this.#over()) return; // an answer after the deadline does not bring the claim back
-    this.#deadline = sent + this.#ttlMs * safe;
-    this.follow();
-  }
-
-  /** Ends the claim, because its session is over or its keep-alive was refused. @internal @param {any} [refusal] */
-  async expire(refusal) {
-    const { releases } = this.#client.gates;
-    this.#client.sessions.remove(this);
-    if (refusal) return this.#end(refusal.code, refusal.details?.message ?? refusal.message);
-    if (!this.token || this.#over() || !releases.tryEnter()) return this.#end("SESSION_OVER", "the cluster has ended the session");
-    this.#end("SESSION_OVER", await this.#whyOver());
-    releases.leave();
-  }
-
-  /** Moves the long poll to the node that the client's other requests go to. A holder that has none starts one. @internal */
-  follow() {
-    const { listeners } = this.#client.gates;
-    this.#client.follow(this.#ear);
-    if (!this.token || this.#listening || this.signal.aborted || !listeners.tryEnter()) return;
-    this.#listening = this.#ear.background = true;
-    this.#listen().catch(() => {}).finally(() => { // after an error, the next probe or keep-alive starts it again
-      this.#listening = false;
-      listeners.leave();
-    });
-  }
-
-  /** Reads whether the claim is still held, and ends it if not. It throws if no node with a quorum answers. @internal @param {number} timeoutMs */
-  async verify(timeoutMs) {
-    const { token } = this;
-    let held;
-    try {
-      const { session } = await this.#client.probe("ShowSession", { session: this.#session }, timeoutMs); // needs no permission
-      held = (session[this.#kind] ?? []).includes(this.name);
-    } catch (e) {
-      if (mayRepeat(e, renewable)) throw e;
+  /** Throws NOT_ENABLED if the grant shows that the node has ignored an option. @param {Record<string, any>} grant */
+  #checkSupported(grant) {
+    const { fields, kind, name } = this.#hold;
+    if (fields.any && grant.names.length !== 1) {
+      throw new ConchError("NOT_ENABLED", `${name}: the node runs a version that cannot grant one of several locks`);
     }
-    if (!token || held) return;
-    try {
-      await this.#askForEnd(timeoutMs);
-    } finally {
-      if (held === false) this.#end("NOT_HOLDER", "another may hold it"); // also if the request for the reason was rejected
-    }
+    const echoed = ["atLeastMs", "atMostMs", ...(kind === "elections" ? ["lockDelayMs"] : [])];
+    const ignored = echoed.find((option) => fields[option] && !grant[option]);
+    if (ignored) throw new ConchError("NOT_ENABLED", `${name}: the cluster does not support ${ignored} yet: upgrade all nodes`);
   }
 
-  /** Hears from the cell that the claim has ended, when it does. */
-  async #listen() {
-    const { signal } = this.#closing;
-    const path = `${pathOf(this.#kind, this.name)}?after=`;
-    for (;;) {
-      const shown = await this.#client.poll(path + this.#revision, undefined, listenMs, this.#ear).catch((e) => {
-        if (mayRepeat(e)) return pause(Math.random() * relistenMs, signal, true);
-        if (!["LOCK_NOT_FOUND", "NOT_FOUND"].includes(e.code)) throw e;
-        return { lock: {} };
+  /** Sets when atMostMs ends the hold. The time counts from sending the request, so the holder stops first. @param {number} leftMs */
+  async #startMaxHold(leftMs) {
+    const hold = this.#hold;
+    const { limits, transport } = this.#core;
+    let deadline = this.#sentAt + leftMs;
+    // If the request has waited in the queue, get a fresh figure.
+    if (now() - this.#sentAt > leftMs / 20) {
+      const sent = now();
+      const repeatClaim = () => transport.retryUntil(hold.method, hold.request ?? {}, hold.deadline, hold.signal);
+      const { atMostMs = 0 } = await limits.requests.run(repeatClaim, hold.signal).catch((error) => {
+        throw hasCodePrefix(error, "CLAIM_") ? new Lost(error.code, `${hold.name}: ${error.details.message}`, error.details) : error;
       });
-      if (!shown) continue;
-      const holders = shown.lock ? (shown.lock.holders ?? []) : [shown.election.leader ?? {}];
-      if (!holders.some((/** @type {any} */ h) => h.token === String(this.token))) return this.#askForEnd(this.#client.timeoutMs());
-      this.#revision = shown.revision;
-      await pause(5 * holders.length, signal, true); // many may hold it, and come and go
+      deadline = Math.max(deadline, sent + Number(atMostMs));
     }
-  }
-
-  /** Repeats the claim, whose answer says how it has ended. It throws if no node with a quorum answers. @param {number} timeoutMs */
-  async #askForEnd(timeoutMs) {
-    try {
-      await this.#client.probe(this.#method, this.#request, timeoutMs, this.#closing.signal);
-    } catch (/** @type {any} */ e) {
-      if (this.signal.aborted) return;
-      if (e.code?.startsWith?.("CLAIM_")) this.#end(e.code, e.details.message);
-      else if (e.code?.startsWith?.("SESSION_")) this.#end("SESSION_OVER", await this.#whyOver());
-      else if (mayRepeat(e, renewable)) throw e;
-    }
-  }
-
-  /** Returns why the cluster has ended the session, with what an operator gave as the reason. */
-  async #whyOver() {
-    const method = this.#kind === "locks" ? "LockHistory" : "ElectionHistory", timeoutMs = Math.min(this.#ttlMs / 6, this.#client.timeoutMs());
-    const { tenures = [] } = await this.#client.attempt(method, { name: this.name, limit: 100 }, timeoutMs, undefined, true).catch(() => ({}));
-    const ended = tenures.find((/** @type {any} */ t) => t.token === String(this.token) && t.reason);
-    return ended ? `its session was ended by an operator (${ended.by ?? ""}): ${ended.reason}` : "the cluster has ended the session";
-  }
-
-  /**
-   * Releases the claim, and reports whether that succeeded. If it was lost, this says that the holder's work has stopped, which ends the lock delay.
-   * @param {boolean} lost @param {number} until
-   */
-  async #sendRelease(lost, until) {
-    const send = (/** @type {string} */ name, fields = {}) => {
-      const body = { session: this.#session, sequence: ++this.#sequence, name, token: this.token, ...fields };
-      return this.#client.call(this.#kind === "locks" ? "Release" : "Resign", body, until);
-    };
-    // After other errors, the end of the session ends the claim, and the lock delay runs its full length.
-    const code = lost ? "NOT_HOLDER" : await send(this.name).then(() => "", (e) => e.code);
-    for (const name of code === "NOT_HOLDER" ? this.names : []) await send(name, { ended: true }).catch(() => {});
-    return code === "";
-  }
-
-  /** Notes what may stay held. The end of the session ends the claim too, but not its minimum hold time. @param {any} e */
-  #cancellationFailed(e) {
-    const { items = [this.#fields], atLeastMs = 0, lockDelayMs = 0 } = this.#fields;
-    if (!mayRepeat(e, renewable) && !(atLeastMs && e.code?.startsWith?.("SESSION_"))) return;
-    const names = items.map((/** @type {any} */ item) => item.name).join(", ");
-    this.#leftBehind = `the cluster did not confirm the cancellation, so ${names} may stay held for up to ${(this.#ttlMs + atLeastMs + lockDelayMs) / 1000} s`;
-  }
-
-  /**
-   * Ends the session, and the claim with it. If no node answers, its TTL ends it.
-   * @param {boolean} [withdraw] The caller never held the lock. If it was granted meanwhile, the next holder gets its predecessor's value.
-   */
-  #close(withdraw) {
-    const client = this.#client, began = now(), lost = this.signal.aborted;
-    let session = this.#session, claimSequence = this.#request?.sequence;
-    const close = async () => {
-      if (!session && this.#opening) { // the aborted request may have acquired the lock, as sequence number 1
-        ({ session } = await client.call("OpenSession", this.#opening, now() + client.timeoutMs()).catch(() => ({})));
-        claimSequence = 1;
-      }
-      if (!session) return;
-      const until = Math.min(Math.max(this.#deadline, withdraw ? now() + firstMs : 0), Math.max(began, client.served) + leastMs);
-      // Errors do not matter: the session is over, or will be.
-      let empty = this.#transferring || !claimSequence;
-      if (withdraw && claimSequence) await client.call("CancelClaim", { session, sequence: claimSequence + 1, claimSequence }, until).catch((e) => this.#cancellationFailed(e));
-      else if (this.needsRelease) empty = await this.#sendRelease(lost, until);
-      const closed = client.call("CloseSession", { session }, until).catch(() => {}).finally(() => closingSessions.delete(closed));
-      if (empty && !this.#hasTemporaryKeys && closingSessions.size < maxRequests) closingSessions.add(closed);
-      else await closed;
-    };
-    this.#closed ??= session || this.#opening ? client.gates.releases.run(close) : Promise.resolve(); // close runs after the listeners of the signal
-    this.#end("NOT_HOLDER", "it was released");
-    return this.#closed;
+    hold.endAt(deadline - clockStepMs);
   }
 }
 
-// Once-per-period jobs follow the rules and the record format of the Go package sdk/once, which explains them.
+// The periods of a once-per-period job. The rules are those of the Go package sdk/once, which explains them.
 // Times are Unix milliseconds, and durations are milliseconds.
 
-const hourMs = 3_600_000, dayMs = 24 * hourMs;
-const monday = 4 * dayMs; // periods are counted from here, so that weeks start on Monday
+
+const hourMs = 3_600_000;
+const dayMs = 24 * hourMs;
 const maxEveryMs = 366 * dayMs;
-const maxRuns = 50; // in a record
-const maxSkewMs = 120_000; // how far the clock of a caller may be from that of the cluster
-const maxWriteAttempts = 10; // while operators keep changing a record
-const runTimes = ["begin", "end", "started", "ended", "called"]; // the fields of a run that are times
+const maxSkewMs = 120_000; // how far the clock of a caller may be from the cluster's clock
+const monday = 4 * dayMs; // periods are counted from here, so that weeks start on Monday
 
 /** Divides time into periods. */
 class Schedule {
@@ -1689,11 +2043,13 @@ class Schedule {
   /** Returns when the wall clock first shows the start of period n, or skips it. @param {number} n */
   #begin(n) {
     const wall = monday + n * this.every + this.at;
-    for (let t = wall - 26 * hourMs; ; ) { // no zone is this far from UTC
+    for (let t = wall - 26 * hourMs; ;) {
+      // no zone is this far from UTC
       const offset = this.#offset(t);
       let begin = wall - offset;
       if (begin < t || this.#offset(begin) === offset) return Math.max(begin, t);
-      while (begin - t > 1) { // bisect to the change of the offset
+      while (begin - t > 1) {
+        // bisect to the change of the offset
         const middle = Math.floor((t + begin) / 2);
         [t, begin] = this.#offset(middle) === offset ? [middle, begin] : [t, middle];
       }
@@ -1710,6 +2066,11 @@ class Schedule {
   }
 }
 
+// The stored history of a once-per-period job, in the format of the Go package sdk/once.
+// Times are Unix milliseconds, and durations are milliseconds.
+
+const runTimes = ["begin", "end", "started", "ended", "called"]; // the fields of a run that are times
+
 /** The run history of a job, as stored in the key once/NAME. It keeps the fields that it does not know. */
 class JobRecord {
   /** As in the record, but with their times as numbers. @type {Record<string, any>[]} */
@@ -1720,19 +2081,28 @@ class JobRecord {
   #every;
   #at; // undefined: each period starts with its run, as under sdk/gocron
 
-  /** Parses a record. A value that another program wrote is an error, so that a run never overwrites it. @param {string} key @param {string} text */
+  /**
+   * Parses a record. A value that another program wrote is an error, so that a run never overwrites it.
+   * @param {string} key @param {string} text
+   */
   constructor(key, text) {
     try {
-      const fields = (this.#fields = JSON.parse(text || "{}") ?? {});
+      const fields = JSON.parse(text || "{}") ?? {};
       if (typeof fields !== "object" || Array.isArray(fields)) throw new Error("it is not a JSON object");
       const entries = (fields.runs ?? []).map(JobRecord.#parseRun);
-      const every = (this.#every = fields.every_ms ?? 0), at = (this.#at = fields.at_ms ?? undefined);
+      const every = fields.every_ms ?? 0;
+      const at = fields.at_ms ?? undefined;
       const empty = every === 0 && !entries.length && Object.keys(fields).every((field) => ["runs", "every_ms", "version"].includes(field));
-      if (!empty && !(Number.isInteger(every) && every > 0 && every <= 100 * maxEveryMs)) throw new Error(`every_ms ${every} is not a valid period`);
+      if (!empty && !(Number.isInteger(every) && every > 0 && every <= 100 * maxEveryMs)) {
+        throw new Error(`every_ms ${every} is not a valid period`);
+      }
       if (at !== undefined && !(Number.isInteger(at) && at >= 0 && at < dayMs)) throw new Error(`at_ms ${at} is not a valid time of day`);
+      this.#fields = fields;
+      this.#every = every;
+      this.#at = at;
       for (const entry of entries) this.#addEntry(entry);
     } catch (e) {
-      throw invalid(`key ${key}`, `not a job record: ${reason(e)}; delete the key with conch kv del`);
+      throw invalid(`key ${key}`, `not a job record: ${messageOf(e)}; delete the key with conch kv del`);
     }
   }
 
@@ -1753,7 +2123,8 @@ class JobRecord {
       this.#pause = entry;
       return;
     }
-    if (this.#pause) { // a caller that does not know pauses has counted the paused periods as missed
+    if (this.#pause) {
+      // a caller that does not know pauses has counted the paused periods as missed
       const missed = Math.min(entry.missed, Math.max(0, Math.floor((entry.begin - this.pausedUntil) / this.#every)));
       Object.assign(entry, { paused: entry.missed - missed, missed: missed + this.#pause.missed });
       this.#pause = undefined;
@@ -1767,10 +2138,13 @@ class JobRecord {
   }
 
   encode() {
-    const times = (/** @type {Record<string, any>} */ run) => runTimes.filter((f) => typeof run[f] === "number").map((f) => [f, new Date(run[f])]);
+    const times = (/** @type {Record<string, any>} */ run) =>
+      runTimes.filter((f) => typeof run[f] === "number").map((f) => [f, new Date(run[f])]);
     // Callers that do not know pauses take the pause for the last run, and must not repeat the real one.
     const end = Math.max(this.#pause?.end, (this.runs.at(-1)?.begin ?? -Infinity) + 1);
-    const runs = this.runs.concat(this.#pause ? { ...this.#pause, begin: end, end } : []).map((run) => ({ ...run, ...Object.fromEntries(times(run)) }));
+    const runs = this.runs
+      .concat(this.#pause ? { ...this.#pause, begin: end, end } : [])
+      .map((run) => ({ ...run, ...Object.fromEntries(times(run)) }));
     return JSON.stringify({ ...this.#fields, version: 2, every_ms: this.#every, at_ms: this.#at, runs });
   }
 
@@ -1781,7 +2155,7 @@ class JobRecord {
       this.runs[this.runs.length - 1] = run;
       return;
     }
-    this.runs = [...this.runs, run].slice(-maxRuns);
+    this.runs = [...this.runs, run].slice(-50);
     this.#pause = run.started < this.pausedUntil ? { ...this.#pause, missed: 0 } : undefined;
   }
 
@@ -1791,7 +2165,8 @@ class JobRecord {
    * @returns {Record<string, any> | undefined}
    */
   nextRun(schedule, t, retry) {
-    const period = schedule.period(t), last = this.runs.at(-1);
+    const period = schedule.period(t);
+    const last = this.runs.at(-1);
     if (!last) return { ...period, missed: 0, attempt: 1 };
     // Even under a changed schedule, a period that has had the run gets no second one.
     const end = last.started >= period.begin ? last.end : Math.min(last.end, this.#earliestBegin(schedule, last.begin));
@@ -1813,13 +2188,17 @@ class JobRecord {
     if (schedule.every > this.#every || this.#at === undefined) return Infinity;
     if (schedule.at !== this.#at) return begin + Math.ceil(schedule.every / 2);
     // The time zone has changed. Machines that always differ in their zones may cause only one extra run in seven.
-    const steady = this.runs.slice(-7).every((run, i, runs) => !i || run.begin - runs[i - 1].begin >= this.#every - Math.min(hourMs, this.#every / 8));
+    const steady = this.runs
+      .slice(-7)
+      .every((run, i, runs) => !i || run.begin - runs[i - 1].begin >= this.#every - Math.min(hourMs, this.#every / 8));
     return steady && schedule.period(begin).begin !== begin ? begin + Math.floor(schedule.every / 2) + 1 : Infinity;
   }
 
   /**
    * Adjusts the runs to the cluster's clock.
-   * @param {Intl.DateTimeFormat | undefined} zone @param {number} time What that clock shows. @param {number} moved The sum of its corrections.
+   * @param {Intl.DateTimeFormat | undefined} zone
+   * @param {number} time What that clock shows.
+   * @param {number} moved The sum of its corrections.
    */
   correct(zone, time, moved) {
     const schedule = new Schedule(this.#every, this.#at ?? 0, zone);
@@ -1844,10 +2223,13 @@ class JobRecord {
    * @returns {[number, number] | undefined}
    */
   static #locate({ started, called }, schedule, correction, time) {
-    const future = time + Math.max(10_000, schedule.maxSkew), latest = started + correction;
+    const future = time + Math.max(10_000, schedule.maxSkew);
+    const latest = started + correction;
     if (!called) return latest <= future && future < started ? [started, latest] : undefined; // the writer did not know the cluster's clock
-    const counted = schedule.callTime(called, started), offset = called - latest;
-    if (called <= future && future < Math.min(started, latest)) return [counted, called]; // no correction explains it, but no run is in the future
+    const counted = schedule.callTime(called, started);
+    const offset = called - latest;
+    // No correction explains this case, but no run is in the future.
+    if (called <= future && future < Math.min(started, latest)) return [counted, called];
     if (correction === 0 || (correction > 0 && (offset > schedule.maxSkew || Math.abs(offset) >= Math.abs(called - started)))) {
       return undefined; // the cluster's clock was right, and perhaps no node ran for a while
     }
@@ -1872,13 +2254,21 @@ class JobRecord {
   }
 }
 
-/** @param {Record<string, any>} run @returns {JobRun} */
-const jobRun = ({ begin, end, attempt, missed, host = "", started, exit }) => (
-  { begin: new Date(begin), end: new Date(end), attempt, missed, host, started: new Date(started), exit: exit ?? undefined }
-);
+// One call of a once-per-period job.
 
-/** Reports a problem that the caller's result or error does not show. @param {string} code @param {string} message */
-const warn = (code, message) => process.emitWarning(message, { type: "ConchWarning", code });
+
+const maxWriteAttempts = 10; // while operators keep changing a record
+
+/** @param {Record<string, any>} run @returns {JobRun} */
+const jobRun = ({ begin, end, attempt, missed, host = "", started, exit }) => ({
+  begin: new Date(begin),
+  end: new Date(end),
+  attempt,
+  missed,
+  host,
+  started: new Date(started),
+  exit: exit ?? undefined,
+});
 
 /** A job's record and both clocks, as one read has found them. */
 class JobState {
@@ -1901,7 +2291,7 @@ class JobState {
 
 /** One call of once: it acquires the job's lock, records the run that is due, runs the job, and records the result. */
 class JobCall {
-  #client;
+  #core;
   #name;
   #key;
   #schedule;
@@ -1910,19 +2300,19 @@ class JobCall {
   /** @type {{ error: unknown, attempt: number } | undefined} */
   #failure; // of the last attempt, if it may be retried
 
-  /** @param {Client} client @param {string} name @param {OnceOptions} options */
-  constructor(client, name, options) {
+  /** @param {Core} core @param {string} name @param {OnceOptions} options */
+  constructor(core, name, options) {
     const { everyMs, at, timeZone, retry = false, ttlMs, signal, labels = {}, lockDelayMs, atMostMs, ...others } = options;
     const [unknown] = Object.keys(others);
     if (unknown) throw invalid(name, `there is no option ${unknown}`);
-    this.#client = client;
+    this.#core = core;
     this.#name = name;
     this.#key = `once/${name}`;
     this.#schedule = Schedule.of(name, { everyMs, at, timeZone });
     this.#retry = retry;
     checkLabels(name, labels);
     // By the label once, conch once tells other calls of a job from ordinary waiters.
-    const labelled = withDefaults(labels, { once: `${everyMs / 1000}s` });
+    const labelled = withDefaultLabels(labels, { once: `${everyMs / 1000}s` });
     this.#lockOptions = { ttlMs, signal, labels: labelled, lockDelayMs, atMostMs };
   }
 
@@ -1934,19 +2324,19 @@ class JobCall {
       lock = await this.#lock(0);
     } catch (held) {
       if (!(held instanceof NotGranted)) throw held;
-      const state = await this.#read(undefined, this.#lockOptions.signal), last = state.record.runs.at(-1);
+      const state = await this.#read(undefined, this.#lockOptions.signal);
+      const last = state.record.runs.at(-1);
       const running = last && String(last.token) === String(held.details.token) && state.callTime < last.end;
-      if (state.paused || (running && !this.#retry)) return this.#skipped(state); // with retry, the call may have to take over from the holder
+      // With retry, the call may have to take over from the holder.
+      if (state.paused || (running && !this.#retry)) return this.#skipped(state);
       lock = await this.#lock(every);
     }
     for (;;) {
-      const alive = setInterval(() => {}, 2 ** 30); // nothing else keeps the process alive while the job waits for the lock to end
       try {
-        const result = await this.#runIfDue(lock, job);
+        const result = await keepingProcessAlive(this.#runIfDue(lock, job));
         if (result) return result;
       } finally {
-        clearInterval(alive);
-        await lock.release().catch(() => {}); // a lost lock is reported as the failure of the attempt
+        await lock.close(); // a lost lock is reported as the failure of the attempt
       }
       await pause(Math.min(1000 * 2 ** ((this.#failure?.attempt ?? 1) - 1), 300_000, every / 10), this.#lockOptions.signal);
       lock = await this.#lock(every);
@@ -1955,14 +2345,14 @@ class JobCall {
 
   /** @param {number} waitMs */
   async #lock(waitMs) {
-    const lock = await this.#client.lock(this.#name, { ...this.#lockOptions, waitMs });
+    const lock = await acquire(this.#core, new ClaimOptions("locks", this.#name, { ...this.#lockOptions, waitMs }));
     lock.needsRelease = true;
     return lock;
   }
 
   /**
    * Runs the job under its lock, if this period needs a run. undefined: the attempt has failed, and may be retried.
-   * @param {Claim} lock @param {(lock: Claim, run: JobRun) => unknown} job
+   * @param {Hold} lock @param {(lock: Claim, run: JobRun) => unknown} job
    * @returns {Promise<JobResult<unknown> | undefined>}
    */
   async #runIfDue(lock, job) {
@@ -1974,13 +2364,18 @@ class JobCall {
       return this.#fail(e, 1);
     }
     if (!run) return this.#skipped(state);
-    const began = performance.now(), [outcome] = await Promise.allSettled([(async () => job(lock, jobRun(run)))()]);
-    const held = lock.remainingMs() > 0, exit = outcome.status === "fulfilled" ? 0 : 1;
+    const began = performance.now();
+    const [outcome] = await Promise.allSettled([(async () => job(new Claim(lock), jobRun(run)))()]);
+    const held = lock.remainingMs() > 0;
+    const exit = outcome.status === "fulfilled" ? 0 : 1;
     const recordError = held && (await this.#recordEnd(lock, state, Math.floor(performance.now() - began), exit).catch((e) => e));
-    if (recordError) warn(recordError.code, `job ${JSON.stringify(this.#name)} finished, but its result could not be recorded, so the run counts as lost: ${recordError.message}`);
+    if (recordError) {
+      const problem = `job ${JSON.stringify(this.#name)} finished, but its result could not be recorded, so the run counts as lost`;
+      warn(`${problem}: ${recordError.message}`, recordError.code);
+    }
     const skew = this.#skewError(state, true);
     if (outcome.status === "rejected" || !held) {
-      if (skew) warn(skew.code, skew.message); // the caller gets the job's own error
+      if (skew) warn(skew.message, skew.code); // the caller gets the job's own error
       return this.#fail(outcome.status === "rejected" ? outcome.reason : lock.signal.reason, run.attempt);
     }
     if (skew) throw skew;
@@ -1989,49 +2384,68 @@ class JobCall {
 
   /**
    * Records and returns the run that is due, if any. It throws the last failure if that cannot be retried any more.
-   * @param {Claim} lock
+   * @param {Hold} lock
    * @returns {Promise<[JobState, Record<string, any> | undefined]>}
    */
   async #recordStart(lock) {
-    const { host = "", user = "" } = { ...labels(), ...this.#lockOptions.labels };
+    const { host = "", user = "" } = { ...processLabels(), ...this.#lockOptions.labels };
     for (let i = 0; i < maxWriteAttempts; i++) {
-      const state = await this.#read(lock, this.#lockOptions.signal), { record } = state;
+      const state = await this.#read(lock, this.#lockOptions.signal);
+      const { record } = state;
       const run = state.paused ? undefined : record.nextRun(this.#schedule, state.callTime, this.#retry);
       if (this.#failure && (state.paused || run?.attempt === 1)) {
         this.#retry = false;
         throw this.#failure.error;
       }
       if (!run) return [state, undefined];
-      Object.assign(run, { token: lock.token, host, user, started: state.time, ended: null, exit: null, called: state.called, moved_ms: state.moved });
+      Object.assign(run, {
+        token: lock.token,
+        host,
+        user,
+        started: state.time,
+        ended: null,
+        exit: null,
+        called: state.called,
+        moved_ms: state.moved,
+      });
       record.put(this.#schedule, run);
-      if (await this.#write(lock, state)) return [state, run];
+      const written = await this.#write(lock, state);
+      if (written) return [state, run];
     }
     throw this.#conflictError();
   }
 
-  /** @param {Claim} lock @param {JobState} state @param {number} elapsedMs @param {number} exit */
+  /** @param {Hold} lock @param {JobState} state @param {number} elapsedMs @param {number} exit */
   async #recordEnd(lock, state, elapsedMs, exit) {
     for (let i = 0; i < maxWriteAttempts; i++) {
       const last = state.record.runs.at(-1);
       if (last?.token !== lock.token) return; // the job was removed while it ran
       Object.assign(last, { ended: last.started + elapsedMs, exit });
-      if (await this.#write(lock, state)) return;
+      const written = await this.#write(lock, state);
+      if (written) return;
       state = await this.#read(lock);
     }
     throw this.#conflictError();
   }
 
   #conflictError() {
-    return new ConchError("UNAVAILABLE", `key ${this.#key} changed during each of ${maxWriteAttempts} attempts to record the run: stop what writes it`);
+    return new ConchError(
+      "UNAVAILABLE",
+      `key ${this.#key} changed during each of ${maxWriteAttempts} attempts to record the run: stop what writes it`,
+    );
   }
 
   /**
    * Writes the record. false: it has changed since it was read, because conch once pause and rm do not take the lock.
-   * @param {Claim} lock @param {JobState} state
+   * @param {Hold} lock @param {JobState} state
    */
   async #write(lock, state) {
-    state.revision = await lock.putIfUnchanged(this.#key, state.record.encode(), state.revision);
-    return state.revision !== undefined;
+    const key = this.#key;
+    const txn = { compares: [{ target: "MOD", key, number: state.revision }], success: [{ put: { key, value: state.record.encode() } }] };
+    const response = await lock.writeKey(key, { txn });
+    if (!response.results[0].txn.succeeded) return false;
+    state.revision = response.revision;
+    return true;
   }
 
   /** @param {JobState} state @returns {JobResult<never>} */
@@ -2042,7 +2456,10 @@ class JobCall {
     return { ran: false, paused: false, run: jobRun(state.record.runs[state.record.runs.length - 1]) };
   }
 
-  /** Returns the error CLOCK_SKEW if the call has counted for another period than its caller meant. @param {JobState} state @param {boolean} ran */
+  /**
+   * Returns the error CLOCK_SKEW if the call has counted for another period than its caller meant.
+   * @param {JobState} state @param {boolean} ran
+   */
   #skewError({ called, time, callTime }, ran) {
     const skewMs = Math.abs(called - time);
     if (skewMs <= maxSkewMs || this.#schedule.period(called).begin === this.#schedule.period(callTime).begin) return undefined;
@@ -2057,15 +2474,287 @@ class JobCall {
     this.#failure = { error, attempt };
   }
 
-  /** @param {Claim} [lock] @param {AbortSignal} [signal] */
+  /** @param {Hold} [lock] @param {AbortSignal} [signal] */
   async #read(lock, signal) {
-    const response = await this.#client.find("Range", { key: this.#key, clock: true }, openingMs, signal).catch((e) => {
+    const { transport } = this.#core;
+    const response = await transport.request("Range", { key: this.#key, clock: true }, { signal }).catch((e) => {
       if (e.code !== "NOT_ENABLED") throw e;
-      return this.#client.find("Range", { key: this.#key }, openingMs, signal);
+      return transport.request("Range", { key: this.#key }, { signal });
     });
     return new JobState(this.#key, response, this.#schedule, lock?.since ?? 0);
   }
 }
+
+// One call of lock or elect.
+
+
+/**
+ * Returns the result of the caller's function, or the claim if there is no function.
+ * @param {Core} core @param {"locks" | "elections"} kind @param {string} name
+ * @param {any[]} rest The arguments after the name.
+ * @returns {Promise<any>}
+ */
+async function take(core, kind, name, rest) {
+  const work = typeof rest.at(-1) === "function" ? rest.pop() : undefined;
+  const hold = await acquire(core, new ClaimOptions(kind, name, rest[0] ?? {}));
+  return work ? runWhileHeld(hold, work) : new Claim(hold);
+}
+
+// Watches of keys and leaders.
+
+
+const maxMissed = 1000; // values that a watch reads from the history at a time
+const slowCallerMs = 1_000; // a caller that takes longer for the values of a key is given the newest value next
+
+/** How a watch reads a key. */
+class KeySource {
+  skipsForSlowCallers = true;
+
+  /** @param {string} key */
+  constructor(key) {
+    this.key = key;
+    this.path = pathOf("keys", key);
+  }
+
+  /** @param {any} response */
+  valueIn(response) {
+    return textOf(this.key, response.kvs?.[0]);
+  }
+
+  /**
+   * Yields the values between two responses, newest first.
+   * @param {any} seen @param {any} response @param {(method: string, body: object) => Promise<any>} request
+   */
+  async *missedValues(seen, response, request) {
+    for (let count = 0; count < maxMissed; count++) {
+      const revision = Number(response.kvs?.[0]?.modRevision ?? 0) - 1;
+      if (revision <= Number(seen.revision)) return;
+      response = await request("Range", { key: this.key, revision });
+      yield this.valueIn(response);
+    }
+  }
+}
+
+/** How a watch reads the leader of an election. */
+class LeaderSource {
+  skipsForSlowCallers = false;
+
+  /** @param {string} name */
+  constructor(name) {
+    this.name = name;
+    this.path = pathOf("elections", name);
+  }
+
+  /** @param {any} response */
+  valueIn(response) {
+    return textOf(this.name, response.election?.leader);
+  }
+
+  /**
+   * Yields the values of the leaders between two responses, newest first.
+   * @param {any} seen @param {any} response @param {(method: string, body: object) => Promise<any>} request
+   */
+  async *missedValues(seen, { election = {} }, request) {
+    const first = seen.election?.createRevision === election.createRevision ? Number(seen.election?.term ?? 0) + 1 : 1;
+    const last = Number(election.term ?? 0) - (election.leader ? 1 : 0);
+    if (first > last) return;
+    const limit = Math.min(last - first + 17, maxMissed); // further leaders may have followed
+    const { tenures = [] } = await request("ElectionHistory", { name: this.name, limit });
+    for (const tenure of tenures.reverse()) {
+      if (tenure.term >= first && tenure.term <= last && tenure.fromRevision > Number(seen.revision)) yield textOf(this.name, tenure);
+    }
+  }
+}
+
+/** Follows a source. A long poll reports a change at once, and after 3 s of silence a linearizable read checks the node. */
+class Watch {
+  #core;
+  #source;
+  #signal;
+  #onConnection;
+  /** @type {any} */
+  #seen; // the last response
+  #seenAt = 0;
+
+  /** @param {Core} core @param {KeySource | LeaderSource} source @param {WatchOptions} options */
+  constructor(core, source, { signal, onConnection }) {
+    this.#core = core;
+    this.#source = source;
+    this.#signal = signal;
+    this.#onConnection = onConnection;
+  }
+
+  /** @returns {AsyncGenerator<string | undefined, void, void>} */
+  async *values() {
+    this.#seen = await this.#core.transport.request(this.#source.path, undefined, { signal: this.#signal }).catch(allowNotFound);
+    this.#seenAt = now();
+    let last = this.#source.valueIn(this.#seen);
+    yield last;
+    for (;;) {
+      for (const value of (await this.#poll()) ?? (await this.#check())) {
+        if (value === last) continue;
+        last = value;
+        yield value;
+      }
+    }
+  }
+
+  /** Returns the values that a long poll reports, or undefined when it is time for a check. */
+  async #poll() {
+    const { limits, transport } = this.#core;
+    const admitted = limits.listeners.tryEnter();
+    if (!admitted) return pause(probeIntervalMs, this.#signal);
+    const skip = this.#source.skipsForSlowCallers && now() - this.#seenAt > slowCallerMs;
+    try {
+      const path = `${this.#source.path}?after=${this.#seen.revision}`;
+      const response = await transport.poll(path, undefined, probeIntervalMs, new Exchange(this.#signal)).catch(allowNotFound);
+      return response && (await this.#accept(response, transport.timeoutMs(), skip));
+    } catch (error) {
+      if (!isTransient(error)) throw error;
+      return await pause(transport.backoffMs(error), this.#signal);
+    } finally {
+      limits.listeners.leave();
+    }
+  }
+
+  /** Reads the present state, from one node after the other, until a node with a quorum responds. Returns the new values. */
+  async #check() {
+    const { limits, transport } = this.#core;
+    const signal = this.#signal;
+    const began = now();
+    let connected = true;
+    for (let failures = 0; ; failures++) {
+      const timeoutMs = Math.min(transport.timeoutMs(failures), maxProbeTimeoutMs);
+      const read = async () => {
+        const response = await transport.attempt(this.#source.path, undefined, timeoutMs, { signal }).catch(allowNotFound);
+        return this.#accept(response, timeoutMs, false);
+      };
+      const values = await limits.requests.run(read, signal).catch((error) => {
+        if (!isTransient(error)) throw error;
+      });
+      if (values) {
+        if (!connected) this.#onConnection?.(true);
+        return values;
+      }
+      if (connected && now() - began >= probeIntervalMs) {
+        connected = false;
+        this.#onConnection?.(false);
+      }
+      await pause(retryPauseMs(failures + 1), signal);
+    }
+  }
+
+  /**
+   * Advances the watch to a response, and returns the values up to it, oldest first.
+   * @param {any} response @param {number} timeoutMs @param {boolean} skip Only the newest value is wanted.
+   */
+  async #accept(response, timeoutMs, skip) {
+    const values = [this.#source.valueIn(response)];
+    /** @param {string} method @param {object} body */
+    const request = (method, body) => this.#core.transport.attempt(method, body, timeoutMs, { signal: this.#signal });
+    try {
+      if (!skip) for await (const value of this.#source.missedValues(this.#seen, response, request)) values.push(value);
+    } catch (error) {
+      if (!(error instanceof ConchError) || isTransient(error)) throw error;
+      // After other errors, such as COMPACTED, the history is not available.
+    }
+    this.#seen = response;
+    this.#seenAt = now();
+    return values.reverse();
+  }
+}
+
+// The public client.
+
+
+/** A client of one cluster. Any number of tasks can share it. */
+class Client {
+  #core;
+
+  /**
+   * The environment provides the settings that are not given.
+   * @param {string} [endpoints] host:port, with commas between them.
+   * @param {ClientOptions} [options]
+   */
+  constructor(endpoints, options = {}) {
+    this.#core = new Core(endpoints, options);
+  }
+
+  /** @type {Take<LockOptions>} */
+  lock = (/** @type {string} */ name, /** @type {any[]} */ ...rest) => take(this.#core, "locks", name, rest);
+
+  /** @type {Take<ElectOptions>} */
+  elect = (/** @type {string} */ name, /** @type {any[]} */ ...rest) => take(this.#core, "elections", name, rest);
+
+  /**
+   * Calls job under the lock name, unless the job already ran in this period on any machine. The job shares its lock and history
+   * with conch once. An error from the job is recorded as a failure, and thrown. If this machine's clock is so wrong that the
+   * call counts for another period, it ends with the code CLOCK_SKEW. A process warning of the type ConchWarning reports a result
+   * that could not be recorded, and the clock skew of a job that failed.
+   * @template T
+   * @param {string} name @param {OnceOptions} options @param {(lock: Claim, run: JobRun) => T} job
+   * @returns {Promise<JobResult<Awaited<T>>>}
+   */
+  async once(name, options, job) {
+    if (typeof job !== "function") throw new TypeError(`${name}: the job is ${typeof job}, not a function`);
+    if (types.isGeneratorFunction(job)) {
+      throw new TypeError(`${name}: the job is a generator function, so calling it runs nothing: pass an ordinary or async function`);
+    }
+    return new JobCall(this.#core, name, options ?? {}).call(job);
+  }
+
+  /**
+   * Changes the capacity of a semaphore, even while it is in use. Growing admits waiters immediately. Shrinking takes nothing
+   * from holders, and rejects waiters that need more than the new capacity. Callers that still pass the old capacity keep working.
+   * If the response is lost, the code is UNKNOWN_OUTCOME, and the resize may still take effect.
+   * @param {string} name @param {number} capacity
+   * @param {{ reason?: string }} [options] The reason goes to the audit log.
+   * @returns {Promise<void>}
+   */
+  async resize(name, capacity, { reason = "" } = {}) {
+    const { user, host } = processLabels();
+    const by = [user, host]
+      .filter(Boolean)
+      .join("@")
+      .replace(/[^ -~]/g, "?")
+      .slice(0, 128);
+    await this.#core.transport.writeAtMostOnce("ResizeSemaphore", { name, capacity, reason, by });
+  }
+
+  /**
+   * Returns the text of a key, or undefined if there is no such key.
+   * @param {string} key
+   * @returns {Promise<string | undefined>}
+   */
+  async get(key) {
+    const { kvs } = await this.#core.transport.request("Range", { key });
+    return textOf(key, kvs?.[0]);
+  }
+
+  /**
+   * Yields the text of a key, and again whenever it has changed; undefined if there is no such key.
+   * @param {string} key
+   * @param {WatchOptions} [options]
+   * @returns {AsyncGenerator<string | undefined, void, void>}
+   */
+  watch(key, options = {}) {
+    return new Watch(this.#core, new KeySource(key), options).values();
+  }
+
+  /**
+   * Yields the value of an election's leader, and again whenever it has changed; undefined if nobody leads.
+   * @param {string} name
+   * @param {WatchOptions} [options]
+   * @returns {AsyncGenerator<string | undefined, void, void>}
+   */
+  watchLeader(name, options = {}) {
+    return new Watch(this.#core, new LeaderSource(name), options).values();
+  }
+
+}
+
+// The public names, and the functions that use the client of the environment.
+
 
 /** @type {{ environment: string, client: Client } | undefined} */
 let cached;
@@ -2073,7 +2762,9 @@ let cached;
 /** Returns the same client while the environment stays the same, so that its limits hold for all callers together. */
 function defaultClient() {
   const client = new Client(); // which checks the environment
-  const environment = JSON.stringify(["CONCH_ENDPOINTS", "CONCH_CELL", "CONCH_CREDENTIAL_FILE", "CONCH_CERT"].map((name) => process.env[name]));
+  const environment = JSON.stringify(
+    ["CONCH_ENDPOINTS", "CONCH_CELL", "CONCH_CREDENTIAL_FILE", "CONCH_CERT"].map((name) => process.env[name]),
+  );
   if (cached?.environment !== environment) cached = { environment, client };
   return cached.client;
 }
@@ -2082,13 +2773,13 @@ function defaultClient() {
  * Client.lock, for the cluster of the environment.
  * @type {Take<LockOptions>}
  */
-export const lock = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => Claim.take(defaultClient(), "locks", name, rest);
+const lock = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => defaultClient().lock(name, ...rest);
 
 /**
  * Client.elect, for the cluster of the environment.
  * @type {Take<ElectOptions>}
  */
-export const elect = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => Claim.take(defaultClient(), "elections", name, rest);
+const elect = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => defaultClient().elect(name, ...rest);
 
 /**
  * Client.once, for the cluster of the environment.
@@ -2096,7 +2787,7 @@ export const elect = async (/** @type {string} */ name, /** @type {any[]} */ ...
  * @param {string} name @param {OnceOptions} options @param {(lock: Claim, run: JobRun) => T} job
  * @returns {Promise<JobResult<Awaited<T>>>}
  */
-export async function once(name, options, job) {
+async function once(name, options, job) {
   return defaultClient().once(name, options, job);
 }
 
@@ -2104,7 +2795,7 @@ export async function once(name, options, job) {
  * Client.resize, for the cluster of the environment.
  * @param {string} name @param {number} capacity @param {{ reason?: string }} [options]
  */
-export async function resize(name, capacity, options) {
+async function resize(name, capacity, options) {
   return defaultClient().resize(name, capacity, options);
 }
 
@@ -2112,6 +2803,8 @@ export async function resize(name, capacity, options) {
  * Client.get, for the cluster of the environment.
  * @param {string} key
  */
-export async function get(key) {
+async function get(key) {
   return defaultClient().get(key);
 }
+
+export { Claim, Client, ConchError, Lost, NotGranted, elect, get, lock, once, resize };

@@ -276,13 +276,14 @@ with open(os.environ["CALLS"], "w") as f:
 // nodeJobCalls is pythonJobCalls for Node.
 const nodeJobCalls = `
 import { readFileSync, writeFileSync } from "node:fs";
-import * as conch from "./conch.mjs";
+import * as conch from "./src/index.mjs";
+import { Transport } from "./src/transport.mjs";
 
 const client = new conch.Client(), outcomes = [], warned = [];
 let call;
 process.emitWarning = (_, { code }) => warned.push(code);
-client.poll = () => new Promise(() => {});
-client.attempt = async (method, body) => {
+Transport.prototype.poll = () => new Promise(() => {});
+Transport.prototype.attempt = async (method, body) => {
   if (method === "Range") return { kvs: call.Record ? [{ value: call.Record, modRevision: "1" }] : [], clock: { unixMs: String(call.Now), movedMs: String(call.Moved) } };
   if (method === "ShowSession") return { session: { locks: ["job"] } };
   if (method !== "Txn") return { session: "1", token: String(call.Token), revision: "1" };

@@ -13,13 +13,8 @@ import (
 func TestClientOptions(t *testing.T) {
 	t.Parallel()
 	c := start(t)
-	for name, scripts := range map[string]struct{ python, node string }{
-		"options": {pythonOptions, nodeOptions},
-		"jobs":    {pythonJobs, nodeJobs},
-	} {
-		t.Run("python "+name, func(t *testing.T) { runPython(t, c, scripts.python) })
-		t.Run("node "+name, func(t *testing.T) { runNode(t, c, scripts.node) })
-	}
+	t.Run("python options", func(t *testing.T) { runPython(t, c, pythonOptions) })
+	t.Run("python jobs", func(t *testing.T) { runPython(t, c, pythonJobs) })
 }
 
 // TestClientsWithOldNodes checks that the clients use what the oldest release with JSON in text form has, and name what it lacks.
@@ -113,53 +108,6 @@ context = conch.Client()._secure()
 assert not context.verify_flags & ssl.VERIFY_X509_STRICT and context.check_hostname and context.verify_mode == ssl.CERT_REQUIRED
 `
 
-const nodeOptions = `
-// The steps are those of the Python script.
-for (const options of [{ permits: 1 }, { capacity: 0 }, { capacity: 2, shared: true }, { atMostMs: -1 }, { lockDelayMs: NaN }, { and: ["node"] }, { priority: 1 }]) {
-  await assert.rejects(conch.lock("node", options), { code: "INVALID_ARGUMENT" });
-}
-await assert.rejects(conch.elect("node", { priority: NaN }), { code: "INVALID_ARGUMENT" });
-await assert.rejects(conch.lock("node", { labels: new Map([["job", "import"]]) }), TypeError);
-
-const labels = Object.fromEntries(Array.from({ length: 15 }, (_, i) => ["label" + i, "x"]));
-await conch.lock("node", { labels }, async (lock) => {
-  const got = (await shown("node")).holders[0].labels;
-  assert(Object.keys(got).length === 16 && Object.keys(labels).every((key) => got[key]), JSON.stringify(got));
-  await assert.rejects(lock.transfer("1"), { code: "INVALID_ARGUMENT" });
-});
-
-const client = new conch.Client(), withoutLimit = ({ atMostMs, acquire, ...body }) => ({ ...body, acquire: acquire && withoutLimit(acquire) });
-for (const name of ["attempt", "poll"]) {
-  const send = client[name].bind(client);
-  client[name] = (method, body, ...rest) => send(method, body && withoutLimit(body), ...rest);
-}
-await assert.rejects(client.lock("node", { atMostMs: 60_000 }), { code: "NOT_ENABLED" });
-await conch.lock("node", { waitMs: 0 }, () => {});
-
-// The signal aborts at the end of the maximum hold time, without a call of check.
-const expiring = conch.lock("node", { atMostMs: 300, ttlMs: 600_000 }, (lock) => sleep(60_000, undefined, { signal: lock.signal }).catch(() => {}));
-await assert.rejects(expiring, { name: "Lost", code: "CLAIM_EXPIRED" });
-
-let elected;
-const leader = await conch.elect("node", async (leader) => {
-  elected = conch.elect("node", { value: "next", labels: { zone: "b" } });
-  await until(async () => (await leader.candidates()).length);
-  const [candidate] = await leader.candidates();
-  assert.equal(candidate.labels.zone, "b");
-  await leader.transfer(candidate);
-  return leader;
-});
-const successor = await elected;
-assert.deepEqual([successor.term, successor.predecessor.token], [leader.term + 1, leader.token]);
-await successor.release();
-
-const { default: http } = await import("node:http"), { request } = http, sent = [];
-http.request = (options) => sent[sent.push(request(options)) - 1];
-await conch.lock("node", { ttlMs: 600_000 }, () => until(() => sent.some((r) => r.method === "GET" && r.socket)));
-const [listening, closing] = ["/locks/", "/CloseSession"].map((path) => sent.find((r) => r.path.includes(path)));
-assert(closing.reusedSocket && listening.agent !== closing.agent);
-`
-
 const pythonJobs = `
 year = 366 * 86400
 record = lambda name: json.loads(conch.get("once/" + name))
@@ -246,62 +194,4 @@ logging.getLogger("conch").addFilter(lambda entry: logged.append(entry.getMessag
 result = conch.once("python/overwritten", lambda lock, run: cli("kv", "put", "once/" + lock.name, "text") and "value", every=year)
 assert (result.value, result.record_error.code) == ("value", "INVALID_ARGUMENT"), result
 assert len(logged) == 1 and "could not be recorded" in logged[0], logged
-`
-
-const nodeJobs = `
-// The steps are those of the Python script.
-const everyMs = 366 * 86_400_000, record = async (name) => JSON.parse(await conch.get("once/" + name));
-
-const result = await conch.once("node/flaky", { everyMs, retry: true }, async (lock, run) => {
-  const other = await conch.once(lock.name, { everyMs }, () => {});
-  if (other.ran || other.run.exit !== undefined) process.exit(1);
-  if (run.attempt === 1) throw new Error("first attempt");
-  return "value";
-});
-assert.deepEqual([result.ran, result.value, result.run.attempt, result.run.exit], [true, "value", 2, 0]);
-
-await conch.once("node/extended", { everyMs }, async (lock) => {
-  const extended = { ...(await record(lock.name)), future: [1] };
-  extended.runs[0].future = 2;
-  cli("kv", "put", "once/" + lock.name, JSON.stringify(extended));
-});
-const got = await record("node/extended");
-assert.deepEqual([got.future, got.runs[0].future, got.runs[0].exit], [[1], 2, 0]);
-
-const pause = (lock) => (cli("once", "pause", lock.name), Promise.reject(new Error("before the pause")));
-await assert.rejects(conch.once("node/paused", { everyMs, retry: true }, pause), /before the pause/);
-await conch.lock("node/paused", async () => assert((await conch.once("node/paused", { everyMs, retry: true }, () => {})).paused));
-cli("once", "resume", "node/paused");
-assert.equal((await conch.once("node/paused", { everyMs, retry: true }, (_, run) => run.attempt)).value, 2);
-
-await conch.once("node/removed", { everyMs }, (lock) => cli("once", "rm", lock.name));
-assert.equal(await conch.get("once/node/removed"), undefined);
-
-await assert.rejects(conch.once("node/lost", { everyMs }, async (lock) => {
-  cli("locks", "break", lock.name, "--token", lock.token, "--reason", "test");
-  await until(() => lock.signal.aborted);
-}), { code: "CLAIM_BROKEN" });
-assert.equal((await record("node/lost")).runs[0].exit, null);
-
-const stop = new AbortController(), { signal } = stop;
-await assert.rejects(conch.once("node/aborted", { everyMs, retry: true, signal }, () => (stop.abort(), signal.throwIfAborted())), { name: "AbortError" });
-assert.equal((await record("node/aborted")).runs[0].exit, 1);
-
-for (const options of [{ everyMs: 500 }, { everyMs, at: "24:00" }, { everyMs, timeZone: "Mars" }, { everyMs, shared: true }]) {
-  await assert.rejects(conch.once("node/invalid", options, () => {}), { code: "INVALID_ARGUMENT" });
-}
-
-await assert.rejects(conch.once("node/invalid", { everyMs }, async function* () {}), TypeError);
-await assert.rejects(conch.once("node/invalid", { everyMs, labels: new Map() }, () => {}), TypeError);
-
-for (const [count, size] of [[16, 1], [4, 254]]) {
-  const labels = Object.fromEntries(Array.from({ length: count }, (_, i) => ["k" + i, "v".repeat(size)]));
-  assert.equal((await conch.once("node/labelled" + count, { everyMs, labels }, () => {})).run.host, (await import("node:os")).hostname());
-}
-
-const warned = [];
-process.emitWarning = (message) => warned.push(message);
-const overwritten = await conch.once("node/overwritten", { everyMs }, (lock) => cli("kv", "put", "once/" + lock.name, "text") && "value");
-assert.deepEqual([overwritten.value, overwritten.recordError.code], ["value", "INVALID_ARGUMENT"]);
-assert(warned.length === 1 && warned[0].includes("could not be recorded"), warned.join());
 `

@@ -221,8 +221,12 @@ assert max(pauses("NO_LEADER")) <= 0.1
 
 const nodeRoundTrips = `
 // The steps are those of the Python script.
-const newClient = () => Object.assign(new conch.Client(process.env.PROXY), { timeoutMs: () => 60_000 });
-const lockDelayMs = 600_000, nothing = () => {}, direct = new conch.Client();
+function newClient() {
+  const client = openClient(process.env.PROXY);
+  client.core.transport.timeoutMs = () => 60_000;
+  return client;
+}
+const lockDelayMs = 600_000, nothing = () => {}, direct = openClient().core.transport;
 const { get } = await import("node:http"), { text } = await import("node:stream/consumers");
 async function step(want, fault = "") {
   const got = await text(await new Promise((resolve) => get("http://" + process.env.PROXY + "/step/" + fault, { agent: false }, resolve)));
@@ -238,15 +242,16 @@ await step("connect" + " OpenSession CloseSession".repeat(3), "slow-close");
 
 await client.lock("node", { lockDelayMs, labels: { job: "import" } }, async () => {
   const describe = (e) => [e.name, e.message, { ...e.details, since: Date.parse(e.details.since), revision: 0 }];
-  const separate = Object.assign(new conch.Client(), { separateUntil: Infinity });
+  const separate = openClient();
+  separate.core.separateClaimsUntil = Infinity;
   assert.deepStrictEqual(await client.lock("node", { waitMs: 0 }).catch(describe), await separate.lock("node", { waitMs: 0 }).catch(describe));
 });
 await client.elect("node", {}, (leader) => leader.setValue("value"));
 await step("OpenSession OpenSession Release OpenSession Proclaim Resign");
 await until(async () => !(await sessionCount()));
 
-const call = client.call.bind(client), finished = [];
-client.call = (method, ...rest) => call(method, ...rest).finally(() => finished.push(method));
+const { transport } = client.core, call = transport.retryUntil.bind(transport), finished = [];
+transport.retryUntil = (method, ...rest) => call(method, ...rest).finally(() => finished.push(method));
 await client.lock("node", { lockDelayMs }, (lock) => lock.put("node", "temporary", { temporary: true }));
 assert.deepEqual([finished.at(-1), await conch.get("node")], ["CloseSession", undefined]);
 
@@ -270,13 +275,14 @@ stop.abort();
 await aborted;
 await conch.lock("node", nothing);
 
-const pauses = (code) => Array.from({ length: 100 }, () => client.backoffMs(new conch.ConchError(code, "", { retry_after_ms: 700 })));
+const { ConchError } = await import("./src/errors.mjs");
+const pauses = (code) => Array.from({ length: 100 }, () => client.core.transport.backoffMs(new ConchError(code, "", { retry_after_ms: 700 })));
 client = newClient();
 assert(Math.min(...pauses("NO_LEADER")) < 30 && Math.min(...pauses("OVERLOADED")) >= 700);
 await step(undefined, "lost-response");
-await assert.rejects(client.attempt("OpenSession", {}, 60_000), { code: "UNKNOWN_OUTCOME" });
+await assert.rejects(client.core.transport.attempt("OpenSession", {}, 60_000), { code: "UNKNOWN_OUTCOME" });
 await until(() => Math.max(...pauses("NO_LEADER")) > 110);
-await client.get("node");
+await client.core.transport.request("Range", { key: "node" });
 assert(Math.max(...pauses("NO_LEADER")) <= 100);
 `
 
@@ -285,9 +291,6 @@ func TestClientsAtSessionQuota(t *testing.T) {
 	t.Parallel()
 	t.Run("python", func(t *testing.T) {
 		run(t, filepath.Join(repository, "clients", "python"), nil, "python3", "-B", "-c", pythonPrelude+pythonSessionQuota)
-	})
-	t.Run("node", func(t *testing.T) {
-		run(t, filepath.Join(repository, "clients", "node"), nil, "node", "--input-type=module", "-e", nodePrelude+nodeSessionQuota)
 	})
 }
 
@@ -313,19 +316,4 @@ with client.lock("quota", lock_delay=600, ttl=600):
     pass
 with client.lock("quota", ttl=600):
     raises("LIMIT_REACHED", client.lock("quota").acquire)
-`
-
-// nodeSessionQuota is pythonSessionQuota for Node.
-const nodeSessionQuota = `
-const client = new conch.Client();
-let sessions = 0, rejections = 0;
-client.poll = () => new Promise(() => {});
-client.attempt = async (method) => {
-  if (method === "CloseSession") await until(() => rejections).then(() => sessions--);
-  if (method === "OpenSession" && sessions && ++rejections) throw new conch.ConchError("LIMIT_REACHED", "1 of 1 sessions are in use");
-  if (method === "OpenSession") sessions++;
-  return { session: { locks: ["quota"] }, acquire: { token: "1", revision: "1" } };
-};
-await client.lock("quota", { lockDelayMs: 600_000, ttlMs: 600_000 }, () => {});
-await client.lock("quota", { ttlMs: 600_000 }, () => assert.rejects(client.lock("quota"), { code: "LIMIT_REACHED" }));
 `

@@ -50,16 +50,9 @@ async def until(condition):
 // nodePrelude is pythonPrelude for Node.
 const nodePrelude = `
 import assert from "node:assert";
-import { execFileSync } from "node:child_process";
-import { getEventListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import * as conch from "./conch.mjs";
-
-process.on("warning", (warning) => { throw warning; });
-const cli = (...args) => execFileSync(process.env.CONCH, args.map(String));
-const shown = async (name) => (await new conch.Client().attempt("ShowLock", { name }, 60_000)).lock;
-const until = async (condition) => { while (!(await condition())) await sleep(20); };
-const times = (n, make) => Promise.all(Array.from({ length: n }, (_, i) => make(i)));
+import { cli, openClient, shown, times, until } from "./test/helpers.mjs";
 `
 
 // runPython runs a script with the Python client of the repository.
@@ -90,11 +83,8 @@ func TestCallersInOneProcess(t *testing.T) {
 	t.Run("python threads", func(t *testing.T) { runPython(t, c, pythonThreads) })
 	t.Run("python tasks", func(t *testing.T) { runPython(t, c, pythonTasks) })
 	t.Run("python nested", func(t *testing.T) { runPython(t, c, pythonNested) })
-	t.Run("node", func(t *testing.T) { runNode(t, c, nodeCallers) })
 	t.Run("python crowded", func(t *testing.T) { runPython(t, c, pythonCrowded) })
-	t.Run("node crowded", func(t *testing.T) { runNode(t, c, nodeCrowded) })
 	t.Run("python rejected probe", func(t *testing.T) { runPython(t, c, pythonRejectedProbe) })
-	t.Run("node rejected probe", func(t *testing.T) { runNode(t, c, nodeRejectedProbe) })
 	for name, play := range map[string]func(*testing.T){
 		"python": func(t *testing.T) { runPython(t, c, pythonCancelledAtGrant) },
 		"node":   func(t *testing.T) { runNode(t, c, nodeCancelledAtGrant) },
@@ -312,22 +302,6 @@ async def main():
 asyncio.run(main())
 `
 
-const nodeCrowded = `
-// The steps are those of the Python script.
-const client = new conch.Client(), polls = client.gates.waiters;
-while (polls.tryEnter());
-const held = await client.lock("crowded/node");
-await assert.rejects(client.lock(held.name, { waitMs: 50 }), { code: "WAIT_TIMED_OUT" });
-
-polls.enter("");
-const waiter = client.lock(held.name, (lock) => lock.put(held.name, "written"));
-await until(() => polls.waiting === 2);
-polls.leave();
-await until(async () => (await shown(held.name)).waiterCount);
-await held.release();
-await waiter;
-`
-
 // pythonRejectedProbe rejects all probes, as a node does beyond the allowance for probes.
 const pythonRejectedProbe = `
 conch._PROBE = 0.6  # longer than any pause after a failure
@@ -347,23 +321,6 @@ with client.lock("probe/python", ttl=60):
 assert first == second and later - earlier >= conch._PROBE, probes
 `
 
-// nodeRejectedProbe has two mock nodes that grant a lock and reject all probes.
-const nodeRejectedProbe = `
-const { createServer } = await import("node:http"), probes = [];
-const endpoints = await times(2, (node) => new Promise((resolve) => {
-  const server = createServer((request, response) => {
-    if (request.method === "GET") return;
-    if (!request.url.endsWith("ShowSession")) return response.end('{"session": "1", "token": "1", "revision": "1"}');
-    probes.push({ node, at: performance.now() });
-    response.writeHead(429).end('{"code": "OVERLOADED", "message": "rate limit"}');
-  }).listen(0, "127.0.0.1", () => resolve("127.0.0.1:" + server.address().port));
-}));
-await new conch.Client(endpoints.join()).lock("probe/node", { ttlMs: 600_000 });
-await until(() => probes.length >= 2);
-assert(probes[0].node === probes[1].node && probes[1].at - probes[0].at > 2_000, JSON.stringify(probes));
-process.exit();
-`
-
 const pythonCancelledAtGrant = `
 async def main():
     first = conch.lock("granted/python")
@@ -377,35 +334,6 @@ async def main():
     await until(lambda: not shown(first.name).get("holders"))
 
 asyncio.run(main())
-`
-
-const nodeCallers = `
-// A second release leaves the next holder alone.
-const first = await conch.lock("node");
-const next = conch.lock("node");
-await first.release();
-const second = await next;
-await first.release();
-second.check();
-await assert.rejects(conch.lock("node", { waitMs: 0 }), conch.NotGranted);
-
-// Aborted waits and watches leave no waiter, listener, socket or timer, and may share a signal.
-const stop = new AbortController(), { signal } = stop, client = new conch.Client();
-const watch = async () => { for await (const _ of client.watch("node", { signal })); };
-const aborted = times(60, (i) => assert.rejects(i % 2 ? watch() : client.lock("node", { signal }), { name: "AbortError" }));
-await until(async () => (await shown("node")).waiterCount === 30);
-stop.abort();
-await aborted;
-await until(async () => !(await shown("node")).waiterCount);
-assert.deepEqual(getEventListeners(signal, "abort"), []);
-await until(() => !process.getActiveResourcesInfo().some((kind) => /TCP|Timeout/.test(kind)));
-
-// With under, a lock passes a claim that waits for the caller's lock.
-const both = (await import("node:child_process")).spawn(process.env.CONCH, ["lock", "node", "--and", "node/b", "--quiet", "--", "true"]);
-await until(async () => (await shown("node")).waiterCount);
-await conch.lock("node/b", { under: [second, first] }, () => {});
-await second.release();
-await until(() => both.exitCode === 0);
 `
 
 const nodeCancelledAtGrant = `

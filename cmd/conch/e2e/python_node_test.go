@@ -147,35 +147,6 @@ while any(t.name == "conch waits" for t in threading.enumerate()):
 `)
 }
 
-// TestNodeWatches: keys and leaders can be watched, until a signal.
-func TestNodeWatches(t *testing.T) {
-	requirePrograms(t, "node")
-	t.Parallel()
-	run(t, filepath.Join(repository, "clients", "node"), []string{"CONCH_ENDPOINTS=" + strings.Join(start(t).Endpoints(), ",")},
-		"node", "--input-type=module", "-e", `
-import assert from "node:assert";
-import * as conch from "./conch.mjs";
-const client = new conch.Client(), stop = new AbortController();
-const values = client.watch("a.b/c", { signal: stop.signal }), leaders = client.watchLeader("e/1");
-const next = async (seen) => (await seen.next()).value;
-assert.equal(await next(values), undefined);
-assert.equal(await next(leaders), undefined);
-await conch.elect("e/1", { value: "here" }, async (leader) => {
-  assert.equal(await next(leaders), "here");
-  await leader.put("a.b/c", "1", { temporary: true });
-  assert.equal(await next(values), "1");
-});
-assert.equal(await next(values), undefined);
-assert.equal(await next(leaders), undefined);
-for (const name of ["", "\ud800"]) await assert.rejects(conch.lock(name), { code: "INVALID_ARGUMENT" });
-const { release } = await conch.lock("released"); // as people do with other locks
-await release();
-await conch.lock("released", { waitMs: 0 }, () => {});
-setTimeout(() => stop.abort(), 100);
-await assert.rejects(next(values), { name: "AbortError" });
-`)
-}
-
 // TestInstalledClients: the packages for Python and Node are made without others, and work outside the repository.
 func TestInstalledClients(t *testing.T) {
 	tier.Require(t, tier.CI, "runs pip and npm")

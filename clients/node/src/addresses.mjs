@@ -1,0 +1,52 @@
+// What all clients of the process know about the nodes: their IP addresses, and when they last failed.
+// Each address of a name counts as a node.
+
+import { lookup } from "node:dns";
+import { now } from "./timing.mjs";
+
+/** @import { Endpoint } from "./config.mjs" */
+
+/** @type {Map<string, number>} */
+const endpointFailures = new Map(); // when the last request to an endpoint failed
+/** @type {Map<string, number>} */
+const addressFailures = new Map(); // the same by IP address and port
+/** @type {Map<string, import("node:dns").LookupAddress[]>} */
+const hostAddresses = new Map(); // cached, so that an outage of the name server harms nothing
+
+/** @param {string} host @param {(error: Error | null) => void} [done] */
+function refreshAddresses(host, done) {
+  lookup(host, { all: true }, (error, found) => {
+    if (!error) hostAddresses.set(host, found);
+    done?.(error);
+  });
+}
+
+/** Returns the known addresses of an endpoint, ordered by their last failure, oldest first. @param {Endpoint} endpoint */
+export function addressesOf({ host, port }) {
+  const failedAt = (/** @type {{ address: string }} */ { address }) => addressFailures.get(`${address} ${port}`) ?? -1;
+  return [...(hostAddresses.get(host) ?? [])].sort((a, b) => failedAt(a) - failedAt(b));
+}
+
+/** Returns a replacement for dns.lookup that prefers the addresses that have not failed. @param {Endpoint} endpoint */
+export function lookupFor(endpoint) {
+  return (/** @type {string} */ host, /** @type {any} */ options, /** @type {(...result: any[]) => void} */ done) => {
+    const report = (/** @type {Error | null} */ error) => {
+      const found = addressesOf(endpoint);
+      if (error || options.all) return done(error, found);
+      const first = found.find(({ family }) => family === options.family) ?? found[0];
+      done(null, first.address, first.family);
+    };
+    if (hostAddresses.has(host)) process.nextTick(report, null);
+    else refreshAddresses(host, report);
+  };
+}
+
+/** Returns when a request to an endpoint last failed, or -1. @param {Endpoint} endpoint */
+export const lastFailure = (endpoint) => endpointFailures.get(endpoint.text) ?? -1;
+
+/** Sends the next requests to another node. @param {Endpoint} endpoint @param {string} [address] The address that failed, if known. */
+export function markFailed(endpoint, address = addressesOf(endpoint)[0]?.address) {
+  if (address) addressFailures.set(`${address} ${endpoint.port}`, now());
+  endpointFailures.set(endpoint.text, now());
+  if (hostAddresses.has(endpoint.host)) refreshAddresses(endpoint.host); // the name may have moved
+}

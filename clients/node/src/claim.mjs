@@ -1,0 +1,157 @@
+// The handle that a caller gets for a lock or a leadership.
+
+import { invalid, isRetryable } from "./errors.mjs";
+import { keepingProcessAlive } from "./timing.mjs";
+import { allowNotFound, lossyValue } from "./wire.mjs";
+
+/** @import { Hold } from "./hold.mjs" */
+/** @import { Candidate } from "./types.mjs" */
+
+/** @param {string} name @param {unknown} value */
+function checkValue(name, value) {
+  if (typeof value !== "string") throw new TypeError(`${name}: the value is ${value === null ? value : typeof value}, not a string`);
+}
+
+/** One acquisition of a lock or a leadership. It has a session of its own. Once it is lost or released, it stays so. */
+export class Claim {
+  #hold;
+  #lossReported = false; // the caller has got the error Lost
+
+  /** @internal @param {Hold} hold */
+  constructor(hold) {
+    this.#hold = hold;
+    this.name = hold.name;
+    /** The fencing token. It is larger than the tokens of all earlier holders. */
+    this.token = hold.token;
+    /** The names of all locks that were acquired together. */
+    this.names = [...hold.names];
+    /** The number of leaders that the election has had, including this one; 0 for a lock. */
+    this.term = hold.term;
+    /** How the previous holder or leader ended; undefined if none is known. */
+    this.predecessor = hold.predecessor;
+  }
+
+  /** The session that holds the lock, under which operators see this process. */
+  get session() {
+    return this.#hold.session;
+  }
+
+  /**
+   * Aborts once another client may hold the lock. The reason is the error Lost.
+   * @returns {AbortSignal}
+   */
+  get signal() {
+    return this.#hold.signal;
+  }
+
+  /** Returns for how long the lock is safe without another keep-alive; 0 if it is lost. */
+  remainingMs() {
+    return this.#hold.remainingMs();
+  }
+
+  /** Throws Lost if another client may hold the lock. */
+  check() {
+    this.#lossReported = this.#hold.isOver();
+    this.signal.throwIfAborted();
+  }
+
+  /**
+   * Sets a key. The cluster does it only while the lock is held; otherwise this throws Lost.
+   * @param {string} key @param {string} value
+   * @param {{ temporary?: boolean }} [options] A temporary key is deleted when the lock is released or lost.
+   * @returns {Promise<void>}
+   */
+  async put(key, value, { temporary = false } = {}) {
+    checkValue(key, value);
+    this.#hold.hasTemporaryKeys ||= temporary;
+    await this.#notingLoss(this.#hold.writeKey(key, { put: { key, value, session: temporary ? this.session : "0" } }));
+  }
+
+  /**
+   * Sets the value of a leader or of an exclusive lock. The next holder finds the last value in its predecessor.
+   * @param {string} value
+   * @returns {Promise<void>}
+   */
+  async setValue(value) {
+    const hold = this.#hold;
+    const isLock = hold.kind === "locks";
+    checkValue(hold.name, value);
+    if (isLock && hold.fields.items[0].mode !== "EXCLUSIVE") throw invalid(hold.name, "only an exclusive lock can have a value");
+    hold.needsRelease = true; // so that the next holder can tell a finished predecessor from a failed one
+    await this.#notingLoss(hold.write("Proclaim", { name: hold.name, token: hold.token, value, ...(isLock && { lock: true }) }));
+  }
+
+  /**
+   * Returns the waiting candidates of the election, next first.
+   * @returns {Promise<Candidate[]>}
+   */
+  async candidates() {
+    const { core, kind, name } = this.#hold;
+    if (kind !== "elections") throw invalid(name, "candidates() requires an election, but this is a lock");
+    const { election } = await core.transport.request("ShowElection", { name }).catch(allowNotFound);
+    return (election?.candidates ?? []).map((/** @type {any} */ candidate) => {
+      const { session, priority = 0, labels = {} } = candidate;
+      return { session, value: lossyValue(candidate), priority, labels };
+    });
+  }
+
+  /**
+   * Passes the leadership to a waiting candidate, or its session. Stop the leader's work first. If that candidate is not
+   * waiting, this throws a ConchError with the code NOT_FOUND, and the caller remains the leader.
+   * @param {Candidate | string} to
+   * @returns {Promise<void>}
+   */
+  async transfer(to) {
+    const hold = this.#hold;
+    if (hold.kind !== "elections") throw invalid(hold.name, "transfer() requires an election, but this is a lock");
+    const session = typeof to === "string" ? to : to?.session;
+    if (!session) throw invalid(hold.name, "the candidate is missing: pass an element of candidates(), or its session");
+    hold.transferring = true;
+    try {
+      await this.#notingLoss(hold.write("Transfer", { name: hold.name, token: hold.token, to: session }));
+    } catch (error) {
+      hold.transferring = false;
+      if (isRetryable(error)) hold.end("NOT_HOLDER", "the outcome of the transfer is unknown, so another candidate may lead");
+      throw error;
+    }
+    hold.needsRelease = false;
+    await hold.close();
+  }
+
+  /** Releases the lock. It throws Lost if the lock was lost and no call has thrown that yet. A second call does nothing. */
+  release = async () => {
+    try {
+      if (!this.#hold.released && !this.#lossReported) this.check();
+    } finally {
+      await this.#hold.close();
+    }
+  };
+
+  [Symbol.asyncDispose]() {
+    return this.release();
+  }
+
+  /** @param {Promise<unknown>} write */
+  async #notingLoss(write) {
+    try {
+      await write;
+    } catch (error) {
+      this.#lossReported ||= error === this.signal.reason;
+      throw error;
+    }
+  }
+}
+
+/**
+ * Runs work under a granted hold, and releases the hold. It throws Lost if the work was not protected until its end.
+ * @template T @param {Hold} hold @param {(claim: Claim) => T} work
+ */
+export async function runWhileHeld(hold, work) {
+  try {
+    const result = await keepingProcessAlive(work(new Claim(hold)));
+    if (!hold.released) hold.check();
+    return result;
+  } finally {
+    await hold.close();
+  }
+}

@@ -1,0 +1,96 @@
+// The settings of a client, from its arguments and the environment.
+
+import { readFileSync } from "node:fs";
+import { isIPv4 } from "node:net";
+import { createSecureContext } from "node:tls";
+import { ConchError, messageOf } from "./errors.mjs";
+
+/** @import { ClientOptions } from "./types.mjs" */
+
+/** The address of a node. */
+export class Endpoint {
+  /** @param {string} given host:port, or the URL of a node. */
+  constructor(given) {
+    this.text = given.replace(/^https?:\/\/(.*?)\/?$/i, "$1");
+    const [, ipv6, name, port] = /^(?:\[([^\]]+)\]|([^:/\s]+)):(\d{1,5})$/.exec(this.text) ?? [];
+    if (!(Number(port) > 0 && Number(port) < 65536)) {
+      throw new ConchError("INVALID_ARGUMENT", `endpoint ${JSON.stringify(given)}: want host:port`);
+    }
+    this.host = ipv6 ?? name;
+    this.port = port;
+  }
+
+  get isLoopback() {
+    return this.host === "localhost" || this.host === "::1" || (isIPv4(this.host) && this.host.startsWith("127."));
+  }
+}
+
+/** Parses a list of host:port in all forms that the conch command accepts. @param {string} text */
+export function parseEndpoints(text) {
+  const unquote = (/** @type {string} */ part) =>
+    part
+      .trim()
+      .replace(/^(["'])(.*)\1$/, "$2")
+      .trim();
+  const parts = unquote(text).split(/[,;]/).map(unquote);
+  if (parts.length > 1 && !parts.at(-1)) parts.pop();
+  return parts.flatMap((part) => part.split(/\s+/)).map((part) => new Endpoint(unquote(part)));
+}
+
+/** @param {string | undefined} file */
+const readText = (file) => (file ? readFileSync(file, "utf8").replace(/^\uFEFF/, "") : undefined);
+
+/** Returns the TLS settings that the environment names, if any. */
+function readTLSFiles() {
+  const { CONCH_CACERT, CONCH_CERT } = process.env;
+  if (!CONCH_CACERT && !CONCH_CERT) return undefined;
+  // conch passes the key to its commands as CONCH_TLS_KEY, because CONCH_KEY may be the key of an event.
+  const keyFile = CONCH_CERT && (process.env.CONCH_TLS_KEY || process.env.CONCH_KEY);
+  return { ca: readText(CONCH_CACERT), cert: readText(CONCH_CERT), key: readText(keyFile) };
+}
+
+/** Where a client connects, and how it authenticates. */
+export class Config {
+  #options;
+
+  /** @param {string | undefined} endpoints @param {ClientOptions} options */
+  constructor(endpoints, options) {
+    const text = endpoints || process.env.CONCH_ENDPOINTS || "127.0.0.1:7654";
+    this.#options = options;
+    this.endpoints = parseEndpoints(text);
+    this.cell = options.cell || process.env.CONCH_CELL?.trim();
+    const { tls } = this.#readCredentials(); // a file that is missing now is an error of the caller
+    if (tls) createSecureContext(tls); // so is a file without a certificate
+    if (!tls && /https:\/\//i.test(text)) {
+      throw new ConchError("INVALID_ARGUMENT", "https:// asks for TLS: name the file with the authorities of the nodes in CONCH_CACERT");
+    }
+  }
+
+  /** Returns the current TLS settings and access token for a request. @param {Endpoint} endpoint */
+  credentialsFor(endpoint) {
+    let credentials;
+    try {
+      credentials = this.#readCredentials();
+    } catch (error) {
+      // The files are probably being renewed, so the request is retried.
+      throw new ConchError("UNAVAILABLE", `the access token or the certificate cannot be read: ${messageOf(error)}`);
+    }
+    if (credentials.token && !credentials.tls && !endpoint.isLoopback && !this.#insecure) {
+      throw new ConchError("INVALID_ARGUMENT", `the access token does not go to ${endpoint.text} without TLS`);
+    }
+    return credentials;
+  }
+
+  get #insecure() {
+    return this.#options.insecure ?? /^\s*(true|t|yes|y|on|1)\s*$/i.test(process.env.CONCH_INSECURE ?? "");
+  }
+
+  #readCredentials() {
+    const tls = this.#options.tls ?? readTLSFiles();
+    const token = this.#options.token ?? readText(process.env.CONCH_CREDENTIAL_FILE)?.trim();
+    if (token && !/^[!-~]+$/.test(token)) {
+      throw new ConchError("INVALID_ARGUMENT", "the access token has characters that no token has: its file must be text in UTF-8");
+    }
+    return { tls, token };
+  }
+}

@@ -1,0 +1,46 @@
+// The errors of the client, and which of them permit a retry.
+
+/** The cluster has rejected a request, or no node responds. */
+export class ConchError extends Error {
+  /**
+   * @param {string} code The error code of the API, such as HELD.
+   * @param {string} message
+   * @param {Record<string, any>} [details] Such as holder, since and holder_labels.
+   */
+  constructor(code, message, details = {}) {
+    super(`${message} (${code})`);
+    this.name = new.target.name;
+    this.code = code;
+    this.details = details;
+  }
+}
+
+/** Another client holds the lock, and the time for waiting is over. */
+export class NotGranted extends ConchError {}
+
+/** Another client may hold the lock now: stop the work that it protects. */
+export class Lost extends ConchError {}
+
+/** @param {unknown} error @param {...string} codes */
+export const hasCode = (error, ...codes) => error instanceof ConchError && codes.includes(error.code);
+
+/** @param {unknown} error @param {string} prefix */
+export const hasCodePrefix = (error, prefix) => error instanceof ConchError && error.code.startsWith(prefix);
+
+/** Reports whether the same request may succeed later, or at another node. @param {unknown} error */
+export const isRetryable = (error) => hasCode(error, "UNKNOWN_OUTCOME", "NO_LEADER", "OVERLOADED", "UNAVAILABLE");
+
+/** Is isRetryable for sessions and watches, which outlive the renewal of an access token. @param {unknown} error */
+export const isTransient = (error) => isRetryable(error) || hasCode(error, "UNAUTHENTICATED");
+
+/** @param {unknown} error */
+export const isOverloaded = (error) => hasCode(error, "OVERLOADED");
+
+/** @param {any} error @returns {string} */
+export const messageOf = (error) => error?.message || error?.code || String(error);
+
+/** @param {string} name @param {string} problem */
+export const invalid = (name, problem) => new ConchError("INVALID_ARGUMENT", `${name}: ${problem}`);
+
+/** Reports a problem that the caller's result or error does not show. @param {string} message @param {string} [code] */
+export const warn = (message, code) => process.emitWarning(message, { type: "ConchWarning", code });

@@ -1,0 +1,136 @@
+// One HTTP request and its response, on the connection pools that all clients of the process share.
+
+import http from "node:http";
+import https from "node:https";
+import { addressesOf, lookupFor } from "./addresses.mjs";
+import { ConchError, messageOf } from "./errors.mjs";
+import { maxRequests } from "./limits.mjs";
+import { onAbort } from "./timing.mjs";
+
+/** @import { Endpoint } from "./config.mjs" */
+
+function newPool() {
+  const options = { keepAlive: true, maxFreeSockets: maxRequests };
+  return { http: new http.Agent(options), https: new https.Agent(options) };
+}
+
+const requestPool = newPool();
+// Long polls for changes have connections of their own. A poll often ends by closing its connection, so taking one from
+// requestPool would make the next request, such as the release, connect again.
+const pollPool = newPool();
+
+/** @param {Endpoint} endpoint */
+export function closeIdleConnections({ host, port }) {
+  for (const agent of [requestPool.http, requestPool.https, pollPool.http, pollPool.https]) {
+    for (const [name, sockets = []] of Object.entries(agent.freeSockets)) {
+      if (name.startsWith(`${host}:${port}:`)) for (const socket of sockets) socket.destroy();
+    }
+  }
+}
+
+/** The client has ended a request without a response. */
+export class Abandoned extends Error {}
+
+/** Sends requests, one at a time, and lets others see and end the request in progress. */
+export class Exchange {
+  /** The node of a long poll. @type {Endpoint | undefined} */
+  polled;
+  /** When the long poll was sent. */
+  polledAt = 0;
+  /** The IP address that the request went to. @type {string | undefined} */
+  address;
+  /** @type {http.ClientRequest | undefined} */
+  #request;
+  /** @type {Abandoned | undefined} */
+  #abandoned;
+  #text = ""; // of the response so far
+
+  /** @param {AbortSignal} [signal] @param {boolean} [background] The request does not keep the process alive. */
+  constructor(signal, background) {
+    this.signal = signal;
+    this.background = background;
+  }
+
+  /** Ends the request in progress, if any. */
+  abandon(why = "it was given up") {
+    if (!this.#request) return;
+    this.#abandoned ??= new Abandoned(why);
+    this.#request.destroy(this.#abandoned);
+  }
+
+  /**
+   * Returns the response. Without a response, it throws UNKNOWN_OUTCOME with the network error as its cause.
+   * @param {Endpoint} endpoint
+   * @param {{ path: string, body?: string, token?: string, tls?: object, repeatable: boolean }} message Without a body, it is a GET.
+   * @param {number} timeoutMs For how long the node may be silent.
+   */
+  async send(endpoint, message, timeoutMs) {
+    for (;;) {
+      const unsubscribe = onAbort(this.signal, () => this.abandon());
+      try {
+        return await this.#roundTrip(endpoint, message, timeoutMs);
+      } catch (/** @type {any} */ error) {
+        this.signal?.throwIfAborted();
+        const closedWhileIdle = !this.#abandoned && this.#request?.reusedSocket && error.code === "ECONNRESET" && !this.#text;
+        if (closedWhileIdle && message.repeatable) continue;
+        const cause = this.#abandoned ?? error;
+        throw Object.assign(new ConchError("UNKNOWN_OUTCOME", `${endpoint.text} does not answer: ${messageOf(cause)}`), { cause });
+      } finally {
+        unsubscribe();
+        this.#request = undefined;
+        this.#abandoned = undefined;
+        this.#text = "";
+      }
+    }
+  }
+
+  /**
+   * @param {Endpoint} endpoint @param {{ path: string, body?: string, token?: string, tls?: object }} message @param {number} timeoutMs
+   * @returns {Promise<{ status: number, text: string }>}
+   */
+  #roundTrip(endpoint, message, timeoutMs) {
+    const request = this.#open(endpoint, message);
+    this.#request = request;
+    // After a blocked event loop, timers run before sockets are read. setImmediate lets a response that has arrived come first.
+    const timeOut = () => this.#request === request && this.abandon(`no answer within ${Math.round(timeoutMs)} ms`);
+    const timer = setTimeout(() => setImmediate(timeOut), timeoutMs);
+    if (this.background) timer.unref();
+    request.on("socket", (socket) => {
+      const noteAddress = () => {
+        this.address = socket.remoteAddress ?? this.address;
+      };
+      if (socket.connecting) socket.once("connect", noteAddress);
+      else noteAddress();
+      if (this.background) socket.unref();
+    });
+    return new Promise((resolve, reject) => {
+      request.on("error", reject);
+      request.on("response", (response) => {
+        response.setEncoding("utf8");
+        response.on("data", (part) => {
+          if (this.#request !== request) return;
+          this.#text += part;
+          timer.refresh(); // a space says that the response is still to come
+        });
+        response.on("error", reject);
+        response.on("end", () => resolve({ status: response.statusCode ?? 0, text: this.#text }));
+      });
+      request.end(message.body);
+    }).finally(() => clearTimeout(timer));
+  }
+
+  /** @param {Endpoint} endpoint @param {{ path: string, body?: string, token?: string, tls?: object }} message */
+  #open(endpoint, { path, body, token, tls }) {
+    const { host, port } = endpoint;
+    const [first] = addressesOf(endpoint);
+    this.address = first?.address;
+    /** @type {Record<string, string>} */
+    const headers = { "Content-Type": "application/json" };
+    if (token) headers.Authorization = `Bearer ${token}`;
+    // A node checks the Host of an anonymous GET, and does not know all names that lead to it.
+    if (!body && !token && !tls && first) headers.Host = first.family === 6 ? `[${first.address}]:${port}` : `${first.address}:${port}`;
+    const pool = !body && this.polled ? pollPool : requestPool;
+    const options = { host, port, method: body ? "POST" : "GET", path, headers, lookup: lookupFor(endpoint) };
+    return tls ? https.request({ ...tls, ...options, agent: pool.https }) : http.request({ ...options, agent: pool.http });
+  }
+}

@@ -1,0 +1,239 @@
+// The state of one acquisition, from its request to its release.
+
+import { Lost, hasCode, hasCodePrefix, isTransient } from "./errors.mjs";
+import { Exchange } from "./exchange.mjs";
+import { maxRequests } from "./limits.mjs";
+import { keepingProcessAlive, maxTimerMs, now } from "./timing.mjs";
+import { firstTimeoutMs, silenceTimeoutMs } from "./transport.mjs";
+import { heldCompare } from "./wire.mjs";
+
+/** @import { Core } from "./core.mjs" */
+/** @import { ClaimOptions } from "./options.mjs" */
+/** @import { Predecessor } from "./types.mjs" */
+
+/** The requests of all clients that close empty sessions in the background. @type {Set<Promise<unknown>>} */
+export const closingSessions = new Set();
+
+/** One request for a lock or a leadership, with a session of its own. Once it has ended, it stays so. */
+export class Hold {
+  session = "";
+  /** Until when the session is safe without another keep-alive. */
+  deadline = Infinity;
+  /**
+   * The claim as it was sent; undefined if it is unsent or rejected. Repeating the request tells what became of the claim.
+   * @type {Record<string, any> | undefined}
+   */
+  request;
+  /** Finds the session while an OpenSession with the claim has no response. @type {object | undefined} */
+  openRequest;
+
+  // The grant. The token is 0 until then.
+  token = 0;
+  /** @type {string[]} */
+  names = [];
+  term = 0;
+  /** @type {Predecessor | undefined} */
+  predecessor;
+  /** When the lock was granted, in Unix milliseconds on the cluster's clock. */
+  since = 0;
+  /** The revision up to which the lock is known to be held. */
+  revision = "";
+
+  /** Closing the session is not enough, because it would not count as a release. */
+  needsRelease = false;
+  hasTemporaryKeys = false;
+  /** A transfer is in flight, or has succeeded. */
+  transferring = false;
+  /** Says what may stay held, if the cluster did not confirm the withdrawal. */
+  leftBehind = "";
+
+  #ended = new AbortController();
+  #sequence = 0; // of the last request that changed something
+  /** @type {Promise<unknown>} */
+  #lastWrite = Promise.resolve(); // writes go one by one
+  #maxHoldDeadline = Infinity; // when atMostMs ends the hold
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #maxHoldTimer;
+  /** @type {Promise<void> | undefined} */
+  #closed;
+
+  /** @param {Core} core @param {ClaimOptions} options */
+  constructor(core, { kind, name, ttlMs, fields }) {
+    this.core = core;
+    this.kind = kind;
+    this.name = name;
+    this.ttlMs = ttlMs;
+    this.fields = fields;
+    this.method = kind === "locks" ? "Acquire" : "Campaign";
+    /** Aborts when the hold ends. The reason is the error Lost. */
+    this.signal = this.#ended.signal;
+    /** The long poll that reports the grant, and then the end of the hold. */
+    this.exchange = new Exchange(this.signal);
+  }
+
+  /** Whether the holder has given the lock up. */
+  get released() {
+    return this.#closed !== undefined;
+  }
+
+  /** Returns the next sequence number. With it, a repeated request takes effect once. */
+  nextSequence() {
+    return ++this.#sequence;
+  }
+
+  /** Reports whether another client may hold the lock. It ends a hold whose time is over. */
+  isOver(time = now()) {
+    if (time >= this.deadline) this.end("SESSION_OVER", "the cluster was not reached in time");
+    if (time >= this.#maxHoldDeadline) this.end("CLAIM_EXPIRED", "its maximum hold time (atMostMs) is over");
+    return this.signal.aborted;
+  }
+
+  remainingMs() {
+    return this.isOver() ? 0 : Math.max(1, Math.min(this.deadline, this.#maxHoldDeadline) - now());
+  }
+
+  /** Throws Lost if another client may hold the lock. */
+  check() {
+    if (this.isOver()) throw this.signal.reason;
+  }
+
+  /** Sets when the maximum hold time ends. @param {number} deadline */
+  endAt(deadline) {
+    this.#maxHoldDeadline = deadline;
+    const delayMs = deadline - now(); // beyond the range of timers, the periodic check of KeepAlives ends the hold
+    if (delayMs <= maxTimerMs) this.#maxHoldTimer = setTimeout(() => this.isOver(deadline), Math.max(0, delayMs)).unref();
+  }
+
+  /** Ends the hold for its user, with the first reason. Its keep-alives stop. @param {string} code @param {string} why */
+  end(code, why) {
+    if (this.signal.aborted) return;
+    const transferred = this.transferring && ["CLAIM_CANCELLED", "NOT_HOLDER"].includes(code);
+    const lost = transferred
+      ? new Lost("CLAIM_TRANSFERRED", `${this.name}: the leadership was transferred`)
+      : new Lost(code, `${this.name}: ${why}`);
+    clearTimeout(this.#maxHoldTimer);
+    this.core.keepAlives.remove(this);
+    this.core.monitor.remove(this);
+    this.#ended.abort(lost);
+  }
+
+  /**
+   * Sends a request of the holder exactly once, after the earlier ones. It throws Lost if the hold is over.
+   * @param {string} method @param {Record<string, unknown>} fields
+   */
+  write(method, fields) {
+    const { limits, monitor, transport } = this.core;
+    const written = this.#lastWrite.then(async () => {
+      this.check();
+      const sequence = this.nextSequence();
+      const body = { ...fields, session: this.session, sequence, acked: sequence - 1 };
+      try {
+        return await limits.requests.run(() => transport.retryUntil(method, body, this.deadline));
+      } catch (error) {
+        if (!hasCode(error, "NOT_HOLDER", "SESSION_NOT_FOUND")) throw error;
+        await keepingProcessAlive(monitor.verify(this, transport.timeoutMs())).catch(() => {}); // finds the reason
+        this.check();
+        throw error;
+      }
+    });
+    this.#lastWrite = written.catch(() => {});
+    return written;
+  }
+
+  /** Runs an operation on a key if the lock is held, and throws Lost otherwise. @param {string} key @param {object} operation */
+  async writeKey(key, operation) {
+    const response = await this.write("Txn", { compares: [heldCompare(this)], success: [operation] });
+    if (response.succeeded) return response;
+    this.end("NOT_HOLDER", `another may hold it, and ${key} was not written`);
+    throw this.signal.reason;
+  }
+
+  /** Releases the lock, and ends its session. If no node responds, the TTL ends them. It never throws. */
+  close() {
+    const lost = this.signal.aborted;
+    const began = now();
+    return this.#closeWith(async () => {
+      const deadline = this.#closeDeadline(began, 0);
+      const empty = this.needsRelease ? await this.#sendRelease(lost, deadline) : this.transferring;
+      await this.#closeSession(empty, deadline);
+    });
+  }
+
+  /** Is close for a caller that never held the lock. If it was granted meanwhile, the next holder gets its predecessor's value. */
+  withdraw() {
+    const began = now();
+    return this.#closeWith(() => this.#sendWithdrawal(began));
+  }
+
+  /** @param {() => Promise<void>} send Runs after the listeners of the signal. */
+  #closeWith(send) {
+    this.#closed ??= this.session || this.openRequest ? this.core.limits.releases.run(send) : Promise.resolve();
+    this.end("NOT_HOLDER", "it was released");
+    return this.#closed;
+  }
+
+  /** Returns until when to retry: while the session lives, and while any node responds. @param {number} began @param {number} minMs */
+  #closeDeadline(began, minMs) {
+    const sessionEnd = Math.max(this.deadline, minMs && now() + minMs);
+    return Math.min(sessionEnd, Math.max(began, this.core.transport.decidedAt) + silenceTimeoutMs);
+  }
+
+  /**
+   * Releases the lock, and reports whether that succeeded. For a lost lock, the request says that the holder's work has
+   * stopped, which ends the lock delay.
+   * @param {boolean} lost @param {number} deadline
+   */
+  async #sendRelease(lost, deadline) {
+    const send = (/** @type {string} */ name, fields = {}) => {
+      const body = { session: this.session, sequence: this.nextSequence(), name, token: this.token, ...fields };
+      return this.core.transport.retryUntil(this.kind === "locks" ? "Release" : "Resign", body, deadline);
+    };
+    if (!lost) {
+      try {
+        await send(this.name);
+        return true;
+      } catch (error) {
+        if (!hasCode(error, "NOT_HOLDER")) return false; // the end of the session frees the lock, after the full lock delay
+      }
+    }
+    for (const name of this.names) await send(name, { ended: true }).catch(() => {});
+    return false;
+  }
+
+  /** @param {number} began */
+  async #sendWithdrawal(began) {
+    const { transport } = this.core;
+    if (!this.session && this.openRequest) {
+      const opened = await transport.retryUntil("OpenSession", this.openRequest, now() + transport.timeoutMs()).catch(() => {});
+      if (!opened) return;
+      this.session = opened.session;
+      this.request = { sequence: 1 }; // the aborted request may have acquired the lock
+    }
+    const deadline = this.#closeDeadline(began, firstTimeoutMs);
+    const claimSequence = this.request?.sequence;
+    if (claimSequence) {
+      const body = { session: this.session, sequence: claimSequence + 1, claimSequence };
+      await transport.retryUntil("CancelClaim", body, deadline).catch((error) => this.#noteLeftBehind(error));
+    }
+    await this.#closeSession(!claimSequence, deadline);
+  }
+
+  /** The end of the session ends the claim too, but not its minimum hold time. @param {unknown} error Of the cancellation. */
+  #noteLeftBehind(error) {
+    const { items = [this.fields], atLeastMs = 0, lockDelayMs = 0 } = this.fields;
+    if (!isTransient(error) && !(atLeastMs && hasCodePrefix(error, "SESSION_"))) return;
+    const names = items.map((/** @type {any} */ item) => item.name).join(", ");
+    const seconds = (this.ttlMs + atLeastMs + lockDelayMs) / 1000;
+    this.leftBehind = `the cluster did not confirm the cancellation, so ${names} may stay held for up to ${seconds} s`;
+  }
+
+  /** @param {boolean} empty The session has no claim, so the caller need not wait. @param {number} deadline */
+  async #closeSession(empty, deadline) {
+    const closed = this.core.transport
+      .retryUntil("CloseSession", { session: this.session }, deadline)
+      .catch(() => {}) // the session is over, or will be
+      .finally(() => closingSessions.delete(closed));
+    if (empty && !this.hasTemporaryKeys && closingSessions.size < maxRequests) closingSessions.add(closed);
+    else await closed;
+  }
+}

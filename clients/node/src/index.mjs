@@ -1,0 +1,62 @@
+// The public names, and the functions that use the client of the environment.
+
+import { Client } from "./client.mjs";
+
+export * from "./types.mjs";
+export { Claim } from "./claim.mjs";
+export { ConchError, Lost, NotGranted } from "./errors.mjs";
+export { Client };
+
+/** @import { Claim } from "./claim.mjs" */
+/** @import { ElectOptions, JobResult, JobRun, LockOptions, OnceOptions, Take } from "./types.mjs" */
+
+/** @type {{ environment: string, client: Client } | undefined} */
+let cached;
+
+/** Returns the same client while the environment stays the same, so that its limits hold for all callers together. */
+function defaultClient() {
+  const client = new Client(); // which checks the environment
+  const environment = JSON.stringify(
+    ["CONCH_ENDPOINTS", "CONCH_CELL", "CONCH_CREDENTIAL_FILE", "CONCH_CERT"].map((name) => process.env[name]),
+  );
+  if (cached?.environment !== environment) cached = { environment, client };
+  return cached.client;
+}
+
+/**
+ * Client.lock, for the cluster of the environment.
+ * @type {Take<LockOptions>}
+ */
+export const lock = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => defaultClient().lock(name, ...rest);
+
+/**
+ * Client.elect, for the cluster of the environment.
+ * @type {Take<ElectOptions>}
+ */
+export const elect = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => defaultClient().elect(name, ...rest);
+
+/**
+ * Client.once, for the cluster of the environment.
+ * @template T
+ * @param {string} name @param {OnceOptions} options @param {(lock: Claim, run: JobRun) => T} job
+ * @returns {Promise<JobResult<Awaited<T>>>}
+ */
+export async function once(name, options, job) {
+  return defaultClient().once(name, options, job);
+}
+
+/**
+ * Client.resize, for the cluster of the environment.
+ * @param {string} name @param {number} capacity @param {{ reason?: string }} [options]
+ */
+export async function resize(name, capacity, options) {
+  return defaultClient().resize(name, capacity, options);
+}
+
+/**
+ * Client.get, for the cluster of the environment.
+ * @param {string} key
+ */
+export async function get(key) {
+  return defaultClient().get(key);
+}

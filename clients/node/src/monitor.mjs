@@ -1,0 +1,185 @@
+// How a holder learns that the cluster has ended its lock.
+
+import { hasCode, hasCodePrefix, isOverloaded, isRetryable, isTransient } from "./errors.mjs";
+import { now, pause } from "./timing.mjs";
+import { maxProbeTimeoutMs, pollSilenceMs, probeIntervalMs, retryPauseMs } from "./transport.mjs";
+import { heldCompare, pathOf } from "./wire.mjs";
+
+/** @import { Hold } from "./hold.mjs" */
+/** @import { Limits } from "./limits.mjs" */
+/** @import { Transport } from "./transport.mjs" */
+
+const maxSingleProbes = 32; // holders that are checked one by one; more are checked in batches, if the client is permitted to
+const maxCompares = 128; // in one transaction, as the cluster allows
+const repollSpreadMs = 1_000; // over which holders spread their new long polls after a node has failed
+const sessionEnded = "the cluster has ended the session";
+
+/**
+ * Watches the locks of a client. A long poll reports a loss at once. Periodic linearizable reads check that the node has a
+ * quorum and that the locks are held, whatever the long polls deliver.
+ */
+export class Monitor {
+  #transport;
+  #limits;
+  /** @type {Set<Hold>} */
+  #holds = new Set(); // with the waiters
+  /** @type {Set<Hold>} */
+  #polling = new Set(); // the holders that have a long poll
+  #running = false;
+  #mayBatch = true; // the client may check many tokens in one transaction
+
+  /** @param {Transport} transport @param {Limits} limits */
+  constructor(transport, limits) {
+    this.#transport = transport;
+    this.#limits = limits;
+  }
+
+  /** @param {Hold} hold */
+  add(hold) {
+    this.#holds.add(hold);
+    if (!this.#running) this.#run();
+  }
+
+  /** @param {Hold} hold */
+  remove(hold) {
+    this.#holds.delete(hold);
+  }
+
+  /** Moves a long poll to the node that the client's other requests go to. A holder that has none starts one. @param {Hold} hold */
+  async refreshPoll(hold) {
+    this.#transport.movePoll(hold.exchange);
+    if (!hold.token || hold.signal.aborted || this.#polling.has(hold)) return;
+    const admitted = this.#limits.listeners.tryEnter();
+    if (!admitted) return;
+    this.#polling.add(hold);
+    await this.#poll(hold).catch(() => {}); // after an error, the next probe or keep-alive starts it again
+    this.#polling.delete(hold);
+    this.#limits.listeners.leave();
+  }
+
+  /**
+   * Reads whether a lock is still held, and ends the hold if not. It throws if no node with a quorum responds.
+   * @param {Hold} hold @param {number} timeoutMs
+   */
+  async verify(hold, timeoutMs) {
+    const { token } = hold;
+    let held;
+    try {
+      const { session } = await this.#transport.probe("ShowSession", { session: hold.session }, timeoutMs); // needs no permission
+      held = (session[hold.kind] ?? []).includes(hold.name);
+    } catch (error) {
+      if (isTransient(error)) throw error;
+    }
+    if (!token || held) return;
+    try {
+      await this.#endWithReason(hold, timeoutMs);
+    } finally {
+      if (held === false) hold.end("NOT_HOLDER", "another may hold it"); // also if the request for the reason was rejected
+    }
+  }
+
+  /** Ends a hold whose session the cluster no longer knows. @param {Hold} hold */
+  async reportSessionEnd(hold) {
+    const { releases } = this.#limits;
+    this.remove(hold);
+    const mayAsk = hold.token && !hold.isOver() && releases.tryEnter();
+    if (!mayAsk) return hold.end("SESSION_OVER", sessionEnded);
+    hold.end("SESSION_OVER", await this.#readSessionEndReason(hold));
+    releases.leave();
+  }
+
+  async #run() {
+    this.#running = true;
+    let dueMs = probeIntervalMs;
+    let failures = 0;
+    let first = 0; // the index of the hold that a round begins with
+    for (;;) {
+      await pause(dueMs, undefined, true);
+      if (!this.#holds.size) break;
+      const began = now();
+      try {
+        await this.#probeAll(first, Math.min(this.#transport.timeoutMs(failures), maxProbeTimeoutMs));
+        dueMs = Math.max(0, began + probeIntervalMs - now());
+        failures = 0;
+      } catch (error) {
+        this.#mayBatch &&= isTransient(error); // a batch needs permission to observe both locks and elections
+        failures = isOverloaded(error) ? 0 : failures + 1;
+        dueMs = isOverloaded(error) ? probeIntervalMs : retryPauseMs(failures);
+        if (isOverloaded(error)) first = Math.floor(Math.random() * this.#holds.size); // so that every holder gets its turn
+      }
+    }
+    this.#running = false;
+  }
+
+  /** @param {number} first @param {number} timeoutMs */
+  async #probeAll(first, timeoutMs) {
+    const all = [...this.#holds];
+    const held = [...all.slice(first), ...all.slice(0, first)].filter((hold) => hold.token);
+    await this.verify(held[0] ?? all[0], timeoutMs);
+    for (const hold of this.#holds) this.refreshPoll(hold);
+    const size = this.#mayBatch && held.length > maxSingleProbes ? maxCompares : 1;
+    for (let i = 1; i < held.length; i += size) await this.#verifyBatch(held.slice(i, i + size), timeoutMs);
+  }
+
+  /**
+   * Ends the holds that the cluster has ended. One transaction checks many, and bisection finds the lost ones.
+   * @param {Hold[]} holds @param {number} timeoutMs
+   */
+  async #verifyBatch(holds, timeoutMs) {
+    const held = holds.filter((hold) => !hold.signal.aborted);
+    if (held.length <= 4) {
+      for (const hold of held) await this.verify(hold, timeoutMs);
+      return;
+    }
+    const { succeeded } = await this.#transport.probe("Txn", { compares: held.map(heldCompare) }, timeoutMs);
+    if (succeeded) return;
+    const half = held.length >> 1;
+    await this.#verifyBatch(held.slice(0, half), timeoutMs);
+    await this.#verifyBatch(held.slice(half), timeoutMs);
+  }
+
+  /** Follows a lock with long polls until the holder is no longer among its holders. @param {Hold} hold */
+  async #poll(hold) {
+    const { signal } = hold;
+    hold.exchange.background = true;
+    for (;;) {
+      const path = `${pathOf(hold.kind, hold.name)}?after=${hold.revision}`;
+      const shown = await this.#transport.poll(path, undefined, pollSilenceMs, hold.exchange).catch((error) => {
+        if (isRetryable(error)) return pause(Math.random() * repollSpreadMs, signal, true);
+        if (!hasCode(error, "LOCK_NOT_FOUND", "NOT_FOUND")) throw error;
+        return { lock: {} };
+      });
+      if (!shown) continue;
+      /** @type {{ token?: string }[]} */
+      const holders = shown.lock ? (shown.lock.holders ?? []) : [shown.election.leader ?? {}];
+      if (!holders.some(({ token }) => token === String(hold.token))) return this.#endWithReason(hold, this.#transport.timeoutMs());
+      hold.revision = shown.revision;
+      await pause(5 * holders.length, signal, true); // many may hold it, and come and go
+    }
+  }
+
+  /**
+   * Repeats the claim, whose response says how it has ended. It throws if no node with a quorum responds.
+   * @param {Hold} hold @param {number} timeoutMs
+   */
+  async #endWithReason(hold, timeoutMs) {
+    try {
+      await this.#transport.probe(hold.method, hold.request, timeoutMs, hold.signal);
+    } catch (/** @type {any} */ error) {
+      if (hold.signal.aborted) return;
+      if (hasCodePrefix(error, "CLAIM_")) hold.end(error.code, error.details.message);
+      else if (hasCodePrefix(error, "SESSION_")) hold.end("SESSION_OVER", await this.#readSessionEndReason(hold));
+      else if (isTransient(error)) throw error;
+    }
+  }
+
+  /** Returns why the cluster has ended a session, with the reason that an operator gave. @param {Hold} hold */
+  async #readSessionEndReason(hold) {
+    const method = hold.kind === "locks" ? "LockHistory" : "ElectionHistory";
+    const timeoutMs = Math.min(hold.ttlMs / 6, this.#transport.timeoutMs());
+    const history = this.#transport.attempt(method, { name: hold.name, limit: 100 }, timeoutMs, { background: true });
+    const { tenures = [] } = await history.catch(() => ({}));
+    const ended = tenures.find((/** @type {any} */ tenure) => tenure.token === String(hold.token) && tenure.reason);
+    return ended ? `its session was ended by an operator (${ended.by ?? ""}): ${ended.reason}` : sessionEnded;
+  }
+}

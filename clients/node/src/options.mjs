@@ -1,0 +1,93 @@
+// The options of locks and elections.
+
+import { Claim } from "./claim.mjs";
+import { ConchError, invalid } from "./errors.mjs";
+import { checkLabels } from "./labels.mjs";
+import { pathOf } from "./wire.mjs";
+
+/** @import { ElectOptions, LockOptions } from "./types.mjs" */
+
+export const defaultTtlMs = 10_000;
+
+/** The checked options of one call of lock or elect. */
+export class ClaimOptions {
+  /** @param {"locks" | "elections"} kind @param {string} name @param {LockOptions & ElectOptions} options */
+  constructor(kind, name, { waitMs, ttlMs = defaultTtlMs, signal, ...others }) {
+    if (!((waitMs ?? 0) >= 0 && ttlMs > 0)) throw invalid(name, `waitMs ${waitMs}, ttlMs ${ttlMs}: want milliseconds`);
+    if (!name) throw new ConchError("INVALID_ARGUMENT", "name: it is empty: 1 to 512 bytes are allowed");
+    if (typeof name !== "string") throw new TypeError(`the name is ${typeof name}, not a string`);
+    this.kind = kind;
+    this.name = name;
+    this.waitMs = waitMs;
+    this.ttlMs = ttlMs;
+    this.signal = signal;
+    /** The request without its session and its timeout. */
+    this.fields = claimFields(kind, name, others);
+  }
+}
+
+/**
+ * @param {"locks" | "elections"} kind @param {string} name @param {LockOptions & ElectOptions} options
+ * @returns {Record<string, any>}
+ */
+function claimFields(kind, name, options) {
+  const { labels = {}, lockDelayMs, atLeastMs, atMostMs, ...specific } = options;
+  const { shared, or = [], and = [], under = [], permits, capacity, value, priority, preempt, tenureMs, agingMs, ...others } = specific;
+  const [unknown] = Object.keys(others);
+  if (unknown) throw invalid(name, `there is no option ${unknown}`);
+  for (const [option, names] of Object.entries({ or, and })) {
+    if (!Array.isArray(names) || names.some((n) => typeof n !== "string")) throw new TypeError(`${name}: ${option} is not a list of names`);
+  }
+  if (!Array.isArray(under) || under.some((c) => !(c instanceof Claim))) throw new TypeError(`${name}: under is not a list of claims`);
+  checkLabels(name, labels);
+  checkWholeNumbers(name, { permits, capacity, priority });
+  const names = [name, ...or, ...and];
+  for (const each of names) pathOf(kind, each); // which checks the name
+  const common = { labels: { ...labels }, ...durationFields(name, { lockDelayMs, atLeastMs, atMostMs, tenureMs, agingMs }) };
+
+  if (kind === "elections") {
+    if (names.length > 1 || under.length || (permits ?? capacity) !== undefined) {
+      throw invalid(name, "and, or, under, permits and capacity are options of locks");
+    }
+    return { ...common, name, value, priority, preempt };
+  }
+  if (priority || preempt || tenureMs || agingMs) throw invalid(name, "priority, preempt, tenureMs and agingMs are options of elections");
+  if (or.length && and.length) throw invalid(name, "and cannot be combined with or: request all of the locks, or one of them");
+  const mode = modeFields(name, { shared, permits, capacity });
+  const items = names.map((each) => ({ name: each, ...mode }));
+  const tokens = under.filter((claim) => claim.remainingMs() > 0).map((claim) => claim.token);
+  return { ...common, items, ...(or.length && { any: true }), ...(tokens.length && { under: tokens }) };
+}
+
+/** @param {string} name @param {Record<string, number | undefined>} numbers By option. */
+function checkWholeNumbers(name, numbers) {
+  for (const [option, count = 0] of Object.entries(numbers)) {
+    if (Number.isInteger(count)) continue;
+    throw invalid(name, `${option} must be a whole number, got ${typeof count === "number" ? count : JSON.stringify(count)}`);
+  }
+}
+
+/** Returns the durations that are set, in whole milliseconds. @param {string} name @param {Record<string, number | undefined>} durations */
+function durationFields(name, durations) {
+  /** @type {Record<string, number>} */
+  const fields = {};
+  for (const [option, ms = 0] of Object.entries(durations)) {
+    if (!Number.isFinite(ms) || ms < 0) throw invalid(name, `${option} must be a non-negative number of milliseconds, got ${ms}`);
+    if (ms) fields[option] = Math.ceil(ms);
+  }
+  return fields;
+}
+
+/** @param {string} name @param {LockOptions} options */
+function modeFields(name, { shared, permits, capacity }) {
+  if (capacity === undefined) {
+    if (permits !== undefined) throw invalid(name, "permits requires capacity, the semaphore's total number of permits");
+    return { mode: shared ? "SHARED" : "EXCLUSIVE" };
+  }
+  if (shared) throw invalid(name, "shared and capacity cannot be combined: request a shared lock, or permits of a semaphore");
+  const count = permits ?? 1;
+  if (count < 1 || count > capacity) {
+    throw invalid(name, `cannot request ${count} of ${capacity} permits: must be between 1 and the capacity`);
+  }
+  return { mode: "PERMITS", permits: count, capacity };
+}

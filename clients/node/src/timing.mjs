@@ -1,0 +1,67 @@
+// The clock, pauses, and cancellation.
+
+import { uptime } from "node:os";
+import { setTimeout as sleep } from "node:timers/promises";
+
+export const clockStepMs = 10; // the resolution of now()
+export const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
+
+/** Returns milliseconds on a clock that goes on while the machine is suspended. */
+export const now = () => (process.platform === "linux" ? uptime() * 1000 : performance.now());
+
+/** Returns a random time between half of the given time and all of it. @param {number} ms */
+export const jitter = (ms) => (ms * (1 + Math.random())) / 2;
+
+/** @type {WeakMap<AbortSignal, { callbacks: Set<() => void>, listener: () => void }>} */
+const subscriptions = new WeakMap();
+
+/**
+ * Calls a function when a signal aborts, until the returned function is called. All callers share one listener of the signal,
+ * because Node warns of more than ten.
+ * @param {AbortSignal | undefined} signal @param {() => void} callback
+ */
+export function onAbort(signal, callback) {
+  if (signal?.aborted) callback();
+  if (!signal || signal.aborted) return () => {};
+  const callbacks = subscriptions.get(signal)?.callbacks ?? new Set();
+  const listener = subscriptions.get(signal)?.listener ?? (() => callbacks.forEach((call) => call()));
+  subscriptions.set(signal, { callbacks, listener });
+  if (!callbacks.size) signal.addEventListener("abort", listener);
+  callbacks.add(callback);
+  return () => {
+    callbacks.delete(callback);
+    if (!callbacks.size) signal.removeEventListener("abort", listener);
+  };
+}
+
+/**
+ * Waits for a time, or throws the reason of the signal.
+ * @param {number} ms @param {AbortSignal} [signal]
+ * @param {boolean} [background] The pause does not keep the process alive.
+ */
+export async function pause(ms, signal, background) {
+  if (!signal) return sleep(ms, undefined, { ref: !background });
+  const stop = new AbortController();
+  const unsubscribe = onAbort(signal, () => stop.abort());
+  try {
+    await sleep(ms, undefined, { signal: stop.signal, ref: !background });
+  } catch {
+    signal.throwIfAborted();
+  } finally {
+    unsubscribe();
+  }
+}
+
+/**
+ * Keeps the process alive until a promise settles. Background requests do not, so Node would otherwise exit while work only
+ * waits for the loss of its lock.
+ * @template T @param {T} promise
+ */
+export async function keepingProcessAlive(promise) {
+  const timer = setInterval(() => {}, maxTimerMs);
+  try {
+    return await promise;
+  } finally {
+    clearInterval(timer);
+  }
+}

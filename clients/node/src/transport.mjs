@@ -1,0 +1,231 @@
+// Requests to the cluster: the choice of a node, timeouts and retries.
+
+import { addressesOf, lastFailure, markFailed } from "./addresses.mjs";
+import { parseEndpoints } from "./config.mjs";
+import { ConchError, isOverloaded, isRetryable } from "./errors.mjs";
+import { Abandoned, Exchange, closeIdleConnections } from "./exchange.mjs";
+import { jitter, now, pause } from "./timing.mjs";
+import { isRepeatable, parseResponse, responseError, rpcPath } from "./wire.mjs";
+
+/** @import { Config, Endpoint } from "./config.mjs" */
+/** @import { Limits } from "./limits.mjs" */
+
+export const leaderlessTimeoutMs = 30_000; // for a cluster without a leader, unless the caller waits for less
+export const silenceTimeoutMs = 5_000; // for finding a node that responds, however short the caller waits
+export const firstTimeoutMs = 1_000; // for the first response of a node; a node that hangs costs no more
+export const probeIntervalMs = 3_000; // between the linearizable reads by which holders, waiters and watches check their node
+export const maxProbeTimeoutMs = 4_000; // so that two nodes that hang delay a change by less than 10 s
+export const pollSilenceMs = 30_000; // for which the connection of a long poll may be silent
+
+const minBackoffMs = 100; // the longest pause between attempts at the start of an outage
+const maxBackoffMs = 500; // the same in a long outage
+const maxRetryAfterMs = 1_000; // by which an overloaded node can extend a pause
+const maxEndpoints = 128;
+
+/** Returns the pause of a background task after a number of failures in a row. @param {number} failures */
+export const retryPauseMs = (failures) => jitter(Math.min(minBackoffMs * failures, maxBackoffMs));
+
+/** Sends requests to any node that responds. A method without a body is a path to read. */
+export class Transport {
+  /** When a node last decided a request. */
+  decidedAt = -Infinity;
+  /** How long recent responses took, with more weight on slow ones. */
+  latencyMs = 0;
+  #config;
+  #limits;
+  #endpoints;
+  #respondedAt = -Infinity; // when a node last responded
+  #gaveUpAt = -Infinity; // when a request last failed because no node decided it in time
+  #failingSince = Infinity; // when the first request failed after the last decided one
+
+  /** @param {Config} config @param {Limits} limits */
+  constructor(config, limits) {
+    this.#config = config;
+    this.#limits = limits;
+    this.#endpoints = config.endpoints;
+  }
+
+  /**
+   * Sends a request without knowing whether any node responds: the next node is tried soon, and silence is an error after 5 s.
+   * The time that the request waits in the client counts only if the requests ahead of it failed.
+   * @param {string} method @param {object | (() => object) | undefined} body A function is called for each attempt.
+   * @param {{ timeoutMs?: number, signal?: AbortSignal }} [options]
+   */
+  request(method, body, { timeoutMs = leaderlessTimeoutMs, signal } = {}) {
+    const queuedAt = now();
+    return this.#limits.requests.run(async () => {
+      let start = this.#gaveUpAt > Math.max(queuedAt, this.decidedAt) ? queuedAt : now();
+      const silentUntil = () => Math.max(start, this.#respondedAt) + silenceTimeoutMs;
+      /** @type {Map<string, string>} */
+      const silentNodes = new Map(); // with the reasons
+      for (let failures = 0; ; failures++) {
+        const sent = now();
+        const attemptMs = Math.max(50, Math.min(timeoutMs / 3, this.timeoutMs(failures), silentUntil() - sent));
+        try {
+          return await this.attempt(method, typeof body === "function" ? body() : body, attemptMs, { signal });
+        } catch (/** @type {any} */ error) {
+          if (!isRetryable(error)) throw error;
+          if (error.cause) silentNodes.set(error.message.split(" ")[0], error.message.replace(/ \(\w+\)$/, ""));
+          else silentNodes.clear(); // a node has responded
+          start += Math.max(0, now() - sent - attemptMs); // time in which the event loop was blocked is no silence of the nodes
+          const leftMs = Math.min(start + timeoutMs, silentUntil()) - minBackoffMs - now();
+          if (leftMs <= 0) {
+            this.#gaveUpAt = now();
+            if (!silentNodes.size) throw error;
+            throw new ConchError("UNAVAILABLE", `${[...silentNodes.values()].join("; ")}; the nodes are named in CONCH_ENDPOINTS`);
+          }
+          await pause(Math.min(this.backoffMs(error), leftMs), signal);
+        }
+      }
+    }, signal);
+  }
+
+  /**
+   * Repeats a request unchanged until a node has decided it, or until a deadline.
+   * @param {string} method @param {object} body @param {number} deadline @param {AbortSignal} [signal]
+   */
+  async retryUntil(method, body, deadline, signal) {
+    for (let failures = 0; ; failures++) {
+      try {
+        return await this.attempt(method, body, Math.max(50, Math.min(this.timeoutMs(failures), deadline - now())), { signal });
+      } catch (error) {
+        const leftMs = deadline - minBackoffMs - now();
+        if (!isRetryable(error) || leftMs <= 0) throw error;
+        await pause(Math.min(this.backoffMs(error), leftMs), signal);
+      }
+    }
+  }
+
+  /**
+   * Sends a write whose late copy would undo a later write. It is sent again only after a definite rejection.
+   * @param {string} method @param {object} body
+   */
+  async writeAtMostOnce(method, body) {
+    const deadline = now() + leaderlessTimeoutMs;
+    for (;;) {
+      await this.request("WhoAmI", {}); // finds a node with a quorum, and leaves a connection to it
+      try {
+        return await this.#limits.requests.run(() => this.attempt(method, body, silenceTimeoutMs));
+      } catch (/** @type {any} */ error) {
+        if (!isRetryable(error) || !error.details.definite || now() > deadline) throw error;
+        await pause(this.backoffMs(error));
+      }
+    }
+  }
+
+  /**
+   * Sends a request once, to the best node. If that node fails, the next request goes to another node.
+   * @param {string} method @param {object | undefined} body @param {number} timeoutMs
+   * @param {object} [options]
+   * @param {AbortSignal} [options.signal]
+   * @param {boolean} [options.background] The request does not keep the process alive.
+   * @param {(error: unknown) => boolean} [options.harmless] Reports whether a retryable error is no failure of the node.
+   */
+  async attempt(method, body, timeoutMs, { signal, background, harmless } = {}) {
+    const endpoint = this.#bestEndpoint();
+    const exchange = new Exchange(signal, background);
+    const sent = now();
+    try {
+      const response = await this.#send(endpoint, method, body, timeoutMs, exchange);
+      this.#recordDecision(sent);
+      return response;
+    } catch (error) {
+      if (isRetryable(error) && !harmless?.(error)) this.#recordFailure(endpoint, exchange);
+      if (!isRetryable(error) && !signal?.aborted) this.#recordDecision(sent);
+      throw error;
+    }
+  }
+
+  /**
+   * Sends a check in the background. A node that rejects it with OVERLOADED has not failed.
+   * @param {string} method @param {object | undefined} body @param {number} timeoutMs @param {AbortSignal} [signal]
+   */
+  probe(method, body, timeoutMs, signal) {
+    return this.attempt(method, body, timeoutMs, { signal, background: true, harmless: isOverloaded });
+  }
+
+  /**
+   * Sends a request that a node answers only after a change. undefined: it timed out or was moved, which is no failure.
+   * @param {string} method @param {object | undefined} body @param {number} timeoutMs @param {Exchange} exchange
+   */
+  async poll(method, body, timeoutMs, exchange) {
+    const endpoint = this.#bestEndpoint();
+    exchange.polled = endpoint;
+    exchange.polledAt = now();
+    try {
+      return await this.#send(endpoint, method, body, timeoutMs, exchange);
+    } catch (error) {
+      if (error instanceof ConchError && error.cause instanceof Abandoned) return undefined;
+      if (isRetryable(error)) this.#recordFailure(endpoint, exchange);
+      throw error;
+    }
+  }
+
+  /** Ends a long poll unless it is at the node that the next request would go to. @param {Exchange} exchange */
+  movePoll(exchange) {
+    if (!exchange.polled) return;
+    const failedSince = lastFailure(exchange.polled) > exchange.polledAt; // a name or a load balancer now leads to another node
+    if (failedSince || exchange.polled.text !== this.#bestEndpoint().text) exchange.abandon();
+  }
+
+  /**
+   * Returns how long to pause after a failed attempt. Clients that fail at the same moment retry at different moments.
+   * The limit grows to a quarter of the outage so far, so a killed node is left quickly, and slow nodes get fewer attempts.
+   * @param {any} error
+   */
+  backoffMs(error) {
+    const limitMs = Math.min(Math.max(minBackoffMs, (now() - this.#failingSince) / 4), maxBackoffMs);
+    const requestedMs = isOverloaded(error) ? (error.details.retry_after_ms ?? 0) : 0;
+    return Math.min(requestedMs, maxRetryAfterMs) + Math.random() * limitMs;
+  }
+
+  /** Returns how long to wait for a response after a number of failed attempts. The time doubles once all nodes were tried. */
+  timeoutMs(failures = 0) {
+    const baseMs = Math.min(Math.max(firstTimeoutMs, 2 * this.latencyMs), silenceTimeoutMs / 2);
+    if (!failures) return baseMs;
+    const nodes = this.#endpoints.reduce((sum, endpoint) => sum + (addressesOf(endpoint).length || 1), 0);
+    return baseMs * 2 ** Math.min(Math.floor(failures / nodes), 6);
+  }
+
+  /** Returns the node that never failed, or whose last failure is the oldest. */
+  #bestEndpoint() {
+    return this.#endpoints.reduce((best, other) => (lastFailure(other) < lastFailure(best) ? other : best));
+  }
+
+  /** @param {Endpoint} endpoint @param {Exchange} exchange */
+  #recordFailure(endpoint, exchange) {
+    this.#failingSince = Math.min(this.#failingSince, now());
+    markFailed(endpoint, exchange.address);
+    closeIdleConnections(endpoint); // they may be as dead as the connection that failed
+  }
+
+  /** @param {number} sent */
+  #recordDecision(sent) {
+    this.#failingSince = Infinity;
+    this.decidedAt = now();
+    this.latencyMs = Math.max(this.decidedAt - sent, this.latencyMs / 2);
+  }
+
+  /**
+   * @param {Endpoint} endpoint @param {string} method @param {object | undefined} body @param {number} timeoutMs
+   * @param {Exchange} exchange
+   * @returns {Promise<any>}
+   */
+  async #send(endpoint, method, body, timeoutMs, exchange) {
+    exchange.signal?.throwIfAborted();
+    const { cell } = this.#config;
+    const { tls, token } = this.#config.credentialsFor(endpoint);
+    let path = body ? rpcPath(method) : method;
+    if (cell) path += `${path.includes("?") ? "&" : "?"}cell=${encodeURIComponent(cell)}`;
+    const request = { path, body: body && JSON.stringify(body), token, tls, repeatable: isRepeatable(method) };
+    const response = await exchange.send(endpoint, request, timeoutMs);
+    const message = parseResponse(endpoint, method, response);
+    this.#respondedAt = now();
+    if (response.status === 200 && !("definite" in message)) return message; // an error after a long wait has the status 200, too
+    if (message.code !== "CELL_ELSEWHERE") throw responseError(endpoint, message, response.text);
+    // The nodes that have the cell come first from now on.
+    const others = this.#endpoints.filter(({ text }) => !message.endpoints.includes(text));
+    this.#endpoints = [...parseEndpoints(message.endpoints.join(",")), ...others].slice(0, maxEndpoints);
+    throw new ConchError("UNAVAILABLE", message.message, message);
+  }
+}

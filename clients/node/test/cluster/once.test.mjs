@@ -1,0 +1,102 @@
+import assert from "node:assert";
+import { hostname } from "node:os";
+import { test } from "node:test";
+import * as conch from "../../src/index.mjs";
+import { cli, until } from "../helpers.mjs";
+
+const everyMs = 366 * 86_400_000;
+const record = async (name) => JSON.parse(await conch.get("once/" + name));
+
+test("a call is skipped while the job runs, and a failed job is retried", async () => {
+  const result = await conch.once("node/flaky", { everyMs, retry: true }, async (lock, run) => {
+    const other = await conch.once(lock.name, { everyMs }, () => {});
+    if (other.ran || other.run.exit !== undefined) process.exitCode = 1;
+    if (run.attempt === 1) throw new Error("first attempt");
+    return "value";
+  });
+  assert.deepEqual([result.ran, result.value, result.run.attempt, result.run.exit], [true, "value", 2, 0]);
+});
+
+test("unknown fields of the record are kept", async () => {
+  await conch.once("node/extended", { everyMs }, async (lock) => {
+    const extended = { ...(await record(lock.name)), future: [1] };
+    extended.runs[0].future = 2;
+    cli("kv", "put", "once/" + lock.name, JSON.stringify(extended));
+  });
+  const got = await record("node/extended");
+  assert.deepEqual([got.future, got.runs[0].future, got.runs[0].exit], [[1], 2, 0]);
+});
+
+test("a pause ends the retries", async () => {
+  const pause = (lock) => (cli("once", "pause", lock.name), Promise.reject(new Error("before the pause")));
+  await assert.rejects(conch.once("node/paused", { everyMs, retry: true }, pause), /before the pause/);
+  await conch.lock("node/paused", async () => assert((await conch.once("node/paused", { everyMs, retry: true }, () => {})).paused));
+  cli("once", "resume", "node/paused");
+  assert.equal((await conch.once("node/paused", { everyMs, retry: true }, (_, run) => run.attempt)).value, 2);
+});
+
+test("a job that is removed while it runs stays removed", async () => {
+  await conch.once("node/removed", { everyMs }, (lock) => cli("once", "rm", lock.name));
+  assert.equal(await conch.get("once/node/removed"), undefined);
+});
+
+test("a lost lock leaves the run without a result", async () => {
+  await assert.rejects(
+    conch.once("node/lost", { everyMs }, async (lock) => {
+      cli("locks", "break", lock.name, "--token", lock.token, "--reason", "test");
+      await until(() => lock.signal.aborted);
+    }),
+    { code: "CLAIM_BROKEN" },
+  );
+  assert.equal((await record("node/lost")).runs[0].exit, null);
+});
+
+test("an aborted job is recorded as failed", async () => {
+  const stop = new AbortController();
+  const { signal } = stop;
+  await assert.rejects(
+    conch.once("node/aborted", { everyMs, retry: true, signal }, () => (stop.abort(), signal.throwIfAborted())),
+    { name: "AbortError" },
+  );
+  assert.equal((await record("node/aborted")).runs[0].exit, 1);
+});
+
+test("invalid options are rejected", async () => {
+  for (const options of [{ everyMs: 500 }, { everyMs, at: "24:00" }, { everyMs, timeZone: "Mars" }, { everyMs, shared: true }]) {
+    await assert.rejects(
+      conch.once("node/invalid", options, () => {}),
+      { code: "INVALID_ARGUMENT" },
+    );
+  }
+});
+
+test("invalid jobs and labels are rejected", async () => {
+  await assert.rejects(
+    conch.once("node/invalid", { everyMs }, async function* () {
+      yield;
+    }),
+    TypeError,
+  );
+  await assert.rejects(
+    conch.once("node/invalid", { everyMs, labels: new Map() }, () => {}),
+    TypeError,
+  );
+});
+
+test("the run has its host, however many labels the caller has", async () => {
+  for (const [count, size] of [
+    [16, 1],
+    [4, 254],
+  ]) {
+    const labels = Object.fromEntries(Array.from({ length: count }, (_, i) => ["k" + i, "v".repeat(size)]));
+    assert.equal((await conch.once("node/labelled" + count, { everyMs, labels }, () => {})).run.host, hostname());
+  }
+});
+
+test("a result that cannot be recorded is a warning", async (t) => {
+  const warned = [];
+  t.mock.method(process, "emitWarning", (message) => warned.push(message));
+  const overwritten = await conch.once("node/overwritten", { everyMs }, (lock) => cli("kv", "put", "once/" + lock.name, "text") && "value");
+  assert.deepEqual([overwritten.value, overwritten.recordError.code], ["value", "INVALID_ARGUMENT"]);
+  assert(warned.length === 1 && warned[0].includes("could not be recorded"), warned.join());
+});

@@ -1,0 +1,49 @@
+// Generates the distributed files of the Node client from clients/node/src. With --check, it only reports files that are stale.
+
+import { execFileSync } from "node:child_process";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { rollup } from "rollup";
+
+const tools = fileURLToPath(new URL(".", import.meta.url));
+const root = join(tools, "../..");
+const client = join(root, "clients/node");
+const checkOnly = process.argv.includes("--check");
+
+/** @param {...string} path */
+const read = (...path) => readFileSync(join(...path), "utf8");
+
+/** @param {string} name @param {string} text */
+function emit(name, text) {
+  const file = join(client, name);
+  if (existsSync(file) && read(file) === text) return;
+  if (!checkOnly) return writeFileSync(file, text);
+  console.error(`clients/node/${name} is stale: run make node-client`);
+  process.exitCode = 1;
+}
+
+/** In one file, the types are in scope without imports. @param {string} code */
+const dropTypeImports = (code) => code.replace(/^\/\*\* @import [^]*?\*\/\n+/gm, "");
+
+const bundle = await rollup({
+  input: join(client, "src/index.mjs"),
+  external: /^node:/,
+  onwarn(warning) {
+    throw new Error(warning.message);
+  },
+  plugins: [{ name: "drop-type-imports", transform: dropTypeImports }],
+});
+const banner = `${read(client, "src/header.txt")}\n// Generated from the modules in src by make node-client. Do not edit.\n`;
+// Rollup omits a module that has only comments.
+const intro = dropTypeImports(read(client, "src/types.mjs")).replace("export {};", "").trim();
+for (const [name, format] of /** @type {const} */ ([["conch.mjs", "es"]])) {
+  const { output } = await bundle.generate({ format, banner, intro, generatedCode: "es2015" });
+  emit(name, output[0].code);
+}
+
+// This checks the types of the modules, and then derives the declarations from the single file.
+for (const project of ["src/tsconfig.json", "tsconfig.json"]) {
+  execFileSync(process.execPath, [join(tools, "node_modules/typescript/bin/tsc"), "-p", join(client, project)], { stdio: "inherit" });
+}
+emit("conch.d.mts", read(root, ".cache/types/conch.d.mts"));
