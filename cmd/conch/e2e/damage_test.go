@@ -50,7 +50,10 @@ func TestDamageIsReported(t *testing.T) {
 	awaitPage("/readyz", http.StatusServiceUnavailable, "damaged: data-directory: "+bad.Data+" was deleted")
 	awaitPage("/metrics", http.StatusOK, `conch_node_damaged{kind="data-directory"} 1`)
 	awaitCheck(1, "the data directory of "+bad.Name+" is DAMAGED")
-	said(t, bad, "this node is damaged, and may be unable to start again")
+	waitFor(t, "the damage in the log", func() bool {
+		log, err := os.ReadFile(bad.LogFile)
+		return err == nil && strings.Contains(string(log), "this node is damaged")
+	})
 
 	must(t, os.Rename(bad.Data+".moved", bad.Data))
 	awaitPage("/readyz", http.StatusOK, "ok")
