@@ -19,7 +19,8 @@ var direction = []struct {
 }{
 	{"bounds", nil, "every package may import it"},
 	{"internal/ordered", nil, "every package may import it"},
-	{"internal/jobrecord", nil, "servers and clients share the record of a periodic job"},
+	{"internal/cron", nil, "it knows only the calendar"},
+	{"internal/jobrecord", []string{"internal/cron"}, "servers and clients share the record of a periodic job"},
 	{"internal/health", []string{"api"}, "servers and clients share the definition of health"},
 	{"record", nil, "it is the spelling of bytes that everything durable shares"},
 	{"sessions", []string{"record"}, "sessions know of nothing that is held in them"},
