@@ -18,22 +18,42 @@ func (r *Record) Correct(zone *time.Location, now Clock) {
 	if now.Now.IsZero() {
 		return
 	}
-	s, moved := LastSchedule(r, zone), false
+	skewLimit := Schedule{Every: r.every()}
+	var moved map[int]bool // by index in Runs
 	for i := range r.Runs {
 		run := &r.Runs[i]
 		by := now.Moved - time.Duration(run.MovedMillis)*time.Millisecond
-		if counted, ran := run.correctedStart(s, by, now.Now); !ran.IsZero() {
+		if counted, ran := run.correctedStart(skewLimit, by, now.Now); !ran.IsZero() {
 			if run.Called.IsZero() { // This correction may itself be wrong. Called lets a later correction move the run back.
 				run.Called = run.Started
 			}
 			run.MovedMillis += ran.Sub(counted).Milliseconds() // The rest of the correction may be a wrong clock setting that is undone later.
-			run.shiftTimes(s, ran.Sub(counted), ran)
-			moved = true
+			run.shiftTimes(r.scheduleOf(run, zone), ran.Sub(counted), ran)
+			if moved == nil {
+				moved = map[int]bool{}
+			}
+			moved[i] = true
 		}
 	}
-	if moved && !s.Floating {
-		r.recountPeriods(s)
+	if moved != nil && !IsFloating(r) {
+		r.recountPeriods(zone, moved)
 	}
+}
+
+// scheduleOf reconstructs the schedule of one of the record's runs. The record has Every and At only for the last run, so an
+// earlier run whose period has another length counts as floating.
+func (r *Record) scheduleOf(run *Run, zone *time.Location) Schedule {
+	if s, ok := r.recordedCron(run); ok {
+		return s
+	}
+	length, daylightSaving := run.End.Sub(run.Begin), time.Duration(0)
+	if r.every() > maxFixedLengthPeriod {
+		daylightSaving = time.Hour
+	}
+	if run != r.Last() && length > 0 && (r.Last().Cron != "" || (length-r.every()).Abs() > daylightSaving) {
+		return Schedule{Every: length, Floating: true}
+	}
+	return LastSchedule(r, zone)
 }
 
 // maxNodeClockSpread exceeds the difference between the cluster's clock as read on any two nodes.
@@ -50,7 +70,7 @@ func (r *Run) correctedStart(s Schedule, by time.Duration, now time.Time) (count
 		}
 		return counted, ran
 	}
-	counted = s.Called(r.Called, r.Started)
+	counted = s.capSkew(r.Called, r.Started)
 	switch off := r.Called.Sub(latest); {
 	case future(r.Started) && future(latest) && !future(r.Called):
 		return counted, r.Called // No correction explains the start time, but a run cannot be in the future.
@@ -65,18 +85,19 @@ func (r *Run) correctedStart(s Schedule, by time.Duration, now time.Time) (count
 	return counted, ran
 }
 
-// recountPeriods recomputes the missed periods between the runs, and keeps only the last run of each period.
-func (r *Record) recountPeriods(s Schedule) {
-	runs := r.Runs[:0]
-	for _, run := range r.Runs {
+// recountPeriods recomputes the missed periods before and after each moved run, and keeps only the last run of each period.
+func (r *Record) recountPeriods(zone *time.Location, moved map[int]bool) {
+	var runs []Run
+	for i, run := range r.Runs {
 		n := len(runs)
 		switch {
 		case n == 0:
 		case runs[n-1].Begin.Equal(run.Begin):
 			run.Missed, run.Paused, run.Attempt = runs[n-1].Missed, runs[n-1].Paused, runs[n-1].Attempt+1
 			runs = runs[:n-1]
-		default:
-			run.Missed = max(0, s.Between(runs[n-1].End, run.Begin)-run.Paused)
+		case moved[i-1] || moved[i]:
+			old, current := r.scheduleOf(&r.Runs[i-1], zone), r.scheduleOf(&r.Runs[i], zone)
+			run.Missed = max(0, countMissed(old, current, runs[n-1].End, run.Begin)-run.Paused)
 		}
 		runs = append(runs, run)
 	}
@@ -94,5 +115,5 @@ func (r *Run) shiftTimes(s Schedule, by time.Duration, ran time.Time) {
 		r.Period = Period{r.Begin.Add(by), r.End.Add(by)}
 		return
 	}
-	r.Period = s.Period(ran)
+	r.Period = s.Period(s.roundUpToDue(ran))
 }

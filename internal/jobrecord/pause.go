@@ -122,5 +122,8 @@ func (r *Record) nextPeriodBegin() time.Time {
 	if paused > maxRecordedEvery {
 		return r.Pause.Until
 	}
+	if s, ok := r.recordedCron(r.Last()); ok {
+		return s.firstDue(r.Pause.Until)
+	}
 	return end.Add((paused + r.every() - 1) / r.every() * r.every())
 }

@@ -23,9 +23,9 @@ const formatVersion = 2
 
 // Record is a job's run history and its pause, which are stored in one key.
 type Record struct {
-	// EveryMillis is the period length in the latest run's schedule.
+	// EveryMillis is the period length in the latest run's schedule, or the shortest period of its cron expression.
 	EveryMillis int64 `json:"every_ms"`
-	// AtMillis is the At of that schedule, or nil if the schedule is floating or unknown.
+	// AtMillis is the At of that schedule, or nil if the schedule is a cron expression, floating or unknown.
 	AtMillis *int64 `json:"at_ms,omitempty"`
 	// Runs holds the latest run of each period, oldest first.
 	Runs []Run `json:"runs"`
@@ -71,6 +71,19 @@ type Run struct {
 	MovedMillis int64     `json:"moved_ms,omitempty"`
 	// Done is true for an extra run in a period that already had a successful run.
 	Done bool `json:"done,omitempty"`
+	// Cron and Zone are the cron expression and the name of the time zone with which the run was called, and GraceMillis is that
+	// schedule's Grace. Versions up to 1.1 drop these fields when they rewrite the record.
+	Cron        string `json:"cron,omitempty"`
+	Zone        string `json:"tz,omitempty"`
+	GraceMillis int64  `json:"grace_ms,omitempty"`
+}
+
+// grace returns the recorded grace time, or 0 if there is no valid one.
+func (r *Run) grace() time.Duration {
+	if r.GraceMillis < 0 || r.GraceMillis > MaxEvery.Milliseconds() {
+		return 0
+	}
+	return time.Duration(r.GraceMillis) * time.Millisecond
 }
 
 // At records the run's start time on the caller's clock and the cluster's clock. If the cluster's clock is unknown,
@@ -134,18 +147,29 @@ func (r *Record) Next(s Schedule, t time.Time, retry bool) (run Run, ok bool) {
 	if last == nil {
 		return Run{Period: p, Attempt: 1}, true
 	}
-	end := r.earliestNextBegin(s)
-	if end.Before(last.End) && !last.Started.Before(p.Begin) { // The schedule has changed, and the last run already falls into the new period.
-		end = last.End
-	}
 	switch {
-	case !p.Begin.Before(end):
-		return r.newRun(s, p, s.Between(end, p.Begin)), true
+	case r.isDue(s, p):
+		return r.newRun(s, p, r.periodsWithoutRun(s, p.Begin)), true
 	case retry && !last.Succeeded() && !last.Done && t.Before(last.End):
 		return Run{Period: last.Period, Attempt: last.Attempt + 1, Missed: last.Missed, Paused: last.Paused}, true
 	}
 	return Run{}, false
 }
+
+// isDue reports whether the period p of a schedule with fixed times needs a run. The job must have a run.
+func (r *Record) isDue(s Schedule, p Period) bool {
+	if s.cron != nil {
+		return r.isCronPeriodDue(s, p)
+	}
+	last, end := r.Last(), r.earliestNextBegin(s)
+	if end.Before(last.End) && !last.Started.Before(p.Begin) { // The schedule has changed, and the last run falls into the new period.
+		end = last.End
+	}
+	return !p.Begin.Before(end)
+}
+
+// IsFloating reports whether the latest run had no fixed times, as in package sdk/gocron.
+func IsFloating(r *Record) bool { return r.AtMillis == nil && (r.Last() == nil || r.Last().Cron == "") }
 
 // LastTickKey returns the key in which package sdk/gocron also stores the time of a job's last tick, rounded to a multiple of Every.
 // Processes of the first release read only this key, and may share the schedule.
@@ -155,12 +179,18 @@ func LastTickKey(job string) string { return job + "/last" }
 // belongs to the user.
 func IsLastTick(r *Record, value []byte) bool {
 	tick, err := time.Parse(time.RFC3339Nano, string(value))
-	return err == nil && r.AtMillis == nil && r.EveryMillis > 0 && string(value) == tick.UTC().Round(r.every()).Format(time.RFC3339Nano)
+	return err == nil && IsFloating(r) && r.EveryMillis > 0 && string(value) == tick.UTC().Round(r.every()).Format(time.RFC3339Nano)
 }
 
-// LastSchedule reconstructs the schedule of the latest run.
+// LastSchedule reconstructs the schedule of the latest run. zone is used unless the run has recorded its time zone.
 func LastSchedule(r *Record, zone *time.Location) Schedule {
+	if s, ok := r.recordedCron(r.Last()); ok {
+		return s
+	}
 	s := Schedule{Every: r.every(), Zone: zone, Floating: r.AtMillis == nil}
+	if last := r.Last(); last != nil {
+		s.Grace = last.grace()
+	}
 	if r.AtMillis != nil {
 		s.At = time.Duration(*r.AtMillis) * time.Millisecond
 	}
@@ -229,20 +259,30 @@ func (r *Record) nextFloating(s Schedule, t time.Time) (run Run, ok bool) {
 	if next.After(t) {
 		begin = next
 	}
-	return r.newRun(s, Period{begin, begin.Add(s.Every)}, int(begin.Sub(next)/s.Every)), true
+	longer := max(s.Every, r.every()) // After a change of Every, only this many periods are missed under both schedules.
+	return r.newRun(s, Period{begin, begin.Add(s.Every)}, max(0, int(begin.Sub(last.Begin)/longer)-1)), true
 }
 
 func (r *Record) every() time.Duration { return time.Duration(r.EveryMillis) * time.Millisecond }
 
 // Missed returns the span and number of the periods that have passed without a run since the last run and the end
-// of any pause. Daylight saving time can delay the count by an hour.
+// of any pause. Without a cron expression, daylight saving time can delay the count by an hour.
 func (r *Record) Missed(now time.Time) (Period, int) {
 	last := r.Last()
 	if last == nil || r.every() <= 0 {
 		return Period{}, 0
 	}
 	begin := r.nextPeriodBegin()
-	since := max(0, now.Sub(begin))
+	if !now.After(begin) {
+		return Period{begin, begin}, 0
+	}
+	if s, ok := r.recordedCron(last); ok {
+		if n := s.Between(begin, now); n > 0 {
+			return Period{begin, s.Period(now).Begin}, n
+		}
+		return Period{begin, begin}, 0
+	}
+	since := now.Sub(begin)
 	if r.every() > maxFixedLengthPeriod {
 		since -= maxFixedLengthPeriod
 	}
@@ -253,7 +293,10 @@ func (r *Record) Missed(now time.Time) (Period, int) {
 // Put records a run, and replaces any earlier attempt in the same period.
 func (r *Record) Put(s Schedule, run Run) {
 	r.EveryMillis, r.AtMillis = s.Every.Milliseconds(), nil
-	if at := s.At.Milliseconds(); !s.Floating {
+	run.Cron, run.Zone, run.GraceMillis = s.Cron(), "", s.Grace.Milliseconds()
+	if s.cron != nil { // Without AtMillis, released versions skip the job until the end of this run's period.
+		run.Zone = s.zone().String()
+	} else if at := s.At.Milliseconds(); !s.Floating {
 		r.AtMillis = &at
 	}
 	if last := r.Last(); last != nil && last.Begin.Equal(run.Begin) {

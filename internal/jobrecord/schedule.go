@@ -3,6 +3,8 @@ package jobrecord
 import (
 	"fmt"
 	"time"
+
+	"github.com/conch-lock/conch/internal/cron"
 )
 
 // The minimum and maximum period lengths.
@@ -18,8 +20,6 @@ const (
 	// minSkew and maxSkew limit the result of Schedule.allowedSkew.
 	minSkew = 100 * time.Millisecond
 	maxSkew = 2 * time.Minute
-	// maxZoneOffset exceeds the offset of every time zone from UTC.
-	maxZoneOffset = 26 * time.Hour
 )
 
 // periodEpoch is the origin from which periods are counted. It is a Monday, so that weekly periods start on Mondays.
@@ -29,7 +29,8 @@ var periodEpoch = time.Date(1970, time.January, 5, 0, 0, 0, 0, time.UTC)
 // a time.Duration.
 var earliestTime, latestTime = periodEpoch.AddDate(-180, 0, 0), periodEpoch.AddDate(180, 0, 0)
 
-// Schedule defines when periods start.
+// Schedule defines when periods start. In a schedule from ParseCron, a period lasts from one due time to the next, Every is the
+// shortest period, and only Grace may be changed.
 type Schedule struct {
 	Every time.Duration  // length of a period
 	At    time.Duration  // start of a period, as an offset from midnight
@@ -38,6 +39,12 @@ type Schedule struct {
 	// Floating starts each period with its run, for callers that do not know when their schedule is due. Every may
 	// then be shorter than MinEvery.
 	Floating bool
+
+	// Grace is how long after the start of a period its run may start before the job is reported as late. If it is 0, only a job
+	// with a period between an hour and a week whose last run was punctual has a grace time, of one hour.
+	Grace time.Duration
+
+	cron *cron.Schedule // if set, it replaces At
 }
 
 // Check returns an error if the schedule is invalid.
@@ -49,6 +56,8 @@ func (s Schedule) Check() error {
 		return fmt.Errorf("invalid period %v: must be a whole number of milliseconds", s.Every)
 	case s.At < 0 || s.At >= 24*time.Hour:
 		return fmt.Errorf("invalid start %v after midnight: must be between 0 and 24h", s.At)
+	case s.Grace < 0 || s.Grace > MaxEvery:
+		return fmt.Errorf("invalid grace time %v: must be between 0 and 366d", s.Grace)
 	}
 	return nil
 }
@@ -61,12 +70,18 @@ type Period struct {
 
 // Period returns the period that contains t.
 func (s Schedule) Period(t time.Time) Period {
+	if s.cron != nil {
+		return Period{s.cron.Latest(t), s.cron.Next(t)}
+	}
 	n := s.periodIndex(t)
 	return Period{s.periodBegin(n), s.periodBegin(n + 1)}
 }
 
-// Between counts the whole periods between two times.
+// Between counts the whole periods between two times. With a cron expression, it stops counting at 1,000.
 func (s Schedule) Between(from, to time.Time) int {
+	if s.cron != nil {
+		return s.countCronPeriods(from, to)
+	}
 	n := s.periodIndex(from)
 	if s.periodBegin(n).Before(from) {
 		n++
@@ -81,7 +96,7 @@ func (s Schedule) periodIndex(t time.Time) int64 {
 	} else if t.After(latestTime) {
 		t = latestTime
 	}
-	wall := t.Sub(periodEpoch) + zoneOffset(t, s.zone()) - s.At
+	wall := t.Sub(periodEpoch) + cron.Offset(t, s.zone()) - s.At
 	n := int64(wall / s.Every)
 	if wall%s.Every < 0 {
 		n--
@@ -95,40 +110,27 @@ func (s Schedule) periodIndex(t time.Time) int64 {
 // periodBegin returns when the wall clock first shows the start time of period n. If daylight saving time skips that time, it
 // returns the end of the gap.
 func (s Schedule) periodBegin(n int64) time.Time {
-	wall := periodEpoch.Add(time.Duration(n)*s.Every + s.At)
-	for t := wall.Add(-maxZoneOffset); ; {
-		_, change := t.In(s.zone()).ZoneBounds()
-		if !change.IsZero() && !change.After(t) { // ZoneBounds reports the end of a leap year one day too early.
-			change = t.Add(time.Hour)
-		}
-		begin := wall.Add(-zoneOffset(t, s.zone()))
-		switch {
-		case begin.Before(t):
-			return t
-		case change.IsZero() || begin.Before(change):
-			return begin
-		}
-		t = change.UTC()
-	}
+	return cron.FirstShown(periodEpoch.Add(time.Duration(n)*s.Every+s.At), s.zone())
 }
 
 func (s Schedule) zone() *time.Location {
-	if s.Every <= maxFixedLengthPeriod || s.Zone == nil {
+	if s.Zone == nil || (s.cron == nil && s.Every <= maxFixedLengthPeriod) {
 		return time.UTC
 	}
 	return s.Zone
 }
 
-func zoneOffset(t time.Time, zone *time.Location) time.Duration {
-	_, seconds := t.In(zone).Zone()
-	return time.Duration(seconds) * time.Second
-}
-
 // allowedSkew returns the maximum difference between a caller's clock and the cluster's clock.
 func (s Schedule) allowedSkew() time.Duration { return min(maxSkew, max(s.Every/10, minSkew)) }
 
-// Called returns the effective time of a call: the caller's time, with its skew against the cluster's time capped.
+// Called returns the effective time of a call: the caller's time, with its skew against the cluster's time capped. A call up to 2 s
+// before a due time of a cron expression counts as made at that due time.
 func (s Schedule) Called(caller, cell time.Time) time.Time {
+	return s.roundUpToDue(s.capSkew(caller, cell))
+}
+
+// capSkew returns the time closest to the caller's time that is within the allowed skew of the cluster's time.
+func (s Schedule) capSkew(caller, cell time.Time) time.Time {
 	if cell.IsZero() { // Older servers do not report their clock.
 		return caller
 	}
@@ -148,5 +150,5 @@ func IsMovedBySkew(s Schedule, caller, cluster time.Time) bool {
 	if s.Floating || cluster.IsZero() || caller.Sub(cluster).Abs() <= maxSkew {
 		return false
 	}
-	return s.periodIndex(caller) != s.periodIndex(s.Called(caller, cluster))
+	return !s.Period(s.roundUpToDue(caller)).Begin.Equal(s.Period(s.Called(caller, cluster)).Begin)
 }

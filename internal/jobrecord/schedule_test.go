@@ -146,8 +146,8 @@ func TestChangedSchedule(t *testing.T) {
 	if _, ok := r.Next(day, noon.Add(11*time.Hour), false); ok {
 		t.Error("a day has two runs")
 	}
-	if run, ok := r.Next(hour, noon, false); !ok || !run.Begin.Equal(noon) || run.Missed != 11 {
-		t.Errorf("after a change from a day to an hour: %+v, %t; want the hour from noon, and 11 missed", run, ok)
+	if run, ok := r.Next(hour, noon, false); !ok || !run.Begin.Equal(noon) || run.Missed != 0 {
+		t.Errorf("after a change from a day to an hour: %+v, %t; want the hour from noon, and none missed", run, ok)
 	}
 	run, ok := r.Next(day, noon.Add(72*time.Hour), false)
 	if !ok || run.Missed != 2 {

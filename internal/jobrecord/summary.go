@@ -2,7 +2,16 @@ package jobrecord
 
 import (
 	"fmt"
+	"strings"
 	"time"
+)
+
+// A job without a recorded grace time gets impliedGrace if its period is longer than that and at most maxImpliedGracePeriod, and its
+// last run started within maxPunctualDelay of its period. Other such jobs are called at an unknown time within their periods.
+const (
+	impliedGrace          = time.Hour
+	maxImpliedGracePeriod = 7 * 24 * time.Hour
+	maxPunctualDelay      = 5 * time.Minute
 )
 
 // Summary is what monitoring needs to know about a job. It is much smaller than the job's record.
@@ -13,6 +22,8 @@ type Summary struct {
 	NextPeriod time.Time
 	// MissedPeriods counts the missed periods up to the last run or the pause.
 	MissedPeriods int
+	// LateAfter is NextPeriod plus the grace time, or zero if the job has no grace time.
+	LateAfter time.Time
 
 	earlierFailures int // failed or lost runs before the last run
 	toleratedGap    int // periods without a run that are normal for this job
@@ -25,6 +36,9 @@ func Summarize(r Record) (s Summary, ok bool) {
 	}
 	s = Summary{Record: r, NextPeriod: r.nextPeriodBegin()}
 	s.Runs = []Run{*r.Last()}
+	if grace := r.effectiveGrace(); grace > 0 {
+		s.LateAfter = s.NextPeriod.Add(grace)
+	}
 	if r.Pause != nil {
 		s.MissedPeriods = r.Pause.Missed
 	}
@@ -33,12 +47,29 @@ func Summarize(r Record) (s Summary, ok bool) {
 		if i < len(r.Runs)-1 && run.failed(false) {
 			s.earlierFailures++
 		}
-		if r.AtMillis == nil { // A floating schedule states only the shortest interval between runs, so longer gaps may be regular.
+		if IsFloating(&r) { // A floating schedule states only the shortest interval between runs, so longer gaps may be regular.
 			s.toleratedGap = max(s.toleratedGap, run.Missed)
 		}
 	}
 	return s, true
 }
+
+// effectiveGrace returns how long after nextPeriodBegin the next run may start, or 0 if the time of the job's calls is unknown.
+func (r *Record) effectiveGrace() time.Duration {
+	last := r.Last()
+	grace := last.grace()
+	isPunctual := last.Started.Sub(last.Begin).Abs() <= maxPunctualDelay
+	if grace == 0 && !IsFloating(r) && isPunctual && r.every() > impliedGrace && r.every() <= maxImpliedGracePeriod {
+		grace = impliedGrace
+	}
+	if grace > 0 && last.Cron == "" && r.every() > maxFixedLengthPeriod && r.Pause != nil && r.Pause.Until.After(last.End) {
+		grace += time.Hour // The time zone is unknown, and daylight saving time may have ended during the pause.
+	}
+	return grace
+}
+
+// IsLate reports whether the job's next run has not started within the grace time.
+func (s *Summary) IsLate(now time.Time) bool { return !s.LateAfter.IsZero() && now.After(s.LateAfter) }
 
 // failed reports whether a run ended with a non-zero exit code, or was lost. running says that the run still holds its lock.
 func (r *Run) failed(running bool) bool {
@@ -61,7 +92,7 @@ func (s *Summary) FailedRuns(running bool) int {
 }
 
 // Problem says why the job needs attention, such as "failed with exit code 3". It returns "" unless the last run failed, or the job
-// has missed a period since that run. Missed periods are not reported while the job is paused.
+// is late or has missed a period since that run. A paused job is neither late, nor are its missed periods reported.
 func (s *Summary) Problem(now time.Time, running bool) string {
 	failure := ""
 	switch last := s.Last(); {
@@ -71,19 +102,33 @@ func (s *Summary) Problem(now time.Time, running bool) string {
 	default:
 		failure = "lost its lock before it finished"
 	}
-	_, missed := s.Missed(now)
+	absence := s.describeAbsence(now)
+	switch {
+	case failure == "" || absence == "":
+		return failure + absence
+	case strings.HasPrefix(absence, "has missed"):
+		return failure + ", and " + absence + " since"
+	}
+	return failure + ", and " + absence
+}
+
+// describeAbsence says which runs are missing since the last run, or returns "" if none is overdue. It evaluates no cron expression,
+// because a server calls it for thousands of jobs.
+func (s *Summary) describeAbsence(now time.Time) string {
+	isLate, missed := s.IsLate(now), 0
+	if s.Last().Cron == "" && (isLate || s.LateAfter.IsZero()) {
+		_, missed = s.Missed(now)
+	}
 	if s.Pause != nil && !s.Paused(now) {
 		missed += s.Pause.Missed
 	}
-	if missed <= s.toleratedGap {
-		return failure
+	switch {
+	case missed > s.toleratedGap && missed == 1:
+		return "has missed 1 period"
+	case missed > s.toleratedGap:
+		return fmt.Sprintf("has missed %d periods", missed)
+	case isLate:
+		return "is late for its run of " + s.NextPeriod.UTC().Format("2006-01-02 15:04:05 MST")
 	}
-	gap := fmt.Sprintf("has missed %d periods", missed)
-	if missed == 1 {
-		gap = "has missed 1 period"
-	}
-	if failure == "" {
-		return gap
-	}
-	return failure + ", and " + gap + " since"
+	return ""
 }

@@ -181,7 +181,7 @@ func (c *Caller) recordStart(lock Lock, isRetry bool) (Record, Run, error) {
 	if err = writeRecord(lock, r); err == nil {
 		c.noteSkew(called, now)
 	}
-	return r, run, err
+	return r, *r.Last(), err
 }
 
 // dueRun returns the run that the call may start. called is the caller's time, and now is the cluster's time, if known.

@@ -10,6 +10,10 @@
 // A [Schedule] divides time into periods. Periods of up to an hour have equal length. Longer periods follow the
 // wall clock, so a day that starts at 02:30 does so even if it has 23 or 25 hours.
 //
+// With [ParseCron], a period lasts from one due time to the next, so Friday's period of a weekday job lasts until
+// Monday. A call up to 2 s before a due time counts for the coming period. A job is reported as late if no run has
+// started within the schedule's Grace.
+//
 // The calling machine's clock determines the period of a call, because cron uses that clock too. At its own 02:30,
 // every machine requests the period that starts at 02:30, even if its clock is early or late. Clock skew against
 // the cluster is capped at 2 minutes, or 10% of the period for periods under 20 minutes. If a skew of more than
@@ -31,7 +35,8 @@
 //  5. It records how the command ended, and releases the lock.
 //
 // After a schedule change, step 3 could skip a run, so the next period may start earlier. A shorter Every counts
-// from the start of the last period. With a different At, half of Every after that start is enough.
+// from the start of the last period. With a different At, half of Every after that start is enough. A cron period
+// must start after the last run was called, and over half of the shorter Every after the last period began.
 //
 // With [Caller.Retry], a call waits for the lock, and step 3 also repeats the last period's run until a run
 // succeeds or the period ends.

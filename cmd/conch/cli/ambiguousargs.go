@@ -39,7 +39,10 @@ func checkAmbiguousArgs(root *cobra.Command, args []string) (*cobra.Command, err
 	if cmd.HasSubCommands() && !takesCommand(cmd) {
 		return cmd, unknownCommand(cmd, wrong[0])
 	}
-	if err := checkMisplacedVerb(cmd, rest[words[0]], wrong, slices.ContainsFunc(rest, isEveryFlag)); err != nil {
+	if flag := cmd.Flags().Lookup("cron"); flag != nil && isUnquotedCron(flag.Value.String()) {
+		return cmd, unquotedCronError(flag.Value.String())
+	}
+	if err := checkMisplacedVerb(cmd, rest[words[0]], wrong, slices.ContainsFunc(rest, isScheduleFlag)); err != nil {
 		return cmd, err
 	}
 	own = slices.DeleteFunc(slices.Clone(own), func(w string) bool { return w == "-h" || w == "--help" })

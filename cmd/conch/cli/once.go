@@ -3,15 +3,14 @@ package cli
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"iter"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/bounds"
-	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/cmd/conch/run"
 	"github.com/conch-lock/conch/sdk"
@@ -22,27 +21,35 @@ import (
 type onceOptions struct {
 	runOptions
 	run.Job
-	periodStart string
+	scheduleFlags scheduleFlags
 }
 
 func onceCommand() *cobra.Command {
 	r := &onceOptions{}
 	c := &cobra.Command{
-		Use:   "once NAME --every DURATION [flags] -- CMD ARG…",
+		Use:   "once NAME --cron EXPRESSION [flags] -- CMD ARG…",
 		Short: "Run a command once per period across many machines (distributed cron)",
 		Long: `Put the same line in the crontab of every machine:
 
-  30 2 * * *   conch once backup --every 24h --at 02:30 --quiet -- ./backup.sh
+  30 2 * * 1-5   conch once backup --cron '30 2 * * 1-5' --quiet -- ./backup.sh
 
 In each period, exactly one call for NAME runs CMD, even if the machines' clocks differ by a minute.
 All other calls in the period exit immediately with code 0 (see -E). If the previous period's command
 is still running, a new call waits for it for up to one period.
 
-Use the same --every and --at on all machines. Periods of up to one hour are aligned to --at in UTC:
-with --every 1h --at 00:15, each period starts at a quarter past the hour. Longer periods use the
-caller's local time: days start at --at, and weeks start on Monday at --at. Daylight saving time
-neither skips nor repeats a day. Set the same TZ (such as TZ=Europe/Rome) on all machines. If the
-machines have different time zones, a daily job can have one extra run per week.
+With --cron, a period lasts from one due time to the next, and a call up to 2s early counts for the
+coming period. The expression has five fields or is a macro such as @daily, as in Debian's cron. A
+date must match either day field, or both if one starts with *. A time that daylight saving time skips
+is due at the end of the gap, and a repeated time is due once, unless the minute or hour starts with *.
+The time zone must be the one in which the caller is scheduled: Debian's cron always uses the machine's.
+
+With --every, periods of up to one hour are aligned to --at in UTC: with --every 1h --at 00:15, each
+period starts at a quarter past the hour. Longer periods use the time zone: days start at --at, and
+weeks start on Monday at --at. Use the same schedule and time zone on all machines.
+
+With --cron, the default --grace is half the shortest period, and at most 10m. With --every, it is 1h
+if the period is over 1h and at most a week, and the last run started within 5m of its period's start.
+Other jobs are reported only after a whole period without a run.
 
 By default, a run that fails or crashes is not repeated in the same period. With --retry, CMD is
 restarted on any calling machine until it exits with code 0 or the period ends. Calls with --retry
@@ -59,15 +66,14 @@ instead of 0.
 
 The key once/NAME stores a job's history. A job may have the same name as a subcommand: conch once
 pause --every 1h -- CMD runs the job named pause.`,
-		Example: `  conch once backup --every 24h --at 02:30 --quiet -- ./backup.sh || echo "backup: exit code $?"
+		Example: `  conch once backup --cron '30 2 * * *' --quiet -- ./backup.sh || echo "backup: exit code $?"
   conch once report --every 1h --retry -- ./report.sh   # retry until it succeeds
   conch once ls`,
 		Args: checkNameAndCommand,
 		RunE: runWithApp(r.run),
 	}
 	f := c.Flags()
-	f.DurationVar(&r.Schedule.Every, "every", 0, "length of the period, from 1s to 366d")
-	f.StringVar(&r.periodStart, "at", "00:00", "time of day `HH:MM` at which a period starts; periods shorter than a day are aligned to this time")
+	r.scheduleFlags.add(c)
 	f.BoolVar(&r.Retry, "retry", false, "rerun CMD until it succeeds or the period ends")
 	r.addLockFlags(c)
 	f.IntVarP(&r.SkippedExitCode, "conflict-exit-code", "E", exitSuccess, "exit with code `N` if the job already ran in this period, or is paused")
@@ -83,18 +89,14 @@ func (r *onceOptions) addLockFlags(c *cobra.Command) {
 func (r *onceOptions) run(ctx context.Context, a *App, args []string) error {
 	r.Name, r.Cmd = args[0], args[1:]
 	r.Description = "lock " + args[0]
-	if err := r.check(); err != nil {
-		return err
-	}
-	tz, _ := a.Getenv("TZ")
-	if err := r.setZone(a.Zone, tz); err != nil {
+	if err := r.check(a); err != nil {
 		return err
 	}
 	return run.Once(ctx, a.program(), r.Request, r.Job)
 }
 
 func onceRun() *cobra.Command {
-	r := &onceOptions{Job: run.Job{Manual: true}, periodStart: "00:00"}
+	r := &onceOptions{Job: run.Job{Manual: true}}
 	c := &cobra.Command{
 		Use: "run NAME [flags] -- CMD ARG…", Short: "Run a job now, even if it already ran in this period",
 		Long: `Use this command to repeat a failed run or make up for a missed run. If the job has not run in this
@@ -108,55 +110,53 @@ currently running, the command waits for that run to finish.`,
 	return c
 }
 
-func isEveryFlag(arg string) bool { return arg == "--every" || strings.HasPrefix(arg, "--every=") }
+// flagName returns an argument without the value after its equals sign.
+func flagName(arg string) string {
+	name, _, _ := strings.Cut(arg, "=")
+	return name
+}
 
-// resolveOnceJobName makes the word after "once" a job name if --every is given, even if the word is also a subcommand. It
-// rejects a subcommand that has both a job name and --every, as when "run" is inserted into a crontab line.
+func isScheduleFlag(arg string) bool { return flagName(arg) == "--cron" || flagName(arg) == "--every" }
+
+// resolveOnceJobName makes the word after "once" a job name if a schedule is given, even if the word is also a subcommand. It
+// rejects a subcommand that has both a job name and a schedule, as when "run" is inserted into a crontab line.
 func resolveOnceJobName(root *cobra.Command, args []string) (*cobra.Command, error) {
 	dash := slices.Index(args, "--")
 	if dash >= 0 {
 		args = args[:dash]
 	}
-	if !slices.ContainsFunc(args, isEveryFlag) {
+	index := slices.IndexFunc(args, isScheduleFlag)
+	if index < 0 {
 		return root, nil
 	}
 	cmd, rest, err := root.Find(args)
 	if err != nil || !cmd.HasParent() || cmd.Parent().Name() != "once" {
 		return root, nil
 	}
-	job := cmd.Parent()
-	if words := positionalIndexes(job, rest); len(words) > 0 && (dash >= 0 || words[0] < slices.IndexFunc(rest, isEveryFlag)) {
+	job, flag := cmd.Parent(), flagName(args[index])
+	if words := positionalIndexes(job, rest); len(words) > 0 && (dash >= 0 || words[0] < slices.IndexFunc(rest, isScheduleFlag)) {
 		switch {
 		case cmd.Name() == "run":
-			return cmd, usageErrorf("%s uses the schedule of the job's last run: remove --every, --at, --retry and -E", cmd.CommandPath())
+			return cmd, usageErrorf("%s uses the schedule of the job's last run: remove %s and its options, --retry and -E", cmd.CommandPath(), flag)
 		case dash < 0:
-			return cmd, usageErrorf("%s takes no schedule and no command: remove --every", cmd.CommandPath())
+			return cmd, usageErrorf("%s takes no schedule and no command: remove %s", cmd.CommandPath(), flag)
 		}
-		return cmd, usageErrorf("%s takes no schedule and no command: remove --every and everything from --", cmd.CommandPath())
+		return cmd, usageErrorf("%s takes no schedule and no command: remove %s and everything from --", cmd.CommandPath(), flag)
 	}
 	job.RemoveCommand(job.Commands()...)
 	return root, nil
 }
 
 // check validates the arguments and flags without contacting the cluster.
-func (r *onceOptions) check() error {
+func (r *onceOptions) check(a *App) error {
 	switch {
 	case len(r.Cmd) == 0 && r.Manual:
 		return usageErrorf("missing command: put it after --, as in conch once run NAME -- CMD")
 	case len(r.Cmd) == 0:
 		return usageErrorf("missing command: put it after --, as in conch once NAME --every 24h -- CMD")
-	case r.Manual:
-		r.Schedule.Every = once.MaxEvery // a placeholder until the job's record provides the period
-	case r.Schedule.Every == 0:
-		return usageErrorf("--every is required: the length of the period, such as 24h for a nightly job")
 	}
-	at, err := time.Parse("15:04", config.TrimQuotes(r.periodStart))
-	if err != nil {
-		return usageErrorf("--at must be a time of day such as 02:30, got %s", quote(r.periodStart))
-	}
-	r.Schedule.At = time.Duration(at.Hour())*time.Hour + time.Duration(at.Minute())*time.Minute
-	if err := r.Schedule.Check(); err != nil {
-		return usageErrorf("invalid --every: %v", err)
+	if err := r.setSchedule(a); err != nil {
+		return err
 	}
 	if r.SkippedExitCode < 0 || r.SkippedExitCode > 255 {
 		return usageErrorf("-E must be between 0 and 255, got %d", r.SkippedExitCode)
@@ -174,18 +174,14 @@ func (r *onceOptions) check() error {
 	return nil
 }
 
-// setZone sets the time zone of the schedule. It rejects an unknown TZ, because Go would fall back to UTC, and days would start
-// at different times than on other machines.
-func (r *onceOptions) setZone(zone *time.Location, tz string) error {
-	r.Schedule.Zone = zone
-	switch strings.TrimPrefix(tz, ":") {
-	case "", "UTC", "UTC0":
-		return nil
+// setSchedule sets the job's schedule from the flags.
+func (r *onceOptions) setSchedule(a *App) (err error) {
+	if r.Manual {
+		r.Schedule = once.Schedule{Every: once.MaxEvery, Zone: a.Zone} // a placeholder until the job's record provides the schedule
+		return checkLocalZone(a)
 	}
-	if r.Schedule.Every <= time.Hour || zone.String() != "UTC" {
-		return nil
-	}
-	return usageErrorf("unknown time zone TZ=%s: use a name such as Europe/Rome", tz)
+	r.Schedule, err = r.scheduleFlags.schedule(a)
+	return err
 }
 
 func onceStatus() *cobra.Command {
@@ -220,19 +216,24 @@ func onceLs() *cobra.Command {
 lost their lock, and MISSED counts periods without a run. FAILED and MISSED cover the last 50 periods.
 
 --check is for monitoring. The check lists each job whose last run failed or lost its lock, or that
-has missed a period since its last run. Earlier failures do not count. --check lists a paused job only
-if its last run failed.`,
+is late or has missed a period since its last run. Earlier failures do not count. --check lists a
+paused job only if its last run failed. The check also fails if PREFIX matches no job.`,
 		Example: "  conch once ls\n  conch once ls --check >/dev/null || echo \"a job needs attention\"\n  conch once ls -o json | jq -r '.jobs[] | select(.missed > 0).name'",
 		Args:    rangeArgs(0, "PREFIX"),
 		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {
 			var problems []string
+			prefix, found := strings.Join(args, ""), false
 			err := a.withClient(ctx, func(ctx context.Context, c *sdk.Client) error {
-				return a.stdoutPrinter().Jobs(jobPages(ctx, a, c, strings.Join(args, ""), func(j report.Job) {
+				return a.stdoutPrinter().Jobs(jobPages(ctx, a, c, prefix, func(j report.Job) {
+					found = found || j.Last() != nil
 					if problem := j.Problem(); check && problem != "" {
 						problems = append(problems, "job "+report.Escape(j.Name)+" "+problem)
 					}
 				}))
 			})
+			if err == nil && check && prefix != "" && !found {
+				return fmt.Errorf("no job whose name starts with %s has ever run: check the name and the job's crontab line", quote(prefix))
+			}
 			if err != nil || len(problems) == 0 {
 				return err
 			}
@@ -244,7 +245,7 @@ if its last run failed.`,
 			return exitWith(exitFailed, nil)
 		}),
 	}
-	c.Flags().BoolVar(&check, "check", false, "exit with code 1 if a job's last run failed, or a job has missed a period since its last run")
+	c.Flags().BoolVar(&check, "check", false, "exit with code 1 if a job has failed, is late or has missed a period, or PREFIX matches no job")
 	return c
 }
 

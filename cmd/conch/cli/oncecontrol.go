@@ -222,7 +222,7 @@ func (j *jobControl) removeLastTick(ctx context.Context, a *App, c *sdk.Client) 
 			Then: []sdk.Op{sdk.DeleteOp(sdk.One(key), false)},
 		})
 	}
-	if err != nil && j.previous.AtMillis == nil {
+	if err != nil && jobrecord.IsFloating(&j.previous) {
 		a.notify("if %s is a gocron job, also delete its key %s: %s", report.Escape(j.name), quote(key), report.SingleLine(err.Error()))
 	}
 }

@@ -23,7 +23,7 @@ func TestOnceControl(t *testing.T) {
 		{"once ls", 0, "exit code 3"},
 		{"once ls --check", 1, "conch: job backup failed with exit code 3"},
 		{"once ls --check -o json", 1, `"problem":"failed with exit code 3"`},
-		{"once ls --check other", 0, ""},
+		{"once ls --check other", 1, `no job whose name starts with "other"`},
 		{"once pause bakup", 1, `job "bakup" not found`},
 		{"once pause backup --for 0s", 64, "--for must be between 1s and 366d"},
 		{"once pause backup --every 1h -- true", 64, "takes no schedule and no command"},

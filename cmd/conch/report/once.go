@@ -41,6 +41,14 @@ func (j *Job) Problem() string {
 	return ""
 }
 
+// describeSchedule returns the schedule of the job's last run, such as "every 24h" or "30 2 * * 1-5 (Europe/Rome)".
+func (j *Job) describeSchedule() string {
+	if last := j.Last(); last.Cron != "" {
+		return fmt.Sprintf("%s (%s)", SingleLine(last.Cron), Escape(last.Zone))
+	}
+	return "every " + ExactDuration(time.Duration(j.EveryMillis)*time.Millisecond)
+}
+
 // pauseJSON is the JSON form of an active pause.
 type pauseJSON struct {
 	Since  time.Time  `json:"since"`
@@ -93,6 +101,7 @@ func (p *Printer) Jobs(pages iter.Seq2[[]Job, error]) error {
 		Missed      int         `json:"missed"`
 		Pause       *pauseJSON  `json:"pause,omitempty"`
 		Problem     string      `json:"problem,omitempty"`
+		Late        bool        `json:"late,omitempty"`
 	}
 	of := func(j Job) entry {
 		e := entry{Name: j.Name, EveryMillis: j.EveryMillis, Pause: j.activePause(), Problem: j.Problem()}
@@ -101,6 +110,7 @@ func (p *Printer) Jobs(pages iter.Seq2[[]Job, error]) error {
 			return e
 		}
 		gap, missed := j.Missed(j.Now)
+		e.Late = summary.IsLate(j.Now)
 		e.Last = &jobRunJSON{*j.Last(), runState(*j.Last(), j.Running)}
 		e.Next, e.Failed, e.Missed = &gap.End, summary.FailedRuns(j.Running), summary.MissedPeriods+missed
 		if e.Pause != nil && e.Pause.Until == nil {
@@ -120,8 +130,11 @@ func (p *Printer) Jobs(pages iter.Seq2[[]Job, error]) error {
 			} else if e.Pause.Until != nil {
 				next += " " + p.PauseEnd(j.Pause)
 			}
+			if e.Late {
+				next += " (late)"
+			}
 			return []string{
-				Escape(e.Name), ExactDuration(time.Duration(e.EveryMillis) * time.Millisecond), p.FormatTime(e.Last.Started), describeRunResult(*e.Last), Escape(e.Last.Host),
+				Escape(e.Name), strings.TrimPrefix(j.describeSchedule(), "every "), p.FormatTime(e.Last.Started), describeRunResult(*e.Last), Escape(e.Last.Host),
 				next, fmt.Sprint(e.Failed), fmt.Sprint(e.Missed),
 			}
 		})
@@ -186,7 +199,10 @@ func (p *Printer) Job(j Job) error {
 	addGap(p.FormatTime(r.Last().End), missedBeforePause, 0)
 	addGap(p.FormatTime(gap.Begin), missed, 0)
 	t := p.newTextReport()
-	t.addLine("%s: every %s", Escape(name), ExactDuration(time.Duration(r.EveryMillis)*time.Millisecond))
+	t.addLine("%s: %s", Escape(name), j.describeSchedule())
+	if summary, _ := jobrecord.Summarize(*r); summary.IsLate(j.Now) {
+		t.addLine("late: a run was due at %s", p.FormatTime(summary.NextPeriod))
+	}
 	if r.Paused(j.Now) {
 		t.addLine("%s", p.DescribePause(r.Pause))
 	}

@@ -1,6 +1,7 @@
 package run
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/jobrecord"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
 )
@@ -81,10 +83,13 @@ func (j *onceRun) TryLock() (once.Lock, uint64, error) {
 	return l, 0, err
 }
 
-// Lock implements once.Cell. It waits for at most one period, because the next period's call then joins the queue. An extra run
-// waits without a timeout.
+// Lock implements once.Cell. It waits for at most one period, because the next period's call then joins the queue. A cron period
+// has a known end. An extra run waits without a timeout.
 func (j *onceRun) Lock() (once.Lock, error) {
 	j.request.Try, j.request.HasWait, j.request.Wait = false, !j.job.Manual, j.job.Schedule.Every
+	if s, now := j.job.Schedule, j.program.Results.Now(); s.Cron() != "" {
+		j.request.Wait = min(s.Period(s.Called(now, time.Time{})).End.Sub(now), once.MaxEvery)
+	}
 	return j.acquireJob()
 }
 
@@ -181,12 +186,20 @@ func (l *jobLock) Write(record []byte) error {
 // Run implements once.Lock.
 func (l *jobLock) Run(run once.Run) once.Ending {
 	name, h := l.lock.Names[0], holder{waiter: l.waiter, tenure: l.held, lockDelay: l.request.effectiveLockDelay(), hasRivals: l.hasRivals}
-	err := h.run("CONCH_LOCK="+name, "CONCH_PERIOD="+run.Begin.In(l.program.Results.Zone).Format(time.RFC3339))
+	err := h.run("CONCH_LOCK="+name, "CONCH_PERIOD="+run.Begin.In(l.zoneOf(run)).Format(time.RFC3339))
 	l.ran = true
 	if err != nil && l.job.Retry && !isFinal(err) {
 		l.program.printf("%s, attempt %d: %s; retrying in this period", report.Escape(name), run.Attempt, l.program.Messages.DescribeError(err))
 	}
 	return once.Ending{Exit: exitCodeOf(err), Err: err, Lost: l.held.Err() != nil, Final: isFinal(err)}
+}
+
+// zoneOf returns the time zone of a run's schedule. For a manual run, only the record knows that zone.
+func (l *jobLock) zoneOf(run once.Run) *time.Location {
+	if zone, err := jobrecord.LoadZone(run.Zone); err == nil {
+		return zone
+	}
+	return cmp.Or(l.job.Schedule.Zone, l.program.Results.Zone)
 }
 
 // CallLabel is the label that marks the lock requests of conch once. Its value is the length of the period.

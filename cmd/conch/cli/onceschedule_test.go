@@ -1,0 +1,138 @@
+package cli
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/sdk/once"
+)
+
+func TestOnceCronPeriodAndZone(t *testing.T) {
+	type env = map[string]string
+	weekdays := []string{"--cron", "30 2 * * 1-5"} // The tests run on a Saturday.
+	for name, c := range map[string]struct {
+		flags []string
+		env   env
+		want  string
+	}{
+		"an empty TZ":         {weekdays, env{"TZ": ""}, "2026-03-13T02:30:00Z"},
+		"TZ":                  {weekdays, env{"TZ": ":Asia/Tokyo"}, "2026-03-13T02:30:00+09:00"},
+		"CRON_TZ":             {weekdays, env{"TZ": "Asia/Tokyo", "CRON_TZ": "Europe/Rome"}, "2026-03-13T02:30:00+01:00"},
+		"--tz":                {[]string{"--cron=@monthly", "--tz", "America/New_York"}, env{"CRON_TZ": "Asia/Tokyo"}, "2026-03-01T00:00:00-05:00"},
+		"--tz with --every":   {[]string{"--every", "24h", "--tz", "Asia/Tokyo"}, nil, "2026-03-14T00:00:00+09:00"},
+		"CRON_TZ and --every": {[]string{"--every", "24h"}, env{"CRON_TZ": "Asia/Tokyo", "CONCH_CRON": "@yearly"}, "2026-03-14T00:00:00Z"},
+		"CONCH_EVERY":         {weekdays, env{"TZ": "UTC", "CONCH_EVERY": "1h"}, "2026-03-13T02:30:00Z"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cell, file := newCell(t), filepath.Join(t.TempDir(), "periods")
+			command := []string{"--", "sh", "-c", `echo "$CONCH_PERIOD" >> "$0"`, file}
+			for range 2 { // The job has the name of a subcommand.
+				if got := executeWith(cell, c.env, slices.Concat([]string{"once", "pause"}, c.flags, command)...); got.code != 0 {
+					t.Fatalf("exit code %d: %s", got.code, got.err)
+				}
+			}
+			want := c.want + "\n"
+			if c.flags[0] != "--every" { // A manual run gets the schedule and the zone from the record.
+				execute(cell, slices.Concat([]string{"once", "run", "pause"}, command)...)
+				want += want
+			}
+			if got, _ := os.ReadFile(file); string(got) != want {
+				t.Errorf("ran for the periods %q, want %q", got, want)
+			}
+		})
+	}
+}
+
+func TestOnceRejectsSchedules(t *testing.T) {
+	call := func(flags string) outcome {
+		args := slices.Concat([]string{"once", "backup"}, strings.Split(flags, "|"), []string{"--", "true"})
+		return executeWith(newCell(t), map[string]string{"TZ": "UTC"}, args...)
+	}
+	if got := call("--cron|0 0 29 2 *|--tz|Europe/Rome|--grace|1s"); got.code != 0 {
+		t.Fatalf("exit code %d: %s", got.code, got.err)
+	}
+	for flags, want := range map[string]string{
+		"--cron|0 0 30 2 *":              `invalid --cron "0 0 30 2 *": never due`,
+		"--cron|":                        "must have 5 fields",
+		"--cron|30":                      "put all 5 fields in quotes",
+		"--cron|30|2|a.txt|b.txt":        "put all 5 fields in quotes",
+		"--cron|@daily|--every|24h":      "remove --every and --at",
+		"--cron|@daily|--at|00:00":       "remove --every and --at",
+		"--cron|@daily|--tz|Local":       `--tz: the time zone "Local" differs between machines`,
+		"--cron|@daily|--tz|Europe/Room": `--tz: unknown time zone "Europe/Room"`,
+		"--every|24h|--tz|":              `--tz: unknown time zone ""`,
+		"--cron|@daily|--grace|0s":       "--grace must be between 1s and 366d",
+	} {
+		if got := call(flags); got.code != exitUsage || !strings.Contains(got.err, want) {
+			t.Errorf("%s: exit code %d, %s; want %q", flags, got.code, got.err, want)
+		}
+	}
+}
+
+func TestFindZoneName(t *testing.T) {
+	rome, err := time.LoadLocation("Europe/Rome")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	link, named, stale := filepath.Join(dir, "link"), filepath.Join(dir, "named"), filepath.Join(dir, "stale")
+	for _, err := range []error{
+		os.Symlink("../usr/share/zoneinfo/Europe/Rome", link),
+		os.WriteFile(named, []byte("Europe/Rome\n"), 0o600),
+		os.WriteFile(stale, []byte("Africa/Lagos\n"), 0o600), // This zone equals Rome only in winter.
+	} {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, c := range []struct {
+		dataFile, nameFile string
+		local              *time.Location
+		want               string
+	}{
+		{link, stale, rome, "Europe/Rome"},
+		{stale, named, rome, "Europe/Rome"},
+		{stale, stale, time.UTC, "UTC"},
+		{stale, stale, rome, ""},
+		{filepath.Join(dir, "missing"), named, time.UTC, ""},
+	} {
+		got := findZoneName(c.dataFile, c.nameFile, c.local, noon)
+		if (got == nil) != (c.want == "") || (got != nil && got.String() != c.want) {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}
+
+func TestOnceCheckReportsLateAndUnknownJobs(t *testing.T) {
+	run := nightly(1, 0)
+	run.Cron, run.Zone = "@daily", "UTC"
+	check := func(grace time.Duration, args ...string) outcome {
+		run.GraceMillis = grace.Milliseconds()
+		return execute(recorded(t, run), append([]string{"once"}, args...)...)
+	}
+	if got := check(13*time.Hour, "ls", "--check", "back"); got.code != 0 || !strings.Contains(got.out, "@daily (UTC)") {
+		t.Errorf("within the grace time: %+v", got)
+	}
+	got := check(time.Hour, "ls", "--check")
+	if got.code != exitFailed || !strings.Contains(got.err, "job backup is late for its run of 2026-03-14 00:00:00 UTC") {
+		t.Errorf("after the grace time: %+v", got)
+	}
+	if got := check(time.Hour, "ls", "-o", "json"); got.code != 0 || !strings.Contains(strings.ReplaceAll(got.out, " ", ""), `"late":true`) {
+		t.Errorf("as JSON: %+v", got)
+	}
+	if got := check(time.Hour, "status", "backup"); !strings.Contains(got.out, "backup: @daily (UTC)\nlate: a run was due at 00:00:00") {
+		t.Errorf("the job's status: %+v", got)
+	}
+	if got := check(13*time.Hour, "ls", "--check", "bakup"); got.code != exitFailed || !strings.Contains(got.err, `starts with "bakup"`) {
+		t.Errorf("a misspelled name: %+v", got)
+	}
+	foreign := newCell(t)
+	foreign.Put(once.Key("backup"), "not a record", 0)
+	if named, all := execute(foreign, "once", "ls", "--check", "backup"), execute(foreign, "once", "ls", "--check"); named.code != 1 || all.code != 0 {
+		t.Errorf("without any job: %+v with a name, %+v without", named, all)
+	}
+}
