@@ -76,6 +76,10 @@ type Run struct {
 	Cron        string `json:"cron,omitempty"`
 	Zone        string `json:"tz,omitempty"`
 	GraceMillis int64  `json:"grace_ms,omitempty"`
+	// MaxAttempts is the caller's limit for Attempt, or 0. It is only displayed: each caller applies its own limit.
+	MaxAttempts int `json:"max_attempts,omitempty"`
+	// Stderr is the last 2 KiB of the command's standard error, if the caller kept it. Only the newest failed run has it.
+	Stderr string `json:"stderr,omitempty"`
 }
 
 // grace returns the recorded grace time, or 0 if there is no valid one.

@@ -8,12 +8,6 @@ import (
 	"github.com/conch-lock/conch/internal/jobrecord"
 )
 
-// The backoff after a failed run doubles with each attempt, within these limits.
-const (
-	minRetryBackoff = time.Second
-	maxRetryBackoff = 5 * time.Minute
-)
-
 // maxWriteAttempts limits how often a caller reads and writes the record while operators keep changing it.
 const maxWriteAttempts = 10
 
@@ -56,6 +50,8 @@ type Ending struct {
 	Err   error // Call returns this error if the run is its last
 	Lost  bool  // the lock was lost during the run
 	Final bool  // the caller must exit, so no retry may follow
+	// Stderr is the command's standard error, or the end of it. The record keeps the last 2 KiB if the run has failed.
+	Stderr string
 }
 
 // Caller makes one attempt to run a job.
@@ -67,13 +63,20 @@ type Caller struct {
 	Host, User string           // the caller, as stored in the record
 	Now        func() time.Time // the caller's clock
 
-	skew time.Duration // the clock skew that has moved the current call into another period, or 0
+	// Attempts implies Retry if it is positive, and limits the runs of all callers in one period.
+	Attempts int
+	// Join makes a call that would be skipped wait for the end of the period's run, so that [Skipped] has the run's result. A run
+	// without an end time was lost. The Cell's Lock method should have no timeout.
+	Join bool
+
+	state callState
+	skew  time.Duration // the clock skew that has moved the current call into another period, or 0
 }
 
 // Call runs the command if it is due in this period, and returns the Err of its last run. It returns a [*Skipped] if the command
 // is not due, and a [*ClockSkewError] if a wrong clock has moved the call into another period.
 func (c *Caller) Call() error {
-	c.skew = 0
+	c.state, c.skew = callState{}, 0
 	err := c.runUntilDone()
 	var skipped *Skipped
 	switch isSkipped := errors.As(err, &skipped); {
@@ -85,53 +88,31 @@ func (c *Caller) Call() error {
 	return &ClockSkewError{Skew: c.skew, Err: err}
 }
 
-// runUntilDone runs the command if it is due and, with Retry, repeats it until it succeeds.
-func (c *Caller) runUntilDone() error {
-	var last Ending
-	lock, err := c.acquireLock()
-	for isRetry := false; err == nil; isRetry = true {
-		run, e := c.runAndUnlock(lock, isRetry)
-		if errors.Is(e.Err, errNoRetry) {
-			return last.Err
-		}
-		if last = e; !c.Retry || e.Final || e.Exit == 0 && !e.Lost {
-			return e.Err
-		}
-		if err = c.Cell.Pause(c.retryBackoff(run.Attempt)); err == nil {
-			lock, err = c.Cell.Lock()
-		}
-	}
-	return err
-}
-
-// errNoRetry means that a failed run cannot be retried, because its period has ended, or the job was paused or removed.
-var errNoRetry = errors.New("the job's failed run cannot be retried: its period has ended, or the job was paused or removed")
-
-// runAndUnlock runs the command once if it is due, and releases the lock. If isRetry is set, it runs the command only for the
-// period of the failed run.
-func (c *Caller) runAndUnlock(lock Lock, isRetry bool) (Run, Ending) {
+// runAndUnlock runs the command once if it is due, and releases the lock. The Run is zero if nothing was started.
+func (c *Caller) runAndUnlock(lock Lock) (Run, Ending) {
 	defer lock.Unlock()
 	began := c.Now()
-	r, run, err := c.recordStart(lock, isRetry)
+	r, run, err := c.recordStart(lock)
 	for attempt := 1; errors.Is(err, ErrChanged) && attempt < maxWriteAttempts; attempt++ {
-		r, run, err = c.recordStart(lock, isRetry)
+		r, run, err = c.recordStart(lock)
 	}
 	if err != nil {
-		return run, Ending{Err: err, Lost: errors.Is(err, ErrLost), Final: !errors.Is(err, ErrLost)}
+		return Run{}, Ending{Err: err, Lost: errors.Is(err, ErrLost), Final: !errors.Is(err, ErrLost)}
 	}
 	e := lock.Run(run)
 	if !e.Lost {
-		c.recordEnd(lock, r, run, c.Now().Sub(began), e.Exit)
+		c.recordEnd(lock, r, run, c.Now().Sub(began), e)
 	}
 	return run, e
 }
 
 // acquireLock acquires the job's lock. If the lock is held, the call is skipped if the job is paused, or is already running for
-// the same period. With Retry the call waits for that run, because it may have to repeat the run.
+// the same period. The call waits for that run with Join, or if it may have to repeat the run.
 func (c *Caller) acquireLock() (Lock, error) {
 	if c.Extra {
 		return c.Cell.Lock()
 	}
+	began := c.Now()
 	lock, holder, err := c.Cell.TryLock()
 	if lock != nil || err != nil {
 		return lock, err
@@ -144,7 +125,12 @@ func (c *Caller) acquireLock() (Lock, error) {
 	if r.Paused(cmp.Or(clock.Now, called)) {
 		return nil, &Skipped{Pause: r.Pause}
 	}
-	if last := r.Last(); !c.Retry && last != nil && last.Token == holder && c.Schedule.Called(called, clock.Now).Before(last.End) {
+	if c.Join {
+		c.joinPeriod(&r, c.Schedule.Called(began, clock.Now))
+		return c.Cell.Lock()
+	}
+	last := r.Last()
+	if last != nil && !c.mayRepeat(*last) && last.Token == holder && c.Schedule.Called(called, clock.Now).Before(last.End) {
 		c.noteSkew(called, clock.Now)
 		return nil, &Skipped{Run: *last}
 	}
@@ -159,7 +145,7 @@ func (c *Caller) noteSkew(called, cluster time.Time) {
 }
 
 // recordStart determines which run is due, and writes its start to the job's record. It returns the record as written.
-func (c *Caller) recordStart(lock Lock, isRetry bool) (Record, Run, error) {
+func (c *Caller) recordStart(lock Lock) (Record, Run, error) {
 	r, clock, err := c.readRecord()
 	if err != nil {
 		return r, Run{}, err
@@ -168,11 +154,12 @@ func (c *Caller) recordStart(lock Lock, isRetry bool) (Record, Run, error) {
 	if now.IsZero() {
 		now = lock.Since()
 	}
-	run, err := c.dueRun(&r, called, now, isRetry)
+	run, err := c.dueRun(&r, called, now)
 	if err != nil {
 		return r, run, err
 	}
 	run.Token, run.Host, run.User = lock.Token(), jobrecord.TruncateText(c.Host), jobrecord.TruncateText(c.User)
+	run.MaxAttempts = max(c.Attempts, 0)
 	run.At(called, clock)
 	if !now.IsZero() {
 		run.Started = now.UTC()
@@ -185,7 +172,7 @@ func (c *Caller) recordStart(lock Lock, isRetry bool) (Record, Run, error) {
 }
 
 // dueRun returns the run that the call may start. called is the caller's time, and now is the cluster's time, if known.
-func (c *Caller) dueRun(r *Record, called, now time.Time, isRetry bool) (Run, error) {
+func (c *Caller) dueRun(r *Record, called, now time.Time) (Run, error) {
 	if c.Extra {
 		if r.Last() == nil {
 			return Run{}, ErrNone
@@ -194,24 +181,36 @@ func (c *Caller) dueRun(r *Record, called, now time.Time, isRetry bool) (Run, er
 		return jobrecord.ExtraRun(r, c.Schedule, c.Schedule.Called(called, now)), nil
 	}
 	paused := r.Paused(cmp.Or(now, called))
-	run, due := r.Next(c.Schedule, c.Schedule.Called(called, now), c.Retry)
-	switch {
-	case isRetry && (paused || due && run.Attempt == 1):
+	run, due := r.Next(c.Schedule, c.Schedule.Called(called, now), c.retries())
+	isRetry := due && run.Attempt > 1
+	if isRetry && !c.mayRepeat(*r.Last()) {
+		due = false
+	}
+	switch bound := c.state.period; {
+	case bound != nil && (paused || !due || !run.Begin.Equal(bound.Begin)):
+		return run, c.boundResult(r, paused)
+	case c.state.hasFailed && !isRetry:
 		return run, errNoRetry
 	case paused:
 		return run, &Skipped{Pause: r.Pause}
 	case !due:
 		c.noteSkew(called, now)
 		return run, &Skipped{Run: *r.Last()}
+	case isRetry:
+		return run, c.checkBackoff(r, cmp.Or(now, called))
 	}
 	return run, nil
 }
 
 // recordEnd writes how a run ended, and preserves the changes that operators made to the record r during the run. If the write
 // fails, the run is reported as lost.
-func (c *Caller) recordEnd(lock Lock, r Record, run Run, took time.Duration, exit int) {
+func (c *Caller) recordEnd(lock Lock, r Record, run Run, took time.Duration, e Ending) {
 	for range maxWriteAttempts {
-		if !jobrecord.EndRun(&r, run, took, &exit) || !errors.Is(writeRecord(lock, r), ErrChanged) {
+		if !jobrecord.EndRun(&r, run, took, &e.Exit) {
+			return
+		}
+		jobrecord.KeepStderr(&r, run.Token, e.Stderr)
+		if !errors.Is(writeRecord(lock, r), ErrChanged) {
 			return
 		}
 		var err error
@@ -243,9 +242,4 @@ func writeRecord(lock Lock, r Record) error {
 		return err
 	}
 	return lock.Write(value)
-}
-
-// retryBackoff returns how long to wait after the given number of failed runs in one period.
-func (c *Caller) retryBackoff(attempts int) time.Duration {
-	return min(minRetryBackoff<<min(max(attempts-1, 0), 10), maxRetryBackoff, c.Schedule.Every/10)
 }

@@ -16,6 +16,9 @@ var ErrChanged = errors.New("the job's record was changed concurrently: an opera
 // ErrNone means that an extra run was requested for a job that has never run, so its periods are unknown.
 var ErrNone = errors.New("the job has not run yet")
 
+// ErrPeriodEnded means that the period of a call with Join has ended without a run, because the lock was held all the time.
+var ErrPeriodEnded = errors.New("the period ended without a run, because an earlier run or another client held the job's lock")
+
 // Skipped is the error of a call that did not run the job, because the job already ran in this period or is paused.
 type Skipped struct {
 	Run   Run    // the period's run, unless the job is paused

@@ -63,7 +63,16 @@ func Run(s Spec) (Result, error) {
 	}
 	r := &runner{spec: s, tty: hasTerminal()}
 	r.sharedGroup = r.tty && !Portable
-	socket, err := r.startGuard()
+	stderr := os.Stderr
+	if s.StderrCopy != nil {
+		copier, err := startStderrCopier(s.StderrCopy)
+		if err != nil {
+			return Result{}, err
+		}
+		defer copier.finish()
+		stderr = copier.writer
+	}
+	socket, err := r.startGuard(stderr)
 	if err != nil {
 		return Result{}, err
 	}
@@ -91,7 +100,7 @@ func Run(s Spec) (Result, error) {
 }
 
 // startGuard starts the conch binary again as the guard, and returns conch's end of the socket to it.
-func (r *runner) startGuard() (socket *os.File, err error) {
+func (r *runner) startGuard(stderr *os.File) (socket *os.File, err error) {
 	path, err := guardExecutable()
 	if err != nil {
 		return nil, fmt.Errorf("cannot start the guard process that supervises the command: %w", err)
@@ -111,7 +120,7 @@ func (r *runner) startGuard() (socket *os.File, err error) {
 			append([]string{"conch", GuardArg, strconv.Itoa(guardFD), "--"}, r.spec.Args...),
 			&os.ProcAttr{
 				Env:   r.spec.Env,
-				Files: []*os.File{os.Stdin, os.Stdout, os.Stderr},
+				Files: []*os.File{os.Stdin, os.Stdout, stderr},
 				Sys:   &syscall.SysProcAttr{Setpgid: !r.sharedGroup},
 			})
 	}

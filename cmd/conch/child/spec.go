@@ -3,6 +3,7 @@ package child
 import (
 	"bytes"
 	"fmt"
+	"io"
 	"os"
 	"syscall"
 	"time"
@@ -16,6 +17,9 @@ type Spec struct {
 	Path string   // the result of Lookup
 	Args []string // includes the command's name as Args[0]
 	Env  []string // the whole environment, KEY=value
+
+	// StderrCopy, if set, receives a copy of CMD's standard error until Run returns. CMD then writes to a pipe, never to a terminal.
+	StderrCopy io.Writer
 
 	// KillAfter is the time between SIGTERM and SIGKILL; 0 sends both at once.
 	KillAfter time.Duration
@@ -110,6 +114,12 @@ type Result struct {
 	Unstoppable []Process
 	// GaveUp is true if a signal told conch to exit while an unstoppable process was still running.
 	GaveUp bool
+}
+
+// Exit describes a process of a Pool that has exited.
+type Exit struct {
+	PID    int
+	Signal syscall.Signal // the signal that killed the process, or 0
 }
 
 // maxEnvValueBytes limits the value of an environment variable for the command, because the kernel rejects much longer values.

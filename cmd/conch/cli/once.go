@@ -53,9 +53,16 @@ Other jobs are reported only after a whole period without a run.
 
 By default, a run that fails or crashes is not repeated in the same period. With --retry, CMD is
 restarted on any calling machine until it exits with code 0 or the period ends. Calls with --retry
-wait while another machine runs CMD, so that they can take over if it fails. The delay between retries
-grows to at most 5 minutes. --retry may repeat a successful run if the machine loses its connection
-before it records the success.
+wait while another machine runs CMD, so that they can take over if it fails. All machines share the
+delay between attempts, which doubles from 1s to at most 5m or a tenth of the period. --retry may
+repeat a successful run if the machine loses its connection before it records the success.
+
+With --join, the exit code is that of the period's run on any machine, 70 if that run was lost, and 75
+if the job is paused (see -E) or the period ended without a run.
+
+With --keep-stderr, CMD's standard error is a pipe, and is still passed on. Only the newest failed run
+keeps its text, unless it lost its lock. Everyone who may observe the lock can read that text, and
+backups contain it.
 
 CMD runs under the lock NAME, with the same signal handling and environment variables as in
 conch lock. CONCH_PERIOD contains the start time of the period.
@@ -67,7 +74,7 @@ instead of 0.
 The key once/NAME stores a job's history. A job may have the same name as a subcommand: conch once
 pause --every 1h -- CMD runs the job named pause.`,
 		Example: `  conch once backup --cron '30 2 * * *' --quiet -- ./backup.sh || echo "backup: exit code $?"
-  conch once report --every 1h --retry -- ./report.sh   # retry until it succeeds
+  conch once dump --cron @daily --attempts 3 --join -- ./dump.sh && conch once upload --cron @daily -- ./upload.sh
   conch once ls`,
 		Args: checkNameAndCommand,
 		RunE: runWithApp(r.run),
@@ -75,6 +82,8 @@ pause --every 1h -- CMD runs the job named pause.`,
 	f := c.Flags()
 	r.scheduleFlags.add(c)
 	f.BoolVar(&r.Retry, "retry", false, "rerun CMD until it succeeds or the period ends")
+	f.IntVar(&r.Attempts, "attempts", 0, "like --retry, but all machines together run CMD at most `N` times per period")
+	f.BoolVar(&r.Join, "join", false, "instead of skipping, wait for the period's run and exit with its code")
 	r.addLockFlags(c)
 	f.IntVarP(&r.SkippedExitCode, "conflict-exit-code", "E", exitSuccess, "exit with code `N` if the job already ran in this period, or is paused")
 	c.AddCommand(onceStatus(), onceLs(), onceRun(), oncePause(), onceResume(), onceRm())
@@ -83,6 +92,7 @@ pause --every 1h -- CMD runs the job named pause.`,
 
 func (r *onceOptions) addLockFlags(c *cobra.Command) {
 	c.Flags().DurationVar(&r.TTL, "ttl", sdk.DefaultTTL, "session TTL: how long the lock stays held without contact to the cluster")
+	c.Flags().BoolVar(&r.KeepStderr, "keep-stderr", false, "if CMD fails, store the last 2 KiB of its standard error in the job's history")
 	r.addFlags(c, "lock")
 }
 
@@ -137,7 +147,7 @@ func resolveOnceJobName(root *cobra.Command, args []string) (*cobra.Command, err
 	if words := positionalIndexes(job, rest); len(words) > 0 && (dash >= 0 || words[0] < slices.IndexFunc(rest, isScheduleFlag)) {
 		switch {
 		case cmd.Name() == "run":
-			return cmd, usageErrorf("%s uses the schedule of the job's last run: remove %s and its options, --retry and -E", cmd.CommandPath(), flag)
+			return cmd, usageErrorf("%s uses the schedule of the job's last run: remove %s and its options, --retry, --attempts, --join and -E", cmd.CommandPath(), flag)
 		case dash < 0:
 			return cmd, usageErrorf("%s takes no schedule and no command: remove %s", cmd.CommandPath(), flag)
 		}
@@ -160,6 +170,12 @@ func (r *onceOptions) check(a *App) error {
 	}
 	if r.SkippedExitCode < 0 || r.SkippedExitCode > 255 {
 		return usageErrorf("-E must be between 0 and 255, got %d", r.SkippedExitCode)
+	}
+	if !r.Manual && isFlagSet(a.cmd, "attempts") && r.Attempts < 1 {
+		return usageErrorf("--attempts must be at least 1, got %d; for no limit, use --retry", r.Attempts)
+	}
+	if r.Join && !isFlagSet(a.cmd, "conflict-exit-code") {
+		r.SkippedExitCode = exitNotAcquired // The next step of a chain must not follow a paused job.
 	}
 	r.ConflictExitCode = exitNotAcquired
 	if err := checkName("NAME", r.Name); err != nil {

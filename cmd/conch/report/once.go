@@ -191,6 +191,9 @@ func (p *Printer) Job(j Job) error {
 		if run.Attempt > 1 {
 			result += ", " + Ordinal(run.Attempt) + " run"
 		}
+		if run.Attempt > 1 && run.Attempt <= run.MaxAttempts {
+			result += fmt.Sprintf(" of %d", run.MaxAttempts)
+		}
 		if run.Ended != nil {
 			took = Duration(max(0, run.Ended.Sub(run.Started)))
 		}
@@ -207,7 +210,22 @@ func (p *Printer) Job(j Job) error {
 		t.addLine("%s", p.DescribePause(r.Pause))
 	}
 	t.addTable("", []string{"PERIOD", "RESULT", "STARTED", "TOOK", "HOST", "USER", "TOKEN"}, rows)
+	for _, run := range runs {
+		t.addStderr(p.FormatTime(run.Started), run.Stderr)
+	}
 	return t.write()
+}
+
+// addStderr adds the standard error that a failed run has kept, if there is any. A line cannot move the cursor or pose as a row.
+func (t *textReport) addStderr(started, text string) {
+	if text == "" {
+		return
+	}
+	t.addLine("")
+	t.addLine("standard error of the run started at %s:", started)
+	for line := range strings.Lines(text) {
+		t.addLine("  | %s", Escape(strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", "    ")))
+	}
 }
 
 func runState(r once.Run, running bool) string {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
@@ -23,6 +24,8 @@ type holder struct {
 	// hasRivals reports whether any waiter should trigger --on-contention. next holds the labels of the first waiter. If
 	// hasRivals is nil, every waiter does.
 	hasRivals func(ctx context.Context, next map[string]string) bool
+	// stderrCopy receives a copy of the command's standard error. It may be nil.
+	stderrCopy io.Writer
 }
 
 // run runs the command. extraEnv holds NAME=VALUE entries that describe the lock or election; run adds the token and the
@@ -45,7 +48,7 @@ func (s *holder) run(extraEnv ...string) error {
 		KillAfter: t.KillAfter, Overrun: t.gracePeriod(s.lockDelay), Until: func() time.Time { return t.killDeadline(s.tenure.Deadline(), s.tenure.Err(), s.lockDelay) },
 		Leftovers: t.Leftovers, Signals: s.signals, Hints: hints, Lost: s.tenure.Done(),
 		Deadline: s.tenure.Deadline, DeadlineEvery: min(max(t.TTL/20, 10*time.Millisecond), time.Second),
-		MarkerVariables: append(extraEnv, a.Endpoints), Unstoppable: s.warnUnstoppable,
+		MarkerVariables: append(extraEnv, a.Endpoints), Unstoppable: s.warnUnstoppable, StderrCopy: s.stderrCopy,
 	})
 	if err != nil {
 		if errors.As(err, new(*child.StartError)) && s.request.AtLeast > 0 {

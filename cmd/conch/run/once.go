@@ -20,8 +20,11 @@ type Job struct {
 	Name            string // also the name of the job's lock
 	Schedule        once.Schedule
 	Retry           bool // retry until the command succeeds or the period ends
+	Attempts        int  // implies Retry if it is positive, and limits the runs of all machines in one period
+	Join            bool // wait for the period's run instead of skipping it, and return its exit code
+	KeepStderr      bool // record the end of a failed command's standard error
 	Manual          bool // run now, even if the job already ran in this period
-	SkippedExitCode int  // exit code if the job already ran in this period, or is paused
+	SkippedExitCode int  // exit code if the job is paused or, without Join, already ran in this period
 }
 
 // ExitClockSkew is the exit code of a call that a wrong clock has moved into another period.
@@ -49,27 +52,9 @@ type onceRun struct {
 func (j *onceRun) run() error {
 	caller := once.Caller{
 		Cell: j, Schedule: j.job.Schedule, Retry: j.job.Retry, Extra: j.job.Manual, Host: j.request.Labels["host"], User: j.request.Labels["user"], Now: j.program.Results.Now,
+		Attempts: j.job.Attempts, Join: j.job.Join,
 	}
-	err := caller.Call()
-	var skew *once.ClockSkewError
-	if errors.As(err, &skew) {
-		if skew.Err == nil {
-			return exitWith(ExitClockSkew, fmt.Errorf("%s: %w", report.Escape(j.job.Name), skew))
-		}
-		j.program.PrintAlways("%s: %v", report.Escape(j.job.Name), skew)
-		return skew.Err
-	}
-	var skipped *once.Skipped
-	if errors.As(err, &skipped) {
-		if skipped.Pause != nil {
-			return exitWith(j.job.SkippedExitCode, fmt.Errorf("%s: skipped, %s", report.Escape(j.job.Name), j.program.Messages.DescribePause(skipped.Pause)))
-		}
-		return exitWith(j.job.SkippedExitCode, j.skippedError(skipped.Run))
-	}
-	if errors.Is(err, once.ErrNone) {
-		return fmt.Errorf("%s: %w: check the name with conch once ls, or start the first run with conch once NAME --every 24h -- CMD", report.Escape(j.lock.Names[0]), err)
-	}
-	return err
+	return j.explainResult(caller.Call())
 }
 
 // TryLock implements once.Cell.
@@ -84,9 +69,9 @@ func (j *onceRun) TryLock() (once.Lock, uint64, error) {
 }
 
 // Lock implements once.Cell. It waits for at most one period, because the next period's call then joins the queue. A cron period
-// has a known end. An extra run waits without a timeout.
+// has a known end. An extra run and a call with --join wait without a timeout.
 func (j *onceRun) Lock() (once.Lock, error) {
-	j.request.Try, j.request.HasWait, j.request.Wait = false, !j.job.Manual, j.job.Schedule.Every
+	j.request.Try, j.request.HasWait, j.request.Wait = false, !j.job.Manual && !j.job.Join, j.job.Schedule.Every
 	if s, now := j.job.Schedule, j.program.Results.Now(); s.Cron() != "" {
 		j.request.Wait = min(s.Period(s.Called(now, time.Time{})).End.Sub(now), once.MaxEvery)
 	}
@@ -186,12 +171,17 @@ func (l *jobLock) Write(record []byte) error {
 // Run implements once.Lock.
 func (l *jobLock) Run(run once.Run) once.Ending {
 	name, h := l.lock.Names[0], holder{waiter: l.waiter, tenure: l.held, lockDelay: l.request.effectiveLockDelay(), hasRivals: l.hasRivals}
+	var tail stderrTail
+	if l.job.KeepStderr {
+		h.stderrCopy = &tail
+	}
 	err := h.run("CONCH_LOCK="+name, "CONCH_PERIOD="+run.Begin.In(l.zoneOf(run)).Format(time.RFC3339))
 	l.ran = true
-	if err != nil && l.job.Retry && !isFinal(err) {
+	retries := l.job.Retry || l.job.Attempts > 0
+	if err != nil && retries && jobrecord.HasAttemptsLeft(run, l.job.Attempts) && !isFinal(err) {
 		l.program.printf("%s, attempt %d: %s; retrying in this period", report.Escape(name), run.Attempt, l.program.Messages.DescribeError(err))
 	}
-	return once.Ending{Exit: exitCodeOf(err), Err: err, Lost: l.held.Err() != nil, Final: isFinal(err)}
+	return once.Ending{Exit: exitCodeOf(err), Err: err, Lost: l.held.Err() != nil, Final: isFinal(err), Stderr: string(tail.text)}
 }
 
 // zoneOf returns the time zone of a run's schedule. For a manual run, only the record knows that zone.
@@ -216,15 +206,4 @@ func (l *jobLock) hasRivals(ctx context.Context, next map[string]string) bool {
 	c, _ := l.clientAndSession()
 	info, err := c.ShowLock(ctx, l.lock.Names[0])
 	return err == nil && slices.ContainsFunc(info.Waiters, func(w sdk.Waiter) bool { return w.Labels[CallLabel] == "" })
-}
-
-// skippedError returns the error for a call that ran nothing, because the given run already covers the period.
-func (j *onceRun) skippedError(run once.Run) error {
-	verb, result := "ran", ""
-	if run.Exit == nil {
-		verb = "started"
-	} else if *run.Exit != 0 {
-		result = fmt.Sprintf(" and failed with exit code %d", *run.Exit)
-	}
-	return fmt.Errorf("%s: skipped, already %s on %s at %s%s", report.Escape(j.lock.Names[0]), verb, report.Escape(run.Host), j.program.Messages.FormatTime(run.Started), result)
 }

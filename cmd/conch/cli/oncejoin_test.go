@@ -1,0 +1,62 @@
+package cli
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/cmd/conch/run"
+	"github.com/conch-lock/conch/sdk/once"
+)
+
+func TestOnceJoinExitCodes(t *testing.T) {
+	for _, tt := range []struct {
+		name   string
+		run    once.Run
+		paused bool
+		flags  string
+		code   int
+		says   string
+	}{
+		{"success", nightly(0, 0), false, "-E 9", 0, "already ran on a"},
+		{"failure", nightly(0, 3), false, "", 3, "failed with exit code 3"},
+		{"a code that no process can have", nightly(0, 256), false, "", 1, "failed with exit code 256"},
+		{"lost", nightly(0, -1), false, "", run.ExitLost, "and lost its lock"},
+		{"no attempt is left", nightly(0, 3), false, "--attempts 1", 3, "failed with exit code 3"},
+		{"paused", nightly(0, 0), true, "", exitNotAcquired, "paused by"},
+		{"paused with -E", nightly(0, 0), true, "-E 0", 0, "paused by"},
+		{"no attempts at all", nightly(0, 0), false, "--attempts 0", exitUsage, "--attempts must be at least 1"},
+	} {
+		c := recorded(t, tt.run)
+		c.Set(&api.StatusResponse{Level: 5})
+		if tt.paused {
+			execute(c, "once", "pause", "backup")
+		}
+		got := execute(c, strings.Fields("once backup --every 24h --join "+tt.flags+" -- false")...)
+		if got.code != tt.code || !strings.Contains(got.err, tt.says) {
+			t.Errorf("%s: exit code %d, %s; want %d, %s", tt.name, got.code, got.err, tt.code, tt.says)
+		}
+	}
+}
+
+func TestOnceAttempts(t *testing.T) {
+	c, file := newCell(t), filepath.Join(t.TempDir(), "runs")
+	got := execute(c, "once", "backup", "--every", "24h", "--attempts", "2", "--", "sh", "-c", `echo >>"$0"; exit 3`, file)
+	if runs, _ := os.ReadFile(file); got.code != 3 || len(runs) != 2 || strings.Count(got.err, "retrying") != 1 {
+		t.Errorf("exit code %d after %d runs: %s", got.code, len(runs), got.err)
+	}
+	if status := execute(c, "once", "status", "backup"); !strings.Contains(status.out, "exit code 3, 2nd run of 2") {
+		t.Errorf("status: %s", status.out)
+	}
+}
+
+func TestOnceStatusEscapesStderr(t *testing.T) {
+	failed := nightly(0, 3)
+	failed.Stderr = "disk\tfull\r\n\x1b[2Jgone"
+	got := execute(recorded(t, failed), "once", "status", "backup")
+	if want := "standard error of the run started at 00:00:01:\n  | disk    full\n  | \\x1b[2Jgone\n"; !strings.HasSuffix(got.out, want) {
+		t.Errorf("got %s, want the end %s", got.out, want)
+	}
+}

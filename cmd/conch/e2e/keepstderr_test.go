@@ -1,0 +1,46 @@
+package e2e
+
+import (
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/sdk/once"
+)
+
+// TestKeepStderr runs a failing command that writes more than a pipe holds, and leaves a process behind that keeps the pipe open.
+func TestKeepStderr(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a cluster")
+	requireShell(t)
+	t.Parallel()
+	c, dir := start(t), t.TempDir()
+	const script = `
+(until [ -e go ] || [ ! -e stderr ]; do sleep 0.05; done; echo leftover >&2) >/dev/null &
+echo data; head -c 300000 /dev/zero | tr '\0' x >&2; echo ' disk full' >&2; exit 3`
+	stderr, err := os.Create(filepath.Join(dir, "stderr"))
+	must(t, err)
+	defer stderr.Close()
+	cmd := exec.CommandContext(within(t, time.Minute), binary, "once", "dump", endpoints(c), "--every", "8784h", "--timeout", "1m",
+		"--keep-stderr", "--leftovers", "leave", "--", "sh", "-c", script)
+	cmd.Dir, cmd.Stderr = dir, stderr
+	if out, err := cmd.Output(); string(out) != "data\n" || cmd.ProcessState.ExitCode() != 3 {
+		t.Fatalf("the command printed %q: %v", out, err)
+	}
+	written := strings.Repeat("x", 300000) + " disk full\n"
+	must(t, os.WriteFile(filepath.Join(dir, "go"), nil, 0o600))
+	waitFor(t, "all standard error, also from the leftover process", func() bool {
+		text, _ := os.ReadFile(stderr.Name())
+		return string(text) == written+"leftover\n"
+	})
+	var status struct{ Runs []once.Run }
+	got := conch(within(t, time.Minute), dir, nil, "once", "status", "dump", endpoints(c), "--timeout", "1m", "-o", "json")
+	must(t, json.Unmarshal([]byte(got.out), &status))
+	if len(status.Runs) != 1 || status.Runs[0].Stderr != written[len(written)-2048:] {
+		t.Errorf("the record has %s", got.out)
+	}
+}

@@ -1,0 +1,68 @@
+package run
+
+import (
+	"errors"
+	"fmt"
+	"unicode/utf8"
+
+	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/jobrecord"
+	"github.com/conch-lock/conch/sdk/once"
+)
+
+// explainResult attaches the exit code and the job's name to the result of once.Caller.Call.
+func (j *onceRun) explainResult(err error) error {
+	name := report.Escape(j.job.Name)
+	var skew *once.ClockSkewError
+	var skipped *once.Skipped
+	switch {
+	case errors.As(err, &skew) && skew.Err == nil:
+		return exitWith(ExitClockSkew, fmt.Errorf("%s: %w", name, skew))
+	case skew != nil:
+		j.program.PrintAlways("%s: %v", name, skew)
+		return j.explainResult(skew.Err)
+	case errors.As(err, &skipped) && skipped.Pause != nil:
+		return exitWith(j.job.SkippedExitCode, fmt.Errorf("%s: skipped, %s", name, j.program.Messages.DescribePause(skipped.Pause)))
+	case skipped != nil:
+		return j.skippedError(skipped.Run)
+	case errors.Is(err, once.ErrPeriodEnded):
+		return exitWith(j.request.ConflictExitCode, fmt.Errorf("%s: %w", name, err))
+	case errors.Is(err, once.ErrNone):
+		return fmt.Errorf("%s: %w: check the name with conch once ls, or start the first run with conch once NAME --every 24h -- CMD", name, err)
+	}
+	return err
+}
+
+// skippedError returns the result of a call that ran nothing, because the given run already covers the period.
+func (j *onceRun) skippedError(run once.Run) error {
+	verb, result, joinedCode := "ran", "", 0
+	switch {
+	case run.Exit != nil && *run.Exit != 0:
+		result, joinedCode = fmt.Sprintf(" and failed with exit code %d", *run.Exit), *run.Exit
+	case run.Ended == nil && j.job.Join:
+		result, joinedCode = " and lost its lock", ExitLost
+	case run.Exit == nil:
+		verb = "started"
+	}
+	err := fmt.Errorf("%s: skipped, already %s on %s at %s%s",
+		report.Escape(j.job.Name), verb, report.Escape(run.Host), j.program.Messages.FormatTime(run.Started), result)
+	switch {
+	case !j.job.Join:
+		return exitWith(j.job.SkippedExitCode, err)
+	case joinedCode < 0 || joinedCode > 255: // Client libraries can record any number, and 256 must not become a success.
+		return exitWith(1, err)
+	}
+	return exitWith(joinedCode, err)
+}
+
+// stderrTail keeps the last bytes that are written to it. It keeps a few more than a record stores, so that the record can start
+// with a whole character.
+type stderrTail struct{ text []byte }
+
+// Write implements io.Writer.
+func (t *stderrTail) Write(p []byte) (int, error) {
+	const size = jobrecord.MaxStderrBytes + utf8.UTFMax
+	t.text = append(t.text, p[max(0, len(p)-size):]...)
+	t.text = t.text[max(0, len(t.text)-size):]
+	return len(p), nil
+}

@@ -1,0 +1,47 @@
+package jobrecord
+
+import "time"
+
+// The backoff after a failed run doubles with each attempt, within these limits.
+const (
+	minRetryBackoff = time.Second
+	maxRetryBackoff = 5 * time.Minute
+)
+
+// HasAttemptsLeft reports whether another attempt may follow a run. maxAttempts limits the runs of all callers in one period, and
+// is 0 for no limit.
+func HasAttemptsLeft(run Run, maxAttempts int) bool {
+	return maxAttempts <= 0 || run.Attempt < maxAttempts
+}
+
+// RetryBackoff returns the time between the end of a failed attempt and the start of the next.
+func RetryBackoff(s Schedule, attempt int) time.Duration {
+	return min(minRetryBackoff<<min(max(attempt-1, 0), 10), maxRetryBackoff, s.Every/10)
+}
+
+// RetryDelay returns how long any caller must still wait before it repeats the last run. now is on the cluster's clock. The backoff
+// counts from the recorded end of that run, or from its start if the run was lost. The job must have a run.
+func RetryDelay(r *Record, s Schedule, now time.Time) time.Duration {
+	last := r.Last()
+	backoff, since := RetryBackoff(s, last.Attempt), last.Started
+	if last.Ended != nil {
+		since = *last.Ended
+	}
+	return min(max(since.Add(backoff).Sub(now), 0), backoff)
+}
+
+// RunOfPeriod returns the recorded run of a period, or nil. If a caller with another schedule has run the job in that period's place,
+// it returns that run.
+func RunOfPeriod(r *Record, p Period) *Run {
+	var overlapping *Run
+	for i := range r.Runs {
+		run := &r.Runs[i]
+		if run.Begin.Equal(p.Begin) {
+			return run
+		}
+		if run.Begin.Before(p.End) && run.End.After(p.Begin) {
+			overlapping = run
+		}
+	}
+	return overlapping
+}

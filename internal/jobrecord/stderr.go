@@ -1,0 +1,27 @@
+package jobrecord
+
+import (
+	"strings"
+	"unicode/utf8"
+)
+
+// MaxStderrBytes limits the standard error that a record stores.
+const MaxStderrBytes = 2 << 10
+
+// KeepStderr stores the end of a failed run's standard error, and removes that of earlier runs. The text may be empty. KeepStderr has
+// no effect if the run with that token has not ended with a non-zero exit code.
+func KeepStderr(r *Record, token uint64, text string) {
+	last := r.Last()
+	if last == nil || last.Token != token || last.Exit == nil || *last.Exit == 0 {
+		return
+	}
+	for i := range r.Runs {
+		r.Runs[i].Stderr = ""
+	}
+	text = strings.ToValidUTF8(text, string(utf8.RuneError)) // JSON would replace each invalid byte by three bytes.
+	start := max(0, len(text)-MaxStderrBytes)
+	for start < len(text) && !utf8.RuneStart(text[start]) {
+		start++
+	}
+	last.Stderr = text[start:]
+}

@@ -1,0 +1,255 @@
+package once
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// fleet is a job's lock and record in virtual time, for several machines that do not crash.
+type fleet struct {
+	lock chan struct{} // holds a value while the lock is held; waiters are served in order
+
+	mu     sync.Mutex
+	token  uint64
+	record []byte
+	starts []start
+}
+
+// start is a run of the command.
+type start struct {
+	host  string
+	after time.Duration // since the start of virtual time, which is midnight
+}
+
+// member is the Cell and the Lock of one machine.
+type member struct {
+	*fleet
+	command func(Run) Ending
+}
+
+func (m *member) TryLock() (Lock, uint64, error) {
+	select {
+	case m.lock <- struct{}{}:
+		return m.granted(), 0, nil
+	default:
+		return nil, m.Token(), nil
+	}
+}
+
+func (m *member) Lock() (Lock, error) {
+	m.lock <- struct{}{}
+	return m.granted(), nil
+}
+
+func (m *member) granted() Lock {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.token++
+	return m
+}
+
+func (m *member) Token() uint64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.token
+}
+
+func (f *fleet) Read() ([]byte, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.record, nil
+}
+
+func (f *fleet) Write(record []byte) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.record = record
+	return nil
+}
+
+func (m *member) Run(r Run) Ending {
+	m.mu.Lock()
+	m.starts = append(m.starts, start{r.Host, time.Since(time.Now().Truncate(24 * time.Hour))})
+	m.mu.Unlock()
+	return m.command(r)
+}
+
+func (m *member) Pause(d time.Duration) error { time.Sleep(d); return nil }
+func (m *member) Clock() Clock                { return Clock{Now: time.Now()} }
+func (m *member) Since() time.Time            { return time.Now() }
+func (m *member) Unlock()                     { <-m.lock }
+
+// call starts an hourly job's call on a host, and lets it advance until it blocks. The returned function waits for its result.
+func (f *fleet) call(host string, options Caller, command func(Run) Ending) (result func() error) {
+	options.Cell, options.Host, options.Now = &member{f, command}, host, time.Now
+	options.Schedule = Schedule{Every: time.Hour}
+	done := make(chan error, 1)
+	go func() { done <- options.Call() }()
+	synctest.Wait()
+	return func() error { return <-done }
+}
+
+func inFleet(t *testing.T, test func(t *testing.T, f *fleet)) {
+	synctest.Test(t, func(t *testing.T) { test(t, &fleet{lock: make(chan struct{}, 1)}) })
+}
+
+// exits returns a command that takes the given time, and exits with one code for each attempt. The last code is repeated.
+func exits(took time.Duration, codes ...int) func(Run) Ending {
+	return func(r Run) Ending {
+		time.Sleep(took)
+		if code := codes[min(r.Attempt, len(codes))-1]; code != 0 {
+			return Ending{Exit: code, Err: errFailed}
+		}
+		return Ending{}
+	}
+}
+
+// skippedRun returns the run that a skipped call reports.
+func skippedRun(t *testing.T, err error) Run {
+	t.Helper()
+	var skipped *Skipped
+	if !errors.As(err, &skipped) || skipped.Pause != nil {
+		t.Fatalf("got %v, want a skipped call with a run", err)
+	}
+	return skipped.Run
+}
+
+func TestAttemptsShareTheLimitAndTheBackoff(t *testing.T) {
+	inFleet(t, func(t *testing.T, f *fleet) {
+		var results []func() error
+		for _, host := range []string{"a", "b", "c"} {
+			results = append(results, f.call(host, Caller{Attempts: 4}, exits(10*time.Second, 5)))
+		}
+		for _, result := range results {
+			_ = result()
+		}
+		var times []time.Duration
+		for i, s := range f.starts {
+			times = append(times, s.after/time.Second)
+			if i > 0 && s.host == f.starts[i-1].host {
+				t.Errorf("%s repeated its own failed run, although other machines were waiting", s.host)
+			}
+		}
+		if want := []time.Duration{0, 11, 23, 37}; !slices.Equal(times, want) {
+			t.Errorf("the runs started after %d seconds, want %d", times, want)
+		}
+		if run := skippedRun(t, f.call("d", Caller{Attempts: 4}, exits(0, 0))()); run.Attempt != 4 || run.MaxAttempts != 4 {
+			t.Errorf("a later call found %+v", run)
+		}
+		time.Sleep(time.Hour)
+		if err := f.call("d", Caller{Attempts: 4}, exits(0, 0))(); err != nil {
+			t.Errorf("the next period must have new attempts: %v", err)
+		}
+	})
+}
+
+func TestResultAfterOwnFailure(t *testing.T) {
+	for _, tt := range []struct {
+		name       string
+		join       bool
+		secondExit int
+		wantsOwn   bool
+	}{
+		{"another machine succeeds", false, 0, false},
+		{"another machine fails", false, 6, true},
+		{"a joined run fails", true, 6, false},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			inFleet(t, func(t *testing.T, f *fleet) {
+				options, command := Caller{Attempts: 2, Join: tt.join}, exits(time.Minute, 5, tt.secondExit)
+				first, second := f.call("a", options, command), f.call("b", options, command)
+				err := first()
+				_ = second()
+				if tt.wantsOwn != errors.Is(err, errFailed) || (!tt.wantsOwn && *skippedRun(t, err).Exit != tt.secondExit) {
+					t.Errorf("got %v", err)
+				}
+			})
+		})
+	}
+}
+
+func TestBackoffEndsWithThePeriod(t *testing.T) {
+	inFleet(t, func(t *testing.T, f *fleet) {
+		command := exits(time.Hour-500*time.Millisecond, 5)
+		first, second := f.call("a", Caller{Retry: true}, command), f.call("b", Caller{Retry: true}, command)
+		if err := first(); !errors.Is(err, errFailed) || skippedRun(t, second()).Host != "a" || len(f.starts) != 1 {
+			t.Errorf("got %v after the runs %v", err, f.starts)
+		}
+	})
+}
+
+func TestJoin(t *testing.T) {
+	lost := func(Run) Ending {
+		time.Sleep(time.Minute)
+		return Ending{Exit: 70, Err: errFailed, Lost: true}
+	}
+	for name, tt := range map[string]struct {
+		command func(Run) Ending
+		exit    int // -1 for a lost run
+	}{
+		"success":                  {exits(time.Minute, 0), 0},
+		"failure":                  {exits(time.Minute, 3), 3},
+		"a run of several periods": {exits(150*time.Minute, 4), 4},
+		"a lost run":               {lost, -1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inFleet(t, func(t *testing.T, f *fleet) {
+				first := f.call("a", Caller{}, tt.command)
+				run := skippedRun(t, f.call("b", Caller{Join: true}, tt.command)())
+				_ = first()
+				if (run.Ended == nil) != (tt.exit < 0) || (tt.exit >= 0 && *run.Exit != tt.exit) || len(f.starts) != 1 {
+					t.Errorf("joined %+v after the runs %v", run, f.starts)
+				}
+			})
+		})
+	}
+}
+
+// TestJoinKeepsItsPeriod has one call in each of three periods wait for a run of the first period.
+func TestJoinKeepsItsPeriod(t *testing.T) {
+	inFleet(t, func(t *testing.T, f *fleet) {
+		running := f.call("a", Caller{}, exits(150*time.Minute, 4))
+		var joined []func() error
+		for _, host := range []string{"b", "c", "d"} {
+			joined = append(joined, f.call(host, Caller{Join: true}, exits(0, 0)))
+			time.Sleep(time.Hour)
+		}
+		_ = running()
+		first, second, third := joined[0](), joined[1](), joined[2]()
+		if *skippedRun(t, first).Exit != 4 || !errors.Is(second, ErrPeriodEnded) || third != nil || len(f.starts) != 2 {
+			t.Errorf("got %v, %v and %v after the runs %v", first, second, third, f.starts)
+		}
+	})
+}
+
+func TestOnlyTheNewestFailedRunKeepsStderr(t *testing.T) {
+	inFleet(t, func(t *testing.T, f *fleet) {
+		for _, step := range []struct {
+			exit   int
+			stderr string
+			want   []string
+		}{
+			{1, "first", []string{"first"}},
+			{0, "progress", []string{"first", ""}},
+			{2, "bad \xff\xfe byte", []string{"", "", "bad \ufffd byte"}},
+			{3, strings.Repeat("€", 1000), []string{"", "", "", strings.Repeat("€", 2048/3)}},
+			{4, "", []string{"", "", "", "", ""}},
+		} {
+			_ = f.call("a", Caller{}, func(Run) Ending { return Ending{Exit: step.exit, Stderr: step.stderr} })()
+			r, err := Parse(f.record)
+			var got []string
+			for _, run := range r.Runs {
+				got = append(got, run.Stderr)
+			}
+			if err != nil || !slices.Equal(got, step.want) {
+				t.Errorf("after exit code %d the record has %q, %v", step.exit, got, err)
+			}
+			time.Sleep(time.Hour)
+		}
+	})
+}
