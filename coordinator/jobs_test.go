@@ -1,8 +1,12 @@
 package coordinator
 
 import (
+	"fmt"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/api"
 )
 
 // TestJobMetrics: the record of a job is in the metrics. What conch did not write is left out, and breaks nothing.
@@ -39,5 +43,29 @@ func TestJobMetrics(t *testing.T) {
 	_, body = node.get("/metrics")
 	if !strings.Contains(body, `conch_job_last_run_failed{name="nightly/backup"} 1`) || !strings.Contains(body, `conch_job_failed_runs{name="nightly/backup"} 1`) {
 		t.Error("a lost run does not count as failed")
+	}
+}
+
+func TestLateJobIsInMetricsAndStatus(t *testing.T) {
+	node := newMemNode(t, nil)
+	a := node.connect()
+	due := time.Now().UTC().Add(-time.Hour).Truncate(time.Minute)
+	record := func(grace time.Duration) string {
+		return fmt.Sprintf(`{"version":2,"every_ms":86400000,"runs":[{"begin":%[1]q,"started":%[1]q,"end":%q,"exit":0,`+
+			`"cron":"%d %d * * *","tz":"UTC","grace_ms":%d}]}`,
+			due.AddDate(0, 0, -1).Format(time.RFC3339), due.Format(time.RFC3339), due.Minute(), due.Hour(), grace.Milliseconds())
+	}
+	a.put("once/strict", record(10*time.Minute))
+	a.put("once/tolerant", record(3*time.Hour))
+	_, body := node.get("/metrics")
+	for _, line := range []string{`conch_job_late{name="strict"} 1`, `conch_job_late{name="tolerant"} 0`} {
+		if !strings.Contains(body, line+"\n") {
+			t.Errorf("the metrics lack %s", line)
+		}
+	}
+	status := a.call(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{Look: true}}}).GetStatus()
+	want := "job strict is late for its run of " + due.Format(time.DateTime) + " UTC"
+	if list := status.GetJobWarnings(); len(list) != 1 || !strings.HasPrefix(list[0].GetText(), want) {
+		t.Errorf("the job warnings are %v, want only %q", list, want)
 	}
 }

@@ -44,6 +44,7 @@ tests:
       - {series: 'conch_panics_total{job="conch", instance="n1"}', values: 1x20}
       - {series: 'conch_raft_refused_total{job="conch", instance="n1"}', values: 5x10 0x9}
       - {series: 'conch_job_last_run_failed{job="conch", instance="n1", name="backup"}', values: 1x10 0x9}
+      - {series: 'conch_job_late{job="conch", instance="n1", name="backup"}', values: 1x10 0x9}
       - {series: 'conch_job_period_seconds{job="conch", instance="n1", name="backup"}', values: 86400x20}
       - {series: 'conch_job_next_period_timestamp_seconds{job="conch", instance="n1", name="backup"}', values: -88000x20}
       - {series: 'conch_job_period_seconds{job="conch", instance="n2", name="backup"}', values: 86400x20}
@@ -74,4 +75,5 @@ tests:
       - {alertname: ConchTooBusy, eval_time: 19m30s, exp_alerts: []}
       - {alertname: ConchDefect, eval_time: 19m30s, exp_alerts: []}
       - {alertname: ConchJobFailed, eval_time: 19m30s, exp_alerts: []}
+      - {alertname: ConchJobLate, eval_time: 19m30s, exp_alerts: []}
       - {alertname: ConchJobMissed, eval_time: 19m30s, exp_alerts: []}

@@ -14,6 +14,7 @@ tests:
       - {series: 'conch_node_state{job="conch", instance="sick", state="wrong-clock"}', values: 0x60 1x60}
       - {series: 'conch_node_damaged{job="conch", instance="sick", kind="disk-hung"}', values: 1x120}
       - {series: 'conch_job_last_run_failed{job="conch", instance="sick", name="backup"}', values: 1x120}
+      - {series: 'conch_job_late{job="conch", instance="sick", cell="team-a", name="report"}', values: 1x120}
       - {series: 'conch_job_period_seconds{job="conch", instance="sick", name="backup"}', values: 86400x120}
       - {series: 'conch_job_next_period_timestamp_seconds{job="conch", instance="sick", name="backup"}', values: -100000x120}
       - {series: 'conch_state_bytes{job="conch", instance="sick"}', values: 1800000000x120}
@@ -105,11 +106,25 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, name: backup}
             exp_annotations: {summary: "The last run of backup failed: see conch once status backup."}
+      - alertname: ConchJobLate
+        eval_time: 0m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conch, cell: team-a, name: report}
+            exp_annotations: {summary: "report did not start within its grace time: see conch once status report."}
       - alertname: ConchJobMissed
         eval_time: 0m
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, name: backup}
             exp_annotations: {summary: "backup did not run in its last period: see conch once status backup."}
+  - name: a node without a leader cannot make a job late
+    interval: 1m
+    input_series:
+      - {series: 'conch_job_late{job="conch", instance="n1", name="backup"}', values: 0x5}
+      - {series: 'conch_job_late{job="conch", instance="n2", name="backup"}', values: 1x5}
+      - {series: 'conch_raft_has_leader{job="conch", instance="n1"}', values: 1x5}
+      - {series: 'conch_raft_has_leader{job="conch", instance="n2"}', values: 0x5}
+    alert_rule_test:
+      - {alertname: ConchJobLate, eval_time: 5m, exp_alerts: []}
   - name: the backup of one cell hides no other cell
     interval: 5m
     input_series:

@@ -18,6 +18,7 @@ func (c *Cell) collectJobs(put putFunc) {
 		}
 		put("conch_job_period_seconds", float64(j.EveryMillis)/1000, j.Name)
 		put("conch_job_next_period_timestamp_seconds", unixSeconds(j.NextPeriod), j.Name)
+		put("conch_job_late", oneIf(j.IsLate(s.Now)), j.Name)
 		put("conch_job_paused", oneIf(j.Paused(s.Now)), j.Name)
 		put("conch_job_last_run_timestamp_seconds", unixSeconds(j.Last().Started), j.Name)
 		put("conch_job_last_run_failed", oneIf(j.LastRunFailed(j.Running)), j.Name)

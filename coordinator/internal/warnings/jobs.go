@@ -12,8 +12,8 @@ import (
 // maxJobHostBytes limits the host name in a warning, because any client can write a job's record.
 const maxJobHostBytes = 256
 
-// ForJobs returns a warning for each job whose last run failed, or that has missed a period since. It considers only the jobs for
-// which isVisible returns true. After MaxPerKind warnings, one more warning counts the remaining jobs.
+// ForJobs returns a warning for each job whose last run failed, or that is late or has missed a period since. It considers only the
+// jobs for which isVisible returns true. After MaxPerKind warnings, one more warning counts the remaining jobs.
 func ForJobs(s *jobindex.Snapshot, isVisible func(job string) bool) (list []Warning) {
 	omitted := 0
 	for _, j := range s.Jobs {
@@ -35,7 +35,7 @@ func ForJobs(s *jobindex.Snapshot, isVisible func(job string) bool) (list []Warn
 		list = append(list, w)
 	}
 	if omitted > 0 {
-		list = append(list, Warning{Kind: "job", Text: fmt.Sprintf("more jobs have failed or missed a period (%d): see conch once ls --check", omitted)})
+		list = append(list, Warning{Kind: "job", Text: fmt.Sprintf("more jobs have failed or missed a run (%d): see conch once ls --check", omitted)})
 	}
 	return list
 }

@@ -224,6 +224,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The last run of {{ $labels.name }} failed: see conch once status {{ $labels.name }}."
+      - alert: ConchJobLate
+        expr: |
+          max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (
+            (
+              conch_job_late * on (job, namespace, instance) group_left (conch_cluster) instance:conch_node:info
+              or ignoring (conch_cluster) conch_job_late
+            ) unless on (job, namespace, instance, cell) conch_raft_has_leader == 0 # Such a node may have missed the run's record.
+          ) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.name }} did not start within its grace time: see conch once status {{ $labels.name }}."
       - alert: ConchJobMissed
         expr: |
           time() - max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (
