@@ -23,7 +23,7 @@ package release: GOFLAGS := $(USER_GOFLAGS)
 .PHONY: help build examples test full vet staticcheck check-tidy lint-other page-types npm-tools compat-clients \
 	demo-binaries demo demo-cut example-batchjob example-campaign example-cronleader example-fencedwriter \
 	example-backup example-shards example-terraform example-postgres example-fencedjob \
-	full-chaos chaos bench microbench pictures package release generate clean
+	full-chaos chaos bench microbench pictures package release generate python-client clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-22s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -60,6 +60,7 @@ check-tidy: ## check that go mod tidy changes nothing in any module
 
 lint-other: npm-tools ## lint the Python, JavaScript and shell files that tools/lint/exempt.txt does not list
 	go run ./internal/testing/lint
+	python3 clients/python/bundle.py --check
 
 page-types: npm-tools ## check the types of the web UI and the Node client
 	cd tools/page && npx --no-install tsc -p . && npx --no-install tsc -p ../../clients/node
@@ -160,6 +161,9 @@ generate: ## api/*.pb.go and etcd/queue/*.pb.go from their protos; needs protoc 
 		--go-drpc_out=api --go-drpc_opt=paths=source_relative,protolib=github.com/planetscale/vtprotobuf/codec/drpc \
 		conch.proto
 	PATH="$(TOOLS):$$PATH" protoc -I etcd/queue --go_out=etcd/queue --go_opt=paths=source_relative queue.proto
+
+python-client: ## clients/python/conch.py from the modules in clients/python/src
+	python3 clients/python/bundle.py
 
 clean: ## remove what was built
 	rm -rf $(BIN) dist .cache

@@ -1,0 +1,42 @@
+"""Clocks, timestamps and random pauses."""
+
+from __future__ import annotations
+
+import random
+import re
+import time
+from datetime import datetime, timedelta, timezone
+
+_random = random.SystemRandom()  # forked or seeded programs must not draw the same pauses
+_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+
+
+def _now() -> float:
+    """Seconds on a clock that goes on while the machine is suspended."""
+    clock = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
+    return time.monotonic() if clock is None else time.clock_gettime(clock)
+
+
+def _jitter(seconds: float) -> float:
+    """Return a random pause between half of the given time and all of it."""
+    return _random.uniform(seconds / 2, seconds)
+
+
+def _wall_clock() -> int:
+    return int(time.time() * 1000)
+
+
+def _datetime(t: int) -> datetime:
+    return _EPOCH + timedelta(milliseconds=t)
+
+
+def _format_time(t: int) -> str:
+    return _datetime(t).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+
+
+def _parse_time(text: str) -> int:
+    found = re.fullmatch(r"(.{19})(?:\.(\d+))?(Z|[+-]\d\d:\d\d)", text)
+    if not found:
+        raise ValueError(f"{text!r} is not an RFC 3339 time")
+    seconds = datetime.fromisoformat(found[1] + found[3].replace("Z", "+00:00"))
+    return (seconds - _EPOCH) // timedelta(milliseconds=1) + int((found[2] or "").ljust(3, "0")[:3])
