@@ -19,7 +19,7 @@
  */
 export type Options = {
     /**
-     * For how long to wait; 0: not at all. Without it: for ever.
+     * For how long to wait; 0: not at all. Without it, the call waits for ever, also through an outage.
      */
     waitMs?: number;
     /**
@@ -133,6 +133,10 @@ export type Take<O extends Options> = {
     <T>(name: string, work: (claim: Claim) => T): Promise<Awaited<T>>;
     <T>(name: string, options: O, work: (claim: Claim) => T): Promise<Awaited<T>>;
 };
+export type Lead = {
+    <T>(name: string, work: (leader: Claim, signal: AbortSignal) => T): Promise<Awaited<T>>;
+    <T>(name: string, options: ElectOptions, work: (leader: Claim, signal: AbortSignal) => T): Promise<Awaited<T>>;
+};
 export type ScheduleOptions = {
     /**
      * The length of a period, from 1 s to 366 days.
@@ -219,6 +223,13 @@ export type ClientOptions = {
      * The cell; without it that of CONCH_CELL, or else default.
      */
     cell?: string;
+    /**
+     * Is told of lost locks and changes of the node.
+     */
+    logger?: {
+        info(message: string): void;
+        warn(message: string): void;
+    };
 };
 /** The cluster has rejected a request, or no node responds. */
 declare class ConchError extends Error {
@@ -266,7 +277,7 @@ declare class Claim {
      * @param {{ temporary?: boolean }} [options] A temporary key is deleted when the lock is released or lost.
      * @returns {Promise<void>}
      */
-    put(key: string, value: string, { temporary }?: {
+    put(key: string, value: string, options?: {
         temporary?: boolean;
     }): Promise<void>;
     /**
@@ -296,14 +307,24 @@ declare class Client {
     #private;
     /**
      * The environment provides the settings that are not given.
-     * @param {string} [endpoints] host:port, with commas between them.
+     * @param {string | readonly string[]} [endpoints] A list of host:port, or one string with commas between them.
      * @param {ClientOptions} [options]
      */
-    constructor(endpoints?: string, options?: ClientOptions);
+    constructor(endpoints?: string | readonly string[], options?: ClientOptions);
     /** @type {Take<LockOptions>} */
     lock: Take<LockOptions>;
     /** @type {Take<ElectOptions>} */
     elect: Take<ElectOptions>;
+    /**
+     * Runs a singleton worker: it campaigns, calls work while this process leads, and resigns. The signal that work gets aborts when the
+     * leadership is lost, or when the option signal aborts. work must then stop; lead always waits for it.
+     *
+     * If work returns while it still leads, lead returns its result. After a loss, an outage or an error from work, lead campaigns again,
+     * with a pause that grows from 0.1 s to 15 s. Errors are reported as process warnings of the type ConchWarning. lead throws only
+     * if the option signal aborts, the client is closed, waitMs is over, or the options are invalid.
+     * @type {Lead}
+     */
+    lead: Lead;
     /**
      * Calls job under the lock name, unless the job already ran in this period on any machine. The job shares its lock and history
      * with conch once. An error from the job is recorded as a failure, and thrown. If this machine's clock is so wrong that the
@@ -322,7 +343,7 @@ declare class Client {
      * @param {{ reason?: string }} [options] The reason goes to the audit log.
      * @returns {Promise<void>}
      */
-    resize(name: string, capacity: number, { reason }?: {
+    resize(name: string, capacity: number, options?: {
         reason?: string;
     }): Promise<void>;
     /**
@@ -345,6 +366,13 @@ declare class Client {
      * @returns {AsyncGenerator<string | undefined, void, void>}
      */
     watchLeader(name: string, options?: WatchOptions): AsyncGenerator<string | undefined, void, void>;
+    /**
+     * Closes the client. Waits, watches and later calls throw a ConchError with the code CLOSED, and the signals of held locks abort.
+     * The locks are released, but a lock with a function only when that function returns. close waits up to 1 s for such functions.
+     * @returns {Promise<void>}
+     */
+    close(): Promise<void>;
+    [Symbol.asyncDispose](): Promise<void>;
 }
 /**
  * Client.lock, for the cluster of the environment.
@@ -356,6 +384,11 @@ declare const lock: Take<LockOptions>;
  * @type {Take<ElectOptions>}
  */
 declare const elect: Take<ElectOptions>;
+/**
+ * Client.lead, for the cluster of the environment.
+ * @type {Lead}
+ */
+declare const lead: Lead;
 /**
  * Client.once, for the cluster of the environment.
  * @template T
@@ -375,4 +408,4 @@ declare function resize(name: string, capacity: number, options?: {
  * @param {string} key
  */
 declare function get(key: string): Promise<string | undefined>;
-export { Claim, Client, ConchError, Lost, NotGranted, elect, get, lock, once, resize };
+export { Claim, Client, ConchError, Lost, NotGranted, elect, get, lead, lock, once, resize };

@@ -24,7 +24,7 @@
 
 /**
  * @typedef {object} Options
- * @property {number} [waitMs] For how long to wait; 0: not at all. Without it: for ever.
+ * @property {number} [waitMs] For how long to wait; 0: not at all. Without it, the call waits for ever, also through an outage.
  * @property {number} [ttlMs] For how long the cluster keeps the claim of a silent process; 10,000 without it.
  * @property {AbortSignal} [signal] Ends the waiting. What is held stays held.
  * @property {Record<string, string>} [labels] Shown to operators and waiters, in addition to host, pid, user and cmd.
@@ -73,6 +73,12 @@
  * }} Take
  */
 /**
+ * @typedef {{
+ *   <T>(name: string, work: (leader: Claim, signal: AbortSignal) => T): Promise<Awaited<T>>;
+ *   <T>(name: string, options: ElectOptions, work: (leader: Claim, signal: AbortSignal) => T): Promise<Awaited<T>>;
+ * }} Lead
+ */
+/**
  * @typedef {object} ScheduleOptions
  * @property {number} everyMs The length of a period, from 1 s to 366 days.
  * @property {string} [at] The time of day at which a period starts, as HH:MM; 00:00 by default.
@@ -111,17 +117,18 @@
  * @property {TLS} [tls]
  * @property {boolean} [insecure] Lets the access token go to other machines without TLS.
  * @property {string} [cell] The cell; without it that of CONCH_CELL, or else default.
+ * @property {{ info(message: string): void, warn(message: string): void }} [logger] Is told of lost locks and changes of the node.
  */
 
-import { types } from 'node:util';
-import { readFileSync } from 'node:fs';
+import { types, isDeepStrictEqual, debuglog } from 'node:util';
 import { isIPv4 } from 'node:net';
+import { readFileSync, statSync, openSync, closeSync } from 'node:fs';
 import { createSecureContext } from 'node:tls';
-import { uptime, hostname, userInfo } from 'node:os';
-import { setTimeout as setTimeout$1 } from 'node:timers/promises';
-import { lookup } from 'node:dns';
 import http from 'node:http';
 import https from 'node:https';
+import { lookup } from 'node:dns';
+import { uptime, hostname, userInfo } from 'node:os';
+import { setTimeout as setTimeout$1 } from 'node:timers/promises';
 import { basename } from 'node:path';
 import { randomBytes } from 'node:crypto';
 
@@ -172,6 +179,120 @@ const invalid = (name, problem) => new ConchError("INVALID_ARGUMENT", `${name}: 
 /** Reports a problem that the caller's result or error does not show. @param {string} message @param {string} [code] */
 const warn = (message, code) => process.emitWarning(message, { type: "ConchWarning", code });
 
+// Checks of the arguments of public functions. A misplaced argument must throw, because ignoring it could leave a lock held.
+
+
+/** Returns a word for the type of a value, also if the value is from another realm, as under Jest. @param {unknown} value */
+function typeName(value) {
+  if (value === null) return "null";
+  if (typeof value !== "object") return typeof value;
+  if ("then" in value) return "Promise";
+  if ("aborted" in value && "addEventListener" in value) return "AbortSignal";
+  const tag = Object.prototype.toString.call(value).slice("[object ".length, -1);
+  return tag === "Object" ? "object" : tag;
+}
+
+/** @param {string} what @param {unknown} value */
+function checkString(what, value) {
+  if (typeof value !== "string") throw new TypeError(`${what} is ${typeName(value)}, not a string`);
+}
+
+/** Checks a function that is to run under a lock. @param {string} name @param {string} role @param {unknown} work */
+function checkWork(name, role, work) {
+  if (typeof work !== "function") throw new TypeError(`${name}: the ${role} is ${typeName(work)}, not a function`);
+  if (types.isGeneratorFunction(work)) {
+    throw new TypeError(`${name}: the ${role} is a generator function, so calling it runs nothing: pass an ordinary or async function`);
+  }
+}
+
+/**
+ * Checks that options are an object with known properties of the right types. A property may be null or undefined.
+ * @param {string} name @param {unknown} options
+ * @param {Record<string, string>} known The type of each option, as typeName returns it; "any" if it is checked elsewhere.
+ */
+function checkOptions(name, options, known) {
+  const type = typeName(options);
+  if (type === "Promise") throw new TypeError(`${name}: got a Promise in place of the options: pass a function itself, not its result`);
+  if (type !== "object") throw new TypeError(`${name}: the options are ${type}, not an object`);
+  for (const [option, value] of Object.entries(/** @type {object} */ (options))) {
+    if (!Object.hasOwn(known, option)) throw invalid(name, `there is no option ${option}`);
+    if (value === undefined || value === null || known[option] === "any" || typeName(value) === known[option]) continue;
+    throw new TypeError(`${name}: ${option} must be of the type ${known[option]}, got ${typeName(value)}`);
+  }
+}
+
+/**
+ * Splits the arguments after a name into optional options and an optional final function.
+ * @param {string} name @param {unknown[]} rest
+ * @returns {{ options: any, work?: (...args: any[]) => unknown }}
+ */
+function splitArguments(name, rest) {
+  const [first, second] = rest;
+  if (rest.length > 2 || (rest.length === 2 && typeof first === "function")) {
+    throw new TypeError(`${name}: the function must be the last argument: pass (name, options, function)`);
+  }
+  if (rest.length < 2 && typeof first !== "function") return { options: first === undefined ? {} : first };
+  const work = rest.length === 2 ? second : first;
+  checkWork(name, "last argument", work);
+  return { options: rest.length === 2 ? (first ?? {}) : {}, work: /** @type {() => unknown} */ (work) };
+}
+
+// TLS settings, parsed once for all clients of the process. Parsing the system's CA bundle takes about 100 ms.
+
+
+const maxCached = 16; // contexts, and files
+const settledMs = 2_000; // a younger file may change again without a change of its timestamps
+
+/** @type {Map<string, { version: string, text: string }>} */
+const cachedFiles = new Map();
+/** @type {{ settings: TLS, options: object }[]} */
+let cachedContexts = []; // most recently used first
+let lastContextID = 0;
+
+/** Returns the text of a file, without a byte order mark. @param {string} file */
+const readText = (file) => readFileSync(file, "utf8").replace(/^\uFEFF/, "");
+
+/** Is readText, but reads a file again only if it has changed. @param {string | undefined} file */
+function readCached(file) {
+  if (!file) return undefined;
+  const { ino, size, mtimeMs, ctimeMs } = statSync(file);
+  const version = `${ino} ${size} ${mtimeMs} ${ctimeMs}`;
+  const cached = cachedFiles.get(file);
+  if (cached?.version === version) return cached.text;
+  const text = readText(file);
+  if (cachedFiles.size >= maxCached) cachedFiles.clear();
+  if (Date.now() - ctimeMs > settledMs) cachedFiles.set(file, { version, text });
+  return text;
+}
+
+/** Returns the TLS settings in the files that the environment names, if any. @returns {TLS | undefined} */
+function readTLSFiles() {
+  const { CONCH_CACERT, CONCH_CERT } = process.env;
+  if (!CONCH_CACERT && !CONCH_CERT) return undefined;
+  // conch passes the key to its commands as CONCH_TLS_KEY, because CONCH_KEY may be the key of an event.
+  const keyFile = CONCH_CERT && (process.env.CONCH_TLS_KEY || process.env.CONCH_KEY);
+  return { ca: readCached(CONCH_CACERT), cert: readCached(CONCH_CERT), key: readCached(keyFile) };
+}
+
+/**
+ * Returns the options of an HTTPS request for TLS settings. contextID keeps the connections of different settings apart.
+ * @param {TLS} settings
+ */
+function secureOptions(settings) {
+  const copy = { ...settings }; // the caller may replace a certificate in its object
+  const entry = cachedContexts.find((cached) => isDeepStrictEqual(cached.settings, copy)) ?? parseSettings(copy);
+  cachedContexts = [entry, ...cachedContexts.filter((other) => other !== entry)].slice(0, maxCached);
+  return entry.options;
+}
+
+/** @param {TLS} settings */
+function parseSettings(settings) {
+  const secureContext = createSecureContext(settings);
+  lastContextID++;
+  // The agent would put the texts into the name of the connection pool for each request.
+  return { settings, options: { secureContext, ...settings, ca: undefined, cert: undefined, key: undefined, contextID: lastContextID } };
+}
+
 // The settings of a client, from its arguments and the environment.
 
 
@@ -205,30 +326,38 @@ function parseEndpoints(text) {
   return parts.flatMap((part) => part.split(/\s+/)).map((part) => new Endpoint(unquote(part)));
 }
 
-/** @param {string | undefined} file */
-const readText = (file) => (file ? readFileSync(file, "utf8").replace(/^\uFEFF/, "") : undefined);
+/** Returns the endpoints as one text. @param {string | readonly string[] | undefined} endpoints */
+function joinEndpoints(endpoints) {
+  if (!endpoints) return process.env.CONCH_ENDPOINTS || "127.0.0.1:7654";
+  if (typeof endpoints === "string") return endpoints;
+  if (!Array.isArray(endpoints) || endpoints.some((endpoint) => typeof endpoint !== "string")) {
+    throw new TypeError("the endpoints must be a string or a list of strings, followed by the options");
+  }
+  if (!endpoints.length) throw new ConchError("INVALID_ARGUMENT", "the list of endpoints is empty: give at least one host:port");
+  return endpoints.join(",");
+}
 
-/** Returns the TLS settings that the environment names, if any. */
-function readTLSFiles() {
-  const { CONCH_CACERT, CONCH_CERT } = process.env;
-  if (!CONCH_CACERT && !CONCH_CERT) return undefined;
-  // conch passes the key to its commands as CONCH_TLS_KEY, because CONCH_KEY may be the key of an event.
-  const keyFile = CONCH_CERT && (process.env.CONCH_TLS_KEY || process.env.CONCH_KEY);
-  return { ca: readText(CONCH_CACERT), cert: readText(CONCH_CERT), key: readText(keyFile) };
+/** @param {ClientOptions} options */
+function checkClientOptions(options) {
+  checkOptions("Client", options, { token: "string", tls: "object", insecure: "boolean", cell: "string", logger: "any" });
+  const { logger } = options;
+  if (logger && (typeof logger.info !== "function" || typeof logger.warn !== "function")) {
+    throw new TypeError("Client: logger must have the methods info and warn, as console does");
+  }
 }
 
 /** Where a client connects, and how it authenticates. */
 class Config {
   #options;
 
-  /** @param {string | undefined} endpoints @param {ClientOptions} options */
+  /** @param {string | readonly string[] | undefined} endpoints @param {ClientOptions} options */
   constructor(endpoints, options) {
-    const text = endpoints || process.env.CONCH_ENDPOINTS || "127.0.0.1:7654";
+    const text = joinEndpoints(endpoints);
+    checkClientOptions(options);
     this.#options = options;
     this.endpoints = parseEndpoints(text);
     this.cell = options.cell || process.env.CONCH_CELL?.trim();
-    const { tls } = this.#readCredentials(); // a file that is missing now is an error of the caller
-    if (tls) createSecureContext(tls); // so is a file without a certificate
+    const { tls } = this.#readCredentials(); // a file that is missing or invalid now is an error of the caller
     if (!tls && /https:\/\//i.test(text)) {
       throw new ConchError("INVALID_ARGUMENT", "https:// asks for TLS: name the file with the authorities of the nodes in CONCH_CACERT");
     }
@@ -255,11 +384,12 @@ class Config {
 
   #readCredentials() {
     const tls = this.#options.tls ?? readTLSFiles();
-    const token = this.#options.token ?? readText(process.env.CONCH_CREDENTIAL_FILE)?.trim();
+    const tokenFile = process.env.CONCH_CREDENTIAL_FILE;
+    const token = this.#options.token ?? (tokenFile ? readText(tokenFile).trim() : undefined);
     if (token && !/^[!-~]+$/.test(token)) {
       throw new ConchError("INVALID_ARGUMENT", "the access token has characters that no token has: its file must be text in UTF-8");
     }
-    return { tls, token };
+    return { tls: tls && secureOptions(tls), token };
   }
 }
 
@@ -298,6 +428,18 @@ function onAbort(signal, callback) {
 }
 
 /**
+ * Returns a signal that aborts with the first of two signals, until unlink is called. Node 18 lacks AbortSignal.any.
+ * @param {AbortSignal} first @param {AbortSignal | undefined} second
+ * @returns {{ signal: AbortSignal, unlink: () => void }}
+ */
+function linkSignals(first, second) {
+  if (!second) return { signal: first, unlink: () => {} };
+  const linked = new AbortController();
+  const subscribed = [first, second].map((signal) => onAbort(signal, () => linked.abort(signal.reason)));
+  return { signal: linked.signal, unlink: () => subscribed.forEach((unsubscribe) => unsubscribe()) };
+}
+
+/**
  * Waits for a time, or throws the reason of the signal.
  * @param {number} ms @param {AbortSignal} [signal]
  * @param {boolean} [background] The pause does not keep the process alive.
@@ -329,99 +471,53 @@ async function keepingProcessAlive(promise) {
   }
 }
 
-// The renewal of sessions.
+// What all clients of the process know about the nodes: their IP addresses, and when they last failed.
+// Each address of a name counts as a node.
 
 
-const safeFraction = 0.9; // the part of the TTL in which the holder may rely on its session
-const maxKeepAlives = 1024; // sessions in one request, as the cluster allows
+/** @type {Map<string, number>} */
+const endpointFailures = new Map(); // when the last request to an endpoint failed
+/** @type {Map<string, number>} */
+const addressFailures = new Map(); // the same by IP address and port
+/** @type {Map<string, import("node:dns").LookupAddress[]>} */
+const hostAddresses = new Map(); // cached, so that an outage of the name server harms nothing
 
-/** Keeps the sessions of a client alive, with few requests however many sessions there are. */
-class KeepAlives {
-  #transport;
-  #monitor;
-  #number = 0; // of the last keep-alive
-  /** @type {Map<number, Set<Hold>>} */
-  #groups = new Map(); // by TTL, with a loop each
+/** @param {string} host @param {(error: Error | null) => void} [done] */
+function refreshAddresses(host, done) {
+  lookup(host, { all: true }, (error, found) => {
+    if (!error) hostAddresses.set(host, found);
+    done?.(error);
+  });
+}
 
-  /** @param {Transport} transport @param {Monitor} monitor */
-  constructor(transport, monitor) {
-    this.#transport = transport;
-    this.#monitor = monitor;
-  }
+/** Returns the known addresses of an endpoint, ordered by their last failure, oldest first. @param {Endpoint} endpoint */
+function addressesOf({ host, port }) {
+  const failedAt = (/** @type {{ address: string }} */ { address }) => addressFailures.get(`${address} ${port}`) ?? -1;
+  return [...(hostAddresses.get(host) ?? [])].sort((a, b) => failedAt(a) - failedAt(b));
+}
 
-  /** @param {Hold} hold */
-  add(hold) {
-    const running = this.#groups.get(hold.ttlMs);
-    const group = (running ?? new Set()).add(hold);
-    this.#groups.set(hold.ttlMs, group);
-    if (!running) this.#run(hold.ttlMs, group);
-  }
+/** Returns a replacement for dns.lookup that prefers the addresses that have not failed. @param {Endpoint} endpoint */
+function lookupFor(endpoint) {
+  return (/** @type {string} */ host, /** @type {any} */ options, /** @type {(...result: any[]) => void} */ done) => {
+    const report = (/** @type {Error | null} */ error) => {
+      const found = addressesOf(endpoint);
+      if (error || options.all) return done(error, found);
+      const first = found.find(({ family }) => family === options.family) ?? found[0];
+      done(null, first.address, first.family);
+    };
+    if (hostAddresses.has(host)) process.nextTick(report, null);
+    else refreshAddresses(host, report);
+  };
+}
 
-  /** @param {Hold} hold */
-  remove(hold) {
-    this.#groups.get(hold.ttlMs)?.delete(hold);
-  }
+/** Returns when a request to an endpoint last failed, or -1. @param {Endpoint} endpoint */
+const lastFailure = (endpoint) => endpointFailures.get(endpoint.text) ?? -1;
 
-  /**
-   * Sends one keep-alive for sessions of the same TTL. false: it failed, and the pause before the next one is over.
-   * @param {Hold[]} holds @param {boolean} background
-   */
-  async renew(holds, background) {
-    const [{ ttlMs }] = holds;
-    const sent = now();
-    const number = ++this.#number;
-    const body = { sessions: holds.map(({ session }) => ({ session, number })) };
-    const timeoutMs = Math.min(ttlMs / 3, Math.max(ttlMs / 6, 2 * this.#transport.latencyMs));
-    try {
-      const { alive = [] } = await this.#transport.attempt("KeepAlive", body, timeoutMs, { background });
-      const renewed = new Set(alive.map((/** @type {any} */ entry) => entry.session));
-      for (const hold of holds) {
-        if (renewed.has(hold.session)) this.#extend(hold, sent);
-        else this.#expire(hold);
-      }
-      return true;
-    } catch (/** @type {any} */ error) {
-      if (!isTransient(error)) for (const hold of holds) hold.end(error.code, error.details?.message ?? error.message);
-      await pause(jitter(Math.min(1000, ttlMs / 20)), undefined, background);
-      return false;
-    }
-  }
-
-  /** @param {Hold} hold @param {number} sent When the keep-alive was sent that the cluster has acknowledged. */
-  #extend(hold, sent) {
-    if (hold.isOver()) return; // a response after the deadline does not bring the lock back
-    hold.deadline = sent + hold.ttlMs * safeFraction;
-    this.#monitor.refreshPoll(hold);
-  }
-
-  /** @param {Hold} hold */
-  #expire(hold) {
-    this.remove(hold);
-    this.#monitor.reportSessionEnd(hold);
-  }
-
-  /** @param {number} ttlMs @param {Set<Hold>} group */
-  async #run(ttlMs, group) {
-    const tickMs = Math.min(1000, ttlMs / 20); // a longer timer would stand still while the machine is suspended
-    const deadlines = setInterval(() => {
-      const time = now();
-      for (const hold of group) hold.isOver(time); // which ends a hold after its deadline
-    }, tickMs).unref();
-    while (group.size) {
-      const holds = [...group].sort((a, b) => a.deadline - b.deadline);
-      const dueMs = holds[0].deadline - ttlMs * (safeFraction - 1 / 3) - now(); // a third of the TTL after the last one was sent
-      if (dueMs > 0) {
-        await pause(Math.min(dueMs, 2 * tickMs), undefined, true);
-        continue;
-      }
-      for (let i = 0; i < holds.length; i += maxKeepAlives) {
-        const renewed = await this.renew(holds.slice(i, i + maxKeepAlives), true);
-        if (!renewed) break;
-      }
-    }
-    clearInterval(deadlines);
-    this.#groups.delete(ttlMs);
-  }
+/** Sends the next requests to another node. @param {Endpoint} endpoint @param {string} [address] The address that failed, if known. */
+function markFailed(endpoint, address = addressesOf(endpoint)[0]?.address) {
+  if (address) addressFailures.set(`${address} ${endpoint.port}`, now());
+  endpointFailures.set(endpoint.text, now());
+  if (hostAddresses.has(endpoint.host)) refreshAddresses(endpoint.host); // the name may have moved
 }
 
 // Limits on how many callers do something at the same time.
@@ -511,10 +607,40 @@ class Gate {
 // How many connections a client uses. Each request in progress takes one, and requests beyond these limits wait in the client.
 
 
-const maxRequests = 32; // that a node answers at once; also the limit for releases, background closes and idle connections
-const maxPolls = 256; // long polls of waiters; also the limit for the long polls of holders and watches
-const maxWaiters = (maxPolls * 3) / 4; // in the cluster's queues; further waiters queue in the client ...
+/** Returns the process's limit of open files. Node raises it to the hard limit, which is small only on Linux. */
+function readFileLimit() {
+  try {
+    return Number(/^Max open files +(\d+)/m.exec(readFileSync("/proc/self/limits", "utf8"))?.[1] ?? Infinity);
+  } catch {
+    return Infinity;
+  }
+}
+
+const fileLimit = readFileLimit();
+
+/** Returns a limit, lowered to a share of the file descriptors. @param {number} limit @param {number} share */
+const withinFileLimit = (limit, share) => Math.max(1, Math.min(limit, Math.floor(fileLimit * share)));
+
+/** The limit for requests that a node answers at once; also for releases, background closes and idle connections. */
+const maxRequests = withinFileLimit(32, 1 / 16);
+/** The limit for the long polls of waiters; also for the long polls of holders and watches. */
+const maxPolls = withinFileLimit(256, 1 / 4);
+const maxWaiters = Math.ceil((maxPolls * 3) / 4); // in the cluster's queues; further waiters queue in the client ...
 const minWaiters = 4; // ... if this many of the client's waiters for the same lock are ahead of them
+
+const processPolls = new Gate(withinFileLimit(Infinity, 1 / 4)); // the optional polls of all clients
+
+/** Reports whether a new descriptor would be in the lower half of the allowed range. The system hands out the lowest free number. */
+function hasSpareDescriptors() {
+  if (fileLimit === Infinity) return true;
+  try {
+    const descriptor = openSync("/proc/self/limits", "r");
+    closeSync(descriptor);
+    return descriptor < fileLimit / 2;
+  } catch {
+    return false;
+  }
+}
 
 /** The limits of one client. */
 class Limits {
@@ -523,71 +649,45 @@ class Limits {
   releases = new Gate(maxRequests);
   /** Long polls of waiters. */
   waiters = new Gate(maxPolls);
-  /** Long polls of holders and watches. The others rely on their periodic checks. */
-  listeners = new Gate(maxPolls);
   /** Places in the cluster's queues, by lock. */
   admission = new Gate(minWaiters, maxWaiters);
-}
+  #optionalPolls = new Gate(maxPolls);
 
-// What all clients of the process know about the nodes: their IP addresses, and when they last failed.
-// Each address of a name counts as a node.
+  /**
+   * Reports whether a holder or a watch may start a long poll, after which it must call endOptionalPoll. Without a poll, its
+   * periodic checks report a change later.
+   */
+  tryStartOptionalPoll() {
+    if (this.#optionalPolls.full() || processPolls.full() || !hasSpareDescriptors()) return false;
+    this.#optionalPolls.tryEnter();
+    processPolls.tryEnter();
+    return true;
+  }
 
-
-/** @type {Map<string, number>} */
-const endpointFailures = new Map(); // when the last request to an endpoint failed
-/** @type {Map<string, number>} */
-const addressFailures = new Map(); // the same by IP address and port
-/** @type {Map<string, import("node:dns").LookupAddress[]>} */
-const hostAddresses = new Map(); // cached, so that an outage of the name server harms nothing
-
-/** @param {string} host @param {(error: Error | null) => void} [done] */
-function refreshAddresses(host, done) {
-  lookup(host, { all: true }, (error, found) => {
-    if (!error) hostAddresses.set(host, found);
-    done?.(error);
-  });
-}
-
-/** Returns the known addresses of an endpoint, ordered by their last failure, oldest first. @param {Endpoint} endpoint */
-function addressesOf({ host, port }) {
-  const failedAt = (/** @type {{ address: string }} */ { address }) => addressFailures.get(`${address} ${port}`) ?? -1;
-  return [...(hostAddresses.get(host) ?? [])].sort((a, b) => failedAt(a) - failedAt(b));
-}
-
-/** Returns a replacement for dns.lookup that prefers the addresses that have not failed. @param {Endpoint} endpoint */
-function lookupFor(endpoint) {
-  return (/** @type {string} */ host, /** @type {any} */ options, /** @type {(...result: any[]) => void} */ done) => {
-    const report = (/** @type {Error | null} */ error) => {
-      const found = addressesOf(endpoint);
-      if (error || options.all) return done(error, found);
-      const first = found.find(({ family }) => family === options.family) ?? found[0];
-      done(null, first.address, first.family);
-    };
-    if (hostAddresses.has(host)) process.nextTick(report, null);
-    else refreshAddresses(host, report);
-  };
-}
-
-/** Returns when a request to an endpoint last failed, or -1. @param {Endpoint} endpoint */
-const lastFailure = (endpoint) => endpointFailures.get(endpoint.text) ?? -1;
-
-/** Sends the next requests to another node. @param {Endpoint} endpoint @param {string} [address] The address that failed, if known. */
-function markFailed(endpoint, address = addressesOf(endpoint)[0]?.address) {
-  if (address) addressFailures.set(`${address} ${endpoint.port}`, now());
-  endpointFailures.set(endpoint.text, now());
-  if (hostAddresses.has(endpoint.host)) refreshAddresses(endpoint.host); // the name may have moved
+  endOptionalPoll() {
+    this.#optionalPolls.leave();
+    processPolls.leave();
+  }
 }
 
 // One HTTP request and its response, on the connection pools that all clients of the process share.
 
 
+/** Keeps connections with different TLS contexts apart, so that no request uses the certificate of another client. */
+class ContextAgent extends https.Agent {
+  /** @param {any} options */
+  getName(options) {
+    return `${super.getName(options)}:${options?.contextID}`;
+  }
+}
+
 function newPool() {
   const options = { keepAlive: true, maxFreeSockets: maxRequests };
-  return { http: new http.Agent(options), https: new https.Agent(options) };
+  return { http: new http.Agent(options), https: new ContextAgent(options) };
 }
 
 const requestPool = newPool();
-// Long polls for changes have connections of their own. A poll often ends by closing its connection, so taking one from
+// Long polls for changes have connections of their own. A poll may end by closing its connection, so taking one from
 // requestPool would make the next request, such as the release, connect again.
 const pollPool = newPool();
 
@@ -819,13 +919,17 @@ class Transport {
   latencyMs = 0;
   #config;
   #limits;
+  #log;
   #endpoints;
+  #lastNode = ""; // the endpoint that last decided a request
+  #lastError = ""; // why an attempt last failed
   #respondedAt = -Infinity; // when a node last responded
   #gaveUpAt = -Infinity; // when a request last failed because no node decided it in time
   #failingSince = Infinity; // when the first request failed after the last decided one
 
-  /** @param {Config} config @param {Limits} limits */
-  constructor(config, limits) {
+  /** @param {Config} config @param {Limits} limits @param {(message: string) => void} log Reports a change of the node. */
+  constructor(config, limits, log) {
+    this.#log = log;
     this.#config = config;
     this.#limits = limits;
     this.#endpoints = config.endpoints;
@@ -913,11 +1017,11 @@ class Transport {
     const sent = now();
     try {
       const response = await this.#send(endpoint, method, body, timeoutMs, exchange);
-      this.#recordDecision(sent);
+      this.#recordDecision(endpoint, sent);
       return response;
     } catch (error) {
-      if (isRetryable(error) && !harmless?.(error)) this.#recordFailure(endpoint, exchange);
-      if (!isRetryable(error) && !signal?.aborted) this.#recordDecision(sent);
+      if (isRetryable(error) && !harmless?.(error)) this.#recordFailure(endpoint, exchange, error);
+      if (!isRetryable(error) && !signal?.aborted) this.#recordDecision(endpoint, sent);
       throw error;
     }
   }
@@ -942,7 +1046,7 @@ class Transport {
       return await this.#send(endpoint, method, body, timeoutMs, exchange);
     } catch (error) {
       if (error instanceof ConchError && error.cause instanceof Abandoned) return undefined;
-      if (isRetryable(error)) this.#recordFailure(endpoint, exchange);
+      if (isRetryable(error)) this.#recordFailure(endpoint, exchange, error);
       throw error;
     }
   }
@@ -973,20 +1077,31 @@ class Transport {
     return baseMs * 2 ** Math.min(Math.floor(failures / nodes), 6);
   }
 
+  closeIdleConnections() {
+    this.#endpoints.forEach(closeIdleConnections);
+  }
+
   /** Returns the node that never failed, or whose last failure is the oldest. */
   #bestEndpoint() {
     return this.#endpoints.reduce((best, other) => (lastFailure(other) < lastFailure(best) ? other : best));
   }
 
-  /** @param {Endpoint} endpoint @param {Exchange} exchange */
-  #recordFailure(endpoint, exchange) {
+  /** @param {Endpoint} endpoint @param {Exchange} exchange @param {unknown} error */
+  #recordFailure(endpoint, exchange, error) {
+    this.#lastError = messageOf(error);
     this.#failingSince = Math.min(this.#failingSince, now());
     markFailed(endpoint, exchange.address);
     closeIdleConnections(endpoint); // they may be as dead as the connection that failed
   }
 
-  /** @param {number} sent */
-  #recordDecision(sent) {
+  /** @param {Endpoint} endpoint @param {number} sent */
+  #recordDecision(endpoint, sent) {
+    // A late response from the node that the client has left is no change back.
+    if (endpoint.text !== this.#lastNode && endpoint === this.#bestEndpoint()) {
+      if (this.#lastNode) this.#log(`switched from node ${this.#lastNode} to ${endpoint.text}${this.#lastError && `: ${this.#lastError}`}`);
+      this.#lastNode = endpoint.text;
+      this.#lastError = "";
+    }
     this.#failingSince = Infinity;
     this.decidedAt = now();
     this.latencyMs = Math.max(this.decidedAt - sent, this.latencyMs / 2);
@@ -1013,248 +1128,6 @@ class Transport {
     const others = this.#endpoints.filter(({ text }) => !message.endpoints.includes(text));
     this.#endpoints = [...parseEndpoints(message.endpoints.join(",")), ...others].slice(0, maxEndpoints);
     throw new ConchError("UNAVAILABLE", message.message, message);
-  }
-}
-
-// How a holder learns that the cluster has ended its lock.
-
-
-const maxSingleProbes = 32; // holders that are checked one by one; more are checked in batches, if the client is permitted to
-const maxCompares = 128; // in one transaction, as the cluster allows
-const repollSpreadMs = 1_000; // over which holders spread their new long polls after a node has failed
-const sessionEnded = "the cluster has ended the session";
-
-/**
- * Watches the locks of a client. A long poll reports a loss at once. Periodic linearizable reads check that the node has a
- * quorum and that the locks are held, whatever the long polls deliver.
- */
-class Monitor {
-  #transport;
-  #limits;
-  /** @type {Set<Hold>} */
-  #holds = new Set(); // with the waiters
-  /** @type {Set<Hold>} */
-  #polling = new Set(); // the holders that have a long poll
-  #running = false;
-  #mayBatch = true; // the client may check many tokens in one transaction
-
-  /** @param {Transport} transport @param {Limits} limits */
-  constructor(transport, limits) {
-    this.#transport = transport;
-    this.#limits = limits;
-  }
-
-  /** @param {Hold} hold */
-  add(hold) {
-    this.#holds.add(hold);
-    if (!this.#running) this.#run();
-  }
-
-  /** @param {Hold} hold */
-  remove(hold) {
-    this.#holds.delete(hold);
-  }
-
-  /** Moves a long poll to the node that the client's other requests go to. A holder that has none starts one. @param {Hold} hold */
-  async refreshPoll(hold) {
-    this.#transport.movePoll(hold.exchange);
-    if (!hold.token || hold.signal.aborted || this.#polling.has(hold)) return;
-    const admitted = this.#limits.listeners.tryEnter();
-    if (!admitted) return;
-    this.#polling.add(hold);
-    await this.#poll(hold).catch(() => {}); // after an error, the next probe or keep-alive starts it again
-    this.#polling.delete(hold);
-    this.#limits.listeners.leave();
-  }
-
-  /**
-   * Reads whether a lock is still held, and ends the hold if not. It throws if no node with a quorum responds.
-   * @param {Hold} hold @param {number} timeoutMs
-   */
-  async verify(hold, timeoutMs) {
-    const { token } = hold;
-    let held;
-    try {
-      const { session } = await this.#transport.probe("ShowSession", { session: hold.session }, timeoutMs); // needs no permission
-      held = (session[hold.kind] ?? []).includes(hold.name);
-    } catch (error) {
-      if (isTransient(error)) throw error;
-    }
-    if (!token || held) return;
-    try {
-      await this.#endWithReason(hold, timeoutMs);
-    } finally {
-      if (held === false) hold.end("NOT_HOLDER", "another may hold it"); // also if the request for the reason was rejected
-    }
-  }
-
-  /** Ends a hold whose session the cluster no longer knows. @param {Hold} hold */
-  async reportSessionEnd(hold) {
-    const { releases } = this.#limits;
-    this.remove(hold);
-    const mayAsk = hold.token && !hold.isOver() && releases.tryEnter();
-    if (!mayAsk) return hold.end("SESSION_OVER", sessionEnded);
-    hold.end("SESSION_OVER", await this.#readSessionEndReason(hold));
-    releases.leave();
-  }
-
-  async #run() {
-    this.#running = true;
-    let dueMs = probeIntervalMs;
-    let failures = 0;
-    let first = 0; // the index of the hold that a round begins with
-    for (;;) {
-      await pause(dueMs, undefined, true);
-      if (!this.#holds.size) break;
-      const began = now();
-      try {
-        await this.#probeAll(first, Math.min(this.#transport.timeoutMs(failures), maxProbeTimeoutMs));
-        dueMs = Math.max(0, began + probeIntervalMs - now());
-        failures = 0;
-      } catch (error) {
-        this.#mayBatch &&= isTransient(error); // a batch needs permission to observe both locks and elections
-        failures = isOverloaded(error) ? 0 : failures + 1;
-        dueMs = isOverloaded(error) ? probeIntervalMs : retryPauseMs(failures);
-        if (isOverloaded(error)) first = Math.floor(Math.random() * this.#holds.size); // so that every holder gets its turn
-      }
-    }
-    this.#running = false;
-  }
-
-  /** @param {number} first @param {number} timeoutMs */
-  async #probeAll(first, timeoutMs) {
-    const all = [...this.#holds];
-    const held = [...all.slice(first), ...all.slice(0, first)].filter((hold) => hold.token);
-    await this.verify(held[0] ?? all[0], timeoutMs);
-    for (const hold of this.#holds) this.refreshPoll(hold);
-    const size = this.#mayBatch && held.length > maxSingleProbes ? maxCompares : 1;
-    for (let i = 1; i < held.length; i += size) await this.#verifyBatch(held.slice(i, i + size), timeoutMs);
-  }
-
-  /**
-   * Ends the holds that the cluster has ended. One transaction checks many, and bisection finds the lost ones.
-   * @param {Hold[]} holds @param {number} timeoutMs
-   */
-  async #verifyBatch(holds, timeoutMs) {
-    const held = holds.filter((hold) => !hold.signal.aborted);
-    if (held.length <= 4) {
-      for (const hold of held) await this.verify(hold, timeoutMs);
-      return;
-    }
-    const { succeeded } = await this.#transport.probe("Txn", { compares: held.map(heldCompare) }, timeoutMs);
-    if (succeeded) return;
-    const half = held.length >> 1;
-    await this.#verifyBatch(held.slice(0, half), timeoutMs);
-    await this.#verifyBatch(held.slice(half), timeoutMs);
-  }
-
-  /** Follows a lock with long polls until the holder is no longer among its holders. @param {Hold} hold */
-  async #poll(hold) {
-    const { signal } = hold;
-    hold.exchange.background = true;
-    for (;;) {
-      const path = `${pathOf(hold.kind, hold.name)}?after=${hold.revision}`;
-      const shown = await this.#transport.poll(path, undefined, pollSilenceMs, hold.exchange).catch((error) => {
-        if (isRetryable(error)) return pause(Math.random() * repollSpreadMs, signal, true);
-        if (!hasCode(error, "LOCK_NOT_FOUND", "NOT_FOUND")) throw error;
-        return { lock: {} };
-      });
-      if (!shown) continue;
-      /** @type {{ token?: string }[]} */
-      const holders = shown.lock ? (shown.lock.holders ?? []) : [shown.election.leader ?? {}];
-      if (!holders.some(({ token }) => token === String(hold.token))) return this.#endWithReason(hold, this.#transport.timeoutMs());
-      hold.revision = shown.revision;
-      await pause(5 * holders.length, signal, true); // many may hold it, and come and go
-    }
-  }
-
-  /**
-   * Repeats the claim, whose response says how it has ended. It throws if no node with a quorum responds.
-   * @param {Hold} hold @param {number} timeoutMs
-   */
-  async #endWithReason(hold, timeoutMs) {
-    try {
-      await this.#transport.probe(hold.method, hold.request, timeoutMs, hold.signal);
-    } catch (/** @type {any} */ error) {
-      if (hold.signal.aborted) return;
-      if (hasCodePrefix(error, "CLAIM_")) hold.end(error.code, error.details.message);
-      else if (hasCodePrefix(error, "SESSION_")) hold.end("SESSION_OVER", await this.#readSessionEndReason(hold));
-      else if (isTransient(error)) throw error;
-    }
-  }
-
-  /** Returns why the cluster has ended a session, with the reason that an operator gave. @param {Hold} hold */
-  async #readSessionEndReason(hold) {
-    const method = hold.kind === "locks" ? "LockHistory" : "ElectionHistory";
-    const timeoutMs = Math.min(hold.ttlMs / 6, this.#transport.timeoutMs());
-    const history = this.#transport.attempt(method, { name: hold.name, limit: 100 }, timeoutMs, { background: true });
-    const { tenures = [] } = await history.catch(() => ({}));
-    const ended = tenures.find((/** @type {any} */ tenure) => tenure.token === String(hold.token) && tenure.reason);
-    return ended ? `its session was ended by an operator (${ended.by ?? ""}): ${ended.reason}` : sessionEnded;
-  }
-}
-
-// The parts that the locks, jobs and watches of one client share.
-
-
-/** The private state of a Client. */
-class Core {
-  /** Until when sessions open without their claims, because a node has rejected the combination. */
-  separateClaimsUntil = -Infinity;
-
-  /** @param {string} [endpoints] @param {ClientOptions} [options] */
-  constructor(endpoints, options = {}) {
-    this.limits = new Limits();
-    this.transport = new Transport(new Config(endpoints, options), this.limits);
-    this.monitor = new Monitor(this.transport, this.limits);
-    this.keepAlives = new KeepAlives(this.transport, this.monitor);
-  }
-}
-
-// The labels that tell operators who holds a lock.
-
-
-// The cluster's limits for one request.
-const maxLabels = 16;
-const maxLabelBytes = 1024;
-
-function userName() {
-  try {
-    return userInfo().username;
-  } catch {
-    return ""; // a container may have users without names
-  }
-}
-
-/** Returns the labels of this process, which are those of the conch command. */
-function processLabels() {
-  const all = { host: hostname(), pid: String(process.pid), cmd: basename(process.argv[1] ?? ""), user: userName() };
-  const known = Object.entries(all).filter(([, value]) => value);
-  return Object.fromEntries(known.map(([key, value]) => [key, Buffer.from(value).subarray(0, 200).toString()]));
-}
-
-/**
- * Adds default labels to the labels that the user has given, as far as the cluster's limits allow.
- * @param {Record<string, string>} given @param {Record<string, string>} defaults
- */
-function withDefaultLabels(given, defaults) {
-  const labels = { ...given };
-  let count = Object.keys(labels).length;
-  let bytes = Buffer.byteLength(Object.entries(labels).flat().join(""));
-  for (const [key, value] of Object.entries(defaults)) {
-    const size = Buffer.byteLength(key + value);
-    if (key in labels || count >= maxLabels || bytes + size > maxLabelBytes) continue;
-    labels[key] = value;
-    count++;
-    bytes += size;
-  }
-  return labels;
-}
-
-/** Rejects labels that JSON would drop or change, such as a Map. @param {string} name @param {Record<string, string>} labels */
-function checkLabels(name, labels) {
-  if (!labels || typeof labels !== "object" || Symbol.iterator in labels || Object.values(labels).some((v) => typeof v !== "string")) {
-    throw new TypeError(`${name}: labels must be a plain object whose values are strings`);
   }
 }
 
@@ -1292,10 +1165,14 @@ class Hold {
   /** Closing the session is not enough, because it would not count as a release. */
   needsRelease = false;
   hasTemporaryKeys = false;
+  /** A function runs under the lock, and releases the lock when it returns. */
+  hasWork = false;
   /** A transfer is in flight, or has succeeded. */
   transferring = false;
   /** Says what may stay held, if the cluster did not confirm the withdrawal. */
   leftBehind = "";
+  /** No node has decided the withdrawal, so the request may still be queued or granted. */
+  withdrawalPending = false;
 
   #ended = new AbortController();
   #sequence = 0; // of the last request that changed something
@@ -1317,7 +1194,7 @@ class Hold {
     this.method = kind === "locks" ? "Acquire" : "Campaign";
     /** Aborts when the hold ends. The reason is the error Lost. */
     this.signal = this.#ended.signal;
-    /** The long poll that reports the grant, and then the end of the hold. */
+    /** The long poll that reports the grant. */
     this.exchange = new Exchange(this.signal);
   }
 
@@ -1364,7 +1241,10 @@ class Hold {
     clearTimeout(this.#maxHoldTimer);
     this.core.keepAlives.remove(this);
     this.core.monitor.remove(this);
+    this.core.held.delete(this);
     this.#ended.abort(lost);
+    const givenUp = this.released || transferred || code === "CLOSED";
+    if (this.token && !givenUp) this.core.log("warn", `lost ${this.kind === "locks" ? "lock" : "leadership"} ${lost.message}`);
   }
 
   /**
@@ -1400,7 +1280,7 @@ class Hold {
 
   /** Releases the lock, and ends its session. If no node responds, the TTL ends them. It never throws. */
   close() {
-    const lost = this.signal.aborted;
+    const lost = this.signal.aborted && !hasCode(this.signal.reason, "CLOSED");
     const began = now();
     return this.#closeWith(async () => {
       const deadline = this.#closeDeadline(began, 0);
@@ -1415,9 +1295,19 @@ class Hold {
     return this.#closeWith(() => this.#sendWithdrawal(began));
   }
 
+  /** Sends a pending withdrawal again. @param {AbortSignal} signal */
+  repeatWithdrawal(signal) {
+    return this.core.limits.requests.run(() => this.#sendWithdrawal(now()), signal);
+  }
+
   /** @param {() => Promise<void>} send Runs after the listeners of the signal. */
   #closeWith(send) {
-    this.#closed ??= this.session || this.openRequest ? this.core.limits.releases.run(send) : Promise.resolve();
+    if (this.#closed) return this.#closed;
+    const { limits, releases } = this.core;
+    const sent = this.session || this.openRequest ? limits.releases.run(send) : Promise.resolve();
+    const closed = sent.finally(() => releases.delete(closed));
+    releases.add(closed);
+    this.#closed = closed;
     this.end("NOT_HOLDER", "it was released");
     return this.#closed;
   }
@@ -1453,8 +1343,12 @@ class Hold {
   /** @param {number} began */
   async #sendWithdrawal(began) {
     const { transport } = this.core;
+    this.withdrawalPending = false;
+    this.leftBehind = "";
     if (!this.session && this.openRequest) {
-      const opened = await transport.retryUntil("OpenSession", this.openRequest, now() + transport.timeoutMs()).catch(() => {});
+      const opened = await transport.retryUntil("OpenSession", this.openRequest, now() + transport.timeoutMs()).catch((error) => {
+        this.withdrawalPending = isRetryable(error);
+      });
       if (!opened) return;
       this.session = opened.session;
       this.request = { sequence: 1 }; // the aborted request may have acquired the lock
@@ -1470,6 +1364,7 @@ class Hold {
 
   /** The end of the session ends the claim too, but not its minimum hold time. @param {unknown} error Of the cancellation. */
   #noteLeftBehind(error) {
+    this.withdrawalPending = isRetryable(error);
     const { items = [this.fields], atLeastMs = 0, lockDelayMs = 0 } = this.fields;
     if (!isTransient(error) && !(atLeastMs && hasCodePrefix(error, "SESSION_"))) return;
     const names = items.map((/** @type {any} */ item) => item.name).join(", ");
@@ -1488,13 +1383,467 @@ class Hold {
   }
 }
 
+// The renewal of sessions.
+
+
+const safeFraction = 0.9; // the part of the TTL in which the holder may rely on its session
+const maxKeepAlives = 1024; // sessions in one request, as the cluster allows
+
+/** Keeps the sessions of a client alive, with few requests however many sessions there are. */
+class KeepAlives {
+  #transport;
+  #monitor;
+  #number = 0; // of the last keep-alive
+  /** @type {Map<number, Set<Hold>>} */
+  #groups = new Map(); // by TTL, with a loop each
+
+  /** @param {Transport} transport @param {Monitor} monitor */
+  constructor(transport, monitor) {
+    this.#transport = transport;
+    this.#monitor = monitor;
+  }
+
+  /** @param {Hold} hold */
+  add(hold) {
+    const running = this.#groups.get(hold.ttlMs);
+    const group = (running ?? new Set()).add(hold);
+    this.#groups.set(hold.ttlMs, group);
+    if (!running) this.#run(hold.ttlMs, group);
+  }
+
+  /** @param {Hold} hold */
+  remove(hold) {
+    this.#groups.get(hold.ttlMs)?.delete(hold);
+  }
+
+  /**
+   * Sends one keep-alive for sessions of the same TTL. false: it failed, and the pause before the next one is over.
+   * @param {Hold[]} holds @param {boolean} background
+   */
+  async renew(holds, background) {
+    const [{ ttlMs }] = holds;
+    const sent = now();
+    const number = ++this.#number;
+    const body = { sessions: holds.map(({ session }) => ({ session, number })) };
+    const timeoutMs = Math.min(ttlMs / 3, Math.max(ttlMs / 6, 2 * this.#transport.latencyMs));
+    try {
+      const { alive = [] } = await this.#transport.attempt("KeepAlive", body, timeoutMs, { background });
+      const renewed = new Set(alive.map((/** @type {any} */ entry) => entry.session));
+      for (const hold of holds) {
+        if (renewed.has(hold.session)) this.#extend(hold, sent);
+        else this.#expire(hold);
+      }
+      return true;
+    } catch (/** @type {any} */ error) {
+      if (!isTransient(error)) for (const hold of holds) hold.end(error.code, error.details?.message ?? error.message);
+      await pause(jitter(Math.min(1000, ttlMs / 20)), undefined, background);
+      return false;
+    }
+  }
+
+  /** @param {Hold} hold @param {number} sent When the keep-alive was sent that the cluster has acknowledged. */
+  #extend(hold, sent) {
+    if (hold.isOver()) return; // a response after the deadline does not bring the lock back
+    hold.deadline = sent + hold.ttlMs * safeFraction;
+    this.#monitor.refreshPoll(hold);
+  }
+
+  /** @param {Hold} hold */
+  #expire(hold) {
+    this.remove(hold);
+    this.#monitor.reportSessionEnd(hold);
+  }
+
+  /** @param {number} ttlMs @param {Set<Hold>} group */
+  async #run(ttlMs, group) {
+    const tickMs = Math.min(1000, ttlMs / 20); // a longer timer would stand still while the machine is suspended
+    const deadlines = setInterval(() => {
+      const time = now();
+      for (const hold of group) hold.isOver(time); // which ends a hold after its deadline
+    }, tickMs).unref();
+    while (group.size) {
+      const holds = [...group].sort((a, b) => a.deadline - b.deadline);
+      const dueMs = holds[0].deadline - ttlMs * (safeFraction - 1 / 3) - now(); // a third of the TTL after the last one was sent
+      if (dueMs > 0) {
+        await pause(Math.min(dueMs, 2 * tickMs), undefined, true);
+        continue;
+      }
+      for (let i = 0; i < holds.length; i += maxKeepAlives) {
+        const renewed = await this.renew(holds.slice(i, i + maxKeepAlives), true);
+        if (!renewed) break;
+      }
+    }
+    clearInterval(deadlines);
+    this.#groups.delete(ttlMs);
+  }
+}
+
+// How a holder learns that the cluster has ended its lock.
+
+
+const pollDelayMs = 100; // for which a holder has no long poll, because most holds are shorter
+const pollLingerMs = 1_000; // for which a long poll outlives its hold: the release answers it, which saves the connection
+const maxLockPolls = 16; // locks with a long poll; the others are checked in batches, if the client is permitted to
+const batchIntervalMs = 1_000; // between the checks of holders without a long poll
+const maxSingleProbes = 32; // holders that are checked one by one; more are checked in batches, if the client is permitted to
+const maxCompares = 128; // in one transaction, as the cluster allows
+const repollSpreadMs = 1_000; // over which holders spread their new long polls after a node has failed
+const sessionEnded = "the cluster has ended the session";
+
+/**
+ * Watches the locks of a client. A long poll reports a loss at once, and holders without one are checked each second. Every
+ * 3 s, linearizable reads check that the node has a quorum and that all locks are held, whatever the long polls deliver.
+ */
+class Monitor {
+  #transport;
+  #limits;
+  /** @type {Set<Hold>} */
+  #holds = new Set(); // with the waiters
+  /** @type {Map<Hold, ReturnType<typeof setTimeout>>} */
+  #young = new Map(); // the holders whose long poll is not due yet
+  /** @type {Map<Hold, Exchange>} */
+  #polls = new Map(); // of holders
+  #lockPolls = 0; // how many of these polls are not for elections
+  #running = false;
+  #mayBatch = true; // the client may check many tokens in one transaction
+
+  /** @param {Transport} transport @param {Limits} limits */
+  constructor(transport, limits) {
+    this.#transport = transport;
+    this.#limits = limits;
+  }
+
+  /** @param {Hold} hold */
+  add(hold) {
+    this.#holds.add(hold);
+    if (!this.#running) this.#run();
+  }
+
+  /** @param {Hold} hold */
+  granted(hold) {
+    if (hold.signal.aborted) return;
+    const startPoll = () => {
+      this.#young.delete(hold);
+      this.refreshPoll(hold);
+    };
+    this.#young.set(hold, setTimeout(startPoll, pollDelayMs).unref());
+  }
+
+  /** @param {Hold} hold */
+  remove(hold) {
+    this.#holds.delete(hold);
+    clearTimeout(this.#young.get(hold));
+    this.#young.delete(hold);
+    const exchange = this.#polls.get(hold);
+    if (exchange) setTimeout(() => exchange.abandon(), pollLingerMs).unref();
+  }
+
+  /** Ends the long polls that have outlived their holds. */
+  abandonPolls() {
+    for (const exchange of this.#polls.values()) exchange.abandon();
+  }
+
+  /** Moves a long poll to the node that the client's other requests go to. A holder that has none may start one. @param {Hold} hold */
+  refreshPoll(hold) {
+    this.#transport.movePoll(this.#polls.get(hold) ?? hold.exchange);
+    if (!this.#lacksPoll(hold)) return;
+    const isLock = hold.kind === "locks";
+    if (isLock && this.#mayBatch && this.#lockPolls >= maxLockPolls) return;
+    const admitted = this.#limits.tryStartOptionalPoll();
+    if (!admitted) return;
+    const exchange = new Exchange(undefined, true);
+    this.#polls.set(hold, exchange);
+    if (isLock) this.#lockPolls++;
+    this.#poll(hold, exchange)
+      .catch(() => {}) // after an error, the next probe or keep-alive starts it again
+      .finally(() => {
+        this.#polls.delete(hold);
+        if (isLock) this.#lockPolls--;
+        this.#limits.endOptionalPoll();
+      });
+  }
+
+  /** @param {Hold} hold */
+  #lacksPoll(hold) {
+    return hold.token > 0 && this.#holds.has(hold) && !this.#young.has(hold) && !this.#polls.has(hold);
+  }
+
+  /**
+   * Reads whether a lock is still held, and ends the hold if not. It throws if no node with a quorum responds.
+   * @param {Hold} hold @param {number} timeoutMs
+   */
+  async verify(hold, timeoutMs) {
+    const { token } = hold;
+    let held;
+    try {
+      const { session } = await this.#transport.probe("ShowSession", { session: hold.session }, timeoutMs); // needs no permission
+      held = (session[hold.kind] ?? []).includes(hold.name);
+    } catch (error) {
+      if (isTransient(error)) throw error;
+    }
+    if (!token || held) return;
+    try {
+      await this.#endWithReason(hold, timeoutMs);
+    } finally {
+      if (held === false) hold.end("NOT_HOLDER", "another may hold it"); // also if the request for the reason was rejected
+    }
+  }
+
+  /** Ends a hold whose session the cluster no longer knows. @param {Hold} hold */
+  async reportSessionEnd(hold) {
+    const { releases } = this.#limits;
+    this.remove(hold);
+    const mayAsk = hold.token && !hold.isOver() && releases.tryEnter();
+    if (!mayAsk) return hold.end("SESSION_OVER", sessionEnded);
+    hold.end("SESSION_OVER", await this.#readSessionEndReason(hold));
+    releases.leave();
+  }
+
+  async #run() {
+    this.#running = true;
+    let dueMs = batchIntervalMs;
+    let probeAt = now() + probeIntervalMs; // when all holds are checked next
+    let failures = 0;
+    let first = 0; // the index of the hold that such a check begins with
+    for (;;) {
+      await pause(dueMs, undefined, true);
+      if (!this.#holds.size) break;
+      const began = now();
+      const timeoutMs = Math.min(this.#transport.timeoutMs(failures), maxProbeTimeoutMs);
+      try {
+        if (began >= probeAt - batchIntervalMs / 2) {
+          await this.#probeAll(first, timeoutMs);
+          probeAt = began + probeIntervalMs;
+        } else if (this.#mayBatch) {
+          await this.#verifyUnpolled(timeoutMs);
+        }
+        dueMs = Math.max(0, began + batchIntervalMs - now());
+        failures = 0;
+      } catch (error) {
+        this.#mayBatch &&= isTransient(error); // a batch needs permission to observe both locks and elections
+        probeAt = began;
+        failures = isOverloaded(error) ? 0 : failures + 1;
+        dueMs = isOverloaded(error) ? probeIntervalMs : retryPauseMs(failures);
+        if (isOverloaded(error)) first = Math.floor(Math.random() * this.#holds.size); // so that every holder gets its turn
+      }
+    }
+    this.#running = false;
+  }
+
+  /** @param {number} first @param {number} timeoutMs */
+  async #probeAll(first, timeoutMs) {
+    const all = [...this.#holds];
+    const held = [...all.slice(first), ...all.slice(0, first)].filter((hold) => hold.token);
+    await this.verify(held[0] ?? all[0], timeoutMs);
+    for (const hold of this.#holds) this.refreshPoll(hold);
+    const size = this.#mayBatch && held.length > maxSingleProbes ? maxCompares : 1;
+    for (let i = 1; i < held.length; i += size) await this.#verifyBatch(held.slice(i, i + size), timeoutMs);
+  }
+
+  /** @param {number} timeoutMs */
+  async #verifyUnpolled(timeoutMs) {
+    const holds = [...this.#holds].filter((hold) => this.#lacksPoll(hold));
+    for (let i = 0; i < holds.length; i += maxCompares) await this.#verifyBatch(holds.slice(i, i + maxCompares), timeoutMs, 0);
+  }
+
+  /**
+   * Ends the holds that the cluster has ended. One transaction checks many, and bisection finds the lost ones.
+   * @param {Hold[]} holds @param {number} timeoutMs
+   * @param {number} [maxSingles] Up to this many holds are checked one by one.
+   */
+  async #verifyBatch(holds, timeoutMs, maxSingles = 4) {
+    const held = holds.filter((hold) => !hold.signal.aborted);
+    if (held.length <= maxSingles) {
+      for (const hold of held) await this.verify(hold, timeoutMs);
+      return;
+    }
+    const { succeeded } = await this.#transport.probe("Txn", { compares: held.map(heldCompare) }, timeoutMs);
+    if (succeeded) return;
+    const half = held.length >> 1;
+    await this.#verifyBatch(held.slice(0, half), timeoutMs);
+    await this.#verifyBatch(held.slice(half), timeoutMs);
+  }
+
+  /** Follows a lock with long polls until the holder is no longer among its holders. @param {Hold} hold @param {Exchange} exchange */
+  async #poll(hold, exchange) {
+    const { signal } = hold;
+    while (!signal.aborted) {
+      const path = `${pathOf(hold.kind, hold.name)}?after=${hold.revision}`;
+      const shown = await this.#transport.poll(path, undefined, pollSilenceMs, exchange).catch((error) => {
+        if (isRetryable(error)) return pause(Math.random() * repollSpreadMs, signal, true);
+        if (!hasCode(error, "LOCK_NOT_FOUND", "NOT_FOUND")) throw error;
+        return { lock: {} };
+      });
+      if (!shown || signal.aborted) continue;
+      /** @type {{ token?: string }[]} */
+      const holders = shown.lock ? (shown.lock.holders ?? []) : [shown.election.leader ?? {}];
+      if (!holders.some(({ token }) => token === String(hold.token))) return this.#endWithReason(hold, this.#transport.timeoutMs());
+      hold.revision = shown.revision;
+      await pause(5 * holders.length, signal, true); // many may hold it, and come and go
+    }
+  }
+
+  /**
+   * Repeats the claim, whose response says how it has ended. It throws if no node with a quorum responds.
+   * @param {Hold} hold @param {number} timeoutMs
+   */
+  async #endWithReason(hold, timeoutMs) {
+    try {
+      await this.#transport.probe(hold.method, hold.request, timeoutMs, hold.signal);
+    } catch (/** @type {any} */ error) {
+      if (hold.signal.aborted) return;
+      if (hasCodePrefix(error, "CLAIM_")) hold.end(error.code, error.details.message);
+      else if (hasCodePrefix(error, "SESSION_")) hold.end("SESSION_OVER", await this.#readSessionEndReason(hold));
+      else if (isTransient(error)) throw error;
+    }
+  }
+
+  /** Returns why the cluster has ended a session, with the reason that an operator gave. @param {Hold} hold */
+  async #readSessionEndReason(hold) {
+    const method = hold.kind === "locks" ? "LockHistory" : "ElectionHistory";
+    const timeoutMs = Math.min(hold.ttlMs / 6, this.#transport.timeoutMs());
+    const history = this.#transport.attempt(method, { name: hold.name, limit: 100 }, timeoutMs, { background: true });
+    const { tenures = [] } = await history.catch(() => ({}));
+    const ended = tenures.find((/** @type {any} */ tenure) => tenure.token === String(hold.token) && tenure.reason);
+    return ended ? `its session was ended by an operator (${ended.by ?? ""}): ${ended.reason}` : sessionEnded;
+  }
+}
+
+// The parts that the locks, jobs and watches of one client share, and how they are closed.
+
+
+const closeGraceMs = 1_000; // for which close waits for the functions that run under locks
+const debug = debuglog("conch");
+
+/** The private state of a Client. */
+class Core {
+  /** Until when sessions open without their claims, because a node has rejected the combination. */
+  separateClaimsUntil = -Infinity;
+  /** The holds that are granted and have not ended. @type {Set<Hold>} */
+  held = new Set();
+  /** The releases and withdrawals in progress. @type {Set<Promise<void>>} */
+  releases = new Set();
+  /** @type {Set<Promise<unknown>>} */
+  #calls = new Set();
+  #closing = new AbortController();
+  #logger;
+
+  /** @param {string | readonly string[]} [endpoints] @param {ClientOptions} [options] */
+  constructor(endpoints, options = {}) {
+    const config = new Config(endpoints, options);
+    this.#logger = options.logger;
+    /** Aborts when the client is closed. */
+    this.signal = this.#closing.signal;
+    this.limits = new Limits();
+    this.transport = new Transport(config, this.limits, (message) => this.log("warn", message));
+    this.monitor = new Monitor(this.transport, this.limits);
+    this.keepAlives = new KeepAlives(this.transport, this.monitor);
+  }
+
+  /** @param {"info" | "warn"} level @param {string} message */
+  log(level, message) {
+    debug("%s", message);
+    try {
+      this.#logger?.[level](`conch: ${message}`);
+    } catch {
+      // A faulty logger must not keep a holder from learning of its loss.
+    }
+  }
+
+  /**
+   * Runs a call of the public API, with a signal that also aborts when the client is closed.
+   * @template T @param {AbortSignal | undefined} callerSignal @param {(signal: AbortSignal) => Promise<T>} run
+   */
+  async call(callerSignal, run) {
+    this.signal.throwIfAborted();
+    const { signal, unlink } = linkSignals(this.signal, callerSignal);
+    const running = run(signal);
+    this.#calls.add(running);
+    try {
+      return await running;
+    } finally {
+      this.#calls.delete(running);
+      unlink();
+    }
+  }
+
+  /** Implements Client.close. */
+  async close() {
+    this.#closing.abort(new ConchError("CLOSED", "the client is closed"));
+    for (const hold of this.held) {
+      hold.end("CLOSED", "the client is closed");
+      if (!hold.hasWork) hold.close(); // a lock must not change hands while its function still runs
+    }
+    await new Promise((resolve) => {
+      const timer = setTimeout(resolve, closeGraceMs);
+      Promise.allSettled(this.#calls)
+        .then(resolve)
+        .finally(() => clearTimeout(timer));
+    });
+    await Promise.all(this.releases);
+    await Promise.all(closingSessions);
+    this.monitor.abandonPolls();
+    this.transport.closeIdleConnections();
+  }
+}
+
+// The labels that tell operators who holds a lock.
+
+
+// The cluster's limits for one request.
+const maxLabels = 16;
+const maxLabelBytes = 1024;
+
+function userName() {
+  try {
+    return userInfo().username;
+  } catch {
+    return ""; // a container may have users without names
+  }
+}
+
+/** @type {Record<string, string> | undefined} */
+let cachedLabels;
+
+/** Returns the labels of this process, which are those of the conch command. */
+function processLabels() {
+  cachedLabels ??= readProcessLabels();
+  return cachedLabels;
+}
+
+function readProcessLabels() {
+  const all = { host: hostname(), pid: String(process.pid), cmd: basename(process.argv[1] ?? ""), user: userName() };
+  const known = Object.entries(all).filter(([, value]) => value);
+  return Object.fromEntries(known.map(([key, value]) => [key, Buffer.from(value).subarray(0, 200).toString()]));
+}
+
+/**
+ * Adds default labels to the labels that the user has given, as far as the cluster's limits allow.
+ * @param {Record<string, string>} given @param {Record<string, string>} defaults
+ */
+function withDefaultLabels(given, defaults) {
+  const labels = { ...given };
+  let count = Object.keys(labels).length;
+  let bytes = Buffer.byteLength(Object.entries(labels).flat().join(""));
+  for (const [key, value] of Object.entries(defaults)) {
+    const size = Buffer.byteLength(key + value);
+    if (key in labels || count >= maxLabels || bytes + size > maxLabelBytes) continue;
+    labels[key] = value;
+    count++;
+    bytes += size;
+  }
+  return labels;
+}
+
+/** Rejects labels that JSON would drop or change, such as a Map. @param {string} name @param {Record<string, string>} labels */
+function checkLabels(name, labels) {
+  if (!labels || typeof labels !== "object" || Symbol.iterator in labels || Object.values(labels).some((v) => typeof v !== "string")) {
+    throw new TypeError(`${name}: labels must be a plain object whose values are strings`);
+  }
+}
+
 // The handle that a caller gets for a lock or a leadership.
 
-
-/** @param {string} name @param {unknown} value */
-function checkValue(name, value) {
-  if (typeof value !== "string") throw new TypeError(`${name}: the value is ${value === null ? value : typeof value}, not a string`);
-}
 
 /** One acquisition of a lock or a leadership. It has a session of its own. Once it is lost or released, it stays so. */
 class Claim {
@@ -1545,8 +1894,11 @@ class Claim {
    * @param {{ temporary?: boolean }} [options] A temporary key is deleted when the lock is released or lost.
    * @returns {Promise<void>}
    */
-  async put(key, value, { temporary = false } = {}) {
-    checkValue(key, value);
+  async put(key, value, options = {}) {
+    checkString("the key", key);
+    checkString(`${key}: the value`, value);
+    checkOptions(key, options, { temporary: "boolean" });
+    const { temporary = false } = options;
     this.#hold.hasTemporaryKeys ||= temporary;
     await this.#notingLoss(this.#hold.writeKey(key, { put: { key, value, session: temporary ? this.session : "0" } }));
   }
@@ -1559,7 +1911,7 @@ class Claim {
   async setValue(value) {
     const hold = this.#hold;
     const isLock = hold.kind === "locks";
-    checkValue(hold.name, value);
+    checkString(`${hold.name}: the value`, value);
     if (isLock && hold.fields.items[0].mode !== "EXCLUSIVE") throw invalid(hold.name, "only an exclusive lock can have a value");
     hold.needsRelease = true; // so that the next holder can tell a finished predecessor from a failed one
     await this.#notingLoss(hold.write("Proclaim", { name: hold.name, token: hold.token, value, ...(isLock && { lock: true }) }));
@@ -1631,7 +1983,9 @@ class Claim {
  * @template T @param {Hold} hold @param {(claim: Claim) => T} work
  */
 async function runWhileHeld(hold, work) {
+  hold.hasWork = true;
   try {
+    hold.check();
     const result = await keepingProcessAlive(work(new Claim(hold)));
     if (!hold.released) hold.check();
     return result;
@@ -1645,20 +1999,46 @@ async function runWhileHeld(hold, work) {
 
 const defaultTtlMs = 10_000;
 
+const optionTypes = {
+  waitMs: "number",
+  ttlMs: "number",
+  signal: "AbortSignal",
+  shared: "boolean",
+  preempt: "boolean",
+  value: "string",
+  // claimFields checks these options.
+  labels: "any",
+  lockDelayMs: "any",
+  atLeastMs: "any",
+  atMostMs: "any",
+  or: "any",
+  and: "any",
+  under: "any",
+  permits: "any",
+  capacity: "any",
+  priority: "any",
+  tenureMs: "any",
+  agingMs: "any",
+};
+
 /** The checked options of one call of lock or elect. */
 class ClaimOptions {
   /** @param {"locks" | "elections"} kind @param {string} name @param {LockOptions & ElectOptions} options */
-  constructor(kind, name, { waitMs, ttlMs = defaultTtlMs, signal, ...others }) {
-    if (!((waitMs ?? 0) >= 0 && ttlMs > 0)) throw invalid(name, `waitMs ${waitMs}, ttlMs ${ttlMs}: want milliseconds`);
+  constructor(kind, name, options) {
     if (!name) throw new ConchError("INVALID_ARGUMENT", "name: it is empty: 1 to 512 bytes are allowed");
-    if (typeof name !== "string") throw new TypeError(`the name is ${typeof name}, not a string`);
+    checkString("the name", name);
+    checkOptions(name, options, optionTypes);
+    const { waitMs, ttlMs = defaultTtlMs } = options;
+    if (!((waitMs ?? 0) >= 0 && ttlMs > 0 && ttlMs < Infinity)) throw invalid(name, `waitMs ${waitMs}, ttlMs ${ttlMs}: want milliseconds`);
     this.kind = kind;
     this.name = name;
-    this.waitMs = waitMs;
+    /** undefined: for ever. */
+    this.waitMs = waitMs === Infinity ? undefined : (waitMs ?? undefined);
     this.ttlMs = ttlMs;
-    this.signal = signal;
     /** The request without its session and its timeout. */
-    this.fields = claimFields(kind, name, others);
+    this.fields = claimFields(kind, name, options);
+    /** The locks that the caller holds while it waits. */
+    this.under = (options.under ?? []).filter((claim) => claim.remainingMs() > 0);
   }
 }
 
@@ -1667,10 +2047,8 @@ class ClaimOptions {
  * @returns {Record<string, any>}
  */
 function claimFields(kind, name, options) {
-  const { labels = {}, lockDelayMs, atLeastMs, atMostMs, ...specific } = options;
-  const { shared, or = [], and = [], under = [], permits, capacity, value, priority, preempt, tenureMs, agingMs, ...others } = specific;
-  const [unknown] = Object.keys(others);
-  if (unknown) throw invalid(name, `there is no option ${unknown}`);
+  const { labels = {}, lockDelayMs, atLeastMs, atMostMs } = options;
+  const { shared, or = [], and = [], under = [], permits, capacity, value, priority, preempt, tenureMs, agingMs } = options;
   for (const [option, names] of Object.entries({ or, and })) {
     if (!Array.isArray(names) || names.some((n) => typeof n !== "string")) throw new TypeError(`${name}: ${option} is not a list of names`);
   }
@@ -1735,28 +2113,65 @@ const maxWaitMs = 31_536_000_000; // a year, which is the cluster's limit
 const upgradeTimeoutMs = 1_000; // that a new cluster may take to enable its newest features
 const separateClaimsMs = 60_000; // for which sessions open without their claims, after a node has rejected the combination
 
-/** Returns a granted hold. After an error, the request is withdrawn. @param {Core} core @param {ClaimOptions} options */
-async function acquire(core, options) {
-  const { signal } = options;
-  const hold = new Hold(core, options);
-  const unsubscribe = onAbort(signal, () => hold.end("NOT_HOLDER", "the wait was aborted"));
+/**
+ * Returns a granted hold. After an error, the request is withdrawn. A caller without a timeout outlasts an outage: if its
+ * session expires, it queues again with a new session.
+ * @param {Core} core @param {ClaimOptions} options @param {AbortSignal} signal Ends the waiting.
+ */
+async function acquire(core, options, signal) {
+  let hasWaited = false; // until then an unreachable cluster is an error, because the endpoints may be wrong
+  for (;;) {
+    const hold = new Hold(core, options);
+    const acquisition = new Acquisition(hold, options.waitMs);
+    const unsubscribe = onAbort(signal, () => hold.end("NOT_HOLDER", "the wait was aborted"));
+    try {
+      await acquisition.run();
+      hold.check(); // the signal may have aborted at the moment of the grant
+      core.held.add(hold);
+      return hold;
+    } catch (error) {
+      hasWaited ||= acquisition.hasWaited;
+      // The cluster ends a session before its deadline only if an operator says so.
+      const outage = isRetryable(error) || (now() >= hold.deadline && (error instanceof Lost || hasCodePrefix(error, "SESSION_")));
+      const again = outage && hasWaited && options.waitMs === undefined && options.under.every((claim) => claim.remainingMs() > 0);
+      if (!again || signal.aborted) throw await giveUp(hold, error, signal);
+      core.log("info", `${messageOf(error)}; requesting ${JSON.stringify(hold.name)} again when the cluster is back`);
+      await withdrawForCertain(hold, signal);
+    } finally {
+      unsubscribe();
+    }
+  }
+}
+
+/** Withdraws a request, and returns the error for its caller. @param {Hold} hold @param {unknown} error @param {AbortSignal} signal */
+async function giveUp(hold, error, signal) {
+  const withdrawn = hold.withdraw();
+  if (signal.aborted) {
+    withdrawn.then(() => hold.leftBehind && warn(hold.leftBehind));
+    return signal.reason;
+  }
+  await withdrawn;
+  if (hold.leftBehind && error instanceof ConchError) {
+    error.message = error.message.replace(/(?= \(\w+\)$)/, () => `; ${hold.leftBehind}`);
+  }
+  return error;
+}
+
+/**
+ * Withdraws a request, however long the cluster is away. Sessions outlive an outage, so the cluster could otherwise grant the
+ * lock to the old request, which nobody would use or release.
+ * @param {Hold} hold @param {AbortSignal} signal
+ */
+async function withdrawForCertain(hold, signal) {
   try {
-    await new Acquisition(hold, options.waitMs).run();
-    hold.check(); // the signal may have aborted at the moment of the grant
-    return hold;
+    await hold.withdraw();
+    for (let failures = 1; ; failures++) {
+      await pause(retryPauseMs(failures), signal);
+      if (!hold.withdrawalPending) return;
+      await hold.repeatWithdrawal(signal);
+    }
   } catch (error) {
-    const withdrawn = hold.withdraw();
-    if (signal?.aborted) {
-      withdrawn.then(() => hold.leftBehind && warn(hold.leftBehind));
-      throw signal.reason;
-    }
-    await withdrawn;
-    if (hold.leftBehind && error instanceof ConchError) {
-      error.message = error.message.replace(/(?= \(\w+\)$)/, () => `; ${hold.leftBehind}`);
-    }
-    throw error;
-  } finally {
-    unsubscribe();
+    throw await giveUp(hold, error, signal);
   }
 }
 
@@ -1770,6 +2185,8 @@ function parsePredecessor(message) {
 
 /** The steps from the request of a hold to its grant. */
 class Acquisition {
+  /** The request has had a session, or a place in the client's queue. */
+  hasWaited = false;
   #hold;
   #core;
   #waitMs;
@@ -1791,6 +2208,7 @@ class Acquisition {
     const { admission } = this.#core.limits;
     // Claims with the same key are granted in order.
     const queue = JSON.stringify([hold.kind, fields.items ?? hold.name, fields.any, fields.under, fields.priority, fields.preempt]);
+    this.hasWaited = admission.full(queue);
     // After a timeout in the client's queue, the cluster still has the last word.
     const admitted = this.#waitMs !== 0 && (await admission.enter(queue, hold.signal, this.#waitMs ?? Infinity));
     let grant;
@@ -1809,7 +2227,7 @@ class Acquisition {
     hold.needsRelease = Boolean(fields.lockDelayMs || fields.atLeastMs);
     hold.revision = grant.revision;
     hold.token = Number(grant.token);
-    this.#core.monitor.refreshPoll(hold);
+    this.#core.monitor.granted(hold);
   }
 
   /** Returns the claim without its session, and with the part of the wait that is left. */
@@ -1832,6 +2250,7 @@ class Acquisition {
     const response = await this.#openWithClaim();
     const claim = response[hold.method.toLowerCase()];
     hold.session = response.session;
+    this.hasWaited = true;
     if (claim) hold.request = this.#numberedClaim();
     else if (response.claimError?.code === "HELD") throw this.#notGranted(heldDetails(response.claimError));
     // Otherwise the claim is sent by itself with the same sequence number, and gets its result or its cached error.
@@ -1974,6 +2393,71 @@ class Acquisition {
     }
     hold.endAt(deadline - clockStepMs);
   }
+}
+
+// A singleton worker: it runs while this process leads, and campaigns again after a loss.
+
+
+// The pause between campaigns doubles as long as the terms are short.
+const minCampaignPauseMs = 100;
+const maxCampaignPauseMs = 15_000;
+const longTermMs = 30_000;
+
+/** Reports whether another campaign would fail with the same error. @param {unknown} error */
+function isPermanent(error) {
+  if (!(error instanceof ConchError) || error instanceof NotGranted) return true;
+  return hasCode(error, "INVALID_ARGUMENT", "AGING_MISMATCH", "CELL_NOT_FOUND");
+}
+
+/**
+ * Runs work as the leader, and resigns. It returns the result of work if this process led until the end, and otherwise the error.
+ * @param {Hold} hold @param {(leader: Claim, signal: AbortSignal) => unknown} work @param {AbortSignal} stop
+ * @returns {Promise<{ value: unknown } | { error: unknown }>}
+ */
+async function runTerm(hold, work, stop) {
+  const { signal, unlink } = linkSignals(hold.signal, stop);
+  try {
+    return await runWhileHeld(hold, async (leader) => {
+      const [outcome] = await Promise.allSettled([(async () => work(leader, signal))()]);
+      if (hold.isOver()) return { error: hold.signal.reason }; // an error of work is then only a consequence
+      return outcome.status === "fulfilled" ? { value: outcome.value } : { error: outcome.reason };
+    });
+  } catch (error) {
+    return { error };
+  } finally {
+    unlink();
+  }
+}
+
+/**
+ * Implements Client.lead.
+ * @param {Core} core @param {string} name @param {unknown[]} rest The arguments after the name.
+ * @returns {Promise<any>}
+ */
+async function runLead(core, name, rest) {
+  const { options, work } = splitArguments(name, rest);
+  const checked = new ClaimOptions("elections", name, options);
+  if (!work) throw new TypeError(`${name}: lead needs the function that the leader runs as its last argument`);
+  return core.call(options.signal, async (signal) => {
+    for (let pauseMs = minCampaignPauseMs; ; pauseMs = Math.min(2 * pauseMs, maxCampaignPauseMs)) {
+      let outcome;
+      try {
+        const hold = await acquire(core, checked, signal);
+        const electedAt = now();
+        outcome = await runTerm(hold, work, signal);
+        if (now() - electedAt >= longTermMs) pauseMs = minCampaignPauseMs;
+      } catch (error) {
+        if (isPermanent(error)) throw error;
+        outcome = { error };
+      }
+      signal.throwIfAborted();
+      if ("value" in outcome) return outcome.value;
+      const message = `election ${JSON.stringify(name)}: ${messageOf(outcome.error)}; campaigning again`;
+      if (outcome.error instanceof Lost) core.log("info", message);
+      else warn(message, "CAMPAIGNING_AGAIN"); // the caller never sees this error otherwise
+      await pause(jitter(pauseMs), signal);
+    }
+  });
 }
 
 // The periods of a once-per-period job. The rules are those of the Go package sdk/once, which explains them.
@@ -2259,6 +2743,19 @@ class JobRecord {
 
 const maxWriteAttempts = 10; // while operators keep changing a record
 
+const onceOptionTypes = {
+  retry: "boolean",
+  signal: "AbortSignal",
+  // Schedule and ClaimOptions check these options.
+  everyMs: "any",
+  at: "any",
+  timeZone: "any",
+  ttlMs: "any",
+  labels: "any",
+  lockDelayMs: "any",
+  atMostMs: "any",
+};
+
 /** @param {Record<string, any>} run @returns {JobRun} */
 const jobRun = ({ begin, end, attempt, missed, host = "", started, exit }) => ({
   begin: new Date(begin),
@@ -2297,15 +2794,15 @@ class JobCall {
   #schedule;
   #retry;
   #lockOptions;
+  #signal; // ends waits and retries
   /** @type {{ error: unknown, attempt: number } | undefined} */
   #failure; // of the last attempt, if it may be retried
 
-  /** @param {Core} core @param {string} name @param {OnceOptions} options */
-  constructor(core, name, options) {
-    const { everyMs, at, timeZone, retry = false, ttlMs, signal, labels = {}, lockDelayMs, atMostMs, ...others } = options;
-    const [unknown] = Object.keys(others);
-    if (unknown) throw invalid(name, `there is no option ${unknown}`);
+  /** @param {Core} core @param {string} name @param {OnceOptions} options @param {AbortSignal} signal */
+  constructor(core, name, options, signal) {
+    const { everyMs, at, timeZone, retry = false, ttlMs, labels = {}, lockDelayMs, atMostMs } = options;
     this.#core = core;
+    this.#signal = signal;
     this.#name = name;
     this.#key = `once/${name}`;
     this.#schedule = Schedule.of(name, { everyMs, at, timeZone });
@@ -2313,7 +2810,7 @@ class JobCall {
     checkLabels(name, labels);
     // By the label once, conch once tells other calls of a job from ordinary waiters.
     const labelled = withDefaultLabels(labels, { once: `${everyMs / 1000}s` });
-    this.#lockOptions = { ttlMs, signal, labels: labelled, lockDelayMs, atMostMs };
+    this.#lockOptions = { ttlMs, labels: labelled, lockDelayMs, atMostMs };
   }
 
   /** @param {(lock: Claim, run: JobRun) => unknown} job @returns {Promise<JobResult<any>>} */
@@ -2324,7 +2821,7 @@ class JobCall {
       lock = await this.#lock(0);
     } catch (held) {
       if (!(held instanceof NotGranted)) throw held;
-      const state = await this.#read(undefined, this.#lockOptions.signal);
+      const state = await this.#read(undefined, this.#signal);
       const last = state.record.runs.at(-1);
       const running = last && String(last.token) === String(held.details.token) && state.callTime < last.end;
       // With retry, the call may have to take over from the holder.
@@ -2338,14 +2835,15 @@ class JobCall {
       } finally {
         await lock.close(); // a lost lock is reported as the failure of the attempt
       }
-      await pause(Math.min(1000 * 2 ** ((this.#failure?.attempt ?? 1) - 1), 300_000, every / 10), this.#lockOptions.signal);
+      await pause(Math.min(1000 * 2 ** ((this.#failure?.attempt ?? 1) - 1), 300_000, every / 10), this.#signal);
       lock = await this.#lock(every);
     }
   }
 
   /** @param {number} waitMs */
   async #lock(waitMs) {
-    const lock = await acquire(this.#core, new ClaimOptions("locks", this.#name, { ...this.#lockOptions, waitMs }));
+    const lock = await acquire(this.#core, new ClaimOptions("locks", this.#name, { ...this.#lockOptions, waitMs }), this.#signal);
+    lock.hasWork = true;
     lock.needsRelease = true;
     return lock;
   }
@@ -2390,7 +2888,7 @@ class JobCall {
   async #recordStart(lock) {
     const { host = "", user = "" } = { ...processLabels(), ...this.#lockOptions.labels };
     for (let i = 0; i < maxWriteAttempts; i++) {
-      const state = await this.#read(lock, this.#lockOptions.signal);
+      const state = await this.#read(lock, this.#signal);
       const { record } = state;
       const run = state.paused ? undefined : record.nextRun(this.#schedule, state.callTime, this.#retry);
       if (this.#failure && (state.paused || run?.attempt === 1)) {
@@ -2470,7 +2968,7 @@ class JobCall {
 
   /** Throws an error, unless the job is to be retried. @param {unknown} error @param {number} attempt @returns {undefined} */
   #fail(error, attempt) {
-    if (!this.#retry || this.#lockOptions.signal?.aborted) throw error;
+    if (!this.#retry || this.#signal.aborted) throw error;
     this.#failure = { error, attempt };
   }
 
@@ -2485,19 +2983,33 @@ class JobCall {
   }
 }
 
+/**
+ * Implements Client.once.
+ * @param {Core} core @param {string} name @param {OnceOptions} options @param {(lock: Claim, run: JobRun) => unknown} job
+ */
+async function runOnce(core, name, options, job) {
+  checkString("the name", name);
+  checkWork(name, "job", job);
+  checkOptions(name, options, onceOptionTypes);
+  return core.call(options.signal, async (signal) => new JobCall(core, name, options, signal).call(job));
+}
+
 // One call of lock or elect.
 
 
 /**
  * Returns the result of the caller's function, or the claim if there is no function.
  * @param {Core} core @param {"locks" | "elections"} kind @param {string} name
- * @param {any[]} rest The arguments after the name.
+ * @param {unknown[]} rest The arguments after the name.
  * @returns {Promise<any>}
  */
 async function take(core, kind, name, rest) {
-  const work = typeof rest.at(-1) === "function" ? rest.pop() : undefined;
-  const hold = await acquire(core, new ClaimOptions(kind, name, rest[0] ?? {}));
-  return work ? runWhileHeld(hold, work) : new Claim(hold);
+  const { options, work } = splitArguments(name, rest);
+  const checked = new ClaimOptions(kind, name, options);
+  return core.call(options.signal, async (signal) => {
+    const hold = await acquire(core, checked, signal);
+    return work ? runWhileHeld(hold, work) : new Claim(hold);
+  });
 }
 
 // Watches of keys and leaders.
@@ -2512,13 +3024,14 @@ class KeySource {
 
   /** @param {string} key */
   constructor(key) {
-    this.key = key;
+    checkString("the key", key);
+    this.name = key;
     this.path = pathOf("keys", key);
   }
 
   /** @param {any} response */
   valueIn(response) {
-    return textOf(this.key, response.kvs?.[0]);
+    return textOf(this.name, response.kvs?.[0]);
   }
 
   /**
@@ -2529,7 +3042,7 @@ class KeySource {
     for (let count = 0; count < maxMissed; count++) {
       const revision = Number(response.kvs?.[0]?.modRevision ?? 0) - 1;
       if (revision <= Number(seen.revision)) return;
-      response = await request("Range", { key: this.key, revision });
+      response = await request("Range", { key: this.name, revision });
       yield this.valueIn(response);
     }
   }
@@ -2541,6 +3054,7 @@ class LeaderSource {
 
   /** @param {string} name */
   constructor(name) {
+    checkString("the name", name);
     this.name = name;
     this.path = pathOf("elections", name);
   }
@@ -2566,32 +3080,66 @@ class LeaderSource {
   }
 }
 
-/** Follows a source. A long poll reports a change at once, and after 3 s of silence a linearizable read checks the node. */
+/** A long poll of a watch, which stays open while the watch checks its node. */
+class WatchPoll {
+  /** @type {PromiseSettledResult<any> | undefined} */
+  outcome;
+  #onOutcome = () => {};
+
+  /** @param {Core} core @param {string} path @param {string} after The revision that the watch has seen. @param {AbortSignal} signal */
+  constructor({ limits, transport }, path, after, signal) {
+    this.after = after;
+    this.exchange = new Exchange(signal);
+    Promise.allSettled([transport.poll(`${path}?after=${after}`, undefined, pollSilenceMs, this.exchange).catch(allowNotFound)]).then(
+      ([outcome]) => {
+        limits.endOptionalPoll();
+        this.outcome = outcome;
+        this.#onOutcome();
+      },
+    );
+  }
+
+  /** Waits for the outcome, which an abort also causes, or for a time. @param {number} timeoutMs */
+  async wait(timeoutMs) {
+    if (this.outcome) return;
+    await new Promise((resolve) => {
+      const timer = setTimeout(resolve, timeoutMs);
+      this.#onOutcome = () => resolve(clearTimeout(timer));
+    });
+  }
+}
+
+/** Follows a source. A long poll reports a change at once, and every 3 s without a change a linearizable read checks the node. */
 class Watch {
   #core;
   #source;
+  #options;
   #signal;
-  #onConnection;
   /** @type {any} */
   #seen; // the last response
   #seenAt = 0;
+  /** @type {WatchPoll | undefined} */
+  #poll;
 
   /** @param {Core} core @param {KeySource | LeaderSource} source @param {WatchOptions} options */
-  constructor(core, source, { signal, onConnection }) {
+  constructor(core, source, options) {
+    checkOptions(source.name, options, { signal: "AbortSignal", onConnection: "function" });
     this.#core = core;
     this.#source = source;
-    this.#signal = signal;
-    this.#onConnection = onConnection;
+    this.#options = { ...options };
+    this.#signal = core.signal;
   }
 
   /** @returns {AsyncGenerator<string | undefined, void, void>} */
   async *values() {
-    this.#seen = await this.#core.transport.request(this.#source.path, undefined, { signal: this.#signal }).catch(allowNotFound);
+    await this.#withSignal(async () => {
+      this.#seen = await this.#core.transport.request(this.#source.path, undefined, { signal: this.#signal }).catch(allowNotFound);
+    });
     this.#seenAt = now();
     let last = this.#source.valueIn(this.#seen);
     yield last;
     for (;;) {
-      for (const value of (await this.#poll()) ?? (await this.#check())) {
+      for (const value of await this.#withSignal(() => this.#waitForChange(last))) {
         if (value === last) continue;
         last = value;
         yield value;
@@ -2599,21 +3147,59 @@ class Watch {
     }
   }
 
-  /** Returns the values that a long poll reports, or undefined when it is time for a check. */
-  async #poll() {
-    const { limits, transport } = this.#core;
-    const admitted = limits.listeners.tryEnter();
-    if (!admitted) return pause(probeIntervalMs, this.#signal);
-    const skip = this.#source.skipsForSlowCallers && now() - this.#seenAt > slowCallerMs;
+  /**
+   * Runs a step of the watch. Nothing stays open between steps, because the caller may drop the watch without ending it.
+   * @template T @param {() => Promise<T>} step
+   */
+  async #withSignal(step) {
+    const { signal, unlink } = linkSignals(this.#core.signal, this.#options.signal);
+    this.#signal = signal;
     try {
-      const path = `${this.#source.path}?after=${this.#seen.revision}`;
-      const response = await transport.poll(path, undefined, probeIntervalMs, new Exchange(this.#signal)).catch(allowNotFound);
-      return response && (await this.#accept(response, transport.timeoutMs(), skip));
+      return await step();
+    } finally {
+      this.#poll?.exchange.abandon();
+      this.#poll = undefined;
+      unlink();
+    }
+  }
+
+  /** Returns the next values, of which one differs from the last value. @param {string | undefined} last */
+  async #waitForChange(last) {
+    let skip = this.#source.skipsForSlowCallers && now() - this.#seenAt > slowCallerMs;
+    let checkAt = now() + probeIntervalMs;
+    for (;;) {
+      let values = now() < checkAt ? await this.#awaitPoll(checkAt, skip) : undefined;
+      if (!values) {
+        values = await this.#check();
+        checkAt = now() + probeIntervalMs;
+        if (this.#poll) this.#core.transport.movePoll(this.#poll.exchange);
+      }
+      if (values.some((value) => value !== last)) return values;
+      skip = false;
+    }
+  }
+
+  /**
+   * Returns the values that the long poll reports, or undefined when it is time for a check.
+   * @param {number} checkAt @param {boolean} skip Only the newest value is wanted.
+   */
+  async #awaitPoll(checkAt, skip) {
+    const { limits, transport } = this.#core;
+    const admitted = !this.#poll && limits.tryStartOptionalPoll();
+    if (admitted) this.#poll = new WatchPoll(this.#core, this.#source.path, this.#seen.revision, this.#signal);
+    const poll = this.#poll;
+    if (!poll) return pause(Math.max(0, checkAt - now()), this.#signal);
+    await poll.wait(Math.max(0, checkAt - now()));
+    if (!poll.outcome) return undefined;
+    this.#poll = undefined;
+    try {
+      if (poll.outcome.status === "rejected") throw poll.outcome.reason;
+      const response = poll.outcome.value;
+      const overtaken = poll.after !== this.#seen.revision && Number(response?.revision) < Number(this.#seen.revision); // by a check
+      return !response || overtaken ? [] : await this.#accept(response, transport.timeoutMs(), skip);
     } catch (error) {
       if (!isTransient(error)) throw error;
       return await pause(transport.backoffMs(error), this.#signal);
-    } finally {
-      limits.listeners.leave();
     }
   }
 
@@ -2633,12 +3219,12 @@ class Watch {
         if (!isTransient(error)) throw error;
       });
       if (values) {
-        if (!connected) this.#onConnection?.(true);
+        if (!connected) this.#options.onConnection?.(true);
         return values;
       }
       if (connected && now() - began >= probeIntervalMs) {
         connected = false;
-        this.#onConnection?.(false);
+        this.#options.onConnection?.(false);
       }
       await pause(retryPauseMs(failures + 1), signal);
     }
@@ -2673,7 +3259,7 @@ class Client {
 
   /**
    * The environment provides the settings that are not given.
-   * @param {string} [endpoints] host:port, with commas between them.
+   * @param {string | readonly string[]} [endpoints] A list of host:port, or one string with commas between them.
    * @param {ClientOptions} [options]
    */
   constructor(endpoints, options = {}) {
@@ -2687,6 +3273,17 @@ class Client {
   elect = (/** @type {string} */ name, /** @type {any[]} */ ...rest) => take(this.#core, "elections", name, rest);
 
   /**
+   * Runs a singleton worker: it campaigns, calls work while this process leads, and resigns. The signal that work gets aborts when the
+   * leadership is lost, or when the option signal aborts. work must then stop; lead always waits for it.
+   *
+   * If work returns while it still leads, lead returns its result. After a loss, an outage or an error from work, lead campaigns again,
+   * with a pause that grows from 0.1 s to 15 s. Errors are reported as process warnings of the type ConchWarning. lead throws only
+   * if the option signal aborts, the client is closed, waitMs is over, or the options are invalid.
+   * @type {Lead}
+   */
+  lead = (/** @type {string} */ name, /** @type {any[]} */ ...rest) => runLead(this.#core, name, rest);
+
+  /**
    * Calls job under the lock name, unless the job already ran in this period on any machine. The job shares its lock and history
    * with conch once. An error from the job is recorded as a failure, and thrown. If this machine's clock is so wrong that the
    * call counts for another period, it ends with the code CLOCK_SKEW. A process warning of the type ConchWarning reports a result
@@ -2696,11 +3293,7 @@ class Client {
    * @returns {Promise<JobResult<Awaited<T>>>}
    */
   async once(name, options, job) {
-    if (typeof job !== "function") throw new TypeError(`${name}: the job is ${typeof job}, not a function`);
-    if (types.isGeneratorFunction(job)) {
-      throw new TypeError(`${name}: the job is a generator function, so calling it runs nothing: pass an ordinary or async function`);
-    }
-    return new JobCall(this.#core, name, options ?? {}).call(job);
+    return runOnce(this.#core, name, options ?? {}, job);
   }
 
   /**
@@ -2711,7 +3304,11 @@ class Client {
    * @param {{ reason?: string }} [options] The reason goes to the audit log.
    * @returns {Promise<void>}
    */
-  async resize(name, capacity, { reason = "" } = {}) {
+  async resize(name, capacity, options = {}) {
+    checkString("the name", name);
+    checkOptions(name, options, { reason: "string" });
+    this.#core.signal.throwIfAborted();
+    const { reason = "" } = options;
     const { user, host } = processLabels();
     const by = [user, host]
       .filter(Boolean)
@@ -2727,7 +3324,8 @@ class Client {
    * @returns {Promise<string | undefined>}
    */
   async get(key) {
-    const { kvs } = await this.#core.transport.request("Range", { key });
+    checkString("the key", key);
+    const { kvs } = await this.#core.transport.request("Range", { key }, { signal: this.#core.signal });
     return textOf(key, kvs?.[0]);
   }
 
@@ -2751,35 +3349,55 @@ class Client {
     return new Watch(this.#core, new LeaderSource(name), options).values();
   }
 
+  /**
+   * Closes the client. Waits, watches and later calls throw a ConchError with the code CLOSED, and the signals of held locks abort.
+   * The locks are released, but a lock with a function only when that function returns. close waits up to 1 s for such functions.
+   * @returns {Promise<void>}
+   */
+  close() {
+    return this.#core.close();
+  }
+
+  [Symbol.asyncDispose]() {
+    return this.close();
+  }
 }
 
 // The public names, and the functions that use the client of the environment.
 
+
+const settingVariables = ["CONCH_ENDPOINTS", "CONCH_CELL", "CONCH_CREDENTIAL_FILE", "CONCH_CACERT", "CONCH_CERT"];
 
 /** @type {{ environment: string, client: Client } | undefined} */
 let cached;
 
 /** Returns the same client while the environment stays the same, so that its limits hold for all callers together. */
 function defaultClient() {
-  const client = new Client(); // which checks the environment
-  const environment = JSON.stringify(
-    ["CONCH_ENDPOINTS", "CONCH_CELL", "CONCH_CREDENTIAL_FILE", "CONCH_CERT"].map((name) => process.env[name]),
-  );
-  if (cached?.environment !== environment) cached = { environment, client };
+  const environment = JSON.stringify(settingVariables.map((name) => process.env[name]));
+  if (cached?.environment !== environment) cached = { environment, client: new Client() };
   return cached.client;
 }
+
+/** @param {"lock" | "elect" | "lead"} method @param {string} name @param {unknown[]} rest @returns {Promise<any>} */
+const callDefault = (method, name, rest) => Reflect.apply(defaultClient()[method], undefined, [name, ...rest]);
 
 /**
  * Client.lock, for the cluster of the environment.
  * @type {Take<LockOptions>}
  */
-const lock = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => defaultClient().lock(name, ...rest);
+const lock = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => callDefault("lock", name, rest);
 
 /**
  * Client.elect, for the cluster of the environment.
  * @type {Take<ElectOptions>}
  */
-const elect = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => defaultClient().elect(name, ...rest);
+const elect = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => callDefault("elect", name, rest);
+
+/**
+ * Client.lead, for the cluster of the environment.
+ * @type {Lead}
+ */
+const lead = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => callDefault("lead", name, rest);
 
 /**
  * Client.once, for the cluster of the environment.
@@ -2807,4 +3425,4 @@ async function get(key) {
   return defaultClient().get(key);
 }
 
-export { Claim, Client, ConchError, Lost, NotGranted, elect, get, lock, once, resize };
+export { Claim, Client, ConchError, Lost, NotGranted, elect, get, lead, lock, once, resize };

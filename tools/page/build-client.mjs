@@ -1,6 +1,6 @@
 // Generates the distributed files of the Node client from clients/node/src. With --check, it only reports files that are stale.
 
-import { execFileSync } from "node:child_process";
+import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -44,6 +44,8 @@ for (const [name, format] of /** @type {const} */ ([["conch.mjs", "es"]])) {
 
 // This checks the types of the modules, and then derives the declarations from the single file.
 for (const project of ["src/tsconfig.json", "tsconfig.json"]) {
-  execFileSync(process.execPath, [join(tools, "node_modules/typescript/bin/tsc"), "-p", join(client, project)], { stdio: "inherit" });
+  const tsc = join(tools, "node_modules/typescript/bin/tsc");
+  const { status } = spawnSync(process.execPath, [tsc, "-p", join(client, project)], { stdio: "inherit" });
+  if (status !== 0) process.exit(1);
 }
 emit("conch.d.mts", read(root, ".cache/types/conch.d.mts"));

@@ -1,14 +1,14 @@
 // Acquiring a lock or a leadership: opening the session, and waiting for the grant.
 
 import { randomBytes } from "node:crypto";
-import { ConchError, Lost, NotGranted, hasCode, hasCodePrefix, isRetryable, warn } from "./errors.mjs";
+import { ConchError, Lost, NotGranted, hasCode, hasCodePrefix, isRetryable, messageOf, warn } from "./errors.mjs";
 import { Hold, closingSessions } from "./hold.mjs";
 import { safeFraction } from "./keep-alives.mjs";
 import { processLabels, withDefaultLabels } from "./labels.mjs";
 import { maxPolls } from "./limits.mjs";
 import { defaultTtlMs } from "./options.mjs";
 import { clockStepMs, now, onAbort, pause } from "./timing.mjs";
-import { leaderlessTimeoutMs, maxProbeTimeoutMs, silenceTimeoutMs } from "./transport.mjs";
+import { leaderlessTimeoutMs, maxProbeTimeoutMs, retryPauseMs, silenceTimeoutMs } from "./transport.mjs";
 import { heldDetails, lossyValue } from "./wire.mjs";
 
 /** @import { Core } from "./core.mjs" */
@@ -19,28 +19,65 @@ const maxWaitMs = 31_536_000_000; // a year, which is the cluster's limit
 const upgradeTimeoutMs = 1_000; // that a new cluster may take to enable its newest features
 const separateClaimsMs = 60_000; // for which sessions open without their claims, after a node has rejected the combination
 
-/** Returns a granted hold. After an error, the request is withdrawn. @param {Core} core @param {ClaimOptions} options */
-export async function acquire(core, options) {
-  const { signal } = options;
-  const hold = new Hold(core, options);
-  const unsubscribe = onAbort(signal, () => hold.end("NOT_HOLDER", "the wait was aborted"));
+/**
+ * Returns a granted hold. After an error, the request is withdrawn. A caller without a timeout outlasts an outage: if its
+ * session expires, it queues again with a new session.
+ * @param {Core} core @param {ClaimOptions} options @param {AbortSignal} signal Ends the waiting.
+ */
+export async function acquire(core, options, signal) {
+  let hasWaited = false; // until then an unreachable cluster is an error, because the endpoints may be wrong
+  for (;;) {
+    const hold = new Hold(core, options);
+    const acquisition = new Acquisition(hold, options.waitMs);
+    const unsubscribe = onAbort(signal, () => hold.end("NOT_HOLDER", "the wait was aborted"));
+    try {
+      await acquisition.run();
+      hold.check(); // the signal may have aborted at the moment of the grant
+      core.held.add(hold);
+      return hold;
+    } catch (error) {
+      hasWaited ||= acquisition.hasWaited;
+      // The cluster ends a session before its deadline only if an operator says so.
+      const outage = isRetryable(error) || (now() >= hold.deadline && (error instanceof Lost || hasCodePrefix(error, "SESSION_")));
+      const again = outage && hasWaited && options.waitMs === undefined && options.under.every((claim) => claim.remainingMs() > 0);
+      if (!again || signal.aborted) throw await giveUp(hold, error, signal);
+      core.log("info", `${messageOf(error)}; requesting ${JSON.stringify(hold.name)} again when the cluster is back`);
+      await withdrawForCertain(hold, signal);
+    } finally {
+      unsubscribe();
+    }
+  }
+}
+
+/** Withdraws a request, and returns the error for its caller. @param {Hold} hold @param {unknown} error @param {AbortSignal} signal */
+async function giveUp(hold, error, signal) {
+  const withdrawn = hold.withdraw();
+  if (signal.aborted) {
+    withdrawn.then(() => hold.leftBehind && warn(hold.leftBehind));
+    return signal.reason;
+  }
+  await withdrawn;
+  if (hold.leftBehind && error instanceof ConchError) {
+    error.message = error.message.replace(/(?= \(\w+\)$)/, () => `; ${hold.leftBehind}`);
+  }
+  return error;
+}
+
+/**
+ * Withdraws a request, however long the cluster is away. Sessions outlive an outage, so the cluster could otherwise grant the
+ * lock to the old request, which nobody would use or release.
+ * @param {Hold} hold @param {AbortSignal} signal
+ */
+async function withdrawForCertain(hold, signal) {
   try {
-    await new Acquisition(hold, options.waitMs).run();
-    hold.check(); // the signal may have aborted at the moment of the grant
-    return hold;
+    await hold.withdraw();
+    for (let failures = 1; ; failures++) {
+      await pause(retryPauseMs(failures), signal);
+      if (!hold.withdrawalPending) return;
+      await hold.repeatWithdrawal(signal);
+    }
   } catch (error) {
-    const withdrawn = hold.withdraw();
-    if (signal?.aborted) {
-      withdrawn.then(() => hold.leftBehind && warn(hold.leftBehind));
-      throw signal.reason;
-    }
-    await withdrawn;
-    if (hold.leftBehind && error instanceof ConchError) {
-      error.message = error.message.replace(/(?= \(\w+\)$)/, () => `; ${hold.leftBehind}`);
-    }
-    throw error;
-  } finally {
-    unsubscribe();
+    throw await giveUp(hold, error, signal);
   }
 }
 
@@ -54,6 +91,8 @@ function parsePredecessor(message) {
 
 /** The steps from the request of a hold to its grant. */
 class Acquisition {
+  /** The request has had a session, or a place in the client's queue. */
+  hasWaited = false;
   #hold;
   #core;
   #waitMs;
@@ -75,6 +114,7 @@ class Acquisition {
     const { admission } = this.#core.limits;
     // Claims with the same key are granted in order.
     const queue = JSON.stringify([hold.kind, fields.items ?? hold.name, fields.any, fields.under, fields.priority, fields.preempt]);
+    this.hasWaited = admission.full(queue);
     // After a timeout in the client's queue, the cluster still has the last word.
     const admitted = this.#waitMs !== 0 && (await admission.enter(queue, hold.signal, this.#waitMs ?? Infinity));
     let grant;
@@ -93,7 +133,7 @@ class Acquisition {
     hold.needsRelease = Boolean(fields.lockDelayMs || fields.atLeastMs);
     hold.revision = grant.revision;
     hold.token = Number(grant.token);
-    this.#core.monitor.refreshPoll(hold);
+    this.#core.monitor.granted(hold);
   }
 
   /** Returns the claim without its session, and with the part of the wait that is left. */
@@ -116,6 +156,7 @@ class Acquisition {
     const response = await this.#openWithClaim();
     const claim = response[hold.method.toLowerCase()];
     hold.session = response.session;
+    this.hasWaited = true;
     if (claim) hold.request = this.#numberedClaim();
     else if (response.claimError?.code === "HELD") throw this.#notGranted(heldDetails(response.claimError));
     // Otherwise the claim is sent by itself with the same sequence number, and gets its result or its cached error.

@@ -1,16 +1,12 @@
 // The handle that a caller gets for a lock or a leadership.
 
+import { checkOptions, checkString } from "./arguments.mjs";
 import { invalid, isRetryable } from "./errors.mjs";
 import { keepingProcessAlive } from "./timing.mjs";
 import { allowNotFound, lossyValue } from "./wire.mjs";
 
 /** @import { Hold } from "./hold.mjs" */
 /** @import { Candidate } from "./types.mjs" */
-
-/** @param {string} name @param {unknown} value */
-function checkValue(name, value) {
-  if (typeof value !== "string") throw new TypeError(`${name}: the value is ${value === null ? value : typeof value}, not a string`);
-}
 
 /** One acquisition of a lock or a leadership. It has a session of its own. Once it is lost or released, it stays so. */
 export class Claim {
@@ -61,8 +57,11 @@ export class Claim {
    * @param {{ temporary?: boolean }} [options] A temporary key is deleted when the lock is released or lost.
    * @returns {Promise<void>}
    */
-  async put(key, value, { temporary = false } = {}) {
-    checkValue(key, value);
+  async put(key, value, options = {}) {
+    checkString("the key", key);
+    checkString(`${key}: the value`, value);
+    checkOptions(key, options, { temporary: "boolean" });
+    const { temporary = false } = options;
     this.#hold.hasTemporaryKeys ||= temporary;
     await this.#notingLoss(this.#hold.writeKey(key, { put: { key, value, session: temporary ? this.session : "0" } }));
   }
@@ -75,7 +74,7 @@ export class Claim {
   async setValue(value) {
     const hold = this.#hold;
     const isLock = hold.kind === "locks";
-    checkValue(hold.name, value);
+    checkString(`${hold.name}: the value`, value);
     if (isLock && hold.fields.items[0].mode !== "EXCLUSIVE") throw invalid(hold.name, "only an exclusive lock can have a value");
     hold.needsRelease = true; // so that the next holder can tell a finished predecessor from a failed one
     await this.#notingLoss(hold.write("Proclaim", { name: hold.name, token: hold.token, value, ...(isLock && { lock: true }) }));
@@ -147,7 +146,9 @@ export class Claim {
  * @template T @param {Hold} hold @param {(claim: Claim) => T} work
  */
 export async function runWhileHeld(hold, work) {
+  hold.hasWork = true;
   try {
+    hold.check();
     const result = await keepingProcessAlive(work(new Claim(hold)));
     if (!hold.released) hold.check();
     return result;

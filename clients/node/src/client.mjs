@@ -1,15 +1,16 @@
 // The public client.
 
-import { types } from "node:util";
+import { checkOptions, checkString } from "./arguments.mjs";
 import { Core } from "./core.mjs";
 import { processLabels } from "./labels.mjs";
-import { JobCall } from "./once.mjs";
+import { runLead } from "./lead.mjs";
+import { runOnce } from "./once.mjs";
 import { take } from "./take.mjs";
 import { KeySource, LeaderSource, Watch } from "./watch.mjs";
 import { textOf } from "./wire.mjs";
 
 /** @import { Claim } from "./claim.mjs" */
-/** @import { ClientOptions, ElectOptions, JobResult, JobRun, LockOptions, OnceOptions, Take, WatchOptions } from "./types.mjs" */
+/** @import { ClientOptions, ElectOptions, JobResult, JobRun, Lead, LockOptions, OnceOptions, Take, WatchOptions } from "./types.mjs" */
 
 /** A client of one cluster. Any number of tasks can share it. */
 export class Client {
@@ -17,7 +18,7 @@ export class Client {
 
   /**
    * The environment provides the settings that are not given.
-   * @param {string} [endpoints] host:port, with commas between them.
+   * @param {string | readonly string[]} [endpoints] A list of host:port, or one string with commas between them.
    * @param {ClientOptions} [options]
    */
   constructor(endpoints, options = {}) {
@@ -31,6 +32,17 @@ export class Client {
   elect = (/** @type {string} */ name, /** @type {any[]} */ ...rest) => take(this.#core, "elections", name, rest);
 
   /**
+   * Runs a singleton worker: it campaigns, calls work while this process leads, and resigns. The signal that work gets aborts when the
+   * leadership is lost, or when the option signal aborts. work must then stop; lead always waits for it.
+   *
+   * If work returns while it still leads, lead returns its result. After a loss, an outage or an error from work, lead campaigns again,
+   * with a pause that grows from 0.1 s to 15 s. Errors are reported as process warnings of the type ConchWarning. lead throws only
+   * if the option signal aborts, the client is closed, waitMs is over, or the options are invalid.
+   * @type {Lead}
+   */
+  lead = (/** @type {string} */ name, /** @type {any[]} */ ...rest) => runLead(this.#core, name, rest);
+
+  /**
    * Calls job under the lock name, unless the job already ran in this period on any machine. The job shares its lock and history
    * with conch once. An error from the job is recorded as a failure, and thrown. If this machine's clock is so wrong that the
    * call counts for another period, it ends with the code CLOCK_SKEW. A process warning of the type ConchWarning reports a result
@@ -40,11 +52,7 @@ export class Client {
    * @returns {Promise<JobResult<Awaited<T>>>}
    */
   async once(name, options, job) {
-    if (typeof job !== "function") throw new TypeError(`${name}: the job is ${typeof job}, not a function`);
-    if (types.isGeneratorFunction(job)) {
-      throw new TypeError(`${name}: the job is a generator function, so calling it runs nothing: pass an ordinary or async function`);
-    }
-    return new JobCall(this.#core, name, options ?? {}).call(job);
+    return runOnce(this.#core, name, options ?? {}, job);
   }
 
   /**
@@ -55,7 +63,11 @@ export class Client {
    * @param {{ reason?: string }} [options] The reason goes to the audit log.
    * @returns {Promise<void>}
    */
-  async resize(name, capacity, { reason = "" } = {}) {
+  async resize(name, capacity, options = {}) {
+    checkString("the name", name);
+    checkOptions(name, options, { reason: "string" });
+    this.#core.signal.throwIfAborted();
+    const { reason = "" } = options;
     const { user, host } = processLabels();
     const by = [user, host]
       .filter(Boolean)
@@ -71,7 +83,8 @@ export class Client {
    * @returns {Promise<string | undefined>}
    */
   async get(key) {
-    const { kvs } = await this.#core.transport.request("Range", { key });
+    checkString("the key", key);
+    const { kvs } = await this.#core.transport.request("Range", { key }, { signal: this.#core.signal });
     return textOf(key, kvs?.[0]);
   }
 
@@ -95,4 +108,16 @@ export class Client {
     return new Watch(this.#core, new LeaderSource(name), options).values();
   }
 
+  /**
+   * Closes the client. Waits, watches and later calls throw a ConchError with the code CLOSED, and the signals of held locks abort.
+   * The locks are released, but a lock with a function only when that function returns. close waits up to 1 s for such functions.
+   * @returns {Promise<void>}
+   */
+  close() {
+    return this.#core.close();
+  }
+
+  [Symbol.asyncDispose]() {
+    return this.close();
+  }
 }

@@ -1,9 +1,9 @@
 // The settings of a client, from its arguments and the environment.
 
-import { readFileSync } from "node:fs";
 import { isIPv4 } from "node:net";
-import { createSecureContext } from "node:tls";
+import { checkOptions } from "./arguments.mjs";
 import { ConchError, messageOf } from "./errors.mjs";
+import { readTLSFiles, readText, secureOptions } from "./tls.mjs";
 
 /** @import { ClientOptions } from "./types.mjs" */
 
@@ -37,30 +37,38 @@ export function parseEndpoints(text) {
   return parts.flatMap((part) => part.split(/\s+/)).map((part) => new Endpoint(unquote(part)));
 }
 
-/** @param {string | undefined} file */
-const readText = (file) => (file ? readFileSync(file, "utf8").replace(/^\uFEFF/, "") : undefined);
+/** Returns the endpoints as one text. @param {string | readonly string[] | undefined} endpoints */
+function joinEndpoints(endpoints) {
+  if (!endpoints) return process.env.CONCH_ENDPOINTS || "127.0.0.1:7654";
+  if (typeof endpoints === "string") return endpoints;
+  if (!Array.isArray(endpoints) || endpoints.some((endpoint) => typeof endpoint !== "string")) {
+    throw new TypeError("the endpoints must be a string or a list of strings, followed by the options");
+  }
+  if (!endpoints.length) throw new ConchError("INVALID_ARGUMENT", "the list of endpoints is empty: give at least one host:port");
+  return endpoints.join(",");
+}
 
-/** Returns the TLS settings that the environment names, if any. */
-function readTLSFiles() {
-  const { CONCH_CACERT, CONCH_CERT } = process.env;
-  if (!CONCH_CACERT && !CONCH_CERT) return undefined;
-  // conch passes the key to its commands as CONCH_TLS_KEY, because CONCH_KEY may be the key of an event.
-  const keyFile = CONCH_CERT && (process.env.CONCH_TLS_KEY || process.env.CONCH_KEY);
-  return { ca: readText(CONCH_CACERT), cert: readText(CONCH_CERT), key: readText(keyFile) };
+/** @param {ClientOptions} options */
+function checkClientOptions(options) {
+  checkOptions("Client", options, { token: "string", tls: "object", insecure: "boolean", cell: "string", logger: "any" });
+  const { logger } = options;
+  if (logger && (typeof logger.info !== "function" || typeof logger.warn !== "function")) {
+    throw new TypeError("Client: logger must have the methods info and warn, as console does");
+  }
 }
 
 /** Where a client connects, and how it authenticates. */
 export class Config {
   #options;
 
-  /** @param {string | undefined} endpoints @param {ClientOptions} options */
+  /** @param {string | readonly string[] | undefined} endpoints @param {ClientOptions} options */
   constructor(endpoints, options) {
-    const text = endpoints || process.env.CONCH_ENDPOINTS || "127.0.0.1:7654";
+    const text = joinEndpoints(endpoints);
+    checkClientOptions(options);
     this.#options = options;
     this.endpoints = parseEndpoints(text);
     this.cell = options.cell || process.env.CONCH_CELL?.trim();
-    const { tls } = this.#readCredentials(); // a file that is missing now is an error of the caller
-    if (tls) createSecureContext(tls); // so is a file without a certificate
+    const { tls } = this.#readCredentials(); // a file that is missing or invalid now is an error of the caller
     if (!tls && /https:\/\//i.test(text)) {
       throw new ConchError("INVALID_ARGUMENT", "https:// asks for TLS: name the file with the authorities of the nodes in CONCH_CACERT");
     }
@@ -87,10 +95,11 @@ export class Config {
 
   #readCredentials() {
     const tls = this.#options.tls ?? readTLSFiles();
-    const token = this.#options.token ?? readText(process.env.CONCH_CREDENTIAL_FILE)?.trim();
+    const tokenFile = process.env.CONCH_CREDENTIAL_FILE;
+    const token = this.#options.token ?? (tokenFile ? readText(tokenFile).trim() : undefined);
     if (token && !/^[!-~]+$/.test(token)) {
       throw new ConchError("INVALID_ARGUMENT", "the access token has characters that no token has: its file must be text in UTF-8");
     }
-    return { tls, token };
+    return { tls: tls && secureOptions(tls), token };
   }
 }

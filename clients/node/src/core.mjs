@@ -1,23 +1,89 @@
-// The parts that the locks, jobs and watches of one client share.
+// The parts that the locks, jobs and watches of one client share, and how they are closed.
 
+import { debuglog } from "node:util";
 import { Config } from "./config.mjs";
+import { ConchError } from "./errors.mjs";
+import { closingSessions } from "./hold.mjs";
 import { KeepAlives } from "./keep-alives.mjs";
 import { Limits } from "./limits.mjs";
 import { Monitor } from "./monitor.mjs";
+import { linkSignals } from "./timing.mjs";
 import { Transport } from "./transport.mjs";
 
+/** @import { Hold } from "./hold.mjs" */
 /** @import { ClientOptions } from "./types.mjs" */
+
+const closeGraceMs = 1_000; // for which close waits for the functions that run under locks
+const debug = debuglog("conch");
 
 /** The private state of a Client. */
 export class Core {
   /** Until when sessions open without their claims, because a node has rejected the combination. */
   separateClaimsUntil = -Infinity;
+  /** The holds that are granted and have not ended. @type {Set<Hold>} */
+  held = new Set();
+  /** The releases and withdrawals in progress. @type {Set<Promise<void>>} */
+  releases = new Set();
+  /** @type {Set<Promise<unknown>>} */
+  #calls = new Set();
+  #closing = new AbortController();
+  #logger;
 
-  /** @param {string} [endpoints] @param {ClientOptions} [options] */
+  /** @param {string | readonly string[]} [endpoints] @param {ClientOptions} [options] */
   constructor(endpoints, options = {}) {
+    const config = new Config(endpoints, options);
+    this.#logger = options.logger;
+    /** Aborts when the client is closed. */
+    this.signal = this.#closing.signal;
     this.limits = new Limits();
-    this.transport = new Transport(new Config(endpoints, options), this.limits);
+    this.transport = new Transport(config, this.limits, (message) => this.log("warn", message));
     this.monitor = new Monitor(this.transport, this.limits);
     this.keepAlives = new KeepAlives(this.transport, this.monitor);
+  }
+
+  /** @param {"info" | "warn"} level @param {string} message */
+  log(level, message) {
+    debug("%s", message);
+    try {
+      this.#logger?.[level](`conch: ${message}`);
+    } catch {
+      // A faulty logger must not keep a holder from learning of its loss.
+    }
+  }
+
+  /**
+   * Runs a call of the public API, with a signal that also aborts when the client is closed.
+   * @template T @param {AbortSignal | undefined} callerSignal @param {(signal: AbortSignal) => Promise<T>} run
+   */
+  async call(callerSignal, run) {
+    this.signal.throwIfAborted();
+    const { signal, unlink } = linkSignals(this.signal, callerSignal);
+    const running = run(signal);
+    this.#calls.add(running);
+    try {
+      return await running;
+    } finally {
+      this.#calls.delete(running);
+      unlink();
+    }
+  }
+
+  /** Implements Client.close. */
+  async close() {
+    this.#closing.abort(new ConchError("CLOSED", "the client is closed"));
+    for (const hold of this.held) {
+      hold.end("CLOSED", "the client is closed");
+      if (!hold.hasWork) hold.close(); // a lock must not change hands while its function still runs
+    }
+    await new Promise((resolve) => {
+      const timer = setTimeout(resolve, closeGraceMs);
+      Promise.allSettled(this.#calls)
+        .then(resolve)
+        .finally(() => clearTimeout(timer));
+    });
+    await Promise.all(this.releases);
+    await Promise.all(closingSessions);
+    this.monitor.abandonPolls();
+    this.transport.closeIdleConnections();
   }
 }

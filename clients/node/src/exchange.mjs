@@ -9,13 +9,21 @@ import { onAbort } from "./timing.mjs";
 
 /** @import { Endpoint } from "./config.mjs" */
 
+/** Keeps connections with different TLS contexts apart, so that no request uses the certificate of another client. */
+class ContextAgent extends https.Agent {
+  /** @param {any} options */
+  getName(options) {
+    return `${super.getName(options)}:${options?.contextID}`;
+  }
+}
+
 function newPool() {
   const options = { keepAlive: true, maxFreeSockets: maxRequests };
-  return { http: new http.Agent(options), https: new https.Agent(options) };
+  return { http: new http.Agent(options), https: new ContextAgent(options) };
 }
 
 const requestPool = newPool();
-// Long polls for changes have connections of their own. A poll often ends by closing its connection, so taking one from
+// Long polls for changes have connections of their own. A poll may end by closing its connection, so taking one from
 // requestPool would make the next request, such as the release, connect again.
 const pollPool = newPool();
 

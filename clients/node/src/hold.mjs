@@ -1,6 +1,6 @@
 // The state of one acquisition, from its request to its release.
 
-import { Lost, hasCode, hasCodePrefix, isTransient } from "./errors.mjs";
+import { Lost, hasCode, hasCodePrefix, isRetryable, isTransient } from "./errors.mjs";
 import { Exchange } from "./exchange.mjs";
 import { maxRequests } from "./limits.mjs";
 import { keepingProcessAlive, maxTimerMs, now } from "./timing.mjs";
@@ -42,10 +42,14 @@ export class Hold {
   /** Closing the session is not enough, because it would not count as a release. */
   needsRelease = false;
   hasTemporaryKeys = false;
+  /** A function runs under the lock, and releases the lock when it returns. */
+  hasWork = false;
   /** A transfer is in flight, or has succeeded. */
   transferring = false;
   /** Says what may stay held, if the cluster did not confirm the withdrawal. */
   leftBehind = "";
+  /** No node has decided the withdrawal, so the request may still be queued or granted. */
+  withdrawalPending = false;
 
   #ended = new AbortController();
   #sequence = 0; // of the last request that changed something
@@ -67,7 +71,7 @@ export class Hold {
     this.method = kind === "locks" ? "Acquire" : "Campaign";
     /** Aborts when the hold ends. The reason is the error Lost. */
     this.signal = this.#ended.signal;
-    /** The long poll that reports the grant, and then the end of the hold. */
+    /** The long poll that reports the grant. */
     this.exchange = new Exchange(this.signal);
   }
 
@@ -114,7 +118,10 @@ export class Hold {
     clearTimeout(this.#maxHoldTimer);
     this.core.keepAlives.remove(this);
     this.core.monitor.remove(this);
+    this.core.held.delete(this);
     this.#ended.abort(lost);
+    const givenUp = this.released || transferred || code === "CLOSED";
+    if (this.token && !givenUp) this.core.log("warn", `lost ${this.kind === "locks" ? "lock" : "leadership"} ${lost.message}`);
   }
 
   /**
@@ -150,7 +157,7 @@ export class Hold {
 
   /** Releases the lock, and ends its session. If no node responds, the TTL ends them. It never throws. */
   close() {
-    const lost = this.signal.aborted;
+    const lost = this.signal.aborted && !hasCode(this.signal.reason, "CLOSED");
     const began = now();
     return this.#closeWith(async () => {
       const deadline = this.#closeDeadline(began, 0);
@@ -165,9 +172,19 @@ export class Hold {
     return this.#closeWith(() => this.#sendWithdrawal(began));
   }
 
+  /** Sends a pending withdrawal again. @param {AbortSignal} signal */
+  repeatWithdrawal(signal) {
+    return this.core.limits.requests.run(() => this.#sendWithdrawal(now()), signal);
+  }
+
   /** @param {() => Promise<void>} send Runs after the listeners of the signal. */
   #closeWith(send) {
-    this.#closed ??= this.session || this.openRequest ? this.core.limits.releases.run(send) : Promise.resolve();
+    if (this.#closed) return this.#closed;
+    const { limits, releases } = this.core;
+    const sent = this.session || this.openRequest ? limits.releases.run(send) : Promise.resolve();
+    const closed = sent.finally(() => releases.delete(closed));
+    releases.add(closed);
+    this.#closed = closed;
     this.end("NOT_HOLDER", "it was released");
     return this.#closed;
   }
@@ -203,8 +220,12 @@ export class Hold {
   /** @param {number} began */
   async #sendWithdrawal(began) {
     const { transport } = this.core;
+    this.withdrawalPending = false;
+    this.leftBehind = "";
     if (!this.session && this.openRequest) {
-      const opened = await transport.retryUntil("OpenSession", this.openRequest, now() + transport.timeoutMs()).catch(() => {});
+      const opened = await transport.retryUntil("OpenSession", this.openRequest, now() + transport.timeoutMs()).catch((error) => {
+        this.withdrawalPending = isRetryable(error);
+      });
       if (!opened) return;
       this.session = opened.session;
       this.request = { sequence: 1 }; // the aborted request may have acquired the lock
@@ -220,6 +241,7 @@ export class Hold {
 
   /** The end of the session ends the claim too, but not its minimum hold time. @param {unknown} error Of the cancellation. */
   #noteLeftBehind(error) {
+    this.withdrawalPending = isRetryable(error);
     const { items = [this.fields], atLeastMs = 0, lockDelayMs = 0 } = this.fields;
     if (!isTransient(error) && !(atLeastMs && hasCodePrefix(error, "SESSION_"))) return;
     const names = items.map((/** @type {any} */ item) => item.name).join(", ");

@@ -15,8 +15,16 @@ function userName() {
   }
 }
 
+/** @type {Record<string, string> | undefined} */
+let cachedLabels;
+
 /** Returns the labels of this process, which are those of the conch command. */
 export function processLabels() {
+  cachedLabels ??= readProcessLabels();
+  return cachedLabels;
+}
+
+function readProcessLabels() {
   const all = { host: hostname(), pid: String(process.pid), cmd: basename(process.argv[1] ?? ""), user: userName() };
   const known = Object.entries(all).filter(([, value]) => value);
   return Object.fromEntries(known.map(([key, value]) => [key, Buffer.from(value).subarray(0, 200).toString()]));

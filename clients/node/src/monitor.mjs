@@ -1,6 +1,7 @@
 // How a holder learns that the cluster has ended its lock.
 
 import { hasCode, hasCodePrefix, isOverloaded, isRetryable, isTransient } from "./errors.mjs";
+import { Exchange } from "./exchange.mjs";
 import { now, pause } from "./timing.mjs";
 import { maxProbeTimeoutMs, pollSilenceMs, probeIntervalMs, retryPauseMs } from "./transport.mjs";
 import { heldCompare, pathOf } from "./wire.mjs";
@@ -9,22 +10,29 @@ import { heldCompare, pathOf } from "./wire.mjs";
 /** @import { Limits } from "./limits.mjs" */
 /** @import { Transport } from "./transport.mjs" */
 
+const pollDelayMs = 100; // for which a holder has no long poll, because most holds are shorter
+const pollLingerMs = 1_000; // for which a long poll outlives its hold: the release answers it, which saves the connection
+const maxLockPolls = 16; // locks with a long poll; the others are checked in batches, if the client is permitted to
+const batchIntervalMs = 1_000; // between the checks of holders without a long poll
 const maxSingleProbes = 32; // holders that are checked one by one; more are checked in batches, if the client is permitted to
 const maxCompares = 128; // in one transaction, as the cluster allows
 const repollSpreadMs = 1_000; // over which holders spread their new long polls after a node has failed
 const sessionEnded = "the cluster has ended the session";
 
 /**
- * Watches the locks of a client. A long poll reports a loss at once. Periodic linearizable reads check that the node has a
- * quorum and that the locks are held, whatever the long polls deliver.
+ * Watches the locks of a client. A long poll reports a loss at once, and holders without one are checked each second. Every
+ * 3 s, linearizable reads check that the node has a quorum and that all locks are held, whatever the long polls deliver.
  */
 export class Monitor {
   #transport;
   #limits;
   /** @type {Set<Hold>} */
   #holds = new Set(); // with the waiters
-  /** @type {Set<Hold>} */
-  #polling = new Set(); // the holders that have a long poll
+  /** @type {Map<Hold, ReturnType<typeof setTimeout>>} */
+  #young = new Map(); // the holders whose long poll is not due yet
+  /** @type {Map<Hold, Exchange>} */
+  #polls = new Map(); // of holders
+  #lockPolls = 0; // how many of these polls are not for elections
   #running = false;
   #mayBatch = true; // the client may check many tokens in one transaction
 
@@ -41,20 +49,52 @@ export class Monitor {
   }
 
   /** @param {Hold} hold */
-  remove(hold) {
-    this.#holds.delete(hold);
+  granted(hold) {
+    if (hold.signal.aborted) return;
+    const startPoll = () => {
+      this.#young.delete(hold);
+      this.refreshPoll(hold);
+    };
+    this.#young.set(hold, setTimeout(startPoll, pollDelayMs).unref());
   }
 
-  /** Moves a long poll to the node that the client's other requests go to. A holder that has none starts one. @param {Hold} hold */
-  async refreshPoll(hold) {
-    this.#transport.movePoll(hold.exchange);
-    if (!hold.token || hold.signal.aborted || this.#polling.has(hold)) return;
-    const admitted = this.#limits.listeners.tryEnter();
+  /** @param {Hold} hold */
+  remove(hold) {
+    this.#holds.delete(hold);
+    clearTimeout(this.#young.get(hold));
+    this.#young.delete(hold);
+    const exchange = this.#polls.get(hold);
+    if (exchange) setTimeout(() => exchange.abandon(), pollLingerMs).unref();
+  }
+
+  /** Ends the long polls that have outlived their holds. */
+  abandonPolls() {
+    for (const exchange of this.#polls.values()) exchange.abandon();
+  }
+
+  /** Moves a long poll to the node that the client's other requests go to. A holder that has none may start one. @param {Hold} hold */
+  refreshPoll(hold) {
+    this.#transport.movePoll(this.#polls.get(hold) ?? hold.exchange);
+    if (!this.#lacksPoll(hold)) return;
+    const isLock = hold.kind === "locks";
+    if (isLock && this.#mayBatch && this.#lockPolls >= maxLockPolls) return;
+    const admitted = this.#limits.tryStartOptionalPoll();
     if (!admitted) return;
-    this.#polling.add(hold);
-    await this.#poll(hold).catch(() => {}); // after an error, the next probe or keep-alive starts it again
-    this.#polling.delete(hold);
-    this.#limits.listeners.leave();
+    const exchange = new Exchange(undefined, true);
+    this.#polls.set(hold, exchange);
+    if (isLock) this.#lockPolls++;
+    this.#poll(hold, exchange)
+      .catch(() => {}) // after an error, the next probe or keep-alive starts it again
+      .finally(() => {
+        this.#polls.delete(hold);
+        if (isLock) this.#lockPolls--;
+        this.#limits.endOptionalPoll();
+      });
+  }
+
+  /** @param {Hold} hold */
+  #lacksPoll(hold) {
+    return hold.token > 0 && this.#holds.has(hold) && !this.#young.has(hold) && !this.#polls.has(hold);
   }
 
   /**
@@ -90,19 +130,27 @@ export class Monitor {
 
   async #run() {
     this.#running = true;
-    let dueMs = probeIntervalMs;
+    let dueMs = batchIntervalMs;
+    let probeAt = now() + probeIntervalMs; // when all holds are checked next
     let failures = 0;
-    let first = 0; // the index of the hold that a round begins with
+    let first = 0; // the index of the hold that such a check begins with
     for (;;) {
       await pause(dueMs, undefined, true);
       if (!this.#holds.size) break;
       const began = now();
+      const timeoutMs = Math.min(this.#transport.timeoutMs(failures), maxProbeTimeoutMs);
       try {
-        await this.#probeAll(first, Math.min(this.#transport.timeoutMs(failures), maxProbeTimeoutMs));
-        dueMs = Math.max(0, began + probeIntervalMs - now());
+        if (began >= probeAt - batchIntervalMs / 2) {
+          await this.#probeAll(first, timeoutMs);
+          probeAt = began + probeIntervalMs;
+        } else if (this.#mayBatch) {
+          await this.#verifyUnpolled(timeoutMs);
+        }
+        dueMs = Math.max(0, began + batchIntervalMs - now());
         failures = 0;
       } catch (error) {
         this.#mayBatch &&= isTransient(error); // a batch needs permission to observe both locks and elections
+        probeAt = began;
         failures = isOverloaded(error) ? 0 : failures + 1;
         dueMs = isOverloaded(error) ? probeIntervalMs : retryPauseMs(failures);
         if (isOverloaded(error)) first = Math.floor(Math.random() * this.#holds.size); // so that every holder gets its turn
@@ -121,13 +169,20 @@ export class Monitor {
     for (let i = 1; i < held.length; i += size) await this.#verifyBatch(held.slice(i, i + size), timeoutMs);
   }
 
+  /** @param {number} timeoutMs */
+  async #verifyUnpolled(timeoutMs) {
+    const holds = [...this.#holds].filter((hold) => this.#lacksPoll(hold));
+    for (let i = 0; i < holds.length; i += maxCompares) await this.#verifyBatch(holds.slice(i, i + maxCompares), timeoutMs, 0);
+  }
+
   /**
    * Ends the holds that the cluster has ended. One transaction checks many, and bisection finds the lost ones.
    * @param {Hold[]} holds @param {number} timeoutMs
+   * @param {number} [maxSingles] Up to this many holds are checked one by one.
    */
-  async #verifyBatch(holds, timeoutMs) {
+  async #verifyBatch(holds, timeoutMs, maxSingles = 4) {
     const held = holds.filter((hold) => !hold.signal.aborted);
-    if (held.length <= 4) {
+    if (held.length <= maxSingles) {
       for (const hold of held) await this.verify(hold, timeoutMs);
       return;
     }
@@ -138,18 +193,17 @@ export class Monitor {
     await this.#verifyBatch(held.slice(half), timeoutMs);
   }
 
-  /** Follows a lock with long polls until the holder is no longer among its holders. @param {Hold} hold */
-  async #poll(hold) {
+  /** Follows a lock with long polls until the holder is no longer among its holders. @param {Hold} hold @param {Exchange} exchange */
+  async #poll(hold, exchange) {
     const { signal } = hold;
-    hold.exchange.background = true;
-    for (;;) {
+    while (!signal.aborted) {
       const path = `${pathOf(hold.kind, hold.name)}?after=${hold.revision}`;
-      const shown = await this.#transport.poll(path, undefined, pollSilenceMs, hold.exchange).catch((error) => {
+      const shown = await this.#transport.poll(path, undefined, pollSilenceMs, exchange).catch((error) => {
         if (isRetryable(error)) return pause(Math.random() * repollSpreadMs, signal, true);
         if (!hasCode(error, "LOCK_NOT_FOUND", "NOT_FOUND")) throw error;
         return { lock: {} };
       });
-      if (!shown) continue;
+      if (!shown || signal.aborted) continue;
       /** @type {{ token?: string }[]} */
       const holders = shown.lock ? (shown.lock.holders ?? []) : [shown.election.leader ?? {}];
       if (!holders.some(({ token }) => token === String(hold.token))) return this.#endWithReason(hold, this.#transport.timeoutMs());

@@ -1,8 +1,9 @@
 // One call of a once-per-period job.
 
 import { acquire } from "./acquire.mjs";
+import { checkOptions, checkString, checkWork } from "./arguments.mjs";
 import { Claim } from "./claim.mjs";
-import { ConchError, Lost, NotGranted, invalid, warn } from "./errors.mjs";
+import { ConchError, Lost, NotGranted, warn } from "./errors.mjs";
 import { JobRecord } from "./job-record.mjs";
 import { checkLabels, processLabels, withDefaultLabels } from "./labels.mjs";
 import { ClaimOptions } from "./options.mjs";
@@ -15,6 +16,19 @@ import { textOf } from "./wire.mjs";
 /** @import { JobResult, JobRun, OnceOptions } from "./types.mjs" */
 
 const maxWriteAttempts = 10; // while operators keep changing a record
+
+const onceOptionTypes = {
+  retry: "boolean",
+  signal: "AbortSignal",
+  // Schedule and ClaimOptions check these options.
+  everyMs: "any",
+  at: "any",
+  timeZone: "any",
+  ttlMs: "any",
+  labels: "any",
+  lockDelayMs: "any",
+  atMostMs: "any",
+};
 
 /** @param {Record<string, any>} run @returns {JobRun} */
 const jobRun = ({ begin, end, attempt, missed, host = "", started, exit }) => ({
@@ -47,22 +61,22 @@ class JobState {
 }
 
 /** One call of once: it acquires the job's lock, records the run that is due, runs the job, and records the result. */
-export class JobCall {
+class JobCall {
   #core;
   #name;
   #key;
   #schedule;
   #retry;
   #lockOptions;
+  #signal; // ends waits and retries
   /** @type {{ error: unknown, attempt: number } | undefined} */
   #failure; // of the last attempt, if it may be retried
 
-  /** @param {Core} core @param {string} name @param {OnceOptions} options */
-  constructor(core, name, options) {
-    const { everyMs, at, timeZone, retry = false, ttlMs, signal, labels = {}, lockDelayMs, atMostMs, ...others } = options;
-    const [unknown] = Object.keys(others);
-    if (unknown) throw invalid(name, `there is no option ${unknown}`);
+  /** @param {Core} core @param {string} name @param {OnceOptions} options @param {AbortSignal} signal */
+  constructor(core, name, options, signal) {
+    const { everyMs, at, timeZone, retry = false, ttlMs, labels = {}, lockDelayMs, atMostMs } = options;
     this.#core = core;
+    this.#signal = signal;
     this.#name = name;
     this.#key = `once/${name}`;
     this.#schedule = Schedule.of(name, { everyMs, at, timeZone });
@@ -70,7 +84,7 @@ export class JobCall {
     checkLabels(name, labels);
     // By the label once, conch once tells other calls of a job from ordinary waiters.
     const labelled = withDefaultLabels(labels, { once: `${everyMs / 1000}s` });
-    this.#lockOptions = { ttlMs, signal, labels: labelled, lockDelayMs, atMostMs };
+    this.#lockOptions = { ttlMs, labels: labelled, lockDelayMs, atMostMs };
   }
 
   /** @param {(lock: Claim, run: JobRun) => unknown} job @returns {Promise<JobResult<any>>} */
@@ -81,7 +95,7 @@ export class JobCall {
       lock = await this.#lock(0);
     } catch (held) {
       if (!(held instanceof NotGranted)) throw held;
-      const state = await this.#read(undefined, this.#lockOptions.signal);
+      const state = await this.#read(undefined, this.#signal);
       const last = state.record.runs.at(-1);
       const running = last && String(last.token) === String(held.details.token) && state.callTime < last.end;
       // With retry, the call may have to take over from the holder.
@@ -95,14 +109,15 @@ export class JobCall {
       } finally {
         await lock.close(); // a lost lock is reported as the failure of the attempt
       }
-      await pause(Math.min(1000 * 2 ** ((this.#failure?.attempt ?? 1) - 1), 300_000, every / 10), this.#lockOptions.signal);
+      await pause(Math.min(1000 * 2 ** ((this.#failure?.attempt ?? 1) - 1), 300_000, every / 10), this.#signal);
       lock = await this.#lock(every);
     }
   }
 
   /** @param {number} waitMs */
   async #lock(waitMs) {
-    const lock = await acquire(this.#core, new ClaimOptions("locks", this.#name, { ...this.#lockOptions, waitMs }));
+    const lock = await acquire(this.#core, new ClaimOptions("locks", this.#name, { ...this.#lockOptions, waitMs }), this.#signal);
+    lock.hasWork = true;
     lock.needsRelease = true;
     return lock;
   }
@@ -147,7 +162,7 @@ export class JobCall {
   async #recordStart(lock) {
     const { host = "", user = "" } = { ...processLabels(), ...this.#lockOptions.labels };
     for (let i = 0; i < maxWriteAttempts; i++) {
-      const state = await this.#read(lock, this.#lockOptions.signal);
+      const state = await this.#read(lock, this.#signal);
       const { record } = state;
       const run = state.paused ? undefined : record.nextRun(this.#schedule, state.callTime, this.#retry);
       if (this.#failure && (state.paused || run?.attempt === 1)) {
@@ -227,7 +242,7 @@ export class JobCall {
 
   /** Throws an error, unless the job is to be retried. @param {unknown} error @param {number} attempt @returns {undefined} */
   #fail(error, attempt) {
-    if (!this.#retry || this.#lockOptions.signal?.aborted) throw error;
+    if (!this.#retry || this.#signal.aborted) throw error;
     this.#failure = { error, attempt };
   }
 
@@ -240,4 +255,15 @@ export class JobCall {
     });
     return new JobState(this.#key, response, this.#schedule, lock?.since ?? 0);
   }
+}
+
+/**
+ * Implements Client.once.
+ * @param {Core} core @param {string} name @param {OnceOptions} options @param {(lock: Claim, run: JobRun) => unknown} job
+ */
+export async function runOnce(core, name, options, job) {
+  checkString("the name", name);
+  checkWork(name, "job", job);
+  checkOptions(name, options, onceOptionTypes);
+  return core.call(options.signal, async (signal) => new JobCall(core, name, options, signal).call(job));
 }

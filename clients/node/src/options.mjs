@@ -1,5 +1,6 @@
 // The options of locks and elections.
 
+import { checkOptions, checkString } from "./arguments.mjs";
 import { Claim } from "./claim.mjs";
 import { ConchError, invalid } from "./errors.mjs";
 import { checkLabels } from "./labels.mjs";
@@ -9,20 +10,46 @@ import { pathOf } from "./wire.mjs";
 
 export const defaultTtlMs = 10_000;
 
+const optionTypes = {
+  waitMs: "number",
+  ttlMs: "number",
+  signal: "AbortSignal",
+  shared: "boolean",
+  preempt: "boolean",
+  value: "string",
+  // claimFields checks these options.
+  labels: "any",
+  lockDelayMs: "any",
+  atLeastMs: "any",
+  atMostMs: "any",
+  or: "any",
+  and: "any",
+  under: "any",
+  permits: "any",
+  capacity: "any",
+  priority: "any",
+  tenureMs: "any",
+  agingMs: "any",
+};
+
 /** The checked options of one call of lock or elect. */
 export class ClaimOptions {
   /** @param {"locks" | "elections"} kind @param {string} name @param {LockOptions & ElectOptions} options */
-  constructor(kind, name, { waitMs, ttlMs = defaultTtlMs, signal, ...others }) {
-    if (!((waitMs ?? 0) >= 0 && ttlMs > 0)) throw invalid(name, `waitMs ${waitMs}, ttlMs ${ttlMs}: want milliseconds`);
+  constructor(kind, name, options) {
     if (!name) throw new ConchError("INVALID_ARGUMENT", "name: it is empty: 1 to 512 bytes are allowed");
-    if (typeof name !== "string") throw new TypeError(`the name is ${typeof name}, not a string`);
+    checkString("the name", name);
+    checkOptions(name, options, optionTypes);
+    const { waitMs, ttlMs = defaultTtlMs } = options;
+    if (!((waitMs ?? 0) >= 0 && ttlMs > 0 && ttlMs < Infinity)) throw invalid(name, `waitMs ${waitMs}, ttlMs ${ttlMs}: want milliseconds`);
     this.kind = kind;
     this.name = name;
-    this.waitMs = waitMs;
+    /** undefined: for ever. */
+    this.waitMs = waitMs === Infinity ? undefined : (waitMs ?? undefined);
     this.ttlMs = ttlMs;
-    this.signal = signal;
     /** The request without its session and its timeout. */
-    this.fields = claimFields(kind, name, others);
+    this.fields = claimFields(kind, name, options);
+    /** The locks that the caller holds while it waits. */
+    this.under = (options.under ?? []).filter((claim) => claim.remainingMs() > 0);
   }
 }
 
@@ -31,10 +58,8 @@ export class ClaimOptions {
  * @returns {Record<string, any>}
  */
 function claimFields(kind, name, options) {
-  const { labels = {}, lockDelayMs, atLeastMs, atMostMs, ...specific } = options;
-  const { shared, or = [], and = [], under = [], permits, capacity, value, priority, preempt, tenureMs, agingMs, ...others } = specific;
-  const [unknown] = Object.keys(others);
-  if (unknown) throw invalid(name, `there is no option ${unknown}`);
+  const { labels = {}, lockDelayMs, atLeastMs, atMostMs } = options;
+  const { shared, or = [], and = [], under = [], permits, capacity, value, priority, preempt, tenureMs, agingMs } = options;
   for (const [option, names] of Object.entries({ or, and })) {
     if (!Array.isArray(names) || names.some((n) => typeof n !== "string")) throw new TypeError(`${name}: ${option} is not a list of names`);
   }

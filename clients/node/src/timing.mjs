@@ -35,6 +35,18 @@ export function onAbort(signal, callback) {
 }
 
 /**
+ * Returns a signal that aborts with the first of two signals, until unlink is called. Node 18 lacks AbortSignal.any.
+ * @param {AbortSignal} first @param {AbortSignal | undefined} second
+ * @returns {{ signal: AbortSignal, unlink: () => void }}
+ */
+export function linkSignals(first, second) {
+  if (!second) return { signal: first, unlink: () => {} };
+  const linked = new AbortController();
+  const subscribed = [first, second].map((signal) => onAbort(signal, () => linked.abort(signal.reason)));
+  return { signal: linked.signal, unlink: () => subscribed.forEach((unsubscribe) => unsubscribe()) };
+}
+
+/**
  * Waits for a time, or throws the reason of the signal.
  * @param {number} ms @param {AbortSignal} [signal]
  * @param {boolean} [background] The pause does not keep the process alive.

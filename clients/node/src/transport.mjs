@@ -2,7 +2,7 @@
 
 import { addressesOf, lastFailure, markFailed } from "./addresses.mjs";
 import { parseEndpoints } from "./config.mjs";
-import { ConchError, isOverloaded, isRetryable } from "./errors.mjs";
+import { ConchError, isOverloaded, isRetryable, messageOf } from "./errors.mjs";
 import { Abandoned, Exchange, closeIdleConnections } from "./exchange.mjs";
 import { jitter, now, pause } from "./timing.mjs";
 import { isRepeatable, parseResponse, responseError, rpcPath } from "./wire.mjs";
@@ -33,13 +33,17 @@ export class Transport {
   latencyMs = 0;
   #config;
   #limits;
+  #log;
   #endpoints;
+  #lastNode = ""; // the endpoint that last decided a request
+  #lastError = ""; // why an attempt last failed
   #respondedAt = -Infinity; // when a node last responded
   #gaveUpAt = -Infinity; // when a request last failed because no node decided it in time
   #failingSince = Infinity; // when the first request failed after the last decided one
 
-  /** @param {Config} config @param {Limits} limits */
-  constructor(config, limits) {
+  /** @param {Config} config @param {Limits} limits @param {(message: string) => void} log Reports a change of the node. */
+  constructor(config, limits, log) {
+    this.#log = log;
     this.#config = config;
     this.#limits = limits;
     this.#endpoints = config.endpoints;
@@ -127,11 +131,11 @@ export class Transport {
     const sent = now();
     try {
       const response = await this.#send(endpoint, method, body, timeoutMs, exchange);
-      this.#recordDecision(sent);
+      this.#recordDecision(endpoint, sent);
       return response;
     } catch (error) {
-      if (isRetryable(error) && !harmless?.(error)) this.#recordFailure(endpoint, exchange);
-      if (!isRetryable(error) && !signal?.aborted) this.#recordDecision(sent);
+      if (isRetryable(error) && !harmless?.(error)) this.#recordFailure(endpoint, exchange, error);
+      if (!isRetryable(error) && !signal?.aborted) this.#recordDecision(endpoint, sent);
       throw error;
     }
   }
@@ -156,7 +160,7 @@ export class Transport {
       return await this.#send(endpoint, method, body, timeoutMs, exchange);
     } catch (error) {
       if (error instanceof ConchError && error.cause instanceof Abandoned) return undefined;
-      if (isRetryable(error)) this.#recordFailure(endpoint, exchange);
+      if (isRetryable(error)) this.#recordFailure(endpoint, exchange, error);
       throw error;
     }
   }
@@ -187,20 +191,31 @@ export class Transport {
     return baseMs * 2 ** Math.min(Math.floor(failures / nodes), 6);
   }
 
+  closeIdleConnections() {
+    this.#endpoints.forEach(closeIdleConnections);
+  }
+
   /** Returns the node that never failed, or whose last failure is the oldest. */
   #bestEndpoint() {
     return this.#endpoints.reduce((best, other) => (lastFailure(other) < lastFailure(best) ? other : best));
   }
 
-  /** @param {Endpoint} endpoint @param {Exchange} exchange */
-  #recordFailure(endpoint, exchange) {
+  /** @param {Endpoint} endpoint @param {Exchange} exchange @param {unknown} error */
+  #recordFailure(endpoint, exchange, error) {
+    this.#lastError = messageOf(error);
     this.#failingSince = Math.min(this.#failingSince, now());
     markFailed(endpoint, exchange.address);
     closeIdleConnections(endpoint); // they may be as dead as the connection that failed
   }
 
-  /** @param {number} sent */
-  #recordDecision(sent) {
+  /** @param {Endpoint} endpoint @param {number} sent */
+  #recordDecision(endpoint, sent) {
+    // A late response from the node that the client has left is no change back.
+    if (endpoint.text !== this.#lastNode && endpoint === this.#bestEndpoint()) {
+      if (this.#lastNode) this.#log(`switched from node ${this.#lastNode} to ${endpoint.text}${this.#lastError && `: ${this.#lastError}`}`);
+      this.#lastNode = endpoint.text;
+      this.#lastError = "";
+    }
     this.#failingSince = Infinity;
     this.decidedAt = now();
     this.latencyMs = Math.max(this.decidedAt - sent, this.latencyMs / 2);

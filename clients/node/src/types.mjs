@@ -5,7 +5,7 @@
 
 /**
  * @typedef {object} Options
- * @property {number} [waitMs] For how long to wait; 0: not at all. Without it: for ever.
+ * @property {number} [waitMs] For how long to wait; 0: not at all. Without it, the call waits for ever, also through an outage.
  * @property {number} [ttlMs] For how long the cluster keeps the claim of a silent process; 10,000 without it.
  * @property {AbortSignal} [signal] Ends the waiting. What is held stays held.
  * @property {Record<string, string>} [labels] Shown to operators and waiters, in addition to host, pid, user and cmd.
@@ -54,6 +54,12 @@
  * }} Take
  */
 /**
+ * @typedef {{
+ *   <T>(name: string, work: (leader: Claim, signal: AbortSignal) => T): Promise<Awaited<T>>;
+ *   <T>(name: string, options: ElectOptions, work: (leader: Claim, signal: AbortSignal) => T): Promise<Awaited<T>>;
+ * }} Lead
+ */
+/**
  * @typedef {object} ScheduleOptions
  * @property {number} everyMs The length of a period, from 1 s to 366 days.
  * @property {string} [at] The time of day at which a period starts, as HH:MM; 00:00 by default.
@@ -92,6 +98,7 @@
  * @property {TLS} [tls]
  * @property {boolean} [insecure] Lets the access token go to other machines without TLS.
  * @property {string} [cell] The cell; without it that of CONCH_CELL, or else default.
+ * @property {{ info(message: string): void, warn(message: string): void }} [logger] Is told of lost locks and changes of the node.
  */
 
 export {};

@@ -1,9 +1,10 @@
 // Watches of keys and leaders.
 
+import { checkOptions, checkString } from "./arguments.mjs";
 import { ConchError, isTransient } from "./errors.mjs";
 import { Exchange } from "./exchange.mjs";
-import { now, pause } from "./timing.mjs";
-import { maxProbeTimeoutMs, probeIntervalMs, retryPauseMs } from "./transport.mjs";
+import { linkSignals, now, pause } from "./timing.mjs";
+import { maxProbeTimeoutMs, pollSilenceMs, probeIntervalMs, retryPauseMs } from "./transport.mjs";
 import { allowNotFound, pathOf, textOf } from "./wire.mjs";
 
 /** @import { Core } from "./core.mjs" */
@@ -18,13 +19,14 @@ export class KeySource {
 
   /** @param {string} key */
   constructor(key) {
-    this.key = key;
+    checkString("the key", key);
+    this.name = key;
     this.path = pathOf("keys", key);
   }
 
   /** @param {any} response */
   valueIn(response) {
-    return textOf(this.key, response.kvs?.[0]);
+    return textOf(this.name, response.kvs?.[0]);
   }
 
   /**
@@ -35,7 +37,7 @@ export class KeySource {
     for (let count = 0; count < maxMissed; count++) {
       const revision = Number(response.kvs?.[0]?.modRevision ?? 0) - 1;
       if (revision <= Number(seen.revision)) return;
-      response = await request("Range", { key: this.key, revision });
+      response = await request("Range", { key: this.name, revision });
       yield this.valueIn(response);
     }
   }
@@ -47,6 +49,7 @@ export class LeaderSource {
 
   /** @param {string} name */
   constructor(name) {
+    checkString("the name", name);
     this.name = name;
     this.path = pathOf("elections", name);
   }
@@ -72,32 +75,66 @@ export class LeaderSource {
   }
 }
 
-/** Follows a source. A long poll reports a change at once, and after 3 s of silence a linearizable read checks the node. */
+/** A long poll of a watch, which stays open while the watch checks its node. */
+class WatchPoll {
+  /** @type {PromiseSettledResult<any> | undefined} */
+  outcome;
+  #onOutcome = () => {};
+
+  /** @param {Core} core @param {string} path @param {string} after The revision that the watch has seen. @param {AbortSignal} signal */
+  constructor({ limits, transport }, path, after, signal) {
+    this.after = after;
+    this.exchange = new Exchange(signal);
+    Promise.allSettled([transport.poll(`${path}?after=${after}`, undefined, pollSilenceMs, this.exchange).catch(allowNotFound)]).then(
+      ([outcome]) => {
+        limits.endOptionalPoll();
+        this.outcome = outcome;
+        this.#onOutcome();
+      },
+    );
+  }
+
+  /** Waits for the outcome, which an abort also causes, or for a time. @param {number} timeoutMs */
+  async wait(timeoutMs) {
+    if (this.outcome) return;
+    await new Promise((resolve) => {
+      const timer = setTimeout(resolve, timeoutMs);
+      this.#onOutcome = () => resolve(clearTimeout(timer));
+    });
+  }
+}
+
+/** Follows a source. A long poll reports a change at once, and every 3 s without a change a linearizable read checks the node. */
 export class Watch {
   #core;
   #source;
+  #options;
   #signal;
-  #onConnection;
   /** @type {any} */
   #seen; // the last response
   #seenAt = 0;
+  /** @type {WatchPoll | undefined} */
+  #poll;
 
   /** @param {Core} core @param {KeySource | LeaderSource} source @param {WatchOptions} options */
-  constructor(core, source, { signal, onConnection }) {
+  constructor(core, source, options) {
+    checkOptions(source.name, options, { signal: "AbortSignal", onConnection: "function" });
     this.#core = core;
     this.#source = source;
-    this.#signal = signal;
-    this.#onConnection = onConnection;
+    this.#options = { ...options };
+    this.#signal = core.signal;
   }
 
   /** @returns {AsyncGenerator<string | undefined, void, void>} */
   async *values() {
-    this.#seen = await this.#core.transport.request(this.#source.path, undefined, { signal: this.#signal }).catch(allowNotFound);
+    await this.#withSignal(async () => {
+      this.#seen = await this.#core.transport.request(this.#source.path, undefined, { signal: this.#signal }).catch(allowNotFound);
+    });
     this.#seenAt = now();
     let last = this.#source.valueIn(this.#seen);
     yield last;
     for (;;) {
-      for (const value of (await this.#poll()) ?? (await this.#check())) {
+      for (const value of await this.#withSignal(() => this.#waitForChange(last))) {
         if (value === last) continue;
         last = value;
         yield value;
@@ -105,21 +142,59 @@ export class Watch {
     }
   }
 
-  /** Returns the values that a long poll reports, or undefined when it is time for a check. */
-  async #poll() {
-    const { limits, transport } = this.#core;
-    const admitted = limits.listeners.tryEnter();
-    if (!admitted) return pause(probeIntervalMs, this.#signal);
-    const skip = this.#source.skipsForSlowCallers && now() - this.#seenAt > slowCallerMs;
+  /**
+   * Runs a step of the watch. Nothing stays open between steps, because the caller may drop the watch without ending it.
+   * @template T @param {() => Promise<T>} step
+   */
+  async #withSignal(step) {
+    const { signal, unlink } = linkSignals(this.#core.signal, this.#options.signal);
+    this.#signal = signal;
     try {
-      const path = `${this.#source.path}?after=${this.#seen.revision}`;
-      const response = await transport.poll(path, undefined, probeIntervalMs, new Exchange(this.#signal)).catch(allowNotFound);
-      return response && (await this.#accept(response, transport.timeoutMs(), skip));
+      return await step();
+    } finally {
+      this.#poll?.exchange.abandon();
+      this.#poll = undefined;
+      unlink();
+    }
+  }
+
+  /** Returns the next values, of which one differs from the last value. @param {string | undefined} last */
+  async #waitForChange(last) {
+    let skip = this.#source.skipsForSlowCallers && now() - this.#seenAt > slowCallerMs;
+    let checkAt = now() + probeIntervalMs;
+    for (;;) {
+      let values = now() < checkAt ? await this.#awaitPoll(checkAt, skip) : undefined;
+      if (!values) {
+        values = await this.#check();
+        checkAt = now() + probeIntervalMs;
+        if (this.#poll) this.#core.transport.movePoll(this.#poll.exchange);
+      }
+      if (values.some((value) => value !== last)) return values;
+      skip = false;
+    }
+  }
+
+  /**
+   * Returns the values that the long poll reports, or undefined when it is time for a check.
+   * @param {number} checkAt @param {boolean} skip Only the newest value is wanted.
+   */
+  async #awaitPoll(checkAt, skip) {
+    const { limits, transport } = this.#core;
+    const admitted = !this.#poll && limits.tryStartOptionalPoll();
+    if (admitted) this.#poll = new WatchPoll(this.#core, this.#source.path, this.#seen.revision, this.#signal);
+    const poll = this.#poll;
+    if (!poll) return pause(Math.max(0, checkAt - now()), this.#signal);
+    await poll.wait(Math.max(0, checkAt - now()));
+    if (!poll.outcome) return undefined;
+    this.#poll = undefined;
+    try {
+      if (poll.outcome.status === "rejected") throw poll.outcome.reason;
+      const response = poll.outcome.value;
+      const overtaken = poll.after !== this.#seen.revision && Number(response?.revision) < Number(this.#seen.revision); // by a check
+      return !response || overtaken ? [] : await this.#accept(response, transport.timeoutMs(), skip);
     } catch (error) {
       if (!isTransient(error)) throw error;
       return await pause(transport.backoffMs(error), this.#signal);
-    } finally {
-      limits.listeners.leave();
     }
   }
 
@@ -139,12 +214,12 @@ export class Watch {
         if (!isTransient(error)) throw error;
       });
       if (values) {
-        if (!connected) this.#onConnection?.(true);
+        if (!connected) this.#options.onConnection?.(true);
         return values;
       }
       if (connected && now() - began >= probeIntervalMs) {
         connected = false;
-        this.#onConnection?.(false);
+        this.#options.onConnection?.(false);
       }
       await pause(retryPauseMs(failures + 1), signal);
     }

@@ -7,6 +7,13 @@ import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Core } from "../src/core.mjs";
 import { take } from "../src/take.mjs";
+import { Transport } from "../src/transport.mjs";
+
+// A busy machine must not look like a node that hangs.
+Transport.prototype.timeoutMs = () => 60_000;
+
+/** A response that opens a session, and grants a claim. */
+export const granted = { session: "1", token: "1", revision: "1" };
 
 /** Waits until a condition is true. */
 export async function until(condition) {

@@ -1,9 +1,7 @@
 import assert from "node:assert";
 import { test } from "node:test";
 import { Client } from "../src/index.mjs";
-import { startFakeNode, times, until } from "./helpers.mjs";
-
-const granted = { session: "1", token: "1", revision: "1" };
+import { granted, startFakeNode, times, until } from "./helpers.mjs";
 
 test("a node that rejects a probe as overloaded is neither left nor asked again at once", async (t) => {
   const probes = [];
@@ -39,4 +37,16 @@ test("a session that is closing in the background does not fill the quota", asyn
   const client = new Client(node.endpoint);
   await client.lock("quota", { lockDelayMs: 600_000, ttlMs: 600_000 }, () => {});
   await client.lock("quota", { ttlMs: 600_000 }, () => assert.rejects(client.lock("quota"), { code: "LIMIT_REACHED" }));
+});
+
+test("the logger is told of a change of the node, and cannot disturb the client", async (t) => {
+  let failing = false;
+  const first = await startFakeNode(t, () => (failing ? { code: "NO_LEADER", message: "no leader" } : {}));
+  const second = await startFakeNode(t, () => ({}));
+  const warn = t.mock.fn(assert.fail);
+  const client = new Client([first.endpoint, second.endpoint], { logger: { info: assert.fail, warn } });
+  await client.get("key");
+  failing = true;
+  await client.get("key");
+  assert.equal(warn.mock.calls[0].arguments[0], `conch: switched from node ${first.endpoint} to ${second.endpoint}: no leader (NO_LEADER)`);
 });

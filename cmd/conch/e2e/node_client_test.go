@@ -4,10 +4,11 @@ package e2e
 
 import (
 	"path/filepath"
+	"sync"
 	"testing"
 )
 
-// runNodeTests runs the files of clients/node/test that match a pattern, with the test runner of Node.
+// runNodeTests runs the files of clients/node/test that match a pattern. They use node:test.
 func runNodeTests(t *testing.T, pattern string, env []string) {
 	t.Helper()
 	dir := absolute(t, filepath.Join(repository, "clients", "node"))
@@ -15,7 +16,13 @@ func runNodeTests(t *testing.T, pattern string, env []string) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("clients/node/test has no files %s: %v", pattern, err)
 	}
-	run(t, dir, env, append([]string{"node", "--test"}, files...)...)
+	var running sync.WaitGroup // The files mostly wait, so they take no turns with other parallel tests.
+	defer running.Wait()
+	for _, file := range files {
+		running.Go(func() {
+			t.Run(filepath.Base(file), func(t *testing.T) { run(t, dir, env, "node", file) })
+		})
+	}
 }
 
 // TestNodeUnits runs the tests of the Node client that need no cluster.

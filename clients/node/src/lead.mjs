@@ -1,0 +1,74 @@
+// A singleton worker: it runs while this process leads, and campaigns again after a loss.
+
+import { acquire } from "./acquire.mjs";
+import { splitArguments } from "./arguments.mjs";
+import { runWhileHeld } from "./claim.mjs";
+import { ConchError, Lost, NotGranted, hasCode, messageOf, warn } from "./errors.mjs";
+import { ClaimOptions } from "./options.mjs";
+import { jitter, linkSignals, now, pause } from "./timing.mjs";
+
+/** @import { Claim } from "./claim.mjs" */
+/** @import { Core } from "./core.mjs" */
+/** @import { Hold } from "./hold.mjs" */
+
+// The pause between campaigns doubles as long as the terms are short.
+const minCampaignPauseMs = 100;
+const maxCampaignPauseMs = 15_000;
+const longTermMs = 30_000;
+
+/** Reports whether another campaign would fail with the same error. @param {unknown} error */
+function isPermanent(error) {
+  if (!(error instanceof ConchError) || error instanceof NotGranted) return true;
+  return hasCode(error, "INVALID_ARGUMENT", "AGING_MISMATCH", "CELL_NOT_FOUND");
+}
+
+/**
+ * Runs work as the leader, and resigns. It returns the result of work if this process led until the end, and otherwise the error.
+ * @param {Hold} hold @param {(leader: Claim, signal: AbortSignal) => unknown} work @param {AbortSignal} stop
+ * @returns {Promise<{ value: unknown } | { error: unknown }>}
+ */
+async function runTerm(hold, work, stop) {
+  const { signal, unlink } = linkSignals(hold.signal, stop);
+  try {
+    return await runWhileHeld(hold, async (leader) => {
+      const [outcome] = await Promise.allSettled([(async () => work(leader, signal))()]);
+      if (hold.isOver()) return { error: hold.signal.reason }; // an error of work is then only a consequence
+      return outcome.status === "fulfilled" ? { value: outcome.value } : { error: outcome.reason };
+    });
+  } catch (error) {
+    return { error };
+  } finally {
+    unlink();
+  }
+}
+
+/**
+ * Implements Client.lead.
+ * @param {Core} core @param {string} name @param {unknown[]} rest The arguments after the name.
+ * @returns {Promise<any>}
+ */
+export async function runLead(core, name, rest) {
+  const { options, work } = splitArguments(name, rest);
+  const checked = new ClaimOptions("elections", name, options);
+  if (!work) throw new TypeError(`${name}: lead needs the function that the leader runs as its last argument`);
+  return core.call(options.signal, async (signal) => {
+    for (let pauseMs = minCampaignPauseMs; ; pauseMs = Math.min(2 * pauseMs, maxCampaignPauseMs)) {
+      let outcome;
+      try {
+        const hold = await acquire(core, checked, signal);
+        const electedAt = now();
+        outcome = await runTerm(hold, work, signal);
+        if (now() - electedAt >= longTermMs) pauseMs = minCampaignPauseMs;
+      } catch (error) {
+        if (isPermanent(error)) throw error;
+        outcome = { error };
+      }
+      signal.throwIfAborted();
+      if ("value" in outcome) return outcome.value;
+      const message = `election ${JSON.stringify(name)}: ${messageOf(outcome.error)}; campaigning again`;
+      if (outcome.error instanceof Lost) core.log("info", message);
+      else warn(message, "CAMPAIGNING_AGAIN"); // the caller never sees this error otherwise
+      await pause(jitter(pauseMs), signal);
+    }
+  });
+}

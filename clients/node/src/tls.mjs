@@ -1,0 +1,60 @@
+// TLS settings, parsed once for all clients of the process. Parsing the system's CA bundle takes about 100 ms.
+
+import { readFileSync, statSync } from "node:fs";
+import { createSecureContext } from "node:tls";
+import { isDeepStrictEqual } from "node:util";
+
+/** @import { TLS } from "./types.mjs" */
+
+const maxCached = 16; // contexts, and files
+const settledMs = 2_000; // a younger file may change again without a change of its timestamps
+
+/** @type {Map<string, { version: string, text: string }>} */
+const cachedFiles = new Map();
+/** @type {{ settings: TLS, options: object }[]} */
+let cachedContexts = []; // most recently used first
+let lastContextID = 0;
+
+/** Returns the text of a file, without a byte order mark. @param {string} file */
+export const readText = (file) => readFileSync(file, "utf8").replace(/^\uFEFF/, "");
+
+/** Is readText, but reads a file again only if it has changed. @param {string | undefined} file */
+function readCached(file) {
+  if (!file) return undefined;
+  const { ino, size, mtimeMs, ctimeMs } = statSync(file);
+  const version = `${ino} ${size} ${mtimeMs} ${ctimeMs}`;
+  const cached = cachedFiles.get(file);
+  if (cached?.version === version) return cached.text;
+  const text = readText(file);
+  if (cachedFiles.size >= maxCached) cachedFiles.clear();
+  if (Date.now() - ctimeMs > settledMs) cachedFiles.set(file, { version, text });
+  return text;
+}
+
+/** Returns the TLS settings in the files that the environment names, if any. @returns {TLS | undefined} */
+export function readTLSFiles() {
+  const { CONCH_CACERT, CONCH_CERT } = process.env;
+  if (!CONCH_CACERT && !CONCH_CERT) return undefined;
+  // conch passes the key to its commands as CONCH_TLS_KEY, because CONCH_KEY may be the key of an event.
+  const keyFile = CONCH_CERT && (process.env.CONCH_TLS_KEY || process.env.CONCH_KEY);
+  return { ca: readCached(CONCH_CACERT), cert: readCached(CONCH_CERT), key: readCached(keyFile) };
+}
+
+/**
+ * Returns the options of an HTTPS request for TLS settings. contextID keeps the connections of different settings apart.
+ * @param {TLS} settings
+ */
+export function secureOptions(settings) {
+  const copy = { ...settings }; // the caller may replace a certificate in its object
+  const entry = cachedContexts.find((cached) => isDeepStrictEqual(cached.settings, copy)) ?? parseSettings(copy);
+  cachedContexts = [entry, ...cachedContexts.filter((other) => other !== entry)].slice(0, maxCached);
+  return entry.options;
+}
+
+/** @param {TLS} settings */
+function parseSettings(settings) {
+  const secureContext = createSecureContext(settings);
+  lastContextID++;
+  // The agent would put the texts into the name of the connection pool for each request.
+  return { settings, options: { secureContext, ...settings, ca: undefined, cert: undefined, key: undefined, contextID: lastContextID } };
+}

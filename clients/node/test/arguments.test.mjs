@@ -1,0 +1,78 @@
+import assert from "node:assert";
+import { test } from "node:test";
+import { runInNewContext } from "node:vm";
+import { Client } from "../src/index.mjs";
+import { granted, startFakeNode } from "./helpers.mjs";
+
+const work = async () => "done";
+
+test("lock, elect and lead reject misplaced arguments before they send a request", async (t) => {
+  const node = await startFakeNode(t, () => granted);
+  const client = new Client(node.endpoint);
+  const wrong = [
+    [[work, { waitMs: 0 }], /must be the last argument/],
+    [[work, work], /must be the last argument/],
+    [[{}, work, {}], /must be the last argument/],
+    [[work()], /not its result/],
+    [[{}, work()], /last argument is Promise, not a function/],
+    [[{}, undefined], /last argument is undefined, not a function/],
+    [[{}, {}], /last argument is object, not a function/],
+    [[null], /options are null/],
+    [[30_000, work], /options are number/],
+    [["value", work], /options are string/],
+    [[["other"], work], /options are Array/],
+    [[new Map(), work], /options are Map/],
+    [[new AbortController().signal, work], /options are AbortSignal/],
+    [[{ signal: new AbortController() }, work], /signal must be of the type AbortSignal/],
+    [[{ waitMs: "500" }, work], /waitMs must be of the type number, got string/],
+    [[{ shared: "false" }, work], /shared must be of the type boolean/],
+    [
+      [
+        function* generator() {
+          yield;
+        },
+      ],
+      /generator function/,
+    ],
+  ];
+  for (const method of ["lock", "elect", "lead"]) {
+    for (const [rest, message] of wrong) await assert.rejects(client[method]("name", ...rest), { name: "TypeError", message });
+  }
+  await assert.rejects(client.lead("name", {}), { name: "TypeError", message: /needs the function/ });
+  assert.equal(node.connections, 0);
+
+  const fromOtherRealm = runInNewContext("({ waitMs: 0 })");
+  for (const rest of [[], [{}], [undefined], [null], [{ waitMs: null, signal: undefined }], [fromOtherRealm]]) {
+    for (const method of ["lock", "elect", "lead"]) assert.equal(await client[method]("name", ...rest, work), "done");
+  }
+});
+
+test("the other methods reject wrong arguments", async (t) => {
+  const node = await startFakeNode(t, () => ({ ...granted, succeeded: true }));
+  const client = new Client(node.endpoint);
+  await client.lock("name", async (lock) => {
+    await lock.put("key", "value", { temporary: true });
+    await assert.rejects(lock.put("key", "value", true), /options are boolean/);
+    await assert.rejects(lock.put("key", "value", { temporay: true }), /no option temporay/);
+    await assert.rejects(lock.put(7, "value"), /key is number/);
+  });
+  await client.resize("name", 2, { reason: "load" });
+  await assert.rejects(client.resize("name", 2, "load"), /options are string/);
+  await assert.rejects(client.once("name", work, { everyMs: 1000 }), /job is object, not a function/);
+  await assert.rejects(client.get(), /key is undefined/);
+  client.watch("key", { onConnection() {} });
+  assert.throws(() => client.watch("key", () => {}), /options are function/);
+  assert.throws(() => client.watchLeader(), /name is undefined/);
+});
+
+test("a client takes its endpoints as a string or a list", async (t) => {
+  const broken = await startFakeNode(t, () => ({ code: "NO_LEADER", message: "no leader" }));
+  const node = await startFakeNode(t, () => ({ kvs: [{ value: "value" }] }));
+  assert.equal(await new Client([broken.endpoint, `http://${node.endpoint}/`]).get("key"), "value");
+  assert.equal(await new Client(`${broken.endpoint}, ${node.endpoint}`).get("key"), "value");
+  assert.throws(() => new Client([]), /list of endpoints is empty/);
+  assert.throws(() => new Client([7654]), /list of strings/);
+  assert.throws(() => new Client({ endpoints: node.endpoint }), /followed by the options/);
+  assert.throws(() => new Client(node.endpoint, { cel: "billing" }), /no option cel/);
+  assert.throws(() => new Client(node.endpoint, { logger: console.log }), /methods info and warn/);
+});
