@@ -846,6 +846,61 @@ func (Compare_Result) EnumDescriptor() ([]byte, []int) {
 	return file_conch_proto_rawDescGZIP(), []int{86, 1}
 }
 
+type PlanRunResponse_Action int32
+
+const (
+	PlanRunResponse_ACTION_UNSPECIFIED PlanRunResponse_Action = 0
+	PlanRunResponse_RUN                PlanRunResponse_Action = 1 // run the job, and then send a request with `ended`
+	PlanRunResponse_WAIT               PlanRunResponse_Action = 2 // release the lock, sleep for delay_ms, wait up to wait_ms for the lock, and ask again
+	PlanRunResponse_DONE               PlanRunResponse_Action = 3 // the call has nothing more to run
+	PlanRunResponse_PAUSED             PlanRunResponse_Action = 4 // the job is paused
+)
+
+// Enum value maps for PlanRunResponse_Action.
+var (
+	PlanRunResponse_Action_name = map[int32]string{
+		0: "ACTION_UNSPECIFIED",
+		1: "RUN",
+		2: "WAIT",
+		3: "DONE",
+		4: "PAUSED",
+	}
+	PlanRunResponse_Action_value = map[string]int32{
+		"ACTION_UNSPECIFIED": 0,
+		"RUN":                1,
+		"WAIT":               2,
+		"DONE":               3,
+		"PAUSED":             4,
+	}
+)
+
+func (x PlanRunResponse_Action) Enum() *PlanRunResponse_Action {
+	p := new(PlanRunResponse_Action)
+	*p = x
+	return p
+}
+
+func (x PlanRunResponse_Action) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (PlanRunResponse_Action) Descriptor() protoreflect.EnumDescriptor {
+	return file_conch_proto_enumTypes[13].Descriptor()
+}
+
+func (PlanRunResponse_Action) Type() protoreflect.EnumType {
+	return &file_conch_proto_enumTypes[13]
+}
+
+func (x PlanRunResponse_Action) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use PlanRunResponse_Action.Descriptor instead.
+func (PlanRunResponse_Action) EnumDescriptor() ([]byte, []int) {
+	return file_conch_proto_rawDescGZIP(), []int{103, 0}
+}
+
 // Error describes a rejected or failed request.
 type Error struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
@@ -1233,6 +1288,7 @@ type Request struct {
 	//	*Request_ResizeSemaphore
 	//	*Request_RenewHandle
 	//	*Request_ReleaseHandle
+	//	*Request_PlanRun
 	Op            isRequest_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1696,6 +1752,15 @@ func (x *Request) GetReleaseHandle() *ReleaseHandleRequest {
 	return nil
 }
 
+func (x *Request) GetPlanRun() *PlanRunRequest {
+	if x != nil {
+		if x, ok := x.Op.(*Request_PlanRun); ok {
+			return x.PlanRun
+		}
+	}
+	return nil
+}
+
 type isRequest_Op interface {
 	isRequest_Op()
 }
@@ -1884,6 +1949,10 @@ type Request_ReleaseHandle struct {
 	ReleaseHandle *ReleaseHandleRequest `protobuf:"bytes,62,opt,name=release_handle,json=releaseHandle,proto3,oneof"`
 }
 
+type Request_PlanRun struct {
+	PlanRun *PlanRunRequest `protobuf:"bytes,160,opt,name=plan_run,json=planRun,proto3,oneof"`
+}
+
 func (*Request_Hello) isRequest_Op() {}
 
 func (*Request_OpenSession) isRequest_Op() {}
@@ -1976,6 +2045,8 @@ func (*Request_RenewHandle) isRequest_Op() {}
 
 func (*Request_ReleaseHandle) isRequest_Op() {}
 
+func (*Request_PlanRun) isRequest_Op() {}
+
 // Response is the response to the request with the same id. With id 0, it is an event that the
 // server pushes to this stream. A watch gets many responses, all with the id of the watch request.
 type Response struct {
@@ -2032,6 +2103,7 @@ type Response struct {
 	//	*Response_ResizeSemaphore
 	//	*Response_RenewHandle
 	//	*Response_ReleaseHandle
+	//	*Response_PlanRun
 	Result        isResponse_Result `protobuf_oneof:"result"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2520,6 +2592,15 @@ func (x *Response) GetReleaseHandle() *ReleaseHandleResponse {
 	return nil
 }
 
+func (x *Response) GetPlanRun() *PlanRunResponse {
+	if x != nil {
+		if x, ok := x.Result.(*Response_PlanRun); ok {
+			return x.PlanRun
+		}
+	}
+	return nil
+}
+
 type isResponse_Result interface {
 	isResponse_Result()
 }
@@ -2716,6 +2797,10 @@ type Response_ReleaseHandle struct {
 	ReleaseHandle *ReleaseHandleResponse `protobuf:"bytes,62,opt,name=release_handle,json=releaseHandle,proto3,oneof"`
 }
 
+type Response_PlanRun struct {
+	PlanRun *PlanRunResponse `protobuf:"bytes,160,opt,name=plan_run,json=planRun,proto3,oneof"`
+}
+
 func (*Response_Hello) isResponse_Result() {}
 
 func (*Response_OpenSession) isResponse_Result() {}
@@ -2811,6 +2896,8 @@ func (*Response_ResizeSemaphore) isResponse_Result() {}
 func (*Response_RenewHandle) isResponse_Result() {}
 
 func (*Response_ReleaseHandle) isResponse_Result() {}
+
+func (*Response_PlanRun) isResponse_Result() {}
 
 // Hello opens the stream.
 type Hello struct {
@@ -10450,6 +10537,471 @@ func (x *WatchResponse) GetStarted() bool {
 	return false
 }
 
+// PlanRun tells a caller of a periodic job what to do next, by the rules of `conch once`. It reads
+// the key once/NAME like Range, with the same permission, and changes nothing. A *call* is one
+// attempt to run the job, from its first request to DONE or PAUSED.
+type PlanRunRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cell          string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                         // of the job and of its lock
+	Cron          string                 `protobuf:"bytes,3,opt,name=cron,proto3" json:"cron,omitempty"`                                         // the schedule as a cron expression, instead of every_ms and at_ms
+	EveryMs       uint64                 `protobuf:"varint,4,opt,name=every_ms,json=everyMs,proto3" json:"every_ms,omitempty"`                   // length of a period, from 1 second to 366 days
+	AtMs          uint64                 `protobuf:"varint,5,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`                            // start of a period, as an offset from midnight
+	Tz            string                 `protobuf:"bytes,6,opt,name=tz,proto3" json:"tz,omitempty"`                                             // name of the schedule's time zone; empty means UTC
+	GraceMs       uint64                 `protobuf:"varint,7,opt,name=grace_ms,json=graceMs,proto3" json:"grace_ms,omitempty"`                   // how late a run may start before it is reported; 0 means the default
+	Retry         bool                   `protobuf:"varint,8,opt,name=retry,proto3" json:"retry,omitempty"`                                      // repeat a failed run until its period ends
+	Attempts      uint32                 `protobuf:"varint,9,opt,name=attempts,proto3" json:"attempts,omitempty"`                                // implies retry, and limits the runs of all callers in one period; 0 means no limit
+	CalledUnixMs  uint64                 `protobuf:"varint,10,opt,name=called_unix_ms,json=calledUnixMs,proto3" json:"called_unix_ms,omitempty"` // the caller's clock at this request; 0 means the cell's clock
+	Token         uint64                 `protobuf:"varint,11,opt,name=token,proto3" json:"token,omitempty"`                                     // the caller's token for the job's lock; 0 if it does not hold the lock
+	Host          string                 `protobuf:"bytes,12,opt,name=host,proto3" json:"host,omitempty"`                                        // host and user are stored with the run
+	User          string                 `protobuf:"bytes,13,opt,name=user,proto3" json:"user,omitempty"`
+	State         string                 `protobuf:"bytes,14,opt,name=state,proto3" json:"state,omitempty"`                              // the state from the call's previous response
+	Ended         bool                   `protobuf:"varint,15,opt,name=ended,proto3" json:"ended,omitempty"`                             // the run with `token` has ended: plan the record of its result
+	ExitCode      int32                  `protobuf:"zigzag32,16,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"`     // with ended: 0 means success
+	DurationMs    uint64                 `protobuf:"varint,17,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"` // with ended
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PlanRunRequest) Reset() {
+	*x = PlanRunRequest{}
+	mi := &file_conch_proto_msgTypes[102]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlanRunRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlanRunRequest) ProtoMessage() {}
+
+func (x *PlanRunRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_conch_proto_msgTypes[102]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlanRunRequest.ProtoReflect.Descriptor instead.
+func (*PlanRunRequest) Descriptor() ([]byte, []int) {
+	return file_conch_proto_rawDescGZIP(), []int{102}
+}
+
+func (x *PlanRunRequest) GetCell() string {
+	if x != nil {
+		return x.Cell
+	}
+	return ""
+}
+
+func (x *PlanRunRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *PlanRunRequest) GetCron() string {
+	if x != nil {
+		return x.Cron
+	}
+	return ""
+}
+
+func (x *PlanRunRequest) GetEveryMs() uint64 {
+	if x != nil {
+		return x.EveryMs
+	}
+	return 0
+}
+
+func (x *PlanRunRequest) GetAtMs() uint64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+func (x *PlanRunRequest) GetTz() string {
+	if x != nil {
+		return x.Tz
+	}
+	return ""
+}
+
+func (x *PlanRunRequest) GetGraceMs() uint64 {
+	if x != nil {
+		return x.GraceMs
+	}
+	return 0
+}
+
+func (x *PlanRunRequest) GetRetry() bool {
+	if x != nil {
+		return x.Retry
+	}
+	return false
+}
+
+func (x *PlanRunRequest) GetAttempts() uint32 {
+	if x != nil {
+		return x.Attempts
+	}
+	return 0
+}
+
+func (x *PlanRunRequest) GetCalledUnixMs() uint64 {
+	if x != nil {
+		return x.CalledUnixMs
+	}
+	return 0
+}
+
+func (x *PlanRunRequest) GetToken() uint64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
+func (x *PlanRunRequest) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *PlanRunRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *PlanRunRequest) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *PlanRunRequest) GetEnded() bool {
+	if x != nil {
+		return x.Ended
+	}
+	return false
+}
+
+func (x *PlanRunRequest) GetExitCode() int32 {
+	if x != nil {
+		return x.ExitCode
+	}
+	return 0
+}
+
+func (x *PlanRunRequest) GetDurationMs() uint64 {
+	if x != nil {
+		return x.DurationMs
+	}
+	return 0
+}
+
+type PlanRunResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Action PlanRunResponse_Action `protobuf:"varint,1,opt,name=action,proto3,enum=conch.v1.PlanRunResponse_Action" json:"action,omitempty"`
+	// If set, write this value to once/NAME before the action, but only while the lock is held and the
+	// key has mod_revision (0 if it is missing). If the key has changed, ask again.
+	Record      []byte    `protobuf:"bytes,2,opt,name=record,proto3" json:"record,omitempty"`
+	ModRevision uint64    `protobuf:"varint,3,opt,name=mod_revision,json=modRevision,proto3" json:"mod_revision,omitempty"`
+	State       string    `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"` // opaque
+	Run         *JobRun   `protobuf:"bytes,5,opt,name=run,proto3" json:"run,omitempty"`     // the run to start, the run that has ended, or for DONE the period's run, if it has one
+	Pause       *JobPause `protobuf:"bytes,6,opt,name=pause,proto3" json:"pause,omitempty"` // for PAUSED
+	DelayMs     uint64    `protobuf:"varint,7,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
+	WaitMs      uint64    `protobuf:"varint,8,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	// How far the caller's clock is ahead of the cell's clock. It is set only if the difference is
+	// over 2 minutes, and has moved the call into another period.
+	SkewMs        int64 `protobuf:"varint,9,opt,name=skew_ms,json=skewMs,proto3" json:"skew_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PlanRunResponse) Reset() {
+	*x = PlanRunResponse{}
+	mi := &file_conch_proto_msgTypes[103]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlanRunResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlanRunResponse) ProtoMessage() {}
+
+func (x *PlanRunResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_conch_proto_msgTypes[103]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlanRunResponse.ProtoReflect.Descriptor instead.
+func (*PlanRunResponse) Descriptor() ([]byte, []int) {
+	return file_conch_proto_rawDescGZIP(), []int{103}
+}
+
+func (x *PlanRunResponse) GetAction() PlanRunResponse_Action {
+	if x != nil {
+		return x.Action
+	}
+	return PlanRunResponse_ACTION_UNSPECIFIED
+}
+
+func (x *PlanRunResponse) GetRecord() []byte {
+	if x != nil {
+		return x.Record
+	}
+	return nil
+}
+
+func (x *PlanRunResponse) GetModRevision() uint64 {
+	if x != nil {
+		return x.ModRevision
+	}
+	return 0
+}
+
+func (x *PlanRunResponse) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *PlanRunResponse) GetRun() *JobRun {
+	if x != nil {
+		return x.Run
+	}
+	return nil
+}
+
+func (x *PlanRunResponse) GetPause() *JobPause {
+	if x != nil {
+		return x.Pause
+	}
+	return nil
+}
+
+func (x *PlanRunResponse) GetDelayMs() uint64 {
+	if x != nil {
+		return x.DelayMs
+	}
+	return 0
+}
+
+func (x *PlanRunResponse) GetWaitMs() uint64 {
+	if x != nil {
+		return x.WaitMs
+	}
+	return 0
+}
+
+func (x *PlanRunResponse) GetSkewMs() int64 {
+	if x != nil {
+		return x.SkewMs
+	}
+	return 0
+}
+
+// JobRun is a run of a periodic job.
+type JobRun struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	BeginUnixMs   int64                  `protobuf:"varint,1,opt,name=begin_unix_ms,json=beginUnixMs,proto3" json:"begin_unix_ms,omitempty"` // start of the run's period
+	EndUnixMs     int64                  `protobuf:"varint,2,opt,name=end_unix_ms,json=endUnixMs,proto3" json:"end_unix_ms,omitempty"`       // end of that period, which is the next due time
+	Attempt       uint32                 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`                              // numbers the runs within the period, starting at 1
+	Missed        uint32                 `protobuf:"varint,4,opt,name=missed,proto3" json:"missed,omitempty"`                                // periods without a run between the previous run and this one
+	Token         uint64                 `protobuf:"varint,5,opt,name=token,proto3" json:"token,omitempty"`
+	Host          string                 `protobuf:"bytes,6,opt,name=host,proto3" json:"host,omitempty"`
+	StartedUnixMs int64                  `protobuf:"varint,7,opt,name=started_unix_ms,json=startedUnixMs,proto3" json:"started_unix_ms,omitempty"`
+	Exited        bool                   `protobuf:"varint,8,opt,name=exited,proto3" json:"exited,omitempty"` // false while the run is in progress, and if it was lost
+	ExitCode      int32                  `protobuf:"zigzag32,9,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobRun) Reset() {
+	*x = JobRun{}
+	mi := &file_conch_proto_msgTypes[104]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobRun) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobRun) ProtoMessage() {}
+
+func (x *JobRun) ProtoReflect() protoreflect.Message {
+	mi := &file_conch_proto_msgTypes[104]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobRun.ProtoReflect.Descriptor instead.
+func (*JobRun) Descriptor() ([]byte, []int) {
+	return file_conch_proto_rawDescGZIP(), []int{104}
+}
+
+func (x *JobRun) GetBeginUnixMs() int64 {
+	if x != nil {
+		return x.BeginUnixMs
+	}
+	return 0
+}
+
+func (x *JobRun) GetEndUnixMs() int64 {
+	if x != nil {
+		return x.EndUnixMs
+	}
+	return 0
+}
+
+func (x *JobRun) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *JobRun) GetMissed() uint32 {
+	if x != nil {
+		return x.Missed
+	}
+	return 0
+}
+
+func (x *JobRun) GetToken() uint64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
+func (x *JobRun) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *JobRun) GetStartedUnixMs() int64 {
+	if x != nil {
+		return x.StartedUnixMs
+	}
+	return 0
+}
+
+func (x *JobRun) GetExited() bool {
+	if x != nil {
+		return x.Exited
+	}
+	return false
+}
+
+func (x *JobRun) GetExitCode() int32 {
+	if x != nil {
+		return x.ExitCode
+	}
+	return 0
+}
+
+// JobPause is a time during which calls skip a job.
+type JobPause struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	SinceUnixMs   int64                  `protobuf:"varint,1,opt,name=since_unix_ms,json=sinceUnixMs,proto3" json:"since_unix_ms,omitempty"`
+	UntilUnixMs   int64                  `protobuf:"varint,2,opt,name=until_unix_ms,json=untilUnixMs,proto3" json:"until_unix_ms,omitempty"` // 0 if the pause lasts until an operator resumes the job
+	User          string                 `protobuf:"bytes,3,opt,name=user,proto3" json:"user,omitempty"`
+	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobPause) Reset() {
+	*x = JobPause{}
+	mi := &file_conch_proto_msgTypes[105]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobPause) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobPause) ProtoMessage() {}
+
+func (x *JobPause) ProtoReflect() protoreflect.Message {
+	mi := &file_conch_proto_msgTypes[105]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobPause.ProtoReflect.Descriptor instead.
+func (*JobPause) Descriptor() ([]byte, []int) {
+	return file_conch_proto_rawDescGZIP(), []int{105}
+}
+
+func (x *JobPause) GetSinceUnixMs() int64 {
+	if x != nil {
+		return x.SinceUnixMs
+	}
+	return 0
+}
+
+func (x *JobPause) GetUntilUnixMs() int64 {
+	if x != nil {
+		return x.UntilUnixMs
+	}
+	return 0
+}
+
+func (x *JobPause) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *JobPause) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 type StatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cell          string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
@@ -10460,7 +11012,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_conch_proto_msgTypes[102]
+	mi := &file_conch_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10472,7 +11024,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[102]
+	mi := &file_conch_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10485,7 +11037,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{102}
+	return file_conch_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *StatusRequest) GetCell() string {
@@ -10525,7 +11077,7 @@ type Look struct {
 
 func (x *Look) Reset() {
 	*x = Look{}
-	mi := &file_conch_proto_msgTypes[103]
+	mi := &file_conch_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10537,7 +11089,7 @@ func (x *Look) String() string {
 func (*Look) ProtoMessage() {}
 
 func (x *Look) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[103]
+	mi := &file_conch_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10550,7 +11102,7 @@ func (x *Look) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Look.ProtoReflect.Descriptor instead.
 func (*Look) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{103}
+	return file_conch_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *Look) GetWhat() string {
@@ -10668,7 +11220,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_conch_proto_msgTypes[104]
+	mi := &file_conch_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10680,7 +11232,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[104]
+	mi := &file_conch_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10693,7 +11245,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{104}
+	return file_conch_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *NodeStatus) GetName() string {
@@ -10889,7 +11441,7 @@ type PlainText struct {
 
 func (x *PlainText) Reset() {
 	*x = PlainText{}
-	mi := &file_conch_proto_msgTypes[105]
+	mi := &file_conch_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10901,7 +11453,7 @@ func (x *PlainText) String() string {
 func (*PlainText) ProtoMessage() {}
 
 func (x *PlainText) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[105]
+	mi := &file_conch_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10914,7 +11466,7 @@ func (x *PlainText) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlainText.ProtoReflect.Descriptor instead.
 func (*PlainText) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{105}
+	return file_conch_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *PlainText) GetAcceptsClients() bool {
@@ -10971,7 +11523,7 @@ type NodeDamage struct {
 
 func (x *NodeDamage) Reset() {
 	*x = NodeDamage{}
-	mi := &file_conch_proto_msgTypes[106]
+	mi := &file_conch_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10983,7 +11535,7 @@ func (x *NodeDamage) String() string {
 func (*NodeDamage) ProtoMessage() {}
 
 func (x *NodeDamage) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[106]
+	mi := &file_conch_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10996,7 +11548,7 @@ func (x *NodeDamage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeDamage.ProtoReflect.Descriptor instead.
 func (*NodeDamage) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{106}
+	return file_conch_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *NodeDamage) GetKind() string {
@@ -11075,7 +11627,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_conch_proto_msgTypes[107]
+	mi := &file_conch_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11087,7 +11639,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[107]
+	mi := &file_conch_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11100,7 +11652,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{107}
+	return file_conch_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *StatusResponse) GetCell() string {
@@ -11374,7 +11926,7 @@ type ConfigureRequest struct {
 
 func (x *ConfigureRequest) Reset() {
 	*x = ConfigureRequest{}
-	mi := &file_conch_proto_msgTypes[108]
+	mi := &file_conch_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11386,7 +11938,7 @@ func (x *ConfigureRequest) String() string {
 func (*ConfigureRequest) ProtoMessage() {}
 
 func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[108]
+	mi := &file_conch_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11399,7 +11951,7 @@ func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{108}
+	return file_conch_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ConfigureRequest) GetCell() string {
@@ -11466,7 +12018,7 @@ type ConfigureResponse struct {
 
 func (x *ConfigureResponse) Reset() {
 	*x = ConfigureResponse{}
-	mi := &file_conch_proto_msgTypes[109]
+	mi := &file_conch_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11478,7 +12030,7 @@ func (x *ConfigureResponse) String() string {
 func (*ConfigureResponse) ProtoMessage() {}
 
 func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[109]
+	mi := &file_conch_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11491,7 +12043,7 @@ func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{109}
+	return file_conch_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ConfigureResponse) GetQuotaBytes() uint64 {
@@ -11545,7 +12097,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_conch_proto_msgTypes[110]
+	mi := &file_conch_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11557,7 +12109,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[110]
+	mi := &file_conch_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11570,7 +12122,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{110}
+	return file_conch_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *HashRequest) GetCell() string {
@@ -11594,7 +12146,7 @@ type NodeHash struct {
 
 func (x *NodeHash) Reset() {
 	*x = NodeHash{}
-	mi := &file_conch_proto_msgTypes[111]
+	mi := &file_conch_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11606,7 +12158,7 @@ func (x *NodeHash) String() string {
 func (*NodeHash) ProtoMessage() {}
 
 func (x *NodeHash) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[111]
+	mi := &file_conch_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11619,7 +12171,7 @@ func (x *NodeHash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHash.ProtoReflect.Descriptor instead.
 func (*NodeHash) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{111}
+	return file_conch_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *NodeHash) GetName() string {
@@ -11674,7 +12226,7 @@ type HashResponse struct {
 
 func (x *HashResponse) Reset() {
 	*x = HashResponse{}
-	mi := &file_conch_proto_msgTypes[112]
+	mi := &file_conch_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11686,7 +12238,7 @@ func (x *HashResponse) String() string {
 func (*HashResponse) ProtoMessage() {}
 
 func (x *HashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[112]
+	mi := &file_conch_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11699,7 +12251,7 @@ func (x *HashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashResponse.ProtoReflect.Descriptor instead.
 func (*HashResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{112}
+	return file_conch_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *HashResponse) GetNodes() []*NodeHash {
@@ -11726,7 +12278,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_conch_proto_msgTypes[113]
+	mi := &file_conch_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11738,7 +12290,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[113]
+	mi := &file_conch_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11751,7 +12303,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{113}
+	return file_conch_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *TransferLeaderRequest) GetCell() string {
@@ -11777,7 +12329,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_conch_proto_msgTypes[114]
+	mi := &file_conch_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11789,7 +12341,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[114]
+	mi := &file_conch_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11802,7 +12354,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{114}
+	return file_conch_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *TransferLeaderResponse) GetLeader() string {
@@ -11826,7 +12378,7 @@ type ChangeMemberRequest struct {
 
 func (x *ChangeMemberRequest) Reset() {
 	*x = ChangeMemberRequest{}
-	mi := &file_conch_proto_msgTypes[115]
+	mi := &file_conch_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11838,7 +12390,7 @@ func (x *ChangeMemberRequest) String() string {
 func (*ChangeMemberRequest) ProtoMessage() {}
 
 func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[115]
+	mi := &file_conch_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11851,7 +12403,7 @@ func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMemberRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{115}
+	return file_conch_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ChangeMemberRequest) GetCell() string {
@@ -11906,7 +12458,7 @@ type ChangeMemberResponse struct {
 
 func (x *ChangeMemberResponse) Reset() {
 	*x = ChangeMemberResponse{}
-	mi := &file_conch_proto_msgTypes[116]
+	mi := &file_conch_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11918,7 +12470,7 @@ func (x *ChangeMemberResponse) String() string {
 func (*ChangeMemberResponse) ProtoMessage() {}
 
 func (x *ChangeMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[116]
+	mi := &file_conch_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11931,7 +12483,7 @@ func (x *ChangeMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMemberResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{116}
+	return file_conch_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ChangeMemberResponse) GetId() string {
@@ -11960,7 +12512,7 @@ type ListCellsRequest struct {
 
 func (x *ListCellsRequest) Reset() {
 	*x = ListCellsRequest{}
-	mi := &file_conch_proto_msgTypes[117]
+	mi := &file_conch_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11972,7 +12524,7 @@ func (x *ListCellsRequest) String() string {
 func (*ListCellsRequest) ProtoMessage() {}
 
 func (x *ListCellsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[117]
+	mi := &file_conch_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11985,7 +12537,7 @@ func (x *ListCellsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCellsRequest.ProtoReflect.Descriptor instead.
 func (*ListCellsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{117}
+	return file_conch_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ListCellsRequest) GetCell() string {
@@ -12012,7 +12564,7 @@ type ListCellsResponse struct {
 
 func (x *ListCellsResponse) Reset() {
 	*x = ListCellsResponse{}
-	mi := &file_conch_proto_msgTypes[118]
+	mi := &file_conch_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12024,7 +12576,7 @@ func (x *ListCellsResponse) String() string {
 func (*ListCellsResponse) ProtoMessage() {}
 
 func (x *ListCellsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[118]
+	mi := &file_conch_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12037,7 +12589,7 @@ func (x *ListCellsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCellsResponse.ProtoReflect.Descriptor instead.
 func (*ListCellsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{118}
+	return file_conch_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *ListCellsResponse) GetCells() []*CellInfo {
@@ -12082,7 +12634,7 @@ type CellInfo struct {
 
 func (x *CellInfo) Reset() {
 	*x = CellInfo{}
-	mi := &file_conch_proto_msgTypes[119]
+	mi := &file_conch_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12094,7 +12646,7 @@ func (x *CellInfo) String() string {
 func (*CellInfo) ProtoMessage() {}
 
 func (x *CellInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[119]
+	mi := &file_conch_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12107,7 +12659,7 @@ func (x *CellInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CellInfo.ProtoReflect.Descriptor instead.
 func (*CellInfo) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{119}
+	return file_conch_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *CellInfo) GetName() string {
@@ -12269,7 +12821,7 @@ type CellReplica struct {
 
 func (x *CellReplica) Reset() {
 	*x = CellReplica{}
-	mi := &file_conch_proto_msgTypes[120]
+	mi := &file_conch_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12281,7 +12833,7 @@ func (x *CellReplica) String() string {
 func (*CellReplica) ProtoMessage() {}
 
 func (x *CellReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[120]
+	mi := &file_conch_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12294,7 +12846,7 @@ func (x *CellReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CellReplica.ProtoReflect.Descriptor instead.
 func (*CellReplica) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{120}
+	return file_conch_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *CellReplica) GetNode() string {
@@ -12430,7 +12982,7 @@ type WriteProof struct {
 
 func (x *WriteProof) Reset() {
 	*x = WriteProof{}
-	mi := &file_conch_proto_msgTypes[121]
+	mi := &file_conch_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12442,7 +12994,7 @@ func (x *WriteProof) String() string {
 func (*WriteProof) ProtoMessage() {}
 
 func (x *WriteProof) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[121]
+	mi := &file_conch_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12455,7 +13007,7 @@ func (x *WriteProof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteProof.ProtoReflect.Descriptor instead.
 func (*WriteProof) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{121}
+	return file_conch_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *WriteProof) GetSyncedAgeMs() uint64 {
@@ -12503,7 +13055,7 @@ type PeerContact struct {
 
 func (x *PeerContact) Reset() {
 	*x = PeerContact{}
-	mi := &file_conch_proto_msgTypes[122]
+	mi := &file_conch_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12515,7 +13067,7 @@ func (x *PeerContact) String() string {
 func (*PeerContact) ProtoMessage() {}
 
 func (x *PeerContact) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[122]
+	mi := &file_conch_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12528,7 +13080,7 @@ func (x *PeerContact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerContact.ProtoReflect.Descriptor instead.
 func (*PeerContact) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{122}
+	return file_conch_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *PeerContact) GetNode() string {
@@ -12569,7 +13121,7 @@ type ChangeCellRequest struct {
 
 func (x *ChangeCellRequest) Reset() {
 	*x = ChangeCellRequest{}
-	mi := &file_conch_proto_msgTypes[123]
+	mi := &file_conch_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12581,7 +13133,7 @@ func (x *ChangeCellRequest) String() string {
 func (*ChangeCellRequest) ProtoMessage() {}
 
 func (x *ChangeCellRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[123]
+	mi := &file_conch_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12594,7 +13146,7 @@ func (x *ChangeCellRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeCellRequest.ProtoReflect.Descriptor instead.
 func (*ChangeCellRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{123}
+	return file_conch_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *ChangeCellRequest) GetCell() string {
@@ -12702,7 +13254,7 @@ type CellBackup struct {
 
 func (x *CellBackup) Reset() {
 	*x = CellBackup{}
-	mi := &file_conch_proto_msgTypes[124]
+	mi := &file_conch_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12714,7 +13266,7 @@ func (x *CellBackup) String() string {
 func (*CellBackup) ProtoMessage() {}
 
 func (x *CellBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[124]
+	mi := &file_conch_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12727,7 +13279,7 @@ func (x *CellBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CellBackup.ProtoReflect.Descriptor instead.
 func (*CellBackup) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{124}
+	return file_conch_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *CellBackup) GetNode() string {
@@ -12768,7 +13320,7 @@ type ChangeCellResponse struct {
 
 func (x *ChangeCellResponse) Reset() {
 	*x = ChangeCellResponse{}
-	mi := &file_conch_proto_msgTypes[125]
+	mi := &file_conch_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12780,7 +13332,7 @@ func (x *ChangeCellResponse) String() string {
 func (*ChangeCellResponse) ProtoMessage() {}
 
 func (x *ChangeCellResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[125]
+	mi := &file_conch_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12793,7 +13345,7 @@ func (x *ChangeCellResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeCellResponse.ProtoReflect.Descriptor instead.
 func (*ChangeCellResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{125}
+	return file_conch_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ChangeCellResponse) GetNumber() uint64 {
@@ -12819,7 +13371,7 @@ type WhoAmIRequest struct {
 
 func (x *WhoAmIRequest) Reset() {
 	*x = WhoAmIRequest{}
-	mi := &file_conch_proto_msgTypes[126]
+	mi := &file_conch_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12831,7 +13383,7 @@ func (x *WhoAmIRequest) String() string {
 func (*WhoAmIRequest) ProtoMessage() {}
 
 func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[126]
+	mi := &file_conch_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12844,7 +13396,7 @@ func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIRequest.ProtoReflect.Descriptor instead.
 func (*WhoAmIRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{126}
+	return file_conch_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *WhoAmIRequest) GetCell() string {
@@ -12869,7 +13421,7 @@ type WhoAmIResponse struct {
 
 func (x *WhoAmIResponse) Reset() {
 	*x = WhoAmIResponse{}
-	mi := &file_conch_proto_msgTypes[127]
+	mi := &file_conch_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12881,7 +13433,7 @@ func (x *WhoAmIResponse) String() string {
 func (*WhoAmIResponse) ProtoMessage() {}
 
 func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[127]
+	mi := &file_conch_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12894,7 +13446,7 @@ func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIResponse.ProtoReflect.Descriptor instead.
 func (*WhoAmIResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{127}
+	return file_conch_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *WhoAmIResponse) GetIdentity() string {
@@ -12953,7 +13505,7 @@ type LoginProvider struct {
 
 func (x *LoginProvider) Reset() {
 	*x = LoginProvider{}
-	mi := &file_conch_proto_msgTypes[128]
+	mi := &file_conch_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12965,7 +13517,7 @@ func (x *LoginProvider) String() string {
 func (*LoginProvider) ProtoMessage() {}
 
 func (x *LoginProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[128]
+	mi := &file_conch_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12978,7 +13530,7 @@ func (x *LoginProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginProvider.ProtoReflect.Descriptor instead.
 func (*LoginProvider) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{128}
+	return file_conch_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *LoginProvider) GetName() string {
@@ -13023,7 +13575,7 @@ type RightsRole struct {
 
 func (x *RightsRole) Reset() {
 	*x = RightsRole{}
-	mi := &file_conch_proto_msgTypes[129]
+	mi := &file_conch_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13035,7 +13587,7 @@ func (x *RightsRole) String() string {
 func (*RightsRole) ProtoMessage() {}
 
 func (x *RightsRole) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[129]
+	mi := &file_conch_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13048,7 +13600,7 @@ func (x *RightsRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsRole.ProtoReflect.Descriptor instead.
 func (*RightsRole) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{129}
+	return file_conch_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *RightsRole) GetName() string {
@@ -13086,7 +13638,7 @@ type RightsGrant struct {
 
 func (x *RightsGrant) Reset() {
 	*x = RightsGrant{}
-	mi := &file_conch_proto_msgTypes[130]
+	mi := &file_conch_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13098,7 +13650,7 @@ func (x *RightsGrant) String() string {
 func (*RightsGrant) ProtoMessage() {}
 
 func (x *RightsGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[130]
+	mi := &file_conch_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13111,7 +13663,7 @@ func (x *RightsGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsGrant.ProtoReflect.Descriptor instead.
 func (*RightsGrant) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{130}
+	return file_conch_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *RightsGrant) GetIdentity() string {
@@ -13153,7 +13705,7 @@ type RightsIdentity struct {
 
 func (x *RightsIdentity) Reset() {
 	*x = RightsIdentity{}
-	mi := &file_conch_proto_msgTypes[131]
+	mi := &file_conch_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13165,7 +13717,7 @@ func (x *RightsIdentity) String() string {
 func (*RightsIdentity) ProtoMessage() {}
 
 func (x *RightsIdentity) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[131]
+	mi := &file_conch_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13178,7 +13730,7 @@ func (x *RightsIdentity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsIdentity.ProtoReflect.Descriptor instead.
 func (*RightsIdentity) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{131}
+	return file_conch_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *RightsIdentity) GetName() string {
@@ -13223,7 +13775,7 @@ type RightsCredential struct {
 
 func (x *RightsCredential) Reset() {
 	*x = RightsCredential{}
-	mi := &file_conch_proto_msgTypes[132]
+	mi := &file_conch_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13235,7 +13787,7 @@ func (x *RightsCredential) String() string {
 func (*RightsCredential) ProtoMessage() {}
 
 func (x *RightsCredential) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[132]
+	mi := &file_conch_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13248,7 +13800,7 @@ func (x *RightsCredential) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsCredential.ProtoReflect.Descriptor instead.
 func (*RightsCredential) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{132}
+	return file_conch_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *RightsCredential) GetId() string {
@@ -13330,7 +13882,7 @@ type RightsPassword struct {
 
 func (x *RightsPassword) Reset() {
 	*x = RightsPassword{}
-	mi := &file_conch_proto_msgTypes[133]
+	mi := &file_conch_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13342,7 +13894,7 @@ func (x *RightsPassword) String() string {
 func (*RightsPassword) ProtoMessage() {}
 
 func (x *RightsPassword) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[133]
+	mi := &file_conch_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13355,7 +13907,7 @@ func (x *RightsPassword) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsPassword.ProtoReflect.Descriptor instead.
 func (*RightsPassword) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{133}
+	return file_conch_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *RightsPassword) GetIdentity() string {
@@ -13417,7 +13969,7 @@ type RightsIssuer struct {
 
 func (x *RightsIssuer) Reset() {
 	*x = RightsIssuer{}
-	mi := &file_conch_proto_msgTypes[134]
+	mi := &file_conch_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13429,7 +13981,7 @@ func (x *RightsIssuer) String() string {
 func (*RightsIssuer) ProtoMessage() {}
 
 func (x *RightsIssuer) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[134]
+	mi := &file_conch_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13442,7 +13994,7 @@ func (x *RightsIssuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsIssuer.ProtoReflect.Descriptor instead.
 func (*RightsIssuer) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{134}
+	return file_conch_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *RightsIssuer) GetName() string {
@@ -13514,7 +14066,7 @@ type RightsRevocation struct {
 
 func (x *RightsRevocation) Reset() {
 	*x = RightsRevocation{}
-	mi := &file_conch_proto_msgTypes[135]
+	mi := &file_conch_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13526,7 +14078,7 @@ func (x *RightsRevocation) String() string {
 func (*RightsRevocation) ProtoMessage() {}
 
 func (x *RightsRevocation) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[135]
+	mi := &file_conch_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13539,7 +14091,7 @@ func (x *RightsRevocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsRevocation.ProtoReflect.Descriptor instead.
 func (*RightsRevocation) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{135}
+	return file_conch_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *RightsRevocation) GetIdentity() string {
@@ -13568,7 +14120,7 @@ type RightsRoleRule struct {
 
 func (x *RightsRoleRule) Reset() {
 	*x = RightsRoleRule{}
-	mi := &file_conch_proto_msgTypes[136]
+	mi := &file_conch_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13580,7 +14132,7 @@ func (x *RightsRoleRule) String() string {
 func (*RightsRoleRule) ProtoMessage() {}
 
 func (x *RightsRoleRule) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[136]
+	mi := &file_conch_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13593,7 +14145,7 @@ func (x *RightsRoleRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsRoleRule.ProtoReflect.Descriptor instead.
 func (*RightsRoleRule) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{136}
+	return file_conch_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *RightsRoleRule) GetRole() string {
@@ -13625,7 +14177,7 @@ type RightsAmounts struct {
 
 func (x *RightsAmounts) Reset() {
 	*x = RightsAmounts{}
-	mi := &file_conch_proto_msgTypes[137]
+	mi := &file_conch_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13637,7 +14189,7 @@ func (x *RightsAmounts) String() string {
 func (*RightsAmounts) ProtoMessage() {}
 
 func (x *RightsAmounts) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[137]
+	mi := &file_conch_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13650,7 +14202,7 @@ func (x *RightsAmounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsAmounts.ProtoReflect.Descriptor instead.
 func (*RightsAmounts) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{137}
+	return file_conch_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *RightsAmounts) GetSessions() uint64 {
@@ -13711,7 +14263,7 @@ type RightsQuota struct {
 
 func (x *RightsQuota) Reset() {
 	*x = RightsQuota{}
-	mi := &file_conch_proto_msgTypes[138]
+	mi := &file_conch_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13723,7 +14275,7 @@ func (x *RightsQuota) String() string {
 func (*RightsQuota) ProtoMessage() {}
 
 func (x *RightsQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[138]
+	mi := &file_conch_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13736,7 +14288,7 @@ func (x *RightsQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsQuota.ProtoReflect.Descriptor instead.
 func (*RightsQuota) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{138}
+	return file_conch_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *RightsQuota) GetIdentity() string {
@@ -13788,7 +14340,7 @@ type RightsItem struct {
 
 func (x *RightsItem) Reset() {
 	*x = RightsItem{}
-	mi := &file_conch_proto_msgTypes[139]
+	mi := &file_conch_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13800,7 +14352,7 @@ func (x *RightsItem) String() string {
 func (*RightsItem) ProtoMessage() {}
 
 func (x *RightsItem) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[139]
+	mi := &file_conch_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13813,7 +14365,7 @@ func (x *RightsItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsItem.ProtoReflect.Descriptor instead.
 func (*RightsItem) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{139}
+	return file_conch_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *RightsItem) GetItem() isRightsItem_Item {
@@ -13991,7 +14543,7 @@ type ListRightsRequest struct {
 
 func (x *ListRightsRequest) Reset() {
 	*x = ListRightsRequest{}
-	mi := &file_conch_proto_msgTypes[140]
+	mi := &file_conch_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14003,7 +14555,7 @@ func (x *ListRightsRequest) String() string {
 func (*ListRightsRequest) ProtoMessage() {}
 
 func (x *ListRightsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[140]
+	mi := &file_conch_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14016,7 +14568,7 @@ func (x *ListRightsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRightsRequest.ProtoReflect.Descriptor instead.
 func (*ListRightsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{140}
+	return file_conch_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *ListRightsRequest) GetCell() string {
@@ -14065,7 +14617,7 @@ type ListRightsResponse struct {
 
 func (x *ListRightsResponse) Reset() {
 	*x = ListRightsResponse{}
-	mi := &file_conch_proto_msgTypes[141]
+	mi := &file_conch_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14077,7 +14629,7 @@ func (x *ListRightsResponse) String() string {
 func (*ListRightsResponse) ProtoMessage() {}
 
 func (x *ListRightsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[141]
+	mi := &file_conch_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14090,7 +14642,7 @@ func (x *ListRightsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRightsResponse.ProtoReflect.Descriptor instead.
 func (*ListRightsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{141}
+	return file_conch_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *ListRightsResponse) GetItems() []*RightsItem {
@@ -14126,7 +14678,7 @@ type RightsChange struct {
 
 func (x *RightsChange) Reset() {
 	*x = RightsChange{}
-	mi := &file_conch_proto_msgTypes[142]
+	mi := &file_conch_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14138,7 +14690,7 @@ func (x *RightsChange) String() string {
 func (*RightsChange) ProtoMessage() {}
 
 func (x *RightsChange) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[142]
+	mi := &file_conch_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14151,7 +14703,7 @@ func (x *RightsChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsChange.ProtoReflect.Descriptor instead.
 func (*RightsChange) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{142}
+	return file_conch_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *RightsChange) GetItem() *RightsItem {
@@ -14178,7 +14730,7 @@ type ChangeRightsRequest struct {
 
 func (x *ChangeRightsRequest) Reset() {
 	*x = ChangeRightsRequest{}
-	mi := &file_conch_proto_msgTypes[143]
+	mi := &file_conch_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14190,7 +14742,7 @@ func (x *ChangeRightsRequest) String() string {
 func (*ChangeRightsRequest) ProtoMessage() {}
 
 func (x *ChangeRightsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[143]
+	mi := &file_conch_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14203,7 +14755,7 @@ func (x *ChangeRightsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRightsRequest.ProtoReflect.Descriptor instead.
 func (*ChangeRightsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{143}
+	return file_conch_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *ChangeRightsRequest) GetCell() string {
@@ -14229,7 +14781,7 @@ type ChangeRightsResponse struct {
 
 func (x *ChangeRightsResponse) Reset() {
 	*x = ChangeRightsResponse{}
-	mi := &file_conch_proto_msgTypes[144]
+	mi := &file_conch_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14241,7 +14793,7 @@ func (x *ChangeRightsResponse) String() string {
 func (*ChangeRightsResponse) ProtoMessage() {}
 
 func (x *ChangeRightsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[144]
+	mi := &file_conch_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14254,7 +14806,7 @@ func (x *ChangeRightsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRightsResponse.ProtoReflect.Descriptor instead.
 func (*ChangeRightsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{144}
+	return file_conch_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *ChangeRightsResponse) GetRevision() uint64 {
@@ -14277,7 +14829,7 @@ type LoginRequest struct {
 
 func (x *LoginRequest) Reset() {
 	*x = LoginRequest{}
-	mi := &file_conch_proto_msgTypes[145]
+	mi := &file_conch_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14289,7 +14841,7 @@ func (x *LoginRequest) String() string {
 func (*LoginRequest) ProtoMessage() {}
 
 func (x *LoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[145]
+	mi := &file_conch_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14302,7 +14854,7 @@ func (x *LoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginRequest.ProtoReflect.Descriptor instead.
 func (*LoginRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{145}
+	return file_conch_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *LoginRequest) GetCell() string {
@@ -14337,7 +14889,7 @@ type LoginResponse struct {
 
 func (x *LoginResponse) Reset() {
 	*x = LoginResponse{}
-	mi := &file_conch_proto_msgTypes[146]
+	mi := &file_conch_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14349,7 +14901,7 @@ func (x *LoginResponse) String() string {
 func (*LoginResponse) ProtoMessage() {}
 
 func (x *LoginResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[146]
+	mi := &file_conch_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14362,7 +14914,7 @@ func (x *LoginResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginResponse.ProtoReflect.Descriptor instead.
 func (*LoginResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{146}
+	return file_conch_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *LoginResponse) GetToken() string {
@@ -14388,7 +14940,7 @@ type ReportRefusalsRequest struct {
 
 func (x *ReportRefusalsRequest) Reset() {
 	*x = ReportRefusalsRequest{}
-	mi := &file_conch_proto_msgTypes[147]
+	mi := &file_conch_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14400,7 +14952,7 @@ func (x *ReportRefusalsRequest) String() string {
 func (*ReportRefusalsRequest) ProtoMessage() {}
 
 func (x *ReportRefusalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[147]
+	mi := &file_conch_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14413,7 +14965,7 @@ func (x *ReportRefusalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRefusalsRequest.ProtoReflect.Descriptor instead.
 func (*ReportRefusalsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{147}
+	return file_conch_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *ReportRefusalsRequest) GetCell() string {
@@ -14438,7 +14990,7 @@ type Refusals struct {
 
 func (x *Refusals) Reset() {
 	*x = Refusals{}
-	mi := &file_conch_proto_msgTypes[148]
+	mi := &file_conch_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14450,7 +15002,7 @@ func (x *Refusals) String() string {
 func (*Refusals) ProtoMessage() {}
 
 func (x *Refusals) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[148]
+	mi := &file_conch_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14463,7 +15015,7 @@ func (x *Refusals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusals.ProtoReflect.Descriptor instead.
 func (*Refusals) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{148}
+	return file_conch_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *Refusals) GetIdentity() string {
@@ -14519,7 +15071,7 @@ type ReportRefusalsResponse struct {
 
 func (x *ReportRefusalsResponse) Reset() {
 	*x = ReportRefusalsResponse{}
-	mi := &file_conch_proto_msgTypes[149]
+	mi := &file_conch_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14531,7 +15083,7 @@ func (x *ReportRefusalsResponse) String() string {
 func (*ReportRefusalsResponse) ProtoMessage() {}
 
 func (x *ReportRefusalsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[149]
+	mi := &file_conch_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14544,7 +15096,7 @@ func (x *ReportRefusalsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRefusalsResponse.ProtoReflect.Descriptor instead.
 func (*ReportRefusalsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{149}
+	return file_conch_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *ReportRefusalsResponse) GetNode() string {
@@ -14590,7 +15142,7 @@ type AuditRequest struct {
 
 func (x *AuditRequest) Reset() {
 	*x = AuditRequest{}
-	mi := &file_conch_proto_msgTypes[150]
+	mi := &file_conch_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14602,7 +15154,7 @@ func (x *AuditRequest) String() string {
 func (*AuditRequest) ProtoMessage() {}
 
 func (x *AuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[150]
+	mi := &file_conch_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14615,7 +15167,7 @@ func (x *AuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRequest.ProtoReflect.Descriptor instead.
 func (*AuditRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{150}
+	return file_conch_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *AuditRequest) GetCell() string {
@@ -14700,7 +15252,7 @@ type AuditEvent struct {
 
 func (x *AuditEvent) Reset() {
 	*x = AuditEvent{}
-	mi := &file_conch_proto_msgTypes[151]
+	mi := &file_conch_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14712,7 +15264,7 @@ func (x *AuditEvent) String() string {
 func (*AuditEvent) ProtoMessage() {}
 
 func (x *AuditEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[151]
+	mi := &file_conch_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14725,7 +15277,7 @@ func (x *AuditEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditEvent.ProtoReflect.Descriptor instead.
 func (*AuditEvent) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{151}
+	return file_conch_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *AuditEvent) GetNumber() uint64 {
@@ -14859,7 +15411,7 @@ type AuditResponse struct {
 
 func (x *AuditResponse) Reset() {
 	*x = AuditResponse{}
-	mi := &file_conch_proto_msgTypes[152]
+	mi := &file_conch_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14871,7 +15423,7 @@ func (x *AuditResponse) String() string {
 func (*AuditResponse) ProtoMessage() {}
 
 func (x *AuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[152]
+	mi := &file_conch_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14884,7 +15436,7 @@ func (x *AuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditResponse.ProtoReflect.Descriptor instead.
 func (*AuditResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{152}
+	return file_conch_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *AuditResponse) GetEvents() []*AuditEvent {
@@ -14954,7 +15506,7 @@ const file_conch_proto_rawDesc = "" +
 	"\fClientFrames\x12-\n" +
 	"\brequests\x18\x01 \x03(\v2\x11.conch.v1.RequestR\brequests\"@\n" +
 	"\fServerFrames\x120\n" +
-	"\tresponses\x18\x01 \x03(\v2\x12.conch.v1.ResponseR\tresponses\"\xc6\x16\n" +
+	"\tresponses\x18\x01 \x03(\v2\x12.conch.v1.ResponseR\tresponses\"\xfe\x16\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12'\n" +
 	"\x05hello\x18\x02 \x01(\v2\x0f.conch.v1.HelloH\x00R\x05hello\x12A\n" +
@@ -15011,8 +15563,9 @@ const file_conch_proto_rawDesc = "" +
 	"changeCell\x12M\n" +
 	"\x10resize_semaphore\x18< \x01(\v2 .conch.v1.ResizeSemaphoreRequestH\x00R\x0fresizeSemaphore\x12A\n" +
 	"\frenew_handle\x18= \x01(\v2\x1c.conch.v1.RenewHandleRequestH\x00R\vrenewHandle\x12G\n" +
-	"\x0erelease_handle\x18> \x01(\v2\x1e.conch.v1.ReleaseHandleRequestH\x00R\rreleaseHandleB\x04\n" +
-	"\x02op\"\xd3\x17\n" +
+	"\x0erelease_handle\x18> \x01(\v2\x1e.conch.v1.ReleaseHandleRequestH\x00R\rreleaseHandle\x126\n" +
+	"\bplan_run\x18\xa0\x01 \x01(\v2\x18.conch.v1.PlanRunRequestH\x00R\aplanRunB\x04\n" +
+	"\x02op\"\x8c\x18\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12%\n" +
 	"\x05error\x18\x02 \x01(\v2\x0f.conch.v1.ErrorR\x05error\x12/\n" +
@@ -15073,7 +15626,8 @@ const file_conch_proto_rawDesc = "" +
 	"changeCell\x12N\n" +
 	"\x10resize_semaphore\x18< \x01(\v2!.conch.v1.ResizeSemaphoreResponseH\x00R\x0fresizeSemaphore\x12B\n" +
 	"\frenew_handle\x18= \x01(\v2\x1d.conch.v1.RenewHandleResponseH\x00R\vrenewHandle\x12H\n" +
-	"\x0erelease_handle\x18> \x01(\v2\x1f.conch.v1.ReleaseHandleResponseH\x00R\rreleaseHandleB\b\n" +
+	"\x0erelease_handle\x18> \x01(\v2\x1f.conch.v1.ReleaseHandleResponseH\x00R\rreleaseHandle\x127\n" +
+	"\bplan_run\x18\xa0\x01 \x01(\v2\x19.conch.v1.PlanRunResponseH\x00R\aplanRunB\b\n" +
 	"\x06result\"S\n" +
 	"\x05Hello\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x16\n" +
@@ -15777,7 +16331,59 @@ const file_conch_proto_rawDesc = "" +
 	"\rWatchResponse\x12,\n" +
 	"\x06events\x18\x01 \x03(\v2\x14.conch.v1.WatchEventR\x06events\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x18\n" +
-	"\astarted\x18\x03 \x01(\bR\astarted\"7\n" +
+	"\astarted\x18\x03 \x01(\bR\astarted\"\xa7\x03\n" +
+	"\x0ePlanRunRequest\x12\x12\n" +
+	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
+	"\x04cron\x18\x03 \x01(\tR\x04cron\x12\x19\n" +
+	"\bevery_ms\x18\x04 \x01(\x04R\aeveryMs\x12\x13\n" +
+	"\x05at_ms\x18\x05 \x01(\x04R\x04atMs\x12\x0e\n" +
+	"\x02tz\x18\x06 \x01(\tR\x02tz\x12\x19\n" +
+	"\bgrace_ms\x18\a \x01(\x04R\agraceMs\x12\x14\n" +
+	"\x05retry\x18\b \x01(\bR\x05retry\x12\x1a\n" +
+	"\battempts\x18\t \x01(\rR\battempts\x12$\n" +
+	"\x0ecalled_unix_ms\x18\n" +
+	" \x01(\x04R\fcalledUnixMs\x12\x14\n" +
+	"\x05token\x18\v \x01(\x04R\x05token\x12\x12\n" +
+	"\x04host\x18\f \x01(\tR\x04host\x12\x12\n" +
+	"\x04user\x18\r \x01(\tR\x04user\x12\x14\n" +
+	"\x05state\x18\x0e \x01(\tR\x05state\x12\x14\n" +
+	"\x05ended\x18\x0f \x01(\bR\x05ended\x12\x1b\n" +
+	"\texit_code\x18\x10 \x01(\x11R\bexitCode\x12\x1f\n" +
+	"\vduration_ms\x18\x11 \x01(\x04R\n" +
+	"durationMs\"\x82\x03\n" +
+	"\x0fPlanRunResponse\x128\n" +
+	"\x06action\x18\x01 \x01(\x0e2 .conch.v1.PlanRunResponse.ActionR\x06action\x12\x16\n" +
+	"\x06record\x18\x02 \x01(\fR\x06record\x12!\n" +
+	"\fmod_revision\x18\x03 \x01(\x04R\vmodRevision\x12\x14\n" +
+	"\x05state\x18\x04 \x01(\tR\x05state\x12\"\n" +
+	"\x03run\x18\x05 \x01(\v2\x10.conch.v1.JobRunR\x03run\x12(\n" +
+	"\x05pause\x18\x06 \x01(\v2\x12.conch.v1.JobPauseR\x05pause\x12\x19\n" +
+	"\bdelay_ms\x18\a \x01(\x04R\adelayMs\x12\x17\n" +
+	"\await_ms\x18\b \x01(\x04R\x06waitMs\x12\x17\n" +
+	"\askew_ms\x18\t \x01(\x03R\x06skewMs\"I\n" +
+	"\x06Action\x12\x16\n" +
+	"\x12ACTION_UNSPECIFIED\x10\x00\x12\a\n" +
+	"\x03RUN\x10\x01\x12\b\n" +
+	"\x04WAIT\x10\x02\x12\b\n" +
+	"\x04DONE\x10\x03\x12\n" +
+	"\n" +
+	"\x06PAUSED\x10\x04\"\x85\x02\n" +
+	"\x06JobRun\x12\"\n" +
+	"\rbegin_unix_ms\x18\x01 \x01(\x03R\vbeginUnixMs\x12\x1e\n" +
+	"\vend_unix_ms\x18\x02 \x01(\x03R\tendUnixMs\x12\x18\n" +
+	"\aattempt\x18\x03 \x01(\rR\aattempt\x12\x16\n" +
+	"\x06missed\x18\x04 \x01(\rR\x06missed\x12\x14\n" +
+	"\x05token\x18\x05 \x01(\x04R\x05token\x12\x12\n" +
+	"\x04host\x18\x06 \x01(\tR\x04host\x12&\n" +
+	"\x0fstarted_unix_ms\x18\a \x01(\x03R\rstartedUnixMs\x12\x16\n" +
+	"\x06exited\x18\b \x01(\bR\x06exited\x12\x1b\n" +
+	"\texit_code\x18\t \x01(\x11R\bexitCode\"~\n" +
+	"\bJobPause\x12\"\n" +
+	"\rsince_unix_ms\x18\x01 \x01(\x03R\vsinceUnixMs\x12\"\n" +
+	"\runtil_unix_ms\x18\x02 \x01(\x03R\vuntilUnixMs\x12\x12\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"7\n" +
 	"\rStatusRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x12\n" +
 	"\x04look\x18\x02 \x01(\bR\x04look\"\x8f\x02\n" +
@@ -16337,7 +16943,9 @@ const file_conch_proto_rawDesc = "" +
 	"\x05Locks\x12V\n" +
 	"\x0fResizeSemaphore\x12 .conch.v1.ResizeSemaphoreRequest\x1a!.conch.v1.ResizeSemaphoreResponse\x12J\n" +
 	"\vRenewHandle\x12\x1c.conch.v1.RenewHandleRequest\x1a\x1d.conch.v1.RenewHandleResponse\x12P\n" +
-	"\rReleaseHandle\x12\x1e.conch.v1.ReleaseHandleRequest\x1a\x1f.conch.v1.ReleaseHandleResponseB!Z\x1fgithub.com/conch-lock/conch/apib\x06proto3"
+	"\rReleaseHandle\x12\x1e.conch.v1.ReleaseHandleRequest\x1a\x1f.conch.v1.ReleaseHandleResponse2F\n" +
+	"\x04Jobs\x12>\n" +
+	"\aPlanRun\x12\x18.conch.v1.PlanRunRequest\x1a\x19.conch.v1.PlanRunResponseB!Z\x1fgithub.com/conch-lock/conch/apib\x06proto3"
 
 var (
 	file_conch_proto_rawDescOnce sync.Once
@@ -16351,8 +16959,8 @@ func file_conch_proto_rawDescGZIP() []byte {
 	return file_conch_proto_rawDescData
 }
 
-var file_conch_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
-var file_conch_proto_msgTypes = make([]protoimpl.MessageInfo, 167)
+var file_conch_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
+var file_conch_proto_msgTypes = make([]protoimpl.MessageInfo, 171)
 var file_conch_proto_goTypes = []any{
 	(Code)(0),                       // 0: conch.v1.Code
 	(Cause)(0),                      // 1: conch.v1.Cause
@@ -16367,490 +16975,502 @@ var file_conch_proto_goTypes = []any{
 	(RightsItems)(0),                // 10: conch.v1.RightsItems
 	(Compare_Target)(0),             // 11: conch.v1.Compare.Target
 	(Compare_Result)(0),             // 12: conch.v1.Compare.Result
-	(*Error)(nil),                   // 13: conch.v1.Error
-	(*CircleStep)(nil),              // 14: conch.v1.CircleStep
-	(*ClientFrames)(nil),            // 15: conch.v1.ClientFrames
-	(*ServerFrames)(nil),            // 16: conch.v1.ServerFrames
-	(*Request)(nil),                 // 17: conch.v1.Request
-	(*Response)(nil),                // 18: conch.v1.Response
-	(*Hello)(nil),                   // 19: conch.v1.Hello
-	(*HelloResponse)(nil),           // 20: conch.v1.HelloResponse
-	(*AuthenticateRequest)(nil),     // 21: conch.v1.AuthenticateRequest
-	(*AuthenticateResponse)(nil),    // 22: conch.v1.AuthenticateResponse
-	(*LeaderHint)(nil),              // 23: conch.v1.LeaderHint
-	(*OpenSessionRequest)(nil),      // 24: conch.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),     // 25: conch.v1.OpenSessionResponse
-	(*KeepAliveRequest)(nil),        // 26: conch.v1.KeepAliveRequest
-	(*KeepAlive)(nil),               // 27: conch.v1.KeepAlive
-	(*KeepAliveResponse)(nil),       // 28: conch.v1.KeepAliveResponse
-	(*Alive)(nil),                   // 29: conch.v1.Alive
-	(*CloseSessionRequest)(nil),     // 30: conch.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),    // 31: conch.v1.CloseSessionResponse
-	(*EndSessionRequest)(nil),       // 32: conch.v1.EndSessionRequest
-	(*EndSessionResponse)(nil),      // 33: conch.v1.EndSessionResponse
-	(*AttachSessionRequest)(nil),    // 34: conch.v1.AttachSessionRequest
-	(*AttachSessionResponse)(nil),   // 35: conch.v1.AttachSessionResponse
-	(*SessionEnded)(nil),            // 36: conch.v1.SessionEnded
-	(*SessionInfo)(nil),             // 37: conch.v1.SessionInfo
-	(*ListSessionsRequest)(nil),     // 38: conch.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),    // 39: conch.v1.ListSessionsResponse
-	(*ShowSessionRequest)(nil),      // 40: conch.v1.ShowSessionRequest
-	(*ShowSessionResponse)(nil),     // 41: conch.v1.ShowSessionResponse
-	(*ClaimItem)(nil),               // 42: conch.v1.ClaimItem
-	(*AcquireRequest)(nil),          // 43: conch.v1.AcquireRequest
-	(*Predecessor)(nil),             // 44: conch.v1.Predecessor
-	(*AcquireResponse)(nil),         // 45: conch.v1.AcquireResponse
-	(*ClaimEvent)(nil),              // 46: conch.v1.ClaimEvent
-	(*WatchContentionRequest)(nil),  // 47: conch.v1.WatchContentionRequest
-	(*Contention)(nil),              // 48: conch.v1.Contention
-	(*ReleaseRequest)(nil),          // 49: conch.v1.ReleaseRequest
-	(*ReleaseResponse)(nil),         // 50: conch.v1.ReleaseResponse
-	(*CancelClaimRequest)(nil),      // 51: conch.v1.CancelClaimRequest
-	(*CancelClaimResponse)(nil),     // 52: conch.v1.CancelClaimResponse
-	(*LockHolder)(nil),              // 53: conch.v1.LockHolder
-	(*HolderWait)(nil),              // 54: conch.v1.HolderWait
-	(*LockWaiter)(nil),              // 55: conch.v1.LockWaiter
-	(*LockInfo)(nil),                // 56: conch.v1.LockInfo
-	(*ListLocksRequest)(nil),        // 57: conch.v1.ListLocksRequest
-	(*ListLocksResponse)(nil),       // 58: conch.v1.ListLocksResponse
-	(*ShowLockRequest)(nil),         // 59: conch.v1.ShowLockRequest
-	(*ShowLockResponse)(nil),        // 60: conch.v1.ShowLockResponse
-	(*LockHistoryRequest)(nil),      // 61: conch.v1.LockHistoryRequest
-	(*LockTenure)(nil),              // 62: conch.v1.LockTenure
-	(*LockHistoryResponse)(nil),     // 63: conch.v1.LockHistoryResponse
-	(*BreakLockRequest)(nil),        // 64: conch.v1.BreakLockRequest
-	(*BreakLockResponse)(nil),       // 65: conch.v1.BreakLockResponse
-	(*CheckTokenRequest)(nil),       // 66: conch.v1.CheckTokenRequest
-	(*CheckTokenResponse)(nil),      // 67: conch.v1.CheckTokenResponse
-	(*ResizeSemaphoreRequest)(nil),  // 68: conch.v1.ResizeSemaphoreRequest
-	(*ResizeSemaphoreResponse)(nil), // 69: conch.v1.ResizeSemaphoreResponse
-	(*LockHandle)(nil),              // 70: conch.v1.LockHandle
-	(*RenewHandleRequest)(nil),      // 71: conch.v1.RenewHandleRequest
-	(*RenewHandleResponse)(nil),     // 72: conch.v1.RenewHandleResponse
-	(*ReleaseHandleRequest)(nil),    // 73: conch.v1.ReleaseHandleRequest
-	(*ReleaseHandleResponse)(nil),   // 74: conch.v1.ReleaseHandleResponse
-	(*CampaignRequest)(nil),         // 75: conch.v1.CampaignRequest
-	(*CampaignResponse)(nil),        // 76: conch.v1.CampaignResponse
-	(*ProclaimRequest)(nil),         // 77: conch.v1.ProclaimRequest
-	(*ProclaimResponse)(nil),        // 78: conch.v1.ProclaimResponse
-	(*ResignRequest)(nil),           // 79: conch.v1.ResignRequest
-	(*ResignResponse)(nil),          // 80: conch.v1.ResignResponse
-	(*TransferRequest)(nil),         // 81: conch.v1.TransferRequest
-	(*TransferResponse)(nil),        // 82: conch.v1.TransferResponse
-	(*Candidate)(nil),               // 83: conch.v1.Candidate
-	(*Leader)(nil),                  // 84: conch.v1.Leader
-	(*ElectionInfo)(nil),            // 85: conch.v1.ElectionInfo
-	(*ListElectionsRequest)(nil),    // 86: conch.v1.ListElectionsRequest
-	(*ListElectionsResponse)(nil),   // 87: conch.v1.ListElectionsResponse
-	(*ShowElectionRequest)(nil),     // 88: conch.v1.ShowElectionRequest
-	(*ShowElectionResponse)(nil),    // 89: conch.v1.ShowElectionResponse
-	(*ElectionHistoryRequest)(nil),  // 90: conch.v1.ElectionHistoryRequest
-	(*LeaderTenure)(nil),            // 91: conch.v1.LeaderTenure
-	(*ElectionHistoryResponse)(nil), // 92: conch.v1.ElectionHistoryResponse
-	(*KeyValue)(nil),                // 93: conch.v1.KeyValue
-	(*RangeRequest)(nil),            // 94: conch.v1.RangeRequest
-	(*RangeResponse)(nil),           // 95: conch.v1.RangeResponse
-	(*CellClock)(nil),               // 96: conch.v1.CellClock
-	(*PutOp)(nil),                   // 97: conch.v1.PutOp
-	(*DeleteOp)(nil),                // 98: conch.v1.DeleteOp
-	(*Compare)(nil),                 // 99: conch.v1.Compare
-	(*Op)(nil),                      // 100: conch.v1.Op
-	(*TxnRequest)(nil),              // 101: conch.v1.TxnRequest
-	(*JobAudit)(nil),                // 102: conch.v1.JobAudit
-	(*SessionRenewal)(nil),          // 103: conch.v1.SessionRenewal
-	(*TxnUnlock)(nil),               // 104: conch.v1.TxnUnlock
-	(*PutResult)(nil),               // 105: conch.v1.PutResult
-	(*DeleteResult)(nil),            // 106: conch.v1.DeleteResult
-	(*OpResult)(nil),                // 107: conch.v1.OpResult
-	(*TxnResponse)(nil),             // 108: conch.v1.TxnResponse
-	(*CompactRequest)(nil),          // 109: conch.v1.CompactRequest
-	(*CompactResponse)(nil),         // 110: conch.v1.CompactResponse
-	(*WatchRequest)(nil),            // 111: conch.v1.WatchRequest
-	(*CancelWatchRequest)(nil),      // 112: conch.v1.CancelWatchRequest
-	(*WatchEvent)(nil),              // 113: conch.v1.WatchEvent
-	(*WatchResponse)(nil),           // 114: conch.v1.WatchResponse
-	(*StatusRequest)(nil),           // 115: conch.v1.StatusRequest
-	(*Look)(nil),                    // 116: conch.v1.Look
-	(*NodeStatus)(nil),              // 117: conch.v1.NodeStatus
-	(*PlainText)(nil),               // 118: conch.v1.PlainText
-	(*NodeDamage)(nil),              // 119: conch.v1.NodeDamage
-	(*StatusResponse)(nil),          // 120: conch.v1.StatusResponse
-	(*ConfigureRequest)(nil),        // 121: conch.v1.ConfigureRequest
-	(*ConfigureResponse)(nil),       // 122: conch.v1.ConfigureResponse
-	(*HashRequest)(nil),             // 123: conch.v1.HashRequest
-	(*NodeHash)(nil),                // 124: conch.v1.NodeHash
-	(*HashResponse)(nil),            // 125: conch.v1.HashResponse
-	(*TransferLeaderRequest)(nil),   // 126: conch.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),  // 127: conch.v1.TransferLeaderResponse
-	(*ChangeMemberRequest)(nil),     // 128: conch.v1.ChangeMemberRequest
-	(*ChangeMemberResponse)(nil),    // 129: conch.v1.ChangeMemberResponse
-	(*ListCellsRequest)(nil),        // 130: conch.v1.ListCellsRequest
-	(*ListCellsResponse)(nil),       // 131: conch.v1.ListCellsResponse
-	(*CellInfo)(nil),                // 132: conch.v1.CellInfo
-	(*CellReplica)(nil),             // 133: conch.v1.CellReplica
-	(*WriteProof)(nil),              // 134: conch.v1.WriteProof
-	(*PeerContact)(nil),             // 135: conch.v1.PeerContact
-	(*ChangeCellRequest)(nil),       // 136: conch.v1.ChangeCellRequest
-	(*CellBackup)(nil),              // 137: conch.v1.CellBackup
-	(*ChangeCellResponse)(nil),      // 138: conch.v1.ChangeCellResponse
-	(*WhoAmIRequest)(nil),           // 139: conch.v1.WhoAmIRequest
-	(*WhoAmIResponse)(nil),          // 140: conch.v1.WhoAmIResponse
-	(*LoginProvider)(nil),           // 141: conch.v1.LoginProvider
-	(*RightsRole)(nil),              // 142: conch.v1.RightsRole
-	(*RightsGrant)(nil),             // 143: conch.v1.RightsGrant
-	(*RightsIdentity)(nil),          // 144: conch.v1.RightsIdentity
-	(*RightsCredential)(nil),        // 145: conch.v1.RightsCredential
-	(*RightsPassword)(nil),          // 146: conch.v1.RightsPassword
-	(*RightsIssuer)(nil),            // 147: conch.v1.RightsIssuer
-	(*RightsRevocation)(nil),        // 148: conch.v1.RightsRevocation
-	(*RightsRoleRule)(nil),          // 149: conch.v1.RightsRoleRule
-	(*RightsAmounts)(nil),           // 150: conch.v1.RightsAmounts
-	(*RightsQuota)(nil),             // 151: conch.v1.RightsQuota
-	(*RightsItem)(nil),              // 152: conch.v1.RightsItem
-	(*ListRightsRequest)(nil),       // 153: conch.v1.ListRightsRequest
-	(*ListRightsResponse)(nil),      // 154: conch.v1.ListRightsResponse
-	(*RightsChange)(nil),            // 155: conch.v1.RightsChange
-	(*ChangeRightsRequest)(nil),     // 156: conch.v1.ChangeRightsRequest
-	(*ChangeRightsResponse)(nil),    // 157: conch.v1.ChangeRightsResponse
-	(*LoginRequest)(nil),            // 158: conch.v1.LoginRequest
-	(*LoginResponse)(nil),           // 159: conch.v1.LoginResponse
-	(*ReportRefusalsRequest)(nil),   // 160: conch.v1.ReportRefusalsRequest
-	(*Refusals)(nil),                // 161: conch.v1.Refusals
-	(*ReportRefusalsResponse)(nil),  // 162: conch.v1.ReportRefusalsResponse
-	(*AuditRequest)(nil),            // 163: conch.v1.AuditRequest
-	(*AuditEvent)(nil),              // 164: conch.v1.AuditEvent
-	(*AuditResponse)(nil),           // 165: conch.v1.AuditResponse
-	nil,                             // 166: conch.v1.Error.HolderLabelsEntry
-	nil,                             // 167: conch.v1.CircleStep.LabelsEntry
-	nil,                             // 168: conch.v1.OpenSessionRequest.LabelsEntry
-	nil,                             // 169: conch.v1.SessionInfo.LabelsEntry
-	nil,                             // 170: conch.v1.AcquireRequest.LabelsEntry
-	nil,                             // 171: conch.v1.Contention.FirstLabelsEntry
-	nil,                             // 172: conch.v1.LockHolder.LabelsEntry
-	nil,                             // 173: conch.v1.LockWaiter.LabelsEntry
-	nil,                             // 174: conch.v1.LockTenure.LabelsEntry
-	nil,                             // 175: conch.v1.CampaignRequest.LabelsEntry
-	nil,                             // 176: conch.v1.Candidate.LabelsEntry
-	nil,                             // 177: conch.v1.Leader.LabelsEntry
-	nil,                             // 178: conch.v1.LeaderTenure.LabelsEntry
-	nil,                             // 179: conch.v1.SessionRenewal.LabelsEntry
+	(PlanRunResponse_Action)(0),     // 13: conch.v1.PlanRunResponse.Action
+	(*Error)(nil),                   // 14: conch.v1.Error
+	(*CircleStep)(nil),              // 15: conch.v1.CircleStep
+	(*ClientFrames)(nil),            // 16: conch.v1.ClientFrames
+	(*ServerFrames)(nil),            // 17: conch.v1.ServerFrames
+	(*Request)(nil),                 // 18: conch.v1.Request
+	(*Response)(nil),                // 19: conch.v1.Response
+	(*Hello)(nil),                   // 20: conch.v1.Hello
+	(*HelloResponse)(nil),           // 21: conch.v1.HelloResponse
+	(*AuthenticateRequest)(nil),     // 22: conch.v1.AuthenticateRequest
+	(*AuthenticateResponse)(nil),    // 23: conch.v1.AuthenticateResponse
+	(*LeaderHint)(nil),              // 24: conch.v1.LeaderHint
+	(*OpenSessionRequest)(nil),      // 25: conch.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),     // 26: conch.v1.OpenSessionResponse
+	(*KeepAliveRequest)(nil),        // 27: conch.v1.KeepAliveRequest
+	(*KeepAlive)(nil),               // 28: conch.v1.KeepAlive
+	(*KeepAliveResponse)(nil),       // 29: conch.v1.KeepAliveResponse
+	(*Alive)(nil),                   // 30: conch.v1.Alive
+	(*CloseSessionRequest)(nil),     // 31: conch.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),    // 32: conch.v1.CloseSessionResponse
+	(*EndSessionRequest)(nil),       // 33: conch.v1.EndSessionRequest
+	(*EndSessionResponse)(nil),      // 34: conch.v1.EndSessionResponse
+	(*AttachSessionRequest)(nil),    // 35: conch.v1.AttachSessionRequest
+	(*AttachSessionResponse)(nil),   // 36: conch.v1.AttachSessionResponse
+	(*SessionEnded)(nil),            // 37: conch.v1.SessionEnded
+	(*SessionInfo)(nil),             // 38: conch.v1.SessionInfo
+	(*ListSessionsRequest)(nil),     // 39: conch.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),    // 40: conch.v1.ListSessionsResponse
+	(*ShowSessionRequest)(nil),      // 41: conch.v1.ShowSessionRequest
+	(*ShowSessionResponse)(nil),     // 42: conch.v1.ShowSessionResponse
+	(*ClaimItem)(nil),               // 43: conch.v1.ClaimItem
+	(*AcquireRequest)(nil),          // 44: conch.v1.AcquireRequest
+	(*Predecessor)(nil),             // 45: conch.v1.Predecessor
+	(*AcquireResponse)(nil),         // 46: conch.v1.AcquireResponse
+	(*ClaimEvent)(nil),              // 47: conch.v1.ClaimEvent
+	(*WatchContentionRequest)(nil),  // 48: conch.v1.WatchContentionRequest
+	(*Contention)(nil),              // 49: conch.v1.Contention
+	(*ReleaseRequest)(nil),          // 50: conch.v1.ReleaseRequest
+	(*ReleaseResponse)(nil),         // 51: conch.v1.ReleaseResponse
+	(*CancelClaimRequest)(nil),      // 52: conch.v1.CancelClaimRequest
+	(*CancelClaimResponse)(nil),     // 53: conch.v1.CancelClaimResponse
+	(*LockHolder)(nil),              // 54: conch.v1.LockHolder
+	(*HolderWait)(nil),              // 55: conch.v1.HolderWait
+	(*LockWaiter)(nil),              // 56: conch.v1.LockWaiter
+	(*LockInfo)(nil),                // 57: conch.v1.LockInfo
+	(*ListLocksRequest)(nil),        // 58: conch.v1.ListLocksRequest
+	(*ListLocksResponse)(nil),       // 59: conch.v1.ListLocksResponse
+	(*ShowLockRequest)(nil),         // 60: conch.v1.ShowLockRequest
+	(*ShowLockResponse)(nil),        // 61: conch.v1.ShowLockResponse
+	(*LockHistoryRequest)(nil),      // 62: conch.v1.LockHistoryRequest
+	(*LockTenure)(nil),              // 63: conch.v1.LockTenure
+	(*LockHistoryResponse)(nil),     // 64: conch.v1.LockHistoryResponse
+	(*BreakLockRequest)(nil),        // 65: conch.v1.BreakLockRequest
+	(*BreakLockResponse)(nil),       // 66: conch.v1.BreakLockResponse
+	(*CheckTokenRequest)(nil),       // 67: conch.v1.CheckTokenRequest
+	(*CheckTokenResponse)(nil),      // 68: conch.v1.CheckTokenResponse
+	(*ResizeSemaphoreRequest)(nil),  // 69: conch.v1.ResizeSemaphoreRequest
+	(*ResizeSemaphoreResponse)(nil), // 70: conch.v1.ResizeSemaphoreResponse
+	(*LockHandle)(nil),              // 71: conch.v1.LockHandle
+	(*RenewHandleRequest)(nil),      // 72: conch.v1.RenewHandleRequest
+	(*RenewHandleResponse)(nil),     // 73: conch.v1.RenewHandleResponse
+	(*ReleaseHandleRequest)(nil),    // 74: conch.v1.ReleaseHandleRequest
+	(*ReleaseHandleResponse)(nil),   // 75: conch.v1.ReleaseHandleResponse
+	(*CampaignRequest)(nil),         // 76: conch.v1.CampaignRequest
+	(*CampaignResponse)(nil),        // 77: conch.v1.CampaignResponse
+	(*ProclaimRequest)(nil),         // 78: conch.v1.ProclaimRequest
+	(*ProclaimResponse)(nil),        // 79: conch.v1.ProclaimResponse
+	(*ResignRequest)(nil),           // 80: conch.v1.ResignRequest
+	(*ResignResponse)(nil),          // 81: conch.v1.ResignResponse
+	(*TransferRequest)(nil),         // 82: conch.v1.TransferRequest
+	(*TransferResponse)(nil),        // 83: conch.v1.TransferResponse
+	(*Candidate)(nil),               // 84: conch.v1.Candidate
+	(*Leader)(nil),                  // 85: conch.v1.Leader
+	(*ElectionInfo)(nil),            // 86: conch.v1.ElectionInfo
+	(*ListElectionsRequest)(nil),    // 87: conch.v1.ListElectionsRequest
+	(*ListElectionsResponse)(nil),   // 88: conch.v1.ListElectionsResponse
+	(*ShowElectionRequest)(nil),     // 89: conch.v1.ShowElectionRequest
+	(*ShowElectionResponse)(nil),    // 90: conch.v1.ShowElectionResponse
+	(*ElectionHistoryRequest)(nil),  // 91: conch.v1.ElectionHistoryRequest
+	(*LeaderTenure)(nil),            // 92: conch.v1.LeaderTenure
+	(*ElectionHistoryResponse)(nil), // 93: conch.v1.ElectionHistoryResponse
+	(*KeyValue)(nil),                // 94: conch.v1.KeyValue
+	(*RangeRequest)(nil),            // 95: conch.v1.RangeRequest
+	(*RangeResponse)(nil),           // 96: conch.v1.RangeResponse
+	(*CellClock)(nil),               // 97: conch.v1.CellClock
+	(*PutOp)(nil),                   // 98: conch.v1.PutOp
+	(*DeleteOp)(nil),                // 99: conch.v1.DeleteOp
+	(*Compare)(nil),                 // 100: conch.v1.Compare
+	(*Op)(nil),                      // 101: conch.v1.Op
+	(*TxnRequest)(nil),              // 102: conch.v1.TxnRequest
+	(*JobAudit)(nil),                // 103: conch.v1.JobAudit
+	(*SessionRenewal)(nil),          // 104: conch.v1.SessionRenewal
+	(*TxnUnlock)(nil),               // 105: conch.v1.TxnUnlock
+	(*PutResult)(nil),               // 106: conch.v1.PutResult
+	(*DeleteResult)(nil),            // 107: conch.v1.DeleteResult
+	(*OpResult)(nil),                // 108: conch.v1.OpResult
+	(*TxnResponse)(nil),             // 109: conch.v1.TxnResponse
+	(*CompactRequest)(nil),          // 110: conch.v1.CompactRequest
+	(*CompactResponse)(nil),         // 111: conch.v1.CompactResponse
+	(*WatchRequest)(nil),            // 112: conch.v1.WatchRequest
+	(*CancelWatchRequest)(nil),      // 113: conch.v1.CancelWatchRequest
+	(*WatchEvent)(nil),              // 114: conch.v1.WatchEvent
+	(*WatchResponse)(nil),           // 115: conch.v1.WatchResponse
+	(*PlanRunRequest)(nil),          // 116: conch.v1.PlanRunRequest
+	(*PlanRunResponse)(nil),         // 117: conch.v1.PlanRunResponse
+	(*JobRun)(nil),                  // 118: conch.v1.JobRun
+	(*JobPause)(nil),                // 119: conch.v1.JobPause
+	(*StatusRequest)(nil),           // 120: conch.v1.StatusRequest
+	(*Look)(nil),                    // 121: conch.v1.Look
+	(*NodeStatus)(nil),              // 122: conch.v1.NodeStatus
+	(*PlainText)(nil),               // 123: conch.v1.PlainText
+	(*NodeDamage)(nil),              // 124: conch.v1.NodeDamage
+	(*StatusResponse)(nil),          // 125: conch.v1.StatusResponse
+	(*ConfigureRequest)(nil),        // 126: conch.v1.ConfigureRequest
+	(*ConfigureResponse)(nil),       // 127: conch.v1.ConfigureResponse
+	(*HashRequest)(nil),             // 128: conch.v1.HashRequest
+	(*NodeHash)(nil),                // 129: conch.v1.NodeHash
+	(*HashResponse)(nil),            // 130: conch.v1.HashResponse
+	(*TransferLeaderRequest)(nil),   // 131: conch.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),  // 132: conch.v1.TransferLeaderResponse
+	(*ChangeMemberRequest)(nil),     // 133: conch.v1.ChangeMemberRequest
+	(*ChangeMemberResponse)(nil),    // 134: conch.v1.ChangeMemberResponse
+	(*ListCellsRequest)(nil),        // 135: conch.v1.ListCellsRequest
+	(*ListCellsResponse)(nil),       // 136: conch.v1.ListCellsResponse
+	(*CellInfo)(nil),                // 137: conch.v1.CellInfo
+	(*CellReplica)(nil),             // 138: conch.v1.CellReplica
+	(*WriteProof)(nil),              // 139: conch.v1.WriteProof
+	(*PeerContact)(nil),             // 140: conch.v1.PeerContact
+	(*ChangeCellRequest)(nil),       // 141: conch.v1.ChangeCellRequest
+	(*CellBackup)(nil),              // 142: conch.v1.CellBackup
+	(*ChangeCellResponse)(nil),      // 143: conch.v1.ChangeCellResponse
+	(*WhoAmIRequest)(nil),           // 144: conch.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),          // 145: conch.v1.WhoAmIResponse
+	(*LoginProvider)(nil),           // 146: conch.v1.LoginProvider
+	(*RightsRole)(nil),              // 147: conch.v1.RightsRole
+	(*RightsGrant)(nil),             // 148: conch.v1.RightsGrant
+	(*RightsIdentity)(nil),          // 149: conch.v1.RightsIdentity
+	(*RightsCredential)(nil),        // 150: conch.v1.RightsCredential
+	(*RightsPassword)(nil),          // 151: conch.v1.RightsPassword
+	(*RightsIssuer)(nil),            // 152: conch.v1.RightsIssuer
+	(*RightsRevocation)(nil),        // 153: conch.v1.RightsRevocation
+	(*RightsRoleRule)(nil),          // 154: conch.v1.RightsRoleRule
+	(*RightsAmounts)(nil),           // 155: conch.v1.RightsAmounts
+	(*RightsQuota)(nil),             // 156: conch.v1.RightsQuota
+	(*RightsItem)(nil),              // 157: conch.v1.RightsItem
+	(*ListRightsRequest)(nil),       // 158: conch.v1.ListRightsRequest
+	(*ListRightsResponse)(nil),      // 159: conch.v1.ListRightsResponse
+	(*RightsChange)(nil),            // 160: conch.v1.RightsChange
+	(*ChangeRightsRequest)(nil),     // 161: conch.v1.ChangeRightsRequest
+	(*ChangeRightsResponse)(nil),    // 162: conch.v1.ChangeRightsResponse
+	(*LoginRequest)(nil),            // 163: conch.v1.LoginRequest
+	(*LoginResponse)(nil),           // 164: conch.v1.LoginResponse
+	(*ReportRefusalsRequest)(nil),   // 165: conch.v1.ReportRefusalsRequest
+	(*Refusals)(nil),                // 166: conch.v1.Refusals
+	(*ReportRefusalsResponse)(nil),  // 167: conch.v1.ReportRefusalsResponse
+	(*AuditRequest)(nil),            // 168: conch.v1.AuditRequest
+	(*AuditEvent)(nil),              // 169: conch.v1.AuditEvent
+	(*AuditResponse)(nil),           // 170: conch.v1.AuditResponse
+	nil,                             // 171: conch.v1.Error.HolderLabelsEntry
+	nil,                             // 172: conch.v1.CircleStep.LabelsEntry
+	nil,                             // 173: conch.v1.OpenSessionRequest.LabelsEntry
+	nil,                             // 174: conch.v1.SessionInfo.LabelsEntry
+	nil,                             // 175: conch.v1.AcquireRequest.LabelsEntry
+	nil,                             // 176: conch.v1.Contention.FirstLabelsEntry
+	nil,                             // 177: conch.v1.LockHolder.LabelsEntry
+	nil,                             // 178: conch.v1.LockWaiter.LabelsEntry
+	nil,                             // 179: conch.v1.LockTenure.LabelsEntry
+	nil,                             // 180: conch.v1.CampaignRequest.LabelsEntry
+	nil,                             // 181: conch.v1.Candidate.LabelsEntry
+	nil,                             // 182: conch.v1.Leader.LabelsEntry
+	nil,                             // 183: conch.v1.LeaderTenure.LabelsEntry
+	nil,                             // 184: conch.v1.SessionRenewal.LabelsEntry
 }
 var file_conch_proto_depIdxs = []int32{
 	0,   // 0: conch.v1.Error.code:type_name -> conch.v1.Code
-	166, // 1: conch.v1.Error.holder_labels:type_name -> conch.v1.Error.HolderLabelsEntry
+	171, // 1: conch.v1.Error.holder_labels:type_name -> conch.v1.Error.HolderLabelsEntry
 	1,   // 2: conch.v1.Error.cause:type_name -> conch.v1.Cause
-	14,  // 3: conch.v1.Error.circle:type_name -> conch.v1.CircleStep
-	167, // 4: conch.v1.CircleStep.labels:type_name -> conch.v1.CircleStep.LabelsEntry
-	17,  // 5: conch.v1.ClientFrames.requests:type_name -> conch.v1.Request
-	18,  // 6: conch.v1.ServerFrames.responses:type_name -> conch.v1.Response
-	19,  // 7: conch.v1.Request.hello:type_name -> conch.v1.Hello
-	24,  // 8: conch.v1.Request.open_session:type_name -> conch.v1.OpenSessionRequest
-	26,  // 9: conch.v1.Request.keep_alive:type_name -> conch.v1.KeepAliveRequest
-	30,  // 10: conch.v1.Request.close_session:type_name -> conch.v1.CloseSessionRequest
-	32,  // 11: conch.v1.Request.end_session:type_name -> conch.v1.EndSessionRequest
-	34,  // 12: conch.v1.Request.attach_session:type_name -> conch.v1.AttachSessionRequest
-	38,  // 13: conch.v1.Request.list_sessions:type_name -> conch.v1.ListSessionsRequest
-	40,  // 14: conch.v1.Request.show_session:type_name -> conch.v1.ShowSessionRequest
-	43,  // 15: conch.v1.Request.acquire:type_name -> conch.v1.AcquireRequest
-	49,  // 16: conch.v1.Request.release:type_name -> conch.v1.ReleaseRequest
-	51,  // 17: conch.v1.Request.cancel_claim:type_name -> conch.v1.CancelClaimRequest
-	57,  // 18: conch.v1.Request.list_locks:type_name -> conch.v1.ListLocksRequest
-	59,  // 19: conch.v1.Request.show_lock:type_name -> conch.v1.ShowLockRequest
-	61,  // 20: conch.v1.Request.lock_history:type_name -> conch.v1.LockHistoryRequest
-	64,  // 21: conch.v1.Request.break_lock:type_name -> conch.v1.BreakLockRequest
-	66,  // 22: conch.v1.Request.check_token:type_name -> conch.v1.CheckTokenRequest
-	94,  // 23: conch.v1.Request.range:type_name -> conch.v1.RangeRequest
-	101, // 24: conch.v1.Request.txn:type_name -> conch.v1.TxnRequest
-	109, // 25: conch.v1.Request.compact:type_name -> conch.v1.CompactRequest
-	111, // 26: conch.v1.Request.watch:type_name -> conch.v1.WatchRequest
-	112, // 27: conch.v1.Request.cancel_watch:type_name -> conch.v1.CancelWatchRequest
-	115, // 28: conch.v1.Request.status:type_name -> conch.v1.StatusRequest
-	123, // 29: conch.v1.Request.hash:type_name -> conch.v1.HashRequest
-	126, // 30: conch.v1.Request.transfer_leader:type_name -> conch.v1.TransferLeaderRequest
-	75,  // 31: conch.v1.Request.campaign:type_name -> conch.v1.CampaignRequest
-	77,  // 32: conch.v1.Request.proclaim:type_name -> conch.v1.ProclaimRequest
-	79,  // 33: conch.v1.Request.resign:type_name -> conch.v1.ResignRequest
-	81,  // 34: conch.v1.Request.transfer:type_name -> conch.v1.TransferRequest
-	86,  // 35: conch.v1.Request.list_elections:type_name -> conch.v1.ListElectionsRequest
-	88,  // 36: conch.v1.Request.show_election:type_name -> conch.v1.ShowElectionRequest
-	90,  // 37: conch.v1.Request.election_history:type_name -> conch.v1.ElectionHistoryRequest
-	128, // 38: conch.v1.Request.change_member:type_name -> conch.v1.ChangeMemberRequest
-	121, // 39: conch.v1.Request.configure:type_name -> conch.v1.ConfigureRequest
-	47,  // 40: conch.v1.Request.watch_contention:type_name -> conch.v1.WatchContentionRequest
-	139, // 41: conch.v1.Request.who_am_i:type_name -> conch.v1.WhoAmIRequest
-	153, // 42: conch.v1.Request.list_rights:type_name -> conch.v1.ListRightsRequest
-	156, // 43: conch.v1.Request.change_rights:type_name -> conch.v1.ChangeRightsRequest
-	160, // 44: conch.v1.Request.report_refusals:type_name -> conch.v1.ReportRefusalsRequest
-	158, // 45: conch.v1.Request.login:type_name -> conch.v1.LoginRequest
-	163, // 46: conch.v1.Request.audit:type_name -> conch.v1.AuditRequest
-	21,  // 47: conch.v1.Request.authenticate:type_name -> conch.v1.AuthenticateRequest
-	130, // 48: conch.v1.Request.list_cells:type_name -> conch.v1.ListCellsRequest
-	136, // 49: conch.v1.Request.change_cell:type_name -> conch.v1.ChangeCellRequest
-	68,  // 50: conch.v1.Request.resize_semaphore:type_name -> conch.v1.ResizeSemaphoreRequest
-	71,  // 51: conch.v1.Request.renew_handle:type_name -> conch.v1.RenewHandleRequest
-	73,  // 52: conch.v1.Request.release_handle:type_name -> conch.v1.ReleaseHandleRequest
-	13,  // 53: conch.v1.Response.error:type_name -> conch.v1.Error
-	20,  // 54: conch.v1.Response.hello:type_name -> conch.v1.HelloResponse
-	25,  // 55: conch.v1.Response.open_session:type_name -> conch.v1.OpenSessionResponse
-	29,  // 56: conch.v1.Response.alive:type_name -> conch.v1.Alive
-	31,  // 57: conch.v1.Response.close_session:type_name -> conch.v1.CloseSessionResponse
-	33,  // 58: conch.v1.Response.end_session:type_name -> conch.v1.EndSessionResponse
-	35,  // 59: conch.v1.Response.attach_session:type_name -> conch.v1.AttachSessionResponse
-	39,  // 60: conch.v1.Response.list_sessions:type_name -> conch.v1.ListSessionsResponse
-	41,  // 61: conch.v1.Response.show_session:type_name -> conch.v1.ShowSessionResponse
-	45,  // 62: conch.v1.Response.acquire:type_name -> conch.v1.AcquireResponse
-	50,  // 63: conch.v1.Response.release:type_name -> conch.v1.ReleaseResponse
-	52,  // 64: conch.v1.Response.cancel_claim:type_name -> conch.v1.CancelClaimResponse
-	58,  // 65: conch.v1.Response.list_locks:type_name -> conch.v1.ListLocksResponse
-	60,  // 66: conch.v1.Response.show_lock:type_name -> conch.v1.ShowLockResponse
-	63,  // 67: conch.v1.Response.lock_history:type_name -> conch.v1.LockHistoryResponse
-	65,  // 68: conch.v1.Response.break_lock:type_name -> conch.v1.BreakLockResponse
-	67,  // 69: conch.v1.Response.check_token:type_name -> conch.v1.CheckTokenResponse
-	95,  // 70: conch.v1.Response.range:type_name -> conch.v1.RangeResponse
-	108, // 71: conch.v1.Response.txn:type_name -> conch.v1.TxnResponse
-	110, // 72: conch.v1.Response.compact:type_name -> conch.v1.CompactResponse
-	114, // 73: conch.v1.Response.watch:type_name -> conch.v1.WatchResponse
-	120, // 74: conch.v1.Response.status:type_name -> conch.v1.StatusResponse
-	125, // 75: conch.v1.Response.hash:type_name -> conch.v1.HashResponse
-	127, // 76: conch.v1.Response.transfer_leader:type_name -> conch.v1.TransferLeaderResponse
-	46,  // 77: conch.v1.Response.claim:type_name -> conch.v1.ClaimEvent
-	36,  // 78: conch.v1.Response.session_ended:type_name -> conch.v1.SessionEnded
-	23,  // 79: conch.v1.Response.leader:type_name -> conch.v1.LeaderHint
-	76,  // 80: conch.v1.Response.campaign:type_name -> conch.v1.CampaignResponse
-	78,  // 81: conch.v1.Response.proclaim:type_name -> conch.v1.ProclaimResponse
-	80,  // 82: conch.v1.Response.resign:type_name -> conch.v1.ResignResponse
-	82,  // 83: conch.v1.Response.transfer:type_name -> conch.v1.TransferResponse
-	87,  // 84: conch.v1.Response.list_elections:type_name -> conch.v1.ListElectionsResponse
-	89,  // 85: conch.v1.Response.show_election:type_name -> conch.v1.ShowElectionResponse
-	92,  // 86: conch.v1.Response.election_history:type_name -> conch.v1.ElectionHistoryResponse
-	129, // 87: conch.v1.Response.change_member:type_name -> conch.v1.ChangeMemberResponse
-	122, // 88: conch.v1.Response.configure:type_name -> conch.v1.ConfigureResponse
-	48,  // 89: conch.v1.Response.contention:type_name -> conch.v1.Contention
-	140, // 90: conch.v1.Response.who_am_i:type_name -> conch.v1.WhoAmIResponse
-	154, // 91: conch.v1.Response.list_rights:type_name -> conch.v1.ListRightsResponse
-	157, // 92: conch.v1.Response.change_rights:type_name -> conch.v1.ChangeRightsResponse
-	162, // 93: conch.v1.Response.report_refusals:type_name -> conch.v1.ReportRefusalsResponse
-	159, // 94: conch.v1.Response.login:type_name -> conch.v1.LoginResponse
-	165, // 95: conch.v1.Response.audit:type_name -> conch.v1.AuditResponse
-	22,  // 96: conch.v1.Response.authenticate:type_name -> conch.v1.AuthenticateResponse
-	131, // 97: conch.v1.Response.list_cells:type_name -> conch.v1.ListCellsResponse
-	138, // 98: conch.v1.Response.change_cell:type_name -> conch.v1.ChangeCellResponse
-	69,  // 99: conch.v1.Response.resize_semaphore:type_name -> conch.v1.ResizeSemaphoreResponse
-	72,  // 100: conch.v1.Response.renew_handle:type_name -> conch.v1.RenewHandleResponse
-	74,  // 101: conch.v1.Response.release_handle:type_name -> conch.v1.ReleaseHandleResponse
-	23,  // 102: conch.v1.HelloResponse.leader:type_name -> conch.v1.LeaderHint
-	168, // 103: conch.v1.OpenSessionRequest.labels:type_name -> conch.v1.OpenSessionRequest.LabelsEntry
-	43,  // 104: conch.v1.OpenSessionRequest.acquire:type_name -> conch.v1.AcquireRequest
-	75,  // 105: conch.v1.OpenSessionRequest.campaign:type_name -> conch.v1.CampaignRequest
-	45,  // 106: conch.v1.OpenSessionResponse.acquire:type_name -> conch.v1.AcquireResponse
-	76,  // 107: conch.v1.OpenSessionResponse.campaign:type_name -> conch.v1.CampaignResponse
-	13,  // 108: conch.v1.OpenSessionResponse.claim_error:type_name -> conch.v1.Error
-	27,  // 109: conch.v1.KeepAliveRequest.sessions:type_name -> conch.v1.KeepAlive
-	27,  // 110: conch.v1.KeepAliveResponse.alive:type_name -> conch.v1.KeepAlive
-	27,  // 111: conch.v1.Alive.sessions:type_name -> conch.v1.KeepAlive
-	45,  // 112: conch.v1.AttachSessionResponse.claims:type_name -> conch.v1.AcquireResponse
-	76,  // 113: conch.v1.AttachSessionResponse.candidacies:type_name -> conch.v1.CampaignResponse
-	46,  // 114: conch.v1.AttachSessionResponse.ended:type_name -> conch.v1.ClaimEvent
-	2,   // 115: conch.v1.SessionEnded.reason:type_name -> conch.v1.EndReason
-	169, // 116: conch.v1.SessionInfo.labels:type_name -> conch.v1.SessionInfo.LabelsEntry
-	37,  // 117: conch.v1.ListSessionsResponse.sessions:type_name -> conch.v1.SessionInfo
-	37,  // 118: conch.v1.ShowSessionResponse.session:type_name -> conch.v1.SessionInfo
-	3,   // 119: conch.v1.ClaimItem.mode:type_name -> conch.v1.Mode
-	42,  // 120: conch.v1.AcquireRequest.items:type_name -> conch.v1.ClaimItem
-	170, // 121: conch.v1.AcquireRequest.labels:type_name -> conch.v1.AcquireRequest.LabelsEntry
-	2,   // 122: conch.v1.Predecessor.ended:type_name -> conch.v1.EndReason
-	4,   // 123: conch.v1.AcquireResponse.state:type_name -> conch.v1.ClaimState
-	44,  // 124: conch.v1.AcquireResponse.predecessor:type_name -> conch.v1.Predecessor
-	45,  // 125: conch.v1.ClaimEvent.granted:type_name -> conch.v1.AcquireResponse
-	13,  // 126: conch.v1.ClaimEvent.error:type_name -> conch.v1.Error
-	76,  // 127: conch.v1.ClaimEvent.leads:type_name -> conch.v1.CampaignResponse
-	171, // 128: conch.v1.Contention.first_labels:type_name -> conch.v1.Contention.FirstLabelsEntry
-	172, // 129: conch.v1.LockHolder.labels:type_name -> conch.v1.LockHolder.LabelsEntry
-	54,  // 130: conch.v1.LockHolder.waits:type_name -> conch.v1.HolderWait
-	173, // 131: conch.v1.LockWaiter.labels:type_name -> conch.v1.LockWaiter.LabelsEntry
-	3,   // 132: conch.v1.LockWaiter.mode:type_name -> conch.v1.Mode
-	3,   // 133: conch.v1.LockInfo.mode:type_name -> conch.v1.Mode
-	53,  // 134: conch.v1.LockInfo.holders:type_name -> conch.v1.LockHolder
-	55,  // 135: conch.v1.LockInfo.waiters:type_name -> conch.v1.LockWaiter
-	44,  // 136: conch.v1.LockInfo.last:type_name -> conch.v1.Predecessor
-	44,  // 137: conch.v1.LockInfo.ended:type_name -> conch.v1.Predecessor
-	56,  // 138: conch.v1.ListLocksResponse.locks:type_name -> conch.v1.LockInfo
-	56,  // 139: conch.v1.ShowLockResponse.lock:type_name -> conch.v1.LockInfo
-	174, // 140: conch.v1.LockTenure.labels:type_name -> conch.v1.LockTenure.LabelsEntry
-	2,   // 141: conch.v1.LockTenure.ended:type_name -> conch.v1.EndReason
-	62,  // 142: conch.v1.LockHistoryResponse.tenures:type_name -> conch.v1.LockTenure
-	70,  // 143: conch.v1.RenewHandleRequest.handle:type_name -> conch.v1.LockHandle
-	70,  // 144: conch.v1.ReleaseHandleRequest.handle:type_name -> conch.v1.LockHandle
-	175, // 145: conch.v1.CampaignRequest.labels:type_name -> conch.v1.CampaignRequest.LabelsEntry
-	4,   // 146: conch.v1.CampaignResponse.state:type_name -> conch.v1.ClaimState
-	44,  // 147: conch.v1.CampaignResponse.predecessor:type_name -> conch.v1.Predecessor
-	176, // 148: conch.v1.Candidate.labels:type_name -> conch.v1.Candidate.LabelsEntry
-	177, // 149: conch.v1.Leader.labels:type_name -> conch.v1.Leader.LabelsEntry
-	84,  // 150: conch.v1.ElectionInfo.leader:type_name -> conch.v1.Leader
-	83,  // 151: conch.v1.ElectionInfo.candidates:type_name -> conch.v1.Candidate
-	44,  // 152: conch.v1.ElectionInfo.last:type_name -> conch.v1.Predecessor
-	44,  // 153: conch.v1.ElectionInfo.ended:type_name -> conch.v1.Predecessor
-	85,  // 154: conch.v1.ListElectionsResponse.elections:type_name -> conch.v1.ElectionInfo
-	85,  // 155: conch.v1.ShowElectionResponse.election:type_name -> conch.v1.ElectionInfo
-	178, // 156: conch.v1.LeaderTenure.labels:type_name -> conch.v1.LeaderTenure.LabelsEntry
-	2,   // 157: conch.v1.LeaderTenure.ended:type_name -> conch.v1.EndReason
-	91,  // 158: conch.v1.ElectionHistoryResponse.tenures:type_name -> conch.v1.LeaderTenure
-	5,   // 159: conch.v1.RangeRequest.space:type_name -> conch.v1.Space
-	6,   // 160: conch.v1.RangeRequest.order:type_name -> conch.v1.Order
-	93,  // 161: conch.v1.RangeResponse.kvs:type_name -> conch.v1.KeyValue
-	96,  // 162: conch.v1.RangeResponse.clock:type_name -> conch.v1.CellClock
-	11,  // 163: conch.v1.Compare.target:type_name -> conch.v1.Compare.Target
-	12,  // 164: conch.v1.Compare.result:type_name -> conch.v1.Compare.Result
-	94,  // 165: conch.v1.Op.range:type_name -> conch.v1.RangeRequest
-	97,  // 166: conch.v1.Op.put:type_name -> conch.v1.PutOp
-	98,  // 167: conch.v1.Op.delete:type_name -> conch.v1.DeleteOp
-	101, // 168: conch.v1.Op.txn:type_name -> conch.v1.TxnRequest
-	99,  // 169: conch.v1.TxnRequest.compares:type_name -> conch.v1.Compare
-	100, // 170: conch.v1.TxnRequest.success:type_name -> conch.v1.Op
-	100, // 171: conch.v1.TxnRequest.failure:type_name -> conch.v1.Op
-	104, // 172: conch.v1.TxnRequest.unlocks:type_name -> conch.v1.TxnUnlock
-	103, // 173: conch.v1.TxnRequest.renewals:type_name -> conch.v1.SessionRenewal
-	102, // 174: conch.v1.TxnRequest.job_audit:type_name -> conch.v1.JobAudit
-	179, // 175: conch.v1.SessionRenewal.labels:type_name -> conch.v1.SessionRenewal.LabelsEntry
-	93,  // 176: conch.v1.PutResult.prev:type_name -> conch.v1.KeyValue
-	93,  // 177: conch.v1.DeleteResult.prevs:type_name -> conch.v1.KeyValue
-	95,  // 178: conch.v1.OpResult.range:type_name -> conch.v1.RangeResponse
-	105, // 179: conch.v1.OpResult.put:type_name -> conch.v1.PutResult
-	106, // 180: conch.v1.OpResult.delete:type_name -> conch.v1.DeleteResult
-	108, // 181: conch.v1.OpResult.txn:type_name -> conch.v1.TxnResponse
-	107, // 182: conch.v1.TxnResponse.results:type_name -> conch.v1.OpResult
-	5,   // 183: conch.v1.WatchRequest.space:type_name -> conch.v1.Space
-	93,  // 184: conch.v1.WatchEvent.kv:type_name -> conch.v1.KeyValue
-	93,  // 185: conch.v1.WatchEvent.prev:type_name -> conch.v1.KeyValue
-	113, // 186: conch.v1.WatchResponse.events:type_name -> conch.v1.WatchEvent
-	119, // 187: conch.v1.NodeStatus.damage:type_name -> conch.v1.NodeDamage
-	118, // 188: conch.v1.NodeStatus.plain_text:type_name -> conch.v1.PlainText
-	117, // 189: conch.v1.StatusResponse.nodes:type_name -> conch.v1.NodeStatus
-	9,   // 190: conch.v1.StatusResponse.rights:type_name -> conch.v1.RightsMode
-	151, // 191: conch.v1.StatusResponse.quotas:type_name -> conch.v1.RightsQuota
-	145, // 192: conch.v1.StatusResponse.expiring:type_name -> conch.v1.RightsCredential
-	116, // 193: conch.v1.StatusResponse.looks:type_name -> conch.v1.Look
-	116, // 194: conch.v1.StatusResponse.job_warnings:type_name -> conch.v1.Look
-	124, // 195: conch.v1.HashResponse.nodes:type_name -> conch.v1.NodeHash
-	7,   // 196: conch.v1.ChangeMemberRequest.change:type_name -> conch.v1.MemberChange
-	132, // 197: conch.v1.ListCellsResponse.cells:type_name -> conch.v1.CellInfo
-	120, // 198: conch.v1.ListCellsResponse.status:type_name -> conch.v1.StatusResponse
-	9,   // 199: conch.v1.CellInfo.rights:type_name -> conch.v1.RightsMode
-	133, // 200: conch.v1.CellInfo.replicas:type_name -> conch.v1.CellReplica
-	9,   // 201: conch.v1.CellReplica.rights:type_name -> conch.v1.RightsMode
-	134, // 202: conch.v1.CellReplica.proof:type_name -> conch.v1.WriteProof
-	135, // 203: conch.v1.WriteProof.contacts:type_name -> conch.v1.PeerContact
-	8,   // 204: conch.v1.ChangeCellRequest.change:type_name -> conch.v1.CellChange
-	145, // 205: conch.v1.ChangeCellRequest.administrator:type_name -> conch.v1.RightsCredential
-	137, // 206: conch.v1.ChangeCellRequest.backup:type_name -> conch.v1.CellBackup
-	9,   // 207: conch.v1.WhoAmIResponse.mode:type_name -> conch.v1.RightsMode
-	141, // 208: conch.v1.WhoAmIResponse.providers:type_name -> conch.v1.LoginProvider
-	150, // 209: conch.v1.RightsQuota.limits:type_name -> conch.v1.RightsAmounts
-	150, // 210: conch.v1.RightsQuota.used:type_name -> conch.v1.RightsAmounts
-	150, // 211: conch.v1.RightsQuota.each:type_name -> conch.v1.RightsAmounts
-	9,   // 212: conch.v1.RightsItem.mode:type_name -> conch.v1.RightsMode
-	142, // 213: conch.v1.RightsItem.role:type_name -> conch.v1.RightsRole
-	143, // 214: conch.v1.RightsItem.grant:type_name -> conch.v1.RightsGrant
-	144, // 215: conch.v1.RightsItem.identity:type_name -> conch.v1.RightsIdentity
-	145, // 216: conch.v1.RightsItem.credential:type_name -> conch.v1.RightsCredential
-	151, // 217: conch.v1.RightsItem.quota:type_name -> conch.v1.RightsQuota
-	146, // 218: conch.v1.RightsItem.password:type_name -> conch.v1.RightsPassword
-	149, // 219: conch.v1.RightsItem.role_rule:type_name -> conch.v1.RightsRoleRule
-	147, // 220: conch.v1.RightsItem.issuer:type_name -> conch.v1.RightsIssuer
-	148, // 221: conch.v1.RightsItem.revocation:type_name -> conch.v1.RightsRevocation
-	10,  // 222: conch.v1.ListRightsRequest.items:type_name -> conch.v1.RightsItems
-	152, // 223: conch.v1.ListRightsResponse.items:type_name -> conch.v1.RightsItem
-	152, // 224: conch.v1.RightsChange.item:type_name -> conch.v1.RightsItem
-	155, // 225: conch.v1.ChangeRightsRequest.changes:type_name -> conch.v1.RightsChange
-	161, // 226: conch.v1.ReportRefusalsResponse.refusals:type_name -> conch.v1.Refusals
-	164, // 227: conch.v1.AuditResponse.events:type_name -> conch.v1.AuditEvent
-	15,  // 228: conch.v1.Conch.Stream:input_type -> conch.v1.ClientFrames
-	24,  // 229: conch.v1.Conch.OpenSession:input_type -> conch.v1.OpenSessionRequest
-	26,  // 230: conch.v1.Conch.KeepAlive:input_type -> conch.v1.KeepAliveRequest
-	30,  // 231: conch.v1.Conch.CloseSession:input_type -> conch.v1.CloseSessionRequest
-	32,  // 232: conch.v1.Conch.EndSession:input_type -> conch.v1.EndSessionRequest
-	38,  // 233: conch.v1.Conch.ListSessions:input_type -> conch.v1.ListSessionsRequest
-	40,  // 234: conch.v1.Conch.ShowSession:input_type -> conch.v1.ShowSessionRequest
-	43,  // 235: conch.v1.Conch.Acquire:input_type -> conch.v1.AcquireRequest
-	49,  // 236: conch.v1.Conch.Release:input_type -> conch.v1.ReleaseRequest
-	51,  // 237: conch.v1.Conch.CancelClaim:input_type -> conch.v1.CancelClaimRequest
-	57,  // 238: conch.v1.Conch.ListLocks:input_type -> conch.v1.ListLocksRequest
-	59,  // 239: conch.v1.Conch.ShowLock:input_type -> conch.v1.ShowLockRequest
-	61,  // 240: conch.v1.Conch.LockHistory:input_type -> conch.v1.LockHistoryRequest
-	64,  // 241: conch.v1.Conch.BreakLock:input_type -> conch.v1.BreakLockRequest
-	66,  // 242: conch.v1.Conch.CheckToken:input_type -> conch.v1.CheckTokenRequest
-	75,  // 243: conch.v1.Conch.Campaign:input_type -> conch.v1.CampaignRequest
-	77,  // 244: conch.v1.Conch.Proclaim:input_type -> conch.v1.ProclaimRequest
-	79,  // 245: conch.v1.Conch.Resign:input_type -> conch.v1.ResignRequest
-	81,  // 246: conch.v1.Conch.Transfer:input_type -> conch.v1.TransferRequest
-	86,  // 247: conch.v1.Conch.ListElections:input_type -> conch.v1.ListElectionsRequest
-	88,  // 248: conch.v1.Conch.ShowElection:input_type -> conch.v1.ShowElectionRequest
-	90,  // 249: conch.v1.Conch.ElectionHistory:input_type -> conch.v1.ElectionHistoryRequest
-	94,  // 250: conch.v1.Conch.Range:input_type -> conch.v1.RangeRequest
-	101, // 251: conch.v1.Conch.Txn:input_type -> conch.v1.TxnRequest
-	109, // 252: conch.v1.Conch.Compact:input_type -> conch.v1.CompactRequest
-	115, // 253: conch.v1.Conch.Status:input_type -> conch.v1.StatusRequest
-	123, // 254: conch.v1.Conch.Hash:input_type -> conch.v1.HashRequest
-	126, // 255: conch.v1.Conch.TransferLeader:input_type -> conch.v1.TransferLeaderRequest
-	121, // 256: conch.v1.Conch.Configure:input_type -> conch.v1.ConfigureRequest
-	128, // 257: conch.v1.Conch.ChangeMember:input_type -> conch.v1.ChangeMemberRequest
-	130, // 258: conch.v1.Conch.ListCells:input_type -> conch.v1.ListCellsRequest
-	136, // 259: conch.v1.Conch.ChangeCell:input_type -> conch.v1.ChangeCellRequest
-	139, // 260: conch.v1.Conch.WhoAmI:input_type -> conch.v1.WhoAmIRequest
-	153, // 261: conch.v1.Conch.ListRights:input_type -> conch.v1.ListRightsRequest
-	156, // 262: conch.v1.Conch.ChangeRights:input_type -> conch.v1.ChangeRightsRequest
-	160, // 263: conch.v1.Conch.ReportRefusals:input_type -> conch.v1.ReportRefusalsRequest
-	158, // 264: conch.v1.Conch.Login:input_type -> conch.v1.LoginRequest
-	163, // 265: conch.v1.Conch.Audit:input_type -> conch.v1.AuditRequest
-	68,  // 266: conch.v1.Locks.ResizeSemaphore:input_type -> conch.v1.ResizeSemaphoreRequest
-	71,  // 267: conch.v1.Locks.RenewHandle:input_type -> conch.v1.RenewHandleRequest
-	73,  // 268: conch.v1.Locks.ReleaseHandle:input_type -> conch.v1.ReleaseHandleRequest
-	16,  // 269: conch.v1.Conch.Stream:output_type -> conch.v1.ServerFrames
-	25,  // 270: conch.v1.Conch.OpenSession:output_type -> conch.v1.OpenSessionResponse
-	28,  // 271: conch.v1.Conch.KeepAlive:output_type -> conch.v1.KeepAliveResponse
-	31,  // 272: conch.v1.Conch.CloseSession:output_type -> conch.v1.CloseSessionResponse
-	33,  // 273: conch.v1.Conch.EndSession:output_type -> conch.v1.EndSessionResponse
-	39,  // 274: conch.v1.Conch.ListSessions:output_type -> conch.v1.ListSessionsResponse
-	41,  // 275: conch.v1.Conch.ShowSession:output_type -> conch.v1.ShowSessionResponse
-	45,  // 276: conch.v1.Conch.Acquire:output_type -> conch.v1.AcquireResponse
-	50,  // 277: conch.v1.Conch.Release:output_type -> conch.v1.ReleaseResponse
-	52,  // 278: conch.v1.Conch.CancelClaim:output_type -> conch.v1.CancelClaimResponse
-	58,  // 279: conch.v1.Conch.ListLocks:output_type -> conch.v1.ListLocksResponse
-	60,  // 280: conch.v1.Conch.ShowLock:output_type -> conch.v1.ShowLockResponse
-	63,  // 281: conch.v1.Conch.LockHistory:output_type -> conch.v1.LockHistoryResponse
-	65,  // 282: conch.v1.Conch.BreakLock:output_type -> conch.v1.BreakLockResponse
-	67,  // 283: conch.v1.Conch.CheckToken:output_type -> conch.v1.CheckTokenResponse
-	76,  // 284: conch.v1.Conch.Campaign:output_type -> conch.v1.CampaignResponse
-	78,  // 285: conch.v1.Conch.Proclaim:output_type -> conch.v1.ProclaimResponse
-	80,  // 286: conch.v1.Conch.Resign:output_type -> conch.v1.ResignResponse
-	82,  // 287: conch.v1.Conch.Transfer:output_type -> conch.v1.TransferResponse
-	87,  // 288: conch.v1.Conch.ListElections:output_type -> conch.v1.ListElectionsResponse
-	89,  // 289: conch.v1.Conch.ShowElection:output_type -> conch.v1.ShowElectionResponse
-	92,  // 290: conch.v1.Conch.ElectionHistory:output_type -> conch.v1.ElectionHistoryResponse
-	95,  // 291: conch.v1.Conch.Range:output_type -> conch.v1.RangeResponse
-	108, // 292: conch.v1.Conch.Txn:output_type -> conch.v1.TxnResponse
-	110, // 293: conch.v1.Conch.Compact:output_type -> conch.v1.CompactResponse
-	120, // 294: conch.v1.Conch.Status:output_type -> conch.v1.StatusResponse
-	125, // 295: conch.v1.Conch.Hash:output_type -> conch.v1.HashResponse
-	127, // 296: conch.v1.Conch.TransferLeader:output_type -> conch.v1.TransferLeaderResponse
-	122, // 297: conch.v1.Conch.Configure:output_type -> conch.v1.ConfigureResponse
-	129, // 298: conch.v1.Conch.ChangeMember:output_type -> conch.v1.ChangeMemberResponse
-	131, // 299: conch.v1.Conch.ListCells:output_type -> conch.v1.ListCellsResponse
-	138, // 300: conch.v1.Conch.ChangeCell:output_type -> conch.v1.ChangeCellResponse
-	140, // 301: conch.v1.Conch.WhoAmI:output_type -> conch.v1.WhoAmIResponse
-	154, // 302: conch.v1.Conch.ListRights:output_type -> conch.v1.ListRightsResponse
-	157, // 303: conch.v1.Conch.ChangeRights:output_type -> conch.v1.ChangeRightsResponse
-	162, // 304: conch.v1.Conch.ReportRefusals:output_type -> conch.v1.ReportRefusalsResponse
-	159, // 305: conch.v1.Conch.Login:output_type -> conch.v1.LoginResponse
-	165, // 306: conch.v1.Conch.Audit:output_type -> conch.v1.AuditResponse
-	69,  // 307: conch.v1.Locks.ResizeSemaphore:output_type -> conch.v1.ResizeSemaphoreResponse
-	72,  // 308: conch.v1.Locks.RenewHandle:output_type -> conch.v1.RenewHandleResponse
-	74,  // 309: conch.v1.Locks.ReleaseHandle:output_type -> conch.v1.ReleaseHandleResponse
-	269, // [269:310] is the sub-list for method output_type
-	228, // [228:269] is the sub-list for method input_type
-	228, // [228:228] is the sub-list for extension type_name
-	228, // [228:228] is the sub-list for extension extendee
-	0,   // [0:228] is the sub-list for field type_name
+	15,  // 3: conch.v1.Error.circle:type_name -> conch.v1.CircleStep
+	172, // 4: conch.v1.CircleStep.labels:type_name -> conch.v1.CircleStep.LabelsEntry
+	18,  // 5: conch.v1.ClientFrames.requests:type_name -> conch.v1.Request
+	19,  // 6: conch.v1.ServerFrames.responses:type_name -> conch.v1.Response
+	20,  // 7: conch.v1.Request.hello:type_name -> conch.v1.Hello
+	25,  // 8: conch.v1.Request.open_session:type_name -> conch.v1.OpenSessionRequest
+	27,  // 9: conch.v1.Request.keep_alive:type_name -> conch.v1.KeepAliveRequest
+	31,  // 10: conch.v1.Request.close_session:type_name -> conch.v1.CloseSessionRequest
+	33,  // 11: conch.v1.Request.end_session:type_name -> conch.v1.EndSessionRequest
+	35,  // 12: conch.v1.Request.attach_session:type_name -> conch.v1.AttachSessionRequest
+	39,  // 13: conch.v1.Request.list_sessions:type_name -> conch.v1.ListSessionsRequest
+	41,  // 14: conch.v1.Request.show_session:type_name -> conch.v1.ShowSessionRequest
+	44,  // 15: conch.v1.Request.acquire:type_name -> conch.v1.AcquireRequest
+	50,  // 16: conch.v1.Request.release:type_name -> conch.v1.ReleaseRequest
+	52,  // 17: conch.v1.Request.cancel_claim:type_name -> conch.v1.CancelClaimRequest
+	58,  // 18: conch.v1.Request.list_locks:type_name -> conch.v1.ListLocksRequest
+	60,  // 19: conch.v1.Request.show_lock:type_name -> conch.v1.ShowLockRequest
+	62,  // 20: conch.v1.Request.lock_history:type_name -> conch.v1.LockHistoryRequest
+	65,  // 21: conch.v1.Request.break_lock:type_name -> conch.v1.BreakLockRequest
+	67,  // 22: conch.v1.Request.check_token:type_name -> conch.v1.CheckTokenRequest
+	95,  // 23: conch.v1.Request.range:type_name -> conch.v1.RangeRequest
+	102, // 24: conch.v1.Request.txn:type_name -> conch.v1.TxnRequest
+	110, // 25: conch.v1.Request.compact:type_name -> conch.v1.CompactRequest
+	112, // 26: conch.v1.Request.watch:type_name -> conch.v1.WatchRequest
+	113, // 27: conch.v1.Request.cancel_watch:type_name -> conch.v1.CancelWatchRequest
+	120, // 28: conch.v1.Request.status:type_name -> conch.v1.StatusRequest
+	128, // 29: conch.v1.Request.hash:type_name -> conch.v1.HashRequest
+	131, // 30: conch.v1.Request.transfer_leader:type_name -> conch.v1.TransferLeaderRequest
+	76,  // 31: conch.v1.Request.campaign:type_name -> conch.v1.CampaignRequest
+	78,  // 32: conch.v1.Request.proclaim:type_name -> conch.v1.ProclaimRequest
+	80,  // 33: conch.v1.Request.resign:type_name -> conch.v1.ResignRequest
+	82,  // 34: conch.v1.Request.transfer:type_name -> conch.v1.TransferRequest
+	87,  // 35: conch.v1.Request.list_elections:type_name -> conch.v1.ListElectionsRequest
+	89,  // 36: conch.v1.Request.show_election:type_name -> conch.v1.ShowElectionRequest
+	91,  // 37: conch.v1.Request.election_history:type_name -> conch.v1.ElectionHistoryRequest
+	133, // 38: conch.v1.Request.change_member:type_name -> conch.v1.ChangeMemberRequest
+	126, // 39: conch.v1.Request.configure:type_name -> conch.v1.ConfigureRequest
+	48,  // 40: conch.v1.Request.watch_contention:type_name -> conch.v1.WatchContentionRequest
+	144, // 41: conch.v1.Request.who_am_i:type_name -> conch.v1.WhoAmIRequest
+	158, // 42: conch.v1.Request.list_rights:type_name -> conch.v1.ListRightsRequest
+	161, // 43: conch.v1.Request.change_rights:type_name -> conch.v1.ChangeRightsRequest
+	165, // 44: conch.v1.Request.report_refusals:type_name -> conch.v1.ReportRefusalsRequest
+	163, // 45: conch.v1.Request.login:type_name -> conch.v1.LoginRequest
+	168, // 46: conch.v1.Request.audit:type_name -> conch.v1.AuditRequest
+	22,  // 47: conch.v1.Request.authenticate:type_name -> conch.v1.AuthenticateRequest
+	135, // 48: conch.v1.Request.list_cells:type_name -> conch.v1.ListCellsRequest
+	141, // 49: conch.v1.Request.change_cell:type_name -> conch.v1.ChangeCellRequest
+	69,  // 50: conch.v1.Request.resize_semaphore:type_name -> conch.v1.ResizeSemaphoreRequest
+	72,  // 51: conch.v1.Request.renew_handle:type_name -> conch.v1.RenewHandleRequest
+	74,  // 52: conch.v1.Request.release_handle:type_name -> conch.v1.ReleaseHandleRequest
+	116, // 53: conch.v1.Request.plan_run:type_name -> conch.v1.PlanRunRequest
+	14,  // 54: conch.v1.Response.error:type_name -> conch.v1.Error
+	21,  // 55: conch.v1.Response.hello:type_name -> conch.v1.HelloResponse
+	26,  // 56: conch.v1.Response.open_session:type_name -> conch.v1.OpenSessionResponse
+	30,  // 57: conch.v1.Response.alive:type_name -> conch.v1.Alive
+	32,  // 58: conch.v1.Response.close_session:type_name -> conch.v1.CloseSessionResponse
+	34,  // 59: conch.v1.Response.end_session:type_name -> conch.v1.EndSessionResponse
+	36,  // 60: conch.v1.Response.attach_session:type_name -> conch.v1.AttachSessionResponse
+	40,  // 61: conch.v1.Response.list_sessions:type_name -> conch.v1.ListSessionsResponse
+	42,  // 62: conch.v1.Response.show_session:type_name -> conch.v1.ShowSessionResponse
+	46,  // 63: conch.v1.Response.acquire:type_name -> conch.v1.AcquireResponse
+	51,  // 64: conch.v1.Response.release:type_name -> conch.v1.ReleaseResponse
+	53,  // 65: conch.v1.Response.cancel_claim:type_name -> conch.v1.CancelClaimResponse
+	59,  // 66: conch.v1.Response.list_locks:type_name -> conch.v1.ListLocksResponse
+	61,  // 67: conch.v1.Response.show_lock:type_name -> conch.v1.ShowLockResponse
+	64,  // 68: conch.v1.Response.lock_history:type_name -> conch.v1.LockHistoryResponse
+	66,  // 69: conch.v1.Response.break_lock:type_name -> conch.v1.BreakLockResponse
+	68,  // 70: conch.v1.Response.check_token:type_name -> conch.v1.CheckTokenResponse
+	96,  // 71: conch.v1.Response.range:type_name -> conch.v1.RangeResponse
+	109, // 72: conch.v1.Response.txn:type_name -> conch.v1.TxnResponse
+	111, // 73: conch.v1.Response.compact:type_name -> conch.v1.CompactResponse
+	115, // 74: conch.v1.Response.watch:type_name -> conch.v1.WatchResponse
+	125, // 75: conch.v1.Response.status:type_name -> conch.v1.StatusResponse
+	130, // 76: conch.v1.Response.hash:type_name -> conch.v1.HashResponse
+	132, // 77: conch.v1.Response.transfer_leader:type_name -> conch.v1.TransferLeaderResponse
+	47,  // 78: conch.v1.Response.claim:type_name -> conch.v1.ClaimEvent
+	37,  // 79: conch.v1.Response.session_ended:type_name -> conch.v1.SessionEnded
+	24,  // 80: conch.v1.Response.leader:type_name -> conch.v1.LeaderHint
+	77,  // 81: conch.v1.Response.campaign:type_name -> conch.v1.CampaignResponse
+	79,  // 82: conch.v1.Response.proclaim:type_name -> conch.v1.ProclaimResponse
+	81,  // 83: conch.v1.Response.resign:type_name -> conch.v1.ResignResponse
+	83,  // 84: conch.v1.Response.transfer:type_name -> conch.v1.TransferResponse
+	88,  // 85: conch.v1.Response.list_elections:type_name -> conch.v1.ListElectionsResponse
+	90,  // 86: conch.v1.Response.show_election:type_name -> conch.v1.ShowElectionResponse
+	93,  // 87: conch.v1.Response.election_history:type_name -> conch.v1.ElectionHistoryResponse
+	134, // 88: conch.v1.Response.change_member:type_name -> conch.v1.ChangeMemberResponse
+	127, // 89: conch.v1.Response.configure:type_name -> conch.v1.ConfigureResponse
+	49,  // 90: conch.v1.Response.contention:type_name -> conch.v1.Contention
+	145, // 91: conch.v1.Response.who_am_i:type_name -> conch.v1.WhoAmIResponse
+	159, // 92: conch.v1.Response.list_rights:type_name -> conch.v1.ListRightsResponse
+	162, // 93: conch.v1.Response.change_rights:type_name -> conch.v1.ChangeRightsResponse
+	167, // 94: conch.v1.Response.report_refusals:type_name -> conch.v1.ReportRefusalsResponse
+	164, // 95: conch.v1.Response.login:type_name -> conch.v1.LoginResponse
+	170, // 96: conch.v1.Response.audit:type_name -> conch.v1.AuditResponse
+	23,  // 97: conch.v1.Response.authenticate:type_name -> conch.v1.AuthenticateResponse
+	136, // 98: conch.v1.Response.list_cells:type_name -> conch.v1.ListCellsResponse
+	143, // 99: conch.v1.Response.change_cell:type_name -> conch.v1.ChangeCellResponse
+	70,  // 100: conch.v1.Response.resize_semaphore:type_name -> conch.v1.ResizeSemaphoreResponse
+	73,  // 101: conch.v1.Response.renew_handle:type_name -> conch.v1.RenewHandleResponse
+	75,  // 102: conch.v1.Response.release_handle:type_name -> conch.v1.ReleaseHandleResponse
+	117, // 103: conch.v1.Response.plan_run:type_name -> conch.v1.PlanRunResponse
+	24,  // 104: conch.v1.HelloResponse.leader:type_name -> conch.v1.LeaderHint
+	173, // 105: conch.v1.OpenSessionRequest.labels:type_name -> conch.v1.OpenSessionRequest.LabelsEntry
+	44,  // 106: conch.v1.OpenSessionRequest.acquire:type_name -> conch.v1.AcquireRequest
+	76,  // 107: conch.v1.OpenSessionRequest.campaign:type_name -> conch.v1.CampaignRequest
+	46,  // 108: conch.v1.OpenSessionResponse.acquire:type_name -> conch.v1.AcquireResponse
+	77,  // 109: conch.v1.OpenSessionResponse.campaign:type_name -> conch.v1.CampaignResponse
+	14,  // 110: conch.v1.OpenSessionResponse.claim_error:type_name -> conch.v1.Error
+	28,  // 111: conch.v1.KeepAliveRequest.sessions:type_name -> conch.v1.KeepAlive
+	28,  // 112: conch.v1.KeepAliveResponse.alive:type_name -> conch.v1.KeepAlive
+	28,  // 113: conch.v1.Alive.sessions:type_name -> conch.v1.KeepAlive
+	46,  // 114: conch.v1.AttachSessionResponse.claims:type_name -> conch.v1.AcquireResponse
+	77,  // 115: conch.v1.AttachSessionResponse.candidacies:type_name -> conch.v1.CampaignResponse
+	47,  // 116: conch.v1.AttachSessionResponse.ended:type_name -> conch.v1.ClaimEvent
+	2,   // 117: conch.v1.SessionEnded.reason:type_name -> conch.v1.EndReason
+	174, // 118: conch.v1.SessionInfo.labels:type_name -> conch.v1.SessionInfo.LabelsEntry
+	38,  // 119: conch.v1.ListSessionsResponse.sessions:type_name -> conch.v1.SessionInfo
+	38,  // 120: conch.v1.ShowSessionResponse.session:type_name -> conch.v1.SessionInfo
+	3,   // 121: conch.v1.ClaimItem.mode:type_name -> conch.v1.Mode
+	43,  // 122: conch.v1.AcquireRequest.items:type_name -> conch.v1.ClaimItem
+	175, // 123: conch.v1.AcquireRequest.labels:type_name -> conch.v1.AcquireRequest.LabelsEntry
+	2,   // 124: conch.v1.Predecessor.ended:type_name -> conch.v1.EndReason
+	4,   // 125: conch.v1.AcquireResponse.state:type_name -> conch.v1.ClaimState
+	45,  // 126: conch.v1.AcquireResponse.predecessor:type_name -> conch.v1.Predecessor
+	46,  // 127: conch.v1.ClaimEvent.granted:type_name -> conch.v1.AcquireResponse
+	14,  // 128: conch.v1.ClaimEvent.error:type_name -> conch.v1.Error
+	77,  // 129: conch.v1.ClaimEvent.leads:type_name -> conch.v1.CampaignResponse
+	176, // 130: conch.v1.Contention.first_labels:type_name -> conch.v1.Contention.FirstLabelsEntry
+	177, // 131: conch.v1.LockHolder.labels:type_name -> conch.v1.LockHolder.LabelsEntry
+	55,  // 132: conch.v1.LockHolder.waits:type_name -> conch.v1.HolderWait
+	178, // 133: conch.v1.LockWaiter.labels:type_name -> conch.v1.LockWaiter.LabelsEntry
+	3,   // 134: conch.v1.LockWaiter.mode:type_name -> conch.v1.Mode
+	3,   // 135: conch.v1.LockInfo.mode:type_name -> conch.v1.Mode
+	54,  // 136: conch.v1.LockInfo.holders:type_name -> conch.v1.LockHolder
+	56,  // 137: conch.v1.LockInfo.waiters:type_name -> conch.v1.LockWaiter
+	45,  // 138: conch.v1.LockInfo.last:type_name -> conch.v1.Predecessor
+	45,  // 139: conch.v1.LockInfo.ended:type_name -> conch.v1.Predecessor
+	57,  // 140: conch.v1.ListLocksResponse.locks:type_name -> conch.v1.LockInfo
+	57,  // 141: conch.v1.ShowLockResponse.lock:type_name -> conch.v1.LockInfo
+	179, // 142: conch.v1.LockTenure.labels:type_name -> conch.v1.LockTenure.LabelsEntry
+	2,   // 143: conch.v1.LockTenure.ended:type_name -> conch.v1.EndReason
+	63,  // 144: conch.v1.LockHistoryResponse.tenures:type_name -> conch.v1.LockTenure
+	71,  // 145: conch.v1.RenewHandleRequest.handle:type_name -> conch.v1.LockHandle
+	71,  // 146: conch.v1.ReleaseHandleRequest.handle:type_name -> conch.v1.LockHandle
+	180, // 147: conch.v1.CampaignRequest.labels:type_name -> conch.v1.CampaignRequest.LabelsEntry
+	4,   // 148: conch.v1.CampaignResponse.state:type_name -> conch.v1.ClaimState
+	45,  // 149: conch.v1.CampaignResponse.predecessor:type_name -> conch.v1.Predecessor
+	181, // 150: conch.v1.Candidate.labels:type_name -> conch.v1.Candidate.LabelsEntry
+	182, // 151: conch.v1.Leader.labels:type_name -> conch.v1.Leader.LabelsEntry
+	85,  // 152: conch.v1.ElectionInfo.leader:type_name -> conch.v1.Leader
+	84,  // 153: conch.v1.ElectionInfo.candidates:type_name -> conch.v1.Candidate
+	45,  // 154: conch.v1.ElectionInfo.last:type_name -> conch.v1.Predecessor
+	45,  // 155: conch.v1.ElectionInfo.ended:type_name -> conch.v1.Predecessor
+	86,  // 156: conch.v1.ListElectionsResponse.elections:type_name -> conch.v1.ElectionInfo
+	86,  // 157: conch.v1.ShowElectionResponse.election:type_name -> conch.v1.ElectionInfo
+	183, // 158: conch.v1.LeaderTenure.labels:type_name -> conch.v1.LeaderTenure.LabelsEntry
+	2,   // 159: conch.v1.LeaderTenure.ended:type_name -> conch.v1.EndReason
+	92,  // 160: conch.v1.ElectionHistoryResponse.tenures:type_name -> conch.v1.LeaderTenure
+	5,   // 161: conch.v1.RangeRequest.space:type_name -> conch.v1.Space
+	6,   // 162: conch.v1.RangeRequest.order:type_name -> conch.v1.Order
+	94,  // 163: conch.v1.RangeResponse.kvs:type_name -> conch.v1.KeyValue
+	97,  // 164: conch.v1.RangeResponse.clock:type_name -> conch.v1.CellClock
+	11,  // 165: conch.v1.Compare.target:type_name -> conch.v1.Compare.Target
+	12,  // 166: conch.v1.Compare.result:type_name -> conch.v1.Compare.Result
+	95,  // 167: conch.v1.Op.range:type_name -> conch.v1.RangeRequest
+	98,  // 168: conch.v1.Op.put:type_name -> conch.v1.PutOp
+	99,  // 169: conch.v1.Op.delete:type_name -> conch.v1.DeleteOp
+	102, // 170: conch.v1.Op.txn:type_name -> conch.v1.TxnRequest
+	100, // 171: conch.v1.TxnRequest.compares:type_name -> conch.v1.Compare
+	101, // 172: conch.v1.TxnRequest.success:type_name -> conch.v1.Op
+	101, // 173: conch.v1.TxnRequest.failure:type_name -> conch.v1.Op
+	105, // 174: conch.v1.TxnRequest.unlocks:type_name -> conch.v1.TxnUnlock
+	104, // 175: conch.v1.TxnRequest.renewals:type_name -> conch.v1.SessionRenewal
+	103, // 176: conch.v1.TxnRequest.job_audit:type_name -> conch.v1.JobAudit
+	184, // 177: conch.v1.SessionRenewal.labels:type_name -> conch.v1.SessionRenewal.LabelsEntry
+	94,  // 178: conch.v1.PutResult.prev:type_name -> conch.v1.KeyValue
+	94,  // 179: conch.v1.DeleteResult.prevs:type_name -> conch.v1.KeyValue
+	96,  // 180: conch.v1.OpResult.range:type_name -> conch.v1.RangeResponse
+	106, // 181: conch.v1.OpResult.put:type_name -> conch.v1.PutResult
+	107, // 182: conch.v1.OpResult.delete:type_name -> conch.v1.DeleteResult
+	109, // 183: conch.v1.OpResult.txn:type_name -> conch.v1.TxnResponse
+	108, // 184: conch.v1.TxnResponse.results:type_name -> conch.v1.OpResult
+	5,   // 185: conch.v1.WatchRequest.space:type_name -> conch.v1.Space
+	94,  // 186: conch.v1.WatchEvent.kv:type_name -> conch.v1.KeyValue
+	94,  // 187: conch.v1.WatchEvent.prev:type_name -> conch.v1.KeyValue
+	114, // 188: conch.v1.WatchResponse.events:type_name -> conch.v1.WatchEvent
+	13,  // 189: conch.v1.PlanRunResponse.action:type_name -> conch.v1.PlanRunResponse.Action
+	118, // 190: conch.v1.PlanRunResponse.run:type_name -> conch.v1.JobRun
+	119, // 191: conch.v1.PlanRunResponse.pause:type_name -> conch.v1.JobPause
+	124, // 192: conch.v1.NodeStatus.damage:type_name -> conch.v1.NodeDamage
+	123, // 193: conch.v1.NodeStatus.plain_text:type_name -> conch.v1.PlainText
+	122, // 194: conch.v1.StatusResponse.nodes:type_name -> conch.v1.NodeStatus
+	9,   // 195: conch.v1.StatusResponse.rights:type_name -> conch.v1.RightsMode
+	156, // 196: conch.v1.StatusResponse.quotas:type_name -> conch.v1.RightsQuota
+	150, // 197: conch.v1.StatusResponse.expiring:type_name -> conch.v1.RightsCredential
+	121, // 198: conch.v1.StatusResponse.looks:type_name -> conch.v1.Look
+	121, // 199: conch.v1.StatusResponse.job_warnings:type_name -> conch.v1.Look
+	129, // 200: conch.v1.HashResponse.nodes:type_name -> conch.v1.NodeHash
+	7,   // 201: conch.v1.ChangeMemberRequest.change:type_name -> conch.v1.MemberChange
+	137, // 202: conch.v1.ListCellsResponse.cells:type_name -> conch.v1.CellInfo
+	125, // 203: conch.v1.ListCellsResponse.status:type_name -> conch.v1.StatusResponse
+	9,   // 204: conch.v1.CellInfo.rights:type_name -> conch.v1.RightsMode
+	138, // 205: conch.v1.CellInfo.replicas:type_name -> conch.v1.CellReplica
+	9,   // 206: conch.v1.CellReplica.rights:type_name -> conch.v1.RightsMode
+	139, // 207: conch.v1.CellReplica.proof:type_name -> conch.v1.WriteProof
+	140, // 208: conch.v1.WriteProof.contacts:type_name -> conch.v1.PeerContact
+	8,   // 209: conch.v1.ChangeCellRequest.change:type_name -> conch.v1.CellChange
+	150, // 210: conch.v1.ChangeCellRequest.administrator:type_name -> conch.v1.RightsCredential
+	142, // 211: conch.v1.ChangeCellRequest.backup:type_name -> conch.v1.CellBackup
+	9,   // 212: conch.v1.WhoAmIResponse.mode:type_name -> conch.v1.RightsMode
+	146, // 213: conch.v1.WhoAmIResponse.providers:type_name -> conch.v1.LoginProvider
+	155, // 214: conch.v1.RightsQuota.limits:type_name -> conch.v1.RightsAmounts
+	155, // 215: conch.v1.RightsQuota.used:type_name -> conch.v1.RightsAmounts
+	155, // 216: conch.v1.RightsQuota.each:type_name -> conch.v1.RightsAmounts
+	9,   // 217: conch.v1.RightsItem.mode:type_name -> conch.v1.RightsMode
+	147, // 218: conch.v1.RightsItem.role:type_name -> conch.v1.RightsRole
+	148, // 219: conch.v1.RightsItem.grant:type_name -> conch.v1.RightsGrant
+	149, // 220: conch.v1.RightsItem.identity:type_name -> conch.v1.RightsIdentity
+	150, // 221: conch.v1.RightsItem.credential:type_name -> conch.v1.RightsCredential
+	156, // 222: conch.v1.RightsItem.quota:type_name -> conch.v1.RightsQuota
+	151, // 223: conch.v1.RightsItem.password:type_name -> conch.v1.RightsPassword
+	154, // 224: conch.v1.RightsItem.role_rule:type_name -> conch.v1.RightsRoleRule
+	152, // 225: conch.v1.RightsItem.issuer:type_name -> conch.v1.RightsIssuer
+	153, // 226: conch.v1.RightsItem.revocation:type_name -> conch.v1.RightsRevocation
+	10,  // 227: conch.v1.ListRightsRequest.items:type_name -> conch.v1.RightsItems
+	157, // 228: conch.v1.ListRightsResponse.items:type_name -> conch.v1.RightsItem
+	157, // 229: conch.v1.RightsChange.item:type_name -> conch.v1.RightsItem
+	160, // 230: conch.v1.ChangeRightsRequest.changes:type_name -> conch.v1.RightsChange
+	166, // 231: conch.v1.ReportRefusalsResponse.refusals:type_name -> conch.v1.Refusals
+	169, // 232: conch.v1.AuditResponse.events:type_name -> conch.v1.AuditEvent
+	16,  // 233: conch.v1.Conch.Stream:input_type -> conch.v1.ClientFrames
+	25,  // 234: conch.v1.Conch.OpenSession:input_type -> conch.v1.OpenSessionRequest
+	27,  // 235: conch.v1.Conch.KeepAlive:input_type -> conch.v1.KeepAliveRequest
+	31,  // 236: conch.v1.Conch.CloseSession:input_type -> conch.v1.CloseSessionRequest
+	33,  // 237: conch.v1.Conch.EndSession:input_type -> conch.v1.EndSessionRequest
+	39,  // 238: conch.v1.Conch.ListSessions:input_type -> conch.v1.ListSessionsRequest
+	41,  // 239: conch.v1.Conch.ShowSession:input_type -> conch.v1.ShowSessionRequest
+	44,  // 240: conch.v1.Conch.Acquire:input_type -> conch.v1.AcquireRequest
+	50,  // 241: conch.v1.Conch.Release:input_type -> conch.v1.ReleaseRequest
+	52,  // 242: conch.v1.Conch.CancelClaim:input_type -> conch.v1.CancelClaimRequest
+	58,  // 243: conch.v1.Conch.ListLocks:input_type -> conch.v1.ListLocksRequest
+	60,  // 244: conch.v1.Conch.ShowLock:input_type -> conch.v1.ShowLockRequest
+	62,  // 245: conch.v1.Conch.LockHistory:input_type -> conch.v1.LockHistoryRequest
+	65,  // 246: conch.v1.Conch.BreakLock:input_type -> conch.v1.BreakLockRequest
+	67,  // 247: conch.v1.Conch.CheckToken:input_type -> conch.v1.CheckTokenRequest
+	76,  // 248: conch.v1.Conch.Campaign:input_type -> conch.v1.CampaignRequest
+	78,  // 249: conch.v1.Conch.Proclaim:input_type -> conch.v1.ProclaimRequest
+	80,  // 250: conch.v1.Conch.Resign:input_type -> conch.v1.ResignRequest
+	82,  // 251: conch.v1.Conch.Transfer:input_type -> conch.v1.TransferRequest
+	87,  // 252: conch.v1.Conch.ListElections:input_type -> conch.v1.ListElectionsRequest
+	89,  // 253: conch.v1.Conch.ShowElection:input_type -> conch.v1.ShowElectionRequest
+	91,  // 254: conch.v1.Conch.ElectionHistory:input_type -> conch.v1.ElectionHistoryRequest
+	95,  // 255: conch.v1.Conch.Range:input_type -> conch.v1.RangeRequest
+	102, // 256: conch.v1.Conch.Txn:input_type -> conch.v1.TxnRequest
+	110, // 257: conch.v1.Conch.Compact:input_type -> conch.v1.CompactRequest
+	120, // 258: conch.v1.Conch.Status:input_type -> conch.v1.StatusRequest
+	128, // 259: conch.v1.Conch.Hash:input_type -> conch.v1.HashRequest
+	131, // 260: conch.v1.Conch.TransferLeader:input_type -> conch.v1.TransferLeaderRequest
+	126, // 261: conch.v1.Conch.Configure:input_type -> conch.v1.ConfigureRequest
+	133, // 262: conch.v1.Conch.ChangeMember:input_type -> conch.v1.ChangeMemberRequest
+	135, // 263: conch.v1.Conch.ListCells:input_type -> conch.v1.ListCellsRequest
+	141, // 264: conch.v1.Conch.ChangeCell:input_type -> conch.v1.ChangeCellRequest
+	144, // 265: conch.v1.Conch.WhoAmI:input_type -> conch.v1.WhoAmIRequest
+	158, // 266: conch.v1.Conch.ListRights:input_type -> conch.v1.ListRightsRequest
+	161, // 267: conch.v1.Conch.ChangeRights:input_type -> conch.v1.ChangeRightsRequest
+	165, // 268: conch.v1.Conch.ReportRefusals:input_type -> conch.v1.ReportRefusalsRequest
+	163, // 269: conch.v1.Conch.Login:input_type -> conch.v1.LoginRequest
+	168, // 270: conch.v1.Conch.Audit:input_type -> conch.v1.AuditRequest
+	69,  // 271: conch.v1.Locks.ResizeSemaphore:input_type -> conch.v1.ResizeSemaphoreRequest
+	72,  // 272: conch.v1.Locks.RenewHandle:input_type -> conch.v1.RenewHandleRequest
+	74,  // 273: conch.v1.Locks.ReleaseHandle:input_type -> conch.v1.ReleaseHandleRequest
+	116, // 274: conch.v1.Jobs.PlanRun:input_type -> conch.v1.PlanRunRequest
+	17,  // 275: conch.v1.Conch.Stream:output_type -> conch.v1.ServerFrames
+	26,  // 276: conch.v1.Conch.OpenSession:output_type -> conch.v1.OpenSessionResponse
+	29,  // 277: conch.v1.Conch.KeepAlive:output_type -> conch.v1.KeepAliveResponse
+	32,  // 278: conch.v1.Conch.CloseSession:output_type -> conch.v1.CloseSessionResponse
+	34,  // 279: conch.v1.Conch.EndSession:output_type -> conch.v1.EndSessionResponse
+	40,  // 280: conch.v1.Conch.ListSessions:output_type -> conch.v1.ListSessionsResponse
+	42,  // 281: conch.v1.Conch.ShowSession:output_type -> conch.v1.ShowSessionResponse
+	46,  // 282: conch.v1.Conch.Acquire:output_type -> conch.v1.AcquireResponse
+	51,  // 283: conch.v1.Conch.Release:output_type -> conch.v1.ReleaseResponse
+	53,  // 284: conch.v1.Conch.CancelClaim:output_type -> conch.v1.CancelClaimResponse
+	59,  // 285: conch.v1.Conch.ListLocks:output_type -> conch.v1.ListLocksResponse
+	61,  // 286: conch.v1.Conch.ShowLock:output_type -> conch.v1.ShowLockResponse
+	64,  // 287: conch.v1.Conch.LockHistory:output_type -> conch.v1.LockHistoryResponse
+	66,  // 288: conch.v1.Conch.BreakLock:output_type -> conch.v1.BreakLockResponse
+	68,  // 289: conch.v1.Conch.CheckToken:output_type -> conch.v1.CheckTokenResponse
+	77,  // 290: conch.v1.Conch.Campaign:output_type -> conch.v1.CampaignResponse
+	79,  // 291: conch.v1.Conch.Proclaim:output_type -> conch.v1.ProclaimResponse
+	81,  // 292: conch.v1.Conch.Resign:output_type -> conch.v1.ResignResponse
+	83,  // 293: conch.v1.Conch.Transfer:output_type -> conch.v1.TransferResponse
+	88,  // 294: conch.v1.Conch.ListElections:output_type -> conch.v1.ListElectionsResponse
+	90,  // 295: conch.v1.Conch.ShowElection:output_type -> conch.v1.ShowElectionResponse
+	93,  // 296: conch.v1.Conch.ElectionHistory:output_type -> conch.v1.ElectionHistoryResponse
+	96,  // 297: conch.v1.Conch.Range:output_type -> conch.v1.RangeResponse
+	109, // 298: conch.v1.Conch.Txn:output_type -> conch.v1.TxnResponse
+	111, // 299: conch.v1.Conch.Compact:output_type -> conch.v1.CompactResponse
+	125, // 300: conch.v1.Conch.Status:output_type -> conch.v1.StatusResponse
+	130, // 301: conch.v1.Conch.Hash:output_type -> conch.v1.HashResponse
+	132, // 302: conch.v1.Conch.TransferLeader:output_type -> conch.v1.TransferLeaderResponse
+	127, // 303: conch.v1.Conch.Configure:output_type -> conch.v1.ConfigureResponse
+	134, // 304: conch.v1.Conch.ChangeMember:output_type -> conch.v1.ChangeMemberResponse
+	136, // 305: conch.v1.Conch.ListCells:output_type -> conch.v1.ListCellsResponse
+	143, // 306: conch.v1.Conch.ChangeCell:output_type -> conch.v1.ChangeCellResponse
+	145, // 307: conch.v1.Conch.WhoAmI:output_type -> conch.v1.WhoAmIResponse
+	159, // 308: conch.v1.Conch.ListRights:output_type -> conch.v1.ListRightsResponse
+	162, // 309: conch.v1.Conch.ChangeRights:output_type -> conch.v1.ChangeRightsResponse
+	167, // 310: conch.v1.Conch.ReportRefusals:output_type -> conch.v1.ReportRefusalsResponse
+	164, // 311: conch.v1.Conch.Login:output_type -> conch.v1.LoginResponse
+	170, // 312: conch.v1.Conch.Audit:output_type -> conch.v1.AuditResponse
+	70,  // 313: conch.v1.Locks.ResizeSemaphore:output_type -> conch.v1.ResizeSemaphoreResponse
+	73,  // 314: conch.v1.Locks.RenewHandle:output_type -> conch.v1.RenewHandleResponse
+	75,  // 315: conch.v1.Locks.ReleaseHandle:output_type -> conch.v1.ReleaseHandleResponse
+	117, // 316: conch.v1.Jobs.PlanRun:output_type -> conch.v1.PlanRunResponse
+	275, // [275:317] is the sub-list for method output_type
+	233, // [233:275] is the sub-list for method input_type
+	233, // [233:233] is the sub-list for extension type_name
+	233, // [233:233] is the sub-list for extension extendee
+	0,   // [0:233] is the sub-list for field type_name
 }
 
 func init() { file_conch_proto_init() }
@@ -16905,6 +17525,7 @@ func file_conch_proto_init() {
 		(*Request_ResizeSemaphore)(nil),
 		(*Request_RenewHandle)(nil),
 		(*Request_ReleaseHandle)(nil),
+		(*Request_PlanRun)(nil),
 	}
 	file_conch_proto_msgTypes[5].OneofWrappers = []any{
 		(*Response_Hello)(nil),
@@ -16955,6 +17576,7 @@ func file_conch_proto_init() {
 		(*Response_ResizeSemaphore)(nil),
 		(*Response_RenewHandle)(nil),
 		(*Response_ReleaseHandle)(nil),
+		(*Response_PlanRun)(nil),
 	}
 	file_conch_proto_msgTypes[87].OneofWrappers = []any{
 		(*Op_Range)(nil),
@@ -16968,7 +17590,7 @@ func file_conch_proto_init() {
 		(*OpResult_Delete)(nil),
 		(*OpResult_Txn)(nil),
 	}
-	file_conch_proto_msgTypes[139].OneofWrappers = []any{
+	file_conch_proto_msgTypes[143].OneofWrappers = []any{
 		(*RightsItem_Mode)(nil),
 		(*RightsItem_Role)(nil),
 		(*RightsItem_Grant)(nil),
@@ -16985,10 +17607,10 @@ func file_conch_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conch_proto_rawDesc), len(file_conch_proto_rawDesc)),
-			NumEnums:      13,
-			NumMessages:   167,
+			NumEnums:      14,
+			NumMessages:   171,
 			NumExtensions: 0,
-			NumServices:   2,
+			NumServices:   3,
 		},
 		GoTypes:           file_conch_proto_goTypes,
 		DependencyIndexes: file_conch_proto_depIdxs,

@@ -1942,3 +1942,82 @@ func (x *drpcLocks_ReleaseHandleStream) SendAndClose(m *ReleaseHandleResponse) e
 	}
 	return x.CloseSend()
 }
+
+type DRPCJobsClient interface {
+	DRPCConn() drpc.Conn
+
+	PlanRun(ctx context.Context, in *PlanRunRequest) (*PlanRunResponse, error)
+}
+
+type drpcJobsClient struct {
+	cc drpc.Conn
+}
+
+func NewDRPCJobsClient(cc drpc.Conn) DRPCJobsClient {
+	return &drpcJobsClient{cc}
+}
+
+func (c *drpcJobsClient) DRPCConn() drpc.Conn { return c.cc }
+
+func (c *drpcJobsClient) PlanRun(ctx context.Context, in *PlanRunRequest) (*PlanRunResponse, error) {
+	out := new(PlanRunResponse)
+	err := c.cc.Invoke(ctx, "/conch.v1.Jobs/PlanRun", drpcEncoding_File_conch_proto{}, in, out)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+type DRPCJobsServer interface {
+	PlanRun(context.Context, *PlanRunRequest) (*PlanRunResponse, error)
+}
+
+type DRPCJobsUnimplementedServer struct{}
+
+func (s *DRPCJobsUnimplementedServer) PlanRun(context.Context, *PlanRunRequest) (*PlanRunResponse, error) {
+	return nil, drpcerr.WithCode(errors.New("Unimplemented"), drpcerr.Unimplemented)
+}
+
+type DRPCJobsDescription struct{}
+
+func (DRPCJobsDescription) NumMethods() int { return 1 }
+
+func (DRPCJobsDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver, interface{}, bool) {
+	switch n {
+	case 0:
+		return "/conch.v1.Jobs/PlanRun", drpcEncoding_File_conch_proto{},
+			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
+				return srv.(DRPCJobsServer).
+					PlanRun(
+						ctx,
+						in1.(*PlanRunRequest),
+					)
+			}, DRPCJobsServer.PlanRun, true
+	default:
+		return "", nil, nil, nil, false
+	}
+}
+
+func DRPCRegisterJobs(mux drpc.Mux, impl DRPCJobsServer) error {
+	return mux.Register(impl, DRPCJobsDescription{})
+}
+
+type DRPCJobs_PlanRunStream interface {
+	drpc.Stream
+	SendAndClose(*PlanRunResponse) error
+}
+
+type drpcJobs_PlanRunStream struct {
+	drpc.Stream
+}
+
+func (x *drpcJobs_PlanRunStream) GetStream() drpc.Stream {
+	return x.Stream
+}
+
+func (x *drpcJobs_PlanRunStream) SendAndClose(m *PlanRunResponse) error {
+	if err := x.MsgSend(m, drpcEncoding_File_conch_proto{}); err != nil {
+		return err
+	}
+	return x.CloseSend()
+}

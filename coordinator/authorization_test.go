@@ -169,6 +169,7 @@ func judgedRequests(mine, foreign, third uint64) (names []string, list []*api.Re
 	add("of an operator", &api.Request{Op: &api.Request_Resign{Resign: &api.ResignRequest{Name: "e", Token: 2}}})
 	add("", &api.Request{Op: &api.Request_BreakLock{BreakLock: &api.BreakLockRequest{Name: "x", Token: 1}}})
 	add("", &api.Request{Op: &api.Request_ResizeSemaphore{ResizeSemaphore: &api.ResizeSemaphoreRequest{Name: "x", Capacity: 2}}})
+	add("", &api.Request{Op: &api.Request_PlanRun{PlanRun: &api.PlanRunRequest{Name: "x", Cron: "@daily"}}})
 	handle := &api.LockHandle{Name: "x", Token: 1, Session: foreign, Nonce: make([]byte, 16)}
 	add("", &api.Request{Op: &api.Request_RenewHandle{RenewHandle: &api.RenewHandleRequest{Handle: handle}}})
 	add("", &api.Request{Op: &api.Request_ReleaseHandle{ReleaseHandle: &api.ReleaseHandleRequest{Handle: handle}}})

@@ -55,7 +55,7 @@ func (cs *cellRegistry) cellPrefixHandler() http.Handler {
 }
 
 func (cs *cellRegistry) registerMethods(mux *http.ServeMux) {
-	for _, service := range []string{"/conch.v1.Conch/", "/conch.v1.Locks/"} {
+	for _, service := range []string{"/conch.v1.Conch/", "/conch.v1.Locks/", "/conch.v1.Jobs/"} {
 		mux.Handle("POST "+service, cs.jsonAPIHandler(false))
 		mux.Handle("POST /text"+service, http.StripPrefix("/text", cs.jsonAPIHandler(true)))
 	}

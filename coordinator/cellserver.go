@@ -58,6 +58,7 @@ type cellServer struct {
 	backups   *backupHandler
 	metrics   *metrics.Cell
 	jobs      *jobindex.Index
+	planner   *runPlanner
 	page      *page.Page   // nil in tests without a node
 	http      http.Handler // the cell's own HTTP routes; nil in tests without a node
 
@@ -121,11 +122,12 @@ func newCellServer(cfg cellConfig) *cellServer {
 	})
 	s.members = membership.New(l, s.self, cfg.host, s.peers.TimeSinceReport, cellsAdapter{s}.checkMemberRemoval)
 	counters := cfg.counters
+	s.planner = &runPlanner{background: cfg.background, logPanic: l.LogPanic}
 	s.service = service.New(service.Config{
 		Cell: s.cell, CellName: cfg.cellName, NodeName: cfg.Name, Version: cfg.Version,
 		Now: l.Now, Wall: wall, WatchStall: cfg.WatchStall, CrowdedStay: cfg.timeSlice, Questions: cfg.maxRecheckBurst,
 		Node: serviceAdapter{s}, Secrets: s.passwords, Peers: s.peers, Cells: others, Platform: cfg.platform, Denials: s.auth.Denials(), Log: logAdapter{&s.log},
-		StaleChanged: s.stale.Store, CountClients: func() int { return int(cfg.load.RemoteStreams.Load()) },
+		PlanRun: s.planner.plan, StaleChanged: s.stale.Store, CountClients: func() int { return int(cfg.load.RemoteStreams.Load()) },
 		Delivered: func(events int) { counters.WatchEvents.Add(float64(events)) }, Lagging: counters.LaggingWatches.Inc, Beyond: counters.CountQuotaExceeded,
 	})
 	l.Cell, l.Service = s.cell, s.service

@@ -82,6 +82,7 @@ func newBenchWith(tb testing.TB, quota int64, cfg Config) *bench {
 	over, end := context.WithCancel(context.Background())
 	end()
 	b.server.passwords.Go = func(f func(context.Context)) { f(over) } // no password is hashed
+	b.server.planner.background = func(f func(context.Context)) { f(context.Background()) }
 	tb.Cleanup(b.server.cell.Machine().Close)
 	b.apply(nil)
 	b.server.cell.Lead(1)
@@ -265,6 +266,7 @@ func seedRequests() []*api.Request {
 		{Op: &api.Request_Txn{Txn: &api.TxnRequest{Session: 1, Sequence: 4, Compares: []*api.Compare{{Key: []byte("k")}}, Success: []*api.Op{put, {Op: &api.Op_Range{Range: all}}}, Failure: []*api.Op{{Op: &api.Op_Txn{Txn: &api.TxnRequest{Success: []*api.Op{put}}}}}}}},
 		{Op: &api.Request_Watch{Watch: &api.WatchRequest{Key: []byte("a"), RangeEnd: []byte("z"), Prev: true, FromRevision: 1}}},
 		{Op: &api.Request_ResizeSemaphore{ResizeSemaphore: &api.ResizeSemaphoreRequest{Name: "p", Capacity: 1}}},
+		{Op: &api.Request_PlanRun{PlanRun: &api.PlanRunRequest{Name: "x", Cron: "30 2 * * 1-5", Tz: "Europe/Rome", Token: 1}}},
 		{Op: &api.Request_RenewHandle{RenewHandle: &api.RenewHandleRequest{Handle: handle}}},
 		{Op: &api.Request_Release{Release: &api.ReleaseRequest{Session: 1, Sequence: 5, Name: "x", Token: 1}}},
 		{Op: &api.Request_ReleaseHandle{ReleaseHandle: &api.ReleaseHandleRequest{Handle: handle}}},

@@ -69,3 +69,25 @@ func TestLateJobIsInMetricsAndStatus(t *testing.T) {
 		t.Errorf("the job warnings are %v, want only %q", list, want)
 	}
 }
+
+// TestPlanRun follows a plan on the stream, and asks again as a unary call.
+func TestPlanRun(t *testing.T) {
+	node := newMemNode(t, nil)
+	a := node.connect()
+	q := &api.PlanRunRequest{Name: "backup", Cron: "0 0 29 2 *", Token: 7, Host: "a"}
+	plan := a.must(&api.Request{Op: &api.Request_PlanRun{PlanRun: q}}).GetPlanRun()
+	if plan.GetAction() != api.PlanRunResponse_RUN || plan.GetModRevision() != 0 {
+		t.Fatalf("the first plan is %v", plan)
+	}
+	revision := a.put("once/backup", string(plan.GetRecord()))
+	jobs := api.NewDRPCJobsClient(node.dialDRPC())
+	plan, err := jobs.PlanRun(t.Context(), q)
+	if err != nil || plan.GetAction() != api.PlanRunResponse_DONE || plan.GetModRevision() != revision || plan.GetRun().GetHost() != "a" {
+		t.Errorf("the second plan is %v, %v", plan, err)
+	}
+	q.Cron = "0 0 30 2 *"
+	e := a.call(&api.Request{Op: &api.Request_PlanRun{PlanRun: q}}).GetError()
+	if e.GetCode() != api.Code_INVALID_ARGUMENT || !strings.Contains(e.GetMessage(), "never due") {
+		t.Errorf("an invalid expression gives %v", e)
+	}
+}

@@ -36,7 +36,7 @@ type lateCopyCase struct {
 // login returns a token to nobody.
 var withoutLateEffect = []string{
 	"hello", "authenticate", "keep_alive", "attach_session", "watch", "cancel_watch", "watch_contention", "login", "hash", "status",
-	"list_sessions", "show_session", "list_locks", "show_lock", "lock_history", "check_token", "list_elections", "show_election",
+	"list_sessions", "show_session", "list_locks", "show_lock", "lock_history", "check_token", "plan_run", "list_elections", "show_election",
 	"election_history", "range", "who_am_i", "list_rights", "report_refusals", "audit", "list_cells",
 }
 

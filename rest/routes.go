@@ -52,6 +52,8 @@ var routes = []route{
 	{method: "GET", path: "/keys/{key}", summary: "Show a key", newMessages: singleMessage[api.RangeRequest], watchSpace: api.Space_KEYS.Enum()},
 	{method: "PUT", path: "/keys/{key}", summary: "Set a key to the request body", newMessages: putMessages, bodyIsValue: true},
 	{method: "DELETE", path: "/keys/{key}", summary: "Delete a key", newMessages: deleteMessages},
+
+	{method: "GET", path: "/jobs/{name}/plan", summary: "Plan the next run of a periodic job", newMessages: singleMessage[api.PlanRunRequest]},
 }
 
 // singleMessage returns a list with one new message of type M.

@@ -28,7 +28,7 @@ func newFrontend(local *coordinator.Local, beat time.Duration) coordinator.Front
 	for _, r := range routes {
 		handlers[r.method+" "+r.path] = f.handler(r)
 	}
-	for _, kind := range []string{"locks", "elections", "sessions", "keys"} {
+	for _, kind := range []string{"locks", "elections", "sessions", "keys", "jobs"} {
 		handlers["/"+kind+"/{rest...}"] = http.HandlerFunc(handleUnknownRoute)
 	}
 	return f.lifecycle.Front(coordinator.Frontend{Routes: handlers, OwnNames: true})

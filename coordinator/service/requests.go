@@ -48,6 +48,7 @@ var requestTable = []requestSpec{
 	{requestHandler: commandHandler(decodeCompact, encodeCompact)},
 	{requestHandler: localHandler(streamRegistryOf, (*streamRegistry).startWatch, needsReadRange)},
 	{requestHandler: localHandler(streamRegistryOf, (*streamRegistry).cancelWatch, needsNoPermission), freesResources: true, idOptional: true},
+	{requestHandler: localHandler(queryHandlerOf, (*queryHandler).planRun, accessForPlanRun)},
 
 	{requestHandler: localHandler(clusterHandlerOf, (*clusterHandler).status, accessForStatus)},
 	{requestHandler: commandHandler(decodeHash, encodeHash)},

@@ -12,7 +12,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// Config holds the dependencies and settings of a Service. All fields are required except Cells, Platform and StaleChanged.
+// Config holds the dependencies and settings of a Service. All fields are required except Cells, Platform, StaleChanged and PlanRun.
 type Config struct {
 	Cell     *cell.Cell
 	CellName string
@@ -41,6 +41,8 @@ type Config struct {
 	// CountClients returns how many clients, of all cells, would reconnect if the node died. If it is nil, the service counts its
 	// own streams.
 	CountClients func() int
+	// PlanRun responds to a PlanRun request outside the event loop, because the plan needs time zone files.
+	PlanRun func(c *Call, q *api.PlanRunRequest, record *api.KeyValue, clock *api.CellClock)
 
 	// The remaining callbacks update metrics.
 	Delivered func(events int)                       // counts events sent to watches

@@ -8,22 +8,32 @@ const (
 	maxRetryBackoff = 5 * time.Minute
 )
 
+// maxRetryHandicap limits how much longer than the others the caller of a failed run waits. The handicap lets another machine take
+// the next attempt, because the cause of a failure is often local.
+const maxRetryHandicap = 2 * time.Second
+
 // HasAttemptsLeft reports whether another attempt may follow a run. maxAttempts limits the runs of all callers in one period, and
 // is 0 for no limit.
 func HasAttemptsLeft(run Run, maxAttempts int) bool {
 	return maxAttempts <= 0 || run.Attempt < maxAttempts
 }
 
-// RetryBackoff returns the time between the end of a failed attempt and the start of the next.
-func RetryBackoff(s Schedule, attempt int) time.Duration {
+// retryBackoff returns the time between the end of a failed attempt and the start of the next.
+func retryBackoff(s Schedule, attempt int) time.Duration {
 	return min(minRetryBackoff<<min(max(attempt-1, 0), 10), maxRetryBackoff, s.Every/10)
+}
+
+// OwnRetryBackoff returns how long the caller of a failed attempt waits before it tries the next.
+func OwnRetryBackoff(s Schedule, attempt int) time.Duration {
+	backoff := retryBackoff(s, attempt)
+	return backoff + min(backoff/2, maxRetryHandicap)
 }
 
 // RetryDelay returns how long any caller must still wait before it repeats the last run. now is on the cluster's clock. The backoff
 // counts from the recorded end of that run, or from its start if the run was lost. The job must have a run.
 func RetryDelay(r *Record, s Schedule, now time.Time) time.Duration {
 	last := r.Last()
-	backoff, since := RetryBackoff(s, last.Attempt), last.Started
+	backoff, since := retryBackoff(s, last.Attempt), last.Started
 	if last.Ended != nil {
 		since = *last.Ended
 	}

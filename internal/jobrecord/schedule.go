@@ -152,3 +152,12 @@ func IsMovedBySkew(s Schedule, caller, cluster time.Time) bool {
 	}
 	return !s.Period(s.roundUpToDue(caller)).Begin.Equal(s.Period(s.Called(caller, cluster)).Begin)
 }
+
+// LockTimeout returns how long a call at t waits for the job's lock. That is at most one period, because the next period's call then
+// joins the queue.
+func LockTimeout(s Schedule, t time.Time) time.Duration {
+	if s.cron == nil {
+		return s.Every
+	}
+	return min(s.cron.Next(s.roundUpToDue(t)).Sub(t), MaxEvery)
+}

@@ -7,10 +7,6 @@ import (
 	"github.com/conch-lock/conch/internal/jobrecord"
 )
 
-// maxRetryHandicap limits how much longer than the others the caller of a failed run waits. The handicap lets another machine take
-// the next attempt, because the cause of a failure is often local.
-const maxRetryHandicap = 2 * time.Second
-
 // errNoRetry means that the caller's failed run cannot be retried, because the job was removed.
 var errNoRetry = errors.New("the job's failed run cannot be retried: the job was removed")
 
@@ -53,8 +49,7 @@ func (c *Caller) runUntilDone() error {
 		case e.Final || (e.Exit == 0 && !e.Lost) || !c.mayRepeat(run):
 			return c.result(e.Err)
 		default:
-			backoff := jobrecord.RetryBackoff(c.Schedule, run.Attempt)
-			delay = backoffError(backoff + min(backoff/2, maxRetryHandicap))
+			delay = backoffError(jobrecord.OwnRetryBackoff(c.Schedule, run.Attempt))
 			c.noteFailure(run, e.Err)
 		}
 		if err = c.Cell.Pause(time.Duration(delay)); err == nil {

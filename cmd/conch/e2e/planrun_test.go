@@ -1,0 +1,59 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+// TestPlanRunOverHTTP records a run in a second cell as a client without a cron parser would. The command must then skip that period.
+func TestPlanRunOverHTTP(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a node and a second cell")
+	t.Parallel()
+	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 1})
+	must(t, err)
+	closing(t, c)
+	startAll(t, c)
+	run := func(args ...string) outcome {
+		got := conch(within(t, time.Minute), t.TempDir(), nil, append([]string{endpoints(c)}, args...)...)
+		must(t, got.err())
+		return got
+	}
+	send := func(method, path, body string) (plan struct{ Action, Record, State string }) {
+		q, err := http.NewRequestWithContext(within(t, time.Minute), method, "http://"+c.Endpoints()[0]+path, strings.NewReader(body))
+		must(t, err)
+		response, err := http.DefaultClient.Do(q)
+		must(t, err)
+		defer response.Body.Close()
+		text, err := io.ReadAll(response.Body)
+		must(t, err)
+		if response.StatusCode != http.StatusOK || json.Unmarshal(text, &plan) != nil {
+			t.Fatalf("%s %s: %s: %s", method, path, response.Status, text)
+		}
+		return plan
+	}
+	run("cells", "create", "billing")
+	due := time.Now().UTC().Add(-time.Hour)
+	expression := fmt.Sprintf("%d %d * * *", due.Minute(), due.Hour())
+	route := "/jobs/team%2Fbackup/plan?host=a&token=7&cron=" + strings.ReplaceAll(expression, " ", "+")
+
+	started := send("GET", route+"&cell=billing", "")
+	send("PUT", "/keys/once%2Fteam%2Fbackup?cell=billing", started.Record)
+	ended := send("POST", "/cells/billing/text/conch.v1.Jobs/PlanRun",
+		fmt.Sprintf(`{"name":"team/backup","cron":%q,"token":7,"state":%q,"ended":true,"exitCode":3}`, expression, started.State))
+	send("PUT", "/keys/once%2Fteam%2Fbackup?cell=billing", ended.Record)
+	if other := send("GET", route, ""); started.Action != "RUN" || ended.Action != "DONE" || other.Action != "RUN" {
+		t.Errorf("the actions are %s and %s, and %s in the default cell", started.Action, ended.Action, other.Action)
+	}
+	got := run("--cell", "billing", "once", "team/backup", "--cron", expression, "--tz", "UTC", "--", "false")
+	if !strings.Contains(got.errors, "skipped, already ran on a") || !strings.Contains(got.errors, "exit code 3") {
+		t.Errorf("conch once says: %s", got.errors)
+	}
+}
