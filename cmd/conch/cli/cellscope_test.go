@@ -93,6 +93,7 @@ func (p *cellProbe) arguments(cmd *cobra.Command) []string {
 		"snapshot restore": "missing --data-dir data --name n1 --peer 127.0.0.1:1",
 		"import zookeeper": "--from " + p.zooKeeper,
 		"auth issuer add":  "ci --url https://" + p.endpoint,
+		"cron":             "--check " + os.DevNull,
 		"dev":              "",
 		"serve":            "--data-dir data",
 		"locks renew":      teamHandle,
@@ -148,6 +149,8 @@ func TestNoCommandIgnoresTheCell(t *testing.T) {
 			switch s := scopeOf(cmd); {
 			case commandPath(cmd) == "logout": // there is no saved login; see TestSavedLoginOfACell
 				ok = len(cells) == 0
+			case commandPath(cmd) == "cron": // only its calls connect; see TestCronPassesItsSettingsOn
+				ok = got.code == 0
 			case s == scopeCell:
 				ok = only("team") || len(cells) == 0 && got.code == exitFailed && strings.Contains(got.err, `no data of cell "team"`)
 			case s == scopeNone:

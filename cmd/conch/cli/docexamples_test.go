@@ -65,6 +65,9 @@ func allShown(t *testing.T) (out []example) {
 			case "sh":
 				blocks = append(blocks, e.Text)
 			case "crontab":
+				if strings.Contains(e.Text, "# conch:") {
+					continue // see TestShownCrontabs
+				}
 				blocks = append(blocks, regexp.MustCompile(`(?m)^((\S+ +){5}|[A-Z_]+=.*$)`).ReplaceAllString(e.Text, ""))
 			case "ini": // a unit of systemd
 				for _, m := range regexp.MustCompile(`(?m)^ExecStart=\S*/(conch .*)$`).FindAllStringSubmatch(e.Text, -1) {
@@ -167,6 +170,10 @@ func understands(t *testing.T, input string, args []string) (code int, errs stri
 	a, _, said := runner(c, nil, env)
 	a.In = strings.NewReader(cmp.Or(input, "typed at the terminal\n"))
 	a.startNode = func(host.Spec) (host.Node, error) { return nil, errors.New("not started") }
+	if args[0] == "cron" { // would run until a signal; TestShownCrontabs checks the files
+		args = slices.DeleteFunc(args, func(arg string) bool { return strings.Contains(arg, "crontab") })
+		args = append(args, "--check", os.DevNull)
+	}
 	if args[0] == "dev" { // would take its ports first
 		if err := devCommand().ParseFlags(args[1:]); err != nil {
 			return exitUsage, err.Error()

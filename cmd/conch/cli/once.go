@@ -22,14 +22,21 @@ type onceOptions struct {
 	runOptions
 	run.Job
 	scheduleFlags scheduleFlags
+	cronCall      string // the value of cronCallFlag
 }
 
 func onceCommand() *cobra.Command {
-	r := &onceOptions{}
+	c := (&onceOptions{}).command()
+	c.AddCommand(onceStatus(), onceLs(), onceRun(), oncePause(), onceResume(), onceRm())
+	return c
+}
+
+// command returns conch once without its subcommands.
+func (r *onceOptions) command() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "once NAME --cron EXPRESSION [flags] -- CMD ARG…",
 		Short: "Run a command once per period across many machines (distributed cron)",
-		Long: `Put the same line in the crontab of every machine:
+		Long: `Put the same line in the crontab of every machine, or use conch cron:
 
   30 2 * * 1-5   conch once backup --cron '30 2 * * 1-5' --quiet -- ./backup.sh
 
@@ -86,7 +93,8 @@ pause --every 1h -- CMD runs the job named pause.`,
 	f.BoolVar(&r.Join, "join", false, "instead of skipping, wait for the period's run and exit with its code")
 	r.addLockFlags(c)
 	f.IntVarP(&r.SkippedExitCode, "conflict-exit-code", "E", exitSuccess, "exit with code `N` if the job already ran in this period, or is paused")
-	c.AddCommand(onceStatus(), onceLs(), onceRun(), oncePause(), onceResume(), onceRm())
+	f.StringVar(&r.cronCall, cronCallFlag, "", "set by conch cron")
+	f.Lookup(cronCallFlag).Hidden = true
 	return c
 }
 
@@ -101,6 +109,10 @@ func (r *onceOptions) run(ctx context.Context, a *App, args []string) error {
 	r.Description = "lock " + args[0]
 	if err := r.check(a); err != nil {
 		return err
+	}
+	if r.cronCall != "" {
+		r.CatchUp = r.cronCall == cronCallCatchUp
+		return run.CronCall(ctx, a.program(), r.Request, r.Job)
 	}
 	return run.Once(ctx, a.program(), r.Request, r.Job)
 }

@@ -89,7 +89,7 @@ that starts with a dash, put "--" before it; negative numbers do not need this. 
 		commands []*cobra.Command
 	}{
 		{groupServer, []*cobra.Command{devCommand(), serveCommand()}},
-		{groupLocks, []*cobra.Command{lockCommand(), onceCommand(), locksCommand(), tokenCommand(), fenceCommand()}},
+		{groupLocks, []*cobra.Command{lockCommand(), onceCommand(), cronCommand(), locksCommand(), tokenCommand(), fenceCommand()}},
 		{groupElections, []*cobra.Command{electCommand(), electionsCommand()}},
 		{groupData, []*cobra.Command{kvCommand(), sessionsCommand(), importCommand()}},
 		{groupCluster, []*cobra.Command{

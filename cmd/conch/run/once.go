@@ -23,6 +23,7 @@ type Job struct {
 	Attempts        int  // implies Retry if it is positive, and limits the runs of all machines in one period
 	Join            bool // wait for the period's run instead of skipping it, and return its exit code
 	KeepStderr      bool // record the end of a failed command's standard error
+	CatchUp         bool // run only if the job has run before
 	Manual          bool // run now, even if the job already ran in this period
 	SkippedExitCode int  // exit code if the job is paused or, without Join, already ran in this period
 }
@@ -32,9 +33,19 @@ const ExitClockSkew = 71
 
 // Once runs the command under the job's lock, unless the job already ran in the current period.
 func Once(ctx context.Context, a *Program, r Request, j Job) error {
-	return r.withWaiter(a, func(p *waiter) error {
-		return (&onceRun{ctx: ctx, lockRun: lockRun{p, &Claim{Names: []string{j.Name}}}, job: &j}).run()
+	_, err := callOnce(ctx, a, r, j)
+	return err
+}
+
+// callOnce implements Once, and also returns the duration of the call's last run.
+func callOnce(ctx context.Context, a *Program, r Request, j Job) (took time.Duration, err error) {
+	err = r.withWaiter(a, func(p *waiter) error {
+		call := &onceRun{ctx: ctx, lockRun: lockRun{p, &Claim{Names: []string{j.Name}}}, job: &j}
+		err := call.run()
+		took = call.took
+		return err
 	})
+	return took, err
 }
 
 // onceRun is one invocation of conch once. It implements once.Clocked, which gives package once access to the job's lock and
@@ -43,9 +54,10 @@ type onceRun struct {
 	lockRun
 	ctx         context.Context
 	job         *Job
-	grantedAt   time.Time  // when the lock was last acquired, on the cluster's clock
-	clock       once.Clock // the cluster's clock as of the last Read
-	modRevision uint64     // the record's mod revision as of the last Read or Write; 0 if there is no record
+	grantedAt   time.Time     // when the lock was last acquired, on the cluster's clock
+	clock       once.Clock    // the cluster's clock as of the last Read
+	modRevision uint64        // the record's mod revision as of the last Read or Write; 0 if there is no record
+	took        time.Duration // the duration of this call's last run
 }
 
 // run runs the command if it is due in the current period.
@@ -96,6 +108,9 @@ func (j *onceRun) Read() ([]byte, error) {
 	j.clock = ClockOf(found)
 	if j.clock.Now.IsZero() {
 		j.clock.Now = j.grantedAt // Older servers do not report their clock.
+	}
+	if err == nil && len(found.KVs) == 0 && j.job.CatchUp {
+		err = errNeverRan
 	}
 	if j.modRevision = 0; err != nil || len(found.KVs) == 0 {
 		return nil, err
@@ -175,13 +190,15 @@ func (l *jobLock) Run(run once.Run) once.Ending {
 	if l.job.KeepStderr {
 		h.stderrCopy = &tail
 	}
+	began := time.Now()
 	err := h.run("CONCH_LOCK="+name, "CONCH_PERIOD="+run.Begin.In(l.zoneOf(run)).Format(time.RFC3339))
-	l.ran = true
+	l.ran, l.took = true, time.Since(began)
 	retries := l.job.Retry || l.job.Attempts > 0
-	if err != nil && retries && jobrecord.HasAttemptsLeft(run, l.job.Attempts) && !isFinal(err) {
+	final := isFinal(err) || l.request.isStopRequested()
+	if err != nil && retries && jobrecord.HasAttemptsLeft(run, l.job.Attempts) && !final {
 		l.program.printf("%s, attempt %d: %s; retrying in this period", report.Escape(name), run.Attempt, l.program.Messages.DescribeError(err))
 	}
-	return once.Ending{Exit: exitCodeOf(err), Err: err, Lost: l.held.Err() != nil, Final: isFinal(err), Stderr: string(tail.text)}
+	return once.Ending{Exit: exitCodeOf(err), Err: err, Lost: l.held.Err() != nil, Final: final, Stderr: string(tail.text)}
 }
 
 // zoneOf returns the time zone of a run's schedule. For a manual run, only the record knows that zone.

@@ -33,7 +33,8 @@ type Request struct {
 	WatchFile  string           // the command modifies this file while it makes progress
 	StaleAfter time.Duration    // the lock is given up if WatchFile does not change for this long
 
-	path string // path of the command's binary; empty without a command
+	path string          // path of the command's binary; empty without a command
+	stop <-chan struct{} // closed when conch cron asks this process to stop waiting; nil in other processes
 }
 
 // lookUpCommand finds the command's binary, so that a missing command fails before conch contacts the cluster.

@@ -41,6 +41,7 @@ func waitFor[T any](ctx context.Context, p *waiter, claim func(ctx context.Conte
 		decided <- outcome{value, err}
 	}()
 	var stopped error
+	stop := p.request.stop
 	for {
 		select {
 		case o := <-decided:
@@ -58,6 +59,10 @@ func waitFor[T any](ctx context.Context, p *waiter, claim func(ctx context.Conte
 				p.interruptedBySignal.Store(true)
 				cancel(stopped)
 			}
+		case <-stop:
+			stop, stopped = nil, errStopped
+			p.interruptedBySignal.Store(true)
+			cancel(stopped)
 		case <-p.statusTimer.C:
 			printing.Go(func() {
 				if !p.printWaitStatus(ctx, find) {
@@ -77,6 +82,8 @@ func (p *waiter) sleep(d time.Duration) error {
 		select {
 		case <-timer.C:
 			return nil
+		case <-p.request.stop:
+			return errStopped
 		case sig := <-p.signals:
 			if handleSignal(sig) {
 				return p.interruptError(sig)

@@ -1,0 +1,134 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conch-lock/conch/cmd/conch/child"
+	"github.com/conch-lock/conch/cmd/conch/crontab"
+	"github.com/conch-lock/conch/cmd/conch/report"
+)
+
+// cronCallFlag is the hidden flag with which conch cron starts conch once. Its value is one of the other two constants.
+const (
+	cronCallFlag    = "cron-call"
+	cronCallDue     = "due"
+	cronCallCatchUp = "catch-up"
+)
+
+func cronCommand() *cobra.Command {
+	check := false
+	c := &cobra.Command{
+		Use: "cron FILE", Short: "Run a crontab in the foreground, each line once across all replicas",
+		Long: fmt.Sprintf(`FILE is a crontab without a user column, or - for standard input. The comment before each job gives its
+name, and any flags of conch once:
+
+  CRON_TZ=Europe/Berlin
+  # conch: backup --attempts 3 --at-most 2h
+  30 2 * * 1-5  /srv/backup.sh
+
+At each due time, conch cron starts conch once for the job, and logs the result. That call waits for an
+unreachable cluster until the job's --grace has passed. At the start, conch cron also calls each job
+whose last due time is within its --grace, unless the job has never run.
+
+Commands run in the working directory of conch cron, and their output passes through. Each %% in a
+command needs a backslash before it.
+
+Variables apply to the lines below them, on top of the inherited environment, and are not expanded.
+SHELL (default /bin/sh) runs the commands, and CRON_TZ or TZ sets the time zone. MAILTO has no effect.
+
+FILE is read again every minute and on SIGHUP. While it is invalid, the previous jobs stay in use. FILE
+may have %d jobs, %d variables, %d KiB per line and %d MiB in total.
+
+After SIGTERM or SIGINT, conch cron starts no more runs or retries, waits for the running commands, and
+exits with code 0. A second signal is forwarded to the commands.`,
+			crontab.MaxJobs, crontab.MaxVariables, crontab.MaxLineBytes>>10, crontab.MaxFileBytes>>20),
+		Example: "  conch cron /etc/conch.crontab\n  conch cron --check /etc/conch.crontab",
+		Args:    exactArgs("FILE"),
+		RunE: runWithApp(func(_ context.Context, a *App, args []string) error {
+			file := &crontabFile{app: a, path: args[0]}
+			if err := file.loadFirst(); err != nil {
+				return err
+			}
+			if check {
+				return printCrontab(a, file.jobs)
+			}
+			return runCrontab(a, file)
+		}),
+	}
+	c.Flags().BoolVar(&check, "check", false, "only validate FILE, and print each job's next due times; needs no cluster")
+	c.Flags().Bool("quiet", false, "log no successful or skipped runs")
+	return c
+}
+
+func printCrontab(a *App, jobs []crontab.Job) error {
+	var list []report.CrontabJob
+	for _, job := range jobs {
+		list = append(list, report.CrontabJob{Name: job.Name, Schedule: job.Schedule, Command: job.Command})
+	}
+	return a.stdoutPrinter().Crontab(list)
+}
+
+// runCrontab calls the file's jobs until a signal asks conch to exit.
+func runCrontab(a *App, file *crontabFile) error {
+	if _, err := a.clientTLS(); err != nil { // Otherwise the first error would come with the first due time.
+		return err
+	}
+	pool, err := child.NewPool()
+	if err != nil {
+		return err
+	}
+	signals, stopListening := child.Listen()
+	defer stopListening()
+	a.notify("scheduling %s of %s", report.Count(len(file.jobs), "job"), file.path)
+	scheduler := crontab.Scheduler{Load: file.reload, Processes: cronProcesses{pool, a}, Signals: signals, Log: a.notifyAlways}
+	if forwarded := scheduler.Run(); forwarded != 0 {
+		return exitWith(128+int(forwarded), nil)
+	}
+	return nil
+}
+
+// cronProcesses implements crontab.Processes. Each call needs its own process, because conch once takes over the signals and the
+// orphans of its process.
+type cronProcesses struct {
+	*child.Pool
+	app *App
+}
+
+// Start implements crontab.Processes. The job's own flags come last, so that they take precedence.
+func (p cronProcesses) Start(c crontab.Call) (pid int, err error) {
+	kind, job := cronCallDue, c.Job
+	if c.CatchUp {
+		kind = cronCallCatchUp
+	}
+	args := []string{
+		"once", job.Name, "--cron", job.Expression, "--tz", job.Schedule.Zone.String(), "--" + cronCallFlag, kind,
+		"--timeout", max(c.Timeout.Round(time.Second), p.app.global.timeout).String(),
+	}
+	if p.app.quiet {
+		args = append(args, "--quiet")
+	}
+	return p.Pool.Start(slices.Concat(args, job.Flags, []string{"--", job.Shell(), "-c", job.Command}), p.app.jobEnvironment(job))
+}
+
+// jobEnvironment returns the environment of a job's calls: that of this process, its connection flags, and the file's variables.
+func (a *App) jobEnvironment(job *crontab.Job) []string {
+	inherited := a.childEnvironment(nil)
+	if !isFlagSet(a.cmd, "endpoints") { // Each call looks for the local node, which may start later than this process.
+		inherited = slices.DeleteFunc(inherited, func(entry string) bool { return entry == a.endpointsVariable() })
+	}
+	var env []string
+	isSet := map[string]bool{}
+	for _, entry := range slices.Backward(slices.Concat(inherited, job.Variables)) {
+		if name, _, _ := strings.Cut(entry, "="); !isSet[name] {
+			isSet[name] = true
+			env = append(env, entry)
+		}
+	}
+	return env
+}

@@ -1,0 +1,99 @@
+package crontab
+
+import (
+	"errors"
+	"fmt"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/conch-lock/conch/sdk/once"
+)
+
+// scheduleFields is the number of fields in a cron expression that is not a macro.
+const scheduleFields = 5
+
+var (
+	// scheduleStart matches the start of a line that is meant to have a schedule.
+	scheduleStart = regexp.MustCompile(`^[\d*@?]`)
+	// extraField matches a day of the week or a year, which follows the fifth field in the schedules of Quartz and Spring.
+	extraField = regexp.MustCompile(`(?i)^([*?].*|(\d+|sun|mon|tue|wed|thu|fri|sat)([-,/#](\d+|sun|mon|tue|wed|thu|fri|sat))*)$`)
+)
+
+// cutWord returns the first word of a text, and the text from the next word on.
+func cutWord(text string) (word, rest string) {
+	end := strings.IndexFunc(text, isBlank)
+	if end < 0 {
+		return text, ""
+	}
+	return text[:end], strings.TrimLeftFunc(text[end:], isBlank)
+}
+
+// parseScheduleAndCommand sets the Expression and the Command of a job.
+func (p *parser) parseScheduleAndCommand(job *Job, line string) error {
+	if !scheduleStart.MatchString(line) {
+		return errors.New(`expected a job such as "30 2 * * * COMMAND", a variable such as "NAME=VALUE", or a comment that starts with #`)
+	}
+	fields, command := make([]string, scheduleFields), line
+	if line[0] == '@' {
+		fields = fields[:1]
+	}
+	for i := range fields {
+		fields[i], command = cutWord(command)
+	}
+	job.Expression = strings.TrimSpace(strings.Join(fields, " "))
+	if _, err := once.ParseCron(job.Expression, nil); err != nil {
+		return fmt.Errorf("invalid schedule %.80q: %w", job.Expression, err)
+	}
+	if command == "" || command[0] == '#' {
+		return errors.New("the command is missing: write it after the schedule, on the same line")
+	}
+	if strings.ContainsAny(command, typographic+"\u00a0") {
+		p.warn(job.Line, "the command has a typographic quote, dash or space, which is not shell syntax: type it in ASCII, unless it is data")
+	}
+	var err error
+	job.Command, err = unescape(command)
+	return err
+}
+
+// unescape replaces \% by %. It rejects a bare %, at which cron cuts the command, while other schedulers do not.
+func unescape(command string) (string, error) {
+	out := make([]byte, 0, len(command))
+	escaped := false
+	for _, c := range []byte(command) {
+		if c == '%' && !escaped {
+			return "", errors.New(`cron ends a command at %: write \% instead, as in date +\%F`)
+		}
+		if c == '%' {
+			out = out[:len(out)-1]
+		}
+		out = append(out, c)
+		escaped = c == '\\' && !escaped
+	}
+	if escaped {
+		return "", errors.New(`a crontab has no continuation lines: remove the final \, and write the command on one line`)
+	}
+	return string(out), nil
+}
+
+// checkProgram rejects a command whose first word belongs to another format of crontab, and a command that cannot start.
+func (p *parser) checkProgram(job *Job) error {
+	first, rest := cutWord(job.Command)
+	switch {
+	case extraField.MatchString(first) && !p.machine.IsProgram(job, first):
+		return fmt.Errorf("the command starts with %.80q, which looks like a sixth field: remove the seconds or the year from the schedule", first)
+	case rest != "" && p.machine.IsUser(first) && !p.machine.IsProgram(job, first):
+		return fmt.Errorf("%q is a user and not a program: remove the user column, because all jobs run as the user of conch cron", first)
+	case path.Base(first) == "conch" && wrapsItself(job.Name, strings.Fields(rest)):
+		return fmt.Errorf(`the job would wait for its own lock: remove "conch … --", and put any flags after "# conch: %s"`, job.Name)
+	case !p.machine.IsProgram(job, job.Shell()):
+		return fmt.Errorf("the shell %s was not found: install it, or set SHELL above this line", job.Shell())
+	}
+	return nil
+}
+
+// wrapsItself reports whether the arguments of conch take the job's lock, as in a line that was written for the system's cron.
+func wrapsItself(name string, args []string) bool {
+	return len(args) > 1 && slices.Contains([]string{"once", "lock"}, args[0]) && args[1] == name
+}

@@ -1,0 +1,277 @@
+package crontab
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/conch-lock/conch/bounds"
+	"github.com/conch-lock/conch/cmd/conch/config"
+	"github.com/conch-lock/conch/sdk/once"
+)
+
+// The limits of a file.
+const (
+	MaxFileBytes = 1 << 20
+	MaxLineBytes = 16 << 10
+	MaxJobs      = 1000
+	MaxVariables = 1000
+	// maxProblems limits the errors, and also the warnings, that are reported for one file.
+	maxProblems = 20
+)
+
+// defaultShell runs the commands unless the file sets SHELL. As in cron, an inherited SHELL has no effect.
+const defaultShell = "/bin/sh"
+
+// Job is a line of the file with a schedule and a command.
+type Job struct {
+	Name       string
+	Flags      []string // the flags of conch once that follow the name
+	Expression string
+	Command    string   // for the shell, with \% replaced by %
+	Variables  []string // the NAME=VALUE entries above the line, in their order
+	Line       int      // counted from 1
+
+	// Schedule is set by [Machine.Resolve], because it also depends on the flags and the environment.
+	Schedule once.Schedule
+}
+
+// Variable returns the value that the file gives a variable for this job.
+func (j *Job) Variable(name string) (value string, ok bool) {
+	for _, entry := range slices.Backward(j.Variables) {
+		if value, ok := strings.CutPrefix(entry, name+"="); ok {
+			return value, true
+		}
+	}
+	return "", false
+}
+
+// Shell returns the program that runs the command.
+func (j *Job) Shell() string {
+	shell, _ := j.Variable("SHELL")
+	return cmp.Or(shell, defaultShell)
+}
+
+// Problem is an error or a warning about a line. Its text includes the remedy.
+type Problem struct {
+	Line int
+	Text string
+}
+
+// File is the result of parsing. Its jobs must not be run if it has errors.
+type File struct {
+	Jobs     []Job
+	Errors   []Problem
+	Warnings []Problem
+}
+
+// Machine answers the questions about a file that depend on where the file is used.
+type Machine interface {
+	// Resolve checks the flags of a job, and sets its Schedule.
+	Resolve(j *Job) error
+	IsUser(name string) bool
+	// IsProgram reports whether the job can start a program of that name.
+	IsProgram(j *Job, name string) bool
+}
+
+// Read returns the text of a file as UTF-8.
+func Read(r io.Reader) (string, error) {
+	raw, err := io.ReadAll(io.LimitReader(r, MaxFileBytes+1))
+	if err != nil {
+		return "", err
+	}
+	if len(raw) > MaxFileBytes {
+		return "", fmt.Errorf("the file is larger than %d MiB: split it, and run one conch cron for each part", MaxFileBytes>>20)
+	}
+	text, err := config.DecodeText(raw)
+	return string(text), err
+}
+
+var (
+	lineEnd = regexp.MustCompile(`\r*\n|\r`)
+	// nameComment matches the start of the comment that names a job.
+	nameComment = regexp.MustCompile(`(?i)^#[\s\pZ]*conch[\s\pZ]*:`)
+	// disabledJob matches a job's line that was turned into a comment.
+	disabledJob = regexp.MustCompile(`^[#\s\pZ]+[\d*@]`)
+)
+
+// parser holds what earlier lines mean for the next line.
+type parser struct {
+	machine   Machine
+	file      File
+	variables []string
+	nameLines map[string]int // the line that named each job
+	pending   *pendingName   // nil unless a name waits for its job
+	// timeZoneLine is the line that set TZ, until that variable has had its warning. Otherwise it is 0.
+	timeZoneLine int
+}
+
+// pendingName is a comment that names the next job.
+type pendingName struct {
+	line     int
+	words    []string // the name and the flags; nil if the comment is invalid
+	disabled bool     // a job's line follows as a comment
+}
+
+// Parse reads the text of a crontab. It continues after an invalid line, so that one check reports several errors.
+func Parse(text string, m Machine) File {
+	p := &parser{machine: m, nameLines: map[string]int{}}
+	for i, line := range lineEnd.Split(strings.TrimSuffix(text, "\x1a"), -1) { // DOS programs end a file with Ctrl-Z.
+		if err := p.parseLine(i+1, line); err != nil {
+			p.fail(i+1, err)
+		}
+		if len(p.file.Errors) >= maxProblems {
+			return p.file
+		}
+	}
+	p.dropPendingName()
+	return p.file
+}
+
+func (p *parser) fail(line int, err error) {
+	p.file.Errors = append(p.file.Errors, Problem{line, err.Error()})
+}
+
+func (p *parser) warn(line int, format string, args ...any) {
+	if len(p.file.Warnings) < maxProblems {
+		p.file.Warnings = append(p.file.Warnings, Problem{line, fmt.Sprintf(format, args...)})
+	}
+}
+
+// isBlank reports whether r separates words. Text from a web page or from concatenated files has invisible characters.
+func isBlank(r rune) bool { return unicode.IsSpace(r) || r == '\ufeff' || r == '\u200b' }
+
+func (p *parser) parseLine(number int, line string) error {
+	line = strings.TrimFunc(line, isBlank)
+	switch {
+	case len(line) > MaxLineBytes:
+		p.pending = nil // The line is probably the named job.
+		return fmt.Errorf("the line is longer than %d KiB: move the command into a script", MaxLineBytes>>10)
+	case strings.ContainsRune(line, 0):
+		return errors.New("the line contains a NUL byte: save the file as UTF-8 text")
+	case line == "":
+		return nil
+	case nameComment.MatchString(line):
+		return p.parseName(number, nameComment.ReplaceAllString(line, ""))
+	case line[0] == '#':
+		if p.pending != nil && disabledJob.MatchString(line) {
+			p.pending.disabled = true
+		}
+		return nil
+	case assignment.MatchString(line):
+		return p.parseVariable(number, line)
+	}
+	return p.parseJob(number, line)
+}
+
+// parseName reads the name and the flags that follow "# conch:".
+func (p *parser) parseName(number int, text string) error {
+	p.dropPendingName()
+	p.pending = &pendingName{line: number}
+	words, err := splitWords(text)
+	if err != nil {
+		return err
+	}
+	if len(words) == 0 || strings.HasPrefix(words[0], "-") {
+		return errors.New(`the job's name is missing: write "# conch: NAME", and then any flags`)
+	}
+	if err := bounds.CheckName(words[0]); err != nil {
+		return fmt.Errorf("a job's name must be %w", err)
+	}
+	p.pending.words = words
+	return nil
+}
+
+// dropPendingName reports a name that no job has followed.
+func (p *parser) dropPendingName() {
+	name := p.pending
+	p.pending = nil
+	switch {
+	case name == nil || name.words == nil:
+	case name.disabled:
+		p.warn(name.line, "job %q is commented out, and is reported as late if it has run before: use conch once pause or rm", name.words[0])
+	default:
+		p.fail(name.line, fmt.Errorf("job %q has no schedule and command: add them on the next line, or remove this line", name.words[0]))
+	}
+}
+
+// splitWords splits a text at blanks outside quotes, and ends at a comment.
+func splitWords(text string) (words []string, err error) {
+	var word strings.Builder
+	inWord, quote := false, rune(0)
+	for _, r := range text + " " {
+		switch {
+		case quote != 0 && r == quote:
+			quote = 0
+		case quote != 0:
+			word.WriteRune(r)
+		case r == '#' && !inWord:
+			return words, nil
+		case r == '"' || r == '\'':
+			inWord, quote = true, r
+		case r == unicode.ReplacementChar || strings.ContainsRune(typographic, r):
+			return nil, fmt.Errorf("unexpected character %q: type quotes and dashes in ASCII, and save the file as UTF-8", r)
+		case !isBlank(r):
+			inWord = true
+			word.WriteRune(r)
+		case inWord:
+			words, inWord = append(words, word.String()), false
+			word.Reset()
+		}
+	}
+	if quote != 0 {
+		return nil, fmt.Errorf("the closing quote %c is missing", quote)
+	}
+	return words, nil
+}
+
+// typographic lists what word processors and web pages make of quotes and dashes.
+const typographic = "‘’‚“”„–—−"
+
+// parseJob reads a line with a schedule and a command.
+func (p *parser) parseJob(number int, line string) error {
+	name := p.pending
+	p.pending = nil
+	job := Job{Line: number, Variables: slices.Clip(p.variables)}
+	if err := p.parseScheduleAndCommand(&job, line); err != nil {
+		return err
+	}
+	switch {
+	case name == nil:
+		return errors.New(`the job has no name: put the comment "# conch: NAME" on the line above`)
+	case name.words == nil: // The comment has its own error.
+		return nil
+	case len(p.nameLines) == MaxJobs:
+		return fmt.Errorf("the file has more than %d jobs: split it, and run one conch cron for each part", MaxJobs)
+	}
+	job.Name, job.Flags = name.words[0], name.words[1:]
+	if err := p.checkProgram(&job); err != nil {
+		return err
+	}
+	if err := p.addJob(job, name.line); err != nil {
+		p.fail(name.line, err)
+	}
+	return nil
+}
+
+// addJob checks the name and the flags of a job, and adds the job to the file.
+func (p *parser) addJob(job Job, nameLine int) error {
+	if first, taken := p.nameLines[job.Name]; taken {
+		return fmt.Errorf("the name %q is already used in line %d: give each job its own name", job.Name, first)
+	}
+	p.nameLines[job.Name] = nameLine
+	if err := p.machine.Resolve(&job); err != nil {
+		return fmt.Errorf("job %q: %w", job.Name, err)
+	}
+	p.file.Jobs = append(p.file.Jobs, job)
+	if zone, _ := job.Variable("CRON_TZ"); zone == "" && p.timeZoneLine != 0 {
+		p.warn(p.timeZoneLine, "unlike in cron, TZ also applies to the schedules below it: set CRON_TZ to choose their time zone")
+		p.timeZoneLine = 0
+	}
+	return nil
+}

@@ -1,0 +1,222 @@
+package crontab
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+	_ "time/tzdata"
+	"unicode/utf16"
+
+	"github.com/conch-lock/conch/sdk/once"
+)
+
+// testMachine has the users root, backup and sync, of which sync is also a program. It knows the flags other than --bad.
+type testMachine struct{}
+
+func (testMachine) IsUser(name string) bool {
+	return slices.Contains([]string{"root", "backup", "sync"}, name)
+}
+
+func (testMachine) IsProgram(_ *Job, name string) bool {
+	return slices.Contains([]string{"/bin/sh", "/bin/bash", "sync"}, name)
+}
+
+func (testMachine) Resolve(j *Job) error {
+	if slices.Contains(j.Flags, "--bad") {
+		return errors.New("unknown flag")
+	}
+	name, _ := j.Variable("CRON_TZ")
+	zone, err := time.LoadLocation(cmp.Or(name, "UTC"))
+	if err == nil {
+		j.Schedule, err = once.ParseCron(j.Expression, zone)
+	}
+	return err
+}
+
+const sample = `# Nightly jobs
+GREETING = "  two words "
+# conch: db/backup --attempts 3 --label 'team=data base' # a remark
+30 2 * * 1-5 pg_dump app >/srv/$(date +\%F).sql
+GREETING=später
+SHELL=/bin/bash
+
+# conch: report
+# This job is slow.
+@daily sync && grep 'a\\b'  file
+`
+
+func parseBytes(t *testing.T, raw string) File {
+	t.Helper()
+	text, err := Read(strings.NewReader(raw))
+	if err != nil {
+		t.Fatal(err)
+	}
+	file := Parse(text, testMachine{})
+	for i := range file.Jobs {
+		file.Jobs[i].Schedule = once.Schedule{}
+	}
+	return file
+}
+
+func inUTF16(order binary.AppendByteOrder, text string) string {
+	var raw []byte
+	for _, unit := range utf16.Encode([]rune("\ufeff" + text)) {
+		raw = order.AppendUint16(raw, unit)
+	}
+	return string(raw)
+}
+
+func TestFilesAsPeopleSaveThem(t *testing.T) {
+	want := File{Jobs: []Job{
+		{
+			Name: "db/backup", Flags: []string{"--attempts", "3", "--label", "team=data base"}, Line: 4,
+			Expression: "30 2 * * 1-5", Command: "pg_dump app >/srv/$(date +%F).sql", Variables: []string{"GREETING=  two words "},
+		},
+		{
+			Name: "report", Flags: []string{}, Line: 10, Expression: "@daily", Command: `sync && grep 'a\\b'  file`,
+			Variables: []string{"GREETING=  two words ", "GREETING=später", "SHELL=/bin/bash"},
+		},
+	}}
+	with := func(old, new string) string { return strings.ReplaceAll(sample, old, new) }
+	for name, raw := range map[string]string{
+		"plain":                 sample,
+		"CRLF":                  with("\n", "\r\n"),
+		"CRLF converted twice":  with("\n", "\r\r\n"),
+		"CR":                    with("\n", "\r"),
+		"no final newline":      strings.TrimSuffix(sample, "\n"),
+		"Ctrl-Z":                sample + "\x1a",
+		"byte-order mark":       "\ufeff" + sample,
+		"concatenated files":    with("SHELL", "\ufeffSHELL"),
+		"UTF-16LE":              inUTF16(binary.LittleEndian, with("\n", "\r\n")),
+		"UTF-16BE":              inUTF16(binary.BigEndian, sample),
+		"Latin-1 in a comment":  with("Nightly", "N\xe4chtliche"),
+		"indented and trailing": with("\n", " \t\n    "),
+		"aligned columns":       with("30 2 * * 1-5 ", "30\t2   *\t* 1-5\t\t"),
+		"no-break spaces":       with("30 2 * * 1-5 ", "30\u00a02\u00a0* * 1-5\u00a0"),
+		"compact comments":      with("# conch: ", "#conch:"),
+		"capitalized comments":  with("# conch: ", "#  Conch : "),
+	} {
+		if got := parseBytes(t, raw); !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: got %+v", name, got)
+		}
+	}
+}
+
+// TestProblems replaces the lines 2 and 3 of a valid file.
+func TestProblems(t *testing.T) {
+	const name, job = "# conch: b\n", "0 3 * * * true"
+	parse := func(lines string) File { return parseBytes(t, "# title\n"+lines+"\n# conch: a\n"+job) }
+	if got := parse(name + job); len(got.Jobs) != 2 || got.Errors != nil || got.Warnings != nil {
+		t.Fatalf("the valid file: %+v", got)
+	}
+	for _, tt := range []struct{ lines, want string }{
+		{"\n" + job, `error 3: the job has no name: put the comment "# conch: NAME"`},
+		{name, `error 2: job "b" has no schedule and command`},
+		{"# conch: a\n" + job, `error 4: the name "a" is already used in line 2`},
+		{"# conch:\n" + job, "error 2: the job's name is missing"},
+		{"# conch: --retry\n" + job, "error 2: the job's name is missing"},
+		{"# conch: " + strings.Repeat("n", 2000) + "\n" + job, "error 2: a job's name must be 1 to"},
+		{"# conch: b --label 'x\n" + job, "error 2: the closing quote ' is missing"},
+		{"# conch: b –retry\n" + job, "error 2: unexpected character '–'"},
+		{"# conch: b\xe4\n" + job, "error 2: unexpected character '\ufffd'"},
+		{"# conch: b --bad\n" + job, `error 2: job "b": unknown flag`},
+		{name + "0 3 * * *", "error 3: the command is missing"},
+		{name + "0 3 * * * # later", "error 3: the command is missing"},
+		{name + "0 3 * * /bin/job now", `error 3: invalid schedule "0 3 * * /bin/job"`},
+		{name + "0 0 30 2 * true", "error 3: invalid schedule \"0 0 30 2 *\": never due"},
+		{name + "@reboot true", "error 3: invalid schedule \"@reboot\": @reboot has no due time"},
+		{name + "0 0 3 * * * true", `error 3: the command starts with "*", which looks like a sixth field`},
+		{name + "0 0 3 * * MON-FRI true", `error 3: the command starts with "MON-FRI"`},
+		{name + "0 3 * * * 2030 true", `error 3: the command starts with "2030"`},
+		{name + "0 3 * * * backup /bin/job", `error 3: "backup" is a user and not a program: remove the user column`},
+		{name + "0 3 * * * date +%F", `error 3: cron ends a command at %: write \% instead`},
+		{name + `0 3 * * * echo \\%`, "error 3: cron ends a command at %"},
+		{name + `0 3 * * * true \`, "error 3: a crontab has no continuation lines"},
+		{name + "0 3 * * * /usr/bin/conch once b --every 24h -- true", "error 3: the job would wait for its own lock"},
+		{name + job + strings.Repeat("x", MaxLineBytes), "error 3: the line is longer than 16 KiB"},
+		{"A=\x00", "error 2: the line contains a NUL byte"},
+		{"m h dom mon dow command", "error 2: expected a job such as"},
+		{"export A=1", `error 2: a crontab is not a shell script: remove "export"`},
+		{`A="x" # remark`, `error 2: the value of A must end with the quote "`},
+		{"SHELL=/bin/bash -e", "error 2: SHELL must be a program"},
+		{"CRON_TZ=Europe/Rom", `error 2: CRON_TZ: unknown time zone "Europe/Rom"`},
+		{name + "#" + job, `warning 2: job "b" is commented out`},
+		{"MAILTO=ops", "warning 2: MAILTO has no effect"},
+		{"PATH=$PATH:/opt/bin", "warning 2: $ and ~ are not expanded in the value of PATH"},
+		{"A=1 # remark", "warning 2: the text from # on is part of the value of A"},
+		{"A=“x”", "warning 2: the value of A starts with a typographic quote"},
+		{"TZ=Asia/Tokyo", "warning 2: unlike in cron, TZ also applies to the schedules"},
+		{name + "0 3 * * * echo “x”", "warning 3: the command has a typographic quote"},
+		{`MAILTO=""` + "\nA='$x'\nTZ=UTC\nCRON_TZ=UTC", ""},
+		{name + "0 3 * * * backup", ""},
+		{name + "0 3 * * * conch once other --every 24h --join -- true", ""},
+	} {
+		file, got := parse(tt.lines), []string(nil)
+		for _, e := range file.Errors {
+			got = append(got, fmt.Sprintf("error %d: %s", e.Line, e.Text))
+		}
+		for _, w := range file.Warnings {
+			got = append(got, fmt.Sprintf("warning %d: %s", w.Line, w.Text))
+		}
+		if len(got) != min(len(tt.want), 1) || !strings.HasPrefix(strings.Join(got, ""), tt.want) {
+			t.Errorf("%.80q: got %q, want %q", tt.lines, got, tt.want)
+		}
+	}
+}
+
+func TestLimits(t *testing.T) {
+	repeat := func(n int, format string) (text string) {
+		for i := range n {
+			text += fmt.Sprintf(format, i)
+		}
+		return text
+	}
+	for format, limit := range map[string]int{"# conch: j%d\n* * * * * true\n": MaxJobs, "V%d=x\n": MaxVariables} {
+		within, beyond := parseBytes(t, repeat(limit, format)), parseBytes(t, repeat(limit+1, format))
+		if within.Errors != nil || len(beyond.Errors) != 1 || !strings.Contains(beyond.Errors[0].Text, "more than 1000") {
+			t.Errorf("%q: got %v and %v", format, within.Errors, beyond.Errors)
+		}
+	}
+	if got := parseBytes(t, repeat(100, "nonsense %d\n")); len(got.Errors) != maxProblems {
+		t.Errorf("got %d errors", len(got.Errors))
+	}
+	if _, err := Read(strings.NewReader(strings.Repeat("#", MaxFileBytes))); err != nil {
+		t.Error(err)
+	}
+	if _, err := Read(strings.NewReader(strings.Repeat("#", MaxFileBytes+1))); err == nil || !strings.Contains(err.Error(), "larger than 1 MiB") {
+		t.Errorf("a large file: %v", err)
+	}
+}
+
+// FuzzParse checks that every problem has a line, that an accepted job can be passed to a process, and that line ends do not matter.
+func FuzzParse(f *testing.F) {
+	f.Add(sample)
+	f.Add("# conch: a 'b\n0 0 3 * * ? root x %\\\nA='\r\nCRON_TZ=\n#conch:c\n#1")
+	f.Fuzz(func(t *testing.T, text string) {
+		file, lines := Parse(text, testMachine{}), lineEnd.Split(text, -1)
+		for _, p := range slices.Concat(file.Errors, file.Warnings) {
+			if p.Line < 1 || p.Line > len(lines) || p.Text == "" {
+				t.Fatalf("the problem %+v in %d lines", p, len(lines))
+			}
+		}
+		names := map[string]bool{}
+		for _, j := range file.Jobs {
+			words := slices.Concat([]string{j.Name, j.Expression, j.Command}, j.Flags, j.Variables)
+			if names[j.Name] || j.Name == "" || j.Name[0] == '-' || j.Command == "" || j.Command[0] == '*' ||
+				strings.ContainsAny(strings.Join(words, ""), "\x00\r\n") {
+				t.Fatalf("accepted %+v", j)
+			}
+			names[j.Name] = true
+		}
+		again := Parse(strings.Join(lines, "\r\n"), testMachine{})
+		if len(again.Jobs) != len(file.Jobs) || !slices.Equal(again.Errors, file.Errors) {
+			t.Fatalf("with CRLF: got %+v instead of %+v", again, file)
+		}
+	})
+}

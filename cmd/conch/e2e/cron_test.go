@@ -1,0 +1,243 @@
+//go:build linux
+
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/sdk/once"
+)
+
+// cronReplica is a conch cron process for the file crontab in its directory.
+type cronReplica struct {
+	cmd     *exec.Cmd
+	logFile string
+	exited  chan struct{}
+}
+
+// startCron starts a replica, whose commands find its name in $REPLICA.
+func startCron(t *testing.T, dir, name string, flags ...string) *cronReplica {
+	t.Helper()
+	r := &cronReplica{logFile: filepath.Join(dir, name+".log"), exited: make(chan struct{})}
+	log, err := os.Create(r.logFile)
+	must(t, err)
+	defer log.Close()
+	r.cmd = exec.Command(binary, append([]string{"cron", "crontab"}, flags...)...)
+	r.cmd.Dir, r.cmd.Stdout, r.cmd.Stderr, r.cmd.SysProcAttr = dir, log, log, cluster.ProcessAttributes()
+	r.cmd.Env = append(os.Environ(), "REPLICA="+name, "TZ=UTC")
+	must(t, r.cmd.Start())
+	go func() {
+		defer close(r.exited)
+		_ = r.cmd.Wait() // The test checks the exit code.
+	}()
+	t.Cleanup(func() {
+		r.killAll()
+		t.Logf("the log of %s:\n%s", name, fileText(r.logFile))
+	})
+	r.awaitLog(t, "scheduling")
+	return r
+}
+
+// fileText returns the content of a file, or "" if the file does not exist.
+func fileText(path ...string) string {
+	text, _ := os.ReadFile(filepath.Join(path...))
+	return string(text)
+}
+
+func (r *cronReplica) awaitLog(t *testing.T, text string) {
+	t.Helper()
+	waitFor(t, "the log line "+text, func() bool { return strings.Contains(fileText(r.logFile), text) })
+}
+
+func (r *cronReplica) hasExited() bool {
+	select {
+	case <-r.exited:
+		return true
+	default:
+		return false
+	}
+}
+
+func (r *cronReplica) awaitExit(t *testing.T, code int) {
+	t.Helper()
+	waitFor(t, "conch cron to exit", r.hasExited)
+	if got := shellStatus(r.cmd.ProcessState); got != code {
+		t.Errorf("conch cron exited with code %d, want %d", got, code)
+	}
+}
+
+// killAll kills the replica and its calls, as the end of a container does.
+func (r *cronReplica) killAll() {
+	if r.hasExited() {
+		return
+	}
+	var calls []int
+	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", r.cmd.Process.Pid))
+	for _, list := range lists {
+		for _, word := range strings.Fields(fileText(list)) {
+			var pid int
+			if _, err := fmt.Sscan(word, &pid); err == nil {
+				calls = append(calls, pid)
+			}
+		}
+	}
+	_ = r.cmd.Process.Kill()
+	for _, pid := range calls {
+		_ = syscall.Kill(pid, syscall.SIGKILL)
+	}
+	<-r.exited
+}
+
+// recordOldRun gives a job a successful run of long ago, so that conch cron catches up on its last due time.
+func recordOldRun(t *testing.T, client *sdk.Client, job string) {
+	t.Helper()
+	s, then, exit := once.Schedule{Every: 24 * time.Hour}, time.Now().AddDate(-10, 0, 0), 0
+	var r once.Record
+	r.Put(s, once.Run{Period: s.Period(then), Attempt: 1, Token: 1, Started: then, Ended: &then, Exit: &exit})
+	value, err := r.Encode()
+	must(t, err)
+	_, err = client.Txn(within(t, time.Minute), sdk.Txn{Then: []sdk.Op{sdk.PutOp(once.Key(job), value)}})
+	must(t, err)
+}
+
+// anHourAgo returns a schedule that was due an hour ago, and is not due again for a year.
+func anHourAgo() string { return time.Now().UTC().Add(-time.Hour).Format("4 15 2 1 * ") }
+
+// TestCron follows two replicas through a catch-up, a reload and a stop. It waits for no due time.
+func TestCron(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a cluster")
+	requireShell(t)
+	t.Parallel()
+	c, dir, due := start(t), t.TempDir(), anHourAgo()
+	client := dial(t, c)
+	for _, job := range []string{"slow", "expired", "added"} {
+		recordOldRun(t, client, job)
+	}
+	text := `CONCH_TTL=1m
+WORD = "two words"
+# conch: slow --grace 2h --attempts 2
+` + due + `echo "$REPLICA|$WORD|100\%" >>runs; until [ -e finish ]; do sleep 0.05; done; exit 3
+# conch: new --grace 2h
+` + due + `echo new >>runs
+# conch: expired
+` + due + "echo expired >>runs\n"
+	write := func(name, text string) { must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600)) }
+	write("crontab", text)
+	a := startCron(t, dir, "a", endpoints(c))
+	waitFor(t, "the first run", func() bool { return fileText(dir, "runs") != "" })
+	a.awaitLog(t, "new: waiting for its first due time")
+	b := startCron(t, dir, "b", endpoints(c))
+	waitFor(t, "b to queue for a retry", func() bool {
+		lock, err := client.ShowLock(t.Context(), "slow")
+		return err == nil && len(lock.Waiters) == 1
+	})
+
+	write("crontab", text+"# conch: added --grace 2h\n"+due+"echo output of added\n")
+	must(t, b.cmd.Process.Signal(syscall.SIGHUP))
+	waitFor(t, "the added job", func() bool {
+		logs := fileText(a.logFile) + fileText(b.logFile)
+		return strings.Contains(logs, "output of added\n") && strings.Contains(logs, "added: succeeded")
+	})
+
+	must(t, b.cmd.Process.Signal(syscall.SIGTERM))
+	b.awaitExit(t, 0)
+	must(t, a.cmd.Process.Signal(syscall.SIGTERM))
+	a.awaitLog(t, "stopping when the running jobs have ended")
+	write("finish", "")
+	a.awaitExit(t, 0)
+	a.awaitLog(t, "exit code 3")
+	if runs := fileText(dir, "runs"); runs != "a|two words|100%\n" {
+		t.Errorf("the commands wrote %q", runs)
+	}
+
+	// A new replica takes the second attempt, and its second signal stops the command.
+	must(t, os.Remove(filepath.Join(dir, "finish")))
+	restarted := startCron(t, dir, "c", endpoints(c))
+	waitFor(t, "the second attempt", func() bool { return strings.Contains(fileText(dir, "runs"), "c|") })
+	waitFor(t, "a repeated SIGTERM to stop the command", func() bool {
+		_ = restarted.cmd.Process.Signal(syscall.SIGTERM)
+		return restarted.hasExited()
+	})
+	restarted.awaitExit(t, 128+int(syscall.SIGTERM))
+}
+
+// TestCronWaitsForTheCluster starts two replicas during an outage. One is stopped, and the other runs the job late.
+func TestCronWaitsForTheCluster(t *testing.T) {
+	tier.Require(t, tier.CI, "restarts a cluster")
+	requireShell(t)
+	t.Parallel()
+	c, dir := start(t), t.TempDir()
+	recordOldRun(t, dial(t, c), "late")
+	must(t, c.KillAll())
+	must(t, os.WriteFile(filepath.Join(dir, "crontab"), []byte("# conch: late --grace 2h\n"+anHourAgo()+"true\n"), 0o600))
+	patient, stopped := startCron(t, dir, "a", endpoints(c), "--timeout", "1ms"), startCron(t, dir, "b", endpoints(c))
+	must(t, stopped.cmd.Process.Signal(syscall.SIGTERM))
+	stopped.awaitExit(t, 0)
+	stopped.awaitLog(t, "late: stopped waiting")
+	startAll(t, c)
+	patient.awaitLog(t, "late: succeeded")
+}
+
+// TestCronSurvivesCrashes has three replicas run a line every minute. The replica with the first run is killed during that run,
+// together with the Raft leader. The next leader is killed just before a due time.
+func TestCronSurvivesCrashes(t *testing.T) {
+	tier.Require(t, tier.Full, "waits for three due times")
+	requireShell(t)
+	t.Parallel()
+	c, dir := start(t), t.TempDir()
+	const text = `# conch: tick --attempts 2
+* * * * * echo "$CONCH_PERIOD $REPLICA" >>started; mkdir first 2>/dev/null && sleep 600; echo "$CONCH_PERIOD" >>finished
+`
+	must(t, os.WriteFile(filepath.Join(dir, "crontab"), []byte(text), 0o600))
+	replicas := map[string]*cronReplica{}
+	for _, name := range []string{"a", "b", "c"} {
+		replicas[name] = startCron(t, dir, name, endpoints(c))
+	}
+	awaitFinished := func(n int) {
+		waitFor(t, "a run", func() bool { return len(strings.Fields(fileText(dir, "finished"))) >= n })
+	}
+	killLeader := func() {
+		leader, err := c.Leader(within(t, time.Minute))
+		must(t, err)
+		must(t, leader.Kill())
+	}
+	waitFor(t, "the first run", func() bool {
+		_, err := os.Stat(filepath.Join(dir, "first"))
+		return err == nil
+	})
+	first := strings.Fields(fileText(dir, "started"))
+	replicas[first[1]].killAll()
+	delete(replicas, first[1])
+	killLeader()
+	awaitFinished(1)
+	startAll(t, c)
+	due, err := time.Parse(time.RFC3339, first[0])
+	must(t, err)
+	waitFor(t, "the next due time", func() bool { return time.Until(due.Add(time.Minute)) < 200*time.Millisecond })
+	killLeader()
+	awaitFinished(3)
+	for _, r := range replicas {
+		must(t, r.cmd.Process.Signal(syscall.SIGTERM))
+		r.awaitExit(t, 0)
+	}
+	want := ""
+	for i := range time.Duration(3) {
+		want += due.Add(i*time.Minute).Format(time.RFC3339) + "\n"
+	}
+	if started, finished := fileText(dir, "started"), fileText(dir, "finished"); finished != want || strings.Count(started, "\n") != 4 {
+		t.Errorf("started:\n%sfinished:\n%swant one more start than:\n%s", started, finished, want)
+	}
+	status := conch(within(t, time.Minute), dir, nil, "once", "ls", "--check", "tick", endpoints(c))
+	must(t, status.err())
+	t.Log(conch(within(t, time.Minute), dir, nil, "once", "status", "tick", endpoints(c)).out)
+}

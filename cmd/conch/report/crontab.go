@@ -1,0 +1,50 @@
+package report
+
+import (
+	"strings"
+	"time"
+
+	"github.com/conch-lock/conch/sdk/once"
+)
+
+// shownDueTimes is the number of due times that conch cron --check prints for each job.
+const shownDueTimes = 3
+
+// CrontabJob is a job in the file of conch cron.
+type CrontabJob struct {
+	Name, Command string
+	Schedule      once.Schedule
+}
+
+// Crontab prints the jobs of a file with their next due times, each in the job's own time zone.
+func (p *Printer) Crontab(jobs []CrontabJob) error {
+	type entry struct {
+		Name        string      `json:"name"`
+		Cron        string      `json:"cron"`
+		Zone        string      `json:"tz"`
+		GraceMillis int64       `json:"grace_ms"`
+		Command     string      `json:"command"`
+		Next        []time.Time `json:"next"`
+	}
+	entries, rows, now := []entry{}, [][]string(nil), p.Now()
+	for _, job := range jobs {
+		s := job.Schedule
+		e := entry{Name: job.Name, Cron: s.Cron(), Zone: s.Zone.String(), GraceMillis: s.Grace.Milliseconds(), Command: job.Command}
+		var times []string
+		for due := now; len(e.Next) < shownDueTimes; {
+			due = s.Period(due).End.In(s.Zone)
+			e.Next, times = append(e.Next, due), append(times, due.Format("Mon 2006-01-02 15:04"))
+		}
+		entries = append(entries, e)
+		rows = append(rows, []string{Escape(e.Name), e.Cron, Escape(e.Zone), ExactDuration(s.Grace), strings.Join(times, ", ")})
+	}
+	if p.JSON {
+		return p.WriteJSON(map[string]any{"jobs": entries})
+	}
+	if len(rows) == 0 {
+		return nil
+	}
+	t := p.newTextReport()
+	t.addTable("", []string{"JOB", "SCHEDULE", "TIME ZONE", "GRACE", "NEXT DUE TIMES"}, rows)
+	return t.write()
+}
