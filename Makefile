@@ -23,7 +23,7 @@ package release: GOFLAGS := $(USER_GOFLAGS)
 .PHONY: help build examples test full vet staticcheck check-tidy lint-other page-types npm-tools compat-clients \
 	demo-binaries demo demo-cut example-batchjob example-campaign example-cronleader example-fencedwriter \
 	example-backup example-shards example-terraform example-postgres example-fencedjob \
-	full-chaos chaos bench microbench pictures package release generate python-client clean
+	full-chaos chaos bench microbench pictures package release generate python-client node-client clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-22s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -62,10 +62,9 @@ lint-other: npm-tools ## lint the Python, JavaScript and shell files that tools/
 	go run ./internal/testing/lint
 	python3 clients/python/bundle.py --check
 
-page-types: npm-tools ## check the types of the web UI and the Node client
-	cd tools/page && npx --no-install tsc -p . && npx --no-install tsc -p ../../clients/node
-	@cmp .cache/types/conch.d.mts clients/node/conch.d.mts || \
-		{ echo "cp .cache/types/conch.d.mts clients/node/ brings the types up to date"; exit 1; }
+page-types: npm-tools ## check the types of the web UI and the Node client, and that the client's generated files are current
+	cd tools/page && npx --no-install tsc -p .
+	node tools/page/build-client.mjs --check
 
 npm-tools: tools/page/node_modules
 
@@ -164,6 +163,9 @@ generate: ## api/*.pb.go and etcd/queue/*.pb.go from their protos; needs protoc 
 
 python-client: ## clients/python/conch.py from the modules in clients/python/src
 	python3 clients/python/bundle.py
+
+node-client: npm-tools ## clients/node/conch.mjs, conch.cjs and their types from the modules in clients/node/src
+	node tools/page/build-client.mjs
 
 clean: ## remove what was built
 	rm -rf $(BIN) dist .cache

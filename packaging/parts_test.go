@@ -69,6 +69,9 @@ func TestRootPackageJSON(t *testing.T) {
 		for i, name := range fields["files"].([]any) {
 			fields["files"].([]any)[i] = prefix + name.(string)
 		}
+		for _, field := range []string{"main", "types"} {
+			fields[field] = "./" + prefix + strings.TrimPrefix(fields[field].(string), "./")
+		}
 		for _, conditions := range fields["exports"].(map[string]any) {
 			for condition, path := range conditions.(map[string]any) {
 				conditions.(map[string]any)[condition] = "./" + prefix + strings.TrimPrefix(path.(string), "./")

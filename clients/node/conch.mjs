@@ -11,11 +11,9 @@
  *
  * In Node 24 and TypeScript a block can hold the lock: `await using lock = await conch.lock("backup");`
  *
- * Nodes are found in the environment variable CONCH_ENDPOINTS (host:port, with commas between them), or
- * given as new Client("host:port,host:port"). The access token is in the file that CONCH_CREDENTIAL_FILE
- * names, and CONCH_CACERT, CONCH_CERT and CONCH_KEY name the files for TLS, as for the conch command. The
- * cluster tells at once when a lock is taken away. Without news a lock counts as lost before the cluster
- * ends its session: the time counts from when the last keep-alive that was heard was sent.
+ * CONCH_ENDPOINTS lists the nodes (host:port, with commas between them), or pass them to new Client. As for the conch
+ * command, CONCH_CREDENTIAL_FILE names the file with the access token, and CONCH_CACERT, CONCH_CERT and CONCH_KEY name the
+ * files for TLS. If the cluster does not respond, a lock counts as lost before the cluster can give it to another client.
  */
 
 // Generated from the modules in src by make node-client. Do not edit.

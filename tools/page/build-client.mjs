@@ -34,10 +34,14 @@ const bundle = await rollup({
   },
   plugins: [{ name: "drop-type-imports", transform: dropTypeImports }],
 });
+// Node loads conch.cjs for both require and import, so that a program has one copy of each class.
 const banner = `${read(client, "src/header.txt")}\n// Generated from the modules in src by make node-client. Do not edit.\n`;
 // Rollup omits a module that has only comments.
 const intro = dropTypeImports(read(client, "src/types.mjs")).replace("export {};", "").trim();
-for (const [name, format] of /** @type {const} */ ([["conch.mjs", "es"]])) {
+for (const [name, format] of /** @type {const} */ ([
+  ["conch.mjs", "es"],
+  ["conch.cjs", "cjs"],
+])) {
   const { output } = await bundle.generate({ format, banner, intro, generatedCode: "es2015" });
   emit(name, output[0].code);
 }
@@ -48,4 +52,5 @@ for (const project of ["src/tsconfig.json", "tsconfig.json"]) {
   const { status } = spawnSync(process.execPath, [tsc, "-p", join(client, project)], { stdio: "inherit" });
   if (status !== 0) process.exit(1);
 }
-emit("conch.d.mts", read(root, ".cache/types/conch.d.mts"));
+for (const name of ["conch.d.mts", "conch.d.cts"]) emit(name, read(root, ".cache/types/conch.d.mts"));
+emit("LICENSE", read(root, "LICENSE")); // npm packs no links

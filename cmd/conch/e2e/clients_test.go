@@ -63,11 +63,15 @@ func TestReleasedClients(t *testing.T) {
 	}
 }
 
-// TestClientsWithReleasedNodes runs today's cases with nodes that do not send clients away when they have no quorum.
+// TestClientsWithReleasedNodes runs today's cases with the nodes of each release since 1.0.0.
 func TestClientsWithReleasedNodes(t *testing.T) {
 	tier.Require(t, tier.Full, "runs all client cases again")
 	t.Parallel()
-	playAll(t, filepath.Join(repository, "clients"), released.Newest().NeedProgram(t))
+	for _, r := range released.All[2:] {
+		t.Run(r.Commit, func(t *testing.T) {
+			playAll(t, filepath.Join(repository, "clients"), r.NeedProgram(t))
+		})
+	}
 }
 
 // faultHeading begins a line of cases.txt that lists faults. The cases up to the next such line run once for each
@@ -144,6 +148,9 @@ func relayedStage(t *testing.T, c *cluster.Cluster) *stage {
 // play runs cases. Each step is one of all clients at the same time.
 func (s *stage) play(t *testing.T, clients, cases string) {
 	for _, d := range drivers {
+		if s.onlyHTTP && d.client == "go" {
+			continue
+		}
 		if _, err := exec.LookPath(d.command[0]); err != nil {
 			t.Run(d.client, func(t *testing.T) { requirePrograms(t, d.command[0]) }) // Reports the skip.
 			continue
@@ -193,6 +200,7 @@ type stage struct {
 	c        *cluster.Cluster
 	operator *sdk.Client
 	players  []*player
+	onlyHTTP bool // the endpoints do not speak the protocol of the Go client
 
 	endpoints                []string // that the players get
 	clientRelays, peerRelays []*relay // in front of each node; empty: there are none

@@ -128,6 +128,8 @@ func documented(t *testing.T, root string, pages []docexamples.Page) {
 	clients, err := filepath.Abs(filepath.Join(root, "clients"))
 	must(t, err)
 	must(t, os.Symlink(clients+"/node/conch.mjs", filepath.Join(dir, "conch.mjs")))
+	must(t, os.Mkdir(filepath.Join(dir, "node_modules"), 0o700))
+	must(t, os.Symlink(clients+"/node", filepath.Join(dir, "node_modules", "conch-client")))
 	for i, p := range pages {
 		if len(steps[i]) == 0 {
 			continue

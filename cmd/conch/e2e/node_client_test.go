@@ -3,13 +3,23 @@
 package e2e
 
 import (
+	"errors"
+	"os"
+	"os/exec"
 	"path/filepath"
+	"strconv"
+	"strings"
 	"sync"
 	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/chaos/released"
+	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // runNodeTests runs the files of clients/node/test that match a pattern. They use node:test.
-func runNodeTests(t *testing.T, pattern string, env []string) {
+func runNodeTests(t *testing.T, node, pattern string, env []string) {
 	t.Helper()
 	dir := absolute(t, filepath.Join(repository, "clients", "node"))
 	files, err := filepath.Glob(filepath.Join(dir, "test", pattern))
@@ -20,7 +30,7 @@ func runNodeTests(t *testing.T, pattern string, env []string) {
 	defer running.Wait()
 	for _, file := range files {
 		running.Go(func() {
-			t.Run(filepath.Base(file), func(t *testing.T) { run(t, dir, env, "node", file) })
+			t.Run(filepath.Base(file), func(t *testing.T) { run(t, dir, env, node, file) })
 		})
 	}
 }
@@ -28,18 +38,126 @@ func runNodeTests(t *testing.T, pattern string, env []string) {
 // TestNodeUnits runs the tests of the Node client that need no cluster.
 func TestNodeUnits(t *testing.T) {
 	t.Parallel()
-	runNodeTests(t, "*.test.mjs", nil)
+	runNodeTests(t, "node", "*.test.mjs", nil)
 }
 
 // TestNodeWithCluster runs the tests of the Node client that need a cluster.
 func TestNodeWithCluster(t *testing.T) {
 	requirePrograms(t, "node")
 	t.Parallel()
+	runNodeTests(t, "node", "cluster/*.test.mjs", scriptEnv(startAtNewestLevel(t)))
+}
+
+func startAtNewestLevel(t *testing.T) *cluster.Cluster {
 	c := start(t)
 	client := dial(t, c)
 	waitFor(t, "the newest feature level", func() bool {
 		status, err := client.Status(t.Context())
 		return err == nil && status.Level >= 5
 	})
-	runNodeTests(t, "cluster/*.test.mjs", scriptEnv(c))
+	return c
+}
+
+// TestNodeOldestVersion runs the tests of the Node client, and its package, on the oldest Node that package.json allows.
+func TestNodeOldestVersion(t *testing.T) {
+	tier.Require(t, tier.Full, "installs Node 18 from conda-forge")
+	requirePrograms(t, "micromamba")
+	t.Parallel()
+	prefix := filepath.Join(t.TempDir(), "node18")
+	runInstaller(t, "", "micromamba", "create", "-q", "-y", "-p", prefix, "-c", "conda-forge", "nodejs=18")
+	node, env := filepath.Join(prefix, "bin", "node"), scriptEnv(startAtNewestLevel(t))
+	runNodeTests(t, node, "*.test.mjs", nil)
+	runNodeTests(t, node, "cluster/*.test.mjs", env)
+	run(t, installNodePackage(t), env, node, "program.cjs")
+}
+
+// runInstaller runs a package manager, which may take longer than run allows.
+func runInstaller(t *testing.T, dir string, command ...string) {
+	t.Helper()
+	cmd := exec.CommandContext(within(t, 10*time.Minute), command[0], command[1:]...)
+	cmd.Dir = dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", strings.Join(command, " "), err, out)
+	}
+}
+
+// installNodePackage returns a copy of the project testdata/node-project, with the packed client installed in it.
+func installNodePackage(t *testing.T) string {
+	t.Helper()
+	requirePrograms(t, "node", "npm")
+	dir := t.TempDir()
+	must(t, os.CopyFS(dir, os.DirFS("testdata/node-project")))
+	env := []string{"HOME=" + t.TempDir()}
+	run(t, dir, env, "npm", "pack", "--silent", absolute(t, filepath.Join(repository, "clients", "node")))
+	packed, err := filepath.Glob(dir + "/conch-client-*.tgz")
+	if err != nil || len(packed) != 1 {
+		t.Fatalf("npm pack made %q, %v", packed, err)
+	}
+	run(t, dir, env, "npm", "install", "--silent", "--offline", "--no-audit", "--no-fund", packed[0])
+	return dir
+}
+
+// TestNodePackage checks that the installed package works with require and import, and has the released names.
+func TestNodePackage(t *testing.T) {
+	tier.Require(t, tier.CI, "runs npm")
+	t.Parallel()
+	dir := installNodePackage(t)
+	run(t, dir, scriptEnv(start(t)), "node", "program.cjs")
+}
+
+// TestNodePackageWithTools checks the installed package with Jest's default setup, and with each module setting of TypeScript.
+func TestNodePackageWithTools(t *testing.T) {
+	tier.Require(t, tier.Full, "installs Jest and TypeScript from npm")
+	t.Parallel()
+	dir := installNodePackage(t)
+	runInstaller(t, dir, "npm", "install", "--ignore-scripts", "--no-audit", "--no-fund", "jest@29.7.0", "typescript@5.9.3", "@types/node@18.19.130")
+	t.Run("jest", func(t *testing.T) {
+		// With this flag, Jest exits only if the client has left nothing that keeps the process alive.
+		run(t, dir, scriptEnv(start(t)), "node", "node_modules/jest/bin/jest.js", "--detectOpenHandles")
+	})
+	for _, flags := range []string{"commonjs typed.ts", "node16 typed.ts", "node16 typed.mts", "preserve typed.ts"} {
+		t.Run("tsc "+flags, func(t *testing.T) {
+			source, err := os.ReadFile(filepath.Join(dir, "typed.ts"))
+			must(t, err)
+			must(t, os.WriteFile(filepath.Join(dir, "typed.mts"), source, 0o600))
+			command := "node node_modules/typescript/bin/tsc --strict --noEmit --target es2022 --types node --module " + flags
+			run(t, dir, nil, strings.Fields(command)...)
+		})
+	}
+}
+
+// BenchmarkNodeCycle reports the Node client's CPU time for one acquire and release, beside that of the client of version 1.1.0.
+func BenchmarkNodeCycle(b *testing.B) {
+	if _, err := exec.LookPath("node"); err != nil {
+		b.Skip("node is not on PATH: install it to run this benchmark")
+	}
+	c, err := cluster.New(cluster.Config{Binary: binary, Dir: b.TempDir()})
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer c.Close()
+	if err := errors.Join(c.Start(b.Context()), c.Healthy(b.Context())); err != nil {
+		b.Fatal(err)
+	}
+	measure := func(source string) float64 {
+		script, client := filepath.Join(repository, "clients/node/test/cycle-cpu.mjs"), filepath.Join(source, "clients/node/conch.mjs")
+		cmd := exec.CommandContext(b.Context(), "node", script, client, "1000")
+		cmd.Env, cmd.Stderr = append(os.Environ(), scriptEnv(c)...), os.Stderr
+		out, runErr := cmd.Output()
+		millis, parseErr := strconv.ParseFloat(strings.TrimSpace(string(out)), 64)
+		if err := errors.Join(runErr, parseErr); err != nil {
+			b.Fatal(err)
+		}
+		return millis
+	}
+	baselineSource := released.All[3].NeedSource(b)
+	var current, baseline float64
+	for b.Loop() { // The clients take turns, so that a change of the machine's load affects both.
+		current += measure(repository)
+		baseline += measure(baselineSource)
+	}
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(current/float64(b.N), "cpu-ms/cycle")
+	b.ReportMetric(baseline/float64(b.N), "1.1.0-cpu-ms/cycle")
+	b.ReportMetric(100*current/baseline, "%-of-1.1.0")
 }

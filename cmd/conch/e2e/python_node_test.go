@@ -147,7 +147,7 @@ while any(t.name == "conch waits" for t in threading.enumerate()):
 `)
 }
 
-// TestInstalledClients: the packages for Python and Node are made without others, and work outside the repository.
+// TestInstalledClients: the package for Python is made without others, and works outside the repository.
 func TestInstalledClients(t *testing.T) {
 	tier.Require(t, tier.CI, "runs pip and npm")
 	t.Parallel()
@@ -169,21 +169,6 @@ func TestInstalledClients(t *testing.T) {
 import conch, os
 assert os.path.exists(os.path.join(os.path.dirname(conch.__file__), "py.typed"))
 with conch.lock("installed/python") as lock: lock.check()`)
-	})
-	t.Run("node", func(t *testing.T) {
-		requirePrograms(t, "node", "npm")
-		dir := t.TempDir()
-		env := []string{nodes, "HOME=" + dir}
-		run(t, dir, env, "npm", "pack", "--silent", from+"/node")
-		packed, err := filepath.Glob(dir + "/conch-client-*.tgz")
-		if err != nil || len(packed) != 1 {
-			t.Fatalf("npm pack made %q, %v", packed, err)
-		}
-		run(t, dir, env, "npm", "install", "--silent", "--offline", "--no-audit", "--no-fund", packed[0])
-		must(t, os.WriteFile(dir+"/program.mjs", []byte(`
-import * as conch from "conch-client";
-await conch.lock("installed/node", (lock) => lock.check());`), 0o600))
-		run(t, dir, env, "node", "program.mjs")
 	})
 }
 

@@ -1,0 +1,3440 @@
+/**
+ * Locks and elections of Conch, for Node 18 and later. Copy this file, and conch.d.mts for TypeScript.
+ *
+ *     import * as conch from "./conch.mjs";
+ *
+ *     await conch.lock("backup", async (lock) => {
+ *       await upload(lock.token, lock.signal);  // the resource gets the token before any read, and with every write
+ *       lock.check();                           // throws Lost once the lock may be another's
+ *       await lock.put("backup/last", "done");  // sets a key, but only while the lock is held
+ *     });
+ *
+ * In Node 24 and TypeScript a block can hold the lock: `await using lock = await conch.lock("backup");`
+ *
+ * CONCH_ENDPOINTS lists the nodes (host:port, with commas between them), or pass them to new Client. As for the conch
+ * command, CONCH_CREDENTIAL_FILE names the file with the access token, and CONCH_CACERT, CONCH_CERT and CONCH_KEY name the
+ * files for TLS. If the cluster does not respond, a lock counts as lost before the cluster can give it to another client.
+ */
+
+// Generated from the modules in src by make node-client. Do not edit.
+
+'use strict';
+
+// The types of the public API.
+
+/**
+ * @typedef {object} Options
+ * @property {number} [waitMs] For how long to wait; 0: not at all. Without it, the call waits for ever, also through an outage.
+ * @property {number} [ttlMs] For how long the cluster keeps the claim of a silent process; 10,000 without it.
+ * @property {AbortSignal} [signal] Ends the waiting. What is held stays held.
+ * @property {Record<string, string>} [labels] Shown to operators and waiters, in addition to host, pid, user and cmd.
+ * @property {number} [lockDelayMs] How long the lock stays unavailable if it is lost instead of released.
+ * @property {number} [atLeastMs] Minimum hold time. Nobody else gets the lock for this long, even after an earlier release.
+ * @property {number} [atMostMs] Maximum hold time. The lock is then lost with the code CLAIM_EXPIRED.
+ */
+/**
+ * @typedef {object} ModeOptions
+ * @property {boolean} [shared] Other callers that pass shared hold the lock at the same time.
+ * @property {string[]} [or] Acquires the first free lock of the name and these names. The claim's name says which.
+ * @property {string[]} [and] Acquires these locks too, atomically and with one token.
+ * @property {Claim[]} [under] The locks that the caller keeps while it waits. A wait that could never end because of them throws a
+ *   ConchError with the code DEADLOCK, and the request passes the waiters that they block.
+ * @property {number} [capacity] Makes the lock a semaphore with this many permits in total.
+ * @property {number} [permits] How many of the semaphore's permits to acquire; 1 by default.
+ */
+/** @typedef {Options & ModeOptions} LockOptions */
+/**
+ * @typedef {object} CandidateOptions
+ * @property {string} [value] All clients can read the value of a leader.
+ * @property {number} [priority] From -1000 to 1000. Candidates with a higher priority are elected first.
+ * @property {boolean} [preempt] Replaces a leader that has a lower priority.
+ * @property {number} [tenureMs] For how long this leader cannot be preempted.
+ * @property {number} [agingMs] How much waiting counts as one priority point; 60,000 by default, and the same for all candidates.
+ */
+/** @typedef {Options & CandidateOptions} ElectOptions */
+/**
+ * @typedef {object} Predecessor Describes how the previous holder of a lock, or the previous leader of an election, ended.
+ * @property {number} token
+ * @property {string} session
+ * @property {string} ended One of released, transferred, closed, expired, ended and broken.
+ * @property {string} value The last value that the holder set, with invalid UTF-8 replaced.
+ * @property {string} reason The operator's reason, if an operator ended the hold.
+ * @property {string} by That operator's name, as reported by the operator's client.
+ * @property {string} byIdentity That operator's authenticated identity, if it is known.
+ */
+/** @typedef {{ session: string, value: string, priority: number, labels: Record<string, string> }} Candidate */
+/**
+ * Waits for a claim. It is held while work runs, whose result is returned; without work, until its release.
+ * @template {Options} O
+ * @typedef {{
+ *   (name: string, options?: O): Promise<Claim>;
+ *   <T>(name: string, work: (claim: Claim) => T): Promise<Awaited<T>>;
+ *   <T>(name: string, options: O, work: (claim: Claim) => T): Promise<Awaited<T>>;
+ * }} Take
+ */
+/**
+ * @typedef {{
+ *   <T>(name: string, work: (leader: Claim, signal: AbortSignal) => T): Promise<Awaited<T>>;
+ *   <T>(name: string, options: ElectOptions, work: (leader: Claim, signal: AbortSignal) => T): Promise<Awaited<T>>;
+ * }} Lead
+ */
+/**
+ * @typedef {object} ScheduleOptions
+ * @property {number} everyMs The length of a period, from 1 s to 366 days.
+ * @property {string} [at] The time of day at which a period starts, as HH:MM; 00:00 by default.
+ * @property {string} [timeZone] The time zone of at, such as Europe/Rome, for periods over one hour; by default that of this machine.
+ * @property {boolean} [retry] Reruns a failed job, here or on another machine, until it succeeds or the period ends.
+ */
+/** @typedef {ScheduleOptions & Pick<Options, "ttlMs" | "signal" | "labels" | "lockDelayMs" | "atMostMs">} OnceOptions */
+/**
+ * @typedef {object} JobRun A run of a once-per-period job.
+ * @property {Date} begin The start of the period.
+ * @property {Date} end The start of the next period.
+ * @property {number} attempt Numbers the runs within the period, starting at 1.
+ * @property {number} missed How many periods had no run between the previous run and this one.
+ * @property {string} host
+ * @property {Date} started
+ * @property {number} [exit] The exit code; undefined while the job runs, or if its machine or lock was lost.
+ */
+/**
+ * The result of a call of once. value is what the job returned. run is this call's run, or the run because of which the call
+ * was skipped. paused is true if the call was skipped because of conch once pause. recordError is why the run's result could
+ * not be recorded; the run then counts as lost.
+ * @template T
+ * @typedef {{ ran: true, paused: false, value: T, run: JobRun, recordError?: ConchError }
+ *   | { ran: false, paused: boolean, value?: undefined, run?: JobRun, recordError?: undefined }} JobResult
+ */
+/**
+ * @typedef {object} WatchOptions
+ * @property {AbortSignal} [signal] Ends the watch.
+ * @property {(connected: boolean) => void} [onConnection] Is called with false when no node with a quorum has answered for 3 s,
+ *   so that the last value may be stale, and with true when the watch has resumed. Both happen while the next value is awaited.
+ */
+/** @typedef {{ ca?: string | Buffer, cert?: string | Buffer, key?: string | Buffer }} TLS Texts in PEM. */
+/**
+ * @typedef {object} ClientOptions
+ * @property {string} [token] The access token.
+ * @property {TLS} [tls]
+ * @property {boolean} [insecure] Lets the access token go to other machines without TLS.
+ * @property {string} [cell] The cell; without it that of CONCH_CELL, or else default.
+ * @property {{ info(message: string): void, warn(message: string): void }} [logger] Is told of lost locks and changes of the node.
+ */
+
+Object.defineProperty(exports, Symbol.toStringTag, { value: 'Module' });
+
+const node_util = require('node:util');
+const node_net = require('node:net');
+const node_fs = require('node:fs');
+const node_tls = require('node:tls');
+const http = require('node:http');
+const https = require('node:https');
+const node_dns = require('node:dns');
+const node_os = require('node:os');
+const promises = require('node:timers/promises');
+const node_path = require('node:path');
+const node_crypto = require('node:crypto');
+
+// The errors of the client, and which of them permit a retry.
+
+/** The cluster has rejected a request, or no node responds. */
+class ConchError extends Error {
+  /**
+   * @param {string} code The error code of the API, such as HELD.
+   * @param {string} message
+   * @param {Record<string, any>} [details] Such as holder, since and holder_labels.
+   */
+  constructor(code, message, details = {}) {
+    super(`${message} (${code})`);
+    this.name = new.target.name;
+    this.code = code;
+    this.details = details;
+  }
+}
+
+/** Another client holds the lock, and the time for waiting is over. */
+class NotGranted extends ConchError {}
+
+/** Another client may hold the lock now: stop the work that it protects. */
+class Lost extends ConchError {}
+
+/** @param {unknown} error @param {...string} codes */
+const hasCode = (error, ...codes) => error instanceof ConchError && codes.includes(error.code);
+
+/** @param {unknown} error @param {string} prefix */
+const hasCodePrefix = (error, prefix) => error instanceof ConchError && error.code.startsWith(prefix);
+
+/** Reports whether the same request may succeed later, or at another node. @param {unknown} error */
+const isRetryable = (error) => hasCode(error, "UNKNOWN_OUTCOME", "NO_LEADER", "OVERLOADED", "UNAVAILABLE");
+
+/** Is isRetryable for sessions and watches, which outlive the renewal of an access token. @param {unknown} error */
+const isTransient = (error) => isRetryable(error) || hasCode(error, "UNAUTHENTICATED");
+
+/** @param {unknown} error */
+const isOverloaded = (error) => hasCode(error, "OVERLOADED");
+
+/** @param {any} error @returns {string} */
+const messageOf = (error) => error?.message || error?.code || String(error);
+
+/** @param {string} name @param {string} problem */
+const invalid = (name, problem) => new ConchError("INVALID_ARGUMENT", `${name}: ${problem}`);
+
+/** Reports a problem that the caller's result or error does not show. @param {string} message @param {string} [code] */
+const warn = (message, code) => process.emitWarning(message, { type: "ConchWarning", code });
+
+// Checks of the arguments of public functions. A misplaced argument must throw, because ignoring it could leave a lock held.
+
+
+/** Returns a word for the type of a value, also if the value is from another realm, as under Jest. @param {unknown} value */
+function typeName(value) {
+  if (value === null) return "null";
+  if (typeof value !== "object") return typeof value;
+  if ("then" in value) return "Promise";
+  if ("aborted" in value && "addEventListener" in value) return "AbortSignal";
+  const tag = Object.prototype.toString.call(value).slice("[object ".length, -1);
+  return tag === "Object" ? "object" : tag;
+}
+
+/** @param {string} what @param {unknown} value */
+function checkString(what, value) {
+  if (typeof value !== "string") throw new TypeError(`${what} is ${typeName(value)}, not a string`);
+}
+
+/** Checks a function that is to run under a lock. @param {string} name @param {string} role @param {unknown} work */
+function checkWork(name, role, work) {
+  if (typeof work !== "function") throw new TypeError(`${name}: the ${role} is ${typeName(work)}, not a function`);
+  if (node_util.types.isGeneratorFunction(work)) {
+    throw new TypeError(`${name}: the ${role} is a generator function, so calling it runs nothing: pass an ordinary or async function`);
+  }
+}
+
+/**
+ * Checks that options are an object with known properties of the right types. A property may be null or undefined.
+ * @param {string} name @param {unknown} options
+ * @param {Record<string, string>} known The type of each option, as typeName returns it; "any" if it is checked elsewhere.
+ */
+function checkOptions(name, options, known) {
+  const type = typeName(options);
+  if (type === "Promise") throw new TypeError(`${name}: got a Promise in place of the options: pass a function itself, not its result`);
+  if (type !== "object") throw new TypeError(`${name}: the options are ${type}, not an object`);
+  for (const [option, value] of Object.entries(/** @type {object} */ (options))) {
+    if (!Object.hasOwn(known, option)) throw invalid(name, `there is no option ${option}`);
+    if (value === undefined || value === null || known[option] === "any" || typeName(value) === known[option]) continue;
+    throw new TypeError(`${name}: ${option} must be of the type ${known[option]}, got ${typeName(value)}`);
+  }
+}
+
+/**
+ * Splits the arguments after a name into optional options and an optional final function.
+ * @param {string} name @param {unknown[]} rest
+ * @returns {{ options: any, work?: (...args: any[]) => unknown }}
+ */
+function splitArguments(name, rest) {
+  const [first, second] = rest;
+  if (rest.length > 2 || (rest.length === 2 && typeof first === "function")) {
+    throw new TypeError(`${name}: the function must be the last argument: pass (name, options, function)`);
+  }
+  if (rest.length < 2 && typeof first !== "function") return { options: first === undefined ? {} : first };
+  const work = rest.length === 2 ? second : first;
+  checkWork(name, "last argument", work);
+  return { options: rest.length === 2 ? (first ?? {}) : {}, work: /** @type {() => unknown} */ (work) };
+}
+
+// TLS settings, parsed once for all clients of the process. Parsing the system's CA bundle takes about 100 ms.
+
+
+const maxCached = 16; // contexts, and files
+const settledMs = 2_000; // a younger file may change again without a change of its timestamps
+
+/** @type {Map<string, { version: string, text: string }>} */
+const cachedFiles = new Map();
+/** @type {{ settings: TLS, options: object }[]} */
+let cachedContexts = []; // most recently used first
+let lastContextID = 0;
+
+/** Returns the text of a file, without a byte order mark. @param {string} file */
+const readText = (file) => node_fs.readFileSync(file, "utf8").replace(/^\uFEFF/, "");
+
+/** Is readText, but reads a file again only if it has changed. @param {string | undefined} file */
+function readCached(file) {
+  if (!file) return undefined;
+  const { ino, size, mtimeMs, ctimeMs } = node_fs.statSync(file);
+  const version = `${ino} ${size} ${mtimeMs} ${ctimeMs}`;
+  const cached = cachedFiles.get(file);
+  if (cached?.version === version) return cached.text;
+  const text = readText(file);
+  if (cachedFiles.size >= maxCached) cachedFiles.clear();
+  if (Date.now() - ctimeMs > settledMs) cachedFiles.set(file, { version, text });
+  return text;
+}
+
+/** Returns the TLS settings in the files that the environment names, if any. @returns {TLS | undefined} */
+function readTLSFiles() {
+  const { CONCH_CACERT, CONCH_CERT } = process.env;
+  if (!CONCH_CACERT && !CONCH_CERT) return undefined;
+  // conch passes the key to its commands as CONCH_TLS_KEY, because CONCH_KEY may be the key of an event.
+  const keyFile = CONCH_CERT && (process.env.CONCH_TLS_KEY || process.env.CONCH_KEY);
+  return { ca: readCached(CONCH_CACERT), cert: readCached(CONCH_CERT), key: readCached(keyFile) };
+}
+
+/**
+ * Returns the options of an HTTPS request for TLS settings. contextID keeps the connections of different settings apart.
+ * @param {TLS} settings
+ */
+function secureOptions(settings) {
+  const copy = { ...settings }; // the caller may replace a certificate in its object
+  const entry = cachedContexts.find((cached) => node_util.isDeepStrictEqual(cached.settings, copy)) ?? parseSettings(copy);
+  cachedContexts = [entry, ...cachedContexts.filter((other) => other !== entry)].slice(0, maxCached);
+  return entry.options;
+}
+
+/** @param {TLS} settings */
+function parseSettings(settings) {
+  const secureContext = node_tls.createSecureContext(settings);
+  lastContextID++;
+  // The agent would put the texts into the name of the connection pool for each request.
+  return { settings, options: { secureContext, ...settings, ca: undefined, cert: undefined, key: undefined, contextID: lastContextID } };
+}
+
+// The settings of a client, from its arguments and the environment.
+
+
+/** The address of a node. */
+class Endpoint {
+  /** @param {string} given host:port, or the URL of a node. */
+  constructor(given) {
+    this.text = given.replace(/^https?:\/\/(.*?)\/?$/i, "$1");
+    const [, ipv6, name, port] = /^(?:\[([^\]]+)\]|([^:/\s]+)):(\d{1,5})$/.exec(this.text) ?? [];
+    if (!(Number(port) > 0 && Number(port) < 65536)) {
+      throw new ConchError("INVALID_ARGUMENT", `endpoint ${JSON.stringify(given)}: want host:port`);
+    }
+    this.host = ipv6 ?? name;
+    this.port = port;
+  }
+
+  get isLoopback() {
+    return this.host === "localhost" || this.host === "::1" || (node_net.isIPv4(this.host) && this.host.startsWith("127."));
+  }
+}
+
+/** Parses a list of host:port in all forms that the conch command accepts. @param {string} text */
+function parseEndpoints(text) {
+  const unquote = (/** @type {string} */ part) =>
+    part
+      .trim()
+      .replace(/^(["'])(.*)\1$/, "$2")
+      .trim();
+  const parts = unquote(text).split(/[,;]/).map(unquote);
+  if (parts.length > 1 && !parts.at(-1)) parts.pop();
+  return parts.flatMap((part) => part.split(/\s+/)).map((part) => new Endpoint(unquote(part)));
+}
+
+/** Returns the endpoints as one text. @param {string | readonly string[] | undefined} endpoints */
+function joinEndpoints(endpoints) {
+  if (!endpoints) return process.env.CONCH_ENDPOINTS || "127.0.0.1:7654";
+  if (typeof endpoints === "string") return endpoints;
+  if (!Array.isArray(endpoints) || endpoints.some((endpoint) => typeof endpoint !== "string")) {
+    throw new TypeError("the endpoints must be a string or a list of strings, followed by the options");
+  }
+  if (!endpoints.length) throw new ConchError("INVALID_ARGUMENT", "the list of endpoints is empty: give at least one host:port");
+  return endpoints.join(",");
+}
+
+/** @param {ClientOptions} options */
+function checkClientOptions(options) {
+  checkOptions("Client", options, { token: "string", tls: "object", insecure: "boolean", cell: "string", logger: "any" });
+  const { logger } = options;
+  if (logger && (typeof logger.info !== "function" || typeof logger.warn !== "function")) {
+    throw new TypeError("Client: logger must have the methods info and warn, as console does");
+  }
+}
+
+/** Where a client connects, and how it authenticates. */
+class Config {
+  #options;
+
+  /** @param {string | readonly string[] | undefined} endpoints @param {ClientOptions} options */
+  constructor(endpoints, options) {
+    const text = joinEndpoints(endpoints);
+    checkClientOptions(options);
+    this.#options = options;
+    this.endpoints = parseEndpoints(text);
+    this.cell = options.cell || process.env.CONCH_CELL?.trim();
+    const { tls } = this.#readCredentials(); // a file that is missing or invalid now is an error of the caller
+    if (!tls && /https:\/\//i.test(text)) {
+      throw new ConchError("INVALID_ARGUMENT", "https:// asks for TLS: name the file with the authorities of the nodes in CONCH_CACERT");
+    }
+  }
+
+  /** Returns the current TLS settings and access token for a request. @param {Endpoint} endpoint */
+  credentialsFor(endpoint) {
+    let credentials;
+    try {
+      credentials = this.#readCredentials();
+    } catch (error) {
+      // The files are probably being renewed, so the request is retried.
+      throw new ConchError("UNAVAILABLE", `the access token or the certificate cannot be read: ${messageOf(error)}`);
+    }
+    if (credentials.token && !credentials.tls && !endpoint.isLoopback && !this.#insecure) {
+      throw new ConchError("INVALID_ARGUMENT", `the access token does not go to ${endpoint.text} without TLS`);
+    }
+    return credentials;
+  }
+
+  get #insecure() {
+    return this.#options.insecure ?? /^\s*(true|t|yes|y|on|1)\s*$/i.test(process.env.CONCH_INSECURE ?? "");
+  }
+
+  #readCredentials() {
+    const tls = this.#options.tls ?? readTLSFiles();
+    const tokenFile = process.env.CONCH_CREDENTIAL_FILE;
+    const token = this.#options.token ?? (tokenFile ? readText(tokenFile).trim() : undefined);
+    if (token && !/^[!-~]+$/.test(token)) {
+      throw new ConchError("INVALID_ARGUMENT", "the access token has characters that no token has: its file must be text in UTF-8");
+    }
+    return { tls: tls && secureOptions(tls), token };
+  }
+}
+
+// The clock, pauses, and cancellation.
+
+
+const clockStepMs = 10; // the resolution of now()
+const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
+
+/** Returns milliseconds on a clock that goes on while the machine is suspended. */
+const now = () => (process.platform === "linux" ? node_os.uptime() * 1000 : performance.now());
+
+/** Returns a random time between half of the given time and all of it. @param {number} ms */
+const jitter = (ms) => (ms * (1 + Math.random())) / 2;
+
+/** @type {WeakMap<AbortSignal, { callbacks: Set<() => void>, listener: () => void }>} */
+const subscriptions = new WeakMap();
+
+/**
+ * Calls a function when a signal aborts, until the returned function is called. All callers share one listener of the signal,
+ * because Node warns of more than ten.
+ * @param {AbortSignal | undefined} signal @param {() => void} callback
+ */
+function onAbort(signal, callback) {
+  if (signal?.aborted) callback();
+  if (!signal || signal.aborted) return () => {};
+  const callbacks = subscriptions.get(signal)?.callbacks ?? new Set();
+  const listener = subscriptions.get(signal)?.listener ?? (() => callbacks.forEach((call) => call()));
+  subscriptions.set(signal, { callbacks, listener });
+  if (!callbacks.size) signal.addEventListener("abort", listener);
+  callbacks.add(callback);
+  return () => {
+    callbacks.delete(callback);
+    if (!callbacks.size) signal.removeEventListener("abort", listener);
+  };
+}
+
+/**
+ * Returns a signal that aborts with the first of two signals, until unlink is called. Node 18 lacks AbortSignal.any.
+ * @param {AbortSignal} first @param {AbortSignal | undefined} second
+ * @returns {{ signal: AbortSignal, unlink: () => void }}
+ */
+function linkSignals(first, second) {
+  if (!second) return { signal: first, unlink: () => {} };
+  const linked = new AbortController();
+  const subscribed = [first, second].map((signal) => onAbort(signal, () => linked.abort(signal.reason)));
+  return { signal: linked.signal, unlink: () => subscribed.forEach((unsubscribe) => unsubscribe()) };
+}
+
+/**
+ * Waits for a time, or throws the reason of the signal.
+ * @param {number} ms @param {AbortSignal} [signal]
+ * @param {boolean} [background] The pause does not keep the process alive.
+ */
+async function pause(ms, signal, background) {
+  if (!signal) return promises.setTimeout(ms, undefined, { ref: !background });
+  const stop = new AbortController();
+  const unsubscribe = onAbort(signal, () => stop.abort());
+  try {
+    await promises.setTimeout(ms, undefined, { signal: stop.signal, ref: !background });
+  } catch {
+    signal.throwIfAborted();
+  } finally {
+    unsubscribe();
+  }
+}
+
+/**
+ * Keeps the process alive until a promise settles. Background requests do not, so Node would otherwise exit while work only
+ * waits for the loss of its lock.
+ * @template T @param {T} promise
+ */
+async function keepingProcessAlive(promise) {
+  const timer = setInterval(() => {}, maxTimerMs);
+  try {
+    return await promise;
+  } finally {
+    clearInterval(timer);
+  }
+}
+
+// What all clients of the process know about the nodes: their IP addresses, and when they last failed.
+// Each address of a name counts as a node.
+
+
+/** @type {Map<string, number>} */
+const endpointFailures = new Map(); // when the last request to an endpoint failed
+/** @type {Map<string, number>} */
+const addressFailures = new Map(); // the same by IP address and port
+/** @type {Map<string, import("node:dns").LookupAddress[]>} */
+const hostAddresses = new Map(); // cached, so that an outage of the name server harms nothing
+
+/** @param {string} host @param {(error: Error | null) => void} [done] */
+function refreshAddresses(host, done) {
+  node_dns.lookup(host, { all: true }, (error, found) => {
+    if (!error) hostAddresses.set(host, found);
+    done?.(error);
+  });
+}
+
+/** Returns the known addresses of an endpoint, ordered by their last failure, oldest first. @param {Endpoint} endpoint */
+function addressesOf({ host, port }) {
+  const failedAt = (/** @type {{ address: string }} */ { address }) => addressFailures.get(`${address} ${port}`) ?? -1;
+  return [...(hostAddresses.get(host) ?? [])].sort((a, b) => failedAt(a) - failedAt(b));
+}
+
+/** Returns a replacement for dns.lookup that prefers the addresses that have not failed. @param {Endpoint} endpoint */
+function lookupFor(endpoint) {
+  return (/** @type {string} */ host, /** @type {any} */ options, /** @type {(...result: any[]) => void} */ done) => {
+    const report = (/** @type {Error | null} */ error) => {
+      const found = addressesOf(endpoint);
+      if (error || options.all) return done(error, found);
+      const first = found.find(({ family }) => family === options.family) ?? found[0];
+      done(null, first.address, first.family);
+    };
+    if (hostAddresses.has(host)) process.nextTick(report, null);
+    else refreshAddresses(host, report);
+  };
+}
+
+/** Returns when a request to an endpoint last failed, or -1. @param {Endpoint} endpoint */
+const lastFailure = (endpoint) => endpointFailures.get(endpoint.text) ?? -1;
+
+/** Sends the next requests to another node. @param {Endpoint} endpoint @param {string} [address] The address that failed, if known. */
+function markFailed(endpoint, address = addressesOf(endpoint)[0]?.address) {
+  if (address) addressFailures.set(`${address} ${endpoint.port}`, now());
+  endpointFailures.set(endpoint.text, now());
+  if (hostAddresses.has(endpoint.host)) refreshAddresses(endpoint.host); // the name may have moved
+}
+
+// Limits on how many callers do something at the same time.
+
+
+/** Admits perKey callers for each key, and more while fewer than total are inside. The others wait in order, urgent ones first. */
+class Gate {
+  /** How many callers wait. */
+  waiting = 0;
+  #perKey;
+  #total;
+  #inside = 0;
+  /** @type {Map<string, { inside: number, urgent: Set<() => void>, queue: Set<() => void> }>} */
+  #keys = new Map();
+
+  /** @param {number} perKey @param {number} [total] */
+  constructor(perKey, total = 0) {
+    this.#perKey = perKey;
+    this.#total = total;
+  }
+
+  /** Reports whether a caller would have to wait. */
+  full(key = "") {
+    const state = this.#keys.get(key);
+    return !!state && (state.urgent.size + state.queue.size > 0 || (state.inside >= this.#perKey && this.#inside >= this.#total));
+  }
+
+  /** Admits the caller if it need not wait. A caller that was admitted must call leave. */
+  tryEnter(key = "") {
+    if (this.full(key)) return false;
+    const state = this.#keys.get(key) ?? { inside: 0, urgent: new Set(), queue: new Set() };
+    this.#keys.set(key, state);
+    state.inside++;
+    this.#inside++;
+    return true;
+  }
+
+  /**
+   * Reports whether the caller was admitted before the timeout.
+   * @param {string} key @param {AbortSignal} [signal] @param {number} [timeoutMs] @param {boolean} [urgent]
+   * @returns {Promise<boolean>}
+   */
+  async enter(key, signal, timeoutMs = Infinity, urgent = false) {
+    signal?.throwIfAborted();
+    const queue = this.tryEnter(key) ? undefined : this.#keys.get(key)?.[urgent ? "urgent" : "queue"];
+    if (!queue) return true;
+    return new Promise((resolve, reject) => {
+      const end = (/** @type {() => void} */ settle) => {
+        queue.delete(admit);
+        this.waiting--;
+        clearTimeout(timer);
+        unsubscribe();
+        settle();
+      };
+      const admit = () => end(() => resolve(true));
+      const timer = timeoutMs <= maxTimerMs ? setTimeout(end, timeoutMs, () => resolve(false)) : undefined;
+      const unsubscribe = onAbort(signal, () => end(() => reject(signal?.reason)));
+      queue.add(admit);
+      this.waiting++;
+    });
+  }
+
+  leave(key = "") {
+    const state = this.#keys.get(key);
+    if (!state) return;
+    const [admit] = state.urgent.size ? state.urgent : state.queue;
+    if (admit) return admit();
+    this.#inside--;
+    state.inside--;
+    if (!state.inside) this.#keys.delete(key);
+  }
+
+  /**
+   * Returns the result of work, which runs once it is admitted.
+   * @template T @param {() => Promise<T>} work @param {AbortSignal} [signal]
+   */
+  async run(work, signal) {
+    await this.enter("", signal);
+    try {
+      return await work();
+    } finally {
+      this.leave();
+    }
+  }
+}
+
+// How many connections a client uses. Each request in progress takes one, and requests beyond these limits wait in the client.
+
+
+/** Returns the process's limit of open files. Node raises it to the hard limit, which is small only on Linux. */
+function readFileLimit() {
+  try {
+    return Number(/^Max open files +(\d+)/m.exec(node_fs.readFileSync("/proc/self/limits", "utf8"))?.[1] ?? Infinity);
+  } catch {
+    return Infinity;
+  }
+}
+
+const fileLimit = readFileLimit();
+
+/** Returns a limit, lowered to a share of the file descriptors. @param {number} limit @param {number} share */
+const withinFileLimit = (limit, share) => Math.max(1, Math.min(limit, Math.floor(fileLimit * share)));
+
+/** The limit for requests that a node answers at once; also for releases, background closes and idle connections. */
+const maxRequests = withinFileLimit(32, 1 / 16);
+/** The limit for the long polls of waiters; also for the long polls of holders and watches. */
+const maxPolls = withinFileLimit(256, 1 / 4);
+const maxWaiters = Math.ceil((maxPolls * 3) / 4); // in the cluster's queues; further waiters queue in the client ...
+const minWaiters = 4; // ... if this many of the client's waiters for the same lock are ahead of them
+
+const processPolls = new Gate(withinFileLimit(Infinity, 1 / 4)); // the optional polls of all clients
+
+/** Reports whether a new descriptor would be in the lower half of the allowed range. The system hands out the lowest free number. */
+function hasSpareDescriptors() {
+  if (fileLimit === Infinity) return true;
+  try {
+    const descriptor = node_fs.openSync("/proc/self/limits", "r");
+    node_fs.closeSync(descriptor);
+    return descriptor < fileLimit / 2;
+  } catch {
+    return false;
+  }
+}
+
+/** The limits of one client. */
+class Limits {
+  requests = new Gate(maxRequests);
+  /** Releases have a limit of their own, so that none waits behind new requests. */
+  releases = new Gate(maxRequests);
+  /** Long polls of waiters. */
+  waiters = new Gate(maxPolls);
+  /** Places in the cluster's queues, by lock. */
+  admission = new Gate(minWaiters, maxWaiters);
+  #optionalPolls = new Gate(maxPolls);
+
+  /**
+   * Reports whether a holder or a watch may start a long poll, after which it must call endOptionalPoll. Without a poll, its
+   * periodic checks report a change later.
+   */
+  tryStartOptionalPoll() {
+    if (this.#optionalPolls.full() || processPolls.full() || !hasSpareDescriptors()) return false;
+    this.#optionalPolls.tryEnter();
+    processPolls.tryEnter();
+    return true;
+  }
+
+  endOptionalPoll() {
+    this.#optionalPolls.leave();
+    processPolls.leave();
+  }
+}
+
+// One HTTP request and its response, on the connection pools that all clients of the process share.
+
+
+/** Keeps connections with different TLS contexts apart, so that no request uses the certificate of another client. */
+class ContextAgent extends https.Agent {
+  /** @param {any} options */
+  getName(options) {
+    return `${super.getName(options)}:${options?.contextID}`;
+  }
+}
+
+function newPool() {
+  const options = { keepAlive: true, maxFreeSockets: maxRequests };
+  return { http: new http.Agent(options), https: new ContextAgent(options) };
+}
+
+const requestPool = newPool();
+// Long polls for changes have connections of their own. A poll may end by closing its connection, so taking one from
+// requestPool would make the next request, such as the release, connect again.
+const pollPool = newPool();
+
+/** @param {Endpoint} endpoint */
+function closeIdleConnections({ host, port }) {
+  for (const agent of [requestPool.http, requestPool.https, pollPool.http, pollPool.https]) {
+    for (const [name, sockets = []] of Object.entries(agent.freeSockets)) {
+      if (name.startsWith(`${host}:${port}:`)) for (const socket of sockets) socket.destroy();
+    }
+  }
+}
+
+/** The client has ended a request without a response. */
+class Abandoned extends Error {}
+
+/** Sends requests, one at a time, and lets others see and end the request in progress. */
+class Exchange {
+  /** The node of a long poll. @type {Endpoint | undefined} */
+  polled;
+  /** When the long poll was sent. */
+  polledAt = 0;
+  /** The IP address that the request went to. @type {string | undefined} */
+  address;
+  /** @type {http.ClientRequest | undefined} */
+  #request;
+  /** @type {Abandoned | undefined} */
+  #abandoned;
+  #text = ""; // of the response so far
+
+  /** @param {AbortSignal} [signal] @param {boolean} [background] The request does not keep the process alive. */
+  constructor(signal, background) {
+    this.signal = signal;
+    this.background = background;
+  }
+
+  /** Ends the request in progress, if any. */
+  abandon(why = "it was given up") {
+    if (!this.#request) return;
+    this.#abandoned ??= new Abandoned(why);
+    this.#request.destroy(this.#abandoned);
+  }
+
+  /**
+   * Returns the response. Without a response, it throws UNKNOWN_OUTCOME with the network error as its cause.
+   * @param {Endpoint} endpoint
+   * @param {{ path: string, body?: string, token?: string, tls?: object, repeatable: boolean }} message Without a body, it is a GET.
+   * @param {number} timeoutMs For how long the node may be silent.
+   */
+  async send(endpoint, message, timeoutMs) {
+    for (;;) {
+      const unsubscribe = onAbort(this.signal, () => this.abandon());
+      try {
+        return await this.#roundTrip(endpoint, message, timeoutMs);
+      } catch (/** @type {any} */ error) {
+        this.signal?.throwIfAborted();
+        const closedWhileIdle = !this.#abandoned && this.#request?.reusedSocket && error.code === "ECONNRESET" && !this.#text;
+        if (closedWhileIdle && message.repeatable) continue;
+        const cause = this.#abandoned ?? error;
+        throw Object.assign(new ConchError("UNKNOWN_OUTCOME", `${endpoint.text} does not answer: ${messageOf(cause)}`), { cause });
+      } finally {
+        unsubscribe();
+        this.#request = undefined;
+        this.#abandoned = undefined;
+        this.#text = "";
+      }
+    }
+  }
+
+  /**
+   * @param {Endpoint} endpoint @param {{ path: string, body?: string, token?: string, tls?: object }} message @param {number} timeoutMs
+   * @returns {Promise<{ status: number, text: string }>}
+   */
+  #roundTrip(endpoint, message, timeoutMs) {
+    const request = this.#open(endpoint, message);
+    this.#request = request;
+    // After a blocked event loop, timers run before sockets are read. setImmediate lets a response that has arrived come first.
+    const timeOut = () => this.#request === request && this.abandon(`no answer within ${Math.round(timeoutMs)} ms`);
+    const timer = setTimeout(() => setImmediate(timeOut), timeoutMs);
+    if (this.background) timer.unref();
+    request.on("socket", (socket) => {
+      const noteAddress = () => {
+        this.address = socket.remoteAddress ?? this.address;
+      };
+      if (socket.connecting) socket.once("connect", noteAddress);
+      else noteAddress();
+      if (this.background) socket.unref();
+    });
+    return new Promise((resolve, reject) => {
+      request.on("error", reject);
+      request.on("response", (response) => {
+        response.setEncoding("utf8");
+        response.on("data", (part) => {
+          if (this.#request !== request) return;
+          this.#text += part;
+          timer.refresh(); // a space says that the response is still to come
+        });
+        response.on("error", reject);
+        response.on("end", () => resolve({ status: response.statusCode ?? 0, text: this.#text }));
+      });
+      request.end(message.body);
+    }).finally(() => clearTimeout(timer));
+  }
+
+  /** @param {Endpoint} endpoint @param {{ path: string, body?: string, token?: string, tls?: object }} message */
+  #open(endpoint, { path, body, token, tls }) {
+    const { host, port } = endpoint;
+    const [first] = addressesOf(endpoint);
+    this.address = first?.address;
+    /** @type {Record<string, string>} */
+    const headers = { "Content-Type": "application/json" };
+    if (token) headers.Authorization = `Bearer ${token}`;
+    // A node checks the Host of an anonymous GET, and does not know all names that lead to it.
+    if (!body && !token && !tls && first) headers.Host = first.family === 6 ? `[${first.address}]:${port}` : `${first.address}:${port}`;
+    const pool = !body && this.polled ? pollPool : requestPool;
+    const options = { host, port, method: body ? "POST" : "GET", path, headers, lookup: lookupFor(endpoint) };
+    return tls ? https.request({ ...tls, ...options, agent: pool.https }) : http.request({ ...options, agent: pool.http });
+  }
+}
+
+// The JSON form of the wire protocol: paths, responses and values.
+
+
+/** Returns the path that shows a key, a lock or an election. @param {string} kind @param {string} name */
+function pathOf(kind, name) {
+  try {
+    return `/${kind}/${encodeURIComponent(name).replaceAll(".", "%2E")}`;
+  } catch {
+    throw new ConchError("INVALID_ARGUMENT", `${JSON.stringify(name)} is not text in UTF-8`); // it has half of a surrogate pair
+  }
+}
+
+/** @param {string} method */
+const serviceOf = (method) => (method === "ResizeSemaphore" ? "Locks" : "Conch");
+
+/** @param {string} method */
+const rpcPath = (method) => `/text/conch.v1.${serviceOf(method)}/${method}`;
+
+/** Reports whether a second copy of a request is harmless. Other writes have a sequence number or a nonce. @param {string} method */
+const isRepeatable = (method) => method !== "ResizeSemaphore";
+
+/** @param {Endpoint} endpoint @param {string} feature @param {Record<string, any>} [details] */
+function unsupported(endpoint, feature, details) {
+  const problem = `${endpoint.text} runs a version that does not support "${feature}" in requests`;
+  return new ConchError("NOT_ENABLED", `${problem}: upgrade all nodes`, details);
+}
+
+/**
+ * Returns the message of a node, which may be an error message. It throws if the response has none.
+ * @param {Endpoint} endpoint @param {string} method @param {{ status: number, text: string }} response
+ * @returns {Record<string, any>}
+ */
+function parseResponse(endpoint, method, { status, text }) {
+  if (serviceOf(method) !== "Conch" && status === 404 && !text.startsWith("{")) throw unsupported(endpoint, method);
+  let message;
+  try {
+    message = JSON.parse(text);
+  } catch {
+    // Reported below.
+  }
+  const fromGateway = [502, 503, 504].includes(status); // a proxy may have answered, also with JSON
+  if (!message || typeof message !== "object" || (fromGateway && !("definite" in message))) {
+    const code = fromGateway ? "UNKNOWN_OUTCOME" : "INTERNAL";
+    throw new ConchError(code, `${endpoint.text} answered ${status} ${JSON.stringify(text.slice(0, 200))}, which is not of Conch`);
+  }
+  return message;
+}
+
+/** Converts the error message of a node. @param {Endpoint} endpoint @param {Record<string, any>} message @param {string} text */
+function responseError(endpoint, message, text) {
+  const [, unknown] = /^(?:unknown rpc:|the body of .* unknown field) "(?:.*\/)?([^"]*)"/.exec(message.message) ?? [];
+  if (unknown) return unsupported(endpoint, unknown, message);
+  return new ConchError(String(message.code ?? "INTERNAL"), message.message ?? text, message);
+}
+
+/** Converts the error HELD from its form within a response to the form of an HTTP error. @param {Record<string, any>} error */
+function heldDetails(error) {
+  const { code, message, definite, sinceUnixMs, holderLabels } = error;
+  /** @type {Record<string, any>} */
+  const details = { code, message, definite };
+  for (const field of ["holder", "token", "position", "revision"]) {
+    if (field in error) details[field] = Number(error[field]);
+  }
+  if (sinceUnixMs) details.since = new Date(Number(sinceUnixMs)).toISOString();
+  if (holderLabels) details.holder_labels = holderLabels;
+  return details;
+}
+
+/** Turns NOT_FOUND into the response for a missing key or election, which has only the revision. @param {any} error */
+function allowNotFound(error) {
+  if (!hasCode(error, "NOT_FOUND")) throw error;
+  return error.details;
+}
+
+/** Returns the value of a key or a leader. @param {string} name @param {{ value?: string, valueBase64?: string } | undefined} found */
+function textOf(name, found) {
+  if (found?.valueBase64) throw invalid(name, "its value is not text");
+  return found && (found.value ?? "");
+}
+
+/** Returns the value of a holder or candidate, with invalid UTF-8 replaced. @param {{ value?: string, valueBase64?: string }} message */
+const lossyValue = ({ value, valueBase64 = "" }) => value ?? Buffer.from(valueBase64, "base64").toString();
+
+/** Returns the condition of a transaction that a lock is held. @param {{ name: string, token: number }} hold */
+const heldCompare = ({ name, token }) => ({ target: "HELD_LOCK", key: name, number: token });
+
+// Requests to the cluster: the choice of a node, timeouts and retries.
+
+
+const leaderlessTimeoutMs = 30_000; // for a cluster without a leader, unless the caller waits for less
+const silenceTimeoutMs = 5_000; // for finding a node that responds, however short the caller waits
+const firstTimeoutMs = 1_000; // for the first response of a node; a node that hangs costs no more
+const probeIntervalMs = 3_000; // between the linearizable reads by which holders, waiters and watches check their node
+const maxProbeTimeoutMs = 4_000; // so that two nodes that hang delay a change by less than 10 s
+const pollSilenceMs = 30_000; // for which the connection of a long poll may be silent
+
+const minBackoffMs = 100; // the longest pause between attempts at the start of an outage
+const maxBackoffMs = 500; // the same in a long outage
+const maxRetryAfterMs = 1_000; // by which an overloaded node can extend a pause
+const maxEndpoints = 128;
+
+/** Returns the pause of a background task after a number of failures in a row. @param {number} failures */
+const retryPauseMs = (failures) => jitter(Math.min(minBackoffMs * failures, maxBackoffMs));
+
+/** Sends requests to any node that responds. A method without a body is a path to read. */
+class Transport {
+  /** When a node last decided a request. */
+  decidedAt = -Infinity;
+  /** How long recent responses took, with more weight on slow ones. */
+  latencyMs = 0;
+  #config;
+  #limits;
+  #log;
+  #endpoints;
+  #lastNode = ""; // the endpoint that last decided a request
+  #lastError = ""; // why an attempt last failed
+  #respondedAt = -Infinity; // when a node last responded
+  #gaveUpAt = -Infinity; // when a request last failed because no node decided it in time
+  #failingSince = Infinity; // when the first request failed after the last decided one
+
+  /** @param {Config} config @param {Limits} limits @param {(message: string) => void} log Reports a change of the node. */
+  constructor(config, limits, log) {
+    this.#log = log;
+    this.#config = config;
+    this.#limits = limits;
+    this.#endpoints = config.endpoints;
+  }
+
+  /**
+   * Sends a request without knowing whether any node responds: the next node is tried soon, and silence is an error after 5 s.
+   * The time that the request waits in the client counts only if the requests ahead of it failed.
+   * @param {string} method @param {object | (() => object) | undefined} body A function is called for each attempt.
+   * @param {{ timeoutMs?: number, signal?: AbortSignal }} [options]
+   */
+  request(method, body, { timeoutMs = leaderlessTimeoutMs, signal } = {}) {
+    const queuedAt = now();
+    return this.#limits.requests.run(async () => {
+      let start = this.#gaveUpAt > Math.max(queuedAt, this.decidedAt) ? queuedAt : now();
+      const silentUntil = () => Math.max(start, this.#respondedAt) + silenceTimeoutMs;
+      /** @type {Map<string, string>} */
+      const silentNodes = new Map(); // with the reasons
+      for (let failures = 0; ; failures++) {
+        const sent = now();
+        const attemptMs = Math.max(50, Math.min(timeoutMs / 3, this.timeoutMs(failures), silentUntil() - sent));
+        try {
+          return await this.attempt(method, typeof body === "function" ? body() : body, attemptMs, { signal });
+        } catch (/** @type {any} */ error) {
+          if (!isRetryable(error)) throw error;
+          if (error.cause) silentNodes.set(error.message.split(" ")[0], error.message.replace(/ \(\w+\)$/, ""));
+          else silentNodes.clear(); // a node has responded
+          start += Math.max(0, now() - sent - attemptMs); // time in which the event loop was blocked is no silence of the nodes
+          const leftMs = Math.min(start + timeoutMs, silentUntil()) - minBackoffMs - now();
+          if (leftMs <= 0) {
+            this.#gaveUpAt = now();
+            if (!silentNodes.size) throw error;
+            throw new ConchError("UNAVAILABLE", `${[...silentNodes.values()].join("; ")}; the nodes are named in CONCH_ENDPOINTS`);
+          }
+          await pause(Math.min(this.backoffMs(error), leftMs), signal);
+        }
+      }
+    }, signal);
+  }
+
+  /**
+   * Repeats a request unchanged until a node has decided it, or until a deadline.
+   * @param {string} method @param {object} body @param {number} deadline @param {AbortSignal} [signal]
+   */
+  async retryUntil(method, body, deadline, signal) {
+    for (let failures = 0; ; failures++) {
+      try {
+        return await this.attempt(method, body, Math.max(50, Math.min(this.timeoutMs(failures), deadline - now())), { signal });
+      } catch (error) {
+        const leftMs = deadline - minBackoffMs - now();
+        if (!isRetryable(error) || leftMs <= 0) throw error;
+        await pause(Math.min(this.backoffMs(error), leftMs), signal);
+      }
+    }
+  }
+
+  /**
+   * Sends a write whose late copy would undo a later write. It is sent again only after a definite rejection.
+   * @param {string} method @param {object} body
+   */
+  async writeAtMostOnce(method, body) {
+    const deadline = now() + leaderlessTimeoutMs;
+    for (;;) {
+      await this.request("WhoAmI", {}); // finds a node with a quorum, and leaves a connection to it
+      try {
+        return await this.#limits.requests.run(() => this.attempt(method, body, silenceTimeoutMs));
+      } catch (/** @type {any} */ error) {
+        if (!isRetryable(error) || !error.details.definite || now() > deadline) throw error;
+        await pause(this.backoffMs(error));
+      }
+    }
+  }
+
+  /**
+   * Sends a request once, to the best node. If that node fails, the next request goes to another node.
+   * @param {string} method @param {object | undefined} body @param {number} timeoutMs
+   * @param {object} [options]
+   * @param {AbortSignal} [options.signal]
+   * @param {boolean} [options.background] The request does not keep the process alive.
+   * @param {(error: unknown) => boolean} [options.harmless] Reports whether a retryable error is no failure of the node.
+   */
+  async attempt(method, body, timeoutMs, { signal, background, harmless } = {}) {
+    const endpoint = this.#bestEndpoint();
+    const exchange = new Exchange(signal, background);
+    const sent = now();
+    try {
+      const response = await this.#send(endpoint, method, body, timeoutMs, exchange);
+      this.#recordDecision(endpoint, sent);
+      return response;
+    } catch (error) {
+      if (isRetryable(error) && !harmless?.(error)) this.#recordFailure(endpoint, exchange, error);
+      if (!isRetryable(error) && !signal?.aborted) this.#recordDecision(endpoint, sent);
+      throw error;
+    }
+  }
+
+  /**
+   * Sends a check in the background. A node that rejects it with OVERLOADED has not failed.
+   * @param {string} method @param {object | undefined} body @param {number} timeoutMs @param {AbortSignal} [signal]
+   */
+  probe(method, body, timeoutMs, signal) {
+    return this.attempt(method, body, timeoutMs, { signal, background: true, harmless: isOverloaded });
+  }
+
+  /**
+   * Sends a request that a node answers only after a change. undefined: it timed out or was moved, which is no failure.
+   * @param {string} method @param {object | undefined} body @param {number} timeoutMs @param {Exchange} exchange
+   */
+  async poll(method, body, timeoutMs, exchange) {
+    const endpoint = this.#bestEndpoint();
+    exchange.polled = endpoint;
+    exchange.polledAt = now();
+    try {
+      return await this.#send(endpoint, method, body, timeoutMs, exchange);
+    } catch (error) {
+      if (error instanceof ConchError && error.cause instanceof Abandoned) return undefined;
+      if (isRetryable(error)) this.#recordFailure(endpoint, exchange, error);
+      throw error;
+    }
+  }
+
+  /** Ends a long poll unless it is at the node that the next request would go to. @param {Exchange} exchange */
+  movePoll(exchange) {
+    if (!exchange.polled) return;
+    const failedSince = lastFailure(exchange.polled) > exchange.polledAt; // a name or a load balancer now leads to another node
+    if (failedSince || exchange.polled.text !== this.#bestEndpoint().text) exchange.abandon();
+  }
+
+  /**
+   * Returns how long to pause after a failed attempt. Clients that fail at the same moment retry at different moments.
+   * The limit grows to a quarter of the outage so far, so a killed node is left quickly, and slow nodes get fewer attempts.
+   * @param {any} error
+   */
+  backoffMs(error) {
+    const limitMs = Math.min(Math.max(minBackoffMs, (now() - this.#failingSince) / 4), maxBackoffMs);
+    const requestedMs = isOverloaded(error) ? (error.details.retry_after_ms ?? 0) : 0;
+    return Math.min(requestedMs, maxRetryAfterMs) + Math.random() * limitMs;
+  }
+
+  /** Returns how long to wait for a response after a number of failed attempts. The time doubles once all nodes were tried. */
+  timeoutMs(failures = 0) {
+    const baseMs = Math.min(Math.max(firstTimeoutMs, 2 * this.latencyMs), silenceTimeoutMs / 2);
+    if (!failures) return baseMs;
+    const nodes = this.#endpoints.reduce((sum, endpoint) => sum + (addressesOf(endpoint).length || 1), 0);
+    return baseMs * 2 ** Math.min(Math.floor(failures / nodes), 6);
+  }
+
+  closeIdleConnections() {
+    this.#endpoints.forEach(closeIdleConnections);
+  }
+
+  /** Returns the node that never failed, or whose last failure is the oldest. */
+  #bestEndpoint() {
+    return this.#endpoints.reduce((best, other) => (lastFailure(other) < lastFailure(best) ? other : best));
+  }
+
+  /** @param {Endpoint} endpoint @param {Exchange} exchange @param {unknown} error */
+  #recordFailure(endpoint, exchange, error) {
+    this.#lastError = messageOf(error);
+    this.#failingSince = Math.min(this.#failingSince, now());
+    markFailed(endpoint, exchange.address);
+    closeIdleConnections(endpoint); // they may be as dead as the connection that failed
+  }
+
+  /** @param {Endpoint} endpoint @param {number} sent */
+  #recordDecision(endpoint, sent) {
+    // A late response from the node that the client has left is no change back.
+    if (endpoint.text !== this.#lastNode && endpoint === this.#bestEndpoint()) {
+      if (this.#lastNode) this.#log(`switched from node ${this.#lastNode} to ${endpoint.text}${this.#lastError && `: ${this.#lastError}`}`);
+      this.#lastNode = endpoint.text;
+      this.#lastError = "";
+    }
+    this.#failingSince = Infinity;
+    this.decidedAt = now();
+    this.latencyMs = Math.max(this.decidedAt - sent, this.latencyMs / 2);
+  }
+
+  /**
+   * @param {Endpoint} endpoint @param {string} method @param {object | undefined} body @param {number} timeoutMs
+   * @param {Exchange} exchange
+   * @returns {Promise<any>}
+   */
+  async #send(endpoint, method, body, timeoutMs, exchange) {
+    exchange.signal?.throwIfAborted();
+    const { cell } = this.#config;
+    const { tls, token } = this.#config.credentialsFor(endpoint);
+    let path = body ? rpcPath(method) : method;
+    if (cell) path += `${path.includes("?") ? "&" : "?"}cell=${encodeURIComponent(cell)}`;
+    const request = { path, body: body && JSON.stringify(body), token, tls, repeatable: isRepeatable(method) };
+    const response = await exchange.send(endpoint, request, timeoutMs);
+    const message = parseResponse(endpoint, method, response);
+    this.#respondedAt = now();
+    if (response.status === 200 && !("definite" in message)) return message; // an error after a long wait has the status 200, too
+    if (message.code !== "CELL_ELSEWHERE") throw responseError(endpoint, message, response.text);
+    // The nodes that have the cell come first from now on.
+    const others = this.#endpoints.filter(({ text }) => !message.endpoints.includes(text));
+    this.#endpoints = [...parseEndpoints(message.endpoints.join(",")), ...others].slice(0, maxEndpoints);
+    throw new ConchError("UNAVAILABLE", message.message, message);
+  }
+}
+
+// The state of one acquisition, from its request to its release.
+
+
+/** The requests of all clients that close empty sessions in the background. @type {Set<Promise<unknown>>} */
+const closingSessions = new Set();
+
+/** One request for a lock or a leadership, with a session of its own. Once it has ended, it stays so. */
+class Hold {
+  session = "";
+  /** Until when the session is safe without another keep-alive. */
+  deadline = Infinity;
+  /**
+   * The claim as it was sent; undefined if it is unsent or rejected. Repeating the request tells what became of the claim.
+   * @type {Record<string, any> | undefined}
+   */
+  request;
+  /** Finds the session while an OpenSession with the claim has no response. @type {object | undefined} */
+  openRequest;
+
+  // The grant. The token is 0 until then.
+  token = 0;
+  /** @type {string[]} */
+  names = [];
+  term = 0;
+  /** @type {Predecessor | undefined} */
+  predecessor;
+  /** When the lock was granted, in Unix milliseconds on the cluster's clock. */
+  since = 0;
+  /** The revision up to which the lock is known to be held. */
+  revision = "";
+
+  /** Closing the session is not enough, because it would not count as a release. */
+  needsRelease = false;
+  hasTemporaryKeys = false;
+  /** A function runs under the lock, and releases the lock when it returns. */
+  hasWork = false;
+  /** A transfer is in flight, or has succeeded. */
+  transferring = false;
+  /** Says what may stay held, if the cluster did not confirm the withdrawal. */
+  leftBehind = "";
+  /** No node has decided the withdrawal, so the request may still be queued or granted. */
+  withdrawalPending = false;
+
+  #ended = new AbortController();
+  #sequence = 0; // of the last request that changed something
+  /** @type {Promise<unknown>} */
+  #lastWrite = Promise.resolve(); // writes go one by one
+  #maxHoldDeadline = Infinity; // when atMostMs ends the hold
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #maxHoldTimer;
+  /** @type {Promise<void> | undefined} */
+  #closed;
+
+  /** @param {Core} core @param {ClaimOptions} options */
+  constructor(core, { kind, name, ttlMs, fields }) {
+    this.core = core;
+    this.kind = kind;
+    this.name = name;
+    this.ttlMs = ttlMs;
+    this.fields = fields;
+    this.method = kind === "locks" ? "Acquire" : "Campaign";
+    /** Aborts when the hold ends. The reason is the error Lost. */
+    this.signal = this.#ended.signal;
+    /** The long poll that reports the grant. */
+    this.exchange = new Exchange(this.signal);
+  }
+
+  /** Whether the holder has given the lock up. */
+  get released() {
+    return this.#closed !== undefined;
+  }
+
+  /** Returns the next sequence number. With it, a repeated request takes effect once. */
+  nextSequence() {
+    return ++this.#sequence;
+  }
+
+  /** Reports whether another client may hold the lock. It ends a hold whose time is over. */
+  isOver(time = now()) {
+    if (time >= this.deadline) this.end("SESSION_OVER", "the cluster was not reached in time");
+    if (time >= this.#maxHoldDeadline) this.end("CLAIM_EXPIRED", "its maximum hold time (atMostMs) is over");
+    return this.signal.aborted;
+  }
+
+  remainingMs() {
+    return this.isOver() ? 0 : Math.max(1, Math.min(this.deadline, this.#maxHoldDeadline) - now());
+  }
+
+  /** Throws Lost if another client may hold the lock. */
+  check() {
+    if (this.isOver()) throw this.signal.reason;
+  }
+
+  /** Sets when the maximum hold time ends. @param {number} deadline */
+  endAt(deadline) {
+    this.#maxHoldDeadline = deadline;
+    const delayMs = deadline - now(); // beyond the range of timers, the periodic check of KeepAlives ends the hold
+    if (delayMs <= maxTimerMs) this.#maxHoldTimer = setTimeout(() => this.isOver(deadline), Math.max(0, delayMs)).unref();
+  }
+
+  /** Ends the hold for its user, with the first reason. Its keep-alives stop. @param {string} code @param {string} why */
+  end(code, why) {
+    if (this.signal.aborted) return;
+    const transferred = this.transferring && ["CLAIM_CANCELLED", "NOT_HOLDER"].includes(code);
+    const lost = transferred
+      ? new Lost("CLAIM_TRANSFERRED", `${this.name}: the leadership was transferred`)
+      : new Lost(code, `${this.name}: ${why}`);
+    clearTimeout(this.#maxHoldTimer);
+    this.core.keepAlives.remove(this);
+    this.core.monitor.remove(this);
+    this.core.held.delete(this);
+    this.#ended.abort(lost);
+    const givenUp = this.released || transferred || code === "CLOSED";
+    if (this.token && !givenUp) this.core.log("warn", `lost ${this.kind === "locks" ? "lock" : "leadership"} ${lost.message}`);
+  }
+
+  /**
+   * Sends a request of the holder exactly once, after the earlier ones. It throws Lost if the hold is over.
+   * @param {string} method @param {Record<string, unknown>} fields
+   */
+  write(method, fields) {
+    const { limits, monitor, transport } = this.core;
+    const written = this.#lastWrite.then(async () => {
+      this.check();
+      const sequence = this.nextSequence();
+      const body = { ...fields, session: this.session, sequence, acked: sequence - 1 };
+      try {
+        return await limits.requests.run(() => transport.retryUntil(method, body, this.deadline));
+      } catch (error) {
+        if (!hasCode(error, "NOT_HOLDER", "SESSION_NOT_FOUND")) throw error;
+        await keepingProcessAlive(monitor.verify(this, transport.timeoutMs())).catch(() => {}); // finds the reason
+        this.check();
+        throw error;
+      }
+    });
+    this.#lastWrite = written.catch(() => {});
+    return written;
+  }
+
+  /** Runs an operation on a key if the lock is held, and throws Lost otherwise. @param {string} key @param {object} operation */
+  async writeKey(key, operation) {
+    const response = await this.write("Txn", { compares: [heldCompare(this)], success: [operation] });
+    if (response.succeeded) return response;
+    this.end("NOT_HOLDER", `another may hold it, and ${key} was not written`);
+    throw this.signal.reason;
+  }
+
+  /** Releases the lock, and ends its session. If no node responds, the TTL ends them. It never throws. */
+  close() {
+    const lost = this.signal.aborted && !hasCode(this.signal.reason, "CLOSED");
+    const began = now();
+    return this.#closeWith(async () => {
+      const deadline = this.#closeDeadline(began, 0);
+      const empty = this.needsRelease ? await this.#sendRelease(lost, deadline) : this.transferring;
+      await this.#closeSession(empty, deadline);
+    });
+  }
+
+  /** Is close for a caller that never held the lock. If it was granted meanwhile, the next holder gets its predecessor's value. */
+  withdraw() {
+    const began = now();
+    return this.#closeWith(() => this.#sendWithdrawal(began));
+  }
+
+  /** Sends a pending withdrawal again. @param {AbortSignal} signal */
+  repeatWithdrawal(signal) {
+    return this.core.limits.requests.run(() => this.#sendWithdrawal(now()), signal);
+  }
+
+  /** @param {() => Promise<void>} send Runs after the listeners of the signal. */
+  #closeWith(send) {
+    if (this.#closed) return this.#closed;
+    const { limits, releases } = this.core;
+    const sent = this.session || this.openRequest ? limits.releases.run(send) : Promise.resolve();
+    const closed = sent.finally(() => releases.delete(closed));
+    releases.add(closed);
+    this.#closed = closed;
+    this.end("NOT_HOLDER", "it was released");
+    return this.#closed;
+  }
+
+  /** Returns until when to retry: while the session lives, and while any node responds. @param {number} began @param {number} minMs */
+  #closeDeadline(began, minMs) {
+    const sessionEnd = Math.max(this.deadline, minMs && now() + minMs);
+    return Math.min(sessionEnd, Math.max(began, this.core.transport.decidedAt) + silenceTimeoutMs);
+  }
+
+  /**
+   * Releases the lock, and reports whether that succeeded. For a lost lock, the request says that the holder's work has
+   * stopped, which ends the lock delay.
+   * @param {boolean} lost @param {number} deadline
+   */
+  async #sendRelease(lost, deadline) {
+    const send = (/** @type {string} */ name, fields = {}) => {
+      const body = { session: this.session, sequence: this.nextSequence(), name, token: this.token, ...fields };
+      return this.core.transport.retryUntil(this.kind === "locks" ? "Release" : "Resign", body, deadline);
+    };
+    if (!lost) {
+      try {
+        await send(this.name);
+        return true;
+      } catch (error) {
+        if (!hasCode(error, "NOT_HOLDER")) return false; // the end of the session frees the lock, after the full lock delay
+      }
+    }
+    for (const name of this.names) await send(name, { ended: true }).catch(() => {});
+    return false;
+  }
+
+  /** @param {number} began */
+  async #sendWithdrawal(began) {
+    const { transport } = this.core;
+    this.withdrawalPending = false;
+    this.leftBehind = "";
+    if (!this.session && this.openRequest) {
+      const opened = await transport.retryUntil("OpenSession", this.openRequest, now() + transport.timeoutMs()).catch((error) => {
+        this.withdrawalPending = isRetryable(error);
+      });
+      if (!opened) return;
+      this.session = opened.session;
+      this.request = { sequence: 1 }; // the aborted request may have acquired the lock
+    }
+    const deadline = this.#closeDeadline(began, firstTimeoutMs);
+    const claimSequence = this.request?.sequence;
+    if (claimSequence) {
+      const body = { session: this.session, sequence: claimSequence + 1, claimSequence };
+      await transport.retryUntil("CancelClaim", body, deadline).catch((error) => this.#noteLeftBehind(error));
+    }
+    await this.#closeSession(!claimSequence, deadline);
+  }
+
+  /** The end of the session ends the claim too, but not its minimum hold time. @param {unknown} error Of the cancellation. */
+  #noteLeftBehind(error) {
+    this.withdrawalPending = isRetryable(error);
+    const { items = [this.fields], atLeastMs = 0, lockDelayMs = 0 } = this.fields;
+    if (!isTransient(error) && !(atLeastMs && hasCodePrefix(error, "SESSION_"))) return;
+    const names = items.map((/** @type {any} */ item) => item.name).join(", ");
+    const seconds = (this.ttlMs + atLeastMs + lockDelayMs) / 1000;
+    this.leftBehind = `the cluster did not confirm the cancellation, so ${names} may stay held for up to ${seconds} s`;
+  }
+
+  /** @param {boolean} empty The session has no claim, so the caller need not wait. @param {number} deadline */
+  async #closeSession(empty, deadline) {
+    const closed = this.core.transport
+      .retryUntil("CloseSession", { session: this.session }, deadline)
+      .catch(() => {}) // the session is over, or will be
+      .finally(() => closingSessions.delete(closed));
+    if (empty && !this.hasTemporaryKeys && closingSessions.size < maxRequests) closingSessions.add(closed);
+    else await closed;
+  }
+}
+
+// The renewal of sessions.
+
+
+const safeFraction = 0.9; // the part of the TTL in which the holder may rely on its session
+const maxKeepAlives = 1024; // sessions in one request, as the cluster allows
+
+/** Keeps the sessions of a client alive, with few requests however many sessions there are. */
+class KeepAlives {
+  #transport;
+  #monitor;
+  #number = 0; // of the last keep-alive
+  /** @type {Map<number, Set<Hold>>} */
+  #groups = new Map(); // by TTL, with a loop each
+
+  /** @param {Transport} transport @param {Monitor} monitor */
+  constructor(transport, monitor) {
+    this.#transport = transport;
+    this.#monitor = monitor;
+  }
+
+  /** @param {Hold} hold */
+  add(hold) {
+    const running = this.#groups.get(hold.ttlMs);
+    const group = (running ?? new Set()).add(hold);
+    this.#groups.set(hold.ttlMs, group);
+    if (!running) this.#run(hold.ttlMs, group);
+  }
+
+  /** @param {Hold} hold */
+  remove(hold) {
+    this.#groups.get(hold.ttlMs)?.delete(hold);
+  }
+
+  /**
+   * Sends one keep-alive for sessions of the same TTL. false: it failed, and the pause before the next one is over.
+   * @param {Hold[]} holds @param {boolean} background
+   */
+  async renew(holds, background) {
+    const [{ ttlMs }] = holds;
+    const sent = now();
+    const number = ++this.#number;
+    const body = { sessions: holds.map(({ session }) => ({ session, number })) };
+    const timeoutMs = Math.min(ttlMs / 3, Math.max(ttlMs / 6, 2 * this.#transport.latencyMs));
+    try {
+      const { alive = [] } = await this.#transport.attempt("KeepAlive", body, timeoutMs, { background });
+      const renewed = new Set(alive.map((/** @type {any} */ entry) => entry.session));
+      for (const hold of holds) {
+        if (renewed.has(hold.session)) this.#extend(hold, sent);
+        else this.#expire(hold);
+      }
+      return true;
+    } catch (/** @type {any} */ error) {
+      if (!isTransient(error)) for (const hold of holds) hold.end(error.code, error.details?.message ?? error.message);
+      await pause(jitter(Math.min(1000, ttlMs / 20)), undefined, background);
+      return false;
+    }
+  }
+
+  /** @param {Hold} hold @param {number} sent When the keep-alive was sent that the cluster has acknowledged. */
+  #extend(hold, sent) {
+    if (hold.isOver()) return; // a response after the deadline does not bring the lock back
+    hold.deadline = sent + hold.ttlMs * safeFraction;
+    this.#monitor.refreshPoll(hold);
+  }
+
+  /** @param {Hold} hold */
+  #expire(hold) {
+    this.remove(hold);
+    this.#monitor.reportSessionEnd(hold);
+  }
+
+  /** @param {number} ttlMs @param {Set<Hold>} group */
+  async #run(ttlMs, group) {
+    const tickMs = Math.min(1000, ttlMs / 20); // a longer timer would stand still while the machine is suspended
+    const deadlines = setInterval(() => {
+      const time = now();
+      for (const hold of group) hold.isOver(time); // which ends a hold after its deadline
+    }, tickMs).unref();
+    while (group.size) {
+      const holds = [...group].sort((a, b) => a.deadline - b.deadline);
+      const dueMs = holds[0].deadline - ttlMs * (safeFraction - 1 / 3) - now(); // a third of the TTL after the last one was sent
+      if (dueMs > 0) {
+        await pause(Math.min(dueMs, 2 * tickMs), undefined, true);
+        continue;
+      }
+      for (let i = 0; i < holds.length; i += maxKeepAlives) {
+        const renewed = await this.renew(holds.slice(i, i + maxKeepAlives), true);
+        if (!renewed) break;
+      }
+    }
+    clearInterval(deadlines);
+    this.#groups.delete(ttlMs);
+  }
+}
+
+// How a holder learns that the cluster has ended its lock.
+
+
+const pollDelayMs = 100; // for which a holder has no long poll, because most holds are shorter
+const pollLingerMs = 1_000; // for which a long poll outlives its hold: the release answers it, which saves the connection
+const maxLockPolls = 16; // locks with a long poll; the others are checked in batches, if the client is permitted to
+const batchIntervalMs = 1_000; // between the checks of holders without a long poll
+const maxSingleProbes = 32; // holders that are checked one by one; more are checked in batches, if the client is permitted to
+const maxCompares = 128; // in one transaction, as the cluster allows
+const repollSpreadMs = 1_000; // over which holders spread their new long polls after a node has failed
+const sessionEnded = "the cluster has ended the session";
+
+/**
+ * Watches the locks of a client. A long poll reports a loss at once, and holders without one are checked each second. Every
+ * 3 s, linearizable reads check that the node has a quorum and that all locks are held, whatever the long polls deliver.
+ */
+class Monitor {
+  #transport;
+  #limits;
+  /** @type {Set<Hold>} */
+  #holds = new Set(); // with the waiters
+  /** @type {Map<Hold, ReturnType<typeof setTimeout>>} */
+  #young = new Map(); // the holders whose long poll is not due yet
+  /** @type {Map<Hold, Exchange>} */
+  #polls = new Map(); // of holders
+  #lockPolls = 0; // how many of these polls are not for elections
+  #running = false;
+  #mayBatch = true; // the client may check many tokens in one transaction
+
+  /** @param {Transport} transport @param {Limits} limits */
+  constructor(transport, limits) {
+    this.#transport = transport;
+    this.#limits = limits;
+  }
+
+  /** @param {Hold} hold */
+  add(hold) {
+    this.#holds.add(hold);
+    if (!this.#running) this.#run();
+  }
+
+  /** @param {Hold} hold */
+  granted(hold) {
+    if (hold.signal.aborted) return;
+    const startPoll = () => {
+      this.#young.delete(hold);
+      this.refreshPoll(hold);
+    };
+    this.#young.set(hold, setTimeout(startPoll, pollDelayMs).unref());
+  }
+
+  /** @param {Hold} hold */
+  remove(hold) {
+    this.#holds.delete(hold);
+    clearTimeout(this.#young.get(hold));
+    this.#young.delete(hold);
+    const exchange = this.#polls.get(hold);
+    if (exchange) setTimeout(() => exchange.abandon(), pollLingerMs).unref();
+  }
+
+  /** Ends the long polls that have outlived their holds. */
+  abandonPolls() {
+    for (const exchange of this.#polls.values()) exchange.abandon();
+  }
+
+  /** Moves a long poll to the node that the client's other requests go to. A holder that has none may start one. @param {Hold} hold */
+  refreshPoll(hold) {
+    this.#transport.movePoll(this.#polls.get(hold) ?? hold.exchange);
+    if (!this.#lacksPoll(hold)) return;
+    const isLock = hold.kind === "locks";
+    if (isLock && this.#mayBatch && this.#lockPolls >= maxLockPolls) return;
+    const admitted = this.#limits.tryStartOptionalPoll();
+    if (!admitted) return;
+    const exchange = new Exchange(undefined, true);
+    this.#polls.set(hold, exchange);
+    if (isLock) this.#lockPolls++;
+    this.#poll(hold, exchange)
+      .catch(() => {}) // after an error, the next probe or keep-alive starts it again
+      .finally(() => {
+        this.#polls.delete(hold);
+        if (isLock) this.#lockPolls--;
+        this.#limits.endOptionalPoll();
+      });
+  }
+
+  /** @param {Hold} hold */
+  #lacksPoll(hold) {
+    return hold.token > 0 && this.#holds.has(hold) && !this.#young.has(hold) && !this.#polls.has(hold);
+  }
+
+  /**
+   * Reads whether a lock is still held, and ends the hold if not. It throws if no node with a quorum responds.
+   * @param {Hold} hold @param {number} timeoutMs
+   */
+  async verify(hold, timeoutMs) {
+    const { token } = hold;
+    let held;
+    try {
+      const { session } = await this.#transport.probe("ShowSession", { session: hold.session }, timeoutMs); // needs no permission
+      held = (session[hold.kind] ?? []).includes(hold.name);
+    } catch (error) {
+      if (isTransient(error)) throw error;
+    }
+    if (!token || held) return;
+    try {
+      await this.#endWithReason(hold, timeoutMs);
+    } finally {
+      if (held === false) hold.end("NOT_HOLDER", "another may hold it"); // also if the request for the reason was rejected
+    }
+  }
+
+  /** Ends a hold whose session the cluster no longer knows. @param {Hold} hold */
+  async reportSessionEnd(hold) {
+    const { releases } = this.#limits;
+    this.remove(hold);
+    const mayAsk = hold.token && !hold.isOver() && releases.tryEnter();
+    if (!mayAsk) return hold.end("SESSION_OVER", sessionEnded);
+    hold.end("SESSION_OVER", await this.#readSessionEndReason(hold));
+    releases.leave();
+  }
+
+  async #run() {
+    this.#running = true;
+    let dueMs = batchIntervalMs;
+    let probeAt = now() + probeIntervalMs; // when all holds are checked next
+    let failures = 0;
+    let first = 0; // the index of the hold that such a check begins with
+    for (;;) {
+      await pause(dueMs, undefined, true);
+      if (!this.#holds.size) break;
+      const began = now();
+      const timeoutMs = Math.min(this.#transport.timeoutMs(failures), maxProbeTimeoutMs);
+      try {
+        if (began >= probeAt - batchIntervalMs / 2) {
+          await this.#probeAll(first, timeoutMs);
+          probeAt = began + probeIntervalMs;
+        } else if (this.#mayBatch) {
+          await this.#verifyUnpolled(timeoutMs);
+        }
+        dueMs = Math.max(0, began + batchIntervalMs - now());
+        failures = 0;
+      } catch (error) {
+        this.#mayBatch &&= isTransient(error); // a batch needs permission to observe both locks and elections
+        probeAt = began;
+        failures = isOverloaded(error) ? 0 : failures + 1;
+        dueMs = isOverloaded(error) ? probeIntervalMs : retryPauseMs(failures);
+        if (isOverloaded(error)) first = Math.floor(Math.random() * this.#holds.size); // so that every holder gets its turn
+      }
+    }
+    this.#running = false;
+  }
+
+  /** @param {number} first @param {number} timeoutMs */
+  async #probeAll(first, timeoutMs) {
+    const all = [...this.#holds];
+    const held = [...all.slice(first), ...all.slice(0, first)].filter((hold) => hold.token);
+    await this.verify(held[0] ?? all[0], timeoutMs);
+    for (const hold of this.#holds) this.refreshPoll(hold);
+    const size = this.#mayBatch && held.length > maxSingleProbes ? maxCompares : 1;
+    for (let i = 1; i < held.length; i += size) await this.#verifyBatch(held.slice(i, i + size), timeoutMs);
+  }
+
+  /** @param {number} timeoutMs */
+  async #verifyUnpolled(timeoutMs) {
+    const holds = [...this.#holds].filter((hold) => this.#lacksPoll(hold));
+    for (let i = 0; i < holds.length; i += maxCompares) await this.#verifyBatch(holds.slice(i, i + maxCompares), timeoutMs, 0);
+  }
+
+  /**
+   * Ends the holds that the cluster has ended. One transaction checks many, and bisection finds the lost ones.
+   * @param {Hold[]} holds @param {number} timeoutMs
+   * @param {number} [maxSingles] Up to this many holds are checked one by one.
+   */
+  async #verifyBatch(holds, timeoutMs, maxSingles = 4) {
+    const held = holds.filter((hold) => !hold.signal.aborted);
+    if (held.length <= maxSingles) {
+      for (const hold of held) await this.verify(hold, timeoutMs);
+      return;
+    }
+    const { succeeded } = await this.#transport.probe("Txn", { compares: held.map(heldCompare) }, timeoutMs);
+    if (succeeded) return;
+    const half = held.length >> 1;
+    await this.#verifyBatch(held.slice(0, half), timeoutMs);
+    await this.#verifyBatch(held.slice(half), timeoutMs);
+  }
+
+  /** Follows a lock with long polls until the holder is no longer among its holders. @param {Hold} hold @param {Exchange} exchange */
+  async #poll(hold, exchange) {
+    const { signal } = hold;
+    while (!signal.aborted) {
+      const path = `${pathOf(hold.kind, hold.name)}?after=${hold.revision}`;
+      const shown = await this.#transport.poll(path, undefined, pollSilenceMs, exchange).catch((error) => {
+        if (isRetryable(error)) return pause(Math.random() * repollSpreadMs, signal, true);
+        if (!hasCode(error, "LOCK_NOT_FOUND", "NOT_FOUND")) throw error;
+        return { lock: {} };
+      });
+      if (!shown || signal.aborted) continue;
+      /** @type {{ token?: string }[]} */
+      const holders = shown.lock ? (shown.lock.holders ?? []) : [shown.election.leader ?? {}];
+      if (!holders.some(({ token }) => token === String(hold.token))) return this.#endWithReason(hold, this.#transport.timeoutMs());
+      hold.revision = shown.revision;
+      await pause(5 * holders.length, signal, true); // many may hold it, and come and go
+    }
+  }
+
+  /**
+   * Repeats the claim, whose response says how it has ended. It throws if no node with a quorum responds.
+   * @param {Hold} hold @param {number} timeoutMs
+   */
+  async #endWithReason(hold, timeoutMs) {
+    try {
+      await this.#transport.probe(hold.method, hold.request, timeoutMs, hold.signal);
+    } catch (/** @type {any} */ error) {
+      if (hold.signal.aborted) return;
+      if (hasCodePrefix(error, "CLAIM_")) hold.end(error.code, error.details.message);
+      else if (hasCodePrefix(error, "SESSION_")) hold.end("SESSION_OVER", await this.#readSessionEndReason(hold));
+      else if (isTransient(error)) throw error;
+    }
+  }
+
+  /** Returns why the cluster has ended a session, with the reason that an operator gave. @param {Hold} hold */
+  async #readSessionEndReason(hold) {
+    const method = hold.kind === "locks" ? "LockHistory" : "ElectionHistory";
+    const timeoutMs = Math.min(hold.ttlMs / 6, this.#transport.timeoutMs());
+    const history = this.#transport.attempt(method, { name: hold.name, limit: 100 }, timeoutMs, { background: true });
+    const { tenures = [] } = await history.catch(() => ({}));
+    const ended = tenures.find((/** @type {any} */ tenure) => tenure.token === String(hold.token) && tenure.reason);
+    return ended ? `its session was ended by an operator (${ended.by ?? ""}): ${ended.reason}` : sessionEnded;
+  }
+}
+
+// The parts that the locks, jobs and watches of one client share, and how they are closed.
+
+
+const closeGraceMs = 1_000; // for which close waits for the functions that run under locks
+const debug = node_util.debuglog("conch");
+
+/** The private state of a Client. */
+class Core {
+  /** Until when sessions open without their claims, because a node has rejected the combination. */
+  separateClaimsUntil = -Infinity;
+  /** The holds that are granted and have not ended. @type {Set<Hold>} */
+  held = new Set();
+  /** The releases and withdrawals in progress. @type {Set<Promise<void>>} */
+  releases = new Set();
+  /** @type {Set<Promise<unknown>>} */
+  #calls = new Set();
+  #closing = new AbortController();
+  #logger;
+
+  /** @param {string | readonly string[]} [endpoints] @param {ClientOptions} [options] */
+  constructor(endpoints, options = {}) {
+    const config = new Config(endpoints, options);
+    this.#logger = options.logger;
+    /** Aborts when the client is closed. */
+    this.signal = this.#closing.signal;
+    this.limits = new Limits();
+    this.transport = new Transport(config, this.limits, (message) => this.log("warn", message));
+    this.monitor = new Monitor(this.transport, this.limits);
+    this.keepAlives = new KeepAlives(this.transport, this.monitor);
+  }
+
+  /** @param {"info" | "warn"} level @param {string} message */
+  log(level, message) {
+    debug("%s", message);
+    try {
+      this.#logger?.[level](`conch: ${message}`);
+    } catch {
+      // A faulty logger must not keep a holder from learning of its loss.
+    }
+  }
+
+  /**
+   * Runs a call of the public API, with a signal that also aborts when the client is closed.
+   * @template T @param {AbortSignal | undefined} callerSignal @param {(signal: AbortSignal) => Promise<T>} run
+   */
+  async call(callerSignal, run) {
+    this.signal.throwIfAborted();
+    const { signal, unlink } = linkSignals(this.signal, callerSignal);
+    const running = run(signal);
+    this.#calls.add(running);
+    try {
+      return await running;
+    } finally {
+      this.#calls.delete(running);
+      unlink();
+    }
+  }
+
+  /** Implements Client.close. */
+  async close() {
+    this.#closing.abort(new ConchError("CLOSED", "the client is closed"));
+    for (const hold of this.held) {
+      hold.end("CLOSED", "the client is closed");
+      if (!hold.hasWork) hold.close(); // a lock must not change hands while its function still runs
+    }
+    await new Promise((resolve) => {
+      const timer = setTimeout(resolve, closeGraceMs);
+      Promise.allSettled(this.#calls)
+        .then(resolve)
+        .finally(() => clearTimeout(timer));
+    });
+    await Promise.all(this.releases);
+    await Promise.all(closingSessions);
+    this.monitor.abandonPolls();
+    this.transport.closeIdleConnections();
+  }
+}
+
+// The labels that tell operators who holds a lock.
+
+
+// The cluster's limits for one request.
+const maxLabels = 16;
+const maxLabelBytes = 1024;
+
+function userName() {
+  try {
+    return node_os.userInfo().username;
+  } catch {
+    return ""; // a container may have users without names
+  }
+}
+
+/** @type {Record<string, string> | undefined} */
+let cachedLabels;
+
+/** Returns the labels of this process, which are those of the conch command. */
+function processLabels() {
+  cachedLabels ??= readProcessLabels();
+  return cachedLabels;
+}
+
+function readProcessLabels() {
+  const all = { host: node_os.hostname(), pid: String(process.pid), cmd: node_path.basename(process.argv[1] ?? ""), user: userName() };
+  const known = Object.entries(all).filter(([, value]) => value);
+  return Object.fromEntries(known.map(([key, value]) => [key, Buffer.from(value).subarray(0, 200).toString()]));
+}
+
+/**
+ * Adds default labels to the labels that the user has given, as far as the cluster's limits allow.
+ * @param {Record<string, string>} given @param {Record<string, string>} defaults
+ */
+function withDefaultLabels(given, defaults) {
+  const labels = { ...given };
+  let count = Object.keys(labels).length;
+  let bytes = Buffer.byteLength(Object.entries(labels).flat().join(""));
+  for (const [key, value] of Object.entries(defaults)) {
+    const size = Buffer.byteLength(key + value);
+    if (key in labels || count >= maxLabels || bytes + size > maxLabelBytes) continue;
+    labels[key] = value;
+    count++;
+    bytes += size;
+  }
+  return labels;
+}
+
+/** Rejects labels that JSON would drop or change, such as a Map. @param {string} name @param {Record<string, string>} labels */
+function checkLabels(name, labels) {
+  if (!labels || typeof labels !== "object" || Symbol.iterator in labels || Object.values(labels).some((v) => typeof v !== "string")) {
+    throw new TypeError(`${name}: labels must be a plain object whose values are strings`);
+  }
+}
+
+// The handle that a caller gets for a lock or a leadership.
+
+
+/** One acquisition of a lock or a leadership. It has a session of its own. Once it is lost or released, it stays so. */
+class Claim {
+  #hold;
+  #lossReported = false; // the caller has got the error Lost
+
+  /** @internal @param {Hold} hold */
+  constructor(hold) {
+    this.#hold = hold;
+    this.name = hold.name;
+    /** The fencing token. It is larger than the tokens of all earlier holders. */
+    this.token = hold.token;
+    /** The names of all locks that were acquired together. */
+    this.names = [...hold.names];
+    /** The number of leaders that the election has had, including this one; 0 for a lock. */
+    this.term = hold.term;
+    /** How the previous holder or leader ended; undefined if none is known. */
+    this.predecessor = hold.predecessor;
+  }
+
+  /** The session that holds the lock, under which operators see this process. */
+  get session() {
+    return this.#hold.session;
+  }
+
+  /**
+   * Aborts once another client may hold the lock. The reason is the error Lost.
+   * @returns {AbortSignal}
+   */
+  get signal() {
+    return this.#hold.signal;
+  }
+
+  /** Returns for how long the lock is safe without another keep-alive; 0 if it is lost. */
+  remainingMs() {
+    return this.#hold.remainingMs();
+  }
+
+  /** Throws Lost if another client may hold the lock. */
+  check() {
+    this.#lossReported = this.#hold.isOver();
+    this.signal.throwIfAborted();
+  }
+
+  /**
+   * Sets a key. The cluster does it only while the lock is held; otherwise this throws Lost.
+   * @param {string} key @param {string} value
+   * @param {{ temporary?: boolean }} [options] A temporary key is deleted when the lock is released or lost.
+   * @returns {Promise<void>}
+   */
+  async put(key, value, options = {}) {
+    checkString("the key", key);
+    checkString(`${key}: the value`, value);
+    checkOptions(key, options, { temporary: "boolean" });
+    const { temporary = false } = options;
+    this.#hold.hasTemporaryKeys ||= temporary;
+    await this.#notingLoss(this.#hold.writeKey(key, { put: { key, value, session: temporary ? this.session : "0" } }));
+  }
+
+  /**
+   * Sets the value of a leader or of an exclusive lock. The next holder finds the last value in its predecessor.
+   * @param {string} value
+   * @returns {Promise<void>}
+   */
+  async setValue(value) {
+    const hold = this.#hold;
+    const isLock = hold.kind === "locks";
+    checkString(`${hold.name}: the value`, value);
+    if (isLock && hold.fields.items[0].mode !== "EXCLUSIVE") throw invalid(hold.name, "only an exclusive lock can have a value");
+    hold.needsRelease = true; // so that the next holder can tell a finished predecessor from a failed one
+    await this.#notingLoss(hold.write("Proclaim", { name: hold.name, token: hold.token, value, ...(isLock && { lock: true }) }));
+  }
+
+  /**
+   * Returns the waiting candidates of the election, next first.
+   * @returns {Promise<Candidate[]>}
+   */
+  async candidates() {
+    const { core, kind, name } = this.#hold;
+    if (kind !== "elections") throw invalid(name, "candidates() requires an election, but this is a lock");
+    const { election } = await core.transport.request("ShowElection", { name }).catch(allowNotFound);
+    return (election?.candidates ?? []).map((/** @type {any} */ candidate) => {
+      const { session, priority = 0, labels = {} } = candidate;
+      return { session, value: lossyValue(candidate), priority, labels };
+    });
+  }
+
+  /**
+   * Passes the leadership to a waiting candidate, or its session. Stop the leader's work first. If that candidate is not
+   * waiting, this throws a ConchError with the code NOT_FOUND, and the caller remains the leader.
+   * @param {Candidate | string} to
+   * @returns {Promise<void>}
+   */
+  async transfer(to) {
+    const hold = this.#hold;
+    if (hold.kind !== "elections") throw invalid(hold.name, "transfer() requires an election, but this is a lock");
+    const session = typeof to === "string" ? to : to?.session;
+    if (!session) throw invalid(hold.name, "the candidate is missing: pass an element of candidates(), or its session");
+    hold.transferring = true;
+    try {
+      await this.#notingLoss(hold.write("Transfer", { name: hold.name, token: hold.token, to: session }));
+    } catch (error) {
+      hold.transferring = false;
+      if (isRetryable(error)) hold.end("NOT_HOLDER", "the outcome of the transfer is unknown, so another candidate may lead");
+      throw error;
+    }
+    hold.needsRelease = false;
+    await hold.close();
+  }
+
+  /** Releases the lock. It throws Lost if the lock was lost and no call has thrown that yet. A second call does nothing. */
+  release = async () => {
+    try {
+      if (!this.#hold.released && !this.#lossReported) this.check();
+    } finally {
+      await this.#hold.close();
+    }
+  };
+
+  [Symbol.asyncDispose]() {
+    return this.release();
+  }
+
+  /** @param {Promise<unknown>} write */
+  async #notingLoss(write) {
+    try {
+      await write;
+    } catch (error) {
+      this.#lossReported ||= error === this.signal.reason;
+      throw error;
+    }
+  }
+}
+
+/**
+ * Runs work under a granted hold, and releases the hold. It throws Lost if the work was not protected until its end.
+ * @template T @param {Hold} hold @param {(claim: Claim) => T} work
+ */
+async function runWhileHeld(hold, work) {
+  hold.hasWork = true;
+  try {
+    hold.check();
+    const result = await keepingProcessAlive(work(new Claim(hold)));
+    if (!hold.released) hold.check();
+    return result;
+  } finally {
+    await hold.close();
+  }
+}
+
+// The options of locks and elections.
+
+
+const defaultTtlMs = 10_000;
+
+const optionTypes = {
+  waitMs: "number",
+  ttlMs: "number",
+  signal: "AbortSignal",
+  shared: "boolean",
+  preempt: "boolean",
+  value: "string",
+  // claimFields checks these options.
+  labels: "any",
+  lockDelayMs: "any",
+  atLeastMs: "any",
+  atMostMs: "any",
+  or: "any",
+  and: "any",
+  under: "any",
+  permits: "any",
+  capacity: "any",
+  priority: "any",
+  tenureMs: "any",
+  agingMs: "any",
+};
+
+/** The checked options of one call of lock or elect. */
+class ClaimOptions {
+  /** @param {"locks" | "elections"} kind @param {string} name @param {LockOptions & ElectOptions} options */
+  constructor(kind, name, options) {
+    if (!name) throw new ConchError("INVALID_ARGUMENT", "name: it is empty: 1 to 512 bytes are allowed");
+    checkString("the name", name);
+    checkOptions(name, options, optionTypes);
+    const { waitMs, ttlMs = defaultTtlMs } = options;
+    if (!((waitMs ?? 0) >= 0 && ttlMs > 0 && ttlMs < Infinity)) throw invalid(name, `waitMs ${waitMs}, ttlMs ${ttlMs}: want milliseconds`);
+    this.kind = kind;
+    this.name = name;
+    /** undefined: for ever. */
+    this.waitMs = waitMs === Infinity ? undefined : (waitMs ?? undefined);
+    this.ttlMs = ttlMs;
+    /** The request without its session and its timeout. */
+    this.fields = claimFields(kind, name, options);
+    /** The locks that the caller holds while it waits. */
+    this.under = (options.under ?? []).filter((claim) => claim.remainingMs() > 0);
+  }
+}
+
+/**
+ * @param {"locks" | "elections"} kind @param {string} name @param {LockOptions & ElectOptions} options
+ * @returns {Record<string, any>}
+ */
+function claimFields(kind, name, options) {
+  const { labels = {}, lockDelayMs, atLeastMs, atMostMs } = options;
+  const { shared, or = [], and = [], under = [], permits, capacity, value, priority, preempt, tenureMs, agingMs } = options;
+  for (const [option, names] of Object.entries({ or, and })) {
+    if (!Array.isArray(names) || names.some((n) => typeof n !== "string")) throw new TypeError(`${name}: ${option} is not a list of names`);
+  }
+  if (!Array.isArray(under) || under.some((c) => !(c instanceof Claim))) throw new TypeError(`${name}: under is not a list of claims`);
+  checkLabels(name, labels);
+  checkWholeNumbers(name, { permits, capacity, priority });
+  const names = [name, ...or, ...and];
+  for (const each of names) pathOf(kind, each); // which checks the name
+  const common = { labels: { ...labels }, ...durationFields(name, { lockDelayMs, atLeastMs, atMostMs, tenureMs, agingMs }) };
+
+  if (kind === "elections") {
+    if (names.length > 1 || under.length || (permits ?? capacity) !== undefined) {
+      throw invalid(name, "and, or, under, permits and capacity are options of locks");
+    }
+    return { ...common, name, value, priority, preempt };
+  }
+  if (priority || preempt || tenureMs || agingMs) throw invalid(name, "priority, preempt, tenureMs and agingMs are options of elections");
+  if (or.length && and.length) throw invalid(name, "and cannot be combined with or: request all of the locks, or one of them");
+  const mode = modeFields(name, { shared, permits, capacity });
+  const items = names.map((each) => ({ name: each, ...mode }));
+  const tokens = under.filter((claim) => claim.remainingMs() > 0).map((claim) => claim.token);
+  return { ...common, items, ...(or.length && { any: true }), ...(tokens.length && { under: tokens }) };
+}
+
+/** @param {string} name @param {Record<string, number | undefined>} numbers By option. */
+function checkWholeNumbers(name, numbers) {
+  for (const [option, count = 0] of Object.entries(numbers)) {
+    if (Number.isInteger(count)) continue;
+    throw invalid(name, `${option} must be a whole number, got ${typeof count === "number" ? count : JSON.stringify(count)}`);
+  }
+}
+
+/** Returns the durations that are set, in whole milliseconds. @param {string} name @param {Record<string, number | undefined>} durations */
+function durationFields(name, durations) {
+  /** @type {Record<string, number>} */
+  const fields = {};
+  for (const [option, ms = 0] of Object.entries(durations)) {
+    if (!Number.isFinite(ms) || ms < 0) throw invalid(name, `${option} must be a non-negative number of milliseconds, got ${ms}`);
+    if (ms) fields[option] = Math.ceil(ms);
+  }
+  return fields;
+}
+
+/** @param {string} name @param {LockOptions} options */
+function modeFields(name, { shared, permits, capacity }) {
+  if (capacity === undefined) {
+    if (permits !== undefined) throw invalid(name, "permits requires capacity, the semaphore's total number of permits");
+    return { mode: shared ? "SHARED" : "EXCLUSIVE" };
+  }
+  if (shared) throw invalid(name, "shared and capacity cannot be combined: request a shared lock, or permits of a semaphore");
+  const count = permits ?? 1;
+  if (count < 1 || count > capacity) {
+    throw invalid(name, `cannot request ${count} of ${capacity} permits: must be between 1 and the capacity`);
+  }
+  return { mode: "PERMITS", permits: count, capacity };
+}
+
+// Acquiring a lock or a leadership: opening the session, and waiting for the grant.
+
+
+const maxWaitMs = 31_536_000_000; // a year, which is the cluster's limit
+const upgradeTimeoutMs = 1_000; // that a new cluster may take to enable its newest features
+const separateClaimsMs = 60_000; // for which sessions open without their claims, after a node has rejected the combination
+
+/**
+ * Returns a granted hold. After an error, the request is withdrawn. A caller without a timeout outlasts an outage: if its
+ * session expires, it queues again with a new session.
+ * @param {Core} core @param {ClaimOptions} options @param {AbortSignal} signal Ends the waiting.
+ */
+async function acquire(core, options, signal) {
+  let hasWaited = false; // until then an unreachable cluster is an error, because the endpoints may be wrong
+  for (;;) {
+    const hold = new Hold(core, options);
+    const acquisition = new Acquisition(hold, options.waitMs);
+    const unsubscribe = onAbort(signal, () => hold.end("NOT_HOLDER", "the wait was aborted"));
+    try {
+      await acquisition.run();
+      hold.check(); // the signal may have aborted at the moment of the grant
+      core.held.add(hold);
+      return hold;
+    } catch (error) {
+      hasWaited ||= acquisition.hasWaited;
+      // The cluster ends a session before its deadline only if an operator says so.
+      const outage = isRetryable(error) || (now() >= hold.deadline && (error instanceof Lost || hasCodePrefix(error, "SESSION_")));
+      const again = outage && hasWaited && options.waitMs === undefined && options.under.every((claim) => claim.remainingMs() > 0);
+      if (!again || signal.aborted) throw await giveUp(hold, error, signal);
+      core.log("info", `${messageOf(error)}; requesting ${JSON.stringify(hold.name)} again when the cluster is back`);
+      await withdrawForCertain(hold, signal);
+    } finally {
+      unsubscribe();
+    }
+  }
+}
+
+/** Withdraws a request, and returns the error for its caller. @param {Hold} hold @param {unknown} error @param {AbortSignal} signal */
+async function giveUp(hold, error, signal) {
+  const withdrawn = hold.withdraw();
+  if (signal.aborted) {
+    withdrawn.then(() => hold.leftBehind && warn(hold.leftBehind));
+    return signal.reason;
+  }
+  await withdrawn;
+  if (hold.leftBehind && error instanceof ConchError) {
+    error.message = error.message.replace(/(?= \(\w+\)$)/, () => `; ${hold.leftBehind}`);
+  }
+  return error;
+}
+
+/**
+ * Withdraws a request, however long the cluster is away. Sessions outlive an outage, so the cluster could otherwise grant the
+ * lock to the old request, which nobody would use or release.
+ * @param {Hold} hold @param {AbortSignal} signal
+ */
+async function withdrawForCertain(hold, signal) {
+  try {
+    await hold.withdraw();
+    for (let failures = 1; ; failures++) {
+      await pause(retryPauseMs(failures), signal);
+      if (!hold.withdrawalPending) return;
+      await hold.repeatWithdrawal(signal);
+    }
+  } catch (error) {
+    throw await giveUp(hold, error, signal);
+  }
+}
+
+/** @param {Record<string, any> | undefined} message @returns {Predecessor | undefined} */
+function parsePredecessor(message) {
+  if (!message?.ended) return undefined;
+  const { token = 0, session = "", reason = "", by = "", byIdentity = "" } = message;
+  const ended = String(message.ended).replace("END_", "").toLowerCase();
+  return { token: Number(token), session, ended, value: lossyValue(message), reason, by, byIdentity };
+}
+
+/** The steps from the request of a hold to its grant. */
+class Acquisition {
+  /** The request has had a session, or a place in the client's queue. */
+  hasWaited = false;
+  #hold;
+  #core;
+  #waitMs;
+  #waitDeadline;
+  #sentAt = 0; // when the claim was last sent
+  #upgradeDeadline = 0; // until when a claim that failed with NOT_ENABLED is retried
+
+  /** @param {Hold} hold @param {number} [waitMs] */
+  constructor(hold, waitMs) {
+    this.#hold = hold;
+    this.#core = hold.core;
+    this.#waitMs = waitMs;
+    this.#waitDeadline = now() + (waitMs ?? Infinity);
+  }
+
+  async run() {
+    const hold = this.#hold;
+    const { fields } = hold;
+    const { admission } = this.#core.limits;
+    // Claims with the same key are granted in order.
+    const queue = JSON.stringify([hold.kind, fields.items ?? hold.name, fields.any, fields.under, fields.priority, fields.preempt]);
+    this.hasWaited = admission.full(queue);
+    // After a timeout in the client's queue, the cluster still has the last word.
+    const admitted = this.#waitMs !== 0 && (await admission.enter(queue, hold.signal, this.#waitMs ?? Infinity));
+    let grant;
+    try {
+      grant = (await this.#open()) ?? (await this.#waitForGrant(this.#waitMs === 0));
+    } finally {
+      if (admitted) admission.leave(queue);
+    }
+    this.#checkSupported(grant);
+    if (fields.atMostMs) await this.#startMaxHold(Number(grant.atMostMs));
+    hold.names = fields.any ? grant.names : (fields.items ?? [fields]).map((/** @type {any} */ item) => item.name);
+    hold.name = hold.names[0];
+    hold.term = Number(grant.term ?? 0);
+    hold.since = Number(grant.sinceUnixMs ?? 0);
+    hold.predecessor = parsePredecessor(grant.predecessor);
+    hold.needsRelease = Boolean(fields.lockDelayMs || fields.atLeastMs);
+    hold.revision = grant.revision;
+    hold.token = Number(grant.token);
+    this.#core.monitor.granted(hold);
+  }
+
+  /** Returns the claim without its session, and with the part of the wait that is left. */
+  #claimRequest(tryOnly = this.#waitMs === 0) {
+    const { fields } = this.#hold;
+    const limited = this.#waitMs && !tryOnly;
+    const wait = limited ? { waitMs: Math.min(Math.max(1, Math.ceil(this.#waitDeadline - now())), maxWaitMs) } : { try: tryOnly };
+    return { ...fields, ...wait, labels: withDefaultLabels(fields.labels, processLabels()) };
+  }
+
+  /** Returns the claim as the next request of its session. @param {boolean} [tryOnly] */
+  #numberedClaim(tryOnly) {
+    return { ...this.#claimRequest(tryOnly), session: this.#hold.session, sequence: this.#hold.nextSequence() };
+  }
+
+  /** Opens the session, and sends the claim along. Returns the grant, or undefined if the claim is queued or has not been made. */
+  async #open() {
+    const hold = this.#hold;
+    const { keepAlives, limits, monitor } = this.#core;
+    const response = await this.#openWithClaim();
+    const claim = response[hold.method.toLowerCase()];
+    hold.session = response.session;
+    this.hasWaited = true;
+    if (claim) hold.request = this.#numberedClaim();
+    else if (response.claimError?.code === "HELD") throw this.#notGranted(heldDetails(response.claimError));
+    // Otherwise the claim is sent by itself with the same sequence number, and gets its result or its cached error.
+    hold.deadline = this.#sentAt + hold.ttlMs * safeFraction; // an earlier attempt may have opened the session
+    if (now() - this.#sentAt > hold.ttlMs / 3) {
+      const unconfirmed = now() + hold.ttlMs;
+      hold.deadline = unconfirmed; // until a keep-alive tells
+      while (hold.deadline === unconfirmed && !hold.isOver()) await limits.requests.run(() => keepAlives.renew([hold], false), hold.signal);
+    }
+    hold.check();
+    keepAlives.add(hold);
+    monitor.add(hold);
+    return claim?.token ? claim : undefined;
+  }
+
+  /** Returns the response to OpenSession. Old nodes reject a claim in that request, and so do all nodes if the clocks differ. */
+  async #openWithClaim() {
+    const hold = this.#hold;
+    const nonceBase64 = node_crypto.randomBytes(16).toString("base64"); // with it, a repeated request opens one session
+    const body = { nonceBase64, ttlMs: Math.round(hold.ttlMs), labels: processLabels() };
+    // Without a response, a claim in this request cannot be cancelled. So it must not block others for long, or depose a leader.
+    const lasting = hold.ttlMs > defaultTtlMs || hold.fields.atLeastMs || hold.fields.preempt;
+    if (lasting || now() < this.#core.separateClaimsUntil) return this.#sendOpen(() => body);
+    try {
+      return await this.#sendOpen(() => {
+        hold.openRequest ??= { ...body, createdUnixMs: Date.now() };
+        return { ...hold.openRequest, [hold.method.toLowerCase()]: this.#claimRequest() };
+      });
+    } catch (error) {
+      hold.signal.throwIfAborted();
+      hold.openRequest = undefined;
+      if (!hasCode(error, "NOT_ENABLED", "INVALID_ARGUMENT", "SESSION_NOT_FOUND")) throw error;
+    }
+    const response = await this.#sendOpen(() => body);
+    this.#core.separateClaimsUntil = now() + separateClaimsMs;
+    return response;
+  }
+
+  /** @param {() => object} body */
+  async #sendOpen(body) {
+    const timedBody = () => {
+      this.#sentAt ||= now();
+      return body();
+    };
+    const timeoutMs = Math.min(leaderlessTimeoutMs, Math.max(silenceTimeoutMs, this.#waitMs ?? Infinity));
+    const send = () => this.#core.transport.request("OpenSession", timedBody, { timeoutMs, signal: this.#hold.signal });
+    const closing = [...closingSessions];
+    try {
+      return await send();
+    } catch (error) {
+      if (!hasCode(error, "LIMIT_REACHED") || !closing.length) throw error;
+    }
+    await Promise.all(closing); // their sessions may be what fills the quota
+    return send();
+  }
+
+  /** Sends the claim until it is decided, and returns the grant. @param {boolean} tryOnly @returns {Promise<any>} */
+  async #waitForGrant(tryOnly) {
+    const hold = this.#hold;
+    const { requests, waiters } = this.#core.limits;
+    const send = () => {
+      hold.request ??= this.#numberedClaim(tryOnly);
+      return this.#sendClaim(hold.request);
+    };
+    let grant;
+    // A free lock needs no long poll.
+    if (!tryOnly && waiters.full() && !hold.request) {
+      grant = await this.#waitForGrant(true).catch((error) => {
+        if (!(error instanceof NotGranted)) throw error;
+      });
+    }
+    for (let first = true; !grant; first = false) {
+      const leftMs = tryOnly ? 0 : this.#waitDeadline - now();
+      if (leftMs <= 0) {
+        grant = await requests.run(send, hold.signal); // the node responds at once
+        continue;
+      }
+      const admitted = await waiters.enter("", hold.signal, leftMs, first);
+      if (admitted) grant = await send().finally(() => waiters.leave());
+    }
+    return grant;
+  }
+
+  /** Sends the claim once. undefined: it is not decided, and keeps its place. @param {{ try?: boolean }} request */
+  async #sendClaim(request) {
+    const hold = this.#hold;
+    const { limits, transport } = this.#core;
+    hold.check();
+    this.#sentAt = now();
+    try {
+      if (request.try) return await transport.retryUntil(hold.method, request, hold.deadline, hold.signal);
+      // The connection may be dead, so ask again now and then, and sooner if other waiters need a connection.
+      const timeoutMs = (Math.min(maxProbeTimeoutMs, hold.ttlMs / 2) * maxPolls) / (maxPolls + limits.waiters.waiting);
+      return await transport.poll(hold.method, request, Math.max(timeoutMs, 250 + 2 * transport.latencyMs), hold.exchange);
+    } catch (/** @type {any} */ error) {
+      if (isRetryable(error) || this.#mayBeUpgrading(error)) return pause(transport.backoffMs(error), hold.signal);
+      if (hasCode(error, "HELD", "WAIT_TIMED_OUT", "DEADLOCK")) hold.request = undefined;
+      throw hasCode(error, "HELD", "WAIT_TIMED_OUT") ? this.#notGranted(error.details) : error;
+    }
+  }
+
+  /** @param {any} error */
+  #mayBeUpgrading(error) {
+    if (error.details?.code !== "NOT_ENABLED") return false;
+    this.#upgradeDeadline ||= now() + upgradeTimeoutMs;
+    return now() < this.#upgradeDeadline;
+  }
+
+  /** @param {Record<string, any>} details */
+  #notGranted(details) {
+    const labels = Object.entries(details.holder_labels ?? {}).map(([key, value]) => `${key}=${value}`);
+    const holder = labels.length ? `, ${labels.join(" ")}` : "";
+    return new NotGranted(details.code, `${this.#hold.name}: ${details.message}${holder}`, details);
+  }
+
+  /** Throws NOT_ENABLED if the grant shows that the node has ignored an option. @param {Record<string, any>} grant */
+  #checkSupported(grant) {
+    const { fields, kind, name } = this.#hold;
+    if (fields.any && grant.names.length !== 1) {
+      throw new ConchError("NOT_ENABLED", `${name}: the node runs a version that cannot grant one of several locks`);
+    }
+    const echoed = ["atLeastMs", "atMostMs", ...(kind === "elections" ? ["lockDelayMs"] : [])];
+    const ignored = echoed.find((option) => fields[option] && !grant[option]);
+    if (ignored) throw new ConchError("NOT_ENABLED", `${name}: the cluster does not support ${ignored} yet: upgrade all nodes`);
+  }
+
+  /** Sets when atMostMs ends the hold. The time counts from sending the request, so the holder stops first. @param {number} leftMs */
+  async #startMaxHold(leftMs) {
+    const hold = this.#hold;
+    const { limits, transport } = this.#core;
+    let deadline = this.#sentAt + leftMs;
+    // If the request has waited in the queue, get a fresh figure.
+    if (now() - this.#sentAt > leftMs / 20) {
+      const sent = now();
+      const repeatClaim = () => transport.retryUntil(hold.method, hold.request ?? {}, hold.deadline, hold.signal);
+      const { atMostMs = 0 } = await limits.requests.run(repeatClaim, hold.signal).catch((error) => {
+        throw hasCodePrefix(error, "CLAIM_") ? new Lost(error.code, `${hold.name}: ${error.details.message}`, error.details) : error;
+      });
+      deadline = Math.max(deadline, sent + Number(atMostMs));
+    }
+    hold.endAt(deadline - clockStepMs);
+  }
+}
+
+// A singleton worker: it runs while this process leads, and campaigns again after a loss.
+
+
+// The pause between campaigns doubles as long as the terms are short.
+const minCampaignPauseMs = 100;
+const maxCampaignPauseMs = 15_000;
+const longTermMs = 30_000;
+
+/** Reports whether another campaign would fail with the same error. @param {unknown} error */
+function isPermanent(error) {
+  if (!(error instanceof ConchError) || error instanceof NotGranted) return true;
+  return hasCode(error, "INVALID_ARGUMENT", "AGING_MISMATCH", "CELL_NOT_FOUND");
+}
+
+/**
+ * Runs work as the leader, and resigns. It returns the result of work if this process led until the end, and otherwise the error.
+ * @param {Hold} hold @param {(leader: Claim, signal: AbortSignal) => unknown} work @param {AbortSignal} stop
+ * @returns {Promise<{ value: unknown } | { error: unknown }>}
+ */
+async function runTerm(hold, work, stop) {
+  const { signal, unlink } = linkSignals(hold.signal, stop);
+  try {
+    return await runWhileHeld(hold, async (leader) => {
+      const [outcome] = await Promise.allSettled([(async () => work(leader, signal))()]);
+      if (hold.isOver()) return { error: hold.signal.reason }; // an error of work is then only a consequence
+      return outcome.status === "fulfilled" ? { value: outcome.value } : { error: outcome.reason };
+    });
+  } catch (error) {
+    return { error };
+  } finally {
+    unlink();
+  }
+}
+
+/**
+ * Implements Client.lead.
+ * @param {Core} core @param {string} name @param {unknown[]} rest The arguments after the name.
+ * @returns {Promise<any>}
+ */
+async function runLead(core, name, rest) {
+  const { options, work } = splitArguments(name, rest);
+  const checked = new ClaimOptions("elections", name, options);
+  if (!work) throw new TypeError(`${name}: lead needs the function that the leader runs as its last argument`);
+  return core.call(options.signal, async (signal) => {
+    for (let pauseMs = minCampaignPauseMs; ; pauseMs = Math.min(2 * pauseMs, maxCampaignPauseMs)) {
+      let outcome;
+      try {
+        const hold = await acquire(core, checked, signal);
+        const electedAt = now();
+        outcome = await runTerm(hold, work, signal);
+        if (now() - electedAt >= longTermMs) pauseMs = minCampaignPauseMs;
+      } catch (error) {
+        if (isPermanent(error)) throw error;
+        outcome = { error };
+      }
+      signal.throwIfAborted();
+      if ("value" in outcome) return outcome.value;
+      const message = `election ${JSON.stringify(name)}: ${messageOf(outcome.error)}; campaigning again`;
+      if (outcome.error instanceof Lost) core.log("info", message);
+      else warn(message, "CAMPAIGNING_AGAIN"); // the caller never sees this error otherwise
+      await pause(jitter(pauseMs), signal);
+    }
+  });
+}
+
+// The periods of a once-per-period job. The rules are those of the Go package sdk/once, which explains them.
+// Times are Unix milliseconds, and durations are milliseconds.
+
+
+const hourMs = 3_600_000;
+const dayMs = 24 * hourMs;
+const maxEveryMs = 366 * dayMs;
+const maxSkewMs = 120_000; // how far the clock of a caller may be from the cluster's clock
+const monday = 4 * dayMs; // periods are counted from here, so that weeks start on Monday
+
+/** Divides time into periods. */
+class Schedule {
+  /** @param {number} every @param {number} at The start of a period, as an offset from midnight. @param {Intl.DateTimeFormat} [zone] */
+  constructor(every, at, zone) {
+    this.every = every;
+    this.at = at;
+    this.zone = zone; // undefined is the zone of this machine
+    this.maxSkew = Math.min(maxSkewMs, Math.max(Math.floor(every / 10), 100)); // the limit is lower for short periods
+  }
+
+  /** Checks the options of once. @param {string} name @param {ScheduleOptions} options */
+  static of(name, { everyMs, at = "00:00", timeZone }) {
+    if (!(Number.isInteger(everyMs) && everyMs >= 1000 && everyMs <= maxEveryMs)) {
+      throw invalid(name, `everyMs must be a whole number of milliseconds between 1 s and 366 days, got ${everyMs}`);
+    }
+    const [, hours, minutes] = /^([01]?\d|2[0-3]):([0-5]\d)$/.exec(at) ?? [];
+    if (!hours) throw invalid(name, `at must be a time of day such as 02:30, got ${JSON.stringify(at)}`);
+    let zone;
+    try {
+      zone = timeZone === undefined ? undefined : new Intl.DateTimeFormat("en-US", { timeZone, timeZoneName: "longOffset" });
+    } catch {
+      throw invalid(name, `unknown time zone ${JSON.stringify(timeZone)}: use a name such as Europe/Rome`);
+    }
+    return new Schedule(everyMs, Number(hours) * hourMs + Number(minutes) * 60_000, zone);
+  }
+
+  /**
+   * Returns the effective time of a call: the caller's time, with its skew against the cluster's time capped.
+   * @param {number} caller @param {number} cluster
+   */
+  callTime(caller, cluster) {
+    return Math.min(Math.max(caller, cluster - this.maxSkew), cluster + this.maxSkew);
+  }
+
+  /** Returns the period that contains t. @param {number} t */
+  period(t) {
+    const n = this.#number(t);
+    return { begin: this.#begin(n), end: this.#begin(n + 1) };
+  }
+
+  /** Counts the whole periods between two times. @param {number} start @param {number} end */
+  countBetween(start, end) {
+    const n = this.#number(start);
+    return Math.max(0, this.#number(end) - n - (this.#begin(n) < start ? 1 : 0));
+  }
+
+  /** @param {number} t */
+  #number(t) {
+    t = Math.min(Math.max(t, -180 * 365 * dayMs), 180 * 365 * dayMs);
+    let n = Math.floor((t - monday + this.#offset(t) - this.at) / this.every);
+    while (this.#begin(n + 1) <= t) n++; // the clock was turned back across the start of the period
+    return n;
+  }
+
+  /** Returns when the wall clock first shows the start of period n, or skips it. @param {number} n */
+  #begin(n) {
+    const wall = monday + n * this.every + this.at;
+    for (let t = wall - 26 * hourMs; ;) {
+      // no zone is this far from UTC
+      const offset = this.#offset(t);
+      let begin = wall - offset;
+      if (begin < t || this.#offset(begin) === offset) return Math.max(begin, t);
+      while (begin - t > 1) {
+        // bisect to the change of the offset
+        const middle = Math.floor((t + begin) / 2);
+        [t, begin] = this.#offset(middle) === offset ? [middle, begin] : [t, middle];
+      }
+      t = begin;
+    }
+  }
+
+  /** @param {number} t */
+  #offset(t) {
+    if (this.every <= hourMs) return 0; // daylight saving time would skip or repeat such a period, so it follows UTC
+    if (!this.zone) return -new Date(t).getTimezoneOffset() * 60_000;
+    const [, sign, hours = 0, minutes = 0] = /GMT([+-])(\d+):(\d+)/.exec(this.zone.format(t)) ?? [];
+    return (sign === "-" ? -1 : 1) * (Number(hours) * hourMs + Number(minutes) * 60_000);
+  }
+}
+
+// The stored history of a once-per-period job, in the format of the Go package sdk/once.
+// Times are Unix milliseconds, and durations are milliseconds.
+
+const runTimes = ["begin", "end", "started", "ended", "called"]; // the fields of a run that are times
+
+/** The run history of a job, as stored in the key once/NAME. It keeps the fields that it does not know. */
+class JobRecord {
+  /** As in the record, but with their times as numbers. @type {Record<string, any>[]} */
+  runs = [];
+  /** Stored after the runs, as an entry with an empty period. @type {Record<string, any> | undefined} */
+  #pause;
+  #fields;
+  #every;
+  #at; // undefined: each period starts with its run, as under sdk/gocron
+
+  /**
+   * Parses a record. A value that another program wrote is an error, so that a run never overwrites it.
+   * @param {string} key @param {string} text
+   */
+  constructor(key, text) {
+    try {
+      const fields = JSON.parse(text || "{}") ?? {};
+      if (typeof fields !== "object" || Array.isArray(fields)) throw new Error("it is not a JSON object");
+      const entries = (fields.runs ?? []).map(JobRecord.#parseRun);
+      const every = fields.every_ms ?? 0;
+      const at = fields.at_ms ?? undefined;
+      const empty = every === 0 && !entries.length && Object.keys(fields).every((field) => ["runs", "every_ms", "version"].includes(field));
+      if (!empty && !(Number.isInteger(every) && every > 0 && every <= 100 * maxEveryMs)) {
+        throw new Error(`every_ms ${every} is not a valid period`);
+      }
+      if (at !== undefined && !(Number.isInteger(at) && at >= 0 && at < dayMs)) throw new Error(`at_ms ${at} is not a valid time of day`);
+      this.#fields = fields;
+      this.#every = every;
+      this.#at = at;
+      for (const entry of entries) this.#addEntry(entry);
+    } catch (e) {
+      throw invalid(`key ${key}`, `not a job record: ${messageOf(e)}; delete the key with conch kv del`);
+    }
+  }
+
+  /** @param {Record<string, any>} stored */
+  static #parseRun(stored) {
+    /** @type {Record<string, any>} */
+    const run = { missed: 0, attempt: 0, ...stored };
+    for (const field of runTimes.filter((f) => run[f] || ["begin", "end", "started"].includes(f))) {
+      run[field] = /^\d{4}-\d\d-\d\dT/.test(run[field]) ? Date.parse(run[field]) : NaN;
+      if (Number.isNaN(run[field])) throw new Error(`${field} ${JSON.stringify(stored[field])} is not an RFC 3339 time`);
+    }
+    return run;
+  }
+
+  /** @param {Record<string, any>} entry */
+  #addEntry(entry) {
+    if (entry.begin === entry.end) {
+      this.#pause = entry;
+      return;
+    }
+    if (this.#pause) {
+      // a caller that does not know pauses has counted the paused periods as missed
+      const missed = Math.min(entry.missed, Math.max(0, Math.floor((entry.begin - this.pausedUntil) / this.#every)));
+      Object.assign(entry, { paused: entry.missed - missed, missed: missed + this.#pause.missed });
+      this.#pause = undefined;
+    }
+    this.runs.push(entry);
+  }
+
+  /** When the pause ends; -Infinity if there is none. */
+  get pausedUntil() {
+    return this.#pause ? Math.max(this.#pause.end, this.#pause.ended ?? 0) : -Infinity;
+  }
+
+  encode() {
+    const times = (/** @type {Record<string, any>} */ run) =>
+      runTimes.filter((f) => typeof run[f] === "number").map((f) => [f, new Date(run[f])]);
+    // Callers that do not know pauses take the pause for the last run, and must not repeat the real one.
+    const end = Math.max(this.#pause?.end, (this.runs.at(-1)?.begin ?? -Infinity) + 1);
+    const runs = this.runs
+      .concat(this.#pause ? { ...this.#pause, begin: end, end } : [])
+      .map((run) => ({ ...run, ...Object.fromEntries(times(run)) }));
+    return JSON.stringify({ ...this.#fields, version: 2, every_ms: this.#every, at_ms: this.#at, runs });
+  }
+
+  /** Records a run, and replaces any earlier attempt in the same period. @param {Schedule} schedule @param {Record<string, any>} run */
+  put(schedule, run) {
+    [this.#every, this.#at] = [schedule.every, schedule.at];
+    if (this.runs.at(-1)?.begin === run.begin) {
+      this.runs[this.runs.length - 1] = run;
+      return;
+    }
+    this.runs = [...this.runs, run].slice(-50);
+    this.#pause = run.started < this.pausedUntil ? { ...this.#pause, missed: 0 } : undefined;
+  }
+
+  /**
+   * Returns the run that a call at t may start, or undefined if the job already ran in that period.
+   * @param {Schedule} schedule @param {number} t @param {boolean} retry
+   * @returns {Record<string, any> | undefined}
+   */
+  nextRun(schedule, t, retry) {
+    const period = schedule.period(t);
+    const last = this.runs.at(-1);
+    if (!last) return { ...period, missed: 0, attempt: 1 };
+    // Even under a changed schedule, a period that has had the run gets no second one.
+    const end = last.started >= period.begin ? last.end : Math.min(last.end, this.#earliestBegin(schedule, last.begin));
+    if (period.begin >= end) {
+      const skipped = schedule.countBetween(end, period.begin); // of these, the periods that overlap the pause were not missed
+      const missed = this.#pause ? Math.min(skipped, this.#pause.missed + schedule.countBetween(this.pausedUntil, period.begin)) : skipped;
+      return { ...period, missed, paused: skipped - missed, attempt: 1 };
+    }
+    if (!retry || last.exit === 0 || last.done || t >= last.end) return undefined;
+    return { begin: last.begin, end: last.end, missed: last.missed, paused: last.paused, attempt: last.attempt + 1 };
+  }
+
+  /**
+   * Returns when the next period may start after a schedule change, or Infinity if it must wait for the last period's end.
+   * @param {Schedule} schedule @param {number} begin The start of the last period.
+   */
+  #earliestBegin(schedule, begin) {
+    if (schedule.every < this.#every) return begin + schedule.every;
+    if (schedule.every > this.#every || this.#at === undefined) return Infinity;
+    if (schedule.at !== this.#at) return begin + Math.ceil(schedule.every / 2);
+    // The time zone has changed. Machines that always differ in their zones may cause only one extra run in seven.
+    const steady = this.runs
+      .slice(-7)
+      .every((run, i, runs) => !i || run.begin - runs[i - 1].begin >= this.#every - Math.min(hourMs, this.#every / 8));
+    return steady && schedule.period(begin).begin !== begin ? begin + Math.floor(schedule.every / 2) + 1 : Infinity;
+  }
+
+  /**
+   * Adjusts the runs to the cluster's clock.
+   * @param {Intl.DateTimeFormat | undefined} zone
+   * @param {number} time What that clock shows.
+   * @param {number} moved The sum of its corrections.
+   */
+  correct(zone, time, moved) {
+    const schedule = new Schedule(this.#every, this.#at ?? 0, zone);
+    let changed = false;
+    for (const run of this.runs) {
+      const located = JobRecord.#locate(run, schedule, moved - (run.moved_ms ?? 0), time);
+      if (!located) continue;
+      const [counted, ran] = located;
+      run.called ??= run.started;
+      run.moved_ms = (run.moved_ms ?? 0) + ran - counted;
+      for (const field of ["begin", "end", "started", "ended"]) if (typeof run[field] === "number") run[field] += ran - counted;
+      if (this.#at === undefined) continue;
+      Object.assign(run, schedule.period(ran));
+      changed = true;
+    }
+    if (changed) this.#recount(schedule);
+  }
+
+  /**
+   * Returns the time that a run was counted for and the time when it really ran, or undefined if it stays where it is.
+   * @param {Record<string, any>} run @param {Schedule} schedule @param {number} correction @param {number} time
+   * @returns {[number, number] | undefined}
+   */
+  static #locate({ started, called }, schedule, correction, time) {
+    const future = time + Math.max(10_000, schedule.maxSkew);
+    const latest = started + correction;
+    if (!called) return latest <= future && future < started ? [started, latest] : undefined; // the writer did not know the cluster's clock
+    const counted = schedule.callTime(called, started);
+    const offset = called - latest;
+    // No correction explains this case, but no run is in the future.
+    if (called <= future && future < Math.min(started, latest)) return [counted, called];
+    if (correction === 0 || (correction > 0 && (offset > schedule.maxSkew || Math.abs(offset) >= Math.abs(called - started)))) {
+      return undefined; // the cluster's clock was right, and perhaps no node ran for a while
+    }
+    return [counted, offset > schedule.maxSkew ? counted + correction : called];
+  }
+
+  /** Counts the missed periods again, and keeps the last run of each period. @param {Schedule} schedule */
+  #recount(schedule) {
+    /** @type {Record<string, any>[]} */
+    const runs = [];
+    for (const run of this.runs) {
+      const earlier = runs.at(-1);
+      if (earlier && earlier.begin === run.begin) {
+        runs.pop();
+        Object.assign(run, { missed: earlier.missed, paused: earlier.paused, attempt: earlier.attempt + 1 });
+      } else if (earlier) {
+        run.missed = Math.max(0, schedule.countBetween(earlier.end, run.begin) - (run.paused ?? 0));
+      }
+      runs.push(run);
+    }
+    this.runs = runs;
+  }
+}
+
+// One call of a once-per-period job.
+
+
+const maxWriteAttempts = 10; // while operators keep changing a record
+
+const onceOptionTypes = {
+  retry: "boolean",
+  signal: "AbortSignal",
+  // Schedule and ClaimOptions check these options.
+  everyMs: "any",
+  at: "any",
+  timeZone: "any",
+  ttlMs: "any",
+  labels: "any",
+  lockDelayMs: "any",
+  atMostMs: "any",
+};
+
+/** @param {Record<string, any>} run @returns {JobRun} */
+const jobRun = ({ begin, end, attempt, missed, host = "", started, exit }) => ({
+  begin: new Date(begin),
+  end: new Date(end),
+  attempt,
+  missed,
+  host,
+  started: new Date(started),
+  exit: exit ?? undefined,
+});
+
+/** A job's record and both clocks, as one read has found them. */
+class JobState {
+  /**
+   * @param {string} key @param {any} response The response to a Range request with the clock.
+   * @param {Schedule} schedule @param {number} grantedAt The time to use if the node does not report its clock; 0 if it is unknown.
+   */
+  constructor(key, { kvs, clock }, schedule, grantedAt) {
+    const clusterTime = Number(clock?.unixMs ?? grantedAt);
+    this.record = new JobRecord(key, textOf(key, kvs?.[0]) ?? "");
+    this.revision = kvs?.[0]?.modRevision ?? "0"; // at which the record was last changed
+    this.called = Date.now(); // on this machine's clock
+    this.time = clusterTime || this.called; // on the cluster's clock
+    this.moved = Number(clock?.movedMs ?? 0); // the sum of the corrections of the cluster's clock
+    this.callTime = schedule.callTime(this.called, this.time);
+    this.paused = this.time < this.record.pausedUntil;
+    if (clusterTime) this.record.correct(schedule.zone, clusterTime, this.moved);
+  }
+}
+
+/** One call of once: it acquires the job's lock, records the run that is due, runs the job, and records the result. */
+class JobCall {
+  #core;
+  #name;
+  #key;
+  #schedule;
+  #retry;
+  #lockOptions;
+  #signal; // ends waits and retries
+  /** @type {{ error: unknown, attempt: number } | undefined} */
+  #failure; // of the last attempt, if it may be retried
+
+  /** @param {Core} core @param {string} name @param {OnceOptions} options @param {AbortSignal} signal */
+  constructor(core, name, options, signal) {
+    const { everyMs, at, timeZone, retry = false, ttlMs, labels = {}, lockDelayMs, atMostMs } = options;
+    this.#core = core;
+    this.#signal = signal;
+    this.#name = name;
+    this.#key = `once/${name}`;
+    this.#schedule = Schedule.of(name, { everyMs, at, timeZone });
+    this.#retry = retry;
+    checkLabels(name, labels);
+    // By the label once, conch once tells other calls of a job from ordinary waiters.
+    const labelled = withDefaultLabels(labels, { once: `${everyMs / 1000}s` });
+    this.#lockOptions = { ttlMs, labels: labelled, lockDelayMs, atMostMs };
+  }
+
+  /** @param {(lock: Claim, run: JobRun) => unknown} job @returns {Promise<JobResult<any>>} */
+  async call(job) {
+    const { every } = this.#schedule;
+    let lock;
+    try {
+      lock = await this.#lock(0);
+    } catch (held) {
+      if (!(held instanceof NotGranted)) throw held;
+      const state = await this.#read(undefined, this.#signal);
+      const last = state.record.runs.at(-1);
+      const running = last && String(last.token) === String(held.details.token) && state.callTime < last.end;
+      // With retry, the call may have to take over from the holder.
+      if (state.paused || (running && !this.#retry)) return this.#skipped(state);
+      lock = await this.#lock(every);
+    }
+    for (;;) {
+      try {
+        const result = await keepingProcessAlive(this.#runIfDue(lock, job));
+        if (result) return result;
+      } finally {
+        await lock.close(); // a lost lock is reported as the failure of the attempt
+      }
+      await pause(Math.min(1000 * 2 ** ((this.#failure?.attempt ?? 1) - 1), 300_000, every / 10), this.#signal);
+      lock = await this.#lock(every);
+    }
+  }
+
+  /** @param {number} waitMs */
+  async #lock(waitMs) {
+    const lock = await acquire(this.#core, new ClaimOptions("locks", this.#name, { ...this.#lockOptions, waitMs }), this.#signal);
+    lock.hasWork = true;
+    lock.needsRelease = true;
+    return lock;
+  }
+
+  /**
+   * Runs the job under its lock, if this period needs a run. undefined: the attempt has failed, and may be retried.
+   * @param {Hold} lock @param {(lock: Claim, run: JobRun) => unknown} job
+   * @returns {Promise<JobResult<unknown> | undefined>}
+   */
+  async #runIfDue(lock, job) {
+    let state, run;
+    try {
+      [state, run] = await this.#recordStart(lock);
+    } catch (e) {
+      if (!(e instanceof Lost)) throw e;
+      return this.#fail(e, 1);
+    }
+    if (!run) return this.#skipped(state);
+    const began = performance.now();
+    const [outcome] = await Promise.allSettled([(async () => job(new Claim(lock), jobRun(run)))()]);
+    const held = lock.remainingMs() > 0;
+    const exit = outcome.status === "fulfilled" ? 0 : 1;
+    const recordError = held && (await this.#recordEnd(lock, state, Math.floor(performance.now() - began), exit).catch((e) => e));
+    if (recordError) {
+      const problem = `job ${JSON.stringify(this.#name)} finished, but its result could not be recorded, so the run counts as lost`;
+      warn(`${problem}: ${recordError.message}`, recordError.code);
+    }
+    const skew = this.#skewError(state, true);
+    if (outcome.status === "rejected" || !held) {
+      if (skew) warn(skew.message, skew.code); // the caller gets the job's own error
+      return this.#fail(outcome.status === "rejected" ? outcome.reason : lock.signal.reason, run.attempt);
+    }
+    if (skew) throw skew;
+    return { ran: true, paused: false, value: outcome.value, run: jobRun({ ...run, exit }), ...(recordError && { recordError }) };
+  }
+
+  /**
+   * Records and returns the run that is due, if any. It throws the last failure if that cannot be retried any more.
+   * @param {Hold} lock
+   * @returns {Promise<[JobState, Record<string, any> | undefined]>}
+   */
+  async #recordStart(lock) {
+    const { host = "", user = "" } = { ...processLabels(), ...this.#lockOptions.labels };
+    for (let i = 0; i < maxWriteAttempts; i++) {
+      const state = await this.#read(lock, this.#signal);
+      const { record } = state;
+      const run = state.paused ? undefined : record.nextRun(this.#schedule, state.callTime, this.#retry);
+      if (this.#failure && (state.paused || run?.attempt === 1)) {
+        this.#retry = false;
+        throw this.#failure.error;
+      }
+      if (!run) return [state, undefined];
+      Object.assign(run, {
+        token: lock.token,
+        host,
+        user,
+        started: state.time,
+        ended: null,
+        exit: null,
+        called: state.called,
+        moved_ms: state.moved,
+      });
+      record.put(this.#schedule, run);
+      const written = await this.#write(lock, state);
+      if (written) return [state, run];
+    }
+    throw this.#conflictError();
+  }
+
+  /** @param {Hold} lock @param {JobState} state @param {number} elapsedMs @param {number} exit */
+  async #recordEnd(lock, state, elapsedMs, exit) {
+    for (let i = 0; i < maxWriteAttempts; i++) {
+      const last = state.record.runs.at(-1);
+      if (last?.token !== lock.token) return; // the job was removed while it ran
+      Object.assign(last, { ended: last.started + elapsedMs, exit });
+      const written = await this.#write(lock, state);
+      if (written) return;
+      state = await this.#read(lock);
+    }
+    throw this.#conflictError();
+  }
+
+  #conflictError() {
+    return new ConchError(
+      "UNAVAILABLE",
+      `key ${this.#key} changed during each of ${maxWriteAttempts} attempts to record the run: stop what writes it`,
+    );
+  }
+
+  /**
+   * Writes the record. false: it has changed since it was read, because conch once pause and rm do not take the lock.
+   * @param {Hold} lock @param {JobState} state
+   */
+  async #write(lock, state) {
+    const key = this.#key;
+    const txn = { compares: [{ target: "MOD", key, number: state.revision }], success: [{ put: { key, value: state.record.encode() } }] };
+    const response = await lock.writeKey(key, { txn });
+    if (!response.results[0].txn.succeeded) return false;
+    state.revision = response.revision;
+    return true;
+  }
+
+  /** @param {JobState} state @returns {JobResult<never>} */
+  #skipped(state) {
+    if (state.paused) return { ran: false, paused: true };
+    const skew = this.#skewError(state, false);
+    if (skew) throw skew;
+    return { ran: false, paused: false, run: jobRun(state.record.runs[state.record.runs.length - 1]) };
+  }
+
+  /**
+   * Returns the error CLOCK_SKEW if the call has counted for another period than its caller meant.
+   * @param {JobState} state @param {boolean} ran
+   */
+  #skewError({ called, time, callTime }, ran) {
+    const skewMs = Math.abs(called - time);
+    if (skewMs <= maxSkewMs || this.#schedule.period(called).begin === this.#schedule.period(callTime).begin) return undefined;
+    const problem = `this machine's clock is ${Math.floor(skewMs / 1000)} s ${called > time ? "ahead of" : "behind"} the cluster's clock`;
+    const effect = `the call counted for another period; the job ${ran ? "ran" : "was skipped"}`;
+    return new ConchError("CLOCK_SKEW", `${this.#name}: ${problem}, so ${effect}: correct the clock that is wrong`, { ran });
+  }
+
+  /** Throws an error, unless the job is to be retried. @param {unknown} error @param {number} attempt @returns {undefined} */
+  #fail(error, attempt) {
+    if (!this.#retry || this.#signal.aborted) throw error;
+    this.#failure = { error, attempt };
+  }
+
+  /** @param {Hold} [lock] @param {AbortSignal} [signal] */
+  async #read(lock, signal) {
+    const { transport } = this.#core;
+    const response = await transport.request("Range", { key: this.#key, clock: true }, { signal }).catch((e) => {
+      if (e.code !== "NOT_ENABLED") throw e;
+      return transport.request("Range", { key: this.#key }, { signal });
+    });
+    return new JobState(this.#key, response, this.#schedule, lock?.since ?? 0);
+  }
+}
+
+/**
+ * Implements Client.once.
+ * @param {Core} core @param {string} name @param {OnceOptions} options @param {(lock: Claim, run: JobRun) => unknown} job
+ */
+async function runOnce(core, name, options, job) {
+  checkString("the name", name);
+  checkWork(name, "job", job);
+  checkOptions(name, options, onceOptionTypes);
+  return core.call(options.signal, async (signal) => new JobCall(core, name, options, signal).call(job));
+}
+
+// One call of lock or elect.
+
+
+/**
+ * Returns the result of the caller's function, or the claim if there is no function.
+ * @param {Core} core @param {"locks" | "elections"} kind @param {string} name
+ * @param {unknown[]} rest The arguments after the name.
+ * @returns {Promise<any>}
+ */
+async function take(core, kind, name, rest) {
+  const { options, work } = splitArguments(name, rest);
+  const checked = new ClaimOptions(kind, name, options);
+  return core.call(options.signal, async (signal) => {
+    const hold = await acquire(core, checked, signal);
+    return work ? runWhileHeld(hold, work) : new Claim(hold);
+  });
+}
+
+// Watches of keys and leaders.
+
+
+const maxMissed = 1000; // values that a watch reads from the history at a time
+const slowCallerMs = 1_000; // a caller that takes longer for the values of a key is given the newest value next
+
+/** How a watch reads a key. */
+class KeySource {
+  skipsForSlowCallers = true;
+
+  /** @param {string} key */
+  constructor(key) {
+    checkString("the key", key);
+    this.name = key;
+    this.path = pathOf("keys", key);
+  }
+
+  /** @param {any} response */
+  valueIn(response) {
+    return textOf(this.name, response.kvs?.[0]);
+  }
+
+  /**
+   * Yields the values between two responses, newest first.
+   * @param {any} seen @param {any} response @param {(method: string, body: object) => Promise<any>} request
+   */
+  async *missedValues(seen, response, request) {
+    for (let count = 0; count < maxMissed; count++) {
+      const revision = Number(response.kvs?.[0]?.modRevision ?? 0) - 1;
+      if (revision <= Number(seen.revision)) return;
+      response = await request("Range", { key: this.name, revision });
+      yield this.valueIn(response);
+    }
+  }
+}
+
+/** How a watch reads the leader of an election. */
+class LeaderSource {
+  skipsForSlowCallers = false;
+
+  /** @param {string} name */
+  constructor(name) {
+    checkString("the name", name);
+    this.name = name;
+    this.path = pathOf("elections", name);
+  }
+
+  /** @param {any} response */
+  valueIn(response) {
+    return textOf(this.name, response.election?.leader);
+  }
+
+  /**
+   * Yields the values of the leaders between two responses, newest first.
+   * @param {any} seen @param {any} response @param {(method: string, body: object) => Promise<any>} request
+   */
+  async *missedValues(seen, { election = {} }, request) {
+    const first = seen.election?.createRevision === election.createRevision ? Number(seen.election?.term ?? 0) + 1 : 1;
+    const last = Number(election.term ?? 0) - (election.leader ? 1 : 0);
+    if (first > last) return;
+    const limit = Math.min(last - first + 17, maxMissed); // further leaders may have followed
+    const { tenures = [] } = await request("ElectionHistory", { name: this.name, limit });
+    for (const tenure of tenures.reverse()) {
+      if (tenure.term >= first && tenure.term <= last && tenure.fromRevision > Number(seen.revision)) yield textOf(this.name, tenure);
+    }
+  }
+}
+
+/** A long poll of a watch, which stays open while the watch checks its node. */
+class WatchPoll {
+  /** @type {PromiseSettledResult<any> | undefined} */
+  outcome;
+  #onOutcome = () => {};
+
+  /** @param {Core} core @param {string} path @param {string} after The revision that the watch has seen. @param {AbortSignal} signal */
+  constructor({ limits, transport }, path, after, signal) {
+    this.after = after;
+    this.exchange = new Exchange(signal);
+    Promise.allSettled([transport.poll(`${path}?after=${after}`, undefined, pollSilenceMs, this.exchange).catch(allowNotFound)]).then(
+      ([outcome]) => {
+        limits.endOptionalPoll();
+        this.outcome = outcome;
+        this.#onOutcome();
+      },
+    );
+  }
+
+  /** Waits for the outcome, which an abort also causes, or for a time. @param {number} timeoutMs */
+  async wait(timeoutMs) {
+    if (this.outcome) return;
+    await new Promise((resolve) => {
+      const timer = setTimeout(resolve, timeoutMs);
+      this.#onOutcome = () => resolve(clearTimeout(timer));
+    });
+  }
+}
+
+/** Follows a source. A long poll reports a change at once, and every 3 s without a change a linearizable read checks the node. */
+class Watch {
+  #core;
+  #source;
+  #options;
+  #signal;
+  /** @type {any} */
+  #seen; // the last response
+  #seenAt = 0;
+  /** @type {WatchPoll | undefined} */
+  #poll;
+
+  /** @param {Core} core @param {KeySource | LeaderSource} source @param {WatchOptions} options */
+  constructor(core, source, options) {
+    checkOptions(source.name, options, { signal: "AbortSignal", onConnection: "function" });
+    this.#core = core;
+    this.#source = source;
+    this.#options = { ...options };
+    this.#signal = core.signal;
+  }
+
+  /** @returns {AsyncGenerator<string | undefined, void, void>} */
+  async *values() {
+    await this.#withSignal(async () => {
+      this.#seen = await this.#core.transport.request(this.#source.path, undefined, { signal: this.#signal }).catch(allowNotFound);
+    });
+    this.#seenAt = now();
+    let last = this.#source.valueIn(this.#seen);
+    yield last;
+    for (;;) {
+      for (const value of await this.#withSignal(() => this.#waitForChange(last))) {
+        if (value === last) continue;
+        last = value;
+        yield value;
+      }
+    }
+  }
+
+  /**
+   * Runs a step of the watch. Nothing stays open between steps, because the caller may drop the watch without ending it.
+   * @template T @param {() => Promise<T>} step
+   */
+  async #withSignal(step) {
+    const { signal, unlink } = linkSignals(this.#core.signal, this.#options.signal);
+    this.#signal = signal;
+    try {
+      return await step();
+    } finally {
+      this.#poll?.exchange.abandon();
+      this.#poll = undefined;
+      unlink();
+    }
+  }
+
+  /** Returns the next values, of which one differs from the last value. @param {string | undefined} last */
+  async #waitForChange(last) {
+    let skip = this.#source.skipsForSlowCallers && now() - this.#seenAt > slowCallerMs;
+    let checkAt = now() + probeIntervalMs;
+    for (;;) {
+      let values = now() < checkAt ? await this.#awaitPoll(checkAt, skip) : undefined;
+      if (!values) {
+        values = await this.#check();
+        checkAt = now() + probeIntervalMs;
+        if (this.#poll) this.#core.transport.movePoll(this.#poll.exchange);
+      }
+      if (values.some((value) => value !== last)) return values;
+      skip = false;
+    }
+  }
+
+  /**
+   * Returns the values that the long poll reports, or undefined when it is time for a check.
+   * @param {number} checkAt @param {boolean} skip Only the newest value is wanted.
+   */
+  async #awaitPoll(checkAt, skip) {
+    const { limits, transport } = this.#core;
+    const admitted = !this.#poll && limits.tryStartOptionalPoll();
+    if (admitted) this.#poll = new WatchPoll(this.#core, this.#source.path, this.#seen.revision, this.#signal);
+    const poll = this.#poll;
+    if (!poll) return pause(Math.max(0, checkAt - now()), this.#signal);
+    await poll.wait(Math.max(0, checkAt - now()));
+    if (!poll.outcome) return undefined;
+    this.#poll = undefined;
+    try {
+      if (poll.outcome.status === "rejected") throw poll.outcome.reason;
+      const response = poll.outcome.value;
+      const overtaken = poll.after !== this.#seen.revision && Number(response?.revision) < Number(this.#seen.revision); // by a check
+      return !response || overtaken ? [] : await this.#accept(response, transport.timeoutMs(), skip);
+    } catch (error) {
+      if (!isTransient(error)) throw error;
+      return await pause(transport.backoffMs(error), this.#signal);
+    }
+  }
+
+  /** Reads the present state, from one node after the other, until a node with a quorum responds. Returns the new values. */
+  async #check() {
+    const { limits, transport } = this.#core;
+    const signal = this.#signal;
+    const began = now();
+    let connected = true;
+    for (let failures = 0; ; failures++) {
+      const timeoutMs = Math.min(transport.timeoutMs(failures), maxProbeTimeoutMs);
+      const read = async () => {
+        const response = await transport.attempt(this.#source.path, undefined, timeoutMs, { signal }).catch(allowNotFound);
+        return this.#accept(response, timeoutMs, false);
+      };
+      const values = await limits.requests.run(read, signal).catch((error) => {
+        if (!isTransient(error)) throw error;
+      });
+      if (values) {
+        if (!connected) this.#options.onConnection?.(true);
+        return values;
+      }
+      if (connected && now() - began >= probeIntervalMs) {
+        connected = false;
+        this.#options.onConnection?.(false);
+      }
+      await pause(retryPauseMs(failures + 1), signal);
+    }
+  }
+
+  /**
+   * Advances the watch to a response, and returns the values up to it, oldest first.
+   * @param {any} response @param {number} timeoutMs @param {boolean} skip Only the newest value is wanted.
+   */
+  async #accept(response, timeoutMs, skip) {
+    const values = [this.#source.valueIn(response)];
+    /** @param {string} method @param {object} body */
+    const request = (method, body) => this.#core.transport.attempt(method, body, timeoutMs, { signal: this.#signal });
+    try {
+      if (!skip) for await (const value of this.#source.missedValues(this.#seen, response, request)) values.push(value);
+    } catch (error) {
+      if (!(error instanceof ConchError) || isTransient(error)) throw error;
+      // After other errors, such as COMPACTED, the history is not available.
+    }
+    this.#seen = response;
+    this.#seenAt = now();
+    return values.reverse();
+  }
+}
+
+// The public client.
+
+
+/** A client of one cluster. Any number of tasks can share it. */
+class Client {
+  #core;
+
+  /**
+   * The environment provides the settings that are not given.
+   * @param {string | readonly string[]} [endpoints] A list of host:port, or one string with commas between them.
+   * @param {ClientOptions} [options]
+   */
+  constructor(endpoints, options = {}) {
+    this.#core = new Core(endpoints, options);
+  }
+
+  /** @type {Take<LockOptions>} */
+  lock = (/** @type {string} */ name, /** @type {any[]} */ ...rest) => take(this.#core, "locks", name, rest);
+
+  /** @type {Take<ElectOptions>} */
+  elect = (/** @type {string} */ name, /** @type {any[]} */ ...rest) => take(this.#core, "elections", name, rest);
+
+  /**
+   * Runs a singleton worker: it campaigns, calls work while this process leads, and resigns. The signal that work gets aborts when the
+   * leadership is lost, or when the option signal aborts. work must then stop; lead always waits for it.
+   *
+   * If work returns while it still leads, lead returns its result. After a loss, an outage or an error from work, lead campaigns again,
+   * with a pause that grows from 0.1 s to 15 s. Errors are reported as process warnings of the type ConchWarning. lead throws only
+   * if the option signal aborts, the client is closed, waitMs is over, or the options are invalid.
+   * @type {Lead}
+   */
+  lead = (/** @type {string} */ name, /** @type {any[]} */ ...rest) => runLead(this.#core, name, rest);
+
+  /**
+   * Calls job under the lock name, unless the job already ran in this period on any machine. The job shares its lock and history
+   * with conch once. An error from the job is recorded as a failure, and thrown. If this machine's clock is so wrong that the
+   * call counts for another period, it ends with the code CLOCK_SKEW. A process warning of the type ConchWarning reports a result
+   * that could not be recorded, and the clock skew of a job that failed.
+   * @template T
+   * @param {string} name @param {OnceOptions} options @param {(lock: Claim, run: JobRun) => T} job
+   * @returns {Promise<JobResult<Awaited<T>>>}
+   */
+  async once(name, options, job) {
+    return runOnce(this.#core, name, options ?? {}, job);
+  }
+
+  /**
+   * Changes the capacity of a semaphore, even while it is in use. Growing admits waiters immediately. Shrinking takes nothing
+   * from holders, and rejects waiters that need more than the new capacity. Callers that still pass the old capacity keep working.
+   * If the response is lost, the code is UNKNOWN_OUTCOME, and the resize may still take effect.
+   * @param {string} name @param {number} capacity
+   * @param {{ reason?: string }} [options] The reason goes to the audit log.
+   * @returns {Promise<void>}
+   */
+  async resize(name, capacity, options = {}) {
+    checkString("the name", name);
+    checkOptions(name, options, { reason: "string" });
+    this.#core.signal.throwIfAborted();
+    const { reason = "" } = options;
+    const { user, host } = processLabels();
+    const by = [user, host]
+      .filter(Boolean)
+      .join("@")
+      .replace(/[^ -~]/g, "?")
+      .slice(0, 128);
+    await this.#core.transport.writeAtMostOnce("ResizeSemaphore", { name, capacity, reason, by });
+  }
+
+  /**
+   * Returns the text of a key, or undefined if there is no such key.
+   * @param {string} key
+   * @returns {Promise<string | undefined>}
+   */
+  async get(key) {
+    checkString("the key", key);
+    const { kvs } = await this.#core.transport.request("Range", { key }, { signal: this.#core.signal });
+    return textOf(key, kvs?.[0]);
+  }
+
+  /**
+   * Yields the text of a key, and again whenever it has changed; undefined if there is no such key.
+   * @param {string} key
+   * @param {WatchOptions} [options]
+   * @returns {AsyncGenerator<string | undefined, void, void>}
+   */
+  watch(key, options = {}) {
+    return new Watch(this.#core, new KeySource(key), options).values();
+  }
+
+  /**
+   * Yields the value of an election's leader, and again whenever it has changed; undefined if nobody leads.
+   * @param {string} name
+   * @param {WatchOptions} [options]
+   * @returns {AsyncGenerator<string | undefined, void, void>}
+   */
+  watchLeader(name, options = {}) {
+    return new Watch(this.#core, new LeaderSource(name), options).values();
+  }
+
+  /**
+   * Closes the client. Waits, watches and later calls throw a ConchError with the code CLOSED, and the signals of held locks abort.
+   * The locks are released, but a lock with a function only when that function returns. close waits up to 1 s for such functions.
+   * @returns {Promise<void>}
+   */
+  close() {
+    return this.#core.close();
+  }
+
+  [Symbol.asyncDispose]() {
+    return this.close();
+  }
+}
+
+// The public names, and the functions that use the client of the environment.
+
+
+const settingVariables = ["CONCH_ENDPOINTS", "CONCH_CELL", "CONCH_CREDENTIAL_FILE", "CONCH_CACERT", "CONCH_CERT"];
+
+/** @type {{ environment: string, client: Client } | undefined} */
+let cached;
+
+/** Returns the same client while the environment stays the same, so that its limits hold for all callers together. */
+function defaultClient() {
+  const environment = JSON.stringify(settingVariables.map((name) => process.env[name]));
+  if (cached?.environment !== environment) cached = { environment, client: new Client() };
+  return cached.client;
+}
+
+/** @param {"lock" | "elect" | "lead"} method @param {string} name @param {unknown[]} rest @returns {Promise<any>} */
+const callDefault = (method, name, rest) => Reflect.apply(defaultClient()[method], undefined, [name, ...rest]);
+
+/**
+ * Client.lock, for the cluster of the environment.
+ * @type {Take<LockOptions>}
+ */
+const lock = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => callDefault("lock", name, rest);
+
+/**
+ * Client.elect, for the cluster of the environment.
+ * @type {Take<ElectOptions>}
+ */
+const elect = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => callDefault("elect", name, rest);
+
+/**
+ * Client.lead, for the cluster of the environment.
+ * @type {Lead}
+ */
+const lead = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => callDefault("lead", name, rest);
+
+/**
+ * Client.once, for the cluster of the environment.
+ * @template T
+ * @param {string} name @param {OnceOptions} options @param {(lock: Claim, run: JobRun) => T} job
+ * @returns {Promise<JobResult<Awaited<T>>>}
+ */
+async function once(name, options, job) {
+  return defaultClient().once(name, options, job);
+}
+
+/**
+ * Client.resize, for the cluster of the environment.
+ * @param {string} name @param {number} capacity @param {{ reason?: string }} [options]
+ */
+async function resize(name, capacity, options) {
+  return defaultClient().resize(name, capacity, options);
+}
+
+/**
+ * Client.get, for the cluster of the environment.
+ * @param {string} key
+ */
+async function get(key) {
+  return defaultClient().get(key);
+}
+
+exports.Claim = Claim;
+exports.Client = Client;
+exports.ConchError = ConchError;
+exports.Lost = Lost;
+exports.NotGranted = NotGranted;
+exports.elect = elect;
+exports.get = get;
+exports.lead = lead;
+exports.lock = lock;
+exports.once = once;
+exports.resize = resize;

@@ -1,0 +1,105 @@
+//go:build unix
+
+package e2e
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+// httpProxies are reverse proxies with their default settings, and with no more configuration than they require. nginx would
+// send the name of its upstream block as the host, which a node accepts only with --allow-host.
+var httpProxies = []struct {
+	program string
+	flags   string // followed by the configuration file
+	config  string // with the proxy's address, and the lines of the nodes
+	node    string // with the node's address
+}{
+	{
+		program: "nginx",
+		flags:   "-p . -e stderr -c",
+		config: `daemon off; master_process off; pid nginx.pid; events {}
+http {
+  access_log off;
+  client_body_temp_path .; proxy_temp_path .; fastcgi_temp_path .; uwsgi_temp_path .; scgi_temp_path .;
+  server { listen %s; location / { proxy_pass http://conch; proxy_set_header Host $http_host; } }
+  upstream conch { %s }
+}
+`,
+		node: "server %s;\n",
+	},
+	{
+		program: "haproxy",
+		flags:   "-db -f",
+		config: `defaults
+  mode http
+  timeout connect 5s
+  timeout client 30s
+  timeout server 30s
+listen conch
+  bind %s
+%s`,
+		node: "  server %[1]s %[1]s\n",
+	},
+}
+
+// TestClientsBehindProxies runs the shared cases with the Python and Node clients, which know only the address of an HTTP proxy.
+// The cases include the loss of nodes behind the proxy. The Go client needs TCP to the nodes.
+func TestClientsBehindProxies(t *testing.T) {
+	tier.Require(t, tier.Full, "needs nginx and HAProxy, and runs the client cases again")
+	t.Parallel()
+	clients := filepath.Join(repository, "clients")
+	text, err := os.ReadFile(filepath.Join(clients, "cases.txt"))
+	must(t, err)
+	basics, _, _ := strings.Cut(string(text), "\n"+faultHeading)
+	for _, proxy := range httpProxies {
+		t.Run(proxy.program, func(t *testing.T) {
+			requirePrograms(t, proxy.program)
+			t.Parallel()
+			c := start(t)
+			ports, err := cluster.FreePorts(1)
+			must(t, err)
+			address, nodes := fmt.Sprint("127.0.0.1:", ports[0]), ""
+			for _, endpoint := range c.Endpoints() {
+				nodes += fmt.Sprintf(proxy.node, endpoint)
+			}
+			startHTTPProxy(t, address, fmt.Sprintf(proxy.config, address, nodes), proxy.program, strings.Fields(proxy.flags))
+			s := &stage{c: c, operator: dial(t, c), endpoints: []string{address}, onlyHTTP: true}
+			s.play(t, clients, basics)
+		})
+	}
+}
+
+// startHTTPProxy runs a proxy until the end of the test, and waits until it listens.
+func startHTTPProxy(t *testing.T, address, config, program string, flags []string) {
+	t.Helper()
+	dir := t.TempDir()
+	file := filepath.Join(dir, "proxy.conf")
+	must(t, os.WriteFile(file, []byte(config), 0o600))
+	var log strings.Builder
+	cmd := exec.Command(program, append(flags, file)...)
+	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &log, &log
+	must(t, cmd.Start())
+	t.Cleanup(func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+		if t.Failed() {
+			t.Logf("the log of %s:\n%s", program, &log)
+		}
+	})
+	waitForSuccess(t, program, func() error {
+		conn, err := net.Dial("tcp", address)
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
+}
