@@ -20,7 +20,8 @@ func (r *Record) Correct(zone *time.Location, now Clock) {
 	}
 	skewLimit := Schedule{Every: r.every()}
 	var moved map[int]bool // by index in Runs
-	for i := range r.Runs {
+	// Only a foreign writer stores more than MaxRuns runs, and moving each of them would evaluate a cron expression.
+	for i := max(0, len(r.Runs)-MaxRuns); i < len(r.Runs); i++ {
 		run := &r.Runs[i]
 		by := now.Moved - time.Duration(run.MovedMillis)*time.Millisecond
 		if counted, ran := run.correctedStart(skewLimit, by, now.Now); !ran.IsZero() {

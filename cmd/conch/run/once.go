@@ -80,13 +80,10 @@ func (j *onceRun) TryLock() (once.Lock, uint64, error) {
 	return l, 0, err
 }
 
-// Lock implements once.Cell. It waits for at most one period, because the next period's call then joins the queue. A cron period
-// has a known end. An extra run and a call with --join wait without a timeout.
+// Lock implements once.Cell. An extra run and a call with --join wait without a timeout.
 func (j *onceRun) Lock() (once.Lock, error) {
-	j.request.Try, j.request.HasWait, j.request.Wait = false, !j.job.Manual && !j.job.Join, j.job.Schedule.Every
-	if s, now := j.job.Schedule, j.program.Results.Now(); s.Cron() != "" {
-		j.request.Wait = min(s.Period(s.Called(now, time.Time{})).End.Sub(now), once.MaxEvery)
-	}
+	j.request.Try, j.request.HasWait = false, !j.job.Manual && !j.job.Join
+	j.request.Wait = jobrecord.LockTimeout(j.job.Schedule, j.program.Results.Now())
 	return j.acquireJob()
 }
 
