@@ -1,3 +1,4 @@
+/* oxlint-disable no-unused-private-class-members */
 /**
  * Locks and elections of Conch, for Node 18 and later. Copy this file, and conch.d.mts for TypeScript.
  *

@@ -52,5 +52,7 @@ for (const project of ["src/tsconfig.json", "tsconfig.json"]) {
   const { status } = spawnSync(process.execPath, [tsc, "-p", join(client, project)], { stdio: "inherit" });
   if (status !== 0) process.exit(1);
 }
-for (const name of ["conch.d.mts", "conch.d.cts"]) emit(name, read(root, ".cache/types/conch.d.mts"));
+// The compiler marks each class with the member #private, which the linter takes for an unused one.
+const declarations = `/* oxlint-disable no-unused-private-class-members */\n${read(root, ".cache/types/conch.d.mts")}`;
+for (const name of ["conch.d.mts", "conch.d.cts"]) emit(name, declarations);
 emit("LICENSE", read(root, "LICENSE")); // npm packs no links
