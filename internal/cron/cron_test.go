@@ -2,12 +2,16 @@ package cron
 
 import (
 	"os"
+	"os/exec"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 	_ "time/tzdata"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 func loadZone(t testing.TB, name string) *time.Location {
@@ -69,6 +73,38 @@ func TestDueTimesEqualDebianCron(t *testing.T) {
 	}
 	if compared != 181 {
 		t.Errorf("compared %d expressions, want 181", compared)
+	}
+}
+
+// TestDueTimesEqualSystemd gets a second opinion over several years. It uses UTC, because systemd skips the times in a gap.
+func TestDueTimesEqualSystemd(t *testing.T) {
+	tier.Require(t, tier.Full, "it needs systemd")
+	if _, err := exec.LookPath("systemd-analyze"); err != nil {
+		t.Skip("systemd-analyze is not installed")
+	}
+	for expression, calendar := range map[string]string{
+		"30 2 * * 1-5":       "Mon..Fri 02:30",
+		"0 0 29 2 *":         "*-02-29",
+		"0 0 31 * *":         "*-*-31",
+		"0 0 */2 * 1":        "Mon *-*-1/2",
+		"0 0 1-7 * */7":      "Sun *-*-1..7",
+		"5-59/20 4 1 */5 *":  "*-1/5-01 04:5/20",
+		"0 22 * nov,dec 5-7": "Fri..Sun *-11,12-* 22:00",
+	} {
+		cmd := exec.Command("systemd-analyze", "calendar", "--iterations=30", "--base-time=2030-01-01 00:00:00", calendar)
+		cmd.Env = []string{"TZ=UTC", "LC_ALL=C"}
+		out, err := cmd.Output()
+		times := regexp.MustCompile(`(\S+ \S+) UTC`).FindAllStringSubmatch(string(out), -1)
+		if err != nil || len(times) != 30 {
+			t.Fatalf("%s: %v: %s", calendar, err, out)
+		}
+		s, due := mustParse(t, expression, time.UTC), calendarStart
+		for _, want := range times {
+			due = s.Next(due)
+			if due.Format(time.DateTime) != want[1] {
+				t.Fatalf("%s: got %v, but systemd has %s", expression, due, want[1])
+			}
+		}
 	}
 }
 
@@ -136,7 +172,7 @@ func TestShortestGap(t *testing.T) {
 // FuzzSchedule checks that Latest and Next agree, and that they find the due times that a scan of every minute finds.
 func FuzzSchedule(f *testing.F) {
 	var zones []*time.Location
-	for _, name := range []string{"UTC", "Europe/Berlin", "America/Santiago", "Australia/Lord_Howe", "Antarctica/Troll", "Africa/Casablanca"} {
+	for name := range strings.FieldsSeq("UTC Europe/Berlin America/Santiago Australia/Lord_Howe Antarctica/Troll Africa/Casablanca") {
 		zones = append(zones, loadZone(f, name))
 	}
 	for i, expression := range []string{"30 2 * * 1-5", "*/20 2 * * *", "0,30 0,23 * * *", "15 2 * * *", "0 0 29 2 */7", "@hourly"} {

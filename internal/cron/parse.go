@@ -26,11 +26,14 @@ type field struct {
 }
 
 var (
+	monthNames   = strings.Fields("jan feb mar apr may jun jul aug sep oct nov dec")
+	weekdayNames = strings.Fields("sun mon tue wed thu fri sat")
+
 	minuteField  = field{name: "minute", max: 59, maxStep: 60}
 	hourField    = field{name: "hour", max: 23, maxStep: 24}
 	dayField     = field{name: "day of month", min: 1, max: 31, maxStep: 31}
-	monthField   = field{name: "month", min: 1, max: 12, maxStep: 12, names: strings.Fields("jan feb mar apr may jun jul aug sep oct nov dec")}
-	weekdayField = field{name: "day of week", max: 7, maxStep: 7, names: strings.Fields("sun mon tue wed thu fri sat")}
+	monthField   = field{name: "month", min: 1, max: 12, maxStep: 12, names: monthNames}
+	weekdayField = field{name: "day of week", max: 7, maxStep: 7, names: weekdayNames}
 )
 
 var macros = map[string]string{

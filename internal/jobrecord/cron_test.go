@@ -115,8 +115,8 @@ func TestChangedCronRunsOncePerDay(t *testing.T) {
 // The machines call at every due time of the schedule that is installed, except during an outage.
 func TestChangedScheduleInventsNoMissedRuns(t *testing.T) {
 	schedules := []Schedule{
-		cronIn(t, "30 2 * * *", "UTC"), cronIn(t, "30 2 * * 1-5", "Asia/Tokyo"), cronIn(t, "0 3 * * 0,6", "UTC"), cronIn(t, "@weekly", "UTC"),
-		cronIn(t, "0 9-17 * * *", "UTC"), cronIn(t, "15 0-8 * * *", "UTC"),
+		cronIn(t, "30 2 * * *", "UTC"), cronIn(t, "30 2 * * 1-5", "Asia/Tokyo"), cronIn(t, "0 3 * * 0,6", "UTC"),
+		cronIn(t, "@weekly", "UTC"), cronIn(t, "0 9-17 * * *", "UTC"), cronIn(t, "15 0-8 * * *", "UTC"),
 		{Every: day, At: clockTime(1, 0)}, {Every: day, At: clockTime(14, 0)}, {Every: 3 * time.Hour}, {Every: 7 * day},
 	}
 	rapid.Check(t, func(t *rapid.T) {
@@ -153,6 +153,7 @@ func TestChangedScheduleInventsNoMissedRuns(t *testing.T) {
 }
 
 func TestMissedPeriodsAcrossAChange(t *testing.T) {
+	floating := func(every time.Duration) Schedule { return Schedule{Every: every, Floating: true} }
 	nightly := cronIn(t, "30 2 * * *", "UTC")
 	for name, c := range map[string]struct {
 		old, current Schedule
@@ -162,7 +163,7 @@ func TestMissedPeriodsAcrossAChange(t *testing.T) {
 		"to every minute after a missed night": {nightly, cronIn(t, "* * * * *", "UTC"), day + 9*time.Hour, 1},
 		"the same times in another notation":   {Schedule{Every: day, At: clockTime(2, 30)}, nightly, 4 * day, 3},
 		"half an hour later":                   {nightly, cronIn(t, "0 3 * * *", "UTC"), 4*day + time.Hour, 3},
-		"a shorter floating period":            {Schedule{Every: day, Floating: true}, Schedule{Every: time.Hour, Floating: true}, day / 2, 0},
+		"a shorter floating period":            {floating(day), floating(time.Hour), day / 2, 0},
 	} {
 		var r Record
 		first := friday.Add(clockTime(2, 30))

@@ -31,10 +31,12 @@ type scheduleFlags struct {
 func (f *scheduleFlags) add(c *cobra.Command) {
 	flags := c.Flags()
 	flags.StringVar(&f.cron, "cron", "", "cron `EXPRESSION` that gives the due times, such as '30 2 * * 1-5' or @daily")
-	flags.StringVar(&f.zone, "tz", "", "time `ZONE` of the schedule, such as Europe/Rome (default: $CRON_TZ with --cron, $TZ, the machine's zone)")
+	flags.StringVar(&f.zone, "tz", "",
+		"time `ZONE` of the schedule, such as Europe/Rome (default: $CRON_TZ with --cron, $TZ, the machine's zone)")
 	flags.DurationVar(&f.grace, "grace", 0, "report the job as late if no run has started this long after its due time")
 	flags.DurationVar(&f.every, "every", 0, "length of the period, from 1s to 366d, instead of --cron")
-	flags.StringVar(&f.at, "at", "00:00", "time of day `HH:MM` at which a period of --every starts; shorter periods are aligned to this time")
+	flags.StringVar(&f.at, "at", "00:00",
+		"time of day `HH:MM` at which a period of --every starts; shorter periods are aligned to this time")
 }
 
 // schedule returns the schedule that the flags define.

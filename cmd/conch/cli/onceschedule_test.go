@@ -22,7 +22,7 @@ func TestOnceCronPeriodAndZone(t *testing.T) {
 		"an empty TZ":         {weekdays, env{"TZ": ""}, "2026-03-13T02:30:00Z"},
 		"TZ":                  {weekdays, env{"TZ": ":Asia/Tokyo"}, "2026-03-13T02:30:00+09:00"},
 		"CRON_TZ":             {weekdays, env{"TZ": "Asia/Tokyo", "CRON_TZ": "Europe/Rome"}, "2026-03-13T02:30:00+01:00"},
-		"--tz":                {[]string{"--cron=@monthly", "--tz", "America/New_York"}, env{"CRON_TZ": "Asia/Tokyo"}, "2026-03-01T00:00:00-05:00"},
+		"--tz":                {[]string{"--cron=@monthly", "--tz", "Asia/Dubai"}, env{"CRON_TZ": "UTC"}, "2026-03-01T00:00:00+04:00"},
 		"--tz with --every":   {[]string{"--every", "24h", "--tz", "Asia/Tokyo"}, nil, "2026-03-14T00:00:00+09:00"},
 		"CRON_TZ and --every": {[]string{"--every", "24h"}, env{"CRON_TZ": "Asia/Tokyo", "CONCH_CRON": "@yearly"}, "2026-03-14T00:00:00Z"},
 		"CONCH_EVERY":         {weekdays, env{"TZ": "UTC", "CONCH_EVERY": "1h"}, "2026-03-13T02:30:00Z"},
@@ -121,7 +121,7 @@ func TestOnceCheckReportsLateAndUnknownJobs(t *testing.T) {
 	if got.code != exitFailed || !strings.Contains(got.err, "job backup is late for its run of 2026-03-14 00:00:00 UTC") {
 		t.Errorf("after the grace time: %+v", got)
 	}
-	if got := check(time.Hour, "ls", "-o", "json"); got.code != 0 || !strings.Contains(strings.ReplaceAll(got.out, " ", ""), `"late":true`) {
+	if got := check(time.Hour, "ls", "-o", "json"); got.code != 0 || !strings.Contains(got.out, `"late":true`) {
 		t.Errorf("as JSON: %+v", got)
 	}
 	if got := check(time.Hour, "status", "backup"); !strings.Contains(got.out, "backup: @daily (UTC)\nlate: a run was due at 00:00:00") {
@@ -132,7 +132,8 @@ func TestOnceCheckReportsLateAndUnknownJobs(t *testing.T) {
 	}
 	foreign := newCell(t)
 	foreign.Put(once.Key("backup"), "not a record", 0)
-	if named, all := execute(foreign, "once", "ls", "--check", "backup"), execute(foreign, "once", "ls", "--check"); named.code != 1 || all.code != 0 {
+	named, all := execute(foreign, "once", "ls", "--check", "backup"), execute(foreign, "once", "ls", "--check")
+	if named.code != 1 || all.code != 0 {
 		t.Errorf("without any job: %+v with a name, %+v without", named, all)
 	}
 }

@@ -173,8 +173,9 @@ func TestCallersShareAttemptsAndBackoff(t *testing.T) {
 		t.Errorf("on Monday, Friday's call gets %v", plan.Run)
 	}
 	j.pause(t, 0)
-	if plan := expect(weekdays(), 6, api.PlanRunResponse_PAUSED, 0); plan.Pause.GetReason() != "migration" || plan.Pause.GetUntilUnixMs() != 0 {
-		t.Errorf("the pause is %v", plan.Pause)
+	pause := expect(weekdays(), 6, api.PlanRunResponse_PAUSED, 0).Pause
+	if pause.GetReason() != "migration" || pause.GetUntilUnixMs() != 0 {
+		t.Errorf("the pause is %v", pause)
 	}
 }
 
@@ -224,7 +225,8 @@ func TestInvalidRequests(t *testing.T) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
-	if _, err := Plan(weekdays(), &api.KeyValue{Value: []byte("42")}, clock); err == nil || !strings.Contains(err.Error(), "not a job record") {
+	_, err := Plan(weekdays(), &api.KeyValue{Value: []byte("42")}, clock)
+	if err == nil || !strings.Contains(err.Error(), "not a job record") {
 		t.Errorf("with a foreign value: %v", err)
 	}
 }
