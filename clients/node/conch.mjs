@@ -2551,7 +2551,30 @@ class Schedule {
 // The stored history of a once-per-period job, in the format of the Go package sdk/once.
 // Times are Unix milliseconds, and durations are milliseconds.
 
+const maxCounted = 2000; // periods that a count across a schedule change visits
 const runTimes = ["begin", "end", "started", "ended", "called"]; // the fields of a run that are times
+
+/**
+ * Counts the periods between two runs. If their schedules differ, it returns the lowest count for any time of the change.
+ * A number in place of a schedule is the length of periods whose times are unknown.
+ * @param {Schedule | number} old @param {Schedule | number} current @param {number} start @param {number} end
+ */
+function countMissed(old, current, start, end) {
+  const longer = Math.max(...[old, current].map((periods) => (typeof periods === "number" ? periods : periods.every)));
+  const longPeriods = Math.max(0, Math.floor((end - start) / longer));
+  if (typeof current === "number") return longPeriods;
+  if (typeof old === "number") return Math.min(longPeriods, current.countBetween(start, end));
+  if (old.every === current.every && old.at === current.at) return current.countBetween(start, end);
+  let [oldDue, currentDue] = [start, current.period(start - 1).end];
+  let [unchanged, changed] = [0, 0]; // the lowest counts so far, if the change is still to come and if it has happened
+  for (let i = 0; i < maxCounted; i++) {
+    const due = Math.min(oldDue, currentDue);
+    if (due >= end) break;
+    if (oldDue === due) [unchanged, oldDue] = [unchanged + 1, old.period(due).end];
+    if (currentDue === due) [changed, currentDue] = [Math.min(changed + 1, unchanged), current.period(due).end];
+  }
+  return changed;
+}
 
 /** The run history of a job, as stored in the key once/NAME. It keeps the fields that it does not know. */
 class JobRecord {
@@ -2653,12 +2676,25 @@ class JobRecord {
     // Even under a changed schedule, a period that has had the run gets no second one.
     const end = last.started >= period.begin ? last.end : Math.min(last.end, this.#earliestBegin(schedule, last.begin));
     if (period.begin >= end) {
-      const skipped = schedule.countBetween(end, period.begin); // of these, the periods that overlap the pause were not missed
+      const skipped = countMissed(this.#periodsOf(last, schedule.zone), schedule, last.end, period.begin);
+      // Of the skipped periods, those that overlap the pause were not missed.
       const missed = this.#pause ? Math.min(skipped, this.#pause.missed + schedule.countBetween(this.pausedUntil, period.begin)) : skipped;
       return { ...period, missed, paused: skipped - missed, attempt: 1 };
     }
     if (!retry || last.exit === 0 || last.done || t >= last.end) return undefined;
     return { begin: last.begin, end: last.end, missed: last.missed, paused: last.paused, attempt: last.attempt + 1 };
+  }
+
+  /**
+   * Reconstructs the schedule of a run, or only the length of its period. The record has every and at only for the last run.
+   * @param {Record<string, any>} run @param {Intl.DateTimeFormat | undefined} zone
+   * @returns {Schedule | number}
+   */
+  #periodsOf(run, zone) {
+    const length = run.end - run.begin;
+    const daylightSaving = this.#every > hourMs ? hourMs : 0;
+    if (run !== this.runs.at(-1) && length > 0 && Math.abs(length - this.#every) > daylightSaving) return length;
+    return this.#at === undefined ? this.#every : new Schedule(this.#every, this.#at, zone);
   }
 
   /**
@@ -2684,7 +2720,7 @@ class JobRecord {
    */
   correct(zone, time, moved) {
     const schedule = new Schedule(this.#every, this.#at ?? 0, zone);
-    let changed = false;
+    const changed = new Set();
     for (const run of this.runs) {
       const located = JobRecord.#locate(run, schedule, moved - (run.moved_ms ?? 0), time);
       if (!located) continue;
@@ -2692,11 +2728,10 @@ class JobRecord {
       run.called ??= run.started;
       run.moved_ms = (run.moved_ms ?? 0) + ran - counted;
       for (const field of ["begin", "end", "started", "ended"]) if (typeof run[field] === "number") run[field] += ran - counted;
-      if (this.#at === undefined) continue;
-      Object.assign(run, schedule.period(ran));
-      changed = true;
+      if (this.#periodsOf(run, zone) instanceof Schedule) Object.assign(run, schedule.period(ran));
+      changed.add(run);
     }
-    if (changed) this.#recount(schedule);
+    if (changed.size && this.#at !== undefined) this.#recount(zone, changed);
   }
 
   /**
@@ -2718,8 +2753,11 @@ class JobRecord {
     return [counted, offset > schedule.maxSkew ? counted + correction : called];
   }
 
-  /** Counts the missed periods again, and keeps the last run of each period. @param {Schedule} schedule */
-  #recount(schedule) {
+  /**
+   * Counts the missed periods around the changed runs again, and keeps the last run of each period.
+   * @param {Intl.DateTimeFormat | undefined} zone @param {Set<Record<string, any>>} changed
+   */
+  #recount(zone, changed) {
     /** @type {Record<string, any>[]} */
     const runs = [];
     for (const run of this.runs) {
@@ -2727,8 +2765,9 @@ class JobRecord {
       if (earlier && earlier.begin === run.begin) {
         runs.pop();
         Object.assign(run, { missed: earlier.missed, paused: earlier.paused, attempt: earlier.attempt + 1 });
-      } else if (earlier) {
-        run.missed = Math.max(0, schedule.countBetween(earlier.end, run.begin) - (run.paused ?? 0));
+      } else if (earlier && (changed.has(earlier) || changed.has(run))) {
+        const skipped = countMissed(this.#periodsOf(earlier, zone), this.#periodsOf(run, zone), earlier.end, run.begin);
+        run.missed = Math.max(0, skipped - (run.paused ?? 0));
       }
       runs.push(run);
     }

@@ -13,44 +13,43 @@ func (r *Record) periodsWithoutRun(s Schedule, begin time.Time) int {
 
 // countMissed counts the periods that start between from and to. A period of the schedule old ended at from, and a period of the
 // schedule current starts at to. If the schedules differ, the time of the change is unknown, so countMissed returns the lowest count
-// that any time of change would give.
+// that any time of change would give. A floating schedule has no times to compare, so only the longer periods count.
 func countMissed(old, current Schedule, from, to time.Time) int {
-	if old.hasPeriodsOf(current) {
+	longPeriods := max(0, int(to.Sub(from)/max(old.Every, current.Every)))
+	switch {
+	case current.Floating:
+		return longPeriods
+	case old.Floating:
+		return min(longPeriods, current.Between(from, to))
+	case old.hasPeriodsOf(current):
 		return current.Between(from, to)
 	}
 	oldDue, currentDue := from, current.Period(from.Add(-time.Nanosecond)).End
 	unchanged, changed := 0, 0 // the lowest counts so far, if the change is still to come and if it has happened
 	for range 2 * maxCountedPeriods {
-		switch {
-		case oldDue.Before(to) && oldDue.Before(currentDue):
-			unchanged++
-			oldDue = old.nextBegin(oldDue)
-		case !currentDue.Before(to):
-			return changed
-		case oldDue.Equal(currentDue):
-			unchanged, changed = unchanged+1, changed+1
-			oldDue, currentDue = old.nextBegin(oldDue), current.nextBegin(currentDue)
-		default:
-			changed = min(changed+1, unchanged)
-			currentDue = current.nextBegin(currentDue)
+		order := oldDue.Compare(currentDue)
+		if !oldDue.Before(to) && !currentDue.Before(to) {
+			break
+		}
+		if order <= 0 {
+			unchanged, oldDue = unchanged+1, old.nextBegin(oldDue)
+		}
+		if order >= 0 {
+			changed, currentDue = min(changed+1, unchanged), current.nextBegin(currentDue)
 		}
 	}
 	return changed
 }
 
-// hasPeriodsOf reports whether two schedules define the same periods.
+// hasPeriodsOf reports whether two schedules with fixed times define the same periods.
 func (s Schedule) hasPeriodsOf(other Schedule) bool {
-	return s.Every == other.Every && s.At == other.At && s.Floating == other.Floating && s.Cron() == other.Cron() &&
-		s.zone().String() == other.zone().String()
+	return s.Every == other.Every && s.At == other.At && s.Cron() == other.Cron() && s.zone().String() == other.zone().String()
 }
 
 // nextBegin returns the start of the period after the period that starts at begin.
 func (s Schedule) nextBegin(begin time.Time) time.Time {
-	switch {
-	case s.cron != nil:
+	if s.cron != nil {
 		return s.cron.Next(begin)
-	case s.Floating:
-		return begin.Add(s.Every)
 	}
 	return s.Period(begin).End
 }

@@ -4,16 +4,41 @@ from __future__ import annotations
 
 import json
 from datetime import tzinfo
-from typing import Any, Dict, List, Mapping, Optional, Tuple
+from typing import Any, Dict, List, Mapping, Optional, Set, Tuple, Union
 
 from ._clock import _format_time, _parse_time
 from ._errors import _invalid
 from ._schedule import _DAY, _HOUR, _MAX_EVERY, _Schedule
 
 _MAX_RUNS = 50  # in a record
+_MAX_COUNTED = 2000  # periods that a count across a schedule change visits
 _RUN_TIMES = "begin", "end", "started", "ended", "called"  # the fields of a run that are times
 
 _Run = Dict[str, Any]  # a run as in the record, with its times as numbers
+_Periods = Union[_Schedule, int]  # a schedule, or only the length of periods whose times are unknown
+
+
+def _count_missed(old: _Periods, current: _Periods, start: int, end: int) -> int:
+    """Count the periods between two runs. If their schedules differ, return the lowest count for any time of the change."""
+    longer = max(periods if isinstance(periods, int) else periods.every for periods in (old, current))
+    long_periods = max(0, (end - start) // longer)
+    if isinstance(current, int):
+        return long_periods
+    if isinstance(old, int):
+        return min(long_periods, current.count_between(start, end))
+    if old == current:
+        return current.count_between(start, end)
+    old_due, current_due = start, current.period(start - 1)["end"]
+    unchanged = changed = 0  # the lowest counts so far, if the change is still to come and if it has happened
+    for _ in range(_MAX_COUNTED):
+        due = min(old_due, current_due)
+        if due >= end:
+            break
+        if old_due == due:
+            unchanged, old_due = unchanged + 1, old.period(due)["end"]
+        if current_due == due:
+            changed, current_due = min(changed + 1, unchanged), current.period(due)["end"]
+    return changed
 
 
 class _JobRecord:
@@ -84,13 +109,21 @@ class _JobRecord:
         if last["started"] >= period["begin"]:  # even under a changed schedule, this period has had the run
             end = last["end"]
         if period["begin"] >= end:
-            missed = skipped = schedule.count_between(end, period["begin"])
+            missed = skipped = _count_missed(self._periods_of(last, schedule.zone), schedule, last["end"], period["begin"])
             if self._pause:  # a period that overlaps the pause was not missed
                 missed = min(skipped, self._pause["missed"] + schedule.count_between(self._paused_until(), period["begin"]))
             return {**period, "missed": missed, "paused": skipped - missed, "attempt": 1}
         if retry and last.get("exit") != 0 and not last.get("done") and t < last["end"]:
             return {"begin": last["begin"], "end": last["end"], "missed": last["missed"], "paused": last.get("paused", 0), "attempt": last["attempt"] + 1}
         return None
+
+    def _periods_of(self, run: _Run, zone: Optional[tzinfo]) -> _Periods:
+        """Reconstruct the schedule of a run. The record has every and at only for the last run."""
+        length: int = run["end"] - run["begin"]
+        daylight_saving = _HOUR if self._every > _HOUR else 0
+        if run is not self.runs[-1] and length > 0 and abs(length - self._every) > daylight_saving:
+            return length
+        return self._every if self._at is None else _Schedule(self._every, self._at, zone)
 
     def _earliest_begin(self, schedule: _Schedule) -> int:
         """Return when the next period may start. After a schedule change, that is before the last period's end."""
@@ -109,19 +142,19 @@ class _JobRecord:
 
     def correct(self, zone: Optional[tzinfo], now: int, moved: int) -> None:
         """Adjust the runs to the cluster's clock, which shows now and has been corrected by moved in total."""
-        schedule, changed = _Schedule(self._every, self._at or 0, zone), False
-        for run in self.runs:
+        schedule, changed = _Schedule(self._every, self._at or 0, zone), set()
+        for i, run in enumerate(self.runs):
             located = self._locate(run, schedule, moved - run.get("moved_ms", 0), now)
             if located:
                 counted, ran = located
                 run["called"] = run.get("called") or run["started"]
                 run["moved_ms"] = run.get("moved_ms", 0) + ran - counted
                 run.update({field: run[field] + ran - counted for field in ("begin", "end", "started", "ended") if run.get(field) is not None})
-                if self._at is not None:
+                if isinstance(self._periods_of(run, zone), _Schedule):
                     run.update(schedule.period(ran))
-                    changed = True
-        if changed:
-            self._recount(schedule)
+                changed.add(i)
+        if changed and self._at is not None:
+            self._recount(zone, changed)
 
     @staticmethod
     def _locate(run: _Run, schedule: _Schedule, correction: int, now: int) -> Optional[Tuple[int, int]]:
@@ -137,14 +170,15 @@ class _JobRecord:
             return None  # the cluster's clock was right, and perhaps no node ran for a while
         return counted, counted + correction if offset > schedule.max_skew else called
 
-    def _recount(self, schedule: _Schedule) -> None:
-        """Count the missed periods again, and keep the last run of each period."""
+    def _recount(self, zone: Optional[tzinfo], changed: Set[int]) -> None:
+        """Count the missed periods around the changed runs again, and keep the last run of each period."""
         runs: List[_Run] = []
-        for run in self.runs:
+        for i, run in enumerate(self.runs):
             if runs and runs[-1]["begin"] == run["begin"]:
                 earlier = runs.pop()
                 run.update(missed=earlier["missed"], paused=earlier.get("paused", 0), attempt=earlier["attempt"] + 1)
-            elif runs:
-                run["missed"] = max(0, schedule.count_between(runs[-1]["end"], run["begin"]) - run.get("paused", 0))
+            elif runs and changed & {i - 1, i}:
+                old, current = self._periods_of(runs[-1], zone), self._periods_of(run, zone)
+                run["missed"] = max(0, _count_missed(old, current, runs[-1]["end"], run["begin"]) - run.get("paused", 0))
             runs.append(run)
         self.runs = runs
