@@ -71,6 +71,20 @@ func TestCronPeriodLastsUntilTheNextDueTime(t *testing.T) {
 	}
 }
 
+func TestLockTimeout(t *testing.T) {
+	for want, schedules := range map[time.Duration][]Schedule{
+		time.Hour: {{Every: time.Hour}},
+		3 * day:   {cronIn(t, "0 0 * * 1-5", "UTC")},
+		365 * day: {{Every: MaxEvery}, cronIn(t, "0 0 29 2 *", "UTC")}, // The cluster rejects a longer wait.
+	} {
+		for _, s := range schedules {
+			if got := LockTimeout(s, friday); got != want {
+				t.Errorf("%+v: got %v, want %v", s, got, want)
+			}
+		}
+	}
+}
+
 func TestParseCronNeedsANamedZone(t *testing.T) {
 	if s, err := ParseCron("* * * * *", nil); err != nil || s.Zone != time.UTC || s.Grace != 30*time.Second || s.Check() != nil {
 		t.Errorf("without a zone: %+v, %v", s, err)

@@ -20,6 +20,8 @@ const (
 	// minSkew and maxSkew limit the result of Schedule.allowedSkew.
 	minSkew = 100 * time.Millisecond
 	maxSkew = 2 * time.Minute
+	// maxLockTimeout is the longest wait that a cluster accepts in a lock request.
+	maxLockTimeout = 365 * 24 * time.Hour
 )
 
 // periodEpoch is the origin from which periods are counted. It is a Monday, so that weekly periods start on Mondays.
@@ -157,7 +159,7 @@ func IsMovedBySkew(s Schedule, caller, cluster time.Time) bool {
 // joins the queue.
 func LockTimeout(s Schedule, t time.Time) time.Duration {
 	if s.cron == nil {
-		return s.Every
+		return min(s.Every, maxLockTimeout)
 	}
-	return min(s.cron.Next(s.roundUpToDue(t)).Sub(t), MaxEvery)
+	return min(s.cron.Next(s.roundUpToDue(t)).Sub(t), maxLockTimeout)
 }
