@@ -130,6 +130,7 @@ const http = require('node:http');
 const https = require('node:https');
 const node_dns = require('node:dns');
 const node_os = require('node:os');
+const node_perf_hooks = require('node:perf_hooks');
 const promises = require('node:timers/promises');
 const node_path = require('node:path');
 const node_crypto = require('node:crypto');
@@ -398,11 +399,22 @@ class Config {
 // The clock, pauses, and cancellation.
 
 
-const clockStepMs = 10; // the resolution of now()
+const reuseUptimeMs = 2;
+const clockStepMs = 10 + reuseUptimeMs; // by which now() can lag
 const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
 
-/** Returns milliseconds on a clock that goes on while the machine is suspended. */
-const now = () => (process.platform === "linux" ? node_os.uptime() * 1000 : performance.now());
+let lastReading = { uptimeMs: 0, monotonicMs: -Infinity, wallMs: 0 };
+
+/** Returns milliseconds on a clock that goes on while the machine is suspended. On Linux, only the uptime does. */
+function now() {
+  const monotonicMs = node_perf_hooks.performance.now();
+  if (process.platform !== "linux") return monotonicMs;
+  // Node reads the uptime from a file, which is slow. After a suspension, the wall clock shows that a reading is old.
+  const wallMs = Date.now();
+  const fresh = monotonicMs - lastReading.monotonicMs < reuseUptimeMs && Math.abs(wallMs - lastReading.wallMs) <= reuseUptimeMs;
+  if (!fresh) lastReading = { uptimeMs: node_os.uptime() * 1000, monotonicMs, wallMs };
+  return lastReading.uptimeMs;
+}
 
 /** Returns a random time between half of the given time and all of it. @param {number} ms */
 const jitter = (ms) => (ms * (1 + Math.random())) / 2;
@@ -2271,7 +2283,8 @@ class Acquisition {
   /** Returns the response to OpenSession. Old nodes reject a claim in that request, and so do all nodes if the clocks differ. */
   async #openWithClaim() {
     const hold = this.#hold;
-    const nonceBase64 = node_crypto.randomBytes(16).toString("base64"); // with it, a repeated request opens one session
+    // With the nonce, a repeated request opens one session. randomUUID is cheaper than randomBytes, because it caches entropy.
+    const nonceBase64 = Buffer.from(node_crypto.randomUUID().replaceAll("-", ""), "hex").toString("base64");
     const body = { nonceBase64, ttlMs: Math.round(hold.ttlMs), labels: processLabels() };
     // Without a response, a claim in this request cannot be cancelled. So it must not block others for long, or depose a leader.
     const lasting = hold.ttlMs > defaultTtlMs || hold.fields.atLeastMs || hold.fields.preempt;
@@ -2903,11 +2916,11 @@ class JobCall {
       return this.#fail(e, 1);
     }
     if (!run) return this.#skipped(state);
-    const began = performance.now();
+    const began = node_perf_hooks.performance.now();
     const [outcome] = await Promise.allSettled([(async () => job(new Claim(lock), jobRun(run)))()]);
     const held = lock.remainingMs() > 0;
     const exit = outcome.status === "fulfilled" ? 0 : 1;
-    const recordError = held && (await this.#recordEnd(lock, state, Math.floor(performance.now() - began), exit).catch((e) => e));
+    const recordError = held && (await this.#recordEnd(lock, state, Math.floor(node_perf_hooks.performance.now() - began), exit).catch((e) => e));
     if (recordError) {
       const problem = `job ${JSON.stringify(this.#name)} finished, but its result could not be recorded, so the run counts as lost`;
       warn(`${problem}: ${recordError.message}`, recordError.code);

@@ -126,9 +126,10 @@ import http from 'node:http';
 import https from 'node:https';
 import { lookup } from 'node:dns';
 import { uptime, hostname, userInfo } from 'node:os';
+import { performance } from 'node:perf_hooks';
 import { setTimeout as setTimeout$1 } from 'node:timers/promises';
 import { basename } from 'node:path';
-import { randomBytes } from 'node:crypto';
+import { randomUUID } from 'node:crypto';
 
 // The errors of the client, and which of them permit a retry.
 
@@ -394,11 +395,22 @@ class Config {
 // The clock, pauses, and cancellation.
 
 
-const clockStepMs = 10; // the resolution of now()
+const reuseUptimeMs = 2;
+const clockStepMs = 10 + reuseUptimeMs; // by which now() can lag
 const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
 
-/** Returns milliseconds on a clock that goes on while the machine is suspended. */
-const now = () => (process.platform === "linux" ? uptime() * 1000 : performance.now());
+let lastReading = { uptimeMs: 0, monotonicMs: -Infinity, wallMs: 0 };
+
+/** Returns milliseconds on a clock that goes on while the machine is suspended. On Linux, only the uptime does. */
+function now() {
+  const monotonicMs = performance.now();
+  if (process.platform !== "linux") return monotonicMs;
+  // Node reads the uptime from a file, which is slow. After a suspension, the wall clock shows that a reading is old.
+  const wallMs = Date.now();
+  const fresh = monotonicMs - lastReading.monotonicMs < reuseUptimeMs && Math.abs(wallMs - lastReading.wallMs) <= reuseUptimeMs;
+  if (!fresh) lastReading = { uptimeMs: uptime() * 1000, monotonicMs, wallMs };
+  return lastReading.uptimeMs;
+}
 
 /** Returns a random time between half of the given time and all of it. @param {number} ms */
 const jitter = (ms) => (ms * (1 + Math.random())) / 2;
@@ -2267,7 +2279,8 @@ class Acquisition {
   /** Returns the response to OpenSession. Old nodes reject a claim in that request, and so do all nodes if the clocks differ. */
   async #openWithClaim() {
     const hold = this.#hold;
-    const nonceBase64 = randomBytes(16).toString("base64"); // with it, a repeated request opens one session
+    // With the nonce, a repeated request opens one session. randomUUID is cheaper than randomBytes, because it caches entropy.
+    const nonceBase64 = Buffer.from(randomUUID().replaceAll("-", ""), "hex").toString("base64");
     const body = { nonceBase64, ttlMs: Math.round(hold.ttlMs), labels: processLabels() };
     // Without a response, a claim in this request cannot be cancelled. So it must not block others for long, or depose a leader.
     const lasting = hold.ttlMs > defaultTtlMs || hold.fields.atLeastMs || hold.fields.preempt;

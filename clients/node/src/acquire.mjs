@@ -1,6 +1,6 @@
 // Acquiring a lock or a leadership: opening the session, and waiting for the grant.
 
-import { randomBytes } from "node:crypto";
+import { randomUUID } from "node:crypto";
 import { ConchError, Lost, NotGranted, hasCode, hasCodePrefix, isRetryable, messageOf, warn } from "./errors.mjs";
 import { Hold, closingSessions } from "./hold.mjs";
 import { safeFraction } from "./keep-alives.mjs";
@@ -175,7 +175,8 @@ class Acquisition {
   /** Returns the response to OpenSession. Old nodes reject a claim in that request, and so do all nodes if the clocks differ. */
   async #openWithClaim() {
     const hold = this.#hold;
-    const nonceBase64 = randomBytes(16).toString("base64"); // with it, a repeated request opens one session
+    // With the nonce, a repeated request opens one session. randomUUID is cheaper than randomBytes, because it caches entropy.
+    const nonceBase64 = Buffer.from(randomUUID().replaceAll("-", ""), "hex").toString("base64");
     const body = { nonceBase64, ttlMs: Math.round(hold.ttlMs), labels: processLabels() };
     // Without a response, a claim in this request cannot be cancelled. So it must not block others for long, or depose a leader.
     const lasting = hold.ttlMs > defaultTtlMs || hold.fields.atLeastMs || hold.fields.preempt;

@@ -1,5 +1,6 @@
 // One call of a once-per-period job.
 
+import { performance } from "node:perf_hooks";
 import { acquire } from "./acquire.mjs";
 import { checkOptions, checkString, checkWork } from "./arguments.mjs";
 import { Claim } from "./claim.mjs";

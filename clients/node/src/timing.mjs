@@ -1,13 +1,25 @@
 // The clock, pauses, and cancellation.
 
 import { uptime } from "node:os";
+import { performance } from "node:perf_hooks";
 import { setTimeout as sleep } from "node:timers/promises";
 
-export const clockStepMs = 10; // the resolution of now()
+const reuseUptimeMs = 2;
+export const clockStepMs = 10 + reuseUptimeMs; // by which now() can lag
 export const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
 
-/** Returns milliseconds on a clock that goes on while the machine is suspended. */
-export const now = () => (process.platform === "linux" ? uptime() * 1000 : performance.now());
+let lastReading = { uptimeMs: 0, monotonicMs: -Infinity, wallMs: 0 };
+
+/** Returns milliseconds on a clock that goes on while the machine is suspended. On Linux, only the uptime does. */
+export function now() {
+  const monotonicMs = performance.now();
+  if (process.platform !== "linux") return monotonicMs;
+  // Node reads the uptime from a file, which is slow. After a suspension, the wall clock shows that a reading is old.
+  const wallMs = Date.now();
+  const fresh = monotonicMs - lastReading.monotonicMs < reuseUptimeMs && Math.abs(wallMs - lastReading.wallMs) <= reuseUptimeMs;
+  if (!fresh) lastReading = { uptimeMs: uptime() * 1000, monotonicMs, wallMs };
+  return lastReading.uptimeMs;
+}
 
 /** Returns a random time between half of the given time and all of it. @param {number} ms */
 export const jitter = (ms) => (ms * (1 + Math.random())) / 2;

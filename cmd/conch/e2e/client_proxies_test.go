@@ -26,7 +26,7 @@ var httpProxies = []struct {
 	{
 		program: "nginx",
 		flags:   "-p . -e stderr -c",
-		config: `daemon off; master_process off; pid nginx.pid; events {}
+		config: `daemon off; master_process off; user root root; pid nginx.pid; events {}
 http {
   access_log off;
   client_body_temp_path .; proxy_temp_path .; fastcgi_temp_path .; uwsgi_temp_path .; scgi_temp_path .;
