@@ -54,7 +54,10 @@ export async function startFakeNode(t, respond) {
   server.keepAliveTimeout = 0;
   server.on("connection", () => node.connections++);
   await once(server.listen(0, "127.0.0.1"), "listening");
-  t.after(() => server.close().closeAllConnections());
+  t.after(() => {
+    server.close();
+    server.closeAllConnections();
+  });
   node.endpoint = `127.0.0.1:${server.address().port}`;
   return node;
 }
