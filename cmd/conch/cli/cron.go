@@ -14,12 +14,19 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/report"
 )
 
-// cronCallFlag is the hidden flag with which conch cron starts conch once. Its value is one of the other two constants.
+// The hidden flags with which conch cron starts conch once.
 const (
-	cronCallFlag    = "cron-call"
-	cronCallDue     = "due"
-	cronCallCatchUp = "catch-up"
+	cronCallFlag    = "cron-call" // its value is how long the call may wait for the cluster
+	cronCatchUpFlag = "cron-catch-up"
 )
+
+// addCronCallFlags adds the hidden flags to conch once.
+func (r *onceOptions) addCronCallFlags(c *cobra.Command) {
+	f := c.Flags()
+	f.DurationVar(&r.clusterWait, cronCallFlag, 0, "set by conch cron")
+	f.BoolVar(&r.CatchUp, cronCatchUpFlag, false, "set by conch cron")
+	f.Lookup(cronCallFlag).Hidden, f.Lookup(cronCatchUpFlag).Hidden = true, true
+}
 
 func cronCommand() *cobra.Command {
 	check := false
@@ -102,13 +109,16 @@ type cronProcesses struct {
 
 // Start implements crontab.Processes. The job's own flags come last, so that they take precedence.
 func (p cronProcesses) Start(c crontab.Call) (pid int, err error) {
-	kind, job := cronCallDue, c.Job
-	if c.CatchUp {
-		kind = cronCallCatchUp
-	}
+	job := c.Job
 	args := []string{
-		"once", job.Name, "--cron", job.Expression, "--tz", job.Schedule.Zone.String(), "--" + cronCallFlag, kind,
-		"--timeout", max(c.Timeout.Round(time.Second), p.app.global.timeout).String(),
+		"once", job.Name, "--cron", job.Expression, "--tz", job.Schedule.Zone.String(),
+		"--" + cronCallFlag, max(c.Timeout, 0).Round(time.Second).String(),
+	}
+	if c.CatchUp {
+		args = append(args, "--"+cronCatchUpFlag)
+	}
+	if isOnCommandLine(p.app.cmd, "timeout") {
+		args = append(args, "--timeout", p.app.global.timeout.String())
 	}
 	if p.app.quiet {
 		args = append(args, "--quiet")

@@ -133,7 +133,7 @@ func (f *crontabFile) Resolve(job *crontab.Job) error {
 	if call.cmd.Flags().NArg() > 0 || call.cmd.ArgsLenAtDash() >= 0 {
 		return fmt.Errorf("only flags may follow the name, got %s: start a remark with #", quote(strings.Join(job.Flags, " ")))
 	}
-	for _, name := range []string{"cron", "every", "at", "help", cronCallFlag} {
+	for _, name := range []string{"cron", "every", "at", "help", cronCallFlag, cronCatchUpFlag} {
 		if call.cmd.Flags().Changed(name) {
 			return fmt.Errorf("remove --%s: the job's own line gives its schedule and command", name)
 		}

@@ -7,6 +7,7 @@ import (
 	"iter"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -22,7 +23,7 @@ type onceOptions struct {
 	runOptions
 	run.Job
 	scheduleFlags scheduleFlags
-	cronCall      string // the value of cronCallFlag
+	clusterWait   time.Duration // the value of cronCallFlag
 }
 
 func onceCommand() *cobra.Command {
@@ -93,8 +94,7 @@ pause --every 1h -- CMD runs the job named pause.`,
 	f.BoolVar(&r.Join, "join", false, "instead of skipping, wait for the period's run and exit with its code")
 	r.addLockFlags(c)
 	f.IntVarP(&r.SkippedExitCode, "conflict-exit-code", "E", exitSuccess, "exit with code `N` if the job already ran in this period, or is paused")
-	f.StringVar(&r.cronCall, cronCallFlag, "", "set by conch cron")
-	f.Lookup(cronCallFlag).Hidden = true
+	r.addCronCallFlags(c)
 	return c
 }
 
@@ -110,9 +110,8 @@ func (r *onceOptions) run(ctx context.Context, a *App, args []string) error {
 	if err := r.check(a); err != nil {
 		return err
 	}
-	if r.cronCall != "" {
-		r.CatchUp = r.cronCall == cronCallCatchUp
-		return run.CronCall(ctx, a.program(), r.Request, r.Job)
+	if a.cmd.Flags().Changed(cronCallFlag) {
+		return run.CronCall(ctx, a.program(), r.Request, r.Job, r.clusterWait)
 	}
 	return run.Once(ctx, a.program(), r.Request, r.Job)
 }

@@ -124,6 +124,7 @@ func TestCron(t *testing.T) {
 		recordOldRun(t, client, job)
 	}
 	text := `CONCH_TTL=1m
+CONCH_TIMEOUT=1m
 WORD = "two words"
 # conch: slow --grace 2h --attempts 2
 ` + due + `echo "$REPLICA|$WORD|100\%" >>runs; until [ -e finish ]; do sleep 0.05; done; exit 3
@@ -179,11 +180,12 @@ func TestCronWaitsForTheCluster(t *testing.T) {
 	c, dir := start(t), t.TempDir()
 	recordOldRun(t, dial(t, c), "late")
 	must(t, c.KillAll())
-	must(t, os.WriteFile(filepath.Join(dir, "crontab"), []byte("# conch: late --grace 2h\n"+anHourAgo()+"true\n"), 0o600))
-	patient, stopped := startCron(t, dir, "a", endpoints(c), "--timeout", "1ms"), startCron(t, dir, "b", endpoints(c))
+	must(t, os.WriteFile(filepath.Join(dir, "crontab"), []byte("# conch: late --grace 2d\n"+anHourAgo()+"true\n"), 0o600))
+	patient, stopped := startCron(t, dir, "a", endpoints(c), "--timeout", "1s"), startCron(t, dir, "b", endpoints(c))
 	must(t, stopped.cmd.Process.Signal(syscall.SIGTERM))
 	stopped.awaitExit(t, 0)
 	stopped.awaitLog(t, "late: stopped waiting")
+	patient.awaitLog(t, "; trying again until")
 	startAll(t, c)
 	patient.awaitLog(t, "late: succeeded")
 }
