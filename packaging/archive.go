@@ -20,7 +20,7 @@ func archive(r *results, p *program, shared string) error {
 	parts := [][2]string{{filepath.Join(p.dir, p.file), p.file}, {filepath.Join(p.dir, "NOTICE"), "NOTICE"}, {"../LICENSE", "LICENSE"}, {shared, ""}}
 	if p.os == "linux" {
 		parts = append(parts, [2]string{"files/conch.toml", "conch.toml"}, [2]string{"files/conch.service", "conch.service"},
-			[2]string{"files/conch-backup.service", "conch-backup.service"})
+			[2]string{"files/conch-backup.service", "conch-backup.service"}, [2]string{"files/conch-cron.service", "conch-cron.service"})
 	}
 	for i := range parts {
 		parts[i][1] = path.Join("conch", parts[i][1])

@@ -26,6 +26,8 @@ contents:
     dst: /usr/lib/systemd/system/conch.service
   - src: files/conch-backup.service
     dst: /usr/lib/systemd/system/conch-backup.service
+  - src: files/conch-cron.service
+    dst: /usr/lib/systemd/system/conch-cron.service
   - src: ${SHARED}/man1
     expand: true
     dst: /usr/share/man/man1

@@ -93,7 +93,7 @@ func TestUnit(t *testing.T) {
 
 // TestUnitsKeepRestarting checks that the units disable the start rate limit, after which systemd ignores Restart=always.
 func TestUnitsKeepRestarting(t *testing.T) {
-	for _, name := range []string{"conch.service", "conch-backup.service"} {
+	for _, name := range []string{"conch.service", "conch-backup.service", "conch-cron.service"} {
 		text, err := os.ReadFile(filepath.Join("files", name))
 		must(t, err)
 		unit, service, _ := strings.Cut(string(text), "\n[Service]\n") // systemd ignores the setting in [Service]
@@ -122,6 +122,8 @@ func decoded(t *testing.T, manifest string) map[string]any {
 		"policy/v1 PodDisruptionBudget":            func() any { return &policy.PodDisruptionBudget{} },
 		"rbac.authorization.k8s.io/v1 Role":        func() any { return &rbac.Role{} },
 		"rbac.authorization.k8s.io/v1 RoleBinding": func() any { return &rbac.RoleBinding{} },
+		"v1 ConfigMap":                             func() any { return &core.ConfigMap{} },
+		"apps/v1 Deployment":                       func() any { return &apps.Deployment{} },
 		"apps/v1 StatefulSet":                      func() any { return &apps.StatefulSet{} },
 	}
 	objects := map[string]any{}
