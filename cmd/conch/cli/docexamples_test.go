@@ -66,7 +66,7 @@ func allShown(t *testing.T) (out []example) {
 				blocks = append(blocks, e.Text)
 			case "crontab":
 				if strings.Contains(e.Text, "# conch:") {
-					continue // see TestShownCrontabs
+					continue // TestJobRecipes in package e2e runs it
 				}
 				blocks = append(blocks, regexp.MustCompile(`(?m)^((\S+ +){5}|[A-Z_]+=.*$)`).ReplaceAllString(e.Text, ""))
 			case "ini": // a unit of systemd
@@ -170,7 +170,7 @@ func understands(t *testing.T, input string, args []string) (code int, errs stri
 	a, _, said := runner(c, nil, env)
 	a.In = strings.NewReader(cmp.Or(input, "typed at the terminal\n"))
 	a.startNode = func(host.Spec) (host.Node, error) { return nil, errors.New("not started") }
-	if args[0] == "cron" { // would run until a signal; TestShownCrontabs checks the files
+	if args[0] == "cron" { // would run until a signal; TestJobRecipes in package e2e runs the files
 		args = slices.DeleteFunc(args, func(arg string) bool { return strings.Contains(arg, "crontab") })
 		args = append(args, "--check", os.DevNull)
 	}

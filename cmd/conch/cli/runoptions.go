@@ -39,7 +39,11 @@ to that process, so that conch can find and report it.
 
 On macOS and the BSDs, CMD always has its own process group, and conch stops only that group.
 
-Background processes that CMD leaves behind are stopped one second after CMD exits (see --leftovers).`
+Background processes that CMD leaves behind are stopped one second after CMD exits (see --leftovers),
+and always if the lock is lost.
+
+--on-contention signals only CMD, once it has a handler and has run for 1s. Without a handler, CMD and
+its children get the signal after 10s. Other conch once calls for the same job do not count as waiters.`
 
 // leftoverPolicies maps the values of --leftovers to their policies.
 var leftoverPolicies = map[string]child.Leftovers{

@@ -1,0 +1,211 @@
+//go:build linux
+
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+// TestJobRecipes runs the recipes for jobs that TestDocumentation cannot type into a shell: crontabs, systemd units, a script's first
+// line, and the commands in tables and sentences.
+func TestJobRecipes(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a cluster")
+	requireShell(t)
+	t.Parallel()
+	c := start(t)
+	for _, page := range markdownPages(t, repository) {
+		if page.Name != "docs/jobs.md" && page.Name != "README.md" {
+			continue
+		}
+		for _, e := range page.Examples {
+			var test func(*recipe, string)
+			switch {
+			case e.Language == "crontab" && strings.Contains(e.Text, "# conch:"):
+				test = (*recipe).runWithConchCron
+			case e.Language == "crontab":
+				test = (*recipe).runAsSystemCron
+			case e.Language == "ini":
+				test = (*recipe).runAsUnit
+			case strings.Contains(e.Text, "--locked"):
+				test = (*recipe).runAsFirstLine
+			default:
+				continue
+			}
+			t.Run(filepath.Base(page.Name)+"-"+e.Language, func(t *testing.T) {
+				r := newRecipe(t, c)
+				test(r, r.localize(e.Text))
+			})
+		}
+		for _, m := range regexp.MustCompile("`(conch [^`\n]* -- (?:CMD|\\./[^`\n]+))`").FindAllStringSubmatch(page.Text, -1) {
+			r := newRecipe(t, c)
+			r.forgetJobs()
+			r.wait(r.shell(r.localize(strings.NewReplacer("CMD", "/srv/cmd", "./", "/srv/").Replace(m[1]))))
+			r.wantCalls(1, m[1])
+		}
+	}
+}
+
+// recipe is a directory in which the programs of a recipe are replaced by a script that records its calls.
+type recipe struct {
+	*testing.T
+	cluster *cluster.Cluster
+	dir     string
+}
+
+// recordingProgram records a call under a lock or election. As the service app, it then runs until SIGTERM.
+const recordingProgram = `#!/bin/sh
+[ -n "$CONCH_TOKEN" ] && [ "${LISTEN_PID:-$$}" = $$ ] || exit 1
+trap 'echo stopped >>calls; exit 0' TERM
+echo "${0##*/}" >>calls
+while [ "${0##*/}" = app ]; do sleep 0.05 & wait; done
+`
+
+var recipeProgram = regexp.MustCompile(`/srv/[\w.]+`)
+
+func newRecipe(t *testing.T, c *cluster.Cluster) *recipe {
+	r := &recipe{T: t, cluster: c, dir: t.TempDir()}
+	must(t, os.Symlink(binary, filepath.Join(r.dir, "conch")))
+	return r
+}
+
+// write creates an executable file. A shell writes it, because a parallel test's fork could keep it open and make it busy.
+func (r *recipe) write(name, text string) string {
+	path := filepath.Join(r.dir, name)
+	must(r.T, exec.Command("sh", "-c", `printf %s "$1" >"$0" && chmod +x "$0"`, path, text).Run())
+	return path
+}
+
+// localize replaces the addresses and paths in a recipe by those of the test.
+func (r *recipe) localize(text string) string {
+	text = strings.NewReplacer(
+		"10.0.0.1:7654,10.0.0.2:7654,10.0.0.3:7654", strings.Join(r.cluster.Endpoints(), ","),
+		"/usr/bin/conch", binary, "PATH=/usr/local/bin", "PATH="+r.dir,
+	).Replace(text)
+	return recipeProgram.ReplaceAllStringFunc(text, func(path string) string { return r.write(filepath.Base(path), recordingProgram) })
+}
+
+// shell starts a script in the recipe's directory.
+func (r *recipe) shell(script string) *exec.Cmd {
+	cmd := exec.CommandContext(within(r.T, time.Minute), "sh", "-c", script)
+	cmd.Dir, cmd.SysProcAttr, cmd.Stderr = r.dir, cluster.ProcessAttributes(), r.Output()
+	cmd.Env = append(os.Environ(), "PATH="+r.dir+":"+os.Getenv("PATH"), "TZ=UTC", "CONCH_TIMEOUT=1m", "CONCH_TTL=1m",
+		"CONCH_ENDPOINTS="+strings.Join(r.cluster.Endpoints(), ","))
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	must(r.T, cmd.Start())
+	r.Cleanup(func() {
+		if cmd.ProcessState == nil {
+			_ = cmd.Cancel()
+			_ = cmd.Wait()
+		}
+	})
+	return cmd
+}
+
+func (r *recipe) wait(processes ...*exec.Cmd) {
+	r.Helper()
+	for _, cmd := range processes {
+		if err := cmd.Wait(); err != nil {
+			r.Fatalf("%s: %v", cmd.Args[2], err)
+		}
+	}
+}
+
+func (r *recipe) forgetJobs() { r.wait(r.shell("conch kv del --prefix once/")) }
+
+func (r *recipe) calls() []string { return strings.Fields(fileText(r.dir, "calls")) }
+
+func (r *recipe) awaitCalls(n int) {
+	r.Helper()
+	waitFor(r.T, "the recipe's programs", func() bool { return len(r.calls()) >= n })
+}
+
+func (r *recipe) wantCalls(n int, text string) {
+	r.Helper()
+	if calls := r.calls(); len(calls) != n {
+		r.Errorf("got the calls %q, want %d from:\n%s", calls, n, text)
+	}
+}
+
+// runWithConchCron starts two replicas with the command of the packaged unit. A long grace time makes each job due at once.
+func (r *recipe) runWithConchCron(text string) {
+	r.write("crontab", text)
+	r.wait(r.shell("conch cron --check crontab"))
+	r.write("crontab", regexp.MustCompile(`(?m)^# conch:.*`).ReplaceAllString(text, "$0 --grace 366d"))
+	client := dial(r.T, r.cluster)
+	for _, m := range regexp.MustCompile(`# conch: (\S+)`).FindAllStringSubmatch(text, -1) {
+		recordOldRun(r.T, client, m[1])
+	}
+	unit := strings.ReplaceAll(fileText(repository, "packaging/files/conch-cron.service"), "/etc/conch.crontab", "crontab")
+	replicas := []*exec.Cmd{r.shell(unitScript(unit)), r.shell(unitScript(unit))}
+	programs := strings.Count(text, r.dir)
+	r.awaitCalls(programs)
+	for _, replica := range replicas {
+		must(r.T, replica.Process.Signal(syscall.SIGTERM))
+	}
+	for _, replica := range replicas {
+		_ = replica.Wait() // A replica that is still starting dies from the signal.
+	}
+	r.wantCalls(programs, text)
+	r.wait(r.shell("conch once ls --check >/dev/null"))
+}
+
+// runAsSystemCron runs the crontab's line on two machines.
+func (r *recipe) runAsSystemCron(text string) {
+	line := regexp.MustCompile(`(?m)^((?:\S+ ){4}\S+) +(conch .*)`).FindStringSubmatch(text)
+	if !strings.Contains(line[2], "--cron '"+line[1]+"'") || strings.Contains(line[2], "%") {
+		r.Errorf("the line must repeat its schedule, and have no %%: %s", line[0])
+	}
+	r.forgetJobs()
+	script := "set -a\n" + strings.Replace(text, line[0], "{ "+line[2]+"; } >>mail 2>&1", 1)
+	r.wait(r.shell(script), r.shell(script))
+	r.wantCalls(1, text)
+	if mail := fileText(r.dir, "mail"); mail != "" {
+		r.Errorf("cron would mail %q", mail)
+	}
+}
+
+// unitScript returns a script that starts a unit's service as systemd does.
+func unitScript(unit string) (script string) {
+	for line := range strings.Lines(unit) {
+		if variable, ok := strings.CutPrefix(line, "Environment="); ok {
+			script += "export " + variable
+		}
+		if command, ok := strings.CutPrefix(line, "ExecStart="); ok {
+			script += "exec " + strings.ReplaceAll(command, "$$", "$")
+		}
+	}
+	return script
+}
+
+// runAsUnit starts a service on two machines, and stops one after the other.
+func (r *recipe) runAsUnit(text string) {
+	first := r.shell(unitScript(text))
+	r.awaitCalls(1)
+	second := r.shell(unitScript(text))
+	must(r.T, first.Process.Signal(syscall.SIGTERM))
+	r.awaitCalls(3)
+	must(r.T, second.Process.Signal(syscall.SIGTERM))
+	r.wait(first, second)
+	if calls := r.calls(); !slices.Equal(calls, []string{"app", "stopped", "app", "stopped"}) {
+		r.Errorf("got the calls %q", calls)
+	}
+}
+
+// runAsFirstLine runs a script that starts a second copy of itself, which must find the lock held.
+func (r *recipe) runAsFirstLine(text string) {
+	r.wait(r.shell(r.write("script", "#!/bin/sh\n"+text+`echo "$CONCH_LOCK:$*" >>calls; "$0" second; echo $? >>calls`) + " first"))
+	if calls := r.calls(); !slices.Equal(calls, []string{"report:first", "75"}) {
+		r.Errorf("got the calls %q", calls)
+	}
+}
