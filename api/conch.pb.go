@@ -4673,6 +4673,7 @@ type Predecessor struct {
 	LastToken uint64                 `protobuf:"varint,7,opt,name=last_token,json=lastToken,proto3" json:"last_token,omitempty"` // for a cached lock: the last token used, or the end of its block; otherwise 0
 	// The authenticated identity of the operator who ended the tenure. It is empty if authentication was disabled.
 	ByIdentity    string `protobuf:"bytes,75,opt,name=by_identity,json=byIdentity,proto3" json:"by_identity,omitempty"`
+	Unhealthy     bool   `protobuf:"varint,166,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"` // as in ResignRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4761,6 +4762,13 @@ func (x *Predecessor) GetByIdentity() string {
 		return x.ByIdentity
 	}
 	return ""
+}
+
+func (x *Predecessor) GetUnhealthy() bool {
+	if x != nil {
+		return x.Unhealthy
+	}
+	return false
 }
 
 type AcquireResponse struct {
@@ -7560,9 +7568,10 @@ type ResignRequest struct {
 	Acked         uint64                 `protobuf:"varint,4,opt,name=acked,proto3" json:"acked,omitempty"`
 	Name          string                 `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
 	Token         uint64                 `protobuf:"varint,6,opt,name=token,proto3" json:"token,omitempty"`
-	Reason        string                 `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"` // the operator's reason; at most 256 bytes
-	By            string                 `protobuf:"bytes,8,opt,name=by,proto3" json:"by,omitempty"`         // the operator's name, as reported by the client; at most 128 bytes
-	Ended         bool                   `protobuf:"varint,9,opt,name=ended,proto3" json:"ended,omitempty"`  // as in ReleaseRequest; takes effect only if a candidate is waiting
+	Reason        string                 `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`          // the operator's reason; at most 256 bytes
+	By            string                 `protobuf:"bytes,8,opt,name=by,proto3" json:"by,omitempty"`                  // the operator's name, as reported by the client; at most 128 bytes
+	Ended         bool                   `protobuf:"varint,9,opt,name=ended,proto3" json:"ended,omitempty"`           // as in ReleaseRequest; takes effect only if a candidate is waiting
+	Unhealthy     bool                   `protobuf:"varint,166,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"` // the leader resigns because it has failed its health check; stored once all nodes are upgraded
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7656,6 +7665,13 @@ func (x *ResignRequest) GetBy() string {
 func (x *ResignRequest) GetEnded() bool {
 	if x != nil {
 		return x.Ended
+	}
+	return false
+}
+
+func (x *ResignRequest) GetUnhealthy() bool {
+	if x != nil {
+		return x.Unhealthy
 	}
 	return false
 }
@@ -8569,6 +8585,7 @@ type LeaderTenure struct {
 	By            string                 `protobuf:"bytes,13,opt,name=by,proto3" json:"by,omitempty"`                                   // that operator's name, as reported by the client
 	Identity      string                 `protobuf:"bytes,14,opt,name=identity,proto3" json:"identity,omitempty"`                       // as in LockTenure
 	ByIdentity    string                 `protobuf:"bytes,75,opt,name=by_identity,json=byIdentity,proto3" json:"by_identity,omitempty"` // as in Predecessor
+	Unhealthy     bool                   `protobuf:"varint,166,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"`                   // as in ResignRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8706,6 +8723,13 @@ func (x *LeaderTenure) GetByIdentity() string {
 		return x.ByIdentity
 	}
 	return ""
+}
+
+func (x *LeaderTenure) GetUnhealthy() bool {
+	if x != nil {
+		return x.Unhealthy
+	}
+	return false
 }
 
 type ElectionHistoryResponse struct {
@@ -11069,7 +11093,7 @@ type Look struct {
 	Waiting       uint64 `protobuf:"varint,7,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	Next          string `protobuf:"bytes,8,opt,name=next,proto3" json:"next,omitempty"`    // the first waiter's host
 	Spare         uint64 `protobuf:"varint,9,opt,name=spare,proto3" json:"spare,omitempty"` // how many more nodes may fail
-	Text          string `protobuf:"bytes,40,opt,name=text,proto3" json:"text,omitempty"`   // the complete warning, for the kinds cell, vote, frontend and damage
+	Text          string `protobuf:"bytes,40,opt,name=text,proto3" json:"text,omitempty"`   // the complete warning, for the kinds cell, vote, frontend and damage, and for lost after a failed health check
 	Cell          string `protobuf:"bytes,41,opt,name=cell,proto3" json:"cell,omitempty"`   // the cell that such a warning concerns, if any
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -15775,7 +15799,7 @@ const file_conch_proto_rawDesc = "" +
 	"\x04keep\x18\x0e \x01(\bR\x04keep\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe6\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x85\x02\n" +
 	"\vPredecessor\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12)\n" +
@@ -15786,7 +15810,8 @@ const file_conch_proto_rawDesc = "" +
 	"\n" +
 	"last_token\x18\a \x01(\x04R\tlastToken\x12\x1f\n" +
 	"\vby_identity\x18K \x01(\tR\n" +
-	"byIdentity\"\x9c\x03\n" +
+	"byIdentity\x12\x1d\n" +
+	"\tunhealthy\x18\xa6\x01 \x01(\bR\tunhealthy\"\x9c\x03\n" +
 	"\x0fAcquireResponse\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12*\n" +
@@ -16051,7 +16076,7 @@ const file_conch_proto_rawDesc = "" +
 	"\x05value\x18\a \x01(\fR\x05value\x12\x12\n" +
 	"\x04lock\x18\b \x01(\bR\x04lock\".\n" +
 	"\x10ProclaimResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"\xd7\x01\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"\xf6\x01\n" +
 	"\rResignRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12\x1a\n" +
@@ -16061,7 +16086,8 @@ const file_conch_proto_rawDesc = "" +
 	"\x05token\x18\x06 \x01(\x04R\x05token\x12\x16\n" +
 	"\x06reason\x18\a \x01(\tR\x06reason\x12\x0e\n" +
 	"\x02by\x18\b \x01(\tR\x02by\x12\x14\n" +
-	"\x05ended\x18\t \x01(\bR\x05ended\"W\n" +
+	"\x05ended\x18\t \x01(\bR\x05ended\x12\x1d\n" +
+	"\tunhealthy\x18\xa6\x01 \x01(\bR\tunhealthy\"W\n" +
 	"\x0eResignResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12)\n" +
 	"\x10session_has_keys\x18\x88\x01 \x01(\bR\x0esessionHasKeys\"\xd3\x01\n" +
@@ -16149,7 +16175,7 @@ const file_conch_proto_rawDesc = "" +
 	"\x16ElectionHistoryRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\rR\x05limit\"\x89\x04\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\"\xa8\x04\n" +
 	"\fLeaderTenure\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x14\n" +
@@ -16170,7 +16196,8 @@ const file_conch_proto_rawDesc = "" +
 	"\x02by\x18\r \x01(\tR\x02by\x12\x1a\n" +
 	"\bidentity\x18\x0e \x01(\tR\bidentity\x12\x1f\n" +
 	"\vby_identity\x18K \x01(\tR\n" +
-	"byIdentity\x1a9\n" +
+	"byIdentity\x12\x1d\n" +
+	"\tunhealthy\x18\xa6\x01 \x01(\bR\tunhealthy\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x96\x01\n" +

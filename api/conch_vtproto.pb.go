@@ -4050,6 +4050,18 @@ func (m *Predecessor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Unhealthy {
+		i--
+		if m.Unhealthy {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0xa
+		i--
+		dAtA[i] = 0xb0
+	}
 	if len(m.ByIdentity) > 0 {
 		i -= len(m.ByIdentity)
 		copy(dAtA[i:], m.ByIdentity)
@@ -6535,6 +6547,18 @@ func (m *ResignRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Unhealthy {
+		i--
+		if m.Unhealthy {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0xa
+		i--
+		dAtA[i] = 0xb0
+	}
 	if m.Ended {
 		i--
 		if m.Ended {
@@ -7411,6 +7435,18 @@ func (m *LeaderTenure) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.Unhealthy {
+		i--
+		if m.Unhealthy {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0xa
+		i--
+		dAtA[i] = 0xb0
 	}
 	if len(m.ByIdentity) > 0 {
 		i -= len(m.ByIdentity)
@@ -15655,6 +15691,9 @@ func (m *Predecessor) SizeVT() (n int) {
 	if l > 0 {
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
+	if m.Unhealthy {
+		n += 3
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -16703,6 +16742,9 @@ func (m *ResignRequest) SizeVT() (n int) {
 	if m.Ended {
 		n += 2
 	}
+	if m.Unhealthy {
+		n += 3
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -17102,6 +17144,9 @@ func (m *LeaderTenure) SizeVT() (n int) {
 	l = len(m.ByIdentity)
 	if l > 0 {
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.Unhealthy {
+		n += 3
 	}
 	n += len(m.unknownFields)
 	return n
@@ -29297,6 +29342,26 @@ func (m *Predecessor) UnmarshalVT(dAtA []byte) error {
 			}
 			m.ByIdentity = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
+		case 166:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Unhealthy", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Unhealthy = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -36280,6 +36345,26 @@ func (m *ResignRequest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Ended = bool(v != 0)
+		case 166:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Unhealthy", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Unhealthy = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -39076,6 +39161,26 @@ func (m *LeaderTenure) UnmarshalVT(dAtA []byte) error {
 			}
 			m.ByIdentity = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
+		case 166:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Unhealthy", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Unhealthy = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -99,6 +99,9 @@ func (t Tenure) Append(b []byte) []byte {
 	if t.Note != nil && t.Note.Identity != "" {
 		block = record.AppendField(block, record.OperatorIdentity, t.Note.Identity)
 	}
+	if t.EndedUnhealthy() {
+		block = record.AppendField(block, record.Unhealthy, "")
+	}
 	if len(block) > 0 {
 		b[why] |= hasFieldsBit
 	}
@@ -122,6 +125,8 @@ func ReadTenure(r *record.Reader) Tenure {
 				if t.Note.Identity = value.Rest(); t.Note.Identity == "" {
 					value.Fail("the operator's identity must not be empty")
 				}
+			case f == record.Unhealthy && t.Note != nil:
+				t.Note.Unhealthy = true
 			default:
 				return false
 			}

@@ -43,13 +43,18 @@ type Tenure struct {
 	Note  *Note  // left by the operator who ended the tenure; may be nil
 }
 
-// Note is an operator's explanation for forcibly ending a tenure, as stored in the lock's history.
+// Note explains the end of a tenure, as stored in the lock's history. It comes from an operator, or from a leader that resigns.
 type Note struct {
 	Reason string
 	By     string // the operator's name, as reported by the client
 	// Identity is the operator's authenticated identity. It is empty if authentication was disabled, and below level 5.
 	Identity string
+	// Unhealthy means that a leader has resigned because it failed its health check. It is false below level 6.
+	Unhealthy bool
 }
+
+// EndedUnhealthy reports whether the tenure is that of a leader which resigned because it failed its health check.
+func (t Tenure) EndedUnhealthy() bool { return t.Note != nil && t.Note.Unhealthy }
 
 // Operator names the operator for a message, as in "team/ann as oncall". It returns "" if the operator is unknown.
 func (n *Note) Operator() string {

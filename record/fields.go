@@ -72,6 +72,8 @@ const (
 	ForceBreak  Field = 140 // in a break: it also ends the wait after a restore
 	PinCapacity Field = 141 // in a resize: it is stored even if the semaphore is in use with that capacity
 	RulesNumber Field = 149 // in an entry header: the number of the rules with which the entry is applied
+
+	Unhealthy Field = 160 // in a resignation or tenure: the leader has failed its health check
 )
 
 // fieldLevels maps each field to the feature level that introduced it. A duplicate field number fails to compile.
@@ -130,6 +132,8 @@ var fieldLevels = [...]uint8{
 	ForceBreak:  6,
 	PinCapacity: 6,
 	RulesNumber: 6,
+
+	Unhealthy: 6,
 }
 
 // Level returns the feature level that introduced the field, or 0 if this binary does not know the field.

@@ -218,6 +218,8 @@ type LeaderTenure struct {
 	ByIdentity string `json:"by_identity,omitempty"`
 	// Identity is the identity that opened the session; see [Holder]. It remains after the session has ended.
 	Identity string `json:"identity,omitempty"`
+	// Unhealthy means that the leader resigned because it failed its [HealthCheck].
+	Unhealthy bool `json:"unhealthy,omitempty"`
 }
 
 // LeaderHistory lists the recorded leaders of an election, oldest first.
@@ -278,6 +280,6 @@ func leaderTenureOf(t *api.LeaderTenure) LeaderTenure {
 		Name: t.GetName(), Term: t.GetTerm(), Token: Token(t.GetToken()), Session: SessionID(t.GetSession()), Value: t.GetValue(),
 		Labels: nonNilLabels(t.GetLabels()), FromRevision: t.GetFromRevision(), ToRevision: t.GetToRevision(),
 		FromTime: optionalTime(t.GetFromUnixMs()), ToTime: optionalTime(t.GetToUnixMs()), Ended: endReasonOf(t.GetEnded()), Reason: t.GetReason(), By: t.GetBy(),
-		ByIdentity: t.GetByIdentity(), Identity: t.GetIdentity(),
+		ByIdentity: t.GetByIdentity(), Identity: t.GetIdentity(), Unhealthy: t.GetUnhealthy(),
 	}
 }

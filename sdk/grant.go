@@ -60,6 +60,8 @@ type Predecessor struct {
 	// ByIdentity is the operator's authenticated identity, whereas By is whatever name the operator's client gave. It is empty if
 	// authentication was disabled.
 	ByIdentity string `json:"by_identity,omitempty"`
+	// Unhealthy means that the predecessor was a leader that resigned because it failed its [HealthCheck].
+	Unhealthy bool `json:"unhealthy,omitempty"`
 }
 
 // claimResponse has the methods that AcquireResponse and CampaignResponse have in common.
@@ -103,6 +105,7 @@ func predecessorOf(p *api.Predecessor) Predecessor {
 	return Predecessor{
 		Token: Token(p.GetToken()), Session: SessionID(p.GetSession()),
 		Ended: endReasonOf(p.GetEnded()), Value: p.GetValue(), Reason: p.GetReason(), By: p.GetBy(), ByIdentity: p.GetByIdentity(),
+		Unhealthy: p.GetUnhealthy(),
 		LastToken: Token(p.GetLastToken()),
 	}
 }

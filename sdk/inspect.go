@@ -240,7 +240,8 @@ type Look struct {
 	Waiting     uint64     `json:"waiting,omitempty"`
 	Next        string     `json:"next,omitempty"`  // the first waiter's host
 	Spare       int        `json:"spare,omitempty"` // for node warnings: how many more nodes may fail
-	// Text is the complete warning for the kinds cell, vote and frontend. Cell is the cell that it concerns, if any.
+	// Text is the complete warning for the kinds cell, vote, frontend and damage, and for lost after a failed health check.
+	// Cell is the cell that it concerns, if any.
 	Text string `json:"text,omitempty"`
 	Cell string `json:"cell,omitempty"`
 }

@@ -3,6 +3,7 @@ package sdk
 import (
 	"cmp"
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -17,6 +18,7 @@ const defaultStopTimeout = 5 * time.Second
 // If the session ends meanwhile, the cell applies the lock delay itself.
 type pendingResignation struct {
 	claim         *claim
+	unhealthy     bool          // the leader has failed its health check
 	reportStopped func()        // reports that the leader's work has stopped; may be called repeatedly
 	done          chan struct{} // closed when the cell has responded to the resignation, or the session has ended
 }
@@ -32,6 +34,7 @@ func (l *Leadership) stepDown(reason error) {
 	}
 	stopped := make(chan struct{})
 	r := &pendingResignation{claim: l.claim, reportStopped: sync.OnceFunc(func() { close(stopped) }), done: make(chan struct{})}
+	r.unhealthy = errors.Is(reason, ErrUnhealthy)
 	if s.claims.resignations == nil {
 		s.claims.resignations = map[string]*pendingResignation{}
 	}
@@ -64,7 +67,12 @@ func (l *Leadership) resignAfter(r *pendingResignation, stopped <-chan struct{})
 		finish(nil, nil)
 		return
 	}
-	s.enqueueCleanup("resign", l.claim, l.releaseRequest, finish)
+	build := func(seq, acked uint64) *api.Request {
+		req := l.releaseRequest(seq, acked)
+		req.GetResign().Unhealthy = r.unhealthy
+		return req
+	}
+	s.enqueueCleanup("resign", l.claim, build, finish)
 }
 
 // finishStepDown records that the work of a leader that has stepped down has stopped, and waits for the resignation unless the

@@ -57,6 +57,7 @@ func requestOf(op machine.Op) (kind string, request any) {
 	case *machine.Resign:
 		return "resign", &api.ResignRequest{
 			Session: session, Sequence: sequence, Acked: acked, Name: string(o.Name), Token: uint64(o.Token), Reason: o.Reason, By: o.By, Ended: bool(o.Ended),
+			Unhealthy: o.Unhealthy,
 		}
 	case *machine.Transfer:
 		return "transfer", &api.TransferRequest{

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -255,6 +256,8 @@ type Resign struct {
 	Ended
 	Reason string // the reason that an operator gave
 	By     string // the operator's name, as claimed by the client
+	// Unhealthy means that the leader has failed its health check. It has no effect in an operator's command.
+	Unhealthy bool
 }
 
 // Access implements [Op].
@@ -304,6 +307,10 @@ func (o *Resign) apply(m *Machine) Reply {
 		var c *elections.Candidate
 		var err error
 		note := m.operatorNote(o.Reason, o.By)
+		if o.Unhealthy && o.Session != 0 {
+			note = cmp.Or(note, &locks.Note{})
+			note.Unhealthy = true
+		}
 		m.inRevision(func(at locks.Step) {
 			at.Note = note
 			if o.Session == 0 {

@@ -37,7 +37,7 @@ func (w *writer) election() Op {
 	case 0:
 		return &Proclaim{Leadership: as, Value: make([]byte, w.draw(200, "size"))}
 	case 1:
-		return &Resign{Leadership: as, Reason: "stuck", Ended: w.ended()}
+		return &Resign{Leadership: as, Reason: "stuck", Ended: w.ended(), Unhealthy: w.level >= 6 && w.draw(2, "unhealthy") == 0}
 	default:
 		return &Transfer{Leadership: as, To: w.session(), Reason: "moved"}
 	}

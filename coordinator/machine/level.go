@@ -57,7 +57,8 @@ import (
 //	   closed by version 1.1.0
 //	6  open until version 1.2.0 is released:
 //	   one rules number in the header instead of a flag for each rule ([Header]); command kinds above 30;
-//	   a forced [Break] ends the wait after a restore; a [Resize] to the capacity in use is stored
+//	   a forced [Break] ends the wait after a restore; a [Resize] to the capacity in use is stored;
+//	   the history records that a leader has failed its health check ([Resign])
 //
 // The effect of an entry at a given level never changes once a binary with that level is in use. Each addition comes with a
 // recorded log and the hash of the resulting state, which tests check.
@@ -137,7 +138,11 @@ func DowngradeToLevel(op Op, l Level) bool {
 	case *Release:
 		o.Ended = false
 	case *Resign:
-		if o.Ended = false; l < 3 {
+		o.Unhealthy = false
+		if l < 4 {
+			o.Ended = false
+		}
+		if l < 3 {
 			o.By = ""
 		}
 	case *Resize:

@@ -187,7 +187,7 @@ func (c *catalog) readElection(name string) (e Entry, text func() string, ok boo
 	e = Entry{Name: name, Waiting: v.Waiting}
 	if l := v.Record.Leader; l != nil {
 		e.Host, e.Since = labelValue(l.Labels, "host"), l.Since
-	} else if !v.Record.Disposable(c.m.Now()) {
+	} else if c.hasLostLeader(&v.Record) {
 		e.Urgent = math.MaxInt64 - int64(v.Mod) // the newest loss first
 	}
 	return e, func() string {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/internal/warnings"
+	"github.com/conch-lock/conch/elections"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
@@ -215,7 +216,8 @@ type electionRow struct {
 	Token        jsonID      `json:"token,omitempty"`
 	Since        int64       `json:"since,omitempty"`
 	Value        string      `json:"value,omitempty"`
-	LeaderLost   bool        `json:"lost,omitempty"`    // there is no leader, and the last leader did not resign
+	LeaderLost   bool        `json:"lost,omitempty"`    // see catalog.hasLostLeader
+	Unhealthy    bool        `json:"-"`                 // the last leader has failed its health check
 	DelayedUntil int64       `json:"delayed,omitempty"` // end of the lock delay
 	Waiting      int         `json:"waiting,omitempty"`
 	Candidates   []candidate `json:"next,omitempty"` // the first waiting candidates
@@ -230,6 +232,11 @@ type candidate struct {
 // maxCandidates is how many waiting candidates a list shows for each election.
 const maxCandidates = 3
 
+// hasLostLeader reports whether an election without a leader has lost its last one, to a fault or to a failed health check.
+func (c *catalog) hasLostLeader(r *elections.Record) bool {
+	return !r.Disposable(c.m.Now()) || r.Predecessor().EndedUnhealthy()
+}
+
 func (c *catalog) electionRow(name string) (r electionRow, ok bool) {
 	v, ok := c.m.Election(locks.Name(name), maxCandidates)
 	if !ok {
@@ -239,7 +246,7 @@ func (c *catalog) electionRow(name string) (r electionRow, ok bool) {
 	if l := v.Record.Leader; l != nil {
 		r.Session, r.Labels, r.Token, r.Since, r.Value = jsonID(l.Claim.Session), briefLabels(l.Labels), jsonID(v.Record.Token), l.Since, valueText(l.Value)
 	} else {
-		r.LeaderLost = !v.Record.Disposable(c.m.Now())
+		r.LeaderLost, r.Unhealthy = c.hasLostLeader(&v.Record), v.Record.Predecessor().EndedUnhealthy()
 		if v.Record.Delayed > c.m.Now() {
 			r.DelayedUntil = c.wallMillis(v.Record.Delayed)
 		}

@@ -123,7 +123,9 @@ func (c *catalog) warningState(part *Part, status *api.StatusResponse, now int64
 		since := c.electionChangeMillis(name)
 		recent := record.Mod > c.m.Store().Compacted() && now-since < maxLeaderlessWarningAge.Milliseconds()
 		if r, ok := c.electionRow(name); ok && r.LeaderLost && recent {
-			s.Elections = append(s.Elections, warnings.LeaderlessElection{Name: name, Term: uint64(r.Term), Since: since, Waiting: r.Waiting})
+			s.Elections = append(s.Elections, warnings.LeaderlessElection{
+				Name: name, Term: uint64(r.Term), Since: since, Waiting: r.Waiting, Unhealthy: r.Unhealthy,
+			})
 		}
 	}
 	return s

@@ -59,7 +59,9 @@ func encodeProclaim(_ *Service, _ *Call, p *machine.Reply) *api.Response {
 }
 
 func decodeResign(q *api.ResignRequest) (*machine.Resign, *api.Error) {
-	return &machine.Resign{Leadership: decodeLeadership(q), Reason: q.GetReason(), By: q.GetBy(), Ended: machine.Ended(q.GetEnded())}, nil
+	return &machine.Resign{
+		Leadership: decodeLeadership(q), Reason: q.GetReason(), By: q.GetBy(), Ended: machine.Ended(q.GetEnded()), Unhealthy: q.GetUnhealthy(),
+	}, nil
 }
 
 func encodeResign(s *Service, c *Call, p *machine.Reply) *api.Response {

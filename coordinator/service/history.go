@@ -258,7 +258,7 @@ func (h *leaderTenures) buildResponse(compacted, revision uint64, see identityFi
 		list[i] = &api.LeaderTenure{
 			Name: string(h.name), Term: t.Term, Token: uint64(t.Token), Session: uint64(t.Session), Value: t.Value, Labels: t.Labels.Map(),
 			FromRevision: t.From, FromUnixMs: t.Since, ToRevision: t.To, ToUnixMs: t.Until, Ended: api.EndReason(t.Ended), Reason: note.Reason, By: note.By,
-			ByIdentity: note.Identity, Identity: see(h.sessionOwner(t.Identity, locks.ClaimID{Session: t.Session})),
+			ByIdentity: note.Identity, Identity: see(h.sessionOwner(t.Identity, locks.ClaimID{Session: t.Session})), Unhealthy: note.Unhealthy,
 		}
 	}
 	size := 0

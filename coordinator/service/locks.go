@@ -127,7 +127,7 @@ func encodePredecessor(t locks.Tenure) *api.Predecessor {
 	note := noteOrEmpty(t.Note)
 	return &api.Predecessor{
 		Token: uint64(t.Token), Session: uint64(t.Session), Ended: api.EndReason(t.Ended), Value: []byte(t.Value), Reason: note.Reason, By: note.By,
-		ByIdentity: note.Identity, LastToken: lastCachedToken(t),
+		ByIdentity: note.Identity, LastToken: lastCachedToken(t), Unhealthy: note.Unhealthy,
 	}
 }
 

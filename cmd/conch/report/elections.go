@@ -95,7 +95,7 @@ func formatOperatorReason(reason, identity, name string) (out string) {
 
 // describePredecessor describes how the previous leader's term ended.
 func describePredecessor(p sdk.Predecessor) string {
-	out := fmt.Sprintf("%s%s, session %d, token %d", p.Ended, formatOperatorReason(p.Reason, p.ByIdentity, p.By), p.Session, p.Token)
+	out := fmt.Sprintf("%s%s, session %d, token %d", formatLeaderEnd(p.Ended, p.Unhealthy), formatOperatorReason(p.Reason, p.ByIdentity, p.By), p.Session, p.Token)
 	if len(p.Value) > 0 {
 		out += ", value " + Escape(p.Value.String())
 	}
@@ -125,7 +125,7 @@ func (p *Printer) LeaderHistory(name string, h sdk.LeaderHistory) error {
 	for _, t := range h.Tenures {
 		from, to, led, ended := "", "", "", "still leads"
 		if t.Ended != "" {
-			ended = string(t.Ended) + formatOperatorReason(t.Reason, t.ByIdentity, t.By)
+			ended = formatLeaderEnd(t.Ended, t.Unhealthy) + formatOperatorReason(t.Reason, t.ByIdentity, t.By)
 		}
 		if t.FromTime != nil {
 			from = p.FormatTime(*t.FromTime)
@@ -220,4 +220,12 @@ func utcLeader(l *sdk.Leader) *sdk.Leader {
 	u := *l
 	u.Since, u.Until = u.Since.UTC(), utc(u.Until)
 	return &u
+}
+
+// formatLeaderEnd says how a leadership has ended.
+func formatLeaderEnd(ended sdk.EndReason, unhealthy bool) string {
+	if unhealthy {
+		return string(ended) + " after a failed health check"
+	}
+	return string(ended)
 }

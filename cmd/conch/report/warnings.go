@@ -113,6 +113,9 @@ func (p *Printer) describeWarning(s sdk.Status, l sdk.Look) string {
 		}
 		return text
 	case "lost":
+		if l.Text != "" {
+			return Escape(l.Text)
+		}
 		text := "election " + name + " has no leader"
 		if l.Since != nil {
 			text = "election " + name + " has had no leader for " + p.formatElapsed(l.Since)

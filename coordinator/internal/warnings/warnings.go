@@ -33,7 +33,8 @@ type Warning struct {
 	// FailureTolerance is how many more voters may fail without a loss of quorum.
 	FailureTolerance int    `json:"spare"`
 	FreeBytes        uint64 `json:"free,omitempty"`
-	// Text is the complete message, for problems from the health check, for jobs, and for memory that another cell uses.
+	// Text is the complete message, for problems from the health check, for jobs, for an unhealthy leader, and for memory
+	// that another cell uses.
 	Text string `json:"text,omitempty"`
 }
 
@@ -70,12 +71,13 @@ type SilentHolder struct {
 	LastKeepAlive, Expiry int64
 }
 
-// LeaderlessElection is an election without a leader, whose last leader did not resign.
+// LeaderlessElection is an election without a leader, whose last leader was lost or has failed its health check.
 type LeaderlessElection struct {
-	Name    string
-	Term    uint64
-	Since   int64
-	Waiting int
+	Name      string
+	Term      uint64
+	Since     int64
+	Waiting   int
+	Unhealthy bool
 }
 
 // State is the input of [Find]. It contains only what the viewer may see.
@@ -110,7 +112,11 @@ func Find(s State) []Warning {
 		})
 	}
 	for _, e := range s.Elections {
-		list = append(list, Warning{Kind: "lost", Name: e.Name, Since: e.Since, Term: e.Term, Waiting: e.Waiting})
+		w := Warning{Kind: "lost", Name: e.Name, Since: e.Since, Term: e.Term, Waiting: e.Waiting}
+		if e.Unhealthy {
+			w.Text = "election " + e.Name + " has no leader: its last leader failed its health check, and no healthy candidate is waiting"
+		}
+		list = append(list, w)
 	}
 	for _, n := range nodesByName(s.Status) {
 		if CertificateExpiresSoon(n, s.NowMillis) {

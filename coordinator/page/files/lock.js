@@ -126,7 +126,7 @@ export function past(v, verb) {
     { head: 'Token', class: 'code rest', show: (t) => t.token + (t.lastToken && t.lastToken !== t.token ? `–${t.lastToken}` : '') },
     { head: 'Outcome', class: 'low', mark: (t) => colour(ended(t)), show: (t) => (ended(t) === 'held' ? now : ended(t)) },
     { head: 'Ended by', optional: true, class: 'full wrap', label: 'ended by', show: operator },
-    { head: 'Reason', optional: true, class: 'full wrap', show: (t) => t.reason },
+    { head: 'Reason', optional: true, class: 'full wrap', show: (t) => (t.unhealthy ? 'failed health check' : t.reason) },
   ];
   return html`<h2>History <small class="key">${[['held', now], ['waits', 'waiting'], ['', 'released'], ['expired', 'expired'], ['broken', 'broken']].map(
       ([how, word]) => html`<span><i class=${how}></i>${word}</span>`)}</small></h2>

@@ -49,7 +49,7 @@ export interface Job { name: string; every: number; result: string; host: string
 /** A tenure as LockHistory of the contract has it. */
 export interface Tenure {
   token: string; lastToken?: string; session: string; labels?: Labels; fromUnixMs?: string; toUnixMs?: string; ended?: string; reason?: string; by?: string; identity?: string;
-  byIdentity?: string;
+  byIdentity?: string; unhealthy?: boolean;
 }
 
 /** A row of a key's history, and the other data of the key view, as keyhistory.go writes them. */

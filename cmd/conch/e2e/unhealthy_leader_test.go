@@ -1,0 +1,67 @@
+package e2e
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/sdk"
+)
+
+// TestUnhealthyLastLeaderIsReported compares a planned stop with a failed health check, after which the service has no primary.
+func TestUnhealthyLastLeaderIsReported(t *testing.T) {
+	t.Parallel()
+	c := start(t)
+	ctx, client := within(t, 2*time.Minute), dial(t, c)
+	waitFor(t, "the newest feature level", func() bool {
+		status, err := client.Status(ctx)
+		return err == nil && status.Level >= 6
+	})
+	session, err := client.NewSession(ctx, sdk.WithTTL(time.Minute))
+	must(t, err)
+	var sick atomic.Bool
+	check := sdk.WithHealthCheck(sdk.HealthCheck{Interval: 10 * time.Millisecond, Check: func(context.Context) error {
+		if sick.Load() {
+			return errors.New("the database is down")
+		}
+		return nil
+	}})
+	output := func(args ...string) string {
+		t.Helper()
+		got := conch(ctx, "", nil, append(args, endpoints(c))...)
+		must(t, got.err())
+		return got.out + got.errors
+	}
+
+	planned, err := session.Campaign(ctx, "planned", nil, check)
+	must(t, err)
+	must(t, planned.Resign(ctx))
+	failed, err := session.Campaign(ctx, "orders-db", nil, check)
+	must(t, err)
+	sick.Store(true)
+	<-failed.Done()
+	if err := failed.Resign(ctx); !errors.Is(err, sdk.ErrUnhealthy) {
+		t.Fatalf("the leadership ended with %v", err)
+	}
+	const warning = "election orders-db has no leader: its last leader failed its health check"
+	waitFor(t, "the warning", func() bool { return strings.Contains(output("status"), warning) })
+	if status := output("status"); strings.Contains(status, "planned") {
+		t.Errorf("a planned stop causes a warning:\n%s", status)
+	}
+	for name, want := range map[string]bool{"planned": false, "orders-db": true} {
+		history := output("elections", "history", name)
+		if !strings.Contains(history, "released") || strings.Contains(history, "after a failed health check") != want {
+			t.Errorf("the history of %s is:\n%s", name, history)
+		}
+	}
+
+	next, err := session.Campaign(ctx, "orders-db", nil)
+	must(t, err)
+	if before := next.Predecessor(); !before.Unhealthy || before.Ended != sdk.ReasonReleased {
+		t.Errorf("the predecessor is %+v", before)
+	}
+	waitFor(t, "the end of the warning", func() bool { return !strings.Contains(output("status"), warning) })
+}
