@@ -2,6 +2,7 @@ package page
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/internal/warnings"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/internal/jobrecord"
 )
 
 // TestJobWarnings checks that warnings name failed jobs, are limited in number, and neither name nor count hidden jobs.
@@ -44,5 +46,35 @@ func TestJobWarnings(t *testing.T) {
 	put("team-b/backup", 0)
 	if texts := jobTexts(teamB); len(texts) != 0 {
 		t.Errorf("after a successful run, team-b sees %q", texts)
+	}
+}
+
+func TestJobTable(t *testing.T) {
+	now := time.Date(2027, 1, 9, 12, 0, 0, 0, time.UTC) // a Saturday
+	job := func(name, run string) jobindex.Job {
+		record, err := jobrecord.Parse([]byte(`{"every_ms":86400000,"runs":[{` + run + `,"ended":"2027-01-08T03:00:00Z"}]}`))
+		summary, ok := jobrecord.Summarize(record)
+		if err != nil || !ok {
+			t.Fatal(name, err)
+		}
+		return jobindex.Job{Name: name, Summary: &summary}
+	}
+	const weekdays = `"begin":"2027-01-08T02:30:00Z","end":"2027-01-11T02:30:00Z","cron":"30 2 * * 1-5","tz":"UTC","grace_ms":600000`
+	s := &jobindex.Snapshot{Now: now, Jobs: []jobindex.Job{job("a/report", weekdays+`,"exit":0`), job("b/dump", weekdays+`,"exit":3`)}}
+	monday := time.Date(2027, 1, 11, 2, 30, 0, 0, time.UTC).UnixMilli()
+	teamA := &Part{MaySeeJob: func(name string) bool { return strings.HasPrefix(name, "a/") }}
+	healthy, failed := jobRow{NextDue: monday}, jobRow{Problem: "failed with exit code 3", NextDue: monday}
+	for _, c := range []struct {
+		request Request
+		want    []any
+	}{
+		{Request{}, []any{healthy, failed}},
+		{Request{Name: "b/dump"}, []any{failed}},
+		{Request{visiblePart: teamA}, []any{healthy}},
+		{Request{Name: "b/dump", visiblePart: teamA}, nil},
+	} {
+		if got := jobTable(s, &c.request); !slices.Equal(got.rows, c.want) || got.total != len(c.want) {
+			t.Errorf("%+v shows %+v, want %+v", c.request, got, c.want)
+		}
 	}
 }

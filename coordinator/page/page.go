@@ -115,6 +115,8 @@ type tab struct {
 	warningsUpdated    time.Time
 	jobWarnings        []warnings.Warning
 	jobWarningsUpdated time.Time
+	jobs               *table // nil except in the view of jobs
+	jobsUpdated        time.Time
 	recentLocks        *table // free locks that were held recently
 	recentLocksUpdated time.Time
 }

@@ -1,6 +1,7 @@
 package page
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -128,6 +129,8 @@ func (p *Page) renderFrame(t *tab, acceptPartial bool) (f *frame, complete bool)
 		if complete {
 			q.history.addTo(f, c.m.Store())
 		}
+	case jobsView:
+		f.tables[jobsView] = cmp.Or(t.jobs, &table{})
 	case KeysView, AuditView: // the browser reads their rows through the JSON API
 	default:
 		f.tables[q.View] = p.visibleRows(t, t.lists[0], q.First, q.Rows, q.Reverse)

@@ -10,6 +10,8 @@ import (
 	"github.com/conch-lock/conch/sdk/once"
 )
 
+const failingJob = "billing/europe/invoices-and-credit-notes/nightly-consolidation"
+
 // jobs are the records of conch once in the scene: jobs that succeeded, failed, run, were lost and missed periods.
 func jobs(now time.Time) map[string]once.Record {
 	all := map[string]once.Record{}
@@ -31,7 +33,10 @@ func jobs(now time.Time) map[string]once.Record {
 		all[name] = r
 	}
 	add("backup/main-db", "db-main-2", 24*time.Hour, 0, 0, 0)
-	add("billing/europe/invoices-and-credit-notes/nightly-consolidation", "worker-with-a-long-name-01.eu-central-1.internal", 24*time.Hour, 0, 3, 137)
+	add(failingJob, "worker-with-a-long-name-01.eu-central-1.internal", 24*time.Hour, 0, 3, 137)
+	failed := &all[failingJob].Runs[2]
+	failed.Cron, failed.Zone, failed.GraceMillis, failed.Attempt, failed.MaxAttempts = "0 0 * * *", "UTC", 600_000, 3, 3
+	failed.Stderr = "consolidate: reading /srv/billing/europe/invoices-and-credit-notes/all-subsidiaries-and-branches.csv\n\tKilled\n"
 	add("catalogue/import", "batch-03", 15*time.Minute, 0, 1, 0, running)
 	add("etl/clickstream", "etl-04", time.Hour, 0, lost)
 	add("reports/weekly", "batch-01", 7*24*time.Hour, 0)
@@ -45,10 +50,19 @@ const running, lost, runningToken = -1, -2, 4711
 // serveJobs answers what the view of jobs asks.
 func serveJobs(mux *http.ServeMux) {
 	answer := func(w http.ResponseWriter, v any) { _ = json.NewEncoder(w).Encode(v) } // the browser has gone
-	mux.HandleFunc("POST /conch.v1.Conch/Range", func(w http.ResponseWriter, _ *http.Request) {
+	mux.HandleFunc("POST /conch.v1.Conch/Range", func(w http.ResponseWriter, r *http.Request) {
+		var q struct{ Key, RangeEnd []byte }
+		err := json.NewDecoder(r.Body).Decode(&q)
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
 		var kvs []map[string][]byte
 		all := jobs(time.Now())
 		for _, name := range slices.Sorted(maps.Keys(all)) {
+			if len(q.RangeEnd) == 0 && string(q.Key) != once.Key(name) {
+				continue
+			}
 			value, err := json.Marshal(all[name])
 			if err != nil {
 				http.Error(w, err.Error(), http.StatusInternalServerError)

@@ -132,13 +132,15 @@ func TestSingleKeys(t *testing.T) {
 	w.must(click(tab, "footer input"), press(tab, "5"), until(tab, "location.hash === '#/cluster'"))
 }
 
-// TestJobs: the view shows the runs of conch once, and a name of a job stays text.
+// TestJobs: the views show the runs of conch once, and a job's name, output and pause stay text.
 func TestJobs(t *testing.T) {
 	w := newWorld(t)
 	w.must(
 		func() error { return w.conch("once", "nightly/<b>", "--every", "24h", "--", "true") },
 		func() error {
-			if err := w.conch("once", "report", "--every", "1h", "--", "sh", "-c", "exit 3"); err == nil {
+			err := w.conch("once", "report", "--cron", "0 * * * *", "--tz", "UTC", "--keep-stderr", "--",
+				"sh", "-c", "echo '<i>no such table</i>' >&2; exit 3")
+			if err == nil {
 				t.Error("the status of the job is lost")
 			}
 			return nil
@@ -147,8 +149,12 @@ func TestJobs(t *testing.T) {
 	tab := w.open(0, "#/locks", desktop)
 	w.must(press(tab, "6"), sees(tab, "nightly/<b>"), sees(tab, "succeeded"), sees(tab, "exit code 3"))
 	w.must(
-		press(tab, "1"), sees(tab, "job report failed with exit code 3"), func() error { return w.conch("once", "pause", "report", "--for", "2h") },
+		press(tab, "1"), sees(tab, "job report failed with exit code 3"), click(tab, `.look a[href="#/job/report"]`),
+		sees(tab, "This job failed with exit code 3."), sees(tab, "0 * * * *"), sees(tab, "Next due"), sees(tab, "<i>no such table</i>"),
+		func() error { return w.conch("once", "pause", "report", "--for", "2h", "--reason", "<u>migration</u>") },
+		sees(tab, "<u>migration</u>"), press(tab, "Escape"),
 		visit(tab, "#/jobs?q=report"), lists(tab, "report"), sees(tab, "paused until"), sees(tab, "exit code 3"),
+		visit(tab, "#/job/n%C3%A4chtlich"), sees(tab, "No job has this name."),
 	)
 }
 

@@ -90,6 +90,7 @@ func TestFits(t *testing.T) {
 			{"overview", "Overview", "look"}, {"locks", "Locks", "locks"}, {"lock/" + url.PathEscape(name), name, "queue"},
 			{"elections", "Elections", "elections"}, {"sessions", "Sessions", "sessions"}, {"cluster", "Cluster", "nodes"}, {"jobs", "Jobs", "Jobs"},
 			{"election/scheduler", "scheduler", "queue"}, {"session/1", "1", "claims"}, {"host/" + long, long, "sessions"},
+			{"job/" + url.PathEscape(failingJob), failingJob, "Runs"},
 		} {
 			if err := do(
 				func() error { return tab.eval(fmt.Sprintf("location.hash = %q", "#/"+x.view)) },

@@ -13,6 +13,9 @@ export const lockLink = (name) => link('lock', name, 'name');
 /** @param {string} name */
 export const electionLink = (name) => link('election', name, 'name');
 
+/** @param {string} name */
+export const jobLink = (name) => link('job', name, 'name');
+
 /** It is text for a reader who may not see sessions. @param {View} v @param {string} id */
 export const sessionLink = (v, id) => (v.picture.cell?.blind ? id : link('session', id, 'code'));
 

@@ -4,7 +4,10 @@
 import { html } from './html.js';
 
 /** @type {Record<string, () => Promise<OnDemandView>>} */
-const loaders = { jobs: () => import('./jobs.js'), keys: () => import('./keylist.js'), key: () => import('./keydetail.js'), audit: () => import('./audit.js') };
+const loaders = {
+  jobs: () => import('./jobs.js'), job: () => import('./job.js'), keys: () => import('./keylist.js'), key: () => import('./keydetail.js'),
+  audit: () => import('./audit.js'),
+};
 
 /** Browsers cache a failed import until the page is reloaded. @type {OnDemandView} */
 const failed = { draw: () => html`<p class="red" role="alert">This view failed to load. Reload the page.</p>`, streamRequest: () => ({ view: 'cluster' }) };

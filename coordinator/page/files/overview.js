@@ -52,7 +52,7 @@ const whatAndWhere = [
   {
     head: 'Resource', class: 'top wrap',
     show: (l) => (kinds[l.what]?.view === 'lock' ? lockLink(l.name ?? '') : kinds[l.what]?.view === 'election' ? electionLink(l.name ?? '')
-      : l.what === 'job' ? html`<a class="name" href=${address({ view: 'jobs', search: l.name })}>${l.name || 'jobs'}</a>`
+      : l.what === 'job' ? html`<a class="name" href=${address({ view: l.name ? 'job' : 'jobs', name: l.name })}>${l.name || 'jobs'}</a>`
       : html`<a class="name" href=${address({ view: 'cluster' })}>${l.name || 'cluster'}</a>`),
   },
 ];
@@ -85,7 +85,8 @@ export function overview(v) {
     ${v.picture.tables.look?.total ? html`<h2>Warnings</h2>
       ${live(v, 'look', 'Warnings', [...whatAndWhere, { head: 'Details', class: 'full wrap', show: (l) => l.text ?? kinds[l.what]?.says(v, l) }], 'look')}` : nothing}
     <div class="two">
-      <section><h2>Most contended <small>locks with the most waiters</small></h2>${mostAwaited(v)}${recent(v)}${c.locks + c.elections || c.part ? nothing : start(v)}</section>
+      <section><h2>Most contended <small>locks with the most waiters</small></h2>${mostAwaited(v)}</section>
       <section><h2>Elections</h2>${leaders(v)}<h2>Nodes</h2>${nodes(v)}</section>
+      <section>${recent(v)}${c.locks + c.elections || c.part ? nothing : start(v)}</section>
     </div>`;
 }

@@ -5,7 +5,7 @@
 export const views = ['overview', 'locks', 'elections', 'sessions', 'cluster', 'jobs', 'keys', 'audit'];
 
 /** The views of one thing, each with the list that it is in. */
-export const lists = /** @type {Record<string, string>} */ (Object.assign(Object.create(null), { lock: 'locks', election: 'elections', session: 'sessions', host: 'locks', key: 'keys' }));
+export const lists = /** @type {Record<string, string>} */ (Object.assign(Object.create(null), { lock: 'locks', election: 'elections', session: 'sessions', host: 'locks', key: 'keys', job: 'jobs' }));
 
 /** The cell of a page at /cells/NAME/; empty: default. */
 export const cell = decodeURIComponent(/\/cells\/([^/]+)\/$/.exec(location.pathname)?.[1] ?? '');

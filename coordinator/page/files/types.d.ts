@@ -41,10 +41,19 @@ export interface Look {
   spare: number; free?: number; text?: string;
 }
 
-/** A run in the record of a job, as package once writes it. */
-export interface JobRun { begin: string; end: string; missed: number; token: number; under?: string; host: string; started: string; ended: string | null; exit: number | null }
-/** A job on the page. */
-export interface Job { name: string; every: number; result: string; host: string; started?: Time; next?: Time; pausedUntil?: Time; failed: number; missed: number }
+/** The stored record of a job. */
+export interface JobRecord { every_ms: number; at_ms?: number; runs: JobRun[] | null }
+/** A run in the record of a job. The page adds the result. */
+export interface JobRun {
+  begin: string; end: string; missed: number; attempt: number; max_attempts?: number; token: number; under?: string; host: string;
+  user: string; started: string; ended: string | null; exit: number | null; cron?: string; tz?: string; grace_ms?: number; stderr?: string;
+  reason?: string; result: string;
+}
+export interface JobPause { from: Time; until: Time; user: string; reason: string; missed: number }
+/** A job on the page. Its runs are in the order of their periods. */
+export interface Job { name: string; every: number; at?: number; runs: JobRun[]; last?: JobRun; pause?: JobPause }
+/** What the node derives from a job's schedule. */
+export interface JobState { problem?: string; next?: Time }
 
 /** A tenure as LockHistory of the contract has it. */
 export interface Tenure {
@@ -67,7 +76,7 @@ export interface AuditResponse { events?: AuditEvent[]; next: string; more?: boo
 
 export interface Rows {
   locks: Lock; keylocks: KeyLock; elections: Election; sessions: Session; nodes: Node; look: Look; holders: Holder; queue: Waiter; claims: Has; recent: Recent;
-  versions: KeyVersion;
+  versions: KeyVersion; jobs: JobState;
 }
 export interface Table<R> { total: number; first: number; keys: string[]; rows: Map<string, R> }
 export type Tables = { [K in keyof Rows]?: Table<Rows[K]> };
