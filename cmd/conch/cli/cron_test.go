@@ -29,8 +29,10 @@ CRON_TZ=Europe/Berlin
 0 9 1 * * true
 `
 	invalid := "# conch: a --atempts 3\n@daily true\n@daily true\n"
-	golden(t, "cron.txt", transcript("cron --check -", checkCrontab(text))+transcript("cron --check - -o json", checkCrontab(text, "-o", "json"))+
-		transcript("cron --check -", checkCrontab(invalid))+transcript("cron --check - -o json", checkCrontab(invalid, "-o", "json")))
+	golden(t, "cron.txt", transcript("cron --check -", checkCrontab(text))+
+		transcript("cron --check - -o json", checkCrontab(text, "-o", "json"))+
+		transcript("cron --check -", checkCrontab(invalid))+
+		transcript("cron --check - -o json", checkCrontab(invalid, "-o", "json")))
 }
 
 func TestCronChecksTheFlagsOfAJob(t *testing.T) {
@@ -79,7 +81,8 @@ func TestCronKeepsTheLastValidFile(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if jobs := file.reload(); jobs[0].Name != step.job || !strings.Contains(errs.String(), step.logs) || (step.logs == "" && errs.Len() > 0) {
+		jobs := file.reload()
+		if jobs[0].Name != step.job || !strings.Contains(errs.String(), step.logs) || (step.logs == "" && errs.Len() > 0) {
 			t.Errorf("step %d: got job %s and the log %q", i, jobs[0].Name, errs)
 		}
 		errs.Reset()

@@ -158,7 +158,8 @@ func resolveOnceJobName(root *cobra.Command, args []string) (*cobra.Command, err
 	if words := positionalIndexes(job, rest); len(words) > 0 && (dash >= 0 || words[0] < slices.IndexFunc(rest, isScheduleFlag)) {
 		switch {
 		case cmd.Name() == "run":
-			return cmd, usageErrorf("%s uses the schedule of the job's last run: remove %s and its options, --retry, --attempts, --join and -E", cmd.CommandPath(), flag)
+			return cmd, usageErrorf("%s uses the schedule of the job's last run: remove %s and its options, --retry, --attempts, --join and -E",
+				cmd.CommandPath(), flag)
 		case dash < 0:
 			return cmd, usageErrorf("%s takes no schedule and no command: remove %s", cmd.CommandPath(), flag)
 		}

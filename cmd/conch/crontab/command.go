@@ -50,7 +50,7 @@ func (p *parser) parseScheduleAndCommand(job *Job, line string) error {
 		return errors.New("the command is missing: write it after the schedule, on the same line")
 	}
 	if strings.ContainsAny(command, typographic+"\u00a0") {
-		p.warn(job.Line, "the command has a typographic quote, dash or space, which is not shell syntax: type it in ASCII, unless it is data")
+		p.warn(job.Line, "the command has a typographic quote, dash or space that is not shell syntax: type it in ASCII unless it is data")
 	}
 	var err error
 	job.Command, err = unescape(command)
@@ -82,7 +82,7 @@ func (p *parser) checkProgram(job *Job) error {
 	first, rest := cutWord(job.Command)
 	switch {
 	case extraField.MatchString(first) && !p.machine.IsProgram(job, first):
-		return fmt.Errorf("the command starts with %.80q, which looks like a sixth field: remove the seconds or the year from the schedule", first)
+		return fmt.Errorf("the command starts with %.80q, which looks like a sixth field: remove the seconds or the year", first)
 	case rest != "" && p.machine.IsUser(first) && !p.machine.IsProgram(job, first):
 		return fmt.Errorf("%q is a user and not a program: remove the user column, because all jobs run as the user of conch cron", first)
 	case path.Base(first) == "conch" && wrapsItself(job.Name, strings.Fields(rest)):

@@ -194,7 +194,8 @@ func (p *parser) dropPendingName() {
 	switch {
 	case name == nil || name.words == nil:
 	case name.disabled:
-		p.warn(name.line, "job %q is commented out, and is reported as late if it has run before: use conch once pause or rm", name.words[0])
+		p.warn(name.line, "job %q is commented out, and is reported as late if it has run before: use conch once pause or rm",
+			name.words[0])
 	default:
 		p.fail(name.line, fmt.Errorf("job %q has no schedule and command: add them on the next line, or remove this line", name.words[0]))
 	}

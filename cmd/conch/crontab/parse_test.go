@@ -189,7 +189,8 @@ func TestLimits(t *testing.T) {
 	if _, err := Read(strings.NewReader(strings.Repeat("#", MaxFileBytes))); err != nil {
 		t.Error(err)
 	}
-	if _, err := Read(strings.NewReader(strings.Repeat("#", MaxFileBytes+1))); err == nil || !strings.Contains(err.Error(), "larger than 1 MiB") {
+	_, err := Read(strings.NewReader(strings.Repeat("#", MaxFileBytes+1)))
+	if err == nil || !strings.Contains(err.Error(), "larger than 1 MiB") {
 		t.Errorf("a large file: %v", err)
 	}
 }

@@ -31,13 +31,13 @@ func (p *parser) parseVariable(number int, line string) error {
 		quote = value[:1]
 		inner, closed := strings.CutSuffix(value[1:], quote)
 		if !closed {
-			return fmt.Errorf("the value of %s must end with the quote %s: close the quote, and put any comment on its own line", name, quote)
+			return fmt.Errorf("the value of %s must end with the quote %s: close it, and put any comment on its own line", name, quote)
 		}
 		value = inner
 	}
 	switch {
 	case quote != "'" && expansion.MatchString(value):
-		p.warn(number, "$ and ~ are not expanded in the value of %s: write the whole value, or use single quotes if you mean this text", name)
+		p.warn(number, "$ and ~ are not expanded in the value of %s: write the whole value, or single-quote it if you mean this text", name)
 	case quote == "" && trailingComment.MatchString(value):
 		p.warn(number, "the text from # on is part of the value of %s: put a comment on its own line, or the value in quotes", name)
 	case quote == "" && strings.IndexAny(value, typographic) == 0:

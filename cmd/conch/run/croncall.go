@@ -56,7 +56,8 @@ func callUntil(ctx context.Context, a *Program, r Request, j Job, deadline time.
 			return took, err
 		}
 		if isFirst {
-			a.PrintAlways("%s: %s; trying again until %s", report.Escape(j.Name), a.Messages.DescribeError(err), a.Messages.FormatTime(deadline))
+			a.PrintAlways("%s: %s; trying again until %s",
+				report.Escape(j.Name), a.Messages.DescribeError(err), a.Messages.FormatTime(deadline))
 		}
 		select {
 		case <-time.After(outageRetryInterval):
@@ -68,7 +69,9 @@ func callUntil(ctx context.Context, a *Program, r Request, j Job, deadline time.
 
 // isOutage reports whether a call failed because the cluster was unreachable or had no leader.
 func isOutage(err error) bool {
-	causes := []error{sdk.ErrUnreachable, sdk.ErrNoLeader, sdk.ErrUnavailable, sdk.ErrSessionExpired, context.DeadlineExceeded, once.ErrLost}
+	causes := []error{
+		sdk.ErrUnreachable, sdk.ErrNoLeader, sdk.ErrUnavailable, sdk.ErrSessionExpired, context.DeadlineExceeded, once.ErrLost,
+	}
 	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }
 
