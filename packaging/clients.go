@@ -12,25 +12,40 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli"
 )
 
-// pythonClient makes the packages that pip installs. The client builds itself, with Python alone.
+// pythonBuild builds the wheel and the source archive into the directory in its first argument, and prints their names. It calls
+// the build backend of pyproject.toml, which it installs into a temporary directory if Python lacks it.
+const pythonBuild = `
+import importlib.util, re, subprocess, sys, tempfile
+with tempfile.TemporaryDirectory() as tools:
+    if not importlib.util.find_spec("hatchling"):
+        requirement = re.search('"(hatchling[<>=].*?)"', open("pyproject.toml").read())[1]
+        subprocess.run([sys.executable, "-m", "pip", "install", "-q", "--target", tools, requirement], stdout=sys.stderr, check=True)
+        sys.path.insert(0, tools)
+    from hatchling import build
+    print(build.build_wheel(sys.argv[1]), build.build_sdist(sys.argv[1]))
+`
+
+// pythonClient makes the packages that pip installs.
 func pythonClient(r *results, source string) error {
 	dir := filepath.Join(source, "clients", "python")
-	if err := replaceOnce(filepath.Join(dir, "build_conch.py"), `"`+cli.Release+`"`, `"`+pythonVersion(r.version)+`"`); err != nil {
+	if err := replaceOnce(filepath.Join(dir, "src", "conch", "__init__.py"), `"`+cli.Release+`"`, `"`+pythonVersion(r.version)+`"`); err != nil {
 		return err
 	}
 	out, err := filepath.Abs(r.out)
 	if err != nil {
 		return err
 	}
-	cmd := exec.Command("python3", "-c", "import sys, build_conch as b; print(b.build_wheel(sys.argv[1])); print(b.build_sdist(sys.argv[1]))", out)
+	cmd := exec.Command("python3", "-B", "-c", pythonBuild, out)
 	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "PYTHONDONTWRITEBYTECODE=1")
 	cmd.Stderr = os.Stderr
 	made, err := cmd.Output()
+	if err != nil {
+		return fmt.Errorf("python3 needs pip or hatchling to build the client: %w", err)
+	}
 	for _, name := range bytes.Fields(made) {
 		r.add(string(name))
 	}
-	return err
+	return nil
 }
 
 // pythonVersion spells a version as PEP 440 does: pip takes what follows a hyphen in the name of a wheel for another field.

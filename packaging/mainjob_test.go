@@ -50,7 +50,7 @@ func TestMainJob(t *testing.T) {
 	tier.Require(t, tier.Full, "builds a release, and installs from a clone of the repository")
 	release, repository := packed(t), "file://"+bareClone(t)
 	const (
-		pip = "python3 -m venv env; env/bin/pip install --quiet --no-index --disable-pip-version-check "
+		pip = "python3 -m venv env; env/bin/pip install --quiet --disable-pip-version-check "
 		npm = "npm init -y >/dev/null; npm install --no-audit --no-fund "
 	)
 	// documented returns the line of the installation guide that starts with a command, with the URL of the local repository.
@@ -72,7 +72,7 @@ func TestMainJob(t *testing.T) {
 	}{
 		{"deb", "dpkg-deb", `dpkg-deb -x "$RELEASE"/conch_*.deb root; root/usr/bin/conch version`, version, "root/usr/bin", shellWorker},
 		{"archive", "tar", `tar xzf "$RELEASE"/` + target{runtime.GOOS, runtime.GOARCH}.archive() + "; conch/conch version", version, "conch", shellWorker},
-		{"wheel", "python3", pip + `"$RELEASE"/conch_client-*.whl; env/bin/pip list`, version, "", pythonWorker},
+		{"wheel", "python3", pip + `--no-index "$RELEASE"/conch_client-*.whl; env/bin/pip list`, version, "", pythonWorker},
 		{"sdist", "python3", pip + `"$RELEASE"/conch_client-*.tar.gz; env/bin/pip list`, version, "", pythonWorker},
 		{"npm tarball", "npm", npm + `--offline "$RELEASE"/conch-client-*.tgz; npm ls`, version, "", nodeWorker},
 		{"pip from git", "python3", pip + documented("pip install ") + "\nenv/bin/pip list", cli.Release, "", pythonWorker},

@@ -300,7 +300,7 @@ func TestVersions(t *testing.T) {
 	must(t, err)
 	var node struct{ Version string }
 	must(t, json.Unmarshal(text, &node))
-	python, err := os.ReadFile("../clients/python/build_conch.py")
+	python, err := os.ReadFile("../clients/python/src/conch/__init__.py")
 	must(t, err)
 	chart, err := os.ReadFile("files/chart/Chart.yaml")
 	must(t, err)
@@ -310,6 +310,6 @@ func TestVersions(t *testing.T) {
 		t.Errorf("files/compose.yaml must default to the image conch:%s", cli.Release)
 	}
 	if node.Version != cli.Release || !strings.Contains(string(python), `"`+cli.Release+`"`) || strings.Count(string(chart), "ersion: "+cli.Release+"\n") != 2 {
-		t.Errorf("conch has version %s; clients/node/package.json, clients/python/build_conch.py and files/chart/Chart.yaml need the same", cli.Release)
+		t.Errorf("conch has version %s; clients/node/package.json, clients/python/src/conch/__init__.py and files/chart/Chart.yaml need the same", cli.Release)
 	}
 }

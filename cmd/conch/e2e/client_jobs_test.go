@@ -235,9 +235,9 @@ func TestClientJobRules(t *testing.T) {
 const pythonJobCalls = `
 import conch, json, logging, os, sys, time
 
-def respond(endpoint, method, body, timeout, ear=None):
+def respond(endpoint, method, body, timeout, interrupter=None, polling=False):
     if body is None:
-        ear.closed.wait()
+        interrupter.stopped.wait()
         return None
     if method == "Range":
         kvs = [{"value": call["Record"], "modRevision": "1"}] if call["Record"] else []
@@ -255,7 +255,7 @@ def job(lock, run):
 
 client, outcomes, logged = conch.Client(), [], []
 logging.getLogger("conch").addFilter(lambda entry: logged.append(entry.getMessage()))
-client._ask, conch._wall_clock = respond, lambda: call["Called"]
+client._transport.exchange, conch._wall_clock = respond, lambda: call["Called"]
 for i, call in enumerate(json.load(open(os.environ["CALLS"]))):
     zone = __import__("zoneinfo").ZoneInfo(call["Zone"]) if i % 2 and sys.version_info >= (3, 9) else None
     os.environ["TZ"] = "Asia/Tokyo" if zone else call["Zone"]

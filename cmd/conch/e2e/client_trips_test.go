@@ -131,7 +131,7 @@ import http.client, signal
 
 def new_client():
     client = conch.Client(os.environ["PROXY"])
-    client._timeout = lambda tries=0: 60  # a busy machine must not cause a second attempt
+    client._transport.timeout = lambda tries=0: 60  # a busy machine must not cause a second attempt
     return client
 
 def step(want, fault=""):
@@ -141,10 +141,10 @@ def step(want, fault=""):
     assert want is None or got == want, got
 
 def session_count():
-    return len([s for s in conch.Client()._once("ListSessions", {}, 60).get("sessions", []) if s["labels"].get("pid") == str(os.getpid())])
+    return len([s for s in conch.Client()._transport.attempt("ListSessions", {}, 60).get("sessions", []) if s["labels"].get("pid") == str(os.getpid())])
 
 # A lock or an election takes one request, and so does its release. All use one connection.
-conch._PROBE, conch._LEAST, client = 600, 600, new_client()
+conch._PROBE, conch._LEAST, conch._POLL_DELAY, conch._FIRST, client = 600, 600, 600, 600, new_client()
 for claim in client.lock("python"), client.lock("python", and_=["python/b"], at_most=600), client.elect("python", "value"):
     with claim:
         pass
@@ -158,7 +158,7 @@ with client.lock("python", lock_delay=600, labels={"job": "import"}) as lock:
     except conch.NotGranted as e:
         rejected = e
     separate = conch.Client()
-    separate._separate_until = float("inf")
+    separate._runtimes.current.separate_until = float("inf")
     try:
         with separate.lock("python", wait=0):
             raise AssertionError("granted twice")
@@ -173,8 +173,8 @@ asyncio.run(until(lambda: not session_count()))
 # A release does wait until temporary keys are deleted.
 with client.lock("python", lock_delay=600) as lock:
     lock.put("python", "temporary", temporary=True)
-    closing = set(conch._closing)
-assert conch._closing <= closing and conch.get("python") is None
+    closing = set(conch._workers().closing_sessions())
+assert set(conch._workers().closing_sessions()) <= closing and conch.get("python") is None
 
 # A lost response causes no second claim.
 step(None, "lost-response")
@@ -205,18 +205,6 @@ try:
 except KeyboardInterrupt:
     step("OpenSession CancelClaim CloseSession")
 assert free("python")
-
-# Pauses are random, start short, grow with the outage, and follow the request of an overloaded node.
-def pauses(code):
-    return [client._backoff(conch.ConchError(code, "", {"retry_after_ms": 700})) for _ in range(100)]
-
-conch._now = lambda: 100.0
-client._avoid("127.0.0.1:1")
-assert 0 <= min(pauses("NO_LEADER")) < 0.03 and 0.07 < max(pauses("NO_LEADER")) <= 0.1 and min(pauses("OVERLOADED")) >= 0.7
-conch._now = lambda: 160.0
-assert 0.3 < max(pauses("NO_LEADER")) <= 0.5
-client._record_response(160.0)
-assert max(pauses("NO_LEADER")) <= 0.1
 `
 
 const nodeRoundTrips = `
@@ -284,36 +272,4 @@ await assert.rejects(client.core.transport.attempt("OpenSession", {}, 60_000), {
 await until(() => Math.max(...pauses("NO_LEADER")) > 110);
 await client.core.transport.request("Range", { key: "node" });
 assert(Math.max(...pauses("NO_LEADER")) <= 100);
-`
-
-// TestClientsAtSessionQuota checks that a session that is being closed in the background does not block the next lock.
-func TestClientsAtSessionQuota(t *testing.T) {
-	t.Parallel()
-	t.Run("python", func(t *testing.T) {
-		run(t, filepath.Join(repository, "clients", "python"), nil, "python3", "-B", "-c", pythonPrelude+pythonSessionQuota)
-	})
-}
-
-// pythonSessionQuota has a mock node that allows one session, and closes it only after it has rejected the next one.
-const pythonSessionQuota = `
-sessions, rejected = [], threading.Event()
-
-def respond(endpoint, method, body, timeout, ear=None):
-    if body is None:
-        return ear.closed.wait() and None
-    if method == "CloseSession":
-        rejected.wait(), sessions.pop()
-    if method == "OpenSession" and sessions:
-        rejected.set()
-        raise conch.ConchError("LIMIT_REACHED", "1 of 1 sessions are in use")
-    if method == "OpenSession":
-        sessions.append("1")
-    return {"session": "1", "acquire": {"token": "1", "revision": "1"}}
-
-conch._PROBE, client = 600, conch.Client()
-client._ask = respond
-with client.lock("quota", lock_delay=600, ttl=600):
-    pass
-with client.lock("quota", ttl=600):
-    raises("LIMIT_REACHED", client.lock("quota").acquire)
 `

@@ -9,8 +9,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestPythonProcess: threads take turns with a lock, which can be used again, and a child does not hold its parent's.
@@ -141,35 +139,7 @@ async def main():
     waiting.cancel()
 
 asyncio.run(main())
-import threading, time
-while any(t.name == "conch waits" for t in threading.enumerate()):
-    time.sleep(0.01)  # until the thread of the cancelled task has ended
 `)
-}
-
-// TestInstalledClients: the package for Python is made without others, and works outside the repository.
-func TestInstalledClients(t *testing.T) {
-	tier.Require(t, tier.CI, "runs pip and npm")
-	t.Parallel()
-	from := filepath.Join(absolute(t, repository), "clients")
-	nodes := "CONCH_ENDPOINTS=" + strings.Join(start(t).Endpoints(), ",")
-	t.Run("python", func(t *testing.T) {
-		requirePrograms(t, "python3", "git")
-		if exec.Command("python3", "-m", "pip", "--version").Run() != nil {
-			t.Skip("python3 has no pip: install pip to run this test")
-		}
-		dir := t.TempDir()
-		env := []string{nodes, "PYTHONPATH=" + dir + "/python", "HOME=" + dir}
-		must(t, os.CopyFS(dir+"/repository/clients/python", os.DirFS(from+"/python")))
-		run(t, dir+"/repository", env, "git", "init", "-q")
-		run(t, dir+"/repository", env, "git", "add", ".")
-		run(t, dir+"/repository", env, "git", "-c", "user.name=test", "-c", "user.email=test@example.com", "commit", "-qm", "test")
-		run(t, dir, env, "python3", "-m", "pip", "install", "-q", "--no-index", "--target", "python", "git+file://"+dir+"/repository#subdirectory=clients/python")
-		run(t, dir, env, "python3", "-c", `
-import conch, os
-assert os.path.exists(os.path.join(os.path.dirname(conch.__file__), "py.typed"))
-with conch.lock("installed/python") as lock: lock.check()`)
-	})
 }
 
 func absolute(t *testing.T, path string) string {

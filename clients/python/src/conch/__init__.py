@@ -1,4 +1,4 @@
-"""Locks and elections of Conch, for Python 3.8 and later. Copy this file, or put it on PYTHONPATH.
+"""Locks and elections of Conch, for Python 3.8 and later. Install the package, or copy conch.py.
 
     import conch
 
@@ -17,12 +17,17 @@ was sent.
 
 from ._claim import AsyncClaim, Claim
 from ._client import AsyncClient, Client
-from ._default import elect, get, lock, once, resize
+from ._default import elect, get, lead, lock, once, resize
 from ._errors import ConchError, Lost, NotGranted
+from ._job_result import JobResult, JobRun
 from ._messages import Candidate, Predecessor
-from ._once import JobResult, JobRun
 
 __all__ = [
     "Client", "Claim", "AsyncClient", "AsyncClaim", "ConchError", "NotGranted", "Lost", "Predecessor", "Candidate",
-    "JobRun", "JobResult", "lock", "elect", "once", "resize", "get",
+    "JobRun", "JobResult", "lock", "elect", "lead", "once", "resize", "get",
 ]
+__version__ = "1.2.0"
+
+for _name in __all__:  # pickles, tracebacks and help then have the same names for the package and for the single file
+    globals()[_name].__module__ = __name__
+del _name

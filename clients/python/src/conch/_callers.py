@@ -1,45 +1,72 @@
-"""Identifies the thread or task that uses a lock object."""
+"""Identifies who calls a lock object, for the methods that are not told which acquisition they mean."""
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import inspect
+import sys
 import threading
+import weakref
 from concurrent.futures import Future
+from contextvars import ContextVar
 from types import FrameType
-from typing import Optional
+from typing import Any, Optional, Union
+
+_Runner = Union["asyncio.Task[Any]", "Future[Any]", threading.Thread]
 
 
-def _caller() -> object:
-    """Return the task of asyncio that is running, or else the executor job or thread."""
-    try:
-        return asyncio.current_task() or _job_or_thread()
-    except RuntimeError:  # no event loop runs
-        return _job_or_thread()
+class _Caller:
+    """A task, a thread, or one job of a thread pool.
 
-
-def _job_or_thread() -> object:
-    """Return the future of the running job in a ThreadPoolExecutor with several threads, or else the current thread.
-
-    Such an executor picks any thread for a job, so the thread does not identify the user of a lock. The standard library has
-    no call for the running job. If its internals change, this falls back to the thread.
+    The pools of web frameworks run each job in a copy of the request's context. A caller lives in a context variable, so each such
+    job is a caller of its own, which is collected when the job ends.
     """
-    thread = threading.current_thread()
-    if getattr(getattr(thread, "_target", None), "__module__", "") != "concurrent.futures.thread":
-        return thread
-    with contextlib.suppress(AttributeError, LookupError, TypeError):
-        if getattr(vars(thread)["_args"][0](), "_max_workers", 0) != 1:
-            frame: Optional[FrameType] = inspect.currentframe()
-            while frame:
-                if frame.f_code.co_name == "run" and frame.f_globals.get("__name__") == "concurrent.futures.thread":
-                    return frame.f_locals["self"].future
-                frame = frame.f_back
-    return thread
+
+    def __init__(self, runner: _Runner) -> None:
+        self.runner = weakref.ref(runner)
 
 
-def _has_ended(caller: object) -> bool:
-    """Report whether a thread, task or executor job has ended. None stands for one that was garbage collected."""
-    if isinstance(caller, threading.Thread):
-        return not caller.is_alive()
-    return not isinstance(caller, (asyncio.Task, Future)) or caller.done()
+_current_caller: ContextVar[Optional[_Caller]] = ContextVar("conch caller", default=None)
+
+
+def _running_task() -> Optional[asyncio.Task[Any]]:
+    loop = asyncio._get_running_loop()  # get_running_loop raises RuntimeError, which a signal handler may raise too
+    return asyncio.current_task(loop) if loop else None
+
+
+def _caller() -> _Caller:
+    runner: _Runner = _running_task() or _executor_job() or threading.current_thread()
+    caller = _current_caller.get()
+    if caller is None or caller.runner() is not runner:
+        caller = _Caller(runner)
+        _current_caller.set(caller)
+    return caller
+
+
+def _executor_job() -> Optional[Future[Any]]:
+    """Return the future of the running job in a ThreadPoolExecutor with several threads.
+
+    Such jobs count as separate callers, so that one can release() for another. This executor gives its jobs no context of their own,
+    and has no call for the running job. If its internals change, its threads count as callers instead.
+    """
+    thread = vars(threading.current_thread())
+    if getattr(thread.get("_target"), "__module__", "") != "concurrent.futures.thread":
+        return None
+    executor = (thread.get("_args") or [None])[0]
+    if not isinstance(executor, weakref.ref) or getattr(executor(), "_max_workers", 0) == 1:
+        return None
+    frame: Optional[FrameType] = sys._getframe()
+    while frame:
+        if frame.f_code.co_name == "run" and frame.f_globals.get("__name__") == "concurrent.futures.thread":
+            future = getattr(frame.f_locals.get("self"), "future", None)
+            if isinstance(future, Future):
+                return future
+        frame = frame.f_back
+    return None
+
+
+def _has_ended(caller: Optional[_Caller]) -> bool:
+    """Report whether a caller has ended. None stands for one that was garbage collected."""
+    runner = caller.runner() if caller else None
+    if isinstance(runner, threading.Thread):
+        return not runner.is_alive()
+    return runner is None or runner.done()

@@ -2,29 +2,88 @@
 
 from __future__ import annotations
 
+import functools
 import inspect
+import os
 import ssl
 from datetime import tzinfo
-from typing import Any, AsyncIterator, Awaitable, Callable, Generic, Iterable, Iterator, Mapping, Optional
+from typing import TYPE_CHECKING, Any, AsyncGenerator, Awaitable, Callable, Generator, Generic, Iterable, Mapping, Optional, Type, TypedDict
 
 from ._claim import _C, AsyncClaim, Claim, _Claim
-from ._once import JobResult, JobRun, _JobCall
-from ._options import _claim_fields, _items, _millis
+from ._clock import _now
+from ._config import _Credentials, _Endpoints, _endpoints_text
+from ._events import _T, _complete, _wait_for
+from ._job_result import JobRun, _JobOutcome
+from ._lead import _lead
+from ._limits import _OPENING
+from ._lock import _Lock
+from ._messages import _text_of, _utf8
+from ._monitor import _monitor
+from ._once import _JobCall
+from ._options import _check_on_lost, _claim_fields, _Duration, _items, _labels, _millis, _OnLost, _Options, _seconds, _timeout_seconds
+from ._runtime import _Runtimes
 from ._schedule import _Schedule
-from ._threads import _T, _complete
 from ._transport import _Transport
-from ._watch import _KeyWatch, _LeaderWatch, _OnConnection
+from ._watch import _KeyWatch, _LeaderWatch, _OnConnection, _Values
+from ._workers import _workers
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
 
 
-class _ClaimFactory(Generic[_C]):
-    """Creates the locks and candidacies of Client and AsyncClient."""
+class _LeadOptions(TypedDict, total=False):
+    value: str
+    wait: Optional[_Duration]
+    ttl: _Duration
+    priority: int
+    preempt: bool
+    tenure: _Duration
+    aging: _Duration
+    labels: Optional[Mapping[str, str]]
+    lock_delay: _Duration
+    at_least: _Duration
+    at_most: _Duration
+    on_lost: _OnLost
+    cancel_on_loss: bool
+
+
+class _BaseClient(Generic[_C]):
+    """What Client and AsyncClient have in common."""
+
+    _claim_type: Type[_C]
+
+    def __init__(
+        self,
+        endpoints: _Endpoints = None,
+        *,
+        token: Optional[str] = None,
+        tls: Optional[ssl.SSLContext] = None,
+        insecure: bool = False,
+        cell: Optional[str] = None,
+    ) -> None:
+        """Create a client, which connects at its first call. A setting that is not given comes from the environment.
+
+        endpoints: host:port of the nodes, as a list or with commas between them.
+        token:     the access token.
+        tls:       the context for TLS connections.
+        insecure:  send the access token to other machines even without TLS.
+        cell:      the name of the cell.
+        """
+        cell = cell or os.environ.get("CONCH_CELL", "").strip()
+        self._transport = _Transport(_endpoints_text(endpoints), _Credentials(token, tls, insecure), cell)
+        self._runtimes = _Runtimes(self._transport)
+
+    def __repr__(self) -> str:
+        transport = self._transport
+        details = (f", cell {transport.cell!r}" if transport.cell else "") + (", closed" if transport.closed.is_set else "")
+        return f"<conch.{type(self).__name__} {','.join(transport.endpoints)}{details}>"
 
     def lock(
         self,
         name: str,
         *,
-        wait: Optional[float] = None,
-        ttl: float = 10.0,
+        wait: Optional[_Duration] = None,
+        ttl: _Duration = 10.0,
         shared: bool = False,
         or_: Iterable[str] = (),
         under: Iterable[_Claim] = (),
@@ -32,13 +91,15 @@ class _ClaimFactory(Generic[_C]):
         permits: Optional[int] = None,
         capacity: Optional[int] = None,
         labels: Optional[Mapping[str, str]] = None,
-        lock_delay: float = 0,
-        at_least: float = 0,
-        at_most: float = 0,
+        lock_delay: _Duration = 0,
+        at_least: _Duration = 0,
+        at_most: _Duration = 0,
+        on_lost: _OnLost = None,
+        cancel_on_loss: bool = False,
     ) -> _C:
-        """Return a lock for a with statement. All durations are in seconds.
+        """Return a lock for a with statement. A duration is a number of seconds, or a timedelta.
 
-        wait:       how long to wait before raising NotGranted; None waits forever.
+        wait:       how long to wait before raising NotGranted; None waits forever, also through an outage of the cluster.
         ttl:        how long the cluster keeps the lock of a silent process.
         shared:     acquire a shared (read) lock.
         or_:        acquire the first free lock of name and these names. The lock's name then says which.
@@ -51,25 +112,30 @@ class _ClaimFactory(Generic[_C]):
         lock_delay: how long the lock stays unavailable if it is lost instead of released.
         at_least:   minimum hold time. Nobody else gets the lock for this long, even after an earlier release.
         at_most:    maximum hold time. The lock is then lost with the code CLAIM_EXPIRED.
+        on_lost:    called once if an acquisition is lost, with the error Lost if it takes an argument. It runs on a thread of the
+                    client, or for a task in its event loop.
+        cancel_on_loss: cancel the task that has acquired the lock if it is lost. async with then raises Lost.
         """
         fields = {**_items(name, shared, or_, and_, permits, capacity), **_claim_fields(name, labels, lock_delay, at_least, at_most)}
-        return self._new_claim("locks", name, fields, wait, ttl, under)
+        return self._new_claim("locks", name, fields, wait, ttl, under, on_lost, cancel_on_loss)
 
     def elect(
         self,
         name: str,
         value: str = "",
         *,
-        wait: Optional[float] = None,
-        ttl: float = 10.0,
+        wait: Optional[_Duration] = None,
+        ttl: _Duration = 10.0,
         priority: int = 0,
         preempt: bool = False,
-        tenure: float = 0,
-        aging: float = 0,
+        tenure: _Duration = 0,
+        aging: _Duration = 0,
         labels: Optional[Mapping[str, str]] = None,
-        lock_delay: float = 0,
-        at_least: float = 0,
-        at_most: float = 0,
+        lock_delay: _Duration = 0,
+        at_least: _Duration = 0,
+        at_most: _Duration = 0,
+        on_lost: _OnLost = None,
+        cancel_on_loss: bool = False,
     ) -> _C:
         """Return a candidacy, whose with statement begins when it leads. See lock for the options that are not listed here.
 
@@ -83,39 +149,95 @@ class _ClaimFactory(Generic[_C]):
             "tenureMs": _millis(name, "tenure", tenure), "agingMs": _millis(name, "aging", aging),
             **_claim_fields(name, labels, lock_delay, at_least, at_most),
         }
-        return self._new_claim("elections", name, fields, wait, ttl, ())
+        return self._new_claim("elections", name, fields, wait, ttl, (), on_lost, cancel_on_loss)
 
-    def _new_claim(self, kind: str, name: str, fields: Mapping[str, Any], wait: Optional[float], ttl: float, under: Iterable[_Claim]) -> _C:
-        raise NotImplementedError
+    def _new_claim(
+        self, kind: str, name: str, fields: Mapping[str, Any], wait: Optional[_Duration], ttl: _Duration, under: Iterable[_Claim],
+        on_lost: _OnLost, cancel_on_loss: bool,
+    ) -> _C:
+        _check_on_lost(name, on_lost)
+        options = _Options(kind, name, fields, _timeout_seconds(wait), _seconds(ttl), on_lost, cancel_on_loss)
+        return self._claim_type(_Lock(self._runtimes, options, [claim._hold for claim in under]))
+
+    async def _get(self, key: str, blocking: bool) -> Optional[str]:
+        read = functools.partial(self._transport.call, "Range", {"key": key}, _now(), _OPENING, self._transport.closed)
+        return _text_of(key, (await self._runtimes.current.request(read, blocking)).get("kvs"))
+
+    async def _resize(self, name: str, capacity: int, reason: str, blocking: bool) -> None:
+        began = _now()
+
+        def write() -> None:
+            labels = _labels()
+            by = _utf8("@".join(labels[k] for k in ("user", "host") if k in labels))[:128].decode(errors="ignore")
+            self._transport.write_at_most_once("ResizeSemaphore", {"name": name, "capacity": capacity, "reason": reason, "by": by}, began)
+
+        await self._runtimes.current.request(write, blocking)
+
+    async def _close(self, blocking: bool) -> None:
+        self._transport.closed.set()
+        runtime, releases = self._runtimes.current, []
+        for hold in [hold for hold in list(_monitor().holds) if hold.runtime is runtime]:
+            if hold.given_back or (hold.delivered and not hold.scoped):
+                hold.give_back()
+                releases.append(hold.closing)
+            else:  # a lock must not change hands while the body of its with statement runs, and a waiter withdraws by itself
+                hold.end("CLOSED", "the client is closed")
+        for job in releases:
+            await _wait_for((job.done,), None, blocking)
+        for job in _workers().closing_sessions():
+            await _wait_for((job.done,), None, blocking)
+        await runtime.releases.run(self._transport.close_idle, blocking)
+        _workers().retire()
 
 
-class Client(_Transport, _ClaimFactory["Claim"]):
+class Client(_BaseClient[Claim]):
     """Sends requests to any node that answers. Threads may share it."""
 
-    def _new_claim(self, kind: str, name: str, fields: Mapping[str, Any], wait: Optional[float], ttl: float, under: Iterable[_Claim]) -> Claim:
-        return Claim(self, kind, name, fields, wait, ttl, under)
+    _claim_type = Claim
+
+    def __enter__(self) -> Client:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Release the locks from acquire(), end all watches, and close the connections. Any thread may call it, also repeatedly.
+
+        Waits and later calls raise ConchError with the code CLOSED. The lock of a with statement that is still running counts as lost.
+        """
+        _complete(self._close(blocking=True))
+
+    def lead(self, name: str, fn: Callable[[Claim], _T], **options: Unpack[_LeadOptions]) -> _T:
+        """Campaign, call fn(leader) while this process leads, resign, and return the result of fn. The options are those of elect.
+
+        fn must return, or raise Lost, when the leadership is lost: see check and wait_lost. lead then campaigns again, as it does
+        after an outage, with a pause that grows from 0.1 s to 15 s. Any other exception from fn resigns and reaches the caller.
+        """
+        result: _T = _complete(_lead(self.elect(name, **options), fn, blocking=True))
+        return result
 
     def once(
         self,
         name: str,
         job: Callable[[Claim, JobRun], _T],
         *,
-        every: float,
+        every: _Duration,
         at: str = "00:00",
         zone: Optional[tzinfo] = None,
         retry: bool = False,
-        ttl: float = 10.0,
+        ttl: _Duration = 10.0,
         labels: Optional[Mapping[str, str]] = None,
-        lock_delay: float = 0,
-        at_most: float = 0,
-    ) -> JobResult[_T]:
+        lock_delay: _Duration = 0,
+        at_most: _Duration = 0,
+    ) -> _JobOutcome[_T]:
         """Call job(lock, run) under the lock name, unless the job already ran in this period on any machine.
 
         The job shares its lock and history with conch once. An exception from the job is recorded as a failure, and raised.
         If this machine's clock is so wrong that the call counts for another period, it ends with the code CLOCK_SKEW.
         The logger conch reports a result that could not be recorded, and the clock skew of a job that failed.
 
-        every: the length of a period in seconds, from 1 s to 366 days.
+        every: the length of a period, from 1 s to 366 days.
         at:    the time of day at which a period starts, as HH:MM.
         zone:  the time zone of at, for periods over one hour; by default that of this machine.
         retry: rerun a failed job, here or on another machine, until it succeeds or the period ends.
@@ -141,50 +263,55 @@ class Client(_Transport, _ClaimFactory["Claim"]):
         """
         _complete(self._resize(name, capacity, reason, blocking=True))
 
-    def watch(self, key: str, *, on_connection: _OnConnection = None) -> Iterator[Optional[str]]:
+    def watch(self, key: str, *, on_connection: _OnConnection = None) -> Generator[Optional[str], None, None]:
         """Yield the text of a key, and again whenever it has changed; None: there is no such key.
 
         on_connection is called with False when no node with a quorum has answered for 3 s, so that the last value may be
         stale, and with True when the watch has resumed. It runs in the thread or task that waits for the next value.
+        Any thread can end the watch with its method close.
         """
-        return _KeyWatch(self, key, on_connection).values()
+        return _Values(_KeyWatch(self._runtimes, key, on_connection))
 
-    def watch_leader(self, name: str, *, on_connection: _OnConnection = None) -> Iterator[Optional[str]]:
+    def watch_leader(self, name: str, *, on_connection: _OnConnection = None) -> Generator[Optional[str], None, None]:
         """Yield the value of an election's leader, and again whenever it has changed; None: nobody leads. See watch."""
-        return _LeaderWatch(self, name, on_connection).values()
+        return _Values(_LeaderWatch(self._runtimes, name, on_connection))
 
 
-class AsyncClient(_ClaimFactory[AsyncClaim]):
-    """Client for tasks of asyncio, with the same arguments."""
+class AsyncClient(_BaseClient[AsyncClaim]):
+    """Client for tasks of asyncio, with the same arguments. Its requests run on threads, so it works with any event loop."""
 
-    def __init__(
-        self,
-        endpoints: Optional[str] = None,
-        *,
-        token: Optional[str] = None,
-        tls: Optional[ssl.SSLContext] = None,
-        insecure: bool = False,
-        cell: Optional[str] = None,
-    ) -> None:
-        self._client = Client(endpoints, token=token, tls=tls, insecure=insecure, cell=cell)
+    _claim_type = AsyncClaim
 
-    def _new_claim(self, kind: str, name: str, fields: Mapping[str, Any], wait: Optional[float], ttl: float, under: Iterable[_Claim]) -> AsyncClaim:
-        return AsyncClaim(self._client, kind, name, fields, wait, ttl, under)
+    async def __aenter__(self) -> AsyncClient:
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self.close()
+
+    async def close(self) -> None:
+        """Release the locks from acquire(), end all watches, and close the connections. See Client.close."""
+        await self._close(blocking=False)
+
+    async def lead(self, name: str, fn: Callable[[AsyncClaim], Awaitable[_T]], **options: Unpack[_LeadOptions]) -> _T:
+        """Await fn(leader) while this process leads. A loss cancels fn, unless cancel_on_loss is False. See Client.lead."""
+        options.setdefault("cancel_on_loss", True)
+        result: _T = await _lead(self.elect(name, **options), fn, blocking=False)
+        return result
 
     async def once(
         self,
         name: str,
         job: Callable[[AsyncClaim, JobRun], Awaitable[_T]],
         *,
-        every: float,
+        every: _Duration,
         at: str = "00:00",
         zone: Optional[tzinfo] = None,
         retry: bool = False,
-        ttl: float = 10.0,
+        ttl: _Duration = 10.0,
         labels: Optional[Mapping[str, str]] = None,
-        lock_delay: float = 0,
-        at_most: float = 0,
-    ) -> JobResult[_T]:
+        lock_delay: _Duration = 0,
+        at_most: _Duration = 0,
+    ) -> _JobOutcome[_T]:
         """Await job(lock, run), unless the job already ran in this period on any machine. See Client.once."""
         schedule = _Schedule.of(name, every, at, zone)
         claim = self.lock(name, ttl=ttl, labels=schedule.labelled(labels), lock_delay=lock_delay, at_most=at_most)
@@ -192,16 +319,16 @@ class AsyncClient(_ClaimFactory[AsyncClaim]):
 
     async def get(self, key: str) -> Optional[str]:
         """Return the text of a key; None: there is no such key."""
-        return await self._client._get(key, blocking=False)
+        return await self._get(key, blocking=False)
 
     async def resize(self, name: str, capacity: int, *, reason: str = "") -> None:
         """Change the capacity of a semaphore, even while it is in use. See Client.resize."""
-        await self._client._resize(name, capacity, reason, blocking=False)
+        await self._resize(name, capacity, reason, blocking=False)
 
-    def watch(self, key: str, *, on_connection: _OnConnection = None) -> AsyncIterator[Optional[str]]:
+    def watch(self, key: str, *, on_connection: _OnConnection = None) -> AsyncGenerator[Optional[str], None]:
         """Yield the text of a key, and again whenever it has changed; None: there is no such key. See Client.watch."""
-        return _KeyWatch(self._client, key, on_connection).async_values()
+        return _KeyWatch(self._runtimes, key, on_connection).async_values()
 
-    def watch_leader(self, name: str, *, on_connection: _OnConnection = None) -> AsyncIterator[Optional[str]]:
+    def watch_leader(self, name: str, *, on_connection: _OnConnection = None) -> AsyncGenerator[Optional[str], None]:
         """Yield the value of an election's leader, and again whenever it has changed; None: nobody leads. See Client.watch."""
-        return _LeaderWatch(self._client, name, on_connection).async_values()
+        return _LeaderWatch(self._runtimes, name, on_connection).async_values()

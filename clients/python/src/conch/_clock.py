@@ -8,13 +8,13 @@ import time
 from datetime import datetime, timedelta, timezone
 
 _random = random.SystemRandom()  # forked or seeded programs must not draw the same pauses
+_CLOCK = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
 _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 
 
 def _now() -> float:
     """Seconds on a clock that goes on while the machine is suspended."""
-    clock = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
-    return time.monotonic() if clock is None else time.clock_gettime(clock)
+    return time.monotonic() if _CLOCK is None else time.clock_gettime(_CLOCK)
 
 
 def _jitter(seconds: float) -> float:

@@ -3,14 +3,21 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import http.client
 import math
+import os
 import socket
 import ssl
 import threading
-from typing import Any, Dict, Iterator, List, Optional, Tuple
+from collections import deque
+from typing import Any, Dict, Iterator, List, Mapping, Optional, Tuple
 
 from ._clock import _now
+from ._events import _Event
+from ._limits import _MAX_CHECKS, _descriptor_limit
+
+_SURPLUS_IDLE = 1.0  # seconds after which idle connections beyond _MAX_CHECKS are closed
 
 # What all clients of the process know of the nodes, by endpoint.
 _failed: Dict[str, float] = {}  # when the last request failed
@@ -19,28 +26,84 @@ _addresses: Dict[str, List[Any]] = {}  # where the node is, so that a name serve
 _lookups: Dict[str, threading.Thread] = {}  # a thread each, since nothing else ends one that gets no answer
 
 
-def _close_all(*pools: List[Tuple[str, http.client.HTTPConnection]]) -> None:
-    for idle in pools:
-        with contextlib.suppress(IndexError):
-            while True:
-                idle.pop()[1].close()
+class _OutOfDescriptors(Exception):
+    """An optional long poll was left out, so that the program keeps enough file descriptors."""
 
 
-class _Ear:
-    """A connection on which news come. Another thread can end the wait for them."""
+class _Connection:
+    """An HTTP/1.1 connection. It sends a request in one write, which HTTPConnection cannot; http.client parses the response."""
+
+    def __init__(self, sock: socket.socket, address: str) -> None:
+        self.sock, self.address = sock, address
+        self.reusable = True
+
+    def request(self, verb: str, path: str, headers: Mapping[str, str], body: bytes, timeout: float) -> Tuple[int, bytes]:
+        """Return the status and the body of the response. The path and the headers must be ASCII without line breaks."""
+        fields = "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
+        head = f"{verb} {path} HTTP/1.1\r\n{fields}Accept-Encoding: identity\r\nContent-Length: {len(body)}\r\n\r\n"
+        if self.sock.gettimeout() != timeout:
+            self.sock.settimeout(timeout)
+        self.sock.sendall(head.encode("ascii") + body)
+        response = http.client.HTTPResponse(self.sock, method=verb)
+        try:
+            response.begin()
+            self.reusable = not response.will_close
+            return response.status, response.read()
+        finally:
+            response.close()
+
+    def close(self) -> None:
+        self.sock.close()
+
+
+class _IdleConnections:
+    """Connections that wait for their next request. The newest one is used first."""
 
     def __init__(self) -> None:
-        self.closed = threading.Event()
+        self._entries: deque[Tuple[str, _Connection, float]] = deque()  # endpoint, connection, idle since
+        self._process = os.getpid()
+
+    def take(self, endpoint: str) -> Optional[_Connection]:
+        """Return a connection to a node, and close those to other nodes."""
+        if self._process != os.getpid():  # the parent goes on to use them
+            self.close()
+            self._process = os.getpid()
+        with contextlib.suppress(IndexError):
+            while True:
+                at, connection, _ = self._entries.pop()
+                if at == endpoint:
+                    return connection
+                connection.close()
+        return None
+
+    def put(self, endpoint: str, connection: _Connection) -> None:
+        """Keep a connection, and close those that an earlier burst of requests has left."""
+        self._entries.append((endpoint, connection, _now()))
+        with contextlib.suppress(IndexError):
+            while len(self._entries) > _MAX_CHECKS and _now() - self._entries[0][2] > _SURPLUS_IDLE:
+                self._entries.popleft()[1].close()
+
+    def close(self) -> None:
+        with contextlib.suppress(IndexError):
+            while True:
+                self._entries.pop()[1].close()
+
+
+class _Interrupter:
+    """Lets one worker thread end the request of another. Callers' threads may only set stopped."""
+
+    def __init__(self, stopped: _Event) -> None:
+        self.stopped = stopped  # once it is set, further requests are interrupted at their start
         self.endpoint = ""  # of the last request
         self.sent = 0.0  # when that was sent
         self._lock = threading.RLock()
-        self._connection: Optional[http.client.HTTPConnection] = None
+        self._connection: Optional[_Connection] = None
 
     @contextlib.contextmanager
-    def attached(self, connection: http.client.HTTPConnection) -> Iterator[None]:
+    def attached(self, connection: _Connection) -> Iterator[None]:
         """Let other threads interrupt a request, which then raises InterruptedError."""
         self._connection = connection
-        if self.closed.is_set():
+        if self.stopped.is_set:
             self.interrupt()
         try:
             yield
@@ -53,16 +116,9 @@ class _Ear:
     def interrupt(self) -> None:
         with self._lock:
             connection, self._connection = self._connection, None
-            sock = connection.sock if connection else None
-            if sock:
-                try:
-                    socket.socket.shutdown(sock, socket.SHUT_RDWR)  # below TLS, which another thread reads
-                except OSError:
-                    pass  # it is closed
-
-    def close(self) -> None:
-        self.closed.set()
-        self.interrupt()
+            if connection:
+                with contextlib.suppress(OSError):  # it is closed
+                    socket.socket.shutdown(connection.sock, socket.SHUT_RDWR)  # below TLS, which another thread reads
 
 
 def _look_up(endpoint: str, timeout: float) -> None:
@@ -77,29 +133,38 @@ def _look_up(endpoint: str, timeout: float) -> None:
 
     thread = _lookups.get(endpoint)
     if not thread or not thread.is_alive():
-        thread = _lookups[endpoint] = threading.Thread(target=ask, name=f"conch finds {endpoint}", daemon=True)
+        thread = threading.Thread(target=ask, name=f"conch finds {endpoint}", daemon=True)
         thread.start()
+        _lookups[endpoint] = thread
     thread.join(timeout)
 
 
-def _connect(endpoint: str, timeout: float, tls: Optional[ssl.SSLContext]) -> http.client.HTTPConnection:
+def _connect(endpoint: str, timeout: float, tls: Optional[ssl.SSLContext], optional: bool) -> _Connection:
+    """Connect to the best address of a node. An optional connection takes none of the last quarter of the file descriptors."""
     if endpoint not in _addresses:
         _look_up(endpoint, timeout)
     error: Exception = OSError("its name is not known")
     known = sorted(_addresses.get(endpoint, []), key=lambda a: _failed_addresses.get(_format_address(a[4]), -math.inf))
     for family, kind, protocol, _, address in known:
-        connection = http.client.HTTPConnection(endpoint, timeout=timeout)
-        connection.sock = socket.socket(family, kind, protocol)
+        try:
+            connection = _Connection(socket.socket(family, kind, protocol), _format_address(address))
+        except OSError as e:
+            if optional and e.errno in (errno.EMFILE, errno.ENFILE):
+                raise _OutOfDescriptors from e
+            raise
+        if optional and connection.sock.fileno() >= _descriptor_limit() * 3 // 4:  # a new file gets the lowest free number
+            connection.close()
+            raise _OutOfDescriptors
         try:
             connection.sock.settimeout(timeout)
             connection.sock.connect(address)
             connection.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if tls:
-                connection.sock = tls.wrap_socket(connection.sock, server_hostname=connection.host)
+                connection.sock = tls.wrap_socket(connection.sock, server_hostname=_host_of(endpoint))
             return connection
         except (OSError, ValueError) as e:
             connection.close()
-            _failed_addresses[_format_address(address)] = _now()
+            _failed_addresses[connection.address] = _now()
             error = e
             if isinstance(e, socket.timeout):  # the next attempt begins with the next address
                 break
@@ -107,8 +172,8 @@ def _connect(endpoint: str, timeout: float, tls: Optional[ssl.SSLContext]) -> ht
     raise error
 
 
-def _address_of(sock: socket.socket) -> str:
-    return _format_address(sock.getpeername())
+def _host_of(endpoint: str) -> str:
+    return endpoint.rpartition(":")[0].strip("[]")
 
 
 def _format_address(address: Tuple[Any, ...]) -> str:

@@ -4,31 +4,37 @@ from __future__ import annotations
 
 import os
 from datetime import tzinfo
-from typing import Callable, Dict, Iterable, Mapping, Optional, Tuple
+from typing import TYPE_CHECKING, Callable, Iterable, List, Mapping, Optional, Tuple
 
 from ._claim import Claim, _Claim
-from ._client import Client
-from ._once import JobResult, JobRun
-from ._threads import _T
+from ._client import Client, _LeadOptions
+from ._events import _T
+from ._job_result import JobRun, _JobOutcome
+from ._options import _Duration, _OnLost
 
-_default: Optional[Tuple[Dict[str, str], Client]] = None  # the client of the functions below, and its environment
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+_VARIABLES = "CONCH_ENDPOINTS", "CONCH_CELL", "CONCH_INSECURE", "CONCH_CACERT", "CONCH_CERT"  # that a client or its connections keep
+_default: Optional[Tuple[List[Optional[str]], Client]] = None  # the client of the functions below, and its environment
 
 
 def _default_client() -> Client:
     """Return the same client while the environment stays the same, so that its limits hold for all callers together."""
     global _default
-    client = Client()  # which checks the environment
-    environment = {name: os.environ[name] for name in os.environ if name.startswith("CONCH_")}
-    if not _default or _default[0] != environment:
-        _default = environment, client
-    return _default[1]
+    environment, default = [os.environ.get(name) for name in _VARIABLES], _default
+    if default and default[0] == environment:
+        default[1]._transport.credentials.check()
+    else:
+        default = _default = environment, Client()
+    return default[1]
 
 
 def lock(
     name: str,
     *,
-    wait: Optional[float] = None,
-    ttl: float = 10.0,
+    wait: Optional[_Duration] = None,
+    ttl: _Duration = 10.0,
     shared: bool = False,
     or_: Iterable[str] = (),
     under: Iterable[_Claim] = (),
@@ -36,14 +42,16 @@ def lock(
     permits: Optional[int] = None,
     capacity: Optional[int] = None,
     labels: Optional[Mapping[str, str]] = None,
-    lock_delay: float = 0,
-    at_least: float = 0,
-    at_most: float = 0,
+    lock_delay: _Duration = 0,
+    at_least: _Duration = 0,
+    at_most: _Duration = 0,
+    on_lost: _OnLost = None,
+    cancel_on_loss: bool = False,
 ) -> Claim:
     """Client().lock, for the cluster of the environment."""
     return _default_client().lock(
         name, wait=wait, ttl=ttl, shared=shared, or_=or_, under=under, and_=and_, permits=permits, capacity=capacity,
-        labels=labels, lock_delay=lock_delay, at_least=at_least, at_most=at_most,
+        labels=labels, lock_delay=lock_delay, at_least=at_least, at_most=at_most, on_lost=on_lost, cancel_on_loss=cancel_on_loss,
     )
 
 
@@ -51,39 +59,48 @@ def elect(
     name: str,
     value: str = "",
     *,
-    wait: Optional[float] = None,
-    ttl: float = 10.0,
+    wait: Optional[_Duration] = None,
+    ttl: _Duration = 10.0,
     priority: int = 0,
     preempt: bool = False,
-    tenure: float = 0,
-    aging: float = 0,
+    tenure: _Duration = 0,
+    aging: _Duration = 0,
     labels: Optional[Mapping[str, str]] = None,
-    lock_delay: float = 0,
-    at_least: float = 0,
-    at_most: float = 0,
+    lock_delay: _Duration = 0,
+    at_least: _Duration = 0,
+    at_most: _Duration = 0,
+    on_lost: _OnLost = None,
+    cancel_on_loss: bool = False,
 ) -> Claim:
     """Client().elect, for the cluster of the environment."""
     return _default_client().elect(
         name, value, wait=wait, ttl=ttl, priority=priority, preempt=preempt, tenure=tenure, aging=aging,
-        labels=labels, lock_delay=lock_delay, at_least=at_least, at_most=at_most,
+        labels=labels, lock_delay=lock_delay, at_least=at_least, at_most=at_most, on_lost=on_lost, cancel_on_loss=cancel_on_loss,
     )
+
+
+def lead(name: str, fn: Callable[[Claim], _T], **options: Unpack[_LeadOptions]) -> _T:
+    """Client().lead, for the cluster of the environment."""
+    return _default_client().lead(name, fn, **options)
 
 
 def once(
     name: str,
     job: Callable[[Claim, JobRun], _T],
     *,
-    every: float,
+    every: _Duration,
     at: str = "00:00",
     zone: Optional[tzinfo] = None,
     retry: bool = False,
-    ttl: float = 10.0,
+    ttl: _Duration = 10.0,
     labels: Optional[Mapping[str, str]] = None,
-    lock_delay: float = 0,
-    at_most: float = 0,
-) -> JobResult[_T]:
+    lock_delay: _Duration = 0,
+    at_most: _Duration = 0,
+) -> _JobOutcome[_T]:
     """Client().once, for the cluster of the environment."""
-    return _default_client().once(name, job, every=every, at=at, zone=zone, retry=retry, ttl=ttl, labels=labels, lock_delay=lock_delay, at_most=at_most)
+    return _default_client().once(
+        name, job, every=every, at=at, zone=zone, retry=retry, ttl=ttl, labels=labels, lock_delay=lock_delay, at_most=at_most
+    )
 
 
 def resize(name: str, capacity: int, *, reason: str = "") -> None:

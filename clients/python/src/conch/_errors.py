@@ -31,3 +31,7 @@ class Lost(ConchError):
 
 def _invalid(name: str, problem: str) -> ConchError:
     return ConchError("INVALID_ARGUMENT", f"{name}: {problem}")
+
+
+def _client_closed() -> ConchError:
+    return ConchError("CLOSED", "the client is closed")

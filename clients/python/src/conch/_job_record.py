@@ -114,7 +114,8 @@ class _JobRecord:
                 missed = min(skipped, self._pause["missed"] + schedule.count_between(self._paused_until(), period["begin"]))
             return {**period, "missed": missed, "paused": skipped - missed, "attempt": 1}
         if retry and last.get("exit") != 0 and not last.get("done") and t < last["end"]:
-            return {"begin": last["begin"], "end": last["end"], "missed": last["missed"], "paused": last.get("paused", 0), "attempt": last["attempt"] + 1}
+            counts = {"missed": last["missed"], "paused": last.get("paused", 0), "attempt": last["attempt"] + 1}
+            return {"begin": last["begin"], "end": last["end"], **counts}
         return None
 
     def _periods_of(self, run: _Run, zone: Optional[tzinfo]) -> _Periods:
@@ -149,7 +150,9 @@ class _JobRecord:
                 counted, ran = located
                 run["called"] = run.get("called") or run["started"]
                 run["moved_ms"] = run.get("moved_ms", 0) + ran - counted
-                run.update({field: run[field] + ran - counted for field in ("begin", "end", "started", "ended") if run.get(field) is not None})
+                for field in "begin", "end", "started", "ended":
+                    if run.get(field) is not None:
+                        run[field] += ran - counted
                 if isinstance(self._periods_of(run, zone), _Schedule):
                     run.update(schedule.period(ran))
                 changed.add(i)

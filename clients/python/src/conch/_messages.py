@@ -85,7 +85,7 @@ def _text_of(name: str, found: Optional[List[Any]]) -> Optional[str]:
     return found[0].get("value", "") if found else None
 
 
-def _shown(request: Callable[..., Any], *arguments: Any) -> Any:
+def _read_or_missing(request: Callable[..., Any], *arguments: Any) -> Any:
     """Return the answer to a read. If there is no such key or election, the answer has only the revision."""
     try:
         return request(*arguments)

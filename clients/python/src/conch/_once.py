@@ -4,54 +4,27 @@ from __future__ import annotations
 
 import functools
 import inspect
-from concurrent.futures import Future
 from dataclasses import dataclass
-from datetime import datetime
-from typing import Any, Callable, Dict, Generic, Optional, Tuple
+from typing import Any, Callable, Dict, Optional, Tuple, cast
 
-from ._claim import _Claim
+from ._claim import _Claim, _Section
 from ._clock import _datetime, _now, _wall_clock
 from ._errors import ConchError, Lost, NotGranted, _log
+from ._events import _wait_for
 from ._hold import _Hold
 from ._job_record import _JobRecord, _Run
+from ._job_result import JobResult, JobRun, _JobOutcome
 from ._limits import _OPENING
 from ._messages import _text_of
-from ._options import _labels
+from ._options import _accepts, _labels
 from ._schedule import _MAX_SKEW, _Schedule
-from ._threads import _T, _wait_for
 
 _MAX_WRITE_ATTEMPTS = 10  # while operators keep changing a record
 
 
-@dataclass(frozen=True)
-class JobRun:
-    """A run of a once-per-period job. Its times are in UTC."""
-
-    begin: datetime  # the start of the period
-    end: datetime  # the start of the next period
-    attempt: int  # numbers the runs within the period, starting at 1
-    missed: int  # how many periods had no run between the previous run and this one
-    host: str
-    started: datetime
-    exit: Optional[int]  # the exit code; None while the job runs, or if its machine or lock was lost
-
-
-@dataclass(frozen=True)
-class JobResult(Generic[_T]):
-    """The result of a call of once. It is true if this call ran the job."""
-
-    ran: bool
-    value: Optional[_T]  # what the job returned
-    run: Optional[JobRun]  # this call's run, or the run because of which the call was skipped
-    paused: bool = False  # the call was skipped because of conch once pause
-    record_error: Optional[ConchError] = None  # why the run's result could not be recorded; the run then counts as lost
-
-    def __bool__(self) -> bool:
-        return self.ran
-
-
 def _job_run(run: _Run) -> JobRun:
-    return JobRun(_datetime(run["begin"]), _datetime(run["end"]), run["attempt"], run["missed"], run.get("host", ""), _datetime(run["started"]), run.get("exit"))
+    begin, end, started = _datetime(run["begin"]), _datetime(run["end"]), _datetime(run["started"])
+    return JobRun(begin, end, run["attempt"], run["missed"], run.get("host", ""), started, run.get("exit"))
 
 
 def _exit_code(error: Optional[BaseException]) -> int:
@@ -67,14 +40,8 @@ def _check_job(name: str, job: Callable[..., Any]) -> None:
         raise TypeError(f"{name}: the job is {type(job).__name__}, not a function")
     if inspect.isgeneratorfunction(job) or inspect.isasyncgenfunction(job):
         raise TypeError(f"{name}: the job is a generator function, so calling it runs nothing: pass a function without yield")
-    try:
-        signature = inspect.signature(job, follow_wrapped=False)  # a decorator may supply further arguments
-    except (TypeError, ValueError):  # some built-in functions have no signature
-        return
-    try:
-        signature.bind(None, None)
-    except TypeError as e:
-        raise TypeError(f"{name}: the job must accept the two arguments lock and run: {e}") from None
+    if not _accepts(job, 2):
+        raise TypeError(f"{name}: the job must accept the two arguments lock and run, but its signature is {inspect.signature(job)}")
 
 
 @dataclass
@@ -91,53 +58,47 @@ class _JobState:
 class _JobCall:
     """One call of once: it acquires the job's lock, records the run that is due, runs the job, and records the result."""
 
+    _hold: _Hold  # of the present attempt
+
     def __init__(self, claim: _Claim, schedule: _Schedule, retry: bool, blocking: bool) -> None:
         self._claim, self._schedule, self._retry, self._blocking = claim, schedule, retry, blocking
+        self._runtime = claim._lock.runtimes.current
         self._key = f"once/{claim.name}"
         self._failure: Optional[BaseException] = None  # of the last attempt, if it may be retried
         self._attempt = 0  # the number of that attempt in its period
 
-    async def call(self, job: Callable[[Any, JobRun], Any]) -> JobResult[Any]:
+    async def call(self, job: Callable[[Any, JobRun], Any]) -> _JobOutcome[Any]:
         _check_job(self._claim.name, job)
-        result = await self._lock_or_skip()
+        result, wait = None, 0.0
         while result is None:
+            section = _Section(self._claim, wait, self._blocking)
             try:
-                result = await self._run_if_due(job)
-            finally:
-                await self._claim._exit(check=False, blocking=self._blocking)
-            if result is None:
+                async with section as held:
+                    self._hold = cast(_Hold, section.hold)
+                    self._hold.needs_release = True
+                    result = await self._run_if_due(functools.partial(job, held))
+            except NotGranted as e:
+                if wait or section.hold:
+                    raise
+                result = await self._skip_for_holder(str(e.details.get("token")))
+            if result is None and section.hold:
                 delay = min(2.0 ** min(max(self._attempt - 1, 0), 10), 300, self._schedule.every / 10_000)
-                await _wait_for(Future(), delay, self._blocking)
-                await self._lock(self._schedule.every / 1000)
-        return result
+                await _wait_for((self._runtime.transport.closed,), delay, self._blocking)
+            wait = self._schedule.every / 1000
+        return cast("_JobOutcome[Any]", result)
 
-    async def _lock_or_skip(self) -> Optional[JobResult[Any]]:
-        """Acquire the lock and return None, unless the job is paused or its holder is running it for this period."""
-        try:
-            await self._lock(0)
-            return None
-        except NotGranted as held:
-            holder = str(held.details.get("token"))
-        state = await self._read()
+    async def _skip_for_holder(self, token: str) -> Optional[JobResult[Any]]:
+        """Return the result of the call if the job is paused, or if the lock's holder is running it for this period."""
+        state = await self._read(None)
         if state.record.is_paused(state.now):
             return JobResult(False, None, None, paused=True)
         last = state.record.runs[-1] if state.record.runs else None
-        running = last and str(last.get("token")) == holder and self._schedule.call_time(state.called, state.now) < last["end"]
+        running = last and str(last.get("token")) == token and self._schedule.call_time(state.called, state.now) < last["end"]
         if last and running and not self._retry:  # with retry, the call may have to take over from the holder
             return self._result(state, last, ran=False)
-        await self._lock(self._schedule.every / 1000)
         return None
 
-    async def _lock(self, wait: float) -> None:
-        self._claim._wait = wait
-        await self._claim._enter(self._blocking)
-        self._hold.needs_release = True
-
-    @property
-    def _hold(self) -> _Hold:
-        return self._claim._entered[-1]
-
-    async def _run_if_due(self, job: Callable[[Any, JobRun], Any]) -> Optional[JobResult[Any]]:
+    async def _run_if_due(self, job: Callable[[JobRun], Any]) -> Optional[JobResult[Any]]:
         """Run the job under its lock, if this period needs a run. None: the attempt has failed, and may be retried."""
         try:
             state, run = await self._record_start()
@@ -169,9 +130,9 @@ class _JobCall:
 
     async def _record_start(self) -> Tuple[_JobState, Optional[_Run]]:
         """Record and return the run that is due, if any. It raises the last failure if that cannot be retried any more."""
-        labels = {**_labels(), **self._claim._fields["labels"]}
+        labels = {**_labels(), **self._hold.options.fields["labels"]}
         for _ in range(_MAX_WRITE_ATTEMPTS):
-            state = await self._read()
+            state = await self._read(self._hold)
             paused = state.record.is_paused(state.now)
             run = None if paused else state.record.next_run(self._schedule, self._schedule.call_time(state.called, state.now), self._retry)
             if self._failure is not None and (paused or run and run["attempt"] == 1):
@@ -194,14 +155,15 @@ class _JobCall:
             last.update(ended=last["started"] + elapsed, exit=exit_code)
             if await self._write(state):
                 return
-            state = await self._read()
+            state = await self._read(self._hold)
         raise self._conflict_error()
 
     def _conflict_error(self) -> ConchError:
-        return ConchError("UNAVAILABLE", f"key {self._key} changed during each of {_MAX_WRITE_ATTEMPTS} attempts to record the run: stop what writes it")
+        problem = f"key {self._key} changed during each of {_MAX_WRITE_ATTEMPTS} attempts to record the run"
+        return ConchError("UNAVAILABLE", f"{problem}: stop what writes it")
 
-    async def _invoke(self, job: Callable[[Any, JobRun], Any], run: JobRun) -> Any:
-        value = job(self._claim, run)
+    async def _invoke(self, job: Callable[[JobRun], Any], run: JobRun) -> Any:
+        value = job(run)
         if not inspect.isawaitable(value):
             return value
         if self._blocking:
@@ -215,7 +177,9 @@ class _JobCall:
         self._failure = failure
         return None
 
-    def _result(self, state: _JobState, run: _Run, ran: bool, value: Any = None, record_error: Optional[ConchError] = None) -> JobResult[Any]:
+    def _result(
+        self, state: _JobState, run: _Run, ran: bool, value: Any = None, record_error: Optional[ConchError] = None
+    ) -> JobResult[Any]:
         """Return the result of the call, or raise CLOCK_SKEW."""
         if skew := self._skew_error(state, ran):
             raise skew
@@ -230,21 +194,21 @@ class _JobCall:
         effect = f"the call counted for another period; the job {'ran' if ran else 'was skipped'}"
         return ConchError("CLOCK_SKEW", f"{self._claim.name}: {problem}, so {effect}: correct the clock that is wrong", {"ran": ran})
 
-    async def _read(self) -> _JobState:
-        client, began = self._claim._client, _now()
+    async def _read(self, hold: Optional[_Hold]) -> _JobState:
+        transport, began = self._runtime.transport, _now()
 
         def read() -> Dict[str, Any]:
             try:
-                return client._find("Range", {"key": self._key, "clock": True}, began, _OPENING)
+                return transport.call("Range", {"key": self._key, "clock": True}, began, _OPENING)
             except ConchError as e:
                 if e.code != "NOT_ENABLED":
                     raise
-                return client._find("Range", {"key": self._key}, began, _OPENING)
+                return transport.call("Range", {"key": self._key}, began, _OPENING)
 
-        response = await client._runtime.requests.run(read, self._blocking)
+        response = await self._runtime.request(read, self._blocking)
         kvs, clock, called = response.get("kvs"), response.get("clock", {}), _wall_clock()
         record = _JobRecord(self._key, _text_of(self._key, kvs) or "")
-        granted = self._hold.grant.get("sinceUnixMs") if self._claim._entered else None  # for nodes that do not report their clock
+        granted = hold.grant.get("sinceUnixMs") if hold else None  # for nodes that do not report their clock
         now, moved = int(clock.get("unixMs") or granted or 0), int(clock.get("movedMs", 0))
         if now:
             record.correct(self._schedule.zone, now, moved)
@@ -253,5 +217,5 @@ class _JobCall:
     async def _write(self, state: _JobState) -> bool:
         """Write the record. False: it has changed since it was read, because conch once pause and rm do not take the lock."""
         write = functools.partial(self._hold.put_if_unchanged, self._key, state.record.encode(), state.revision)
-        state.revision = await self._claim._client._runtime.requests.run(write, self._blocking)
+        state.revision = await self._runtime.request(write, self._blocking)
         return state.revision != 0

@@ -2,16 +2,76 @@
 
 from __future__ import annotations
 
+import functools
 import getpass
+import inspect
 import math
 import os
 import socket
 import sys
-from typing import Any, Dict, Iterable, List, Mapping, Optional
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Any, Callable, Dict, Iterable, List, Mapping, Optional, Union
 
-from ._errors import _invalid
-from ._limits import _MAX_LABEL_BYTES, _MAX_LABELS
+from ._errors import Lost, _invalid
 from ._messages import _utf8
+
+_Duration = Union[float, timedelta]  # a number counts seconds
+_OnLost = Union[Callable[[Lost], object], Callable[[], object], None]
+_MAX_LABELS, _MAX_LABEL_BYTES = 16, 1024  # in one request, as the cluster allows
+
+
+@dataclass(frozen=True)
+class _Options:
+    """What a lock object requests at each acquisition."""
+
+    kind: str  # locks or elections
+    name: str
+    fields: Mapping[str, Any]  # of the request
+    wait: Optional[float]
+    ttl: float
+    on_lost: _OnLost
+    cancel_on_loss: bool
+
+    @property
+    def items(self) -> List[Mapping[str, Any]]:
+        """The requested locks, or the election."""
+        items: List[Mapping[str, Any]] = self.fields.get("items", [self.fields])
+        return items
+
+    @property
+    def exclusive(self) -> bool:
+        """Whether the request can have only one holder at a time."""
+        return self.items[0].get("mode", "EXCLUSIVE") == "EXCLUSIVE" and not self.fields.get("any")
+
+    def excludes(self, other: _Options) -> bool:
+        """Report whether this request cannot be granted while the other request is held."""
+        if self.kind != other.kind or self.fields.get("any") or other.fields.get("any") or self.fields.get("preempt"):
+            return False
+        if not {item["name"] for item in self.items} & {item["name"] for item in other.items}:
+            return False
+        mine, theirs = self.items[0], other.items[0]
+        if "permits" in mine and "permits" in theirs:
+            return bool(mine["permits"] + theirs["permits"] > mine["capacity"])
+        return not mine.get("mode") == theirs.get("mode") == "SHARED"
+
+
+def _accepts(function: Callable[..., Any], count: int) -> bool:
+    """Report whether a function can be called with so many arguments. Some built-in functions have no signature, and count as able."""
+    try:
+        signature = inspect.signature(function, follow_wrapped=False)  # a decorator may supply further arguments
+    except (TypeError, ValueError):
+        return True
+    try:
+        signature.bind(*[None] * count)
+    except TypeError:
+        return False
+    return True
+
+
+def _check_on_lost(name: str, on_lost: _OnLost) -> None:
+    if on_lost is not None and not (callable(on_lost) and (_accepts(on_lost, 1) or _accepts(on_lost, 0))):
+        raise TypeError(f"{name}: on_lost must be a function that takes the error Lost, or no argument; got {on_lost!r}")
 
 
 def _names(option: str, names: Iterable[str]) -> List[str]:
@@ -20,7 +80,9 @@ def _names(option: str, names: Iterable[str]) -> List[str]:
     return [_utf8(name).decode() for name in names]
 
 
-def _items(name: str, shared: bool, or_: Iterable[str], and_: Iterable[str], permits: Optional[int], capacity: Optional[int]) -> Dict[str, Any]:
+def _items(
+    name: str, shared: bool, or_: Iterable[str], and_: Iterable[str], permits: Optional[int], capacity: Optional[int]
+) -> Dict[str, Any]:
     """Return the fields of a request that say which locks to acquire, and in which mode."""
     alternatives, additional = _names("or_", or_), _names("and_", and_)
     if alternatives and additional:
@@ -38,14 +100,25 @@ def _items(name: str, shared: bool, or_: Iterable[str], and_: Iterable[str], per
     return {"items": items, "any": True} if alternatives else {"items": items}
 
 
-def _millis(name: str, option: str, seconds: float) -> int:
+def _seconds(duration: _Duration) -> float:
+    return duration.total_seconds() if isinstance(duration, timedelta) else duration
+
+
+def _timeout_seconds(timeout: Optional[_Duration]) -> Optional[float]:
+    return None if timeout is None else _seconds(timeout)
+
+
+def _millis(name: str, option: str, duration: _Duration) -> int:
     """Convert a duration to milliseconds. A positive duration never becomes 0, which would disable the option."""
+    seconds = _seconds(duration)
     if not 0 <= seconds < math.inf:
         raise _invalid(name, f"{option} must be a non-negative number of seconds, got {seconds}")
     return max(1, round(seconds * 1000)) if seconds else 0
 
 
-def _claim_fields(name: str, labels: Optional[Mapping[str, str]], lock_delay: float, at_least: float, at_most: float) -> Dict[str, Any]:
+def _claim_fields(
+    name: str, labels: Optional[Mapping[str, str]], lock_delay: _Duration, at_least: _Duration, at_most: _Duration
+) -> Dict[str, Any]:
     """Return the request fields for the options that locks and elections have in common."""
     fields = {
         "labels": {_utf8(k).decode(): _utf8(v).decode() for k, v in (labels or {}).items()},
@@ -56,9 +129,14 @@ def _claim_fields(name: str, labels: Optional[Mapping[str, str]], lock_delay: fl
     return {field: value for field, value in fields.items() if value}
 
 
-def _labels() -> Dict[str, str]:
+def _labels() -> Mapping[str, str]:
     """Return what tells operators who holds a lock, as the conch command does."""
-    labels = {"host": socket.gethostname(), "pid": str(os.getpid()), "cmd": os.path.basename(sys.argv[0] if sys.argv else "")}
+    return _labels_of_process(os.getpid())
+
+
+@functools.lru_cache(maxsize=1)
+def _labels_of_process(process: int) -> Mapping[str, str]:
+    labels = {"host": socket.gethostname(), "pid": str(process), "cmd": os.path.basename(sys.argv[0] if sys.argv else "")}
     try:
         labels["user"] = getpass.getuser()
     except (ImportError, KeyError, OSError):
@@ -69,8 +147,10 @@ def _labels() -> Dict[str, str]:
 def _with_defaults(given: Mapping[str, str], defaults: Mapping[str, str]) -> Dict[str, str]:
     """Add default labels to those that the user has given, as far as the cluster's limits allow."""
     labels = dict(given)
+    size = len(_utf8("".join([*labels, *labels.values()])))
     for key, value in defaults.items():
-        merged = {key: value, **labels}
-        if len(merged) <= _MAX_LABELS and sum(len(_utf8(k + v)) for k, v in merged.items()) <= _MAX_LABEL_BYTES:
-            labels = merged
+        added = len((key + value).encode())
+        if key not in labels and len(labels) < _MAX_LABELS and size + added <= _MAX_LABEL_BYTES:
+            labels[key] = value
+            size += added
     return labels

@@ -13,7 +13,7 @@ from typing import Dict, Mapping, Optional
 
 from ._clock import _datetime
 from ._errors import _invalid
-from ._options import _with_defaults
+from ._options import _Duration, _seconds, _with_defaults
 
 _HOUR, _DAY = 3_600_000, 86_400_000
 _MONDAY = 4 * _DAY  # periods are counted from here, so that weeks start on Monday
@@ -30,8 +30,9 @@ class _Schedule:
     zone: Optional[tzinfo]  # None is the zone of this machine
 
     @staticmethod
-    def of(name: str, every: float, at: str, zone: Optional[tzinfo]) -> _Schedule:
+    def of(name: str, period: _Duration, at: str, zone: Optional[tzinfo]) -> _Schedule:
         """Check the options of once."""
+        every = _seconds(period)
         if not 1 <= every <= _MAX_EVERY / 1000:
             raise _invalid(name, f"every must be between 1 s and 366 days, got {every} s")
         found = re.fullmatch(r"([01]?[0-9]|2[0-3]):([0-5][0-9])", at)

@@ -1,140 +1,127 @@
-"""Sends requests to any node that answers, with retries and failover."""
+"""Sends requests to any node that answers, with retries and failover. These calls block, and run on worker threads."""
 
 from __future__ import annotations
 
 import contextlib
 import http.client
 import json
+import logging
 import math
-import os
 import re
 import socket
-import ssl
-import threading
 import time
 import weakref
-from typing import Any, Callable, Dict, List, Mapping, Optional, Tuple, Union
+from typing import Any, Callable, Dict, Mapping, Optional, Union
 
 from ._clock import _now, _random
-from ._config import _here, _read_endpoints, _tls_of_environment, _token_of_environment
-from ._connections import _address_of, _addresses, _close_all, _connect, _Ear, _failed, _failed_addresses, _look_up
+from ._config import _Credentials, _read_endpoints
+from ._connections import (
+    _addresses,
+    _connect,
+    _failed,
+    _failed_addresses,
+    _host_of,
+    _IdleConnections,
+    _Interrupter,
+    _look_up,
+)
 from ._errors import ConchError
-from ._limits import _FIRST, _LEAST, _MAX_PAUSE, _MAX_REQUESTS, _MAX_RETRY_AFTER, _MOST_NODES, _OPENING, _PAUSE, _REPEAT, _UNREPEATABLE
-from ._messages import _in_cell, _parse_answer, _text_of, _utf8
-from ._options import _labels
-from ._sessions import _Runtime
+from ._events import _Event
+from ._limits import _FIRST, _LEAST, _MAX_PAUSE, _OPENING, _PAUSE, _REPEAT
+from ._messages import _in_cell, _parse_answer, _utf8
+from ._workers import _log_later
 
 _Body = Union[Mapping[str, Any], Callable[[], Mapping[str, Any]], None]  # a function is called for each attempt
+_MAX_RETRY_AFTER = 1.0  # seconds by which an overloaded node can extend a pause
+_MAX_NODES = 128  # that a client knows of
+_UNREPEATABLE = {"ResizeSemaphore"}  # writes that neither a sequence number nor a nonce protects
 
 
 class _Transport:
     """The connections of a client, and what it knows of its nodes."""
 
-    def __init__(
-        self,
-        endpoints: Optional[str] = None,
-        *,
-        token: Optional[str] = None,
-        tls: Optional[ssl.SSLContext] = None,
-        insecure: bool = False,
-        cell: Optional[str] = None,
-    ) -> None:
-        """With insecure the access token may go to other machines without TLS. cell is CONCH_CELL unless given, or else default."""
-        self._idle: List[Tuple[str, http.client.HTTPConnection]] = []  # connections for the next requests
-        # Long polls for changes have connections of their own. A poll usually ends by closing its connection, so taking
-        # one from _idle would make the next request, such as the release, connect again.
-        self._idle_polls: List[Tuple[str, http.client.HTTPConnection]] = []
-        self._process = os.getpid()  # that uses them
-        weakref.finalize(self, _close_all, self._idle, self._idle_polls)  # unlike __del__, it runs before the sockets of a reference cycle are collected
-        text = endpoints or os.environ.get("CONCH_ENDPOINTS") or "127.0.0.1:7654"
-        self._endpoints = _read_endpoints(text)
-        self._cell = cell or os.environ.get("CONCH_CELL", "").strip()
-        self._cluster = frozenset(self._endpoints), self._cell or "default"  # clients that are equal in this share their tokens
-        self._runtimes: Dict[int, _Runtime] = {}  # by process ID: a forked process has none of its parent's threads
-        self._latency = 0.0  # seconds that recent responses took, with more weight on slow ones
-        self._heard = self._served = -math.inf  # when a node last responded, and when one last decided a request
+    def __init__(self, endpoints: str, credentials: _Credentials, cell: str) -> None:
+        self.endpoints, self.credentials, self.cell = _read_endpoints(endpoints), credentials, cell
+        self.cluster = frozenset(self.endpoints), cell or "default"  # clients that are equal in this share their tokens
+        if not credentials.uses_tls() and "https://" in endpoints.lower():
+            raise ConchError("INVALID_ARGUMENT", "https:// asks for TLS: name the file with the authorities of the nodes in CONCH_CACERT")
+        credentials.check()
+        self.closed = _Event()  # no connection is kept any more
+        self.latency = 0.0  # seconds that recent responses took, with more weight on slow ones
+        self.served = -math.inf  # when a node last decided a request
+        self._heard = -math.inf  # when a node last responded
         self._gave_up = -math.inf  # when a request last failed because no node decided it in time
         self._failing_since = math.inf  # when the first request failed after the last decided one
-        self._separate_until = -math.inf  # until when sessions open without their claims
-        self._token, self._tls = token, tls  # None: as the environment says
-        self._insecure = insecure or os.environ.get("CONCH_INSECURE", "").strip().lower() in ("true", "t", "yes", "y", "on", "1")
-        if not self._secured() and "https://" in text.lower():
-            raise ConchError("INVALID_ARGUMENT", "https:// asks for TLS: name the file with the authorities of the nodes in CONCH_CACERT")
-        self._secure(), self._bearer()  # a file that is missing is an error of the caller
+        self._serving = ""  # the endpoint that decided the last request
+        self._idle = _IdleConnections()
+        # Long polls for changes have connections of their own. A poll usually ends by closing its connection, so taking
+        # one from _idle would make the next request, such as the release, connect again.
+        self._idle_polls = _IdleConnections()
+        for idle in self._idle, self._idle_polls:
+            weakref.finalize(self, idle.close)  # unlike __del__, it runs before the sockets of a reference cycle are collected
 
-    @property
-    def _runtime(self) -> _Runtime:
-        process = os.getpid()
-        return self._runtimes.get(process) or self._runtimes.setdefault(process, _Runtime())
+    def close_idle(self) -> None:
+        self._idle.close()
+        self._idle_polls.close()
 
-    async def _get(self, key: str, blocking: bool) -> Optional[str]:
-        began = _now()
-        answer = await self._runtime.requests.run(lambda: self._find("Range", {"key": key}, began, _OPENING), blocking)
-        return _text_of(key, answer.get("kvs"))
-
-    async def _resize(self, name: str, capacity: int, reason: str, blocking: bool) -> None:
-        labels, began = _labels(), _now()
-        by = _utf8("@".join(labels[k] for k in ("user", "host") if k in labels))[:128].decode(errors="ignore")
-        body = {"name": name, "capacity": capacity, "reason": reason, "by": by}
-        await self._runtime.requests.run(lambda: self._write_at_most_once("ResizeSemaphore", body, began), blocking)
-
-    def _write_at_most_once(self, method: str, body: Mapping[str, Any], began: float) -> None:
+    def write_at_most_once(self, method: str, body: Mapping[str, Any], began: float) -> None:
         """Send a write whose late copy would undo a later write. It is sent again only after a definite rejection."""
         while True:
-            self._find("WhoAmI", {}, began, _OPENING)  # finds a node with a quorum, and leaves a connection to it
+            self.call("WhoAmI", {}, began, _OPENING)  # finds a node with a quorum, and leaves a connection to it
             try:
-                self._once(method, body, _LEAST)
+                self.attempt(method, body, _LEAST)
                 return
             except ConchError as e:
                 if e.code not in _REPEAT or not e.details.get("definite") or _now() > began + _OPENING:
                     raise
-                time.sleep(self._backoff(e))
+                time.sleep(self.backoff(e))
 
-    def _find(
-        self, method: str, body: _Body, began: float, patience: float, stop: Optional[threading.Event] = None
+    def call(
+        self, method: str, body: _Body, began: float, limit: float, stop: Optional[_Event] = None,
+        interrupter: Optional[_Interrupter] = None,
     ) -> Dict[str, Any]:
         """Call without knowing whether any node answers: the next one is asked soon, and silence is an error after 5 s.
 
         The request was queued at the time began. Its time in the queue counts only if the requests ahead of it failed.
         """
-        start, tries = began if self._gave_up > max(began, self._served) else _now(), 0
+        start, tries = began if self._gave_up > max(began, self.served) else _now(), 0
         silent: Dict[str, str] = {}  # why, by node
         while True:
             sent = _now()
-            timeout = max(0.05, min(patience / 3, self._timeout(tries), max(start, self._heard) + _LEAST - sent))
+            timeout = max(0.05, min(limit / 3, self.timeout(tries), max(start, self._heard) + _LEAST - sent))
             try:
-                return self._once(method, body() if callable(body) else body, timeout)
+                return self.attempt(method, body() if callable(body) else body, timeout, interrupter=interrupter)
             except ConchError as e:
-                if e.code not in _REPEAT or stop and stop.is_set():
+                if e.code not in _REPEAT or (stop and stop.is_set):
                     raise
                 if e.code != "UNKNOWN_OUTCOME" or e.details:  # a node has answered
                     silent.clear()
                 else:
                     silent[e.message.split(" ")[0]] = e.message
                 start += max(0.0, _now() - sent - timeout)  # time in which the process was stalled is no silence of the nodes
-                left = min(start + patience, max(start, self._heard) + _LEAST) - _PAUSE - _now()
+                left = min(start + limit, max(start, self._heard) + _LEAST) - _PAUSE - _now()
                 if left <= 0:
                     self._gave_up = _now()
                     if silent:
                         raise ConchError("UNAVAILABLE", f"{'; '.join(silent.values())}; the nodes are named in CONCH_ENDPOINTS") from e
                     raise
-                time.sleep(min(self._backoff(e), left))
+                time.sleep(min(self.backoff(e), left))
             tries += 1
 
-    def _call(self, method: str, body: Mapping[str, Any], until: float, stop: Optional[threading.Event] = None) -> Dict[str, Any]:
+    def repeat(self, method: str, body: Mapping[str, Any], until: float, stop: Optional[_Event] = None) -> Dict[str, Any]:
         """Repeat a request unchanged until a node has decided it, the time is over, or stop is set."""
         tries = 0
         while True:
             try:
-                return self._once(method, body, max(0.05, min(self._timeout(tries), until - _now())))
+                return self.attempt(method, body, max(0.05, min(self.timeout(tries), until - _now())))
             except ConchError as e:
                 left = until - _PAUSE - _now()
-                if e.code not in _REPEAT or left <= 0 or stop and stop.is_set():
+                if e.code not in _REPEAT or left <= 0 or (stop and stop.is_set):
                     raise
-                time.sleep(min(self._backoff(e), left))
+                time.sleep(min(self.backoff(e), left))
             tries += 1
 
-    def _backoff(self, error: ConchError) -> float:
+    def backoff(self, error: ConchError) -> float:
         """Return the seconds to pause after a failed attempt. Clients that fail at the same moment retry at different ones.
 
         The limit grows to a quarter of the outage so far. A killed node is left quickly, and slow nodes get fewer attempts.
@@ -143,102 +130,97 @@ class _Transport:
         requested = int(error.details.get("retry_after_ms", 0)) / 1000 if error.code == "OVERLOADED" else 0
         return min(requested, _MAX_RETRY_AFTER) + _random.uniform(0, limit)
 
-    def _timeout(self, tries: int = 0) -> float:
+    def timeout(self, tries: int = 0) -> float:
         """Return the seconds to wait for a response after so many failed attempts. They double once all nodes were tried."""
-        nodes = sum(len(_addresses.get(e) or [e]) for e in self._endpoints)
-        return min(max(_FIRST, 2 * self._latency), _LEAST / 2) * 2.0 ** min(tries // nodes, 6)
+        nodes = sum(len(_addresses.get(e) or [e]) for e in self.endpoints)
+        return min(max(_FIRST, 2 * self.latency), _LEAST / 2) * 2.0 ** min(tries // nodes, 6)
 
-    def _once(self, method: str, body: Optional[Mapping[str, Any]], timeout: float, probe: bool = False) -> Dict[str, Any]:
+    def attempt(
+        self, method: str, body: Optional[Mapping[str, Any]], timeout: float, probe: bool = False,
+        interrupter: Optional[_Interrupter] = None,
+    ) -> Dict[str, Any]:
         """Call the best node, or read a path of it (no body). If it fails, the next request goes to another one.
 
         A node that rejects a probe with OVERLOADED has not failed.
         """
         endpoint, sent = self._best(), _now()
         try:
-            answer = self._ask(endpoint, method, body, timeout)
+            answer = self.exchange(endpoint, method, body, timeout, interrupter)
         except ConchError as e:
             if e.code not in _REPEAT:
-                self._record_response(sent)
-            elif not (probe and e.code == "OVERLOADED"):
-                self._avoid(endpoint)
+                self._record_response(endpoint, sent)
+            elif not (probe and e.code == "OVERLOADED") and not isinstance(e.__cause__, InterruptedError):
+                self._avoid(endpoint, e)
             raise
-        self._record_response(sent)
+        self._record_response(endpoint, sent)
         return answer
 
-    def _poll(self, method: str, body: Optional[Mapping[str, Any]], timeout: float, ear: _Ear) -> Optional[Dict[str, Any]]:
-        """Send a request that a node answers only after a change. None: it timed out or was interrupted, which is no failure."""
-        endpoint = ear.endpoint = self._best()
-        ear.sent = _now()
+    def poll(self, method: str, body: Optional[Mapping[str, Any]], timeout: float, interrupter: _Interrupter) -> Optional[Dict[str, Any]]:
+        """Send a request that a node answers only after a change. None: it timed out or was interrupted, which is no failure.
+
+        A poll without a body is optional, and may raise _OutOfDescriptors.
+        """
+        endpoint = interrupter.endpoint = self._best()
+        interrupter.sent = _now()
         try:
-            return self._ask(endpoint, method, body, timeout, ear)
+            return self.exchange(endpoint, method, body, timeout, interrupter, polling=True)
         except ConchError as e:
             if isinstance(e.__cause__, (socket.timeout, InterruptedError)):
                 return None
             if e.code in _REPEAT:
-                self._avoid(endpoint)
+                self._avoid(endpoint, e)
             raise
 
-    def _record_response(self, sent: float) -> None:
-        self._served, self._failing_since = _now(), math.inf
-        self._latency = max(self._served - sent, self._latency / 2)
+    def has_left(self, poll: _Interrupter) -> bool:
+        """Report whether requests go to another node than a long poll did. After a failure, a name or a proxy leads to another."""
+        return bool(poll.endpoint) and (poll.endpoint != self._best() or _failed.get(poll.endpoint, -math.inf) > poll.sent)
 
-    def _avoid(self, endpoint: str) -> None:
+    def _record_response(self, endpoint: str, sent: float) -> None:
+        self.served, self._failing_since = _now(), math.inf
+        self.latency = max(self.served - sent, self.latency / 2)
+        before, self._serving = self._serving, endpoint
+        if before and before != endpoint:
+            _log_later(logging.INFO, "switched from node %s to node %s", before, endpoint)
+
+    def _avoid(self, endpoint: str, error: ConchError) -> None:
         """Send the next requests to another node. Idle connections may be as dead as the one that failed, so close them."""
+        _log_later(logging.INFO if self._failing_since == math.inf else logging.DEBUG, "a request to node %s failed: %s", endpoint, error)
         _failed[endpoint] = _now()
         self._failing_since = min(self._failing_since, _now())
-        _close_all(self._idle, self._idle_polls)
-        if any(a[4][0] != endpoint.rpartition(":")[0].strip("[]") for a in _addresses.get(endpoint, [])):  # the name may have moved
+        self.close_idle()
+        if any(a[4][0] != _host_of(endpoint) for a in _addresses.get(endpoint, [])):  # the name may have moved
             with contextlib.suppress(RuntimeError):  # the process may start no more threads
                 _look_up(endpoint, 0)
 
     def _best(self) -> str:
         """Return the node that never failed, or whose last failure is the oldest."""
-        return min(self._endpoints, key=lambda e: _failed.get(e, -math.inf))
+        return min(self.endpoints, key=lambda e: _failed.get(e, -math.inf))
 
-    def _bearer(self) -> Optional[str]:
-        """Return the access token. Its file is read each time, since it is renewed."""
-        token = self._token or _token_of_environment()
-        if token and not re.fullmatch("[!-~]+", token):
-            raise ValueError("the access token has characters that no token has: its file must be text in UTF-8")
-        return token
-
-    def _secured(self) -> bool:
-        return bool(self._tls or os.environ.get("CONCH_CACERT") or os.environ.get("CONCH_CERT"))
-
-    def _secure(self) -> Optional[ssl.SSLContext]:
-        """Return TLS for a new connection. Its files are read each time, since they are renewed."""
-        return self._tls or _tls_of_environment()
-
-    def _ask(self, endpoint: str, method: str, body: Optional[Mapping[str, Any]], timeout: float, ear: Optional[_Ear] = None) -> Dict[str, Any]:
-        """Send a request, and return the answer. ear gets the connection, and may end it."""
-        verb, path, data = "GET", method, None
+    def exchange(
+        self, endpoint: str, method: str, body: Optional[Mapping[str, Any]], timeout: float,
+        interrupter: Optional[_Interrupter] = None, polling: bool = False,
+    ) -> Dict[str, Any]:
+        """Send a request to one node, and return its response."""
+        verb, path, data = "GET", method, b""
         if body is not None:
             service = "Locks" if method == "ResizeSemaphore" else "Conch"
             verb, path, data = "POST", f"/text/conch.v1.{service}/{method}", _utf8(json.dumps(body, ensure_ascii=False))
-        host = endpoint.rpartition(":")[0].strip("[]")
-        headers = {"Content-Type": "application/json"}
-        idle = self._idle_polls if ear and body is None else self._idle
+        optional = polling and body is None
+        idle = self._idle_polls if optional else self._idle
         try:
-            token = self._bearer()
-            if token:
-                if not self._secured() and not self._insecure and not _here(host):
-                    raise ConchError("INVALID_ARGUMENT", f"the access token does not go to {endpoint} without TLS")
-                headers["Authorization"] = "Bearer " + token
-            kept = self._kept(endpoint, idle)
-            tls = None if kept else self._secure()
+            headers = self._headers(endpoint)
+            kept = idle.take(endpoint)
+            tls = None if kept else self.credentials.tls()
         except (OSError, ValueError) as e:  # they are being renewed
             raise ConchError("UNAVAILABLE", f"the access token or the certificate cannot be read: {e}") from e
         connection, address = kept, ""
         try:
-            connection = connection or _connect(endpoint, timeout, tls)
-            connection.sock.settimeout(timeout)
-            address = _address_of(connection.sock)
-            if verb == "GET" and not token and not self._secured():
+            connection = connection or _connect(endpoint, timeout, tls, optional)
+            address = connection.address
+            if verb == "GET" and "Authorization" not in headers and not self.credentials.uses_tls():
                 headers["Host"] = address  # nodes do not know all names that lead to them
-            with ear.attached(connection) if ear else contextlib.nullcontext():
-                connection.request(verb, _in_cell(path, self._cell), data, headers)
-                response = connection.getresponse()
-                text = response.read()
+            with interrupter.attached(connection) if interrupter else contextlib.nullcontext():
+                status, text = connection.request(verb, _in_cell(path, self.cell), headers, data, timeout)
         except BaseException as e:
             if connection:
                 connection.close()
@@ -246,45 +228,48 @@ class _Transport:
                 raise
             closed = kept and not isinstance(e, (socket.timeout, InterruptedError))  # by the node, probably since the last request
             if closed and method not in _UNREPEATABLE:
-                return self._ask(endpoint, method, body, timeout, ear)
-            if not (ear and isinstance(e, (socket.timeout, InterruptedError))):  # a long poll may end so
+                return self.exchange(endpoint, method, body, timeout, interrupter, polling)
+            if not isinstance(e, InterruptedError) and not (polling and isinstance(e, socket.timeout)):
                 _failed_addresses[address] = _now()
             raise ConchError("UNKNOWN_OUTCOME", f"{endpoint} does not answer: {str(e) or repr(e)}") from e
-        if connection.sock and len(idle) < _MAX_REQUESTS:
-            idle.append((endpoint, connection))
+        if connection.reusable and not self.closed.is_set:
+            idle.put(endpoint, connection)
         else:
             connection.close()
-        if method == "ResizeSemaphore" and response.status == 404 and not text.startswith(b"{"):  # the node lacks the service Locks
-            raise ConchError("NOT_ENABLED", f"{endpoint} runs a version that does not support {method!r} in requests: upgrade all nodes")
-        answer = _parse_answer(response.status, text)
+        return self._decode(endpoint, address, method, status, text)
+
+    def _headers(self, endpoint: str) -> Dict[str, str]:
+        host = endpoint if endpoint.isascii() else f"{_host_of(endpoint).encode('idna').decode()}:{endpoint.rpartition(':')[2]}"
+        headers, token = {"Host": host, "Content-Type": "application/json"}, self.credentials.token()
+        if token:
+            if not self.credentials.may_send_token(_host_of(endpoint)):
+                raise ConchError("INVALID_ARGUMENT", f"the access token does not go to {endpoint} without TLS")
+            headers["Authorization"] = "Bearer " + token
+        return headers
+
+    def _decode(self, endpoint: str, address: str, method: str, status: int, text: bytes) -> Dict[str, Any]:
+        """Return the JSON of a response, or raise the error that it reports."""
+        if method == "ResizeSemaphore" and status == 404 and not text.startswith(b"{"):  # the node lacks the service Locks
+            raise _unsupported(endpoint, method, None)
+        answer = _parse_answer(status, text)
         if answer is None or answer.get("code") in ("NO_LEADER", "UNAVAILABLE", "UNKNOWN_OUTCOME", "CELL_ELSEWHERE"):
             _failed_addresses[address] = _now()
         if answer is None:
-            code = "UNKNOWN_OUTCOME" if response.status in (502, 503, 504) else "INTERNAL"  # a proxy may have answered
-            raise ConchError(code, f"{endpoint} answered {response.status} {text[:200]!r}, which is not of Conch")
+            code = "UNKNOWN_OUTCOME" if status in (502, 503, 504) else "INTERNAL"  # a proxy may have answered
+            raise ConchError(code, f"{endpoint} answered {status} {text[:200]!r}, which is not of Conch")
         self._heard = _now()
         if answer.get("code") == "CELL_ELSEWHERE":  # the nodes that have it come first from now on
             named = _read_endpoints(",".join(answer["endpoints"]))
-            self._endpoints = [*named, *(e for e in self._endpoints if e not in named)][:_MOST_NODES]
+            self.endpoints = [*named, *(e for e in self.endpoints if e not in named)][:_MAX_NODES]
             raise ConchError("UNAVAILABLE", answer["message"], answer)
-        unknown = answer.get("code") == "INVALID_ARGUMENT" and re.search(r'^(?:unknown rpc:|the body of .* unknown field) "[^"]*"', answer["message"])
-        if unknown:
-            feature = re.split('["/]', unknown[0])[-2]
-            raise ConchError("NOT_ENABLED", f"{endpoint} runs a version that does not support {feature!r} in requests: upgrade all nodes", answer)
-        if response.status != 200 or "definite" in answer:  # an answer that took long has begun with 200
+        if answer.get("code") == "INVALID_ARGUMENT":
+            unknown = re.search(r'^(?:unknown rpc:|the body of .* unknown field) "[^"]*"', answer["message"])
+            if unknown:
+                raise _unsupported(endpoint, re.split('["/]', unknown[0])[-2], answer)
+        if status != 200 or "definite" in answer:  # an answer that took long has begun with 200
             raise ConchError(answer.get("code", "INTERNAL"), answer.get("message", str(answer)), answer)
         return answer
 
-    def _kept(self, endpoint: str, idle: List[Tuple[str, http.client.HTTPConnection]]) -> Optional[http.client.HTTPConnection]:
-        """Return an idle connection to a node; those to others are closed."""
-        if self._process != os.getpid():  # they are those of the parent, which goes on to use them
-            _close_all(self._idle, self._idle_polls)  # here alone
-            self._process = os.getpid()
-        while True:
-            try:
-                at, connection = idle.pop()
-            except IndexError:
-                return None
-            if at == endpoint:
-                return connection
-            connection.close()
+
+def _unsupported(endpoint: str, feature: str, answer: Optional[Mapping[str, Any]]) -> ConchError:
+    return ConchError("NOT_ENABLED", f"{endpoint} runs a version that does not support {feature!r} in requests: upgrade all nodes", answer)

@@ -5,83 +5,135 @@ from __future__ import annotations
 import functools
 import itertools
 from collections import deque
-from concurrent.futures import Future
-from typing import Any, AsyncIterator, Callable, Iterator, Mapping, Optional
+from typing import Any, AsyncGenerator, Callable, Generator, Iterator, List, Mapping, NoReturn, Optional, Tuple
 
 from ._clock import _jitter, _now
-from ._connections import _Ear
+from ._connections import _Interrupter, _OutOfDescriptors
 from ._errors import ConchError
-from ._limits import _MAX_MISSED, _MAX_PAUSE, _OPENING, _PAUSE, _PROBE, _PROBE_TIMEOUT, _RENEWED, _SLOW_CALLER
-from ._messages import _path, _shown, _text_of
-from ._threads import _complete, _wait_for
-from ._transport import _Transport
+from ._events import _T, _complete, _Event, _wait_for
+from ._limits import _LISTEN, _MAX_PAUSE, _OPENING, _PAUSE, _PROBE, _PROBE_TIMEOUT, _RENEWED
+from ._messages import _path, _read_or_missing, _text_of
+from ._runtime import _Runtimes
+from ._workers import _Job, _Pool
 
 _OnConnection = Optional[Callable[[bool], object]]
+_Update = Tuple[Mapping[str, Any], List[Optional[str]]]  # a response, and the values since the previous response, oldest first
+_MAX_MISSED = 1000  # values that a watch reads from the history at a time
+_SLOW_CALLER = 1.0  # seconds; a caller that takes longer for the values of a key is given the newest one next
+
+
+class _WatchStopped(Exception):
+    """The watch or its client was closed."""
 
 
 class _Watch:
-    """Follows a key or an election. A long poll reports a change at once; after 3 s of silence a linearizable read checks the node."""
+    """Follows a key or an election. A long poll reports a change at once, and stays open while a read checks the node every 3 s.
 
-    def __init__(self, client: _Transport, kind: str, name: str, on_connection: _OnConnection) -> None:
-        self._client, self._name, self._path, self._on_connection = client, name, _path(kind, name), on_connection
-        self._ear = _Ear()
-        self._seen: Mapping[str, Any] = {}  # the last answer
+    Only the caller's thread changes the state of a watch. Worker threads compute an update from the response that they are given.
+    """
+
+    def __init__(self, runtimes: _Runtimes, kind: str, name: str, on_connection: _OnConnection) -> None:
+        self._runtimes, self._transport = runtimes, runtimes.transport
+        self._name, self._path, self._on_connection = name, _path(kind, name), on_connection
+        self.closed = _Event()
+        self._poll: Optional[Tuple[_Job[Optional[_Update]], _Interrupter]] = None
+        self._seen: Mapping[str, Any] = {}  # the last response
         self._seen_at = 0.0
         self._pending: deque[Optional[str]] = deque()  # values that the caller has not got yet
         self._last: Optional[str] = None  # the newest value
 
-    def values(self) -> Iterator[Optional[str]]:
-        while True:
-            yield _complete(self._next(blocking=True))
-
-    async def async_values(self) -> AsyncIterator[Optional[str]]:
+    async def async_values(self) -> AsyncGenerator[Optional[str], None]:
         try:
             while True:
-                yield await self._next(blocking=False)
-        finally:
-            self._ear.close()  # ends the thread of a task that was cancelled
+                yield await self.next(blocking=False)
+        except _WatchStopped:
+            return
 
     def _value(self, answer: Mapping[str, Any]) -> Optional[str]:
         raise NotImplementedError
 
-    def _missed(self, answer: Mapping[str, Any], slow: bool, timeout: float) -> Iterator[Optional[str]]:
-        """Yield the values between the last answer and this one, newest first. slow: the caller has fallen behind."""
+    def _missed(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, timeout: float) -> Iterator[Optional[str]]:
+        """Yield the values between two responses, newest first. slow: the caller has fallen behind."""
         raise NotImplementedError
 
-    async def _next(self, blocking: bool) -> Optional[str]:
-        client, began = self._client, _now()
+    async def next(self, blocking: bool) -> Optional[str]:
+        if self.closed.is_set:
+            raise _WatchStopped
         if not self._seen:
-            self._seen = await client._runtime.requests.run(lambda: _shown(client._find, self._path, None, began, _OPENING, self._ear.closed), blocking)
-            self._seen_at, self._last = _now(), self._value(self._seen)
+            self._runtimes.current.check_open()
+            read = functools.partial(_read_or_missing, self._transport.call, self._path, None, _now(), _OPENING, self.closed)
+            answer = await self._run(self._runtimes.current.requests, read, blocking)
+            self._last = self._value(answer)
+            self._seen, self._seen_at = answer, _now()
             return self._last
-        while not self._pending:
-            poll = client._runtime.listeners.submit(self._poll, inline=blocking, queue=False)
-            await (_wait_for(Future(), _PROBE, blocking) if poll.cancelled() else _wait_for(poll, None, blocking))
-            if poll.cancelled() or not poll.result():
-                await self._reconnect(blocking)
+        try:
+            while not self._pending:
+                await self._advance(blocking)
+        finally:
+            self._stop_poll()
         return self._pending.popleft()
 
-    def _poll(self) -> bool:
-        """Wait for a change, and report whether a node has told of one."""
-        slow = _now() - self._seen_at > _SLOW_CALLER
+    async def _wait(self, event: _Event, timeout: Optional[float], blocking: bool) -> bool:
+        await _wait_for((event, self.closed, self._transport.closed), timeout, blocking)
+        if self.closed.is_set or self._transport.closed.is_set:
+            raise _WatchStopped
+        return event.is_set
+
+    async def _run(self, pool: _Pool, work: Callable[[], _T], blocking: bool) -> _T:
+        job = _Job(work)
         try:
-            answer = _shown(self._client._poll, f"{self._path}?after={self._seen['revision']}", None, _PROBE, self._ear)
-            if answer:
-                self._accept(answer, slow, self._client._timeout())
-            return bool(answer)
+            await self._wait(pool.submit(job, blocking).done, None, blocking)
+        finally:
+            job.cancel()
+        return job.result()
+
+    async def _advance(self, blocking: bool) -> None:
+        """Wait for the long poll until the next check is due, and then check."""
+        polls = self._runtimes.current.polls
+        if not self._poll and polls.has_free_slot():
+            interrupter, slow = _Interrupter(_Event()), _now() - self._seen_at > _SLOW_CALLER
+            self._poll = _Job(functools.partial(self._listen, self._seen, slow, interrupter)), interrupter
+            polls.submit(self._poll[0])
+        if await self._wait(self._poll[0].done if self._poll else _Event(), _PROBE, blocking) and self._poll:
+            job, self._poll = self._poll[0], None
+            update = job.result()
+            if update:
+                self._accept(update)
+                return
+        answer, values = await self._check(blocking)
+        if self._poll and values == [self._last] and not self._transport.has_left(self._poll[1]):
+            self._seen_at = _now()
+        else:
+            self._stop_poll()
+            self._accept((answer, values))
+
+    def _stop_poll(self) -> None:
+        if self._poll:
+            (job, interrupter), self._poll = self._poll, None
+            interrupter.stopped.set()
+            if not job.cancel():
+                self._runtimes.current.releases.submit(_Job(interrupter.interrupt), inline=True)
+
+    def _listen(self, seen: Mapping[str, Any], slow: bool, interrupter: _Interrupter) -> Optional[_Update]:
+        """Wait for a change. None: no node has told of one."""
+        try:
+            answer = _read_or_missing(self._transport.poll, f"{self._path}?after={seen['revision']}", None, _LISTEN, interrupter)
+            return self._update(seen, answer, slow, self._transport.timeout()) if answer else None
+        except _OutOfDescriptors:
+            interrupter.stopped.wait(_PROBE)
         except ConchError as e:
             if e.code not in _RENEWED:
                 raise
-            self._ear.closed.wait(self._client._backoff(e))
-            return False
+            interrupter.stopped.wait(self._transport.backoff(e))
+        return None
 
-    async def _reconnect(self, blocking: bool) -> None:
+    async def _check(self, blocking: bool) -> _Update:
         """Read the present state, from one node after the other, until a node with a quorum answers."""
-        client, began, connected = self._client, _now(), True
-        for tries in itertools.count():
-            timeout = min(client._timeout(tries), _PROBE_TIMEOUT)
+        began, connected, tries = _now(), True, 0
+        while True:
+            read = functools.partial(self._read, self._seen, min(self._transport.timeout(tries), _PROBE_TIMEOUT))
             try:
-                await client._runtime.requests.run(functools.partial(self._read, timeout), blocking)
+                update = await self._run(self._runtimes.current.checks, read, blocking)
                 break
             except ConchError as e:
                 if e.code not in _RENEWED:
@@ -89,57 +141,82 @@ class _Watch:
             if connected and self._on_connection and _now() - began >= _PROBE:
                 connected = False
                 self._on_connection(False)
-            await _wait_for(Future(), _jitter(min(_PAUSE * (tries + 1), _MAX_PAUSE)), blocking)
+            tries += 1
+            await self._wait(_Event(), _jitter(min(_PAUSE * tries, _MAX_PAUSE)), blocking)
         if not connected and self._on_connection:
             self._on_connection(True)
+        return update
 
-    def _read(self, timeout: float) -> None:
-        self._accept(_shown(self._client._once, self._path, None, timeout), False, timeout)
+    def _read(self, seen: Mapping[str, Any], timeout: float) -> _Update:
+        return self._update(seen, _read_or_missing(self._transport.attempt, self._path, None, timeout), False, timeout)
 
-    def _accept(self, answer: Mapping[str, Any], slow: bool, timeout: float) -> None:
+    def _update(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, timeout: float) -> _Update:
         values = [self._value(answer)]
         try:
-            for value in itertools.islice(self._missed(answer, slow, timeout), _MAX_MISSED):
+            for value in itertools.islice(self._missed(seen, answer, slow, timeout), _MAX_MISSED):
                 values.append(value)
         except ConchError as e:
             if e.code in _RENEWED:  # after other errors, such as COMPACTED, the history is not to be had
                 raise
-        self._seen, self._seen_at = answer, _now()
-        for value in reversed(values):
+        return answer, values[::-1]
+
+    def _accept(self, update: _Update) -> None:
+        self._seen, self._seen_at = update[0], _now()
+        for value in update[1]:
             if value != self._last:
                 self._pending.append(value)
                 self._last = value
 
 
+class _Values(Generator[Optional[str], None, None]):
+    """The values of a watch, for a thread. Unlike a native generator, it can be closed by another thread while it waits."""
+
+    def __init__(self, watch: _Watch) -> None:
+        self._watch = watch
+
+    def send(self, value: None) -> Optional[str]:
+        try:
+            return _complete(self._watch.next(blocking=True))
+        except _WatchStopped:
+            raise StopIteration from None
+
+    def throw(self, kind: Any, value: Any = None, traceback: Any = None) -> NoReturn:
+        self.close()
+        raise kind if value is None else value
+
+    def close(self) -> None:
+        self._watch.closed.set()
+
+
 class _KeyWatch(_Watch):
-    def __init__(self, client: _Transport, key: str, on_connection: _OnConnection) -> None:
-        super().__init__(client, "keys", key, on_connection)
+    def __init__(self, runtimes: _Runtimes, key: str, on_connection: _OnConnection) -> None:
+        super().__init__(runtimes, "keys", key, on_connection)
 
     def _value(self, answer: Mapping[str, Any]) -> Optional[str]:
         return _text_of(self._name, answer.get("kvs"))
 
-    def _missed(self, answer: Mapping[str, Any], slow: bool, timeout: float) -> Iterator[Optional[str]]:
+    def _missed(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, timeout: float) -> Iterator[Optional[str]]:
         if slow:
             return  # a caller that is slower than the writers gets the newest value
-        while answer.get("kvs") and (revision := int(answer["kvs"][0]["modRevision"]) - 1) > int(self._seen["revision"]):
-            answer = self._client._once("Range", {"key": self._name, "revision": revision}, timeout)
+        while answer.get("kvs") and (revision := int(answer["kvs"][0]["modRevision"]) - 1) > int(seen["revision"]):
+            answer = self._transport.attempt("Range", {"key": self._name, "revision": revision}, timeout)
             yield self._value(answer)
 
 
 class _LeaderWatch(_Watch):
-    def __init__(self, client: _Transport, name: str, on_connection: _OnConnection) -> None:
-        super().__init__(client, "elections", name, on_connection)
+    def __init__(self, runtimes: _Runtimes, name: str, on_connection: _OnConnection) -> None:
+        super().__init__(runtimes, "elections", name, on_connection)
 
     def _value(self, answer: Mapping[str, Any]) -> Optional[str]:
         leader = answer.get("election", {}).get("leader")
         return _text_of(self._name, [leader] if leader else None)
 
-    def _missed(self, answer: Mapping[str, Any], slow: bool, timeout: float) -> Iterator[Optional[str]]:
-        before, after = self._seen.get("election", {}), answer.get("election", {})
+    def _missed(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, timeout: float) -> Iterator[Optional[str]]:
+        before, after = seen.get("election", {}), answer.get("election", {})
         first = int(before.get("term", 0)) + 1 if before.get("createRevision") == after.get("createRevision") else 1
         terms = range(first, int(after.get("term", 0)) + (0 if after.get("leader") else 1))
         if terms:
             body = {"name": self._name, "limit": min(len(terms) + 16, _MAX_MISSED)}  # further leaders may have followed
-            for tenure in reversed(self._client._once("ElectionHistory", body, timeout).get("tenures", [])):
-                if int(tenure["term"]) in terms and int(tenure["fromRevision"]) > int(self._seen["revision"]):
+            for tenure in reversed(self._transport.attempt("ElectionHistory", body, timeout).get("tenures", [])):
+                if int(tenure["term"]) in terms and int(tenure["fromRevision"]) > int(seen["revision"]):
                     yield _text_of(self._name, [tenure])

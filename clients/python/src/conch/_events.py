@@ -1,0 +1,141 @@
+"""Events and gates on which threads and asyncio tasks wait.
+
+Threads and tasks run the same coroutines. With blocking=True a coroutine blocks its thread and never suspends.
+
+A signal handler can raise an exception between any two lines that a caller runs, or call the client again there. Code that runs
+on a caller's thread therefore holds no mutex and does no I/O. It changes shared state only by single operations on built-in
+containers, and its steps can be repeated. threading.Event and concurrent.futures do not meet these rules.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import math
+import threading
+import time
+from typing import Any, Callable, Coroutine, Dict, Hashable, Optional, Sequence, TypeVar
+
+_T = TypeVar("_T")
+_MAX_BLOCK = 1.0  # seconds; Windows delivers Ctrl-C only between two waits, and a wake-up may have been interrupted
+
+
+def _complete(coroutine: Coroutine[Any, Any, _T]) -> _T:
+    """Run a coroutine that was created with blocking=True, and return its result."""
+    try:
+        coroutine.send(None)
+    except StopIteration as stop:
+        result: _T = stop.value
+        return result
+    raise RuntimeError("a blocking call was suspended")
+
+
+def _call_in_loop(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]) -> None:
+    """Schedule a callback from any thread, unless the event loop has ended."""
+    try:
+        loop.call_soon_threadsafe(callback)
+    except RuntimeError:
+        if not loop.is_closed():
+            raise
+
+
+class _Event:
+    """A flag that is set once."""
+
+    def __init__(self) -> None:
+        self.is_set = False
+        self.wakers: Dict[Callable[[], None], None] = {}  # one for each waiter; it may be called repeatedly
+
+    def set(self) -> None:
+        self.is_set = True
+        for wake in list(self.wakers):
+            wake()
+
+    def wait(self, timeout: Optional[float] = None) -> bool:
+        return _block((self,), timeout)
+
+
+def _any_set(events: Sequence[_Event]) -> bool:
+    for event in events:  # the finalizer of a generator expression would swallow a signal handler's exception
+        if event.is_set:
+            return True
+    return False
+
+
+def _block(events: Sequence[_Event], timeout: Optional[float]) -> bool:
+    end = math.inf if timeout is None else time.monotonic() + timeout
+    sleeper, first = threading.Lock(), threading.Lock()
+    sleeper.acquire()
+
+    def wake() -> None:
+        if first.acquire(False):
+            sleeper.release()
+
+    try:
+        for event in events:
+            event.wakers[wake] = None
+        while not _any_set(events):
+            left = end - time.monotonic()
+            if left <= 0:
+                return False
+            sleeper.acquire(True, min(left, _MAX_BLOCK))
+        return True
+    finally:
+        for event in events:
+            event.wakers.pop(wake, None)
+
+
+async def _wait_for(events: Sequence[_Event], timeout: Optional[float], blocking: bool) -> bool:
+    """Wait until one of the events is set. False: the timeout has passed. A task needs no thread for this."""
+    if _any_set(events):
+        return True
+    if blocking:
+        return _block(events, timeout)
+    loop, woken = asyncio.get_running_loop(), asyncio.Event()
+    wake = functools.partial(_call_in_loop, loop, woken.set)
+    timer = None if timeout is None or timeout == math.inf else loop.call_later(timeout, woken.set)
+    try:
+        for event in events:
+            event.wakers[wake] = None
+        if not _any_set(events):
+            await woken.wait()
+        return _any_set(events)
+    finally:
+        for event in events:
+            event.wakers.pop(wake, None)
+        if timer:
+            timer.cancel()
+
+
+class _Gate:
+    """Admits the first per_key tickets of each key, and the first total tickets of all keys. The others wait in order."""
+
+    def __init__(self, per_key: int, total: int = 0) -> None:
+        self.per_key, self.total = per_key, total
+        self.tickets: Dict[_Ticket, None] = {}  # one for each caller
+        self.lines: Dict[Hashable, Dict[_Ticket, None]] = {}  # the same by key
+
+
+class _Ticket(_Event):
+    """A place at a gate. The event is set when the ticket is admitted."""
+
+    def __init__(self, gate: _Gate, key: Hashable) -> None:
+        super().__init__()
+        self._gate, self._key = gate, key
+        self._line = gate.lines.setdefault(key, {})
+
+    def join(self) -> None:
+        self._line[self] = self._gate.tickets[self] = None
+        self._admit()
+
+    def leave(self) -> None:
+        self._line.pop(self, None)
+        self._gate.tickets.pop(self, None)
+        self._admit()
+        if not self._line and self._key is not None and self._gate.lines.get(self._key) is self._line:
+            self._gate.lines.pop(self._key, None)  # a ticket that joins at this moment is at worst admitted early
+
+    def _admit(self) -> None:
+        for ticket in list(self._line)[: self._gate.per_key] + list(self._gate.tickets)[: self._gate.total]:
+            if not ticket.is_set or ticket.wakers:
+                ticket.set()

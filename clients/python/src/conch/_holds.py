@@ -1,0 +1,101 @@
+"""The acquisitions of one lock object, and which of them a caller means."""
+
+from __future__ import annotations
+
+import os
+import weakref
+from contextvars import ContextVar
+from typing import Dict, List, Optional, Tuple
+
+from ._callers import _Caller, _caller, _has_ended
+from ._events import _Gate
+from ._hold import _Hold
+
+_MIN_REMEMBERED = 64  # callers of a lock object, above which those that have ended are forgotten
+
+# The holds of the enclosing with statements, outermost first, and the hold that a call of acquire waits for.
+_enclosing: ContextVar[Tuple[_Hold, ...]] = ContextVar("conch", default=())
+
+
+def _enclose(hold: _Hold) -> None:
+    _enclosing.set((*[h for h in _enclosing.get() if not h.given_back and (h.scoped or not h.delivered)], hold))
+
+
+class _Holds:
+    """The acquisitions of a lock object in one process. The object that a with statement yields needs none of these rules."""
+
+    def __init__(self, exclusive: bool) -> None:
+        self.process = os.getpid()
+        self.turn = _Gate(1) if exclusive else None  # admits one caller at a time, also while a lost holder still works
+        self.open: Dict[_Hold, None] = {}  # those that are not closed yet, oldest first
+        self.last: Optional[_Hold] = None  # the newest one that has had its turn
+        self.entered_directly: Dict[_Hold, None] = {}  # by a call of __enter__ that awaits its call of __exit__
+        # The hold that each caller last acquired or released; None: its last attempt to acquire failed.
+        self._used: Dict[weakref.ref[_Caller], Optional[_Hold]] = {}
+        self._max_used = _MIN_REMEMBERED
+
+    def remove(self, hold: _Hold) -> None:
+        self.open.pop(hold, None)
+
+    def remember(self, caller: _Caller, hold: Optional[_Hold]) -> None:
+        self._used[weakref.ref(caller)] = hold
+        if len(self._used) > self._max_used:
+            for reference in list(self._used):
+                if reference() is None:
+                    self._used.pop(reference, None)
+            self._max_used = max(_MIN_REMEMBERED, 2 * len(self._used))
+
+    def _held(self) -> List[_Hold]:
+        return [hold for hold in list(self.open) if hold.delivered and not hold.given_back]
+
+    @staticmethod
+    def _own(holds: List[_Hold], caller: _Caller) -> Optional[_Hold]:
+        """Return the caller's newest hold, or else that of the innermost with statement whose context the caller has inherited."""
+        own = [hold for hold in holds if hold.owner() is caller] or [hold for hold in _enclosing.get() if hold.scoped and hold in holds]
+        return own[-1] if own else None
+
+    def current(self, caller: Optional[_Caller] = None) -> Optional[_Hold]:
+        """Return the hold that the object shows. A caller that has none of several holds sees a lost one, or else the oldest."""
+        if self.turn:
+            return self.last
+        held = self._held()
+        if len(held) < 2:
+            return held[0] if held else self.last
+        return self._own(held, caller or _caller()) or ([hold for hold in held if hold.over()] or held)[0]
+
+    def relied_on(self, caller: _Caller) -> Optional[_Hold]:
+        """Return the hold that protects a caller's work. A former holder cannot rely on that of its successor."""
+        hold, last = self.current(caller), self._used.get(weakref.ref(caller))
+        if hold and last and last.owner() is caller and not self._own([hold], caller) and not self._may_act_for(caller, hold):
+            return last
+        return hold
+
+    def to_release(self, caller: _Caller, token: Optional[int]) -> Optional[_Hold]:
+        """Return the hold that a call of release means, if any."""
+        held = self._held() or [hold for hold in [self.last] if hold and hold.delivered]
+        if token is not None:
+            meant = [hold for hold in held if hold.token == token]
+        elif (own := self._own(held, caller)) and (own.owner() is caller or self._may_act_for(caller, own)):
+            meant = [own]
+        else:
+            meant = [hold for hold in held if (len(held) == 1 or not hold.scoped) and self._may_act_for(caller, hold)]
+        return meant[0] if meant else None
+
+    def to_exit(self, caller: _Caller) -> Optional[_Hold]:
+        """Return the hold that a direct call of __exit__ means. It may come from another thread or task than __enter__."""
+        entered = list(self.entered_directly) or [hold for hold in self._held() if hold.scoped and hold.owner() is caller]
+        return self._own(entered, caller) or (entered[0] if entered else None)
+
+    def _may_act_for(self, caller: _Caller, hold: _Hold) -> bool:
+        """Report whether a caller means another's hold, and not its own earlier use of the lock."""
+        if weakref.ref(caller) not in self._used:
+            return True
+        last = self._used[weakref.ref(caller)]
+        if hold.scoped:
+            return False
+        if not last or last.scoped:  # this is the caller's first release(), and nobody else is left to make it
+            return _has_ended(hold.owner())
+        if not self.turn and last.releaser != last.owner:  # another caller has returned this caller's permit instead of its own
+            return True
+        # The caller only releases for others, or it and the owner release for each other.
+        return last.owner() is not caller or last.releaser == hold.owner

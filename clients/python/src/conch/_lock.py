@@ -1,0 +1,183 @@
+"""Acquires and releases the holds of a lock object, on the caller's thread. See _events for the rules of such code."""
+
+from __future__ import annotations
+
+import functools
+import logging
+import math
+import os
+import threading
+import weakref
+from typing import Callable, List, Optional, Sequence
+
+from ._acquisition import _Acquisition, _pass_gate
+from ._callers import _Caller, _caller, _running_task
+from ._clock import _jitter, _now
+from ._errors import ConchError, Lost, NotGranted, _client_closed, _invalid
+from ._events import _Ticket, _wait_for
+from ._hold import _Hold
+from ._holds import _enclose, _enclosing, _Holds
+from ._limits import _FIRST, _MAX_PAUSE, _REPEAT
+from ._loss import _LossHandler
+from ._messages import _utf8
+from ._monitor import _monitor
+from ._options import _Options
+from ._runtime import _Runtimes
+from ._scope import _Scope
+from ._workers import _log_later
+
+_YEAR = 31536000.0  # seconds; the cluster counts no longer wait
+_MAX_UNDER = 64  # tokens in one request, as the cluster allows
+
+
+class _Lock:
+    """What a lock object shares with the objects that its with statements yield."""
+
+    def __init__(self, runtimes: _Runtimes, options: _Options, under: Sequence[Callable[[], Optional[_Hold]]]) -> None:
+        self.runtimes, self.options = runtimes, options
+        self._under = under  # each returns the present hold of a lock that the caller has named
+        self.holds = _Holds(options.exclusive)
+
+    async def acquire(self, scope: _Scope, wait: Optional[float], caller: _Caller, blocking: bool, scoped: bool) -> _Hold:
+        """Return a hold that is granted. Without a timeout, a waiter whose session ends in an outage queues again."""
+        wait = self._check_arguments(wait)
+        if self.holds.process != os.getpid():  # this is a copy of the parent's, whose threads are not here
+            self.holds = _Holds(self.options.exclusive)
+        began, waiter = _now(), _caller()  # under asyncio.wait_for, the waiter is not the caller
+        await self._clear_the_way(caller, waiter, wait, blocking)
+        self.holds.remember(caller, None)
+        has_waited = False  # until then an unreachable cluster is an error, because the endpoints may be wrong
+        while True:
+            hold = self._new_hold(scope, caller, waiter, blocking, scoped)
+            outer: List[_Hold] = []
+            try:
+                await self._wait_for_turn(hold, wait, blocking)
+                named = [h for h in [present() for present in self._under] if h and h.token and not h.over()]
+                enclosing = [h for h in self._enclosing_locks(waiter) if h not in named][: max(0, _MAX_UNDER - len(named))]
+                outer = named + enclosing
+                await _Acquisition(hold, began, blocking).run([h.token for h in named], [h.token for h in enclosing], wait)
+                self.holds.remember(caller, hold)
+                hold.delivered = True
+                _monitor().wake()  # it reports a loss since the grant
+                return hold
+            except BaseException as e:  # also Ctrl-C and cancellation: nobody waits for the claim any more
+                has_waited = has_waited or bool(hold.session) or (hold.was_queued and hold.transport.served > -math.inf)
+                again = wait is None and has_waited and _is_outage(e, hold) and not [h for h in outer if h.over()]
+                hold.give_back()
+                if not again:
+                    await _await_withdrawal(hold, e, blocking)
+                    if isinstance(e, Lost) and e.code == "CLOSED":
+                        raise _client_closed() from None
+                    raise
+                _log_later(logging.INFO, "%s; requesting %r again when the cluster is back", str(e), hold.name)
+            await _withdraw_for_certain(hold, blocking)
+            for lock in outer:
+                lock.check()
+
+    def _check_arguments(self, wait: Optional[float]) -> Optional[float]:
+        name, ttl = self.options.name, self.options.ttl
+        if not name:
+            raise _invalid("name", "it is empty: 1 to 512 bytes are allowed")
+        _utf8(name)
+        if not (ttl > 0 and (wait is None or wait >= 0)):
+            raise _invalid(name, f"wait {wait}, ttl {ttl}: want seconds")
+        return None if wait is None or wait >= _YEAR else wait
+
+    async def _clear_the_way(self, caller: _Caller, waiter: _Caller, wait: Optional[float], blocking: bool) -> None:
+        """Give back the holds that are over for this caller, and raise if it would wait for itself."""
+        name, turn = self.options.name, self.holds.turn
+        thread = threading.current_thread() if blocking and _running_task() else None  # the call stops all tasks of this thread
+        for hold in list(self.holds.open):
+            own = hold.waiter() is waiter or (thread is not None and hold.blocked_thread is thread)
+            lost = hold.delivered and (own or hold.owner() is caller) and (turn or not hold.scoped) and hold.over()
+            if lost or hold.is_abandoned() or (own and hold.given_back):
+                await self.release(hold, caller, False, blocking)
+            elif own and turn and wait is None:
+                raise _invalid(name, "this thread or task holds it already, and would wait for itself")
+        # The cluster finds the other deadlocks. It cannot know of elections, or that a signal handler has interrupted a wait.
+        for hold in _enclosing.get() if wait is None else ():
+            unknown = not hold.delivered or (hold.scoped and hold.kind == "elections")
+            if unknown and hold.waiter() is waiter and self._is_active_here(hold) and self.options.excludes(hold.options):
+                raise ConchError("DEADLOCK", f"{name}: this thread or task holds or awaits it already, and would wait for itself")
+
+    def _is_active_here(self, hold: _Hold) -> bool:
+        same_cluster = hold.transport.cluster == self.runtimes.transport.cluster
+        return same_cluster and not (hold.given_back or hold.is_abandoned() or hold.over())
+
+    def _enclosing_locks(self, waiter: _Caller) -> List[_Hold]:
+        """Return the locks that this thread or task cannot release while it waits, innermost first."""
+        holds = [h for h in reversed(_enclosing.get()) if h.scoped and h.token and h.owner() is waiter]
+        return [h for h in holds if h.kind == self.options.kind == "locks" and self._is_active_here(h)]
+
+    def _new_hold(self, scope: _Scope, caller: _Caller, waiter: _Caller, blocking: bool, scoped: bool) -> _Hold:
+        hold = _Hold(self.runtimes.current, self.options, caller, waiter, scoped)
+        hold.guard, hold.on_closed = scope.guard, self.holds.remove
+        hold.blocked_thread = threading.current_thread() if blocking else None
+        if self.options.on_lost or self.options.cancel_on_loss:
+            hold.on_loss = _LossHandler(hold, caller, blocking)
+        scope.hold = hold
+        return hold
+
+    async def _wait_for_turn(self, hold: _Hold, wait: Optional[float], blocking: bool) -> None:
+        _monitor().add(hold)  # first, so that the monitor undoes the further steps if the caller is interrupted
+        hold.runtime.check_open()
+        self.holds.open[hold] = None
+        _enclose(hold)
+        if self.holds.turn and not await _pass_gate(hold, _Ticket(self.holds.turn, None), wait, blocking):
+            raise NotGranted("WAIT_TIMED_OUT" if wait else "HELD", f"{hold.name}: another thread of this program holds it")
+        self.holds.last = hold
+
+    def begin_release(self, hold: _Hold, caller: _Caller) -> Optional[Lost]:
+        """Start a release, which no cancellation stops. Return the loss of the hold, if this is its first release."""
+        if hold.process != os.getpid():
+            return hold.over()
+        lost = None if hold.given_back else hold.over()
+        hold.releaser = hold.releaser or weakref.ref(caller)
+        hold.give_back()
+        return lost
+
+    async def release(self, hold: _Hold, caller: _Caller, check: bool, blocking: bool) -> None:
+        lost = self.begin_release(hold, caller)
+        await _finish_release(hold, lost if check else None, blocking)
+
+
+async def _finish_release(hold: _Hold, lost: Optional[Lost], blocking: bool) -> None:
+    if hold.process == os.getpid():
+        await _wait_for((hold.closing.done,), None, blocking)
+        hold.closing.result()
+    if lost:
+        raise lost
+
+
+def _is_outage(error: BaseException, hold: _Hold) -> bool:
+    """Report whether a wait has failed for want of a cluster. It ends a session before the deadline only if an operator says so."""
+    if not isinstance(error, ConchError):
+        return False
+    return error.code in _REPEAT or (_now() >= hold.deadline and error.code.startswith("SESSION_"))
+
+
+async def _await_withdrawal(hold: _Hold, error: BaseException, blocking: bool) -> None:
+    """Tell the caller if its lock may stay held: in the error of the client, or after an interruption in a warning."""
+    withdrawn = hold.closing.done
+    if isinstance(error, ConchError) and hold.request:
+        await _wait_for((withdrawn,), None, blocking)
+        if hold.left_behind:
+            error.message += f"; {hold.left_behind}"
+            error.args = (f"{error.message} ({error.code})",)
+        return
+    once = threading.Lock()
+
+    def warn() -> None:
+        if hold.left_behind and once.acquire(False):
+            _log_later(logging.WARNING, "%s", hold.left_behind)
+
+    withdrawn.wakers[warn] = None
+    if not isinstance(error, GeneratorExit) and await _wait_for((withdrawn,), _FIRST, blocking):  # later it goes on in the background
+        warn()
+
+
+async def _withdraw_for_certain(hold: _Hold, blocking: bool) -> None:
+    """Withdraw a claim, however long the cluster is away. Sessions outlive an outage, so the claim could otherwise be granted."""
+    await _wait_for((hold.closing.done,), None, blocking)
+    while not await _wait_for((hold.transport.closed,), _jitter(_MAX_PAUSE), blocking) and hold.withdrawal_pending:
+        await hold.runtime.request(functools.partial(hold.withdraw, _now()), blocking)

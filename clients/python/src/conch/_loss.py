@@ -1,0 +1,59 @@
+"""Tells a holder that it has lost its lock: on_lost and cancel_on_loss."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import inspect
+from typing import Any, Callable, Optional, Set
+
+from ._callers import _Caller
+from ._errors import Lost, _invalid, _log
+from ._events import _call_in_loop
+from ._hold import _Hold
+from ._options import _accepts
+from ._workers import _Job, _workers
+
+_callback_tasks: Set[asyncio.Future[Any]] = set()  # the event loop keeps only weak references to them
+
+
+class _LossHandler:
+    """Runs on_lost on a worker thread for a thread's hold, and in the event loop for a task's hold."""
+
+    def __init__(self, hold: _Hold, caller: _Caller, blocking: bool) -> None:
+        options = hold.options
+        if blocking and options.cancel_on_loss:
+            raise _invalid(options.name, "cancel_on_loss requires async with or AsyncClient: a thread cannot be cancelled, so use on_lost")
+        if blocking and inspect.iscoroutinefunction(options.on_lost):
+            raise TypeError(f"{options.name}: on_lost is a coroutine function: use async with or AsyncClient")
+        self._hold, self._runner = hold, caller.runner
+        self._loop = None if blocking else asyncio.get_running_loop()
+        self._cancelled: Optional[asyncio.Task[Any]] = None
+
+    def __call__(self, error: Lost) -> None:
+        if self._loop:
+            _call_in_loop(self._loop, functools.partial(self._handle, error))
+        else:
+            _workers().callbacks.submit(_Job(functools.partial(self._handle, error)), inline=True)
+
+    def _handle(self, error: Lost) -> None:
+        options, task = self._hold.options, self._runner()
+        if options.cancel_on_loss and not self._hold.given_back and isinstance(task, asyncio.Task):
+            self._cancelled = task
+            task.cancel()
+        callback: Optional[Callable[..., object]] = options.on_lost
+        if not callback:
+            return
+        try:
+            result = callback(error) if _accepts(callback, 1) else callback()
+            if self._loop and inspect.isawaitable(result):
+                running = asyncio.ensure_future(result)
+                _callback_tasks.add(running)
+                running.add_done_callback(_callback_tasks.discard)
+        except Exception:
+            _log.exception("on_lost of %r failed", options.name)
+
+    def take_back_cancellation(self) -> bool:
+        """Report whether the loss, and nothing else, has cancelled the task. Before Python 3.11 tasks do not count cancellations."""
+        task, self._cancelled = self._cancelled, None
+        return task is not None and not getattr(task, "uncancel", int)()

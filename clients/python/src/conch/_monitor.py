@@ -1,0 +1,83 @@
+"""The thread that looks after every acquisition of the process, whatever has become of its caller."""
+
+from __future__ import annotations
+
+import os
+import time
+from typing import TYPE_CHECKING, Dict, List
+
+from ._clock import _now
+from ._events import _Event
+from ._runtime import _Runtime
+from ._workers import _LONG_LINGER, _Job, _Pool
+
+if TYPE_CHECKING:
+    from ._hold import _Hold
+
+_MIN_TICK = 0.1  # seconds for which the monitor ignores changes, so that short holds do not wake it
+_MAX_TICK = 1.0  # seconds after which it looks again in any case, since the machine may have been suspended
+
+
+class _Monitor:
+    """Repeats these steps while the process has holds. It sends no request itself, so a node that hangs delays none of them.
+
+    1. Give back the holds that nobody can release any more.
+    2. End the holds whose deadline has passed, which tells their holders.
+    3. Start the long polls, keep-alives and probes that are due.
+    """
+
+    def __init__(self) -> None:
+        self.holds: Dict[_Hold, None] = {}
+        self._pool = _Pool(1, _LONG_LINGER)
+        self._running = False
+        self._changed = _Event()
+
+    def add(self, hold: _Hold) -> None:
+        self.holds[hold] = None
+        if not self._running:
+            job = self._pool.submit(_Job(self._run))
+            if job.done.is_set:
+                job.result()  # raises if no thread could be started
+
+    def wake(self) -> None:
+        self._changed.set()
+
+    def _run(self) -> None:
+        while self.holds:
+            self._running = True
+            try:
+                self._changed = _Event()
+                due = self._inspect()
+                time.sleep(max(0.0, min(due - _now(), _MIN_TICK)))
+                if self.holds:
+                    self._changed.wait(due - _now())
+            finally:
+                self._running = False
+
+    def _inspect(self) -> float:
+        """Do what is due, and return when to look again."""
+        due = _now() + _MAX_TICK
+        renewed: Dict[_Runtime, List[_Hold]] = {}
+        for hold in list(self.holds):
+            if hold.given_back or hold.is_abandoned():
+                hold.give_back()
+            elif not hold.is_live():
+                hold.ended.set()  # the thread that ended it may have been interrupted
+                hold.report_loss()
+                hold.observer.interrupter.interrupt()
+                if not hold.guard:  # only a call of release is left
+                    self.holds.pop(hold, None)
+            elif hold.renewing:
+                renewed.setdefault(hold.runtime, []).append(hold)
+                due = min(due, hold.deadline, hold.max_hold_deadline, hold.observer.start_poll_if_due())
+        for runtime, holds in renewed.items():
+            due = min(due, runtime.sessions.schedule(holds, self.wake))
+        return due
+
+
+_monitors: Dict[int, _Monitor] = {}  # by process ID
+
+
+def _monitor() -> _Monitor:
+    process = os.getpid()
+    return _monitors.get(process) or _monitors.setdefault(process, _Monitor())

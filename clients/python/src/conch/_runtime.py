@@ -1,0 +1,55 @@
+"""What the calls of one client share: its transport, its limits and the upkeep of its sessions."""
+
+from __future__ import annotations
+
+import math
+import os
+from typing import Callable, Dict
+
+from ._errors import _client_closed
+from ._events import _T, _Gate
+from ._limits import _MAX_CHECKS, _MAX_LOCK_POLLS, _MAX_POLLS, _MAX_REQUESTS, _descriptor_limit
+from ._sessions import _Sessions
+from ._transport import _Transport
+from ._workers import _LONG_LINGER, _Pool
+
+_MIN_WAITERS = 4  # of a client for one lock that may always queue in the cluster
+
+
+class _Runtime:
+    """The queues of a client in one process. Its threads and connections do not grow with the number of callers."""
+
+    def __init__(self, transport: _Transport) -> None:
+        self.transport = transport
+        self.max_polls = max(1, min(_MAX_POLLS, _descriptor_limit() // 4))
+        self.requests = _Pool(_MAX_REQUESTS)
+        self.releases = _Pool(_MAX_REQUESTS)  # so that no release waits behind new requests
+        self.checks = _Pool(_MAX_CHECKS, _LONG_LINGER)  # of watches
+        self.waiters = _Pool(self.max_polls)
+        self.polls = _Pool(self.max_polls)  # of leaders and watches
+        self.lock_polls = _Pool(min(_MAX_LOCK_POLLS, self.max_polls))
+        self.admission = _Gate(_MIN_WAITERS, self.max_polls * 3 // 4)  # to the cluster's queues; further waiters queue here
+        self.sessions = _Sessions(transport)
+        self.separate_until = -math.inf  # until when sessions open without their claims
+
+    def check_open(self) -> None:
+        if self.transport.closed.is_set:
+            raise _client_closed()
+
+    async def request(self, work: Callable[[], _T], blocking: bool) -> _T:
+        """Return the result of work, which sends requests."""
+        self.check_open()
+        return await self.requests.run(work, blocking)
+
+
+class _Runtimes:
+    """Gives each process that uses a client a runtime of its own, because a forked process has none of its parent's threads."""
+
+    def __init__(self, transport: _Transport) -> None:
+        self.transport = transport
+        self._runtimes: Dict[int, _Runtime] = {}  # by process ID
+
+    @property
+    def current(self) -> _Runtime:
+        process = os.getpid()
+        return self._runtimes.get(process) or self._runtimes.setdefault(process, _Runtime(self.transport))

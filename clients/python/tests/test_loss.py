@@ -1,0 +1,188 @@
+"""How a holder learns of a loss, and how waiters and leaders go on after one."""
+
+import asyncio
+import logging
+import queue
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import conch
+import pytest
+from support import TIMEOUT, async_until, break_lock, cli, free, raises, rpc, shown, until
+
+
+def depose(leader):
+    cli("sessions", "end", leader.session, "--reason", "test")
+
+
+def test_wait_lost_on_lost_and_the_log(client, name, caplog):
+    errors, stop = queue.Queue(), threading.Event()
+    with client.lock(name, on_lost=errors.put) as lock:
+        assert not lock.wait_lost(0.01)
+    assert lock.wait_lost()  # a release ends the wait, but is no loss
+    for callback in errors.put, stop.set:
+        with raises("CLAIM_BROKEN"), client.lock(name, on_lost=callback) as lock:
+            break_lock(lock)
+            assert lock.wait_lost(TIMEOUT)
+    assert errors.get(timeout=TIMEOUT).code == "CLAIM_BROKEN" and stop.wait(TIMEOUT) and errors.empty()
+    until(lambda: len([r for r in caplog.records if r.levelno == logging.WARNING and f"lost lock {name}" in r.getMessage()]) == 2)
+
+
+@pytest.mark.slow
+def test_a_deadline_is_reported_without_a_response(name, relay):
+    errors = queue.Queue()
+    lock = conch.Client(relay.endpoint).lock(name, ttl=2, on_lost=errors.put)
+    assert lock.acquire()
+    relay.cut()
+    assert errors.get(timeout=TIMEOUT).code == "SESSION_OVER"
+
+
+def test_on_lost_may_release_and_may_fail(client, name, caplog):
+    lock = client.lock(name, on_lost=lambda: lock.release())
+    lock.acquire()
+    break_lock(lock)
+    until(lambda: f"on_lost of {name!r} failed" in caplog.text)  # release raises Lost
+    assert lock.acquire()
+
+
+def test_invalid_options(client, name):
+    async def callback():
+        pass
+
+    with pytest.raises(TypeError, match="on_lost must be a function"):
+        client.lock(name, on_lost=lambda a, b: None)
+    with pytest.raises(TypeError, match="coroutine function"):
+        client.lock(name, on_lost=callback).acquire()
+    with pytest.raises(conch.ConchError, match="cancel_on_loss requires async with"):
+        client.lock(name, cancel_on_loss=True).acquire()
+    for function in callback, lambda: None, None:
+        with pytest.raises(TypeError, match="lead"):
+            client.lead(name, function)
+    assert free(name)
+
+
+def test_cancel_on_loss(name):
+    async def main():
+        client, told = conch.AsyncClient(), asyncio.Event()
+
+        async def on_lost(error):
+            told.set()
+
+        with raises("CLAIM_BROKEN"):
+            async with client.lock(name, cancel_on_loss=True, on_lost=on_lost) as lock:
+                assert not await lock.wait_lost(0.01)
+                break_lock(lock)
+                await asyncio.sleep(TIMEOUT)
+                raise AssertionError("the task was not cancelled")
+        await asyncio.wait_for(told.wait(), TIMEOUT)
+        assert sys.version_info < (3, 11) or not asyncio.current_task().cancelling()
+
+        # A loss that the task sees first does not cancel what follows the with statement.
+        with raises("CLAIM_BROKEN"):
+            async with client.lock(name, cancel_on_loss=True, on_lost=told.clear) as lock:
+                break_lock(lock)
+                until(lambda: not lock.locked())
+        await async_until(lambda: not told.is_set())
+
+        # Another cancellation stays a cancellation.
+        with pytest.raises(asyncio.CancelledError):
+            async with client.lock(name, cancel_on_loss=True):
+                asyncio.current_task().cancel()
+                await asyncio.sleep(TIMEOUT)
+
+    asyncio.run(main())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["lock", "elect"])
+def test_a_standby_survives_an_outage(name, relay, caplog, kind):
+    caplog.set_level(logging.INFO, "conch")
+    queued = (lambda: shown(name).get("waiterCount")) if kind == "lock" else conch.elect(name).candidates
+    with conch.Client(relay.endpoint) as client, ThreadPoolExecutor(2) as pool:
+        standby, limited = getattr(client, kind)(name, ttl=3), getattr(client, kind)(name, ttl=3, wait=600)
+        with getattr(conch, kind)(name, ttl=600):
+            waiting, giving_up = pool.submit(standby.acquire), pool.submit(limited.acquire)
+            until(lambda: standby.session and limited.session and queued())
+            relay.cut()
+            until(lambda: "again when the cluster is back" in caplog.text)
+            with raises("SESSION_OVER"):
+                giving_up.result(TIMEOUT)
+            relay.heal()
+        assert waiting.result(TIMEOUT) and standby.token
+
+
+@pytest.mark.full
+def test_threads_that_share_a_standby_survive_an_outage(name, relay, caplog):
+    caplog.set_level(logging.INFO, "conch")
+
+    def use():
+        with standby as lock:
+            return lock.token
+
+    with conch.Client(relay.endpoint) as client, ThreadPoolExecutor(2) as pool:
+        standby = client.lock(name, ttl=3)
+        with conch.lock(name, ttl=600):
+            uses = [pool.submit(use) for _ in range(2)]
+            until(lambda: standby.session and len(standby._lock.holds.open) == 2)
+            relay.cut()
+            until(lambda: caplog.text.count("again when the cluster is back") >= 2)
+            relay.heal()
+        assert all([use.result(TIMEOUT) for use in uses])
+
+
+def test_an_operator_can_end_a_wait(client, name):
+    waiter = client.lock(name, ttl=600)
+    with ThreadPoolExecutor(1) as pool, conch.lock(name):
+        waiting = pool.submit(waiter.acquire)
+        until(lambda: shown(name).get("waiterCount"))
+        depose(waiter)
+        assert waiting.exception(TIMEOUT).code.startswith("SESSION_")
+
+
+def test_lead_campaigns_again_after_a_loss(client, name):
+    terms = []
+
+    def work(leader):
+        terms.append(leader.term)
+        if len(terms) < 3:
+            depose(leader)
+            assert leader.wait_lost(TIMEOUT)
+        if len(terms) == 2:
+            leader.check()
+        return len(terms)
+
+    assert client.lead(name, work, value="here") == 3 and terms == [1, 2, 3]
+    assert not rpc("ShowElection", name=name)["election"].get("leader")
+
+
+@pytest.mark.parametrize("error", [ZeroDivisionError(), conch.Lost("CLAIM_BROKEN", "another lock")], ids=["own", "other lock"])
+def test_lead_resigns_and_raises_other_errors(name, error):
+    def work(_):
+        raise error
+
+    with pytest.raises(type(error)):
+        conch.lead(name, work)
+    with conch.elect(name, wait=0), raises("HELD"):
+        conch.lead(name, work, wait=0)
+
+
+def test_async_lead_cancels_a_deposed_leader(name):
+    async def work(leader):
+        if leader.term == 1:
+            depose(leader)
+            await asyncio.sleep(TIMEOUT)
+            raise AssertionError("the task was not cancelled")
+        return leader.term
+
+    assert asyncio.run(conch.AsyncClient().lead(name, work)) == 2
+
+
+@pytest.mark.slow
+def test_lead_starts_during_an_outage(name, relay, caplog):
+    relay.cut()
+    with conch.Client(relay.endpoint) as client, ThreadPoolExecutor(1) as pool:
+        leading = pool.submit(client.lead, name, lambda leader: leader.term)
+        until(lambda: "campaigning again" in caplog.text)
+        relay.heal()
+        assert leading.result(TIMEOUT) == 1

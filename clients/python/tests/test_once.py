@@ -1,0 +1,117 @@
+"""Once-per-period jobs. The Go test TestClientJobRules compares their decisions with those of the Go package."""
+
+import asyncio
+import json
+import os
+from concurrent.futures import ThreadPoolExecutor
+
+import conch
+import pytest
+from support import TIMEOUT, break_lock, cli, free, raises
+
+YEAR = 366 * 86400
+
+
+def record(name):
+    return json.loads(conch.get("once/" + name))
+
+
+def test_a_call_is_skipped_while_the_job_runs_and_a_failed_job_is_retried(name):
+    def flaky(lock, run):
+        with ThreadPoolExecutor(1) as thread:
+            other = thread.submit(conch.once, lock.name, lambda *_: None, every=YEAR).result()
+        assert not other and other.run.exit is None
+        if run.attempt == 1:
+            raise OSError("first attempt")
+        return "value"
+
+    result = conch.once(name, flaky, every=YEAR, retry=True)
+    assert result and (result.value, result.run.attempt, result.run.exit) == ("value", 2, 0)
+
+
+def test_fields_of_newer_writers_survive(name):
+    def extend(lock, run):
+        extended = {**record(name), "future": [1]}
+        extended["runs"][0]["future"] = 2
+        cli("kv", "put", "once/" + name, json.dumps(extended))
+
+    assert conch.once(name, extend, every=YEAR)
+    got = record(name)
+    assert (got["future"], got["runs"][0]["future"], got["runs"][0]["exit"]) == ([1], 2, 0)
+
+
+def test_a_pause_during_a_run_ends_the_retries(name):
+    def pause(lock, run):
+        cli("once", "pause", name)
+        raise conch.ConchError("FAILED", "before the pause")
+
+    with raises("FAILED"):
+        conch.once(name, pause, every=YEAR, retry=True)
+    with conch.lock(name):
+        assert conch.once(name, print, every=YEAR, retry=True).paused
+    cli("once", "resume", name)
+    assert conch.once(name, lambda lock, run: run.attempt, every=YEAR, retry=True).value == 2
+
+
+def test_a_job_that_is_removed_while_it_runs_stays_removed(name):
+    assert conch.once(name, lambda lock, run: cli("once", "rm", name), every=YEAR)
+    assert conch.get("once/" + name) is None
+
+
+def test_a_job_that_loses_its_lock_has_no_result(name):
+    def lose(lock, run):
+        break_lock(lock)
+        assert lock.wait_lost(TIMEOUT)
+
+    with raises("CLAIM_BROKEN"):
+        conch.once(name, lose, every=YEAR)
+    assert record(name)["runs"][0]["exit"] is None
+
+
+def test_not_granted_within_the_job_is_a_failure(name):
+    def job(lock, run):
+        with conch.lock(name, wait=0):
+            pass
+
+    with raises("HELD"):
+        conch.once(name, job, every=YEAR)
+    assert record(name)["runs"][0]["exit"] == 1
+
+
+def test_a_cancelled_job_fails_without_a_retry(name):
+    async def main():
+        started = asyncio.Event()
+
+        async def job(lock, run):
+            started.set()
+            await asyncio.Event().wait()
+
+        task = asyncio.ensure_future(conch.AsyncClient().once(name, job, every=YEAR, retry=True))
+        await started.wait()
+        task.cancel()
+        await asyncio.wait([task])
+        assert task.cancelled() and record(name)["runs"][0]["exit"] == 130 and free(name)
+
+    asyncio.run(main())
+
+
+def test_an_invalid_call_does_not_use_up_the_period(name):
+    for options in {"every": 0.5}, {"every": 60, "at": "24:00"}:
+        with raises("INVALID_ARGUMENT"):
+            conch.once(name, print, **options)
+    for job, problem in (lambda: None, "two arguments"), (lambda lock, run: (yield), "generator function"):
+        with pytest.raises(TypeError, match=problem):
+            conch.once(name, job, every=YEAR)
+    assert conch.once(name, lambda *_: None, every=YEAR)
+
+
+@pytest.mark.parametrize("count, value", [(16, "v"), (4, "v" * 254)], ids=["many", "long"])
+def test_the_record_names_the_host_even_without_default_labels(name, count, value):
+    labels = {f"k{i}": value for i in range(count)}
+    assert conch.once(name, lambda *_: None, every=YEAR, labels=labels).run.host == os.uname().nodename
+
+
+def test_a_result_that_cannot_be_recorded_is_reported(name, caplog):
+    result = conch.once(name, lambda lock, run: cli("kv", "put", "once/" + name, "text") and "value", every=YEAR)
+    assert (result.value, result.record_error.code) == ("value", "INVALID_ARGUMENT")
+    assert "could not be recorded" in caplog.text
