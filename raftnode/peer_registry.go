@@ -137,7 +137,8 @@ func (a *peerRegistry) write(known map[NodeID]uint64) error {
 	return nil
 }
 
-// updateAddress durably stores a node's address, unless the same or a newer address is already stored.
+// updateAddress durably stores a node's address, unless the same or a newer address is already stored. On a full disk, the
+// address stays in memory until the next write.
 func (a *peerRegistry) updateAddress(node NodeID, w storedAddress) (updated bool, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -146,7 +147,10 @@ func (a *peerRegistry) updateAddress(node NodeID, w storedAddress) (updated bool
 		return false, nil
 	}
 	a.addresses[node] = w
-	return true, a.write(a.directoryIDs)
+	if err := a.write(a.directoryIDs); !isDiskFull(err) {
+		return true, err
+	}
+	return true, nil
 }
 
 // nodesWithAddress returns the sorted IDs of the nodes that have a stored address.
@@ -177,10 +181,10 @@ func (a *peerRegistry) directoryIDOf(node NodeID) (number uint64, known bool) {
 	return number, known
 }
 
-// Admit implements Receiver.
+// Admit implements Receiver. While the disk is full, the node rejects new peers and keeps running, because it could not start again.
 func (h *Host) Admit(from NodeID, directoryID uint64) error {
 	err := h.registry.admit(from, directoryID)
-	if err != nil && !errors.Is(err, ErrOtherDirectory) {
+	if err != nil && !errors.Is(err, ErrOtherDirectory) && !isDiskFull(err) {
 		h.fail(err)
 	}
 	return err

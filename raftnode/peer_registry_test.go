@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 
@@ -169,6 +170,34 @@ func TestFailureToTakeNoteOfANodeIsFinal(t *testing.T) {
 		<-f.grp[0].Done()
 		if err := f.grp[0].Err(); errors.Is(err, ErrStopped) {
 			t.Errorf("it ended with: %v", err)
+		}
+	})
+}
+
+// TestFullDiskOutlastsNewPeers checks that a node with a full disk keeps running when a node joins the cluster or changes its address.
+func TestFullDiskOutlastsNewPeers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 1)
+		f.leader()
+		h := f.host[0]
+		f.fs[0].SetRoom(0)
+		if err := h.Admit(2, 22); !errors.Is(err, syscall.ENOSPC) {
+			t.Errorf("admitting a node whose directory ID cannot be stored: got the error %v", err)
+		}
+		if err := h.Moved([]AdvertisedAddress{{Node: 2, Name: "n2", Address: "n2:7754", Start: 1}}); err != nil {
+			t.Errorf("a new address: %v", err)
+		}
+		synctest.Wait()
+		if err := f.grp[0].Err(); err != nil {
+			t.Fatalf("the node stopped: %v", err)
+		}
+		f.fs[0].SetRoom(-1)
+		if err := h.Admit(2, 22); err != nil {
+			t.Fatalf("with free space: %v", err)
+		}
+		stored, err := openPeerRegistry(f.fs[0], "/data")
+		if err != nil || stored.directoryIDs[2] != 22 || stored.addressOf(2).Address != "n2:7754" {
+			t.Errorf("stored %+v, %v", stored, err)
 		}
 	})
 }

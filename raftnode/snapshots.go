@@ -157,7 +157,7 @@ func (s *snapshotStore) chunkDelay() time.Duration {
 // postponeIfDiskFull schedules a retry if a snapshot failed because the disk is full, and returns any other error. Nothing is
 // lost, because the log is not compacted meanwhile.
 func (s *snapshotStore) postponeIfDiskFull(now time.Duration, err error) error {
-	if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
+	if !isDiskFull(err) {
 		return err
 	}
 	s.abort()
@@ -165,6 +165,10 @@ func (s *snapshotStore) postponeIfDiskFull(now time.Duration, err error) error {
 	s.diskFullAt, s.diskFull = now, true
 	s.cfg.Logger.Error().Err(err).Dur("retry_after", s.retryAfter()).Msg("not enough disk space for a snapshot")
 	return nil
+}
+
+func isDiskFull(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
 // retryAfter returns the delay before a snapshot is retried after the disk was full.
