@@ -271,7 +271,7 @@ func (c *Cell) Propose(now time.Duration, maxBytes int) (entries [][]byte, again
 	c.timer.countElapsed(now)
 	c.levelUpgrader.startUpgrade()
 	// Returned commands still cause an entry, whose acknowledgements tell the replica if the disks have space again.
-	returned := c.disksFull && c.returnAllButReleases()
+	returned := c.disksFull && c.returnDeferrable()
 	due := c.throttle.ready(now, &c.timer)
 	if len(c.proposalQueue) == 0 && !due && !returned && !c.timer.entryDue(now, c.machine) && !c.levelUpgrader.needsUpgradeEntry() {
 		return nil, c.nextProposeTime(now)

@@ -3,13 +3,23 @@ package cell
 import "github.com/conch-lock/conch/coordinator/machine"
 
 // SetDisksFull is called by the leader's replica before Propose. While full is set, the logs have only their reserve left, and
-// Propose returns only keep-alives and commands that release something. All other commands go back to the nodes that submitted
+// Propose returns only keep-alives and the commands that may use the reserve. All other commands go back to the nodes that submitted
 // them, which dispatch them again unless [Config.Refuses] ends them.
 func (c *Cell) SetDisksFull(full bool) { c.disksFull = full }
 
-// returnAllButReleases removes the commands that release nothing from the leader's queues, and reports whether there were any.
-func (c *Cell) returnAllButReleases() (returned bool) {
-	var releases []byte
+// mayUseReserve reports whether a command is proposed while the disks are full. Besides releases, these are two small commands: a
+// backup and a membership change each wait for an audit event, and a client with a password needs a login to keep its session.
+func mayUseReserve(op machine.Op) bool {
+	switch op.(type) {
+	case *machine.RecordAudit, *machine.Login:
+		return true
+	}
+	return op.Relieves()
+}
+
+// returnDeferrable removes the commands that may not use the reserve from the leader's queues, and reports whether there were any.
+func (c *Cell) returnDeferrable() (returned bool) {
+	var urgent []byte
 	for commands := c.proposalQueue; len(commands) > 0; {
 		one, rest, err := machine.Split(commands)
 		if err != nil {
@@ -17,14 +27,14 @@ func (c *Cell) returnAllButReleases() (returned bool) {
 		}
 		whole := commands[:len(commands)-len(rest)]
 		commands = rest
-		if cmd, err := machine.Decode(one); err == nil && cmd.Op.Relieves() {
-			releases = append(releases, whole...)
+		if cmd, err := machine.Decode(one); err == nil && mayUseReserve(cmd.Op) {
+			urgent = append(urgent, whole...)
 			continue
 		}
 		c.returnUnproposed(whole)
 		returned = true
 	}
-	c.proposalQueue = releases
+	c.proposalQueue = urgent
 	expensive := c.throttle.queue
 	c.throttle.queue, c.throttle.costs, c.throttle.totalCost = nil, nil, 0
 	c.returnUnproposed(expensive)
@@ -33,7 +43,7 @@ func (c *Cell) returnAllButReleases() (returned bool) {
 
 // refusal returns the reason why a held request must not be dispatched again, or nil.
 func (c *Cell) refusal(op machine.Op) error {
-	if c.cfg.Refuses == nil {
+	if c.cfg.Refuses == nil || mayUseReserve(op) {
 		return nil
 	}
 	return c.cfg.Refuses(op)

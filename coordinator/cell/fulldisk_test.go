@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/rights"
 )
 
 // TestDisksFull: a release passes the commands that wait, which are refused on their own nodes, or applied once there is space.
@@ -36,5 +37,25 @@ func TestDisksFull(t *testing.T) {
 		turns()
 		want(t, local, outcome)
 		want(t, forwarded, outcome)
+	}
+}
+
+// TestDisksFullAllowRepair checks that full disks block none of the commands that a backup, a membership change or a login waits for.
+func TestDisksFullAllowRepair(t *testing.T) {
+	c := newCluster(t, 2, func(cfg *Config) { cfg.Refuses = func(machine.Op) error { return errors.New("no space") } })
+	c.elect(1)
+	c.cells[1].SetDisksFull(true)
+	for _, op := range []machine.Op{
+		&machine.RecordAudit{Action: machine.ActionReplace, Kind: rights.Cluster, Name: "member n3", Outcome: machine.Begun},
+		&machine.Login{Login: rights.Login{ID: "aaaaaaaaaaaaaaaa"}},
+	} {
+		write, local, forwarded := c.submit(2, put("a")), c.submit(1, op), c.submit(2, op)
+		for range 3 {
+			c.turn(1, 100*time.Millisecond)
+		}
+		want(t, write, "no space")
+		if local.n != 1 || local.err != nil || forwarded.n != 1 || forwarded.err != nil {
+			t.Errorf("%T was not applied: %v on the leader, %v on the follower", op, local, forwarded)
+		}
 	}
 }

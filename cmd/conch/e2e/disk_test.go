@@ -72,6 +72,10 @@ func TestDiskFull(t *testing.T) {
 	if o.code == 0 || !strings.Contains(o.errors, "no disk space is left on n") {
 		t.Errorf("with full disks: exit status %d: %s", o.code, o.errors)
 	}
+	o = conch(within(t, time.Minute), "", nil, endpoints(c), "snapshot", "save", filepath.Join(t.TempDir(), "backup"))
+	if o.code != 0 {
+		t.Errorf("a backup with full disks: exit status %d: %s", o.code, o.errors)
+	}
 	select {
 	case <-held.Done():
 		t.Errorf("a lock was lost: %v", held.Err())
