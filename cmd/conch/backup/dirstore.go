@@ -115,21 +115,27 @@ func (f *dirStore) markNewest(name string) error {
 	return disk.OS{}.Rename(order+".part", order)
 }
 
-// names implements [store]. Backups that are missing from dirOrderFile come first, because they are older than that file.
+// names implements [store]. A backup is missing from dirOrderFile if it was copied into the directory, or if its writer was killed.
+// Such a backup comes last if its name is later than the name of the last recorded backup, and first otherwise.
 func (f *dirStore) names() ([]string, error) {
 	text, err := os.ReadFile(filepath.Join(f.dir, dirOrderFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	order := map[string]int{}
-	for i, name := range strings.Fields(string(text)) {
+	recorded := strings.Fields(string(text))
+	for i, name := range recorded {
 		order[name] = i + 1
 	}
 	entries, err := os.ReadDir(f.dir)
 	var names []string
 	for _, e := range entries {
-		if _, ok := parseName(e.Name()); ok && e.Type().IsRegular() {
-			names = append(names, e.Name())
+		if _, ok := parseName(e.Name()); !ok || !e.Type().IsRegular() {
+			continue
+		}
+		names = append(names, e.Name())
+		if order[e.Name()] == 0 && len(recorded) > 0 && e.Name() > recorded[len(recorded)-1] {
+			order[e.Name()] = len(recorded) + 1
 		}
 	}
 	slices.SortFunc(names, func(a, b string) int { return cmp.Or(cmp.Compare(order[a], order[b]), strings.Compare(a, b)) })

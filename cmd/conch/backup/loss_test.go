@@ -170,3 +170,26 @@ func TestListOddFiles(t *testing.T) {
 		t.Errorf("the backup of one cell: %+v", e)
 	}
 }
+
+// TestCopiedBackups checks the place of backups that an operator has copied into the directory.
+func TestCopiedBackups(t *testing.T) {
+	s, _ := openSeries(t, 3)
+	elsewhere, _ := openSeries(t, 3)
+	h := newHistory(t, s)
+	saveElsewhere := func() string {
+		h.series = elsewhere
+		from := h.save(1)[0]
+		h.series = s
+		return from
+	}
+	older, own, newer := saveElsewhere(), h.save(1)[0], saveElsewhere()
+	for _, name := range []*string{&older, &newer} {
+		to := filepath.Join(filepath.Dir(own), filepath.Base(*name))
+		if err := os.Rename(*name, to); err != nil {
+			t.Fatal(err)
+		}
+		*name = to
+	}
+	h.want(nil, []string{older, own, newer})
+	h.want(nil, append([]string{newer}, h.save(2)...))
+}
