@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -67,6 +68,41 @@ func TestLogFollowsState(t *testing.T) {
 			if size := entryBytes(n.replica.log.entries); size > x.maxMemory {
 				t.Errorf("after a restart, the log has %d bytes in memory", size)
 			}
+		})
+	}
+}
+
+// TestTrimLogWithLaggingFollower checks that a leader keeps entries beyond its budget only while a responsive follower needs them.
+func TestTrimLogWithLaggingFollower(t *testing.T) {
+	for name, cutOff := range map[string]bool{"slow follower": false, "cut-off follower": true} {
+		t.Run(name, func(t *testing.T) {
+			c := newCluster(t, 66, 3, Tuning{SnapshotPause: -1})
+			leader := c.leader()
+			leader.propose("first")
+			c.everywhere("first")
+			follower := c.nodes[(slices.Index(c.nodes, leader)+1)%3]
+			log, needed := &leader.replica.log, follower.replica.log.lastIndex()+1
+			follower.slow = livenessWindow * 3 / 4
+			if cutOff {
+				c.partition(leader.id, follower.id)
+			}
+			for range minLogBudget/(64<<10) + 1 {
+				leader.propose(string(make([]byte, 64<<10)))
+				c.run(10 * time.Millisecond)
+			}
+			c.run(100 * time.Millisecond)
+			trimIndex := leader.replica.snapshots.trimIndex
+			if trimIndex <= needed || log.baseIndex >= needed {
+				t.Fatalf("the budget ends at %d and the log starts after %d, but the follower needs entry %d", trimIndex, log.baseIndex, needed)
+			}
+			c.until("trimming the log", 10*time.Second, func() bool { return log.baseIndex >= trimIndex })
+			if hasTrimmed := follower.replica.log.lastIndex() >= trimIndex; hasTrimmed == cutOff {
+				t.Errorf("the log was trimmed up to %d while the follower had %d entries", trimIndex, follower.replica.log.lastIndex())
+			}
+			follower.slow = 0
+			c.heal()
+			c.leader().propose("last")
+			c.everywhere("last")
 		})
 	}
 }
