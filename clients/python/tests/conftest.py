@@ -6,7 +6,7 @@ import subprocess
 
 import conch
 import pytest
-from support import BINARY, Relay
+from support import BINARY, Relay, rpc, until
 
 
 @pytest.fixture(scope="session", autouse=True)
@@ -17,6 +17,7 @@ def node():
         try:
             ready = next(line for line in process.stdout if "ready" in line)
             os.environ["CONCH_ENDPOINTS"] = re.search(r"127\.0\.0\.1:\d+", ready)[0]
+            until(lambda: rpc("Status").get("level", 0) >= 5)  # a new cluster enables its features after a moment
             yield
         finally:
             process.terminate()

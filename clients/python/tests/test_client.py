@@ -2,15 +2,18 @@
 
 import asyncio
 import contextlib
+import http.server
+import json
 import logging
 import pickle
+import ssl
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 
 import conch
 import pytest
-from support import TIMEOUT, free, raises, rpc, shown, spy, until
+from support import TIMEOUT, cli, free, raises, rpc, shown, spy, until
 
 
 def test_released_names():
@@ -183,3 +186,32 @@ def test_pauses_are_random_and_grow_with_the_outage(client, monkeypatch):
     assert 0.4 < max(pauses("NO_LEADER")) <= 0.5
     transport._record_response("unused.invalid:1", 160.0)
     assert max(pauses("NO_LEADER")) <= 0.1
+
+
+def test_a_renewed_client_certificate_is_used(tmp_path, monkeypatch):
+    """A mock node requires a client certificate, responds with its serial number, and closes each connection."""
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            self.rfile.read(int(self.headers["Content-Length"]))
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(json.dumps({"kvs": [{"value": self.connection.getpeercert()["serialNumber"]}]}).encode())
+
+    cli("certs", "create", "--dir", tmp_path, *[f"--node=n{i}=127.0.0.1" for i in (1, 2, 3)])
+    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=str(tmp_path / "nodes-ca.pem"))
+    context.verify_mode = ssl.CERT_REQUIRED
+    context.load_cert_chain(tmp_path / "n1.pem", tmp_path / "n1.key")
+    for variable, file in {"CONCH_CACERT": "nodes-ca.pem", "CONCH_CERT": "n2.pem", "CONCH_KEY": "n2.key"}.items():
+        monkeypatch.setenv(variable, str(tmp_path / file))
+    with http.server.HTTPServer(("127.0.0.1", 0), Handler) as server, conch.Client(f"127.0.0.1:{server.server_port}") as client:
+        server.socket = context.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        try:
+            first = client.get("serial")
+            assert first == client.get("serial")
+            for suffix in "pem", "key":
+                (tmp_path / f"n3.{suffix}").replace(tmp_path / f"n2.{suffix}")
+            assert client.get("serial") not in (first, None)
+        finally:
+            server.shutdown()
