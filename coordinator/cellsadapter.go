@@ -27,6 +27,9 @@ func (n cellsAdapter) ListWithProofs() service.Errand {
 		r := list(last)
 		if cells := r.GetListCells(); cells != nil {
 			cells.Status = n.s.cfg.platform.overviewWithAddresses()
+			if n.s.stale.Load() { // naming a leader would claim that the list of cells is current
+				cells.Status.Leader = ""
+			}
 		}
 		return r
 	}

@@ -74,13 +74,17 @@ func (c *Client) checkStop(ctx context.Context, node string, cfg Config) (StopCh
 	}
 	s := &stopChecker{cfg: cfg, began: time.Now(), changed: make(chan struct{}, 1), views: map[string]*health.Report{}, started: map[string]bool{}}
 	ctx, cancel := context.WithCancel(ctx)
-	defer s.running.Wait()
-	defer cancel()
 	s.start(ownConnection, func() { s.poll(ctx, ownConnection, c) })
 	for _, endpoint := range cfg.Endpoints {
 		s.askEndpoint(ctx, endpoint)
 	}
-	return s.decide(ctx, node)
+	check, err := s.decide(ctx, node)
+	cancel()
+	s.running.Wait()
+	if err != nil {
+		return check, cmp.Or(s.err, err)
+	}
+	return check, nil
 }
 
 // ownConnection is the name of the task that asks through the client's own connection.
@@ -105,9 +109,9 @@ type stopChecker struct {
 func (s *stopChecker) decide(ctx context.Context, node string) (StopCheck, error) {
 	var timeout <-chan time.Time
 	for expired := false; ; {
-		evidence, complete, err := s.evidence()
+		evidence, complete := s.evidence()
 		if len(evidence.Views) == 0 && (complete || expired) {
-			return StopCheck{}, cmp.Or(err, causeOf(ctx), context.DeadlineExceeded)
+			return StopCheck{}, cmp.Or(causeOf(ctx), context.DeadlineExceeded)
 		}
 		if len(evidence.Views) > 0 {
 			j := evidence.Stop(node)
@@ -130,14 +134,14 @@ func (s *stopChecker) decide(ctx context.Context, node string) (StopCheck, error
 }
 
 // evidence returns what the tasks have found, and whether each task has had a result.
-func (s *stopChecker) evidence() (e health.Evidence, complete bool, err error) {
+func (s *stopChecker) evidence() (e health.Evidence, complete bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, task := range slices.Sorted(maps.Keys(s.views)) {
 		e.Views = append(e.Views, s.views[task])
 	}
 	e.Down = slices.Clone(s.down)
-	return e, !slices.Contains(slices.Collect(maps.Values(s.started)), true), s.err
+	return e, !slices.Contains(slices.Collect(maps.Values(s.started)), true)
 }
 
 // start runs a task unless one of this name was started before, and reports whether it did.
@@ -224,6 +228,9 @@ func (s *stopChecker) poll(ctx context.Context, task string, c *Client) {
 	for {
 		view, err := retrySurvey(ctx, func(ctx context.Context) (*health.Report, error) { return c.fetchProofs(ctx, s.began) })
 		if ctx.Err() != nil {
+			if task == ownConnection && err != nil {
+				s.record(task, func() { s.err = err })
+			}
 			return
 		}
 		if err == nil && len(view.Members()) == 0 {

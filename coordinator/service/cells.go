@@ -91,7 +91,8 @@ func (cs cellsHandler) fetchCellList(c *Call, prove bool, then func(*api.Respons
 // other cells may still be available.
 func (cs cellsHandler) listCells(c *Call, q *api.ListCellsRequest) {
 	answer := func() { cs.fetchCellList(c, q.GetProve(), func(r *api.Response) { cs.reply(c, r) }) }
-	if cs.cell.Leader() == 0 {
+	// A learner starts no election, so it names its last leader even after that leader is gone.
+	if cs.cell.Leader() == 0 || (q.GetProve() && cs.staleness.stale) {
 		answer()
 		return
 	}

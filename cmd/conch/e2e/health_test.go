@@ -87,3 +87,22 @@ func TestOKToStopAsksAllMembers(t *testing.T) {
 	must(t, n3.Kill())
 	expect("n1", 0, "already lost quorum: default")
 }
+
+// A learner still names its last leader after the quorum is lost, and must nevertheless answer the check.
+func TestOKToStopThroughStaleLearner(t *testing.T) {
+	tier.Require(t, tier.CI, "stops nodes")
+	t.Parallel()
+	f := newFleet(t, cluster.Config{Nodes: 4})
+	learner := f.node("n4").Endpoint
+	f.soon("members ok-to-stop n1 --endpoints %s", learner)
+	for _, name := range []string{"n1", "n2", "n3"} {
+		must(t, f.node(name).Kill())
+	}
+	f.until("the learner to be stale", func() bool {
+		return strings.Contains(f.run("kv get k --timeout 1s --endpoints %s", learner).errors, "out of sync")
+	})
+	f.until("the confirmation of the lost quorum", func() bool {
+		o := f.run("members ok-to-stop n4 --timeout 20s --endpoints %s", learner)
+		return o.code == 0 && strings.Contains(o.out, "already lost quorum: default")
+	})
+}
