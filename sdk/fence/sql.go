@@ -51,6 +51,9 @@ func createTable(ctx context.Context, db Execer, statement string) error {
 // A paused holder may have an open transaction that has passed its check. On PostgreSQL 11 or newer, Advance waits 200 ms and then
 // ends that transaction's connection. This needs the driver pgx or lib/pq, and the paused holder's role or membership in
 // pg_signal_backend. On SQLite, Advance waits until that transaction or ctx ends.
+//
+// A token is invisible until it is committed. If a newer holder calls only Check, a stale holder's Advance can therefore end that
+// holder's first transaction.
 func (SQL) Advance(ctx context.Context, db *sql.DB, resource string, token sdk.Token) error {
 	if err := checkArguments(resource, token); err != nil {
 		return err
