@@ -23,7 +23,7 @@ package release: GOFLAGS := $(USER_GOFLAGS)
 .PHONY: help build examples test full vet staticcheck check-tidy lint-other page-types npm-tools compat-clients \
 	demo-binaries demo demo-cut example-batchjob example-campaign example-cronleader example-fencedwriter \
 	example-backup example-shards example-terraform example-postgres example-fencedjob \
-	full-chaos chaos bench microbench pictures package release generate python-client node-client clean
+	full-chaos chaos bench microbench pictures package release generate python-client node-client java-client clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-22s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -65,6 +65,11 @@ lint-other: npm-tools ## lint the Python, JavaScript and shell files that tools/
 page-types: npm-tools ## check the types of the web UI and the Node client, and that the client's generated files are current
 	cd tools/page && npx --no-install tsc -p .
 	node tools/page/build-client.mjs --check
+
+# The options make Maven's short run cheaper. With CONCH, the tests start nodes of that binary.
+java-client: build ## build, lint and test the Java client; needs JDK 17 and Maven
+	@command -v mvn >/dev/null || { echo "mvn is missing: install a JDK and Maven"; exit 1; }
+	cd clients/java && CONCH=$(CURDIR)/$(BIN)/conch MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC $$MAVEN_OPTS" mvn -B -q verify
 
 npm-tools: tools/page/node_modules
 
@@ -168,4 +173,4 @@ node-client: npm-tools ## clients/node/conch.mjs, conch.cjs and their types from
 	node tools/page/build-client.mjs
 
 clean: ## remove what was built
-	rm -rf $(BIN) dist .cache
+	rm -rf $(BIN) dist .cache clients/java/target clients/java/*/target

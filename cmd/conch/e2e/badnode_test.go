@@ -45,9 +45,10 @@ var earlyBadNodeRows = map[string]tier.Tier{"emptied follower": tier.Quick, "hun
 // also has holders, and calls again after their TTL, when the node knows that it is stale.
 func runBadNodeRow(t *testing.T, c *faultyCluster) {
 	var holders []func()
+	withJava := includesJava(t, tier.Full) // Starting so many JVMs takes too long for CI.
 	if tier.Includes(tier.CI) {
 		for _, form := range endpointForms {
-			for _, start := range holderKinds() {
+			for _, start := range holderKinds(withJava) {
 				t.Run("start holder/"+form.name+"/"+start.name, func(starting *testing.T) {
 					check := start.hold(t, form.route(starting, t, c), "held/"+form.name+"/"+start.name)
 					holders = append(holders, func() { t.Run("holder/"+form.name+"/"+start.name, check) })
@@ -57,7 +58,7 @@ func runBadNodeRow(t *testing.T, c *faultyCluster) {
 	}
 	c.fault.inject(t, c)
 	c.faultyAt = time.Now()
-	runNewCallers(t, c, "early")
+	runNewCallers(t, c, "early", withJava)
 	if len(holders) == 0 {
 		return
 	}
@@ -65,17 +66,17 @@ func runBadNodeRow(t *testing.T, c *faultyCluster) {
 	for _, check := range holders {
 		check()
 	}
-	runNewCallers(t, c, "late")
+	runNewCallers(t, c, "late", withJava)
 }
 
 // maxConcurrentCallers keeps the start of the callers from using up their timeouts.
 const maxConcurrentCallers = 12
 
-func runNewCallers(t *testing.T, c *faultyCluster, wave string) {
+func runNewCallers(t *testing.T, c *faultyCluster, wave string, withJava bool) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	slots := make(chan struct{}, maxConcurrentCallers)
-	for _, caller := range newCallers() {
+	for _, caller := range newCallers(withJava) {
 		for _, form := range endpointForms {
 			name := wave + "/" + form.name + "/" + caller.name
 			slots <- struct{}{}
@@ -93,7 +94,7 @@ type newCaller struct {
 	call func(t *testing.T, r route, name string)
 }
 
-func newCallers() []newCaller {
+func newCallers(withJava bool) []newCaller {
 	command := func(want string, args ...string) func(*testing.T, route, string) {
 		return func(t *testing.T, r route, name string) {
 			replacer, line := strings.NewReplacer("NAME", name, "DIR", t.TempDir()), []string{binary}
@@ -121,6 +122,9 @@ func newCallers() []newCaller {
 		{"conch lock in a cell", command("ran", "lock", "NAME", "--cell", otherCell, "--", "echo", "ran")},
 	}
 	for i, d := range drivers {
+		if d.client == "java" && !withJava {
+			continue
+		}
 		callers = append(callers, newCaller{d.client + " lock", func(t *testing.T, r route, name string) {
 			requirePrograms(t, d.command[0])
 			p := r.startDriver(t, i)
@@ -143,7 +147,7 @@ type holderKind struct {
 	hold func(t *testing.T, r route, lock string) (check func(*testing.T))
 }
 
-func holderKinds() []holderKind {
+func holderKinds(withJava bool) []holderKind {
 	kinds := []holderKind{{"conch lock", func(t *testing.T, r route, lock string) func(*testing.T) {
 		script := `echo "call granted $CONCH_TOKEN"; read line`
 		p := r.start(t, "conch", []string{"sh", "-c", `"$0" lock "$1" -- sh -c "$2"; echo "call exit $?"`, binary, lock, script}, "")
@@ -154,6 +158,9 @@ func holderKinds() []holderKind {
 		return func(t *testing.T) { expectAnswer(t, p, map[string]any{"do": "release"}, "exit 0") }
 	}}}
 	for i, d := range drivers {
+		if d.client == "java" && !withJava {
+			continue
+		}
 		if _, err := exec.LookPath(d.command[0]); err != nil {
 			continue // The client's new callers report the skip.
 		}

@@ -24,6 +24,7 @@ import (
 
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/javaclient"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
@@ -39,6 +40,7 @@ var drivers = []struct {
 	{"go", []string{testBinary}, asClient + "=1"},
 	{"python", []string{"python3", "python/driver.py"}, "PYTHONDONTWRITEBYTECODE=1"},
 	{"node", []string{"node", "node/driver.mjs"}, ""},
+	{"java", javaclient.Command(".", "Driver"), ""},
 }
 
 // clientPollInterval is the time between two questions to a driver whose state is expected to change.
@@ -148,8 +150,11 @@ func relayedStage(t *testing.T, c *cluster.Cluster) *stage {
 // play runs cases. Each step is one of all clients at the same time.
 func (s *stage) play(t *testing.T, clients, cases string) {
 	for _, d := range drivers {
-		if s.onlyHTTP && d.client == "go" {
+		if s.onlyHTTP && (d.client == "go" || d.client == "java") {
 			continue
+		}
+		if d.client == "java" && (clients != filepath.Join(repository, "clients") || !includesJava(t, tier.CI)) {
+			continue // Earlier releases have no Java client.
 		}
 		if _, err := exec.LookPath(d.command[0]); err != nil {
 			t.Run(d.client, func(t *testing.T) { requirePrograms(t, d.command[0]) }) // Reports the skip.

@@ -34,13 +34,14 @@ func plan(t tier.Tier) []step {
 	// Concurrent go commands do not share work in progress, so the packages that most steps need are compiled first.
 	build := step{name: "build", command: makeTargets("build"), builds: "bin/conch", exclusive: true}
 	npm := step{name: "npm", command: makeTargets("npm-tools", "compat-clients"), exclusive: true}
+	java := step{name: "java", command: makeTargets("java-client"), exclusive: true} // The end-to-end tests run its jar.
 	switch t {
 	case tier.Quick:
 		return append([]step{build}, quickSteps()...)
 	case tier.CI:
-		return append([]step{build, npm}, ciSteps()...)
+		return append([]step{build, npm, java}, ciSteps()...)
 	}
-	return append([]step{build, npm}, fullSteps()...)
+	return append([]step{build, npm, java}, fullSteps()...)
 }
 
 func quickSteps() []step {

@@ -1,0 +1,89 @@
+package io.github.conchlock.conch;
+
+import io.github.conchlock.conch.internal.api.Code;
+import java.lang.System.Logger.Level;
+import java.util.concurrent.CompletableFuture;
+
+/** Blocks a caller until its claim is granted. After an error or an interrupt, the claim is withdrawn. */
+final class Acquirer {
+  /** How a caller waits for its grant. */
+  private interface Wait<E extends Exception> {
+    void until(CompletableFuture<Void> granted) throws E;
+  }
+
+  private Acquirer() {}
+
+  /** user is the thread that will work under the lock and release it, or null. */
+  static Claim acquire(Core core, ClaimSpec spec, Thread user) throws InterruptedException {
+    if (Thread.interrupted()) {
+      throw new InterruptedException();
+    }
+    return acquire(core, spec, user, Futures::await);
+  }
+
+  static Claim acquireUninterruptibly(Core core, ClaimSpec spec, Thread user) {
+    return acquire(core, spec, user, Futures::join);
+  }
+
+  private static <E extends Exception> Claim acquire(Core core, ClaimSpec requested, Thread user, Wait<E> wait) throws E {
+    ClaimSpec spec = requested.under(LockScope.enclosingTokens(core));
+    // Until a session has opened, an unreachable cluster is an error, because the endpoints may be wrong.
+    for (boolean isRepeat = false; ; isRepeat = true) {
+      Claim claim = new Claim(core, spec, isRepeat);
+      synchronized (core) {
+        core.checkOpen();
+        claim.user = user;
+        core.claims.add(claim);
+        claim.opener.start();
+      }
+      try {
+        wait.until(claim.granted);
+        return claim;
+      } catch (ConchException e) {
+        if (!mayQueueAgain(claim, e)) {
+          throw withdraw(claim) ? e : withLeftBehind(claim, e);
+        }
+        Core.LOG.log(Level.INFO, "{0}; requesting it again when the cluster is back", e.getMessage());
+      } catch (Exception interrupt) {
+        if (!withdraw(claim)) {
+          Core.LOG.log(Level.WARNING, describeLeftBehind(claim));
+        }
+        throw interrupt;
+      }
+    }
+  }
+
+  /** A caller without a timeout outlasts an outage, unless it holds other locks, which the outage has cost it too. */
+  private static boolean mayQueueAgain(Claim claim, ConchException error) {
+    synchronized (claim.core) {
+      // Before its deadline, a session ends only if an operator says so.
+      boolean hasExpired = claim.session != null && error.is(Code.SESSION_OVER) && Clock.now() >= claim.session.deadline;
+      return hasExpired && claim.spec.waitMillis() == Clock.NEVER && claim.spec.template().getAcquire().getUnderCount() == 0;
+    }
+  }
+
+  /** Reports whether the claim is certain to be gone. */
+  private static boolean withdraw(Claim claim) {
+    Release release;
+    synchronized (claim.core) {
+      release = claim.abandon();
+    }
+    boolean isConfirmed = release.await();
+    synchronized (claim.core) {
+      return isConfirmed || !(claim.session == null ? claim.opener.mayHaveClaimed : claim.mayExist);
+    }
+  }
+
+  private static ConchException withLeftBehind(Claim claim, ConchException error) {
+    String text = error.description() + "; " + describeLeftBehind(claim);
+    return error instanceof NotGrantedException ? new NotGrantedException(error.code(), text, error.details)
+        : new ConchException(error.code(), text, error.details);
+  }
+
+  private static String describeLeftBehind(Claim claim) {
+    ClaimSpec spec = claim.spec;
+    long seconds = (spec.ttlMillis() + spec.atLeastMillis() + spec.lockDelayMillis() + 999) / 1000;
+    return "the cluster has not confirmed the cancellation, so " + String.join(", ", spec.names()) + " may stay held for up to " + seconds
+        + " s";
+  }
+}

@@ -1,0 +1,310 @@
+package io.github.conchlock.conch;
+
+import io.github.conchlock.conch.internal.api.AttachSessionResponse;
+import io.github.conchlock.conch.internal.api.ClaimEvent;
+import io.github.conchlock.conch.internal.api.Code;
+import io.github.conchlock.conch.internal.api.OpenSessionResponse;
+import io.github.conchlock.conch.internal.api.Request;
+import java.lang.System.Logger.Level;
+import java.util.List;
+import java.util.TreeMap;
+import java.util.concurrent.CompletableFuture;
+
+/**
+ * One request for a lock or a leadership, with a session of its own, from the request to its end. The lock of the core guards the
+ * fields, and every method requires that lock.
+ */
+final class Claim {
+  /** The sequence number of the claim in its session. */
+  static final long SEQUENCE = 1;
+
+  final Core core;
+  final ClaimSpec spec;
+  /** Completes when the caller may use the lock, and fails if the claim ends before that. */
+  final CompletableFuture<Void> granted = new CompletableFuture<>();
+  /** Completes with the reason when the claim ends for its caller. The first reason stays. */
+  final CompletableFuture<ConchException> ended = new CompletableFuture<>();
+  /** Completes when the session is closed or over. */
+  final CompletableFuture<Void> finished = new CompletableFuture<>();
+  final SessionOpener opener;
+
+  Session session; // null until it is open
+  Grant grant; // null until the cluster grants the claim
+  /** The thread that works under the lock, and will release it; null if the lock belongs to no thread. */
+  Thread user;
+  /** The cluster may have a queued or granted claim. */
+  boolean mayExist;
+  /** Closing the session is not enough, because it would not count as a release. */
+  boolean needsRelease;
+  boolean hasTemporaryKeys;
+  /** A transfer is in flight, or has succeeded. */
+  boolean transferring;
+  boolean wasReleasedWhileHeld;
+  /** The lock was granted at the moment at which its caller gave up. */
+  private boolean wasAbandoned;
+
+  private final long waitDeadline;
+  private long maxHoldDeadline = Clock.NEVER;
+  private boolean hasRefreshedMaxHold;
+  private boolean queued;
+  private Release release; // null until the caller gives the claim up
+
+  /** With outlastOutage, the claim waits for the cluster to open its session without a timeout. */
+  Claim(Core core, ClaimSpec spec, boolean outlastOutage) {
+    this.core = core;
+    this.spec = spec;
+    waitDeadline = Clock.now() + spec.waitMillis();
+    needsRelease = spec.lockDelayMillis() != 0 || spec.atLeastMillis() != 0;
+    long timeoutMillis = Math.min(Transport.LEADERLESS_TIMEOUT_MILLIS, Math.max(Transport.SILENCE_TIMEOUT_MILLIS, spec.waitMillis()));
+    opener = new SessionOpener(core, this, outlastOutage ? Clock.NEVER : timeoutMillis);
+  }
+
+  Request.Builder request(long sessionId) {
+    return spec.request(sessionId, waitDeadline - Clock.now());
+  }
+
+  /** Returns the granted names, in the order of the request. */
+  List<String> names() {
+    return spec.template().getAcquire().getAny() ? grant.names() : spec.names();
+  }
+
+  boolean isClosing() {
+    return release != null;
+  }
+
+  boolean wasDelivered() {
+    return granted.isDone() && !granted.isCompletedExceptionally() && !wasAbandoned;
+  }
+
+  /** Returns until when the lock is safe without another keep-alive. */
+  long deadline() {
+    return session == null ? Clock.NEVER : Math.min(session.deadline, maxHoldDeadline);
+  }
+
+  /** Returns why another client may hold the lock, or null while the lock is held. */
+  ConchException loss() {
+    expireIfDue(Clock.now());
+    return ended.getNow(null);
+  }
+
+  void onOpened(Session opened, OpenSessionResponse response, long sentAt, boolean wasRepeated) {
+    session = opened;
+    mayExist = opener.mayHaveClaimed;
+    if (isClosing()) {
+      session.renewing = false;
+      release.withdraw();
+    } else if (response.hasAcquire() || response.hasCampaign()) {
+      if (wasRepeated) {
+        session.attach(); // The response may be older than events that went to an earlier connection.
+      }
+      onResponse(response.hasAcquire() ? Grant.of(response.getAcquire()) : Grant.of(response.getCampaign()), sentAt);
+    } else if (response.getClaimError().getCode() == Code.HELD) {
+      onRejected(ConchException.of(response.getClaimError()));
+    } else {
+      send(); // With the same sequence number, the claim gets its result or its stored error.
+    }
+  }
+
+  void onOpenFailed(ConchException error) {
+    if (isClosing()) {
+      finish();
+    } else {
+      end(error);
+    }
+  }
+
+  /** Sends the claim by itself. If the cluster already has the claim, the response tells its state. */
+  void send() {
+    if (ended.isDone()) {
+      return;
+    }
+    long sentAt = Clock.now();
+    mayExist = true;
+    session.send(SEQUENCE, request(session.id),
+        response -> onResponse(response.hasAcquire() ? Grant.of(response.getAcquire()) : Grant.of(response.getCampaign()), sentAt),
+        this::onRejected);
+  }
+
+  void onEvent(ClaimEvent event) {
+    if (event.hasError()) {
+      onRejected(ConchException.of(event.getError()));
+    } else {
+      // The event does not say when the lock was granted, so the earliest possible time counts.
+      onResponse(event.hasGranted() ? Grant.of(event.getGranted()) : Grant.of(event.getLeads()), waitDeadline - spec.waitMillis());
+    }
+  }
+
+  void onAttached(AttachSessionResponse state, long sentAt) {
+    if (state.getClaimsCount() > 0) {
+      onResponse(Grant.of(state.getClaims(0)), sentAt);
+    } else if (state.getCandidaciesCount() > 0) {
+      onResponse(Grant.of(state.getCandidacies(0)), sentAt);
+    } else if (state.getEndedCount() > 0 && state.getEnded(0).hasError()) {
+      onEvent(state.getEnded(0));
+    } else {
+      onRejected(new ConchException(grant == null ? Code.CLAIM_CANCELLED : Code.NOT_HOLDER, "the cluster no longer has the request"));
+    }
+  }
+
+  void onSessionEnded(String why) {
+    end(new ConchException(Code.SESSION_OVER, why));
+    finish();
+  }
+
+  /** Hands the lock to the caller, once the grant and the deadlines are certain. */
+  void deliverIfReady() {
+    if (grant == null || granted.isDone() || !session.confirmed || !session.isAttached()) {
+      return;
+    }
+    long now = Clock.now();
+    // Time in the queue does not count towards the maximum hold time, so a late grant needs a fresh figure.
+    if (!hasRefreshedMaxHold && maxHoldDeadline - now < spec.atMostMillis() * 19 / 20) {
+      hasRefreshedMaxHold = true;
+      session.attach();
+    } else if (now >= deadline()) {
+      expire(now);
+    } else {
+      granted.complete(null);
+      core.noteDeadline(deadline());
+    }
+  }
+
+  void expireIfDue(long now) {
+    if (session != null && !ended.isDone() && now >= (granted.isDone() ? deadline() : session.deadline)) {
+      expire(now);
+    }
+  }
+
+  /** Ends the claim if its time is over, and returns the next time at which that can happen. */
+  long tick(long now) {
+    expireIfDue(now);
+    if (isClosing() || session == null) {
+      return Clock.NEVER;
+    }
+    // The cluster enforces the timeout of a wait, unless it is away.
+    if (!granted.isDone() && now >= waitDeadline && core.transport.health.outageMillis(now) >= Transport.SILENCE_TIMEOUT_MILLIS) {
+      end(core.transport.unavailable(queued ? Code.WAIT_TIMED_OUT : Code.UNAVAILABLE));
+    } else if (ended.isDone() && now >= session.deadline + session.ttlMillis / 10) {
+      finish(); // The holder has not released its lost lock, and the session is due to expire.
+    }
+    return ended.isDone() || !granted.isDone() ? Clock.NEVER : deadline();
+  }
+
+  /** Ends the claim for its caller. A claim that the caller never held is withdrawn. */
+  void end(ConchException cause) {
+    if (ended.isDone()) {
+      return;
+    }
+    ConchException reason = describeEnd(cause);
+    boolean isClosedInUse = user != null && wasDelivered() && cause.code().equals(ConchException.CLOSED);
+    boolean isGivenUp = isClosing() || transferring || cause.code().equals(ConchException.CLOSED);
+    ended.complete(reason);
+    if (session != null) {
+      session.renewing = isClosedInUse; // A lock must not change hands while its function still runs.
+      session.abandonRequests(reason);
+    }
+    if (!wasDelivered()) {
+      granted.completeExceptionally(reason);
+      release();
+    } else if (!isGivenUp) {
+      core.runCallback(() -> Core.LOG.log(Level.WARNING, "lost {0}", reason.getMessage()));
+    }
+  }
+
+  /** Gives the claim up, whatever its state. */
+  Release release() {
+    ConchException loss = loss();
+    if (release == null) {
+      release = new Release(this, loss != null && !loss.code().equals(ConchException.CLOSED));
+      wasReleasedWhileHeld = loss == null || transferring;
+      user = null;
+      end(new ConchException(Code.NOT_HOLDER, "it was released"));
+      release.start();
+    }
+    return release;
+  }
+
+  /** Is release for a caller that has stopped waiting, and has not used the lock. */
+  Release abandon() {
+    wasAbandoned = true;
+    return release();
+  }
+
+  void onClientClosed() {
+    end(ConchException.closed());
+    if (user == null) {
+      release();
+    }
+  }
+
+  /** Reports whether the lock is in use, or was given up less than timeoutMillis ago. */
+  boolean needsConnection(long now, long timeoutMillis) {
+    return release == null || now - release.startedAt < timeoutMillis;
+  }
+
+  /** Forgets the claim and its session. */
+  void finish() {
+    core.claims.remove(this);
+    if (session != null) {
+      session.end("its session has ended");
+    }
+    if (release != null) {
+      release.done.complete(null);
+    }
+    finished.complete(null);
+  }
+
+  private void expire(long now) {
+    if (now >= session.deadline) {
+      end(new ConchException(Code.SESSION_OVER, "no response from the cluster within the TTL of " + session.ttlMillis + " ms"));
+    } else {
+      end(new ConchException(Code.CLAIM_EXPIRED, "its maximum hold time is over"));
+    }
+  }
+
+  /** The response is null while the claim is queued. sentAt is a time before the cluster responded. */
+  private void onResponse(Grant response, long sentAt) {
+    queued = true;
+    if (response == null || ended.isDone()) {
+      return;
+    }
+    boolean isFirst = grant == null;
+    if (isFirst) {
+      grant = response;
+      String ignored = spec.findIgnoredOption(response);
+      if (ignored != null) {
+        end(new ConchException(Code.NOT_ENABLED, "the cluster does not support the option " + ignored + ": upgrade all nodes"));
+        return;
+      }
+    }
+    if (spec.atMostMillis() != 0 && !granted.isDone()) {
+      // The clocks count whole milliseconds, and the holder must stop first.
+      maxHoldDeadline = Math.max(isFirst ? 0 : maxHoldDeadline, sentAt + response.atMostMillis() - 2);
+    }
+    deliverIfReady();
+  }
+
+  private void onRejected(ConchException error) {
+    if (!ended.isDone()) {
+      mayExist = !error.is(Code.HELD, Code.WAIT_TIMED_OUT, Code.DEADLOCK);
+      end(error);
+    }
+  }
+
+  private ConchException describeEnd(ConchException cause) {
+    String name = grant == null ? spec.name() : names().get(0);
+    String text = name + ": " + cause.description();
+    if (transferring && cause.is(Code.CLAIM_CANCELLED, Code.NOT_HOLDER)) {
+      return new LockLostException(Code.CLAIM_TRANSFERRED.name(), name + ": the leadership was transferred");
+    }
+    if (wasDelivered() || (grant != null && cause.code().matches("CLAIM_.*|SESSION_.*"))) {
+      return new LockLostException(cause.code(), text);
+    }
+    if (cause.is(Code.HELD, Code.WAIT_TIMED_OUT)) {
+      boolean hasHolder = cause.details != null && cause.details.getHolderLabelsCount() > 0;
+      return new NotGrantedException(cause.code(), hasHolder ? text + ", " + new TreeMap<>(cause.details.getHolderLabelsMap()) : text,
+          cause.details);
+    }
+    return new ConchException(cause.code(), text, cause.details);
+  }
+}

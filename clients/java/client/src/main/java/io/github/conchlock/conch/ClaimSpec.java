@@ -1,0 +1,99 @@
+package io.github.conchlock.conch;
+
+import io.github.conchlock.conch.internal.api.ClaimItem;
+import io.github.conchlock.conch.internal.api.Request;
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.util.List;
+import java.util.stream.Stream;
+
+/**
+ * What a caller requests: locks, or a leadership.
+ *
+ * @param template an Acquire or a Campaign without its session and its timeout
+ * @param waitMillis 0 for a try-lock, or NEVER
+ */
+record ClaimSpec(String name, Request template, long ttlMillis, long waitMillis) {
+  static final long DEFAULT_TTL_MILLIS = 10_000;
+  /** The cluster's limit for a timeout. */
+  private static final long MAX_WAIT_MILLIS = Duration.ofDays(365).toMillis();
+  private static final int MAX_UNDER = 64;
+
+  ClaimSpec {
+    if (name.isEmpty()) {
+      throw ConchException.invalid("the name must not be empty");
+    }
+    if (!StandardCharsets.UTF_8.newEncoder().canEncode(name)) {
+      throw ConchException.invalid(name + ": the name must not contain an unpaired surrogate");
+    }
+    waitMillis = waitMillis > MAX_WAIT_MILLIS ? Clock.NEVER : waitMillis;
+  }
+
+  boolean isElection() {
+    return template.hasCampaign();
+  }
+
+  long atLeastMillis() {
+    return Math.max(template.getAcquire().getAtLeastMs(), template.getCampaign().getAtLeastMs());
+  }
+
+  long atMostMillis() {
+    return Math.max(template.getAcquire().getAtMostMs(), template.getCampaign().getAtMostMs());
+  }
+
+  long lockDelayMillis() {
+    return Math.max(template.getAcquire().getLockDelayMs(), template.getCampaign().getLockDelayMs());
+  }
+
+  List<String> names() {
+    return isElection() ? List.of(name) : template.getAcquire().getItemsList().stream().map(ClaimItem::getName).toList();
+  }
+
+  /**
+   * Reports whether the claim may travel with OpenSession. Without a response, such a claim is slow to cancel, so it must not block
+   * others for long, or depose a leader.
+   */
+  boolean mayOpenSession() {
+    return ttlMillis <= DEFAULT_TTL_MILLIS && atLeastMillis() == 0 && !template.getCampaign().getPreempt();
+  }
+
+  ClaimSpec withWait(long millis) {
+    return new ClaimSpec(name, template, ttlMillis, millis);
+  }
+
+  /** Adds the tokens of locks that the caller holds while it waits. */
+  ClaimSpec under(List<Long> tokens) {
+    if (tokens.isEmpty() || isElection()) {
+      return this;
+    }
+    List<Long> all = Stream.concat(template.getAcquire().getUnderList().stream(), tokens.stream()).distinct().limit(MAX_UNDER).toList();
+    Request extended = Request.newBuilder().setAcquire(template.getAcquire().toBuilder().clearUnder().addAllUnder(all)).build();
+    return new ClaimSpec(name, extended, ttlMillis, waitMillis);
+  }
+
+  /** Returns the request for a session, with the part of the wait that is left. */
+  Request.Builder request(long session, long leftMillis) {
+    boolean isTry = waitMillis == 0;
+    long wait = isTry || waitMillis == Clock.NEVER ? 0 : Math.max(1, leftMillis);
+    if (isElection()) {
+      return Request.newBuilder()
+          .setCampaign(template.getCampaign().toBuilder().setSession(session).setSequence(Claim.SEQUENCE).setTry(isTry).setWaitMs(wait));
+    }
+    return Request.newBuilder()
+        .setAcquire(template.getAcquire().toBuilder().setSession(session).setSequence(Claim.SEQUENCE).setTry(isTry).setWaitMs(wait));
+  }
+
+  /** Returns the name of an option that the node has ignored, as its grant shows, or null. */
+  String findIgnoredOption(Grant grant) {
+    if (template.getAcquire().getAny() && grant.names().size() != 1) {
+      return "or";
+    }
+    if (atLeastMillis() != 0 && grant.atLeastMillis() == 0) {
+      return "atLeast";
+    }
+    if (atMostMillis() != 0 && grant.atMostMillis() == 0) {
+      return "atMost";
+    }
+    return isElection() && lockDelayMillis() != 0 && grant.lockDelayMillis() == 0 ? "lockDelay" : null;
+  }
+}

@@ -1,0 +1,249 @@
+package io.github.conchlock.conch;
+
+import com.google.protobuf.ByteString;
+import io.github.conchlock.conch.internal.api.Code;
+import io.github.conchlock.conch.internal.api.RangeRequest;
+import io.github.conchlock.conch.internal.api.Request;
+import io.github.conchlock.conch.internal.api.ResizeSemaphoreRequest;
+import io.github.conchlock.conch.internal.api.Response;
+import io.github.conchlock.conch.internal.api.Space;
+import java.util.Objects;
+import java.util.Optional;
+
+/**
+ * A client of one cluster. Create one for the application, and share it between threads. It connects at its first call, and uses one
+ * connection and three daemon threads for any number of locks.
+ *
+ * <pre>{@code
+ * try (Conch conch = Conch.fromEnvironment()) {
+ *   conch.withLock("import", lease -> store(lease.token()));
+ * }
+ * }</pre>
+ *
+ * <p>A call throws {@link ConchException} if the cluster rejects it, if no node responds for 5 s, or if the cluster has no leader for
+ * 30 s. A queued lock request without a time limit outlasts any outage. An interrupt ends a wait, and withdraws its request.
+ */
+public final class Conch implements AutoCloseable {
+  private static final int MAX_OPERATOR_LENGTH = 128;
+
+  private final Core core;
+
+  /**
+   * A function that runs under a lease.
+   *
+   * @param <L> the kind of lease
+   * @param <E> the exception that the function throws
+   */
+  @FunctionalInterface
+  public interface Task<L extends Lease, E extends Exception> {
+    /** Does the protected work. */
+    void run(L lease) throws E;
+  }
+
+  /**
+   * A function that runs under a lease, and has a result.
+   *
+   * @param <L> the kind of lease
+   * @param <T> the result
+   * @param <E> the exception that the function throws
+   */
+  @FunctionalInterface
+  public interface Work<L extends Lease, T, E extends Exception> {
+    /** Does the protected work. The result may be null. */
+    T call(L lease) throws E;
+  }
+
+  /**
+   * A periodic job.
+   *
+   * @param <E> the exception that the job throws
+   */
+  @FunctionalInterface
+  public interface Job<E extends Exception> {
+    /** Does the work of one period, under the job's lock. */
+    void run(Lease lease, JobRun run) throws E;
+  }
+
+  private Conch(ClientConfig config) {
+    core = Core.start(Objects.requireNonNull(config));
+  }
+
+  /** Returns a client with the settings of {@link ClientConfig#fromEnvironment}. */
+  public static Conch fromEnvironment() {
+    return create(ClientConfig.fromEnvironment().build());
+  }
+
+  /** Returns a client with the given settings. */
+  public static Conch create(ClientConfig config) {
+    return new Conch(config);
+  }
+
+  /** Waits for an exclusive lock. */
+  public Lease lock(String name) throws InterruptedException {
+    return lock(name, LockOptions.DEFAULTS);
+  }
+
+  /**
+   * Waits for a lock.
+   *
+   * @throws NotGrantedException if the time for waiting is over
+   */
+  public Lease lock(String name, LockOptions options) throws InterruptedException {
+    return new Lease(Acquirer.acquire(core, options.toSpec(name), null));
+  }
+
+  /** Acquires an exclusive lock if it is free. It ignores interrupts. */
+  public Optional<Lease> tryLock(String name) {
+    return tryLock(name, LockOptions.DEFAULTS);
+  }
+
+  /** Acquires a lock if it is free. It ignores interrupts, and the option maxWait. */
+  public Optional<Lease> tryLock(String name, LockOptions options) {
+    try {
+      return Optional.of(new Lease(Acquirer.acquireUninterruptibly(core, options.toSpec(name).withWait(0), null)));
+    } catch (NotGrantedException e) {
+      return Optional.empty();
+    }
+  }
+
+  /** Is {@link #withLock(String, LockOptions, Task)} for an exclusive lock. */
+  public <E extends Exception> void withLock(String name, Task<Lease, E> task) throws E, InterruptedException {
+    withLock(name, LockOptions.DEFAULTS, task);
+  }
+
+  /**
+   * Waits for a lock, runs the task on the current thread, and releases the lock. If the lock is lost, the thread is interrupted. That
+   * interrupt is cleared when the task ends.
+   *
+   * @throws NotGrantedException if the time for waiting is over
+   * @throws LockLostException if the lock was lost before the task ended; an exception of the task is then suppressed
+   */
+  public <E extends Exception> void withLock(String name, LockOptions options, Task<Lease, E> task) throws E, InterruptedException {
+    callWithLock(name, options, asWork(task));
+  }
+
+  /** Is {@link #withLock(String, LockOptions, Task)} for a function with a result, which may be null. */
+  public <T, E extends Exception> T callWithLock(String name, LockOptions options, Work<Lease, T, E> work) throws E, InterruptedException {
+    Objects.requireNonNull(work);
+    return LockScope.runAndRelease(new Lease(Acquirer.acquire(core, options.toSpec(name), Thread.currentThread())), work);
+  }
+
+  /** Returns a {@link Lock} for an exclusive lock. It sends no request. */
+  public FencedLock newLock(String name) {
+    return newLock(name, LockOptions.DEFAULTS);
+  }
+
+  /** Returns a {@link Lock} with options, of which maxWait is ignored. It sends no request. */
+  public FencedLock newLock(String name, LockOptions options) {
+    return new FencedLock(core, options.toSpec(name));
+  }
+
+  /** Waits until this client leads the election. Observers see the value, such as the leader's address. */
+  public Leadership elect(String name, String value) throws InterruptedException {
+    return elect(name, value, ElectionOptions.DEFAULTS);
+  }
+
+  /**
+   * Is {@link #elect(String, String)} with options.
+   *
+   * @throws NotGrantedException if the time for waiting is over
+   */
+  public Leadership elect(String name, String value, ElectionOptions options) throws InterruptedException {
+    return new Leadership(Acquirer.acquire(core, options.toSpec(name, value), null));
+  }
+
+  /** Is {@link #lead(String, String, ElectionOptions, Task)} with the default options. */
+  public void lead(String name, String value, Task<Leadership, ?> task) throws InterruptedException {
+    lead(name, value, ElectionOptions.DEFAULTS, task);
+  }
+
+  /**
+   * Runs a singleton worker on the current thread: it campaigns, runs the task while this client leads, and resigns. A loss interrupts
+   * the task. After a loss, an outage or an exception of the task, which is logged, it campaigns again, with a pause that grows from
+   * 0.1 s to 15 s. It returns when the task returns as the leader.
+   *
+   * @throws InterruptedException if the application interrupts the thread, and the task passes that on or keeps the flag
+   * @throws ConchException if the client is closed, the time for waiting is over, or the options are invalid
+   */
+  public void lead(String name, String value, ElectionOptions options, Task<Leadership, ?> task) throws InterruptedException {
+    LeadLoop.run(core, options.toSpec(name, value), Objects.requireNonNull(task));
+  }
+
+  /** Is {@link #once(String, Schedule, JobOptions, Job)} with the default options. */
+  public <E extends Exception> JobResult once(String name, Schedule schedule, Job<E> job) throws E, InterruptedException {
+    return once(name, schedule, JobOptions.DEFAULTS, job);
+  }
+
+  /**
+   * Runs the job on the current thread, unless it already ran in this period on any machine. The job shares its lock and history with
+   * {@code conch once}. An exception of the job is recorded as exit code 1, and rethrown. A loss of the lock interrupts the job.
+   *
+   * @throws NotGrantedException if the previous period's run outlasts this period
+   * @throws LockLostException if the job has lost its lock
+   * @throws ConchException with the code CLOCK_SKEW if a wrong clock has moved the call into another period, or NOT_ENABLED if the node
+   *     is older than version 1.2
+   */
+  public <E extends Exception> JobResult once(String name, Schedule schedule, JobOptions options, Job<E> job)
+      throws E, InterruptedException {
+    return new JobCall<>(core, name, schedule, options, job).run();
+  }
+
+  /**
+   * Changes the capacity of a semaphore, even while it is in use. Holders keep their permits.
+   *
+   * @throws ConchException with the code UNKNOWN_OUTCOME if the response is lost; the resize may then still take effect
+   */
+  public void resize(String name, int capacity) throws InterruptedException {
+    if (capacity < 1) {
+      throw ConchException.invalid(name + ": the capacity must be at least 1, got " + capacity);
+    }
+    String by = (Labels.user() + "@" + Labels.host()).replaceAll("[^ -~]", "?");
+    ResizeSemaphoreRequest.Builder resize = ResizeSemaphoreRequest.newBuilder().setName(name).setCapacity(capacity)
+        .setBy(by.substring(0, Math.min(by.length(), MAX_OPERATOR_LENGTH)));
+    try {
+      Futures.await(core.request(Request.newBuilder().setResizeSemaphore(resize), true)); // A late copy could undo a later resize.
+    } catch (ConchException e) {
+      throw explainUnknownRequest(e, "resize");
+    }
+  }
+
+  /** Returns the value of a key as UTF-8 text, if the key exists. The read is linearizable. */
+  public Optional<String> get(String key) throws InterruptedException {
+    Response response = core.read(Request.newBuilder().setRange(RangeRequest.newBuilder().setKey(ByteString.copyFromUtf8(key))));
+    return response.getRange().getKvsList().stream().findFirst().map(record -> record.getValue().toStringUtf8());
+  }
+
+  /** Reports the value of a key to the listener, now and after each change. */
+  public Watch watch(String key, WatchListener listener) throws InterruptedException {
+    return Watch.start(core, Space.KEYS, key, listener);
+  }
+
+  /** Reports the value of an election's leader to the listener, now and after each change. */
+  public Watch watchLeader(String name, WatchListener listener) throws InterruptedException {
+    return Watch.start(core, Space.ELECTIONS, name, listener);
+  }
+
+  /**
+   * Closes the client. Waits and later calls fail with the code CLOSED, watches end, and leases are lost with that code. Leases from
+   * lock and elect are released now. The lock of a running function or a {@link FencedLock} stays held, and is renewed, until the
+   * function returns or the thread unlocks. This method waits for that for up to 5 s.
+   */
+  @Override
+  public void close() {
+    core.close();
+  }
+
+  static <L extends Lease, E extends Exception> Work<L, Void, E> asWork(Task<L, E> task) {
+    Objects.requireNonNull(task);
+    return lease -> {
+      task.run(lease);
+      return null;
+    };
+  }
+
+  /** An older node reports a request that it does not know as an invalid argument. */
+  static ConchException explainUnknownRequest(ConchException error, String feature) {
+    boolean isUnknown = error.is(Code.INVALID_ARGUMENT) && error.description().endsWith("of an unknown kind");
+    return isUnknown ? new ConchException(Code.NOT_ENABLED, feature + " requires version 1.2: upgrade all nodes") : error;
+  }
+}

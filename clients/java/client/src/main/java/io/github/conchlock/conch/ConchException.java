@@ -1,0 +1,62 @@
+package io.github.conchlock.conch;
+
+import io.github.conchlock.conch.internal.api.Code;
+import java.util.Arrays;
+
+/** The cluster has rejected a request, or no node responds. */
+public class ConchException extends RuntimeException {
+  static final String CLOSED = "CLOSED";
+  private static final long serialVersionUID = 1;
+
+  private final String code;
+  private final String description;
+  /** The error as the node sent it; null if the error arose in the client. */
+  final transient io.github.conchlock.conch.internal.api.Error details;
+
+  ConchException(String code, String description, io.github.conchlock.conch.internal.api.Error details) {
+    super(description + " (" + code + ")");
+    this.code = code;
+    this.description = description;
+    this.details = details;
+  }
+
+  ConchException(Code code, String description) {
+    this(code.name(), description, null);
+  }
+
+  static ConchException of(io.github.conchlock.conch.internal.api.Error error) {
+    String code = error.getCode() == Code.UNRECOGNIZED ? "CODE_" + error.getCodeValue() : error.getCode().name();
+    return new ConchException(code, error.getMessage(), error);
+  }
+
+  static ConchException closed() {
+    return new ConchException(CLOSED, "the client is closed", null);
+  }
+
+  static ConchException invalid(String description) {
+    return new ConchException(Code.INVALID_ARGUMENT, description);
+  }
+
+  /** Returns the error code of the API, such as {@code HELD}, or one of the client's codes {@code CLOSED} and {@code CLOCK_SKEW}. */
+  public String code() {
+    return code;
+  }
+
+  String description() {
+    return description;
+  }
+
+  boolean is(Code... codes) {
+    return Arrays.stream(codes).anyMatch(candidate -> candidate.name().equals(code));
+  }
+
+  /** Reports whether the same request may succeed later, or at another node. */
+  boolean isRetryable() {
+    return is(Code.UNKNOWN_OUTCOME, Code.NO_LEADER, Code.OVERLOADED, Code.UNAVAILABLE);
+  }
+
+  /** Returns the same error with the stack trace of the current thread. */
+  ConchException copy() {
+    return new ConchException(code, description, details);
+  }
+}

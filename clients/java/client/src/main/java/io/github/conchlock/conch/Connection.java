@@ -1,0 +1,182 @@
+package io.github.conchlock.conch;
+
+import io.github.conchlock.conch.internal.api.ClientFrames;
+import io.github.conchlock.conch.internal.api.Code;
+import io.github.conchlock.conch.internal.api.Hello;
+import io.github.conchlock.conch.internal.api.HelloResponse;
+import io.github.conchlock.conch.internal.api.Request;
+import io.github.conchlock.conch.internal.api.Response;
+import io.github.conchlock.conch.internal.api.ServerFrames;
+import io.github.conchlock.conch.internal.api.WhoAmIRequest;
+import java.io.EOFException;
+import java.io.IOException;
+import java.lang.System.Logger.Level;
+import java.net.InetSocketAddress;
+import java.net.Socket;
+import java.util.ArrayDeque;
+import java.util.Deque;
+import java.util.List;
+import java.util.Objects;
+import java.util.function.Consumer;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.SSLParameters;
+import javax.net.ssl.SSLSocket;
+
+/** A stream to one node. After the handshake, one thread reads and one thread writes. */
+final class Connection {
+  /** Leaves room in a message for the envelope of a request. */
+  static final int MAX_REQUEST_BYTES = Drpc.MAX_MESSAGE_BYTES - 64;
+  private static final int MAX_BATCH = 1024;
+  private static final int HANDSHAKE_TIMEOUT_MILLIS = 8_000;
+  private static final long HELLO_ID = 1;
+  private static final long PROBE_ID = 2;
+  private static final String CLIENT_NAME =
+      "conch-java/" + Objects.requireNonNullElse(Connection.class.getPackage().getImplementationVersion(), "dev");
+
+  final Endpoint endpoint;
+  final InetSocketAddress address;
+  /** The node's response to Hello; null before the handshake. */
+  HelloResponse hello;
+
+  private final Socket socket = new Socket(java.net.Proxy.NO_PROXY);
+  /** Holds at most the pending calls, and the keep-alives until the transport gives a silent connection up. */
+  private final Deque<Request> outbox = new ArrayDeque<>();
+  private Drpc drpc;
+
+  Connection(Endpoint endpoint, InetSocketAddress address) {
+    this.endpoint = endpoint;
+    this.address = address;
+  }
+
+  /** Returns a linearizable read that needs no permission. Only a node with a quorum responds to it without a retryable error. */
+  static Request.Builder probe() {
+    return Request.newBuilder().setWhoAmI(WhoAmIRequest.getDefaultInstance());
+  }
+
+  /** Returns the first message of a stream. */
+  static byte[] greeting(String cell, String credential) {
+    Hello.Builder hello = Hello.newBuilder().setCell(cell).setClient(CLIENT_NAME).setCredential(credential);
+    return ClientFrames.newBuilder()
+        .addRequests(Request.newBuilder().setId(HELLO_ID).setHello(hello))
+        .addRequests(probe().setId(PROBE_ID))
+        .build().toByteArray();
+  }
+
+  /** Connects, and returns once the node has shown that it has a quorum. onHello runs as soon as the node responds. */
+  void handshake(ClientConfig config, Runnable onHello) throws IOException {
+    String credential;
+    SSLContext tls;
+    try {
+      credential = config.readCredential();
+      tls = config.readTls();
+    } catch (RuntimeException e) { // The files are probably being renewed.
+      throw new IOException("the access token or the certificate is unavailable: " + e.getMessage(), e);
+    }
+    if (!credential.isEmpty() && tls == null && !config.insecure && !address.getAddress().isLoopbackAddress()) {
+      throw ConchException.invalid("the access token is not sent to " + endpoint + " without TLS: set CONCH_CACERT, or CONCH_INSECURE=1");
+    }
+    socket.setTcpNoDelay(true);
+    socket.setSoTimeout(HANDSHAKE_TIMEOUT_MILLIS);
+    socket.connect(address, HANDSHAKE_TIMEOUT_MILLIS);
+    Socket stream = tls == null ? socket : secure(tls);
+    drpc = new Drpc(stream.getInputStream(), stream.getOutputStream());
+    drpc.invoke("/conch.v1.Conch/Stream");
+    drpc.write(Drpc.MESSAGE, greeting(config.cell, credential));
+    awaitGreeting(onHello);
+    socket.setSoTimeout(0);
+  }
+
+  /** Starts the two threads. onFailure runs when the connection ends, possibly twice. */
+  void start(Consumer<List<Response>> onResponses, Consumer<Exception> onFailure) {
+    Core.newDaemon("conch-reader", () -> {
+      try {
+        while (true) {
+          onResponses.accept(read());
+        }
+      } catch (IOException | RuntimeException e) {
+        onFailure.accept(e);
+      }
+    }).start();
+    Core.newDaemon("conch-writer", () -> {
+      try {
+        while (true) {
+          drpc.write(Drpc.MESSAGE, takeBatch().toByteArray());
+        }
+      } catch (IOException | InterruptedException e) {
+        onFailure.accept(e);
+      }
+    }).start();
+  }
+
+  /** Queues a request. It never blocks. */
+  synchronized void send(Request request) {
+    outbox.add(request);
+    notifyAll();
+  }
+
+  /** Closes the TCP socket. Closing the TLS socket instead could block behind a stalled write. */
+  synchronized void close() {
+    try {
+      socket.close();
+    } catch (IOException e) {
+      Core.LOG.log(Level.DEBUG, "closing the connection to " + endpoint, e);
+    }
+    notifyAll();
+  }
+
+  private Socket secure(SSLContext tls) throws IOException {
+    SSLSocket secured = (SSLSocket) tls.getSocketFactory().createSocket(socket, endpoint.host(), endpoint.port(), true);
+    SSLParameters parameters = secured.getSSLParameters();
+    parameters.setEndpointIdentificationAlgorithm("HTTPS");
+    secured.setSSLParameters(parameters);
+    secured.startHandshake();
+    return secured;
+  }
+
+  private void awaitGreeting(Runnable onHello) throws IOException {
+    Response probed = null;
+    while (hello == null || probed == null) {
+      for (Response response : read()) {
+        if (response.getId() == PROBE_ID) {
+          probed = response;
+        } else if (response.hasError()) {
+          throw ConchException.of(response.getError());
+        } else if (response.hasHello()) {
+          hello = response.getHello();
+          onHello.run();
+        }
+      }
+    }
+    if (showsBadNode(probed)) {
+      throw ConchException.of(probed.getError());
+    }
+  }
+
+  /** Reports whether a response says that the client should use another node. */
+  static boolean showsBadNode(Response response) {
+    return response.getError().getCode() == Code.NO_LEADER || response.getError().getCode() == Code.UNAVAILABLE;
+  }
+
+  private List<Response> read() throws IOException {
+    return ServerFrames.parseFrom(drpc.readMessage()).getResponsesList();
+  }
+
+  private synchronized ClientFrames takeBatch() throws IOException, InterruptedException {
+    while (outbox.isEmpty()) {
+      if (socket.isClosed()) {
+        throw new EOFException("the connection is closed");
+      }
+      wait();
+    }
+    ClientFrames.Builder batch = ClientFrames.newBuilder();
+    int bytes = 0;
+    while (!outbox.isEmpty() && batch.getRequestsCount() < MAX_BATCH) {
+      bytes += outbox.peek().getSerializedSize() + 8;
+      if (bytes > Drpc.MAX_MESSAGE_BYTES) {
+        break;
+      }
+      batch.addRequests(outbox.remove());
+    }
+    return batch.build();
+  }
+}

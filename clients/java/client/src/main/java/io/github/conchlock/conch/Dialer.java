@@ -1,0 +1,136 @@
+package io.github.conchlock.conch;
+
+import io.github.conchlock.conch.internal.api.Code;
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.InetSocketAddress;
+import java.net.UnknownHostException;
+import java.util.ArrayList;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.TimeUnit;
+import java.util.stream.Stream;
+
+/**
+ * Finds a node with a quorum. It tries each address of each endpoint in order, and starts the next attempt when one fails or is slow.
+ * The first attempt that succeeds wins. An attempt lasts at most 8 s per step, which limits the number of concurrent attempts.
+ */
+final class Dialer {
+  private static final long FIRST_STAGGER_MILLIS = 250;
+  private static final long STAGGER_MILLIS = 1_000;
+  private static final long MIN_PAUSE_MILLIS = 100;
+  private static final long MAX_PAUSE_MILLIS = 500;
+
+  private final Core core;
+  private final Transport transport;
+  /** The address that has just failed, which is tried last; null if there is none. */
+  private final InetSocketAddress avoided;
+  private final Set<Connection> attempts = new HashSet<>(); // guarded by core
+  private final Semaphore failures = new Semaphore(0);
+  private final CompletableFuture<Void> stopped = new CompletableFuture<>();
+  /** The nodes that host the cell, if a node has named them. */
+  private volatile List<Endpoint> redirects = List.of();
+  private volatile long retryAfterMillis;
+
+  Dialer(Core core, Transport transport, InetSocketAddress avoided) {
+    this.core = core;
+    this.transport = transport;
+    this.avoided = avoided;
+  }
+
+  void start() {
+    core.executor.execute(() -> {
+      try {
+        for (int round = 1; !stopped.isDone(); round++) {
+          runRound(round == 1 ? FIRST_STAGGER_MILLIS : STAGGER_MILLIS);
+          Futures.awaitDone(stopped, retryAfterMillis + Clock.jitter(Math.min(round * MIN_PAUSE_MILLIS, MAX_PAUSE_MILLIS)));
+          retryAfterMillis = 0;
+        }
+      } catch (InterruptedException e) {
+        Thread.currentThread().interrupt();
+      }
+    });
+  }
+
+  /** Ends all attempts. The caller holds the lock of the core. */
+  void stop() {
+    stopped.complete(null);
+    failures.release();
+    attempts.forEach(Connection::close);
+  }
+
+  private void runRound(long staggerMillis) throws InterruptedException {
+    List<Connection> last = new ArrayList<>();
+    // Each name is resolved only when its turn comes, so that a slow name delays no earlier endpoint.
+    for (Endpoint endpoint : Stream.concat(redirects.stream(), core.config.endpoints.stream()).distinct().toList()) {
+      for (InetAddress host : resolve(endpoint)) {
+        Connection connection = new Connection(endpoint, new InetSocketAddress(host, endpoint.port()));
+        if (connection.address.equals(avoided)) {
+          last.add(connection);
+        } else {
+          launch(connection, staggerMillis);
+        }
+      }
+    }
+    for (Connection connection : last) {
+      launch(connection, staggerMillis);
+    }
+  }
+
+  private List<InetAddress> resolve(Endpoint endpoint) {
+    try {
+      return stopped.isDone() ? List.of() : List.of(InetAddress.getAllByName(endpoint.host()));
+    } catch (UnknownHostException e) {
+      synchronized (core) {
+        transport.onDialFailed(endpoint, e);
+      }
+      return List.of();
+    }
+  }
+
+  private void launch(Connection connection, long staggerMillis) throws InterruptedException {
+    synchronized (core) {
+      if (stopped.isDone()) {
+        return;
+      }
+      failures.drainPermits();
+      attempts.add(connection);
+      core.executor.execute(() -> attempt(connection));
+    }
+    failures.tryAcquire(staggerMillis, TimeUnit.MILLISECONDS);
+  }
+
+  private void attempt(Connection connection) {
+    Exception failure = null;
+    try {
+      connection.handshake(core.config, transport::noteContact);
+    } catch (IOException | RuntimeException e) {
+      failure = e;
+    }
+    synchronized (core) {
+      attempts.remove(connection);
+      if (failure == null && !stopped.isDone()) {
+        transport.onConnected(connection);
+        return;
+      }
+      connection.close();
+      if (!stopped.isDone()) {
+        handleFailure(connection.endpoint, failure);
+      }
+    }
+  }
+
+  private void handleFailure(Endpoint endpoint, Exception failure) {
+    if (failure instanceof ConchException error && error.details != null) {
+      retryAfterMillis = Math.min(error.details.getRetryAfterMs(), STAGGER_MILLIS);
+      if (error.is(Code.CELL_ELSEWHERE) && error.details.getEndpointsCount() > 0) {
+        redirects = error.details.getEndpointsList().stream().map(Endpoint::parse).toList();
+      }
+    }
+    failures.release();
+    transport.onDialFailed(endpoint, failure);
+  }
+}

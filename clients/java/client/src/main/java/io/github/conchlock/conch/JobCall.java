@@ -1,0 +1,176 @@
+package io.github.conchlock.conch;
+
+import com.google.protobuf.ByteString;
+import io.github.conchlock.conch.internal.api.Code;
+import io.github.conchlock.conch.internal.api.Compare;
+import io.github.conchlock.conch.internal.api.Op;
+import io.github.conchlock.conch.internal.api.PlanRunRequest;
+import io.github.conchlock.conch.internal.api.PlanRunResponse;
+import io.github.conchlock.conch.internal.api.PutOp;
+import io.github.conchlock.conch.internal.api.Request;
+import io.github.conchlock.conch.internal.api.TxnRequest;
+import java.lang.System.Logger.Level;
+import java.time.Duration;
+import java.util.Objects;
+import java.util.Optional;
+
+/** One call of {@link Conch#once}. It follows the cluster's plans, as "Periodic jobs" in docs/wire-protocol.md describes. */
+final class JobCall<E extends Exception> {
+  private static final int MAX_RECORD_ATTEMPTS = 10;
+
+  private final Core core;
+  private final ClaimSpec spec;
+  private final Conch.Job<E> job;
+  private final PlanRunRequest.Builder request;
+  private Lease lease; // null without the lock
+  private JobRun ownRun; // null until this call has run the job
+  /** What the last run has thrown; null if it succeeded. It is an E, or unchecked. */
+  private Throwable failure;
+  private ConchException recordError;
+  private long skewMillis;
+
+  JobCall(Core core, String name, Schedule schedule, JobOptions options, Conch.Job<E> job) {
+    this.core = core;
+    this.job = Objects.requireNonNull(job);
+    spec = options.lock.toSpec(name);
+    request = schedule.template.toBuilder().mergeFrom(options.template).setName(name).setHost(Labels.host()).setUser(Labels.user());
+  }
+
+  JobResult run() throws E, InterruptedException {
+    try {
+      try {
+        acquire(0);
+      } catch (NotGrantedException e) {
+        Core.LOG.log(Level.DEBUG, "the job's lock is held: {0}", e.getMessage());
+      }
+      PlanRunResponse plan = plan();
+      while (plan.getAction() == PlanRunResponse.Action.RUN || plan.getAction() == PlanRunResponse.Action.WAIT) {
+        plan = plan.getAction() == PlanRunResponse.Action.RUN ? runJob(plan) : waitForLock(plan);
+      }
+      return finish(plan);
+    } catch (ConchException | InterruptedException e) {
+      if (failure != null && failure != e) {
+        e.addSuppressed(failure);
+      }
+      throw e;
+    } finally {
+      release();
+    }
+  }
+
+  private void acquire(long waitMillis) throws InterruptedException {
+    Claim claim = Acquirer.acquire(core, spec.withWait(waitMillis), Thread.currentThread());
+    synchronized (core) {
+      claim.needsRelease = true;
+    }
+    lease = new Lease(claim);
+  }
+
+  private void release() {
+    if (lease != null) {
+      lease.releaseQuietly();
+      lease = null;
+    }
+  }
+
+  private PlanRunResponse runJob(PlanRunResponse plan) {
+    ownRun = JobRun.of(plan.getRun());
+    long startedAt = Clock.now();
+    failure = null;
+    try {
+      LockScope.run(lease, Conch.asWork(held -> job.run(held, ownRun)));
+    } catch (Exception | Error e) {
+      failure = e;
+    }
+    PlanRunResponse done = PlanRunResponse.newBuilder().setAction(PlanRunResponse.Action.DONE).build();
+    boolean mayRetry = (request.getRetry() || request.getAttempts() > 0) && !(failure instanceof InterruptedException)
+        && !(failure instanceof Error);
+    if (failure != null && !lease.isHeld()) {
+      release();
+      return mayRetry ? plan() : done;
+    }
+    request.setEnded(true).setExitCode(failure == null ? 0 : 1).setDurationMs(Clock.now() - startedAt);
+    try {
+      PlanRunResponse next = plan();
+      return mayRetry && failure != null ? next : done;
+    } catch (ConchException e) {
+      Core.LOG.log(Level.WARNING, "job {0}: the result was not recorded, so the run counts as lost: {1}", spec.name(), e.getMessage());
+      recordError = e;
+      return done;
+    } finally {
+      request.clearEnded().clearExitCode().clearDurationMs();
+    }
+  }
+
+  private PlanRunResponse waitForLock(PlanRunResponse plan) throws InterruptedException {
+    release();
+    core.sleep(plan.getDelayMs());
+    try {
+      acquire(plan.getWaitMs());
+    } catch (NotGrantedException e) {
+      if (failure == null) {
+        throw e;
+      }
+      return PlanRunResponse.newBuilder().setAction(PlanRunResponse.Action.DONE).build();
+    }
+    return plan();
+  }
+
+  /** Asks for the next step, and writes its record. It ignores interrupts, so that a run that has ended is recorded. */
+  private PlanRunResponse plan() {
+    for (int attempt = 0; attempt < MAX_RECORD_ATTEMPTS; attempt++) {
+      request.setCalledUnixMs(System.currentTimeMillis()).setToken(lease == null ? 0 : lease.token());
+      PlanRunResponse plan = ask();
+      request.setState(plan.getState());
+      if (plan.getRecord().isEmpty() || writeRecord(plan)) {
+        skewMillis = skewMillis == 0 ? plan.getSkewMs() : skewMillis;
+        return plan;
+      }
+    }
+    throw new ConchException(Code.UNAVAILABLE, "job " + spec.name() + ": another client keeps changing the key once/" + spec.name());
+  }
+
+  private PlanRunResponse ask() {
+    try {
+      return Futures.join(core.request(Request.newBuilder().setPlanRun(request), false)).getPlanRun();
+    } catch (ConchException e) {
+      throw Conch.explainUnknownRequest(e, "once");
+    }
+  }
+
+  /** Reports false if the record has changed since the plan was made. */
+  private boolean writeRecord(PlanRunResponse plan) {
+    ByteString key = ByteString.copyFromUtf8("once/" + spec.name());
+    TxnRequest.Builder ifUnchanged = TxnRequest.newBuilder()
+        .addCompares(Compare.newBuilder().setTarget(Compare.Target.MOD).setKey(key).setNumber(plan.getModRevision()))
+        .addSuccess(Op.newBuilder().setPut(PutOp.newBuilder().setKey(key).setValue(plan.getRecord())));
+    return Futures.join(lease.writeFenced(Op.newBuilder().setTxn(ifUnchanged))).getTxn().getResults(0).getTxn().getSucceeded();
+  }
+
+  private JobResult finish(PlanRunResponse plan) throws E {
+    boolean hasSucceededElsewhere = plan.hasRun() && plan.getRun().getExited() && plan.getRun().getExitCode() == 0;
+    boolean ran = ownRun != null && failure == null;
+    String skew = "job " + spec.name() + ": this machine's clock is " + Duration.ofMillis(Math.abs(skewMillis))
+        + (skewMillis > 0 ? " ahead of" : " behind") + " the cluster's, which has moved the call into another period: correct the clock";
+    if (failure != null && !hasSucceededElsewhere) {
+      if (skewMillis != 0) {
+        Core.LOG.log(Level.WARNING, skew);
+      }
+      throwFailure();
+    }
+    if (skewMillis != 0) {
+      throw new ConchException("CLOCK_SKEW", skew + (ran ? "; the job ran" : "; the job did not run"), null);
+    }
+    Optional<JobRun> periodRun = plan.hasRun() ? Optional.of(JobRun.of(plan.getRun())) : Optional.empty();
+    return new JobResult(ran, plan.getAction() == PlanRunResponse.Action.PAUSED, ran ? Optional.of(ownRun) : periodRun,
+        Optional.ofNullable(recordError));
+  }
+
+  @SuppressWarnings("unchecked") // The cast is erased, so it also passes unchecked exceptions.
+  private void throwFailure() throws E {
+    if (failure instanceof Error error) {
+      throw error;
+    }
+    throw (E) failure;
+  }
+}

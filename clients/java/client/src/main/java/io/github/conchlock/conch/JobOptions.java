@@ -1,0 +1,81 @@
+package io.github.conchlock.conch;
+
+import io.github.conchlock.conch.internal.api.PlanRunRequest;
+import java.time.Duration;
+
+/** The options of {@link Conch#once}. They are immutable. */
+public final class JobOptions {
+  /** One attempt in each period, under a lock with a TTL of 10 s. */
+  public static final JobOptions DEFAULTS = builder().build();
+
+  final PlanRunRequest template;
+  final LockOptions lock;
+
+  private JobOptions(Builder builder) {
+    template = builder.plan.build();
+    lock = builder.lock.build();
+  }
+
+  /** Returns a builder with the {@link #DEFAULTS}. */
+  public static Builder builder() {
+    return new Builder();
+  }
+
+  /** Builds {@link JobOptions}. */
+  public static final class Builder {
+    private final PlanRunRequest.Builder plan = PlanRunRequest.newBuilder();
+    private final LockOptions.Builder lock = LockOptions.builder();
+
+    private Builder() {}
+
+    /** Repeats a failed run, with growing pauses, until its period ends. */
+    public Builder retry() {
+      plan.setRetry(true);
+      return this;
+    }
+
+    /** Is {@link #retry}, with a limit for the runs of all callers in one period. */
+    public Builder attempts(int limit) {
+      if (limit < 1) {
+        throw ConchException.invalid("attempts must be at least 1, got " + limit);
+      }
+      plan.setAttempts(limit);
+      return this;
+    }
+
+    /** Sets how late a run may start before the cluster reports the job as late. */
+    public Builder grace(Duration duration) {
+      plan.setGraceMs(Clock.toMillis("grace", duration));
+      return this;
+    }
+
+    /** See {@link ClaimBuilder#ttl}. */
+    public Builder ttl(Duration duration) {
+      lock.ttl(duration);
+      return this;
+    }
+
+    /** See {@link ClaimBuilder#lockDelay}. */
+    public Builder lockDelay(Duration duration) {
+      lock.lockDelay(duration);
+      return this;
+    }
+
+    /** See {@link ClaimBuilder#atMost}. */
+    public Builder atMost(Duration duration) {
+      lock.atMost(duration);
+      return this;
+    }
+
+    /** See {@link ClaimBuilder#label}. */
+    public Builder label(String key, String value) {
+      lock.label(key, value);
+      return this;
+    }
+
+    /** Returns the options. */
+    public JobOptions build() {
+      return new JobOptions(this);
+    }
+  }
+}

@@ -1,0 +1,43 @@
+package io.github.conchlock.conch;
+
+import io.github.conchlock.conch.internal.api.Code;
+import java.lang.System.Logger.Level;
+
+/** Implements {@link Conch#lead}. */
+final class LeadLoop {
+  // The pause between campaigns doubles as long as the terms are short.
+  private static final long MIN_PAUSE_MILLIS = 100;
+  private static final long MAX_PAUSE_MILLIS = 15_000;
+  private static final long LONG_TERM_MILLIS = 30_000;
+
+  private LeadLoop() {}
+
+  static void run(Core core, ClaimSpec spec, Conch.Task<Leadership, ?> task) throws InterruptedException {
+    for (long pauseMillis = MIN_PAUSE_MILLIS; ; pauseMillis = Math.min(2 * pauseMillis, MAX_PAUSE_MILLIS)) {
+      long electedAt = Clock.NEVER;
+      try {
+        Leadership leadership = new Leadership(Acquirer.acquire(core, spec, Thread.currentThread()));
+        electedAt = Clock.now();
+        LockScope.runAndRelease(leadership, Conch.asWork(task));
+        return;
+      } catch (InterruptedException e) {
+        throw e;
+      } catch (Exception e) {
+        if (electedAt == Clock.NEVER && e instanceof ConchException error && isPermanent(error)) {
+          throw error;
+        }
+        core.checkOpen();
+        Core.LOG.log(e instanceof LockLostException ? Level.INFO : Level.WARNING, "election " + spec.name() + ": campaigning again", e);
+      }
+      if (Clock.now() - electedAt >= LONG_TERM_MILLIS) {
+        pauseMillis = MIN_PAUSE_MILLIS;
+      }
+      core.sleep(Clock.jitter(pauseMillis));
+    }
+  }
+
+  /** Reports whether another campaign would fail with the same error. */
+  private static boolean isPermanent(ConchException error) {
+    return error instanceof NotGrantedException || error.is(Code.INVALID_ARGUMENT, Code.AGING_MISMATCH, Code.CELL_NOT_FOUND);
+  }
+}

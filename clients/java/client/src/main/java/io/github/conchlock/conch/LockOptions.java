@@ -1,0 +1,109 @@
+package io.github.conchlock.conch;
+
+import io.github.conchlock.conch.internal.api.AcquireRequest;
+import io.github.conchlock.conch.internal.api.ClaimItem;
+import io.github.conchlock.conch.internal.api.Mode;
+import io.github.conchlock.conch.internal.api.Request;
+import java.util.Arrays;
+import java.util.List;
+
+/** The options of a lock request. They are immutable, and can be used for any number of requests. */
+public final class LockOptions {
+  /** An exclusive lock with a TTL of 10 s, for which the caller waits without a limit. */
+  public static final LockOptions DEFAULTS = builder().build();
+
+  private final AcquireRequest template;
+  private final ClaimItem item;
+  private final List<String> otherNames;
+  private final long ttlMillis;
+  private final long waitMillis;
+
+  private LockOptions(Builder builder) {
+    template = AcquireRequest.newBuilder().putAllLabels(Labels.withDefaults(builder.labels)).setLockDelayMs(builder.lockDelayMillis)
+        .setAtLeastMs(builder.atLeastMillis).setAtMostMs(builder.atMostMillis).setAny(!builder.or.isEmpty()).addAllUnder(builder.under)
+        .build();
+    Mode mode = builder.shared ? Mode.SHARED : Mode.EXCLUSIVE;
+    item = ClaimItem.newBuilder().setMode(builder.permits > 0 ? Mode.PERMITS : mode).setPermits(builder.permits)
+        .setCapacity(builder.capacity).build();
+    otherNames = builder.or.isEmpty() ? builder.and : builder.or;
+    ttlMillis = builder.ttlMillis;
+    waitMillis = builder.waitMillis;
+  }
+
+  /** Returns a builder with the {@link #DEFAULTS}. */
+  public static Builder builder() {
+    return new Builder();
+  }
+
+  ClaimSpec toSpec(String name) {
+    AcquireRequest.Builder request = template.toBuilder().addItems(item.toBuilder().setName(name));
+    otherNames.forEach(other -> request.addItems(item.toBuilder().setName(other)));
+    return new ClaimSpec(name, Request.newBuilder().setAcquire(request).build(), ttlMillis, waitMillis);
+  }
+
+  /** Builds {@link LockOptions}. */
+  public static final class Builder extends ClaimBuilder<Builder> {
+    private boolean shared;
+    private int permits;
+    private int capacity;
+    private List<String> and = List.of();
+    private List<String> or = List.of();
+    private List<Long> under = List.of();
+
+    private Builder() {}
+
+    @Override
+    Builder self() {
+      return this;
+    }
+
+    /** Requests a shared lock, which excludes only exclusive holders. */
+    public Builder shared() {
+      shared = true;
+      return this;
+    }
+
+    /** Requests count permits of a semaphore that has total permits. All callers must agree on the total. */
+    public Builder permits(int count, int total) {
+      if (count < 1 || count > total) {
+        throw ConchException.invalid("cannot request " + count + " of " + total + " permits: must be between 1 and the capacity");
+      }
+      permits = count;
+      capacity = total;
+      return this;
+    }
+
+    /** Also requests these locks. All locks are acquired together, or none. */
+    public Builder and(String... names) {
+      and = List.of(names);
+      return this;
+    }
+
+    /** Accepts one of these locks instead. {@link Lease#name} says which lock was granted. */
+    public Builder or(String... names) {
+      or = List.of(names);
+      return this;
+    }
+
+    /** Names locks that the caller holds while it waits, for deadlock detection. Enclosing calls of withLock count by themselves. */
+    public Builder under(Lease... held) {
+      under = Arrays.stream(held).map(Lease::token).toList();
+      return this;
+    }
+
+    /**
+     * Returns the options.
+     *
+     * @throws ConchException with the code INVALID_ARGUMENT if two options exclude each other
+     */
+    public LockOptions build() {
+      if (!and.isEmpty() && !or.isEmpty()) {
+        throw ConchException.invalid("and cannot be combined with or: request all of the locks, or one of them");
+      }
+      if (shared && permits > 0) {
+        throw ConchException.invalid("shared cannot be combined with permits: request a shared lock, or permits of a semaphore");
+      }
+      return new LockOptions(this);
+    }
+  }
+}

@@ -1,0 +1,111 @@
+package io.github.conchlock.conch;
+
+import java.util.ArrayList;
+import java.util.List;
+
+/** Runs a function under a lease on the current thread, and interrupts the thread if the lease is lost. */
+final class LockScope {
+  private static final ThreadLocal<LockScope> INNERMOST = new ThreadLocal<>();
+
+  private final Claim claim;
+  private final Thread thread = Thread.currentThread();
+  private final LockScope outer = INNERMOST.get();
+  // The lock of the claim's core guards the next two fields.
+  private boolean running = true;
+  /** The thread's interrupt flag was set by this scope, and not by someone else. */
+  private boolean ownsInterrupt;
+  private volatile boolean lost;
+
+  private LockScope(Claim claim) {
+    this.claim = claim;
+  }
+
+  /** Returns the tokens of the locks whose functions the current thread is in, for deadlock detection. */
+  static List<Long> enclosingTokens(Core core) {
+    List<Long> tokens = new ArrayList<>();
+    for (LockScope scope = INNERMOST.get(); scope != null; scope = scope.outer) {
+      if (scope.claim.core == core && !scope.claim.spec.isElection() && !scope.claim.ended.isDone()) {
+        tokens.add(scope.claim.grant.token());
+      }
+    }
+    return tokens;
+  }
+
+  /** Is run, and then releases the lease. */
+  static <L extends Lease, T, E extends Exception> T runAndRelease(L lease, Conch.Work<L, T, E> work) throws E {
+    try {
+      return run(lease, work);
+    } finally {
+      lease.releaseQuietly();
+    }
+  }
+
+  /** Throws LockLostException if the function was not protected until its end. The function's own exception is then suppressed. */
+  static <L extends Lease, T, E extends Exception> T run(L lease, Conch.Work<L, T, E> work) throws E {
+    lease.check();
+    LockScope scope = new LockScope(lease.claim);
+    scope.enter();
+    T result;
+    try {
+      result = work.call(lease);
+    } catch (Exception e) {
+      LockLostException loss = scope.findLoss();
+      if (loss == null || (e instanceof LockLostException && e.getMessage().equals(loss.getMessage()))) {
+        throw e;
+      }
+      loss.addSuppressed(e);
+      throw loss;
+    } finally {
+      scope.exit();
+    }
+    LockLostException loss = scope.findLoss();
+    if (loss != null) {
+      throw loss;
+    }
+    return result;
+  }
+
+  private void enter() {
+    INNERMOST.set(this);
+    synchronized (claim.core) {
+      claim.ended.thenRun(() -> {
+        if (running && !claim.wasReleasedWhileHeld && !claim.transferring) {
+          lost = true;
+          ownsInterrupt = !thread.isInterrupted();
+          thread.interrupt();
+        }
+      });
+    }
+  }
+
+  private void exit() {
+    synchronized (claim.core) {
+      running = false;
+      if (ownsInterrupt) {
+        Thread.interrupted();
+      }
+    }
+    if (outer == null) {
+      INNERMOST.remove();
+    } else {
+      INNERMOST.set(outer);
+    }
+    // The interrupt that was just cleared may also have been meant for an enclosing function.
+    for (LockScope scope = outer; scope != null && ownsInterrupt; scope = scope.outer) {
+      if (scope.lost) {
+        synchronized (scope.claim.core) {
+          scope.ownsInterrupt = true;
+        }
+        thread.interrupt();
+      }
+    }
+  }
+
+  /** Returns null if the lease is held, or if the function has released or transferred it. */
+  private LockLostException findLoss() {
+    synchronized (claim.core) {
+      ConchException loss = claim.loss();
+      return loss == null || claim.wasReleasedWhileHeld ? null : (LockLostException) loss.copy();
+    }
+  }
+}

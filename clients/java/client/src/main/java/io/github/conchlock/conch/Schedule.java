@@ -1,0 +1,32 @@
+package io.github.conchlock.conch;
+
+import io.github.conchlock.conch.internal.api.PlanRunRequest;
+import java.time.Duration;
+import java.time.LocalTime;
+import java.time.ZoneId;
+import java.time.ZoneOffset;
+
+/** When the periods of a job begin. The cluster checks and evaluates the schedule, by the rules of {@code conch once}. */
+public final class Schedule {
+  final PlanRunRequest template;
+
+  private Schedule(PlanRunRequest.Builder request, ZoneId zone) {
+    template = request.setTz(zone.normalized().equals(ZoneOffset.UTC) ? "UTC" : zone.getId()).build();
+  }
+
+  /** Returns the schedule of a cron expression with five fields, such as {@code 30 2 * * *}, in a named time zone. */
+  public static Schedule cron(String expression, ZoneId zone) {
+    return new Schedule(PlanRunRequest.newBuilder().setCron(expression), zone);
+  }
+
+  /** Returns periods of one length, from 1 second to 366 days, that are aligned to midnight in the JVM's time zone. */
+  public static Schedule every(Duration period) {
+    return every(period, LocalTime.MIDNIGHT, ZoneId.systemDefault());
+  }
+
+  /** Returns periods of one length that are aligned to a time of day in a named time zone. */
+  public static Schedule every(Duration period, LocalTime at, ZoneId zone) {
+    return new Schedule(PlanRunRequest.newBuilder().setEveryMs(Clock.toMillis("the period", period)).setAtMs(at.toNanoOfDay() / 1_000_000),
+        zone);
+  }
+}

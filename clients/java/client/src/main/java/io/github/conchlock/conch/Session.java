@@ -1,0 +1,177 @@
+package io.github.conchlock.conch;
+
+import com.google.protobuf.ByteString;
+import io.github.conchlock.conch.internal.api.AttachSessionRequest;
+import io.github.conchlock.conch.internal.api.Code;
+import io.github.conchlock.conch.internal.api.Request;
+import io.github.conchlock.conch.internal.api.Response;
+import java.util.List;
+import java.util.TreeMap;
+import java.util.function.Consumer;
+import java.util.function.LongFunction;
+
+/** The session of one claim: its deadline, its sequence numbers, and its state across reconnects. The lock of the core guards it. */
+final class Session {
+  final Claim claim;
+  final long id;
+  final long ttlMillis;
+  /** Until when the session is safe without another keep-alive. */
+  long deadline;
+  /** False while the deadline is only a timeout for the first keep-alive, because the session was slow to open. */
+  boolean confirmed;
+  long renewAt;
+  long overdueAt = Clock.NEVER;
+  boolean renewing = true;
+  boolean ended;
+
+  private final Core core;
+  private final ByteString nonce;
+  /** The requests without a response, by sequence number. */
+  private final TreeMap<Long, Call> pending = new TreeMap<>();
+  /** The sequence number 1 belongs to the claim. */
+  private long lastSequence = Claim.SEQUENCE;
+  private long lastKeepAlive;
+  private boolean attached = true;
+  private Call attachCall;
+
+  /** requestedAt is the time before OpenSession was first sent. */
+  Session(Core core, Claim claim, long id, ByteString nonce, long requestedAt) {
+    this.core = core;
+    this.claim = claim;
+    this.id = id;
+    this.nonce = nonce;
+    ttlMillis = claim.spec.ttlMillis();
+    long now = Clock.now();
+    confirmed = now - requestedAt <= ttlMillis / 3;
+    deadline = safeUntil(confirmed ? requestedAt : now);
+    renewAt = requestedAt + ttlMillis / 3;
+    core.noteDeadline(renewAt);
+  }
+
+  boolean isAttached() {
+    return attached;
+  }
+
+  boolean isRenewable() {
+    return attached && renewing;
+  }
+
+  /** Returns the highest sequence number up to which all responses have arrived. */
+  long acked() {
+    return pending.isEmpty() ? lastSequence : pending.firstKey() - 1;
+  }
+
+  /** Sends a request with the next sequence number, so that it takes effect once. */
+  void write(LongFunction<Request.Builder> request, Consumer<Response> onResponse, Consumer<ConchException> onError) {
+    Request.Builder numbered = request.apply(lastSequence + 1);
+    lastSequence++;
+    send(lastSequence, numbered, onResponse, onError);
+  }
+
+  void send(long sequence, Request.Builder request, Consumer<Response> onResponse, Consumer<ConchException> onError) {
+    if (ended) {
+      onError.accept(new ConchException(Code.SESSION_OVER, "the session has ended"));
+      return;
+    }
+    Call call = new Call(request, response -> {
+      pending.remove(sequence);
+      onResponse.accept(response);
+    }, error -> {
+      pending.remove(sequence);
+      if (error.is(Code.SESSION_NOT_FOUND)) {
+        end("its session has ended");
+      }
+      onError.accept(error);
+    });
+    call.session = this;
+    pending.put(sequence, call);
+    core.transport.send(call);
+  }
+
+  /** Stops repeating the pending requests, and fails them. They may still take effect. */
+  void abandonRequests(ConchException error) {
+    for (Call call : List.copyOf(pending.values())) {
+      core.transport.cancel(call);
+      call.onError.accept(error);
+    }
+  }
+
+  void onKeepAliveSent(long now, long timeoutMillis) {
+    lastKeepAlive = now;
+    renewAt = now + ttlMillis / 3;
+    overdueAt = Math.min(overdueAt, now + Math.min(timeoutMillis, ttlMillis / 6));
+  }
+
+  void onAlive(long number) {
+    claim.expireIfDue(Clock.now()); // A late acknowledgement revives no lock.
+    if (number > lastKeepAlive) {
+      return;
+    }
+    deadline = confirmed ? Math.max(deadline, safeUntil(number)) : safeUntil(number);
+    confirmed = true;
+    overdueAt = Clock.NEVER;
+    claim.deliverIfReady();
+  }
+
+  void detach() {
+    attached = false;
+    overdueAt = Clock.NEVER;
+  }
+
+  /** Asks the cluster for the state of the claim. Other requests wait until the cluster has checked the nonce. */
+  void attach() {
+    detach();
+    if (attachCall != null) {
+      return;
+    }
+    long sentAt = Clock.now();
+    var request = Request.newBuilder().setAttachSession(AttachSessionRequest.newBuilder().setSession(id).setNonce(nonce));
+    attachCall = new Call(request, response -> {
+      attachCall = null;
+      if (!pending.containsKey(Claim.SEQUENCE)) {
+        claim.onAttached(response.getAttachSession(), sentAt);
+      }
+      resume();
+    }, error -> {
+      attachCall = null;
+      if (error.is(Code.SESSION_NOT_FOUND)) {
+        end("its session has ended");
+        return;
+      }
+      if (!pending.containsKey(Claim.SEQUENCE)) {
+        claim.send();
+      }
+      resume();
+    });
+    core.transport.send(attachCall);
+  }
+
+  /** Notes that the session no longer exists, or no longer matters. */
+  void end(String why) {
+    if (ended) {
+      return;
+    }
+    ended = true;
+    core.sessions.remove(this);
+    if (attachCall != null) {
+      core.transport.cancel(attachCall);
+    }
+    claim.onSessionEnded(why);
+    abandonRequests(new ConchException(Code.SESSION_OVER, why));
+  }
+
+  private void resume() {
+    if (ended) {
+      return;
+    }
+    attached = true;
+    pending.values().forEach(core.transport::transmit);
+    renewAt = Clock.now();
+    core.noteDeadline(renewAt);
+    claim.deliverIfReady();
+  }
+
+  private long safeUntil(long sentAt) {
+    return sentAt + ttlMillis * 9 / 10;
+  }
+}

@@ -1,0 +1,101 @@
+package io.github.conchlock.conch;
+
+import io.github.conchlock.conch.internal.api.KeepAlive;
+import io.github.conchlock.conch.internal.api.KeepAliveRequest;
+import io.github.conchlock.conch.internal.api.Request;
+import io.github.conchlock.conch.internal.api.Response;
+import io.github.conchlock.conch.internal.api.SessionEnded;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+
+/** The open sessions of a client. It renews them in batches, and routes their events. The lock of the core guards everything. */
+final class Sessions {
+  private static final int MAX_BATCH = 1024;
+
+  private final Core core;
+  private final Map<Long, Session> byId = new HashMap<>();
+  /** Until when sessions open without their claims, because a node has rejected the combination. */
+  long separateClaimsUntil;
+
+  Sessions(Core core) {
+    this.core = core;
+  }
+
+  boolean isEmpty() {
+    return byId.isEmpty();
+  }
+
+  void add(Session session) {
+    Session former = byId.put(session.id, session);
+    if (former != null) {
+      former.end("the cluster was rebuilt, and has reused the session's ID");
+    }
+  }
+
+  void remove(Session session) {
+    byId.remove(session.id, session);
+  }
+
+  void attachAll() {
+    List.copyOf(byId.values()).forEach(Session::attach);
+  }
+
+  void detachAll() {
+    byId.values().forEach(Session::detach);
+  }
+
+  /** Returns for how long a reconnect may wait, so that every session has half its TTL left. */
+  long slackMillis(long now) {
+    return byId.values().stream().mapToLong(session -> session.deadline - session.ttlMillis / 2 - now).min().orElse(Clock.NEVER);
+  }
+
+  /** Sends the keep-alives that are due, and returns when the next one is. */
+  long renew(long now) {
+    List<Session> renewable = byId.values().stream().filter(Session::isRenewable).toList();
+    if (renewable.stream().anyMatch(session -> now >= session.renewAt)) {
+      // Sessions that are due soon join in, so that all sessions come to share one request.
+      send(renewable.stream().filter(session -> now >= session.renewAt - session.ttlMillis / 6).toList(), now);
+    }
+    long next = Clock.NEVER;
+    for (Session session : renewable) {
+      if (now >= session.overdueAt) {
+        session.overdueAt = Clock.NEVER;
+        core.transport.health.suspect(now);
+      }
+      next = Math.min(next, Math.min(session.renewAt, session.overdueAt));
+    }
+    return next;
+  }
+
+  /** Sends keep-alives. Their number is the time of sending, so an acknowledgement yields the deadline without any bookkeeping. */
+  private void send(List<Session> due, long now) {
+    for (int first = 0; first < due.size(); first += MAX_BATCH) {
+      KeepAliveRequest.Builder batch = KeepAliveRequest.newBuilder();
+      for (Session session : due.subList(first, Math.min(due.size(), first + MAX_BATCH))) {
+        batch.addSessions(KeepAlive.newBuilder().setSession(session.id).setNumber(now));
+        session.onKeepAliveSent(now, core.transport.health.timeoutMillis());
+      }
+      core.transport.post(Request.newBuilder().setKeepAlive(batch));
+    }
+  }
+
+  void onEvent(Response event) {
+    for (KeepAlive alive : event.getAlive().getSessionsList()) {
+      find(alive.getSession()).filter(Session::isAttached).ifPresent(session -> session.onAlive(alive.getNumber()));
+    }
+    if (event.hasClaim()) {
+      find(event.getClaim().getSession()).ifPresent(session -> session.claim.onEvent(event.getClaim()));
+    }
+    if (event.hasSessionEnded()) {
+      SessionEnded ended = event.getSessionEnded();
+      String why = ("its session has ended: " + Predecessor.nameOf(ended.getReason()) + " " + ended.getMessage()).strip();
+      find(ended.getSession()).ifPresent(session -> session.end(why));
+    }
+  }
+
+  private Optional<Session> find(long id) {
+    return Optional.ofNullable(byId.get(id));
+  }
+}

@@ -1,0 +1,311 @@
+package io.github.conchlock.conch;
+
+import io.github.conchlock.conch.internal.api.AuthenticateRequest;
+import io.github.conchlock.conch.internal.api.CancelWatchRequest;
+import io.github.conchlock.conch.internal.api.Code;
+import io.github.conchlock.conch.internal.api.Request;
+import io.github.conchlock.conch.internal.api.Response;
+import java.lang.System.Logger.Level;
+import java.net.InetSocketAddress;
+import java.util.HashMap;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+
+/** Delivers calls over one connection, and replaces the connection if its node is bad. The lock of the core guards everything. */
+final class Transport {
+  /** How long a call waits if no node responds. */
+  static final long SILENCE_TIMEOUT_MILLIS = 5_000;
+  /** How long a call waits if the nodes respond, but have no leader. */
+  static final long LEADERLESS_TIMEOUT_MILLIS = 30_000;
+  /** How long a new cluster may take to enable its newest features. */
+  private static final long UPGRADE_TIMEOUT_MILLIS = 1_000;
+  /** How long sessions and watches wait for a valid credential. Other calls try one new connection. */
+  private static final long REAUTHENTICATION_MILLIS = 60_000;
+  private static final long MAX_RETRY_PAUSE_MILLIS = 100;
+  private static final long MIN_RENEWAL_MILLIS = 250;
+
+  final HealthCheck health = new HealthCheck(this);
+  private final Core core;
+  /** In the order of their start. Each waiting thread, watch and closing session has one or two. */
+  private final Set<Call> calls = new LinkedHashSet<>();
+  private final Map<Long, Call> inFlight = new HashMap<>();
+  private Connection connection; // null while disconnected
+  private Dialer dialer; // null unless the transport is looking for a node
+  private InetSocketAddress lastAddress;
+  private long lastId = 2; // The handshake uses the IDs up to 2.
+  private long life;
+  private long dialAt;
+  /** Spreads the reconnects of a node's clients. Only a client without waiting calls delays its dial until then. */
+  private long idleDialAt;
+  private long spreadMillis;
+  private long renewCredentialAt = Clock.NEVER;
+  private volatile long lastContactAt;
+  private String lastProblem = "no response";
+
+  Transport(Core core) {
+    this.core = core;
+  }
+
+  void send(Call call) {
+    int size = call.request.getSerializedSize();
+    if (size > Connection.MAX_REQUEST_BYTES) {
+      call.onError.accept(new ConchException(Code.LIMIT_REACHED, "the request has " + size + " bytes, and the limit is 4 MiB"));
+      return;
+    }
+    if (core.isShutDown()) {
+      call.onError.accept(ConchException.closed());
+      return;
+    }
+    call.startedAt = Clock.now();
+    calls.add(call);
+    transmit(call);
+    if (connection == null && call.startedAt >= dialAt) {
+      dial();
+    }
+  }
+
+  /** Sends a request once, and ignores any response. */
+  void post(Request.Builder request) {
+    if (connection != null) {
+      connection.send(request.build());
+    }
+  }
+
+  /** Sends a pending call, unless it is in flight, or must wait for a connection or its session. */
+  void transmit(Call call) {
+    if (connection == null || call.id != 0 || (call.session != null && !call.session.isAttached())) {
+      return;
+    }
+    call.id = nextId();
+    call.attempts++;
+    call.sentAt = Clock.now();
+    inFlight.put(call.id, call);
+    connection.send(call.request.toBuilder().setId(call.id).build());
+  }
+
+  /** Forgets a call without running its callbacks. The request may still take effect. */
+  void cancel(Call call) {
+    calls.remove(call);
+    inFlight.remove(call.id);
+    call.mayHaveEffect |= call.id != 0;
+    if (call.streaming && call.id != 0) {
+      post(Request.newBuilder().setId(nextId()).setCancelWatch(CancelWatchRequest.newBuilder().setWatch(call.id)));
+    }
+    call.id = 0;
+  }
+
+  long nextId() {
+    lastId++;
+    return lastId;
+  }
+
+  void noteContact() {
+    lastContactAt = Clock.now();
+  }
+
+  /** Repeats calls, ends calls that have timed out, and checks the node. */
+  void tick(long now) {
+    long oldestSentAt = Clock.NEVER;
+    boolean hasWaitingCalls = false;
+    for (Call call : List.copyOf(calls)) {
+      if (!calls.contains(call)) {
+        continue;
+      }
+      if (hasTimedOut(call, now)) {
+        fail(call, unavailable(call.atMostOnce && call.id != 0 ? Code.UNKNOWN_OUTCOME : Code.UNAVAILABLE));
+      } else if (now >= call.resendAt) {
+        transmit(call);
+      }
+      hasWaitingCalls |= !call.streaming;
+      if (call.id != 0 && !call.streaming) {
+        oldestSentAt = Math.min(oldestSentAt, call.sentAt);
+      }
+    }
+    if (calls.isEmpty() && core.sessions.isEmpty()) {
+      stopDialing();
+      health.reset();
+    } else if (connection != null) {
+      health.tick(now, oldestSentAt);
+    } else if (now >= (hasWaitingCalls ? dialAt : idleDialAt)) {
+      health.noteOutage(now);
+      dial();
+    }
+    if (connection != null && now >= renewCredentialAt) {
+      renewCredential(connection);
+    }
+  }
+
+  /** Returns the error for a caller that gives up during an outage. */
+  ConchException unavailable(Code code) {
+    return new ConchException(code, "no node with a quorum responds at " + core.config.endpoints + ": " + lastProblem);
+  }
+
+  /** Looks for another node. The present connection stays in use until one is found. */
+  void dial() {
+    if (dialer == null) {
+      dialer = new Dialer(core, this, lastAddress);
+      dialer.start();
+    }
+  }
+
+  void stopDialing() {
+    if (dialer != null) {
+      dialer.stop();
+      dialer = null;
+    }
+  }
+
+  boolean isConnected() {
+    return connection != null;
+  }
+
+  void onConnected(Connection next) {
+    stopDialing();
+    disconnect("another node responds sooner");
+    Core.LOG.log(Level.DEBUG, "connected to {0}", next.endpoint);
+    connection = next;
+    lastAddress = next.address;
+    lastProblem = "no response";
+    health.reset();
+    scheduleRenewal(next.hello.getCredentialExpiresInMs());
+    next.start(responses -> receive(next, responses), failure -> {
+      synchronized (core) {
+        if (connection == next) {
+          disconnect(describe(failure));
+        }
+      }
+    });
+    long nextLife = next.hello.getLife();
+    boolean wasRebuilt = life != 0 && nextLife != 0 && life != nextLife;
+    life = nextLife == 0 ? life : nextLife;
+    if (wasRebuilt) {
+      List.copyOf(core.watches).forEach(Watch::reload);
+    }
+    core.sessions.attachAll();
+    List.copyOf(calls).forEach(this::transmit);
+  }
+
+  void onDialFailed(Endpoint endpoint, Exception failure) {
+    lastProblem = endpoint + ": " + describe(failure);
+    Core.LOG.log(Level.DEBUG, "cannot connect to {0}", lastProblem);
+    if (failure instanceof ConchException error && !error.isRetryable() && !error.is(Code.CELL_ELSEWHERE) && connection == null) {
+      calls.stream().filter(call -> !call.outlastsOutage()).toList().forEach(call -> fail(call, error));
+    }
+  }
+
+  /** Closes the connection. Its calls wait for the next connection. */
+  void disconnect(String problem) {
+    if (connection == null) {
+      return;
+    }
+    lastProblem = connection.endpoint + ": " + problem;
+    Core.LOG.log(Level.DEBUG, "disconnected from {0}", lastProblem);
+    connection.close();
+    connection = null;
+    long now = Clock.now();
+    dialAt = now + Clock.jitter(MAX_RETRY_PAUSE_MILLIS);
+    idleDialAt = dialAt + Clock.jitter(Math.min(spreadMillis, core.sessions.slackMillis(dialAt)));
+    core.sessions.detachAll();
+    List<Call> undecided = List.copyOf(inFlight.values());
+    inFlight.clear();
+    for (Call call : undecided) {
+      call.id = 0;
+      call.mayHaveEffect = true;
+    }
+    undecided.stream().filter(call -> call.atMostOnce)
+        .forEach(call -> fail(call, new ConchException(Code.UNKNOWN_OUTCOME, "the response was lost: " + lastProblem)));
+  }
+
+  /** Fails the calls that have callers other than sessions and watches. */
+  void failPlainCalls() {
+    calls.stream().filter(call -> !call.outlastsOutage()).toList().forEach(call -> fail(call, ConchException.closed()));
+  }
+
+  private boolean hasTimedOut(Call call, long now) {
+    boolean isSilent = now - Math.max(call.startedAt, lastContactAt) >= SILENCE_TIMEOUT_MILLIS;
+    return !call.outlastsOutage() && (isSilent || now - call.startedAt >= call.timeoutMillis);
+  }
+
+  private void receive(Connection from, List<Response> responses) {
+    noteContact();
+    synchronized (core) {
+      for (Response response : responses) {
+        if (connection == from) {
+          dispatch(response);
+        }
+      }
+    }
+  }
+
+  private void dispatch(Response response) {
+    Call call = inFlight.get(response.getId());
+    if (call != null && response.hasError()) {
+      handleError(call, ConchException.of(response.getError()));
+    } else if (call != null) {
+      if (!call.streaming) {
+        cancel(call);
+      }
+      call.onResponse.accept(response);
+    } else if (response.hasAuthenticate()) {
+      scheduleRenewal(response.getAuthenticate().getExpiresInMs());
+    } else if (response.getId() == 0) {
+      spreadMillis = response.hasAlive() ? response.getAlive().getReconnectSpreadMs() : spreadMillis;
+      core.sessions.onEvent(response);
+    }
+    // A new connection reads the credential again.
+    if (Connection.showsBadNode(response) || response.getError().getCode() == Code.UNAUTHENTICATED) {
+      disconnect(response.getError().getMessage());
+    } else {
+      health.onResponse(response.getId());
+    }
+  }
+
+  private void handleError(Call call, ConchException error) {
+    inFlight.remove(call.id);
+    call.id = 0;
+    call.mayHaveEffect |= !error.details.getDefinite();
+    long now = Clock.now();
+    boolean retry;
+    if (error.is(Code.UNAUTHENTICATED)) {
+      retry = now - call.unauthenticatedAt < (call.outlastsOutage() ? REAUTHENTICATION_MILLIS : 0);
+      call.unauthenticatedAt = Math.min(call.unauthenticatedAt, now);
+    } else if (error.is(Code.NOT_ENABLED)) {
+      retry = now - call.startedAt < UPGRADE_TIMEOUT_MILLIS;
+    } else {
+      retry = error.isRetryable() && !(call.atMostOnce && error.is(Code.UNKNOWN_OUTCOME));
+    }
+    if (retry) {
+      lastProblem = error.getMessage();
+      call.resendAt = now + error.details.getRetryAfterMs() + Clock.jitter(MAX_RETRY_PAUSE_MILLIS);
+    } else {
+      fail(call, error);
+    }
+  }
+
+  private void fail(Call call, ConchException error) {
+    if (calls.contains(call)) {
+      cancel(call);
+      call.onError.accept(error);
+    }
+  }
+
+  private void scheduleRenewal(long expiresInMillis) {
+    renewCredentialAt = expiresInMillis == 0 ? Clock.NEVER : Clock.now() + Math.max(MIN_RENEWAL_MILLIS, expiresInMillis / 2);
+  }
+
+  /** Sends the current credential. The application's source of credentials may block, so it runs without the lock. */
+  private void renewCredential(Connection current) {
+    renewCredentialAt = Clock.now() + SILENCE_TIMEOUT_MILLIS; // The response replaces this time.
+    long id = nextId();
+    core.runCallback(() -> {
+      var request = AuthenticateRequest.newBuilder().setCell(core.config.cell).setCredential(core.config.readCredential());
+      current.send(Request.newBuilder().setId(id).setAuthenticate(request).build());
+    });
+  }
+
+  private static String describe(Exception failure) {
+    return failure instanceof ConchException ? failure.getMessage() : failure.toString();
+  }
+}

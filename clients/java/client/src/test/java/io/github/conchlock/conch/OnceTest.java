@@ -1,0 +1,89 @@
+package io.github.conchlock.conch;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.EOFException;
+import java.time.ZoneOffset;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Optional;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+
+/** The loop around PlanRun. The server's tests cover the rules of the schedule. */
+class OnceTest extends ClusterFixture {
+  private static final Schedule YEARLY = Schedule.cron("0 0 1 1 *", ZoneOffset.UTC);
+  private static final Conch.Job<RuntimeException> NEVER_RUNS = (lease, run) -> {
+    throw new AssertionError("the job ran");
+  };
+
+  @BeforeEach
+  void requirePlanRun() {
+    if (TestNode.isReleased()) {
+      assertCode("NOT_ENABLED", () -> conch.once(name, YEARLY, NEVER_RUNS));
+      org.junit.jupiter.api.Assumptions.abort("the released node has no PlanRun");
+    }
+  }
+
+  @Test
+  void secondCallIsSkipped() throws Exception {
+    JobResult first = conch.once(name, YEARLY, (lease, run) -> assertEquals(1, run.begin().atZone(ZoneOffset.UTC).getDayOfYear()));
+    assertTrue(first.ran());
+    assertEquals(new JobResult(false, false, first.run(), Optional.empty()), other.once(name, YEARLY, NEVER_RUNS));
+    assertTrue(node.succeed("once " + name + " --cron @yearly --tz UTC -- false").contains("skipped"));
+  }
+
+  @Test
+  void failureIsRetriedUpToTheLimit() {
+    List<Integer> attempts = new ArrayList<>();
+    assertThrows(EOFException.class, () -> conch.once(name, YEARLY, JobOptions.builder().attempts(2).build(), (lease, run) -> {
+      attempts.add(run.attempt());
+      throw new EOFException();
+    }));
+    assertEquals(List.of(1, 2), attempts);
+  }
+
+  @Test
+  void lossInterruptsTheJobAndIsRetriedOnRequest() throws Exception {
+    Conch.Job<InterruptedException> job = (lease, run) -> {
+      if (run.attempt() == 1) {
+        breakLock(lease);
+        block();
+      }
+    };
+    assertCode("CLAIM_BROKEN", () -> conch.once(name, YEARLY, job));
+    assertEquals(2, conch.once(name + "b", YEARLY, JobOptions.builder().retry().build(), job).run().orElseThrow().attempt());
+  }
+
+  @Test
+  void interruptedJobIsRecordedAndNotRetried() throws Exception {
+    assertThrows(InterruptedException.class, () -> conch.once(name, YEARLY, JobOptions.builder().retry().build(), (lease, run) -> {
+      throw new InterruptedException();
+    }));
+    assertTrue(conch.get("once/" + name).orElseThrow().contains("\"exit\":1"));
+  }
+
+  @Test
+  void pausedJobIsSkipped() throws Exception {
+    assertThrows(EOFException.class, () -> conch.once(name, YEARLY, (lease, run) -> {
+      throw new EOFException();
+    }));
+    node.succeed("once pause " + name + " --reason test");
+    assertTrue(conch.once(name, YEARLY, JobOptions.builder().retry().build(), NEVER_RUNS).paused());
+  }
+
+  @Test
+  void wrongClockIsReported() {
+    relay.rewrite = request -> !request.hasPlanRun() ? request
+        : request.toBuilder().setPlanRun(request.getPlanRun().toBuilder().setCalledUnixMs(1_000_000_000_000L)).build();
+    assertCode("CLOCK_SKEW", () -> conch.once(name, YEARLY, (lease, run) -> lease.check()));
+  }
+
+  @Test
+  void invalidScheduleLeavesNoLock() throws Exception {
+    assertCode("INVALID_ARGUMENT", () -> conch.once(name, Schedule.cron("61 * * * *", ZoneOffset.UTC), NEVER_RUNS));
+    TestNode.await(() -> isFree(name));
+  }
+}

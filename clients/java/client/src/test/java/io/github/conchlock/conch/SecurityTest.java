@@ -1,0 +1,118 @@
+package io.github.conchlock.conch;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.IOException;
+import java.net.InetSocketAddress;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.HashMap;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.regex.Pattern;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.io.TempDir;
+
+/** TLS, mTLS, credential files and cells, with the files that the conch command writes. */
+@Timeout(120)
+class SecurityTest {
+  @TempDir
+  Path directory;
+
+  private static Conch connect(TestNode node, Map<String, String> changes) {
+    Map<String, String> environment = new HashMap<>(node.environment);
+    environment.putAll(changes);
+    return Conch.create(ClientConfig.fromEnvironment(environment).build());
+  }
+
+  private static ConchException failure(TestNode node, Map<String, String> changes) {
+    try (Conch conch = connect(node, changes)) {
+      return assertThrows(ConchException.class, () -> conch.lock("team/a"));
+    }
+  }
+
+  private String file(String name) {
+    return directory.resolve(name).toString();
+  }
+
+  private void enableAuthentication(TestNode node) throws Exception {
+    node.succeed("auth enable --out admin.token");
+    node.environment.put("CONCH_CREDENTIAL_FILE", file("admin.token"));
+    node.succeed("auth grant add client ann --under team");
+  }
+
+  @Test
+  void certificateIdentifiesTheClient() throws Exception {
+    assertEquals(0, TestNode.run(directory, Map.of(), "certs create --dir . --node n1=127.0.0.1 --client ann").exitCode());
+    String flags = "--cert n1.pem --key n1.key --cacert nodes-ca.pem --client-cacert clients-ca.pem";
+    try (TestNode node = TestNode.start(directory, Map.of("CONCH_CACERT", file("nodes-ca.pem")), flags)) {
+      enableAuthentication(node);
+      Map<String, String> ann = Map.of("CONCH_CREDENTIAL_FILE", "", "CONCH_CERT", file("ann.pem"), "CONCH_KEY", file("ann.key"));
+      try (Conch conch = connect(node, ann)) {
+        conch.lock("team/a").close();
+        ClusterFixture.assertCode("PERMISSION_DENIED", () -> conch.lock("elsewhere"));
+      }
+      assertEquals("PERMISSION_DENIED", failure(node, Map.of("CONCH_CREDENTIAL_FILE", "")).code());
+      var wrongCa = ClusterFixture.start(() -> failure(node, Map.of("CONCH_CACERT", file("clients-ca.pem"))));
+      Connection misnamed = new Connection(new Endpoint("impostor", node.port), new InetSocketAddress("127.0.0.1", node.port));
+      ClientConfig config = ClientConfig.fromEnvironment(node.environment).build();
+      assertTrue(assertThrows(IOException.class, () -> misnamed.handshake(config, () -> { })).getMessage().contains("impostor"));
+      misnamed.close();
+      assertTrue(wrongCa.get().getMessage().contains("SSLHandshakeException"), wrongCa.get().getMessage());
+    }
+  }
+
+  @Test
+  void credentialFileIsReadAgain() throws Exception {
+    try (TestNode node = TestNode.start(directory)) {
+      enableAuthentication(node);
+      node.succeed("auth credential create ann --out ann.token");
+      node.succeed("auth credential create ann --out next.token");
+      Map<String, String> ann = Map.of("CONCH_CREDENTIAL_FILE", file("ann.token"));
+      try (Conch conch = connect(node, ann); Lease lease = conch.lock("team/a", ClusterFixture.LONG_TTL)) {
+        String old = Files.readString(directory.resolve("ann.token"));
+        Files.writeString(directory.resolve("old.token"), old);
+        Files.writeString(directory.resolve("ann.token"), "\uFEFF" + Files.readString(directory.resolve("next.token")) + "\r\n");
+        String id = Pattern.compile("[0-9a-f]{12,}").matcher(node.succeed("auth credential ls")).results().map(found -> found.group())
+            .filter(old::contains).findFirst().orElseThrow();
+        node.succeed("auth credential revoke " + id);
+        lease.put("team/key", "written with the new token");
+      }
+      assertEquals("UNAUTHENTICATED", failure(node, Map.of("CONCH_CREDENTIAL_FILE", file("old.token"))).code());
+    }
+  }
+
+  @Test
+  void expiringCredentialIsSentAgainBeforeItExpires() throws Exception {
+    try (TestNode node = TestNode.start(directory); Relay relay = new Relay(node)) {
+      enableAuthentication(node);
+      node.succeed("auth credential create ann --out ann.token");
+      relay.expiresInMillis = 100;
+      AtomicReference<String> token = new AtomicReference<>(Files.readString(directory.resolve("ann.token")).strip());
+      node.succeed("auth credential create ann --out next.token");
+      try (Conch conch = Conch.create(ClientConfig.builder().endpoints(relay.endpoint()).credential(token::get).build())) {
+        conch.lock("team/a", ClusterFixture.LONG_TTL);
+        token.set(Files.readString(directory.resolve("next.token")).strip());
+        relay.cut();
+        TestNode.await(() -> relay.requests.stream().anyMatch(request -> request.getAuthenticate().getCredential().equals(token.get())));
+      }
+    }
+  }
+
+  @Test
+  void cellsAreSeparate() throws Exception {
+    try (TestNode node = TestNode.start(directory); Conch first = node.connect();
+        Conch second = connect(node, Map.of("CONCH_CELL", "team"))) {
+      node.succeed("cells create team --quota 16MiB");
+      first.lock("team/a");
+      second.withLock("team/a", lease -> lease.put("key", "value"));
+      assertEquals(Optional.empty(), first.get("key"));
+      assertEquals("value", node.succeed("kv get key --cell team").strip());
+      assertEquals("CELL_NOT_FOUND", failure(node, Map.of("CONCH_CELL", "missing")).code());
+    }
+  }
+}
