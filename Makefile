@@ -133,7 +133,7 @@ full-chaos:
 chaos: ## ten minutes of faults of all kinds; the report is in reports/
 	go run ./chaos all
 
-package: ## dist/: archives, .deb and .rpm, container image, Helm chart, wheel and npm tarball; FOR=this only for this system
+package: ## dist/: archives, .deb and .rpm, container image, Helm chart, wheel, npm tarball and jars; FOR=this only for this system
 	cd packaging && go run . -out ../dist -for '$(FOR)'
 
 # SIGNING_KEY names the file of a private key of OpenPGP, and SIGNING_PASSPHRASE opens it.

@@ -14,13 +14,18 @@ type part struct {
 }
 
 // sourceParts returns the parts that make package builds, or, if forRelease is set, the parts that make release builds.
-// Without Python, make package leaves out the Python client, so that Go alone is enough to build the server's packages.
+// Without Python or Maven, make package leaves out their clients, so that Go alone is enough to build the server's packages.
 func sourceParts(forRelease bool) []part {
 	parts := []part{{"the Node client", nodeClient}, {"the Helm chart", chart}}
 	if _, err := exec.LookPath("python3"); err == nil || forRelease {
 		parts = append(parts, part{"the Python client", pythonClient})
 	} else {
 		fmt.Fprintln(os.Stderr, "packaging: skipping the Python client: install python3 to build its wheel")
+	}
+	if _, err := exec.LookPath("mvn"); err == nil || forRelease {
+		parts = append(parts, part{"the Java client", javaClient})
+	} else {
+		fmt.Fprintln(os.Stderr, "packaging: skipping the Java client: install a JDK and Maven to build its jars")
 	}
 	if forRelease {
 		parts = append(parts, part{"the Go modules", goModules}, part{"the Homebrew formula", formula},
@@ -55,7 +60,7 @@ func copySources(to string) error {
 			}
 		}
 	}
-	return nil
+	return copyJavaSources(to)
 }
 
 func copyFile(from, to string) error {

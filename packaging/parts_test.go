@@ -29,7 +29,8 @@ func packageParts(t *testing.T) *results {
 	t.Helper()
 	r, source := &results{out: t.TempDir(), version: cli.Release}, t.TempDir()
 	must(t, copySources(source))
-	must(t, buildParts(r, source, sourceParts(false)))
+	parts := slices.DeleteFunc(sourceParts(false), func(p part) bool { return p.name == "the Java client" })
+	must(t, buildParts(r, source, parts))
 	return r
 }
 

@@ -26,7 +26,6 @@
   </dependencies>
 
   <build>
-    <finalName>${project.artifactId}</finalName>
     <plugins>
       <!-- Adds the Java options to a copy of the protocol. In Java, the fields state and state_bytes would have the same getter. -->
       <plugin>

@@ -57,7 +57,8 @@ final class Acquirer {
   private static boolean mayQueueAgain(Claim claim, ConchException error) {
     synchronized (claim.core) {
       // Before its deadline, a session ends only if an operator says so.
-      boolean hasExpired = claim.session != null && error.is(Code.SESSION_OVER) && Clock.now() >= claim.session.deadline;
+      boolean hasExpired = claim.session != null && error.is(Code.SESSION_OVER)
+          && (Clock.now() >= claim.session.deadline || !claim.session.confirmed);
       return hasExpired && claim.spec.waitMillis() == Clock.NEVER && claim.spec.template().getAcquire().getUnderCount() == 0;
     }
   }

@@ -5,9 +5,9 @@ import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import io.github.conchlock.conch.internal.api.BreakLockRequest;
+import io.github.conchlock.conch.internal.api.ListLocksRequest;
 import io.github.conchlock.conch.internal.api.Request;
 import io.github.conchlock.conch.internal.api.Response;
-import io.github.conchlock.conch.internal.api.ShowLockRequest;
 import java.io.IOException;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -104,8 +104,9 @@ abstract class ClusterFixture {
   }
 
   static void awaitWaiters(String lock, int count) throws Exception {
-    TestNode.await(() -> ask(Request.newBuilder().setShowLock(ShowLockRequest.newBuilder().setName(lock))).getShowLock().getLock()
-        .getWaiterCount() == count);
+    Request.Builder list = Request.newBuilder().setListLocks(ListLocksRequest.newBuilder().setPrefix(lock));
+    TestNode.await(() -> count == ask(list).getListLocks().getLocksList().stream().filter(info -> info.getName().equals(lock))
+        .mapToInt(info -> info.getWaiterCount()).sum());
   }
 
   static void breakLock(Lease lease) throws InterruptedException {

@@ -52,6 +52,7 @@ class HolderTest extends ClusterFixture {
         return null;
       });
       lease.onLost().join();
+      assertFalse(lease.isHeld());
       assertTrue(Thread.currentThread().isInterrupted());
     }));
     assertFalse(Thread.interrupted());
@@ -67,6 +68,7 @@ class HolderTest extends ClusterFixture {
           return null;
         });
         CompletableFuture.allOf(inner.onLost(), outer.onLost()).join();
+        assertFalse(outer.isHeld());
       }));
       assertTrue(Thread.currentThread().isInterrupted());
     }));

@@ -12,7 +12,6 @@ import java.util.HashMap;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.atomic.AtomicReference;
-import java.util.regex.Pattern;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
@@ -51,6 +50,7 @@ class SecurityTest {
     String flags = "--cert n1.pem --key n1.key --cacert nodes-ca.pem --client-cacert clients-ca.pem";
     try (TestNode node = TestNode.start(directory, Map.of("CONCH_CACERT", file("nodes-ca.pem")), flags)) {
       enableAuthentication(node);
+      node.succeed("auth grant add client cert/ann --under team");
       Map<String, String> ann = Map.of("CONCH_CREDENTIAL_FILE", "", "CONCH_CERT", file("ann.pem"), "CONCH_KEY", file("ann.key"));
       try (Conch conch = connect(node, ann)) {
         conch.lock("team/a").close();
@@ -70,16 +70,13 @@ class SecurityTest {
   void credentialFileIsReadAgain() throws Exception {
     try (TestNode node = TestNode.start(directory)) {
       enableAuthentication(node);
-      node.succeed("auth credential create ann --out ann.token");
+      String created = node.succeed("auth credential create ann --out ann.token -o json");
       node.succeed("auth credential create ann --out next.token");
       Map<String, String> ann = Map.of("CONCH_CREDENTIAL_FILE", file("ann.token"));
       try (Conch conch = connect(node, ann); Lease lease = conch.lock("team/a", ClusterFixture.LONG_TTL)) {
-        String old = Files.readString(directory.resolve("ann.token"));
-        Files.writeString(directory.resolve("old.token"), old);
+        Files.copy(directory.resolve("ann.token"), directory.resolve("old.token"));
         Files.writeString(directory.resolve("ann.token"), "\uFEFF" + Files.readString(directory.resolve("next.token")) + "\r\n");
-        String id = Pattern.compile("[0-9a-f]{12,}").matcher(node.succeed("auth credential ls")).results().map(found -> found.group())
-            .filter(old::contains).findFirst().orElseThrow();
-        node.succeed("auth credential revoke " + id);
+        node.succeed("auth credential revoke " + Json.parseObject(created.substring(created.indexOf('{'))).get("id"));
         lease.put("team/key", "written with the new token");
       }
       assertEquals("UNAUTHENTICATED", failure(node, Map.of("CONCH_CREDENTIAL_FILE", file("old.token"))).code());

@@ -89,11 +89,6 @@ public final class TestNode implements AutoCloseable {
     return outcome.output();
   }
 
-  /** Breaks a lock as an operator. */
-  public void breakLock(String name, long token) throws Exception {
-    succeed("locks break " + name + " --token " + token + " --reason test");
-  }
-
   /** Returns the client address. */
   public String endpoint() {
     return "127.0.0.1:" + port;

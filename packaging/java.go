@@ -1,0 +1,63 @@
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+
+	"github.com/conch-lock/conch/cmd/conch/cli"
+)
+
+// javaModules lists the Maven modules below clients/java. The first is the parent, which has only a POM.
+var javaModules = []struct{ dir, artifact string }{{".", "conch-parent"}, {"client", "conch-client"}}
+
+// javaClient makes the jars of the Java client, with their sources and POMs.
+func javaClient(r *results, source string) error {
+	root := filepath.Join(source, "clients", "java")
+	for _, module := range javaModules {
+		pom := filepath.Join(root, module.dir, "pom.xml")
+		if err := replaceOnce(pom, "<version>"+cli.Release+"</version>", "<version>"+r.version+"</version>"); err != nil {
+			return err
+		}
+	}
+	cmd := exec.Command("mvn", "-B", "-q", "-Dmaven.test.skip", "package")
+	cmd.Dir = root
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("mvn package: %w\n%s", err, bytes.TrimSpace(out))
+	}
+	for i, module := range javaModules {
+		name, built := module.artifact+"-"+r.version, filepath.Join("target", module.artifact)
+		files := [][2]string{{"pom.xml", name + ".pom"}}
+		if i > 0 {
+			files = append(files, [2]string{built + ".jar", name + ".jar"}, [2]string{built + "-sources.jar", name + "-sources.jar"})
+		}
+		for _, file := range files {
+			r.add(file[1])
+			if err := copyFile(filepath.Join(root, module.dir, file[0]), filepath.Join(r.out, file[1])); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// copyJavaSources copies what Maven needs from the working tree, without the output of earlier builds.
+func copyJavaSources(to string) error {
+	if err := copyFile("../api/conch.proto", filepath.Join(to, "api", "conch.proto")); err != nil {
+		return err
+	}
+	return fs.WalkDir(os.DirFS(".."), "clients/java", func(path string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case entry.Name() == "target":
+			return fs.SkipDir
+		case entry.IsDir():
+			return nil
+		}
+		return copyFile(filepath.Join("..", path), filepath.Join(to, path))
+	})
+}

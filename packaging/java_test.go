@@ -1,0 +1,35 @@
+package main
+
+import (
+	"archive/zip"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// TestJavaPackages builds the jars for a pre-release. A class outside the client's package could conflict with an application's.
+func TestJavaPackages(t *testing.T) {
+	requirePrograms(t, "mvn")
+	r, source := &results{out: t.TempDir(), version: "9.0.0-rc.1"}, t.TempDir()
+	must(t, copySources(source))
+	must(t, javaClient(r, source))
+	for _, suffix := range []string{".pom", ".jar", "-sources.jar"} {
+		if name := "conch-client-9.0.0-rc.1" + suffix; !slices.Contains(r.names, name) {
+			t.Errorf("%s is not among %q", name, r.names)
+		}
+	}
+	jar, err := zip.OpenReader(filepath.Join(r.out, "conch-client-9.0.0-rc.1.jar"))
+	must(t, err)
+	defer jar.Close()
+	for _, file := range jar.File {
+		if strings.HasSuffix(file.Name, ".class") && !strings.HasPrefix(file.Name, "io/github/conchlock/conch/") {
+			t.Errorf("the jar has the class %s", file.Name)
+		}
+	}
+	for _, name := range []string{"io/github/conchlock/conch/internal/protobuf/ByteString.class", "META-INF/LICENSE-protobuf"} {
+		if !slices.ContainsFunc(jar.File, func(file *zip.File) bool { return file.Name == name }) {
+			t.Errorf("the jar lacks %s", name)
+		}
+	}
+}
