@@ -1408,6 +1408,7 @@ class KeepAlives {
   #transport;
   #monitor;
   #number = 0; // of the last keep-alive
+  #lastFailed = false; // the last keep-alive may have gone to a node that hangs or is cut off
   /** @type {Map<number, Set<Hold>>} */
   #groups = new Map(); // by TTL, with a loop each
 
@@ -1441,7 +1442,8 @@ class KeepAlives {
     const body = { sessions: holds.map(({ session }) => ({ session, number })) };
     const timeoutMs = Math.min(ttlMs / 3, Math.max(ttlMs / 6, 2 * this.#transport.latencyMs));
     try {
-      const { alive = [] } = await this.#transport.attempt("KeepAlive", body, timeoutMs, { background });
+      const { alive = [] } = await this.#send(body, timeoutMs, background);
+      this.#lastFailed = false;
       const renewed = new Set(alive.map((/** @type {any} */ entry) => entry.session));
       for (const hold of holds) {
         if (renewed.has(hold.session)) this.#extend(hold, sent);
@@ -1449,9 +1451,29 @@ class KeepAlives {
       }
       return true;
     } catch (/** @type {any} */ error) {
+      this.#lastFailed = !isOverloaded(error);
       if (!isTransient(error)) for (const hold of holds) hold.end(error.code, error.details?.message ?? error.message);
       await pause(jitter(Math.min(1000, ttlMs / 20)), undefined, background);
       return false;
+    }
+  }
+
+  /**
+   * Returns the response to a keep-alive. After a failure, it sends two copies at once, each on a connection of its own. The
+   * TTL leaves time for only two or three attempts, and a round-robin load balancer could pass each of them to the same bad node,
+   * because other connections advance its rotation in between. Two consecutive connections reach different nodes.
+   * @param {object} body @param {number} timeoutMs @param {boolean} background
+   */
+  async #send(body, timeoutMs, background) {
+    if (!this.#lastFailed) return this.#transport.attempt("KeepAlive", body, timeoutMs, { background });
+    const answered = new AbortController();
+    const sendCopy = () => this.#transport.attempt("KeepAlive", body, timeoutMs, { background, signal: answered.signal });
+    try {
+      return await Promise.any([sendCopy(), sendCopy()]);
+    } catch (/** @type {any} */ failures) {
+      throw failures.errors[0];
+    } finally {
+      answered.abort();
     }
   }
 
