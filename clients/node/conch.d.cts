@@ -146,15 +146,27 @@ export type ScheduleOptions = {
      */
     at?: string;
     /**
-     * The time zone of at, such as Europe/Rome, for periods over one hour; by default that of this machine.
+     * The time zone of cron, and of at for periods over one hour, such as Europe/Rome. The default is the zone
+     * of this machine, or CRON_TZ with cron.
      */
     timeZone?: string;
+    /**
+     * The job is reported as late if no run has started this long after its due time.
+     */
+    graceMs?: number;
+    /**
+     * Is retry, but with at most this many runs in a period, on all machines together.
+     */
+    attempts?: number;
     /**
      * Reruns a failed job, here or on another machine, until it succeeds or the period ends.
      */
     retry?: boolean;
 };
 export type OnceOptions = ScheduleOptions & Pick<Options, "ttlMs" | "signal" | "labels" | "lockDelayMs" | "atMostMs">;
+export type CronOptions = {
+    cron: string;
+} & Omit<OnceOptions, "everyMs" | "at">;
 export type JobRun = {
     /**
      * The start of the period.
@@ -330,10 +342,10 @@ declare class Client {
      * call counts for another period, it ends with the code CLOCK_SKEW. A process warning of the type ConchWarning reports a result
      * that could not be recorded, and the clock skew of a job that failed.
      * @template T
-     * @param {string} name @param {OnceOptions} options @param {(lock: Claim, run: JobRun) => T} job
+     * @param {string} name @param {OnceOptions | CronOptions} options @param {(lock: Claim, run: JobRun) => T} job
      * @returns {Promise<JobResult<Awaited<T>>>}
      */
-    once<T>(name: string, options: OnceOptions, job: (lock: Claim, run: JobRun) => T): Promise<JobResult<Awaited<T>>>;
+    once<T>(name: string, options: OnceOptions | CronOptions, job: (lock: Claim, run: JobRun) => T): Promise<JobResult<Awaited<T>>>;
     /**
      * Changes the capacity of a semaphore, even while it is in use. Growing admits waiters immediately. Shrinking takes nothing
      * from holders, and rejects waiters that need more than the new capacity. Callers that still pass the old capacity keep working.
@@ -391,10 +403,10 @@ declare const lead: Lead;
 /**
  * Client.once, for the cluster of the environment.
  * @template T
- * @param {string} name @param {OnceOptions} options @param {(lock: Claim, run: JobRun) => T} job
+ * @param {string} name @param {OnceOptions | CronOptions} options @param {(lock: Claim, run: JobRun) => T} job
  * @returns {Promise<JobResult<Awaited<T>>>}
  */
-declare function once<T>(name: string, options: OnceOptions, job: (lock: Claim, run: JobRun) => T): Promise<JobResult<Awaited<T>>>;
+declare function once<T>(name: string, options: OnceOptions | CronOptions, job: (lock: Claim, run: JobRun) => T): Promise<JobResult<Awaited<T>>>;
 /**
  * Client.resize, for the cluster of the environment.
  * @param {string} name @param {number} capacity @param {{ reason?: string }} [options]

@@ -80,10 +80,17 @@
  * @typedef {object} ScheduleOptions
  * @property {number} everyMs The length of a period, from 1 s to 366 days.
  * @property {string} [at] The time of day at which a period starts, as HH:MM; 00:00 by default.
- * @property {string} [timeZone] The time zone of at, such as Europe/Rome, for periods over one hour; by default that of this machine.
+ * @property {string} [timeZone] The time zone of cron, and of at for periods over one hour, such as Europe/Rome. The default is the zone
+ *   of this machine, or CRON_TZ with cron.
+ * @property {number} [graceMs] The job is reported as late if no run has started this long after its due time.
+ * @property {number} [attempts] Is retry, but with at most this many runs in a period, on all machines together.
  * @property {boolean} [retry] Reruns a failed job, here or on another machine, until it succeeds or the period ends.
  */
 /** @typedef {ScheduleOptions & Pick<Options, "ttlMs" | "signal" | "labels" | "lockDelayMs" | "atMostMs">} OnceOptions */
+/**
+ * cron gives the due times, such as "30 2 * * 1-5", and each starts a period. cron, graceMs and attempts need nodes of version 1.2.
+ * @typedef {{ cron: string } & Omit<OnceOptions, "everyMs" | "at">} CronOptions
+ */
 /**
  * @typedef {object} JobRun A run of a once-per-period job.
  * @property {Date} begin The start of the period.
@@ -181,6 +188,10 @@ const warn = (message, code) => process.emitWarning(message, { type: "ConchWarni
 // Checks of the arguments of public functions. A misplaced argument must throw, because ignoring it could leave a lock held.
 
 
+const maxIgnoredOptions = 100; // that are reported
+/** @type {Set<string>} */
+const ignoredOptions = new Set(); // so that each is reported once
+
 /** Returns a word for the type of a value, also if the value is from another realm, as under Jest. @param {unknown} value */
 function typeName(value) {
   if (value === null) return "null";
@@ -204,20 +215,54 @@ function checkWork(name, role, work) {
   }
 }
 
+/** Reports an option that has no effect. @param {string} name @param {string} option @param {string} problem */
+function warnIgnoredOption(name, option, problem) {
+  if (ignoredOptions.has(option) || ignoredOptions.size >= maxIgnoredOptions) return;
+  ignoredOptions.add(option);
+  warn(`${name}: the option ${option} is ignored: ${problem}`, "IGNORED_OPTION");
+}
+
 /**
- * Checks that options are an object with known properties of the right types. A property may be null or undefined.
- * @param {string} name @param {unknown} options
- * @param {Record<string, string>} known The type of each option, as typeName returns it; "any" if it is checked elsewhere.
+ * Converts a value whose meaning is clear to a type, such as a number from an environment variable. It returns other values unchanged.
+ * @param {any} value @param {string} type
  */
-function checkOptions(name, options, known) {
+function convert(value, type) {
+  const isText = typeof value === "string";
+  if (type === "boolean") return isText && /^\s*(false|f|no|n|off|0)\s*$/i.test(value) ? value : Boolean(value);
+  if (type === "number" && isText && value.trim() && !Number.isNaN(Number(value))) return Number(value);
+  if (type === "string") return value instanceof URL || types.isDate(value) ? value.toJSON() : value;
+  return value === false || value === "" ? undefined : value; // from condition && value, or from an empty variable
+}
+
+/**
+ * Checks options, and returns them as a plain object with the given types. It includes inherited options, so an AbortController
+ * stands for { signal }. Except for the type "any", null is the same as undefined.
+ * @param {string} name @param {any} options
+ * @param {Record<string, string>} known The type of each option, as typeName returns it; "any" if it is checked elsewhere.
+ * @param {"throw" | "warn"} [onUnknown] Version 1.1 ignored the unknown options of some functions, so those functions only warn.
+ * @returns {any}
+ */
+function readOptions(name, options, known, onUnknown = "throw") {
+  if (options === undefined || options === null || options === false || options === "") return {};
   const type = typeName(options);
   if (type === "Promise") throw new TypeError(`${name}: got a Promise in place of the options: pass a function itself, not its result`);
-  if (type !== "object") throw new TypeError(`${name}: the options are ${type}, not an object`);
-  for (const [option, value] of Object.entries(/** @type {object} */ (options))) {
-    if (!Object.hasOwn(known, option)) throw invalid(name, `there is no option ${option}`);
-    if (value === undefined || value === null || known[option] === "any" || typeName(value) === known[option]) continue;
-    throw new TypeError(`${name}: ${option} must be of the type ${known[option]}, got ${typeName(value)}`);
+  if (!["object", "Module", "AbortController"].includes(type)) throw new TypeError(`${name}: the options are ${type}, not an object`);
+  for (const option of Object.keys(options).filter((key) => !Object.hasOwn(known, key))) {
+    if (onUnknown === "throw") throw invalid(name, `there is no option ${option}`);
+    warnIgnoredOption(name, option, `the options are ${Object.keys(known).join(", ")}`);
   }
+  /** @type {Record<string, unknown>} */
+  const checked = {};
+  for (const [option, wanted] of Object.entries(known)) {
+    const given = options[option];
+    if (given === undefined || (given === null && wanted !== "any")) continue;
+    const value = wanted === "any" ? given : convert(given, wanted);
+    if (value !== undefined && wanted !== "any" && typeName(value) !== wanted) {
+      throw new TypeError(`${name}: ${option} must be of the type ${wanted}, got ${typeName(given)}`);
+    }
+    checked[option] = value;
+  }
+  return checked;
 }
 
 /**
@@ -226,14 +271,15 @@ function checkOptions(name, options, known) {
  * @returns {{ options: any, work?: (...args: any[]) => unknown }}
  */
 function splitArguments(name, rest) {
-  const [first, second] = rest;
-  if (rest.length > 2 || (rest.length === 2 && typeof first === "function")) {
+  const given = rest.filter((argument) => argument !== undefined && argument !== null); // a wrapper passes on what it did not get
+  const [first, second] = given;
+  if (given.length > 2 || (given.length === 2 && typeof first === "function")) {
     throw new TypeError(`${name}: the function must be the last argument: pass (name, options, function)`);
   }
-  if (rest.length < 2 && typeof first !== "function") return { options: first === undefined ? {} : first };
-  const work = rest.length === 2 ? second : first;
+  if (given.length < 2 && typeof first !== "function") return { options: first };
+  const work = given.length === 2 ? second : first;
   checkWork(name, "last argument", work);
-  return { options: rest.length === 2 ? (first ?? {}) : {}, work: /** @type {() => unknown} */ (work) };
+  return { options: given.length === 2 ? first : undefined, work: /** @type {() => unknown} */ (work) };
 }
 
 // TLS settings, parsed once for all clients of the process. Parsing the system's CA bundle takes about 100 ms.
@@ -336,13 +382,14 @@ function joinEndpoints(endpoints) {
   return endpoints.join(",");
 }
 
-/** @param {ClientOptions} options */
-function checkClientOptions(options) {
-  checkOptions("Client", options, { token: "string", tls: "object", insecure: "boolean", cell: "string", logger: "any" });
-  const { logger } = options;
-  if (logger && (typeof logger.info !== "function" || typeof logger.warn !== "function")) {
-    throw new TypeError("Client: logger must have the methods info and warn, as console does");
-  }
+// A token may also be a Buffer, and a cell a number.
+const clientOptionTypes = { token: "any", tls: "object", insecure: "boolean", cell: "any", logger: "any" };
+
+/** Returns the logger if it is usable. @param {ClientOptions["logger"]} logger */
+function checkedLogger(logger) {
+  if (!logger || (typeof logger.info === "function" && typeof logger.warn === "function")) return logger;
+  warnIgnoredOption("Client", "logger", "it must have the methods info and warn, as console does");
+  return undefined;
 }
 
 /** Where a client connects, and how it authenticates. */
@@ -352,10 +399,11 @@ class Config {
   /** @param {string | readonly string[] | undefined} endpoints @param {ClientOptions} options */
   constructor(endpoints, options) {
     const text = joinEndpoints(endpoints);
-    checkClientOptions(options);
-    this.#options = options;
+    const { cell, logger } = readOptions("Client", options, clientOptionTypes, "warn");
+    this.#options = options || {}; // not a copy, because the caller may replace the access token or the certificate in it
+    this.logger = checkedLogger(logger);
     this.endpoints = parseEndpoints(text);
-    this.cell = options.cell || process.env.CONCH_CELL?.trim();
+    this.cell = cell || process.env.CONCH_CELL?.trim();
     const { tls } = this.#readCredentials(); // a file that is missing or invalid now is an error of the caller
     if (!tls && /https:\/\//i.test(text)) {
       throw new ConchError("INVALID_ARGUMENT", "https:// asks for TLS: name the file with the authorities of the nodes in CONCH_CACERT");
@@ -829,8 +877,11 @@ function pathOf(kind, name) {
   }
 }
 
+/** @type {Record<string, string | undefined>} */
+const newerServices = { ResizeSemaphore: "Locks", PlanRun: "Jobs" }; // by method
+
 /** @param {string} method */
-const serviceOf = (method) => (method === "ResizeSemaphore" ? "Locks" : "Conch");
+const serviceOf = (method) => newerServices[method] ?? "Conch";
 
 /** @param {string} method */
 const rpcPath = (method) => `/text/conch.v1.${serviceOf(method)}/${method}`;
@@ -1763,7 +1814,7 @@ class Core {
   /** @param {string | readonly string[]} [endpoints] @param {ClientOptions} [options] */
   constructor(endpoints, options = {}) {
     const config = new Config(endpoints, options);
-    this.#logger = options.logger;
+    this.#logger = config.logger;
     /** Aborts when the client is closed. */
     this.signal = this.#closing.signal;
     this.limits = new Limits();
@@ -1929,8 +1980,7 @@ class Claim {
   async put(key, value, options = {}) {
     checkString("the key", key);
     checkString(`${key}: the value`, value);
-    checkOptions(key, options, { temporary: "boolean" });
-    const { temporary = false } = options;
+    const { temporary = false } = readOptions(key, options, { temporary: "boolean" }, "warn");
     this.#hold.hasTemporaryKeys ||= temporary;
     await this.#notingLoss(this.#hold.writeKey(key, { put: { key, value, session: temporary ? this.session : "0" } }));
   }
@@ -2055,18 +2105,20 @@ const optionTypes = {
 
 /** The checked options of one call of lock or elect. */
 class ClaimOptions {
-  /** @param {"locks" | "elections"} kind @param {string} name @param {LockOptions & ElectOptions} options */
-  constructor(kind, name, options) {
+  /** @param {"locks" | "elections"} kind @param {string} name @param {unknown} given */
+  constructor(kind, name, given) {
     if (!name) throw new ConchError("INVALID_ARGUMENT", "name: it is empty: 1 to 512 bytes are allowed");
     checkString("the name", name);
-    checkOptions(name, options, optionTypes);
+    /** @type {LockOptions & ElectOptions} */
+    const options = readOptions(name, given, optionTypes);
     const { waitMs, ttlMs = defaultTtlMs } = options;
     if (!((waitMs ?? 0) >= 0 && ttlMs > 0 && ttlMs < Infinity)) throw invalid(name, `waitMs ${waitMs}, ttlMs ${ttlMs}: want milliseconds`);
     this.kind = kind;
     this.name = name;
     /** undefined: for ever. */
-    this.waitMs = waitMs === Infinity ? undefined : (waitMs ?? undefined);
+    this.waitMs = waitMs === Infinity ? undefined : waitMs;
     this.ttlMs = ttlMs;
+    this.signal = options.signal;
     /** The request without its session and its timeout. */
     this.fields = claimFields(kind, name, options);
     /** The locks that the caller holds while it waits. */
@@ -2471,7 +2523,7 @@ async function runLead(core, name, rest) {
   const { options, work } = splitArguments(name, rest);
   const checked = new ClaimOptions("elections", name, options);
   if (!work) throw new TypeError(`${name}: lead needs the function that the leader runs as its last argument`);
-  return core.call(options.signal, async (signal) => {
+  return core.call(checked.signal, async (signal) => {
     for (let pauseMs = minCampaignPauseMs; ; pauseMs = Math.min(2 * pauseMs, maxCampaignPauseMs)) {
       let outcome;
       try {
@@ -2491,6 +2543,44 @@ async function runLead(core, name, rest) {
       await pause(jitter(pauseMs), signal);
     }
   });
+}
+
+// How a call of once stores and reports its outcome, whether the client or the cluster plans the call.
+
+
+const maxWriteAttempts = 10; // while operators keep changing a record
+
+/**
+ * Writes a job's record, and returns its new revision. undefined: the record has changed since it was read, because conch once
+ * pause and rm do not take the lock.
+ * @param {Hold} lock @param {{ value?: string, valueBase64?: string }} record @param {string} revision At which it was last changed.
+ * @returns {Promise<string | undefined>}
+ */
+async function writeRecord(lock, record, revision) {
+  const key = `once/${lock.name}`;
+  const txn = { compares: [{ target: "MOD", key, number: revision }], success: [{ put: { key, ...record } }] };
+  const response = await lock.writeKey(key, { txn });
+  return response.results[0].txn.succeeded ? response.revision : undefined;
+}
+
+/** @param {string} name */
+function recordConflictError(name) {
+  const problem = `key once/${name} changed during each of ${maxWriteAttempts} attempts to record the run`;
+  return new ConchError("UNAVAILABLE", `${problem}: stop what writes it`);
+}
+
+/** @param {string} name @param {ConchError} error */
+function warnNotRecorded(name, error) {
+  const problem = `job ${JSON.stringify(name)} finished, but its result could not be recorded, so the run counts as lost`;
+  warn(`${problem}: ${error.message}`, error.code);
+}
+
+/** @param {string} name @param {number} aheadMs How far this machine's clock is ahead of the cluster's clock. @param {boolean} ran */
+function clockSkewError(name, aheadMs, ran) {
+  const seconds = Math.floor(Math.abs(aheadMs) / 1000);
+  const problem = `this machine's clock is ${seconds} s ${aheadMs > 0 ? "ahead of" : "behind"} the cluster's clock`;
+  const effect = `the call counted for another period; the job ${ran ? "ran" : "was skipped"}`;
+  return new ConchError("CLOCK_SKEW", `${name}: ${problem}, so ${effect}: correct the clock that is wrong`, { ran });
 }
 
 // The periods of a once-per-period job. The rules are those of the Go package sdk/once, which explains them.
@@ -2810,12 +2900,198 @@ class JobRecord {
   }
 }
 
+// One call of a job whose steps the cluster plans, with the request PlanRun. Such a call needs no cron parser.
+
+
+const maxAttempts = 2 ** 30; // as the cluster allows
+
+/**
+ * Returns the name of the time zone that conch once would use on this machine.
+ * @param {string} name @param {Partial<OnceOptions & CronOptions>} options
+ */
+function defaultTimeZone(name, { cron, everyMs = 0 }) {
+  if (!cron && everyMs <= hourMs) return "UTC"; // such periods ignore the time zone
+  if (cron && process.env.CRON_TZ) return process.env.CRON_TZ;
+  const variable = process.env.TZ?.replace(/^:/, "").replace(/^\/.*zoneinfo\//, "");
+  if (variable === "" || variable === "UTC0") return "UTC";
+  if (variable && !variable.startsWith("/")) return variable;
+  const { timeZone } = new Intl.DateTimeFormat().resolvedOptions();
+  if (timeZone && timeZone !== "Etc/Unknown") return timeZone;
+  throw invalid(name, "this machine's time zone has no name: set timeZone, such as Europe/Rome");
+}
+
+/** Checks the options, and returns them as fields of PlanRun. @param {string} name @param {Partial<OnceOptions & CronOptions>} options */
+function scheduleFields(name, options) {
+  const { cron, everyMs = NaN, at, timeZone, graceMs, attempts, retry } = options;
+  if (graceMs !== undefined && !(graceMs >= 1000 && graceMs <= maxEveryMs)) {
+    throw invalid(name, `graceMs must be between 1 s and 366 days, got ${graceMs}`);
+  }
+  if (attempts !== undefined && !(Number.isInteger(attempts) && attempts >= 1 && attempts <= maxAttempts)) {
+    throw invalid(name, `attempts must be a whole number between 1 and ${maxAttempts}, got ${attempts}`);
+  }
+  if (cron && (options.everyMs ?? at) !== undefined) throw invalid(name, "cron defines the whole schedule: remove everyMs and at");
+  if (cron === "") throw invalid(name, "cron is empty: give an expression such as 30 2 * * *");
+  if (timeZone !== undefined && !(timeZone && typeof timeZone === "string")) {
+    throw invalid(name, `unknown time zone ${JSON.stringify(timeZone)}: use a name such as Europe/Rome`);
+  }
+  const periods = cron ? { cron } : { everyMs, atMs: Schedule.of(name, { everyMs, at }).at };
+  return { ...periods, tz: timeZone ?? defaultTimeZone(name, options), graceMs: graceMs && Math.ceil(graceMs), attempts, retry };
+}
+
+/** @param {Record<string, any>} run A run in a plan. @returns {JobRun} */
+function plannedRun({ beginUnixMs, endUnixMs, startedUnixMs, attempt = 0, missed = 0, host = "", exited, exitCode = 0 }) {
+  const [begin, end, started] = [beginUnixMs, endUnixMs, startedUnixMs].map((ms) => new Date(Number(ms ?? 0)));
+  return { begin, end, attempt, missed, host, started, exit: exited ? exitCode : undefined };
+}
+
+/** One call of once with cron, graceMs or attempts. docs/wire-protocol.md has its steps. */
+class PlannedJobCall {
+  #core;
+  #name;
+  #fields; // of every PlanRun request
+  #retries;
+  #lockOptions;
+  #signal; // ends waits and retries
+  #state = ""; // of the last plan that was carried out
+  /** @type {{ error: unknown } | undefined} */
+  #failure; // of this call's last attempt
+
+  /** @param {Core} core @param {string} name @param {Partial<OnceOptions & CronOptions>} options @param {AbortSignal} signal */
+  constructor(core, name, options, signal) {
+    const { cron, everyMs = 0, retry, attempts, ttlMs, labels = {}, lockDelayMs, atMostMs } = options;
+    checkLabels(name, labels);
+    const { host, user } = { ...processLabels(), ...labels };
+    this.#core = core;
+    this.#name = name;
+    this.#fields = { name, host, user, ...scheduleFields(name, options) };
+    this.#retries = Boolean(retry || attempts);
+    // By the label once, conch once tells other calls of a job from ordinary waiters.
+    this.#lockOptions = { ttlMs, labels: withDefaultLabels(labels, { once: cron ? "cron" : `${everyMs / 1000}s` }), lockDelayMs, atMostMs };
+    this.#signal = signal;
+  }
+
+  /** @param {(lock: Claim, run: JobRun) => unknown} job @returns {Promise<JobResult<any>>} */
+  async call(job) {
+    let lock = await this.#lock(0).catch((error) => {
+      if (!(error instanceof NotGranted)) throw error;
+      return undefined;
+    });
+    for (;;) {
+      let plan;
+      try {
+        plan = await this.#planStart(lock);
+        if (lock && plan?.action === "RUN") {
+          const { result, next } = await keepingProcessAlive(this.#run(lock, plan, job));
+          if (result) return result;
+          plan = next;
+        }
+      } finally {
+        await lock?.close(); // a lost lock is reported as the failure of the attempt
+      }
+      plan ??= await this.#plan(undefined, {}, this.#signal);
+      if (plan.action !== "WAIT") return this.#skipped(plan);
+      await pause(Number(plan.delayMs ?? 0), this.#signal);
+      lock = await this.#lock(Number(plan.waitMs ?? 0));
+    }
+  }
+
+  /** @param {number} waitMs */
+  async #lock(waitMs) {
+    const lock = await acquire(this.#core, new ClaimOptions("locks", this.#name, { ...this.#lockOptions, waitMs }), this.#signal);
+    lock.hasWork = true;
+    lock.needsRelease = true;
+    return lock;
+  }
+
+  /** Returns the next step. undefined: the lock was lost, and the call may try again. @param {Hold | undefined} lock */
+  async #planStart(lock) {
+    try {
+      return await this.#plan(lock, {}, this.#signal);
+    } catch (error) {
+      if (!(error instanceof Lost)) throw error;
+      this.#fail(error);
+      return undefined;
+    }
+  }
+
+  /**
+   * Runs the job, and records its end. It returns the result of a success. After a failure, it returns the next step if that is known.
+   * @param {Hold} lock @param {Record<string, any>} plan @param {(lock: Claim, run: JobRun) => unknown} job
+   * @returns {Promise<{ result?: JobResult<unknown>, next?: Record<string, any> }>}
+   */
+  async #run(lock, plan, job) {
+    const began = performance.now();
+    const [outcome] = await Promise.allSettled([(async () => job(new Claim(lock), plannedRun(plan.run)))()]);
+    const end = { ended: true, exitCode: outcome.status === "fulfilled" ? 0 : 1, durationMs: Math.floor(performance.now() - began) };
+    const held = lock.remainingMs() > 0;
+    let next, recordError;
+    try {
+      if (held) next = await this.#plan(lock, end); // an aborted job is recorded too
+    } catch (/** @type {any} */ error) {
+      recordError = error;
+      warnNotRecorded(this.#name, error);
+    }
+    const skew = plan.skewMs && clockSkewError(this.#name, Number(plan.skewMs), true);
+    if (outcome.status === "rejected" || !held) {
+      if (skew) warn(skew.message, skew.code); // the caller gets the job's own error
+      this.#fail(outcome.status === "rejected" ? outcome.reason : lock.signal.reason);
+      return { next };
+    }
+    if (skew) throw skew;
+    const run = { ...plannedRun(plan.run), exit: 0 };
+    return { result: { ran: true, paused: false, value: outcome.value, run, ...(recordError && { recordError }) } };
+  }
+
+  /** Throws an error, unless the job may be retried. @param {unknown} error */
+  #fail(error) {
+    if (!this.#retries || this.#signal.aborted) throw error;
+    this.#failure = { error };
+  }
+
+  /**
+   * Returns the result of a call that has nothing more to run. It throws the call's own failure, unless a later run has succeeded.
+   * @param {Record<string, any>} plan @returns {JobResult<never>}
+   */
+  #skipped(plan) {
+    const run = plan.run && plannedRun(plan.run);
+    if (this.#failure && run?.exit !== 0) throw this.#failure.error;
+    if (plan.action === "PAUSED") return { ran: false, paused: true };
+    if (plan.skewMs) throw clockSkewError(this.#name, Number(plan.skewMs), false);
+    return { ran: false, paused: false, run };
+  }
+
+  /**
+   * Requests a plan, and writes its record.
+   * @param {Hold | undefined} lock @param {object} end Describes the run that has ended, if any. @param {AbortSignal} [signal]
+   * @returns {Promise<Record<string, any>>}
+   */
+  async #plan(lock, end, signal) {
+    const body = () => ({ ...this.#fields, ...end, token: lock?.token, state: this.#state, calledUnixMs: Date.now() });
+    for (let i = 0; i < maxWriteAttempts; i++) {
+      const plan = await this.#core.transport.request("PlanRun", body, { signal }).catch((error) => {
+        if (!hasCode(error, "NOT_ENABLED")) throw error;
+        const problem = `${this.#name}: cron, graceMs and attempts need Conch 1.2 or later`;
+        throw new ConchError(error.code, `${problem}: ${error.message.replace(/ \(\w+\)$/, "")}`, error.details);
+      });
+      const record = { value: plan.record, valueBase64: plan.recordBase64 };
+      if (lock && (record.value || record.valueBase64)) {
+        const revision = await writeRecord(lock, record, plan.modRevision ?? "0");
+        if (!revision) continue;
+      }
+      this.#state = plan.state ?? "";
+      return plan;
+    }
+    throw recordConflictError(this.#name);
+  }
+}
+
 // One call of a once-per-period job.
 
 
-const maxWriteAttempts = 10; // while operators keep changing a record
-
 const onceOptionTypes = {
+  cron: "string",
+  graceMs: "number",
+  attempts: "number",
   retry: "boolean",
   signal: "AbortSignal",
   // Schedule and ClaimOptions check these options.
@@ -2858,7 +3134,10 @@ class JobState {
   }
 }
 
-/** One call of once: it acquires the job's lock, records the run that is due, runs the job, and records the result. */
+/**
+ * One call of once that works with nodes of every version: it acquires the job's lock, records the run that is due, runs the job, and
+ * records the result.
+ */
 class JobCall {
   #core;
   #name;
@@ -2881,7 +3160,7 @@ class JobCall {
     this.#retry = retry;
     checkLabels(name, labels);
     // By the label once, conch once tells other calls of a job from ordinary waiters.
-    const labelled = withDefaultLabels(labels, { once: `${everyMs / 1000}s` });
+    const labelled = withDefaultLabels(labels, { once: `${this.#schedule.every / 1000}s` });
     this.#lockOptions = { ttlMs, labels: labelled, lockDelayMs, atMostMs };
   }
 
@@ -2939,10 +3218,7 @@ class JobCall {
     const held = lock.remainingMs() > 0;
     const exit = outcome.status === "fulfilled" ? 0 : 1;
     const recordError = held && (await this.#recordEnd(lock, state, Math.floor(performance.now() - began), exit).catch((e) => e));
-    if (recordError) {
-      const problem = `job ${JSON.stringify(this.#name)} finished, but its result could not be recorded, so the run counts as lost`;
-      warn(`${problem}: ${recordError.message}`, recordError.code);
-    }
+    if (recordError) warnNotRecorded(this.#name, recordError);
     const skew = this.#skewError(state, true);
     if (outcome.status === "rejected" || !held) {
       if (skew) warn(skew.message, skew.code); // the caller gets the job's own error
@@ -2982,7 +3258,7 @@ class JobCall {
       const written = await this.#write(lock, state);
       if (written) return [state, run];
     }
-    throw this.#conflictError();
+    throw recordConflictError(this.#name);
   }
 
   /** @param {Hold} lock @param {JobState} state @param {number} elapsedMs @param {number} exit */
@@ -2995,27 +3271,14 @@ class JobCall {
       if (written) return;
       state = await this.#read(lock);
     }
-    throw this.#conflictError();
+    throw recordConflictError(this.#name);
   }
 
-  #conflictError() {
-    return new ConchError(
-      "UNAVAILABLE",
-      `key ${this.#key} changed during each of ${maxWriteAttempts} attempts to record the run: stop what writes it`,
-    );
-  }
-
-  /**
-   * Writes the record. false: it has changed since it was read, because conch once pause and rm do not take the lock.
-   * @param {Hold} lock @param {JobState} state
-   */
+  /** Writes the record. false: it has changed since it was read. @param {Hold} lock @param {JobState} state */
   async #write(lock, state) {
-    const key = this.#key;
-    const txn = { compares: [{ target: "MOD", key, number: state.revision }], success: [{ put: { key, value: state.record.encode() } }] };
-    const response = await lock.writeKey(key, { txn });
-    if (!response.results[0].txn.succeeded) return false;
-    state.revision = response.revision;
-    return true;
+    const revision = await writeRecord(lock, { value: state.record.encode() }, state.revision);
+    if (revision) state.revision = revision;
+    return Boolean(revision);
   }
 
   /** @param {JobState} state @returns {JobResult<never>} */
@@ -3033,9 +3296,7 @@ class JobCall {
   #skewError({ called, time, callTime }, ran) {
     const skewMs = Math.abs(called - time);
     if (skewMs <= maxSkewMs || this.#schedule.period(called).begin === this.#schedule.period(callTime).begin) return undefined;
-    const problem = `this machine's clock is ${Math.floor(skewMs / 1000)} s ${called > time ? "ahead of" : "behind"} the cluster's clock`;
-    const effect = `the call counted for another period; the job ${ran ? "ran" : "was skipped"}`;
-    return new ConchError("CLOCK_SKEW", `${this.#name}: ${problem}, so ${effect}: correct the clock that is wrong`, { ran });
+    return clockSkewError(this.#name, called - time, ran);
   }
 
   /** Throws an error, unless the job is to be retried. @param {unknown} error @param {number} attempt @returns {undefined} */
@@ -3057,13 +3318,15 @@ class JobCall {
 
 /**
  * Implements Client.once.
- * @param {Core} core @param {string} name @param {OnceOptions} options @param {(lock: Claim, run: JobRun) => unknown} job
+ * @param {Core} core @param {string} name @param {unknown} options @param {(lock: Claim, run: JobRun) => unknown} job
  */
 async function runOnce(core, name, options, job) {
   checkString("the name", name);
   checkWork(name, "job", job);
-  checkOptions(name, options, onceOptionTypes);
-  return core.call(options.signal, async (signal) => new JobCall(core, name, options, signal).call(job));
+  const checked = readOptions(name, options, onceOptionTypes);
+  if ((checked.cron ?? checked.everyMs) === undefined) throw invalid(name, "cron or everyMs is required, such as { cron: '30 2 * * *' }");
+  const Call = (checked.cron ?? checked.graceMs ?? checked.attempts) === undefined ? JobCall : PlannedJobCall;
+  return core.call(checked.signal, async (signal) => new Call(core, name, checked, signal).call(job));
 }
 
 // One call of lock or elect.
@@ -3078,7 +3341,7 @@ async function runOnce(core, name, options, job) {
 async function take(core, kind, name, rest) {
   const { options, work } = splitArguments(name, rest);
   const checked = new ClaimOptions(kind, name, options);
-  return core.call(options.signal, async (signal) => {
+  return core.call(checked.signal, async (signal) => {
     const hold = await acquire(core, checked, signal);
     return work ? runWhileHeld(hold, work) : new Claim(hold);
   });
@@ -3096,7 +3359,6 @@ class KeySource {
 
   /** @param {string} key */
   constructor(key) {
-    checkString("the key", key);
     this.name = key;
     this.path = pathOf("keys", key);
   }
@@ -3126,7 +3388,6 @@ class LeaderSource {
 
   /** @param {string} name */
   constructor(name) {
-    checkString("the name", name);
     this.name = name;
     this.path = pathOf("elections", name);
   }
@@ -3185,6 +3446,7 @@ class WatchPoll {
 class Watch {
   #core;
   #source;
+  /** @type {WatchOptions} */
   #options;
   #signal;
   /** @type {any} */
@@ -3195,10 +3457,9 @@ class Watch {
 
   /** @param {Core} core @param {KeySource | LeaderSource} source @param {WatchOptions} options */
   constructor(core, source, options) {
-    checkOptions(source.name, options, { signal: "AbortSignal", onConnection: "function" });
     this.#core = core;
     this.#source = source;
-    this.#options = { ...options };
+    this.#options = readOptions(source.name, options, { signal: "AbortSignal", onConnection: "function" }, "warn");
     this.#signal = core.signal;
   }
 
@@ -3325,6 +3586,12 @@ class Watch {
 // The public client.
 
 
+/** Returns what a watch follows as a string. Version 1.1 accepted a number. @param {string} what @param {unknown} name */
+function watchedName(what, name) {
+  if (!Number.isInteger(name)) checkString(what, name);
+  return String(name);
+}
+
 /** A client of one cluster. Any number of tasks can share it. */
 class Client {
   #core;
@@ -3361,11 +3628,11 @@ class Client {
    * call counts for another period, it ends with the code CLOCK_SKEW. A process warning of the type ConchWarning reports a result
    * that could not be recorded, and the clock skew of a job that failed.
    * @template T
-   * @param {string} name @param {OnceOptions} options @param {(lock: Claim, run: JobRun) => T} job
+   * @param {string} name @param {OnceOptions | CronOptions} options @param {(lock: Claim, run: JobRun) => T} job
    * @returns {Promise<JobResult<Awaited<T>>>}
    */
   async once(name, options, job) {
-    return runOnce(this.#core, name, options ?? {}, job);
+    return runOnce(this.#core, name, options, job);
   }
 
   /**
@@ -3378,9 +3645,8 @@ class Client {
    */
   async resize(name, capacity, options = {}) {
     checkString("the name", name);
-    checkOptions(name, options, { reason: "string" });
+    const { reason = "" } = readOptions(name, options, { reason: "string" }, "warn");
     this.#core.signal.throwIfAborted();
-    const { reason = "" } = options;
     const { user, host } = processLabels();
     const by = [user, host]
       .filter(Boolean)
@@ -3408,7 +3674,7 @@ class Client {
    * @returns {AsyncGenerator<string | undefined, void, void>}
    */
   watch(key, options = {}) {
-    return new Watch(this.#core, new KeySource(key), options).values();
+    return new Watch(this.#core, new KeySource(watchedName("the key", key)), options).values();
   }
 
   /**
@@ -3418,7 +3684,7 @@ class Client {
    * @returns {AsyncGenerator<string | undefined, void, void>}
    */
   watchLeader(name, options = {}) {
-    return new Watch(this.#core, new LeaderSource(name), options).values();
+    return new Watch(this.#core, new LeaderSource(watchedName("the name", name)), options).values();
   }
 
   /**
@@ -3474,7 +3740,7 @@ const lead = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) =>
 /**
  * Client.once, for the cluster of the environment.
  * @template T
- * @param {string} name @param {OnceOptions} options @param {(lock: Claim, run: JobRun) => T} job
+ * @param {string} name @param {OnceOptions | CronOptions} options @param {(lock: Claim, run: JobRun) => T} job
  * @returns {Promise<JobResult<Awaited<T>>>}
  */
 async function once(name, options, job) {

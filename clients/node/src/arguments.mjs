@@ -1,7 +1,11 @@
 // Checks of the arguments of public functions. A misplaced argument must throw, because ignoring it could leave a lock held.
 
 import { types } from "node:util";
-import { invalid } from "./errors.mjs";
+import { invalid, warn } from "./errors.mjs";
+
+const maxIgnoredOptions = 100; // that are reported
+/** @type {Set<string>} */
+const ignoredOptions = new Set(); // so that each is reported once
 
 /** Returns a word for the type of a value, also if the value is from another realm, as under Jest. @param {unknown} value */
 function typeName(value) {
@@ -26,20 +30,54 @@ export function checkWork(name, role, work) {
   }
 }
 
+/** Reports an option that has no effect. @param {string} name @param {string} option @param {string} problem */
+export function warnIgnoredOption(name, option, problem) {
+  if (ignoredOptions.has(option) || ignoredOptions.size >= maxIgnoredOptions) return;
+  ignoredOptions.add(option);
+  warn(`${name}: the option ${option} is ignored: ${problem}`, "IGNORED_OPTION");
+}
+
 /**
- * Checks that options are an object with known properties of the right types. A property may be null or undefined.
- * @param {string} name @param {unknown} options
- * @param {Record<string, string>} known The type of each option, as typeName returns it; "any" if it is checked elsewhere.
+ * Converts a value whose meaning is clear to a type, such as a number from an environment variable. It returns other values unchanged.
+ * @param {any} value @param {string} type
  */
-export function checkOptions(name, options, known) {
+function convert(value, type) {
+  const isText = typeof value === "string";
+  if (type === "boolean") return isText && /^\s*(false|f|no|n|off|0)\s*$/i.test(value) ? value : Boolean(value);
+  if (type === "number" && isText && value.trim() && !Number.isNaN(Number(value))) return Number(value);
+  if (type === "string") return value instanceof URL || types.isDate(value) ? value.toJSON() : value;
+  return value === false || value === "" ? undefined : value; // from condition && value, or from an empty variable
+}
+
+/**
+ * Checks options, and returns them as a plain object with the given types. It includes inherited options, so an AbortController
+ * stands for { signal }. Except for the type "any", null is the same as undefined.
+ * @param {string} name @param {any} options
+ * @param {Record<string, string>} known The type of each option, as typeName returns it; "any" if it is checked elsewhere.
+ * @param {"throw" | "warn"} [onUnknown] Version 1.1 ignored the unknown options of some functions, so those functions only warn.
+ * @returns {any}
+ */
+export function readOptions(name, options, known, onUnknown = "throw") {
+  if (options === undefined || options === null || options === false || options === "") return {};
   const type = typeName(options);
   if (type === "Promise") throw new TypeError(`${name}: got a Promise in place of the options: pass a function itself, not its result`);
-  if (type !== "object") throw new TypeError(`${name}: the options are ${type}, not an object`);
-  for (const [option, value] of Object.entries(/** @type {object} */ (options))) {
-    if (!Object.hasOwn(known, option)) throw invalid(name, `there is no option ${option}`);
-    if (value === undefined || value === null || known[option] === "any" || typeName(value) === known[option]) continue;
-    throw new TypeError(`${name}: ${option} must be of the type ${known[option]}, got ${typeName(value)}`);
+  if (!["object", "Module", "AbortController"].includes(type)) throw new TypeError(`${name}: the options are ${type}, not an object`);
+  for (const option of Object.keys(options).filter((key) => !Object.hasOwn(known, key))) {
+    if (onUnknown === "throw") throw invalid(name, `there is no option ${option}`);
+    warnIgnoredOption(name, option, `the options are ${Object.keys(known).join(", ")}`);
   }
+  /** @type {Record<string, unknown>} */
+  const checked = {};
+  for (const [option, wanted] of Object.entries(known)) {
+    const given = options[option];
+    if (given === undefined || (given === null && wanted !== "any")) continue;
+    const value = wanted === "any" ? given : convert(given, wanted);
+    if (value !== undefined && wanted !== "any" && typeName(value) !== wanted) {
+      throw new TypeError(`${name}: ${option} must be of the type ${wanted}, got ${typeName(given)}`);
+    }
+    checked[option] = value;
+  }
+  return checked;
 }
 
 /**
@@ -48,12 +86,13 @@ export function checkOptions(name, options, known) {
  * @returns {{ options: any, work?: (...args: any[]) => unknown }}
  */
 export function splitArguments(name, rest) {
-  const [first, second] = rest;
-  if (rest.length > 2 || (rest.length === 2 && typeof first === "function")) {
+  const given = rest.filter((argument) => argument !== undefined && argument !== null); // a wrapper passes on what it did not get
+  const [first, second] = given;
+  if (given.length > 2 || (given.length === 2 && typeof first === "function")) {
     throw new TypeError(`${name}: the function must be the last argument: pass (name, options, function)`);
   }
-  if (rest.length < 2 && typeof first !== "function") return { options: first === undefined ? {} : first };
-  const work = rest.length === 2 ? second : first;
+  if (given.length < 2 && typeof first !== "function") return { options: first };
+  const work = given.length === 2 ? second : first;
   checkWork(name, "last argument", work);
-  return { options: rest.length === 2 ? (first ?? {}) : {}, work: /** @type {() => unknown} */ (work) };
+  return { options: given.length === 2 ? first : undefined, work: /** @type {() => unknown} */ (work) };
 }

@@ -1,6 +1,6 @@
 // The handle that a caller gets for a lock or a leadership.
 
-import { checkOptions, checkString } from "./arguments.mjs";
+import { checkString, readOptions } from "./arguments.mjs";
 import { invalid, isRetryable } from "./errors.mjs";
 import { keepingProcessAlive } from "./timing.mjs";
 import { allowNotFound, lossyValue } from "./wire.mjs";
@@ -60,8 +60,7 @@ export class Claim {
   async put(key, value, options = {}) {
     checkString("the key", key);
     checkString(`${key}: the value`, value);
-    checkOptions(key, options, { temporary: "boolean" });
-    const { temporary = false } = options;
+    const { temporary = false } = readOptions(key, options, { temporary: "boolean" }, "warn");
     this.#hold.hasTemporaryKeys ||= temporary;
     await this.#notingLoss(this.#hold.writeKey(key, { put: { key, value, session: temporary ? this.session : "0" } }));
   }

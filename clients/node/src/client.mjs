@@ -1,6 +1,6 @@
 // The public client.
 
-import { checkOptions, checkString } from "./arguments.mjs";
+import { checkString, readOptions } from "./arguments.mjs";
 import { Core } from "./core.mjs";
 import { processLabels } from "./labels.mjs";
 import { runLead } from "./lead.mjs";
@@ -10,7 +10,14 @@ import { KeySource, LeaderSource, Watch } from "./watch.mjs";
 import { textOf } from "./wire.mjs";
 
 /** @import { Claim } from "./claim.mjs" */
-/** @import { ClientOptions, ElectOptions, JobResult, JobRun, Lead, LockOptions, OnceOptions, Take, WatchOptions } from "./types.mjs" */
+/** @import { ClientOptions, CronOptions, ElectOptions, JobResult, JobRun } from "./types.mjs" */
+/** @import { Lead, LockOptions, OnceOptions, Take, WatchOptions } from "./types.mjs" */
+
+/** Returns what a watch follows as a string. Version 1.1 accepted a number. @param {string} what @param {unknown} name */
+function watchedName(what, name) {
+  if (!Number.isInteger(name)) checkString(what, name);
+  return String(name);
+}
 
 /** A client of one cluster. Any number of tasks can share it. */
 export class Client {
@@ -48,11 +55,11 @@ export class Client {
    * call counts for another period, it ends with the code CLOCK_SKEW. A process warning of the type ConchWarning reports a result
    * that could not be recorded, and the clock skew of a job that failed.
    * @template T
-   * @param {string} name @param {OnceOptions} options @param {(lock: Claim, run: JobRun) => T} job
+   * @param {string} name @param {OnceOptions | CronOptions} options @param {(lock: Claim, run: JobRun) => T} job
    * @returns {Promise<JobResult<Awaited<T>>>}
    */
   async once(name, options, job) {
-    return runOnce(this.#core, name, options ?? {}, job);
+    return runOnce(this.#core, name, options, job);
   }
 
   /**
@@ -65,9 +72,8 @@ export class Client {
    */
   async resize(name, capacity, options = {}) {
     checkString("the name", name);
-    checkOptions(name, options, { reason: "string" });
+    const { reason = "" } = readOptions(name, options, { reason: "string" }, "warn");
     this.#core.signal.throwIfAborted();
-    const { reason = "" } = options;
     const { user, host } = processLabels();
     const by = [user, host]
       .filter(Boolean)
@@ -95,7 +101,7 @@ export class Client {
    * @returns {AsyncGenerator<string | undefined, void, void>}
    */
   watch(key, options = {}) {
-    return new Watch(this.#core, new KeySource(key), options).values();
+    return new Watch(this.#core, new KeySource(watchedName("the key", key)), options).values();
   }
 
   /**
@@ -105,7 +111,7 @@ export class Client {
    * @returns {AsyncGenerator<string | undefined, void, void>}
    */
   watchLeader(name, options = {}) {
-    return new Watch(this.#core, new LeaderSource(name), options).values();
+    return new Watch(this.#core, new LeaderSource(watchedName("the name", name)), options).values();
   }
 
   /**

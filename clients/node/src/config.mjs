@@ -1,7 +1,7 @@
 // The settings of a client, from its arguments and the environment.
 
 import { isIPv4 } from "node:net";
-import { checkOptions } from "./arguments.mjs";
+import { readOptions, warnIgnoredOption } from "./arguments.mjs";
 import { ConchError, messageOf } from "./errors.mjs";
 import { readTLSFiles, readText, secureOptions } from "./tls.mjs";
 
@@ -48,13 +48,14 @@ function joinEndpoints(endpoints) {
   return endpoints.join(",");
 }
 
-/** @param {ClientOptions} options */
-function checkClientOptions(options) {
-  checkOptions("Client", options, { token: "string", tls: "object", insecure: "boolean", cell: "string", logger: "any" });
-  const { logger } = options;
-  if (logger && (typeof logger.info !== "function" || typeof logger.warn !== "function")) {
-    throw new TypeError("Client: logger must have the methods info and warn, as console does");
-  }
+// A token may also be a Buffer, and a cell a number.
+const clientOptionTypes = { token: "any", tls: "object", insecure: "boolean", cell: "any", logger: "any" };
+
+/** Returns the logger if it is usable. @param {ClientOptions["logger"]} logger */
+function checkedLogger(logger) {
+  if (!logger || (typeof logger.info === "function" && typeof logger.warn === "function")) return logger;
+  warnIgnoredOption("Client", "logger", "it must have the methods info and warn, as console does");
+  return undefined;
 }
 
 /** Where a client connects, and how it authenticates. */
@@ -64,10 +65,11 @@ export class Config {
   /** @param {string | readonly string[] | undefined} endpoints @param {ClientOptions} options */
   constructor(endpoints, options) {
     const text = joinEndpoints(endpoints);
-    checkClientOptions(options);
-    this.#options = options;
+    const { cell, logger } = readOptions("Client", options, clientOptionTypes, "warn");
+    this.#options = options || {}; // not a copy, because the caller may replace the access token or the certificate in it
+    this.logger = checkedLogger(logger);
     this.endpoints = parseEndpoints(text);
-    this.cell = options.cell || process.env.CONCH_CELL?.trim();
+    this.cell = cell || process.env.CONCH_CELL?.trim();
     const { tls } = this.#readCredentials(); // a file that is missing or invalid now is an error of the caller
     if (!tls && /https:\/\//i.test(text)) {
       throw new ConchError("INVALID_ARGUMENT", "https:// asks for TLS: name the file with the authorities of the nodes in CONCH_CACERT");

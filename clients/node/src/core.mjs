@@ -32,7 +32,7 @@ export class Core {
   /** @param {string | readonly string[]} [endpoints] @param {ClientOptions} [options] */
   constructor(endpoints, options = {}) {
     const config = new Config(endpoints, options);
-    this.#logger = options.logger;
+    this.#logger = config.logger;
     /** Aborts when the client is closed. */
     this.signal = this.#closing.signal;
     this.limits = new Limits();

@@ -8,7 +8,7 @@ export { ConchError, Lost, NotGranted } from "./errors.mjs";
 export { Client };
 
 /** @import { Claim } from "./claim.mjs" */
-/** @import { ElectOptions, JobResult, JobRun, Lead, LockOptions, OnceOptions, Take } from "./types.mjs" */
+/** @import { CronOptions, ElectOptions, JobResult, JobRun, Lead, LockOptions, OnceOptions, Take } from "./types.mjs" */
 
 const settingVariables = ["CONCH_ENDPOINTS", "CONCH_CELL", "CONCH_CREDENTIAL_FILE", "CONCH_CACERT", "CONCH_CERT"];
 
@@ -46,7 +46,7 @@ export const lead = async (/** @type {string} */ name, /** @type {any[]} */ ...r
 /**
  * Client.once, for the cluster of the environment.
  * @template T
- * @param {string} name @param {OnceOptions} options @param {(lock: Claim, run: JobRun) => T} job
+ * @param {string} name @param {OnceOptions | CronOptions} options @param {(lock: Claim, run: JobRun) => T} job
  * @returns {Promise<JobResult<Awaited<T>>>}
  */
 export async function once(name, options, job) {

@@ -51,7 +51,7 @@ export async function runLead(core, name, rest) {
   const { options, work } = splitArguments(name, rest);
   const checked = new ClaimOptions("elections", name, options);
   if (!work) throw new TypeError(`${name}: lead needs the function that the leader runs as its last argument`);
-  return core.call(options.signal, async (signal) => {
+  return core.call(checked.signal, async (signal) => {
     for (let pauseMs = minCampaignPauseMs; ; pauseMs = Math.min(2 * pauseMs, maxCampaignPauseMs)) {
       let outcome;
       try {

@@ -2,12 +2,14 @@
 
 import { performance } from "node:perf_hooks";
 import { acquire } from "./acquire.mjs";
-import { checkOptions, checkString, checkWork } from "./arguments.mjs";
+import { checkString, checkWork, readOptions } from "./arguments.mjs";
 import { Claim } from "./claim.mjs";
-import { ConchError, Lost, NotGranted, warn } from "./errors.mjs";
+import { Lost, NotGranted, invalid, warn } from "./errors.mjs";
+import { clockSkewError, maxWriteAttempts, recordConflictError, warnNotRecorded, writeRecord } from "./job-outcome.mjs";
 import { JobRecord } from "./job-record.mjs";
 import { checkLabels, processLabels, withDefaultLabels } from "./labels.mjs";
 import { ClaimOptions } from "./options.mjs";
+import { PlannedJobCall } from "./planned-job.mjs";
 import { Schedule, maxSkewMs } from "./schedule.mjs";
 import { keepingProcessAlive, pause } from "./timing.mjs";
 import { textOf } from "./wire.mjs";
@@ -16,9 +18,10 @@ import { textOf } from "./wire.mjs";
 /** @import { Hold } from "./hold.mjs" */
 /** @import { JobResult, JobRun, OnceOptions } from "./types.mjs" */
 
-const maxWriteAttempts = 10; // while operators keep changing a record
-
 const onceOptionTypes = {
+  cron: "string",
+  graceMs: "number",
+  attempts: "number",
   retry: "boolean",
   signal: "AbortSignal",
   // Schedule and ClaimOptions check these options.
@@ -61,7 +64,10 @@ class JobState {
   }
 }
 
-/** One call of once: it acquires the job's lock, records the run that is due, runs the job, and records the result. */
+/**
+ * One call of once that works with nodes of every version: it acquires the job's lock, records the run that is due, runs the job, and
+ * records the result.
+ */
 class JobCall {
   #core;
   #name;
@@ -84,7 +90,7 @@ class JobCall {
     this.#retry = retry;
     checkLabels(name, labels);
     // By the label once, conch once tells other calls of a job from ordinary waiters.
-    const labelled = withDefaultLabels(labels, { once: `${everyMs / 1000}s` });
+    const labelled = withDefaultLabels(labels, { once: `${this.#schedule.every / 1000}s` });
     this.#lockOptions = { ttlMs, labels: labelled, lockDelayMs, atMostMs };
   }
 
@@ -142,10 +148,7 @@ class JobCall {
     const held = lock.remainingMs() > 0;
     const exit = outcome.status === "fulfilled" ? 0 : 1;
     const recordError = held && (await this.#recordEnd(lock, state, Math.floor(performance.now() - began), exit).catch((e) => e));
-    if (recordError) {
-      const problem = `job ${JSON.stringify(this.#name)} finished, but its result could not be recorded, so the run counts as lost`;
-      warn(`${problem}: ${recordError.message}`, recordError.code);
-    }
+    if (recordError) warnNotRecorded(this.#name, recordError);
     const skew = this.#skewError(state, true);
     if (outcome.status === "rejected" || !held) {
       if (skew) warn(skew.message, skew.code); // the caller gets the job's own error
@@ -185,7 +188,7 @@ class JobCall {
       const written = await this.#write(lock, state);
       if (written) return [state, run];
     }
-    throw this.#conflictError();
+    throw recordConflictError(this.#name);
   }
 
   /** @param {Hold} lock @param {JobState} state @param {number} elapsedMs @param {number} exit */
@@ -198,27 +201,14 @@ class JobCall {
       if (written) return;
       state = await this.#read(lock);
     }
-    throw this.#conflictError();
+    throw recordConflictError(this.#name);
   }
 
-  #conflictError() {
-    return new ConchError(
-      "UNAVAILABLE",
-      `key ${this.#key} changed during each of ${maxWriteAttempts} attempts to record the run: stop what writes it`,
-    );
-  }
-
-  /**
-   * Writes the record. false: it has changed since it was read, because conch once pause and rm do not take the lock.
-   * @param {Hold} lock @param {JobState} state
-   */
+  /** Writes the record. false: it has changed since it was read. @param {Hold} lock @param {JobState} state */
   async #write(lock, state) {
-    const key = this.#key;
-    const txn = { compares: [{ target: "MOD", key, number: state.revision }], success: [{ put: { key, value: state.record.encode() } }] };
-    const response = await lock.writeKey(key, { txn });
-    if (!response.results[0].txn.succeeded) return false;
-    state.revision = response.revision;
-    return true;
+    const revision = await writeRecord(lock, { value: state.record.encode() }, state.revision);
+    if (revision) state.revision = revision;
+    return Boolean(revision);
   }
 
   /** @param {JobState} state @returns {JobResult<never>} */
@@ -236,9 +226,7 @@ class JobCall {
   #skewError({ called, time, callTime }, ran) {
     const skewMs = Math.abs(called - time);
     if (skewMs <= maxSkewMs || this.#schedule.period(called).begin === this.#schedule.period(callTime).begin) return undefined;
-    const problem = `this machine's clock is ${Math.floor(skewMs / 1000)} s ${called > time ? "ahead of" : "behind"} the cluster's clock`;
-    const effect = `the call counted for another period; the job ${ran ? "ran" : "was skipped"}`;
-    return new ConchError("CLOCK_SKEW", `${this.#name}: ${problem}, so ${effect}: correct the clock that is wrong`, { ran });
+    return clockSkewError(this.#name, called - time, ran);
   }
 
   /** Throws an error, unless the job is to be retried. @param {unknown} error @param {number} attempt @returns {undefined} */
@@ -260,11 +248,13 @@ class JobCall {
 
 /**
  * Implements Client.once.
- * @param {Core} core @param {string} name @param {OnceOptions} options @param {(lock: Claim, run: JobRun) => unknown} job
+ * @param {Core} core @param {string} name @param {unknown} options @param {(lock: Claim, run: JobRun) => unknown} job
  */
 export async function runOnce(core, name, options, job) {
   checkString("the name", name);
   checkWork(name, "job", job);
-  checkOptions(name, options, onceOptionTypes);
-  return core.call(options.signal, async (signal) => new JobCall(core, name, options, signal).call(job));
+  const checked = readOptions(name, options, onceOptionTypes);
+  if ((checked.cron ?? checked.everyMs) === undefined) throw invalid(name, "cron or everyMs is required, such as { cron: '30 2 * * *' }");
+  const Call = (checked.cron ?? checked.graceMs ?? checked.attempts) === undefined ? JobCall : PlannedJobCall;
+  return core.call(checked.signal, async (signal) => new Call(core, name, checked, signal).call(job));
 }

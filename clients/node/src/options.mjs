@@ -1,6 +1,6 @@
 // The options of locks and elections.
 
-import { checkOptions, checkString } from "./arguments.mjs";
+import { checkString, readOptions } from "./arguments.mjs";
 import { Claim } from "./claim.mjs";
 import { ConchError, invalid } from "./errors.mjs";
 import { checkLabels } from "./labels.mjs";
@@ -34,18 +34,20 @@ const optionTypes = {
 
 /** The checked options of one call of lock or elect. */
 export class ClaimOptions {
-  /** @param {"locks" | "elections"} kind @param {string} name @param {LockOptions & ElectOptions} options */
-  constructor(kind, name, options) {
+  /** @param {"locks" | "elections"} kind @param {string} name @param {unknown} given */
+  constructor(kind, name, given) {
     if (!name) throw new ConchError("INVALID_ARGUMENT", "name: it is empty: 1 to 512 bytes are allowed");
     checkString("the name", name);
-    checkOptions(name, options, optionTypes);
+    /** @type {LockOptions & ElectOptions} */
+    const options = readOptions(name, given, optionTypes);
     const { waitMs, ttlMs = defaultTtlMs } = options;
     if (!((waitMs ?? 0) >= 0 && ttlMs > 0 && ttlMs < Infinity)) throw invalid(name, `waitMs ${waitMs}, ttlMs ${ttlMs}: want milliseconds`);
     this.kind = kind;
     this.name = name;
     /** undefined: for ever. */
-    this.waitMs = waitMs === Infinity ? undefined : (waitMs ?? undefined);
+    this.waitMs = waitMs === Infinity ? undefined : waitMs;
     this.ttlMs = ttlMs;
+    this.signal = options.signal;
     /** The request without its session and its timeout. */
     this.fields = claimFields(kind, name, options);
     /** The locks that the caller holds while it waits. */

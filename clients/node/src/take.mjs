@@ -16,7 +16,7 @@ import { ClaimOptions } from "./options.mjs";
 export async function take(core, kind, name, rest) {
   const { options, work } = splitArguments(name, rest);
   const checked = new ClaimOptions(kind, name, options);
-  return core.call(options.signal, async (signal) => {
+  return core.call(checked.signal, async (signal) => {
     const hold = await acquire(core, checked, signal);
     return work ? runWhileHeld(hold, work) : new Claim(hold);
   });

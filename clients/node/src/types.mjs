@@ -63,10 +63,17 @@
  * @typedef {object} ScheduleOptions
  * @property {number} everyMs The length of a period, from 1 s to 366 days.
  * @property {string} [at] The time of day at which a period starts, as HH:MM; 00:00 by default.
- * @property {string} [timeZone] The time zone of at, such as Europe/Rome, for periods over one hour; by default that of this machine.
+ * @property {string} [timeZone] The time zone of cron, and of at for periods over one hour, such as Europe/Rome. The default is the zone
+ *   of this machine, or CRON_TZ with cron.
+ * @property {number} [graceMs] The job is reported as late if no run has started this long after its due time.
+ * @property {number} [attempts] Is retry, but with at most this many runs in a period, on all machines together.
  * @property {boolean} [retry] Reruns a failed job, here or on another machine, until it succeeds or the period ends.
  */
 /** @typedef {ScheduleOptions & Pick<Options, "ttlMs" | "signal" | "labels" | "lockDelayMs" | "atMostMs">} OnceOptions */
+/**
+ * cron gives the due times, such as "30 2 * * 1-5", and each starts a period. cron, graceMs and attempts need nodes of version 1.2.
+ * @typedef {{ cron: string } & Omit<OnceOptions, "everyMs" | "at">} CronOptions
+ */
 /**
  * @typedef {object} JobRun A run of a once-per-period job.
  * @property {Date} begin The start of the period.

@@ -1,6 +1,6 @@
 // Watches of keys and leaders.
 
-import { checkOptions, checkString } from "./arguments.mjs";
+import { readOptions } from "./arguments.mjs";
 import { ConchError, isTransient } from "./errors.mjs";
 import { Exchange } from "./exchange.mjs";
 import { linkSignals, now, pause } from "./timing.mjs";
@@ -19,7 +19,6 @@ export class KeySource {
 
   /** @param {string} key */
   constructor(key) {
-    checkString("the key", key);
     this.name = key;
     this.path = pathOf("keys", key);
   }
@@ -49,7 +48,6 @@ export class LeaderSource {
 
   /** @param {string} name */
   constructor(name) {
-    checkString("the name", name);
     this.name = name;
     this.path = pathOf("elections", name);
   }
@@ -108,6 +106,7 @@ class WatchPoll {
 export class Watch {
   #core;
   #source;
+  /** @type {WatchOptions} */
   #options;
   #signal;
   /** @type {any} */
@@ -118,10 +117,9 @@ export class Watch {
 
   /** @param {Core} core @param {KeySource | LeaderSource} source @param {WatchOptions} options */
   constructor(core, source, options) {
-    checkOptions(source.name, options, { signal: "AbortSignal", onConnection: "function" });
     this.#core = core;
     this.#source = source;
-    this.#options = { ...options };
+    this.#options = readOptions(source.name, options, { signal: "AbortSignal", onConnection: "function" }, "warn");
     this.#signal = core.signal;
   }
 

@@ -13,8 +13,11 @@ export function pathOf(kind, name) {
   }
 }
 
+/** @type {Record<string, string | undefined>} */
+const newerServices = { ResizeSemaphore: "Locks", PlanRun: "Jobs" }; // by method
+
 /** @param {string} method */
-const serviceOf = (method) => (method === "ResizeSemaphore" ? "Locks" : "Conch");
+const serviceOf = (method) => newerServices[method] ?? "Conch";
 
 /** @param {string} method */
 export const rpcPath = (method) => `/text/conch.v1.${serviceOf(method)}/${method}`;

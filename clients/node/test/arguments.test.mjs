@@ -15,16 +15,15 @@ test("lock, elect and lead reject misplaced arguments before they send a request
     [[{}, work, {}], /must be the last argument/],
     [[work()], /not its result/],
     [[{}, work()], /last argument is Promise, not a function/],
-    [[{}, undefined], /last argument is undefined, not a function/],
     [[{}, {}], /last argument is object, not a function/],
-    [[null], /options are null/],
     [[30_000, work], /options are number/],
     [["value", work], /options are string/],
     [[["other"], work], /options are Array/],
     [[new Map(), work], /options are Map/],
     [[new AbortController().signal, work], /options are AbortSignal/],
     [[{ signal: new AbortController() }, work], /signal must be of the type AbortSignal/],
-    [[{ waitMs: "500" }, work], /waitMs must be of the type number, got string/],
+    [[{ waitMs: "5s" }, work], /waitMs must be of the type number, got string/],
+    [[{ value: 7 }, work], /value must be of the type string, got number/],
     [[{ shared: "false" }, work], /shared must be of the type boolean/],
     [
       [
@@ -53,7 +52,6 @@ test("the other methods reject wrong arguments", async (t) => {
   await client.lock("name", async (lock) => {
     await lock.put("key", "value", { temporary: true });
     await assert.rejects(lock.put("key", "value", true), /options are boolean/);
-    await assert.rejects(lock.put("key", "value", { temporay: true }), /no option temporay/);
     await assert.rejects(lock.put(7, "value"), /key is number/);
   });
   await client.resize("name", 2, { reason: "load" });
@@ -73,6 +71,5 @@ test("a client takes its endpoints as a string or a list", async (t) => {
   assert.throws(() => new Client([]), /list of endpoints is empty/);
   assert.throws(() => new Client([7654]), /list of strings/);
   assert.throws(() => new Client({ endpoints: node.endpoint }), /followed by the options/);
-  assert.throws(() => new Client(node.endpoint, { cel: "billing" }), /no option cel/);
-  assert.throws(() => new Client(node.endpoint, { logger: console.log }), /methods info and warn/);
+  assert.throws(() => new Client(node.endpoint, { insecure: "false" }), /insecure must be of the type boolean/);
 });

@@ -1,0 +1,197 @@
+// One call of a job whose steps the cluster plans, with the request PlanRun. Such a call needs no cron parser.
+
+import { performance } from "node:perf_hooks";
+import { acquire } from "./acquire.mjs";
+import { Claim } from "./claim.mjs";
+import { ConchError, Lost, NotGranted, hasCode, invalid, warn } from "./errors.mjs";
+import { clockSkewError, maxWriteAttempts, recordConflictError, warnNotRecorded, writeRecord } from "./job-outcome.mjs";
+import { checkLabels, processLabels, withDefaultLabels } from "./labels.mjs";
+import { ClaimOptions } from "./options.mjs";
+import { Schedule, hourMs, maxEveryMs } from "./schedule.mjs";
+import { keepingProcessAlive, pause } from "./timing.mjs";
+
+/** @import { Core } from "./core.mjs" */
+/** @import { Hold } from "./hold.mjs" */
+/** @import { CronOptions, JobResult, JobRun, OnceOptions } from "./types.mjs" */
+
+const maxAttempts = 2 ** 30; // as the cluster allows
+
+/**
+ * Returns the name of the time zone that conch once would use on this machine.
+ * @param {string} name @param {Partial<OnceOptions & CronOptions>} options
+ */
+function defaultTimeZone(name, { cron, everyMs = 0 }) {
+  if (!cron && everyMs <= hourMs) return "UTC"; // such periods ignore the time zone
+  if (cron && process.env.CRON_TZ) return process.env.CRON_TZ;
+  const variable = process.env.TZ?.replace(/^:/, "").replace(/^\/.*zoneinfo\//, "");
+  if (variable === "" || variable === "UTC0") return "UTC";
+  if (variable && !variable.startsWith("/")) return variable;
+  const { timeZone } = new Intl.DateTimeFormat().resolvedOptions();
+  if (timeZone && timeZone !== "Etc/Unknown") return timeZone;
+  throw invalid(name, "this machine's time zone has no name: set timeZone, such as Europe/Rome");
+}
+
+/** Checks the options, and returns them as fields of PlanRun. @param {string} name @param {Partial<OnceOptions & CronOptions>} options */
+function scheduleFields(name, options) {
+  const { cron, everyMs = NaN, at, timeZone, graceMs, attempts, retry } = options;
+  if (graceMs !== undefined && !(graceMs >= 1000 && graceMs <= maxEveryMs)) {
+    throw invalid(name, `graceMs must be between 1 s and 366 days, got ${graceMs}`);
+  }
+  if (attempts !== undefined && !(Number.isInteger(attempts) && attempts >= 1 && attempts <= maxAttempts)) {
+    throw invalid(name, `attempts must be a whole number between 1 and ${maxAttempts}, got ${attempts}`);
+  }
+  if (cron && (options.everyMs ?? at) !== undefined) throw invalid(name, "cron defines the whole schedule: remove everyMs and at");
+  if (cron === "") throw invalid(name, "cron is empty: give an expression such as 30 2 * * *");
+  if (timeZone !== undefined && !(timeZone && typeof timeZone === "string")) {
+    throw invalid(name, `unknown time zone ${JSON.stringify(timeZone)}: use a name such as Europe/Rome`);
+  }
+  const periods = cron ? { cron } : { everyMs, atMs: Schedule.of(name, { everyMs, at }).at };
+  return { ...periods, tz: timeZone ?? defaultTimeZone(name, options), graceMs: graceMs && Math.ceil(graceMs), attempts, retry };
+}
+
+/** @param {Record<string, any>} run A run in a plan. @returns {JobRun} */
+function plannedRun({ beginUnixMs, endUnixMs, startedUnixMs, attempt = 0, missed = 0, host = "", exited, exitCode = 0 }) {
+  const [begin, end, started] = [beginUnixMs, endUnixMs, startedUnixMs].map((ms) => new Date(Number(ms ?? 0)));
+  return { begin, end, attempt, missed, host, started, exit: exited ? exitCode : undefined };
+}
+
+/** One call of once with cron, graceMs or attempts. docs/wire-protocol.md has its steps. */
+export class PlannedJobCall {
+  #core;
+  #name;
+  #fields; // of every PlanRun request
+  #retries;
+  #lockOptions;
+  #signal; // ends waits and retries
+  #state = ""; // of the last plan that was carried out
+  /** @type {{ error: unknown } | undefined} */
+  #failure; // of this call's last attempt
+
+  /** @param {Core} core @param {string} name @param {Partial<OnceOptions & CronOptions>} options @param {AbortSignal} signal */
+  constructor(core, name, options, signal) {
+    const { cron, everyMs = 0, retry, attempts, ttlMs, labels = {}, lockDelayMs, atMostMs } = options;
+    checkLabels(name, labels);
+    const { host, user } = { ...processLabels(), ...labels };
+    this.#core = core;
+    this.#name = name;
+    this.#fields = { name, host, user, ...scheduleFields(name, options) };
+    this.#retries = Boolean(retry || attempts);
+    // By the label once, conch once tells other calls of a job from ordinary waiters.
+    this.#lockOptions = { ttlMs, labels: withDefaultLabels(labels, { once: cron ? "cron" : `${everyMs / 1000}s` }), lockDelayMs, atMostMs };
+    this.#signal = signal;
+  }
+
+  /** @param {(lock: Claim, run: JobRun) => unknown} job @returns {Promise<JobResult<any>>} */
+  async call(job) {
+    let lock = await this.#lock(0).catch((error) => {
+      if (!(error instanceof NotGranted)) throw error;
+      return undefined;
+    });
+    for (;;) {
+      let plan;
+      try {
+        plan = await this.#planStart(lock);
+        if (lock && plan?.action === "RUN") {
+          const { result, next } = await keepingProcessAlive(this.#run(lock, plan, job));
+          if (result) return result;
+          plan = next;
+        }
+      } finally {
+        await lock?.close(); // a lost lock is reported as the failure of the attempt
+      }
+      plan ??= await this.#plan(undefined, {}, this.#signal);
+      if (plan.action !== "WAIT") return this.#skipped(plan);
+      await pause(Number(plan.delayMs ?? 0), this.#signal);
+      lock = await this.#lock(Number(plan.waitMs ?? 0));
+    }
+  }
+
+  /** @param {number} waitMs */
+  async #lock(waitMs) {
+    const lock = await acquire(this.#core, new ClaimOptions("locks", this.#name, { ...this.#lockOptions, waitMs }), this.#signal);
+    lock.hasWork = true;
+    lock.needsRelease = true;
+    return lock;
+  }
+
+  /** Returns the next step. undefined: the lock was lost, and the call may try again. @param {Hold | undefined} lock */
+  async #planStart(lock) {
+    try {
+      return await this.#plan(lock, {}, this.#signal);
+    } catch (error) {
+      if (!(error instanceof Lost)) throw error;
+      this.#fail(error);
+      return undefined;
+    }
+  }
+
+  /**
+   * Runs the job, and records its end. It returns the result of a success. After a failure, it returns the next step if that is known.
+   * @param {Hold} lock @param {Record<string, any>} plan @param {(lock: Claim, run: JobRun) => unknown} job
+   * @returns {Promise<{ result?: JobResult<unknown>, next?: Record<string, any> }>}
+   */
+  async #run(lock, plan, job) {
+    const began = performance.now();
+    const [outcome] = await Promise.allSettled([(async () => job(new Claim(lock), plannedRun(plan.run)))()]);
+    const end = { ended: true, exitCode: outcome.status === "fulfilled" ? 0 : 1, durationMs: Math.floor(performance.now() - began) };
+    const held = lock.remainingMs() > 0;
+    let next, recordError;
+    try {
+      if (held) next = await this.#plan(lock, end); // an aborted job is recorded too
+    } catch (/** @type {any} */ error) {
+      recordError = error;
+      warnNotRecorded(this.#name, error);
+    }
+    const skew = plan.skewMs && clockSkewError(this.#name, Number(plan.skewMs), true);
+    if (outcome.status === "rejected" || !held) {
+      if (skew) warn(skew.message, skew.code); // the caller gets the job's own error
+      this.#fail(outcome.status === "rejected" ? outcome.reason : lock.signal.reason);
+      return { next };
+    }
+    if (skew) throw skew;
+    const run = { ...plannedRun(plan.run), exit: 0 };
+    return { result: { ran: true, paused: false, value: outcome.value, run, ...(recordError && { recordError }) } };
+  }
+
+  /** Throws an error, unless the job may be retried. @param {unknown} error */
+  #fail(error) {
+    if (!this.#retries || this.#signal.aborted) throw error;
+    this.#failure = { error };
+  }
+
+  /**
+   * Returns the result of a call that has nothing more to run. It throws the call's own failure, unless a later run has succeeded.
+   * @param {Record<string, any>} plan @returns {JobResult<never>}
+   */
+  #skipped(plan) {
+    const run = plan.run && plannedRun(plan.run);
+    if (this.#failure && run?.exit !== 0) throw this.#failure.error;
+    if (plan.action === "PAUSED") return { ran: false, paused: true };
+    if (plan.skewMs) throw clockSkewError(this.#name, Number(plan.skewMs), false);
+    return { ran: false, paused: false, run };
+  }
+
+  /**
+   * Requests a plan, and writes its record.
+   * @param {Hold | undefined} lock @param {object} end Describes the run that has ended, if any. @param {AbortSignal} [signal]
+   * @returns {Promise<Record<string, any>>}
+   */
+  async #plan(lock, end, signal) {
+    const body = () => ({ ...this.#fields, ...end, token: lock?.token, state: this.#state, calledUnixMs: Date.now() });
+    for (let i = 0; i < maxWriteAttempts; i++) {
+      const plan = await this.#core.transport.request("PlanRun", body, { signal }).catch((error) => {
+        if (!hasCode(error, "NOT_ENABLED")) throw error;
+        const problem = `${this.#name}: cron, graceMs and attempts need Conch 1.2 or later`;
+        throw new ConchError(error.code, `${problem}: ${error.message.replace(/ \(\w+\)$/, "")}`, error.details);
+      });
+      const record = { value: plan.record, valueBase64: plan.recordBase64 };
+      if (lock && (record.value || record.valueBase64)) {
+        const revision = await writeRecord(lock, record, plan.modRevision ?? "0");
+        if (!revision) continue;
+      }
+      this.#state = plan.state ?? "";
+      return plan;
+    }
+    throw recordConflictError(this.#name);
+  }
+}

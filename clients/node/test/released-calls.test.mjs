@@ -1,0 +1,74 @@
+// Calls that the types forbid, but that worked with version 1.1.
+
+import assert from "node:assert";
+import { test } from "node:test";
+import { Client } from "../src/index.mjs";
+import { granted, startFakeNode } from "./helpers.mjs";
+
+/** Starts a node that grants everything. last has the last request of each method. */
+async function startRecordingNode(t) {
+  const last = {};
+  const { endpoint } = await startFakeNode(t, (method, body, response) => {
+    if (method.includes("after=")) return undefined;
+    last[method] = { ...body, authorization: response.req.headers.authorization };
+    return { ...granted, succeeded: true, kvs: [{ value: "value" }], alive: body.sessions, results: [{ txn: { succeeded: true } }] };
+  });
+  return { endpoint, last };
+}
+
+test("options whose meaning is clear are converted", async (t) => {
+  const { endpoint, last } = await startRecordingNode(t);
+  const client = new Client(endpoint);
+  await client.lock("name", { ttlMs: "600000", waitMs: "0", shared: 1, signal: false }, (lock) => lock.put("k", "v", { temporary: "yes" }));
+  assert.deepEqual([last.OpenSession.ttlMs, last.Acquire.try, last.Acquire.items[0].mode], [600_000, true, "SHARED"]);
+  assert.equal(last.Txn.success[0].put.session, granted.session);
+  await client.elect("name", { ttlMs: 600_000, value: new URL("http://primary/") }, () => {});
+  assert.equal(last.Campaign.value, "http://primary/");
+});
+
+test("missing arguments may be passed on as undefined or null", async (t) => {
+  const { endpoint } = await startRecordingNode(t);
+  for (const rest of [[null], [false], [{ waitMs: "" }], [{ waitMs: false }], [{}, undefined], [undefined, undefined], [{}, null]]) {
+    const lock = await new Client(endpoint).lock("name", ...rest);
+    await lock.release();
+  }
+});
+
+test("an object that inherits its signal stands for the option signal", async (t) => {
+  const { endpoint } = await startRecordingNode(t);
+  const client = new Client(endpoint);
+  const stop = new AbortController();
+  const lock = await client.lock("name", { ttlMs: 600_000 });
+  const watches = [client.watch(7, stop), client.watch("key", Object.create({ signal: lock.signal }))];
+  for (const watch of watches) assert.equal((await watch.next()).value, "value");
+  stop.abort();
+  await lock.release();
+  await assert.rejects(watches[0].next(), { name: "AbortError" });
+  await assert.rejects(watches[1].next(), { name: "Lost" });
+  await assert.rejects(client.lock("name", stop), { name: "AbortError" });
+});
+
+test("the access token may be a Buffer, and may be replaced in the options", async (t) => {
+  const { endpoint, last } = await startRecordingNode(t);
+  const options = { token: Buffer.from("first"), tls: false, insecure: 1 };
+  const client = new Client(endpoint, options);
+  await client.get("key");
+  assert.equal(last.Range.authorization, "Bearer first");
+  options.token = "second";
+  await client.get("key");
+  assert.equal(last.Range.authorization, "Bearer second");
+});
+
+test("an unknown option of Client, put, watch or resize causes one warning", async (t) => {
+  const warned = [];
+  t.mock.method(process, "emitWarning", (message) => warned.push(/option (\w+) is ignored/.exec(message)[1]));
+  const { endpoint } = await startRecordingNode(t);
+  for (let i = 0; i < 2; i++) {
+    const client = new Client(endpoint, { endpoints: endpoint, logger: true });
+    await client.lock("name", { ttlMs: 600_000 }, (lock) => lock.put("key", "value", { temporay: true }));
+    await client.watch("key", { waitMs: 1 }).next();
+    await client.resize("name", 2, { by: "me" });
+    await assert.rejects(client.lock("name", { wait: 1 }), /no option wait/);
+  }
+  assert.deepEqual(warned, ["endpoints", "logger", "temporay", "waitMs", "by"]);
+});
