@@ -48,6 +48,24 @@ func TestNodeWithCluster(t *testing.T) {
 	runNodeTests(t, "node", "cluster/*.test.mjs", scriptEnv(startAtNewestLevel(t)))
 }
 
+// TestNodeJobsWithReleasedNodes checks that everyMs works with nodes that lack PlanRun, and that the newer options say what they need.
+func TestNodeJobsWithReleasedNodes(t *testing.T) {
+	tier.Require(t, tier.Full, "starts a cluster of version 1.1.0")
+	t.Parallel()
+	c := prepare(t)
+	for _, n := range c.Nodes() {
+		n.Binary = released.All[3].NeedProgram(t)
+	}
+	startAll(t, c)
+	runNode(t, c, `
+const everyMs = 3_600_000;
+for (const options of [{ cron: "@daily" }, { everyMs, graceMs: 60_000 }, { everyMs, attempts: 2 }]) {
+  await assert.rejects(conch.once("job", options, assert.fail), { code: "NOT_ENABLED", message: /need Conch 1.2 or later/ });
+}
+assert((await conch.once("job", { everyMs }, () => {})).ran);
+`)
+}
+
 func startAtNewestLevel(t *testing.T) *cluster.Cluster {
 	c := start(t)
 	client := dial(t, c)
