@@ -10,6 +10,7 @@ async function startRecordingNode(t) {
   const last = {};
   const { endpoint } = await startFakeNode(t, (method, body, response) => {
     if (method.includes("after=")) return undefined;
+    if (method === "ShowSession") return { session: { locks: ["name"], elections: ["name"] } };
     last[method] = { ...body, authorization: response.req.headers.authorization };
     return { ...granted, succeeded: true, kvs: [{ value: "value" }], alive: body.sessions, results: [{ txn: { succeeded: true } }] };
   });
