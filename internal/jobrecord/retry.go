@@ -24,14 +24,22 @@ func retryBackoff(s Schedule, attempt int) time.Duration {
 }
 
 // OwnRetryBackoff returns how long the caller of a failed attempt waits before it tries the next.
-func OwnRetryBackoff(s Schedule, attempt int) time.Duration {
+func OwnRetryBackoff(s Schedule, attempt, maxAttempts int) time.Duration {
 	backoff := retryBackoff(s, attempt)
+	if maxAttempts <= 0 {
+		return backoff
+	}
 	return backoff + min(backoff/2, maxRetryHandicap)
 }
 
 // RetryDelay returns how long any caller must still wait before it repeats the last run. now is on the cluster's clock. The backoff
 // counts from the recorded end of that run, or from its start if the run was lost. The job must have a run.
-func RetryDelay(r *Record, s Schedule, now time.Time) time.Duration {
+//
+// Only callers with a limit share the backoff. Callers without a limit have no attempts to save, and released versions run at once.
+func RetryDelay(r *Record, s Schedule, maxAttempts int, now time.Time) time.Duration {
+	if maxAttempts <= 0 {
+		return 0
+	}
 	last := r.Last()
 	backoff, since := retryBackoff(s, last.Attempt), last.Started
 	if last.Ended != nil {

@@ -39,8 +39,8 @@
 // must start after the last run was called, and over half of the shorter Every after the last period began.
 //
 // With [Caller.Retry], a call waits for the lock, and step 3 also repeats the last period's run until a run
-// succeeds, the period ends, or [Caller.Attempts] runs have started. All callers count the backoff from the recorded
-// end of the failed run, and wait for it without the lock.
+// succeeds, the period ends, or [Caller.Attempts] runs have started. The caller of a failed run backs off without the
+// lock. With Attempts, so do all other callers, counting from the recorded end of that run.
 //
 // With [Caller.Join], a call also waits for the lock. It then reports the run of the period in which it was called,
 // and never starts a later period's run.

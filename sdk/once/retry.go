@@ -49,7 +49,7 @@ func (c *Caller) runUntilDone() error {
 		case e.Final || (e.Exit == 0 && !e.Lost) || !c.mayRepeat(run):
 			return c.result(e.Err)
 		default:
-			delay = backoffError(jobrecord.OwnRetryBackoff(c.Schedule, run.Attempt))
+			delay = backoffError(jobrecord.OwnRetryBackoff(c.Schedule, run.Attempt, c.Attempts))
 			c.noteFailure(run, e.Err)
 		}
 		if err = c.Cell.Pause(time.Duration(delay)); err == nil {
@@ -107,7 +107,7 @@ func (c *Caller) boundResult(r *Record, paused bool) error {
 // checkBackoff returns a backoffError if the call must wait before it repeats the record's last run. now is the cluster's time.
 func (c *Caller) checkBackoff(r *Record, now time.Time) error {
 	last := r.Last()
-	delay := jobrecord.RetryDelay(r, c.Schedule, now)
+	delay := jobrecord.RetryDelay(r, c.Schedule, c.Attempts, now)
 	if delay == 0 || last.Token == c.state.backedOffToken {
 		return nil
 	}

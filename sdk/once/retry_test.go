@@ -176,9 +176,24 @@ func TestResultAfterOwnFailure(t *testing.T) {
 func TestBackoffEndsWithThePeriod(t *testing.T) {
 	inFleet(t, func(t *testing.T, f *fleet) {
 		command := exits(time.Hour-500*time.Millisecond, 5)
-		first, second := f.call("a", Caller{Retry: true}, command), f.call("b", Caller{Retry: true}, command)
+		first, second := f.call("a", Caller{Attempts: 3}, command), f.call("b", Caller{Attempts: 3}, command)
 		if err := first(); !errors.Is(err, errFailed) || skippedRun(t, second()).Host != "a" || len(f.starts) != 1 {
 			t.Errorf("got %v after the runs %v", err, f.starts)
+		}
+	})
+}
+
+// TestRetryWithoutLimitBacksOffAlone pins the timing of version 1.1, on which scripts with their own timeout or retry loop depend.
+func TestRetryWithoutLimitBacksOffAlone(t *testing.T) {
+	inFleet(t, func(t *testing.T, f *fleet) {
+		command := exits(0, 5, 5, 5, 0)
+		first := f.call("a", Caller{Retry: true}, command)
+		time.Sleep(4 * time.Second)
+		if err := f.call("b", Caller{Retry: true}, command)(); err != nil || skippedRun(t, first()).Host != "b" {
+			t.Errorf("the second caller got %v", err)
+		}
+		if want := []start{{"a", 0}, {"a", time.Second}, {"a", 3 * time.Second}, {"b", 4 * time.Second}}; !slices.Equal(f.starts, want) {
+			t.Errorf("got the runs %v, want %v", f.starts, want)
 		}
 	})
 }

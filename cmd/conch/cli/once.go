@@ -61,9 +61,9 @@ Other jobs are reported only after a whole period without a run.
 
 By default, a run that fails or crashes is not repeated in the same period. With --retry, CMD is
 restarted on any calling machine until it exits with code 0 or the period ends. Calls with --retry
-wait while another machine runs CMD, so that they can take over if it fails. All machines share the
-delay between attempts, which doubles from 1s to at most 5m or a tenth of the period. --retry may
-repeat a successful run if the machine loses its connection before it records the success.
+wait while another machine runs CMD, so that they can take over if it fails. The delay between
+retries doubles from 1s to at most 5m or a tenth of the period; with --attempts, all machines share it.
+--retry may repeat a successful run if the machine loses its connection before it records the success.
 
 With --join, the exit code is that of the period's run on any machine, 70 if that run was lost, and 75
 if the job is paused (see -E) or the period ended without a run.

@@ -82,8 +82,8 @@ func (p *planner) planStart() error {
 		p.noteSkew()
 	case p.request.GetToken() == 0:
 		p.planWait(0)
-	case run.Attempt > 1 && p.needsBackoff():
-		p.planBackoff(jobrecord.RetryDelay(&p.record, p.schedule, p.clock.Now))
+	case run.Attempt > 1 && p.remainingBackoff() > 0:
+		p.planBackoff(p.remainingBackoff())
 	default:
 		return p.planRun(run)
 	}
@@ -115,10 +115,13 @@ func (p *planner) coveringRun() *jobrecord.Run {
 	return jobrecord.RunOfPeriod(&p.record, jobrecord.Period{Begin: begin, End: begin.Add(time.Millisecond)})
 }
 
-// needsBackoff reports whether the call must wait before it repeats the last run. A call waits only once for each run, so that it
+// remainingBackoff returns how long the call must wait before it repeats the last run. A call waits only once for each run, so that it
 // advances even if the cluster's clock does not.
-func (p *planner) needsBackoff() bool {
-	return p.record.Last().Token != p.state.backedOffToken && jobrecord.RetryDelay(&p.record, p.schedule, p.clock.Now) > 0
+func (p *planner) remainingBackoff() time.Duration {
+	if p.record.Last().Token == p.state.backedOffToken {
+		return 0
+	}
+	return jobrecord.RetryDelay(&p.record, p.schedule, int(p.request.GetAttempts()), p.clock.Now)
 }
 
 // planBackoff tells the caller to wait before it repeats the last run, and binds the call to that run's period.
@@ -165,7 +168,7 @@ func (p *planner) planEnd() (err error) {
 	jobrecord.KeepStderr(&p.record, run.Token, "")
 	p.state.periodUnixMillis, p.state.ownToken = run.Begin.UnixMilli(), run.Token
 	if _, due := p.dueRun(); due && !p.record.Paused(p.clock.Now) {
-		p.planBackoff(jobrecord.OwnRetryBackoff(p.schedule, run.Attempt))
+		p.planBackoff(jobrecord.OwnRetryBackoff(p.schedule, run.Attempt, int(p.request.GetAttempts())))
 	}
 	p.response.Run = encodeRun(run)
 	p.response.Record, err = p.record.Encode()
