@@ -8,12 +8,12 @@ import (
 // MaxStderrBytes limits the standard error that a record stores.
 const MaxStderrBytes = 2 << 10
 
-// KeepStderr stores the end of a failed run's standard error, and removes that of earlier runs. The text may be empty. KeepStderr has
-// no effect if the run with that token has not ended with a non-zero exit code.
-func KeepStderr(r *Record, token uint64, text string) {
+// KeepStderr stores the end of a failed or lost run's standard error, and removes that of earlier runs. The text may be empty. The
+// run with that token must be over. KeepStderr returns false, and has no effect, if that run has succeeded or is not the last run.
+func KeepStderr(r *Record, token uint64, text string) bool {
 	last := r.Last()
-	if last == nil || last.Token != token || last.Exit == nil || *last.Exit == 0 {
-		return
+	if last == nil || last.Token != token || !last.failed(false) {
+		return false
 	}
 	for i := range r.Runs {
 		r.Runs[i].Stderr = ""
@@ -24,4 +24,5 @@ func KeepStderr(r *Record, token uint64, text string) {
 		start++
 	}
 	last.Stderr = text[start:]
+	return true
 }

@@ -68,9 +68,8 @@ retries doubles from 1s to at most 5m or a tenth of the period; with --attempts,
 With --join, the exit code is that of the period's run on any machine, 70 if that run was lost, and 75
 if the job is paused (see -E) or the period ended without a run.
 
-With --keep-stderr, CMD's standard error is a pipe, and is still passed on. Only the newest failed run
-keeps its text, unless it lost its lock. Everyone who may observe the lock can read that text, and
-backups contain it.
+With --keep-stderr, CMD's standard error is a pipe, and is still passed on. Only the newest failed or
+lost run keeps its text. Everyone who may observe the lock can read that text, and backups contain it.
 
 CMD runs under the lock NAME, with the same signal handling and environment variables as in
 conch lock. CONCH_PERIOD contains the start time of the period.

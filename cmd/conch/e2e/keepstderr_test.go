@@ -44,3 +44,23 @@ echo data; head -c 300000 /dev/zero | tr '\0' x >&2; echo ' disk full' >&2; exit
 		t.Errorf("the record has %s", got.out)
 	}
 }
+
+// TestKeepStderrOfALostRun ends the lock during the run, as --at-most does, but only after the command has written its text.
+func TestKeepStderrOfALostRun(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a cluster")
+	requireShell(t)
+	t.Parallel()
+	c, dir := start(t), t.TempDir()
+	const script = `echo 'no response' >&2; "$0" locks break dump --token $CONCH_TOKEN --reason hangs >/dev/null 2>&1; exec sleep 1000`
+	got := conch(within(t, time.Minute), dir, nil, "once", "dump", endpoints(c), "--every", "8784h", "--timeout", "1m", "--keep-stderr",
+		"--", "sh", "-c", script, binary)
+	if got.code != 70 {
+		t.Fatalf("got %+v", got)
+	}
+	var status struct{ Runs []once.Run }
+	got = conch(within(t, time.Minute), dir, nil, "once", "status", "dump", endpoints(c), "--timeout", "1m", "-o", "json")
+	must(t, json.Unmarshal([]byte(got.out), &status))
+	if len(status.Runs) != 1 || status.Runs[0].Ended != nil || !strings.HasPrefix(status.Runs[0].Stderr, "no response\n") {
+		t.Errorf("the record has %s", got.out)
+	}
+}

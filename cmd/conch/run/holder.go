@@ -26,6 +26,8 @@ type holder struct {
 	hasRivals func(ctx context.Context, next map[string]string) bool
 	// stderrCopy receives a copy of the command's standard error. It may be nil.
 	stderrCopy io.Writer
+	// afterLoss is called when the command has ended after a loss, before the lock delay is cut short. It may be nil.
+	afterLoss func()
 }
 
 // run runs the command. extraEnv holds NAME=VALUE entries that describe the lock or election; run adds the token and the
@@ -66,6 +68,9 @@ func (s *holder) run(extraEnv ...string) error {
 	if lost := s.tenure.Err(); result.Lost || lost != nil {
 		if lost == nil {
 			lost = errLeaseExpired
+		}
+		if s.afterLoss != nil {
+			s.afterLoss()
 		}
 		s.endLockDelay(result)
 		e := t.newLossError(lost, ": %v; %s", describeStop(t.Cmd[0], result))

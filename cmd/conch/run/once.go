@@ -152,10 +152,7 @@ func (l *jobLock) Write(record []byte) error {
 	defer cancel()
 	name := l.lock.Names[0]
 	_, s := l.clientAndSession()
-	ifUnchanged := sdk.Txn{
-		If:   []sdk.Compare{sdk.ModRevisionIs(once.Key(name), sdk.Equal, l.modRevision)},
-		Then: []sdk.Op{sdk.PutOp(once.Key(name), record)},
-	}
+	ifUnchanged := putIfUnchanged(once.Key(name), record, l.modRevision)
 	res, err := s.Txn(ctx, sdk.Txn{If: []sdk.Compare{sdk.LockHeld(name, l.held.Token())}, Then: []sdk.Op{sdk.TxnOp(ifUnchanged)}})
 	var rejection *sdk.Error
 	mayBeWritten := res.Succeeded || (err != nil && !(errors.As(err, &rejection) && rejection.Definite))
@@ -186,6 +183,7 @@ func (l *jobLock) Run(run once.Run) once.Ending {
 	var tail stderrTail
 	if l.job.KeepStderr {
 		h.stderrCopy = &tail
+		h.afterLoss = func() { l.keepStderrOfLostRun(string(tail.text)) }
 	}
 	began := time.Now()
 	err := h.run("CONCH_LOCK="+name, "CONCH_PERIOD="+run.Begin.In(l.zoneOf(run)).Format(time.RFC3339))
@@ -196,6 +194,31 @@ func (l *jobLock) Run(run once.Run) once.Ending {
 		l.program.printf("%s, attempt %d: %s; retrying in this period", report.Escape(name), run.Attempt, l.program.Messages.DescribeError(err))
 	}
 	return once.Ending{Exit: exitCodeOf(err), Err: err, Lost: l.held.Err() != nil, Final: final, Stderr: string(tail.text)}
+}
+
+// keepStderrOfLostRun adds the text to a run that has lost its lock, for example to --at-most. The write needs no lock, because it
+// only succeeds while the record is unchanged, and decides nothing. A failure is ignored, because the cluster is often unreachable.
+func (l *jobLock) keepStderrOfLostRun(text string) {
+	ctx, done := l.cleanupContext(min(l.program.Timeout, closeTimeout))
+	defer done()
+	c, _ := l.clientAndSession()
+	key := once.Key(l.job.Name)
+	found, err := c.Range(ctx, sdk.One(key))
+	if err != nil || len(found.KVs) == 0 {
+		return
+	}
+	r, err := once.Parse(found.KVs[0].Value)
+	if err != nil || !jobrecord.KeepStderr(&r, l.Token(), text) {
+		return
+	}
+	if value, err := r.Encode(); err == nil {
+		_, _ = c.Txn(ctx, putIfUnchanged(key, value, found.KVs[0].ModRevision))
+	}
+}
+
+// putIfUnchanged returns a transaction that writes a key if it still has the given mod revision.
+func putIfUnchanged(key string, value []byte, modRevision uint64) sdk.Txn {
+	return sdk.Txn{If: []sdk.Compare{sdk.ModRevisionIs(key, sdk.Equal, modRevision)}, Then: []sdk.Op{sdk.PutOp(key, value)}}
 }
 
 // zoneOf returns the time zone of a run's schedule. For a manual run, only the record knows that zone.
