@@ -85,15 +85,20 @@ func (p *parser) checkProgram(job *Job) error {
 		return fmt.Errorf("the command starts with %.80q, which looks like a sixth field: remove the seconds or the year", first)
 	case rest != "" && p.machine.IsUser(first) && !p.machine.IsProgram(job, first):
 		return fmt.Errorf("%q is a user and not a program: remove the user column, because all jobs run as the user of conch cron", first)
-	case path.Base(first) == "conch" && wrapsItself(job.Name, strings.Fields(rest)):
-		return fmt.Errorf(`the job would wait for its own lock: remove "conch … --", and put any flags after "# conch: %s"`, job.Name)
+	case wrapsItself(job.Name, strings.Fields(job.Command)):
+		return fmt.Errorf(`the job already holds its own lock: remove "conch … --", and put any flags after "# conch: %s"`, job.Name)
 	case !p.machine.IsProgram(job, job.Shell()):
 		return fmt.Errorf("the shell %s was not found: install it, or set SHELL above this line", job.Shell())
 	}
 	return nil
 }
 
-// wrapsItself reports whether the arguments of conch take the job's lock, as in a line that was written for the system's cron.
-func wrapsItself(name string, args []string) bool {
-	return len(args) > 1 && slices.Contains([]string{"once", "lock"}, args[0]) && args[1] == name
+// wrapsItself reports whether a command takes the job's lock, as in a line that was written for the system's cron.
+func wrapsItself(name string, words []string) bool {
+	for ; len(words) > 2; words = words[1:] {
+		if path.Base(words[0]) == "conch" && slices.Contains([]string{"once", "lock"}, words[1]) && words[2] == name {
+			return true
+		}
+	}
+	return false
 }

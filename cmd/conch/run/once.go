@@ -58,6 +58,7 @@ type onceRun struct {
 	clock       once.Clock    // the cluster's clock as of the last Read
 	modRevision uint64        // the record's mod revision as of the last Read or Write; 0 if there is no record
 	took        time.Duration // the duration of this call's last run
+	isNested    bool          // an enclosing conch command holds the job's lock
 }
 
 // run runs the command if it is due in the current period.
@@ -73,6 +74,7 @@ func (j *onceRun) run() error {
 func (j *onceRun) TryLock() (once.Lock, uint64, error) {
 	j.request.Try, j.request.HasWait = true, false
 	l, err := j.acquireJob()
+	j.isNested = errors.As(err, new(OuterHolderError))
 	var rejection *sdk.Error
 	if errors.Is(err, sdk.ErrHeld) && errors.As(err, &rejection) {
 		return nil, uint64(rejection.Token), nil
