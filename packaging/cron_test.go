@@ -31,3 +31,14 @@ func TestCronManifest(t *testing.T) {
 		t.Errorf("exit code %d: %s", code, &out)
 	}
 }
+
+// TestCronUnitRunsJobsAsCronDoes checks that the jobs get HOME and start there, so that they find files such as .pgpass.
+func TestCronUnitRunsJobsAsCronDoes(t *testing.T) {
+	unit, err := os.ReadFile("files/conch-cron.service")
+	must(t, err)
+	for _, setting := range []string{"User=root", "WorkingDirectory=-~"} {
+		if !strings.Contains(string(unit), "\n"+setting+"\n") {
+			t.Errorf("the unit lacks %s", setting)
+		}
+	}
+}
