@@ -20,7 +20,7 @@ func TestJobThatCallsItselfFails(t *testing.T) {
 		says                   string
 	}{
 		{"a", "b", "--cron=@yearly", 0, "the work"},
-		{"c", "c", "--cron=@yearly", 75, "c: not run, because the job calls itself"},
+		{"c", "c", "--cron=@yearly", 1, "c: not run, because the job calls itself"},
 		{"d", "d", "--every=8784h", 0, "d: skipped, already started"}, // as in version 1.1
 	} {
 		got := conch(within(t, time.Minute), t.TempDir(), nil, "once", tt.outer, tt.schedule, "--tz=UTC", endpoints(c), "--timeout=1m", "--",

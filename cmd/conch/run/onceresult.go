@@ -24,9 +24,7 @@ func (j *onceRun) explainResult(err error) error {
 	case errors.As(err, &skipped) && skipped.Pause != nil:
 		return exitWith(j.job.SkippedExitCode, fmt.Errorf("%s: skipped, %s", name, j.program.Messages.DescribePause(skipped.Pause)))
 	case skipped != nil && j.isNested && skipped.Run.Cron != "": // Exit code 0 would report a job that never does its work as healthy.
-		return exitWith(j.request.ConflictExitCode, OuterHolderError{
-			fmt.Errorf("%s: not run, because the job calls itself: remove conch once from the job's command or script", name),
-		})
+		return fmt.Errorf("%s: not run, because the job calls itself: remove conch once from the job's command or script", name)
 	case skipped != nil:
 		return j.skippedError(skipped.Run)
 	case errors.Is(err, once.ErrPeriodEnded):
