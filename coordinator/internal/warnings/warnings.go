@@ -114,7 +114,7 @@ func Find(s State) []Warning {
 	for _, e := range s.Elections {
 		w := Warning{Kind: "lost", Name: e.Name, Since: e.Since, Term: e.Term, Waiting: e.Waiting}
 		if e.Unhealthy {
-			w.Text = "election " + e.Name + " has no leader: its last leader failed its health check, and no healthy candidate is waiting"
+			w.Text = "election " + e.Name + " has no leader: its last leader failed its health check"
 		}
 		list = append(list, w)
 	}
