@@ -104,6 +104,8 @@ type Config struct {
 	// CertificateError returns why the certificate files on disk cannot be used, or nil. The node reports the error as damage. The
 	// function is optional, and must not block.
 	CertificateError func() error
+	// CheckCertificates is like CertificateError, but reads the files now, and may block. The node calls it for conch members ok-to-stop.
+	CheckCertificates func() error
 
 	// Version is the version of the binary, which the node reports to operators.
 	Version string

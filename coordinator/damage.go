@@ -23,7 +23,10 @@ type nodeDamage struct {
 
 // trackFiles creates the damage monitor. It must be called before the node opens its data directory.
 func (s *Server) trackFiles() {
-	s.damage.own = damage.NewMonitor(damage.Config{FS: s.cfg.FS, DataDir: s.cfg.DataDir, Log: s.log, CertificateError: s.cfg.CertificateError})
+	s.damage.own = damage.NewMonitor(damage.Config{
+		FS: s.cfg.FS, DataDir: s.cfg.DataDir, Log: s.log,
+		CertificateError: s.cfg.CertificateError, CheckCertificates: s.cfg.CheckCertificates,
+	})
 	s.onOSFileSystem = s.cfg.FS == disk.FS(disk.OS{})
 	s.cfg.FS = s.damage.own.FS()
 }

@@ -92,6 +92,17 @@ func (s *Set) Problem() error {
 	return nil
 }
 
+// CheckFiles is like [Set.Problem], but reads the files now, and reports even a problem that may pass.
+func (s *Set) CheckFiles() error {
+	s.reloadMu.Lock()
+	defer s.reloadMu.Unlock()
+	c, err := s.read()
+	if err != nil || !s.wasUsable {
+		return err
+	}
+	return s.checkUsable(c)
+}
+
 func (s *Set) reload() (changed bool, err error) {
 	c, err := s.read()
 	if err != nil {

@@ -87,8 +87,8 @@ var latentFaults = []latentFault{
 	{name: "cut-off", plant: func(d *restartDrill) { d.peerProxy.setMode(proxyDrops) }},
 }
 
-// ciRestartDrillRow is the row that runs before the full tier.
-const ciRestartDrillRow = "wrong-peer-certificate on n3"
+// ciRestartDrillRows are the rows that run before the full tier.
+var ciRestartDrillRows = []string{"wrong-peer-certificate on n3", "rejected-certificate on n3"}
 
 // TestRollingRestartDrill runs the loop from "Restart a node" in the docs, with each fault on each node. The loop has to stop before the
 // quorum is lost, or to finish. No lock may be lost.
@@ -100,7 +100,7 @@ func TestRollingRestartDrill(t *testing.T) {
 		for position := range 3 {
 			name := fmt.Sprintf("%s on n%d", fault.name, position+1)
 			t.Run(name, func(t *testing.T) {
-				if name != ciRestartDrillRow {
+				if !slices.Contains(ciRestartDrillRows, name) {
 					tier.Require(t, tier.Full, "starts a cluster for each fault and node")
 				}
 				d := startRestartDrill(t, fault, position)

@@ -72,14 +72,19 @@ func (t TLS) byPort() map[string]*certificates.Set {
 	return sets
 }
 
-// problem returns why a port's certificate files cannot be used, or nil.
-func (t TLS) problem() error {
-	for _, set := range []*certificates.Set{t.Peer, t.Client} {
-		if set != nil && set.Problem() != nil {
-			return set.Problem()
+// firstProblem returns a function that applies a check to each port's certificate files, and returns the first error.
+func (t TLS) firstProblem(check func(*certificates.Set) error) func() error {
+	return func() error {
+		for _, set := range []*certificates.Set{t.Peer, t.Client} {
+			if set == nil {
+				continue
+			}
+			if err := check(set); err != nil {
+				return err
+			}
 		}
+		return nil
 	}
-	return nil
 }
 
 // Start starts a node. After an error, no part of the node is running.
@@ -97,7 +102,9 @@ func Start(s Spec) (Node, error) {
 			QuotaBytes: int64(s.Settings.QuotaBytes), KeepMillis: s.Settings.HistoryAge.Milliseconds(), KeepRevisions: s.Settings.HistoryRevisions,
 		},
 		Fronts: frontendConstructors(s.Frontends), Doors: s.Frontends.String(),
-		Insecure: s.Insecure, CertificateError: s.TLS.problem,
+		Insecure:           s.Insecure,
+		CertificateError:   s.TLS.firstProblem((*certificates.Set).Problem),
+		CheckCertificates:  s.TLS.firstProblem((*certificates.Set).CheckFiles),
 		AcceptPlainClients: s.AcceptPlainClients, AcceptPlainPeers: s.AcceptPlainPeers, DialPlainPeers: s.DialPlainPeers,
 		MaxLevel: s.MaxLevel, Version: s.Version, Log: s.Log, LogLevel: level,
 	}

@@ -39,8 +39,9 @@ type Config struct {
 	FS      disk.FS
 	DataDir string
 	Log     zerolog.Logger
-	// CertificateError returns why the node's certificate files cannot be used, or nil. It is nil without TLS.
-	CertificateError func() error
+	// CertificateError returns why the node's certificate files cannot be used, or nil. CheckCertificates does the same after it
+	// has read the files again. Both are optional.
+	CertificateError, CheckCertificates func() error
 }
 
 // Finding is one kind of damage that a node has now.
@@ -86,15 +87,20 @@ func (m *Monitor) Findings() []Finding {
 	return m.findings
 }
 
-// CheckNow is like [Monitor.Findings], but compares the data directory first. It blocks while the disk hangs.
+// CheckNow is like [Monitor.Findings], but reads the data directory and the certificate files first. It blocks while the disk hangs.
 func (m *Monitor) CheckNow() (findings []Finding) {
 	found := m.compareDirectory(func() {})
 	if found != nil {
 		findings = append(findings, *found)
 	}
 	for _, f := range m.Findings() {
-		if f.Kind != health.DamageDataDirectory {
+		if f.Kind == health.DamageDiskHung || f.Kind == health.DamageDiskUnwritable {
 			findings = append(findings, f)
+		}
+	}
+	if m.cfg.CheckCertificates != nil {
+		if err := m.cfg.CheckCertificates(); err != nil {
+			findings = append(findings, Finding{Kind: health.DamageCertificates, Text: shorten(err.Error())})
 		}
 	}
 	return findings
