@@ -170,6 +170,10 @@ const (
 	DamageSpoilsRest
 	NameUsedTooSoon
 	MissingReplicaIgnored
+
+	// Jobs.
+
+	LateRunUnreported
 )
 
 var bugs = [...]struct{ name, breaks string }{
@@ -318,4 +322,6 @@ var bugs = [...]struct{ name, breaks string }{
 	NameUsedTooSoon:  {"name-used-too-soon", "a name gets a new cell while the deleted one can still commit"},
 
 	MissingReplicaIgnored: {"missing-replica-ignored", "the health check passes while a node that responds has no replica of a cell yet"},
+
+	LateRunUnreported: {"late-run-unreported", "a cron job whose run has not started within the grace time gets no warning"},
 }
