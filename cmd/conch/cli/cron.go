@@ -12,6 +12,8 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/child"
 	"github.com/conch-lock/conch/cmd/conch/crontab"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/sdk/once"
 )
 
 // The hidden flags with which conch cron starts conch once.
@@ -57,7 +59,7 @@ exits with code 0. A second signal is forwarded to the commands.`,
 			crontab.MaxJobs, crontab.MaxVariables, crontab.MaxLineBytes>>10, crontab.MaxFileBytes>>20),
 		Example: "  conch cron /etc/conch.crontab\n  conch cron --check /etc/conch.crontab",
 		Args:    exactArgs("FILE"),
-		RunE: runWithApp(func(_ context.Context, a *App, args []string) error {
+		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {
 			file := &crontabFile{app: a, path: args[0]}
 			if err := file.loadFirst(); err != nil {
 				return err
@@ -65,7 +67,7 @@ exits with code 0. A second signal is forwarded to the commands.`,
 			if check {
 				return printCrontab(a, file.jobs)
 			}
-			return runCrontab(a, file)
+			return runCrontab(ctx, a, file)
 		}),
 	}
 	c.Flags().BoolVar(&check, "check", false, "only validate FILE, and print each job's next due times; needs no cluster")
@@ -82,10 +84,11 @@ func printCrontab(a *App, jobs []crontab.Job) error {
 }
 
 // runCrontab calls the file's jobs until a signal asks conch to exit.
-func runCrontab(a *App, file *crontabFile) error {
+func runCrontab(ctx context.Context, a *App, file *crontabFile) error {
 	if _, err := a.clientTLS(); err != nil { // Otherwise the first error would come with the first due time.
 		return err
 	}
+	warnIfJobsUnreadable(ctx, a, file.jobs)
 	pool, err := child.NewPool()
 	if err != nil {
 		return err
@@ -99,6 +102,33 @@ func runCrontab(a *App, file *crontabFile) error {
 	}
 	return nil
 }
+
+// warnIfJobsUnreadable reads the record of one job, so that a wrong endpoint or credential shows before the first due time.
+// A failure is only a warning, because the cluster may start later than this process.
+func warnIfJobsUnreadable(ctx context.Context, a *App, jobs []crontab.Job) {
+	i := slices.IndexFunc(jobs, usesDefaultConnection)
+	if i < 0 {
+		return
+	}
+	err := a.withClient(ctx, func(ctx context.Context, c *sdk.Client) error {
+		_, err := c.Range(ctx, sdk.One(once.Key(jobs[i].Name)))
+		return err
+	})
+	if err != nil {
+		a.notifyAlways("warning: %s cannot run until this is resolved: %v", report.Escape(jobs[i].Name), err)
+	}
+}
+
+// usesDefaultConnection reports whether a job has no connection settings of its own.
+func usesDefaultConnection(job crontab.Job) bool {
+	return !slices.ContainsFunc(slices.Concat(job.Variables, job.Flags), func(setting string) bool {
+		name := flagName(setting)
+		return strings.HasPrefix(name, "CONCH_") || slices.Contains(connectionFlags, name)
+	})
+}
+
+// connectionFlags select the cluster, the cell and the identity of a call.
+var connectionFlags = []string{"--endpoints", "--cell", "--credential-file", "--cacert", "--cert", "--key"}
 
 // cronProcesses implements crontab.Processes. Each call needs its own process, because conch once takes over the signals and the
 // orphans of its process.

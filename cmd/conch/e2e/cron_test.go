@@ -185,6 +185,7 @@ func TestCronWaitsForTheCluster(t *testing.T) {
 	must(t, stopped.cmd.Process.Signal(syscall.SIGTERM))
 	stopped.awaitExit(t, 0)
 	stopped.awaitLog(t, "late: stopped waiting")
+	patient.awaitLog(t, "warning: late cannot run until this is resolved")
 	patient.awaitLog(t, "; trying again until")
 	startAll(t, c)
 	patient.awaitLog(t, "late: succeeded")
