@@ -84,7 +84,7 @@ func (c *Client) CheckToken(ctx context.Context, name string, token Token) (Toke
 	r := resp.GetCheckToken()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	block, held := c.sessions.findTokenBlock(name, token) // The cell accepts every token of a cached lock's token block, so the client checks the tenure itself.
+	block, held := c.sessions.findTokenBlockLocked(name, token) // The cell accepts every token of a cached lock's token block, so the client checks the tenure itself.
 	return TokenCheck{Current: r.GetCurrent() && (block == nil || held), CurrentToken: Token(r.GetCurrentToken()), Revision: r.GetRevision()}, nil
 }
 

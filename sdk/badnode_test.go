@@ -75,7 +75,7 @@ func TestTLSVerifiesTheNameAndNotItsAddress(t *testing.T) {
 	d := newClient(cfg).conns.dialer
 	l := d.dialFirst(t.Context(), []string{address}, d.open)
 	if l == nil {
-		t.Fatal(d.unreachableError(nil))
+		t.Fatal(d.unreachableErrorLocked(nil))
 	}
 	l.Close(ErrClosed)
 	name := "conch.test:" + port

@@ -57,11 +57,11 @@ func (c *Client) CloseSessions(ctx context.Context, sessions ...*Session) error 
 	return first
 }
 
-// beginCloseAll starts an orderly close of each session, without waiting for the cell. Locks mu.
+// beginCloseAll starts an orderly close of each session, without waiting for the cell.
 func beginCloseAll(sessions []*Session) {
 	for _, s := range sessions {
 		s.table.mu.Lock()
-		s.beginClose()
+		s.beginCloseLocked()
 		s.table.mu.Unlock()
 	}
 }

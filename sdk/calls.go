@@ -71,7 +71,7 @@ type call struct {
 	seq            uint64        // sequence number; 0 until one is assigned
 	acked          uint64        // the request tells the cell that all responses up to this sequence number have arrived
 	backlogElement *list.Element // position in sequenceTracker.backlog while the call waits for a sequence number
-	isCleanup      bool          // see Session.newCleanup
+	isCleanup      bool          // see Session.newCleanupLocked
 	throttled      bool          // Close withdraws a claim with this call; thousands of such calls must not delay releases or the session's end
 
 	// onFinish is called once with the final result. It runs with mu held, and must not block.
@@ -96,7 +96,7 @@ type callTable struct {
 	withDeadline []*call // background calls that are abandoned at a deadline
 }
 
-// do sends one request, and waits until the response arrives or ctx is done. Locks mu.
+// do sends one request, and waits until the response arrives or ctx is done.
 func (c *callTable) do(ctx context.Context, op, name string, req *api.Request, k retryPolicy) (*api.Response, error) {
 	if err := c.conns.ensureStarted(ctx); err != nil {
 		return nil, err
@@ -107,11 +107,11 @@ func (c *callTable) do(ctx context.Context, op, name string, req *api.Request, k
 	if err := c.submit(ctx, ca); err != nil {
 		return nil, err
 	}
-	return c.await(ctx, ca, results, func(*waitError) { c.remove(ca) })
+	return c.await(ctx, ca, results, func(*waitError) { c.removeLocked(ca) })
 }
 
 // await waits for the result of a call that was sent. If ctx is done first, await calls onCancel with mu held, which must
-// dispose of the call. Locks mu.
+// dispose of the call.
 func (c *callTable) await(ctx context.Context, ca *call, results <-chan callResult, onCancel func(*waitError)) (*api.Response, error) {
 	select {
 	case a := <-results:
@@ -125,12 +125,12 @@ func (c *callTable) await(ctx context.Context, ca *call, results <-chan callResu
 		return a.resp, a.err
 	default:
 	}
-	err := c.waitError(ctx, ca)
+	err := c.waitErrorLocked(ctx, ca)
 	onCancel(err)
 	return nil, err
 }
 
-// submit admits a request of the application, and sends it. Locks mu.
+// submit admits a request of the application, and sends it.
 func (c *callTable) submit(ctx context.Context, ca *call) error {
 	if err := c.admit(ctx, ca); err != nil {
 		return err
@@ -138,14 +138,14 @@ func (c *callTable) submit(ctx context.Context, ca *call) error {
 	c.mu.Lock()
 	if c.closing {
 		defer c.mu.Unlock()
-		c.releaseAdmission(ca)
+		c.releaseAdmissionLocked(ca)
 		return &Error{Op: ca.op, Name: ca.name, Code: CodeUnavailable, Message: ErrClosed.Error(), Definite: true, cause: ErrClosed}
 	}
 	c.sendAndUnlock(ca)
 	return nil
 }
 
-// admit checks the size of a request, and waits until the limits on pending requests allow one more. It does not need mu.
+// admit checks the size of a request, and waits until the limits on pending requests allow one more.
 func (c *callTable) admit(ctx context.Context, ca *call) error {
 	if ctx.Err() != nil {
 		return &waitError{op: ca.op, name: ca.name, contextErr: causeOf(ctx)}
@@ -162,100 +162,100 @@ func (c *callTable) admit(ctx context.Context, ca *call) error {
 	return nil
 }
 
-// releaseAdmission returns the call's slot to the semaphore that limits pending requests.
-func (c *callTable) releaseAdmission(ca *call) {
+// releaseAdmissionLocked returns the call's slot to the semaphore that limits pending requests.
+func (c *callTable) releaseAdmissionLocked(ca *call) {
 	if ca.admitted {
 		ca.admitted = false
 		c.admission.release(ca.size)
 	}
 }
 
-// sendAndUnlock is like enqueue, but must be called with mu held and unlocks it. If the connection is idle, the calling
+// sendAndUnlock is like enqueueLocked, and also unlocks mu. If the connection is idle, the calling
 // goroutine writes the request itself, which is faster than waking the writer.
 func (c *callTable) sendAndUnlock(ca *call) {
-	c.register(ca)
+	c.registerLocked(ca)
 	l := c.conns.current
-	if l == nil || !l.idle() || ca.size > maxInlineWriteBytes || !ca.maySendOn(l) {
-		c.send(ca)
+	if l == nil || !l.idleLocked() || ca.size > maxInlineWriteBytes || !ca.maySendOnLocked(l) {
+		c.sendLocked(ca)
 		c.mu.Unlock()
 		return
 	}
-	l.enqueue(queuedRequest{req: ca.req, call: ca})
+	l.enqueueLocked(queuedRequest{req: ca.req, call: ca})
 	c.mu.Unlock()
 	l.writeNow()
 }
 
-// enqueue registers a call, and sends it as soon as there is a connection.
-func (c *callTable) enqueue(ca *call) {
-	c.register(ca)
-	c.send(ca)
+// enqueueLocked registers a call, and sends it as soon as there is a connection.
+func (c *callTable) enqueueLocked(ca *call) {
+	c.registerLocked(ca)
+	c.sendLocked(ca)
 }
 
-// nextID returns a new request ID, which is unique across all connections of the client.
-func (c *callTable) nextID() uint64 {
+// nextIDLocked returns a new request ID, which is unique across all connections of the client.
+func (c *callTable) nextIDLocked() uint64 {
 	c.lastID++
 	return c.lastID
 }
 
-// register assigns a request ID to a call, and adds the call to the pending ones. A session's command also gets its sequence
+// registerLocked assigns a request ID to a call, and adds the call to the pending ones. A session's command also gets its sequence
 // number, now or as soon as one is available.
-func (c *callTable) register(ca *call) {
+func (c *callTable) registerLocked(ca *call) {
 	if ca.build != nil {
 		ca.session.sequences.assignOrBacklog(ca)
 	}
-	ca.req.Id = c.nextID()
+	ca.req.Id = c.nextIDLocked()
 	c.pending[ca.req.Id] = ca
 	if ca.session != nil {
 		ca.session.calls[ca.req.Id] = ca
 	}
 	if ca.deadline != 0 {
-		c.setDeadline(ca, ca.deadline)
+		c.setDeadlineLocked(ca, ca.deadline)
 	}
 	if c.conns.current == nil && releasesSomething(ca.req) {
 		signal(c.conns.releaseQueued)
 	}
 }
 
-// setDeadline sets the time at which a background call is abandoned.
-func (c *callTable) setDeadline(ca *call, at time.Duration) {
+// setDeadlineLocked sets the time at which a background call is abandoned.
+func (c *callTable) setDeadlineLocked(ca *call, at time.Duration) {
 	ca.deadline = at
 	c.withDeadline = append(c.withDeadline, ca)
-	c.wakeBy(at)
+	c.wakeByLocked(at)
 }
 
-// send queues a call on the current connection, if there is one and the call may be sent on it. Otherwise resend or
-// Session.handleAttached sends the call later.
-func (c *callTable) send(ca *call) {
-	if c.conns.current != nil && ca.maySendOn(c.conns.current) {
-		c.conns.current.enqueueAndWake(queuedRequest{req: ca.req, call: ca})
+// sendLocked queues a call on the current connection, if there is one and the call may be sent on it. Otherwise resendLocked or
+// Session.handleAttachedLocked sends the call later.
+func (c *callTable) sendLocked(ca *call) {
+	if c.conns.current != nil && ca.maySendOnLocked(c.conns.current) {
+		c.conns.current.enqueueAndWakeLocked(queuedRequest{req: ca.req, call: ca})
 	}
 }
 
-// maySendOn reports whether the call may be sent on connection l now. A session's request must wait until the cell has confirmed
+// maySendOnLocked reports whether the call may be sent on connection l now. A session's request must wait until the cell has confirmed
 // the session on that connection, or it might take effect in another session with the same ID. The request that closes a session
-// also waits while mustDelayClose is true.
-func (ca *call) maySendOn(l *conn) bool {
+// also waits while mustDelayCloseLocked is true.
+func (ca *call) maySendOnLocked(l *conn) bool {
 	s := ca.session
-	return s == nil || s.attachedConn == l && !s.sequences.isWaiting(ca) && (ca != s.closeCall || !s.mustDelayClose()) || ca.req.GetAttachSession() != nil
+	return s == nil || s.attachedConn == l && !s.sequences.isWaiting(ca) && (ca != s.closeCall || !s.mustDelayCloseLocked()) || ca.req.GetAttachSession() != nil
 }
 
-// complete removes a call and delivers its result.
-func (c *callTable) complete(ca *call, resp *api.Response, err error) {
+// completeLocked removes a call and delivers its result.
+func (c *callTable) completeLocked(ca *call, resp *api.Response, err error) {
 	if ca.finished {
 		return
 	}
-	c.remove(ca)
+	c.removeLocked(ca)
 	ca.onFinish(resp, err)
 }
 
-// remove drops a call without delivering a result.
-func (c *callTable) remove(ca *call) {
+// removeLocked drops a call without delivering a result.
+func (c *callTable) removeLocked(ca *call) {
 	if ca.finished {
 		return
 	}
 	ca.finished = true
-	ca.clearInFlight()
-	c.releaseAdmission(ca)
+	ca.clearInFlightLocked()
+	c.releaseAdmissionLocked(ca)
 	delete(c.pending, ca.req.Id)
 	if ca.session != nil {
 		delete(ca.session.calls, ca.req.Id)
@@ -263,68 +263,68 @@ func (c *callTable) remove(ca *call) {
 	}
 }
 
-// markSent records that the call is in flight on connection l.
-func (ca *call) markSent(l *conn, now time.Duration) {
+// markSentLocked records that the call is in flight on connection l.
+func (ca *call) markSentLocked(l *conn, now time.Duration) {
 	ca.conn, ca.sentAt = l, now
 	if !ca.sent {
 		ca.sent, ca.firstSentAt = true, now
 	}
-	l.addInFlight(ca.policy, now)
+	l.addInFlightLocked(ca.policy, now)
 }
 
-// clearInFlight records that the call is no longer waiting for a response on its connection.
-func (ca *call) clearInFlight() {
+// clearInFlightLocked records that the call is no longer waiting for a response on its connection.
+func (ca *call) clearInFlightLocked() {
 	if l := ca.conn; l != nil {
 		ca.conn = nil
-		l.removeInFlight(ca.policy)
+		l.removeInFlightLocked(ca.policy)
 	}
 }
 
-// handleRejection handles an error response. It retries the call if that is safe and may succeed, and otherwise fails the call
+// handleRejectionLocked handles an error response. It retries the call if that is safe and may succeed, and otherwise fails the call
 // with the error.
-func (c *callTable) handleRejection(l *conn, ca *call, e *api.Error) {
+func (c *callTable) handleRejectionLocked(l *conn, ca *call, e *api.Error) {
 	err := errorFromWire(ca.op, ca.name, e)
 	switch err.Code {
 	case CodeSessionNotFound, CodeSessionOver:
 		if ca.session != nil {
-			ca.session.markLost(sessionLostError(ca.session, err.Code))
+			ca.session.markLostLocked(sessionLostError(ca.session, err.Code))
 		}
-		c.complete(ca, nil, err) // This does nothing if losing the session has already completed the call.
+		c.completeLocked(ca, nil, err) // This does nothing if losing the session has already completed the call.
 		return
 	case CodeNoLeader, CodeUnavailable:
-		l.recordRejection(err)
+		l.recordRejectionLocked(err)
 	case CodeOverloaded, CodeUnknownOutcome:
 	case CodeLimitReached:
-		if !ca.retryIfResponseCacheFull(err) {
-			c.complete(ca, nil, err)
+		if !ca.retryIfResponseCacheFullLocked(err) {
+			c.completeLocked(ca, nil, err)
 		}
 		return
 	case CodeNotEnabled:
 		if err.RetryAfter == 0 || ca.session != nil { // With RetryAfter, the cell is new and will raise its feature level in a moment.
-			c.complete(ca, nil, err)
+			c.completeLocked(ca, nil, err)
 			return
 		}
 	default:
-		c.complete(ca, nil, err)
+		c.completeLocked(ca, nil, err)
 		return
 	}
 	if !err.Definite && ca.policy == nonIdempotent {
 		if err.Code != CodeUnknownOutcome {
 			err = &Error{Op: ca.op, Name: ca.name, Code: CodeUnknownOutcome, cause: err}
 		}
-		c.complete(ca, nil, err)
+		c.completeLocked(ca, nil, err)
 		return
 	}
 	// Definite must cover all attempts of the request, not only the last attempt.
 	ca.maybeApplied = ca.maybeApplied || !err.Definite
 	err.Definite = !ca.maybeApplied
 	ca.lastRejection = err
-	ca.clearInFlight()
-	c.scheduleRetry(ca, err.RetryAfter)
+	ca.clearInFlightLocked()
+	c.scheduleRetryLocked(ca, err.RetryAfter)
 }
 
-// scheduleRetry resends a call after a jittered backoff of at least minDelay.
-func (c *callTable) scheduleRetry(ca *call, minDelay time.Duration) {
+// scheduleRetryLocked resends a call after a jittered backoff of at least minDelay.
+func (c *callTable) scheduleRetryLocked(ca *call, minDelay time.Duration) {
 	if ca.backoff == nil {
 		ca.backoff = newBackoff(20*time.Millisecond, time.Second)
 	}
@@ -334,52 +334,52 @@ func (c *callTable) scheduleRetry(ca *call, minDelay time.Duration) {
 	}
 	ca.retryAt, ca.retryScheduled = c.cfg.Now()+pause, true
 	heap.Push(&c.retries, ca)
-	c.wakeBy(ca.retryAt)
+	c.wakeByLocked(ca.retryAt)
 }
 
-// resend sends the pending calls on a new connection, unchanged and in their original order. A session's calls follow once the
+// resendLocked sends the pending calls on a new connection, unchanged and in their original order. A session's calls follow once the
 // session is attached. A backoff continues if the cell was overloaded, but ends early if only the previous node was unable to
 // serve.
-func (c *callTable) resend(l *conn, now time.Duration) {
-	for _, ca := range c.sorted() {
-		if s := ca.session; s != nil && s.err != nil && s.attachedConn != l && !s.attaching() {
-			s.attach(l) // The session has ended in the client, but the cell has not acknowledged that yet.
+func (c *callTable) resendLocked(l *conn, now time.Duration) {
+	for _, ca := range c.sortedLocked() {
+		if s := ca.session; s != nil && s.err != nil && s.attachedConn != l && !s.attachingLocked() {
+			s.attachLocked(l) // The session has ended in the client, but the cell has not acknowledged that yet.
 		}
 		if ca.retryScheduled && ca.lastRejection.Code != CodeOverloaded {
 			ca.retryAt = now // The timer goroutine resends the call.
 		}
-		if !ca.retryScheduled && ca.policy != connScoped && ca.maySendOn(l) {
-			l.enqueueAndWake(queuedRequest{req: ca.req, call: ca})
+		if !ca.retryScheduled && ca.policy != connScoped && ca.maySendOnLocked(l) {
+			l.enqueueAndWakeLocked(queuedRequest{req: ca.req, call: ca})
 		}
 	}
 	heap.Init(&c.retries)
 }
 
-// handleDisconnect handles the calls that were in flight on a closed connection, according to their retry policies.
-func (c *callTable) handleDisconnect(l *conn, err error) {
-	for _, ca := range c.sorted() {
+// handleDisconnectLocked handles the calls that were in flight on a closed connection, according to their retry policies.
+func (c *callTable) handleDisconnectLocked(l *conn, err error) {
+	for _, ca := range c.sortedLocked() {
 		if ca.conn != l {
 			if ca.policy == connScoped {
-				c.remove(ca)
+				c.removeLocked(ca)
 			}
 			continue
 		}
 		switch ca.policy {
 		case idempotent:
-			ca.clearInFlight()
+			ca.clearInFlightLocked()
 			ca.maybeApplied = true
 		case connScoped:
-			c.remove(ca)
+			c.removeLocked(ca)
 		case nonIdempotent:
-			c.complete(ca, nil, &Error{Op: ca.op, Name: ca.name, Code: CodeUnknownOutcome,
+			c.completeLocked(ca, nil, &Error{Op: ca.op, Name: ca.name, Code: CodeUnknownOutcome,
 				cause: fmt.Errorf("the connection to %s broke before the response arrived: %w", l.Endpoint, err)})
 		}
 	}
 }
 
-// handleTimers resends the calls whose backoff has expired, and abandons background calls at their deadlines. It returns when to
+// handleTimersLocked resends the calls whose backoff has expired, and abandons background calls at their deadlines. It returns when to
 // call it again.
-func (c *callTable) handleTimers(now time.Duration) time.Duration {
+func (c *callTable) handleTimersLocked(now time.Duration) time.Duration {
 	next := never
 	for len(c.retries) > 0 {
 		ca := c.retries[0]
@@ -390,7 +390,7 @@ func (c *callTable) handleTimers(now time.Duration) time.Duration {
 		heap.Pop(&c.retries)
 		ca.retryScheduled = false
 		if !ca.finished {
-			c.send(ca)
+			c.sendLocked(ca)
 		}
 	}
 	kept := c.withDeadline[:0]
@@ -398,7 +398,7 @@ func (c *callTable) handleTimers(now time.Duration) time.Duration {
 		switch {
 		case ca.finished:
 		case ca.deadline <= now:
-			c.complete(ca, nil, &waitError{op: ca.op, name: ca.name, contextErr: errAbandoned})
+			c.completeLocked(ca, nil, &waitError{op: ca.op, name: ca.name, contextErr: errAbandoned})
 		default:
 			next = min(next, ca.deadline)
 			kept = append(kept, ca)
@@ -409,8 +409,8 @@ func (c *callTable) handleTimers(now time.Duration) time.Duration {
 	return next
 }
 
-// findOverdue returns a session's request that has waited on connection l for longer than responseTimeout, or nil.
-func (c *callTable) findOverdue(l *conn, now time.Duration) *call {
+// findOverdueLocked returns a session's request that has waited on connection l for longer than responseTimeout, or nil.
+func (c *callTable) findOverdueLocked(l *conn, now time.Duration) *call {
 	for _, ca := range c.pending {
 		if ca.conn == l && ca.session != nil && now-ca.sentAt >= responseTimeout {
 			return ca
@@ -419,8 +419,8 @@ func (c *callTable) findOverdue(l *conn, now time.Duration) *call {
 	return nil
 }
 
-// sorted returns the pending calls in the order in which they were made.
-func (c *callTable) sorted() []*call {
+// sortedLocked returns the pending calls in the order in which they were made.
+func (c *callTable) sortedLocked() []*call {
 	out := make([]*call, 0, len(c.pending))
 	for _, ca := range c.pending {
 		out = append(out, ca)
@@ -454,11 +454,11 @@ func (d *retryHeap) Pop() any {
 	return last
 }
 
-// waitError returns an error that explains why a call had no response when its context ended.
-func (c *callTable) waitError(ctx context.Context, ca *call) *waitError {
+// waitErrorLocked returns an error that explains why a call had no response when its context ended.
+func (c *callTable) waitErrorLocked(ctx context.Context, ca *call) *waitError {
 	err := &waitError{op: ca.op, name: ca.name, contextErr: causeOf(ctx), outcomeUnknown: ca.policy == nonIdempotent && ca.conn != nil}
 	if c.conns.current == nil {
-		err.reason = c.conns.dialer.unreachableError(nil)
+		err.reason = c.conns.dialer.unreachableErrorLocked(nil)
 		return err
 	}
 	if ca.lastRejection != nil {

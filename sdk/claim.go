@@ -24,7 +24,7 @@ type claim struct {
 	firstErrNotEnabledAt time.Duration // when the cell first rejected the claim with ErrNotEnabled; 0 if it has not
 	call                 *call         // the request in flight; nil once the cell has queued or decided the claim
 	sentAt               time.Duration // when the request was first sent; valid once the response has arrived
-	grantEventPending    bool          // a grant event arrived while call was in flight; see handleGrantEvent
+	grantEventPending    bool          // a grant event arrived while call was in flight; see handleGrantEventLocked
 	decided              bool
 	delivered            bool          // the caller has received the grant
 	recalled             bool          // the lock must not be cached once it is granted
@@ -36,8 +36,8 @@ type claim struct {
 // name returns the name of the election or lock. For several locks, it returns the first name.
 func (cl *claim) name() string { return cl.names[0] }
 
-// heldNames returns the names that the claim holds, or may get.
-func (cl *claim) heldNames() []string {
+// heldNamesLocked returns the names that the claim holds, or may get.
+func (cl *claim) heldNamesLocked() []string {
 	if cl.grant != nil {
 		return cl.grant.names
 	}
@@ -45,7 +45,6 @@ func (cl *claim) heldNames() []string {
 }
 
 // await sends the claim, and waits until it is granted or fails. setSequence must write the sequence numbers into the request.
-// Locks mu.
 func (cl *claim) await(ctx context.Context, setSequence func(seq, acked uint64)) (*grant, error) {
 	s, c := cl.session, cl.session.table
 	if first := s.takeFirstClaim(cl); first != nil {
@@ -56,8 +55,8 @@ func (cl *claim) await(ctx context.Context, setSequence func(seq, acked uint64))
 		return nil, err
 	}
 	c.mu.Lock()
-	if err := s.check(); err != nil {
-		c.calls.releaseAdmission(ca)
+	if err := s.checkLocked(); err != nil {
+		c.calls.releaseAdmissionLocked(ca)
 		c.mu.Unlock()
 		return nil, err
 	}
@@ -68,7 +67,7 @@ func (cl *claim) await(ctx context.Context, setSequence func(seq, acked uint64))
 // newCall returns the call that sends the claim for the first time.
 func (cl *claim) newCall(setSequence func(seq, acked uint64)) *call {
 	s := cl.session
-	ca := &call{op: cl.op, name: cl.name(), policy: idempotent, session: s, req: cl.req, onFinish: cl.handleResponse}
+	ca := &call{op: cl.op, name: cl.name(), policy: idempotent, session: s, req: cl.req, onFinish: cl.handleResponseLocked}
 	ca.build = func(seq, acked uint64) *api.Request {
 		delete(s.claims.bySequence, cl.seq)
 		cl.seq, s.claims.bySequence[seq] = seq, cl
@@ -79,7 +78,7 @@ func (cl *claim) newCall(setSequence func(seq, acked uint64)) *call {
 	return ca
 }
 
-// awaitGrant waits until a claim that was sent is granted or fails. Locks mu.
+// awaitGrant waits until a claim that was sent is granted or fails.
 func (cl *claim) awaitGrant(ctx context.Context) (*grant, error) {
 	c := cl.session.table
 	select {
@@ -89,50 +88,50 @@ func (cl *claim) awaitGrant(ctx context.Context) (*grant, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if cl.err != nil {
-		return nil, cl.annotateIfUnconfirmed(cl.err)
+		return nil, cl.annotateIfUnconfirmedLocked(cl.err)
 	}
 	if ctx.Err() != nil { // Cancel even a claim that was granted just now, because its caller would release the lock unused.
-		err := cl.waitError(ctx)
-		cl.cancel(err)
-		return nil, cl.annotateIfUnconfirmed(err)
+		err := cl.waitErrorLocked(ctx)
+		cl.cancelLocked(err)
+		return nil, cl.annotateIfUnconfirmedLocked(err)
 	}
 	// The response may have been delayed. The grant is valid only if the session's deadline has not passed, and nothing else has
 	// ended the grant.
-	if err := cl.grant.check(); err != nil {
-		return nil, cl.annotateIfUnconfirmed(err)
+	if err := cl.grant.checkLocked(); err != nil {
+		return nil, cl.annotateIfUnconfirmedLocked(err)
 	}
 	cl.delivered = true
 	return cl.grant, nil
 }
 
-// handleResponse handles the response to the claim's request.
-func (cl *claim) handleResponse(resp *api.Response, err error) {
+// handleResponseLocked handles the response to the claim's request.
+func (cl *claim) handleResponseLocked(resp *api.Response, err error) {
 	ca := cl.call
 	cl.call = nil
 	if ca.build != nil {
 		cl.sentAt = ca.firstSentAt
 	}
 	if err != nil {
-		if !cl.retryIfCellIsNew(err) && !cl.retryWithoutLockDelay(err) {
-			cl.handleRejection(err, ca.build == nil || ca.maybeApplied)
+		if !cl.retryIfCellIsNewLocked(err) && !cl.retryWithoutLockDelayLocked(err) {
+			cl.handleRejectionLocked(err, ca.build == nil || ca.maybeApplied)
 		}
 		return
 	}
 	r := cl.outcomeOf(resp)
-	if cl.decided || cl.withdrawIfHoldTimeIgnored(r) || cl.withdrawIfOrIgnored(r) {
+	if cl.decided || cl.withdrawIfHoldTimeIgnoredLocked(r) || cl.withdrawIfOrIgnoredLocked(r) {
 		return
 	}
 	if r.GetState() == api.ClaimState_CLAIM_GRANTED {
-		cl.handleGrantResponse(r, ca.sentAt)
+		cl.handleGrantResponseLocked(r, ca.sentAt)
 		return
 	}
 	// The claim is queued. Let the cell forget this response, or a long wait would force the cell to remember the responses to
 	// all later commands. The cell recognizes a resent request by the queued claim itself.
-	cl.session.resolveSequence(cl.seq)
-	cl.session.claims.endOwnElectionDelay(cl)
+	cl.session.resolveSequenceLocked(cl.seq)
+	cl.session.claims.endOwnElectionDelayLocked(cl)
 	if cl.grantEventPending {
 		cl.grantEventPending = false
-		cl.resend()
+		cl.resendLocked()
 	}
 }
 
@@ -144,16 +143,16 @@ func (cl *claim) outcomeOf(resp *api.Response) claimResponse {
 	return resp.GetAcquire()
 }
 
-// handleRejection fails the claim with the error of its request. If the request was resent, the cell may still have the claim,
+// handleRejectionLocked fails the claim with the error of its request. If the request was resent, the cell may still have the claim,
 // so the claim is also withdrawn unless the error says that it has ended.
-func (cl *claim) handleRejection(err error, resent bool) {
+func (cl *claim) handleRejectionLocked(err error, resent bool) {
 	switch code := codeOf(err); {
 	case code == CodeSequenceTooOld:
-		cl.fail(cl.inferEndReason())
+		cl.failLocked(cl.inferEndReasonLocked())
 	case resent && cl.session.err == nil && !endsClaim(code):
-		cl.cancel(err)
+		cl.cancelLocked(err)
 	default:
-		cl.fail(err)
+		cl.failLocked(err)
 	}
 }
 
@@ -174,9 +173,9 @@ func endsClaim(code Code) bool {
 	return false
 }
 
-// inferEndReason returns the error for a queued claim that ended while the client was disconnected. The cell remembers the
+// inferEndReasonLocked returns the error for a queued claim that ended while the client was disconnected. The cell remembers the
 // reason only for the last few claims of a session, so the client infers the reason from the request.
-func (cl *claim) inferEndReason() error {
+func (cl *claim) inferEndReasonLocked() error {
 	requested := claimRequestOf(cl.req)
 	err := &Error{Op: cl.op, Name: cl.name(), Definite: true}
 	switch wait := durationFromMillis(requested.GetWaitMs()); {
@@ -192,23 +191,23 @@ func (cl *claim) inferEndReason() error {
 	return err
 }
 
-// acceptGrant completes the claim with a grant. The grant expires at until on the client's clock, unless until is never.
-func (cl *claim) acceptGrant(r claimResponse, until time.Duration) {
-	if cl.decided || cl.unsupportedErr != nil || cl.withdrawIfOrIgnored(r) {
+// acceptGrantLocked completes the claim with a grant. The grant expires at until on the client's clock, unless until is never.
+func (cl *claim) acceptGrantLocked(r claimResponse, until time.Duration) {
+	if cl.decided || cl.unsupportedErr != nil || cl.withdrawIfOrIgnoredLocked(r) {
 		return
 	}
-	cl.markDecided()
-	if cl.grant = newGrant(cl, r); until != never {
-		cl.grant.setExpiry(until)
+	cl.markDecidedLocked()
+	if cl.grant = newGrantLocked(cl, r); until != never {
+		cl.grant.setExpiryLocked(until)
 	}
 	// A lagging node may report a grant that had already ended when another node listed the session's claims.
-	cl.session.claims.endIfUnlisted(cl)
+	cl.session.claims.endIfUnlistedLocked(cl)
 	close(cl.done)
 }
 
-// withdrawIfOrIgnored withdraws a claim with [Or] if an older node has treated it as a request for all its locks. It reports
+// withdrawIfOrIgnoredLocked withdraws a claim with [Or] if an older node has treated it as a request for all its locks. It reports
 // whether that was the case.
-func (cl *claim) withdrawIfOrIgnored(r claimResponse) bool {
+func (cl *claim) withdrawIfOrIgnoredLocked(r claimResponse) bool {
 	a, _ := r.(*api.AcquireResponse)
 	if !cl.req.GetAcquire().GetAny() || len(a.GetNames()) == 1 || a.GetAny() && a.GetState() == api.ClaimState_CLAIM_QUEUED {
 		return false
@@ -216,65 +215,65 @@ func (cl *claim) withdrawIfOrIgnored(r claimResponse) bool {
 	if cl.unsupportedErr == nil {
 		cl.unsupportedErr = &Error{Op: cl.op, Name: cl.name(), Code: CodeNotEnabled, Definite: true,
 			Message: "this node's version cannot grant one of several locks: upgrade the node, or use another one"}
-		cl.withdraw()
+		cl.withdrawLocked()
 	}
 	return true
 }
 
-// fail ends the claim with an error, without telling the cell.
-func (cl *claim) fail(err error) {
+// failLocked ends the claim with an error, without telling the cell.
+func (cl *claim) failLocked(err error) {
 	if cl.decided {
 		return
 	}
-	cl.markDecided()
+	cl.markDecidedLocked()
 	cl.err = err
 	delete(cl.session.claims.bySequence, cl.seq)
 	close(cl.done)
 }
 
-// markDecided records that the claim's outcome is known, and drops its pending request.
-func (cl *claim) markDecided() {
+// markDecidedLocked records that the claim's outcome is known, and drops its pending request.
+func (cl *claim) markDecidedLocked() {
 	cl.decided = true
 	if cl.call != nil {
-		cl.session.table.calls.remove(cl.call)
+		cl.session.table.calls.removeLocked(cl.call)
 		cl.call = nil
 	}
-	cl.session.resolveSequence(cl.seq)
+	cl.session.resolveSequenceLocked(cl.seq)
 }
 
-// cancel ends a claim whose caller has not received the grant, whether the claim is queued or granted. The cell then treats
+// cancelLocked ends a claim whose caller has not received the grant, whether the claim is queued or granted. The cell then treats
 // the claim as if it had never held the lock.
-func (cl *claim) cancel(err error) {
+func (cl *claim) cancelLocked(err error) {
 	switch {
 	case cl.grant != nil && cl.grant.err == nil:
-		cl.grant.end(err)
-		cl.withdraw()
+		cl.grant.endLocked(err)
+		cl.withdrawLocked()
 	case !cl.decided:
 		sent := cl.call == nil || cl.call.sent
-		if cl.fail(err); sent {
-			cl.withdraw()
+		if cl.failLocked(err); sent {
+			cl.withdrawLocked()
 		}
 	}
 }
 
-// withdraw cancels the claim in the cell, in the background. A copy of the claim that arrives later takes no effect.
-func (cl *claim) withdraw() {
+// withdrawLocked cancels the claim in the cell, in the background. A copy of the claim that arrives later takes no effect.
+func (cl *claim) withdrawLocked() {
 	s, c := cl.session, cl.session.table
 	withdrawal := newPendingRelease()
 	cl.withdrawal = withdrawal
 	s.longestMinHold = max(s.longestMinHold, durationFromMillis(claimRequestOf(cl.req).GetAtLeastMs()))
-	ca := s.newCleanup("cancel claim", cl, cl.cancelRequest, func(_ *api.Response, err error) {
+	ca := s.newCleanupLocked("cancel claim", cl, cl.cancelRequest, func(_ *api.Response, err error) {
 		withdrawal.finish(err)
 		if err != nil && s.err == nil {
 			c.log.Warn("cannot cancel lock request", "session", uint64(s.id), "name", cl.name(), "error", err)
 		}
 		if cl.unsupportedErr != nil {
-			cl.fail(cl.unsupportedErr)
+			cl.failLocked(cl.unsupportedErr)
 		}
 	})
 	ca.throttled = cl.err == ErrSessionClosed
-	s.resolveSequence(cl.seq)
-	c.calls.enqueue(ca)
+	s.resolveSequenceLocked(cl.seq)
+	c.calls.enqueueLocked(ca)
 }
 
 // cancelRequest builds the request that cancels the claim.
@@ -285,58 +284,58 @@ func (cl *claim) cancelRequest(seq, acked uint64) *api.Request {
 	}}}
 }
 
-// handleSessionEnded ends the claim and its grant with the session's error.
-func (cl *claim) handleSessionEnded(err error) {
+// handleSessionEndedLocked ends the claim and its grant with the session's error.
+func (cl *claim) handleSessionEndedLocked(err error) {
 	if cl.grant != nil {
-		cl.grant.end(err)
+		cl.grant.endLocked(err)
 	}
-	cl.fail(err)
+	cl.failLocked(err)
 }
 
-// waitError returns an error that explains why the claim was still waiting when ctx ended.
-func (cl *claim) waitError(ctx context.Context) *waitError {
+// waitErrorLocked returns an error that explains why the claim was still waiting when ctx ended.
+func (cl *claim) waitErrorLocked(ctx context.Context) *waitError {
 	if cl.call != nil {
-		return cl.session.table.calls.waitError(ctx, cl.call)
+		return cl.session.table.calls.waitErrorLocked(ctx, cl.call)
 	}
 	err := &waitError{op: cl.op, name: cl.name(), contextErr: causeOf(ctx), note: "still waiting in the queue"}
 	if cl.session.table.conns.current == nil {
-		err.reason = cl.session.table.conns.dialer.unreachableError(nil)
+		err.reason = cl.session.table.conns.dialer.unreachableErrorLocked(nil)
 	}
 	return err
 }
 
-// resend sends the claim's request again with the same sequence number.
-func (cl *claim) resend() { cl.session.table.calls.enqueue(cl.newRetryCall()) }
+// resendLocked sends the claim's request again with the same sequence number.
+func (cl *claim) resendLocked() { cl.session.table.calls.enqueueLocked(cl.newRetryCallLocked()) }
 
-// resendAfterBackoff resends the claim's request after a backoff, following a temporary rejection.
-func (cl *claim) resendAfterBackoff(rejection *Error) {
-	ca := cl.newRetryCall()
+// resendAfterBackoffLocked resends the claim's request after a backoff, following a temporary rejection.
+func (cl *claim) resendAfterBackoffLocked(rejection *Error) {
+	ca := cl.newRetryCallLocked()
 	ca.lastRejection = rejection
-	cl.session.table.calls.register(ca)
-	cl.session.table.calls.scheduleRetry(ca, 0)
+	cl.session.table.calls.registerLocked(ca)
+	cl.session.table.calls.scheduleRetryLocked(ca, 0)
 }
 
-func (cl *claim) newRetryCall() *call {
+func (cl *claim) newRetryCallLocked() *call {
 	cl.call = &call{op: cl.op, name: cl.name(), policy: idempotent, session: cl.session, sent: true,
-		req: &api.Request{Op: cl.req.Op}, onFinish: cl.handleResponse}
+		req: &api.Request{Op: cl.req.Op}, onFinish: cl.handleResponseLocked}
 	return cl.call
 }
 
-// handleGrantCheck handles the response to a request from verifyGrants. The grant ends unless the cell confirms it.
-func (cl *claim) handleGrantCheck(err error) {
+// handleGrantCheckLocked handles the response to a request from verifyGrantsLocked. The grant ends unless the cell confirms it.
+func (cl *claim) handleGrantCheckLocked(err error) {
 	if err == nil || cl.grant.err != nil {
 		return
 	}
 	switch g, code := cl.grant, codeOf(err); {
 	case code == CodeSequenceTooOld:
-		g.endAfterReconnect(cl.op, nil) // The cell has forgotten why the grant ended.
+		g.endAfterReconnectLocked(cl.op, nil) // The cell has forgotten why the grant ended.
 	case endsClaim(code):
-		g.endWithServerError(err.(*Error))
+		g.endWithServerErrorLocked(err.(*Error))
 	default:
 		// An unconfirmed grant is unsafe to use. The cell may still have the grant, so release it to avoid blocking other
 		// clients.
-		g.end(err)
-		cl.session.enqueueCleanup("release", cl, g.releaseRequest, nil)
+		g.endLocked(err)
+		cl.session.enqueueCleanupLocked("release", cl, g.releaseRequest, nil)
 	}
 }
 
@@ -356,8 +355,8 @@ type claimTable struct {
 	endReasons      map[uint64]*api.Error // why the most recent unlisted claims ended, by sequence number
 }
 
-// sorted returns the claims in the order of their sequence numbers.
-func (cs *claimTable) sorted() []*claim {
+// sortedLocked returns the claims in the order of their sequence numbers.
+func (cs *claimTable) sortedLocked() []*claim {
 	out := make([]*claim, 0, len(cs.bySequence))
 	for _, cl := range cs.bySequence {
 		out = append(out, cl)
@@ -366,33 +365,33 @@ func (cs *claimTable) sorted() []*claim {
 	return out
 }
 
-// handleEvent handles the cell's notification that a claim was granted or has ended.
-func (cs *claimTable) handleEvent(e *api.ClaimEvent) {
+// handleEventLocked handles the cell's notification that a claim was granted or has ended.
+func (cs *claimTable) handleEventLocked(e *api.ClaimEvent) {
 	cl := cs.bySequence[e.GetSequence()]
 	if cl == nil {
 		return
 	}
 	switch {
 	case e.GetGranted() != nil:
-		cl.handleGrantEvent(e.GetGranted())
+		cl.handleGrantEventLocked(e.GetGranted())
 	case e.GetLeads() != nil:
-		cl.handleGrantEvent(e.GetLeads())
+		cl.handleGrantEventLocked(e.GetLeads())
 	case e.GetError() != nil:
 		err := errorFromWire(cl.op, cl.name(), e.GetError())
 		switch {
 		case err.Code == CodeSessionOver || err.Code == CodeSessionNotFound:
-			cs.session.markLost(sessionLostError(cs.session, err.Code))
+			cs.session.markLostLocked(sessionLostError(cs.session, err.Code))
 		case cl.grant != nil:
-			cl.grant.endWithServerError(err)
+			cl.grant.endWithServerErrorLocked(err)
 		default:
-			cl.fail(err)
+			cl.failLocked(err)
 		}
 	}
 }
 
-// reconcile compares the session's claims with the list that the cell sends after a reconnect. A grant that is not listed has
+// reconcileLocked compares the session's claims with the list that the cell sends after a reconnect. A grant that is not listed has
 // ended while the client was disconnected.
-func (cs *claimTable) reconcile(r *api.AttachSessionResponse) {
+func (cs *claimTable) reconcileLocked(r *api.AttachSessionResponse) {
 	cs.listedRevision = r.GetRevision()
 	listed := make([]claimResponse, 0, len(r.GetClaims())+len(r.GetCandidacies()))
 	for _, claimed := range r.GetClaims() {
@@ -409,43 +408,43 @@ func (cs *claimTable) reconcile(r *api.AttachSessionResponse) {
 	for _, e := range r.GetEnded() {
 		cs.endReasons[e.GetSequence()] = e.GetError()
 	}
-	for _, cl := range cs.sorted() {
+	for _, cl := range cs.sortedLocked() {
 		if cl.grant != nil {
-			cs.endIfUnlisted(cl)
+			cs.endIfUnlistedLocked(cl)
 		}
 	}
 	for _, claimed := range listed {
 		if cl := cs.bySequence[claimed.GetSequence()]; cl != nil && claimed.GetState() == api.ClaimState_CLAIM_GRANTED {
-			cl.handleGrantEvent(claimed)
+			cl.handleGrantEventLocked(claimed)
 		}
 	}
 }
 
-// endIfUnlisted ends a grant that is missing from the cell's last list of claims, unless the grant is newer than the list.
-func (cs *claimTable) endIfUnlisted(cl *claim) {
+// endIfUnlistedLocked ends a grant that is missing from the cell's last list of claims, unless the grant is newer than the list.
+func (cs *claimTable) endIfUnlistedLocked(cl *claim) {
 	if cs.listedRevision != 0 && cl.grant.revision <= cs.listedRevision && !cs.listedSequences[cl.seq] {
-		cl.grant.endAfterReconnect(cl.op, cs.endReasons[cl.seq])
+		cl.grant.endAfterReconnectLocked(cl.op, cs.endReasons[cl.seq])
 	}
 }
 
-// resend resends the claims that are queued in the cell, so that their outcome arrives on the new connection. The AttachSession
+// resendLocked resends the claims that are queued in the cell, so that their outcome arrives on the new connection. The AttachSession
 // response is not enough, because it lists only the last few claims that have ended.
-func (cs *claimTable) resend() {
-	for _, cl := range cs.sorted() {
+func (cs *claimTable) resendLocked() {
+	for _, cl := range cs.sortedLocked() {
 		if cl.decided || cl.call != nil || cl.unsupportedErr != nil {
 			continue
 		}
-		cl.resend()
+		cl.resendLocked()
 	}
 }
 
-// verifyGrants resends each granted claim to check that it is still held. It is the fallback if the cell cannot list the
+// verifyGrantsLocked resends each granted claim to check that it is still held. It is the fallback if the cell cannot list the
 // session's claims, for example because the list is too large.
-func (cs *claimTable) verifyGrants() {
-	for _, cl := range cs.sorted() {
+func (cs *claimTable) verifyGrantsLocked() {
+	for _, cl := range cs.sortedLocked() {
 		if cl.grant != nil {
-			cs.session.table.calls.enqueue(&call{op: cl.op, name: cl.name(), policy: connScoped, session: cs.session,
-				req: &api.Request{Op: cl.req.Op}, onFinish: func(_ *api.Response, err error) { cl.handleGrantCheck(err) }})
+			cs.session.table.calls.enqueueLocked(&call{op: cl.op, name: cl.name(), policy: connScoped, session: cs.session,
+				req: &api.Request{Op: cl.req.Op}, onFinish: func(_ *api.Response, err error) { cl.handleGrantCheckLocked(err) }})
 		}
 	}
 }

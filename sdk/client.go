@@ -64,8 +64,8 @@ func (c *Client) runTimers() {
 	for {
 		c.mu.Lock()
 		now := c.cfg.Now()
-		c.wakeAt = never // Reset wakeAt, so that calls of wakeBy from handleTimers take effect.
-		next := c.handleTimers(now)
+		c.wakeAt = never // Reset wakeAt, so that calls of wakeByLocked from handleTimersLocked take effect.
+		next := c.handleTimersLocked(now)
 		c.wakeAt = min(next, c.wakeAt)
 		c.mu.Unlock()
 		timer.Reset(min(max(next-now, time.Millisecond), time.Hour))
@@ -78,13 +78,13 @@ func (c *Client) runTimers() {
 	}
 }
 
-// handleTimers runs all timed work that is due, and returns when to call it again. Needs mu.
-func (c *Client) handleTimers(now time.Duration) time.Duration {
-	next := c.sessions.handleTimers(now) // Session deadlines come first.
-	next = min(next, c.calls.handleTimers(now))
-	next = min(next, c.watches.handleTimers(now))
+// handleTimersLocked runs all timed work that is due, and returns when to call it again.
+func (c *Client) handleTimersLocked(now time.Duration) time.Duration {
+	next := c.sessions.handleTimersLocked(now) // Session deadlines come first.
+	next = min(next, c.calls.handleTimersLocked(now))
+	next = min(next, c.watches.handleTimersLocked(now))
 	if l := c.conns.current; l != nil {
-		next = min(next, l.checkHealth(now))
+		next = min(next, l.checkHealthLocked(now))
 	}
 	return next
 }

@@ -40,8 +40,8 @@ func (c *Client) Close() error {
 		return nil
 	}
 	c.closing = true
-	for _, s := range c.sessions.sorted() {
-		s.beginClose()
+	for _, s := range c.sessions.sortedLocked() {
+		s.beginCloseLocked()
 	}
 	// A client that only delays its reconnect has not tried the other nodes yet.
 	mayReachCell := c.conns.current != nil || c.cfg.Now() < c.conns.reconnectAt
@@ -58,17 +58,17 @@ func (c *Client) Close() error {
 		c.mu.Lock()
 		for _, s := range closing {
 			s.skipCleanupWait = true
-			s.continueClose()
+			s.continueCloseLocked()
 		}
 		c.mu.Unlock()
 		awaitClosed(closing, closeGrace/2)
 	}
 
 	c.mu.Lock()
-	for _, s := range c.sessions.sorted() { // These sessions were opened while Close was waiting.
-		s.markLost(ErrSessionClosed)
+	for _, s := range c.sessions.sortedLocked() { // These sessions were opened while Close was waiting.
+		s.markLostLocked(ErrSessionClosed)
 	}
-	for _, ca := range c.calls.sorted() {
+	for _, ca := range c.calls.sortedLocked() {
 		if ca.isCleanup && !ca.finished {
 			c.log.Warn("release not acknowledged", "name", ca.name, "session", uint64(ca.session.id))
 		}
@@ -76,10 +76,10 @@ func (c *Client) Close() error {
 		if ca.policy == nonIdempotent && ca.conn != nil {
 			code = CodeUnknownOutcome
 		}
-		c.calls.complete(ca, nil, &Error{Op: ca.op, Name: ca.name, Code: code, Definite: code == CodeUnavailable && !ca.sent, cause: ErrClosed})
+		c.calls.completeLocked(ca, nil, &Error{Op: ca.op, Name: ca.name, Code: code, Definite: code == CodeUnavailable && !ca.sent, cause: ErrClosed})
 	}
 	for w := range c.watches.all {
-		w.fail(ErrClosed)
+		w.failLocked(ErrClosed)
 	}
 	c.mu.Unlock()
 	c.cancel()
@@ -97,7 +97,7 @@ func (c *Client) Close() error {
 func (s *Session) Close(ctx context.Context) error {
 	c := s.table
 	c.mu.Lock()
-	s.beginClose()
+	s.beginCloseLocked()
 	lost, closed := s.err != ErrSessionClosed, s.closeResult
 	c.mu.Unlock()
 	if lost || closed == nil {
@@ -137,44 +137,44 @@ func awaitClosed(sessions []*Session, timeout time.Duration) bool {
 	return true
 }
 
-// beginClose starts an orderly close of the session, without waiting for the cell.
-func (s *Session) beginClose() {
+// beginCloseLocked starts an orderly close of the session, without waiting for the cell.
+func (s *Session) beginCloseLocked() {
 	if s.err != nil {
 		return
 	}
 	// Withdraw undelivered claims explicitly. A claim that ended with its session would erase its predecessor's value and impose
 	// its own lock delay. Withdraw the newest claim first, so that no withdrawal grants the session's next claim.
-	for _, cl := range slices.Backward(s.claims.sorted()) {
+	for _, cl := range slices.Backward(s.claims.sortedLocked()) {
 		if !cl.delivered {
-			cl.cancel(ErrSessionClosed)
+			cl.cancelLocked(ErrSessionClosed)
 		}
 	}
-	s.cache.recallAll()
+	s.cache.recallAllLocked()
 	if s.err == nil { // The session may have expired during the steps above.
-		s.heldAtClose = append(s.claims.sorted(), s.rejectedCleanups...)
+		s.heldAtClose = append(s.claims.sortedLocked(), s.rejectedCleanups...)
 		for _, r := range s.claims.resignations {
 			s.heldAtClose = append(s.heldAtClose, r.claim)
 		}
-		s.markLost(ErrSessionClosed)
-		s.closeInCell()
+		s.markLostLocked(ErrSessionClosed)
+		s.closeInCellLocked()
 	}
 }
 
-// closeDeadline returns until when the client repeats the last requests of a session that ends now. By then the session and the
+// closeDeadlineLocked returns until when the client repeats the last requests of a session that ends now. By then the session and the
 // minimum hold times of its withdrawn claims would have expired anyway.
-func (s *Session) closeDeadline() time.Duration {
-	return s.table.cfg.Now() + 2*s.longestTTL() + s.longestMinHold
+func (s *Session) closeDeadlineLocked() time.Duration {
+	return s.table.cfg.Now() + 2*s.longestTTLLocked() + s.longestMinHold
 }
 
-// closeInCell sends CloseSession in the background, and retries until closeDeadline. The request is held back while
-// mustDelayClose is true.
-func (s *Session) closeInCell() {
+// closeInCellLocked sends CloseSession in the background, and retries until closeDeadlineLocked. The request is held back while
+// mustDelayCloseLocked is true.
+func (s *Session) closeInCellLocked() {
 	s.closeResult = newPendingRelease()
 	if l := s.table.conns.current; l != nil && s.attachedConn != l {
-		s.attach(l)
+		s.attachLocked(l)
 	}
 	s.closeCall = &call{
-		op: "close session", name: s.id.String(), policy: idempotent, session: s, deadline: s.closeDeadline(),
+		op: "close session", name: s.id.String(), policy: idempotent, session: s, deadline: s.closeDeadlineLocked(),
 		req: &api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Cell: s.table.cfg.Cell, Session: uint64(s.id)}}},
 		onFinish: func(_ *api.Response, err error) {
 			if e, ok := err.(*Error); ok && e.Code == CodeSessionNotFound {
@@ -183,24 +183,24 @@ func (s *Session) closeInCell() {
 			s.closeResult.finish(err)
 		},
 	}
-	s.table.calls.enqueue(s.closeCall)
+	s.table.calls.enqueueLocked(s.closeCall)
 }
 
-// mustDelayClose reports whether CloseSession has to wait. Sending it now would hand over the lock of a running function, or
+// mustDelayCloseLocked reports whether CloseSession has to wait. Sending it now would hand over the lock of a running function, or
 // make the cell treat a lock as lost although its release is in flight.
-func (s *Session) mustDelayClose() bool {
+func (s *Session) mustDelayCloseLocked() bool {
 	return s.runningFunctions > 0 || (len(s.pendingCleanups) > 0 && !s.skipCleanupWait)
 }
 
-// continueClose sends a CloseSession request that was held back, unless it still has to wait.
-func (s *Session) continueClose() {
+// continueCloseLocked sends a CloseSession request that was held back, unless it still has to wait.
+func (s *Session) continueCloseLocked() {
 	if s.closeCall != nil && !s.closeCall.finished {
-		s.table.calls.send(s.closeCall)
+		s.table.calls.sendLocked(s.closeCall)
 	}
 }
 
 // beginFunction registers a call of Do or Lead that may run a function under one of the session's locks. entered is the lock
-// that the call has re-entered with Reentrant, or nil. Locks mu.
+// that the call has re-entered with Reentrant, or nil.
 func (s *Session) beginFunction(entered *Lock) {
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
@@ -209,15 +209,15 @@ func (s *Session) beginFunction(entered *Lock) {
 	}
 }
 
-// endFunction unregisters a call of Do or Lead; see beginFunction. Locks mu.
+// endFunction unregisters a call of Do or Lead; see beginFunction.
 func (s *Session) endFunction() {
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
 	s.runningFunctions--
-	s.continueClose()
+	s.continueCloseLocked()
 }
 
-// runsFunctions reports whether a call of Do or Lead is still using the session. Locks mu.
+// runsFunctions reports whether a call of Do or Lead is still using the session.
 func (s *Session) runsFunctions() bool {
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
@@ -225,7 +225,7 @@ func (s *Session) runsFunctions() bool {
 }
 
 // functionReturned records that the Do or Lead function that ran under g has returned. During an orderly close, it releases the
-// lock once that function and all functions that re-entered the lock have returned. Locks mu.
+// lock once that function and all functions that re-entered the lock have returned.
 func (g *grant) functionReturned() {
 	s := g.session
 	s.table.mu.Lock()
@@ -244,12 +244,12 @@ func (g *grant) functionReturned() {
 	case g.drains: // A resignation would skip the lock delay, which the cell applies when the session is closed.
 		return
 	case b == nil:
-		ca = s.newCleanup("release", g.claim, g.releaseRequest, nil)
-	case b.markTenureStopped(g, false):
-		ca = b.release(nil)
+		ca = s.newCleanupLocked("release", g.claim, g.releaseRequest, nil)
+	case b.markTenureStoppedLocked(g, false):
+		ca = b.releaseLocked(nil)
 	default: // other readers still use the cached lock
 		return
 	}
 	ca.deadline = s.closeCall.deadline
-	s.table.calls.enqueue(ca)
+	s.table.calls.enqueueLocked(ca)
 }

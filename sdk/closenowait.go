@@ -8,7 +8,7 @@ import "context"
 // like Close if the session owned keys when it released a lock or leadership.
 func (s *Session) CloseNoWait(ctx context.Context) error {
 	s.table.mu.Lock()
-	s.beginClose()
+	s.beginCloseLocked()
 	mustWait := s.hasKeys || len(s.heldAtClose) > 0 || len(s.pendingCleanups) > 0
 	if !mustWait && s.closeCall != nil && !s.closeCall.sent {
 		s.closeCall.finishOnWrite = true

@@ -10,33 +10,33 @@ import (
 // all responses up to acked.
 type requestBuilder func(seq, acked uint64) *api.Request
 
-// enqueueCleanup sends a release or a similar cleanup command in the background; see newCleanup.
-func (s *Session) enqueueCleanup(op string, cl *claim, build requestBuilder, finish func(*api.Response, error)) {
-	s.table.calls.enqueue(s.newCleanup(op, cl, build, finish))
+// enqueueCleanupLocked sends a release or a similar cleanup command in the background; see newCleanupLocked.
+func (s *Session) enqueueCleanupLocked(op string, cl *claim, build requestBuilder, finish func(*api.Response, error)) {
+	s.table.calls.enqueueLocked(s.newCleanupLocked(op, cl, build, finish))
 }
 
-// newCleanup returns a call that ends the claim cl or its lock delay in the cell. The caller must send the call. A cleanup
+// newCleanupLocked returns a call that ends the claim cl or its lock delay in the cell. The caller must send the call. A cleanup
 // bypasses the limit on pending requests, and CloseSession waits for its response. If finish is not nil, it handles the response
 // with mu held.
-func (s *Session) newCleanup(op string, cl *claim, build requestBuilder, finish func(*api.Response, error)) *call {
-	ca := &call{op: op, name: truncateName(cl.heldNames()[0]), policy: idempotent, session: s, build: build, isCleanup: true}
+func (s *Session) newCleanupLocked(op string, cl *claim, build requestBuilder, finish func(*api.Response, error)) *call {
+	ca := &call{op: op, name: truncateName(cl.heldNamesLocked()[0]), policy: idempotent, session: s, build: build, isCleanup: true}
 	if s.pendingCleanups == nil {
 		s.pendingCleanups = map[*call]*claim{}
 	}
 	s.pendingCleanups[ca] = cl
 	ca.onFinish = func(resp *api.Response, err error) {
-		s.resolveSequence(ca.seq)
+		s.resolveSequenceLocked(ca.seq)
 		s.hasKeys = s.hasKeys || resp.GetRelease().GetSessionHasKeys() || resp.GetResign().GetSessionHasKeys()
 		if finish != nil {
 			finish(resp, err)
 		}
 		delete(s.pendingCleanups, ca)
-		s.noteRejectedCleanup(cl, err)
+		s.noteRejectedCleanupLocked(cl, err)
 		if s.cleanupsDone != nil && len(s.pendingCleanups) == 0 {
 			close(s.cleanupsDone)
 			s.cleanupsDone = nil
 		}
-		s.continueClose()
+		s.continueCloseLocked()
 	}
 	return ca
 }
@@ -46,7 +46,7 @@ func (s *Session) newCleanup(op string, cl *claim, build requestBuilder, finish 
 // unknown.
 //
 // If check returns an error, the command is not sent. If handle is not nil, it sees the response before the caller does. Both
-// run with mu held. Locks mu.
+// run with mu held.
 func (s *Session) runCommand(ctx context.Context, op, name string, check func() error, build requestBuilder, handle func(*api.Response, error)) (*api.Response, error) {
 	c := s.table
 	ca := &call{op: op, name: truncateName(name), policy: idempotent, session: s, build: build, req: build(1, 0)}
@@ -55,13 +55,13 @@ func (s *Session) runCommand(ctx context.Context, op, name string, check func() 
 	}
 	c.mu.Lock()
 	if err := check(); err != nil {
-		c.calls.releaseAdmission(ca)
+		c.calls.releaseAdmissionLocked(ca)
 		c.mu.Unlock()
 		return nil, err
 	}
 	results := make(chan callResult, 1)
 	ca.onFinish = func(resp *api.Response, err error) {
-		s.resolveSequence(ca.seq)
+		s.resolveSequenceLocked(ca.seq)
 		if handle != nil {
 			handle(resp, err)
 		}
@@ -70,7 +70,7 @@ func (s *Session) runCommand(ctx context.Context, op, name string, check func() 
 	c.calls.sendAndUnlock(ca)
 	return c.calls.await(ctx, ca, results, func(err *waitError) {
 		if err.outcomeUnknown = ca.sent; !ca.sent {
-			c.calls.complete(ca, nil, err)
+			c.calls.completeLocked(ca, nil, err)
 		}
 	})
 }

@@ -30,7 +30,7 @@ type conn struct {
 	queue                 []queuedRequest
 	frame                 api.ClientFrames // the message that Next returned last, reused to avoid allocations
 	writing               []*call          // the calls in frame that finish once it is written
-	compactAt             int              // queue length above which compactQueue runs next
+	compactAt             int              // queue length above which compactQueueLocked runs next
 	keepAliveQueue        []*Session       // sessions whose keep-alives go into the next message
 	inFlight              int              // number of calls that are waiting for a response
 	nonIdempotentInFlight int              // number of those calls that are unsafe to retry
@@ -75,32 +75,34 @@ func (l *conn) closeAndWait() {
 	l.goroutines.Wait()
 }
 
-// enqueueAndWake queues a request and wakes the writer.
-func (l *conn) enqueueAndWake(o queuedRequest) {
-	l.enqueue(o)
+// enqueueAndWakeLocked queues a request and wakes the writer.
+func (l *conn) enqueueAndWakeLocked(o queuedRequest) {
+	l.enqueueLocked(o)
 	l.wakeWriter()
 }
 
-// enqueue queues a request without waking the writer.
-func (l *conn) enqueue(o queuedRequest) {
+// enqueueLocked queues a request without waking the writer.
+func (l *conn) enqueueLocked(o queuedRequest) {
 	if len(l.queue) > max(4*maxFrameRequests, l.compactAt) {
-		l.compactQueue()
+		l.compactQueueLocked()
 	}
 	l.queue = append(l.queue, o)
 }
 
-// idle reports whether the connection has no requests in flight and none queued.
-func (l *conn) idle() bool { return l.inFlight == 0 && len(l.queue) == 0 && len(l.keepAliveQueue) == 0 }
+// idleLocked reports whether the connection has no requests in flight and none queued.
+func (l *conn) idleLocked() bool {
+	return l.inFlight == 0 && len(l.queue) == 0 && len(l.keepAliveQueue) == 0
+}
 
-// queueKeepAlive adds a keep-alive for the session to the next message.
-func (l *conn) queueKeepAlive(s *Session) {
+// queueKeepAliveLocked adds a keep-alive for the session to the next message.
+func (l *conn) queueKeepAliveLocked(s *Session) {
 	l.keepAliveQueue = append(l.keepAliveQueue, s)
 	l.wakeWriter()
 }
 
-// compactQueue drops finished calls from the send queue, where they would pile up while the server does not read. It runs again
+// compactQueueLocked drops finished calls from the send queue, where they would pile up while the server does not read. It runs again
 // when the queue has doubled.
-func (l *conn) compactQueue() {
+func (l *conn) compactQueueLocked() {
 	kept := l.queue[:0]
 	for _, o := range l.queue {
 		if o.call == nil || !o.call.finished {
@@ -111,7 +113,7 @@ func (l *conn) compactQueue() {
 	l.queue, l.compactAt = kept, 2*len(kept)
 }
 
-// wakeWriter tells the writer goroutine to check the send queue. It does not need mu.
+// wakeWriter tells the writer goroutine to check the send queue.
 func (l *conn) wakeWriter() { signal(l.wake) }
 
 // writeNow writes the queued requests on the calling goroutine, or wakes the writer if the write would block. The caller must
@@ -122,7 +124,7 @@ func (l *conn) writeNow() {
 	}
 }
 
-// Urgent reports whether keep-alives wait to be sent. Locks mu.
+// Urgent reports whether keep-alives wait to be sent.
 func (l *conn) Urgent() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -130,7 +132,7 @@ func (l *conn) Urgent() bool {
 }
 
 // Next collects queued requests into one message, keep-alives first. It returns nil if nothing is queued. The message is valid
-// until the next call. Locks mu.
+// until the next call.
 func (l *conn) Next() *api.ClientFrames {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -138,7 +140,7 @@ func (l *conn) Next() *api.ClientFrames {
 		return nil
 	}
 	for _, ca := range l.writing { // The previous message has been written.
-		l.conns.calls.complete(ca, nil, nil)
+		l.conns.calls.completeLocked(ca, nil, nil)
 	}
 	l.writing = nil
 	now := l.cfg.Now()
@@ -151,7 +153,7 @@ func (l *conn) Next() *api.ClientFrames {
 		req := &api.KeepAliveRequest{Cell: l.cfg.Cell, Sessions: make([]*api.KeepAlive, 0, n)}
 		for _, s := range l.keepAliveQueue[:n] {
 			if s.err == nil {
-				req.Sessions = append(req.Sessions, s.keepAlives.nextMessage(now))
+				req.Sessions = append(req.Sessions, s.keepAlives.nextMessageLocked(now))
 			}
 		}
 		clear(l.keepAliveQueue[:n])
@@ -184,7 +186,7 @@ func (l *conn) Next() *api.ClientFrames {
 		taken++
 		frame.Requests = append(frame.Requests, o.req)
 		if o.call != nil {
-			o.call.markSent(l, now)
+			o.call.markSentLocked(l, now)
 			if o.call.finishOnWrite {
 				l.writing = append(l.writing, o.call)
 			}
@@ -207,19 +209,19 @@ func (l *conn) Next() *api.ClientFrames {
 	return frame
 }
 
-// addInFlight counts a request that was sent on the connection.
-func (l *conn) addInFlight(k retryPolicy, now time.Duration) {
+// addInFlightLocked counts a request that was sent on the connection.
+func (l *conn) addInFlightLocked(k retryPolicy, now time.Duration) {
 	if l.inFlight++; l.inFlight == 1 {
 		l.waitingSince = now
-		l.wakeBy(now + min(l.cfg.SilenceTimeout/3, stallDelay))
+		l.wakeByLocked(now + min(l.cfg.SilenceTimeout/3, stallDelay))
 	}
 	if k == nonIdempotent {
 		l.nonIdempotentInFlight++
 	}
 }
 
-// removeInFlight stops counting a request that has completed or was abandoned.
-func (l *conn) removeInFlight(k retryPolicy) {
+// removeInFlightLocked stops counting a request that has completed or was abandoned.
+func (l *conn) removeInFlightLocked(k retryPolicy) {
 	l.inFlight--
 	if k != nonIdempotent {
 		return
@@ -230,9 +232,9 @@ func (l *conn) removeInFlight(k retryPolicy) {
 	}
 }
 
-// beginDrain stops sending non-idempotent calls. It returns a channel that is closed when no such call is in flight any more, or
+// beginDrainLocked stops sending non-idempotent calls. It returns a channel that is closed when no such call is in flight any more, or
 // nil if none is in flight now.
-func (l *conn) beginDrain() <-chan struct{} {
+func (l *conn) beginDrainLocked() <-chan struct{} {
 	l.draining = true
 	if l.nonIdempotentInFlight > 0 {
 		l.drained = make(chan struct{})
@@ -240,8 +242,8 @@ func (l *conn) beginDrain() <-chan struct{} {
 	return l.drained
 }
 
-// cancelDrain resumes sending the calls that beginDrain held back.
-func (l *conn) cancelDrain() {
+// cancelDrainLocked resumes sending the calls that beginDrainLocked held back.
+func (l *conn) cancelDrainLocked() {
 	l.draining, l.drained = false, nil
 	l.wakeWriter()
 }

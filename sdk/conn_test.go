@@ -31,13 +31,13 @@ func TestResendsManyDelayed(t *testing.T) {
 		if i%2 == 0 {
 			ca.lastRejection.Code = CodeOverloaded
 		}
-		c.calls.register(ca)
+		c.calls.registerLocked(ca)
 		heap.Push(&c.calls.retries, ca)
 	}
 	least := never
 	for range 5 { // it may be held up
 		start := time.Now()
-		c.calls.resend(l, now)
+		c.calls.resendLocked(l, now)
 		took := time.Since(start)
 		start = time.Now()
 		for range n / 8 {
@@ -66,7 +66,7 @@ func TestQueueIsCompactedSeldom(t *testing.T) {
 	c, l := bareClient()
 	at, times := 0, 0
 	for range n {
-		l.enqueue(queuedRequest{req: &api.Request{}})
+		l.enqueueLocked(queuedRequest{req: &api.Request{}})
 		if l.compactAt != at {
 			at = l.compactAt
 			times++
@@ -76,14 +76,14 @@ func TestQueueIsCompactedSeldom(t *testing.T) {
 		t.Errorf("%d requests are queued, compacted %d times and next at %d", len(l.queue), times, l.compactAt)
 	}
 	for range 4 * n {
-		l.enqueue(queuedRequest{req: &api.Request{}, call: &call{finished: true}})
+		l.enqueueLocked(queuedRequest{req: &api.Request{}, call: &call{finished: true}})
 	}
 	if len(l.queue) > 2*n+1 {
 		t.Errorf("%d requests are queued, of which %d are waited for", len(l.queue), n)
 	}
 	for c.conns.current = l; l.Next() != nil; {
 	}
-	if l.enqueue(queuedRequest{req: &api.Request{}}); l.compactAt != 0 {
+	if l.enqueueLocked(queuedRequest{req: &api.Request{}}); l.compactAt != 0 {
 		t.Errorf("an empty queue is compacted from %d on", l.compactAt)
 	}
 }

@@ -41,7 +41,7 @@ const (
 )
 
 // connector decides which node the client uses. It replaces a failed connection, switches to the leader, and leaves a node that
-// acknowledges no keep-alives or has no quorum. Its methods lock mu themselves, unless their comment says "Needs mu".
+// acknowledges no keep-alives or has no quorum.
 type connector struct {
 	*core
 	dialer        *dialer
@@ -230,7 +230,7 @@ func (c *connector) drain(ctx context.Context, l *conn) bool {
 	timer := time.NewTimer(drainTimeout)
 	defer timer.Stop()
 	c.mu.Lock()
-	drained := l.beginDrain()
+	drained := l.beginDrainLocked()
 	c.mu.Unlock()
 	if drained == nil {
 		return true
@@ -243,7 +243,7 @@ func (c *connector) drain(ctx context.Context, l *conn) bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	l.cancelDrain()
+	l.cancelDrainLocked()
 	return false
 }
 
@@ -280,7 +280,7 @@ func (c *connector) tryFailover(l *conn, pause *backoff.ExponentialBackOff) *con
 func (c *connector) dialOther(ctx context.Context, l *conn) *link.Link {
 	c.mu.Lock()
 	failed := l.quorum.failed
-	c.dialer.avoid(l)
+	c.dialer.avoidLocked(l)
 	c.mu.Unlock()
 	// The same endpoint comes last: a name or a load balancer can lead to another node.
 	endpoints := c.dialer.orderedEndpoints()
@@ -299,7 +299,7 @@ func (c *connector) dialOther(ctx context.Context, l *conn) *link.Link {
 func (c *connector) recovered(l *conn) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return l.Context().Err() == nil && max(l.ackedAt, l.quorum.confirmedAt) > l.suspectSince && !l.quorum.failed && !c.sessions.needsFailover(l)
+	return l.Context().Err() == nil && max(l.ackedAt, l.quorum.confirmedAt) > l.suspectSince && !l.quorum.failed && !c.sessions.needsFailoverLocked(l)
 }
 
 // abandonUnlessRecovered fails a suspect connection, unless its node has recovered. It reports whether it failed the connection.
@@ -315,7 +315,7 @@ func (c *connector) abandonUnlessRecovered(l *conn) bool {
 		l.Fail(errUnacknowledged)
 	}
 	err := context.Cause(l.Context())
-	c.dialer.recordFailure(l.Endpoint, err)
+	c.dialer.recordFailureLocked(l.Endpoint, err)
 	c.log.Debug("connection abandoned", "endpoint", l.Endpoint, "error", err)
 	return true
 }
@@ -325,25 +325,25 @@ func (c *connector) adopt(l *conn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if old := c.current; old != nil {
-		c.detach(old, cmp.Or(context.Cause(old.Context()), ErrClosed))
+		c.detachLocked(old, cmp.Or(context.Cause(old.Context()), ErrClosed))
 	}
 	now := c.cfg.Now()
 	c.current = l
 	l.adoptedAt, l.lastReceivedAt = now, now
-	c.dialer.recordSuccess(l.Endpoint)
-	c.recordLeaderHint(l, l.leader)
+	c.dialer.recordSuccessLocked(l.Endpoint)
+	c.recordLeaderHintLocked(l, l.leader)
 	c.log.Debug("connected", "endpoint", l.Endpoint, "node", l.Node)
 
 	// 1. Attach the sessions in ID order. A session's other requests follow once the cell has confirmed the session.
-	c.sessions.attachAll(l, now)
+	c.sessions.attachAllLocked(l, now)
 	// 2. Resend all other pending requests, except one that was sent with the hello.
-	c.calls.adoptFirstCall(l)
-	c.calls.resend(l, now)
+	c.calls.adoptFirstCallLocked(l)
+	c.calls.resendLocked(l, now)
 	// 3. Resume the watches.
-	c.watches.startAll()
+	c.watches.startAllLocked()
 	l.start()
 	l.wakeWriter()
-	c.wakeBy(now)
+	c.wakeByLocked(now)
 }
 
 // dropFailedConn marks the client as disconnected after connection l has failed.
@@ -352,34 +352,34 @@ func (c *connector) dropFailedConn(l *conn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	err := context.Cause(l.Context())
-	c.detach(l, err)
-	c.dialer.recordFailure(l.Endpoint, err)
-	c.dialer.avoid(l)
+	c.detachLocked(l, err)
+	c.dialer.recordFailureLocked(l.Endpoint, err)
+	c.dialer.avoidLocked(l)
 	if c.ctx.Err() == nil {
 		c.log.Debug("connection lost", "endpoint", l.Endpoint, "error", err)
 	}
-	c.sessions.updateStates(c.cfg.Now())
+	c.sessions.updateStatesLocked(c.cfg.Now())
 }
 
-// detach removes the calls and watches from a connection that is no longer in use. Needs mu.
-func (c *connector) detach(l *conn, err error) {
+// detachLocked removes the calls and watches from a connection that is no longer in use.
+func (c *connector) detachLocked(l *conn, err error) {
 	if c.current == l {
 		c.current = nil
 	}
-	c.calls.handleDisconnect(l, err)
-	c.watches.handleDisconnect()
-	c.wakeBy(c.cfg.Now())
+	c.calls.handleDisconnectLocked(l, err)
+	c.watches.handleDisconnectLocked()
+	c.wakeByLocked(c.cfg.Now())
 	l.queue, l.keepAliveQueue = nil, nil
 }
 
-// recordLeaderHint stores the leader's address as reported on connection l, and notifies monitorConn. Needs mu.
-func (c *connector) recordLeaderHint(l *conn, h *api.LeaderHint) {
+// recordLeaderHintLocked stores the leader's address as reported on connection l, and notifies monitorConn.
+func (c *connector) recordLeaderHintLocked(l *conn, h *api.LeaderHint) {
 	if h == nil {
 		return
 	}
 	l.leader = h
 	if h.GetEndpoint() != "" {
-		c.dialer.recordLeader(h.GetEndpoint())
+		c.dialer.recordLeaderLocked(h.GetEndpoint())
 	}
 	signal(c.leaderChanged)
 }
@@ -391,5 +391,5 @@ func (c *connector) disconnectReason() error {
 	if c.current != nil {
 		return nil
 	}
-	return c.dialer.unreachableError(nil)
+	return c.dialer.unreachableErrorLocked(nil)
 }

@@ -41,12 +41,12 @@ func (g *grant) Contended() <-chan struct{} {
 	}
 	g.session.table.mu.Lock()
 	defer g.session.table.mu.Unlock()
-	if g.stopCaching(); g.sourceBlock != nil { // Stop caching, so that other calls of this session queue in the cell and are counted too.
+	if g.stopCachingLocked(); g.sourceBlock != nil { // Stop caching, so that other calls of this session queue in the cell and are counted too.
 		g = g.sourceBlock.grant
 	}
 	if g.contention == nil {
 		g.contention = &contentionState{contended: make(chan struct{})}
-		g.watchContention()
+		g.watchContentionLocked()
 	}
 	begun := g.contention.contended
 	if g.contention.err != nil {
@@ -63,7 +63,7 @@ func (g *grant) Contention() (Contention, error) {
 	}
 	g.session.table.mu.Lock()
 	defer g.session.table.mu.Unlock()
-	if err := g.check(); err != nil {
+	if err := g.checkLocked(); err != nil {
 		return Contention{}, err
 	}
 	if g.sourceBlock != nil {
@@ -75,13 +75,13 @@ func (g *grant) Contention() (Contention, error) {
 	return g.contention.Contention, g.contention.err
 }
 
-// watchContention asks the connected node to report the waiters behind the grant.
-func (g *grant) watchContention() {
+// watchContentionLocked asks the connected node to report the waiters behind the grant.
+func (g *grant) watchContentionLocked() {
 	s := g.session
 	if g.err != nil || s.attachedConn == nil || s.attachedConn != s.table.conns.current {
-		return // Session.handleAttached sends the request after the reconnect.
+		return // Session.handleAttachedLocked sends the request after the reconnect.
 	}
-	s.table.calls.enqueue(&call{op: "watch contention", name: g.Name(), policy: connScoped, session: s,
+	s.table.calls.enqueueLocked(&call{op: "watch contention", name: g.Name(), policy: connScoped, session: s,
 		req: &api.Request{Op: &api.Request_WatchContention{WatchContention: &api.WatchContentionRequest{
 			Cell: s.table.cfg.Cell, Session: uint64(s.id), Sequence: g.seq,
 		}}},
@@ -94,23 +94,23 @@ func (g *grant) watchContention() {
 		}})
 }
 
-// rewatchContention calls watchContention on a new connection for each grant whose holder has called Contended.
-func (cs *claimTable) rewatchContention() {
-	for _, cl := range cs.sorted() {
+// rewatchContentionLocked calls watchContentionLocked on a new connection for each grant whose holder has called Contended.
+func (cs *claimTable) rewatchContentionLocked() {
+	for _, cl := range cs.sortedLocked() {
 		if g := cl.grant; g != nil && g.contention != nil {
-			g.watchContention()
+			g.watchContentionLocked()
 		}
 	}
 }
 
-// handleContention handles the cell's notification that a lock's waiters have changed, or that a cached lock is recalled.
-func (cs *claimTable) handleContention(r *api.Contention) {
+// handleContentionLocked handles the cell's notification that a lock's waiters have changed, or that a cached lock is recalled.
+func (cs *claimTable) handleContentionLocked(r *api.Contention) {
 	cl := cs.bySequence[r.GetSequence()]
 	if cl != nil && cl.grant != nil && cl.grant.contention != nil {
 		cl.grant.contention.update(r)
 	}
 	if cl != nil && r.GetGiveBack() {
-		cl.recall()
+		cl.recallLocked()
 	}
 }
 

@@ -22,9 +22,8 @@ const never = time.Duration(math.MaxInt64)
 //	dialer        which nodes to try, and why they could not be reached
 //
 // One mutex guards all components, because a response, an event or a lost connection changes several of them at once.
-// Unless its comment says "Locks mu", an unexported method of these types must be called with mu held: callTable,
-// sessionTable, watchTable, conn, Session, keepAliveState, claimTable, claim, grant, lockCache, cacheEntry, tokenBlock
-// and watch.
+// The caller of a function whose name ends in Locked or AndUnlock must hold mu. All other functions lock mu themselves if they
+// need it. Plain data structures, such as sequenceTracker and the heaps, are guarded like the fields that hold them.
 type core struct {
 	cfg       Config
 	log       *slog.Logger
@@ -44,8 +43,8 @@ func newCore(cfg Config) *core {
 	return co
 }
 
-// wakeBy makes the timer goroutine run no later than at. Needs mu.
-func (co *core) wakeBy(at time.Duration) {
+// wakeByLocked makes the timer goroutine run no later than at.
+func (co *core) wakeByLocked(at time.Duration) {
 	if at >= co.wakeAt {
 		return
 	}

@@ -26,8 +26,7 @@ const (
 // messageShapes describes the protocol's messages. It is immutable, so all clients of a process share it.
 var messageShapes = sync.OnceValue(api.NewShapes)
 
-// dialer connects to the nodes of the cell, and remembers why endpoints were unreachable. Its methods lock mu themselves, unless
-// their comment says "Needs mu".
+// dialer connects to the nodes of the cell, and remembers why endpoints were unreachable.
 type dialer struct {
 	*core
 	sessions *sessionTable
@@ -100,7 +99,7 @@ func (d *dialer) dialOnce(ctx context.Context) (*link.Link, error) {
 	if err := d.authErrorLocked(); err != nil {
 		return nil, err
 	}
-	return nil, d.unreachableError(causeOf(ctx))
+	return nil, d.unreachableErrorLocked(causeOf(ctx))
 }
 
 // connect tries all endpoints repeatedly until one responds. It returns nil if ctx is done, or if the client's credential is
@@ -153,9 +152,9 @@ func (d *dialer) authError() error {
 	return d.authErrorLocked()
 }
 
-// authErrorLocked is like authError. Needs mu.
+// authErrorLocked is authError for callers that hold mu.
 func (d *dialer) authErrorLocked() error {
-	for _, e := range d.knownEndpoints() {
+	for _, e := range d.knownEndpointsLocked() {
 		if err := d.failures[e]; errors.Is(err, ErrUnauthenticated) {
 			return err
 		}
@@ -177,7 +176,7 @@ func (d *dialer) staggerDelay(endpoints int) time.Duration {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return min(delay, d.sessions.shortestTTL()/staggerTTLDivisor)
+	return min(delay, d.sessions.shortestTTLLocked()/staggerTTLDivisor)
 }
 
 // orderedEndpoints returns the endpoints in the order in which to try them: the leader, the endpoints from a redirect, and the
@@ -208,14 +207,14 @@ func (d *dialer) orderedEndpoints() []string {
 	return out
 }
 
-// hasOtherEndpoints reports whether the client knows an endpoint other than current. Needs mu.
-func (d *dialer) hasOtherEndpoints(current string) bool {
+// hasOtherEndpointsLocked reports whether the client knows an endpoint other than current.
+func (d *dialer) hasOtherEndpointsLocked(current string) bool {
 	other := func(e string) bool { return e != current }
 	return slices.ContainsFunc(d.cfg.Endpoints, other) || slices.ContainsFunc(d.discovered, other)
 }
 
-// knownEndpoints returns the configured endpoints and the endpoints from the last redirect. Needs mu.
-func (d *dialer) knownEndpoints() []string {
+// knownEndpointsLocked returns the configured endpoints and the endpoints from the last redirect.
+func (d *dialer) knownEndpointsLocked() []string {
 	redirects := slices.DeleteFunc(slices.Clone(d.discovered), func(e string) bool { return slices.Contains(d.cfg.Endpoints, e) })
 	return slices.Concat(d.cfg.Endpoints, redirects)
 }
@@ -241,32 +240,32 @@ func (d *dialer) handleDialError(ctx context.Context, endpoint string, err error
 		}
 		err = fmt.Errorf("no response in time: %w", err)
 	}
-	d.recordFailure(endpoint, err)
+	d.recordFailureLocked(endpoint, err)
 	d.log.Debug("cannot connect", "endpoint", endpoint, "error", err)
 }
 
-// recordFailure stores the latest error of an endpoint. Needs mu.
-func (d *dialer) recordFailure(endpoint string, err error) { d.failures[endpoint] = err }
+// recordFailureLocked stores the latest error of an endpoint.
+func (d *dialer) recordFailureLocked(endpoint string, err error) { d.failures[endpoint] = err }
 
-// avoid moves the node of a connection to the end of the dial order, also if the node is known as the leader under another
-// address. Needs mu.
-func (d *dialer) avoid(l *conn) {
+// avoidLocked moves the node of a connection to the end of the dial order, also if the node is known as the leader under another
+// address.
+func (d *dialer) avoidLocked(l *conn) {
 	d.lastFailed = failover.Target{Endpoint: l.Endpoint, Address: l.Address}
 	if l.Node != "" && l.leader.GetNode() == l.Node && l.leader.GetEndpoint() != l.Endpoint {
 		d.leader = ""
 	}
 }
 
-// recordLeader stores the leader's endpoint, which is tried first. Needs mu.
-func (d *dialer) recordLeader(endpoint string) { d.leader = endpoint }
+// recordLeaderLocked stores the leader's endpoint, which is tried first.
+func (d *dialer) recordLeaderLocked(endpoint string) { d.leader = endpoint }
 
-// recordSuccess clears the stored error of an endpoint. Needs mu.
-func (d *dialer) recordSuccess(endpoint string) { delete(d.failures, endpoint) }
+// recordSuccessLocked clears the stored error of an endpoint.
+func (d *dialer) recordSuccessLocked(endpoint string) { delete(d.failures, endpoint) }
 
-// unreachableError returns an error that says why each endpoint failed. Needs mu.
-func (d *dialer) unreachableError(cause error) *UnreachableError {
+// unreachableErrorLocked returns an error that says why each endpoint failed.
+func (d *dialer) unreachableErrorLocked(cause error) *UnreachableError {
 	out := &UnreachableError{cause: cause}
-	for _, e := range d.knownEndpoints() {
+	for _, e := range d.knownEndpointsLocked() {
 		if err := d.failures[e]; err != nil {
 			out.Attempts = append(out.Attempts, Attempt{Endpoint: e, Err: err})
 		}

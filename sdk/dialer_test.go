@@ -147,7 +147,7 @@ func TestDeadlineHidesNoReason(t *testing.T) {
 	d := newClient(Config{Endpoints: []string{"n1:1"}, Now: func() time.Duration { return 0 }}).conns.dialer
 	d.handleDialError(t.Context(), "n1:1", refused)
 	d.handleDialError(lateContext{t.Context()}, "n1:1", errors.New("i/o timeout"))
-	if err := d.unreachableError(nil); !errors.Is(err, refused) {
+	if err := d.unreachableErrorLocked(nil); !errors.Is(err, refused) {
 		t.Errorf("%v, want the reason %q", err, refused)
 	}
 }

@@ -27,14 +27,14 @@ type watchConnection struct {
 	reported         bool          // the consumer knows that the watch is disconnected
 }
 
-// checkConnection updates the connection state of a watch, and returns when to call it again.
-func (w *watch) checkConnection(now time.Duration) time.Duration {
+// checkConnectionLocked updates the connection state of a watch, and returns when to call it again.
+func (w *watch) checkConnectionLocked(now time.Duration) time.Duration {
 	state, conns := &w.connection, w.table.conns
 	var cause error
 	next := never
 	switch timeout := conns.unconfirmedSince + quorumTimeout; {
 	case conns.current == nil:
-		cause = conns.dialer.unreachableError(nil)
+		cause = conns.dialer.unreachableErrorLocked(nil)
 	case state.rejection != nil:
 		cause = state.rejection
 	case conns.unconfirmedSince == 0:
@@ -60,7 +60,7 @@ func (w *watch) checkConnection(now time.Duration) time.Duration {
 }
 
 // reportConnection notifies the consumer if the connection state has changed. A disconnect is reported after the batches
-// that arrived before it. Locks mu.
+// that arrived before it.
 func (w *watch) reportConnection() {
 	if w.opts.onConnection == nil {
 		return

@@ -96,12 +96,11 @@ func (g *grant) releaseAfterFunction(ctx context.Context, release, endDelay func
 }
 
 // get returns the session, and opens it when there is none. first is the option with the claim that the caller makes next.
-// Locks mu.
 func (sh *sharedSession) get(ctx context.Context, first SessionOption) (*Session, error) {
 	c := sh.table
 	for {
 		c.mu.Lock()
-		if s := sh.session; s != nil && s.check() == nil {
+		if s := sh.session; s != nil && s.checkLocked() == nil {
 			c.mu.Unlock()
 			return s, nil
 		}

@@ -27,12 +27,12 @@ func (l *Lock) EndDelay(ctx context.Context) error {
 }
 
 // markStoppedAndCheckReaders records that the work under a lost tenure of a cached lock has stopped. It reports whether other
-// shared holders of the cached lock may still be running. Locks mu.
+// shared holders of the cached lock may still be running.
 func (l *Lock) markStoppedAndCheckReaders() bool {
 	c := l.session.table
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return l.sourceBlock != nil && l.check() != nil && l.release == nil && !l.sourceBlock.markTenureStopped(l.grant, false)
+	return l.sourceBlock != nil && l.checkLocked() != nil && l.release == nil && !l.sourceBlock.markTenureStoppedLocked(l.grant, false)
 }
 
 // EndDelay is like [Lock.EndDelay], for the delay of a lost leadership ([WithElectionDelay]). If no candidate is
@@ -60,28 +60,28 @@ func (l *Leadership) endDelayRequest(seq, acked uint64) *api.Request {
 	}}}
 }
 
-// endDelay sends the request for EndDelay, unless the grant has no lock delay or was released normally. Locks mu.
+// endDelay sends the request for EndDelay, unless the grant has no lock delay or was released normally.
 func (g *grant) endDelay(ctx context.Context, build requestBuilder) error {
 	s := g.session
 	if g.lockDelay == 0 || errors.Is(g.Err(), ErrReleased) || errors.Is(g.Err(), ErrResigned) {
 		return nil
 	}
 	_, err := s.runCommand(ctx, "end delay", g.Name(), func() error {
-		if g.check() == nil {
+		if g.checkLocked() == nil {
 			return invalidArgument("end delay", g.Name(), "the lock or leadership is still held")
 		}
-		return s.check()
+		return s.checkLocked()
 	}, build, nil)
 	return err
 }
 
-// endOwnElectionDelay is called when a claim is queued. If the claim is a campaign that waits behind the lock delay of this
+// endOwnElectionDelayLocked is called when a claim is queued. If the claim is a campaign that waits behind the lock delay of this
 // session's own lost leadership, and EndDelay was called for that leadership, it ends the delay.
-func (cs *claimTable) endOwnElectionDelay(cl *claim) {
+func (cs *claimTable) endOwnElectionDelayLocked(cl *claim) {
 	l := cs.lostLeadership
 	if l == nil || cl.req.GetCampaign() == nil || cl.name() != l.Name() {
 		return
 	}
 	cs.lostLeadership = nil
-	cs.session.enqueueCleanup("end delay", l.claim, l.endDelayRequest, nil)
+	cs.session.enqueueCleanupLocked("end delay", l.claim, l.endDelayRequest, nil)
 }

@@ -94,9 +94,9 @@ func (op *pendingSession) addFirstClaim(ctx context.Context, req *api.OpenSessio
 	op.firstClaim, op.finished = &first, make(chan struct{})
 }
 
-// retryWithoutFirstClaim opens the session by itself if the cell has rejected the creation time of the nonce, and reports whether
-// it does. The nonce stays the same, so that a delayed copy of the first request finds the session.
-func (op *pendingSession) retryWithoutFirstClaim(err error) bool {
+// retryWithoutFirstClaimLocked opens the session by itself if the cell has rejected the creation time of the nonce, and reports
+// whether it does. The nonce stays the same, so that a delayed copy of the first request finds the session.
+func (op *pendingSession) retryWithoutFirstClaimLocked(err error) bool {
 	rejected := op.call
 	req := rejected.req.GetOpenSession()
 	if req.GetCreatedUnixMs() == 0 || op.abandoned || !errors.Is(err, ErrSessionNotFound) {
@@ -106,13 +106,13 @@ func (op *pendingSession) retryWithoutFirstClaim(err error) bool {
 	if rejected.maybeApplied {
 		ca.sent, ca.maybeApplied, ca.firstSentAt = true, true, rejected.firstSentAt
 	}
-	op.table.calls.enqueue(ca)
+	op.table.calls.enqueueLocked(ca)
 	return true
 }
 
-// startFirstClaim makes the first claim request 1 of a session that the call open has just opened. If the response r lacks the
+// startFirstClaimLocked makes the first claim request 1 of a session that the call open has just opened. If the response r lacks the
 // claim's result, the node has skipped the claim, and the session sends the claim by itself.
-func (s *Session) startFirstClaim(first *firstClaim, open *call, r *api.OpenSessionResponse) {
+func (s *Session) startFirstClaimLocked(first *firstClaim, open *call, r *api.OpenSessionResponse) {
 	calls := s.table.calls
 	cl := &claim{session: s, op: first.op, names: first.names, req: proto.CloneOf(first.req)}
 	ca := cl.newCall(func(seq, acked uint64) {
@@ -123,17 +123,17 @@ func (s *Session) startFirstClaim(first *firstClaim, open *call, r *api.OpenSess
 		}
 	})
 	ca.sent, ca.maybeApplied, ca.firstSentAt, ca.sentAt = true, open.maybeApplied, open.firstSentAt, open.sentAt
-	calls.register(ca)
+	calls.registerLocked(ca)
 	s.firstClaim.Store(&prefetchedClaim{cl, first.req})
 	switch {
 	case r.GetClaimError() != nil:
-		calls.handleRejection(s.attachedConn, ca, r.GetClaimError())
+		calls.handleRejectionLocked(s.attachedConn, ca, r.GetClaimError())
 	case r.GetAcquire() != nil && cl.req.GetAcquire() != nil:
-		calls.complete(ca, &api.Response{Result: &api.Response_Acquire{Acquire: r.GetAcquire()}}, nil)
+		calls.completeLocked(ca, &api.Response{Result: &api.Response_Acquire{Acquire: r.GetAcquire()}}, nil)
 	case r.GetCampaign() != nil && cl.req.GetCampaign() != nil:
-		calls.complete(ca, &api.Response{Result: &api.Response_Campaign{Campaign: r.GetCampaign()}}, nil)
+		calls.completeLocked(ca, &api.Response{Result: &api.Response_Campaign{Campaign: r.GetCampaign()}}, nil)
 	default:
-		calls.send(ca)
+		calls.sendLocked(ca)
 	}
 }
 
@@ -141,7 +141,7 @@ func (s *Session) startFirstClaim(first *firstClaim, open *call, r *api.OpenSess
 var errFirstClaimReplaced = errors.New("the request that was sent when the session opened was replaced by a request with other options")
 
 // takeFirstClaim returns the session's first claim if that is the same request as cl, and otherwise nil. It cancels a different
-// first claim for one of the same names, which cl would wait for. Locks mu.
+// first claim for one of the same names, which cl would wait for.
 func (s *Session) takeFirstClaim(cl *claim) *claim {
 	first := s.firstClaim.Load()
 	if first == nil {
@@ -156,12 +156,12 @@ func (s *Session) takeFirstClaim(cl *claim) *claim {
 	}
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
-	first.cancel(errFirstClaimReplaced)
+	first.cancelLocked(errFirstClaimReplaced)
 	return nil
 }
 
-// track lists a pending session with a first claim in claimingOpens, unless its request has finished.
-func (op *pendingSession) track() {
+// trackLocked lists a pending session with a first claim in claimingOpens, unless its request has finished.
+func (op *pendingSession) trackLocked() {
 	if c := op.table; op.firstClaim != nil && !op.call.finished {
 		if c.claimingOpens == nil {
 			c.claimingOpens = map[*pendingSession]struct{}{}
@@ -170,8 +170,8 @@ func (op *pendingSession) track() {
 	}
 }
 
-// untrack records that the request of a pending session has finished.
-func (op *pendingSession) untrack() {
+// untrackLocked records that the request of a pending session has finished.
+func (op *pendingSession) untrackLocked() {
 	if op.firstClaim != nil {
 		delete(op.table.claimingOpens, op)
 		close(op.finished)
@@ -179,7 +179,7 @@ func (op *pendingSession) untrack() {
 }
 
 // awaitFirstClaims waits for at most timeout until no request that opens a session with a claim is in flight. Only the response
-// lets a closing client cancel such a claim, whose lock would otherwise stay held for a whole TTL. Locks mu.
+// lets a closing client cancel such a claim, whose lock would otherwise stay held for a whole TTL.
 func (c *sessionTable) awaitFirstClaims(timeout time.Duration) {
 	c.mu.Lock()
 	inFlight := slices.DeleteFunc(slices.Collect(maps.Keys(c.claimingOpens)), func(op *pendingSession) bool { return !op.call.sent })

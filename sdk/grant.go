@@ -75,7 +75,7 @@ type claimResponse interface {
 	holdTimeFields
 }
 
-func newGrant(cl *claim, r claimResponse) *grant {
+func newGrantLocked(cl *claim, r claimResponse) *grant {
 	g := &grant{
 		session: cl.session, claim: cl, op: cl.op, seq: cl.seq, names: cl.names, token: Token(r.GetToken()), revision: r.GetRevision(),
 		since: time.UnixMilli(r.GetSinceUnixMs()), done: make(chan struct{}), predecessor: predecessorOf(r.GetPredecessor()), expiresAt: never,
@@ -96,7 +96,7 @@ func newGrant(cl *claim, r claimResponse) *grant {
 	s.claims.heldCount++
 	if s.stallTimeout > 0 {
 		s.lastProgressAt = s.table.cfg.Now()
-		s.wakeBy(s.stallDeadline())
+		s.wakeByLocked(s.stallDeadlineLocked())
 	}
 	return g
 }
@@ -144,19 +144,19 @@ func (g *grant) Err() error {
 	c := g.session.table
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return g.check()
+	return g.checkLocked()
 }
 
-// check is Err for callers that hold mu.
-func (g *grant) check() error {
+// checkLocked is Err for callers that hold mu.
+func (g *grant) checkLocked() error {
 	switch {
 	case g.err != nil:
 	case g.outer != nil:
-		if err := g.outer.check(); err != nil {
-			g.end(err)
+		if err := g.outer.checkLocked(); err != nil {
+			g.endLocked(err)
 		}
-	case g.session.check() == nil && g.expiresAt != never:
-		g.expireIfDue(g.session.table.cfg.Now())
+	case g.session.checkLocked() == nil && g.expiresAt != never:
+		g.expireIfDueLocked(g.session.table.cfg.Now())
 	}
 	return g.err
 }
@@ -174,8 +174,8 @@ func (g *grant) Deadline() time.Time {
 	return time.Now().Add(min(s.keepAlives.leaseStart+s.safeTTL, g.root().expiresAt) - s.table.cfg.Now())
 }
 
-// end marks the grant as ended in the client, and notifies its holder.
-func (g *grant) end(err error) {
+// endLocked marks the grant as ended in the client, and notifies its holder.
+func (g *grant) endLocked(err error) {
 	if g.err != nil {
 		return
 	}
@@ -187,26 +187,26 @@ func (g *grant) end(err error) {
 	delete(g.session.claims.bySequence, g.seq) // Local tenures and re-entered grants have sequence number 0, so this does nothing for them.
 	close(g.done)
 	g.cancel(err)
-	g.passTurn()
+	g.passTurnLocked()
 	if g.ownBlock != nil {
-		g.ownBlock.handleGrantEnded(err)
+		g.ownBlock.handleGrantEndedLocked(err)
 	}
 }
 
-// endWithServerError ends the grant with the reason that the cell reported. CodeClaimCancelled means that ResignAs resigned on
+// endWithServerErrorLocked ends the grant with the reason that the cell reported. CodeClaimCancelled means that ResignAs resigned on
 // the leader's behalf.
-func (g *grant) endWithServerError(err *Error) {
+func (g *grant) endWithServerErrorLocked(err *Error) {
 	if err.Code == CodeClaimCancelled {
 		err.cause = ErrResigned
 	}
-	g.end(err)
+	g.endLocked(err)
 }
 
-// endAfterReconnect ends a grant that the cell ended while the client was disconnected. why is the cell's reason, or nil if the
+// endAfterReconnectLocked ends a grant that the cell ended while the client was disconnected. why is the cell's reason, or nil if the
 // cell has forgotten it.
-func (g *grant) endAfterReconnect(op string, why *api.Error) {
+func (g *grant) endAfterReconnectLocked(op string, why *api.Error) {
 	if why != nil {
-		g.endWithServerError(errorFromWire(op, g.Name(), why))
+		g.endWithServerErrorLocked(errorFromWire(op, g.Name(), why))
 		return
 	}
 	err := &Error{Op: op, Name: g.Name(), Code: CodeClaimBroken, Definite: true, Token: g.token,
@@ -214,5 +214,5 @@ func (g *grant) endAfterReconnect(op string, why *api.Error) {
 	if g.pendingTransfers > 0 {
 		err.Code, err.Message = CodeClaimTransferred, "it was handed over"
 	}
-	g.end(err)
+	g.endLocked(err)
 }

@@ -86,7 +86,7 @@ func (l *Lock) Detach(ctx context.Context, ttl time.Duration) (Handle, error) {
 		return Handle{}, err
 	}
 	c.mu.Lock()
-	err := l.awaitDetachable(ctx, op)
+	err := l.awaitDetachableLocked(ctx, op)
 	if err == nil {
 		s.detachTTL = max(s.detachTTL, ttl)
 	}
@@ -104,21 +104,21 @@ func (l *Lock) Detach(ctx context.Context, ttl time.Duration) (Handle, error) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := l.awaitDetachable(ctx, op); err != nil { // Another goroutine may have used the session meanwhile.
+	if err := l.awaitDetachableLocked(ctx, op); err != nil { // Another goroutine may have used the session meanwhile.
 		return Handle{}, err
 	}
-	s.markLost(ErrDetached)
+	s.markLostLocked(ErrDetached)
 	return h, nil
 }
 
-// awaitDetachable waits until the lock is all that the cell keeps for its session. It needs mu, and unlocks mu while it waits.
-func (l *Lock) awaitDetachable(ctx context.Context, op string) error {
+// awaitDetachableLocked waits until the lock is all that the cell keeps for its session. It unlocks mu while it waits.
+func (l *Lock) awaitDetachableLocked(ctx context.Context, op string) error {
 	s, c := l.session, l.session.table
 	for {
-		if err := l.checkDetachable(op); err != nil {
+		if err := l.checkDetachableLocked(op); err != nil {
 			return err
 		}
-		name, done := s.nextUnacknowledged()
+		name, done := s.nextUnacknowledgedLocked()
 		if done == nil {
 			return nil
 		}
@@ -136,9 +136,9 @@ func (l *Lock) awaitDetachable(ctx context.Context, op string) error {
 	}
 }
 
-// nextUnacknowledged returns the name of any lock or election that the session has given up, but that the cell may still count
+// nextUnacknowledgedLocked returns the name of any lock or election that the session has given up, but that the cell may still count
 // as held. done is closed when it is worth asking again, and is nil if there is no such name.
-func (s *Session) nextUnacknowledged() (name string, done <-chan struct{}) {
+func (s *Session) nextUnacknowledgedLocked() (name string, done <-chan struct{}) {
 	for name, r := range s.claims.resignations {
 		return name, r.done
 	}
@@ -151,16 +151,16 @@ func (s *Session) nextUnacknowledged() (name string, done <-chan struct{}) {
 	return "", nil
 }
 
-// checkDetachable returns an error unless the lock is held, and nothing else in the client depends on its session.
-func (l *Lock) checkDetachable(op string) error {
-	switch err := l.check(); {
+// checkDetachableLocked returns an error unless the lock is held, and nothing else in the client depends on its session.
+func (l *Lock) checkDetachableLocked(op string) error {
+	switch err := l.checkLocked(); {
 	case err != nil:
 		return err
 	case l.outer != nil || l.sourceBlock != nil || l.ownBlock != nil:
 		return invalidArgument(op, l.Name(), "a cached or re-entered lock cannot be detached: remove KeepFor or Reentrant")
 	case len(l.session.rejectedCleanups) > 0:
 		return invalidArgument(op, l.Name(), "its session may still hold %q, whose release the cluster has rejected: "+
-			"acquire the lock on a new session", l.session.rejectedCleanups[0].heldNames()[0])
+			"acquire the lock on a new session", l.session.rejectedCleanups[0].heldNamesLocked()[0])
 	case len(l.session.claims.bySequence) > 1 || l.session.runningFunctions > 0:
 		return invalidArgument(op, l.Name(), "its session is also used for other locks, or by Do or Lead: acquire the lock with Session.Lock on a new session")
 	}

@@ -41,7 +41,7 @@ func (c *Client) Replication(ctx context.Context, node string) (Replication, err
 	return Replication(report.Replication(node)), nil
 }
 
-// checkHealth evaluates the health in the client, so that it works with nodes of all versions.
+// checkHealthLocked evaluates the health in the client, so that it works with nodes of all versions.
 func (c *Client) checkHealth(ctx context.Context, op string) (*health.Report, error) {
 	if err := c.requireDefaultCell(op); err != nil {
 		return nil, err

@@ -67,7 +67,7 @@ func isCanceledWith(ctx context.Context, ancestorDone <-chan struct{}) bool {
 
 // reenterOrDetectDeadlock handles a request for a lock that the caller of ctx already holds. It re-enters the lock if reentrant
 // is set and the held lock covers the request. It returns ErrDeadlock if the request would wait for its own caller. If both
-// results are nil, the request must go to the cell. Locks mu.
+// results are nil, the request must go to the cell.
 func (c *sessionTable) reenterOrDetectDeadlock(ctx context.Context, op string, req *api.AcquireRequest, reentrant bool) (*Lock, error) {
 	var deadlock error
 	all, excluded := heldLocksFrom(ctx), 0
@@ -134,7 +134,7 @@ func (h *heldLockChain) underTokens(c *sessionTable, others []Token) (under []ui
 	return under[:min(len(under), maxUnderTokens)]
 }
 
-// addNestedWaits adds delta to the count of waiting claims in each cached lock that the caller holds. Locks mu.
+// addNestedWaits adds delta to the count of waiting claims in each cached lock that the caller holds.
 func (h *heldLockChain) addNestedWaits(delta int) {
 	for ; h != nil; h = h.outer {
 		if h.sourceBlock != nil {
@@ -158,7 +158,7 @@ func (h *heldLockChain) covers(items []*api.ClaimItem) bool {
 }
 
 // conflictReason explains why the requested item cannot be granted while the caller holds this lock, and what to do. It returns
-// "" if there is no conflict. permits is the number of permits that the caller holds. Locks mu.
+// "" if there is no conflict. permits is the number of permits that the caller holds.
 func (h *heldLockChain) conflictReason(ctx context.Context, it *api.ClaimItem, permits uint32) string {
 	held, wanted := h.item.GetMode(), it.GetMode()
 	switch {
@@ -188,7 +188,7 @@ func (h *heldLockChain) conflictReason(ctx context.Context, it *api.ClaimItem, p
 }
 
 // currentCapacity asks the cell for the capacity of a held semaphore. It returns 0 if the cell does not tell, for example because
-// the client may not observe the semaphore. Locks mu.
+// the client may not observe the semaphore.
 func (c *sessionTable) currentCapacity(ctx context.Context, name string) uint32 {
 	req := &api.Request{Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Cell: c.cfg.Cell, Name: name}}}
 	resp, _ := c.calls.do(ctx, "show lock", name, req, idempotent)

@@ -72,9 +72,9 @@ func (cl *claim) requestedHoldTime() holdTimeFields {
 // newCellLevelTimeout is how long a new cell may take to reach its highest feature level.
 const newCellLevelTimeout = time.Second
 
-// retryIfCellIsNew resends a claim with AtLeast, AtMost or Or after a backoff if the cell rejected it with ErrNotEnabled,
+// retryIfCellIsNewLocked resends a claim with AtLeast, AtMost or Or after a backoff if the cell rejected it with ErrNotEnabled,
 // because a new cell enables these options within a second. It reports whether it resends the claim.
-func (cl *claim) retryIfCellIsNew(err error) bool {
+func (cl *claim) retryIfCellIsNewLocked(err error) bool {
 	now, rejection := cl.session.table.cfg.Now(), (*Error)(nil)
 	if requested := cl.requestedHoldTime(); cl.decided || requested.GetAtLeastMs()+requested.GetAtMostMs() == 0 && !cl.req.GetAcquire().GetAny() || !errors.As(err, &rejection) || rejection.Code != CodeNotEnabled {
 		return false
@@ -85,20 +85,20 @@ func (cl *claim) retryIfCellIsNew(err error) bool {
 	if now-cl.firstErrNotEnabledAt >= newCellLevelTimeout {
 		return false
 	}
-	cl.resendAfterBackoff(rejection)
+	cl.resendAfterBackoffLocked(rejection)
 	return true
 }
 
-// withdrawIfHoldTimeIgnored withdraws the claim if the node has ignored AtLeast or AtMost, as the first release does, and
+// withdrawIfHoldTimeIgnoredLocked withdraws the claim if the node has ignored AtLeast or AtMost, as the first release does, and
 // reports whether it did. The claim fails only after the withdrawal, so that the lock is free when the caller sees the error.
-func (cl *claim) withdrawIfHoldTimeIgnored(response holdTimeFields) bool {
+func (cl *claim) withdrawIfHoldTimeIgnoredLocked(response holdTimeFields) bool {
 	requested := cl.requestedHoldTime()
 	if (requested.GetAtLeastMs() == 0) == (response.GetAtLeastMs() == 0) && (requested.GetAtMostMs() == 0) == (response.GetAtMostMs() == 0) {
 		return false
 	}
 	cl.unsupportedErr = &Error{Op: cl.op, Name: cl.name(), Code: CodeNotEnabled, Definite: true,
 		Message: "this node's version does not support hold time limits: upgrade the node, or use another one"}
-	cl.withdraw()
+	cl.withdrawLocked()
 	return true
 }
 
@@ -107,73 +107,73 @@ func (cl *claim) withdrawIfHoldTimeIgnored(response holdTimeFields) bool {
 // later than when the cell responded. A grant that arrives as an event has no such send time, so the client resends the claim to
 // get a response.
 
-// handleGrantEvent handles a grant that did not arrive as the response to the claim's request.
-func (cl *claim) handleGrantEvent(r claimResponse) {
+// handleGrantEventLocked handles a grant that did not arrive as the response to the claim's request.
+func (cl *claim) handleGrantEventLocked(r claimResponse) {
 	switch {
 	case r.GetAtMostMs() == 0:
-		cl.acceptGrant(r, never)
+		cl.acceptGrantLocked(r, never)
 	case cl.decided || cl.unsupportedErr != nil:
 	case cl.call == nil:
-		cl.resend()
+		cl.resendLocked()
 	default: // The response in flight may still say that the claim is queued.
 		cl.grantEventPending = true
 	}
 }
 
-// handleGrantResponse handles a grant that arrived in response to a request sent at sentAt.
-func (cl *claim) handleGrantResponse(r claimResponse, sentAt time.Duration) {
+// handleGrantResponseLocked handles a grant that arrived in response to a request sent at sentAt.
+func (cl *claim) handleGrantResponseLocked(r claimResponse, sentAt time.Duration) {
 	left := durationFromMillis(r.GetAtMostMs())
 	if left == 0 {
-		cl.acceptGrant(r, never)
+		cl.acceptGrantLocked(r, never)
 		return
 	}
 	roundTrip := cl.session.table.cfg.Now() - sentAt
 	if roundTrip >= left { // Either the hold time has passed, or the request was slow to reach the cell.
-		cl.resend()
+		cl.resendLocked()
 		return
 	}
-	if cl.acceptGrant(r, sentAt+left); cl.grant != nil && roundTrip > left/slowRoundTripDivisor {
-		cl.refreshExpiry()
+	if cl.acceptGrantLocked(r, sentAt+left); cl.grant != nil && roundTrip > left/slowRoundTripDivisor {
+		cl.refreshExpiryLocked()
 	}
 }
 
 // A round trip is slow if it takes longer than the remaining hold time divided by slowRoundTripDivisor.
 const slowRoundTripDivisor = 20
 
-// refreshExpiry asks the cell again for the remaining hold time, so that the holder regains the time that a slow request spent
+// refreshExpiryLocked asks the cell again for the remaining hold time, so that the holder regains the time that a slow request spent
 // in transit.
-func (cl *claim) refreshExpiry() {
+func (cl *claim) refreshExpiryLocked() {
 	ca := &call{op: cl.op, name: cl.name(), policy: connScoped, session: cl.session, req: &api.Request{Op: cl.req.Op}}
 	ca.onFinish = func(resp *api.Response, err error) {
-		if g := cl.grant; err == nil && g.check() == nil {
+		if g := cl.grant; err == nil && g.checkLocked() == nil {
 			g.expiresAt = max(g.expiresAt, ca.sentAt+durationFromMillis(cl.outcomeOf(resp).GetAtMostMs()))
 		}
 	}
-	cl.session.table.calls.enqueue(ca)
+	cl.session.table.calls.enqueueLocked(ca)
 }
 
-// setExpiry makes the grant expire at the given time on the client's clock.
-func (g *grant) setExpiry(until time.Duration) {
+// setExpiryLocked makes the grant expire at the given time on the client's clock.
+func (g *grant) setExpiryLocked(until time.Duration) {
 	cs := &g.session.claims
 	if cs.expiring == nil {
 		cs.expiring = map[*grant]struct{}{}
 	}
 	g.expiresAt, cs.expiring[g] = until, struct{}{}
-	g.session.wakeBy(until)
+	g.session.wakeByLocked(until)
 }
 
-// expireIfDue ends the grant if its maximum hold time has passed.
-func (g *grant) expireIfDue(now time.Duration) {
+// expireIfDueLocked ends the grant if its maximum hold time has passed.
+func (g *grant) expireIfDueLocked(now time.Duration) {
 	if g.expiresAt <= now {
-		g.end(&Error{Op: g.op, Name: g.Name(), Code: CodeClaimExpired, Definite: true, Token: g.token})
+		g.endLocked(&Error{Op: g.op, Name: g.Name(), Code: CodeClaimExpired, Definite: true, Token: g.token})
 	}
 }
 
-// expireGrants ends the grants whose maximum hold time has passed, and returns when to call it again.
-func (cs *claimTable) expireGrants(now time.Duration) time.Duration {
+// expireGrantsLocked ends the grants whose maximum hold time has passed, and returns when to call it again.
+func (cs *claimTable) expireGrantsLocked(now time.Duration) time.Duration {
 	next := never
 	for g := range cs.expiring {
-		if g.expireIfDue(now); g.err == nil {
+		if g.expireIfDueLocked(now); g.err == nil {
 			next = min(next, g.expiresAt)
 		}
 	}

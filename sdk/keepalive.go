@@ -31,22 +31,22 @@ type sentKeepAlive struct {
 	sentAt time.Duration
 }
 
-// scheduleFirst returns when the first keep-alive is due. The request that opened the session counts as a keep-alive, unless its
+// scheduleFirstLocked returns when the first keep-alive is due. The request that opened the session counts as a keep-alive, unless its
 // response took too long.
-func (b *keepAliveState) scheduleFirst(now time.Duration) time.Duration {
+func (b *keepAliveState) scheduleFirstLocked(now time.Duration) time.Duration {
 	b.nextAt = now
 	if now-b.leaseStart < b.session.safeTTL/2 {
 		b.isEstablished = true
 		close(b.established)
-		b.nextAt = b.nextSendTime(b.leaseStart)
+		b.nextAt = b.nextSendTimeLocked(b.leaseStart)
 	}
 	return b.nextAt
 }
 
-// nextSendTime returns when to send the next keep-alive, given the send time of the last acknowledged one. The result is in the
+// nextSendTimeLocked returns when to send the next keep-alive, given the send time of the last acknowledged one. The result is in the
 // session's time slot, at most a third of the TTL later. Sessions in one slot share a message, and a client with few sessions
 // has one slot. Slots also spread the keep-alives out again after a pause has bunched them up.
-func (b *keepAliveState) nextSendTime(sent time.Duration) time.Duration {
+func (b *keepAliveState) nextSendTimeLocked(sent time.Duration) time.Duration {
 	all, interval := b.session.table, b.session.ttl/keepAlivesPerTTL
 	slots := uint64(1)
 	for slots < maxKeepAliveSlots && 2*slots*minSessionsPerSlot <= uint64(len(all.byID)) {
@@ -57,22 +57,22 @@ func (b *keepAliveState) nextSendTime(sent time.Duration) time.Duration {
 	return (sent + interval - phase).Truncate(interval) + phase
 }
 
-// enqueue adds a keep-alive for the session to the next message on connection l.
-func (b *keepAliveState) enqueue(l *conn, now time.Duration) {
+// enqueueLocked adds a keep-alive for the session to the next message on connection l.
+func (b *keepAliveState) enqueueLocked(l *conn, now time.Duration) {
 	b.queued, b.queuedAt = true, now
-	l.queueKeepAlive(b.session)
+	l.queueKeepAliveLocked(b.session)
 }
 
-// resendIfUnacked schedules a keep-alive immediately if an earlier one is still unacknowledged.
-func (b *keepAliveState) resendIfUnacked(now time.Duration) {
+// resendIfUnackedLocked schedules a keep-alive immediately if an earlier one is still unacknowledged.
+func (b *keepAliveState) resendIfUnackedLocked(now time.Duration) {
 	if len(b.unacked) > 0 && b.nextAt > now {
 		b.nextAt = now
-		b.session.wakeBy(now)
+		b.session.wakeByLocked(now)
 	}
 }
 
-// nextMessage returns a new keep-alive, and records now as its send time.
-func (b *keepAliveState) nextMessage(now time.Duration) *api.KeepAlive {
+// nextMessageLocked returns a new keep-alive, and records now as its send time.
+func (b *keepAliveState) nextMessageLocked(now time.Duration) *api.KeepAlive {
 	b.queued = false
 	b.lastNumber++
 	if len(b.unacked) == maxUnackedKeepAlives {
@@ -80,13 +80,13 @@ func (b *keepAliveState) nextMessage(now time.Duration) *api.KeepAlive {
 	}
 	b.unacked = append(b.unacked, sentKeepAlive{b.lastNumber, now})
 	b.nextAt = now + b.session.ttl/keepAlivesPerTTL/2
-	b.session.wakeBy(b.nextAt)
+	b.session.wakeByLocked(b.nextAt)
 	return &api.KeepAlive{Session: uint64(b.session.id), Number: b.lastNumber}
 }
 
-// acknowledge records that the cell has received the keep-alives up to number. The session's deadline then counts from the send
+// acknowledgeLocked records that the cell has received the keep-alives up to number. The session's deadline then counts from the send
 // time of the last of them.
-func (b *keepAliveState) acknowledge(number uint64, now time.Duration) {
+func (b *keepAliveState) acknowledgeLocked(number uint64, now time.Duration) {
 	known := 0
 	for known < len(b.unacked) && b.unacked[known].number <= number {
 		known++
@@ -102,51 +102,51 @@ func (b *keepAliveState) acknowledge(number uint64, now time.Duration) {
 		close(b.established)
 	}
 	if len(b.unacked) == 0 {
-		b.nextAt = b.nextSendTime(sentAt)
-		b.session.wakeBy(b.nextAt)
+		b.nextAt = b.nextSendTimeLocked(sentAt)
+		b.session.wakeByLocked(b.nextAt)
 	}
 }
 
-// check reads the clock, and returns why the session has ended, or nil if it is still valid.
-func (s *Session) check() error {
-	s.updateState(s.table.cfg.Now())
+// checkLocked reads the clock, and returns why the session has ended, or nil if it is still valid.
+func (s *Session) checkLocked() error {
+	s.updateStateLocked(s.table.cfg.Now())
 	return s.err
 }
 
-// updateState moves the session to Healthy, Jeopardy or Lost, based on its deadlines and its connection.
-func (s *Session) updateState(now time.Duration) {
+// updateStateLocked moves the session to Healthy, Jeopardy or Lost, based on its deadlines and its connection.
+func (s *Session) updateStateLocked(now time.Duration) {
 	if s.err != nil || !s.keepAlives.isEstablished {
 		return
 	}
 	quiet := now - s.keepAlives.leaseStart
 	switch {
-	case now >= s.stallDeadline():
-		s.endStalled()
+	case now >= s.stallDeadlineLocked():
+		s.endStalledLocked()
 	case quiet >= s.safeTTL:
 		why := ""
 		if err := s.table.conns.dialer.authErrorLocked(); err != nil {
 			why = fmt.Sprintf(". The cluster rejects the client: %v", err)
 		}
-		s.markLost(&Error{Op: "session", Name: s.id.String(), Code: CodeSessionOver, cause: ErrSessionExpired,
+		s.markLostLocked(&Error{Op: "session", Name: s.id.String(), Code: CodeSessionOver, cause: ErrSessionExpired,
 			Message: fmt.Sprintf("no response from the cluster for %v (TTL %v)%s", quiet.Round(time.Millisecond), s.ttl, why)})
 		// The cell may still have the session, for example after an outage that stopped the cell's clock. Close the session
 		// there too, or it would keep its locks.
-		s.closeInCell()
+		s.closeInCellLocked()
 	case s.table.conns.current == nil || quiet > s.safeTTL/2:
-		s.setState(Jeopardy)
+		s.setStateLocked(Jeopardy)
 	case s.attachedConn == s.table.conns.current:
-		s.setState(Healthy)
+		s.setStateLocked(Healthy)
 	}
 }
 
-// handleTimers updates the session's state, and sends a keep-alive if one is due. It returns when to call it again;
-// [Session.wakeBy] can bring that time forward.
-func (s *Session) handleTimers(now time.Duration) time.Duration {
-	s.updateState(now)
+// handleTimersLocked updates the session's state, and sends a keep-alive if one is due. It returns when to call it again;
+// [Session.wakeByLocked] can bring that time forward.
+func (s *Session) handleTimersLocked(now time.Duration) time.Duration {
+	s.updateStateLocked(now)
 	if s.err != nil {
 		return never
 	}
-	b, next := &s.keepAlives, min(s.claims.expireGrants(now), s.cache.releaseExpired(now), s.stallDeadline())
+	b, next := &s.keepAlives, min(s.claims.expireGrantsLocked(now), s.cache.releaseExpiredLocked(now), s.stallDeadlineLocked())
 	if b.isEstablished {
 		next = min(next, b.leaseStart+s.safeTTL)
 	}
@@ -156,7 +156,7 @@ func (s *Session) handleTimers(now time.Duration) time.Duration {
 	}
 	attached := s.attachedConn == l
 	if attached && now >= b.nextAt && !b.queued {
-		b.enqueue(l, now)
+		b.enqueueLocked(l, now)
 	}
 	if half := b.leaseStart + s.safeTTL/2 + 1; now < half {
 		next = min(next, half)
@@ -167,18 +167,18 @@ func (s *Session) handleTimers(now time.Duration) time.Duration {
 	if s.state == Jeopardy {
 		next = min(next, now+clockPollInterval) // The client may discover another node meanwhile.
 	}
-	if failoverAt, ok := s.failoverTime(l); ok && now < failoverAt {
+	if failoverAt, ok := s.failoverTimeLocked(l); ok && now < failoverAt {
 		next = min(next, failoverAt)
 	} else if ok {
-		l.markSuspect()
+		l.markSuspectLocked()
 	}
 	return next
 }
 
-// failoverTime returns when to try another node because the node of l does not acknowledge the session's keep-alives, and may be
+// failoverTimeLocked returns when to try another node because the node of l does not acknowledge the session's keep-alives, and may be
 // partitioned. ok is false if there is no reason to switch, or no other node.
-func (s *Session) failoverTime(l *conn) (from time.Duration, ok bool) {
-	if s.err != nil || s.state != Jeopardy || !s.table.conns.dialer.hasOtherEndpoints(l.Endpoint) {
+func (s *Session) failoverTimeLocked(l *conn) (from time.Duration, ok bool) {
+	if s.err != nil || s.state != Jeopardy || !s.table.conns.dialer.hasOtherEndpointsLocked(l.Endpoint) {
 		return 0, false
 	}
 	b := &s.keepAlives
@@ -197,20 +197,20 @@ func (s *Session) failoverTime(l *conn) (from time.Duration, ok bool) {
 	return max(l.adoptedAt+wait, min(max(from, b.ackedAt)+wait, b.leaseStart+s.safeTTL*3/4)), true
 }
 
-// handleKeepAliveAck handles the acknowledgement of a keep-alive. An acknowledgement after the deadline does not revive the
+// handleKeepAliveAckLocked handles the acknowledgement of a keep-alive. An acknowledgement after the deadline does not revive the
 // session.
-func (s *Session) handleKeepAliveAck(number uint64, now time.Duration) {
-	s.updateState(now)
+func (s *Session) handleKeepAliveAckLocked(number uint64, now time.Duration) {
+	s.updateStateLocked(now)
 	if s.err == nil {
-		s.keepAlives.acknowledge(number, now)
-		s.updateState(now)
+		s.keepAlives.acknowledgeLocked(number, now)
+		s.updateStateLocked(now)
 	}
 }
 
-// attach binds the session to a new connection, and the cell responds with the session's claims. Until then, the session sends
+// attachLocked binds the session to a new connection, and the cell responds with the session's claims. Until then, the session sends
 // no other request on the connection and ignores acknowledgements, because the cell may have been replaced by another cell that
 // has a different session with the same ID.
-func (s *Session) attach(l *conn) {
+func (s *Session) attachLocked(l *conn) {
 	ca := &call{
 		op: "attach session", name: s.id.String(), policy: connScoped, session: s,
 		req: &api.Request{Op: &api.Request_AttachSession{AttachSession: &api.AttachSessionRequest{
@@ -220,21 +220,21 @@ func (s *Session) attach(l *conn) {
 	ca.onFinish = func(resp *api.Response, err error) {
 		switch {
 		case err != nil && (err == s.err || errors.Is(err, ErrSessionNotFound)):
-			s.failCalls(err) // The session has already ended.
+			s.failCallsLocked(err) // The session has already ended.
 			return
 		case err == nil && s.err == nil:
-			s.claims.reconcile(resp.GetAttachSession())
+			s.claims.reconcileLocked(resp.GetAttachSession())
 		case err != nil && s.err == nil:
 			s.table.log.Warn("cannot list the session's lock requests after a reconnect; checking each request separately instead", "session", uint64(s.id), "error", err)
-			defer s.claims.verifyGrants()
+			defer s.claims.verifyGrantsLocked()
 		}
-		s.handleAttached(l)
+		s.handleAttachedLocked(l)
 	}
-	s.table.calls.enqueue(ca)
+	s.table.calls.enqueueLocked(ca)
 }
 
-// attaching reports whether an AttachSession request is pending.
-func (s *Session) attaching() bool {
+// attachingLocked reports whether an AttachSession request is pending.
+func (s *Session) attachingLocked() bool {
 	for _, ca := range s.calls {
 		if ca.req.GetAttachSession() != nil {
 			return true
@@ -243,21 +243,21 @@ func (s *Session) attaching() bool {
 	return false
 }
 
-// handleAttached resumes the session's keep-alives and requests once the cell has confirmed the session on connection l.
-func (s *Session) handleAttached(l *conn) {
+// handleAttachedLocked resumes the session's keep-alives and requests once the cell has confirmed the session on connection l.
+func (s *Session) handleAttachedLocked(l *conn) {
 	s.attachedConn = l
 	if s.err == nil {
 		now := s.table.cfg.Now()
-		s.keepAlives.enqueue(l, now)
-		s.updateState(now)
-		s.wakeBy(now)
+		s.keepAlives.enqueueLocked(l, now)
+		s.updateStateLocked(now)
+		s.wakeByLocked(now)
 	}
 	for _, id := range slices.Sorted(maps.Keys(s.calls)) {
 		if ca := s.calls[id]; ca != nil && !ca.retryScheduled {
-			s.table.calls.send(ca)
+			s.table.calls.sendLocked(ca)
 		}
 	}
-	s.cache.recallAll()
-	s.claims.resend()
-	s.claims.rewatchContention()
+	s.cache.recallAllLocked()
+	s.claims.resendLocked()
+	s.claims.rewatchContentionLocked()
 }

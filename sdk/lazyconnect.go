@@ -22,8 +22,7 @@ type dialAttempt struct {
 	err  error         // valid once done is closed
 }
 
-// ensureStarted opens the first connection, unless the client has had a connection before. Its errors are those of Dial. Locks
-// mu.
+// ensureStarted opens the first connection, unless the client has had a connection before. Its errors are those of Dial.
 func (c *connector) ensureStarted(ctx context.Context) error {
 	if !c.cfg.ConnectOnFirstUse {
 		return nil
@@ -36,7 +35,7 @@ func (c *connector) ensureStarted(ctx context.Context) error {
 		}
 		a, own := c.lazy.attempt, c.lazy.attempt == nil
 		if own {
-			a = c.beginAttempt(ctx)
+			a = c.beginAttemptLocked(ctx)
 		}
 		c.mu.Unlock()
 		select {
@@ -53,8 +52,8 @@ func (c *connector) ensureStarted(ctx context.Context) error {
 	}
 }
 
-// beginAttempt starts to open the first connection, within the deadline of ctx. Needs mu.
-func (c *connector) beginAttempt(ctx context.Context) *dialAttempt {
+// beginAttemptLocked starts to open the first connection, within the deadline of ctx.
+func (c *connector) beginAttemptLocked(ctx context.Context) *dialAttempt {
 	a := &dialAttempt{done: make(chan struct{})}
 	c.lazy.attempt = a
 	dialCtx, cancel := c.ctx, func() {}
@@ -75,9 +74,8 @@ func (c *connector) beginAttempt(ctx context.Context) *dialAttempt {
 	return a
 }
 
-// offerFirstCall lets the first connection send a call together with its hello. The call must be safe to resend to any node.
-// Needs mu.
-func (c *connector) offerFirstCall(ca *call) {
+// offerFirstCallLocked lets the first connection send a call together with its hello. The call must be safe to resend to any node.
+func (c *connector) offerFirstCallLocked(ca *call) {
 	if d := c.dialer; c.lazy.pending && (d.firstCall == nil || d.firstCall.finished) {
 		d.firstCall = ca
 	}
@@ -106,10 +104,10 @@ func (d *dialer) returnFirstCall(ca *call) {
 	}
 }
 
-// adoptFirstCall records that the call which was sent with the hello of connection l is in flight there.
-func (c *callTable) adoptFirstCall(l *conn) {
+// adoptFirstCallLocked records that the call which was sent with the hello of connection l is in flight there.
+func (c *callTable) adoptFirstCallLocked(l *conn) {
 	if ca := c.pending[l.FirstRequestID]; ca != nil {
 		ca.maybeApplied = false // This is the only attempt so far.
-		ca.markSent(l, ca.sentAt)
+		ca.markSentLocked(l, ca.sentAt)
 	}
 }

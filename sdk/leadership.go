@@ -83,7 +83,7 @@ func (l *Leadership) Proclaim(ctx context.Context, value []byte) error {
 		return err
 	}
 	s, value := l.session, slices.Clone(value)
-	_, err := s.runCommand(ctx, "proclaim", l.Name(), l.check, func(seq, acked uint64) *api.Request {
+	_, err := s.runCommand(ctx, "proclaim", l.Name(), l.checkLocked, func(seq, acked uint64) *api.Request {
 		return &api.Request{Op: &api.Request_Proclaim{Proclaim: &api.ProclaimRequest{
 			Cell: s.table.cfg.Cell, Session: uint64(s.id), Sequence: seq, Acked: acked, Name: l.Name(), Token: uint64(l.token), Value: value,
 		}}}
@@ -120,7 +120,7 @@ func (l *Leadership) Transfer(ctx context.Context, to SessionID) error {
 	}
 	s := l.session
 	check := func() error {
-		if err := l.check(); err != nil {
+		if err := l.checkLocked(); err != nil {
 			return err
 		}
 		l.pendingTransfers++
@@ -133,7 +133,7 @@ func (l *Leadership) Transfer(ctx context.Context, to SessionID) error {
 	}, func(_ *api.Response, err error) {
 		l.pendingTransfers--
 		if err == nil {
-			l.end(ErrTransferred)
+			l.endLocked(ErrTransferred)
 		}
 	})
 	return err
@@ -262,15 +262,15 @@ func checkValue(op, name string, value []byte) error {
 	return nil
 }
 
-// retryWithoutLockDelay resends a campaign without its lock delay if the cell does not support election delays yet, and reports
+// retryWithoutLockDelayLocked resends a campaign without its lock delay if the cell does not support election delays yet, and reports
 // whether it did. The sequence number stays the same, so that the first request's result counts if another node accepted it.
-func (cl *claim) retryWithoutLockDelay(err error) bool {
+func (cl *claim) retryWithoutLockDelayLocked(err error) bool {
 	if cl.decided || cl.req.GetCampaign().GetLockDelayMs() == 0 || !errors.Is(err, ErrNotEnabled) {
 		return false
 	}
 	req := proto.Clone(cl.req).(*api.Request)
 	req.GetCampaign().LockDelayMs = 0
 	cl.req = req
-	cl.resend()
+	cl.resendLocked()
 	return true
 }

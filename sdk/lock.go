@@ -38,7 +38,7 @@ func (s *Session) TryLock(ctx context.Context, name string, opts ...LockOption) 
 	return s.acquire(ctx, "try lock", name, lockOptions{try: true}, opts)
 }
 
-// acquire implements Lock and TryLock. Locks mu.
+// acquire implements Lock and TryLock.
 func (s *Session) acquire(ctx context.Context, op, name string, o lockOptions, opts []LockOption) (*Lock, error) {
 	req, entered, err := s.table.prepareAcquire(ctx, op, name, &o, opts)
 	if entered != nil || err != nil {
@@ -48,7 +48,7 @@ func (s *Session) acquire(ctx context.Context, op, name string, o lockOptions, o
 }
 
 // prepareAcquire applies and validates the options of a lock call, and returns the request for the cell. It also returns a Lock
-// if the caller already held the lock and has re-entered it. Locks mu.
+// if the caller already held the lock and has re-entered it.
 func (c *sessionTable) prepareAcquire(ctx context.Context, op, name string, o *lockOptions, opts []LockOption) (*api.AcquireRequest, *Lock, error) {
 	for _, opt := range opts {
 		opt.lock(o)
@@ -61,7 +61,7 @@ func (c *sessionTable) prepareAcquire(ctx context.Context, op, name string, o *l
 	return req, entered, err
 }
 
-// claimLock gets a lock from the cell, or from the session's cache. Locks mu.
+// claimLock gets a lock from the cell, or from the session's cache.
 func (s *Session) claimLock(ctx context.Context, op string, req *api.AcquireRequest, o *lockOptions) (_ *Lock, err error) {
 	outer := heldLocksFrom(ctx)
 	req.Labels, req.Under = s.claimLabels(req.Labels), outer.underTokens(s.table, o.heldTokens)
@@ -86,7 +86,7 @@ func (s *Session) newClaim(op string, req *api.AcquireRequest) *claim {
 	return cl
 }
 
-// send sends a claim for locks, and waits for the grant. outer lists the locks that the caller already holds. Locks mu.
+// send sends a claim for locks, and waits for the grant. outer lists the locks that the caller already holds.
 func (cl *claim) send(ctx context.Context, outer *heldLockChain) (*grant, error) {
 	s, req := cl.session, cl.req.GetAcquire()
 	outer.addNestedWaits(1)

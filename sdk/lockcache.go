@@ -67,14 +67,14 @@ type cacheRequest struct {
 	queueElement   *list.Element // position in cacheEntry.waiters; nil if the call is not queued
 }
 
-// acquireCached acquires a lock with KeepFor, from the cache if possible and otherwise from the cell. Locks mu.
+// acquireCached acquires a lock with KeepFor, from the cache if possible and otherwise from the cell.
 func (s *Session) acquireCached(ctx context.Context, u *cacheRequest, outer *heldLockChain) (*grant, error) {
 	name := u.req.GetItems()[0].GetName()
 	if ctx.Err() != nil {
 		return nil, &waitError{op: u.op, name: name, contextErr: causeOf(ctx)}
 	}
 	s.table.mu.Lock()
-	t, err := s.cache.serveOrEnqueue(name, u)
+	t, err := s.cache.serveOrEnqueueLocked(name, u)
 	s.table.mu.Unlock()
 	if err == nil && u.decided != nil {
 		err = t.await(ctx, u)
@@ -91,28 +91,28 @@ func (s *Session) acquireCached(ctx context.Context, u *cacheRequest, outer *hel
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
 	t.acquiring = false
-	defer t.serveWaiters()
+	defer t.serveWaitersLocked()
 	switch {
 	case err != nil:
 		return nil, err
 	case g.err != nil:
 		return nil, g.err
 	case g.tokenCount == 0:
-		t.wakeQueuedReaders(u)
+		t.wakeQueuedReadersLocked(u)
 		return g, nil
 	}
-	t.block = newTokenBlock(t, g, u.req)
-	g = t.block.beginTenure(u)
+	t.block = newTokenBlockLocked(t, g, u.req)
+	g = t.block.beginTenureLocked(u)
 	if cl.recalled {
-		g.sourceBlock.retire()
-		g.sourceBlock.reportInUse()
+		g.sourceBlock.retireLocked()
+		g.sourceBlock.reportInUseLocked()
 	}
 	return g, nil
 }
 
-// serveOrEnqueue serves a call from the cache, lets it send a claim to the cell, or adds it to the local queue.
-func (k *lockCache) serveOrEnqueue(name string, u *cacheRequest) (*cacheEntry, error) {
-	if err := k.session.check(); err != nil {
+// serveOrEnqueueLocked serves a call from the cache, lets it send a claim to the cell, or adds it to the local queue.
+func (k *lockCache) serveOrEnqueueLocked(name string, u *cacheRequest) (*cacheEntry, error) {
+	if err := k.session.checkLocked(); err != nil {
 		return nil, err
 	}
 	t := k.byName[name]
@@ -124,8 +124,8 @@ func (k *lockCache) serveOrEnqueue(name string, u *cacheRequest) (*cacheEntry, e
 		k.byName[name] = t
 	}
 	switch b := t.block; {
-	case t.waiters.Len() == 0 && t.tryServe(u):
-	case u.req.GetTry() && b != nil && b.exclusivelyHeld():
+	case t.waiters.Len() == 0 && t.tryServeLocked(u):
+	case u.req.GetTry() && b != nil && b.exclusivelyHeldLocked():
 		holder := b.tenures[0]
 		return nil, &Error{Op: u.op, Name: name, Code: CodeHeld, Definite: true, Holder: k.session.id, Token: holder.token, Since: holder.since, HolderLabels: b.labels}
 	case u.req.GetTry() || len(u.req.GetUnder()) > 0: // Do not queue locally: TryLock must not wait, and deadlock detection needs the cell to see a caller that holds other locks.
@@ -136,20 +136,20 @@ func (k *lockCache) serveOrEnqueue(name string, u *cacheRequest) (*cacheEntry, e
 	return t, nil
 }
 
-// tryServe grants a call a local tenure, or lets the call request the lock from the cell. It returns false if the call has to
+// tryServeLocked grants a call a local tenure, or lets the call request the lock from the cell. It returns false if the call has to
 // wait. The session's state must be up to date.
-func (t *cacheEntry) tryServe(u *cacheRequest) bool {
+func (t *cacheEntry) tryServeLocked(u *cacheRequest) bool {
 	if t.acquiring {
 		return false
 	}
 	if b := t.block; b != nil {
 		switch s := t.cache.session; {
 		case !b.matchesRequest(u.req) || s.state != Healthy || s.attachedConn != s.table.conns.current: // While the session is in jeopardy, a recall from the cell might not arrive.
-			b.retire()
-		case b.exclusivelyHeld():
+			b.retireLocked()
+		case b.exclusivelyHeldLocked():
 			return false
 		default:
-			u.tenure = b.beginTenure(u)
+			u.tenure = b.beginTenureLocked(u)
 			return true
 		}
 	}
@@ -157,37 +157,39 @@ func (t *cacheEntry) tryServe(u *cacheRequest) bool {
 	return true
 }
 
-// serveWaiters serves the local queue until a call has to wait, and removes the entry from the cache if it is unused.
-func (t *cacheEntry) serveWaiters() {
-	for t.waiters.Len() > 0 && t.cache.session.check() == nil && t.tryServe(t.firstWaiter()) {
-		t.wakeFirstWaiter()
+// serveWaitersLocked serves the local queue until a call has to wait, and removes the entry from the cache if it is unused.
+func (t *cacheEntry) serveWaitersLocked() {
+	for t.waiters.Len() > 0 && t.cache.session.checkLocked() == nil && t.tryServeLocked(t.firstWaiterLocked()) {
+		t.wakeFirstWaiterLocked()
 	}
 	if t.block == nil && !t.acquiring && t.waiters.Len() == 0 && t.cache.byName[t.name] == t {
 		delete(t.cache.byName, t.name)
 	}
 }
 
-// wakeFirstWaiter removes the first call from the local queue, and lets it continue.
-func (t *cacheEntry) wakeFirstWaiter() {
-	u := t.firstWaiter()
+// wakeFirstWaiterLocked removes the first call from the local queue, and lets it continue.
+func (t *cacheEntry) wakeFirstWaiterLocked() {
+	u := t.firstWaiterLocked()
 	t.waiters.Remove(u.queueElement)
 	u.queueElement = nil
 	close(u.decided)
 }
 
-// firstWaiter returns the first call in the local queue, which must not be empty.
-func (t *cacheEntry) firstWaiter() *cacheRequest { return t.waiters.Front().Value.(*cacheRequest) }
+// firstWaiterLocked returns the first call in the local queue, which must not be empty.
+func (t *cacheEntry) firstWaiterLocked() *cacheRequest {
+	return t.waiters.Front().Value.(*cacheRequest)
+}
 
-// wakeQueuedReaders is called when the cell has granted first a lock without a token block. If that lock is shared, the shared
+// wakeQueuedReadersLocked is called when the cell has granted first a lock without a token block. If that lock is shared, the shared
 // requests at the head of the local queue send their own claims, so that they can hold the lock together.
-func (t *cacheEntry) wakeQueuedReaders(first *cacheRequest) {
+func (t *cacheEntry) wakeQueuedReadersLocked(first *cacheRequest) {
 	reads := func(u *cacheRequest) bool { return u.req.GetItems()[0].GetMode() == api.Mode_SHARED }
-	for reads(first) && t.waiters.Len() > 0 && reads(t.firstWaiter()) {
-		t.wakeFirstWaiter()
+	for reads(first) && t.waiters.Len() > 0 && reads(t.firstWaiterLocked()) {
+		t.wakeFirstWaiterLocked()
 	}
 }
 
-// await waits in the local queue. If the request has a timeout, await subtracts the time spent waiting from it. Locks mu.
+// await waits in the local queue. If the request has a timeout, await subtracts the time spent waiting from it.
 func (t *cacheEntry) await(ctx context.Context, u *cacheRequest) error {
 	s := t.cache.session
 	var timeout <-chan time.Time
@@ -211,17 +213,17 @@ func (t *cacheEntry) await(ctx context.Context, u *cacheRequest) error {
 	if err != nil || s.err != nil {
 		if u.queueElement != nil {
 			t.waiters.Remove(u.queueElement)
-			t.serveWaiters()
+			t.serveWaitersLocked()
 			if err == nil {
 				err = s.err
 			}
 			return err
 		}
 	}
-	if u.tenure != nil && u.tenure.check() != nil { // The tenure was lost before its caller received it.
+	if u.tenure != nil && u.tenure.checkLocked() != nil { // The tenure was lost before its caller received it.
 		g := u.tenure
 		u.tenure = nil
-		g.sourceBlock.markTenureStopped(g, true)
+		g.sourceBlock.markTenureStoppedLocked(g, true)
 		return g.err
 	}
 	if wait > 0 {
@@ -230,13 +232,13 @@ func (t *cacheEntry) await(ctx context.Context, u *cacheRequest) error {
 	return nil
 }
 
-// releaseExpired releases the cached locks that have been idle for their KeepFor duration, and returns when to call it again.
-func (k *lockCache) releaseExpired(now time.Duration) time.Duration {
+// releaseExpiredLocked releases the cached locks that have been idle for their KeepFor duration, and returns when to call it again.
+func (k *lockCache) releaseExpiredLocked(now time.Duration) time.Duration {
 	next := never
 	for e := k.idle.Front(); e != nil; {
 		b := e.Value.(*tokenBlock)
 		if e = e.Next(); b.idleUntil <= now {
-			b.recall()
+			b.recallLocked()
 		} else {
 			next = min(next, b.idleUntil)
 		}
@@ -244,24 +246,24 @@ func (k *lockCache) releaseExpired(now time.Duration) time.Duration {
 	return next
 }
 
-// recallAll gives up all cached locks, and prevents caching for the pending claims. After a reconnect this is necessary because
+// recallAllLocked gives up all cached locks, and prevents caching for the pending claims. After a reconnect this is necessary because
 // the cell's recall notifications may have been lost.
-func (k *lockCache) recallAll() {
+func (k *lockCache) recallAllLocked() {
 	if len(k.byName) == 0 {
 		return
 	}
-	for _, cl := range k.session.claims.sorted() {
-		cl.recall()
+	for _, cl := range k.session.claims.sortedLocked() {
+		cl.recallLocked()
 	}
 }
 
-// recall marks the claim's lock as not cacheable, and gives it up if it is cached. The cell's recall can arrive before the
+// recallLocked marks the claim's lock as not cacheable, and gives it up if it is cached. The cell's recall can arrive before the
 // grant.
-func (cl *claim) recall() {
+func (cl *claim) recallLocked() {
 	cl.recalled = true
 	if g := cl.grant; g != nil && g.ownBlock != nil {
-		g.ownBlock.recall()
-		g.ownBlock.reportInUse()
+		g.ownBlock.recallLocked()
+		g.ownBlock.reportInUseLocked()
 	}
 }
 

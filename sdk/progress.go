@@ -16,23 +16,23 @@ func WithStall(d time.Duration) SessionOption {
 func (s *Session) Progress() {
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
-	if s.check() == nil {
+	if s.checkLocked() == nil {
 		s.lastProgressAt = s.table.cfg.Now()
 	}
 }
 
-// stallDeadline returns when the watchdog of WithStall ends the session unless progress is reported, or never.
-func (s *Session) stallDeadline() time.Duration {
+// stallDeadlineLocked returns when the watchdog of WithStall ends the session unless progress is reported, or never.
+func (s *Session) stallDeadlineLocked() time.Duration {
 	if s.stallTimeout == 0 || s.claims.heldCount == 0 {
 		return never
 	}
 	return s.lastProgressAt + s.stallTimeout
 }
 
-// endStalled ends a session whose watchdog has expired. It also closes the session in the cell, which would otherwise keep the
+// endStalledLocked ends a session whose watchdog has expired. It also closes the session in the cell, which would otherwise keep the
 // session for a whole TTL.
-func (s *Session) endStalled() {
-	s.markLost(&Error{Op: "session", Name: s.id.String(), Code: CodeSessionOver, cause: ErrStalled,
+func (s *Session) endStalledLocked() {
+	s.markLostLocked(&Error{Op: "session", Name: s.id.String(), Code: CodeSessionOver, cause: ErrStalled,
 		Message: fmt.Sprintf("no progress was reported for %v", s.stallTimeout)})
-	s.closeInCell()
+	s.closeInCellLocked()
 }

@@ -38,20 +38,20 @@ type quorumCheck struct {
 	failed       bool          // the pending check has timed out
 }
 
-// checkQuorum probes the node while the client waits for events or a request stalls, and has other nodes tried when the check
+// checkQuorumLocked probes the node while the client waits for events or a request stalls, and has other nodes tried when the check
 // times out. It returns when to call it again.
-func (l *conn) checkQuorum(now time.Duration) time.Duration {
+func (l *conn) checkQuorumLocked(now time.Duration) time.Duration {
 	q := &l.quorum
-	stallsAt := l.stallTime()
+	stallsAt := l.stallTimeLocked()
 	if now >= stallsAt {
-		l.expediteQuorumCheck(now)
+		l.expediteQuorumCheckLocked(now)
 	}
 	if q.expeditedAt != 0 {
 		stallsAt = never
 	}
 	awaitsEvents := len(l.conns.sessions.byID) > 0 || len(l.conns.watches.all) > 0
 	if !awaitsEvents && (q.expeditedAt == 0 || len(l.conns.calls.pending) == 0) {
-		l.endQuorumCheck()
+		l.endQuorumCheckLocked()
 		return stallsAt
 	}
 	if q.waitingSince == 0 {
@@ -61,7 +61,7 @@ func (l *conn) checkQuorum(now time.Duration) time.Duration {
 		q.waitingSince = now
 		if l.conns.unconfirmedSince == 0 {
 			l.conns.unconfirmedSince = now
-			l.wakeBy(now) // Let the watches update their connection state.
+			l.wakeByLocked(now) // Let the watches update their connection state.
 		}
 	}
 	next := q.waitingSince + quorumTimeout
@@ -70,22 +70,22 @@ func (l *conn) checkQuorum(now time.Duration) time.Duration {
 	}
 	if now >= next {
 		q.failed, next = true, now+clockPollInterval
-		l.markSuspect()
+		l.markSuspectLocked()
 	}
 	switch {
 	case q.probeID != 0:
 	case now < q.retryAt:
 		next = min(next, q.retryAt)
 	default:
-		q.probeID = l.conns.calls.nextID()
-		l.enqueueAndWake(queuedRequest{req: l.QuorumProbe(q.probeID)})
-		l.addInFlight(connScoped, now)
+		q.probeID = l.conns.calls.nextIDLocked()
+		l.enqueueAndWakeLocked(queuedRequest{req: l.QuorumProbe(q.probeID)})
+		l.addInFlightLocked(connScoped, now)
 	}
 	return min(next, stallsAt)
 }
 
-// stallTime returns when the requests in flight count as stalled. A node that is busy with reconnecting clients gets more time.
-func (l *conn) stallTime() time.Duration {
+// stallTimeLocked returns when the requests in flight count as stalled. A node that is busy with reconnecting clients gets more time.
+func (l *conn) stallTimeLocked() time.Duration {
 	requests := l.inFlight
 	if l.quorum.probeID != 0 {
 		requests--
@@ -99,44 +99,44 @@ func (l *conn) stallTime() time.Duration {
 	return max(max(l.waitingSince, l.servedAt, l.ackedAt, l.quorum.confirmedAt)+stallDelay, l.busyUntil)
 }
 
-// expediteQuorumCheck starts a check with a short timeout, or shortens the timeout of the pending check.
-func (l *conn) expediteQuorumCheck(now time.Duration) {
+// expediteQuorumCheckLocked starts a check with a short timeout, or shortens the timeout of the pending check.
+func (l *conn) expediteQuorumCheckLocked(now time.Duration) {
 	if l.quorum.expeditedAt == 0 {
 		l.quorum.expeditedAt = now
-		l.wakeBy(now)
+		l.wakeByLocked(now)
 	}
 }
 
-// receiveProbe handles the response to the probe in flight.
-func (l *conn) receiveProbe(r *api.Response, now time.Duration) {
+// receiveProbeLocked handles the response to the probe in flight.
+func (l *conn) receiveProbeLocked(r *api.Response, now time.Duration) {
 	if !link.LacksQuorum(r) {
-		l.confirmQuorum(now)
+		l.confirmQuorumLocked(now)
 		return
 	}
-	l.forgetProbe()
+	l.forgetProbeLocked()
 	l.quorum.retryAt = now + quorumRetryDelay
-	l.wakeBy(l.quorum.retryAt)
+	l.wakeByLocked(l.quorum.retryAt)
 }
 
-// confirmQuorum records that the node was in sync at a time.
-func (l *conn) confirmQuorum(at time.Duration) {
+// confirmQuorumLocked records that the node was in sync at a time.
+func (l *conn) confirmQuorumLocked(at time.Duration) {
 	q := &l.quorum
 	q.confirmedAt = max(q.confirmedAt, at)
 	if q.waitingSince != 0 && at >= q.waitingSince {
-		l.endQuorumCheck()
-		l.wakeBy(at)
+		l.endQuorumCheckLocked()
+		l.wakeByLocked(at)
 	}
 }
 
-// endQuorumCheck ends the pending check. A late response to its probe is ignored.
-func (l *conn) endQuorumCheck() {
-	l.forgetProbe()
+// endQuorumCheckLocked ends the pending check. A late response to its probe is ignored.
+func (l *conn) endQuorumCheckLocked() {
+	l.forgetProbeLocked()
 	l.quorum.waitingSince, l.quorum.expeditedAt, l.quorum.failed, l.conns.unconfirmedSince = 0, 0, false, 0
 }
 
-func (l *conn) forgetProbe() {
+func (l *conn) forgetProbeLocked() {
 	if l.quorum.probeID != 0 {
 		l.quorum.probeID = 0
-		l.removeInFlight(connScoped)
+		l.removeInFlightLocked(connScoped)
 	}
 }

@@ -11,29 +11,29 @@ import (
 // errUnacknowledged is the reason for leaving a reachable node that does not acknowledge keep-alives.
 var errUnacknowledged = errors.New("the node did not acknowledge keep-alives")
 
-// Receive dispatches a message from the server to the calls, watches and sessions that it concerns. Locks mu.
+// Receive dispatches a message from the server to the calls, watches and sessions that it concerns.
 func (l *conn) Receive(frames *api.ServerFrames) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.cfg.Now()
 	if l.conns.current != l { // On an old connection only keep-alive acknowledgements count. The server sends the rest again on the new connection.
 		for _, r := range frames.GetResponses() {
-			l.handleKeepAliveAcks(r.GetAlive(), now)
+			l.handleKeepAliveAcksLocked(r.GetAlive(), now)
 		}
 		return
 	}
 	l.lastReceivedAt = now
 	for _, r := range frames.GetResponses() {
 		if r.GetId() == 0 {
-			l.handleEvent(r, now)
+			l.handleEventLocked(r, now)
 			continue
 		}
 		if r.GetId() == l.quorum.probeID {
-			l.receiveProbe(r, now)
+			l.receiveProbeLocked(r, now)
 			continue
 		}
 		if w := l.conns.watches.byRequestID[r.GetId()]; w != nil {
-			w.receive(r, now)
+			w.receiveLocked(r, now)
 			continue
 		}
 		ca := l.conns.calls.pending[r.GetId()]
@@ -41,82 +41,82 @@ func (l *conn) Receive(frames *api.ServerFrames) {
 			continue // The call was abandoned, or was not sent on this connection.
 		}
 		if r.GetError() != nil {
-			l.hintFromError(r.GetError())
+			l.hintFromErrorLocked(r.GetError())
 			if r.GetError().GetCode() == api.Code_NO_LEADER {
-				l.expediteQuorumCheck(now)
+				l.expediteQuorumCheckLocked(now)
 			}
-			l.conns.calls.handleRejection(l, ca, r.GetError())
+			l.conns.calls.handleRejectionLocked(l, ca, r.GetError())
 			continue
 		}
 		if ca.policy != connScoped {
 			l.rejectingSince, l.servedAt = 0, now
 		}
-		l.conns.calls.complete(ca, r, nil)
+		l.conns.calls.completeLocked(ca, r, nil)
 	}
 }
 
-// handleEvent handles a server message that is not the response to a request.
-func (l *conn) handleEvent(r *api.Response, now time.Duration) {
+// handleEventLocked handles a server message that is not the response to a request.
+func (l *conn) handleEventLocked(r *api.Response, now time.Duration) {
 	sessions := l.conns.sessions
 	switch {
 	case r.GetAlive() != nil:
 		l.rejectingSince = 0
 		l.reconnectSpread = time.Duration(r.GetAlive().GetReconnectSpreadMs()) * time.Millisecond
-		l.handleKeepAliveAcks(r.GetAlive(), now)
+		l.handleKeepAliveAcksLocked(r.GetAlive(), now)
 	case r.GetClaim() != nil:
 		// Ignore the event until the session is attached, because the AttachSession response has the same information.
 		if s := sessions.byID[SessionID(r.GetClaim().GetSession())]; s != nil && s.attachedConn == l {
-			s.claims.handleEvent(r.GetClaim())
+			s.claims.handleEventLocked(r.GetClaim())
 		}
 	case r.GetContention() != nil:
 		if s := sessions.byID[SessionID(r.GetContention().GetSession())]; s != nil && s.attachedConn == l {
-			s.claims.handleContention(r.GetContention())
+			s.claims.handleContentionLocked(r.GetContention())
 		}
 	case r.GetSessionEnded() != nil:
 		if s := sessions.byID[SessionID(r.GetSessionEnded().GetSession())]; s != nil {
-			s.markLost(sessionEndedError(s, r.GetSessionEnded()))
+			s.markLostLocked(sessionEndedError(s, r.GetSessionEnded()))
 		}
 	case r.GetLeader() != nil:
-		l.conns.recordLeaderHint(l, r.GetLeader())
+		l.conns.recordLeaderHintLocked(l, r.GetLeader())
 		// A keep-alive may have been lost with the old leader.
-		for _, s := range sessions.sorted() {
-			s.keepAlives.resendIfUnacked(now)
+		for _, s := range sessions.sortedLocked() {
+			s.keepAlives.resendIfUnackedLocked(now)
 		}
 	case r.GetError() != nil:
 		l.log.Warn("server reported an error", "endpoint", l.Endpoint, "error", errorFromWire("stream", "", r.GetError()))
 	}
 }
 
-// handleKeepAliveAcks passes keep-alive acknowledgements to their sessions. An acknowledgement also confirms that the node has a
+// handleKeepAliveAcksLocked passes keep-alive acknowledgements to their sessions. An acknowledgement also confirms that the node has a
 // quorum.
-func (l *conn) handleKeepAliveAcks(r *api.Alive, now time.Duration) {
+func (l *conn) handleKeepAliveAcksLocked(r *api.Alive, now time.Duration) {
 	for _, a := range r.GetSessions() {
 		s := l.conns.sessions.byID[SessionID(a.GetSession())]
 		if s == nil || s.attachedConn != l {
 			continue
 		}
-		s.handleKeepAliveAck(a.GetNumber(), now)
+		s.handleKeepAliveAckLocked(a.GetNumber(), now)
 		if s.keepAlives.ackedAt != now {
 			continue
 		}
 		l.ackedAt = now
 		if l.conns.current == l {
-			l.confirmQuorum(s.keepAlives.leaseStart)
+			l.confirmQuorumLocked(s.keepAlives.leaseStart)
 		}
 		signal(l.keepAliveAcked)
 	}
 }
 
-// hintFromError records the leader's address if an error response includes a new one.
-func (l *conn) hintFromError(e *api.Error) {
+// hintFromErrorLocked records the leader's address if an error response includes a new one.
+func (l *conn) hintFromErrorLocked(e *api.Error) {
 	if e.GetLeaderEndpoint() != "" && e.GetLeaderEndpoint() != l.leader.GetEndpoint() {
-		l.conns.recordLeaderHint(l, &api.LeaderHint{Endpoint: e.GetLeaderEndpoint()})
+		l.conns.recordLeaderHintLocked(l, &api.LeaderHint{Endpoint: e.GetLeaderEndpoint()})
 	}
 }
 
-// markSuspect asks the connector to try another node, because this node acknowledges no keep-alives or has failed the quorum
+// markSuspectLocked asks the connector to try another node, because this node acknowledges no keep-alives or has failed the quorum
 // check. The connection stays in use meanwhile, since the node may only be slow.
-func (l *conn) markSuspect() {
+func (l *conn) markSuspectLocked() {
 	if l.suspectSince != 0 {
 		return
 	}
@@ -127,41 +127,41 @@ func (l *conn) markSuspect() {
 	l.suspected <- struct{}{}
 }
 
-// recordRejection records that the node cannot serve requests. If the node sends only such errors for Config.SilenceTimeout,
-// checkHealth fails the connection.
-func (l *conn) recordRejection(err error) {
+// recordRejectionLocked records that the node cannot serve requests. If the node sends only such errors for Config.SilenceTimeout,
+// checkHealthLocked fails the connection.
+func (l *conn) recordRejectionLocked(err error) {
 	l.lastRejection = err
 	if l.rejectingSince == 0 {
 		l.rejectingSince = l.cfg.Now()
-		l.wakeBy(l.rejectingSince + l.cfg.SilenceTimeout)
+		l.wakeByLocked(l.rejectingSince + l.cfg.SilenceTimeout)
 	}
 }
 
-// checkHealth fails the connection if its node rejects all requests, is silent, or has lost a request. It also runs the quorum
+// checkHealthLocked fails the connection if its node rejects all requests, is silent, or has lost a request. It also runs the quorum
 // check, and returns when to call it again.
-func (l *conn) checkHealth(now time.Duration) time.Duration {
-	next := l.checkQuorum(now)
+func (l *conn) checkHealthLocked(now time.Duration) time.Duration {
+	next := l.checkQuorumLocked(now)
 	if now-l.overdueCheckedAt >= clockPollInterval && l.inFlight > 0 {
 		l.overdueCheckedAt = now
-		if ca := l.conns.calls.findOverdue(l, now); ca != nil {
+		if ca := l.conns.calls.findOverdueLocked(l, now); ca != nil {
 			l.Fail(fmt.Errorf("no response to %s %q for %v", ca.op, ca.name, now-ca.sentAt))
 			return never
 		}
 	}
-	if l.rejectingSince != 0 && l.conns.dialer.hasOtherEndpoints(l.Endpoint) {
+	if l.rejectingSince != 0 && l.conns.dialer.hasOtherEndpointsLocked(l.Endpoint) {
 		deadline := l.rejectingSince + l.cfg.SilenceTimeout
 		if now >= deadline {
 			l.Fail(fmt.Errorf("the node has rejected all requests for %v: %w", now-l.rejectingSince, l.lastRejection))
 			return never
 		}
-		return min(next, deadline, l.pingIfSilent(now))
+		return min(next, deadline, l.pingIfSilentLocked(now))
 	}
-	return min(next, l.pingIfSilent(now))
+	return min(next, l.pingIfSilentLocked(now))
 }
 
-// pingIfSilent pings a node that is silent while requests are in flight, and fails the connection if the node stays silent. It
+// pingIfSilentLocked pings a node that is silent while requests are in flight, and fails the connection if the node stays silent. It
 // returns when to call it again.
-func (l *conn) pingIfSilent(now time.Duration) time.Duration {
+func (l *conn) pingIfSilentLocked(now time.Duration) time.Duration {
 	silence := l.cfg.SilenceTimeout
 	if l.pingedAt != 0 {
 		if l.lastReceivedAt >= l.pingedAt {
@@ -179,15 +179,15 @@ func (l *conn) pingIfSilent(now time.Duration) time.Duration {
 	if due := max(l.lastReceivedAt, l.waitingSince) + silence/3; now < due {
 		return due
 	}
-	l.ping(now)
+	l.pingLocked(now)
 	return now + silence*2/3
 }
 
-// ping sends a request that cancels a nonexistent watch. Every node responds to that immediately, and needs no leader,
+// pingLocked sends a request that cancels a nonexistent watch. Every node responds to that immediately, and needs no leader,
 // permission or quota for it.
-func (l *conn) ping(now time.Duration) {
+func (l *conn) pingLocked(now time.Duration) {
 	l.pingedAt = now
-	l.conns.calls.enqueue(&call{
+	l.conns.calls.enqueueLocked(&call{
 		op: "ping", policy: connScoped, onFinish: func(*api.Response, error) {},
 		req: &api.Request{Op: &api.Request_CancelWatch{CancelWatch: &api.CancelWatchRequest{}}},
 	})

@@ -18,7 +18,7 @@ func (c *connector) waitToReconnect(l *conn) {
 	case <-c.releaseQueued: // The signal is from an earlier outage.
 	default:
 	}
-	delay := c.reconnectDelay(l)
+	delay := c.reconnectDelayLocked(l)
 	c.reconnectAt = c.cfg.Now() + delay
 	c.mu.Unlock()
 	if delay == 0 {
@@ -33,9 +33,9 @@ func (c *connector) waitToReconnect(l *conn) {
 	}
 }
 
-// reconnectDelay returns a random part of the spread that l's node has asked for. It leaves every session at least half of its
-// TTL, so the sessions that would expire first return first. Needs mu.
-func (c *connector) reconnectDelay(l *conn) time.Duration {
+// reconnectDelayLocked returns a random part of the spread that l's node has asked for. It leaves every session at least half of its
+// TTL, so the sessions that would expire first return first.
+func (c *connector) reconnectDelayLocked(l *conn) time.Duration {
 	if len(c.sessions.byID) == 0 { // The spread arrives with keep-alive acknowledgements, so it may be outdated.
 		return 0
 	}

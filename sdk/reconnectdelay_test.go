@@ -34,7 +34,7 @@ func TestReconnectDelayIsLimited(t *testing.T) {
 				failed := &conn{reconnectSpread: time.Hour, quorum: quorumCheck{confirmedAt: c.cfg.Now() - tc.silence}}
 				var longest time.Duration
 				for range 100 {
-					longest = max(longest, c.conns.reconnectDelay(failed))
+					longest = max(longest, c.conns.reconnectDelayLocked(failed))
 				}
 				if longest > tc.limit || longest < tc.limit/2 {
 					t.Errorf("the client waits for up to %v, want up to %v", longest, tc.limit)

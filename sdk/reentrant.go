@@ -41,7 +41,7 @@ func (g *grant) root() *grant {
 }
 
 // reenter returns an inner lock for a caller that already holds h. The inner lock ends when the innermost enclosing lock in ctx
-// ends. Locks mu.
+// ends.
 func (h *heldLockChain) reenter(ctx context.Context, op string, req *api.AcquireRequest) (*Lock, error) {
 	outer, ok := ctx.Value(innermostGrantContextKey{h.grant}).(*grant)
 	if !ok || h.item.GetMode() == api.Mode_SHARED {
@@ -67,7 +67,7 @@ func (h *heldLockChain) reenter(ctx context.Context, op string, req *api.Acquire
 
 // takeTurn waits until the re-entered grant g holds the turnstile of its outer grant. If the calling goroutine already holds
 // that turnstile, it uses the turnstile of its own inner grant instead. Otherwise a function that re-enters a lock and passes on
-// its original context would wait for itself. Locks mu.
+// its original context would wait for itself.
 func (g *grant) takeTurn(ctx context.Context, req *api.AcquireRequest) error {
 	var timeout <-chan time.Time
 	if wait := durationFromMillis(req.GetWaitMs()); wait > 0 {
@@ -77,7 +77,7 @@ func (g *grant) takeTurn(ctx context.Context, req *api.AcquireRequest) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for {
-		if err := g.outer.check(); err != nil {
+		if err := g.outer.checkLocked(); err != nil {
 			return err
 		}
 		owner := g.outer
@@ -101,7 +101,7 @@ func (g *grant) takeTurn(ctx context.Context, req *api.AcquireRequest) error {
 	}
 }
 
-// awaitTurn waits until a turnstile is free, and takes it. Locks mu.
+// awaitTurn waits until a turnstile is free, and takes it.
 func (g *grant) awaitTurn(ctx context.Context, turn *reentryGate, req *api.AcquireRequest, timeout <-chan time.Time) error {
 	select {
 	case turn.taken <- struct{}{}:
@@ -126,17 +126,17 @@ func (g *grant) awaitTurn(ctx context.Context, turn *reentryGate, req *api.Acqui
 	return &waitError{op: g.op, name: name, contextErr: causeOf(ctx), note: "another goroutine has entered the lock under the same holder"}
 }
 
-// passTurn frees the turnstile that an ended grant holds, so that the next caller can enter. It does so only once all grants
+// passTurnLocked frees the turnstile that an ended grant holds, so that the next caller can enter. It does so only once all grants
 // nested in g have ended too.
-func (g *grant) passTurn() {
+func (g *grant) passTurnLocked() {
 	if g.reentryGate != nil && g.reentryGate.inner != nil {
-		_ = g.reentryGate.inner.check() // If the inner grant ends with g, its end calls passTurn again.
+		_ = g.reentryGate.inner.checkLocked() // If the inner grant ends with g, its end calls passTurnLocked again.
 		return
 	}
 	if owner := g.turnOwner; owner != nil && owner.reentryGate.inner == g {
 		owner.reentryGate.inner = nil
 		if <-owner.reentryGate.taken; owner.err != nil {
-			owner.passTurn()
+			owner.passTurnLocked()
 		}
 	}
 }

@@ -45,11 +45,11 @@ func (g *grant) Discard(ctx context.Context) error {
 }
 
 // releaseAndWait implements Unlock and Resign. It ends the grant in the client immediately, and waits until the cell
-// acknowledges the request from build, or ctx is done. Locks mu.
+// acknowledges the request from build, or ctx is done.
 func (g *grant) releaseAndWait(ctx context.Context, op string, reason error, build requestBuilder) error {
 	s, c := g.session, g.session.table
 	c.mu.Lock()
-	_ = g.check()
+	_ = g.checkLocked()
 	r := g.release
 	switch {
 	case r != nil:
@@ -60,21 +60,21 @@ func (g *grant) releaseAndWait(ctx context.Context, op string, reason error, bui
 	default:
 		r = newPendingRelease()
 		g.release = r
-		g.end(reason)
+		g.endLocked(reason)
 		var ca *call
 		switch {
 		case g.sourceBlock != nil:
-			if ca = g.sourceBlock.endTenure(g, r); ca != nil {
-				g.sourceBlock.entry.serveWaiters()
+			if ca = g.sourceBlock.endTenureLocked(g, r); ca != nil {
+				g.sourceBlock.entry.serveWaitersLocked()
 			}
 		case g.outer == nil:
-			ca = s.newCleanup(op, g.claim, build, func(_ *api.Response, err error) { r.finish(err) })
+			ca = s.newCleanupLocked(op, g.claim, build, func(_ *api.Response, err error) { r.finish(err) })
 		}
 		switch {
 		case ca == nil:
 			r.finish(nil)
 		case g.backgroundRelease:
-			s.releaseInBackground(ca)
+			s.releaseInBackgroundLocked(ca)
 		}
 		if ca == nil || g.backgroundRelease {
 			c.mu.Unlock()
@@ -95,16 +95,16 @@ func (g *grant) releaseAndWait(ctx context.Context, op string, reason error, bui
 	return &waitError{op: op, name: g.Name(), contextErr: causeOf(ctx), reason: c.conns.disconnectReason(), note: "the request continues in the background"}
 }
 
-// releaseInBackground queues a release for the connection's writer, and logs a failure. The writer yields before it builds a
+// releaseInBackgroundLocked queues a release for the connection's writer, and logs a failure. The writer yields before it builds a
 // message, so the caller's next request can share that message.
-func (s *Session) releaseInBackground(ca *call) {
+func (s *Session) releaseInBackgroundLocked(ca *call) {
 	finish := ca.onFinish
 	ca.onFinish = func(r *api.Response, err error) {
 		if finish(r, err); err != nil && s.err == nil {
 			s.table.log.Warn("release failed", "name", ca.name, "error", err)
 		}
 	}
-	s.table.calls.enqueue(ca)
+	s.table.calls.enqueueLocked(ca)
 }
 
 // releaseRequest builds the release of a lock, or the resignation of a leader.

@@ -18,7 +18,7 @@ type sequenceTracker struct {
 	resolved     []bool // one flag for each sequence number from acked+1 to last
 
 	backlog list.List        // of *call: the commands that wait for a number, oldest first
-	stalled map[uint64]*call // by sequence number: commands that wait until all earlier ones are resolved; see retryIfResponseCacheFull
+	stalled map[uint64]*call // by sequence number: commands that wait until all earlier ones are resolved; see retryIfResponseCacheFullLocked
 }
 
 // next allocates a new, unresolved sequence number.
@@ -70,54 +70,54 @@ func (q *sequenceTracker) removeWaiting(ca *call) {
 	}
 }
 
-// resolveSequence records that the client no longer needs the response for seq, and sends the commands that were waiting for
+// resolveSequenceLocked records that the client no longer needs the response for seq, and sends the commands that were waiting for
 // that.
-func (s *Session) resolveSequence(seq uint64) {
+func (s *Session) resolveSequenceLocked(seq uint64) {
 	q := &s.sequences
 	q.resolve(seq)
 	if ca := q.stalled[q.acked+1]; ca != nil {
-		s.sendWithSequence(ca, ca.seq)
+		s.sendWithSequenceLocked(ca, ca.seq)
 	}
 	for !q.windowFull() && q.backlog.Len() > 0 {
-		s.sendWithSequence(q.backlog.Front().Value.(*call), q.next())
+		s.sendWithSequenceLocked(q.backlog.Front().Value.(*call), q.next())
 	}
 }
 
-// sendWithSequence rebuilds the request of a waiting command with seq and the current acknowledged number, and sends it.
-func (s *Session) sendWithSequence(ca *call, seq uint64) {
+// sendWithSequenceLocked rebuilds the request of a waiting command with seq and the current acknowledged number, and sends it.
+func (s *Session) sendWithSequenceLocked(ca *call, seq uint64) {
 	q, id := &s.sequences, ca.req.Id
 	q.removeWaiting(ca)
 	ca.req, ca.seq, ca.acked = ca.build(seq, q.acked), seq, q.acked
 	ca.req.Id = id
-	s.table.calls.send(ca)
+	s.table.calls.sendLocked(ca)
 }
 
 // responseCacheFullText appears in the error with which all server versions reject a command when the session's response cache
 // is full.
 const responseCacheFullText = "unacknowledged replies"
 
-// retryIfResponseCacheFull resends a command that the cell rejected because the session's response cache was full, and reports
+// retryIfResponseCacheFullLocked resends a command that the cell rejected because the session's response cache was full, and reports
 // whether it does. The cache fills up if responses are large, or if many cleanups have overtaken a delayed command.
 //
 // The command gets a new sequence number, because its old number would keep the later responses from being acknowledged.
 // Renumbering is unsafe while an earlier attempt may still take effect. Such a command is first resent with all earlier numbers
 // acknowledged. If the cell rejects that too, it rejects every attempt until the old number is acknowledged, and ignores them
 // afterwards.
-func (ca *call) retryIfResponseCacheFull(err *Error) bool {
+func (ca *call) retryIfResponseCacheFullLocked(err *Error) bool {
 	if ca.seq == 0 || !strings.Contains(err.Message, responseCacheFullText) {
 		return false
 	}
 	s, q, old := ca.session, &ca.session.sequences, ca.seq
-	ca.clearInFlight()
+	ca.clearInFlightLocked()
 	if ca.maybeApplied && ca.acked < old-1 {
 		if q.stalled == nil {
 			q.stalled = map[uint64]*call{}
 		}
 		q.stalled[old] = ca
-		s.resolveSequence(0) // Send the command now if all earlier numbers are already resolved.
+		s.resolveSequenceLocked(0) // Send the command now if all earlier numbers are already resolved.
 		return true
 	}
 	ca.seq, ca.sent, ca.maybeApplied, ca.backlogElement = 0, false, false, q.backlog.PushFront(ca)
-	s.resolveSequence(old)
+	s.resolveSequenceLocked(old)
 	return true
 }

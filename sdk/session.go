@@ -118,7 +118,7 @@ func (s *Session) Done() <-chan struct{} { return s.done }
 func (s *Session) Err() error {
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
-	return s.check()
+	return s.checkLocked()
 }
 
 // Deadline returns the wall-clock time until which the session is valid without another acknowledged keep-alive.
@@ -133,7 +133,7 @@ func (s *Session) Deadline() time.Time {
 func (s *Session) State() State {
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
-	_ = s.check()
+	_ = s.checkLocked()
 	return s.state
 }
 
@@ -161,30 +161,30 @@ func (s *Session) States(ctx context.Context) iter.Seq[State] {
 	}
 }
 
-// markLost ends the session in the client. Its claims, locks and pending calls end with the same error.
-func (s *Session) markLost(err error) {
+// markLostLocked ends the session in the client. Its claims, locks and pending calls end with the same error.
+func (s *Session) markLostLocked(err error) {
 	if s.err != nil {
 		return
 	}
 	s.err = err
-	s.setState(Lost)
+	s.setStateLocked(Lost)
 	close(s.done)
-	s.table.remove(s)
+	s.table.removeLocked(s)
 	if err != ErrSessionClosed && err != ErrDetached {
 		s.table.log.Warn("session lost", "session", uint64(s.id), "error", err)
 	}
 	if isClientTimeout(err) {
 		// The cell may still grant a waiting claim, and the end of the session would not waive its minimum hold time.
-		for _, cl := range slices.Backward(s.claims.sorted()) {
+		for _, cl := range slices.Backward(s.claims.sortedLocked()) {
 			if !cl.delivered && !isSafeToAbandon(cl.req, s.ttl) {
-				cl.cancel(err)
+				cl.cancelLocked(err)
 			}
 		}
 	}
-	for _, cl := range s.claims.sorted() {
-		cl.handleSessionEnded(err)
+	for _, cl := range s.claims.sortedLocked() {
+		cl.handleSessionEndedLocked(err)
 	}
-	s.failCalls(err)
+	s.failCallsLocked(err)
 }
 
 // isClientTimeout reports whether the client has ended a session by its own clock, so that the cell may still have the session.
@@ -193,16 +193,16 @@ func isClientTimeout(err error) bool {
 	return ok && e.Code == CodeSessionOver && !e.Definite
 }
 
-// failCalls fails all pending calls of the session with err. During an orderly close, cleanups continue for as long as the
+// failCallsLocked fails all pending calls of the session with err. During an orderly close, cleanups continue for as long as the
 // CloseSession request does. After a timeout in the client, only cancellations continue.
-func (s *Session) failCalls(err error) {
+func (s *Session) failCallsLocked(err error) {
 	for _, id := range slices.Sorted(maps.Keys(s.calls)) {
 		switch ca := s.calls[id]; {
 		case ca == nil: // Failing an earlier call has already ended this call.
 		case ca.isCleanup && err == ErrSessionClosed, ca.req.GetCancelClaim() != nil && isClientTimeout(err):
-			s.table.calls.setDeadline(ca, s.closeDeadline())
+			s.table.calls.setDeadlineLocked(ca, s.closeDeadlineLocked())
 		default:
-			s.table.calls.complete(ca, nil, err)
+			s.table.calls.completeLocked(ca, nil, err)
 		}
 	}
 }
@@ -224,7 +224,7 @@ func sessionEndedError(s *Session, e *api.SessionEnded) error {
 	return out
 }
 
-func (s *Session) setState(state State) {
+func (s *Session) setStateLocked(state State) {
 	if s.state == state {
 		return
 	}

@@ -96,7 +96,7 @@ type openResult struct {
 	err     error
 }
 
-// open implements NewSession. Locks mu.
+// open implements NewSession.
 func (c *sessionTable) open(ctx context.Context, opts []SessionOption) (*Session, error) {
 	o, err := sessionOptionsOf(opts)
 	if err != nil {
@@ -109,7 +109,7 @@ func (c *sessionTable) open(ctx context.Context, opts []SessionOption) (*Session
 	return op.wait(ctx)
 }
 
-// beginOpen sends an OpenSession request without waiting for the response. Locks mu.
+// beginOpen sends an OpenSession request without waiting for the response.
 func (c *sessionTable) beginOpen(ctx context.Context, o sessionOptions) (*pendingSession, error) {
 	nonce := make([]byte, 16)
 	if _, err := rand.Read(nonce); err != nil {
@@ -126,13 +126,13 @@ func (c *sessionTable) beginOpen(ctx context.Context, o sessionOptions) (*pendin
 		return op, nil
 	}
 	c.mu.Lock()
-	op.track()
-	c.conns.offerFirstCall(ca)
+	op.trackLocked()
+	c.conns.offerFirstCallLocked(ca)
 	c.mu.Unlock()
 	if err := c.conns.ensureStarted(ctx); err != nil {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		op.abandon()
+		op.abandonLocked()
 		return nil, err
 	}
 	return op, nil
@@ -140,44 +140,44 @@ func (c *sessionTable) beginOpen(ctx context.Context, o sessionOptions) (*pendin
 
 // newCall makes req the request that opens the session, and returns its call.
 func (op *pendingSession) newCall(req *api.OpenSessionRequest) *call {
-	op.call = &call{op: "open session", policy: idempotent, req: &api.Request{Op: &api.Request_OpenSession{OpenSession: req}}, onFinish: op.handleResponse}
+	op.call = &call{op: "open session", policy: idempotent, req: &api.Request{Op: &api.Request_OpenSession{OpenSession: req}}, onFinish: op.handleResponseLocked}
 	return op.call
 }
 
-// handleResponse handles the response to the OpenSession request.
-func (op *pendingSession) handleResponse(resp *api.Response, err error) {
+// handleResponseLocked handles the response to the OpenSession request.
+func (op *pendingSession) handleResponseLocked(resp *api.Response, err error) {
 	c, opened := op.table, resp.GetOpenSession()
-	if op.retryWithoutFirstClaim(err) {
+	if op.retryWithoutFirstClaimLocked(err) {
 		return
 	}
-	defer op.untrack()
+	defer op.untrackLocked()
 	if err == nil {
-		err = c.checkOpened(opened)
+		err = c.checkOpenedLocked(opened)
 	}
 	if err != nil {
 		op.result <- openResult{nil, err}
 		return
 	}
-	s := c.add(op.call, opened)
+	s := c.addLocked(op.call, opened)
 	s.stallTimeout = op.options.stallTimeout
 	if op.firstClaim != nil {
-		s.startFirstClaim(op.firstClaim, op.call, opened)
+		s.startFirstClaimLocked(op.firstClaim, op.call, opened)
 	}
 	if op.abandoned {
-		s.beginClose()
+		s.beginCloseLocked()
 	}
 	op.result <- openResult{s, nil}
 }
 
-// abandon records that the caller no longer waits. If the request was sent, the cell may have opened the session. The client
+// abandonLocked records that the caller no longer waits. If the request was sent, the cell may have opened the session. The client
 // then closes the session when the response arrives, or stops waiting once the session would have expired. Retries omit
 // the first claim, which could otherwise take the lock from a later request.
-func (op *pendingSession) abandon() {
+func (op *pendingSession) abandonLocked() {
 	c := op.table
 	select {
 	case a := <-op.result: // The result has just arrived.
 		if a.session != nil {
-			a.session.beginClose()
+			a.session.beginCloseLocked()
 		}
 		return
 	default:
@@ -185,11 +185,11 @@ func (op *pendingSession) abandon() {
 	op.abandoned = true
 	if op.call.sent {
 		op.call.req = withoutFirstClaim(op.call.req)
-		c.calls.setDeadline(op.call, c.cfg.Now()+op.options.ttl)
+		c.calls.setDeadlineLocked(op.call, c.cfg.Now()+op.options.ttl)
 		return
 	}
-	c.calls.remove(op.call)
-	op.untrack()
+	c.calls.removeLocked(op.call)
+	op.untrackLocked()
 }
 
 // withoutFirstClaim returns a copy of an OpenSession request that finds the same session, but requests no lock or leadership.
@@ -200,7 +200,7 @@ func withoutFirstClaim(req *api.Request) *api.Request {
 	return req
 }
 
-// wait returns the session once it is open. If ctx is done first, the session is closed. Locks mu.
+// wait returns the session once it is open. If ctx is done first, the session is closed.
 func (op *pendingSession) wait(ctx context.Context) (*Session, error) {
 	c := op.table
 	var s *Session
@@ -213,8 +213,8 @@ func (op *pendingSession) wait(ctx context.Context) (*Session, error) {
 	case <-ctx.Done():
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		err := c.calls.waitError(ctx, op.call)
-		op.abandon()
+		err := c.calls.waitErrorLocked(ctx, op.call)
+		op.abandonLocked()
 		return nil, err
 	}
 	select {
@@ -225,14 +225,14 @@ func (op *pendingSession) wait(ctx context.Context) (*Session, error) {
 	case <-ctx.Done():
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		s.beginClose()
+		s.beginCloseLocked()
 		return nil, &waitError{op: "open session", contextErr: causeOf(ctx), note: "the cluster opened the session too late, so it is being closed"}
 	}
 }
 
-// checkOpened rejects an OpenSession response that no correct server sends. For example, a TTL of 0 would make the client send
+// checkOpenedLocked rejects an OpenSession response that no correct server sends. For example, a TTL of 0 would make the client send
 // keep-alives in a busy loop.
-func (c *sessionTable) checkOpened(r *api.OpenSessionResponse) error {
+func (c *sessionTable) checkOpenedLocked(r *api.OpenSessionResponse) error {
 	id, ttl := SessionID(r.GetSession()), durationFromMillis(r.GetTtlMs())
 	known := c.byID[id]
 	if id != 0 && ttl >= MinTTL && ttl <= MaxTTL && (known == nil || known.attachedConn != c.conns.current) {
@@ -242,13 +242,13 @@ func (c *sessionTable) checkOpened(r *api.OpenSessionResponse) error {
 		Message: fmt.Sprintf("invalid response from the server: session %v with a TTL of %d ms", id, r.GetTtlMs())}
 }
 
-// add creates a Session from an OpenSession response. The TTL counts from when the request was first sent, because the cell may
+// addLocked creates a Session from an OpenSession response. The TTL counts from when the request was first sent, because the cell may
 // have opened the session immediately. If that leaves too little time, the caller gets the session only after a keep-alive is
 // acknowledged.
-func (c *sessionTable) add(ca *call, r *api.OpenSessionResponse) *Session {
+func (c *sessionTable) addLocked(ca *call, r *api.OpenSessionResponse) *Session {
 	ttl := durationFromMillis(r.GetTtlMs())
 	if other := c.byID[SessionID(r.GetSession())]; other != nil {
-		other.markLost(sessionLostError(other, CodeSessionNotFound)) // A cell never reuses an ID, so the older session belongs to a cell that was replaced.
+		other.markLostLocked(sessionLostError(other, CodeSessionNotFound)) // A cell never reuses an ID, so the older session belongs to a cell that was replaced.
 	}
 	s := &Session{
 		table: c, id: SessionID(r.GetSession()), ttl: ttl, safeTTL: ttl / safeTTLDenominator * safeTTLNumerator,
@@ -260,9 +260,9 @@ func (c *sessionTable) add(ca *call, r *api.OpenSessionResponse) *Session {
 	s.cache.session = s
 	c.openedCount++
 	c.byID[s.id] = s
-	s.nextTimerAt = s.keepAlives.scheduleFirst(c.cfg.Now())
+	s.nextTimerAt = s.keepAlives.scheduleFirstLocked(c.cfg.Now())
 	heap.Push(&c.timers, s)
-	c.wakeBy(s.nextTimerAt)
+	c.wakeByLocked(s.nextTimerAt)
 	return s
 }
 
@@ -306,11 +306,11 @@ func (a *sessionTimerHeap) reschedule(s *Session, at time.Duration) {
 	heap.Fix(a, s.heapIndex)
 }
 
-// handleTimers handles all sessions whose timers are due, and returns when to call it again.
-func (c *sessionTable) handleTimers(now time.Duration) time.Duration {
+// handleTimersLocked handles all sessions whose timers are due, and returns when to call it again.
+func (c *sessionTable) handleTimersLocked(now time.Duration) time.Duration {
 	for len(c.timers) > 0 && c.timers[0].at <= now {
 		s := c.timers[0].session
-		if next := s.handleTimers(now); s.err == nil {
+		if next := s.handleTimersLocked(now); s.err == nil {
 			c.timers.reschedule(s, max(next, now+1))
 		}
 	}
@@ -320,50 +320,50 @@ func (c *sessionTable) handleTimers(now time.Duration) time.Duration {
 	return min(c.timers[0].at, now+clockPollInterval)
 }
 
-// wakeBy makes the timer goroutine handle the session no later than at.
-func (s *Session) wakeBy(at time.Duration) {
+// wakeByLocked makes the timer goroutine handle the session no later than at.
+func (s *Session) wakeByLocked(at time.Duration) {
 	if s.err == nil && at < s.nextTimerAt {
 		s.table.timers.reschedule(s, at)
 	}
-	s.table.wakeBy(at)
+	s.table.wakeByLocked(at)
 }
 
-// remove drops a session that has ended.
-func (c *sessionTable) remove(s *Session) {
+// removeLocked drops a session that has ended.
+func (c *sessionTable) removeLocked(s *Session) {
 	delete(c.byID, s.id)
 	heap.Remove(&c.timers, s.heapIndex)
 }
 
-// attachAll attaches all sessions to a new connection.
-func (c *sessionTable) attachAll(l *conn, now time.Duration) {
-	for _, s := range c.sorted() {
-		s.attach(l)
-		s.updateState(now)
-		s.wakeBy(now)
+// attachAllLocked attaches all sessions to a new connection.
+func (c *sessionTable) attachAllLocked(l *conn, now time.Duration) {
+	for _, s := range c.sortedLocked() {
+		s.attachLocked(l)
+		s.updateStateLocked(now)
+		s.wakeByLocked(now)
 	}
 }
 
-// updateStates calls updateState for every session.
-func (c *sessionTable) updateStates(now time.Duration) {
-	for _, s := range c.sorted() {
-		s.updateState(now)
+// updateStatesLocked calls updateStateLocked for every session.
+func (c *sessionTable) updateStatesLocked(now time.Duration) {
+	for _, s := range c.sortedLocked() {
+		s.updateStateLocked(now)
 	}
 }
 
-// needsFailover reports whether any session has waited too long for a keep-alive acknowledgement on connection l.
-func (c *sessionTable) needsFailover(l *conn) bool {
+// needsFailoverLocked reports whether any session has waited too long for a keep-alive acknowledgement on connection l.
+func (c *sessionTable) needsFailoverLocked(l *conn) bool {
 	now := c.cfg.Now()
 	for _, s := range c.byID {
-		s.updateState(now)
-		if from, ok := s.failoverTime(l); ok && now >= from {
+		s.updateStateLocked(now)
+		if from, ok := s.failoverTimeLocked(l); ok && now >= from {
 			return true
 		}
 	}
 	return false
 }
 
-// shortestTTL returns the shortest TTL of all sessions, or never if there are no sessions.
-func (c *sessionTable) shortestTTL() time.Duration {
+// shortestTTLLocked returns the shortest TTL of all sessions, or never if there are no sessions.
+func (c *sessionTable) shortestTTLLocked() time.Duration {
 	shortest := never
 	for _, s := range c.byID {
 		shortest = min(shortest, s.ttl)
@@ -371,8 +371,8 @@ func (c *sessionTable) shortestTTL() time.Duration {
 	return shortest
 }
 
-// sorted returns the live sessions in ID order.
-func (c *sessionTable) sorted() []*Session {
+// sortedLocked returns the live sessions in ID order.
+func (c *sessionTable) sortedLocked() []*Session {
 	out := make([]*Session, 0, len(c.byID))
 	for _, s := range c.byID {
 		out = append(out, s)

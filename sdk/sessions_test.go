@@ -115,8 +115,8 @@ func TestAgenda(t *testing.T) {
 func TestCostOfTending(t *testing.T) {
 	c := manySessions(10_000)
 	now := c.cfg.Now()
-	c.handleTimers(now)
-	cost.AtMost(t, "allocations of looking after 10,000 sessions", testing.AllocsPerRun(100, func() { c.handleTimers(now) }), 0)
+	c.handleTimersLocked(now)
+	cost.AtMost(t, "allocations of looking after 10,000 sessions", testing.AllocsPerRun(100, func() { c.handleTimersLocked(now) }), 0)
 }
 
 // manySessions is a client with sessions that were all opened now, not connected.
@@ -138,10 +138,10 @@ func BenchmarkTend(b *testing.B) {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
 			c := manySessions(n)
 			now := c.cfg.Now()
-			c.handleTimers(now)
+			c.handleTimersLocked(now)
 			b.ReportAllocs()
 			for b.Loop() {
-				c.handleTimers(now)
+				c.handleTimersLocked(now)
 			}
 		})
 	}

@@ -24,12 +24,12 @@ type pendingResignation struct {
 }
 
 // stepDown ends the leadership in the client with the given reason, and resigns in the background. It does nothing if the
-// leadership has already ended. Locks mu.
+// leadership has already ended.
 func (l *Leadership) stepDown(reason error) {
 	s := l.session
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
-	if l.check() != nil {
+	if l.checkLocked() != nil {
 		return
 	}
 	stopped := make(chan struct{})
@@ -39,7 +39,7 @@ func (l *Leadership) stepDown(reason error) {
 		s.claims.resignations = map[string]*pendingResignation{}
 	}
 	l.resignation, s.claims.resignations[l.Name()] = r, r
-	l.end(reason)
+	l.endLocked(reason)
 	if l.drains {
 		go l.resignAfter(r, nil) // This goroutine ends with the session, at the latest.
 	} else {
@@ -47,7 +47,7 @@ func (l *Leadership) stepDown(reason error) {
 	}
 }
 
-// resignAfter resigns when stopped is closed or the lock delay is over. Locks mu.
+// resignAfter resigns when stopped is closed or the lock delay is over.
 func (l *Leadership) resignAfter(r *pendingResignation, stopped <-chan struct{}) {
 	s := l.session
 	select {
@@ -63,7 +63,7 @@ func (l *Leadership) resignAfter(r *pendingResignation, stopped <-chan struct{})
 	}
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
-	if s.check() != nil {
+	if s.checkLocked() != nil {
 		finish(nil, nil)
 		return
 	}
@@ -72,11 +72,11 @@ func (l *Leadership) resignAfter(r *pendingResignation, stopped <-chan struct{})
 		req.GetResign().Unhealthy = r.unhealthy
 		return req
 	}
-	s.enqueueCleanup("resign", l.claim, build, finish)
+	s.enqueueCleanupLocked("resign", l.claim, build, finish)
 }
 
 // finishStepDown records that the work of a leader that has stepped down has stopped, and waits for the resignation unless the
-// lock delay must run first. steppedDown is false if the leader has not stepped down. Locks mu.
+// lock delay must run first. steppedDown is false if the leader has not stepped down.
 func (l *Leadership) finishStepDown(ctx context.Context) (steppedDown bool, err error) {
 	c := l.session.table
 	c.mu.Lock()
@@ -90,7 +90,7 @@ func (l *Leadership) finishStepDown(ctx context.Context) (steppedDown bool, err 
 }
 
 // awaitResignation waits until the cell no longer counts this session as the leader of an election from which the session has
-// stepped down. Locks mu.
+// stepped down.
 func (s *Session) awaitResignation(ctx context.Context, name string) error {
 	s.table.mu.Lock()
 	r := s.claims.resignations[name]

@@ -27,7 +27,7 @@ type tokenBlock struct {
 	idleUntil   time.Duration
 }
 
-func newTokenBlock(t *cacheEntry, g *grant, req *api.AcquireRequest) *tokenBlock {
+func newTokenBlockLocked(t *cacheEntry, g *grant, req *api.AcquireRequest) *tokenBlock {
 	b := &tokenBlock{entry: t, grant: g, mode: req.GetItems()[0].GetMode(), labels: maps.Clone(req.GetLabels())}
 	g.ownBlock = b
 	g.session.claims.heldCount-- // The block's tenures count as held instead of the block's own grant.
@@ -39,19 +39,19 @@ func newTokenBlock(t *cacheEntry, g *grant, req *api.AcquireRequest) *tokenBlock
 	return b
 }
 
-// exclusivelyHeld reports whether an exclusive tenure is active, so that the next tenure has to wait.
-func (b *tokenBlock) exclusivelyHeld() bool {
+// exclusivelyHeldLocked reports whether an exclusive tenure is active, so that the next tenure has to wait.
+func (b *tokenBlock) exclusivelyHeldLocked() bool {
 	return b.mode == api.Mode_EXCLUSIVE && len(b.tenures) > 0
 }
 
-// retired reports whether the block has stopped granting tenures. A retired block is released when its last tenure ends.
-func (b *tokenBlock) retired() bool { return b.entry.block != b }
+// retiredLocked reports whether the block has stopped granting tenures. A retired block is released when its last tenure ends.
+func (b *tokenBlock) retiredLocked() bool { return b.entry.block != b }
 
-// lastToken returns the most recent token that the block handed out.
-func (b *tokenBlock) lastToken() Token { return b.grant.token + Token(b.usedTokens) - 1 }
+// lastTokenLocked returns the most recent token that the block handed out.
+func (b *tokenBlock) lastTokenLocked() Token { return b.grant.token + Token(b.usedTokens) - 1 }
 
-// beginTenure grants the cached lock locally to a caller, with the block's next token.
-func (b *tokenBlock) beginTenure(u *cacheRequest) *grant {
+// beginTenureLocked grants the cached lock locally to a caller, with the block's next token.
+func (b *tokenBlock) beginTenureLocked(u *cacheRequest) *grant {
 	parent, s := b.grant, b.grant.session
 	g := &grant{
 		session: s, op: u.op, names: parent.names, token: parent.token + Token(b.usedTokens), lockDelay: parent.lockDelay, revision: parent.revision, since: parent.since,
@@ -60,139 +60,139 @@ func (b *tokenBlock) beginTenure(u *cacheRequest) *grant {
 	if b.usedTokens > 0 {
 		g.since = time.Now()
 		if b.mode == api.Mode_EXCLUSIVE {
-			g.predecessor = Predecessor{Token: b.lastToken(), Session: s.id, Ended: ReasonReleased}
+			g.predecessor = Predecessor{Token: b.lastTokenLocked(), Session: s.id, Ended: ReasonReleased}
 		}
 	}
 	g.ctx, g.cancel = context.WithCancelCause(context.Background())
-	b.stopIdleTimer()
+	b.stopIdleTimerLocked()
 	b.usedTokens, b.tenures, b.keepFor = b.usedTokens+1, append(b.tenures, g), u.keepFor
 	s.claims.heldCount++
 	if s.stallTimeout > 0 {
 		s.lastProgressAt = s.table.cfg.Now()
-		s.wakeBy(s.stallDeadline())
+		s.wakeByLocked(s.stallDeadlineLocked())
 	}
 	if b.usedTokens == parent.tokenCount {
-		b.retire()
+		b.retireLocked()
 	}
 	return g
 }
 
-// endTenure removes a tenure that its holder has released. It returns the request that releases the block in the cell, which the
+// endTenureLocked removes a tenure that its holder has released. It returns the request that releases the block in the cell, which the
 // caller must send, or nil if the client keeps the lock.
-func (b *tokenBlock) endTenure(g *grant, r *pendingRelease) *call {
+func (b *tokenBlock) endTenureLocked(g *grant, r *pendingRelease) *call {
 	b.tenures = slices.DeleteFunc(b.tenures, func(o *grant) bool { return o == g })
 	if b.nestedWaits > 0 { // The cell would mistake the next tenure for the tenure whose caller is still waiting for another lock.
-		b.entry.detachBlock(b)
+		b.entry.detachBlockLocked(b)
 	}
-	if b.retired() && len(b.tenures) == 0 {
-		return b.release(r)
+	if b.retiredLocked() && len(b.tenures) == 0 {
+		return b.releaseLocked(r)
 	}
-	if b.entry.serveWaiters(); !b.retired() && len(b.tenures) == 0 {
-		b.startIdleTimer()
+	if b.entry.serveWaitersLocked(); !b.retiredLocked() && len(b.tenures) == 0 {
+		b.startIdleTimerLocked()
 	}
 	return nil
 }
 
-// startIdleTimer marks the cached lock as unused, so that it is released after the KeepFor duration.
-func (b *tokenBlock) startIdleTimer() {
+// startIdleTimerLocked marks the cached lock as unused, so that it is released after the KeepFor duration.
+func (b *tokenBlock) startIdleTimerLocked() {
 	k := b.entry.cache
 	b.idleElement, b.idleUntil = k.idle.PushBack(b), k.session.table.cfg.Now()+b.keepFor
-	k.session.wakeBy(b.idleUntil)
+	k.session.wakeByLocked(b.idleUntil)
 	if k.idle.Len() > maxIdleCachedLocks {
-		k.idle.Front().Value.(*tokenBlock).recall()
+		k.idle.Front().Value.(*tokenBlock).recallLocked()
 	}
 }
 
-// stopIdleTimer removes the block from the list of idle cached locks.
-func (b *tokenBlock) stopIdleTimer() {
+// stopIdleTimerLocked removes the block from the list of idle cached locks.
+func (b *tokenBlock) stopIdleTimerLocked() {
 	if b.idleElement != nil {
 		b.entry.cache.idle.Remove(b.idleElement)
 		b.idleElement = nil
 	}
 }
 
-// detachBlock stops serving callers of the lock from the token block b.
-func (t *cacheEntry) detachBlock(b *tokenBlock) {
-	if b.stopIdleTimer(); t.block == b {
+// detachBlockLocked stops serving callers of the lock from the token block b.
+func (t *cacheEntry) detachBlockLocked(b *tokenBlock) {
+	if b.stopIdleTimerLocked(); t.block == b {
 		t.block = nil
 	}
 }
 
-// retire stops granting tenures, and releases the lock in the cell now or when the last tenure ends. The caller must advance the
+// retireLocked stops granting tenures, and releases the lock in the cell now or when the last tenure ends. The caller must advance the
 // queue of local waiters.
-func (b *tokenBlock) retire() {
-	if b.entry.detachBlock(b); len(b.tenures) == 0 && b.grant.err == nil {
-		b.grant.session.table.calls.enqueue(b.release(nil))
+func (b *tokenBlock) retireLocked() {
+	if b.entry.detachBlockLocked(b); len(b.tenures) == 0 && b.grant.err == nil {
+		b.grant.session.table.calls.enqueueLocked(b.releaseLocked(nil))
 	}
 }
 
-// recall retires the block, and lets the next local waiter request the lock from the cell.
-func (b *tokenBlock) recall() {
-	b.retire()
-	b.entry.serveWaiters()
+// recallLocked retires the block, and lets the next local waiter request the lock from the cell.
+func (b *tokenBlock) recallLocked() {
+	b.retireLocked()
+	b.entry.serveWaitersLocked()
 }
 
-// reportInUse tells the cell that a recalled lock cannot be returned yet, so that other clients' TryLock calls stop waiting for
+// reportInUseLocked tells the cell that a recalled lock cannot be returned yet, so that other clients' TryLock calls stop waiting for
 // the lock. Nothing is sent while the session is not attached, because the lock is recalled again after the reconnect.
-func (b *tokenBlock) reportInUse() {
+func (b *tokenBlock) reportInUseLocked() {
 	g, s := b.grant, b.grant.session
 	if len(b.tenures) == 0 || g.err != nil || s.attachedConn == nil || s.attachedConn != s.table.conns.current {
 		return
 	}
-	s.table.calls.enqueue(&call{op: "report use", name: g.Name(), policy: connScoped, session: s, onFinish: func(*api.Response, error) {},
+	s.table.calls.enqueueLocked(&call{op: "report use", name: g.Name(), policy: connScoped, session: s, onFinish: func(*api.Response, error) {},
 		req: &api.Request{Op: &api.Request_WatchContention{WatchContention: &api.WatchContentionRequest{
 			Cell: s.table.cfg.Cell, Session: uint64(s.id), Sequence: g.seq, InUse: true,
 		}}}})
 }
 
-// release ends the block's grant, and returns the request that releases the lock in the cell. The request also ends any lock
+// releaseLocked ends the block's grant, and returns the request that releases the lock in the cell. The request also ends any lock
 // delay, because no tenure is left. If r is not nil, it receives the result.
-func (b *tokenBlock) release(r *pendingRelease) *call {
+func (b *tokenBlock) releaseLocked(r *pendingRelease) *call {
 	s := b.grant.session
-	b.grant.end(ErrReleased)
-	return s.newCleanup("unlock", b.grant.claim, s.releaseBuilder(b.entry.name, b.lastToken(), b.grant.lockDelay > 0), func(_ *api.Response, err error) {
-		b.unregister()
+	b.grant.endLocked(ErrReleased)
+	return s.newCleanupLocked("unlock", b.grant.claim, s.releaseBuilder(b.entry.name, b.lastTokenLocked(), b.grant.lockDelay > 0), func(_ *api.Response, err error) {
+		b.unregisterLocked()
 		if r != nil {
 			r.finish(err)
 		}
 	})
 }
 
-// handleGrantEnded ends all tenures of the block when the grant from the cell is lost.
-func (b *tokenBlock) handleGrantEnded(err error) {
+// handleGrantEndedLocked ends all tenures of the block when the grant from the cell is lost.
+func (b *tokenBlock) handleGrantEndedLocked(err error) {
 	if err == ErrReleased {
 		return
 	}
 	for _, g := range b.tenures {
-		g.end(err)
+		g.endLocked(err)
 	}
-	b.entry.detachBlock(b)
-	b.unregister()
-	b.markTenureStopped(nil, true)
-	b.entry.serveWaiters()
+	b.entry.detachBlockLocked(b)
+	b.unregisterLocked()
+	b.markTenureStoppedLocked(nil, true)
+	b.entry.serveWaitersLocked()
 }
 
-// markTenureStopped records that the work under the lost tenure g has stopped, and reports whether all tenures of the block have
+// markTenureStoppedLocked records that the work under the lost tenure g has stopped, and reports whether all tenures of the block have
 // stopped. In that case it also ends the lock delay if endDelay is set.
-func (b *tokenBlock) markTenureStopped(g *grant, endDelay bool) (allStopped bool) {
+func (b *tokenBlock) markTenureStoppedLocked(g *grant, endDelay bool) (allStopped bool) {
 	b.tenures = slices.DeleteFunc(b.tenures, func(o *grant) bool { return o == g })
 	if s := b.grant.session; endDelay && len(b.tenures) == 0 && b.grant.lockDelay > 0 && s.err == nil {
-		s.enqueueCleanup("end delay", b.grant.claim, s.releaseBuilder(b.entry.name, b.lastToken(), true), nil)
+		s.enqueueCleanupLocked("end delay", b.grant.claim, s.releaseBuilder(b.entry.name, b.lastTokenLocked(), true), nil)
 	}
 	return len(b.tenures) == 0
 }
 
-// unregister removes the block from the client's index once the cell has ended its grant.
-func (b *tokenBlock) unregister() {
+// unregisterLocked removes the block from the client's index once the cell has ended its grant.
+func (b *tokenBlock) unregisterLocked() {
 	all, name := b.grant.session.table.blocks, b.entry.name
 	if all[name] = slices.DeleteFunc(all[name], func(o *tokenBlock) bool { return o == b }); len(all[name]) == 0 {
 		delete(all, name)
 	}
 }
 
-// findTokenBlock returns the block of the named lock that contains token, and reports whether the tenure with that token is
+// findTokenBlockLocked returns the block of the named lock that contains token, and reports whether the tenure with that token is
 // still held.
-func (c *sessionTable) findTokenBlock(name string, token Token) (b *tokenBlock, held bool) {
+func (c *sessionTable) findTokenBlockLocked(name string, token Token) (b *tokenBlock, held bool) {
 	for _, b := range c.blocks[name] {
 		if first := b.grant.token; first <= token && token-first < Token(b.grant.tokenCount) {
 			return b, slices.ContainsFunc(b.tenures, func(g *grant) bool { return g.token == token })
@@ -201,11 +201,11 @@ func (c *sessionTable) findTokenBlock(name string, token Token) (b *tokenBlock, 
 	return nil, false
 }
 
-// rewriteLockCompares makes [LockHeld] comparisons as strict for cached locks as for other locks, although the cell accepts
+// rewriteLockComparesLocked makes [LockHeld] comparisons as strict for cached locks as for other locks, although the cell accepts
 // every token of a block. If the compared tenure is held, the lock is recalled, so that it is released when that tenure ends. If
 // the tenure has ended, its token is replaced with 0, which is never held. The request is copied, because the caller may reuse
 // it.
-func (c *sessionTable) rewriteLockCompares(req *api.TxnRequest) *api.TxnRequest {
+func (c *sessionTable) rewriteLockComparesLocked(req *api.TxnRequest) *api.TxnRequest {
 	if len(c.blocks) == 0 {
 		return req
 	}
@@ -217,8 +217,8 @@ func (c *sessionTable) rewriteLockCompares(req *api.TxnRequest) *api.TxnRequest 
 		if x.GetTarget() != api.Compare_HELD_LOCK {
 			continue
 		}
-		if b, held := c.findTokenBlock(string(x.GetKey()), Token(x.GetNumber())); held {
-			b.recall()
+		if b, held := c.findTokenBlockLocked(string(x.GetKey()), Token(x.GetNumber())); held {
+			b.recallLocked()
 		} else if b != nil {
 			out.Compares[i] = LockHeld(string(x.GetKey()), 0).wire
 		}
@@ -226,7 +226,7 @@ func (c *sessionTable) rewriteLockCompares(req *api.TxnRequest) *api.TxnRequest 
 	for _, ops := range [...][]*api.Op{out.Success, out.Failure} {
 		for i, op := range ops {
 			if inner := op.GetTxn(); inner != nil {
-				ops[i] = &api.Op{Op: &api.Op_Txn{Txn: c.rewriteLockCompares(inner)}}
+				ops[i] = &api.Op{Op: &api.Op_Txn{Txn: c.rewriteLockComparesLocked(inner)}}
 			}
 		}
 	}

@@ -125,12 +125,12 @@ func (c *Client) txn(ctx context.Context, op, name string, t Txn) (TxnResult, er
 }
 
 // buildTxnRequest builds the request for a transaction, and adjusts its LockHeld comparisons for cached locks; see
-// rewriteLockCompares. Locks mu.
+// rewriteLockComparesLocked.
 func (c *sessionTable) buildTxnRequest(t Txn) *api.TxnRequest {
 	req := t.request()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.rewriteLockCompares(req)
+	return c.rewriteLockComparesLocked(req)
 }
 
 func (t Txn) request() *api.TxnRequest {
@@ -176,10 +176,10 @@ func txnResultOf(r *api.TxnResponse) TxnResult {
 // transaction is not canceled, and its outcome is unknown.
 func (s *Session) Txn(ctx context.Context, t Txn) (TxnResult, error) { return s.txn(ctx, "txn", "", t) }
 
-// txn implements Txn. op and name appear in errors. Locks mu.
+// txn implements Txn. op and name appear in errors.
 func (s *Session) txn(ctx context.Context, op, name string, t Txn) (TxnResult, error) {
 	req := s.table.buildTxnRequest(t)
-	resp, err := s.runCommand(ctx, op, truncateName(name), s.check, func(seq, acked uint64) *api.Request {
+	resp, err := s.runCommand(ctx, op, truncateName(name), s.checkLocked, func(seq, acked uint64) *api.Request {
 		req.Cell, req.Session, req.Sequence, req.Acked = s.table.cfg.Cell, uint64(s.id), seq, acked
 		return &api.Request{Op: &api.Request_Txn{Txn: req}}
 	}, nil)

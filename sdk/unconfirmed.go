@@ -95,24 +95,24 @@ func isSafeToAbandon(req *api.Request, ttl time.Duration) bool {
 	return ttl <= DefaultTTL && claimRequestOf(req).GetAtLeastMs() == 0 && !req.GetCampaign().GetPreempt()
 }
 
-// longestBlock returns how long the claim can block others after its client has gone.
-func (cl *claim) longestBlock() time.Duration {
-	q, held := claimRequestOf(cl.req), cl.session.longestTTL()
+// longestBlockLocked returns how long the claim can block others after its client has gone.
+func (cl *claim) longestBlockLocked() time.Duration {
+	q, held := claimRequestOf(cl.req), cl.session.longestTTLLocked()
 	if atMost := durationFromMillis(q.GetAtMostMs()); atMost > 0 {
 		held = min(held, atMost)
 	}
 	return max(held+durationFromMillis(q.GetLockDelayMs()), durationFromMillis(q.GetAtLeastMs()))
 }
 
-// longestTTL returns the longest TTL that the session may have in the cell.
-func (s *Session) longestTTL() time.Duration { return max(s.ttl, s.detachTTL) }
+// longestTTLLocked returns the longest TTL that the session may have in the cell.
+func (s *Session) longestTTLLocked() time.Duration { return max(s.ttl, s.detachTTL) }
 
 // maxRejectedCleanups limits how many claims a session remembers for the errors of Close and Detach.
 const maxRejectedCleanups = 64
 
-// noteRejectedCleanup remembers a claim if the cell has rejected its release or cancellation without ending it. Only the end of
+// noteRejectedCleanupLocked remembers a claim if the cell has rejected its release or cancellation without ending it. Only the end of
 // the session frees such a claim.
-func (s *Session) noteRejectedCleanup(cl *claim, err error) {
+func (s *Session) noteRejectedCleanupLocked(cl *claim, err error) {
 	e, ok := err.(*Error)
 	staysHeld := ok && (e.Code == CodeInternal || e.Code == CodePermissionDenied || e.Code == CodeUnauthenticated)
 	if staysHeld && len(s.rejectedCleanups) < maxRejectedCleanups {
@@ -120,12 +120,12 @@ func (s *Session) noteRejectedCleanup(cl *claim, err error) {
 	}
 }
 
-// annotateIfUnconfirmed wraps the error of a failed claim in an UnconfirmedError if the claim's cancellation is still pending.
-func (cl *claim) annotateIfUnconfirmed(err error) error {
+// annotateIfUnconfirmedLocked wraps the error of a failed claim in an UnconfirmedError if the claim's cancellation is still pending.
+func (cl *claim) annotateIfUnconfirmedLocked(err error) error {
 	if cl.withdrawal == nil || isSafeToAbandon(cl.req, cl.session.ttl) {
 		return err
 	}
-	e := &UnconfirmedError{Err: err, Names: slices.Clone(cl.names), HeldFor: cl.longestBlock(), request: cl.withdrawal,
+	e := &UnconfirmedError{Err: err, Names: slices.Clone(cl.names), HeldFor: cl.longestBlockLocked(), request: cl.withdrawal,
 		hasMinHold: claimRequestOf(cl.req).GetAtLeastMs() > 0}
 	if e.isConfirmed() {
 		return err
@@ -134,14 +134,13 @@ func (cl *claim) annotateIfUnconfirmed(err error) error {
 }
 
 // annotateIfUnreleased wraps the error of a close in an UnconfirmedError if the cell may still count the session as a holder.
-// Locks mu.
 func (s *Session) annotateIfUnreleased(err error) error {
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
 	e := &UnconfirmedError{Err: err, request: s.closeResult}
 	add := func(cl *claim) {
-		e.Names = append(e.Names, cl.heldNames()...)
-		e.HeldFor = max(e.HeldFor, cl.longestBlock())
+		e.Names = append(e.Names, cl.heldNamesLocked()...)
+		e.HeldFor = max(e.HeldFor, cl.longestBlockLocked())
 	}
 	for _, cl := range s.heldAtClose {
 		add(cl)

@@ -26,8 +26,8 @@ func (l *Lock) Proclaim(ctx context.Context, value []byte) error {
 	}
 	s, value := l.session, slices.Clone(value)
 	_, err := s.runCommand(ctx, op, l.Name(), func() error {
-		l.stopCaching()
-		return l.check()
+		l.stopCachingLocked()
+		return l.checkLocked()
 	}, func(seq, acked uint64) *api.Request {
 		return &api.Request{Op: &api.Request_Proclaim{Proclaim: &api.ProclaimRequest{
 			Cell: s.table.cfg.Cell, Session: uint64(s.id), Sequence: seq, Acked: acked, Name: l.Name(), Token: uint64(l.token), Value: value, Lock: true,
@@ -36,9 +36,9 @@ func (l *Lock) Proclaim(ctx context.Context, value []byte) error {
 	return err
 }
 
-// stopCaching makes the client release a cached lock in the cell when the current tenure ends.
-func (g *grant) stopCaching() {
+// stopCachingLocked makes the client release a cached lock in the cell when the current tenure ends.
+func (g *grant) stopCachingLocked() {
 	if g = g.root(); g.sourceBlock != nil && g.err == nil {
-		g.sourceBlock.recall()
+		g.sourceBlock.recallLocked()
 	}
 }

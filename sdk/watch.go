@@ -121,7 +121,7 @@ func (c *Client) Watch(ctx context.Context, keys KeyRange, opts ...WatchOption) 
 			yield(Batch{}, &Error{Op: "watch", Name: keys.displayName(), Code: CodeUnavailable, Definite: true, cause: ErrClosed})
 			return
 		}
-		c.watches.add(w)
+		c.watches.addLocked(w)
 		c.mu.Unlock()
 		defer w.stop()
 		for {
@@ -159,23 +159,23 @@ type watchTable struct {
 	byRequestID map[uint64]*watch // the watches that are active on the current connection
 }
 
-// add registers a new watch, and starts it on the current connection.
-func (c *watchTable) add(w *watch) {
+// addLocked registers a new watch, and starts it on the current connection.
+func (c *watchTable) addLocked(w *watch) {
 	c.all[w] = struct{}{}
 	if len(c.all) == 1 || w.opts.onConnection != nil {
-		c.wakeBy(c.cfg.Now()) // Start the quorum and connection checks.
+		c.wakeByLocked(c.cfg.Now()) // Start the quorum and connection checks.
 	}
-	c.start(w)
+	c.startLocked(w)
 }
 
-// startAll starts all watches on a new connection.
-func (c *watchTable) startAll() {
+// startAllLocked starts all watches on a new connection.
+func (c *watchTable) startAllLocked() {
 	for w := range c.all {
-		c.start(w)
+		c.startLocked(w)
 	}
 }
 
-// failOnAuthError ends all watches if the cell rejects the client's credential. Locks mu.
+// failOnAuthError ends all watches if the cell rejects the client's credential.
 func (c *watchTable) failOnAuthError() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -191,27 +191,27 @@ func (c *watchTable) failOnAuthError() {
 	}
 }
 
-// handleDisconnect marks all watches as inactive, because their connection has ended.
-func (c *watchTable) handleDisconnect() {
+// handleDisconnectLocked marks all watches as inactive, because their connection has ended.
+func (c *watchTable) handleDisconnectLocked() {
 	for w := range c.all {
 		w.requestID = 0
 	}
 	clear(c.byRequestID)
 }
 
-// handleTimers restarts the watches whose backoff has expired, and updates their connection state. It returns when to call it
+// handleTimersLocked restarts the watches whose backoff has expired, and updates their connection state. It returns when to call it
 // again.
-func (c *watchTable) handleTimers(now time.Duration) time.Duration {
+func (c *watchTable) handleTimersLocked(now time.Duration) time.Duration {
 	next := never
 	for w := range c.all {
 		if w.retryAt != 0 && w.retryAt <= now {
 			w.retryAt = 0
-			c.start(w)
+			c.startLocked(w)
 		} else if w.retryAt != 0 {
 			next = min(next, w.retryAt)
 		}
 		if w.opts.onConnection != nil {
-			next = min(next, w.checkConnection(now))
+			next = min(next, w.checkConnectionLocked(now))
 		}
 	}
 	return next
@@ -240,8 +240,8 @@ type watch struct {
 	connection   watchConnection
 }
 
-// start sends the watch request on the current connection, unless the watch is already active, lagging or ended.
-func (c *watchTable) start(w *watch) {
+// startLocked sends the watch request on the current connection, unless the watch is already active, lagging or ended.
+func (c *watchTable) startLocked(w *watch) {
 	if c.conns.current == nil || w.requestID != 0 || w.lagging || w.err != nil {
 		return
 	}
@@ -254,39 +254,39 @@ func (c *watchTable) start(w *watch) {
 		}
 		w.cellIncarnation = life
 	}
-	w.requestID, w.retryAt = c.calls.nextID(), 0
+	w.requestID, w.retryAt = c.calls.nextIDLocked(), 0
 	w.partial, w.partialBytes = nil, 0
 	c.byRequestID[w.requestID] = w
-	c.conns.current.enqueueAndWake(queuedRequest{req: &api.Request{Id: w.requestID, Op: &api.Request_Watch{Watch: &api.WatchRequest{
+	c.conns.current.enqueueAndWakeLocked(queuedRequest{req: &api.Request{Id: w.requestID, Op: &api.Request_Watch{Watch: &api.WatchRequest{
 		Cell: c.cfg.Cell, Space: api.Space(w.opts.space), Key: []byte(w.keys.Key), RangeEnd: []byte(w.keys.End),
 		FromRevision: w.nextRevision, Prev: w.opts.prev, NoPut: w.opts.noPut, NoDelete: w.opts.noDelete,
 		Progress: true, // Always request progress, so that an idle watch can resume from a revision that is not compacted.
 	}}}})
 }
 
-// cancelOnServer cancels the watch on the current connection. The watch can be started again.
-func (w *watch) cancelOnServer() {
+// cancelOnServerLocked cancels the watch on the current connection. The watch can be started again.
+func (w *watch) cancelOnServerLocked() {
 	if w.requestID == 0 {
 		return
 	}
 	delete(w.table.byRequestID, w.requestID)
 	if w.table.conns.current != nil {
-		w.table.conns.current.enqueueAndWake(queuedRequest{req: &api.Request{Op: &api.Request_CancelWatch{CancelWatch: &api.CancelWatchRequest{Watch: w.requestID}}}})
+		w.table.conns.current.enqueueAndWakeLocked(queuedRequest{req: &api.Request{Op: &api.Request_CancelWatch{CancelWatch: &api.CancelWatchRequest{Watch: w.requestID}}}})
 	}
 	w.requestID = 0
 }
 
-// receive handles a watch response from the server.
-func (w *watch) receive(r *api.Response, now time.Duration) {
+// receiveLocked handles a watch response from the server.
+func (w *watch) receiveLocked(r *api.Response, now time.Duration) {
 	if r.GetError() != nil {
-		w.handleRejection(errorFromWire("watch", w.keys.displayName(), r.GetError()), now)
+		w.handleRejectionLocked(errorFromWire("watch", w.keys.displayName(), r.GetError()), now)
 		return
 	}
 	w.backoff = nil
 	if w.connection.rejection != nil {
 		w.connection.rejection = nil
 		w.table.conns.current.rejectingSince = 0
-		w.table.wakeBy(now)
+		w.table.wakeByLocked(now)
 	}
 	resp := r.GetWatch()
 	if resp.GetStarted() && w.nextRevision == 0 {
@@ -307,7 +307,7 @@ func (w *watch) receive(r *api.Response, now time.Duration) {
 		// The server has started the watch at the requested revision, and has sent no events yet.
 		if w.opts.progress || w.opts.notifyStarted {
 			w.opts.notifyStarted = false
-			w.bufferBatch(Batch{Revision: w.nextRevision - 1}, 0)
+			w.bufferBatchLocked(Batch{Revision: w.nextRevision - 1}, 0)
 		}
 		return
 	}
@@ -325,29 +325,29 @@ func (w *watch) receive(r *api.Response, now time.Duration) {
 	}
 	w.nextRevision = max(w.nextRevision, b.Revision+1)
 	if len(b.Events) > 0 || w.opts.progress && len(w.partial) == 0 {
-		w.bufferBatch(b, size)
+		w.bufferBatchLocked(b, size)
 	}
 	if w.partialBytes > maxRevisionBytes {
-		w.cancelOnServer()
+		w.cancelOnServerLocked()
 		w.err = &Error{Op: "watch", Name: w.keys.displayName(), Code: CodeLimitReached, Definite: true, Revision: w.nextRevision,
 			Message: fmt.Sprintf("the changes of revision %d exceed %d bytes: watch a smaller range, or omit the previous versions", w.nextRevision, maxRevisionBytes)}
 		w.notify()
 	}
 }
 
-// bufferBatch buffers a batch for the consumer. If the buffer is then full, it cancels the watch on the server and marks it as
+// bufferBatchLocked buffers a batch for the consumer. If the buffer is then full, it cancels the watch on the server and marks it as
 // lagging.
-func (w *watch) bufferBatch(b Batch, size int) {
+func (w *watch) bufferBatchLocked(b Batch, size int) {
 	w.buffer, w.batchSizes, w.bufferedBytes = append(w.buffer, b), append(w.batchSizes, size), w.bufferedBytes+size
 	if len(w.buffer) >= w.table.cfg.WatchBuffer || w.bufferedBytes >= maxWatchBufferBytes {
 		w.lagging = true
-		w.cancelOnServer()
+		w.cancelOnServerLocked()
 	}
 	w.notify()
 }
 
-// handleRejection handles an error response, which ends the watch on the current connection.
-func (w *watch) handleRejection(err *Error, now time.Duration) {
+// handleRejectionLocked handles an error response, which ends the watch on the current connection.
+func (w *watch) handleRejectionLocked(err *Error, now time.Duration) {
 	delete(w.table.byRequestID, w.requestID)
 	w.requestID = 0
 	switch err.Code {
@@ -357,7 +357,7 @@ func (w *watch) handleRejection(err *Error, now time.Duration) {
 			w.nextRevision = err.Revision
 		}
 	case CodeNoLeader, CodeUnavailable, CodeOverloaded, CodeUnknownOutcome:
-		w.scheduleRetry(err, now)
+		w.scheduleRetryLocked(err, now)
 		return
 	default:
 		w.err = err
@@ -365,24 +365,24 @@ func (w *watch) handleRejection(err *Error, now time.Duration) {
 	w.notify()
 }
 
-// scheduleRetry restarts the watch after a backoff.
-func (w *watch) scheduleRetry(err *Error, now time.Duration) {
+// scheduleRetryLocked restarts the watch after a backoff.
+func (w *watch) scheduleRetryLocked(err *Error, now time.Duration) {
 	if w.table.conns.current != nil && (err.Code == CodeNoLeader || err.Code == CodeUnavailable) {
-		w.table.conns.current.recordRejection(err)
+		w.table.conns.current.recordRejectionLocked(err)
 	}
 	if w.connection.rejection == nil {
-		w.table.wakeBy(now)
+		w.table.wakeByLocked(now)
 	}
 	w.connection.rejection = err
 	if w.backoff == nil {
 		w.backoff = newBackoff(50*time.Millisecond, 2*time.Second)
 	}
 	w.retryAt = now + max(w.backoff.NextBackOff(), min(err.RetryAfter, time.Minute))
-	w.table.wakeBy(w.retryAt)
+	w.table.wakeByLocked(w.retryAt)
 }
 
 // popBatch returns the next buffered batch, or the watch's error once the buffer is empty. The last result is false if there is
-// neither. Locks mu.
+// neither.
 func (w *watch) popBatch() (Batch, error, bool) {
 	w.table.mu.Lock()
 	defer w.table.mu.Unlock()
@@ -403,24 +403,24 @@ func (w *watch) popBatch() (Batch, error, bool) {
 	return Batch{}, nil, false
 }
 
-// resume restarts the watch after ErrLagging. Locks mu.
+// resume restarts the watch after ErrLagging.
 func (w *watch) resume() {
 	w.table.mu.Lock()
 	defer w.table.mu.Unlock()
 	w.lagging = false
-	w.table.start(w)
+	w.table.startLocked(w)
 }
 
-// stop cancels the watch and unregisters it. Locks mu.
+// stop cancels the watch and unregisters it.
 func (w *watch) stop() {
 	w.table.mu.Lock()
 	defer w.table.mu.Unlock()
-	w.cancelOnServer()
+	w.cancelOnServerLocked()
 	delete(w.table.all, w)
 }
 
-// fail ends the watch with an error that wraps cause.
-func (w *watch) fail(cause error) {
+// failLocked ends the watch with an error that wraps cause.
+func (w *watch) failLocked(cause error) {
 	if w.err == nil {
 		w.err = &Error{Op: "watch", Name: w.keys.displayName(), Code: CodeUnavailable, cause: cause}
 	}
