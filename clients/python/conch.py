@@ -48,6 +48,7 @@ from concurrent.futures import Future
 from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone, tzinfo
+from pathlib import Path
 from types import FrameType, TracebackType
 from typing import (
     Any, AsyncGenerator, Awaitable, Callable, Coroutine, Dict, Generator, Generic, Hashable, Iterable, Iterator, List, Literal, Mapping,
@@ -945,6 +946,7 @@ atexit.register(lambda: _workers().finish())
 _Body = Union[Mapping[str, Any], Callable[[], Mapping[str, Any]], None]  # a function is called for each attempt
 _MAX_RETRY_AFTER = 1.0  # seconds by which an overloaded node can extend a pause
 _MAX_NODES = 128  # that a client knows of
+_NEWER_SERVICES = {"ResizeSemaphore": "Locks", "PlanRun": "Jobs"}  # by method
 _UNREPEATABLE = {"ResizeSemaphore"}  # writes that neither a sequence number nor a nonce protects
 
 
@@ -1114,7 +1116,7 @@ class _Transport:
         """Send a request to one node, and return its response."""
         verb, path, data = "GET", method, b""
         if body is not None:
-            service = "Locks" if method == "ResizeSemaphore" else "Conch"
+            service = _NEWER_SERVICES.get(method, "Conch")
             verb, path, data = "POST", f"/text/conch.v1.{service}/{method}", _utf8(json.dumps(body, ensure_ascii=False))
         optional = polling and body is None
         idle = self._idle_polls if optional else self._idle
@@ -1160,7 +1162,7 @@ class _Transport:
 
     def _decode(self, endpoint: str, address: str, method: str, status: int, text: bytes) -> Dict[str, Any]:
         """Return the JSON of a response, or raise the error that it reports."""
-        if method == "ResizeSemaphore" and status == 404 and not text.startswith(b"{"):  # the node lacks the service Locks
+        if method in _NEWER_SERVICES and status == 404 and not text.startswith(b"{"):  # the node lacks the service
             raise _unsupported(endpoint, method, None)
         answer = _parse_answer(status, text)
         if answer is None or answer.get("code") in ("NO_LEADER", "UNAVAILABLE", "UNKNOWN_OUTCOME", "CELL_ELSEWHERE"):
@@ -2939,7 +2941,7 @@ class _Schedule:
     zone: Optional[tzinfo]  # None is the zone of this machine
 
     @staticmethod
-    def of(name: str, period: _Duration, at: str, zone: Optional[tzinfo]) -> _Schedule:
+    def of(name: str, period: _Duration, at: str, zone: object) -> _Schedule:
         """Check the options of once."""
         every = _seconds(period)
         if not 1 <= every <= _MAX_EVERY / 1000:
@@ -2950,10 +2952,6 @@ class _Schedule:
         if zone is not None and not isinstance(zone, tzinfo):
             raise TypeError(f"zone is {zone!r}, not a tzinfo such as zoneinfo.ZoneInfo('Europe/Rome')")
         return _Schedule(round(every * 1000), int(found[1]) * _HOUR + int(found[2]) * 60_000, zone)
-
-    def labelled(self, labels: Optional[Mapping[str, str]]) -> Mapping[str, str]:
-        """Add the label by which conch once tells other calls of a job from ordinary waiters."""
-        return _with_defaults(labels or {}, {"once": f"{self.every / 1000:.12g}s"})
 
     @property
     def max_skew(self) -> int:
@@ -3209,6 +3207,31 @@ def _check_job(name: str, job: Callable[..., Any]) -> None:
         raise TypeError(f"{name}: the job must accept the two arguments lock and run, but its signature is {inspect.signature(job)}")
 
 
+async def _invoke(name: str, job: Callable[[JobRun], Any], run: JobRun, blocking: bool) -> Any:
+    value = job(run)
+    if not inspect.isawaitable(value):
+        return value
+    if blocking:
+        raise TypeError(f"{name}: the job returned an awaitable: use AsyncClient.once")
+    return await value
+
+
+def _conflict_error(name: str) -> ConchError:
+    problem = f"key once/{name} changed during each of {_MAX_WRITE_ATTEMPTS} attempts to record the run"
+    return ConchError("UNAVAILABLE", f"{problem}: stop what writes it")
+
+
+def _warn_not_recorded(name: str, error: ConchError) -> None:
+    _log.warning("job %r finished, but its result could not be recorded, so the run counts as lost: %s", name, error)
+
+
+def _clock_skew_error(name: str, skew: int, ran: bool) -> ConchError:
+    """Return the error for a clock that is skew milliseconds ahead of the cluster's clock."""
+    problem = f"this machine's clock is {abs(skew) // 1000} s {'ahead of' if skew > 0 else 'behind'} the cluster's clock"
+    effect = f"the call counted for another period; the job {'ran' if ran else 'was skipped'}"
+    return ConchError("CLOCK_SKEW", f"{name}: {problem}, so {effect}: correct the clock that is wrong", {"ran": ran})
+
+
 @dataclass
 class _JobState:
     """A job's record and both clocks, as one read has found them."""
@@ -3221,7 +3244,7 @@ class _JobState:
 
 
 class _JobCall:
-    """One call of once: it acquires the job's lock, records the run that is due, runs the job, and records the result."""
+    """One call of once that works with nodes of every version: it acquires the lock, and records the run that is due and its result."""
 
     _hold: _Hold  # of the present attempt
 
@@ -3274,7 +3297,7 @@ class _JobCall:
             return JobResult(False, None, None, paused=True) if paused else self._result(state, state.record.runs[-1], ran=False)
         self._attempt, began, value, error = run["attempt"], _now(), None, None
         try:
-            value = await self._invoke(job, _job_run(run))
+            value = await _invoke(self._claim.name, job, _job_run(run), self._blocking)
         except BaseException as e:
             error = e
         lost, elapsed = self._hold.over(), int((_now() - began) * 1000)
@@ -3285,7 +3308,7 @@ class _JobCall:
                 await self._record_end(state, elapsed, run["exit"])
             except ConchError as e:
                 record_error = e
-                _log.warning("job %r finished, but its result could not be recorded, so the run counts as lost: %s", self._claim.name, e)
+                _warn_not_recorded(self._claim.name, e)
         failure = error if error is not None else lost
         if failure is None:
             return self._result(state, run, ran=True, value=value, record_error=record_error)
@@ -3310,7 +3333,7 @@ class _JobCall:
             state.record.put(self._schedule, run)
             if await self._write(state):
                 return state, run
-        raise self._conflict_error()
+        raise _conflict_error(self._claim.name)
 
     async def _record_end(self, state: _JobState, elapsed: int, exit_code: int) -> None:
         for _ in range(_MAX_WRITE_ATTEMPTS):
@@ -3321,19 +3344,7 @@ class _JobCall:
             if await self._write(state):
                 return
             state = await self._read(self._hold)
-        raise self._conflict_error()
-
-    def _conflict_error(self) -> ConchError:
-        problem = f"key {self._key} changed during each of {_MAX_WRITE_ATTEMPTS} attempts to record the run"
-        return ConchError("UNAVAILABLE", f"{problem}: stop what writes it")
-
-    async def _invoke(self, job: Callable[[JobRun], Any], run: JobRun) -> Any:
-        value = job(run)
-        if not inspect.isawaitable(value):
-            return value
-        if self._blocking:
-            raise TypeError(f"{self._claim.name}: the job returned an awaitable: use AsyncClient.once")
-        return await value
+        raise _conflict_error(self._claim.name)
 
     def _fail(self, failure: BaseException) -> Optional[JobResult[Any]]:
         """Raise a failure, unless the job is to be retried. Cancellation, Ctrl-C and sys.exit end the call."""
@@ -3355,9 +3366,7 @@ class _JobCall:
         schedule, skew = self._schedule, state.called - state.now
         if abs(skew) <= _MAX_SKEW or schedule.period(state.called) == schedule.period(schedule.call_time(state.called, state.now)):
             return None
-        problem = f"this machine's clock is {abs(skew) // 1000} s {'ahead of' if skew > 0 else 'behind'} the cluster's clock"
-        effect = f"the call counted for another period; the job {'ran' if ran else 'was skipped'}"
-        return ConchError("CLOCK_SKEW", f"{self._claim.name}: {problem}, so {effect}: correct the clock that is wrong", {"ran": ran})
+        return _clock_skew_error(self._claim.name, skew, ran)
 
     async def _read(self, hold: Optional[_Hold]) -> _JobState:
         transport, began = self._runtime.transport, _now()
@@ -3384,6 +3393,206 @@ class _JobCall:
         write = functools.partial(self._hold.put_if_unchanged, self._key, state.record.encode(), state.revision)
         state.revision = await self._runtime.request(write, self._blocking)
         return state.revision != 0
+
+
+# ---- _zone_name.py ----
+# Finds the name of a time zone, which PlanRun needs.
+
+_Zone = Union[tzinfo, str, None]  # a string is a name such as Europe/Rome; None is the zone of this machine
+_LOCAL_TIME_FILE, _ZONE_NAME_FILE, _ZONE_DIRECTORY = "/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo"
+_ZONE_REMEDY = "pass a name, such as zone='Europe/Rome'"
+
+
+def _zone_name(job: str, zone: Union[tzinfo, str]) -> str:
+    """Return the name of a zone that the caller has given."""
+    if not isinstance(zone, (tzinfo, str)):
+        raise TypeError(f"zone is {zone!r}, not a name such as 'Europe/Rome', or a tzinfo")
+    name = zone if isinstance(zone, str) else getattr(zone, "key", None) or getattr(zone, "zone", None)  # zoneinfo, or pytz
+    if isinstance(zone, timezone):
+        hours, rest = divmod(zone.utcoffset(None), timedelta(hours=1))
+        if not rest:
+            name = f"Etc/GMT{-hours:+}" if hours else "UTC"  # these names have the opposite sign
+    if not name or not isinstance(name, str):
+        raise _invalid(job, f"the time zone {zone!r} has no name: {_ZONE_REMEDY}")
+    return name
+
+
+def _machine_zone_name(job: str, for_cron: bool) -> str:
+    """Return the name of the zone that conch once would use on this machine. It reads files, so it runs on a worker thread."""
+    if for_cron and os.environ.get("CRON_TZ"):
+        return os.environ["CRON_TZ"]
+    variable = os.environ.get("TZ", _LOCAL_TIME_FILE)
+    source = variable.lstrip(":") if variable != ":" else _LOCAL_TIME_FILE
+    if source in ("", "UTC0"):
+        return "UTC"
+    if not source.startswith("/"):
+        return source
+    names = [path.partition("zoneinfo/")[2] for path in (source, os.path.realpath(source))]
+    with contextlib.suppress(OSError, ValueError):  # in a container, the data is often a copy, and the name may be stale
+        name = Path(_ZONE_NAME_FILE).read_text(encoding="ascii").strip()
+        if Path(_ZONE_DIRECTORY, name).read_bytes() == Path(source).read_bytes():
+            names.append(name)
+    for name in names:
+        if name and not name.endswith("UTC"):  # mounting a file at /etc/localtime replaces the data of UTC, to which that link leads
+            return name
+    if time.timezone == time.altzone == 0:
+        return "UTC"
+    raise _invalid(job, f"this machine's time zone has no name: {_ZONE_REMEDY}")
+
+
+# ---- _planned_job.py ----
+# Runs a job whose steps the cluster plans with the request PlanRun, so that the client needs no cron parser.
+#
+# docs/wire-protocol.md describes the steps.
+
+_Plan = Mapping[str, Any]  # a response to PlanRun
+_MAX_ATTEMPTS = 1 << 30  # as the cluster allows
+
+
+def _plan_fields(
+    name: str, cron: Optional[str], every: Optional[_Duration], at: str, zone: _Zone, grace: Optional[_Duration], attempts: Optional[int]
+) -> Dict[str, Any]:
+    """Check the options of once, and return them as fields of PlanRun. Without tz, the job needs this machine's time zone."""
+    fields: Dict[str, Any] = {} if zone is None else {"tz": _zone_name(name, zone)}
+    if cron is None:
+        if every is None:
+            raise TypeError(f"{name}: once needs cron or every, such as cron='30 2 * * *'")
+        schedule = _Schedule.of(name, every, at, None)
+        fields.update(everyMs=schedule.every, atMs=schedule.at)
+        if schedule.every <= _HOUR:  # such periods ignore the time zone
+            fields.setdefault("tz", "UTC")
+    elif not isinstance(cron, str):
+        raise TypeError(f"{name}: cron is {cron!r}, not a string such as '30 2 * * *'")
+    elif not cron:
+        raise _invalid(name, "cron is empty: give an expression such as 30 2 * * *")
+    elif every is not None or at != "00:00":
+        raise _invalid(name, "cron defines the whole schedule: remove every and at")
+    else:
+        fields["cron"] = cron
+    if grace is not None:
+        if not 1 <= _seconds(grace) <= _MAX_EVERY / 1000:
+            raise _invalid(name, f"grace must be between 1 s and 366 days, got {_seconds(grace)} s")
+        fields["graceMs"] = round(_seconds(grace) * 1000)
+    if attempts is not None:
+        if type(attempts) is not int or not 1 <= attempts <= _MAX_ATTEMPTS:
+            raise _invalid(name, f"attempts must be a whole number between 1 and {_MAX_ATTEMPTS}, got {attempts!r}")
+        fields["attempts"] = attempts
+    return fields
+
+
+def _planned_run(run: Mapping[str, Any]) -> JobRun:
+    begin, end, started = [_datetime(int(run.get(field, 0))) for field in ("beginUnixMs", "endUnixMs", "startedUnixMs")]
+    exit_code = run.get("exitCode", 0) if run.get("exited") else None
+    return JobRun(begin, end, run.get("attempt", 0), run.get("missed", 0), run.get("host", ""), started, exit_code)
+
+
+class _PlannedJobCall:
+    """One call of once with cron, grace or attempts."""
+
+    def __init__(self, claim: _Claim, fields: Mapping[str, Any], retry: bool, blocking: bool) -> None:
+        labels = {**_labels(), **claim._lock.options.fields["labels"]}
+        self._claim, self._name, self._blocking = claim, claim.name, blocking
+        self._runtime = claim._lock.runtimes.current
+        self._fields = {**fields, "name": claim.name, "retry": bool(retry), "host": labels.get("host", ""), "user": labels.get("user", "")}
+        self._retry = retry or "attempts" in fields
+        self._state = ""  # of the last plan that was carried out
+        self._failure: Optional[BaseException] = None  # of this call's last attempt
+
+    async def call(self, job: Callable[[Any, JobRun], Any]) -> _JobOutcome[Any]:
+        _check_job(self._name, job)
+        if "tz" not in self._fields:
+            find = functools.partial(_machine_zone_name, self._name, "cron" in self._fields)
+            self._fields["tz"] = await self._runtime.request(find, self._blocking)
+        result, wait = None, None
+        while result is None:
+            section, plan = _Section(self._claim, wait or 0, self._blocking), None
+            try:
+                async with section as held:
+                    hold = cast(_Hold, section.hold)
+                    hold.needs_release = True
+                    result, plan = await self._run_if_due(hold, functools.partial(job, held))
+            except NotGranted:
+                if wait is not None or section.hold:
+                    raise
+            if result is None:
+                plan = plan or await self._plan(None, {})
+                if plan["action"] == "WAIT":
+                    await _wait_for((self._runtime.transport.closed,), int(plan.get("delayMs", 0)) / 1000, self._blocking)
+                    wait = int(plan.get("waitMs", 0)) / 1000
+                else:
+                    result = self._skip(plan)
+        return cast("_JobOutcome[Any]", result)
+
+    async def _run_if_due(self, hold: _Hold, job: Callable[[JobRun], Any]) -> Tuple[Optional[JobResult[Any]], Optional[_Plan]]:
+        """Return the result of a run that has succeeded, or else the next step if that is known."""
+        try:
+            plan = await self._plan(hold, {})
+        except Lost as e:
+            self._fail(e)
+            return None, None
+        if plan["action"] != "RUN":
+            return None, plan
+        run, began, value, error = _planned_run(plan["run"]), _now(), None, None
+        try:
+            value = await _invoke(self._name, job, run, self._blocking)
+        except BaseException as e:
+            error = e
+        lost, following, record_error = hold.over(), None, None
+        if not lost and not isinstance(error, GeneratorExit):
+            exit_code = _exit_code(error)
+            end = {"ended": True, "exitCode": exit_code if abs(exit_code) < 1 << 31 else 1, "durationMs": int((_now() - began) * 1000)}
+            try:
+                following = await self._plan(hold, end)
+            except ConchError as e:
+                record_error = e
+                _warn_not_recorded(self._name, e)
+        skew = _clock_skew_error(self._name, int(plan["skewMs"]), ran=True) if "skewMs" in plan else None
+        failure = error if error is not None else lost
+        if failure is None:
+            if skew:
+                raise skew
+            return JobResult(True, value, _planned_run({**plan["run"], "exited": True}), record_error=record_error), None
+        if skew:  # the caller gets the job's own exception
+            _log.warning("%s", skew)
+        self._fail(failure)
+        return None, following
+
+    def _fail(self, failure: BaseException) -> None:
+        """Raise a failure, unless the job may be retried. Cancellation, Ctrl-C and sys.exit end the call."""
+        if not self._retry or not isinstance(failure, Exception):
+            raise failure
+        self._failure = failure
+
+    def _skip(self, plan: _Plan) -> JobResult[Any]:
+        """Return the result of a call that has nothing more to run. It raises the call's own failure, unless a later run has succeeded."""
+        run = _planned_run(plan["run"]) if "run" in plan else None
+        if self._failure is not None and not (run and run.exit == 0):
+            raise self._failure
+        if "skewMs" in plan:
+            raise _clock_skew_error(self._name, int(plan["skewMs"]), ran=False)
+        return JobResult(False, None, run, paused=plan["action"] == "PAUSED")
+
+    async def _plan(self, hold: Optional[_Hold], end: Mapping[str, Any]) -> _Plan:
+        """Request the next step, and write its record. end describes the run that has ended, if any."""
+        fields = {**self._fields, **end, "token": hold.token if hold else 0, "state": self._state}
+        for _ in range(_MAX_WRITE_ATTEMPTS):
+            plan = await self._runtime.request(functools.partial(self._request_plan, fields, _now()), self._blocking)
+            record = plan.get("record") or base64.b64decode(plan.get("recordBase64", "")).decode(errors="replace")
+            if hold and record:
+                write = functools.partial(hold.put_if_unchanged, f"once/{self._name}", record, int(plan.get("modRevision", 0)))
+                if not await self._runtime.request(write, self._blocking):
+                    continue
+            self._state = plan.get("state", "")
+            return plan
+        raise _conflict_error(self._name)
+
+    def _request_plan(self, fields: Mapping[str, Any], began: float) -> _Plan:
+        try:
+            return self._runtime.transport.call("PlanRun", lambda: {**fields, "calledUnixMs": _wall_clock()}, began, _OPENING)
+        except ConchError as e:
+            if e.code != "NOT_ENABLED":
+                raise
+            raise ConchError(e.code, f"{self._name}: cron, grace and attempts need Conch 1.2 or later: {e.message}", e.details) from None
 
 
 # ---- _watch.py ----
@@ -3730,6 +3939,22 @@ class _BaseClient(Generic[_C]):
         options = _Options(kind, name, fields, _timeout_seconds(wait), _seconds(ttl), on_lost, cancel_on_loss)
         return self._claim_type(_Lock(self._runtimes, options, [claim._hold for claim in under]))
 
+    def _job_call(
+        self, name: str, cron: Optional[str], every: Optional[_Duration], at: str, zone: _Zone, grace: Optional[_Duration], retry: bool,
+        attempts: Optional[int], ttl: _Duration, labels: Optional[Mapping[str, str]], lock_delay: _Duration, at_most: _Duration,
+        blocking: bool,
+    ) -> Union[_JobCall, _PlannedJobCall]:
+        def lock(every_millis: Optional[int]) -> _C:
+            # By the label once, conch once tells other calls of a job from ordinary waiters.
+            labelled = _with_defaults(labels or {}, {"once": f"{every_millis / 1000:.12g}s" if every_millis else "cron"})
+            return self.lock(name, ttl=ttl, labels=labelled, lock_delay=lock_delay, at_most=at_most)
+
+        if every is not None and cron is None and grace is None and attempts is None:
+            schedule = _Schedule.of(name, every, at, zone)
+            return _JobCall(lock(schedule.every), schedule, retry, blocking)
+        fields = _plan_fields(name, cron, every, at, zone, grace, attempts)
+        return _PlannedJobCall(lock(fields.get("everyMs")), fields, retry, blocking)
+
     async def _get(self, key: str, blocking: bool) -> Optional[str]:
         read = functools.partial(self._transport.call, "Range", {"key": key}, _now(), _OPENING, self._transport.closed)
         return _text_of(key, (await self._runtimes.current.request(read, blocking)).get("kvs"))
@@ -3793,10 +4018,13 @@ class Client(_BaseClient[Claim]):
         name: str,
         job: Callable[[Claim, JobRun], _T],
         *,
-        every: _Duration,
+        cron: Optional[str] = None,
+        every: Optional[_Duration] = None,
         at: str = "00:00",
-        zone: Optional[tzinfo] = None,
+        zone: _Zone = None,
+        grace: Optional[_Duration] = None,
         retry: bool = False,
+        attempts: Optional[int] = None,
         ttl: _Duration = 10.0,
         labels: Optional[Mapping[str, str]] = None,
         lock_delay: _Duration = 0,
@@ -3808,18 +4036,21 @@ class Client(_BaseClient[Claim]):
         If this machine's clock is so wrong that the call counts for another period, it ends with the code CLOCK_SKEW.
         The logger conch reports a result that could not be recorded, and the clock skew of a job that failed.
 
-        every: the length of a period, from 1 s to 366 days.
-        at:    the time of day at which a period starts, as HH:MM.
-        zone:  the time zone of at, for periods over one hour; by default that of this machine.
-        retry: rerun a failed job, here or on another machine, until it succeeds or the period ends.
+        cron:     the due times, such as "30 2 * * 1-5". Each starts a period.
+        every:    instead of cron, the length of a period, from 1 s to 366 days.
+        at:       with every, the time of day at which a period starts, as HH:MM.
+        zone:     the time zone of cron, and of at for periods over one hour; by default that of this machine, or CRON_TZ with cron.
+        grace:    the job is reported as late if no run has started this long after its due time.
+        retry:    rerun a failed job, here or on another machine, until it succeeds or the period ends.
+        attempts: like retry, but with at most this many runs in a period, on all machines together.
 
+        cron, grace and attempts need nodes of version 1.2. With one of them, zone may also be a name such as "Europe/Rome".
         See lock for the other options.
         """
         if inspect.iscoroutinefunction(job):
             raise TypeError(f"{name}: the job is a coroutine function: use AsyncClient.once")
-        schedule = _Schedule.of(name, every, at, zone)
-        claim = self.lock(name, ttl=ttl, labels=schedule.labelled(labels), lock_delay=lock_delay, at_most=at_most)
-        return _complete(_JobCall(claim, schedule, retry, blocking=True).call(job))
+        call = self._job_call(name, cron, every, at, zone, grace, retry, attempts, ttl, labels, lock_delay, at_most, blocking=True)
+        return _complete(call.call(job))
 
     def get(self, key: str) -> Optional[str]:
         """Return the text of a key; None: there is no such key."""
@@ -3874,19 +4105,21 @@ class AsyncClient(_BaseClient[AsyncClaim]):
         name: str,
         job: Callable[[AsyncClaim, JobRun], Awaitable[_T]],
         *,
-        every: _Duration,
+        cron: Optional[str] = None,
+        every: Optional[_Duration] = None,
         at: str = "00:00",
-        zone: Optional[tzinfo] = None,
+        zone: _Zone = None,
+        grace: Optional[_Duration] = None,
         retry: bool = False,
+        attempts: Optional[int] = None,
         ttl: _Duration = 10.0,
         labels: Optional[Mapping[str, str]] = None,
         lock_delay: _Duration = 0,
         at_most: _Duration = 0,
     ) -> _JobOutcome[_T]:
         """Await job(lock, run), unless the job already ran in this period on any machine. See Client.once."""
-        schedule = _Schedule.of(name, every, at, zone)
-        claim = self.lock(name, ttl=ttl, labels=schedule.labelled(labels), lock_delay=lock_delay, at_most=at_most)
-        return await _JobCall(claim, schedule, retry, blocking=False).call(job)
+        call = self._job_call(name, cron, every, at, zone, grace, retry, attempts, ttl, labels, lock_delay, at_most, blocking=False)
+        return await call.call(job)
 
     async def get(self, key: str) -> Optional[str]:
         """Return the text of a key; None: there is no such key."""
@@ -3984,10 +4217,13 @@ def once(
     name: str,
     job: Callable[[Claim, JobRun], _T],
     *,
-    every: _Duration,
+    cron: Optional[str] = None,
+    every: Optional[_Duration] = None,
     at: str = "00:00",
-    zone: Optional[tzinfo] = None,
+    zone: _Zone = None,
+    grace: Optional[_Duration] = None,
     retry: bool = False,
+    attempts: Optional[int] = None,
     ttl: _Duration = 10.0,
     labels: Optional[Mapping[str, str]] = None,
     lock_delay: _Duration = 0,
@@ -3995,7 +4231,8 @@ def once(
 ) -> _JobOutcome[_T]:
     """Client().once, for the cluster of the environment."""
     return _default_client().once(
-        name, job, every=every, at=at, zone=zone, retry=retry, ttl=ttl, labels=labels, lock_delay=lock_delay, at_most=at_most
+        name, job, cron=cron, every=every, at=at, zone=zone, grace=grace, retry=retry, attempts=attempts,
+        ttl=ttl, labels=labels, lock_delay=lock_delay, at_most=at_most,
     )
 
 

@@ -117,17 +117,27 @@ def test_exception_at_every_line_leaves_the_object_usable_at_once(client, name):
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("call", ["acquire", "once", "lead"])
+@pytest.mark.parametrize("call", ["acquire", "once", "cron", "cron with a failure", "lead"])
 def test_exception_at_every_line_of_other_calls(client, name, call):
     locks = []
 
     def attempt(line):
         lock = client.lock(f"{name}/{line}")
         locks.append(lock)
-        once = lambda: client.once(f"{name}/{line}", lambda *_: None, every=3600)  # noqa: E731
-        return {"acquire": lock.acquire, "once": once, "lead": lambda: client.lead(f"{name}/{line}", lambda _: None)}[call]
+        return {
+            "acquire": lock.acquire,
+            "once": lambda: client.once(f"{name}/{line}", lambda *_: None, every=3600),
+            "cron": lambda: client.once(f"{name}/{line}", lambda *_: None, cron="@yearly"),
+            "cron with a failure": lambda: fail_and_skip(f"{name}/{line}"),
+            "lead": lambda: client.lead(f"{name}/{line}", lambda _: None),
+        }[call]
 
-    errors = interrupt_at_every_line(attempt, TimeoutError)
+    def fail_and_skip(job):
+        with contextlib.suppress(ZeroDivisionError):
+            client.once(job, lambda *_: 1 / 0, cron="@yearly", attempts=1)
+        assert not client.once(job, print, cron="@yearly", attempts=1)
+
+    errors = interrupt_at_every_line(attempt, KeyboardInterrupt if call == "cron with a failure" else TimeoutError)  # an Exception is retried
     if call == "acquire":
         locks.pop().release()
 

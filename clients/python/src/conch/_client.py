@@ -6,8 +6,21 @@ import functools
 import inspect
 import os
 import ssl
-from datetime import tzinfo
-from typing import TYPE_CHECKING, Any, AsyncGenerator, Awaitable, Callable, Generator, Generic, Iterable, Mapping, Optional, Type, TypedDict
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    AsyncGenerator,
+    Awaitable,
+    Callable,
+    Generator,
+    Generic,
+    Iterable,
+    Mapping,
+    Optional,
+    Type,
+    TypedDict,
+    Union,
+)
 
 from ._claim import _C, AsyncClaim, Claim, _Claim
 from ._clock import _now
@@ -20,12 +33,26 @@ from ._lock import _Lock
 from ._messages import _text_of, _utf8
 from ._monitor import _monitor
 from ._once import _JobCall
-from ._options import _check_on_lost, _claim_fields, _Duration, _items, _labels, _millis, _OnLost, _Options, _seconds, _timeout_seconds
+from ._options import (
+    _check_on_lost,
+    _claim_fields,
+    _Duration,
+    _items,
+    _labels,
+    _millis,
+    _OnLost,
+    _Options,
+    _seconds,
+    _timeout_seconds,
+    _with_defaults,
+)
+from ._planned_job import _plan_fields, _PlannedJobCall
 from ._runtime import _Runtimes
 from ._schedule import _Schedule
 from ._transport import _Transport
 from ._watch import _KeyWatch, _LeaderWatch, _OnConnection, _Values
 from ._workers import _workers
+from ._zone_name import _Zone
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -159,6 +186,22 @@ class _BaseClient(Generic[_C]):
         options = _Options(kind, name, fields, _timeout_seconds(wait), _seconds(ttl), on_lost, cancel_on_loss)
         return self._claim_type(_Lock(self._runtimes, options, [claim._hold for claim in under]))
 
+    def _job_call(
+        self, name: str, cron: Optional[str], every: Optional[_Duration], at: str, zone: _Zone, grace: Optional[_Duration], retry: bool,
+        attempts: Optional[int], ttl: _Duration, labels: Optional[Mapping[str, str]], lock_delay: _Duration, at_most: _Duration,
+        blocking: bool,
+    ) -> Union[_JobCall, _PlannedJobCall]:
+        def lock(every_millis: Optional[int]) -> _C:
+            # By the label once, conch once tells other calls of a job from ordinary waiters.
+            labelled = _with_defaults(labels or {}, {"once": f"{every_millis / 1000:.12g}s" if every_millis else "cron"})
+            return self.lock(name, ttl=ttl, labels=labelled, lock_delay=lock_delay, at_most=at_most)
+
+        if every is not None and cron is None and grace is None and attempts is None:
+            schedule = _Schedule.of(name, every, at, zone)
+            return _JobCall(lock(schedule.every), schedule, retry, blocking)
+        fields = _plan_fields(name, cron, every, at, zone, grace, attempts)
+        return _PlannedJobCall(lock(fields.get("everyMs")), fields, retry, blocking)
+
     async def _get(self, key: str, blocking: bool) -> Optional[str]:
         read = functools.partial(self._transport.call, "Range", {"key": key}, _now(), _OPENING, self._transport.closed)
         return _text_of(key, (await self._runtimes.current.request(read, blocking)).get("kvs"))
@@ -222,10 +265,13 @@ class Client(_BaseClient[Claim]):
         name: str,
         job: Callable[[Claim, JobRun], _T],
         *,
-        every: _Duration,
+        cron: Optional[str] = None,
+        every: Optional[_Duration] = None,
         at: str = "00:00",
-        zone: Optional[tzinfo] = None,
+        zone: _Zone = None,
+        grace: Optional[_Duration] = None,
         retry: bool = False,
+        attempts: Optional[int] = None,
         ttl: _Duration = 10.0,
         labels: Optional[Mapping[str, str]] = None,
         lock_delay: _Duration = 0,
@@ -237,18 +283,21 @@ class Client(_BaseClient[Claim]):
         If this machine's clock is so wrong that the call counts for another period, it ends with the code CLOCK_SKEW.
         The logger conch reports a result that could not be recorded, and the clock skew of a job that failed.
 
-        every: the length of a period, from 1 s to 366 days.
-        at:    the time of day at which a period starts, as HH:MM.
-        zone:  the time zone of at, for periods over one hour; by default that of this machine.
-        retry: rerun a failed job, here or on another machine, until it succeeds or the period ends.
+        cron:     the due times, such as "30 2 * * 1-5". Each starts a period.
+        every:    instead of cron, the length of a period, from 1 s to 366 days.
+        at:       with every, the time of day at which a period starts, as HH:MM.
+        zone:     the time zone of cron, and of at for periods over one hour; by default that of this machine, or CRON_TZ with cron.
+        grace:    the job is reported as late if no run has started this long after its due time.
+        retry:    rerun a failed job, here or on another machine, until it succeeds or the period ends.
+        attempts: like retry, but with at most this many runs in a period, on all machines together.
 
+        cron, grace and attempts need nodes of version 1.2. With one of them, zone may also be a name such as "Europe/Rome".
         See lock for the other options.
         """
         if inspect.iscoroutinefunction(job):
             raise TypeError(f"{name}: the job is a coroutine function: use AsyncClient.once")
-        schedule = _Schedule.of(name, every, at, zone)
-        claim = self.lock(name, ttl=ttl, labels=schedule.labelled(labels), lock_delay=lock_delay, at_most=at_most)
-        return _complete(_JobCall(claim, schedule, retry, blocking=True).call(job))
+        call = self._job_call(name, cron, every, at, zone, grace, retry, attempts, ttl, labels, lock_delay, at_most, blocking=True)
+        return _complete(call.call(job))
 
     def get(self, key: str) -> Optional[str]:
         """Return the text of a key; None: there is no such key."""
@@ -303,19 +352,21 @@ class AsyncClient(_BaseClient[AsyncClaim]):
         name: str,
         job: Callable[[AsyncClaim, JobRun], Awaitable[_T]],
         *,
-        every: _Duration,
+        cron: Optional[str] = None,
+        every: Optional[_Duration] = None,
         at: str = "00:00",
-        zone: Optional[tzinfo] = None,
+        zone: _Zone = None,
+        grace: Optional[_Duration] = None,
         retry: bool = False,
+        attempts: Optional[int] = None,
         ttl: _Duration = 10.0,
         labels: Optional[Mapping[str, str]] = None,
         lock_delay: _Duration = 0,
         at_most: _Duration = 0,
     ) -> _JobOutcome[_T]:
         """Await job(lock, run), unless the job already ran in this period on any machine. See Client.once."""
-        schedule = _Schedule.of(name, every, at, zone)
-        claim = self.lock(name, ttl=ttl, labels=schedule.labelled(labels), lock_delay=lock_delay, at_most=at_most)
-        return await _JobCall(claim, schedule, retry, blocking=False).call(job)
+        call = self._job_call(name, cron, every, at, zone, grace, retry, attempts, ttl, labels, lock_delay, at_most, blocking=False)
+        return await call.call(job)
 
     async def get(self, key: str) -> Optional[str]:
         """Return the text of a key; None: there is no such key."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-from datetime import tzinfo
 from typing import TYPE_CHECKING, Callable, Iterable, List, Mapping, Optional, Tuple
 
 from ._claim import Claim, _Claim
@@ -11,6 +10,7 @@ from ._client import Client, _LeadOptions
 from ._events import _T
 from ._job_result import JobRun, _JobOutcome
 from ._options import _Duration, _OnLost
+from ._zone_name import _Zone
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -88,10 +88,13 @@ def once(
     name: str,
     job: Callable[[Claim, JobRun], _T],
     *,
-    every: _Duration,
+    cron: Optional[str] = None,
+    every: Optional[_Duration] = None,
     at: str = "00:00",
-    zone: Optional[tzinfo] = None,
+    zone: _Zone = None,
+    grace: Optional[_Duration] = None,
     retry: bool = False,
+    attempts: Optional[int] = None,
     ttl: _Duration = 10.0,
     labels: Optional[Mapping[str, str]] = None,
     lock_delay: _Duration = 0,
@@ -99,7 +102,8 @@ def once(
 ) -> _JobOutcome[_T]:
     """Client().once, for the cluster of the environment."""
     return _default_client().once(
-        name, job, every=every, at=at, zone=zone, retry=retry, ttl=ttl, labels=labels, lock_delay=lock_delay, at_most=at_most
+        name, job, cron=cron, every=every, at=at, zone=zone, grace=grace, retry=retry, attempts=attempts,
+        ttl=ttl, labels=labels, lock_delay=lock_delay, at_most=at_most,
     )
 
 

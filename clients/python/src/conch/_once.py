@@ -44,6 +44,31 @@ def _check_job(name: str, job: Callable[..., Any]) -> None:
         raise TypeError(f"{name}: the job must accept the two arguments lock and run, but its signature is {inspect.signature(job)}")
 
 
+async def _invoke(name: str, job: Callable[[JobRun], Any], run: JobRun, blocking: bool) -> Any:
+    value = job(run)
+    if not inspect.isawaitable(value):
+        return value
+    if blocking:
+        raise TypeError(f"{name}: the job returned an awaitable: use AsyncClient.once")
+    return await value
+
+
+def _conflict_error(name: str) -> ConchError:
+    problem = f"key once/{name} changed during each of {_MAX_WRITE_ATTEMPTS} attempts to record the run"
+    return ConchError("UNAVAILABLE", f"{problem}: stop what writes it")
+
+
+def _warn_not_recorded(name: str, error: ConchError) -> None:
+    _log.warning("job %r finished, but its result could not be recorded, so the run counts as lost: %s", name, error)
+
+
+def _clock_skew_error(name: str, skew: int, ran: bool) -> ConchError:
+    """Return the error for a clock that is skew milliseconds ahead of the cluster's clock."""
+    problem = f"this machine's clock is {abs(skew) // 1000} s {'ahead of' if skew > 0 else 'behind'} the cluster's clock"
+    effect = f"the call counted for another period; the job {'ran' if ran else 'was skipped'}"
+    return ConchError("CLOCK_SKEW", f"{name}: {problem}, so {effect}: correct the clock that is wrong", {"ran": ran})
+
+
 @dataclass
 class _JobState:
     """A job's record and both clocks, as one read has found them."""
@@ -56,7 +81,7 @@ class _JobState:
 
 
 class _JobCall:
-    """One call of once: it acquires the job's lock, records the run that is due, runs the job, and records the result."""
+    """One call of once that works with nodes of every version: it acquires the lock, and records the run that is due and its result."""
 
     _hold: _Hold  # of the present attempt
 
@@ -109,7 +134,7 @@ class _JobCall:
             return JobResult(False, None, None, paused=True) if paused else self._result(state, state.record.runs[-1], ran=False)
         self._attempt, began, value, error = run["attempt"], _now(), None, None
         try:
-            value = await self._invoke(job, _job_run(run))
+            value = await _invoke(self._claim.name, job, _job_run(run), self._blocking)
         except BaseException as e:
             error = e
         lost, elapsed = self._hold.over(), int((_now() - began) * 1000)
@@ -120,7 +145,7 @@ class _JobCall:
                 await self._record_end(state, elapsed, run["exit"])
             except ConchError as e:
                 record_error = e
-                _log.warning("job %r finished, but its result could not be recorded, so the run counts as lost: %s", self._claim.name, e)
+                _warn_not_recorded(self._claim.name, e)
         failure = error if error is not None else lost
         if failure is None:
             return self._result(state, run, ran=True, value=value, record_error=record_error)
@@ -145,7 +170,7 @@ class _JobCall:
             state.record.put(self._schedule, run)
             if await self._write(state):
                 return state, run
-        raise self._conflict_error()
+        raise _conflict_error(self._claim.name)
 
     async def _record_end(self, state: _JobState, elapsed: int, exit_code: int) -> None:
         for _ in range(_MAX_WRITE_ATTEMPTS):
@@ -156,19 +181,7 @@ class _JobCall:
             if await self._write(state):
                 return
             state = await self._read(self._hold)
-        raise self._conflict_error()
-
-    def _conflict_error(self) -> ConchError:
-        problem = f"key {self._key} changed during each of {_MAX_WRITE_ATTEMPTS} attempts to record the run"
-        return ConchError("UNAVAILABLE", f"{problem}: stop what writes it")
-
-    async def _invoke(self, job: Callable[[JobRun], Any], run: JobRun) -> Any:
-        value = job(run)
-        if not inspect.isawaitable(value):
-            return value
-        if self._blocking:
-            raise TypeError(f"{self._claim.name}: the job returned an awaitable: use AsyncClient.once")
-        return await value
+        raise _conflict_error(self._claim.name)
 
     def _fail(self, failure: BaseException) -> Optional[JobResult[Any]]:
         """Raise a failure, unless the job is to be retried. Cancellation, Ctrl-C and sys.exit end the call."""
@@ -190,9 +203,7 @@ class _JobCall:
         schedule, skew = self._schedule, state.called - state.now
         if abs(skew) <= _MAX_SKEW or schedule.period(state.called) == schedule.period(schedule.call_time(state.called, state.now)):
             return None
-        problem = f"this machine's clock is {abs(skew) // 1000} s {'ahead of' if skew > 0 else 'behind'} the cluster's clock"
-        effect = f"the call counted for another period; the job {'ran' if ran else 'was skipped'}"
-        return ConchError("CLOCK_SKEW", f"{self._claim.name}: {problem}, so {effect}: correct the clock that is wrong", {"ran": ran})
+        return _clock_skew_error(self._claim.name, skew, ran)
 
     async def _read(self, hold: Optional[_Hold]) -> _JobState:
         transport, began = self._runtime.transport, _now()

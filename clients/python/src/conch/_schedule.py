@@ -9,11 +9,11 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 from datetime import timedelta, tzinfo
-from typing import Dict, Mapping, Optional
+from typing import Dict, Optional
 
 from ._clock import _datetime
 from ._errors import _invalid
-from ._options import _Duration, _seconds, _with_defaults
+from ._options import _Duration, _seconds
 
 _HOUR, _DAY = 3_600_000, 86_400_000
 _MONDAY = 4 * _DAY  # periods are counted from here, so that weeks start on Monday
@@ -30,7 +30,7 @@ class _Schedule:
     zone: Optional[tzinfo]  # None is the zone of this machine
 
     @staticmethod
-    def of(name: str, period: _Duration, at: str, zone: Optional[tzinfo]) -> _Schedule:
+    def of(name: str, period: _Duration, at: str, zone: object) -> _Schedule:
         """Check the options of once."""
         every = _seconds(period)
         if not 1 <= every <= _MAX_EVERY / 1000:
@@ -41,10 +41,6 @@ class _Schedule:
         if zone is not None and not isinstance(zone, tzinfo):
             raise TypeError(f"zone is {zone!r}, not a tzinfo such as zoneinfo.ZoneInfo('Europe/Rome')")
         return _Schedule(round(every * 1000), int(found[1]) * _HOUR + int(found[2]) * 60_000, zone)
-
-    def labelled(self, labels: Optional[Mapping[str, str]]) -> Mapping[str, str]:
-        """Add the label by which conch once tells other calls of a job from ordinary waiters."""
-        return _with_defaults(labels or {}, {"once": f"{self.every / 1000:.12g}s"})
 
     @property
     def max_skew(self) -> int:

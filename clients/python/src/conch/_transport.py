@@ -34,6 +34,7 @@ from ._workers import _log_later
 _Body = Union[Mapping[str, Any], Callable[[], Mapping[str, Any]], None]  # a function is called for each attempt
 _MAX_RETRY_AFTER = 1.0  # seconds by which an overloaded node can extend a pause
 _MAX_NODES = 128  # that a client knows of
+_NEWER_SERVICES = {"ResizeSemaphore": "Locks", "PlanRun": "Jobs"}  # by method
 _UNREPEATABLE = {"ResizeSemaphore"}  # writes that neither a sequence number nor a nonce protects
 
 
@@ -203,7 +204,7 @@ class _Transport:
         """Send a request to one node, and return its response."""
         verb, path, data = "GET", method, b""
         if body is not None:
-            service = "Locks" if method == "ResizeSemaphore" else "Conch"
+            service = _NEWER_SERVICES.get(method, "Conch")
             verb, path, data = "POST", f"/text/conch.v1.{service}/{method}", _utf8(json.dumps(body, ensure_ascii=False))
         optional = polling and body is None
         idle = self._idle_polls if optional else self._idle
@@ -249,7 +250,7 @@ class _Transport:
 
     def _decode(self, endpoint: str, address: str, method: str, status: int, text: bytes) -> Dict[str, Any]:
         """Return the JSON of a response, or raise the error that it reports."""
-        if method == "ResizeSemaphore" and status == 404 and not text.startswith(b"{"):  # the node lacks the service Locks
+        if method in _NEWER_SERVICES and status == 404 and not text.startswith(b"{"):  # the node lacks the service
             raise _unsupported(endpoint, method, None)
         answer = _parse_answer(status, text)
         if answer is None or answer.get("code") in ("NO_LEADER", "UNAVAILABLE", "UNKNOWN_OUTCOME", "CELL_ELSEWHERE"):
