@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import itertools
 import math
 import time
-from typing import TYPE_CHECKING, Callable, Dict, List, Optional
+from typing import TYPE_CHECKING, Any, Callable, Dict, List, Mapping, Optional
 
 from ._clock import _jitter, _now, _random
+from ._connections import _Interrupter
 from ._errors import ConchError
+from ._events import _block, _Event
 from ._limits import _MAX_LOCK_POLLS, _MAX_PAUSE, _PAUSE, _PROBE, _PROBE_TIMEOUT, _RENEWED, _SAFE
 from ._transport import _Transport
 from ._workers import _LONG_LINGER, _Job, _Pool
@@ -29,6 +32,8 @@ class _Sessions:
     def __init__(self, transport: _Transport) -> None:
         self._transport = transport
         self._pool = _Pool(_MAX_UPKEEP, _LONG_LINGER)
+        self._copies = _Pool(2 * _MAX_UPKEEP)  # of keep-alives
+        self._last_failed = False  # the last keep-alive may have gone to a node that hangs or is cut off
         self._running: Dict[Optional[float], _Job[None]] = {}  # by TTL for keep-alives, and None for the probe
         self._numbers = itertools.count(1)  # of keep-alives
         self._probe_due = 0.0
@@ -70,13 +75,15 @@ class _Sessions:
         number = next(self._numbers)
         body = {"sessions": [{"session": h.session, "number": number} for h in holds]}
         try:
-            answer = self._transport.attempt("KeepAlive", body, min(ttl / 3, max(ttl / 6, 2 * self._transport.latency)))
+            answer = self._send(body, min(ttl / 3, max(ttl / 6, 2 * self._transport.latency)))
         except ConchError as e:
+            self._last_failed = e.code != "OVERLOADED"
             if e.code not in _RENEWED:
                 for hold in holds:
                     hold.end(e.code, e.message)
             time.sleep(_jitter(min(1.0, ttl / 20)))
             return False
+        self._last_failed = False
         alive = {a["session"] for a in answer.get("alive", [])}
         for hold in holds:
             if hold.session not in alive:
@@ -85,6 +92,30 @@ class _Sessions:
                 hold.deadline = sent + ttl * _SAFE
                 hold.observer.follow()
         return True
+
+    def _send(self, body: Mapping[str, Any], timeout: float) -> Dict[str, Any]:
+        """Return the response to a keep-alive. After a failure, send two copies at once, each on a connection of its own.
+
+        The TTL leaves time for only two or three attempts. A round-robin load balancer could pass each of them to the same bad node,
+        because other connections advance its rotation in between. Two consecutive connections reach different nodes.
+        """
+        send = functools.partial(self._transport.attempt, "KeepAlive", body, timeout)
+        if not self._last_failed:
+            return send()
+        answered = _Event()
+        interrupters = _Interrupter(answered), _Interrupter(answered)
+        copies = [self._copies.submit(_Job(functools.partial(send, interrupter=i)), inline=True) for i in interrupters]
+        try:
+            _block([copy.done for copy in copies], None)
+            first, second = copies if copies[0].done.is_set else reversed(copies)
+            with contextlib.suppress(ConchError):
+                return first.result()
+            second.done.wait()
+            return second.result()
+        finally:
+            answered.set()
+            for interrupter in interrupters:
+                interrupter.interrupt()
 
     def _probe_interval(self, holds: List[_Hold]) -> float:
         locks = sum(1 for hold in holds if hold.token and hold.kind == "locks")

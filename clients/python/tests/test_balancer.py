@@ -1,0 +1,77 @@
+"""Keep-alives behind a round-robin TCP load balancer, one of whose nodes is bad."""
+
+import contextlib
+import json
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from types import SimpleNamespace
+
+import conch
+import pytest
+from conch import _sessions
+from support import TIMEOUT, until
+
+ALIVE = 200, {"alive": [{"session": "1"}]}
+NO_LEADER = 503, {"code": "NO_LEADER", "message": "the node is cut off", "definite": True}
+OVERLOADED = 429, {"code": "OVERLOADED", "message": "rate limit", "definite": True}
+HANG = None
+
+
+class Balancer(ThreadingHTTPServer):
+    """Plays the nodes too: each connection gets the response of the next node. A test sets next, as other connections would."""
+
+    def __init__(self, nodes):
+        super().__init__(("127.0.0.1", 0), Node)
+        self.nodes, self.next, self.requests, self.open = nodes, 0, [], {}
+
+    def process_request(self, connection, address):
+        self.open[connection] = self.next % len(self.nodes)
+        self.next += 1
+        super().process_request(connection, address)
+
+    def shutdown_request(self, connection):
+        del self.open[connection]
+        super().shutdown_request(connection)
+
+
+class Node(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
+    def do_POST(self):
+        self.rfile.read(int(self.headers["Content-Length"]))
+        node = self.server.open[self.connection]
+        self.server.requests.append(node)
+        if self.server.nodes[node] is not HANG:
+            status, message = self.server.nodes[node]
+            body = json.dumps(message).encode()
+            with contextlib.suppress(OSError):  # the other copy has won
+                self.wfile.write(b"HTTP/1.1 %d -\r\nContent-Length: %d\r\n\r\n%s" % (status, len(body), body))
+
+
+@pytest.fixture
+def balancer(monkeypatch):
+    """Has the function renew, which sends one keep-alive for a session whose TTL is so long that no timeout matters."""
+    monkeypatch.setattr(_sessions, "_jitter", lambda _: 0)
+    observer = SimpleNamespace(follow=lambda: None)
+    hold = SimpleNamespace(session="1", ttl=6 * TIMEOUT, observer=observer, is_live=lambda: True)
+    with Balancer([NO_LEADER, ALIVE, ALIVE]) as server, conch.Client(f"127.0.0.1:{server.server_port}") as client:
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        server.renew = lambda: client._runtimes.current.sessions.renew([hold])
+        yield server
+        server.shutdown()
+
+
+@pytest.mark.parametrize("fault", [NO_LEADER, HANG], ids=["cut off", "hung"])
+def test_the_second_keep_alive_gets_past_the_bad_node(balancer, fault):
+    assert not balancer.renew()
+    balancer.nodes[0], balancer.next = fault, 0  # the rotation is at the bad node again
+    assert balancer.renew()
+    until(lambda: 0 not in balancer.open.copy().values())  # the copy at the bad node has ended
+    balancer.next = 1
+    assert balancer.renew()
+    assert len([node for node in balancer.requests if node]) == 2, "after a success, a keep-alive is one request"
+
+
+def test_an_overloaded_node_gets_no_second_copy(balancer):
+    balancer.nodes = [OVERLOADED]
+    assert [balancer.renew(), balancer.renew(), len(balancer.requests)] == [False, False, 2]
