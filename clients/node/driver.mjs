@@ -30,10 +30,11 @@ async function follow({ claim, key, name }) {
 }
 
 /** @param {any} request */
-async function once({ name, everyMs, retry, fail }) {
+async function once({ name, everyMs, cron, timeZone, graceMs, retry, attempts, fail }) {
   const failure = new Error("the job fails");
   try {
-    const { ran } = await conch.once(name, { everyMs, retry }, (lock) => (fail ? Promise.reject(failure) : lock.check()));
+    const options = { everyMs, cron, timeZone, graceMs, retry, attempts };
+    const { ran } = await conch.once(name, options, (lock) => (fail ? Promise.reject(failure) : lock.check()));
     return ran ? "ran" : "skipped";
   } catch (e) {
     if (e !== failure) throw e;

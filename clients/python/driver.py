@@ -77,8 +77,10 @@ def once(q: Dict[str, Any]) -> str:
         if q.get("fail"):
             raise ChildProcessError
 
+    options = {to: q[of] / 1000 for of, to in (("everyMs", "every"), ("graceMs", "grace")) if of in q}
+    options.update({to: q[of] for of, to in (("cron", "cron"), ("timeZone", "zone"), ("retry", "retry"), ("attempts", "attempts")) if of in q})
     try:
-        return "ran" if conch.once(q["name"], job, every=q["everyMs"] / 1000, retry=q.get("retry", False)) else "skipped"
+        return "ran" if conch.once(q["name"], job, **options) else "skipped"
     except ChildProcessError:
         return "failed"
 

@@ -137,7 +137,8 @@ def test_exception_at_every_line_of_other_calls(client, name, call):
             client.once(job, lambda *_: 1 / 0, cron="@yearly", attempts=1)
         assert not client.once(job, print, cron="@yearly", attempts=1)
 
-    errors = interrupt_at_every_line(attempt, KeyboardInterrupt if call == "cron with a failure" else TimeoutError)  # an Exception is retried
+    error_type = KeyboardInterrupt if call == "cron with a failure" else TimeoutError  # with attempts, an Exception may be retried
+    errors = interrupt_at_every_line(attempt, error_type)
     if call == "acquire":
         locks.pop().release()
 

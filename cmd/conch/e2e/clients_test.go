@@ -309,13 +309,14 @@ func (s *stage) step(t *testing.T, p *player, d *datadriven.TestData) (string, e
 			if n, err := strconv.Atoi(value); err == nil {
 				waiters = n
 			}
-		case "waitMs", "ttlMs", "lockDelayMs", "atLeastMs", "atMostMs", "tenureMs", "agingMs", "everyMs", "permits", "capacity", "priority":
+		case "waitMs", "ttlMs", "lockDelayMs", "atLeastMs", "atMostMs", "tenureMs", "agingMs", "everyMs", "graceMs",
+			"attempts", "permits", "capacity", "priority":
 			n, err := strconv.ParseInt(value, 10, 64)
 			if err != nil {
 				return "", err
 			}
 			q[a.Key] = n
-		case "value":
+		case "value", "cron", "timeZone":
 			q[a.Key] = value
 		case "shared", "temporary", "preempt", "retry", "fail":
 			q[a.Key] = true

@@ -20,13 +20,13 @@ const asClient = "CONCH_E2E_CLIENT"
 
 // wanted is a request to a driver.
 type wanted struct {
-	Do, Claim, Name, Key, Value                                         string
-	WaitMs                                                              *int
-	TTLMs, LockDelayMs, AtLeastMs, AtMostMs, TenureMs, AgingMs, EveryMs int64
-	Permits, Capacity, Priority                                         int
-	And, Or                                                             []string
-	Labels                                                              map[string]string
-	Shared, Temporary, Preempt, Retry, Fail                             bool
+	Do, Claim, Name, Key, Value, Cron, TimeZone                                  string
+	WaitMs                                                                       *int
+	TTLMs, LockDelayMs, AtLeastMs, AtMostMs, TenureMs, AgingMs, EveryMs, GraceMs int64
+	Permits, Capacity, Priority, Attempts                                        int
+	And, Or                                                                      []string
+	Labels                                                                       map[string]string
+	Shared, Temporary, Preempt, Retry, Fail                                      bool
 }
 
 func millis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
@@ -66,8 +66,21 @@ func (q wanted) campaignOptions() []sdk.CampaignOption {
 // runConchOnce serves the request once with the command conch once, and returns the driver's response.
 func runConchOnce(program, endpoints string, q wanted) (string, error) {
 	const skippedExitCode = 3
-	cmd := exec.Command(program, "once", q.Name, "--endpoints", endpoints, "--timeout=1m", "--every", millis(q.EveryMs).String(),
-		fmt.Sprint("--retry=", q.Retry), "-E", fmt.Sprint(skippedExitCode), "--quiet", "--", fmt.Sprint(!q.Fail))
+	args := []string{"once", q.Name, "--endpoints", endpoints, "--timeout=1m", "-E", fmt.Sprint(skippedExitCode), "--quiet"}
+	if q.Cron != "" {
+		args = append(args, "--cron", q.Cron, "--tz", q.TimeZone)
+	} else {
+		args = append(args, "--every", millis(q.EveryMs).String())
+	}
+	if q.GraceMs != 0 {
+		args = append(args, "--grace", millis(q.GraceMs).String())
+	}
+	if q.Attempts != 0 {
+		args = append(args, "--attempts", fmt.Sprint(q.Attempts))
+	} else {
+		args = append(args, fmt.Sprint("--retry=", q.Retry))
+	}
+	cmd := exec.Command(program, append(args, "--", fmt.Sprint(!q.Fail))...)
 	out, err := cmd.CombinedOutput()
 	switch code := cmd.ProcessState.ExitCode(); {
 	case code == 0:

@@ -70,6 +70,25 @@ func TestPythonVersions(t *testing.T) {
 	}
 }
 
+// TestPythonJobsWithReleasedNodes checks that every works with nodes that lack PlanRun, and that the newer options say what they need.
+func TestPythonJobsWithReleasedNodes(t *testing.T) {
+	tier.Require(t, tier.Full, "starts a cluster of version 1.1.0")
+	t.Parallel()
+	c := prepare(t)
+	for _, n := range c.Nodes() {
+		n.Binary = released.All[3].NeedProgram(t)
+	}
+	startAll(t, c)
+	runPython(t, c, `
+for options in {"cron": "@daily"}, {"every": 3600, "grace": 60}, {"every": 3600, "attempts": 2}:
+    try:
+        raise AssertionError(conch.once("job", print, **options))
+    except conch.ConchError as e:
+        assert e.code == "NOT_ENABLED" and "need Conch 1.2 or later" in e.message, e
+assert conch.once("job", lambda *_: None, every=3600)
+`)
+}
+
 // TestPythonPackage installs the package from a git URL and in editable mode, and uses it outside the repository.
 func TestPythonPackage(t *testing.T) {
 	tier.Require(t, tier.CI, "runs pip")

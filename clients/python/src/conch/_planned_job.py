@@ -66,10 +66,9 @@ class _PlannedJobCall:
     """One call of once with cron, grace or attempts."""
 
     def __init__(self, claim: _Claim, fields: Mapping[str, Any], retry: bool, blocking: bool) -> None:
-        labels = {**_labels(), **claim._lock.options.fields["labels"]}
         self._claim, self._name, self._blocking = claim, claim.name, blocking
         self._runtime = claim._lock.runtimes.current
-        self._fields = {**fields, "name": claim.name, "retry": bool(retry), "host": labels.get("host", ""), "user": labels.get("user", "")}
+        self._fields = {**fields, "name": claim.name, "retry": bool(retry)}
         self._retry = retry or "attempts" in fields
         self._state = ""  # of the last plan that was carried out
         self._failure: Optional[BaseException] = None  # of this call's last attempt
@@ -163,6 +162,8 @@ class _PlannedJobCall:
         raise _conflict_error(self._name)
 
     def _request_plan(self, fields: Mapping[str, Any], began: float) -> _Plan:
+        labels = {**_labels(), **self._claim._lock.options.fields["labels"]}
+        fields = {**fields, "host": labels.get("host", ""), "user": labels.get("user", "")}
         try:
             return self._runtime.transport.call("PlanRun", lambda: {**fields, "calledUnixMs": _wall_clock()}, began, _OPENING)
         except ConchError as e:

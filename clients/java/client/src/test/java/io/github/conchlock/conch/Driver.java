@@ -5,6 +5,7 @@ import java.io.IOException;
 import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.time.ZoneId;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -161,10 +162,21 @@ final class Driver {
   }
 
   private String once(Step step) throws InterruptedException {
-    Schedule schedule = Schedule.every(Duration.ofMillis(Long.parseLong(step.text("everyMs"))));
-    JobOptions options = step.has("retry") ? JobOptions.builder().retry().build() : JobOptions.DEFAULTS;
+    Schedule schedule = step.has("cron")
+        ? Schedule.cron(step.text("cron"), ZoneId.of(step.text("timeZone")))
+        : Schedule.every(Duration.ofMillis(Long.parseLong(step.text("everyMs"))));
+    JobOptions.Builder options = JobOptions.builder();
+    if (step.has("retry")) {
+      options.retry();
+    }
+    if (step.has("attempts")) {
+      options.attempts(Integer.parseInt(step.text("attempts")));
+    }
+    if (step.has("graceMs")) {
+      options.grace(Duration.ofMillis(Long.parseLong(step.text("graceMs"))));
+    }
     try {
-      JobResult result = conch.once(step.text("name"), schedule, options, (lease, run) -> {
+      JobResult result = conch.once(step.text("name"), schedule, options.build(), (lease, run) -> {
         if (step.has("fail")) {
           throw new IOException("the job fails");
         }
