@@ -535,10 +535,8 @@ _tls_contexts: Dict[Tuple[Optional[bytes], ...], ssl.SSLContext] = {}  # by the 
 
 def _endpoints_text(given: _Endpoints) -> str:
     """Return the endpoints that the caller has given, or else those of the environment."""
-    if given is not None and not isinstance(given, str):
-        listed = list(given)
-        if not listed:
-            raise ConchError("INVALID_ARGUMENT", "the list of endpoints is empty: pass at least one host:port, or None")
+    if not isinstance(given, str):
+        listed = list(given or ())
         if not all([isinstance(endpoint, str) for endpoint in listed]):
             raise TypeError(f"endpoints is {given!r}, not a list of strings such as 'host:port'")
         given = ",".join(listed)
@@ -1417,7 +1415,10 @@ class _Monitor:
         due = _now() + _MAX_TICK
         renewed: Dict[_Runtime, List[_Hold]] = {}
         for hold in list(self.holds):
-            if hold.given_back or hold.is_abandoned():
+            abandoned = hold.is_abandoned()  # first, because a with statement gives its hold back before it abandons it
+            if abandoned and not hold.given_back and hold.delivered and hold.scoped:
+                _log_later(logging.WARNING, "releasing %r, whose __exit__ was not called; acquire() needs no reference", hold.name)
+            if abandoned or hold.given_back:
                 hold.give_back()
             elif not hold.is_live():
                 hold.ended.set()  # the thread that ended it may have been interrupted
@@ -1993,6 +1994,10 @@ class _Holds:
         own = [hold for hold in holds if hold.owner() is caller] or [hold for hold in _enclosing.get() if hold.scoped and hold in holds]
         return own[-1] if own else None
 
+    def acquired_by(self, caller: _Caller) -> Optional[_Hold]:
+        """Return the newest hold that a caller has from acquire(), and has not released."""
+        return self._own([hold for hold in self._held() if not hold.scoped], caller)
+
     def current(self, caller: Optional[_Caller] = None) -> Optional[_Hold]:
         """Return the hold that the object shows. A caller that has none of several holds sees a lost one, or else the oldest."""
         if self.turn:
@@ -2324,22 +2329,27 @@ class _ScopedMethod:
     """A descriptor that passes the scope of the with statement to a method, as the keyword argument scope."""
 
     def __init__(self, function: Callable[..., Any], exits: bool) -> None:
-        self._function, self._exits = function, exits
+        self.__wrapped__, self._exits = function, exits
 
     def __get__(self, instance: object, owner: object = None) -> Callable[..., Any]:
         bound = () if instance is None else (instance,)
         if not self._exits:
-            return functools.partial(self._enter, id(instance), *bound)
+            return self._marked(functools.partial(self._enter, id(instance), *bound))
         scope = _Scope(subject=id(instance))
-        method = functools.partial(self._function, *bound, scope=scope)
+        method = self._marked(functools.partial(self.__wrapped__, *bound, scope=scope))
         scope.guard = weakref.ref(method)
         _lookups_of_exit.scope = scope
+        return method
+
+    def _marked(self, method: _F) -> _F:
+        """Copy the marks of a coroutine function, by which unittest.mock recognizes it."""
+        vars(method).update(vars(self.__wrapped__))
         return method
 
     def _enter(self, subject: int, instance: object) -> Any:
         scope = vars(_lookups_of_exit).pop("scope", None)
         in_statement = scope and scope.subject == subject and scope.guard() is not None
-        return self._function(instance, scope=scope if in_statement else None)
+        return self.__wrapped__(instance, scope=scope if in_statement else None)
 
 
 def _enters_scope(method: _F) -> _F:
@@ -2526,7 +2536,13 @@ def _coroutine_function(function: _T) -> _T:
 
 
 class _Claim:
-    """What a lock or a leadership is to threads and to tasks of asyncio alike."""
+    """What a lock or a leadership is to threads and to tasks of asyncio alike.
+
+    Version 1.1 yielded the lock object itself from a with statement. The object for one acquisition therefore equals its lock object,
+    and shares the attributes that a program sets.
+    """
+
+    __slots__ = "_lock", "_pinned", "_entered", "__dict__", "__weakref__"
 
     def __init__(self, lock: _Lock, hold: Optional[_Hold] = None) -> None:
         self._lock = lock
@@ -2541,8 +2557,21 @@ class _Claim:
             state = f"{'lost' if hold.over() else 'held'}, token {hold.token}"
         return f"<conch.{type(self).__name__} {'lock' if self._lock.options.kind == 'locks' else 'election'} {self.name!r}: {state}>"
 
+    def __eq__(self, other: object) -> bool:
+        return self._lock is other._lock if isinstance(other, _Claim) else NotImplemented
+
+    def __hash__(self) -> int:
+        return hash(self._lock)
+
+    def _meant(self, caller: Optional[_Caller] = None) -> Optional[_Hold]:
+        """Return the acquisition that this object stands for, if any. After its end, that may be its holder's later acquire()."""
+        pinned = self._pinned
+        if pinned and pinned.given_back and (owner := pinned.owner()) and owner is (caller or _caller()):
+            return self._lock.holds.acquired_by(owner) or pinned
+        return pinned
+
     def _hold(self) -> Optional[_Hold]:
-        return self._pinned or self._lock.holds.current()
+        return self._meant() or self._lock.holds.current()
 
     @property
     def name(self) -> str:
@@ -2615,7 +2644,9 @@ class _Claim:
         scope = statement or _Scope(weakref.ref(self))
         try:
             hold = await self._lock.acquire(scope, wait, _caller(), blocking, scoped=True)
-            self._pinned, yielded = None, type(self)(self._lock, hold)
+            self._pinned, yielded = None, object.__new__(type(self))
+            _Claim.__init__(yielded, self._lock, hold)
+            yielded.__dict__ = vars(self)
             if not statement:
                 yielded._entered = self
                 self._lock.holds.entered_directly[hold] = None
@@ -2644,7 +2675,7 @@ class _Claim:
 
     def _checked(self, caller: _Caller) -> _Hold:
         """Return the hold that a caller relies on, or raise Lost."""
-        hold = self._pinned or self._lock.holds.relied_on(caller)
+        hold = self._meant(caller) or self._lock.holds.relied_on(caller)
         if hold:
             hold.check()
         if not hold or not hold.token:
@@ -2671,7 +2702,7 @@ class _Claim:
         holds, shown = self._lock.holds, self._hold()
         if not shown:
             raise Lost("NOT_HOLDER", f"{self.name}: it is not held yet")
-        hold = self._pinned if self._pinned and token is None else holds.to_release(caller, token)
+        hold = self._meant(caller) if self._pinned and token is None else holds.to_release(caller, token)
         if hold:
             holds.remember(caller, hold)
             if hold.scoped and hold.owner() is not caller and hold not in _enclosing.get():
@@ -2683,7 +2714,7 @@ class _Claim:
             warnings.warn(f"{problem}; to release it for that holder, call release(token=TOKEN)", RuntimeWarning, 4 if blocking else 2)
 
     async def _wait_lost(self, timeout: Optional[_Duration], caller: _Caller, blocking: bool) -> bool:
-        hold = self._pinned or self._lock.holds.relied_on(caller)
+        hold = self._meant(caller) or self._lock.holds.relied_on(caller)
         if not hold or not hold.token or hold.over():
             return True
         await _wait_for((hold.ended,), _timeout_seconds(timeout), blocking)

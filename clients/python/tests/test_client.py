@@ -35,8 +35,7 @@ def test_endpoints_as_a_list(name, relay, caplog, monkeypatch):
         relay.cut()
         assert client.get(name) is None
     until(lambda: f"switched from node {relay.endpoint} to node {node}" in caplog.text)
-    with raises("INVALID_ARGUMENT"):
-        conch.Client([])
+    assert node in repr(conch.Client([]))  # as in version 1.1, an empty value stands for the environment
     with pytest.raises(TypeError, match="not a list of strings"):
         conch.Client([("127.0.0.1", 7654)])
 

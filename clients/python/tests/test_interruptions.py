@@ -207,12 +207,12 @@ def test_exception_of_a_real_signal_reaches_a_waiter(client, name, error_type):
     until(lambda: free(name))
 
 
-def test_only_a_lock_from_acquire_stays_held_without_a_reference(client, name):
+def test_only_a_lock_from_acquire_stays_held_without_a_reference(client, name, caplog):
     client.lock(name + "/acquired").acquire()
     kept = client.lock(name + "/kept").__enter__()
     client.lock(name + "/dropped").__enter__()
     gc.collect()
-    until(lambda: free(name + "/dropped"))
+    until(lambda: free(name + "/dropped") and f"releasing '{name}/dropped', whose __exit__ was not called" in caplog.text)
     assert not free(name + "/acquired") and not free(name + "/kept")
     kept.__exit__(None, None, None)
     assert free(name + "/kept")

@@ -34,7 +34,13 @@ def _coroutine_function(function: _T) -> _T:
 
 
 class _Claim:
-    """What a lock or a leadership is to threads and to tasks of asyncio alike."""
+    """What a lock or a leadership is to threads and to tasks of asyncio alike.
+
+    Version 1.1 yielded the lock object itself from a with statement. The object for one acquisition therefore equals its lock object,
+    and shares the attributes that a program sets.
+    """
+
+    __slots__ = "_lock", "_pinned", "_entered", "__dict__", "__weakref__"
 
     def __init__(self, lock: _Lock, hold: Optional[_Hold] = None) -> None:
         self._lock = lock
@@ -49,8 +55,21 @@ class _Claim:
             state = f"{'lost' if hold.over() else 'held'}, token {hold.token}"
         return f"<conch.{type(self).__name__} {'lock' if self._lock.options.kind == 'locks' else 'election'} {self.name!r}: {state}>"
 
+    def __eq__(self, other: object) -> bool:
+        return self._lock is other._lock if isinstance(other, _Claim) else NotImplemented
+
+    def __hash__(self) -> int:
+        return hash(self._lock)
+
+    def _meant(self, caller: Optional[_Caller] = None) -> Optional[_Hold]:
+        """Return the acquisition that this object stands for, if any. After its end, that may be its holder's later acquire()."""
+        pinned = self._pinned
+        if pinned and pinned.given_back and (owner := pinned.owner()) and owner is (caller or _caller()):
+            return self._lock.holds.acquired_by(owner) or pinned
+        return pinned
+
     def _hold(self) -> Optional[_Hold]:
-        return self._pinned or self._lock.holds.current()
+        return self._meant() or self._lock.holds.current()
 
     @property
     def name(self) -> str:
@@ -123,7 +142,9 @@ class _Claim:
         scope = statement or _Scope(weakref.ref(self))
         try:
             hold = await self._lock.acquire(scope, wait, _caller(), blocking, scoped=True)
-            self._pinned, yielded = None, type(self)(self._lock, hold)
+            self._pinned, yielded = None, object.__new__(type(self))
+            _Claim.__init__(yielded, self._lock, hold)
+            yielded.__dict__ = vars(self)
             if not statement:
                 yielded._entered = self
                 self._lock.holds.entered_directly[hold] = None
@@ -152,7 +173,7 @@ class _Claim:
 
     def _checked(self, caller: _Caller) -> _Hold:
         """Return the hold that a caller relies on, or raise Lost."""
-        hold = self._pinned or self._lock.holds.relied_on(caller)
+        hold = self._meant(caller) or self._lock.holds.relied_on(caller)
         if hold:
             hold.check()
         if not hold or not hold.token:
@@ -179,7 +200,7 @@ class _Claim:
         holds, shown = self._lock.holds, self._hold()
         if not shown:
             raise Lost("NOT_HOLDER", f"{self.name}: it is not held yet")
-        hold = self._pinned if self._pinned and token is None else holds.to_release(caller, token)
+        hold = self._meant(caller) if self._pinned and token is None else holds.to_release(caller, token)
         if hold:
             holds.remember(caller, hold)
             if hold.scoped and hold.owner() is not caller and hold not in _enclosing.get():
@@ -191,7 +212,7 @@ class _Claim:
             warnings.warn(f"{problem}; to release it for that holder, call release(token=TOKEN)", RuntimeWarning, 4 if blocking else 2)
 
     async def _wait_lost(self, timeout: Optional[_Duration], caller: _Caller, blocking: bool) -> bool:
-        hold = self._pinned or self._lock.holds.relied_on(caller)
+        hold = self._meant(caller) or self._lock.holds.relied_on(caller)
         if not hold or not hold.token or hold.over():
             return True
         await _wait_for((hold.ended,), _timeout_seconds(timeout), blocking)

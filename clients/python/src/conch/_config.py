@@ -18,10 +18,8 @@ _tls_contexts: Dict[Tuple[Optional[bytes], ...], ssl.SSLContext] = {}  # by the 
 
 def _endpoints_text(given: _Endpoints) -> str:
     """Return the endpoints that the caller has given, or else those of the environment."""
-    if given is not None and not isinstance(given, str):
-        listed = list(given)
-        if not listed:
-            raise ConchError("INVALID_ARGUMENT", "the list of endpoints is empty: pass at least one host:port, or None")
+    if not isinstance(given, str):
+        listed = list(given or ())
         if not all([isinstance(endpoint, str) for endpoint in listed]):
             raise TypeError(f"endpoints is {given!r}, not a list of strings such as 'host:port'")
         given = ",".join(listed)

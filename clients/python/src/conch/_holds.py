@@ -54,6 +54,10 @@ class _Holds:
         own = [hold for hold in holds if hold.owner() is caller] or [hold for hold in _enclosing.get() if hold.scoped and hold in holds]
         return own[-1] if own else None
 
+    def acquired_by(self, caller: _Caller) -> Optional[_Hold]:
+        """Return the newest hold that a caller has from acquire(), and has not released."""
+        return self._own([hold for hold in self._held() if not hold.scoped], caller)
+
     def current(self, caller: Optional[_Caller] = None) -> Optional[_Hold]:
         """Return the hold that the object shows. A caller that has none of several holds sees a lost one, or else the oldest."""
         if self.turn:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import time
 from typing import TYPE_CHECKING, Dict, List
@@ -9,7 +10,7 @@ from typing import TYPE_CHECKING, Dict, List
 from ._clock import _now
 from ._events import _Event
 from ._runtime import _Runtime
-from ._workers import _LONG_LINGER, _Job, _Pool
+from ._workers import _LONG_LINGER, _Job, _log_later, _Pool
 
 if TYPE_CHECKING:
     from ._hold import _Hold
@@ -59,7 +60,10 @@ class _Monitor:
         due = _now() + _MAX_TICK
         renewed: Dict[_Runtime, List[_Hold]] = {}
         for hold in list(self.holds):
-            if hold.given_back or hold.is_abandoned():
+            abandoned = hold.is_abandoned()  # first, because a with statement gives its hold back before it abandons it
+            if abandoned and not hold.given_back and hold.delivered and hold.scoped:
+                _log_later(logging.WARNING, "releasing %r, whose __exit__ was not called; acquire() needs no reference", hold.name)
+            if abandoned or hold.given_back:
                 hold.give_back()
             elif not hold.is_live():
                 hold.ended.set()  # the thread that ended it may have been interrupted

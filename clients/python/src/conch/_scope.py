@@ -36,22 +36,27 @@ class _ScopedMethod:
     """A descriptor that passes the scope of the with statement to a method, as the keyword argument scope."""
 
     def __init__(self, function: Callable[..., Any], exits: bool) -> None:
-        self._function, self._exits = function, exits
+        self.__wrapped__, self._exits = function, exits
 
     def __get__(self, instance: object, owner: object = None) -> Callable[..., Any]:
         bound = () if instance is None else (instance,)
         if not self._exits:
-            return functools.partial(self._enter, id(instance), *bound)
+            return self._marked(functools.partial(self._enter, id(instance), *bound))
         scope = _Scope(subject=id(instance))
-        method = functools.partial(self._function, *bound, scope=scope)
+        method = self._marked(functools.partial(self.__wrapped__, *bound, scope=scope))
         scope.guard = weakref.ref(method)
         _lookups_of_exit.scope = scope
+        return method
+
+    def _marked(self, method: _F) -> _F:
+        """Copy the marks of a coroutine function, by which unittest.mock recognizes it."""
+        vars(method).update(vars(self.__wrapped__))
         return method
 
     def _enter(self, subject: int, instance: object) -> Any:
         scope = vars(_lookups_of_exit).pop("scope", None)
         in_statement = scope and scope.subject == subject and scope.guard() is not None
-        return self._function(instance, scope=scope if in_statement else None)
+        return self.__wrapped__(instance, scope=scope if in_statement else None)
 
 
 def _enters_scope(method: _F) -> _F:
