@@ -38,6 +38,7 @@ def test_grace_keeps_the_periods_of_every(name):
     assert not conch.once(name, print, **schedule)
 
 
+@pytest.mark.slow
 def test_attempts_are_counted_for_all_callers(name):
     async def flaky(lock, run):
         if run.attempt < 3:
