@@ -1,4 +1,4 @@
-# make demo   sets up and runs the main job: a batch under a lock, with the leader killed halfway
+# make demo   runs a batch job under a lock, and kills the Raft leader meanwhile
 # make test   sets up and runs the quick test tier; it needs only Go
 # make help   lists the other targets
 #
@@ -86,40 +86,40 @@ compat-clients: chaos/compat/frontends/clients/node_modules examples/internal/sq
 demo-binaries: build
 	cd examples && go build -o ../$(BIN)/ ./batchjob ./demo
 
-demo: demo-binaries ## the main job, with the leader killed in the middle
+demo: demo-binaries ## run a batch job under a lock, and kill the Raft leader meanwhile
 	$(BIN)/demo
 
-demo-cut: demo-binaries ## the same under conch lock, with the holder's network cut
+demo-cut: demo-binaries ## run the batch job under conch lock, and cut off the lock holder
 	$(BIN)/demo --cut
 
-example-batchjob: examples ## three runners compete for an inbox of files on a cluster of their own
+example-batchjob: examples ## three batch runners share one lock
 	examples/batchjob/run $(BIN)
 
-example-campaign: examples ## a primary with standbys, a directed hand-over, and a client that follows
+example-campaign: examples ## leader election: a primary with standbys, a handover and a failover
 	$(BIN)/campaign show --conch $(BIN)/conch
 
-example-cronleader: examples ## three cron workers, one schedule, the worker that runs it killed
+example-cronleader: examples ## three cron workers share a schedule, and the active worker is killed
 	$(BIN)/cronleader show --conch $(BIN)/conch
 	$(BIN)/cronleader show --conch $(BIN)/conch --by locker
 
-example-fencedwriter: examples ## a paused writer wakes up late: with the fence, and without
+example-fencedwriter: examples ## a paused writer resumes after losing its lock, with and without fencing
 	$(BIN)/fencedwriter race --conch $(BIN)/conch
 	$(BIN)/fencedwriter race --conch $(BIN)/conch --fence writes
 	$(BIN)/fencedwriter race --conch $(BIN)/conch --fence off
 
-example-postgres: examples ## the paused writer with a PostgreSQL server of its own
+example-postgres: examples ## the paused writer, on a temporary PostgreSQL server
 	$(BIN)/fencedwriter race --conch $(BIN)/conch --postgres
 
 example-fencedjob: build ## PostgreSQL rejects the stale write of a program that knows nothing about Conch
 	examples/fencedjob/run $(BIN)
 
-example-backup: examples ## a nightly backup that one of three machines makes
+example-backup: examples ## a nightly backup that runs on one of three machines
 	examples/backup/run $(BIN)
 
-example-shards: examples ## a pool of workers that take any free shard, one of them killed
+example-shards: examples ## workers lock any free shard, and one worker is killed
 	examples/shards/run $(BIN)
 
-example-terraform: examples ## two runs of OpenTofu or Terraform at once; needs one of them
+example-terraform: examples ## state locking for two concurrent runs; needs OpenTofu or Terraform
 	examples/terraform/run $(BIN)
 
 # ---- longer runs --------------------------------------------------------------
@@ -130,22 +130,22 @@ CHAOS := 45m
 full-chaos:
 	go run ./chaos all -for $(CHAOS)
 
-chaos: ## ten minutes of faults of all kinds; the report is in reports/
+chaos: ## inject all kinds of faults for ten minutes; writes a report to reports/
 	go run ./chaos all
 
 package: ## dist/: archives, .deb and .rpm, container image, Helm chart, wheel, npm tarball and jars; FOR=this only for this system
 	cd packaging && go run . -out ../dist -for '$(FOR)'
 
 # SIGNING_KEY names the file of a private key of OpenPGP, and SIGNING_PASSPHRASE opens it.
-release: ## dist/: everything that the page of a release has; VERSION=1.0.0, or the tag of the clone
+release: ## dist/: all release artifacts; VERSION defaults to the current Git tag
 	cd packaging && go run . -out ../dist -for '$(FOR)' -release -version '$(VERSION)'
 
 BENCH := -quick
 
-bench: ## the comparison with peers; BENCH= runs all of it, about an hour
+bench: ## compare Conch with other systems; BENCH= runs every benchmark, about an hour
 	cd bench && go run . $(BENCH)
 
-microbench: ## the benchmarks of the packages
+microbench: ## run the Go benchmarks of all packages
 	go test -run '^$$' -bench . -benchmem $$(go list ./... | grep -v -e /chaos -e /cmd/conch/e2e)
 
 # ---- pictures -----------------------------------------------------------------
@@ -172,5 +172,5 @@ python-client: ## clients/python/conch.py from the modules in clients/python/src
 node-client: npm-tools ## clients/node/conch.mjs, conch.cjs and their types from the modules in clients/node/src
 	node tools/page/build-client.mjs
 
-clean: ## remove what was built
+clean: ## remove build outputs
 	rm -rf $(BIN) dist .cache clients/java/target clients/java/*/target
