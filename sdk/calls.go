@@ -48,7 +48,7 @@ type call struct {
 	size     int
 	policy   retryPolicy
 
-	session        *Session      // the call fails if this session is lost; may be nil
+	owner          callOwner     // the session whose loss fails the call; may be nil
 	admitted       bool          // the call holds a slot of callTable.admission
 	conn           *conn         // the connection on which the call is in flight; nil if it still has to be sent
 	sentAt         time.Duration // when the call was sent on conn
@@ -170,8 +170,8 @@ func (c *callTable) releaseAdmissionLocked(ca *call) {
 	}
 }
 
-// sendAndUnlock is like enqueueLocked, and also unlocks mu. If the connection is idle, the calling
-// goroutine writes the request itself, which is faster than waking the writer.
+// sendAndUnlock is like enqueueLocked, and also unlocks mu. If the connection is idle, the calling goroutine writes the request
+// itself, which is faster than waking the writer.
 func (c *callTable) sendAndUnlock(ca *call) {
 	c.registerLocked(ca)
 	l := c.conns.current
@@ -197,17 +197,13 @@ func (c *callTable) nextIDLocked() uint64 {
 	return c.lastID
 }
 
-// registerLocked assigns a request ID to a call, and adds the call to the pending ones. A session's command also gets its sequence
-// number, now or as soon as one is available.
+// registerLocked assigns a request ID to a call, and adds the call to the pending ones.
 func (c *callTable) registerLocked(ca *call) {
-	if ca.build != nil {
-		ca.session.sequences.assignOrBacklog(ca)
+	id := c.nextIDLocked()
+	if ca.owner != nil {
+		ca.owner.addCallLocked(id, ca)
 	}
-	ca.req.Id = c.nextIDLocked()
-	c.pending[ca.req.Id] = ca
-	if ca.session != nil {
-		ca.session.calls[ca.req.Id] = ca
-	}
+	ca.req.Id, c.pending[id] = id, ca
 	if ca.deadline != 0 {
 		c.setDeadlineLocked(ca, ca.deadline)
 	}
@@ -231,12 +227,9 @@ func (c *callTable) sendLocked(ca *call) {
 	}
 }
 
-// maySendOnLocked reports whether the call may be sent on connection l now. A session's request must wait until the cell has confirmed
-// the session on that connection, or it might take effect in another session with the same ID. The request that closes a session
-// also waits while mustDelayCloseLocked is true.
+// maySendOnLocked reports whether the call may be sent on connection l now.
 func (ca *call) maySendOnLocked(l *conn) bool {
-	s := ca.session
-	return s == nil || s.attachedConn == l && !s.sequences.isWaiting(ca) && (ca != s.closeCall || !s.mustDelayCloseLocked()) || ca.req.GetAttachSession() != nil
+	return ca.owner == nil || ca.owner.maySendLocked(ca, l)
 }
 
 // completeLocked removes a call and delivers its result.
@@ -257,9 +250,8 @@ func (c *callTable) removeLocked(ca *call) {
 	ca.clearInFlightLocked()
 	c.releaseAdmissionLocked(ca)
 	delete(c.pending, ca.req.Id)
-	if ca.session != nil {
-		delete(ca.session.calls, ca.req.Id)
-		ca.session.sequences.removeWaiting(ca)
+	if ca.owner != nil {
+		ca.owner.removeCallLocked(ca)
 	}
 }
 
@@ -285,22 +277,16 @@ func (ca *call) clearInFlightLocked() {
 func (c *callTable) handleRejectionLocked(l *conn, ca *call, e *api.Error) {
 	err := errorFromWire(ca.op, ca.name, e)
 	switch err.Code {
-	case CodeSessionNotFound, CodeSessionOver:
-		if ca.session != nil {
-			ca.session.markLostLocked(sessionLostError(ca.session, err.Code))
+	case CodeSessionNotFound, CodeSessionOver, CodeLimitReached:
+		if ca.owner == nil || !ca.owner.handleRejectionLocked(ca, err) {
+			c.completeLocked(ca, nil, err) // This does nothing if losing the session has already completed the call.
 		}
-		c.completeLocked(ca, nil, err) // This does nothing if losing the session has already completed the call.
 		return
 	case CodeNoLeader, CodeUnavailable:
 		l.recordRejectionLocked(err)
 	case CodeOverloaded, CodeUnknownOutcome:
-	case CodeLimitReached:
-		if !ca.retryIfResponseCacheFullLocked(err) {
-			c.completeLocked(ca, nil, err)
-		}
-		return
 	case CodeNotEnabled:
-		if err.RetryAfter == 0 || ca.session != nil { // With RetryAfter, the cell is new and will raise its feature level in a moment.
+		if err.RetryAfter == 0 || ca.owner != nil { // With RetryAfter, the cell is new and will raise its feature level in a moment.
 			c.completeLocked(ca, nil, err)
 			return
 		}
@@ -342,8 +328,8 @@ func (c *callTable) scheduleRetryLocked(ca *call, minDelay time.Duration) {
 // serve.
 func (c *callTable) resendLocked(l *conn, now time.Duration) {
 	for _, ca := range c.sortedLocked() {
-		if s := ca.session; s != nil && s.err != nil && s.attachedConn != l && !s.attachingLocked() {
-			s.attachLocked(l) // The session has ended in the client, but the cell has not acknowledged that yet.
+		if ca.owner != nil {
+			ca.owner.prepareResendLocked(l)
 		}
 		if ca.retryScheduled && ca.lastRejection.Code != CodeOverloaded {
 			ca.retryAt = now // The timer goroutine resends the call.
@@ -412,7 +398,7 @@ func (c *callTable) handleTimersLocked(now time.Duration) time.Duration {
 // findOverdueLocked returns a session's request that has waited on connection l for longer than responseTimeout, or nil.
 func (c *callTable) findOverdueLocked(l *conn, now time.Duration) *call {
 	for _, ca := range c.pending {
-		if ca.conn == l && ca.session != nil && now-ca.sentAt >= responseTimeout {
+		if ca.conn == l && ca.owner != nil && now-ca.sentAt >= responseTimeout {
 			return ca
 		}
 	}
@@ -471,12 +457,6 @@ func (c *callTable) waitErrorLocked(ctx context.Context, ca *call) *waitError {
 		}
 	}
 	return err
-}
-
-// sessionLostError returns the error for a session that the cell does not know.
-func sessionLostError(s *Session, code Code) error {
-	return &Error{Op: "session", Name: s.id.String(), Code: code, Definite: true,
-		Message: "unknown to the cluster: the session expired or was ended, or the cluster was recreated", cause: ErrSessionExpired}
 }
 
 // errAbandoned is the error of a background call that has reached its deadline.

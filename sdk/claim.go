@@ -67,7 +67,7 @@ func (cl *claim) await(ctx context.Context, setSequence func(seq, acked uint64))
 // newCall returns the call that sends the claim for the first time.
 func (cl *claim) newCall(setSequence func(seq, acked uint64)) *call {
 	s := cl.session
-	ca := &call{op: cl.op, name: cl.name(), policy: idempotent, session: s, req: cl.req, onFinish: cl.handleResponseLocked}
+	ca := &call{op: cl.op, name: cl.name(), policy: idempotent, owner: s, req: cl.req, onFinish: cl.handleResponseLocked}
 	ca.build = func(seq, acked uint64) *api.Request {
 		delete(s.claims.bySequence, cl.seq)
 		cl.seq, s.claims.bySequence[seq] = seq, cl
@@ -316,7 +316,7 @@ func (cl *claim) resendAfterBackoffLocked(rejection *Error) {
 }
 
 func (cl *claim) newRetryCallLocked() *call {
-	cl.call = &call{op: cl.op, name: cl.name(), policy: idempotent, session: cl.session, sent: true,
+	cl.call = &call{op: cl.op, name: cl.name(), policy: idempotent, owner: cl.session, sent: true,
 		req: &api.Request{Op: cl.req.Op}, onFinish: cl.handleResponseLocked}
 	return cl.call
 }
@@ -443,7 +443,7 @@ func (cs *claimTable) resendLocked() {
 func (cs *claimTable) verifyGrantsLocked() {
 	for _, cl := range cs.sortedLocked() {
 		if cl.grant != nil {
-			cs.session.table.calls.enqueueLocked(&call{op: cl.op, name: cl.name(), policy: connScoped, session: cs.session,
+			cs.session.table.calls.enqueueLocked(&call{op: cl.op, name: cl.name(), policy: connScoped, owner: cs.session,
 				req: &api.Request{Op: cl.req.Op}, onFinish: func(_ *api.Response, err error) { cl.handleGrantCheckLocked(err) }})
 		}
 	}

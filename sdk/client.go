@@ -25,13 +25,22 @@ type Client struct {
 // newClient wires up the components of a client, without connecting.
 func newClient(cfg Config) *Client {
 	co := newCore(cfg)
-	conns := &connector{core: co, leaderChanged: make(chan struct{}, 1), releaseQueued: make(chan struct{}, 1), cooldownUntil: make(map[string]time.Duration)}
-	calls := &callTable{core: co, conns: conns, lastID: link.HelloID, admission: newSemaphore(cfg.MaxPending, maxPendingBytes), pending: make(map[uint64]*call)}
-	sessions := &sessionTable{core: co, conns: conns, calls: calls, labels: processLabels(cfg.Name), byID: make(map[SessionID]*Session), startedAt: cfg.Now(), startedWall: time.Now()}
+	listener := &dispatcher{}
+	conns := &connector{
+		core: co, listener: listener, cooldownUntil: make(map[string]time.Duration),
+		leaderChanged: make(chan struct{}, 1), releaseQueued: make(chan struct{}, 1),
+		dialer: &dialer{core: co, listener: listener, lazy: lazyStart{pending: cfg.ConnectOnFirstUse}, failures: make(map[string]error)},
+	}
+	calls := &callTable{
+		core: co, conns: conns, lastID: link.HelloID, admission: newSemaphore(cfg.MaxPending, maxPendingBytes),
+		pending: make(map[uint64]*call),
+	}
+	sessions := &sessionTable{
+		core: co, conns: conns, calls: calls, labels: processLabels(cfg.Name), byID: make(map[SessionID]*Session),
+		startedAt: cfg.Now(), startedWall: time.Now(),
+	}
 	watches := &watchTable{core: co, conns: conns, calls: calls, all: make(map[*watch]struct{}), byRequestID: make(map[uint64]*watch)}
-	conns.dialer = &dialer{core: co, sessions: sessions, failures: make(map[string]error)}
-	conns.lazy.pending = cfg.ConnectOnFirstUse
-	conns.calls, conns.sessions, conns.watches = calls, sessions, watches
+	conns.calls, listener.sessions, listener.watches = calls, sessions, watches
 	return &Client{core: co, calls: calls, sessions: sessions, watches: watches, conns: conns, shared: sharedSession{table: sessions}}
 }
 

@@ -48,7 +48,7 @@ func (c *Client) Close() error {
 	var closing []*Session
 	for _, ca := range c.calls.pending {
 		if ca.req.GetCloseSession() != nil && mayReachCell {
-			closing = append(closing, ca.session)
+			closing = append(closing, ca.owner.(*Session))
 		}
 	}
 	c.mu.Unlock()
@@ -70,7 +70,7 @@ func (c *Client) Close() error {
 	}
 	for _, ca := range c.calls.sortedLocked() {
 		if ca.isCleanup && !ca.finished {
-			c.log.Warn("release not acknowledged", "name", ca.name, "session", uint64(ca.session.id))
+			c.log.Warn("release not acknowledged", "name", ca.name, "session", uint64(ca.owner.(*Session).id))
 		}
 		code := CodeUnavailable
 		if ca.policy == nonIdempotent && ca.conn != nil {
@@ -174,7 +174,7 @@ func (s *Session) closeInCellLocked() {
 		s.attachLocked(l)
 	}
 	s.closeCall = &call{
-		op: "close session", name: s.id.String(), policy: idempotent, session: s, deadline: s.closeDeadlineLocked(),
+		op: "close session", name: s.id.String(), policy: idempotent, owner: s, deadline: s.closeDeadlineLocked(),
 		req: &api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Cell: s.table.cfg.Cell, Session: uint64(s.id)}}},
 		onFinish: func(_ *api.Response, err error) {
 			if e, ok := err.(*Error); ok && e.Code == CodeSessionNotFound {

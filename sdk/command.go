@@ -19,7 +19,7 @@ func (s *Session) enqueueCleanupLocked(op string, cl *claim, build requestBuilde
 // bypasses the limit on pending requests, and CloseSession waits for its response. If finish is not nil, it handles the response
 // with mu held.
 func (s *Session) newCleanupLocked(op string, cl *claim, build requestBuilder, finish func(*api.Response, error)) *call {
-	ca := &call{op: op, name: truncateName(cl.heldNamesLocked()[0]), policy: idempotent, session: s, build: build, isCleanup: true}
+	ca := &call{op: op, name: truncateName(cl.heldNamesLocked()[0]), policy: idempotent, owner: s, build: build, isCleanup: true}
 	if s.pendingCleanups == nil {
 		s.pendingCleanups = map[*call]*claim{}
 	}
@@ -49,7 +49,7 @@ func (s *Session) newCleanupLocked(op string, cl *claim, build requestBuilder, f
 // run with mu held.
 func (s *Session) runCommand(ctx context.Context, op, name string, check func() error, build requestBuilder, handle func(*api.Response, error)) (*api.Response, error) {
 	c := s.table
-	ca := &call{op: op, name: truncateName(name), policy: idempotent, session: s, build: build, req: build(1, 0)}
+	ca := &call{op: op, name: truncateName(name), policy: idempotent, owner: s, build: build, req: build(1, 0)}
 	if err := c.calls.admit(ctx, ca); err != nil {
 		return nil, err
 	}

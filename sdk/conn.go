@@ -28,27 +28,27 @@ type conn struct {
 	// Guarded by core.mu.
 	leader                *api.LeaderHint
 	queue                 []queuedRequest
-	frame                 api.ClientFrames // the message that Next returned last, reused to avoid allocations
-	writing               []*call          // the calls in frame that finish once it is written
-	compactAt             int              // queue length above which compactQueueLocked runs next
-	keepAliveQueue        []*Session       // sessions whose keep-alives go into the next message
-	inFlight              int              // number of calls that are waiting for a response
-	nonIdempotentInFlight int              // number of those calls that are unsafe to retry
-	draining              bool             // non-idempotent calls are held back, because the client is about to switch nodes
-	drained               chan struct{}    // closed when no non-idempotent call is in flight any more; nil unless a drain is waiting
-	cancelMove            func()           // cancels the switch to the leader; nil if no switch is in progress
-	suspectSince          time.Duration    // when the client began to look for another node; 0 if it is not looking
-	ackedAt               time.Duration    // when a keep-alive was last acknowledged
-	adoptedAt             time.Duration    // when this became the client's current connection
-	busyUntil             time.Duration    // until when the node may be slow because other clients are reconnecting too; 0 for a planned connection
-	reconnectSpread       time.Duration    // over how long the node's clients should spread their reconnects if the node dies
-	lastReceivedAt        time.Duration    // when the last message arrived
-	servedAt              time.Duration    // when a request other than a ping last succeeded
-	waitingSince          time.Duration    // when inFlight last rose from 0
-	pingedAt              time.Duration    // when the unanswered ping was sent; 0 if there is none
-	overdueCheckedAt      time.Duration    // when the client last scanned for overdue requests
-	rejectingSince        time.Duration    // when the node began to reject all requests; 0 while it serves them
-	lastRejection         error            // the node's most recent NO_LEADER or UNAVAILABLE error
+	frame                 api.ClientFrames  // the message that Next returned last, reused to avoid allocations
+	writing               []*call           // the calls in frame that finish once it is written
+	compactAt             int               // queue length above which compactQueueLocked runs next
+	keepAliveQueue        []keepAliveSource // the keep-alives that go into the next message
+	inFlight              int               // number of calls that are waiting for a response
+	nonIdempotentInFlight int               // number of those calls that are unsafe to retry
+	draining              bool              // non-idempotent calls are held back, because the client is about to switch nodes
+	drained               chan struct{}     // closed when no non-idempotent call is in flight any more; nil unless a drain is waiting
+	cancelMove            func()            // cancels the switch to the leader; nil if no switch is in progress
+	suspectSince          time.Duration     // when the client began to look for another node; 0 if it is not looking
+	ackedAt               time.Duration     // when a keep-alive was last acknowledged
+	adoptedAt             time.Duration     // when this became the client's current connection
+	busyUntil             time.Duration     // until when the node may be slow because other clients are reconnecting too; 0 for a planned connection
+	reconnectSpread       time.Duration     // over how long the node's clients should spread their reconnects if the node dies
+	lastReceivedAt        time.Duration     // when the last message arrived
+	servedAt              time.Duration     // when a request other than a ping last succeeded
+	waitingSince          time.Duration     // when inFlight last rose from 0
+	pingedAt              time.Duration     // when the unanswered ping was sent; 0 if there is none
+	overdueCheckedAt      time.Duration     // when the client last scanned for overdue requests
+	rejectingSince        time.Duration     // when the node began to reject all requests; 0 while it serves them
+	lastRejection         error             // the node's most recent NO_LEADER or UNAVAILABLE error
 	quorum                quorumCheck
 }
 
@@ -94,9 +94,9 @@ func (l *conn) idleLocked() bool {
 	return l.inFlight == 0 && len(l.queue) == 0 && len(l.keepAliveQueue) == 0
 }
 
-// queueKeepAliveLocked adds a keep-alive for the session to the next message.
-func (l *conn) queueKeepAliveLocked(s *Session) {
-	l.keepAliveQueue = append(l.keepAliveQueue, s)
+// queueKeepAliveLocked adds a keep-alive to the next message.
+func (l *conn) queueKeepAliveLocked(source keepAliveSource) {
+	l.keepAliveQueue = append(l.keepAliveQueue, source)
 	l.wakeWriter()
 }
 
@@ -151,9 +151,9 @@ func (l *conn) Next() *api.ClientFrames {
 	for len(l.keepAliveQueue) > 0 && len(frame.Requests) < maxFrameRequests && size < maxFrameBytes {
 		n := min(len(l.keepAliveQueue), 1024)
 		req := &api.KeepAliveRequest{Cell: l.cfg.Cell, Sessions: make([]*api.KeepAlive, 0, n)}
-		for _, s := range l.keepAliveQueue[:n] {
-			if s.err == nil {
-				req.Sessions = append(req.Sessions, s.keepAlives.nextMessageLocked(now))
+		for _, source := range l.keepAliveQueue[:n] {
+			if keepAlive := source.nextMessageLocked(now); keepAlive != nil {
+				req.Sessions = append(req.Sessions, keepAlive)
 			}
 		}
 		clear(l.keepAliveQueue[:n])

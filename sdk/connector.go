@@ -46,8 +46,7 @@ type connector struct {
 	*core
 	dialer        *dialer
 	calls         *callTable
-	sessions      *sessionTable
-	watches       *watchTable
+	listener      connListener
 	leaderChanged chan struct{} // signaled when the leader may have changed
 	releaseQueued chan struct{} // signaled when the application releases something while the client is disconnected
 
@@ -58,8 +57,7 @@ type connector struct {
 	failoverTriedAt time.Duration            // when the last unsuccessful attempt to leave the current node ended
 
 	// Guarded by core.mu.
-	current          *conn // nil while the client is disconnected
-	lazy             lazyStart
+	current          *conn         // nil while the client is disconnected
 	unconfirmedSince time.Duration // when the client began to wait for any node to confirm a quorum; 0 if it is not waiting
 	reconnectAt      time.Duration // when the latest delay of waitToReconnect ends
 
@@ -84,7 +82,7 @@ func (c *connector) run(first *link.Link) {
 				return
 			}
 			if next == nil {
-				c.watches.failOnAuthError()
+				c.listener.handleAuthFailure()
 				continue
 			}
 			l = c.newConn(next)
@@ -299,7 +297,8 @@ func (c *connector) dialOther(ctx context.Context, l *conn) *link.Link {
 func (c *connector) recovered(l *conn) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return l.Context().Err() == nil && max(l.ackedAt, l.quorum.confirmedAt) > l.suspectSince && !l.quorum.failed && !c.sessions.needsFailoverLocked(l)
+	return l.Context().Err() == nil && max(l.ackedAt, l.quorum.confirmedAt) > l.suspectSince &&
+		!l.quorum.failed && !c.listener.needsFailoverLocked(l)
 }
 
 // abandonUnlessRecovered fails a suspect connection, unless its node has recovered. It reports whether it failed the connection.
@@ -335,12 +334,12 @@ func (c *connector) adopt(l *conn) {
 	c.log.Debug("connected", "endpoint", l.Endpoint, "node", l.Node)
 
 	// 1. Attach the sessions in ID order. A session's other requests follow once the cell has confirmed the session.
-	c.sessions.attachAllLocked(l, now)
+	c.listener.handleConnectedLocked(l, now)
 	// 2. Resend all other pending requests, except one that was sent with the hello.
 	c.calls.adoptFirstCallLocked(l)
 	c.calls.resendLocked(l, now)
 	// 3. Resume the watches.
-	c.watches.startAllLocked()
+	c.listener.handleResentLocked()
 	l.start()
 	l.wakeWriter()
 	c.wakeByLocked(now)
@@ -358,7 +357,7 @@ func (c *connector) dropFailedConn(l *conn) {
 	if c.ctx.Err() == nil {
 		c.log.Debug("connection lost", "endpoint", l.Endpoint, "error", err)
 	}
-	c.sessions.updateStatesLocked(c.cfg.Now())
+	c.listener.handleOutageLocked(c.cfg.Now())
 }
 
 // detachLocked removes the calls and watches from a connection that is no longer in use.
@@ -367,7 +366,7 @@ func (c *connector) detachLocked(l *conn, err error) {
 		c.current = nil
 	}
 	c.calls.handleDisconnectLocked(l, err)
-	c.watches.handleDisconnectLocked()
+	c.listener.handleDetachedLocked()
 	c.wakeByLocked(c.cfg.Now())
 	l.queue, l.keepAliveQueue = nil, nil
 }

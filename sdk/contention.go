@@ -81,7 +81,7 @@ func (g *grant) watchContentionLocked() {
 	if g.err != nil || s.attachedConn == nil || s.attachedConn != s.table.conns.current {
 		return // Session.handleAttachedLocked sends the request after the reconnect.
 	}
-	s.table.calls.enqueueLocked(&call{op: "watch contention", name: g.Name(), policy: connScoped, session: s,
+	s.table.calls.enqueueLocked(&call{op: "watch contention", name: g.Name(), policy: connScoped, owner: s,
 		req: &api.Request{Op: &api.Request_WatchContention{WatchContention: &api.WatchContentionRequest{
 			Cell: s.table.cfg.Cell, Session: uint64(s.id), Sequence: g.seq,
 		}}},

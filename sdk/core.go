@@ -13,13 +13,16 @@ const never = time.Duration(math.MaxInt64)
 
 // core holds what all components of a client share: the configuration, one mutex and one timer goroutine.
 //
-// A client has these components. Each component changes only its own fields, and calls the methods of the others.
+// A client has two layers of components. The transport layer delivers requests:
 //
 //	callTable     pending requests and their retries
-//	sessionTable  sessions, their keep-alives and deadlines
-//	watchTable    watches, across reconnects
 //	connector     the current connection (conn), and switching to another node
 //	dialer        which nodes to try, and why they could not be reached
+//
+// The session layer calls the transport layer, and is called back only through the interfaces in layers.go and call.onFinish:
+//
+//	sessionTable  sessions, their keep-alives, deadlines and locks
+//	watchTable    watches, across reconnects
 //
 // One mutex guards all components, because a response, an event or a lost connection changes several of them at once.
 // The caller of a function whose name ends in Locked or AndUnlock must hold mu. All other functions lock mu themselves if they

@@ -29,13 +29,14 @@ var messageShapes = sync.OnceValue(api.NewShapes)
 // dialer connects to the nodes of the cell, and remembers why endpoints were unreachable.
 type dialer struct {
 	*core
-	sessions *sessionTable
+	listener connListener
 
 	// Only the connecting goroutine uses these fields.
 	reconnecting bool            // Dial has succeeded
 	lastFailed   failover.Target // where a connection broke last
 
 	// Guarded by core.mu.
+	lazy       lazyStart
 	leader     string           // the leader's most recently reported endpoint
 	discovered []string         // endpoints that host the cell, from the last redirect
 	failures   map[string]error // latest failure of each endpoint
@@ -176,7 +177,7 @@ func (d *dialer) staggerDelay(endpoints int) time.Duration {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return min(delay, d.sessions.shortestTTLLocked()/staggerTTLDivisor)
+	return min(delay, d.listener.shortestTTLLocked()/staggerTTLDivisor)
 }
 
 // orderedEndpoints returns the endpoints in the order in which to try them: the leader, the endpoints from a redirect, and the

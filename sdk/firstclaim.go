@@ -183,7 +183,7 @@ func (op *pendingSession) untrackLocked() {
 func (c *sessionTable) awaitFirstClaims(timeout time.Duration) {
 	c.mu.Lock()
 	inFlight := slices.DeleteFunc(slices.Collect(maps.Keys(c.claimingOpens)), func(op *pendingSession) bool { return !op.call.sent })
-	if c.conns.lazy.pending && c.conns.lazy.attempt == nil { // No response can arrive.
+	if lazy := c.conns.dialer.lazy; lazy.pending && lazy.attempt == nil { // No response can arrive.
 		inFlight = nil
 	}
 	c.mu.Unlock()

@@ -143,7 +143,7 @@ const slowRoundTripDivisor = 20
 // refreshExpiryLocked asks the cell again for the remaining hold time, so that the holder regains the time that a slow request spent
 // in transit.
 func (cl *claim) refreshExpiryLocked() {
-	ca := &call{op: cl.op, name: cl.name(), policy: connScoped, session: cl.session, req: &api.Request{Op: cl.req.Op}}
+	ca := &call{op: cl.op, name: cl.name(), policy: connScoped, owner: cl.session, req: &api.Request{Op: cl.req.Op}}
 	ca.onFinish = func(resp *api.Response, err error) {
 		if g := cl.grant; err == nil && g.checkLocked() == nil {
 			g.expiresAt = max(g.expiresAt, ca.sentAt+durationFromMillis(cl.outcomeOf(resp).GetAtMostMs()))

@@ -60,7 +60,7 @@ func (b *keepAliveState) nextSendTimeLocked(sent time.Duration) time.Duration {
 // enqueueLocked adds a keep-alive for the session to the next message on connection l.
 func (b *keepAliveState) enqueueLocked(l *conn, now time.Duration) {
 	b.queued, b.queuedAt = true, now
-	l.queueKeepAliveLocked(b.session)
+	l.queueKeepAliveLocked(b)
 }
 
 // resendIfUnackedLocked schedules a keep-alive immediately if an earlier one is still unacknowledged.
@@ -71,8 +71,11 @@ func (b *keepAliveState) resendIfUnackedLocked(now time.Duration) {
 	}
 }
 
-// nextMessageLocked returns a new keep-alive, and records now as its send time.
+// nextMessageLocked returns a new keep-alive, and records now as its send time. It returns nil if the session has ended.
 func (b *keepAliveState) nextMessageLocked(now time.Duration) *api.KeepAlive {
+	if b.session.err != nil {
+		return nil
+	}
 	b.queued = false
 	b.lastNumber++
 	if len(b.unacked) == maxUnackedKeepAlives {
@@ -212,7 +215,7 @@ func (s *Session) handleKeepAliveAckLocked(number uint64, now time.Duration) {
 // has a different session with the same ID.
 func (s *Session) attachLocked(l *conn) {
 	ca := &call{
-		op: "attach session", name: s.id.String(), policy: connScoped, session: s,
+		op: "attach session", name: s.id.String(), policy: connScoped, owner: s,
 		req: &api.Request{Op: &api.Request_AttachSession{AttachSession: &api.AttachSessionRequest{
 			Cell: s.table.cfg.Cell, Session: uint64(s.id), Nonce: s.nonce,
 		}}},

@@ -29,11 +29,11 @@ func (c *connector) ensureStarted(ctx context.Context) error {
 	}
 	for {
 		c.mu.Lock()
-		if !c.lazy.pending || c.closing || ctx.Err() != nil { // The call itself reports the last two cases.
+		if !c.dialer.lazy.pending || c.closing || ctx.Err() != nil { // The call itself reports the last two cases.
 			c.mu.Unlock()
 			return nil
 		}
-		a, own := c.lazy.attempt, c.lazy.attempt == nil
+		a, own := c.dialer.lazy.attempt, c.dialer.lazy.attempt == nil
 		if own {
 			a = c.beginAttemptLocked(ctx)
 		}
@@ -55,7 +55,7 @@ func (c *connector) ensureStarted(ctx context.Context) error {
 // beginAttemptLocked starts to open the first connection, within the deadline of ctx.
 func (c *connector) beginAttemptLocked(ctx context.Context) *dialAttempt {
 	a := &dialAttempt{done: make(chan struct{})}
-	c.lazy.attempt = a
+	c.dialer.lazy.attempt = a
 	dialCtx, cancel := c.ctx, func() {}
 	if deadline, ok := ctx.Deadline(); ok {
 		dialCtx, cancel = context.WithDeadline(c.ctx, deadline)
@@ -64,7 +64,7 @@ func (c *connector) beginAttemptLocked(ctx context.Context) *dialAttempt {
 		l, err := c.dialer.dialOnce(dialCtx)
 		cancel()
 		c.mu.Lock()
-		a.err, c.lazy = err, lazyStart{pending: err != nil}
+		a.err, c.dialer.lazy = err, lazyStart{pending: err != nil}
 		c.mu.Unlock()
 		close(a.done)
 		if err == nil {
@@ -76,7 +76,7 @@ func (c *connector) beginAttemptLocked(ctx context.Context) *dialAttempt {
 
 // offerFirstCallLocked lets the first connection send a call together with its hello. The call must be safe to resend to any node.
 func (c *connector) offerFirstCallLocked(ca *call) {
-	if d := c.dialer; c.lazy.pending && (d.firstCall == nil || d.firstCall.finished) {
+	if d := c.dialer; d.lazy.pending && (d.firstCall == nil || d.firstCall.finished) {
 		d.firstCall = ca
 	}
 }
@@ -99,7 +99,7 @@ func (d *dialer) takeFirstCall() (*call, *api.Request) {
 func (d *dialer) returnFirstCall(ca *call) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.sessions.conns.lazy.pending { // Otherwise another connection has won, and may have resent the call.
+	if d.lazy.pending { // Otherwise another connection has won, and may have resent the call.
 		ca.sent, ca.maybeApplied, d.firstCall = false, false, ca
 	}
 }

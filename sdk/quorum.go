@@ -49,8 +49,7 @@ func (l *conn) checkQuorumLocked(now time.Duration) time.Duration {
 	if q.expeditedAt != 0 {
 		stallsAt = never
 	}
-	awaitsEvents := len(l.conns.sessions.byID) > 0 || len(l.conns.watches.all) > 0
-	if !awaitsEvents && (q.expeditedAt == 0 || len(l.conns.calls.pending) == 0) {
+	if !l.conns.listener.awaitsEventsLocked() && (q.expeditedAt == 0 || len(l.conns.calls.pending) == 0) {
 		l.endQuorumCheckLocked()
 		return stallsAt
 	}

@@ -32,8 +32,7 @@ func (l *conn) Receive(frames *api.ServerFrames) {
 			l.receiveProbeLocked(r, now)
 			continue
 		}
-		if w := l.conns.watches.byRequestID[r.GetId()]; w != nil {
-			w.receiveLocked(r, now)
+		if l.conns.listener.handleResponseLocked(r, now) {
 			continue
 		}
 		ca := l.conns.calls.pending[r.GetId()]
@@ -57,33 +56,18 @@ func (l *conn) Receive(frames *api.ServerFrames) {
 
 // handleEventLocked handles a server message that is not the response to a request.
 func (l *conn) handleEventLocked(r *api.Response, now time.Duration) {
-	sessions := l.conns.sessions
 	switch {
 	case r.GetAlive() != nil:
 		l.rejectingSince = 0
 		l.reconnectSpread = time.Duration(r.GetAlive().GetReconnectSpreadMs()) * time.Millisecond
 		l.handleKeepAliveAcksLocked(r.GetAlive(), now)
-	case r.GetClaim() != nil:
-		// Ignore the event until the session is attached, because the AttachSession response has the same information.
-		if s := sessions.byID[SessionID(r.GetClaim().GetSession())]; s != nil && s.attachedConn == l {
-			s.claims.handleEventLocked(r.GetClaim())
-		}
-	case r.GetContention() != nil:
-		if s := sessions.byID[SessionID(r.GetContention().GetSession())]; s != nil && s.attachedConn == l {
-			s.claims.handleContentionLocked(r.GetContention())
-		}
-	case r.GetSessionEnded() != nil:
-		if s := sessions.byID[SessionID(r.GetSessionEnded().GetSession())]; s != nil {
-			s.markLostLocked(sessionEndedError(s, r.GetSessionEnded()))
-		}
 	case r.GetLeader() != nil:
 		l.conns.recordLeaderHintLocked(l, r.GetLeader())
-		// A keep-alive may have been lost with the old leader.
-		for _, s := range sessions.sortedLocked() {
-			s.keepAlives.resendIfUnackedLocked(now)
-		}
+		l.conns.listener.handleEventLocked(l, r, now)
 	case r.GetError() != nil:
 		l.log.Warn("server reported an error", "endpoint", l.Endpoint, "error", errorFromWire("stream", "", r.GetError()))
+	default:
+		l.conns.listener.handleEventLocked(l, r, now)
 	}
 }
 
@@ -91,17 +75,13 @@ func (l *conn) handleEventLocked(r *api.Response, now time.Duration) {
 // quorum.
 func (l *conn) handleKeepAliveAcksLocked(r *api.Alive, now time.Duration) {
 	for _, a := range r.GetSessions() {
-		s := l.conns.sessions.byID[SessionID(a.GetSession())]
-		if s == nil || s.attachedConn != l {
-			continue
-		}
-		s.handleKeepAliveAckLocked(a.GetNumber(), now)
-		if s.keepAlives.ackedAt != now {
+		sentAt, ok := l.conns.listener.handleKeepAliveAckLocked(l, a, now)
+		if !ok {
 			continue
 		}
 		l.ackedAt = now
 		if l.conns.current == l {
-			l.confirmQuorumLocked(s.keepAlives.leaseStart)
+			l.confirmQuorumLocked(sentAt)
 		}
 		signal(l.keepAliveAcked)
 	}

@@ -33,12 +33,8 @@ func (c *connector) waitToReconnect(l *conn) {
 	}
 }
 
-// reconnectDelayLocked returns a random part of the spread that l's node has asked for. It leaves every session at least half of its
-// TTL, so the sessions that would expire first return first.
+// reconnectDelayLocked returns a random part of the spread that l's node has asked for, as far as the sessions can afford it.
 func (c *connector) reconnectDelayLocked(l *conn) time.Duration {
-	if len(c.sessions.byID) == 0 { // The spread arrives with keep-alive acknowledgements, so it may be outdated.
-		return 0
-	}
 	for _, ca := range c.calls.pending {
 		if releasesSomething(ca.req) {
 			return 0
@@ -47,9 +43,7 @@ func (c *connector) reconnectDelayLocked(l *conn) time.Duration {
 	// The time that it took to detect a silent node counts towards the limit.
 	now := c.cfg.Now()
 	spread := min(l.reconnectSpread, maxReconnectSpread, l.quorum.confirmedAt+quorumInterval+maxReconnectSpread-now)
-	for _, s := range c.sessions.byID {
-		spread = min(spread, s.keepAlives.leaseStart+s.safeTTL-s.ttl/2-now)
-	}
+	spread = min(spread, c.listener.reconnectSlackLocked(now))
 	if spread <= 0 {
 		return 0
 	}

@@ -103,11 +103,11 @@ const responseCacheFullText = "unacknowledged replies"
 // Renumbering is unsafe while an earlier attempt may still take effect. Such a command is first resent with all earlier numbers
 // acknowledged. If the cell rejects that too, it rejects every attempt until the old number is acknowledged, and ignores them
 // afterwards.
-func (ca *call) retryIfResponseCacheFullLocked(err *Error) bool {
+func (s *Session) retryIfResponseCacheFullLocked(ca *call, err *Error) bool {
 	if ca.seq == 0 || !strings.Contains(err.Message, responseCacheFullText) {
 		return false
 	}
-	s, q, old := ca.session, &ca.session.sequences, ca.seq
+	q, old := &s.sequences, ca.seq
 	ca.clearInFlightLocked()
 	if ca.maybeApplied && ca.acked < old-1 {
 		if q.stalled == nil {

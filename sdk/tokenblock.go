@@ -139,7 +139,7 @@ func (b *tokenBlock) reportInUseLocked() {
 	if len(b.tenures) == 0 || g.err != nil || s.attachedConn == nil || s.attachedConn != s.table.conns.current {
 		return
 	}
-	s.table.calls.enqueueLocked(&call{op: "report use", name: g.Name(), policy: connScoped, session: s, onFinish: func(*api.Response, error) {},
+	s.table.calls.enqueueLocked(&call{op: "report use", name: g.Name(), policy: connScoped, owner: s, onFinish: func(*api.Response, error) {},
 		req: &api.Request{Op: &api.Request_WatchContention{WatchContention: &api.WatchContentionRequest{
 			Cell: s.table.cfg.Cell, Session: uint64(s.id), Sequence: g.seq, InUse: true,
 		}}}})

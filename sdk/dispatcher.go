@@ -1,0 +1,86 @@
+package sdk
+
+import (
+	"time"
+
+	"github.com/conch-lock/conch/api"
+)
+
+// dispatcher implements connListener. It passes the events of the transport layer to the sessions and watches that they concern.
+type dispatcher struct {
+	sessions *sessionTable
+	watches  *watchTable
+}
+
+func (d *dispatcher) handleConnectedLocked(l *conn, now time.Duration) {
+	d.sessions.attachAllLocked(l, now)
+}
+
+func (d *dispatcher) handleResentLocked() { d.watches.startAllLocked() }
+
+func (d *dispatcher) handleDetachedLocked() { d.watches.handleDisconnectLocked() }
+
+func (d *dispatcher) handleOutageLocked(now time.Duration) { d.sessions.updateStatesLocked(now) }
+
+func (d *dispatcher) handleAuthFailure() { d.watches.failOnAuthError() }
+
+func (d *dispatcher) handleEventLocked(l *conn, r *api.Response, now time.Duration) {
+	switch {
+	case r.GetClaim() != nil:
+		// Ignore the event until the session is attached, because the AttachSession response has the same information.
+		if s := d.sessions.byID[SessionID(r.GetClaim().GetSession())]; s != nil && s.attachedConn == l {
+			s.claims.handleEventLocked(r.GetClaim())
+		}
+	case r.GetContention() != nil:
+		if s := d.sessions.byID[SessionID(r.GetContention().GetSession())]; s != nil && s.attachedConn == l {
+			s.claims.handleContentionLocked(r.GetContention())
+		}
+	case r.GetSessionEnded() != nil:
+		if s := d.sessions.byID[SessionID(r.GetSessionEnded().GetSession())]; s != nil {
+			s.markLostLocked(sessionEndedError(s, r.GetSessionEnded()))
+		}
+	case r.GetLeader() != nil:
+		// A keep-alive may have been lost with the old leader.
+		for _, s := range d.sessions.sortedLocked() {
+			s.keepAlives.resendIfUnackedLocked(now)
+		}
+	}
+}
+
+func (d *dispatcher) handleResponseLocked(r *api.Response, now time.Duration) bool {
+	w := d.watches.byRequestID[r.GetId()]
+	if w == nil {
+		return false
+	}
+	w.receiveLocked(r, now)
+	return true
+}
+
+func (d *dispatcher) handleKeepAliveAckLocked(l *conn, ack *api.KeepAlive, now time.Duration) (sentAt time.Duration, ok bool) {
+	s := d.sessions.byID[SessionID(ack.GetSession())]
+	if s == nil || s.attachedConn != l {
+		return 0, false
+	}
+	s.handleKeepAliveAckLocked(ack.GetNumber(), now)
+	return s.keepAlives.leaseStart, s.keepAlives.ackedAt == now
+}
+
+func (d *dispatcher) awaitsEventsLocked() bool {
+	return len(d.sessions.byID) > 0 || len(d.watches.all) > 0
+}
+
+func (d *dispatcher) needsFailoverLocked(l *conn) bool { return d.sessions.needsFailoverLocked(l) }
+
+func (d *dispatcher) shortestTTLLocked() time.Duration { return d.sessions.shortestTTLLocked() }
+
+// reconnectSlackLocked leaves every session at least half of its TTL, so the sessions that would expire first return first.
+func (d *dispatcher) reconnectSlackLocked(now time.Duration) time.Duration {
+	if len(d.sessions.byID) == 0 { // A node's reconnect spread arrives with keep-alive acknowledgements, so it may be outdated.
+		return 0
+	}
+	slack := never
+	for _, s := range d.sessions.byID {
+		slack = min(slack, s.keepAlives.leaseStart+s.safeTTL-s.ttl/2-now)
+	}
+	return slack
+}
