@@ -9,14 +9,16 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// claim is one request for a lock or leadership. It exists until the request fails or its grant ends. The first three fields are
+// claim is one request for a lock or leadership. It exists until the request fails or its grant ends. The fields above req are
 // immutable, and core.mu guards the others.
 type claim struct {
-	session *Session
-	op      string
-	names   []string
-	req     *api.Request
-	seq     uint64 // sequence number in the session; 0 until one is assigned
+	session       *Session
+	op            string
+	names         []string
+	prefetchedFor *api.Request // firstClaim.req if the session has opened with this claim; otherwise nil
+
+	req *api.Request
+	seq uint64 // sequence number in the session; 0 until one is assigned
 
 	withdrawal *pendingRelease // the cancellation of the claim in the cell; nil unless the claim was withdrawn
 
@@ -29,7 +31,7 @@ type claim struct {
 	delivered            bool          // the caller has received the grant
 	recalled             bool          // the lock must not be cached once it is granted
 	done                 chan struct{} // closed when the claim is granted or fails
-	grant                *grant        // set if the claim was granted
+	grant                *cellGrant    // set if the claim was granted
 	err                  error         // set if the claim failed
 }
 
@@ -45,7 +47,7 @@ func (cl *claim) heldNamesLocked() []string {
 }
 
 // await sends the claim, and waits until it is granted or fails. setSequence must write the sequence numbers into the request.
-func (cl *claim) await(ctx context.Context, setSequence func(seq, acked uint64)) (*grant, error) {
+func (cl *claim) await(ctx context.Context, setSequence func(seq, acked uint64)) (*cellGrant, error) {
 	s, c := cl.session, cl.session.table
 	if first := s.takeFirstClaim(cl); first != nil {
 		return first.awaitGrant(ctx)
@@ -79,7 +81,7 @@ func (cl *claim) newCall(setSequence func(seq, acked uint64)) *call {
 }
 
 // awaitGrant waits until a claim that was sent is granted or fails.
-func (cl *claim) awaitGrant(ctx context.Context) (*grant, error) {
+func (cl *claim) awaitGrant(ctx context.Context) (*cellGrant, error) {
 	c := cl.session.table
 	select {
 	case <-cl.done:
@@ -197,7 +199,7 @@ func (cl *claim) acceptGrantLocked(r claimResponse, until time.Duration) {
 		return
 	}
 	cl.markDecidedLocked()
-	if cl.grant = newGrantLocked(cl, r); until != never {
+	if cl.grant = newCellGrantLocked(cl, r); until != never {
 		cl.grant.setExpiryLocked(until)
 	}
 	// A lagging node may report a grant that had already ended when another node listed the session's claims.
@@ -342,10 +344,10 @@ func (cl *claim) handleGrantCheckLocked(err error) {
 // claimTable holds the claims of one session.
 type claimTable struct {
 	session        *Session
-	bySequence     map[uint64]*claim   // claims that are waiting or held, by sequence number
-	expiring       map[*grant]struct{} // held grants that expire because of AtMost
-	heldCount      int                 // number of grants currently held
-	lostLeadership *Leadership         // its lock delay is ended when this session campaigns again; may be nil
+	bySequence     map[uint64]*claim       // claims that are waiting or held, by sequence number
+	expiring       map[*cellGrant]struct{} // held grants that expire because of AtMost
+	heldCount      int                     // number of grants currently held
+	lostLeadership *cellGrant              // its lock delay is ended when this session campaigns again; may be nil
 
 	resignations map[string]*pendingResignation // by election; at most one for each leadership that the cell still counts
 

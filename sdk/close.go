@@ -205,7 +205,7 @@ func (s *Session) beginFunction(entered *Lock) {
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
 	if s.runningFunctions++; entered != nil {
-		entered.root().innerFunctions++
+		entered.root.innerFunctions++
 	}
 }
 
@@ -230,26 +230,17 @@ func (g *grant) functionReturned() {
 	s := g.session
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
-	if g.outer == nil {
+	if g == g.root {
 		g.functionDone = true
 	} else {
-		g = g.root()
+		g = g.root
 		g.innerFunctions--
 	}
 	if g.err != ErrSessionClosed || !g.functionDone || g.innerFunctions > 0 || s.closeCall == nil || s.closeCall.finished {
 		return
 	}
-	var ca *call
-	switch b := g.sourceBlock; {
-	case g.drains: // A resignation would skip the lock delay, which the cell applies when the session is closed.
-		return
-	case b == nil:
-		ca = s.newCleanupLocked("release", g.claim, g.releaseRequest, nil)
-	case b.markTenureStoppedLocked(g, false):
-		ca = b.releaseLocked(nil)
-	default: // other readers still use the cached lock
-		return
+	if ca := g.kind.releaseOnCloseLocked(); ca != nil {
+		ca.deadline = s.closeCall.deadline
+		s.table.calls.enqueueLocked(ca)
 	}
-	ca.deadline = s.closeCall.deadline
-	s.table.calls.enqueueLocked(ca)
 }

@@ -36,21 +36,17 @@ type contentionState struct {
 // If the cluster cannot report the queue, the channel is closed and Contention returns the error. Later calls then
 // return nil, so that a loop does not spin. After a call of Contended, the lock is not cached ([KeepFor]).
 func (g *grant) Contended() <-chan struct{} {
-	if g.outer != nil {
-		return g.outer.Contended()
-	}
 	g.session.table.mu.Lock()
 	defer g.session.table.mu.Unlock()
-	if g.stopCachingLocked(); g.sourceBlock != nil { // Stop caching, so that other calls of this session queue in the cell and are counted too.
-		g = g.sourceBlock.grant
+	g.kind.stopCachingLocked() // Other calls of this session must queue in the cell, so that they are counted too.
+	source := g.source
+	if source.contention == nil {
+		source.contention = &contentionState{contended: make(chan struct{})}
+		source.watchContentionLocked()
 	}
-	if g.contention == nil {
-		g.contention = &contentionState{contended: make(chan struct{})}
-		g.watchContentionLocked()
-	}
-	begun := g.contention.contended
-	if g.contention.err != nil {
-		g.contention.contended = nil
+	begun := source.contention.contended
+	if source.contention.err != nil {
+		source.contention.contended = nil
 	}
 	return begun
 }
@@ -58,32 +54,27 @@ func (g *grant) Contended() <-chan struct{} {
 // Contention returns the state of the queue, which the cluster reports after the first call of Contended. The error
 // is the same as from Err, or says why the queue is unknown, such as ErrNotEnabled if the node must be upgraded.
 func (g *grant) Contention() (Contention, error) {
-	if g.outer != nil {
-		return g.outer.Contention()
-	}
 	g.session.table.mu.Lock()
 	defer g.session.table.mu.Unlock()
-	if err := g.checkLocked(); err != nil {
+	if err := g.root.checkLocked(); err != nil {
 		return Contention{}, err
 	}
-	if g.sourceBlock != nil {
-		g = g.sourceBlock.grant
-	}
-	if g.contention == nil {
+	state := g.source.contention
+	if state == nil {
 		return Contention{}, nil
 	}
-	return g.contention.Contention, g.contention.err
+	return state.Contention, state.err
 }
 
 // watchContentionLocked asks the connected node to report the waiters behind the grant.
-func (g *grant) watchContentionLocked() {
+func (g *cellGrant) watchContentionLocked() {
 	s := g.session
 	if g.err != nil || s.attachedConn == nil || s.attachedConn != s.table.conns.current {
 		return // Session.handleAttachedLocked sends the request after the reconnect.
 	}
 	s.table.calls.enqueueLocked(&call{op: "watch contention", name: g.Name(), policy: connScoped, owner: s,
 		req: &api.Request{Op: &api.Request_WatchContention{WatchContention: &api.WatchContentionRequest{
-			Cell: s.table.cfg.Cell, Session: uint64(s.id), Sequence: g.seq,
+			Cell: s.table.cfg.Cell, Session: uint64(s.id), Sequence: g.claim.seq,
 		}}},
 		onFinish: func(r *api.Response, err error) {
 			if err != nil {

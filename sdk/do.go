@@ -208,7 +208,7 @@ func (sh *sharedSession) leadOnce(ctx context.Context, name string, fn func(cont
 func (l *Leadership) runAsLeader(ctx context.Context, fn func(context.Context, Token) error) (done bool, err error) {
 	// The resignation is deferred, so that it also runs if fn panics.
 	defer func() { l.releaseAfterFunction(ctx, l.Resign, l.EndDelay) }()
-	err = runWhileHeld(context.WithValue(ctx, leadershipContextKey{}, l), l.grant, fn)
+	err = runWhileHeld(context.WithValue(ctx, leadershipContextKey{}, l), &l.grant, fn)
 	lost := l.Err()
 	switch {
 	case errors.Is(err, ErrStop):

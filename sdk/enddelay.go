@@ -32,7 +32,7 @@ func (l *Lock) markStoppedAndCheckReaders() bool {
 	c := l.session.table
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return l.sourceBlock != nil && l.checkLocked() != nil && l.release == nil && !l.sourceBlock.markTenureStoppedLocked(l.grant, false)
+	return l.kind.markStoppedLocked()
 }
 
 // EndDelay is like [Lock.EndDelay], for the delay of a lost leadership ([WithElectionDelay]). If no candidate is
@@ -48,15 +48,15 @@ func (l *Leadership) EndDelay(ctx context.Context) error {
 	c := l.session.table
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	l.session.claims.lostLeadership = l
+	l.session.claims.lostLeadership = l.cellGrant
 	return nil
 }
 
 // endDelayRequest builds the request that ends the lock delay of a lost leadership.
-func (l *Leadership) endDelayRequest(seq, acked uint64) *api.Request {
-	s := l.session
+func (g *cellGrant) endDelayRequest(seq, acked uint64) *api.Request {
+	s := g.session
 	return &api.Request{Op: &api.Request_Resign{Resign: &api.ResignRequest{
-		Cell: s.table.cfg.Cell, Session: uint64(s.id), Sequence: seq, Acked: acked, Name: l.Name(), Token: uint64(l.token), Ended: true,
+		Cell: s.table.cfg.Cell, Session: uint64(s.id), Sequence: seq, Acked: acked, Name: g.Name(), Token: uint64(g.token), Ended: true,
 	}}}
 }
 

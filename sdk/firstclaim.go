@@ -70,12 +70,6 @@ type firstClaim struct {
 	req   *api.Request // without a session and sequence numbers
 }
 
-// prefetchedClaim is a session's first claim, while no call is waiting for it.
-type prefetchedClaim struct {
-	*claim
-	requested *api.Request // firstClaim.req
-}
-
 // addFirstClaim adds the claim from the session's options to the request that opens the session. A caller that holds locks gets
 // no first claim, because its real request will name those locks. A caller that gives up before the response cannot cancel the
 // claim, so the claim must be safe to abandon.
@@ -114,7 +108,7 @@ func (op *pendingSession) retryWithoutFirstClaimLocked(err error) bool {
 // claim's result, the node has skipped the claim, and the session sends the claim by itself.
 func (s *Session) startFirstClaimLocked(first *firstClaim, open *call, r *api.OpenSessionResponse) {
 	calls := s.table.calls
-	cl := &claim{session: s, op: first.op, names: first.names, req: proto.CloneOf(first.req)}
+	cl := &claim{session: s, op: first.op, names: first.names, req: proto.CloneOf(first.req), prefetchedFor: first.req}
 	ca := cl.newCall(func(seq, acked uint64) {
 		if q := cl.req.GetAcquire(); q != nil {
 			q.Cell, q.Session, q.Sequence, q.Acked = s.table.cfg.Cell, uint64(s.id), seq, acked
@@ -124,7 +118,7 @@ func (s *Session) startFirstClaimLocked(first *firstClaim, open *call, r *api.Op
 	})
 	ca.sent, ca.maybeApplied, ca.firstSentAt, ca.sentAt = true, open.maybeApplied, open.firstSentAt, open.sentAt
 	calls.registerLocked(ca)
-	s.firstClaim.Store(&prefetchedClaim{cl, first.req})
+	s.firstClaim.Store(cl)
 	switch {
 	case r.GetClaimError() != nil:
 		calls.handleRejectionLocked(s.attachedConn, ca, r.GetClaimError())
@@ -151,8 +145,8 @@ func (s *Session) takeFirstClaim(cl *claim) *claim {
 	if !overlaps || !s.firstClaim.CompareAndSwap(first, nil) {
 		return nil
 	}
-	if proto.Equal(first.requested, cl.req) {
-		return first.claim
+	if proto.Equal(first.prefetchedFor, cl.req) {
+		return first
 	}
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
@@ -164,16 +158,16 @@ func (s *Session) takeFirstClaim(cl *claim) *claim {
 func (op *pendingSession) trackLocked() {
 	if c := op.table; op.firstClaim != nil && !op.call.finished {
 		if c.claimingOpens == nil {
-			c.claimingOpens = map[*pendingSession]struct{}{}
+			c.claimingOpens = map[*openRequest]struct{}{}
 		}
-		c.claimingOpens[op] = struct{}{}
+		c.claimingOpens[&op.openRequest] = struct{}{}
 	}
 }
 
 // untrackLocked records that the request of a pending session has finished.
 func (op *pendingSession) untrackLocked() {
 	if op.firstClaim != nil {
-		delete(op.table.claimingOpens, op)
+		delete(op.table.claimingOpens, &op.openRequest)
 		close(op.finished)
 	}
 }
@@ -182,7 +176,7 @@ func (op *pendingSession) untrackLocked() {
 // lets a closing client cancel such a claim, whose lock would otherwise stay held for a whole TTL.
 func (c *sessionTable) awaitFirstClaims(timeout time.Duration) {
 	c.mu.Lock()
-	inFlight := slices.DeleteFunc(slices.Collect(maps.Keys(c.claimingOpens)), func(op *pendingSession) bool { return !op.call.sent })
+	inFlight := slices.DeleteFunc(slices.Collect(maps.Keys(c.claimingOpens)), func(op *openRequest) bool { return !op.call.sent })
 	if lazy := c.conns.dialer.lazy; lazy.pending && lazy.attempt == nil { // No response can arrive.
 		inFlight = nil
 	}

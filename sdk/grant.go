@@ -2,21 +2,20 @@ package sdk
 
 import (
 	"context"
-	"math"
 	"time"
 
 	"github.com/conch-lock/conch/api"
 )
 
-// grant is a granted claim: one or more locks, or the leadership of an election. [Lock] and [Leadership] embed it.
+// grant is what all kinds of held locks and leaderships have in common. [Lock] and [Leadership] embed it.
 type grant struct {
+	kind              grantKind
+	root              *grant     // the outermost grant that this grant has re-entered with Reentrant; otherwise the grant itself
+	source            *cellGrant // the grant from the cell on which this grant depends; for a cellGrant, that grant itself
 	session           *Session
-	claim             *claim // nil for a re-entered lock, and for a local tenure of a cached lock
 	op                string // name of the operation that made the claim, for errors
-	seq               uint64
 	names             []string
 	token             Token
-	term              uint64        // the election's term; 0 for a lock
 	lockDelay         time.Duration // how long others must wait if the grant is lost
 	revision          uint64
 	since             time.Time
@@ -24,23 +23,39 @@ type grant struct {
 	done              chan struct{}
 	ctx               context.Context
 	cancel            context.CancelCauseFunc
-	outer             *grant      // the grant that this one re-entered with Reentrant, and ends with; otherwise nil
-	turnOwner         *grant      // the grant whose turnstile this re-entered grant has passed, or nil
-	sourceBlock       *tokenBlock // the cached lock that granted this tenure locally; nil if the cell granted it
-	tokenCount        int         // number of tokens that the cell granted for caching; 0 if the lock is not cached
-	backgroundRelease bool        // Unlock and Resign do not wait for the acknowledgement
-	drains            bool        // a load balancer needs the whole lock delay to notice the end; see WithLeaderHandler
+	backgroundRelease bool // Unlock and Resign do not wait for the acknowledgement
 
 	// Guarded by core.mu.
-	err              error            // why the grant has ended; nil while it is held
-	release          *pendingRelease  // set once the holder has called Unlock or Resign
-	contention       *contentionState // nil until the holder calls Contended
-	ownBlock         *tokenBlock      // hands out this grant's tokens if the lock is cached; otherwise nil
-	expiresAt        time.Duration    // end of AtMost on the client's clock, or never; unused if outer is set
-	reentryGate      *reentryGate     // serializes the callers that re-enter this grant; nil until the first one does
-	functionDone     bool             // the Do or Lead function that ran under this grant has returned
-	innerFunctions   int              // number of running Do functions that have re-entered this grant
-	pendingTransfers int              // number of Transfer calls in flight
+	err            error           // why the grant has ended; nil while it is held
+	release        *pendingRelease // set once the holder has called Unlock or Resign
+	reentryGate    *reentryGate    // serializes the callers that re-enter this grant; nil until the first one does
+	turnOwner      *grant          // the grant at whose reentryGate this grant has taken a turn, or nil
+	functionDone   bool            // the Do or Lead function that ran under this grant has returned
+	innerFunctions int             // number of running Do functions that have re-entered this grant
+}
+
+// grantKind is the behaviour in which the four kinds of grant differ:
+//
+//	cellGrant       the cell has granted a claim
+//	cachedGrant     a cellGrant whose tokens the client hands out itself; callers never receive it
+//	localTenure     the client has granted one token of a cachedGrant
+//	reenteredGrant  a caller has entered a lock that it already holds
+type grantKind interface {
+	// endIfInvalidLocked reads the clock, and ends the grant if it is no longer valid.
+	endIfInvalidLocked()
+	// handleEndedLocked is called once, when the grant has ended in the client.
+	handleEndedLocked(err error)
+	// beginReleaseLocked is called when the holder has ended the grant. It returns the call that tells the cell and finishes r,
+	// or nil if the cell need not know. The caller must send the call.
+	beginReleaseLocked(op string, build requestBuilder, r *pendingRelease) *call
+	// releaseOnCloseLocked is called when the last function under the grant has returned during an orderly close. It returns the
+	// call that releases the lock, or nil. The caller must send the call.
+	releaseOnCloseLocked() *call
+	// stopCachingLocked makes the client return a cached lock to the cell as soon as no tenure is held.
+	stopCachingLocked()
+	// markStoppedLocked records that the work under a lost grant has stopped. It reports whether other holders in this client may
+	// still be working under the same grant from the cell.
+	markStoppedLocked() (othersRunning bool)
 }
 
 // Predecessor describes how the previous holder of a lock, or the previous leader of an election, ended. Its
@@ -64,41 +79,13 @@ type Predecessor struct {
 	Unhealthy bool `json:"unhealthy,omitempty"`
 }
 
-// claimResponse has the methods that AcquireResponse and CampaignResponse have in common.
-type claimResponse interface {
-	GetState() api.ClaimState
-	GetSequence() uint64
-	GetToken() uint64
-	GetRevision() uint64
-	GetSinceUnixMs() int64
-	GetPredecessor() *api.Predecessor
-	holdTimeFields
-}
-
-func newGrantLocked(cl *claim, r claimResponse) *grant {
-	g := &grant{
-		session: cl.session, claim: cl, op: cl.op, seq: cl.seq, names: cl.names, token: Token(r.GetToken()), revision: r.GetRevision(),
-		since: time.UnixMilli(r.GetSinceUnixMs()), done: make(chan struct{}), predecessor: predecessorOf(r.GetPredecessor()), expiresAt: never,
-	}
-	if l, ok := r.(*api.CampaignResponse); ok {
-		g.term, g.lockDelay = l.GetTerm(), durationFromMillis(l.GetLockDelayMs())
-	} else {
-		requested, a := cl.req.GetAcquire(), r.(*api.AcquireResponse)
-		if g.lockDelay = durationFromMillis(requested.GetLockDelayMs()); requested.GetAny() {
-			g.names = a.GetNames()
-		}
-		if requested.GetKeep() {
-			g.tokenCount = int(min(a.GetTokens(), math.MaxInt32))
-		}
-	}
-	g.ctx, g.cancel = context.WithCancelCause(context.Background())
-	s := cl.session
+// countHeldLocked counts a new grant as held by the session, which resets the watchdog of WithStall.
+func (s *Session) countHeldLocked() {
 	s.claims.heldCount++
 	if s.stallTimeout > 0 {
 		s.lastProgressAt = s.table.cfg.Now()
 		s.wakeByLocked(s.stallDeadlineLocked())
 	}
-	return g
 }
 
 func predecessorOf(p *api.Predecessor) Predecessor {
@@ -149,14 +136,8 @@ func (g *grant) Err() error {
 
 // checkLocked is Err for callers that hold mu.
 func (g *grant) checkLocked() error {
-	switch {
-	case g.err != nil:
-	case g.outer != nil:
-		if err := g.outer.checkLocked(); err != nil {
-			g.endLocked(err)
-		}
-	case g.session.checkLocked() == nil && g.expiresAt != never:
-		g.expireIfDueLocked(g.session.table.cfg.Now())
+	if g.err == nil {
+		g.kind.endIfInvalidLocked()
 	}
 	return g.err
 }
@@ -171,7 +152,7 @@ func (g *grant) Deadline() time.Time {
 	s := g.session
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
-	return time.Now().Add(min(s.keepAlives.leaseStart+s.safeTTL, g.root().expiresAt) - s.table.cfg.Now())
+	return time.Now().Add(min(s.keepAlives.leaseStart+s.safeTTL, g.source.expiresAt) - s.table.cfg.Now())
 }
 
 // endLocked marks the grant as ended in the client, and notifies its holder.
@@ -180,39 +161,8 @@ func (g *grant) endLocked(err error) {
 		return
 	}
 	g.err = err
-	if g.outer == nil && g.ownBlock == nil {
-		g.session.claims.heldCount--
-	}
-	delete(g.session.claims.expiring, g)
-	delete(g.session.claims.bySequence, g.seq) // Local tenures and re-entered grants have sequence number 0, so this does nothing for them.
 	close(g.done)
 	g.cancel(err)
 	g.passTurnLocked()
-	if g.ownBlock != nil {
-		g.ownBlock.handleGrantEndedLocked(err)
-	}
-}
-
-// endWithServerErrorLocked ends the grant with the reason that the cell reported. CodeClaimCancelled means that ResignAs resigned on
-// the leader's behalf.
-func (g *grant) endWithServerErrorLocked(err *Error) {
-	if err.Code == CodeClaimCancelled {
-		err.cause = ErrResigned
-	}
-	g.endLocked(err)
-}
-
-// endAfterReconnectLocked ends a grant that the cell ended while the client was disconnected. why is the cell's reason, or nil if the
-// cell has forgotten it.
-func (g *grant) endAfterReconnectLocked(op string, why *api.Error) {
-	if why != nil {
-		g.endWithServerErrorLocked(errorFromWire(op, g.Name(), why))
-		return
-	}
-	err := &Error{Op: op, Name: g.Name(), Code: CodeClaimBroken, Definite: true, Token: g.token,
-		Message: "it was taken away while the client was disconnected"}
-	if g.pendingTransfers > 0 {
-		err.Code, err.Message = CodeClaimTransferred, "it was handed over"
-	}
-	g.endLocked(err)
+	g.kind.handleEndedLocked(err)
 }

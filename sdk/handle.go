@@ -153,10 +153,11 @@ func (s *Session) nextUnacknowledgedLocked() (name string, done <-chan struct{})
 
 // checkDetachableLocked returns an error unless the lock is held, and nothing else in the client depends on its session.
 func (l *Lock) checkDetachableLocked(op string) error {
+	_, isFromCell := l.kind.(*cellGrant)
 	switch err := l.checkLocked(); {
 	case err != nil:
 		return err
-	case l.outer != nil || l.sourceBlock != nil || l.ownBlock != nil:
+	case !isFromCell:
 		return invalidArgument(op, l.Name(), "a cached or re-entered lock cannot be detached: remove KeepFor or Reentrant")
 	case len(l.session.rejectedCleanups) > 0:
 		return invalidArgument(op, l.Name(), "its session may still hold %q, whose release the cluster has rejected: "+

@@ -22,7 +22,7 @@ type heldLocksContextKey struct{}
 
 // annotateContext returns a context which records that its caller holds the lock. ctx must be canceled when the lock ends.
 func (l *Lock) annotateContext(ctx context.Context) context.Context {
-	g, outer := l.root(), heldLocksFrom(ctx)
+	g, outer := l.root, heldLocksFrom(ctx)
 	if g != l.grant {
 		ctx = context.WithValue(ctx, innermostGrantContextKey{g}, l.grant)
 	}
@@ -120,12 +120,8 @@ func Under(tokens ...Token) LockOption {
 // first, followed by the tokens from the [Under] option.
 func (h *heldLockChain) underTokens(c *sessionTable, others []Token) (under []uint64) {
 	for ; h != nil; h = h.outer {
-		switch {
-		case h.session.table != c:
-		case h.sourceBlock != nil:
-			under = append(under, uint64(h.sourceBlock.grant.token))
-		default:
-			under = append(under, uint64(h.token))
+		if h.session.table == c {
+			under = append(under, uint64(h.source.token))
 		}
 	}
 	for _, t := range slices.Backward(others) {
@@ -134,14 +130,12 @@ func (h *heldLockChain) underTokens(c *sessionTable, others []Token) (under []ui
 	return under[:min(len(under), maxUnderTokens)]
 }
 
-// addNestedWaits adds delta to the count of waiting claims in each cached lock that the caller holds.
+// addNestedWaits adds delta to the count of waiting claims of each lock that the caller holds.
 func (h *heldLockChain) addNestedWaits(delta int) {
 	for ; h != nil; h = h.outer {
-		if h.sourceBlock != nil {
-			h.session.table.mu.Lock()
-			h.sourceBlock.nestedWaits += delta
-			h.session.table.mu.Unlock()
-		}
+		h.session.table.mu.Lock()
+		h.source.nestedWaits += delta
+		h.session.table.mu.Unlock()
 	}
 }
 

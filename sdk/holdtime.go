@@ -153,17 +153,17 @@ func (cl *claim) refreshExpiryLocked() {
 }
 
 // setExpiryLocked makes the grant expire at the given time on the client's clock.
-func (g *grant) setExpiryLocked(until time.Duration) {
+func (g *cellGrant) setExpiryLocked(until time.Duration) {
 	cs := &g.session.claims
 	if cs.expiring == nil {
-		cs.expiring = map[*grant]struct{}{}
+		cs.expiring = map[*cellGrant]struct{}{}
 	}
 	g.expiresAt, cs.expiring[g] = until, struct{}{}
 	g.session.wakeByLocked(until)
 }
 
 // expireIfDueLocked ends the grant if its maximum hold time has passed.
-func (g *grant) expireIfDueLocked(now time.Duration) {
+func (g *cellGrant) expireIfDueLocked(now time.Duration) {
 	if g.expiresAt <= now {
 		g.endLocked(&Error{Op: g.op, Name: g.Name(), Code: CodeClaimExpired, Definite: true, Token: g.token})
 	}

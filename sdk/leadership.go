@@ -16,7 +16,7 @@ import (
 // A leader learns only after a delay that it was preempted or that an operator ended its term. Until then, the
 // resource must reject its writes by checking the fencing token.
 type Leadership struct {
-	*grant
+	*cellGrant
 	resignation *pendingResignation // set by stepDown; guarded by core.mu
 }
 
@@ -59,7 +59,7 @@ func (s *Session) campaign(ctx context.Context, name string, o *campaignOptions)
 		return nil, err
 	}
 	g.backgroundRelease, g.drains = o.background, o.handler != nil && g.lockDelay > 0
-	l := &Leadership{grant: g}
+	l := &Leadership{cellGrant: g}
 	if o.handler != nil {
 		o.handler.latest.Store(l)
 	}

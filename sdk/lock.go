@@ -91,9 +91,13 @@ func (cl *claim) send(ctx context.Context, outer *heldLockChain) (*grant, error)
 	s, req := cl.session, cl.req.GetAcquire()
 	outer.addNestedWaits(1)
 	defer outer.addNestedWaits(-1)
-	return cl.await(ctx, func(seq, acked uint64) {
+	g, err := cl.await(ctx, func(seq, acked uint64) {
 		req.Cell, req.Session, req.Sequence, req.Acked = s.table.cfg.Cell, uint64(s.id), seq, acked
 	})
+	if err != nil {
+		return nil, err
+	}
+	return &g.grant, nil
 }
 
 // Context returns a context that is canceled when the lock is released or lost. Its cause is the error that Err
@@ -110,7 +114,7 @@ func (l *Lock) Names() []string { return slices.Clone(l.names) }
 //
 // Unlock returns immediately with [BackgroundRelease], or if the session caches the lock ([KeepFor]).
 func (l *Lock) Unlock(ctx context.Context) error {
-	return l.releaseAndWait(ctx, "unlock", ErrReleased, l.releaseRequest)
+	return l.releaseAndWait(ctx, "unlock", ErrReleased, l.source.releaseRequest)
 }
 
 // releaseBuilder returns a builder for the request that releases a lock. If endDelay is set and the lock was lost, the request

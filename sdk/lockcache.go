@@ -61,7 +61,7 @@ type cacheRequest struct {
 
 	// tenure is set if the call was granted locally. If neither tenure nor claimsForCache is set, the call sends an ordinary
 	// claim, as if it did not use KeepFor.
-	tenure         *grant
+	tenure         *localTenure
 	claimsForCache bool          // the call requests a token block from the cell, on behalf of all local waiters
 	decided        chan struct{} // closed when the call leaves the local queue; nil if it never waited there
 	queueElement   *list.Element // position in cacheEntry.waiters; nil if the call is not queued
@@ -79,8 +79,11 @@ func (s *Session) acquireCached(ctx context.Context, u *cacheRequest, outer *hel
 	if err == nil && u.decided != nil {
 		err = t.await(ctx, u)
 	}
-	if err != nil || u.tenure != nil {
-		return u.tenure, err
+	if err != nil {
+		return nil, err
+	}
+	if u.tenure != nil {
+		return &u.tenure.grant, nil
 	}
 	u.req.Keep = u.claimsForCache
 	cl := s.newClaim(u.op, u.req)
@@ -97,17 +100,18 @@ func (s *Session) acquireCached(ctx context.Context, u *cacheRequest, outer *hel
 		return nil, err
 	case g.err != nil:
 		return nil, g.err
-	case g.tokenCount == 0:
+	case g.source.tokenCount == 0:
 		t.wakeQueuedReadersLocked(u)
 		return g, nil
 	}
-	t.block = newTokenBlockLocked(t, g, u.req)
-	g = t.block.beginTenureLocked(u)
+	block := newTokenBlockLocked(t, g.source, u.req)
+	t.block = block
+	tenure := block.beginTenureLocked(u)
 	if cl.recalled {
-		g.sourceBlock.retireLocked()
-		g.sourceBlock.reportInUseLocked()
+		block.retireLocked()
+		block.reportInUseLocked()
 	}
-	return g, nil
+	return &tenure.grant, nil
 }
 
 // serveOrEnqueueLocked serves a call from the cache, lets it send a claim to the cell, or adds it to the local queue.
@@ -223,7 +227,7 @@ func (t *cacheEntry) await(ctx context.Context, u *cacheRequest) error {
 	if u.tenure != nil && u.tenure.checkLocked() != nil { // The tenure was lost before its caller received it.
 		g := u.tenure
 		u.tenure = nil
-		g.sourceBlock.markTenureStoppedLocked(g, true)
+		g.block.markTenureStoppedLocked(&g.grant, true)
 		return g.err
 	}
 	if wait > 0 {
@@ -261,9 +265,8 @@ func (k *lockCache) recallAllLocked() {
 // grant.
 func (cl *claim) recallLocked() {
 	cl.recalled = true
-	if g := cl.grant; g != nil && g.ownBlock != nil {
-		g.ownBlock.recallLocked()
-		g.ownBlock.reportInUseLocked()
+	if cl.grant != nil {
+		cl.grant.kind.stopCachingLocked()
 	}
 }
 

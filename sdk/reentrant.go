@@ -32,13 +32,29 @@ type reentryGate struct {
 // innermostGrantContextKey is the context key for the innermost re-entered grant under the grant root.
 type innermostGrantContextKey struct{ root *grant }
 
-// root returns the outermost grant: the one that was not entered with Reentrant.
-func (g *grant) root() *grant {
-	for g.outer != nil {
-		g = g.outer
-	}
-	return g
+// reenteredGrant is an inner lock: a caller has entered a lock that it already holds. The cell does not know of it.
+type reenteredGrant struct {
+	grant
+	outer *grant // the grant that this grant has entered, and ends with
 }
+
+func (g *reenteredGrant) endIfInvalidLocked() {
+	if err := g.outer.checkLocked(); err != nil {
+		g.endLocked(err)
+	}
+}
+
+func (g *reenteredGrant) handleEndedLocked(error) {}
+
+func (g *reenteredGrant) beginReleaseLocked(string, requestBuilder, *pendingRelease) *call {
+	return nil
+}
+
+func (g *reenteredGrant) releaseOnCloseLocked() *call { return nil }
+
+func (g *reenteredGrant) stopCachingLocked() { g.root.kind.stopCachingLocked() }
+
+func (g *reenteredGrant) markStoppedLocked() (othersRunning bool) { return false }
 
 // reenter returns an inner lock for a caller that already holds h. The inner lock ends when the innermost enclosing lock in ctx
 // ends.
@@ -47,9 +63,10 @@ func (h *heldLockChain) reenter(ctx context.Context, op string, req *api.Acquire
 	if !ok || h.item.GetMode() == api.Mode_SHARED {
 		outer = h.grant
 	}
-	inner := &grant{
-		session: outer.session, op: op, names: outer.names, token: outer.token, revision: outer.revision, since: outer.since,
-		predecessor: outer.predecessor, done: make(chan struct{}), outer: outer,
+	inner := &reenteredGrant{outer: outer}
+	inner.grant = grant{
+		kind: inner, root: outer.root, source: outer.source, session: outer.session, op: op, names: outer.names, token: outer.token,
+		revision: outer.revision, since: outer.since, predecessor: outer.predecessor, done: make(chan struct{}),
 	}
 	inner.ctx, inner.cancel = context.WithCancelCause(outer.ctx)
 	if h.item.GetMode() != api.Mode_SHARED {
@@ -62,13 +79,13 @@ func (h *heldLockChain) reenter(ctx context.Context, op string, req *api.Acquire
 	if err := inner.Err(); err != nil {
 		return nil, err
 	}
-	return &Lock{inner, h.item}, nil
+	return &Lock{&inner.grant, h.item}, nil
 }
 
 // takeTurn waits until the re-entered grant g holds the turnstile of its outer grant. If the calling goroutine already holds
 // that turnstile, it uses the turnstile of its own inner grant instead. Otherwise a function that re-enters a lock and passes on
 // its original context would wait for itself.
-func (g *grant) takeTurn(ctx context.Context, req *api.AcquireRequest) error {
+func (g *reenteredGrant) takeTurn(ctx context.Context, req *api.AcquireRequest) error {
 	var timeout <-chan time.Time
 	if wait := durationFromMillis(req.GetWaitMs()); wait > 0 {
 		timeout = time.After(wait)
@@ -94,7 +111,7 @@ func (g *grant) takeTurn(ctx context.Context, req *api.AcquireRequest) error {
 			return err
 		}
 		if owner.turnOwner == nil || owner.turnOwner.reentryGate.inner == owner {
-			g.turnOwner, owner.reentryGate.inner, owner.reentryGate.goroutine = owner, g, goroutine
+			g.turnOwner, owner.reentryGate.inner, owner.reentryGate.goroutine = owner, &g.grant, goroutine
 			return nil
 		}
 		<-owner.reentryGate.taken // The owner has ended meanwhile and given up its own turn, so start over.
@@ -102,7 +119,7 @@ func (g *grant) takeTurn(ctx context.Context, req *api.AcquireRequest) error {
 }
 
 // awaitTurn waits until a turnstile is free, and takes it.
-func (g *grant) awaitTurn(ctx context.Context, turn *reentryGate, req *api.AcquireRequest, timeout <-chan time.Time) error {
+func (g *reenteredGrant) awaitTurn(ctx context.Context, turn *reentryGate, req *api.AcquireRequest, timeout <-chan time.Time) error {
 	select {
 	case turn.taken <- struct{}{}:
 		return nil

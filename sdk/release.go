@@ -38,10 +38,10 @@ func (r *pendingRelease) finish(err error) {
 // a value, or until all nodes are upgraded.
 func (g *grant) Discard(ctx context.Context) error {
 	reason := ErrReleased
-	if g.term != 0 {
+	if g.source.term != 0 {
 		reason = ErrResigned
 	}
-	return g.releaseAndWait(ctx, "discard", reason, g.claim.cancelRequest)
+	return g.releaseAndWait(ctx, "discard", reason, g.source.claim.cancelRequest)
 }
 
 // releaseAndWait implements Unlock and Resign. It ends the grant in the client immediately, and waits until the cell
@@ -61,15 +61,7 @@ func (g *grant) releaseAndWait(ctx context.Context, op string, reason error, bui
 		r = newPendingRelease()
 		g.release = r
 		g.endLocked(reason)
-		var ca *call
-		switch {
-		case g.sourceBlock != nil:
-			if ca = g.sourceBlock.endTenureLocked(g, r); ca != nil {
-				g.sourceBlock.entry.serveWaitersLocked()
-			}
-		case g.outer == nil:
-			ca = s.newCleanupLocked(op, g.claim, build, func(_ *api.Response, err error) { r.finish(err) })
-		}
+		ca := g.kind.beginReleaseLocked(op, build, r)
 		switch {
 		case ca == nil:
 			r.finish(nil)
@@ -105,15 +97,4 @@ func (s *Session) releaseInBackgroundLocked(ca *call) {
 		}
 	}
 	s.table.calls.enqueueLocked(ca)
-}
-
-// releaseRequest builds the release of a lock, or the resignation of a leader.
-func (g *grant) releaseRequest(seq, acked uint64) *api.Request {
-	s := g.session
-	if g.term == 0 {
-		return s.releaseBuilder(g.Name(), g.token, false)(seq, acked)
-	}
-	return &api.Request{Op: &api.Request_Resign{Resign: &api.ResignRequest{
-		Cell: s.table.cfg.Cell, Session: uint64(s.id), Sequence: seq, Acked: acked, Name: g.Name(), Token: uint64(g.token),
-	}}}
 }

@@ -74,7 +74,7 @@ type Session struct {
 	nonce  []byte
 	labels map[string]string
 	// firstClaim is the claim that was made when the session opened, until a call takes it over; see WithFirstLock.
-	firstClaim atomic.Pointer[prefetchedClaim]
+	firstClaim atomic.Pointer[claim]
 
 	// Guarded by core.mu. Times are on the client's clock.
 	err            error // why the session has ended; nil while it is valid
@@ -88,10 +88,9 @@ type Session struct {
 	calls          map[uint64]*call // pending calls by request ID
 	stallTimeout   time.Duration    // set by WithStall; 0 disables the watchdog
 	lastProgressAt time.Duration    // when the watchdog was last reset
-	nextTimerAt    time.Duration    // when the timer goroutine handles the session next
-	heapIndex      int              // index in sessionTable.timers
-	detachTTL      time.Duration    // the longest TTL that Detach has requested
-	longestMinHold time.Duration    // the longest AtLeast of the claims that were withdrawn
+	timerSlot
+	detachTTL      time.Duration // the longest TTL that Detach has requested
+	longestMinHold time.Duration // the longest AtLeast of the claims that were withdrawn
 
 	closeResult      *pendingRelease  // the result of CloseSession; nil until the close begins
 	heldAtClose      []*claim         // the claims that only CloseSession ends

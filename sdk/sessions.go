@@ -70,12 +70,12 @@ type sessionTable struct {
 
 	labels        map[string]string // automatic labels of every session, which its claims inherit
 	byID          map[SessionID]*Session
-	timers        sessionTimerHeap             // the same sessions, ordered by their next timer
-	blocks        map[string][]*tokenBlock     // cached locks of all sessions by lock name, until the cell has ended them
-	claimingOpens map[*pendingSession]struct{} // the pending sessions that have a first claim
-	openedCount   uint64                       // number of sessions opened so far
-	startedAt     time.Duration                // when the client was created; the origin of the keep-alive time slots
-	startedWall   time.Time                    // the same moment on the wall clock
+	timers        sessionTimerHeap          // the same sessions, ordered by their next timer
+	blocks        map[string][]*tokenBlock  // cached locks of all sessions by lock name, until the cell has ended them
+	claimingOpens map[*openRequest]struct{} // the requests of pending sessions that have a first claim
+	openedCount   uint64                    // number of sessions opened so far
+	startedAt     time.Duration             // when the client was created; the origin of the keep-alive time slots
+	startedWall   time.Time                 // the same moment on the wall clock
 }
 
 // pendingSession is a session that is being opened.
@@ -83,12 +83,17 @@ type pendingSession struct {
 	table      *sessionTable
 	options    sessionOptions
 	result     chan openResult // has capacity 1
-	finished   chan struct{}   // closed when result has been sent; nil without a first claim
 	firstClaim *firstClaim     // with the session's labels; nil if there is none
 
 	// Guarded by core.mu.
-	call      *call
+	openRequest
 	abandoned bool
+}
+
+// openRequest is the OpenSession request of a pendingSession.
+type openRequest struct {
+	call     *call         // the latest attempt
+	finished chan struct{} // closed when the result has been delivered; nil without a first claim
 }
 
 type openResult struct {
@@ -261,57 +266,17 @@ func (c *sessionTable) addLocked(ca *call, r *api.OpenSessionResponse) *Session 
 	c.openedCount++
 	c.byID[s.id] = s
 	s.nextTimerAt = s.keepAlives.scheduleFirstLocked(c.cfg.Now())
-	heap.Push(&c.timers, s)
+	heap.Push(&c.timers, sessionTimer{at: s.nextTimerAt, id: s.id, slot: &s.timerSlot})
 	c.wakeByLocked(s.nextTimerAt)
 	return s
-}
-
-// sessionTimerHeap is a min-heap of sessions by their next timer, so that a client with 100,000 sessions finds the next
-// keep-alive without scanning them all.
-type sessionTimerHeap []sessionTimer
-
-// sessionTimer is an entry of sessionTimerHeap. It copies the sort keys, because reading them through many session pointers is
-// slow.
-type sessionTimer struct {
-	at      time.Duration // copy of Session.nextTimerAt
-	id      SessionID
-	session *Session
-}
-
-func (a sessionTimerHeap) Len() int { return len(a) }
-func (a sessionTimerHeap) Less(i, j int) bool {
-	return a[i].at < a[j].at || a[i].at == a[j].at && a[i].id < a[j].id
-}
-func (a sessionTimerHeap) Swap(i, j int) {
-	a[i], a[j] = a[j], a[i]
-	a[i].session.heapIndex, a[j].session.heapIndex = i, j
-}
-func (a *sessionTimerHeap) Push(x any) {
-	s := x.(*Session)
-	s.heapIndex = len(*a)
-	*a = append(*a, sessionTimer{s.nextTimerAt, s.id, s})
-}
-func (a *sessionTimerHeap) Pop() any {
-	old := *a
-	last := old[len(old)-1].session
-	old[len(old)-1] = sessionTimer{}
-	*a = old[:len(old)-1]
-	return last
-}
-
-// reschedule changes the time of a session's next timer.
-func (a *sessionTimerHeap) reschedule(s *Session, at time.Duration) {
-	s.nextTimerAt = at
-	(*a)[s.heapIndex].at = at
-	heap.Fix(a, s.heapIndex)
 }
 
 // handleTimersLocked handles all sessions whose timers are due, and returns when to call it again.
 func (c *sessionTable) handleTimersLocked(now time.Duration) time.Duration {
 	for len(c.timers) > 0 && c.timers[0].at <= now {
-		s := c.timers[0].session
+		s := c.byID[c.timers[0].id]
 		if next := s.handleTimersLocked(now); s.err == nil {
-			c.timers.reschedule(s, max(next, now+1))
+			c.timers.reschedule(&s.timerSlot, max(next, now+1))
 		}
 	}
 	if len(c.timers) == 0 {
@@ -323,7 +288,7 @@ func (c *sessionTable) handleTimersLocked(now time.Duration) time.Duration {
 // wakeByLocked makes the timer goroutine handle the session no later than at.
 func (s *Session) wakeByLocked(at time.Duration) {
 	if s.err == nil && at < s.nextTimerAt {
-		s.table.timers.reschedule(s, at)
+		s.table.timers.reschedule(&s.timerSlot, at)
 	}
 	s.table.wakeByLocked(at)
 }

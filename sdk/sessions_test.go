@@ -97,8 +97,8 @@ func TestAgenda(t *testing.T) {
 				t.Errorf("%d sessions are in the agenda, %d live", len(c.sessions.timers), len(c.sessions.byID))
 			}
 			for at, due := range c.sessions.timers {
-				s := due.session
-				if s.nextTimerAt != due.at || s.heapIndex != at || c.sessions.byID[s.id] != s {
+				s := c.sessions.byID[due.id]
+				if s.nextTimerAt != due.at || s.heapIndex != at || due.slot != &s.timerSlot {
 					t.Errorf("session %v at %d believes to be at %d", s.id, at, s.heapIndex)
 				}
 				if at > 0 && c.sessions.timers.Less(at, (at-1)/2) {
@@ -124,9 +124,9 @@ func manySessions(n int) *Client {
 	c := newClient(Config{Now: func() time.Duration { return time.Hour }})
 	for i := range n {
 		s := &Session{table: c.sessions, id: SessionID(i + 1), ttl: DefaultTTL, safeTTL: DefaultTTL / safeTTLDenominator * safeTTLNumerator,
-			keepAlives: keepAliveState{isEstablished: true, leaseStart: time.Hour}, stateChanged: make(chan struct{}), heapIndex: i}
+			keepAlives: keepAliveState{isEstablished: true, leaseStart: time.Hour}, stateChanged: make(chan struct{}), timerSlot: timerSlot{heapIndex: i}}
 		c.sessions.byID[s.id] = s
-		c.sessions.timers = append(c.sessions.timers, sessionTimer{id: s.id, session: s})
+		c.sessions.timers = append(c.sessions.timers, sessionTimer{id: s.id, slot: &s.timerSlot})
 	}
 	return c
 }

@@ -14,22 +14,21 @@ import (
 // locally, one per tenure; see [KeepFor]. Guarded by core.mu.
 type tokenBlock struct {
 	entry  *cacheEntry
-	grant  *grant // the grant from the cell; callers receive only local tenures
+	grant  *cellGrant // the grant from the cell; callers receive only local tenures
 	mode   api.Mode
 	labels map[string]string
 
-	usedTokens  int      // number of tokens handed out so far
-	tenures     []*grant // tenures that are held, or that were lost while their work may still be running
-	nestedWaits int      // number of claims that wait in the cell while their callers hold a tenure of this block
-	keepFor     time.Duration
+	usedTokens int      // number of tokens handed out so far
+	tenures    []*grant // tenures that are held, or that were lost while their work may still be running
+	keepFor    time.Duration
 
 	idleElement *list.Element // position in lockCache.idle; nil while the block is in use or retired
 	idleUntil   time.Duration
 }
 
-func newTokenBlockLocked(t *cacheEntry, g *grant, req *api.AcquireRequest) *tokenBlock {
+func newTokenBlockLocked(t *cacheEntry, g *cellGrant, req *api.AcquireRequest) *tokenBlock {
 	b := &tokenBlock{entry: t, grant: g, mode: req.GetItems()[0].GetMode(), labels: maps.Clone(req.GetLabels())}
-	g.ownBlock = b
+	g.kind = &cachedGrant{cellGrant: g, block: b}
 	g.session.claims.heldCount-- // The block's tenures count as held instead of the block's own grant.
 	c := g.session.table
 	if c.blocks == nil {
@@ -51,11 +50,13 @@ func (b *tokenBlock) retiredLocked() bool { return b.entry.block != b }
 func (b *tokenBlock) lastTokenLocked() Token { return b.grant.token + Token(b.usedTokens) - 1 }
 
 // beginTenureLocked grants the cached lock locally to a caller, with the block's next token.
-func (b *tokenBlock) beginTenureLocked(u *cacheRequest) *grant {
+func (b *tokenBlock) beginTenureLocked(u *cacheRequest) *localTenure {
 	parent, s := b.grant, b.grant.session
-	g := &grant{
-		session: s, op: u.op, names: parent.names, token: parent.token + Token(b.usedTokens), lockDelay: parent.lockDelay, revision: parent.revision, since: parent.since,
-		expiresAt: never, predecessor: parent.predecessor, done: make(chan struct{}), sourceBlock: b,
+	g := &localTenure{block: b}
+	g.grant = grant{
+		kind: g, root: &g.grant, source: parent, session: s, op: u.op, names: parent.names, token: parent.token + Token(b.usedTokens),
+		lockDelay: parent.lockDelay, revision: parent.revision, since: parent.since, predecessor: parent.predecessor,
+		done: make(chan struct{}),
 	}
 	if b.usedTokens > 0 {
 		g.since = time.Now()
@@ -65,12 +66,8 @@ func (b *tokenBlock) beginTenureLocked(u *cacheRequest) *grant {
 	}
 	g.ctx, g.cancel = context.WithCancelCause(context.Background())
 	b.stopIdleTimerLocked()
-	b.usedTokens, b.tenures, b.keepFor = b.usedTokens+1, append(b.tenures, g), u.keepFor
-	s.claims.heldCount++
-	if s.stallTimeout > 0 {
-		s.lastProgressAt = s.table.cfg.Now()
-		s.wakeByLocked(s.stallDeadlineLocked())
-	}
+	b.usedTokens, b.tenures, b.keepFor = b.usedTokens+1, append(b.tenures, &g.grant), u.keepFor
+	s.countHeldLocked()
 	if b.usedTokens == parent.tokenCount {
 		b.retireLocked()
 	}
@@ -81,7 +78,7 @@ func (b *tokenBlock) beginTenureLocked(u *cacheRequest) *grant {
 // caller must send, or nil if the client keeps the lock.
 func (b *tokenBlock) endTenureLocked(g *grant, r *pendingRelease) *call {
 	b.tenures = slices.DeleteFunc(b.tenures, func(o *grant) bool { return o == g })
-	if b.nestedWaits > 0 { // The cell would mistake the next tenure for the tenure whose caller is still waiting for another lock.
+	if b.grant.nestedWaits > 0 { // The cell would mistake the next tenure for the tenure whose caller is still waiting for another lock.
 		b.entry.detachBlockLocked(b)
 	}
 	if b.retiredLocked() && len(b.tenures) == 0 {
@@ -141,7 +138,7 @@ func (b *tokenBlock) reportInUseLocked() {
 	}
 	s.table.calls.enqueueLocked(&call{op: "report use", name: g.Name(), policy: connScoped, owner: s, onFinish: func(*api.Response, error) {},
 		req: &api.Request{Op: &api.Request_WatchContention{WatchContention: &api.WatchContentionRequest{
-			Cell: s.table.cfg.Cell, Session: uint64(s.id), Sequence: g.seq, InUse: true,
+			Cell: s.table.cfg.Cell, Session: uint64(s.id), Sequence: g.claim.seq, InUse: true,
 		}}}})
 }
 

@@ -26,7 +26,7 @@ func (l *Lock) Proclaim(ctx context.Context, value []byte) error {
 	}
 	s, value := l.session, slices.Clone(value)
 	_, err := s.runCommand(ctx, op, l.Name(), func() error {
-		l.stopCachingLocked()
+		l.kind.stopCachingLocked()
 		return l.checkLocked()
 	}, func(seq, acked uint64) *api.Request {
 		return &api.Request{Op: &api.Request_Proclaim{Proclaim: &api.ProclaimRequest{
@@ -34,11 +34,4 @@ func (l *Lock) Proclaim(ctx context.Context, value []byte) error {
 		}}}
 	}, nil)
 	return err
-}
-
-// stopCachingLocked makes the client release a cached lock in the cell when the current tenure ends.
-func (g *grant) stopCachingLocked() {
-	if g = g.root(); g.sourceBlock != nil && g.err == nil {
-		g.sourceBlock.recallLocked()
-	}
 }

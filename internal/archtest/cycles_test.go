@@ -11,10 +11,25 @@ import (
 // them all.
 const maxCycleTypes = 4
 
+// maxClientCycleTypes replaces maxCycleTypes for the Go client, whose API leads from a session to its locks and back.
+const maxClientCycleTypes = 12
+
 // TestNoLargeTypeCycle enforces maxCycleTypes in the importable packages of the server.
 func TestNoLargeTypeCycle(t *testing.T) {
+	checkCycles(t, serverPackages(t), maxCycleTypes)
+}
+
+// TestNoLargeTypeCycleInClient enforces maxClientCycleTypes in the package sdk.
+func TestNoLargeTypeCycleInClient(t *testing.T) {
+	client := slices.DeleteFunc(slices.Clone(packages(t)), func(p pkg) bool { return p.path() != "sdk" })
+	checkCycles(t, client, maxClientCycleTypes)
+}
+
+// checkCycles fails the test if one of the packages has a cycle of more than limit types.
+func checkCycles(t *testing.T, checkedPackages []pkg, limit int) {
+	t.Helper()
 	exports, found := exportData(t), 0
-	for _, p := range serverPackages(t) {
+	for _, p := range checkedPackages {
 		c := newChecker(p.path(), exports)
 		for _, name := range p.GoFiles {
 			if err := c.parse(filepath.Join(p.Dir, name)); err != nil {
@@ -28,8 +43,8 @@ func TestNoLargeTypeCycle(t *testing.T) {
 		for _, cycle := range findCycles(checked) {
 			found++
 			t.Logf("%s: %v", p.path(), cycle)
-			if len(cycle) > maxCycleTypes {
-				t.Errorf("%s: %d types point at each other: at most %d may", p.path(), len(cycle), maxCycleTypes)
+			if len(cycle) > limit {
+				t.Errorf("%s: %d types point at each other: at most %d may", p.path(), len(cycle), limit)
 			}
 		}
 	}

@@ -75,7 +75,7 @@ var listExports = sync.OnceValues(func() ([]pkg, error) {
 		return nil, err
 	}
 	for _, p := range all {
-		if p.isImportableServer() || slices.Contains(pure, p.path()) {
+		if p.isImportableServer() || p.path() == "sdk" || slices.Contains(pure, p.path()) {
 			args = append(args, p.ImportPath)
 		}
 	}

@@ -1,0 +1,54 @@
+package sdk
+
+// cachedGrant is the kind of a cellGrant once a tokenBlock hands out its tokens. The block's tenures count as held in its place.
+type cachedGrant struct {
+	*cellGrant
+	block *tokenBlock
+}
+
+func (g *cachedGrant) handleEndedLocked(err error) {
+	g.session.claims.removeGrantLocked(g.cellGrant)
+	g.block.handleGrantEndedLocked(err)
+}
+
+func (g *cachedGrant) stopCachingLocked() {
+	g.block.recallLocked()
+	g.block.reportInUseLocked()
+}
+
+// localTenure is one use of a cached lock, which the client has granted without asking the cell.
+type localTenure struct {
+	grant
+	block *tokenBlock
+}
+
+// endIfInvalidLocked checks only the session, because a cached lock has no maximum hold time.
+func (g *localTenure) endIfInvalidLocked() { _ = g.session.checkLocked() }
+
+func (g *localTenure) handleEndedLocked(error) { g.session.claims.heldCount-- }
+
+func (g *localTenure) beginReleaseLocked(_ string, _ requestBuilder, r *pendingRelease) *call {
+	ca := g.block.endTenureLocked(&g.grant, r)
+	if ca != nil {
+		g.block.entry.serveWaitersLocked()
+	}
+	return ca
+}
+
+func (g *localTenure) releaseOnCloseLocked() *call {
+	if !g.block.markTenureStoppedLocked(&g.grant, false) { // Other readers still use the cached lock.
+		return nil
+	}
+	return g.block.releaseLocked(nil)
+}
+
+func (g *localTenure) stopCachingLocked() {
+	if g.err == nil {
+		g.block.recallLocked()
+	}
+}
+
+func (g *localTenure) markStoppedLocked() (othersRunning bool) {
+	isLost := g.checkLocked() != nil && g.release == nil
+	return isLost && !g.block.markTenureStoppedLocked(&g.grant, false)
+}
