@@ -28,7 +28,7 @@ func dialName(t *testing.T, f *fakeCell, addresses func() []string) *Client {
 func TestHolderMovesToAnotherAddressOfItsName(t *testing.T) {
 	for name, later := range map[string][]string{"same addresses": {"n1", "n2"}, "new address": {"n3"}} {
 		t.Run(name, func(t *testing.T) {
-			world(t, nil, func(t *testing.T, f *fakeCell, _ *Client) {
+			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, _ *Client) {
 				var addresses atomic.Value
 				addresses.Store([]string{"n1", "n2"})
 				c := dialName(t, f, func() []string { return addresses.Load().([]string) })
@@ -48,7 +48,7 @@ func TestHolderMovesToAnotherAddressOfItsName(t *testing.T) {
 
 // A node that is cut off still answers pings, and holds all other requests.
 func TestRequestLeavesNodeThatOnlyAnswersPings(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.hook("n1:1", func(r *api.Request) fault {
 			if r.GetCancelWatch() != nil || r.GetHello() != nil {
 				return fault{}

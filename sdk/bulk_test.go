@@ -14,7 +14,7 @@ import (
 // TestManySessions: many sessions are opened in the time of one, and closed in that of another.
 func TestManySessions(t *testing.T) {
 	const n, answer = 2*maxBulkInFlight + 10, 100 * time.Millisecond
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.with(func() { f.nodes["n1:1"].slow = answer })
 		begin := time.Now()
 		all, err := c.NewSessions(t.Context(), n, WithTTL(time.Minute))
@@ -51,7 +51,7 @@ func TestManySessions(t *testing.T) {
 
 // TestAllSessionsOrNone: a refusal in the midst, or the end of the context, leaves none open.
 func TestAllSessionsOrNone(t *testing.T) {
-	world(t, func(c *Config) { c.MaxPending = 16 }, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, func(c *Config) { c.MaxPending = 16 }, func(t *testing.T, f *fakeCell, c *Client) {
 		full := &api.Error{Code: api.Code_LIMIT_REACHED, Message: "too many sessions", Definite: true}
 		f.hook("n1:1", nth(30, fault{refuse: full}, isOpen))
 		_, err := c.NewSessions(t.Context(), 50)

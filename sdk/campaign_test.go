@@ -34,7 +34,7 @@ func TestElectionDelay(t *testing.T) {
 		}, asked},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 				s := open(t, c)
 				everywhere(f, x.hook)
 				l := lead(t, s, "e", "", WithElectionDelay(asked))

@@ -51,7 +51,7 @@ func TestLeaderHandlerPairs(t *testing.T) {
 		}
 		for ending, end := range endings {
 			t.Run(name+"/"+ending, func(t *testing.T) {
-				world(t, nil, func(t *testing.T, f *fakeCell, c *Client) { checkDrain(t, f, c, option, end, slack) })
+				withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) { checkDrain(t, f, c, option, end, slack) })
 			})
 		}
 	}

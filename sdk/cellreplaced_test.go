@@ -32,7 +32,7 @@ func (f *fakeCell) untouched(id SessionID) {
 // clients under the numbers of its own. It believes in nothing more, long before
 // its deadline, and does nothing in those.
 func TestHolderComesBackToAnotherCell(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s, waits := open(t, c, WithTTL(time.Minute)), open(t, c, WithTTL(time.Minute))
 		held := take(t, s, "job")
 		got := waiting(t.Context(), waits, "job")
@@ -43,7 +43,7 @@ func TestHolderComesBackToAnotherCell(t *testing.T) {
 		synctest.Wait()
 
 		var owners []SessionID
-		away(f, time.Second, func() {
+		whileDisconnected(f, time.Second, func() {
 			f.replace()
 			for _, lock := range []string{"job", "b", "c"} {
 				owners = append(owners, f.holder(lock))
@@ -93,11 +93,11 @@ func TestHolderComesBackToAnotherCell(t *testing.T) {
 // back, and another one of the same number is not.
 func TestClosesItsOwnSessionsAlone(t *testing.T) {
 	for _, same := range []bool{true, false} {
-		world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 			s := open(t, c)
 			held := take(t, s, "job")
 			var owner SessionID
-			away(f, DefaultTTL, func() {
+			whileDisconnected(f, DefaultTTL, func() {
 				if same {
 					f.real.Paused = true
 					return
@@ -121,9 +121,9 @@ func TestClosesItsOwnSessionsAlone(t *testing.T) {
 // The new cell gives out the numbers of the old one, also to a client that has a
 // session of that number still.
 func TestNumberIsGivenAgain(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		old := open(t, c)
-		away(f, 0, func() {
+		whileDisconnected(f, 0, func() {
 			f.replace()
 			for _, n := range f.nodes {
 				n.hook = func(r *api.Request) fault {
@@ -150,11 +150,11 @@ func TestNumberIsGivenAgain(t *testing.T) {
 // Nothing revives the belief in a session but the answer to its attachment. Until
 // then its deadline stands.
 func TestNothingCountsBeforeTheAttachment(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c, WithTTL(10*time.Second))
 		held := take(t, s, "job")
 		time.Sleep(time.Minute)
-		away(f, 0, func() {
+		whileDisconnected(f, 0, func() {
 			for _, n := range f.nodes {
 				n.hook = func(r *api.Request) fault { return fault{lose: r.GetAttachSession() != nil} }
 			}
@@ -175,11 +175,11 @@ func TestNothingCountsBeforeTheAttachment(t *testing.T) {
 
 // Released servers compare no nonces: sessions come back there as they always did.
 func TestComesBackToAReleasedServer(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.released = true
 		held := take(t, open(t, c), "job")
 		for range 5 {
-			away(f, time.Second, func() {})
+			whileDisconnected(f, time.Second, func() {})
 			time.Sleep(20 * time.Second)
 		}
 		if err := held.Err(); err != nil {
@@ -203,11 +203,11 @@ func TestWatchEndsWithItsCell(t *testing.T) {
 		{"the second does not know", 7, 0, false},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
 				f.with(func() { f.life = x.before })
-				away(f, 0, func() {}) // the client hears of that
+				whileDisconnected(f, 0, func() {}) // the client hears of that
 				lead(t, open(t, c), "primary", "a")
 				watched, observed := make(chan error, 1), make(chan error, 1)
 				go func() {
@@ -223,7 +223,7 @@ func TestWatchEndsWithItsCell(t *testing.T) {
 					}
 				}()
 				synctest.Wait()
-				away(f, 0, func() { f.life = x.after })
+				whileDisconnected(f, 0, func() { f.life = x.after })
 				time.Sleep(5 * time.Second)
 				if !x.ends {
 					cancel()

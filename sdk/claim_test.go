@@ -24,8 +24,8 @@ func waiting(ctx context.Context, s *Session, name string, opts ...LockOption) <
 	return got
 }
 
-// away disconnects all clients while do runs with the cell's lock held.
-func away(f *fakeCell, d time.Duration, do func()) {
+// whileDisconnected disconnects all clients while do runs with the cell's lock held.
+func whileDisconnected(f *fakeCell, d time.Duration, do func()) {
 	f.unplug()
 	f.with(do)
 	time.Sleep(d)
@@ -37,12 +37,12 @@ func away(f *fakeCell, d time.Duration, do func()) {
 // having been granted to the client's knowledge is in no list of its own.
 func TestQueuedClaimEndsUnheard(t *testing.T) {
 	t.Run("its wait ran out", func(t *testing.T) {
-		world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 			a, b := open(t, c), open(t, c)
 			held := take(t, a, "job")
 			got := waiting(within(t, time.Minute), b, "job", WithWait(time.Second))
 			start := time.Now()
-			away(f, 2*time.Second, func() {})
+			whileDisconnected(f, 2*time.Second, func() {})
 			want(t, "Lock", <-got, ErrWaitTimedOut)
 			if took := time.Since(start); took > 10*time.Second {
 				t.Errorf("it was told after %v", took)
@@ -53,11 +53,11 @@ func TestQueuedClaimEndsUnheard(t *testing.T) {
 		})
 	})
 	t.Run("granted and broken", func(t *testing.T) {
-		world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 			a, b := open(t, c), open(t, c)
 			take(t, a, "job")
 			got := waiting(within(t, time.Minute), b, "job")
-			away(f, 2*time.Second, func() {
+			whileDisconnected(f, 2*time.Second, func() {
 				f.breakLock("job", "the first hung")
 				f.breakLock("job", "the second, too")
 			})
@@ -72,7 +72,7 @@ func TestQueuedClaimEndsUnheard(t *testing.T) {
 // The list of what a session has may be too large for an answer, or fail for
 // another reason. A grant that ended unheard is not believed in for that.
 func TestGrantEndsUnheardAndUnlisted(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s, other := open(t, c), open(t, c)
 		gone, stays := take(t, s, "gone"), take(t, s, "stays")
 		broken, leads := take(t, s, "broken"), lead(t, s, "leads", "")
@@ -80,7 +80,7 @@ func TestGrantEndsUnheardAndUnlisted(t *testing.T) {
 		if err := take(t, s, "last").Unlock(t.Context()); err != nil { // acknowledges those before it
 			t.Fatal(err)
 		}
-		away(f, 0, func() {
+		whileDisconnected(f, 0, func() {
 			f.breakLock("gone", "it hung")
 			f.breakLock("broken", "it hung")
 			f.handOver("leads", "to another")
@@ -117,7 +117,7 @@ func TestGrantEndsUnheardAndUnlisted(t *testing.T) {
 func TestGrantThatWasGoneBefore(t *testing.T) {
 	for what, reason := range map[string]string{"lock": "it hung", "lead": "host b is drained"} {
 		t.Run(what, func(t *testing.T) {
-			world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 				a, b := open(t, c), open(t, c)
 				var got <-chan error
 				if what == "lock" {
@@ -158,7 +158,7 @@ func TestGrantThatWasGoneBefore(t *testing.T) {
 					}
 				}
 				listed := 0
-				away(f, 0, func() {
+				whileDisconnected(f, 0, func() {
 					// 1. It is granted and taken away while the client is not connected.
 					takeAway := f.breakLock
 					if what == "lead" {

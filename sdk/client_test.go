@@ -12,10 +12,10 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// world runs a test in virtual time against the real service behind three endpoints. The
+// withFakeCell runs a test in virtual time against the real service behind three endpoints. The
 // bubble ends only when every goroutine has, so each test also checks that
 // Close leaves none behind.
-func world(t *testing.T, change func(*Config), test func(t *testing.T, f *fakeCell, c *Client)) {
+func withFakeCell(t *testing.T, change func(*Config), test func(t *testing.T, f *fakeCell, c *Client)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1", "n2:1", "n3:1")
@@ -136,7 +136,7 @@ func TestDialRefusesBadConfigs(t *testing.T) {
 }
 
 func TestLockAndUnlock(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		a := take(t, s, "job")
 		if a.Token() == 0 || a.Name() != "job" || a.Err() != nil || a.Context().Err() != nil {
@@ -183,7 +183,7 @@ func TestLockAndUnlock(t *testing.T) {
 func TestLostRepliesTakeEffectOnce(t *testing.T) {
 	for name, match := range map[string]func(*api.Request) bool{"open": isOpen, "acquire": isAcquire, "release": isRelease} {
 		t.Run(name, func(t *testing.T) {
-			world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 				f.hook("n1:1", nth(1, fault{loseReply: true, kill: true}, match))
 				s := open(t, c)
 				l := take(t, s, "job")
@@ -208,7 +208,7 @@ func TestCancelledLockLeavesNoWaiter(t *testing.T) {
 		"queued": {}, "request lost": {lose: true, kill: true}, "reply lost": {loseReply: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 				s := open(t, c)
 				held := take(t, s, "job")
 				f.hook("n1:1", nth(1, ft, isAcquire))
@@ -235,7 +235,7 @@ func TestCancelledLockLeavesNoWaiter(t *testing.T) {
 }
 
 func TestWaitRunsOutInTheCell(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		take(t, s, "job")
 		start := time.Now()
@@ -248,7 +248,7 @@ func TestWaitRunsOutInTheCell(t *testing.T) {
 }
 
 func TestWaitingClaimSurvivesReconnect(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		a := take(t, s, "job")
 		got := make(chan *Lock, 1)
@@ -292,7 +292,7 @@ func TestWaitingClaimSurvivesReconnect(t *testing.T) {
 }
 
 func TestUnlockGoesOnWithoutItsContext(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		l := take(t, s, "job")
 		f.hook("n1:1", func(r *api.Request) fault {
@@ -320,7 +320,7 @@ func TestUnlockGoesOnWithoutItsContext(t *testing.T) {
 func TestLostRequestOnALiveConnection(t *testing.T) {
 	for name, endpoints := range map[string]int{"one node": 1, "three": 3} {
 		t.Run(name, func(t *testing.T) {
-			world(t, func(c *Config) { c.Endpoints = c.Endpoints[:endpoints] }, func(t *testing.T, f *fakeCell, c *Client) {
+			withFakeCell(t, func(c *Config) { c.Endpoints = c.Endpoints[:endpoints] }, func(t *testing.T, f *fakeCell, c *Client) {
 				s := open(t, c)
 				l := take(t, s, "job")
 				f.hook("n1:1", nth(1, fault{lose: true}, isRelease))
@@ -340,7 +340,7 @@ func TestLostRequestOnALiveConnection(t *testing.T) {
 }
 
 func TestUnknownOutcomeIsTold(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		l := take(t, s, "job")
 		f.hook("n1:1", nth(1, fault{loseReply: true, kill: true}, func(r *api.Request) bool { return r.GetBreakLock() != nil }))
@@ -382,7 +382,7 @@ func TestUnknownOutcomeIsTold(t *testing.T) {
 }
 
 func TestNoLeaderIsToldWhenTheWaitEnds(t *testing.T) {
-	world(t, func(c *Config) { c.Endpoints = c.Endpoints[:1] }, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, func(c *Config) { c.Endpoints = c.Endpoints[:1] }, func(t *testing.T, f *fakeCell, c *Client) {
 		f.hook("n1:1", func(r *api.Request) fault {
 			return fault{refuse: &api.Error{Code: api.Code_NO_LEADER, Message: "no leader", Definite: true}}
 		})
@@ -396,7 +396,7 @@ func TestNoLeaderIsToldWhenTheWaitEnds(t *testing.T) {
 // TestARefusalOfARepetitionIsNotDefinite: the first attempt was done and its
 // reply lost; that the second was refused does not say that nothing happened.
 func TestARefusalOfARepetitionIsNotDefinite(t *testing.T) {
-	world(t, func(c *Config) { c.Endpoints = c.Endpoints[:1] }, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, func(c *Config) { c.Endpoints = c.Endpoints[:1] }, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		first := true
 		f.hook("n1:1", func(r *api.Request) fault {
@@ -424,7 +424,7 @@ func TestARefusalOfARepetitionIsNotDefinite(t *testing.T) {
 }
 
 func TestLeavesANodeThatCannotServe(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.hook("n1:1", func(r *api.Request) fault {
 			return fault{refuse: &api.Error{Code: api.Code_NO_LEADER, Definite: true}}
 		})
@@ -442,7 +442,7 @@ func TestLeavesANodeThatCannotServe(t *testing.T) {
 }
 
 func TestLeavesASilentConnection(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		f.with(func() { f.nodes["n1:1"].mute = true })
 		start := time.Now()
@@ -455,7 +455,7 @@ func TestLeavesASilentConnection(t *testing.T) {
 
 // Without a leader no request is answered, and the error of a call says that this is why.
 func TestNoAnswerForWantOfALeader(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		ask := func() error {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
@@ -485,7 +485,7 @@ func TestNoAnswerForWantOfALeader(t *testing.T) {
 }
 
 func TestFollowsTheLeaderWithoutFlapping(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		held := take(t, s, "job")
 		start := time.Now()

@@ -23,7 +23,7 @@ func anotherSession(t *testing.T, f *fakeCell) (*Session, func() error) {
 // otherwise after the TTL. TestOptionPairs has the same for Do.
 func TestCloseWaitsForTheFunctionOfLead(t *testing.T) {
 	for drain, reason := range map[time.Duration]EndReason{closeGrace / 2: ReasonReleased, 3 * closeGrace: ReasonExpired} {
-		world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 			next, closeNext := anotherSession(t, f)
 			defer closeNext()
 			result := make(chan error, 1)
@@ -50,7 +50,7 @@ func TestCloseWaitsForTheFunctionOfLead(t *testing.T) {
 
 // One function that does not return in time keeps only its own lock.
 func TestCloseReleasesWhatHasReturned(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		for name, drain := range map[string]time.Duration{"quick": 0, "slow": time.Minute} {
 			go c.Do(t.Context(), name, func(ctx context.Context, _ Token) error {
 				<-ctx.Done()
@@ -74,7 +74,7 @@ func TestCloseReleasesWhatHasReturned(t *testing.T) {
 
 // A function that has entered the lock of another session keeps that session in the cell, also when it closes it itself.
 func TestSessionCloseInsideAFunction(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		err := c.Do(take(t, s, "a").Context(), "a", func(ctx context.Context, _ Token) error {
 			want(t, "Close", s.Close(context.Background()), nil)
@@ -93,7 +93,7 @@ func TestSessionCloseInsideAFunction(t *testing.T) {
 
 // A release that is under way when the client closes still counts as one.
 func TestCloseFollowsARelease(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		next, closeNext := anotherSession(t, f)
 		defer closeNext()
 		l := take(t, open(t, c), "a", WithLockDelay(time.Hour))
@@ -109,7 +109,7 @@ func TestCloseFollowsARelease(t *testing.T) {
 
 // Responses that take longer than Close waits do not leave the locks to the TTL, however many waiters it withdraws.
 func TestCloseOnASlowConnection(t *testing.T) {
-	lateWorld(t, func(t *testing.T, f *fakeCell, c *Client) {
+	withDelayedCell(t, func(t *testing.T, f *fakeCell, c *Client) {
 		next, closeNext := anotherSession(t, f)
 		defer closeNext()
 		go c.Do(t.Context(), "a", func(ctx context.Context, _ Token) error {
@@ -135,7 +135,7 @@ func TestCloseOnASlowConnection(t *testing.T) {
 
 // A lock is released when the functions that have entered it have returned, too.
 func TestCloseWaitsForAnInnerFunction(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		go c.Do(t.Context(), "a", func(ctx context.Context, _ Token) error {
 			go c.Do(ctx, "a", func(ctx context.Context, _ Token) error {
 				<-ctx.Done()

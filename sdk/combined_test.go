@@ -38,7 +38,7 @@ func TestTryAgainstFarCachedLock(t *testing.T) {
 		for _, roundTrip := range []time.Duration{140 * time.Millisecond, 600 * time.Millisecond} {
 			for _, state := range []string{"idle", "in use", "silent"} {
 				t.Run(fmt.Sprint(name, "/", roundTrip, "/", state), func(t *testing.T) {
-					world(t, func(c *Config) { c.Endpoints = []string{"n1:1"} }, func(t *testing.T, f *fakeCell, c *Client) {
+					withFakeCell(t, func(c *Config) { c.Endpoints = []string{"n1:1"} }, func(t *testing.T, f *fakeCell, c *Client) {
 						client, far := farSession(t, f, roundTrip, "a", "b")
 						defer func() { _ = client.Close() }()
 						near := open(t, c)
@@ -70,7 +70,7 @@ func TestTryAgainstFarCachedLock(t *testing.T) {
 
 // TestPredecessorIsThatOfName checks that, with And, the predecessor belongs to the lock that the caller named first.
 func TestPredecessorIsThatOfName(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		use(t, s, "a")
 		last := use(t, s, "b")
@@ -91,7 +91,7 @@ func TestPredecessorIsThatOfName(t *testing.T) {
 
 // TestHolderPassesClaimForBoth checks that the holder of a gets b although a claim for both waits ahead of it.
 func TestHolderPassesClaimForBoth(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var both <-chan *Lock
 		want(t, "do", c.Do(t.Context(), "a", func(ctx context.Context, _ Token) error {
 			both = locking(t.Context(), t, open(t, c), "a", And("b"))

@@ -91,7 +91,7 @@ func TestQueueIsCompactedSeldom(t *testing.T) {
 // TestPausesWhenConnectionsBreak: a cell whose nodes greet and hang up is not
 // asked without a pause, and one that has recovered is found again soon.
 func TestPausesWhenConnectionsBreak(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		broken := 0
 		f.with(func() {

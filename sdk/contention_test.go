@@ -8,7 +8,7 @@ import (
 
 // With a server that does not report queues, the channel closes once, and the error says why.
 func TestContentionThatIsNotTold(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		everywhere(f, func(r *api.Request) fault {
 			if r.GetWatchContention() == nil {
 				return fault{}

@@ -147,7 +147,7 @@ func TestReplacedCredential(t *testing.T) {
 	shown := atomic.Value{}
 	shown.Store("old")
 	withCredential := func(c *Config) { c.GetCredential = func() (string, error) { return shown.Load().(string), nil } }
-	world(t, withCredential, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, withCredential, func(t *testing.T, f *fakeCell, c *Client) {
 		l := take(t, open(t, c), "job")
 		f.mu.Lock()
 		f.credential = "new"
@@ -169,7 +169,7 @@ func TestReplacedCredential(t *testing.T) {
 // When the cell rejects the credential for long, watches end with that reason, and a lost session names it.
 func TestRejectedCredential(t *testing.T) {
 	withCredential := func(c *Config) { c.GetCredential = func() (string, error) { return "old", nil } }
-	world(t, withCredential, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, withCredential, func(t *testing.T, f *fakeCell, c *Client) {
 		l := take(t, open(t, c), "job")
 		ended := make(chan error, 1)
 		go func() {

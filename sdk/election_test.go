@@ -48,7 +48,7 @@ func everywhere(f *fakeCell, h func(*api.Request) fault) {
 }
 
 func TestCampaign(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := open(t, c), open(t, c)
 		one := lead(t, a, "e", "one")
 		if one.Name() != "e" || one.Term() != 1 || one.Token() == 0 || one.Err() != nil || one.Session() != a || one.Predecessor().Token != 0 {
@@ -104,7 +104,7 @@ func TestCampaign(t *testing.T) {
 
 // What a leader does happens once, though answers are lost and connections break.
 func TestLeaderCommandsHappenOnce(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := open(t, c), open(t, c)
 		everywhere(f, nth(1, fault{loseReply: true, kill: true}, isCampaign))
 		one := lead(t, a, "e", "one")
@@ -133,7 +133,7 @@ func TestLeaderCommandsHappenOnce(t *testing.T) {
 }
 
 func TestTransferToADeadCandidate(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := open(t, c), open(t, c)
 		one := lead(t, a, "e", "one")
 		want(t, "to one that does not stand", one.Transfer(t.Context(), b.ID()), ErrNotFound)
@@ -149,7 +149,7 @@ func TestTransferToADeadCandidate(t *testing.T) {
 
 // A leader is notified of its end at once, or when it is connected again.
 func TestLeaderIsOusted(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := open(t, c), open(t, c)
 		one := lead(t, a, "e", "one")
 		next := stand(t, b, "e", "two")
@@ -200,7 +200,7 @@ func TestLeaderIsOusted(t *testing.T) {
 // The reason for which a leadership or a lock ended while its client was not connected comes with
 // the attachment, as the cell remembers it.
 func TestEndedUnheardIsToldTruthfully(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a := open(t, c)
 		handed, broken := lead(t, a, "handed", ""), lead(t, a, "broken", "")
 		f.unplug()
@@ -225,7 +225,7 @@ func TestEndedUnheardIsToldTruthfully(t *testing.T) {
 // A candidate that is connected again learns that it leads, and a leader that
 // it still does.
 func TestCandidatesReattach(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := open(t, c), open(t, c)
 		one := lead(t, a, "e", "one")
 		other := lead(t, a, "other", "")
@@ -256,7 +256,7 @@ func TestCandidatesReattach(t *testing.T) {
 }
 
 func TestLeadershipEndsWithItsSession(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c, WithTTL(time.Second))
 		l := lead(t, s, "e", "")
 		f.with(func() {
@@ -274,7 +274,7 @@ func TestLeadershipEndsWithItsSession(t *testing.T) {
 }
 
 func TestCampaignOptions(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		for _, x := range []struct {
 			name, value string
@@ -319,7 +319,7 @@ func TestCampaignOptions(t *testing.T) {
 }
 
 func TestElections(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := open(t, c), open(t, c)
 		for i := range 5 {
 			lead(t, a, fmt.Sprintf("e%d", i), "v")

@@ -12,7 +12,7 @@ import (
 // The cell learns that what ran under a lost grant has ended: by EndDelay, by the end of the function of Do or Lead, and
 // by another candidacy of the session.
 func TestEndDelay(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var ended []string // names
 		f.hook("n1:1", func(r *api.Request) fault {
 			if r.GetRelease().GetEnded() {

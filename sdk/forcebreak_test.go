@@ -7,7 +7,7 @@ import (
 )
 
 func TestForceBreakIsNeverAPlainBreakOnAnOlderNode(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		a, b := take(t, s, "a"), take(t, s, "b")
 		want(t, "on a current node", c.ForceBreakLock(t.Context(), "a", a.Token(), "gone"), nil)

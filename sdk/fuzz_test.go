@@ -73,7 +73,7 @@ func FuzzServer(f *testing.F) {
 		if len(data) > 1<<14 {
 			return
 		}
-		world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 			s := open(t, c)
 			take(t, s, "a")
 			f.with(func() { // from here on the real one says nothing
@@ -146,7 +146,7 @@ func FuzzServer(f *testing.F) {
 // live of 0 the client was busy with nothing but keep-alives.
 func TestSessionOfNothing(t *testing.T) {
 	for _, r := range []*api.OpenSessionResponse{nil, {Session: 5}, {Session: 5, TtlMs: 1 << 63}, {TtlMs: 10_000}, {Session: 1, TtlMs: 10_000}} {
-		world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 			first := open(t, c) // session 1
 			f.with(func() {
 				for _, n := range f.nodes {

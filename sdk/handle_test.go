@@ -14,7 +14,7 @@ func TestDetach(t *testing.T) {
 			continue
 		}
 		t.Run(row.name, func(t *testing.T) {
-			world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 				ctx := t.Context()
 				h := detachFromNewClient(t, f, row.option)
 				for range 3 {
@@ -76,7 +76,7 @@ func checkStale(t *testing.T, c *Client, h Handle, next *Lock) {
 }
 
 func TestHandleExpires(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		h, began := detachFromNewClient(t, f), time.Now()
 		next := take(t, open(t, c), "b")
 		if took := time.Since(began).Round(time.Second); took != time.Minute || next.Predecessor().Ended != ReasonExpired {
@@ -87,7 +87,7 @@ func TestHandleExpires(t *testing.T) {
 }
 
 func TestDetachIsRejected(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		ctx, s := t.Context(), open(t, c)
 		first, second := take(t, s, "a"), take(t, s, "b")
 		_, err := first.Detach(ctx, time.Minute)

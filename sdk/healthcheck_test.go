@@ -52,7 +52,7 @@ func campaignAsync(t *testing.T, s *Session, opts ...CampaignOption) <-chan *Lea
 }
 
 func TestCandidateQueuesOnlyWhileHealthy(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		first, s := lead(t, open(t, c), "e", ""), open(t, c)
 		var h switchedHealth
 		h.failing.Store(true)
@@ -83,7 +83,7 @@ func TestCandidateQueuesOnlyWhileHealthy(t *testing.T) {
 }
 
 func TestLeaderStepsDownAfterConsecutiveFailures(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var h switchedHealth
 		l := lead(t, open(t, c), "e", "", h.option())
 		next := campaignAsync(t, open(t, c))
@@ -109,7 +109,7 @@ func TestLeaderStepsDownAfterConsecutiveFailures(t *testing.T) {
 
 // A process that hangs entirely loses its leadership: neither its check nor its work ever returns.
 func TestHungLeaderStepsDown(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var calls atomic.Int32
 		release := make(chan struct{})
 		defer close(release)
@@ -129,7 +129,7 @@ func TestHungLeaderStepsDown(t *testing.T) {
 }
 
 func TestUnhealthyCampaignEnds(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var h switchedHealth
 		h.failing.Store(true)
 		s := open(t, c)
@@ -156,7 +156,7 @@ func TestUnhealthyCampaignEnds(t *testing.T) {
 }
 
 func TestLeadReturnsAfterRecovery(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var h switchedHealth
 		var handler LeaderHandler
 		terms := 0
@@ -195,7 +195,7 @@ func TestLoadBalancerGetsTheLockDelay(t *testing.T) {
 		"session ended":       func(s scene) { s.f.end(s.l.Session().ID()) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 				var h switchedHealth
 				var handler LeaderHandler
 				before := leaderStatus(&handler)
@@ -218,7 +218,7 @@ func TestLoadBalancerGetsTheLockDelay(t *testing.T) {
 }
 
 func TestHandlerFollowsTheLeadersOwnDeadline(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var handler LeaderHandler
 		l := lead(t, open(t, c), "e", "", WithLeaderHandler(&handler))
 		f.unplug()

@@ -52,7 +52,7 @@ func TestLockOfACallerThatHoldsIt(t *testing.T) {
 	}
 	for name, d := range derive {
 		t.Run(name, func(t *testing.T) {
-			world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 				outer := within(t, 2*time.Hour)
 				got := make(chan error, 1)
 				err := c.Do(outer, "a", func(inner context.Context, token Token) error {
@@ -98,7 +98,7 @@ func TestClaimsBesideOwnLocks(t *testing.T) {
 		"exclusive in permits": {opts{Permits(2, 3)}, nil, `lock "a": the caller already holds it in another mode, with token 1: release it first`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 				held := take(t, open(t, c), "a", tt.held...)
 				ctx, cancel := context.WithTimeout(held.Context(), time.Second)
 				defer cancel()
@@ -117,7 +117,7 @@ func TestClaimsBesideOwnLocks(t *testing.T) {
 			})
 		})
 	}
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		_, err := s.TryLock(take(t, s, "a").Context(), "a")
 		want(t, "try", err, ErrHeld)
@@ -132,7 +132,7 @@ func TestClaimsBesideOwnLocks(t *testing.T) {
 
 // A lock that is entered again has one token, and is free when the outermost holder has released it.
 func TestReentrant(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var deepest *Lock
 		err := c.Do(t.Context(), "a", func(ctx context.Context, outer Token) error {
 			err := c.Do(ctx, "a", func(ctx context.Context, inner Token) error {
@@ -171,7 +171,7 @@ func TestReentrant(t *testing.T) {
 
 // An inner holder is told why the lock was lost, and does not end its delay: the outer one may still run.
 func TestReentrantLockIsLost(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		err := c.Do(t.Context(), "a", func(outer context.Context, _ Token) error {
 			err := c.Do(outer, "a", func(ctx context.Context, _ Token) error {
 				f.with(func() { f.breakLock("a", "it hung") })
@@ -192,7 +192,7 @@ func TestReentrantLockIsLost(t *testing.T) {
 func TestHolderPassesAWaiterThatItBlocks(t *testing.T) {
 	for name, opts := range map[string][]LockOption{"wait": nil, "try": {WithWait(0)}, "cached": {KeepFor(time.Second)}, "shared": {Shared()}} {
 		t.Run(name, func(t *testing.T) {
-			world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 				var both <-chan error
 				err := c.Do(t.Context(), "a", func(ctx context.Context, _ Token) error {
 					both = waiting(t.Context(), open(t, c), "a", And("b"))

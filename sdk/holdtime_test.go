@@ -11,7 +11,7 @@ import (
 
 // A holder that is cut off from the cell ends with its time, not with its session.
 func TestAtMostWithoutTheCell(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c, WithTTL(time.Hour))
 		l, e := take(t, s, "job", AtMost(time.Minute)), lead(t, s, "site", "", AtMost(2*time.Minute))
 		free := take(t, s, "free")
@@ -40,7 +40,7 @@ func TestAtMostWithoutTheCell(t *testing.T) {
 
 // A server of the first release grants the lock and ignores for how long: it is given back.
 func TestBoundsThatTheCellDoesNotKeep(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.with(func() { f.released = true })
 		s := open(t, c)
 		_, err := s.Lock(t.Context(), "job", AtMost(time.Hour))
@@ -62,7 +62,7 @@ func TestBoundsThatTheCellDoesNotKeep(t *testing.T) {
 }
 
 func TestBoundsThatAreNotAllowed(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		for _, o := range []ClaimOption{AtLeast(-1), AtLeast(MaxAtLeast + 1), AtMost(-1), AtMost(MaxAtMost + 1)} {
 			_, err := s.Lock(t.Context(), "job", o)
@@ -79,14 +79,14 @@ func TestBoundsThatAreNotAllowed(t *testing.T) {
 // waited, even if it was disconnected at its grant. TestOptionPairs has the same for locks.
 func TestAtMostOfALeaderThatWaited(t *testing.T) {
 	for _, disconnected := range []bool{false, true} {
-		lateWorld(t, func(t *testing.T, f *fakeCell, c *Client) {
+		withDelayedCell(t, func(t *testing.T, f *fakeCell, c *Client) {
 			first, s := open(t, c), open(t, c, WithTTL(time.Hour))
 			lead(t, first, "site", "")
 			var granted time.Time
 			time.AfterFunc(time.Minute, func() {
 				grant := func() { f.end(first.ID()); granted = time.Now() }
 				if disconnected {
-					away(f, time.Second, grant)
+					whileDisconnected(f, time.Second, grant)
 				} else {
 					f.with(grant)
 				}

@@ -12,7 +12,7 @@ import (
 
 // TestLabels: operators see where a client runs at each session and claim, beside what the user says.
 func TestLabels(t *testing.T) {
-	world(t, func(cfg *Config) { cfg.Name = "billing" }, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, func(cfg *Config) { cfg.Name = "billing" }, func(t *testing.T, f *fakeCell, c *Client) {
 		sent := map[string]map[string]string{}
 		everywhere(f, func(r *api.Request) fault {
 			switch {

@@ -78,7 +78,7 @@ func releases(f *fakeCell) (list func() []*api.ReleaseRequest) {
 
 // The client numbers its tenures from the block, claims anew when that is used up, and releases an idle lock after its time.
 func TestKeptLockHasRisingTokens(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c, WithStall(time.Second))
 		first, sent := use(t, s, "a"), releases(f) // it gets no block
 		for i := range Token(locks.TokenBlockSize + 3) {
@@ -105,7 +105,7 @@ func TestKeptLockHasRisingTokens(t *testing.T) {
 
 // After a notice the lock goes to the other session: at once, or after the present tenure and before the next one.
 func TestKeptLockIsGivenBack(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s, other, began := regular(t, f, c, "idle", "a"), open(t, c), time.Now()
 		use(t, s, "idle", kept)
 		if take(t, other, "idle"); time.Since(began) > 0 {
@@ -133,7 +133,7 @@ func TestKeptLockIsGivenBack(t *testing.T) {
 }
 
 func TestNoticeBeforeTheGrant(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s, other := regular(t, f, c, "a"), open(t, c)
 		f.with(func() {
 			for _, n := range f.nodes {
@@ -150,7 +150,7 @@ func TestNoticeBeforeTheGrant(t *testing.T) {
 
 // A notice could be lost without a connection, so the client grants nothing then, and keeps nothing from before.
 func TestNothingIsKeptInJeopardy(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := regular(t, f, c, "asked", "idle", "busy")
 		use(t, s, "asked", kept)
 		use(t, s, "idle", kept)
@@ -170,7 +170,7 @@ func TestNothingIsKeptInJeopardy(t *testing.T) {
 
 // Calls that wait behind a tenure of their own session end as they would in the cell.
 func TestWaitsWithinTheSession(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := regular(t, f, c, "a")
 		held := take(t, s, "a", kept)
 		_, err := s.TryLock(t.Context(), "a", kept)
@@ -193,7 +193,7 @@ func TestWaitsWithinTheSession(t *testing.T) {
 
 // The cell must see what the holder of another lock waits for, and must not take a later tenure for that holder.
 func TestNestedWaitGoesToTheCell(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := regular(t, f, c, "a", "b")
 		take(t, s, "b", kept)
 		first := use(t, s, "a", kept)
@@ -213,7 +213,7 @@ func TestNestedWaitGoesToTheCell(t *testing.T) {
 
 // Readers hold one grant together. After a notice new ones wait for the next.
 func TestKeptLockOfReaders(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := regular(t, f, c, "a")
 		one, two := take(t, s, "a", kept, Shared()), take(t, s, "a", kept, Shared())
 		writer := locking(t.Context(), t, open(t, c), "a")
@@ -236,7 +236,7 @@ func TestKeptLockOfReaders(t *testing.T) {
 
 // Without a block, as from an older server, locks work as without the option.
 func TestKeepForWithoutABlock(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.with(func() { f.released = true })
 		s := regular(t, f, c, "a")
 		w := take(t, s, "a", kept)
@@ -252,7 +252,7 @@ func TestKeepForWithoutABlock(t *testing.T) {
 
 // A broken lock ends its delay when nothing runs under it: at once if it is idle, and otherwise after its last reader.
 func TestBrokenKeptLockEndsItsDelay(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s, sent, delay := regular(t, f, c, "idle", "a"), releases(f), WithLockDelay(time.Minute)
 		use(t, s, "idle", kept, delay)
 		f.with(func() { f.breakLock("idle", "a test") })
@@ -273,7 +273,7 @@ func TestBrokenKeptLockEndsItsDelay(t *testing.T) {
 }
 
 func TestOtherOptionsClaimAnew(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := regular(t, f, c, "a")
 		for i, opt := range []LockOption{kept, Shared(), WithLockDelay(time.Second), WithLockLabels(map[string]string{"k": "v"})} {
 			use(t, s, "a", kept, opt)
@@ -292,7 +292,7 @@ func TestOtherOptionsClaimAnew(t *testing.T) {
 }
 
 func TestOnlyTheNewestIdleLocksAreKept(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		for i := range maxIdleCachedLocks + 1 {
 			use(t, s, fmt.Sprint(i))
@@ -307,7 +307,7 @@ func TestOnlyTheNewestIdleLocksAreKept(t *testing.T) {
 
 // A server that ignores Or would grant all locks.
 func TestOrOnAnOlderServer(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.with(func() { f.released = true })
 		s := open(t, c)
 		take(t, s, "c")

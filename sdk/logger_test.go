@@ -47,7 +47,7 @@ level=INFO msg="campaigning again" pause=1.5s
 // A client logs its connections.
 func TestSlogHearsOfConnections(t *testing.T) {
 	var out bytes.Buffer
-	world(t, func(cfg *Config) {
+	withFakeCell(t, func(cfg *Config) {
 		cfg.Slog = slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	}, func(t *testing.T, _ *fakeCell, c *Client) {
 		if err := c.Close(); err != nil { // nothing writes afterwards

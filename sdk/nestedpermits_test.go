@@ -8,7 +8,7 @@ import (
 // Nested requests for one permit each pass the capacity 2. The cell's capacity decides how many of them fit.
 func TestNestedPermitsFollowAResize(t *testing.T) {
 	for _, capacity := range []int{2, 3, 8} {
-		world(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
+		withFakeCell(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
 			_, err := c.ResizeSemaphore(t.Context(), "x", capacity, "")
 			want(t, "resize", err, nil)
 			depth := 0
@@ -26,7 +26,7 @@ func TestNestedPermitsFollowAResize(t *testing.T) {
 }
 
 func TestReentrantPermitsWithTheNewCapacity(t *testing.T) {
-	world(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
 		s := open(t, c)
 		outer := take(t, s, "x", Permits(2, 2))
 		_, err := c.ResizeSemaphore(t.Context(), "x", 3, "")
@@ -40,7 +40,7 @@ func TestReentrantPermitsWithTheNewCapacity(t *testing.T) {
 
 // A resize to the capacity in use changes nothing at first, but must outlast the holders like any other resize.
 func TestResizeToTheCapacityInUseStaysInForce(t *testing.T) {
-	world(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
 		ctx, s := t.Context(), open(t, c)
 		l := take(t, s, "x", Permits(1, 1))
 		_, err := c.ResizeSemaphore(ctx, "x", 1, "")

@@ -22,7 +22,7 @@ func TestHandlesAndResizesBeforeAnUpgrade(t *testing.T) {
 	} {
 		for _, request := range []string{"Detach", "ResizeSemaphore"} {
 			t.Run(name+"/"+request, func(t *testing.T) {
-				world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+				withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 					l, began := take(t, open(t, c), "deploy"), time.Now()
 					everywhere(f, func(r *api.Request) fault {
 						if r.GetRenewHandle() == nil && r.GetResizeSemaphore() == nil || time.Since(began) >= tt.lasts {

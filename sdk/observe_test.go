@@ -41,7 +41,7 @@ func expect(t *testing.T, from <-chan string, want ...string) {
 }
 
 func TestObserve(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		early := make(chan string, 100)
@@ -79,7 +79,7 @@ func TestObserve(t *testing.T) {
 }
 
 func TestObserveTellsHowALeaderEnded(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := open(t, c), open(t, c)
 		one := lead(t, a, "e", "one")
 		next, stop := iter.Pull2(c.Observe(t.Context(), "e"))
@@ -113,7 +113,7 @@ func TestObserveTellsHowALeaderEnded(t *testing.T) {
 
 // Every change once and in order, though connections break again and again.
 func TestObserveOverReconnects(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		s := open(t, c)
@@ -145,7 +145,7 @@ func TestObserveOverReconnects(t *testing.T) {
 }
 
 func TestObservePrefixBeginsWithAll(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		s := open(t, c)
@@ -174,7 +174,7 @@ func TestObservePrefixBeginsWithAll(t *testing.T) {
 
 // A consumer that is slow gets everything, too.
 func TestObserveSlowly(t *testing.T) {
-	world(t, func(cfg *Config) { cfg.WatchBuffer = 2 }, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, func(cfg *Config) { cfg.WatchBuffer = 2 }, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		l := lead(t, s, "e", "0")
 		next, stop := iter.Pull2(c.Observe(t.Context(), "e"))
@@ -199,7 +199,7 @@ func TestObserveSlowly(t *testing.T) {
 }
 
 func TestObserveCompacted(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.with(func() { f.compact(5) })
 		for _, err := range c.Observe(t.Context(), "e", FromRevision(3)) {
 			want(t, "Observe", err, ErrCompacted)
@@ -213,7 +213,7 @@ func TestObserveCompacted(t *testing.T) {
 
 // The observer itself finds changes that the cell has left out.
 func TestObserveFindsGaps(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		one := lead(t, s, "e", "one")
 		next, stop := iter.Pull2(c.Observe(t.Context(), "e"))
@@ -247,7 +247,7 @@ func TestObserveFindsGaps(t *testing.T) {
 
 // An election that the cell has forgotten begins again, and its observer goes on.
 func TestObserveForgotten(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		told := make(chan string, 100)
 		go seen(c.ObservePrefix(t.Context(), "e"), told)
@@ -330,7 +330,7 @@ func TestAfter(t *testing.T) {
 }
 
 func TestLead(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var told []string
 		runs := 0
 		err := c.Lead(t.Context(), "e", func(ctx context.Context, token Token) error {
@@ -372,7 +372,7 @@ func TestLead(t *testing.T) {
 }
 
 func TestLeadStops(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		fatal := fmt.Errorf("the disk is full: %w", ErrStop)
 		if err := c.Lead(t.Context(), "e", func(context.Context, Token) error { return fatal }); err != fatal {
 			t.Errorf("Lead: %v, want %v", err, fatal)
@@ -419,7 +419,7 @@ func TestLeadStops(t *testing.T) {
 // A worker that fails at once does not keep the cell busy, and one that loses
 // its session stands again in a new one.
 func TestLeadPauses(t *testing.T) {
-	world(t, func(cfg *Config) { cfg.SessionTTL = time.Second }, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, func(cfg *Config) { cfg.SessionTTL = time.Second }, func(t *testing.T, f *fakeCell, c *Client) {
 		ctx := within(t, 5*time.Minute)
 		runs := 0
 		err := c.Lead(ctx, "e", func(context.Context, Token) error { runs++; return errors.New("no") })
@@ -460,7 +460,7 @@ func TestLeadPauses(t *testing.T) {
 
 // A panic of the function resigns on its way.
 func TestLeadPanics(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		func() {
 			defer func() {
 				if recover() == nil {
@@ -478,7 +478,7 @@ func TestLeadPanics(t *testing.T) {
 // The pages of what is observed are of one revision, and it may be compacted
 // between two of them.
 func TestObservePrefixOverCompactions(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		for i := range 5 { // three pages
 			lead(t, s, fmt.Sprintf("e/%d", i), "v")
@@ -514,7 +514,7 @@ func TestObservePrefixOverCompactions(t *testing.T) {
 // An observer that was not connected while the history was compacted continues if its
 // election is unchanged, and ends with ErrCompacted if not.
 func TestObserveAwayOverCompactions(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		lead(t, open(t, c), "e", "v")
 		next, stop := iter.Pull2(c.Observe(t.Context(), "e"))
 		defer stop()
@@ -548,7 +548,7 @@ func TestObserveAwayOverCompactions(t *testing.T) {
 // The observer gets a change that happens, and is compacted, while it reads the present
 // state.
 func TestObserveWhileItIsCompacted(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		lead(t, open(t, c), "e", "v")
 		everywhere(f, nth(1, fault{delay: 2 * time.Millisecond}, func(r *api.Request) bool {
 			if r.GetRange() == nil {

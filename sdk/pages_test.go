@@ -12,7 +12,7 @@ import (
 // TestRangePages: the keys of all pages are those of one revision, in order and up to the limit, and
 // the cell counts them once.
 func TestRangePages(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		const keys = 2*keyPageSize + 500
 		f.mu.Lock()
 		var names []string

@@ -101,7 +101,7 @@ func TestOptionPairs(t *testing.T) {
 
 // checkRejected checks that a pair is rejected in both orders, and that nothing stays behind.
 func checkRejected(t *testing.T, pair [2]string, options []LockOption, reason string) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		for range 2 {
 			err := c.Do(t.Context(), "b", func(ctx context.Context, _ Token) error {
 				if l, _ := HeldLock(ctx); pair[1] == "Proclaim" {

@@ -77,7 +77,7 @@ type ending struct {
 }
 
 func runPair(t *testing.T, pair [2]string, options []LockOption, latency time.Duration, run func(*pairScenario)) {
-	world(t, func(c *Config) { c.Endpoints = []string{subjectNode} }, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, func(c *Config) { c.Endpoints = []string{subjectNode} }, func(t *testing.T, f *fakeCell, c *Client) {
 		s := &pairScenario{T: t, cell: f, pair: pair, options: options, latency: latency, subject: c}
 		s.ctx, s.cancel = context.WithTimeout(t.Context(), time.Minute)
 		defer s.cancel()

@@ -8,7 +8,7 @@ import (
 
 // A session whose owner reports no progress ends while it holds something, and only then.
 func TestProgress(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c, WithStall(time.Minute))
 		time.Sleep(time.Hour) // as in a queue
 		l := take(t, s, "job")
@@ -40,7 +40,7 @@ func TestProgress(t *testing.T) {
 }
 
 func TestProgressBounds(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		_, err := c.NewSession(t.Context(), WithStall(-1))
 		want(t, "session", err, ErrInvalid)
 	})

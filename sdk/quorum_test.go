@@ -103,7 +103,7 @@ func TestLeavesStaleNode(t *testing.T) {
 			t.Run(faultName+"/"+clientName, func(t *testing.T) {
 				// The fault begins just after a probe, or just before the next one.
 				for _, idle := range []time.Duration{quorumInterval + 10*time.Millisecond, 2*quorumInterval - 10*time.Millisecond} {
-					world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+					withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 						change, learned := start(t, f, c)
 						time.Sleep(idle)
 						f.with(func() { fault(f); change() })
@@ -119,7 +119,7 @@ func TestLeavesStaleNode(t *testing.T) {
 }
 
 func TestLeavesStaleNodeBehindLoadBalancer(t *testing.T) {
-	world(t, func(cfg *Config) {
+	withFakeCell(t, func(cfg *Config) {
 		dial, backends, next := cfg.Dial, cfg.Endpoints, -1
 		cfg.Endpoints = []string{"balancer:1"}
 		cfg.Dial = func(ctx context.Context, _ string) (net.Conn, error) {
@@ -153,7 +153,7 @@ func TestWatchReportsDisconnect(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 				watch, observer := logWatch(t, c), &watchLog{}
 				go func() {
 					for range c.Observe(t.Context(), "e", observer.option()) {
@@ -182,7 +182,7 @@ func TestWatchReportsDisconnect(t *testing.T) {
 }
 
 func TestLeaderChangeDisturbsNoWatch(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		l := logWatch(t, c)
 		for endpoint := range f.nodes {
 			f.hook(endpoint, func(r *api.Request) fault { // every probe meets an election
@@ -204,7 +204,7 @@ func TestLeaderChangeDisturbsNoWatch(t *testing.T) {
 }
 
 func TestQuorumProbes(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		time.Sleep(quorumInterval / 2)
 		s := open(t, c)
 		time.Sleep(time.Minute)

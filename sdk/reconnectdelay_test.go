@@ -25,7 +25,7 @@ func TestReconnectDelayIsLimited(t *testing.T) {
 		{name: "no session"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			world(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
+			withFakeCell(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
 				if tc.ttl != 0 {
 					open(t, c, WithTTL(tc.ttl))
 				}
@@ -52,7 +52,7 @@ func TestReleaseEndsReconnectDelay(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for range 10 { // The delay is random.
-				world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+				withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 					s := open(t, c)
 					lock, err := s.Lock(t.Context(), "x")
 					if err != nil {
@@ -75,7 +75,7 @@ func TestReleaseEndsReconnectDelay(t *testing.T) {
 }
 
 func TestReleaseInFlightSkipsReconnectDelay(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		lock, err := s.Lock(t.Context(), "x")
 		if err != nil {
@@ -98,7 +98,7 @@ func TestReleaseInFlightSkipsReconnectDelay(t *testing.T) {
 
 func TestReconnectDelayIsNotReportedAsOutage(t *testing.T) {
 	for range 20 { // The delay is random.
-		world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 			s := open(t, c)
 			watch := logWatch(t, c)
 			time.Sleep(minStableConnTime)

@@ -9,7 +9,7 @@ import (
 
 // A function that enters a lock and passes on the holder's context, not that of its own lock, does not wait for itself.
 func TestReentrantNestsOnOneGoroutine(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		ctx := take(t, s, "a").Context()
 		var enter func(depth int) error
@@ -32,7 +32,7 @@ func TestReentrantNestsOnOneGoroutine(t *testing.T) {
 
 // The wait for a turn ends as the wait for a lock does. TestOptionPairs checks that siblings exclude each other.
 func TestReentrantWaitForATurn(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		ctx := take(t, s, "a").Context()
 		first, err := s.Lock(ctx, "a", Reentrant())
@@ -54,7 +54,7 @@ func TestReentrantWaitForATurn(t *testing.T) {
 }
 
 func TestReentrantReadersEnterTogether(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		ctx := take(t, s, "a", Shared()).Context()
 		for range 2 {
@@ -65,7 +65,7 @@ func TestReentrantReadersEnterTogether(t *testing.T) {
 
 // Inner locks of one goroutine can be released in any order. Siblings wait for the last of them.
 func TestReentrantReleasesOutOfOrder(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		ctx := take(t, s, "a").Context()
 		var inner []*Lock

@@ -15,7 +15,7 @@ func TestRenewedCredential(t *testing.T) {
 			return "token", nil
 		}
 	}
-	world(t, withCredential, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, withCredential, func(t *testing.T, f *fakeCell, c *Client) {
 		f.mu.Lock()
 		f.credential, f.lasts = "token", 600_000
 		f.mu.Unlock()
@@ -48,7 +48,7 @@ func TestRenewedCredential(t *testing.T) {
 func TestCredentialExpires(t *testing.T) {
 	told := make(chan time.Time, 9)
 	withHook := func(c *Config) { c.CredentialExpires = func(at time.Time) { told <- at } }
-	world(t, withHook, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, withHook, func(t *testing.T, f *fakeCell, c *Client) {
 		for i, x := range []struct {
 			soon bool
 			want int

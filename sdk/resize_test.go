@@ -8,7 +8,7 @@ import (
 
 // TestResizeSemaphore checks what waiters, holders and readers see of a resize.
 func TestResizeSemaphore(t *testing.T) {
-	world(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
 		ctx, s := t.Context(), open(t, c)
 		request := func(permits int) <-chan error {
 			result := make(chan error, 1)

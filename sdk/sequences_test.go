@@ -55,9 +55,9 @@ func inGoroutines(t *testing.T, n int, f func(i int) error) {
 	}
 }
 
-// lateWorld is world with responses that come late, so that many requests are under way at once.
-func lateWorld(t *testing.T, test func(t *testing.T, f *fakeCell, c *Client)) {
-	world(t, func(c *Config) { c.Endpoints = c.Endpoints[:1] }, func(t *testing.T, f *fakeCell, c *Client) {
+// withDelayedCell is like withFakeCell, but delays the responses, so that many requests are in flight at once.
+func withDelayedCell(t *testing.T, test func(t *testing.T, f *fakeCell, c *Client)) {
+	withFakeCell(t, func(c *Config) { c.Endpoints = c.Endpoints[:1] }, func(t *testing.T, f *fakeCell, c *Client) {
 		f.with(func() { f.nodes["n1:1"].slow = 10 * time.Millisecond })
 		test(t, f, c)
 	})
@@ -71,7 +71,7 @@ func TestBurstStaysWithinTheRememberedResponses(t *testing.T) {
 	}
 	for name, opts := range map[string][]LockOption{"plain": nil, "background release": {BackgroundRelease()}} {
 		t.Run(name, func(t *testing.T) {
-			lateWorld(t, func(t *testing.T, f *fakeCell, c *Client) {
+			withDelayedCell(t, func(t *testing.T, f *fakeCell, c *Client) {
 				inGoroutines(t, n, func(i int) error {
 					if err := c.Do(t.Context(), fmt.Sprint("first/", i), doNothing, opts...); err != nil {
 						return err
@@ -89,7 +89,7 @@ func TestBurstStaysWithinTheRememberedResponses(t *testing.T) {
 // Cancellations of claims that are queued, under way or still held back leave nothing behind, and block nothing.
 func TestBurstOfCancellations(t *testing.T) {
 	for _, after := range []time.Duration{0, time.Second} {
-		lateWorld(t, func(t *testing.T, f *fakeCell, c *Client) {
+		withDelayedCell(t, func(t *testing.T, f *fakeCell, c *Client) {
 			take(t, open(t, c), "busy")
 			want(t, "first call", c.Do(t.Context(), "free", doNothing), nil)
 			ctx := within(t, after+time.Millisecond)
@@ -112,7 +112,7 @@ func TestBurstOfCancellations(t *testing.T) {
 
 // Commands that the cell delays, as under a request quota, neither fail nor hold up releases.
 func TestBurstUnderAQuota(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s, start, admitted := open(t, c), time.Now(), 0
 		f.hook("n1:1", func(r *api.Request) fault {
 			if !isAcquire(r) {
@@ -139,7 +139,7 @@ func TestBurstUnderAQuota(t *testing.T) {
 func TestBurstOfLargeResponses(t *testing.T) {
 	const n = 50
 	for _, reconnect := range []bool{false, true} {
-		lateWorld(t, func(t *testing.T, f *fakeCell, c *Client) {
+		withDelayedCell(t, func(t *testing.T, f *fakeCell, c *Client) {
 			s := open(t, c)
 			f.with(func() { f.put(strings.Repeat("x", 200<<10), "large") })
 			if reconnect {
@@ -172,14 +172,14 @@ func TestClaimsThatEndWhileTheClientIsAway(t *testing.T) {
 		"at most": {AtMost(10 * time.Millisecond), ErrHoldExpired},
 	} {
 		t.Run(name, func(t *testing.T) {
-			world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 				holder, s := open(t, c, WithTTL(time.Hour)), open(t, c, WithTTL(time.Hour))
 				take(t, holder, "busy")
 				var results []<-chan error
 				for range n {
 					results = append(results, waiting(t.Context(), s, "busy", tt.option))
 				}
-				away(f, 20*time.Second, func() {
+				whileDisconnected(f, 20*time.Second, func() {
 					if tt.wanted == ErrHoldExpired {
 						f.end(holder.ID())
 					}

@@ -14,7 +14,7 @@ import (
 )
 
 func TestSessionLivesOn(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c, WithTTL(MinTTL))
 		l := take(t, s, "job")
 		time.Sleep(time.Minute)
@@ -30,7 +30,7 @@ func TestSessionLivesOn(t *testing.T) {
 // The deadline counts from sending: nine tenths of the time to live after the
 // last acknowledged keep-alive was sent, and before the cell lets go.
 func TestHolderKnowsFirst(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c, WithTTL(9*time.Second))
 		l := take(t, s, "job")
 		var states []State
@@ -73,7 +73,7 @@ func TestHolderKnowsFirst(t *testing.T) {
 
 // An acknowledgement that was long under way does not count from its arrival.
 func TestDeadlineCountsFromSending(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		start := time.Now()
 		s := open(t, c, WithTTL(9*time.Second))
 		f.hook("n1:1", func(r *api.Request) fault {
@@ -92,7 +92,7 @@ func TestDeadlineCountsFromSending(t *testing.T) {
 // A claim that waits for long does not keep the cell from forgetting the
 // replies of those after it.
 func TestLongWaiterHoldsUpNoAcknowledgements(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		held := take(t, s, "long")
 		got := make(chan *Lock, 1)
@@ -125,7 +125,7 @@ func TestLongWaiterHoldsUpNoAcknowledgements(t *testing.T) {
 // fired yet.
 func TestSuspendedMachine(t *testing.T) {
 	var suspended atomic.Int64
-	world(t, func(c *Config) {
+	withFakeCell(t, func(c *Config) {
 		now := c.Now
 		c.Now = func() time.Duration { return now() + time.Duration(suspended.Load()) }
 	}, func(t *testing.T, f *fakeCell, c *Client) {
@@ -143,7 +143,7 @@ func TestSuspendedMachine(t *testing.T) {
 // A grant that arrives after the session's own deadline is not handed out.
 func TestLateGrantIsNotHandedOut(t *testing.T) {
 	var suspended atomic.Int64
-	world(t, func(c *Config) {
+	withFakeCell(t, func(c *Config) {
 		now := c.Now
 		c.Now = func() time.Duration { return now() + time.Duration(suspended.Load()) }
 	}, func(t *testing.T, f *fakeCell, c *Client) {
@@ -162,7 +162,7 @@ func TestLateGrantIsNotHandedOut(t *testing.T) {
 // TestEndsItsOwnCalls: a session that is lost ends the calls that were made in it
 // and no others, of which a client of many sessions has many.
 func TestEndsItsOwnCalls(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := open(t, c), open(t, c)
 		f.hook("n1:1", func(r *api.Request) fault { return fault{lose: r.GetAcquire() != nil} })
 		var over []string
@@ -198,7 +198,7 @@ func TestEndsItsOwnCalls(t *testing.T) {
 }
 
 func TestReasonsAreTyped(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := open(t, c), open(t, c)
 		la := take(t, a, "a")
 		if err := c.EndSession(t.Context(), a.ID(), "maintenance"); err != nil {
@@ -243,7 +243,7 @@ func TestReasonsAreTyped(t *testing.T) {
 
 // Closing a session that has expired returns at once.
 func TestCloseOfWhatExpired(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		f.unplug()
 		<-s.Done()
@@ -257,7 +257,7 @@ func TestCloseOfWhatExpired(t *testing.T) {
 }
 
 func TestKeepAlivesAreBatched(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		for range 100 {
 			open(t, c)
 		}
@@ -277,7 +277,7 @@ func TestKeepAlivesAreBatched(t *testing.T) {
 
 // A node that answers and acknowledges nothing may be cut off from the others.
 func TestLeavesANodeThatAcknowledgesNothing(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		f.with(func() { f.nodes["n1:1"].deaf = true })
 		time.Sleep(30 * time.Second)
@@ -296,7 +296,7 @@ func TestLeavesANodeThatAcknowledgesNothing(t *testing.T) {
 // them: as slow as the whole cell has become, another node would be no better, and
 // what is under way would be lost.
 func TestSlowAnswersLoseNoSession(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c, WithTTL(500*time.Millisecond))
 		time.Sleep(5 * time.Second)
 		for _, slow := range []time.Duration{100, 150, 200, 250} {
@@ -327,7 +327,7 @@ func TestSlowAnswersLoseNoSession(t *testing.T) {
 // session would not outlive the two answers that the next one takes.
 func TestMoveLosesNoSession(t *testing.T) {
 	for i := range 12 { // at any time between two keep-alives
-		world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 			s := open(t, c, WithTTL(500*time.Millisecond))
 			time.Sleep(time.Second + time.Duration(i)*14*time.Millisecond)
 			f.with(func() {
@@ -355,7 +355,7 @@ func TestMoveLosesNoSession(t *testing.T) {
 // A node that gets slower and slower, while the others are well, is left before it
 // costs the session its life.
 func TestLeavesANodeThatGetsSlower(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c, WithTTL(500*time.Millisecond))
 		for slow := range 400 {
 			f.with(func() { f.nodes["n1:1"].slow = time.Duration(slow) * time.Millisecond })
@@ -375,7 +375,7 @@ func TestLeavesANodeThatGetsSlower(t *testing.T) {
 // That the session is over is no sign that the node it was lost on is well: the
 // client goes to the one that it has found meanwhile.
 func TestLeavesTheNodeThatLostTheSession(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c, WithTTL(500*time.Millisecond))
 		f.with(func() {
 			f.nodes["n1:1"].deaf = true
@@ -394,7 +394,7 @@ func TestLeavesTheNodeThatLostTheSession(t *testing.T) {
 // While no other node can be reached, a suspect one goes on being used, and the
 // client can be closed at once.
 func TestDoubtsTheOnlyNode(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c, WithTTL(500*time.Millisecond))
 		f.with(func() {
 			f.nodes["n1:1"].deaf, f.nodes["n2:1"].down, f.nodes["n3:1"].down = true, true, true
@@ -429,7 +429,7 @@ func TestDoubtsTheOnlyNode(t *testing.T) {
 // shortest TTL.
 func TestLeavesTwoNodesInTime(t *testing.T) {
 	for i := range 10 { // at any time between two keep-alives
-		world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 			s := open(t, c, WithTTL(500*time.Millisecond))
 			time.Sleep(time.Second + time.Duration(i)*17*time.Millisecond)
 			f.with(func() { f.nodes["n1:1"].deaf, f.nodes["n2:1"].mute = true, true })
@@ -449,7 +449,7 @@ func TestLeavesTwoNodesInTime(t *testing.T) {
 // A keep-alive that was lost with the leader is sent again as soon as there is another
 // leader.
 func TestKeepAliveAgainWhenTheLeaderChanges(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		start := time.Now()
 		s := open(t, c, WithTTL(9*time.Second))
 		f.with(func() { f.nodes["n1:1"].deaf = true })
@@ -472,7 +472,7 @@ func TestKeepAliveAgainWhenTheLeaderChanges(t *testing.T) {
 }
 
 func TestAbandonedOpeningIsClosed(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.hook("n1:1", func(r *api.Request) fault { return fault{loseReply: r.GetOpenSession() != nil} })
 		_, err := c.NewSession(within(t, 100*time.Millisecond))
 		want(t, "NewSession", err, context.DeadlineExceeded)
@@ -490,7 +490,7 @@ func TestAbandonedOpeningIsClosed(t *testing.T) {
 // An opening that took almost as long as the session lives proves itself
 // before it is handed out.
 func TestSlowOpeningProvesItself(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		until := time.Now().Add(1200 * time.Millisecond)
 		for _, e := range []string{"n1:1", "n2:1", "n3:1"} {
 			f.hook(e, func(r *api.Request) fault {
@@ -512,7 +512,7 @@ func TestSlowOpeningProvesItself(t *testing.T) {
 }
 
 func TestSessionOptionsAreChecked(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		for _, o := range []SessionOption{
 			WithTTL(499 * time.Millisecond), WithTTL(24*time.Hour + 1), WithTTL(time.Second + 1),
 			WithLabels(map[string]string{"": "x"}),
@@ -533,7 +533,7 @@ func TestSessionOptionsAreChecked(t *testing.T) {
 }
 
 func TestDo(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		boom := errors.New("boom")
 		var tokens []Token
 		for _, result := range []error{nil, boom} {
@@ -586,7 +586,7 @@ func TestDo(t *testing.T) {
 // Calls that wait for the shared session get the error of its opening and do not try
 // again, unless the opening failed because the context of its caller ended.
 func TestSharedSessionIsRefused(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		const n = 50
 		opens := 0
 		hook := func(r *api.Request) fault {
@@ -625,7 +625,7 @@ func TestSharedSessionIsRefused(t *testing.T) {
 }
 
 func TestManyLocksAtOnce(t *testing.T) {
-	world(t, func(c *Config) { c.MaxPending = 16 }, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, func(c *Config) { c.MaxPending = 16 }, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		done := make(chan error)
 		inside := atomic.Int32{}

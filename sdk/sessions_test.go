@@ -14,7 +14,7 @@ import (
 // frames of their keep-alives, and none is lost for it.
 func TestBeatsGoTogether(t *testing.T) {
 	const n, slots, ttl = 1100, 2, 10 * time.Second
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var all []*Session
 		for range n {
 			all = append(all, open(t, c, WithTTL(ttl)))
@@ -51,7 +51,7 @@ func TestBeatsGoTogether(t *testing.T) {
 // stood still or a connection that was broken, do not go together for ever.
 func TestBeatsPartAgain(t *testing.T) {
 	const n, slots, ttl = 2100, 4, 10 * time.Second
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		for range n {
 			open(t, c, WithTTL(ttl))
 		}
@@ -80,7 +80,7 @@ func TestBeatsPartAgain(t *testing.T) {
 // TestAgenda: the heap knows each session once, with what falls due first in
 // front, whatever is opened, lost and moved.
 func TestAgenda(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var all []*Session
 		for i := range 40 {
 			all = append(all, open(t, c, WithTTL(MinTTL+time.Duration(i%7)*time.Second)))
@@ -150,7 +150,7 @@ func BenchmarkTend(b *testing.B) {
 // A release in the background and the claim that follows it travel in one frame. One that is waited for cannot.
 func TestReleaseSharesAFrame(t *testing.T) {
 	for _, opts := range [][]LockOption{nil, {BackgroundRelease()}} {
-		world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 			s := open(t, c)
 			synctest.Wait()
 			f.with(func() { f.nodes["n1:1"].frames = nil })

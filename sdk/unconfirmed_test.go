@@ -45,7 +45,7 @@ func TestOnlyAHarmlessClaimOpensASession(t *testing.T) {
 		"preemption":          {[]SessionOption{WithFirstCampaign("x", nil, WithPreemption())}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 				everywhere(f, func(r *api.Request) fault { return fault{loseReply: isOpen(r)} })
 				_, err := c.NewSession(within(t, 100*time.Millisecond), tt.opts...)
 				want(t, "open", err, context.DeadlineExceeded)
@@ -75,7 +75,7 @@ func TestFailedClaimIsCancelled(t *testing.T) {
 			t.Run(name+"/"+kind, func(t *testing.T) {
 				// The client stays on one node, whose cell keeps hearing the keep-alives.
 				oneNode := func(c *Config) { c.Endpoints, c.SilenceTimeout = c.Endpoints[:1], time.Hour }
-				world(t, oneNode, func(t *testing.T, f *fakeCell, c *Client) {
+				withFakeCell(t, oneNode, func(t *testing.T, f *fakeCell, c *Client) {
 					claim := func(ctx context.Context, s *Session, opt ClaimOption) (err error) {
 						if kind == "lock" {
 							_, err = s.Lock(ctx, "x", opt)
@@ -109,7 +109,7 @@ func TestFailedClaimIsCancelled(t *testing.T) {
 
 // The end of a session does not waive the minimum hold time of a grant that its caller never received.
 func TestExpiryDoesNotConfirmACancellation(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		everywhere(f, func(r *api.Request) fault {
 			return fault{loseReply: r.GetAcquire() != nil, lose: r.GetCancelClaim() != nil}
@@ -123,7 +123,7 @@ func TestExpiryDoesNotConfirmACancellation(t *testing.T) {
 }
 
 func TestFailedClaimWithDefaultOptionsKeepsItsError(t *testing.T) {
-	world(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
 		take(t, open(t, c), "x")
 		_, err := open(t, c).Lock(within(t, time.Second), "x")
 		if want(t, "lock", err, context.DeadlineExceeded); errors.As(err, new(*UnconfirmedError)) {
@@ -133,7 +133,7 @@ func TestFailedClaimWithDefaultOptionsKeepsItsError(t *testing.T) {
 }
 
 func TestLeadReportsAnUnconfirmedWithdrawal(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		everywhere(f, func(r *api.Request) fault { return fault{loseReply: r.GetCampaign() != nil} })
 		err := c.Lead(within(t, time.Second), "x", func(context.Context, Token) error { return nil }, AtLeast(time.Hour))
 		wantUnconfirmed(t, err, time.Hour)
@@ -162,7 +162,7 @@ func givesUp(r *api.Request) bool {
 func TestDetachWaitsForEarlierReleases(t *testing.T) {
 	for name, giveUp := range givingUp {
 		t.Run(name, func(t *testing.T) {
-			world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 				s := open(t, c, WithTTL(time.Minute))
 				l := take(t, s, "y")
 				loseUntil(f, 3*time.Second, givesUp)
@@ -185,7 +185,7 @@ func TestDetachWaitsForEarlierReleases(t *testing.T) {
 func TestCloseNoWaitWaitsForEarlierReleases(t *testing.T) {
 	for name, giveUp := range givingUp {
 		t.Run(name, func(t *testing.T) {
-			world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 				s := open(t, c, WithTTL(time.Minute))
 				loseUntil(f, 3*time.Second, givesUp)
 				giveUp(t, s)
@@ -203,7 +203,7 @@ func TestCloseNoWaitWaitsForEarlierReleases(t *testing.T) {
 }
 
 func TestFailedDetachNamesTheRaisedTTL(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		l := take(t, s, "x")
 		everywhere(f, func(r *api.Request) fault { return fault{loseReply: r.GetRenewHandle() != nil, lose: givesUp(r)} })
@@ -215,7 +215,7 @@ func TestFailedDetachNamesTheRaisedTTL(t *testing.T) {
 }
 
 func TestDiscardWaivesTheMinimumHoldTime(t *testing.T) {
-	world(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
 		ctx, s := t.Context(), open(t, c)
 		l := take(t, s, "x", AtLeast(time.Hour))
 		want(t, "discard", l.Discard(ctx), nil)
@@ -239,7 +239,7 @@ func TestDiscardWaivesTheMinimumHoldTime(t *testing.T) {
 
 // A release that the cell rejects leaves the lock to the end of the session, which must then be neither skipped nor put off.
 func TestRejectedReleaseIsNotForgotten(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c, WithTTL(time.Hour))
 		x, y := take(t, s, "x"), take(t, s, "y")
 		everywhere(f, func(r *api.Request) fault {

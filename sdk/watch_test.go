@@ -24,7 +24,7 @@ func put(t *testing.T, c *Client, key string) uint64 {
 // A watch sees every change once and in order, though its connection breaks
 // again and again.
 func TestWatchResumes(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := open(t, c)
 		put := func(key string) uint64 { // exactly once, whatever breaks
 			res, err := s.Txn(t.Context(), Txn{Then: []Op{PutOp(key, nil)}})
@@ -72,7 +72,7 @@ func TestWatchResumes(t *testing.T) {
 }
 
 func TestWatchFromNowMissesNothingOnceInPlace(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		put(t, c, "a")
 		inPlace, events := make(chan struct{}), make(chan Event, 10)
 		go func() {
@@ -111,7 +111,7 @@ func TestWatchFromNowMissesNothingOnceInPlace(t *testing.T) {
 }
 
 func TestWatchTellsOfLaggingAndGoesOn(t *testing.T) {
-	world(t, func(c *Config) { c.WatchBuffer = 4 }, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, func(c *Config) { c.WatchBuffer = 4 }, func(t *testing.T, f *fakeCell, c *Client) {
 		step, seen, lagged := make(chan struct{}), 0, 0
 		done := make(chan struct{})
 		go func() {
@@ -161,7 +161,7 @@ func TestWatchTellsOfLaggingAndGoesOn(t *testing.T) {
 // A revision too large for one response comes in parts. It is yielded as a
 // whole, also when the connection breaks between two parts.
 func TestWatchYieldsWholeRevisions(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.with(func() { f.partsOf = 2 })
 		batches := make(chan Batch, 10)
 		go func() {
@@ -210,7 +210,7 @@ func TestLockOf(t *testing.T) {
 }
 
 func TestWatchEndsWithAReason(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		put(t, c, "a")
 		f.with(func() { f.compact(3) })
 		var last error
@@ -231,7 +231,7 @@ func TestWatchEndsWithAReason(t *testing.T) {
 }
 
 func TestKeys(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		_, err := c.Get(t.Context(), "a")
 		want(t, "Get", err, ErrNotFound)
 		rev := put(t, c, "a")
@@ -275,7 +275,7 @@ func TestPrefix(t *testing.T) {
 
 // A watch from an old revision without a change in its range reports that everything was delivered, also when no new change comes.
 func TestQuietWatch(t *testing.T) {
-	world(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var last uint64
 		f.with(func() {
 			for range 5 {
