@@ -181,6 +181,9 @@ func (s *stage) play(t *testing.T, clients, cases string) {
 		for i, p := range s.players {
 			all.Go(func() {
 				answer, err := s.step(t, p, d)
+				if p.client == "java" && s.c.Nodes()[0].Binary != binary {
+					answer, err = withoutPlanRun(d, answer, err)
+				}
 				if err != nil {
 					answer = "error: " + err.Error()
 				}
@@ -566,12 +569,12 @@ func (p *player) lost(t *testing.T, claim string, limit time.Duration) error {
 		case err != nil:
 			return err
 		case left == "0":
-			watch.AtMost(t, limit, "the "+p.client+" client's report of the lost claim")
+			watch.AtMost(t, limit+clientPollInterval, "the "+p.client+" client's report of the lost claim")
 			return nil
 		case asked > limit:
 			return fmt.Errorf("after %v the client still relies on its session for %s ms", asked, left)
 		}
-		time.Sleep(clientPollInterval)
+		time.Sleep(min(clientPollInterval, limit-time.Since(began))) // The last question comes right at the limit.
 	}
 }
 

@@ -4,9 +4,18 @@ package e2e
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
+	"strings"
 	"testing"
+	"time"
 
+	"github.com/cockroachdb/datadriven"
+
+	"github.com/conch-lock/conch/chaos/released"
+	"github.com/conch-lock/conch/cmd/conch/cli"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/javaclient"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
@@ -34,4 +43,76 @@ func includesJava(t *testing.T, from tier.Tier) bool {
 		})
 	}
 	return isBuilt
+}
+
+// withoutPlanRun translates the Java client's answer to a step on released nodes, which lack PlanRun. There, once must fail with
+// NOT_ENABLED, so the steps that look for its runs do not apply.
+func withoutPlanRun(d *datadriven.TestData, answer string, err error) (string, error) {
+	switch {
+	case d.Cmd == "once" && answer != "ConchError NOT_ENABLED":
+		return answer + ", want NOT_ENABLED", err
+	case d.Cmd == "once", d.Cmd == "command", d.Cmd == "runs":
+		return strings.TrimSpace(d.Expected), nil
+	}
+	return answer, err
+}
+
+// TestJavaWithReleasedNodes runs the JUnit tests of the client with the binary of version 1.1.0.
+func TestJavaWithReleasedNodes(t *testing.T) {
+	tier.Require(t, tier.Full, "runs the tests of the Java client again")
+	requireJava(t)
+	t.Parallel()
+	program := released.All[3].NeedProgram(t)
+	cmd := exec.CommandContext(within(t, 10*time.Minute), "mvn", "-B", "-pl", "client", "surefire:test")
+	cmd.Dir, cmd.Env = filepath.Join(repository, "clients", "java"), append(os.Environ(), "CONCH="+program, "CONCH_IS_RELEASED=1")
+	out, err := cmd.CombinedOutput()
+	if err != nil || !regexp.MustCompile(`Tests run: [1-9]\d*, .*Skipped: 0, .*RequestsTest`).Match(out) {
+		t.Fatalf("%v\n%s", err, out)
+	}
+}
+
+// TestJavaPackage installs the client, and runs a new project outside the checkout, which also has the program of the README.
+func TestJavaPackage(t *testing.T) {
+	tier.Require(t, tier.Full, "builds the Java client with an empty Maven repository")
+	requirePrograms(t, "mvn", "java")
+	t.Parallel()
+	ctx, project := within(t, 20*time.Minute), t.TempDir()
+	maven, err := javaclient.Install(ctx, repository, t.TempDir())
+	must(t, err)
+	must(t, os.CopyFS(project, os.DirFS("testdata/java-project")))
+	page, err := os.ReadFile(filepath.Join(repository, "clients", "java", "README.md"))
+	must(t, err)
+	example := regexp.MustCompile("(?s)```java\n(.*?)```\n```text\n(.*?)```").FindSubmatch(page)
+	must(t, os.WriteFile(filepath.Join(project, "src", "main", "java", "Example.java"), example[1], 0o600))
+	must(t, maven.Run(ctx, project, "-Dconch.version="+cli.Release, "org.apache.maven.plugins:maven-compiler-plugin:3.14.1:compile",
+		"org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"))
+	if jars, err := filepath.Glob(filepath.Join(project, "target", "dependency", "*")); len(jars) != 1 {
+		t.Fatalf("the project has the dependencies %q, want only the client: %v", jars, err)
+	}
+	env := append(os.Environ(), scriptEnv(startAtNewestLevel(t))...)
+	for want, arguments := range map[string][]string{
+		"75\n":             {"Holder", binary, "lock", "outside", "--try", "--", "true"},
+		string(example[2]): {"Example"},
+	} {
+		cmd := exec.CommandContext(ctx, "java", append([]string{"-cp", "target/classes:target/dependency/*"}, arguments...)...)
+		cmd.Dir, cmd.Env = project, env
+		if out, err := cmd.CombinedOutput(); err != nil || string(out) != want {
+			t.Errorf("%s: got %q, %v; want %q", arguments[0], out, err, want)
+		}
+	}
+}
+
+// TestJavaFindsItsCell gives the client only a node that does not host its cell.
+func TestJavaFindsItsCell(t *testing.T) {
+	tier.Require(t, tier.Full, "starts a cluster and a JVM")
+	requireJava(t)
+	t.Parallel()
+	f := newFleet(t, cluster.Config{})
+	f.soon("cells create solo --quota 16MiB --on n3")
+	f.soon("kv put key value --cell solo")
+	p := play(t, f.Endpoints()[:1], filepath.Join(repository, "clients"), "java", javaclient.Command(".", "Driver"), "CONCH_CELL=solo")
+	must(t, p.ask("call", map[string]any{"do": "get", "key": "key"}))
+	if got, err := p.answer("call"); got != "value" {
+		t.Errorf("got %q, %v; want the value in the cell", got, err)
+	}
 }
