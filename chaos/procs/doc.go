@@ -13,7 +13,7 @@
 //
 //  1. Clients run the workloads: contended, shared and cached locks, semaphores, try-locks, abandoned waits,
 //     sessions with a TTL of 500 ms, elections, keys and transactions. Some clients stay with one node, some
-//     follow the leader, and some are separate processes, including the Python and Node clients. An operator
+//     follow the leader, and some are separate processes, including the Python, Node and Java clients. An operator
 //     breaks locks, removes election leaders, transfers leadership and ends sessions. Watchers and observers
 //     follow all changes while the history is compacted. Everything is recorded. Short-lived conch lock and
 //     conch once calls with default flags, in a second cell, must succeed

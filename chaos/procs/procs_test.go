@@ -48,7 +48,7 @@ func shortRun(t *testing.T, binary, requiredFault string) {
 	want := workload{operations: 300, revisions: 200, writes: 50, faultKinds: 3, fault: requiredFault}
 	cfg := config{
 		length: 12 * time.Second, minimum: want, seed: 5, nodes: 3, arrival: 400 * time.Millisecond, most: 4, calm: 10 * time.Second,
-		binary: binary, dir: t.TempDir(), out: &out,
+		binary: binary, dir: t.TempDir(), out: &out, withoutJava: true,
 	}
 	if err := networkLacks(); err != nil {
 		if os.Getenv(requireNetwork) != "" {

@@ -22,6 +22,7 @@ import (
 	"github.com/conch-lock/conch/chaos/overlay"
 	"github.com/conch-lock/conch/chaos/recorder"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/javaclient"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -42,6 +43,8 @@ type config struct {
 	report   string // a file for what was done and found; empty: none
 	out      io.Writer
 	minimum  workload // extends the run beyond length until this much has happened
+
+	withoutJava bool // the start of the JVMs would take up much of a short test
 }
 
 // workload is an amount of work that a run has done.
@@ -272,7 +275,13 @@ func (r *runner) employ() error {
 	if err != nil {
 		return err
 	}
-	for _, c := range foreignClients {
+	clients := foreignClients
+	if err := javaclient.Check(filepath.Join(root, "clients")); err != nil {
+		r.say("the client for java is left out: %v", err)
+	} else if !r.cfg.withoutJava {
+		clients = append(slices.Clone(clients), foreignClient{"java", javaclient.Command("clients", "ChaosClient")})
+	}
+	for _, c := range clients {
 		if _, err := exec.LookPath(c.program[0]); err != nil {
 			r.say("the client for %s is left out: %v", c.language, err)
 			continue

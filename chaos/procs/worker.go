@@ -157,11 +157,14 @@ type process struct {
 	done chan struct{}
 }
 
-// foreignClients are those in other languages. Their programs are below the root of the source.
-var foreignClients = []struct {
+// foreignClient is a client in another language. Its program is below the root of the source.
+type foreignClient struct {
 	language recorder.Job // what it does is up to the program
 	program  []string
-}{
+}
+
+// foreignClients need no build. The Java client joins them once it is built.
+var foreignClients = []foreignClient{
 	{"python", []string{"python3", "-B", "chaos/procs/client.py"}},
 	{"node", []string{"node", "chaos/procs/client.mjs"}},
 }
