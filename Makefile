@@ -23,7 +23,7 @@ package release: GOFLAGS := $(USER_GOFLAGS)
 .PHONY: help build examples test full vet staticcheck check-tidy lint-other page-types npm-tools compat-clients \
 	demo-binaries demo demo-cut example-batchjob example-campaign example-cronleader example-fencedwriter \
 	example-backup example-shards example-terraform example-postgres example-fencedjob \
-	full-chaos chaos bench microbench pictures package release generate python-client node-client java-client clean
+	full-chaos chaos bench microbench pictures package release generate python-client node-client java-client java-all clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-22s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -67,9 +67,12 @@ page-types: npm-tools ## check the types of the web UI and the Node client, and 
 	node tools/page/build-client.mjs --check
 
 # The options make Maven's short run cheaper. With CONCH, the tests start nodes of that binary.
-java-client: build ## build, lint and test the Java client; needs JDK 17 and Maven
+java-client: ## build, lint and test the Java client; needs JDK 17 and Maven
+java-all: ## the same with its adapters
+java-client java-all: build
 	@command -v mvn >/dev/null || { echo "mvn is missing: install a JDK and Maven"; exit 1; }
-	cd clients/java && CONCH=$(CURDIR)/$(BIN)/conch MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC $$MAVEN_OPTS" mvn -B -q verify
+	cd clients/java && CONCH=$(CURDIR)/$(BIN)/conch MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC $$MAVEN_OPTS" mvn -B -q verify \
+		$(if $(filter java-client,$@),-pl client)
 
 npm-tools: tools/page/node_modules
 

@@ -12,7 +12,9 @@ import (
 )
 
 // javaModules lists the Maven modules below clients/java. The first is the parent, which has only a POM.
-var javaModules = []struct{ dir, artifact string }{{".", "conch-parent"}, {"client", "conch-client"}}
+var javaModules = []struct{ dir, artifact string }{
+	{".", "conch-parent"}, {"client", "conch-client"}, {"shedlock", "conch-shedlock"}, {"spring-integration", "conch-spring-integration"},
+}
 
 // javaClient makes the jars of the Java client, with their sources and POMs.
 func javaClient(r *results, source string) error {
@@ -23,7 +25,7 @@ func javaClient(r *results, source string) error {
 			return err
 		}
 	}
-	cmd := exec.Command("mvn", "-B", "-q", "-Dmaven.test.skip", "package")
+	cmd := exec.Command("mvn", "-B", "-q", "-DskipTests", "package")
 	cmd.Dir = root
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("mvn package: %w\n%s", err, bytes.TrimSpace(out))

@@ -2,10 +2,13 @@ package main
 
 import (
 	"archive/zip"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/conch-lock/conch/cmd/conch/cli"
 )
 
 // TestJavaPackages builds the jars for a pre-release. A class outside the client's package could conflict with an application's.
@@ -30,6 +33,17 @@ func TestJavaPackages(t *testing.T) {
 	for _, name := range []string{"io/github/conchlock/conch/internal/protobuf/ByteString.class", "META-INF/LICENSE-protobuf"} {
 		if !slices.ContainsFunc(jar.File, func(file *zip.File) bool { return file.Name == name }) {
 			t.Errorf("the jar lacks %s", name)
+		}
+	}
+}
+
+// TestJavaVersions checks the POMs that packaging does not build.
+func TestJavaVersions(t *testing.T) {
+	for _, pom := range []string{"../clients/java/bench/pom.xml", "../examples/springboot/pom.xml"} {
+		text, err := os.ReadFile(pom)
+		must(t, err)
+		if !strings.Contains(string(text), "<version>"+cli.Release+"</version>") {
+			t.Errorf("%s must use version %s of the client", pom, cli.Release)
 		}
 	}
 }

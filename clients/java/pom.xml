@@ -17,7 +17,18 @@
 
   <modules>
     <module>client</module>
+    <module>shedlock</module>
+    <module>spring-integration</module>
   </modules>
+
+  <profiles>
+    <profile>
+      <id>bench</id>
+      <modules>
+        <module>bench</module>
+      </modules>
+    </profile>
+  </profiles>
 
   <properties>
     <maven.compiler.release>17</maven.compiler.release>

@@ -41,6 +41,7 @@ func plan(t tier.Tier) []step {
 	case tier.CI:
 		return append([]step{build, npm, java}, ciSteps()...)
 	}
+	java.command = makeTargets("java-all")
 	return append([]step{build, npm, java}, fullSteps()...)
 }
 

@@ -89,7 +89,7 @@ public final class Conch implements AutoCloseable {
    * @throws NotGrantedException if the time for waiting is over
    */
   public Lease lock(String name, LockOptions options) throws InterruptedException {
-    return new Lease(Acquirer.acquire(core, options.toSpec(name), null));
+    return new Lease(Acquirer.acquire(core, options.toSpec(name), userOf(options)));
   }
 
   /** Acquires an exclusive lock if it is free. It ignores interrupts. */
@@ -100,7 +100,7 @@ public final class Conch implements AutoCloseable {
   /** Acquires a lock if it is free. It ignores interrupts, and the option maxWait. */
   public Optional<Lease> tryLock(String name, LockOptions options) {
     try {
-      return Optional.of(new Lease(Acquirer.acquireUninterruptibly(core, options.toSpec(name).withWait(0), null)));
+      return Optional.of(new Lease(Acquirer.acquireUninterruptibly(core, options.toSpec(name).withWait(0), userOf(options))));
     } catch (NotGrantedException e) {
       return Optional.empty();
     }
@@ -225,12 +225,16 @@ public final class Conch implements AutoCloseable {
 
   /**
    * Closes the client. Waits and later calls fail with the code CLOSED, watches end, and leases are lost with that code. Leases from
-   * lock and elect are released now. The lock of a running function or a {@link FencedLock} stays held, and is renewed, until the
-   * function returns or the thread unlocks. This method waits for that for up to 5 s.
+   * lock and elect are released now, unless they have the option outliveClient. The lock of a running function or a {@link FencedLock}
+   * stays held, and is renewed, until the function returns or the thread unlocks. This method waits for that for up to 5 s.
    */
   @Override
   public void close() {
     core.close();
+  }
+
+  private static Thread userOf(LockOptions options) {
+    return options.outlivesClient ? Thread.currentThread() : null;
   }
 
   static <L extends Lease, E extends Exception> Work<L, Void, E> asWork(Task<L, E> task) {

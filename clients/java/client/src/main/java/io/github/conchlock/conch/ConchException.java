@@ -52,7 +52,7 @@ public class ConchException extends RuntimeException {
 
   /** Reports whether the same request may succeed later, or at another node. */
   boolean isRetryable() {
-    return is(Code.UNKNOWN_OUTCOME, Code.NO_LEADER, Code.OVERLOADED, Code.UNAVAILABLE);
+    return is(Code.UNKNOWN_OUTCOME, Code.NO_LEADER, Code.OVERLOADED, Code.UNAVAILABLE, Code.CELL_ELSEWHERE);
   }
 
   /** Returns the same error with the stack trace of the current thread. */

@@ -154,7 +154,8 @@ final class Connection {
 
   /** Reports whether a response says that the client should use another node. */
   static boolean showsBadNode(Response response) {
-    return response.getError().getCode() == Code.NO_LEADER || response.getError().getCode() == Code.UNAVAILABLE;
+    Code code = response.getError().getCode();
+    return code == Code.NO_LEADER || code == Code.UNAVAILABLE || code == Code.CELL_ELSEWHERE;
   }
 
   private List<Response> read() throws IOException {

@@ -12,6 +12,7 @@ public final class LockOptions {
   /** An exclusive lock with a TTL of 10 s, for which the caller waits without a limit. */
   public static final LockOptions DEFAULTS = builder().build();
 
+  final boolean outlivesClient;
   private final AcquireRequest template;
   private final ClaimItem item;
   private final List<String> otherNames;
@@ -28,6 +29,7 @@ public final class LockOptions {
     otherNames = builder.or.isEmpty() ? builder.and : builder.or;
     ttlMillis = builder.ttlMillis;
     waitMillis = builder.waitMillis;
+    outlivesClient = builder.outlivesClient;
   }
 
   /** Returns a builder with the {@link #DEFAULTS}. */
@@ -44,6 +46,7 @@ public final class LockOptions {
   /** Builds {@link LockOptions}. */
   public static final class Builder extends ClaimBuilder<Builder> {
     private boolean shared;
+    private boolean outlivesClient;
     private int permits;
     private int capacity;
     private List<String> and = List.of();
@@ -88,6 +91,12 @@ public final class LockOptions {
     /** Names locks that the caller holds while it waits, for deadlock detection. Enclosing calls of withLock count by themselves. */
     public Builder under(Lease... held) {
       under = Arrays.stream(held).map(Lease::token).toList();
+      return this;
+    }
+
+    /** Keeps the lease of lock or tryLock held and renewed after {@link Conch#close}, until the lease itself is closed. */
+    public Builder outliveClient() {
+      outlivesClient = true;
       return this;
     }
 

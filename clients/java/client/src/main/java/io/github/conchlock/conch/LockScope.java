@@ -10,10 +10,9 @@ final class LockScope {
   private final Claim claim;
   private final Thread thread = Thread.currentThread();
   private final LockScope outer = INNERMOST.get();
-  // The lock of the claim's core guards the next two fields.
-  private boolean running = true;
+  private boolean running = true; // guarded by the claim's core
   /** The thread's interrupt flag was set by this scope, and not by someone else. */
-  private boolean ownsInterrupt;
+  private volatile boolean ownsInterrupt;
   private volatile boolean lost;
 
   private LockScope(Claim claim) {
@@ -49,9 +48,14 @@ final class LockScope {
     try {
       result = work.call(lease);
     } catch (Exception e) {
+      boolean isForeignInterrupt = e instanceof InterruptedException && !scope.ownsInterrupt;
       LockLostException loss = scope.findLoss();
       if (loss == null || (e instanceof LockLostException && e.getMessage().equals(loss.getMessage()))) {
         throw e;
+      }
+      if (isForeignInterrupt) { // The loss must not hide the application's own interrupt.
+        scope.ownsInterrupt = false;
+        Thread.currentThread().interrupt();
       }
       loss.addSuppressed(e);
       throw loss;
@@ -93,9 +97,7 @@ final class LockScope {
     // The interrupt that was just cleared may also have been meant for an enclosing function.
     for (LockScope scope = outer; scope != null && ownsInterrupt; scope = scope.outer) {
       if (scope.lost) {
-        synchronized (scope.claim.core) {
-          scope.ownsInterrupt = true;
-        }
+        scope.ownsInterrupt = true;
         thread.interrupt();
       }
     }

@@ -190,7 +190,7 @@ final class Transport {
   void onDialFailed(Endpoint endpoint, Exception failure) {
     lastProblem = endpoint + ": " + describe(failure);
     Core.LOG.log(Level.DEBUG, "cannot connect to {0}", lastProblem);
-    if (failure instanceof ConchException error && !error.isRetryable() && !error.is(Code.CELL_ELSEWHERE) && connection == null) {
+    if (failure instanceof ConchException error && !error.isRetryable() && connection == null) {
       calls.stream().filter(call -> !call.outlastsOutage()).toList().forEach(call -> fail(call, error));
     }
   }

@@ -59,6 +59,22 @@ class HolderTest extends ClusterFixture {
   }
 
   @Test
+  void lossKeepsTheApplicationsOwnInterrupt() {
+    assertCode("CLAIM_BROKEN", () -> conch.withLock(name, LONG_TTL, lease -> {
+      Thread.currentThread().interrupt();
+      start(() -> {
+        breakLock(lease);
+        return null;
+      });
+      while (lease.isHeld()) { // Waiting for a future would clear the flag meanwhile.
+        Thread.yield();
+      }
+      block();
+    }));
+    assertTrue(Thread.interrupted());
+  }
+
+  @Test
   void innerLossKeepsTheInterruptOfAnOuterLoss() {
     assertCode("CLAIM_BROKEN", () -> conch.withLock(name, LONG_TTL, outer -> {
       assertCode("CLAIM_BROKEN", () -> conch.withLock(name + "b", LONG_TTL, inner -> {
