@@ -18,8 +18,7 @@ import (
 	"github.com/conch-lock/conch/sdk/fence"
 )
 
-// asCommand makes this test program the batchjob itself, so that the tests
-// have runners that are processes of their own.
+// asCommand is the environment variable that makes the test binary run as batchjob, so that tests can start runner processes.
 const asCommand = "BATCHJOB_TEST_AS_COMMAND"
 
 func TestMain(m *testing.M) {
@@ -31,11 +30,11 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// filled is a store with an inbox of orders.
-func filled(t *testing.T, files int) store {
+// newFilledStore returns a store with an inbox of orders.
+func newFilledStore(t *testing.T, files int) store {
 	t.Helper()
 	s := store{filepath.Join(t.TempDir(), "batch")}
-	if err := fill(s, files, 20, 7, io.Discard); err != nil {
+	if err := fillInbox(s, files, 20, 7, io.Discard); err != nil {
 		t.Fatal(err)
 	}
 	return s
@@ -58,7 +57,7 @@ func TestRunnersCompete(t *testing.T) {
 	if err := c.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	s := filled(t, 24)
+	s := newFilledStore(t, 24)
 	var runners []*exec.Cmd
 	var victim sync.Once
 	killed := false
@@ -85,12 +84,12 @@ func TestRunnersCompete(t *testing.T) {
 		}
 	}
 	if !killed {
-		t.Error("the runner that was to be killed booked nothing")
+		t.Error("the runner that was to be killed processed nothing")
 	}
-	if err := check(s, io.Discard); err != nil {
+	if err := checkLedger(s, io.Discard); err != nil {
 		t.Error(err)
 	}
-	if left, err := s.waiting(); err != nil || len(left) > 0 {
+	if left, err := s.pendingFiles(); err != nil || len(left) > 0 {
 		t.Errorf("%d files are left in the inbox (%v)", len(left), err)
 	}
 }
@@ -99,49 +98,48 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-// Without the lock the very same runners lose updates, and the check sees it:
-// otherwise it would prove nothing.
+// Without the lock, runners lose updates, and the check must detect that.
 func TestWithoutLockUpdatesAreLost(t *testing.T) {
-	s := filled(t, 30)
+	s := newFilledStore(t, 30)
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {
-			r := runner{store: s, name: "r", unlocked: true, pace: 5 * time.Millisecond, out: io.Discard}
+			r := runner{store: s, name: "r", withoutLock: true, pace: 5 * time.Millisecond, out: io.Discard}
 			if err := r.run(t.Context()); err != nil {
 				t.Error(err)
 			}
 		})
 	}
 	wg.Wait()
-	err := check(s, io.Discard)
-	if err == nil || !strings.Contains(err.Error(), "is done and stands 0 times in the ledger") {
+	err := checkLedger(s, io.Discard)
+	if err == nil || !strings.Contains(err.Error(), "is in done/ but appears 0 times in the ledger") {
 		t.Errorf("no update was lost: %v", err)
 	}
 }
 
 func TestLedgerRefusesAnOlderToken(t *testing.T) {
-	s := filled(t, 2)
+	s := newFilledStore(t, 2)
 	writeAs := func(file string, token sdk.Token) error {
 		l, err := s.readLedger()
 		if err != nil {
 			t.Fatal(err)
 		}
-		orders, err := readOrders(s.inbox(file))
+		orders, err := readOrders(s.inboxPath(file))
 		if err != nil {
 			t.Fatal(err)
 		}
-		l.book(file, token, orders)
-		return s.write(l, token)
+		l.addFile(file, token, orders)
+		return s.writeLedger(l, token)
 	}
 	if err := writeAs("orders-0001.csv", 9); err != nil {
 		t.Fatal(err)
 	}
-	before, _ := os.ReadFile(s.ledger())
+	before, _ := os.ReadFile(s.ledgerPath())
 	err := writeAs("orders-0002.csv", 5)
 	if !errors.Is(err, fence.ErrStale) {
 		t.Errorf("token 5 after 9: %v, want it refused", err)
 	}
-	if after, _ := os.ReadFile(s.ledger()); string(after) != string(before) {
+	if after, _ := os.ReadFile(s.ledgerPath()); string(after) != string(before) {
 		t.Error("the refused write changed the ledger")
 	}
 	if err := writeAs("orders-0002.csv", 10); err != nil {
@@ -151,76 +149,75 @@ func TestLedgerRefusesAnOlderToken(t *testing.T) {
 
 // A stale runner resumes after its successor has read the ledger, and before the successor has written.
 func TestStaleWriteAfterTheSuccessorsReadIsRejected(t *testing.T) {
-	s := filled(t, 2)
-	stale, err := s.advance(5)
+	s := newFilledStore(t, 2)
+	stale, err := s.advanceFence(5)
 	if err != nil {
 		t.Fatal(err)
 	}
-	orders, err := readOrders(s.inbox("orders-0002.csv"))
+	orders, err := readOrders(s.inboxPath("orders-0002.csv"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	stale.book("orders-0002.csv", 5, orders)
+	stale.addFile("orders-0002.csv", 5, orders)
 
 	// With a cancelled context, the successor stops after its reads.
 	stopped, cancel := context.WithCancel(t.Context())
 	cancel()
 	successor := runner{store: s, name: "successor", out: io.Discard}
-	if _, err := successor.next(stopped, 6); !errors.Is(err, context.Canceled) {
+	if _, err := successor.processNextFile(stopped, 6); !errors.Is(err, context.Canceled) {
 		t.Fatalf("the successor: %v, want it stopped before its write", err)
 	}
-	if err := s.write(stale, 5); !errors.Is(err, fence.ErrStale) {
+	if err := s.writeLedger(stale, 5); !errors.Is(err, fence.ErrStale) {
 		t.Errorf("token 5 after token 6 has read: %v, want ErrStale", err)
 	}
-	if _, err := s.advance(5); !errors.Is(err, fence.ErrStale) {
+	if _, err := s.advanceFence(5); !errors.Is(err, fence.ErrStale) {
 		t.Errorf("advance to token 5 after 6: %v, want ErrStale", err)
 	}
 }
 
 // A runner that died between the ledger and the move leaves a file that must
-// not be booked twice.
+// not be processed twice.
 func TestBookedFileIsOnlyMoved(t *testing.T) {
-	s := filled(t, 1)
+	s := newFilledStore(t, 1)
 	r := runner{store: s, name: "r", out: io.Discard}
-	if _, err := r.next(t.Context(), 3); err != nil {
+	if _, err := r.processNextFile(t.Context(), 3); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Rename(s.done("orders-0001.csv"), s.inbox("orders-0001.csv")); err != nil {
+	if err := os.Rename(s.donePath("orders-0001.csv"), s.inboxPath("orders-0001.csv")); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.next(t.Context(), 4); err != nil {
+	if _, err := r.processNextFile(t.Context(), 4); err != nil {
 		t.Fatal(err)
 	}
-	if r.booked != 1 || r.found != 1 {
-		t.Errorf("booked %d times and found booked %d times, want once each", r.booked, r.found)
+	if r.processed != 1 || r.skipped != 1 {
+		t.Errorf("processed %d times and found processed %d times, want once each", r.processed, r.skipped)
 	}
-	if err := check(s, io.Discard); err != nil {
+	if err := checkLedger(s, io.Discard); err != nil {
 		t.Error(err)
 	}
 }
 
-// Under conch lock a runner books with the token that it is handed, and finds out when
-// another one is at work.
+// Under conch lock a runner uses the token that it is given, and detects a concurrent runner.
 func TestBookUnderConchLock(t *testing.T) {
-	s := filled(t, 2)
+	s := newFilledStore(t, 2)
 	t.Setenv("CONCH_TOKEN", "")
 	r := runner{store: s, name: "r", out: io.Discard}
-	if err := r.book(t.Context()); !errors.Is(err, errUsage) {
+	if err := r.runUnderConchLock(t.Context()); !errors.Is(err, errUsage) {
 		t.Errorf("without a token: %v", err)
 	}
 	t.Setenv("CONCH_TOKEN", "7")
 	var beside error
 	r.out = writerFunc(func(p []byte) (int, error) {
-		if strings.Contains(string(p), "begins") {
+		if strings.Contains(string(p), "started") {
 			other := runner{store: s, name: "other", out: io.Discard}
-			beside = other.book(t.Context())
+			beside = other.runUnderConchLock(t.Context())
 		}
 		return len(p), nil
 	})
-	if err := r.book(t.Context()); err != nil || r.booked != 2 {
-		t.Errorf("%d files were booked: %v", r.booked, err)
+	if err := r.runUnderConchLock(t.Context()); err != nil || r.processed != 2 {
+		t.Errorf("%d files were processed: %v", r.processed, err)
 	}
-	if !errors.Is(beside, errNotAlone) {
+	if !errors.Is(beside, errConcurrentRunner) {
 		t.Errorf("a second runner beside it: %v", beside)
 	}
 	if l, err := s.readLedger(); err != nil || l.token != 7 {
@@ -229,30 +226,31 @@ func TestBookUnderConchLock(t *testing.T) {
 }
 
 func TestLostLockBooksNothing(t *testing.T) {
-	s := filled(t, 1)
+	s := newFilledStore(t, 1)
 	ctx, lose := context.WithCancelCause(t.Context())
 	lose(sdk.ErrSessionExpired)
 	r := runner{store: s, name: "r", out: io.Discard}
-	if _, err := r.next(ctx, 3); !errors.Is(err, sdk.ErrSessionExpired) {
+	if _, err := r.processNextFile(ctx, 3); !errors.Is(err, sdk.ErrSessionExpired) {
 		t.Errorf("got %v, want the reason for which the lock was lost", err)
 	}
 	l, err := s.readLedger()
 	if err != nil || len(l.files) > 0 || len(l.totals) > 0 {
-		t.Errorf("the ledger is %+v (%v), want nothing booked", l, err)
+		t.Errorf("the ledger is %+v (%v), want nothing processed", l, err)
 	}
 }
 
 func TestBadFilesAreNamed(t *testing.T) {
-	s := filled(t, 1)
+	s := newFilledStore(t, 1)
 	for _, bad := range []string{"2026-11-01,Ada\n", "2026-11-01,Ada,1.50\n", "yesterday,Ada,5\n", "2026-11-01,,5\n"} {
-		if err := os.WriteFile(s.inbox("orders-0000.csv"), []byte("2026-11-01,Ada,7\n"+bad), 0o644); err != nil {
+		if err := os.WriteFile(s.inboxPath("orders-0000.csv"), []byte("2026-11-01,Ada,7\n"+bad), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := readOrders(s.inbox("orders-0000.csv")); err == nil || !strings.Contains(err.Error(), "orders-0000.csv") || !strings.Contains(err.Error(), "line 2") {
+		if _, err := readOrders(s.inboxPath("orders-0000.csv")); err == nil ||
+			!strings.Contains(err.Error(), "orders-0000.csv") || !strings.Contains(err.Error(), "line 2") {
 			t.Errorf("%q: %v, want an error that names the file and the line", bad, err)
 		}
 	}
-	if err := os.WriteFile(s.ledger(), []byte("token,1\ntotal,2026-11-01,Ada,x,5\n"), 0o644); err != nil {
+	if err := os.WriteFile(s.ledgerPath(), []byte("token,1\ntotal,2026-11-01,Ada,x,5\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := s.readLedger(); err == nil || !strings.Contains(err.Error(), "line 2") {
@@ -264,8 +262,8 @@ func TestUsage(t *testing.T) {
 	for _, args := range [][]string{
 		{}, {"dance"}, {"run"}, {"fill", "--dir", "x", "--files", "0"}, {"check", "--dir", "x", "y"}, {"run", "--bogus"},
 	} {
-		if err := command(t.Context(), args, io.Discard); !errors.Is(err, errUsage) {
-			t.Errorf("%q: %v, want wrong usage", args, err)
+		if err := runCommand(t.Context(), args, io.Discard); !errors.Is(err, errUsage) {
+			t.Errorf("%q: %v, want invalid usage", args, err)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -13,20 +14,20 @@ import (
 	"time"
 )
 
-const usage = `Batchjob books files of orders into a ledger, one runner at a time.
+const usage = `Batchjob adds order files to a ledger, one runner at a time.
 
-  batchjob fill  --dir DIR [--files 40] [--orders 50]   make an inbox of orders
-  batchjob run   --dir DIR [--name r1] [--endpoints …]  book the inbox; start as many as you like
-  batchjob book  --dir DIR [--name r1]                  book it as the command of conch lock
-  batchjob check --dir DIR                              is the ledger what the orders add up to?
+  batchjob fill  --dir DIR [--files 40] [--orders 50]   generate order files in the inbox
+  batchjob run   --dir DIR [--name r1] [--endpoints …]  process the inbox; start any number of runners
+  batchjob book  --dir DIR [--name r1]                  process the inbox as a command run by conch lock
+  batchjob check --dir DIR                              verify the ledger against the orders
 
-Each has --help.
+Run a command with --help for its flags.
 `
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	err := command(ctx, os.Args[1:], os.Stdout)
+	err := runCommand(ctx, os.Args[1:], os.Stdout)
 	switch {
 	case err == nil || errors.Is(err, flag.ErrHelp):
 	case errors.Is(err, errUsage):
@@ -38,45 +39,45 @@ func main() {
 	}
 }
 
-var errUsage = errors.New("wrong usage")
+var errUsage = errors.New("invalid usage")
 
-// command runs the subcommand that args names.
-func command(ctx context.Context, args []string, out io.Writer) error {
+// runCommand runs the subcommand that args names.
+func runCommand(ctx context.Context, args []string, out io.Writer) error {
 	if len(args) == 0 {
-		return fmt.Errorf("%w: name a command", errUsage)
+		return fmt.Errorf("%w: missing command", errUsage)
 	}
 	flags := flag.NewFlagSet("batchjob "+args[0], flag.ContinueOnError)
-	dir := flags.String("dir", "", "`folder` with inbox, done and ledger")
+	dir := flags.String("dir", "", "`directory` that contains inbox/, done/ and ledger.csv")
 	var do func() error
 	switch args[0] {
 	case "fill":
-		files := flags.Int("files", 40, "how many files")
-		orders := flags.Int("orders", 50, "how many orders in each")
-		seed := flags.Uint64("seed", 1, "of the orders")
-		do = func() error { return fill(store{*dir}, *files, *orders, *seed, out) }
+		files := flags.Int("files", 40, "number of files")
+		orders := flags.Int("orders", 50, "number of orders per file")
+		seed := flags.Uint64("seed", 1, "random seed for the orders")
+		do = func() error { return fillInbox(store{*dir}, *files, *orders, *seed, out) }
 	case "run":
 		var r runner
-		endpoints := flags.String("endpoints", orElse(os.Getenv("CONCH_ENDPOINTS"), "127.0.0.1:7654"), "nodes of the cluster, with commas between")
-		flags.StringVar(&r.name, "name", fmt.Sprintf("pid-%d", os.Getpid()), "what this runner is called in its output")
-		flags.DurationVar(&r.ttl, "ttl", 5*time.Second, "how long the cell keeps the lock for a runner that it does not hear of")
-		flags.DurationVar(&r.pace, "pace", 0, "spend at least so long on a file, so that a demonstration has a middle")
-		flags.BoolVar(&r.unlocked, "without-lock", false, "take no lock and carry no token: the ledger will be wrong")
+		endpoints := flags.String("endpoints", cmp.Or(os.Getenv("CONCH_ENDPOINTS"), "127.0.0.1:7654"), "comma-separated cluster endpoints")
+		flags.StringVar(&r.name, "name", fmt.Sprintf("pid-%d", os.Getpid()), "name of this runner in the output")
+		flags.DurationVar(&r.ttl, "ttl", 5*time.Second, "session TTL: how long an unresponsive runner keeps the lock")
+		flags.DurationVar(&r.pace, "pace", 0, "minimum processing time per file")
+		flags.BoolVar(&r.withoutLock, "without-lock", false, "run without the lock and fencing tokens, which corrupts the ledger")
 		do = func() error {
 			r.store, r.endpoints, r.out = store{*dir}, strings.Split(*endpoints, ","), out
 			return r.run(ctx)
 		}
 	case "book":
 		var r runner
-		flags.StringVar(&r.name, "name", fmt.Sprintf("pid-%d", os.Getpid()), "what this runner is called in its output")
-		flags.DurationVar(&r.pace, "pace", 0, "spend at least so long on a file")
+		flags.StringVar(&r.name, "name", fmt.Sprintf("pid-%d", os.Getpid()), "name of this runner in the output")
+		flags.DurationVar(&r.pace, "pace", 0, "minimum processing time per file")
 		do = func() error {
 			r.store, r.out = store{*dir}, out
-			return r.book(ctx)
+			return r.runUnderConchLock(ctx)
 		}
 	case "check":
-		do = func() error { return check(store{*dir}, out) }
+		do = func() error { return checkLedger(store{*dir}, out) }
 	default:
-		return fmt.Errorf("%w: there is no command %q", errUsage, args[0])
+		return fmt.Errorf("%w: unknown command %q", errUsage, args[0])
 	}
 	if err := flags.Parse(args[1:]); errors.Is(err, flag.ErrHelp) {
 		return err
@@ -84,14 +85,8 @@ func command(ctx context.Context, args []string, out io.Writer) error {
 		return fmt.Errorf("%w: %w", errUsage, err)
 	}
 	if *dir == "" || flags.NArg() > 0 {
-		return fmt.Errorf("%w: --dir %q and arguments %q: a folder and nothing else is wanted", errUsage, *dir, flags.Args())
+		return fmt.Errorf("%w: --dir is required and arguments are not allowed; got --dir %q and arguments %q",
+			errUsage, *dir, flags.Args())
 	}
 	return do()
-}
-
-func orElse(s, other string) string {
-	if s != "" {
-		return s
-	}
-	return other
 }

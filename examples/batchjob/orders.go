@@ -41,41 +41,42 @@ func readOrders(file string) ([]order, error) {
 		at, _ := lines.FieldPos(0)
 		cents, err := strconv.ParseInt(line[2], 10, 64)
 		if _, dayErr := time.Parse(time.DateOnly, line[0]); err != nil || dayErr != nil || line[1] == "" {
-			return nil, fmt.Errorf("%s: line %d: %q is not a day, a customer and an amount in cents", file, at, line)
+			return nil, fmt.Errorf("%s: line %d: %q must be day,customer,cents", file, at, line)
 		}
 		out = append(out, order{account{line[0], line[1]}, cents})
 	}
 }
 
-// fill generates files of orders in the inbox. The same seed generates the same files.
-func fill(s store, files, orders int, seed uint64, out io.Writer) error {
+// fillInbox generates files of orders in the inbox. The same seed generates the same files.
+func fillInbox(s store, files, orders int, seed uint64, out io.Writer) error {
 	if files < 1 || files > 9999 || orders < 1 || orders > 100_000 {
-		return fmt.Errorf("%w: --files %d --orders %d: 1 to 9999 files of 1 to 100000 orders are allowed", errUsage, files, orders)
+		return fmt.Errorf("%w: --files must be between 1 and 9999 and --orders between 1 and 100000; got %d and %d",
+			errUsage, files, orders)
 	}
-	if err := s.create(); err != nil {
+	if err := s.createDirs(); err != nil {
 		return err
 	}
-	chance := rand.New(rand.NewPCG(seed, 0))
+	rng := rand.New(rand.NewPCG(seed, 0))
 	customers := []string{"Ada", "Bao", "Cleo", "Dmitri", "Eve"}
 	first := time.Date(2026, time.November, 1, 0, 0, 0, 0, time.UTC)
 	total := int64(0)
 	for n := range files {
 		var lines [][]string
 		for range orders {
-			cents := 100 + chance.Int64N(10_000)
+			cents := 100 + rng.Int64N(10_000)
 			total += cents
 			lines = append(lines, []string{
-				first.AddDate(0, 0, chance.IntN(3)).Format(time.DateOnly),
-				customers[chance.IntN(len(customers))], strconv.FormatInt(cents, 10),
+				first.AddDate(0, 0, rng.IntN(3)).Format(time.DateOnly),
+				customers[rng.IntN(len(customers))], strconv.FormatInt(cents, 10),
 			})
 		}
-		if err := replace(s.inbox(fmt.Sprintf("orders-%04d.csv", n+1)), lines); err != nil {
+		if err := writeCSVAtomically(s.inboxPath(fmt.Sprintf("orders-%04d.csv", n+1)), lines); err != nil {
 			return err
 		}
 	}
-	fmt.Fprintf(out, "%d files of %d orders each, worth %s in all, are in %s\n", files, orders, money(total), s.inbox(""))
+	fmt.Fprintf(out, "created %d files of %d orders each, worth %s in total, in %s\n", files, orders, formatCents(total), s.inboxPath(""))
 	return nil
 }
 
-// money formats cents as a decimal amount.
-func money(cents int64) string { return fmt.Sprintf("%d.%02d", cents/100, cents%100) }
+// formatCents formats cents as a decimal amount.
+func formatCents(cents int64) string { return fmt.Sprintf("%d.%02d", cents/100, cents%100) }

@@ -13,28 +13,28 @@ import (
 // store is the batch directory.
 type store struct{ dir string }
 
-func (s store) inbox(name string) string { return filepath.Join(s.dir, "inbox", name) }
-func (s store) done(name string) string  { return filepath.Join(s.dir, "done", name) }
-func (s store) ledger() string           { return filepath.Join(s.dir, "ledger.csv") }
+func (s store) inboxPath(name string) string { return filepath.Join(s.dir, "inbox", name) }
+func (s store) donePath(name string) string  { return filepath.Join(s.dir, "done", name) }
+func (s store) ledgerPath() string           { return filepath.Join(s.dir, "ledger.csv") }
 
-func (s store) create() error {
-	return errors.Join(os.MkdirAll(s.inbox(""), 0o755), os.MkdirAll(s.done(""), 0o755))
+func (s store) createDirs() error {
+	return errors.Join(os.MkdirAll(s.inboxPath(""), 0o755), os.MkdirAll(s.donePath(""), 0o755))
 }
 
-// waiting returns the names of the files in the inbox, sorted.
-func (s store) waiting() ([]string, error) { return list(s.inbox("")) }
+// pendingFiles returns the names of the files in the inbox, sorted.
+func (s store) pendingFiles() ([]string, error) { return listCSVFiles(s.inboxPath("")) }
 
-// finish moves a booked file to done/. Another runner may already have moved the file.
-func (s store) finish(name string) error {
-	err := os.Rename(s.inbox(name), s.done(name))
+// moveToDone moves a processed file to done/. Another runner may already have moved the file.
+func (s store) moveToDone(name string) error {
+	err := os.Rename(s.inboxPath(name), s.donePath(name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	return err
 }
 
-// list returns the names of the CSV files in a directory, sorted.
-func list(dir string) ([]string, error) {
+// listCSVFiles returns the names of the CSV files in a directory, sorted.
+func listCSVFiles(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, err
@@ -48,8 +48,8 @@ func list(dir string) ([]string, error) {
 	return out, nil
 }
 
-// replace writes a CSV file atomically. A reader sees either the old file or the new file, even after a crash.
-func replace(file string, lines [][]string) (err error) {
+// writeCSVAtomically writes a CSV file atomically. A reader sees either the old file or the new file, even after a crash.
+func writeCSVAtomically(file string, lines [][]string) (err error) {
 	f, err := os.CreateTemp(filepath.Dir(file), ".new-*")
 	if err != nil {
 		return err

@@ -16,8 +16,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// asCommand makes this test program campaign itself, so that the tests have
-// members that are processes of their own.
+// asCommand is the environment variable that makes the test binary run as campaign, so that tests can start member processes.
 const asCommand = "CAMPAIGN_TEST_AS_COMMAND"
 
 func TestMain(m *testing.M) {
@@ -41,7 +40,7 @@ func TestCampaign(t *testing.T) {
 	// A hand-over and a kill, with a cluster of real processes.
 	t.Run("show", func(t *testing.T) {
 		var out strings.Builder
-		err := command(ctx, []string{"show", "--conch", binary, "--ttl", "3s"}, writerFunc(func(p []byte) (int, error) {
+		err := runCommand(ctx, []string{"show", "--conch", binary, "--ttl", "3s"}, writerFunc(func(p []byte) (int, error) {
 			t.Logf("%s", strings.TrimSpace(string(p)))
 			return out.Write(p)
 		}))
@@ -49,8 +48,9 @@ func TestCampaign(t *testing.T) {
 			t.Error(err)
 		}
 		for _, want := range []string{
-			"a leads under token", "the first primary; the last number was 0", "a handed over to c", "which was transferred; the last number was 1",
-			"which was expired; the last number was 2", "the numbers are right: 30 of them, each once, from a, then c, then b",
+			"a is the primary (token", "no predecessor; the last number was 0", "a handed over to c",
+			"): transferred; the last number was 1",
+			"): expired; the last number was 2", "the numbers are correct: 30 unique numbers from a, then c, then b",
 		} {
 			if !strings.Contains(out.String(), want) {
 				t.Errorf("it does not say %q", want)
@@ -77,22 +77,22 @@ func TestCampaign(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		l, err := s.Campaign(ctx, election, identity{Name: "x"}.value())
+		l, err := s.Campaign(ctx, electionName, identity{Name: "x"}.campaignValue())
 		if err != nil {
 			t.Fatal(err)
 		}
-		p, err := begin(ctx, client, l)
+		p, err := newPrimary(ctx, client, l)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return l, p
 	}
 
-	// A primary that does not know that it leads no more hands out nothing.
+	// A stale primary issues no numbers.
 	t.Run("a late primary", func(t *testing.T) {
 		l, old := lead(t)
 		for want := uint64(1); want <= 3; want++ {
-			if n, err := old.next(ctx); err != nil || n != want {
+			if n, err := old.issueNumber(ctx); err != nil || n != want {
 				t.Fatalf("got %d, %v, want %d", n, err, want)
 			}
 		}
@@ -100,30 +100,30 @@ func TestCampaign(t *testing.T) {
 		// ones after it get others.
 		gaveUp, cancel := context.WithCancel(ctx)
 		cancel()
-		if n, err := old.next(gaveUp); !errors.Is(err, context.Canceled) {
+		if n, err := old.issueNumber(gaveUp); !errors.Is(err, context.Canceled) {
 			t.Errorf("a cancelled request returned %d: got the error %v", n, err)
 		}
-		if n, err := old.next(ctx); err != nil || n != 4 {
+		if n, err := old.issueNumber(ctx); err != nil || n != 4 {
 			t.Errorf("got %d, %v, want 4", n, err)
 		}
-		if err := client.ResignElection(ctx, election, l.Token(), "test"); err != nil {
+		if err := client.ResignElection(ctx, electionName, l.Token(), "test"); err != nil {
 			t.Fatal(err)
 		}
-		if n, err := old.next(ctx); !errors.Is(err, errNotPrimary) {
+		if n, err := old.issueNumber(ctx); !errors.Is(err, errNotPrimary) {
 			t.Errorf("a late primary handed out %d, %v", n, err)
 		}
 		m, young := lead(t)
-		if n, err := young.next(ctx); err != nil || n != 5 {
+		if n, err := young.issueNumber(ctx); err != nil || n != 5 {
 			t.Errorf("got %d, %v, want 5", n, err)
 		}
-		if n, err := old.next(ctx); !errors.Is(err, errNotPrimary) {
+		if n, err := old.issueNumber(ctx); !errors.Is(err, errNotPrimary) {
 			t.Errorf("a late primary handed out %d, %v", n, err)
 		}
 		// A candidate that is not there is refused, and the primary goes on.
-		if err := young.handover(ctx, 999_999); !errors.Is(err, sdk.ErrNotFound) {
+		if err := young.transferLeadership(ctx, 999_999); !errors.Is(err, sdk.ErrNotFound) {
 			t.Errorf("handed over to nobody: %v", err)
 		}
-		if n, err := young.next(ctx); err != nil || n != 6 {
+		if n, err := young.issueNumber(ctx); err != nil || n != 6 {
 			t.Errorf("got %d, %v, want 6", n, err)
 		}
 		if err := m.Resign(ctx); err != nil {
@@ -145,8 +145,8 @@ func TestCampaign(t *testing.T) {
 			t.Errorf("without a primary it answers %d %s", code, said)
 		}
 		l, p := lead(t)
-		leader.become(p)
-		if err := l.Proclaim(ctx, identity{Name: "p", Address: server.Listener.Addr().String()}.value()); err != nil {
+		leader.setPrimary(p)
+		if err := l.Proclaim(ctx, identity{Name: "p", Address: server.Listener.Addr().String()}.campaignValue()); err != nil {
 			t.Fatal(err)
 		}
 		for code, said := ask(); code != http.StatusOK; code, said = ask() { // on a busy machine a request may time out
@@ -169,16 +169,16 @@ func TestCampaign(t *testing.T) {
 	})
 }
 
-func TestCheckSeesWhatIsWrong(t *testing.T) {
+func TestCheckDetectsViolations(t *testing.T) {
 	at := func(n uint64, from string, second int64) number { return number{n, from, time.Unix(second, 0)} }
 	for says, numbers := range map[string][]number{
-		"1 from b came after 1 from a":         {at(1, "a", 1), at(1, "b", 2)},
-		"9s passed without a number":           {at(1, "a", 1), at(2, "b", 10)},
-		`the primaries were ["a"], not`:        {at(1, "a", 1), at(2, "a", 2)},
-		"the numbers are right: 2 of them, ea": {at(1, "a", 1), at(7, "b", 2)},
+		"1 from b came after 1 from a":      {at(1, "a", 1), at(1, "b", 2)},
+		"9s passed without a number":        {at(1, "a", 1), at(2, "b", 10)},
+		`the primaries were ["a"], not`:     {at(1, "a", 1), at(2, "a", 2)},
+		"the numbers are correct: 2 unique": {at(1, "a", 1), at(7, "b", 2)},
 	} {
 		var out strings.Builder
-		if err := check(numbers, []string{"a", "b"}, 5*time.Second, &out); err != nil {
+		if err := checkNumbers(numbers, []string{"a", "b"}, 5*time.Second, &out); err != nil {
 			out.WriteString(err.Error())
 		}
 		if !strings.Contains(out.String(), says) {
@@ -189,8 +189,8 @@ func TestCheckSeesWhatIsWrong(t *testing.T) {
 
 func TestUsage(t *testing.T) {
 	for _, args := range [][]string{{}, {"dance"}, {"serve"}, {"handover"}, {"show", "y"}, {"follow", "--bogus"}} {
-		if err := command(t.Context(), args, io.Discard); !errors.Is(err, errUsage) {
-			t.Errorf("%q: %v, want wrong usage", args, err)
+		if err := runCommand(t.Context(), args, io.Discard); !errors.Is(err, errUsage) {
+			t.Errorf("%q: %v, want invalid usage", args, err)
 		}
 	}
 }

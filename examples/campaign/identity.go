@@ -7,8 +7,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// election is the name of the election in which the members campaign.
-const election = "campaign"
+// electionName is the name of the election in which the members campaign.
+const electionName = "campaign"
 
 // identity is a member's campaign value, which observers of the election can read.
 type identity struct {
@@ -16,16 +16,16 @@ type identity struct {
 	Address string `json:"address"` // host:port
 }
 
-func (i identity) value() []byte {
+func (i identity) campaignValue() []byte {
 	b, _ := json.Marshal(i) // encoding two strings cannot fail
 	return b
 }
 
-// identityOf decodes the value of a leader or a candidate.
-func identityOf(value sdk.Value) (identity, error) {
+// decodeIdentity decodes the value of a leader or a candidate.
+func decodeIdentity(value sdk.Value) (identity, error) {
 	var i identity
 	if err := json.Unmarshal(value, &i); err != nil {
-		return i, fmt.Errorf("the value %q in election %q is not that of a member: %w", value, election, err)
+		return i, fmt.Errorf("the value %q in election %q does not identify a member: %w", value, electionName, err)
 	}
 	return i, nil
 }

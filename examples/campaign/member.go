@@ -42,9 +42,9 @@ func (m *member) serve(ctx context.Context) error {
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: requestTimeout}
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(listener) }()
-	fmt.Fprintf(m.out, "%s stands, and listens on %s\n", m.name, who.Address)
+	fmt.Fprintf(m.out, "%s is campaigning, and listens on %s\n", m.name, who.Address)
 
-	err = m.client.Lead(ctx, election, m.lead, sdk.WithValue(who.value()))
+	err = m.client.Lead(ctx, electionName, m.runAsPrimary, sdk.WithValue(who.campaignValue()))
 	if ctx.Err() != nil {
 		err = nil // a normal shutdown
 	}
@@ -52,37 +52,37 @@ func (m *member) serve(ctx context.Context) error {
 	if stopped := <-served; !errors.Is(stopped, http.ErrServerClosed) {
 		err = errors.Join(err, stopped)
 	}
-	fmt.Fprintf(m.out, "%s has left\n", m.name)
+	fmt.Fprintf(m.out, "%s stopped\n", m.name)
 	return err
 }
 
-// lead runs while the member is the leader.
-func (m *member) lead(ctx context.Context, token sdk.Token) error {
+// runAsPrimary runs while the member is the leader.
+func (m *member) runAsPrimary(ctx context.Context, token sdk.Token) error {
 	l, _ := sdk.LeadershipOf(ctx)
-	p, err := begin(ctx, m.client, l)
+	p, err := newPrimary(ctx, m.client, l)
 	if err != nil {
 		return err // returning resigns, and the member campaigns again
 	}
-	how := "the first primary"
+	how := "no predecessor"
 	if before := l.Predecessor(); before.Ended != "" {
-		how = fmt.Sprintf("after token %d, which was %s", before.Token, before.Ended)
+		how = fmt.Sprintf("previous leadership (token %d): %s", before.Token, before.Ended)
 	}
-	fmt.Fprintf(m.out, "%s leads under token %d, term %d, %s; the last number was %d\n", m.name, token, l.Term(), how, p.last)
-	m.become(p)
+	fmt.Fprintf(m.out, "%s is the primary (token %d, term %d); %s; the last number was %d\n", m.name, token, l.Term(), how, p.last)
+	m.setPrimary(p)
 	<-ctx.Done()
-	m.become(nil)
-	fmt.Fprintf(m.out, "%s leads no more: %v\n", m.name, context.Cause(ctx))
+	m.setPrimary(nil)
+	fmt.Fprintf(m.out, "%s is no longer the primary: %v\n", m.name, context.Cause(ctx))
 	return context.Cause(ctx)
 }
 
-func (m *member) become(p *primary) {
+func (m *member) setPrimary(p *primary) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.primary = p
 }
 
-// leading returns the member's primary state, or an error if the member is a standby.
-func (m *member) leading() (*primary, error) {
+// requirePrimary returns the member's primary state, or an error if the member is a standby.
+func (m *member) requirePrimary() (*primary, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.primary == nil {
@@ -95,10 +95,10 @@ func (m *member) leading() (*primary, error) {
 func (m *member) handleNext(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
-	p, err := m.leading()
+	p, err := m.requirePrimary()
 	if err == nil {
 		var n uint64
-		if n, err = p.next(ctx); err == nil {
+		if n, err = p.issueNumber(ctx); err == nil {
 			fmt.Fprintln(w, n)
 			return
 		}
@@ -110,10 +110,10 @@ func (m *member) handleNext(w http.ResponseWriter, r *http.Request) {
 func (m *member) handleNumber(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
-	who, err := leaderOf(ctx, m.client)
+	who, err := currentPrimary(ctx, m.client)
 	var answer []byte
 	if err == nil {
-		answer, err = post(ctx, "http://"+who.Address+"/next")
+		answer, err = httpPost(ctx, "http://"+who.Address+"/next")
 	}
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
@@ -126,7 +126,7 @@ func (m *member) handleNumber(w http.ResponseWriter, r *http.Request) {
 func (m *member) handleHandover(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
-	if err := m.handover(ctx, r.FormValue("to")); err != nil {
+	if err := m.handOverTo(ctx, r.FormValue("to")); err != nil {
 		code := http.StatusConflict
 		if errors.Is(err, errNotPrimary) {
 			code = http.StatusServiceUnavailable
@@ -135,20 +135,20 @@ func (m *member) handleHandover(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// handover looks up the named candidate's session, and transfers the leadership to that session.
-func (m *member) handover(ctx context.Context, to string) error {
-	p, err := m.leading()
+// handOverTo looks up the named candidate's session, and transfers the leadership to that session.
+func (m *member) handOverTo(ctx context.Context, to string) error {
+	p, err := m.requirePrimary()
 	if err != nil {
 		return err
 	}
-	e, err := m.client.ShowElection(ctx, election)
+	e, err := m.client.ShowElection(ctx, electionName)
 	if err != nil {
 		return err
 	}
 	for _, c := range e.Candidates {
-		if who, err := identityOf(c.Value); err == nil && who.Name == to {
-			return p.handover(ctx, c.Session)
+		if who, err := decodeIdentity(c.Value); err == nil && who.Name == to {
+			return p.transferLeadership(ctx, c.Session)
 		}
 	}
-	return fmt.Errorf("no member %q waits to lead: %d others do", to, len(e.Candidates))
+	return fmt.Errorf("member %q is not among the %d waiting candidates", to, len(e.Candidates))
 }

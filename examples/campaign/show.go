@@ -17,14 +17,14 @@ import (
 )
 
 const (
-	// between is how many numbers the client requests before each event, and after the last event.
-	between = 10
-	// slack is the extra time allowed on a busy machine.
-	slack = 30 * time.Second
+	// numbersPerPhase is how many numbers the client requests before each event, and after the last event.
+	numbersPerPhase = 10
+	// loadAllowance is the extra time allowed on a busy machine.
+	loadAllowance = 30 * time.Second
 )
 
-// show runs three members and a client, requests a handover, kills the primary, and checks the issued numbers.
-func show(ctx context.Context, endpoints []string, binary string, ttl time.Duration, out io.Writer) error {
+// runDemo runs three members and a client, requests a handover, kills the primary, and checks the issued numbers.
+func runDemo(ctx context.Context, endpoints []string, binary string, ttl time.Duration, out io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
 	var mu sync.Mutex // the members write concurrently
@@ -33,7 +33,7 @@ func show(ctx context.Context, endpoints []string, binary string, ttl time.Durat
 		defer mu.Unlock()
 		return out.Write(p)
 	})
-	say := func(format string, args ...any) { fmt.Fprintf(lines, "-- "+format+"\n", args...) }
+	logf := func(format string, args ...any) { fmt.Fprintf(lines, "-- "+format+"\n", args...) }
 
 	// 1. Start a cluster and three members, which campaign one after the other.
 	if len(endpoints) == 0 {
@@ -48,20 +48,20 @@ func show(ctx context.Context, endpoints []string, binary string, ttl time.Durat
 		}
 		defer c.Close()
 		endpoints = c.Endpoints()
-		say("a cluster of %d nodes runs", len(c.Nodes()))
+		logf("started a %d-node cluster", len(c.Nodes()))
 	}
 	client, err := sdk.Dial(ctx, sdk.Config{Endpoints: endpoints, Name: "campaign show"})
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	crew := &crew{endpoints: endpoints, ttl: ttl, out: lines, procs: make(map[string]*exec.Cmd)}
-	defer crew.stop(os.Kill)
+	members := &memberGroup{endpoints: endpoints, ttl: ttl, out: lines, procs: make(map[string]*exec.Cmd)}
+	defer members.stopAll(os.Kill)
 	for i, name := range []string{"a", "b", "c"} {
-		if err := crew.start(ctx, name); err != nil {
+		if err := members.startMember(ctx, name); err != nil {
 			return err
 		}
-		if err := crew.waiting(ctx, client, i); err != nil {
+		if err := members.waitForCandidates(ctx, client, i); err != nil {
 			return err
 		}
 	}
@@ -71,10 +71,10 @@ func show(ctx context.Context, endpoints []string, binary string, ttl time.Durat
 	progress := make(chan number, 1000)
 	followed := make(chan error, 1)
 	go func() { // ends after the last number, or when ctx ends
-		followed <- follow(ctx, client, 3*between, 20*time.Millisecond, func(n number) { progress <- n })
+		followed <- requestNumbers(ctx, client, 3*numbersPerPhase, 20*time.Millisecond, func(n number) { progress <- n })
 		close(progress)
 	}()
-	until := func(n int) {
+	waitForNumbers := func(n int) {
 		for x := range progress {
 			numbers = append(numbers, x)
 			if len(numbers) >= n {
@@ -84,32 +84,32 @@ func show(ctx context.Context, endpoints []string, binary string, ttl time.Durat
 	}
 
 	// 3. Hand the leadership over to the last candidate in the queue.
-	until(between)
-	if err := askHandover(ctx, client, "c", lines); err != nil {
+	waitForNumbers(numbersPerPhase)
+	if err := requestHandover(ctx, client, "c", lines); err != nil {
 		return err
 	}
 	// 4. Kill the primary.
-	until(2 * between)
-	if err := crew.kill("c"); err != nil {
+	waitForNumbers(2 * numbersPerPhase)
+	if err := members.killMember("c"); err != nil {
 		return err
 	}
-	say("*** kill -9 of c, the primary")
-	until(3 * between)
+	logf("*** killed the primary c with SIGKILL")
+	waitForNumbers(3 * numbersPerPhase)
 	if err := <-followed; err != nil {
 		return fmt.Errorf("the client: %w", err)
 	}
 
 	// 5. Stop the remaining members, and check the numbers.
-	if err := crew.stop(syscall.SIGTERM); err != nil {
+	if err := members.stopAll(syscall.SIGTERM); err != nil {
 		return err
 	}
-	return check(numbers, []string{"a", "c", "b"}, ttl+slack, lines)
+	return checkNumbers(numbers, []string{"a", "c", "b"}, ttl+loadAllowance, lines)
 }
 
-// check verifies that the numbers increase, that they came from the primaries in the expected order, and that each new primary
+// checkNumbers verifies that the numbers increase, that they came from the primaries in the expected order, and that each new primary
 // took over quickly.
-func check(numbers []number, order []string, gap time.Duration, out io.Writer) error {
-	var wrong []error
+func checkNumbers(numbers []number, order []string, gap time.Duration, out io.Writer) error {
+	var problems []error
 	primaries := []string{}
 	var longest time.Duration
 	for i, n := range numbers {
@@ -121,36 +121,36 @@ func check(numbers []number, order []string, gap time.Duration, out io.Writer) e
 		}
 		before := numbers[i-1]
 		if n.n <= before.n {
-			wrong = append(wrong, fmt.Errorf("%d from %s came after %d from %s", n.n, n.from, before.n, before.from))
+			problems = append(problems, fmt.Errorf("%d from %s came after %d from %s", n.n, n.from, before.n, before.from))
 		}
 		if n.from != before.from {
-			fmt.Fprintf(out, "-- from %s to %s: %v without a number\n", before.from, n.from, n.at.Sub(before.at).Round(time.Millisecond))
+			fmt.Fprintf(out, "-- failover from %s to %s took %v\n", before.from, n.from, n.at.Sub(before.at).Round(time.Millisecond))
 		}
 		longest = max(longest, n.at.Sub(before.at))
 	}
 	if longest > gap {
-		wrong = append(wrong, fmt.Errorf("%v passed without a number: at most %v are allowed", longest, gap))
+		problems = append(problems, fmt.Errorf("%v passed without a number; the limit is %v", longest, gap))
 	}
 	if strings.Join(primaries, " ") != strings.Join(order, " ") {
-		wrong = append(wrong, fmt.Errorf("the primaries were %q, not %q", primaries, order))
+		problems = append(problems, fmt.Errorf("the primaries were %q, not %q", primaries, order))
 	}
-	if err := errors.Join(wrong...); err != nil {
+	if err := errors.Join(problems...); err != nil {
 		return fmt.Errorf("the numbers are WRONG:\n%w", err)
 	}
-	fmt.Fprintf(out, "the numbers are right: %d of them, each once, from %s\n", len(numbers), strings.Join(primaries, ", then "))
+	fmt.Fprintf(out, "the numbers are correct: %d unique numbers from %s\n", len(numbers), strings.Join(primaries, ", then "))
 	return nil
 }
 
-// crew manages the members' processes.
-type crew struct {
+// memberGroup manages the members' processes.
+type memberGroup struct {
 	endpoints []string
 	ttl       time.Duration
 	out       io.Writer
 	procs     map[string]*exec.Cmd // the members that have not been killed, by name
 }
 
-// start runs this program as a member in a new process.
-func (c *crew) start(ctx context.Context, name string) error {
+// startMember runs this program as a member in a new process.
+func (c *memberGroup) startMember(ctx context.Context, name string) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
@@ -165,10 +165,10 @@ func (c *crew) start(ctx context.Context, name string) error {
 	return nil
 }
 
-// waiting blocks until the election has a leader and n waiting candidates.
-func (c *crew) waiting(ctx context.Context, client *sdk.Client, n int) error {
+// waitForCandidates blocks until the election has a leader and n waiting candidates.
+func (c *memberGroup) waitForCandidates(ctx context.Context, client *sdk.Client, n int) error {
 	for {
-		e, err := client.ShowElection(ctx, election)
+		e, err := client.ShowElection(ctx, electionName)
 		if err == nil && e.Leader != nil && len(e.Candidates) == n {
 			return nil
 		}
@@ -183,8 +183,8 @@ func (c *crew) waiting(ctx context.Context, client *sdk.Client, n int) error {
 	}
 }
 
-// kill kills one member with SIGKILL.
-func (c *crew) kill(name string) error {
+// killMember kills one member with SIGKILL.
+func (c *memberGroup) killMember(name string) error {
 	cmd := c.procs[name]
 	delete(c.procs, name)
 	err := cmd.Process.Kill()
@@ -192,8 +192,8 @@ func (c *crew) kill(name string) error {
 	return err
 }
 
-// stop sends a signal to all members and waits for them to exit. The error reports members that failed.
-func (c *crew) stop(sig os.Signal) error {
+// stopAll sends a signal to all members and waits for them to exit. The error reports members that failed.
+func (c *memberGroup) stopAll(sig os.Signal) error {
 	var errs []error
 	for _, cmd := range c.procs {
 		errs = append(errs, cmd.Process.Signal(sig))

@@ -13,21 +13,21 @@ import (
 	"time"
 )
 
-const usage = `Cronleader runs a schedule once, in any number of workers.
+const usage = `Cronleader runs each tick of a schedule once, on one of several workers.
 
-  cronleader show                a cluster, three workers, and SIGKILL of the one that runs
-  cronleader run    --db FILE    one worker; start as many as you like
-  cronleader check  --db FILE    did every tick run once?
+  cronleader show                start a cluster and three workers, and kill the active worker
+  cronleader run    --db FILE    run one worker; start any number of workers
+  cronleader check  --db FILE    verify that no tick ran twice
 
-Each has --help. --by says what the workers agree by: elector, locker or nothing.
+Run a command with --help for its flags. --by selects how the workers coordinate: elector, locker or nothing.
 `
 
-var errUsage = errors.New("wrong usage")
+var errUsage = errors.New("invalid usage")
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	err := command(ctx, os.Args[1:], os.Stdout)
+	err := runCommand(ctx, os.Args[1:], os.Stdout)
 	switch {
 	case err == nil || errors.Is(err, flag.ErrHelp):
 	case errors.Is(err, errUsage):
@@ -55,36 +55,40 @@ type settings struct {
 	ttl       time.Duration
 }
 
-// command runs the subcommand that args names.
-func command(ctx context.Context, args []string, out io.Writer) error {
+// runCommand runs the subcommand that args names.
+func runCommand(ctx context.Context, args []string, out io.Writer) error {
 	if len(args) == 0 {
-		return fmt.Errorf("%w: name a command", errUsage)
+		return fmt.Errorf("%w: missing command", errUsage)
 	}
 	var s settings
 	flags := flag.NewFlagSet("cronleader "+args[0], flag.ContinueOnError)
-	flags.StringVar(&s.db, "db", "", "the SQLite `file` of the ticks (show: default a temporary one)")
-	flags.DurationVar(&s.every, "every", 500*time.Millisecond, "the time between two ticks, at least 100ms")
+	flags.StringVar(&s.db, "db", "", "SQLite `file` that records the ticks (default for show: a temporary file)")
+	flags.DurationVar(&s.every, "every", 500*time.Millisecond, "interval between ticks, at least 100ms")
 	endpoints := ""
 	if args[0] != "check" {
-		flags.StringVar(&s.by, "by", byElector, "what workers agree by: elector, locker, or nothing")
-		flags.StringVar(&endpoints, "endpoints", os.Getenv("CONCH_ENDPOINTS"), "nodes of the cluster, with commas between (show: default a cluster of its own)")
-		flags.DurationVar(&s.ttl, "ttl", 2*time.Second, "how long the cell waits for a worker that it does not hear of")
+		flags.StringVar(&s.by, "by", byElector, "how the workers coordinate: elector, locker, or nothing")
+		flags.StringVar(&endpoints, "endpoints", os.Getenv("CONCH_ENDPOINTS"),
+			"comma-separated cluster endpoints (default for show: a temporary cluster)")
+		flags.DurationVar(&s.ttl, "ttl", 2*time.Second, "session TTL: how long an unresponsive worker stays active")
 	}
 	var do func() error
 	switch args[0] {
 	case "run":
 		w := worker{out: out}
-		flags.StringVar(&w.name, "name", fmt.Sprintf("pid-%d", os.Getpid()), "what this worker is called")
-		do = func() error { w.settings = s; return w.run(ctx) }
+		flags.StringVar(&w.name, "name", fmt.Sprintf("pid-%d", os.Getpid()), "name of this worker in the output")
+		do = func() error {
+			w.settings = s
+			return w.run(ctx)
+		}
 	case "check":
-		gap := flags.Duration("gap", 0, "the longest time between two ticks that is allowed (default: any)")
-		do = func() error { return check(ctx, s, *gap, out) }
+		gap := flags.Duration("gap", 0, "maximum gap between ticks (default: no limit)")
+		do = func() error { return checkRuns(ctx, s, *gap, out) }
 	case "show":
-		binary := flags.String("conch", "", "the conch `program` to start a cluster with (default: build it)")
-		kills := flags.Int("kills", 2, "how often to kill the worker that runs")
-		do = func() error { return show(ctx, s, *binary, *kills, out) }
+		binary := flags.String("conch", "", "conch `binary` for the temporary cluster (default: build it from source)")
+		kills := flags.Int("kills", 2, "number of times to kill the active worker")
+		do = func() error { return runDemo(ctx, s, *binary, *kills, out) }
 	default:
-		return fmt.Errorf("%w: there is no command %q", errUsage, args[0])
+		return fmt.Errorf("%w: unknown command %q", errUsage, args[0])
 	}
 	if err := flags.Parse(args[1:]); errors.Is(err, flag.ErrHelp) {
 		return err
@@ -98,13 +102,13 @@ func command(ctx context.Context, args []string, out io.Writer) error {
 	}
 	switch {
 	case flags.NArg() > 0:
-		return fmt.Errorf("%w: arguments %q: none is wanted", errUsage, flags.Args())
+		return fmt.Errorf("%w: unexpected arguments %q", errUsage, flags.Args())
 	case s.db == "" && args[0] != "show":
-		return fmt.Errorf("%w: --db is missing", errUsage)
+		return fmt.Errorf("%w: --db is required", errUsage)
 	case s.every < 100*time.Millisecond:
-		return fmt.Errorf("%w: --every %v: at least 100ms is wanted", errUsage, s.every)
+		return fmt.Errorf("%w: --every must be at least 100ms, not %v", errUsage, s.every)
 	case args[0] != "check" && s.by != byElector && s.by != byLocker && s.by != byNothing:
-		return fmt.Errorf("%w: --by %q: elector, locker or nothing is wanted", errUsage, s.by)
+		return fmt.Errorf("%w: --by must be elector, locker or nothing, not %q", errUsage, s.by)
 	}
 	return do()
 }

@@ -17,14 +17,14 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
-// slack is how late a tick may be on a busy machine.
-const slack = 30 * time.Second
+// loadAllowance is how late a tick may be on a busy machine.
+const loadAllowance = 30 * time.Second
 
-// ticksBetween is how many ticks run before each kill, and after the last kill.
-const ticksBetween = 4
+// ticksPerPhase is how many ticks run before each kill, and after the last kill.
+const ticksPerPhase = 4
 
-// show runs workers against a cluster, kills the active worker, and checks the rows that the workers wrote.
-func show(ctx context.Context, s settings, binary string, kills int, out io.Writer) error {
+// runDemo runs workers against a cluster, kills the active worker, and checks the rows that the workers wrote.
+func runDemo(ctx context.Context, s settings, binary string, kills int, out io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
 	dir, err := os.MkdirTemp("", "cronleader-")
@@ -38,7 +38,7 @@ func show(ctx context.Context, s settings, binary string, kills int, out io.Writ
 		defer mu.Unlock()
 		return out.Write(p)
 	})
-	say := func(format string, args ...any) { fmt.Fprintf(lines, "-- "+format+"\n", args...) }
+	logf := func(format string, args ...any) { fmt.Fprintf(lines, "-- "+format+"\n", args...) }
 
 	// 1. Start a cluster and create the database.
 	if len(s.endpoints) == 0 && s.by != byNothing {
@@ -48,22 +48,22 @@ func show(ctx context.Context, s settings, binary string, kills int, out io.Writ
 		}
 		defer c.Close()
 		s.endpoints = c.Endpoints()
-		say("a cluster of %d nodes runs", len(c.Nodes()))
+		logf("started a %d-node cluster", len(c.Nodes()))
 	}
 	if s.db == "" {
 		s.db = filepath.Join(dir, "ticks.db")
 	}
-	db, err := open(ctx, s.db)
+	db, err := openDatabase(ctx, s.db)
 	if err != nil {
 		return err
 	}
 	defer db.Close()
 
 	// 2. Start three workers.
-	crew := &crew{settings: s, out: lines, procs: make(map[string]*exec.Cmd)}
-	defer crew.stop(os.Kill)
+	workers := &workerGroup{settings: s, out: lines, procs: make(map[string]*exec.Cmd)}
+	defer workers.stopAll(os.Kill)
 	for range 3 {
-		if err := crew.hire(ctx); err != nil {
+		if err := workers.startWorker(ctx); err != nil {
 			return err
 		}
 	}
@@ -71,55 +71,56 @@ func show(ctx context.Context, s settings, binary string, kills int, out io.Writ
 	// 3. Kill the active worker, and start a replacement.
 	count := 0
 	for range kills {
-		last, err := crew.ran(ctx, db, count+ticksBetween)
+		last, err := workers.waitForTicks(ctx, db, count+ticksPerPhase)
 		if err != nil {
 			return err
 		}
-		if err := crew.kill(last.worker); err != nil {
+		if err := workers.killWorker(last.worker); err != nil {
 			return err
 		}
-		say("*** kill -9 of %s, which ran the last tick, under token %d", last.worker, last.token)
-		if err := crew.hire(ctx); err != nil {
+		logf("*** killed the active worker %s (token %d) with SIGKILL", last.worker, last.token)
+		if err := workers.startWorker(ctx); err != nil {
 			return err
 		}
-		all, err := rows(ctx, db)
+		all, err := readRuns(ctx, db)
 		if err != nil {
 			return err
 		}
 		count = len(all)
-		next, err := crew.ran(ctx, db, count+1)
+		next, err := workers.waitForTicks(ctx, db, count+1)
 		if err != nil {
 			return err
 		}
-		say("*** %s runs now, under token %d: %v after the tick before, with a time to live of %v", next.worker, next.token, next.due.Sub(last.due), s.ttl)
+		logf("*** %s took over with token %d, %v after the previous tick; the TTL is %v",
+			next.worker, next.token, next.due.Sub(last.due), s.ttl)
 	}
-	if _, err := crew.ran(ctx, db, count+ticksBetween); err != nil {
+	if _, err := workers.waitForTicks(ctx, db, count+ticksPerPhase); err != nil {
 		return err
 	}
 
 	// 4. Stop all workers, and check the rows.
-	if err := crew.stop(syscall.SIGTERM); err != nil {
+	if err := workers.stopAll(syscall.SIGTERM); err != nil {
 		return err
 	}
-	return check(ctx, s, s.ttl+2*s.every+slack, lines)
+	return checkRuns(ctx, s, s.ttl+2*s.every+loadAllowance, lines)
 }
 
-// crew manages the workers' processes.
-type crew struct {
+// workerGroup manages the workers' processes.
+type workerGroup struct {
 	settings
-	out   io.Writer
-	hired int
-	procs map[string]*exec.Cmd // the workers that have not been killed, by name
+	out     io.Writer
+	started int
+	procs   map[string]*exec.Cmd // the workers that have not been killed, by name
 }
 
-// hire runs this program as a worker in a new process.
-func (c *crew) hire(ctx context.Context) error {
+// startWorker runs this program as a worker in a new process.
+func (c *workerGroup) startWorker(ctx context.Context) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
 	}
-	c.hired++
-	name := fmt.Sprintf("w%d", c.hired)
+	c.started++
+	name := fmt.Sprintf("w%d", c.started)
 	cmd := exec.CommandContext(ctx, self, "run", "--name", name, "--db", c.db, "--by", c.by, "--every", c.every.String(),
 		"--ttl", c.ttl.String(), "--endpoints", strings.Join(c.endpoints, ","))
 	cmd.Stdout, cmd.Stderr = c.out, os.Stderr
@@ -131,29 +132,29 @@ func (c *crew) hire(ctx context.Context) error {
 	return nil
 }
 
-// ran waits until n ticks have run, and returns the last run.
-func (c *crew) ran(ctx context.Context, db *sql.DB, n int) (row, error) {
+// waitForTicks waits until n ticks have run, and returns the last run.
+func (c *workerGroup) waitForTicks(ctx context.Context, db *sql.DB, n int) (tickRun, error) {
 	for {
-		all, err := rows(ctx, db)
+		all, err := readRuns(ctx, db)
 		if err != nil {
-			return row{}, err
+			return tickRun{}, err
 		}
 		if len(all) >= n {
 			return all[len(all)-1], nil
 		}
 		select {
 		case <-ctx.Done():
-			return row{}, fmt.Errorf("%d ticks of %d ran: %w", len(all), n, ctx.Err())
+			return tickRun{}, fmt.Errorf("only %d of %d ticks ran: %w", len(all), n, ctx.Err())
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
 }
 
-// kill kills one worker with SIGKILL.
-func (c *crew) kill(name string) error {
+// killWorker kills one worker with SIGKILL.
+func (c *workerGroup) killWorker(name string) error {
 	cmd := c.procs[name]
 	if cmd == nil {
-		return fmt.Errorf("worker %s, which ran a tick, does not run", name)
+		return fmt.Errorf("worker %s ran a tick but is not running", name)
 	}
 	delete(c.procs, name)
 	err := cmd.Process.Kill()
@@ -161,8 +162,8 @@ func (c *crew) kill(name string) error {
 	return err
 }
 
-// stop sends a signal to all workers and waits for them to exit. The error reports workers that failed.
-func (c *crew) stop(sig os.Signal) error {
+// stopAll sends a signal to all workers and waits for them to exit. The error reports workers that failed.
+func (c *workerGroup) stopAll(sig os.Signal) error {
 	var errs []error
 	for _, cmd := range c.procs {
 		errs = append(errs, cmd.Process.Signal(sig))

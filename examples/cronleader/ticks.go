@@ -14,8 +14,8 @@ import (
 	"github.com/conch-lock/conch/sdk/fence"
 )
 
-// The table deliberately allows duplicate ticks, so that check can detect them.
-const table = `CREATE TABLE IF NOT EXISTS ticks (
+// The table deliberately allows duplicate ticks, so that checkRuns can detect them.
+const createTicksTable = `CREATE TABLE IF NOT EXISTS ticks (
 	id INTEGER PRIMARY KEY AUTOINCREMENT,
 	due_ms INTEGER NOT NULL, -- the tick: when it was due
 	ran_ms INTEGER NOT NULL,
@@ -23,20 +23,20 @@ const table = `CREATE TABLE IF NOT EXISTS ticks (
 	token INTEGER NOT NULL   -- 0: none
 )`
 
-// row is one run of a tick.
-type row struct {
+// tickRun is one run of a tick.
+type tickRun struct {
 	due, ran time.Time
 	worker   string
 	token    sdk.Token
 }
 
-// open opens the database and creates any missing tables.
-func open(ctx context.Context, file string) (*sql.DB, error) {
+// openDatabase opens the database and creates any missing tables.
+func openDatabase(ctx context.Context, file string) (*sql.DB, error) {
 	db, err := sql.Open("sqlite", "file:"+file+"?_pragma=busy_timeout(10000)&_txlock=immediate")
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", file, err)
 	}
-	if _, err := db.ExecContext(ctx, table); err != nil {
+	if _, err := db.ExecContext(ctx, createTicksTable); err != nil {
 		db.Close()
 		return nil, fmt.Errorf("open %s: %w", file, err)
 	}
@@ -47,9 +47,9 @@ func open(ctx context.Context, file string) (*sql.DB, error) {
 	return db, nil
 }
 
-// record inserts a run of a tick. If the database has seen a higher fencing token, record writes nothing and returns
+// recordRun inserts a run of a tick. If the database has seen a higher fencing token, recordRun writes nothing and returns
 // fence.ErrStale.
-func record(ctx context.Context, db *sql.DB, r row) error {
+func recordRun(ctx context.Context, db *sql.DB, r tickRun) error {
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return fmt.Errorf("begin: %w", err)
@@ -70,16 +70,16 @@ func record(ctx context.Context, db *sql.DB, r row) error {
 	return nil
 }
 
-// rows returns all runs in the order in which they were written.
-func rows(ctx context.Context, db *sql.DB) ([]row, error) {
+// readRuns returns all runs in the order in which they were written.
+func readRuns(ctx context.Context, db *sql.DB) ([]tickRun, error) {
 	found, err := db.QueryContext(ctx, `SELECT due_ms, ran_ms, worker, token FROM ticks ORDER BY id`)
 	if err != nil {
 		return nil, fmt.Errorf("read the ticks: %w", err)
 	}
 	defer found.Close()
-	var out []row
+	var out []tickRun
 	for found.Next() {
-		var r row
+		var r tickRun
 		var due, ran, token int64
 		if err := found.Scan(&due, &ran, &r.worker, &token); err != nil {
 			return nil, fmt.Errorf("read the ticks: %w", err)
@@ -90,55 +90,57 @@ func rows(ctx context.Context, db *sql.DB) ([]row, error) {
 	return out, found.Err()
 }
 
-// check verifies the recorded runs.
-func check(ctx context.Context, s settings, gap time.Duration, out io.Writer) error {
-	db, err := open(ctx, s.db)
+// checkRuns verifies the recorded runs.
+func checkRuns(ctx context.Context, s settings, gap time.Duration, out io.Writer) error {
+	db, err := openDatabase(ctx, s.db)
 	if err != nil {
 		return err
 	}
 	defer db.Close()
-	all, err := rows(ctx, db)
+	all, err := readRuns(ctx, db)
 	if err != nil {
 		return err
 	}
-	var wrong []error
-	bad := func(format string, args ...any) { wrong = append(wrong, fmt.Errorf(format, args...)) }
+	var problems []error
+	report := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }
 	ran := make(map[int64][]string)
-	whose := make(map[sdk.Token]string)
+	workerByToken := make(map[sdk.Token]string)
 	longest := time.Duration(0)
 	for i, r := range all {
 		// 1. Each tick ran only once.
 		due := r.due.UnixMilli()
 		if ran[due] = append(ran[due], r.worker); len(ran[due]) == 2 {
-			bad("the tick of %s ran in %s and in %s", clock(r.due), ran[due][0], ran[due][1])
+			report("the tick of %s ran in %s and in %s", formatTick(r.due), ran[due][0], ran[due][1])
 		}
 		// 2. The fencing tokens never decrease, and each token belongs to one worker.
-		if w, known := whose[r.token]; known && w != r.worker && r.token != 0 {
-			bad("token %d was that of %s and of %s", r.token, w, r.worker)
+		if w, known := workerByToken[r.token]; known && w != r.worker && r.token != 0 {
+			report("token %d was used by both %s and %s", r.token, w, r.worker)
 		}
-		whose[r.token] = r.worker
+		workerByToken[r.token] = r.worker
 		if i == 0 {
 			continue
 		}
 		before := all[i-1]
 		if r.token < before.token {
-			bad("%s wrote under token %d after %s under %d", r.worker, r.token, before.worker, before.token)
+			report("%s wrote with token %d after %s wrote with token %d", r.worker, r.token, before.worker, before.token)
 		}
 		// 3. No gap between runs exceeds the limit.
 		longest = max(longest, r.due.Sub(before.due))
 		if gap > 0 && r.due.Sub(before.due) > gap {
-			bad("%v passed between the ticks of %s and %s: at most %v are allowed", r.due.Sub(before.due), clock(before.due), clock(r.due), gap)
+			report("%v passed between the ticks of %s and %s; the limit is %v",
+				r.due.Sub(before.due), formatTick(before.due), formatTick(r.due), gap)
 		}
 	}
 	if len(all) == 0 {
-		bad("no tick ran")
+		report("no tick ran")
 	}
-	if err := errors.Join(wrong...); err != nil {
+	if err := errors.Join(problems...); err != nil {
 		return fmt.Errorf("the ticks are WRONG:\n%w", err)
 	}
-	fmt.Fprintf(out, "the ticks are right: %d ran, each once, under %d tokens that only grow; the longest time between two was %v\n", len(ran), len(whose), longest)
+	fmt.Fprintf(out, "the ticks are correct: %d ran once each, with %d increasing tokens; the longest gap was %v\n",
+		len(ran), len(workerByToken), longest)
 	return nil
 }
 
-// clock formats the time of a tick.
-func clock(t time.Time) string { return t.UTC().Format("15:04:05.000") }
+// formatTick formats the time of a tick.
+func formatTick(t time.Time) string { return t.UTC().Format("15:04:05.000") }

@@ -31,11 +31,11 @@ type worker struct {
 
 // run runs the schedule until ctx ends.
 func (w *worker) run(ctx context.Context) (err error) {
-	if w.db, err = open(ctx, w.settings.db); err != nil {
+	if w.db, err = openDatabase(ctx, w.settings.db); err != nil {
 		return err
 	}
 	defer w.db.Close()
-	option, task, leave, err := w.agree(ctx)
+	option, task, leave, err := w.setUpCoordination(ctx)
 	if err != nil {
 		return err
 	}
@@ -52,23 +52,25 @@ func (w *worker) run(ctx context.Context) (err error) {
 		return err
 	}
 	scheduler.Start()
-	w.say("is ready")
+	w.logf("is ready")
 	<-ctx.Done()
 
 	// Stop the scheduler first, which cancels a running job and waits for it. Only then may another worker take over.
 	stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()
 	err = errors.Join(scheduler.Shutdown(), leave(stop))
-	w.say("has left")
+	w.logf("stopped")
 	return err
 }
 
-// agree sets up the coordination that --by selects. It returns the scheduler's options, the job, and a function to call at
+// setUpCoordination sets up the coordination that --by selects. It returns the scheduler's options, the job, and a function to call at
 // shutdown.
-func (w *worker) agree(ctx context.Context) (options []gocron.SchedulerOption, task func(context.Context) error, leave func(context.Context) error, err error) {
+func (w *worker) setUpCoordination(ctx context.Context) (
+	options []gocron.SchedulerOption, task, leave func(context.Context) error, err error,
+) {
 	if w.by == byNothing {
 		return nil, func(ctx context.Context) error {
-			return w.tick(ctx, conchcron.Run{Due: time.Now().Round(w.every)}) // each worker uses its own clock
+			return w.runTick(ctx, conchcron.Run{Due: time.Now().Round(w.every)}) // each worker uses its own clock
 		}, func(context.Context) error { return nil }, nil
 	}
 	client, err := sdk.Dial(ctx, sdk.Config{Endpoints: w.endpoints, Name: "cronleader " + w.name, SessionTTL: w.ttl})
@@ -76,11 +78,13 @@ func (w *worker) agree(ctx context.Context) (options []gocron.SchedulerOption, t
 		return nil, nil, nil, err
 	}
 	if w.by == byLocker {
-		l, err := conchcron.NewLocker(client, conchcron.LockerConfig{Every: w.every, TTL: w.ttl, Labels: map[string]string{"worker": w.name}})
+		l, err := conchcron.NewLocker(client, conchcron.LockerConfig{
+			Every: w.every, TTL: w.ttl, Labels: map[string]string{"worker": w.name},
+		})
 		if err != nil {
 			return nil, nil, nil, errors.Join(err, client.Close())
 		}
-		return []gocron.SchedulerOption{gocron.WithDistributedLocker(l)}, l.Task(jobName, w.tick),
+		return []gocron.SchedulerOption{gocron.WithDistributedLocker(l)}, l.Task(jobName, w.runTick),
 			func(ctx context.Context) error { return errors.Join(l.Close(ctx), client.Close()) }, nil
 	}
 	e, err := conchcron.NewElector(client, conchcron.ElectorConfig{
@@ -89,21 +93,21 @@ func (w *worker) agree(ctx context.Context) (options []gocron.SchedulerOption, t
 	if err != nil {
 		return nil, nil, nil, errors.Join(err, client.Close())
 	}
-	return []gocron.SchedulerOption{gocron.WithDistributedElector(e)}, e.Task(jobName, w.tick),
+	return []gocron.SchedulerOption{gocron.WithDistributedElector(e)}, e.Task(jobName, w.runTick),
 		func(ctx context.Context) error { return errors.Join(e.Close(ctx), client.Close()) }, nil
 }
 
-// tick is the scheduled job.
-func (w *worker) tick(ctx context.Context, run conchcron.Run) error {
-	r := row{due: run.Due, ran: time.Now(), worker: w.name, token: run.Token}
-	if err := record(ctx, w.db, r); err != nil {
-		w.say("did not run the tick of %s: %v", clock(r.due), err)
+// runTick is the scheduled job.
+func (w *worker) runTick(ctx context.Context, run conchcron.Run) error {
+	r := tickRun{due: run.Due, ran: time.Now(), worker: w.name, token: run.Token}
+	if err := recordRun(ctx, w.db, r); err != nil {
+		w.logf("did not run the tick of %s: %v", formatTick(r.due), err)
 		return err
 	}
-	w.say("ran the tick of %s, token %d", clock(r.due), run.Token)
+	w.logf("ran the tick of %s, token %d", formatTick(r.due), run.Token)
 	return nil
 }
 
-func (w *worker) say(format string, args ...any) {
+func (w *worker) logf(format string, args ...any) {
 	fmt.Fprintf(w.out, w.name+" "+format+"\n", args...)
 }

@@ -15,46 +15,46 @@ import (
 	"time"
 )
 
-// patience is the timeout of the whole demonstration. It is long enough for a busy machine.
-const patience = 5 * time.Minute
+// demoTimeout is the timeout of the whole demonstration. It is long enough for a busy machine.
+const demoTimeout = 5 * time.Minute
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, demoTimeout)
 	defer cancel()
-	beside := "."
+	binDir := "."
 	if self, err := os.Executable(); err == nil {
-		beside = filepath.Dir(self)
+		binDir = filepath.Dir(self)
 	}
 	var d demo
-	flag.StringVar(&d.conch, "conch", filepath.Join(beside, "conch"), "the conch `program`")
-	flag.StringVar(&d.batchjob, "batchjob", filepath.Join(beside, "batchjob"), "the batchjob `program`")
-	flag.IntVar(&d.files, "files", 48, "how many files to book")
-	flag.IntVar(&d.runners, "runners", 5, "how many runners compete")
-	flag.DurationVar(&d.pace, "pace", 100*time.Millisecond, "how long a runner spends on a file")
+	flag.StringVar(&d.conch, "conch", filepath.Join(binDir, "conch"), "path of the conch `binary`")
+	flag.StringVar(&d.batchjob, "batchjob", filepath.Join(binDir, "batchjob"), "path of the batchjob `binary`")
+	flag.IntVar(&d.files, "files", 48, "number of files to process")
+	flag.IntVar(&d.runners, "runners", 5, "number of runners")
+	flag.DurationVar(&d.pace, "pace", 100*time.Millisecond, "processing time per file")
 	cut := flag.Bool("cut", false, "run the batch under conch lock, and cut the holder's network instead of killing the leader")
 	flag.Parse()
-	if *cut && !given("files", "runners", "pace") { // the cut takes several seconds, and each command books several files
+	if *cut && !anyFlagSet("files", "runners", "pace") { // the cut takes several seconds, and each command processes several files
 		d.files, d.runners, d.pace = 12, 3, 700*time.Millisecond
 	}
 	if flag.NArg() > 0 || d.files < 6 || d.runners < 1 {
-		fmt.Fprintln(os.Stderr, "demo: no arguments, at least 6 files and 1 runner are allowed; see --help")
+		fmt.Fprintln(os.Stderr, "demo: --files must be at least 6, --runners at least 1, and there must be no arguments; see --help")
 		os.Exit(64)
 	}
 	d.out = os.Stdout
-	show := d.run
+	run := d.runFailover
 	if *cut {
-		show = d.runCut
+		run = d.runPartition
 	}
-	if err := show(ctx); err != nil {
+	if err := run(ctx); err != nil {
 		fmt.Fprintf(os.Stderr, "\nFAILED: %v\n", err)
 		os.Exit(1)
 	}
 }
 
-// given reports whether any of the named flags was set.
-func given(names ...string) (yes bool) {
+// anyFlagSet reports whether any of the named flags was set.
+func anyFlagSet(names ...string) (yes bool) {
 	flag.Visit(func(f *flag.Flag) { yes = yes || slices.Contains(names, f.Name) })
 	return yes
 }

@@ -14,24 +14,24 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// verify checks the final state. Each check uses an independent source of data.
-func (d *demo) verify(ctx context.Context) error {
-	fmt.Fprintf(d.out, "\nThe outcome:\n")
+// verifyResults checks the final state. Each check uses an independent source of data.
+func (d *demo) verifyResults(ctx context.Context) error {
+	fmt.Fprintf(d.out, "\nChecks:\n")
 
 	// 1. The ledger equals the sum of the orders, so no update was lost or applied twice.
 	if err := d.checkLedger(ctx); err != nil {
 		return err
 	}
 
-	// 2. The fencing tokens of the booked files increase.
-	tokens, err := tokensOf(filepath.Join(d.batch(), "ledger.csv"))
+	// 2. The fencing tokens of the processed files increase.
+	tokens, err := readLedgerTokens(filepath.Join(d.batchDir(), "ledger.csv"))
 	if err != nil {
 		return err
 	}
-	if err := rising(tokens, d.files); err != nil {
+	if err := checkTokensIncrease(tokens, d.files); err != nil {
 		return err
 	}
-	d.ok("tokens", "%d tokens, each larger than the one before, from %d to %d", len(tokens), tokens[0], tokens[len(tokens)-1])
+	d.printPassed("tokens", "%d fencing tokens, strictly increasing from %d to %d", len(tokens), tokens[0], tokens[len(tokens)-1])
 
 	// 3. Conch's history of the lock contains each of those tokens.
 	client, err := sdk.Dial(ctx, sdk.Config{Endpoints: d.nodes.Endpoints(), Name: "demo"})
@@ -41,43 +41,46 @@ func (d *demo) verify(ctx context.Context) error {
 	defer client.Close()
 	history, err := client.LockHistory(ctx, "ledger", 10*d.files)
 	if err != nil {
-		return fmt.Errorf("the history of the lock: %w", err)
+		return fmt.Errorf("read the lock history: %w", err)
 	}
-	if err := recorded(history.Tenures, tokens); err != nil {
+	if err := checkHistory(history.Tenures, tokens); err != nil {
 		return err
 	}
-	d.ok("history", "the cell recorded %d grants of the lock, one after the other, those %d among them", len(history.Tenures), len(tokens))
+	d.printPassed("history", "the lock history has %d grants in order, including all %d tokens in the ledger",
+		len(history.Tenures), len(tokens))
 
 	// 4. All nodes are healthy and have the same state.
 	if err := d.nodes.Healthy(ctx); err != nil {
 		return err
 	}
-	hashes, err := d.hashes(ctx, client)
+	hashes, err := d.waitForHashes(ctx, client)
 	if err != nil {
 		return err
 	}
-	d.ok("nodes", "%d nodes, the killed one too, have the same state %.12s at index %d of the log", len(hashes.Nodes), hashes.Nodes[0].Hash, hashes.Nodes[0].Index)
-	fmt.Fprintf(d.out, "\nOK: %d runners, %d files, one killed leader, no update lost, in %.0f seconds.\n", d.runners, d.files, time.Since(d.begin).Seconds())
+	d.printPassed("nodes", "all %d nodes, including the restarted node, have state hash %.12s at log index %d",
+		len(hashes.Nodes), hashes.Nodes[0].Hash, hashes.Nodes[0].Index)
+	fmt.Fprintf(d.out, "\nOK: %d runners, %d files, one killed leader, no update lost, in %.0f seconds.\n",
+		d.runners, d.files, time.Since(d.startTime).Seconds())
 	return nil
 }
 
-// ok prints a check that passed.
-func (d *demo) ok(what, format string, args ...any) {
+// printPassed prints a check that passed.
+func (d *demo) printPassed(what, format string, args ...any) {
 	fmt.Fprintf(d.out, "  ok  %-8s %s\n", what, fmt.Sprintf(format, args...))
 }
 
 // checkLedger runs the batch job's check, which compares the ledger with the orders.
 func (d *demo) checkLedger(ctx context.Context) error {
-	said, err := exec.CommandContext(ctx, d.batchjob, "check", "--dir", d.batch()).Output()
+	output, err := exec.CommandContext(ctx, d.batchjob, "check", "--dir", d.batchDir()).Output()
 	if err != nil {
-		return fmt.Errorf("the ledger: %w", explained(err))
+		return fmt.Errorf("check the ledger: %w", withStderr(err))
 	}
-	d.ok("ledger", "%s", strings.TrimSpace(string(said)))
+	d.printPassed("ledger", "%s", strings.TrimSpace(string(output)))
 	return nil
 }
 
-// rising verifies that there is one token per file, and that the tokens increase.
-func rising(tokens []sdk.Token, files int) error {
+// checkTokensIncrease verifies that there is one token per file, and that the tokens increase.
+func checkTokensIncrease(tokens []sdk.Token, files int) error {
 	if len(tokens) != files {
 		return fmt.Errorf("the ledger has %d files, want %d", len(tokens), files)
 	}
@@ -89,26 +92,26 @@ func rising(tokens []sdk.Token, files int) error {
 	return nil
 }
 
-// recorded verifies the lock's history, and that the history contains all tokens in the ledger.
-func recorded(tenures []sdk.Tenure, tokens []sdk.Token) error {
+// checkHistory verifies the lock's history, and that the history contains all tokens in the ledger.
+func checkHistory(tenures []sdk.Tenure, tokens []sdk.Token) error {
 	granted, last := make(map[sdk.Token]bool), sdk.Token(0)
 	for _, t := range tenures {
 		if t.Token <= last {
-			return fmt.Errorf("the history of the lock has token %d after token %d", t.Token, last)
+			return fmt.Errorf("the lock history has token %d after token %d", t.Token, last)
 		}
 		last = t.Token
 		granted[t.Token] = true
 	}
 	for _, token := range tokens {
 		if !granted[token] {
-			return fmt.Errorf("the ledger has token %d, and the history of the lock does not", token)
+			return fmt.Errorf("the ledger has token %d, which is not in the lock history", token)
 		}
 	}
 	return nil
 }
 
-// tokensOf returns the fencing token of each file in a ledger, in booking order.
-func tokensOf(ledger string) ([]sdk.Token, error) {
+// readLedgerTokens returns the fencing token of each file in a ledger, in processing order.
+func readLedgerTokens(ledger string) ([]sdk.Token, error) {
 	f, err := os.Open(ledger)
 	if err != nil {
 		return nil, err
@@ -127,19 +130,19 @@ func tokensOf(ledger string) ([]sdk.Token, error) {
 		}
 		n, err := strconv.ParseUint(line[2], 10, 64)
 		if err != nil {
-			return nil, fmt.Errorf("the ledger: %q: %w", line, err)
+			return nil, fmt.Errorf("invalid ledger line %q: %w", line, err)
 		}
 		out = append(out, sdk.Token(n))
 	}
 	return out, nil
 }
 
-// hashes retries until every node has reported its state hash, because the restarted node may still be catching up.
-func (d *demo) hashes(ctx context.Context, client *sdk.Client) (sdk.Hashes, error) {
+// waitForHashes retries until every node has reported its state hash, because the restarted node may still be catching up.
+func (d *demo) waitForHashes(ctx context.Context, client *sdk.Client) (sdk.Hashes, error) {
 	for {
 		hashes, err := client.Hash(ctx)
 		if err != nil {
-			return hashes, fmt.Errorf("the hashes of the nodes: %w", err)
+			return hashes, fmt.Errorf("get the state hashes: %w", err)
 		}
 		missing := false
 		for _, n := range hashes.Nodes {
@@ -153,7 +156,7 @@ func (d *demo) hashes(ctx context.Context, client *sdk.Client) (sdk.Hashes, erro
 		}
 		select {
 		case <-ctx.Done():
-			return hashes, fmt.Errorf("the hash of a node is missing: %+v", hashes.Nodes)
+			return hashes, fmt.Errorf("a node did not report its state hash: %+v", hashes.Nodes)
 		case <-time.After(100 * time.Millisecond):
 		}
 	}

@@ -14,10 +14,10 @@ import (
 	"github.com/conch-lock/conch/sdk/fence"
 )
 
-const accounts = `CREATE TABLE IF NOT EXISTS conch_example_account (name VARCHAR(64) PRIMARY KEY, cents BIGINT NOT NULL)`
+const createAccountsTable = `CREATE TABLE IF NOT EXISTS conch_example_account (name VARCHAR(64) PRIMARY KEY, cents BIGINT NOT NULL)`
 
-// open opens an SQLite file or a PostgreSQL database.
-func open(ctx context.Context, dsn string) (*sql.DB, error) {
+// openDatabase opens an SQLite file or a PostgreSQL database.
+func openDatabase(ctx context.Context, dsn string) (*sql.DB, error) {
 	driver, source := "sqlite", "file:"+dsn+"?_pragma=busy_timeout(10000)&_txlock=immediate"
 	if strings.HasPrefix(dsn, "postgres://") || strings.HasPrefix(dsn, "postgresql://") {
 		driver, source = "pgx", dsn
@@ -33,15 +33,15 @@ func open(ctx context.Context, dsn string) (*sql.DB, error) {
 	return db, nil
 }
 
-// prepare creates the tables, and the account with its opening balance.
-func prepare(ctx context.Context, s settings, cents int64) error {
-	db, err := open(ctx, s.dsn)
+// prepareAccount creates the tables, and the account with its opening balance.
+func prepareAccount(ctx context.Context, s settings, cents int64) error {
+	db, err := openDatabase(ctx, s.dsn)
 	if err != nil {
 		return err
 	}
 	defer db.Close()
-	if _, err := db.ExecContext(ctx, accounts); err != nil {
-		return fmt.Errorf("make the table of accounts: %w", err)
+	if _, err := db.ExecContext(ctx, createAccountsTable); err != nil {
+		return fmt.Errorf("create the accounts table: %w", err)
 	}
 	if err := (fence.SQL{}).Create(ctx, db); err != nil {
 		return err
@@ -49,33 +49,33 @@ func prepare(ctx context.Context, s settings, cents int64) error {
 	_, err = db.ExecContext(ctx, `INSERT INTO conch_example_account (name, cents) VALUES ($1, $2)
 ON CONFLICT (name) DO UPDATE SET cents = excluded.cents`, s.account, cents)
 	if err != nil {
-		return fmt.Errorf("make the account %q: %w", s.account, err)
+		return fmt.Errorf("create the account %q: %w", s.account, err)
 	}
 	return nil
 }
 
-// balance returns an account's balance.
-func balance(ctx context.Context, db *sql.DB, account string) (cents int64, err error) {
+// readBalance returns an account's balance.
+func readBalance(ctx context.Context, db *sql.DB, account string) (cents int64, err error) {
 	err = db.QueryRowContext(ctx, `SELECT cents FROM conch_example_account WHERE name = $1`, account).Scan(&cents)
 	if errors.Is(err, sql.ErrNoRows) {
-		return 0, fmt.Errorf("there is no account %q: make it with fencedwriter prepare", account)
+		return 0, fmt.Errorf("account %q not found: create it with fencedwriter prepare", account)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("read the account %q (fencedwriter prepare makes it): %w", account, err)
+		return 0, fmt.Errorf("read the account %q (fencedwriter prepare creates it): %w", account, err)
 	}
 	return cents, nil
 }
 
-// write sets an account's balance. If fenced is true, the same transaction checks the fencing token: if the database has seen a
-// higher token, write changes nothing and returns fence.ErrStale.
-func write(ctx context.Context, db *sql.DB, account string, cents int64, token sdk.Token, fenced bool) error {
+// writeBalance sets an account's balance. If fenced is true, the same transaction checks the fencing token: if the database has seen a
+// higher token, writeBalance changes nothing and returns fence.ErrStale.
+func writeBalance(ctx context.Context, db *sql.DB, account string, cents int64, token sdk.Token, fenced bool) error {
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return fmt.Errorf("begin: %w", err)
 	}
 	defer func() { _ = tx.Rollback() }() // does nothing after a commit
 	if fenced {
-		if err := (fence.SQL{}).Check(ctx, tx, lockOf(account), token); err != nil {
+		if err := (fence.SQL{}).Check(ctx, tx, accountLockName(account), token); err != nil {
 			return err
 		}
 	}
@@ -88,5 +88,5 @@ func write(ctx context.Context, db *sql.DB, account string, cents int64, token s
 	return nil
 }
 
-// lockOf returns the name of an account's lock. The database stores the lock's highest token under the same name.
-func lockOf(account string) string { return "account/" + account }
+// accountLockName returns the name of an account's lock. The database stores the lock's highest token under the same name.
+func accountLockName(account string) string { return "account/" + account }

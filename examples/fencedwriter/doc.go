@@ -7,5 +7,5 @@
 //
 // No lock service can prevent the stale write, but the database can reject it (package sdk/fence). Each writer advances the fence
 // to its token before it reads, and checks the token in the transaction that writes. With --fence=writes, the writers do not
-// advance the fence, and the second interleaving loses a payment. With --fence=off, both interleavings lose a payment.
+// advance the fence, and the second interleaving loses a deposit. With --fence=off, both interleavings lose a deposit.
 package main

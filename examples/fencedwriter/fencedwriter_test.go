@@ -20,7 +20,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// The race starts its own program as the writers: be that program.
+	// runRace starts the test binary as its writers.
 	if len(os.Args) > 1 && os.Args[1] == "write" {
 		main()
 		os.Exit(0)
@@ -29,8 +29,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// databases runs a test with each kind of database.
-func databases(t *testing.T, test func(t *testing.T, dsn string)) {
+// forEachDatabase runs a test with each kind of database.
+func forEachDatabase(t *testing.T, test func(t *testing.T, dsn string)) {
 	t.Run("sqlite", func(t *testing.T) { test(t, filepath.Join(t.TempDir(), "accounts.db")) })
 	t.Run("postgres", func(t *testing.T) { test(t, postgres.StartForTest(t).DSN("conch", "postgres")) })
 }
@@ -49,17 +49,17 @@ func TestRace(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	databases(t, func(t *testing.T, dsn string) {
+	forEachDatabase(t, func(t *testing.T, dsn string) {
 		t.Parallel()
 		for mode, wantRejected := range map[string]int{fenceOn: 2, fenceWrites: 1, fenceOff: 0} {
-			var said syncBuffer
+			var output syncBuffer
 			s := settings{dsn: dsn, endpoints: c.Endpoints(), account: filepath.Base(t.Name()), ttl: 2 * time.Second, fence: mode}
-			err := race(t.Context(), s, "", &said)
-			t.Log(said.text.String())
+			err := runRace(t.Context(), s, "", &output)
+			t.Log(output.text.String())
 			if err != nil {
 				t.Errorf("--fence %s: %v", mode, err)
 			}
-			if rejected := strings.Count(said.text.String(), "is stale"); rejected != wantRejected {
+			if rejected := strings.Count(output.text.String(), "is stale"); rejected != wantRejected {
 				t.Errorf("--fence %s: %d writes were rejected, want %d", mode, rejected, wantRejected)
 			}
 		}
@@ -78,8 +78,8 @@ func (b *syncBuffer) Write(p []byte) (int, error) {
 	return b.text.Write(p)
 }
 
-// The judge of the race must be able to say no.
-func TestJudge(t *testing.T) {
+// checkBalance must reject every balance but the expected one.
+func TestCheckBalance(t *testing.T) {
 	dsn := filepath.Join(t.TempDir(), "accounts.db")
 	for _, c := range []struct {
 		fence string
@@ -92,19 +92,19 @@ func TestJudge(t *testing.T) {
 	} {
 		for _, cents := range []int64{105_00, 110_00, 115_00} {
 			s := settings{dsn: dsn, account: "a", fence: c.fence}
-			if err := prepare(t.Context(), s, cents); err != nil {
+			if err := prepareAccount(t.Context(), s, cents); err != nil {
 				t.Fatal(err)
 			}
-			if err := judge(t.Context(), s, c.order, func(string, ...any) {}); (err == nil) != (cents == c.want) {
-				t.Errorf("%s with --fence %s, resuming %s: %v", money(cents), c.fence, c.order, err)
+			if err := checkBalance(t.Context(), s, c.order, func(string, ...any) {}); (err == nil) != (cents == c.want) {
+				t.Errorf("%s with --fence %s, resuming %s: %v", formatCents(cents), c.fence, c.order, err)
 			}
 		}
 	}
 }
 
 func TestWriteChecksTheToken(t *testing.T) {
-	databases(t, func(t *testing.T, dsn string) {
-		db := prepared(t, dsn)
+	forEachDatabase(t, func(t *testing.T, dsn string) {
+		db := openPreparedDatabase(t, dsn)
 		for _, step := range []struct {
 			token sdk.Token
 			fence bool
@@ -123,10 +123,10 @@ func TestWriteChecksTheToken(t *testing.T) {
 			if step.want != nil {
 				amount = 77 // must not be there afterwards
 			}
-			if err := write(t.Context(), db, "a", amount, step.token, step.fence); !errors.Is(err, step.want) {
+			if err := writeBalance(t.Context(), db, "a", amount, step.token, step.fence); !errors.Is(err, step.want) {
 				t.Errorf("token %d, fence %t: %v, want %v", step.token, step.fence, err, step.want)
 			}
-			if got, err := balance(t.Context(), db, "a"); err != nil || got != step.left {
+			if got, err := readBalance(t.Context(), db, "a"); err != nil || got != step.left {
 				t.Errorf("after token %d: the balance is %d (%v), want %d", step.token, got, err, step.left)
 			}
 		}
@@ -135,46 +135,46 @@ func TestWriteChecksTheToken(t *testing.T) {
 
 // Whatever the order in which transactions come, the largest token writes last.
 func TestConcurrentTokens(t *testing.T) {
-	databases(t, func(t *testing.T, dsn string) {
-		db := prepared(t, dsn)
+	forEachDatabase(t, func(t *testing.T, dsn string) {
+		db := openPreparedDatabase(t, dsn)
 		var wg sync.WaitGroup
 		for token := sdk.Token(1); token <= 40; token++ {
 			wg.Go(func() {
-				err := write(t.Context(), db, "a", int64(token), token, true)
+				err := writeBalance(t.Context(), db, "a", int64(token), token, true)
 				if err != nil && !errors.Is(err, fence.ErrStale) {
 					t.Errorf("token %d: %v", token, err)
 				}
 			})
 		}
 		wg.Wait()
-		if got, err := balance(t.Context(), db, "a"); err != nil || got != 40 {
+		if got, err := readBalance(t.Context(), db, "a"); err != nil || got != 40 {
 			t.Errorf("token %d wrote last (%v), want 40", got, err)
 		}
 	})
 }
 
 func TestRollbackForgetsTheToken(t *testing.T) {
-	databases(t, func(t *testing.T, dsn string) {
-		db := prepared(t, dsn)
+	forEachDatabase(t, func(t *testing.T, dsn string) {
+		db := openPreparedDatabase(t, dsn)
 		tx, err := db.BeginTx(t.Context(), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := (fence.SQL{}).Check(t.Context(), tx, lockOf("a"), 9); err != nil {
+		if err := (fence.SQL{}).Check(t.Context(), tx, accountLockName("a"), 9); err != nil {
 			t.Fatal(err)
 		}
 		if err := tx.Rollback(); err != nil {
 			t.Fatal(err)
 		}
-		if err := write(t.Context(), db, "a", 3, 3, true); err != nil {
+		if err := writeBalance(t.Context(), db, "a", 3, 3, true); err != nil {
 			t.Errorf("after the rollback: %v", err)
 		}
 	})
 }
 
 func TestMissingAccountIsNamed(t *testing.T) {
-	db := prepared(t, filepath.Join(t.TempDir(), "accounts.db"))
-	if _, err := balance(t.Context(), db, "nobody"); err == nil || !strings.Contains(err.Error(), `"nobody"`) {
+	db := openPreparedDatabase(t, filepath.Join(t.TempDir(), "accounts.db"))
+	if _, err := readBalance(t.Context(), db, "nobody"); err == nil || !strings.Contains(err.Error(), `"nobody"`) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -183,18 +183,18 @@ func TestUsage(t *testing.T) {
 	for _, args := range [][]string{
 		{}, {"dance"}, {"write"}, {"prepare"}, {"race", "--fence", "maybe"}, {"race", "x"}, {"write", "--dsn", "x", "--account", ""},
 	} {
-		if err := command(t.Context(), args, strings.NewReader(""), io.Discard); !errors.Is(err, errUsage) {
-			t.Errorf("%q: %v, want wrong usage", args, err)
+		if err := runCommand(t.Context(), args, strings.NewReader(""), io.Discard); !errors.Is(err, errUsage) {
+			t.Errorf("%q: %v, want invalid usage", args, err)
 		}
 	}
 }
 
-func prepared(t *testing.T, dsn string) *sql.DB {
+func openPreparedDatabase(t *testing.T, dsn string) *sql.DB {
 	t.Helper()
-	if err := prepare(t.Context(), settings{dsn: dsn, account: "a"}, 0); err != nil {
+	if err := prepareAccount(t.Context(), settings{dsn: dsn, account: "a"}, 0); err != nil {
 		t.Fatal(err)
 	}
-	db, err := open(t.Context(), dsn)
+	db, err := openDatabase(t.Context(), dsn)
 	if err != nil {
 		t.Fatal(err)
 	}

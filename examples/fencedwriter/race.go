@@ -20,13 +20,13 @@ import (
 
 // The amounts in the race.
 const (
-	firstBalance = 100_00
-	earlyCents   = 5_00  // paid by the writer that is paused
-	lateCents    = 10_00 // paid by the writer that acquires the lock during the pause
+	openingBalance = 100_00
+	earlyCents     = 5_00  // paid by the writer that is paused
+	lateCents      = 10_00 // paid by the writer that acquires the lock during the pause
 )
 
-// race runs both interleavings of a paused writer and its successor, and checks that each has the expected outcome.
-func race(ctx context.Context, s settings, binary string, out io.Writer) error {
+// runRace runs both interleavings of a paused writer and its successor, and checks that each has the expected outcome.
+func runRace(ctx context.Context, s settings, binary string, out io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
 	dir, err := os.MkdirTemp("", "fencedwriter-")
@@ -34,7 +34,7 @@ func race(ctx context.Context, s settings, binary string, out io.Writer) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	say := func(format string, args ...any) { fmt.Fprintf(out, "-- "+format+"\n", args...) }
+	logf := func(format string, args ...any) { fmt.Fprintf(out, "-- "+format+"\n", args...) }
 
 	if len(s.endpoints) == 0 {
 		c, err := startCluster(ctx, binary, dir)
@@ -43,17 +43,17 @@ func race(ctx context.Context, s settings, binary string, out io.Writer) error {
 		}
 		defer c.Close()
 		s.endpoints = c.Endpoints()
-		say("a cluster of %d nodes runs for this race", len(c.Nodes()))
+		logf("started a %d-node cluster", len(c.Nodes()))
 	}
 	if s.dsn == "" {
 		s.dsn = filepath.Join(dir, "accounts.db")
 	}
 	for _, order := range []interleaving{afterWrite, afterRead} {
-		say("early will resume %s", order)
-		if err := interleave(ctx, s, order, out); err != nil {
+		logf("early will resume %s", order)
+		if err := runInterleaving(ctx, s, order, out); err != nil {
 			return err
 		}
-		if err := judge(ctx, s, order, say); err != nil {
+		if err := checkBalance(ctx, s, order, logf); err != nil {
 			return err
 		}
 	}
@@ -68,72 +68,72 @@ const (
 	afterRead  interleaving = "after late has read, and before late writes"
 )
 
-// interleave pauses one writer between its last check of the lock and its write, and lets a second writer acquire the lock.
-func interleave(ctx context.Context, s settings, order interleaving, out io.Writer) error {
-	if err := prepare(ctx, s, firstBalance); err != nil {
+// runInterleaving pauses one writer between its last check of the lock and its write, and lets a second writer acquire the lock.
+func runInterleaving(ctx context.Context, s settings, order interleaving, out io.Writer) error {
+	if err := prepareAccount(ctx, s, openingBalance); err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "-- the account %q has %s\n", s.account, money(firstBalance))
+	fmt.Fprintf(out, "-- the account %q has %s\n", s.account, formatCents(openingBalance))
 
 	// 1. The early writer holds the lock, has read the balance, and is about to write.
-	early, err := start(ctx, s, "early", earlyCents, out)
+	early, err := startWriter(ctx, s, "early", earlyCents, out)
 	if err != nil {
 		return err
 	}
 	defer early.kill()
-	if err := early.until(atTheGate); err != nil {
+	if err := early.waitForOutput(aboutToWrite); err != nil {
 		return err
 	}
 
 	// 2. The early writer is paused for longer than its session's TTL.
 	if err := early.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
-		return fmt.Errorf("stop early: %w", err)
+		return fmt.Errorf("pause early: %w", err)
 	}
-	fmt.Fprintf(out, "-- early is stopped with SIGSTOP for longer than its TTL of %v\n", s.ttl)
+	fmt.Fprintf(out, "-- early is paused with SIGSTOP for longer than its TTL of %v\n", s.ttl)
 
 	// 3. The late writer acquires the lock when that session expires, and reads.
-	late, err := start(ctx, s, "late", lateCents, out)
+	late, err := startWriter(ctx, s, "late", lateCents, out)
 	if err != nil {
 		return err
 	}
 	defer late.kill()
-	if err := late.until(atTheGate); err != nil {
+	if err := late.waitForOutput(aboutToWrite); err != nil {
 		return err
 	}
 
 	// 4. Both writers write, in the given order.
 	if order == afterWrite {
-		if err := late.write(); err != nil {
+		if err := late.allowWrite(); err != nil {
 			return err
 		}
 	}
-	fmt.Fprintln(out, "-- early wakes up with SIGCONT")
+	fmt.Fprintln(out, "-- early is resumed with SIGCONT")
 	if err := early.cmd.Process.Signal(syscall.SIGCONT); err != nil {
-		return fmt.Errorf("wake early: %w", err)
+		return fmt.Errorf("resume early: %w", err)
 	}
-	if err := early.write(); err != nil {
+	if err := early.allowWrite(); err != nil {
 		return err
 	}
 	if order == afterRead {
-		if err := late.write(); err != nil {
+		if err := late.allowWrite(); err != nil {
 			return err
 		}
 	}
 	return errors.Join(late.wait(), early.wait())
 }
 
-// judge compares the balance with the expected balance.
-func judge(ctx context.Context, s settings, order interleaving, say func(string, ...any)) error {
-	db, err := open(ctx, s.dsn)
+// checkBalance compares the balance with the expected balance.
+func checkBalance(ctx context.Context, s settings, order interleaving, logf func(string, ...any)) error {
+	db, err := openDatabase(ctx, s.dsn)
 	if err != nil {
 		return err
 	}
 	defer db.Close()
-	got, err := balance(ctx, db, s.account)
+	got, err := readBalance(ctx, db, s.account)
 	if err != nil {
 		return err
 	}
-	const all = firstBalance + earlyCents + lateCents
+	const all = openingBalance + earlyCents + lateCents
 	var lost int64
 	switch {
 	case order == afterWrite && s.fence == fenceOff:
@@ -143,11 +143,12 @@ func judge(ctx context.Context, s settings, order interleaving, say func(string,
 	}
 	switch {
 	case got != all-lost:
-		return fmt.Errorf("the account has %s, and with --fence %s it should have %s", money(got), s.fence, money(all-lost))
+		return fmt.Errorf("the account has %s, and with --fence %s it should have %s", formatCents(got), s.fence, formatCents(all-lost))
 	case lost == 0:
-		say("the account has %s: both payments are there, the stale write was rejected", money(got))
+		logf("the account has %s: both deposits are included, and the stale write was rejected", formatCents(got))
 	default:
-		say("the account has %s instead of %s: with --fence %s, the payment of %s is LOST", money(got), money(all), s.fence, money(lost))
+		logf("the account has %s instead of %s: with --fence %s, the deposit of %s is LOST",
+			formatCents(got), formatCents(all), s.fence, formatCents(lost))
 	}
 	return nil
 }
@@ -170,8 +171,8 @@ func startCluster(ctx context.Context, binary, dir string) (*cluster.Cluster, er
 	return c, nil
 }
 
-// process is a writer that runs as a child process.
-type process struct {
+// writerProcess is a writer that runs as a child process.
+type writerProcess struct {
 	name  string
 	cmd   *exec.Cmd
 	in    io.WriteCloser
@@ -180,8 +181,8 @@ type process struct {
 	err   error         // the process's result; valid once done is closed
 }
 
-// start runs this program as a writer in a new process. The writer waits before its first write.
-func start(ctx context.Context, s settings, name string, cents int64, out io.Writer) (*process, error) {
+// startWriter runs this program as a writer in a new process. The writer waits before its first write.
+func startWriter(ctx context.Context, s settings, name string, cents int64, out io.Writer) (*writerProcess, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
@@ -190,12 +191,12 @@ func start(ctx context.Context, s settings, name string, cents int64, out io.Wri
 		"write", "--name", name, "--cents", strconv.FormatInt(cents, 10), "--dsn", s.dsn, "--account", s.account,
 		"--endpoints", strings.Join(s.endpoints, ","), "--ttl", s.ttl.String(), "--fence", s.fence, "--hold",
 	}
-	p := &process{name: name, cmd: exec.CommandContext(ctx, self, args...), lines: make(chan string, 100), done: make(chan struct{})}
+	p := &writerProcess{name: name, cmd: exec.CommandContext(ctx, self, args...), lines: make(chan string, 100), done: make(chan struct{})}
 	p.cmd.Stderr = os.Stderr
 	if p.in, err = p.cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
-	said, err := p.cmd.StdoutPipe()
+	output, err := p.cmd.StdoutPipe()
 	if err != nil {
 		return nil, err
 	}
@@ -203,7 +204,7 @@ func start(ctx context.Context, s settings, name string, cents int64, out io.Wri
 		return nil, fmt.Errorf("start %s: %w", name, err)
 	}
 	go func() { // ends when the process exits
-		scan := bufio.NewScanner(said)
+		scan := bufio.NewScanner(output)
 		for scan.Scan() {
 			fmt.Fprintln(out, scan.Text())
 			select {
@@ -218,26 +219,26 @@ func start(ctx context.Context, s settings, name string, cents int64, out io.Wri
 	return p, nil
 }
 
-// until waits for an output line that contains one of the given phrases.
-func (p *process) until(phrases ...string) error {
+// waitForOutput waits for an output line that contains one of the given phrases.
+func (p *writerProcess) waitForOutput(phrases ...string) error {
 	for line := range p.lines {
 		if slices.ContainsFunc(phrases, func(phrase string) bool { return strings.Contains(line, phrase) }) {
 			return nil
 		}
 	}
 	<-p.done
-	return fmt.Errorf("%s ended before it said %q: %v", p.name, phrases, p.err)
+	return fmt.Errorf("%s exited before it printed %q: %v", p.name, phrases, p.err)
 }
 
-// write lets a waiting writer continue, and returns when the database has accepted or rejected its write.
-func (p *process) write() error {
+// allowWrite lets a waiting writer continue, and returns when the database has accepted or rejected its write.
+func (p *writerProcess) allowWrite() error {
 	if _, err := io.WriteString(p.in, "\n"); err != nil {
 		return fmt.Errorf("%s: %w", p.name, err)
 	}
-	return p.until(" under token ", " was refused: ")
+	return p.waitForOutput(" with token ", " was rejected: ")
 }
 
-func (p *process) wait() error {
+func (p *writerProcess) wait() error {
 	<-p.done
 	if p.err != nil {
 		return fmt.Errorf("%s: %w", p.name, p.err)
@@ -245,7 +246,7 @@ func (p *process) wait() error {
 	return nil
 }
 
-func (p *process) kill() {
+func (p *writerProcess) kill() {
 	_ = p.cmd.Process.Kill()
 	<-p.done
 }

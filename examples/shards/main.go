@@ -19,8 +19,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// batch is how many jobs a worker runs before it releases its shard and checks again which shards have jobs.
-const batch = 3
+// maxJobsPerLock is how many jobs a worker runs before it releases its shard and checks again which shards have jobs.
+const maxJobsPerLock = 3
 
 type worker struct {
 	client *sdk.Client
@@ -32,14 +32,14 @@ type worker struct {
 func main() {
 	var w worker
 	flag.StringVar(&w.name, "name", fmt.Sprint("pid-", os.Getpid()), "`name` of this worker")
-	flag.IntVar(&w.shards, "shards", 4, "how many shards there are, 1 to 64")
-	flag.DurationVar(&w.pace, "pace", 100*time.Millisecond, "how long a job takes")
-	ttl := flag.Duration("ttl", 10*time.Second, "how long a worker that died keeps its shard")
-	drain := flag.Bool("drain", false, "end when there are no jobs, instead of waiting for more")
+	flag.IntVar(&w.shards, "shards", 4, "number of shards, from 1 to 64")
+	flag.DurationVar(&w.pace, "pace", 100*time.Millisecond, "duration of each job")
+	ttl := flag.Duration("ttl", 10*time.Second, "session TTL: how long a crashed worker keeps its shard")
+	drain := flag.Bool("drain", false, "exit when there are no jobs, instead of waiting for more")
 	flag.Parse()
 	log.SetFlags(0)
 	if w.shards < 1 || w.shards > 64 {
-		log.Fatalf("--shards %d: 1 to 64 are allowed", w.shards)
+		log.Fatalf("--shards must be between 1 and 64, not %d", w.shards)
 	}
 	endpoints := os.Getenv("CONCH_ENDPOINTS")
 	if endpoints == "" {
@@ -58,12 +58,12 @@ func main() {
 // run locks and processes one shard after another until ctx ends.
 func (w *worker) run(ctx context.Context, drain bool) {
 	for ctx.Err() == nil {
-		busy, err := w.withJobs(ctx)
+		busy, err := w.shardsWithJobs(ctx)
 		switch {
 		case err != nil:
 		case len(busy) > 0:
 			// The worker waits for all these locks at once, and acquires the first lock that becomes free.
-			if err = w.client.Do(ctx, busy[0], w.work, sdk.Or(busy[1:]...)); err == nil {
+			if err = w.client.Do(ctx, busy[0], w.processShard, sdk.Or(busy[1:]...)); err == nil {
 				continue
 			}
 		case drain:
@@ -72,12 +72,12 @@ func (w *worker) run(ctx context.Context, drain bool) {
 		if err != nil && ctx.Err() == nil {
 			log.Printf("%s: %v", w.name, err) // for example, a lost lock or no leader; the loop retries
 		}
-		pause(ctx, time.Second)
+		sleep(ctx, time.Second)
 	}
 }
 
-// withJobs returns the lock names of the shards that have jobs.
-func (w *worker) withJobs(ctx context.Context) (locks []string, err error) {
+// shardsWithJobs returns the lock names of the shards that have jobs.
+func (w *worker) shardsWithJobs(ctx context.Context) (locks []string, err error) {
 	for shard := range w.shards {
 		jobs, err := w.client.Range(ctx, sdk.Prefix(fmt.Sprintf("queue/%d/", shard)), sdk.Limit(1), sdk.KeysOnly())
 		if err != nil {
@@ -90,39 +90,39 @@ func (w *worker) withJobs(ctx context.Context) (locks []string, err error) {
 	return locks, nil
 }
 
-// work runs the next jobs of the shard that the worker has locked.
-func (w *worker) work(ctx context.Context, token sdk.Token) error {
+// processShard runs the next jobs of the shard that the worker has locked.
+func (w *worker) processShard(ctx context.Context, token sdk.Token) error {
 	lock, _ := sdk.HeldLock(ctx)
 	shard := strings.TrimPrefix(lock.Name(), "shard/")
-	jobs, err := w.client.Range(ctx, sdk.Prefix("queue/"+shard+"/"), sdk.Limit(batch))
+	jobs, err := w.client.Range(ctx, sdk.Prefix("queue/"+shard+"/"), sdk.Limit(maxJobsPerLock))
 	if err != nil {
 		return err
 	}
 	for _, job := range jobs.KVs {
-		fmt.Printf("%s begins %s under token %d\n", w.name, job.Key, token)
-		book, err := w.client.Get(ctx, "book/"+shard)
+		fmt.Printf("%s begins %s with token %d\n", w.name, job.Key, token)
+		results, err := w.client.Get(ctx, "book/"+shard)
 		if err != nil && !errors.Is(err, sdk.ErrNotFound) {
 			return err
 		}
-		pause(ctx, w.pace) // your work goes here
+		sleep(ctx, w.pace) // your work goes here
 
 		// One transaction stores the result and deletes the job, and succeeds only while the token holds the lock. Each job
 		// therefore counts exactly once, even if its worker dies or is paused.
 		done, err := w.client.Txn(ctx, sdk.Txn{
-			If:   []sdk.Compare{sdk.LockHeld(lock.Name(), token), sdk.ModRevisionIs("book/"+shard, sdk.Equal, book.ModRevision)},
-			Then: []sdk.Op{sdk.PutOp("book/"+shard, append(book.Value, job.Value...)), sdk.DeleteOp(sdk.One(job.Key), false)},
+			If:   []sdk.Compare{sdk.LockHeld(lock.Name(), token), sdk.ModRevisionIs("book/"+shard, sdk.Equal, results.ModRevision)},
+			Then: []sdk.Op{sdk.PutOp("book/"+shard, append(results.Value, job.Value...)), sdk.DeleteOp(sdk.One(job.Key), false)},
 		})
 		if err != nil {
 			return err
 		}
 		if !done.Succeeded {
-			return fmt.Errorf("%s is not booked: shard %s has another worker now", job.Key, shard)
+			return fmt.Errorf("result of %s discarded: another worker now owns shard %s", job.Key, shard)
 		}
 	}
 	return nil
 }
 
-func pause(ctx context.Context, d time.Duration) {
+func sleep(ctx context.Context, d time.Duration) {
 	select {
 	case <-time.After(d):
 	case <-ctx.Done():

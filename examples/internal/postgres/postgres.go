@@ -50,11 +50,11 @@ func Start() (*Server, error) {
 		err = os.Chown(s.Dir, int(s.User.Uid), int(s.User.Gid))
 	}
 	if err == nil {
-		err = s.run("initdb", "--username", "conch", "--auth", "trust", "--encoding", "UTF8", "--no-sync")
+		err = s.runBinary("initdb", "--username", "conch", "--auth", "trust", "--encoding", "UTF8", "--no-sync")
 	}
 	if err == nil {
 		options := fmt.Sprintf("-c listen_addresses='' -c unix_socket_directories='%s' -c fsync=off", s.Dir)
-		err = s.run("pg_ctl", "--log", s.logFile(), "--options", options, "--wait", "start")
+		err = s.runBinary("pg_ctl", "--log", s.logFile(), "--options", options, "--wait", "start")
 	}
 	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(s.Dir))
@@ -93,13 +93,13 @@ func (s *Server) DSN(role, database string) string {
 
 // Stop stops the server, and removes its data.
 func (s *Server) Stop() error {
-	return errors.Join(s.run("pg_ctl", "--mode", "immediate", "--wait", "stop"), os.RemoveAll(s.Dir))
+	return errors.Join(s.runBinary("pg_ctl", "--mode", "immediate", "--wait", "stop"), os.RemoveAll(s.Dir))
 }
 
 func (s *Server) logFile() string { return filepath.Join(s.Dir, "server.log") }
 
-// run runs one of the server's binaries on its data directory.
-func (s *Server) run(program string, args ...string) error {
+// runBinary runs one of the server's binaries on its data directory.
+func (s *Server) runBinary(program string, args ...string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, filepath.Join(s.Bin, program), append([]string{"--pgdata", filepath.Join(s.Dir, "data")}, args...)...)
