@@ -57,7 +57,7 @@ func (g *granter) change() {
 		n.cell.SubmitCommand(n.clock.local(g.w.now), command, func(p machine.Reply, err error) {
 			if err == nil && p.Code == machine.OK {
 				applied, _ := n.cell.Applied()
-				g.w.witness.rights.acknowledged(applied)
+				g.w.witness.auth.RecordAcknowledgement(applied)
 			}
 		})
 	})

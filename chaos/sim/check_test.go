@@ -7,9 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/store"
-	"github.com/conch-lock/conch/elections"
+	"github.com/conch-lock/conch/chaos/sim/invariants"
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/raftnode"
@@ -75,17 +73,6 @@ func TestSnapshotCheck(t *testing.T) {
 	wantBroken(t, "other bytes", c.taken(3, 10, 78))
 }
 
-func TestTokenCheck(t *testing.T) {
-	c := tokenCheck{of: map[locks.ClaimID]locks.Token{}}
-	a, b := locks.ClaimID{Session: 1, Sequence: 1}, locks.ClaimID{Session: 1, Sequence: 2}
-	wantSound(t, "the first", c.granted(a, 5))
-	wantSound(t, "it again", c.granted(a, 5))
-	wantBroken(t, "another token for a claim", c.granted(a, 6))
-	wantBroken(t, "a token that was used", c.granted(b, 5))
-	wantBroken(t, "a smaller token", c.granted(b, 4))
-	wantSound(t, "a larger one", c.granted(b, 6))
-}
-
 // TestStaleMessages: only late messages count that elections or writes wait for.
 func TestStaleMessages(t *testing.T) {
 	n := newNetwork(rand.New(rand.NewPCG(1, 2)))
@@ -122,80 +109,6 @@ func TestPrompt(t *testing.T) {
 	wantBroken(t, "a leader after many terms", prompt(8*time.Second, 8*time.Second, election, 9))
 }
 
-func TestFirstCome(t *testing.T) {
-	id := func(n int) locks.ClaimID { return locks.ClaimID{Session: sessions.ID(n), Sequence: 1} }
-	a, b := locks.Item{Name: "a"}, locks.Item{Name: "b"}
-	begin := func() firstCome {
-		f := newFirstCome()
-		f.accepted(id(1), []locks.Item{a})
-		wantSound(t, "at once", f.granted(id(1)))
-		f.accepted(id(2), []locks.Item{a, b})
-		f.accepted(id(3), []locks.Item{b})
-		f.accepted(id(4), []locks.Item{a})
-		f.accepted(id(2), []locks.Item{a, b}) // repeated
-		return f
-	}
-	f := begin()
-	wantSound(t, "the first", f.granted(id(2)))
-	wantSound(t, "another lock", f.granted(id(4)))
-	wantSound(t, "the last", f.granted(id(3)))
-	wantSound(t, "granted again", f.granted(id(2)))
-	f = begin()
-	wantBroken(t, "the second of one lock", f.granted(id(3)))
-	f = begin()
-	wantBroken(t, "the second of the other", f.granted(id(4)))
-	f = begin()
-	f.accepted(id(5), []locks.Item{b})
-	wantBroken(t, "at once, past others", f.granted(id(5)))
-	f = begin()
-	f.over(id(2))
-	wantSound(t, "after a cancellation", f.granted(id(3)))
-	f = begin()
-	f.ending[2] = true
-	f.ended(func(locks.ClaimID) bool { return false })
-	wantSound(t, "after the end of a session", f.granted(id(4)))
-}
-
-// TestForgotten: who is the first and could be granted its locks is not kept
-// waiting.
-func TestForgotten(t *testing.T) {
-	id := func(n int) locks.ClaimID { return locks.ClaimID{Session: sessions.ID(n), Sequence: 1} }
-	shared := locks.Item{Name: "a", Mode: locks.Shared}
-	permits := locks.Item{Name: "a", Mode: locks.Permits, Permits: 2, Capacity: 5}
-	holder := func(x locks.Item) locks.Holder {
-		return locks.Holder{Mode: x.Mode, Permits: x.Permits, Capacity: x.Capacity}
-	}
-	for name, c := range map[string]struct {
-		waiting [][]locks.Item
-		holders map[locks.Name][]locks.Holder
-		delayed locks.Name
-		sound   bool
-	}{
-		"no claim":                    {nil, nil, "", true},
-		"a free lock":                 {[][]locks.Item{{{Name: "a"}}}, nil, "", false},
-		"one that is held":            {[][]locks.Item{{{Name: "a"}}}, map[locks.Name][]locks.Holder{"a": {{}}}, "", true},
-		"one that is delayed":         {[][]locks.Item{{{Name: "a"}}}, nil, "a", true},
-		"shared beside shared":        {[][]locks.Item{{shared}}, map[locks.Name][]locks.Holder{"a": {holder(shared)}}, "", false},
-		"shared beside exclusive":     {[][]locks.Item{{shared}}, map[locks.Name][]locks.Holder{"a": {{}}}, "", true},
-		"permits that there are":      {[][]locks.Item{{permits}}, map[locks.Name][]locks.Holder{"a": {holder(permits)}}, "", false},
-		"permits that there are not":  {[][]locks.Item{{permits}}, map[locks.Name][]locks.Holder{"a": {holder(permits), holder(permits)}}, "", true},
-		"one of two is held":          {[][]locks.Item{{{Name: "a"}, {Name: "b"}}}, map[locks.Name][]locks.Holder{"b": {{}}}, "", true},
-		"both are free":               {[][]locks.Item{{{Name: "a"}, {Name: "b"}}}, nil, "", false},
-		"behind one that waits for b": {[][]locks.Item{{{Name: "a"}, {Name: "b"}}, {{Name: "a"}}}, map[locks.Name][]locks.Holder{"b": {{}}}, "", true},
-	} {
-		f := newFirstCome()
-		for i, items := range c.waiting {
-			f.accepted(id(i+1), items)
-		}
-		err := f.forgotten(func(n locks.Name) []locks.Holder { return c.holders[n] }, func(n locks.Name) bool { return n == c.delayed })
-		if c.sound {
-			wantSound(t, name, err)
-		} else {
-			wantBroken(t, name, err)
-		}
-	}
-}
-
 func TestLifeCheck(t *testing.T) {
 	c := lifeCheck{sessions: map[sessions.ID]*life{1: {ttl: time.Second, safe: 900 * time.Millisecond}}}
 	c.alive(1, 1900*time.Millisecond, time.Second)
@@ -224,64 +137,6 @@ func TestSlowdown(t *testing.T) {
 	wantBroken(t, "slower", slowdown(took(10), took(31)))
 }
 
-func TestOnceCheck(t *testing.T) {
-	c := onceCheck{map[locks.ClaimID]answer{}}
-	id, claim := locks.ClaimID{Session: 1, Sequence: 1}, locks.ClaimID{Session: 1, Sequence: 2}
-	answered := func(id locks.ClaimID, origin uint64, p machine.Reply) (bool, error) {
-		return c.answered(id, origin, id == claim, p)
-	}
-	_, err := answered(id, 1, machine.Reply{Revision: 7})
-	wantSound(t, "an answer", err)
-	if again, err := answered(id, 2, machine.Reply{Revision: 7}); err != nil || !again {
-		t.Errorf("the same through another node: %v, %v", again, err)
-	}
-	_, err = answered(id, 1, machine.Reply{Revision: 8})
-	wantBroken(t, "a second effect", err)
-	_, err = answered(id, 1, machine.Reply{Code: machine.NotHolder, Revision: 7})
-	wantBroken(t, "another outcome", err)
-	_, err = answered(id, 1, machine.Reply{Code: machine.SequenceTooOld, Revision: 9})
-	wantSound(t, "forgotten", err)
-
-	granted := machine.Reply{Claim: &machine.ClaimState{ID: claim, Granted: true, Token: 4, Revision: 7}}
-	_, err = answered(claim, 1, machine.Reply{Claim: &machine.ClaimState{ID: claim}})
-	wantSound(t, "a claim that waits", err)
-	_, err = answered(claim, 1, granted)
-	wantSound(t, "and is granted", err)
-	other := *granted.Claim
-	other.Token = 5
-	_, err = answered(claim, 1, machine.Reply{Claim: &other})
-	wantBroken(t, "another token", err)
-	_, err = answered(claim, 1, machine.Reply{Code: machine.ClaimCancelled, Revision: 9})
-	wantSound(t, "and ends", err)
-	_, err = answered(claim, 1, granted)
-	wantBroken(t, "and comes back", err)
-}
-
-func TestUseCheck(t *testing.T) {
-	c := useCheck{map[locks.ClaimID]use{}}
-	release := func(q sessions.Sequence, name locks.Name, l machine.Level, p machine.Reply) (bool, error) {
-		as := machine.Request{Session: 1, Sequence: q}
-		return c.answered(&machine.Release{Request: as, Name: name, Token: 1}, as, l, p)
-	}
-	_, err := release(1, "a", 4, machine.Reply{})
-	wantSound(t, "the first request", err)
-	other, err := release(1, "a", 4, machine.Reply{})
-	wantSound(t, "its repetition", err)
-	if other {
-		t.Error("a repetition is taken for another request")
-	}
-	other, err = release(1, "b", 4, machine.Reply{Code: machine.InvalidArgument})
-	wantSound(t, "another request, refused", err)
-	if !other {
-		t.Error("another request is taken for a repetition")
-	}
-	_, err = release(1, "b", 4, machine.Reply{})
-	wantBroken(t, "another request, answered as the first", err)
-	_, _ = release(2, "a", 3, machine.Reply{})
-	_, err = release(2, "b", 4, machine.Reply{})
-	wantSound(t, "another request, while the first has no digest", err)
-}
-
 func TestFloorCheck(t *testing.T) {
 	c := floorCheck{}
 	c.seen(9)
@@ -290,34 +145,11 @@ func TestFloorCheck(t *testing.T) {
 	wantSound(t, "a fresh one", c.answered("a read", 9, c.newest))
 }
 
-func TestCompatible(t *testing.T) {
-	h := func(mode locks.Mode, permits, of uint32) locks.Holder {
-		return locks.Holder{Mode: mode, Permits: permits, Capacity: of}
-	}
-	for _, x := range []struct {
-		what   string
-		holds  []locks.Holder
-		broken bool
-	}{
-		{"one", []locks.Holder{h(locks.Exclusive, 0, 0)}, false},
-		{"two", []locks.Holder{h(locks.Exclusive, 0, 0), h(locks.Exclusive, 0, 0)}, true},
-		{"readers", []locks.Holder{h(locks.Shared, 0, 0), h(locks.Shared, 0, 0)}, false},
-		{"a reader and a writer", []locks.Holder{h(locks.Shared, 0, 0), h(locks.Exclusive, 0, 0)}, true},
-		{"permits", []locks.Holder{h(locks.Permits, 2, 4), h(locks.Permits, 2, 4)}, false},
-		{"too many permits", []locks.Holder{h(locks.Permits, 2, 4), h(locks.Permits, 3, 4)}, true},
-		{"two capacities", []locks.Holder{h(locks.Permits, 1, 4), h(locks.Permits, 1, 5)}, true},
-	} {
-		if err := compatible(locks.Record{Holders: x.holds}); (err != nil) != x.broken {
-			t.Errorf("%s: %v", x.what, err)
-		}
-	}
-}
-
 func TestClash(t *testing.T) {
 	b := func(mode locks.Mode, permits uint32, names ...locks.Name) *belief {
 		b := &belief{}
 		for _, n := range names {
-			b.items = append(b.items, locks.Item{Name: n, Mode: mode, Permits: permits, Capacity: capacity})
+			b.items = append(b.items, locks.Item{Name: n, Mode: mode, Permits: permits, Capacity: invariants.InitialCapacity})
 		}
 		return b
 	}
@@ -359,33 +191,4 @@ func TestSilent(t *testing.T) {
 	other = log(3, 3, 4, 5)
 	other.Entries[2].Data = []byte("x")
 	wantBroken(t, "another entry", silent(was, other))
-}
-
-func TestLeaders(t *testing.T) {
-	as := func(create, mod uint64) store.Record { return store.Record{Key: "e", Create: create, Mod: mod} }
-	lead := func(term, token, since uint64) elections.Record {
-		return elections.Record{Term: term, Token: locks.Token(token), Leader: &elections.Leader{Revision: since}}
-	}
-	next := lead(2, 8, 6)
-	next.Ended, next.Last = true, locks.Tenure{Token: 5}
-	for _, x := range []struct {
-		what   string
-		second elections.Record
-		broken bool
-	}{
-		{"the next leader", next, false},
-		{"two leaders", lead(2, 8, 6), true},
-		{"the same term", func() elections.Record { r := next; r.Term = 1; return r }(), true},
-		{"a term left out", func() elections.Record { r := next; r.Term = 3; return r }(), true},
-		{"a smaller token", func() elections.Record { r := next; r.Token = 4; return r }(), true},
-		{"another predecessor", func() elections.Record { r := next; r.Last.Token = 3; return r }(), true},
-	} {
-		l := leaders{}
-		if wrong := l.record(as(5, 5), lead(1, 5, 5)); wrong != "" {
-			t.Fatalf("the first: %s", wrong)
-		}
-		if wrong := l.record(as(5, 6), x.second); (wrong != "") != x.broken {
-			t.Errorf("%s: %q", x.what, wrong)
-		}
-	}
 }

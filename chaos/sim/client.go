@@ -79,7 +79,7 @@ func (c *client) begin() {
 	binary.BigEndian.PutUint64(c.nonce[:], uint64(c.id)<<32|uint64(c.life))
 	c.ttl = c.w.set.ttls()[c.rng.IntN(4)]
 	c.deadline = c.local() + safely(c.ttl)
-	c.w.witness.byNonce[c.nonce] = &opening{client: c, safe: c.deadline}
+	c.w.witness.byNonce[c.nonce] = &openRequest{client: c, safe: c.deadline}
 	c.repeatOpeningLate()
 	c.opening = &machine.OpenSession{Nonce: c.nonce, TTL: uint64(c.ttl / time.Millisecond)}
 	c.drawFirstClaim()

@@ -53,44 +53,47 @@
 // # Properties
 //
 // A witness, which is an additional state machine, applies each entry when the first node does. Each [Property] has its own
-// checker, named in parentheses, and a test that violates the property:
+// checker, named in parentheses, and a test that violates the property. The capitalized checkers examine applied
+// entries, and are in package invariants:
 //
 //   - Every node applies the same bytes at the same index, and has the same checksum over all entries (logCheck).
 //   - In a build with the released state machine (package released/witness), that machine has the same output and
 //     state until the cell's level rises (matchRelease).
 //   - No member meets an entry or state that its version does not support. The level never falls, is the same on all
 //     nodes at each entry, and rises soon after all members support it. A level change loses no session or claim,
-//     and no command needs a higher level than the cell has (levelCheck).
+//     and no command needs a higher level than the cell has (levelCheck, LevelChecker).
 //   - A term has one leader, which has all committed entries. A removed node never returns. No node makes a promise
 //     in an earlier term than before, or votes twice in a term (raftCheck, complete).
 //   - A leader does not credit a returned node with entries that only its earlier incarnation had (ownProgress).
 //   - Snapshots at the same index are identical on all nodes, and restore the same state (snapshotCheck).
-//   - The invariants of sessions, locks, elections and the store hold, and a lock's holders have compatible modes (compatible).
-//   - Fencing tokens increase, including those of cached locks, and a claim never has two tokens (tokenCheck).
+//   - The invariants of sessions, locks, elections and the store hold, and a lock's holders have compatible modes
+//     (StateChecker, HolderChecker).
+//   - Fencing tokens increase, including those of cached locks, and a claim never has two tokens (TokenChecker).
 //   - Locks are granted in FIFO order, except that a claim passes exactly the waiters that its caller's grants block.
-//     Callers that follow one lock order never get a deadlock error (firstCome, waitGraph).
-//   - A grant names the last tenure of its primary lock that was not cancelled (predecessorCheck).
-//   - A try-lock waits for a cached lock until the caching client responds, and at most for the grace period (gracePeriod).
+//     Callers that follow one lock order never get a deadlock error (FIFOChecker). No claim keeps waiting
+//     when it could be granted (WakeupChecker).
+//   - A grant names the last tenure of its primary lock that was not cancelled (PredecessorChecker).
+//   - A try-lock waits for a cached lock until the caching client responds, and at most for the grace period (WaitChecker).
 //   - A claim waits as long as it requested. No lock is granted and no leader is elected during a lock delay. No claim
-//     waits behind a cached lock whose holder was not notified (waitCheck).
-//   - A retried request gets the same response from every node, and no value is put twice (onceCheck). A different
-//     request with the same sequence number is rejected (useCheck).
+//     waits behind a cached lock whose holder was not notified (WaitChecker, DelayChecker, RecallChecker).
+//   - A retried request gets the same response from every node, and no value is put twice (RetryChecker). A different
+//     request with the same sequence number is rejected (SequenceChecker).
 //   - A session expires only after its client's deadline for every applied keep-alive, and soon after its TTL in a
 //     healthy cell (lifeCheck).
 //   - Only one client at a time believes that it holds a lock, or leads an election without preemption (clash).
-//   - An election has one leader at a time, its terms increase by one, and each leader learns its predecessor (leaders).
-//     A leader's new value is stored, and a leader that resigned or handed over no longer leads (carriedOut).
+//   - An election has one leader at a time, its terms increase by one, and each leader learns its predecessor.
+//     A leader's new value is stored, and a leader that resigned or handed over no longer leads (ElectionChecker).
 //   - Every transaction follows the specification of the key-value store. Only the end of a session changes keys
-//     outside a transaction, and no key outlives its session (keyCheck).
+//     outside a transaction, and no key outlives its session (KeyChecker).
 //   - A response, including that of a read, is at least as new as any revision that a client had seen when the request
-//     was sent. A read is correct for its revision (floorCheck, keyCheck).
+//     was sent. A read is correct for its revision (floorCheck, KeyChecker).
 //   - Soon after the faults heal, the cell has a leader and acknowledges writes (prompt).
 //   - With one node down or slow, or while a session with many locks ends, other clients wait at most three times as
 //     long as before (slowdown). Ending that session causes no leader change and ends no other session (hoard).
 //   - A tenant whose requests are as large as the limits allow ends no other session, and barely delays others (careless).
 //   - While permissions change, no command takes effect and no claim is granted without permission. A node shows an
 //     identity only what the permissions at its last applied entry allow. A linearizable read respects every permission
-//     change that was acknowledged before the read began. A permitted request is not denied (rightsCheck, which has its
+//     change that was acknowledged before the read began. A permitted request is not denied (AuthChecker, which has its
 //     own implementation of the permission rules).
 //   - Ranges are complete. A watch delivers every change in its range once and in order, with the previous record on
 //     request, also after it resumes at another node (sight).
@@ -98,7 +101,7 @@
 //   - A node that has been missing an applied entry for 8 s has ended its watches, session streams and waiting unary
 //     claims (lagCheck).
 //   - The cell's usage counters match the actual sessions, locks, waiters and keys. No quota is exceeded, and no quota
-//     rejects a request that releases something (quotaCheck).
+//     rejects a request that releases something (QuotaChecker).
 //   - A job runs exactly once per period while machines request it, even if the clocks of some machines and of a minority
 //     of the nodes are wrong (jobs).
 //   - Corruption is either repaired or reported with the file's name (silent). After a failed write or sync, a node

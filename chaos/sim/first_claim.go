@@ -57,18 +57,3 @@ func (c *client) repeatOpeningLate() {
 		c.later(between(c.rng, 0, 2*c.ttl), func() { c.unary(c.w.node(c.anyNode()), c.command(op, ignore)) })
 	}
 }
-
-// checkOpenedOnce checks that the requests with a creation time open at most one session for their nonce.
-func (x *witness) checkOpenedOnce(o *machine.OpenSession, p machine.Reply) {
-	asked := x.byNonce[o.Nonce]
-	switch {
-	case o.CreatedMillis == 0 || asked == nil:
-	case p.Code == machine.SessionNotFound && asked.dated != 0:
-		x.w.sometimes(reopeningRejected)
-	case p.Code != machine.OK || x.lives.sessions[p.Session] != nil:
-	case asked.dated != 0:
-		x.w.fail(OnceOnly, "the request that opened session %d has opened session %d too", asked.dated, p.Session)
-	default:
-		asked.dated = p.Session
-	}
-}

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/chaos/sim/coverage"
 	"github.com/conch-lock/conch/raftnode"
 )
 
@@ -17,7 +18,7 @@ func TestStaying(t *testing.T) {
 		}
 		all.Add(&r.Tally)
 	}
-	for _, s := range []Situation{cameBack, earlierStayHeard} {
+	for _, s := range []coverage.Situation{cameBack, earlierStayHeard} {
 		if t.Logf("%v: %d times", s, all.Situations[s]); all.Situations[s] == 0 {
 			t.Errorf("it never happened: %v", s)
 		}

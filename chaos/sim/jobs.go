@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/chaos/sim/coverage"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/sdk/once"
@@ -33,9 +34,9 @@ const (
 var jobSchedule = once.Schedule{Every: jobEvery}
 
 var (
-	jobRan     = situation("job run in its period")
-	jobSkipped = situation("call for a job that had run")
-	jobMisled  = situation("job called while the clock of a leader was wrong")
+	jobRan     = coverage.Register("job run in its period")
+	jobSkipped = coverage.Register("call for a job that had run")
+	jobMisled  = coverage.Register("job called while the clock of a leader was wrong")
 )
 
 // newJobs begins to call, unless steady clocks jump: no cell can tell that from time that passes.

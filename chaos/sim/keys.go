@@ -110,7 +110,7 @@ func (c *client) read(at *node, stale bool) {
 	})
 	x.judge = func(r *api.Response) {
 		revision := r.GetRange().Revision
-		if wrong := c.w.witness.keys.read(revision, key, recordOf(r.GetRange())); wrong != nil {
+		if wrong := c.w.witness.keys.CheckRead(revision, key, recordOf(r.GetRange())); wrong != nil {
 			c.w.fail(RealTime, "client %d reads %q at node %v: %v", c.id, key, at.id, wrong)
 		}
 		if stale {

@@ -1,15 +1,12 @@
 package sim
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/raftnode"
-	"github.com/conch-lock/conch/sessions"
 )
 
 // levelCheck checks that the level of a cell rises when it can, and strands no node.
@@ -73,79 +70,4 @@ func (w *world) watchLevel() {
 	}
 	w.check(Levels, w.witness.levels.late(w.now, w.witness.stable, w.witness.machine.Level(), ready))
 	w.after(50*time.Millisecond, w.watchLevel)
-}
-
-// known returns an error if an entry lowered the level of the cell, or has a command that its
-// level does not know.
-func known(l, before machine.Level, asked []command) error {
-	if l < before {
-		return fmt.Errorf("the cell falls from level %d to level %d", before, l)
-	}
-	for _, c := range asked {
-		if needs := machine.MinLevel(c.op); needs > l {
-			return fmt.Errorf("a %T of level %d was proposed at level %d", c.op, needs, l)
-		}
-	}
-	return nil
-}
-
-// rose judges the state after the first entry of a higher level.
-func (x *witness) rose(had []locks.ClaimID, out machine.Output) {
-	x.w.logf("the cell rises to level %d", x.machine.Level())
-	x.w.sometimes(levelRose)
-	if x.w.healed == 0 {
-		x.w.sometimes(levelRoseEarly)
-	}
-	x.w.check(Levels, lost(had, x.machine, x.asked, out.Events))
-	x.w.check(Invariants, x.machine.Check())
-}
-
-// owned lists the sessions of a state, as claims of sequence 0, and their claims.
-func owned(m *machine.Machine, known map[sessions.ID]*life) (l []locks.ClaimID) {
-	for id := range known {
-		if m.Sessions().Get(id) == nil {
-			continue
-		}
-		l = append(l, locks.ClaimID{Session: id})
-		for _, c := range append(m.Claims(id), m.Candidacies(id)...) {
-			l = append(l, c.ID)
-		}
-	}
-	slices.SortFunc(l, func(a, b locks.ClaimID) int {
-		return cmp.Or(cmp.Compare(a.Session, b.Session), cmp.Compare(a.Sequence, b.Sequence))
-	})
-	return l
-}
-
-// lost returns an error if a session or a claim is gone after an entry without a command that gave it back and without an
-// event about its end.
-func lost(had []locks.ClaimID, m *machine.Machine, asked []command, events []machine.Event) error {
-	given := map[sessions.ID]bool{}
-	for _, c := range asked {
-		switch o := c.op.(type) {
-		case *machine.EndSession:
-			given[o.Session] = true
-		case *machine.Release:
-			given[o.Session] = true
-		case *machine.Cancel:
-			given[o.Session] = true
-		case *machine.Resign:
-			given[o.Session] = true
-		case *machine.Transfer:
-			given[o.Session] = true
-		}
-	}
-	for _, e := range events {
-		given[e.Session] = given[e.Session] || e.Kind == machine.SessionOver || e.Kind == machine.ClaimOver
-	}
-	for _, id := range had {
-		there := m.Sessions().Get(id.Session) != nil
-		if id.Sequence != 0 {
-			there = m.Locks().Find(id) != nil || m.Elections().Find(id) != nil
-		}
-		if !there && !given[id.Session] {
-			return fmt.Errorf("%v is lost with the rise to level %d", id, m.Level())
-		}
-	}
-	return nil
 }

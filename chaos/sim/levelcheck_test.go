@@ -5,9 +5,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/raftnode"
-	"github.com/conch-lock/conch/sessions"
 )
 
 // TestStranded: a member that meets what its program does not know is found, and one
@@ -34,45 +32,6 @@ func TestLateRise(t *testing.T) {
 	wantSound(t, "risen", c.late(20*second, 0, machine.Newest, true))
 	wantSound(t, "a member went", c.late(30*second, 0, 2, false))
 	wantSound(t, "and came back", c.late(31*second, 0, 2, true))
-}
-
-// TestKnown: a level that falls, and a command above it, are found.
-func TestKnown(t *testing.T) {
-	plain, named := []command{{op: &machine.Break{}}}, []command{{op: &machine.Break{By: "x"}}}
-	wantSound(t, "a command of the release", known(2, 2, plain))
-	wantSound(t, "one of level 3 at the rise", known(3, 2, named))
-	wantBroken(t, "one of level 3 below it", known(2, 2, named))
-	wantBroken(t, "a fall", known(2, 3, plain))
-}
-
-// TestLost: a session or a claim that is gone without an event is found.
-func TestLost(t *testing.T) {
-	m := machine.New(machine.Limits{})
-	defer m.Close()
-	b := (&machine.Header{}).Append(nil)
-	for i, op := range []machine.Op{
-		&machine.OpenSession{Nonce: [16]byte{1}, TTL: 10_000},
-		&machine.Acquire{Request: machine.Request{Session: 1, Sequence: 1}, Items: []locks.Item{{Name: "a"}}},
-		&machine.Campaign{Request: machine.Request{Session: 1, Sequence: 2}, Name: "e"},
-	} {
-		b = machine.Command{Origin: 1, Request: uint64(i) + 1, Op: op}.Append(b)
-	}
-	m.Begin()
-	if err := m.Apply(1, 1, b); err != nil {
-		t.Fatal(err)
-	}
-	m.Commit()
-	had := owned(m, map[sessions.ID]*life{1: {}, 2: {}})
-	if len(had) != 3 {
-		t.Fatalf("the session, its lock and its leadership are %v", had)
-	}
-	wantSound(t, "all are there", lost(had, m, nil, nil))
-	for _, gone := range []locks.ClaimID{{Session: 2}, {Session: 1, Sequence: 3}} {
-		with := append(had, gone)
-		wantBroken(t, "one that is gone", lost(with, m, nil, nil))
-		wantSound(t, "one that ended", lost(with, m, nil, []machine.Event{{Kind: machine.SessionOver, Session: gone.Session}}))
-		wantSound(t, "one that was given back", lost(with, m, []command{{op: &machine.Release{Request: machine.Request{Session: gone.Session}}}}, nil))
-	}
 }
 
 // TestOlderProgramIsRefused: once the level has risen, a node that is stepped back runs

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/conch-lock/conch/chaos/sim/invariants"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
@@ -29,8 +30,6 @@ var (
 	lockNames   = [...]locks.Name{"lock-0", "lock-1", "lock-2", "lock-3"}
 	permitNames = [...]locks.Name{"room-0", "room-1"}
 )
-
-const capacity = 4
 
 // act claims something, unless the client holds something or waits.
 func (c *client) act() {
@@ -61,7 +60,7 @@ func (c *client) act() {
 	case Exclusive:
 		c.items = []locks.Item{{Name: lockNames[i], Mode: locks.Exclusive}}
 		if c.chance(0.2) {
-			c.items[0].Name = brittle
+			c.items[0].Name = invariants.BreakableLock
 			if work&Shared != 0 && c.chance(0.3) {
 				c.items[0].Mode = locks.Shared
 			}
@@ -73,7 +72,7 @@ func (c *client) act() {
 	case Permits:
 		c.items = []locks.Item{{
 			Name: permitNames[rng.IntN(len(permitNames))], Mode: locks.Permits,
-			Permits: uint32(rng.IntN(capacity) + 1), Capacity: capacity,
+			Permits: uint32(rng.IntN(invariants.InitialCapacity) + 1), Capacity: invariants.InitialCapacity,
 		}}
 		if c.chance(0.4) {
 			c.items[0] = c.claimElastic()
@@ -144,7 +143,7 @@ func (c *client) granted(g *machine.ClaimState) {
 	}
 	c.settle(g.ID.Sequence)
 	c.w.witness.floor.seen(g.Revision)
-	if known := c.w.witness.tokens.of[g.ID]; known != g.Token {
+	if known := c.w.witness.tokens.TokenOf(g.ID); known != g.Token {
 		c.w.fail(Tokens, "client %d received token %d for claim %v, which has token %d", c.id, g.Token, g.ID, known)
 	}
 	b := &belief{by: c, claim: g.ID.Sequence, token: g.Token, kept: g.Kept}
@@ -156,11 +155,11 @@ func (c *client) granted(g *machine.ClaimState) {
 	if g.Election {
 		b.election = g.Names[0]
 		b.items = []locks.Item{{Name: locks.Name("leader of ") + b.election, Mode: locks.Exclusive}}
-		c.w.witness.leads(c, g)
+		c.w.witness.checkLeaderGrant(c, g)
 	}
 	c.held = b
 	c.got++
-	c.w.check(Tokens, c.w.witness.tokens.tenure(b))
+	c.w.witness.checkTenureToken(b)
 	for _, other := range c.w.clients { // also those that are paused
 		if o := other.held; other != c && o != nil && other.local() < other.deadline && clash(b, o) {
 			c.w.fail(Beliefs, "client %d has %v with token %d while client %d believes in it with token %d until %v",

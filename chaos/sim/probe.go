@@ -27,7 +27,7 @@ func newProbe(w *world) *probe {
 	binary.BigEndian.PutUint64(p.c.nonce[:], uint64(p.c.id)<<32)
 	p.c.caller.name = root // which has all rights and no quota
 	p.c.ttl = 5 * time.Second
-	w.witness.byNonce[p.c.nonce] = &opening{client: p.c, safe: p.c.local() + safely(p.c.ttl)}
+	w.witness.byNonce[p.c.nonce] = &openRequest{client: p.c, safe: p.c.local() + safely(p.c.ttl)}
 	for _, n := range w.running() {
 		p.begun = max(p.begun, n.replica.Status().Term)
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/chaos/sim/invariants"
 	"github.com/conch-lock/conch/coordinator/cell"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/raftnode"
@@ -129,7 +130,7 @@ func (c *client) reply(q sessions.Sequence, a *asked, p machine.Reply) {
 			return
 		}
 		c.rest()
-		if p.Code == machine.NotHolder && o.Name != brittle {
+		if p.Code == machine.NotHolder && o.Name != invariants.BreakableLock {
 			c.w.fail(Beliefs, "client %d: its release of token %d was refused: %s", c.id, o.Token, p.Message)
 		}
 	case *machine.Cancel:

@@ -3,39 +3,9 @@ package sim
 import (
 	"testing"
 
-	"github.com/conch-lock/conch/locks"
+	"github.com/conch-lock/conch/chaos/sim/coverage"
+	"github.com/conch-lock/conch/chaos/sim/invariants"
 )
-
-// TestResizeCheck checks that the checker accepts holders above a smaller capacity, and nothing else that breaks a capacity.
-func TestResizeCheck(t *testing.T) {
-	var c resizeCheck
-	c.beginEntry()
-	c.recordResize(2, 10)
-	holder := func(permits uint32, since uint64) locks.Holder {
-		return locks.Holder{Mode: locks.Permits, Permits: permits, Capacity: capacity, Revision: since}
-	}
-	for name, test := range map[string]struct {
-		revision uint64
-		record   locks.Record
-		valid    bool
-	}{
-		"before the resize":        {9, locks.Record{Holders: []locks.Holder{holder(4, 9)}}, true},
-		"too many before it":       {9, locks.Record{Holders: []locks.Holder{holder(4, 8), holder(1, 9)}}, false},
-		"a holder keeps permits":   {10, locks.Record{Resized: 2, Holders: []locks.Holder{holder(4, 9)}}, true},
-		"a holder loses permits":   {10, locks.Record{Resized: 2, Holders: []locks.Holder{holder(2, 9)}, Ended: []locks.Tenure{{Token: 1}}}, false},
-		"a grant above the resize": {11, locks.Record{Resized: 2, Holders: []locks.Holder{holder(2, 9), holder(1, 11)}}, false},
-		"the resize is lost":       {11, locks.Record{Holders: []locks.Holder{holder(1, 11)}}, false},
-	} {
-		if err := c.checkRecord(test.record, test.revision); (err == nil) != test.valid {
-			t.Errorf("%s: %v", name, err)
-		}
-	}
-	for permits, valid := range map[uint32]bool{2: false, 3: true} {
-		if err := c.checkRejection([]locks.Item{{Name: elastic, Permits: permits}}); (err == nil) != valid {
-			t.Errorf("the rejection of %d permits: %v", permits, err)
-		}
-	}
-}
 
 // TestResizing checks that runs with semaphores reach every situation of a resize.
 func TestResizing(t *testing.T) {
@@ -47,7 +17,7 @@ func TestResizing(t *testing.T) {
 		}
 		all.Add(&r.Tally)
 	}
-	for _, s := range []Situation{grantedByResize, rejectedByResize, heldOverCapacity} {
+	for _, s := range []coverage.Situation{invariants.GrantedByResize, invariants.RejectedByResize, invariants.HeldOverCapacity} {
 		if all.Situations[s] == 0 {
 			t.Errorf("it never happened: %v", s)
 		}

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/chaos/sim/invariants"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
@@ -33,7 +34,7 @@ func (c *call) arrived() {
 		c.stream.watches[c.ID] = c
 	}
 	if !stale {
-		c.acked = c.of.w.witness.rights.acked
+		c.acked = c.of.w.witness.auth.AckedIndex
 	}
 }
 
@@ -59,7 +60,7 @@ func (c *call) judgeAnswer(r *api.Response) {
 		if w.sometimes(readForbidden); c.allowed {
 			w.sometimes(readJudgedAgain)
 		}
-		s.judgeRefused(c.of, need, func(b *rulebook) error { return b.forbids(c.of.identity(), need) })
+		s.judgeRefused(c.of, need, func(b *invariants.Policy) error { return b.CheckPermission(c.of.identity(), need) })
 	case api.Code_SESSION_NOT_FOUND:
 		if _, opens := c.op.(*machine.OpenSession); opens {
 			return // the request came late, and names no session
@@ -85,38 +86,38 @@ func (c *call) judgeForbidden() {
 		w.fail(Withheld, "node %v refuses client %d a %s, which needs no right", s.n.id, c.of.id, c.Kind.Name)
 		return
 	}
-	if q := numbered(c.op); w.witness.rights.ended[locks.ClaimID{Session: q.Session, Sequence: q.Sequence}] {
+	if q := invariants.RequestOf(c.op); w.witness.auth.Revoked[locks.ClaimID{Session: q.Session, Sequence: q.Sequence}] {
 		return // the cell has ended that claim, and remembers why
 	}
 	w.sometimes(requestForbidden)
-	if _, taker := wants(c.op); taker != 0 {
+	if _, taker := invariants.RequiredPermissions(c.op); taker != 0 {
 		if known := s.n.cell.Machine().Sessions().Get(taker); known != nil && known.Owner() == "" {
 			return // it was opened while rights were off
 		}
 	}
-	s.judgeRefused(c.of, c.op, func(b *rulebook) error { return b.permits(c.of.identity(), c.op) })
+	s.judgeRefused(c.of, c.op, func(b *invariants.Policy) error { return b.CheckCommand(c.of.identity(), c.op) })
 }
 
 // judgeBarred judges the refusal of a client's credential.
 func (s *server) judgeBarred(c *client) {
 	s.n.w.sometimes(identityBarred)
-	s.judgeRefused(c, "its credential", func(b *rulebook) error { return b.permits(c.identity(), nil) })
+	s.judgeRefused(c, "its credential", func(b *invariants.Policy) error { return b.CheckCommand(c.identity(), nil) })
 }
 
-func (s *server) judgeRefused(c *client, what any, by func(*rulebook) error) {
+func (s *server) judgeRefused(c *client, what any, by func(*invariants.Policy) error) {
 	index, _ := s.n.cell.Applied()
 	c.w.witness.checked++
-	c.w.check(Withheld, c.w.witness.rights.refused(c.identity(), what, index, by))
+	c.w.check(Withheld, c.w.witness.auth.CheckDenial(c.identity(), what, index, by))
 }
 
-// judgeShown judges that a client sees something. acked is what [rightsCheck.shown] calls the floor.
+// judgeShown judges that a client sees something. acked is what [AuthChecker.shown] calls the floor.
 func (s *server) judgeShown(c *client, need rights.Need, acked uint64) {
 	if c.w.set.work&Rights == 0 {
 		return
 	}
 	index, _ := s.n.cell.Applied()
 	c.w.witness.checked++
-	c.w.check(Hidden, c.w.witness.rights.shown(c.identity(), need, index, acked))
+	c.w.check(Hidden, c.w.witness.auth.CheckRead(c.identity(), need, index, acked))
 }
 
 // judgePush judges what a stream is sent beside the answers to its calls.
@@ -129,7 +130,7 @@ func (st *stream) judgePush(r *api.Response) {
 		}
 		if r.Error.GetCode() == api.Code_PERMISSION_DENIED {
 			c.w.sometimes(watchForbidden)
-			s.judgeRefused(c, need, func(b *rulebook) error { return b.forbids(c.identity(), need) })
+			s.judgeRefused(c, need, func(b *invariants.Policy) error { return b.CheckPermission(c.identity(), need) })
 		}
 		return
 	}
@@ -147,7 +148,7 @@ func (st *stream) judgePush(r *api.Response) {
 		return
 	}
 	index, _ := s.n.cell.Applied()
-	if err := c.w.witness.rights.at(index).permits(c.identity(), nil); err != nil {
+	if err := c.w.witness.auth.PolicyAt(index).CheckCommand(c.identity(), nil); err != nil {
 		c.w.fail(Hidden, "node %v at entry %d sends client %d the events of its session: %v", s.n.id, index, c.id, err)
 	}
 }

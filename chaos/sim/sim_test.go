@@ -5,6 +5,9 @@ import (
 	"os"
 	"runtime/debug"
 	"testing"
+
+	"github.com/conch-lock/conch/chaos/sim/coverage"
+	"github.com/conch-lock/conch/chaos/sim/invariants"
 )
 
 var (
@@ -47,7 +50,7 @@ func TestOneDownOrSlow(t *testing.T) {
 		}
 		all.Add(&r.Tally)
 	}
-	for _, s := range []Situation{oneDown, slowFollower, slowLeader, hoardEnded, carelessAsked} {
+	for _, s := range []coverage.Situation{oneDown, slowFollower, slowLeader, hoardEnded, carelessAsked} {
 		if all.Situations[s] == 0 {
 			t.Errorf("it never happened: %v", s)
 		}
@@ -84,7 +87,7 @@ func TestDamaged(t *testing.T) {
 			sum.Situations[s] += n
 		}
 	}
-	for _, s := range []Situation{damaged, damagedAlone, damageRefused, damageRepaired, diskLost} {
+	for _, s := range []coverage.Situation{damaged, damagedAlone, damageRefused, damageRepaired, diskLost} {
 		if sum.Situations[s] == 0 {
 			t.Errorf("this never happened: %v", s)
 		}
@@ -101,7 +104,7 @@ func TestKeeping(t *testing.T) {
 		}
 		all.Add(&r.Tally)
 	}
-	for _, s := range []Situation{keptAgain, keptAsked, keptTried, graceEnded, anyAfterAll} {
+	for _, s := range []coverage.Situation{keptAgain, keptAsked, invariants.TryQueuedBehindCachedLock, invariants.GraceEnded, invariants.AnyOfGrantedAfterWaiting} {
 		if all.Situations[s] == 0 {
 			t.Errorf("it never happened: %v", s)
 		}

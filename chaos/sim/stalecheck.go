@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/chaos/sim/coverage"
 	"github.com/conch-lock/conch/coordinator/machine"
 )
 
 var (
-	watcherEvicted = situation("watcher sent away by a stale node")
-	longPartition  = situation("node cut off for longer than it may keep its watchers")
+	watcherEvicted = coverage.Register("watcher sent away by a stale node")
+	longPartition  = coverage.Register("node cut off for longer than it may keep its watchers")
 )
 
 // maxLag is how long a node may keep a subscriber while it lacks an entry that another node has applied. The rest of the

@@ -4,13 +4,14 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/chaos/sim/coverage"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/service"
 )
 
 var (
-	streamEnded = situation("stream ended by its node")
-	readLate    = situation("request read from a stream that its client had replaced at the same node")
+	streamEnded = coverage.Register("stream ended by its node")
+	readLate    = coverage.Register("request read from a stream that its client had replaced at the same node")
 )
 
 // unreadMost is how many responses may be on their way to a client until its watches fall behind.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/chaos/sim/coverage"
 	"github.com/conch-lock/conch/coordinator/service"
 	"github.com/conch-lock/conch/coordinator/store"
 )
@@ -67,8 +68,8 @@ func (v *viewer) draw() *sight {
 }
 
 var (
-	watchResumed   = situation("watch continued from a revision of the past")
-	watchConfirmed = situation("all watches of a stream confirmed up to a revision")
+	watchResumed   = coverage.Register("watch continued from a revision of the past")
+	watchConfirmed = coverage.Register("all watches of a stream confirmed up to a revision")
 )
 
 // tend connects if necessary, starts the watches that do not run, and reads a range. Now and then it stops reading for a while.
@@ -248,7 +249,7 @@ func (v *viewer) readRange() {
 	x.judge = func(r *api.Response) {
 		got := r.GetRange()
 		w.sometimes(rangeRead)
-		w.check(Withheld, w.witness.keys.span(store.Query{Key: key, End: end, Revision: cmp.Or(q.Revision, got.Revision)}, store.RangeResult{Records: recordsOf(got)}))
+		w.check(Withheld, w.witness.keys.CheckRange(store.Query{Key: key, End: end, Revision: cmp.Or(q.Revision, got.Revision)}, store.RangeResult{Records: recordsOf(got)}))
 		if !q.Serializable {
 			w.check(RealTime, w.witness.floor.answered("a range", got.Revision, floor))
 		}

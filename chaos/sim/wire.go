@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/chaos/sim/invariants"
 	"github.com/conch-lock/conch/coordinator/cell"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
@@ -16,7 +17,7 @@ import (
 
 // requestOf returns the request for a command, and the name of its kind.
 func requestOf(op machine.Op) (kind string, request any) {
-	n := numbered(op)
+	n := invariants.RequestOf(op)
 	session, sequence, acked := uint64(n.Session), uint64(n.Sequence), uint64(n.Acked)
 	switch o := op.(type) {
 	case *machine.OpenSession:

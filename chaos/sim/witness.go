@@ -3,10 +3,11 @@ package sim
 import (
 	"hash/crc64"
 	"io"
-	"sort"
+	"maps"
 	"time"
 
 	released "github.com/conch-lock/conch/chaos/released/witness"
+	"github.com/conch-lock/conch/chaos/sim/invariants"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
@@ -14,78 +15,44 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// witness applies every entry to a state machine of its own when the first node applies it, and checks the properties
-// after each.
+var crc = crc64.MakeTable(crc64.ISO)
+
+// witness applies each entry to its own state machine when the first node applies that entry, and then runs the checkers.
 type witness struct {
+	checkers
 	w       *world
 	machine *machine.Machine
-	release *released.Witness // the releases that know the cell's level, in a build that has them
-	index   uint64
-	chains  []uint64 // of the machine after each entry
-	asked   []command
-	checked uint64 // operations
-	matched uint64 // entries after which the released machines had the same state
+	release *released.Witness // the released state machines that support the cell's level, if the build has them
+	index   uint64            // the last applied entry
+	chains  []uint64          // the state machine's checksum after each entry
+	checked uint64            // the number of client operations that were checked
+	matched uint64            // the number of entries after which the released state machines had the same state
 
 	log       logCheck
 	raft      raftCheck
 	snapshots snapshotCheck
-	tokens    tokenCheck
-	lives     lifeCheck
-	once      onceCheck
-	uses      useCheck
 	floor     floorCheck
-	leaders   leaders
-	firstCome firstCome
-	before    predecessorCheck
-	held      map[locks.Name][]locks.Holder // by the records
-	rows      holderRows
-	keys      keyCheck
-	waits     waitCheck
 	levels    levelCheck
-	rights    rightsCheck
-	quotas    quotaCheck
-	resizes   resizeCheck
-	events    []store.Event // what clients can watch, in runs with Watching
-	owed      uint64        // the revision up to which clients must see all of it in the end
+	events    []store.Event // the changes that clients can watch, in runs with Watching
+	owed      uint64        // the revision up to which watchers must have received all changes by the end of the run
 
-	byNonce map[sessions.Nonce]*opening
-	first   []done          // what this entry answered with success, and none before
-	values  map[string]bool // that were put
-	stable  time.Duration   // since when the cell has its newest leader
-	piece   []byte          // memory for pieces of snapshots
-}
-
-// opening is a session that a client wants to open.
-type opening struct {
-	client *client
-	safe   time.Duration // by its clock
-	// dated is the session that a request with a creation time has opened, or 0.
-	dated sessions.ID
-}
-
-// command is a command of an entry, with what is needed to judge the answer.
-type command struct {
-	origin uint64
-	op     machine.Op
-	by     string // the identity that sent it, if the command has it
-}
-
-// done is a command that was carried out, and its answer.
-type done struct {
-	op    machine.Op
-	reply machine.Reply
-	by    string // the identity that sent the command, if the command has it
+	byNonce map[sessions.Nonce]*openRequest
+	stable  time.Duration // when the newest leader was elected, or the faults healed
+	piece   []byte        // a buffer for snapshot chunks
 }
 
 func newWitness(w *world) *witness {
+	m := machine.New(w.set.limits)
 	return &witness{
-		w: w, machine: machine.New(w.set.limits), release: released.New(w.set.limits), chains: []uint64{0},
-		raft: newRaftCheck(), snapshots: snapshotCheck{map[uint64]uint64{}},
-		tokens: tokenCheck{of: map[locks.ClaimID]locks.Token{}},
-		lives:  lifeCheck{sessions: map[sessions.ID]*life{}},
-		once:   onceCheck{map[locks.ClaimID]answer{}}, uses: useCheck{map[locks.ClaimID]use{}},
-		floor: floorCheck{newest: 1}, leaders: leaders{}, firstCome: newFirstCome(), before: newPredecessorCheck(), held: map[locks.Name][]locks.Holder{}, rows: holderRows{}, keys: newKeyCheck(), waits: newWaitCheck(), rights: newRightsCheck(), quotas: newQuotaCheck(),
-		byNonce: map[sessions.Nonce]*opening{}, values: map[string]bool{},
+		checkers:  newCheckers(w, m.Level()),
+		w:         w,
+		machine:   m,
+		release:   released.New(w.set.limits),
+		chains:    []uint64{0},
+		raft:      newRaftCheck(),
+		snapshots: snapshotCheck{map[uint64]uint64{}},
+		floor:     floorCheck{newest: 1},
+		byNonce:   map[sessions.Nonce]*openRequest{},
 	}
 }
 
@@ -117,27 +84,56 @@ func (x *witness) begin() {
 	x.w.check(Harness, x.release.Restore(nil, 1, 1))
 }
 
+// step applies a new entry, and checks the result.
 func (x *witness) step(e raftnode.Entry) {
 	x.index = e.Index
-	x.decode(e.Data)
-	before, rises := x.machine.Level(), len(e.Data) > 0 && machine.Level(e.Data[0]) > x.machine.Level()
-	var had []locks.ClaimID
+	commands := x.decode(e.Data)
+	rises := len(e.Data) > 0 && machine.Level(e.Data[0]) > x.machine.Level()
 	if rises {
-		had = owned(x.machine, x.lives.sessions)
+		x.featureLevel.PrepareRise(x.machine, maps.Keys(x.lives.sessions))
 		x.w.check(AsReleased, x.release.Rise(machine.Level(e.Data[0]), x.machine))
 	}
 	x.machine.Begin()
 	x.w.check(Harness, x.machine.Apply(e.Index, e.Term, e.Data))
 	out := x.machine.Commit()
 	x.chains = append(x.chains, x.digest(x.machine))
+	x.checked += uint64(len(out.Results))
 	x.matchRelease(e.Data, out)
-	x.w.check(Levels, known(x.machine.Level(), before, x.asked))
 	if rises {
-		x.rose(had, out)
+		x.w.logf("the cell rises to level %d", x.machine.Level())
+		x.w.sometimes(levelRose)
+		if x.w.healed == 0 {
+			x.w.sometimes(levelRoseEarly)
+		}
+		x.w.check(Invariants, x.machine.Check())
 	}
-	x.judge(out)
-	if err := x.invariants(); err != nil {
-		x.w.fail(Invariants, "after entry %d: %v", e.Index, err)
+	x.runCheckers(invariants.NewAppliedEntry(e.Index, x.machine, commands, out))
+	x.recordChanges(out.Changes)
+}
+
+// runCheckers passes an entry to each checker until one finds a violation, and counts the situations that the entry covered.
+func (x *witness) runCheckers(e *invariants.AppliedEntry) {
+	for _, c := range x.all {
+		if x.w.failed != nil {
+			break
+		}
+		x.w.check(c.property, c.checker.Check(e))
+	}
+	for _, s := range e.Situations {
+		x.w.sometimes(s)
+	}
+}
+
+// recordChanges keeps the changes against which watches and jobs are checked.
+func (x *witness) recordChanges(changes []store.Event) {
+	for _, e := range changes {
+		if e.Space == store.Keys && e.Record.Key == jobKey {
+			x.w.jobs.recorded(e.Record.Value)
+		}
+		watchable := e.Space == store.Keys || e.Space == store.Locks || e.Space == store.Elections
+		if watchable && x.w.set.work&Watching != 0 {
+			x.events = append(x.events, e)
+		}
 	}
 }
 
@@ -158,10 +154,9 @@ func (x *witness) matchRelease(data []byte, out machine.Output) {
 }
 
 // decode reads the commands of an entry.
-func (x *witness) decode(data []byte) {
-	x.asked = x.asked[:0]
+func (x *witness) decode(data []byte) (decoded []invariants.Command) {
 	if len(data) == 0 {
-		return
+		return nil
 	}
 	_, commands, err := machine.ReadHeader(data)
 	for len(commands) > 0 && err == nil {
@@ -179,28 +174,10 @@ func (x *witness) decode(data []byte) {
 		} else if c.Asker != nil {
 			by = c.Asker.Identity
 		}
-		x.asked = append(x.asked, command{c.Origin, c.Op, by})
+		decoded = append(decoded, invariants.Command{Origin: c.Origin, Op: c.Op, Identity: by})
 	}
 	x.w.check(Harness, err)
-}
-
-// invariants checks the invariants of the state. Those of the store take long, so it checks them now and then.
-func (x *witness) invariants() error {
-	m := x.machine
-	if x.index%64 == 0 {
-		x.w.check(InTime, x.waits.overdue())
-		return m.Check()
-	}
-	if m.Locks().Waiting() > 200 && x.index%16 != 0 {
-		return nil // a check looks at all of them
-	}
-	if err := m.Sessions().Check(); err != nil {
-		return err
-	}
-	if err := m.Locks().Check(m.Done(), m.Owns); err != nil {
-		return err
-	}
-	return m.Elections().Check(m.Now(), m.Owns)
+	return decoded
 }
 
 // digest is a fast checksum of a state and of all entries before it.
@@ -263,38 +240,24 @@ func (x *witness) lead(n *node, term uint64) {
 	}
 }
 
-// leads judges what a client hears about its leadership and its predecessor.
-func (x *witness) leads(c *client, g *machine.ClaimState) {
-	list := x.leaders[g.Names[0]]
-	for i := range list {
-		if t := &list[i]; t.token == g.Token {
-			if t.term != g.Term {
-				x.w.fail(Leaders, "client %d leads %s in term %d by its answer, and in term %d by the record", c.id, g.Names[0], g.Term, t.term)
-			}
-			p := g.Predecessor
-			var want tenure // the last leader that was not cancelled
-			for _, earlier := range list[:i] {
-				if earlier.create == t.create && !earlier.unused {
-					want = earlier
-				}
-			}
-			if want.token != p.Token || want.value != p.Value {
-				x.w.fail(Leaders, "client %d received the predecessor %+v, which was %+v", c.id, p, want)
-			}
-			if p.Ended == locks.Transferred {
-				x.w.sometimes(handedOver)
-			}
-			return
-		}
-	}
-	x.w.fail(Leaders, "client %d leads %s with token %d by its answer, and no record has that token", c.id, g.Names[0], g.Token)
-}
-
-// byToken sorts grants. Results and events come in separate lists, so only the tokens have the order of all.
-func byToken(l []*machine.ClaimState) {
-	sort.Slice(l, func(i, j int) bool { return l[i].Token < l[j].Token })
-}
-
 type emptyReader struct{}
 
 func (emptyReader) Read([]byte) (int, error) { return 0, io.EOF }
+
+// checkLeaderGrant checks the term and predecessor that a client received with its leadership.
+func (x *witness) checkLeaderGrant(c *client, g *machine.ClaimState) {
+	if err := x.elections.CheckGrant(g); err != nil {
+		x.w.fail(Leaders, "client %d %v", c.id, err)
+	}
+	if g.Predecessor.Ended == locks.Transferred {
+		x.w.sometimes(handedOver)
+	}
+}
+
+// checkTenureToken checks the token of a tenure that a client starts. It skips elections and the breakable lock, whose clients
+// may not know that they have lost their grant.
+func (x *witness) checkTenureToken(b *belief) {
+	if b.election == "" && !breakable(b.items) {
+		x.w.check(Tokens, x.tokens.CheckTenure(b.items, b.newest()))
+	}
+}

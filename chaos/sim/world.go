@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"runtime/debug"
 	"time"
+
+	"github.com/conch-lock/conch/chaos/sim/coverage"
 )
 
 // world is everything in a run.
@@ -207,7 +209,7 @@ func (w *world) logf(format string, args ...any) {
 }
 
 // sometimes counts a situation.
-func (w *world) sometimes(s Situation) { w.tally.Situations[s]++ }
+func (w *world) sometimes(s coverage.Situation) { w.tally.Situations[s]++ }
 
 // leader is the node that leads in the highest term, nil when none does.
 func (w *world) leader() *node {

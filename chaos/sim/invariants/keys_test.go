@@ -1,4 +1,4 @@
-package sim
+package invariants
 
 import (
 	"testing"
@@ -12,14 +12,14 @@ func TestKeyCheck(t *testing.T) {
 	old := store.Record{Key: "key-0", Value: "1", Create: 2, Mod: 2, Version: 1}
 	put := store.Record{Key: "key-0", Value: "2", Create: 2, Mod: 3, Version: 2, Session: 9}
 	// begin is a cell in which revision 3 puts a key that revision 2 had put.
-	begin := func(rec store.Record) keyCheck {
-		c := newKeyCheck()
-		c.changed(&store.Event{Record: old})
-		c.lock("lock-0", 2, locks.Record{Holders: []locks.Holder{{Token: 7}}})
-		wantSound(t, "the first put", c.txn(&store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "key-0", Value: []byte("1")}}}},
+	begin := func(rec store.Record) *KeyChecker {
+		c := NewKeyChecker([]string{"key-0", "key-1", "key-2", "key-3"})
+		c.recordChange(&store.Event{Record: old})
+		c.recordHolders("lock-0", 2, locks.Record{Holders: []locks.Holder{{Token: 7}}})
+		wantNoViolation(t, "the first put", c.checkTxn(&store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "key-0", Value: []byte("1")}}}},
 			&store.TxnResult{Succeeded: true, Revision: 2, Results: []store.OpResult{{Put: &store.PutResult{}}}}))
-		wantSound(t, "the first entry", c.end([]store.Event{{Record: old}}, func(uint64) bool { return true }, func(uint64) bool { return true }))
-		c.changed(&store.Event{Record: rec})
+		wantNoViolation(t, "the first entry", c.checkEntryEnd([]store.Event{{Record: old}}, func(uint64) bool { return true }, func(uint64) bool { return true }))
+		c.recordChange(&store.Event{Record: rec})
 		return c
 	}
 	txn := func(compares ...store.Compare) *store.Txn {
@@ -41,18 +41,18 @@ func TestKeyCheck(t *testing.T) {
 	other.Number = 8
 
 	c := begin(put)
-	wantSound(t, "a put that all compares allow", c.txn(txn(guard, newer), answer(old, put)))
-	wantBroken(t, "a second one that made its revision", c.txn(txn(guard, newer), answer(old, put)))
-	wantSound(t, "its entry", c.end([]store.Event{{Record: put, Prev: old}}, func(uint64) bool { return true }, func(uint64) bool { return true }))
-	wantBroken(t, "a key that outlives its session", c.end(nil, func(uint64) bool { return false }, func(uint64) bool { return false }))
+	wantNoViolation(t, "a put that all compares allow", c.checkTxn(txn(guard, newer), answer(old, put)))
+	wantViolation(t, "a second one that made its revision", c.checkTxn(txn(guard, newer), answer(old, put)))
+	wantNoViolation(t, "its entry", c.checkEntryEnd([]store.Event{{Record: put, Prev: old}}, func(uint64) bool { return true }, func(uint64) bool { return true }))
+	wantViolation(t, "a key that outlives its session", c.checkEntryEnd(nil, func(uint64) bool { return false }, func(uint64) bool { return false }))
 	failed := &store.TxnResult{Revision: 3, Results: []store.OpResult{{Range: &store.RangeResult{Records: []store.Record{put}, Count: 1}}}}
-	wantSound(t, "a compare that fails", c.txn(txn(absent), failed))
-	wantSound(t, "a guard that fails", c.txn(txn(other), failed))
-	wantBroken(t, "one that should have succeeded", c.txn(txn(newer), failed))
-	wantSound(t, "a read at its revision", c.read(2, "key-0", old))
-	wantSound(t, "a read of nothing", c.read(2, "key-1", store.Record{}))
-	wantBroken(t, "an old value", c.read(3, "key-0", old))
-	wantBroken(t, "nothing where there is something", c.read(3, "key-0", store.Record{}))
+	wantNoViolation(t, "a compare that fails", c.checkTxn(txn(absent), failed))
+	wantNoViolation(t, "a guard that fails", c.checkTxn(txn(other), failed))
+	wantViolation(t, "one that should have succeeded", c.checkTxn(txn(newer), failed))
+	wantNoViolation(t, "a read at its revision", c.CheckRead(2, "key-0", old))
+	wantNoViolation(t, "a read of nothing", c.CheckRead(2, "key-1", store.Record{}))
+	wantViolation(t, "an old value", c.CheckRead(3, "key-0", old))
+	wantViolation(t, "nothing where there is something", c.CheckRead(3, "key-0", store.Record{}))
 
 	for what, x := range map[string]struct {
 		txn *store.Txn
@@ -66,7 +66,7 @@ func TestKeyCheck(t *testing.T) {
 		"a range with nothing in it": {txn(), answer(old)},
 	} {
 		c := begin(put)
-		wantBroken(t, what, c.txn(x.txn, x.got))
+		wantViolation(t, what, c.checkTxn(x.txn, x.got))
 	}
 	for what, rec := range map[string]store.Record{
 		"another value left":   {Key: "key-0", Value: "3", Create: 2, Mod: 3, Version: 2, Session: 9},
@@ -76,7 +76,7 @@ func TestKeyCheck(t *testing.T) {
 		"another key changed":  {Key: "key-1", Value: "2", Create: 3, Mod: 3, Version: 1, Session: 9},
 	} {
 		c := begin(rec)
-		wantBroken(t, what, c.txn(txn(), answer(old, put)))
+		wantViolation(t, what, c.checkTxn(txn(), answer(old, put)))
 	}
 
 	// Deletions, and changes without a request.
@@ -85,28 +85,28 @@ func TestKeyCheck(t *testing.T) {
 		return &store.TxnResult{Succeeded: true, Revision: 3, Results: []store.OpResult{{Delete: &store.DeleteResult{Deleted: n, Prevs: prevs}}}}
 	}
 	gone := store.Event{Deleted: true, Record: store.Record{Key: "key-0", Mod: 3}, Prev: old}
-	deleted := func() keyCheck {
+	deleted := func() *KeyChecker {
 		c := begin(old)
-		c.changed(&gone)
+		c.recordChange(&gone)
 		return c
 	}
 	c = deleted()
-	wantBroken(t, "a deletion without a request", c.end([]store.Event{gone}, func(uint64) bool { return false }, func(uint64) bool { return false }))
+	wantViolation(t, "a deletion without a request", c.checkEntryEnd([]store.Event{gone}, func(uint64) bool { return false }, func(uint64) bool { return false }))
 	c = deleted()
-	wantSound(t, "a deletion", c.txn(drop, dropped(1, old)))
-	wantSound(t, "a deletion's entry", c.end([]store.Event{gone}, func(uint64) bool { return false }, func(uint64) bool { return false }))
-	wantSound(t, "a deletion of what is gone", c.txn(drop, dropped(0)))
+	wantNoViolation(t, "a deletion", c.checkTxn(drop, dropped(1, old)))
+	wantNoViolation(t, "a deletion's entry", c.checkEntryEnd([]store.Event{gone}, func(uint64) bool { return false }, func(uint64) bool { return false }))
+	wantNoViolation(t, "a deletion of what is gone", c.checkTxn(drop, dropped(0)))
 	again := dropped(1, old)
 	again.Revision = 4
-	wantBroken(t, "a deletion of what is gone that deleted something", c.txn(drop, again))
+	wantViolation(t, "a deletion of what is gone that deleted something", c.checkTxn(drop, again))
 	c = deleted()
-	wantBroken(t, "a deletion without what was there", c.txn(drop, dropped(1)))
+	wantViolation(t, "a deletion without what was there", c.checkTxn(drop, dropped(1)))
 	c = begin(put)
-	wantBroken(t, "a put without a request", c.end([]store.Event{{Record: put, Prev: old}}, func(uint64) bool { return true }, func(uint64) bool { return true }))
+	wantViolation(t, "a put without a request", c.checkEntryEnd([]store.Event{{Record: put, Prev: old}}, func(uint64) bool { return true }, func(uint64) bool { return true }))
 	owned := gone
 	owned.Prev.Session = 9
 	c = deleted()
-	wantSound(t, "a deletion with its session", c.end([]store.Event{owned}, func(uint64) bool { return false }, func(uint64) bool { return false }))
+	wantNoViolation(t, "a deletion with its session", c.checkEntryEnd([]store.Event{owned}, func(uint64) bool { return false }, func(uint64) bool { return false }))
 	c = deleted()
-	wantBroken(t, "one while its session lives", c.end([]store.Event{owned}, func(uint64) bool { return true }, func(uint64) bool { return true }))
+	wantViolation(t, "one while its session lives", c.checkEntryEnd([]store.Event{owned}, func(uint64) bool { return true }, func(uint64) bool { return true }))
 }

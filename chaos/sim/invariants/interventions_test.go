@@ -1,6 +1,7 @@
-package sim
+package invariants
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -32,43 +33,43 @@ func TestForced(t *testing.T) {
 	}
 	apply(&machine.OpenSession{Nonce: [16]byte{1}, TTL: 10_000}, &machine.OpenSession{Nonce: [16]byte{2}, TTL: 10_000})
 	apply(
-		&machine.Acquire{Request: request(1, 1), Items: []locks.Item{{Name: brittle}}},
+		&machine.Acquire{Request: request(1, 1), Items: []locks.Item{{Name: BreakableLock}}},
 		&machine.Campaign{Request: request(1, 2), Name: "e"},
 		&machine.Campaign{Request: request(2, 1), Name: "e"},
 	)
 	for _, op := range []machine.Op{
-		&machine.Break{Name: brittle, Token: 1, Reason: "x"},
+		&machine.Break{Name: BreakableLock, Token: 1, Reason: "x"},
 		&machine.Transfer{Leadership: machine.Leadership{Name: "e", Token: 2}, To: 2, Reason: "x"},
 		&machine.Resign{Leadership: machine.Leadership{Name: "e", Token: 3}, Reason: "x"},
 	} {
 		out := apply(op)
 		p := out.Results[0].Reply
-		o, ok := endedBy(op, m.Level())
+		o, ok := forcedEndOf(op, m.Level())
 		if p.Code != machine.OK || !ok {
 			t.Fatalf("%T: code %d: %s", op, p.Code, p.Message)
 		}
-		if wrong := forced(o, p.Revision, out); wrong != "" {
-			t.Errorf("%T: %s", op, wrong)
+		if err := checkForcedEnd(o, p.Revision, out); err != nil {
+			t.Errorf("%T: %v", op, err)
 		}
 		silent := out
 		silent.Events = nil
-		if wrong := forced(o, p.Revision, silent); !strings.Contains(wrong, "is not notified") {
-			t.Errorf("%T, without an event: %q", op, wrong)
+		if err := checkForcedEnd(o, p.Revision, silent); !strings.Contains(fmt.Sprint(err), "is not notified") {
+			t.Errorf("%T, without an event: %v", op, err)
 		}
 		idle := out
 		idle.Changes = nil
-		if wrong := forced(o, p.Revision, idle); !strings.Contains(wrong, "did not do it") {
-			t.Errorf("%T, nothing done: %q", op, wrong)
+		if err := checkForcedEnd(o, p.Revision, idle); !strings.Contains(fmt.Sprint(err), "did not do it") {
+			t.Errorf("%T, nothing done: %v", op, err)
 		}
-		if wrong := forced(o, p.Revision+1, out); !strings.Contains(wrong, "did not do it") {
-			t.Errorf("%T, at another revision: %q", op, wrong)
+		if err := checkForcedEnd(o, p.Revision+1, out); !strings.Contains(fmt.Sprint(err), "did not do it") {
+			t.Errorf("%T, at another revision: %v", op, err)
 		}
 		o.token++
-		if wrong := forced(o, p.Revision, out); !strings.Contains(wrong, "did not do it") {
-			t.Errorf("%T, another token: %q", op, wrong)
+		if err := checkForcedEnd(o, p.Revision, out); !strings.Contains(fmt.Sprint(err), "did not do it") {
+			t.Errorf("%T, another token: %v", op, err)
 		}
 	}
-	if _, ok := endedBy(&machine.Resign{Leadership: machine.Leadership{Request: request(1, 3), Name: "e", Token: 2}}, m.Level()); ok {
+	if _, ok := forcedEndOf(&machine.Resign{Leadership: machine.Leadership{Request: request(1, 3), Name: "e", Token: 2}}, m.Level()); ok {
 		t.Error("a leader that resigns is taken for an operator")
 	}
 }

@@ -1,0 +1,69 @@
+package sim
+
+import (
+	"github.com/conch-lock/conch/chaos/sim/invariants"
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/sessions"
+)
+
+// checkers holds the checkers of applied entries. The named fields are the checkers that simulated clients also consult.
+type checkers struct {
+	all []propertyChecker // in the order in which they run
+
+	lives        *lifeCheck
+	tokens       *invariants.TokenChecker
+	holders      *invariants.HolderChecker
+	delays       *invariants.DelayChecker
+	resizes      *invariants.ResizeChecker
+	elections    *invariants.ElectionChecker
+	keys         *invariants.KeyChecker
+	auth         *invariants.AuthChecker
+	featureLevel *invariants.LevelChecker
+}
+
+// propertyChecker is a checker with the property that its errors violate.
+type propertyChecker struct {
+	property Property
+	checker  invariants.Checker
+}
+
+// newCheckers lists the checkers. Each checker's comment says which checkers it must follow.
+func newCheckers(w *world, initialLevel machine.Level) checkers {
+	c := checkers{
+		lives:        &lifeCheck{sessions: map[sessions.ID]*life{}},
+		tokens:       invariants.NewTokenChecker(),
+		holders:      invariants.NewHolderChecker(),
+		delays:       invariants.NewDelayChecker(),
+		resizes:      &invariants.ResizeChecker{},
+		keys:         invariants.NewKeyChecker(keyNames[:]),
+		featureLevel: invariants.NewLevelChecker(initialLevel),
+	}
+	fifo := invariants.NewFIFOChecker(c.holders)
+	waits := invariants.NewWaitChecker(c.holders)
+	predecessors := invariants.NewPredecessorChecker(c.tokens)
+	c.elections = invariants.NewElectionChecker(predecessors)
+	c.auth = invariants.NewAuthChecker(c.lives.identityOf)
+	usage := invariants.UsageSources{Auth: c.auth, Delays: c.delays, FIFO: fifo, Keys: c.keys, Waits: waits}
+	c.all = []propertyChecker{
+		{OnceOnly, invariants.NewSequenceChecker()},
+		{Levels, c.featureLevel},
+		{OnceOnly, &sessionChecker{w, c.lives, waits}},
+		{OnceOnly, invariants.NewRetryChecker()},
+		{Tokens, c.tokens},
+		{FirstServed, fifo},
+		{InTime, waits},
+		{Permitted, c.auth},
+		{Invariants, c.holders},
+		{InTime, c.delays},
+		{Invariants, predecessors},
+		{Invariants, c.resizes},
+		{Leaders, c.elections},
+		{Ended, invariants.InterventionChecker{}},
+		{Specified, c.keys},
+		{Quotas, invariants.NewQuotaChecker(usage)},
+		{FirstServed, &invariants.WakeupChecker{FIFO: fifo, Holders: c.holders, Delays: c.delays, Resizes: c.resizes}},
+		{InTime, invariants.NewRecallChecker(fifo, c.holders)},
+		{Invariants, invariants.StateChecker{}},
+	}
+	return c
+}

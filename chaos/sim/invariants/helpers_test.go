@@ -1,0 +1,24 @@
+package invariants
+
+import (
+	"testing"
+
+	"github.com/conch-lock/conch/locks"
+	"github.com/conch-lock/conch/sessions"
+)
+
+func wantViolation(t *testing.T, what string, err error) {
+	t.Helper()
+	if err == nil {
+		t.Errorf("%s: no violation was found", what)
+	}
+}
+
+func wantNoViolation(t *testing.T, what string, err error) {
+	t.Helper()
+	if err != nil {
+		t.Errorf("%s: %v", what, err)
+	}
+}
+
+func claimNumber(n int) locks.ClaimID { return locks.ClaimID{Session: sessions.ID(n), Sequence: 1} }

@@ -1,0 +1,126 @@
+package invariants
+
+import (
+	"fmt"
+
+	"github.com/conch-lock/conch/chaos/sim/coverage"
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/elections"
+	"github.com/conch-lock/conch/locks"
+)
+
+// The situations that this file counts.
+var (
+	operatorRecorded = coverage.Register("history says who ended a tenure")
+	leaderReplaced   = coverage.Register("leadership handed over by an operator")
+	lockBroken       = coverage.Register("lock broken")
+	leaderRemoved    = coverage.Register("leadership ended by an operator")
+)
+
+// InterventionChecker checks that an operator's command ends the tenure that it names, and that the holder is notified.
+type InterventionChecker struct{}
+
+// Check implements [Checker].
+func (InterventionChecker) Check(e *AppliedEntry) error {
+	for r := range e.validResponses {
+		t, ok := forcedEndOf(r.Op, e.Machine.Level())
+		if !ok || !r.succeeded() {
+			continue
+		}
+		if e.Machine.Level() >= 5 {
+			t.note.Identity = r.Identity
+		}
+		if err := checkForcedEnd(t, r.Reply.Revision, e.Output); err != nil {
+			return err
+		}
+		if t.note.By != "" {
+			e.cover(operatorRecorded)
+		}
+		e.cover(t.coveredSituation())
+	}
+	return nil
+}
+
+// forcedEnd describes the end of a tenure by an operator.
+type forcedEnd struct {
+	name  locks.Name
+	token locks.Token
+	ended locks.EndReason
+	code  machine.Code // that its holder receives
+	note  locks.Note   // in the history; nothing below level 3
+}
+
+// forcedEndOf returns the effect of an operator's command at feature level l. ok is false for all other commands.
+func forcedEndOf(op machine.Op, l machine.Level) (t forcedEnd, ok bool) {
+	switch o := op.(type) {
+	case *machine.Break:
+		t, ok = forcedEnd{o.Name, o.Token, locks.Broken, machine.ClaimBroken, locks.Note{Reason: o.Reason, By: o.By}}, true
+	case *machine.Resign:
+		t, ok = forcedEnd{o.Name, o.Token, locks.Broken, machine.ClaimBroken, locks.Note{Reason: o.Reason, By: o.By}}, o.Session == 0
+	case *machine.Transfer:
+		t, ok = forcedEnd{o.Name, o.Token, locks.Transferred, machine.ClaimTransferred, locks.Note{Reason: o.Reason, By: o.By}}, o.Session == 0
+	}
+	if l <= machine.Released {
+		t.note = locks.Note{}
+	}
+	return t, ok
+}
+
+// coveredSituation returns the situation that this kind of intervention covers.
+func (t forcedEnd) coveredSituation() coverage.Situation {
+	switch {
+	case t.ended == locks.Transferred:
+		return leaderReplaced
+	case t.name == BreakableLock:
+		return lockBroken
+	}
+	return leaderRemoved
+}
+
+// checkForcedEnd returns an error unless the revision ended the tenure with the operator's note, and the holder was notified.
+func checkForcedEnd(t forcedEnd, revision uint64, out machine.Output) error {
+	var ended locks.Tenure
+	for i := range out.Changes {
+		e := &out.Changes[i]
+		if e.Deleted || e.Revision() != revision || locks.Name(e.Record.Key) != t.name {
+			continue
+		}
+		switch e.Space {
+		case store.Locks:
+			r, err := locks.ReadRecord([]byte(e.Record.Value))
+			if err != nil {
+				return err
+			}
+			for _, x := range r.Ended {
+				if x.Token <= t.token && t.token <= x.Newest() {
+					ended = x
+				}
+			}
+		case store.Elections:
+			r, err := elections.ReadRecord([]byte(e.Record.Value))
+			if err != nil {
+				return err
+			}
+			if r.Ended && r.Last.Token == t.token {
+				ended = r.Last
+			}
+		}
+	}
+	if ended.Token == 0 || ended.Ended != t.ended {
+		return fmt.Errorf("the tenure of %s with token %d was ended by an operator, and revision %d did not do it", t.name, t.token, revision)
+	}
+	note := locks.Note{}
+	if ended.Note != nil {
+		note = *ended.Note
+	}
+	if note != t.note {
+		return fmt.Errorf("the tenure of %s with token %d was ended with %+v, and the history has %+v", t.name, t.token, t.note, note)
+	}
+	for _, e := range out.Events {
+		if e.Kind == machine.ClaimOver && e.Session == ended.Session && e.Reply.Token == ended.Token && e.Reply.Code == t.code {
+			return nil
+		}
+	}
+	return fmt.Errorf("the tenure of %s with token %d was ended by an operator, and session %d, which had it, is not notified", t.name, t.token, ended.Session)
+}

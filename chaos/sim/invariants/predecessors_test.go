@@ -1,0 +1,23 @@
+package invariants
+
+import (
+	"testing"
+
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/locks"
+)
+
+func TestPredecessorCheck(t *testing.T) {
+	crashed, cancelled := locks.Tenure{Token: 1, Ended: locks.Expired}, locks.Tenure{Token: 2, Ended: locks.Released}
+	judge := func(received locks.Tenure) error {
+		c := NewPredecessorChecker(nil)
+		c.cancels, c.primary[claimNumber(3)] = []locks.ClaimID{claimNumber(2)}, "b"
+		c.recordGrants([]*machine.ClaimState{{ID: claimNumber(3), Names: []locks.Name{"a", "b"}, Revision: 7, Predecessor: received}},
+			map[locks.ClaimID]locks.Token{claimNumber(2): 2})
+		_, err := c.checkLockRecord("b", 7, locks.Record{Ended: []locks.Tenure{crashed, cancelled}})
+		return err
+	}
+	wantNoViolation(t, "the last real holder", judge(crashed))
+	wantViolation(t, "the cancelled grant", judge(cancelled))
+	wantViolation(t, "that of another lock", judge(locks.Tenure{}))
+}

@@ -1,0 +1,41 @@
+package invariants
+
+import (
+	"testing"
+
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/locks"
+)
+
+func TestOnceCheck(t *testing.T) {
+	c := NewRetryChecker()
+	id, claim := locks.ClaimID{Session: 1, Sequence: 1}, locks.ClaimID{Session: 1, Sequence: 2}
+	answered := func(id locks.ClaimID, origin uint64, p machine.Reply) (bool, error) {
+		return c.checkReply(id, origin, id == claim, p)
+	}
+	_, err := answered(id, 1, machine.Reply{Revision: 7})
+	wantNoViolation(t, "an answer", err)
+	if again, err := answered(id, 2, machine.Reply{Revision: 7}); err != nil || !again {
+		t.Errorf("the same through another node: %v, %v", again, err)
+	}
+	_, err = answered(id, 1, machine.Reply{Revision: 8})
+	wantViolation(t, "a second effect", err)
+	_, err = answered(id, 1, machine.Reply{Code: machine.NotHolder, Revision: 7})
+	wantViolation(t, "another outcome", err)
+	_, err = answered(id, 1, machine.Reply{Code: machine.SequenceTooOld, Revision: 9})
+	wantNoViolation(t, "forgotten", err)
+
+	granted := machine.Reply{Claim: &machine.ClaimState{ID: claim, Granted: true, Token: 4, Revision: 7}}
+	_, err = answered(claim, 1, machine.Reply{Claim: &machine.ClaimState{ID: claim}})
+	wantNoViolation(t, "a claim that waits", err)
+	_, err = answered(claim, 1, granted)
+	wantNoViolation(t, "and is granted", err)
+	other := *granted.Claim
+	other.Token = 5
+	_, err = answered(claim, 1, machine.Reply{Claim: &other})
+	wantViolation(t, "another token", err)
+	_, err = answered(claim, 1, machine.Reply{Code: machine.ClaimCancelled, Revision: 9})
+	wantNoViolation(t, "and ends", err)
+	_, err = answered(claim, 1, granted)
+	wantViolation(t, "and comes back", err)
+}

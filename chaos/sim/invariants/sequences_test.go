@@ -1,0 +1,34 @@
+package invariants
+
+import (
+	"testing"
+
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/locks"
+	"github.com/conch-lock/conch/sessions"
+)
+
+func TestUseCheck(t *testing.T) {
+	c := NewSequenceChecker()
+	release := func(q sessions.Sequence, name locks.Name, l machine.Level, p machine.Reply) (bool, error) {
+		as := machine.Request{Session: 1, Sequence: q}
+		return c.checkRequest(&machine.Release{Request: as, Name: name, Token: 1}, as, l, p)
+	}
+	_, err := release(1, "a", 4, machine.Reply{})
+	wantNoViolation(t, "the first request", err)
+	other, err := release(1, "a", 4, machine.Reply{})
+	wantNoViolation(t, "its repetition", err)
+	if other {
+		t.Error("a repetition is taken for another request")
+	}
+	other, err = release(1, "b", 4, machine.Reply{Code: machine.InvalidArgument})
+	wantNoViolation(t, "another request, refused", err)
+	if !other {
+		t.Error("another request is taken for a repetition")
+	}
+	_, err = release(1, "b", 4, machine.Reply{})
+	wantViolation(t, "another request, answered as the first", err)
+	_, _ = release(2, "a", 3, machine.Reply{})
+	_, err = release(2, "b", 4, machine.Reply{})
+	wantNoViolation(t, "another request, while the first has no digest", err)
+}

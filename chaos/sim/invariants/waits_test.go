@@ -1,0 +1,66 @@
+package invariants
+
+import (
+	"testing"
+
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/locks"
+	"github.com/conch-lock/conch/sessions"
+)
+
+func TestWaitCheck(t *testing.T) {
+	id := locks.ClaimID{Session: 1, Sequence: 1}
+	at := func(ms int64) sessions.Time { return sessions.Time(ms) * sessions.Millisecond }
+	// begin has a claim wait from 100 ms on, for 50 ms, and later entries at some times.
+	begin := func(later ...int64) *WaitChecker {
+		c := NewWaitChecker(nil)
+		c.beginEntry(at(100), at(100))
+		c.startWait(id, 50)
+		for _, ms := range later {
+			c.beginEntry(at(ms), at(ms))
+			c.startWait(id, 50) // repeated
+		}
+		return c
+	}
+	c := begin(120)
+	wantNoViolation(t, "within its time", c.checkOverdue())
+	wantNoViolation(t, "granted within its time", c.endWait(id, true, machine.OK))
+	c = begin(120, 160)
+	wantViolation(t, "still waiting", c.checkOverdue())
+	wantNoViolation(t, "granted by the entry that ends it", c.endWait(id, true, machine.OK))
+	c = begin(160, 161)
+	wantViolation(t, "granted after that", c.endWait(id, true, machine.OK))
+	c = begin(120, 150)
+	wantNoViolation(t, "over in time", c.endWait(id, false, machine.WaitTimedOut))
+	c = begin(120, 149)
+	wantViolation(t, "over too early", c.endWait(id, false, machine.WaitTimedOut))
+	c = begin(500, 501)
+	wantNoViolation(t, "withdrawn", c.endWait(id, false, machine.ClaimCancelled))
+	c = NewWaitChecker(nil)
+	c.startWait(id, 0)
+	c.beginEntry(at(1<<40), at(1<<40))
+	wantNoViolation(t, "one that waits for ever", c.checkOverdue())
+	wantViolation(t, "the end of its time", c.endWait(id, false, machine.WaitTimedOut))
+}
+
+func TestGraceCheck(t *testing.T) {
+	id := claimNumber(1)
+	after := func(reported bool, at sessions.Time) *WaitChecker {
+		c := NewWaitChecker(nil)
+		c.startWait(id, 100)
+		c.allowGrace(id, &machine.Acquire{Items: []locks.Item{{Name: "a"}}, Try: true}, true, true)
+		if reported {
+			c.endGrace("a", true)
+		}
+		c.beginEntry(at, at)
+		return c
+	}
+	c := after(false, sessions.Second)
+	wantNoViolation(t, "waiting for the client", c.checkOverdue())
+	wantViolation(t, "refused without a report", c.endWait(id, false, machine.Held))
+	c = after(true, sessions.Second)
+	wantViolation(t, "waiting after a report", c.checkOverdue())
+	wantNoViolation(t, "refused after a report", c.endWait(id, false, machine.Held))
+	c = after(false, locks.MaxGrace)
+	wantViolation(t, "waiting beyond the limit", c.checkOverdue())
+}
