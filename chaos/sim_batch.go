@@ -63,7 +63,7 @@ func (b *batch) run(t *runs.Tally) {
 		os.Exit(hangs(t, hung, b.Into, os.Stderr))
 	}}
 	if b.Graveyard {
-		for _, g := range sim.Graveyard() {
+		for _, g := range sim.RegressionSeeds() {
 			c, err := sim.Parse(g.Run)
 			if err != nil {
 				fmt.Fprintln(os.Stderr, "chaos sim:", err)

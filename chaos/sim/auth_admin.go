@@ -8,111 +8,112 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// root is the identity that changes the rights of the others.
-const root = "root"
+// rootIdentity is the administrator that changes the clients' permissions.
+const rootIdentity = "root"
 
 // everyClient is the path of all clients' identities.
 const everyClient = "client/"
 
-// restoring is for how long after everything has healed rights are restored again and again: an earlier change may come late.
-const restoring = 20 * time.Second
+// permissionRestorePeriod is how long permissions are repeatedly restored after the faults heal, because an earlier change may
+// arrive late.
+const permissionRestorePeriod = 20 * time.Second
 
-// granter changes the rights and quotas of clients while they work, through any node: it switches rights on when the cell
-// can have them, and then revokes, narrows and grants roles, blocks identities, and sets quotas.
-type granter struct {
+// authAdmin changes the clients' permissions and quotas while the clients work. It enables access control once the feature level
+// allows that, and then revokes, narrows and grants roles, blocks identities, and sets quotas.
+type authAdmin struct {
 	w   *world
 	rng *rand.Rand
 }
 
-func newGranter(w *world) *granter {
-	g := &granter{w: w, rng: w.stream(streamRights, 0)}
-	w.after(time.Second, g.change)
+func newAuthAdmin(w *world) *authAdmin {
+	g := &authAdmin{w: w, rng: w.newRNG(rngAuth, 0)}
+	w.after(time.Second, g.applyChange)
 	return g
 }
 
-func (g *granter) change() {
+func (g *authAdmin) applyChange() {
 	t := g.w.witness.machine.Rights()
-	if g.w.healed != 0 && g.w.now > g.w.healed+restoring {
+	if g.w.healed != 0 && g.w.now > g.w.healed+permissionRestorePeriod {
 		return
 	}
-	g.w.after(between(g.rng, 20*time.Millisecond, time.Second), g.change)
-	up := g.w.running()
+	g.w.after(randomDuration(g.rng, 20*time.Millisecond, time.Second), g.applyChange)
+	up := g.w.runningNodes()
 	if len(up) == 0 {
 		return
 	}
 	n := up[g.rng.IntN(len(up))]
-	op := &machine.ChangeRights{By: root, Near: true}
+	op := &machine.ChangeRights{By: rootIdentity, Near: true}
 	switch {
 	case g.w.healed != 0:
-		op.Changes = g.restore(t)
+		op.Changes = g.restorePermissions(t)
 	case t.Mode() != rights.On:
-		op.Changes = g.begin()
+		op.Changes = g.enableAuth()
 	case g.rng.IntN(4) == 0:
-		op.Changes = []rights.Change{g.quota()}
+		op.Changes = []rights.Change{g.randomQuota()}
 	default:
-		op.Changes = []rights.Change{g.right()}
+		op.Changes = []rights.Change{g.randomPermissionChange()}
 	}
 	n.calls = append(n.calls, func() {
 		command := machine.Command{Judged: n.cell.Machine().Rights().AuthRevision(), Op: op}
-		n.cell.SubmitCommand(n.clock.local(g.w.now), command, func(p machine.Reply, err error) {
+		n.cell.SubmitCommand(n.clock.localTime(g.w.now), command, func(p machine.Reply, err error) {
 			if err == nil && p.Code == machine.OK {
 				applied, _ := n.cell.Applied()
 				g.w.witness.auth.RecordAcknowledgement(applied)
 			}
 		})
 	})
-	n.wake(0)
+	n.scheduleTurn(0)
 }
 
-// begin switches rights on. Every client may do everything at first.
-func (g *granter) begin() []rights.Change {
+// enableAuth enables access control. At first, every client has all permissions.
+func (g *authAdmin) enableAuth() []rights.Change {
 	return []rights.Change{
-		{Item: &rights.Credential{ID: root, Identity: root}}, {Item: &rights.Grant{To: root, Role: "admin"}}, {Item: &rights.Grant{To: root, Role: "client"}},
-		{Item: g.role()}, {Item: &rights.Grant{To: everyClient, Role: "client"}}, {Item: &rights.Settings{Mode: rights.On}},
+		{Item: &rights.Credential{ID: rootIdentity, Identity: rootIdentity}}, {Item: &rights.Grant{To: rootIdentity, Role: "admin"}}, {Item: &rights.Grant{To: rootIdentity, Role: "client"}},
+		{Item: g.randomRole()}, {Item: &rights.Grant{To: everyClient, Role: "client"}}, {Item: &rights.Settings{Mode: rights.On}},
 	}
 }
 
-// role draws the rules of a role.
-func (g *granter) role() *rights.Role {
+// randomRole returns random rules for a role.
+func (g *authAdmin) randomRole() *rights.Role {
 	r := rights.Rule{Kind: rights.Keys, Verbs: rights.Read, Names: rights.Everything}
 	if g.rng.IntN(2) == 0 {
 		r.Verbs |= rights.Write
 	}
 	if g.rng.IntN(2) == 0 {
-		r.Names = g.names()
+		r.Names = g.randomNameRange()
 	}
-	return &rights.Role{Name: "some", Rules: []rights.Rule{r, {Kind: rights.Locks, Verbs: rights.Acquire, Names: g.names()}}}
+	return &rights.Role{Name: "some", Rules: []rights.Rule{r, {Kind: rights.Locks, Verbs: rights.Acquire, Names: g.randomNameRange()}}}
 }
 
-// names draws a range of names that clients use.
-func (g *granter) names() rights.Range {
-	_, key, end := span(g.rng)
+// randomNameRange returns a random range of the names that clients use.
+func (g *authAdmin) randomNameRange() rights.Range {
+	_, key, end := randomRange(g.rng)
 	return rights.OfKeys(key, end)
 }
 
-// right draws a change of the rights of one client or of all.
-func (g *granter) right() rights.Change {
+// randomPermissionChange returns a random change to the permissions of one client or of all clients.
+func (g *authAdmin) randomPermissionChange() rights.Change {
 	who := g.w.clients[g.rng.IntN(len(g.w.clients))].identity()
 	switch g.rng.IntN(8) {
 	case 0:
-		return rights.Change{Item: g.role()}
+		return rights.Change{Item: g.randomRole()}
 	case 1:
 		return rights.Change{Item: &rights.Identity{Name: who, Blocked: g.rng.IntN(3) == 0}}
 	case 2, 3:
 		who = everyClient
 	}
-	if list := g.grants(); len(list) > 0 && g.rng.IntN(2) == 0 {
+	if list := g.clientGrants(); len(list) > 0 && g.rng.IntN(2) == 0 {
 		return rights.Change{Item: list[g.rng.IntN(len(list))], Remove: true}
 	}
 	grant := &rights.Grant{To: who, Role: [...]string{"client", "client", "client", "operator", "reader", "some"}[g.rng.IntN(6)]}
 	if g.rng.IntN(2) == 0 {
-		grant.Within = g.names()
+		grant.Within = g.randomNameRange()
 	}
 	return rights.Change{Item: grant}
 }
 
-// grants lists those of clients.
-func (g *granter) grants() (list []rights.Item) {
+// clientGrants lists the role grants of all clients.
+func (g *authAdmin) clientGrants() (list []rights.Item) {
 	g.w.witness.machine.Rights().Each(rights.KeyGrant+everyClient, "", func(_ string, x rights.Item) bool {
 		list = append(list, x)
 		return true
@@ -120,9 +121,8 @@ func (g *granter) grants() (list []rights.Item) {
 	return list
 }
 
-// quota draws a change of a quota. The sessions of all identities together have no limit, since the end of a run needs some
-// for its checks.
-func (g *granter) quota() rights.Change {
+// randomQuota returns a random quota change. It never limits the total number of sessions, because the final checks open sessions.
+func (g *authAdmin) randomQuota() rights.Change {
 	q := &rights.Quota{Of: [...]string{everyClient, everyClient, rights.Everybody, "client/0", "client/1"}[g.rng.IntN(5)]}
 	limit := func(r rights.Resource, from, to int) {
 		if g.rng.IntN(2) == 0 {
@@ -141,8 +141,9 @@ func (g *granter) quota() rights.Change {
 	return rights.Change{Item: q, Remove: q.Limits == rights.Amounts{}}
 }
 
-// restore gives every client all rights and no quota, since the end of a run checks that all make progress.
-func (g *granter) restore(t *rights.Table) (list []rights.Change) {
+// restorePermissions gives every client all permissions and no quota, because the final checks require every client to make
+// progress.
+func (g *authAdmin) restorePermissions(t *rights.Table) (list []rights.Change) {
 	t.Each(rights.KeyQuota, "", func(_ string, x rights.Item) bool {
 		list = append(list, rights.Change{Item: x, Remove: true})
 		return true
@@ -150,5 +151,5 @@ func (g *granter) restore(t *rights.Table) (list []rights.Change) {
 	for _, c := range g.w.clients {
 		list = append(list, rights.Change{Item: &rights.Identity{Name: c.identity()}})
 	}
-	return append(list, g.begin()...)
+	return append(list, g.enableAuth()...)
 }

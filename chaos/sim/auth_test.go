@@ -13,7 +13,7 @@ import (
 func TestRightsChange(t *testing.T) {
 	var all Tally
 	for s := *from; s < *from+max(4, uint64(*seeds)/10); s++ {
-		r, err := Run(Config{Seed: s, Work: Rights})
+		r, err := Run(Config{Seed: s, Work: Auth})
 		if err != nil {
 			t.Fatalf("%v", err)
 		}
@@ -52,11 +52,11 @@ func TestSight(t *testing.T) {
 		"with a record before": {[]*api.WatchEvent{{Kv: event("b", 3).Kv, Prev: event("b", 2).Kv}}, 3, false},
 		"invented":             {[]*api.WatchEvent{event("b", 3), event("b", 5), event("b", 6)}, 6, false},
 	} {
-		s := &sight{key: "b"}
-		if err := s.take(history, &api.WatchResponse{Started: true, Revision: 1}); err != nil {
+		s := &watchedRange{key: "b"}
+		if err := s.checkResponse(history, &api.WatchResponse{Started: true, Revision: 1}); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.take(history, &api.WatchResponse{Events: x.events, Revision: x.upTo}); (err == nil) != x.right {
+		if err := s.checkResponse(history, &api.WatchResponse{Events: x.events, Revision: x.upTo}); (err == nil) != x.right {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -9,27 +9,27 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// electionNames is how many elections there are. In the last one candidates pre-empt each other: a leader there may
-// not know for a while that its tenure has ended, and only the token protects.
-const electionNames = 3
+// electionCount is the number of elections. In the last election, candidates preempt each other, so a leader may not know for a
+// while that its tenure has ended.
+const electionCount = 3
 
 func electionName(i int) locks.Name { return locks.Name("election-" + strconv.Itoa(i)) }
 
-// loose reports whether candidates of an election may end another's tenure.
-func loose(n locks.Name) bool { return n == electionName(electionNames-1) }
+// isPreemptible reports whether an election's candidates may preempt its leader.
+func isPreemptible(n locks.Name) bool { return n == electionName(electionCount-1) }
 
-// campaign stands in an election.
+// campaign makes the client a candidate in an election.
 func (c *client) campaign() {
 	rng := c.rng
-	op := &machine.Campaign{Name: electionName(rng.IntN(electionNames)), Aging: 1000, Priority: int64(rng.IntN(4))}
-	op.Value = fmt.Appendf(nil, "client %d, life %d", c.id, c.life)
+	op := &machine.Campaign{Name: electionName(rng.IntN(electionCount)), Aging: 1000, Priority: int64(rng.IntN(4))}
+	op.Value = fmt.Appendf(nil, "client %d, life %d", c.id, c.sessionCount)
 	switch rng.IntN(4) {
 	case 0:
 		op.Try = true
 	case 1:
 		op.Wait = uint64(rng.IntN(3000) + 1)
 	}
-	if loose(op.Name) {
+	if isPreemptible(op.Name) {
 		op.Wait = uint64(rng.IntN(3000) + 1)
 		op.Preempt = rng.IntN(2) == 0
 		op.Tenure = uint64(rng.IntN(3) * 300)
@@ -37,59 +37,59 @@ func (c *client) campaign() {
 	if rng.IntN(4) == 0 {
 		op.Delay = uint64(rng.IntN(1000) + 1) // a cell below level 3 refuses that
 	}
-	c.stand(c.next(op, &op.Request), op)
+	c.trackClaim(c.sendNew(op, &op.Request), op)
 }
 
-// lead has a leader proclaim now and then, and leave in the end.
-func (b *belief) lead() {
+// actAsLeader makes a leader occasionally set its value, and eventually step down.
+func (b *belief) actAsLeader() {
 	c := b.by
 	if c.held != b {
 		return
 	}
-	if c.chance(0.5) {
-		b.leave()
+	if c.withProbability(0.5) {
+		b.stepDown()
 		return
 	}
 	op := &machine.Proclaim{Value: fmt.Appendf(nil, "client %d at %v", c.id, c.w.now)}
 	op.Name, op.Token = b.election, b.token
-	c.w.sometimes(proclaimed)
-	b.proclaiming = c.next(op, &op.Request)
+	c.w.cover(proclaimed)
+	b.proclaiming = c.sendNew(op, &op.Request)
 }
 
-// leave resigns, or hands over to a candidate or to a client that is none.
-func (b *belief) leave() {
+// stepDown resigns, or hands the leadership over to another client, which may not be a candidate.
+func (b *belief) stepDown() {
 	c := b.by
 	c.held = nil
-	if to := c.heir(b.election); to != 0 && c.chance(0.5) {
+	if to := c.pickSuccessor(b.election); to != 0 && c.withProbability(0.5) {
 		op := &machine.Transfer{To: to}
 		op.Name, op.Token = b.election, b.token
-		c.next(op, &op.Request)
+		c.sendNew(op, &op.Request)
 		return
 	}
 	c.resign(b.election, b.token)
 }
 
-// proclaimed takes the answer to a proclamation.
-func (c *client) proclaimed(q sessions.Sequence, p machine.Reply) {
+// handleProclaimReply handles the reply to a leader's request to set its value.
+func (c *client) handleProclaimReply(q sessions.Sequence, p machine.Reply) {
 	b := c.held
 	if b == nil || b.proclaiming != q {
 		return
 	}
-	if p.Code == machine.NotHolder && !loose(b.election) {
+	if p.Code == machine.NotHolder && !isPreemptible(b.election) {
 		c.w.fail(Beliefs, "client %d: its proclamation as leader of %s with token %d was refused: %s", c.id, b.election, b.token, p.Message)
 	}
-	c.later(between(c.rng, 0, c.holding()/4), b.lead)
+	c.afterLocal(randomDuration(c.rng, 0, c.maxHoldTime()/4), b.actAsLeader)
 }
 
-// heir draws a session to hand over to.
-func (c *client) heir(n locks.Name) sessions.ID {
+// pickSuccessor returns a random session to hand the leadership over to.
+func (c *client) pickSuccessor(n locks.Name) sessions.ID {
 	var waiting []sessions.ID
 	if v, ok := c.w.witness.machine.Election(n, 10); ok {
 		for _, s := range v.Standing {
 			waiting = append(waiting, s.ID.Session)
 		}
 	}
-	if len(waiting) == 0 || c.chance(0.2) {
+	if len(waiting) == 0 || c.withProbability(0.2) {
 		return c.w.clients[c.rng.IntN(len(c.w.clients))].session
 	}
 	return waiting[c.rng.IntN(len(waiting))]
@@ -98,23 +98,23 @@ func (c *client) heir(n locks.Name) sessions.ID {
 func (c *client) resign(n locks.Name, token locks.Token) {
 	op := &machine.Resign{}
 	op.Name, op.Token = n, token
-	c.next(op, &op.Request)
+	c.sendNew(op, &op.Request)
 }
 
-// left takes the answer to a resignation or hand-over.
-func (c *client) left(as machine.Leadership, p machine.Reply) {
+// handleStepDownReply handles the reply to a resignation or handover.
+func (c *client) handleStepDownReply(as machine.Leadership, p machine.Reply) {
 	switch {
 	case p.Code == machine.NotFound:
-		c.w.sometimes(transferRefused)
+		c.w.cover(transferRefused)
 		c.resign(as.Name, as.Token)
 		return
-	case p.Code == machine.NotHolder && !loose(as.Name):
+	case p.Code == machine.NotHolder && !isPreemptible(as.Name):
 		c.w.fail(Beliefs, "client %d: as leader of %s with token %d it was refused: %s", c.id, as.Name, as.Token, p.Message)
 	}
-	if c.chance(0.2) { // a late proclamation, which must be refused
-		c.w.sometimes(proclaimedLate)
+	if c.withProbability(0.2) { // a late proclamation, which must be refused
+		c.w.cover(proclaimedLate)
 		late := &machine.Proclaim{Leadership: as, Value: fmt.Appendf(nil, "client %d, late at %v", c.id, c.w.now)}
-		c.next(late, &late.Request)
+		c.sendNew(late, &late.Request)
 	}
-	c.rest()
+	c.scheduleNextClaim()
 }

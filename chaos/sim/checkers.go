@@ -10,7 +10,7 @@ import (
 type checkers struct {
 	all []propertyChecker // in the order in which they run
 
-	lives        *lifeCheck
+	lifetimes    *lifetimeCheck
 	tokens       *invariants.TokenChecker
 	holders      *invariants.HolderChecker
 	delays       *invariants.DelayChecker
@@ -30,7 +30,7 @@ type propertyChecker struct {
 // newCheckers lists the checkers. Each checker's comment says which checkers it must follow.
 func newCheckers(w *world, initialLevel machine.Level) checkers {
 	c := checkers{
-		lives:        &lifeCheck{sessions: map[sessions.ID]*life{}},
+		lifetimes:    &lifetimeCheck{sessions: map[sessions.ID]*sessionLifetime{}},
 		tokens:       invariants.NewTokenChecker(),
 		holders:      invariants.NewHolderChecker(),
 		delays:       invariants.NewDelayChecker(),
@@ -42,27 +42,27 @@ func newCheckers(w *world, initialLevel machine.Level) checkers {
 	waits := invariants.NewWaitChecker(c.holders)
 	predecessors := invariants.NewPredecessorChecker(c.tokens)
 	c.elections = invariants.NewElectionChecker(predecessors)
-	c.auth = invariants.NewAuthChecker(c.lives.identityOf)
+	c.auth = invariants.NewAuthChecker(c.lifetimes.identityOf)
 	usage := invariants.UsageSources{Auth: c.auth, Delays: c.delays, FIFO: fifo, Keys: c.keys, Waits: waits}
 	c.all = []propertyChecker{
 		{OnceOnly, invariants.NewSequenceChecker()},
 		{Levels, c.featureLevel},
-		{OnceOnly, &sessionChecker{w, c.lives, waits}},
+		{OnceOnly, &sessionChecker{w, c.lifetimes, waits}},
 		{OnceOnly, invariants.NewRetryChecker()},
 		{Tokens, c.tokens},
-		{FirstServed, fifo},
-		{InTime, waits},
+		{FIFO, fifo},
+		{Timing, waits},
 		{Permitted, c.auth},
 		{Invariants, c.holders},
-		{InTime, c.delays},
+		{Timing, c.delays},
 		{Invariants, predecessors},
 		{Invariants, c.resizes},
 		{Leaders, c.elections},
-		{Ended, invariants.InterventionChecker{}},
-		{Specified, c.keys},
+		{Interventions, invariants.InterventionChecker{}},
+		{Specification, c.keys},
 		{Quotas, invariants.NewQuotaChecker(usage)},
-		{FirstServed, &invariants.WakeupChecker{FIFO: fifo, Holders: c.holders, Delays: c.delays, Resizes: c.resizes}},
-		{InTime, invariants.NewRecallChecker(fifo, c.holders)},
+		{FIFO, &invariants.WakeupChecker{FIFO: fifo, Holders: c.holders, Delays: c.delays, Resizes: c.resizes}},
+		{Timing, invariants.NewRecallChecker(fifo, c.holders)},
 		{Invariants, invariants.StateChecker{}},
 	}
 	return c

@@ -8,20 +8,20 @@ import (
 	"time"
 )
 
-// Config is what to simulate. A zero field is drawn from the seed or has its default.
+// Config describes a run. A zero field gets its default, or a value derived from the seed.
 type Config struct {
 	Seed     uint64
-	Nodes    int           // that the cell begins with; 3, and 5 for every fourth seed
+	Nodes    int           // the initial cell size; default 3, or 5 for every fourth seed
 	Clients  int           // default 6
-	Pace     int           // how many times as long they rest as in the busiest runs
-	Length   time.Duration // of the time with faults; default 60 s
-	Work     Work          // what clients do
-	Programs Programs      // that nodes run
+	Pace     int           // the factor by which clients pause longer than in the busiest runs
+	Length   time.Duration // the duration of the phase with faults; default 60 s
+	Work     Work          // the clients' workloads
+	Versions VersionMix    // the versions that the nodes run
 	Only     []int         // the numbers of the planned faults that happen; nil: all, empty: none
-	Log      io.Writer     // for a line about everything that happens; nil: none
+	Log      io.Writer     // receives a line for each event; may be nil
 }
 
-// Length is how long faults go on unless the config says otherwise.
+// Length is the default duration of the phase with faults.
 const Length = time.Minute
 
 func (c Config) withDefaults() Config {
@@ -40,8 +40,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// String spells the config as Parse reads it: the seed, and what differs from
-// the defaults. Log is not in it.
+// String formats the config for [Parse]: the seed, and all fields except Log that differ from their defaults.
 func (c Config) String() string {
 	b := strconv.FormatUint(c.Seed, 10)
 	if c.Nodes != 0 {
@@ -59,8 +58,8 @@ func (c Config) String() string {
 	if c.Work != 0 {
 		b += fmt.Sprint(" work=", c.Work)
 	}
-	if c.Programs != 0 {
-		b += fmt.Sprint(" programs=", c.Programs)
+	if c.Versions != 0 {
+		b += fmt.Sprint(" programs=", c.Versions)
 	}
 	if c.Only != nil {
 		list := make([]string, len(c.Only))
@@ -79,8 +78,8 @@ const (
 	mostPace    = 100
 )
 
-// within reads a number from 1 to most.
-func within(value string, most int) (int, error) {
+// parseInRange parses a number between 1 and most.
+func parseInRange(value string, most int) (int, error) {
 	n, err := strconv.Atoi(value)
 	if err != nil || n < 1 || n > most {
 		return 0, fmt.Errorf("allowed are 1 to %d", most)
@@ -88,12 +87,12 @@ func within(value string, most int) (int, error) {
 	return n, nil
 }
 
-// unplanned returns an error if the config names a fault that the run does not have.
-func (c Config) unplanned() error {
+// checkFaultsPlanned returns an error if the config names a fault that the run does not have.
+func (c Config) checkFaultsPlanned() error {
 	if len(c.Only) == 0 {
 		return nil
 	}
-	_, plan := c.plan()
+	_, plan := c.faultPlan()
 	for _, i := range c.Only {
 		switch {
 		case len(plan) == 0:
@@ -121,11 +120,11 @@ func Parse(s string) (Config, error) {
 		name, value, _ := strings.Cut(f, "=")
 		switch name {
 		case "nodes":
-			c.Nodes, err = within(value, mostNodes)
+			c.Nodes, err = parseInRange(value, mostNodes)
 		case "clients":
-			c.Clients, err = within(value, mostClients)
+			c.Clients, err = parseInRange(value, mostClients)
 		case "pace":
-			c.Pace, err = within(value, mostPace)
+			c.Pace, err = parseInRange(value, mostPace)
 		case "length":
 			if c.Length, err = time.ParseDuration(value); err == nil && c.Length <= 0 {
 				err = fmt.Errorf("a length is above 0")
@@ -133,7 +132,7 @@ func Parse(s string) (Config, error) {
 		case "work":
 			c.Work, err = parseWork(value)
 		case "programs":
-			c.Programs, err = parsePrograms(value)
+			c.Versions, err = parseVersionMix(value)
 		case "faults":
 			c.Only = []int{}
 			for _, n := range strings.FieldsFunc(value, func(r rune) bool { return r == ',' }) {
@@ -153,31 +152,31 @@ func Parse(s string) (Config, error) {
 	return c, nil
 }
 
-// Work is a set of what clients do.
+// Work is a set of client workloads.
 type Work uint16
 
-// What clients do.
+// The workloads.
 const (
-	Exclusive Work = 1 << iota // claim one lock
-	Shared                     // claim shared locks beside exclusive ones
-	Permits                    // claim permits of a capacity
-	Many                       // claim several locks at once
-	Campaigns                  // stand in elections
-	Keys                       // read, write and compare keys
-	Crowd                      // more than a thousand claims wait for one lock
-	Ailing                     // claim a lock of one's own, while one node is down or slow, or a session with many locks ends, and nothing else goes wrong
-	Damaged                    // the same as without it, while the files of one node after the other are damaged in all ways
-	Rights                     // what they do is judged by rights that change meanwhile
-	Keeping                    // keep locks between tenures, and claim any of several
-	Watching                   // watch and read ranges, slowly at times
-	Staying                    // the same as without it, in a cell with stays in its ids, whose nodes leave and come back
+	Exclusive    Work = 1 << iota // claim one lock
+	Shared                        // claim shared locks beside exclusive ones
+	Permits                       // claim permits of a semaphore
+	MultiLock                     // claim several locks at once
+	Campaigns                     // campaign in elections
+	Keys                          // read, write and compare keys
+	Crowd                         // more than a thousand claims wait for one lock
+	Degradation                   // measure the latency of uncontended locks; see degradedRun
+	Corruption                    // corrupt the files of one node after another
+	Auth                          // enable access control, and change permissions and quotas
+	Caching                       // cache locks between tenures, and claim any one of several locks
+	Watching                      // watch and read ranges, slowly at times
+	Incarnations                  // use replica IDs with incarnations, and let removed nodes return
 
 	works
 )
 
 var workNames = [...]string{"exclusive", "shared", "permits", "many", "elections", "keys", "crowd", "ailing", "damaged", "rights", "keeping", "watching", "staying"}
 
-// String lists the names, with commas.
+// String returns the comma-separated names of the workloads.
 func (k Work) String() string {
 	var l []string
 	for i, name := range workNames {

@@ -14,7 +14,7 @@ import (
 func TestParse(t *testing.T) {
 	for _, c := range []Config{
 		{Seed: 42}, {Seed: 42, Only: []int{}},
-		{Seed: 7, Nodes: 9, Clients: 1000, Pace: 100, Length: 1500 * time.Millisecond, Work: Keys | Many, Programs: Rolling, Only: []int{3, 7}},
+		{Seed: 7, Nodes: 9, Clients: 1000, Pace: 100, Length: 1500 * time.Millisecond, Work: Keys | MultiLock, Versions: RollingUpgrade, Only: []int{3, 7}},
 	} {
 		if back, err := Parse(c.String()); err != nil || back.String() != c.String() {
 			t.Errorf("%v: %v, %v", c, back, err)
@@ -38,7 +38,7 @@ func TestParse(t *testing.T) {
 // violation either.
 func TestUnplanned(t *testing.T) {
 	c := Config{Seed: 42, Length: 6 * time.Second}
-	_, plan := c.plan()
+	_, plan := c.faultPlan()
 	n := len(plan)
 	if n == 0 {
 		t.Fatal("it has no faults")

@@ -13,22 +13,22 @@ import (
 	"github.com/conch-lock/conch/raftnode/wal"
 )
 
-// damage kills a node and damages its data while it is down. No more than a minority of the voters is ever damaged: what
-// a majority has lost is lost.
-func (w *world) damage(kind Fault, rng *rand.Rand, n *node) {
-	if !w.operator.spare(n) {
+// corruptNode kills a node and corrupts its data while the node is down. At most a minority of the voters is ever corrupted, because
+// data that a majority has lost cannot be recovered.
+func (w *world) corruptNode(kind Fault, rng *rand.Rand, n *node) {
+	if !w.operator.canLoseData(n) {
 		return
 	}
 	n.crash("to be damaged")
 	if kind == faultLoseDisk {
-		if !n.begun {
+		if !n.hasHadData {
 			return
 		}
 		w.logf("the disk of node %v is lost", n.id)
 		n.fs = memdisk.New()
-		n.fs.SetHook(n.hook)
-		w.sometimes(damaged)
-		n.hurt, n.wounded = true, true
+		n.fs.SetHook(n.beforeFileOp)
+		w.cover(damaged)
+		n.corruptedSinceStart, n.mayHoldCorruption = true, true
 		return
 	}
 	before, err := readLog(n.fs)
@@ -37,44 +37,44 @@ func (w *world) damage(kind Fault, rng *rand.Rand, n *node) {
 		return
 	}
 	ways := 4
-	if w.set.work&Damaged != 0 {
+	if w.settings.work&Corruption != 0 {
 		ways = 8
 	}
 	for range 1 + rng.IntN(3) {
-		what := n.drive.damage(rng, ways)
+		what := n.drive.corruptFile(rng, ways)
 		if what == "" {
 			continue
 		}
 		w.logf("node %v: %s", n.id, what)
-		w.sometimes(damaged)
-		n.hurt, n.wounded = true, true
+		w.cover(damaged)
+		n.corruptedSinceStart, n.mayHoldCorruption = true, true
 	}
 	after, err := readLog(n.fs)
 	if err == nil && !after.New { // a replica that has begun refuses a log that is gone
-		w.check(Damage, silent(before, after))
+		w.check(Damage, checkNoSilentLoss(before, after))
 	}
 }
 
-// damagedFirst stops all nodes and damages one. It starts only as many others as make a majority with the damaged node,
-// so that the rest cannot repair what that node has lost.
-func (w *world) damagedFirst(rng *rand.Rand, n *node) {
-	if !w.operator.spare(n) {
+// corruptWithBareQuorum stops all nodes and corrupts one node. It restarts only a bare quorum that includes that node, so that the
+// remaining nodes cannot repair the loss.
+func (w *world) corruptWithBareQuorum(rng *rand.Rand, n *node) {
+	if !w.operator.canLoseData(n) {
 		return
 	}
-	others := slices.DeleteFunc(w.voters(), func(v *node) bool { return v == n || !v.up })
+	others := slices.DeleteFunc(w.knownVoters(), func(v *node) bool { return v == n || !v.up })
 	rng.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
 	for i, v := range others {
 		v.crash("with a node that is damaged")
-		if i >= len(w.voters())/2 {
+		if i >= len(w.knownVoters())/2 {
 			v.off = true
-			w.after(between(rng, 4*time.Second, 10*time.Second), func() { v.off = false; v.start() })
+			w.after(randomDuration(rng, 4*time.Second, 10*time.Second), func() { v.off = false; v.start() })
 		}
 	}
-	w.damage(faultDamage, rng, n)
-	if n.hurt {
-		w.sometimes(damagedAlone)
+	w.corruptNode(faultDamage, rng, n)
+	if n.corruptedSinceStart {
+		w.cover(damagedAlone)
 	}
-	for _, v := range w.voters() {
+	for _, v := range w.knownVoters() {
 		v.earlier = v.fs.Clone()
 	}
 }
@@ -96,14 +96,14 @@ func readLog(fs *memdisk.Disk) (wal.Contents, error) {
 	return c, l.Close()
 }
 
-// silent returns an error if a log that opens after damage has lost something.
-func silent(before, after wal.Contents) error {
+// checkNoSilentLoss returns an error if a log that opened successfully after corruption has lost data.
+func checkNoSilentLoss(before, after wal.Contents) error {
 	switch {
 	case string(before.State) != string(after.State):
 		return errors.New("damage changed the hard state, without an error")
 	case before.Base != after.Base || before.BaseTerm != after.BaseTerm:
 		return errors.New("damage changed the mark of the snapshot, without an error")
-	case !slices.EqualFunc(needed(before), needed(after), func(a, b wal.Entry) bool {
+	case !slices.EqualFunc(uncompactedEntries(before), uncompactedEntries(after), func(a, b wal.Entry) bool {
 		return a.Index == b.Index && a.Term == b.Term && a.Type == b.Type && string(a.Data) == string(b.Data)
 	}):
 		return fmt.Errorf("damage changed the log of %d entries into one of %d, without an error", len(before.Entries), len(after.Entries))
@@ -111,8 +111,8 @@ func silent(before, after wal.Contents) error {
 	return nil
 }
 
-// needed are the entries that no snapshot replaces.
-func needed(c wal.Contents) []wal.Entry {
+// uncompactedEntries returns the entries that no snapshot replaces.
+func uncompactedEntries(c wal.Contents) []wal.Entry {
 	i := 0
 	for i < len(c.Entries) && c.Entries[i].Index <= c.Base {
 		i++
@@ -120,8 +120,8 @@ func needed(c wal.Contents) []wal.Entry {
 	return c.Entries[i:]
 }
 
-// lastFrame is where the last frame with content begins. Damage before it must be noticed. The frames after it only say
-// that everything before them is durable.
+// lastFrame returns the offset of the last frame with content. Corruption before that offset must be detected. Later frames only
+// confirm that the earlier frames are durable.
 func lastFrame(segment []byte) int64 {
 	const header, align = 32, 8
 	if len(segment) < header {

@@ -2,8 +2,7 @@ package sim
 
 import "github.com/conch-lock/conch/chaos/sim/coverage"
 
-// The situations, in the order of what they concern. Each must have happened in a run of
-// the nightly size.
+// The situations, grouped by subject. Each situation must occur in a long run.
 var (
 	crashed                  = coverage.Register("node crashed")
 	crashedWriting           = coverage.Register("crash at a file operation")
@@ -106,11 +105,11 @@ var (
 	oneDown                  = coverage.Register("acquires timed while a node was down")
 	slowFollower             = coverage.Register("acquires timed while a follower was slow")
 	slowLeader               = coverage.Register("acquires timed while the leader was slow")
-	hoardEnded               = coverage.Register("acquires timed while a session with many locks ended")
-	carelessAsked            = coverage.Register("acquires timed beside a careless tenant")
+	largeSessionEnded        = coverage.Register("acquires timed while a session with many locks ended")
+	noisyTenantMeasured      = coverage.Register("acquires timed beside a careless tenant")
 )
 
-// situations is more than there are.
+// situations is an upper bound on the number of situations.
 const situations = 160
 
 // Tally counts situations and faults.
@@ -119,7 +118,7 @@ type Tally struct {
 	Faults     [faultKinds]uint64
 }
 
-// Add adds the counts of another one.
+// Add adds the counts of another Tally.
 func (t *Tally) Add(o *Tally) {
 	for i, n := range o.Situations {
 		t.Situations[i] += n

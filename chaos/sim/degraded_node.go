@@ -9,129 +9,130 @@ import (
 	"github.com/conch-lock/conch/coordinator/machine"
 )
 
-// ailment is the only fault of a cell.
-type ailment uint8
+// degradation is the only fault in a degradedRun.
+type degradation uint8
 
 const (
-	followerDown ailment = iota
+	followerDown degradation = iota
 	followerSlow
 	leaderSlow
-	hoardEnds
-	carelessTenant
+	largeSessionEnds
+	noisyTenantRuns
 
-	ailments
+	degradationCount
 )
 
-var ailmentNames = [ailments]string{"a follower is down", "a follower's disk is slow", "the leader's disk is slow", "a session with many locks ends", "a tenant asks for all it can get"}
+var degradationNames = [degradationCount]string{"a follower is down", "a follower's disk is slow", "the leader's disk is slow", "a session with many locks ends", "a tenant asks for all it can get"}
 
-// The times of such a run.
+// The timeline of a degradedRun.
 const (
-	ailsFrom     = 20 * time.Second // until then all is well,
-	ailingLength = 45 * time.Second // and this is the end
-	ailingSettle = 8 * time.Second  // in which a cell comes up, or finds out what is wrong: not measured
-	slowSync     = 100 * time.Millisecond
-	// ailingClients make enough requests for the slowest hundredth to be a figure.
-	ailingClients = 12
-	enough        = 200
+	degradationStart  = 20 * time.Second // the cell is healthy until then
+	degradedRunLength = 45 * time.Second // the length of the whole run
+	settleTime        = 8 * time.Second  // not measured: the cell starts, or detects the fault
+	slowSync          = 100 * time.Millisecond
+	// degradedRunClients make enough requests for a meaningful 99th percentile.
+	degradedRunClients = 12
+	enough             = 200
 )
 
-// ailing measures how long clients of the other nodes wait for the answer to an acquire while one node is down or slow,
-// while the session of a client with many locks ends, or beside a careless tenant. Nothing else goes wrong in such a run.
-type ailing struct {
+// degradedRun measures the latency of acquires while one node is down or slow, while a session with many locks ends, or while a
+// noisy tenant is active. Such a run has no other faults.
+type degradedRun struct {
 	w             *world
-	kind          ailment
-	node          *node // nil while all are well
+	kind          degradation
+	node          *node // the degraded node, or nil
 	before, after []time.Duration
-	hoard         hoard
-	careless      careless
+	largeSession  largeSession
+	tenant        noisyTenant
 }
 
-func newAiling(w *world) *ailing {
-	a := &ailing{w: w, kind: w.set.ailment}
+func newDegradedRun(w *world) *degradedRun {
+	a := &degradedRun{w: w, kind: w.settings.ailment}
 	// What one node forwards to another does not overtake on a connection.
 	w.net.steady, w.net.loss, w.net.double = true, 0, 0
-	w.after(ailsFrom, a.begin)
+	w.after(degradationStart, a.startDegradation)
 	return a
 }
 
-func (a *ailing) begin() {
-	n := a.w.leader()
+func (a *degradedRun) startDegradation() {
+	n := a.w.currentLeader()
 	if n == nil {
-		a.w.fail(Prompt, "a cell without faults has no leader")
+		a.w.fail(FastRecovery, "a cell without faults has no leader")
 		return
 	}
-	if a.kind == hoardEnds {
+	if a.kind == largeSessionEnds {
 		a.node = n
-		a.hoard.end(a.w, n)
+		a.largeSession.endSession(a.w, n)
 		return
 	}
-	if a.kind == carelessTenant {
+	if a.kind == noisyTenantRuns {
 		a.node = n
-		a.careless.begin(a.w)
+		a.tenant.start(a.w)
 		return
 	}
 	if a.kind != leaderSlow {
 		n = a.w.nodes[int(n.id)%len(a.w.nodes)]
 	}
-	a.w.logf("%s: node %v", ailmentNames[a.kind], n.id)
+	a.w.logf("%s: node %v", degradationNames[a.kind], n.id)
 	a.node = n
 	if a.kind == followerDown {
 		n.off = true
 		n.crash("for the rest of the run")
-		a.w.sometimes(oneDown)
+		a.w.cover(oneDown)
 		return
 	}
 	n.fast, n.slow = slowSync, slowSync
 	if a.kind == leaderSlow {
-		a.w.sometimes(slowLeader)
+		a.w.cover(slowLeader)
 	} else {
-		a.w.sometimes(slowFollower)
+		a.w.cover(slowFollower)
 	}
 }
 
-// answered notes the first answer to a request. Requests to the node that ails do not count: they wait for it.
-func (a *ailing) answered(q *asked) {
+// recordLatency records the first response to a request. Requests to the degraded node are not counted.
+func (a *degradedRun) recordLatency(q *pendingRequest) {
 	if _, acquires := q.op.(*machine.Acquire); a == nil || !acquires || q.polls {
 		return
 	}
 	took := a.w.now - q.invoked
 	switch {
-	case a.node == nil && q.invoked > ailingSettle:
+	case a.node == nil && q.invoked > settleTime:
 		a.before = append(a.before, took)
-	case a.kind >= hoardEnds && a.node != nil && q.invoked >= ailsFrom:
+	case a.kind >= largeSessionEnds && a.node != nil && q.invoked >= degradationStart:
 		a.after = append(a.after, took)
-	case a.node != nil && q.node != a.node.id && q.invoked > ailsFrom+ailingSettle:
+	case a.node != nil && q.node != a.node.id && q.invoked > degradationStart+settleTime:
 		a.after = append(a.after, took)
 	}
 }
 
-// finish judges it.
-func (a *ailing) finish() {
+// checkLatencies compares the latencies during the degradation with the latencies before it.
+func (a *degradedRun) checkLatencies() {
 	if a == nil || a.w.failed != nil {
 		return
 	}
 	for _, c := range a.w.clients {
 		for _, q := range slices.Sorted(maps.Keys(c.open)) {
-			a.answered(c.open[q]) // it has waited for so long at least
+			a.recordLatency(c.open[q]) // it has waited for so long at least
 		}
 	}
 	if len(a.before) < enough || len(a.after) < enough {
-		a.w.fail(Harness, "%d acquires were answered while all were well, and %d then: at least %d are needed", len(a.before), len(a.after), enough)
+		a.w.fail(Harness, "%d acquires were answered while all were well, and %d then: at least %d are needed",
+			len(a.before), len(a.after), enough)
 		return
 	}
-	if a.kind == carelessTenant {
-		a.w.check(Degraded, a.careless.judge(a.before, a.after))
-	} else if err := slowdown(a.before, a.after); err != nil {
-		a.w.fail(Degraded, "%s: %v", ailmentNames[a.kind], err)
+	if a.kind == noisyTenantRuns {
+		a.w.check(Degraded, a.tenant.checkImpact(a.before, a.after))
+	} else if err := checkSlowdown(a.before, a.after); err != nil {
+		a.w.fail(Degraded, "%s: %v", degradationNames[a.kind], err)
 	}
-	if a.kind == hoardEnds {
-		a.w.check(Degraded, a.hoard.ended(a.w))
+	if a.kind == largeSessionEnds {
+		a.w.check(Degraded, a.largeSession.checkCleanup(a.w))
 	}
-	a.w.logf("%s: %d acquires, then %d", ailmentNames[a.kind], len(a.before), len(a.after))
+	a.w.logf("%s: %d acquires, then %d", degradationNames[a.kind], len(a.before), len(a.after))
 }
 
-// slowdown returns an error if the slowest hundredth of the acquires takes more than three times as long as before.
-func slowdown(before, after []time.Duration) error {
+// checkSlowdown returns an error if the 99th percentile of the acquire latency has more than tripled.
+func checkSlowdown(before, after []time.Duration) error {
 	slices.Sort(before)
 	slices.Sort(after)
 	was, is := before[len(before)*99/100], after[len(after)*99/100]

@@ -19,33 +19,33 @@ const (
 	snapshotDir = "cell/snapshots"
 )
 
-// drive is the disk of a node, with all that is wrong with it. It outlives the node's processes.
+// drive is a node's disk with its injected faults. The drive outlives the node's processes.
 type drive struct {
-	fs      *memdisk.Disk
-	earlier *memdisk.Disk // a copy of some time ago, in runs of damaged files
-	begun   bool          // it has had data: the node must never begin anew
-	fast    time.Duration // how long a sync takes at least
-	slow    time.Duration // and at most
+	fs         *memdisk.Disk
+	earlier    *memdisk.Disk // an older copy of the disk, in runs with Corruption
+	hasHadData bool          // if true, the node must never bootstrap again
+	fast       time.Duration // how long a sync takes at least
+	slow       time.Duration // how long a sync takes at most
 
-	failKind memdisk.OpKind // the next but failLeft operation of this kind fails; 0: none
+	failKind memdisk.OpKind // the kind of operation that fails once failLeft has run out; 0: none
 	failLeft int
 	full     bool
-	broken   broken
+	broken   failedFile
 
-	hurt    bool // its data were damaged since a process started with them
-	wounded bool // its data were damaged, and two snapshots since have not replaced them yet
-	scars   int  // snapshots until they have
-	newest  uint64
+	corruptedSinceStart bool // whether data was corrupted since a process last started successfully
+	mayHoldCorruption   bool // whether fewer than two snapshots were taken since the corruption
+	snapshotsUntilClean int  // the snapshots still needed to replace the corrupt data
+	newest              uint64
 }
 
 func newDrive() drive {
 	d := drive{fs: memdisk.New()}
-	d.usual()
+	d.resetLatency()
 	return d
 }
 
-// usual makes a sync take as long as on a disk that is well.
-func (d *drive) usual() { d.fast, d.slow = 50*time.Microsecond, time.Millisecond }
+// resetLatency gives syncs the latency of a healthy disk.
+func (d *drive) resetLatency() { d.fast, d.slow = 50*time.Microsecond, time.Millisecond }
 
 // makeRoom ends the fault of a full disk.
 func (d *drive) makeRoom() {
@@ -53,30 +53,30 @@ func (d *drive) makeRoom() {
 	d.fs.SetRoom(-1)
 }
 
-// operate fails an operation that is to fail.
-func (d *drive) operate(op memdisk.Op) error {
+// injectError returns an error for an operation that a fault has selected to fail.
+func (d *drive) injectError(op memdisk.Op) error {
 	if d.failKind == 0 || op.Kind != d.failKind {
 		return nil
 	}
 	if d.failLeft--; d.failLeft > 0 {
 		return nil
 	}
-	d.failKind, d.broken = 0, broken{op.Name, op.Kind}
+	d.failKind, d.broken = 0, failedFile{op.Name, op.Kind}
 	return syscall.EIO
 }
 
-// mend takes the newest snapshot of a process. What the log has was read whole when the process started; of its snapshots
-// the one before the newest may still be damaged.
-func (d *drive) mend(snapshot uint64) {
-	if d.wounded && snapshot > d.newest {
+// recordSnapshot counts a new snapshot toward replacing corrupt data. The process read the whole log when it started, but its second
+// newest snapshot may still be corrupt.
+func (d *drive) recordSnapshot(snapshot uint64) {
+	if d.mayHoldCorruption && snapshot > d.newest {
 		d.newest = snapshot
-		d.scars--
-		d.wounded = d.scars > 0
+		d.snapshotsUntilClean--
+		d.mayHoldCorruption = d.snapshotsUntilClean > 0
 	}
 }
 
-// files lists the segments of the log and the snapshots.
-func (d *drive) files() []string {
+// dataFiles lists the segments of the log and the snapshots.
+func (d *drive) dataFiles() []string {
 	var l []string
 	for _, dir := range []string{logDir, snapshotDir} {
 		names, err := d.fs.List(dir)
@@ -94,7 +94,7 @@ func (d *drive) files() []string {
 
 func (d *drive) lastSegment() string {
 	last := ""
-	for _, name := range d.files() {
+	for _, name := range d.dataFiles() {
 		if strings.HasSuffix(name, ".wal") {
 			last = max(last, name)
 		}
@@ -102,9 +102,9 @@ func (d *drive) lastSegment() string {
 	return last
 }
 
-// damage damages one file, in one of the first so many ways, and returns what it did; empty: nothing.
-func (d *drive) damage(rng *rand.Rand, ways int) string {
-	names := d.files()
+// corruptFile corrupts one file, choosing among the given number of methods. It returns a description, or "" if it changed nothing.
+func (d *drive) corruptFile(rng *rand.Rand, ways int) string {
+	names := d.dataFiles()
 	if len(names) == 0 {
 		return ""
 	}
@@ -134,7 +134,7 @@ func (d *drive) damage(rng *rand.Rand, ways int) string {
 		_ = d.fs.WriteFile(name, data[:at])
 		return fmt.Sprintf("%s is cut to %d of %d bytes", name, at, len(data))
 	case 2:
-		if last && d.wounded {
+		if last && d.mayHoldCorruption {
 			// The end of the segment before, which says that there is another, may
 			// be gone, too: then the log looks like one that ends there, torn.
 			return ""
@@ -162,19 +162,19 @@ func (d *drive) damage(rng *rand.Rand, ways int) string {
 		_ = d.fs.WriteFile(name, old)
 		return name + " is replaced with an older copy"
 	case 6:
-		return d.empty(logDir)
+		return d.deleteFiles(logDir)
 	case 7:
-		return d.empty(snapshotDir)
+		return d.deleteFiles(snapshotDir)
 	}
 	_ = d.fs.FlipBit(name, at, uint(rng.IntN(8)))
 	return fmt.Sprintf("a bit of byte %d of %s is flipped", at, name)
 }
 
-// empty removes all files of the log, or all snapshots, and returns what it did.
-func (d *drive) empty(dir string) string {
+// deleteFiles deletes all log files or all snapshots, and returns a description.
+func (d *drive) deleteFiles(dir string) string {
 	removed := false
-	for _, name := range d.files() {
-		if path.Dir(name) == dir && d.begun {
+	for _, name := range d.dataFiles() {
+		if path.Dir(name) == dir && d.hasHadData {
 			_ = d.fs.Remove(name)
 			removed = true
 		}

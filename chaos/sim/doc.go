@@ -27,15 +27,15 @@
 //
 // Some runs have a special focus:
 //
-//   - One run in 25 tests corruption ([Damaged]). All nodes stop, one node's files are corrupted, and that node
+//   - One run in 25 tests corruption ([Corruption]). All nodes stop, one node's files are corrupted, and that node
 //     restarts with a bare quorum, so that the other nodes cannot repair its loss.
-//   - One run in 25 enables access control ([Rights]). While clients work, they gain and lose roles, are blocked,
+//   - One run in 25 enables access control ([Auth]). While clients work, they gain and lose roles, are blocked,
 //     and have their quotas changed. All permissions are restored when the faults heal.
 //   - In those runs and a third of the others, clients read ranges and watch keys ([Watching]). They sometimes stop
 //     reading for seconds, so that their watches fall behind the compacted history.
-//   - In one run in 5, clients cache locks ([Keeping]). They take tokens from reserved blocks, and respond to recalls
+//   - In one run in 5, clients cache locks ([Caching]). They take tokens from reserved blocks, and respond to recalls
 //     late or never. Most of their multi-lock claims ask for any one of the locks.
-//   - In one run in 16, replica IDs include an incarnation, as in every cell except default ([Staying]). Membership
+//   - In one run in 16, replica IDs include an incarnation, as in every cell except default ([Incarnations]). Membership
 //     changes more often. Most new members are former members, which return with a new incarnation and no files
 //     while messages of their earlier incarnation still arrive. Package fleetsim tests replica placement.
 //
@@ -45,7 +45,7 @@
 // # Versions
 //
 // Each node runs the released version, the current version, or the current version pinned to the release's feature level
-// ([Programs]). Nodes are upgraded in any order, and may be rolled back whenever their process has ended. The released version
+// ([VersionMix]). Nodes are upgraded in any order, and may be rolled back whenever their process has ended. The released version
 // is simulated by current code that announces no level, and exits on an entry or state above its level. Data directories are
 // opened as in production: if a directory rejects the older version, the current version is started instead. When the faults
 // heal, all nodes are upgraded, and the cell's level must rise.
@@ -63,8 +63,8 @@
 //     nodes at each entry, and rises soon after all members support it. A level change loses no session or claim,
 //     and no command needs a higher level than the cell has (levelCheck, LevelChecker).
 //   - A term has one leader, which has all committed entries. A removed node never returns. No node makes a promise
-//     in an earlier term than before, or votes twice in a term (raftCheck, complete).
-//   - A leader does not credit a returned node with entries that only its earlier incarnation had (ownProgress).
+//     in an earlier term than before, or votes twice in a term (raftCheck, checkLeaderCompleteness).
+//   - A leader does not credit a returned node with entries that only its earlier incarnation had (checkFollowerProgress).
 //   - Snapshots at the same index are identical on all nodes, and restore the same state (snapshotCheck).
 //   - The invariants of sessions, locks, elections and the store hold, and a lock's holders have compatible modes
 //     (StateChecker, HolderChecker).
@@ -79,31 +79,31 @@
 //   - A retried request gets the same response from every node, and no value is put twice (RetryChecker). A different
 //     request with the same sequence number is rejected (SequenceChecker).
 //   - A session expires only after its client's deadline for every applied keep-alive, and soon after its TTL in a
-//     healthy cell (lifeCheck).
-//   - Only one client at a time believes that it holds a lock, or leads an election without preemption (clash).
+//     healthy cell (lifetimeCheck).
+//   - Only one client at a time believes that it holds a lock, or leads an election without preemption (beliefsConflict).
 //   - An election has one leader at a time, its terms increase by one, and each leader learns its predecessor.
 //     A leader's new value is stored, and a leader that resigned or handed over no longer leads (ElectionChecker).
 //   - Every transaction follows the specification of the key-value store. Only the end of a session changes keys
 //     outside a transaction, and no key outlives its session (KeyChecker).
 //   - A response, including that of a read, is at least as new as any revision that a client had seen when the request
-//     was sent. A read is correct for its revision (floorCheck, KeyChecker).
-//   - Soon after the faults heal, the cell has a leader and acknowledges writes (prompt).
+//     was sent. A read is correct for its revision (realTimeCheck, KeyChecker).
+//   - Soon after the faults heal, the cell has a leader and acknowledges writes (checkRecoveryTime).
 //   - With one node down or slow, or while a session with many locks ends, other clients wait at most three times as
-//     long as before (slowdown). Ending that session causes no leader change and ends no other session (hoard).
-//   - A tenant whose requests are as large as the limits allow ends no other session, and barely delays others (careless).
+//     long as before (checkSlowdown). Ending that session causes no leader change and ends no other session (largeSession).
+//   - A tenant whose requests are as large as the limits allow ends no other session, and barely delays others (noisyTenant).
 //   - While permissions change, no command takes effect and no claim is granted without permission. A node shows an
 //     identity only what the permissions at its last applied entry allow. A linearizable read respects every permission
 //     change that was acknowledged before the read began. A permitted request is not denied (AuthChecker, which has its
 //     own implementation of the permission rules).
 //   - Ranges are complete. A watch delivers every change in its range once and in order, with the previous record on
-//     request, also after it resumes at another node (sight).
-//   - A session's events go to the newest stream that the session was attached to (judgePushes).
+//     request, also after it resumes at another node (watchedRange).
+//   - A session's events go to the newest stream that the session was attached to (checkEventRouting).
 //   - A node that has been missing an applied entry for 8 s has ended its watches, session streams and waiting unary
 //     claims (lagCheck).
 //   - The cell's usage counters match the actual sessions, locks, waiters and keys. No quota is exceeded, and no quota
 //     rejects a request that releases something (QuotaChecker).
 //   - A job runs exactly once per period while machines request it, even if the clocks of some machines and of a minority
 //     of the nodes are wrong (jobs).
-//   - Corruption is either repaired or reported with the file's name (silent). After a failed write or sync, a node
-//     makes no further promises (broken).
+//   - Corruption is either repaired or reported with the file's name (checkNoSilentLoss). After a failed write or sync, a node
+//     makes no further promises (failedFile).
 package sim

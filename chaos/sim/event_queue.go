@@ -2,33 +2,33 @@ package sim
 
 import "time"
 
-// happening is what an event does. Most are messages, which implement it to save an allocation.
-type happening interface{ happen() }
+// eventAction is the effect of an event. Messages implement the interface themselves, which saves an allocation.
+type eventAction interface{ execute() }
 
-// action is one that is a function.
-type action func()
+// funcAction adapts a function to eventAction.
+type funcAction func()
 
-func (a action) happen() { a() }
+func (a funcAction) execute() { a() }
 
-// event is something that will happen.
+// event is an action that is scheduled for a virtual time.
 type event struct {
 	at  time.Duration
-	seq uint64 // of two at one time the one that was planned first goes first
-	do  happening
+	seq uint64 // orders simultaneous events by when they were scheduled
+	do  eventAction
 }
 
-func (e *event) before(o *event) bool { return e.at < o.at || e.at == o.at && e.seq < o.seq }
+func (e *event) isBefore(o *event) bool { return e.at < o.at || e.at == o.at && e.seq < o.seq }
 
-// queue is a heap of events in which each has four children, which makes it faster than one with two. Turns of nodes are
-// not in it: a node has one planned at a time, which every message may put forward.
-type queue []event
+// eventQueue is a 4-ary heap of events, which is faster than a binary heap. Node turns are not in the queue: each node has at most
+// one scheduled turn, which any message may move earlier.
+type eventQueue []event
 
-func (q *queue) push(e event) {
+func (q *eventQueue) push(e event) {
 	l := append(*q, e)
 	i := len(l) - 1
 	for i > 0 {
 		up := (i - 1) / 4
-		if !e.before(&l[up]) {
+		if !e.isBefore(&l[up]) {
 			break
 		}
 		l[i] = l[up]
@@ -39,7 +39,7 @@ func (q *queue) push(e event) {
 }
 
 // pop takes the first event out.
-func (q *queue) pop() event {
+func (q *eventQueue) pop() event {
 	l := *q
 	first, last := l[0], l[len(l)-1]
 	l[len(l)-1] = event{}
@@ -55,11 +55,11 @@ func (q *queue) pop() event {
 			break
 		}
 		for c := best + 1; c < min(best+4, len(l)); c++ {
-			if l[c].before(&l[best]) {
+			if l[c].isBefore(&l[best]) {
 				best = c
 			}
 		}
-		if !l[best].before(&last) {
+		if !l[best].isBefore(&last) {
 			break
 		}
 		l[i] = l[best]
@@ -69,9 +69,9 @@ func (q *queue) pop() event {
 	return first
 }
 
-// next removes and returns the next event up to a time, or the node whose turn comes before it. Both are zero if there is
-// neither.
-func (w *world) next(until time.Duration) (e event, n *node) {
+// nextEvent removes and returns the next event up to a time, or returns the node whose turn comes first. Both results are zero if
+// nothing is due.
+func (w *world) nextEvent(until time.Duration) (e event, n *node) {
 	for _, o := range w.nodes {
 		if o.turnSeq == 0 || n != nil && (o.turnAt > e.at || o.turnAt == e.at && o.turnSeq > e.seq) {
 			continue
@@ -79,7 +79,7 @@ func (w *world) next(until time.Duration) (e event, n *node) {
 		e.at, e.seq, n = o.turnAt, o.turnSeq, o
 	}
 	switch {
-	case len(w.queue) > 0 && (n == nil || w.queue[0].before(&e)):
+	case len(w.queue) > 0 && (n == nil || w.queue[0].isBefore(&e)):
 		if w.queue[0].at > until {
 			return event{}, nil
 		}

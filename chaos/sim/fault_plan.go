@@ -61,8 +61,8 @@ func (f Fault) String() string {
 	return fmt.Sprint("fault ", uint8(f))
 }
 
-// usual is how often each is drawn beside the others.
-var usual = [faultKinds]int{
+// faultWeights has the relative frequency of each kind of fault.
+var faultWeights = [faultKinds]int{
 	faultCrash: 12, faultKill: 5, faultKillAll: 3, faultPause: 8, faultIsolate: 5, faultOneWay: 4, faultLink: 4,
 	faultSplit: 3, faultFlap: 3, faultNet: 5, faultSlowDisk: 4, faultFullDisk: 2, faultSync: 2, faultWrite: 2,
 	faultDamage: 3, faultLoseDisk: 1, faultClockJump: 2, faultClockRate: 3, faultWallJump: 1,
@@ -70,23 +70,22 @@ var usual = [faultKinds]int{
 	faultAdd: 2, faultRemove: 2, faultReplace: 2, faultCrashInJoint: 2,
 }
 
-// planned is a fault and its time. Its details are drawn when it happens, from a source of its own, so that leaving out
-// other faults changes as little as possible.
-type planned struct {
+// plannedFault is a kind of fault and its time. Each fault draws its details from its own random source, so that removing other
+// faults changes as little as possible.
+type plannedFault struct {
 	at   time.Duration
 	kind Fault
 	seed uint64
 }
 
-// newPlan draws the faults of a run. The plan of a shorter run is the beginning
-// of that of a longer one.
-func newPlan(rng *rand.Rand, s setting, length time.Duration) []planned {
+// newPlan returns a random fault plan. The plan of a shorter run is a prefix of the plan of a longer run.
+func newPlan(rng *rand.Rand, s runSettings, length time.Duration) []plannedFault {
 	total := 0
 	for _, n := range s.weights {
 		total += n
 	}
-	var l []planned
-	at := between(rng, 300*time.Millisecond, 3*time.Second)
+	var l []plannedFault
+	at := randomDuration(rng, 300*time.Millisecond, 3*time.Second)
 	for total > 0 {
 		for range 1 + rng.IntN(2) {
 			draw := rng.IntN(total)
@@ -95,7 +94,7 @@ func newPlan(rng *rand.Rand, s setting, length time.Duration) []planned {
 				draw -= s.weights[kind]
 			}
 			if at < length {
-				l = append(l, planned{at, kind, rng.Uint64()})
+				l = append(l, plannedFault{at, kind, rng.Uint64()})
 			}
 		}
 		if at >= length {
@@ -106,18 +105,18 @@ func newPlan(rng *rand.Rand, s setting, length time.Duration) []planned {
 	return l
 }
 
-// plan draws the setting and the faults of a run, without running it.
-func (c Config) plan() (setting, []planned) {
+// faultPlan derives the settings and faults of a run without running it.
+func (c Config) faultPlan() (runSettings, []plannedFault) {
 	w := &world{cfg: c.withDefaults()}
-	s := newSetting(w.stream(streamSetting, 0), w.cfg)
-	if s.work == Ailing {
-		w.cfg.Length = ailingLength
+	s := newRunSettings(w.newRNG(rngSettings, 0), w.cfg)
+	if s.work == Degradation {
+		w.cfg.Length = degradedRunLength
 	}
-	return s, newPlan(w.stream(streamPlan, 0), s, w.cfg.Length)
+	return s, newPlan(w.newRNG(rngPlan, 0), s, w.cfg.Length)
 }
 
-// schedule plans the faults of the run, or those that the config names.
-func (w *world) schedule() {
+// scheduleFaults schedules all planned faults, or only the faults that the config selects.
+func (w *world) scheduleFaults() {
 	for i, p := range w.plan {
 		if w.cfg.Only != nil && !slices.Contains(w.cfg.Only, i) {
 			continue
@@ -129,7 +128,7 @@ func (w *world) schedule() {
 			rng := rand.New(rand.NewPCG(p.seed, uint64(p.kind)))
 			w.logf("fault %d: %v", i, p.kind)
 			w.tally.Faults[p.kind]++
-			w.fault(p.kind, rng)
+			w.injectFault(p.kind, rng)
 		})
 	}
 }

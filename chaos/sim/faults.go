@@ -8,20 +8,20 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// victim draws a node that runs: the leader in two of five cases.
-func (w *world) victim(rng *rand.Rand) *node {
-	if l := w.leader(); l != nil && rng.IntN(5) < 2 {
+// pickVictim returns a random running node, which is the leader in two of five cases.
+func (w *world) pickVictim(rng *rand.Rand) *node {
+	if l := w.currentLeader(); l != nil && rng.IntN(5) < 2 {
 		return l
 	}
-	up := w.running()
+	up := w.runningNodes()
 	if len(up) == 0 {
 		return nil
 	}
 	return up[rng.IntN(len(up))]
 }
 
-// running lists the nodes whose process runs, those that were removed left out.
-func (w *world) running() []*node {
+// runningNodes lists the nodes that are running and have not been removed.
+func (w *world) runningNodes() []*node {
 	var l []*node
 	for _, n := range w.nodes {
 		if n.up && !n.retired {
@@ -31,14 +31,14 @@ func (w *world) running() []*node {
 	return l
 }
 
-// fault begins a fault.
-func (w *world) fault(kind Fault, rng *rand.Rand) {
-	n := w.victim(rng)
+// injectFault starts a fault.
+func (w *world) injectFault(kind Fault, rng *rand.Rand) {
+	n := w.pickVictim(rng)
 	if n == nil && kind != faultClientPause && kind != faultClientClock && kind != faultClientCut {
 		return
 	}
 	for _, begin := range []func(Fault, *rand.Rand, *node) bool{
-		w.processFault, w.linkFault, w.diskFault, w.clockFault, w.clientFault, w.operator.fault,
+		w.processFault, w.linkFault, w.diskFault, w.clockFault, w.clientFault, w.operator.addGoal,
 	} {
 		if begin(kind, rng, n) {
 			return
@@ -49,12 +49,12 @@ func (w *world) fault(kind Fault, rng *rand.Rand) {
 func (w *world) processFault(kind Fault, rng *rand.Rand, n *node) bool {
 	switch kind {
 	case faultCrash:
-		n.arm(point(rng.IntN(int(points))), 1+rng.IntN(40), 2*time.Second)
+		n.armCrash(crashPoint(rng.IntN(int(crashPointCount))), 1+rng.IntN(40), 2*time.Second)
 	case faultKill:
 		n.crash("killed")
 	case faultKillAll:
-		if voters := w.voters(); len(voters) > 0 && !slices.ContainsFunc(voters, func(n *node) bool { return !n.up && !n.refused }) {
-			w.sometimes(crashedAll)
+		if voters := w.knownVoters(); len(voters) > 0 && !slices.ContainsFunc(voters, func(n *node) bool { return !n.up && !n.refused }) {
+			w.cover(crashedAll)
 		}
 		for _, n := range w.nodes {
 			if n.up {
@@ -62,11 +62,11 @@ func (w *world) processFault(kind Fault, rng *rand.Rand, n *node) bool {
 			}
 		}
 	case faultPause:
-		n.pause(between(rng, 20*time.Millisecond, 6*time.Second))
+		n.pause(randomDuration(rng, 20*time.Millisecond, 6*time.Second))
 	case faultPin:
-		w.pin(rng)
+		w.pinClientsToLeader(rng)
 	case faultTransfer:
-		w.transfer(rng)
+		w.transferLeadership(rng)
 	default:
 		return false
 	}
@@ -75,9 +75,9 @@ func (w *world) processFault(kind Fault, rng *rand.Rand, n *node) bool {
 
 func (n *node) pause(d time.Duration) {
 	n.w.logf("node %v pauses for %v", n.id, d)
-	n.w.sometimes(nodePaused)
+	n.w.cover(nodePaused)
 	if n.cell.Leading() {
-		n.w.sometimes(leaderPaused)
+		n.w.cover(leaderPaused)
 	}
 	n.paused = max(n.paused, n.w.now+d)
 }
@@ -86,12 +86,12 @@ func (n *node) pause(d time.Duration) {
 func (n *node) resume() {
 	if n.paused > n.w.now {
 		n.paused = n.w.now
-		n.wake(0)
+		n.scheduleTurn(0)
 	}
 }
 
-func (w *world) transfer(rng *rand.Rand) {
-	l := w.leader()
+func (w *world) transferLeadership(rng *rand.Rand) {
+	l := w.currentLeader()
 	if l == nil || w.now < l.paused {
 		return
 	}
@@ -99,34 +99,34 @@ func (w *world) transfer(rng *rand.Rand) {
 	w.logf("leader %v is asked to hand over to %v", l.id, to.id)
 	l.in.Transfers = append(l.in.Transfers, raftnode.TransferRequest{To: to.id, Done: func(err error) {
 		if err == nil && to != l {
-			w.sometimes(leaderTransferred)
+			w.cover(leaderTransferred)
 		}
 	}})
-	l.wake(0)
+	l.scheduleTurn(0)
 }
 
-// pin connects every client to the leader, or all but one, and then isolates the leader, pauses it, or isolates it when a
-// pause ends: clients and nodes that trust it too long are found. Two clients go on reading there.
-func (w *world) pin(rng *rand.Rand) {
-	l := w.leader()
+// pinClientsToLeader connects all clients, or all but one, to the leader. It then isolates the leader, pauses it, or does both in
+// turn, while two clients keep reading from it. This exposes clients and nodes that trust a leader for too long.
+func (w *world) pinClientsToLeader(rng *rand.Rand) {
+	l := w.currentLeader()
 	if l == nil {
 		return
 	}
 	w.logf("all clients are pinned to leader %v", l.id)
-	w.sometimes(clientsPinned)
+	w.cover(clientsPinned)
 	for _, c := range w.clients {
 		c.node = l.id
 	}
-	d := between(rng, 200*time.Millisecond, 4*time.Second)
+	d := randomDuration(rng, 200*time.Millisecond, 4*time.Second)
 	how := rng.IntN(4)
 	if rng.IntN(2) == 0 {
 		apart := w.clients[rng.IntN(len(w.clients))]
 		apart.node = w.nodes[rng.IntN(len(w.nodes))].id
 	}
 	for range 2 {
-		w.clients[rng.IntN(len(w.clients))].readOn(l, w.now+d+time.Second)
+		w.clients[rng.IntN(len(w.clients))].readRepeatedly(l, w.now+d+time.Second)
 	}
-	w.after(between(rng, 10*time.Millisecond, 600*time.Millisecond), func() {
+	w.after(randomDuration(rng, 10*time.Millisecond, 600*time.Millisecond), func() {
 		if !l.up || w.healed != 0 {
 			return
 		}
@@ -153,32 +153,32 @@ func (w *world) clockFault(kind Fault, rng *rand.Rand, n *node) bool {
 	switch kind {
 	case faultClockJump:
 		// A jump that is shorter than a leader's longest turn looks like time that passed.
-		jump := between(rng, 100*time.Millisecond, 10*time.Second)
+		jump := randomDuration(rng, 100*time.Millisecond, 10*time.Second)
 		w.logf("the clock of node %v jumps by %v", n.id, jump)
-		w.sometimes(clockJumped)
+		w.cover(clockJumped)
 		if n.cell.Leading() {
-			w.sometimes(leaderClockJumped)
+			w.cover(leaderClockJumped)
 		}
-		n.clock.set(w.now, n.clock.rate, jump)
-		n.wake(0)
+		n.clock.adjustRate(w.now, n.clock.rate, jump)
+		n.scheduleTurn(0)
 	case faultClockRate:
-		w.sometimes(clockChanged)
-		n.clock.set(w.now, drawRate(rng), 0)
-		n.wake(0)
+		w.cover(clockChanged)
+		n.clock.adjustRate(w.now, randomRate(rng), 0)
+		n.scheduleTurn(0)
 	case faultWallJump:
-		w.sometimes(wallJumped)
-		w.setWrong(n, time.Duration(rng.Int64N(int64(2*time.Hour)))-time.Hour)
+		w.cover(wallJumped)
+		w.skewWallClock(n, time.Duration(rng.Int64N(int64(2*time.Hour)))-time.Hour)
 	default:
 		return false
 	}
 	return true
 }
 
-// setWrong sets the wall clock of a node. Those of others are set right if a majority of the voters would be wrong. The
-// clocks of learners count, too: theirs are set right if the wrong ones would not be a minority of all nodes.
-func (w *world) setWrong(n *node, by time.Duration) {
+// skewWallClock sets a node's wall clock to a wrong time. It corrects other clocks so that only a minority of the voters, and only a
+// minority of all nodes, has a wrong clock.
+func (w *world) skewWallClock(n *node, by time.Duration) {
 	n.wall += by
-	voters := w.voters()
+	voters := w.knownVoters()
 	wrong := 0
 	for _, p := range voters {
 		if p.wall != 0 {
@@ -191,7 +191,7 @@ func (w *world) setWrong(n *node, by time.Duration) {
 			wrong--
 		}
 	}
-	learners := slices.DeleteFunc(w.running(), func(p *node) bool { return len(voters) == 0 || slices.Contains(voters, p) })
+	learners := slices.DeleteFunc(w.runningNodes(), func(p *node) bool { return len(voters) == 0 || slices.Contains(voters, p) })
 	for _, p := range learners {
 		if p.wall == 0 {
 			continue
@@ -207,12 +207,12 @@ func (w *world) clientFault(kind Fault, rng *rand.Rand, _ *node) bool {
 	c := w.clients[rng.IntN(len(w.clients))]
 	switch kind {
 	case faultClientPause:
-		c.pause(between(rng, 10*time.Millisecond, 8*time.Second))
+		c.pause(randomDuration(rng, 10*time.Millisecond, 8*time.Second))
 	case faultClientClock:
-		w.sometimes(clientClockJumped)
-		c.clock.set(w.now, drawRate(rng), between(rng, 0, 3*time.Second))
+		w.cover(clientClockJumped)
+		c.clock.adjustRate(w.now, randomRate(rng), randomDuration(rng, 0, 3*time.Second))
 	case faultClientCut:
-		d := between(rng, 50*time.Millisecond, 6*time.Second)
+		d := randomDuration(rng, 50*time.Millisecond, 6*time.Second)
 		for _, n := range w.nodes {
 			if rng.IntN(2) == 0 {
 				c.cutFor(n.id, d)

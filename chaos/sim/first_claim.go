@@ -12,18 +12,18 @@ import (
 // clients that do not use first claims.
 func (c *client) drawFirstClaim() {
 	c.first = nil
-	work := c.w.set.work
-	if c.w.cfg.Seed%2 == 0 || c.idle || work&Ailing != 0 || work&(Exclusive|Campaigns) == 0 || c.chance(0.5) {
+	work := c.w.settings.work
+	if c.w.cfg.Seed%2 == 0 || c.idle || work&Degradation != 0 || work&(Exclusive|Campaigns) == 0 || c.withProbability(0.5) {
 		return
 	}
-	c.first = &asked{invoked: c.w.now, floor: c.w.witness.floor.newest}
-	try, wait := c.chance(0.25), uint64(c.rng.IntN(3000)+1)
+	c.first = &pendingRequest{invoked: c.w.now, floor: c.w.witness.realTime.newest}
+	try, wait := c.withProbability(0.25), uint64(c.rng.IntN(3000)+1)
 	if try {
 		wait = 0
 	}
-	if work&Exclusive == 0 || work&Campaigns != 0 && c.chance(0.5) {
-		op := &machine.Campaign{Name: electionName(c.rng.IntN(electionNames)), Aging: 1000, Try: try, Wait: wait}
-		op.Value = fmt.Appendf(nil, "client %d, life %d", c.id, c.life)
+	if work&Exclusive == 0 || work&Campaigns != 0 && c.withProbability(0.5) {
+		op := &machine.Campaign{Name: electionName(c.rng.IntN(electionCount)), Aging: 1000, Try: try, Wait: wait}
+		op.Value = fmt.Appendf(nil, "client %d, life %d", c.id, c.sessionCount)
 		c.items, c.first.op, c.first.request = nil, op, &op.Request
 	} else {
 		op := &machine.Acquire{Items: []locks.Item{{Name: lockNames[c.rng.IntN(len(lockNames))]}}, Try: try, Wait: wait}
@@ -42,18 +42,18 @@ func (c *client) continueFirstClaim(p *machine.Reply) {
 	c.sequence, c.open[1] = 1, a
 	*a.request = machine.Request{Session: c.session, Sequence: 1}
 	a.tries = 1 // a copy may have been applied
-	c.stand(1, a.op)
+	c.trackClaim(1, a.op)
 	if p == nil {
-		c.ask(1)
+		c.sendWithRetries(1)
 		return
 	}
-	c.settle(1)
-	c.reply(1, a, *p)
+	c.markAnswered(1)
+	c.handleReply(1, a, *p)
 }
 
 // repeatOpeningLate sometimes delivers another copy of the request that opened the previous session, as a paused node would.
 func (c *client) repeatOpeningLate() {
-	if op := c.opening; op != nil && op.FirstClaim != nil && c.chance(0.5) {
-		c.later(between(c.rng, 0, 2*c.ttl), func() { c.unary(c.w.node(c.anyNode()), c.command(op, ignore)) })
+	if op := c.opening; op != nil && op.FirstClaim != nil && c.withProbability(0.5) {
+		c.afterLocal(randomDuration(c.rng, 0, 2*c.ttl), func() { c.sendUnary(c.w.nodeByID(c.randomNode()), c.commandCall(op, ignoreReply)) })
 	}
 }

@@ -9,29 +9,29 @@ import (
 	"github.com/conch-lock/conch/coordinator/machine"
 )
 
-// patience is how long a healed cell has until every client must have got a lock. A client may still be paused for 8 s,
-// and six may hold one lock for 5 s each.
-const patience = time.Minute
+// recoveryTimeout is how long after the faults heal every client must have acquired a lock. A client may still be paused for 8 s,
+// and six clients may hold the same lock for 5 s each.
+const recoveryTimeout = time.Minute
 
-// heal ends all faults.
-func (w *world) heal() {
+// healFaults ends all faults.
+func (w *world) healFaults() {
 	w.logf("everything heals")
 	w.healed = w.now
 	w.witness.stable = w.now
-	w.witness.owed = w.witness.machine.Store().Revision()
+	w.witness.requiredRevision = w.witness.machine.Store().Revision()
 	clear(w.net.cut)
-	w.net.calm()
+	w.net.resetFaults()
 	for _, c := range w.clients {
 		clear(c.cut)
-		c.got = 0
+		c.grantCount = 0
 	}
 	for _, n := range w.nodes {
-		n.disarm()
+		n.disarmCrash()
 		n.makeRoom()
 		n.off = false
-		n.usual()
+		n.resetLatency()
 		n.resume()
-		if n.up && n.program != todays && !n.retired {
+		if n.up && n.version != currentVersion && !n.retired {
 			n.upgrade(0)
 		}
 		n.start()
@@ -40,9 +40,9 @@ func (w *world) heal() {
 	w.watchLevel()
 }
 
-// owes says what a healed cell has not done yet; empty: it has done everything.
-func (w *world) owes() string {
-	leader := w.leader()
+// pendingRecovery describes what a healed cell still has to do, or returns "" if the cell has fully recovered.
+func (w *world) pendingRecovery() string {
+	leader := w.currentLeader()
 	if leader == nil {
 		return "no node leads"
 	}
@@ -50,14 +50,15 @@ func (w *world) owes() string {
 		return "no write was answered"
 	}
 	for _, c := range w.clients {
-		if c.got == 0 && !c.idle {
-			return fmt.Sprintf("client %d got no lock: session %d, waits for claim %d, unanswered %v", c.id, c.session, c.waiting, slices.Sorted(maps.Keys(c.open)))
+		if c.grantCount == 0 && !c.idle {
+			return fmt.Sprintf("client %d got no lock: session %d, waits for claim %d, unanswered %v",
+				c.id, c.session, c.waiting, slices.Sorted(maps.Keys(c.open)))
 		}
-		if owed := c.views.owed(); owed != "" {
+		if owed := c.watcher.missingEvent(); owed != "" {
 			return owed
 		}
 	}
-	for _, n := range w.voters() {
+	for _, n := range w.knownVoters() {
 		if n.refused || n.retired {
 			continue
 		}
@@ -68,18 +69,18 @@ func (w *world) owes() string {
 	if index, _ := leader.cell.Applied(); index < w.witness.index {
 		return fmt.Sprintf("the leader is at entry %d, %d is applied elsewhere", index, w.witness.index)
 	}
-	if seen, has := w.witness.floor.newest, leader.cell.Machine().Store().Revision(); has < seen {
+	if seen, has := w.witness.realTime.newest, leader.cell.Machine().Store().Revision(); has < seen {
 		return fmt.Sprintf("the leader is at revision %d, a client has seen revision %d", has, seen)
 	}
 	if l := w.witness.machine.Level(); l < machine.Newest {
 		return fmt.Sprintf("the cell is at level %d", l)
 	}
-	return w.abandoned()
+	return w.orphanedSession()
 }
 
-// abandoned names a session that its client left before everything healed, and that is still open; empty: there is none.
-func (w *world) abandoned() string {
-	for id, s := range w.witness.lives.sessions {
+// orphanedSession describes a session that is still open although its client abandoned it before the faults healed, or returns "".
+func (w *world) orphanedSession() string {
+	for id, s := range w.witness.lifetimes.sessions {
 		if s.client.session != id && w.witness.machine.Sessions().Get(id) != nil && s.heard < w.healed {
 			return fmt.Sprintf("session %d, which client %d left, is still there", id, s.client.id)
 		}
@@ -87,39 +88,38 @@ func (w *world) abandoned() string {
 	return ""
 }
 
-// finish judges the end of a run: progress, equal nodes, and the restored backup.
-func (w *world) finish() {
+// checkFinalState checks the end of a run: the cell makes progress, the replicas are identical, and the backup restores.
+func (w *world) checkFinalState() {
 	if w.failed != nil {
 		return
 	}
-	if debt := w.owes(); debt != "" {
-		w.fail(Progress, "%v after everything healed: %s", patience, debt)
+	if debt := w.pendingRecovery(); debt != "" {
+		w.fail(Progress, "%v after everything healed: %s", recoveryTimeout, debt)
 		return
 	}
 	w.check(Invariants, w.witness.machine.Check())
-	w.equal()
-	w.check(Anew, w.backup.restore(w))
+	w.compareReplicas()
+	w.check(FreshRestore, w.backup.checkRestore(w))
 }
 
-// equal waits for a moment at which all voters that run have applied the same,
-// and compares their states in full.
-func (w *world) equal() {
+// compareReplicas waits until all running voters have applied the same entry, and compares their full states.
+func (w *world) compareReplicas() {
 	lags := func(n *node) bool {
 		index, _ := n.cell.Applied()
 		return n.up && index != w.witness.index
 	}
-	for end := w.now + patience; slices.ContainsFunc(w.voters(), lags); {
+	for end := w.now + recoveryTimeout; slices.ContainsFunc(w.knownVoters(), lags); {
 		if w.failed != nil {
 			return
 		}
 		if w.now > end {
-			w.fail(Progress, "%v after that there was no moment at which all nodes had applied the same", patience)
+			w.fail(Progress, "%v after that there was no moment at which all nodes had applied the same", recoveryTimeout)
 			return
 		}
-		w.run(w.now + time.Millisecond)
+		w.runUntil(w.now + time.Millisecond)
 	}
 	sum := w.witness.machine.Store().Hash()
-	for _, n := range w.voters() {
+	for _, n := range w.knownVoters() {
 		if n.up && n.cell.Machine().Store().Hash() != sum {
 			w.fail(Equal, "node %v has another state at entry %d in the end", n.id, w.witness.index)
 		}

@@ -9,91 +9,94 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// machineShift is where the number of a machine begins in the id of a replica: see [raftnode.ReplicaID].
+// machineShift is the bit position of the machine number in a replica ID: see [raftnode.ReplicaID].
 const machineShift = 16
 
-// mostLate is how many messages of a stay arrive once more when the next stay begins.
-const mostLate = 48
+// maxLateMessages is how many messages of an incarnation are delivered again when the next incarnation starts.
+const maxLateMessages = 48
 
-// stay is what a node has in a run with stays. A message for a stay that has ended reaches no other one, as in [raftnode.Host].
-type stay struct {
-	before, next *node // on the same machine; nil: there is none
+// incarnation holds a node's state in runs with Incarnations. As in [raftnode.Host], a message for an incarnation that has ended
+// reaches no other incarnation.
+type incarnation struct {
+	before, next *node // the previous and next incarnation on the same machine, or nil
 
 	sampling *rand.Rand
-	late     []traveller // an even sample of the messages that it has sent while it was leaving
-	sampled  int         // of so many
+	late     []inFlightMessage // an even sample of the messages that it has sent while it was leaving
+	sampled  int               // the number of messages from which the sample was drawn
 }
 
-// traveller is a message on its way.
-type traveller interface {
-	happening
-	open() bool
+// inFlightMessage is a message that has been sent and has not arrived.
+type inFlightMessage interface {
+	eventAction
+	isDeliverable() bool
 	receiver() *node
 }
 
-func (y *way) receiver() *node { return y.to }
+func (y *route) receiver() *node { return y.to }
 
-// joiner makes the node that joins. In a run with stays that is mostly one that has left.
-func (o *operator) joiner() *node {
+// newJoiningNode creates the node that will join. In a run with Incarnations, it is usually a new incarnation of a removed node.
+func (o *operator) newJoiningNode() *node {
 	w := o.w
 	left := slices.DeleteFunc(slices.Clone(w.nodes), func(n *node) bool { return !n.retired || n.next != nil })
-	if w.set.work&Staying == 0 || len(left) == 0 || o.rng.IntN(8) == 0 {
+	if w.settings.work&Incarnations == 0 || len(left) == 0 || o.rng.IntN(8) == 0 {
 		return w.newNode()
 	}
 	before := left[len(left)-1-o.rng.IntN(min(len(left), 2))]
 	before.stop() // a node has one replica of a cell at a time
 	n := w.newNodeOn(before.id)
 	n.before, before.next = before, n
-	n.boot = max(before.boot, 1) - 1 // its process is the same, so only the stay tells its requests from earlier ones
+	n.boot = max(before.boot, 1) - 1 // its process is the same, so only the incarnation distinguishes its requests
 	w.logf("node %v comes back as %v", before.id, n.id)
 	return n
 }
 
-// sample returns where to keep a copy of the message that the node is sending; nil: it is not kept.
-func (n *node) sample() *traveller {
-	if n.w.set.work&Staying == 0 {
+// sampleSlot returns where to store a copy of the message that the node is sending, or nil if the message is not sampled.
+func (n *node) sampleSlot() *inFlightMessage {
+	if n.w.settings.work&Incarnations == 0 {
 		return nil
 	}
 	if goals := n.w.operator.goals; !n.retired && (len(goals) == 0 || goals[0].remove != n) {
 		return nil
 	}
-	if n.sampled++; len(n.late) < mostLate {
+	if n.sampled++; len(n.late) < maxLateMessages {
 		n.late = append(n.late, nil)
 		return &n.late[len(n.late)-1]
 	}
-	if i := n.sampling.IntN(n.sampled); i < mostLate {
+	if i := n.sampling.IntN(n.sampled); i < maxLateMessages {
 		return &n.late[i]
 	}
 	return nil
 }
 
-// haunt has the copies of a stay's messages arrive while the next stay is being added: half of them before that has caught up.
-func (n *node) haunt() {
+// replayLateMessages delivers the sampled messages of an incarnation while the next incarnation is being added. Half of the messages
+// arrive before the next incarnation has caught up.
+func (n *node) replayLateMessages() {
 	w := n.w
 	for _, m := range n.late {
-		after := between(n.sampling, 0, [...]time.Duration{20 * time.Millisecond, 2 * time.Second}[n.sampling.IntN(2)])
+		after := randomDuration(n.sampling, 0, [...]time.Duration{20 * time.Millisecond, 2 * time.Second}[n.sampling.IntN(2)])
 		w.after(after, func() {
-			if w.healed != 0 || !m.open() {
+			if w.healed != 0 || !m.isDeliverable() {
 				return
 			}
 			if slices.ContainsFunc(m.receiver().replica.Status().Members, func(x raftnode.Member) bool { return x.ID == n.next.id }) {
-				w.sometimes(earlierStayHeard)
+				w.cover(earlierStayHeard)
 			}
-			m.happen()
+			m.execute()
 		})
 	}
 	n.late = nil
 }
 
-// ownProgress returns an error if a leader believes that a node which has come back has entries that it lacks.
-func (w *world) ownProgress(leader raftnode.Status) error {
+// checkFollowerProgress returns an error if a leader credits a returned node with entries that the node lacks.
+func (w *world) checkFollowerProgress(leader raftnode.Status) error {
 	for _, f := range leader.Followers {
-		n := w.node(f.Node)
-		if n == nil || n.before == nil || !n.up || n.hurt || n.wounded {
+		n := w.nodeByID(f.Node)
+		if n == nil || n.before == nil || !n.up || n.corruptedSinceStart || n.mayHoldCorruption {
 			continue
 		}
 		if has := n.replica.Status(); has.Term <= leader.Term && f.Match > has.Last {
-			return fmt.Errorf("node %v believes that node %v has entry %d, and its log ends at %d: it was %v before", leader.Node, n.id, f.Match, has.Last, n.before.id)
+			return fmt.Errorf("node %v believes that node %v has entry %d, and its log ends at %d: it was %v before",
+				leader.Node, n.id, f.Match, has.Last, n.before.id)
 		}
 	}
 	return nil

@@ -12,7 +12,7 @@ import (
 func TestStaying(t *testing.T) {
 	var all Tally
 	for s := *from; s < *from+max(3, uint64(*seeds)/8); s++ {
-		r, err := Run(Config{Seed: s, Work: Staying})
+		r, err := Run(Config{Seed: s, Work: Incarnations})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -27,20 +27,20 @@ func TestStaying(t *testing.T) {
 
 // A leader that takes the progress of an earlier stay for that of the next one is found.
 func TestProgressOfAnEarlierStay(t *testing.T) {
-	w := newQuietWith(t, Config{Seed: 1, Work: Staying | Exclusive})
-	w.until(t, "a leader", 10*time.Second, func() bool { return w.leader() != nil })
+	w := newQuietWith(t, Config{Seed: 1, Work: Incarnations | Exclusive})
+	w.until(t, "a leader", 10*time.Second, func() bool { return w.currentLeader() != nil })
 	old := w.nodes[0]
-	w.operator.goals = []goal{{add: true, remove: old}}
-	w.until(t, "the node to leave", 30*time.Second, func() bool { return old.retired && w.leader() != nil })
+	w.operator.goals = []membershipGoal{{add: true, remove: old}}
+	w.until(t, "the node to leave", 30*time.Second, func() bool { return old.retired && w.currentLeader() != nil })
 	for old.next == nil {
-		w.operator.joiner().start()
+		w.operator.newJoiningNode().start()
 	}
-	leader := w.leader().replica.Status()
+	leader := w.currentLeader().replica.Status()
 	leader.Followers = []raftnode.FollowerStatus{{Node: old.next.id}}
-	if err := w.ownProgress(leader); err != nil || !raftnode.SameNode(old.id, old.next.id) || old.id == old.next.id {
+	if err := w.checkFollowerProgress(leader); err != nil || !raftnode.SameNode(old.id, old.next.id) || old.id == old.next.id {
 		t.Fatalf("%v comes back as %v: %v", old.id, old.next.id, err)
 	}
-	if leader.Followers[0].Match = leader.Last; w.ownProgress(leader) == nil {
+	if leader.Followers[0].Match = leader.Last; w.checkFollowerProgress(leader) == nil {
 		t.Error("a node without a log is taken for one that has all entries")
 	}
 }

@@ -5,46 +5,45 @@ import (
 	"time"
 )
 
-// linkFault begins a fault of links.
+// linkFault starts a network fault.
 func (w *world) linkFault(kind Fault, rng *rand.Rand, n *node) bool {
 	switch kind {
 	case faultIsolate:
-		w.sometimes(isolated)
-		w.partition(rng, n, true, true)
+		w.cover(isolated)
+		w.isolateNode(rng, n, true, true)
 	case faultOneWay:
-		w.sometimes(oneWay)
+		w.cover(oneWay)
 		in := rng.IntN(2) == 0
-		w.partition(rng, n, in, !in)
+		w.isolateNode(rng, n, in, !in)
 	case faultLink:
-		w.sometimes(linkCut)
+		w.cover(linkCut)
 		to := w.nodes[rng.IntN(len(w.nodes))]
-		d := between(rng, 50*time.Millisecond, 5*time.Second)
+		d := randomDuration(rng, 50*time.Millisecond, 5*time.Second)
 		w.logf("link from %v to %v is cut for %v", n.id, to.id, d)
 		w.cutFor(n.id, to.id, d)
 		if rng.IntN(2) == 0 {
 			w.cutFor(to.id, n.id, d)
 		}
 	case faultSplit:
-		w.split(rng)
+		w.splitCell(rng)
 	case faultFlap:
-		w.flap(rng, n)
+		w.flapLinks(rng, n)
 	case faultNet:
-		w.sometimes(netRough)
+		w.cover(netRough)
 		w.net.loss, w.net.tail, w.net.double = 0.2*rng.Float64(), 0.1*rng.Float64(), 0.1*rng.Float64()
 		w.logf("the network loses %.3f, delays %.3f, doubles %.3f", w.net.loss, w.net.tail, w.net.double)
-		w.after(between(rng, 500*time.Millisecond, 5*time.Second), w.net.calm)
+		w.after(randomDuration(rng, 500*time.Millisecond, 5*time.Second), w.net.resetFaults)
 	default:
 		return false
 	}
 	return true
 }
 
-// partition cuts a node off its peers, one way or both, and perhaps off some of
-// the clients.
-func (w *world) partition(rng *rand.Rand, n *node, in, out bool) {
-	d := between(rng, 50*time.Millisecond, 6*time.Second)
-	if w.set.work&Watching != 0 && rng.IntN(3) == 0 {
-		w.sometimes(longPartition)
+// isolateNode cuts a node off from its peers in one or both directions, and possibly from some clients.
+func (w *world) isolateNode(rng *rand.Rand, n *node, in, out bool) {
+	d := randomDuration(rng, 50*time.Millisecond, 6*time.Second)
+	if w.settings.work&Watching != 0 && rng.IntN(3) == 0 {
+		w.cover(longPartition)
 		d += maxLag
 		w.clients[rng.IntN(len(w.clients))].watchUntilEvicted(n, d, rng.IntN(2) == 0)
 	}
@@ -71,10 +70,10 @@ func (w *world) cutOff(n *node, d time.Duration, in, out bool) {
 	}
 }
 
-// split cuts the cell in two, with a bridge between them now and then.
-func (w *world) split(rng *rand.Rand) {
-	w.sometimes(split)
-	d := between(rng, 100*time.Millisecond, 6*time.Second)
+// splitCell partitions the cell in two. Sometimes one node can still reach both sides.
+func (w *world) splitCell(rng *rand.Rand) {
+	w.cover(split)
+	d := randomDuration(rng, 100*time.Millisecond, 6*time.Second)
 	side := map[*node]int{}
 	for _, n := range w.nodes {
 		side[n] = rng.IntN(2)
@@ -92,13 +91,13 @@ func (w *world) split(rng *rand.Rand) {
 	}
 }
 
-// flap cuts all links of a node again and again.
-func (w *world) flap(rng *rand.Rand, n *node) {
-	w.sometimes(flapped)
+// flapLinks repeatedly cuts and restores all links of a node.
+func (w *world) flapLinks(rng *rand.Rand, n *node) {
+	w.cover(flapped)
 	w.logf("the links of node %v flap", n.id)
 	at := time.Duration(0)
 	for range 3 + rng.IntN(10) {
-		d := between(rng, 10*time.Millisecond, 200*time.Millisecond)
+		d := randomDuration(rng, 10*time.Millisecond, 200*time.Millisecond)
 		w.after(at, func() {
 			if w.healed != 0 {
 				return
@@ -108,6 +107,6 @@ func (w *world) flap(rng *rand.Rand, n *node) {
 				w.cutFor(n.id, p.id, d)
 			}
 		})
-		at += d + between(rng, 10*time.Millisecond, 300*time.Millisecond)
+		at += d + randomDuration(rng, 10*time.Millisecond, 300*time.Millisecond)
 	}
 }

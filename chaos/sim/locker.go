@@ -16,12 +16,12 @@ type belief struct {
 	by    *client
 	claim sessions.Sequence
 	items []locks.Item
-	token locks.Token // the first one of its grant
+	token locks.Token // the grant's first token
 
-	kept, idle, wanted bool // it has a block of tokens; no tenure is under way; it is to be given back
-	again              int  // tenures that the client has granted
+	kept, idle, wanted bool // the lock is cached; no tenure is in progress; the lock was recalled
+	again              int  // the number of tenures that the client started from its cache
 
-	election    locks.Name        // that it leads, which items has under a name that no lock has; empty: none
+	election    locks.Name        // the election that the client leads, or ""; items has it under a name that no lock has
 	proclaiming sessions.Sequence // its newest proclamation
 }
 
@@ -31,14 +31,14 @@ var (
 	permitNames = [...]locks.Name{"room-0", "room-1"}
 )
 
-// act claims something, unless the client holds something or waits.
-func (c *client) act() {
+// claimIfIdle makes a new claim, unless the client holds a lock or is waiting.
+func (c *client) claimIfIdle() {
 	if c.waiting != 0 || c.held != nil || c.session == 0 {
 		return
 	}
-	rng, work := c.rng, c.w.set.work
+	rng, work := c.rng, c.w.settings.work
 	var kinds []Work
-	for _, k := range []Work{Exclusive, Shared, Permits, Many, Campaigns, Ailing} {
+	for _, k := range []Work{Exclusive, Shared, Permits, MultiLock, Campaigns, Degradation} {
 		if work&k != 0 {
 			kinds = append(kinds, k)
 		}
@@ -46,9 +46,9 @@ func (c *client) act() {
 	if len(kinds) == 0 {
 		return
 	}
-	if work&Ailing == 0 && c.chance(0.01) {
-		c.w.sometimes(sessionClosed)
-		c.leaveCell()
+	if work&Degradation == 0 && c.withProbability(0.01) {
+		c.w.cover(sessionClosed)
+		c.closeSession()
 		return
 	}
 	i := rng.IntN(len(lockNames))
@@ -59,13 +59,13 @@ func (c *client) act() {
 		return
 	case Exclusive:
 		c.items = []locks.Item{{Name: lockNames[i], Mode: locks.Exclusive}}
-		if c.chance(0.2) {
+		if c.withProbability(0.2) {
 			c.items[0].Name = invariants.BreakableLock
-			if work&Shared != 0 && c.chance(0.3) {
+			if work&Shared != 0 && c.withProbability(0.3) {
 				c.items[0].Mode = locks.Shared
 			}
 		}
-	case Ailing:
+	case Degradation:
 		c.items = []locks.Item{{Name: locks.Name(fmt.Sprint("own-", c.id)), Mode: locks.Exclusive}}
 	case Shared:
 		c.items = []locks.Item{{Name: lockNames[i], Mode: locks.Shared}}
@@ -74,10 +74,10 @@ func (c *client) act() {
 			Name: permitNames[rng.IntN(len(permitNames))], Mode: locks.Permits,
 			Permits: uint32(rng.IntN(invariants.InitialCapacity) + 1), Capacity: invariants.InitialCapacity,
 		}}
-		if c.chance(0.4) {
+		if c.withProbability(0.4) {
 			c.items[0] = c.claimElastic()
 		}
-	case Many:
+	case MultiLock:
 		for _, n := range lockNames {
 			if rng.IntN(2) == 0 || len(c.items) == 0 {
 				mode := locks.Exclusive
@@ -95,54 +95,54 @@ func (c *client) act() {
 	case 1:
 		op.Wait = uint64(rng.IntN(3000) + 1)
 	}
-	if rng.IntN(8) == 0 || breakable(c.items) && c.chance(0.5) {
+	if rng.IntN(8) == 0 || isBreakable(c.items) && c.withProbability(0.5) {
 		op.Delay = uint64(rng.IntN(1000))
 	}
-	if work&Keeping != 0 {
-		c.vary(op)
+	if work&Caching != 0 {
+		c.addClaimOptions(op)
 	}
 	if !op.Any {
 		op.Primary = uint8(c.id % len(op.Items))
 	}
-	c.stand(c.next(op, &op.Request), op)
+	c.trackClaim(c.sendNew(op, &op.Request), op)
 }
 
-// stand notes that a claim was made, and cancels it now and then.
-func (c *client) stand(q sessions.Sequence, op machine.Op) {
+// trackClaim records a new claim, and sometimes schedules its cancellation.
+func (c *client) trackClaim(q sessions.Sequence, op machine.Op) {
 	c.waiting = q
-	c.wantBreak(q, op)
+	c.maybeIntervene(q, op)
 	if c.rng.IntN(6) == 0 {
-		c.later(between(c.rng, time.Millisecond, 500*time.Millisecond), func() {
+		c.afterLocal(randomDuration(c.rng, time.Millisecond, 500*time.Millisecond), func() {
 			if c.waiting == q {
-				c.cancel(q)
+				c.cancelClaim(q)
 			}
 		})
 	}
 }
 
-// cancel withdraws a claim, whatever has become of it.
-func (c *client) cancel(q sessions.Sequence) {
+// cancelClaim cancels a claim, even if the claim has already been granted or has ended.
+func (c *client) cancelClaim(q sessions.Sequence) {
 	op := &machine.Cancel{Claim: q}
 	c.waiting = 0
-	c.next(op, &op.Request)
+	c.sendNew(op, &op.Request)
 }
 
-// granted takes the grant of the claim that waits, unless the client's own deadline has passed.
-func (c *client) granted(g *machine.ClaimState) {
+// handleGrant handles the grant of the waiting claim, unless the client's own deadline has passed.
+func (c *client) handleGrant(g *machine.ClaimState) {
 	if g.ID.Session != c.session || g.ID.Sequence != c.waiting {
 		return
 	}
-	if c.local() >= c.deadline {
-		c.begin()
+	if c.localTime() >= c.deadline {
+		c.restartSession()
 		return
 	}
 	c.waiting = 0
 	if a := c.open[g.ID.Sequence]; a != nil {
-		c.w.check(RealTime, c.w.witness.floor.answered("a claim", g.Revision, a.floor))
-		c.w.ailing.answered(a)
+		c.w.check(RealTime, c.w.witness.realTime.checkResponse("a claim", g.Revision, a.floor))
+		c.w.degraded.recordLatency(a)
 	}
-	c.settle(g.ID.Sequence)
-	c.w.witness.floor.seen(g.Revision)
+	c.markAnswered(g.ID.Sequence)
+	c.w.witness.realTime.recordSeen(g.Revision)
 	if known := c.w.witness.tokens.TokenOf(g.ID); known != g.Token {
 		c.w.fail(Tokens, "client %d received token %d for claim %v, which has token %d", c.id, g.Token, g.ID, known)
 	}
@@ -158,37 +158,38 @@ func (c *client) granted(g *machine.ClaimState) {
 		c.w.witness.checkLeaderGrant(c, g)
 	}
 	c.held = b
-	c.got++
+	c.grantCount++
 	c.w.witness.checkTenureToken(b)
 	for _, other := range c.w.clients { // also those that are paused
-		if o := other.held; other != c && o != nil && other.local() < other.deadline && clash(b, o) {
+		if o := other.held; other != c && o != nil && other.localTime() < other.deadline && beliefsConflict(b, o) {
 			c.w.fail(Beliefs, "client %d has %v with token %d while client %d believes in it with token %d until %v",
-				c.id, g.Names, g.Token, other.id, o.token, other.clock.real(other.deadline))
+				c.id, g.Names, g.Token, other.id, o.token, other.clock.trueTime(other.deadline))
 		}
 	}
-	most := c.holding()
-	if c.w.ailing != nil {
+	most := c.maxHoldTime()
+	if c.w.degraded != nil {
 		most = 100 * time.Millisecond
 	}
-	c.later(between(c.rng, 0, most), func() {
+	c.afterLocal(randomDuration(c.rng, 0, most), func() {
 		switch {
 		case c.held != b:
 		case b.election != "":
-			b.lead()
+			b.actAsLeader()
 		case b.kept:
-			b.keep()
-		case !b.nest():
+			b.cacheLock()
+		case !b.claimNested():
 			b.release()
 		}
 	})
 }
 
-// holding bounds how long the client keeps what others wait for.
-func (c *client) holding() time.Duration { return min(c.ttl, 5*time.Second) }
+// maxHoldTime returns the longest time for which the client holds a lock.
+func (c *client) maxHoldTime() time.Duration { return min(c.ttl, 5*time.Second) }
 
-// clash reports whether two beliefs contradict each other. The witness adds up the permits of more than two.
-func clash(a, b *belief) bool {
-	if loose(a.election) || breakable(a.items) {
+// beliefsConflict reports whether two clients' beliefs contradict each other. HolderChecker adds up the permits of more than two
+// holders.
+func beliefsConflict(a, b *belief) bool {
+	if isPreemptible(a.election) || isBreakable(a.items) {
 		return false
 	}
 	for _, x := range a.items {
@@ -204,31 +205,31 @@ func clash(a, b *belief) bool {
 
 func (b *belief) release() {
 	b.by.held = nil
-	op := &machine.Release{Name: b.items[0].Name, Token: b.newest()}
-	b.by.next(op, &op.Request)
+	op := &machine.Release{Name: b.items[0].Name, Token: b.newestToken()}
+	b.by.sendNew(op, &op.Request)
 }
 
-// claim sends a claim for one lock once, and ignores the answer.
-func (c *client) claim(x locks.Item, wait uint64) {
+// sendClaimOnce sends a claim for one lock without retries, and ignores the reply.
+func (c *client) sendClaimOnce(x locks.Item, wait uint64) {
 	c.sequence++
 	q := machine.Request{Session: c.session, Sequence: c.sequence, Acked: c.acked}
-	c.submit(&machine.Acquire{Request: q, Items: []locks.Item{x}, Wait: wait}, ignore)
+	c.submitCommand(&machine.Acquire{Request: q, Items: []locks.Item{x}, Wait: wait}, ignoreReply)
 }
 
-// crowd queues up more than a thousand claims for one lock, or has hundreds share it.
-func (c *client) crowd() {
-	if a := c.w.ailing; a != nil {
-		a.hoard.gather(c)
+// createCrowd queues more than a thousand claims for one lock, or makes hundreds of claims share the lock.
+func (c *client) createCrowd() {
+	if a := c.w.degraded; a != nil {
+		a.largeSession.acquireLocks(c)
 		return
 	}
-	if c.life > 3 {
+	if c.sessionCount > 3 {
 		return
 	}
 	n, how := 1100, locks.Item{Name: "crowd", Mode: locks.Exclusive}
-	if c.chance(0.5) {
+	if c.withProbability(0.5) {
 		n, how.Mode = 300, locks.Shared
 	}
 	for range n {
-		c.claim(how, uint64(500+c.rng.IntN(3000)))
+		c.sendClaimOnce(how, uint64(500+c.rng.IntN(3000)))
 	}
 }

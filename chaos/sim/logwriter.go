@@ -2,12 +2,12 @@ package sim
 
 import "time"
 
-// logWriter is the goroutine that writes the log of one process. A write is an event of its own, at the end of the time that
-// its sync takes: turns go on meanwhile, and a crash before it loses all of it. Crashes between its steps come from hook.
+// logWriter simulates the goroutine that writes a process's log. A write is a separate event at the end of its sync time. Turns
+// continue meanwhile, and an earlier crash loses the whole write. node.beforeFileOp injects crashes between the steps of a write.
 type logWriter struct {
 	n      *node
-	run    int    // of the process
-	write  func() // under way; nil: none
+	run    int    // the number of the process
+	write  func() // the write in progress, or nil
 	number int    // counts writes
 	ends   time.Duration
 	takes  time.Duration
@@ -17,7 +17,7 @@ type logWriter struct {
 func (l *logWriter) Start(write func()) {
 	n := l.n
 	l.number++
-	l.write, l.takes = write, between(n.rng, n.fast, n.slow)
+	l.write, l.takes = write, randomDuration(n.rng, n.fast, n.slow)
 	l.ends = n.w.now + n.lag + l.takes
 	if n.rng.IntN(2) == 0 {
 		l.Wait()
@@ -31,8 +31,8 @@ func (l *logWriter) Start(write func()) {
 		case n.w.now < n.paused:
 			n.w.after(n.paused-n.w.now, end)
 		default:
-			l.finish()
-			n.wake(0)
+			l.completeWrite()
+			n.scheduleTurn(0)
 		}
 	}
 	n.w.after(l.ends-n.w.now, end)
@@ -44,15 +44,15 @@ func (l *logWriter) Wait() {
 	if l.write == nil {
 		return
 	}
-	l.finish()
+	l.completeWrite()
 	n.lag = max(n.lag, l.ends-n.w.now)
 	if n.run == l.run {
-		n.wake(0)
+		n.scheduleTurn(0)
 	}
 }
 
-// finish does the write. Start has drawn the time of its syncs.
-func (l *logWriter) finish() {
+// completeWrite performs the write. Start has already chosen the duration of its syncs.
+func (l *logWriter) completeWrite() {
 	write, lag := l.write, l.n.lag
 	l.write = nil
 	write()

@@ -12,22 +12,22 @@ var (
 	delayEnded = coverage.Register("lock delay ended by its holder")
 )
 
-// stop has a client stop what runs under a lock or leadership that it has lost, and then end the delay.
-func (b *belief) stop() {
+// stopAndEndDelay makes a client stop its work under a lost lock or leadership, and then end the lock delay.
+func (b *belief) stopAndEndDelay() {
 	c := b.by
-	c.later(between(c.rng, 0, 600*time.Millisecond), func() {
-		c.w.sometimes(saidEnded)
+	c.afterLocal(randomDuration(c.rng, 0, 600*time.Millisecond), func() {
+		c.w.cover(saidEnded)
 		if b.election != "" {
 			c.w.witness.delays.HolderStopped(b.election, b.token)
 			op := &machine.Resign{Ended: true}
 			op.Name, op.Token = b.election, b.token
-			c.next(op, &op.Request)
+			c.sendNew(op, &op.Request)
 			return
 		}
 		for _, it := range b.items {
 			c.w.witness.delays.HolderStopped(it.Name, b.token)
-			op := &machine.Release{Name: it.Name, Token: b.newest(), Ended: true}
-			c.next(op, &op.Request)
+			op := &machine.Release{Name: it.Name, Token: b.newestToken(), Ended: true}
+			c.sendNew(op, &op.Request)
 		}
 	})
 }

@@ -7,26 +7,26 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-// In runs with Many, holders claim further locks under their grant. They all keep the order of lockNames.
+// In runs with MultiLock, holders claim further locks under their grant. All clients follow the order of lockNames.
 
-// nest claims locks that come after those of a belief, cancels the claim after a while, and releases the outer grant. It reports
-// whether it did.
-func (b *belief) nest() bool {
+// claimNested claims locks that follow the held locks in the lock order. It later cancels that claim and releases the outer grant.
+// It reports whether it made a claim.
+func (b *belief) claimNested() bool {
 	c, outer := b.by, slices.Index(lockNames[:], b.items[len(b.items)-1].Name)
-	if c.w.set.work&Many == 0 || c.w.ailing != nil || outer < 0 || outer == len(lockNames)-1 {
+	if c.w.settings.work&MultiLock == 0 || c.w.degraded != nil || outer < 0 || outer == len(lockNames)-1 {
 		return false
 	}
-	op := &machine.Acquire{Under: []locks.Token{b.token}, Try: c.chance(0.2)}
+	op := &machine.Acquire{Under: []locks.Token{b.token}, Try: c.withProbability(0.2)}
 	for _, n := range lockNames[outer+1:] {
-		if len(op.Items) == 0 || c.chance(0.3) {
+		if len(op.Items) == 0 || c.withProbability(0.3) {
 			op.Items = append(op.Items, locks.Item{Name: n, Mode: b.items[0].Mode})
 		}
 	}
-	op.Any = len(op.Items) > 1 && c.chance(0.3)
-	q := c.next(op, &op.Request)
-	c.later(between(c.rng, 0, c.holding()/2), func() {
+	op.Any = len(op.Items) > 1 && c.withProbability(0.3)
+	q := c.sendNew(op, &op.Request)
+	c.afterLocal(randomDuration(c.rng, 0, c.maxHoldTime()/2), func() {
 		cancel := &machine.Cancel{Claim: q}
-		if c.next(cancel, &cancel.Request); c.held == b {
+		if c.sendNew(cancel, &cancel.Request); c.held == b {
 			b.release()
 		}
 	})

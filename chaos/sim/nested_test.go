@@ -15,7 +15,7 @@ func TestNesting(t *testing.T) {
 	isMissing := func(s coverage.Situation) bool { return all.Situations[s] == 0 }
 	const maxSeeds = 32 // The situations are rare, so the test goes on until each has occurred.
 	for s := *from; s < *from+max(4, uint64(*seeds)/8) || (s < *from+maxSeeds && slices.ContainsFunc(wanted, isMissing)); s++ {
-		r, err := Run(Config{Seed: s, Work: Many | Exclusive | Shared, Programs: Today, Pace: 1})
+		r, err := Run(Config{Seed: s, Work: MultiLock | Exclusive | Shared, Versions: AllCurrent, Pace: 1})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,34 +10,34 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// network is the links between all nodes, and between clients and nodes.
+// network holds the links between nodes, and between clients and nodes.
 type network struct {
 	rng                *rand.Rand
 	loss, tail, double float64
-	steady             bool                                 // every message takes as long
-	cut                map[[2]raftnode.NodeID]time.Duration // one way, until then
+	steady             bool                                 // whether all messages have the same latency
+	cut                map[[2]raftnode.NodeID]time.Duration // until when each directed link is cut
 	arriving           []arrival                            // of stale messages, the last ten seconds' at least
-	spare              []*letter                            // that were read
+	spare              []*raftMessage                       // processed messages whose memory can be reused
 }
 
 func newNetwork(rng *rand.Rand) network {
 	n := network{rng: rng, cut: map[[2]raftnode.NodeID]time.Duration{}}
-	n.calm()
+	n.resetFaults()
 	return n
 }
 
-// staleAfter is how late a message is stale that an election or a write waits for, or that delays a vote: a node that
-// hears from a leader does not vote for the time of an election.
+// staleAfter is the delay above which a message counts as stale. Only messages that can delay an election or a write count. That
+// includes a leader's messages, because a node that hears from a leader does not vote for one election timeout.
 const staleAfter = 100 * time.Millisecond
 
-// arrival is when a stale message should have come, or when it does.
+// arrival is the time at which a stale message was due, or at which it arrives.
 type arrival struct {
 	at     time.Duration
-	leader raftnode.NodeID // that sent it; 0: its sender need not lead
+	leader raftnode.NodeID // the leader that sent the message; 0 if any node can send it
 }
 
-// stale notes when a stale message should have arrived, and when it does.
-func (n *network) stale(now, after time.Duration, m *raftpb.Message) {
+// recordStale records when a stale message was due, and when it arrives.
+func (n *network) recordStale(now, after time.Duration, m *raftpb.Message) {
 	if after < staleAfter {
 		return
 	}
@@ -56,8 +56,8 @@ func (n *network) stale(now, after time.Duration, m *raftpb.Message) {
 	n.arriving = append(n.arriving, arrival{now + staleAfter, 0}, arrival{now + after, leader})
 }
 
-// lastStale is when the last stale message arrived before a moment, or since if there was none after that. A leader's
-// message does no harm while its sender is well: then it still leads, or asks for votes.
+// lastStale returns when the last stale message arrived before a given time, but not a time before since. A leader's message does
+// not count while its sender is healthy, because the sender then still leads or campaigns.
 func (n *network) lastStale(since, before time.Duration, well func(raftnode.NodeID) bool) time.Duration {
 	for _, a := range n.arriving {
 		if a.at > since && a.at <= before && (a.leader == 0 || !well(a.leader)) {
@@ -67,19 +67,19 @@ func (n *network) lastStale(since, before time.Duration, well func(raftnode.Node
 	return since
 }
 
-func (n *network) calm() { n.loss, n.tail, n.double = 0.001, 0.001, 0.001 }
+func (n *network) resetFaults() { n.loss, n.tail, n.double = 0.001, 0.001, 0.001 }
 
-func (n *network) chance(p float64) bool { return n.rng.Float64() < p }
+func (n *network) withProbability(p float64) bool { return n.rng.Float64() < p }
 
-// delay draws how long a message takes on any link. Some take long, and later ones overtake them.
-func (n *network) delay() time.Duration {
+// randomDelay returns a random latency for a message. Some messages are slow, so later messages overtake them.
+func (n *network) randomDelay() time.Duration {
 	if n.steady {
 		return time.Millisecond
 	}
-	if n.chance(n.tail) {
-		return between(n.rng, time.Millisecond, 3*time.Second)
+	if n.withProbability(n.tail) {
+		return randomDuration(n.rng, time.Millisecond, 3*time.Second)
 	}
-	return between(n.rng, 50*time.Microsecond, 2*time.Millisecond)
+	return randomDuration(n.rng, 50*time.Microsecond, 2*time.Millisecond)
 }
 
 func (w *world) isCut(from, to raftnode.NodeID) bool {
@@ -92,78 +92,78 @@ func (w *world) cutFor(from, to raftnode.NodeID, d time.Duration) {
 	w.net.cut[link] = max(w.net.cut[link], w.now+d)
 }
 
-// most is how many messages wait at a node until its socket buffers are full.
-const most = 4096
+// maxQueuedMessages is how many messages can wait at a node before its socket buffers are full.
+const maxQueuedMessages = 4096
 
-// arrivals draws when a message arrives: once, never or twice. Both copies must have their own memory, since the receiver
-// may change a message, as raft does when it forwards a read to the leader.
-func (n *network) arrivals() (after [2]time.Duration, times int) {
+// deliveryDelays decides when a message arrives: once, never or twice. Each copy needs its own memory, because the receiver may
+// modify a message, as Raft does when it forwards a read to the leader.
+func (n *network) deliveryDelays() (after [2]time.Duration, times int) {
 	sent := 1
-	if n.chance(n.double) {
+	if n.withProbability(n.double) {
 		sent = 2
 	}
 	for range sent {
-		if !n.chance(n.loss) {
-			after[times] = n.delay()
+		if !n.withProbability(n.loss) {
+			after[times] = n.randomDelay()
 			times++
 		}
 	}
 	return after, times
 }
 
-// way is that of a message to a process.
-type way struct {
+// route is the path of a message to a particular process.
+type route struct {
 	from, to *node
 	run      int
 }
 
-func wayTo(from, to *node) way { return way{from, to, to.run} }
+func routeTo(from, to *node) route { return route{from, to, to.run} }
 
-// open reports whether a message arrives.
-func (y *way) open() bool {
+// isDeliverable reports whether the message can still arrive.
+func (y *route) isDeliverable() bool {
 	to := y.to
-	return to.run == y.run && to.up && !to.w.isCut(y.from.id, to.id) && len(to.in.Messages)+len(to.in.Payloads) <= most
+	return to.run == y.run && to.up && !to.w.isCut(y.from.id, to.id) && len(to.in.Messages)+len(to.in.Payloads) <= maxQueuedMessages
 }
 
-// letter is a message on its way, with all its numbers in one piece of memory.
-type letter struct {
-	way
+// raftMessage is a Raft message in flight. Its numeric fields share one allocation.
+type raftMessage struct {
+	route
 	m                                                        raftpb.Message
 	kind                                                     raftpb.MessageType
 	to, from, term, logTerm, index, commit, vote, rejectHint uint64
 	reject                                                   bool
 }
 
-// happen lets the message arrive.
-func (l *letter) happen() {
-	if !l.open() {
+// execute delivers the message.
+func (l *raftMessage) execute() {
+	if !l.isDeliverable() {
 		return
 	}
-	to := l.way.to
-	to.in.Messages = append(to.in.Messages, raftnode.PeerMessage{From: l.way.from.id, Message: &l.m, At: to.clock.local(to.w.now)})
+	to := l.route.to
+	to.in.Messages = append(to.in.Messages, raftnode.PeerMessage{From: l.route.from.id, Message: &l.m, At: to.clock.localTime(to.w.now)})
 	switch l.kind {
 	case raftpb.MsgHeartbeatResp, raftpb.MsgAppResp:
-		to.letters = append(to.letters, l) // raft does not keep these; an answer to others points into them until it is synced
+		// raft does not keep these; an answer to others points into them until it is synced
+		to.reusableMessages = append(to.reusableMessages, l)
 	}
-	to.wake(0)
+	to.scheduleTurn(0)
 }
 
-// read takes back the memory of the letters that were read in a turn.
-func (n *network) read(l []*letter) {
+// recycleMessages reuses the memory of the messages that a node has processed in a turn.
+func (n *network) recycleMessages(l []*raftMessage) {
 	n.spare = append(n.spare, l...)
 	clear(l)
 }
 
-// letter copies a message, so that its receiver shares no memory with the sender. Snapshots and responses do not travel
-// this way.
-func (n *network) letter(y way, m *raftpb.Message) *letter {
-	var c *letter
+// copyMessage copies a message, so that the receiver shares no memory with the sender. Snapshots and responses are sent differently.
+func (n *network) copyMessage(y route, m *raftpb.Message) *raftMessage {
+	var c *raftMessage
 	if last := len(n.spare) - 1; last >= 0 {
 		c, n.spare = n.spare[last], n.spare[:last]
 	} else {
-		c = new(letter)
+		c = new(raftMessage)
 	}
-	*c = letter{way: y}
+	*c = raftMessage{route: y}
 	if m.Type != nil {
 		c.kind = *m.Type
 		c.m.Type = &c.kind

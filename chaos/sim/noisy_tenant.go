@@ -11,39 +11,39 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
-// A careless tenant asks for as much as the limits allow. Here it has a fortieth of the keys that one transaction can delete,
+// The noisy tenant asks for as much as the limits allow. Here it has a fortieth of the keys that one transaction can delete,
 // and the work for each record takes forty times as long as in a real cell.
 const (
-	carelessKeys    = 60_000 / carelessScale
-	carelessScale   = 40
+	tenantKeys      = 60_000 / tenantScale
+	tenantScale     = 40
 	carelessClients = 4
 	carelessPuts    = 400
-	carelessStep    = 10_000 / carelessScale // records that a node looks at in a turn
-	recordTakes     = carelessScale * 200 * time.Nanosecond
-	// carelessDelay is how much longer than before others may wait for an acquire, in the median.
-	carelessDelay = 50 * time.Millisecond
+	tenantStep      = 10_000 / tenantScale // records that a node looks at in a turn
+	recordTakes     = tenantScale * 200 * time.Nanosecond
+	// maxTenantDelay is how much longer than before others may wait for an acquire, in the median.
+	maxTenantDelay = 50 * time.Millisecond
 )
 
-// careless is that tenant. Its requests take the way of a server's: what they read is read in steps, and what takes long
-// waits for its turn on the leader.
-type careless struct {
+// noisyTenant is a client whose requests are as large as the limits allow. As on a real server, its reads run in steps, and its
+// expensive writes queue on the leader.
+type noisyTenant struct {
 	w     *world
 	rng   *rand.Rand
-	lives lives // of the others when it began
+	lives sessionCounts // of the other clients, when the tenant started
 	puts  int
-	done  int // requests
+	done  int // the number of completed requests
 }
 
-func (t *careless) begin(w *world) {
-	w.sometimes(carelessAsked)
-	*t = careless{w: w, rng: w.stream(streamCareless, 0), lives: livesOf(w)}
+func (t *noisyTenant) start(w *world) {
+	w.cover(noisyTenantMeasured)
+	*t = noisyTenant{w: w, rng: w.newRNG(rngTenant, 0), lives: sessionCountsOf(w)}
 	for i := range carelessClients {
-		t.ask(w.nodes[i%len(w.nodes)])
+		t.requestNext(w.nodes[i%len(w.nodes)])
 	}
 }
 
-// draw draws a request at the edge of what is allowed.
-func (t *careless) draw() *machine.Txn {
+// randomRequest returns a request that is close to the limits.
+func (t *noisyTenant) randomRequest() *machine.Txn {
 	const first, end = "careless/", "careless0"
 	op := &machine.Txn{}
 	put := func(i int) store.Op {
@@ -57,40 +57,40 @@ func (t *careless) draw() *machine.Txn {
 	case 1: // it reads much
 		op.Txn.Success = slices.Repeat([]store.Op{least}, 50)
 	case 2: // and writes, too
-		op.Txn.Success = append(slices.Repeat([]store.Op{least}, 50), put(t.rng.IntN(carelessKeys)))
+		op.Txn.Success = append(slices.Repeat([]store.Op{least}, 50), put(t.rng.IntN(tenantKeys)))
 	case 3: // it compares much
 		op.Txn.Compares = slices.Repeat([]store.Compare{{Target: store.TargetVersion, Relation: store.Greater, Key: first, End: end}}, 10)
-		op.Txn.Success = []store.Op{put(t.rng.IntN(carelessKeys))}
+		op.Txn.Success = []store.Op{put(t.rng.IntN(tenantKeys))}
 	default:
-		from := t.rng.IntN(carelessKeys)
+		from := t.rng.IntN(tenantKeys)
 		for i := range carelessPuts {
-			op.Txn.Success = append(op.Txn.Success, put((from+i)%carelessKeys))
+			op.Txn.Success = append(op.Txn.Success, put((from+i)%tenantKeys))
 		}
 	}
 	return op
 }
 
-// ask makes a request at a node, and the next one after the answer.
-func (t *careless) ask(n *node) { t.send(n, t.draw()) }
+// requestNext sends a request to a node, and sends the next request after the response.
+func (t *noisyTenant) requestNext(n *node) { t.sendRequest(n, t.randomRequest()) }
 
-func (t *careless) send(n *node, op *machine.Txn) {
+func (t *noisyTenant) sendRequest(n *node, op *machine.Txn) {
 	again := func() {
 		t.done++
-		t.w.after(10*time.Millisecond, func() { t.ask(n) })
+		t.w.after(10*time.Millisecond, func() { t.requestNext(n) })
 	}
-	t.turn(n, func() {
-		t.read(n, n.cell.Machine().ReadTxn(op), func(read *store.TxnReading) {
+	t.inNextTurn(n, func() {
+		t.readInSteps(n, n.cell.Machine().ReadTxn(op), func(read *store.TxnReading) {
 			if op.Txn.ReadsOnly() {
 				again()
 				return
 			}
 			light := cell.StripRanges(op, read, n.cell.Machine().Level())
 			if light.Txn.Most > 0 { // what any transaction may take is scaled, too
-				light.Txn.Most -= (carelessScale - 1) * carelessStep
+				light.Txn.Most -= (tenantScale - 1) * tenantStep
 			}
-			n.cell.SubmitLong(n.clock.local(t.w.now), machine.Command{Op: light}, read.Kept()*carelessScale, func(p machine.Reply, _ error) {
+			n.cell.SubmitLong(n.clock.localTime(t.w.now), machine.Command{Op: light}, read.Kept()*tenantScale, func(p machine.Reply, _ error) {
 				if p.Code == machine.Outdated {
-					t.send(n, op)
+					t.sendRequest(n, op)
 					return
 				}
 				again()
@@ -99,16 +99,16 @@ func (t *careless) send(n *node, op *machine.Txn) {
 	})
 }
 
-// turn has a node do something in its next turn.
-func (t *careless) turn(n *node, do func()) {
+// inNextTurn schedules work for a node's next turn.
+func (t *noisyTenant) inNextTurn(n *node, do func()) {
 	n.calls = append(n.calls, do)
-	n.wake(0)
+	n.scheduleTurn(0)
 }
 
-// read reads in steps, each in a turn of the node.
-func (t *careless) read(n *node, r *store.TxnReading, then func(*store.TxnReading)) {
+// readInSteps performs a read in steps, one step per turn of the node.
+func (t *noisyTenant) readInSteps(n *node, r *store.TxnReading, then func(*store.TxnReading)) {
 	before := r.Work()
-	done, err := r.Step(carelessStep)
+	done, err := r.Step(tenantStep)
 	n.work += time.Duration(r.Work()-before) * recordTakes
 	switch {
 	case err != nil:
@@ -116,12 +116,12 @@ func (t *careless) read(n *node, r *store.TxnReading, then func(*store.TxnReadin
 	case done:
 		then(r)
 	default:
-		t.turn(n, func() { t.read(n, r, then) })
+		t.inNextTurn(n, func() { t.readInSteps(n, r, then) })
 	}
 }
 
-// applies has a node take its time for the transactions in an entry.
-func (t *careless) applies(n *node, entry []byte) {
+// chargeApplyTime charges a node the time that the transactions in an entry take.
+func (t *noisyTenant) chargeApplyTime(n *node, entry []byte) {
 	_, commands, err := machine.ReadHeader(entry)
 	for err == nil && len(commands) > 0 {
 		var one []byte
@@ -145,30 +145,31 @@ func (t *careless) applies(n *node, entry []byte) {
 	}
 }
 
-// judge returns an error if others wait for longer than they may, or lost a session.
-func (t *careless) judge(before, after []time.Duration) error {
+// checkImpact returns an error if other clients were delayed too much, or lost a session.
+func (t *noisyTenant) checkImpact(before, after []time.Duration) error {
 	slices.Sort(before)
 	slices.Sort(after)
-	if was, is := before[len(before)/2], after[len(after)/2]; is > was+carelessDelay {
-		return fmt.Errorf("beside a careless tenant with %d requests, an acquire took %v in the median, and %v before: at most %v more are allowed", t.done, is, was, carelessDelay)
+	if was, is := before[len(before)/2], after[len(after)/2]; is > was+maxTenantDelay {
+		return fmt.Errorf("beside a careless tenant with %d requests, an acquire took %v in the median, and %v before: at most %v more are allowed",
+			t.done, is, was, maxTenantDelay)
 	}
-	return t.lives.lost(t.w)
+	return t.lives.checkUnchanged(t.w)
 }
 
-// lives counts the sessions that each client has had.
-type lives []int
+// sessionCounts holds the number of sessions that each client has opened.
+type sessionCounts []int
 
-func livesOf(w *world) (l lives) {
+func sessionCountsOf(w *world) (l sessionCounts) {
 	for _, c := range w.clients {
-		l = append(l, c.life)
+		l = append(l, c.sessionCount)
 	}
 	return l
 }
 
-// lost returns an error if a client has another session since.
-func (l lives) lost(w *world) error {
+// checkUnchanged returns an error if a client has opened another session since the counts were taken.
+func (l sessionCounts) checkUnchanged(w *world) error {
 	for i, c := range w.clients {
-		if c.life != l[i] {
+		if c.sessionCount != l[i] {
 			return fmt.Errorf("client %d lost its session", c.id)
 		}
 	}

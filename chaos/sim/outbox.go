@@ -12,8 +12,9 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// promises reports whether the receiver of a message relies on what is on the sender's disk.
-func promises(m *raftpb.Message) bool {
+// requiresDurability reports whether the receiver of a message relies on data on the sender's disk. Such a message is called a
+// promise.
+func requiresDurability(m *raftpb.Message) bool {
 	switch m.GetType() {
 	case raftpb.MsgAppResp, raftpb.MsgVoteResp, raftpb.MsgPreVoteResp:
 		return true
@@ -26,41 +27,41 @@ func (n *node) Send(m *raftpb.Message) {
 	if !n.up {
 		return
 	}
-	if promises(m) {
-		n.w.check(FailStop, n.broken.promise())
-		if n.promised && n.reach(beforeSend) {
-			n.w.sometimes(crashedBeforeSend)
+	if requiresDurability(m) {
+		n.w.check(FailStop, n.broken.checkMayPromise())
+		if n.promised && n.crashIfArmed(beforeSend) {
+			n.w.cover(crashedBeforeSend)
 			if m.GetType() == raftpb.MsgVoteResp && !m.GetReject() {
-				n.w.sometimes(crashedVoting)
+				n.w.cover(crashedVoting)
 			}
 			return
 		}
 		n.promised = false
-		n.vouch(m)
-	} else if n.promised && (m.GetType() == raftpb.MsgVote) && n.reach(beforeSend) {
-		n.w.sometimes(crashedVoting)
+		n.checkPromise(m)
+	} else if n.promised && (m.GetType() == raftpb.MsgVote) && n.crashIfArmed(beforeSend) {
+		n.w.cover(crashedVoting)
 		return
 	}
-	to := n.w.node(raftnode.NodeID(m.GetTo()))
+	to := n.w.nodeByID(raftnode.NodeID(m.GetTo()))
 	if to == nil {
 		return
 	}
-	n.w.mix(uint64(m.GetType())<<48 ^ m.GetIndex() ^ m.GetTerm()<<24 ^ m.GetTo()<<60)
-	if place := n.sample(); place != nil {
-		*place = n.w.net.letter(wayTo(n, to), m)
+	n.w.addToTrace(uint64(m.GetType())<<48 ^ m.GetIndex() ^ m.GetTerm()<<24 ^ m.GetTo()<<60)
+	if place := n.sampleSlot(); place != nil {
+		*place = n.w.net.copyMessage(routeTo(n, to), m)
 	}
-	after, times := n.w.net.arrivals()
+	after, times := n.w.net.deliveryDelays()
 	if times == 0 {
-		n.w.net.stale(n.w.now, staleAfter, m) // lost, which is no better
+		n.w.net.recordStale(n.w.now, staleAfter, m) // lost, which is no better
 	}
 	for _, d := range after[:times] {
-		n.w.net.stale(n.w.now, n.lag+d, m)
-		n.w.later(n.lag+d, n.w.net.letter(wayTo(n, to), m))
+		n.w.net.recordStale(n.w.now, n.lag+d, m)
+		n.w.later(n.lag+d, n.w.net.copyMessage(routeTo(n, to), m))
 	}
 }
 
-// vouch compares a promise with those that the node has made, also in earlier processes.
-func (n *node) vouch(m *raftpb.Message) {
+// checkPromise compares a promise with the node's earlier promises, including the promises of its earlier processes.
+func (n *node) checkPromise(m *raftpb.Message) {
 	vote := raftnode.NodeID(0)
 	switch {
 	case m.GetType() == raftpb.MsgPreVoteResp:
@@ -68,46 +69,46 @@ func (n *node) vouch(m *raftpb.Message) {
 	case m.GetType() == raftpb.MsgVoteResp && !m.GetReject():
 		vote = raftnode.NodeID(m.GetTo())
 	}
-	n.w.check(Raft, n.w.witness.raft.promised(n.id, m.GetTerm(), vote))
+	n.w.check(Raft, n.w.witness.raft.checkPromise(n.id, m.GetTerm(), vote))
 }
 
 func (n *node) sendPayload(id raftnode.NodeID, payload []byte) bool {
-	to := n.w.node(id)
+	to := n.w.nodeByID(id)
 	if to == nil || !n.up {
 		return false
 	}
-	if place := n.sample(); place != nil {
-		*place = &packet{wayTo(n, to), bytes.Clone(payload)}
+	if place := n.sampleSlot(); place != nil {
+		*place = &payloadMessage{routeTo(n, to), bytes.Clone(payload)}
 	}
-	after, times := n.w.net.arrivals()
+	after, times := n.w.net.deliveryDelays()
 	for _, d := range after[:times] {
-		n.w.later(n.lag+d, &packet{wayTo(n, to), bytes.Clone(payload)})
+		n.w.later(n.lag+d, &payloadMessage{routeTo(n, to), bytes.Clone(payload)})
 	}
 	return true
 }
 
-// packet is a payload on its way.
-type packet struct {
-	way
+// payloadMessage is a payload in flight between two nodes.
+type payloadMessage struct {
+	route
 	payload []byte
 }
 
-// happen lets it arrive.
-func (p *packet) happen() {
-	if p.open() {
+// execute delivers the payload.
+func (p *payloadMessage) execute() {
+	if p.isDeliverable() {
 		p.to.in.Payloads = append(p.to.in.Payloads, raftnode.PeerPayload{From: p.from.id, Payload: p.payload})
-		p.to.wake(0)
+		p.to.scheduleTurn(0)
 	}
 }
 
 // SendSnapshot implements raftnode.Outbox.
 func (n *node) SendSnapshot(m *raftpb.Message, open func() (io.ReadCloser, error)) {
-	to, index, run := n.w.node(raftnode.NodeID(m.GetTo())), m.GetSnapshot().GetMetadata().GetIndex(), n.run
+	to, index, run := n.w.nodeByID(raftnode.NodeID(m.GetTo())), m.GetSnapshot().GetMetadata().GetIndex(), n.run
 	done := func(err error) {
-		n.w.after(n.w.net.delay(), func() {
+		n.w.after(n.w.net.randomDelay(), func() {
 			if n.run == run && n.up {
 				n.in.SnapshotsSent = append(n.in.SnapshotsSent, raftnode.SnapshotResult{To: raftnode.NodeID(m.GetTo()), Index: index, Err: err})
-				n.wake(0)
+				n.scheduleTurn(0)
 			}
 		})
 	}
@@ -130,7 +131,7 @@ func (n *node) SendSnapshot(m *raftpb.Message, open func() (io.ReadCloser, error
 	if !n.up {
 		return // it crashed at reading the file
 	}
-	n.w.after(n.lag+between(n.w.net.rng, time.Millisecond, 200*time.Millisecond), func() {
+	n.w.after(n.lag+randomDuration(n.w.net.rng, time.Millisecond, 200*time.Millisecond), func() {
 		if !to.up || to.retired || n.w.isCut(n.id, to.id) {
 			done(fmt.Errorf("the link broke"))
 			return
@@ -160,9 +161,9 @@ func (n *node) receiveSnapshot(to *node, index uint64, data, content []byte, don
 		return
 	}
 	n.w.logf("node %v sent a snapshot at %d to node %v", n.id, index, to.id)
-	n.w.sometimes(snapshotSent)
+	n.w.cover(snapshotSent)
 	to.in.Snapshots = append(to.in.Snapshots, raftnode.ReceivedSnapshot{From: n.id, Message: &m, Path: path, Done: done})
-	to.wake(0)
+	to.scheduleTurn(0)
 }
 
 // Flush implements raftnode.Outbox: what Send takes is on its way.

@@ -10,7 +10,7 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// probe measures how long a healed cell takes to answer a write. It writes at every voter, again and again.
+// probe measures how soon a healed cell responds to a write. It keeps writing through every voter.
 type probe struct {
 	w     *world
 	c     *client
@@ -20,72 +20,71 @@ type probe struct {
 	wrote time.Duration // when a write was answered first; 0: not yet
 }
 
-// newProbe begins to write: it opens the same session again and again.
+// newProbe starts a probe. Its write is the repeated opening of one session.
 func newProbe(w *world) *probe {
-	rng := w.stream(streamProbe, 0)
+	rng := w.newRNG(rngProbe, 0)
 	p := &probe{w: w, c: &client{process: newProcess(w, 1<<20, rng)}}
 	binary.BigEndian.PutUint64(p.c.nonce[:], uint64(p.c.id)<<32)
-	p.c.caller.name = root // which has all rights and no quota
+	p.c.caller.name = rootIdentity // which has all permissions and no quota
 	p.c.ttl = 5 * time.Second
-	w.witness.byNonce[p.c.nonce] = &openRequest{client: p.c, safe: p.c.local() + safely(p.c.ttl)}
-	for _, n := range w.running() {
+	w.witness.byNonce[p.c.nonce] = &openRequest{client: p.c, safe: p.c.localTime() + safeDuration(p.c.ttl)}
+	for _, n := range w.runningNodes() {
 		p.begun = max(p.begun, n.replica.Status().Term)
 	}
-	p.ask()
-	w.after(patience-time.Second, p.late)
+	p.sendWrite()
+	w.after(recoveryTimeout-time.Second, p.checkTimeout)
 	return p
 }
 
-// late judges a cell that has answered no write.
-func (p *probe) late() {
+// checkTimeout reports a violation if the cell has not responded to any write in time.
+func (p *probe) checkTimeout() {
 	if p.wrote == 0 {
 		p.wrote = p.w.now
-		p.judge()
+		p.checkRecovery()
 	}
 }
 
-// elected notes that a node began to lead.
-func (p *probe) elected(term uint64) {
+// recordElection records that a node became the leader.
+func (p *probe) recordElection(term uint64) {
 	if p.wrote == 0 {
 		p.led, p.term = p.w.now, term
 	}
 }
 
-func (p *probe) judge() {
+func (p *probe) checkRecovery() {
 	split := 0
 	if p.term > p.begun {
 		split = int(p.term-p.begun) - 1
 	}
 	well := func(id raftnode.NodeID) bool {
-		return slices.ContainsFunc(p.w.voters(), func(n *node) bool { return n.id == id && n.up })
+		return slices.ContainsFunc(p.w.knownVoters(), func(n *node) bool { return n.id == id && n.up })
 	}
 	led, wrote := p.led-p.w.net.lastStale(p.w.healed, p.led, well), p.wrote-p.w.net.lastStale(p.w.healed, p.wrote, well)
-	p.w.check(Prompt, prompt(led, wrote, p.w.set.election(), split))
+	p.w.check(FastRecovery, checkRecoveryTime(led, wrote, p.w.settings.electionTimeout(), split))
 }
 
-// probeEvery is how often it writes.
-const probeEvery = 50 * time.Millisecond
+// probeInterval is the time between the probe's writes.
+const probeInterval = 50 * time.Millisecond
 
-func (p *probe) ask() {
+func (p *probe) sendWrite() {
 	if p.wrote != 0 {
 		return
 	}
-	for _, n := range p.w.voters() {
-		p.c.unary(n, p.c.command(&machine.OpenSession{Nonce: p.c.nonce, TTL: uint64(p.c.ttl / time.Millisecond)}, func(r machine.Reply, err error) {
+	for _, n := range p.w.knownVoters() {
+		p.c.sendUnary(n, p.c.commandCall(&machine.OpenSession{Nonce: p.c.nonce, TTL: uint64(p.c.ttl / time.Millisecond)}, func(r machine.Reply, err error) {
 			if err == nil && r.Code == machine.OK && p.wrote == 0 {
 				p.wrote = p.w.now
-				p.judge()
+				p.checkRecovery()
 			}
 		}))
 	}
-	p.w.after(probeEvery, p.ask)
+	p.w.after(probeInterval, p.sendWrite)
 }
 
-// prompt judges how long after everything healed a leader began to lead, if it did not lead before, and the first write
-// was answered. They may take two and three times the shortest election by a slow clock, and a second. A split vote costs
-// up to two elections more, which is allowed twice. The time counts from the last stale message: one in a thousand is
-// lost, or late by up to three seconds, also when everything has healed.
-func prompt(led, wrote, election time.Duration, split int) error {
+// checkRecoveryTime checks how soon after the faults healed a new leader was elected, and the first write succeeded. The limits are
+// two and three election timeouts on a slow clock, plus one second. Each of up to two split votes adds two election timeouts. Time
+// counts from the last stale message, because even after healing one message in a thousand is lost or up to three seconds late.
+func checkRecoveryTime(led, wrote, election time.Duration, split int) error {
 	election = time.Duration(float64(election) / (1 - maxSkew))
 	again := 2 * election * time.Duration(min(split, 2))
 	if most := 2*election + time.Second + again; led > most {

@@ -13,15 +13,16 @@ type logCheck struct {
 	terms []uint64
 }
 
-// apply takes an entry that a node applies; first reports that it is the first node to do so.
-func (c *logCheck) apply(n raftnode.NodeID, index, term, sum uint64) (first bool, err error) {
+// checkEntry checks an entry that a node applies. first reports whether the node is the first to apply the entry.
+func (c *logCheck) checkEntry(n raftnode.NodeID, index, term, sum uint64) (first bool, err error) {
 	if len(c.sums) == 0 {
 		c.sums, c.terms = []uint64{0, 0}, []uint64{0, 1} // every group begins with a snapshot at index 1
 	}
 	switch {
 	case index < uint64(len(c.sums)):
 		if c.sums[index] != sum || c.terms[index] != term {
-			return false, fmt.Errorf("node %v applies another entry %d (term %d) than was applied before (term %d)", n, index, term, c.terms[index])
+			return false, fmt.Errorf("node %v applies another entry %d (term %d) than was applied before (term %d)",
+				n, index, term, c.terms[index])
 		}
 		return false, nil
 	case index > uint64(len(c.sums)):
@@ -35,45 +36,45 @@ func (c *logCheck) apply(n raftnode.NodeID, index, term, sum uint64) (first bool
 
 // raftCheck checks leaders, votes and members.
 type raftCheck struct {
-	leaders map[uint64]raftnode.NodeID // by term
-	removed map[raftnode.NodeID]bool
-	newest  []raftnode.Member
-	term    uint64 // of the leader that reported them
-	at      uint64 // the entry that it had applied
-	spoken  map[raftnode.NodeID]word
+	leaders  map[uint64]raftnode.NodeID // by term
+	removed  map[raftnode.NodeID]bool
+	newest   []raftnode.Member
+	term     uint64 // of the leader that reported them
+	at       uint64 // the entry that it had applied
+	promises map[raftnode.NodeID]promise
 }
 
-// word is the newest promise of a node, which also binds its later processes.
-type word struct {
+// promise is the newest term and vote that a node has committed to. It also binds the node's later processes.
+type promise struct {
 	term uint64
 	vote raftnode.NodeID // in that term; 0: none
 }
 
 func newRaftCheck() raftCheck {
-	return raftCheck{leaders: map[uint64]raftnode.NodeID{}, removed: map[raftnode.NodeID]bool{}, spoken: map[raftnode.NodeID]word{}}
+	return raftCheck{leaders: map[uint64]raftnode.NodeID{}, removed: map[raftnode.NodeID]bool{}, promises: map[raftnode.NodeID]promise{}}
 }
 
-// promised takes a promise that a node makes in a term, with its vote, or 0. A node never promises anything in an earlier
-// term than before, and votes for one candidate in each.
-func (c *raftCheck) promised(n raftnode.NodeID, term uint64, vote raftnode.NodeID) error {
-	was := c.spoken[n]
+// checkPromise checks a promise that a node makes in a term. vote is 0 if the promise is not a vote. A node must never make a
+// promise in an earlier term than before, or vote for two candidates in one term.
+func (c *raftCheck) checkPromise(n raftnode.NodeID, term uint64, vote raftnode.NodeID) error {
+	was := c.promises[n]
 	switch {
 	case term < was.term:
 		return fmt.Errorf("node %v promises something in term %d after it had done so in term %d", n, term, was.term)
 	case term > was.term:
-		was = word{term: term}
+		was = promise{term: term}
 	case vote != 0 && was.vote != 0 && vote != was.vote:
 		return fmt.Errorf("node %v votes for node %v in term %d, and did for node %v", n, vote, term, was.vote)
 	}
 	if vote != 0 {
 		was.vote = vote
 	}
-	c.spoken[n] = was
+	c.promises[n] = was
 	return nil
 }
 
-// lead takes the leader of a term, which has one.
-func (c *raftCheck) lead(n raftnode.NodeID, term uint64) error {
+// checkLeader returns an error if the term already has a different leader.
+func (c *raftCheck) checkLeader(n raftnode.NodeID, term uint64) error {
 	if other, ok := c.leaders[term]; ok && other != n {
 		return fmt.Errorf("nodes %v and %v lead in term %d", other, n, term)
 	}
@@ -81,8 +82,8 @@ func (c *raftCheck) lead(n raftnode.NodeID, term uint64) error {
 	return nil
 }
 
-// complete returns an error if a leader lacks an entry of an earlier term that was applied.
-func complete(l *logCheck, n raftnode.NodeID, term, applied uint64) error {
+// checkLeaderCompleteness returns an error if a leader lacks an entry of an earlier term that was applied.
+func checkLeaderCompleteness(l *logCheck, n raftnode.NodeID, term, applied uint64) error {
 	for i := uint64(len(l.terms)) - 1; i > applied && len(l.terms) > 0; i-- {
 		if l.terms[i] < term {
 			return fmt.Errorf("node %v leads in term %d and lacks entry %d of term %d, which was applied", n, term, i, l.terms[i])
@@ -91,9 +92,9 @@ func complete(l *logCheck, n raftnode.NodeID, term, applied uint64) error {
 	return nil
 }
 
-// members takes the members that a leader knows after it applied an entry, and ignores an older leader. A node that was
-// removed never comes back.
-func (c *raftCheck) members(term, applied uint64, members []raftnode.Member) error {
+// checkMembers checks the members that a leader reports after applying an entry. A removed node must never return. Reports from
+// older leaders are ignored.
+func (c *raftCheck) checkMembers(term, applied uint64, members []raftnode.Member) error {
 	if term < c.term || term == c.term && applied < c.at {
 		return nil
 	}
@@ -111,12 +112,11 @@ func (c *raftCheck) members(term, applied uint64, members []raftnode.Member) err
 	return nil
 }
 
-// snapshotCheck checks that snapshots of two nodes at one entry have the same bytes, and so does the state that a node
-// loaded from one.
+// snapshotCheck checks that all snapshots at the same index have the same bytes, including the snapshots of restored states.
 type snapshotCheck struct{ sums map[uint64]uint64 }
 
-// taken takes the checksum of a snapshot's bytes.
-func (c *snapshotCheck) taken(n raftnode.NodeID, index, sum uint64) error {
+// checkSnapshot compares a snapshot's checksum with the checksums of other snapshots at the same index.
+func (c *snapshotCheck) checkSnapshot(n raftnode.NodeID, index, sum uint64) error {
 	known, ok := c.sums[index]
 	if ok && known != sum {
 		return fmt.Errorf("node %v has another snapshot at entry %d than others have", n, index)
@@ -125,13 +125,13 @@ func (c *snapshotCheck) taken(n raftnode.NodeID, index, sum uint64) error {
 	return nil
 }
 
-// quorums are the voters of a group. A majority of them decides and, while members change, also one of the voters before.
+// quorums holds a group's voters. A quorum is a majority of voters and, during a membership change, also a majority of outgoing.
 type quorums struct{ voters, outgoing []raftnode.NodeID }
 
 func quorumsOf(s raftnode.Status) *quorums { return &quorums{s.Voters, s.Outgoing} }
 
-// decide reports whether the nodes of a set can decide.
-func (q *quorums) decide(in func(raftnode.NodeID) bool) bool {
+// isQuorum reports whether a set of nodes is a quorum.
+func (q *quorums) isQuorum(in func(raftnode.NodeID) bool) bool {
 	majority := func(list []raftnode.NodeID) bool {
 		n := 0
 		for _, id := range list {
@@ -144,8 +144,8 @@ func (q *quorums) decide(in func(raftnode.NodeID) bool) bool {
 	return majority(q.voters) && (len(q.outgoing) == 0 || majority(q.outgoing))
 }
 
-// overlap returns an error if a set of nodes can decide by these members while all other nodes decide by the next ones.
-func (q *quorums) overlap(next *quorums) error {
+// checkOverlap returns an error if a quorum of this configuration is disjoint from a quorum of the next configuration.
+func (q *quorums) checkOverlap(next *quorums) error {
 	all := slices.Concat(q.voters, q.outgoing, next.voters, next.outgoing)
 	slices.Sort(all)
 	all = slices.Compact(all)
@@ -153,7 +153,7 @@ func (q *quorums) overlap(next *quorums) error {
 		of := func(want uint32) func(raftnode.NodeID) bool {
 			return func(id raftnode.NodeID) bool { return set>>slices.Index(all, id)&1 == want }
 		}
-		if q.decide(of(1)) && next.decide(of(0)) {
+		if q.isQuorum(of(1)) && next.isQuorum(of(0)) {
 			return fmt.Errorf("members %+v can decide without those of the next ones, %+v: the set %b of %v", *q, *next, set, all)
 		}
 	}

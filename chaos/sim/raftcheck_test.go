@@ -23,11 +23,11 @@ func TestQuorumsOverlap(t *testing.T) {
 		"out of it, to the wrong":   {quorums{of(1, 4, 5), of(1, 2, 3)}, quorums{voters: of(4, 6, 7)}, false},
 		"a joint one without these": {quorums{voters: of(1, 2, 3)}, quorums{of(1, 4, 5), of(3, 4, 5)}, false},
 	} {
-		err := x.before.overlap(&x.after)
+		err := x.before.checkOverlap(&x.after)
 		if x.sound {
-			wantSound(t, name, err)
+			wantNoViolation(t, name, err)
 		} else {
-			wantBroken(t, name, err)
+			wantViolation(t, name, err)
 		}
 	}
 }

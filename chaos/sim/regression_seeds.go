@@ -1,15 +1,15 @@
 package sim
 
-// Grave is a run that has found a defect, and the defect.
-type Grave struct {
+// RegressionSeed is a run that once found a bug, with a description of the bug.
+type RegressionSeed struct {
 	Run    string // as Parse reads it
 	Reason string
 }
 
-// Graveyard lists the runs that come before all others. A change of the code changes what a seed does, so that it may not
-// meet its defect again. Each defect therefore has a test of its own beside the code that was at fault.
-func Graveyard() []Grave {
-	return []Grave{
+// RegressionSeeds lists the runs that come before all others. A code change alters what a seed does, so a seed may no longer reach
+// its bug. Each bug therefore also has a regression test beside the faulty code.
+func RegressionSeeds() []RegressionSeed {
+	return []RegressionSeed{
 		{"30 pace=1", "a transfer of leadership, asked for in the turn in which the node lost the lead, was passed on in another node's name"},
 		{"200022061 pace=1 length=4.747s faults=1,2", "a node that had lost its newest snapshots took one below the mark of its log while it applied the log again, and stopped"},
 		{"1795640519830 clients=4 pace=1 length=54.4921875s faults=8,10,11,12,13,14,15,24,29,32,33,35,36,37,48,64", "a learner that waited for a snapshot, which the leader had put off by 30 s for want of room, was given a vote, without which nothing could be committed"},

@@ -4,7 +4,7 @@ import "testing"
 
 // TestGraveyard runs the seeds that have found a defect.
 func TestGraveyard(t *testing.T) {
-	for _, g := range Graveyard() {
+	for _, g := range RegressionSeeds() {
 		c, err := Parse(g.Run)
 		if err != nil || g.Reason == "" {
 			t.Fatalf("%+v: %v", g, err)

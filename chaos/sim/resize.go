@@ -13,12 +13,12 @@ const maxElasticCapacity = 6
 // claimElastic returns an item for the elastic semaphore, and sometimes schedules a resize while the claim may still wait.
 func (c *client) claimElastic() locks.Item {
 	named := uint32(invariants.InitialCapacity)
-	if c.chance(0.5) {
+	if c.withProbability(0.5) {
 		named = c.w.witness.resizes.CurrentCapacity()
 	}
-	if c.chance(0.5) {
+	if c.withProbability(0.5) {
 		op := &machine.Resize{Name: invariants.ResizableSemaphore, Capacity: uint32(1 + c.rng.IntN(maxElasticCapacity)), By: c.identity()}
-		c.later(between(c.rng, 0, time.Second), func() { c.submit(op, ignore) })
+		c.afterLocal(randomDuration(c.rng, 0, time.Second), func() { c.submitCommand(op, ignoreReply) })
 	}
 	return locks.Item{Name: invariants.ResizableSemaphore, Mode: locks.Permits, Permits: 1 + c.rng.Uint32N(named), Capacity: named}
 }

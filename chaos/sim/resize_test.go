@@ -11,7 +11,7 @@ import (
 func TestResizing(t *testing.T) {
 	var all Tally
 	for s := *from; s < *from+max(5, uint64(*seeds)/8); s++ {
-		r, err := Run(Config{Seed: s, Work: Permits, Programs: Today, Pace: 1})
+		r, err := Run(Config{Seed: s, Work: Permits, Versions: AllCurrent, Pace: 1})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,18 +10,18 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// backup is the state of a node at some time. At the end of a run new cells begin with it.
+// backup is a copy of one node's state. At the end of a run, new cells are restored from the backup.
 type backup struct {
 	state       []byte
 	index, term uint64
 	held        []locks.Name // by open sessions
 }
 
-// backUpLater makes the backup of a run, at a node and a time that are drawn.
+// backUpLater schedules the run's backup at a random node and time.
 func backUpLater(w *world) {
-	rng := w.stream(streamBackup, 0)
-	w.after(between(rng, 0, w.cfg.Length), func() {
-		up := w.running()
+	rng := w.newRNG(rngBackup, 0)
+	w.after(randomDuration(rng, 0, w.cfg.Length), func() {
+		up := w.runningNodes()
 		if len(up) == 0 {
 			return
 		}
@@ -42,20 +42,20 @@ func backUpLater(w *world) {
 	})
 }
 
-// restoreDate is the wall time of the restores. The simulation's own begins at 0.
+// restoreDate is the wall time of the restores. The simulation's own wall time starts at 0.
 const restoreDate = 1_800_000_000_000
 
-// restore begins two cells with the backup, the second one a millisecond after the first. No token, session or revision of a
-// cell before may come back in them.
-func (b *backup) restore(w *world) error {
+// checkRestore restores two cells from the backup, one millisecond apart. Neither cell may reuse a token, session ID or revision of
+// an earlier cell.
+func (b *backup) checkRestore(w *world) error {
 	if b == nil || w.failed != nil {
 		return nil
 	}
-	w.sometimes(backupRestored)
+	w.cover(backupRestored)
 	old := w.witness.machine
 	newest := newestOf(old)
 	for i := range uint64(2) {
-		m := machine.New(w.set.limits)
+		m := machine.New(w.settings.limits)
 		defer m.Close()
 		if err := m.Restore(bytes.NewReader(b.state), b.index, b.term); err != nil {
 			return fmt.Errorf("the backup cannot be loaded: %w", err)
@@ -69,14 +69,15 @@ func (b *backup) restore(w *world) error {
 		if now := newestOf(m); now[0] <= newest[0] || now[1] <= newest[1] || now[2] <= newest[2] {
 			return fmt.Errorf("token, session and revision of restored cell %d begin at %v, and %v were used before", i+1, now, newest)
 		} else if m.Sessions().Len() != 0 || m.Locks().Locked() != 0 || m.Locks().Waiting() != 0 {
-			return fmt.Errorf("the restored cell has %d sessions, %d held locks and %d waiters", m.Sessions().Len(), m.Locks().Locked(), m.Locks().Waiting())
+			return fmt.Errorf("the restored cell has %d sessions, %d held locks and %d waiters",
+				m.Sessions().Len(), m.Locks().Locked(), m.Locks().Waiting())
 		}
 		for _, name := range b.held {
 			if l := m.Locks().Get(name); l == nil || l.Delayed() == 0 {
 				return fmt.Errorf("lock %q was held when the backup was made, and is free at once", name)
 			}
 		}
-		if err := meetOldClient(m, old.Sessions().Last()); err != nil {
+		if err := checkOldSessionRejected(m, old.Sessions().Last()); err != nil {
 			return err
 		}
 		newest = newestOf(m)
@@ -84,8 +85,9 @@ func (b *backup) restore(w *world) error {
 	return nil
 }
 
-// meetOldClient asks for a lock with a session of the old cell and with a new one. Only the new one may get it.
-func meetOldClient(m *machine.Machine, last sessions.ID) error {
+// checkOldSessionRejected requests a lock with a session of the old cell, and with a new session. Only the new session may get the
+// lock.
+func checkOldSessionRejected(m *machine.Machine, last sessions.ID) error {
 	open := &machine.OpenSession{TTL: 1000, Nonce: sessions.Nonce{1}}
 	entry := (&machine.Header{Level: m.Level()}).Append(nil)
 	entry = machine.Command{Origin: 1, Request: 1, Judged: m.Rights().AuthRevision(), Op: open}.Append(entry)

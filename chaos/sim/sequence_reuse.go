@@ -8,10 +8,10 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// misuse sends another request with a sequence that the client has used already, and expects nothing of it. Below level 4,
-// a cell may take it for the first one.
-func (c *client) misuse(q sessions.Sequence) {
-	if c.session == 0 || c.w.node(c.node).cell == nil || c.w.node(c.node).cell.Machine().Level() < 4 {
+// reuseSequence sends a different request with a sequence number that the client has already used, and ignores the reply. It does
+// nothing below level 4, where a cell may mistake the request for a retry.
+func (c *client) reuseSequence(q sessions.Sequence) {
+	if c.session == 0 || c.w.nodeByID(c.node).cell == nil || c.w.nodeByID(c.node).cell.Machine().Level() < 4 {
 		return
 	}
 	as := machine.Request{Session: c.session, Sequence: q, Acked: min(c.acked, q-1)}
@@ -21,5 +21,5 @@ func (c *client) misuse(q sessions.Sequence) {
 		&machine.Release{Request: as, Name: name, Token: 1},
 		&machine.Cancel{Request: as, Claim: q + 1_000_000},
 	}
-	c.submit(ops[c.rng.IntN(len(ops))], ignore)
+	c.submitCommand(ops[c.rng.IntN(len(ops))], ignoreReply)
 }

@@ -14,13 +14,13 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// The times of a server. Clients pause for longer than watchStall.
+// The timeouts of a server. Clients pause for longer than watchStall.
 const (
 	tickEvery  = 100 * time.Millisecond
 	watchStall = 5 * time.Second
 )
 
-// server is the service of one process of a node, with what a real process has around it.
+// server runs the production service for one process of a node, and simulates the service's environment.
 type server struct {
 	// Clients here log in nowhere and manage no members.
 	service.Peers
@@ -28,13 +28,13 @@ type server struct {
 	service.Denials
 
 	n       *node
-	run     int // of the node's process
+	run     int // the number of the node's process
 	service *service.Service
 	inbox   []service.Item
 	more    bool          // the service has work left for another turn
 	ticked  time.Duration // by the node's clock
-	opened  uint64        // streams
-	answers []*call       // unary ones of this turn
+	opened  uint64        // the number of streams opened so far
+	answers []*call       // the unary calls that were answered in this turn
 
 	subscribers subscribers
 
@@ -46,35 +46,36 @@ type server struct {
 func newServer(n *node) *server {
 	s := &server{n: n, run: n.run, attached: map[sessions.ID]*stream{}, pushed: map[sessions.ID]*stream{}}
 	s.service = service.New(service.Config{
-		Cell: n.cell, CellName: "default", NodeName: member(n.id).Name,
-		Now: func() time.Duration { return n.clock.local(n.w.now) }, Wall: n.wallMillis,
+		Cell: n.cell, CellName: "default", NodeName: memberOf(n.id).Name,
+		Now: func() time.Duration { return n.clock.localTime(n.w.now) }, Wall: n.wallMillis,
 		WatchStall: watchStall, CrowdedStay: 3 * time.Millisecond, Questions: 20,
 		Node: s, Peers: s, Secrets: s, Denials: s, Log: s,
-		Delivered: func(int) {}, Lagging: func() { n.w.sometimes(watchLagged) }, Beyond: func(string, rights.Resource) {},
+		Delivered: func(int) {}, Lagging: func() { n.w.cover(watchLagged) }, Beyond: func(string, rights.Resource) {},
 	})
 	return s
 }
 
-// runs reports whether the server's process serves. One that has crashed within a turn finishes it, without an effect.
-func (s *server) runs() bool { return s.n.up && s.n.run == s.run }
+// isRunning reports whether the server's process is alive. A process that crashes during a turn finishes that turn without any
+// effect.
+func (s *server) isRunning() bool { return s.n.up && s.n.run == s.run }
 
-// accept prepares a call as the reader of a connection does, and queues it for the next turn.
-func (s *server) accept(c *call) {
+// acceptCall prepares a call as the reader of a connection does, and queues it for the next turn.
+func (s *server) acceptCall(c *call) {
 	m := s.n.cell.Machine()
 	c.at, c.Client, c.Caller = s, c, &c.of.caller
-	c.arrived()
+	c.recordArrival()
 	it, e := s.service.Prepare(&c.Call, c.request, m.Rights(), int64(m.Now()))
 	if e != nil {
 		s.n.w.fail(Harness, "client %d sends a malformed %s: %s", c.of.id, c.Kind.Name, e.Message)
 		return
 	}
 	c.allowed = !c.Denied()
-	s.subscribers.add(c)
+	s.subscribers.addCall(c)
 	s.Submit(it)
 }
 
-// turn gives the service what has arrived, and the time.
-func (s *server) turn(now time.Duration) {
+// runTurn passes the queued calls and the current time to the service.
+func (s *server) runTurn(now time.Duration) {
 	if items := s.inbox; len(items) > 0 || s.more {
 		s.inbox = nil
 		s.more = s.service.Turn(items)
@@ -87,27 +88,27 @@ func (s *server) turn(now time.Duration) {
 	s.service.Flush()
 }
 
-// busy reports whether another turn is due at once.
-func (s *server) busy() bool { return s.more || len(s.inbox) > 0 }
+// hasMoreWork reports whether another turn is due immediately.
+func (s *server) hasMoreWork() bool { return s.more || len(s.inbox) > 0 }
 
-// answer sends the answers to the unary calls of a turn, among which the service has no order.
-func (s *server) answer() {
+// sendResponses sends the responses to a turn's unary calls, which the service does not order.
+func (s *server) sendResponses() {
 	slices.SortFunc(s.answers, func(a, b *call) int { return cmp.Compare(a.ID, b.ID) })
 	for _, c := range s.answers {
-		s.n.toClient(c.of, c.finish)
+		s.n.toClient(c.of, c.deliverResponse)
 	}
 	s.answers = nil
 }
 
-// output passes on the result of applying entries.
-func (s *server) output(out machine.Output) {
+// handleOutput passes on the result of applying entries.
+func (s *server) handleOutput(out machine.Output) {
 	s.service.Output(out)
-	s.judgePushes(out.Events)
+	s.checkEventRouting(out.Events)
 	s.service.Flush()
 }
 
-// restored handles a snapshot that has replaced the state.
-func (s *server) restored() {
+// handleRestore handles a snapshot that has replaced the state.
+func (s *server) handleRestore() {
 	s.service.Restored()
 	s.service.Flush()
 }
@@ -115,27 +116,27 @@ func (s *server) restored() {
 // Submit implements [service.Node].
 func (s *server) Submit(items ...service.Item) {
 	s.inbox = append(s.inbox, items...)
-	s.wake()
+	s.scheduleTurn()
 }
 
 // Wake implements [service.Node].
 func (s *server) Wake() *api.Error {
 	s.more = true
-	s.wake()
+	s.scheduleTurn()
 	return nil
 }
 
-func (s *server) wake() {
-	if s.runs() {
-		s.n.wake(0)
+func (s *server) scheduleTurn() {
+	if s.isRunning() {
+		s.n.scheduleTurn(0)
 	}
 }
 
 // ReadIndex implements [service.Node].
 func (s *server) ReadIndex(done func(error)) error {
-	if s.runs() {
+	if s.isRunning() {
 		s.n.in.Reads = append(s.n.in.Reads, done)
-		s.n.wake(0)
+		s.n.scheduleTurn(0)
 	}
 	return nil
 }
@@ -156,7 +157,7 @@ func (s *server) NotEnabled(what string) *api.Error {
 	return refusal.New(api.Code_NOT_ENABLED, "%sthe level of the cell is too low", what)
 }
 
-// The rest of what the service asks for has no part in a run.
+// The service's remaining dependencies are not simulated.
 
 func (s *server) Stopping() bool                                { return false }
 func (s *server) Show()                                         {}

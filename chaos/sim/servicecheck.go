@@ -10,10 +10,10 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// What the service of a node sends is judged at once, by the entry that the node has applied, whether or not it arrives.
+// Each message that a node's service sends is checked immediately against the node's last applied entry, even if it is lost.
 
-// looksAt returns the right that a range or a watch needs; ok is false for other calls.
-func (c *call) looksAt() (need rights.Need, ok bool) {
+// readPermission returns the permission that a range read or a watch needs. ok is false for other calls.
+func (c *call) readPermission() (need rights.Need, ok bool) {
 	switch q := c.request.(type) {
 	case *api.RangeRequest:
 		return machine.ReadPermission(store.Space(q.Space), string(q.Key), string(q.RangeEnd)), true
@@ -23,8 +23,8 @@ func (c *call) looksAt() (need rights.Need, ok bool) {
 	return need, false
 }
 
-// arrived notes what the answer to a call is judged by.
-func (c *call) arrived() {
+// recordArrival records the state against which the call's response will be checked.
+func (c *call) recordArrival() {
 	stale := false
 	switch q := c.request.(type) {
 	case *api.RangeRequest:
@@ -38,99 +38,99 @@ func (c *call) arrived() {
 	}
 }
 
-// judgeAnswer judges the one answer to a call.
-func (c *call) judgeAnswer(r *api.Response) {
+// checkResponse checks the response to a call.
+func (c *call) checkResponse(r *api.Response) {
 	s, w := c.at, c.of.w
-	need, looks := c.looksAt()
+	need, looks := c.readPermission()
 	switch r.Error.GetCode() {
 	case api.Code_OK:
 		if looks {
-			s.judgeShown(c.of, need, c.acked)
+			s.checkVisible(c.of, need, c.acked)
 		}
-		if c.judge != nil {
-			c.judge(r)
+		if c.verify != nil {
+			c.verify(r)
 		}
 	case api.Code_UNAUTHENTICATED:
-		s.judgeBarred(c.of)
+		s.checkBlocked(c.of)
 	case api.Code_PERMISSION_DENIED:
 		if !looks {
-			c.judgeForbidden()
+			c.checkDenial()
 			return
 		}
-		if w.sometimes(readForbidden); c.allowed {
-			w.sometimes(readJudgedAgain)
+		if w.cover(readForbidden); c.allowed {
+			w.cover(readJudgedAgain)
 		}
-		s.judgeRefused(c.of, need, func(b *invariants.Policy) error { return b.CheckPermission(c.of.identity(), need) })
+		s.checkDenial(c.of, need, func(b *invariants.Policy) error { return b.CheckPermission(c.of.identity(), need) })
 	case api.Code_SESSION_NOT_FOUND:
 		if _, opens := c.op.(*machine.OpenSession); opens {
 			return // the request came late, and names no session
 		}
 		id := sessions.ID(c.request.(interface{ GetSession() uint64 }).GetSession())
 		if s.n.cell.Machine().Sessions().Get(id) != nil {
-			w.fail(Withheld, "node %v does not let client %d use its session %d", s.n.id, c.of.id, id)
+			w.fail(Availability, "node %v does not let client %d use its session %d", s.n.id, c.of.id, id)
 		}
 		if s.attached[id] == c.stream {
 			delete(s.attached, id) // the refusal tells it of the end
 		}
 	case api.Code_NO_LEADER:
 		if looks {
-			w.sometimes(readTimedOut)
+			w.cover(readTimedOut)
 		}
 	}
 }
 
-// judgeForbidden judges the refusal of a command for a missing right.
-func (c *call) judgeForbidden() {
+// checkDenial checks a command that was denied for a missing permission.
+func (c *call) checkDenial() {
 	s, w := c.at, c.of.w
 	if c.op == nil {
-		w.fail(Withheld, "node %v refuses client %d a %s, which needs no right", s.n.id, c.of.id, c.Kind.Name)
+		w.fail(Availability, "node %v refuses client %d a %s, which needs no right", s.n.id, c.of.id, c.Kind.Name)
 		return
 	}
 	if q := invariants.RequestOf(c.op); w.witness.auth.Revoked[locks.ClaimID{Session: q.Session, Sequence: q.Sequence}] {
 		return // the cell has ended that claim, and remembers why
 	}
-	w.sometimes(requestForbidden)
+	w.cover(requestForbidden)
 	if _, taker := invariants.RequiredPermissions(c.op); taker != 0 {
 		if known := s.n.cell.Machine().Sessions().Get(taker); known != nil && known.Owner() == "" {
-			return // it was opened while rights were off
+			return // it was opened while access control was disabled
 		}
 	}
-	s.judgeRefused(c.of, c.op, func(b *invariants.Policy) error { return b.CheckCommand(c.of.identity(), c.op) })
+	s.checkDenial(c.of, c.op, func(b *invariants.Policy) error { return b.CheckCommand(c.of.identity(), c.op) })
 }
 
-// judgeBarred judges the refusal of a client's credential.
-func (s *server) judgeBarred(c *client) {
-	s.n.w.sometimes(identityBarred)
-	s.judgeRefused(c, "its credential", func(b *invariants.Policy) error { return b.CheckCommand(c.identity(), nil) })
+// checkBlocked checks the rejection of a client's credential.
+func (s *server) checkBlocked(c *client) {
+	s.n.w.cover(identityBarred)
+	s.checkDenial(c, "its credential", func(b *invariants.Policy) error { return b.CheckCommand(c.identity(), nil) })
 }
 
-func (s *server) judgeRefused(c *client, what any, by func(*invariants.Policy) error) {
+func (s *server) checkDenial(c *client, what any, by func(*invariants.Policy) error) {
 	index, _ := s.n.cell.Applied()
 	c.w.witness.checked++
-	c.w.check(Withheld, c.w.witness.auth.CheckDenial(c.identity(), what, index, by))
+	c.w.check(Availability, c.w.witness.auth.CheckDenial(c.identity(), what, index, by))
 }
 
-// judgeShown judges that a client sees something. acked is what [AuthChecker.shown] calls the floor.
-func (s *server) judgeShown(c *client, need rights.Need, acked uint64) {
-	if c.w.set.work&Rights == 0 {
+// checkVisible checks that a client may see the data that it is sent. acked is the floor of [invariants.AuthChecker.CheckRead].
+func (s *server) checkVisible(c *client, need rights.Need, acked uint64) {
+	if c.w.settings.work&Auth == 0 {
 		return
 	}
 	index, _ := s.n.cell.Applied()
 	c.w.witness.checked++
-	c.w.check(Hidden, c.w.witness.auth.CheckRead(c.identity(), need, index, acked))
+	c.w.check(Confidentiality, c.w.witness.auth.CheckRead(c.identity(), need, index, acked))
 }
 
-// judgePush judges what a stream is sent beside the answers to its calls.
-func (st *stream) judgePush(r *api.Response) {
+// checkPush checks a message that is pushed to a stream without a call.
+func (st *stream) checkPush(r *api.Response) {
 	s, c := st.at, st.c
 	if watch := st.watches[r.Id]; watch != nil {
-		need, _ := watch.looksAt()
+		need, _ := watch.readPermission()
 		if len(r.GetWatch().GetEvents()) > 0 {
-			s.judgeShown(c, need, 0)
+			s.checkVisible(c, need, 0)
 		}
 		if r.Error.GetCode() == api.Code_PERMISSION_DENIED {
-			c.w.sometimes(watchForbidden)
-			s.judgeRefused(c, need, func(b *invariants.Policy) error { return b.CheckPermission(c.identity(), need) })
+			c.w.cover(watchForbidden)
+			s.checkDenial(c, need, func(b *invariants.Policy) error { return b.CheckPermission(c.identity(), need) })
 		}
 		return
 	}
@@ -149,22 +149,22 @@ func (st *stream) judgePush(r *api.Response) {
 	}
 	index, _ := s.n.cell.Applied()
 	if err := c.w.witness.auth.PolicyAt(index).CheckCommand(c.identity(), nil); err != nil {
-		c.w.fail(Hidden, "node %v at entry %d sends client %d the events of its session: %v", s.n.id, index, c.id, err)
+		c.w.fail(Confidentiality, "node %v at entry %d sends client %d the events of its session: %v", s.n.id, index, c.id, err)
 	}
 }
 
-// confirms notes that the answer to a call promises its stream the events of a session.
-func (c *call) confirms(id sessions.ID) {
+// recordAttachment records that the response to a call attaches a session to the call's stream.
+func (c *call) recordAttachment(id sessions.ID) {
 	if st := c.stream; st != nil && !st.newer {
 		c.at.attached[id] = st
 	}
 }
 
-// judgePushes checks that the events of a session went to the stream on which the service had confirmed it.
-func (s *server) judgePushes(events []machine.Event) {
+// checkEventRouting checks that a session's events went to the stream to which the service had attached the session.
+func (s *server) checkEventRouting(events []machine.Event) {
 	for _, e := range events {
 		st := s.attached[e.Session]
-		if st == nil || st.ended || st.newer || !s.runs() {
+		if st == nil || st.ended || st.newer || !s.isRunning() {
 			continue
 		}
 		s.n.w.witness.checked++

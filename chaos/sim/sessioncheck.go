@@ -11,12 +11,12 @@ import (
 )
 
 // sessionChecker checks that a request opens at most one session, and passes the start, keep-alives and expiry of each session
-// to lifeCheck. It is not in package invariants because it needs the clocks of the simulated clients. It must precede
+// to lifetimeCheck. It is not in package invariants because it needs the clocks of the simulated clients. It must precede
 // WaitChecker and AuthChecker.
 type sessionChecker struct {
-	w     *world
-	lives *lifeCheck
-	waits *invariants.WaitChecker
+	w         *world
+	lifetimes *lifetimeCheck
+	waits     *invariants.WaitChecker
 }
 
 // openRequest is a client's request to open a session.
@@ -48,8 +48,8 @@ func (c *sessionChecker) Check(e *invariants.AppliedEntry) error {
 		}
 	}
 	for _, event := range e.Output.Events {
-		if s := c.lives.sessions[event.Session]; s != nil && event.Kind == machine.Alive {
-			c.lives.alive(event.Session, s.client.safe(event.Session, event.Number), c.w.now)
+		if s := c.lifetimes.sessions[event.Session]; s != nil && event.Kind == machine.Alive {
+			c.lifetimes.recordKeepAlive(event.Session, s.client.safeDeadline(event.Session, event.Number), c.w.now)
 		}
 	}
 	return nil
@@ -61,8 +61,8 @@ func (c *sessionChecker) checkOpenedOnce(o *machine.OpenSession, p machine.Reply
 	switch {
 	case o.CreatedMillis == 0 || request == nil:
 	case p.Code == machine.SessionNotFound && request.dated != 0:
-		c.w.sometimes(reopeningRejected)
-	case p.Code != machine.OK || c.lives.sessions[p.Session] != nil:
+		c.w.cover(reopeningRejected)
+	case p.Code != machine.OK || c.lifetimes.sessions[p.Session] != nil:
 	case request.dated != 0:
 		return fmt.Errorf("the request that opened session %d has opened session %d too", request.dated, p.Session)
 	default:
@@ -73,7 +73,7 @@ func (c *sessionChecker) checkOpenedOnce(o *machine.OpenSession, p machine.Reply
 
 // recordSession associates a new session with the client that chose its nonce.
 func (c *sessionChecker) recordSession(o *machine.OpenSession, id sessions.ID) {
-	if c.lives.sessions[id] != nil {
+	if c.lifetimes.sessions[id] != nil {
 		return
 	}
 	request := c.w.witness.byNonce[o.Nonce]
@@ -81,82 +81,81 @@ func (c *sessionChecker) recordSession(o *machine.OpenSession, id sessions.ID) {
 		c.w.fail(Harness, "session %d was opened with a nonce that no client drew", id)
 		return
 	}
-	c.lives.sessions[id] = &life{client: request.client, safe: request.safe, ttl: time.Duration(o.TTL) * time.Millisecond, heard: c.w.now}
+	c.lifetimes.sessions[id] = &sessionLifetime{client: request.client, safe: request.safe, ttl: time.Duration(o.TTL) * time.Millisecond, heard: c.w.now}
 }
 
 // checkExpiry checks that a session expired neither too early nor too late.
 func (c *sessionChecker) checkExpiry(id sessions.ID) {
-	w, s := c.w, c.lives.sessions[id]
+	w, s := c.w, c.lifetimes.sessions[id]
 	if s == nil {
 		return
 	}
-	w.sometimes(sessionExpired)
+	w.cover(sessionExpired)
 	if len(c.waits.WaitingClaims(id)) > 0 {
-		w.sometimes(expiredWaiting)
+		w.cover(expiredWaiting)
 	}
-	if s.client.releasing(id) {
-		w.sometimes(expiredReleasing)
+	if s.client.isReleasing(id) {
+		w.cover(expiredReleasing)
 	}
-	w.check(NeverEarly, c.lives.expired(id, s.client.clock.local(w.now)))
+	w.check(NeverEarly, c.lifetimes.checkNotEarly(id, s.client.clock.localTime(w.now)))
 	if w.healed != 0 {
-		since := max(w.healed, w.witness.stable) + w.set.election()
-		w.check(NotForEver, c.lives.overdue(id, w.now, since, w.set.election(), w.leader() != nil))
+		since := max(w.healed, w.witness.stable) + w.settings.electionTimeout()
+		w.check(EventualExpiry, c.lifetimes.checkNotLate(id, w.now, since, w.settings.electionTimeout(), w.currentLeader() != nil))
 	}
 }
 
-// lifeCheck checks that no session ends before its client's own deadline, nor long after its time.
-type lifeCheck struct {
-	sessions map[sessions.ID]*life
+// lifetimeCheck checks that no session expires before its client's own deadline, or long after its TTL.
+type lifetimeCheck struct {
+	sessions map[sessions.ID]*sessionLifetime
 }
 
-type life struct {
+type sessionLifetime struct {
 	client *client
 	safe   time.Duration // the client's own deadline, by its clock
 	ttl    time.Duration
 	heard  time.Duration // true time when it was heard last
 }
 
-// slack is how much too early a session may end because of rounding.
-const slack = 5 * time.Millisecond
+// expirySlack is how much too early a session may end because of rounding.
+const expirySlack = 5 * time.Millisecond
 
 // identityOf returns the identity of a session's client, or "" if the session is unknown.
-func (c *lifeCheck) identityOf(id sessions.ID) string {
+func (c *lifetimeCheck) identityOf(id sessions.ID) string {
 	if s := c.sessions[id]; s != nil {
 		return s.client.identity()
 	}
 	return ""
 }
 
-// alive notes a keep-alive that was applied.
-func (c *lifeCheck) alive(id sessions.ID, safe, now time.Duration) {
+// recordKeepAlive notes a keep-alive that was applied.
+func (c *lifetimeCheck) recordKeepAlive(id sessions.ID, safe, now time.Duration) {
 	if s := c.sessions[id]; s != nil {
 		s.safe, s.heard = max(s.safe, safe), max(s.heard, now)
 	}
 }
 
-// acknowledged notes the deadline of a client whose keep-alive was acknowledged.
-func (c *lifeCheck) acknowledged(id sessions.ID, safe time.Duration) {
+// recordAck notes the deadline of a client whose keep-alive was acknowledged.
+func (c *lifetimeCheck) recordAck(id sessions.ID, safe time.Duration) {
 	if s := c.sessions[id]; s != nil {
 		s.safe = max(s.safe, safe)
 	}
 }
 
-// expired judges the end of a session; local is what its client's clock shows.
-func (c *lifeCheck) expired(id sessions.ID, local time.Duration) error {
+// checkNotEarly checks a session's expiry against its client's deadline. local is the reading of the client's clock.
+func (c *lifetimeCheck) checkNotEarly(id sessions.ID, local time.Duration) error {
 	s := c.sessions[id]
 	if s == nil {
 		return fmt.Errorf("session %d expired and was never opened", id)
 	}
-	if early := s.safe - local; early > slack {
+	if early := s.safe - local; early > expirySlack {
 		return fmt.Errorf("session %d expired %v before its client's own safe deadline", id, early)
 	}
 	return nil
 }
 
-// overdue judges how late a session ended. since is when the cell was able to count its time, and led reports whether it
-// has a leader. Without one, an earlier leader ended the session, and the entry had to wait for the next leader, for as
-// long as the probe allows.
-func (c *lifeCheck) overdue(id sessions.ID, now, since, election time.Duration, led bool) error {
+// checkNotLate checks that a session did not expire too late. since is when the cell could start counting the TTL, and led reports
+// whether the cell has a leader. Without a leader, the entry of an earlier leader may have had to wait for another election.
+func (c *lifetimeCheck) checkNotLate(id sessions.ID, now, since, election time.Duration, led bool) error {
 	s := c.sessions[id]
 	if s == nil {
 		return nil

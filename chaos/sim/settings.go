@@ -10,49 +10,49 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// setting is what a seed draws before it begins. Every run lacks some kinds of faults and work, since a frequent one hides
-// what happens without it.
-type setting struct {
+// runSettings holds the parameters that are derived from the seed. Every run omits some kinds of faults and workloads, because a
+// frequent fault hides what happens without it.
+type runSettings struct {
 	work    Work
 	weights [faultKinds]int
 	arrival time.Duration // mean time between faults
 	tuning  raftnode.Tuning
 	limits  machine.Limits
-	ailment ailment
-	pace    time.Duration // how many times as long clients rest as in the busiest runs
+	ailment degradation
+	pace    time.Duration // the factor by which clients pause longer than in the busiest runs
 
-	programs Programs
-	upgrade  time.Duration // how long a node runs an older program, on average, where it is upgraded
-	release  machine.Level // of the release that older programs are
+	versions VersionMix
+	upgrade  time.Duration // how long a node runs an older version on average before its upgrade
+	release  machine.Level // the level of the released version
 }
 
-// damagedRuns is in how many runs there is one of damaged files.
-const damagedRuns = 25
+// corruptionOneIn means that one in this many runs corrupts files.
+const corruptionOneIn = 25
 
-// rightsRuns is in how many runs there is one in which rights change.
-const rightsRuns = 25
+// authOneIn means that one in this many runs changes permissions.
+const authOneIn = 25
 
-// keepingRuns is in how many runs there is one in which clients keep locks.
-const keepingRuns = 5
+// cachingOneIn means that one in this many runs has clients that cache locks.
+const cachingOneIn = 5
 
-// watchingRuns is in how many runs there is one in which clients watch.
-const watchingRuns = 3
+// watchingOneIn means that one in this many runs has clients that watch.
+const watchingOneIn = 3
 
-// stayingRuns is in how many runs of today's program alone there is one with stays.
-const stayingRuns = 4
+// incarnationsOneIn means that one in this many runs with only the current version uses incarnations.
+const incarnationsOneIn = 4
 
-func newSetting(rng *rand.Rand, cfg Config) setting {
-	s := setting{work: drawWork(rng)}
-	if own := cfg.Work &^ Staying; own != 0 {
+func newRunSettings(rng *rand.Rand, cfg Config) runSettings {
+	s := runSettings{work: randomWork(rng)}
+	if own := cfg.Work &^ Incarnations; own != 0 {
 		s.work = own
 	}
 	all := rng.IntN(4) == 0
 	for k := range faultDamagedFirst {
 		if all || rng.IntN(2) == 0 {
-			s.weights[k] = usual[k]
+			s.weights[k] = faultWeights[k]
 		}
 	}
-	s.arrival = between(rng, 700*time.Millisecond, 4*time.Second)
+	s.arrival = randomDuration(rng, 700*time.Millisecond, 4*time.Second)
 	pick := func(from ...int) int { return from[rng.IntN(len(from))] }
 	s.tuning = raftnode.Tuning{
 		Tick:            time.Duration(pick(50, 100, 100)) * time.Millisecond,
@@ -81,12 +81,12 @@ func newSetting(rng *rand.Rand, cfg Config) setting {
 		}
 	}
 	if cfg.Work == 0 && rng.IntN(300) == 0 {
-		s.work = Ailing
+		s.work = Degradation
 	}
-	if s.work&Ailing != 0 {
-		s.work, s.weights, s.ailment = Ailing, [faultKinds]int{}, ailment(rng.IntN(int(ailments)))
-		if s.ailment == hoardEnds {
-			s.limits.Claims, s.limits.Together, s.limits.Piece = 2*hoardLocks, hoardWhole, hoardPiece
+	if s.work&Degradation != 0 {
+		s.work, s.weights, s.ailment = Degradation, [faultKinds]int{}, degradation(rng.IntN(int(degradationCount)))
+		if s.ailment == largeSessionEnds {
+			s.limits.Claims, s.limits.Together, s.limits.Piece = 2*largeSessionLocks, largeSessionTogether, largeSessionPiece
 		}
 	}
 	s.tuning.SnapshotSync = int64(pick(1, 1<<10, 1<<20))
@@ -97,60 +97,60 @@ func newSetting(rng *rand.Rand, cfg Config) setting {
 	if cfg.Pace != 0 {
 		s.pace = time.Duration(cfg.Pace)
 	}
-	if s.work&(Crowd|Ailing) != 0 {
+	if s.work&(Crowd|Degradation) != 0 {
 		s.pace = 1
 	}
 	// Later additions are drawn last, so that they change none of the draws above.
 	s.tuning.MaxUncommitted = int64(pick(1<<10, 4<<10, 64<<20, 64<<20))
-	s.programs, s.upgrade = drawPrograms(rng)
-	if cfg.Programs != 0 {
-		s.programs = cfg.Programs
+	s.versions, s.upgrade = randomVersionMix(rng)
+	if cfg.Versions != 0 {
+		s.versions = cfg.Versions
 	}
-	if s.work&Ailing != 0 {
-		s.programs = Today
+	if s.work&Degradation != 0 {
+		s.versions = AllCurrent
 	}
-	if cfg.Work == 0 && s.work != Ailing && rng.IntN(damagedRuns) == 0 {
-		s.work |= Damaged
+	if cfg.Work == 0 && s.work != Degradation && rng.IntN(corruptionOneIn) == 0 {
+		s.work |= Corruption
 	}
-	if s.work&Damaged != 0 {
+	if s.work&Corruption != 0 {
 		s.weights = [faultKinds]int{faultDamagedFirst: 4, faultIsolate: 3, faultKill: 1}
-		if s.work == Damaged {
+		if s.work == Corruption {
 			s.work |= Exclusive | Keys
 		}
 	}
-	if cfg.Work == 0 && s.work&(Ailing|Damaged) == 0 && rng.IntN(rightsRuns) == 0 {
-		s.work |= Rights
+	if cfg.Work == 0 && s.work&(Degradation|Corruption) == 0 && rng.IntN(authOneIn) == 0 {
+		s.work |= Auth
 	}
-	if s.work&Keeping != 0 && s.work&^(Keeping|Rights) == 0 {
-		s.work |= Exclusive | Shared | Many | Keys
+	if s.work&Caching != 0 && s.work&^(Caching|Auth) == 0 {
+		s.work |= Exclusive | Shared | MultiLock | Keys
 	}
-	if s.work == Rights {
+	if s.work == Auth {
 		s.work |= Exclusive | Campaigns | Keys
 	}
-	if s.work&Rights != 0 {
+	if s.work&Auth != 0 {
 		s.limits.Counted = 1
 	}
 	s.release = machine.Level(released.All[rng.IntN(len(released.All))].Level)
-	if cfg.Work == 0 && s.work != Ailing && rng.IntN(keepingRuns) == 0 {
-		s.work |= Keeping
+	if cfg.Work == 0 && s.work != Degradation && rng.IntN(cachingOneIn) == 0 {
+		s.work |= Caching
 	}
 	if s.work == Watching {
 		s.work |= Exclusive | Campaigns | Keys
 	}
-	if s.work&Rights != 0 || cfg.Work == 0 && s.work&(Ailing|Crowd) == 0 && rng.IntN(watchingRuns) == 0 {
+	if s.work&Auth != 0 || cfg.Work == 0 && s.work&(Degradation|Crowd) == 0 && rng.IntN(watchingOneIn) == 0 {
 		s.work |= Watching
 	}
-	drawn := cfg.Work == 0 && cfg.Programs == 0 && s.programs == Today && rng.IntN(stayingRuns) == 2
-	if (drawn || cfg.Work&Staying != 0) && s.work&(Ailing|Damaged) == 0 {
-		s.work, s.programs = s.work|Staying, Today // no release has such cells
+	drawn := cfg.Work == 0 && cfg.Versions == 0 && s.versions == AllCurrent && rng.IntN(incarnationsOneIn) == 2
+	if (drawn || cfg.Work&Incarnations != 0) && s.work&(Degradation|Corruption) == 0 {
+		s.work, s.versions = s.work|Incarnations, AllCurrent // no release has such cells
 		s.weights[faultAdd], s.weights[faultRemove], s.weights[faultReplace] = 3, 3, 12
 	}
 	return s
 }
 
-func drawWork(rng *rand.Rand) Work {
+func randomWork(rng *rand.Rand) Work {
 	var k Work
-	for _, one := range []Work{Exclusive, Shared, Permits, Many, Campaigns, Keys} {
+	for _, one := range []Work{Exclusive, Shared, Permits, MultiLock, Campaigns, Keys} {
 		if rng.IntN(3) > 0 {
 			k |= one
 		}
@@ -164,13 +164,13 @@ func drawWork(rng *rand.Rand) Work {
 	return k
 }
 
-// election is the shortest time for which a follower waits for its leader.
-func (s *setting) election() time.Duration {
+// electionTimeout returns the shortest time for which a follower waits for its leader.
+func (s *runSettings) electionTimeout() time.Duration {
 	return time.Duration(s.tuning.ElectionTicks) * s.tuning.Tick
 }
 
-// ttls is what clients draw the TTL of a session from.
-func (s *setting) ttls() [4]time.Duration {
+// sessionTTLs returns the TTLs from which clients choose.
+func (s *runSettings) sessionTTLs() [4]time.Duration {
 	if s.pace > 1 {
 		return [...]time.Duration{time.Second, 3 * time.Second, 10 * time.Second, 20 * time.Second}
 	}

@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// Shrinker makes a run that fails smaller, as long as it breaks the same
-// property.
+// Shrinker makes a failing run smaller, as long as the run still violates the same property.
 type Shrinker struct {
 	Runs int // at most; default 400
 	run  func(Config) error
@@ -14,8 +13,7 @@ type Shrinker struct {
 	best *Violation
 }
 
-// Shrink looks for a smaller run than that of a violation: shorter, with fewer
-// faults, clients, nodes, kinds of work and programs. The result fails too.
+// Shrink searches for a smaller run that still fails: a shorter run, with fewer faults, clients, nodes, workloads and versions.
 func (s Shrinker) Shrink(v *Violation) *Violation {
 	if s.run == nil {
 		s.run = func(c Config) error { _, err := Run(c); return err }
@@ -24,19 +22,19 @@ func (s Shrinker) Shrink(v *Violation) *Violation {
 		s.left = 400
 	}
 	s.best = v
-	s.shorten()
-	s.faults()
-	s.clients()
-	s.nodes()
-	s.work()
-	s.programs()
-	s.faults()
-	s.shorten()
+	s.shrinkLength()
+	s.shrinkFaults()
+	s.shrinkClients()
+	s.shrinkNodes()
+	s.shrinkWork()
+	s.shrinkVersions()
+	s.shrinkFaults()
+	s.shrinkLength()
 	return s.best
 }
 
-// try runs a config and keeps it if it fails in the same way.
-func (s *Shrinker) try(c Config) bool {
+// tryConfig runs a config and keeps it if it fails in the same way.
+func (s *Shrinker) tryConfig(c Config) bool {
 	if s.left <= 0 {
 		return false
 	}
@@ -51,21 +49,21 @@ func (s *Shrinker) try(c Config) bool {
 	return true
 }
 
-// shorten ends the run right after it fails: nothing before that changes. A run
-// that fails after everything healed is tried with less time before.
-func (s *Shrinker) shorten() {
+// shrinkLength ends the run right after its failure, which changes nothing before the failure. If the run fails after the faults
+// heal, it tries a shorter phase of faults.
+func (s *Shrinker) shrinkLength() {
 	c := s.best.Config.withDefaults()
 	c.Nodes, c.Clients = s.best.Config.Nodes, s.best.Config.Clients
 	if s.best.At < c.Length {
 		c.Length = s.best.At.Truncate(time.Millisecond) + time.Millisecond
-		s.try(c)
+		s.tryConfig(c)
 		return
 	}
 	for part := c.Length / 2; part > 100*time.Millisecond; part /= 2 {
 		for c.Length > part && s.left > 0 {
 			shorter := c
 			shorter.Length -= part
-			if !s.try(shorter) {
+			if !s.tryConfig(shorter) {
 				break
 			}
 			c = shorter
@@ -73,13 +71,12 @@ func (s *Shrinker) shorten() {
 	}
 }
 
-// faults leaves out as many of the planned faults as it can: halves first, then
-// smaller and smaller parts.
-func (s *Shrinker) faults() {
+// shrinkFaults removes as many planned faults as possible: halves first, then ever smaller parts.
+func (s *Shrinker) shrinkFaults() {
 	only := s.best.Config.Only
 	if only == nil {
 		only = []int{}
-		_, plan := s.best.Config.plan()
+		_, plan := s.best.Config.faultPlan()
 		for i, p := range plan {
 			if p.at <= s.best.At {
 				only = append(only, i)
@@ -90,7 +87,7 @@ func (s *Shrinker) faults() {
 		for at := 0; at < len(only) && s.left > 0; {
 			c := s.best.Config
 			c.Only = append(append([]int{}, only[:at]...), only[min(at+size, len(only)):]...)
-			if s.try(c) {
+			if s.tryConfig(c) {
 				only = c.Only
 			} else {
 				at += size
@@ -99,42 +96,42 @@ func (s *Shrinker) faults() {
 	}
 }
 
-func (s *Shrinker) clients() {
+func (s *Shrinker) shrinkClients() {
 	for n := 1; n < s.best.Config.withDefaults().Clients; n++ {
 		c := s.best.Config
 		c.Clients = n
-		if s.try(c) {
+		if s.tryConfig(c) {
 			return
 		}
 	}
 }
 
-func (s *Shrinker) nodes() {
+func (s *Shrinker) shrinkNodes() {
 	for n := 1; n < s.best.Config.withDefaults().Nodes; n += 2 {
 		c := s.best.Config
 		c.Nodes = n
-		if s.try(c) {
+		if s.tryConfig(c) {
 			return
 		}
 	}
 }
 
-// programs tries with today's program everywhere.
-func (s *Shrinker) programs() {
+// shrinkVersions tries the run with the current version on all nodes.
+func (s *Shrinker) shrinkVersions() {
 	c := s.best.Config
-	c.Programs = Today
-	s.try(c)
+	c.Versions = AllCurrent
+	s.tryConfig(c)
 }
 
-// work leaves out kinds of work.
-func (s *Shrinker) work() {
-	set, _ := s.best.Config.plan()
+// shrinkWork tries the run with fewer workloads.
+func (s *Shrinker) shrinkWork() {
+	set, _ := s.best.Config.faultPlan()
 	left := set.work
 	for k := Work(1); k < works; k <<= 1 {
 		if left&k != 0 && left != k {
 			c := s.best.Config
 			c.Work = left &^ k
-			if s.try(c) {
+			if s.tryConfig(c) {
 				left = c.Work
 			}
 		}

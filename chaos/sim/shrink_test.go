@@ -52,8 +52,8 @@ func TestShrinkKeepsTheProperty(t *testing.T) {
 // TestShorterIsTheSame: cutting a run short changes nothing before the cut, which
 // shrinking relies on.
 func TestShorterIsTheSame(t *testing.T) {
-	long := newPlan(pcg(3), newSetting(pcg(4), Config{}), time.Minute)
-	short := newPlan(pcg(3), newSetting(pcg(4), Config{}), 20*time.Second)
+	long := newPlan(pcg(3), newRunSettings(pcg(4), Config{}), time.Minute)
+	short := newPlan(pcg(3), newRunSettings(pcg(4), Config{}), 20*time.Second)
 	if len(short) == 0 || len(short) >= len(long) || !slices.Equal(short, long[:len(short)]) {
 		t.Errorf("%d faults of a short run, %d of a long one", len(short), len(long))
 	}

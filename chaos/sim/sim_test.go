@@ -44,13 +44,13 @@ func TestSeeds(t *testing.T) {
 func TestOneDownOrSlow(t *testing.T) {
 	var all Tally
 	for s := *from; s < *from+max(10, uint64(*seeds)/4); s++ {
-		r, err := Run(Config{Seed: s, Work: Ailing})
+		r, err := Run(Config{Seed: s, Work: Degradation})
 		if err != nil {
 			t.Fatalf("%v", err)
 		}
 		all.Add(&r.Tally)
 	}
-	for _, s := range []coverage.Situation{oneDown, slowFollower, slowLeader, hoardEnded, carelessAsked} {
+	for _, s := range []coverage.Situation{oneDown, slowFollower, slowLeader, largeSessionEnded, noisyTenantMeasured} {
 		if all.Situations[s] == 0 {
 			t.Errorf("it never happened: %v", s)
 		}
@@ -59,7 +59,7 @@ func TestOneDownOrSlow(t *testing.T) {
 
 // TestReplay: the same seed gives the same run, to the last event.
 func TestReplay(t *testing.T) {
-	for _, cfg := range []Config{{Seed: 42}, {Seed: 45, Work: Watching}, {Seed: 46, Work: Rights}} {
+	for _, cfg := range []Config{{Seed: 42}, {Seed: 45, Work: Watching}, {Seed: 46, Work: Auth}} {
 		a, err := Run(cfg)
 		if err != nil {
 			t.Fatal(err)
@@ -79,7 +79,7 @@ func TestReplay(t *testing.T) {
 func TestDamaged(t *testing.T) {
 	var sum Tally
 	for seed := range uint64(10) {
-		r, err := Run(Config{Seed: seed + 1, Work: Damaged})
+		r, err := Run(Config{Seed: seed + 1, Work: Corruption})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -98,13 +98,13 @@ func TestDamaged(t *testing.T) {
 func TestKeeping(t *testing.T) {
 	var all Tally
 	for s := *from; s < *from+max(5, uint64(*seeds)/8); s++ {
-		r, err := Run(Config{Seed: s, Work: Keeping, Programs: Today, Pace: 1})
+		r, err := Run(Config{Seed: s, Work: Caching, Versions: AllCurrent, Pace: 1})
 		if err != nil {
 			t.Fatal(err)
 		}
 		all.Add(&r.Tally)
 	}
-	for _, s := range []coverage.Situation{keptAgain, keptAsked, invariants.TryQueuedBehindCachedLock, invariants.GraceEnded, invariants.AnyOfGrantedAfterWaiting} {
+	for _, s := range []coverage.Situation{cachedLockReused, cachedLockReturned, invariants.TryQueuedBehindCachedLock, invariants.GraceEnded, invariants.AnyOfGrantedAfterWaiting} {
 		if all.Situations[s] == 0 {
 			t.Errorf("it never happened: %v", s)
 		}

@@ -26,8 +26,8 @@ type lagCheck struct {
 	waited  time.Duration // how long the subscriber's node has lacked that entry
 }
 
-// observe takes the last entry of the subscriber's node, the last entry of any node, and the time since the last call.
-func (c *lagCheck) observe(applied, newest uint64, elapsed time.Duration) error {
+// checkLag checks a subscriber, given the last entry of its node, the last entry of any node, and the time since the previous call.
+func (c *lagCheck) checkLag(applied, newest uint64, elapsed time.Duration) error {
 	if applied >= c.awaited {
 		*c = lagCheck{awaited: newest}
 		return nil
@@ -45,8 +45,8 @@ type subscribers struct {
 	checkedAt time.Duration
 }
 
-// add registers a call that has arrived.
-func (s *subscribers) add(c *call) {
+// addCall registers a call that has arrived.
+func (s *subscribers) addCall(c *call) {
 	switch c.op.(type) {
 	case *machine.Acquire, *machine.Campaign:
 		if c.stream == nil {
@@ -79,7 +79,7 @@ func (s *server) checkSubscribers() {
 	subs.checkedAt = w.now
 	applied, _ := s.n.cell.Applied()
 	check := func(lag *lagCheck, c *client, what string) {
-		if err := lag.observe(applied, w.witness.index, elapsed); err != nil {
+		if err := lag.checkLag(applied, w.witness.index, elapsed); err != nil {
 			w.fail(NotStale, "node %v keeps a %s of client %d: %v", s.n.id, what, c.id, err)
 		}
 	}
@@ -104,7 +104,7 @@ func (s *server) hasSessionOn(st *stream) bool {
 	return st.c.session != 0 && s.attached[st.c.session] == st
 }
 
-// watchUntilEvicted starts a watch on a node for a time. Unlike a viewer, its client never moves by itself.
+// watchUntilEvicted watches one node for a while. Unlike a watchClient, the client never switches nodes by itself.
 func (c *client) watchUntilEvicted(n *node, d time.Duration, frontend bool) {
 	st := c.dial(n, func(*api.Response) {})
 	st.Local = frontend

@@ -24,7 +24,7 @@ func TestLagCheck(t *testing.T) {
 		var err error
 		for second := uint64(1); second < 60 && err == nil; second++ {
 			applied, newest := history.entries(second)
-			err = check.observe(applied, newest, time.Second)
+			err = check.checkLag(applied, newest, time.Second)
 		}
 		if (err != nil) != history.rejected || (err != nil && !strings.Contains(fmt.Sprint(err), "has lacked entry")) {
 			t.Errorf("%s: got %v, want a rejection: %t", history.name, err, history.rejected)
@@ -45,10 +45,10 @@ func TestCutOffNodeEvictsWatchers(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newQuietWith(t, Config{Seed: 1, Clients: 1, Work: Keys})
-			w.until(t, "the first entries", 10*time.Second, func() bool { return w.leader() != nil && w.witness.index > 10 })
-			n := w.leader()
+			w.until(t, "the first entries", 10*time.Second, func() bool { return w.currentLeader() != nil && w.witness.index > 10 })
+			n := w.currentLeader()
 			for _, other := range w.nodes {
-				if !c.leader && other != w.leader() {
+				if !c.leader && other != w.currentLeader() {
 					n = other
 				}
 			}
@@ -56,7 +56,7 @@ func TestCutOffNodeEvictsWatchers(t *testing.T) {
 			w.clients[0].watchUntilEvicted(n, d, false)
 			w.clients[0].watchUntilEvicted(n, d, true)
 			w.cutOff(n, d, c.in, c.out)
-			w.run(w.now + d) // the checker fails the run if the node keeps a watch
+			w.runUntil(w.now + d) // the checker fails the run if the node keeps a watch
 			if got := w.tally.Situations[watcherEvicted]; got < 2 {
 				t.Errorf("%d watchers were sent away, want 2", got)
 			}
@@ -66,14 +66,14 @@ func TestCutOffNodeEvictsWatchers(t *testing.T) {
 
 func TestLeaderChangeEvictsNoWatcher(t *testing.T) {
 	w := newQuietWith(t, Config{Seed: 1, Clients: 1, Work: Keys})
-	w.until(t, "the first entries", 10*time.Second, func() bool { return w.leader() != nil && w.witness.index > 10 })
+	w.until(t, "the first entries", 10*time.Second, func() bool { return w.currentLeader() != nil && w.witness.index > 10 })
 	for _, n := range w.nodes {
-		if n != w.leader() {
+		if n != w.currentLeader() {
 			w.clients[0].watchUntilEvicted(n, time.Minute, false)
 		}
 	}
-	w.leader().pause(time.Minute) // no connection breaks, so the followers wait for a whole election timeout
-	w.run(w.now + maxLag)
+	w.currentLeader().pause(time.Minute) // no connection breaks, so the followers wait for a whole election timeout
+	w.runUntil(w.now + maxLag)
 	if got := w.tally.Situations[watcherEvicted]; got != 0 {
 		t.Errorf("%d watchers were sent away", got)
 	}

@@ -24,7 +24,7 @@ func TestNamed(t *testing.T) {
 		{fmt.Errorf("open: %w", syscall.EIO), false},
 		{fmt.Errorf("open: %w", syscall.ENOSPC), false},
 	} {
-		if named(x.err) != x.named {
+		if namesCorruptFile(x.err) != x.named {
 			t.Errorf("%v: names the damage: %v", x.err, !x.named)
 		}
 	}
@@ -44,7 +44,7 @@ func TestRefusalWithoutAName(t *testing.T) {
 	} {
 		w := &world{}
 		n := w.newNode()
-		n.hurt, n.wounded = x.damaged, x.damaged
+		n.corruptedSinceStart, n.mayHoldCorruption = x.damaged, x.damaged
 		n.startFailed(x.err)
 		if w.failed == nil || w.failed.Property != Damage {
 			t.Errorf("%s: %v", x.what, w.failed)

@@ -14,22 +14,22 @@ var (
 	readLate    = coverage.Register("request read from a stream that its client had replaced at the same node")
 )
 
-// unreadMost is how many responses may be on their way to a client until its watches fall behind.
-const unreadMost = 8
+// maxUnreadResponses is how many responses may be in flight to a client before its watches fall behind.
+const maxUnreadResponses = 8
 
-// stream is a connection of a client to a node, with both of its ends. As with TCP no message overtakes another, and the
-// loss of one breaks the connection. The node learns late of its end.
+// stream is both ends of a connection from a client to a node. As with TCP, messages stay in order, and a lost message breaks the
+// connection. The node learns of the break late.
 type stream struct {
 	service.Stream
 	c    *client
 	n    *node
-	run  int                 // of the node's process
-	take func(*api.Response) // gets what answers no call
+	run  int                 // the number of the node's process
+	take func(*api.Response) // receives pushed messages
 
 	// The client's end.
 	over    bool             // it is broken, ended or given up
 	greeted bool             // hello was answered
-	early   []*call          // until then
+	early   []*call          // the calls that wait for the response to hello
 	calls   map[uint64]*call // without an answer
 	sent    time.Duration    // when the newest request arrives
 
@@ -40,7 +40,7 @@ type stream struct {
 	latest  time.Duration // when the newest response arrives
 	ended   bool
 	full    bool             // watches wait for room
-	watches map[uint64]*call // that were asked for
+	watches map[uint64]*call // the requested watches
 	running map[uint64]bool  // watches that have started and not ended
 	lag     lagCheck
 	newer   bool // its client has opened another one for its session at this node
@@ -64,7 +64,7 @@ func (c *client) dial(n *node, take func(*api.Response)) *stream {
 	return st
 }
 
-// send sends a call once the node has greeted. A process that ended before never will.
+// send sends a call once the node has responded to the hello message. A process that has exited never responds.
 func (st *stream) send(x *call) {
 	switch {
 	case st.greeted:
@@ -83,18 +83,18 @@ func (st *stream) transmit(x *call) {
 	}
 	st.toNode(func() {
 		if st.newer {
-			st.c.w.sometimes(readLate)
+			st.c.w.cover(readLate)
 		}
-		st.at.accept(x)
+		st.at.acceptCall(x)
 	})
 }
 
 // toNode calls do at the node after all that was sent before.
 func (st *stream) toNode(do func()) {
 	w, n := st.c.w, st.n
-	st.sent = max(st.sent, w.now+w.net.delay())
+	st.sent = max(st.sent, w.now+w.net.randomDelay())
 	w.after(st.sent-w.now, func() {
-		if n.run != st.run || !n.up || st.c.isCut(n.id) || len(n.server.inbox) > most {
+		if n.run != st.run || !n.up || st.c.isCut(n.id) || len(n.server.inbox) > maxQueuedMessages {
 			st.close()
 			st.ended = true
 		}
@@ -110,29 +110,29 @@ func (st *stream) toNode(do func()) {
 	})
 }
 
-// close gives the stream up. What the client has sent still arrives.
+// close abandons the stream. Messages that the client has already sent still arrive.
 func (st *stream) close() {
 	if st.over {
 		return
 	}
 	st.over, st.early, st.calls = true, nil, map[uint64]*call{}
 	w := st.c.w
-	w.after(max(st.sent-w.now, 0)+between(w.net.rng, 0, 2*time.Second), st.leave)
+	w.after(max(st.sent-w.now, 0)+randomDuration(w.net.rng, 0, 2*time.Second), st.detachFromService)
 }
 
-// leave has the service forget the stream.
-func (st *stream) leave() {
-	if st.ended = true; st.at != nil && st.at.runs() {
+// detachFromService makes the service forget the stream.
+func (st *stream) detachFromService() {
+	if st.ended = true; st.at != nil && st.at.isRunning() {
 		st.at.Submit(service.Item{Run: func() { st.at.service.Leave(&st.Stream) }})
 	}
 }
 
 // Push implements [service.Outlet].
 func (st *stream) Push(r *api.Response) {
-	if !st.ended && st.at.runs() {
-		st.judgePush(r)
+	if !st.ended && st.at.isRunning() {
+		st.checkPush(r)
 		if st.running[r.Id] && r.Error.GetCode() == api.Code_NO_LEADER {
-			st.c.w.sometimes(watcherEvicted)
+			st.c.w.cover(watcherEvicted)
 		}
 		st.trackWatches(nil, r)
 		st.queue = append(st.queue, r)
@@ -142,37 +142,37 @@ func (st *stream) Push(r *api.Response) {
 // Write implements [service.Outlet].
 func (st *stream) Write(bool) {
 	w, n, list := st.c.w, st.n, st.queue
-	if len(list) == 0 || !st.at.runs() {
+	if len(list) == 0 || !st.at.isRunning() {
 		return
 	}
 	st.queue = nil
 	st.unread += len(list)
-	st.latest = max(st.latest, w.now+n.lag+n.work+w.net.delay())
+	st.latest = max(st.latest, w.now+n.lag+n.work+w.net.randomDelay())
 	w.after(st.latest-w.now, func() {
 		if st.c.isCut(n.id) || st.run != n.run {
 			st.close()
 			return
 		}
-		st.c.receive(func() { st.read(list) })
+		st.c.receive(func() { st.deliverResponses(list) })
 	})
 }
 
-// read hands the client what has arrived, which makes room at the node.
-func (st *stream) read(list []*api.Response) {
+// deliverResponses passes the arrived responses to the client, which frees buffer space at the node.
+func (st *stream) deliverResponses(list []*api.Response) {
 	for _, r := range list {
 		switch x := st.calls[r.Id]; {
 		case st.over:
 			return
 		case x != nil:
 			delete(st.calls, r.Id)
-			x.finish()
+			x.deliverResponse()
 		case r.Id == 0 && r.Error != nil:
 			st.close()
 		default:
 			st.take(r)
 		}
 	}
-	if st.unread -= len(list); st.full && st.at.runs() {
+	if st.unread -= len(list); st.full && st.at.isRunning() {
 		st.full = false
 		st.at.Submit(service.Item{Run: st.CatchUp})
 	}
@@ -180,24 +180,24 @@ func (st *stream) read(list []*api.Response) {
 
 // End implements [service.Outlet].
 func (st *stream) End(e *api.Error) {
-	if st.ended || !st.at.runs() {
+	if st.ended || !st.at.isRunning() {
 		return
 	}
-	st.c.w.sometimes(streamEnded)
+	st.c.w.cover(streamEnded)
 	if len(st.running) > 0 && e.Code == api.Code_UNAVAILABLE && e.RetryAfterMs != 0 {
-		st.c.w.sometimes(watcherEvicted)
+		st.c.w.cover(watcherEvicted)
 	}
 	if e.Code == api.Code_UNAUTHENTICATED {
-		st.at.judgeBarred(st.c)
+		st.at.checkBlocked(st.c)
 	}
 	st.queue = append(st.queue, &api.Response{Error: e})
 	st.Write(true)
-	st.leave()
+	st.detachFromService()
 }
 
 // Room implements [service.Outlet].
 func (st *stream) Room(int) bool {
-	room := st.unread+len(st.queue) < unreadMost
+	room := st.unread+len(st.queue) < maxUnreadResponses
 	st.full = st.full || !room
 	return room
 }
@@ -208,8 +208,8 @@ func (st *stream) Unwritten() int { return 0 }
 // Holds implements [service.Outlet].
 func (st *stream) Holds(bool) {}
 
-// kinds are the kinds of requests by their names.
-var kinds = func() map[string]*service.Kind {
+// requestKinds maps the name of each kind of request to its description.
+var requestKinds = func() map[string]*service.Kind {
 	byName := map[string]*service.Kind{}
 	for _, k := range service.Kinds() {
 		byName[k.Name] = k
@@ -217,20 +217,20 @@ var kinds = func() map[string]*service.Kind {
 	return byName
 }()
 
-// call is one request until its answer.
+// call is one request, from when it is sent until its response arrives.
 type call struct {
 	service.Call
 	of      *client
 	request any
 	op      machine.Op          // that the request stands for; nil: it is no command
-	judge   func(*api.Response) // is called at the node with an answer that is no refusal; may be nil
+	verify  func(*api.Response) // is called at the node with an answer that is no refusal; may be nil
 	then    func(*api.Response) // is called at the client; may be nil
 	stream  *stream             // nil: it is unary
 
 	// At the node.
 	at       *server
 	allowed  bool   // by what the node knew when the call arrived
-	acked    uint64 // the change of rights that its answer must respect; 0: it may be stale
+	acked    uint64 // the permission change that the response must respect; 0 for a stale read
 	over     bool
 	answer   *api.Response
 	revision uint64 // of the node when it answered
@@ -239,14 +239,16 @@ type call struct {
 
 func (c *client) newCall(kind string, request any, then func(*api.Response)) *call {
 	c.calls++
-	return &call{Call: service.Call{Kind: kinds[kind], ID: c.calls}, of: c, request: request, then: then}
+	return &call{Call: service.Call{Kind: requestKinds[kind], ID: c.calls}, of: c, request: request, then: then}
 }
 
-// unary sends a call to a node on a connection of its own.
-func (c *client) unary(n *node, x *call) { c.reach(n, func(n *node) { n.server.accept(x) }) }
+// sendUnary sends a call to a node over a separate connection.
+func (c *client) sendUnary(n *node, x *call) {
+	c.sendToNode(n, func(n *node) { n.server.acceptCall(x) })
+}
 
-// finish hands the answer to the client.
-func (c *call) finish() {
+// deliverResponse passes the response to the client.
+func (c *call) deliverResponse() {
 	if c.then != nil {
 		c.then(c.answer)
 	}
@@ -254,12 +256,12 @@ func (c *call) finish() {
 
 // Deliver implements [service.Client].
 func (c *call) Deliver(r *api.Response) {
-	if !c.Finish(0) || !c.at.runs() || c.stream != nil && c.stream.ended {
+	if !c.Finish(0) || !c.at.isRunning() || c.stream != nil && c.stream.ended {
 		return
 	}
 	r.Id = c.ID
 	c.answer, c.revision = r, c.at.n.cell.Machine().Store().Revision()
-	c.judgeAnswer(r)
+	c.checkResponse(r)
 	if c.stream == nil {
 		c.at.answers = append(c.at.answers, c)
 	} else {

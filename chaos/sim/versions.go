@@ -11,137 +11,136 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// program is what a node's process runs.
-type program uint8
+// version is the version of Conch that a node's process runs.
+type version uint8
 
 const (
-	todays program = iota
-	held           // today's, which an operator holds at the level of the release
-	old            // the release of the run: it ends at an entry above its level, and the first one announces none
+	currentVersion  version = iota
+	pinnedVersion           // the current version, pinned to the release's level
+	releasedVersion         // exits at an entry above its level; the first release announces no level
 )
 
-var programNames = [...]string{"today's program", "today's program, held at the level of the release", "the released program"}
+var versionNames = [...]string{"today's program", "today's program, held at the level of the release", "the released program"}
 
-// String names the program.
-func (p program) String() string { return programNames[p] }
+// String returns the version's description.
+func (p version) String() string { return versionNames[p] }
 
-// knows is the highest level of a cell that the node's program can serve.
-func (n *node) knows() machine.Level {
-	if n.program == old {
-		return n.w.set.release
+// maxSupportedLevel returns the highest feature level that the node's version supports.
+func (n *node) maxSupportedLevel() machine.Level {
+	if n.version == releasedVersion {
+		return n.w.settings.release
 	}
 	return machine.Newest
 }
 
-// most is the highest level to which it lets the cell rise; 0: all that it knows.
-func (n *node) most() machine.Level {
-	if n.program == todays {
+// levelLimit returns the highest level to which the node lets the cell rise, or 0 for no limit.
+func (n *node) levelLimit() machine.Level {
+	if n.version == currentVersion {
 		return 0
 	}
-	return n.w.set.release
+	return n.w.settings.release
 }
 
-// announces reports whether the program tells others the levels that it knows.
-func (n *node) announces() bool { return n.program != old || n.w.set.release > machine.Released }
+// announcesLevels reports whether the node's version tells its peers which levels it supports.
+func (n *node) announcesLevels() bool {
+	return n.version != releasedVersion || n.w.settings.release > machine.Released
+}
 
-// Programs says which programs the nodes of a cell run until everything heals. From
-// then on all run today's.
-type Programs uint8
+// VersionMix says which versions the nodes run until the faults heal. After that, all nodes run the current version.
+type VersionMix uint8
 
-// The ways of a cell with its programs.
+// The version mixes.
 const (
-	Today   Programs = iota + 1 // all run today's, always
-	Stepped                     // all begin with today's, and some are stepped back for a while
-	Rolling                     // most begin with an older one, and are upgraded one after the other, with steps back
-	Mixed                       // each start draws one
+	AllCurrent     VersionMix = iota + 1 // all nodes always run the current version
+	Rollbacks                            // all nodes start with the current version, and some roll back for a while
+	RollingUpgrade                       // most nodes start with an older version and are upgraded in turn, with rollbacks
+	RandomVersions                       // each process start chooses a random version
 
-	ways
+	versionMixCount
 )
 
-var waysNames = [ways]string{Today: "today", Stepped: "stepped", Rolling: "rolling", Mixed: "mixed"}
+var versionMixNames = [versionMixCount]string{AllCurrent: "today", Rollbacks: "stepped", RollingUpgrade: "rolling", RandomVersions: "mixed"}
 
-// String is the word for it, as [Parse] reads it.
-func (p Programs) String() string { return waysNames[p] }
+// String returns the name that [Parse] accepts.
+func (p VersionMix) String() string { return versionMixNames[p] }
 
-func parsePrograms(s string) (Programs, error) {
-	for p := Today; p < ways; p++ {
+func parseVersionMix(s string) (VersionMix, error) {
+	for p := AllCurrent; p < versionMixCount; p++ {
 		if p.String() == s {
 			return p, nil
 		}
 	}
-	return 0, fmt.Errorf("programs %q: known are %v", s, waysNames[Today:])
+	return 0, fmt.Errorf("programs %q: known are %v", s, versionMixNames[AllCurrent:])
 }
 
-// drawPrograms draws the way of a cell, and how long a node runs an older program in
-// it, on average.
-func drawPrograms(rng *rand.Rand) (p Programs, upgrade time.Duration) {
-	p = [...]Programs{Today, Today, Stepped, Rolling, Rolling, Rolling, Mixed, Mixed}[rng.IntN(8)]
+// randomVersionMix chooses the version mix, and the average time for which a node runs an older version.
+func randomVersionMix(rng *rand.Rand) (p VersionMix, upgrade time.Duration) {
+	p = [...]VersionMix{AllCurrent, AllCurrent, Rollbacks, RollingUpgrade, RollingUpgrade, RollingUpgrade, RandomVersions, RandomVersions}[rng.IntN(8)]
 	return p, time.Duration(float64(200*time.Millisecond) * math.Pow(50, rng.Float64()))
 }
 
-// choose draws the program of the next process.
-func (n *node) choose() program {
-	older := func() program {
-		if n.programs.IntN(3) == 0 {
-			return held
+// chooseVersion chooses the version of the node's next process.
+func (n *node) chooseVersion() version {
+	older := func() version {
+		if n.versionRNG.IntN(3) == 0 {
+			return pinnedVersion
 		}
-		return old
+		return releasedVersion
 	}
-	first, chance := n.boot == 0, n.programs.IntN(4)
-	switch way := n.w.set.programs; {
-	case n.w.healed != 0 || n.stranded || way == Today || way == Stepped && first:
-		return todays
-	case way == Rolling && first && chance == 0, way == Mixed && chance == 0:
-		return todays
-	case first, way == Mixed && chance == 1:
+	first, chance := n.boot == 0, n.versionRNG.IntN(4)
+	switch way := n.w.settings.versions; {
+	case n.w.healed != 0 || n.incompatible || way == AllCurrent || way == Rollbacks && first:
+		return currentVersion
+	case way == RollingUpgrade && first && chance == 0, way == RandomVersions && chance == 0:
+		return currentVersion
+	case first, way == RandomVersions && chance == 1:
 		return older()
-	case way != Mixed && n.program == todays && chance == 0:
-		n.w.sometimes(steppedBack)
+	case way != RandomVersions && n.version == currentVersion && chance == 0:
+		n.w.cover(steppedBack)
 		return older()
 	}
-	return n.program
+	return n.version
 }
 
-// openDir opens the node's data directory as its program does. When the directory refuses
-// the released program, today's is started instead, as an operator would.
+// openDir opens the data directory as the node's version would. If the directory rejects the released version, the current version
+// is started instead, as an operator would do.
 func (n *node) openDir() (*raftnode.Host, error) {
 	for {
 		h, err := raftnode.NewHost(raftnode.HostConfig{
-			Identity: raftnode.Identity{Cluster: clusterID, Node: n.id, Name: member(n.id).Name},
-			Dir:      "data", FS: n.fs, Level: int(n.knows()), Seed: 1,
-			Transport: func(raftnode.Identity, raftnode.Receiver) (raftnode.Transport, error) { return unused{}, nil },
+			Identity: raftnode.Identity{Cluster: clusterID, Node: n.id, Name: memberOf(n.id).Name},
+			Dir:      "data", FS: n.fs, Level: int(n.maxSupportedLevel()), Seed: 1,
+			Transport: func(raftnode.Identity, raftnode.Receiver) (raftnode.Transport, error) { return nopTransport{}, nil },
 		})
-		if !errors.Is(err, raftnode.ErrOldProgram) || n.program != old {
+		if !errors.Is(err, raftnode.ErrOldProgram) || n.version != releasedVersion {
 			return h, err
 		}
 		n.w.logf("node %v: %v", n.id, err)
-		n.w.sometimes(directoryRefused)
-		n.program = todays
+		n.w.cover(directoryRefused)
+		n.version = currentVersion
 	}
 }
 
-// unused is the transport of a host that has none: messages go through the network
-// that is simulated.
-type unused struct{ raftnode.Transport }
+// nopTransport is a placeholder transport for a host whose messages go through the simulated network.
+type nopTransport struct{ raftnode.Transport }
 
-func (unused) SetPeers(map[raftnode.NodeID][]string) {}
-func (unused) Close() error                          { return nil }
+func (nopTransport) SetPeers(map[raftnode.NodeID][]string) {}
+func (nopTransport) Close() error                          { return nil }
 
-// raiseFloor has the data directory refuse older programs, beside the turns.
+// raiseFloor writes the data directory's minimum level in the background, so that the directory rejects older versions.
 func (n *node) raiseFloor(l machine.Level) {
-	n.background(func() {
+	n.runInBackground(func() {
 		run := n.run
-		n.flooring = true
+		n.writingFloor = true
 		err := n.host.RaiseFloor(int(l))
-		n.flooring = false
+		n.writingFloor = false
 		if n.run != run {
-			n.w.sometimes(crashedAtFloor)
+			n.w.cover(crashedAtFloor)
 			return
 		}
 		n.calls = append(n.calls, func() {
 			if err != nil {
 				n.w.logf("node %v: %v", n.id, err)
-				n.w.sometimes(floorFailed)
+				n.w.cover(floorFailed)
 				n.cell.NotFloored()
 				return
 			}
@@ -150,65 +149,65 @@ func (n *node) raiseFloor(l machine.Level) {
 	})
 }
 
-// members are those of the cell as the node knows them at this moment.
-func (n *node) members() (members []raftnode.NodeID, changing bool) {
+// currentMembers returns the cell's members as the node currently knows them.
+func (n *node) currentMembers() (members []raftnode.NodeID, changing bool) {
 	if n.replica == nil {
 		return nil, true
 	}
 	return n.replica.Members()
 }
 
-// upgradeLater has a node that runs an older program upgraded after a while.
+// upgradeLater schedules the upgrade of a node that runs an older version.
 func (n *node) upgradeLater() {
-	if n.program == todays || n.w.set.programs == Mixed {
+	if n.version == currentVersion || n.w.settings.versions == RandomVersions {
 		return
 	}
 	run := n.run
-	n.w.after(time.Duration(n.programs.ExpFloat64()*float64(n.w.set.upgrade)), func() {
+	n.w.after(time.Duration(n.versionRNG.ExpFloat64()*float64(n.w.settings.upgrade)), func() {
 		if n.run == run && n.up && !n.retired && n.w.healed == 0 {
-			n.upgrade(between(n.programs, 10*time.Millisecond, 500*time.Millisecond))
+			n.upgrade(randomDuration(n.versionRNG, 10*time.Millisecond, 500*time.Millisecond))
 		}
 	})
 }
 
-// upgrade ends the node's process, and starts today's program in its place.
+// upgrade stops the node's process, and starts the current version.
 func (n *node) upgrade(pause time.Duration) {
-	n.w.logf("node %v is upgraded from %v", n.id, n.program)
-	n.w.sometimes(upgraded)
+	n.w.logf("node %v is upgraded from %v", n.id, n.version)
+	n.w.cover(upgraded)
 	n.stop()
-	n.missed()
-	n.program, n.chosen = todays, true
+	n.notifyPeersOfExit()
+	n.version, n.chosen = currentVersion, true
 	n.w.after(pause, n.start)
 }
 
-// mayJoin reports whether the node can join a cell at a level. If not, it first gets today's program, or a floor on disk
-// that excludes older ones.
+// mayJoin reports whether the node can join a cell at a level. If not, the node is first upgraded, or its data directory is made to
+// reject older versions.
 func (n *node) mayJoin(l machine.Level) bool {
 	switch {
 	case l <= machine.Released:
 		return true
 	case !n.up:
-	case n.knows() < l:
+	case n.maxSupportedLevel() < l:
 		n.upgrade(0)
 	case n.host.Floor() < int(l):
 		n.raiseFloor(l)
 	default:
-		n.w.sometimes(joinedAbove)
+		n.w.cover(joinedAbove)
 		return true
 	}
 	return false
 }
 
-// errStranded ends the released program at what it does not know.
-var errStranded = errors.New("the release does not know that level")
+// errUnsupportedLevel stops the released version at an entry or state that it does not support.
+var errUnsupportedLevel = errors.New("the release does not know that level")
 
-// understands returns an error when the node's program does not know the level of an
-// entry, or of the state at it. The process ends then, and today's program is started.
-func (n *node) understands(l machine.Level, index uint64) error {
-	if l <= n.knows() {
+// checkLevelSupported returns an error if the node's version does not support the level of an entry or state. The process then
+// exits, and the current version is started.
+func (n *node) checkLevelSupported(l machine.Level, index uint64) error {
+	if l <= n.maxSupportedLevel() {
 		return nil
 	}
-	n.stranded = true
-	n.w.witness.levels.stranded(n.id, index)
-	return fmt.Errorf("%w: %d, at entry %d", errStranded, l, index)
+	n.incompatible = true
+	n.w.witness.levels.recordIncompatible(n.id, index)
+	return fmt.Errorf("%w: %d, at entry %d", errUnsupportedLevel, l, index)
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// Clients and judges think in commands and replies. This file turns them into the messages of the contract and back.
+// Clients and checkers work with commands and replies. This file converts between those and the protocol's messages.
 
 // requestOf returns the request for a command, and the name of its kind.
 func requestOf(op machine.Op) (kind string, request any) {
@@ -90,8 +90,8 @@ func opsOf(ops []store.Op) (list []*api.Op) {
 	return list
 }
 
-// replyOf reads the answer to a command. An error means that the client has to ask again. A refusal has no revision on the
-// wire, and gets that of the node that gave it.
+// replyOf decodes the response to a command. An error means that the client must retry. A rejection has no revision on the wire, so
+// it gets the revision of the responding node.
 func replyOf(c *call) (p machine.Reply, err error) {
 	switch e := c.answer.Error; e.GetCode() {
 	case api.Code_OK:

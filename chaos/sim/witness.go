@@ -28,13 +28,13 @@ type witness struct {
 	checked uint64            // the number of client operations that were checked
 	matched uint64            // the number of entries after which the released state machines had the same state
 
-	log       logCheck
-	raft      raftCheck
-	snapshots snapshotCheck
-	floor     floorCheck
-	levels    levelCheck
-	events    []store.Event // the changes that clients can watch, in runs with Watching
-	owed      uint64        // the revision up to which watchers must have received all changes by the end of the run
+	log              logCheck
+	raft             raftCheck
+	snapshots        snapshotCheck
+	realTime         realTimeCheck
+	levels           levelCheck
+	events           []store.Event // the changes that clients can watch, in runs with Watching
+	requiredRevision uint64        // the revision up to which watchers must have received all changes by the end of the run
 
 	byNonce map[sessions.Nonce]*openRequest
 	stable  time.Duration // when the newest leader was elected, or the faults healed
@@ -42,16 +42,16 @@ type witness struct {
 }
 
 func newWitness(w *world) *witness {
-	m := machine.New(w.set.limits)
+	m := machine.New(w.settings.limits)
 	return &witness{
 		checkers:  newCheckers(w, m.Level()),
 		w:         w,
 		machine:   m,
-		release:   released.New(w.set.limits),
+		release:   released.New(w.settings.limits),
 		chains:    []uint64{0},
 		raft:      newRaftCheck(),
 		snapshots: snapshotCheck{map[uint64]uint64{}},
-		floor:     floorCheck{newest: 1},
+		realTime:  realTimeCheck{newest: 1},
 		byNonce:   map[sessions.Nonce]*openRequest{},
 	}
 }
@@ -61,49 +61,49 @@ func (x *witness) close() {
 	x.release.Close()
 }
 
-// apply takes an entry that a node is about to apply.
-func (x *witness) apply(n *node, e raftnode.Entry) {
+// observeEntry is called for each entry that a node is about to apply.
+func (x *witness) observeEntry(n *node, e raftnode.Entry) {
 	sum := crc64.Update(e.Term, crc, e.Data)
-	first, err := x.log.apply(n.id, e.Index, e.Term, sum)
+	first, err := x.log.checkEntry(n.id, e.Index, e.Term, sum)
 	x.w.check(Equal, err)
 	if !first || err != nil {
 		return
 	}
 	if x.index == 0 {
-		x.begin()
+		x.restoreInitialState()
 	}
-	x.w.mix(sum)
-	x.step(e)
+	x.w.addToTrace(sum)
+	x.applyAndCheck(e)
 }
 
-// begin applies the snapshot with which every group begins.
-func (x *witness) begin() {
+// restoreInitialState applies the snapshot with which every group begins.
+func (x *witness) restoreInitialState() {
 	x.index = 1
 	x.chains = append(x.chains, 0)
 	x.w.check(Harness, x.machine.Restore(emptyReader{}, 1, 1))
 	x.w.check(Harness, x.release.Restore(nil, 1, 1))
 }
 
-// step applies a new entry, and checks the result.
-func (x *witness) step(e raftnode.Entry) {
+// applyAndCheck applies a new entry, and checks the result.
+func (x *witness) applyAndCheck(e raftnode.Entry) {
 	x.index = e.Index
-	commands := x.decode(e.Data)
+	commands := x.decodeCommands(e.Data)
 	rises := len(e.Data) > 0 && machine.Level(e.Data[0]) > x.machine.Level()
 	if rises {
-		x.featureLevel.PrepareRise(x.machine, maps.Keys(x.lives.sessions))
+		x.featureLevel.PrepareRise(x.machine, maps.Keys(x.lifetimes.sessions))
 		x.w.check(AsReleased, x.release.Rise(machine.Level(e.Data[0]), x.machine))
 	}
 	x.machine.Begin()
 	x.w.check(Harness, x.machine.Apply(e.Index, e.Term, e.Data))
 	out := x.machine.Commit()
-	x.chains = append(x.chains, x.digest(x.machine))
+	x.chains = append(x.chains, x.stateChecksum(x.machine))
 	x.checked += uint64(len(out.Results))
 	x.matchRelease(e.Data, out)
 	if rises {
 		x.w.logf("the cell rises to level %d", x.machine.Level())
-		x.w.sometimes(levelRose)
+		x.w.cover(levelRose)
 		if x.w.healed == 0 {
-			x.w.sometimes(levelRoseEarly)
+			x.w.cover(levelRoseEarly)
 		}
 		x.w.check(Invariants, x.machine.Check())
 	}
@@ -120,7 +120,7 @@ func (x *witness) runCheckers(e *invariants.AppliedEntry) {
 		x.w.check(c.property, c.checker.Check(e))
 	}
 	for _, s := range e.Situations {
-		x.w.sometimes(s)
+		x.w.cover(s)
 	}
 }
 
@@ -128,10 +128,10 @@ func (x *witness) runCheckers(e *invariants.AppliedEntry) {
 func (x *witness) recordChanges(changes []store.Event) {
 	for _, e := range changes {
 		if e.Space == store.Keys && e.Record.Key == jobKey {
-			x.w.jobs.recorded(e.Record.Value)
+			x.w.jobs.checkRecordedRun(e.Record.Value)
 		}
 		watchable := e.Space == store.Keys || e.Space == store.Locks || e.Space == store.Elections
-		if watchable && x.w.set.work&Watching != 0 {
+		if watchable && x.w.settings.work&Watching != 0 {
 			x.events = append(x.events, e)
 		}
 	}
@@ -153,8 +153,8 @@ func (x *witness) matchRelease(data []byte, out machine.Output) {
 	x.matched++
 }
 
-// decode reads the commands of an entry.
-func (x *witness) decode(data []byte) (decoded []invariants.Command) {
+// decodeCommands reads the commands of an entry.
+func (x *witness) decodeCommands(data []byte) (decoded []invariants.Command) {
 	if len(data) == 0 {
 		return nil
 	}
@@ -180,8 +180,8 @@ func (x *witness) decode(data []byte) (decoded []invariants.Command) {
 	return decoded
 }
 
-// digest is a fast checksum of a state and of all entries before it.
-func (x *witness) digest(m *machine.Machine) uint64 {
+// stateChecksum returns a cheap checksum of a state and of all entries that led to the state.
+func (x *witness) stateChecksum(m *machine.Machine) uint64 {
 	h := m.Chain()
 	for _, v := range [...]uint64{uint64(m.Level()), m.Life(), uint64(m.Now()), uint64(m.Token()), m.Store().Revision(), uint64(m.Sessions().Len()), uint64(m.Locks().Waiting()), uint64(m.Elections().Waiting()), uint64(m.Store().Bytes())} {
 		h = h*0x100000001b3 ^ v
@@ -189,10 +189,10 @@ func (x *witness) digest(m *machine.Machine) uint64 {
 	return h
 }
 
-// compare compares a node's state with the witness's at the same index.
-func (x *witness) compare(n *node) {
+// compareState compares a node's state with the witness's at the same index.
+func (x *witness) compareState(n *node) {
 	index, _ := n.cell.Applied()
-	if index < uint64(len(x.chains)) && index > 1 && x.digest(n.cell.Machine()) != x.chains[index] {
+	if index < uint64(len(x.chains)) && index > 1 && x.stateChecksum(n.cell.Machine()) != x.chains[index] {
 		x.w.fail(Equal, "node %v differs from the others at entry %d", n.id, index)
 	}
 	if index%512 == 0 && index == x.index && n.cell.Machine().Store().Hash() != x.machine.Store().Hash() {
@@ -200,12 +200,12 @@ func (x *witness) compare(n *node) {
 	}
 }
 
-// restored judges the state that a node has loaded from a snapshot.
-func (x *witness) restored(n *node, index uint64) {
+// checkRestoredState checks the state that a node has loaded from a snapshot.
+func (x *witness) checkRestoredState(n *node, index uint64) {
 	if index <= 1 {
 		return
 	}
-	x.compare(n)
+	x.compareState(n)
 	s := n.cell.Snapshot()
 	defer s.Close()
 	if x.piece == nil {
@@ -217,26 +217,26 @@ func (x *witness) restored(n *node, index uint64) {
 		piece, done = s.Next(x.piece)
 		sum = crc64.Update(sum, crc, piece)
 	}
-	x.w.check(Snapshots, x.snapshots.taken(n.id, index, sum))
+	x.w.check(Snapshots, x.snapshots.checkSnapshot(n.id, index, sum))
 }
 
-// installed notes that a leader's snapshot has replaced the state of a node.
-func (x *witness) installed(n *node) {
-	n.begun = true
-	x.w.sometimes(snapshotInstalled)
+// recordSnapshotInstall notes that a leader's snapshot has replaced the state of a node.
+func (x *witness) recordSnapshotInstall(n *node) {
+	n.hasHadData = true
+	x.w.cover(snapshotInstalled)
 	if m := n.cell.Machine(); m.Locks().Waiting() > 0 {
-		x.w.sometimes(snapshotInstalledHeld)
+		x.w.cover(snapshotInstalledHeld)
 	}
 }
 
-// lead judges a node that begins to lead.
-func (x *witness) lead(n *node, term uint64) {
-	x.w.check(Raft, x.raft.lead(n.id, term))
+// checkNewLeader checks a node that has become the leader.
+func (x *witness) checkNewLeader(n *node, term uint64) {
+	x.w.check(Raft, x.raft.checkLeader(n.id, term))
 	applied, _ := n.cell.Applied()
-	x.w.check(Durable, complete(&x.log, n.id, term, applied))
+	x.w.check(Durable, checkLeaderCompleteness(&x.log, n.id, term, applied))
 	x.stable = x.w.now
 	if p := x.w.probe; p != nil {
-		p.elected(term)
+		p.recordElection(term)
 	}
 }
 
@@ -250,14 +250,14 @@ func (x *witness) checkLeaderGrant(c *client, g *machine.ClaimState) {
 		x.w.fail(Leaders, "client %d %v", c.id, err)
 	}
 	if g.Predecessor.Ended == locks.Transferred {
-		x.w.sometimes(handedOver)
+		x.w.cover(handedOver)
 	}
 }
 
 // checkTenureToken checks the token of a tenure that a client starts. It skips elections and the breakable lock, whose clients
 // may not know that they have lost their grant.
 func (x *witness) checkTenureToken(b *belief) {
-	if b.election == "" && !breakable(b.items) {
-		x.w.check(Tokens, x.tokens.CheckTenure(b.items, b.newest()))
+	if b.election == "" && !isBreakable(b.items) {
+		x.w.check(Tokens, x.tokens.CheckTenure(b.items, b.newestToken()))
 	}
 }

@@ -11,68 +11,68 @@ import (
 	"github.com/conch-lock/conch/chaos/sim/coverage"
 )
 
-// world is everything in a run.
+// world holds all state of one run.
 type world struct {
-	cfg    Config
-	set    setting
-	now    time.Duration
-	queue  queue
-	events uint64
-	trace  uint64
-	tally  Tally
-	failed *Violation
+	cfg      Config
+	settings runSettings
+	now      time.Duration
+	queue    eventQueue
+	events   uint64
+	trace    uint64
+	tally    Tally
+	failed   *Violation
 
 	net      network
 	nodes    []*node // in the order in which they were made
 	operator *operator
 	clients  []*client
 	witness  *witness
-	plan     []planned
+	plan     []plannedFault
 
-	healed time.Duration // when all faults ended; 0: they go on
-	probe  *probe        // since then
-	ailing *ailing       // nil in most runs
-	backup *backup       // nil until there is one
-	jobs   *jobs         // nil in some runs
+	healed   time.Duration // when all faults ended; 0: they go on
+	probe    *probe        // nil until the faults heal
+	degraded *degradedRun  // nil in most runs
+	backup   *backup       // nil until there is one
+	jobs     *jobs         // nil in some runs
 }
 
 // after calls do later.
-func (w *world) after(d time.Duration, do func()) { w.later(d, action(do)) }
+func (w *world) after(d time.Duration, do func()) { w.later(d, funcAction(do)) }
 
-func (w *world) later(d time.Duration, do happening) {
+func (w *world) later(d time.Duration, do eventAction) {
 	w.events++
 	w.queue.push(event{at: w.now + max(d, 0), seq: w.events, do: do})
 }
 
-// stream is a source of chance for one part of the world, so that its draws do not change those of the others.
-func (w *world) stream(what, which uint64) *rand.Rand {
+// newRNG returns a separate random source for one component, so that its draws do not affect other components.
+func (w *world) newRNG(what, which uint64) *rand.Rand {
 	return rand.New(rand.NewPCG(w.cfg.Seed, what<<32|which))
 }
 
-// The streams.
+// The IDs of the random sources.
 const (
-	streamSetting = iota + 1
-	streamPlan
-	streamNet
-	streamNode
-	streamClient
+	rngSettings = iota + 1
+	rngPlan
+	rngNetwork
+	rngNode
+	rngClient
 	_ // the numbers of the others must not change, or every seed does something else
-	streamOperator
-	streamRaft
-	streamProbe
-	streamProgram
-	streamBackup
-	streamRights
-	streamViewer
-	streamCareless
-	streamJobs
-	streamStays
+	rngOperator
+	rngRaft
+	rngProbe
+	rngVersion
+	rngBackup
+	rngAuth
+	rngWatches
+	rngTenant
+	rngJobs
+	rngIncarnations
 )
 
-// seeded is the source of raft's election jitter during a run.
-type seeded struct{ rng *rand.Rand }
+// seededReader is the source of raft's election jitter during a run.
+type seededReader struct{ rng *rand.Rand }
 
-func (s seeded) Read(p []byte) (int, error) {
+func (s seededReader) Read(p []byte) (int, error) {
 	for i := 0; i < len(p); i += 8 {
 		var b [8]byte
 		binary.LittleEndian.PutUint64(b[:], s.rng.Uint64())
@@ -85,12 +85,12 @@ func (s seeded) Read(p []byte) (int, error) {
 // names faults that are not in the seed's plan. Runs of one process must not overlap: raft draws its election timeouts
 // from crypto/rand.Reader, which Run replaces.
 func Run(cfg Config) (report Report, err error) {
-	if err := cfg.unplanned(); err != nil {
+	if err := cfg.checkFaultsPlanned(); err != nil {
 		return Report{Config: cfg}, err
 	}
 	w := &world{cfg: cfg.withDefaults()}
 	reader := crand.Reader
-	crand.Reader = seeded{w.stream(streamRaft, 0)}
+	crand.Reader = seededReader{w.newRNG(rngRaft, 0)}
 	defer func() {
 		crand.Reader = reader
 		if p := recover(); p != nil {
@@ -100,15 +100,15 @@ func Run(cfg Config) (report Report, err error) {
 		}
 	}()
 
-	w.create()
-	w.run(w.cfg.Length)
-	w.ailing.finish()
+	w.createActors()
+	w.runUntil(w.cfg.Length)
+	w.degraded.checkLatencies()
 	if w.failed == nil {
-		w.heal()
-		for w.now < w.healed+patience && w.failed == nil && w.owes() != "" {
-			w.run(w.now + 500*time.Millisecond)
+		w.healFaults()
+		for w.now < w.healed+recoveryTimeout && w.failed == nil && w.pendingRecovery() != "" {
+			w.runUntil(w.now + 500*time.Millisecond)
 		}
-		w.finish()
+		w.checkFinalState()
 	}
 	for _, n := range w.nodes {
 		n.stop()
@@ -125,13 +125,13 @@ func Run(cfg Config) (report Report, err error) {
 	return r, nil
 }
 
-// create makes the nodes, clients and faults.
-func (w *world) create() {
-	w.set = newSetting(w.stream(streamSetting, 0), w.cfg)
-	w.net = newNetwork(w.stream(streamNet, 0))
-	if w.set.work == Ailing {
-		w.cfg.Length, w.cfg.Clients = ailingLength, ailingClients
-		w.ailing = newAiling(w)
+// createActors makes the nodes, clients and faults.
+func (w *world) createActors() {
+	w.settings = newRunSettings(w.newRNG(rngSettings, 0), w.cfg)
+	w.net = newNetwork(w.newRNG(rngNetwork, 0))
+	if w.settings.work == Degradation {
+		w.cfg.Length, w.cfg.Clients = degradedRunLength, degradedRunClients
+		w.degraded = newDegradedRun(w)
 	}
 	w.witness = newWitness(w)
 	w.operator = newOperator(w)
@@ -139,49 +139,49 @@ func (w *world) create() {
 		w.newNode()
 	}
 	for _, n := range w.nodes {
-		n.founder = true
+		n.initialMember = true
 		n.start()
 	}
 	for i := range w.cfg.Clients {
 		w.clients = append(w.clients, newClient(w, i))
 	}
-	if w.set.work&Crowd != 0 || w.set.work == Ailing && w.set.ailment == hoardEnds {
+	if w.settings.work&Crowd != 0 || w.settings.work == Degradation && w.settings.ailment == largeSessionEnds {
 		w.clients = append(w.clients, newClient(w, w.cfg.Clients))
 		w.clients[w.cfg.Clients].idle = true
 	}
-	if w.set.work&Rights != 0 {
-		newGranter(w)
+	if w.settings.work&Auth != 0 {
+		newAuthAdmin(w)
 	}
-	if w.set.work&Watching != 0 {
+	if w.settings.work&Watching != 0 {
 		for _, c := range w.clients {
-			c.views = newViewer(c)
+			c.watcher = newWatchClient(c)
 		}
 	}
-	w.plan = newPlan(w.stream(streamPlan, 0), w.set, w.cfg.Length)
-	w.schedule()
+	w.plan = newPlan(w.newRNG(rngPlan, 0), w.settings, w.cfg.Length)
+	w.scheduleFaults()
 	backUpLater(w)
 	newJobs(w)
 }
 
-func (w *world) run(until time.Duration) {
+func (w *world) runUntil(until time.Duration) {
 	for w.failed == nil {
-		e, n := w.next(until)
+		e, n := w.nextEvent(until)
 		if e.do == nil && n == nil {
 			break
 		}
 		w.now = e.at
-		w.mix(uint64(e.at) ^ e.seq<<40)
+		w.addToTrace(uint64(e.at) ^ e.seq<<40)
 		if n != nil {
-			n.turn()
+			n.runTurn()
 		} else {
-			e.do.happen()
+			e.do.execute()
 		}
 	}
 	w.now = max(w.now, until)
 }
 
-// mix takes a number into the trace.
-func (w *world) mix(n uint64) {
+// addToTrace mixes a number into the run's trace hash.
+func (w *world) addToTrace(n uint64) {
 	w.trace = (w.trace ^ n) * 0x9e3779b97f4a7c15
 	w.trace ^= w.trace >> 29
 }
@@ -208,11 +208,11 @@ func (w *world) logf(format string, args ...any) {
 	}
 }
 
-// sometimes counts a situation.
-func (w *world) sometimes(s coverage.Situation) { w.tally.Situations[s]++ }
+// cover counts an occurrence of a situation.
+func (w *world) cover(s coverage.Situation) { w.tally.Situations[s]++ }
 
-// leader is the node that leads in the highest term, nil when none does.
-func (w *world) leader() *node {
+// currentLeader returns the leader with the highest term, or nil.
+func (w *world) currentLeader() *node {
 	var best *node
 	var term uint64
 	for _, n := range w.nodes {
@@ -223,6 +223,6 @@ func (w *world) leader() *node {
 	return best
 }
 
-func between(rng *rand.Rand, from, to time.Duration) time.Duration {
+func randomDuration(rng *rand.Rand, from, to time.Duration) time.Duration {
 	return from + time.Duration(rng.Int64N(int64(to-from)+1))
 }

@@ -22,12 +22,12 @@ func newQuiet(t *testing.T, seed uint64) *world {
 func newQuietWith(t *testing.T, cfg Config) *world {
 	t.Helper()
 	cfg.Nodes, cfg.Only = 3, []int{}
-	if cfg.Programs == 0 {
-		cfg.Programs = Today
+	if cfg.Versions == 0 {
+		cfg.Versions = AllCurrent
 	}
 	w := &world{cfg: cfg.withDefaults()}
 	old := crand.Reader
-	crand.Reader = seeded{w.stream(streamRaft, 0)}
+	crand.Reader = seededReader{w.newRNG(rngRaft, 0)}
 	t.Cleanup(func() {
 		for _, n := range w.nodes {
 			n.stop()
@@ -38,14 +38,14 @@ func newQuietWith(t *testing.T, cfg Config) *world {
 			t.Error(w.failed)
 		}
 	})
-	w.create()
+	w.createActors()
 	return w
 }
 
 // until moves a world until a condition holds.
 func (w *world) until(t *testing.T, what string, within time.Duration, holds func() bool) {
 	t.Helper()
-	for end := w.now + within; !holds(); w.run(w.now + time.Millisecond) {
+	for end := w.now + within; !holds(); w.runUntil(w.now + time.Millisecond) {
 		if w.now > end || w.failed != nil {
 			t.Fatalf("%s did not happen within %v: %v", what, within, w.failed)
 		}
@@ -98,19 +98,19 @@ func TestDoubledMessagesShareNothing(t *testing.T) {
 // The operator does not take the time limit of an old request, whose leader has crashed, for the answer to a new one.
 func TestOperatorWaitsForItsAnswer(t *testing.T) {
 	w := newQuiet(t, 2)
-	w.until(t, "a leader", 10*time.Second, func() bool { return w.leader() != nil })
-	o, first := w.operator, w.leader()
+	w.until(t, "a leader", 10*time.Second, func() bool { return w.currentLeader() != nil })
+	o, first := w.operator, w.currentLeader()
 	begun := w.now
-	o.ask(first, raftnode.AddLearner, w.newNode(), nil)
-	w.until(t, "the first answer", 5*time.Second, func() bool { return !o.asking })
+	o.requestChange(first, raftnode.AddLearner, w.newNode(), nil)
+	w.until(t, "the first answer", 5*time.Second, func() bool { return !o.changePending })
 	first.crash("in the test")
-	w.until(t, "another leader", 9*time.Second, func() bool { return w.leader() != nil && w.leader() != first })
-	next := w.leader()
+	w.until(t, "another leader", 9*time.Second, func() bool { return w.currentLeader() != nil && w.currentLeader() != first })
+	next := w.currentLeader()
 	next.paused = begun + time.Minute // it does not answer
-	o.ask(next, raftnode.AddLearner, w.newNode(), nil)
-	w.run(begun + 11*time.Second)
-	if !o.asking || o.doubt {
-		t.Errorf("asking %v, in doubt %v", o.asking, o.doubt)
+	o.requestChange(next, raftnode.AddLearner, w.newNode(), nil)
+	w.runUntil(begun + 11*time.Second)
+	if !o.changePending || o.outcomeUnknown {
+		t.Errorf("asking %v, in doubt %v", o.changePending, o.outcomeUnknown)
 	}
 }
 
@@ -118,16 +118,16 @@ func TestOperatorWaitsForItsAnswer(t *testing.T) {
 // has left.
 func TestOperatorReplacesTheNewNodeToo(t *testing.T) {
 	w := newQuiet(t, 6)
-	w.until(t, "a leader", 10*time.Second, func() bool { return w.leader() != nil })
+	w.until(t, "a leader", 10*time.Second, func() bool { return w.currentLeader() != nil })
 	o, old := w.operator, w.nodes[0]
-	o.goals = []goal{{add: true, remove: old}}
-	w.until(t, "the promotion", 20*time.Second, func() bool { return len(w.voters()) == 4 })
+	o.goals = []membershipGoal{{add: true, remove: old}}
+	w.until(t, "the promotion", 20*time.Second, func() bool { return len(w.knownVoters()) == 4 })
 	next := w.nodes[3]
 	next.stop()
 	next.refused = true
-	o.want(next)
+	o.replaceNode(next)
 	w.until(t, "both replacements", 30*time.Second, func() bool { return len(o.goals) == 0 })
-	if voters := w.voters(); len(voters) != 3 || slices.Contains(voters, old) || slices.Contains(voters, next) {
+	if voters := w.knownVoters(); len(voters) != 3 || slices.Contains(voters, old) || slices.Contains(voters, next) {
 		t.Errorf("%d voters, the old node among them: %v", len(voters), slices.Contains(voters, old))
 	}
 }
@@ -135,16 +135,16 @@ func TestOperatorReplacesTheNewNodeToo(t *testing.T) {
 // The probe finds a healed cell that answers no write.
 func TestProbeFindsACellOfNoUse(t *testing.T) {
 	w := newQuiet(t, 3)
-	w.until(t, "a leader", 10*time.Second, func() bool { return w.leader() != nil })
-	w.run(w.now + 2*time.Second)
+	w.until(t, "a leader", 10*time.Second, func() bool { return w.currentLeader() != nil })
+	w.runUntil(w.now + 2*time.Second)
 	for _, n := range w.nodes[1:] {
 		n.stop()
 		n.retired = true
 	}
 	w.healed = w.now
 	w.probe = newProbe(w)
-	w.run(w.now + patience)
-	if w.failed == nil || w.failed.Property != Prompt {
+	w.runUntil(w.now + recoveryTimeout)
+	if w.failed == nil || w.failed.Property != FastRecovery {
 		t.Errorf("a cell without a quorum: %v", w.failed)
 	}
 	w.failed = nil
@@ -153,7 +153,7 @@ func TestProbeFindsACellOfNoUse(t *testing.T) {
 // The sender of a snapshot gets an error when the receiver's process ends, and does not wait for ever.
 func TestSnapshotAtANodeThatEnds(t *testing.T) {
 	w := newQuiet(t, 4)
-	w.until(t, "a leader", 10*time.Second, func() bool { return w.leader() != nil })
+	w.until(t, "a leader", 10*time.Second, func() bool { return w.currentLeader() != nil })
 	for _, end := range []func(*node){(*node).stop, func(n *node) { n.crash("in the test") }} {
 		to := w.nodes[0]
 		to.start()
@@ -183,11 +183,11 @@ func TestEventOnAnotherStream(t *testing.T) {
 	})
 	s, events := c.stream.at, []machine.Event{{Kind: machine.Alive, Session: c.session}}
 	s.pushed[c.session] = c.stream
-	if s.judgePushes(events); w.failed != nil {
+	if s.checkEventRouting(events); w.failed != nil {
 		t.Fatalf("an event on its stream: %v", w.failed)
 	}
 	s.pushed[c.session] = &stream{}
-	if s.judgePushes(events); w.failed == nil || w.failed.Property != Notified {
+	if s.checkEventRouting(events); w.failed == nil || w.failed.Property != Notified {
 		t.Errorf("an event on another stream: %v", w.failed)
 	}
 	w.failed = nil

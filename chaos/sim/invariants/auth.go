@@ -179,7 +179,8 @@ func (c *AuthChecker) checkGrant(id locks.ClaimID, k rights.Kind, names []locks.
 	for _, b := range c.stages {
 		err = nil
 		for _, n := range names {
-			if e := b.CheckPermission(owner, rights.Need{Kind: k, Verb: rights.Acquire, Names: rights.Exactly(string(n))}); e != nil && owner != "" && !c.queuedBeforeAdoption[id] {
+			e := b.CheckPermission(owner, rights.Need{Kind: k, Verb: rights.Acquire, Names: rights.Exactly(string(n))})
+			if e != nil && owner != "" && !c.queuedBeforeAdoption[id] {
 				err = fmt.Errorf("a claim of session %d that waited was granted: %w", id.Session, e)
 			}
 		}
@@ -197,7 +198,8 @@ func (c *AuthChecker) CheckRead(who string, n rights.Need, applied, floor uint64
 		return fmt.Errorf("a node at entry %d shows %v %v: %w", applied, n.Kind, n.Names, err)
 	}
 	if applied < floor {
-		return fmt.Errorf("a node at entry %d shows %v %v to %s, and a change of rights at entry %d was acknowledged before the request", applied, n.Kind, n.Names, who, floor)
+		return fmt.Errorf("a node at entry %d shows %v %v to %s, and a change of rights at entry %d was acknowledged before the request",
+			applied, n.Kind, n.Names, who, floor)
 	}
 	return nil
 }

@@ -67,7 +67,8 @@ func TestRightsCheck(t *testing.T) {
 		t.Error("a grant for x counts for y, or not for x")
 	}
 	broken := &machine.Break{Name: "x"}
-	if c.checkCommand(broken, "team/a") == nil || c.checkCommand(&machine.Resign{Leadership: machine.Leadership{Name: "x"}}, "team/a") == nil {
+	if c.checkCommand(broken, "team/a") == nil ||
+		c.checkCommand(&machine.Resign{Leadership: machine.Leadership{Name: "x"}}, "team/a") == nil {
 		t.Error("an operator's command without the right to it is not noticed")
 	}
 	c.beginEntry()

@@ -55,11 +55,14 @@ type forcedEnd struct {
 func forcedEndOf(op machine.Op, l machine.Level) (t forcedEnd, ok bool) {
 	switch o := op.(type) {
 	case *machine.Break:
-		t, ok = forcedEnd{o.Name, o.Token, locks.Broken, machine.ClaimBroken, locks.Note{Reason: o.Reason, By: o.By}}, true
+		t = forcedEnd{o.Name, o.Token, locks.Broken, machine.ClaimBroken, locks.Note{Reason: o.Reason, By: o.By}}
+		ok = true
 	case *machine.Resign:
-		t, ok = forcedEnd{o.Name, o.Token, locks.Broken, machine.ClaimBroken, locks.Note{Reason: o.Reason, By: o.By}}, o.Session == 0
+		t = forcedEnd{o.Name, o.Token, locks.Broken, machine.ClaimBroken, locks.Note{Reason: o.Reason, By: o.By}}
+		ok = o.Session == 0
 	case *machine.Transfer:
-		t, ok = forcedEnd{o.Name, o.Token, locks.Transferred, machine.ClaimTransferred, locks.Note{Reason: o.Reason, By: o.By}}, o.Session == 0
+		t = forcedEnd{o.Name, o.Token, locks.Transferred, machine.ClaimTransferred, locks.Note{Reason: o.Reason, By: o.By}}
+		ok = o.Session == 0
 	}
 	if l <= machine.Released {
 		t.note = locks.Note{}
@@ -108,7 +111,8 @@ func checkForcedEnd(t forcedEnd, revision uint64, out machine.Output) error {
 		}
 	}
 	if ended.Token == 0 || ended.Ended != t.ended {
-		return fmt.Errorf("the tenure of %s with token %d was ended by an operator, and revision %d did not do it", t.name, t.token, revision)
+		return fmt.Errorf("the tenure of %s with token %d was ended by an operator, and revision %d did not do it",
+			t.name, t.token, revision)
 	}
 	note := locks.Note{}
 	if ended.Note != nil {
@@ -122,5 +126,6 @@ func checkForcedEnd(t forcedEnd, revision uint64, out machine.Output) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("the tenure of %s with token %d was ended by an operator, and session %d, which had it, is not notified", t.name, t.token, ended.Session)
+	return fmt.Errorf("the tenure of %s with token %d was ended by an operator, and session %d, which had it, is not notified",
+		t.name, t.token, ended.Session)
 }

@@ -68,7 +68,8 @@ func (c *KeyChecker) Check(e *AppliedEntry) error {
 			continue
 		}
 		if err := c.checkTxn(&o.Txn, r.Reply.Txn); err != nil {
-			return fmt.Errorf("the transaction of request %d of session %d, at revision %d: %w", o.Sequence, o.Session, r.Reply.Revision, err)
+			return fmt.Errorf("the transaction of request %d of session %d, at revision %d: %w",
+				o.Sequence, o.Session, r.Reply.Revision, err)
 		}
 	}
 	return c.checkEntryEnd(e.Output.Changes, isOpen, func(id uint64) bool { return e.Machine.Owns(sessions.ID(id)) })
@@ -130,7 +131,8 @@ func (c *KeyChecker) CheckRange(q store.Query, got store.RangeResult) error {
 		}
 	}
 	if !slices.Equal(got.Records, want) {
-		return fmt.Errorf("keys from %q to %q at revision %d are answered as %+v, and they were %+v", q.Key, q.End, q.Revision, got.Records, want)
+		return fmt.Errorf("keys from %q to %q at revision %d are answered as %+v, and they were %+v",
+			q.Key, q.End, q.Revision, got.Records, want)
 	}
 	return nil
 }
@@ -221,11 +223,15 @@ func (c *KeyChecker) checkTxn(t *store.Txn, got *store.TxnResult) error {
 
 // checkOperation performs one operation of a transaction, and checks its result. find looks up a key, and left collects the changed
 // keys.
-func (c *KeyChecker) checkOperation(op store.Op, got store.OpResult, now uint64, find func(string) store.Record, left map[string]store.Record) error {
+func (c *KeyChecker) checkOperation(
+	op store.Op, got store.OpResult, now uint64, find func(string) store.Record, left map[string]store.Record,
+) error {
 	switch {
 	case op.Put != nil:
 		was := find(op.Put.Key)
-		rec := store.Record{Key: op.Put.Key, Value: string(op.Put.Value), Create: was.Create, Mod: now, Version: was.Version + 1, Session: op.Put.Session}
+		rec := store.Record{
+			Key: op.Put.Key, Value: string(op.Put.Value), Create: was.Create, Mod: now, Version: was.Version + 1, Session: op.Put.Session,
+		}
 		if !was.Exists() {
 			rec.Create = now
 		}
@@ -238,7 +244,8 @@ func (c *KeyChecker) checkOperation(op store.Op, got store.OpResult, now uint64,
 		}
 	case op.Delete != nil:
 		was := find(op.Delete.Key)
-		if (got.Delete.Deleted == 1) != was.Exists() || got.Delete.Deleted > 1 || was.Exists() && (len(got.Delete.Prevs) != 1 || got.Delete.Prevs[0] != was) {
+		if (got.Delete.Deleted == 1) != was.Exists() || got.Delete.Deleted > 1 ||
+			was.Exists() && (len(got.Delete.Prevs) != 1 || got.Delete.Prevs[0] != was) {
 			return fmt.Errorf("deleted were %+v, want %+v", got.Delete, was)
 		}
 		if was.Exists() {

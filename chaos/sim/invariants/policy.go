@@ -25,9 +25,21 @@ type Policy struct {
 
 func newPolicy() *Policy {
 	return &Policy{grants: map[rights.Grant]bool{}, blocked: map[string]bool{}, roles: map[string][]rights.Rule{
-		"reader":   {{Kind: rights.Locks, Verbs: rights.Observe}, {Kind: rights.Elections, Verbs: rights.Observe}, {Kind: rights.Keys, Verbs: rights.Read}},
-		"client":   {{Kind: rights.Locks, Verbs: rights.Acquire}, {Kind: rights.Elections, Verbs: rights.Acquire}, {Kind: rights.Keys, Verbs: rights.Read | rights.Write}},
-		"operator": {{Kind: rights.Locks, Verbs: rights.Break}, {Kind: rights.Elections, Verbs: rights.Break}, {Kind: rights.Keys, Verbs: rights.Read}},
+		"reader": {
+			{Kind: rights.Locks, Verbs: rights.Observe},
+			{Kind: rights.Elections, Verbs: rights.Observe},
+			{Kind: rights.Keys, Verbs: rights.Read},
+		},
+		"client": {
+			{Kind: rights.Locks, Verbs: rights.Acquire},
+			{Kind: rights.Elections, Verbs: rights.Acquire},
+			{Kind: rights.Keys, Verbs: rights.Read | rights.Write},
+		},
+		"operator": {
+			{Kind: rights.Locks, Verbs: rights.Break},
+			{Kind: rights.Elections, Verbs: rights.Break},
+			{Kind: rights.Keys, Verbs: rights.Read},
+		},
 	}}
 }
 
@@ -43,7 +55,8 @@ func (b *Policy) withChanges(o *machine.ChangeRights) *Policy {
 		case *rights.Identity:
 			next.blocked[it.Name] = it.Blocked
 		case *rights.Grant:
-			if next.grants[*it] = true; x.Remove {
+			next.grants[*it] = true
+			if x.Remove {
 				delete(next.grants, *it)
 			}
 		}
@@ -156,7 +169,8 @@ func RequiredPermissions(op machine.Op) (list []rights.Need, taker sessions.ID) 
 	}
 	lead := func(id sessions.ID, election locks.Name) {
 		verb := rights.Acquire
-		if taker = id; id == 0 { // an operator
+		taker = id
+		if id == 0 { // an operator
 			verb = rights.Break
 		}
 		add(rights.Elections, verb, rights.Exactly(string(election)))

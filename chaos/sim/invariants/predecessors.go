@@ -88,7 +88,8 @@ func (c *PredecessorChecker) checkLockRecord(n locks.Name, revision uint64, r lo
 		if g.Election || g.Revision != revision || primary != n {
 			continue
 		}
-		if got, want := g.Predecessor, c.last[n]; got.Token != want.Token || got.Ended != want.Ended || got.Note.String() != want.Note.String() {
+		if got, want := g.Predecessor, c.last[n]; got.Token != want.Token || got.Ended != want.Ended ||
+			got.Note.String() != want.Note.String() {
 			return skipped, fmt.Errorf("claim %v received the predecessor %+v, and the last holder was %+v", g.ID, got, want)
 		}
 	}

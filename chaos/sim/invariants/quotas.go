@@ -128,7 +128,8 @@ func (c *QuotaChecker) recountUsage(m *machine.Machine) func(of string) rights.A
 func (c *QuotaChecker) applyChanges(o *machine.ChangeRights) {
 	for _, x := range o.Changes {
 		if q, ok := x.Item.(*rights.Quota); ok {
-			if c.limits[q.Of] = q.Limits; x.Remove {
+			c.limits[q.Of] = q.Limits
+			if x.Remove {
 				delete(c.limits, q.Of)
 			}
 			c.reset, c.entriesSinceChange = true, 0

@@ -96,7 +96,8 @@ func (c *ResizeChecker) recordResize(capacity uint32, revision uint64) {
 // checkRejection returns an error if a claim was rejected for its capacity although it fitted throughout the current entry.
 func (c *ResizeChecker) checkRejection(items []locks.Item) error {
 	if len(items) != 1 || items[0].Name != ResizableSemaphore || items[0].Permits <= c.smallest {
-		return fmt.Errorf("a claim for %+v was rejected for its capacity, and the capacity of %q was at least %d", items, ResizableSemaphore, c.smallest)
+		return fmt.Errorf("a claim for %+v was rejected for its capacity, and the capacity of %q was at least %d",
+			items, ResizableSemaphore, c.smallest)
 	}
 	return nil
 }
