@@ -46,6 +46,9 @@ func newRunSettings(rng *rand.Rand, cfg Config) runSettings {
 	if own := cfg.Work &^ Incarnations; own != 0 {
 		s.work = own
 	}
+	if s.work == Crowd { // One client creates the crowd, and the others need work too.
+		s.work |= Exclusive
+	}
 	all := rng.IntN(4) == 0
 	for k := range faultDamagedFirst {
 		if all || rng.IntN(2) == 0 {
