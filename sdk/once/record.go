@@ -15,21 +15,108 @@ const (
 // MaxRuns is the number of periods that a Record retains.
 const MaxRuns = jobrecord.MaxRuns
 
-type (
-	// Schedule defines when periods start: every Every, aligned to the time of day At in the time zone Zone, or at the due times
-	// of a cron expression (see [ParseCron]).
-	Schedule = jobrecord.Schedule
-	// Period is the time range [Begin, End).
-	Period = jobrecord.Period
-	// Record is a job's run history and its pause, which are stored in one key.
-	Record = jobrecord.Record
-	// Run is a run of the command.
-	Run = jobrecord.Run
-	// Pause is a time during which scheduled calls skip the job.
-	Pause = jobrecord.Pause
-	// Clock is the cluster's wall clock. The nodes agree on it, and correct it if most of their clocks were wrong.
-	Clock = jobrecord.Clock
-)
+// Schedule defines when periods start: at a fixed interval, or at the due times of a cron expression. In a schedule from
+// [ParseCron], Every is the shortest period, and only Grace may be changed.
+//
+// Fields:
+//
+//	Every    time.Duration  // the length of a period
+//	At       time.Duration  // the start of a period, as an offset from midnight
+//	Zone     *time.Location // the time zone of At; UTC if nil, and for periods of up to an hour
+//	Floating bool           // each period starts with its run; Every may then be below MinEvery
+//	Grace    time.Duration  // how long after the start of a period a job without a run counts as late
+//
+// If Grace is 0, only a job with a period between an hour and a week whose last run was punctual has a grace time, of one hour.
+//
+// Methods:
+//
+//	Between(from, to time.Time) int          // counts the whole periods between two times; with cron, at most 1,000
+//	Called(caller, cell time.Time) time.Time // returns the effective time of a call, with the caller's clock skew capped
+//	Check() error                            // returns an error if the schedule is invalid
+//	Cron() string                            // returns the cron expression, or ""
+//	Period(t time.Time) Period               // returns the period that contains t
+type Schedule = jobrecord.Schedule
+
+// Period is the time range [Begin, End).
+//
+// Fields:
+//
+//	Begin time.Time
+//	End   time.Time
+type Period = jobrecord.Period
+
+// Record is a job's run history and its pause, which are stored in one key.
+//
+// Fields:
+//
+//	EveryMillis int64  // the Every of the latest run's schedule
+//	AtMillis    *int64 // the At of that schedule; nil if the schedule is a cron expression, floating or unknown
+//	Runs        []Run  // the latest run of each period, oldest first
+//	Pause       *Pause // the active pause, or an ended pause that no run has followed yet; otherwise nil
+//
+// Methods:
+//
+//	Correct(zone *time.Location, now Clock)               // adjusts the runs after the cluster's clock was corrected
+//	Encode() ([]byte, error)                              // returns the format that Parse reads
+//	Last() *Run                                           // returns the latest run, or nil
+//	Missed(now time.Time) (Period, int)                   // returns the span and number of periods missed since the last run
+//	Next(s Schedule, t time.Time, retry bool) (Run, bool) // returns the run that a call at t may start; check Paused first
+//	Paused(now time.Time) bool                            // reports whether the job is paused, on the cluster's clock
+//	Put(s Schedule, run Run)                              // records a run, and replaces earlier attempts in its period
+type Record = jobrecord.Record
+
+// Run is a run of the command.
+//
+// Fields:
+//
+//	Period      Period     // embedded: the period of the run
+//	Missed      int        // the number of periods without a run between the previous run and this one
+//	Paused      int        // the number of further periods without a run, which overlapped a pause
+//	Attempt     int        // the number of the run within its period, starting at 1
+//	Token       uint64     // the run's fencing token
+//	Under       string     // the lock or election that issued the token; empty for the lock with the job's name
+//	Host        string     // the caller's machine
+//	User        string     // the caller's user
+//	Started     time.Time  // the start on the cluster's clock
+//	Ended       *time.Time // nil while running, or if the machine or lock was lost
+//	Exit        *int       // the exit code; nil if unknown
+//	Called      time.Time  // the start on the caller's clock
+//	MovedMillis int64      // the total correction of the cluster's clock at the start
+//	Done        bool       // true for an extra run in a period that already had a successful run
+//	Cron        string     // the cron expression of the run's schedule
+//	Zone        string     // the name of that schedule's time zone
+//	GraceMillis int64      // that schedule's Grace
+//	MaxAttempts int        // the caller's limit for Attempt, or 0; only for display
+//	Stderr      string     // the last 2 KiB of standard error, if the caller kept it; only in the newest failed run
+//
+// Methods:
+//
+//	At(called time.Time, cell Clock) // records the start on the caller's clock and on the cluster's clock
+//	Succeeded() bool                 // reports whether the run ended with exit code 0
+type Run = jobrecord.Run
+
+// Pause is a time during which scheduled calls skip the job. A period that overlaps a pause does not count as missed.
+//
+// Fields:
+//
+//	From   time.Time // the start on the cluster's clock
+//	Until  time.Time // the end on the cluster's clock, unless the pause is indefinite
+//	User   string    // the operator who paused the job
+//	Reason string    // the operator's reason
+//	Missed int       // the number of periods without a run between the last run and From
+//
+// Methods:
+//
+//	Indefinite() bool // reports whether the pause lasts until an operator resumes the job
+type Pause = jobrecord.Pause
+
+// Clock is the cluster's wall clock. The nodes agree on it, and correct it if most of their clocks were wrong.
+//
+// Fields:
+//
+//	Now   time.Time     // the current time
+//	Moved time.Duration // the sum of all corrections
+type Clock = jobrecord.Clock
 
 // ParseCron returns the schedule of a cron expression, such as "30 2 * * 1-5" or "@daily". Its due times are those of Debian's cron,
 // also when daylight saving time starts or ends. ParseCron rejects an expression that cron would never run or would misread.
