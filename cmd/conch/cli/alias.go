@@ -14,7 +14,8 @@ const aliasAnnotation = "conch.alias"
 // environment variable and its key in the configuration file.
 func hideAlias(flags *pflag.FlagSet, former, current string) {
 	f := flags.Lookup(former)
-	f.Hidden, f.Annotations = true, map[string][]string{aliasAnnotation: {current}}
+	f.Hidden = true
+	annotate(f, aliasAnnotation, current)
 }
 
 // effectiveFlag returns the flag called name, or its alias if the alias was set in a place of higher precedence.

@@ -49,9 +49,6 @@ func checkAmbiguousArgs(root *cobra.Command, args []string) (*cobra.Command, err
 	return cmd, usageErrorf("put -- before the command: %s %s -- %s", cmd.CommandPath(), shellQuote(own), shellQuote(wrong))
 }
 
-// takesCommand reports whether cmd runs another program, given after --. Such a command has exactly one argument of its own.
-func takesCommand(cmd *cobra.Command) bool { return strings.Contains(cmd.Use, "-- CMD") }
-
 // positionalIndexes returns the indexes of the positional arguments in args. It stops at -- or at the first unknown flag.
 func positionalIndexes(cmd *cobra.Command, args []string) []int {
 	cmd.InitDefaultHelpFlag()

@@ -41,6 +41,7 @@ authentication is disabled, all clients count as anonymous.`,
 	for _, f := range quotaLimitFlags(&limits) {
 		set.Flags().Uint64Var(f.value, f.name, 0, f.help)
 	}
+	normalizeWith(set.Flags(), normalizeSize, "key-bytes")
 	set.Flags().BoolVar(&each, "each", false, "apply --sessions, --locks and --waiting to each identity with the prefix separately")
 	rm := rmCommand("IDENTITY", "Remove a quota", "conch auth quota rm team-a/",
 		"the quota of %s is removed", sdk.RemoveQuota)

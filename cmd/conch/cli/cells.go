@@ -16,8 +16,9 @@ import (
 )
 
 func cellsCommand() *cobra.Command {
-	return commandGroup("cells", "List, create, move and delete cells", "  conch cells create billing --quota 64MiB\n  conch --cell billing lock invoices -- ./job\n  conch cells ls",
+	group := commandGroup("cells", "List, create, move and delete cells", "  conch cells create billing --quota 64MiB\n  conch --cell billing lock invoices -- ./job\n  conch cells ls",
 		cellsLsCommand(), cellsCreateCommand(), cellsDeleteCommand(), cellsMoveCommand(), cellsAdminCommand())
+	return withScope(scopeArgument, group)
 }
 
 // requireCellName extends an argument check, so that the first argument must be a valid cell name.
@@ -33,8 +34,9 @@ func requireCellName(count cobra.PositionalArgs) cobra.PositionalArgs {
 func cellsLsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "ls", Short: "List the cells with their nodes and problems",
-		Example: "  conch cells ls\n  conch cells ls -o json | jq -r 'select(.problem != \"\") | .name'",
-		Args:    exactArgs(),
+		Annotations: traits{scope: scopeListing}.annotations(),
+		Example:     "  conch cells ls\n  conch cells ls -o json | jq -r 'select(.problem != \"\") | .name'",
+		Args:        exactArgs(),
 		RunE: runWithApp(func(ctx context.Context, a *App, _ []string) error {
 			only := a.global.cell
 			a.global.cell = defaultCell // the default cell stores the list of all cells

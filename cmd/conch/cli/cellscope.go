@@ -12,51 +12,22 @@ import (
 
 // cellScope says how a command treats the selected cell. The cell comes from --cell, CONCH_CELL or the configuration file. Only
 // --cell is specific to one invocation, so commands that do not work in a cell ignore the other two sources.
-type cellScope int
+type cellScope string
 
+// These are the scopes that a command can declare.
 const (
-	scopeCell     cellScope = iota // the command works in the selected cell
-	scopeCluster                   // the command changes the whole cluster, and rejects --cell
-	scopeAllCells                  // the command applies to every cell, and prints a note if --cell is set
-	scopeArgument                  // the command changes the cell that its first argument names, and rejects a different --cell
-	scopeListing                   // the command lists the whole cluster, or only the cell of --cell
-	scopeNone                      // the command uses no cell, and warns about --cell
-	scopeServer                    // the command runs all cells; globalFlags.serverTLS rejects --cell and CONCH_CELL
+	scopeCell     cellScope = "cell"      // the command works in the selected cell
+	scopeCluster  cellScope = "cluster"   // the command changes the whole cluster, and rejects --cell
+	scopeAllCells cellScope = "all-cells" // the command applies to every cell, and prints a note if --cell is set
+	scopeArgument cellScope = "argument"  // the command changes the cell that its first argument names, and rejects a different --cell
+	scopeListing  cellScope = "listing"   // the command lists the whole cluster, or only the cell of --cell
+	scopeNone     cellScope = "none"      // the command uses no cell, and warns about --cell
+	scopeServer   cellScope = "server"    // the command runs all cells; it rejects --cell and CONCH_CELL
 )
-
-// scopes has the scope of each command and its subcommands, by path. Commands that are not listed have scopeCell.
-var scopes = map[string]cellScope{
-	"cells":              scopeArgument,
-	"cells ls":           scopeListing,
-	"certs":              scopeNone,
-	"completion":         scopeNone,
-	"dev":                scopeServer,
-	"fence":              scopeNone,
-	"help":               scopeNone,
-	"members":            scopeCluster,
-	"members ls":         scopeListing,
-	"members ok-to-stop": scopeAllCells,
-	"members recover":    scopeCell,
-	"members replace":    scopeAllCells,
-	"serve":              scopeServer,
-	"snapshot ls":        scopeNone,
-	"snapshot restore":   scopeCluster,
-	"snapshot verify":    scopeNone,
-	"version":            scopeNone,
-}
 
 // commandPath returns the full name of a command without "conch", such as "members ls".
 func commandPath(cmd *cobra.Command) string {
 	return strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")
-}
-
-func scopeOf(cmd *cobra.Command) cellScope {
-	for ; cmd.HasParent(); cmd = cmd.Parent() {
-		if s, ok := scopes[commandPath(cmd)]; ok {
-			return s
-		}
-	}
-	return scopeCell
 }
 
 // selectCell sets the cell that a command connects to, according to the command's scope.

@@ -175,11 +175,6 @@ func TestNoCommandIgnoresTheCell(t *testing.T) {
 	root := a.newRootCommand()
 	root.InitDefaultHelpCmd()
 	walk(root)
-	for path := range scopes {
-		if cmd, _, err := root.Find(strings.Fields(path)); err != nil || commandPath(cmd) != path {
-			t.Errorf("scopes lists %q, which is not a command", path)
-		}
-	}
 }
 
 func TestSourcesOfTheCell(t *testing.T) {

@@ -56,6 +56,7 @@ func membersDrainCommand() *cobra.Command {
 	force := false
 	c := &cobra.Command{
 		Use: "drain NAME", Short: "Move all cells off a node",
+		Annotations: traits{firstArg: nodeName}.annotations(),
 		Long: `Moves each cell on node NAME to the node with the fewest cells, one cell at a time. Draining works
 even if node NAME is down. Draining does not move cells that follow the cluster's voting members (see
 conch cells move --follow): those cells stay on the node until you run conch members remove.

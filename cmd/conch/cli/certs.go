@@ -19,7 +19,8 @@ import (
 )
 
 func certsCommand() *cobra.Command {
-	return commandGroup("certs", "Create and renew TLS certificates", "  conch certs create --dir certs --client bob\n  conch certs renew --dir certs", certsCreateCommand(), certsRenewCommand())
+	group := commandGroup("certs", "Create and renew TLS certificates", "  conch certs create --dir certs --client bob\n  conch certs renew --dir certs", certsCreateCommand(), certsRenewCommand())
+	return withScope(scopeNone, group)
 }
 
 func certsRenewCommand() *cobra.Command {

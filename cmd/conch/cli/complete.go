@@ -41,30 +41,31 @@ func nodeNames(ctx context.Context, c *sdk.Client, prefix string) (names []strin
 	return names, err
 }
 
-// addCompletion sets up shell completion for commands whose first argument is a lock, election, job, key or node.
-func (a *App) addCompletion(root *cobra.Command) {
-	locks := namesInSpace(sdk.Locks, "")
-	for _, kind := range []struct {
-		names    nameSource
-		commands string
-	}{
-		{locks, "lock, locks ls, locks top, locks show, locks history, locks watch, locks break, token check"},
-		{namesInSpace(sdk.Elections, ""), "elect, elections ls, elections show, elections history, elections observe, elections proclaim, elections resign, elections transfer"},
-		{namesInSpace(sdk.Keys, once.Key("")), "once, once ls, once run, once status, once pause, once resume, once rm"},
-		{namesInSpace(sdk.Keys, ""), "kv get, kv put, kv del, kv watch, kv history"},
-		{nodeNames, "members remove, members replace, members promote, members drain, leader transfer"},
-	} {
-		for path := range strings.SplitSeq(kind.commands, ", ") {
-			c, _, _ := root.Find(strings.Fields(path))
-			c.ValidArgsFunction = func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
-				switch {
-				case len(args) == 0:
-					return a.complete(cmd, kind.names, prefix), cobra.ShellCompDirectiveNoFileComp
-				case takesCommand(cmd):
-					return nil, cobra.ShellCompDirectiveDefault
-				}
-				return nil, cobra.ShellCompDirectiveNoFileComp
+// nameSources has the source of each kind of name.
+var nameSources = map[nameKind]nameSource{
+	lockName:     namesInSpace(sdk.Locks, ""),
+	electionName: namesInSpace(sdk.Elections, ""),
+	jobName:      namesInSpace(sdk.Keys, once.Key("")),
+	keyName:      namesInSpace(sdk.Keys, ""),
+	nodeName:     nodeNames,
+}
+
+// addCompletion sets up shell completion for the commands below parent that declare what their first argument names.
+func (a *App) addCompletion(parent *cobra.Command) {
+	for _, c := range parent.Commands() {
+		a.addCompletion(c)
+		source := nameSources[firstArgOf(c)]
+		if source == nil {
+			continue
+		}
+		c.ValidArgsFunction = func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+			switch {
+			case len(args) == 0:
+				return a.complete(cmd, source, prefix), cobra.ShellCompDirectiveNoFileComp
+			case takesCommand(cmd):
+				return nil, cobra.ShellCompDirectiveDefault
 			}
+			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
 	}
 }

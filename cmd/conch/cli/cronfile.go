@@ -125,7 +125,7 @@ func (f *crontabFile) Resolve(job *crontab.Job) error {
 	root.AddCommand(call.cmd)
 	call.global.register(root.PersistentFlags())
 	visitFlags(root, call.installNormalizer)
-	call.cmd.Use = "once" // No command follows the flags, so errors must not ask for one.
+	call.cmd.Use, call.cmd.Annotations = "once", nil // No command follows the flags, so errors must not ask for one.
 	call.cmd.InitDefaultHelpFlag()
 	if err := call.cmd.ParseFlags(job.Flags); err != nil {
 		return explainFlagError(call.cmd, err)

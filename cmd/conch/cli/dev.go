@@ -38,6 +38,7 @@ func devCommand() *cobra.Command {
 	r := devOptions{}
 	c := &cobra.Command{
 		Use: "dev", Short: "Run a local cluster in one process, for development and tests",
+		Annotations: traits{scope: scopeServer}.annotations(),
 		Long: `Runs a complete cluster in one process until SIGINT or SIGTERM. Prints "ready ENDPOINTS" on standard
 output when the cluster accepts lock requests.
 
@@ -64,6 +65,8 @@ The cluster keeps running when its terminal is closed. Stop it with SIGTERM.`,
 	f.StringSliceVar(&r.origins, config.KeyAllowOrigin, nil, allowOriginUsage)
 	addFrontendFlags(f, &r.frontends)
 	f.StringVar(&r.logLevel, config.KeyLogLevel, "warn", "log `LEVEL`: debug, info, warn or error")
+	markAddresses(f, "listen", config.KeyAllowHost)
+	normalizeWith(f, normalizeLogLevel, config.KeyLogLevel)
 	return c
 }
 

@@ -22,8 +22,9 @@ type electOptions struct {
 func electCommand() *cobra.Command {
 	r := &electOptions{}
 	c := &cobra.Command{
-		Use:   "elect NAME [flags] [-- CMD ARG…]",
-		Short: "Run a command while being the leader of an election",
+		Use:         "elect NAME [flags] [-- CMD ARG…]",
+		Short:       "Run a command while being the leader of an election",
+		Annotations: traits{firstArg: electionName, runsProgram: true}.annotations(),
 		Long: `Campaigns in the election NAME, and runs CMD while this process is the leader. If the leadership is
 lost, conch stops CMD, campaigns again, and restarts CMD when it is re-elected. With --once, or after
 a SIGTERM, conch does not campaign again: it exits with code 70 if the leadership is lost.

@@ -14,11 +14,11 @@ import (
 
 func electionsCommand() *cobra.Command {
 	return commandGroup("elections", "Inspect and manage elections", "  conch elections ls\n  conch elections observe primary",
-		lsCommand("elections", "List elections with their current leaders",
+		lsCommand(electionName, "elections", "List elections with their current leaders",
 			"  conch elections ls\n  conch elections ls db/ -o json | jq -r '.elections[] | select(.leader) | .name'", (*sdk.Client).ElectionPages, (*report.Printer).Elections),
-		showCommand("Show the leader of an election and its queue of candidates",
+		showCommand(electionName, "Show the leader of an election and its queue of candidates",
 			"  conch elections show primary\n  conch elections show primary -o json | jq -r .leader.value", (*sdk.Client).ShowElection, (*report.Printer).Election),
-		historyCommand("Show the past leaders of an election, and how each term ended", "  conch elections history primary --limit 20",
+		historyCommand(electionName, "Show the past leaders of an election, and how each term ended", "  conch elections history primary --limit 20",
 			"show only the last `N` leaders (default 1000)", (*sdk.Client).ElectionHistory, (*report.Printer).LeaderHistory),
 		electionsObserve(), electionsProclaim(), electionsResign(), electionsTransfer())
 }
@@ -28,6 +28,7 @@ func electionsObserve() *cobra.Command {
 	var prefix, mustExist bool
 	c := &cobra.Command{
 		Use: "observe NAME", Short: "Watch an election, and print each leader change",
+		Annotations: traits{firstArg: electionName}.annotations(),
 		Long: `Prints the current leader, and then one line per change: the revision, the fencing token, the leader
 and its value. No change is skipped or repeated, even after a reconnect. When a leader sets a new
 value, conch prints another line with the same token. A "no leader" line shows how the last term
@@ -154,9 +155,10 @@ func electionsProclaim() *cobra.Command {
 	f := leaderAction{op: "proclaim"}
 	c := &cobra.Command{
 		Use: "proclaim NAME VALUE|-", Short: "Set the leader's value; a VALUE of - reads standard input",
-		Long:    "Sets the value that observers of the election NAME see (at most 64 KiB).\n\n" + leaderTokenHelp,
-		Example: "  conch elections proclaim primary 10.0.0.7:5432\n  conch elections proclaim primary --token 91 - < state.json",
-		Args:    nameAndArgs("VALUE"),
+		Annotations: traits{firstArg: electionName}.annotations(),
+		Long:        "Sets the value that observers of the election NAME see (at most 64 KiB).\n\n" + leaderTokenHelp,
+		Example:     "  conch elections proclaim primary 10.0.0.7:5432\n  conch elections proclaim primary --token 91 - < state.json",
+		Args:        nameAndArgs("VALUE"),
 		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {
 			if err := f.check(a, args[0]); err != nil {
 				return err
@@ -185,6 +187,7 @@ func electionsResign() *cobra.Command {
 	f := leaderAction{op: "resign", pastTense: "resigned"}
 	c := &cobra.Command{
 		Use: "resign NAME", Short: "End the current term, so that the next candidate is elected",
+		Annotations: traits{firstArg: electionName}.annotations(),
 		Long: `The leader is notified. If the leader keeps working, only resources that check the fencing token are
 protected. The history shows "released" if the leader's own command resigned, and "broken" if anyone
 else ended the term.
@@ -225,6 +228,7 @@ func electionsTransfer() *cobra.Command {
 	f, to := leaderAction{op: "transfer", pastTense: "transferred"}, ""
 	c := &cobra.Command{
 		Use: "transfer NAME --to CANDIDATE", Short: "Transfer the leadership to a waiting candidate",
+		Annotations: traits{firstArg: electionName}.annotations(),
 		Long: `Makes CANDIDATE the leader, regardless of its queue position. The transfer is atomic, so observers see
 one change. CANDIDATE is the session ID of a waiting candidate, or its --value if that value is
 unique. If no candidate matches, nothing changes.

@@ -39,5 +39,6 @@ Call conch_fence_advance outside a transaction. It ends the open transactions of
 			return err
 		}),
 	}
-	return commandGroup("fence", "Set up fencing in a database", example, script)
+	group := commandGroup("fence", "Set up fencing in a database", example, script)
+	return withScope(scopeNone, group)
 }

@@ -26,18 +26,22 @@ func envVarName(f *pflag.Flag) string {
 // CONCH_SESSION, which must not set the --token and --session flags of nested conch commands.
 const envAnnotation = "conch.env"
 
+// setEnvVarName declares the name of a flag's environment variable.
 func setEnvVarName(flags *pflag.FlagSet, flag, env string) {
-	flags.Lookup(flag).Annotations = map[string][]string{envAnnotation: {env}}
+	annotate(flags.Lookup(flag), envAnnotation, env)
 }
 
 // sourceAnnotation records the environment variable or configuration file that set a flag, for error messages.
 const sourceAnnotation = "conch.source"
 
-func setSource(f *pflag.Flag, source string) {
+func setSource(f *pflag.Flag, source string) { annotate(f, sourceAnnotation, source) }
+
+// annotate sets one annotation of a flag, and keeps the others.
+func annotate(f *pflag.Flag, key, value string) {
 	if f.Annotations == nil {
 		f.Annotations = map[string][]string{}
 	}
-	f.Annotations[sourceAnnotation] = []string{source}
+	f.Annotations[key] = []string{value}
 }
 
 // isFlagSet reports whether a flag was set by the command line, the environment or the configuration file.

@@ -46,6 +46,8 @@ func (g *globalFlags) register(flags *pflag.FlagSet) {
 	flags.StringVar(&g.credentialFile, "credential-file", "", "`FILE` that contains the access token")
 	flags.BoolVar(&g.insecure, "insecure", false, "clients: allow sending the access token without TLS; nodes: hide the warning that authentication is disabled")
 	flags.StringVar(&g.cell, "cell", defaultCell, "`NAME` of the cell, an independent Raft group in the cluster")
+	markAddresses(flags, "endpoints")
+	normalizeWith(flags, normalizeKeyword, "output")
 }
 
 // check validates the global flags.

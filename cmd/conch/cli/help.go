@@ -65,7 +65,7 @@ func writeHelp(out io.Writer, c *cobra.Command, long bool) {
 // commonFlags returns the global flags that the short help of c shows.
 func commonFlags(c *cobra.Command) *pflag.FlagSet {
 	names := []string{"endpoints", "output"}
-	if c.GroupID == groupServer { // a server connects to no endpoints
+	if scopeOf(c) == scopeServer { // a server connects to no endpoints
 		names = []string{"cacert", "cert", "key", "output"}
 	}
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)

@@ -13,9 +13,10 @@ import (
 // This file has the subcommands that conch locks and conch elections share.
 
 // lsCommand returns an ls subcommand that lists locks or elections by prefix. what is the plural noun for the progress line.
-func lsCommand[T any](what, short, example string, pages func(*sdk.Client, context.Context, string) iter.Seq2[[]T, error], print func(*report.Printer, iter.Seq2[[]T, error]) error) *cobra.Command {
+func lsCommand[T any](kind nameKind, what, short, example string, pages func(*sdk.Client, context.Context, string) iter.Seq2[[]T, error], print func(*report.Printer, iter.Seq2[[]T, error]) error) *cobra.Command {
 	return &cobra.Command{
 		Use: "ls [PREFIX]", Short: short, Example: example, Args: rangeArgs(0, "PREFIX"),
+		Annotations: traits{firstArg: kind}.annotations(),
 		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {
 			prefix, err := prefixArg(args)
 			if err != nil {
@@ -28,9 +29,10 @@ func lsCommand[T any](what, short, example string, pages func(*sdk.Client, conte
 }
 
 // showCommand returns a show subcommand that prints one lock or election.
-func showCommand[T any](short, example string, fetch func(*sdk.Client, context.Context, string) (T, error), print func(*report.Printer, T) error) *cobra.Command {
+func showCommand[T any](kind nameKind, short, example string, fetch func(*sdk.Client, context.Context, string) (T, error), print func(*report.Printer, T) error) *cobra.Command {
 	return &cobra.Command{
 		Use: "show NAME", Short: short, Example: example, Args: nameAndArgs(),
+		Annotations: traits{firstArg: kind}.annotations(),
 		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {
 			return a.withClient(ctx, func(ctx context.Context, c *sdk.Client) error {
 				record, err := fetch(c, ctx, args[0])
@@ -44,10 +46,11 @@ func showCommand[T any](short, example string, fetch func(*sdk.Client, context.C
 }
 
 // historyCommand returns a history subcommand that prints the past holders of a lock or the past leaders of an election.
-func historyCommand[T any](short, example, limits string, fetch func(*sdk.Client, context.Context, string, int) (T, error), print func(*report.Printer, string, T) error) *cobra.Command {
+func historyCommand[T any](kind nameKind, short, example, limits string, fetch func(*sdk.Client, context.Context, string, int) (T, error), print func(*report.Printer, string, T) error) *cobra.Command {
 	limit := 0
 	c := &cobra.Command{
 		Use: "history NAME", Short: short, Example: example, Args: nameAndArgs(),
+		Annotations: traits{firstArg: kind}.annotations(),
 		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {
 			if limit < 0 {
 				return usageErrorf("--limit must not be negative, got %d", limit)

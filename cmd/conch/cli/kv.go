@@ -40,6 +40,7 @@ func kvPut() *cobra.Command {
 	var ifAbsent bool
 	c := &cobra.Command{
 		Use: "put KEY VALUE|-", Short: "Write a key; a VALUE of - reads standard input", SuggestFor: []string{"set"},
+		Annotations: traits{firstArg: keyName}.annotations(),
 		Long: `The write is applied exactly once. If the cluster does not respond, conch retries until --timeout.
 With --if-absent or --if-mod-revision, conch writes only if the condition is met, and exits with
 code 1 otherwise.`,
@@ -156,8 +157,9 @@ func kvDel() *cobra.Command {
 	var ifMod uint64
 	c := &cobra.Command{
 		Use: "del KEY", Short: "Delete a key, or all keys with a prefix",
-		Example: "  conch kv del config/limit\n  conch kv del config/ --prefix\n  conch kv del owner --if-value a",
-		Args:    exactArgs("KEY"),
+		Annotations: traits{firstArg: keyName}.annotations(),
+		Example:     "  conch kv del config/limit\n  conch kv del config/ --prefix\n  conch kv del owner --if-value a",
+		Args:        exactArgs("KEY"),
 		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {
 			keys, err := keyRange(args[0], prefix)
 			if err != nil {

@@ -20,6 +20,7 @@ func kvGet() *cobra.Command {
 	var order string
 	c := &cobra.Command{
 		Use: "get KEY", Short: "Print the value of a key, or a list of keys",
+		Annotations: traits{firstArg: keyName}.annotations(),
 		Long: `Prints the value of KEY, and adds a trailing newline if the value has none. --raw prints the exact
 bytes. The exit code is 1 if the key does not exist. --prefix lists all keys that start with KEY.
 
@@ -92,6 +93,7 @@ may be stale.`,
 	f.BoolVar(&countOnly, "count-only", false, "print only the number of keys")
 	f.IntVar(&limit, "limit", 0, "list at most `N` keys")
 	f.StringVar(&order, "order", "key", "sort by `FIELD`: key, version, create, mod or value")
+	normalizeWith(f, normalizeKeyword, "order")
 	f.BoolVar(&descending, "descending", false, "sort in descending order")
 	return c
 }

@@ -13,6 +13,7 @@ import (
 func kvHistory() *cobra.Command {
 	return &cobra.Command{
 		Use: "history KEY", Short: "Print the recorded versions of a key, oldest first",
+		Annotations: traits{firstArg: keyName}.annotations(),
 		Long: `Prints the time, revision and value of each put and delete of KEY. Compaction discards old versions:
 only the last version written before the compaction is still shown, without a timestamp. The exit code
 is 1 if no version is recorded.`,

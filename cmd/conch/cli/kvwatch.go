@@ -19,6 +19,7 @@ func kvWatch() *cobra.Command {
 	var from uint64
 	c := &cobra.Command{
 		Use: "watch KEY [flags] [-- CMD ARG…]", Short: "Watch a key, and print each change or run a command for it",
+		Annotations: traits{firstArg: keyName, runsProgram: true}.annotations(),
 		Long: `Prints one line per change of KEY, in order. No change is skipped or repeated, even after a reconnect.
 With CMD, conch instead runs CMD once per change, one at a time, with these environment variables:
 

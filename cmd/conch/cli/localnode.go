@@ -54,7 +54,7 @@ func (a *App) configFilePath() string {
 
 // defaultToLocalNode points a client command at the node on this machine, unless --endpoints is set.
 func (a *App) defaultToLocalNode(cmd *cobra.Command) {
-	if isFlagSet(cmd, "endpoints") || cmd.GroupID == groupServer {
+	if isFlagSet(cmd, "endpoints") || scopeOf(cmd) == scopeServer {
 		return
 	}
 	node := a.localNode(cmd)

@@ -23,8 +23,9 @@ type lockOptions struct {
 func lockCommand() *cobra.Command {
 	r := &lockOptions{}
 	c := &cobra.Command{
-		Use:   "lock NAME [flags] [-- CMD ARG…]",
-		Short: "Run a command while holding a lock",
+		Use:         "lock NAME [flags] [-- CMD ARG…]",
+		Short:       "Run a command while holding a lock",
+		Annotations: traits{firstArg: lockName, runsProgram: true}.annotations(),
 		Long: `Waits for the lock NAME, runs CMD, and releases the lock when CMD exits. During a long wait, conch
 reports the holder and the queue position. Conch keeps waiting through a cluster outage, and rejoins
 the queue if its session expires. --timeout limits only the first connection to the cluster; use

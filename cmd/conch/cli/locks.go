@@ -16,15 +16,15 @@ import (
 func locksCommand() *cobra.Command {
 	return commandGroup("locks", "Inspect and manage locks, or hold one across several steps", "  conch locks ls\n  conch locks show backup",
 		locksLs(),
-		showCommand("Show the holders of a lock and its queue of waiters", "  conch locks show backup", (*sdk.Client).ShowLock, (*report.Printer).Lock),
-		historyCommand("Show the past holders of a lock, and how each hold ended", "  conch locks history backup --limit 10",
+		showCommand(lockName, "Show the holders of a lock and its queue of waiters", "  conch locks show backup", (*sdk.Client).ShowLock, (*report.Printer).Lock),
+		historyCommand(lockName, "Show the past holders of a lock, and how each hold ended", "  conch locks history backup --limit 10",
 			"show only the last `N` holders (default: all)", (*sdk.Client).LockHistory, (*report.Printer).History),
 		locksTop(), locksWatch(), locksAcquire(), locksRenew(), locksRelease(), locksResize(), locksBreak(), locksKeys())
 }
 
 func locksLs() *cobra.Command {
 	s := lockFilter{}
-	c := lsCommand("locks", "List locks that are held or waited for",
+	c := lsCommand(lockName, "locks", "List locks that are held or waited for",
 		"  conch locks ls\n  conch locks ls batch/ -o json | jq -r '.locks[].name'\n  conch locks ls --host db-1 --sort held --limit 20",
 		(*sdk.Client).LockPages, func(p *report.Printer, pages iter.Seq2[[]sdk.LockInfo, error]) error { return p.Locks(s.apply(pages)) })
 	c.Flags().StringVar(&s.host, "host", "", "list only locks held by the host `NAME`")
@@ -44,6 +44,7 @@ func locksBreak() *cobra.Command {
 	token, reason, force := "", "", false
 	c := &cobra.Command{
 		Use: "break NAME --token T --reason TEXT", Short: "Release a lock by force", SuggestFor: []string{"unlock"},
+		Annotations: traits{firstArg: lockName}.annotations(),
 		Long: `Takes the lock NAME from the holder with the fencing token T, and grants it to the next waiter. The
 command fails if T is not a current token, so it never breaks a later holder's lock by mistake. The
 holder is notified. If the holder keeps working, only resources that check the fencing token are
@@ -92,8 +93,9 @@ func locksWatch() *cobra.Command {
 	from := uint64(0)
 	c := &cobra.Command{
 		Use: "watch [NAME]", Short: "Watch locks, and print each acquisition, release and loss",
-		Example: "  conch locks watch\n  conch locks watch backup --from-revision 1",
-		Args:    rangeArgs(0, "NAME"),
+		Annotations: traits{firstArg: lockName}.annotations(),
+		Example:     "  conch locks watch\n  conch locks watch backup --from-revision 1",
+		Args:        rangeArgs(0, "NAME"),
 		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {
 			keys := sdk.Prefix("")
 			if len(args) == 1 {

@@ -19,6 +19,7 @@ func locksTop() *cobra.Command {
 	limit := 10
 	c := &cobra.Command{
 		Use: "top [PREFIX]", Short: "Show the longest-held and most contended locks",
+		Annotations: traits{firstArg: lockName}.annotations(),
 		Long: `Scans all locks, or the locks whose names start with PREFIX. For trends over time, use the metrics
 conch_lock_wait_seconds and conch_lock_hold_seconds.`,
 		Example: "  conch locks top\n  conch locks top batch/ --limit 3 -o json | jq '.contended[0].name'",

@@ -11,16 +11,18 @@ import (
 )
 
 func membersCommand() *cobra.Command {
-	return commandGroup("members", "Manage cluster membership", "  conch members ls\n  conch members replace n3",
+	group := commandGroup("members", "Manage cluster membership", "  conch members ls\n  conch members replace n3",
 		membersLsCommand(), membersAddCommand(), membersRemoveCommand(), membersPromoteCommand(), membersReplaceCommand(), membersOKToStopCommand(), membersDrainCommand(), membersRecoverCommand())
+	return withScope(scopeCluster, group)
 }
 
 func membersLsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "ls", Short: "List the nodes with their addresses and voting status",
-		Example: "  conch members ls\n  conch members ls -o json | jq -r .name",
-		Args:    exactArgs(),
-		RunE:    fetchAndPrint((*sdk.Client).Status, (*report.Printer).Members),
+		Annotations: traits{scope: scopeListing}.annotations(),
+		Example:     "  conch members ls\n  conch members ls -o json | jq -r .name",
+		Args:        exactArgs(),
+		RunE:        fetchAndPrint((*sdk.Client).Status, (*report.Printer).Members),
 	}
 }
 
@@ -57,6 +59,7 @@ func membersReplaceCommand() *cobra.Command {
 	var force bool
 	c := &cobra.Command{
 		Use: "replace NAME [HOST:PORT]", Short: "Replace a node that lost its data",
+		Annotations: traits{scope: scopeAllCells, firstArg: nodeName}.annotations(),
 		Long: "Replaces the member NAME, whose data is lost, with a new node of the same name.\n" +
 			"Pass HOST:PORT if the peer address has changed.\n" + newNodeHelp,
 		Example: "  conch members replace n3",
@@ -79,6 +82,7 @@ func membersRemoveCommand() *cobra.Command {
 	var force bool
 	c := &cobra.Command{
 		Use: "remove NAME", Short: "Remove a node permanently",
+		Annotations: traits{firstArg: nodeName}.annotations(),
 		Long: `The removed node stops with exit code 78, and its data directory cannot be used again. To bring the
 node back, start it with an empty data directory and run conch members add.
 
@@ -100,8 +104,9 @@ voting member; the command waits until the node has left those cells too.`,
 func membersPromoteCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "promote NAME", Short: "Promote a learner to a voting member",
-		Example: "  conch members promote n4",
-		Args:    exactArgs("NAME"),
+		Annotations: traits{firstArg: nodeName}.annotations(),
+		Example:     "  conch members promote n4",
+		Args:        exactArgs("NAME"),
 		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {
 			return memberChange{"promoted", false, func(ctx context.Context, c *sdk.Client) (sdk.Member, error) {
 				return c.PromoteMember(ctx, args[0])

@@ -28,8 +28,40 @@ func (v normalizingValue) Set(text string) error {
 // IsBoolFlag tells the flag package that the flag needs no value.
 func (v normalizingValue) IsBoolFlag() bool { return v.Type() == "bool" }
 
-// installNormalizer makes a flag accept lenient input, if its type has a normalizer.
+// normalizeWith declares that normalize converts the input of the named flags, in place of the normalizer of their type.
+func normalizeWith(flags *pflag.FlagSet, normalize func(text string) (string, error), names ...string) {
+	for _, name := range names {
+		f := flags.Lookup(name)
+		f.Value = normalizingValue{f.Value, normalize}
+	}
+}
+
+// addressesAnnotation marks a flag whose value is an address or a list of addresses.
+const addressesAnnotation = "conch.addresses"
+
+// markAddresses declares that the named flags hold addresses, which may also be written as URLs.
+func markAddresses(flags *pflag.FlagSet, names ...string) {
+	for _, name := range names {
+		annotate(flags.Lookup(name), addressesAnnotation, "true")
+	}
+}
+
+// normalizeSize converts a size such as 4GiB to a number of bytes.
+func normalizeSize(text string) (string, error) {
+	n, err := config.ParseSize(text)
+	return strconv.FormatUint(n, 10), err
+}
+
+// normalizeKeyword converts one of a flag's fixed choices to lower case, and removes quotes.
+func normalizeKeyword(text string) (string, error) {
+	return strings.ToLower(config.TrimQuotes(text)), nil
+}
+
+// installNormalizer makes a flag accept lenient input, unless the flag has declared its own normalizer.
 func (a *App) installNormalizer(f *pflag.Flag) {
+	if _, declared := f.Value.(normalizingValue); declared {
+		return
+	}
 	if read := a.normalizerFor(f); read != nil {
 		f.Value = normalizingValue{f.Value, read}
 	}
@@ -37,9 +69,7 @@ func (a *App) installNormalizer(f *pflag.Flag) {
 
 // normalizerFor returns the function that normalizes a flag's input, or nil if the input is used unchanged.
 func (a *App) normalizerFor(f *pflag.Flag) func(string) (string, error) {
-	switch f.Name {
-	case "endpoints", "listen", "peer", config.KeyListenClient, config.KeyListenPeer, config.KeyListenMetrics, config.KeyAdvertiseClient,
-		config.KeyAdvertisePeer, config.KeyInitialCluster, config.KeyAllowHost, config.KeyBootstrapWithout, config.KeyFoundWithout:
+	if f.Annotations[addressesAnnotation] != nil {
 		return func(text string) (string, error) {
 			list, err := config.ParseAddresses(text)
 			if config.NeedsTLS(text) {
@@ -47,21 +77,10 @@ func (a *App) normalizerFor(f *pflag.Flag) func(string) (string, error) {
 			}
 			return strings.Join(list, ","), err
 		}
-	case config.KeyQuota, "key-bytes":
-		return func(text string) (string, error) {
-			n, err := config.ParseSize(text)
-			return strconv.FormatUint(n, 10), err
-		}
-	case maxCellQuotaFlag:
-		return readMaxCellQuota
-	case config.KeyLogLevel:
-		return func(text string) (string, error) { return config.NormalizeLogLevel(text), nil }
-	case "output", config.KeyLogFormat, "leftovers", "order", zooKeeperAddressesFlag:
-		return func(text string) (string, error) { return strings.ToLower(config.TrimQuotes(text)), nil }
 	}
 	switch f.Value.Type() {
 	case "stringSlice":
-		return func(text string) (string, error) { return normalizeList(f.Name, text) }
+		return normalizeList
 	case "duration":
 		return func(text string) (string, error) {
 			d, err := config.ParseDuration(text)
@@ -79,15 +98,20 @@ func (a *App) normalizerFor(f *pflag.Flag) func(string) (string, error) {
 }
 
 // normalizeList removes the white space and the trailing comma from the value of a list flag. Names of nodes and cells, and origins,
-// contain no white space, so there it separates items, too. Identities may contain spaces, and commas inside CSV quotes.
-func normalizeList(flag, text string) (string, error) {
-	read := config.SplitWords
-	if flag == "block" {
-		if strings.Contains(text, `"`) {
-			return text, nil
-		}
-		read = config.SplitList
-	}
-	list, err := read(text)
+// contain no white space, so it separates items, too.
+func normalizeList(text string) (string, error) {
+	list, err := config.SplitWords(text)
 	return strings.Join(list, ","), err
 }
+
+// normalizeIdentities is the normalizer of a list of identities, which may contain spaces, and commas inside CSV quotes.
+func normalizeIdentities(text string) (string, error) {
+	if strings.Contains(text, `"`) {
+		return text, nil
+	}
+	list, err := config.SplitList(text)
+	return strings.Join(list, ","), err
+}
+
+// normalizeLogLevel converts a log level to lower case, and "warning" to "warn".
+func normalizeLogLevel(text string) (string, error) { return config.NormalizeLogLevel(text), nil }

@@ -12,6 +12,7 @@ import (
 func membersOKToStopCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "ok-to-stop NODE", Short: "Check that all cells keep their quorum if a node stops",
+		Annotations: traits{scope: scopeAllCells}.annotations(),
 		Long: `Asks all endpoints and members. Exits with code 0 if every cell has a quorum without NODE that syncs a
 test write and is connected, and with code 1 if not, or if the check cannot find out. Cells with fewer
 than three voters, cells that are confirmed to have lost quorum, and reasons why NODE could not start

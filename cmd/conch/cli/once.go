@@ -35,8 +35,9 @@ func onceCommand() *cobra.Command {
 // command returns conch once without its subcommands.
 func (r *onceOptions) command() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "once NAME --cron EXPRESSION [flags] -- CMD ARG…",
-		Short: "Run a command once per period across many machines (distributed cron)",
+		Use:         "once NAME --cron EXPRESSION [flags] -- CMD ARG…",
+		Short:       "Run a command once per period across many machines (distributed cron)",
+		Annotations: traits{firstArg: jobName, runsProgram: true}.annotations(),
 		Long: `Put the same line in the crontab of every machine, or use conch cron:
 
   30 2 * * 1-5   conch once backup --cron '30 2 * * 1-5' --quiet -- ./backup.sh
@@ -119,6 +120,7 @@ func onceRun() *cobra.Command {
 	r := &onceOptions{Job: run.Job{Manual: true}}
 	c := &cobra.Command{
 		Use: "run NAME [flags] -- CMD ARG…", Short: "Run a job now, even if it already ran in this period",
+		Annotations: traits{firstArg: jobName, runsProgram: true}.annotations(),
 		Long: `Use this command to repeat a failed run or make up for a missed run. If the job has not run in this
 period yet, the manual run replaces the scheduled run. The next period is not affected. If the job is
 currently running, the command waits for that run to finish.`,
@@ -214,8 +216,9 @@ func (r *onceOptions) setSchedule(a *App) (err error) {
 func onceStatus() *cobra.Command {
 	return &cobra.Command{
 		Use: "status NAME", Short: "Show the recent runs and missed periods of a job",
-		Example: "  conch once status backup\n  conch once status backup -o json | jq '.runs[-1].exit'",
-		Args:    nameAndArgs(),
+		Annotations: traits{firstArg: jobName}.annotations(),
+		Example:     "  conch once status backup\n  conch once status backup -o json | jq '.runs[-1].exit'",
+		Args:        nameAndArgs(),
 		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {
 			return a.withClient(ctx, func(ctx context.Context, c *sdk.Client) error {
 				found, err := c.Range(ctx, sdk.One(once.Key(args[0])), sdk.WithClock())
@@ -239,6 +242,7 @@ func onceLs() *cobra.Command {
 	check := false
 	c := &cobra.Command{
 		Use: "ls [PREFIX]", Short: "List jobs with their last run, next period, failures and missed periods",
+		Annotations: traits{firstArg: jobName}.annotations(),
 		Long: `Lists the jobs run by conch once or by the Go package sdk/gocron. FAILED counts runs that failed or
 lost their lock, and MISSED counts periods without a run. FAILED and MISSED cover the last 50 periods.
 

@@ -44,6 +44,7 @@ func oncePause() *cobra.Command {
 	j := &jobControl{action: sdk.PauseJob}
 	c := j.command(&cobra.Command{
 		Use: "pause NAME [--for DURATION]", Short: "Pause a job on all machines",
+		Annotations: traits{firstArg: jobName}.annotations(),
 		Long: `While a job is paused, its scheduled calls exit with code 0 without running CMD. A period that
 overlaps the pause does not count as missed. A run that is in progress continues, and conch once run
 still works. Pausing a job again replaces the end time of its pause, but --prefix never shortens a
@@ -60,8 +61,9 @@ func onceResume() *cobra.Command {
 	j := &jobControl{action: sdk.ResumeJob}
 	c := j.command(&cobra.Command{
 		Use: "resume NAME", Short: "Resume a paused job",
-		Long:    `The next call runs the job, unless the job already ran in this period.`,
-		Example: "  conch once resume backup",
+		Annotations: traits{firstArg: jobName}.annotations(),
+		Long:        `The next call runs the job, unless the job already ran in this period.`,
+		Example:     "  conch once resume backup",
 	})
 	c.Flags().BoolVar(&j.isPrefix, "prefix", false, "resume all jobs whose names start with NAME")
 	return c
@@ -70,6 +72,7 @@ func onceResume() *cobra.Command {
 func onceRm() *cobra.Command {
 	return (&jobControl{action: sdk.RemoveJob}).command(&cobra.Command{
 		Use: "rm NAME", Short: "Remove a job's history, pause, warnings and metrics",
+		Annotations: traits{firstArg: jobName}.annotations(),
 		Long: `Delete the job's crontab lines first: the next call creates the job again and runs CMD, even if the
 job already ran in this period. A run that is in progress continues, but is not recorded.`,
 		Example: "  conch once rm backup",

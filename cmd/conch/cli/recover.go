@@ -20,6 +20,7 @@ func membersRecoverCommand() *cobra.Command {
 	cfg, look, force := coordinator.RestoreConfig{}, false, false
 	c := &cobra.Command{
 		Use: "recover", Short: "Recover the cluster or a cell from one node after permanent quorum loss",
+		Annotations: traits{scope: scopeCell}.annotations(),
 		Long: `Turns a stopped node into a single-node cluster with that node's data. Use this command only when a
 majority of the nodes have permanently lost their data. The data directory is taken from --data-dir,
 CONCH_DATA_DIR, or the configuration file (CONCH_CONFIG or /etc/conch.toml).
@@ -49,6 +50,7 @@ deleted and rebuilt from this node's replica.`,
 	f.StringVar(&cfg.DataDir, "data-dir", "", "data directory `DIR` of a stopped node")
 	f.StringVar(&cfg.Cluster, "cluster", "conch", "`NAME` of the cluster, as for conch serve")
 	f.StringVar(&cfg.Peer, "peer", "", "peer address `HOST:PORT` of the node (default: unchanged)")
+	markAddresses(f, "peer")
 	f.Uint64Var(&cfg.Above, "above", 0, aboveUsage)
 	f.BoolVar(&look, "dry-run", false, "show the node's state without changing it")
 	f.BoolVar(&force, "force", false, "recover even if another node has a leader or cannot be asked")

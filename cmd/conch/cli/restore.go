@@ -46,6 +46,7 @@ func (o *restoreOptions) addFlags(f *pflag.FlagSet) {
 	f.Uint64Var(&o.tokensAbove, "above", 0, aboveUsage)
 	f.StringVar(&o.tokenFile, "revoke-credentials", "", "revoke all access tokens and passwords, and write a new admin token to the new `FILE`")
 	f.StringSliceVar(&o.blocked, "block", nil, "block an `IDENTITY` that was blocked after the backup (repeatable)")
+	normalizeWith(f, normalizeIdentities, "block")
 }
 
 func (o *restoreOptions) check(cmd *cobra.Command) error {
@@ -83,6 +84,7 @@ func snapshotRestoreCommand() *cobra.Command {
 	cfg, options, skip := coordinator.RestoreConfig{}, restoreOptions{}, skippedCells{}
 	c := &cobra.Command{
 		Use: "restore FILE|DIR|-", Short: "Restore a backup as a new cluster",
+		Annotations: traits{scope: scopeCluster}.annotations(),
 		Long: `Restores the backup in FILE into the data directory of a new cluster's first node. If FILE is "-", the
 backup is read from standard input. The restore runs offline, without a running node. After the
 restore, start the first node. Start the other nodes with empty data directories, and add each with
@@ -114,6 +116,7 @@ Stop all nodes of the old cluster first. Old nodes cannot join the new cluster w
 	f.StringVar(&cfg.DataDir, "data-dir", "", "data directory `DIR` of the new node; it must be empty or not exist")
 	f.StringVar(&cfg.Name, "name", "n1", "`NAME` of the new node")
 	f.StringVar(&cfg.Peer, "peer", "127.0.0.1:7754", "peer address `HOST:PORT` of the new node")
+	markAddresses(f, "peer")
 	f.StringVar(&cfg.Cluster, "cluster", "", "`NAME` of the new cluster (default: as in the backup)")
 	f.StringSliceVar(&skip.names, "skip-cells", nil, "comma-separated `CELLS` of the backup that are not restored")
 	f.BoolVar(&skip.damaged, "skip-damaged", false, "restore the intact cells of a damaged backup")

@@ -67,6 +67,7 @@ func (r *runOptions) addFlags(c *cobra.Command, held string) {
 	f.Bool("quiet", false, "print only unexpected errors: no progress, and no message if the lock is held or revoked, or the run is skipped")
 	f.DurationVar(&r.KillAfter, "kill-after", 5*time.Second, "time between SIGTERM and SIGKILL when the "+held+" is lost")
 	f.StringVar(&r.leftovers, "leftovers", "end", "`ACTION` for processes that outlive CMD: end (stop them after 1s), wait (keep the "+held+" until they exit) or leave")
+	normalizeWith(f, normalizeKeyword, "leftovers")
 	f.Var(&r.Contention, "on-contention", "send this `SIGNAL` (such as USR1 or TERM) to CMD when another client waits for the "+held)
 	f.StringVar(&r.WatchFile, "watch-file", "", "treat CMD as hung, and stop it, if `FILE` is not modified within --stale")
 	f.DurationVar(&r.StaleAfter, "stale", defaultStale, "maximum time between modifications of --watch-file")

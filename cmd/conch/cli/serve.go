@@ -22,6 +22,7 @@ func serveCommand() *cobra.Command {
 	cluster, file := "", ""
 	c := &cobra.Command{
 		Use: "serve", Short: "Run one node of a cluster",
+		Annotations: traits{scope: scopeServer}.annotations(),
 		Long: `Runs one node until SIGINT or SIGTERM. A Raft leader transfers its leadership before shutdown. The
 node prints "ready CLIENT-ADDRESS" on standard output when it is serving, and logs to standard error.
 The node keeps running when its terminal or output is closed, even without nohup.
@@ -79,6 +80,10 @@ are the flag names.`,
 	f.BoolVar(&s.DialPlainPeers, config.KeyDialPlainPeers, false, "while enabling TLS on a running cluster, connect to peers without TLS")
 	f.StringVar(&s.LogLevel, config.KeyLogLevel, "info", "log `LEVEL`: debug, info, warn or error")
 	f.StringVar(&s.LogFormat, config.KeyLogFormat, "json", "log `FORMAT`: json or text")
+	markAddresses(f, config.KeyListenClient, config.KeyListenPeer, config.KeyListenMetrics, config.KeyAdvertiseClient,
+		config.KeyAdvertisePeer, config.KeyInitialCluster, config.KeyAllowHost, config.KeyBootstrapWithout, config.KeyFoundWithout)
+	normalizeWith(f, normalizeLogLevel, config.KeyLogLevel)
+	normalizeWith(f, normalizeKeyword, config.KeyLogFormat)
 	f.StringVar(&file, "config", "", "TOML configuration `FILE`; its keys are the flag names")
 	c.RunE = runWithApp(func(ctx context.Context, a *App, _ []string) error {
 		settings, err := applyConfigFile(c, file)

@@ -65,6 +65,8 @@ path.`,
 	addSettingsFlags(c.Flags(), &to.Settings, "")
 	c.Flags().Uint64Var(&to.MaxCellQuotaBytes, maxCellQuotaFlag, 0, "largest quota `SIZE` that other cells may set for themselves, or \"none\"")
 	c.Flags().StringVar(&to.ZooKeeperAddresses, zooKeeperAddressesFlag, "", "list the nodes' client addresses in /zookeeper/config: `on|off`")
+	normalizeWith(c.Flags(), readMaxCellQuota, maxCellQuotaFlag)
+	normalizeWith(c.Flags(), normalizeKeyword, zooKeeperAddressesFlag)
 	return c
 }
 
@@ -95,6 +97,7 @@ func (a *App) warnOfMemory(warning string) {
 // addSettingsFlags adds the flags for a cell's quota and history retention. when is appended to each help text.
 func addSettingsFlags(f *pflag.FlagSet, s *sdk.Settings, when string) {
 	f.Uint64Var(&s.QuotaBytes, config.KeyQuota, 0, "maximum data `SIZE`, such as 4GiB"+when)
+	normalizeWith(f, normalizeSize, config.KeyQuota)
 	f.DurationVar(&s.HistoryAge, config.KeyHistoryAge, 0, "keep history for at most this `DURATION`"+when)
 	f.Uint64Var(&s.HistoryRevisions, config.KeyHistoryRevs, 0, "keep at most `N` revisions of history"+when)
 }

@@ -302,6 +302,7 @@ func (s snapshotSave) saveSeries(ctx context.Context, a *App, series *backup.Ser
 func snapshotListCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "ls DIR|URL", Short: "List the backups in a directory or bucket",
+		Annotations: traits{scope: scopeNone}.annotations(),
 		Long: `Lists each backup in DIR, or under s3://BUCKET/PREFIX/, with its time, cluster, cells and size. A backup
 from before its cluster was recreated empty is marked. The command does not verify the backups.`,
 		Example: "  conch snapshot ls /backup\n  conch snapshot ls s3://backups/conch/ -o json",
@@ -336,6 +337,7 @@ from before its cluster was recreated empty is marked. The command does not veri
 func snapshotVerifyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "verify FILE|DIR|-", Short: "Verify a backup and show its contents",
+		Annotations: traits{scope: scopeNone}.annotations(),
 		Long: `Loads a backup, and checks its checksums and the consistency of its data. The command runs offline,
 and needs as much memory as a node. If FILE is "-", the backup is read from standard input. For a
 directory DIR, the command verifies the newest backup that was saved with --all-cells.

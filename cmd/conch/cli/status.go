@@ -104,8 +104,9 @@ const hashTimeout = 2 * time.Minute
 func leaderCommand() *cobra.Command {
 	transfer := &cobra.Command{
 		Use: "transfer NODE", Short: "Transfer the Raft leadership to a node",
-		Example: "  conch leader transfer n2",
-		Args:    exactArgs("NODE"),
+		Annotations: traits{firstArg: nodeName}.annotations(),
+		Example:     "  conch leader transfer n2",
+		Args:        exactArgs("NODE"),
 		RunE: runWithApp(func(ctx context.Context, a *App, args []string) error {
 			if args[0] == "" {
 				return usageErrorf("NODE must not be empty: conch status lists the node names")

@@ -11,6 +11,7 @@ import (
 func tokenCommand() *cobra.Command {
 	check := &cobra.Command{
 		Use: "check NAME TOKEN", Short: "Check that a fencing token is current (exit code 0) or stale (exit code 1)",
+		Annotations: traits{firstArg: lockName}.annotations(),
 		Long: `Checks whether TOKEN belongs to a current holder of the lock NAME. Run the check in a script
 immediately before writing to a resource that cannot check fencing tokens itself.
 

@@ -30,8 +30,9 @@ func commit() string {
 func versionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "version", Short: "Print the version", Example: "  conch version",
-		Args: exactArgs(),
-		RunE: runWithApp(func(_ context.Context, a *App, _ []string) error { return a.showVersion() }),
+		Annotations: traits{scope: scopeNone}.annotations(),
+		Args:        exactArgs(),
+		RunE:        runWithApp(func(_ context.Context, a *App, _ []string) error { return a.showVersion() }),
 	}
 }
 
@@ -48,6 +49,7 @@ func (a *App) showVersion() error {
 func completionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "completion SHELL", Short: "Generate shell completion for bash, zsh, fish or powershell",
+		Annotations: traits{scope: scopeNone}.annotations(),
 		Example: `  source <(conch completion bash)
   conch completion zsh > "${fpath[1]}/_conch"
   conch completion fish > ~/.config/fish/completions/conch.fish`,
