@@ -31,7 +31,7 @@ func TestRenamedFlag(t *testing.T) {
 		starting(a, &nodes, func(*fakeNode) error { return nil })
 		interrupting(a)
 		args := strings.Fields("serve --name n1 --data-dir /d --initial-cluster n1=a:1,n2=b:1,n3=c:1,n4=d:1,n5=e:1 " + tt.flag)
-		if code := a.Run(append(args, "--config", file)); code != 0 {
+		if code := runCommandLine(a, append(args, "--config", file)); code != 0 {
 			t.Fatalf("%+v: exit code %d: %s", tt, code, errs)
 		}
 		if got := strings.Join(nodes[0].spec.FoundWithout, ","); got != tt.want {

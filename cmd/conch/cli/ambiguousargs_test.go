@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
 )
 
 // usageMessage runs a command line that is wrong, and returns the first line of
@@ -12,13 +14,13 @@ import (
 func usageMessage(t *testing.T, args ...string) string {
 	t.Helper()
 	a, out, errs := runner(nil, errors.New("a cluster was asked"), nil)
-	code := a.Run(args)
+	code := runCommandLine(a, args)
 	first, _, _ := strings.Cut(errs.String(), "\n")
 	if code != 64 || out.Len() > 0 {
-		t.Errorf("conch %s: exit status %d, want 64; stdout %.60q, stderr %s", shellQuote(args), code, out, errs)
+		t.Errorf("conch %s: exit status %d, want 64; stdout %.60q, stderr %s", app.ShellQuote(args), code, out, errs)
 	}
 	if strings.Contains(first, `\n`) || strings.Contains(first, `\t`) {
-		t.Errorf("conch %s: %s: escaped white space in a message", shellQuote(args), first)
+		t.Errorf("conch %s: %s: escaped white space in a message", app.ShellQuote(args), first)
 	}
 	return strings.TrimPrefix(first, "conch: ")
 }
@@ -44,7 +46,7 @@ func TestCommandWithoutDashes(t *testing.T) {
 			}
 		}
 	}
-	if got := usageMessage(t, append([]string{"lock", "x", "rm"}, slices.Repeat([]string{"a-file"}, 10000)...)...); len(got) > 2*maxEchoedCommandBytes || !strings.HasSuffix(got, "…") {
+	if got := usageMessage(t, append([]string{"lock", "x", "rm"}, slices.Repeat([]string{"a-file"}, 10000)...)...); len(got) > 2*app.MaxEchoedCommandBytes || !strings.HasSuffix(got, "…") {
 		t.Errorf("a message of %d bytes", len(got))
 	}
 }
@@ -52,7 +54,7 @@ func TestCommandWithoutDashes(t *testing.T) {
 // What is right is not taken for a missing --.
 func TestCommandWithDashes(t *testing.T) {
 	for _, args := range []string{"lock x --try -- df -h", "lock --try x -- df -h", "lock --wait 1s -E 5 x --ttl 1s -- df", "lock -E5 x -- df", "elect --value v x -- df", "--timeout 1s lock x -- df a b"} {
-		if cmd, err := checkAmbiguousArgs((&App{}).newRootCommand(), strings.Fields(args)); err != nil {
+		if cmd, err := checkAmbiguousArgs(newRootCommand(&app.App{}), strings.Fields(args)); err != nil {
 			t.Errorf("conch %s: %v of %s", args, err, cmd.CommandPath())
 		}
 	}
@@ -105,7 +107,7 @@ func FuzzWords(f *testing.F) {
 		f.Add([]byte{0, byte(i), 4, byte(i), 12, byte(i)})
 	}
 	a, _, _ := runner(nil, nil, nil)
-	lock, _, err := a.newRootCommand().Find([]string{"lock"})
+	lock, _, err := newRootCommand(a).Find([]string{"lock"})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -118,12 +120,12 @@ func FuzzWords(f *testing.F) {
 			args = append(args, vocabulary[int(p)%len(vocabulary)])
 		}
 		a, _, _ := runner(nil, nil, nil)
-		lock, _, err := a.newRootCommand().Find([]string{"lock"})
+		lock, _, err := newRootCommand(a).Find([]string{"lock"})
 		if err != nil {
 			t.Fatal(err)
 		}
 		var got []string
-		for _, i := range positionalIndexes(lock, args) {
+		for _, i := range app.PositionalIndexes(lock, args) {
 			got = append(got, args[i])
 		}
 		if lock.ParseFlags(args) != nil {

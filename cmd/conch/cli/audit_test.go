@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
@@ -21,7 +22,7 @@ func TestAuditReports(t *testing.T) {
 		{Number: 10, Revision: 92, TimeUnixMs: ago(0), Node: "n2", Action: "reset", Kind: "identities", Name: "credential k5vx7qjc3dzzq2pb", Owner: "admin", Outcome: "done"},
 	}
 	audited := func() *memcell.Node {
-		c := newCell(t)
+		c := clitest.NewCell(t)
 		memcell.On(c, func(q *api.AuditRequest) memcell.Fault {
 			if len(q.After) > 0 {
 				return memcell.Fault{Lose: true} // nothing more happens

@@ -11,6 +11,8 @@ import (
 	"google.golang.org/protobuf/encoding/prototext"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -88,7 +90,7 @@ func TestAuthReports(t *testing.T) {
 		"auth issuer ls", "auth issuer ls -o json", "auth issuer add ci", "auth issuer add ci --url https://ci.example", "auth issuer add team-a --url https://ci.example", "auth issuer rm ci",
 		"status", "auth report", "auth report -o json", "auth enable", "auth enable --now", "auth enable --now --out admin.token", "auth disable", "auth disable -o json",
 	} {
-		atNoon(t, func(_ *testing.T, c *memcell.Node) {
+		clitest.AtNoon(t, func(_ *testing.T, c *memcell.Node) {
 			withRights(c)
 			script.WriteString(transcript(line, execute(c, strings.Fields(line)...)))
 		})
@@ -98,7 +100,7 @@ func TestAuthReports(t *testing.T) {
 
 // The first administrator's access token is shown once, or written to a file of its own.
 func TestFirstAdministrator(t *testing.T) {
-	c := newCell(t)
+	c := clitest.NewCell(t)
 	got := execute(c, "auth", "enable")
 	if got.code != 0 || !strings.HasPrefix(got.out, "conch_") || strings.Contains(got.err, strings.TrimSpace(got.out)) {
 		t.Errorf("%d, %q, %q", got.code, got.out, got.err)
@@ -110,7 +112,7 @@ func TestFirstAdministrator(t *testing.T) {
 		t.Errorf("without the access token: %d, %q", got.code, got.err)
 	}
 	file := filepath.Join(t.TempDir(), "admin.token")
-	got = execute(newCell(t), "auth", "enable", "--out", file)
+	got = execute(clitest.NewCell(t), "auth", "enable", "--out", file)
 	text, err := os.ReadFile(file)
 	if got.code != 0 || err != nil || !strings.HasPrefix(string(text), "conch_") || strings.Contains(got.out+got.err, string(text[:40])) {
 		t.Errorf("%d, %q, %q, %v", got.code, got.out, got.err, err)
@@ -118,10 +120,10 @@ func TestFirstAdministrator(t *testing.T) {
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("%v, %v", info.Mode(), err)
 	}
-	if got := execute(newCell(t), "auth", "enable", "--out", file); got.code != 1 || !strings.Contains(got.err, "file exists") {
+	if got := execute(clitest.NewCell(t), "auth", "enable", "--out", file); got.code != 1 || !strings.Contains(got.err, "file exists") {
 		t.Errorf("%d, %q", got.code, got.err)
 	}
-	c = newCell(t)
+	c = clitest.NewCell(t)
 	open := c.Session(map[string]string{"host": "a"})
 	if got := execute(c, "auth", "enable"); got.code != 1 || !strings.Contains(got.err, fmt.Sprintf("1 session open, such as session %d (host=a)", open)) {
 		t.Errorf("%d, %q", got.code, got.err)
@@ -136,7 +138,7 @@ func TestFirstAdministrator(t *testing.T) {
 		t.Error("the access token of a refused credential is on the disk")
 	}
 	// A token that the cell may have taken in place of all others is kept.
-	err = saveTokenAndCreate("--out", other, "secret", func() error { return fmt.Errorf("administer cell: %w", sdk.ErrUnknownOutcome) })
+	err = app.SaveTokenAndCreate("--out", other, "secret", func() error { return fmt.Errorf("administer cell: %w", sdk.ErrUnknownOutcome) })
 	if text, _ := os.ReadFile(other); string(text) != "secret\n" || !strings.Contains(fmt.Sprint(err), "x.token because its access token may be valid") {
 		t.Errorf("the file has %q after: %v", text, err)
 	}

@@ -5,13 +5,15 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
 // Package e2e tests the commands for cells against real nodes.
 
 func TestEnableNamesOpenCells(t *testing.T) {
-	atNoon(t, func(t *testing.T, c *memcell.Node) {
+	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		c.Set(&api.ListCellsResponse{Cells: []*api.CellInfo{
 			{Name: "default"}, {Name: "billing"}, {Name: "closed", Rights: api.RightsMode_RIGHTS_ON}, {Name: "orders", Rights: api.RightsMode_RIGHTS_TRIAL},
 		}})
@@ -29,7 +31,7 @@ func TestFewReplicasAreSaid(t *testing.T) {
 		{"cells move orders --on n1,n2,n3", "n1 n2 n3 n4 n5", "n1 n2 n3", ""},
 		{"cells move orders n3 n1", "n3", "n1", ""},
 	} {
-		atNoon(t, func(t *testing.T, c *memcell.Node) {
+		clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 			on := func(nodes string) {
 				c.Set(&api.ListCellsResponse{Cells: []*api.CellInfo{{Name: "orders", Nodes: strings.Fields(nodes), Settled: true}}})
 			}
@@ -49,7 +51,7 @@ func TestFewReplicasAreSaid(t *testing.T) {
 }
 
 func TestListOneCell(t *testing.T) {
-	atNoon(t, func(t *testing.T, c *memcell.Node) {
+	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		c.Set(&api.ListCellsResponse{Cells: []*api.CellInfo{{Name: "default"}, {Name: "billing"}, {Name: "orders"}}})
 		if got := execute(c, "--cell", "orders", "cells", "ls"); !strings.Contains(got.out, "orders") || strings.Contains(got.out, "billing") {
 			t.Errorf("with --cell: %+v", got)
@@ -61,7 +63,7 @@ func TestListOneCell(t *testing.T) {
 }
 
 func TestDrainNamesTheCellsThatStay(t *testing.T) {
-	atNoon(t, func(t *testing.T, c *memcell.Node) {
+	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		voters := []string{"n1", "n2", "n3"}
 		c.Set(&api.ListCellsResponse{Cells: []*api.CellInfo{
 			{Name: "default", Nodes: voters, Follows: true}, {Name: "orders", Nodes: voters, Follows: true}, {Name: "billing", Nodes: voters[:2]},
@@ -81,7 +83,7 @@ func TestMoveWarnsOfFrontends(t *testing.T) {
 		{"cells move orders --on n3,n4,n5", "n3 n4 n5", "leaving n2, where --redis-cell serves it; redis clients will fail there: restart n3, n4, n5 with --redis-cell orders"},
 		{"cells move orders n3 n4", "n1 n2 n4", ""},
 	} {
-		atNoon(t, func(t *testing.T, c *memcell.Node) {
+		clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 			on := func(nodes string) {
 				c.Set(&api.ListCellsResponse{Cells: []*api.CellInfo{{Name: "orders", Nodes: strings.Fields(nodes), Settled: true}}})
 			}
@@ -103,10 +105,10 @@ func TestMoveWarnsOfFrontends(t *testing.T) {
 }
 
 func TestUnknownCell(t *testing.T) {
-	atNoon(t, func(t *testing.T, c *memcell.Node) {
+	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		memcell.Fail[*api.Hello](c, memcell.Refuse(api.Code_CELL_NOT_FOUND, "no such cell"))
 		got := execute(c, "--cell", "nope", "--endpoints", "n1:1,n2:1,n3:1", "status")
-		if got.code != exitNoCluster || got.err != `conch: cell "nope" not found: list the cells with conch cells ls`+"\n" {
+		if got.code != app.ExitNoCluster || got.err != `conch: cell "nope" not found: list the cells with conch cells ls`+"\n" {
 			t.Errorf("exit status %d, %s", got.code, got.err)
 		}
 	})

@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/internal/testing/inproc"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/zookeeper"
@@ -37,12 +38,12 @@ func newCellProbe(t *testing.T) *cellProbe {
 		t.Fatal(err)
 	}
 	p := &cellProbe{t: t, dataDir: cfg[0].DataDir}
-	p.zooKeeper = inproc.Cluster(t, inproc.Configs(t, 1, zookeeper.Front(defaultCell)))[0].ClientAddress()
+	p.zooKeeper = inproc.Cluster(t, inproc.Configs(t, 1, zookeeper.Front(app.DefaultCell)))[0].ClientAddress()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.Contains(r.URL.String(), "team") {
 			p.record("team")
 		} else {
-			p.record(defaultCell)
+			p.record(app.DefaultCell)
 		}
 		http.Error(w, `{"code": "PERMISSION_DENIED", "definite": true}`, http.StatusForbidden)
 	}))
@@ -64,17 +65,17 @@ func (p *cellProbe) run(env map[string]string, args ...string) (outcome, []strin
 	p.t.Chdir(p.t.TempDir())
 	a, out, errs := runner(nil, nil, env)
 	a.In = strings.NewReader("put a-long-enough password\n") // a transaction, a value or a password
-	a.configDir = func() (string, error) { return ".", nil }
+	a.ConfigDir = func() (string, error) { return ".", nil }
 	unreachable := errors.New("the test has no cluster")
-	a.dial = func(_ context.Context, cfg sdk.Config) (*sdk.Client, error) {
+	a.Dial = func(_ context.Context, cfg sdk.Config) (*sdk.Client, error) {
 		p.record(cfg.Cell)
 		return nil, unreachable
 	}
-	a.login = func(_ context.Context, cfg sdk.Config, _, _ string) (string, error) {
+	a.Login = func(_ context.Context, cfg sdk.Config, _, _ string) (string, error) {
 		p.record(cfg.Cell)
 		return "", unreachable
 	}
-	code := a.Run(append([]string{"--endpoints", p.endpoint}, args...))
+	code := runCommandLine(a, append([]string{"--endpoints", p.endpoint}, args...))
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	cells := p.cells
@@ -85,7 +86,7 @@ func (p *cellProbe) run(env map[string]string, args ...string) (outcome, []strin
 // arguments returns a valid command line for a command. That is its first example, unless the example needs a shell, files or
 // another server.
 func (p *cellProbe) arguments(cmd *cobra.Command) []string {
-	path := commandPath(cmd)
+	path := app.CommandPath(cmd)
 	rest, ok := map[string]string{
 		"auth reset":       "--data-dir " + p.dataDir,
 		"members recover":  "--data-dir " + p.dataDir,
@@ -132,11 +133,11 @@ func TestNoCommandIgnoresTheCell(t *testing.T) {
 		for _, c := range cmd.Commands() {
 			walk(c)
 		}
-		if !cmd.HasParent() || cmd.HasSubCommands() && commandPath(cmd) != "once" {
+		if !cmd.HasParent() || cmd.HasSubCommands() && app.CommandPath(cmd) != "once" {
 			return // a group only lists its subcommands
 		}
 		for source, env := range sources {
-			if scopeOf(cmd) == scopeServer && source == "the file" {
+			if app.ScopeOf(cmd) == app.ScopeServer && source == "the file" {
 				continue // the server would start; see TestNodeAcceptsCellInFile
 			}
 			args, isFlag := p.arguments(cmd), env == nil
@@ -146,25 +147,25 @@ func TestNoCommandIgnoresTheCell(t *testing.T) {
 			got, cells := p.run(env, args...)
 			only := func(cell string) bool { return slices.Equal(cells, []string{cell}) }
 			var ok bool
-			switch s := scopeOf(cmd); {
-			case commandPath(cmd) == "logout": // there is no saved login; see TestSavedLoginOfACell
+			switch s := app.ScopeOf(cmd); {
+			case app.CommandPath(cmd) == "logout": // there is no saved login; see TestSavedLoginOfACell
 				ok = len(cells) == 0
-			case commandPath(cmd) == "cron": // only its calls connect; see TestCronPassesItsSettingsOn
+			case app.CommandPath(cmd) == "cron": // only its calls connect; see TestCronPassesItsSettingsOn
 				ok = got.code == 0
-			case s == scopeCell:
-				ok = only("team") || len(cells) == 0 && got.code == exitFailed && strings.Contains(got.err, `no data of cell "team"`)
-			case s == scopeNone:
+			case s == app.ScopeCell:
+				ok = only("team") || len(cells) == 0 && got.code == app.ExitFailed && strings.Contains(got.err, `no data of cell "team"`)
+			case s == app.ScopeNone:
 				ok = len(cells) == 0 && strings.Contains(got.err, "--cell team has no effect") == isFlag
-			case s == scopeServer:
-				ok = got.code == exitUsage && strings.Contains(got.err, `--cell "team"`)
+			case s == app.ScopeServer:
+				ok = got.code == app.ExitUsage && strings.Contains(got.err, `--cell "team"`)
 			case !isFlag:
-				ok = got.code != exitUsage && !slices.Contains(cells, "team")
-			case s == scopeAllCells:
-				ok = only(defaultCell) && strings.Contains(got.err, "not only to --cell team")
-			case s == scopeListing:
-				ok = got.code != exitUsage && len(cells) == 1 // see TestListOneCell
+				ok = got.code != app.ExitUsage && !slices.Contains(cells, "team")
+			case s == app.ScopeAllCells:
+				ok = only(app.DefaultCell) && strings.Contains(got.err, "not only to --cell team")
+			case s == app.ScopeListing:
+				ok = got.code != app.ExitUsage && len(cells) == 1 // see TestListOneCell
 			default:
-				ok = got.code == exitUsage && len(cells) == 0 && strings.Contains(got.err, "--cell team")
+				ok = got.code == app.ExitUsage && len(cells) == 0 && strings.Contains(got.err, "--cell team")
 			}
 			if !ok {
 				t.Errorf("conch %s, with the cell team from %s: reached %q, exit code %d: %s", strings.Join(args, " "), source, cells, got.code, got.err)
@@ -172,7 +173,7 @@ func TestNoCommandIgnoresTheCell(t *testing.T) {
 		}
 	}
 	a, _, _ := runner(nil, nil, nil)
-	root := a.newRootCommand()
+	root := newRootCommand(a)
 	root.InitDefaultHelpCmd()
 	walk(root)
 }
@@ -193,7 +194,7 @@ func TestSourcesOfTheCell(t *testing.T) {
 			t.Fatal(err)
 		}
 		got, cells := p.run(map[string]string{"CONCH_CONFIG": file, "CONCH_CELL": tt.variable}, strings.Fields(tt.line)...)
-		if strings.Join(cells, " ") != tt.want || (got.code == exitUsage) != (tt.want == "") {
+		if strings.Join(cells, " ") != tt.want || (got.code == app.ExitUsage) != (tt.want == "") {
 			t.Errorf("%+v: reached %q, exit code %d: %s", tt, cells, got.code, got.err)
 		}
 	}
@@ -202,27 +203,11 @@ func TestSourcesOfTheCell(t *testing.T) {
 // Logging out of one cell must not use the saved token of another cell.
 func TestSavedLoginOfACell(t *testing.T) {
 	a, _, _ := runner(nil, nil, nil)
-	a.configDir = func() (string, error) { return "config", nil }
-	a.global = globalFlags{endpoints: []string{defaultEndpoint}, cell: defaultCell}
-	first, err := a.loginFile()
-	a.global.cell = "team"
-	if second, err2 := a.loginFile(); err != nil || err2 != nil || first == second {
+	a.ConfigDir = func() (string, error) { return "config", nil }
+	a.Global = app.GlobalFlags{Endpoints: []string{app.DefaultEndpoint}, Cell: app.DefaultCell}
+	first, err := a.LoginFile()
+	a.Global.Cell = "team"
+	if second, err2 := a.LoginFile(); err != nil || err2 != nil || first == second {
 		t.Errorf("the files are %q and %q: %v, %v", first, second, err, err2)
-	}
-}
-
-// A node and the commands on its machine share one configuration file.
-func TestNodeAcceptsCellInFile(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "conch.toml")
-	if err := os.WriteFile(file, []byte("cell = 'team'\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	a, _, _ := runner(nil, nil, nil)
-	serve, _, err := a.newRootCommand().Find([]string{"serve"})
-	if err == nil {
-		_, err = applyConfigFile(serve, file)
-	}
-	if err != nil || a.global.cell != defaultCell {
-		t.Errorf("the node would start with the cell %q: %v", a.global.cell, err)
 	}
 }

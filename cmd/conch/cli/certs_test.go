@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/coordinator"
 )
@@ -26,8 +27,8 @@ func TestCertsCreate(t *testing.T) {
 	}
 	for _, name := range []string{"n1", "n2"} {
 		files := func(file string) string { return filepath.Join(dir, file) }
-		g := globalFlags{cell: defaultCell, cert: files(name + ".pem"), key: files(name + ".key"), cacert: files("nodes-ca.pem")}
-		s, err := g.serverTLS(config.Serve{Name: name, Cluster: "conch", ClientCacert: files("clients-ca.pem"), AdvertisePeer: "10.0.0." + name[1:] + ":7754"}, true)
+		g := app.GlobalFlags{Cell: app.DefaultCell, Cert: files(name + ".pem"), Key: files(name + ".key"), CACert: files("nodes-ca.pem")}
+		s, err := g.ServerTLS(config.Serve{Name: name, Cluster: "conch", ClientCacert: files("clients-ca.pem"), AdvertisePeer: "10.0.0." + name[1:] + ":7754"}, true)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -69,8 +70,8 @@ func TestCertsRenew(t *testing.T) {
 		t.Fatalf("%d %s", got.code, got.err)
 	}
 	file := func(name string) string { return filepath.Join(dir, name) }
-	g := globalFlags{cell: defaultCell, cert: file("n1.pem"), key: file("n1.key"), cacert: file("nodes-ca.pem")}
-	s, err := g.serverTLS(config.Serve{Name: "n1", Cluster: "conch", ClientCacert: file("clients-ca.pem"), AdvertisePeer: "10.0.0.1:7754"}, true)
+	g := app.GlobalFlags{Cell: app.DefaultCell, Cert: file("n1.pem"), Key: file("n1.key"), CACert: file("nodes-ca.pem")}
+	s, err := g.ServerTLS(config.Serve{Name: "n1", Cluster: "conch", ClientCacert: file("clients-ca.pem"), AdvertisePeer: "10.0.0.1:7754"}, true)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -22,17 +23,17 @@ import (
 // deadline bounds every wait for a condition.
 const deadline = testenv.Timeout
 
-// cluster is a conch dev in a process of its own.
-type cluster struct {
+// testCluster is a conch dev in a process of its own.
+type testCluster struct {
 	t         *testing.T
 	cmd       *exec.Cmd
 	endpoints string
 	tmp       string // where its temporary data is
 }
 
-func startCluster(t *testing.T, args ...string) *cluster {
+func startCluster(t *testing.T, args ...string) *testCluster {
 	t.Helper()
-	c := &cluster{t: t, tmp: t.TempDir()}
+	c := &testCluster{t: t, tmp: t.TempDir()}
 	c.cmd = conch(append([]string{"dev", "--listen", "127.0.0.1:0"}, args...)...)
 	c.cmd.Env = append(c.cmd.Env, "TMPDIR="+c.tmp)
 	out, err := c.cmd.StdoutPipe()
@@ -64,7 +65,7 @@ func startCluster(t *testing.T, args ...string) *cluster {
 }
 
 // stop ends it in good order and checks that nothing is left.
-func (c *cluster) stop() {
+func (c *testCluster) stop() {
 	if c.cmd.ProcessState != nil {
 		return
 	}
@@ -93,14 +94,14 @@ func conch(args ...string) *exec.Cmd {
 }
 
 // command is one that asks this cluster.
-func (c *cluster) command(args ...string) *exec.Cmd {
+func (c *testCluster) command(args ...string) *exec.Cmd {
 	cmd := conch(args...)
 	cmd.Env = append(cmd.Env, "CONCH_ENDPOINTS="+c.endpoints, "CONCH_TIMEOUT="+deadline.String())
 	return cmd
 }
 
 // does runs a command to its end.
-func (c *cluster) does(args ...string) outcome {
+func (c *testCluster) does(args ...string) outcome {
 	c.t.Helper()
 	return finish(c.t, c.command(args...))
 }
@@ -124,7 +125,7 @@ func codeOfProcess(cmd *exec.Cmd) int {
 }
 
 // must is does, and fails unless the exit status is 0.
-func (c *cluster) must(args ...string) string {
+func (c *testCluster) must(args ...string) string {
 	c.t.Helper()
 	got := c.does(args...)
 	if got.code != 0 {
@@ -134,7 +135,7 @@ func (c *cluster) must(args ...string) string {
 }
 
 // asks is must with JSON.
-func (c *cluster) asks(into any, args ...string) {
+func (c *testCluster) asks(into any, args ...string) {
 	c.t.Helper()
 	text := c.must(append([]string{"-o", "json"}, args...)...)
 	if err := json.Unmarshal([]byte(text), into); err != nil {
@@ -143,7 +144,7 @@ func (c *cluster) asks(into any, args ...string) {
 }
 
 // leader is the endpoint of the node that leads.
-func (c *cluster) leader() (endpoint string) {
+func (c *testCluster) leader() (endpoint string) {
 	c.t.Helper()
 	await(c.t, "a node leads", func() bool {
 		var status struct {
@@ -181,7 +182,7 @@ type holder struct {
 
 // hold starts conch lock NAME flags… with a command that runs for ever, and
 // waits until it runs.
-func (c *cluster) hold(name string, flags ...string) *holder {
+func (c *testCluster) hold(name string, flags ...string) *holder {
 	c.t.Helper()
 	h := c.start("lock", name, flags...)
 	h.runs()
@@ -189,7 +190,7 @@ func (c *cluster) hold(name string, flags ...string) *holder {
 }
 
 // start starts conch lock or conch elect with a command that runs for ever.
-func (c *cluster) start(command, name string, flags ...string) *holder {
+func (c *testCluster) start(command, name string, flags ...string) *holder {
 	c.t.Helper()
 	h := &holder{t: c.t, errs: &bytes.Buffer{}, dir: c.t.TempDir()}
 	args := append([]string{command, name}, flags...)
@@ -834,26 +835,22 @@ func TestDevKeepsItsData(t *testing.T) {
 	}
 }
 
-// freePort is one that is free together with its peer port.
+// freePort returns a port that is free, and whose peer port under conch dev is free too.
 func freePort(t *testing.T) int {
 	t.Helper()
+	const peerPortOffset = 100
 	for range 100 {
-		specs, err := devOptions{nodes: 1, listen: "127.0.0.1:0"}.listenForNodes()
-		closeListeners(specs)
+		client, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
-		specs, err = devOptions{nodes: 1, listen: specs[0].ListenClient}.listenForNodes()
-		closeListeners(specs)
-		if err != nil {
-			continue
+		port := client.Addr().(*net.TCPAddr).Port
+		peer, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(port+peerPortOffset))
+		_ = client.Close()
+		if err == nil {
+			_ = peer.Close()
+			return port
 		}
-		_, text, _ := strings.Cut(specs[0].ListenClient, ":")
-		port, err := strconv.Atoi(text)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return port
 	}
 	t.Fatal("no two ports are free")
 	return 0

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
@@ -42,27 +43,27 @@ func nodeNames(ctx context.Context, c *sdk.Client, prefix string) (names []strin
 }
 
 // nameSources has the source of each kind of name.
-var nameSources = map[nameKind]nameSource{
-	lockName:     namesInSpace(sdk.Locks, ""),
-	electionName: namesInSpace(sdk.Elections, ""),
-	jobName:      namesInSpace(sdk.Keys, once.Key("")),
-	keyName:      namesInSpace(sdk.Keys, ""),
-	nodeName:     nodeNames,
+var nameSources = map[app.NameKind]nameSource{
+	app.LockName:     namesInSpace(sdk.Locks, ""),
+	app.ElectionName: namesInSpace(sdk.Elections, ""),
+	app.JobName:      namesInSpace(sdk.Keys, once.Key("")),
+	app.KeyName:      namesInSpace(sdk.Keys, ""),
+	app.NodeName:     nodeNames,
 }
 
 // addCompletion sets up shell completion for the commands below parent that declare what their first argument names.
-func (a *App) addCompletion(parent *cobra.Command) {
+func addCompletion(a *app.App, parent *cobra.Command) {
 	for _, c := range parent.Commands() {
-		a.addCompletion(c)
-		source := nameSources[firstArgOf(c)]
+		addCompletion(a, c)
+		source := nameSources[app.FirstArgOf(c)]
 		if source == nil {
 			continue
 		}
 		c.ValidArgsFunction = func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 			switch {
 			case len(args) == 0:
-				return a.complete(cmd, source, prefix), cobra.ShellCompDirectiveNoFileComp
-			case takesCommand(cmd):
+				return complete(a, cmd, source, prefix), cobra.ShellCompDirectiveNoFileComp
+			case app.TakesCommand(cmd):
 				return nil, cobra.ShellCompDirectiveDefault
 			}
 			return nil, cobra.ShellCompDirectiveNoFileComp
@@ -72,14 +73,14 @@ func (a *App) addCompletion(parent *cobra.Command) {
 
 // complete returns the names that shell completion offers. If the cluster is unreachable or denies the listing, complete returns
 // nil and prints nothing.
-func (a *App) complete(cmd *cobra.Command, source nameSource, prefix string) (names []string) {
-	a.cmd, a.quiet = cmd, true
-	if a.applyEnvironment(cmd) != nil || a.global.check() != nil || a.selectCell(cmd, nil) != nil {
+func complete(a *app.App, cmd *cobra.Command, source nameSource, prefix string) (names []string) {
+	a.Cmd, a.Quiet = cmd, true
+	if a.ApplyEnvironment(cmd) != nil || a.Global.Check() != nil || a.SelectCell(cmd, nil) != nil {
 		return nil
 	}
-	a.defaultToLocalNode(cmd)
-	a.global.endpoints = slices.Compact(slices.Sorted(slices.Values(a.global.endpoints))) // cobra parses the flags twice during completion, which duplicates the endpoints
-	_ = a.withClientBriefly(cmd.Root().Context(), func(ctx context.Context, c *sdk.Client) (err error) {
+	a.DefaultToLocalNode(cmd)
+	a.Global.Endpoints = slices.Compact(slices.Sorted(slices.Values(a.Global.Endpoints))) // cobra parses the flags twice during completion, which duplicates the endpoints
+	_ = withClientBriefly(cmd.Root().Context(), a, func(ctx context.Context, c *sdk.Client) (err error) {
 		names, err = source(ctx, c, prefix)
 		return err
 	})

@@ -7,11 +7,12 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 )
 
 func TestWatchCommandsReportDisconnect(t *testing.T) {
 	for _, args := range [][]string{{"kv", "watch", "k", "--from-revision", "1"}, {"elections", "observe", "e"}} {
-		c := newCell(t)
+		c := clitest.NewCell(t)
 		c.Put("k", "v", 0)
 		c.Campaign(&api.CampaignRequest{Name: "e"})
 		a, out, errs := runner(c, nil, nil)
@@ -22,7 +23,7 @@ func TestWatchCommandsReportDisconnect(t *testing.T) {
 				stop()
 			}
 		})
-		code := a.Run(args)
+		code := runCommandLine(a, args)
 		lines := strings.Split(strings.TrimSpace(errs.String()), "\n")
 		if code != 0 || len(lines) != 2 || !strings.HasPrefix(lines[0], "conch: disconnected") || strings.Count(out.String(), "\n") != 1 {
 			t.Errorf("conch %q: exit code %d\nstdout: %s\nstderr: %s", args, code, out, errs)

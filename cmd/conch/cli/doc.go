@@ -6,9 +6,13 @@
 //  1. cobra parses the flags. A flag that is not on the command line takes its value from its environment variable, such as
 //     CONCH_ENDPOINTS for --endpoints.
 //  2. The arguments are validated before any request is sent. An invalid argument is a usage error, with exit code 64.
-//  3. The command runs with an [App], which holds the streams, the clock, the global flags and the functions that connect to
-//     a cell; tests substitute their own. Package report prints the results, and messages go to standard error.
-//  4. The command's error determines the exit code: see exit.go.
+//  3. The command runs with an [app.App], which holds the streams, the clock, the global flags and the functions that connect
+//     to a cell; tests substitute their own. Package report prints the results, and messages go to standard error.
+//  4. The command's error determines the exit code: see [app.ExitCodeOf].
+//
+// This package builds the command tree, and provides the help, shell completion and suggestions for mistyped commands. The
+// commands are in the packages server, locking, data, cluster and auth, which import package app and not each other. Tests that
+// run whole command lines are in this package.
 //
 // Long-running work is in other packages:
 //

@@ -16,6 +16,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/cmd/conch/host"
 	"github.com/conch-lock/conch/internal/testing/docexamples"
 	"github.com/conch-lock/conch/internal/testing/memcell"
@@ -57,7 +59,7 @@ func allShown(t *testing.T) (out []example) {
 			walk(below)
 		}
 	}
-	walk(a.newRootCommand())
+	walk(newRootCommand(a))
 	for _, page := range pages(t) {
 		var blocks []string
 		for _, e := range page.Examples {
@@ -144,7 +146,7 @@ func TestShownCommandsAreRight(t *testing.T) {
 			if i := slices.Index(words, "/etc/conch.toml"); i > 0 {
 				words[i] = settings
 			}
-			if code, errs := understands(t, words[0], words[1:]); code == exitUsage && !strings.Contains(errs, "missing S3 credentials") {
+			if code, errs := understands(t, words[0], words[1:]); code == app.ExitUsage && !strings.Contains(errs, "missing S3 credentials") {
 				t.Errorf("%s: %s\n%s", it.where, it.text, errs)
 			}
 		}
@@ -155,7 +157,7 @@ func TestShownCommandsAreRight(t *testing.T) {
 // everything: what is wrong with the line itself is found before.
 func understands(t *testing.T, input string, args []string) (code int, errs string) {
 	t.Helper()
-	c := newCell(t)
+	c := clitest.NewCell(t)
 	c.Freeze() // there are hundreds of them until the test ends
 	c.FailAll(memcell.Refuse(api.Code_HELD, ""))
 	env := map[string]string{"CONCH_TOKEN": "91", "CONCH_TIMEOUT": "", "CONCH_TTL": ""}
@@ -169,18 +171,19 @@ func understands(t *testing.T, input string, args []string) (code int, errs stri
 	}
 	a, _, said := runner(c, nil, env)
 	a.In = strings.NewReader(cmp.Or(input, "typed at the terminal\n"))
-	a.startNode = func(host.Spec) (host.Node, error) { return nil, errors.New("not started") }
+	a.StartNode = func(host.Spec) (host.Node, error) { return nil, errors.New("not started") }
 	if args[0] == "cron" { // would run until a signal; TestJobRecipes in package e2e runs the files
 		args = slices.DeleteFunc(args, func(arg string) bool { return strings.Contains(arg, "crontab") })
 		args = append(args, "--check", os.DevNull)
 	}
 	if args[0] == "dev" { // would take its ports first
-		if err := devCommand().ParseFlags(args[1:]); err != nil {
-			return exitUsage, err.Error()
+		dev, _, _ := newRootCommand(a).Find(args[:1])
+		if err := dev.ParseFlags(args[1:]); err != nil {
+			return app.ExitUsage, err.Error()
 		}
-		return exitFailed, ""
+		return app.ExitFailed, ""
 	}
-	return a.Run(args), said.String()
+	return runCommandLine(a, args), said.String()
 }
 
 // The settings that the documentation shows are those of a node.
@@ -196,7 +199,7 @@ func TestShownSettingsAreRight(t *testing.T) {
 			if err := os.WriteFile(path, []byte(e.Text), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if code, errs := understands(t, "", []string{"serve", "--config", path}); code != exitFailed || !strings.Contains(errs, "not started") {
+			if code, errs := understands(t, "", []string{"serve", "--config", path}); code != app.ExitFailed || !strings.Contains(errs, "not started") {
 				t.Errorf("%s:%d: exit status %d, %s", page.Name, e.Line, code, errs)
 			}
 		}

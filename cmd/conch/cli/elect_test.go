@@ -11,12 +11,13 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
 func TestElectRunsTheCommand(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "env")
-	c := newCell(t)
+	c := clitest.NewCell(t)
 	before := c.Campaign(&api.CampaignRequest{Name: "primary", Value: []byte("half done")})
 	c.End(before.Session)
 	got := executeWith(c, map[string]string{"CONCH_ENDPOINTS": "127.0.0.1:1,127.0.0.1:2", "CONCH_LOCK": "of an outer command", "CONCH_TOKEN": "an older one"},
@@ -46,7 +47,7 @@ func handOver(c *memcell.Node) {
 const counting = `cd "$0"; trap "exit 0" TERM; echo x >> runs; touch "run$(wc -l < runs | tr -d ' ')"; [ $(wc -l < runs) -lt $1 ] || exit 4; while :; do sleep 0.05; done`
 
 func TestElectStandsAgain(t *testing.T) {
-	dir, c := t.TempDir(), newCell(t)
+	dir, c := t.TempDir(), clitest.NewCell(t)
 	when(t, filepath.Join(dir, "run1"), func() { handOver(c) })
 	got := execute(c, "elect", "x", "--kill-after", deadline.String(), "--", "sh", "-c", counting, dir, "2")
 	if got.code != 4 || !strings.HasPrefix(got.err, "conch: lost leadership of x: handed over by an operator: a test; stopped sh; campaigning again\n") {
@@ -62,7 +63,7 @@ func TestElectStandsAgain(t *testing.T) {
 }
 
 func TestElectOnce(t *testing.T) {
-	dir, c := t.TempDir(), newCell(t)
+	dir, c := t.TempDir(), clitest.NewCell(t)
 	when(t, filepath.Join(dir, "run1"), func() { c.Ask(&api.ResignRequest{Name: "x", Token: c.Election("x").GetToken(), Reason: "a test"}) })
 	got := execute(c, "elect", "x", "--once", "--", "sh", "-c", counting, dir, "2")
 	if got.code != 70 || !strings.Contains(got.err, "conch: lost leadership of x: ") || strings.Contains(got.err, "again") {
@@ -73,7 +74,7 @@ func TestElectOnce(t *testing.T) {
 // A SIGTERM that went on to the command is not forgotten when the leadership is
 // lost before the command has ended.
 func TestElectTerminatedAndLost(t *testing.T) {
-	dir, c := t.TempDir(), newCell(t)
+	dir, c := t.TempDir(), clitest.NewCell(t)
 	when(t, filepath.Join(dir, "runs"), signalOnce(syscall.SIGTERM))
 	when(t, filepath.Join(dir, "told"), func() { c.End(c.Sessions()...) })
 	got := execute(c, "elect", "x", "--kill-after", "1h", "--lock-delay", "0s", "--", "sh", "-c",
@@ -86,7 +87,7 @@ func TestElectTerminatedAndLost(t *testing.T) {
 // After a session was lost it stands in another one, also when that takes a
 // while to open.
 func TestElectAfterALostSession(t *testing.T) {
-	dir, c := t.TempDir(), newCell(t)
+	dir, c := t.TempDir(), clitest.NewCell(t)
 	var refused atomic.Bool
 	when(t, filepath.Join(dir, "run1"), func() {
 		memcell.On(c, func(*api.OpenSessionRequest) memcell.Fault {
@@ -121,7 +122,7 @@ func TestElectExitStatus(t *testing.T) {
 		{"no session", leaderless, "x -- true", 69, "no leader"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			atNoon(t, func(t *testing.T, c *memcell.Node) {
+			clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 				leader := c.Campaign(&api.CampaignRequest{Name: "x", Labels: map[string]string{"host": "a"}})
 				if tt.fault != nil {
 					tt.fault(c)
@@ -136,7 +137,7 @@ func TestElectExitStatus(t *testing.T) {
 }
 
 func TestSignalEndsTheCandidacy(t *testing.T) {
-	c, terminate := newCell(t), signalOnce(syscall.SIGTERM)
+	c, terminate := clitest.NewCell(t), signalOnce(syscall.SIGTERM)
 	leader := c.Campaign(&api.CampaignRequest{Name: "x"})
 	memcell.On(c, func(*api.CampaignRequest) memcell.Fault {
 		terminate()
@@ -162,7 +163,7 @@ func TestStandings(t *testing.T) {
 				`{"name":"x","standing":"resigned","session":$S,"value":"v","token":$T,"term":3}` + "\n",
 		},
 	} {
-		c := newCell(t)
+		c := clitest.NewCell(t)
 		a, out, _ := runner(c, nil, nil)
 		var led []memcell.Claim
 		a.Out = after(out, func(line string) {
@@ -176,7 +177,7 @@ func TestStandings(t *testing.T) {
 				signalOnce(syscall.SIGINT)()
 			}
 		})
-		code := a.Run([]string{"elect", "x", "--value", "v", "-o", format})
+		code := runCommandLine(a, []string{"elect", "x", "--value", "v", "-o", format})
 		if ended := ends(terms(c, "x")); code != 0 || ended != "transferred ended released" || out.String() != naming(led[0], want[0])+naming(led[1], want[1]) {
 			t.Errorf("exit status %d, terms: %s, stdout\n%swant\n%s", code, ended, out, want)
 		}
@@ -208,7 +209,7 @@ func TestActsForTheLeader(t *testing.T) {
 		{"", "transfer primary --to d", 1, "a: none", `2 candidates have the value "d"`},
 		{"CONCH_ELECTION=primary CONCH_TOKEN=x", "resign primary", 64, "a: none", `CONCH_TOKEN must be a positive integer, got "x"`},
 	} {
-		atNoon(t, func(t *testing.T, c *memcell.Node) {
+		clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 			var all []memcell.Claim
 			for _, value := range "abcdd" {
 				all = append(all, c.Campaign(&api.CampaignRequest{Name: "primary", Value: []byte{byte(value)}}))
@@ -229,7 +230,7 @@ func TestActsForTheLeader(t *testing.T) {
 }
 
 func TestObserveEndsWithTheReason(t *testing.T) {
-	atNoon(t, func(t *testing.T, c *memcell.Node) {
+	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		c.Campaign(&api.CampaignRequest{Name: "x"})
 		c.Ask(&api.CompactRequest{Revision: c.Put("k", "", 0)})
 		if got := execute(c, "elections", "observe", "x", "--from-revision", "1"); got.code != 1 || !strings.Contains(got.err, "compacted") {
@@ -245,13 +246,13 @@ func TestObserveEndsWithTheReason(t *testing.T) {
 // An election that nobody has led is waited for, and said to be unknown; or it
 // is refused.
 func TestObserveOfAnUnknownElection(t *testing.T) {
-	if got := execute(newCell(t), "elections", "observe", "nobody", "--must-exist"); got.code != 1 || got.out != "" || !strings.HasPrefix(got.err, `conch: observe "nobody": `) {
+	if got := execute(clitest.NewCell(t), "elections", "observe", "nobody", "--must-exist"); got.code != 1 || got.out != "" || !strings.HasPrefix(got.err, `conch: observe "nobody": `) {
 		t.Errorf("exit status %d: %s%s", got.code, got.out, got.err)
 	}
-	if got := follow(newCell(t), 1, "elections", "observe", "nobody"); got.code != 0 || !strings.Contains(got.err, `observe "nobody": `) || !strings.Contains(got.err, "waiting for its first leader") {
+	if got := follow(clitest.NewCell(t), 1, "elections", "observe", "nobody"); got.code != 0 || !strings.Contains(got.err, `observe "nobody": `) || !strings.Contains(got.err, "waiting for its first leader") {
 		t.Errorf("exit status %d: %s%s", got.code, got.out, got.err)
 	}
-	if got := execute(newCell(t), "elections", "observe", "x", "--prefix", "--must-exist"); got.code != 64 {
+	if got := execute(clitest.NewCell(t), "elections", "observe", "x", "--prefix", "--must-exist"); got.code != 64 {
 		t.Errorf("exit status %d: %s", got.code, got.err)
 	}
 }

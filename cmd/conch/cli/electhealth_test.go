@@ -8,12 +8,14 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // The command is stopped when the check fails, and started again when the check succeeds.
 func TestElectFollowsTheHealthCommand(t *testing.T) {
-	dir, c := t.TempDir(), newCell(t)
+	dir, c := t.TempDir(), clitest.NewCell(t)
 	// The check fails from the first run until the leadership has ended, which the check sees in CONCH_TOKEN.
 	check := `cd "$DIR"; [ "$CONCH_ELECTION" = x ] || exit 9; [ -n "$CONCH_TOKEN" ] || rm -f run1; [ ! -e run1 ] || { echo disk full; exit 2; }`
 	got := executeWith(c, map[string]string{"DIR": dir, "PATH": os.Getenv("PATH")}, "elect", "x", "--health-cmd", check, "--health-interval", "10ms",
@@ -33,7 +35,7 @@ func TestElectFollowsTheHealthCommand(t *testing.T) {
 }
 
 func TestUnhealthyCandidateReportsItsState(t *testing.T) {
-	healthy, c := filepath.Join(t.TempDir(), "healthy"), newCell(t)
+	healthy, c := filepath.Join(t.TempDir(), "healthy"), clitest.NewCell(t)
 	a, out, _ := runner(c, nil, map[string]string{"HEALTHY": healthy})
 	a.Out = after(out, func(line string) {
 		if strings.HasPrefix(line, "x unhealthy") {
@@ -42,7 +44,7 @@ func TestUnhealthyCandidateReportsItsState(t *testing.T) {
 			signalOnce(syscall.SIGINT)()
 		}
 	})
-	code := a.Run([]string{"elect", "x", "--health-cmd", `test -e "$HEALTHY"`, "--health-interval", "10ms", "--health-timeout", "1m"})
+	code := runCommandLine(a, []string{"elect", "x", "--health-cmd", `test -e "$HEALTHY"`, "--health-interval", "10ms", "--health-timeout", "1m"})
 	if code != 0 || !strings.HasPrefix(out.String(), "x unhealthy exit code 1\nx candidate\nx leader ") {
 		t.Errorf("exit code %d, stdout:\n%s", code, out)
 	}
@@ -70,7 +72,7 @@ func TestElectHealthErrors(t *testing.T) {
 		{"--health-cmd true --health-interval 0s", 64, "must be positive"},
 		{"--health-cmd true --health-timeout -1s", 64, "must be positive"},
 	} {
-		got := execute(newCell(t), strings.Fields("elect x "+tt.args+" -- true")...)
+		got := execute(clitest.NewCell(t), strings.Fields("elect x "+tt.args+" -- true")...)
 		if got.code != tt.code || !strings.Contains(got.err, tt.says) {
 			t.Errorf("%s: exit code %d, want %d and %q: %s", tt.args, got.code, tt.code, tt.says, got.err)
 		}
@@ -81,8 +83,8 @@ func TestElectHealthErrors(t *testing.T) {
 func TestTimeoutDoesNotCutTheHealthCheck(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for two health checks to time out")
 	for _, flag := range []string{"--try", "--wait=0s"} {
-		got := execute(newCell(t), "elect", "x", flag, "--timeout", "1s", "--health-cmd", "sleep 1000", "--health-timeout", "1500ms", "--", "true")
-		if got.code != exitNotAcquired || !strings.Contains(got.err, "the health check failed: timed out after 1.5s") {
+		got := execute(clitest.NewCell(t), "elect", "x", flag, "--timeout", "1s", "--health-cmd", "sleep 1000", "--health-timeout", "1500ms", "--", "true")
+		if got.code != app.ExitNotAcquired || !strings.Contains(got.err, "the health check failed: timed out after 1.5s") {
 			t.Errorf("%s: %+v", flag, got)
 		}
 	}

@@ -2,6 +2,8 @@ package cli
 
 import (
 	"testing"
+
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 )
 
 func TestMistypedVariables(t *testing.T) {
@@ -22,12 +24,12 @@ func TestMistypedVariables(t *testing.T) {
 			want = "conch: " + variable + " has no effect: did you mean " + meant + "?\n"
 		}
 		a, _, errs := runner(nil, nil, map[string]string{variable: "1"})
-		if code := a.Run([]string{"version"}); code != 0 || errs.String() != want {
+		if code := runCommandLine(a, []string{"version"}); code != 0 || errs.String() != want {
 			t.Errorf("%s: exit status %d, it says %q, want %q", variable, code, errs, want)
 		}
 	}
-	a, _, errs := runner(newCell(t), nil, map[string]string{"CONCH_ENDPOINT": "a:1"})
-	if code := a.Run([]string{"lock", "x", "--quiet", "--", "true"}); code != 0 || errs.Len() > 0 {
+	a, _, errs := runner(clitest.NewCell(t), nil, map[string]string{"CONCH_ENDPOINT": "a:1"})
+	if code := runCommandLine(a, []string{"lock", "x", "--quiet", "--", "true"}); code != 0 || errs.Len() > 0 {
 		t.Errorf("with --quiet: exit status %d, it says %q", code, errs)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -72,7 +73,7 @@ func TestHelp(t *testing.T) {
 			walk(below)
 		}
 	}
-	walk(a.newRootCommand())
+	walk(newRootCommand(a))
 }
 
 // change is the event of a watch for the record of a lock or an election.
@@ -82,7 +83,7 @@ func change(name string, revision uint64, at time.Time, record proto.Message) *a
 }
 
 // ago is a time before noon as the wire has it.
-func ago(d time.Duration) int64 { return noon.Add(-d).UnixMilli() }
+func ago(d time.Duration) int64 { return clitest.Noon.Add(-d).UnixMilli() }
 
 // sample gives a cell keys, and set answers with something of everything else, also with what takes several nodes or
 // days, or what no node should send.
@@ -185,7 +186,7 @@ func sample(c *memcell.Node) {
 
 // leaders answers observers with a leader, and three changes after it.
 func leaders(c *memcell.Node) {
-	began, ended := noon.Add(-3*time.Hour), noon.Add(-time.Hour)
+	began, ended := clitest.Noon.Add(-3*time.Hour), clitest.Noon.Add(-time.Hour)
 	second := func(value string) *api.ElectionInfo {
 		return &api.ElectionInfo{Term: 2, Token: 60, Leader: &api.Leader{Session: 3, Token: 60, Value: []byte(value), SinceUnixMs: began.UnixMilli(), SinceRevision: 120}}
 	}
@@ -223,12 +224,12 @@ func TestReports(t *testing.T) {
 	}
 	for _, line := range commands {
 		if args := strings.Fields(line); slices.Contains(args, "observe") {
-			c := newCell(t)
+			c := clitest.NewCell(t)
 			sample(c)
 			leaders(c)
 			script.WriteString(transcript(line, follow(c, 4, args...)))
 		} else {
-			atNoon(t, func(_ *testing.T, c *memcell.Node) {
+			clitest.AtNoon(t, func(_ *testing.T, c *memcell.Node) {
 				sample(c)
 				script.WriteString(transcript(line, execute(c, args...)))
 			})
@@ -238,7 +239,7 @@ func TestReports(t *testing.T) {
 }
 
 func TestNothingToReport(t *testing.T) {
-	c := newCell(t)
+	c := clitest.NewCell(t)
 	c.Set(&api.LockHistoryResponse{}, &api.ElectionHistoryResponse{}) // of names that are known
 	for command, want := range map[string]string{
 		"locks ls":                  "no locks\n",
@@ -256,13 +257,13 @@ func TestNothingToReport(t *testing.T) {
 			t.Errorf("%s: exit status %d, %q, want %q", command, got.code, got.out, want)
 		}
 	}
-	if got := execute(newCell(t), "kv", "get", "k"); got.code != 1 || !strings.Contains(got.err, `get "k": no such key`) {
+	if got := execute(clitest.NewCell(t), "kv", "get", "k"); got.code != 1 || !strings.Contains(got.err, `get "k": no such key`) {
 		t.Errorf("kv get: exit status %d, %s", got.code, got.err)
 	}
 }
 
 func TestWriteConditions(t *testing.T) {
-	c := newCell(t)
+	c := clitest.NewCell(t)
 	first, last := c.Put("k", "1", 0), c.Put("k", "2", 0)
 	got := execute(c, "kv", "put", "k", "v", "--if-mod-revision", fmt.Sprint(first))
 	if got.code != 1 || got.err != fmt.Sprintf(`conch: put "k": condition failed, nothing was written: the key was last modified at revision %d and has version 2`+"\n", last) {
@@ -277,7 +278,7 @@ func TestWriteConditions(t *testing.T) {
 }
 
 func TestLocksWatch(t *testing.T) {
-	c, at := newCell(t), noon.Add(-time.Minute)
+	c, at := clitest.NewCell(t), clitest.Noon.Add(-time.Minute)
 	c.Set(&api.WatchResponse{Revision: 12, Events: []*api.WatchEvent{
 		{Deleted: true, Kv: &api.KeyValue{Key: []byte("backup"), ModRevision: 7}},
 		change("backup", 8, at, &api.LockInfo{
@@ -303,7 +304,7 @@ func TestKeyWatchAndHistory(t *testing.T) {
 		c.Ask(&api.CompactRequest{Revision: c.Put("other", "", 0)})
 		put, deleted = c.Put("k", "new", 0), c.Delete("k")
 	}
-	atNoon(t, func(t *testing.T, c *memcell.Node) {
+	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		versions(c)
 		memcell.On(c, func(*api.WatchRequest) memcell.Fault {
 			c.Put("k", "later than the command", 0)
@@ -313,7 +314,7 @@ func TestKeyWatchAndHistory(t *testing.T) {
 			t.Errorf("history: exit status %d, %s%s\nwant %s", got.code, got.out, got.err, want)
 		}
 	})
-	c := newCell(t)
+	c := clitest.NewCell(t)
 	versions(c)
 	c.Put("k", "later", 0)
 	from := fmt.Sprintf("--from-revision=%d", put)
@@ -338,7 +339,7 @@ func TestKeyWatchAndHistory(t *testing.T) {
 
 // A watch that fell behind goes on; any other error ends it.
 func TestWatchFallsBehind(t *testing.T) {
-	c := newCell(t)
+	c := clitest.NewCell(t)
 	put := c.Put("k", "v", 0)
 	memcell.On(c, func(q *api.WatchRequest) memcell.Fault {
 		if q.FromRevision == 0 {
@@ -372,44 +373,18 @@ func TestErrorsOfTheCell(t *testing.T) {
 	} {
 		var c *memcell.Node
 		if tt.refusal != nil {
-			c = newCell(t)
+			c = clitest.NewCell(t)
 			memcell.Fail[*api.BreakLockRequest](c, memcell.Answer(tt.refusal))
 		}
 		a, _, errs := runner(c, tt.dialErr, nil)
-		if code := a.Run(strings.Fields("locks break x --token 5 --reason r -o json")); code != tt.code || errs.String() != tt.json+"\n" {
+		if code := runCommandLine(a, strings.Fields("locks break x --token 5 --reason r -o json")); code != tt.code || errs.String() != tt.json+"\n" {
 			t.Errorf("exit status %d, %s\nwant %d, %s", code, errs, tt.code, tt.json)
 		}
 	}
 }
 
-func TestParseTxn(t *testing.T) {
-	good := "# a comment\nif lock backup = 91\nif value \"a key\" != \"x\\n\"\nif version k > 0\n\nput k \"some value\"\nput k v 17\nget k\nget prefix k/\nelse\ndel k\ndel prefix \"\"\n"
-	txn, err := parseTxn(strings.NewReader(good))
-	if err != nil || len(txn.If) != 3 || len(txn.Then) != 4 || len(txn.Else) != 2 {
-		t.Errorf("%v: %d conditions, %d and %d operations", err, len(txn.If), len(txn.Then), len(txn.Else))
-	}
-	for text, says := range map[string]string{
-		"put k":               `line 1 of standard input: cannot parse "put k": expected put KEY VALUE`,
-		"put k v x":           `put: the session ID must be a positive integer, got "x"`,
-		"get a b":             `"get a b": expected put KEY VALUE`,
-		"get k\nif mod k = 1": "line 2 of standard input: conditions must come before operations",
-		"if mod k = x":        `mod must be compared with a number, got "x"`,
-		"if mod k ~ 1":        `the operator must be =, !=, < or >, got "~"`,
-		"if colour k = 1":     `session or lock, got "colour"`,
-		"if lock k > 1":       "must use the operator =",
-		"if mod k":            "a condition must have the form",
-		"else\nelse":          "else must appear only once",
-		`put "k v`:            "unclosed quote",
-		"\n#\n":               "no transaction",
-	} {
-		if _, err := parseTxn(strings.NewReader(text)); err == nil || !strings.Contains(err.Error(), says) || exitCodeOf(err) != exitUsage {
-			t.Errorf("%q: error %v, want %s", text, err, says)
-		}
-	}
-}
-
 func TestBench(t *testing.T) {
-	atNoon(t, func(t *testing.T, c *memcell.Node) {
+	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		c.FailAll(memcell.Fault{Delay: time.Millisecond}) // or no time would pass
 		for _, load := range []string{"own", "contended", "kv"} {
 			got := execute(c, "bench", load, "--clients", "2", "--duration", "20500us", "-o", "json")
@@ -439,7 +414,7 @@ func TestVersion(t *testing.T) {
 	for _, format := range []string{"text", "json"} {
 		want := execute(nil, "version", "-o", format)
 		a, out, errs := runner(nil, nil, map[string]string{"CONCH_VERSION": "2.1"}) // as images of containers have it
-		if code := a.Run([]string{"--version", "-o", format}); code != 0 || out.String() != want.out || !strings.Contains(want.out, "conch ") && format == "text" {
+		if code := runCommandLine(a, []string{"--version", "-o", format}); code != 0 || out.String() != want.out || !strings.Contains(want.out, "conch ") && format == "text" {
 			t.Errorf("exit status %d, %s%s, want %s", code, out, errs, want.out)
 		}
 	}

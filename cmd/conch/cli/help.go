@@ -7,27 +7,22 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-)
 
-const (
-	// longFlag is the flag that adds the full description and all global flags to --help.
-	longFlag = "long"
-	// helpWidth is the column at which flag descriptions wrap.
-	helpWidth = 120
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
 )
 
 // addHelp has all commands print their help with writeHelp.
 func addHelp(root *cobra.Command) {
-	root.PersistentFlags().Bool(longFlag, false, "with --help: show the full description and all global flags")
+	root.PersistentFlags().Bool(app.LongFlag, false, "with --help: show the full description and all global flags")
 	root.SetHelpFunc(func(c *cobra.Command, _ []string) {
-		writeHelp(c.OutOrStdout(), c, root.PersistentFlags().Lookup(longFlag).Value.String() == "true")
+		writeHelp(c.OutOrStdout(), c, root.PersistentFlags().Lookup(app.LongFlag).Value.String() == "true")
 	})
 }
 
 // checkLong rejects --long without --help, where the flag would have no effect.
 func checkLong(cmd *cobra.Command) error {
-	if cmd.Flags().Changed(longFlag) && cmd.Name() != "help" {
-		return usageErrorf("--long requires --help: %s --help --long", cmd.CommandPath())
+	if cmd.Flags().Changed(app.LongFlag) && cmd.Name() != "help" {
+		return app.UsageErrorf("--long requires --help: %s --help --long", cmd.CommandPath())
 	}
 	return nil
 }
@@ -65,7 +60,7 @@ func writeHelp(out io.Writer, c *cobra.Command, long bool) {
 // commonFlags returns the global flags that the short help of c shows.
 func commonFlags(c *cobra.Command) *pflag.FlagSet {
 	names := []string{"endpoints", "output"}
-	if scopeOf(c) == scopeServer { // a server connects to no endpoints
+	if app.ScopeOf(c) == app.ScopeServer { // a server connects to no endpoints
 		names = []string{"cacert", "cert", "key", "output"}
 	}
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
@@ -76,7 +71,7 @@ func commonFlags(c *cobra.Command) *pflag.FlagSet {
 }
 
 func usageLines(c *cobra.Command) (lines string) {
-	if !c.HasAvailableSubCommands() || takesCommand(c) {
+	if !c.HasAvailableSubCommands() || app.TakesCommand(c) {
 		lines = "  " + c.UseLine() + "\n"
 	}
 	if c.HasAvailableSubCommands() {
@@ -102,7 +97,7 @@ type untypedFlagValue struct{ pflag.Value }
 func flagLines(flags *pflag.FlagSet) string {
 	shown := pflag.NewFlagSet("", pflag.ContinueOnError)
 	flags.VisitAll(func(f *pflag.Flag) {
-		if f.Name == "help" || f.Name == longFlag {
+		if f.Name == "help" || f.Name == app.LongFlag {
 			return
 		}
 		plain := *f
@@ -112,5 +107,5 @@ func flagLines(flags *pflag.FlagSet) string {
 		}
 		shown.AddFlag(&plain)
 	})
-	return shown.FlagUsagesWrapped(helpWidth)
+	return shown.FlagUsagesWrapped(app.HelpWidth)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -32,11 +33,11 @@ func TestShortHelp(t *testing.T) {
 			walk(below)
 		}
 	}
-	walk((&App{}).newRootCommand())
+	walk(newRootCommand(&app.App{}))
 	if got := execute(nil, "help", "lock", "--long"); got != execute(nil, "lock", "--help", "--long") {
 		t.Errorf("conch help lock --long: %+v", got)
 	}
-	if got := execute(nil, "lock", "x", "--long", "--", "true"); got.code != exitUsage || !strings.Contains(got.err, "conch lock --help --long") {
+	if got := execute(nil, "lock", "x", "--long", "--", "true"); got.code != app.ExitUsage || !strings.Contains(got.err, "conch lock --help --long") {
 		t.Errorf("--long without --help: %+v", got)
 	}
 }
@@ -47,7 +48,7 @@ func TestWelcome(t *testing.T) {
 		sdk.ErrUnreachable: "No cluster is reachable at 127.0.0.1:7654.\n\n  conch dev", sdk.ErrUnauthenticated: "conch login", sdk.ErrNoLeader: "has no leader",
 	} {
 		a, out, errs := runner(nil, err, nil)
-		if code := a.Run([]string{}); code != 0 || errs.Len() > 0 || !strings.Contains(out.String(), says) {
+		if code := runCommandLine(a, []string{}); code != 0 || errs.Len() > 0 || !strings.Contains(out.String(), says) {
 			t.Errorf("%v: status %d\n%s%s", err, code, out, errs)
 		}
 	}
@@ -75,7 +76,7 @@ func TestNamesCompleted(t *testing.T) {
 		t.Errorf("conch alone: %s", got)
 	}
 	a, out, _ := runner(nil, sdk.ErrUnreachable, nil)
-	if code := a.Run([]string{"__complete", "lock", ""}); code != 0 || out.String() != ":4\n" {
+	if code := runCommandLine(a, []string{"__complete", "lock", ""}); code != 0 || out.String() != ":4\n" {
 		t.Errorf("without a cluster: status %d, %s", code, out)
 	}
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // feeds runs a command with a standard input.
-func (c *cluster) feeds(input string, args ...string) outcome {
+func (c *testCluster) feeds(input string, args ...string) outcome {
 	c.t.Helper()
 	cmd := c.command(args...)
 	cmd.Stdin = strings.NewReader(input)
@@ -23,7 +23,7 @@ func (c *cluster) feeds(input string, args ...string) outcome {
 
 // keysOfAUser is a part of TestCluster: what goes wrong with keys in other hands
 // than those of their author.
-func keysOfAUser(t *testing.T, c *cluster) {
+func keysOfAUser(t *testing.T, c *testCluster) {
 	// The history of a key that has not changed lately, while others do.
 	c.must("kv", "put", "quiet", "1")
 	var last struct{ Revision uint64 }

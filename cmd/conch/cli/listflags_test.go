@@ -5,12 +5,14 @@ import (
 	"testing"
 
 	"github.com/spf13/pflag"
+
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
 )
 
 // Every list flag of every command accepts spaces around its items.
 func TestListFlagsAcceptSpaces(t *testing.T) {
 	lists := 0
-	visitFlags((&App{}).newRootCommand(), func(f *pflag.Flag) {
+	app.VisitFlags(newRootCommand(&app.App{}), func(f *pflag.Flag) {
 		if f.Value.Type() != "stringSlice" {
 			return
 		}
@@ -18,7 +20,7 @@ func TestListFlagsAcceptSpaces(t *testing.T) {
 		for _, text := range []string{"a,b", "a, b", " a , b ", "a,\tb,", "a,b\r\n", `"a","b"`} {
 			flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 			got := flags.StringSlice(f.Name, nil, "")
-			(&App{}).installNormalizer(flags.Lookup(f.Name))
+			(&app.App{}).InstallNormalizer(flags.Lookup(f.Name))
 			if err := flags.Set(f.Name, text); err != nil || !slices.Equal(*got, []string{"a", "b"}) {
 				t.Errorf("--%s %q: got %q, %v", f.Name, text, *got, err)
 			}

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
@@ -24,10 +26,10 @@ func TestLongListing(t *testing.T) {
 		"slow without anybody": {pause: 4 * time.Second},
 		"into a file":          {pause: 4 * time.Second, terminals: "e", args: " -o json", shown: "\r1 locks so far\r2 locks so far\r3 locks so far\r              \r"},
 		"what is written soon": {pause: 4 * time.Second, terminals: "eo", args: " -o json"},
-		"too slow":             {pause: 6 * time.Second, code: exitNoCluster, shown: "conch: list locks: no response within 5s (no response from 127.0.0.1:7654)\n"},
+		"too slow":             {pause: 6 * time.Second, code: app.ExitNoCluster, shown: "conch: list locks: no response within 5s (no response from 127.0.0.1:7654)\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			atNoon(t, func(t *testing.T, c *memcell.Node) {
+			clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 				for _, name := range []string{"a", "b", "zz"} {
 					c.Claim(name)
 				}
@@ -38,7 +40,7 @@ func TestLongListing(t *testing.T) {
 				a, out, errs := runner(c, nil, nil)
 				a.Now = time.Now
 				a.ErrTerminal, a.OutTerminal = strings.Contains(tc.terminals, "e"), strings.Contains(tc.terminals, "o")
-				code := a.Run(strings.Fields("locks ls" + tc.args))
+				code := runCommandLine(a, strings.Fields("locks ls"+tc.args))
 				if code != tc.code || errs.String() != tc.shown || strings.Contains(out.String(), "zz") != (code == 0) {
 					t.Errorf("exit status %d, %q on standard error, output:\n%s", code, errs, out)
 				}

@@ -11,12 +11,13 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
 func TestLockRunsTheCommand(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "env")
-	c := newCell(t)
+	c := clitest.NewCell(t)
 	before := c.Claim("backup")
 	c.Ask(&api.BreakLockRequest{Name: "backup", Token: before.Token, Reason: "host b\tis \"gone\"", By: "root@a"})
 	got := executeWith(c, map[string]string{"CONCH_ENDPOINTS": "127.0.0.1:1,127.0.0.1:2", "CONCH_TOKEN": "an older one"},
@@ -46,7 +47,7 @@ func TestOuterSessions(t *testing.T) {
 			"lock":  func(c *memcell.Node) uint64 { return tenures(c, "x")[0].Session },
 			"elect": func(c *memcell.Node) uint64 { return terms(c, "x")[0].Session },
 		} {
-			file, c := filepath.Join(t.TempDir(), "env"), newCell(t)
+			file, c := filepath.Join(t.TempDir(), "env"), clitest.NewCell(t)
 			got := executeWith(c, tt.env, command, "x", "--", "sh", "-c", `echo "$CONCH_SESSION ${CONCH_OUTER_SESSIONS--}" > "$0"`, file)
 			if seen, _ := os.ReadFile(file); got.code != 0 || string(seen) != fmt.Sprintln(own(c), tt.want) {
 				t.Errorf("conch %s with %v: exit status %d, %q, want its own and %q; %s", command, tt.env, got.code, seen, tt.want, got.err)
@@ -62,7 +63,7 @@ func by(holder memcell.Claim) string {
 
 // A refusal of several locks names the one that is held.
 func TestWhichOfSeveralLocks(t *testing.T) {
-	atNoon(t, func(t *testing.T, c *memcell.Node) {
+	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		y, z := c.Claim("y"), c.Claim("z")
 		for said, want := range map[uint64]string{0: "y is held " + by(y), z.Session: "z is held " + by(z)} {
 			memcell.Fail[*api.AcquireRequest](c, memcell.Answer(&api.Error{Code: api.Code_HELD, Definite: true, Holder: said, Position: 1}))
@@ -100,7 +101,7 @@ func TestLockExitStatus(t *testing.T) {
 		{"not executable", nil, "-- /etc/passwd", 126, "/etc/passwd"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			atNoon(t, func(t *testing.T, c *memcell.Node) {
+			clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 				holder := c.Acquire(&api.AcquireRequest{Items: []*api.ClaimItem{{Name: "backup"}}, Labels: map[string]string{"pid": "123", "host": "a"}})
 				c.Claim("backup")
 				c.Claim("backup")
@@ -138,7 +139,7 @@ func refusing(code api.Code, message string) func(*memcell.Node) {
 }
 
 func TestLockUnreachable(t *testing.T) {
-	atNoon(t, func(t *testing.T, c *memcell.Node) {
+	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		c.Down(true)
 		if got := execute(c, "lock", "x", "--", "true"); got.code != 69 || !strings.Contains(got.err, "no endpoint") {
 			t.Errorf("exit status %d, stderr %s", got.code, got.err)
@@ -147,7 +148,7 @@ func TestLockUnreachable(t *testing.T) {
 }
 
 func TestLossStopsTheCommand(t *testing.T) {
-	dir, c := t.TempDir(), newCell(t)
+	dir, c := t.TempDir(), clitest.NewCell(t)
 	when(t, filepath.Join(dir, "runs"), func() { c.Break("x") })
 	got := execute(c, "lock", "x", "--kill-after", "1h", "--", "sh", "-c",
 		`cd "$0"; trap "touch stopped; exit 0" TERM; touch runs; while :; do sleep 0.01; done`, dir)
@@ -175,7 +176,7 @@ func TestTryAndWaitFromTheEnvironment(t *testing.T) {
 		{map[string]string{"CONCH_TRY": "1"}, "--wait 1s", 75, "x: timed out waiting for the lock"},
 		{map[string]string{"CONCH_TRY": "1", "CONCH_WAIT": "1s"}, "", 64, "--try"},
 	} {
-		atNoon(t, func(t *testing.T, c *memcell.Node) {
+		clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 			c.Claim("x")
 			if got := executeWith(c, tt.env, strings.Fields("lock x "+tt.args+" -- true")...); got.code != tt.code || !strings.Contains(got.err, tt.says) {
 				t.Errorf("%v %v: exit status %d, %s", tt.env, tt.args, got.code, got.err)
@@ -185,7 +186,7 @@ func TestTryAndWaitFromTheEnvironment(t *testing.T) {
 }
 
 func TestUnconfirmedReleaseIsSaid(t *testing.T) {
-	c := newCell(t)
+	c := clitest.NewCell(t)
 	memcell.Fail[*api.ReleaseRequest](c, memcell.Refuse(api.Code_INTERNAL, "out of order"))
 	got := execute(c, "lock", "x", "--", "true")
 	if got.code != 0 || !strings.Contains(got.err, "did not confirm the release") {
@@ -195,7 +196,7 @@ func TestUnconfirmedReleaseIsSaid(t *testing.T) {
 
 // Ctrl-C after the end of the command ends the wait for a cluster that is away.
 func TestSignalEndsTheRelease(t *testing.T) {
-	c, interrupt := newCell(t), signalOnce(syscall.SIGINT)
+	c, interrupt := clitest.NewCell(t), signalOnce(syscall.SIGINT)
 	memcell.On(c, func(*api.ReleaseRequest) memcell.Fault {
 		interrupt()
 		return memcell.Fault{Lose: true}
@@ -208,14 +209,14 @@ func TestSignalEndsTheRelease(t *testing.T) {
 }
 
 func TestLeftoversAreNamed(t *testing.T) {
-	got := execute(newCell(t), "lock", "x", "--", "sh", "-c", "sleep 1000 & exit 2")
+	got := execute(clitest.NewCell(t), "lock", "x", "--", "sh", "-c", "sleep 1000 & exit 2")
 	if got.code != 2 || !strings.Contains(got.err, "stopped the processes that sh left behind: ") || !strings.Contains(got.err, "(sleep)") {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
 }
 
 func TestSignalEndsTheWait(t *testing.T) {
-	c, terminate := newCell(t), signalOnce(syscall.SIGTERM)
+	c, terminate := clitest.NewCell(t), signalOnce(syscall.SIGTERM)
 	holder := c.Claim("x")
 	memcell.On(c, func(*api.AcquireRequest) memcell.Fault {
 		terminate()
@@ -230,7 +231,7 @@ func TestSignalEndsTheWait(t *testing.T) {
 
 func TestHoldWithoutACommand(t *testing.T) {
 	for format, want := range map[string]string{"text": "x y $T\n", "json": `{"name":"x","names":["y"],"token":$T,"session":$S}` + "\n"} {
-		c, interrupt := newCell(t), signalOnce(syscall.SIGINT)
+		c, interrupt := clitest.NewCell(t), signalOnce(syscall.SIGINT)
 		a, out, _ := runner(c, nil, nil)
 		var held memcell.Claim
 		a.Out = after(out, func(string) { // interrupted once it has said that it holds
@@ -239,7 +240,7 @@ func TestHoldWithoutACommand(t *testing.T) {
 			}
 			interrupt()
 		})
-		code := a.Run([]string{"lock", "x", "--and", "y", "-o", format})
+		code := runCommandLine(a, []string{"lock", "x", "--and", "y", "-o", format})
 		if ended := ends(slices.Concat(tenures(c, "x"), tenures(c, "y"))); code != 0 || out.String() != naming(held, want) || ended != "released released" {
 			t.Errorf("exit status %d, stdout %q want %q, grants: %s", code, out, naming(held, want), ended)
 		}
@@ -247,7 +248,7 @@ func TestHoldWithoutACommand(t *testing.T) {
 }
 
 func TestHoldIsLost(t *testing.T) {
-	atNoon(t, func(t *testing.T, c *memcell.Node) {
+	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		time.AfterFunc(time.Second, func() { c.Down(true) })
 		got := execute(c, "lock", "x")
 		want := "conch: lost lock x: no response from the cluster for 9s (TTL 10s)\n"
@@ -259,12 +260,12 @@ func TestHoldIsLost(t *testing.T) {
 
 // A user at a terminal is told soon who holds the lock.
 func TestTellsWhomItWaitsFor(t *testing.T) {
-	atNoon(t, func(t *testing.T, c *memcell.Node) {
+	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		holder := c.Claim("x")
 		c.Claim("x")
 		a, _, errs := runner(c, nil, nil)
 		a.ErrTerminal = true
-		code := a.Run([]string{"lock", "x", "--wait", "2s", "--", "true"})
+		code := runCommandLine(a, []string{"lock", "x", "--wait", "2s", "--", "true"})
 		if code != 75 || !strings.HasPrefix(errs.String(), "conch: waiting, 2nd in line: x is held "+by(holder)+"\nconch: x: timed out waiting for the lock") {
 			t.Errorf("exit status %d, stderr %s", code, errs)
 		}

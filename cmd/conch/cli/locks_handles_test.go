@@ -6,11 +6,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
 func TestHandleCommands(t *testing.T) {
-	c := newCell(t)
+	c := clitest.NewCell(t)
 	got := execute(c, "locks", "acquire", "deploy", "--ttl", "30m", "-o", "json")
 	var held struct {
 		Handle string
@@ -70,7 +71,7 @@ func TestHandleExpiryIsShown(t *testing.T) {
 		{"2h", "for 30m\n", "30m", 1_800_000},
 		{"10m", "for 10m00s: its maximum hold time (--at-most) ends then\n", "10m", 600_000},
 	} {
-		atNoon(t, func(t *testing.T, c *memcell.Node) {
+		clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 			handle, _, _ := strings.Cut(execute(c, "locks", "acquire", "deploy", "--ttl", "30m", "--at-most", tt.atMost).out, " ")
 			for _, step := range []struct{ command, prints string }{
 				{"locks renew " + handle, tt.renewed},

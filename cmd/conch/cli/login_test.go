@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -17,11 +18,11 @@ func TestLogin(t *testing.T) {
 	var shown []string
 	at := func(stdin string, args ...string) outcome {
 		t.Helper()
-		a, out, errs := runner(newCell(t), nil, nil)
+		a, out, errs := runner(clitest.NewCell(t), nil, nil)
 		a.In = strings.NewReader(stdin)
-		a.configDir = func() (string, error) { return dir, nil }
-		dial := a.dial
-		a.dial = func(ctx context.Context, cfg sdk.Config) (*sdk.Client, error) {
+		a.ConfigDir = func() (string, error) { return dir, nil }
+		dial := a.Dial
+		a.Dial = func(ctx context.Context, cfg sdk.Config) (*sdk.Client, error) {
 			text, err := cfg.Credential(nil)
 			shown = append(shown, text)
 			if err != nil {
@@ -29,13 +30,13 @@ func TestLogin(t *testing.T) {
 			}
 			return dial(ctx, cfg)
 		}
-		a.login = func(_ context.Context, _ sdk.Config, identity, password string) (string, error) {
+		a.Login = func(_ context.Context, _ sdk.Config, identity, password string) (string, error) {
 			if password != "right horse" {
 				return "", &sdk.Error{Op: "log in as", Name: identity, Code: sdk.CodeUnauthenticated, Message: "the name or the password is wrong", Definite: true}
 			}
 			return "conch_of_" + identity, nil
 		}
-		return outcome{a.Run(args), out.String(), errs.String()}
+		return outcome{runCommandLine(a, args), out.String(), errs.String()}
 	}
 	if got := at("right horse\r\n", "login", "ann"); got.code != 0 || !strings.Contains(got.out, "logged in as ann") || strings.Contains(got.out+got.err, "conch_of") {
 		t.Fatalf("%+v", got)

@@ -14,10 +14,11 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/sdk"
@@ -37,25 +38,6 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// noon is when the tests take place.
-var noon = time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
-
-// newCell is an empty cell in memory.
-func newCell(t *testing.T) *memcell.Node {
-	c := memcell.NewNode(t, noon)
-	c.Set(&api.ListCellsResponse{}) // it has no directory of cells
-	return c
-}
-
-// atNoon runs f with an empty cell in virtual time. It must not start processes or send signals.
-func atNoon(t *testing.T, f func(t *testing.T, c *memcell.Node)) {
-	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(time.Until(noon))
-		f(t, newCell(t))
-	})
-}
-
 // outcome is what a command line came to.
 type outcome struct {
 	code     int
@@ -64,58 +46,32 @@ type outcome struct {
 
 // runner is an App on buffers with the environment env. It reaches c, or without one fails with dialErr. In real time
 // no session or timeout runs out unless the test says so.
-func runner(c *memcell.Node, dialErr error, env map[string]string) (*App, *bytes.Buffer, *bytes.Buffer) {
-	var out, errs bytes.Buffer
+func runner(c *memcell.Node, dialErr error, env map[string]string) (*app.App, *bytes.Buffer, *bytes.Buffer) {
+	var out bytes.Buffer
 	patient := c != nil && !memcell.Virtual()
-	a := &App{
-		In: bytes.NewReader(nil), Out: &out, Err: &errs,
-		Now: func() time.Time { return noon }, Zone: time.UTC,
-		Getenv: func(name string) (string, bool) {
-			v, ok := env[name]
-			if !ok && patient && (name == "CONCH_TTL" || name == "CONCH_TIMEOUT") {
-				return testenv.Timeout.String(), true
-			}
-			return v, ok
-		},
-		Environ: func() (list []string) {
-			for name, value := range env {
-				list = append(list, name+"="+value)
-			}
-			return list
-		},
-		dial: func(ctx context.Context, cfg sdk.Config) (*sdk.Client, error) {
-			if c == nil {
-				return nil, cmp.Or(dialErr, errors.New("the test has no cell"))
-			}
-			return dial(ctx, c, cfg)
-		},
+	a, errs := clitest.NewApp(env)
+	a.Version, a.Out = Release, &out
+	a.Getenv = func(name string) (string, bool) {
+		v, ok := env[name]
+		if !ok && patient && (name == "CONCH_TTL" || name == "CONCH_TIMEOUT") {
+			return testenv.Timeout.String(), true
+		}
+		return v, ok
 	}
-	return a, &out, &errs
-}
-
-// dial connects to c, with the clock of package time.
-func dial(ctx context.Context, c *memcell.Node, cfg sdk.Config) (*sdk.Client, error) {
-	began := time.Now().Add(-time.Second)
-	cfg.Dial, cfg.GetTLS, cfg.SilenceTimeout, cfg.Now = c.Dial, nil, time.Hour, func() time.Duration { return time.Since(began) }
-	return sdk.Dial(ctx, cfg)
-}
-
-// clientOf is a client of c until the test ends.
-func clientOf(t *testing.T, c *memcell.Node) *sdk.Client {
-	t.Helper()
-	client, err := dial(t.Context(), c, sdk.Config{Endpoints: []string{defaultEndpoint}, DialTimeout: deadline})
-	if err != nil {
-		t.Fatal(err)
+	a.Dial = func(ctx context.Context, cfg sdk.Config) (*sdk.Client, error) {
+		if c == nil {
+			return nil, cmp.Or(dialErr, errors.New("the test has no cell"))
+		}
+		return clitest.Dial(ctx, c, cfg)
 	}
-	t.Cleanup(func() { _ = client.Close() })
-	return client
+	return a, &out, errs
 }
 
 func execute(c *memcell.Node, args ...string) outcome { return executeWith(c, nil, args...) }
 
 func executeWith(c *memcell.Node, env map[string]string, args ...string) outcome {
 	a, out, errs := runner(c, nil, env)
-	code := a.Run(args)
+	code := runCommandLine(a, args)
 	return outcome{code, out.String(), errs.String()}
 }
 
@@ -128,7 +84,7 @@ func follow(c *memcell.Node, lines int, args ...string) outcome {
 			stop()
 		}
 	})
-	code := a.Run(args)
+	code := runCommandLine(a, args)
 	return outcome{code, out.String(), errs.String()}
 }
 
@@ -187,7 +143,7 @@ func terms(c *memcell.Node, name string) []*api.LeaderTenure {
 func ends[T interface{ GetEnded() api.EndReason }](list []T) string {
 	var words []string
 	for _, x := range list {
-		words = append(words, enumDisplayName(x.GetEnded().String(), "END_"))
+		words = append(words, strings.ToLower(strings.TrimPrefix(x.GetEnded().String(), "END_")))
 	}
 	return strings.Join(words, " ")
 }

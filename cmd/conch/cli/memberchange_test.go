@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -24,16 +26,16 @@ func TestMembersEnd(t *testing.T) {
 		took   time.Duration
 		says   string
 	}{
-		"no leader":                 {none, "remove n3", exitNoCluster, 5 * time.Second, "conch members recover"},
-		"no leader, --timeout":      {none, "remove n3 --timeout 3s", exitNoCluster, 3 * time.Second, "has no leader"},
-		"a slow change":             {silent, "remove n3 --timeout 20s", exitFailed, 20 * time.Second, "timed out before the node was removed"},
-		"a change without end":      {silent, "remove n3", exitFailed, memberChangeTimeout, "timed out before the node was removed"},
-		"a new member is away":      {silent, "add n4 127.0.0.1:7", exitFailed, memberChangeTimeout, "has been unreachable for"},
-		"a long way to the vote":    {alive, "add n4 127.0.0.1:7 --timeout 3m", exitFailed, 3 * time.Minute, "timed out before the node was added"},
-		"no leader before it votes": {none, "replace n4", exitNoCluster, 5 * time.Second, "has no leader"},
+		"no leader":                 {none, "remove n3", app.ExitNoCluster, 5 * time.Second, "conch members recover"},
+		"no leader, --timeout":      {none, "remove n3 --timeout 3s", app.ExitNoCluster, 3 * time.Second, "has no leader"},
+		"a slow change":             {silent, "remove n3 --timeout 20s", app.ExitFailed, 20 * time.Second, "timed out before the node was removed"},
+		"a change without end":      {silent, "remove n3", app.ExitFailed, 70 * time.Second, "timed out before the node was removed"},
+		"a new member is away":      {silent, "add n4 127.0.0.1:7", app.ExitFailed, 70 * time.Second, "has been unreachable for"},
+		"a long way to the vote":    {alive, "add n4 127.0.0.1:7 --timeout 3m", app.ExitFailed, 3 * time.Minute, "timed out before the node was added"},
+		"no leader before it votes": {none, "replace n4", app.ExitNoCluster, 5 * time.Second, "has no leader"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			atNoon(t, func(t *testing.T, c *memcell.Node) {
+			clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 				c.Set(x.cell)
 				memcell.On(c, func(q *api.ChangeMemberRequest) memcell.Fault {
 					if q.Change == api.MemberChange_REMOVE_MEMBER {
@@ -52,19 +54,19 @@ func TestMembersEnd(t *testing.T) {
 }
 
 func TestMemberChangeSkipsAnEmptyNode(t *testing.T) {
-	atNoon(t, func(t *testing.T, member *memcell.Node) {
+	clitest.AtNoon(t, func(t *testing.T, member *memcell.Node) {
 		const id = "00000000000000ab"
-		empty := newCell(t)
+		empty := clitest.NewCell(t)
 		empty.Set(&api.StatusResponse{})
 		memcell.Fail[*api.ChangeMemberRequest](empty, memcell.Fault{Lose: true})
 		member.Set(&api.StatusResponse{Leader: "n2", Nodes: []*api.NodeStatus{{Id: id, Name: "n1"}}})
 		memcell.Fail[*api.ChangeMemberRequest](member, memcell.Answer(&api.ChangeMemberResponse{Id: id}))
 		nodes := map[string]*memcell.Node{"127.0.0.1:1": empty, "127.0.0.1:2": member}
 		a, out, errs := runner(member, nil, nil)
-		a.dial = func(ctx context.Context, cfg sdk.Config) (*sdk.Client, error) {
-			return dial(ctx, nodes[cfg.Endpoints[0]], cfg)
+		a.Dial = func(ctx context.Context, cfg sdk.Config) (*sdk.Client, error) {
+			return clitest.Dial(ctx, nodes[cfg.Endpoints[0]], cfg)
 		}
-		if code := a.Run([]string{"members", "replace", "n1", "--endpoints", "127.0.0.1:1,127.0.0.1:2"}); code != 0 {
+		if code := runCommandLine(a, []string{"members", "replace", "n1", "--endpoints", "127.0.0.1:1,127.0.0.1:2"}); code != 0 {
 			t.Errorf("exit code %d: %s%s", code, out, errs)
 		}
 	})

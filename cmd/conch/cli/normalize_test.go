@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -48,7 +50,7 @@ func TestSettingsAsTyped(t *testing.T) {
 		var nodes []*fakeNode
 		starting(a, &nodes, func(*fakeNode) error { return nil })
 		interrupting(a)
-		if code := a.Run(tt.args); code != 0 {
+		if code := runCommandLine(a, tt.args); code != 0 {
 			t.Errorf("%s: exit status %d: %s", where, code, errs)
 			continue
 		}
@@ -67,36 +69,21 @@ func TestFlagsAsTyped(t *testing.T) {
 		{[]string{"status", "--endpoints", "a:1 b:2", "--timeout=0.5 Minutes 30s", "--output=Json"}, nil},
 		{[]string{"status"}, map[string]string{"CONCH_ENDPOINTS": "\"a:1;http://b:2/\"", "CONCH_TIMEOUT": "60s ", "CONCH_OUTPUT": " JSON\r"}},
 	} {
-		c := newCell(t)
+		c := clitest.NewCell(t)
 		a, out, errs := runner(nil, nil, tt.env)
 		var dialled sdk.Config
-		a.dial = func(ctx context.Context, cfg sdk.Config) (*sdk.Client, error) {
+		a.Dial = func(ctx context.Context, cfg sdk.Config) (*sdk.Client, error) {
 			dialled = cfg
-			return dial(ctx, c, cfg)
+			return clitest.Dial(ctx, c, cfg)
 		}
-		if code := a.Run(tt.args); code != 0 || !strings.HasPrefix(out.String(), "{") || dialled.DialTimeout != time.Minute || !slices.Equal(dialled.Endpoints, []string{"a:1", "b:2"}) {
+		if code := runCommandLine(a, tt.args); code != 0 || !strings.HasPrefix(out.String(), "{") || dialled.DialTimeout != time.Minute || !slices.Equal(dialled.Endpoints, []string{"a:1", "b:2"}) {
 			t.Errorf("%q %q: exit status %d, timeout %v, endpoints %q, %s%s", tt.args, tt.env, code, dialled.DialTimeout, dialled.Endpoints, out, errs)
 		}
 	}
 }
 
-func TestQuotesOfTransactions(t *testing.T) {
-	for line, want := range map[string][]string{
-		`put 'a b' 'c "d" \n'`: {"put", "a b", `c "d" \n`}, `put a ''`: {"put", "a", ""}, "put a it's": {"put", "a", "it's"}, `put "it's" 'x'  `: {"put", "it's", "x"},
-	} {
-		if got, err := splitWords(line); !slices.Equal(got, want) || err != nil {
-			t.Errorf("%s: %q, %v, want %q", line, got, err, want)
-		}
-	}
-	for _, line := range []string{"put a 'b", "put a 'it's'", "'", "put 'a'b"} {
-		if got, err := splitWords(line); err == nil || !strings.Contains(err.Error(), "use double quotes for a word that contains a single quote") {
-			t.Errorf("%s: %q, %v", line, got, err)
-		}
-	}
-}
-
 // valuesAsTyped is a part of TestCluster: what is put comes out again.
-func valuesAsTyped(t *testing.T, c *cluster) {
+func valuesAsTyped(t *testing.T, c *testCluster) {
 	for _, tt := range []struct{ args, key, value string }{
 		{"typed -5", "typed", "-5"}, {"typed -5 --session 0", "typed", "-5"}, {"--timeout 20s typed -.5e3", "typed", "-.5e3"}, {"typed -- -x", "typed", "-x"}, {"-7 -8", "-7", "-8"},
 	} {
@@ -120,7 +107,7 @@ func valuesAsTyped(t *testing.T, c *cluster) {
 
 // putOverALostAnswer is a part of TestCluster: a put whose answer was lost with its
 // connection is repeated, and takes effect once.
-func putOverALostAnswer(t *testing.T, c *cluster) {
+func putOverALostAnswer(t *testing.T, c *testCluster) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -182,7 +169,7 @@ func loseAnswer(client net.Conn, endpoints, mark string, lost *atomic.Bool) {
 
 func TestNumbersAsTyped(t *testing.T) {
 	for _, text := range []string{"5", " 5 ", "5\r", `"5"`} { // of a file with line ends of Windows, for example
-		if n, err := parseNumber("TOKEN", text); n != 5 || err != nil {
+		if n, err := app.ParseNumber("TOKEN", text); n != 5 || err != nil {
 			t.Errorf("%q: %d, %v", text, n, err)
 		}
 	}

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/cmd/conch/run"
 	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/sdk/once"
@@ -25,14 +27,14 @@ func recorded(t *testing.T, runs ...once.Run) *memcell.Node {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := newCell(t)
+	c := clitest.NewCell(t)
 	c.Put(once.Key("backup"), string(value), 0)
 	return c
 }
 
 // nightly is a run of the day that begins so many days before the tests, at midnight.
 func nightly(daysAgo, exit int) once.Run {
-	begin := noon.Add(-12*time.Hour).AddDate(0, 0, -daysAgo)
+	begin := clitest.Noon.Add(-12*time.Hour).AddDate(0, 0, -daysAgo)
 	r := once.Run{Period: once.Period{Begin: begin, End: begin.AddDate(0, 0, 1)}, Attempt: 1, Token: 80, Host: "a", User: "ann", Started: begin.Add(time.Second)}
 	if exit >= 0 {
 		ended := begin.Add(5 * time.Minute)
@@ -113,7 +115,7 @@ func TestOnceRun(t *testing.T) {
 	}
 	c.Delete(once.Key("backup"))
 	got = execute(c, "once", "run", "backup", "--", "true")
-	if got.code != exitFailed || !strings.Contains(got.err, "the job has not run yet: check the name with conch once ls") {
+	if got.code != app.ExitFailed || !strings.Contains(got.err, "the job has not run yet: check the name with conch once ls") {
 		t.Errorf("without a run before: exit status %d, %s", got.code, got.err)
 	}
 }
@@ -132,14 +134,14 @@ func TestOnceInAnUnknownTimeZone(t *testing.T) {
 		tz, every string
 		code      int
 	}{
-		{"Europe/Rom", "24h", exitUsage},
-		{"CET-1CEST", "24h", exitUsage},
+		{"Europe/Rom", "24h", app.ExitUsage},
+		{"CET-1CEST", "24h", app.ExitUsage},
 		{"Europe/Rom", "1h", 0}, // counted in UTC anyway
 		{"UTC", "24h", 0},
 		{"", "24h", 0},
 	} {
 		a, _, errs := runner(recorded(t, nightly(1, 0)), nil, map[string]string{"TZ": tt.tz})
-		code := a.Run([]string{"once", "backup", "--every", tt.every, "--", "true"})
+		code := runCommandLine(a, []string{"once", "backup", "--every", tt.every, "--", "true"})
 		if code != tt.code || code != 0 && !strings.Contains(errs.String(), "unknown time zone TZ="+tt.tz) {
 			t.Errorf("TZ=%s, every %s: exit status %d, %s; want %d", tt.tz, tt.every, code, errs, tt.code)
 		}
@@ -163,7 +165,7 @@ func TestOnceStatus(t *testing.T) {
 	golden(t, "once.txt", script.String())
 	c.Put(once.Key("backup"), "nonsense", 0)
 	for _, line := range []string{"once status backup", "once backup --every 24h -- true"} {
-		if got := execute(c, strings.Fields(line)...); got.code != exitFailed || !strings.Contains(got.err, `key "once/backup": not a job record`) {
+		if got := execute(c, strings.Fields(line)...); got.code != app.ExitFailed || !strings.Contains(got.err, `key "once/backup": not a job record`) {
 			t.Errorf("%s, with nonsense in the key: exit status %d, %s", line, got.code, got.err)
 		}
 	}
@@ -173,7 +175,7 @@ func TestOnceStatus(t *testing.T) {
 func TestOnceJobNamedLikeACommand(t *testing.T) {
 	names := []string{"help", "ls", "run"}
 	a, _, _ := runner(nil, nil, nil)
-	once, _, err := a.newRootCommand().Find([]string{"once"})
+	once, _, err := newRootCommand(a).Find([]string{"once"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -194,7 +196,7 @@ func TestOnceJobNamedLikeACommand(t *testing.T) {
 // A line of the crontab with run put into it is told what to leave out.
 func TestOnceRunWithASchedule(t *testing.T) {
 	for _, line := range []string{"once run backup --every 24h --at 02:30 -- true", "once run --every=24h backup -- true"} {
-		if got := execute(nil, strings.Fields(line)...); got.code != exitUsage || !strings.Contains(got.err, "conch once run uses the schedule of the job's last run: remove --every") {
+		if got := execute(nil, strings.Fields(line)...); got.code != app.ExitUsage || !strings.Contains(got.err, "conch once run uses the schedule of the job's last run: remove --every") {
 			t.Errorf("%s: exit status %d, %s", line, got.code, got.err)
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/sdk/once"
 )
@@ -52,13 +54,13 @@ func TestOnceControl(t *testing.T) {
 func TestOnceControlNeedsAnUpgradedCluster(t *testing.T) {
 	c := recorded(t, nightly(1, 0))
 	c.Set(&api.StatusResponse{Level: 4})
-	if got := execute(c, "once", "pause", "backup"); got.code != exitFailed || !strings.Contains(got.err, "upgrade the nodes") {
+	if got := execute(c, "once", "pause", "backup"); got.code != app.ExitFailed || !strings.Contains(got.err, "upgrade the nodes") {
 		t.Errorf("exit code %d, %s", got.code, got.err)
 	}
 }
 
 func TestStatusCheckIgnoresJobs(t *testing.T) {
-	c := newCell(t)
+	c := clitest.NewCell(t)
 	c.Set(&api.StatusResponse{Leader: "n1", Looked: true, JobWarnings: []*api.Look{{What: "job", Name: "backup", Text: "job backup failed"}}})
 	if got := execute(c, "status", "--check"); got.code != 0 || !strings.Contains(got.out, "job backup failed") {
 		t.Errorf("exit code %d, %s%s", got.code, got.out, got.err)
@@ -86,7 +88,7 @@ func TestOnceRmRemovesTheLastTick(t *testing.T) {
 		"another value":     {nil, "done", false},
 		"job of conch once": {new(int64), "2026-01-02T00:00:00Z", false},
 	} {
-		c := newCell(t)
+		c := clitest.NewCell(t)
 		c.Set(&api.StatusResponse{Level: 5})
 		record, _ := json.Marshal(once.Record{EveryMillis: 24 * 3600 * 1000, AtMillis: tt.at, Runs: []once.Run{nightly(1, 0)}})
 		c.Put(once.Key("backup"), string(record), 0)

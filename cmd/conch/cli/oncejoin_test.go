@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/cmd/conch/run"
 	"github.com/conch-lock/conch/sdk/once"
 )
@@ -25,9 +27,9 @@ func TestOnceJoinExitCodes(t *testing.T) {
 		{"a code that no process can have", nightly(0, 256), false, "", 1, "failed with exit code 256"},
 		{"lost", nightly(0, -1), false, "", run.ExitLost, "and lost its lock"},
 		{"no attempt is left", nightly(0, 3), false, "--attempts 1", 3, "failed with exit code 3"},
-		{"paused", nightly(0, 0), true, "", exitNotAcquired, "paused by"},
+		{"paused", nightly(0, 0), true, "", app.ExitNotAcquired, "paused by"},
 		{"paused with -E", nightly(0, 0), true, "-E 0", 0, "paused by"},
-		{"no attempts at all", nightly(0, 0), false, "--attempts 0", exitUsage, "--attempts must be at least 1"},
+		{"no attempts at all", nightly(0, 0), false, "--attempts 0", app.ExitUsage, "--attempts must be at least 1"},
 	} {
 		c := recorded(t, tt.run)
 		c.Set(&api.StatusResponse{Level: 5})
@@ -42,7 +44,7 @@ func TestOnceJoinExitCodes(t *testing.T) {
 }
 
 func TestOnceAttempts(t *testing.T) {
-	c, file := newCell(t), filepath.Join(t.TempDir(), "runs")
+	c, file := clitest.NewCell(t), filepath.Join(t.TempDir(), "runs")
 	got := execute(c, "once", "backup", "--every", "24h", "--attempts", "2", "--", "sh", "-c", `echo >>"$0"; exit 3`, file)
 	if runs, _ := os.ReadFile(file); got.code != 3 || len(runs) != 2 || strings.Count(got.err, "retrying") != 1 {
 		t.Errorf("exit code %d after %d runs: %s", got.code, len(runs), got.err)

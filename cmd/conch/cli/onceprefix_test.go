@@ -7,13 +7,15 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/sdk/once"
 )
 
 // withJobs returns a cell in which the named jobs ran yesterday.
 func withJobs(t *testing.T, names ...string) *memcell.Node {
-	c := newCell(t)
+	c := clitest.NewCell(t)
 	c.Set(&api.StatusResponse{Level: 5})
 	record, _ := json.Marshal(once.Record{EveryMillis: 24 * 3600 * 1000, Runs: []once.Run{nightly(1, 0)}})
 	for _, name := range names {
@@ -41,9 +43,9 @@ func TestPauseByPrefix(t *testing.T) {
 		{"once resume --prefix db/v -o json", 0, `{"jobs":[{"name":"db/vacuum","paused":false}]}`},
 		{"once resume --prefix db/", 0, "resumed db/dump\nresumed db/old\ndb/vacuum is not paused\n"},
 		{"once db/dump --every 24h -- false", 1, ""},
-		{"once pause --prefix web/", exitFailed, `no job's name starts with "web/"`},
-		{"once pause --prefix", exitUsage, "NAME is missing"},
-		{"once rm --prefix db/", exitUsage, "unknown flag: --prefix"},
+		{"once pause --prefix web/", app.ExitFailed, `no job's name starts with "web/"`},
+		{"once pause --prefix", app.ExitUsage, "NAME is missing"},
+		{"once rm --prefix db/", app.ExitUsage, "unknown flag: --prefix"},
 	} {
 		if got := execute(c, strings.Fields(step.line)...); got.code != step.code || !strings.Contains(got.out+got.err, step.output) {
 			t.Errorf("conch %s: exit code %d, %s%s; want %d, %s", step.line, got.code, got.out, got.err, step.code, step.output)
@@ -52,7 +54,7 @@ func TestPauseByPrefix(t *testing.T) {
 	if got := execute(c, "once", "pause", "--prefix", ""); got.code != 0 || strings.Count(got.out, "paused") != 4 {
 		t.Errorf("the empty prefix must select all jobs: %+v", got)
 	}
-	if got := execute(c, "once", "pause", ""); got.code != exitUsage || !strings.Contains(got.err, "invalid NAME") {
+	if got := execute(c, "once", "pause", ""); got.code != app.ExitUsage || !strings.Contains(got.err, "invalid NAME") {
 		t.Errorf("an empty name without --prefix: %+v", got)
 	}
 }
@@ -67,7 +69,7 @@ func TestPauseByPrefixContinuesAfterARejection(t *testing.T) {
 		return memcell.Fault{}
 	})
 	got := execute(c, "once", "pause", "--prefix", "")
-	if got.code != exitFailed || got.out != "paused a until it is resumed\npaused c until it is resumed\n" ||
+	if got.code != app.ExitFailed || got.out != "paused a until it is resumed\npaused c until it is resumed\n" ||
 		!strings.Contains(got.err, "cannot pause 1 of 3 jobs") || !strings.Contains(got.err, `job "b"`) {
 		t.Errorf("%+v", got)
 	}

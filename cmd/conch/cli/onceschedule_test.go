@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/sdk/once"
 )
 
@@ -28,7 +30,7 @@ func TestOnceCronPeriodAndZone(t *testing.T) {
 		"CONCH_EVERY":         {weekdays, env{"TZ": "UTC", "CONCH_EVERY": "1h"}, "2026-03-13T02:30:00Z"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cell, file := newCell(t), filepath.Join(t.TempDir(), "periods")
+			cell, file := clitest.NewCell(t), filepath.Join(t.TempDir(), "periods")
 			command := []string{"--", "sh", "-c", `echo "$CONCH_PERIOD" >> "$0"`, file}
 			for range 2 { // The job has the name of a subcommand.
 				if got := executeWith(cell, c.env, slices.Concat([]string{"once", "pause"}, c.flags, command)...); got.code != 0 {
@@ -50,7 +52,7 @@ func TestOnceCronPeriodAndZone(t *testing.T) {
 func TestOnceRejectsSchedules(t *testing.T) {
 	call := func(flags string) outcome {
 		args := slices.Concat([]string{"once", "backup"}, strings.Split(flags, "|"), []string{"--", "true"})
-		return executeWith(newCell(t), map[string]string{"TZ": "UTC"}, args...)
+		return executeWith(clitest.NewCell(t), map[string]string{"TZ": "UTC"}, args...)
 	}
 	if got := call("--cron|0 0 29 2 *|--tz|Europe/Rome|--grace|1s"); got.code != 0 {
 		t.Fatalf("exit code %d: %s", got.code, got.err)
@@ -67,42 +69,8 @@ func TestOnceRejectsSchedules(t *testing.T) {
 		"--every|24h|--tz|":              `--tz: unknown time zone ""`,
 		"--cron|@daily|--grace|0s":       "--grace must be between 1s and 366d",
 	} {
-		if got := call(flags); got.code != exitUsage || !strings.Contains(got.err, want) {
+		if got := call(flags); got.code != app.ExitUsage || !strings.Contains(got.err, want) {
 			t.Errorf("%s: exit code %d, %s; want %q", flags, got.code, got.err, want)
-		}
-	}
-}
-
-func TestFindZoneName(t *testing.T) {
-	rome, err := time.LoadLocation("Europe/Rome")
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir := t.TempDir()
-	link, named, stale := filepath.Join(dir, "link"), filepath.Join(dir, "named"), filepath.Join(dir, "stale")
-	for _, err := range []error{
-		os.Symlink("../usr/share/zoneinfo/Europe/Rome", link),
-		os.WriteFile(named, []byte("Europe/Rome\n"), 0o600),
-		os.WriteFile(stale, []byte("Africa/Lagos\n"), 0o600), // This zone equals Rome only in winter.
-	} {
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	for _, c := range []struct {
-		dataFile, nameFile string
-		local              *time.Location
-		want               string
-	}{
-		{link, stale, rome, "Europe/Rome"},
-		{stale, named, rome, "Europe/Rome"},
-		{stale, stale, time.UTC, "UTC"},
-		{stale, stale, rome, ""},
-		{filepath.Join(dir, "missing"), named, time.UTC, ""},
-	} {
-		got := findZoneName(c.dataFile, c.nameFile, c.local, noon)
-		if (got == nil) != (c.want == "") || (got != nil && got.String() != c.want) {
-			t.Errorf("%+v: got %v", c, got)
 		}
 	}
 }
@@ -118,7 +86,7 @@ func TestOnceCheckReportsLateAndUnknownJobs(t *testing.T) {
 		t.Errorf("within the grace time: %+v", got)
 	}
 	got := check(time.Hour, "ls", "--check")
-	if got.code != exitFailed || !strings.Contains(got.err, "job backup is late for its run of 2026-03-14 00:00:00 UTC") {
+	if got.code != app.ExitFailed || !strings.Contains(got.err, "job backup is late for its run of 2026-03-14 00:00:00 UTC") {
 		t.Errorf("after the grace time: %+v", got)
 	}
 	if got := check(time.Hour, "ls", "-o", "json"); got.code != 0 || !strings.Contains(got.out, `"late":true`) {
@@ -127,10 +95,10 @@ func TestOnceCheckReportsLateAndUnknownJobs(t *testing.T) {
 	if got := check(time.Hour, "status", "backup"); !strings.Contains(got.out, "backup: @daily (UTC)\nlate: a run was due at 00:00:00") {
 		t.Errorf("the job's status: %+v", got)
 	}
-	if got := check(13*time.Hour, "ls", "--check", "bakup"); got.code != exitFailed || !strings.Contains(got.err, `starts with "bakup"`) {
+	if got := check(13*time.Hour, "ls", "--check", "bakup"); got.code != app.ExitFailed || !strings.Contains(got.err, `starts with "bakup"`) {
 		t.Errorf("a misspelled name: %+v", got)
 	}
-	foreign := newCell(t)
+	foreign := clitest.NewCell(t)
 	foreign.Put(once.Key("backup"), "not a record", 0)
 	named, all := execute(foreign, "once", "ls", "--check", "backup"), execute(foreign, "once", "ls", "--check")
 	if named.code != 1 || all.code != 0 {

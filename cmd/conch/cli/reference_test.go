@@ -8,11 +8,13 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
 )
 
 // TestReference checks that docs/commands.md matches the commands. With -update it generates the page.
 func TestReference(t *testing.T) {
-	root := (&App{}).newRootCommand()
+	root := newRootCommand(&app.App{})
 	var page reference
 	page.block("# Command reference")
 	page.block("<!-- Generated from the commands: go test ./cmd/conch/cli -run TestReference -update -->")
@@ -22,11 +24,11 @@ func TestReference(t *testing.T) {
 		page.commands(root, group.ID)
 	}
 	page.block("## Conventions")
-	page.description(strings.TrimSuffix(root.Long, exitCodesHelp()))
+	page.description(strings.TrimSuffix(root.Long, app.ExitCodesHelp()))
 	page.block("## Exit codes")
 	var rows []string
-	for _, e := range exitCodes {
-		rows = append(rows, e.code+" | "+markdown(e.meaning))
+	for _, e := range app.ExitCodes {
+		rows = append(rows, e.Code+" | "+markdown(e.Meaning))
 	}
 	page.table("exit code | meaning", rows)
 	page.block("## Global flags")
@@ -66,7 +68,7 @@ func (r *reference) command(c *cobra.Command, heading string) {
 		summary += fmt.Sprintf(" Alias: `%s`.", alias)
 	}
 	r.block(summary)
-	if !c.HasSubCommands() || takesCommand(c) {
+	if !c.HasSubCommands() || app.TakesCommand(c) {
 		r.code("Usage: " + c.UseLine() + "\n\n" + c.Example)
 	}
 	r.description(c.Long)
@@ -104,7 +106,7 @@ func (r *reference) description(text string) {
 func (r *reference) flags(flags *pflag.FlagSet) {
 	var rows []string
 	flags.VisitAll(func(f *pflag.Flag) {
-		if f.Hidden || f.Name == "help" || f.Name == longFlag {
+		if f.Hidden || f.Name == "help" || f.Name == app.LongFlag {
 			return
 		}
 		value, text := pflag.UnquoteUsage(f)
@@ -115,14 +117,14 @@ func (r *reference) flags(flags *pflag.FlagSet) {
 		if f.Shorthand != "" {
 			name = "-" + f.Shorthand + ", " + name
 		}
-		text = markdown(strings.TrimSuffix(text, " ["+envVarName(f)+"]"))
+		text = markdown(strings.TrimSuffix(text, " ["+app.EnvVarName(f)+"]"))
 		switch value := strings.Trim(f.DefValue, "[]"); value {
 		case "", "0", "0s", "false":
 		default:
 			text += " (default: `" + value + "`)"
 		}
 		escape := strings.NewReplacer("|", `\|`).Replace
-		rows = append(rows, fmt.Sprintf("`%s` | %s | `%s`", escape(name), escape(text), envVarName(f)))
+		rows = append(rows, fmt.Sprintf("`%s` | %s | `%s`", escape(name), escape(text), app.EnvVarName(f)))
 	})
 	r.table("flag | description | environment variable", rows)
 }

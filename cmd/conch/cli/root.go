@@ -5,6 +5,13 @@ import (
 	"context"
 
 	"github.com/spf13/cobra"
+
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/cli/auth"
+	"github.com/conch-lock/conch/cmd/conch/cli/cluster"
+	"github.com/conch-lock/conch/cmd/conch/cli/data"
+	"github.com/conch-lock/conch/cmd/conch/cli/locking"
+	"github.com/conch-lock/conch/cmd/conch/cli/server"
 )
 
 // These are the command groups in the top-level help.
@@ -18,11 +25,8 @@ const (
 	groupOther     = "other"
 )
 
-// Commands returns the tree of all commands, for manual pages and completion.
-func (a *App) Commands() *cobra.Command { return a.newRootCommand() }
-
 // newRootCommand builds the tree of all commands.
-func (a *App) newRootCommand() *cobra.Command {
+func newRootCommand(a *app.App) *cobra.Command {
 	version := false
 	root := &cobra.Command{
 		Use:   "conch",
@@ -36,7 +40,7 @@ flag's help names the variable.
 
 Write durations as 500ms, 30s, 1h30m or 2d, and separate list items with commas. To pass an argument
 that starts with a dash, put "--" before it; negative numbers do not need this. "list" is an alias for
-"ls".` + exitCodesHelp(),
+"ls".` + app.ExitCodesHelp(),
 		Example: `  conch dev
   conch lock backup -- ./backup.sh
   conch elect primary -- ./serve
@@ -48,32 +52,32 @@ that starts with a dash, put "--" before it; negative numbers do not need this. 
 			if cmd.Name() == cobra.ShellCompRequestCmd {
 				return nil // during shell completion, the flags belong to the command that is being typed
 			}
-			if err := cmp.Or(checkLong(cmd), a.applyEnvironment(cmd)); err != nil {
+			if err := cmp.Or(checkLong(cmd), a.ApplyEnvironment(cmd)); err != nil {
 				return err
 			}
-			a.quiet, _ = cmd.Flags().GetBool("quiet") // commands without --quiet get false
-			if err := a.global.check(); err != nil {
+			a.Quiet, _ = cmd.Flags().GetBool("quiet") // commands without --quiet get false
+			if err := a.Global.Check(); err != nil {
 				return err
 			}
-			if err := a.selectCell(cmd, args); err != nil {
+			if err := a.SelectCell(cmd, args); err != nil {
 				return err
 			}
-			a.defaultToLocalNode(cmd)
-			a.warnOfMisspelledVariables(cmd.Root())
+			a.DefaultToLocalNode(cmd)
+			app.WarnOfMisspelledVariables(a, cmd.Root())
 			return nil
 		},
-		RunE: runWithApp(func(ctx context.Context, a *App, _ []string) error {
+		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, _ []string) error {
 			if version {
-				return a.showVersion()
+				return showVersion(a)
 			}
-			return a.printWelcome(ctx)
+			return printWelcome(ctx, a)
 		}),
 	}
-	root.SetContext(context.WithValue(context.Background(), appKey{}, a))
+	root.SetContext(app.NewContext(a))
 	root.Flags().BoolVar(&version, "version", false, "print the version")
-	a.global.register(root.PersistentFlags())
+	a.Global.Register(root.PersistentFlags())
 	addHelp(root)
-	root.SetFlagErrorFunc(explainFlagError)
+	root.SetFlagErrorFunc(app.ExplainFlagError)
 	root.AddGroup(
 		&cobra.Group{ID: groupServer, Title: "Server:"},
 		&cobra.Group{ID: groupLocks, Title: "Locks:"},
@@ -88,15 +92,15 @@ that starts with a dash, put "--" before it; negative numbers do not need this. 
 		id       string
 		commands []*cobra.Command
 	}{
-		{groupServer, []*cobra.Command{devCommand(), serveCommand()}},
-		{groupLocks, []*cobra.Command{lockCommand(), onceCommand(), cronCommand(), locksCommand(), tokenCommand(), fenceCommand()}},
-		{groupElections, []*cobra.Command{electCommand(), electionsCommand()}},
-		{groupData, []*cobra.Command{kvCommand(), sessionsCommand(), importCommand()}},
+		{groupServer, []*cobra.Command{server.DevCommand(), server.ServeCommand()}},
+		{groupLocks, []*cobra.Command{locking.LockCommand(), locking.OnceCommand(), locking.CronCommand(), locking.LocksCommand(), locking.TokenCommand(), locking.FenceCommand()}},
+		{groupElections, []*cobra.Command{locking.ElectCommand(), locking.ElectionsCommand()}},
+		{groupData, []*cobra.Command{data.KVCommand(), data.SessionsCommand(), data.ImportCommand()}},
 		{groupCluster, []*cobra.Command{
-			statusCommand(), uiCommand(), membersCommand(), cellsCommand(), leaderCommand(), snapshotCommand(), settingsCommand(), hashCommand(),
+			cluster.StatusCommand(), cluster.UICommand(), cluster.MembersCommand(), cluster.CellsCommand(), cluster.LeaderCommand(), cluster.SnapshotCommand(), cluster.SettingsCommand(), cluster.HashCommand(),
 		}},
-		{groupSecurity, []*cobra.Command{authCommand(), auditCommand(), loginCommand(), logoutCommand(), certsCommand()}},
-		{groupOther, []*cobra.Command{benchCommand(), versionCommand(), completionCommand()}},
+		{groupSecurity, []*cobra.Command{auth.AuthCommand(), auth.AuditCommand(), auth.LoginCommand(), auth.LogoutCommand(), auth.CertsCommand()}},
+		{groupOther, []*cobra.Command{cluster.BenchCommand(), versionCommand(), completionCommand()}},
 	} {
 		for _, c := range g.commands {
 			c.GroupID = g.id
@@ -104,48 +108,8 @@ that starts with a dash, put "--" before it; negative numbers do not need this. 
 		}
 	}
 	addListAliases(root)
-	visitFlags(root, describeVariable)
-	visitFlags(root, a.installNormalizer)
-	a.addCompletion(root)
+	app.VisitFlags(root, app.DescribeVariable)
+	app.VisitFlags(root, a.InstallNormalizer)
+	addCompletion(a, root)
 	return root
-}
-
-// commandGroup returns a command that only contains subcommands.
-func commandGroup(use, short, example string, below ...*cobra.Command) *cobra.Command {
-	c := &cobra.Command{
-		Use: use, Short: short, Example: example,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return usageErrorf("missing subcommand: %s", subcommandChoices(cmd))
-		},
-	}
-	c.AddCommand(below...)
-	return c
-}
-
-func subcommandNames(cmd *cobra.Command) []string {
-	var out []string
-	for _, c := range cmd.Commands() {
-		if c.IsAvailableCommand() {
-			out = append(out, c.Name())
-		}
-	}
-	return out
-}
-
-// exactArgs returns an argument check that requires exactly the named arguments.
-func exactArgs(what ...string) cobra.PositionalArgs {
-	return rangeArgs(len(what), what...)
-}
-
-// rangeArgs returns an argument check that accepts the named arguments, of which the first minArgs are required.
-func rangeArgs(minArgs int, what ...string) cobra.PositionalArgs {
-	return func(_ *cobra.Command, args []string) error {
-		switch {
-		case len(args) < minArgs:
-			return usageErrorf("%s is missing", what[len(args)])
-		case len(args) > len(what):
-			return usageErrorf("unexpected argument %q", args[len(what)])
-		}
-		return nil
-	}
 }

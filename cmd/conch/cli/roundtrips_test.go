@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
@@ -25,7 +26,7 @@ func TestRoundTripsOfACommand(t *testing.T) {
 		"elect x --priority 3 --preempt":                                    3,
 	} {
 		t.Run(args, func(t *testing.T) {
-			atNoon(t, func(t *testing.T, c *memcell.Node) {
+			clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 				memcell.Fail[*api.Hello](c, memcell.Fault{Delay: time.Second - 1})
 				c.FailAll(memcell.Fault{Delay: time.Second})
 				began := time.Now()

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
@@ -71,7 +73,7 @@ func TestQuiet(t *testing.T) {
 		{"no such program", "lock x -- no-such-command-of-conch", nil, 127, "cannot run no-such-command-of-conch"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			c, args := newCell(t), strings.Fields(tt.args)
+			c, args := clitest.NewCell(t), strings.Fields(tt.args)
 			if tt.prepare != nil {
 				tt.prepare(c)
 			}
@@ -86,14 +88,14 @@ func TestQuiet(t *testing.T) {
 // Others are shown the name of the program, and its arguments on request alone.
 func TestOwnLabels(t *testing.T) {
 	cmd := []string{"/opt/job/run.sh", "--password", "secret"}
-	if got := processLabels(cmd, false)["cmd"]; got != "run.sh" {
+	if got := app.ProcessLabels(cmd, false)["cmd"]; got != "run.sh" {
 		t.Errorf("cmd=%q", got)
 	}
-	if got := processLabels(cmd, true)["cmd"]; got != "/opt/job/run.sh --password secret" {
+	if got := app.ProcessLabels(cmd, true)["cmd"]; got != "/opt/job/run.sh --password secret" {
 		t.Errorf("with its arguments: cmd=%q", got)
 	}
 	for _, word := range cmd[1:] {
-		for k, v := range processLabels(cmd, false) {
+		for k, v := range app.ProcessLabels(cmd, false) {
 			if strings.Contains(v, word) {
 				t.Errorf("the argument %s is in %s=%s", word, k, v)
 			}
@@ -104,7 +106,7 @@ func TestOwnLabels(t *testing.T) {
 // --try finds the lock of an outer command taken each time: also with --quiet that
 // is said.
 func TestTryUnderItself(t *testing.T) {
-	atNoon(t, func(t *testing.T, c *memcell.Node) {
+	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		for _, tt := range []struct {
 			command, is string
 			outer       memcell.Claim

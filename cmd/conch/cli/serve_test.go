@@ -14,6 +14,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/host"
 )
@@ -53,8 +54,8 @@ func (n *fakeNode) Close() error {
 }
 
 // starting has an App start fake nodes, which are collected.
-func starting(a *App, nodes *[]*fakeNode, then func(*fakeNode) error) {
-	a.startNode = func(s host.Spec) (host.Node, error) {
+func starting(a *app.App, nodes *[]*fakeNode, then func(*fakeNode) error) {
+	a.StartNode = func(s host.Spec) (host.Node, error) {
 		n := &fakeNode{spec: s, ready: make(chan struct{}), done: make(chan struct{})}
 		close(n.ready)
 		*nodes = append(*nodes, n)
@@ -66,7 +67,7 @@ func starting(a *App, nodes *[]*fakeNode, then func(*fakeNode) error) {
 }
 
 // interrupting tells the process to stop when something is printed.
-func interrupting(a *App) {
+func interrupting(a *app.App) {
 	out := a.Out
 	a.Out = writerFunc(func(p []byte) (int, error) {
 		defer func() { _ = syscall.Kill(os.Getpid(), syscall.SIGTERM) }()
@@ -93,7 +94,7 @@ n2 = "127.0.0.1:3"
 	var nodes []*fakeNode
 	starting(a, &nodes, func(*fakeNode) error { return nil })
 	interrupting(a)
-	if code := a.Run([]string{"serve", "--name", "n1"}); code != 0 {
+	if code := runCommandLine(a, []string{"serve", "--name", "n1"}); code != 0 {
 		t.Fatalf("exit status %d, stderr %s", code, errs)
 	}
 	if out.String() != "ready 127.0.0.1:1\n" {
@@ -124,7 +125,7 @@ func TestServeSingleNode(t *testing.T) {
 		var nodes []*fakeNode
 		starting(a, &nodes, func(*fakeNode) error { return nil })
 		interrupting(a)
-		code, cluster := a.Run(append([]string{"serve"}, strings.Fields(tt.args)...)), ""
+		code, cluster := runCommandLine(a, append([]string{"serve"}, strings.Fields(tt.args)...)), ""
 		for _, n := range nodes {
 			for _, m := range n.spec.InitialCluster {
 				cluster += m.Name + "=" + m.Peer
@@ -166,8 +167,8 @@ func TestServeNamesTheSource(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			write(tt.file)
 			a, _, errs := runner(nil, nil, tt.env)
-			a.startNode = func(host.Spec) (host.Node, error) { return nil, errors.New("it was started") }
-			if code := a.Run(append(slices.Clone(base), tt.args...)); code != 64 || !strings.Contains(errs.String(), tt.says) {
+			a.StartNode = func(host.Spec) (host.Node, error) { return nil, errors.New("it was started") }
+			if code := runCommandLine(a, append(slices.Clone(base), tt.args...)); code != 64 || !strings.Contains(errs.String(), tt.says) {
 				t.Errorf("exit status %d, stderr %s\nwant 64, %s", code, errs, tt.says)
 			}
 		})
@@ -183,12 +184,12 @@ func TestServeReportsItsEnd(t *testing.T) {
 		close(n.done)
 		return nil
 	})
-	if code := a.Run(args); code != 1 || !strings.Contains(errs.String(), "the node stopped: the disk is full") {
+	if code := runCommandLine(a, args); code != 1 || !strings.Contains(errs.String(), "the node stopped: the disk is full") {
 		t.Errorf("exit status %d, stderr %s", code, errs)
 	}
 	a, _, errs = runner(nil, nil, nil)
 	starting(a, &nodes, func(*fakeNode) error { return errors.New("the data is another node's") })
-	if code := a.Run(args); code != 1 || !strings.Contains(errs.String(), "the data is another node's") {
+	if code := runCommandLine(a, args); code != 1 || !strings.Contains(errs.String(), "the data is another node's") {
 		t.Errorf("exit status %d, stderr %s", code, errs)
 	}
 }
@@ -199,7 +200,7 @@ func TestDev(t *testing.T) {
 	var nodes []*fakeNode
 	starting(a, &nodes, func(n *fakeNode) error { return os.MkdirAll(n.spec.DataDir, 0o700) })
 	interrupting(a)
-	if code := a.Run([]string{"dev", "--nodes", "2", "--listen", "127.0.0.1:0"}); code != 0 {
+	if code := runCommandLine(a, []string{"dev", "--nodes", "2", "--listen", "127.0.0.1:0"}); code != 0 {
 		t.Fatalf("exit status %d, stderr %s", code, errs)
 	}
 	if want := "ready " + nodes[0].spec.ListenClient + "," + nodes[1].spec.ListenClient + "\n"; out.String() != want {
@@ -228,7 +229,7 @@ func TestDevStopsWhatItStarted(t *testing.T) {
 		}
 		return os.MkdirAll(n.spec.DataDir, 0o700)
 	})
-	if code := a.Run([]string{"dev", "--listen", "127.0.0.1:0"}); code != 1 || !strings.Contains(errs.String(), "start node n2: no room") || out.Len() > 0 {
+	if code := runCommandLine(a, []string{"dev", "--listen", "127.0.0.1:0"}); code != 1 || !strings.Contains(errs.String(), "start node n2: no room") || out.Len() > 0 {
 		t.Errorf("exit status %d, stdout %s, stderr %s", code, out, errs)
 	}
 	<-nodes[0].done
@@ -244,7 +245,7 @@ func TestDevPortInUse(t *testing.T) {
 	}
 	defer l.Close()
 	a, _, errs := runner(nil, nil, nil)
-	if code := a.Run([]string{"dev", "--listen", l.Addr().String()}); code != 1 ||
+	if code := runCommandLine(a, []string{"dev", "--listen", l.Addr().String()}); code != 1 ||
 		!strings.Contains(errs.String(), "dev: node n1: listen tcp "+l.Addr().String()+": bind: address already in use") {
 		t.Errorf("exit status %d, stderr %s", code, errs)
 	}
@@ -260,7 +261,7 @@ func TestDevNodeEnds(t *testing.T) {
 		}
 		return nil
 	})
-	if code := a.Run([]string{"dev", "--listen", "127.0.0.1:0"}); code != 1 || !strings.Contains(errs.String(), "stopped: fsync failed") {
+	if code := runCommandLine(a, []string{"dev", "--listen", "127.0.0.1:0"}); code != 1 || !strings.Contains(errs.String(), "stopped: fsync failed") {
 		t.Errorf("exit status %d, stderr %s", code, errs)
 	}
 }

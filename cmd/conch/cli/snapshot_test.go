@@ -6,6 +6,8 @@ import (
 	"io"
 	"strings"
 	"testing"
+
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
 )
 
 // What is no backup is named as what it is, and a pipe that stands still ends with --timeout.
@@ -23,15 +25,15 @@ func TestBackupThatCannotBeRead(t *testing.T) {
 			code int
 			says string
 		}{
-			{"-", bytes.NewReader(packed.Bytes()), exitFailed, "standard input is compressed: run gzip -dc FILE | conch snapshot "},
-			{"-", strings.NewReader("age-encryption.org/v1\n"), exitFailed, "standard input is encrypted: run age -d -i KEY FILE | conch snapshot "},
-			{"-", strings.NewReader(""), exitFailed, "standard input is corrupt at byte 0"},
-			{"- --timeout 10ms", silent, exitFailed, "cannot read standard input: received no data for 10ms"},
-			{"gs://backups/one", nil, exitUsage, "must be a file, s3://BUCKET/NAME or -"},
+			{"-", bytes.NewReader(packed.Bytes()), app.ExitFailed, "standard input is compressed: run gzip -dc FILE | conch snapshot "},
+			{"-", strings.NewReader("age-encryption.org/v1\n"), app.ExitFailed, "standard input is encrypted: run age -d -i KEY FILE | conch snapshot "},
+			{"-", strings.NewReader(""), app.ExitFailed, "standard input is corrupt at byte 0"},
+			{"- --timeout 10ms", silent, app.ExitFailed, "cannot read standard input: received no data for 10ms"},
+			{"gs://backups/one", nil, app.ExitUsage, "must be a file, s3://BUCKET/NAME or -"},
 		} {
 			a, _, said := runner(nil, nil, nil)
 			a.In = tt.in
-			if code := a.Run(strings.Fields("snapshot " + command + " " + tt.args)); code != tt.code || !strings.Contains(said.String(), tt.says) {
+			if code := runCommandLine(a, strings.Fields("snapshot "+command+" "+tt.args)); code != tt.code || !strings.Contains(said.String(), tt.says) {
 				t.Errorf("%s %s: exit status %d, %s", command, tt.args, code, said)
 			}
 		}

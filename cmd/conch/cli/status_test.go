@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
@@ -31,7 +32,7 @@ func TestStatusCheck(t *testing.T) {
 		"no node that answers": {nil, 69, 69, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			atNoon(t, func(t *testing.T, c *memcell.Node) {
+			clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 				c.Set(x.status)
 				c.Down(x.status == nil)
 				if got := execute(c, "status", "--check"); got.code != x.check || !strings.Contains(got.err, x.says) {

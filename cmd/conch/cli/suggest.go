@@ -2,10 +2,10 @@ package cli
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/config"
 )
 
@@ -50,30 +50,6 @@ func subcommandsLike(cmd *cobra.Command, word string) (paths []string, isVerb bo
 	return paths, isVerb
 }
 
-// pluralOf returns the command that manages what cmd acquires: locks for lock, and elections for elect. It returns nil for
-// other commands.
-func pluralOf(cmd *cobra.Command) *cobra.Command {
-	for _, sibling := range cmd.Parent().Commands() {
-		if sibling != cmd && strings.HasPrefix(sibling.Name(), cmd.Name()) {
-			return sibling
-		}
-	}
-	return nil
-}
-
-// similarPluralCommand returns the command that was probably meant when cmd, lock or elect, got word as its only argument:
-// "conch locks ls" for "conch lock ls". It is empty for other words.
-func similarPluralCommand(cmd *cobra.Command, word string) string {
-	if plural := pluralOf(cmd); plural != nil {
-		for _, c := range plural.Commands() {
-			if c.Name() == word || c.HasAlias(word) {
-				return c.CommandPath()
-			}
-		}
-	}
-	return ""
-}
-
 // checkMisplacedVerb returns the usage error for a command line such as "conch lock release backup" or "conch once show backup",
 // whose NAME is probably meant as a subcommand. It returns nil if the name looks like a real one. Suggesting to insert --
 // would be harmful there: the user would run a program called backup.
@@ -83,9 +59,9 @@ func checkMisplacedVerb(cmd *cobra.Command, name string, rest []string, hasEvery
 		if hasEvery {
 			return nil
 		}
-		return usageErrorf("%v (to run a job: %s NAME --every DURATION -- CMD)", unknownCommand(cmd, name), path)
+		return app.UsageErrorf("%v (to run a job: %s NAME --every DURATION -- CMD)", unknownCommand(cmd, name), path)
 	}
-	plural := pluralOf(cmd)
+	plural := app.PluralOf(cmd)
 	if plural == nil {
 		return nil
 	}
@@ -96,13 +72,13 @@ func checkMisplacedVerb(cmd *cobra.Command, name string, rest []string, hasEvery
 	if len(meant) == 0 {
 		return nil
 	}
-	return usageErrorf("did you mean %s %s? (to run a command: %s NAME -- CMD)", meant[0], shellQuote(rest), path)
+	return app.UsageErrorf("did you mean %s %s? (to run a command: %s NAME -- CMD)", meant[0], app.ShellQuote(rest), path)
 }
 
 // unknownCommand returns the usage error for word, which is no subcommand of cmd. It suggests the subcommands with the same
 // meaning or else a similar spelling, and the commands one level further down that have this name.
 func unknownCommand(cmd *cobra.Command, word string) error {
-	known := subcommandNames(cmd)
+	known := app.SubcommandNames(cmd)
 	meant, isVerb := subcommandsLike(cmd, word)
 	if !isVerb && len(meant) == 0 {
 		for _, name := range config.ClosestMatches(word, known) {
@@ -118,17 +94,9 @@ func unknownCommand(cmd *cobra.Command, word string) error {
 	}
 	switch {
 	case len(meant) > 0:
-		return usageErrorf("unknown command %s: did you mean %s?", quote(word), joinWithOr(meant))
+		return app.UsageErrorf("unknown command %s: did you mean %s?", app.Quote(word), joinWithOr(meant))
 	case cmd.HasParent():
-		return usageErrorf("unknown command %s: expected %s", quote(word), subcommandChoices(cmd))
+		return app.UsageErrorf("unknown command %s: expected %s", app.Quote(word), app.SubcommandChoices(cmd))
 	}
-	return usageErrorf("unknown command %s", quote(word))
-}
-
-// subcommandChoices shows how a group of commands is called: "conch leader transfer NODE", or "conch sessions end|ls|show".
-func subcommandChoices(cmd *cobra.Command) string {
-	if all := cmd.Commands(); len(all) == 1 {
-		return cmd.CommandPath() + " " + all[0].Use
-	}
-	return cmd.CommandPath() + " " + strings.Join(subcommandNames(cmd), "|")
+	return app.UsageErrorf("unknown command %s", app.Quote(word))
 }

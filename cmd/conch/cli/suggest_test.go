@@ -6,6 +6,10 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
+
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
 )
 
 // TestVerbsOfOtherTools checks that a hint names the command with the same meaning, and never tells the user to run a
@@ -40,7 +44,7 @@ func TestVerbsOfOtherTools(t *testing.T) {
 
 // TestListAlias checks that list is accepted wherever ls is.
 func TestListAlias(t *testing.T) {
-	root, found := (&App{}).newRootCommand(), 0
+	root, found := newRootCommand(&app.App{}), 0
 	var walk func(c *cobra.Command)
 	walk = func(c *cobra.Command) {
 		if c.Name() == "ls" {
@@ -57,7 +61,7 @@ func TestListAlias(t *testing.T) {
 	if walk(root); found == 0 {
 		t.Error("no ls command was found")
 	}
-	c := newCell(t)
+	c := clitest.NewCell(t)
 	for _, group := range []string{"locks", "once"} {
 		if ls, list := execute(c, group, "ls"), execute(c, group, "list"); ls.code != 0 || ls != list {
 			t.Errorf("conch %s: ls gives %+v, and list %+v", group, ls, list)

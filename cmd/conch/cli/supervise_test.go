@@ -10,6 +10,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/cmd/conch/child"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
@@ -50,11 +51,11 @@ func there(dir, name string) bool {
 
 // A node that cannot tell who waits is named, once, and the command runs on.
 func TestContentionIsNotTold(t *testing.T) {
-	c, said := newCell(t), filepath.Join(t.TempDir(), "said")
+	c, said := clitest.NewCell(t), filepath.Join(t.TempDir(), "said")
 	memcell.Fail[*api.WatchContentionRequest](c, memcell.Refuse(api.Code_NOT_ENABLED, "upgrade it"))
 	a, _, errs := runner(c, nil, nil)
 	a.Err = after(errs, func(string) { _ = os.WriteFile(said, nil, 0o600) })
-	code := a.Run([]string{"lock", "x", "--on-contention", "TERM", "--", "sh", "-c", `until [ -e "$0" ]; do sleep 0.01; done`, said})
+	code := runCommandLine(a, []string{"lock", "x", "--on-contention", "TERM", "--", "sh", "-c", `until [ -e "$0" ]; do sleep 0.01; done`, said})
 	if code != 0 || errs.String() != `conch: lock x: --on-contention has no effect: watch contention "x": upgrade it`+"\n" {
 		t.Errorf("exit status %d: %s", code, errs)
 	}

@@ -6,7 +6,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -63,7 +62,7 @@ func TestHangup(t *testing.T) {
 	var nodes []*fakeNode
 	starting(a, &nodes, func(*fakeNode) error { return nil })
 	ended := make(chan int, 1)
-	go func() { ended <- a.Run([]string{"serve", "--data-dir", "/d", "--config", file}) }()
+	go func() { ended <- runCommandLine(a, []string{"serve", "--data-dir", "/d", "--config", file}) }()
 	hear := func(want string) {
 		t.Helper()
 		if got := m.next(10 * time.Second); !strings.HasPrefix(got, want) {
@@ -133,7 +132,7 @@ func TestWatchdog(t *testing.T) {
 	var nodes []*fakeNode
 	starting(a, &nodes, func(*fakeNode) error { return nil })
 	ended := make(chan int, 1)
-	go func() { ended <- a.Run([]string{"serve", "--data-dir", "/d"}) }()
+	go func() { ended <- runCommandLine(a, []string{"serve", "--data-dir", "/d"}) }()
 	got := m.next(10 * time.Second)
 	for strings.HasPrefix(got, "READY=1") {
 		got = m.next(10 * time.Second)
@@ -153,12 +152,5 @@ func TestWatchdog(t *testing.T) {
 	}
 	if code := <-ended; code != 0 {
 		t.Errorf("exit status %d, %s", code, errs)
-	}
-}
-
-func TestChanged(t *testing.T) {
-	got := changedKeys(map[string]string{"a": "1", "b": "1", "c": "1"}, map[string]string{"a": "1", "b": "2", "d": "1"})
-	if want := []string{"b", "c", "d"}; !slices.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
 	}
 }

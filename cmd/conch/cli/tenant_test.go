@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 )
 
 // TestNarrowRights: commands work with the rights that they are about, whatever else they ask the cell.
@@ -44,7 +46,7 @@ func TestNarrowRights(t *testing.T) {
 
 // TestEmptyKeys: a file of keys that was not written is no reason to fetch them from the issuer.
 func TestEmptyKeys(t *testing.T) {
-	got := execute(newCell(t), "auth", "issuer", "add", "ci", "--url", "https://ci.example", "--keys", os.DevNull)
+	got := execute(clitest.NewCell(t), "auth", "issuer", "add", "ci", "--url", "https://ci.example", "--keys", os.DevNull)
 	if got.code == 0 || !strings.Contains(got.err, "--keys: the file /dev/null is empty") {
 		t.Errorf("exit status %d: %s", got.code, got.err)
 	}

@@ -9,6 +9,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
 )
 
 // The page of the first node that has one is opened, and its address is printed where there is no browser.
@@ -24,23 +26,23 @@ func TestUI(t *testing.T) {
 		code        int
 		opens, says string
 	}{
-		{"the first that has one", "--endpoints " + without + "," + with, nil, exitSuccess, page.URL + "/", ""},
-		{"another cell", "--cell billing --endpoints " + with, nil, exitSuccess, page.URL + "/cells/billing/", ""},
-		{"the address alone", "--print --endpoints " + with, nil, exitSuccess, "", ""},
-		{"without a browser", "--endpoints " + with, errors.New("there is no display"), exitSuccess, page.URL + "/", "cannot open a browser: there is no display"},
-		{"an older node", "--endpoints " + without, nil, exitNoCluster, "", "404 Not Found"},
+		{"the first that has one", "--endpoints " + without + "," + with, nil, app.ExitSuccess, page.URL + "/", ""},
+		{"another cell", "--cell billing --endpoints " + with, nil, app.ExitSuccess, page.URL + "/cells/billing/", ""},
+		{"the address alone", "--print --endpoints " + with, nil, app.ExitSuccess, "", ""},
+		{"without a browser", "--endpoints " + with, errors.New("there is no display"), app.ExitSuccess, page.URL + "/", "cannot open a browser: there is no display"},
+		{"an older node", "--endpoints " + without, nil, app.ExitNoCluster, "", "404 Not Found"},
 	} {
 		t.Run(x.what, func(t *testing.T) {
 			var out, messages strings.Builder
 			opened := ""
-			a := New()
+			a := app.New()
 			a.Out, a.Err, a.Getenv = &out, &messages, func(string) (string, bool) { return "", false }
-			a.openURL = func(_ context.Context, address string) error {
+			a.OpenURL = func(_ context.Context, address string) error {
 				opened = address
 				return x.browser
 			}
-			code := a.Run(append([]string{"ui"}, strings.Fields(x.args)...))
-			if code != x.code || opened != x.opens || !strings.Contains(messages.String(), x.says) || (code == exitSuccess) != (out.String() == cmp.Or(x.opens, page.URL+"/")+"\n") {
+			code := runCommandLine(a, append([]string{"ui"}, strings.Fields(x.args)...))
+			if code != x.code || opened != x.opens || !strings.Contains(messages.String(), x.says) || (code == app.ExitSuccess) != (out.String() == cmp.Or(x.opens, page.URL+"/")+"\n") {
 				t.Errorf("status %d, opened %q, printed %q, said %q", code, opened, out.String(), messages.String())
 			}
 		})
@@ -50,10 +52,10 @@ func TestUI(t *testing.T) {
 // Where no node is, the message says how to name others.
 func TestNoPage(t *testing.T) {
 	var messages strings.Builder
-	a := New()
+	a := app.New()
 	a.Err, a.Getenv = &messages, func(string) (string, bool) { return "", false }
-	a.global.endpoints = []string{defaultEndpoint}
-	a.printError(fmt.Errorf("%w: connection refused", errWebUIUnreachable), "conch ui")
+	a.Global.Endpoints = []string{app.DefaultEndpoint}
+	a.PrintError(fmt.Errorf("%w: connection refused", app.ErrWebUIUnreachable), "conch ui")
 	if !strings.Contains(messages.String(), "cannot reach the web UI on any node: connection refused; if the cluster runs elsewhere, set --endpoints or CONCH_ENDPOINTS") {
 		t.Errorf("said %q", messages.String())
 	}

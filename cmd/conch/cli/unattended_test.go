@@ -5,6 +5,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 )
 
 // A lock without a command seems to hang. At a terminal conch says what it does, and a name that is
@@ -25,7 +28,7 @@ func TestHoldingIsExplained(t *testing.T) {
 		{"elect primary --once", false, ""},
 		{"elect ls --once", false, "; did you mean conch elections ls?\n"},
 	} {
-		c := newCell(t)
+		c := clitest.NewCell(t)
 		a, out, errs := runner(c, nil, nil)
 		a.Out = after(out, func(line string) { // it ends when it holds or leads
 			if !strings.Contains(line, "candidate") {
@@ -33,7 +36,7 @@ func TestHoldingIsExplained(t *testing.T) {
 			}
 		})
 		a.ErrTerminal = tt.terminal
-		a.Run(strings.Fields(tt.line))
+		runCommandLine(a, strings.Fields(tt.line))
 		if said := errs.String(); !strings.Contains(said, tt.says) || tt.says == "" && strings.Contains(said, "Ctrl-C") {
 			t.Errorf("conch %s, at a terminal: %v: it said %q, want %q", tt.line, tt.terminal, said, tt.says)
 		}
@@ -80,7 +83,7 @@ func TestScriptThatLocksItself(t *testing.T) {
 
 	within := c.command("lock", "report", "--", script)
 	within.Env = append(within.Env, path)
-	if got := finish(t, within); got.code != exitNotAcquired || got.out != "" {
+	if got := finish(t, within); got.code != app.ExitNotAcquired || got.out != "" {
 		t.Errorf("beside a holder whose environment it has: exit status %d, it printed %q: %s", got.code, got.out, got.err)
 	}
 }

@@ -158,7 +158,7 @@ func TestUsageErrors(t *testing.T) {
 		name := strings.Join(tt.args, " ")
 		t.Run(name[:min(len(name), 60)], func(t *testing.T) {
 			a, out, errs := runner(nil, errors.New("a cluster was asked"), nil)
-			if code := a.Run(tt.args); code != 64 || !strings.Contains(errs.String(), tt.says) || out.Len() > 0 {
+			if code := runCommandLine(a, tt.args); code != 64 || !strings.Contains(errs.String(), tt.says) || out.Len() > 0 {
 				t.Errorf("exit status %d, stdout %q, stderr %s\nwant 64, %s", code, out, errs, tt.says)
 			}
 			if !strings.HasPrefix(errs.String(), "conch: ") || !strings.HasSuffix(errs.String(), " --help.\n") {
@@ -171,7 +171,7 @@ func TestUsageErrors(t *testing.T) {
 func TestUsageErrorAsJSON(t *testing.T) {
 	for _, a := range [][]string{{"-o", "json", "locks", "show"}, {"locks", "show"}} {
 		app, _, errs := runner(nil, nil, map[string]string{"CONCH_OUTPUT": "json"})
-		if code := app.Run(a); code != 64 || errs.String() != `{"code":"USAGE","message":"NAME is missing","definite":true}`+"\n" {
+		if code := runCommandLine(app, a); code != 64 || errs.String() != `{"code":"USAGE","message":"NAME is missing","definite":true}`+"\n" {
 			t.Errorf("%q: exit status %d, stderr %s", a, code, errs)
 		}
 	}
@@ -184,7 +184,7 @@ func TestEnvironment(t *testing.T) {
 		"CONCH_TOKEN": "5", "CONCH_TIMEOUT": "",
 	}
 	a, _, _ := runner(nil, nil, env)
-	cmd := a.newRootCommand()
+	cmd := newRootCommand(a)
 	lock, _, err := cmd.Find([]string{"lock"})
 	if err != nil {
 		t.Fatal(err)
@@ -192,7 +192,7 @@ func TestEnvironment(t *testing.T) {
 	if err := lock.ParseFlags([]string{"--ttl", "4s"}); err != nil {
 		t.Fatal(err)
 	}
-	if err := a.applyEnvironment(lock); err != nil {
+	if err := a.ApplyEnvironment(lock); err != nil {
 		t.Fatal(err)
 	}
 	for flag, want := range map[string]string{
@@ -203,7 +203,7 @@ func TestEnvironment(t *testing.T) {
 		}
 	}
 	a, _, errs := runner(nil, nil, map[string]string{"CONCH_TTL": "often"})
-	if code := a.Run([]string{"lock", "x"}); code != 64 || !strings.Contains(errs.String(), `CONCH_TTL="often": `) {
+	if code := runCommandLine(a, []string{"lock", "x"}); code != 64 || !strings.Contains(errs.String(), `CONCH_TTL="often": `) {
 		t.Errorf("exit status %d, stderr %s", code, errs)
 	}
 }
@@ -213,7 +213,7 @@ func TestEnvironment(t *testing.T) {
 func TestChildEnvironmentIsNoFlag(t *testing.T) {
 	env := map[string]string{"CONCH_TOKEN": "91", "CONCH_SESSION": "17", "CONCH_LOCK": "x"}
 	a, _, errs := runner(nil, nil, env)
-	if code := a.Run([]string{"locks", "break", "y", "--reason", "r"}); code != 64 || !strings.Contains(errs.String(), "--token is required") {
+	if code := runCommandLine(a, []string{"locks", "break", "y", "--reason", "r"}); code != 64 || !strings.Contains(errs.String(), "--token is required") {
 		t.Errorf("exit status %d, stderr %s", code, errs)
 	}
 }

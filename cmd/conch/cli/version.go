@@ -6,12 +6,12 @@ import (
 	"runtime/debug"
 
 	"github.com/spf13/cobra"
+
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
 )
 
 // Release is the version of this program. `make release` sets another one with -ldflags -X.
 var Release = "1.2.0"
-
-func version() string { return Release }
 
 // commit returns the VCS revision of this build, or "" if it is unknown.
 func commit() string {
@@ -30,33 +30,33 @@ func commit() string {
 func versionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "version", Short: "Print the version", Example: "  conch version",
-		Annotations: traits{scope: scopeNone}.annotations(),
-		Args:        exactArgs(),
-		RunE:        runWithApp(func(_ context.Context, a *App, _ []string) error { return a.showVersion() }),
+		Annotations: app.Traits{Scope: app.ScopeNone}.Annotations(),
+		Args:        app.ExactArgs(),
+		RunE:        app.RunWithApp(func(_ context.Context, a *app.App, _ []string) error { return showVersion(a) }),
 	}
 }
 
-func (a *App) showVersion() error {
-	text := "conch " + version() + " " + runtime.GOOS + "/" + runtime.GOARCH + " " + runtime.Version()
+func showVersion(a *app.App) error {
+	text := "conch " + a.Version + " " + runtime.GOOS + "/" + runtime.GOARCH + " " + runtime.Version()
 	if c := commit(); c != "" {
 		text += " " + c[:min(len(c), 12)]
 	}
-	return a.stdoutPrinter().Done(text, map[string]any{
-		"version": version(), "commit": commit(), "go": runtime.Version(), "os": runtime.GOOS, "arch": runtime.GOARCH,
+	return a.StdoutPrinter().Done(text, map[string]any{
+		"version": a.Version, "commit": commit(), "go": runtime.Version(), "os": runtime.GOOS, "arch": runtime.GOARCH,
 	})
 }
 
 func completionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "completion SHELL", Short: "Generate shell completion for bash, zsh, fish or powershell",
-		Annotations: traits{scope: scopeNone}.annotations(),
+		Annotations: app.Traits{Scope: app.ScopeNone}.Annotations(),
 		Example: `  source <(conch completion bash)
   conch completion zsh > "${fpath[1]}/_conch"
   conch completion fish > ~/.config/fish/completions/conch.fish`,
-		Args:      exactArgs("SHELL"),
+		Args:      app.ExactArgs("SHELL"),
 		ValidArgs: []string{"bash", "zsh", "fish", "powershell"},
-		RunE: runWithApp(func(_ context.Context, a *App, args []string) error {
-			switch root := a.cmd.Root(); args[0] {
+		RunE: app.RunWithApp(func(_ context.Context, a *app.App, args []string) error {
+			switch root := a.Cmd.Root(); args[0] {
 			case "bash":
 				return root.GenBashCompletionV2(a.Out, true)
 			case "zsh":
@@ -66,7 +66,7 @@ func completionCommand() *cobra.Command {
 			case "powershell":
 				return root.GenPowerShellCompletionWithDesc(a.Out)
 			}
-			return usageErrorf("SHELL must be bash, zsh, fish or powershell, got %s", quote(args[0]))
+			return app.UsageErrorf("SHELL must be bash, zsh, fish or powershell, got %s", app.Quote(args[0]))
 		}),
 	}
 }

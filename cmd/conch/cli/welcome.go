@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -32,22 +33,22 @@ const (
 `
 )
 
-// withClientBriefly is withClient with optionalRequestTimeout as the default timeout.
-func (a *App) withClientBriefly(ctx context.Context, f func(ctx context.Context, c *sdk.Client) error) error {
-	if !isFlagSet(a.cmd, "timeout") {
-		a.global.timeout = optionalRequestTimeout
+// withClientBriefly is WithClient with optionalRequestTimeout as the default timeout.
+func withClientBriefly(ctx context.Context, a *app.App, f func(ctx context.Context, c *sdk.Client) error) error {
+	if !app.IsFlagSet(a.Cmd, "timeout") {
+		a.Global.Timeout = optionalRequestTimeout
 	}
-	return a.withClient(ctx, f)
+	return a.WithClient(ctx, f)
 }
 
 // printWelcome reports whether a cluster is reachable, and suggests next steps. An unreachable cluster is not an error.
-func (a *App) printWelcome(ctx context.Context) error {
+func printWelcome(ctx context.Context, a *app.App) error {
 	var s sdk.Status
-	err := a.withClientBriefly(ctx, func(ctx context.Context, c *sdk.Client) (err error) {
+	err := withClientBriefly(ctx, a, func(ctx context.Context, c *sdk.Client) (err error) {
 		s, err = c.Status(ctx)
 		return err
 	})
-	where := report.SingleLine(strings.Join(a.global.endpoints, ","))
+	where := report.SingleLine(strings.Join(a.Global.Endpoints, ","))
 	state, next := "", hintsWithCluster
 	switch {
 	case err == nil && len(s.Nodes) == 0:
@@ -70,7 +71,7 @@ func (a *App) printWelcome(ctx context.Context) error {
 	case errors.Is(err, sdk.ErrUnreachable) || errors.Is(err, context.DeadlineExceeded):
 		state, next = "No cluster is reachable at "+where, hintsWithoutCluster
 	default:
-		state, next = "Cannot connect to a cluster: "+report.SingleLine(a.describeError(err)), hintsWithoutCluster
+		state, next = "Cannot connect to a cluster: "+report.SingleLine(a.DescribeError(err)), hintsWithoutCluster
 	}
 	_, err = fmt.Fprintf(a.Out, "Conch is a lock and leader-election service. %s.\n\n%s\nconch --help lists all commands.\n", state, next)
 	return err

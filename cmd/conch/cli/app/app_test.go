@@ -1,0 +1,31 @@
+package app
+
+import (
+	"errors"
+	"io"
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// TestLastWordsDoNotWait: a node that failed ends although nobody reads its
+// standard error.
+func TestLastWordsDoNotWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		reader, pipe := io.Pipe()
+		defer pipe.Close()
+		w := &TimeoutWriter{To: pipe}
+		begin := time.Now()
+		if _, err := w.Write([]byte("the disk is broken")); !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("a write that stands still: %v", err)
+		}
+		if took := time.Since(begin); took != outputWriteTimeout {
+			t.Errorf("it took %v, want %v", took, outputWriteTimeout)
+		}
+		go io.Copy(io.Discard, reader)
+		if n, err := w.Write([]byte("x")); n != 1 || err != nil {
+			t.Errorf("a write that is read: %d, %v", n, err)
+		}
+	})
+}

@@ -1,0 +1,39 @@
+package app
+
+import (
+	"errors"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/conch-lock/conch/cmd/conch/config"
+)
+
+// ConfigFileKeys returns the keys that a configuration file may contain. A node accepts "cell", but only other commands use it.
+func ConfigFileKeys(cmd *cobra.Command) []string {
+	var out []string
+	cmd.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
+		if f.Name != "config" && f.Name != "help" {
+			out = append(out, f.Name)
+		}
+	})
+	return append(out, "cacert", "cert", "key", "cell")
+}
+
+// WithSource adds the origin of an invalid setting to its error: the flag, environment variable or configuration file.
+func WithSource(err error, cmd *cobra.Command) error {
+	var e *config.Error
+	if !errors.As(err, &e) {
+		return err
+	}
+	e.Source = "--" + e.Key
+	f := EffectiveFlag(cmd, e.Key)
+	if f == nil {
+		return err
+	}
+	e.Source = "--" + f.Name
+	if source := f.Annotations[sourceAnnotation]; source != nil {
+		e.Source = source[0]
+	}
+	return UsageErrorf("%v", e)
+}

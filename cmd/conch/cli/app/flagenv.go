@@ -1,0 +1,140 @@
+package app
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/conch-lock/conch/cmd/conch/config"
+	"github.com/conch-lock/conch/cmd/conch/run"
+)
+
+// variablePrefix is the prefix of all environment variables that conch reads.
+const variablePrefix = "CONCH_"
+
+// EnvVarName returns the name of a flag's environment variable.
+func EnvVarName(f *pflag.Flag) string {
+	if named := f.Annotations[envAnnotation]; len(named) == 1 {
+		return named[0]
+	}
+	return variablePrefix + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
+}
+
+// envAnnotation overrides the name of a flag's environment variable. Commands under a lock or leadership get CONCH_TOKEN and
+// CONCH_SESSION, which must not set the --token and --session flags of nested conch commands.
+const envAnnotation = "conch.env"
+
+// SetEnvVarName declares the name of a flag's environment variable.
+func SetEnvVarName(flags *pflag.FlagSet, flag, env string) {
+	annotate(flags.Lookup(flag), envAnnotation, env)
+}
+
+// sourceAnnotation records the environment variable or configuration file that set a flag, for error messages.
+const sourceAnnotation = "conch.source"
+
+// SetSource records the environment variable or configuration file that set a flag.
+func SetSource(f *pflag.Flag, source string) { annotate(f, sourceAnnotation, source) }
+
+// annotate sets one annotation of a flag, and keeps the others.
+func annotate(f *pflag.Flag, key, value string) {
+	if f.Annotations == nil {
+		f.Annotations = map[string][]string{}
+	}
+	f.Annotations[key] = []string{value}
+}
+
+// IsFlagSet reports whether a flag was set by the command line, the environment or the configuration file.
+func IsFlagSet(cmd *cobra.Command, flag string) bool {
+	f := cmd.Flags().Lookup(flag)
+	return f.Changed || f.Annotations[sourceAnnotation] != nil
+}
+
+// IsOnCommandLine reports whether a flag was set on the command line itself.
+func IsOnCommandLine(cmd *cobra.Command, flag string) bool {
+	f := cmd.Flags().Lookup(flag)
+	return f.Changed && f.Annotations[sourceAnnotation] == nil
+}
+
+// lookupFlagEnv looks up the environment variable of a flag.
+func (a *App) lookupFlagEnv(f *pflag.Flag) (value string, ok bool) {
+	if f.Name == "key" {
+		if value, ok := a.Getenv(tlsKeyVariable); ok {
+			return value, true
+		}
+		if _, event := a.Getenv(EventVariable); event {
+			return "", false
+		}
+	}
+	return a.Getenv(EnvVarName(f))
+}
+
+// ApplyEnvironment sets the flags that are not on the command line from their environment variables.
+func (a *App) ApplyEnvironment(cmd *cobra.Command) error {
+	var wrong error
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if f.Changed || wrong != nil || f.Name == "help" || f.Name == LongFlag || f.Name == "version" {
+			return
+		}
+		value, ok := a.lookupFlagEnv(f)
+		value = strings.TrimSuffix(value, "\r") // environment files written on Windows end their lines with CRLF
+		if !ok || value == "" {
+			return
+		}
+		parts := []string{value}
+		if f.Value.Type() == "stringArray" { // this flag type is repeated instead of comma-separated, so split the value here
+			var err error
+			if parts, err = config.SplitList(value); err != nil {
+				wrong = UsageErrorf("%s=%q: %v", EnvVarName(f), value, err)
+				return
+			}
+		}
+		for _, part := range parts {
+			if err := cmd.Flags().Set(f.Name, part); err != nil {
+				wrong = UsageErrorf("%s=%q: %v", EnvVarName(f), value, err)
+				return
+			}
+		}
+		SetSource(f, EnvVarName(f))
+	})
+	return wrong
+}
+
+// VisitFlags calls f with the flags of cmd and of all commands below it.
+func VisitFlags(cmd *cobra.Command, f func(*pflag.Flag)) {
+	cmd.LocalFlags().VisitAll(f)
+	for _, c := range cmd.Commands() {
+		VisitFlags(c, f)
+	}
+}
+
+// DescribeVariable appends the name of a flag's environment variable to its help, if the name is not the default.
+func DescribeVariable(f *pflag.Flag) {
+	if f.Annotations[envAnnotation] != nil {
+		f.Usage += " [" + EnvVarName(f) + "]"
+	}
+}
+
+// minSuggestedNameLength is the minimum length, after CONCH_, of a variable name that is suggested for a typo. Variables that
+// resemble shorter names often belong to other programs: Kubernetes sets CONCH_PORT for a service called conch.
+const minSuggestedNameLength = 6
+
+// WarnOfMisspelledVariables warns of unknown CONCH_ variables whose names are close to a known variable.
+func WarnOfMisspelledVariables(a *App, root *cobra.Command) {
+	known := slices.Concat(run.Variables(), EventVariables(), []string{tlsKeyVariable, run.OuterVariable, run.UnderVariable})
+	VisitFlags(root, func(f *pflag.Flag) { known = append(known, EnvVarName(f)) })
+	for _, kv := range a.Environ() {
+		name, _, _ := strings.Cut(kv, "=")
+		if !strings.HasPrefix(name, variablePrefix) || slices.Contains(known, name) {
+			continue
+		}
+		typos := 1 + (len(name)-len(variablePrefix))/10 // longer names may have more typos
+		meant := slices.IndexFunc(known, func(k string) bool {
+			return len(k) >= len(variablePrefix)+minSuggestedNameLength && config.EditDistance(name, k) <= typos
+		})
+		if meant >= 0 {
+			a.Notify("%s has no effect: did you mean %s?", name, known[meant])
+		}
+	}
+}

@@ -1,0 +1,48 @@
+package app
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"unicode/utf8"
+
+	"github.com/conch-lock/conch/bounds"
+)
+
+// FuzzArguments: names, labels and numbers of the command line that pass are
+// within the bounds of the contract.
+func FuzzArguments(f *testing.F) {
+	f.Add("a", "k=v", "7", "2s")
+	f.Add("", "=", "0", "")
+	f.Add("\x00", strings.Repeat("k", 65)+"=v", "18446744073709551615", "1ns")
+	_, err := ParseNumber("N", "7")
+	if err := errors.Join(err, CheckName("NAME", "a"), ParseLabels(map[string]string{}, []string{"k=v", "k=v"})); err != nil {
+		f.Fatalf("the valid seed: %v", err)
+	}
+	f.Fuzz(func(t *testing.T, name, label, number, command string) {
+		if CheckName("NAME", name) == nil && (name == "" || !bounds.Text(name, bounds.Name)) {
+			t.Fatalf("the name %q passed", name)
+		}
+		into := map[string]string{}
+		if ParseLabels(into, []string{label, label}) == nil {
+			for k, v := range into {
+				if k == "" || len(k) > bounds.LabelKey || len(v) > bounds.LabelValue || !utf8.ValidString(k+v) {
+					t.Fatalf("the label %q=%q passed", k, v)
+				}
+			}
+		}
+		if n, err := ParseNumber("N", number); err == nil && n == 0 {
+			t.Fatalf("%q is %d", number, n)
+		}
+		if s := TruncateLabelValue(command); !bounds.Text(s, bounds.LabelValue) {
+			t.Fatalf("%q became %q", command, s)
+		}
+		for _, withArgs := range []bool{false, true} {
+			for k, v := range ProcessLabels([]string{command, name}, withArgs) {
+				if len(k) > bounds.LabelKey || !bounds.Text(v, bounds.LabelValue) {
+					t.Fatalf("own label %q=%q", k, v)
+				}
+			}
+		}
+	})
+}

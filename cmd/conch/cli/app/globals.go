@@ -1,0 +1,165 @@
+package app
+
+import (
+	"context"
+	"crypto/tls"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/conch-lock/conch/cmd/conch/certificates"
+	"github.com/conch-lock/conch/cmd/conch/config"
+	"github.com/conch-lock/conch/sdk"
+)
+
+// These are the defaults of --endpoints and --cell.
+const (
+	DefaultEndpoint = "127.0.0.1:7654"
+	DefaultCell     = "default"
+)
+
+// GlobalFlags holds the flags that every command accepts.
+type GlobalFlags struct {
+	Endpoints []string
+	Timeout   time.Duration
+	Output    string
+	CACert    string
+	Cert, Key string
+	Cell      string
+	// cellInFile is set if the configuration file names a cell, even if --cell or CONCH_CELL overrides that cell.
+	cellInFile bool
+
+	CredentialFile string // the value of --credential-file
+	Insecure       bool
+
+	httpsFlags []string // the names of the flags whose address starts with https://
+}
+
+// Register adds the global flags to a flag set.
+func (g *GlobalFlags) Register(flags *pflag.FlagSet) {
+	flags.StringSliceVar(&g.Endpoints, "endpoints", []string{DefaultEndpoint}, "comma-separated `HOST:PORT` client addresses of the nodes")
+	flags.DurationVar(&g.Timeout, "timeout", 5*time.Second, "timeout for reaching the cluster")
+	flags.StringVarP(&g.Output, "output", "o", "text", "output `FORMAT`: text or json")
+	flags.StringVar(&g.CACert, "cacert", "", "CA certificate `FILE` for verifying servers; enables TLS")
+	flags.StringVar(&g.Cert, "cert", "", "TLS certificate `FILE`; requires --key")
+	flags.StringVar(&g.Key, "key", "", "private key `FILE` for --cert")
+	flags.StringVar(&g.CredentialFile, "credential-file", "", "`FILE` that contains the access token")
+	flags.BoolVar(&g.Insecure, "insecure", false, "clients: allow sending the access token without TLS; nodes: hide the warning that authentication is disabled")
+	flags.StringVar(&g.Cell, "cell", DefaultCell, "`NAME` of the cell, an independent Raft group in the cluster")
+	MarkAddresses(flags, "endpoints")
+	NormalizeWith(flags, NormalizeKeyword, "output")
+}
+
+// Check validates the global flags.
+func (g *GlobalFlags) Check() error {
+	if g.Output != "text" && g.Output != "json" {
+		value := g.Output
+		g.Output = "text"
+		return UsageErrorf("--output must be text or json, got %q", value)
+	}
+	if g.Timeout <= 0 {
+		return UsageErrorf("--timeout must be positive, such as 5s, got %v", g.Timeout)
+	}
+	if g.Cell == "" {
+		return UsageErrorf("--cell must not be empty")
+	}
+	if len(g.Endpoints) == 0 {
+		return UsageErrorf("--endpoints must list at least one HOST:PORT")
+	}
+	for _, e := range g.Endpoints {
+		if err := config.CheckAddress("--endpoints", e); err != nil {
+			return UsageErrorf("%v", err)
+		}
+	}
+	if (g.Cert == "") != (g.Key == "") {
+		return UsageErrorf("--cert and --key must be used together, got --cert %q and --key %q", g.Cert, g.Key)
+	}
+	return nil
+}
+
+// certificateFiles returns the files given by --cert, --key and --cacert.
+func (g *GlobalFlags) certificateFiles() certificates.Files {
+	return certificates.Files{
+		Cert: certificates.File{Flag: "--cert", Path: g.Cert}, Key: certificates.File{Flag: "--key", Path: g.Key},
+		RootCAs: certificates.File{Flag: "--cacert", Path: g.CACert},
+	}
+}
+
+// ClientTLS returns a function that provides the client's TLS configuration, or nil if TLS is off. The function rereads the
+// certificate files for each connection, because a command may hold its lock for days.
+func (a *App) ClientTLS() (func() *tls.Config, error) {
+	g := a.Global
+	if g.CACert == "" && g.Cert == "" {
+		if slices.Contains(g.httpsFlags, "endpoints") {
+			return nil, UsageErrorf("--endpoints with https:// requires --cacert FILE, the CA certificate for verifying servers")
+		}
+		return nil, nil
+	}
+	set, err := OpenCertificates(g.certificateFiles())
+	if err != nil {
+		return nil, err
+	}
+	var complaint atomic.Value
+	return func() *tls.Config {
+		if _, err := set.Reload(); err != nil && complaint.Swap(err.Error()) != err.Error() {
+			a.Notify("%v; still using the previous certificates", err)
+		}
+		return set.ClientConfig()
+	}, nil
+}
+
+// Connect dials the cell within --timeout.
+func (a *App) Connect(ctx context.Context) (*sdk.Client, error) {
+	cfg, err := a.ClientConfig()
+	if err != nil {
+		return nil, err
+	}
+	return a.Dial(ctx, cfg)
+}
+
+// ClientConfig builds the SDK client's configuration from the global flags.
+func (a *App) ClientConfig() (sdk.Config, error) {
+	secure, err := a.ClientTLS()
+	if err != nil {
+		return sdk.Config{}, err
+	}
+	file := a.credentialFile()
+	return sdk.Config{
+		Endpoints: a.Global.Endpoints, Cell: a.Global.Cell, GetTLS: secure,
+		CredentialFile: file, GetCredential: ssoTokenSource(a, file), PlainCredential: a.Global.Insecure,
+		CredentialExpires: a.warnOfExpiry, Operator: OperatorName(), DialTimeout: a.Global.Timeout,
+	}, nil
+}
+
+// WithClient connects to the cell and calls f with the client, all within --timeout.
+func (a *App) WithClient(ctx context.Context, f func(ctx context.Context, c *sdk.Client) error) error {
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
+	defer cancel()
+	c, err := a.ConnectPreferringSocket(ctx)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return f(ctx, c)
+}
+
+// ConnectOnFirstUse returns a client that connects with its first request, within --timeout.
+func (a *App) ConnectOnFirstUse(ctx context.Context) (*sdk.Client, error) {
+	cfg, err := a.ClientConfig()
+	if err != nil {
+		return nil, err
+	}
+	cfg.ConnectOnFirstUse = true
+	return a.Dial(ctx, cfg)
+}
+
+// OpenCertificates loads certificate files, and reports a failure as a usage error.
+func OpenCertificates(files certificates.Files) (*certificates.Set, error) {
+	set, err := certificates.Open(files)
+	if err != nil {
+		return nil, UsageErrorf("%v", err)
+	}
+	return set, nil
+}

@@ -1,0 +1,149 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conch-lock/conch/cmd/conch/config"
+	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/sdk"
+)
+
+// packagedConfigFile is the configuration file with which the OS packages start a node.
+const packagedConfigFile = "/etc/conch.toml"
+
+// LocalNode locates the node on this machine from the settings that conch serve would use: environment variables, and the file
+// in CONCH_CONFIG or else packagedConfigFile. Unreadable settings are ignored.
+func (a *App) LocalNode(cmd *cobra.Command) config.LocalNode {
+	return config.FindLocalNode(NodeSettings(a, cmd))
+}
+
+// NodeSettings returns a function that looks up a setting of the node on this machine. The function returns "" for an unset key.
+func NodeSettings(a *App, cmd *cobra.Command) func(key string) string {
+	serve, _, err := cmd.Root().Find([]string{"serve"})
+	if err != nil {
+		return func(string) string { return "" }
+	}
+	file := configFilePath(a)
+	var values map[string]string
+	if file != "" {
+		values, _ = config.ReadFile(file, ConfigFileKeys(serve)) // conch serve reports errors in the file
+	}
+	return func(key string) string {
+		if value, _ := a.Getenv(variablePrefix + strings.ToUpper(strings.ReplaceAll(key, "-", "_"))); value != "" {
+			return strings.TrimSuffix(value, "\r")
+		}
+		return values[key]
+	}
+}
+
+// configFilePath returns the path of the local node's configuration file, or "" if there is none to read.
+func configFilePath(a *App) string {
+	named, _ := a.Getenv("CONCH_CONFIG")
+	return cmp.Or(named, a.DefaultConfigFile)
+}
+
+// DefaultToLocalNode points a client command at the node on this machine, unless --endpoints is set.
+func (a *App) DefaultToLocalNode(cmd *cobra.Command) {
+	if IsFlagSet(cmd, "endpoints") || ScopeOf(cmd) == ScopeServer {
+		return
+	}
+	node := a.LocalNode(cmd)
+	if node.Endpoint == "" && a.interfaceAddrs != nil {
+		a.Global.Endpoints = []string{findLocalEndpoint(a.interfaceAddrs())}
+	}
+	if node.Endpoint == "" || config.CheckAddress("--endpoints", node.Endpoint) != nil {
+		return
+	}
+	a.Global.Endpoints = []string{node.Endpoint}
+	if a.Global.CACert == "" && node.Cacert != "" {
+		if f, err := os.Open(node.Cacert); err == nil { // use the CA file only if this user may read it
+			f.Close()
+			a.Global.CACert = node.Cacert
+		}
+	}
+}
+
+// findLocalEndpoint probes for a node whose settings are unknown. It tries the default endpoint, and then the same port on this
+// machine's other addresses.
+func findLocalEndpoint(own []net.Addr) string {
+	_, port, _ := net.SplitHostPort(DefaultEndpoint)
+	candidates := []string{DefaultEndpoint}
+	for _, a := range own {
+		if ip, ok := a.(*net.IPNet); ok && !ip.IP.IsLoopback() && !ip.IP.IsLinkLocalUnicast() {
+			candidates = append(candidates, net.JoinHostPort(ip.IP.String(), port))
+		}
+	}
+	for _, address := range candidates {
+		if conn, err := net.DialTimeout("tcp", address, localDialTimeout); err == nil {
+			_ = conn.Close()
+			return address
+		}
+	}
+	return DefaultEndpoint
+}
+
+// localDialTimeout limits a connection attempt to one of this machine's own addresses.
+const localDialTimeout = 200 * time.Millisecond
+
+// ConnectViaDataDir connects through the Unix socket in dir if --data-dir is on the command line. Otherwise it calls
+// ConnectPreferringSocket.
+func ConnectViaDataDir(ctx context.Context, a *App, dir string) (*sdk.Client, error) {
+	if IsOnCommandLine(a.Cmd, config.KeyDataDir) {
+		return a.DialSocket(ctx, dir)
+	}
+	return a.ConnectPreferringSocket(ctx)
+}
+
+// ConnectPreferringSocket connects to the cell. Without --endpoints, it first tries the Unix socket in the local node's data
+// directory, which works regardless of the node's addresses and certificates.
+func (a *App) ConnectPreferringSocket(ctx context.Context) (*sdk.Client, error) {
+	if c := ConnectToLocalSocket(ctx, a); c != nil {
+		return c, nil
+	}
+	return a.Connect(ctx)
+}
+
+// ConnectToLocalSocket returns a client on the local node's Unix socket, or nil if the command cannot use the socket.
+func ConnectToLocalSocket(ctx context.Context, a *App) *sdk.Client {
+	// The socket cannot present a client certificate, and another cell may be on other nodes.
+	if IsFlagSet(a.Cmd, "endpoints") || a.Global.Cert != "" || a.Global.Cell != DefaultCell {
+		return nil
+	}
+	dir := a.LocalNode(a.Cmd).DataDir
+	if dir == "" {
+		return nil
+	}
+	c, _ := a.DialSocket(ctx, dir) // the caller falls back to the endpoints
+	return c
+}
+
+// DialSocket connects through the Unix socket in the data directory of a node or of conch dev.
+func (a *App) DialSocket(ctx context.Context, dir string) (*sdk.Client, error) {
+	var reason error
+	for _, dir := range []string{dir, filepath.Join(dir, "n1")} {
+		dial := func(ctx context.Context, _ string) (net.Conn, error) { return coordinator.DialSocket(ctx, dir) }
+		probe, err := dial(ctx, "")
+		if err != nil {
+			if reason == nil {
+				reason = err
+			}
+			continue
+		}
+		_ = probe.Close()
+		cfg, err := a.ClientConfig()
+		if err != nil {
+			return nil, err
+		}
+		cfg.Endpoints, cfg.IgnoreLeader, cfg.GetTLS, cfg.Dial = []string{DefaultEndpoint}, true, nil, dial
+		return a.Dial(ctx, cfg)
+	}
+	return nil, reason
+}

@@ -1,0 +1,312 @@
+package auth
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/config"
+	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/rights/accesstoken"
+	"github.com/conch-lock/conch/sdk"
+)
+
+// AuthCommand returns the command conch auth.
+func AuthCommand() *cobra.Command {
+	return app.CommandGroup("auth", "Manage authentication, roles and access tokens", "  conch auth enable --out admin.token\n  conch auth whoami",
+		authEnableCommand(), authDisableCommand(), authStatusCommand(), authReportCommand(), whoamiCommand(), authResetCommand(),
+		roleCommand(), grantCommand(), identityCommand(), credentialCommand(), revocationCommand(), passwordCommand(), issuerCommand(), quotaCommand())
+}
+
+// authEditor changes the authentication and access control settings of a cell, and warns the user of the consequences.
+type authEditor struct {
+	ctx context.Context
+	a   *app.App
+	c   *sdk.Client
+}
+
+// withAuthEditor connects to the cell and calls f with an authEditor, all within --timeout.
+func withAuthEditor(ctx context.Context, a *app.App, f func(e *authEditor) error) error {
+	return a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error { return f(&authEditor{ctx, a, c}) })
+}
+
+// runWithAuthEditor returns the RunE of a conch auth command that needs no validation before it connects.
+func runWithAuthEditor(f func(e *authEditor, args []string) error) func(*cobra.Command, []string) error {
+	return app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
+		return withAuthEditor(ctx, a, func(e *authEditor) error { return f(e, args) })
+	})
+}
+
+// applyChanges sends the changes to the cell, and prints the confirmation: done as text, or fields as JSON.
+func (e *authEditor) applyChanges(done string, fields map[string]any, changes ...sdk.RightsChange) error {
+	if err := e.c.ChangeRights(e.ctx, changes...); err != nil {
+		return err
+	}
+	return e.a.StdoutPrinter().Done(done, fields)
+}
+
+func authEnableCommand() *cobra.Command {
+	var trial, now bool
+	dir, token := "", tokenRequest{identity: rights.Administrator}
+	c := &cobra.Command{
+		Use: "enable", Short: "Enable authentication and access control",
+		Long: `Enables authentication and role-based access control (RBAC). Once authentication is enabled, clients
+without credentials are rejected. Existing sessions keep their locks until the sessions expire.
+
+The first run creates the identity admin and prints its access token, which is shown only once.
+Creating the first administrator requires read access to a node's data directory, so run the command
+on that node's machine, as root or as the node's user. The data directory is taken from --data-dir,
+CONCH_DATA_DIR, or the configuration file (CONCH_CONFIG or /etc/conch.toml).
+
+--trial is a dry run: denials are recorded but not enforced. List the denials with conch auth report.`,
+		Example: `  conch auth enable --out admin.token
+  conch --credential-file admin.token auth whoami
+  conch auth enable --data-dir ./data`,
+		Args: app.ExactArgs(),
+		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, _ []string) error {
+			mode := sdk.RightsOn
+			if trial {
+				mode = sdk.RightsTrial
+			}
+			ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
+			defer cancel()
+			c, err := app.ConnectViaDataDir(ctx, a, dir)
+			if err != nil {
+				return err
+			}
+			defer c.Close()
+			open := cellsWithoutAuth(ctx, a, c) // list the cells first, because enabling authentication may take away this client's permission
+			err = (&authEditor{ctx, a, c}).enable(mode, now, token)
+			if err == nil && len(open) > 0 {
+				a.Notify("authentication is configured per cell, and is not enforced in: %s; enable it for each cell, for example: conch --cell %s auth enable --out %[2]s.token",
+					report.Escape(strings.Join(open, ", ")), report.Escape(open[0]))
+			}
+			if err == nil && mode == sdk.RightsOn {
+				warnOfOpenDefault(ctx, a)
+				a.Notify("GET /metrics on the client port now requires an access token with the role reader; to serve metrics without a token, start the nodes with --%s", config.KeyListenMetrics)
+			}
+			return err
+		}),
+	}
+	c.Flags().BoolVar(&trial, "trial", false, "dry run: record denials without enforcing them")
+	c.Flags().BoolVar(&now, "now", false, "enable even if sessions are open or --trial has not run for 24h without a denial")
+	c.Flags().StringVar(&dir, config.KeyDataDir, "", "connect to the local node that uses this data `DIRECTORY`")
+	token.addOutFlag(c)
+	return c
+}
+
+// cellsWithoutAuth lists the other cells that do not enforce authentication. It returns nil unless the client uses the default
+// cell and the node provides the list.
+func cellsWithoutAuth(ctx context.Context, a *app.App, c *sdk.Client) (names []string) {
+	if a.Global.Cell != app.DefaultCell {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout/4)
+	defer cancel()
+	list, _ := c.Cells(ctx) // nodes of older releases do not support cells
+	for _, x := range list {
+		if x.Name != app.DefaultCell && x.Rights != sdk.RightsOn {
+			names = append(names, x.Name)
+		}
+	}
+	return names
+}
+
+// enable turns authentication on. If the cell has no administrator, enable creates one and issues the requested token.
+func (e *authEditor) enable(mode sdk.RightsMode, now bool, token tokenRequest) error {
+	me, err := e.c.WhoAmI(e.ctx)
+	if err != nil {
+		return err
+	}
+	if mode == sdk.RightsOn && !now {
+		switch me.Mode {
+		case sdk.RightsOff:
+			err = e.checkNoOpenSessions()
+		case sdk.RightsTrial:
+			err = e.checkTrial()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	grants := []sdk.RoleGrant{}
+	if me.Mode == sdk.RightsOff { // in the other modes, an administrator already exists
+		if grants, err = e.c.Grants(e.ctx); err != nil {
+			return err
+		}
+	}
+	is := func(g sdk.RoleGrant) bool { return g.Role == "admin" && g.Names == "" }
+	if me.Mode != sdk.RightsOff || slices.ContainsFunc(grants, is) {
+		if err := e.applyChanges("authentication: "+string(mode), map[string]any{"mode": mode}, sdk.SetRightsMode(mode)); err != nil {
+			return err
+		}
+		if token.outFile != "" {
+			e.a.Notify("an administrator already exists: no access token was created, and %s was not written", report.Escape(token.outFile))
+		}
+		return nil
+	}
+	return token.issue(e.a, map[string]any{"mode": mode}, func(_ accesstoken.Token, x sdk.RightsChange) error {
+		return e.createFirstAdmin(x, sdk.Give(sdk.RoleGrant{Identity: rights.Administrator, Role: "admin"}), sdk.SetRightsMode(mode))
+	})
+}
+
+// checkNoOpenSessions fails if the cell has sessions, because their clients may lack credentials when authentication is enabled.
+func (e *authEditor) checkNoOpenSessions() error {
+	count, example := 0, ""
+	for page, err := range e.c.SessionPages(e.ctx) {
+		if err != nil {
+			return err
+		}
+		for _, s := range page {
+			if count++; example == "" {
+				example = fmt.Sprintf("session %d (%s)", s.ID, report.Labels(s.Labels))
+			}
+		}
+	}
+	if count == 0 {
+		return nil
+	}
+	return fmt.Errorf("%s open, such as %s: clients without credentials would lose access. "+
+		"Run conch auth enable --trial first, or skip this check with --now", report.Count(count, "session"), example)
+}
+
+// tokenRequest describes an access token to issue.
+type tokenRequest struct {
+	identity string
+	lifetime time.Duration
+	outFile  string // the file to write the token to; if empty, the token is printed
+}
+
+func (t *tokenRequest) addOutFlag(c *cobra.Command) {
+	c.Flags().StringVar(&t.outFile, "out", "", "write the access token to a new `FILE` that only you can read, instead of standard output")
+}
+
+// issue generates the access token, calls create to register it with the cell, and prints or saves the token. fields are added
+// to the JSON output.
+func (t tokenRequest) issue(a *app.App, fields map[string]any, create func(accesstoken.Token, sdk.RightsChange) error) error {
+	secret, id, change := sdk.NewCredential(t.identity, t.lifetime)
+	token, err := accesstoken.Parse(secret)
+	if err != nil {
+		return err
+	}
+	if t.outFile != "" {
+		if err := app.SaveTokenAndCreate("--out", t.outFile, secret, func() error { return create(token, change) }); err != nil {
+			return err
+		}
+		fields["file"] = t.outFile
+	} else {
+		if err := create(token, change); err != nil {
+			return err
+		}
+		fields["token"] = secret
+	}
+	fields["identity"], fields["id"] = t.identity, id
+	switch p := a.StdoutPrinter(); {
+	case p.JSON:
+		return p.WriteJSON(fields)
+	case t.outFile != "":
+		return p.Line("the access token of %s is in %s", report.Escape(t.identity), report.Escape(t.outFile))
+	default:
+		a.Notify("the access token of %s is shown only once; save it in a file, and pass that to clients with --credential-file", report.Escape(t.identity))
+		return p.Line("%s", secret)
+	}
+}
+
+func authDisableCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "disable", Short: "Disable authentication and access control",
+		Long:    "Gives every client full access. Roles, grants and credentials are kept, and apply again after\nconch auth enable.",
+		Example: "  conch auth disable",
+		Args:    app.ExactArgs(),
+		RunE: runWithAuthEditor(func(e *authEditor, _ []string) error {
+			return e.applyChanges("authentication: off", map[string]any{"mode": sdk.RightsOff}, sdk.SetRightsMode(sdk.RightsOff))
+		}),
+	}
+}
+
+func authStatusCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "status", Short: "Show whether authentication is enabled, and count roles, grants and tokens",
+		Example: "  conch auth status",
+		Args:    app.ExactArgs(),
+		RunE: runWithAuthEditor(func(e *authEditor, _ []string) error {
+			me, err := e.c.WhoAmI(e.ctx)
+			if err != nil {
+				return err
+			}
+			roles, err := e.c.Roles(e.ctx)
+			grants, err2 := e.c.Grants(e.ctx)
+			credentials, err3 := e.c.Credentials(e.ctx)
+			status, err4 := e.c.Status(e.ctx)
+			if err := cmp.Or(err, err2, err3, err4); err != nil {
+				return err
+			}
+			return e.a.StdoutPrinter().AuthStatus(me.Mode, len(roles), len(grants), len(credentials), status.Expiring)
+		}),
+	}
+}
+
+func whoamiCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "whoami", Short: "Show your identity and permissions",
+		Example: "  conch auth whoami",
+		Args:    app.ExactArgs(),
+		RunE:    app.FetchAndPrint((*sdk.Client).WhoAmI, (*report.Printer).Identity),
+	}
+}
+
+func authResetCommand() *cobra.Command {
+	dir, token := "", tokenRequest{identity: rights.Administrator}
+	c := &cobra.Command{
+		Use: "reset", Short: "Recover admin access by creating a new access token offline",
+		Long: `Use this command when no administrator can log in. Stop a node, run this command on its data
+directory, and start the node again. After the node starts, the new access token has full permissions
+as the identity "admin", and all earlier tokens of "admin" are revoked. The reset is applied only
+once, not at every later start of the node.
+
+Only the selected cell (--cell) is reset, and the node must host that cell. An administrator of the
+default cell can instead run conch cells admin, which needs no restart.
+
+The data directory is taken from --data-dir, CONCH_DATA_DIR, or the configuration file
+(CONCH_CONFIG or /etc/conch.toml).
+
+The command also lists who else was an administrator when the node stopped. To see the current
+administrators, run conch auth grant ls and conch auth credential ls.`,
+		Example: "  conch auth reset --data-dir /var/lib/conch --out admin.token",
+		Args:    app.ExactArgs(),
+		RunE: app.RunWithApp(func(_ context.Context, a *app.App, _ []string) error {
+			if dir == "" {
+				dir = a.LocalNode(a.Cmd).DataDir
+			}
+			if dir == "" {
+				return app.UsageErrorf("--data-dir is required: the data directory of a stopped node")
+			}
+			others, unknown := coordinator.CellAdministrators(dir, a.Global.Cell)
+			others = slices.DeleteFunc(others, func(who string) bool { return who == rights.Administrator })
+			if len(others) > 0 {
+				a.Notify("these other administrators keep their access tokens: %s", report.Escape(strings.Join(others, ", ")))
+			}
+			fields := map[string]any{"other_administrators": append([]string{}, others...)}
+			return token.issue(a, fields, func(token accesstoken.Token, _ sdk.RightsChange) error {
+				if err := coordinator.ResetCellAdministrator(dir, a.Global.Cell, token.ID(), token.Hash()); err != nil {
+					return err // this is usually the same error as from listing the administrators
+				}
+				if unknown != nil {
+					a.Notify("cannot list the other administrators: %s", a.DescribeError(unknown))
+				}
+				return nil
+			})
+		}),
+	}
+	c.Flags().StringVar(&dir, "data-dir", "", "data `DIRECTORY` of a stopped node")
+	token.addOutFlag(c)
+	return c
+}

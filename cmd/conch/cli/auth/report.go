@@ -1,0 +1,129 @@
+package auth
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/sdk"
+)
+
+func authReportCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "report", Short: "Show denied requests, and the commands that would allow them",
+		Long: `Lists the requests that the nodes denied, or would have denied in dry-run mode (--trial). The report
+covers the time since authentication was enabled, but a node forgets its denials when it restarts. For
+each identity, the report shows the command that grants the missing permissions.`,
+		Example: "  conch auth enable --trial\n  conch auth report",
+		Args:    app.ExactArgs(),
+		RunE: runWithAuthEditor(func(e *authEditor, _ []string) error {
+			all, err := e.collectDenials()
+			if err != nil {
+				return err
+			}
+			roles, err := e.c.Roles(e.ctx)
+			if err != nil {
+				return err
+			}
+			return e.a.StdoutPrinter().Denials(all, func(identity string, rules []string) string { return grantCommandLine(roles, identity, rules) })
+		}),
+	}
+}
+
+// collectDenials fetches the denial reports of all nodes of the cell, and merges them. In the result, Since is the time from
+// which every node has recorded denials.
+func (e *authEditor) collectDenials() (sdk.RefusalReport, error) {
+	s, err := e.c.Status(e.ctx)
+	if err != nil {
+		return sdk.RefusalReport{}, err
+	}
+	var out sdk.RefusalReport
+	sums := map[[2]string]*sdk.Refusals{}
+	for _, n := range s.Nodes {
+		r, err := e.fetchNodeDenials(n)
+		if err != nil {
+			return out, fmt.Errorf("cannot get the report from node %s: %w", n.Name, err)
+		}
+		if r.Since.After(out.Since) {
+			out.Since = r.Since
+		}
+		for _, x := range r.Refusals {
+			key := [2]string{x.Identity, x.Rule}
+			sum := sums[key]
+			if sum == nil {
+				sum = &sdk.Refusals{Identity: x.Identity, Rule: x.Rule}
+				sums[key] = sum
+			}
+			if sum.Count += x.Count; x.Last.After(sum.Last) {
+				sum.Last, sum.Reason, sum.Address = x.Last, x.Reason, x.Address
+			}
+		}
+	}
+	out.Refusals = []sdk.Refusals{}
+	for _, sum := range sums {
+		out.Refusals = append(out.Refusals, *sum)
+	}
+	slices.SortFunc(out.Refusals, func(a, b sdk.Refusals) int {
+		return cmp.Or(cmp.Compare(a.Identity, b.Identity), cmp.Compare(a.Rule, b.Rule))
+	})
+	return out, nil
+}
+
+// fetchNodeDenials returns the denial report of one node.
+func (e *authEditor) fetchNodeDenials(n sdk.NodeStatus) (sdk.RefusalReport, error) {
+	cfg, err := e.a.ClientConfig()
+	if err != nil {
+		return sdk.RefusalReport{}, err
+	}
+	cfg.Endpoints, cfg.IgnoreLeader = []string{n.Endpoint}, true
+	c, err := e.a.Dial(e.ctx, cfg)
+	if err != nil {
+		return sdk.RefusalReport{}, err
+	}
+	defer c.Close()
+	return c.Refused(e.ctx)
+}
+
+// grantCommandLine returns the shell command that gives an identity the missing rules through a dedicated role. It returns "" if
+// no command would help.
+func grantCommandLine(roles []sdk.Role, identity string, rules []string) string {
+	switch {
+	case len(rules) == 0 || identity == "others":
+		return ""
+	case identity == "anonymous":
+		return "conch auth credential create NAME, and give the access token to the client"
+	}
+	role := "for-" + strings.ReplaceAll(identity, "/", "-")
+	for _, r := range roles {
+		if r.Name == role { // the role was created from an earlier report, so keep its rules
+			rules = slices.Concat(r.Rules, rules)
+		}
+	}
+	return app.ShellQuote(append([]string{"conch", "auth", "role", "set", role}, rules...)) + " && " + app.ShellQuote([]string{"conch", "auth", "grant", "add", role, identity})
+}
+
+// minTrialWithoutDenials is how long the dry run must last without a denial before `conch auth enable` works without --now.
+const minTrialWithoutDenials = 24 * time.Hour
+
+// checkTrial fails if the authentication dry run has been too short or has recently recorded a denial.
+func (e *authEditor) checkTrial() error {
+	r, err := e.collectDenials()
+	if err != nil {
+		return err
+	}
+	if tried := e.a.Now().Sub(r.Since); tried < minTrialWithoutDenials {
+		return fmt.Errorf("the authentication dry run has lasted %s on all nodes, and must last %s without denying a request: wait, or skip this check with --now", report.Duration(tried), report.ExactDuration(minTrialWithoutDenials))
+	}
+	for _, x := range r.Refusals {
+		if e.a.Now().Sub(x.Last) < minTrialWithoutDenials {
+			return fmt.Errorf("the authentication dry run shows that %s would be denied: %s; see conch auth report, or skip this check with --now", report.Escape(x.Identity), report.Escape(x.Reason))
+		}
+	}
+	return nil
+}

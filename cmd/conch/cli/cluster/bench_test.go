@@ -1,0 +1,33 @@
+package cluster
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
+	"github.com/conch-lock/conch/internal/testing/memcell"
+	"github.com/conch-lock/conch/sdk"
+)
+
+// TestDeleteAll: what a benchmark left is deleted in parts, however much it is.
+func TestDeleteAll(t *testing.T) {
+	for keys, want := range map[int]int{0: 0, 1: 1, 10: 1, 11: 2, 95: 10} {
+		clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
+			c.Put("l", "stays", 0)
+			for i := range keys {
+				c.Put(fmt.Sprint("k/", i), "", 0)
+			}
+			memcell.On(c, func(q *api.RangeRequest) memcell.Fault {
+				q.Limit = 10
+				return memcell.Fault{}
+			})
+			err := deleteAll(clitest.ClientOf(t, c), sdk.Prefix("k/"), time.Minute)
+			left := c.Ask(&api.RangeRequest{Key: []byte("k"), RangeEnd: []byte("m")}).GetRange().GetKvs()
+			if txns := len(memcell.Asked[*api.TxnRequest](c)); err != nil || len(left) != 1 || string(left[0].Key) != "l" || txns != want {
+				t.Errorf("%d keys: %v are left after %d transactions, want %d: %v", keys, left, txns, want, err)
+			}
+		})
+	}
+}

@@ -1,0 +1,31 @@
+package cluster
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
+	"github.com/conch-lock/conch/cmd/conch/cli/server"
+	"github.com/conch-lock/conch/coordinator"
+)
+
+// The cluster has the name that conch serve would take from CONCH_CONFIG, also with --data-dir.
+func TestRecoverFindsTheCluster(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "conch.toml")
+	if err := os.WriteFile(file, []byte("cluster = 'prod'\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for named, want := range map[string]string{file: "prod", "": "conch"} {
+		a, _ := clitest.NewApp(map[string]string{"CONCH_CONFIG": named})
+		a.DefaultConfigFile = file // of another folder
+		root, cmd := &cobra.Command{}, membersRecoverCommand()
+		root.AddCommand(server.ServeCommand(), cmd)
+		cfg := coordinator.RestoreConfig{DataDir: "data", Cluster: "conch"}
+		if fillFromNodeConfig(a, cmd, &cfg); cfg.Cluster != want {
+			t.Errorf("with CONCH_CONFIG=%s the cluster is %q, want %q", named, cfg.Cluster, want)
+		}
+	}
+}

@@ -1,0 +1,107 @@
+package data
+
+import (
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/config"
+)
+
+// FuzzTxn: any text is a transaction or refused with its line; it is never
+// taken for more than it says.
+func FuzzTxn(f *testing.F) {
+	f.Add("if lock backup = 7\nput backup/last \"now \\\"x\\\"\"\nelse\nget prefix a\ndel k\n")
+	f.Add("# comment\n\n  put k v 9\nif value k < \"\\xff\"")
+	f.Add("\ufeffput 'a b' 'c'\r\nput 'd'e 'f")
+	f.Add("\xff\xfep\x00u\x00t\x00 \x00a\x00 \x00b\x00")
+	f.Add("if version k = 99999999999999999999")
+	f.Add("put \"")
+	const valid = "if lock backup = 7\nput k v\nelse\nget k\n"
+	f.Add(valid)
+	if txn, err := parseTxn(strings.NewReader(valid)); err != nil || len(txn.Else) != 1 {
+		f.Fatalf("the valid seed: %+v, %v", txn, err)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		txn, err := parseTxn(strings.NewReader(text))
+		if err != nil {
+			var u *app.UsageError
+			if !errors.As(err, &u) && len(text) < maxTxnInputBytes {
+				t.Fatalf("%q: %v is no error of usage", text, err)
+			}
+			return
+		}
+		saved, err := config.DecodeText([]byte(text))
+		if err != nil {
+			t.Fatal(err)
+		}
+		text, lines := string(saved), 0
+		for line := range strings.Lines(text) {
+			if s := strings.TrimSpace(line); s != "" && !strings.HasPrefix(s, "#") {
+				lines++
+			}
+		}
+		if n := len(txn.If) + len(txn.Then) + len(txn.Else); n == 0 || n > lines {
+			t.Fatalf("%q: %d conditions and operations of %d lines", text, n, lines)
+		}
+		// Quoting is exact: what was split and quoted again splits the same.
+		for line := range strings.Lines(text) {
+			words, err := splitWords(line)
+			if err != nil {
+				t.Fatalf("%q passed before: %v", line, err)
+			}
+			var quoted []string
+			for _, w := range words {
+				quoted = append(quoted, strconv.Quote(w))
+			}
+			again, err := splitWords(strings.Join(quoted, " "))
+			if err != nil || strings.Join(again, "\x00") != strings.Join(words, "\x00") {
+				t.Fatalf("%q: %q, and quoted %q, %v", line, words, again, err)
+			}
+		}
+	})
+}
+
+func TestParseTxn(t *testing.T) {
+	good := "# a comment\nif lock backup = 91\nif value \"a key\" != \"x\\n\"\nif version k > 0\n\nput k \"some value\"\nput k v 17\nget k\nget prefix k/\nelse\ndel k\ndel prefix \"\"\n"
+	txn, err := parseTxn(strings.NewReader(good))
+	if err != nil || len(txn.If) != 3 || len(txn.Then) != 4 || len(txn.Else) != 2 {
+		t.Errorf("%v: %d conditions, %d and %d operations", err, len(txn.If), len(txn.Then), len(txn.Else))
+	}
+	for text, says := range map[string]string{
+		"put k":               `line 1 of standard input: cannot parse "put k": expected put KEY VALUE`,
+		"put k v x":           `put: the session ID must be a positive integer, got "x"`,
+		"get a b":             `"get a b": expected put KEY VALUE`,
+		"get k\nif mod k = 1": "line 2 of standard input: conditions must come before operations",
+		"if mod k = x":        `mod must be compared with a number, got "x"`,
+		"if mod k ~ 1":        `the operator must be =, !=, < or >, got "~"`,
+		"if colour k = 1":     `session or lock, got "colour"`,
+		"if lock k > 1":       "must use the operator =",
+		"if mod k":            "a condition must have the form",
+		"else\nelse":          "else must appear only once",
+		`put "k v`:            "unclosed quote",
+		"\n#\n":               "no transaction",
+	} {
+		if _, err := parseTxn(strings.NewReader(text)); err == nil || !strings.Contains(err.Error(), says) || app.ExitCodeOf(err) != app.ExitUsage {
+			t.Errorf("%q: error %v, want %s", text, err, says)
+		}
+	}
+}
+
+func TestQuotesOfTransactions(t *testing.T) {
+	for line, want := range map[string][]string{
+		`put 'a b' 'c "d" \n'`: {"put", "a b", `c "d" \n`}, `put a ''`: {"put", "a", ""}, "put a it's": {"put", "a", "it's"}, `put "it's" 'x'  `: {"put", "it's", "x"},
+	} {
+		if got, err := splitWords(line); !slices.Equal(got, want) || err != nil {
+			t.Errorf("%s: %q, %v, want %q", line, got, err, want)
+		}
+	}
+	for _, line := range []string{"put a 'b", "put a 'it's'", "'", "put 'a'b"} {
+		if got, err := splitWords(line); err == nil || !strings.Contains(err.Error(), "use double quotes for a word that contains a single quote") {
+			t.Errorf("%s: %q, %v", line, got, err)
+		}
+	}
+}

@@ -1,0 +1,69 @@
+package data
+
+import (
+	"context"
+	"iter"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/sdk"
+)
+
+// SessionsCommand returns the command conch sessions.
+func SessionsCommand() *cobra.Command {
+	owner := ""
+	ls := &cobra.Command{
+		Use: "ls", Short: "List sessions", Example: "  conch sessions ls\n  conch sessions ls --owner team-a/cron",
+		Args: app.ExactArgs(),
+		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, _ []string) error {
+			ask := func(ctx context.Context, c *sdk.Client) iter.Seq2[[]sdk.SessionInfo, error] {
+				return c.SessionPagesOf(ctx, owner)
+			}
+			return app.PrintPagedList(ctx, a, "sessions", ask, app.PageLen, a.StdoutPrinter().JSON, a.StdoutPrinter().Sessions)
+		}),
+	}
+	ls.Flags().StringVar(&owner, "owner", "", "list only the sessions of this `IDENTITY`; you need no permission to list your own sessions")
+	show := &cobra.Command{
+		Use: "show ID", Short: "Show a session with its locks, elections and keys", Example: "  conch sessions show 17",
+		Args: app.ExactArgs("ID"),
+		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
+			id, err := app.ParseNumber("ID", args[0])
+			if err != nil {
+				return err
+			}
+			return a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error {
+				s, err := c.ShowSession(ctx, sdk.SessionID(id))
+				if err != nil {
+					return err
+				}
+				return a.StdoutPrinter().Session(s)
+			})
+		}),
+	}
+	reason := ""
+	end := &cobra.Command{
+		Use: "end ID --reason TEXT", Short: "End a client's session, and release its locks",
+		Long: `Atomically releases the session's locks, cancels its queued lock requests and deletes its keys. The
+client is notified, and sees the reason.`,
+		Example: `  conch sessions end 17 --reason "host a is gone"`,
+		Args:    app.ExactArgs("ID"),
+		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
+			id, err := app.ParseNumber("ID", args[0])
+			if err != nil {
+				return err
+			}
+			if err := app.CheckReason(reason); err != nil {
+				return err
+			}
+			return a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error {
+				if err := c.EndSession(ctx, sdk.SessionID(id), reason); err != nil {
+					return err
+				}
+				return a.StdoutPrinter().Done("ended session "+args[0], map[string]any{"id": id})
+			})
+		}),
+	}
+	end.Flags().StringVar(&reason, "reason", "", "reason `TEXT` for the client and the audit log (at most 256 bytes)")
+	return app.CommandGroup("sessions", "Inspect and end sessions (leases that own locks and keys)", "  conch sessions ls\n  conch sessions show 17", ls, show, end)
+}

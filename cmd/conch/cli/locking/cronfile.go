@@ -1,0 +1,185 @@
+package locking
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/user"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/crontab"
+	"github.com/conch-lock/conch/cmd/conch/report"
+)
+
+// crontabFile is the file of conch cron, and the jobs of its last valid version. It implements crontab.Machine.
+type crontabFile struct {
+	app  *app.App
+	path string
+
+	isRegular bool   // the file can be read again, unlike a pipe
+	text      string // the last valid version
+	jobs      []crontab.Job
+	logged    []string // the errors that the last reload found, so that they are logged only once
+}
+
+// loadFirst reads the file for the first time, and reports its errors as a usage error.
+func (f *crontabFile) loadFirst() error {
+	var problems []string
+	if text, err := f.read(); err != nil {
+		problems = []string{err.Error()}
+	} else {
+		problems = f.use(text)
+	}
+	if len(problems) == 0 {
+		return nil
+	}
+	if f.app.StdoutPrinter().JSON {
+		return app.UsageErrorf("%s", strings.Join(problems, "; "))
+	}
+	for _, problem := range problems {
+		f.app.NotifyAlways("%s", problem)
+	}
+	return app.ExitWith(app.ExitUsage, nil)
+}
+
+// reload reads the file again, and returns the jobs of its last valid version.
+func (f *crontabFile) reload() []crontab.Job {
+	if !f.isRegular {
+		return f.jobs
+	}
+	var problems []string
+	switch text, err := f.read(); {
+	case err != nil:
+		problems = []string{err.Error()}
+	case text != f.text || f.logged != nil:
+		if problems = f.use(text); problems == nil {
+			f.app.Notify("reloaded %s: scheduling %s", f.path, report.Count(len(f.jobs), "job"))
+		}
+	}
+	if problems != nil && !slices.Equal(problems, f.logged) {
+		for _, problem := range problems {
+			f.app.NotifyAlways("%s", problem)
+		}
+		f.app.NotifyAlways("cannot reload %s: still scheduling the %s of its last valid version", f.path, report.Count(len(f.jobs), "job"))
+	}
+	f.logged = problems
+	return f.jobs
+}
+
+func (f *crontabFile) read() (string, error) {
+	source := f.app.In
+	if f.path != "-" {
+		file, err := os.Open(f.path)
+		if err != nil {
+			return "", f.readError(err)
+		}
+		defer file.Close()
+		info, err := file.Stat()
+		source, f.isRegular = file, f.isRegular || (err == nil && info.Mode().IsRegular())
+	}
+	text, err := crontab.Read(source)
+	if err != nil {
+		return "", f.readError(err)
+	}
+	return text, nil
+}
+
+func (f *crontabFile) readError(err error) error {
+	var withPath *fs.PathError
+	if errors.As(err, &withPath) {
+		err = withPath.Err
+	}
+	return fmt.Errorf("cannot read the crontab %s: %w", f.path, err)
+}
+
+// use replaces the jobs by those of a text, and logs its warnings. If the text is invalid, use only returns the errors.
+func (f *crontabFile) use(text string) (problems []string) {
+	parsed := crontab.Parse(text, f)
+	for _, e := range parsed.Errors {
+		problems = append(problems, fmt.Sprintf("%s:%d: %s", f.path, e.Line, e.Text))
+	}
+	if problems != nil {
+		return problems
+	}
+	for _, w := range parsed.Warnings {
+		f.app.NotifyAlways("%s:%d: warning: %s", f.path, w.Line, w.Text)
+	}
+	if len(parsed.Jobs) == 0 {
+		f.app.NotifyAlways("%s: warning: the file has no jobs", f.path)
+	}
+	f.text, f.jobs = text, parsed.Jobs
+	return nil
+}
+
+// Resolve implements crontab.Machine. It checks the job's flags with the code of conch once, in the job's environment.
+func (f *crontabFile) Resolve(job *crontab.Job) error {
+	options := &onceOptions{}
+	call := &app.App{Err: io.Discard, Now: f.app.Now, Zone: f.app.Zone, Getenv: f.getenv(job), Cmd: options.command()}
+	root := &cobra.Command{}
+	root.AddCommand(call.Cmd)
+	call.Global.Register(root.PersistentFlags())
+	app.VisitFlags(root, call.InstallNormalizer)
+	call.Cmd.Use, call.Cmd.Annotations = "once", nil // No command follows the flags, so errors must not ask for one.
+	call.Cmd.InitDefaultHelpFlag()
+	if err := call.Cmd.ParseFlags(job.Flags); err != nil {
+		return app.ExplainFlagError(call.Cmd, err)
+	}
+	if call.Cmd.Flags().NArg() > 0 || call.Cmd.ArgsLenAtDash() >= 0 {
+		return fmt.Errorf("only flags may follow the name, got %s: start a remark with #", app.Quote(strings.Join(job.Flags, " ")))
+	}
+	for _, name := range []string{"cron", "every", "at", "help", cronCallFlag, cronCatchUpFlag} {
+		if call.Cmd.Flags().Changed(name) {
+			return fmt.Errorf("remove --%s: the job's own line gives its schedule and command", name)
+		}
+	}
+	if err := errors.Join(call.Cmd.Flags().Set("cron", job.Expression), call.ApplyEnvironment(call.Cmd)); err != nil {
+		return err
+	}
+	if err := call.Global.Check(); err != nil {
+		return err
+	}
+	options.Name, options.Cmd = job.Name, []string{job.Shell()}
+	err := options.check(call)
+	job.Schedule = options.Schedule
+	return err
+}
+
+// getenv returns a function that looks up a variable of the file or, failing that, of this process.
+func (f *crontabFile) getenv(job *crontab.Job) func(string) (string, bool) {
+	return func(name string) (string, bool) {
+		if value, ok := job.Variable(name); ok {
+			return value, true
+		}
+		return f.app.Getenv(name)
+	}
+}
+
+// IsUser implements crontab.Machine.
+func (f *crontabFile) IsUser(name string) bool {
+	_, err := user.Lookup(name)
+	return err == nil || name == "root" // A container may have no user database.
+}
+
+// IsProgram implements crontab.Machine.
+func (f *crontabFile) IsProgram(job *crontab.Job, name string) bool {
+	if strings.Contains(name, "/") {
+		return isExecutable(name)
+	}
+	path, isSet := f.getenv(job)("PATH")
+	if !isSet {
+		path = "/bin:/usr/bin"
+	}
+	return slices.ContainsFunc(filepath.SplitList(path), func(dir string) bool { return isExecutable(filepath.Join(dir, name)) })
+}
+
+func isExecutable(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode().IsRegular() && info.Mode()&0o111 != 0
+}

@@ -1,0 +1,301 @@
+package locking
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/sdk"
+)
+
+// ElectionsCommand returns the command conch elections.
+func ElectionsCommand() *cobra.Command {
+	return app.CommandGroup("elections", "Inspect and manage elections", "  conch elections ls\n  conch elections observe primary",
+		lsCommand(app.ElectionName, "elections", "List elections with their current leaders",
+			"  conch elections ls\n  conch elections ls db/ -o json | jq -r '.elections[] | select(.leader) | .name'", (*sdk.Client).ElectionPages, (*report.Printer).Elections),
+		showCommand(app.ElectionName, "Show the leader of an election and its queue of candidates",
+			"  conch elections show primary\n  conch elections show primary -o json | jq -r .leader.value", (*sdk.Client).ShowElection, (*report.Printer).Election),
+		historyCommand(app.ElectionName, "Show the past leaders of an election, and how each term ended", "  conch elections history primary --limit 20",
+			"show only the last `N` leaders (default 1000)", (*sdk.Client).ElectionHistory, (*report.Printer).LeaderHistory),
+		electionsObserve(), electionsProclaim(), electionsResign(), electionsTransfer())
+}
+
+func electionsObserve() *cobra.Command {
+	var from uint64
+	var prefix, mustExist bool
+	c := &cobra.Command{
+		Use: "observe NAME", Short: "Watch an election, and print each leader change",
+		Annotations: app.Traits{FirstArg: app.ElectionName}.Annotations(),
+		Long: `Prints the current leader, and then one line per change: the revision, the fencing token, the leader
+and its value. No change is skipped or repeated, even after a reconnect. When a leader sets a new
+value, conch prints another line with the same token. A "no leader" line shows how the last term
+ended.
+
+If the election does not exist yet, conch reports that on standard error and waits for the first
+leader. With --must-exist, a missing election is an error.`,
+		Example: "  conch elections observe primary\n  conch elections observe db/ --prefix --from-revision 1 -o json",
+		Args:    app.ExactArgs("NAME"),
+		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
+			if !prefix || args[0] != "" {
+				if err := app.CheckName("NAME", args[0]); err != nil {
+					return err
+				}
+			}
+			if prefix && mustExist {
+				return app.UsageErrorf("--prefix and --must-exist cannot be used together")
+			}
+			return a.RunUntilInterrupted(ctx, func(ctx context.Context, c *sdk.Client) error {
+				observe := c.Observe
+				if prefix {
+					observe = c.ObservePrefix
+				} else if _, err := c.ShowElection(ctx, args[0]); errors.Is(err, sdk.ErrNotFound) {
+					err = app.WithOpAndName(err, "observe", args[0])
+					if mustExist {
+						return err
+					}
+					a.Notify("%s; waiting for its first leader", a.DescribeError(err))
+				}
+				for change, err := range observe(ctx, args[0], sdk.FromRevision(from), app.ReportConnection(a)) {
+					if err != nil {
+						return err
+					}
+					if err := a.StdoutPrinter().LeaderChange(change, prefix); err != nil {
+						return err
+					}
+				}
+				return nil
+			})
+		}),
+	}
+	c.Flags().Uint64Var(&from, "from-revision", 0, "start at revision `R` (default: the current leader)")
+	c.Flags().BoolVar(&prefix, "prefix", false, "watch all elections whose names start with NAME")
+	c.Flags().BoolVar(&mustExist, "must-exist", false, "fail if the election does not exist")
+	return c
+}
+
+// leaderTokenHelp is the help paragraph about --token.
+const leaderTokenHelp = `--token identifies the leader by its fencing token. --token defaults to CONCH_TOKEN under conch elect
+NAME, and to the current leader's token otherwise. The command fails if the token is stale, so it
+never affects a later leader by mistake.`
+
+// leaderAction holds the arguments of a command that acts on an election's current leader: proclaim, resign or transfer.
+type leaderAction struct {
+	op        string // the operation's name in error messages
+	pastTense string // the verb in the default reason, such as "resigned"
+	token     string // the value of --token
+
+	reason string
+	a      *app.App
+	name   string // the election's name
+}
+
+func (f *leaderAction) addTokenFlag(c *cobra.Command) {
+	c.Flags().StringVar(&f.token, "token", "", "apply only to the leader with this fencing token `T`")
+	app.SetEnvVarName(c.Flags(), "token", "CONCH_LEADER_TOKEN")
+}
+
+func (f *leaderAction) addReasonFlag(c *cobra.Command) {
+	c.Flags().StringVar(&f.reason, "reason", "", "reason `TEXT` for the history, at most 256 bytes (default: your user and host name)")
+}
+
+// check validates the flags without contacting the cluster, and sets the default reason.
+func (f *leaderAction) check(a *app.App, name string) error {
+	f.a, f.name = a, name
+	if f.token != "" {
+		if _, err := app.ParseNumber("--token", f.token); err != nil {
+			return err
+		}
+	}
+	if f.reason != "" {
+		return app.CheckReason(f.reason)
+	}
+	labels := app.ProcessLabels(nil, false)
+	f.reason = app.TruncateLabelValue(fmt.Sprintf("%s by %s on %s", f.pastTense, labels["user"], labels["host"]))
+	return nil
+}
+
+// leaderToken returns the fencing token of the leader to act on: from --token, from CONCH_TOKEN, or else the current leader's.
+func (f *leaderAction) leaderToken(ctx context.Context, c *sdk.Client) (sdk.Token, error) {
+	what, token := "--token", f.token
+	if election, _ := f.a.Getenv("CONCH_ELECTION"); token == "" && election == f.name {
+		what = "CONCH_TOKEN"
+		token, _ = f.a.Getenv(what)
+	}
+	if token != "" || what != "--token" {
+		t, err := app.ParseNumber(what, token)
+		return sdk.Token(t), err
+	}
+	e, err := c.ShowElection(ctx, f.name)
+	if err != nil {
+		return 0, app.WithOpAndName(err, f.op, f.name)
+	}
+	if e.Leader == nil {
+		return 0, &sdk.Error{Op: f.op, Name: f.name, Code: sdk.CodeNotFound, Definite: true, Message: "the election has no leader"}
+	}
+	return e.Leader.Token, nil
+}
+
+// enclosingSession returns the leader's session if this command runs under the conch elect that holds token. Otherwise it
+// returns 0.
+func (f *leaderAction) enclosingSession(token sdk.Token) sdk.SessionID {
+	election, _ := f.a.Getenv("CONCH_ELECTION")
+	own, _ := f.a.Getenv("CONCH_TOKEN")
+	text, _ := f.a.Getenv("CONCH_SESSION")
+	session, err := strconv.ParseUint(text, 10, 64)
+	if err != nil || election != f.name || own != token.String() {
+		return 0
+	}
+	return sdk.SessionID(session)
+}
+
+func electionsProclaim() *cobra.Command {
+	f := leaderAction{op: "proclaim"}
+	c := &cobra.Command{
+		Use: "proclaim NAME VALUE|-", Short: "Set the leader's value; a VALUE of - reads standard input",
+		Annotations: app.Traits{FirstArg: app.ElectionName}.Annotations(),
+		Long:        "Sets the value that observers of the election NAME see (at most 64 KiB).\n\n" + leaderTokenHelp,
+		Example:     "  conch elections proclaim primary 10.0.0.7:5432\n  conch elections proclaim primary --token 91 - < state.json",
+		Args:        nameAndArgs("VALUE"),
+		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
+			if err := f.check(a, args[0]); err != nil {
+				return err
+			}
+			value, err := app.ReadValueArg(a, args[1], sdk.MaxValue)
+			if err != nil {
+				return err
+			}
+			return a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error {
+				t, err := f.leaderToken(ctx, c)
+				if err != nil {
+					return err
+				}
+				if err := c.ProclaimAs(ctx, f.name, t, value); err != nil {
+					return err
+				}
+				return a.StdoutPrinter().Done(fmt.Sprintf("proclaimed for %s, token %d", f.name, t), map[string]any{"name": f.name, "token": t})
+			})
+		}),
+	}
+	f.addTokenFlag(c)
+	return c
+}
+
+func electionsResign() *cobra.Command {
+	f := leaderAction{op: "resign", pastTense: "resigned"}
+	c := &cobra.Command{
+		Use: "resign NAME", Short: "End the current term, so that the next candidate is elected",
+		Annotations: app.Traits{FirstArg: app.ElectionName}.Annotations(),
+		Long: `The leader is notified. If the leader keeps working, only resources that check the fencing token are
+protected. The history shows "released" if the leader's own command resigned, and "broken" if anyone
+else ended the term.
+
+If no new leader is elected because a former leader's minimum term (--at-least) has not passed, run
+this command with that leader's fencing token as --token to cancel the rest of the minimum term.
+
+` + leaderTokenHelp,
+		Example: `  conch elections resign primary --reason "maintenance of host a"`,
+		Args:    nameAndArgs(),
+		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
+			if err := f.check(a, args[0]); err != nil {
+				return err
+			}
+			return a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error {
+				t, err := f.leaderToken(ctx, c)
+				if err != nil {
+					return err
+				}
+				if leader := f.enclosingSession(t); leader != 0 {
+					err = c.ResignAs(ctx, f.name, leader, t, f.reason)
+				} else {
+					err = c.ResignElection(ctx, f.name, t, f.reason)
+				}
+				if err != nil {
+					return err
+				}
+				return a.StdoutPrinter().Done(fmt.Sprintf("ended the leadership of %s, token %d", f.name, t), map[string]any{"name": f.name, "token": t})
+			})
+		}),
+	}
+	f.addTokenFlag(c)
+	f.addReasonFlag(c)
+	return c
+}
+
+func electionsTransfer() *cobra.Command {
+	f, to := leaderAction{op: "transfer", pastTense: "transferred"}, ""
+	c := &cobra.Command{
+		Use: "transfer NAME --to CANDIDATE", Short: "Transfer the leadership to a waiting candidate",
+		Annotations: app.Traits{FirstArg: app.ElectionName}.Annotations(),
+		Long: `Makes CANDIDATE the leader, regardless of its queue position. The transfer is atomic, so observers see
+one change. CANDIDATE is the session ID of a waiting candidate, or its --value if that value is
+unique. If no candidate matches, nothing changes.
+
+If the current leader has a lock delay, the election has no leader until the delay ends. After the
+delay, CANDIDATE is elected if it is still waiting.
+
+` + leaderTokenHelp,
+		Example: `  conch elections show primary       # list the candidates
+  conch elections transfer primary --to 23 --reason "host a is drained"
+  conch elections transfer primary --to 10.0.0.8:5432`,
+		Args: nameAndArgs(),
+		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
+			if err := f.check(a, args[0]); err != nil {
+				return err
+			}
+			if to == "" {
+				return app.UsageErrorf("--to is required: list the candidates with conch elections show %s", f.name)
+			}
+			return a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error {
+				t, err := f.leaderToken(ctx, c)
+				if err != nil {
+					return err
+				}
+				session, err := resolveCandidate(ctx, c, f.name, to)
+				if err != nil {
+					return err
+				}
+				next, err := c.TransferElection(ctx, f.name, t, session, f.reason)
+				if err != nil {
+					return err
+				}
+				text := fmt.Sprintf("%s is led by session %d, token %d", f.name, session, next)
+				if next == 0 {
+					text = fmt.Sprintf("%s will be led by session %d after the previous leader's lock delay", f.name, session)
+				}
+				return a.StdoutPrinter().Done(text, map[string]any{"name": f.name, "session": session, "token": next})
+			})
+		}),
+	}
+	f.addTokenFlag(c)
+	f.addReasonFlag(c)
+	c.Flags().StringVar(&to, "to", "", "the new leader: a waiting `CANDIDATE`'s session ID or unique value")
+	return c
+}
+
+// resolveCandidate returns the session that --to selects. A number is a session ID, and other text must be the value of exactly
+// one candidate.
+func resolveCandidate(ctx context.Context, c *sdk.Client, name, to string) (sdk.SessionID, error) {
+	if id, err := strconv.ParseUint(to, 10, 64); err == nil {
+		return sdk.SessionID(id), nil
+	}
+	e, err := c.ShowElection(ctx, name)
+	if err != nil {
+		return 0, err
+	}
+	var found []sdk.SessionID
+	for _, w := range e.Candidates {
+		if string(w.Value) == to {
+			found = append(found, w.Session)
+		}
+	}
+	if len(found) == 1 {
+		return found[0], nil
+	}
+	return 0, &sdk.Error{Op: "transfer", Name: name, Code: sdk.CodeNotFound, Definite: true,
+		Message: fmt.Sprintf("%d candidates have the value %s, expected exactly 1: pass a session ID instead", len(found), app.Quote(to))}
+}

@@ -1,0 +1,333 @@
+package locking
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conch-lock/conch/bounds"
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/cmd/conch/run"
+	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/sdk/once"
+)
+
+// onceOptions holds the arguments and flags of conch once.
+type onceOptions struct {
+	runOptions
+	run.Job
+	scheduleFlags scheduleFlags
+	clusterWait   time.Duration // the value of cronCallFlag
+}
+
+// OnceCommand returns the command conch once.
+func OnceCommand() *cobra.Command {
+	c := (&onceOptions{}).command()
+	c.AddCommand(onceStatus(), onceLs(), onceRun(), oncePause(), onceResume(), onceRm())
+	return c
+}
+
+// command returns conch once without its subcommands.
+func (r *onceOptions) command() *cobra.Command {
+	c := &cobra.Command{
+		Use:         "once NAME --cron EXPRESSION [flags] -- CMD ARG…",
+		Short:       "Run a command once per period across many machines (distributed cron)",
+		Annotations: app.Traits{FirstArg: app.JobName, RunsProgram: true}.Annotations(),
+		Long: `Put the same line in the crontab of every machine, or use conch cron:
+
+  30 2 * * 1-5   conch once backup --cron '30 2 * * 1-5' --quiet -- ./backup.sh
+
+In each period, exactly one call for NAME runs CMD, even if the machines' clocks differ by a minute.
+All other calls in the period exit immediately with code 0 (see -E). If the previous period's command
+is still running, a new call waits for it for up to one period.
+
+With --cron, a period lasts from one due time to the next, and a call up to 2s early counts for the
+coming period. The expression has five fields or is a macro such as @daily, as in Debian's cron. A
+date must match either day field, or both if one starts with *. A time that daylight saving time skips
+is due at the end of the gap, and a repeated time is due once, unless the minute or hour starts with *.
+The time zone must be the one in which the caller is scheduled: Debian's cron always uses the machine's.
+
+With --every, periods of up to one hour are aligned to --at in UTC: with --every 1h --at 00:15, each
+period starts at a quarter past the hour. Longer periods use the time zone: days start at --at, and
+weeks start on Monday at --at. Use the same schedule and time zone on all machines.
+
+With --cron, the default --grace is half the shortest period, and at most 10m. With --every, it is 1h
+if the period is over 1h and at most a week, and the last run started within 5m of its period's start.
+Other jobs are reported only after a whole period without a run.
+
+By default, a run that fails or crashes is not repeated in the same period. With --retry, CMD is
+restarted on any calling machine until it exits with code 0 or the period ends. Calls with --retry
+wait while another machine runs CMD, so that they can take over if it fails. The delay between
+retries doubles from 1s to at most 5m or a tenth of the period; with --attempts, all machines share it.
+--retry may repeat a successful run if the machine loses its connection before it records the success.
+
+With --join, the exit code is that of the period's run on any machine, 70 if that run was lost, and 75
+if the job is paused (see -E) or the period ended without a run.
+
+With --keep-stderr, CMD's standard error is a pipe, and is still passed on. Only the newest failed or
+lost run keeps its text. Everyone who may observe the lock can read that text, and backups contain it.
+
+CMD runs under the lock NAME, with the same signal handling and environment variables as in
+conch lock. CONCH_PERIOD contains the start time of the period.
+
+If this machine's clock differs from the cluster's by more than 2 minutes, and the two clocks
+therefore disagree about the current period, conch reports the clock skew and exits with code 71
+instead of 0.
+
+The key once/NAME stores a job's history. A job may have the same name as a subcommand: conch once
+pause --every 1h -- CMD runs the job named pause.`,
+		Example: `  conch once backup --cron '30 2 * * *' --quiet -- ./backup.sh || echo "backup: exit code $?"
+  conch once dump --cron @daily --attempts 3 --join -- ./dump.sh && conch once upload --cron @daily -- ./upload.sh
+  conch once ls`,
+		Args: checkNameAndCommand,
+		RunE: app.RunWithApp(r.run),
+	}
+	f := c.Flags()
+	r.scheduleFlags.add(c)
+	f.BoolVar(&r.Retry, "retry", false, "rerun CMD until it succeeds or the period ends")
+	f.IntVar(&r.Attempts, "attempts", 0, "like --retry, but all machines together run CMD at most `N` times per period")
+	f.BoolVar(&r.Join, "join", false, "instead of skipping, wait for the period's run and exit with its code")
+	r.addLockFlags(c)
+	f.IntVarP(&r.SkippedExitCode, "conflict-exit-code", "E", app.ExitSuccess, "exit with code `N` if the job already ran in this period, or is paused")
+	r.addCronCallFlags(c)
+	return c
+}
+
+func (r *onceOptions) addLockFlags(c *cobra.Command) {
+	c.Flags().DurationVar(&r.TTL, "ttl", sdk.DefaultTTL, "session TTL: how long the lock stays held without contact to the cluster")
+	c.Flags().BoolVar(&r.KeepStderr, "keep-stderr", false, "if CMD fails, store the last 2 KiB of its standard error in the job's history")
+	r.addFlags(c, "lock")
+}
+
+func (r *onceOptions) run(ctx context.Context, a *app.App, args []string) error {
+	r.Name, r.Cmd = args[0], args[1:]
+	r.Description = "lock " + args[0]
+	if err := r.check(a); err != nil {
+		return err
+	}
+	if a.Cmd.Flags().Changed(cronCallFlag) {
+		return run.CronCall(ctx, newProgram(a), r.Request, r.Job, r.clusterWait)
+	}
+	return run.Once(ctx, newProgram(a), r.Request, r.Job)
+}
+
+func onceRun() *cobra.Command {
+	r := &onceOptions{Job: run.Job{Manual: true}}
+	c := &cobra.Command{
+		Use: "run NAME [flags] -- CMD ARG…", Short: "Run a job now, even if it already ran in this period",
+		Annotations: app.Traits{FirstArg: app.JobName, RunsProgram: true}.Annotations(),
+		Long: `Use this command to repeat a failed run or make up for a missed run. If the job has not run in this
+period yet, the manual run replaces the scheduled run. The next period is not affected. If the job is
+currently running, the command waits for that run to finish.`,
+		Example: "  conch once run backup -- ./backup.sh",
+		Args:    checkNameAndCommand,
+		RunE:    app.RunWithApp(r.run),
+	}
+	r.addLockFlags(c)
+	return c
+}
+
+// flagName returns an argument without the value after its equals sign.
+func flagName(arg string) string {
+	name, _, _ := strings.Cut(arg, "=")
+	return name
+}
+
+// IsScheduleFlag reports whether an argument is --cron or --every.
+func IsScheduleFlag(arg string) bool { return flagName(arg) == "--cron" || flagName(arg) == "--every" }
+
+// ResolveOnceJobName makes the word after "once" a job name if a schedule is given, even if the word is also a subcommand. It
+// rejects a subcommand that has both a job name and a schedule, as when "run" is inserted into a crontab line.
+func ResolveOnceJobName(root *cobra.Command, args []string) (*cobra.Command, error) {
+	dash := slices.Index(args, "--")
+	if dash >= 0 {
+		args = args[:dash]
+	}
+	index := slices.IndexFunc(args, IsScheduleFlag)
+	if index < 0 {
+		return root, nil
+	}
+	cmd, rest, err := root.Find(args)
+	if err != nil || !cmd.HasParent() || cmd.Parent().Name() != "once" {
+		return root, nil
+	}
+	job, flag := cmd.Parent(), flagName(args[index])
+	if words := app.PositionalIndexes(job, rest); len(words) > 0 && (dash >= 0 || words[0] < slices.IndexFunc(rest, IsScheduleFlag)) {
+		switch {
+		case cmd.Name() == "run":
+			return cmd, app.UsageErrorf("%s uses the schedule of the job's last run: remove %s and its options, --retry, --attempts, --join and -E",
+				cmd.CommandPath(), flag)
+		case dash < 0:
+			return cmd, app.UsageErrorf("%s takes no schedule and no command: remove %s", cmd.CommandPath(), flag)
+		}
+		return cmd, app.UsageErrorf("%s takes no schedule and no command: remove %s and everything from --", cmd.CommandPath(), flag)
+	}
+	job.RemoveCommand(job.Commands()...)
+	return root, nil
+}
+
+// check validates the arguments and flags without contacting the cluster.
+func (r *onceOptions) check(a *app.App) error {
+	switch {
+	case len(r.Cmd) == 0 && r.Manual:
+		return app.UsageErrorf("missing command: put it after --, as in conch once run NAME -- CMD")
+	case len(r.Cmd) == 0:
+		return app.UsageErrorf("missing command: put it after --, as in conch once NAME --every 24h -- CMD")
+	}
+	if err := r.setSchedule(a); err != nil {
+		return err
+	}
+	if r.SkippedExitCode < 0 || r.SkippedExitCode > 255 {
+		return app.UsageErrorf("-E must be between 0 and 255, got %d", r.SkippedExitCode)
+	}
+	if !r.Manual && app.IsFlagSet(a.Cmd, "attempts") && r.Attempts < 1 {
+		return app.UsageErrorf("--attempts must be at least 1, got %d; for no limit, use --retry", r.Attempts)
+	}
+	if r.Join && !app.IsFlagSet(a.Cmd, "conflict-exit-code") {
+		r.SkippedExitCode = app.ExitNotAcquired // The next step of a chain must not follow a paused job.
+	}
+	r.ConflictExitCode = app.ExitNotAcquired
+	if err := app.CheckName("NAME", r.Name); err != nil {
+		return err
+	}
+	if err := r.runOptions.check(); err != nil {
+		return err
+	}
+	if r.Labels[run.CallLabel] == "" && len(r.Labels) < bounds.Labels {
+		r.Labels[run.CallLabel] = r.Schedule.Every.String()
+	}
+	return nil
+}
+
+// setSchedule sets the job's schedule from the flags.
+func (r *onceOptions) setSchedule(a *app.App) (err error) {
+	if r.Manual {
+		r.Schedule = once.Schedule{Every: once.MaxEvery, Zone: a.Zone} // a placeholder until the job's record provides the schedule
+		return checkLocalZone(a)
+	}
+	r.Schedule, err = r.scheduleFlags.schedule(a)
+	return err
+}
+
+func onceStatus() *cobra.Command {
+	return &cobra.Command{
+		Use: "status NAME", Short: "Show the recent runs and missed periods of a job",
+		Annotations: app.Traits{FirstArg: app.JobName}.Annotations(),
+		Example:     "  conch once status backup\n  conch once status backup -o json | jq '.runs[-1].exit'",
+		Args:        nameAndArgs(),
+		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
+			return a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error {
+				found, err := c.Range(ctx, sdk.One(once.Key(args[0])), sdk.WithClock())
+				if err != nil {
+					return err
+				}
+				j := report.Job{Name: args[0]}
+				if len(found.KVs) > 0 {
+					j, err = loadJob(ctx, a, c, found.KVs[0], run.ClockOf(found))
+				}
+				if err != nil {
+					return err
+				}
+				return a.StdoutPrinter().Job(j)
+			})
+		}),
+	}
+}
+
+func onceLs() *cobra.Command {
+	check := false
+	c := &cobra.Command{
+		Use: "ls [PREFIX]", Short: "List jobs with their last run, next period, failures and missed periods",
+		Annotations: app.Traits{FirstArg: app.JobName}.Annotations(),
+		Long: `Lists the jobs run by conch once or by the Go package sdk/gocron. FAILED counts runs that failed or
+lost their lock, and MISSED counts periods without a run. FAILED and MISSED cover the last 50 periods.
+
+--check is for monitoring. The check lists each job whose last run failed or lost its lock, or that
+is late or has missed a period since its last run. Earlier failures do not count. --check lists a
+paused job only if its last run failed. The check also fails if PREFIX matches no job.`,
+		Example: "  conch once ls\n  conch once ls --check >/dev/null || echo \"a job needs attention\"\n  conch once ls -o json | jq -r '.jobs[] | select(.missed > 0).name'",
+		Args:    app.RangeArgs(0, "PREFIX"),
+		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
+			var problems []string
+			prefix, found := strings.Join(args, ""), false
+			err := a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error {
+				return a.StdoutPrinter().Jobs(jobPages(ctx, a, c, prefix, func(j report.Job) {
+					found = found || j.Last() != nil
+					if problem := j.Problem(); check && problem != "" {
+						problems = append(problems, "job "+report.Escape(j.Name)+" "+problem)
+					}
+				}))
+			})
+			if err == nil && check && prefix != "" && !found {
+				return fmt.Errorf("no job whose name starts with %s has ever run: check the name and the job's crontab line", app.Quote(prefix))
+			}
+			if err != nil || len(problems) == 0 {
+				return err
+			}
+			if !a.StdoutPrinter().JSON { // The JSON form of a job includes its problem.
+				for _, problem := range problems {
+					a.Notify("%s", problem)
+				}
+			}
+			return app.ExitWith(app.ExitFailed, nil)
+		}),
+	}
+	c.Flags().BoolVar(&check, "check", false, "exit with code 1 if a job has failed, is late or has missed a period, or PREFIX matches no job")
+	return c
+}
+
+// jobPages reads the jobs whose names start with prefix, and calls visit with each job. It skips keys
+// that do not contain a job record.
+func jobPages(ctx context.Context, a *app.App, c *sdk.Client, prefix string, visit func(report.Job)) iter.Seq2[[]report.Job, error] {
+	return func(yield func([]report.Job, error) bool) {
+		for page, err := range c.RangePages(ctx, sdk.Prefix(once.Key(prefix)), sdk.WithClock()) {
+			var list []report.Job
+			for _, kv := range page.KVs {
+				if _, no := once.Parse(kv.Value); no != nil {
+					continue
+				}
+				var j report.Job
+				if j, err = loadJob(ctx, a, c, kv, run.ClockOf(page)); err != nil {
+					break
+				}
+				visit(j)
+				list = append(list, j)
+			}
+			if !yield(list, err) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+// loadJob parses the record of a job, and checks whether the job's last run still holds its lock.
+func loadJob(ctx context.Context, a *app.App, c *sdk.Client, kv sdk.KeyValue, clock once.Clock) (report.Job, error) {
+	j := report.Job{Name: strings.TrimPrefix(kv.Key, once.Key("")), Now: clock.Now}
+	if j.Now.IsZero() {
+		j.Now = a.Now()
+	}
+	r, err := run.ParseRecord(kv)
+	if err != nil {
+		return j, err
+	}
+	r.Correct(a.Zone, clock)
+	j.Record = r
+	if last := r.Last(); last != nil && last.Ended == nil && last.Token != 0 {
+		check, err := c.CheckToken(ctx, cmp.Or(last.Under, j.Name), sdk.Token(last.Token))
+		if j.Running = check.Current; err != nil || j.Running {
+			return j, err
+		}
+		// The run may have ended after its record was read. Only an unchanged record means that the run was lost.
+		latest, err := c.Range(ctx, sdk.One(kv.Key))
+		j.Running = len(latest.KVs) > 0 && latest.KVs[0].ModRevision != kv.ModRevision
+		return j, err
+	}
+	return j, nil
+}

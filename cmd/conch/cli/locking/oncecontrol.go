@@ -1,0 +1,281 @@
+package locking
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conch-lock/conch/bounds"
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/cmd/conch/run"
+	"github.com/conch-lock/conch/internal/jobrecord"
+	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/sdk/once"
+)
+
+const (
+	// runStartTimeout is how long a pause waits for the holder of the job's lock to record a run. The holder may be no job at all.
+	runStartTimeout      = time.Second
+	runStartPollInterval = 50 * time.Millisecond
+)
+
+var (
+	errOldRun    = errors.New("the job is running under an older version of conch, which would overwrite this change when the run ends: retry after the run")
+	errNotPaused = errors.New("the job is not paused")
+)
+
+// jobControl is one invocation of conch once pause, resume or rm.
+type jobControl struct {
+	action     sdk.JobAction
+	name       string
+	reasonFlag string
+	pauseFor   time.Duration // 0 pauses until conch once resume
+	isPrefix   bool          // --prefix: the argument selects all jobs whose names start with it
+
+	holdsLock bool        // this command holds the job's lock, so no run can write the record
+	previous  once.Record // the record on which the latest change was based
+}
+
+func oncePause() *cobra.Command {
+	j := &jobControl{action: sdk.PauseJob}
+	c := j.command(&cobra.Command{
+		Use: "pause NAME [--for DURATION]", Short: "Pause a job on all machines",
+		Annotations: app.Traits{FirstArg: app.JobName}.Annotations(),
+		Long: `While a job is paused, its scheduled calls exit with code 0 without running CMD. A period that
+overlaps the pause does not count as missed. A run that is in progress continues, and conch once run
+still works. Pausing a job again replaces the end time of its pause, but --prefix never shortens a
+pause. Only a job that has run before can be paused.`,
+		Example: `  conch once pause backup --for 2h --reason "database migration"
+  conch once pause --prefix db/   # until conch once resume --prefix db/`,
+	})
+	c.Flags().DurationVar(&j.pauseFor, "for", 0, "resume the job automatically after this time, from 1s to 366d (default: never)")
+	c.Flags().BoolVar(&j.isPrefix, "prefix", false, "pause all jobs whose names start with NAME")
+	return c
+}
+
+func onceResume() *cobra.Command {
+	j := &jobControl{action: sdk.ResumeJob}
+	c := j.command(&cobra.Command{
+		Use: "resume NAME", Short: "Resume a paused job",
+		Annotations: app.Traits{FirstArg: app.JobName}.Annotations(),
+		Long:        `The next call runs the job, unless the job already ran in this period.`,
+		Example:     "  conch once resume backup",
+	})
+	c.Flags().BoolVar(&j.isPrefix, "prefix", false, "resume all jobs whose names start with NAME")
+	return c
+}
+
+func onceRm() *cobra.Command {
+	return (&jobControl{action: sdk.RemoveJob}).command(&cobra.Command{
+		Use: "rm NAME", Short: "Remove a job's history, pause, warnings and metrics",
+		Annotations: app.Traits{FirstArg: app.JobName}.Annotations(),
+		Long: `Delete the job's crontab lines first: the next call creates the job again and runs CMD, even if the
+job already ran in this period. A run that is in progress continues, but is not recorded.`,
+		Example: "  conch once rm backup",
+	})
+}
+
+// command adds the arguments, flags and behaviour that the three commands share.
+func (j *jobControl) command(c *cobra.Command) *cobra.Command {
+	c.Args, c.RunE = app.ExactArgs("NAME"), app.RunWithApp(j.run)
+	c.Flags().StringVar(&j.reasonFlag, "reason", "", "reason `TEXT` for the audit log (at most 256 bytes)")
+	return c
+}
+
+func (j *jobControl) run(ctx context.Context, a *app.App, args []string) error {
+	j.name = args[0]
+	if err := app.CheckName("NAME", j.name); err != nil && (j.name != "" || !j.isPrefix) {
+		return err
+	}
+	if j.action == sdk.PauseJob && app.IsFlagSet(a.Cmd, "for") && (j.pauseFor < once.MinEvery || j.pauseFor > once.MaxEvery) {
+		return app.UsageErrorf("--for must be between 1s and 366d, got %s", report.ExactDuration(j.pauseFor))
+	}
+	if j.reasonFlag != "" {
+		if err := app.CheckReason(j.reasonFlag); err != nil {
+			return err
+		}
+	}
+	return a.WithClient(ctx, func(_ context.Context, c *sdk.Client) error {
+		if j.isPrefix {
+			return j.changeAll(ctx, a, c)
+		}
+		text, fields, err := j.change(ctx, a, c)
+		if err != nil {
+			return err
+		}
+		return a.StdoutPrinter().Done(text, fields)
+	})
+}
+
+// change pauses, resumes or removes one job, and returns the confirmation as text and as JSON fields.
+func (j *jobControl) change(ctx context.Context, a *app.App, c *sdk.Client) (text string, fields map[string]any, err error) {
+	job, err := j.apply(ctx, a, c)
+	if errors.Is(err, errOldRun) {
+		var release func()
+		if release, err = j.awaitOldRun(ctx, a, c, job.Last()); err != nil {
+			return "", nil, err
+		}
+		defer release()
+		j.holdsLock = true
+		job, err = j.apply(ctx, a, c)
+	}
+	switch {
+	case errors.Is(err, errNotPaused):
+		return report.Escape(j.name) + " is not paused", map[string]any{"name": j.name, "paused": false}, nil
+	case err != nil:
+		return "", nil, err
+	case j.action == sdk.RemoveJob:
+		j.removeLastTick(ctx, a, c)
+	}
+	text, fields = j.describeResult(a.StdoutPrinter(), job)
+	return text, fields, nil
+}
+
+// read returns the job and its key, which are empty if the job does not exist.
+func (j *jobControl) read(ctx context.Context, a *app.App, c *sdk.Client) (report.Job, sdk.KeyValue, error) {
+	found, err := c.Range(ctx, sdk.One(once.Key(j.name)), sdk.WithClock())
+	if err != nil || len(found.KVs) == 0 {
+		return report.Job{}, sdk.KeyValue{}, err
+	}
+	job, err := loadJob(ctx, a, c, found.KVs[0], run.ClockOf(found))
+	return job, found.KVs[0], err
+}
+
+// awaitOldRun acquires the job's lock, and returns a function that releases it. When a run of version 1.0 or older ends, it
+// overwrites the record with its own copy, which would undo the change.
+func (j *jobControl) awaitOldRun(ctx context.Context, a *app.App, c *sdk.Client, running *once.Run) (release func(), err error) {
+	if running.Under != "" { // The run belongs to a leader, which keeps its election after the run.
+		return nil, fmt.Errorf("%s is running on %s under an older version of conch, which would overwrite this change when the run ends: retry after the run", report.Escape(j.name), report.Escape(running.Host))
+	}
+	a.Notify("%s is running on %s with an older version of conch, which would undo the change: waiting for the run to end", report.Escape(j.name), report.Escape(running.Host))
+	labels := app.ProcessLabels(nil, false)
+	labels[run.CallLabel] = string(j.action) // The label keeps --on-contention from interrupting the run.
+	session, err := c.NewSession(ctx, sdk.WithLabels(labels))
+	if err != nil {
+		return nil, err
+	}
+	release = func() {
+		ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
+		defer cancel()
+		_ = session.Close(ctx) // If this fails, the lock is released when the session expires.
+	}
+	if _, err := session.Lock(ctx, j.name); err != nil {
+		release()
+		return nil, err
+	}
+	return release, nil
+}
+
+// apply changes the job's record, and returns the job's new state. It starts again if a run changes the record concurrently, until
+// --timeout has passed.
+func (j *jobControl) apply(ctx context.Context, a *app.App, c *sdk.Client) (report.Job, error) {
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
+	defer cancel()
+	change := sdk.JobChange{Action: j.action, Key: once.Key(j.name), Reason: j.auditReason()}
+	for {
+		job, kv, err := j.read(ctx, a, c)
+		// A change can be applied although ChangeJob returns false, if the request had to be resent.
+		applied := change.Record != nil && (bytes.Equal(kv.Value, change.Record) || j.action == sdk.RemoveJob && kv.Key == "")
+		switch {
+		case err != nil:
+			return job, err
+		case applied:
+		case kv.Key == "", job.Last() == nil && j.action != sdk.RemoveJob:
+			return job, fmt.Errorf("job %s not found: list the jobs with conch once ls", app.Quote(j.name))
+		case j.action == sdk.ResumeJob && !job.Paused(job.Now):
+			return job, errNotPaused
+		case j.isPrefix && j.wouldShortenPause(job):
+			return job, nil
+		case job.Running && jobrecord.IsFromOldCaller(&job.Record):
+			return job, errOldRun
+		case j.action == sdk.PauseJob:
+			jobrecord.StartPause(&job.Record, job.Now, j.pauseFor, app.OperatorName(), j.reasonFlag)
+		case j.action == sdk.ResumeJob:
+			jobrecord.EndPause(&job.Record, job.Now)
+		}
+		if !applied {
+			change.ModRevision, j.previous = kv.ModRevision, job.Record
+			if change.Record, err = job.Encode(); err != nil {
+				return job, err
+			}
+			if applied, err = c.ChangeJob(ctx, change); err != nil {
+				return job, err
+			}
+		}
+		if applied && (j.action != sdk.PauseJob || j.holdsLock || !j.isOverwritten(ctx, a, c)) {
+			return job, nil
+		}
+	}
+}
+
+// removeLastTick deletes the second key of a removed gocron job, from which the job's next call would restore the last run. A
+// failure is only reported, because the job itself has been removed.
+func (j *jobControl) removeLastTick(ctx context.Context, a *app.App, c *sdk.Client) {
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
+	defer cancel()
+	key := jobrecord.LastTickKey(j.name)
+	found, err := c.Range(ctx, sdk.One(key))
+	if err == nil && len(found.KVs) > 0 && jobrecord.IsLastTick(&j.previous, found.KVs[0].Value) {
+		_, err = c.Txn(ctx, sdk.Txn{
+			If:   []sdk.Compare{sdk.ModRevisionIs(key, sdk.Equal, found.KVs[0].ModRevision), sdk.ModRevisionIs(once.Key(j.name), sdk.Equal, 0)},
+			Then: []sdk.Op{sdk.DeleteOp(sdk.One(key), false)},
+		})
+	}
+	if err != nil && jobrecord.IsFloating(&j.previous) {
+		a.Notify("if %s is a gocron job, also delete its key %s: %s", report.Escape(j.name), app.Quote(key), report.SingleLine(err.Error()))
+	}
+}
+
+// auditReason returns --reason and the duration of a pause. It omits the duration if both do not fit into an audit event.
+func (j *jobControl) auditReason() string {
+	if j.pauseFor == 0 {
+		return j.reasonFlag
+	}
+	duration := "for " + report.ExactDuration(j.pauseFor)
+	if j.reasonFlag == "" {
+		return duration
+	}
+	if both := j.reasonFlag + " (" + duration + ")"; len(both) <= bounds.Reason {
+		return both
+	}
+	return j.reasonFlag
+}
+
+// isOverwritten reports whether a caller of version 1.0 has overwritten the pause that was just written. Only a caller that already
+// held the lock and had read the record can do that, so isOverwritten waits until the holder has recorded its run or released the
+// lock. It returns false if a read fails, because the pause itself has succeeded.
+func (j *jobControl) isOverwritten(ctx context.Context, a *app.App, c *sdk.Client) bool {
+	for deadline := time.Now().Add(runStartTimeout); ; time.Sleep(runStartPollInterval) {
+		lock, _ := c.ShowLock(ctx, j.name) // A free lock is an error.
+		job, _, err := j.read(ctx, a, c)
+		switch {
+		case err != nil || job.Last() == nil:
+			return false
+		case job.Pause == nil && jobrecord.IsFromOldCaller(&job.Record):
+			return true
+		case len(lock.Holders) == 0, uint64(lock.Token) == job.Last().Token, time.Now().After(deadline):
+			return false
+		}
+	}
+}
+
+// describeResult returns the confirmation of a change. job is the state after the change.
+func (j *jobControl) describeResult(p *report.Printer, job report.Job) (text string, fields map[string]any) {
+	name := report.Escape(j.name)
+	switch j.action {
+	case sdk.RemoveJob:
+		return "removed " + name, map[string]any{"name": j.name, "removed": true}
+	case sdk.ResumeJob:
+		return "resumed " + name, map[string]any{"name": j.name, "paused": false}
+	}
+	text = "paused " + name + " " + p.PauseEnd(job.Pause)
+	if job.Running {
+		text += "; the current run on " + report.Escape(job.Last().Host) + " continues"
+	}
+	return text, map[string]any{"name": j.name, "paused": true, "until": report.PauseUntil(job.Pause)}
+}

@@ -1,0 +1,165 @@
+package locking
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conch-lock/conch/cmd/conch/child"
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/run"
+	"github.com/conch-lock/conch/sdk"
+)
+
+const atLeastUsage = "block other clients for at least this long after acquiring, even if CMD exits sooner (at most 1h)"
+
+const defaultStale = 5 * time.Minute
+
+// commandTerminationHelp is the help text about signals and stopping CMD.
+const commandTerminationHelp = `Signals are forwarded to CMD's process group. In a terminal, CMD shares conch's process group, so
+Ctrl-C, prompts and pagers work as usual. If the lock is lost, CMD and all its child processes get
+SIGTERM immediately, and SIGKILL after --kill-after.
+
+When a holder loses the lock, the cluster waits for the lock delay (--lock-delay) before granting the
+lock again, so that CMD has time to stop. A crashed holder is replaced after --ttl plus the lock
+delay. If --lock-delay is shorter than --kill-after plus 0.5s, conch sends SIGKILL early, so that CMD
+is gone 0.5s before the lock delay ends. With --lock-delay 0, failover is fastest, but CMD has no time
+to clean up. Without a lock delay, CMD may briefly overlap with the next holder's command if an
+operator breaks the lock.
+
+Two holders can also run at once in other cases, for example if the holder's machine was paused. Only
+the fencing token then protects the resource. For the list, see "When two holders can overlap" in
+docs/semantics.md.
+
+Conch cannot stop processes that run as another user (sudo) or under a daemon (docker run,
+systemd-run). If the lock is lost, conch reports the processes that it could not stop, until they
+exit. If CMD starts a process through a daemon such as Docker, pass all CONCH_ environment variables
+to that process, so that conch can find and report it.
+
+On macOS and the BSDs, CMD always has its own process group, and conch stops only that group.
+
+Background processes that CMD leaves behind are stopped one second after CMD exits (see --leftovers),
+and always if the lock is lost.
+
+--on-contention signals only CMD, once it has a handler and has run for 1s. Without a handler, CMD and
+its children get the signal after 10s. Other conch once calls for the same job do not count as waiters.`
+
+// leftoverPolicies maps the values of --leftovers to their policies.
+var leftoverPolicies = map[string]child.Leftovers{
+	"end": child.EndLeftovers, "wait": child.AwaitLeftovers, "leave": child.LeaveLeftovers,
+}
+
+// runOptions holds the flags that conch lock, elect and once share.
+type runOptions struct {
+	run.Request
+	labels    []string // the values of --label
+	showArgs  bool
+	leftovers string
+}
+
+// addFlags registers the shared flags. held is the noun for their help texts: "lock" or "leadership".
+func (r *runOptions) addFlags(c *cobra.Command, held string) {
+	f := c.Flags()
+	f.DurationVar(&r.AtMost, "at-most", 0, "give up the "+held+" and stop CMD after this time, at most 8760h (default: no limit)")
+	f.StringArrayVar(&r.labels, "label", nil, "add a `KEY=VALUE` label that other clients can see (repeatable); host, pid, user and cmd are set automatically")
+	f.BoolVar(&r.showArgs, "show-args", false, "include the arguments of CMD in the cmd label")
+	f.Bool("quiet", false, "print only unexpected errors: no progress, and no message if the lock is held or revoked, or the run is skipped")
+	f.DurationVar(&r.KillAfter, "kill-after", 5*time.Second, "time between SIGTERM and SIGKILL when the "+held+" is lost")
+	f.StringVar(&r.leftovers, "leftovers", "end", "`ACTION` for processes that outlive CMD: end (stop them after 1s), wait (keep the "+held+" until they exit) or leave")
+	app.NormalizeWith(f, app.NormalizeKeyword, "leftovers")
+	f.Var(&r.Contention, "on-contention", "send this `SIGNAL` (such as USR1 or TERM) to CMD when another client waits for the "+held)
+	f.StringVar(&r.WatchFile, "watch-file", "", "treat CMD as hung, and stop it, if `FILE` is not modified within --stale")
+	f.DurationVar(&r.StaleAfter, "stale", defaultStale, "maximum time between modifications of --watch-file")
+	f.Var(&r.LockDelay, "lock-delay", "how long the cluster waits before it reassigns a lost "+held+", at most 1h (default: --kill-after plus 0.5s; 0s without CMD)")
+}
+
+// check validates the shared flags without contacting the cluster.
+func (r *runOptions) check() error {
+	if err := app.CheckTTL(r.TTL); err != nil {
+		return err
+	}
+	switch {
+	case r.Wait < 0:
+		return app.UsageErrorf("--wait must not be negative, got %v", r.Wait)
+	case r.Try && r.HasWait:
+		return app.UsageErrorf("--try and --wait %v cannot be used together", r.Wait)
+	case r.LockDelay.Duration < 0 || r.LockDelay.Duration > run.MaxLockDelay:
+		return app.DurationOutOfRange("--lock-delay", r.LockDelay.Duration, 0, run.MaxLockDelay)
+	case r.KillAfter < 0:
+		return app.UsageErrorf("--kill-after must not be negative, got %v", r.KillAfter)
+	case r.ConflictExitCode < 0 || r.ConflictExitCode > 255:
+		return app.UsageErrorf("-E must be between 0 and 255, got %d", r.ConflictExitCode)
+	case r.AtLeast < 0 || r.AtLeast > sdk.MaxAtLeast:
+		return app.UsageErrorf("%v; use conch once for longer periods", app.DurationOutOfRange("--at-least", r.AtLeast, 0, sdk.MaxAtLeast))
+	case r.AtMost < 0 || r.AtMost > sdk.MaxAtMost:
+		return app.DurationOutOfRange("--at-most", r.AtMost, 0, sdk.MaxAtMost)
+	}
+	r.Labels = app.ProcessLabels(r.Cmd, r.showArgs)
+	if err := app.ParseLabels(r.Labels, r.labels); err != nil {
+		return err
+	}
+	var known bool
+	switch r.Leftovers, known = leftoverPolicies[r.leftovers]; {
+	case !known:
+		return app.UsageErrorf("--leftovers must be end, wait or leave, got %s", app.Quote(r.leftovers))
+	case len(r.Cmd) == 0 && r.Contention.Signal != 0:
+		return app.UsageErrorf("--on-contention %v requires a command after -- to send the signal to", &r.Contention)
+	case len(r.Cmd) == 0 && r.WatchFile != "":
+		return app.UsageErrorf("--watch-file %s requires a command after -- that updates the file", app.Quote(r.WatchFile))
+	case r.WatchFile == "" && r.StaleAfter != defaultStale:
+		return app.UsageErrorf("--stale %v requires --watch-file", r.StaleAfter)
+	case r.StaleAfter <= 0:
+		return app.UsageErrorf("--stale must be positive, got %v", r.StaleAfter)
+	}
+	return nil
+}
+
+// resolveTryAndWait decides between --try and --wait. If both are set, a flag on the command line overrides an environment
+// variable.
+func (r *runOptions) resolveTryAndWait(cmd *cobra.Command) {
+	r.HasWait = cmd.Flags().Changed("wait")
+	if try, wait := app.IsOnCommandLine(cmd, "try"), app.IsOnCommandLine(cmd, "wait"); r.Try && r.HasWait && try != wait {
+		r.Try, r.HasWait = try, wait
+	}
+}
+
+// checkNameAndCommand validates arguments of the form NAME [-- CMD ARG…].
+func checkNameAndCommand(cmd *cobra.Command, args []string) error {
+	own := len(args)
+	if dash := cmd.ArgsLenAtDash(); dash >= 0 {
+		own = dash
+		if dash == len(args) {
+			return app.UsageErrorf("missing command after --")
+		}
+	}
+	if own == 0 {
+		return app.UsageErrorf("NAME is missing")
+	}
+	return nil
+}
+
+// newProgram returns the connection settings and output functions that package run needs.
+func newProgram(a *app.App) *run.Program {
+	return &run.Program{
+		Connect: a.ConnectOnFirstUse,
+		Timeout: a.Global.Timeout, Cell: a.Global.Cell, Endpoints: app.EndpointsVariable(a),
+		Results: a.StdoutPrinter(), Messages: a.Printer(a.Err), PrintAlways: a.NotifyAlways, Quiet: a.Quiet, Terminal: a.ErrTerminal,
+		PrintHeld: func(what, name string) { explainIdleHold(a, what, name) },
+		Getenv:    a.Getenv, Environment: a.ChildEnvironment,
+	}
+}
+
+// explainIdleHold tells a terminal user that a lock or candidacy without a command lasts until Ctrl-C, so that conch does not
+// appear to hang. If the name matches a subcommand, the hint is also printed without a terminal.
+func explainIdleHold(a *app.App, what, name string) {
+	meant := app.SimilarPluralCommand(a.Cmd, name)
+	if meant == "" && !a.ErrTerminal {
+		return
+	}
+	text := fmt.Sprintf("%s until you press Ctrl-C; to run a command instead, use %s %s -- CMD", what, a.Cmd.CommandPath(), app.ShellQuote([]string{name}))
+	if meant != "" {
+		text += "; did you mean " + meant + "?"
+	}
+	a.Notify("%s", text)
+}

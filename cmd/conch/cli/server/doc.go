@@ -1,0 +1,2 @@
+// Package server implements the commands that run nodes: conch serve and dev.
+package server

@@ -1,0 +1,193 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+
+	"github.com/rs/zerolog"
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/config"
+	"github.com/conch-lock/conch/cmd/conch/host"
+	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/coordinator"
+)
+
+// ServeCommand returns the command conch serve.
+func ServeCommand() *cobra.Command {
+	s := config.Serve{}
+	cluster, file := "", ""
+	c := &cobra.Command{
+		Use: "serve", Short: "Run one node of a cluster",
+		Annotations: app.Traits{Scope: app.ScopeServer}.Annotations(),
+		Long: `Runs one node until SIGINT or SIGTERM. A Raft leader transfers its leadership before shutdown. The
+node prints "ready CLIENT-ADDRESS" on standard output when it is serving, and logs to standard error.
+The node keeps running when its terminal or output is closed, even without nohup.
+
+A single node needs only --data-dir. In a larger cluster, each node needs a unique --name and the same
+--initial-cluster.
+
+The cluster bootstraps once all nodes in --initial-cluster are running with the same list. Before
+bootstrap, a node's log and GET /readyz show what the node is waiting for. After bootstrap, the
+membership is stored in the data directory, and --initial-cluster is used only to look up addresses.
+
+--cert, --key and --cacert enable TLS on the client and peer ports. Nodes authenticate each other with
+mTLS. Clients may also authenticate with a certificate. Use --peer-cert, --peer-key and --peer-cacert
+for separate certificates on the peer port.
+
+Certificates are reloaded when their files change. SIGHUP immediately reloads the certificates, and
+the log-level setting in the configuration file.
+
+Flags override environment variables, which override the TOML file given by --config. The TOML keys
+are the flag names.`,
+		Example: `  conch serve --data-dir /var/lib/conch
+  conch serve --name n1 --data-dir /var/lib/conch \
+    --listen-client 10.0.0.1:7654 --listen-peer 10.0.0.1:7754 \
+    --initial-cluster n1=10.0.0.1:7754,n2=10.0.0.2:7754,n3=10.0.0.3:7754
+  conch serve --config /etc/conch.toml`,
+		Args: app.ExactArgs(),
+	}
+	f := c.Flags()
+	f.StringVar(&s.Name, config.KeyName, "", "`NAME` of this node, as listed in --initial-cluster (default for a single node: n1)")
+	f.StringVar(&s.Cluster, config.KeyCluster, "conch", "cluster `NAME`, the same on all nodes; peers and data directories of another cluster are rejected")
+	f.StringVar(&s.DataDir, config.KeyDataDir, "", "data `DIRECTORY` (one per node)")
+	f.StringVar(&s.ListenClient, config.KeyListenClient, app.DefaultEndpoint, "`HOST:PORT` to listen on for clients")
+	f.StringVar(&s.ListenPeer, config.KeyListenPeer, "127.0.0.1:7754", "`HOST:PORT` to listen on for peer nodes")
+	f.StringVar(&s.ListenMetrics, config.KeyListenMetrics, "", "additional `HOST:PORT` that serves only /metrics, /healthz and /readyz, without TLS or authentication")
+	f.StringVar(&s.AdvertiseClient, config.KeyAdvertiseClient, "", "`HOST:PORT` at which clients reach this node; :PORT uses the host name (default: --listen-client)")
+	f.StringVar(&s.AdvertisePeer, config.KeyAdvertisePeer, "", "`HOST:PORT` at which peers reach this node (default: its address in --initial-cluster)")
+	f.StringSliceVar(&s.AllowHosts, config.KeyAllowHost, nil, allowHostUsage)
+	f.StringSliceVar(&s.AllowOrigins, config.KeyAllowOrigin, nil, allowOriginUsage)
+	addFrontendFlags(f, &s.Frontends)
+	f.BoolVar(&s.AdminBySocket, config.KeyAdminSocket, false, "allow creating the first administrator only through the Unix socket in --data-dir, or with a client certificate")
+	f.StringVar(&cluster, config.KeyInitialCluster, "", "comma-separated `NAME=HOST:PORT` peer addresses of all nodes, for bootstrap (default: only this node)")
+	f.StringSliceVar(&s.FoundWithout, config.KeyBootstrapWithout, nil, "bootstrap without waiting for the node `NAME` of --initial-cluster; use only if that node is permanently lost")
+	foundWithout := f.StringSlice(config.KeyFoundWithout, nil, "")
+	app.HideAlias(f, config.KeyFoundWithout, config.KeyBootstrapWithout)
+	f.BoolVar(&s.Join, config.KeyJoin, false, "join an existing cluster instead of bootstrapping; the node waits until you run conch members add")
+	f.BoolVar(&s.Rejoin, config.KeyRejoin, false, "if the data directory is empty, automatically join the cluster in --initial-cluster, as a new or replacement member")
+	f.IntVar(&s.MaxLevel, config.KeyMaxLevel, 0, "during an upgrade, stay at feature level `N` so that a rollback remains possible (default: advance once all nodes are upgraded)")
+	app.AddSettingsFlags(f, &s.Settings, " (bootstrap only; change it later with conch settings)")
+	f.StringVar(&s.PeerCert, config.KeyPeerCert, "", "TLS certificate `FILE` for the peer port (default: --cert)")
+	f.StringVar(&s.PeerKey, config.KeyPeerKey, "", "private key `FILE` for --peer-cert")
+	f.StringVar(&s.PeerCacert, config.KeyPeerCacert, "", "CA certificate `FILE` for verifying peers (default: --cacert)")
+	f.StringVar(&s.ClientCacert, config.KeyClientCacert, "", "CA certificate `FILE` for verifying mTLS client certificates (default: --cacert)")
+	f.BoolVar(&s.AcceptPlainClients, config.KeyAcceptPlainClients, false, "while enabling TLS on a running cluster, also accept clients without TLS")
+	f.BoolVar(&s.AcceptPlainPeers, config.KeyAcceptPlainPeers, false, "while enabling TLS on a running cluster, also accept peers without TLS")
+	f.BoolVar(&s.DialPlainPeers, config.KeyDialPlainPeers, false, "while enabling TLS on a running cluster, connect to peers without TLS")
+	f.StringVar(&s.LogLevel, config.KeyLogLevel, "info", "log `LEVEL`: debug, info, warn or error")
+	f.StringVar(&s.LogFormat, config.KeyLogFormat, "json", "log `FORMAT`: json or text")
+	app.MarkAddresses(f, config.KeyListenClient, config.KeyListenPeer, config.KeyListenMetrics, config.KeyAdvertiseClient,
+		config.KeyAdvertisePeer, config.KeyInitialCluster, config.KeyAllowHost, config.KeyBootstrapWithout, config.KeyFoundWithout)
+	app.NormalizeWith(f, normalizeLogLevel, config.KeyLogLevel)
+	app.NormalizeWith(f, app.NormalizeKeyword, config.KeyLogFormat)
+	f.StringVar(&file, "config", "", "TOML configuration `FILE`; its keys are the flag names")
+	c.RunE = app.RunWithApp(func(ctx context.Context, a *app.App, _ []string) error {
+		settings, err := applyConfigFile(c, file)
+		if app.EffectiveFlag(c, config.KeyBootstrapWithout).Hidden {
+			s.FoundWithout = *foundWithout
+		}
+		switch {
+		case err != nil:
+		case app.IsFlagSet(c, config.KeyInitialCluster): // an empty list, as from an unset shell variable, must be rejected too
+			s.InitialCluster, err = config.ParseCluster(cluster)
+			s = s.WithSelfListed()
+		case s.Name != "" || !app.IsFlagSet(c, config.KeyName):
+			s, err = s.AsSingleNode()
+		}
+		if err == nil {
+			s, err = s.WithHostName(os.Hostname)
+		}
+		if err == nil {
+			err = s.Check()
+		}
+		if err == nil {
+			err = app.CheckSettings(c, s.Settings)
+		}
+		if least, most := coordinator.Levels(); err == nil && s.MaxLevel != 0 && (s.MaxLevel < least || s.MaxLevel > most) {
+			err = &config.Error{Key: config.KeyMaxLevel, Value: strconv.Itoa(s.MaxLevel), Requirement: fmt.Sprintf("must be between %d and %d", least, most)}
+		}
+		if err != nil {
+			return app.WithSource(err, c)
+		}
+		return runServer(ctx, a, s, settings)
+	})
+	return c
+}
+
+// addFrontendFlags adds the flags that enable the etcd, ZooKeeper, Redis and Consul APIs.
+func addFrontendFlags(f *pflag.FlagSet, d *config.Frontends) {
+	f.StringVar(&d.Etcd, config.KeyEtcdCell, config.DefaultCell, "serve the etcd-compatible API for this `CELL` on the client port; \"none\" disables it")
+	f.StringVar(&d.ZooKeeper, config.KeyZooKeeperCell, config.NoCell, "enable the ZooKeeper-compatible API for this `CELL`, such as \"default\"")
+	f.DurationVar(&d.ZooKeeperMinTimeout, config.KeyZooKeeperMinTimeout, 0, "raise shorter ZooKeeper session timeouts to this `DURATION` (default: 4s)")
+	f.StringVar(&d.Redis, config.KeyRedisCell, config.NoCell, "enable the Redis-compatible lock API for this `CELL`, such as \"default\"")
+	f.StringVar(&d.Consul, config.KeyConsulCell, config.NoCell, "enable the Consul-compatible lock and KV API for this `CELL`, such as \"default\"")
+	f.BoolVar(&d.ConsulRequireTTL, config.KeyConsulRequireTTL, false, "reject Consul sessions without a TTL, which keep a dead client's locks for 24 hours")
+}
+
+const allowOriginUsage = "allow cross-origin (CORS) requests from this `ORIGIN`, such as https://app.example; * allows all"
+
+const allowHostUsage = "also accept this DNS `NAME` in the Host header; without TLS, a node rejects browsers and unauthenticated GET requests that use an unknown name"
+
+// runServer runs one node until a signal stops it.
+func runServer(ctx context.Context, a *app.App, s config.Serve, settings *configFile) error {
+	h := host.New(ctx, a.StartNode)
+	defer h.Close()
+	app.IgnoreSIGPIPE()
+	secure, err := a.Global.ServerTLS(s, len(s.InitialCluster) > 1 || s.Join)
+	if err == nil {
+		err = checkPlainFlags(s, secure)
+	}
+	if err != nil {
+		return err
+	}
+	if err := h.FindManager(a.Getenv); err != nil {
+		a.NotifyAlways("%v", err)
+	}
+	if settings != nil {
+		h.ReloadConfig = settings.read
+	}
+	h.Ready = func(endpoints []string) { printReady(a, endpoints) }
+	log := logWriter(a, s.LogFormat)
+	a.Err = &app.TimeoutWriter{To: a.Err} // the node must be able to exit even if nothing reads its output
+	if err := h.Serve(host.Spec{Serve: s, TLS: secure, Insecure: a.Global.Insecure, Version: a.Version, Log: log}); err != nil {
+		return fmt.Errorf("serve: %w", err)
+	}
+	return nil
+}
+
+// logWriter returns the writer for a node's log in the given format.
+func logWriter(a *app.App, format string) io.Writer {
+	out := report.NewLogEscaper(a.Err)
+	if format == "text" {
+		return zerolog.ConsoleWriter{Out: out, NoColor: !a.ErrTerminal, TimeFormat: "15:04:05.000"}
+	}
+	return out
+}
+
+// printReady prints on standard output that clients can connect. A blocked output does not stop the nodes.
+func printReady(a *app.App, endpoints []string) {
+	_ = a.Printer(&app.TimeoutWriter{To: a.Out}).Ready(endpoints)
+}
+
+// normalizeLogLevel converts a log level to lower case, and "warning" to "warn".
+func normalizeLogLevel(text string) (string, error) { return config.NormalizeLogLevel(text), nil }
+
+// checkPlainFlags rejects a flag that allows plain connections beside TLS if its port has no TLS, or if no peer could connect.
+func checkPlainFlags(node config.Serve, secure host.TLS) error {
+	const needsTLS = "--%s requires TLS on the %s port: set --cert, --key and --cacert, or remove the flag"
+	switch {
+	case node.AcceptPlainClients && secure.Client == nil:
+		return app.UsageErrorf(needsTLS, config.KeyAcceptPlainClients, "client")
+	case node.AcceptPlainPeers && secure.Peer == nil:
+		return app.UsageErrorf(needsTLS, config.KeyAcceptPlainPeers, "peer")
+	case node.DialPlainPeers && !node.AcceptPlainPeers:
+		return app.UsageErrorf("--%s requires --%s: remove --%[1]s from all nodes first", config.KeyDialPlainPeers, config.KeyAcceptPlainPeers)
+	}
+	return nil
+}
