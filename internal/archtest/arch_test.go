@@ -84,7 +84,13 @@ var direction = []struct {
 	{"redis/...", frontendImports("redis/..."), "it translates, and the node decides"},
 	{"consul/...", frontendImports("consul/..."), "it translates, and the node decides"},
 	{"terraform", frontendImports(), "it translates, and the node decides"},
-	{"cmd/...", []string{"cmd/...", "api", "sdk/...", "coordinator/...", "etcd/...", "rest", "zookeeper/...", "redis/...", "consul/...", "terraform", "internal/frontend/disabled", "raftnode/...", "locks", "sessions", "record", "rights/...", "internal/failover", "internal/health", "internal/jobrecord", "internal/lineage", "internal/testing/cluster/..."},
+	{"cmd/conch/cli/app", commandImports(), "all commands build on it"},
+	{"cmd/conch/cli/clitest", []string{"api", "sdk", "cmd/conch/cli/app", "internal/testing/memcell", "internal/testing/testenv"},
+		"the tests of every command group may import it"},
+	{"cmd/conch/cli", commandImports("cmd/conch/cli/app", "cmd/conch/cli/auth", "cmd/conch/cli/cluster", "cmd/conch/cli/data",
+		"cmd/conch/cli/locking", "cmd/conch/cli/server"), "it joins the command groups into one tree"},
+	{"cmd/conch/cli/...", commandImports("cmd/conch/cli/app"), "command groups share code only through package app"},
+	{"cmd/...", commandImports("cmd/..."),
 		"the command is the top of the tree, and tools for breaking things stay out of it"},
 	{"examples/...", []string{"examples/...", "sdk/...", "internal/testing/cluster/...", "internal/testing/testenv",
 		"internal/testing/testcache", "internal/testing/tier", "internal/testing/docexamples", "internal/testing/poll",
@@ -94,6 +100,15 @@ var direction = []struct {
 	{"chaos/...", []string{"..."}, "it may look at everything"},
 	{"bench/...", []string{"..."}, "it may look at everything"},
 	{"", nil, "the root has no code"},
+}
+
+// commandImports lists what a package of the conch binary may import, in addition to own.
+func commandImports(own ...string) []string {
+	return append(own, "cmd/conch/backup", "cmd/conch/certificates", "cmd/conch/child", "cmd/conch/config", "cmd/conch/crontab",
+		"cmd/conch/host", "cmd/conch/importer", "cmd/conch/report", "cmd/conch/run", "cmd/conch/sso",
+		"api", "sdk/...", "coordinator/...", "etcd/...", "rest", "zookeeper/...", "redis/...", "consul/...", "terraform",
+		"internal/frontend/disabled", "raftnode/...", "locks", "sessions", "record", "rights/...", "internal/failover",
+		"internal/health", "internal/jobrecord", "internal/lineage", "internal/testing/cluster/...")
 }
 
 // frontendImports lists what a frontend may import, in addition to its own packages.
@@ -211,6 +226,9 @@ func TestImportDirectionSeesBadImports(t *testing.T) {
 		{"sdk", "etcd"},
 		{"sdk", "conchtest"},
 		{"cmd/conch/cli", "conchtest"},
+		{"cmd/conch/cli/app", "cmd/conch/cli/data"},
+		{"cmd/conch/cli/data", "cmd/conch/cli/locking"},
+		{"cmd/conch/cli/data", "cmd/conch/cli/clitest"},
 	} {
 		if forbidden(bad[0], module+"/"+bad[1]) == "" {
 			t.Errorf("%s may import %s", bad[0], bad[1])

@@ -201,7 +201,7 @@ func fieldNames(t *testing.T, root string) []string {
 	t.Helper()
 	tag := regexp.MustCompile("json:\"([a-z0-9_]+)")
 	var out []string
-	for _, dir := range []string{"sdk", "cmd/conch/report", "cmd/conch/cli"} {
+	for _, dir := range []string{"sdk", "cmd/conch/report", "cmd/conch/cli", "cmd/conch/cli/*"} {
 		files, err := filepath.Glob(filepath.Join(root, dir, "*.go"))
 		if err != nil {
 			t.Fatal(err)

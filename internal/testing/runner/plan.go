@@ -26,7 +26,7 @@ var withoutRace = append([]string{
 }, slowWithRace...)
 
 // slowWithRace lists the packages that take so long to compile or run with the race detector that only the full tier does it.
-var slowWithRace = []string{"cmd/conch/backup", "cmd/conch/cli", "raftnode", "sdk"}
+var slowWithRace = []string{"cmd/conch/backup", "cmd/conch/cli/...", "raftnode", "sdk"}
 
 // plan returns the steps of a tier in the order in which they start. Long steps come first, so that
 // the CPUs are busy until the end.
@@ -79,7 +79,7 @@ func fullSteps() []step {
 	var steps []step
 	for _, s := range append(ciSteps(),
 		goTest("race-slow", "", slowWithRace, "-race"),
-		goTest("portable-all", "", []string{"cmd/conch/child", "cmd/conch/run", "cmd/conch/cli"}, portableSupervisor),
+		goTest("portable-all", "", []string{"cmd/conch/child", "cmd/conch/run", "cmd/conch/cli/..."}, portableSupervisor),
 		goTest("packaging", "packaging", []string{"./..."}),
 		goTest("bench", "bench", []string{"./..."}),
 		step{name: "lint-go-all", command: makeTargets("vet", "staticcheck")},
