@@ -214,6 +214,11 @@ func commandsOf(t *testing.T, dir string, subnet loopbackSubnet, p docexamples.P
 		}
 	case "toml", "crontab", "ini", "text", "": // package cli has tests of the first three
 		return ""
+	case "java":
+		if e.Reason == "" {
+			t.Errorf("%s:%d: an example in Java must name the test that runs it", p.Name, e.Line)
+		}
+		return ""
 	default:
 		t.Errorf("%s:%d: no test knows examples in %s", p.Name, e.Line, e.Language)
 		return ""

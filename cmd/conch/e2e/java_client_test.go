@@ -82,7 +82,7 @@ func TestJavaPackage(t *testing.T) {
 	must(t, os.CopyFS(project, os.DirFS("testdata/java-project")))
 	page, err := os.ReadFile(filepath.Join(repository, "clients", "java", "README.md"))
 	must(t, err)
-	example := regexp.MustCompile("(?s)```java\n(.*?)```\n```text\n(.*?)```").FindSubmatch(page)
+	example := regexp.MustCompile("(?s)```java [^\n]*\n(.*?)```\n```text\n(.*?)```").FindSubmatch(page)
 	must(t, os.WriteFile(filepath.Join(project, "src", "main", "java", "Example.java"), example[1], 0o600))
 	must(t, maven.Run(ctx, project, "-Dconch.version="+cli.Release, "org.apache.maven.plugins:maven-compiler-plugin:3.14.1:compile",
 		"org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"))

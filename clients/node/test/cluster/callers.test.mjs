@@ -23,7 +23,7 @@ test("release works without its object", async () => {
 });
 
 test("aborted waits and watches may share a signal, and leave no waiter, listener, socket or timer", async () => {
-  const held = await conch.lock("callers");
+  const held = await conch.lock("callers", { ttlMs: 60_000 }); // 60 requests at once can stall a busy machine for the default TTL
   const stop = new AbortController();
   const { signal } = stop;
   const client = new conch.Client();
